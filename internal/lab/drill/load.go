@@ -131,6 +131,7 @@ func (r *run) unwrittenRegisters(ctx context.Context) (first uint64, err error) 
 
 // run works beside the workloads until stop is closed. It ignores an interruption, after which the drill still heals and cleans up.
 func (l *load) run(ctx context.Context, stop <-chan struct{}) {
+	interruptible := ctx
 	ctx, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
 	var wg sync.WaitGroup
@@ -145,7 +146,7 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 	}
 	// A busy machine can depose a leader or end a lease at any time, so the last window stays open. Only history before the open
 	// window can be settled.
-	for end := l.set.MayLoseLeader(); sleepUnlessStopped(ctx, stop, settleEvery); l.set.Settle() {
+	for end := l.set.MayLoseLeader(); sleepUnlessStopped(ctx, stop, settleEvery); l.set.Settle(interruptible) {
 		next := l.set.MayLoseLeader()
 		end()
 		end = next

@@ -9,12 +9,12 @@ import (
 // longestDelay is how long after its call Compact lets an unanswered change take effect.
 const longestDelay = int64(5 * time.Minute)
 
-// Compact checks the beginning of an object's history, and returns a shorter history that later calls can be checked with. ops has
-// all calls that began before a time. If there is a finding, the calls that it concerns may remain.
+// Compact divides an object's history into a beginning that can be checked now, and a short history that later calls can be checked
+// with. ops has all calls that began before a time. Compact does not search, and its results share no memory.
 //
 // It divides the history at calls that overlap no other and determine the content. Of the pieces, it keeps the last one, and those
 // that take or restore a snapshot.
-func Compact(name string, ops []Op, before int64) (kept []Op, f *Finding) {
+func Compact(ops []Op, before int64) (settled, kept []Op) {
 	unanswered := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Return != Forever })
 	ended := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Return == Forever })
 	slices.SortStableFunc(ended, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
@@ -35,7 +35,7 @@ func Compact(name string, ops []Op, before int64) (kept []Op, f *Finding) {
 		last := o.Call + longestDelay
 		return last < cut && !slices.ContainsFunc(kept, func(k Op) bool { return o.Call < k.Return && k.Call < last })
 	})
-	return slices.Concat(kept, ended[start:], unanswered), CheckObject(name, until(ops, cut))
+	return until(ops, cut), slices.Concat(kept, ended[start:], unanswered)
 }
 
 // asWrite returns a write that leaves the same content as a call, if the call alone determines that.

@@ -19,14 +19,14 @@ func TestCompactKeepsTheVerdictInBoundedMemory(t *testing.T) {
 			case i%10 == 0: // it takes effect after the compaction
 				change.Unknown, change.Optional, change.Return = true, true, Forever
 			}
-			var f *Finding
-			if ops, f = Compact("x", append(ops, change), at+2); len(ops) > 12 {
+			var settled []Op
+			if settled, ops = Compact(append(ops, change), at+2); len(ops) > 12 {
 				t.Fatalf("round %d keeps too much:\n%s", i, objectLines(ops))
 			}
 			if i == wrong {
 				v++
 			}
-			ops, found = append(ops, Op{Do: Read, Got: v, Call: at + 3, Return: at + 4}), found || f != nil
+			ops, found = append(ops, Op{Do: Read, Got: v, Call: at + 3, Return: at + 4}), found || CheckObject("x", settled) != nil
 		}
 		if found = found || CheckObject("x", ops) != nil; found != (wrong != 0) {
 			t.Errorf("with a wrong read in round %d: found=%t", wrong, found)

@@ -34,24 +34,26 @@ type objectState struct {
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
-	model := objectModel(anyExpires(ops))
-	check := func(ops []Op) porcupine.CheckResult { return boundedSearch(model, ops) }
+	return (&orderSearch{expiring: anyExpires(ops)}).check(name, ops)
+}
+
+func (s *orderSearch) check(name string, ops []Op) *Finding {
 	// Each optional call multiplies the states of the search, and few have an effect that anyone sees. So the search begins without
 	// them, and admits only those that explain a violation.
 	admitted := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Optional })
 	optional := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return !o.Optional })
 	for {
-		switch check(admitted) {
-		case porcupine.Ok:
+		result, at := s.run(admitted, Forever)
+		if result == porcupine.Ok {
 			return nil
-		case porcupine.Unknown:
-			return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls have too many orders:\n%s", len(ops), objectLines(ops))}
 		}
-		sorted := byReturn(admitted)
-		at := sorted[sort.Search(len(sorted)-1, func(i int) bool { return check(until(admitted, sorted[i].Return)) == porcupine.Illegal })].Return
 		var needed []Op
-		var result porcupine.CheckResult
-		needed, optional, result = explain(optional, at, func(more []Op) porcupine.CheckResult { return check(until(slices.Concat(admitted, more), at)) })
+		if result == porcupine.Illegal {
+			needed, optional, result = explain(optional, at, func(more []Op) porcupine.CheckResult {
+				result, _ := s.run(slices.Concat(admitted, more), at)
+				return result
+			})
+		}
 		switch result {
 		case porcupine.Illegal:
 			return violation(name, ops, at)
@@ -62,29 +64,6 @@ func CheckObject(name string, ops []Op) *Finding {
 		}
 		admitted = append(admitted, needed...)
 	}
-}
-
-// boundedSearch limits its steps and not its time, so the verdict is the same on a busy machine and on a virtual clock.
-func boundedSearch(model porcupine.Model, ops []Op) porcupine.CheckResult {
-	left, step := 1<<22, model.Step
-	// A step is compared with all states that the same calls have reached, so the comparisons can far outnumber the steps.
-	comparisons, equal := 1<<26, model.Equal
-	model.Equal = func(a, b any) bool {
-		if comparisons--; comparisons < 0 {
-			left = -1
-		}
-		return equal(a, b)
-	}
-	model.Step = func(state, input, output any) (bool, any) {
-		if left--; left < 0 {
-			return false, state
-		}
-		return step(state, input, output)
-	}
-	if result := porcupine.CheckOperationsTimeout(model, operations(ops), 0); left >= 0 {
-		return result
-	}
-	return porcupine.Unknown
 }
 
 // explain divides optional calls into a few with which the history passes check at a time, and the rest. It tries each call alone,
@@ -139,33 +118,14 @@ func until(ops []Op, end int64) (known []Op) {
 	return known
 }
 
-// objectModel is the sequential specification. expiring says that an unknown content may have a deadline.
-func objectModel(expiring bool) porcupine.Model {
-	model := porcupine.NondeterministicModel{
-		Init: func() []any { return []any{objectState{}} },
-		Step: func(state, input, _ any) (next []any) {
-			s, o := state.(objectState), input.(Op)
-			if o.Optional {
-				next = append(next, s)
-			}
-			if o.Raced && !o.Optional {
-				s.refused = max(s.refused, o.Call)
-			}
-			if (o.Before == 0 || s.restored != o.Before) && (!o.Raced || s.refused >= o.Call) {
-				next = append(next, s.after(o, expiring)...)
-			}
-			return next
-		},
-		Equal: func(a, b any) bool {
-			s, t := a.(objectState), b.(objectState)
-			return s.now == t.now && s.restored == t.restored && s.refused == t.refused && maps.Equal(s.saved, t.saved)
-		},
+// apply is the sequential specification: it returns the states that a call can lead to if it takes effect.
+func (s objectState) apply(o Op, expiring bool) (next []objectState) {
+	if o.Raced && !o.Optional {
+		s.refused = max(s.refused, o.Call)
 	}
-	return model.ToModel()
-}
-
-// after returns the states that a call can lead to.
-func (s objectState) after(o Op, expiring bool) (next []any) {
+	if o.Before != 0 && s.restored == o.Before || o.Raced && s.refused < o.Call {
+		return nil
+	}
 	switch o.Do {
 	case Save, Restore:
 		c, ok := s.now.save(o, expiring)
@@ -192,7 +152,7 @@ func (s objectState) after(o Op, expiring bool) (next []any) {
 		}
 		return next
 	}
-	return []any{s}
+	return []objectState{s}
 }
 
 // save returns what a snapshot holds, and whether that is possible. It may hold a value that is overdue.

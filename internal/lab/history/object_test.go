@@ -2,6 +2,7 @@ package history
 
 import (
 	"math/rand/v2"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -127,24 +128,78 @@ func TestObservedPairsAmongManyThatNeverEnd(t *testing.T) {
 	}
 }
 
-// Admitting optional calls one by one must give the verdict of a search that has them all.
-func TestOptionalCallsDoNotChangeTheVerdict(t *testing.T) {
+// Each snapshot overlaps a write, so it may hold either of two values. Each round also has a write that never ends. Only the last read
+// observes one, which the search learns after it has tried all orders without it.
+func TestSnapshotsAndUnansweredWritesDoNotMultiplyTheSteps(t *testing.T) {
+	for got, want := range map[uint64]string{1039: "", 1000: "", 7: NotLinear} {
+		var ops []Op
+		for i := range uint64(40) {
+			at := int64(10 * i)
+			ops = append(ops, Op{Do: Save, Old: i, Blind: true, Call: at, Return: at + 3}, Op{Do: Write, Arg: i, Call: at + 1, Return: at + 2},
+				Op{Do: Write, Arg: 1000 + i, Call: at + 4, Return: Forever, Unknown: true, Optional: true})
+		}
+		var s orderSearch
+		verdict := ""
+		if f := s.check("x", append(ops, Op{Do: Read, Got: got, Call: 500, Return: 501})); f != nil {
+			verdict = f.Check
+		}
+		if verdict != want || s.steps > maxSteps/32 {
+			t.Errorf("a read of %d: got %q after %d steps, want %q", got, verdict, s.steps, want)
+		}
+	}
+}
+
+func TestCheckObjectIsUndecidedAtItsLimit(t *testing.T) {
+	s := orderSearch{steps: maxSteps}
+	if f := s.check("x", []Op{{Do: Read, Return: 1}, {Do: Read, Call: 2, Return: 3}}); f == nil || f.Check != Undecided {
+		t.Errorf("got %v", f)
+	}
+}
+
+// randomObjectCall makes call number i of a history.
+func randomObjectCall(dice *rand.Rand, i int64) Op {
+	kinds := []Action{Read, Read, Write, Write, Add, Add, Swap, Save, Restore, Update, Discard}
+	o := Op{Do: kinds[dice.IntN(len(kinds))], Arg: dice.Uint64N(3), Old: dice.Uint64N(3), Got: dice.Uint64N(4), Call: 10 * i, Return: 10*i + 1 + dice.Int64N(30)}
+	o.Blind = o.Do != Read && dice.IntN(8) > 0
+	if o.Do == Save || o.Do == Restore {
+		o.Arg, o.Old = dice.Uint64N(uint64(i+1)), uint64(i)
+	}
+	if o.Do == Write && dice.IntN(4) == 0 {
+		o.Expires = [2]int64{o.Call + 20, o.Return + 20}
+	}
+	if o.Changes() && dice.IntN(3) > 0 {
+		o.Unknown, o.Optional, o.Before = true, true, 10*dice.Int64N(9)
+		if dice.IntN(3) == 0 {
+			o.Return = Forever
+		}
+	}
+	o.Raced = o.Do == Swap && dice.IntN(2) == 0
+	return o
+}
+
+// The shortcuts of the search must not change the verdict of one that tries everything.
+func TestCheckObjectAgreesWithPorcupine(t *testing.T) {
 	dice := rand.New(rand.NewPCG(1, 2))
 	legal := 0
-	const histories = 500
+	const histories = 2000
 	for range histories {
 		var ops []Op
 		for i := range int64(9) {
-			o := Op{Do: []Action{Read, Write, Add, Add}[dice.IntN(4)], Arg: 1 + dice.Uint64N(3), Got: dice.Uint64N(7), Call: 10 * i, Return: 10*i + 1 + dice.Int64N(30)}
-			if o.Do != Read {
-				if o.Blind, o.Optional = true, dice.IntN(4) > 0; o.Optional && dice.IntN(3) == 0 {
-					o.Return = Forever
-				}
-				o.Unknown = o.Optional
+			if ops = append(ops, randomObjectCall(dice, i)); dice.IntN(10) == 0 {
+				ops = append(ops, ops[len(ops)-1])
 			}
-			ops = append(ops, o)
 		}
-		want := porcupine.CheckOperations(objectModel(false), operations(ops))
+		model := porcupine.NondeterministicModel{Init: func() []any { return []any{objectState{}} }, Equal: reflect.DeepEqual,
+			Step: func(state, input, _ any) (next []any) {
+				if input.(Op).Optional {
+					next = append(next, state)
+				}
+				for _, s := range state.(objectState).apply(input.(Op), anyExpires(ops)) {
+					next = append(next, s)
+				}
+				return next
+			}}
+		want := porcupine.CheckOperations(model.ToModel(), operations(ops))
 		if f := CheckObject("x", ops); (f == nil) != want {
 			t.Fatalf("got %v, want legal=%t:\n%s", f, want, objectLines(ops))
 		}

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"context"
 	"maps"
 	"slices"
 
@@ -91,10 +92,17 @@ func (r *run) recorded(began int64) {
 
 // Settle checks the histories so far, and discards what later checks do not need. A long run calls it every few seconds. Its memory
 // then grows only by a few calls for each cell and snapshot.
-func (s *Set) Settle() {
+func (s *Set) Settle(ctx context.Context) {
 	for _, r := range s.runs {
 		for _, c := range r.cells {
-			r.settle(c)
+			if ctx.Err() != nil {
+				return
+			}
+			if f := history.CheckObject(c.name, r.compact(c)); f != nil {
+				r.mu.Lock()
+				r.findings = append(r.findings, *f)
+				r.mu.Unlock()
+			}
 		}
 	}
 	s.mu.Lock()
@@ -102,7 +110,8 @@ func (s *Set) Settle() {
 	s.windows = slices.DeleteFunc(s.windows, func(w *window) bool { return w.end < int64(s.Now()-2*longestRepeat-w.skew) })
 }
 
-func (r *run) settle(c *cell) {
+// compact shortens the history of a cell, and returns the calls that are to be checked in exchange.
+func (r *run) compact(c *cell) (settled []history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := slices.Min(append([]int64{r.clock.Stamp()}, r.pending...))
@@ -111,8 +120,8 @@ func (r *run) settle(c *cell) {
 			before = min(before, w.call)
 		}
 	}
-	var f *history.Finding
-	if c.ops, f = history.Compact(c.name, c.ops, before); f != nil && len(r.findings) < maxFindings {
-		r.findings = append(r.findings, *f)
+	if settled, c.ops = history.Compact(c.ops, before); len(r.findings) >= maxFindings {
+		return nil
 	}
+	return settled
 }

@@ -1,0 +1,114 @@
+package history
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// The check of an object limits its work and not its time, so the verdict is the same on a busy machine and on a virtual clock.
+const (
+	maxSteps    = 1 << 26 // calls applied and prefixes compared, in all searches of one check
+	maxPrefixes = 1 << 19 // that one search remembers
+)
+
+// prefix is the outcome of a legal order of the first calls to an object. The calls are numbered in the order of their returns.
+type prefix struct {
+	objectState
+	due  int   // all earlier calls have taken effect, or never will
+	open []int // the calls that began before due returned, and have not taken effect; ascending
+}
+
+// prefixKey is equal for two prefixes if one covers the other.
+type prefixKey struct {
+	now           content
+	due, required int // required is a hash of the open calls that are not optional
+}
+
+// orderSearch is a depth-first search for a legal order, with just-in-time linearization (Lowe, 2017). Unlike porcupine, it skips a
+// prefix that has only used more optional calls than another, or differs only in snapshots that no later call restores. Otherwise
+// each snapshot and each optional call would multiply the work for the rest of the history.
+type orderSearch struct {
+	expiring bool // an unknown content may have a deadline
+	steps    int  // of all runs
+
+	ops      []Op
+	begin    [][]int // by call: those that begin between the previous return and its own
+	restores []int
+	seen     map[prefixKey][]prefix
+	stack    []prefix
+}
+
+// run checks the calls that returned until end. Unless they are legal, at is the first return that no order has explained.
+func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at int64) {
+	ops = byReturn(ops)
+	*s = orderSearch{expiring: s.expiring, steps: s.steps, ops: ops, begin: make([][]int, len(ops)+1), seen: map[prefixKey][]prefix{}}
+	for i, o := range ops {
+		first := sort.Search(i, func(j int) bool { return ops[j].Return >= o.Call })
+		if s.begin[first] = append(s.begin[first], i); o.Do == Restore {
+			s.restores = append(s.restores, i)
+		}
+	}
+	s.push(prefix{open: s.begin[0]})
+	for visited := 0; len(s.stack) > 0; visited++ {
+		p := s.stack[len(s.stack)-1]
+		if p.due == len(ops) || ops[p.due].Return > end {
+			return porcupine.Ok, end
+		}
+		if at = max(at, ops[p.due].Return); s.steps > maxSteps || visited+len(s.stack) > maxPrefixes {
+			return porcupine.Unknown, at
+		}
+		s.stack = s.stack[:len(s.stack)-1]
+		s.extend(p)
+	}
+	return porcupine.Illegal, at
+}
+
+// extend pushes the prefixes that have one more call than p, with the most likely one on top.
+func (s *orderSearch) extend(p prefix) {
+	for i, n := range slices.Backward(p.open) {
+		if i > 0 && s.ops[n] == s.ops[p.open[i-1]] {
+			continue
+		}
+		s.steps++
+		for _, state := range p.apply(s.ops[n], s.expiring) {
+			s.push(prefix{state, p.due, slices.Concat(p.open[:i], p.open[i+1:])})
+		}
+	}
+	if s.ops[p.due].Optional {
+		s.push(prefix{p.objectState, p.due, p.open[1:]})
+	}
+}
+
+// push advances p to its first open call, and adds it to the stack unless a known prefix covers it.
+func (s *orderSearch) push(p prefix) {
+	for p.due < len(s.ops) && !slices.Contains(p.open, p.due) {
+		p.due++
+		p.open = slices.Concat(p.open, s.begin[p.due])
+		slices.Sort(p.open)
+	}
+	key := prefixKey{now: p.now, due: p.due}
+	for _, n := range p.open {
+		if !s.ops[n].Optional {
+			key.required = key.required*1021 + n
+		}
+	}
+	if !slices.ContainsFunc(s.seen[key], func(known prefix) bool { return s.covers(known, p) }) {
+		s.seen[key], s.stack = append(s.seen[key], p), append(s.stack, p)
+	}
+}
+
+// covers reports whether every order that can follow q can also follow p. Their keys are equal.
+func (s *orderSearch) covers(p, q prefix) bool {
+	s.steps++
+	for _, n := range p.open {
+		if len(q.open) > 0 && q.open[0] == n {
+			q.open = q.open[1:]
+		} else if !s.ops[n].Optional {
+			return false
+		}
+	}
+	differs := func(n int) bool { return n >= p.due && p.saved[s.ops[n].Arg] != q.saved[s.ops[n].Arg] }
+	return len(q.open) == 0 && p.restored == q.restored && p.refused == q.refused && !slices.ContainsFunc(s.restores, differs)
+}
