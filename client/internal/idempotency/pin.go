@@ -29,14 +29,15 @@ func Record(ctx context.Context, c Caller, label string, step uint64, data []byt
 	return a, nil
 }
 
-// Recall returns the result that was pinned under a label, if there is one.
+// Recall returns the result that was pinned under a label, if there is one. found is false with every error, because a pinned
+// refusal looks the same as a refusal of the query, such as TooOld, which does not show that any attempt has finished.
 func Recall[T any](ctx context.Context, c Caller, label string) (v T, found bool, err error) {
 	a, err := Record(ctx, c, label, message.RecordQuery, nil, nil)
 	if a == nil {
 		return v, false, err
 	}
 	v, err = decodePinned[T](a)
-	return v, true, err
+	return v, err == nil, err
 }
 
 func decodePinned[T any](a *message.Message) (v T, err error) {

@@ -157,7 +157,7 @@ func (x *removal) removeListed(ctx context.Context, r Range) error {
 	return nil
 }
 
-// checkAnswered fails with errAnswered if the request has a stored outcome.
+// checkAnswered fails with errAnswered if the request has a stored result. It returns a stored refusal unchanged.
 func (x *removal) checkAnswered(ctx context.Context) error {
 	if x.keyed == nil {
 		return nil
