@@ -1,7 +1,6 @@
 package matrix
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 
@@ -45,11 +44,7 @@ func (r *run) collectReceipt() {
 
 func (r *run) checkArchive() {
 	a := &r.archive
-	got := make([]byte, len(a.data))
-	r.await("read the archive", func(ctx context.Context) error { return r.admin.ReadAt(ctx, got, a.address) })
-	if !bytes.Equal(got, a.data) {
-		r.fail(history.Defect, "the %d bytes at %s have changed", len(got), a.address)
-	}
+	r.expectBytes(a.address, a.data)
 	for _, id := range a.receipts {
 		r.await("verify receipt "+id.String(), func(ctx context.Context) error { return r.verifyReceipt(ctx, id) })
 	}
@@ -75,6 +70,14 @@ func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
 	}
 	if x, err := proof.Check(keys); err != nil || x.Leaf == nil || x.Leaf.Address != r.archive.address {
 		r.fail(history.Defect, "receipt %s does not prove the write at %s (error %v):\n%s", id, r.archive.address, err, receipt.File)
+	}
+	for _, owner := range r.directory().Company(id.Company).OwnerNodes() { // each may become the last one
+		m := message.New(message.PROVE)
+		m.Company = id.Company
+		message.Set(m, message.TreeRequest{Generation: id.Generation, Size: id.Number + 1, Leaf: id.Number})
+		if _, err := r.admin.Ask(ctx, owner, m); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -222,6 +222,7 @@ func (r *run) checkSnapshots() {
 	for id := range r.snapshotCopies() {
 		r.await("read snapshot "+id[:8], func(ctx context.Context) error {
 			_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
+			err = errors.Join(err, r.checkSummary(ctx, id))
 			if _, listed := r.admin.FindSnapshot(ctx, id); message.CodeOf(listed) == message.Missing { // the schedule has just removed it
 				return nil
 			}
@@ -237,5 +238,8 @@ func (r *run) checkSnapshots() {
 			}
 			return r.load.CheckSnapshot(ctx, r.admin.Heap, s.id, s.saved)
 		})
+	}
+	if pair := shuffled(r.dice, r.snapshots); len(pair) > 1 {
+		r.await("compare two snapshots", func(ctx context.Context) error { return r.checkDiff(ctx, pair[0].id, pair[1].id) })
 	}
 }

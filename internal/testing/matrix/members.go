@@ -123,3 +123,13 @@ func chooseMaster(r *run) {
 	r.pass(r.lasts())
 	r.operate("clear the master", r.admin.ClearMaster)
 }
+
+// changeAddress restarts a node on another host. The clients must find it there.
+func changeAddress(r *run) {
+	id := r.victims()[0]
+	r.fault("node %s restarts at a new address", id)
+	r.PowerOff(r.dice, id)
+	r.pass(r.lasts())
+	r.truth.started(r.Start(id))
+	r.publish()
+}

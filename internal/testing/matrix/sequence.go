@@ -137,7 +137,7 @@ func (r *run) crashClient(ctx context.Context, do step) error {
 		return err
 	}
 	defer conn.Close()
-	writes := 1 + r.dice.Int64N(16<<r.dice.IntN(5))
+	writes := 1 + r.dice.Int64N(4<<r.dice.IntN(7))
 	left.Store(writes)
 	if err = do(ctx, conn); left.Load() > 0 || err == nil {
 		return err

@@ -63,9 +63,10 @@ func drawWorld(dice *rand.Rand) world {
 			w.distances = append(w.distances, time.Duration(dice.IntN(5))*farthest/4)
 		}
 	}
-	if names := workload.Names(); dice.IntN(8) > 0 { // with all of them, a run costs several times as much
-		heavier := oneOf(dice, 1, 1, 2)
-		w.workloads, w.rate = shuffled(dice, names)[:len(names)/3/heavier], usualRate*heavier
+	names, heavier := workload.Names(), oneOf(dice, 1, 1, 2) // with all workloads, a run would cost several times as much
+	w.workloads, w.rate = shuffled(dice, names)[:len(names)/3/heavier], usualRate*heavier
+	if w.nodes > 3 && !slices.Contains(w.workloads, "registers") { // only such clusters can move or sign them
+		w.workloads[0] = "registers"
 	}
 	return w
 }
@@ -87,10 +88,12 @@ func drawSettings(seed uint64) testcluster.Option {
 			testcluster.Learn(s)
 		}
 		if dice.IntN(3) == 0 && s.Nodes >= 4 {
-			s.Signed, s.RegisterReplicas = true, 4
+			signed(s)
 		}
 	}
 }
+
+func signed(s *message.Settings) { s.Signed, s.RegisterReplicas = true, 4 }
 
 // start starts a new cluster. More options override those of the world.
 func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.Option) *testcluster.Cluster {

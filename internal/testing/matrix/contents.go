@@ -1,0 +1,88 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"strings"
+
+	"dmalloc/client"
+)
+
+// checkSummary compares a snapshot's row in the listing with its contents.
+func (r *run) checkSummary(ctx context.Context, id string) error {
+	listed, missing := r.admin.FindSnapshot(ctx, id)
+	p, err := r.admin.Past(ctx, id)
+	if err = errors.Join(missing, err); err != nil {
+		return err
+	}
+	found := listed
+	found.Allocations, found.Size, found.Registers = 0, 0, 0
+	for a, failure := range p.Table(0) {
+		found.Allocations, found.Size, err = found.Allocations+1, found.Size+a.Size, errors.Join(err, failure)
+	}
+	for _, failure := range p.Registers() {
+		found.Registers, err = found.Registers+1, errors.Join(err, failure)
+	}
+	if err == nil && found != listed {
+		r.fail(untrue, "a snapshot is listed as %+v, but its contents give %+v", listed, found)
+	}
+	return err
+}
+
+// contents reads the allocations and keys of a snapshot.
+func (r *run) contents(ctx context.Context, id string) (*client.Past, map[string]string, error) {
+	p, err := r.admin.Past(ctx, id)
+	if err != nil {
+		return nil, nil, err
+	}
+	all := map[string]string{}
+	for a, failure := range p.Table(0) {
+		data := make([]byte, a.Size)
+		err = errors.Join(err, failure, p.ReadAt(data, a.Address))
+		all[a.Address.String()] = fmt.Sprint(a.Size, crc32.ChecksumIEEE(data))
+	}
+	for _, t := range p.Tables() {
+		if t.Pager != nil {
+			continue
+		}
+		for x, failure := range r.admin.TableRows(client.WithPast(ctx, p), t.Name, client.TableQuery{Values: true}) {
+			all[t.Name+"/"+x.Key], err = "="+string(x.Value), errors.Join(err, failure)
+		}
+	}
+	return p, all, err
+}
+
+// checkDiff compares what `snap diff` reports with a complete reading of both snapshots.
+func (r *run) checkDiff(ctx context.Context, a, b string) error {
+	from, before, err1 := r.contents(ctx, a)
+	to, after, err2 := r.contents(ctx, b)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	for c, err := range from.Diff(to) {
+		name := c.Name + "/" + c.Key
+		if err != nil {
+			return err
+		} else if c.Size > 0 {
+			name = c.Address.String()
+		} else if !strings.HasPrefix(c.Kind, "key_") {
+			continue
+		}
+		if before[name] == after[name] && before[name] != "" && c.Detail == "" {
+			r.fail(untrue, "the diff of snapshots %.8s and %.8s has %+v, which has not changed", a, b, c)
+		}
+		delete(before, name)
+		delete(after, name)
+	}
+	for _, side := range []map[string]string{before, after} {
+		for name := range side {
+			if before[name] != after[name] {
+				r.fail(untrue, "the diff of snapshots %.8s and %.8s lacks %s, which went from %.40q to %.40q", a, b, name, before[name], after[name])
+				return nil
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package matrix
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/testcluster"
+)
+
+// damageSnapshots flips a bit in each of a node's files of snapshot chunks. A check must repair them from the other copies.
+func damageSnapshots(r *run) {
+	r.snapshot()
+	defer r.load.Pause()()
+	r.awaitHealth()
+	id := r.running()[0]
+	r.fault("damage the snapshots of node %s", id)
+	r.Kill(id)
+	for _, path := range testcluster.Must[[]string](r.T)(filepath.Glob(filepath.Join(r.Dir(id), "snapshots", "*.blob"))) {
+		if data := testcluster.Must[[]byte](r.T)(os.ReadFile(path)); len(data) > 0 {
+			data[r.dice.IntN(len(data))] ^= 1
+			r.await("write "+path, func(context.Context) error { return os.WriteFile(path, data, 0o600) })
+		}
+	}
+	r.restart(id)
+	r.awaitHealth()
+	for id := range r.snapshotCopies() {
+		r.operate("repair snapshot "+id[:8], func(ctx context.Context) error { _, err := r.admin.CheckSnapshot(ctx, id); return unlessMissing(err) })
+	}
+}
+
+// lie has a replica of signed registers lie in every way. No other may be accused.
+func lie(r *run) {
+	id := r.running()[0]
+	for _, how := range shuffled(r.dice, []faults.Lie{faults.Old, faults.Other, faults.Split, faults.Silent}) {
+		r.fault("node %s lies: %s", id, how)
+		r.view(id).Lie = how
+		r.pass(time.Second)
+	}
+	r.endFaults()
+	time.Sleep(detection)
+	r.operate("forgive it", func(ctx context.Context) error {
+		_, err := r.admin.Forgive(ctx, id)
+		if liars, _ := r.admin.Liars(ctx); len(liars) > 0 {
+			return fmt.Errorf("node %s is accused: %s", liars[0].Node, liars[0].What)
+		}
+		return err
+	})
+}

@@ -1,0 +1,99 @@
+package matrix
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+const spanningName = "spanning"
+
+func canSpan(d *message.Directory) bool { return current(d) && len(d.Companies) > 3 }
+
+// spanCompanies allocates, uses and frees more than any company has. No workload can, because the others need space too.
+func spanCompanies(r *run) {
+	defer r.load.MayFill()()
+	defer r.withoutSnapshots()()
+	before, size := r.companies(), uint64(0)
+	for _, c := range before {
+		size = max(size, c.Room+4<<20)
+	}
+	for i := range 4 {
+		var a message.Allocation
+		r.command("allocate "+message.FormatSize(size), func(ctx context.Context, c *client.Conn) (err error) {
+			a, _, err = c.MakeBlock(ctx, size, client.MallocOptions{Name: spanningName})
+			return err
+		})
+		r.useBorder(a.Blocks[len(a.Blocks)-1].Address-message.PageSize-3, i == 0)
+		r.freeSpanning()
+		r.await("wait for the freed memory", func(context.Context) error {
+			for j, c := range r.companies()[:len(before)] {
+				if c.Used > before[j].Used+3<<20 {
+					return fmt.Errorf("company %s uses %d bytes, and used %d before", c.ID, c.Used, before[j].Used)
+				}
+			}
+			return nil
+		})
+	}
+}
+
+// useBorder writes and reads a range that has bytes in two companies, perhaps with a restore in between.
+func (r *run) useBorder(at message.Addr, restores bool) {
+	data := make([]byte, 3*message.PageSize)
+	r.expectBytes(at, data)
+	_, _ = rand.Read(data) // it cannot fail
+	atomic := r.dice.IntN(2) == 0
+	r.operate("write across companies", func(ctx context.Context) (err error) {
+		if atomic {
+			_, _, err = r.admin.Transact(ctx, client.Transaction{Do: []client.TxChange{{Kind: client.TxWrite, Address: at, Data: data}}})
+		} else {
+			_, err = r.admin.WriteAt(ctx, data, at)
+		}
+		return err
+	})
+	if restores {
+		s := r.snapshot()
+		r.freeSpanning()
+		r.restore(s)
+		r.snapshots = r.snapshots[:slices.Index(r.snapshots, s)] // a smaller heap could not restore them
+	}
+	r.expectBytes(at, data)
+}
+
+func (r *run) freeSpanning() {
+	r.command("free it", func(ctx context.Context, c *client.Conn) error {
+		a, err := c.Named(ctx, spanningName)
+		if message.CodeOf(err) == message.NotAllocated { // an earlier attempt has succeeded
+			return nil
+		} else if err != nil {
+			return err
+		}
+		return c.Free(ctx, a)
+	})
+}
+
+func (r *run) expectBytes(at message.Addr, want []byte) {
+	got := make([]byte, len(want))
+	r.await("read "+at.String(), func(ctx context.Context) error { return r.admin.ReadAt(ctx, got, at) })
+	if !bytes.Equal(got, want) {
+		r.fail(history.Defect, "the %d bytes at %s are not what was stored there", len(got), at)
+	}
+}
+
+// companies returns the usage of the heap's companies.
+func (r *run) companies() (all []client.Company) {
+	r.await("list the companies", func(ctx context.Context) (err error) {
+		all, err = r.admin.Companies(ctx)
+		if i := slices.IndexFunc(all, func(c client.Company) bool { return c.Leader == nil }); i >= 0 {
+			return fmt.Errorf("company %s has no leader", all[i].ID)
+		}
+		return err
+	})
+	return all[1:]
+}
