@@ -39,6 +39,7 @@ type request struct {
 	noKey  bool   // it takes no idempotency key
 	step   bool   // of a script, which needs its outcome
 	exempt bool   // from maxOpen, because it uses too many cells to find room in all
+	upload bool   // it stores chunks, and fails with Conflict if a restore or a recovery may have removed some
 
 	slow bool // it often goes through the slow client, which abandons some changes halfway
 	once bool // it has no key, and is not retried
@@ -254,6 +255,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 		(code == message.Conflict || code == message.Aborted) && !retry && !time.Now().Before(deadline): // hindered until its deadline
 		return a, err // it had no effect
 	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)), r.evicted(err):
+	case code == message.Conflict && q.upload && r.forgotten(q, op.Call): // see "Commands of many steps" in docs/design/snapshots.md
 	default:
 		r.find(history.Defect, "%s of %s (%s) failed with %s, which no fault explains: %v", q.name, q.cells[0].name, by, code, err)
 	}
