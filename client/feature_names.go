@@ -44,7 +44,7 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 			x, err = round.MallocWith(ctx, size, o)
 		}
 		code := message.CodeOf(err)
-		if err == nil || !idempotency.IsFinal(err) || code == message.TooOld {
+		if err == nil || !idempotency.IsCertain(err) {
 			return x, err == nil && a == 0, err
 		}
 		previous, refusal = a, err

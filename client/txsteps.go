@@ -76,7 +76,7 @@ func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	defer s.mu.Unlock()
 	maybe := r.sent || errors.As(r.err, new(laggingError))
 	if r.err == nil {
-		maybe = r.m.Status == message.Done || r.m.Status == message.TooOld || !idempotency.IsFinal(r.m.Err())
+		maybe = r.m.Status == message.Done || !idempotency.IsCertain(r.m.Err())
 		s.logged[c] = r.m.Index
 	}
 	s.maybeDecided = s.maybeDecided || maybe && op == message.CHANGE

@@ -85,7 +85,7 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 			won = got.Token
 			return outcome{Info: got}, err
 		})
-		if won != 0 && idempotency.IsFinal(err) && (first.Refused || first.Token != won) { // another attempt has answered otherwise
+		if won != 0 && idempotency.IsCertain(err) && (first.Refused || first.Token != won) { // another attempt has answered otherwise
 			a.abandon()
 		}
 	}
@@ -110,6 +110,11 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 			return a.won(reply.ChangeReply().Version, sent), nil
 		case message.CodeOf(err) == message.OutOfMemory:
 			return Info{}, a.noSpace(ctx, err)
+		case message.CodeOf(err) == message.TooOld: // the reply is gone, but the lock shows whether this request holds it
+			if r, failed := read(ctx, a.store, a.name); failed == nil && r.Token != 0 && r.request == a.request {
+				return a.won(r.Token, a.begin), nil
+			}
+			return Info{}, err
 		case err != nil:
 			if reply == nil && !a.keyed {
 				a.abandon()

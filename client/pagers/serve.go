@@ -104,7 +104,7 @@ func (p *Pager) Serve(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case idempotency.IsFinal(err) || message.CodeOf(err) == message.Canceled: // the connection was closed
+		case idempotency.IsCertain(err) || message.CodeOf(err) == message.Canceled: // the connection was closed
 			return err
 		}
 		p.cfg.Log.Warn("pager is not serving, and will try again", "error", err)
@@ -175,7 +175,7 @@ func (t *term) poll(ctx context.Context) error {
 		next.Watched = unreported[:min(len(unreported), paging.MaxIDs)]
 		b, err := t.client.PollPager(ctx, t.namespace, t.lock.Token(), next)
 		if err != nil {
-			if idempotency.IsFinal(err) || message.CodeOf(err) == message.Fenced {
+			if idempotency.IsCertain(err) || message.CodeOf(err) == message.Fenced {
 				return err
 			}
 			wait.Sleep(ctx, retryDelay)

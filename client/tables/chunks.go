@@ -162,7 +162,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 			_ = deleteChunks(cleanup, st, s, &m)
 		case err == nil:
 			_ = deleteUnreferencedChunks(ctx, st, s, stored, &m)
-		case idempotency.IsFinal(err): // otherwise the manifest may still be committed
+		case idempotency.IsCertain(err): // otherwise the manifest may still be committed
 			_ = deleteUnreferencedChunks(cleanup, st, s, stored, &m)
 		}
 	}()

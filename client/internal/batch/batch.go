@@ -88,10 +88,10 @@ func (p *Plan[C]) Run(ctx context.Context, c C, rounds func() [][]int) error {
 	})
 }
 
-// postpone fails the later rounds if an element of this round has no final outcome. That element may still be applied, by a delayed
+// postpone fails the later rounds if an element of this round has an unknown outcome. That element may still be applied, by a delayed
 // message or by a retry, and would then overtake them.
 func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
-	at := slices.IndexFunc(round, func(i int) bool { return !idempotency.IsFinal(p.Errors[i]) })
+	at := slices.IndexFunc(round, func(i int) bool { return !idempotency.IsCertain(p.Errors[i]) })
 	if at < 0 {
 		return false
 	}

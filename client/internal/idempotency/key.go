@@ -107,3 +107,7 @@ func IsFinal(err error) bool {
 	}
 	return true
 }
+
+// IsCertain is IsFinal for a caller that acts on the outcome. TooOld ends a request, but leaves its outcome unknown, and a new request
+// may succeed.
+func IsCertain(err error) bool { return IsFinal(err) && message.CodeOf(err) != message.TooOld }

@@ -86,6 +86,15 @@ def test_renewal_outlasts_the_ttl_and_a_hung_node(cluster, proxy, name):
     assert not [thread for thread in threading.enumerate() if thread.name == "dmalloc-lock"]
 
 
+def test_renewal_outlasts_too_old(proxied, proxy, name, monkeypatch):
+    monkeypatch.setattr(dmalloc.locks, "_CLOCK_CHECK", 0.01)
+    with proxied.lock(name, LONG) as lock:
+        proxy.intercept = lambda request: refusal(409, "too_old") if request.method == "PUT" else None
+        monkeypatch.setattr(dmalloc.locks, "_RENEW", 0)
+        eventually(lambda: not lock.held or sum(r.method == "PUT" for r in proxy.requests) >= 2)
+        assert lock.held
+
+
 @pytest.mark.parametrize("cause", ["broken", "unreachable"])
 def test_the_renewer_reports_a_loss(proxied, proxy, name, cause):
     lost = threading.Event()

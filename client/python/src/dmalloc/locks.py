@@ -242,6 +242,8 @@ class Lock:
                 continue
             try:
                 self._renew(hold, self._transport.with_timeout(_TRUST * self.ttl - age))
+            except TooOld:  # it concerns only that request
+                hold.ended.wait(backoff(0))
             except Error as error:
                 hold.loss = "it has expired or was broken" if isinstance(error, Fenced) else str(error)
         if hold.ended.is_set():

@@ -29,7 +29,9 @@ _THREADS = 1024  # the most calls that the cluster keeps open; more than 32 only
 _MAX_WATCHED = 1000  # in one poll
 _CALL_TIMEOUT = 10.0
 _WRITES = ("put", "edit", "delete")
-_TEMPORARY = (errors.Fenced, errors.Taken, errors.Unavailable, errors.Timeout, errors.Busy, errors.OutcomeUnknown)
+_TEMPORARY = (
+    errors.Fenced, errors.Taken, errors.Unavailable, errors.Timeout, errors.Busy, errors.OutcomeUnknown, errors.TooOld
+)
 
 
 class NoDocument(Exception):

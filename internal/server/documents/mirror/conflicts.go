@@ -55,7 +55,8 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 			e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: d.Entries[i].ID}})
 		}
 		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry})
-		if _, err = heap.EditDocument(ctx, name, e, client.AnyVersion); err == nil || rest == 0 || len(d.Entries) == 0 || message.CodeOf(err).HTTPStatus() >= 500 {
+		_, err = heap.EditDocument(ctx, name, e, client.AnyVersion)
+		if code := message.CodeOf(err); err == nil || rest == 0 || len(d.Entries) == 0 || code == message.TooOld || code.HTTPStatus() >= 500 {
 			return err
 		}
 	}

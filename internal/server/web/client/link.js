@@ -29,7 +29,7 @@ class Refusal extends Error {
     super(message);
     this.code = code;
     /** Whether another node, or the same one later, would say the same. */
-    this.final = status === 507 || (status < 500 && ![408, 425, 429].includes(status));
+    this.final = status === 507 || (status < 500 && ![408, 425, 429].includes(status) && code !== "too_old");
     /** Whether it concerns namespaces, each of which has its own error, and not the whole link. */
     this.scoped = false;
   }
