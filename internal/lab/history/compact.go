@@ -43,7 +43,7 @@ func asWrite(o Op, expiring bool) (write Op, ok bool) {
 	write = Op{Do: Write, Arg: o.Arg, Expires: o.Expires, Call: o.Call, Return: o.Return, Via: "stands for earlier calls"}
 	if o.Do == Read {
 		write.Arg = o.Got
-		return write, !expiring && !o.Blind && o.Torn == ""
+		return write, (!expiring || o.Got == 0) && !o.Blind && o.Torn == ""
 	}
 	return write, !o.Unknown && (o.Do == Write || o.Swapped)
 }

@@ -73,6 +73,9 @@ func (s *orderSearch) extend(p prefix) {
 		}
 		s.steps++
 		for _, state := range p.apply(s.ops[n], s.expiring) {
+			if len(s.restores) == 0 {
+				state.saved = nil // each snapshot would copy it
+			}
 			s.push(prefix{state, p.due, slices.Concat(p.open[:i], p.open[i+1:])})
 		}
 	}
