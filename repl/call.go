@@ -144,6 +144,7 @@ func (s *Shell) RunQuietly(ctx context.Context, c *Call, line string) error {
 		return err
 	}
 	cmd.options = append(cmd.options, option{name: yesOption})
+	defer c.Progress.Set("%s", c.Progress.current()) // what the line reports is stale once it has ended
 	_, err = (&Call{Command: cmd, Ctx: ctx, sh: s, Progress: c.Progress}).run()
 	return err
 }

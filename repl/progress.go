@@ -47,6 +47,12 @@ func (m *Progress) Set(format string, args ...any) {
 	m.text = fmt.Sprintf(format, args...)
 }
 
+func (m *Progress) current() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.text
+}
+
 // Step is Set for a stage that the user should not miss, such as those of `revive`. Without a terminal it also prints a line.
 func (m *Progress) Step(text string) {
 	m.Set("%s", text)

@@ -117,14 +117,15 @@ func (s *snapshotWorkload) read(ctx context.Context, id string) (past SnapshotRe
 	}
 }
 
-// readWorkloads adds what each acknowledged snapshot holds to the workloads' histories. It retries, as read does.
+// readWorkloads adds what each acknowledged snapshot holds to the workloads' histories. It retries, as read does. An
+// interrupted drill skips the rest.
 func (s *snapshotWorkload) readWorkloads(ctx context.Context) {
 	for _, x := range s.taken {
 		for begin := time.Now(); ; wait.Sleep(ctx, pollInterval) {
 			attempt, cancel := context.WithTimeout(ctx, s.cfg.HealTimeout)
 			err := s.load.set.CheckSnapshot(attempt, s.load.heap, x.id, x.saved)
 			cancel()
-			if err == nil || message.CodeOf(err) == message.Missing && s.mayBeGone(x.began.UnixMilli()) {
+			if err == nil || ctx.Err() != nil || message.CodeOf(err) == message.Missing && s.mayBeGone(x.began.UnixMilli()) {
 				break
 			}
 			if time.Since(begin) > s.cfg.RecoveryTimeout {

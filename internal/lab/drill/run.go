@@ -74,6 +74,9 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	}
 	r.found = append(r.found, r.mapped.finishLocks(ctx)...)
 	r.finishLoad(ctx, say)
+	if ctx.Err() != nil {
+		r.found = append(r.found, history.Finding{Check: history.Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
+	}
 	r.runFinalCheck(ctx, evidence, say)
 	evidence.Losses = watch(ctx)
 	evidence.History = r.rec.History()
@@ -254,9 +257,6 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	if play.Err() != nil && ctx.Err() == nil {
 		say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
 	}
-	if ctx.Err() != nil {
-		r.found = append(r.found, history.Finding{Check: history.Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
-	}
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout+commandTimeout)
 	defer cancel()
 	if r.command != nil {
@@ -265,6 +265,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	say("healing")
 	r.player.healAll(heal)
 	r.rec.Heal()
+	say("waiting for the cluster to recover")
 	whole, cancelWhole := context.WithTimeout(heal, r.cfg.HealTimeout)
 	defer cancelWhole()
 	if err := awaitHealthy(whole, r.cluster.View, r.healthyPolls()); err != nil {
@@ -306,7 +307,7 @@ func (r *run) finishLoad(ctx context.Context, say func(string)) {
 	}
 	say("checking the workloads")
 	if r.snaps != nil {
-		r.snaps.readWorkloads(context.WithoutCancel(ctx))
+		r.snaps.readWorkloads(ctx)
 	}
 	r.found = append(r.found, r.load.finish(ctx)...)
 	if r.load.probes != nil {
