@@ -47,6 +47,7 @@ func TestWorkloadsFindBrokenGuaranteesOfTheHTTPAPI(t *testing.T) {
 		{"a job outlives its removal", "jobs", "^DELETE /v1/jobs/", "", "{}", history.Unexpected},
 		{"a snapshot outlives its removal", "snapshots", "^DELETE /v1/snapshots/", "", "{}", history.Unexpected},
 		{"a busy document loses its entries", "busy document", "^GET /v1/documents/.*/w-", "", "{}", history.Unexpected},
+		{"no watcher is told of an edit", "documents", "^PATCH ", "", "{}", history.Lost},
 		{"any token renews a lock", "locks", "^PUT /v1/locks/", "", "{}", history.NotLinear},
 		{"a listing has half of a transaction", "rows", "values=true", "", `{"keys":[{"key":"r00-00","value":"1000"}]}`, history.NotLinear},
 		{"a full heap refuses a deletion", "expiry", "^DELETE ", "", full, history.Defect},

@@ -3,6 +3,7 @@ package workload
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"time"
@@ -66,16 +67,29 @@ func putDocument(r *run, c *cell, _ *rand.Rand) *request {
 		viaHTTP: to("PUT /v1/documents/%s", r.path(c)).with(`{"entries":[{"n":%d}]}`, v)}
 }
 
-// appendEntry inserts an entry without an ID, so a second execution would insert a second one.
+// appendEntry inserts an entry without an ID, so a second execution would insert a second one. An edit of a permanent document has
+// an ID, which the watchers must receive.
 func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
-	v := r.value()
+	v, id, field := r.value(), "", ""
+	if c.permanent {
+		id = fmt.Sprint("edit", v)
+		field = fmt.Sprintf(`"changes_id":%q,`, id)
+	}
+	answered := func(err error) reply {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if err == nil && c.permanent {
+			c.edits = append(c.edits, id)
+		}
+		return reply{}
+	}
 	return &request{name: "insert an entry", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: v, Blind: true},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			insert := client.DocumentChange{Kind: client.DocumentInsert, Entry: client.DocumentEntry{Body: message.JSON(entry{v})}}
-			_, err := h.EditDocument(ctx, r.path(c), &client.DocumentEdit{Changes: []client.DocumentChange{insert}}, client.AnyVersion)
-			return reply{}, err
+			_, err := h.EditDocument(ctx, r.path(c), &client.DocumentEdit{ID: id, Changes: []client.DocumentChange{insert}}, client.AnyVersion)
+			return answered(err), err
 		},
-		viaHTTP: to("PATCH /v1/documents/%s", r.path(c)).with(`{"changes":[["+",0,{"n":%d}]]}`, v)}
+		viaHTTP: to("PATCH /v1/documents/%s", r.path(c)).with(`{%s"changes":[["+",0,{"n":%d}]]}`, field, v).reading(func(*response) reply { return answered(nil) })}
 }
 
 func dropDocument(r *run, c *cell, _ *rand.Rand) *request {

@@ -112,10 +112,11 @@ type cell struct {
 	roams     bool   // it depends on more than the company that stores it now
 
 	// Set.mu guards these.
-	ops  []history.Op
-	open int         // requests in progress
-	seen observation // the latest, for conditional requests
-	bulk bulkState
+	ops   []history.Op
+	open  int         // requests in progress
+	seen  observation // the latest, for conditional requests
+	bulk  bulkState
+	edits []string // the IDs of the acknowledged inserts into a permanent document
 }
 
 // observation is what a reply has shown of a cell.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -35,6 +36,8 @@ type watcher struct {
 	contents map[string]string // by key or document: its value or its hash
 	last     map[string]event  // a removal has the version that it removed
 	position string            // at which a watch of keys resumes
+	told     map[string]bool   // by the ID of an edit
+	behind   map[string]bool   // by document: it may have missed more edits than a document remembers
 }
 
 // event is what both kinds of watches report through both kinds of clients.
@@ -42,6 +45,7 @@ type event struct {
 	kind, name, content, position string
 	version                       uint64
 	stale                         bool // the node says that it may be, as a replica that is catching up does after a reconnection
+	edits                         []string
 }
 
 // watch runs a watcher until the workload ends. follow returns when a connection has ended.
@@ -49,7 +53,7 @@ func (r *run) watch(name string, follow func(*watcher, *rand.Rand)) {
 	if name == httpWatcher && r.cfg.URLs == nil {
 		return
 	}
-	w := &watcher{name: name, contents: map[string]string{}, last: map[string]event{}}
+	w := &watcher{name: name, contents: map[string]string{}, last: map[string]event{}, told: map[string]bool{}, behind: map[string]bool{}}
 	dice := rand.New(rand.NewPCG(r.cfg.Seed, uint64(len(r.watchers))))
 	r.watchers = append(r.watchers, w)
 	r.servers.Go(func() {
@@ -80,6 +84,12 @@ func (e event) gone() bool {
 // apply updates the copy, and says how the event contradicts the last one, if it does.
 func (w *watcher) apply(e event) (wrong string) {
 	w.position = cmp.Or(e.position, w.position)
+	if len(e.edits) == document.HistoryLen && !w.told[e.edits[0]] {
+		w.behind[e.name] = true
+	}
+	for _, id := range e.edits {
+		w.told[id] = true
+	}
 	last := w.last[e.name]
 	switch e.kind {
 	case client.WatchReset:
@@ -101,7 +111,7 @@ func watchKeys(r *run) {
 	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
 		for e, err := range r.heaps[0].WatchTable(r.serving, r.object, client.WatchOptions{Resume: w.position}) {
 			if err == nil {
-				r.receive(w, event{e.Kind, e.Row.Key, string(e.Row.Value), e.Position, e.Row.Version, false})
+				r.receive(w, event{e.Kind, e.Row.Key, string(e.Row.Value), e.Position, e.Row.Version, false, nil})
 			} else if r.serving.Err() == nil {
 				r.find(history.Defect, "the watch ended: %v", err)
 			}
@@ -133,7 +143,7 @@ func watchDocuments(r *run) {
 					r.find(history.Lost, "the changes from version %d of %s do not give version %d", e.From, e.Name, e.Rev)
 				}
 			}
-			r.receive(w, event{kind: e.Kind, name: e.Name, content: e.Hash, version: e.Rev})
+			r.receive(w, event{kind: e.Kind, name: e.Name, content: e.Hash, version: e.Rev, edits: e.Edits})
 			return nil
 		})
 		if r.serving.Err() == nil {
@@ -181,9 +191,10 @@ func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
 			Value           json.RawMessage
 			Version, Rev    number
 			Fresh           *bool
+			Edits           []string
 		}
 		if json.Unmarshal([]byte(fields["data"]), &x) == nil { // a key has one field of each pair, and a document the other
-			r.receive(w, event{fields["event"], x.Key + x.Name, string(x.Value) + x.Hash, fields["id"], uint64(x.Version + x.Rev), x.Fresh != nil && !*x.Fresh})
+			r.receive(w, event{fields["event"], x.Key + x.Name, string(x.Value) + x.Hash, fields["id"], uint64(x.Version + x.Rev), x.Fresh != nil && !*x.Fresh, x.Edits})
 		}
 		if fields["event"] == client.WatchReady {
 			r.tally("watches", 1)
@@ -209,8 +220,21 @@ func (r *run) awaitWatchers(ctx context.Context) {
 			return err
 		}); err != nil {
 			r.find(history.Lost, "the %s did not reach the final state: %v", w.name, err)
+		} else if missed := r.missedEdits(w); missed != nil && !r.rolledBack(0) {
+			r.find(history.Lost, "the %s was never told of the acknowledged %s", w.name, strings.Join(missed, ", "))
 		}
 	}
+}
+
+func (r *run) missedEdits(w *watcher) (missed []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range r.cells {
+		if i := slices.IndexFunc(c.edits, func(id string) bool { return !w.told[id] }); i >= 0 && !w.behind[r.path(c)] {
+			missed = append(missed, c.edits[i]+" of "+c.name)
+		}
+	}
+	return missed
 }
 
 // contents reads what a watcher's copy should be.
