@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -89,15 +90,15 @@ type Config struct {
 
 // WithDefaults fills in the defaults and validates the configuration.
 func (c Config) WithDefaults() (Config, error) {
-	c.Clients, c.Rate = or(c.Clients, 4), or(c.Rate, 200)
-	c.Timeout, c.HealTimeout, c.RecoveryTimeout = or(c.Timeout, 4*time.Second), or(c.HealTimeout, time.Minute), or(c.RecoveryTimeout, 10*time.Second)
-	c.Registers = or(c.Registers, 0xd000_0000_0000_0000|c.Seed<<20&0x0fff_ffff_fff0_0000)
+	c.Clients, c.Rate = cmp.Or(c.Clients, 4), cmp.Or(c.Rate, 200)
+	c.Timeout, c.HealTimeout, c.RecoveryTimeout = cmp.Or(c.Timeout, 4*time.Second), cmp.Or(c.HealTimeout, time.Minute), cmp.Or(c.RecoveryTimeout, 10*time.Second)
+	c.Registers = cmp.Or(c.Registers, 0xd000_0000_0000_0000|c.Seed<<20&0x0fff_ffff_fff0_0000)
 	if c.Script != nil {
-		c.Length = or(c.Length, scriptDuration(c.Script))
+		c.Length = cmp.Or(c.Length, scriptDuration(c.Script))
 	}
-	c.Length = or(c.Length, 30*time.Second)
-	c.CheckTimeout = or(c.CheckTimeout, max(time.Minute, c.Length/4))
-	c.MaxCalls = or(c.MaxCalls, int(min(maxDefaultCalls, max(minDefaultCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients+c.Mapped)))))
+	c.Length = cmp.Or(c.Length, 30*time.Second)
+	c.CheckTimeout = cmp.Or(c.CheckTimeout, max(time.Minute, c.Length/4))
+	c.MaxCalls = cmp.Or(c.MaxCalls, int(min(maxDefaultCalls, max(minDefaultCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients+c.Mapped)))))
 	if c.Kinds == nil {
 		c.Kinds = DefaultKinds()
 		if c.plan().Minority() < 1 {
@@ -108,7 +109,7 @@ func (c Config) WithDefaults() (Config, error) {
 		c.IDs = firstNodes(c.Nodes)
 	}
 	if n := len(c.IDs); n > 0 {
-		c.Next = or(c.Next, c.IDs[n-1]+1)
+		c.Next = cmp.Or(c.Next, c.IDs[n-1]+1)
 	}
 	switch {
 	case c.Nodes < 1 || c.Companies < 0 || len(c.IDs) != c.Nodes:
@@ -126,14 +127,6 @@ const (
 	minDefaultCalls = 1_000_000
 	maxDefaultCalls = 8_000_000
 )
-
-func or[T comparable](v, otherwise T) T {
-	var zero T
-	if v == zero {
-		return otherwise
-	}
-	return v
-}
 
 func (c Config) plan() Plan {
 	return Plan{Seed: c.Seed, Length: c.Length, Nodes: c.Nodes, Replicas: c.Replicas, Liars: c.Liars, Companies: c.Companies, Kinds: c.Kinds, Pace: c.Pace, ReplaceAfter: c.ReplaceAfter}

@@ -173,7 +173,7 @@ func Tolerance(owners, keepers int, isSigned bool) (replicas, liars int) {
 		liars = signed.MaxFaulty(keepers)
 		keepers = 2*liars + 1 // the size of a majority-based group that tolerates as many failures
 	}
-	return min(owners, or(keepers, owners)), liars
+	return min(owners, cmp.Or(keepers, owners)), liars
 }
 
 // maxFaulty returns how many nodes may be out or lie at once (DRILL2). A lying node still serves its companies.

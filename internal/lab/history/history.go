@@ -146,12 +146,6 @@ func (o Op) String() string {
 		fmt.Fprintf(&b, "node %s writes back %s", o.Holder, o.Key)
 	case Hold:
 		fmt.Fprintf(&b, "node %s acquires a lease on %s", o.Holder, o.Key)
-	case Save:
-		b.WriteString("snapshot")
-	case Restore:
-		b.WriteString("restore")
-	case Discard:
-		return "may lose earlier changes"
 	case Loss:
 		return fmt.Sprintf("node %s may lose its cached writes to %s", o.Holder, o.Key)
 	}
