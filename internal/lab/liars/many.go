@@ -2,7 +2,8 @@ package liars
 
 import (
 	"context"
-	"sync"
+
+	"dmalloc/internal/lab/sim/engine"
 )
 
 // Totals are the sums over many histories.
@@ -13,36 +14,18 @@ type Totals struct {
 
 // Many simulates count histories, starting at cfg.Seed, and stops once one fails. progress may be nil; calls to it are serialized.
 func Many(ctx context.Context, cfg Config, count uint64, workers int, progress func(Totals)) (Totals, error) {
-	var (
-		mu    sync.Mutex // guards total and next
-		total Totals
-		next  uint64
-		wg    sync.WaitGroup
-	)
-	take := func() (c Config, more bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		c = cfg
-		c.Seed += next
-		if more = next < count && total.Failed == nil && ctx.Err() == nil; more {
-			next++
+	var total Totals
+	engine.Play(ctx, cfg.Seed, count, workers, func(seed uint64) Result {
+		c := cfg
+		c.Seed = seed
+		return Run(c)
+	}, func(r Result) bool {
+		total.add(&r)
+		if progress != nil && total.Histories%100 == 0 {
+			progress(total)
 		}
-		return c, more
-	}
-	for range max(workers, 1) {
-		wg.Go(func() {
-			for c, more := take(); more; c, more = take() {
-				r := Run(c)
-				mu.Lock()
-				total.add(&r)
-				if progress != nil && total.Histories%100 == 0 {
-					progress(total)
-				}
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
+		return total.Failed == nil
+	})
 	if f := total.Failed; f != nil {
 		f.Config.Tell = true
 		*f = Run(f.Config)

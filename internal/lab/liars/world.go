@@ -1,7 +1,6 @@
 package liars
 
 import (
-	"container/heap"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/lab/sim/engine"
 	"dmalloc/message"
 )
 
@@ -52,34 +52,12 @@ func verify(k message.PublicKey, d signed.Digest, s signed.Signature) bool {
 	return key(k).Sign(d) == s
 }
 
-// event is an action scheduled at a simulated time.
-type event struct {
-	at, order int
-	do        func()
-}
-
-type eventQueue []event
-
-func (a eventQueue) Len() int      { return len(a) }
-func (a eventQueue) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
-func (a *eventQueue) Push(x any)   { *a = append(*a, x.(event)) }
-
-func (a eventQueue) Less(i, j int) bool {
-	return a[i].at < a[j].at || a[i].at == a[j].at && a[i].order < a[j].order
-}
-
-func (a *eventQueue) Pop() any {
-	last := (*a)[len(*a)-1]
-	*a = (*a)[:len(*a)-1]
-	return last
-}
-
 type world struct {
 	Result
 	rng    *rand.Rand
 	now    int
 	events int
-	queue  eventQueue
+	queue  engine.Queue
 
 	directory *directory.State
 	trust     *signed.Trust // the newest
@@ -210,7 +188,7 @@ func (w *world) nonce() (n signed.Nonce) {
 
 func (w *world) after(ticks int, do func()) {
 	w.events++
-	heap.Push(&w.queue, event{w.now + ticks, w.events, do})
+	w.queue.Push(int64(w.now+ticks), do)
 }
 
 // deliver delivers a message promptly, late, twice or never.
@@ -229,9 +207,9 @@ func (w *world) deliver(arrive func()) {
 // play runs events until none remain or a check fails.
 func (w *world) play() {
 	for len(w.queue) > 0 && w.Err == nil {
-		e := heap.Pop(&w.queue).(event)
-		w.now = e.at
-		e.do()
+		at, do := w.queue.Pop()
+		w.now = int(at)
+		do()
 	}
 }
 

@@ -51,7 +51,7 @@ func (w *world) audit() {
 	}
 	final := map[*cell]uint64{}
 	for _, x := range w.shared {
-		c.cell(x, record{about: x.name, client: c.name, kind: opRead}, finishTimeout/2)
+		c.cell(x, record{about: x.name, kind: opRead}, finishTimeout/2)
 		if !rest("the final read") {
 			return
 		}
@@ -83,7 +83,8 @@ func (w *world) audit() {
 		}
 	}
 	if w.faults&Documents != 0 {
-		if w.closeDoc(c); !rest("removing the document") {
+		c.dropKeys(w.doc.company, c.begin(nil), documentKey, []byte(reserveKey))
+		if !rest("removing the document") {
 			return
 		}
 	}
@@ -102,14 +103,21 @@ func (w *world) audit() {
 	w.freeAll(c, rest)
 }
 
+// dropKeys removes keys of a company, and then calls end.
+func (c *client) dropKeys(id message.CompanyID, end func(), keys ...[]byte) {
+	m := message.New(message.CHANGE)
+	for _, key := range keys {
+		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: key})
+	}
+	c.s.do(id, m, noTimeout, func(*message.Message, bool) { end() })
+}
+
 // drainTime is longer than an abandoned request can stay in flight.
 const drainTime = 4_000
 
 // drain lets abandoned requests arrive. A MALLOC takes effect when it is applied, even if its client gave up long before.
 func (w *world) drain() bool {
-	over := false
-	w.after(drainTime, func() { over = true })
-	return w.run(func() bool { return over }) && w.run(w.clusterIdle)
+	return w.runUntil(w.now+drainTime) && w.run(w.clusterIdle)
 }
 
 // freeAll frees the allocations that clients hold and those of unanswered mallocs. No others may exist (SIM5).
@@ -148,10 +156,7 @@ func (w *world) freeAll(c *client, rest func(string) bool) {
 // liveExtents lists the allocations in all companies. The cluster must be idle.
 func (w *world) liveExtents() (all []company.Extent) {
 	for _, g := range w.groups[1:] {
-		for _, o := range g.owners {
-			if o.defunct() {
-				continue
-			}
+		for o := range g.replicas {
 			for _, x := range o.heap.Extents(0, 1<<20) {
 				if x.State == message.Allocated {
 					all = append(all, x)
@@ -178,10 +183,7 @@ func (w *world) allocationAt(x company.Extent) *allocation {
 func (w *world) checkSameState() {
 	for _, g := range w.groups {
 		var first []byte
-		for _, o := range g.owners {
-			if o.defunct() {
-				continue
-			}
+		for o := range g.replicas {
 			var b bytes.Buffer
 			var err error
 			if g.id == 0 {
@@ -208,10 +210,7 @@ func (w *world) checkSameState() {
 func (w *world) checkEmpty() {
 	for _, g := range w.groups[1:] {
 		first := ""
-		for _, o := range g.owners {
-			if o.defunct() {
-				continue
-			}
+		for o := range g.replicas {
 			if s := o.heap.Status(); s.Used != 0 || s.Count != 0 || len(o.heap.Extents(0, 1)) > 0 {
 				w.fail("SIM5", w.companyName(g.id), "everything was freed, but node %s still has %d bytes in %d allocations of company %s", o.n.id, s.Used, s.Count, g.id)
 			}

@@ -58,11 +58,7 @@ func (w *world) openBank() bool {
 			word := &account{number: len(w.bank.accounts), company: id, at: a.Address}
 			key := &account{number: word.number + 1, company: id, key: []byte{'k', byte(id)}}
 			w.bank.accounts = append(w.bank.accounts, word, key)
-			first := message.New(message.CHANGE)
-			for _, x := range w.bank.accounts[word.number:] {
-				change := x.set(0, initialBalance)
-				first.Data = message.AppendItem(first.Data, &change)
-			}
+			first := withItems(message.CHANGE, word.set(0, initialBalance), key.set(0, initialBalance))
 			s.do(id, first, noTimeout, func(a *message.Message, _ bool) {
 				if a.Status != message.Done {
 					w.fail("SIM9", aboutBank, "cannot open the accounts in company %s: %s", id, a.Text)
@@ -77,13 +73,9 @@ func (w *world) openBank() bool {
 // closeBank removes the keys. The words are freed with the other allocations.
 func (w *world) closeBank(c *client) {
 	for _, x := range w.bank.accounts {
-		if x.at != 0 {
-			continue
+		if x.at == 0 {
+			c.dropKeys(x.company, c.begin(nil), x.key)
 		}
-		m := message.New(message.CHANGE)
-		m.Data = message.AppendItem(nil, &message.Item{Kind: message.DropKey, Key: x.key})
-		end := c.begin(nil)
-		c.s.do(x.company, m, noTimeout, func(*message.Message, bool) { end() })
 	}
 }
 
@@ -109,9 +101,7 @@ func (x *account) read() *message.Message {
 		m.Address = x.at
 		return m
 	}
-	m := message.New(message.GET)
-	m.Data = x.key
-	return m
+	return getKey(x.key)
 }
 
 // concerns reports whether a message is about the bank.

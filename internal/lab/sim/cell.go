@@ -102,7 +102,7 @@ func (c *client) useCell(x *cell) {
 		c.useOwn()
 		return
 	}
-	r := record{about: x.name, client: c.name, kind: opRead}
+	r := record{about: x.name, kind: opRead}
 	switch d := w.rng.IntN(6); {
 	case d < 2:
 	case x.counter:

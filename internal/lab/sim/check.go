@@ -25,7 +25,6 @@ const (
 // it may take effect at any time after its call, or not at all.
 type record struct {
 	about     string // the word, counter or register
-	client    string
 	kind      opKind
 	old, in   uint64
 	out       uint64 // the value read; for swaps and adds, the previous value
@@ -51,11 +50,7 @@ func (r record) String() string {
 	switch {
 	case r.ret == 0:
 		return r.describe() + " (outcome unknown)"
-	case r.kind == opWrite, r.kind == opRevert:
-		return r.describe() + ", done"
-	case r.kind == opSwap && !r.yes:
-		return fmt.Sprintf("%s, which held %d", r.describe(), r.out)
-	case r.kind == opSwap:
+	case r.kind == opWrite, r.kind == opRevert, r.kind == opSwap && r.yes:
 		return r.describe() + ", done"
 	}
 	return fmt.Sprintf("%s, which held %d", r.describe(), r.out)
@@ -78,18 +73,12 @@ const checkTimeout = 20 * time.Second
 // checkLinearizable checks each word, counter and register (SIM1, SIM2). It uses one thread, so that a history has the same cost on
 // any machine.
 func (w *world) checkLinearizable() {
-	parts := map[string][]*record{}
-	for i := range w.history {
-		r := &w.history[i]
-		parts[r.about] = append(parts[r.about], r)
+	parts := map[string][]history.Op{}
+	for _, r := range w.history {
+		parts[r.about] = append(parts[r.about], r.op())
 	}
-	var ops []history.Op
 	for _, name := range slices.Sorted(maps.Keys(parts)) {
-		ops = ops[:0]
-		for _, r := range parts[name] {
-			ops = append(ops, r.op())
-		}
-		if got := history.CheckCell(ops, checkTimeout); got != history.Legal {
+		if got := history.CheckCell(parts[name], checkTimeout); got != history.Legal {
 			check := "SIM2"
 			if name[0] == 'r' {
 				check = "SIM1"

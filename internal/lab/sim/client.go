@@ -137,7 +137,7 @@ func (c *client) useRegister() {
 // register writes value to a register, or reads the register if value is 0.
 func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	w := c.w
-	r := record{about: id.String(), client: c.name, kind: opRead, call: w.stamp()}
+	r := record{about: id.String(), kind: opRead, call: w.stamp()}
 	if value != 0 {
 		r.kind, r.in = opWrite, value
 	}
@@ -210,9 +210,7 @@ func (c *client) allocate(size uint64) {
 	w := c.w
 	c.allocCount++
 	name := fmt.Sprintf("%s's allocation %d", c.name, c.allocCount)
-	if w.cfg.Tell {
-		w.say(name, "%s requests %d bytes", c.name, size)
-	}
+	w.say(name, "%s requests %d bytes", c.name, size)
 	end := c.begin(func() { w.lostMallocs = append(w.lostMallocs, &allocation{size: size}) })
 	c.malloc(size, c.timeout(), func(h *allocation) {
 		if h != nil {
@@ -325,7 +323,7 @@ func (c *client) writeEdge(h *allocation, which int) {
 		case a.Status != message.Done:
 			w.fail("SIM9", h.name, "%s wrote to %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
 		default:
-			e.value, e.written = value, true
+			e.value = value
 		}
 		end()
 	})

@@ -129,9 +129,7 @@ func (v *device) change() {
 	if is := docText(v.copy.shown()); is != want {
 		w.fail("SIM20", aboutDocument, "%s should show %s after its edit, but shows %s", v.name, want, is)
 	}
-	if w.cfg.Tell {
-		w.say(aboutDocument, "%s has %s", v.name, want)
-	}
+	w.say(aboutDocument, "%s has %s", v.name, want)
 }
 
 // send sends the pending edit. Without a reply it is sent again later with the same ID, possibly by a new session.
@@ -151,9 +149,7 @@ func (v *device) send() {
 	}
 	v.unackedID = id
 	m := editMessage(e)
-	if w.cfg.Tell {
-		w.say(aboutDocument, "%s sends edit %s, based on version %d", v.name, e.ID, e.Rev)
-	}
+	w.say(aboutDocument, "%s sends edit %s, based on version %d", v.name, e.ID, e.Rev)
 	w.ops++
 	v.s.do(v.doc.company, m, 40+w.rng.Int64N(editTimeout), func(a *message.Message, _ bool) {
 		v.sending = false
@@ -179,10 +175,8 @@ func (v *device) send() {
 
 // editMessage returns the CHANGE request for an edit.
 func editMessage(e *document.Edit) *message.Message {
-	m := message.New(message.CHANGE)
-	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: goneKey})
-	m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.EditKey, Key: documentKey, Value: 1, Data: document.AppendEdit(nil, e)})
-	return m
+	return withItems(message.CHANGE, message.Item{Kind: message.CheckKey, Key: goneKey},
+		message.Item{Kind: message.EditKey, Key: documentKey, Value: 1, Data: document.AppendEdit(nil, e)})
 }
 
 // answered handles the reply to edit id. The cluster knows the edit as sentID, which differs only with a planted bug.
@@ -210,10 +204,8 @@ func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 
 // recoverReply substitutes the current document for the reply to an edit whose conflict report is no longer available.
 func (v *device) recoverReply(id, sentID string) {
-	m := message.New(message.GET)
-	m.Data = documentKey
 	v.sending = true
-	v.s.do(v.doc.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
+	v.s.do(v.doc.company, getKey(documentKey), backgroundTimeout, func(a *message.Message, _ bool) {
 		if v.sending = false; a == nil || a.Status != message.Done {
 			return
 		}
@@ -315,10 +307,8 @@ func (v *device) drive() {
 
 // read fetches the document for the Board or, if c is nil, for the device's own copy.
 func (v *device) read(c *watch.Copy) {
-	m := message.New(message.GET)
-	m.Data = documentKey
 	q := v.s
-	v.s.do(v.doc.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
+	v.s.do(v.doc.company, getKey(documentKey), backgroundTimeout, func(a *message.Message, _ bool) {
 		var s *watch.State
 		switch {
 		case a == nil:
@@ -349,15 +339,12 @@ func (v *device) read(c *watch.Copy) {
 
 // check asks whether the document has changed.
 func (v *device) check(k watch.Check) {
-	first := message.New(message.GET)
-	first.Data = goneKey
-	v.s.do(v.doc.company, first, backgroundTimeout, func(now *message.Message, _ bool) {
+	v.s.do(v.doc.company, getKey(goneKey), backgroundTimeout, func(now *message.Message, _ bool) {
 		if now == nil {
 			v.board.Unchecked(k)
 			return
 		}
-		m := message.New(message.LOOK)
-		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: documentKey, Value: k.Rev})
+		m := withItems(message.LOOK, message.Item{Kind: message.CheckKey, Key: documentKey, Value: k.Rev})
 		v.s.do(v.doc.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
 			if a == nil {
 				v.board.Unchecked(k)
@@ -385,9 +372,7 @@ func (v *device) onEvent(e *watch.Event) {
 		w.fail("SIM19", aboutDocument, "%s was notified of version %d after version %d", v.name, e.State.Rev, v.rev)
 	}
 	w.count(statDeviceNotified)
-	if w.cfg.Tell {
-		w.say(aboutDocument, "%s is notified of version %d", v.name, e.State.Rev)
-	}
+	w.say(aboutDocument, "%s is notified of version %d", v.name, e.State.Rev)
 	v.rev, v.hash = e.State.Rev, e.Hash
 	v.updateCopy(e)
 }

@@ -31,7 +31,6 @@ type editedDoc struct {
 type note struct {
 	id                string
 	inserted, removed outcome // notApplied means not requested
-	edit              []byte
 }
 
 // maxEditsPerDoc is fewer edits than a document remembers, so that each can be resent at any time.
@@ -48,10 +47,8 @@ func (w *world) openEdits() {
 }
 
 // editMessage returns a CHANGE that edits the document.
-func (p *editedDoc) editMessage(edit []byte) *message.Message {
-	m := message.New(message.CHANGE)
-	m.Data = message.AppendItem(nil, &message.Item{Kind: message.EditKey, Key: p.key, Data: edit})
-	return m
+func (p *editedDoc) editMessage(e *document.Edit) *message.Message {
+	return withItems(message.CHANGE, message.Item{Kind: message.EditKey, Key: p.key, Data: document.AppendEdit(nil, e)})
 }
 
 // concerns reports whether a message is about one of the documents.
@@ -87,10 +84,9 @@ func (c *client) useEdits() {
 		e.Changes = []document.Change{{Kind: document.Insert, Entry: document.Entry{ID: n.id, Sig: "s"}}}
 	}
 	removes := n.removed == maybeApplied
-	n.edit = document.AppendEdit(nil, e)
 	seen := p.version
 	end := c.begin(nil)
-	c.s.do(p.company, p.editMessage(n.edit), c.timeout(), func(a *message.Message, _ bool) {
+	c.s.do(p.company, p.editMessage(e), c.timeout(), func(a *message.Message, _ bool) {
 		if a == nil {
 			w.unknown++
 		} else if a.Status == message.Done {
@@ -119,7 +115,7 @@ func (w *world) resendEdit(p *editedDoc, e *document.Edit) {
 		if w.cfg.planted == newEditOnRetry {
 			again.ID += "'"
 		}
-		w.newSession("somebody").do(p.company, p.editMessage(document.AppendEdit(nil, &again)), 1_000, func(a *message.Message, _ bool) {
+		w.newSession("somebody").do(p.company, p.editMessage(&again), 1_000, func(a *message.Message, _ bool) {
 			if a == nil || a.Status != message.Done {
 				return
 			}
@@ -135,14 +131,10 @@ func (w *world) resendEdit(p *editedDoc, e *document.Edit) {
 // checkEdits compares the documents with the acknowledged edits (SIM16), and removes them.
 func (w *world) checkEdits(c *client) {
 	for _, p := range w.edits.docs {
-		m := message.New(message.GET)
-		m.Data = p.key
 		end := c.begin(nil)
-		c.s.do(p.company, m, noTimeout, func(a *message.Message, _ bool) {
+		c.s.do(p.company, getKey(p.key), noTimeout, func(a *message.Message, _ bool) {
 			w.checkEditedDoc(p, a)
-			drop := message.New(message.CHANGE)
-			drop.Data = message.AppendItem(nil, &message.Item{Kind: message.DropKey, Key: p.key})
-			c.s.do(p.company, drop, noTimeout, func(*message.Message, bool) { end() })
+			c.dropKeys(p.company, end, p.key)
 		})
 	}
 }

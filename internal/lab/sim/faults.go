@@ -193,10 +193,7 @@ func (w *world) clusterIdle() bool {
 		if slices.ContainsFunc(d.Companies[i].Owners, func(o message.Owner) bool { return o.Joining }) {
 			return false
 		}
-		for _, o := range g.owners {
-			if o.defunct() {
-				continue
-			}
+		for o := range g.replicas {
 			if !o.up() || o.applied < g.length() || len(o.queue)+len(o.inFlight) > 0 || o.heap != nil && len(o.heap.Pending()) > 0 {
 				return false
 			}

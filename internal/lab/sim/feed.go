@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"strconv"
 
 	"dmalloc/internal/core/company"
@@ -36,12 +37,7 @@ func (o *owner) feedSince(cursor uint64) (rows []message.FeedRow, next uint64, l
 // findEdit parses a CHANGE and returns the index of its edit, or -1.
 func findEdit(data []byte) (items []message.Item, at int) {
 	items, _ = message.ParseItems(data)
-	for i := range items {
-		if items[i].Kind == message.EditKey {
-			return items, i
-		}
-	}
-	return items, -1
+	return items, slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.EditKey })
 }
 
 // withUniqueEditID implements a planted bug: it gives the edit in a CHANGE a different ID in each entry.
@@ -56,11 +52,7 @@ func withUniqueEditID(data []byte, index uint64) []byte {
 	}
 	e.ID += "/" + strconv.FormatUint(index, 10)
 	items[at].Data = document.AppendEdit(nil, e)
-	var b []byte
-	for i := range items {
-		b = message.AppendItem(b, &items[i])
-	}
-	return b
+	return withItems(message.CHANGE, items...).Data
 }
 
 // acknowledgeEdit implements a planted bug: it answers an edit from the owner's local state, before the log has it.
@@ -72,9 +64,7 @@ func (o *owner) acknowledgeEdit(q *request) {
 	if at < 0 {
 		return
 	}
-	m := message.New(message.GET)
-	m.Data = items[at].Key
-	is := o.heap.Read(m)
+	is := o.heap.Read(getKey(items[at].Key))
 	if _, report, err := document.Merge(is.Data, is.GetReply().Version, items[at].Data); err == nil {
 		a := q.m.Answer(message.Done, "")
 		a.Data = report

@@ -6,7 +6,6 @@ import (
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -120,9 +119,7 @@ func (g *group) lead(o *owner) {
 	w.count(statElected)
 	g.term++
 	w.trace(1, uint64(w.now), uint64(g.id), g.term, uint64(g.leader.n.id))
-	if w.cfg.Tell {
-		w.say(aboutLeaders, "node %s is elected leader of company %s in term %d", g.leader.n.id, g.id, g.term)
-	}
+	w.say(aboutLeaders, "node %s is elected leader of company %s in term %d", g.leader.n.id, g.id, g.term)
 	for _, o := range g.owners {
 		if o.up() && o.follows() {
 			o.learnLeader(g.leader, g.term)
@@ -145,9 +142,7 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 			return
 		}
 		w.after(20+w.rng.Int64N(20), func() { g.arrive(o, boot, b, try+1) })
-	case b.Term != g.term && !w.has(Deposed):
-		g.lose(b, "its proposer is no longer the leader")
-	case b.Term != g.term && w.oneIn(2):
+	case b.Term != g.term && (!w.has(Deposed) || w.oneIn(2)):
 		g.lose(b, "its proposer is no longer the leader")
 	default:
 		if b.Term != g.term {
@@ -254,9 +249,4 @@ func (g *group) about(m *message.Message) string {
 		return aboutLeaders
 	}
 	return g.w.subject(g.id, m)
-}
-
-// allMembers returns the register replicas that appear in any of the groups.
-func allMembers(groups [][]message.Member) []message.Member {
-	return registers.Groups(groups).Members()
 }

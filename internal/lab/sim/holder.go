@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"time"
@@ -21,7 +22,7 @@ type holder struct {
 	n         *node
 	cache     *cache.Cache
 	session   uint64
-	maxIndex  []uint64                               // by company: the highest log index in any reply
+	maxIndex  map[message.CompanyID]uint64           // the highest log index in any reply
 	running   map[requestID][]func(*message.Message) // duplicates that wait for the reply to a running request
 	tried     map[requestID]bool                     // requests that could be cached, and whether they were
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
@@ -51,7 +52,7 @@ type pendingSync struct {
 func (n *node) leaseHolder() *holder {
 	if n.holder == nil {
 		n.holder = &holder{n: n, cache: cache.New(1 << 20), session: n.session(), running: map[requestID][]func(*message.Message){},
-			tried: map[requestID]bool{}, released: map[message.CompanyID]map[uint64]bool{}}
+			tried: map[requestID]bool{}, released: map[message.CompanyID]map[uint64]bool{}, maxIndex: map[message.CompanyID]uint64{}}
 	}
 	return n.holder
 }
@@ -75,9 +76,6 @@ func (h *holder) clock() time.Duration {
 }
 
 func (h *holder) observeIndex(id message.CompanyID, a *message.Message) {
-	for len(h.maxIndex) <= int(id) {
-		h.maxIndex = append(h.maxIndex, 0)
-	}
 	if a != nil {
 		h.maxIndex[id] = max(h.maxIndex[id], a.Index)
 	}
@@ -149,9 +147,7 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseR
 		}
 		w.count(statLeaseUsed)
 		w.trace(8, uint64(w.now), uint64(n.id), a.Token)
-		if w.cfg.Tell {
-			w.say(w.leaseSubject(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms", n.id, mode, x.company, a.Token, a.Length)
-		}
+		w.say(w.leaseSubject(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms", n.id, mode, x.company, a.Token, a.Length)
 		h.relabel(l)
 		w.checkLeaseExclusion(n, l)
 	})
@@ -209,19 +205,11 @@ func unavailable(m *message.Message) *message.Message { return m.Answer(message.
 func (h *holder) read(x *cell, m *message.Message, reply func(*message.Message)) {
 	h.readCached(m, func(a *message.Message) {
 		if a != nil {
-			h.n.w.count(statCacheRead)
 			reply(a)
 			return
 		}
 		h.fill(x, func() {
-			h.readCached(m, func(a *message.Message) {
-				if a == nil {
-					a = unavailable(m)
-				} else {
-					h.n.w.count(statCacheRead)
-				}
-				reply(a)
-			})
+			h.readCached(m, func(a *message.Message) { reply(cmp.Or(a, unavailable(m))) })
 		})
 	})
 }
@@ -240,6 +228,7 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 			end(nil)
 			return
 		}
+		w.count(statCacheRead)
 		a := m.Answer(message.Done, "")
 		a.Address, a.Size, a.Data = m.Address, m.Size, data
 		end(a)
@@ -297,10 +286,7 @@ func (h *holder) fill(x *cell, end func()) {
 
 // onRevoke handles REVOKE. It calls gone once the lease is no longer used and never will be (LEASE15).
 func (n *node) onRevoke(l message.Lease, gone func()) {
-	if n.holder == nil {
-		n.leaseHolder() // a holder is needed to remember the revoked token
-	}
-	n.holder.relinquish(l, gone)
+	n.leaseHolder().relinquish(l, gone) // a holder is needed to remember the revoked token
 }
 
 func (h *holder) relinquish(l message.Lease, gone func()) {
@@ -320,26 +306,12 @@ func (h *holder) relinquish(l message.Lease, gone func()) {
 
 // finishPending completes the releases and syncs whose data is no longer dirty.
 func (h *holder) finishPending() {
-	kept := h.releasing[:0]
-	var out []pendingRelease
-	for _, x := range h.releasing {
-		if h.cache.Gone(x.l) {
-			out = append(out, x)
-		} else {
-			kept = append(kept, x)
-		}
-	}
-	h.releasing = kept
-	for _, x := range out {
+	for _, x := range extract(&h.releasing, func(x pendingRelease) bool { return h.cache.Gone(x.l) }) {
 		h.recordReleased(x.l)
 		x.gone()
 	}
-	for i := 0; i < len(h.syncing); i++ {
-		if s := h.syncing[i]; h.cache.Unwritten(s.x.at, 8) == 0 {
-			h.syncing = slices.Delete(h.syncing, i, i+1)
-			h.synced(s)
-			i--
-		}
+	for _, s := range extract(&h.syncing, func(s pendingSync) bool { return h.cache.Unwritten(s.x.at, 8) == 0 }) {
+		h.synced(s)
 	}
 }
 

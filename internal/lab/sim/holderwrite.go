@@ -59,7 +59,6 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 				end(unavailable(m))
 				return
 			}
-			h.observeIndex(x.company, nil)
 			before := h.maxIndex[x.company]
 			q := *m
 			q.Token = u.Token
@@ -133,11 +132,11 @@ func resultBytes(m, a *message.Message) []byte {
 
 // flush writes pieces back, and tells end whether all succeeded.
 func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
-	open, all := len(pieces), true
-	if open == 0 {
+	if len(pieces) == 0 {
 		end(true)
 		return
 	}
+	done := gather(len(pieces), end)
 	for _, p := range pieces {
 		q := message.New(message.WRITE)
 		q.Address, q.Size, q.Data, q.Token, q.Txn = p.Address, uint64(len(p.Data)), p.Data, p.Token, p.Txn
@@ -159,16 +158,12 @@ func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 				outcome = cache.Unknown
 			case a.Status != message.Done:
 				outcome = cache.Fenced
-			}
-			if outcome == cache.Written {
+			default:
 				h.n.w.count(statWrittenBack)
 			}
 			h.recordLosses(h.cache.Flushed(p, outcome))
 			h.finishPending()
-			all = all && outcome == cache.Written
-			if open--; open == 0 {
-				end(all)
-			}
+			done(outcome == cache.Written)
 		})
 	}
 }

@@ -32,9 +32,7 @@ func (c *client) useLease() {
 	exclusive := w.oneIn(2)
 	back := exclusive && w.has(Back) && !w.oneIn(4)
 	all, length := w.oneIn(6), uint64(200+w.rng.Int64N(3000))
-	if w.cfg.Tell {
-		w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, back, length)
-	}
+	w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, back, length)
 	x.leaseNode, c.focus, c.leased = id, 6, x
 	w.sendTo(id, func(n *node) {
 		if !w.faultFree {

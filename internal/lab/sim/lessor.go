@@ -119,9 +119,7 @@ func (o *owner) revoke(l leases.Lease) {
 	w := o.g.w
 	w.count(statLeaseRevoked)
 	shown := l.Message(o.g.id, o.g.id.Base())
-	if w.cfg.Tell {
-		w.say(w.leaseSubject(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d", o.n.id, o.g.id, l.Node, l.Token)
-	}
+	w.say(w.leaseSubject(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d", o.n.id, o.g.id, l.Node, l.Token)
 	w.sendTo(l.Node, func(n *node) {
 		n.onRevoke(shown, func() {
 			w.sendTo(o.n.id, func(*node) {

@@ -40,17 +40,15 @@ type allocation struct {
 
 // edgeWord is what a client wrote to the first or last 8 bytes of its allocation.
 type edgeWord struct {
-	value   uint64
-	tried   []uint64 // every value that it tried to write
-	maybe   []uint64 // those with an unknown outcome
-	written bool
+	value uint64
+	tried []uint64 // every value that it tried to write
+	maybe []uint64 // those with an unknown outcome
 }
 
 // malloc allocates size bytes. It passes nil to end if the allocation failed or its outcome is unknown.
-func (c *client) malloc(size uint64, timeout int64, end func(*allocation)) *mallocCall {
+func (c *client) malloc(size uint64, timeout int64, end func(*allocation)) {
 	m := &mallocCall{c: c, s: c.s, size: size, until: c.w.now + timeout, end: end}
 	m.next()
-	return m
 }
 
 func (m *mallocCall) timeout() int64 { return m.until - m.c.w.now }
@@ -186,11 +184,7 @@ func (m *mallocCall) abort() {
 			return
 		default:
 			m.c.w.count(statSpanAborted)
-			for _, b := range m.blocks[1:] {
-				q := message.New(message.ABORT)
-				q.Txn = m.txn
-				m.s.do(b.Company, q, 400, func(*message.Message, bool) {})
-			}
+			m.s.sendAll(message.ABORT, m.txn, companiesOf(m.blocks[1:]), 400, func(bool) {})
 		}
 		m.s.finished(m.txn.Seq)
 		if m.retry && !m.unknown && m.try < 5 {

@@ -2,7 +2,8 @@ package sim
 
 import (
 	"context"
-	"sync"
+
+	"dmalloc/internal/lab/sim/engine"
 )
 
 // Totals sums up many histories.
@@ -22,41 +23,18 @@ const progressEvery = 256 // histories
 // stops at the first failure, or when ctx ends, and then returns the context's error if there is one. If progress is not nil, it is
 // called periodically with the totals so far, never concurrently.
 func Many(ctx context.Context, base Config, n uint64, workers int, progress func(Totals)) (Totals, error) {
-	var (
-		mu    sync.Mutex
-		wg    sync.WaitGroup
-		total Totals
-		next  uint64 // number of histories started
-	)
-	take := func() (uint64, bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		if next >= n || total.Failed != nil || ctx.Err() != nil {
-			return 0, false
+	var total Totals
+	engine.Play(ctx, base.Seed, n, workers, func(seed uint64) Result {
+		c := base
+		c.Seed = seed
+		return play(c)
+	}, func(r Result) bool {
+		total.add(r)
+		if progress != nil && total.Histories%progressEvery == 0 {
+			progress(total)
 		}
-		next++
-		return base.Seed + next - 1, true
-	}
-	for range max(workers, 1) {
-		wg.Go(func() {
-			for {
-				seed, ok := take()
-				if !ok {
-					return
-				}
-				c := base
-				c.Seed = seed
-				r := play(c)
-				mu.Lock()
-				total.add(r)
-				if progress != nil && total.Histories%progressEvery == 0 {
-					progress(total)
-				}
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
+		return total.Failed == nil
+	})
 	if total.Failed != nil {
 		shrunk := Shrink(ctx, total.Failed.Config)
 		total.Failed = &shrunk

@@ -145,9 +145,7 @@ func (n *node) proposeChange(o *owner) {
 		m.Data = message.JSON(c.Nodes)
 		message.Set(m, message.RegChangeRequest{Planned: true, Epoch: c.Epoch})
 	}
-	if w.cfg.Tell {
-		w.say("", "node %s, which leads the directory, plans %s %s%d", n.id, c.Op, m.Data, m.Value)
-	}
+	w.say("", "node %s, which leads the directory, plans %s %s%d", n.id, c.Op, m.Data, m.Value)
 	n.planning = true
 	n.self.do(0, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		n.planning = false
@@ -266,17 +264,8 @@ func (g *group) remove(replica uint64) {
 			g.w.count(statOwnerRemoved)
 		}
 	}
-	live := 0
-	all := 0
-	for _, o := range g.owners {
-		if o.voting {
-			all++
-			if !o.lost {
-				live++
-			}
-		}
-	}
-	if live <= all/2 {
+	dead, all := g.deadVoters()
+	if live := all - dead; live <= all/2 {
 		g.w.fail("SIM12", "", "company %s: only %d of its %d voters still have their disks after replica %d was removed", g.id, live, all, replica)
 	}
 }
@@ -320,4 +309,13 @@ func (n *node) applyAssignments() {
 // lists it. Its node may not know yet.
 func (o *owner) defunct() bool {
 	return o.lost || o.removed || !o.follows() && o.g.w.directory().Company(o.g.id).Owner(o.replica) == nil
+}
+
+// replicas yields the owners that are not defunct.
+func (g *group) replicas(yield func(*owner) bool) {
+	for _, o := range g.owners {
+		if !o.defunct() && !yield(o) {
+			return
+		}
+	}
 }

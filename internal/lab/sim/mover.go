@@ -107,9 +107,7 @@ func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 			m.copies = append(m.copies, registers.NewCopy(registers.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}))
 		}
 	}
-	if w.cfg.Tell {
-		w.say(aboutRegisters, "node %s has fenced epoch %d with %v and copies %d registers", m.n.id, m.config.Epoch, m.listed, len(m.copies))
-	}
+	w.say(aboutRegisters, "node %s has fenced epoch %d with %v and copies %d registers", m.n.id, m.config.Epoch, m.listed, len(m.copies))
 	for _, o := range m.copies {
 		m.send(o.Start())
 	}
@@ -152,9 +150,7 @@ func (m *registerMover) finishIfCopied() {
 		return
 	}
 	m.done = true
-	if w := m.n.w; w.cfg.Tell {
-		w.say(aboutRegisters, "node %s has copied the registers that move in epoch %d", m.n.id, m.config.Epoch)
-	}
+	m.n.w.say(aboutRegisters, "node %s has copied the registers that move in epoch %d", m.n.id, m.config.Epoch)
 	done := message.New(message.REGDONE)
 	done.Value = m.config.Epoch
 	m.n.self.do(0, done, backgroundTimeout, func(a *message.Message, _ bool) {

@@ -228,9 +228,7 @@ func (w *world) changeRegisterMembers() {
 	}
 	m := message.New(message.REGCHANGE)
 	m.Data = message.JSON(nodes)
-	if w.cfg.Tell {
-		w.say(aboutRegisters, "the admin moves the registers to nodes %v", nodes)
-	}
+	w.say(aboutRegisters, "the admin moves the registers to nodes %v", nodes)
 	w.admin.do(0, m, backgroundTimeout, func(*message.Message, bool) {})
 }
 

@@ -329,9 +329,7 @@ func (o *owner) takeSnapshot() {
 // installSnapshot loads a snapshot from the leader, whose log does not reach back far enough.
 func (o *owner) installSnapshot(from *owner) {
 	o.g.w.count(statSnapshotInstalled)
-	if o.g.w.cfg.Tell {
-		o.g.w.say(aboutLeaders, "node %s installs the Raft snapshot from node %s for company %s at entry %d", o.n.id, from.n.id, o.g.id, from.applied)
-	}
+	o.g.w.say(aboutLeaders, "node %s installs the Raft snapshot from node %s for company %s at entry %d", o.n.id, from.n.id, o.g.id, from.applied)
 	if o.g.id == 0 {
 		o.dirSnapshot = from.dir.Snapshot()
 	} else {
@@ -391,11 +389,8 @@ func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 		return b
 	}
 	term, _, _ := o.heap.Leader()
-	alias := uint8(0)
-	switch {
-	case planted == forgetAnswers, planted == forgetChange, planted == editForgotten:
-		alias = uint8(index / aliasEvery)
-	case planted == applyDeposedTwice && b.Term >= term:
+	alias := uint8(index / aliasEvery)
+	if planted == applyDeposedTwice && b.Term >= term {
 		return b
 	}
 	c := *b

@@ -10,11 +10,7 @@ func (o *owner) read(q request) {
 		q.reply(o.notLeader(q.m))
 		return
 	}
-	if w.cfg.planted == staleRead {
-		q.reply(o.answer(q.m))
-		return
-	}
-	if w.cfg.planted == removedCounts && o.removed {
+	if w.cfg.planted == staleRead || w.cfg.planted == removedCounts && o.removed {
 		q.reply(o.answer(q.m))
 		return
 	}
@@ -33,17 +29,7 @@ func (o *owner) read(q request) {
 
 // serveReads answers the reads whose index has been applied.
 func (o *owner) serveReads() {
-	kept := o.readers[:0]
-	ready := []pendingRead(nil)
-	for _, r := range o.readers {
-		if r.index <= o.applied {
-			ready = append(ready, r)
-		} else {
-			kept = append(kept, r)
-		}
-	}
-	o.readers = kept
-	for _, r := range ready {
+	for _, r := range extract(&o.readers, func(r pendingRead) bool { return r.index <= o.applied }) {
 		r.reply(o.answer(r.m))
 	}
 }

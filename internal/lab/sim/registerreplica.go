@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"slices"
 
 	"dmalloc/internal/core/registers"
@@ -9,7 +10,6 @@ import (
 
 // storedRegister is a replica's copy of one register.
 type storedRegister struct {
-	id    message.RegisterID
 	tag   message.Tag
 	value []byte
 }
@@ -21,7 +21,7 @@ type storedRegister struct {
 type registerReplica struct {
 	n       *node
 	replica registers.Replica
-	disk    []storedRegister // sorted by register ID
+	disk    map[message.RegisterID]storedRegister
 	pending []pendingPut
 	syncing bool
 }
@@ -33,14 +33,14 @@ type pendingPut struct {
 }
 
 func newRegisterReplica(n *node, self message.Member, c message.Registers) *registerReplica {
-	return &registerReplica{n: n, replica: registers.Replica{Self: self, Config: c.Clone()}}
+	return &registerReplica{n: n, replica: registers.Replica{Self: self, Config: c.Clone()}, disk: map[message.RegisterID]storedRegister{}}
 }
 
 // stop discards what is not on disk.
 func (k *registerReplica) stop() { k.pending, k.syncing = nil, false }
 
 // forget loses the disk but keeps the member's identity. Only a planted bug does that.
-func (k *registerReplica) forget() { k.disk = nil }
+func (k *registerReplica) forget() { clear(k.disk) }
 
 // adopt installs a newer configuration. Some time after a membership change completes, the replica deletes the registers that it no
 // longer stores.
@@ -49,9 +49,7 @@ func (k *registerReplica) adopt(c message.Registers) {
 		return
 	}
 	w := k.n.w
-	if w.cfg.Tell {
-		w.say(aboutRegisters, "register replica %s adopts epoch %d", k.replica.Self, c.Epoch)
-	}
+	w.say(aboutRegisters, "register replica %s adopts epoch %d", k.replica.Self, c.Epoch)
 	if len(c.Next) == 0 {
 		k.n.later(100+w.rng.Int64N(200), k.sweep)
 	}
@@ -62,28 +60,9 @@ func (k *registerReplica) sweep() {
 	if len(c.Next) > 0 {
 		return
 	}
-	k.disk = slices.DeleteFunc(k.disk, func(x storedRegister) bool {
-		return !slices.Contains(allMembers(k.n.w.replicasOf(c, x.id)), k.replica.Self)
+	maps.DeleteFunc(k.disk, func(id message.RegisterID, _ storedRegister) bool {
+		return !slices.Contains(registers.Groups(k.n.w.replicasOf(c, id)).Members(), k.replica.Self)
 	})
-}
-
-func (k *registerReplica) find(id message.RegisterID) (int, bool) {
-	return slices.BinarySearchFunc(k.disk, id, func(x storedRegister, id message.RegisterID) int {
-		switch {
-		case x.id.Less(id):
-			return -1
-		case id.Less(x.id):
-			return 1
-		}
-		return 0
-	})
-}
-
-func (k *registerReplica) get(id message.RegisterID) storedRegister {
-	if i, ok := k.find(id); ok {
-		return k.disk[i]
-	}
-	return storedRegister{id: id}
 }
 
 // handle serves a request.
@@ -93,7 +72,7 @@ func (k *registerReplica) handle(q registers.Request, reply func(registers.Reply
 	judge := k.replicaFor(q)
 	switch judge.Decide(q) {
 	case registers.Show:
-		x := k.get(q.Register)
+		x := k.disk[q.Register]
 		reply(judge.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
 	case registers.Store:
 		k.pending = append(k.pending, pendingPut{q, reply})
@@ -129,27 +108,25 @@ func (k *registerReplica) sync() {
 	pending := k.pending
 	k.pending, k.syncing = nil, false
 	for _, p := range pending {
-		i, ok := k.find(p.q.Register)
-		x := storedRegister{p.q.Register, p.q.Tag, p.q.Value}
-		switch {
-		case !ok:
-			k.disk = slices.Insert(k.disk, i, x)
-		case x.tag.Compare(k.disk[i].tag) > 0:
-			k.disk[i] = x
+		id := p.q.Register
+		if had, ok := k.disk[id]; !ok || p.q.Tag.Compare(had.tag) > 0 {
+			k.disk[id] = storedRegister{p.q.Tag, p.q.Value}
 		}
 		if w := k.n.w; w.cfg.Tell {
-			x = k.get(x.id)
-			w.say(x.id.String(), "register replica %s received tag %s and has value %d with tag %s on disk", k.replica.Self, p.q.Tag, decodeWord(x.value), x.tag)
+			x := k.disk[id]
+			w.say(id.String(), "register replica %s received tag %s and has value %d with tag %s on disk", k.replica.Self, p.q.Tag, decodeWord(x.value), x.tag)
 		}
 		p.reply(k.replicaFor(p.q).Acknowledged(p.q))
 	}
 }
 
-// list returns the registers on disk.
+// list returns the registers on disk, in order.
 func (k *registerReplica) list() []registers.Entry {
 	var rows []registers.Entry
-	for _, x := range k.disk {
-		rows = append(rows, registers.Entry{Register: x.id, Tag: x.tag, Size: uint64(len(x.value))})
+	for i := range numRegisters {
+		if x, ok := k.disk[registerAt(i)]; ok {
+			rows = append(rows, registers.Entry{Register: registerAt(i), Tag: x.tag, Size: uint64(len(x.value))})
+		}
 	}
 	return rows
 }

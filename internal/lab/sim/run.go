@@ -97,10 +97,7 @@ func (w *world) pendingWork() string {
 				return fmt.Sprintf("replica %d on node %s is joining company %d", o.Replica, o.Node, i)
 			}
 		}
-		for _, o := range g.owners {
-			if o.defunct() {
-				continue
-			}
+		for o := range g.replicas {
 			if o.applied < g.length() {
 				return fmt.Sprintf("node %s has applied %d of %d entries of company %d", o.n.id, o.applied, g.length(), i)
 			}

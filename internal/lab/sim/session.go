@@ -31,12 +31,7 @@ type session struct {
 }
 
 func (w *world) newSession(name string) *session {
-	s := &session{w: w, name: name, id: w.newClientID(), leaders: make([]message.NodeID, len(w.plan.Companies)),
-		config: w.plan.Registers, dir: w.plan}
-	for i := range s.leaders {
-		s.leaders[i] = message.NoNode
-	}
-	return s
+	return &session{w: w, name: name, id: w.newClientID(), config: w.plan.Registers, dir: w.plan}
 }
 
 // close crashes the session. Its pending calls never complete.
@@ -77,10 +72,8 @@ type call struct {
 }
 
 // do sends a request and retries until the timeout. A logged request keeps its sequence number in all attempts.
-func (s *session) do(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) *call {
-	c := s.newCall(company, m, timeout, end)
-	c.attempt(s.leader(company))
-	return c
+func (s *session) do(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) {
+	s.newCall(company, m, timeout, end).attempt(s.leader(company))
 }
 
 // newCall creates the call for a request.
@@ -262,4 +255,31 @@ func (s *session) refreshDirectory() {
 			}
 		})
 	})
+}
+
+// getKey returns the request that reads a key.
+func getKey(key []byte) *message.Message {
+	m := message.New(message.GET)
+	m.Data = key
+	return m
+}
+
+// withItems returns a CHANGE or a LOOK.
+func withItems(op message.Op, items ...message.Item) *message.Message {
+	m := message.New(op)
+	for i := range items {
+		m.Data = message.AppendItem(m.Data, &items[i])
+	}
+	return m
+}
+
+// gather returns the function that each of n concurrent steps calls when it ends. The last call tells end whether all succeeded.
+func gather(n int, end func(all bool)) func(ok bool) {
+	all := true
+	return func(ok bool) {
+		all = all && ok
+		if n--; n == 0 {
+			end(all)
+		}
+	}
 }

@@ -62,8 +62,7 @@ func (w *world) openDoc() bool {
 		return true
 	}
 	d.company = message.CompanyID(1 + w.rng.IntN(len(w.plan.Companies)-1))
-	m := message.New(message.CHANGE)
-	m.Data = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte(reserveKey), Data: []byte{1}})
+	m := withItems(message.CHANGE, message.Item{Kind: message.SetKey, Key: []byte(reserveKey), Data: []byte{1}})
 	open := false
 	w.newSession("the document's setup client").do(d.company, m, noTimeout, func(a *message.Message, _ bool) {
 		if open = true; a.Status != message.Done {
@@ -151,16 +150,6 @@ func docText(d *document.Document) string {
 		b = append(append(append(append(b, ' '), e.ID...), ':'), e.Sig...)
 	}
 	return string(b)
-}
-
-// closeDoc removes the document.
-func (w *world) closeDoc(c *client) {
-	m := message.New(message.CHANGE)
-	for _, key := range [][]byte{documentKey, []byte(reserveKey)} {
-		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: key})
-	}
-	end := c.begin(nil)
-	c.s.do(w.doc.company, m, noTimeout, func(*message.Message, bool) { end() })
 }
 
 // onApply checks and records an entry's changes to the document.

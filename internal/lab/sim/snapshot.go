@@ -104,15 +104,10 @@ func (a *snapshotWorkload) take() {
 		a.scheduleTake()
 	}
 	if a.w.cfg.planted == cutEarly { // cut each company as soon as it is held, without waiting for the others
-		left, good := len(a.words), true
+		captured := gather(len(a.words), done)
 		for _, at := range a.words {
 			a.step(at, token, message.SnapHold, func(ok bool) {
-				a.step(at, token, message.SnapCapture, func(also bool) {
-					good = good && ok && also
-					if left--; left == 0 {
-						done(good)
-					}
-				})
+				a.step(at, token, message.SnapCapture, func(also bool) { captured(ok && also) })
 			})
 		}
 		return
@@ -134,18 +129,13 @@ func (a *snapshotWorkload) take() {
 
 // all runs a step in all companies.
 func (a *snapshotWorkload) all(token, step uint64, end func(ok bool)) {
-	left, good := len(a.words), true
-	if left == 0 {
+	if len(a.words) == 0 {
 		end(false)
 		return
 	}
+	done := gather(len(a.words), end)
 	for _, at := range a.words {
-		a.step(at, token, step, func(ok bool) {
-			good = good && ok
-			if left--; left == 0 {
-				end(good)
-			}
-		})
+		a.step(at, token, step, done)
 	}
 }
 

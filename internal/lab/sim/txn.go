@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"slices"
 
 	"dmalloc/internal/lab/history"
@@ -174,38 +175,29 @@ func (d *bankTxn) onRead(i int, r *message.Message) {
 	d.read(i + 1)
 }
 
-// sendAll sends an operation whose only argument is the transaction ID to each of the companies.
-func (d *bankTxn) sendAll(op message.Op, txn message.Txn, to []message.CompanyID, end func(ok bool)) {
-	d.s.sendAll(op, txn, to, max(d.timeout(), 100), end)
-}
-
 // groupByCompany groups the checks and changes by company, and reports whether there are any changes.
 func (d *bankTxn) groupByCompany() (changes bool) {
-	d.parts, d.order = map[message.CompanyID][]byte{}, nil
+	d.parts = map[message.CompanyID][]byte{}
+	add := func(id message.CompanyID, x message.Item) { d.parts[id] = message.AppendItem(d.parts[id], &x) }
 	for _, a := range d.ops {
-		id := a.x.company
-		if d.parts[id] == nil {
-			d.order = append(d.order, id)
-		}
 		if a.reads {
-			x := a.x.check(a.saw, a.version)
-			d.parts[id] = message.AppendItem(d.parts[id], &x)
+			add(a.x.company, a.x.check(a.saw, a.version))
 		}
 		if a.add != 0 {
-			x := a.x.set(a.saw, a.add)
-			d.parts[id] = message.AppendItem(d.parts[id], &x)
+			add(a.x.company, a.x.set(a.saw, a.add))
 			changes = true
 		}
 	}
-	items, companies := d.allocs.items()
-	for i, id := range companies {
-		if d.parts[id] == nil {
-			d.order = append(d.order, id)
-		}
-		d.parts[id] = message.AppendItem(d.parts[id], &items[i])
+	if h := d.allocs.allocated; h != nil {
+		add(h.blocks[0].Company, message.Item{Kind: message.TakeBlock, Of: d.allocs.reservation, Address: h.at, Size: h.size})
+		changes = true
 	}
-	slices.Sort(d.order)
-	return changes || len(items) > 0
+	if h := d.allocs.freed; h != nil {
+		add(h.blocks[0].Company, message.Item{Kind: message.FreeBlock, Address: h.at, Size: h.size})
+		changes = true
+	}
+	d.order = slices.Sorted(maps.Keys(d.parts))
+	return changes
 }
 
 func (d *bankTxn) commit() {
@@ -251,35 +243,39 @@ func (d *bankTxn) validateReads(try int, before []uint64) {
 		d.twoPhaseCommit()
 		return
 	}
-	now, left := make([]uint64, len(d.order)), len(d.order)
-	silent, refused := false, (*message.Message)(nil)
-	for i, id := range d.order {
-		m := message.New(message.LOOK)
-		m.Data = d.parts[id]
-		d.s.do(id, m, d.timeout(), func(a *message.Message, _ bool) {
-			switch {
-			case a == nil:
-				silent = true
-			case a.Status != message.Done:
+	d.askAll(d.order, message.New(message.LOOK), func(now []uint64, refused *message.Message, all bool) {
+		switch {
+		case refused != nil:
+			d.refused(refused.Company, refused)
+		case !all:
+			d.end()
+		case try > 0 && slices.Equal(before, now) || d.c.w.cfg.planted == validatesOnce:
+			d.record(d.c.w.stamp())
+			d.c.w.count(statTxnReadOnly)
+			d.end()
+		default:
+			d.validateReads(try+1, now)
+		}
+	})
+}
+
+// askAll sends each company a copy of m with its part. end gets the log indexes of the replies, the last refusal, and whether all
+// requests succeeded.
+func (d *bankTxn) askAll(to []message.CompanyID, m *message.Message, end func(indexes []uint64, refused *message.Message, all bool)) {
+	indexes := make([]uint64, len(to))
+	var refused *message.Message
+	done := gather(len(to), func(all bool) { end(indexes, refused, all) })
+	for i, id := range to {
+		q := *m
+		q.Data = d.parts[id]
+		d.s.do(id, &q, d.timeout(), func(a *message.Message, _ bool) {
+			ok := a != nil && a.Status == message.Done
+			if ok {
+				indexes[i] = a.Index
+			} else if a != nil {
 				refused = a
-			default:
-				now[i] = a.Index
 			}
-			if left--; left > 0 {
-				return
-			}
-			switch {
-			case refused != nil:
-				d.refused(refused.Company, refused)
-			case silent:
-				d.end()
-			case try > 0 && slices.Equal(before, now) || d.c.w.cfg.planted == validatesOnce:
-				d.record(d.c.w.stamp())
-				d.c.w.count(statTxnReadOnly)
-				d.end()
-			default:
-				d.validateReads(try+1, now)
-			}
+			done(ok)
 		})
 	}
 }
@@ -302,35 +298,18 @@ func (d *bankTxn) refused(id message.CompanyID, a *message.Message) {
 
 // prepare asks every participant except the home to validate and hold its part.
 func (d *bankTxn) prepare() {
-	others := d.order[1:]
-	left := len(others)
-	var refused *message.Message
-	silent := false
-	for _, id := range others {
-		m := message.New(message.PREPARE)
-		m.Txn, m.Value, m.Data = d.txn, uint64(d.order[0]), d.parts[id]
-		d.s.do(id, m, d.timeout(), func(a *message.Message, _ bool) {
-			if a == nil {
-				silent = true
-			} else if a.Status != message.Done {
-				refused = a
-			}
-			if left--; left > 0 {
-				return
-			}
-			if refused == nil && !silent {
-				d.decide()
-				return
-			}
-			d.abort(func(bool) {
-				if refused == nil {
-					d.end()
-					return
-				}
-				d.refused(refused.Company, refused)
-			})
-		})
-	}
+	m := message.New(message.PREPARE)
+	m.Txn, m.Value = d.txn, uint64(d.order[0])
+	d.askAll(d.order[1:], m, func(_ []uint64, refused *message.Message, all bool) {
+		switch {
+		case all:
+			d.decide()
+		case refused == nil:
+			d.abort(func(bool) { d.end() })
+		default:
+			d.abort(func(bool) { d.refused(refused.Company, refused) })
+		}
+	})
 }
 
 // decide sends the home its part. Applying that entry is the commit point.
@@ -369,17 +348,13 @@ func (d *bankTxn) decide() {
 }
 
 // withoutChecks removes the checks from encoded items, for a planted bug.
-func withoutChecks(data []byte) (rest []byte) {
+func withoutChecks(data []byte) []byte {
 	items, _ := message.ParseItems(data) // they were just encoded
-	for i := range items {
-		if items[i].Changes() {
-			rest = message.AppendItem(rest, &items[i])
-		}
-	}
-	if len(rest) == 0 {
+	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() })
+	if len(items) == 0 {
 		return data
 	}
-	return rest
+	return withItems(message.CHANGE, items...).Data
 }
 
 // committed completes the transaction for the client, and commits the prepared parts in the background. If that fails, the owners
@@ -408,7 +383,7 @@ func (d *bankTxn) abort(end func(committed bool)) {
 			end(a != nil && a.Status == message.Done)
 			return
 		}
-		d.sendAll(message.ABORT, d.txn, d.order[1:], func(bool) {
+		d.s.sendAll(message.ABORT, d.txn, d.order[1:], max(d.timeout(), 100), func(bool) {
 			d.s.finished(d.txn.Seq)
 			end(false)
 		})

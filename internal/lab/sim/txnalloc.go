@@ -60,19 +60,6 @@ func (d *bankTxn) reserveAndCommit() {
 	})
 }
 
-// items returns the transaction items for the allocation and the free, and the company of each.
-func (l *txnAllocs) items() (all []message.Item, companies []message.CompanyID) {
-	if h := l.allocated; h != nil {
-		all = append(all, message.Item{Kind: message.TakeBlock, Of: l.reservation, Address: h.at, Size: h.size})
-		companies = append(companies, h.blocks[0].Company)
-	}
-	if h := l.freed; h != nil {
-		all = append(all, message.Item{Kind: message.FreeBlock, Address: h.at, Size: h.size})
-		companies = append(companies, h.blocks[0].Company)
-	}
-	return all, companies
-}
-
 // abortReservation cancels an unused reservation. If the request is lost, the owners cancel it later.
 func (d *bankTxn) abortReservation() {
 	if h := d.allocs.allocated; h != nil && !d.s.closed {

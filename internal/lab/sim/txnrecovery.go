@@ -92,38 +92,30 @@ func (s *session) completeCommit(home message.CompanyID, txn message.Txn, others
 
 // sendAll sends an operation whose only argument is the transaction ID to each of the companies.
 func (s *session) sendAll(op message.Op, txn message.Txn, to []message.CompanyID, timeout int64, end func(ok bool)) {
-	left, good := len(to), true
+	done := gather(len(to), end)
 	for _, c := range to {
 		m := message.New(op)
 		m.Txn = txn
-		s.do(c, m, timeout, func(a *message.Message, _ bool) {
-			good = good && a != nil && a.Status == message.Done
-			if left--; left == 0 {
-				end(good)
-			}
-		})
+		s.do(c, m, timeout, func(a *message.Message, _ bool) { done(a != nil && a.Status == message.Done) })
 	}
 }
 
 // release frees the parts of a freed allocation, and then its address range at the home.
 func (s *session) release(home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block, timeout int64, end func(ok bool)) {
-	left, good := len(parts), true
-	for _, b := range parts {
-		m := message.New(message.DROP)
-		m.Txn = txn
-		s.do(b.Company, m, timeout, func(r *message.Message, _ bool) {
-			left--
-			good = good && r != nil && r.Status == message.Done
-			if left > 0 {
-				return
-			}
-			if !good {
-				end(false)
-				return
-			}
-			m := message.New(message.FINISH)
-			m.Txn, m.Address = txn, a
-			s.do(home, m, timeout, func(r *message.Message, _ bool) { end(r != nil && r.Status == message.Done) })
-		})
+	s.sendAll(message.DROP, txn, companiesOf(parts), timeout, func(ok bool) {
+		if !ok {
+			end(false)
+			return
+		}
+		m := message.New(message.FINISH)
+		m.Txn, m.Address = txn, a
+		s.do(home, m, timeout, func(r *message.Message, _ bool) { end(r != nil && r.Status == message.Done) })
+	})
+}
+
+func companiesOf(blocks []message.Block) (all []message.CompanyID) {
+	for _, b := range blocks {
+		all = append(all, b.Company)
 	}
+	return all
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/lab/sim/engine"
 	"dmalloc/message"
 )
 
@@ -25,7 +26,7 @@ type world struct {
 	rng       *rand.Rand
 	now       int64
 	seq       uint64
-	queue     eventQueue
+	queue     engine.Queue
 	events    int
 	hash      uint64
 	faultFree bool // no faults are injected now
@@ -146,10 +147,7 @@ func (w *world) has(f Faults) bool { return !w.faultFree && w.faults&f != 0 }
 func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
 
 // after schedules do to run after a delay.
-func (w *world) after(after int64, do func()) {
-	w.seq++
-	w.queue.push(event{w.now + after, w.seq, do})
-}
+func (w *world) after(after int64, do func()) { w.queue.Push(w.now+after, do) }
 
 // stamp returns a unique, increasing logical time, which orders calls and returns.
 func (w *world) stamp() int64 {
@@ -184,10 +182,10 @@ func (w *world) run(over func() bool) bool {
 		if len(w.queue) == 0 || w.now > deadline || w.events > maxEvents {
 			return false
 		}
-		h := w.queue.pop()
-		w.now = h.at
+		at, do := w.queue.Pop()
+		w.now = at
 		w.events++
-		h.do()
+		do()
 		if w.failure != nil {
 			return false
 		}
@@ -250,4 +248,18 @@ func (w *world) newClientID() (id message.ClientID) {
 func (w *world) newValue() uint64 {
 	w.lastValue++
 	return w.lastValue
+}
+
+// extract removes the elements that match from a list, and returns them in order.
+func extract[T any](list *[]T, match func(T) bool) (removed []T) {
+	kept := (*list)[:0]
+	for _, x := range *list {
+		if match(x) {
+			removed = append(removed, x)
+		} else {
+			kept = append(kept, x)
+		}
+	}
+	*list = kept
+	return removed
 }

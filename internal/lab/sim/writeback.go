@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/internal/core/company"
@@ -36,9 +37,7 @@ func (h *holder) tokenOf(x *cell) uint64 {
 func (h *holder) recordCachedWrite(x *cell, value, token uint64) {
 	w := h.n.w
 	x.absorbed = append(x.absorbed, cachedWrite{by: h, value: value, token: token, since: w.stamp()})
-	if w.cfg.Tell {
-		w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
-	}
+	w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
 }
 
 // relabel moves the cached writes that a new lease has taken over to its token. A write-back that was in flight under an older
@@ -81,9 +80,7 @@ func (h *holder) recordLoss(x *cell) {
 		}
 		a.lost = true
 		w.count(statCachedWriteLost)
-		if w.cfg.Tell {
-			w.say(x.name, "value %d, cached by node %s under token %d, is lost", a.value, h.n.id, a.token)
-		}
+		w.say(x.name, "value %d, cached by node %s under token %d, is lost", a.value, h.n.id, a.token)
 	}
 	w.revert(x)
 }
@@ -96,15 +93,9 @@ func (w *world) revert(x *cell) {
 		if !a.lost || !over {
 			continue
 		}
-		first := a.since // the earliest of the writes lost under this lease
-		x.absorbed = slices.DeleteFunc(x.absorbed, func(b cachedWrite) bool {
-			same := b.lost && b.by == a.by && b.token == a.token
-			if same {
-				first = min(first, b.since)
-			}
-			return same
-		})
-		w.addRecord(record{about: x.name, client: "the log", kind: opRevert, in: value, call: first, ret: w.stamp()})
+		// a is the earliest of the writes lost under this lease.
+		x.absorbed = slices.DeleteFunc(x.absorbed, func(b cachedWrite) bool { return b.lost && b.by == a.by && b.token == a.token })
+		w.addRecord(record{about: x.name, kind: opRevert, in: value, call: a.since, ret: w.stamp()})
 		i = -1
 	}
 }
@@ -175,9 +166,7 @@ func (g *group) onLeaseEnded(l leases.Lease) {
 	w.count(statLeaseEnded)
 	g.endedTokens[l.Token] = true
 	shown := l.Message(g.id, g.id.Base())
-	if w.cfg.Tell {
-		w.say(w.leaseSubject(shown), "the lease of node %s with token %d ends", l.Node, l.Token)
-	}
+	w.say(w.leaseSubject(shown), "the lease of node %s with token %d ends", l.Node, l.Token)
 	for _, x := range w.shared {
 		if l.WriteBack && x.company == g.id && shown.Address <= x.at && x.at < shown.Address+message.Addr(shown.Size) {
 			if x.ends == nil {
@@ -208,8 +197,5 @@ func (w *world) leaseSubject(l message.Lease) (about string) {
 			about = x.name
 		}
 	}
-	if about == "" {
-		return aboutLeaders
-	}
-	return about
+	return cmp.Or(about, aboutLeaders)
 }
