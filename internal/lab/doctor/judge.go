@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -162,15 +163,12 @@ func finding(check string, level Level, do, format string, args ...any) Finding 
 }
 
 func ports(f Facts) (out []Finding) {
-	free := 0
 	for _, p := range f.Ports {
-		if p.Err == "" {
-			free++
-			continue
+		if p.Err != "" {
+			out = append(out, finding("ports", Fail, "stop the process that uses the port, or choose other ports with --port and --http; this is expected if your cluster is already running", "cannot listen on %s: %s", p.Address, p.Err))
 		}
-		out = append(out, finding("ports", Fail, "stop the process that uses the port, or choose other ports with --port and --http; this is expected if your cluster is already running", "cannot listen on %s: %s", p.Address, p.Err))
 	}
-	if len(out) == 0 && free > 0 {
+	if free := len(f.Ports); len(out) == 0 && free > 0 {
 		out = append(out, finding("ports", Pass, "", "%d of %d are free: %s", free, len(f.Ports), f.Ports[0].Address+more(len(f.Ports)-1)))
 	}
 	return out
@@ -229,8 +227,7 @@ func Quantile(all []time.Duration, q float64) time.Duration {
 	if len(all) == 0 {
 		return 0
 	}
-	all = slices.Clone(all)
-	slices.Sort(all)
+	all = slices.Sorted(slices.Values(all))
 	return all[min(int(q*float64(len(all))), len(all)-1)]
 }
 
@@ -279,12 +276,7 @@ func limits(f Facts) (out []Finding) {
 	return append(out, finding("cores", level, do, "%d for %s", l.Cores, plural(f.Nodes)))
 }
 
-func plural(nodes int) string {
-	if nodes == 1 {
-		return "1 node"
-	}
-	return fmt.Sprintf("%d nodes", nodes)
-}
+func plural(nodes int) string { return counted(nodes, "node", "nodes") }
 
 func paging(f Facts) []Finding {
 	switch {
@@ -354,7 +346,7 @@ func cluster(f Facts) (out []Finding) {
 // versions compares the nodes' versions with each other and with this binary's.
 func versions(c *Cluster) Finding {
 	by := map[string][]string{}
-	for _, n := range order(c.Versions) {
+	for _, n := range slices.Sorted(maps.Keys(c.Versions)) {
 		by[c.Versions[n]] = append(by[c.Versions[n]], n.String())
 	}
 	var words []string
@@ -378,7 +370,7 @@ func versions(c *Cluster) Finding {
 func clocks(c *Cluster) Finding {
 	var off []string
 	maxSkew := time.Duration(0)
-	for _, n := range order(c.Clocks) {
+	for _, n := range slices.Sorted(maps.Keys(c.Clocks)) {
 		o := c.Clocks[n]
 		apart := max(o.Ahead, -o.Ahead)
 		maxSkew = max(maxSkew, apart)
@@ -394,13 +386,4 @@ func clocks(c *Cluster) Finding {
 		return finding("clocks", Warn, "synchronize the clocks with NTP; log timestamps and certificate validity depend on them", "%s", strings.Join(off, ", "))
 	}
 	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", plural(len(c.Clocks)), maxSkew)
-}
-
-func order[T any](m map[message.NodeID]T) []message.NodeID {
-	var ids []message.NodeID
-	for n := range m {
-		ids = append(ids, n)
-	}
-	slices.Sort(ids)
-	return ids
 }

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -115,21 +114,11 @@ func MeasureLimits() *Limits {
 
 // availableMemory returns MemAvailable in bytes, or 0 if the system does not report it.
 func availableMemory(file string) uint64 {
-	f, err := os.Open(file)
-	if err != nil {
-		return 0
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if rest, ok := strings.CutPrefix(lines.Text(), "MemAvailable:"); ok {
-			kib, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
-			if err != nil {
-				return 0
-			}
-			return kib << 10
-		}
-	}
-	return 0
+	text, _ := os.ReadFile(file)
+	_, rest, _ := strings.Cut(string(text), "MemAvailable:")
+	var kib uint64
+	_, _ = fmt.Sscan(rest, &kib)
+	return kib << 10
 }
 
 // MeasurePorts tries to listen on one port per node, counting up from the port of address.
@@ -177,12 +166,10 @@ func MeasureTools(ctx context.Context) []Tool {
 
 // short returns an error's cause without the operation and the path or address, which the finding already names.
 func short(err error) string {
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		err = op.Err
 	}
-	var number syscall.Errno
-	if errors.As(err, &number) {
+	if number, ok := errors.AsType[syscall.Errno](err); ok {
 		return number.Error()
 	}
 	return err.Error()

@@ -3,6 +3,7 @@ package sysdump
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"fmt"
@@ -65,10 +66,7 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 		}
 		return a.part(p)
 	})
-	if err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return a.sum, err
 	}
 	return a.sum, a.finish(o)
@@ -115,16 +113,14 @@ func eachNode(ctx context.Context, s Source, d *message.Directory, f func(*part)
 func (a *archive) part(p *part) error {
 	for _, f := range p.files {
 		if a.sum.Bytes+int64(len(f.data)) > maxAll {
-			p.problems = append(p.problems, problem{f.name, "omitted: the archive would exceed " + message.SizeText(maxAll)})
+			p.problems = append(p.problems, f.name+": omitted: the archive would exceed "+message.SizeText(maxAll))
 			continue
 		}
 		if err := a.file(f.name, f.data); err != nil {
 			return err
 		}
 	}
-	for _, x := range p.problems {
-		a.sum.Problems = append(a.sum.Problems, x.String())
-	}
+	a.sum.Problems = append(a.sum.Problems, p.problems...)
 	return nil
 }
 
@@ -144,10 +140,7 @@ func (a *archive) file(name string, data []byte) error {
 
 // finish adds problems.txt and index.txt, and closes the archive.
 func (a *archive) finish(o Options) error {
-	problems := strings.Join(a.sum.Problems, "\n")
-	if problems == "" {
-		problems = "everything was collected"
-	}
+	problems := cmp.Or(strings.Join(a.sum.Problems, "\n"), "everything was collected")
 	if err := a.file("problems.txt", []byte(problems+"\n")); err != nil {
 		return err
 	}
@@ -156,10 +149,7 @@ func (a *archive) finish(o Options) error {
 	if err := a.file("index.txt", []byte(about)); err != nil {
 		return err
 	}
-	if err := a.tar.Close(); err != nil {
-		return fmt.Errorf("close the archive: %w", err)
-	}
-	if err := a.gz.Close(); err != nil {
+	if err := cmp.Or(a.tar.Close(), a.gz.Close()); err != nil {
 		return fmt.Errorf("close the archive: %w", err)
 	}
 	return nil

@@ -40,32 +40,27 @@ type file struct {
 	data []byte
 }
 
-// problem is what could not be collected, and why.
-type problem struct{ subject, why string }
-
-func (p problem) String() string { return p.subject + ": " + p.why }
-
 // part holds what was collected from one source: a node, or the cluster as a whole.
 type part struct {
 	dir      string
 	files    []file
 	size     int
-	problems []problem
+	problems []string // what could not be collected, and why
 	answers  bool
 }
 
 func (p *part) fail(subject string, err error) {
-	p.problems = append(p.problems, problem{p.dir + subject, strings.ReplaceAll(err.Error(), "\n", "; ")})
+	p.problems = append(p.problems, p.dir+subject+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
 // add adds a file, and truncates or omits it to stay within the size limits (SYSDUMP2).
 func (p *part) add(name string, data []byte) {
 	if len(data) > maxFile {
 		data = append(bytes.Clone(data[:maxFile]), "\n… truncated\n"...)
-		p.problems = append(p.problems, problem{p.dir + name, fmt.Sprintf("truncated at %s", message.SizeText(maxFile))})
+		p.fail(name, fmt.Errorf("truncated at %s", message.SizeText(maxFile)))
 	}
 	if p.size += len(data); p.size > maxNode {
-		p.problems = append(p.problems, problem{p.dir + name, fmt.Sprintf("omitted: each node's files are limited to %s", message.SizeText(maxNode))})
+		p.fail(name, fmt.Errorf("omitted: each node's files are limited to %s", message.SizeText(maxNode)))
 		p.size -= len(data)
 		return
 	}
