@@ -1,10 +1,11 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -46,11 +47,7 @@ func ParseMix(s string) (Mix, error) {
 				return nil, message.Errorf(message.InvalidArgument, "invalid weight %s in the mix: expected a number from 0 to 1000000", message.Quote(count))
 			}
 		}
-		known := false
-		for _, k := range Kinds {
-			known = known || k == name
-		}
-		if !known {
+		if !slices.Contains(Kinds, name) {
 			return nil, message.Errorf(message.InvalidArgument, "unknown operation %s in the mix; choose from %s", message.Quote(name), strings.Join(Kinds, ", "))
 		}
 		m[name] += n
@@ -134,7 +131,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	}
 	if cfg.Mix["regread"] > 0 {
 		if err := fillRegisters(ctx, cfg); err != nil {
-			return Report{}, err
+			return Report{}, fmt.Errorf("initialize the registers: %w", err)
 		}
 	}
 	workers := make([]*worker, cfg.Clients)
@@ -162,20 +159,11 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 }
 
 // allocateShared allocates the shared blocks, cfg.Clients at a time. On error it still returns the blocks that it allocated.
-func allocateShared(ctx context.Context, cfg Config) (all []message.Addr, first error) {
-	var mu sync.Mutex // guards the results
-	forEachParallel(cfg, cfg.Blocks, func(i int) bool {
+func allocateShared(ctx context.Context, cfg Config) ([]message.Addr, error) {
+	return Collect(cfg.Clients, cfg.Blocks, func(i int) (message.Addr, error) {
 		a, err := cfg.Heaps[i%len(cfg.Heaps)].Malloc(ctx, cfg.Size)
-		mu.Lock()
-		defer mu.Unlock()
-		if err == nil {
-			all = append(all, a.Address)
-		} else if first == nil {
-			first = err
-		}
-		return first == nil
+		return a.Address, err
 	})
-	return all, first
 }
 
 // Fill allocates count blocks, clients at a time, and leaves them allocated.
@@ -186,27 +174,43 @@ func Fill(ctx context.Context, heaps []Heap, clients, count int, size uint64) er
 
 func freeAll(ctx context.Context, cfg Config, all []message.Addr) {
 	ctx = context.WithoutCancel(ctx)
-	forEachParallel(cfg, len(all), func(i int) bool {
+	_ = ForEach(cfg.Clients, len(all), func(i int) error {
 		_ = cfg.Heaps[i%len(cfg.Heaps)].Free(ctx, all[i])
-		return true
+		return nil
 	})
 }
 
-// forEachParallel calls f for each index below n, from cfg.Clients goroutines. It stops once f returns false.
-func forEachParallel(cfg Config, n int, f func(i int) bool) {
+// ForEach calls f for each index below n, from several goroutines. It starts no call after the first error, which it returns.
+func ForEach(goroutines, n int, f func(i int) error) (first error) {
 	var wg sync.WaitGroup
 	var next atomic.Int64
-	var over atomic.Bool
-	for range min(cfg.Clients, n) {
+	var failed atomic.Bool
+	for range min(goroutines, n) {
 		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n && !over.Load(); i = int(next.Add(1)) - 1 {
-				if !f(i) {
-					over.Store(true)
+			for i := int(next.Add(1)) - 1; i < n && !failed.Load(); i = int(next.Add(1)) - 1 {
+				if err := f(i); err != nil && !failed.Swap(true) {
+					first = err
 				}
 			}
 		})
 	}
 	wg.Wait()
+	return first
+}
+
+// Collect is like ForEach, but also returns the results of the calls that succeeded, in any order.
+func Collect[T any](goroutines, n int, f func(i int) (T, error)) (all []T, err error) {
+	var mu sync.Mutex // guards all
+	err = ForEach(goroutines, n, func(i int) error {
+		x, err := f(i)
+		if err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, x)
+		}
+		return err
+	})
+	return all, err
 }
 
 // run runs all workers for a period. They record results only if count is set.
@@ -237,9 +241,7 @@ func (w *worker) step(ctx context.Context, count bool) {
 	}
 	if err != nil {
 		w.errors[kind]++
-		if w.first == nil {
-			w.first = err
-		}
+		w.first = cmp.Or(w.first, err)
 		return
 	}
 	w.took[kind] = append(w.took[kind], took)
@@ -324,7 +326,7 @@ func report(cfg Config, workers []*worker, length time.Duration) Report {
 
 // Sum summarizes latencies as a Row. It sorts took in place.
 func Sum(name string, took []time.Duration, errors, bytes int, length time.Duration) Row {
-	sort.Slice(took, func(i, j int) bool { return took[i] < took[j] })
+	slices.Sort(took)
 	at := func(q float64) float64 {
 		if len(took) == 0 {
 			return 0
@@ -333,4 +335,12 @@ func Sum(name string, took []time.Duration, errors, bytes int, length time.Durat
 	}
 	return Row{Operation: name, Count: len(took), Errors: errors, PerSecond: float64(len(took)) / length.Seconds(),
 		MBs: float64(bytes) / 1e6 / length.Seconds(), P50: at(0.5), P90: at(0.9), P99: at(0.99), Max: at(1)}
+}
+
+// InBackground runs f in a goroutine. stop cancels its context and waits for it.
+func InBackground(ctx context.Context, f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var done sync.WaitGroup
+	done.Go(func() { f(ctx) })
+	return func() { cancel(); done.Wait() }
 }

@@ -3,7 +3,6 @@ package bench
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"dmalloc/message"
@@ -15,22 +14,10 @@ func (w *worker) register() uint64 { return FirstRegister + uint64(w.rng.IntN(w.
 // fillRegisters writes the registers that the measurement will read.
 func fillRegisters(ctx context.Context, cfg Config) error {
 	value := make([]byte, cfg.Size)
-	var wg sync.WaitGroup
-	failures := make([]error, min(cfg.Clients, cfg.Blocks))
-	for c := range failures {
-		wg.Go(func() {
-			for i := c; i < cfg.Blocks && failures[c] == nil; i += len(failures) {
-				_, failures[c] = cfg.Heaps[c%len(cfg.Heaps)].WriteRegister(ctx, FirstRegister+uint64(i), value)
-			}
-		})
-	}
-	wg.Wait()
-	for _, err := range failures {
-		if err != nil {
-			return fmt.Errorf("initialize the registers: %w", err)
-		}
-	}
-	return nil
+	return ForEach(cfg.Clients, cfg.Blocks, func(i int) error {
+		_, err := cfg.Heaps[i%len(cfg.Heaps)].WriteRegister(ctx, FirstRegister+uint64(i), value)
+		return err
+	})
 }
 
 // Breaker injects a fault that makes a node unavailable, and repairs it.

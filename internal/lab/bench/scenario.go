@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -57,51 +56,32 @@ func Failover(ctx context.Context, h Heap, leader func(ctx context.Context, a me
 }
 
 // Allocations makes total allocations of size bytes, clients at a time, and measures malloc latency with few and with all of them live. It
-// leaves them allocated, so that the caller can measure memory use before freeing them.
-func Allocations(ctx context.Context, h Heap, total, few, clients int, size uint64, progress func(done int)) (early, late Row, live []message.Addr, err error) {
-	live = make([]message.Addr, total)
+// leaves them allocated, so that the caller can measure memory use.
+func Allocations(ctx context.Context, h Heap, total, few, clients int, size uint64, progress func(done int)) (early, late Row, err error) {
+	if total < few {
+		return early, late, message.Errorf(message.InvalidArgument, "invalid --total %d: expected at least %d", total, few)
+	}
 	var done atomic.Int64
 	fill := func(from, to int) error {
-		var wg sync.WaitGroup
-		var first atomic.Pointer[error]
-		next := atomic.Int64{}
-		next.Store(int64(from))
-		for range clients {
-			wg.Go(func() {
-				for first.Load() == nil {
-					i := int(next.Add(1)) - 1
-					if i >= to {
-						return
-					}
-					a, err := h.Malloc(ctx, size)
-					if err != nil {
-						first.Store(&err)
-						return
-					}
-					live[i] = a.Address
-					if n := done.Add(1); n%10_000 == 0 {
-						progress(int(n))
-					}
-				}
-			})
-		}
-		wg.Wait()
-		if p := first.Load(); p != nil {
-			return *p
-		}
-		return nil
+		return ForEach(clients, to-from, func(int) error {
+			_, err := h.Malloc(ctx, size)
+			if err == nil {
+				progress(int(done.Add(1)))
+			}
+			return err
+		})
 	}
 	if err := fill(0, few); err != nil {
-		return early, late, live, err
+		return early, late, err
 	}
 	if early, err = sample(ctx, h, fmt.Sprintf("malloc with %d live", few), size); err != nil {
-		return early, late, live, err
+		return early, late, err
 	}
 	if err := fill(few, total); err != nil {
-		return early, late, live, err
+		return early, late, err
 	}
 	late, err = sample(ctx, h, fmt.Sprintf("malloc with %d live", total), size)
-	return early, late, live, err
+	return early, late, err
 }
 
 // sample measures the malloc latency of a single client. It frees each allocation.

@@ -31,3 +31,13 @@ func TestRunFreesAfterFailedSetup(t *testing.T) {
 		t.Errorf("%v, %d allocations are left", err, len(h.all))
 	}
 }
+
+func TestAllocationsNeedsEnough(t *testing.T) {
+	h := &mapHeap{all: map[message.Addr][]byte{}}
+	if _, _, err := Allocations(t.Context(), h, 5, 10, 4, 16, func(int) {}); message.CodeOf(err) != message.InvalidArgument {
+		t.Errorf("a total below the first sample: %v", err)
+	}
+	if _, _, err := Allocations(t.Context(), h, 50, 10, 4, 16, func(int) {}); err != nil || len(h.all) != 50 {
+		t.Errorf("%v, %d allocations are live", err, len(h.all))
+	}
+}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -49,9 +50,7 @@ func Spin(ctx context.Context, name string, goroutines, size int, warmup, length
 			mu.Lock()
 			defer mu.Unlock()
 			all, count, errors = append(all, took...), count+done, errors+bad
-			if first == nil {
-				first = err
-			}
+			first = cmp.Or(first, err)
 		})
 	}
 	wg.Wait()

@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 )
@@ -40,10 +39,21 @@ func (m *Machine) String() string {
 	return fmt.Sprintf("%s, %d cores, %.0f GiB of memory, %s, %s, fsync p50 %.0f µs", m.CPU, m.Cores, float64(m.Memory)/(1<<30), m.Kernel, m.Files, m.Sync)
 }
 
-// Rows writes the header and the machine's rows of a page's test environment table.
-func (m *Machine) Rows(w io.Writer) {
+// Head returns the lines that precede the tables of a run in a terminal.
+func (m *Machine) Head(version string, date time.Time, note string) string {
+	head := fmt.Sprintf("# %s\n# dmalloc %s, %s, %s\n# %s\n", m, version, m.Go, date.UTC().Format(time.DateOnly), note)
+	if busy := m.Busy(); busy != "" {
+		head += "# " + busy + "\n"
+	}
+	return head
+}
+
+// Environment writes the start of a page's section on the test environment. The caller may add rows to its table.
+func (m *Machine) Environment(w io.Writer, version string) {
+	fmt.Fprint(w, "\n## Test environment\n\n")
 	fmt.Fprintf(w, "| item | value |\n| --- | --- |\n| machine | %s, %d cores, %.0f GiB of memory |\n", m.CPU, m.Cores, float64(m.Memory)/(1<<30))
 	fmt.Fprintf(w, "| system | %s, %s file system |\n| disk | median fsync latency of %.0f µs for 4 KiB |\n", m.Kernel, m.Files, m.Sync)
+	fmt.Fprintf(w, "| version | dmalloc %s, %s |\n", version, m.Go)
 }
 
 // Look inspects the machine. It measures fsync latency with a temporary file in dir.
@@ -83,10 +93,7 @@ func inUse(during time.Duration) float64 {
 
 // processorTime returns the current idle and total CPU ticks, or zeros if the system does not report them.
 func processorTime() (idle, all uint64) {
-	b, err := os.ReadFile("/proc/stat")
-	if err != nil {
-		return 0, 0
-	}
+	b, _ := os.ReadFile("/proc/stat")
 	return ticks(string(b))
 }
 
@@ -120,6 +127,5 @@ func syncTime(dir string) (float64, error) {
 		}
 		took = append(took, float64(time.Since(begin).Nanoseconds())/1e3)
 	}
-	slices.Sort(took)
 	return Median(took), nil
 }

@@ -130,6 +130,14 @@ func grouped(v float64) string {
 	return s
 }
 
+// Markdown writes an empty line and a table, whose header is the first row.
+func Markdown(b *bufio.Writer, rows [][]string) {
+	tableHead(b, rows[0]...)
+	for _, row := range rows[1:] {
+		tableRow(b, row...)
+	}
+}
+
 func tableHead(b *bufio.Writer, names ...string) {
 	fmt.Fprintf(b, "\n| %s |\n|%s\n", strings.Join(names, " | "), strings.Repeat(" --- |", len(names)))
 }
@@ -142,9 +150,7 @@ func tableRow(b *bufio.Writer, cells ...string) {
 }
 
 func (r *Report) environment(b *bufio.Writer) {
-	b.WriteString("\n## Test environment\n\n")
-	r.Machine.Rows(b)
-	tableRow(b, "version", "dmalloc "+r.Version+", "+r.Machine.Go)
+	r.Machine.Environment(b, r.Version)
 	var peers []string
 	for i := range r.Outcomes {
 		o := &r.Outcomes[i]

@@ -21,17 +21,17 @@ func (o *Outcome) Ratio() Ratio {
 	return Ratio{Median(all), slices.Min(all), slices.Max(all)}
 }
 
-// Median returns the median of a non-empty slice.
+// Median returns the median of some values, or 0 if there are none.
 func Median(of []float64) float64 {
+	if len(of) == 0 {
+		return 0
+	}
 	sorted := slices.Sorted(slices.Values(of))
 	n := len(sorted)
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
 func medianOf(samples []Sample) float64 {
-	if len(samples) == 0 {
-		return 0
-	}
 	var all []float64
 	for _, s := range samples {
 		all = append(all, s.Value)

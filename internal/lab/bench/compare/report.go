@@ -52,17 +52,18 @@ func (r *Report) lines() []line {
 
 // JSON writes one line that describes the run and the machine, and then one line per row.
 func (r *Report) JSON(w io.Writer) error {
+	return WriteJSON(w, map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine, "replicas": r.Replicas,
+		"rounds": r.Rounds, "seconds": r.Length.Seconds()}, r.lines())
+}
+
+// WriteJSON writes the description of a run and then its results, each on one line.
+func WriteJSON[T any](w io.Writer, run map[string]any, lines []T) error {
 	e := json.NewEncoder(w)
-	if err := e.Encode(map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine, "replicas": r.Replicas,
-		"rounds": r.Rounds, "seconds": r.Length.Seconds()}); err != nil {
-		return err
+	err := e.Encode(run)
+	for i := 0; i < len(lines) && err == nil; i++ {
+		err = e.Encode(lines[i])
 	}
-	for _, l := range r.lines() {
-		if err := e.Encode(l); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 // CSV writes a header and one line per row, with medians.
@@ -99,39 +100,24 @@ func (r *Report) Table(w io.Writer) error {
 	for i := range r.Outcomes {
 		rows = append(rows, r.Outcomes[i].cells())
 	}
-	width := make([]int, len(columns))
+	head := r.Machine.Head(r.Version, r.Date, Plural(r.Replicas, "replica")+" per system, "+Schedule(r.Rounds, r.Length, r.Warmup))
+	_, err := io.WriteString(w, head+Align(rows))
+	return err
+}
+
+// Align formats rows in aligned columns.
+func Align(rows [][]string) (text string) {
+	width := make([]int, len(rows[0]))
 	for _, row := range rows {
 		for i, c := range row {
 			width[i] = max(width[i], utf8.RuneCountInString(c))
 		}
 	}
-	var b strings.Builder
-	for _, l := range r.head() {
-		b.WriteString("# " + l + "\n")
-	}
 	for _, row := range rows {
 		for i, c := range row {
-			if i == len(row)-1 {
-				b.WriteString(c + "\n")
-				break
-			}
-			b.WriteString(c + strings.Repeat(" ", width[i]-utf8.RuneCountInString(c)+2))
+			text += fmt.Sprintf("%-*s", width[i]+2, c)
 		}
+		text = strings.TrimRight(text, " ") + "\n"
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
-}
-
-// head returns the header lines, which describe the machine and the schedule.
-func (r *Report) head() []string {
-	m := &r.Machine
-	head := []string{
-		m.String(),
-		fmt.Sprintf("dmalloc %s, %s, %s", r.Version, m.Go, r.Date.UTC().Format(time.DateOnly)),
-		Plural(r.Replicas, "replica") + " per system, " + Schedule(r.Rounds, r.Length, r.Warmup),
-	}
-	if busy := m.Busy(); busy != "" {
-		head = append(head, busy)
-	}
-	return head
+	return text
 }

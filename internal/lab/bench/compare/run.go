@@ -130,7 +130,9 @@ func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome
 func (o *Outcome) due(round int) bool { return o.Skipped == "" && (o.Rounds == 0 || round < o.Rounds) }
 
 // stop excludes the row from further rounds, and records why.
-func (o *Outcome) stop(err error) { o.Skipped, o.Missing = err.Error(), missing(err) }
+func (o *Outcome) stop(err error) {
+	o.Skipped, o.Missing = err.Error(), errors.As(err, new(*peer.Missing))
+}
 
 // measure runs both sides once. Their order alternates between rounds.
 func (o *Outcome) measure(ctx context.Context, b Bench, round int) error {
@@ -149,11 +151,6 @@ func (o *Outcome) measure(ctx context.Context, b Bench, round int) error {
 	}
 	o.Us, o.Them = append(o.Us, got[0]), append(o.Them, got[1])
 	return nil
-}
-
-func missing(err error) bool {
-	var m *peer.Missing
-	return errors.As(err, &m)
 }
 
 // Failed reports whether a row ended early for any reason other than an uninstalled peer.

@@ -1,6 +1,7 @@
 package httpload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"time"
 
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/peer"
 )
 
@@ -69,11 +70,7 @@ func Measure(ctx context.Context, cfg Config) (perSecond float64, err error) {
 	if err := cfg.sendAll(ctx, cfg.API.create); err != nil {
 		return 0, err
 	}
-	defer func() {
-		if failed := cfg.sendAll(ctx, []request{cfg.API.remove}); err == nil {
-			err = failed
-		}
-	}()
+	defer func() { err = cmp.Or(err, cfg.sendAll(ctx, []request{cfg.API.remove})) }()
 	if err := cfg.sendAll(ctx, puts); err != nil {
 		return 0, err
 	}
@@ -89,20 +86,9 @@ func Measure(ctx context.Context, cfg Config) (perSecond float64, err error) {
 func (cfg *Config) sendAll(ctx context.Context, requests []request) error {
 	c := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: cfg.Connections}, Timeout: replyLimit}
 	defer c.CloseIdleConnections()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var all sync.WaitGroup
-	for sender := range min(cfg.Connections, len(requests)) {
-		all.Go(func() {
-			for i := sender; i < len(requests) && ctx.Err() == nil; i += cfg.Connections {
-				if err := send(ctx, c, cfg.Addresses[sender%len(cfg.Addresses)], requests[i]); err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
-	all.Wait()
-	return context.Cause(ctx)
+	return bench.ForEach(cfg.Connections, len(requests), func(i int) error {
+		return send(ctx, c, cfg.Addresses[i%len(cfg.Addresses)], requests[i])
+	})
 }
 
 func send(ctx context.Context, c *http.Client, address string, r request) error {

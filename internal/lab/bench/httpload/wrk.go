@@ -58,7 +58,7 @@ func (g *generator) run(ctx context.Context, addresses []string, connections int
 }
 
 // resultLine matches what done in load.lua prints.
-var resultLine = regexp.MustCompile(`(?m)^result (\d+) (\d+) (\d+) (\d+) (\d+) (\d+) (\d+) (.*)$`)
+var resultLine = regexp.MustCompile(`(?m)^result ((?:\d+ ){7})(.*)$`)
 
 func (g *generator) runOne(ctx context.Context, address string, connections, seed int, length time.Duration) (float64, error) {
 	seconds := int(math.Ceil(length.Seconds())) // wrk accepts no fractions
@@ -70,16 +70,13 @@ func (g *generator) runOne(ctx context.Context, address string, connections, see
 	if err != nil || found == nil {
 		return 0, fmt.Errorf("no result (%v): %.500s", errors.Join(context.Cause(ctx), err), strings.TrimSpace(string(out)))
 	}
-	var n [7]int
-	for i := range n {
-		if n[i], err = strconv.Atoi(found[i+1]); err != nil {
-			return 0, err
-		}
+	var replies, microseconds, connect, read, write, timeout, bad int
+	if _, err := fmt.Sscan(found[1], &replies, &microseconds, &connect, &read, &write, &timeout, &bad); err != nil {
+		return 0, err
 	}
-	replies, microseconds, connect, read, write, timeout, bad := n[0], n[1], n[2], n[3], n[4], n[5], n[6]
 	switch {
 	case bad > 0:
-		return 0, fmt.Errorf("%d of %d replies were errors or lacked the value; the first had %s", bad, replies, found[8])
+		return 0, fmt.Errorf("%d of %d replies were errors or lacked the value; the first had %s", bad, replies, found[2])
 	case connect+read+write+timeout > 0:
 		return 0, fmt.Errorf("socket errors: %d connecting, %d reading, %d writing and %d timeouts", connect, read, write, timeout)
 	case replies == 0:

@@ -2,16 +2,16 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/sys/platform"
 )
 
@@ -87,13 +87,8 @@ func (s *Server) RemoveOldest(ctx context.Context) error {
 
 // forEachRepository calls do for each repository's directory, in parallel.
 func (s *Server) forEachRepository(do func(dir string) error) error {
-	failures := make([]error, s.repositories.copies)
-	var wg sync.WaitGroup
-	for i := range failures {
-		wg.Go(func() { failures[i] = do(filepath.Join(s.dir, fmt.Sprint(i))) })
-	}
-	wg.Wait()
-	return errors.Join(failures...)
+	n := s.repositories.copies
+	return bench.ForEach(n, n, func(i int) error { return do(filepath.Join(s.dir, fmt.Sprint(i))) })
 }
 
 // tool runs the backup tool once. Its caches, settings and passwords are in dir, isolated from the user's own.
@@ -106,11 +101,7 @@ func (s *Server) tool(ctx context.Context, dir string, args ...string) error {
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, &output, &output, platform.ChildAttr(), backupGrace
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "BORG_BASE_DIR=" + dir, "BORG_UNKNOWN_UNENCRYPTED_REPO_ACCESS_IS_OK=yes"}
 	if err := cmd.Run(); err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			err = cause
-		}
-		text := bytes.TrimSpace(output.Bytes())
-		return fmt.Errorf("%s %s: %w: %s", s.kind.name, strings.Join(args, " "), err, text[max(0, len(text)-500):])
+		return fmt.Errorf("%s %s: %w: %s", s.kind.name, strings.Join(args, " "), cmp.Or(context.Cause(ctx), err), Tail(output.Bytes()))
 	}
 	return nil
 }

@@ -1,16 +1,13 @@
 package peer
 
 import (
-	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
-	"sync"
-
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
+	"dmalloc/internal/lab/bench"
 	"dmalloc/message"
 )
 
@@ -44,22 +41,13 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 		return Result{}, err
 	}
 	parts := slices.Collect(slices.Chunk(targets, setupBatch))
-	failures := make([]error, len(parts))
-	var filling sync.WaitGroup
-	for i, part := range parts {
-		filling.Go(func() { failures[i] = send(ctx, conns[i%len(conns)], part, make([]byte, o.Size)) })
-	}
-	filling.Wait()
-	if err := cmp.Or(failures...); err != nil {
+	fill := func(i int) error { return send(ctx, conns[i%len(conns)], parts[i], make([]byte, o.Size)) }
+	if err := bench.ForEach(len(parts), len(parts), fill); err != nil {
 		return Result{}, err
 	}
 	// Without this, a batch would have adjacent addresses in one company, which is the best case.
 	rand.New(rand.NewPCG(1, 2)).Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-	under := make([]Conn, len(conns))
-	for i, c := range conns {
-		under[i] = batchConn{c, send, targets, o.Batch}
-	}
-	r, err := measure(ctx, o, "write", under)
+	r, err := measure(ctx, o, "write", conns, func(c Conn) Conn { return batchConn{c, send, targets, o.Batch} })
 	r.PerSecond, r.Count = r.PerSecond*float64(o.Batch), r.Count*o.Batch
 	return r, err
 }
@@ -151,16 +139,10 @@ func etcdBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte
 		return err
 	}
 	done := 0
-	for rest := answer; len(rest) > 0; {
-		_, _, n := protowire.ConsumeField(rest)
-		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		response, _ := find(rest[:n], responses)
+	for response := range fields(answer, responses) {
 		if _, ok := find(response.bytes, putOp); ok {
 			done++
 		}
-		rest = rest[n:]
 	}
 	if flag, _ := find(answer, succeeded); flag.number != 1 || done != len(targets) {
 		return message.Errorf(message.Internal, "etcd confirmed %d of the %d puts of a Txn", done, len(targets))

@@ -50,11 +50,8 @@ func documents(ctx context.Context, conns []Conn, work string) (adapt func(Conn)
 }
 
 func (c *documentConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	a, d := c.keys.take(size), &client.Document{Entries: make([]client.DocumentEntry, c.entries)}
-	for i := range d.Entries {
-		d.Entries[i] = entryOf(i, make([]byte, size))
-	}
-	_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+name(a.Address), d, client.AnyVersion)
+	a := c.keys.take(size)
+	_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+name(a.Address), documentOf(c.entries, make([]byte, size)), client.AnyVersion)
 	return a, err
 }
 
@@ -73,4 +70,12 @@ func (c *documentConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (u
 // entryOf returns an entry whose text has one letter per byte of p.
 func entryOf(i int, p []byte) client.DocumentEntry {
 	return client.DocumentEntry{ID: "e" + strconv.Itoa(i), Body: json.RawMessage(`{"text":` + string(letters(p)) + `}`)}
+}
+
+func documentOf(entries int, p []byte) *client.Document {
+	d := &client.Document{Entries: make([]client.DocumentEntry, entries)}
+	for i := range d.Entries {
+		d.Entries[i] = entryOf(i, p)
+	}
+	return d
 }

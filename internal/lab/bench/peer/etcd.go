@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"path/filepath"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
 
@@ -23,6 +25,7 @@ const (
 	etcdRange  = "/etcdserverpb.KV/Range"
 	etcdDelete = "/etcdserverpb.KV/DeleteRange"
 	etcdStatus = "/etcdserverpb.Maintenance/Status"
+	etcdWatch  = "/etcdserverpb.Watch/Watch"
 )
 
 // asBytes is a gRPC codec that passes encoded messages through unchanged.
@@ -100,9 +103,8 @@ func (c *etcdConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if err != nil {
 		return err
 	}
-	kv, ok := find(answer, 2)
-	value, found := find(kv.bytes, 5)
-	if !ok || !found || len(value.bytes) != len(p) {
+	value, found := find(answer, 2, 5)
+	if !found || len(value.bytes) != len(p) {
 		return message.Errorf(message.NotAllocated, "etcd returned %d bytes for %s; expected %d", len(value.bytes), a, len(p))
 	}
 	copy(p, value.bytes)
@@ -115,28 +117,57 @@ type part struct {
 	number uint64
 }
 
-// find returns the first field with the given number in a protobuf message.
-func find(b []byte, want protowire.Number) (part, bool) {
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return part{}, false
-		}
-		if number == want {
-			_, _, head := protowire.ConsumeTag(b)
-			switch kind {
-			case protowire.BytesType:
-				v, _ := protowire.ConsumeBytes(b[head:n])
-				return part{bytes: v}, true
-			case protowire.VarintType:
-				v, _ := protowire.ConsumeVarint(b[head:n])
-				return part{number: v}, true
+// fields returns the values of the fields with the given number in a protobuf message. It stops at a malformed field.
+func fields(b []byte, want protowire.Number) iter.Seq[part] {
+	return func(yield func(part) bool) {
+		for rest := b; len(rest) > 0; {
+			number, _, n := protowire.ConsumeField(rest)
+			if n < 0 || number == want && !yield(valueOf(rest[:n])) {
+				return
 			}
-			return part{}, false
+			rest = rest[n:]
 		}
-		b = b[n:]
+	}
+}
+
+func valueOf(field []byte) (p part) {
+	switch _, kind, head := protowire.ConsumeTag(field); kind {
+	case protowire.BytesType:
+		p.bytes, _ = protowire.ConsumeBytes(field[head:])
+	case protowire.VarintType:
+		p.number, _ = protowire.ConsumeVarint(field[head:])
+	}
+	return p
+}
+
+// find returns the first field with the given number in a protobuf message. Further numbers select fields inside that one.
+func find(b []byte, path ...protowire.Number) (part, bool) {
+	for p := range fields(b, path[0]) {
+		if len(path) == 1 {
+			return p, true
+		}
+		return find(p.bytes, path[1:]...)
 	}
 	return part{}, false
+}
+
+// watch creates a watch, and passes each response to handle until that returns false.
+func (c *etcdConn) watch(ctx context.Context, create []byte, handle func(answer []byte) bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := c.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, etcdWatch)
+	if err != nil {
+		return err
+	}
+	if err := stream.SendMsg(new(field(nil, 1, create))); err != nil {
+		return err
+	}
+	for {
+		var answer []byte
+		if err := stream.RecvMsg(&answer); err != nil || !handle(answer) {
+			return err
+		}
+	}
 }
 
 // status returns the ids of the member and of its leader. leader is 0 if there is none.
@@ -145,15 +176,14 @@ func (c *etcdConn) status(ctx context.Context) (self, leader uint64, err error) 
 	if err != nil {
 		return 0, 0, err
 	}
-	head, _ := find(answer, 1)
-	id, _ := find(head.bytes, 2)
+	id, _ := find(answer, 1, 2)
 	l, _ := find(answer, 4)
 	return id.number, l.number, nil
 }
 
 // launchEtcd starts a static cluster, with etcd's defaults for every setting that affects the results.
 func launchEtcd(s *Server, cfg Config) error {
-	ports, err := freeAddresses(2 * cfg.Replicas)
+	ports, err := raw.FreeAddresses(2 * cfg.Replicas)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"dmalloc/message"
@@ -61,7 +62,7 @@ func (s *Server) NextEvent(ctx context.Context) (time.Duration, error) {
 	return took, s.restartMember(ctx, at)
 }
 
-func closeAll(conns []*etcdConn) {
+func closeAll[C io.Closer](conns []C) {
 	for _, c := range conns {
 		_ = c.Close()
 	}

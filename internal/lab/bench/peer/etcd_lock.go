@@ -3,8 +3,7 @@ package peer
 import (
 	"context"
 	"fmt"
-
-	"google.golang.org/grpc"
+	"slices"
 
 	"dmalloc/message"
 )
@@ -58,12 +57,11 @@ func (l *etcdLocker) lock(ctx context.Context, name string) (unlock func(context
 	if err != nil {
 		return nil, err
 	}
-	responses := findAll(answer, 3)
+	responses := slices.Collect(fields(answer, 3))
 	if len(responses) != 2 {
 		return nil, message.Errorf(message.Conflict, "this connection already holds or waits for the etcd lock %s", name)
 	}
-	keys, _ := find(responses[1], 1)
-	holder, _ := find(keys.bytes, 2)
+	holder, _ := find(responses[1].bytes, 1, 2)
 	if created, _ := find(holder.bytes, 2); created.number != revisionOf(answer) {
 		err = l.awaitOlder(ctx, name, revisionOf(answer))
 	}
@@ -77,37 +75,23 @@ func (l *etcdLocker) lock(ctx context.Context, name string) (unlock func(context
 func (l *etcdLocker) awaitOlder(ctx context.Context, name string, created uint64) error {
 	for {
 		answer, err := l.conn.call(ctx, etcdRange, number(contender(name, etcdDescending), 13, created-1))
-		older, found := find(answer, 2)
+		older, found := find(answer, 2, 1)
 		if err != nil || !found {
 			return err
 		}
-		key, _ := find(older.bytes, 1)
-		if err := l.awaitDelete(ctx, key.bytes, revisionOf(answer)+1); err != nil {
+		if err := l.awaitDelete(ctx, older.bytes, revisionOf(answer)+1); err != nil {
 			return err
 		}
 	}
 }
 
 func (l *etcdLocker) awaitDelete(ctx context.Context, key []byte, from uint64) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := l.conn.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, etcdWatch)
-	if err != nil {
-		return err
-	}
-	create := field(nil, 1, number(field(nil, 1, key), 3, from))
-	if err := stream.SendMsg(&create); err != nil {
-		return err
-	}
-	for {
-		var answer []byte
-		if err := stream.RecvMsg(&answer); err != nil {
-			return err
-		}
-		for _, e := range findAll(answer, 11) {
-			if kind, _ := find(e, 1); kind.number == etcdDeleteEvent {
-				return nil
+	return l.conn.watch(ctx, number(field(nil, 1, key), 3, from), func(answer []byte) bool {
+		for e := range fields(answer, 11) {
+			if kind, _ := find(e.bytes, 1); kind.number == etcdDeleteEvent {
+				return false
 			}
 		}
-	}
+		return true
+	})
 }

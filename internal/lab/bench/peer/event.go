@@ -4,14 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sort"
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"dmalloc/client"
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -106,8 +103,6 @@ type etcdTarget struct {
 	at              message.Addr
 }
 
-const etcdWatch = "/etcdserverpb.Watch/Watch"
-
 func (s *etcdTarget) change(ctx context.Context, _ int) (uint64, error) {
 	answer, err := s.writer.call(ctx, etcdPut, field(field(nil, 1, key(s.at)), 2, make([]byte, 16)))
 	return revisionOf(answer), err
@@ -115,51 +110,21 @@ func (s *etcdTarget) change(ctx context.Context, _ int) (uint64, error) {
 
 // revisionOf returns the revision in a response header.
 func revisionOf(answer []byte) uint64 {
-	header, _ := find(answer, 1)
-	revision, _ := find(header.bytes, 3)
+	revision, _ := find(answer, 1, 3)
 	return revision.number
 }
 
 func (s *etcdTarget) watch(ctx context.Context, notify func(rev uint64)) error {
-	stream, err := s.watcher.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, etcdWatch)
-	if err != nil {
-		return err
-	}
-	create := field(nil, 1, field(nil, 1, key(s.at)))
-	if err := stream.SendMsg(&create); err != nil {
-		return err
-	}
-	for {
-		var answer []byte
-		if err := stream.RecvMsg(&answer); err != nil {
-			return err
-		}
+	return s.watcher.watch(ctx, field(nil, 1, key(s.at)), func(answer []byte) bool {
 		if created, _ := find(answer, 3); created.number == 1 {
 			notify(revisionOf(answer))
 		}
-		for _, e := range findAll(answer, 11) {
-			kv, _ := find(e, 2)
-			revision, _ := find(kv.bytes, 3)
+		for e := range fields(answer, 11) {
+			revision, _ := find(e.bytes, 2, 3)
 			notify(revision.number)
 		}
-	}
-}
-
-// findAll returns the values of a repeated field.
-func findAll(b []byte, want protowire.Number) (all [][]byte) {
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return all
-		}
-		if number == want && kind == protowire.BytesType {
-			_, _, head := protowire.ConsumeTag(b)
-			v, _ := protowire.ConsumeBytes(b[head:n])
-			all = append(all, v)
-		}
-		b = b[n:]
-	}
-	return all
+		return true
+	})
 }
 
 // notifications records when a watcher was notified of each revision.
@@ -184,7 +149,7 @@ func (h *notifications) record(rev uint64) {
 func (h *notifications) arrival(rev uint64) (at time.Time, notified bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	i := sort.Search(len(h.revs), func(i int) bool { return h.revs[i] >= rev })
+	i, _ := slices.BinarySearch(h.revs, rev)
 	if i == len(h.revs) {
 		return at, false
 	}
@@ -206,26 +171,16 @@ func (h *notifications) await(ctx context.Context, rev uint64) (time.Time, error
 }
 
 // listen starts a watcher, and waits until the watch is established.
-func listen(ctx context.Context, s watchTarget) (h *notifications, end func() error, err error) {
+func listen(ctx context.Context, s watchTarget) (h *notifications, end func(), err error) {
 	h = &notifications{signal: make(chan struct{}, 1)}
 	if _, err := s.change(ctx, 0); err != nil {
 		return nil, nil, err
 	}
-	watching, cancel := context.WithCancel(ctx)
-	failed := make(chan error, 1)
-	go func() { failed <- s.watch(watching, h.record) }()
-	end = func() error {
-		early := watching.Err() == nil
-		cancel()
-		if err := <-failed; early && err != nil && watching.Err() == nil {
-			return err
-		}
-		return nil
-	}
+	end = bench.InBackground(ctx, func(ctx context.Context) { _ = s.watch(ctx, h.record) }) // await notices a failure
 	ready, stop := context.WithTimeout(ctx, eventsLast)
 	defer stop()
 	if _, err = h.await(ready, 1); err != nil {
-		_ = end()
+		end()
 	}
 	return h, end, err
 }
@@ -251,7 +206,7 @@ func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	defer func() { _ = end() }()
+	defer end()
 	var (
 		r     Result
 		mu    sync.Mutex // guards r and done
@@ -296,9 +251,7 @@ func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 		}
 		took[i] = float64(at.Sub(c.begun).Microseconds())
 	}
-	slices.Sort(took)
-	r.Count, r.PerSecond, r.P50, r.P99 = len(took), float64(len(took))/o.Length.Seconds(), took[len(took)/2], took[len(took)*99/100]
-	return r, nil
+	return r.withLatencies(took, o.Length), nil
 }
 
 // NextEvent calls kill, and measures the time until a watcher is notified of a change that started afterwards. conns must lead to surviving
@@ -313,7 +266,7 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 	if err != nil {
 		return 0, err
 	}
-	defer func() { _ = end() }()
+	defer end()
 	begin := time.Now()
 	if err := kill(); err != nil {
 		return 0, err

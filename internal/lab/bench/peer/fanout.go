@@ -6,7 +6,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -148,6 +147,5 @@ func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 	if len(took) == 0 {
 		return r, context.Cause(ctx)
 	}
-	slices.Sort(took)
-	return Result{Count: len(took), PerSecond: float64(len(took)) / o.Length.Seconds(), P50: took[len(took)/2], P99: took[len(took)*99/100]}, nil
+	return r.withLatencies(took, o.Length), nil
 }

@@ -13,11 +13,7 @@ const leasedBlock = 1 << 20 // bytes that leased reads are spread over
 
 // dialHeap connects to a dmalloc cluster. Each Conn is a separate client with its own TCP connections.
 func dialHeap(ctx context.Context, o *Order, i int) (Conn, error) {
-	c, err := client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], client.Options{Confirm: o.Work == ConfirmedRead, Spread: o.Work == ChangeTwo, Dial: o.Dial})
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
+	return client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], client.Options{Confirm: o.Work == ConfirmedRead, Spread: o.Work == ChangeTwo, Dial: o.Dial})
 }
 
 // leasedConn reads within one leased block. Its Malloc returns addresses inside that block, so the ordinary read workload can use it.
@@ -32,27 +28,25 @@ type places struct {
 	next  atomic.Uint64
 }
 
-// lease allocates a block, which release frees, and has each connection's node take a read lease on it. The lease outlasts the longest
+// leasedReads measures reads of a block on which each connection's node has taken a read lease. The lease outlasts the longest
 // allowed measurement.
-func lease(ctx context.Context, o *Order, conns []Conn) (under []Conn, release func(), err error) {
+func leasedReads(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	h, ok := conns[0].(*client.Conn)
 	if !ok || o.Size > leasedBlock {
-		return nil, nil, message.Errorf(message.Unsupported, "%s does not support leases of %d bytes", o.Peer, o.Size)
+		return Result{}, message.Errorf(message.Unsupported, "%s does not support leases of %d bytes", o.Peer, o.Size)
 	}
 	a, err := h.Malloc(ctx, leasedBlock)
 	if err != nil {
-		return nil, nil, err
+		return Result{}, err
 	}
-	release = func() { _ = h.Free(context.WithoutCancel(ctx), a.Address) }
+	defer func() { _ = h.Free(context.WithoutCancel(ctx), a.Address) }()
 	all := &places{block: a.Address}
 	for _, c := range conns {
 		if _, err := c.(*client.Conn).Lease(ctx, a.Address, "r", message.MaxLease*time.Millisecond); err != nil {
-			release()
-			return nil, nil, err
+			return Result{}, err
 		}
-		under = append(under, leasedConn{c, all})
 	}
-	return under, release, nil
+	return measure(ctx, o, "read", conns, func(c Conn) Conn { return leasedConn{c, all} })
 }
 
 func (c leasedConn) Malloc(_ context.Context, size uint64) (message.Allocation, error) {

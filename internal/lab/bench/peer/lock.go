@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -50,11 +51,7 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	for range o.InFlight {
 		pool.free <- names.take(0).Address
 	}
-	under := make([]Conn, len(conns))
-	for i, c := range conns {
-		under[i] = lockConn{c, lockers[i], pool}
-	}
-	return measure(ctx, o, "pair", under)
+	return measure(ctx, o, "pair", conns, func(c Conn) Conn { return lockConn{c, lockers[slices.Index(conns, c)], pool} })
 }
 
 func lockerOf(ctx context.Context, c Conn) (locker, error) {
@@ -136,8 +133,7 @@ func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Res
 			took = append(took, float64(d.Microseconds()))
 		}
 	}
-	slices.Sort(took)
-	return Result{Count: len(took), PerSecond: float64(len(took)) / o.Length.Seconds(), P50: took[len(took)/2], P99: took[len(took)*99/100]}, unlock(ctx)
+	return Result{}.withLatencies(took, o.Length), unlock(ctx)
 }
 
 // handoff makes a locker wait for a lock, unlocks it, and times how long the waiter takes to get it.
@@ -156,10 +152,8 @@ func handoff(ctx context.Context, unlock func(context.Context) error, waiter loc
 	err = unlock(ctx)
 	wg.Wait() // if the unlock failed, ctx ends the wait
 	switch {
-	case err != nil:
-		return nil, 0, err
-	case waitErr != nil:
-		return nil, 0, waitErr
+	case err != nil || waitErr != nil:
+		return nil, 0, cmp.Or(err, waitErr)
 	case got.Before(begin):
 		return nil, 0, message.Errorf(message.Broken, "the waiter got lock %s before its holder unlocked it", name)
 	}

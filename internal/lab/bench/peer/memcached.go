@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
 
@@ -74,19 +75,9 @@ func launchMemcached(s *Server, _ Config) error {
 	if err != nil {
 		return err
 	}
-	if s.Addresses, err = freeAddresses(1); err != nil {
+	if s.Addresses, err = raw.FreeAddresses(1); err != nil {
 		return err
 	}
 	host, port, _ := net.SplitHostPort(s.Addresses[0])
 	return s.run("memcached", s.kind.program, "-l", host, "-p", port, "-u", me.Username)
-}
-
-func readyMemcached(ctx context.Context, s *Server) error {
-	c, err := dialMemcached(ctx, &Order{Addresses: s.Addresses}, 0)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	_, err = c.Malloc(ctx, 1)
-	return err
 }

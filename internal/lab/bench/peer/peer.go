@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -89,11 +88,18 @@ type Result struct {
 	Error     string  `json:"first_error,omitempty"`
 }
 
+// withLatencies returns r with the figures of operations that took the given microseconds. It sorts took, which must not be empty.
+func (r Result) withLatencies(took []float64, length time.Duration) Result {
+	slices.Sort(took)
+	r.Count, r.PerSecond, r.P50, r.P99 = len(took), float64(len(took))/length.Seconds(), took[len(took)/2], took[len(took)*99/100]
+	return r
+}
+
 // dialers maps each peer to a function that opens the i-th connection of an order.
 func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, error) {
 	return map[string]func(context.Context, *Order, int) (Conn, error){
 		Heap: dialHeap, HeapOne: dialHeap, HeapSpread: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
-		Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRawGroups, RawInside: startRaw,
+		Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRaw, RawInside: startRaw,
 	}
 }
 
@@ -110,53 +116,70 @@ func Do(ctx context.Context, o Order) (Result, error) {
 		return Result{}, message.Errorf(message.InvalidArgument, "a measurement requires a known peer, and at least one connection and one operation; got %d connections to %s and %d operations", o.Connections, message.Quote(o.Peer), o.InFlight)
 	}
 	conns, err := dialAll(ctx, &o, dial)
-	defer func() {
-		for _, c := range conns {
-			_ = c.Close()
-		}
-	}()
+	defer closeAll(conns)
 	if err != nil {
 		return Result{}, err
 	}
+	return run(ctx, &o, conns)
+}
+
+// run runs an order's workload. Most workloads are measured as the writes or reads of adapted connections.
+func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
+	kind, adapt, release := "write", func(c Conn) Conn { return c }, func() {}
 	switch o.Work {
 	case Event, KeyEvent:
-		return events(ctx, &o, conns)
+		return events(ctx, o, conns)
 	case LockPair, LockHandoff:
-		return locks(ctx, &o, conns)
+		return locks(ctx, o, conns)
 	case BatchWrite, BatchPut:
-		return batches(ctx, &o, conns)
+		return batches(ctx, o, conns)
 	case Crowd:
-		return fanOut(ctx, &o, conns)
+		return fanOut(ctx, o, conns)
 	case SyncFirst, SyncNext:
-		return syncCopy(ctx, &o, conns)
-	}
-	if o.Work == LeasedRead {
-		under, release, err := lease(ctx, &o, conns)
-		if err != nil {
-			return Result{}, err
+		return syncCopy(ctx, o, conns)
+	case LeasedRead:
+		return leasedReads(ctx, o, conns)
+	case ConfirmedRead:
+		kind = "read"
+	case Lookup:
+		kind, adapt = "read", func(c Conn) Conn { return namingConn{asClient(c)} }
+	case Change:
+		adapt = transactional
+	case ChangeTwo:
+		known := &companyAddresses{at: map[message.CompanyID]message.Addr{}}
+		adapt = func(c Conn) Conn { return twoConn{asClient(c), known} }
+	case TablePut, TableGet:
+		if o.Work == TableGet {
+			kind = "read"
 		}
-		defer release()
-		return measure(ctx, &o, "read", under)
+		release, err = measuredTable(ctx, conns[0].(*client.Conn))
+		adapt = func(c Conn) Conn { return &tableConn{asClient(c), newKeys()} }
+	case ReadPast:
+		kind = "read"
+		adapt, release = snapshotReads(ctx, conns[0].(*client.Conn))
+	case DocumentEdit, DocumentEditLarge, DocumentEditLive, DocumentEditFar:
+		adapt, release, err = documents(ctx, conns, o.Work)
+	default:
+		kind = o.Work
+		if f, is := features[o.Work]; is {
+			kind, adapt = f.kind, func(c Conn) Conn { return f.adapt(c.(*client.Conn)) }
+		}
 	}
-	if o.Work == ConfirmedRead {
-		return measure(ctx, &o, "read", conns)
-	}
-	under, kind, release, err := adaptConns(ctx, &o, conns)
 	if err != nil {
 		return Result{}, err
 	}
 	defer release()
-	return measure(ctx, &o, kind, under)
+	return measure(ctx, o, kind, conns, adapt)
 }
 
-// measure runs one of bench.Kinds.
-func measure(ctx context.Context, o *Order, work string, conns []Conn) (Result, error) {
+// measure runs one of bench.Kinds on the adapted connections.
+func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt func(Conn) Conn) (Result, error) {
 	if !slices.Contains(bench.Kinds, work) {
 		return Result{}, message.Errorf(message.InvalidArgument, "unknown workload %s", message.Quote(work))
 	}
 	heaps := make([]bench.Heap, len(conns))
 	for i, c := range conns {
-		heaps[i] = c
+		heaps[i] = adapt(c)
 	}
 	r, err := bench.Run(ctx, bench.Config{Mix: bench.Mix{work: 1}, Size: o.Size, Clients: o.InFlight, Warmup: o.Warmup, Length: o.Length,
 		Blocks: min(4*o.InFlight, 1024), Heaps: heaps})
@@ -172,33 +195,11 @@ func measure(ctx context.Context, o *Order, work string, conns []Conn) (Result, 
 
 // dialAll opens the connections, a few at a time. On error it still returns those that it opened.
 func dialAll(ctx context.Context, o *Order, dial func(context.Context, *Order, int) (Conn, error)) ([]Conn, error) {
-	var (
-		mu    sync.Mutex // guards what follows
-		made  []Conn
-		first error
-		wg    sync.WaitGroup
-		next  atomic.Int64
-	)
-	for range min(o.Connections, 8) {
-		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < o.Connections; i = int(next.Add(1)) - 1 {
-				c, err := dial(ctx, o, i)
-				mu.Lock()
-				if err == nil {
-					made = append(made, c)
-				} else if first == nil {
-					first = fmt.Errorf("connect to %s at %s: %w", o.Peer, strings.Join(o.Addresses, ", "), err)
-				}
-				failed := first != nil
-				mu.Unlock()
-				if failed {
-					return
-				}
-			}
-		})
+	conns, err := bench.Collect(8, o.Connections, func(i int) (Conn, error) { return dial(ctx, o, i) })
+	if err != nil {
+		err = fmt.Errorf("connect to %s at %s: %w", o.Peer, strings.Join(o.Addresses, ", "), err)
 	}
-	wg.Wait()
-	return made, first
+	return conns, err
 }
 
 // keys generates addresses for peers that have no allocator. A random start keeps them distinct between connections.

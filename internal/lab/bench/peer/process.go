@@ -68,6 +68,11 @@ func (p *process) ended() error {
 		return nil
 	}
 	output, _ := os.ReadFile(p.log)
+	return &exitedError{p.name, p.err, Tail(output)}
+}
+
+// Tail returns the end of a program's output, for an error message.
+func Tail(output []byte) string {
 	output = bytes.TrimSpace(output)
-	return &exitedError{p.name, p.err, string(output[max(0, len(output)-500):])}
+	return string(output[max(0, len(output)-500):])
 }

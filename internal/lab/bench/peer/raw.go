@@ -25,18 +25,17 @@ type rawConn struct {
 	close       func() error
 }
 
+// rawGroups returns the number of Raft groups of Raw or RawGroups.
+func rawGroups(peer string, replicas int) int {
+	if peer == RawGroups {
+		return replicas
+	}
+	return 1
+}
+
 // dialRaw connects to replicas that run in separate processes.
 func dialRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
-	return dialGroups(ctx, o, 1)
-}
-
-// dialRawGroups is like dialRaw, for servers that run as many Raft groups as there are replicas.
-func dialRawGroups(ctx context.Context, o *Order, _ int) (Conn, error) {
-	return dialGroups(ctx, o, len(o.Addresses))
-}
-
-func dialGroups(ctx context.Context, o *Order, groups int) (Conn, error) {
-	c, err := raw.Dial(ctx, o.Addresses, groups)
+	c, err := raw.Dial(ctx, o.Addresses, rawGroups(o.Peer, len(o.Addresses)))
 	if err != nil {
 		return nil, err
 	}
@@ -71,13 +70,10 @@ func (c *rawConn) WriteAt(ctx context.Context, p []byte, _ message.Addr) (uint64
 	return 0, c.Write(ctx, p)
 }
 
-func launchRaw(s *Server, cfg Config) error { return launchGroups(s, cfg, 1) }
-
-func launchRawGroups(s *Server, cfg Config) error { return launchGroups(s, cfg, cfg.Replicas) }
-
-// launchGroups starts one process of this program per replica.
-func launchGroups(s *Server, cfg Config, groups int) error {
-	addresses, err := freeAddresses(2 * cfg.Replicas) // each replica needs one address for Raft and one for clients
+// launchRaw starts one process of this program per replica.
+func launchRaw(s *Server, cfg Config) error {
+	groups := rawGroups(s.kind.name, cfg.Replicas)
+	addresses, err := raw.FreeAddresses(2 * cfg.Replicas) // each replica needs one address for Raft and one for clients
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
 
@@ -171,7 +172,7 @@ func launchRedis(s *Server, cfg Config) error {
 func launchVolatile(s *Server, _ Config) error { return launchRedisAs(s, 1, "--appendonly", "no") }
 
 func launchRedisAs(s *Server, count int, words ...string) error {
-	ports, err := freeAddresses(count)
+	ports, err := raw.FreeAddresses(count)
 	if err != nil {
 		return err
 	}
@@ -202,9 +203,6 @@ func readyRedis(ctx context.Context, s *Server) error {
 		return err
 	}
 	defer c.Close()
-	if err := c.conn.SetDeadline(time.Now().Add(redisTimeout)); err != nil {
-		return err
-	}
 	info, err := c.do(ctx, false, "INFO", "replication")
 	if err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/company/owner/raw"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -47,9 +47,9 @@ func kinds() []kind {
 		{Etcd, "etcd", "--version", "etcd-server", etcdVersion, launchEtcd, readyEtcd},
 		{Redis, "redis-server", "--version", "redis-server", redisVersion, launchRedis, readyRedis},
 		{RedisVolatile, "redis-server", "--version", "redis-server", redisVersion, launchVolatile, readyRedis},
-		{Memcached, "memcached", "--version", "memcached", secondWord, launchMemcached, readyMemcached},
-		{Raw, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyRaw},
-		{RawGroups, "", "", "", func(string) string { return raw.Version() }, launchRawGroups, readyRawGroups},
+		{Memcached, "memcached", "--version", "memcached", secondWord, launchMemcached, readyToWrite},
+		{Raw, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyToWrite},
+		{RawGroups, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyToWrite},
 		{Restic, "restic", "version", "restic", secondWord, launchRepositories, readyRepositories},
 		{Borg, "borg", "--version", "borgbackup", secondWord, launchRepositories, readyRepositories},
 		{PouchDB, "npm", "--version", "npm", pouchVersionOf, launchPouch, readyPouch},
@@ -171,9 +171,7 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 				return e
 			}
 		}
-		select {
-		case <-time.After(readyEvery):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, readyEvery) {
 			return fmt.Errorf("%w before the peer was ready: %w", context.Cause(ctx), err)
 		}
 	}
@@ -198,20 +196,6 @@ func (s *Server) Close() {
 	_ = os.RemoveAll(s.dir)
 }
 
-// freeAddresses returns loopback addresses whose ports were free a moment ago.
-func freeAddresses(n int) ([]string, error) {
-	var all []string
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, fmt.Errorf("find a free port: %w", err)
-		}
-		defer l.Close()
-		all = append(all, l.Addr().String())
-	}
-	return all, nil
-}
-
 // etcdVersion takes 3.4.23 from "etcd Version: 3.4.23\n…".
 func etcdVersion(out string) string {
 	line, _, _ := strings.Cut(out, "\n")
@@ -229,19 +213,13 @@ func redisVersion(out string) string {
 	return ""
 }
 
-// readyRaw succeeds once a proposal commits.
-func readyRaw(ctx context.Context, s *Server) error { return readyGroups(ctx, s, 1) }
-
-func readyRawGroups(ctx context.Context, s *Server) error {
-	return readyGroups(ctx, s, len(s.Addresses))
-}
-
-func readyGroups(ctx context.Context, s *Server, groups int) error {
-	c, err := dialGroups(ctx, &Order{Addresses: s.Addresses}, groups)
+// readyToWrite succeeds once the peer accepts a write.
+func readyToWrite(ctx context.Context, s *Server) error {
+	c, err := dialers()[s.kind.name](ctx, &Order{Peer: s.kind.name, Addresses: s.Addresses}, 0)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	_, err = c.WriteAt(ctx, make([]byte, 16), 0)
+	_, err = c.Malloc(ctx, 1)
 	return err
 }

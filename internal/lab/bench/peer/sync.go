@@ -5,17 +5,18 @@ import (
 	"embed"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/internal/lab/bench"
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
@@ -45,29 +46,21 @@ func pouchVersionOf(string) string { return pouchVersion }
 
 // launchPouch installs PouchDB into the directory of the server, and starts it.
 func launchPouch(s *Server, _ Config) error {
-	for _, name := range []string{"package.json", "package-lock.json", "sync.js"} {
-		b, err := pouchFiles.ReadFile("pouchdb/" + name)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(s.dir, name), b, 0o600)
-		}
-		if err != nil {
-			return err
-		}
+	files, _ := fs.Sub(pouchFiles, "pouchdb") // it fails only for an invalid path
+	if err := os.CopyFS(s.dir, files); err != nil {
+		return err
 	}
 	cmd := exec.Command("npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
 	cmd.Dir, cmd.SysProcAttr = s.dir, platform.ChildAttr()
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("npm ci: %w: %s", err, out[max(0, len(out)-500):])
+		return fmt.Errorf("npm ci: %w: %s", err, Tail(out))
 	}
-	address, err := freeAddresses(1)
+	address, err := raw.FreeAddresses(1)
 	if err != nil {
 		return err
 	}
 	s.Addresses = address
-	_, port, err := net.SplitHostPort(address[0])
-	if err != nil {
-		return err
-	}
+	_, port, _ := net.SplitHostPort(address[0])
 	return s.run("pouchdb", "node", filepath.Join(s.dir, "sync.js"), "serve", port, fmt.Sprint(SyncedDocuments), fmt.Sprint(SyncedSize))
 }
 
@@ -110,26 +103,11 @@ func FillDocuments(ctx context.Context, h *client.Heap) error {
 	if _, err := h.MakeNamespace(ctx, syncedSpace, message.Pager{}); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	text := make([]byte, SyncedSize/syncedRows-40)
-	var next atomic.Int64
-	var all sync.WaitGroup
-	for range fillAtOnce {
-		all.Go(func() {
-			for i := next.Add(1); i <= SyncedDocuments && ctx.Err() == nil; i = next.Add(1) {
-				d := &client.Document{Entries: make([]client.DocumentEntry, syncedRows)}
-				for j := range d.Entries {
-					d.Entries[j] = entryOf(j, text)
-				}
-				if _, err := h.PutDocument(ctx, fmt.Sprintf("%s/d%d", syncedSpace, i), d, client.AnyVersion); err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
-	all.Wait()
-	return context.Cause(ctx)
+	return bench.ForEach(fillAtOnce, SyncedDocuments, func(i int) error {
+		_, err := h.PutDocument(ctx, fmt.Sprintf("%s/d%d", syncedSpace, i+1), documentOf(syncedRows, text), client.AnyVersion)
+		return err
+	})
 }
 
 // syncCopy times the synchronization of all documents into a new file. For SyncNext, it times a second synchronization instead.

@@ -22,48 +22,6 @@ const (
 
 const measured = "measured" // the name of the table, and the prefix of the names of allocations
 
-// adaptConns adapts connections so that their writes or reads perform the order's workload, and returns which of the two to measure. It
-// leaves the basic workloads unchanged.
-func adaptConns(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind string, release func(), err error) {
-	adapt := func(c Conn) Conn { return c }
-	kind, release = "write", func() {}
-	if f, is := features[o.Work]; is {
-		kind, adapt = f.kind, func(c Conn) Conn { return f.adapt(c.(*client.Conn)) }
-	}
-	switch o.Work {
-	case Lookup:
-		kind, adapt = "read", func(c Conn) Conn { return namingConn{asClient(c)} }
-	case Change:
-		adapt = transactional
-	case ChangeTwo:
-		known := &companyAddresses{at: map[message.CompanyID]message.Addr{}}
-		adapt = func(c Conn) Conn { return twoConn{asClient(c), known} }
-	case TablePut, TableGet:
-		if o.Work == TableGet {
-			kind = "read"
-		}
-		if release, err = measuredTable(ctx, conns[0].(*client.Conn)); err != nil {
-			return nil, "", release, err
-		}
-		adapt = func(c Conn) Conn { return &tableConn{asClient(c), newKeys()} }
-	case ReadPast:
-		kind = "read"
-		adapt, release = snapshotReads(ctx, conns[0].(*client.Conn))
-	case DocumentEdit, DocumentEditLarge, DocumentEditLive, DocumentEditFar:
-		if adapt, release, err = documents(ctx, conns, o.Work); err != nil {
-			return nil, "", release, err
-		}
-	default:
-		if _, is := features[o.Work]; !is {
-			kind = o.Work
-		}
-	}
-	for _, c := range conns {
-		under = append(under, adapt(c))
-	}
-	return under, kind, release, nil
-}
-
 // measuredTable creates the table that the measurement uses. release drops it.
 func measuredTable(ctx context.Context, h *client.Conn) (release func(), err error) {
 	_, err = h.MakeTable(ctx, message.Table{Name: measured, Key: "text", Types: []json.RawMessage{[]byte(`"text"`)}})
@@ -195,8 +153,7 @@ func (c etcdTxn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64,
 		if err != nil {
 			return 0, err
 		}
-		kv, _ := find(answer, 2)
-		revision, _ := find(kv.bytes, 3)
+		revision, _ := find(answer, 2, 3)
 		const byRevision = 2
 		compare := number(field(number(nil, 2, byRevision), 3, key(a)), 6, revision.number)
 		put := field(nil, 2, field(field(nil, 1, key(a)), 2, p))

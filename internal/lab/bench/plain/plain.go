@@ -2,13 +2,14 @@ package plain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"sync"
+
+	"dmalloc/internal/lab/bench"
 )
 
 const step = 1 << 20 // bytes at a time
@@ -18,13 +19,7 @@ type stream struct{ io.ReadWriter }
 
 // Copy makes several copies of a file in parallel, each as dd conv=fsync would. It leaves them in dir, so that deletion is not timed.
 func Copy(ctx context.Context, file, dir string, copies int) error {
-	failures := make([]error, copies)
-	var wg sync.WaitGroup
-	for i := range failures {
-		wg.Go(func() { failures[i] = copyOnce(ctx, file, filepath.Join(dir, fmt.Sprint(i))) })
-	}
-	wg.Wait()
-	return errors.Join(failures...)
+	return bench.ForEach(copies, copies, func(i int) error { return copyOnce(ctx, file, filepath.Join(dir, fmt.Sprint(i))) })
 }
 
 func copyOnce(ctx context.Context, from, to string) error {

@@ -1,7 +1,6 @@
 package rig
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -140,11 +139,10 @@ func compareFiles(name, other string) error {
 	}
 	defer b.Close()
 	const step = 1 << 20
-	x, y := bufio.NewReaderSize(a, step), bufio.NewReaderSize(b, step)
 	p, q := make([]byte, step), make([]byte, step)
 	for {
-		n, err := io.ReadFull(x, p)
-		m, _ := io.ReadFull(y, q)
+		n, err := io.ReadFull(a, p)
+		m, _ := io.ReadFull(b, q)
 		if !bytes.Equal(p[:n], q[:m]) {
 			return fmt.Errorf("the file that was read differs from the one that was written")
 		}

@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,31 +13,28 @@ import (
 // ComparePrefix is the name prefix of a comparison's temporary directory.
 const ComparePrefix = "dmalloc-compare-"
 
-// cleaner is a helper process that deletes a directory after this process exits, even if it is killed.
-type cleaner struct {
-	cmd   *exec.Cmd
-	alive io.Closer
-}
-
-func startCleaner(program, dir string) (*cleaner, error) {
-	cmd := exec.Command(program, "bench", "tidy", dir)
+// tempDir creates a directory, which remove deletes. If this process exits or is killed before that, a helper process deletes it.
+func (p Program) tempDir() (dir string, remove func(), err error) {
+	if dir, err = os.MkdirTemp("", ComparePrefix); err != nil {
+		return "", nil, err
+	}
+	cmd := exec.Command(string(p), "bench", "tidy", dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it must not receive the terminal's Ctrl-C, and must outlive this process
 	alive, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
 	if err != nil {
-		return nil, err
+		return "", nil, errors.Join(fmt.Errorf("start the cleanup process: %w", err), os.Remove(dir))
 	}
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start the cleanup process: %w", err)
-	}
-	return &cleaner{cmd, alive}, nil
+	return dir, func() {
+		_ = os.RemoveAll(dir) // the helper tries again
+		_ = alive.Close()
+		_ = cmd.Wait()
+	}, nil
 }
 
-func (t *cleaner) end() {
-	_ = t.alive.Close()
-	_ = t.cmd.Wait()
-}
-
-// Tidy is the child side of startCleaner. It waits for end-of-file on alive, and then deletes the directory.
+// Tidy is the child side of tempDir. It waits for end-of-file on alive, and then deletes the directory.
 func Tidy(alive io.Reader, dir string) error {
 	_, _ = io.Copy(io.Discard, alive) // returns when the parent exits and the pipe closes
 	for range 100 {                   // the kernel may still be ending processes that write there

@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/bench"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -67,10 +68,8 @@ func leaderOf(h *client.Heap) func(ctx context.Context, a message.Addr) (message
 
 // pause sleeps for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
+	if wait.Sleep(ctx, d) {
 		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
+	return context.Cause(ctx)
 }

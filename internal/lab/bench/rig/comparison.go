@@ -2,7 +2,6 @@ package rig
 
 import (
 	"context"
-	"os"
 	"time"
 
 	"dmalloc/internal/core/registers/signed"
@@ -28,7 +27,7 @@ type Comparison struct {
 	Program
 	cfg          ComparisonConfig
 	dir          string // of peers and files
-	tidy         *cleaner
+	tidy         func() // deletes dir
 	heaps        map[string]Cluster
 	servers      map[string]*peer.Server
 	file         bulk
@@ -39,18 +38,10 @@ type Comparison struct {
 // Compare prepares a comparison and creates its temporary directory. The caller must call End.
 func Compare(cfg ComparisonConfig) (_ *Comparison, err error) {
 	c := &Comparison{cfg: cfg, heaps: map[string]Cluster{}, servers: map[string]*peer.Server{}, snapshotters: map[string]*snapshotState{}}
-	defer func() {
-		if err != nil {
-			c.End()
-		}
-	}()
 	if c.Program, err = This(); err != nil {
 		return nil, err
 	}
-	if c.dir, err = os.MkdirTemp("", ComparePrefix); err != nil {
-		return nil, err
-	}
-	if c.tidy, err = startCleaner(string(c.Program), c.dir); err != nil {
+	if c.dir, c.tidy, err = c.tempDir(); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -65,12 +56,7 @@ func (c *Comparison) End() {
 		c.Close(name)
 	}
 	c.file.close()
-	if c.dir != "" {
-		_ = os.RemoveAll(c.dir)
-	}
-	if c.tidy != nil {
-		c.tidy.end()
-	}
+	c.tidy()
 }
 
 // Open starts a peer, or a heap.
@@ -158,28 +144,22 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 	}
 	switch t.Work {
 	case compare.Upload, compare.Download, compare.Receive:
-		took, err := c.bulk(ctx, t)
-		return compare.Sample{Value: took.Seconds()}, err
+		return inSeconds(c.bulk(ctx, t))
 	case compare.SnapFirst, compare.SnapNext, compare.SnapRemove:
-		took, err := c.snapshotterFor(t).do(ctx, t.Work)
-		return compare.Sample{Value: took.Seconds()}, err
+		return inSeconds(c.snapshotterFor(t).do(ctx, t.Work))
 	case compare.SnapWait:
 		return c.snapWait(ctx, t)
 	case peer.SyncFirst, peer.SyncNext:
-		took, err := c.sync(ctx, t)
-		return compare.Sample{Value: took.Seconds()}, err
+		return inSeconds(c.sync(ctx, t))
 	case compare.EventFailover:
-		took, err := c.nextEvent(ctx, t)
-		return compare.Sample{Value: took.Seconds()}, err
+		return inSeconds(c.nextEvent(ctx, t))
 	case compare.Idle:
 		percent, err := c.idle(ctx, t.Peer)
 		return compare.Sample{Value: percent}, err
 	case compare.Start:
-		took, err := c.startTime(ctx, t.Peer)
-		return compare.Sample{Value: took.Seconds()}, err
+		return inSeconds(c.startTime(ctx, t.Peer))
 	case compare.Failover:
-		took, err := c.failover(ctx, t)
-		return compare.Sample{Value: took.Seconds()}, err
+		return inSeconds(c.failover(ctx, t))
 	}
 	if err := c.unload(ctx); err != nil {
 		return compare.Sample{}, err
@@ -194,6 +174,10 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 		s.Value = r.P50
 	}
 	return s, err
+}
+
+func inSeconds(took time.Duration, err error) (compare.Sample, error) {
+	return compare.Sample{Value: took.Seconds()}, err
 }
 
 // overHTTP has wrk load all nodes of a heap, or all members of etcd.

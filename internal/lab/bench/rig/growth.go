@@ -94,28 +94,6 @@ const (
 	snapshotBytes = "raft_snapshot_bytes_out"
 )
 
-// counters returns each counter summed over all nodes.
-func (w *growthWatch) counters(ctx context.Context) (map[string]float64, error) {
-	all, err := w.s.heap.Stats(ctx)
-	sum := map[string]float64{}
-	for _, n := range all {
-		for _, c := range n.Counters {
-			sum[c.Name] += float64(c.Value)
-		}
-	}
-	return sum, err
-}
-
-// held returns each company's owners and used bytes.
-func (w *growthWatch) held(ctx context.Context) (map[message.CompanyID]client.Company, error) {
-	all, err := w.s.heap.Companies(ctx)
-	held := map[message.CompanyID]client.Company{}
-	for _, c := range all {
-		held[c.ID] = c
-	}
-	return held, err
-}
-
 // settle waits until every company is fully replicated and no replica is moving. Unless since is zero, it prints the time since then.
 func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, growthLimit)
@@ -147,18 +125,18 @@ func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 // replicas, and with the fair share, which the new node would hold if bytes were spread evenly instead of replicas.
 func (w *growthWatch) moved(ctx context.Context) error {
 	const look = 3 * time.Second
-	idle, err := w.counters(ctx)
+	idle, err := w.s.counters(ctx)
 	if err != nil {
 		return err
 	}
 	if err := pause(ctx, look); err != nil {
 		return err
 	}
-	before, err := w.counters(ctx)
+	before, err := w.s.counters(ctx)
 	if err != nil {
 		return err
 	}
-	owned, err := w.held(ctx)
+	owned, err := w.s.heap.Companies(ctx)
 	if err != nil {
 		return err
 	}
@@ -169,12 +147,12 @@ func (w *growthWatch) moved(ctx context.Context) error {
 	if err := w.settle(ctx, start); err != nil {
 		return err
 	}
-	after, err := w.counters(ctx)
+	after, err := w.s.counters(ctx)
 	if err != nil {
 		return err
 	}
 	seconds := time.Since(start).Seconds()
-	owns, err := w.held(ctx)
+	owns, err := w.s.heap.Companies(ctx)
 	if err != nil {
 		return err
 	}
@@ -183,9 +161,10 @@ func (w *growthWatch) moved(ctx context.Context) error {
 		return max(0, after[name]-before[name]-usual*seconds)
 	}
 	replicas, minMoves := 0, 0.0
-	for id, c := range owns {
+	for _, c := range owns {
+		old := slices.IndexFunc(owned, func(o client.Company) bool { return o.ID == c.ID })
 		for _, n := range c.Owners {
-			if old, was := owned[id]; was && id != 0 && !slices.Contains(old.Owners, n) {
+			if old >= 0 && c.ID != 0 && !slices.Contains(owned[old].Owners, n) {
 				replicas++
 				minMoves += float64(c.Used)
 			}

@@ -7,11 +7,11 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"runtime"
-	"sync"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/bench"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -28,11 +28,9 @@ func (s *Session) leases(ctx context.Context) error {
 		return message.Errorf(message.InvalidArgument, "invalid --size %d: leased reads must be 1 to %d bytes", s.Size, leasedBytes)
 	}
 	s.head()
-	for _, n := range []int{1, runtime.NumCPU()} {
-		from := make([]byte, leasedBytes)
-		if err := s.spin(ctx, "memory", "copy", n, func(p []byte, at int) error { copy(p, from[at:]); return nil }); err != nil {
-			return err
-		}
+	from := make([]byte, leasedBytes)
+	if err := s.spin(ctx, "memory", "copy", func(p []byte, at int) error { copy(p, from[at:]); return nil }); err != nil {
+		return err
 	}
 	if err := s.inProcess(ctx); err != nil {
 		return err
@@ -43,23 +41,33 @@ func (s *Session) leases(ctx context.Context) error {
 	return s.revoking(ctx)
 }
 
-// spin measures reads at random offsets.
-func (s *Session) spin(ctx context.Context, system, name string, n int, read func(p []byte, at int) error) error {
+// spinReads measures reads at random offsets below leasedBytes, from n goroutines.
+func spinReads(ctx context.Context, name string, n int, size uint64, warmup, length time.Duration, read func(p []byte, at int) error) (bench.Row, error) {
 	type state struct {
 		rng *rand.Rand
 		p   []byte
-		_   [128]byte
+		_   [128]byte // prevents false sharing
 	}
 	all := make([]state, n)
 	for i := range all {
-		all[i].rng, all[i].p = rand.New(rand.NewPCG(1, uint64(i))), make([]byte, s.Size)
+		all[i].rng, all[i].p = rand.New(rand.NewPCG(1, uint64(i))), make([]byte, size)
 	}
-	row, err := bench.Spin(ctx, name, n, int(s.Size), s.Warmup, s.Length, func(worker, _ int) error {
+	return bench.Spin(ctx, name, n, int(size), warmup, length, func(worker, _ int) error {
 		s := &all[worker]
 		return read(s.p, s.rng.IntN(leasedBytes-len(s.p)+1))
 	})
-	s.row(system, n, row)
-	return err
+}
+
+// spin prints the results of spinReads for one goroutine, and for one per core.
+func (s *Session) spin(ctx context.Context, system, name string, read func(p []byte, at int) error) error {
+	for _, n := range []int{1, runtime.NumCPU()} {
+		row, err := spinReads(ctx, name, n, s.Size, s.Warmup, s.Length, read)
+		s.row(system, n, row)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // inProcess measures leased reads from a node embedded in this process.
@@ -74,37 +82,24 @@ func (s *Session) inProcess(ctx context.Context) error {
 		return err
 	}
 	defer s.renew(ctx, heap, a.Address)()
-	for _, count := range []int{1, runtime.NumCPU()} {
-		if err := s.spin(ctx, "in the node", "read, leased", count, func(p []byte, at int) error {
-			return heap.ReadAt(ctx, p, a.Address+message.Addr(at))
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return s.spin(ctx, "in the node", "read, leased", func(p []byte, at int) error {
+		return heap.ReadAt(ctx, p, a.Address+message.Addr(at))
+	})
 }
 
 // renew takes a read lease and keeps renewing it until stop is called.
 func (s *Session) renew(ctx context.Context, h *client.Heap, a message.Addr) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	take := func() {
+	take := func(ctx context.Context) {
 		if _, err := h.Lease(ctx, a, "r", message.MaxLease*time.Millisecond); err != nil && ctx.Err() == nil {
 			fmt.Fprintf(s.Err, "dmalloc: cannot renew the lease: %v\n", err)
 		}
 	}
-	take()
-	wg.Go(func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(renewEvery):
-				take()
-			}
+	take(ctx)
+	return bench.InBackground(ctx, func(ctx context.Context) {
+		for wait.Sleep(ctx, renewEvery) {
+			take(ctx)
 		}
 	})
-	return func() { cancel(); wg.Wait() }
 }
 
 // overConnections measures reads by remote clients, with and without a lease on their node.

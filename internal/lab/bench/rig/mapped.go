@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"syscall"
 
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
@@ -30,6 +30,9 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 		}
 		return program.Run(ctx, t.Work, cfg, t.Size, c.cfg.Length)
 	}
+	if err := c.canMap(); err != nil {
+		return 0, err
+	}
 	if slices.Contains(keep.Workloads, t.Work) {
 		return c.paging(ctx, t, h)
 	}
@@ -38,15 +41,9 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 		if t.Peer == compare.Mapped {
 			run = []string{string(c.Program), "run", "--connect", addresses(h)[0]}
 		}
-		if err := c.canMap(); err != nil {
-			return 0, err
-		}
 		return program.RunParallel(ctx, t.Work, run, c.dir, t.Size)
 	}
 	s := &sharing{Comparison: c, cluster: h}
-	if err := c.canMap(); err != nil {
-		return 0, err
-	}
 	a, err := h.Heap().Malloc(ctx, max(t.Size, message.PageSize))
 	if err != nil {
 		return 0, err
@@ -72,9 +69,6 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 
 // paging measures one of keep.Workloads.
 func (c *Comparison) paging(ctx context.Context, t compare.Task, h Cluster) (float64, error) {
-	if err := c.canMap(); err != nil {
-		return 0, err
-	}
 	var launch keep.Launcher
 	if t.Peer == compare.Mapped {
 		// The first `dmalloc run` may have to compile the library and start mapd, which must not be timed.
@@ -154,16 +148,11 @@ func (s *sharing) command(ctx context.Context, line string) error {
 }
 
 func (s *sharing) count(ctx context.Context) (sum probe.Result, err error) {
-	var mu sync.Mutex
-	var all sync.WaitGroup
-	for _, p := range s.on {
-		all.Go(func() {
-			r, failed := p.Do(ctx, probe.Command{Verb: probe.Count, Length: s.cfg.Length})
-			mu.Lock()
-			defer mu.Unlock()
-			sum.Value, sum.Took, err = sum.Value+r.Value, max(sum.Took, r.Took), errors.Join(err, failed)
-		})
+	all, err := bench.Collect(len(s.on), len(s.on), func(i int) (probe.Result, error) {
+		return s.on[i].Do(ctx, probe.Command{Verb: probe.Count, Length: s.cfg.Length})
+	})
+	for _, r := range all {
+		sum.Value, sum.Took = sum.Value+r.Value, max(sum.Took, r.Took)
 	}
-	all.Wait()
 	return sum, err
 }

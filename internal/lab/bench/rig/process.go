@@ -2,19 +2,17 @@ package rig
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
 	"time"
 
-	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/server/company/owner"
@@ -64,11 +62,8 @@ func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...
 	var out, stderr bytes.Buffer
 	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, in, &out, &stderr, platform.ChildAttr(), clientGrace
 	if err := cmd.Run(); err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			err = cause // more informative than "signal: killed"
-		}
-		text := strings.TrimSpace(stderr.String())
-		return nil, fmt.Errorf("%w: %s", err, text[max(0, len(text)-500):])
+		err = cmp.Or(context.Cause(ctx), err) // more informative than "signal: killed"
+		return nil, fmt.Errorf("%w: %s", err, peer.Tail(stderr.Bytes()))
 	}
 	return out.Bytes(), nil
 }
@@ -113,18 +108,8 @@ func readInside(ctx context.Context, o peer.Order, start Inside) (peer.Result, e
 	if _, err := heap.Lease(ctx, a.Address, "r", message.MaxLease*time.Millisecond); err != nil {
 		return peer.Result{}, err
 	}
-	type state struct {
-		rng *rand.Rand
-		p   []byte
-		_   [128]byte // prevents false sharing
-	}
-	all := make([]state, runtime.NumCPU())
-	for i := range all {
-		all[i].rng, all[i].p = rand.New(rand.NewPCG(1, uint64(i))), make([]byte, o.Size)
-	}
-	row, err := bench.Spin(ctx, o.Work, len(all), int(o.Size), o.Warmup, o.Length, func(worker, _ int) error {
-		s := &all[worker]
-		return heap.ReadAt(ctx, s.p, a.Address+message.Addr(s.rng.IntN(leasedBytes-len(s.p)+1)))
+	row, err := spinReads(ctx, o.Work, runtime.NumCPU(), o.Size, o.Warmup, o.Length, func(p []byte, at int) error {
+		return heap.ReadAt(ctx, p, a.Address+message.Addr(at))
 	})
 	return peer.Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors}, err
 }

@@ -18,19 +18,8 @@ func (s *Session) registers(ctx context.Context) error {
 			for _, variant := range []struct{ system, kind string }{
 				{"quorum", "regwrite"}, {"raft", "write"}, {"quorum", "regread"}, {"raft", "read"},
 			} {
-				heaps := s.heaps
-				if clients == 1 {
-					heaps = heaps[:1]
-				}
-				r, err := bench.Run(ctx, bench.Config{Mix: bench.Mix{variant.kind: 1}, Size: size, Clients: clients, Warmup: s.Warmup, Length: s.Length, Heaps: heaps})
-				if err != nil {
+				if err := s.runMix(ctx, variant.system, bench.Mix{variant.kind: 1}, clients); err != nil {
 					return err
-				}
-				for _, row := range r.Rows {
-					s.row(variant.system, clients, row)
-				}
-				if r.Error != "" {
-					fmt.Fprintf(s.Err, "dmalloc: first error: %s\n", r.Error)
 				}
 			}
 		}
@@ -43,23 +32,13 @@ func (s *Session) registers(ctx context.Context) error {
 
 // printOneRoundShare prints the percentage of register reads that took one round trip.
 func (s *Session) printOneRoundShare(ctx context.Context) error {
-	one, two := 0.0, 0.0
 	for _, c := range s.conns { // makes each client report its own reads
 		if _, err := c.Stats(ctx); err != nil {
 			return err
 		}
 	}
-	nodes, err := s.heap.Stats(ctx)
-	for _, n := range nodes {
-		for _, c := range n.Counters {
-			switch c.Name {
-			case "register_reads_one_round":
-				one += float64(c.Value)
-			case "register_reads_two_rounds":
-				two += float64(c.Value)
-			}
-		}
-	}
+	sum, err := s.counters(ctx)
+	one, two := sum["register_reads_one_round"], sum["register_reads_two_rounds"]
 	if one+two > 0 {
 		fmt.Fprintf(s.Err, "%.2f%% of %.0f register reads completed in one round trip\n", 100*one/(one+two), one+two)
 	}

@@ -125,19 +125,8 @@ func (s *Session) Measure(ctx context.Context, name string) error {
 func (s *Session) mix(ctx context.Context) error {
 	s.head()
 	for _, clients := range s.Clients {
-		heaps := s.heaps
-		if clients == 1 {
-			heaps = heaps[:1]
-		}
-		r, err := bench.Run(ctx, bench.Config{Mix: s.Mix, Size: s.Size, Clients: clients, Warmup: s.Warmup, Length: s.Length, Heaps: heaps})
-		if err != nil {
+		if err := s.runMix(ctx, "dmalloc", s.Mix, clients); err != nil {
 			return err
-		}
-		for _, row := range r.Rows {
-			s.row("dmalloc", clients, row)
-		}
-		if r.Error != "" {
-			fmt.Fprintf(s.Err, "dmalloc: first error: %s\n", r.Error)
 		}
 	}
 	if s.NoRaw {
@@ -157,6 +146,25 @@ func (s *Session) mix(ctx context.Context) error {
 		if s.Mix["read"] > 0 {
 			s.row("raw Dragonboat", clients, bench.Sum("read", g.Read(ctx, clients, s.Warmup, s.Length), 0, 0, s.Length))
 		}
+	}
+	return nil
+}
+
+// runMix runs one measurement and prints its rows.
+func (s *Session) runMix(ctx context.Context, system string, mix bench.Mix, clients int) error {
+	heaps := s.heaps
+	if clients == 1 {
+		heaps = heaps[:1]
+	}
+	r, err := bench.Run(ctx, bench.Config{Mix: mix, Size: s.Size, Clients: clients, Warmup: s.Warmup, Length: s.Length, Heaps: heaps})
+	if err != nil {
+		return err
+	}
+	for _, row := range r.Rows {
+		s.row(system, clients, row)
+	}
+	if r.Error != "" {
+		fmt.Fprintf(s.Err, "dmalloc: first error: %s\n", r.Error)
 	}
 	return nil
 }
@@ -182,7 +190,7 @@ func (s *Session) allocations(ctx context.Context) error {
 	}
 	s.head()
 	const few = 1000
-	early, late, live, err := bench.Allocations(ctx, s.heap, s.Total, few, 256, s.Size, func(done int) {
+	early, late, err := bench.Allocations(ctx, s.heap, s.Total, few, 256, s.Size, func(done int) {
 		if done%100_000 == 0 {
 			fmt.Fprintf(s.Err, "%d allocations\n", done)
 		}
@@ -202,7 +210,7 @@ func (s *Session) allocations(ctx context.Context) error {
 	}
 	replicas := len(d.Companies[1].Owners)
 	fmt.Fprintf(s.Err, "resident memory of all nodes grew from %s to %s: %.0f bytes per allocation per replica, including %d bytes of data and garbage collector overhead; malloc took %.2f times as long\n",
-		message.RoughSize(before), message.RoughSize(after), float64(after-min(before, after))/float64(len(live))/float64(replicas), s.Size, late.P50/early.P50)
+		message.RoughSize(before), message.RoughSize(after), float64(after-min(before, after))/float64(s.Total)/float64(replicas), s.Size, late.P50/early.P50)
 	return nil
 }
 

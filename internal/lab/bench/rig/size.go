@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/scale"
 	"dmalloc/message"
 )
@@ -53,15 +54,12 @@ type sizeRun struct {
 
 // run returns the costs up to the first step that fails. It returns an error if it cannot start, or if ctx ends.
 func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs []scale.Cost, err error) {
-	r := sizeRun{Sizing: s}
-	if r.dir, err = os.MkdirTemp("", ComparePrefix); err != nil {
+	dir, remove, err := s.tempDir()
+	if err != nil {
 		return nil, err
 	}
-	tidy, err := startCleaner(string(s.Program), r.dir)
-	if err != nil {
-		return nil, errors.Join(err, os.Remove(r.dir))
-	}
-	defer tidy.end()
+	defer remove()
+	r := sizeRun{Sizing: s, dir: dir}
 	if err := writeDataset(filepath.Join(r.dir, scale.InputFile), d); err != nil {
 		return nil, err
 	}
@@ -94,7 +92,7 @@ func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs
 func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 	c := scale.Cost{Step: step.Name}
 	m := &meter{pids: r.pids}
-	stopMeter, stopWriter := inBackground(ctx, m.start(&c)), inBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
+	stopMeter, stopWriter := bench.InBackground(ctx, m.start(&c)), bench.InBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
 	begin := time.Now()
 	_, err := r.process(ctx, r.dir, nil, "shell", "--connect", r.entry, "--stop-on-error", "-c", step.Commands)
 	end := time.Now()

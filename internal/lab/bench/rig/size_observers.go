@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"dmalloc/client"
@@ -20,14 +19,6 @@ const (
 	writeTimeout  = 5 * time.Second // the shell's default
 	meterInterval = 50 * time.Millisecond
 )
-
-// inBackground runs f in a goroutine. stop cancels its context and waits for it.
-func inBackground(ctx context.Context, f func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var done sync.WaitGroup
-	done.Go(func() { f(ctx) })
-	return func() { cancel(); done.Wait() }
-}
 
 // steadyWriter is a client that writes alternately to an allocation and to a table.
 type steadyWriter struct {

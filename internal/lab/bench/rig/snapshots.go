@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -207,13 +208,9 @@ func (c *Comparison) snapWait(ctx context.Context, t compare.Task) (s compare.Sa
 			err = pause(ctx, snapPause)
 		}
 	}
-	if failed := <-wrote; err == nil {
-		err = failed
-	}
+	err = cmp.Or(err, <-wrote)
 	for _, id := range taken {
-		if failed := h.DropSnapshot(ctx, id); err == nil {
-			err = failed
-		}
+		err = cmp.Or(err, h.DropSnapshot(ctx, id))
 	}
 	if err == nil {
 		s.Value = compare.Median(waits)

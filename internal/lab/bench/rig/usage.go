@@ -51,15 +51,9 @@ func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 		x.resident += n.Memory
 		x.counted += n.MemoryUse.Tables + n.MemoryUse.Pages
 	}
+	sum := sumCounters(stats)
+	x.frames, x.bytes = uint64(sum["transport_frames_out"]), uint64(sum["transport_bytes_out"])
 	for _, n := range stats {
-		for _, c := range n.Counters {
-			switch c.Name {
-			case "transport_frames_out":
-				x.frames += c.Value
-			case "transport_bytes_out":
-				x.bytes += c.Value
-			}
-		}
 		x.changes += n.Operations["WRITE"].Count + n.Operations["MALLOC"].Count + n.Operations["FREE"].Count
 		x.done += n.Operations["READ"].Count
 	}
@@ -86,3 +80,19 @@ func retryQuery(ctx context.Context, action string, ask func() bool) error {
 func (s *Scaling) cpuTime() (time.Duration, error) { return processorTime(s.pids()) }
 
 func (s *Scaling) pids() []int { return slices.Collect(maps.Values(s.cluster.Processes())) }
+
+// sumCounters returns each counter summed over all nodes.
+func sumCounters(nodes []message.NodeStats) map[string]float64 {
+	sum := map[string]float64{}
+	for _, n := range nodes {
+		for _, c := range n.Counters {
+			sum[c.Name] += float64(c.Value)
+		}
+	}
+	return sum
+}
+
+func (s *Session) counters(ctx context.Context) (map[string]float64, error) {
+	nodes, err := s.heap.Stats(ctx)
+	return sumCounters(nodes), err
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/plot"
 )
 
@@ -55,17 +56,15 @@ func (r *Report) Page(w io.Writer) error {
 	}
 	fmt.Fprintf(b, legend, many)
 	r.sweeps(func(s *Sweep, results []Result) {
-		fmt.Fprintf(b, "\n## %s\n\n![%s](%s)\n\n", strings.ToUpper(s.Title[:1])+s.Title[1:], s.Title, s.Picture())
-		markdown(b, r.trimmed(table(s, results)))
+		fmt.Fprintf(b, "\n## %s\n\n![%s](%s)\n", strings.ToUpper(s.Title[:1])+s.Title[1:], s.Title, s.Picture())
+		compare.Markdown(b, r.trimmed(table(s, results)))
 		if rows := resourceTable(s, results); rows != nil {
-			fmt.Fprintf(b, "\n%s:\n\n", resourceTitle(results))
-			markdown(b, rows)
+			fmt.Fprintf(b, "\n%s:\n", resourceTitle(results))
+			compare.Markdown(b, rows)
 		}
 	})
-	b.WriteString("\n## Test environment\n\n")
-	r.Machine.Rows(b)
-	fmt.Fprintf(b, "| version | dmalloc %s, %s |\n| date | %s |\n| measurements | %s |\n| total time | %v |\n",
-		r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly), r.schedule(), r.Took.Round(time.Second))
+	r.Machine.Environment(b, r.Version)
+	fmt.Fprintf(b, "| date | %s |\n| measurements | %s |\n| total time | %v |\n", r.Date.UTC().Format(time.DateOnly), r.schedule(), r.Took.Round(time.Second))
 	return b.Flush()
 }
 
@@ -83,20 +82,6 @@ func (r *Report) trimmed(rows [][]string) [][]string {
 		drop(slices.Index(rows[0], "range"))
 	}
 	return rows
-}
-
-// markdown writes rows as a table.
-func markdown(b *bufio.Writer, rows [][]string) {
-	for i, row := range rows {
-		cells := make([]string, len(row))
-		for j, c := range row {
-			cells[j] = strings.ReplaceAll(c, "|", "\\|")
-		}
-		fmt.Fprintf(b, "| %s |\n", strings.Join(cells, " | "))
-		if i == 0 {
-			fmt.Fprintf(b, "|%s\n", strings.Repeat(" --- |", len(row)))
-		}
-	}
 }
 
 // Pictures draws each sweep.

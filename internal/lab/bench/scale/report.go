@@ -1,12 +1,12 @@
 package scale
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"dmalloc/internal/lab/bench/compare"
 )
@@ -26,9 +26,6 @@ type Report struct {
 
 // medianOf returns the median of one field over the samples, or 0 if there are none.
 func medianOf(samples []Sample, number func(*Sample) float64) float64 {
-	if len(samples) == 0 {
-		return 0
-	}
 	all := make([]float64, len(samples))
 	for i := range samples {
 		all[i] = number(&samples[i])
@@ -54,13 +51,9 @@ func (row *Row) latencySamples() []Sample {
 // notes describes a row's failures for the notes column.
 func (row *Row) notes() string {
 	errors, first := 0, ""
-	for _, all := range [][]Sample{row.Many, row.Few} {
-		for i := range all {
-			errors += all[i].Errors
-			if first == "" {
-				first = all[i].Error
-			}
-		}
+	for _, s := range slices.Concat(row.Many, row.Few) {
+		errors += s.Errors
+		first = cmp.Or(first, s.Error)
 	}
 	var words []string
 	if errors > 0 {
@@ -153,16 +146,11 @@ func (r *Report) sweeps(f func(s *Sweep, results []Result)) {
 // Table writes tables for a terminal.
 func (r *Report) Table(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %s\n# dmalloc %s, %s, %s\n# %s\n", r.Machine.String(), r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly), r.schedule())
-	if busy := r.Machine.Busy(); busy != "" {
-		fmt.Fprintf(&b, "# %s\n", busy)
-	}
+	b.WriteString(r.Machine.Head(r.Version, r.Date, r.schedule()))
 	r.sweeps(func(s *Sweep, results []Result) {
-		fmt.Fprintf(&b, "\n%s: %s\n", s.Name, s.Title)
-		align(&b, table(s, results))
+		fmt.Fprintf(&b, "\n%s: %s\n%s", s.Name, s.Title, compare.Align(table(s, results)))
 		if rows := resourceTable(s, results); rows != nil {
-			fmt.Fprintf(&b, "\n%s\n", resourceTitle(results))
-			align(&b, rows)
+			fmt.Fprintf(&b, "\n%s\n%s", resourceTitle(results), compare.Align(rows))
 		}
 	})
 	_, err := io.WriteString(w, b.String())
@@ -171,23 +159,6 @@ func (r *Report) Table(w io.Writer) error {
 
 func (r *Report) schedule() string {
 	return compare.Schedule(r.Rounds, r.Length, r.Warmup)
-}
-
-// align writes rows in aligned columns.
-func align(b *strings.Builder, rows [][]string) {
-	width := make([]int, len(rows[0]))
-	for _, row := range rows {
-		for i, c := range row {
-			width[i] = max(width[i], utf8.RuneCountInString(c))
-		}
-	}
-	for _, row := range rows {
-		line := ""
-		for i, c := range row {
-			line += c + strings.Repeat(" ", width[i]-utf8.RuneCountInString(c)+2)
-		}
-		b.WriteString(strings.TrimRight(line, " ") + "\n")
-	}
 }
 
 // line is the JSON form of one load at one point.
@@ -220,23 +191,16 @@ type pointLine struct {
 
 // JSON writes one line for the run and the machine, one per point, and one per load of each point.
 func (r *Report) JSON(w io.Writer) error {
-	e := json.NewEncoder(w)
-	if err := e.Encode(map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine,
-		"rounds": r.Rounds, "seconds": r.Length.Seconds()}); err != nil {
-		return err
-	}
+	var lines []any
 	for i := range r.Results {
 		x := &r.Results[i]
-		if err := e.Encode(pointLine{x.Sweep.Name, x.Point.Value, x.Point.Shape, x.Start.Seconds(), x.Rest, x.Memory, x.Failed}); err != nil {
-			return err
-		}
+		lines = append(lines, pointLine{x.Sweep.Name, x.Point.Value, x.Point.Shape, x.Start.Seconds(), x.Rest, x.Memory, x.Failed})
 		for j := range x.Rows {
 			row := &x.Rows[j]
-			if err := e.Encode(line{x.Sweep.Name, x.Point.Value, x.Point.Shape, row.Name, medianOf(row.Many, rate), medianOf(row.latencySamples(), p50), medianOf(row.latencySamples(), p99),
-				medianOf(row.Many, cpu), medianOf(row.Many, frames), medianOf(row.Many, perEntry), row.Many, row.Few, row.Failed}); err != nil {
-				return err
-			}
+			lines = append(lines, line{x.Sweep.Name, x.Point.Value, x.Point.Shape, row.Name, medianOf(row.Many, rate), medianOf(row.latencySamples(), p50), medianOf(row.latencySamples(), p99),
+				medianOf(row.Many, cpu), medianOf(row.Many, frames), medianOf(row.Many, perEntry), row.Many, row.Few, row.Failed})
 		}
 	}
-	return nil
+	return compare.WriteJSON(w, map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine,
+		"rounds": r.Rounds, "seconds": r.Length.Seconds()}, lines)
 }

@@ -98,7 +98,7 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 			plan.Progress(r)
 			continue
 		}
-		if i == 0 || !open || all[i-1].Sweep != r.Sweep || all[i-1].Point.Shape != r.Point.Shape || all[i-1].hasFailure() {
+		if i == 0 || !open || all[i-1].Sweep != r.Sweep || all[i-1].Point.Shape != r.Point.Shape || len(all[i-1].Failures()) > 0 {
 			shut() // SCALE1; also, a failure at one point must not affect the next
 			begin := time.Now()
 			if err := b.Open(ctx, r.Point.Shape); err != nil {
@@ -179,16 +179,6 @@ func (row *Row) measure(ctx context.Context, b Bench) error {
 
 // oneLine formats an error on one line. It may contain several lines of a process's output.
 func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
-
-// hasFailure reports whether any measurement of the point failed.
-func (r *Result) hasFailure() bool {
-	for i := range r.Rows {
-		if r.Rows[i].Failed != "" {
-			return true
-		}
-	}
-	return r.Failed != ""
-}
 
 // Failures describes each failure of the point.
 func (r *Result) Failures() (all []string) {

@@ -2,7 +2,6 @@ package scale
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -54,13 +53,9 @@ func withGrowth(full, tenth float64) string {
 // Table writes tables for a terminal.
 func (r *SizeReport) Table(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %s\n# dmalloc %s, %s, %s\n# in parentheses: the growth from a tenth of the data\n", r.Machine.String(), r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly))
-	if busy := r.Machine.Busy(); busy != "" {
-		fmt.Fprintf(&b, "# %s\n", busy)
-	}
+	b.WriteString(r.Machine.Head(r.Version, r.Date, "in parentheses: the growth from a tenth of the data"))
 	for i := range r.Results {
-		fmt.Fprintf(&b, "\n%s\n", r.Results[i].Dataset)
-		align(&b, r.Results[i].table())
+		fmt.Fprintf(&b, "\n%s\n%s", r.Results[i].Dataset, compare.Align(r.Results[i].table()))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -72,7 +67,7 @@ func (r *SizeReport) JSON(w io.Writer) error {
 		Dataset
 		Cost
 	}
-	lines := []any{map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine}}
+	var lines []line
 	for _, x := range r.Results {
 		for _, c := range x.Tenth {
 			lines = append(lines, line{x.Dataset.Tenth(), c})
@@ -81,13 +76,7 @@ func (r *SizeReport) JSON(w io.Writer) error {
 			lines = append(lines, line{x.Dataset, c})
 		}
 	}
-	e := json.NewEncoder(w)
-	for _, l := range lines {
-		if err := e.Encode(l); err != nil {
-			return err
-		}
-	}
-	return nil
+	return compare.WriteJSON(w, map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine}, lines)
 }
 
 const sizeIntro = `# Large data sets
@@ -115,14 +104,13 @@ func (r *SizeReport) Page(w io.Writer) error {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
 	for i := range r.Results {
-		fmt.Fprintf(b, "\n## With %s\n\nEach node has %s of `--memory`.\n\n", r.Results[i].Dataset, message.RoughSize(r.Results[i].Dataset.Memory()))
-		markdown(b, r.Results[i].table())
+		fmt.Fprintf(b, "\n## With %s\n\nEach node has %s of `--memory`.\n", r.Results[i].Dataset, message.RoughSize(r.Results[i].Dataset.Memory()))
+		compare.Markdown(b, r.Results[i].table())
 		for _, text := range r.Results[i].Failures() {
 			fmt.Fprintf(b, "\n**Failed:** %s\n", text)
 		}
 	}
-	b.WriteString("\n## Test environment\n\n")
-	r.Machine.Rows(b)
-	fmt.Fprintf(b, "| version | dmalloc %s, %s |\n| date | %s |\n| total time | %v |\n", r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly), r.Took.Round(time.Second))
+	r.Machine.Environment(b, r.Version)
+	fmt.Fprintf(b, "| date | %s |\n| total time | %v |\n", r.Date.UTC().Format(time.DateOnly), r.Took.Round(time.Second))
 	return b.Flush()
 }

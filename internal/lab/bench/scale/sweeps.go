@@ -1,6 +1,7 @@
 package scale
 
 import (
+	"slices"
 	"strings"
 
 	"dmalloc/message"
@@ -96,29 +97,17 @@ func Sweeps() []Sweep {
 
 // Select returns the named sweeps, or all of them if names is empty. It drops the points whose value exceeds maxNodes.
 func Select(all []Sweep, names []string, maxNodes int) (some []Sweep, err error) {
-	known := map[string]bool{}
-	for _, s := range all {
-		known[s.Name] = true
-	}
-	wanted := map[string]bool{}
 	for _, n := range names {
-		if !known[n] {
+		if !slices.ContainsFunc(all, func(s Sweep) bool { return s.Name == n }) {
 			return nil, message.Errorf(message.InvalidArgument, "unknown row %s; choose from %s", message.Quote(n), strings.Join(Names(), ", "))
 		}
-		wanted[n] = true
 	}
 	for _, s := range all {
-		if len(names) > 0 && !wanted[s.Name] {
+		if len(names) > 0 && !slices.Contains(names, s.Name) {
 			continue
 		}
-		var points []Point
-		for _, p := range s.Points {
-			if p.Value <= maxNodes {
-				points = append(points, p)
-			}
-		}
-		if len(points) > 0 {
-			s.Points = points
+		s.Points = slices.DeleteFunc(slices.Clone(s.Points), func(p Point) bool { return p.Value > maxNodes })
+		if len(s.Points) > 0 {
 			some = append(some, s)
 		}
 	}

@@ -93,7 +93,7 @@ func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 			g.Close()
 		}
 	}()
-	addresses, err := freeAddresses(cfg.replicas())
+	addresses, err := FreeAddresses(cfg.replicas())
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,8 @@ func (g *Group) Confirm(ctx context.Context) error {
 	return linearizableRead(ctx, g.hosts[g.leader], 0)
 }
 
-func freeAddresses(n int) ([]string, error) {
+// FreeAddresses returns loopback addresses whose ports were free a moment ago.
+func FreeAddresses(n int) ([]string, error) {
 	var all []string
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")

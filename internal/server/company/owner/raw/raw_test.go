@@ -60,7 +60,7 @@ func TestServe(t *testing.T) {
 
 func serve(t *testing.T, groups int) {
 	ctx := testContext(t)
-	ports, err := freeAddresses(6)
+	ports, err := FreeAddresses(6)
 	if err != nil {
 		t.Fatal(err)
 	}
