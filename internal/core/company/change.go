@@ -303,7 +303,8 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 		refused := refuse(message.Conflict, "what was reserved at %s has come back; nothing was done, allocate again", x.Address)
 		return &refused
 	}
-	if !there {
+	freesRunBlock := x.Kind == message.FreeBlock && r.mark != noMark && r.mark != unconfirmed && format >= message.LargeTransactionsFormat
+	if !there || freesRunBlock && !r.live() {
 		refused := c.nothingAt(m.Op, x.Address)
 		return &refused
 	}
@@ -315,6 +316,9 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself", message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
 		return &refused
 	}
+	if freesRunBlock {
+		return c.checkReportOverdue(r)
+	}
 	if x.Kind == message.FreeBlock && (r.state != message.Allocated || r.home || r.mark != noMark) {
 		refused := refuse(message.Unsupported, "the allocation at %s cannot be freed in a transaction: it spans companies, or was handed out a moment ago; free it by itself", x.Address)
 		return &refused
@@ -325,6 +329,9 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 // changeBlock applies a TakeBlock or a FreeBlock.
 func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) message.Acks {
 	r, _ := c.recordAt(c.at(x.Address))
+	if r.mark == open {
+		return c.freeOpen(e, m, r).Acks
+	}
 	if x.Kind == message.FreeBlock {
 		c.removeRecord(r)
 	} else {

@@ -86,6 +86,9 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		}
 	}
 	if r.mark == open {
+		if refused := c.checkReportOverdue(r); refused != nil {
+			return *refused
+		}
 		return c.freeOpen(e, m, r)
 	}
 	if !r.home {

@@ -217,7 +217,7 @@ func (c *Company) claim(e *entry, m *message.Message) Result {
 func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (*run, *Result) {
 	n = max(n, x.next)
 	end = min(max(end, n), n+message.MaxOpen, len(x.blocks))
-	if refused := c.checkClosable(m, x, end); refused != nil {
+	if refused := c.checkClosable(e, m, x, end); refused != nil {
 		return nil, refused
 	}
 	c.claimBlocks(e, m, x, n)
@@ -241,8 +241,14 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 	return &y, nil
 }
 
-// checkClosable refuses to close the open blocks from end on if that would zero written bytes under a lease: RUN6.
-func (c *Company) checkClosable(m *message.Message, x *run, end int) *Result {
+// checkClosable refuses to close the open blocks from end on if that would zero written bytes under a lease (RUN6), or take a
+// block away from a prepared transaction (CHANGE2).
+func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *Result {
+	for i := max(end, x.next); i < x.end && e.format >= message.LargeTransactionsFormat; i++ {
+		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, true); refused != nil {
+			return refused
+		}
+	}
 	if c.leases.Len() == 0 {
 		return nil
 	}
@@ -288,7 +294,7 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 			return c.fencedRun(m)
 		}
 		n := min(max(int(min(q.Allocated, message.MaxRun)), x.next), x.end)
-		if refused := c.checkClosable(m, x, n); refused != nil {
+		if refused := c.checkClosable(e, m, x, n); refused != nil {
 			return *refused
 		}
 		return Result{Value: c.endRun(e, m, x, n)}
@@ -309,7 +315,7 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 	}
 	all := slices.DeleteFunc(c.runsOf(m.Final), func(x *run) bool { return x.session > q.Session })
 	for _, x := range all {
-		if refused := c.checkClosable(m, x, allocated(x)); refused != nil {
+		if refused := c.checkClosable(e, m, x, allocated(x)); refused != nil {
 			return *refused
 		}
 	}
@@ -347,12 +353,17 @@ func (c *Company) claimFromFree(e *entry, m *message.Message) {
 	}
 }
 
+// checkReportOverdue refuses to free an open block while its node can be expected to report on it: RUN7.
+func (c *Company) checkReportOverdue(r record) *Result {
+	if x := c.runAt(r.at); x != nil && c.clock-x.lastReport <= runSilenceTimeout {
+		return new(refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again", x.node, c.addr(r.at)))
+	}
+	return nil
+}
+
 // freeOpen frees an open block, which its node may not have handed out: RUN7.
 func (c *Company) freeOpen(e *entry, m *message.Message, r record) Result {
 	a := c.addr(r.at)
-	if x := c.runAt(r.at); x != nil && c.clock-x.lastReport <= runSilenceTimeout {
-		return refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again", x.node, a)
-	}
 	c.pages.Zero(c.off(a), block.Footprint(r.size))
 	c.setMark(e, r, dropped)
 	c.log(e, m, a, r.size)

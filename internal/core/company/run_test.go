@@ -87,6 +87,35 @@ func TestRunFillsHoles(t *testing.T) {
 	}
 }
 
+// RUN7 in a transaction. The node's report may also arrive between the two phases.
+func TestTransactionFreesOpenBlock(t *testing.T) {
+	for _, claimed := range []uint64{0, 1} {
+		d := &driver{Company: newTest(1)}
+		expect := func(want message.Code, m *message.Message) {
+			t.Helper()
+			if r := d.doIn(message.LatestFormat, m); r.Code != want || d.Verify() != nil {
+				t.Fatalf("%s: %+v, %v", m.Op, r, d.Verify())
+			}
+		}
+		x := d.do(runOf(1, 1, 48, 4))
+		number, item := d.Runs()[0].Number, message.Item{Kind: message.FreeBlock, Address: x.Address, Size: 48}
+		if r := d.doIn(7, changeOf(item)); r.Code != message.Unsupported {
+			t.Fatalf("format 7: %+v", r)
+		}
+		expect(message.Busy, changeOf(item))
+		for range runSilenceTimeout + 1 {
+			d.apply(1)
+		}
+		prepare := txnOp(message.PREPARE, message.Txn{Client: message.ClientID{5}, Seq: 1})
+		prepare.Value, prepare.Data = 2, items(item)
+		expect(message.Done, prepare)
+		expect(message.Retry, claimOf(1, 1, number, 0, 0))
+		expect(message.Done, claimOf(1, 1, number, claimed, 4))
+		expect(message.Done, txnOp(message.COMMITPREPARED, prepare.Txn))
+		expect(message.NotAllocated, changeOf(item))
+	}
+}
+
 // The next tests model two nodes, each with a run of three blocks. Users allocate, write and free, at the node and elsewhere, while
 // the nodes' messages are delayed and the nodes crash and restart. The tests explore the orders of these events.
 

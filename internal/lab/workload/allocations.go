@@ -33,11 +33,15 @@ func (s *scenario) free(b block) {
 	}
 	over := s.over
 	s.over = false
-	s.step([]httpRequest{
+	ways := []httpRequest{
 		to("DELETE /v1/allocations/%s", b.address),
 		to("POST /v1/batch/free").with(`{"frees":[{"address":"%s"}]}`, b.address),
 		to("POST /v1/transactions").with(`{"do":[{"free":{"address":"%s"}}]}`, b.address),
-	}[s.frees.Add(1)%3])
+	}
+	if s.settings.Runs > 0 && s.clusterFormat.Load() < message.LargeTransactionsFormat { // a limit in docs/transactions.md
+		ways = ways[:2]
+	}
+	s.step(ways[int(s.frees.Add(1))%len(ways)])
 	s.over = s.over || over
 }
 
