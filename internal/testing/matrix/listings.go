@@ -33,7 +33,9 @@ func (l *look) list(command string, needs func(message.CompanyID) bool) (x listi
 	}
 	all := l.recent[0].directory.Companies
 	if x.Error != nil && len(x.Missing) == 0 {
-		l.require(slices.ContainsFunc(all, func(c message.Company) bool { return !l.available(c.ID) && !l.unavailable(c.ID) }), "it lists nothing")
+		l.require(slices.ContainsFunc(all, func(c message.Company) bool {
+			return !l.available(c.ID) && !l.unavailable(c.ID) && !l.recent.always(func(m *moment) bool { return m.awaitsDirectory(c.ID) })
+		}), "it lists nothing")
 		return x, false
 	}
 	for _, c := range all {

@@ -148,10 +148,16 @@ func (l *look) unreachable(id message.NodeID) bool {
 func (l *look) available(c message.CompanyID) bool {
 	r, ok := l.recent.leader(c)
 	return ok && l.reachable(*r.Leader) && l.recent.always(func(m *moment) bool {
-		return 2*countOf(m.owners(c), func(o message.Owner) bool {
+		return !m.awaitsDirectory(c) && 2*countOf(m.owners(c), func(o message.Owner) bool {
 			return !o.Joining && m.replica(c, o.Node).Replica == o.Replica && m.reaches(l.from, o.Node)
 		}) > len(m.owners(c))
 	})
+}
+
+// awaitsDirectory reports whether a company's leader may not serve, because the directory has not recorded its start.
+func (m *moment) awaitsDirectory(c message.CompanyID) bool {
+	id := m.leader(c).Leader
+	return c != 0 && id != nil && m.nodes[*id].Boot > m.directory.Node(*id).Boot
 }
 
 func (l *look) unavailable(c message.CompanyID) bool {

@@ -66,8 +66,15 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		return c, nil
 	}
 	j.cutOff(&c, serving)
-	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
+	needs := j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
+	if c.ID != 0 && c.Leader != nil && j.v.Statuses[*c.Leader].Boot > j.d.Node(*c.Leader).Boot {
+		c.State, c.Leader, c.Why = Unavailable, nil, AwaitsDirectory
+	}
+	return c, needs
 }
+
+// AwaitsDirectory is the Why of a company whose leader refuses requests, because it may have missed a recovery while it was down.
+const AwaitsDirectory = "the elected owner has restarted, and cannot serve until it reaches a majority of the directory's owners"
 
 // electionMS is the time that a replica may need to find its leader.
 const electionMS = 1000
