@@ -204,7 +204,18 @@ func (r *run) start() {
 		r.serve(r)
 	}
 	dice := r.newDice()
-	r.Set.requests.Go(func() { r.generate(dice) })
+	r.Set.requests.Go(func() { r.generate(r.loading, time.Second/time.Duration(r.cfg.Rate), dice) })
+}
+
+// Burst has each workload start about n more requests within a time, and returns at once.
+func (s *Set) Burst(n int, within time.Duration) {
+	for _, r := range s.runs {
+		s.requests.Go(func() {
+			ctx, cancel := context.WithTimeout(s.loading, within)
+			defer cancel()
+			r.generate(ctx, within/time.Duration(n), s.newDice())
+		})
+	}
 }
 
 func (s *Set) newDice() *rand.Rand { return rand.New(rand.NewPCG(s.cfg.Seed, s.value())) }
@@ -221,10 +232,10 @@ func (s *Set) insist(ctx context.Context, step func(context.Context) error) erro
 	}
 }
 
-// generate starts requests at random intervals.
-func (r *run) generate(dice *rand.Rand) {
-	interval := time.Duration(max(1, r.slowdown)) * time.Second / time.Duration(r.cfg.Rate)
-	for wait.Sleep(r.loading, time.Duration(dice.ExpFloat64()*float64(interval))) {
+// generate starts requests at random intervals until ctx ends.
+func (r *run) generate(ctx context.Context, interval time.Duration, dice *rand.Rand) {
+	interval *= time.Duration(max(1, r.slowdown))
+	for wait.Sleep(ctx, time.Duration(dice.ExpFloat64()*float64(interval))) {
 		if r.pauses.Load() > 0 {
 			continue
 		}

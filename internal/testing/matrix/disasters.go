@@ -100,7 +100,8 @@ func recoverRegisters(r *run) {
 // salvage cuts the power of all nodes, and starts a new cluster from the files of as few as `status` calls enough. That must lose nothing.
 func salvage(r *run) {
 	r.checkCluster()
-	ids, lost, format := r.running(), r.tolerated(), r.directory().Format()
+	ids, lost, format := r.running(), r.tolerated(), max(r.directory().Format(), message.BackupsFormat) // the file has registers
+	r.burst()
 	saved, end := r.load.Snapshot()
 	r.fault("power failure of all nodes")
 	r.PowerOff(r.dice, ids...)

@@ -96,6 +96,7 @@ func (r *run) disturb() (end func()) {
 	id, length := r.victims()[0], r.between(200*time.Millisecond, 1500*time.Millisecond)
 	over := r.load.MayLoseLeader()
 	if r.dice.IntN(2) == 0 {
+		r.burst()
 		r.fault("crash node %s briefly", id)
 		r.Kill(id)
 		r.restart(id)
@@ -110,6 +111,7 @@ func (r *run) disturb() (end func()) {
 func outage(operation func(*run)) func(*run) {
 	return func(r *run) {
 		defer r.load.MayLoseLeader()()
+		r.burst()
 		operation(r)
 		r.pass(election)
 	}

@@ -148,6 +148,7 @@ func (r *run) relieve(d *message.Directory, id message.NodeID) {
 
 // stopGracefully stops a node as SIGTERM does.
 func (r *run) stopGracefully(id message.NodeID) {
+	r.burst()
 	r.result.Operations++
 	r.note("stop node %s", id)
 	if err := r.Nodes[id].Drain(r.ctx); err != nil {

@@ -217,6 +217,7 @@ func (r *run) fail(check, format string, args ...any) {
 
 // operate does what an operator asks for, and asks again until that succeeds.
 func (r *run) operate(what string, step func(context.Context) error) {
+	r.burst()
 	r.result.Operations++
 	r.note("%s", what)
 	r.await(what, step)

@@ -55,6 +55,15 @@ func (r *run) drawOperation(wanted func(Operation) bool) Operation {
 	})...)
 }
 
+// burst returns in the middle of a burst of requests. Most races last milliseconds, and a steady load that met them would cost too much.
+func (r *run) burst() {
+	if r.cfg.Operation.drawn {
+		length := 4 * time.Millisecond << r.dice.IntN(6)
+		r.load.Burst(r.world.rate, length)
+		time.Sleep(r.between(0, length))
+	}
+}
+
 // step is what an operator asks of a cluster. It may run on another goroutine, and so must not use the run.
 type step func(context.Context, *client.Conn) error
 
@@ -67,6 +76,7 @@ func (r *run) command(what string, do step) {
 
 // try attempts a step once. In a sequence, another operation may overlap it, or its client may crash.
 func (r *run) try(what string, do step) (err error) {
+	r.burst()
 	r.result.Operations++
 	r.note("%s", what)
 	ctx, cancel := context.WithTimeout(r.ctx, patience)

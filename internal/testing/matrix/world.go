@@ -64,7 +64,7 @@ func drawWorld(dice *rand.Rand) world {
 		}
 	}
 	names, heavier := workload.Names(), oneOf(dice, 1, 1, 2) // with all workloads, a run would cost several times as much
-	w.workloads, w.rate = shuffled(dice, names)[:len(names)/3/heavier], usualRate*heavier
+	w.workloads, w.rate = shuffled(dice, names)[:len(names)/3/heavier], usualRate*2/3*heavier
 	if w.nodes > 3 && !slices.Contains(w.workloads, "registers") { // only such clusters can move or sign them
 		w.workloads[0] = "registers"
 	}
