@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	maxCleanups    = 1024             // abandoned acquisitions that are being undone; further ones are left to expire
-	cleanupTimeout = 10 * time.Second // outlasts an election
+	maxCleanups     = 1024             // abandoned acquisitions that are being undone; further ones are left to expire
+	cleanupTimeout  = 10 * time.Second // outlasts an election
+	withdrawalCheck = 2                // the check that fails in a withdrawal; an acquisition has only one
 )
 
 // AcquireLock takes a lock and returns its token. The caller must renew it; Heap.Lock does that by itself.
@@ -52,6 +53,7 @@ type acquisition struct {
 	keyed   bool          // other attempts at the same request may run, on any node
 	begin   time.Duration // on the clock of package boottime
 	since   uint64        // the log index of its first read; a reply from a later entry is not that of an earlier attempt
+	heldBy  Info          // the last holder that it saw
 }
 
 func (a *acquisition) run(ctx context.Context) (Info, error) {
@@ -79,8 +81,11 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 		var won uint64
 		first, err = idempotency.Pin(ctx, a.store, idempotency.ResultLabel, func() (outcome, error) {
 			got, err := a.run(ctx)
-			if held, ok := errors.AsType[*HeldError](err); ok {
-				return outcome{held.Info, true}, nil
+			if message.CodeOf(err) == message.Taken {
+				got, err = a.withdraw(ctx)
+			}
+			if errors.Is(err, errWithdrawn) {
+				return outcome{cmp.Or(a.heldBy, Info{Name: a.name}), true}, nil
 			}
 			won = got.Token
 			return outcome{Info: got}, err
@@ -96,6 +101,24 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 		return Info{}, &HeldError{first.Info}
 	}
 	return first.Info, nil
+}
+
+// errWithdrawn means that some attempt at a keyed request has given up.
+var errWithdrawn = errors.New("the request was withdrawn")
+
+// withdraw keeps the other attempts from taking the lock after this one was refused. All attempts share their request numbers, so it
+// spends the next unused one on a change that always fails, and they get that reply. It returns errWithdrawn unless one has won.
+func (a *acquisition) withdraw(ctx context.Context) (Info, error) {
+	for absent := keyOf(""); ; {
+		switch reply, ok, err := change(ctx, a.store, absent, 0, message.Item{Kind: message.CheckKey, Key: absent, Value: 1}); {
+		case err != nil:
+			return Info{}, err
+		case ok:
+			return a.won(reply.ChangeReply().Version, a.begin), nil
+		case reply.CheckFailure().Check == withdrawalCheck:
+			return Info{}, errWithdrawn
+		}
+	}
 }
 
 // try acquires the lock or returns a *HeldError. refused, which may be nil, is called before it reads who holds the lock.
@@ -120,6 +143,8 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 				a.abandon()
 			}
 			return Info{}, err
+		case reply.CheckFailure().Check == withdrawalCheck:
+			return Info{}, errWithdrawn
 		case refused != nil:
 			refused()
 		}
@@ -131,6 +156,7 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 			return a.won(r.Token, a.begin), nil
 		case a.mayBeReplay(reply, r.index): // the earlier attempt may have gone on and won, so the next step must be sent too
 		default:
+			a.heldBy = r.Info
 			return Info{}, &HeldError{r.Info}
 		}
 	}

@@ -69,6 +69,9 @@ type Info struct {
 type HeldError struct{ Info }
 
 func (e *HeldError) Error() string {
+	if e.Holder == "" { // only another attempt at the request saw the holder
+		return fmt.Sprintf("lock %s was held by someone else", message.Quote(e.Name))
+	}
 	return fmt.Sprintf("lock %s is held by %s, and expires in %v unless it is renewed", message.Quote(e.Name), message.Quote(e.Holder), e.Left.Round(time.Millisecond))
 }
 

@@ -47,3 +47,28 @@ func TestRetriedAcquisitionFindsItsSecondStep(t *testing.T) {
 		}
 	})
 }
+
+// One attempt waits for the lock while another one is refused. The first must not take the lock afterwards.
+func TestRefusedAcquisitionStopsItsOtherAttempts(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c, ctx, id := testcluster.New(t, 1), t.Context(), newClientID()
+		other, results := c.Dial(0), make(chan error)
+		options := client.LockOptions{TTL: time.Hour, Wait: 3 * time.Second}
+		held := ok(other.AcquireLock(ctx, "job", options))(t)
+		for range 2 {
+			h := c.Dial(0)
+			h.SetTrace(func(e client.Event) {
+				if m := e.Message; m != nil && m.Op == message.OK && m.Company == message.LockCompany && m.Seq != 0 && m.Status == message.Done {
+					t.Errorf("a refused request has changed the lock: %v", m)
+				}
+			})
+			go func() { _, err := h.Idempotent(id).AcquireLock(ctx, "job", options); results <- err }()
+			time.Sleep(2 * time.Second)
+		}
+		first := <-results
+		check(t, other.ReleaseLock(ctx, "job", held.Token))
+		if second := <-results; message.CodeOf(first) != message.Taken || message.CodeOf(second) != message.Taken {
+			t.Errorf("the attempts returned %v and %v, want taken", first, second)
+		}
+	})
+}
