@@ -116,9 +116,10 @@ type Delay struct {
 
 // PeerState is a failure detector's view of another node, and how long it has held that view.
 type PeerState struct {
-	Node  NodeID `json:"node"`
-	State string `json:"state"` // alive, suspect, dead, unknown
-	ForMS int64  `json:"for_ms"`
+	Node    NodeID `json:"node"`
+	State   string `json:"state"` // alive, suspect, dead, unknown
+	ForMS   int64  `json:"for_ms"`
+	Unheard bool   `json:"unheard,omitempty"` // it does not answer direct probes; it stays alive if it answers through other nodes
 }
 
 // Watched is a document that clients are watching through a node.

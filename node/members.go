@@ -61,7 +61,7 @@ func (n *Node) detectorView() []message.PeerState {
 	var all []message.PeerState
 	for _, s := range n.members.View() {
 		if s.Node != n.cfg.ID {
-			all = append(all, message.PeerState{Node: s.Node, State: s.State.String(), ForMS: now.Sub(s.Since).Milliseconds()})
+			all = append(all, message.PeerState{Node: s.Node, State: s.State.String(), ForMS: now.Sub(s.Since).Milliseconds(), Unheard: n.members.Unheard(s.Node)})
 		}
 	}
 	return all

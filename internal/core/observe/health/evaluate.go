@@ -54,6 +54,7 @@ func Evaluate(v View) Report {
 	j.confirmCatchingUp()
 	j.capacities()
 	j.oldClients()
+	j.cutByProbes()
 	j.setKillCosts()
 	j.distances()
 	wants := j.registers()

@@ -53,6 +53,20 @@ func (j *evaluator) warnPartitions() {
 	}
 }
 
+// cutByProbes adds the broken links that the failure detectors have found. Raft does not use a link between two followers, but needs
+// it once their leader fails. A node that has only just returned may not have been probed again.
+func (j *evaluator) cutByProbes() {
+	for _, n := range j.report.Nodes {
+		for _, p := range j.v.Statuses[n.ID].Detector {
+			_, answers := j.answers(p.Node)
+			if n.Answers && answers && p.Unheard && p.State == "alive" && p.ForMS > message.HealthyLag.Milliseconds() && !j.cuts.separates(n.ID, p.Node) {
+				j.cuts[[2]message.NodeID{n.ID, p.Node}] = true
+				j.warn("node %s gets no replies from node %s: the link between them is broken, or was until a moment ago", n.ID, p.Node)
+			}
+		}
+	}
+}
+
 func (j *evaluator) warnPartition(format string, args ...any) {
 	j.warn(format, args...)
 	j.report.Partition = append(j.report.Partition, fmt.Sprintf(format, args...))

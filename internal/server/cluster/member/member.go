@@ -170,6 +170,9 @@ func (m *Members) View() []Status { return slices.Clone(m.table.Load().sorted) }
 // State returns the state of one node. It takes no lock and does not allocate.
 func (m *Members) State(id message.NodeID) State { return m.table.Load().byNode[id].State }
 
+// Unheard reports whether a node of the directory has missed three direct probes in a row. The fourth may still be in flight.
+func (m *Members) Unheard(id message.NodeID) bool { return m.network.unanswered[id].Load() > 3 }
+
 // Counters returns the packet statistics since the start.
 func (m *Members) Counters() []message.Counter {
 	c := &m.network.counts

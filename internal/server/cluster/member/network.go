@@ -28,6 +28,7 @@ type network struct {
 	streams    chan net.Conn
 	done       chan struct{}
 	counts     counts
+	unanswered [message.MaxNodes]atomic.Uint32 // by node: direct probes since the last frame from it
 
 	// happensBefore is incremented on every send and receive. memberlist reads a request's state without a lock when the response
 	// arrives. The round trip through another node orders the two, but only this atomic makes that order visible to Go.
@@ -85,6 +86,9 @@ func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, er
 		return time.Now(), errStarting
 	}
 	if id, ok := parseAddress(to.Addr); ok {
+		if isProbe(b) {
+			n.unanswered[id%message.MaxNodes].Add(1)
+		}
 		n.send(id, packetFrame(n.cluster, b))
 	}
 	if hasGossip(b) {
@@ -189,6 +193,7 @@ func (n *network) receive(from message.NodeID, b []byte) {
 		n.counts.refused.Add(1)
 		return
 	}
+	n.unanswered[from%message.MaxNodes].Store(0)
 	switch f.kind {
 	case kindPacket:
 		n.receivePacket(from, f.payload)

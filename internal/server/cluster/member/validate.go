@@ -86,6 +86,14 @@ func hasGossip(b []byte) bool {
 	return len(b) > 0 && (b[0] == typeCompound || b[0] == typeSuspect || b[0] == typeAlive || b[0] == typeDead)
 }
 
+// isProbe reports whether a packet that this node sends is a direct probe. That comes first if gossip piggybacks on it.
+func isProbe(b []byte) bool {
+	if b[0] == typeCRC {
+		b = b[5:]
+	}
+	return b[0] == typePing || b[0] == typeCompound && b[2+2*int(b[1])] == typePing
+}
+
 func checkMessage(b []byte) (indirects int, ok bool) {
 	if len(b) == 0 {
 		return 0, false
