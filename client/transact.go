@@ -17,6 +17,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
@@ -134,7 +135,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		out = first
 		return found && err == nil
 	}
-	attempts, spanned := 0, false
+	attempts, spanned, epoch := 0, false, h.directory().Epoch
 	var last *txSteps
 	tx, err := h.commitOnce(ctx, id, h.attempt, func(tx *Tx) (err error) {
 		spanned, last = spanned || last != nil && last.spanned, tx.h.steps
@@ -153,6 +154,11 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		return transactResult{}, kv.StillBlocked(err)
 	case i >= 0 && i < len(t.If):
 		return transactResult{}, &FailedCheck{i, tx.checkFailure(ctx, t.If[i])}
+	case i >= 0 && slots.IsMarker(tx.items[i].Key):
+		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch { // the name may belong to a new table
+			return h.transact(ctx, t)
+		}
+		return transactResult{}, tx.explain(tx.items[i], message.Errorf(message.Missing, "a table of the transaction has been dropped; nothing was changed"))
 	case i >= 0 && tx.items[i].Kind == message.ExtendKey:
 		return transactResult{}, message.Errorf(message.Missing, "cannot change the TTL of a key that does not exist; nothing was changed")
 	default:

@@ -200,7 +200,7 @@ func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x mes
 				}
 				return s.readOnlyError()
 			}
-			return message.Errorf(message.Conflict, "table %s is being dropped; nothing was changed", t.Name)
+			return message.Errorf(message.CodeOf(err), "table %s is being dropped; nothing was changed", t.Name)
 		}
 		key, failed := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
 		if x.Kind == message.CheckKeys || failed != nil {

@@ -151,7 +151,7 @@ func writeRows(r *run, c *cell, _ *rand.Rand) *request {
 		t.Do = append(t.Do, change)
 	}
 	q := r.transaction("write rows in a transaction", []*cell{c}, history.Op{Do: history.Write, Arg: v}, t)
-	q.refusals = map[message.Code]meaning{message.Missing: nothing, message.Conflict: nothing} // the table may be dropped
+	q.refusals = map[message.Code]meaning{message.Missing: nothing} // the table may be dropped
 	return q
 }
 
