@@ -242,12 +242,14 @@ func (r *request) statesAge() bool {
 
 // attempt returns the message.Attempt for a transmission that is sent now.
 func (r *request) attempt() message.Attempt {
-	// The client may learn of an upgrade only while it retries. A keyed request goes on as it began, because nodes give it a
-	// tombstone only if it has no Attempt.
-	if (r.m.Attempt.Age != 0 || r.sent || r.hasInFlight()) && (r.timed || r.h.parent == nil && r.statesAge()) {
-		return r.m.Attempt.After(time.Since(r.begin))
+	a, upgraded := r.m.Attempt, !r.timed && r.statesAge() // the client may learn of an upgrade only while it retries
+	if upgraded && r.h.parent != nil {
+		a = r.h.attempt.At(r.begin)
 	}
-	return r.m.Attempt
+	if (a.Age != 0 || r.sent || r.hasInFlight()) && (r.timed || upgraded) {
+		return a.After(time.Since(r.begin))
+	}
+	return a
 }
 
 // try asks one node and follows its redirects. It reports whether the request has ended.

@@ -98,6 +98,7 @@
 // number let the proposer recognize its own batch. Node is the proposer, and term is the term in which it was the leader. Elapsed
 // is the time since the same leader's previous batch. It drives the company's clock, which advances only through the log. A batch
 // has one message, or up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages). Clients never see batches.
+// The epoch of a logged message is 0, except that a CHANGE, PREPARE or BATCH has the proposer's Directory.VersionFloor there.
 //
 // Time is the proposer's wall clock in Unix milliseconds, by which keys expire (section 17). A leader uses version 3 only if a
 // message has a TTL or a key may be overdue.
@@ -479,7 +480,8 @@
 //	80  NAME             data, value               to company 0. Data: a name and its address (Name, JSON); value 1:
 //	                                               remove the name, if it has that address or the address is 0
 //	104 TABLEADD, 105 TABLEDROP  data              to company 0. Data: the table (Table, JSON); a drop needs only name and id.
-//	                                               From format 7 on, "companies": 1 asks for a packed table (PackTable)
+//	                                               From format 7 on, "companies": 1 asks for a packed table (PackTable).
+//	                                               From format 8 on, the node sets the length of a drop to its version floor
 //	128 TABLEMOVE        data, value               to company 0. Data: a move of slots (TableMove, JSON); value 0 begins it,
 //	                                               1 ends it, 2 cancels it. A move with "after" begins only if no other
 //	                                               move has begun since it was planned

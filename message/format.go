@@ -48,6 +48,7 @@ const (
 	UpdateFormat           = 7 // a key can be incremented, keep its deadline in a SetKey, or lose it in an ExtendKey
 	WideTablesFormat       = 7 // table types of up to 16 KiB instead of 2 KiB
 
+	ClientTombstonesFormat  = 8 // an evicted reply to a request without an Attempt leaves a tombstone for its client ID
 	CompactionFormat        = 8 // COMPACT
 	LargeTransactionsFormat = 8 // a transaction may have MaxTxItems and MaxTxBytes in a company, and a larger work budget
 	LostPrepareFormat       = 8 // a recovered company refuses the retry of a keyed PREPARE or allocation that it may have lost
@@ -57,4 +58,5 @@ const (
 	ReferralFormat          = 8 // a company can refer an allocation to another one
 	RelistFormat            = 8 // a KEEP of a listed snapshot moves it to the end of the list
 	RestoringFormat         = 8 // RESTORE sets and clears Directory.Restoring
+	VersionFloorFormat      = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
 )

@@ -118,7 +118,7 @@ func (d *Directory) NextGeneration(id CompanyID) (next uint64) {
 			next = max(next, c.Generation+1)
 		}
 	}
-	return max(next, d.MinGeneration)
+	return max(next, d.MinGeneration, GenerationOf(d.VersionFloor)+1)
 }
 
 // Placement summarizes where a table is stored, for people and for the HTTP API.

@@ -496,6 +496,9 @@ type Directory struct {
 	// MinGeneration is the lowest generation that a restore or a recovery may start. A snapshot from another cluster can contain
 	// versions from a generation that no company here has reached.
 	MinGeneration uint64 `json:"min_generation,omitempty"`
+	// VersionFloor is at least every version of the tables that were dropped, or replaced by a restore. Companies issue greater
+	// ones, because a new table of the same name may place a key in another company.
+	VersionFloor uint64 `json:"version_floor,omitempty"`
 	// Snapshots lists the snapshots of the heap, in the order in which they were taken or loaded.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
 	Schedule  *Schedule  `json:"schedule,omitempty"` // nil if there are no automatic snapshots

@@ -310,7 +310,8 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(), Progress: n.cfg.Progress,
-		Format: func() int { return max(stored, n.directory.Load().Format()) },
+		Format:       func() int { return max(stored, n.directory.Load().Format()) },
+		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
 	})
 	if err != nil {
 		return err

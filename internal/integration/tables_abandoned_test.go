@@ -92,6 +92,51 @@ func TestCreatingAHalfDroppedTable(t *testing.T) {
 	})
 }
 
+func TestTransactOnADroppedTable(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		makeTable(ctx, t, h, "t")
+		stale := c.Dial(0)
+		var tx client.Transaction
+		for i := range 32 {
+			tx.Do = append(tx.Do, client.TxChange{Kind: client.TxRemove, Table: "t", Key: fmt.Sprint(i)})
+		}
+		halfDrop(t, h, "t")
+		for _, h := range []*client.Heap{h.Heap, h.Idempotent(message.ClientID{1})} {
+			if _, _, err := h.Transact(ctx, tx); message.CodeOf(err) != message.Missing {
+				t.Errorf("got %v, want missing", err)
+			}
+		}
+		makeTable(ctx, t, h, "t")
+		_, _, err := stale.Transact(ctx, tx)
+		check(t, err)
+	})
+}
+
+// A new table may place a key in a company that has issued fewer versions.
+func TestNewTableHasGreaterVersions(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		put := func(key int) uint64 {
+			return ok(h.TablePut(ctx, "t", fmt.Sprint(key), []byte("1"), client.AnyVersion))(t).Version
+		}
+		makeTable(ctx, t, h, "t")
+		var last uint64
+		for range 100 {
+			last = put(0)
+		}
+		check(t, h.DropTable(ctx, "t"))
+		makeTable(ctx, t, h, "t")
+		for key := range 16 {
+			if v := put(key); v <= last {
+				t.Fatalf("key %d has version %d, but the dropped table had reached %d", key, v, last)
+			}
+		}
+	})
+}
+
 func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
 	for _, kind := range []string{"plain", "keyed", "retried"} {
 		testcluster.Subtest(t, kind, func(t *testing.T) {

@@ -199,6 +199,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.pages.SetIndex(index)
 	c.clock += min(b.Elapsed, maxElapsed)
 	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat
+	c.clients.byClient = b.Format >= message.ClientTombstonesFormat
 	c.clients.expire(c.clock)
 	c.ended.expire(c.clock)
 	a.reset(len(b.Messages))
@@ -266,6 +267,9 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	} else if c.refers(e, m) {
 		*r = Result{Code: message.Elsewhere, Text: referred, Address: m.Blocks[0].Address}
 	} else {
+		if e.format >= message.VersionFloorFormat && m.Epoch >= e.index { // in the log, Epoch is Directory.VersionFloor
+			c.tables.newest = max(c.tables.newest, m.Epoch)
+		}
 		*r = apply(c, e, m)
 	}
 	if r.Code == message.OutOfMemory && m.Flags&message.Deferrable != 0 && e.format >= message.PackedTablesFormat && (m.Op == message.CHANGE || m.Op == message.PREPARE) {

@@ -40,9 +40,10 @@ type clients struct {
 	lru        *list.List                         // least recently used first
 	replyCount int                                // over all clients
 
-	format7 bool // an entry of format 7 was applied, so evictions are recorded
-	limit   int  // replaces MaxClients once they are
-	evicted evicted.Set
+	format7  bool // an entry of format 7 was applied, so evictions are recorded
+	limit    int  // replaces MaxClients once they are
+	byClient bool // the format of the last entry has EVICTED6
+	evicted  evicted.Set
 }
 
 func newClients(limit int) clients {
@@ -81,6 +82,9 @@ func (s *clients) advanceLow(w *replyWindow, low uint64) {
 func (s *clients) noteAttempt(a message.Attempt) {
 	if c := s.lru.Back().Value.(*client); s.format7 {
 		c.attempt = evicted.Join(c.attempt, a)
+		if s.byClient && c.attempt.ID == 0 {
+			c.attempt.ID = a.ID // an ID without a key says that no tombstone is needed
+		}
 	}
 }
 
@@ -96,8 +100,8 @@ func (s *clients) store(w *replyWindow, a storedReply) {
 
 // mayHaveEvicted reports whether a request that has no stored reply may have had one.
 func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
-	if m.Attempt == (message.Attempt{}) {
-		return false
+	if refused := s.byClient && s.evicted.RefusesClient(m); refused || m.Attempt == (message.Attempt{}) {
+		return refused
 	}
 	since := s.evicted.Replies
 	if e := s.byID[m.Client]; e != nil {
@@ -108,6 +112,9 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 
 func (s *clients) evict(e *list.Element, clock uint64) {
 	c := s.lru.Remove(e).(*client)
+	if s.byClient && c.attempt == (message.Attempt{}) && c.w.low == 1 {
+		c.attempt = evicted.OfClient(c.id)
+	}
 	if s.format7 {
 		s.evicted.Add(c.attempt, c.lastSeen, clock)
 	}

@@ -124,3 +124,22 @@ func TestGapsOfEarlierLeaders(t *testing.T) {
 		t.Errorf("%d gaps, want %d", len(c.live.lost), maxGaps)
 	}
 }
+
+// EVICTED6
+func TestRequestFromBeforeAnUpgradeLeavesATombstone(t *testing.T) {
+	for format, want := range map[int]message.Code{7: message.Done, 8: message.TooOld} {
+		c := New(Config{ID: 1, Capacity: 1 << 20})
+		c.clients.limit = 1
+		apply := func(format int, m *message.Message) Result {
+			return c.Apply(c.index+1, &message.Batch{Format: format, Messages: []*message.Message{m}}).Results[0]
+		}
+		a := apply(6, &message.Message{Op: message.MALLOC, Size: 8}).Address
+		apply(6, addOne(a, 1, 1, message.Attempt{}))
+		for _, retry := range []message.Attempt{{Key: 1, ID: evicted.NewID(1, 1)}, {}} {
+			apply(format, addOne(a, 2, 1, message.Attempt{ID: 1}))
+			if got := apply(format, addOne(a, 1, 1, retry)).Code; got != want {
+				t.Errorf("format %d, %+v: %s, want %s", format, retry, got, want)
+			}
+		}
+	}
+}

@@ -12,12 +12,15 @@ type versioned struct {
 	version   uint64
 	value     uint64 // 0 if the call does not tell
 	call, end int64
+	reusable  bool // the format lets a new table repeat the versions of a dropped one
 }
 
 func (s *Set) newestOf(c *cell) versioned {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.newest[c]
+	v := s.newest[c]
+	v.reusable = c.dropped && c.kind == keyCell && s.clusterFormat.Load() < message.VersionFloorFormat
+	return v
 }
 
 // checkVersion checks the version in an answer (WORKLOAD7). earlier is the newest that was known when the request began.
@@ -36,7 +39,7 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 	if c.kind == lockCell {
 		v.version, issues = v.value, q.chosen
 	}
-	if v.version == 0 {
+	if v.version == 0 || earlier.reusable {
 		return
 	}
 	r.mu.Lock()
@@ -49,7 +52,6 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 	restored := slices.ContainsFunc(r.overlapping(c, since, history.Restore), func(w *window) bool { return earlier.end < w.call && w.end < op.Call })
 	r.mu.Unlock()
 	switch {
-	case c.dropped && c.kind == keyCell: // unlike a namespace, a new table does not continue the versions of its name
 	case v.version == newest.version && v.value != newest.value && min(v.value, newest.value) != 0:
 		r.find(history.Twice, "version %d of %s stands for both %d and %d (%s)", v.version, c.name, newest.value, v.value, op.Via)
 	case v.version <= earlier.version && (issues || restored), v.version < earlier.version && !fellBack:

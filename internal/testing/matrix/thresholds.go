@@ -8,8 +8,7 @@ import (
 )
 
 // DrawThresholds lowers about half of the internal thresholds, each independently of the others (swarm testing). Lowering all of
-// them would hide bugs too: a replica that always loads a Raft snapshot never replays a long log. The option must follow the one
-// that sets the format.
+// them would hide bugs too: a replica that always loads a Raft snapshot never replays a long log.
 func DrawThresholds(dice *rand.Rand) testcluster.Option {
 	// draw returns the default, the tiny value, or one between that and the small one.
 	draw := func(tiny, small int) int {
@@ -50,10 +49,5 @@ func DrawThresholds(dice *rand.Rand) testcluster.Option {
 	if dice.IntN(2) == 0 { // less often, because the workloads cannot compare an evicted reply with that of a retry
 		t.RetryRecords = 0
 	}
-	return func(s *message.Settings) {
-		s.Thresholds = t
-		if s.Version < message.AttemptFormat { // requests from before the upgrade are not protected against eviction
-			s.Thresholds.RetryRecords = 0
-		}
-	}
+	return func(s *message.Settings) { s.Thresholds = t }
 }

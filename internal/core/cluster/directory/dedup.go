@@ -85,6 +85,7 @@ type dedup struct {
 	garbage int // size of the evicted replies that the backing array of Answers still holds
 
 	extended bool // the format is 7 or newer, so evictions are recorded
+	byClient bool // the format has EVICTED6
 	evicted  evicted.Set
 }
 
@@ -112,7 +113,9 @@ func (x *dedup) add(a *storedReply) {
 func (x *dedup) evict() {
 	a := x.Answers[0]
 	delete(x.byID, a.id())
-	if x.extended {
+	if x.byClient && a.Key == 0 && a.Attempt == 0 {
+		x.evicted.Add(evicted.OfClient(a.Client), a.Clock, x.Clock)
+	} else if x.extended {
 		x.evicted.Add(message.Attempt{Key: a.Key, ID: a.Attempt}, a.Clock, x.Clock)
 	}
 	x.Answers = x.Answers[1:]
@@ -151,7 +154,7 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	var r company.Result
 	var b basis
 	switch {
-	case s.dedup.evicted.Refuses(m.Attempt, s.dedup.evicted.Replies, s.dedup.Clock):
+	case s.dedup.evicted.Refuses(m.Attempt, s.dedup.evicted.Replies, s.dedup.Clock), s.dedup.byClient && s.dedup.evicted.RefusesClient(m):
 		return company.Result{Code: message.TooOld, Index: index, Text: evicted.Refusal}
 	case m.Op == message.RECORD && m.Value == message.RecordQuery:
 		return company.WithView(company.Result{Index: index}, message.RecordReply{Absent: true})

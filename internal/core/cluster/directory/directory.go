@@ -39,6 +39,7 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
 	if s.d.Format() >= message.DedupFormat {
 		s.dedup.extended = s.d.Format() >= message.AttemptFormat
+		s.dedup.byClient = s.d.Format() >= message.ClientTombstonesFormat
 		s.dedup.advance(b.Elapsed)
 	}
 	for i, m := range b.Messages {
@@ -154,7 +155,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.TABLEADD:
 		return addTable(d, m.Data)
 	case message.TABLEDROP:
-		return dropTable(d, m.Data)
+		return dropTable(d, m.Data, m.Length)
 	case message.TABLEMOVE:
 		return moveSlots(d, m.Value, m.Data)
 	case message.BOOT, message.RETIRE, message.REPLACE, message.RESOURCES:

@@ -22,6 +22,7 @@ func TestEvictedRecordsAreRefused(t *testing.T) {
 		return s.Apply(s.Index()+1, &message.Batch{Format: Latest, Elapsed: elapsed, Messages: all}).Results[0].Code
 	}
 	apply(0, record(1, message.RecordResult, message.Attempt{Key: 1, ID: evicted.NewID(1, 0)}))
+	apply(0, record(3, message.RecordResult, message.Attempt{})) // EVICTED6
 	flood := make([]*message.Message, maxReplies)
 	for i := range flood {
 		flood[i] = record(uint64(10+i), message.RecordResult, message.Attempt{Key: uint64(10 + i)})
@@ -38,6 +39,7 @@ func TestEvictedRecordsAreRefused(t *testing.T) {
 	for a, want := range map[message.Attempt]message.Code{
 		{Key: 1, ID: evicted.NewID(2, 0)}: message.TooOld, {Key: 2, Age: 10_000}: message.TooOld,
 		{Key: 2, ID: evicted.NewID(2, 0)}: message.Done, {Key: 2, Age: 2_000}: message.Done,
+		{Key: 3, ID: evicted.NewID(2, 0)}: message.TooOld,
 	} {
 		if got := apply(0, record(a.Key, message.RecordQuery, a)); got != want {
 			t.Errorf("%+v: %s, want %s", a, got, want)

@@ -158,7 +158,11 @@ func restore(d *message.Directory, data []byte) company.Result {
 		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)
 	}
 	raiseMinGeneration(d, r.MinGeneration)
+	for _, c := range d.Companies { // a restored key may be in another company than the one that it replaces
+		raiseMinGeneration(d, c.Generation+1)
+	}
 	old := d.Clone()
+	d.VersionFloor = max(d.VersionFloor, d.MinGeneration<<message.IndexBits)
 	for i, x := range r.Companies {
 		id := message.CompanyID(i + 1)
 		if why := restoreOne(d, id, old.NextGeneration(id), x); why.Code != message.Done {

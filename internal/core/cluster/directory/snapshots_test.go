@@ -92,15 +92,11 @@ func TestRestore(t *testing.T) {
 		t.Fatal(text)
 	}
 	d := s.Current()
-	if len(d.Companies) != 6 {
-		t.Fatalf("%d companies", len(d.Companies))
+	if len(d.Companies) != 6 || d.VersionFloor != 1<<message.IndexBits {
+		t.Fatalf("%d companies, version floor %d", len(d.Companies), d.VersionFloor)
 	}
 	for i, c := range d.Companies[1:] {
-		want := uint64(1)
-		if i+1 >= len(before.Companies) {
-			want = 0
-		}
-		if c.Generation != want || len(c.Owners) != 2 || c.Owners[0].Node != 2 || c.Owners[0].Replica != c.Founders[0].Replica || c.Image != r.Companies[i].Image || c.Capacity == 0 {
+		if c.Generation != 1 || len(c.Owners) != 2 || c.Owners[0].Node != 2 || c.Owners[0].Replica != c.Founders[0].Replica || c.Image != r.Companies[i].Image || c.Capacity == 0 {
 			t.Errorf("%+v", c)
 		}
 	}

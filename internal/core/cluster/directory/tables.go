@@ -147,7 +147,7 @@ func normalizePager(p *message.Pager, kinds []string) company.Result {
 	return company.Result{}
 }
 
-func dropTable(d *message.Directory, data []byte) company.Result {
+func dropTable(d *message.Directory, data []byte, newest uint64) company.Result {
 	var req message.TableDrop
 	if err := json.Unmarshal(data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a table is not JSON")
@@ -161,6 +161,9 @@ func dropTable(d *message.Directory, data []byte) company.Result {
 	}
 	if d.Format() >= message.DropGenerationsFormat && req.Generations != nil && *req.Generations != d.Generations() {
 		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
+	}
+	if d.Format() >= message.VersionFloorFormat {
+		d.VersionFloor = max(d.VersionFloor, newest)
 	}
 	recordFormerNamespace(d, &d.Tables[at])
 	d.Tables = slices.Delete(d.Tables, at, at+1)

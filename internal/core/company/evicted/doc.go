@@ -9,6 +9,7 @@
 //	EVICTED3  Beyond MaxTombstones, those of [Timed] requests go first. Then the caller with the most loses its oldest one.
 //	EVICTED4  An attempt's own tombstone does not refuse its later steps, so a long first attempt always finishes.
 //	EVICTED5  A retry that states its age is refused if a recovery may have lost its reply, but not its effect.
+//	EVICTED6  From format 8 on, a keyed request without an Attempt leaves a tombstone for each of its client IDs.
 //
 // All times are milliseconds of the owner's logical clock, which never runs ahead of real time. The package stores no replies.
 // Next: package company.

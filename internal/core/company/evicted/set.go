@@ -169,6 +169,17 @@ func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 	return t.count != 0 && t != tally{1, a.ID} // EVICTED4
 }
 
+// OfClient stands in for the Attempt of a request that had none, because its sender did not know of format 7 (EVICTED6).
+func OfClient(id message.ClientID) message.Attempt {
+	return message.Attempt{Key: KeyOf(id), ID: several | uint32(CallerOf(""))}
+}
+
+// RefusesClient reports whether m may have a key, and its client ID has a tombstone. A keyed request never raises Low.
+func (s *Set) RefusesClient(m *message.Message) bool {
+	keyed := m.Attempt.Key != 0 || m.Attempt == (message.Attempt{}) && m.Low == 1 && AtMostOnce(m.Op)
+	return keyed && s.count > 0 && s.Refuses(message.Attempt{Key: KeyOf(m.Client), ID: m.Attempt.ID}, 0, 0)
+}
+
 // MayHaveLost reports whether a request without a stored reply may have been applied before a recovery, and still be in effect
 // (EVICTED5). The age needs no margin for transit, because the company was down for some time before it was recovered.
 func (s *Set) MayHaveLost(m *message.Message, clock uint64) bool {

@@ -32,7 +32,7 @@ func releaseEntryBuffer(entry []byte) {
 }
 
 // encodeEntry encodes requests as the command of a Raft entry. It omits the fields and flags that matter only in transit.
-func encodeEntry(b *message.Batch, batch []request) ([]byte, error) {
+func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte, error) {
 	size := 64
 	for _, q := range batch {
 		size += 96 + len(q.m.Data) + len(q.m.Blocks)*40
@@ -44,6 +44,9 @@ func encodeEntry(b *message.Batch, batch []request) ([]byte, error) {
 		m.Flags &= message.PartOf | message.Exclusive | message.WriteBack | message.Receipt
 		if m.Op == message.LEASE { // the lease is granted by this leader, in its current term
 			m.Term = b.Term
+		}
+		if m.Op == message.CHANGE || m.Op == message.PREPARE || m.Op == message.BATCH {
+			m.Epoch = versionFloor // a node that admits a table's keys (FENCE2) knows of all drops before its creation
 		}
 		if m.Attempt.Age != 0 {
 			m.Attempt = m.Attempt.After(time.Since(q.at))

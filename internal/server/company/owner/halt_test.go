@@ -96,7 +96,7 @@ func TestLeaderLogsOnlyWhatDecodes(t *testing.T) {
 	} {
 		m := message.New(message.FREE)
 		spoil(m)
-		if entry, err := encodeEntry(&message.Batch{}, []request{{m: m}}); err == nil {
+		if entry, err := encodeEntry(&message.Batch{}, []request{{m: m}}, 0); err == nil {
 			_, err = message.DecodeBatch(entry)
 			t.Errorf("a message with an invalid %s was encoded; decoding it gives: %v", name, err)
 		}

@@ -71,7 +71,8 @@ type Config struct {
 	Uptime boottime.Source
 	// Format returns the cluster format that the node currently knows. Each proposed entry records it. The default is
 	// Settings.Version.
-	Format func() int
+	Format       func() int
+	VersionFloor func() uint64 // of the node's directory; the default returns 0
 	// BatchReplies runs a function that replies to many requests, so that the replies can be sent together. The default just calls
 	// it.
 	BatchReplies func(func())
@@ -146,6 +147,9 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	if cfg.Format == nil {
 		cfg.Format = func() int { return cfg.Settings.Version }
+	}
+	if cfg.VersionFloor == nil {
+		cfg.VersionFloor = func() uint64 { return 0 }
 	}
 	if cfg.BatchReplies == nil {
 		cfg.BatchReplies = func(answer func()) { answer() }

@@ -194,7 +194,7 @@ func (r *Replica) propose(batch []request) {
 	begin := time.Now()
 	b := message.Batch{Origin: r.host.origin, Number: r.lastBatchNumber.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(begin),
 		Format: r.host.cfg.Format(), Now: r.stamp(l, batch)}
-	entry, err := encodeEntry(&b, batch)
+	entry, err := encodeEntry(&b, batch, r.host.cfg.VersionFloor())
 	if err != nil { // cannot happen for messages that were decoded from the network
 		for _, q := range batch {
 			q.reply(q.m.Answer(message.Internal, err.Error()))

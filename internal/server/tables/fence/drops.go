@@ -1,10 +1,12 @@
 package fence
 
 import (
+	"context"
 	"encoding/json"
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/coalesce"
@@ -49,18 +51,56 @@ func (g *Guard) finishDrops() {
 // handleDrop serves TABLEDROP.
 func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 	var q message.TableDrop
-	if d := g.host.Directory(); d.Format() < message.DropGenerationsFormat && // later, the directory checks this itself
-		json.Unmarshal(m.Data, &q) == nil && q.Generations != nil && *q.Generations < d.Generations() {
+	d, valid := g.host.Directory(), json.Unmarshal(m.Data, &q) == nil
+	if d.Format() < message.DropGenerationsFormat && // later, the directory checks this itself
+		valid && q.Generations != nil && *q.Generations < d.Generations() {
 		a := m.Answer(message.Stale, "a company was restored or recovered during the drop")
 		a.Index = d.Epoch // tells the client that the refusal is final
 		reply(a)
 		return
 	}
-	g.host.Submit(m, func(a *message.Message) {
-		if a.Status == message.Missing { // a node was faster, which an older client would report as a failure
-			a = m.Answer(message.Done, "")
-			a.Token = m.Token
+	drop, received := *m, g.stalls.Now()
+	submit := func(refusal *message.Message) {
+		if refusal != nil {
+			reply(refusal)
+			return
 		}
-		reply(a)
+		g.host.Submit(&drop, func(a *message.Message) {
+			if a.Status == message.Missing { // a node was faster, which an older client would report as a failure
+				a = m.Answer(message.Done, "")
+				a.Token = m.Token
+			}
+			reply(a)
+		})
+	}
+	if d.Format() < message.VersionFloorFormat {
+		submit(nil)
+		return
+	}
+	g.host.Slow(m, submit, service.QueryTimeout, func(ctx context.Context) (_ *message.Message, err error) {
+		if drop.Length, err = g.newestVersion(ctx, &q.Table); err != nil { // a released client would not supply the version floor
+			return nil, message.Errorf(message.Unavailable, "cannot read the last versions of %s: %v", q.Name, err)
+		}
+		return g.host.RejectLate(m, received), nil
 	})
+}
+
+// newestVersion returns the highest version that the companies of a table have issued, or 0 if it no longer exists.
+func (g *Guard) newestVersion(ctx context.Context, table *message.Table) (uint64, error) {
+	d, err := g.freshDirectory(ctx)
+	if err != nil || d.Table(table.Name) == nil || d.Table(table.Name).ID != table.ID {
+		return 0, err
+	}
+	newest := make([]uint64, d.Table(table.Name).Reach())
+	err = wait.Each(d.Companies[1:len(newest)], func(c message.Company) error {
+		m := message.New(message.REFRESH)
+		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: slots.MarkerOf(table)})
+		a, err := g.host.Heap().Forward(ctx, c.ID, m)
+		if err != nil {
+			return err
+		}
+		newest[c.ID] = a.RefreshReply().Newest
+		return a.Err()
+	})
+	return slices.Max(newest), err
 }
