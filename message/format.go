@@ -58,5 +58,6 @@ const (
 	ReferralFormat          = 8 // a company can refer an allocation to another one
 	RelistFormat            = 8 // a KEEP of a listed snapshot moves it to the end of the list
 	RestoringFormat         = 8 // RESTORE sets and clears Directory.Restoring
+	RunTransactionsFormat   = 8 // a transaction can free an open block of a run, and its locks keep a block open
 	VersionFloorFormat      = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
 )

@@ -303,7 +303,7 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 		refused := refuse(message.Conflict, "what was reserved at %s has come back; nothing was done, allocate again", x.Address)
 		return &refused
 	}
-	freesRunBlock := x.Kind == message.FreeBlock && r.mark != noMark && r.mark != unconfirmed && format >= message.LargeTransactionsFormat
+	freesRunBlock := x.Kind == message.FreeBlock && r.mark != noMark && r.mark != unconfirmed && format >= message.RunTransactionsFormat
 	if !there || freesRunBlock && !r.live() {
 		refused := c.nothingAt(m.Op, x.Address)
 		return &refused

@@ -244,7 +244,7 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 // checkClosable refuses to close the open blocks from end on if that would zero written bytes under a lease (RUN6), or take a
 // block away from a prepared transaction (CHANGE2).
 func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *Result {
-	for i := max(end, x.next); i < x.end && e.format >= message.LargeTransactionsFormat; i++ {
+	for i := max(end, x.next); i < x.end && e.format >= message.RunTransactionsFormat; i++ {
 		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, true); refused != nil {
 			return refused
 		}

@@ -38,7 +38,7 @@ func (s *scenario) free(b block) {
 		to("POST /v1/batch/free").with(`{"frees":[{"address":"%s"}]}`, b.address),
 		to("POST /v1/transactions").with(`{"do":[{"free":{"address":"%s"}}]}`, b.address),
 	}
-	if s.settings.Runs > 0 && s.clusterFormat.Load() < message.LargeTransactionsFormat { // a limit in docs/transactions.md
+	if s.settings.Runs > 0 && s.clusterFormat.Load() < message.RunTransactionsFormat { // a limit in docs/transactions.md
 		ways = ways[:2]
 	}
 	s.step(ways[int(s.frees.Add(1))%len(ways)])
