@@ -47,9 +47,7 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 			why = rpc.NoMajority(c.Owners, c.Missing)
 		case len(health.MayLead(answering, len(c.Owners), cuts)) == 0:
 			why = "an injected fault separates its owners"
-		case c.Why == health.AwaitsDirectory && found.Companies[0] != nil:
-			why = c.Why
-		case overdue && c.Leader == nil:
+		case c.Why == health.AwaitsDirectory && found.Companies[0] != nil, overdue && c.Leader == nil:
 			why = "it has no leader"
 		default:
 			continue

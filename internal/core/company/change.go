@@ -330,9 +330,8 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) message.Acks {
 	r, _ := c.recordAt(c.at(x.Address))
 	if r.mark == open {
-		return c.freeOpen(e, m, r).Acks
-	}
-	if x.Kind == message.FreeBlock {
+		c.dropOpen(e, r)
+	} else if x.Kind == message.FreeBlock {
 		c.removeRecord(r)
 	} else {
 		t := c.linkAt(r.at)

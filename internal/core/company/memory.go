@@ -89,7 +89,9 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		if refused := c.checkReportOverdue(r); refused != nil {
 			return *refused
 		}
-		return c.freeOpen(e, m, r)
+		c.dropOpen(e, r)
+		c.log(e, m, start, r.size)
+		return Result{Address: start, Size: r.size}
 	}
 	if !r.home {
 		c.removeRecord(r)

@@ -241,8 +241,7 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 	return &y, nil
 }
 
-// checkClosable refuses to close the open blocks from end on if that would zero written bytes under a lease (RUN6), or take a
-// block away from a prepared transaction (CHANGE2).
+// checkClosable refuses to close the open blocks from end on if they are locked (CHANGE2), or written and leased (RUN6).
 func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *Result {
 	for i := max(end, x.next); i < x.end && e.format >= message.RunTransactionsFormat; i++ {
 		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, true); refused != nil {
@@ -361,13 +360,10 @@ func (c *Company) checkReportOverdue(r record) *Result {
 	return nil
 }
 
-// freeOpen frees an open block, which its node may not have handed out: RUN7.
-func (c *Company) freeOpen(e *entry, m *message.Message, r record) Result {
-	a := c.addr(r.at)
-	c.pages.Zero(c.off(a), block.Footprint(r.size))
+// dropOpen frees an open block, which its node may not have handed out: RUN7.
+func (c *Company) dropOpen(e *entry, r record) {
+	c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(r.size))
 	c.setMark(e, r, dropped)
-	c.log(e, m, a, r.size)
-	return Result{Address: a, Size: r.size}
 }
 
 // Run describes a run, so that a leader can settle the runs of processes that have died.

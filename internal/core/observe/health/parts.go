@@ -66,11 +66,7 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		return c, nil
 	}
 	j.cutOff(&c, serving)
-	needs := j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
-	if c.ID != 0 && c.Leader != nil && j.v.Statuses[*c.Leader].Boot > j.d.Node(*c.Leader).Boot {
-		c.State, c.Leader, c.Why = Unavailable, nil, AwaitsDirectory
-	}
-	return c, needs
+	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
 }
 
 // AwaitsDirectory is the Why of a company whose leader refuses requests, because it may have missed a recovery while it was down.
@@ -148,6 +144,8 @@ func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []nee
 		}
 	case c.Leader == nil:
 		c.State, c.Why = Unavailable, "no leader: "+j.noLeaderReason(c.ID)
+	case c.ID != 0 && j.v.Statuses[*c.Leader].Boot > j.d.Node(*c.Leader).Boot:
+		c.State, c.Leader, c.Why = Unavailable, nil, AwaitsDirectory
 	case len(c.Missing)+len(c.Broken) > 0:
 		c.State = Degraded
 		if c.Why == "" {
