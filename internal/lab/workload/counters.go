@@ -2,10 +2,8 @@ package workload
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
@@ -14,18 +12,14 @@ import (
 
 // increment returns the sum, so the history has no order in which an increment was lost or counted twice.
 func increment(r *run, c *cell, dice *rand.Rand) *request {
-	ttl, body := time.Duration(0), `{}`
-	if dice.IntN(2) == 0 {
-		ttl = randomTTL(dice)
-		body = fmt.Sprintf(`{"ttl":"%s"}`, ttl)
-	}
+	ttl := oneOf(dice, 0, randomTTL(dice))
 	before := func(sum, version uint64) reply { return reply{values: [3]uint64{sum - 1}, version: version} }
 	return &request{name: "increment", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: 1}, ttl: ttl,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.TableIncrement(ctx, r.object, c.name, 1, ttl)
 			return before(uint64(x.Value), x.Version), err
 		},
-		viaHTTP: to("POST /v1/tables/%s/%s/increment", r.object, c.name).with("%s", body).
+		viaHTTP: to("POST /v1/tables/%s/%s/increment", r.object, c.name).with("{%s}", formatTTL(`"ttl":%q`, ttl)).
 			reading(func(x *response) reply { return before(parsed(x.Value).values[0], uint64(x.Version)) })}
 }
 
@@ -42,37 +36,18 @@ func incrementAll(r *run, c *cell, dice *rand.Rand) *request {
 	return r.transaction("increment in a transaction", cells, history.Op{Do: history.Add, Arg: 1, Blind: true}, t)
 }
 
-// onExisting makes a request that changes a key only if it exists.
-func onExisting(c *cell, name string, op history.Op, viaHTTP httpRequest, viaGo func(context.Context, *client.Heap) error) *request {
-	op.Blind = true
-	return &request{name: name, cells: []*cell{c}, op: op, refusals: map[message.Code]meaning{message.Missing: absent}, viaHTTP: viaHTTP,
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, viaGo(ctx, h) }}
-}
-
 func putKeepingTTL(r *run, c *cell, _ *rand.Rand) *request {
-	v := r.value()
-	return onExisting(c, "put that keeps the TTL", history.Op{Do: history.Update, Arg: v}, to("PUT /v1/tables/%s/%s?ttl=keep", r.object, c.name).with("%d", v),
-		func(ctx context.Context, h *client.Heap) error {
-			_, err := h.TablePutTTL(ctx, r.object, c.name, decimal(v), client.AnyVersion, client.KeepTTL)
-			return err
-		})
-}
-
-func expireKey(r *run, c *cell, dice *rand.Rand) *request {
-	ttl := randomTTL(dice)
-	q := onExisting(c, "expire", history.Op{Do: history.Renew}, to("PUT /v1/tables/%s/%s/ttl", r.object, c.name).with(`{"ttl":"%s"}`, ttl),
-		func(ctx context.Context, h *client.Heap) error {
-			return h.TableExpire(ctx, r.object, c.name, client.AnyVersion, ttl)
-		})
-	q.ttl = ttl
+	q := put(r, c, "put that keeps the TTL", client.AnyVersion, client.KeepTTL)
+	q.op.Do, q.refusals[message.Missing] = history.Update, absent
 	return q
 }
 
+func expireKey(r *run, c *cell, dice *rand.Rand) *request {
+	return r.keyRequest("expire", c, history.Op{Do: history.Renew, Blind: true}, client.TxChange{Kind: client.TxExpire, TTL: randomTTL(dice)}, client.AnyVersion)
+}
+
 func persistKey(r *run, c *cell, _ *rand.Rand) *request {
-	return onExisting(c, "persist", history.Op{Do: history.Renew}, to("DELETE /v1/tables/%s/%s/ttl", r.object, c.name),
-		func(ctx context.Context, h *client.Heap) error {
-			return h.TablePersist(ctx, r.object, c.name, client.AnyVersion)
-		})
+	return r.keyRequest("persist", c, history.Op{Do: history.Renew, Blind: true}, client.TxChange{Kind: client.TxPersist}, client.AnyVersion)
 }
 
 // scanKeys reads two neighboring keys as a range. The limit would admit a third.

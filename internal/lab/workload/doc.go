@@ -18,6 +18,7 @@
 //	WORKLOAD5  A watcher sees no version go back, and reaches the final state. One that keeps up is told of every edit of a document.
 //	WORKLOAD6  Once the faults are over, every request is answered within Config.Patience.
 //	WORKLOAD7  The versions and lock tokens of a cell grow, also with a restore, and none is issued twice.
+//	WORKLOAD8  Random requests on objects that nobody else uses get the answers that a sequential model predicts.
 //
 // Goroutines: Start starts one for each workload, watcher and pager, and one for each request in progress, of which a cell has at
 // most maxOpen, or waiting to be repeated, for at most Config.Later. Finish waits for all of them. Next: package matrix, which runs

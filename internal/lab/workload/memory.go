@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -281,12 +282,24 @@ func sumRegister(r *run, c *cell, _ *rand.Rand) *request {
 
 func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
+	text := fmt.Appendf(nil, "%*d", sizeOf(v, largestValue), v) // replicas cache only small values
 	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.WriteRegister(ctx, c.register, decimal(v))
+			_, err := h.WriteRegister(ctx, c.register, text)
 			return reply{}, err
 		},
-		viaHTTP: to("POST /write").with(`{"addr":%d,"value":"%d"}`, c.register, v)}
+		viaHTTP: to("POST /write").with(`{"addr":%d,"value":"%s"}`, c.register, text)}
+}
+
+// raceWrites makes two clients choose the same timestamp. The faster one reads while the other is still writing.
+func raceWrites(r *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "race two writes", cells: []*cell{c, c}, script: func(*rand.Rand) {
+		_ = wait.Each(r.heaps[:], func(h *client.Heap) error { // the history has the outcomes
+			_, _ = r.send(writeRegister(r, c, nil), caller{heap: h}, r.newDice())
+			_, err := r.send(readRegister(r, c, nil), caller{heap: h}, r.newDice())
+			return err
+		})
+	}}
 }
 
 func decimal(v uint64) []byte { return strconv.AppendUint(nil, v, 10) }

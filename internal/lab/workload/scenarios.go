@@ -71,6 +71,7 @@ func fencing(s *scenario) {
 	s.expect(token > old, "token %d followed token %d", token, old)
 	s.step(to("DELETE %s?token=%d", lock, old), message.Fenced)
 	s.linger()
+	s.expectListed("/v1/locks?limit=1&from="+s.id, 1)
 	s.step(write(token))
 	s.step(write(old), message.Conflict)
 	if s.expectBody(to("GET %s", key), fmt.Sprint(token)); s.running() {

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -70,22 +71,54 @@ func getKey(r *run, c *cell, _ *rand.Rand) *request {
 
 // put makes a request that puts a new value under a condition. Missing means that the table has been dropped.
 func put(r *run, c *cell, name string, when uint64, ttl time.Duration) *request {
-	v, query := r.value(), ""
-	if ttl > 0 {
-		query = "?ttl=" + ttl.String()
-	}
-	return &request{name: name, cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v, Blind: true}, ttl: ttl,
-		refusals: map[message.Code]meaning{message.Missing: nothing},
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			if ttl > 0 {
-				x, err := h.TablePutTTL(ctx, r.object, c.name, decimal(v), when, ttl)
-				return reply{version: x.Version}, err
+	v := r.value()
+	q := r.keyRequest(name, c, history.Op{Do: history.Write, Arg: v, Blind: true}, client.TxChange{Kind: client.TxPut, Data: decimal(v), TTL: ttl}, when)
+	q.refusals[message.Missing] = nothing
+	return q
+}
+
+// keyRequest makes a request for one change of a key under a condition. The default table is the workload's.
+func (r *run) keyRequest(name string, c *cell, op history.Op, x client.TxChange, when uint64) *request {
+	x.Table, x.Key = cmp.Or(x.Table, r.object), c.name
+	return &request{name: name, cells: []*cell{c}, op: op, ttl: max(x.TTL, 0), refusals: map[message.Code]meaning{message.Missing: absent}, viaHTTP: keyOverHTTP(x, when),
+		viaGo: func(ctx context.Context, h *client.Heap) (_ reply, err error) {
+			var row client.TableRow
+			switch {
+			case x.Kind == client.TxIncrement:
+				_, err = h.TableIncrement(ctx, x.Table, x.Key, int64(x.Delta), x.TTL)
+			case x.Kind == client.TxRemove:
+				err = h.TableRemove(ctx, x.Table, x.Key, when)
+			case x.Kind == client.TxExpire:
+				err = h.TableExpire(ctx, x.Table, x.Key, when, x.TTL)
+			case x.Kind == client.TxPersist:
+				err = h.TablePersist(ctx, x.Table, x.Key, when)
+			case x.TTL == 0:
+				row, err = h.TablePut(ctx, x.Table, x.Key, x.Data, when)
+			default:
+				row, err = h.TablePutTTL(ctx, x.Table, x.Key, x.Data, when, x.TTL)
 			}
-			x, err := h.TablePut(ctx, r.object, c.name, decimal(v), when)
-			return reply{version: x.Version}, err
-		},
-		viaHTTP: to("PUT /v1/tables/%s/%s%s", r.object, c.name, query).with("%d", v).
-			reading(func(x *response) reply { return reply{version: versionOf(x)} })}
+			return reply{version: row.Version}, err
+		}}
+}
+
+func keyOverHTTP(x client.TxChange, when uint64) httpRequest {
+	path := "/v1/tables/" + x.Table + "/" + x.Key
+	q := map[client.TxKind]httpRequest{
+		client.TxPut:       to("PUT %s%s", path, formatTTL("?ttl=%s", x.TTL)).with("%s", x.Data).reading(func(x *response) reply { return reply{version: versionOf(x)} }),
+		client.TxIncrement: to("POST %s/increment", path).with(`{"delta":%d%s}`, int64(x.Delta), formatTTL(`,"ttl":%q`, x.TTL)),
+		client.TxRemove:    to("DELETE %s", path),
+		client.TxExpire:    to("PUT %s/ttl", path).with(`{"ttl":%q}`, x.TTL),
+		client.TxPersist:   to("DELETE %s/ttl", path),
+	}[x.Kind]
+	switch when {
+	case client.AnyVersion:
+		return q
+	case client.NoVersion:
+		return q.provided("If-None-Match", "*")
+	case client.ExistingVersion:
+		return q.provided("If-Match", "*")
+	}
+	return q.provided("If-Match", fmt.Sprintf(`"%d"`, when))
 }
 
 func putKey(r *run, c *cell, _ *rand.Rand) *request {
@@ -122,7 +155,6 @@ func countKey(r *run, c *cell, _ *rand.Rand) *request {
 func putKeyIfAbsent(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put if absent", client.NoVersion, 0)
 	q.op.Do, q.refusals[message.Conflict] = history.Swap, unswapped
-	q.viaHTTP = q.viaHTTP.provided("If-None-Match", "*")
 	return q
 }
 
@@ -133,7 +165,6 @@ func putKeyIfUnchanged(r *run, c *cell, _ *rand.Rand) *request {
 	}
 	q := put(r, c, "put if unchanged", c.seen.version, 0)
 	q.op.Do, q.op.Old, q.refusals[message.Conflict] = history.Swap, c.seen.value, nothing
-	q.viaHTTP = q.viaHTTP.provided("If-Match", fmt.Sprintf(`"%d"`, c.seen.version))
 	return q
 }
 
@@ -141,16 +172,11 @@ func removeKey(r *run, c *cell, _ *rand.Rand) *request {
 	if c.words != nil || c.permanent {
 		return nil
 	}
-	missing := absent
+	q := r.keyRequest("remove", c, history.Op{Do: history.Write}, client.TxChange{Kind: client.TxRemove}, client.AnyVersion)
 	if c.dropped { // a table that is being dropped refuses changes while its keys can still be read
-		missing = nothing
+		q.refusals[message.Missing] = nothing
 	}
-	return &request{name: "remove", cells: []*cell{c}, op: history.Op{Do: history.Write},
-		refusals: map[message.Code]meaning{message.Missing: missing},
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			return reply{}, h.TableRemove(ctx, r.object, c.name, client.AnyVersion)
-		},
-		viaHTTP: to("DELETE /v1/tables/%s/%s", r.object, c.name)}
+	return q
 }
 
 // removePrefix removes the keys that begin with a cell's name. That is not atomic: a value that is put during the request may be

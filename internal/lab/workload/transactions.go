@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
@@ -33,22 +34,12 @@ func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Tr
 		if c.Lock != "" {
 			return fmt.Sprintf(`{"lock":%q,"token":"%d"}`, c.Lock, c.Token)
 		}
-		return wordJSON(c.Address, decodeWord(c.Data))
-	})
-	changes := list(t.Do, func(c client.TxChange) string {
-		switch c.Kind {
-		case client.TxAdd:
-			return fmt.Sprintf(`{"add":{"address":"%s","delta":%d}}`, c.Address, c.Delta)
-		case client.TxIncrement:
-			return fmt.Sprintf(`{"increment":{"table":%q,"key":%q,"delta":%d}}`, c.Table, c.Key, c.Delta)
-		case client.TxRemove:
-			return fmt.Sprintf(`{"remove":{"table":%q,"key":%q}}`, c.Table, c.Key)
-		case client.TxPut:
-			return fmt.Sprintf(`{"put":{"table":%q,"key":%q,"value":%s}}`, c.Table, c.Key, c.Data)
+		if c.Table != "" {
+			return fmt.Sprintf(`{"table":%q,"key":%q,"version":"%d"}`, c.Table, c.Key, c.Version)
 		}
-		return fmt.Sprintf(`{"write":{"address":"%s","data":%s}}`, c.Address, message.JSON(c.Data))
+		return fmt.Sprintf(`{"address":"%s","data":%s}`, c.Address, message.JSON(c.Data))
 	})
-	q := &request{name: name, cells: cells, op: op, slow: true, viaHTTP: to("POST /v1/transactions").with(`{"if":%s,"do":%s}`, checks, changes),
+	q := &request{name: name, cells: cells, op: op, slow: true, viaHTTP: to("POST /v1/transactions").with(`{"if":%s,"do":%s}`, checks, list(t.Do, changeJSON)),
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			_, _, err := h.Transact(ctx, t)
 			return reply{}, err
@@ -57,6 +48,31 @@ func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Tr
 		q.refusals = map[message.Code]meaning{message.Conflict: nothing}
 	}
 	return q
+}
+
+func changeJSON(c client.TxChange) string {
+	key := fmt.Sprintf(`"table":%q,"key":%q%s`, c.Table, c.Key, formatTTL(`,"ttl":%q`, c.TTL))
+	switch c.Kind {
+	case client.TxWrite:
+		return fmt.Sprintf(`{"write":{"address":"%s","data":%s}}`, c.Address, message.JSON(c.Data))
+	case client.TxAdd:
+		return fmt.Sprintf(`{"add":{"address":"%s","delta":%d}}`, c.Address, int64(c.Delta))
+	case client.TxIncrement:
+		return fmt.Sprintf(`{"increment":{%s,"delta":%d}}`, key, int64(c.Delta))
+	case client.TxPut:
+		return fmt.Sprintf(`{"put":{%s,"value":%s}}`, key, c.Data)
+	}
+	return fmt.Sprintf(`{%q:{%s}}`, map[client.TxKind]string{client.TxRemove: "remove", client.TxExpire: "expire", client.TxPersist: "persist"}[c.Kind], key)
+}
+
+func formatTTL(format string, ttl time.Duration) string {
+	switch ttl {
+	case 0:
+		return ""
+	case client.KeepTTL:
+		return fmt.Sprintf(format, "keep")
+	}
+	return fmt.Sprintf(format, ttl)
 }
 
 // writes returns the changes that give cells a value.

@@ -1,0 +1,262 @@
+package workload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/batches"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	modelSteps = 40
+	regionSize = 96 // bytes of memory around a page boundary; few, so that changes overlap
+)
+
+// model is a scenario of random requests, whose answers it predicts from a copy of its objects (WORKLOAD8).
+type model struct {
+	*scenario
+	modelState
+	table    string
+	base     message.Addr // of its memory
+	leased   bool         // the producer takes leases on its memory
+	unsynced int64        // when the oldest write began that a lease may still buffer, or 0
+	recent   []string     // its requests, for findings
+
+	tx      *client.Tx // if not nil, requests go through this transaction of the producer
+	txErr   error
+	txWrong string // an answer in tx, which counts only if the commit validates it
+}
+
+type modelState struct {
+	keys   map[string]modelKey
+	memory []byte
+}
+
+func (s modelState) clone() modelState { return modelState{maps.Clone(s.keys), slices.Clone(s.memory)} }
+
+func oneOf[T any](dice *rand.Rand, all ...T) T { return all[dice.IntN(len(all))] }
+
+// makeModel creates memory that is never freed during the run, so a late write cannot reach the data of others.
+func makeModel(ctx context.Context, r *run) (err error) {
+	r.regions, err = r.allocate(ctx, blocks*(blockSize/message.PageSize-2))
+	return cmp.Or(err, makeScratch(ctx, r), makeTable(ctx, r.heaps[0], r.object+"-keys", "name:text,n:int", "int"))
+}
+
+// modelOf makes a scenario that draws from steps. Successive ones use different keys and memory, because requests may arrive late.
+func modelOf(steps ...func(*model)) []builder {
+	return []builder{alone(play("model", func(s *scenario) {
+		m := &model{scenario: s, table: s.object + "-keys", modelState: modelState{map[string]modelKey{}, make([]byte, regionSize)}}
+		m.base = s.regions[s.models.Add(1)%uint64(len(s.regions))] + message.PageSize - regionSize/2
+		m.leased = s.name == "leased model"
+		m.transact(client.Transaction{Do: []client.TxChange{{Address: m.base, Data: letters(s.value(), regionSize)}}}, message.Done)
+		if !m.leased {
+			defer m.removeKeys()
+			defer m.watchKeys()()
+		}
+		for i := 0; i < modelSteps && m.running() && (i < modelSteps/4 || s.loading.Err() == nil); i++ {
+			if wait.Sleep(s.loading, time.Duration(s.dice.ExpFloat64()*float64(s.slowdown)*float64(time.Second))/time.Duration(s.cfg.Rate)); s.pauses.Load() == 0 {
+				oneOf(s.dice, steps...)(m)
+			}
+		}
+	}))}
+}
+
+func (m *model) expect(ok bool, format string, args ...any) {
+	if m.over = m.over || m.unsynced != 0 && m.announced(leaderLoss, m.unsynced); ok {
+		return
+	}
+	text := fmt.Sprintf(format, args...) + ", after:\n\t" + strings.Join(m.recent[max(0, len(m.recent)-12):], "\n\t")
+	m.txWrong = cmp.Or(m.txWrong, text)
+	m.scenario.expect(m.tx != nil, "%s", text)
+}
+
+// ask sends a request, which must give the code of want and, if it succeeds, the text. viaGo must not use the model's state, because
+// repeats call it later. A change that has no HTTP form has no idempotency key either.
+func (m *model) ask(do history.Action, name string, args any, want reply, viaHTTP httpRequest, viaGo func(context.Context, *client.Heap) (reply, error)) (a reply) {
+	if !m.running() || m.txErr != nil {
+		return a
+	}
+	q := &request{name: name, cells: []*cell{{kind: keyCell, name: m.id}}, op: history.Op{Do: do}, unrecorded: true, viaHTTP: viaHTTP, viaGo: viaGo,
+		noKey: viaHTTP.route == "", refusals: map[message.Code]meaning{message.Missing: nothing}}
+	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil { // otherwise send judges it, because it may mean a timeout
+		q.refusals[message.Conflict] = nothing
+	}
+	by := m.newCaller(q, m.dice.IntN(2) == 0, m.dice)
+	if m.tx != nil || m.leased && m.dice.IntN(5) > 0 {
+		by = caller{heap: m.producer}
+	}
+	m.recent = append(m.recent, fmt.Sprintf("%s %.400s (%s, atomically: %t)", name, fmt.Sprint(args), by, m.tx != nil))
+	var err error
+	if m.tx == nil {
+		a, err = m.sendAndRepeat(q, by, m.dice)
+		m.over = m.over || err != nil
+	} else {
+		a, m.txErr = m.attempt(m.tx, q, by, m.cfg.Patience, m.dice)
+	}
+	m.expect(a.code == want.code && (a.code != message.Done || a.text == want.text), "%s returned %s %q instead of %s %q", name, a.code, a.text, want.code, want.text)
+	return a
+}
+
+// verify reads everything.
+func (m *model) verify() {
+	if m.readMemory(0, regionSize); !m.leased {
+		m.list(client.TableQuery{Prefix: m.id + ".", Limit: 10}, m.keyNames())
+	}
+}
+
+// transaction makes several changes, which often overlap, under conditions that may not hold.
+func (m *model) transaction() {
+	var t client.Transaction
+	want, key, before := message.Done, m.anyKey(), m.clone()
+	if at, n := m.anyRange(); m.dice.IntN(2) == 0 {
+		t.If = append(t.If, client.TxCheck{Address: m.base + message.Addr(at), Data: slices.Clone(m.memory[at : at+n])})
+		if m.dice.IntN(4) == 0 {
+			t.If[0].Data[m.dice.IntN(n)]++
+			want = message.Conflict
+		}
+	}
+	if k := m.keys[key]; m.dice.IntN(3) == 0 {
+		version := oneOf(m.dice, k.version, k.version, k.outdated)
+		t.If, want = append(t.If, client.TxCheck{Table: m.table, Key: key, Version: version}), cmp.Or(want, k.check(version))
+	}
+	for range 1 + m.dice.IntN(6) {
+		x := m.keyChange(oneOf(m.dice, key, m.anyKey()))
+		if m.leased || m.dice.IntN(4) == 0 || m.misses(x) {
+			x = m.memoryChange()
+		}
+		m.apply(x)
+		t.Do = append(t.Do, x)
+	}
+	m.modelState = before
+	m.transact(t, want)
+	m.verify()
+}
+
+func (m *model) transact(t client.Transaction, want message.Code) {
+	q := m.run.transaction("", nil, history.Op{}, t)
+	if m.ask(history.Write, "transaction", q.viaHTTP.body, reply{code: want}, q.viaHTTP, q.viaGo); want == message.Done {
+		for _, x := range t.Do {
+			m.apply(x)
+		}
+	}
+}
+
+// atomically runs steps in a transaction, where they must see each other's changes, and commits or aborts it.
+func (m *model) atomically() {
+	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Patience/3)
+	defer cancel()
+	before, abort := m.clone(), oneOf(m.dice, nil, nil, nil, io.EOF)
+	err := m.producer.Atomically(ctx, func(tx *client.Tx) error {
+		m.modelState, m.tx, m.txErr, m.txWrong = before.clone(), tx, nil, ""
+		for range 1 + m.dice.IntN(5) {
+			oneOf(m.dice, m.changeKey, m.changeKey, m.changeKey, m.scan, m.removePrefix, m.changeMemory, m.changeMemory)()
+		}
+		return cmp.Or(m.txErr, abort)
+	})
+	m.tx, m.txErr, m.recent = nil, nil, append(m.recent, fmt.Sprint("commit: ", err))
+	if m.over = m.over || !errors.Is(err, abort); err != nil {
+		m.modelState, m.txWrong = before, ""
+	}
+	m.scenario.expect(m.txWrong == "", "%s", m.txWrong)
+	m.verify()
+}
+
+// apply makes a change in the copy.
+func (m *model) apply(x client.TxChange) {
+	switch at := x.Address - m.base; x.Kind {
+	case client.TxWrite:
+		copy(m.memory[at:], x.Data)
+	case client.TxAdd:
+		copy(m.memory[at:], encodeWord(m.word(x.Address)+x.Delta))
+	default:
+		m.keys[x.Key] = m.keys[x.Key].after(x)
+	}
+}
+
+func (m *model) word(a message.Addr) uint64 { return decodeWord(slices.Clone(m.memory[a-m.base:])) }
+
+func (m *model) anyRange() (at, n int) {
+	at = m.dice.IntN(regionSize)
+	return at, 1 + m.dice.IntN(regionSize-at)
+}
+
+func (m *model) memoryChange() client.TxChange {
+	at, n := m.anyRange()
+	if m.dice.IntN(2) == 0 {
+		return client.TxChange{Kind: client.TxAdd, Address: m.base + message.Addr(at/8*8), Delta: m.dice.Uint64()}
+	}
+	return client.TxChange{Address: m.base + message.Addr(at), Data: oneOf(m.dice, letters(m.value(), n), letters(m.value(), n), make([]byte, n))}
+}
+
+func (m *model) readMemory(at, n int) {
+	m.ask(history.Read, "read", at, reply{text: string(m.memory[at : at+n])},
+		to("GET /v1/memory/%s", m.base).provided("Range", fmt.Sprintf("bytes=%d-%d", at, at+n-1)).reading(func(x *response) reply { return reply{text: string(x.body)} }),
+		func(ctx context.Context, h *client.Heap) (reply, error) {
+			b := letters(0, n)
+			err := h.ReadAt(ctx, b, m.base+message.Addr(at))
+			return reply{text: string(b)}, err
+		})
+}
+
+func (m *model) changeMemory() {
+	if m.leased && m.settings.WriteBack {
+		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
+	}
+	switch x, first := m.memoryChange(), m.memoryChange(); {
+	case x.Kind == client.TxAdd && m.tx != nil:
+		m.txErr = cmp.Or(m.txErr, m.tx.Add(x.Address, x.Delta))
+		m.apply(x)
+	case x.Kind == client.TxAdd:
+		m.changeWord(x)
+	case first.Kind == client.TxWrite && m.tx == nil:
+		m.ask(history.Write, "write in a batch", []any{first.Address, x.Address}, reply{}, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
+			return reply{}, h.WriteBatch(ctx, []batches.Range{{Address: first.Address, Data: first.Data}, {Address: x.Address, Data: x.Data}})
+		})
+		m.apply(first)
+		m.apply(x)
+	default:
+		at := int(x.Address - m.base)
+		m.ask(history.Write, "write", []int{at, len(x.Data)}, reply{},
+			to("PUT /v1/memory/%s", m.base).with("%s", x.Data).provided("Content-Range", fmt.Sprintf("bytes %d-%d/*", at, at+len(x.Data)-1)),
+			func(ctx context.Context, h *client.Heap) (reply, error) {
+				_, err := h.WriteAt(ctx, x.Data, x.Address)
+				return reply{}, err
+			})
+		m.apply(x)
+	}
+	m.readMemory(m.anyRange())
+}
+
+// changeWord adds to a word, or swaps it with a guess that may be wrong.
+func (m *model) changeWord(x client.TxChange) {
+	old := m.word(x.Address)
+	c := &cell{words: []message.Addr{x.Address}, seen: observation{value: old + m.dice.Uint64N(2)}}
+	q := oneOf(m.dice, addToWord, swapWord, swapWord)(m.run, c, nil)
+	found := m.ask(history.Write, q.name, x.Address, reply{}, q.viaHTTP, q.viaGo).values[0]
+	m.expect(found == old, "%s found %d instead of %d", q.name, found, old)
+	if x.Delta = q.op.Arg - q.op.Old; q.op.Do == history.Add || q.op.Old == old {
+		m.apply(x)
+	}
+}
+
+// lease takes a lease and fills its cache, which later changes must keep current, or makes the buffered writes safe from faults.
+func (m *model) lease() {
+	q := oneOf(m.dice, takeLease, takeLease, takeLease, takeLease, syncLease, releaseLease)(m.run, &cell{words: []message.Addr{m.base}}, m.dice)
+	_, err := m.attempt(m.serving, q, caller{heap: m.producer}, m.cfg.Timeout, m.dice)
+	m.recent = append(m.recent, fmt.Sprint(q.name, q.viaHTTP.body, ": ", err))
+	if m.verify(); err == nil && q.name != "lease" {
+		m.unsynced = 0
+	}
+}
