@@ -291,10 +291,11 @@ func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
 		viaHTTP: to("POST /write").with(`{"addr":%d,"value":"%s"}`, c.register, text)}
 }
 
-// raceWrites makes two clients choose the same timestamp. The faster one reads while the other is still writing.
+// raceWrites lets two clients choose the same timestamp. The faster one reads while the other is still writing.
 func raceWrites(r *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "race two writes", cells: []*cell{c, c}, script: func(*rand.Rand) {
-		_ = wait.Each(r.heaps[:], func(h *client.Heap) error { // the history has the outcomes
+	return &request{name: "race two writes", cells: []*cell{c, c}, script: func(dice *rand.Rand) {
+		_ = wait.Each([]*client.Heap{oneOf(dice, r.heaps[0], r.heaps[1], r.producer), r.slow}, func(h *client.Heap) error { // the history has the outcomes
+			wait.Sleep(r.loading, rand.N(2*longestPause))
 			_, _ = r.send(writeRegister(r, c, nil), caller{heap: h}, r.newDice())
 			_, err := r.send(readRegister(r, c, nil), caller{heap: h}, r.newDice())
 			return err

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/client/batches"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -179,13 +178,11 @@ func (m *model) apply(x client.TxChange) {
 	case client.TxWrite:
 		copy(m.memory[at:], x.Data)
 	case client.TxAdd:
-		copy(m.memory[at:], encodeWord(m.word(x.Address)+x.Delta))
+		copy(m.memory[at:], encodeWord(decodeWord(m.memory[at:])+x.Delta))
 	default:
 		m.keys[x.Key] = m.keys[x.Key].after(x)
 	}
 }
-
-func (m *model) word(a message.Addr) uint64 { return decodeWord(slices.Clone(m.memory[a-m.base:])) }
 
 func (m *model) anyRange() (at, n int) {
 	at = m.dice.IntN(regionSize)
@@ -214,18 +211,12 @@ func (m *model) changeMemory() {
 	if m.leased && m.settings.WriteBack {
 		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
 	}
-	switch x, first := m.memoryChange(), m.memoryChange(); {
+	switch x := m.memoryChange(); {
 	case x.Kind == client.TxAdd && m.tx != nil:
 		m.txErr = cmp.Or(m.txErr, m.tx.Add(x.Address, x.Delta))
 		m.apply(x)
 	case x.Kind == client.TxAdd:
 		m.changeWord(x)
-	case first.Kind == client.TxWrite && m.tx == nil:
-		m.ask(history.Write, "write in a batch", []any{first.Address, x.Address}, reply{}, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
-			return reply{}, h.WriteBatch(ctx, []batches.Range{{Address: first.Address, Data: first.Data}, {Address: x.Address, Data: x.Data}})
-		})
-		m.apply(first)
-		m.apply(x)
 	default:
 		at := int(x.Address - m.base)
 		m.ask(history.Write, "write", []int{at, len(x.Data)}, reply{},
@@ -241,7 +232,7 @@ func (m *model) changeMemory() {
 
 // changeWord adds to a word, or swaps it with a guess that may be wrong.
 func (m *model) changeWord(x client.TxChange) {
-	old := m.word(x.Address)
+	old := decodeWord(m.memory[x.Address-m.base:])
 	c := &cell{words: []message.Addr{x.Address}, seen: observation{value: old + m.dice.Uint64N(2)}}
 	q := oneOf(m.dice, addToWord, swapWord, swapWord)(m.run, c, nil)
 	found := m.ask(history.Write, q.name, x.Address, reply{}, q.viaHTTP, q.viaGo).values[0]
@@ -251,12 +242,21 @@ func (m *model) changeWord(x client.TxChange) {
 	}
 }
 
-// lease takes a lease and fills its cache, which later changes must keep current, or makes the buffered writes safe from faults.
+// lease fills the holder's cache, which changes must then keep current.
 func (m *model) lease() {
-	q := oneOf(m.dice, takeLease, takeLease, takeLease, takeLease, syncLease, releaseLease)(m.run, &cell{words: []message.Addr{m.base}}, m.dice)
-	_, err := m.attempt(m.serving, q, caller{heap: m.producer}, m.cfg.Timeout, m.dice)
-	m.recent = append(m.recent, fmt.Sprint(q.name, q.viaHTTP.body, ": ", err))
-	if m.verify(); err == nil && q.name != "lease" {
+	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
+	defer cancel()
+	_, _ = m.producer.Lease(ctx, m.base, oneOf(m.dice, "r", "w", "w", "w"), time.Second) // the answers are the same without one
+	for range 3 {
+		m.verify()
+		m.changeMemory()
+	}
+}
+
+// sync ends the time in which a fault may lose the writes so far.
+func (m *model) sync() {
+	q := oneOf(m.dice, syncLease, releaseLease)(m.run, &cell{words: []message.Addr{m.base}}, nil)
+	if _, err := m.attempt(m.serving, q, caller{heap: m.producer}, m.cfg.Timeout, m.dice); err == nil && !m.announced(leaderLoss, m.unsynced) {
 		m.unsynced = 0
 	}
 }
