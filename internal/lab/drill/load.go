@@ -99,7 +99,7 @@ func (r *run) startLoad(ctx context.Context) error {
 // unanswered requests may leak.
 func (l *load) workloadConfig() workload.Config {
 	only := slices.DeleteFunc(workload.Names(), func(name string) bool {
-		return name == "live documents" || name == "preallocation" || name == "leases" && l.cfg.Leases == NoLeases
+		return name == "live documents" || name == "preallocation" || (name == "leases" || name == "leased model") && l.cfg.Leases == NoLeases
 	})
 	return workload.Config{Only: only, Seed: l.cfg.Seed, Prefix: l.prefix, Rate: min(max(1, l.cfg.Rate/loadSlowdown), maxLoadRate),
 		Timeout: l.cfg.Timeout, Later: longestDelay, Patience: l.cfg.HealTimeout, Skew: standingSkew(l.cfg.Active)}

@@ -32,6 +32,8 @@ type featureState struct {
 	lastToken uint64         // the largest that a lock was granted with
 	recreated time.Time      // when its table was last dropped
 	frees     atomic.Uint64  // by scenarios
+	models    atomic.Uint64  // that have begun
+	regions   []message.Addr // the pages that models use in turn
 	vacated   chan *scenario // those whose names can be reused; it has room for all that can run at once
 }
 
@@ -56,7 +58,7 @@ func features() []feature {
 		{"documents", 5, makeDocuments(""), documents, watchDocuments, 1},
 		{"live documents", 5, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
 		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager, 1},
-		{"registers", 0, makeRegisters, []builder{read, read, sumRegister, writeRegister, writeRegister}, nil, 1},
+		{"registers", 0, makeRegisters, []builder{read, read, sumRegister, writeRegister, writeRegister, raceWrites}, nil, 1},
 		{"leases", 0, makeLeased, slices.Concat(words, []builder{takeLease, takeLease, releaseLease, syncLease}), nil, 1},
 		{"rows", 6, makeRows(1, 12), []builder{read, countRows, exportRows, exportRows, writeRows, writeRows, writeRows, addToRows}, nil, 1},
 		{"drops", 6, makeRows(1, 40), []builder{read, countRows, exportRows, dropRows, refillRows}, nil, 3},
@@ -67,6 +69,9 @@ func features() []feature {
 		{"scenarios", 6, makeScratch, []builder{play("batch malloc", mallocInBatch), play("transactional malloc", mallocInTransaction), play("renaming", renaming),
 			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
 			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
+		{"model", message.UpdateFormat, makeModel, modelOf((*model).changeKey, (*model).changeKey, (*model).scan, (*model).putBatch, (*model).removePrefix,
+			(*model).changeMemory, (*model).transaction, (*model).transaction, (*model).atomically, (*model).atomically), nil, 3},
+		{"leased model", message.UpdateFormat, makeModel, modelOf((*model).lease, (*model).lease, (*model).sync, (*model).verify, (*model).transaction), nil, 6},
 		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated)}, nil, 10},
 		{"jobs", 6, makeScratch, []builder{play("jobs", jobs)}, nil, 100},
 		{"snapshots", 6, makeScratch, []builder{alone(play("snapshots", snapshots))}, nil, 400},
