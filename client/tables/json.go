@@ -226,7 +226,7 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 			}
 			b, _ := s.KeyCodec.Parse(key) // getRow has validated the key
 			stored, _ := s.StoredKey(kv.SpaceKeys, b)
-			if ifVersion != kv.AnyVersion && k.Version != ifVersion {
+			if !k.Meets(ifVersion) {
 				return kv.VersionConflict(k.Version, ifVersion)
 			}
 			if k.Pending {

@@ -58,6 +58,13 @@ func TestTables(t *testing.T) {
 			{"a newer type", message.Done, func() error { return table("accounts", "text", `{"owner":"text","balance":"int","note":"text?"}`) }},
 			{"a value of it", message.Done, func() error { return put("u08", `{"owner":"x","balance":1,"note":"new"}`, client.AnyVersion) }},
 			{"no such key", message.Missing, func() error { return b.TableRemove(ctx, "accounts", "nobody", client.AnyVersion) }},
+			{"a key that the transaction has put", message.Conflict, func() error {
+				return b.Atomically(ctx, func(tx *client.Tx) error {
+					_, err := b.TablePut(tx, "accounts", "new", []byte(value), client.AnyVersion)
+					check(t, err)
+					return b.TableRemove(tx, "accounts", "new", client.NoVersion)
+				})
+			}},
 			{"a key", message.Done, func() error { return b.TableRemove(ctx, "accounts", "u09", client.AnyVersion) }},
 			{"it is gone", message.Missing, func() error { _, err := a.TableGet(ctx, "accounts", "u09"); return err }},
 		} {
