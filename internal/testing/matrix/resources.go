@@ -3,13 +3,20 @@ package matrix
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"dmalloc/client/batches"
+	"dmalloc/client/tables"
 	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
+
+const fillerTable = "filler"
 
 // changeMemory restarts the nodes with more or less memory than they have.
 func changeMemory(r *run) {
@@ -49,6 +56,11 @@ func nearlyFullDisk(r *run) {
 // fullHeap allocates all memory, with or without idempotency keys, and frees it after a while.
 func fullHeap(r *run) {
 	defer r.load.MayFill()()
+	resume := func() {}
+	if r.dice.IntN(2) == 0 { // otherwise the workloads keep the space that their expiring objects have
+		resume = r.load.Pause()
+		time.Sleep(2 * time.Second)
+	}
 	var blocks []message.Addr
 	keyed := r.dice.IntN(2) == 0 && current(r.directory())
 	for size := uint64(4 << 20); size >= 16; size /= 8 {
@@ -68,11 +80,37 @@ func fullHeap(r *run) {
 			})
 		}
 	}
+	if current(r.directory()) {
+		r.fillTables()
+		defer r.await("drop the table", func(ctx context.Context) error { return unlessMissing(r.admin.DropTable(ctx, fillerTable)) })
+	}
+	resume()
 	r.fault("the heap is full")
 	r.pass(time.Second + r.lasts())
 	r.note("free the heap")
 	for _, a := range blocks {
 		r.free(a)
+	}
+}
+
+// fillTables takes the space that only values can use.
+func (r *run) fillTables() {
+	for i, size := 0, 8<<10; size >= 16; i++ {
+		var puts []tables.Put
+		for j := range 16 {
+			puts = append(puts, tables.Put{Key: fmt.Sprint("filler", i, "-", j), Value: message.JSON(strings.Repeat("x", size))})
+		}
+		r.await("fill a table", func(ctx context.Context) error {
+			_, err := r.admin.MakeTable(ctx, message.Table{Name: fillerTable, Key: "text", Types: []json.RawMessage{message.JSON("text")}})
+			if err != nil {
+				return err
+			}
+			_, err = r.admin.TablePutBatch(ctx, fillerTable, puts)
+			if batch, ok := errors.AsType[*batches.Error](err); err != nil && (!ok || !slices.Contains(batch.Errors, nil)) {
+				size /= 8
+			}
+			return nil
+		})
 	}
 }
 
