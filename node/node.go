@@ -105,6 +105,9 @@ type Config struct {
 	MaxSpill int
 	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
 	DiskSpace func() (free, total uint64)
+	// AwaitDisk, if not nil, is called before new Raft entries are synced. Tests sleep in it. An injected slow disk sleeps under locks,
+	// which would stop virtual time.
+	AwaitDisk func()
 	// ReadCPU reads the times of the processors. With nil, load never puts more companies to use.
 	ReadCPU func() cgroup.CPU
 }
@@ -308,7 +311,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
 		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
-		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
+		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, AwaitDisk: n.cfg.AwaitDisk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(), Progress: n.cfg.Progress,
 		Format:       func() int { return max(stored, n.directory.Load().Format()) },
 		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },

@@ -29,6 +29,7 @@ type world struct {
 
 	bandwidth int             // as in memnet.NewWide
 	distances []time.Duration // likewise
+	syncTime  time.Duration   // the longest that the sync of a Raft log takes
 
 	workloads []string // nil means all
 	rate      int
@@ -36,8 +37,8 @@ type world struct {
 }
 
 func (w world) String() string {
-	return fmt.Sprintf("%d hosts, spill %t, bandwidth %d, distances %v, archive of %d bytes, rate %d, workloads %q",
-		w.hosts, w.spill, w.bandwidth, w.distances, w.archive, w.rate, w.workloads)
+	return fmt.Sprintf("%d hosts, spill %t, bandwidth %d, distances %v, sync time %v, archive of %d bytes, rate %d, workloads %q",
+		w.hosts, w.spill, w.bandwidth, w.distances, w.syncTime, w.archive, w.rate, w.workloads)
 }
 
 // fixedWorld returns the world of an operation's fixed cells, which has default settings and a fast network.
@@ -58,6 +59,7 @@ func drawWorld(dice *rand.Rand) world {
 	w := world{nodes: oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7), hosts: oneOf(dice, 1, 2, 3, 7), spill: dice.IntN(5) == 0,
 		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 1<<10, 1<<10, 100<<10, 100<<10, 3<<20)}
 	w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
+	w.syncTime = oneOf[time.Duration](dice, 0, 1, 4, 4, 12) * time.Millisecond
 	if farthest := oneOf(dice, 0, time.Millisecond, 5*time.Millisecond); farthest > 0 {
 		for range 8 {
 			w.distances = append(w.distances, time.Duration(dice.IntN(5))*farthest/4)
@@ -111,6 +113,7 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 				cfg.Hosts[id] = host(id)
 			}
 			cfg.Host, cfg.Spill, cfg.MaxSpill = host(int(cfg.ID)), spillDir, 1<<30
+			cfg.AwaitDisk = func() { time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond)) }
 		}})
 }
 

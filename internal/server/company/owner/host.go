@@ -59,6 +59,7 @@ type Config struct {
 	ObserveStages func(m *message.Message, wait, raft time.Duration)
 	Files         vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
 	Disk          faultfs.Disk // injects disk faults; may be nil
+	AwaitDisk     func()       // as in node.Config; may be nil
 	// Journal is ignored unless Files is nil.
 	Journal Journal
 	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
@@ -208,7 +209,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   leaderListener{h},
 		SystemEventListener: systemListener{h},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
+			LogDBFactory:     logFactory{disk.commit, cfg.AwaitDisk, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,

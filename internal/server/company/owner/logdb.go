@@ -21,6 +21,7 @@ import (
 // those of package logread, stateLog, commitObserver, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
 type logFactory struct {
 	commit   func(dirs ...string) error // completes the syncs that tan has requested
+	await    func()                     // Config.AwaitDisk
 	onGrid   bool                       // as in Config
 	election time.Duration              // the election timeout
 	replica  func(shard, replica uint64) *Replica
@@ -38,7 +39,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if f.onGrid { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election, f.records), nil
+	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit, f.await}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election, f.records), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }
@@ -105,6 +106,7 @@ func (l *stateLog) forget(shard, replica uint64) {
 type journaledLog struct {
 	raftio.ILogDB
 	commit func(dirs ...string) error
+	await  func()
 }
 
 func (c journaledLog) commitAfter(err error) error {
@@ -120,6 +122,9 @@ func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) erro
 	}
 	if err := c.ILogDB.SaveRaftState(syncMembership(updates), worker); err != nil {
 		return err
+	}
+	if c.await != nil && slices.ContainsFunc(updates, hasEntries) {
+		c.await()
 	}
 	dirs := make([]string, len(updates))
 	for i := range updates {
