@@ -78,6 +78,7 @@ type Replica struct {
 
 func newReplica(h *Host, seat Assignment, m *machine) *Replica {
 	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
+	m.noteDeadline() // a state from a seed serves reads before it has applied an entry
 	r.acks.r, r.fragmented = r, make(chan struct{}, 1)
 	r.paced = paceState{quiesce.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
 	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
