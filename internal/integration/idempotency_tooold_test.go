@@ -83,3 +83,19 @@ func TestPagerOutlastsTooOld(t *testing.T) {
 		})
 	}
 }
+
+// A holder that took too_old for a refusal would end the lease, and lose its dirty bytes.
+func TestWriteBackOutlastsTooOld(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx := t.Context()
+		h := forgetfulClient(t, func(m *message.Message) bool { return m.Op == message.WRITE }, func(other *client.Conn) {
+			testcluster.Must[message.Allocation](t)(other.Malloc(ctx, 8))
+		})
+		m := message.New(message.WRITE)
+		m.Address, m.Size, m.Data = testcluster.Must[message.Allocation](t)(h.Malloc(ctx, 8)).Address, 1, []byte("x")
+		m.Flags |= message.WriteBack
+		if a, err := h.Forward(ctx, 1, m); err != nil || a.Status != message.Done {
+			t.Errorf("%v, %v", a, err)
+		}
+	})
+}

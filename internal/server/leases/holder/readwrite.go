@@ -306,6 +306,7 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool
 func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcome {
 	q := message.New(message.WRITE)
 	q.Address, q.Size, q.Data, q.Token = p.Address, uint64(len(p.Data)), p.Data, p.Token
+	q.Flags |= message.WriteBack
 	q.SetAcks(message.AcksMajority) // the write was acknowledged when absorbed, and a lease must be able to end while a replica is down
 	if !p.Txn.IsZero() {
 		q.Flags |= message.PartOf
