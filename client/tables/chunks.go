@@ -258,7 +258,7 @@ func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byt
 	}
 	k, err := st.Get(ctx, s, stored)
 	if err == nil && !k.Meets(ifVersion) {
-		err = kv.VersionConflict(k.Version, ifVersion)
+		err = kv.VersionConflict(k, ifVersion)
 	}
 	return k.Version, err
 }

@@ -227,7 +227,7 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 			b, _ := s.KeyCodec.Parse(key) // getRow has validated the key
 			stored, _ := s.StoredKey(kv.SpaceKeys, b)
 			if !k.Meets(ifVersion) {
-				return kv.VersionConflict(k.Version, ifVersion)
+				return kv.VersionConflict(k, ifVersion)
 			}
 			if k.Pending {
 				_, err = tc.store.Put(ctx, s, stored, nil, 0, kv.AnyVersion)

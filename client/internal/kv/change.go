@@ -103,7 +103,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 			case readErr != nil:
 				return 0, nil, readErr
 			case k.Version != x.Value && string(x.Key) == string(change.Key):
-				return k.Version, nil, VersionConflict(k.Version, ifVersion)
+				return k.Version, nil, VersionConflict(k, ifVersion)
 			case k.Version != x.Value && k.Kind == markerReadOnly:
 				return 0, nil, s.readOnlyError()
 			case k.Version != x.Value:
@@ -133,15 +133,17 @@ func (st *Store) GrowthAdvice() string {
 	return "add nodes"
 }
 
-// VersionConflict returns the error for a key that has the version actual and so does not meet the condition ifVersion.
-func VersionConflict(actual, ifVersion uint64) error {
+// VersionConflict returns the error for a key that does not meet the condition ifVersion.
+func VersionConflict(k Value, ifVersion uint64) error {
 	switch {
 	case ifVersion == ExistingVersion:
 		return ErrAbsent
-	case actual == NoVersion:
+	case k.Pending:
+		return message.Errorf(message.Conflict, "the key already exists, because this transaction has set it, and has no version until the commit; nothing was changed")
+	case k.Version == NoVersion:
 		return message.Errorf(message.Conflict, "expected version %s, but the key does not exist; nothing was changed", message.IndexText(ifVersion))
 	case ifVersion == NoVersion:
-		return message.Errorf(message.Conflict, "the key already exists, at version %s; nothing was changed", message.IndexText(actual))
+		return message.Errorf(message.Conflict, "the key already exists, at version %s; nothing was changed", message.IndexText(k.Version))
 	}
-	return message.Errorf(message.Conflict, "the key is at version %s, not %s; nothing was changed", message.IndexText(actual), message.IndexText(ifVersion))
+	return message.Errorf(message.Conflict, "the key is at version %s, not %s; nothing was changed", message.IndexText(k.Version), message.IndexText(ifVersion))
 }

@@ -152,7 +152,7 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	case k.Version == ifVersion:
 		return k.Version, nil, errFirstAttemptConflict
 	}
-	return k.Version, nil, VersionConflict(k.Version, ifVersion)
+	return k.Version, nil, VersionConflict(k, ifVersion)
 }
 
 var errFirstAttemptConflict = message.Errorf(message.Conflict, "the key did not have the expected version when this request was first received; nothing was changed; to try again, use a new idempotency key")
@@ -182,7 +182,7 @@ func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte,
 		case ifVersion == k.Version:
 			return k, errFirstAttemptConflict
 		case ifVersion != AnyVersion:
-			return k, VersionConflict(k.Version, ifVersion)
+			return k, VersionConflict(k, ifVersion)
 		}
 	}
 }

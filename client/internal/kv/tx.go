@@ -78,7 +78,7 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64
 			return 0, err
 		}
 		if !k.Meets(ifVersion) {
-			return k.Version, VersionConflict(k.Version, ifVersion)
+			return k.Version, VersionConflict(k, ifVersion)
 		}
 	}
 	if last := tx.lastWrite(c, x.Key); x.Kind == message.ExtendKey && last != nil && last.Kind == message.SetKey {
