@@ -8,8 +8,24 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/listing"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
+
+// runListed runs a read of a listing. It gives up on an unavailable company while the other companies can still be asked.
+func (r *request) runListed(ctx context.Context) result {
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
+	if deadline, limited := ctx.Deadline(); limited {
+		early, cancel := context.WithTimeout(ctx, time.Until(deadline)/10*9)
+		defer cancel()
+		if end := r.run(early); message.CodeOf(end.err) != message.Timeout {
+			return end
+		}
+		r.gaveUp = false // the company may only be slow
+	}
+	return r.run(ctx)
+}
 
 // suspectOutage starts a survey if the request belongs to a listing, and its last round found no leader.
 func (r *request) suspectOutage(ctx context.Context) {

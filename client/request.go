@@ -145,6 +145,11 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 			}
 		}
 	}
+	if l := listing.From(ctx); l != nil && !m.Op.Logged() {
+		end = r.runListed(ctx)
+		l.NoteRead(company, message.CodeOf(end.err) != message.Unavailable || r.clusterReplaced()) // a survey can miss an outage
+		return end
+	}
 	return r.run(ctx)
 }
 

@@ -34,3 +34,21 @@ func TestListingOmitsCompanyThatAwaitsDirectory(t *testing.T) {
 		}
 	})
 }
+
+// The survey never ends. The listing must still name the first company, and read the second.
+func TestListingOmitsCompanyWithoutSurvey(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 2, testcluster.Companies(2), func(s *message.Settings) { s.Replicas = 1 })
+		h := c.Dial(1)
+		c.Kill(0)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		ctx, end := listing.Begin(ctx)
+		defer end()
+		l := listing.From(ctx)
+		l.Survey(func(ctx context.Context) listing.Outage { <-ctx.Done(); return listing.Outage{} })
+		if _, err := h.Table(ctx, 0, 10); err != nil || !slices.Equal(l.Gaps().Missing, []message.CompanyID{1}) {
+			t.Fatalf("%+v, %v", l.Gaps(), err)
+		}
+	})
+}

@@ -26,8 +26,9 @@ type Listing struct {
 
 	surveyor *surveyor
 
-	mu   sync.Mutex // guards gaps
-	gaps Gaps
+	mu     sync.Mutex // guards what follows
+	gaps   Gaps
+	failed map[message.CompanyID]bool // whether the last read ended as Unavailable
 }
 
 type contextKey struct{}
@@ -36,7 +37,7 @@ type contextKey struct{}
 func Begin(ctx context.Context) (_ context.Context, end func()) {
 	surveys, cancel := context.WithCancel(ctx)
 	s := &surveyor{ctx: surveys}
-	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: s}), func() {
+	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: s, failed: map[message.CompanyID]bool{}}), func() {
 		cancel()
 		s.task.Wait()
 	}
@@ -44,7 +45,7 @@ func Begin(ctx context.Context) (_ context.Context, end func()) {
 
 // Optional returns a context for details that the listing in ctx can do without. It shares the surveys, but has its own gaps.
 func Optional(ctx context.Context) context.Context {
-	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: From(ctx).surveyor})
+	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: From(ctx).surveyor, failed: map[message.CompanyID]bool{}})
 }
 
 // From returns the Listing of a context, or nil.

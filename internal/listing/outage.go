@@ -58,5 +58,11 @@ func (l *Listing) Outage() Outage {
 	return l.surveyor.outage
 }
 
-// Down reports whether a survey has found that a company cannot serve.
-func (l *Listing) Down(c message.CompanyID) bool { return l.Outage().Companies[c] != nil }
+// Down reports whether a survey has found that a company cannot serve, or the last read from it has.
+func (l *Listing) Down(c message.CompanyID) (down bool) {
+	l.update(func(*Gaps) { down = l.failed[c] })
+	return down || l.Outage().Companies[c] != nil
+}
+
+// NoteRead records whether a read found its company available. Later reads still try it, because this one may have had little time.
+func (l *Listing) NoteRead(c message.CompanyID, ok bool) { l.update(func(*Gaps) { l.failed[c] = !ok }) }
