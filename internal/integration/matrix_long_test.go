@@ -124,7 +124,7 @@ func (all *matrixTotals) explore(t *testing.T, operations []matrix.Operation, on
 	t.Parallel()
 	for end, ran := time.Now().Add(*matrixTime), true; ran && time.Now().Before(end); {
 		op, seed := operations[len(operations)-1], matrix.LongSeeds+rand.Uint64N(1e9)
-		if rand.IntN(5) == 0 {
+		if rand.IntN(10) == 0 {
 			op = operations[rand.IntN(len(operations))]
 		}
 		watchdog := time.AfterFunc(matrixHang, func() { // -timeout would report a hang only after the whole time

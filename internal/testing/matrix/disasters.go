@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"dmalloc/client/admin"
@@ -140,6 +141,22 @@ func (r *run) salvage(survivors []message.NodeID) []byte {
 	}
 	r.note("salvage nodes %v: %+v %q", survivors, report.Parts, report.Warnings)
 	return file
+}
+
+// checkDisk requires that a salvage of one stopped node has all that the node had applied. Several nodes would hide each other's losses.
+func (r *run) checkDisk(id message.NodeID, before *moment) {
+	_, report, err := r.Salvage(id)
+	if err != nil { // the node may have no replica of the directory
+		r.note("node %s cannot be salvaged alone: %v", id, err)
+		return
+	}
+	for c, part := range report.Parts {
+		text, _, _ := strings.Cut(strings.TrimPrefix(part.Detail, "up to index "), ",")
+		index, err := message.ParseIndex(text)
+		if applied := before.replica(message.CompanyID(c), id).Applied; err == nil && index < applied && message.GenerationOf(index) == message.GenerationOf(applied) {
+			r.fail(history.Lost, "node %s had applied entry %s, but a salvage reports %+v", id, message.IndexText(applied), part)
+		}
+	}
 }
 
 func (r *run) someCompany() message.CompanyID {

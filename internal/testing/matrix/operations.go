@@ -43,7 +43,7 @@ func Operations() []Operation {
 	format := func(n int) []testcluster.Option { return []testcluster.Option{testcluster.Format(n)} }
 	return []Operation{
 		fault("kill", kill),
-		fault("power failure of one node", func(r *run) { r.powerFailure(r.victims()[:1]) }),
+		fault("power failure of one node", powerFailureOfOne),
 		fault("power failure of all nodes", func(r *run) { r.powerFailure(r.running()) }),
 		fault("stall", stall),
 		fault("partition", partition),
@@ -81,6 +81,7 @@ func Operations() []Operation {
 // AllOperations adds those that CI reaches only through sequences.
 func AllOperations() []Operation {
 	return append(Operations(), []Operation{
+		{Name: "storm", perform: outage(storm), nodes: 3, family: outages, overlaps: true},
 		{Name: "restores", perform: restore, family: backups, overlaps: true},
 		{Name: "backup to a new cluster", perform: outage(backUp), family: backups},
 		{Name: "scheduled snapshots", perform: scheduleSnapshots, family: backups},
@@ -97,6 +98,11 @@ func AllOperations() []Operation {
 		{Name: "lie", perform: lie, nodes: 4, options: []testcluster.Option{signed}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.Signed }},
 		{Name: "idle", perform: idle, family: resources},
 	}...)
+}
+
+// suits reports whether a sequence may use the operation on a cluster.
+func (op Operation) suits(d *message.Directory, running int) bool {
+	return op.family != fixedOnly && running >= op.nodes && (op.fits == nil || op.fits(d))
 }
 
 func current(d *message.Directory) bool { return d.Format() == message.LatestFormat }

@@ -9,13 +9,45 @@ import (
 )
 
 // lasts is the length of a fault: some are shorter than an election timeout, and some longer than a request's.
-func (r *run) lasts() time.Duration { return r.between(100*time.Millisecond, 2500*time.Millisecond) }
+func (r *run) lasts() time.Duration {
+	if r.hurried {
+		return r.between(100*time.Millisecond, election)
+	}
+	return r.between(100*time.Millisecond, 2500*time.Millisecond)
+}
+
+// storm has short faults follow each other, before the cluster has recovered from the last one.
+func storm(r *run) {
+	r.hurried = true
+	defer func() { r.hurried = false }()
+	for range 6 {
+		r.burst()
+		oneOf(r.dice, kill, powerFailureOfOne, stall, stallDisk, stallDisk, partition, oneWayCut)(r)
+		r.pass(r.between(0, election/2))
+	}
+}
+
+func powerFailureOfOne(r *run) { r.powerFailure(r.victims()[:1]) }
+
+// stallDisk blocks the Raft logs of a node. Unlike one that is cut off, it cannot even step down, and clients still reach it.
+func stallDisk(r *run) {
+	id, resumed := r.victims()[0], make(chan struct{})
+	r.fault("the disk of node %s stalls", id)
+	defer r.truth.begin(fault{silenced, id, id}, func(bool) {})()
+	r.world.stalledDisks.Store(id, resumed)
+	defer close(resumed)
+	for range 2 {
+		r.pass(r.between(election/4, election))
+		r.burst()
+	}
+}
 
 // endure lets a fault last. Some last until every view must show them, including most that cost a company its majority.
 func (r *run) endure() {
+	defer r.burst()
 	now := r.truth.sample().last()
 	severe := len(r.Nodes) > 0 && slices.ContainsFunc(now.directory.Companies, func(c message.Company) bool { return now.spare(c.ID) < 0 })
-	if unusual := r.dice.IntN(4) == 0; severe == unusual {
+	if unusual := r.dice.IntN(4) == 0; severe == unusual || r.hurried {
 		r.pass(r.lasts())
 		return
 	}
@@ -49,7 +81,9 @@ func kill(r *run) {
 
 func (r *run) powerFailure(ids []message.NodeID) {
 	r.fault("power failure of nodes %v", ids)
+	before := r.truth.sample().last()
 	r.PowerOff(r.dice, ids...)
+	r.checkDisk(ids[0], before)
 	r.restartLater(ids)
 }
 

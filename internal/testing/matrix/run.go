@@ -68,6 +68,7 @@ type run struct {
 
 	overlapping bool // two operations are in progress
 	restoring   bool
+	hurried     bool // faults are short
 	incomplete  bool // see withoutSnapshots
 
 	reports []workload.Report
@@ -101,7 +102,7 @@ func (r *run) play(t *testing.T) {
 	if len(r.cfg.Only) == 1 {
 		r.world.rate = highRate
 	}
-	r.ctx = t.Context()
+	r.ctx, r.world.stalledDisks = t.Context(), new(sync.Map)
 	r.use(r.world.start(t, memnet.NewWide(r.world.bandwidth, r.world.distances)))
 	r.publish()
 	r.note("seed %d: %s, %s", r.cfg.Seed, r.world, message.JSON(r.Settings))

@@ -27,10 +27,14 @@ const (
 // sequence performs three to six operations. Most are of one family, because many bugs need several related steps.
 func sequence(r *run) {
 	focus, last := oneOf(r.dice, outages, members, members, backups, backups, resources), ""
+	rare := r.dice.Uint64N(3)
 	for i := range 3 + r.dice.Uint64N(4) {
 		r.dice = rand.New(rand.NewPCG(r.cfg.Seed, 1+i)) // timing decides how many numbers the last operation has drawn
 		free := r.dice.IntN(3) == 0
 		op := r.drawOperation(func(op Operation) bool { return op.Name != last && (free || op.family == focus) })
+		if i == rare && r.world.madeFor.suits(r.directory(), len(r.Nodes)) {
+			op = r.world.madeFor
+		}
 		last = op.Name
 		if r.dice.IntN(3) == 0 {
 			r.snapshot() // it must survive all that follows
@@ -50,9 +54,7 @@ func sequence(r *run) {
 // drawOperation chooses one of the wanted operations that the cluster is fit for.
 func (r *run) drawOperation(wanted func(Operation) bool) Operation {
 	d := r.directory()
-	return oneOf(r.dice, slices.DeleteFunc(AllOperations(), func(op Operation) bool {
-		return op.family == fixedOnly || !wanted(op) || len(r.Nodes) < op.nodes || op.fits != nil && !op.fits(d)
-	})...)
+	return oneOf(r.dice, slices.DeleteFunc(AllOperations(), func(op Operation) bool { return !wanted(op) || !op.suits(d, len(r.Nodes)) })...)
 }
 
 // burst returns in the middle of a burst of requests. Most races last milliseconds, and a steady load that met them would cost too much.
@@ -74,6 +76,16 @@ func (r *run) command(what string, do step) {
 	}
 }
 
+// sweep is command for a step of a few messages. Its clients crash ever later, until one succeeds.
+func (r *run) sweep(what string, do step) {
+	r.note("%s", what)
+	writes := int64(0)
+	r.await(what, func(ctx context.Context) error {
+		writes += 1 + r.dice.Int64N(2+writes/2)
+		return r.crashClient(ctx, do, writes)
+	})
+}
+
 // try attempts a step once. In a sequence, another operation may overlap it, or its client may crash.
 func (r *run) try(what string, do step) (err error) {
 	r.burst()
@@ -88,7 +100,9 @@ func (r *run) try(what string, do step) (err error) {
 		lead := time.Duration(r.dice.Int64N(int64(time.Millisecond<<r.dice.IntN(10)))) * oneOf[time.Duration](r.dice, 1, 1, -1)
 		err = r.beside(ctx, do, -lead, func() { r.meanwhile(lead) })
 	default:
-		err = r.crashClient(ctx, do)
+		if err = r.crashClient(ctx, do, 1+r.dice.Int64N(8<<r.dice.IntN(6))); err != nil && r.dice.IntN(2) == 0 {
+			r.pass(r.lasts()) // nobody repeats it for now, so the nodes must clean up
+		}
 	}
 	if err != nil {
 		r.note("%s: the attempt failed: %v", what, err)
@@ -124,8 +138,8 @@ func (r *run) meanwhile(delay time.Duration) {
 	other.perform(r)
 }
 
-// crashClient runs a step on a new host, and kills that host after a random number of writes to the network.
-func (r *run) crashClient(ctx context.Context, do step) error {
+// crashClient runs a step on a new host, and kills that host after a number of writes to the network.
+func (r *run) crashClient(ctx context.Context, do step, writes int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var left atomic.Int64
@@ -147,15 +161,11 @@ func (r *run) crashClient(ctx context.Context, do step) error {
 		return err
 	}
 	defer conn.Close()
-	writes := 1 + r.dice.Int64N(4<<r.dice.IntN(7))
 	left.Store(writes)
 	if err = do(ctx, conn); left.Load() > 0 || err == nil {
 		return err
 	}
 	r.fault("its client has crashed after %d writes", writes)
-	if r.dice.IntN(2) == 0 { // nobody repeats it for now, so the nodes must clean up
-		r.pass(r.lasts())
-	}
 	return errors.New("the client has crashed")
 }
 

@@ -24,9 +24,9 @@ func spanCompanies(r *run) {
 	for _, c := range before {
 		size = max(size, c.Room+4<<20)
 	}
-	for i := range 4 {
+	for i := range 2 {
 		var a message.Allocation
-		r.command("allocate "+message.FormatSize(size), func(ctx context.Context, c *client.Conn) (err error) {
+		r.sweep("allocate "+message.FormatSize(size), func(ctx context.Context, c *client.Conn) (err error) {
 			a, _, err = c.MakeBlock(ctx, size, client.MallocOptions{Name: spanningName})
 			return err
 		})
@@ -67,7 +67,7 @@ func (r *run) useBorder(at message.Addr, restores bool) {
 }
 
 func (r *run) freeSpanning() {
-	r.command("free it", func(ctx context.Context, c *client.Conn) error {
+	r.sweep("free it", func(ctx context.Context, c *client.Conn) error {
 		a, err := c.Named(ctx, spanningName)
 		if message.CodeOf(err) == message.NotAllocated { // an earlier attempt has succeeded
 			return nil

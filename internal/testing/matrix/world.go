@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/testing/memnet"
@@ -31,6 +33,9 @@ type world struct {
 	distances []time.Duration // likewise
 	syncTime  time.Duration   // the longest that the sync of a Raft log takes
 
+	stalledDisks *sync.Map // by node, a channel that is closed when its disk works again
+
+	madeFor   Operation
 	workloads []string // nil means all
 	rate      int
 	archive   int // bytes that are stored before the workloads start
@@ -56,9 +61,9 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 
 // drawWorld chooses each feature independently (swarm testing). A feature that is off cannot hide what another one does.
 func drawWorld(dice *rand.Rand) world {
-	w := world{nodes: oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7), hosts: oneOf(dice, 1, 2, 3, 7), spill: dice.IntN(5) == 0,
+	w := world{hosts: oneOf(dice, 1, 2, 3, 7), spill: dice.IntN(5) == 0,
 		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 1<<10, 1<<10, 100<<10, 100<<10, 3<<20)}
-	w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
+	s := w.drawCluster(dice)
 	w.syncTime = oneOf[time.Duration](dice, 0, 1, 4, 4, 12) * time.Millisecond
 	if farthest := oneOf(dice, 0, time.Millisecond, 5*time.Millisecond); farthest > 0 {
 		for range 8 {
@@ -67,10 +72,28 @@ func drawWorld(dice *rand.Rand) world {
 	}
 	names, heavier := workload.Names(), oneOf(dice, 1, 1, 2) // with all workloads, a run would cost several times as much
 	w.workloads, w.rate = shuffled(dice, names)[:len(names)/3/heavier], usualRate*2/3*heavier
-	if w.nodes > 3 && !slices.Contains(w.workloads, "registers") { // only such clusters can move or sign them
-		w.workloads[0] = "registers"
+	need := func(name string, needed bool) {
+		if needed && !slices.Contains(w.workloads, name) {
+			w.workloads = append(w.workloads[1:], name)
+		}
 	}
+	need("registers", w.nodes > 3) // only such clusters can move or sign them
+	need("leases", s.WriteBack)
 	return w
+}
+
+// drawCluster first chooses an operation that not every cluster can perform, and then a cluster that can. In the opposite order,
+// those with many requirements would hardly ever run.
+func (w *world) drawCluster(dice *rand.Rand) message.Settings {
+	w.madeFor = oneOf(dice, slices.DeleteFunc(AllOperations(), func(op Operation) bool { return op.nodes == 0 && op.fits == nil })...)
+	for {
+		w.nodes = oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7)
+		w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
+		s := message.Settings{Nodes: w.nodes, Memory: 64 << 20}
+		if w.options[0](&s); w.madeFor.suits(ring.Plan(s, nil), w.nodes) {
+			return s
+		}
+	}
 }
 
 // drawSettings chooses what users choose with options. The choices depend only on the seed and the number of nodes.
@@ -113,7 +136,12 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 				cfg.Hosts[id] = host(id)
 			}
 			cfg.Host, cfg.Spill, cfg.MaxSpill = host(int(cfg.ID)), spillDir, 1<<30
-			cfg.AwaitDisk = func() { time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond)) }
+			cfg.AwaitDisk = func() {
+				time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond))
+				if resumed, ok := w.stalledDisks.Load(cfg.ID); ok {
+					<-resumed.(chan struct{})
+				}
+			}
 		}})
 }
 
