@@ -63,6 +63,19 @@ func mallocInTransaction(s *scenario) {
 	s.allocations("/v1/transactions", `{"do":[{"malloc":{"size":%d}},{"malloc":{"size":%d}}]}`)
 }
 
+// labels allocates two blocks in a transaction, which also writes at an offset in each.
+func labels(s *scenario) {
+	at := []int{s.dice.IntN(60), s.dice.IntN(60)}
+	x := s.step(to("POST /v1/transactions").with(`{"do":[{"malloc":{"size":64,"as":"x"}},{"malloc":{"size":64,"as":"y"}},`+
+		`{"write":{"address":"x+%d","value":"text"}},{"write":{"address":"y+%d","value":"text"}}]}`, at[0], at[1]))
+	for i, e := range x.Done[:min(len(at), len(x.Done))] {
+		b := block{e.Address, make([]byte, 64)}
+		copy(b.content[at[i]:], "text")
+		s.expectBody(b.read(), string(b.content))
+		s.free(b)
+	}
+}
+
 // preallocated allocates small blocks without a key, because only those come from runs. An unanswered request leaks its block.
 func preallocated(s *scenario) {
 	ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)

@@ -19,6 +19,7 @@
 //	WORKLOAD6  Once the faults are over, every request is answered within Config.Patience.
 //	WORKLOAD7  The versions and lock tokens of a cell grow, also with a restore, and none is issued twice.
 //	WORKLOAD8  Random requests on objects that nobody else uses get the answers that a sequential model predicts.
+//	WORKLOAD9  Keys and locks that nothing changes keep their values, types and deadlines, and until a rollback their versions.
 //
 // Goroutines: Start starts one for each workload, watcher and pager, and one for each request in progress, of which a cell has at
 // most maxOpen, or waiting to be repeated, for at most Config.Later. Finish waits for all of them. Next: package matrix, which runs

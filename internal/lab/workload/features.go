@@ -33,6 +33,8 @@ type featureState struct {
 	recreated time.Time      // when its table was last dropped
 	frees     atomic.Uint64  // by scenarios
 	models    atomic.Uint64  // that have begun
+	flags     atomic.Uint64  // words that models have used as flags
+	idle      idleState      // constant after setUp
 	regions   []message.Addr // the pages that models use in turn
 	vacated   chan *scenario // those whose names can be reused; it has room for all that can run at once
 }
@@ -43,7 +45,7 @@ type builder func(r *run, c *cell, dice *rand.Rand) *request
 func features() []feature {
 	words := []builder{read, read, read, writeWord, swapWord, addToWord}
 	keys := []builder{read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, removeKey}
-	documents := []builder{read, read, read, read, putDocument, appendEntry, appendEntry, appendEntry, dropDocument}
+	documents := []builder{read, read, read, read, putDocument, appendEntry, appendEntry, appendEntry, dropDocument, staleEdits}
 	return []feature{
 		{"memory", 0, makeWords, words, nil, 1},
 		{"ranges", 5, makeRanges, []builder{read, read, writeWord, writeAll}, nil, 4},
@@ -68,10 +70,13 @@ func features() []feature {
 		{"deadlines", 6, makeKeys, []builder{raceDeadline}, nil, 3},
 		{"scenarios", 6, makeScratch, []builder{play("batch malloc", mallocInBatch), play("transactional malloc", mallocInTransaction), play("renaming", renaming),
 			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
+			play("labels", labels), play("renewing", renewing),
 			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
 		{"model", message.UpdateFormat, makeModel, modelOf((*model).changeKey, (*model).changeKey, (*model).scan, (*model).putBatch, (*model).removePrefix,
-			(*model).changeMemory, (*model).transaction, (*model).transaction, (*model).atomically, (*model).atomically), nil, 3},
+			(*model).changeMemory, (*model).transaction, (*model).transaction, (*model).atomically, (*model).atomically,
+			(*model).writeBatch, (*model).writeSkew, (*model).writeSkew), nil, 3},
 		{"leased model", message.UpdateFormat, makeModel, modelOf((*model).lease, (*model).lease, (*model).sync, (*model).verify, (*model).transaction), nil, 6},
+		{"idle keys", 6, makeIdle, []builder{alone(play("idle keys", checkIdle))}, nil, 20},
 		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated)}, nil, 10},
 		{"jobs", 6, makeScratch, []builder{play("jobs", jobs)}, nil, 100},
 		{"snapshots", 6, makeScratch, []builder{alone(play("snapshots", snapshots))}, nil, 400},

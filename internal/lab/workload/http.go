@@ -29,6 +29,7 @@ type httpRequest struct {
 	then  *httpRequest // is sent next, under a key of its own; nil for none
 
 	timeout    time.Duration   // of one attempt, if that needs more than Config.Timeout
+	receipt    string          // "yes" asks for one
 	generation string          // of the heap, or "" for any
 	answered   func(*response) // receives each response that a retry would not change; may be nil
 }
@@ -124,7 +125,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Ran
 	if a := by.attempt(); a.Timed {
 		age = fmt.Sprintf("%.9f", a.Age.Seconds())
 	}
-	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}, {"Heap-Generation", q.generation}, {"Cluster-Id", s.cluster}} {
+	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}, {"Heap-Generation", q.generation}, {"Cluster-Id", s.cluster}, {"Receipt", q.receipt}} {
 		if h[1] != "" {
 			request.Header.Set(h[0], h[1])
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/batches"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -27,11 +28,12 @@ const (
 type model struct {
 	*scenario
 	modelState
-	table    string
-	base     message.Addr // of its memory
-	leased   bool         // the producer takes leases on its memory
-	unsynced int64        // when the oldest write began that a lease may still buffer, or 0
-	recent   []string     // its requests, for findings
+	table        string
+	base         message.Addr // of its memory
+	leased       bool         // the producer takes leases on its memory
+	unsynced     int64        // when the oldest write began that a lease may still buffer, or 0
+	recent       []string     // its requests, for findings
+	awaitWatcher func()       // nil if it has none
 
 	tx      *client.Tx // if not nil, requests go through this transaction of the producer
 	txErr   error
@@ -62,7 +64,10 @@ func modelOf(steps ...func(*model)) []builder {
 		m.transact(client.Transaction{Do: []client.TxChange{{Address: m.base, Data: letters(s.value(), regionSize)}}}, message.Done)
 		if !m.leased {
 			defer m.removeKeys()
-			defer m.watchKeys()()
+			ctx, cancel := context.WithCancel(m.serving)
+			defer cancel()
+			m.awaitWatcher = m.watchKeys(ctx)
+			defer m.awaitWatcher()
 		}
 		for i := 0; i < modelSteps && m.running() && (i < modelSteps/4 || s.loading.Err() == nil); i++ {
 			if wait.Sleep(s.loading, time.Duration(s.dice.ExpFloat64()*float64(s.slowdown)*float64(time.Second))/time.Duration(s.cfg.Rate)); s.pauses.Load() == 0 {
@@ -92,6 +97,10 @@ func (m *model) ask(do history.Action, name string, args any, want reply, viaHTT
 	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil { // otherwise send judges it, because it may mean a timeout
 		q.refusals[message.Conflict] = nothing
 	}
+	// Batches have no receipts, and a transaction may learn of its commit without one.
+	if do == history.Write && m.tx == nil && !q.noKey && name != "write in a batch" && name != "transaction" && m.dice.IntN(2) == 0 {
+		q.askForReceipt()
+	}
 	by := m.newCaller(q, m.dice.IntN(2) == 0, m.dice)
 	if m.tx != nil || m.leased && m.dice.IntN(5) > 0 {
 		by = caller{heap: m.producer}
@@ -105,7 +114,26 @@ func (m *model) ask(do history.Action, name string, args any, want reply, viaHTT
 		a, m.txErr = m.attempt(m.tx, q, by, m.cfg.Patience, m.dice)
 	}
 	m.expect(a.code == want.code && (a.code != message.Done || a.text == want.text), "%s returned %s %q instead of %s %q", name, a.code, a.text, want.code, want.text)
+	m.expect(q.viaHTTP.receipt == "" || a.code != message.Done || a.receipt != "", "%s returned no receipt", name)
 	return a
+}
+
+// askForReceipt makes a receipt part of the reply, so every repeat must return the same one.
+func (q *request) askForReceipt() {
+	viaGo, parse := q.viaGo, q.viaHTTP.parse
+	q.viaGo = func(ctx context.Context, h *client.Heap) (reply, error) {
+		ctx, got := client.WithReceipts(ctx)
+		a, err := viaGo(ctx, h)
+		a.receipt = strings.Trim(fmt.Sprint(got.Leaves()), "[]")
+		return a, err
+	}
+	q.viaHTTP.receipt, q.viaHTTP.parse = "yes", func(x *response) (a reply) {
+		if parse != nil {
+			a = parse(x)
+		}
+		a.receipt = x.header.Get("Receipt")
+		return a
+	}
 }
 
 // verify reads everything.
@@ -140,7 +168,9 @@ func (m *model) transaction() {
 	}
 	m.modelState = before
 	m.transact(t, want)
-	m.verify()
+	if m.verify(); m.awaitWatcher != nil {
+		m.awaitWatcher()
+	}
 }
 
 func (m *model) transact(t client.Transaction, want message.Code) {
@@ -228,6 +258,23 @@ func (m *model) changeMemory() {
 		m.apply(x)
 	}
 	m.readMemory(m.anyRange())
+}
+
+// writeBatch writes ranges that overlap and nest, which must take effect in their order.
+func (m *model) writeBatch() {
+	var writes []batches.Range
+	for range 3 + m.dice.IntN(4) {
+		at, n := m.anyRange()
+		x := batches.Range{Address: m.base + message.Addr(at), Data: letters(m.value(), oneOf(m.dice, regionSize-at, min(n, 4), min(n, 12)))}
+		writes = append(writes, x)
+		copy(m.memory[at:], x.Data)
+	}
+	body := list(writes, func(x batches.Range) string {
+		return fmt.Sprintf(`{"address":"%s","data":%s}`, x.Address, message.JSON(x.Data))
+	})
+	m.ask(history.Write, "write in a batch", body, reply{}, to("POST /v1/batch/write").with(`{"writes":%s}`, body),
+		func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, h.WriteBatch(ctx, writes) })
+	m.readMemory(0, regionSize)
 }
 
 // changeWord adds to a word, or swaps it with a guess that may be wrong.

@@ -144,6 +144,7 @@ func (m *model) putBatch() {
 		return a, nil
 	})
 	m.scan()
+	m.awaitWatcher()
 }
 
 // describe predicts the text of describeRows.
@@ -173,7 +174,7 @@ func (m *model) scan() {
 func (m *model) list(q client.TableQuery, keys []string) {
 	keys, q.Values = m.existing(q.Prefix, keys), true
 	a := m.ask(history.Read, "list", q, reply{text: m.describe(keys...)}, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
-		rows, err := m.allRows(ctx, h, q)
+		rows, err := allRows(ctx, h, m.table, q)
 		return describeRows(rows...), err
 	})
 	if len(keys) > 0 {
@@ -181,12 +182,12 @@ func (m *model) list(q client.TableQuery, keys []string) {
 	}
 }
 
-func (m *model) allRows(ctx context.Context, h *client.Heap, q client.TableQuery) ([]client.TableRow, error) {
-	rows, next, err := h.TableScan(ctx, m.table, q)
+func allRows(ctx context.Context, h *client.Heap, table string, q client.TableQuery) ([]client.TableRow, error) {
+	rows, next, err := h.TableScan(ctx, table, q)
 	if q.From = next; next == "" || err != nil {
 		return rows, err
 	}
-	rest, err := m.allRows(ctx, h, q)
+	rest, err := allRows(ctx, h, table, q)
 	return append(rows, rest...), err
 }
 
@@ -222,21 +223,25 @@ func (m *model) removeKeys() {
 }
 
 // watchKeys watches a prefix or a key. await returns when the watcher agrees with the table, after any rollback that has ended the
-// scenario. No later write can repair its copy.
-func (m *model) watchKeys() (await func()) {
-	ctx, cancel := context.WithCancel(m.serving)
+// scenario. No later write can repair its copy. The watcher often stops at a position, also within a burst, and resumes there.
+func (m *model) watchKeys(ctx context.Context) (await func()) {
 	o := oneOf(m.dice, client.WatchOptions{Prefix: m.id + "."}, client.WatchOptions{Prefix: m.anyPrefix()}, client.WatchOptions{Key: m.anyKey()})
 	w := &watcher{name: fmt.Sprint("watcher of ", o), contents: map[string]string{}, last: map[string]event{}}
+	dice, resumed := m.newDice(), o
 	m.servers.Go(func() {
-		for e := range m.heaps[0].WatchTable(ctx, m.table, o) {
-			m.receive(w, event{kind: e.Kind, name: e.Row.Key, content: string(e.Row.Value), version: e.Row.Version})
+		for ok := true; ok; ok = wait.Sleep(ctx, retryPause/10) {
+			for e := range m.heaps[0].WatchTable(ctx, m.table, resumed) {
+				m.receive(w, event{kind: e.Kind, name: e.Row.Key, content: string(e.Row.Value), version: e.Row.Version})
+				if resumed.Resume = cmp.Or(e.Position, resumed.Resume); e.Position != "" && e.Row.Key != "" && dice.IntN(3) == 0 {
+					break
+				}
+			}
 		}
 	})
 	return func() {
-		defer cancel()
 		for ok := true; ok; ok = wait.Sleep(ctx, 3*retryPause) {
 			settled := !m.rolledBack(m.clock.Stamp()) || m.loading.Err() != nil
-			rows, err := m.allRows(ctx, m.heaps[1], client.TableQuery{Prefix: o.Prefix + o.Key, Values: true})
+			rows, err := allRows(ctx, m.heaps[1], m.table, client.TableQuery{Prefix: o.Prefix + o.Key, Values: true})
 			m.mu.Lock()
 			agrees := len(rows) == len(w.contents) && !slices.ContainsFunc(rows, func(x client.TableRow) bool { return w.contents[x.Key] != string(x.Value) })
 			m.mu.Unlock()

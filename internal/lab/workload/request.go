@@ -69,6 +69,7 @@ type reply struct {
 	values  [3]uint64 // by cell
 	version uint64    // of a key
 	text    string    // for scripts
+	receipt string    // its ID, if the request asked for one
 	torn    string    // what a read found, if no request can have written that
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -108,6 +109,16 @@ func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 		s.lostStep.Store(true)
 	}
 	return last.Load(), a.code
+}
+
+// throughGo sends a step through a Go client, and reports whether the scenario continues. Nothing calls f after it has returned.
+func (s *scenario) throughGo(do history.Action, name string, f func(context.Context, *client.Heap) error) bool {
+	if s.running() {
+		_, err := s.do(&request{name: name, cells: []*cell{{kind: keyCell, name: s.id}}, op: history.Op{Do: do}, unrecorded: true, noKey: true,
+			viaGo: func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, f(ctx, h) }}, s.dice)
+		s.over = s.over || err != nil
+	}
+	return s.running()
 }
 
 // linger gives faults and repeated requests time to damage something.

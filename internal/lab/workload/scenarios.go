@@ -38,19 +38,20 @@ func keyConditions(s *scenario) { s.conditions(fmt.Sprintf("/v1/tables/%s/%s", s
 
 // copying exports a table, and imports the file into its successor. Keys must keep their values and their deadlines.
 func copying(s *scenario) {
+	awkward := oneOf(s.dice, ``, ` a, b `, `\"a\"\nb`, `null`, `007`, `é\\n\t`) // as in a JSON string
 	table, began := "/v1/tables/"+s.id, time.Now()
-	create, export := to("PUT %s", table).with(`{"keys":"int","type":"int"}`), to("GET /v1/export/%s?format=%s", s.id, []string{"csv", "jsonl"}[s.dice.IntN(2)])
+	create, export := to("PUT %s", table).with(`{"keys":"int","type":"text"}`), to("GET /v1/export/%s?format=%s", s.id, []string{"csv", "jsonl"}[s.dice.IntN(2)])
 	defer s.discard("%s", table)
 	s.step(create)
-	s.step(to("POST /v1/batch/put").with(`{"table":%q,"puts":[{"key":"-3","value":1},{"key":"10","value":2,"ttl":"%s"},{"key":"9","value":3}]}`, s.id, longTTL))
+	s.step(to("POST /v1/batch/put").with(`{"table":%q,"puts":[{"key":"-3","value":"%s"},{"key":"10","value":"2","ttl":"%s"},{"key":"9","value":"3"}]}`, s.id, awkward, longTTL))
 	s.linger()
 	file := s.step(export).body
 	s.step(to("DELETE %s", table))
 	s.step(create)
 	s.step(to("POST /v1/import/%s", s.id).with("%s", file))
 	rows := s.step(to("GET %s?values=true", table)).Keys
-	s.expect(slices.Equal(plainRows(rows...), []row{{"-3", "1"}, {"9", "3"}, {"10", "2"}}), "importing %q gave the rows %s", file, plainRows(rows...))
-	left := time.Duration(s.expectBody(to("GET %s/10", table), "2").number("Ms-Left")) * time.Millisecond
+	s.expect(slices.Equal(plainRows(rows...), []row{{"-3", awkward}, {"9", "3"}, {"10", "2"}}), "importing %q gave the rows %s", file, plainRows(rows...))
+	left := time.Duration(s.expectBody(to("GET %s/10", table), `"2"`).number("Ms-Left")) * time.Millisecond
 	s.expect(s.skewed(s.since) || (longTTL-left).Abs() <= time.Since(began)+2*s.cfg.Skew+5*time.Millisecond, "a key with a TTL of %v has %v left", longTTL, left)
 }
 
@@ -77,6 +78,23 @@ func fencing(s *scenario) {
 	if s.expectBody(to("GET %s", key), fmt.Sprint(token)); s.running() {
 		s.tally("write under a lock", 1)
 		s.tally("frozen", 1)
+	}
+}
+
+// renewing holds a lock for longer than its TTL. While its context lasts, the cluster must agree.
+func renewing(s *scenario) {
+	ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)
+	defer cancel()
+	l, err := s.producer.Lock(ctx, s.id, client.LockOptions{TTL: lockTTL / 2})
+	if err != nil {
+		return // the workload "locks" judges errors
+	}
+	s.linger()
+	get := to("GET /v1/locks/%s", s.id)
+	token := uint64(s.step(get, message.Done, message.Missing).Token)
+	s.expect(token == l.Token() || l.Context().Err() != nil || s.skewed(0) || s.cfg.Skew > 0, "the holder relies on token %d, but the lock has %d", l.Token(), token)
+	if l.Unlock(ctx) == nil {
+		s.step(get, message.Missing)
 	}
 }
 

@@ -1,0 +1,137 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+const modelEdits = 6
+
+// modelDocument is one version of a document. It merges edits without package document, which it checks.
+type modelDocument struct {
+	entries []client.DocumentEntry
+	rev     uint64
+}
+
+func (d modelDocument) String() string { return fmt.Sprintf("%s", d.entries) }
+
+func (d modelDocument) find(id string) int {
+	return slices.IndexFunc(d.entries, func(e client.DocumentEntry) bool { return e.ID == id })
+}
+
+func modelEntry(id string, n int) client.DocumentEntry {
+	return client.DocumentEntry{ID: id, Sig: fmt.Sprint(id, n), Body: message.JSON(entry{uint64(n)})}
+}
+
+// anyEdit returns edit number n, of a writer that has seen d. It changes no entry twice.
+func (d modelDocument) anyEdit(n int, dice *rand.Rand) *client.DocumentEdit {
+	e, ids := &client.DocumentEdit{ID: fmt.Sprint("edit", n), Rev: d.rev}, []string{"a", "b", "c", "d"}
+	for _, i := range dice.Perm(len(ids))[:1+dice.IntN(3)] {
+		c := client.DocumentChange{Kind: client.DocumentInsert, Entry: modelEntry(ids[i], n), Index: dice.IntN(5), After: oneOf(dice, nil, new(string), &ids[(i+1)%len(ids)])}
+		if at := d.find(ids[i]); at >= 0 {
+			modify := client.DocumentChange{Kind: client.DocumentModify, Entry: c.Entry, Was: d.entries[at].Sig}
+			c.Kind, c.Entry = client.DocumentMove, client.DocumentEntry{ID: ids[i]}
+			c = oneOf(dice, c, modify, modify, client.DocumentChange{Kind: client.DocumentRemove, Entry: c.Entry, Was: modify.Was})
+		}
+		e.Changes = append(e.Changes, c)
+	}
+	return e
+}
+
+// merged predicts the outcome of an edit. A late one is older than the document's history (DOCUMENT4).
+func (d modelDocument) merged(e *client.DocumentEdit, late bool) (_ modelDocument, report client.Edited) {
+	d.entries = slices.Clone(d.entries)
+	for _, c := range e.Changes {
+		at := d.find(c.Entry.ID)
+		if (at < 0) != (c.Kind == client.DocumentInsert) {
+			report.Dropped = append(report.Dropped, c)
+			continue
+		}
+		if c.Was != "" && c.Was != d.entries[at].Sig {
+			if report.Met = append(report.Met, client.DocumentMet{Entry: d.entries[at], Refused: late}); late {
+				continue
+			}
+		}
+		switch c.Kind {
+		case client.DocumentModify:
+			d.entries[at] = c.Entry
+		case client.DocumentRemove, client.DocumentMove:
+			c.Entry = d.entries[at]
+			d.entries = slices.Delete(d.entries, at, at+1)
+		}
+		if c.After != nil && (*c.After == "" || d.find(*c.After) >= 0) {
+			c.Index = d.find(*c.After) + 1
+		}
+		if c.Kind == client.DocumentInsert || c.Kind == client.DocumentMove {
+			d.entries = slices.Insert(d.entries, min(c.Index, len(d.entries)), c.Entry)
+		}
+	}
+	return d, report
+}
+
+func describeReport(x client.Edited) (text string) {
+	for _, m := range x.Met {
+		text += fmt.Sprintf("met %s (refused: %t) ", m.Entry, m.Refused)
+	}
+	for _, c := range x.Dropped {
+		text += "dropped " + c.Entry.ID + " "
+	}
+	return text
+}
+
+func staleEdits(r *run, c *cell, dice *rand.Rand) *request {
+	if c.live || c.open > 0 || dice.IntN(4) > 0 || r.clusterFormat.Load() < message.DedupFormat {
+		return nil
+	}
+	return play("stale edits", editStaleVersions)(r, c, dice)
+}
+
+// editStaleVersions edits random earlier versions of a document, and repeats some edits. The history begins at the second version.
+func editStaleVersions(s *scenario) {
+	name := s.object + "/" + s.id
+	defer s.discard("/v1/documents/%s", name)
+	var versions []modelDocument
+	var edits []*client.DocumentEdit
+	for n := range 2 {
+		d := modelDocument{entries: []client.DocumentEntry{modelEntry("a", n), modelEntry("b", 0), modelEntry("c", 0)}}
+		s.throughGo(history.Write, "put a base", func(ctx context.Context, h *client.Heap) error {
+			x, err := h.PutDocument(ctx, name, &client.Document{Entries: d.entries}, client.AnyVersion)
+			d.rev = x.Rev
+			return err
+		})
+		versions = append(versions, d)
+	}
+	for range modelEdits {
+		last, e := versions[len(versions)-1], oneOf(s.dice, versions...).anyEdit(len(versions), s.dice)
+		next, want := last.merged(e, e.Rev == versions[0].rev)
+		edits = append(edits, e)
+		got := s.edit(name, e)
+		s.expect(describeReport(got) == describeReport(want) || got.Repeated && describeReport(got) == "", // a stored reply has no report
+			"%+v of %s reported %q instead of %q", e, last, describeReport(got), describeReport(want))
+		if s.dice.IntN(3) == 0 {
+			s.edit(name, oneOf(s.dice, edits...))
+		}
+		s.throughGo(history.Read, "get the merged document", func(ctx context.Context, h *client.Heap) error {
+			d, rev, err := h.Document(ctx, name)
+			if next.rev = rev; err == nil {
+				s.expect(modelDocument{entries: d.Entries}.String() == next.String(), "%+v of %s gave %s instead of %s", e, last, d.Entries, next)
+			}
+			return err
+		})
+		versions = append(versions, next)
+	}
+}
+
+func (s *scenario) edit(name string, e *client.DocumentEdit) (x client.Edited) {
+	s.throughGo(history.Write, "edit an earlier version", func(ctx context.Context, h *client.Heap) (err error) {
+		x, err = h.EditDocument(ctx, name, e, client.AnyVersion)
+		return err
+	})
+	return x
+}
