@@ -90,7 +90,9 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 		w.nodes = oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7)
 		w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
 		s := message.Settings{Nodes: w.nodes, Memory: 64 << 20}
-		if w.options[0](&s); w.madeFor.suits(ring.Plan(s, nil), w.nodes) {
+		w.options[0](&s)
+		affordable := s.Nodes+s.Replicas*s.Companies <= 14 || dice.IntN(6) == 0 // a run costs about as much as it has replicas
+		if affordable && w.madeFor.suits(ring.Plan(s, nil), w.nodes) {
 			return s
 		}
 	}
