@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -56,11 +55,11 @@ func (b *blockSet) each(ctx context.Context, n int, request func(ctx context.Con
 		wg.Go(func() {
 			defer func() { <-turns }()
 			key := message.ClientID([]byte(rand.Text()))
-			for again := true; again; again = errs[i] != nil && wait.Sleep(ctx, pollInterval) {
+			errs[i] = retry(ctx, func() error {
 				attempt, cancel := context.WithTimeout(ctx, b.timeout)
-				errs[i] = request(attempt, b.heap.Idempotent(key), i)
-				cancel()
-			}
+				defer cancel()
+				return request(attempt, b.heap.Idempotent(key), i)
+			})
 		})
 	}
 	wg.Wait()

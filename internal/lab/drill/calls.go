@@ -2,7 +2,6 @@ package drill
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -19,7 +18,6 @@ type Heap interface {
 	Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error)
 	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
 	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
-	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
 	Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error)
 	ReadRegister(ctx context.Context, address uint64) (client.Register, error)
 	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
@@ -28,32 +26,41 @@ type Heap interface {
 	Sync(ctx context.Context, a message.Addr) (uint64, error)
 }
 
-// errRecorderFull stops a client, because its further calls could not be recorded.
-var errRecorderFull = errors.New("the recorder is full")
+// errRecorderFull refuses a call that could not be recorded.
+var errRecorderFull = message.Errorf(message.Busy, "the recorder is full")
 
-// caller makes calls on a heap and records each.
+// unanswered returns err, unless that is an answer, such as "already free", which the history judges.
+func unanswered(err error) error {
+	if history.Classify(err) == history.Answered {
+		return nil
+	}
+	return err
+}
+
+// caller makes calls on a heap and records each with its outcome, so its users may ignore errors.
 type caller struct {
 	heap    Heap
 	log     *history.Log
 	timeout time.Duration
 	buf     [spanSize]byte
+	full    bool // the recorder has refused a call, so the client must stop
 
 	cachesWrites bool           // lease holders may cache writes (write-back)
 	home         message.NodeID // the node that holds this client's leases
 }
 
 // call runs and records one call. The function do fills in the op's result fields.
-func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Context, o *history.Op) error) (history.Op, history.Outcome, error) {
+func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Context, o *history.Op) error) error {
 	o, room := c.log.Begin(o)
 	if !room {
-		return o, history.Refused, errRecorderFull
+		c.full = true
+		return errRecorderFull
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	err := do(ctx, &o)
-	out := c.log.End(o, err)
-	o.Code = history.AnswerCode(o.Do, err)
-	return o, out, err
+	c.log.End(o, err)
+	return err
 }
 
 func (c *caller) op(t *target, do history.Action) history.Op {
@@ -64,25 +71,22 @@ func (c *caller) op(t *target, do history.Action) history.Op {
 	return o
 }
 
-func (c *caller) read(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
+func (c *caller) read(ctx context.Context, t *target) error {
 	if t.shape == register {
 		return c.readRegister(ctx, t.key)
 	}
-	o, out, err := c.call(ctx, c.op(t, history.Read), func(ctx context.Context, o *history.Op) error {
+	return c.call(ctx, c.op(t, history.Read), func(ctx context.Context, o *history.Op) error {
 		p := c.buf[:t.width()]
 		err := c.heap.ReadAt(ctx, p, t.addr)
 		if err == nil {
 			decodeCell(o, p)
+			t.seen.Store(o.Got)
 		}
 		return err
 	})
-	if out == history.Answered {
-		t.seen.Store(o.Got)
-	}
-	return o, out, err
 }
 
-func (c *caller) readRegister(ctx context.Context, k history.Key) (history.Op, history.Outcome, error) {
+func (c *caller) readRegister(ctx context.Context, k history.Key) error {
 	return c.call(ctx, history.Op{Key: k, Do: history.Read}, func(ctx context.Context, o *history.Op) error {
 		r, err := c.heap.ReadRegister(ctx, k.ID)
 		if err == nil {
@@ -93,7 +97,7 @@ func (c *caller) readRegister(ctx context.Context, k history.Key) (history.Op, h
 	})
 }
 
-func (c *caller) write(ctx context.Context, t *target, large bool) (history.Op, history.Outcome, error) {
+func (c *caller) write(ctx context.Context, t *target, large bool) error {
 	o := c.op(t, history.Write)
 	o.Arg = c.log.Value()
 	return c.call(ctx, o, func(ctx context.Context, o *history.Op) error {
@@ -116,23 +120,21 @@ func (c *caller) write(ctx context.Context, t *target, large bool) (history.Op, 
 	})
 }
 
-func (c *caller) swap(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
+func (c *caller) swap(ctx context.Context, t *target) error {
 	o := c.op(t, history.Swap)
 	o.Arg, o.Old = c.log.Value(), t.seen.Load()
-	o, out, err := c.call(ctx, o, func(ctx context.Context, o *history.Op) (err error) {
+	return c.call(ctx, o, func(ctx context.Context, o *history.Op) (err error) {
 		o.Got, o.Swapped, err = c.heap.CompareAndSwap(ctx, t.addr, o.Old, o.Arg)
-		return err
-	})
-	if out == history.Answered {
-		t.seen.Store(o.Got)
 		if o.Swapped {
 			t.seen.Store(o.Arg)
+		} else if err == nil {
+			t.seen.Store(o.Got)
 		}
-	}
-	return o, out, err
+		return err
+	})
 }
 
-func (c *caller) add(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
+func (c *caller) add(ctx context.Context, t *target) error {
 	o := c.op(t, history.Add)
 	o.Arg = 1
 	return c.call(ctx, o, func(ctx context.Context, o *history.Op) (err error) {
@@ -141,29 +143,29 @@ func (c *caller) add(ctx context.Context, t *target) (history.Op, history.Outcom
 	})
 }
 
-func (c *caller) malloc(ctx context.Context, size uint64) (message.Allocation, history.Outcome, error) {
-	var a message.Allocation
-	_, out, err := c.call(ctx, history.Op{Key: history.Key{Space: history.Table}, Do: history.Malloc, Size: size}, func(ctx context.Context, o *history.Op) (err error) {
-		a, err = c.heap.Malloc(ctx, size)
+// malloc allocates a block with a new cell.
+func (c *caller) malloc(ctx context.Context, s shape, number, size uint64) (t *target, err error) {
+	err = c.call(ctx, history.Op{Key: history.Key{Space: history.Table}, Do: history.Malloc, Size: size}, func(ctx context.Context, o *history.Op) error {
+		a, err := c.heap.Malloc(ctx, size)
 		if err == nil {
-			o.Addr = a.Address
+			o.Addr, t = a.Address, newCell(s, number, a)
 			if a.Size != size {
 				o.Torn = fmt.Sprintf("%s with %d bytes", a.Address, a.Size)
 			}
 		}
 		return err
 	})
-	return a, out, err
+	return t, err
 }
 
-func (c *caller) free(ctx context.Context, a message.Allocation) (history.Op, history.Outcome, error) {
+func (c *caller) free(ctx context.Context, a message.Allocation) error {
 	return c.call(ctx, history.Op{Key: history.Key{Space: history.Table}, Do: history.Free, Addr: a.Address, Size: a.Size}, func(ctx context.Context, o *history.Op) error {
 		return c.heap.Free(ctx, a.Address)
 	})
 }
 
 // peek reads an address that the client has freed. The old contents must not be visible.
-func (c *caller) peek(ctx context.Context, t *target) (history.Op, history.Outcome, error) {
+func (c *caller) peek(ctx context.Context, t *target) error {
 	return c.call(ctx, c.op(t, history.Peek), func(ctx context.Context, o *history.Op) error {
 		p := c.buf[:t.width()]
 		err := c.heap.ReadAt(ctx, p, t.addr)

@@ -167,13 +167,7 @@ func (c Config) steps() ([]Step, error) {
 }
 
 // nodes lists every node that a command names.
-func (c Command) nodes() []NodeRef {
-	all := append([]NodeRef(nil), c.Nodes...)
-	for _, g := range c.Groups {
-		all = append(all, g...)
-	}
-	return all
-}
+func (c Command) nodes() []NodeRef { return append(slices.Concat(c.Groups...), c.Nodes...) }
 
 // unhealthyReason describes why the cluster is unhealthy, or returns "" if it is healthy.
 func unhealthyReason(companies []client.Company) string {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -112,30 +113,31 @@ const (
 // syntax describes the arguments of a verb.
 type syntax struct {
 	verb     string
+	kind     Kind // of the fault that it starts, without options
 	operands []operand
 	timed    bool // takes --for
 }
 
 func syntaxes() []syntax {
 	return []syntax{
-		{"kill", []operand{nodeOperand}, true},
-		{"kill all", nil, true},
-		{"revive", []operand{nodeOperand}, false},
-		{"pause", []operand{nodeOperand}, true},
-		{"resume", []operand{nodeOperand}, false},
-		{"partition", []operand{groupsOperand}, true},
-		{"slow", []operand{nodeOperand, nodeOperand, durationOperand}, true},
-		{"drop", []operand{nodeOperand, nodeOperand, percentOperand}, true},
-		{"drop replies", []operand{nodeOperand, percentOperand}, true},
-		{"disk full", []operand{nodeOperand}, true},
-		{"disk slow", []operand{nodeOperand, durationOperand}, true},
-		{"corrupt", []operand{nodeOperand}, false},
-		{"clock", []operand{nodeOperand, offsetOperand}, true},
-		{"lie", []operand{nodeOperand, lieOperand}, true},
-		{"reg spread", []operand{nodeListOperand}, false},
-		{"node add", nil, false},
-		{"node remove", []operand{nodeOperand}, false},
-		{"heal", nil, false},
+		{"kill", Kill, []operand{nodeOperand}, true},
+		{"kill all", Power, nil, true},
+		{"revive", "", []operand{nodeOperand}, false},
+		{"pause", Pause, []operand{nodeOperand}, true},
+		{"resume", "", []operand{nodeOperand}, false},
+		{"partition", Partition, []operand{groupsOperand}, true},
+		{"slow", Slow, []operand{nodeOperand, nodeOperand, durationOperand}, true},
+		{"drop", Drop, []operand{nodeOperand, nodeOperand, percentOperand}, true},
+		{"drop replies", DropReplies, []operand{nodeOperand, percentOperand}, true},
+		{"disk full", DiskFull, []operand{nodeOperand}, true},
+		{"disk slow", DiskSlow, []operand{nodeOperand, durationOperand}, true},
+		{"corrupt", Corrupt, []operand{nodeOperand}, false},
+		{"clock", Clock, []operand{nodeOperand, offsetOperand}, true},
+		{"lie", Lie, []operand{nodeOperand, lieOperand}, true},
+		{"reg spread", "reg spread", []operand{nodeListOperand}, false},
+		{"node add", Join, nil, false},
+		{"node remove", Leave, []operand{nodeOperand}, false},
+		{"heal", "", nil, false},
 	}
 }
 
@@ -196,11 +198,7 @@ func withSign(d time.Duration) string {
 func (c Command) groups() string {
 	groups := make([]string, len(c.Groups))
 	for i, g := range c.Groups {
-		names := make([]string, len(g))
-		for j, w := range g {
-			names[j] = w.String()
-		}
-		groups[i] = strings.Join(names, ",")
+		groups[i] = history.Join(g, ",", NodeRef.String)
 	}
 	if c.Inward {
 		groups = slices.Insert(groups, 0, "@rest")
@@ -287,7 +285,7 @@ func (c *Command) parseOperand(o operand, s string) (err error) {
 	case groupsOperand:
 		err = c.parseGroups(s)
 	case nodeListOperand:
-		err = c.parseNodes(s)
+		err = c.parseGroup(s, message.Errorf(message.InvalidArgument, "invalid node list %s: a node is listed twice", message.Quote(s)))
 	case durationOperand:
 		c.Amount, err = parseDuration(s)
 	case offsetOperand:
@@ -334,7 +332,6 @@ func (c *Command) parseGroups(s string) error {
 	if len(parts) < 2 || c.OneWay && len(parts) != 2 {
 		return bad("it must have two sides")
 	}
-	seen := map[NodeRef]bool{}
 	for i, p := range parts {
 		if p == "@rest" && i == 0 && c.OneWay {
 			c.Rest, c.Inward = true, true
@@ -344,41 +341,26 @@ func (c *Command) parseGroups(s string) error {
 			c.Rest = true
 			break
 		}
-		group, err := parseGroup(p, seen)
-		if err != nil {
+		if err := c.parseGroup(p, bad("a node is listed twice")); err != nil {
 			return err
 		}
-		if group == nil {
-			return bad("a node is listed twice")
-		}
-		c.Groups = append(c.Groups, group)
 	}
 	return nil
 }
 
-// parseNodes parses the node list of reg spread.
-func (c *Command) parseNodes(s string) error {
-	group, err := parseGroup(s, map[NodeRef]bool{})
-	if err == nil && group == nil {
-		err = message.Errorf(message.InvalidArgument, "invalid node list %s: a node is listed twice", message.Quote(s))
-	}
-	c.Groups = [][]NodeRef{group}
-	return err
-}
-
-// parseGroup parses a comma-separated list of nodes. It returns nil if one of them is already in seen.
-func parseGroup(s string, seen map[NodeRef]bool) ([]NodeRef, error) {
+// parseGroup adds a comma-separated list of nodes to c.Groups. It returns twice if the command already names one of them.
+func (c *Command) parseGroup(s string, twice error) error {
 	var group []NodeRef
 	for name := range strings.SplitSeq(s, ",") {
 		w, err := parseWho(name)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if seen[w] {
-			return nil, nil
+		if slices.Contains(group, w) || slices.Contains(c.nodes(), w) {
+			return twice
 		}
-		seen[w] = true
 		group = append(group, w)
 	}
-	return group, nil
+	c.Groups = append(c.Groups, group)
+	return nil
 }

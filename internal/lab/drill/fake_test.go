@@ -391,10 +391,6 @@ func (h *fakeHeap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (
 	return old, err
 }
 
-func (h *fakeHeap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
-	return message.Allocation{}, message.Errorf(message.Unsupported, "not needed")
-}
-
 func (h *fakeHeap) Table(_ context.Context, from message.Addr, limit int) ([]message.Allocation, error) {
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()

@@ -35,14 +35,14 @@ type KeyFigures struct {
 	Slots int `json:"slots"` // in those moves
 }
 
-// Lines describes the figures for people.
-func (f *KeyFigures) Lines() []string {
-	return []string{
+// String describes the figures for people.
+func (f *KeyFigures) String() string {
+	return strings.Join([]string{
 		fmt.Sprintf("locks: %d acquired, %d renewed, %d writes under them; %d holders frozen past their deadline, %d requests fenced", f.Locks, f.Renewals, f.Increments, f.Frozen, f.Fenced),
 		fmt.Sprintf("expiry: %d keys with a short TTL, %d seen to expire, %d rewritten at their deadline", f.Expiring, f.Expired, f.Rewritten),
 		fmt.Sprintf("tables: %d transactions, %d listings, %d counts, %d exports, %d imports", f.Transactions, f.Listings, f.Counts, f.Exports, f.Imports),
 		fmt.Sprintf("key watches: %d events, %d resumptions; slots: %d moved in %d moves", f.Events, f.Resumes, f.Slots, f.Moves),
-	}
+	}, "\n  ")
 }
 
 // HTTPFigures say what the workloads did over HTTP.
@@ -70,10 +70,10 @@ type Repeats struct {
 	OldestMS   int64 `json:"oldest_ms"`  // the longest time between a request and its repeat
 }
 
-// Lines describes the figures for people.
-func (f *HTTPFigures) Lines() []string {
+// String describes the figures for people.
+func (f *HTTPFigures) String() string {
 	if f.Skipped != "" {
-		return []string{"HTTP was not tested and progress was not checked: " + f.Skipped}
+		return "HTTP was not tested and progress was not checked: " + f.Skipped
 	}
 	r := f.Repeats
 	lines := []string{
@@ -84,7 +84,7 @@ func (f *HTTPFigures) Lines() []string {
 	if f.Filled > 0 || f.OutOfMemory > 0 {
 		lines = append(lines, fmt.Sprintf("full heap: filled %d times; %d HTTP changes were rejected for lack of space", f.Filled, f.OutOfMemory))
 	}
-	return lines
+	return strings.Join(lines, "\n  ")
 }
 
 // tally adds up entries of workload.Result.Tally over all workloads.

@@ -52,9 +52,7 @@ func (f *filler) run(ctx context.Context, healed <-chan struct{}) (err error) {
 // other clients work meanwhile.
 func (b *blockSet) fill(ctx context.Context, passes int) error {
 	for range passes {
-		look, cancel := context.WithTimeout(ctx, b.timeout)
-		companies, _ := b.heap.Companies(look) // what a fault hides is left for the next pass
-		cancel()
+		companies, _ := within(ctx, b.timeout, b.heap.Companies) // what a fault hides is left for the next pass
 		var sizes, halves []uint64
 		for _, c := range companies {
 			if c.Room >= smallestFill {

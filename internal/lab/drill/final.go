@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,163 +14,153 @@ import (
 	"dmalloc/message"
 )
 
-const pollInterval = 50 * time.Millisecond // between polls of a recovering cluster
-
-// finalCheck is the last phase of a run. The clients have stopped and all faults are healed.
-type finalCheck struct {
-	cluster    Cluster
-	cfg        Config
-	rec        *history.Recorder
-	load       *load
-	nodes      []message.NodeID
-	targets    []*target
-	maybeFreed []message.Allocation
-	evidence   *history.Evidence
-	found      []history.Finding
-	mu         sync.Mutex // guards found while the nodes are read concurrently
-}
-
-func (e *finalCheck) report(check, format string, args ...any) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.found = append(e.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
-}
-
-// run reads every key through every node, frees everything, and checks for leaks.
-func (e *finalCheck) run(ctx context.Context) {
-	var wg sync.WaitGroup
-	for _, n := range e.nodes {
-		wg.Go(func() { e.readAll(ctx, n) })
-	}
-	wg.Wait()
-	e.verify(ctx)
-	if err := e.load.remove(ctx); err != nil {
-		e.report(history.Stuck, "cannot remove the workloads' data after healing: %v", err)
-	}
-	heap, done, err := e.cluster.Dial(ctx, message.NoNode)
-	if err != nil {
-		e.report(history.Stuck, "cannot reach any node for the final check: %v", err)
-		return
-	}
-	defer done()
-	c := &caller{heap: heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout}
-	after, err := readTable(ctx, heap, e.cfg.Timeout)
-	if err != nil {
-		e.report(history.Stuck, "cannot read the allocation table for the final check: %v", err)
-		return
-	}
-	e.evidence.After, e.evidence.AfterStamp = after, e.rec.Stamp()
-	e.freeAll(ctx, c)
-	e.checkLeaks(ctx, heap)
-}
-
-// verify compares the replicas while they still hold the run's data.
-func (e *finalCheck) verify(ctx context.Context) {
-	if e.cluster.Verify == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.cfg.HealTimeout/2)
+// finalCheck reads every key through every node, frees everything, and checks for leaks. The clients have stopped and all faults
+// are healed.
+func (r *run) finalCheck(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
 	defer cancel()
-	err := e.cluster.Verify(ctx)
-	switch {
-	case err == nil:
-	case message.CodeOf(err) == message.Broken:
-		e.report(history.Diverged, "%v", err)
-	default:
-		e.report(history.Stuck, "cannot compare the companies' owners for the final check: %v", err)
-	}
-}
-
-// readAll reads every remaining key through one node.
-func (e *finalCheck) readAll(ctx context.Context, n message.NodeID) {
-	heap, done, err := e.cluster.Dial(ctx, n)
-	if err != nil {
-		e.report(history.Stuck, "cannot reach node %s for the final check: %v", n, err)
-		return
-	}
-	defer done()
-	c := &caller{heap: heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout, cachesWrites: e.cfg.WriteBack, home: n}
-	for _, t := range e.targets {
-		err := e.retry(ctx, func() (history.Outcome, error) { _, out, err := c.read(ctx, t); return out, err })
-		if err != nil {
-			e.report(history.Stuck, "node %s could not read %s after healing: %v", n, t.key, err)
-			return
+	targets := r.work.keys.all()
+	var blocks []message.Allocation // that the clients may still hold
+	for _, w := range r.workers {
+		targets = append(targets, w.private...)
+		if !r.evidence.Shared { // the user's program may have been given the same address and size since
+			blocks = append(blocks, w.maybeFreed...)
 		}
 	}
-}
-
-// retry repeats a call until it is answered. The call must be safe to repeat.
-func (e *finalCheck) retry(ctx context.Context, call func() (history.Outcome, error)) error {
-	for {
-		out, err := call()
-		if out == history.Answered {
-			return nil
-		}
-		if onlyErrFull(err) != nil || !wait.Sleep(ctx, pollInterval) {
-			return err
-		}
-	}
-}
-
-// freeAll frees the clients' allocations. Nothing allocates now, so a free is safe to repeat. Some are repeated deliberately, and
-// must find the address already free.
-func (e *finalCheck) freeAll(ctx context.Context, c *caller) {
-	blocks := slices.Clone(e.maybeFreed)
-	for _, t := range e.targets {
+	for _, t := range targets {
 		if t.shape != register {
 			blocks = append(blocks, t.block)
 		}
 	}
-	there := map[history.Extent]bool{}
-	for _, a := range e.evidence.After {
-		there[history.Extent{Addr: a.Address, Size: a.Size}] = true
+	if r.mapped != nil {
+		r.mapped.end(ctx)
 	}
+	var wg sync.WaitGroup
+	for _, n := range r.player.state.nodes {
+		wg.Go(func() { r.readThrough(ctx, n, targets) })
+	}
+	wg.Wait()
+	r.verify(ctx)
+	if err := r.load.remove(ctx); err != nil {
+		r.report(history.Stuck, "cannot remove the workloads' data after healing: %v", err)
+	}
+	heap, err := r.dial(ctx, message.NoNode)
+	if err == nil {
+		r.evidence.After, err = readTable(ctx, heap, r.cfg.Timeout)
+	}
+	if err != nil {
+		r.report(history.Stuck, "cannot read the allocation table for the final check: %v", err)
+		return
+	}
+	r.evidence.AfterStamp = r.rec.Stamp()
+	r.freeAll(ctx, &caller{heap: heap, log: r.rec.LastLog(), timeout: r.cfg.Timeout}, blocks)
+	r.checkLeaks(ctx, heap, extents(blocks))
+}
+
+func extent(a message.Allocation) history.Extent {
+	return history.Extent{Addr: a.Address, Size: a.Size}
+}
+
+func extents(table []message.Allocation) map[history.Extent]bool {
+	all := map[history.Extent]bool{}
+	for _, a := range table {
+		all[extent(a)] = true
+	}
+	return all
+}
+
+// verify compares the replicas while they still hold the run's data.
+func (r *run) verify(ctx context.Context) {
+	if r.cluster.Verify == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.HealTimeout/2)
+	defer cancel()
+	err := r.cluster.Verify(ctx)
+	switch {
+	case err == nil:
+	case message.CodeOf(err) == message.Broken:
+		r.report(history.Diverged, "%v", err)
+	default:
+		r.report(history.Stuck, "cannot compare the companies' owners for the final check: %v", err)
+	}
+}
+
+// readThrough reads the targets through one node.
+func (r *run) readThrough(ctx context.Context, n message.NodeID, targets []*target) {
+	heap, done, err := r.cluster.Dial(ctx, n)
+	if err != nil {
+		r.report(history.Stuck, "cannot reach node %s for the final check: %v", n, err)
+		return
+	}
+	defer done()
+	c := &caller{heap: heap, log: r.rec.LastLog(), timeout: r.cfg.Timeout, cachesWrites: r.cfg.WriteBack, home: n}
+	if err := c.readAll(ctx, targets); err != nil {
+		r.report(history.Stuck, "node %s failed after healing: %v", n, err)
+	}
+}
+
+// readAll reads each target until that is answered.
+func (c *caller) readAll(ctx context.Context, targets []*target) error {
+	for _, t := range targets {
+		if err := retry(ctx, func() error { return unanswered(c.read(ctx, t)) }); err != nil {
+			return fmt.Errorf("could not read %s: %w", t.key, err)
+		}
+	}
+	return nil
+}
+
+// freeAll frees the clients' allocations. Nothing allocates now, so a free is safe to repeat. Some are repeated deliberately, and
+// must find the address already free.
+func (r *run) freeAll(ctx context.Context, c *caller, blocks []message.Allocation) {
+	there := extents(r.evidence.After)
 	for i, a := range blocks {
-		if !there[history.Extent{Addr: a.Address, Size: a.Size}] {
+		if !there[extent(a)] {
 			continue // freed by an unanswered call, or lost; comparing the tables tells which
 		}
-		free := func() (history.Outcome, error) { _, out, err := c.free(ctx, a); return out, err }
-		if err := e.retry(ctx, free); err != nil {
-			e.report(history.Stuck, "cannot free %s after healing: %v", a.Address, err)
+		if err := retry(ctx, func() error { return unanswered(c.free(ctx, a)) }); err != nil {
+			r.report(history.Stuck, "cannot free %s after healing: %v", a.Address, err)
 			return
 		}
 		if i%8 == 0 {
-			_, _, _ = c.free(ctx, a)
+			_ = c.free(ctx, a)
 		}
 	}
 }
 
 // checkLeaks frees the allocations that unanswered mallocs left behind. It waits until all of the run's allocations are gone, or
 // until the cluster is idle.
-func (e *finalCheck) checkLeaks(ctx context.Context, heap Heap) {
+func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent]bool) {
 	known := map[message.Addr]bool{}
-	for _, a := range e.evidence.Before {
+	for _, a := range r.evidence.Before {
 		known[a.Address] = true
 	}
-	acked, lost := e.rec.Mallocs()
-	shared := e.evidence.Shared
+	acked, lost := r.rec.Mallocs()
+	shared := r.evidence.Shared
 	var still idleDetector
 	for {
-		table, err := readTable(ctx, heap, e.cfg.Timeout)
+		table, err := readTable(ctx, heap, r.cfg.Timeout)
 		var companies []client.Company
 		if err == nil {
 			left := 0
 			for _, a := range table {
-				if known[a.Address] || shared && !e.holds(a) { // never free what the user's program may own
+				if known[a.Address] || shared && !held[extent(a)] { // never free what the user's program may own
 					continue
 				}
 				left++
-				if !acked[history.Extent{Addr: a.Address, Size: a.Size}] && slices.Contains(lost, a.Size) {
-					_ = e.freeOrphan(ctx, heap, a) // the next poll shows whether it worked
+				if !acked[extent(a)] && slices.Contains(lost, a.Size) {
+					call, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+					_ = heap.Free(call, a.Address) // the next poll shows whether it worked
+					cancel()
 				}
 			}
 			var used uint64
-			if companies, used, err = readUsage(ctx, e.cluster.View, e.cfg.Timeout); err == nil {
-				if onlyArenasChanged(e.evidence, companies) {
-					used = e.evidence.UsedBefore
+			if companies, used, err = readUsage(ctx, r.cluster.View, r.cfg.Timeout); err == nil {
+				if onlyArenasChanged(r.evidence, companies) {
+					used = r.evidence.UsedBefore
 				}
-				e.evidence.End, e.evidence.UsedEnd, e.evidence.Tables = table, used, true
-				if left == 0 && (shared || used == e.evidence.UsedBefore) {
+				r.evidence.End, r.evidence.UsedEnd, r.evidence.Tables = table, used, true
+				if left == 0 && (shared || used == r.evidence.UsedBefore) {
 					return
 				}
 			}
@@ -178,23 +169,12 @@ func (e *finalCheck) checkLeaks(ctx context.Context, heap Heap) {
 			return
 		}
 		if !wait.Sleep(ctx, pollInterval) {
-			if !e.evidence.Tables {
-				e.report(history.Stuck, "cannot check for leaked allocations: %v", err)
+			if !r.evidence.Tables {
+				r.report(history.Stuck, "cannot check for leaked allocations: %v", err)
 			}
 			return
 		}
 	}
-}
-
-// holds reports whether an allocation is one that the clients held at the end.
-func (e *finalCheck) holds(a message.Allocation) bool {
-	return slices.ContainsFunc(e.targets, func(t *target) bool { return t.block.Address == a.Address && t.block.Size == a.Size })
-}
-
-func (e *finalCheck) freeOrphan(ctx context.Context, heap Heap, a message.Allocation) error {
-	ctx, cancel := context.WithTimeout(ctx, e.cfg.Timeout)
-	defer cancel()
-	return heap.Free(ctx, a.Address)
 }
 
 // readTable reads the whole allocation table.
@@ -219,9 +199,7 @@ func readTable(ctx context.Context, heap Heap, limit time.Duration) ([]message.A
 
 // readUsage returns the companies and the sum of their used bytes. The directory has no heap.
 func readUsage(ctx context.Context, view View, limit time.Duration) ([]client.Company, uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	companies, err := view.Companies(ctx)
+	companies, err := within(ctx, limit, view.Companies)
 	var sum uint64
 	for _, c := range companies {
 		if c.ID == 0 {
@@ -254,28 +232,18 @@ func onlyArenasChanged(e *history.Evidence, companies []client.Company) bool {
 // awaitHealthy waits until every company has a leader and all its owners in polls consecutive polls. If ctx ends first, the error
 // describes the last problem.
 func awaitHealthy(ctx context.Context, view View, polls int) error {
-	for whole := 0; ; {
-		var (
-			companies []client.Company
-			err       error
-		)
-		look, cancel := context.WithTimeout(ctx, 5*time.Second)
-		companies, err = view.Companies(look)
-		cancel()
+	healthy := 0
+	return retry(ctx, func() error {
+		companies, err := within(ctx, 5*time.Second, view.Companies)
 		why := unhealthyReason(companies)
-		switch {
-		case err == nil && why == "":
-			if whole++; whole >= polls {
-				return nil
-			}
-			why = "the cluster did not stay healthy"
-		case err != nil:
-			whole, why = 0, err.Error()
-		default:
-			whole = 0
+		if err != nil {
+			why = err.Error()
 		}
-		if !wait.Sleep(ctx, pollInterval) {
-			return message.Errorf(message.Unavailable, "%s", why)
+		if why != "" {
+			healthy = 0
+		} else if healthy++; healthy >= polls {
+			return nil
 		}
-	}
+		return message.Errorf(message.Unavailable, "%s", cmp.Or(why, "the cluster did not stay healthy"))
+	})
 }

@@ -66,9 +66,7 @@ func (r *run) dialHTTP(ctx context.Context) (*httpAPI, error) {
 
 // refresh updates the nodes' addresses. After an error, the last known ones stay in use.
 func (h *httpAPI) refresh(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, h.timeout)
-	defer cancel()
-	nodes, err := h.access.Nodes(ctx)
+	nodes, err := within(ctx, h.timeout, h.access.Nodes)
 	if err != nil {
 		return err
 	}

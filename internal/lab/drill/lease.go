@@ -24,44 +24,34 @@ const (
 )
 
 // lease requests a lease on a cell's block and returns its length, or 0 if it got none. An unacknowledged grant just expires.
-func (c *caller) lease(ctx context.Context, t *target, mode string, length time.Duration) (time.Duration, error) {
+func (c *caller) lease(ctx context.Context, t *target, mode string, length time.Duration) time.Duration {
 	o, room := c.log.Begin(c.op(t, history.Hold))
 	if !room {
-		return 0, errRecorderFull
+		c.full = true
+		return 0
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
 	l, err := c.heap.Lease(ctx, t.addr, mode, length)
 	if err != nil {
-		return 0, nil // held by another node, or no reply; continue without it
+		return 0 // held by another node, or no reply; continue without it
 	}
 	c.log.Granted(o, l)
-	return time.Duration(l.LengthMS) * time.Millisecond, nil
+	return time.Duration(l.LengthMS) * time.Millisecond
 }
 
-// release releases the lease on a cell's block, if the node still holds it.
-func (c *caller) release(ctx context.Context, t *target) {
-	c.writeBack(ctx, t, &c.log.Released, func(ctx context.Context) error {
-		_, err := c.heap.Release(ctx, t.addr)
-		return err
-	})
-}
-
-// sync makes the node write back its cached writes to a cell's block.
-func (c *caller) sync(ctx context.Context, t *target) {
-	c.writeBack(ctx, t, &c.log.Synced, func(ctx context.Context) error {
-		_, err := c.heap.Sync(ctx, t.addr)
-		return err
-	})
-}
-
-// writeBack calls do, which must flush a cell's cached writes. On success it records the flush and increments count.
-func (c *caller) writeBack(ctx context.Context, t *target, count *int, do func(context.Context) error) {
+// writeBack makes the node write back its cached writes to a cell's block, by a release of its lease or by a sync.
+func (c *caller) writeBack(ctx context.Context, t *target, release bool) {
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
 	o := c.log.Start(c.op(t, history.Sync))
-	if do(ctx) == nil {
-		*count++
+	var err error
+	if !release {
+		_, err = c.heap.Sync(ctx, t.addr)
+	} else if _, err = c.heap.Release(ctx, t.addr); err == nil {
+		c.log.Released++
+	}
+	if err == nil {
 		c.log.WroteBack(o)
 	}
 }
@@ -83,32 +73,30 @@ func (w *worker) randomLease() (mode string, length time.Duration) {
 }
 
 // toggleLease releases the client's lease, or takes one on a hot cell if it has none.
-func (w *worker) toggleLease(ctx context.Context) error {
+func (w *worker) toggleLease(ctx context.Context) {
 	if w.held.cell != nil {
-		t := w.held.cell
+		w.writeBack(ctx, w.held.cell, true)
 		w.held = heldLease{}
-		w.release(ctx, t)
-		return nil
+		return
 	}
 	keys := w.work.keys
 	i := w.rng.IntN(len(keys.slots))
 	if keys.slots[i].shape == register {
-		return nil
+		return
 	}
 	t, readOnly, create := keys.pick(i)
 	if t == nil {
 		if create {
 			keys.put(i, nil)
 		}
-		return nil
+		return
 	}
 	mode, length := w.randomLease()
-	granted, err := w.lease(ctx, t, mode, length)
+	granted := w.lease(ctx, t, mode, length)
 	keys.done(i, t, readOnly, false)
 	if granted > 0 {
 		w.held = heldLease{i, t, time.Now().Add(granted)}
 	}
-	return err
 }
 
 // pickSlot returns a random slot. While the client holds a lease, it returns that key's slot half of the time.

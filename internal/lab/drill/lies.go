@@ -34,9 +34,7 @@ func (r *run) liars(ctx context.Context) []client.Liar {
 	if r.cluster.Evidence == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Timeout)
-	defer cancel()
-	all, _ := r.cluster.Evidence.Liars(ctx) // a partial result is enough
+	all, _ := within(context.WithoutCancel(ctx), r.cfg.Timeout, r.cluster.Evidence.Liars) // a partial result is enough
 	return all
 }
 
@@ -60,7 +58,7 @@ func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 				_, _ = r.cluster.Evidence.Forgive(ctx, l.Node) // on failure the evidence stays, and is still true
 			}
 		} else if !before {
-			r.found = append(r.found, history.Finding{Check: history.Slander, Text: fmt.Sprintf("found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)})
+			r.report(history.Slander, "found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)
 		}
 	}
 }

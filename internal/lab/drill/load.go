@@ -55,7 +55,7 @@ type load struct {
 // it may fill the heap, and because its allocations must not count as preexisting.
 func (r *run) startLoad(ctx context.Context) error {
 	heap, err := r.dialClient(ctx)
-	if heap == nil {
+	if heap == nil || err != nil {
 		return err
 	}
 	blocks := blockSet{heap: heap, timeout: r.cfg.Timeout}
@@ -107,26 +107,20 @@ func (l *load) workloadConfig() workload.Config {
 
 // dialClient connects to the nodes in turn, for the rest of the run. It returns nil if the client lacks the full API.
 func (r *run) dialClient(ctx context.Context) (*client.Heap, error) {
-	heap, done, err := r.cluster.Dial(ctx, r.cfg.IDs[len(r.closers)%len(r.cfg.IDs)])
-	if err != nil {
-		return nil, err
-	}
-	r.closers = append(r.closers, done)
+	heap, err := r.dial(ctx, r.cfg.IDs[len(r.closers)%len(r.cfg.IDs)])
 	h, _ := heap.(*client.Heap)
-	return h, nil
+	return h, err
 }
 
 // unwrittenRegisters finds a range of registers that neither the user nor an earlier drill has written.
 func (r *run) unwrittenRegisters(ctx context.Context) (first uint64, err error) {
 	first = r.cfg.Registers + loadRegisters
-	for n := first; n < first+registerRange; n++ {
-		if written, err := r.workers[0].registerWritten(ctx, n); ctx.Err() != nil {
-			return 0, cmp.Or(err, ctx.Err())
-		} else if written || err != nil {
+	for n := first; n < first+registerRange && ctx.Err() == nil; n++ {
+		if !r.workers[0].unwritten(ctx, n) {
 			first = n + 1
 		}
 	}
-	return first, nil
+	return first, ctx.Err()
 }
 
 // run works beside the workloads until stop is closed. It ignores an interruption, after which the drill still heals and cleans up.

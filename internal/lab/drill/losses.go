@@ -23,94 +23,64 @@ type lossSample struct {
 	LossReport
 }
 
-// lossMonitor polls every node for lost cached writes, which places each loss between two replies. A loss that a node does not
-// report is not excused: it shows up in the clients' history and fails the drill.
-type lossMonitor struct {
-	ask   func(ctx context.Context, n message.NodeID) (LossReport, error)
-	rec   *history.Recorder
-	nodes func() []message.NodeID // returns the current members
-
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-
-	mu   sync.Mutex
-	seen map[message.NodeID][]lossSample // only the first and last of each run of equal samples
-}
-
 const (
 	lossPollInterval = 100 * time.Millisecond
 	lossPollTimeout  = time.Second // a late reply says no more than the next poll
 	finalLossPolls   = 20          // attempts at the end before a node is considered gone
 )
 
-// start polls each node in its own goroutine, until stop is called.
-func (w *lossMonitor) start(ctx context.Context) {
-	ctx, w.cancel = context.WithCancel(ctx)
-	w.seen = map[message.NodeID][]lossSample{}
-	w.wg.Go(func() {
-		var under []message.NodeID
-		for {
-			for _, n := range w.nodes() {
-				if !slices.Contains(under, n) {
-					under = append(under, n)
-					w.mu.Lock()
-					w.seen[n] = nil // it may never answer
-					w.mu.Unlock()
-					w.wg.Go(func() { w.follow(ctx, n) })
+// monitorLosses polls every node for lost cached writes, which places each loss between two replies. A loss that a node does not
+// report is not excused: it shows up in the clients' history and fails the drill. finish ends the polling, and returns the windows
+// in which writes may have been lost.
+func (r *run) monitorLosses(ctx context.Context) (finish func() []history.Window) {
+	ctx = context.WithoutCancel(ctx) // an interrupted drill is checked too
+	var wg sync.WaitGroup
+	stop, seen := make(chan struct{}), map[message.NodeID]*[]lossSample{}
+	wg.Go(func() {
+		for more := r.cfg.WriteBack && r.cluster.Losses != nil; more; more = sleepUnlessStopped(ctx, stop, lossPollInterval) {
+			for _, n := range *r.work.nodes.Load() {
+				if seen[n] == nil {
+					samples := new([]lossSample)
+					seen[n] = samples
+					wg.Go(func() { *samples = r.pollLosses(ctx, stop, n) })
 				}
-			}
-			if !wait.Sleep(ctx, lossPollInterval) {
-				return
 			}
 		}
 	})
-}
-
-// follow polls one node until ctx ends.
-func (w *lossMonitor) follow(ctx context.Context, n message.NodeID) {
-	for wait.Sleep(ctx, lossPollInterval) {
-		w.poll(ctx, n)
+	return func() (all []history.Window) {
+		close(stop)
+		wg.Wait()
+		for n, samples := range seen {
+			all = append(all, lossWindows(n, *samples, r.rec.Stamp())...)
+		}
+		return all
 	}
 }
 
-func (w *lossMonitor) poll(ctx context.Context, n message.NodeID) (heard bool) {
-	ctx, cancel := context.WithTimeout(ctx, lossPollTimeout)
-	defer cancel()
-	s := lossSample{asked: w.rec.Stamp()}
-	h, err := w.ask(ctx, n)
-	if err != nil {
-		return false // dead, paused or cut off; it may report its losses later
-	}
-	s.answered, s.LossReport = w.rec.Stamp(), h
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	all := w.seen[n]
-	if k := len(all); k > 1 && all[k-1].LossReport == h && all[k-2].LossReport == h {
-		all[k-1] = s
+// pollLosses polls a node until stop is closed. Then it polls a member once more, with retries because a healed cluster may be slow.
+// It keeps only the first and last of each run of equal samples.
+func (r *run) pollLosses(ctx context.Context, stop <-chan struct{}, n message.NodeID) (all []lossSample) {
+	poll := func() (heard bool) {
+		ctx, cancel := context.WithTimeout(ctx, lossPollTimeout)
+		defer cancel()
+		asked := r.rec.Stamp()
+		report, err := r.cluster.Losses(ctx, n)
+		if err != nil {
+			return false // dead, paused or cut off; it may report its losses later
+		}
+		if k := len(all); k > 1 && all[k-1].LossReport == report && all[k-2].LossReport == report {
+			all = all[:k-1]
+		}
+		all = append(all, lossSample{asked, r.rec.Stamp(), report})
 		return true
 	}
-	w.seen[n] = append(all, s)
-	return true
-}
-
-// stop ends the polling and polls each node once more, with retries because a healed cluster may be slow. It returns the windows in
-// which writes may have been lost.
-func (w *lossMonitor) stop(ctx context.Context) []history.Window {
-	w.cancel()
-	w.wg.Wait()
-	var wg sync.WaitGroup
-	for _, n := range w.nodes() {
-		wg.Go(func() {
-			for tries := 0; tries < finalLossPolls && !w.poll(ctx, n) && wait.Sleep(ctx, lossPollInterval); tries++ {
-			}
-		})
+	for sleepUnlessStopped(ctx, stop, lossPollInterval) {
+		poll()
 	}
-	wg.Wait()
-	var out []history.Window
-	for n, all := range w.seen {
-		out = append(out, lossWindows(n, all, w.rec.Stamp())...)
+	for tries := 0; tries < finalLossPolls && slices.Contains(*r.work.nodes.Load(), n) && !poll(); tries++ {
+		wait.Sleep(ctx, lossPollInterval)
 	}
-	return out
+	return all
 }
 
 // lossWindows returns the windows between two samples in which a node restarted or reported more lost bytes. The times before the
@@ -145,7 +115,10 @@ func (c Command) stops(n message.NodeID) bool {
 func faultsOf(done []Done) []history.Fault {
 	out := make([]history.Fault, len(done))
 	for i, d := range done {
-		out[i] = history.Fault{At: d.At, Until: d.Until, Text: d.Command.String(), Details: d.note(), Stops: d.Command.stops}
+		out[i] = history.Fault{At: d.At, Until: d.Until, Text: d.Command.String(), Stops: d.Command.stops}
+		if d.Err != nil {
+			out[i].Details = d.Err.Error()
+		}
 	}
 	return out
 }

@@ -100,11 +100,10 @@ func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 			return err
 		}
 		c.programs = append(c.programs, p)
-		heap, done, err := r.cluster.Dial(ctx, node)
+		heap, err := r.dial(ctx, node)
 		if err != nil {
 			return err
 		}
-		r.closers = append(r.closers, done)
 		for _, h := range []Heap{heap, mappedHeap{heap, p}} {
 			c.users = append(c.users, &worker{caller: caller{heap: h, log: r.rec.Log(), timeout: r.cfg.Timeout}, rng: rand.New(rand.NewPCG(^r.cfg.Seed, uint64(len(c.users))))})
 		}
@@ -113,7 +112,7 @@ func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 }
 
 // newTarget returns an unused word, or nil if none is left. Each pair of consecutive words shares a page.
-func (c *mappedWorkload) newTarget(s shape) *target {
+func (c *mappedWorkload) newTarget(_ context.Context, s shape) *target {
 	n := c.words.Add(1) - 1
 	if n >= c.block.Size/8 {
 		return nil
@@ -127,16 +126,8 @@ func (c *mappedWorkload) work(ctx context.Context, stop <-chan struct{}, w *work
 	if _, program := w.heap.(mappedHeap); !program {
 		interval *= programCallsPerClientCall
 	}
-	for sleepUnlessStopped(ctx, stop, interval) {
-		i := w.rng.IntN(len(c.keys.slots))
-		if t, readOnly, create := c.keys.pick(i); create {
-			c.keys.put(i, c.newTarget(c.keys.slots[i].shape))
-		} else if t != nil {
-			o, out, err := w.callHotKey(ctx, t, readOnly)
-			if c.keys.done(i, t, readOnly, out == history.Unknown && o.Changes()); errors.Is(err, errRecorderFull) {
-				return
-			}
-		}
+	for !w.full && sleepUnlessStopped(ctx, stop, interval) {
+		w.useSlot(ctx, c.keys, w.rng.IntN(len(c.keys.slots)), c.newTarget)
 	}
 }
 
@@ -151,34 +142,32 @@ func (c *mappedWorkload) finishLocks(ctx context.Context) (found []history.Findi
 }
 
 // end kills the programs, has their pages saved, and reads each word from the log (DRILL72).
-func (c *mappedWorkload) end(ctx context.Context, e *finalCheck) {
+func (c *mappedWorkload) end(ctx context.Context) {
 	for i, p := range c.programs {
 		p.Close()
 		c.result.Clients += c.users[2*i].log.Answered()
 		c.result.Programs += c.users[2*i+1].log.Answered()
 	}
-	err := e.retry(ctx, func() (history.Outcome, error) {
+	err := retry(ctx, func() error {
 		err := c.r.cluster.Programs.Unmap(ctx, c.block.Address)
 		if err == nil && c.locks != nil {
 			err = c.locks.Unmap(ctx)
 		}
-		return history.Classify(err), err
+		return unanswered(err)
 	})
-	reader := &caller{heap: c.r.workers[0].heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout}
-	for _, t := range c.keys.all() {
-		if err == nil {
-			err = e.retry(ctx, func() (history.Outcome, error) { _, out, err := reader.read(ctx, t); return out, err })
-		}
+	if err == nil {
+		reader := &caller{heap: c.r.workers[0].heap, log: c.r.rec.LastLog(), timeout: c.r.cfg.Timeout}
+		err = reader.readAll(ctx, c.keys.all())
 	}
 	if err != nil {
-		e.report(history.Stuck, "cannot unmap and read the shared memory after healing: %v", err)
+		c.r.report(history.Stuck, "cannot unmap and read the shared memory after healing: %v", err)
 	}
 }
 
 // close frees the shared memory. c may be nil.
-func (c *mappedWorkload) close(ctx context.Context) []history.Finding {
+func (c *mappedWorkload) close(ctx context.Context) {
 	if c == nil {
-		return nil
+		return
 	}
 	for _, p := range c.programs {
 		p.Close()
@@ -191,9 +180,8 @@ func (c *mappedWorkload) close(ctx context.Context) []history.Finding {
 		err = errors.Join(err, c.locks.Free(ctx))
 	}
 	if err != nil {
-		return []history.Finding{{Check: history.Leak, Text: fmt.Sprintf("cannot free the shared memory: %v", err)}}
+		c.r.report(history.Leak, "cannot free the shared memory: %v", err)
 	}
-	return nil
 }
 
 // mappedHeap is a Heap whose word operations are executed by a program on its own mapping.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -16,17 +16,6 @@ const ownerWaitTimeout = 30 * time.Second
 // changesMembership reports whether the command adds or removes a node. A plan cannot predict how long that takes.
 func (c Command) changesMembership() bool { return c.Verb == "node add" || c.Verb == "node remove" }
 
-// delayPlan postpones the rest of the plan and returns the extended time limit, so that membership changes do not use up its time.
-func (p *player) delayPlan(limit, by time.Duration) time.Duration {
-	if p.times != nil {
-		p.times.begin += by
-	}
-	if limit > 0 {
-		limit += by
-	}
-	return limit
-}
-
 // awaitOwners delays a fault until it would take out no more owners than allowed (DRILL2, DRILL3). When owners change, a company is
 // one short until the replacement has caught up. After a timeout, only a fault that destroys files is refused.
 func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error {
@@ -34,22 +23,16 @@ func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error
 		return nil
 	}
 	damages := c.damages(later)
-	ctx, cancel := context.WithTimeout(ctx, ownerWaitTimeout)
-	defer cancel()
-	for {
-		look, done := context.WithTimeout(ctx, viewTimeout)
-		companies, err := p.cluster.View.Companies(look)
-		done()
-		why := underReplicated(companies, len(p.state.Out(p.now())), damages)
-		if err == nil && why == "" {
+	err := retryFor(ctx, ownerWaitTimeout, func() error {
+		companies, err := within(ctx, viewTimeout, p.cluster.View.Companies)
+		out := len(p.state.Out(p.now()))
+		if err == nil && !slices.ContainsFunc(companies, func(c client.Company) bool { return c.Missing > out || damages && len(c.Moves) > 0 }) {
 			return nil
 		}
-		if !wait.Sleep(ctx, pollInterval) {
-			break
-		}
-	}
-	if damages {
 		return message.Errorf(message.Unavailable, "some companies still had too few owners after %v, so losing a disk could lose data", ownerWaitTimeout)
+	})
+	if damages {
+		return err
 	}
 	return nil
 }
@@ -75,17 +58,6 @@ func (c Command) damages(later []Step) bool {
 // targets reports whether the command's first node is w.
 func (c Command) targets(w NodeRef) bool {
 	return len(c.Nodes) > 0 && c.Nodes[0].Victim == w.Victim && (w.Victim != 0 || c.Nodes[0].Node == w.Node)
-}
-
-// underReplicated names a company that lacks more owners than the number of nodes that are out, or returns "". If strict is set, a
-// membership change in progress counts too.
-func underReplicated(companies []client.Company, out int, strict bool) string {
-	for _, c := range companies {
-		if c.Missing > out || strict && len(c.Moves) > 0 {
-			return "company " + c.ID.String() + " is missing an owner"
-		}
-	}
-	return ""
 }
 
 // refuse records that a command was not run because it was unsafe.
@@ -142,33 +114,21 @@ func nodeList(nodes []message.NodeID) string {
 	if n := len(nodes); n > 1 && int(nodes[n-1]-nodes[0]) == n-1 && slices.IsSorted(nodes) {
 		return nodes[0].String() + " to " + nodes[n-1].String()
 	}
-	text := ""
-	for i, n := range nodes {
-		if i > 0 {
-			text += ", "
-		}
-		text += n.String()
-	}
-	return text
+	return history.Join(nodes, ", ", message.NodeID.String)
 }
 
 // followMembership reconnects the client after a membership change. Its index selects one of the current nodes.
 func (w *worker) followMembership(ctx context.Context) {
-	nodes := w.work.nodes.Load()
-	if nodes == nil || nodes == w.knownNodes || time.Now().Before(w.retry) {
+	nodes := *w.work.nodes.Load()
+	n := nodes[w.index%len(nodes)]
+	if n == w.home || time.Now().Before(w.retry) {
 		return
 	}
 	w.retry = time.Now().Add(time.Second) // do not flood a failing cluster with dials
-	n := (*nodes)[w.index%len(*nodes)]
-	if n != w.home {
-		ctx, cancel := context.WithTimeout(ctx, w.timeout)
-		defer cancel()
-		heap, done, err := w.dial(ctx, n)
-		if err != nil {
-			return
-		}
+	ctx, cancel := context.WithTimeout(ctx, w.timeout)
+	defer cancel()
+	if heap, done, err := w.dial(ctx, n); err == nil {
 		w.close()
-		w.heap, w.close, w.home, w.held = heap, done, n, heldLease{}
+		w.heap, w.close, w.home, w.held, w.retry = heap, done, n, heldLease{}, time.Time{}
 	}
-	w.knownNodes, w.retry = nodes, time.Time{}
 }

@@ -100,17 +100,12 @@ func (t *timetable) due(s Step) time.Duration {
 
 // done records when a step finished.
 func (t *timetable) done(c Command, now time.Duration) {
-	if c.ends() {
+	if c.ends() || c.blocks() {
 		t.note(stepTime{t.at, now})
-		return
-	}
-	if c.blocks() {
-		t.note(stepTime{t.at, now})
-	}
-	if c.For > 0 && !c.blocks() {
+	} else if c.For > 0 {
 		t.note(stepTime{t.at + c.For, now + c.For})
 	}
-	if v := c.victim(); v != 0 { // includes disk full, whose node is revived once it has space again
+	if v := c.victim(); v != 0 && !c.ends() { // includes disk full, whose node is revived once it has space again
 		t.began[v] = stepTime{t.at, now}
 	}
 }

@@ -23,13 +23,6 @@ type Done struct {
 	Err     error
 }
 
-func (d Done) note() string {
-	if d.Err != nil {
-		return d.Err.Error()
-	}
-	return ""
-}
-
 // player plays a script: it waits, resolves victims, runs the commands and records them. One goroutine owns it.
 type player struct {
 	cluster         Cluster
@@ -53,10 +46,9 @@ const (
 	viewTimeout    = time.Second      // for asking which node leads
 )
 
-// play runs the steps until they are finished or ctx ends. If limit is not 0, it also stops after that long.
+// play runs the steps until they are finished or ctx ends. A plan, but not a given script, also stops after limit.
 func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
-	begin := p.now()
-	p.last = begin
+	p.last = p.now()
 	for i, s := range steps {
 		// A script's pauses are kept in full even after a slow command, so that a fault with --for has expired before the next
 		// starts.
@@ -66,24 +58,24 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 			c = p.resolve(ctx, c) // before the pause, because finding the leader is slow on a busy machine
 			pause = due - p.now()
 		}
-		if !wait.Sleep(ctx, pause) || limit > 0 && p.now()-begin > limit {
+		if !wait.Sleep(ctx, pause) || p.times != nil && p.now()-p.times.begin > limit {
 			return
 		}
 		if c.Verb == "" {
 			continue
 		}
-		at := p.now()
+		at, waited := p.now(), time.Duration(0)
 		if err := p.awaitOwners(ctx, c, steps[i+1:]); err != nil {
 			p.refuse(p.resolve(ctx, c), err)
 		} else {
-			waited := p.now() - at
+			waited = p.now() - at
 			p.do(ctx, p.resolve(ctx, c))
 			if c.changesMembership() {
 				waited = p.now() - at
 			}
-			limit = p.delayPlan(limit, waited)
 		}
 		if p.times != nil {
+			p.times.begin += waited // membership changes do not use up the time of a plan
 			p.times.done(s.Command, p.now())
 		}
 	}
@@ -159,39 +151,27 @@ func (p *player) run(ctx context.Context, c Command) error {
 func (p *player) resolve(ctx context.Context, c Command) Command {
 	out := p.state.Out(p.now())
 	var taken []message.NodeID // nodes that this command already names
-	node := func(w NodeRef) NodeRef {
-		if w.Victim == 0 {
-			taken = append(taken, w.Node)
-			return w
+	resolveAll := func(refs []NodeRef) (resolved []NodeRef) {
+		for _, w := range refs {
+			if w.Victim != 0 {
+				if _, chosen := p.victims[w.Victim]; !chosen {
+					p.victims[w.Victim] = p.choose(ctx, w, out, taken)
+					delete(p.failed, p.victims[w.Victim])
+				}
+				w = nodeWho(p.victims[w.Victim])
+			}
+			taken, resolved = append(taken, w.Node), append(resolved, w)
 		}
-		n, chosen := p.victims[w.Victim]
-		if !chosen {
-			n = p.choose(ctx, w, out, taken)
-			p.victims[w.Victim] = n
-			delete(p.failed, n)
-		}
-		taken = append(taken, n)
-		return nodeWho(n)
+		return resolved
 	}
-	c.Nodes = slices.Clone(c.Nodes)
-	for i, w := range c.Nodes {
-		c.Nodes[i] = node(w)
-	}
-	groups := make([][]NodeRef, len(c.Groups))
-	var named []message.NodeID
+	c.Nodes, c.Groups = resolveAll(c.Nodes), slices.Clone(c.Groups)
 	for i, g := range c.Groups {
-		for _, w := range g {
-			groups[i] = append(groups[i], node(w))
-			named = append(named, groups[i][len(groups[i])-1].Node)
-		}
-	}
-	if len(groups) > 0 {
-		c.Groups = groups
+		c.Groups[i] = resolveAll(g)
 	}
 	if c.Rest {
 		var rest []NodeRef
 		for _, n := range p.state.nodes {
-			if !slices.Contains(named, n) {
+			if !slices.Contains(taken, n) {
 				rest = append(rest, nodeWho(n))
 			}
 		}
@@ -212,9 +192,7 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 		return p.state.has(n) && !slices.Contains(out, n) && !slices.Contains(taken, n)
 	}
 	if w.Role == Leader || w.Role == Backup {
-		look, cancel := context.WithTimeout(ctx, viewTimeout)
-		defer cancel()
-		companies, _ := p.cluster.View.Companies(look) // on failure, choose by number
+		companies, _ := within(ctx, viewTimeout, p.cluster.View.Companies) // on failure, choose by number
 		for _, c := range companies {
 			if c.ID != w.Company {
 				continue
@@ -283,26 +261,15 @@ func (c Command) Kind() Kind {
 	switch {
 	case c.Verb == "revive" && c.Wipe:
 		return Wipe
-	case c.Verb == "revive", c.Verb == "resume", c.Verb == "heal", c.Verb == "":
-		return ""
 	case c.Machine:
 		return Machine
 	case c.Power:
 		return Power
-	case c.Verb == "drop replies":
-		return DropReplies
-	case c.Verb == "partition" && c.OneWay:
+	case c.OneWay:
 		return OneWay
-	case c.Verb == "node add":
-		return Join
-	case c.Verb == "node remove":
-		return Leave
-	case c.Verb == "disk full":
-		return DiskFull
-	case c.Verb == "disk slow":
-		return DiskSlow
 	}
-	return Kind(c.Verb)
+	f, _ := syntaxOf(c.Verb)
+	return f.kind
 }
 
 // findings reports the failed commands, and the nodes that did not restart after a power failure.

@@ -24,43 +24,32 @@ const (
 
 // usePrivate takes an exclusive lease on one of the client's private allocations, writes it, and sometimes syncs or reads it. Other
 // clients rarely read it, so its writes stay cached for a while, until they are synced, revoked or lost.
-func (w *worker) usePrivate(ctx context.Context) error {
-	t := w.private[w.rng.IntN(len(w.private))]
-	d := w.rng.IntN(20)
-	if now := time.Now(); now.After(t.leased) || d == 0 {
+func (w *worker) usePrivate(ctx context.Context) {
+	t, now := w.private[w.rng.IntN(len(w.private))], time.Now()
+	switch d := w.rng.IntN(20); {
+	case now.After(t.leased) || d == 0:
 		length := minPrivateLease + time.Duration(w.rng.Int64N(int64(maxPrivateLease-minPrivateLease)))
-		granted, err := w.lease(ctx, t, "w", length)
-		t.leased = now.Add(granted)
-		return err
-	}
-	switch {
+		t.leased = now.Add(w.lease(ctx, t, "w", length))
 	case d < 2:
 		t.leased = time.Time{}
-		w.release(ctx, t)
-		return nil
+		w.writeBack(ctx, t, true)
 	case d < 6:
-		w.sync(ctx, t)
-		return nil
+		w.writeBack(ctx, t, false)
 	case d < 8 || t.unknown >= maxOpenWrites:
-		_, _, err := w.read(ctx, t)
-		return onlyErrFull(err)
+		_ = w.read(ctx, t)
+	default:
+		if history.Classify(w.write(ctx, t, false)) == history.Unknown {
+			t.unknown++ // no lock: only this client writes it
+		}
 	}
-	_, out, err := w.write(ctx, t, false)
-	if out == history.Unknown {
-		t.unknown++ // no lock: only this client writes it
-	}
-	return onlyErrFull(err)
 }
 
 // visit reads a random private allocation, usually another client's.
-func (w *worker) visit(ctx context.Context) error {
-	t := w.work.private.acquire(w.rng)
-	if t == nil {
-		return nil
+func (w *worker) visit(ctx context.Context) {
+	if t := w.work.private.acquire(w.rng); t != nil {
+		defer t.visitors.Done()
+		_ = w.read(ctx, t)
 	}
-	defer t.visitors.Done()
-	_, _, err := w.read(ctx, t)
-	return onlyErrFull(err)
 }
 
 // privateTargets lists the private allocations of all clients, so that others can read them.

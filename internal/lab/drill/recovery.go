@@ -1,27 +1,13 @@
 package drill
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/sys/wait"
 )
-
-// awaitRecovery waits until the clients have allocated and used registers after the heal. It returns what still failed at the
-// limit.
-func awaitRecovery(ctx context.Context, rec *history.Recorder, limit time.Duration) (missing string) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		if missing = rec.Unrecovered(); missing == "" || !wait.Sleep(ctx, pollInterval) {
-			return missing
-		}
-	}
-}
 
 // slowRecoveries reports each group of calls (a company, the registers or malloc) that did not work within limit after the heal.
 func slowRecoveries(h *history.History, limit time.Duration) []history.Finding {

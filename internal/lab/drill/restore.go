@@ -2,6 +2,7 @@ package drill
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -20,17 +21,20 @@ const (
 
 // check verifies every snapshot of the run, restores one, undoes the restore, and removes the snapshots. By now the clients have
 // stopped, all faults are healed, and the run has freed its keys.
-func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
+func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.HealTimeout)
 	defer cancel()
-	list, err := s.store.Snapshots(ctx)
+	list, err := s.store.KeptSnapshots(ctx)
 	if err != nil {
 		s.report(history.Stuck, "cannot list the snapshots for the final check: %v", err)
-		return s.findings()
+		return
 	}
-	var good []message.Snapshot
-	mine := slices.DeleteFunc(slices.Clone(list), func(x message.Snapshot) bool { return x.Note != s.note })
-	for _, x := range mine { // includes those whose reply was lost
+	var mine, good []string
+	for _, x := range list { // includes those whose reply was lost
+		if x.Note != s.note {
+			continue
+		}
+		mine = append(mine, x.ID)
 		if s.mayBeGone(x.TakenMS) {
 			if _, _, err := s.read(ctx, x.ID); message.CodeOf(err) == message.Missing {
 				s.result.Gone++
@@ -38,34 +42,32 @@ func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 			}
 		}
 		if s.checkSnapshot(ctx, x.ID) {
-			good = append(good, x)
+			good = append(good, x.ID)
 		}
 	}
 	for _, t := range s.taken {
-		if !slices.ContainsFunc(mine, func(x message.Snapshot) bool { return x.ID == t.id }) {
+		if !slices.Contains(mine, t.id) {
 			s.report(history.Lost, "snapshot %.8s was taken, but is not listed", t.id)
 		}
 	}
 	s.result.Taken, s.result.torn = len(mine), len(good)+s.result.Gone < len(mine)
-	drop := mine
-	if len(good) > 0 && !s.keepHeap {
-		undo, ok := s.restore(ctx, good[rand.New(rand.NewPCG(s.cfg.Seed, 1)).IntN(len(good))].ID)
+	if len(good) > 0 && mayRestore {
+		undo, ok := s.restore(ctx, good[rand.New(rand.NewPCG(s.cfg.Seed, 1)).IntN(len(good))])
 		if !ok {
-			return s.findings() // keep the snapshots: one holds the heap's previous state
+			return // keep the snapshots: one holds the heap's previous state
 		}
-		drop = append(drop, undo...)
+		mine = append(mine, undo...)
 	}
-	for _, x := range drop {
-		if err := s.store.DropSnapshot(ctx, x.ID); err != nil {
-			s.report(history.Stuck, "cannot remove snapshot %.8s: %v", x.ID, err)
+	for _, id := range mine {
+		if err := s.store.DropSnapshot(ctx, id); err != nil {
+			s.report(history.Stuck, "cannot remove snapshot %.8s: %v", id, err)
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
 	defer cancel()
-	if err := s.free(last); err != nil {
+	if err := freeAll(last, s.heap, s.words); err != nil {
 		s.report(history.Stuck, "cannot free a counter of the snapshot workload: %v", err)
 	}
-	return s.findings()
 }
 
 // mayBeGone reports whether a majority's worth of disks was lost after the snapshot was taken. Nodes copy missing data from each
@@ -78,10 +80,6 @@ func (s *snapshotWorkload) mayBeGone(takenMS int64) bool {
 		}
 	}
 	return lost > s.cfg.Replicas/2
-}
-
-func (s *snapshotWorkload) findings() []history.Finding {
-	return history.AtMost(slices.Concat(s.found, s.counterFindings))
 }
 
 // checkSnapshot reports whether a snapshot's counters are consistent with a single instant.
@@ -107,14 +105,13 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 
 // read opens a snapshot and reads its counters. It retries, because nodes that were down may still be fetching data.
 func (s *snapshotWorkload) read(ctx context.Context, id string) (past SnapshotReader, words []uint64, err error) {
-	for begin := time.Now(); ; {
+	err = retryFor(ctx, s.cfg.RecoveryTimeout, func() error {
 		if past, err = s.store.Past(ctx, id); err == nil {
 			words, err = s.wordsOf(past.ReadAt)
 		}
-		if err == nil || time.Since(begin) > s.cfg.RecoveryTimeout || !wait.Sleep(ctx, pollInterval) {
-			return past, words, err
-		}
-	}
+		return err
+	})
+	return past, words, err
 }
 
 // readWorkloads adds what each acknowledged snapshot holds to the workloads' histories. It retries, as read does. An
@@ -137,19 +134,12 @@ func (s *snapshotWorkload) readWorkloads(ctx context.Context) {
 }
 
 func (s *snapshotWorkload) text(words []uint64) string {
-	text := ""
-	for i, n := range words {
-		if i > 0 {
-			text += ", "
-		}
-		text += fmt.Sprintf("%d at %s", n, s.words[i])
-	}
-	return text
+	return fmt.Sprintf("%d at %s", words, s.words)
 }
 
 // restore restores a snapshot, compares the heap with it, and undoes the restore. It returns the snapshots that this created, and
 // whether the heap is back in its previous state.
-func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []message.Snapshot, ok bool) {
+func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []string, ok bool) {
 	before, table, err := s.readHeap(ctx)
 	if err != nil {
 		s.report(history.Stuck, "cannot read the heap before restoring a snapshot: %v", err)
@@ -185,7 +175,7 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []messa
 		return nil, false
 	}
 	s.result.Restored = wrong == ""
-	return []message.Snapshot{there.Undo, back.Undo}, true
+	return []string{there.Undo.ID, back.Undo.ID}, true
 }
 
 // readHeap returns the current counters and allocation table.
@@ -200,21 +190,18 @@ func (s *snapshotWorkload) readHeap(ctx context.Context) (words []uint64, table 
 // compareTables compares a snapshot's allocation table with the heap's. An allocation that was reserved or being freed may differ,
 // because that operation may have finished since.
 func compareTables(past SnapshotReader, table []message.Allocation) error {
-	then, now := map[history.Extent]bool{}, map[history.Extent]bool{}
-	for _, a := range table {
-		now[history.Extent{Addr: a.Address, Size: a.Size}] = true
-	}
+	then, now := map[history.Extent]bool{}, extents(table)
 	for a, err := range past.Table(0) {
 		if err != nil {
 			return err
 		}
-		at := history.Extent{Addr: a.Address, Size: a.Size}
+		at := extent(a)
 		if then[at] = true; a.State == message.Allocated && !now[at] {
 			return fmt.Errorf("allocation %s (%d bytes) is in the snapshot but not in the heap", a.Address, a.Size)
 		}
 	}
 	for _, a := range table {
-		if a.State == message.Allocated && !then[history.Extent{Addr: a.Address, Size: a.Size}] {
+		if a.State == message.Allocated && !then[extent(a)] {
 			return fmt.Errorf("allocation %s (%d bytes) is in the heap but not in the snapshot", a.Address, a.Size)
 		}
 	}
@@ -244,11 +231,8 @@ func (s *snapshotWorkload) differs(ctx context.Context, id string) (wrong string
 			continue
 		}
 		was, is := make([]byte, min(a.Size, maxSampleBytes)), make([]byte, min(a.Size, maxSampleBytes))
-		if err := past.ReadAt(was, a.Address); err != nil {
-			return fmt.Sprintf("%s could not be read from the snapshot: %v", a.Address, err)
-		}
-		if err := s.heap.ReadAt(ctx, is, a.Address); err != nil {
-			return fmt.Sprintf("%s could not be read from the heap: %v", a.Address, err)
+		if err := cmp.Or(past.ReadAt(was, a.Address), s.heap.ReadAt(ctx, is, a.Address)); err != nil {
+			return fmt.Sprintf("%s could not be compared with the snapshot: %v", a.Address, err)
 		}
 		if !bytes.Equal(was, is) {
 			return fmt.Sprintf("the contents of %s differ from the snapshot", a.Address)

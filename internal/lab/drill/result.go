@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"dmalloc/internal/lab/history"
@@ -16,6 +17,22 @@ const (
 	Pass = "pass"
 	Fail = "fail"
 )
+
+// findings collects violations from several goroutines.
+type findings struct {
+	mu    sync.Mutex
+	found []history.Finding
+}
+
+func (f *findings) add(more ...history.Finding) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.found = append(f.found, more...)
+}
+
+func (f *findings) report(check, format string, args ...any) {
+	f.add(history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
+}
 
 // Result is the outcome of a drill.
 type Result struct {
@@ -135,48 +152,30 @@ func (r *Result) Story() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s  seed %d\n", strings.ToUpper(r.Verdict), r.Seed)
 	fmt.Fprintf(&b, "  %d operations, %d with unknown outcome, %d rejected, %d unanswered reads\n", r.Operations, r.Unknown, r.History.Refused, r.History.Unread)
-	if r.Leases > 0 {
-		fmt.Fprintf(&b, "  %s acquired, %d of them released\n", count(r.Leases, "lease"), r.History.Given)
+	lineIf := func(show bool, format string, args ...any) {
+		if show {
+			fmt.Fprintf(&b, "  "+format+"\n", args...)
+		}
 	}
-	if r.Absorbed != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Absorbed)
-	}
-	if r.Snapshots != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Snapshots)
-	}
-	if r.Workloads != "" {
-		fmt.Fprintf(&b, "  %s\n", r.Workloads)
-	}
-	if r.Keys != nil {
-		fmt.Fprintf(&b, "  %s\n", strings.Join(r.Keys.Lines(), "\n  "))
-	}
-	if r.Lies != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Lies)
-	}
-	if r.Mapped != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Mapped)
-	}
-	if r.HTTP != nil {
-		fmt.Fprintf(&b, "  %s\n", strings.Join(r.HTTP.Lines(), "\n  "))
-	}
-	if r.Command != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Command)
-	}
+	lineIf(r.Leases > 0, "%s acquired, %d of them released", count(r.Leases, "lease"), r.History.Given)
+	lineIf(r.Absorbed != nil, "%s", r.Absorbed)
+	lineIf(r.Snapshots != nil, "%s", r.Snapshots)
+	lineIf(r.Workloads != "", "%s", r.Workloads)
+	lineIf(r.Keys != nil, "%s", r.Keys)
+	lineIf(r.Lies != nil, "%s", r.Lies)
+	lineIf(r.Mapped != nil, "%s", r.Mapped)
+	lineIf(r.HTTP != nil, "%s", r.HTTP)
+	lineIf(r.Command != nil, "%s", r.Command)
 	fmt.Fprintf(&b, "  faults: %s\n", r.faultList())
-	if missing := r.missing(); missing != "" {
-		fmt.Fprintf(&b, "  planned but skipped for lack of time: %s\n", missing)
-	}
+	lineIf(r.missing() != "", "planned but skipped for lack of time: %s", r.missing())
 	fmt.Fprintf(&b, "  longest unavailability: %v", time.Duration(r.LongestMS)*time.Millisecond)
 	if r.Where != "" {
 		fmt.Fprintf(&b, " (%s)", r.Where)
 	}
 	b.WriteString("\n")
-	if r.Progress != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Progress)
-	}
-	if name, took := slowestGroup(&r.History); name != "" && len(r.History.Never) == 0 {
-		fmt.Fprintf(&b, "  fully recovered within %v after healing (slowest: %s)\n", took.Round(time.Millisecond), name)
-	}
+	lineIf(r.Progress != nil, "%s", r.Progress)
+	name, took := slowestGroup(&r.History)
+	lineIf(name != "" && len(r.History.Never) == 0, "fully recovered within %v after healing (slowest: %s)", took.Round(time.Millisecond), name)
 	for _, f := range r.Findings {
 		fmt.Fprintf(&b, "  %s\n", f)
 	}
@@ -185,9 +184,7 @@ func (r *Result) Story() string {
 		for _, o := range f.Ops[:min(len(f.Ops), maxShownCalls)] {
 			fmt.Fprintf(&b, "  %s\n", o.Line())
 		}
-		if more := len(f.Ops) - maxShownCalls; more > 0 {
-			fmt.Fprintf(&b, "  and %d more\n", more)
-		}
+		lineIf(len(f.Ops) > maxShownCalls, "and %d more", len(f.Ops)-maxShownCalls)
 	}
 	return b.String()
 }
@@ -199,7 +196,7 @@ func count(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-func (r *Result) faultList() string { return kindCounts(r.Faults) }
+func (r *Result) faultList() string { return cmp.Or(history.FormatCounts(r.Faults), "none") }
 
 // missing lists the planned faults that were never attempted.
 func (r *Result) missing() string {
@@ -214,20 +211,5 @@ func (r *Result) missing() string {
 		}
 	}
 	maps.DeleteFunc(left, func(_ string, n int) bool { return n <= 0 })
-	if len(left) == 0 {
-		return ""
-	}
-	return kindCounts(left)
-}
-
-func kindCounts(faults map[string]int) string {
-	if len(faults) == 0 {
-		return "none"
-	}
-	var words []string
-	for k, n := range faults {
-		words = append(words, fmt.Sprintf("%d %s", n, k))
-	}
-	slices.Sort(words)
-	return strings.Join(words, ", ")
+	return history.FormatCounts(left)
 }

@@ -14,20 +14,22 @@ import (
 
 // run is a drill in progress.
 type run struct {
-	cluster Cluster
-	cfg     Config
-	begin   time.Time
-	rec     *history.Recorder
-	work    *sharedWork
-	planned map[string]int // faults, by kind
-	workers []*worker
-	closers []func()
-	player  *player
-	snaps   *snapshotWorkload // nil if the cluster has no snapshots
-	load    *load             // nil if the clients lack the full API
-	mapped  *mappedWorkload   // nil without programs
-	lies    *Lies             // nil if registers are not signed
-	found   []history.Finding
+	findings
+	evidence *history.Evidence
+	say      func(string) // announces a phase
+	cluster  Cluster
+	cfg      Config
+	begin    time.Time
+	rec      *history.Recorder
+	work     *sharedWork
+	planned  map[string]int // faults, by kind
+	workers  []*worker
+	closers  []func()
+	player   *player
+	snaps    *snapshotWorkload // nil if the cluster has no snapshots
+	load     *load             // nil if the clients lack the full API
+	mapped   *mappedWorkload   // nil without programs
+	lies     *Lies             // nil if registers are not signed
 
 	progress      *Progress    // nil unless the HTTP clients ran
 	command       *userCommand // nil without Cluster.Command
@@ -48,7 +50,9 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	if say == nil {
 		say = func(string) {}
 	}
-	r := &run{cluster: cluster, cfg: cfg, begin: time.Now(), planned: countFaults(steps, cfg.ReplaceAfter), work: &sharedWork{keys: newKeyPool()}}
+	r := &run{cluster: cluster, say: say, cfg: cfg, begin: time.Now(), planned: countFaults(steps, cfg.ReplaceAfter), work: &sharedWork{keys: newKeyPool()}}
+	r.evidence = &history.Evidence{Shared: cluster.Command != nil}
+	r.work.nodes.Store(&cfg.IDs)
 	r.work.next.Store(cfg.Registers)
 	now := func() time.Duration { return time.Since(r.begin) }
 	r.rec = history.NewRecorder(now, cfg.MaxCalls)
@@ -56,60 +60,49 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 		onMembership: func(nodes []message.NodeID) { r.work.nodes.Store(&nodes) },
 		victims:      map[int]message.NodeID{}, failed: map[message.NodeID]bool{}}
 	if cluster.Announce != nil { // the player does not announce faults: the nodes see those themselves
-		quietly := say
-		say = func(line string) { quietly(line); cluster.Announce(line) }
+		r.say = func(line string) { say(line); cluster.Announce(line) }
 	}
 	defer r.closeClients()
-	evidence, err := r.prepare(ctx, steps)
-	if err != nil {
-		_ = r.load.remove(ctx) // the caller reports why the run failed to start
-		r.snaps.abandon(ctx)
-		r.mapped.close(ctx)
-		return nil, err
+	if err := r.prepare(ctx, steps); err != nil {
+		r.abandon(ctx)
+		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
-	watch, known := r.monitorLosses(ctx), r.liars(ctx)
-	r.injectFaults(ctx, steps, say)
+	losses, known := r.monitorLosses(ctx), r.liars(ctx)
+	r.injectFaults(ctx, steps)
 	if r.snaps != nil {
 		r.snaps.diskLosses = r.diskLosses()
 	}
-	r.found = append(r.found, r.mapped.finishLocks(ctx)...)
-	r.finishLoad(ctx, say)
+	r.add(r.mapped.finishLocks(ctx)...)
+	r.finishLoad(ctx)
 	if ctx.Err() != nil {
-		r.found = append(r.found, history.Finding{Check: history.Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
+		r.report(history.Idle, "the drill was interrupted; only the calls up to that point were checked")
 	}
-	r.runFinalCheck(ctx, evidence, say)
-	evidence.Losses = watch(ctx)
+	r.say("reading all data through every node")
+	r.finalCheck(ctx)
+	evidence := r.evidence
 	evidence.History = r.rec.History()
-	evidence.Losses.Grants = evidence.Grants
-	say(fmt.Sprintf("checking %d calls", len(evidence.Ops)))
-	r.found = append(r.found, r.player.findings()...)
-	r.found = append(r.found, slowRecoveries(&evidence.History, r.cfg.RecoveryTimeout)...)
-	r.found = append(r.found, history.Check(*evidence, cfg.CheckTimeout)...)
+	evidence.Losses = history.Losses{Windows: losses(), Grants: evidence.Grants, Faults: faultsOf(r.player.spans())}
+	r.say(fmt.Sprintf("checking %d calls", len(evidence.Ops)))
+	r.add(r.player.findings()...)
+	r.add(slowRecoveries(&evidence.History, r.cfg.RecoveryTimeout)...)
+	r.add(history.Check(*evidence, cfg.CheckTimeout)...)
 	r.checkLiars(ctx, known)
 	if r.snaps != nil {
-		say("checking the snapshots")
-		r.snaps.keepHeap = evidence.Shared
-		r.found = append(r.found, r.snaps.check(ctx)...)
+		r.say("checking the snapshots")
+		r.snaps.check(ctx, !evidence.Shared) // a restore would change the data of the user's program
+		r.add(history.AtMost(r.snaps.found)...)
 	}
-	r.found = append(r.found, r.mapped.close(ctx)...)
+	r.mapped.close(ctx)
 	return r.result(evidence), nil
 }
 
-// monitorLosses starts polling the nodes for lost cached writes. The returned function stops polling and returns the losses.
-func (r *run) monitorLosses(ctx context.Context) (stop func(ctx context.Context) history.Losses) {
-	if !r.cfg.WriteBack || r.cluster.Losses == nil {
-		return func(context.Context) history.Losses { return history.Losses{} }
+// dial connects a client for the rest of the run.
+func (r *run) dial(ctx context.Context, n message.NodeID) (Heap, error) {
+	heap, done, err := r.cluster.Dial(ctx, n)
+	if err == nil {
+		r.closers = append(r.closers, done)
 	}
-	w := &lossMonitor{ask: r.cluster.Losses, rec: r.rec, nodes: func() []message.NodeID {
-		if now := r.work.nodes.Load(); now != nil {
-			return *now
-		}
-		return r.cfg.IDs
-	}}
-	w.start(context.WithoutCancel(ctx)) // an interrupted drill is checked too
-	return func(ctx context.Context) history.Losses {
-		return history.Losses{Windows: w.stop(context.WithoutCancel(ctx)), Faults: faultsOf(r.player.spans())}
-	}
+	return heap, err
 }
 
 func (r *run) closeClients() {
@@ -118,18 +111,19 @@ func (r *run) closeClients() {
 	}
 }
 
-// prepare waits for a healthy cluster, records the existing allocations, and creates the first keys before any fault.
-func (r *run) prepare(ctx context.Context, steps []Step) (*history.Evidence, error) {
+// prepare waits for a healthy cluster, records the existing allocations, creates the first keys, and starts the workloads and the
+// user's program.
+func (r *run) prepare(ctx context.Context, steps []Step) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.HealTimeout)
 	defer cancel()
 	if err := awaitHealthy(ctx, r.cluster.View, 1); err != nil {
-		return nil, fmt.Errorf("cannot start the drill: %w", err)
+		return err
 	}
 	for i := range r.cfg.Clients {
 		home := r.cfg.IDs[i%len(r.cfg.IDs)]
 		heap, done, err := r.cluster.Dial(ctx, home)
 		if err != nil {
-			return nil, fmt.Errorf("cannot start the drill: client %d: %w", i, err)
+			return fmt.Errorf("client %d: %w", i, err)
 		}
 		w := &worker{dial: r.cluster.Dial, close: done, index: i, caller: caller{heap: heap, log: r.rec.Log(), timeout: r.cfg.Timeout, cachesWrites: r.cfg.WriteBack, home: home},
 			work: r.work, leases: r.cfg.Leases, rng: rand.New(rand.NewPCG(r.cfg.Seed, uint64(i)+1))}
@@ -138,97 +132,76 @@ func (r *run) prepare(ctx context.Context, steps []Step) (*history.Evidence, err
 	}
 	if r.cluster.Snapshots != nil { // before the table is read, so that its allocations count as preexisting
 		if err := r.newSnapshotWorkload(ctx); err != nil {
-			return nil, fmt.Errorf("cannot start the drill: snapshot workload: %w", err)
+			return fmt.Errorf("snapshot workload: %w", err)
 		}
 	}
 	if r.cfg.Mapped > 0 {
 		if err := r.newMappedWorkload(ctx, steps); err != nil {
-			return nil, fmt.Errorf("cannot start the drill: shared-memory workload: %w", err)
+			return fmt.Errorf("shared-memory workload: %w", err)
 		}
 	}
-	e := &history.Evidence{Shared: r.cluster.Command != nil}
+	e := r.evidence
 	var err error
 	if e.Before, err = readTable(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
-		return nil, fmt.Errorf("cannot start the drill: read the allocation table: %w", err)
+		return fmt.Errorf("read the allocation table: %w", err)
 	}
 	companies, used, err := readUsage(ctx, r.cluster.View, r.cfg.Timeout)
 	if err != nil {
-		return nil, fmt.Errorf("cannot start the drill: %w", err)
+		return err
 	}
 	e.UsedBefore = used
 	e.BlocksBefore, e.TablesBefore = storedBytes(companies)
 	if err := r.createFirstKeys(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	return e, r.startUsers(ctx)
-}
-
-// startUsers starts the workloads and the user's program.
-func (r *run) startUsers(ctx context.Context) error {
-	if err := r.startLoad(ctx); err != nil {
-		r.freeKeys(ctx)
-		return fmt.Errorf("cannot start the drill: %w", err)
-	}
-	if r.cluster.Command == nil {
-		return nil
+	if err := r.startLoad(ctx); err != nil || r.cluster.Command == nil {
+		return err
 	}
 	p, err := r.cluster.Command(ctx)
-	if err != nil {
-		r.freeKeys(ctx)
-		return fmt.Errorf("cannot start the drill: %w", err)
+	if err == nil {
+		r.command = watchCommand(p)
 	}
-	r.command = watchCommand(p)
-	return nil
+	return err
 }
 
-// freeKeys frees the first keys of a run that failed to start.
-func (r *run) freeKeys(ctx context.Context) {
+// abandon cleans up after a run that failed to start. It ignores errors, because the caller reports why the run failed.
+func (r *run) abandon(ctx context.Context) {
+	_ = r.load.remove(ctx)
+	r.mapped.close(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Timeout)
 	defer cancel()
 	for _, t := range r.work.keys.all() {
 		if t.shape != register {
-			_ = r.workers[0].heap.Free(ctx, t.block.Address) // the caller reports why the run failed to start
+			_ = r.workers[0].heap.Free(ctx, t.block.Address)
 		}
+	}
+	if r.snaps != nil {
+		_ = freeAll(ctx, r.snaps.heap, r.snaps.words)
 	}
 }
 
 func (r *run) createFirstKeys(ctx context.Context) error {
-	w := r.workers[0]
-	for i := range r.work.keys.slots {
-		for {
-			t, err := w.newTarget(ctx, r.work.keys.slots[i].shape)
-			if err != nil {
-				return fmt.Errorf("cannot start the drill: %w", err)
-			}
-			if t != nil {
-				r.work.keys.put(i, t)
-				break
-			}
+	w, keys := r.workers[0], r.work.keys
+	for i := range keys.slots {
+		for keys.slots[i].t == nil {
+			keys.put(i, w.newTarget(ctx, keys.slots[i].shape))
 			if !wait.Sleep(ctx, time.Millisecond) {
-				return message.Errorf(message.Unavailable, "cannot start the drill: no allocation succeeded within %v; run `companies` to check the cluster", r.cfg.HealTimeout)
+				return message.Errorf(message.Unavailable, "no allocation succeeded within %v; run `companies` to check the cluster", r.cfg.HealTimeout)
 			}
 		}
 	}
 	return nil
 }
 
-// healthyPolls returns how many consecutive polls must find the cluster healthy. It also looks healthy between two owner changes.
-func (r *run) healthyPolls() int {
-	if r.player.ownersChange {
-		return 20
-	}
-	return 1
-}
-
 // injectFaults plays the script while the clients run, then heals the cluster and stops the clients.
-func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) {
+func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	play, enough := context.WithCancel(ctx) // faults without clients prove nothing
 	defer enough()
 	for _, w := range r.workers {
 		wg.Go(func() {
-			if w.run(ctx, stop, time.Second/time.Duration(r.cfg.Rate)) {
+			if w.run(ctx, stop, time.Second/time.Duration(r.cfg.Rate)); w.full {
 				enough()
 			}
 		})
@@ -246,45 +219,43 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	if r.load != nil {
 		wg.Go(func() { r.load.run(ctx, stop) })
 	}
-	limit := r.cfg.Length + 2*faultMargin // commands take time too, which must not lengthen the run
-	if r.cfg.Script != nil {
-		limit = 0
-	}
 	if r.cfg.Script == nil {
 		r.player.times = r.cfg.timetable(r.player.now())
 	}
-	r.player.play(play, steps, limit)
+	r.player.play(play, steps, r.cfg.Length+2*faultMargin) // commands take time too, which must not lengthen the run
 	if play.Err() != nil && ctx.Err() == nil {
-		say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
+		r.say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
 	}
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout+commandTimeout)
 	defer cancel()
-	if r.command != nil {
-		r.command.faultsOver()
-	}
-	say("healing")
+	early := r.command != nil && closed(r.command.process.Done())
+	r.say("healing")
 	r.player.healAll(heal)
 	r.rec.Heal()
-	say("waiting for the cluster to recover")
+	r.say("waiting for the cluster to recover")
 	whole, cancelWhole := context.WithTimeout(heal, r.cfg.HealTimeout)
 	defer cancelWhole()
-	if err := awaitHealthy(whole, r.cluster.View, r.healthyPolls()); err != nil {
-		r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.HealTimeout, err)})
+	polls := 1
+	if r.player.ownersChange {
+		polls = 20 // the cluster also looks healthy between two changes of owners
+	}
+	if err := awaitHealthy(whole, r.cluster.View, polls); err != nil {
+		r.report(history.Stuck, "the cluster was still unhealthy %v after healing: %v", r.cfg.HealTimeout, err)
 	}
 	if r.load != nil {
 		close(r.load.healed)
 	}
 	if play.Err() == nil {
-		if missing := awaitRecovery(ctx, r.rec, r.cfg.RecoveryTimeout); missing != "" {
-			r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after healing", missing, r.cfg.RecoveryTimeout)})
+		if err := retryFor(ctx, r.cfg.RecoveryTimeout, r.rec.Recovered); err != nil {
+			r.report(history.Stuck, "%v within %v after healing", err, r.cfg.RecoveryTimeout)
 		}
 	}
 	close(stop)
 	if r.command != nil {
-		say("waiting for the command")
+		r.say("waiting for the command")
 		var failed []history.Finding
-		r.commandResult, failed = r.command.finish(ctx, r.cfg.RecoveryTimeout)
-		r.found = append(r.found, failed...)
+		r.commandResult, failed = r.command.finish(ctx, r.cfg.RecoveryTimeout, early)
+		r.add(failed...)
 	}
 	wg.Wait()
 }
@@ -301,37 +272,18 @@ func (r *run) diskLosses() (all []time.Time) {
 }
 
 // finishLoad checks the workloads, and the progress that the probes saw.
-func (r *run) finishLoad(ctx context.Context, say func(string)) {
+func (r *run) finishLoad(ctx context.Context) {
 	if r.load == nil {
 		return
 	}
-	say("checking the workloads")
+	r.say("checking the workloads")
 	if r.snaps != nil {
 		r.snaps.readWorkloads(ctx)
 	}
-	r.found = append(r.found, r.load.finish(ctx)...)
+	r.add(r.load.finish(ctx)...)
 	if r.load.probes != nil {
 		var stalled []history.Finding
 		r.progress, stalled = r.cfg.checkProgress(r.load.stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed())))
-		r.found = append(r.found, stalled...)
+		r.add(stalled...)
 	}
-}
-
-// runFinalCheck reads everything once more and frees it.
-func (r *run) runFinalCheck(ctx context.Context, evidence *history.Evidence, say func(string)) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
-	defer cancel()
-	say("reading all data through every node")
-	e := &finalCheck{cluster: r.cluster, cfg: r.cfg, rec: r.rec, load: r.load, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}
-	for _, w := range r.workers {
-		e.targets = append(e.targets, w.private...)
-		if !evidence.Shared { // the user's program may have been given the same address and size since
-			e.maybeFreed = append(e.maybeFreed, w.maybeFreed...)
-		}
-	}
-	if r.mapped != nil {
-		r.mapped.end(ctx, e)
-	}
-	e.run(ctx)
-	r.found = append(r.found, e.found...)
 }

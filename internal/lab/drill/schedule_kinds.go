@@ -6,40 +6,42 @@ import (
 	"dmalloc/internal/core/faults"
 )
 
+// timed adds a fault that expires, and takes out the given number of nodes until then.
+func (g *planner) timed(c Command, out int) {
+	g.event(g.at, c)
+	g.markOngoing(c.For, out, false)
+}
+
+// outage takes a victim out with one command, and brings it back with another after hold.
+func (g *planner) outage(v NodeRef, start, end Command, hold time.Duration, exclusive bool) {
+	start.Nodes, end.Nodes = []NodeRef{v}, []NodeRef{sameVictim(v)}
+	g.event(g.at, start)
+	g.event(g.at+hold, end)
+	g.markOngoing(hold, 1, exclusive)
+}
+
 // There is one method per kind of fault. Each adds the fault's commands and records when it ends.
 
 func (g *planner) kill(hold time.Duration) {
-	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
-	g.markOngoing(hold, 1, false)
+	g.outage(g.victim(), Command{Verb: "kill"}, Command{Verb: "revive"}, hold, false)
 }
 
 func (g *planner) wipe(hold time.Duration) {
-	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}, Wipe: true})
-	g.markOngoing(hold, 1, true)
+	g.outage(g.victim(), Command{Verb: "kill"}, Command{Verb: "revive", Wipe: true}, hold, true)
 }
 
 func (g *planner) corrupt(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
+	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, hold, true)
 	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Nodes: []NodeRef{sameVictim(v)}})
-	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
-	g.markOngoing(hold, 1, true)
 }
 
 func (g *planner) pause(hold time.Duration) {
-	v := g.victim()
-	g.event(g.at, Command{Verb: "pause", Nodes: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "resume", Nodes: []NodeRef{sameVictim(v)}})
-	g.markOngoing(hold, 1, false)
+	g.outage(g.victim(), Command{Verb: "pause"}, Command{Verb: "resume"}, hold, false)
 }
 
 func (g *planner) partition(hold time.Duration) {
-	g.event(g.at, Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, For: hold})
-	g.markOngoing(hold, 1, false)
+	g.timed(Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, For: hold}, 1)
 }
 
 func (g *planner) oneWay(hold time.Duration) {
@@ -48,35 +50,28 @@ func (g *planner) oneWay(hold time.Duration) {
 	if g.rng.IntN(2) == 0 {
 		c.Groups, c.Rest = c.Groups[:1], true
 	}
-	g.event(g.at, c)
-	g.markOngoing(hold, 1, false)
+	g.timed(c, 1)
 }
 
 func (g *planner) slow(hold time.Duration) {
 	late := g.between(5*time.Millisecond, 200*time.Millisecond)
-	g.event(g.at, Command{Verb: "slow", Nodes: g.link(), Amount: late, For: hold})
-	g.markOngoing(hold, 0, false)
+	g.timed(Command{Verb: "slow", Nodes: g.link(), Amount: late, For: hold}, 0)
 }
 
 func (g *planner) drop(hold time.Duration) {
-	g.event(g.at, Command{Verb: "drop", Nodes: g.link(), Lose: 5 + g.rng.IntN(46), For: hold})
-	g.markOngoing(hold, 0, false)
+	g.timed(Command{Verb: "drop", Nodes: g.link(), Lose: 5 + g.rng.IntN(46), For: hold}, 0)
 }
 
 // diskFull ends with a revive, because a node may stop when its disk is full.
 func (g *planner) diskFull(hold time.Duration) {
-	v := g.victim()
 	spare := g.pace.margin
 	full := max(hold-spare, g.pace.scaleHold(minHold)/2).Truncate(time.Millisecond)
-	g.event(g.at, Command{Verb: "disk full", Nodes: []NodeRef{v}, For: full})
-	g.event(g.at+full+spare, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
-	g.markOngoing(full+spare, 1, false)
+	g.outage(g.victim(), Command{Verb: "disk full", For: full}, Command{Verb: "revive"}, full+spare, false)
 }
 
 func (g *planner) diskSlow(hold time.Duration) {
 	late := g.between(20*time.Millisecond, 300*time.Millisecond)
-	g.event(g.at, Command{Verb: "disk slow", Nodes: []NodeRef{g.victim()}, Amount: late, For: hold})
-	g.markOngoing(hold, 0, false)
+	g.timed(Command{Verb: "disk slow", Nodes: []NodeRef{g.victim()}, Amount: late, For: hold}, 0)
 }
 
 func (g *planner) clock(hold time.Duration) {
@@ -84,8 +79,7 @@ func (g *planner) clock(hold time.Duration) {
 	if g.rng.IntN(2) == 0 {
 		shift = -shift
 	}
-	g.event(g.at, Command{Verb: "clock", Nodes: []NodeRef{g.victim()}, Amount: shift, For: hold})
-	g.markOngoing(hold, 0, false)
+	g.timed(Command{Verb: "clock", Nodes: []NodeRef{g.victim()}, Amount: shift, For: hold}, 0)
 }
 
 func (g *planner) lie(hold time.Duration) {
@@ -96,23 +90,16 @@ func (g *planner) lie(hold time.Duration) {
 
 // majority kills only one node more than a minority, so that the first revived node has a peer to catch up from.
 func (g *planner) majority(hold time.Duration) {
-	var all []NodeRef
 	for range g.Minority() + 1 {
 		v := g.victim()
-		all = append(all, v)
 		g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
+		g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
 	}
-	for i := range all {
-		g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(all[i])}})
-	}
-	g.markOngoing(hold, len(all), true)
+	g.markOngoing(hold, g.Minority()+1, true)
 }
 
 func (g *planner) power(hold time.Duration) {
-	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}, Power: true})
-	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
-	g.markOngoing(hold, 1, false)
+	g.outage(g.victim(), Command{Verb: "kill", Power: true}, Command{Verb: "revive"}, hold, false)
 }
 
 // One in blackoutOneIn power failures hits all nodes. Only those reveal a missing sync, because after any other the remaining
@@ -132,8 +119,7 @@ func (g *planner) blackout(hold time.Duration) {
 
 // dropReplies lets some replies through, so that a client that retries eventually gets one.
 func (g *planner) dropReplies(hold time.Duration) {
-	g.event(g.at, Command{Verb: "drop replies", Nodes: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold})
-	g.markOngoing(hold, 0, false)
+	g.timed(Command{Verb: "drop replies", Nodes: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold}, 0)
 }
 
 const (
@@ -147,8 +133,7 @@ func (g *planner) oneWayLong(hold time.Duration) {
 		long := min(maxLongCut, g.Length/longCutShare, g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
 		hold, g.longCut = max(hold, long), g.at+longCutShare*maxLongCut
 	}
-	g.event(g.at, Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, Inward: g.rng.IntN(4) > 0, OneWay: true, For: hold})
-	g.markOngoing(hold, 1, false)
+	g.timed(Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, Inward: g.rng.IntN(4) > 0, OneWay: true, For: hold}, 1)
 }
 
 // Other nodes take over the locks of a failed machine after lockTakeover.
@@ -167,7 +152,5 @@ func (g *planner) machine(hold time.Duration) {
 		return
 	}
 	v, verbs := g.victim(), [][2]string{{"kill", "revive"}, {"pause", "resume"}}[g.rng.IntN(2)]
-	g.event(g.at, Command{Verb: verbs[0], Nodes: []NodeRef{v}, Machine: true})
-	g.event(g.at+hold, Command{Verb: verbs[1], Nodes: []NodeRef{sameVictim(v)}})
-	g.markOngoing(hold, 1, false)
+	g.outage(v, Command{Verb: verbs[0], Machine: true}, Command{Verb: verbs[1]}, hold, false)
 }

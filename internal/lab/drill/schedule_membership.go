@@ -86,7 +86,5 @@ const (
 func (g *planner) replace(time.Duration) {
 	v := g.victim()
 	hold := min(g.ReplaceAfter+g.between(minReplaceTime, maxReplaceTime), g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
-	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
-	g.markOngoing(hold, 1, true)
+	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, hold, true)
 }

@@ -51,20 +51,12 @@ func ParseScript(text string) ([]Step, error) {
 		if len(steps) == maxSteps {
 			return nil, message.Errorf(message.InvalidArgument, "the script is too long: the limit is %d commands", maxSteps)
 		}
-		d, isSleep, err := parseSleep(line)
-		switch {
-		case err == nil && isSleep:
-			pause += d
-			continue
-		case err == nil:
-			var c Command
-			if c, err = ParseCommand(line); err == nil {
-				steps = append(steps, Step{After: pause, Command: c})
-				pause = 0
-			}
-		}
+		step, err := parseLine(line)
 		if err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "line %d of the script: %v", i+1, err)
+		}
+		if pause += step.After; step.Command.Verb != "" {
+			steps, pause = append(steps, Step{pause, step.Command}), 0
 		}
 	}
 	if pause > 0 {
@@ -73,18 +65,20 @@ func ParseScript(text string) ([]Step, error) {
 	return steps, nil
 }
 
-func parseSleep(line string) (d time.Duration, is bool, err error) {
+// parseLine parses a sleep or a command.
+func parseLine(line string) (Step, error) {
 	words := strings.Fields(line)
 	if words[0] != "sleep" {
-		return 0, false, nil
+		c, err := ParseCommand(line)
+		return Step{Command: c}, err
 	}
 	if len(words) == 2 {
 		s, err := strconv.ParseFloat(words[1], 64)
 		if err == nil && s >= 0 && s <= maxSleep.Seconds() {
-			return time.Duration(math.Round(s*1000)) * time.Millisecond, true, nil
+			return Step{After: time.Duration(math.Round(s*1000)) * time.Millisecond}, nil
 		}
 	}
-	return 0, true, message.Errorf(message.InvalidArgument, "invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), maxSleep.Seconds())
+	return Step{}, message.Errorf(message.InvalidArgument, "invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), maxSleep.Seconds())
 }
 
 // scriptDuration returns how long a script takes if its commands take no time.

@@ -13,18 +13,20 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/workload"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// SnapshotStore is the snapshot service of a cluster.
-type SnapshotStore interface {
+// snapshotAPI is the snapshot service of a cluster, whose snapshots are read through an R.
+type snapshotAPI[R any] interface {
 	Snap(ctx context.Context, note string) (client.CreatedSnapshot, error)
-	Snapshots(ctx context.Context) ([]message.Snapshot, error)
-	Past(ctx context.Context, id string) (SnapshotReader, error)
+	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
+	Past(ctx context.Context, id string) (R, error)
 	Restore(ctx context.Context, id string) (client.Restored, error)
 	DropSnapshot(ctx context.Context, id string) error
 }
+
+// SnapshotStore is the snapshot service that a drill uses.
+type SnapshotStore = snapshotAPI[SnapshotReader]
 
 // SnapshotReader reads the heap as of a snapshot.
 type SnapshotReader interface {
@@ -33,33 +35,15 @@ type SnapshotReader interface {
 }
 
 // SnapshotClient is a client's snapshot API. client.Heap implements it.
-type SnapshotClient interface {
-	Snap(ctx context.Context, note string) (client.CreatedSnapshot, error)
-	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
-	Past(ctx context.Context, id string) (*client.Past, error)
-	Restore(ctx context.Context, id string) (client.Restored, error)
-	DropSnapshot(ctx context.Context, id string) error
-}
+type SnapshotClient = snapshotAPI[*client.Past]
 
 // SnapshotStoreOf adapts a client's snapshot API to SnapshotStore.
 func SnapshotStoreOf(h SnapshotClient) SnapshotStore { return heapSnapshots{h} }
 
 type heapSnapshots struct{ SnapshotClient }
 
-func (a heapSnapshots) Snapshots(ctx context.Context) (all []message.Snapshot, err error) {
-	kept, err := a.KeptSnapshots(ctx)
-	for _, k := range kept {
-		all = append(all, k.Snapshot)
-	}
-	return all, err
-}
-
 func (a heapSnapshots) Past(ctx context.Context, id string) (SnapshotReader, error) {
-	p, err := a.SnapshotClient.Past(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	return p, nil
+	return a.SnapshotClient.Past(ctx, id)
 }
 
 // Snapshots is the result of the snapshot workload.
@@ -98,6 +82,7 @@ const (
 // snapshotWorkload takes snapshots during the faults. Meanwhile it increments counters (words) in several companies in a fixed
 // order, each only after the previous increment was acknowledged (DRILL41).
 type snapshotWorkload struct {
+	findings
 	store SnapshotStore
 	heap  Heap
 	cfg   Config
@@ -105,14 +90,10 @@ type snapshotWorkload struct {
 	words []message.Addr
 	load  *load // its data is checked in each snapshot too; may be nil
 
-	keepHeap bool // restore no snapshot: the heap holds the data of the user's program
-
 	requested, acked atomic.Uint64 // upper and lower bound on the first counter
 	taken            []ackedSnapshot
 	diskLosses       []time.Time // when nodes lost their files
 	result           Snapshots
-	counterFindings  []history.Finding // owned by the goroutine that runs count
-	found            []history.Finding // all other findings
 }
 
 // ackedSnapshot is an acknowledged snapshot, with the bounds on its first counter.
@@ -125,11 +106,10 @@ type ackedSnapshot struct {
 
 // newSnapshotWorkload allocates the counters. It runs before the clients start.
 func (r *run) newSnapshotWorkload(ctx context.Context) error {
-	heap, done, err := r.cluster.Dial(ctx, message.NoNode)
+	heap, err := r.dial(ctx, message.NoNode)
 	if err != nil {
 		return err
 	}
-	r.closers = append(r.closers, done)
 	s := &snapshotWorkload{store: r.cluster.Snapshots, heap: heap, cfg: r.cfg, note: fmt.Sprintf("drill %d of %s", r.cfg.Seed, time.Now().UTC().Format("2006-01-02 15:04:05.000"))}
 	r.snaps = s
 	s.words, err = allocateSpread(ctx, heap, min(maxSpreadCompanies, r.cfg.Companies))
@@ -158,36 +138,16 @@ func allocateSpread(ctx context.Context, heap Heap, companies int) (words []mess
 			break
 		}
 	}
-	_, err = freeAll(ctx, heap, others)
-	return words, err
+	return words, freeAll(ctx, heap, others)
 }
 
-// freeAll frees allocations, and returns those that are left after an error.
-func freeAll(ctx context.Context, heap Heap, all []message.Addr) (left []message.Addr, err error) {
-	for len(all) > 0 {
-		if err := heap.Free(ctx, all[0]); err != nil && message.CodeOf(err) != message.AlreadyFree {
-			return all, err
+func freeAll(ctx context.Context, heap Heap, all []message.Addr) error {
+	for _, a := range all {
+		if err := heap.Free(ctx, a); err != nil && message.CodeOf(err) != message.AlreadyFree {
+			return err
 		}
-		all = all[1:]
 	}
-	return nil, nil
-}
-
-// free frees the counters.
-func (s *snapshotWorkload) free(ctx context.Context) error {
-	left, err := freeAll(ctx, s.heap, s.words)
-	s.words = left
-	return err
-}
-
-// abandon cleans up after a run that failed to start.
-func (s *snapshotWorkload) abandon(ctx context.Context) {
-	if s == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
-	defer cancel()
-	_ = s.free(ctx) // the caller reports why the run failed to start
+	return nil
 }
 
 // count increments the counters in order until stop is closed.
@@ -214,10 +174,10 @@ func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, 
 		case err == nil && (now == n || now == n+1):
 			return true
 		case err == nil:
-			s.counterFindings = append(s.counterFindings, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is %d, but its only writer had reached %d", a, now, n)})
+			s.report(history.Lost, "the counter at %s is %d, but its only writer had reached %d", a, now, n)
 			return false
 		case message.CodeOf(err) == message.NotAllocated:
-			s.counterFindings = append(s.counterFindings, history.Finding{Check: history.Lost, Text: fmt.Sprintf("the counter at %s is missing, although no client freed it: %v", a, err)})
+			s.report(history.Lost, "the counter at %s is missing, although no client freed it: %v", a, err)
 			return false
 		}
 		if !sleepUnlessStopped(ctx, stop, pollInterval) {
@@ -240,15 +200,8 @@ func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RecoveryTimeout)
 	defer cancel()
-	for {
-		err := s.snap(ctx)
-		if err == nil {
-			return
-		}
-		if !wait.Sleep(ctx, pollInterval) {
-			s.report(history.Stuck, "cannot take a snapshot after healing: %v", err)
-			return
-		}
+	if err := retry(ctx, func() error { return s.snap(ctx) }); err != nil {
+		s.report(history.Stuck, "cannot take a snapshot after healing: %v", err)
 	}
 }
 
@@ -274,10 +227,6 @@ func (s *snapshotWorkload) snap(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-func (s *snapshotWorkload) report(check, format string, args ...any) {
-	s.found = append(s.found, history.Finding{Check: check, Text: fmt.Sprintf(format, args...)})
 }
 
 // wordsOf reads the counters with read, from the heap or from a snapshot.

@@ -77,7 +77,12 @@ func (f *fakeSnapshots) Snap(_ context.Context, note string) (client.CreatedSnap
 	return client.CreatedSnapshot{Snapshot: x}, nil
 }
 
-func (f *fakeSnapshots) Snapshots(context.Context) ([]message.Snapshot, error) { return f.list, nil }
+func (f *fakeSnapshots) KeptSnapshots(context.Context) (all []client.KeptSnapshot, err error) {
+	for _, x := range f.list {
+		all = append(all, client.KeptSnapshot{Snapshot: x})
+	}
+	return all, nil
+}
 
 func (f *fakeSnapshots) Past(_ context.Context, id string) (SnapshotReader, error) {
 	if f.bug == "gone" {

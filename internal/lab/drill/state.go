@@ -92,9 +92,6 @@ func (s *State) outOf(c Command) []message.NodeID {
 	case "kill all":
 		return slices.Clone(s.nodes)
 	case "partition":
-		if len(c.Groups) == 0 {
-			return nil
-		}
 		largest := 0
 		for i, g := range c.Groups {
 			if len(g) > len(c.Groups[largest]) || c.OneWay && i > 0 && len(g) == len(c.Groups[largest]) {

@@ -177,13 +177,10 @@ func (r *keyPool) done(i int, t *target, readOnly, unknown bool) {
 func (r *keyPool) oldest() *target {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.retired) <= maxRetired {
+	if len(r.retired) <= maxRetired || r.retired[0].open > 0 {
 		return nil
 	}
 	t := r.retired[0]
-	if t.open > 0 {
-		return nil
-	}
 	r.retired = r.retired[1:]
 	return t
 }

@@ -51,7 +51,6 @@ type userCommand struct {
 	process UserProcess
 	began   time.Time
 	ended   chan time.Time // receives one value
-	early   bool
 }
 
 func watchCommand(p UserProcess) *userCommand {
@@ -63,16 +62,14 @@ func watchCommand(p UserProcess) *userCommand {
 	return c
 }
 
-// faultsOver notes whether the program saw all the faults.
-func (c *userCommand) faultsOver() { c.early = len(c.ended) > 0 }
-
-// finish waits for the program to exit, then sends it SIGTERM, then kills it.
-func (c *userCommand) finish(ctx context.Context, patience time.Duration) (*CommandResult, []history.Finding) {
-	out := &CommandResult{Early: c.early}
-	if !c.endsWithin(ctx, patience) {
+// finish waits for the program to exit, then sends it SIGTERM, then kills it. early says that it ended before the faults did.
+func (c *userCommand) finish(ctx context.Context, patience time.Duration, early bool) (*CommandResult, []history.Finding) {
+	out := &CommandResult{Early: early}
+	sleepUnlessStopped(ctx, c.process.Done(), patience)
+	if !closed(c.process.Done()) {
 		out.Terminated = true
 		c.process.Terminate()
-		c.endsWithin(context.WithoutCancel(ctx), terminateGrace)
+		sleepUnlessStopped(context.WithoutCancel(ctx), c.process.Done(), terminateGrace)
 	}
 	status, err := c.process.Kill()
 	out.RanMS, out.Status = (<-c.ended).Sub(c.began).Milliseconds(), status.ExitStatus()
@@ -88,18 +85,4 @@ func (c *userCommand) finish(ctx context.Context, patience time.Duration) (*Comm
 		return out, []history.Finding{{Check: history.CommandFailed, Text: out.String() + "; only exit status 0 passes, so make it exit with 0 on SIGTERM, or give it more time with --for"}}
 	}
 	return out, []history.Finding{{Check: history.CommandFailed, Text: out.String()}}
-}
-
-func (c *userCommand) endsWithin(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-c.process.Done():
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	select {
-	case <-c.process.Done():
-		return true
-	default:
-		return false
-	}
 }

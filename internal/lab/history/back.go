@@ -3,7 +3,7 @@ package history
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/fnv"
+	"hash/crc32"
 	"slices"
 
 	"github.com/anishathalye/porcupine"
@@ -27,9 +27,6 @@ type kept struct {
 	pending bool
 }
 
-// only returns the state in which the log certainly has v.
-func only(v uint64) kept { return kept{base: []uint64{v}} }
-
 // visible returns the values that a read can return.
 func (k kept) visible() []uint64 {
 	if k.pending {
@@ -43,7 +40,7 @@ func (k kept) sees(v uint64) (kept, bool) {
 	if k.pending {
 		return k, k.last == v
 	}
-	return only(v), slices.Contains(k.base, v)
+	return kept{base: []uint64{v}}, slices.Contains(k.base, v)
 }
 
 func (k kept) absorb(v uint64) kept { return kept{k.lose().base, v, true} }
@@ -56,10 +53,6 @@ func (k kept) lose() kept {
 		return kept{base: k.base}
 	}
 	return kept{base: slices.Insert(slices.Clone(k.base), i, k.last)}
-}
-
-func (k kept) equal(o kept) bool {
-	return k.pending == o.pending && (!k.pending || k.last == o.last) && slices.Equal(k.base, o.base)
 }
 
 // backState is the state of a cell whose latest writes may exist only at one holder. A cell that spans two pages has two independent
@@ -76,52 +69,36 @@ func (s backState) each(f func(kept) kept) backState {
 	return backState{[2]kept{f(s.parts[0]), f(s.parts[1])}, s.holder}
 }
 
-func always(v uint64) backState {
-	return backState{parts: [2]kept{only(v), only(v)}}
+// logged returns the state in which the log has one of the given values, and nothing is pending.
+func logged(values ...uint64) backState {
+	return backState{parts: [2]kept{{base: values}, {base: values}}}
 }
 
 // backModel specifies a cell under write-back (HISTORY13). Without losses it is equivalent to cellModel.
 func backModel() porcupine.Model {
-	return porcupine.Model{
-		Init: func() any { return always(0) },
-		Step: func(state, input, _ any) (bool, any) {
-			next, ok := backStep(state.(backState), input.(Op))
-			return ok, next
-		},
-		Equal: func(a, b any) bool {
-			x, y := a.(backState), b.(backState)
-			return x.parts[0].equal(y.parts[0]) && x.parts[1].equal(y.parts[1]) && (!x.pending() || x.holder == y.holder)
-		},
-		Hash: func(state any) uint64 {
-			h := fnv.New64a()
-			for _, k := range state.(backState).parts {
-				for _, v := range slices.Concat(k.visible(), k.base) {
-					var b [8]byte
-					binary.LittleEndian.PutUint64(b[:], v)
-					_, _ = h.Write(b[:])
-				}
-			}
-			return h.Sum64()
-		},
-		DescribeOperation: describe,
-		DescribeState:     func(state any) string { return state.(backState).String() },
+	m := newModel(logged(0), backStep, backState.String)
+	m.Equal = func(a, b any) bool { return a.(backState).key() == b.(backState).key() }
+	m.Hash = func(state any) uint64 { return uint64(crc32.ChecksumIEEE([]byte(state.(backState).key()))) }
+	return m
+}
+
+// key returns a canonical encoding of the state.
+func (s backState) key() string {
+	var b []byte
+	for _, k := range s.parts {
+		b = binary.AppendUvarint(b, uint64(len(k.base)))
+		b, _ = binary.Append(b, binary.LittleEndian, k.base) // fails only for types without a fixed size
 	}
+	if s.pending() {
+		b, _ = binary.Append(b, binary.LittleEndian, []uint64{uint64(s.holder), s.parts[0].last, s.parts[1].last})
+	}
+	return string(b)
 }
 
 func (s backState) String() string {
-	text := func(k kept) string {
-		words := ""
-		for i, v := range k.visible() {
-			if i > 0 {
-				words += " or "
-			}
-			words += FormatValue(v)
-		}
-		return words
-	}
-	words := text(s.parts[0])
-	if !s.parts[0].equal(s.parts[1]) {
-		words += " | " + text(s.parts[1])
+	words := Join(s.parts[0].visible(), " or ", FormatValue)
+	if second := Join(s.parts[1].visible(), " or ", FormatValue); second != words {
+		words += " | " + second
 	}
 	if s.pending() {
 		words += fmt.Sprintf(", cached by node %s", s.holder)
@@ -161,7 +138,7 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 			s.holder = o.Holder
 			return s.each(func(k kept) kept { return k.absorb(o.Arg) }), true
 		}
-		return always(o.Arg), true
+		return logged(o.Arg), true
 	}
 	return s.count(o)
 }
@@ -188,10 +165,9 @@ func (s backState) count(o Op) (next backState, ok bool) {
 		for i, v := range now {
 			sums[i] = v + o.Arg
 		}
-		k := kept{base: sums}
-		return backState{parts: [2]kept{k, k}}, true
+		return logged(sums...), true
 	case o.Do == Add:
-		return always(o.Got + o.Arg), slices.Contains(now, o.Got)
+		return logged(o.Got + o.Arg), slices.Contains(now, o.Got)
 	case o.Do == Swap && o.Unknown:
 		i := slices.Index(now, o.Old)
 		if i < 0 {
@@ -200,12 +176,11 @@ func (s backState) count(o Op) (next backState, ok bool) {
 		values := slices.Clone(now)
 		values[i] = o.Arg
 		slices.Sort(values)
-		k := kept{base: values}
-		return backState{parts: [2]kept{k, k}}, true
+		return logged(values...), true
 	case o.Do == Swap && o.Swapped:
-		return always(o.Arg), slices.Contains(now, o.Old)
+		return logged(o.Arg), slices.Contains(now, o.Old)
 	case o.Do == Swap:
-		return always(o.Got), o.Got != o.Old && slices.Contains(now, o.Got)
+		return logged(o.Got), o.Got != o.Old && slices.Contains(now, o.Got)
 	}
 	return s, false
 }

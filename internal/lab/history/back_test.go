@@ -87,9 +87,9 @@ func TestLossesInHistories(t *testing.T) {
 	}
 }
 
-// searched returns the verdict of searchLosses, and fails if there is none.
+// searched returns the verdict of checkLosses, and fails if there is none.
 func searched(t interface{ Fatal(...any) }, ops []Op) bool {
-	said, why := searchLosses(ops, time.Now().Add(time.Minute))
+	said, why := new(orderSearch).checkLosses(ops)
 	if said == porcupine.Unknown {
 		t.Fatal("not judged: ", why)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -93,20 +92,18 @@ func Check(e Evidence, limit time.Duration) []Finding {
 		ops := parts[k]
 		plain := plainly(k, ops)
 		verdict, shown, why := judge(k.Space, ops, deadline)
-		switch verdict {
-		case porcupine.Unknown:
-			found = append(found, orUndecided(plain, k, ops, why)...)
-		case porcupine.Illegal:
+		switch {
+		case verdict == porcupine.Illegal:
 			f := Finding{Check: NotLinear, Key: k.String(), space: k.Space, Text: fmt.Sprintf("these %d calls are not linearizable: no order explains their results", len(ops))}
 			if plain != nil {
 				f.Check, f.Text = plain.Check, plain.Text
 			}
 			f.Ops = shown
 			illegal = append(illegal, f)
-		case porcupine.Ok:
-			if plain != nil { // the two checkers disagree, so one of them has a bug
-				found = append(found, *plain)
-			}
+		case plain != nil: // the search gave up, or one of the two checkers has a bug
+			found = append(found, *plain)
+		case verdict == porcupine.Unknown:
+			found = append(found, undecided(k, ops, why))
 		}
 	}
 	slices.SortStableFunc(illegal, func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) })
@@ -143,7 +140,7 @@ func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult
 // judgeOne checks one history with the search that suits it.
 func judgeOne(s Space, ops []Op, limit time.Duration) (verdict porcupine.CheckResult, why string) {
 	if s == Cells && slices.ContainsFunc(ops, func(o Op) bool { return o.Back }) {
-		return searchLosses(ops, time.Now().Add(limit))
+		return (&orderSearch{deadline: time.Now().Add(limit)}).checkLosses(ops)
 	}
 	if s != Table && unknowns(ops) > 3 { // with fewer, resolving costs more than it saves
 		ops = resolve(ops)
@@ -151,16 +148,13 @@ func judgeOne(s Space, ops []Op, limit time.Duration) (verdict porcupine.CheckRe
 	return porcupine.CheckOperationsTimeout(modelOf(s, ops), operations(ops), limit), ""
 }
 
-// orUndecided returns the findings for a history whose search exceeded a limit.
-func orUndecided(plain *Finding, k Key, ops []Op, why string) []Finding {
-	if plain != nil {
-		return []Finding{*plain}
-	}
+// undecided describes a history whose search exceeded a limit.
+func undecided(k Key, ops []Op, why string) Finding {
 	text := "could not be checked in time; use fewer clients or a shorter run, or give the checker more time"
 	if why != "" {
 		text = "could not be checked: " + why + "; use fewer clients"
 	}
-	return []Finding{{Check: Undecided, Key: k.String(), Text: fmt.Sprintf("%d calls (%d with unknown outcome) %s", len(ops), unknowns(ops), text)}}
+	return Finding{Check: Undecided, Key: k.String(), Text: fmt.Sprintf("%d calls (%d with unknown outcome) %s", len(ops), unknowns(ops), text)}
 }
 
 func unknowns(ops []Op) (n int) {
@@ -181,12 +175,7 @@ func AtMost(all []Finding) []Finding {
 	for _, f := range all[maxFindings:] {
 		more[f.Check]++
 	}
-	var words []string
-	for c, n := range more {
-		words = append(words, fmt.Sprintf("%d %s", n, c))
-	}
-	slices.Sort(words)
-	last := Finding{Check: all[maxFindings].Check, Text: "further findings: " + strings.Join(words, ", ")}
+	last := Finding{Check: all[maxFindings].Check, Text: "further findings: " + FormatCounts(more)}
 	return append(slices.Clip(all[:maxFindings]), last)
 }
 

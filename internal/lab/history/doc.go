@@ -38,8 +38,8 @@
 //	    lease on the cell (LEASE18); once a call through the holder has gone through the log; or once a client of another node
 //	    has read, changed or leased the cell.
 //	HISTORY15  A history without a loss is checked as if there were no write-back.
-//	HISTORY16  The search passes through the history once, and keeps every state that is possible at that point. HISTORY4 keeps
-//	    them few. If they exceed a fixed limit, the cell is undecided, which is not a pass, and the finding names the limit.
+//	HISTORY16  The search visits each state that is possible at a point of the history at most once. HISTORY4 keeps them few.
+//	    If they exceed a fixed limit, the cell is undecided, which is not a pass, and the finding says so.
 //
 // The model does not require that a write to one cell also flushes the other dirty cells of its page. An unanswered write
 // may or may not have been absorbed.

@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -179,18 +180,19 @@ func (o Op) outcome() string {
 
 // Line is String with the client and the times.
 func (o Op) Line() string {
-	end := "never"
-	if o.Return != Forever {
-		end = seconds(o.Return)
-	}
-	line := fmt.Sprintf("client %-3d %s to %s  %s", o.Client, seconds(o.Call), end, o)
+	line := fmt.Sprintf("client %-3d %s to %s  %s", o.Client, seconds(o.Call), seconds(o.Return), o)
 	if o.Via != "" {
 		line += " (via " + o.Via + ")"
 	}
 	return line
 }
 
-func seconds(ns int64) string { return fmt.Sprintf("%.6f", time.Duration(ns).Seconds()) }
+func seconds(stamp int64) string {
+	if stamp == Forever {
+		return "never"
+	}
+	return fmt.Sprintf("%.6f", time.Duration(stamp).Seconds())
+}
 
 // valueSpare is the number of low bits that a written value leaves clear for additions.
 const valueSpare = 8
@@ -210,4 +212,23 @@ func FormatValue(v uint64) string {
 		s += fmt.Sprintf("+%d", sum)
 	}
 	return s
+}
+
+// Join formats a list for a report.
+func Join[T any](all []T, separator string, format func(T) string) string {
+	words := make([]string, len(all))
+	for i, x := range all {
+		words[i] = format(x)
+	}
+	return strings.Join(words, separator)
+}
+
+// FormatCounts formats counts by name, such as "1 kill, 2 pause".
+func FormatCounts(counts map[string]int) string {
+	var words []string
+	for name, n := range counts {
+		words = append(words, fmt.Sprintf("%d %s", n, name))
+	}
+	slices.Sort(words)
+	return strings.Join(words, ", ")
 }

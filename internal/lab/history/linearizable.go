@@ -30,11 +30,8 @@ func Linearizable(ops []Op, limit time.Duration) error {
 		case porcupine.Unknown:
 			return fmt.Errorf("the %d calls to %s could not be checked within %v; use fewer clients", len(parts[k]), k, limit)
 		case porcupine.Illegal:
-			example := ""
-			for _, o := range Shrink(k.Space, parts[k], deadline) {
-				example += "\n  " + o.Line()
-			}
-			return fmt.Errorf("the %d calls to %s are not linearizable; counterexample:%s", len(parts[k]), k, example)
+			example := Join(Shrink(k.Space, parts[k], deadline), "\n  ", Op.Line)
+			return fmt.Errorf("the %d calls to %s are not linearizable; counterexample:\n  %s", len(parts[k]), k, example)
 		}
 	}
 	return nil

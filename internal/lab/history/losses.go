@@ -1,7 +1,6 @@
 package history
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -58,16 +57,11 @@ func (e *Evidence) lose(keys []Key, parts map[Key][]Op) {
 
 // of returns the Loss operations for one key, whose calls must be sorted by Call.
 func (l *Losses) of(k Key, ops []Op) (out []Op) {
-	type loss struct {
-		node message.NodeID
-		from int64
-	}
-	known := map[loss]int{} // several windows can have the same cause
 	add := func(w Window, o Op, from, to int64) {
-		i, some := known[loss{w.Node, from}]
-		if !some {
-			known[loss{w.Node, from}] = len(out)
-			out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.Node, Call: min(from, to-1), Return: to})
+		from = min(from, to-1)
+		i := slices.IndexFunc(out, func(x Op) bool { return !x.Sure && x.Holder == w.Node && x.Call == from }) // several windows can have the same cause
+		if i < 0 {
+			out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.Node, Call: from, Return: to})
 			return
 		}
 		out[i].Return = max(out[i].Return, to)
@@ -232,30 +226,13 @@ func (e *Evidence) Absorbed() *Absorbed {
 	return a
 }
 
-// tell adds the writes of one key to the counts.
+// tell adds the writes of one key, whose calls must be sorted by Call, to the counts.
 func (a *Absorbed) tell(ops []Op) {
-	var gone []Op // losses
-	for _, o := range ops {
-		if o.Do == Loss {
-			gone = append(gone, o)
-		}
-	}
-	last := map[message.NodeID]int64{} // the last call that proves that a node has flushed
-	shown := func(n message.NodeID) int64 {
-		at, known := last[n]
-		if !known {
-			at = -1
-			for _, o := range ops {
-				if o.levels(n) {
-					at = max(at, o.Call)
-				}
-			}
-			last[n] = at
-		}
-		return at
-	}
 	lost := map[int]bool{}
-	for _, l := range gone {
+	for _, l := range ops {
+		if l.Do != Loss {
+			continue
+		}
 		for _, i := range missing(ops, l) {
 			if !lost[i] {
 				lost[i] = true
@@ -268,7 +245,7 @@ func (a *Absorbed) tell(ops []Op) {
 			continue
 		}
 		a.Writes++
-		if !lost[i] && o.Return < shown(o.Holder) {
+		if !lost[i] && slices.ContainsFunc(ops[i:], func(later Op) bool { return o.Return < later.Call && later.levels(o.Holder) }) {
 			a.Synced++
 		}
 	}
@@ -310,7 +287,7 @@ func written(ops []Op, v uint64) (at int64, known bool) {
 func (a *Absorbed) String() string {
 	total := 0
 	var words []string
-	for _, n := range slices.SortedFunc(maps.Keys(a.Lost), func(a, b message.NodeID) int { return cmp.Compare(a, b) }) {
+	for _, n := range slices.Sorted(maps.Keys(a.Lost)) {
 		total += a.Lost[n]
 		words = append(words, fmt.Sprintf("node %s: %d", n, a.Lost[n]))
 	}

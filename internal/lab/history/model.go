@@ -3,27 +3,29 @@ package history
 import (
 	"cmp"
 	"fmt"
-	"hash/fnv"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/anishathalye/porcupine"
 
 	"dmalloc/message"
 )
 
-// cellModel specifies a register or a byte range that is read and written as a whole. Its initial value is 0.
-func cellModel() porcupine.Model {
+// newModel converts a sequential specification for porcupine.
+func newModel[S any](initial S, step func(S, Op) (S, bool), format func(S) string) porcupine.Model {
 	return porcupine.Model{
-		Init: func() any { return uint64(0) },
+		Init: func() any { return initial },
 		Step: func(state, input, _ any) (bool, any) {
-			next, ok := cellStep(state.(uint64), input.(Op))
+			next, ok := step(state.(S), input.(Op))
 			return ok, next
 		},
-		DescribeOperation: describe,
-		DescribeState:     func(state any) string { return FormatValue(state.(uint64)) },
+		DescribeOperation: func(input, _ any) string { return input.(Op).String() },
+		DescribeState:     func(state any) string { return format(state.(S)) },
 	}
 }
+
+// cellModel specifies a register or a byte range that is read and written as a whole. Its initial value is 0.
+func cellModel() porcupine.Model { return newModel(0, cellStep, FormatValue) }
 
 func cellStep(s uint64, o Op) (next uint64, ok bool) {
 	if o.Code != message.Done {
@@ -60,34 +62,20 @@ type Extent struct {
 
 func (e Extent) end() message.Addr { return e.Addr + message.Addr(e.Size) }
 
+func (e Extent) String() string { return fmt.Sprintf("%s+%d", e.Addr, e.Size) }
+
 // tableModel specifies a set of allocations that never overlap. States are immutable.
 func tableModel() porcupine.Model {
-	return porcupine.Model{
-		Init: func() any { return []Extent(nil) },
-		Step: func(state, input, _ any) (bool, any) {
-			next, ok := tableStep(state.([]Extent), input.(Op))
-			return ok, next
-		},
-		Equal: func(a, b any) bool { return slices.Equal(a.([]Extent), b.([]Extent)) },
-		Hash: func(state any) uint64 {
-			h := fnv.New64a()
-			for _, e := range state.([]Extent) {
-				fmt.Fprintf(h, "%x+%x ", uint64(e.Addr), e.Size)
-			}
-			return h.Sum64()
-		},
-		DescribeOperation: describe,
-		DescribeState: func(state any) string {
-			var words []string
-			for _, e := range state.([]Extent) {
-				words = append(words, fmt.Sprintf("%s+%d", e.Addr, e.Size))
-			}
-			return "{" + strings.Join(words, " ") + "}"
-		},
+	m := newModel(nil, tableStep, func(live []Extent) string { return "{" + Join(live, " ", Extent.String) + "}" })
+	m.Equal = func(a, b any) bool { return slices.Equal(a.([]Extent), b.([]Extent)) }
+	m.Hash = func(state any) (hash uint64) {
+		for _, e := range state.([]Extent) {
+			hash = hash*1021 + uint64(e.end())
+		}
+		return hash
 	}
+	return m
 }
-
-func describe(input, _ any) string { return input.(Op).String() }
 
 func tableStep(live []Extent, o Op) (next []Extent, ok bool) {
 	i, found := slices.BinarySearchFunc(live, o.Addr, func(e Extent, a message.Addr) int { return cmp.Compare(e.Addr, a) })
@@ -145,10 +133,7 @@ func split(ops []Op) (keys []Key, parts map[Key][]Op) {
 		}
 		parts[o.Key] = append(parts[o.Key], o)
 	}
-	for k := range parts {
-		keys = append(keys, k)
-	}
-	slices.SortFunc(keys, func(a, b Key) int {
+	keys = slices.SortedFunc(maps.Keys(parts), func(a, b Key) int {
 		return cmp.Or(cmp.Compare(a.Space, b.Space), cmp.Compare(a.ID, b.ID))
 	})
 	return keys, parts

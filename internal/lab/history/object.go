@@ -34,10 +34,12 @@ type objectState struct {
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
-	return (&orderSearch{expiring: anyExpires(ops)}).check(name, ops)
+	return new(orderSearch).check(name, ops)
 }
 
 func (s *orderSearch) check(name string, ops []Op) *Finding {
+	expiring := anyExpires(ops) // if so, an unknown content may have a deadline
+	s.apply = func(from objectState, o Op) []objectState { return from.apply(o, expiring) }
 	// Each optional call multiplies the states of the search, and few have an effect that anyone sees. So the search begins without
 	// them, and admits only those that explain a violation.
 	admitted := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Optional })
@@ -216,13 +218,7 @@ func (c content) step(o Op) (next content, ok bool) {
 	return next, ok
 }
 
-func objectLines(ops []Op) string {
-	lines := make([]string, len(ops))
-	for i, o := range ops {
-		lines[i] = objectLine(o)
-	}
-	return strings.Join(lines, "\n")
-}
+func objectLines(ops []Op) string { return Join(ops, "\n", objectLine) }
 
 // objectLine describes a call for a finding.
 func objectLine(o Op) string {
@@ -238,9 +234,5 @@ func objectLine(o Op) string {
 	case (o.Do == Read || o.Do == Add || o.Do == Save || o.Do == Restore) && !o.Blind:
 		text += " -> " + cmp.Or(o.Torn, fmt.Sprint(o.Got))
 	}
-	end := "never"
-	if o.Return != Forever {
-		end = seconds(o.Return)
-	}
-	return strings.TrimRight(fmt.Sprintf("%11s to %11s  %-42s %s", seconds(o.Call), end, text, o.Via), " ")
+	return strings.TrimRight(fmt.Sprintf("%11s to %11s  %-42s %s", seconds(o.Call), seconds(o.Return), text, o.Via), " ")
 }

@@ -3,6 +3,7 @@ package history
 import (
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -30,8 +31,10 @@ type prefixKey struct {
 // prefix that has only used more optional calls than another, or differs only in snapshots that no later call restores. Otherwise
 // each snapshot and each optional call would multiply the work for the rest of the history.
 type orderSearch struct {
-	expiring bool // an unknown content may have a deadline
-	steps    int  // of all runs
+	apply    func(objectState, Op) []objectState // the specification
+	passive  func(Op) bool                       // if such a call leaves the content unchanged, applying it at once excludes no order; may be nil
+	deadline time.Time                           // zero for none
+	steps    int                                 // of all runs
 
 	ops      []Op
 	begin    [][]int // by call: those that begin between the previous return and its own
@@ -43,7 +46,8 @@ type orderSearch struct {
 // run checks the calls that returned until end. Unless they are legal, at is the first return that no order has explained.
 func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at int64) {
 	ops = byReturn(ops)
-	*s = orderSearch{expiring: s.expiring, steps: s.steps, ops: ops, begin: make([][]int, len(ops)+1), seen: map[prefixKey][]prefix{}}
+	s.ops, s.begin, s.seen = ops, make([][]int, len(ops)+1), map[prefixKey][]prefix{}
+	s.restores, s.stack = nil, nil
 	for i, o := range ops {
 		first := sort.Search(i, func(j int) bool { return ops[j].Return >= o.Call })
 		if s.begin[first] = append(s.begin[first], i); o.Do == Restore {
@@ -56,7 +60,7 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 		if p.due == len(ops) || ops[p.due].Return > end {
 			return porcupine.Ok, end
 		}
-		if at = max(at, ops[p.due].Return); s.steps > maxSteps || visited+len(s.stack) > maxPrefixes {
+		if at = max(at, ops[p.due].Return); s.steps > maxSteps || visited+len(s.stack) > maxPrefixes || s.late() {
 			return porcupine.Unknown, at
 		}
 		s.stack = s.stack[:len(s.stack)-1]
@@ -65,14 +69,23 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	return porcupine.Illegal, at
 }
 
+func (s *orderSearch) late() bool { return !s.deadline.IsZero() && time.Now().After(s.deadline) }
+
 // extend pushes the prefixes that have one more call than p, with the most likely one on top.
 func (s *orderSearch) extend(p prefix) {
+	unchanged := func(next objectState) bool { return next.now == p.now }
+	for i, n := range p.open {
+		if s.passive != nil && s.passive(s.ops[n]) && slices.ContainsFunc(s.apply(p.objectState, s.ops[n]), unchanged) {
+			s.push(prefix{p.objectState, p.due, slices.Concat(p.open[:i], p.open[i+1:])})
+			return
+		}
+	}
 	for i, n := range slices.Backward(p.open) {
 		if i > 0 && s.ops[n] == s.ops[p.open[i-1]] {
 			continue
 		}
 		s.steps++
-		for _, state := range p.apply(s.ops[n], s.expiring) {
+		for _, state := range s.apply(p.objectState, s.ops[n]) {
 			if len(s.restores) == 0 {
 				state.saved = nil // each snapshot would copy it
 			}

@@ -71,14 +71,9 @@ func liveAfter(ops []Op) (live []Op, sure bool) {
 		clear  bool  // every other malloc at this address returned before last was called
 	}
 	places := map[message.Addr]*place{}
-	at := func(a message.Addr) *place {
-		if places[a] == nil {
-			places[a] = &place{latest: -1}
-		}
-		return places[a]
-	}
 	for _, o := range ops { // by call
-		p := at(o.Addr)
+		p := cmp.Or(places[o.Addr], &place{latest: -1})
+		places[o.Addr] = p
 		switch {
 		case o.Do == Malloc:
 			p.clear = p.latest < o.Call
@@ -97,7 +92,7 @@ func liveAfter(ops []Op) (live []Op, sure bool) {
 			return nil, false // no order is legal; leave it to the checker to report that
 		}
 	}
-	slices.SortFunc(live, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
+	sortByCall(live)
 	return live, true
 }
 

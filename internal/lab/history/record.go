@@ -90,7 +90,6 @@ type Log struct {
 
 	grants   []Grant
 	Released int // leases that the client gave back
-	Synced   int // its syncs that succeeded
 }
 
 // try is the part of a call that matters for availability.
@@ -162,7 +161,10 @@ func (l *Log) End(o Op, err error) Outcome {
 	}
 	switch out {
 	case Answered:
-		o.Return, o.Code = end, AnswerCode(o.Do, err)
+		o.Return, o.Code = end, message.CodeOf(err)
+		if o.Code == message.NotWritten && o.Do == Read {
+			o.Code = message.Done // a register that was never written reads as 0
+		}
 		l.ops = append(l.ops, o)
 	case Refused:
 		l.refused++
@@ -189,15 +191,6 @@ func (l *Log) unknown(o Op) {
 		o.Client = int(l.r.clients.Add(1)) - 1 // a client with a pending call makes no others (HISTORY2)
 		l.ops = append(l.ops, o)
 	}
-}
-
-// AnswerCode returns the code to record for an answered call. A register that was never written reads as 0.
-func AnswerCode(do Action, err error) message.Code {
-	c := message.CodeOf(err)
-	if c == message.NotWritten && do == Read {
-		return message.Done
-	}
-	return c
 }
 
 // Classify determines from an error whether the call took effect. Unavailable and Timeout are Unknown, because a client that gave up
@@ -229,7 +222,6 @@ type History struct {
 	Defects []string // answers with code internal
 	Grants  []Grant  // leases that were granted
 	Given   int      // leases that were released
-	Synced  int      // calls of sync that succeeded
 	Full    bool     // the recorder reached its limit
 	Longest time.Duration
 	Where   string                   // the group that was longest without a success
@@ -252,7 +244,6 @@ func (r *Recorder) History() History {
 		h.Defects = append(h.Defects, l.defects...)
 		h.Grants = append(h.Grants, l.grants...)
 		h.Given += l.Released
-		h.Synced += l.Synced
 	}
 	sortByCall(h.Ops)
 	h.Tries = len(tries)
@@ -264,15 +255,7 @@ func (r *Recorder) History() History {
 }
 
 // Unknown counts the changes whose outcome is unknown.
-func (h *History) Unknown() int {
-	n := len(h.Lost)
-	for _, o := range h.Ops {
-		if o.Unknown {
-			n++
-		}
-	}
-	return n
-}
+func (h *History) Unknown() int { return len(h.Lost) + unknowns(h.Ops) }
 
 // longestGap returns the longest period in which calls to a group were attempted and none succeeded.
 func longestGap(tries []try) (longest time.Duration, where string) {
@@ -293,23 +276,15 @@ func longestGap(tries []try) (longest time.Duration, where string) {
 // call that ended after it. It ends at the next success, or with the last call.
 func groupGap(all []try) (longest time.Duration) {
 	slices.SortFunc(all, func(a, b try) int { return cmp.Compare(a.end, b.end) })
-	earliest := make([]int64, len(all)) // the earliest call in all[i:]
-	for i := len(all) - 1; i >= 0; i-- {
-		earliest[i] = all[i].call
-		if i+1 < len(all) {
-			earliest[i] = min(all[i].call, earliest[i+1])
-		}
-	}
-	last, from := int64(-1), 0
-	for i, t := range all {
-		if t.ok || i == len(all)-1 {
-			longest = max(longest, time.Duration(t.end-max(last, earliest[from])))
-		}
+	end, earliest := all[len(all)-1].end, int64(Forever) // of the gap after t, and the earliest call that ended after t
+	for _, t := range slices.Backward(all) {
 		if t.ok {
-			last, from = t.end, i+1
+			longest = max(longest, time.Duration(end-max(t.end, earliest)))
+			end = t.end
 		}
+		earliest = min(earliest, t.call)
 	}
-	return longest
+	return max(longest, time.Duration(end-earliest))
 }
 
 func sortByCall(ops []Op) {

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
@@ -42,12 +43,12 @@ func (r *Recorder) Heal() { r.healed.Store(r.Stamp()) }
 // Healed returns the stamp of Heal, or 0 before it.
 func (r *Recorder) Healed() int64 { return r.healed.Load() }
 
-// Unrecovered names the allocator or the registers if no call to it has succeeded since Heal. Otherwise it returns "".
-func (r *Recorder) Unrecovered() string {
+// Recovered returns an error unless calls to both the registers and the allocator have succeeded since Heal.
+func (r *Recorder) Recovered() error {
 	for _, g := range []string{groupRegisters, groupMalloc} {
 		if _, ok := r.seen.Load(g); !ok {
-			return g
+			return fmt.Errorf("%s: no call succeeded", g)
 		}
 	}
-	return ""
+	return nil
 }

@@ -239,7 +239,8 @@ func TestSearchEnds(t *testing.T) {
 	for _, x := range []struct{ clients, rounds int }{{3, 4}, {6, 3}, {12, 2}, {40, 2}} {
 		t.Run(fmt.Sprintf("%d writers", x.clients), func(t *testing.T) {
 			begin := time.Now()
-			said, why := searchLosses(hard(x.clients, x.rounds), time.Now().Add(time.Hour))
+			s := orderSearch{steps: maxSteps - 10_000} // the whole limit would take many seconds
+			said, why := s.checkLosses(hard(x.clients, x.rounds))
 			t.Logf("%s %q after %v", said, why, time.Since(begin))
 			if said == porcupine.Unknown && why == "" || x.clients > 20 && said != porcupine.Unknown {
 				t.Error("it does not say what was too much")

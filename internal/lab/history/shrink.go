@@ -1,9 +1,9 @@
 package history
 
 import (
-	"cmp"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -42,22 +42,11 @@ func beginning(ops []Op, illegal func([]Op) bool) []Op {
 		}
 	}
 	slices.Sort(ends)
-	low, high := 0, len(ends)-1 // the answer is at most ends[high]
-	for low < high {
-		mid := (low + high) / 2
-		if illegal(knownAt(ops, ends[mid])) {
-			high = mid
-		} else {
-			low = mid + 1
-		}
-	}
-	if high < 0 {
+	i := sort.Search(len(ends), func(i int) bool { return illegal(knownAt(ops, ends[i])) })
+	if i == len(ends) {
 		return ops
 	}
-	if cut := knownAt(ops, ends[high]); illegal(cut) {
-		return cut
-	}
-	return ops
+	return knownAt(ops, ends[i])
 }
 
 // knownAt returns the history as it was known at time t. A write that was in flight then has an unknown outcome.
@@ -160,7 +149,6 @@ func valueUnits(ops []Op) [][]int {
 		}
 	}
 	sets := map[uint64][]int{}
-	var order []uint64
 	for i, o := range ops {
 		if o.Do == Add && o.Unknown || o.Do == Sync || o.Do == Hold || o.Do == Loss {
 			continue
@@ -170,16 +158,9 @@ func valueUnits(ops []Op) [][]int {
 			v = o.Arg
 		}
 		r := root(base(v))
-		if sets[r] == nil {
-			order = append(order, r)
-		}
 		sets[r] = append(sets[r], i)
 	}
-	var out [][]int
-	for _, r := range order {
-		out = append(out, sets[r])
-	}
-	return out
+	return slices.SortedFunc(maps.Values(sets), slices.Compare)
 }
 
 // allocationUnits groups the calls by allocation. A free with an unknown outcome may have ended a later allocation at the same address,
@@ -197,7 +178,5 @@ func allocationUnits(ops []Op) [][]int {
 		}
 		lives[e] = append(lives[e], i)
 	}
-	out := slices.Collect(maps.Values(lives))
-	slices.SortFunc(out, func(a, b []int) int { return cmp.Compare(a[0], b[0]) })
-	return out
+	return slices.SortedFunc(maps.Values(lives), slices.Compare)
 }

@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"dmalloc/message"
@@ -17,29 +18,16 @@ func tables(e *Evidence) []Finding {
 	for _, a := range e.Before {
 		before[a.Address] = true
 	}
-	out := overlaps(e.After)
-	out = append(out, unaccounted(e, before)...)
-	if e.Shared {
-		return append(out, ownLeaks(e)...)
-	}
+	out := append(overlaps(e.After), unaccounted(e, before)...)
+	must, _, _ := holdings(opsUntilAfter(e))
 	for _, a := range e.End {
-		if !before[a.Address] {
+		// On a heap that the user's program used too, only the run's own allocations must be gone.
+		if _, ours := must[Extent{a.Address, a.Size}]; e.Shared && ours || !e.Shared && !before[a.Address] {
 			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated after the drill freed all its allocations", a.Address, a.Size, a.State)})
 		}
 	}
-	if e.UsedEnd != e.UsedBefore {
+	if !e.Shared && e.UsedEnd != e.UsedBefore {
 		out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("the companies used %d bytes before the drill, but %d after everything was freed", e.UsedBefore, e.UsedEnd)})
-	}
-	return out
-}
-
-// ownLeaks finds, on a heap that the user's program used too, the allocations of the run that its last frees did not remove.
-func ownLeaks(e *Evidence) (out []Finding) {
-	must, _, _ := holdings(opsUntilAfter(e))
-	for _, a := range e.End {
-		if _, ours := must[Extent{a.Address, a.Size}]; ours {
-			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated although it was freed", a.Address, a.Size, a.State)})
-		}
 	}
 	return out
 }
@@ -115,11 +103,8 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 			out = append(out, Finding{Check: Invented, Text: fmt.Sprintf("%s (%d bytes) is allocated, but no client requested that size", a.Address, a.Size)})
 		}
 	}
-	var gone []Op
-	for _, m := range must {
-		gone = append(gone, m)
-	}
-	slices.SortFunc(gone, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
+	gone := slices.Collect(maps.Values(must))
+	sortByCall(gone)
 	for _, m := range gone {
 		out = append(out, Finding{Check: Lost, Text: fmt.Sprintf("%s was acknowledged and never freed, but is missing from the allocation table", m), Ops: []Op{m}, space: Table})
 	}

@@ -22,8 +22,8 @@ func tags(ops []Op) []Finding {
 	var out []Finding
 	reported := map[Key]bool{} // one finding for each register is enough
 	for _, o := range ops {
-		v, ok := o.taggedValue()
-		if !ok || reported[o.Key] {
+		v := o.carried()
+		if o.Key.Space != Registers || o.Unknown || o.Code != message.Done || o.Torn != "" || o.Tag.IsZero() || reported[o.Key] {
 			continue
 		}
 		find := func(other Op, format string, args ...any) {
@@ -42,14 +42,6 @@ func tags(ops []Op) []Finding {
 		byTag[t], byValue[w] = o, o
 	}
 	return out
-}
-
-// taggedValue returns the value of a register call whose reply included a tag.
-func (o Op) taggedValue() (uint64, bool) {
-	if o.Key.Space != Registers || o.Unknown || o.Code != message.Done || o.Torn != "" || o.Tag.IsZero() {
-		return 0, false
-	}
-	return o.carried(), true
 }
 
 func (o Op) carried() uint64 {

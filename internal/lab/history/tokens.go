@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"dmalloc/message"
@@ -25,47 +26,31 @@ func (g Grant) String() string {
 // be mistaken for one of the newer holder.
 func tokens(grants []Grant) []Finding {
 	var out []Finding
-	find := func(g Grant, format string, args ...any) {
-		out = append(out, Finding{Check: Leases, Key: "company " + g.Lease.Company.String(), Text: fmt.Sprintf(format, args...)})
-	}
 	companies := map[message.CompanyID][]Grant{}
 	for _, g := range grants {
 		companies[g.Lease.Company] = append(companies[g.Lease.Company], g)
 	}
-	for _, all := range companies {
-		if a, b, same := twins(all); same {
-			find(a, "duplicate fencing token: %s, and %s", a, b)
-			continue
-		}
-		ended := slices.Clone(all)
-		slices.SortFunc(ended, func(a, b Grant) int { return cmp.Compare(a.Return, b.Return) })
-		slices.SortFunc(all, func(a, b Grant) int { return cmp.Compare(a.Call, b.Call) })
-		var greatest *Grant // the greatest token among the leases granted before g was requested
-		for _, g := range all {
-			for len(ended) > 0 && ended[0].Return < g.Call {
-				if greatest == nil || ended[0].Lease.Token > greatest.Lease.Token {
-					greatest = &ended[0]
-				}
-				ended = ended[1:]
-			}
-			if greatest != nil && greatest.Lease.Token > g.Lease.Token {
-				find(g, "fencing tokens did not increase: %s, but earlier %s", g, *greatest)
-				break // one for each company is enough
-			}
+	for _, id := range slices.Sorted(maps.Keys(companies)) {
+		if text := wrongToken(companies[id]); text != "" { // one for each company is enough
+			out = append(out, Finding{Check: Leases, Key: "company " + id.String(), Text: text})
 		}
 	}
-	slices.SortFunc(out, func(a, b Finding) int { return cmp.Compare(a.Key, b.Key) })
 	return out
 }
 
-// twins finds two leases with the same token.
-func twins(all []Grant) (a, b Grant, same bool) {
-	seen := map[uint64]Grant{}
-	for _, g := range all {
-		if other, some := seen[g.Lease.Token]; some {
-			return other, g, true
+// wrongToken describes two of a company's leases whose tokens are equal or in the wrong order, or returns "".
+func wrongToken(all []Grant) string {
+	slices.SortFunc(all, func(a, b Grant) int { return cmp.Compare(a.Lease.Token, b.Lease.Token) })
+	latest := all[0] // the last to be requested, of those with a smaller token than g
+	for i, g := range all[1:] {
+		switch {
+		case g.Lease.Token == all[i].Lease.Token:
+			return fmt.Sprintf("duplicate fencing token: %s, and %s", all[i], g)
+		case g.Return < latest.Call:
+			return fmt.Sprintf("fencing tokens did not increase: %s, but earlier %s", latest, g)
+		case g.Call > latest.Call:
+			latest = g
 		}
-		seen[g.Lease.Token] = g
 	}
-	return a, b, false
+	return ""
 }

@@ -18,6 +18,7 @@ func plainly(k Key, ops []Op) *Finding {
 		return plainTable(ops, finding)
 	}
 	ops = slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Do == Sync || o.Do == Hold })
+	sortByCall(ops)
 	for _, o := range ops {
 		if o.Code != message.Done {
 			return finding(Lost, "%s, although no client had freed it", o)
@@ -49,14 +50,8 @@ func plainValues(ops []Op, finding namer) *Finding {
 			}
 		}
 	}
-	// newest[i] is the last-called write in acked[:i+1]. A later read must not return a value that it replaced.
-	slices.SortFunc(acked, func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
-	newest := slices.Clone(acked)
-	for i := 1; i < len(newest); i++ {
-		if newest[i-1].Call > newest[i].Call {
-			newest[i] = newest[i-1]
-		}
-	}
+	acked = byReturn(acked)
+	var newest *Op // the last-called write that returned before o, which must not read a value that it replaced
 	for _, o := range ops {
 		if o.Do != Read {
 			continue
@@ -65,12 +60,13 @@ func plainValues(ops []Op, finding namer) *Finding {
 		if !written && o.Got != 0 || w.Call > o.Return {
 			return finding(Invented, "%s returned a value that no client had written there", o)
 		}
-		i, _ := slices.BinarySearchFunc(acked, o.Call, func(w Op, t int64) int { return cmp.Compare(w.Return, t) })
-		if i == 0 {
-			continue
+		for ; len(acked) > 0 && acked[0].Return < o.Call; acked = acked[1:] {
+			if newest == nil || acked[0].Call > newest.Call {
+				newest = &acked[0]
+			}
 		}
-		if n := newest[i-1]; !written || w.Return < n.Call {
-			return lostOrStale(ops, o, n, finding)
+		if newest != nil && (!written || w.Return < newest.Call) {
+			return lostOrStale(ops, o, *newest, finding)
 		}
 	}
 	return nil
@@ -88,27 +84,18 @@ func lostOrStale(ops []Op, read, write Op, finding namer) *Finding {
 
 // plainSum checks a counter. Its value is at least the sum of the earlier acknowledged additions, and at most the sum of all.
 func plainSum(ops []Op, finding namer) *Finding {
-	var maxSum uint64
-	type ended struct {
-		at  int64
-		sum uint64
-	}
-	var acked []ended
+	var minSum, maxSum uint64
+	var adds []Op
 	for _, o := range ops {
 		switch o.Do {
 		case Write, Swap:
 			return nil // the model checks additions to written values
 		case Add:
 			maxSum += o.Arg
-			if !o.Unknown {
-				acked = append(acked, ended{o.Return, o.Arg})
-			}
+			adds = append(adds, o)
 		}
 	}
-	slices.SortFunc(acked, func(a, b ended) int { return cmp.Compare(a.at, b.at) })
-	for i := 1; i < len(acked); i++ {
-		acked[i].sum += acked[i-1].sum
-	}
+	adds = byReturn(adds)
 	for _, o := range ops {
 		if o.Unknown {
 			continue
@@ -116,9 +103,11 @@ func plainSum(ops []Op, finding namer) *Finding {
 		if o.Got > maxSum || o.Do == Add && o.Got+o.Arg > maxSum {
 			return finding(Twice, "%s, but all %d operations together add only %d", o, len(ops), maxSum)
 		}
-		i, _ := slices.BinarySearchFunc(acked, o.Call, func(e ended, t int64) int { return cmp.Compare(e.at, t) })
-		if i > 0 && o.Got < acked[i-1].sum {
-			return finding(Lost, "%s, but acknowledged adds already totaled %d", o, acked[i-1].sum)
+		for ; len(adds) > 0 && adds[0].Return < o.Call; adds = adds[1:] {
+			minSum += adds[0].Arg
+		}
+		if o.Got < minSum {
+			return finding(Lost, "%s, but acknowledged adds already totaled %d", o, minSum)
 		}
 	}
 	return nil
@@ -175,14 +164,11 @@ func whole(e *Evidence) []Finding {
 	if e.Full {
 		out = append(out, Finding{Check: Idle, Text: fmt.Sprintf("only %d calls could be recorded; use a shorter drill or fewer clients", len(e.Ops))})
 	}
-	if f := idle(e.Ops); f != nil {
-		out = append(out, *f)
-	}
-	return append(out, reused(e.Ops)...)
+	return slices.Concat(out, idle(e.Ops), reused(e.Ops))
 }
 
 // idle reports a run in which some kind of call never succeeded, so that a pass would be meaningless.
-func idle(ops []Op) *Finding {
+func idle(ops []Op) []Finding {
 	var reads, writes, mallocs, frees int
 	for _, o := range ops {
 		switch {
@@ -200,7 +186,7 @@ func idle(ops []Op) *Finding {
 	if reads > 0 && writes > 0 && mallocs > 0 && frees > 0 {
 		return nil
 	}
-	return &Finding{Check: Idle, Text: fmt.Sprintf("too few calls succeeded for a meaningful check (%d reads, %d writes, %d mallocs and %d frees); run `nodes` and `companies` to check the cluster", reads, writes, mallocs, frees)}
+	return []Finding{{Check: Idle, Text: fmt.Sprintf("too few calls succeeded for a meaningful check (%d reads, %d writes, %d mallocs and %d frees); run `nodes` and `companies` to check the cluster", reads, writes, mallocs, frees)}}
 }
 
 // reused finds reads after a free that still saw what the freed allocation held.
