@@ -57,7 +57,7 @@ func (n *Node) UnderReplicated() []web.UnderReplicated               { return n.
 
 // Replica assignments. AssignMu guards Identity, FindRecord, MarkDropped, ForgetFailedStarts and CheckSeed.
 
-func (n *Node) AssignMu() *sync.Mutex { return &n.assignMu }
+func (n *Node) AssignMu() sync.Locker { return &n.assignMu }
 func (n *Node) Identity() *identity   { return n.identity }
 func (n *Node) FindRecord(id message.CompanyID, replica uint64) *ReplicaRecord {
 	return n.identity.find(id, replica)

@@ -47,6 +47,7 @@ import (
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -162,7 +163,7 @@ type Node struct {
 	unannounced unannouncedGenerations
 	inflight    inflight // repeatable requests that are not answered yet
 
-	assignMu     sync.Mutex               // serializes changes to this node's replica assignments
+	assignMu     wait.Mutex               // serializes changes to this node's replica assignments
 	removable    map[replicaKey]bool      // local replicas that their companies have confirmed to be non-members
 	failedStarts map[replicaKey]time.Time // when a replica last failed to start
 	sealing      map[replicaKey]bool      // seeded replicas whose first Raft snapshot is being taken
