@@ -3,6 +3,9 @@ package matrix
 import (
 	"context"
 	"crypto/rand"
+	"time"
+
+	"golang.org/x/mod/sumdb/tlog"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/snapshots/translog"
@@ -15,7 +18,8 @@ import (
 type archive struct {
 	address  message.Addr
 	data     []byte
-	receipts []client.LeafID // of writes in this cluster that no recovery can have lost
+	receipts []client.LeafID   // of writes in this cluster that no recovery can have lost
+	witness  *translog.Witness // has seen them
 }
 
 func (r *run) storeArchive() {
@@ -34,12 +38,16 @@ func (r *run) storeArchive() {
 // collectReceipt writes the archive's first byte again, with a receipt.
 func (r *run) collectReceipt() {
 	a := &r.archive
+	if a.receipts == nil {
+		a.witness = nil
+	}
 	r.await("write with a receipt", func(ctx context.Context) error {
 		ctx, got := client.WithReceipts(ctx)
 		_, err := r.admin.WriteAt(ctx, a.data[:1], a.address)
 		a.receipts = append(a.receipts, got.Leaves()...)
 		return err
 	})
+	r.await("show the receipts to a witness", r.askWitness)
 }
 
 func (r *run) checkArchive() {
@@ -60,11 +68,7 @@ func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
 	if err != nil {
 		return err
 	}
-	file, err := r.admin.Keys(ctx)
-	if err != nil {
-		return err
-	}
-	keys, err := translog.ParseKeys(file)
+	keys, err := r.keys(ctx)
 	if err != nil {
 		return err
 	}
@@ -80,4 +84,45 @@ func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
 		}
 	}
 	return nil
+}
+
+func (r *run) keys(ctx context.Context) (*translog.Keys, error) {
+	file, err := r.admin.Keys(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return translog.ParseKeys(file)
+}
+
+// askWitness fails unless the log of receipts extends what it was the last time.
+func (r *run) askWitness(ctx context.Context) error {
+	a := &r.archive
+	keys, err := r.keys(ctx)
+	if err == nil && a.witness == nil {
+		a.witness, err = translog.NewWitness("matrix", a.data[:32], keys)
+	}
+	if err == nil {
+		a.witness.Keys = keys
+		company, _ := a.address.Company()
+		_, err = a.witness.Look(company, receiptLog{ctx, r.admin}, time.Now())
+	}
+	return err
+}
+
+// receiptLog is a translog.Source.
+type receiptLog struct {
+	ctx  context.Context
+	conn *client.Conn
+}
+
+func (l receiptLog) Checkpoint(c message.CompanyID) ([]byte, error) {
+	return l.conn.Checkpoint(l.ctx, c)
+}
+
+func (l receiptLog) Leaf(of translog.Origin, size, index int64) ([]byte, tlog.RecordProof, error) {
+	return l.conn.Leaf(l.ctx, of.Company, of.Generation, size, index)
+}
+
+func (l receiptLog) Continues(of translog.Origin, size, old int64) (tlog.TreeProof, error) {
+	return l.conn.Continues(l.ctx, of.Company, of.Generation, size, old)
 }

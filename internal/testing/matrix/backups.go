@@ -76,7 +76,9 @@ func restore(r *run) {
 		return
 	}
 	s := r.snapshot()
-	r.pass(2*time.Second + r.lasts())
+	if r.pass(2*time.Second + r.lasts()); !r.overlapping {
+		r.collectReceipt()
+	}
 	r.restore(s)
 	for n := r.dice.IntN(4); r.cfg.Operation.drawn && n > 0; n-- {
 		if other := oneOf(r.dice, r.snapshots...); other.format == s.format { // an older one lacks the objects of some workloads

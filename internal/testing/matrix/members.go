@@ -133,3 +133,49 @@ func changeAddress(r *run) {
 	r.truth.started(r.Start(id))
 	r.publish()
 }
+
+// missWrites checks what dmalloc promises about a replica that is down: no change with acks "all" succeeds without it, and it fetches
+// the registers that it has missed.
+func missWrites(r *run) {
+	const register = 1000
+	var a message.Allocation
+	write := func(value string) {
+		r.await("write a register", func(ctx context.Context) error {
+			_, err := r.admin.WriteRegister(ctx, register, []byte(value))
+			return err
+		})
+	}
+	r.await("allocate", func(ctx context.Context) (err error) {
+		a, _, err = r.admin.MakeBlock(ctx, 32, client.MallocOptions{Name: "w-all", Acks: message.AcksAll}) // the workloads remove it
+		return err
+	})
+	write("old")
+	id := r.running()[0]
+	r.fault("kill node %s", id)
+	r.Kill(id)
+	write("new")
+	r.pass(election)
+	for i, change := range []func(context.Context) error{
+		func(ctx context.Context) error { _, err := r.admin.WriteAt(ctx, []byte{1}, a.Address); return err },
+		func(ctx context.Context) error { _, err := r.admin.FetchAdd(ctx, a.Address+8, 1); return err },
+		func(ctx context.Context) error {
+			return r.admin.Atomically(ctx, func(tx *client.Tx) error { return tx.Store(a.Address+16, 1) })
+		},
+	} {
+		ctx, cancel := context.WithTimeout(r.ctx, election/2)
+		if change(ctx) == nil {
+			r.fail(history.Defect, "change %d of %s succeeded without node %s, despite acks \"all\"", i, a.Address, id)
+		}
+		cancel()
+	}
+	r.restart(id)
+	r.await("wait for the register", func(ctx context.Context) error {
+		if x, err := r.admin.RegisterAt(ctx, id, register); string(x.Value) != "new" {
+			return fmt.Errorf("node %s has %q (%v)", id, x.Value, err)
+		}
+		return nil
+	})
+}
+
+// mirrored reports whether three nodes each have everything.
+func mirrored(d *message.Directory) bool { return current(d) && replicated(d) && len(d.Nodes) == 3 }

@@ -132,7 +132,7 @@ func (r *run) emptyHeap() {
 		}
 		all, asked := r.admin.Companies(ctx)
 		for _, c := range all {
-			if c.ID != 0 && (c.Allocations > 0 || c.InTables > 0) {
+			if c.ID != 0 && (c.Allocations > 0 || c.InTables > 0 || c.Used > 0 && r.Settings.Runs == 0) {
 				err = errors.Join(err, fmt.Errorf("company %s is not empty: %+v", c.ID, c))
 			}
 		}

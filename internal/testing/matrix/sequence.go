@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/memnet"
 )
 
 // family groups the operations that tend to affect each other.
@@ -86,19 +89,21 @@ func (r *run) sweep(what string, do step) {
 	})
 }
 
-// try attempts a step once. In a sequence, another operation may overlap it, or its client may crash.
+// try attempts a step once. In a sequence, another operation may overlap it, or its client may be delayed or crash.
 func (r *run) try(what string, do step) (err error) {
 	r.burst()
 	r.result.Operations++
 	r.note("%s", what)
 	ctx, cancel := context.WithTimeout(r.ctx, patience)
 	defer cancel()
-	switch trouble := r.dice.IntN(4); {
-	case !r.cfg.Operation.drawn || r.overlapping || trouble > 1:
+	switch trouble := r.dice.IntN(5); {
+	case !r.cfg.Operation.drawn || r.overlapping || trouble > 2:
 		err = r.beside(ctx, do, 0, func() {})
 	case trouble == 0: // either may begin first
 		lead := time.Duration(r.dice.Int64N(int64(time.Millisecond<<r.dice.IntN(10)))) * oneOf[time.Duration](r.dice, 1, 1, -1)
 		err = r.beside(ctx, do, -lead, func() { r.meanwhile(lead) })
+	case trouble == 1:
+		err = r.delayClient(ctx, do)
 	default:
 		if err = r.crashClient(ctx, do, 1+r.dice.Int64N(8<<r.dice.IntN(6))); err != nil && r.dice.IntN(2) == 0 {
 			r.pass(r.lasts()) // nobody repeats it for now, so the nodes must clean up
@@ -138,35 +143,49 @@ func (r *run) meanwhile(delay time.Duration) {
 	other.perform(r)
 }
 
-// crashClient runs a step on a new host, and kills that host after a number of writes to the network.
+// crashClient runs a step, and kills the host of its client after a number of writes to the network.
 func (r *run) crashClient(ctx context.Context, do step, writes int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var left atomic.Int64
-	host, options := r.Network.NewHost(), r.Options()
+	host := r.Network.NewHost()
+	err := r.runOn(ctx, host, do, func(n int64) {
+		if n == writes {
+			host.Kill()
+			cancel()
+		}
+	})
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+		r.fault("its client has crashed after %d writes", writes)
+	}
+	return err
+}
+
+// delayClient runs a step, and holds up two of its client's messages for longer than the nodes wait.
+func (r *run) delayClient(ctx context.Context, do step) error {
+	delays := map[int64]time.Duration{1 + r.dice.Int64N(16): r.lasts(), 1 + r.dice.Int64N(64): r.lasts()}
+	r.fault("its client is delayed after some writes: %v", delays)
+	return r.runOn(ctx, r.Network.NewHost(), do, func(n int64) { wait.Sleep(ctx, delays[n]) })
+}
+
+// runOn runs a step with a new client, and reports the number of each of the step's writes to the network.
+func (r *run) runOn(ctx context.Context, host *memnet.Host, do step, wrote func(n int64)) error {
+	var writes atomic.Int64
+	writes.Store(math.MinInt64) // until the client is connected
+	options := r.Options()
 	options.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := host.Dial(ctx, address)
 		if err != nil {
 			return nil, err
 		}
-		return watchedConn{c, func() {
-			if left.Add(-1) == 0 {
-				host.Kill()
-				cancel()
-			}
-		}}, nil
+		return watchedConn{c, func() { wrote(writes.Add(1)) }}, nil
 	}
 	conn, err := client.DialWith(ctx, r.Address(r.running()[0]), options)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	left.Store(writes)
-	if err = do(ctx, conn); left.Load() > 0 || err == nil {
-		return err
-	}
-	r.fault("its client has crashed after %d writes", writes)
-	return errors.New("the client has crashed")
+	writes.Store(0)
+	return do(ctx, conn)
 }
 
 // watchedConn calls a function after each write.

@@ -2,6 +2,7 @@ package matrix
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -24,8 +25,15 @@ func spanCompanies(r *run) {
 	for _, c := range before {
 		size = max(size, c.Room+4<<20)
 	}
+	r.sweep("allocate in a transaction, and abort it", func(ctx context.Context, c *client.Conn) error {
+		return unlessMissing(c.Atomically(ctx, func(tx *client.Tx) error {
+			_, err := tx.Malloc(1 << 10)
+			return cmp.Or[error](err, message.Errorf(message.Missing, "a reason to abort"))
+		}))
+	})
 	for i := range 2 {
 		var a message.Allocation
+		size += 1 << 20 // the operator's client has cached the blocks of the last one
 		r.sweep("allocate "+message.FormatSize(size), func(ctx context.Context, c *client.Conn) (err error) {
 			a, _, err = c.MakeBlock(ctx, size, client.MallocOptions{Name: spanningName})
 			return err
@@ -79,8 +87,8 @@ func (r *run) freeSpanning() {
 }
 
 func (r *run) expectBytes(at message.Addr, want []byte) {
-	got := make([]byte, len(want))
-	r.await("read "+at.String(), func(ctx context.Context) error { return r.admin.ReadAt(ctx, got, at) })
+	got, fresh := make([]byte, len(want)), r.Dial(r.running()[0])
+	r.await("read "+at.String(), func(ctx context.Context) error { return fresh.ReadAt(ctx, got, at) })
 	if !bytes.Equal(got, want) {
 		r.fail(history.Defect, "the %d bytes at %s are not what was stored there", len(got), at)
 	}
