@@ -91,9 +91,22 @@ func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown
 	h.inDoubt.Store(&inDoubtRequest{company, *m, time.Now()})
 }
 
-// resolveInDoubt forgets an in-doubt request that is now known to have been applied.
-func (h *Heap) resolveInDoubt(seq uint64) {
-	if d := h.inDoubt.Load(); d != nil && d.m.Seq == seq && h.inDoubt.CompareAndSwap(d, nil) {
-		h.seqs.End(seq)
+// resolveInDoubt finishes a transaction's deciding message m, which OUTCOME has shown to be applied. Only the stored reply to m
+// names its receipt (RECEIPT1), so m is repeated if ctx asks for one. Like abort, that outlasts ctx.
+func (h *Heap) resolveInDoubt(ctx context.Context, home message.CompanyID, m *message.Message) error {
+	if proofs.Request(ctx, m) != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+		defer cancel()
+		send := h.doNumbered
+		if m.Seq == 0 { // only an earlier attempt with the same idempotency key has sent it
+			send = h.do
+		}
+		if a, err := send(ctx, home, m); err != nil || a.Status != message.Done {
+			return message.Errorf(message.Timeout, "the change was applied, but company %s did not return its receipt", home)
+		}
 	}
+	if d := h.inDoubt.Load(); d != nil && d.m.Seq == m.Seq && h.inDoubt.CompareAndSwap(d, nil) {
+		h.seqs.End(m.Seq)
+	}
+	return nil
 }

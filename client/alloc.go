@@ -245,7 +245,9 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 			return a, again, err
 		}
 		// The transaction did commit; only the reply was lost.
-		h.resolveInDoubt(m.Seq)
+		if err := h.resolveInDoubt(ctx, home, m); err != nil {
+			return a, false, err
+		}
 	}
 	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: o.Acks}
 	h.updateSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
@@ -264,11 +266,13 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	return a, false, err
 }
 
+const abortTimeout = 2 * time.Second
+
 // abort aborts a transaction: first at its home company, so that a commit that is still in flight is refused, and then at the
 // participants. Those that it cannot reach ask the home later. If the transaction turns out to have committed, abort returns the
 // home's reply; otherwise it returns nil.
 func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyID, others []message.Block) *message.Message {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	m := message.New(message.OUTCOME)
 	m.Txn = txn

@@ -23,6 +23,8 @@ type companies struct {
 	sent  int
 	dies  int  // 0: never
 	after bool // the message at which the client dies is still applied
+
+	loses message.Op // its replies are lost until an OUTCOME arrives
 }
 
 func newCompanies(dies int, after bool) *companies {
@@ -46,7 +48,10 @@ func (c *companies) Ask(_ message.NodeID, m *message.Message, s transport.Sink, 
 		return 0
 	}
 	a := c.answer(&own)
-	if !dead {
+	if m.Op == message.OUTCOME {
+		c.loses = 0
+	}
+	if !dead && m.Op != c.loses {
 		go s.Done(tag, a, nil)
 	}
 	return 0
@@ -210,4 +215,39 @@ func TestSpanningAllocationBounds(t *testing.T) {
 	if err := h.ReadAt(t.Context(), make([]byte, 8), end-8); message.CodeOf(err) != message.NotAllocated {
 		t.Errorf("a read of what was freed: %v", err)
 	}
+}
+
+// RECEIPT1: a client that learns of its commit from OUTCOME still gets the receipt, and no second leaf is made.
+func TestReceiptAfterLostCommitReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompanies(0, false)
+		h := c.heap(t)
+		asked, got := WithReceipts(t.Context())
+		losing := func(op message.Op) context.Context {
+			c.loses = op
+			ctx, cancel := context.WithTimeout(asked, time.Second)
+			t.Cleanup(cancel)
+			return ctx
+		}
+		a, err := h.Malloc(losing(message.COMMIT), spanSize)
+		if l := got.Leaves(); err != nil || len(l) != 1 || l[0].Number != 0 {
+			t.Fatalf("allocation: %v, %v", l, err)
+		}
+		c.settle(t.Context(), t, h)
+		parts := map[message.CompanyID][]byte{}
+		for _, at := range []message.Addr{a.Address, a.Address + spanSize - 1} {
+			p, _ := h.locate(at)
+			parts[p.Company] = message.AppendItem(nil, &message.Item{Kind: message.SetBytes, Address: p.Backing, Of: p.Txn, Data: []byte{1}})
+		}
+		err = h.commit(losing(message.CHANGE), parts, true)
+		synctest.Wait()
+		var leaves int64
+		for _, x := range c.all {
+			_, edge := x.ReceiptCheckpoint()
+			leaves += edge.Size()
+		}
+		if err != nil || len(got.Leaves()) != 2 || leaves != 2 {
+			t.Errorf("transaction: %v of %d leaves, %v", got.Leaves(), leaves, err)
+		}
+	})
 }

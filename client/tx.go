@@ -345,7 +345,9 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		if h.abort(ctx, m.Txn, home, m.Blocks) == nil {
 			return err
 		}
-		h.resolveInDoubt(m.Seq) // the transaction did commit; only the reply was lost
+		if err := h.resolveInDoubt(ctx, home, m); err != nil { // the transaction did commit; only the reply was lost
+			return err
+		}
 	}
 	// The transaction has committed. Until a participant learns that, its readers ask the home.
 	if everyOwner.Load() || h.steps != nil && h.steps.awaitParts || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
