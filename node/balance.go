@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/election"
 	"dmalloc/client/admin"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
@@ -16,6 +17,7 @@ const (
 	balanceAfterTicks = 6               // quiet ticks before leadership is balanced, so that preferred owners can take over first
 	balanceTimeout    = 5 * time.Second // for one leadership transfer by the balancer
 	transferTimeout   = 2 * time.Second // for one attempt at a transfer
+	recordGrace       = time.Second     // for an available directory to record a restart
 	balanceRetryDelay = time.Second     // after a failed transfer
 	restartAge        = time.Minute     // how long a restart triggers balancing, even if the directory's leader changes
 )
@@ -107,6 +109,25 @@ func (n *Node) transferLeadership(r *owner.Replica, to message.Owner, cause stri
 		defer cancel()
 		_ = r.HandOver(ctx, to, cause, n.documents.Hold)
 	})
+}
+
+// transferToServingOwner gives up a leadership that this node cannot use, because the directory has not recorded its restart. An
+// owner whose start is recorded can serve without the directory.
+func (n *Node) transferToServingOwner(r *owner.Replica) {
+	if n.startRecorded() || n.identity.Boot == 1 || time.Since(n.started) < recordGrace {
+		return
+	}
+	d := n.directory.Load()
+	for _, o := range n.otherVoters(d.Company(r.ID)) {
+		if n.notAlive(o.Node) {
+			continue
+		}
+		peers := n.candidates(n.ctx, d, []message.NodeID{o.Node})
+		if _, ready, _ := successor([]message.Owner{o}, r.Status(), peers); ready && peers[o.Node].Boot == d.Node(o.Node).Boot {
+			n.transferLeadership(r, o, election.Rebalance)
+			return
+		}
+	}
 }
 
 // leadership returns the current and the eligible leaders of each heap company. It omits the companies that the master owns. ok is

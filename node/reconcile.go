@@ -129,6 +129,7 @@ func (n *Node) reconcileLoop() {
 				continue
 			}
 			if !n.inCurrentGeneration(r) {
+				n.transferToServingOwner(r)
 				continue
 			}
 			n.lessor.EndAbandonedHold(r, n.snapshots.LastAwaited)

@@ -52,3 +52,18 @@ func TestListingOmitsCompanyWithoutSurvey(t *testing.T) {
 		}
 	})
 }
+
+// A leader that may not serve must make way for an owner that may.
+func TestLeaderThatAwaitsDirectoryHandsOver(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 6, testcluster.Companies(2)) // nodes 0 to 4 own the directory, and 3 to 5 own company 2
+		h := c.Dial(3)
+		c.Kill(0, 1, 2, 5)
+		n := c.Restart(5)
+		c.Wait("node 5 to lead", func() bool { return h.Lead(t.Context(), 2, 5) == nil })
+		c.Wait("another owner to lead", func() bool {
+			leader := n.Status().Replicas[0].Leader
+			return leader != nil && *leader != 5
+		})
+	})
+}
