@@ -193,7 +193,7 @@ func (n *Node) Status() message.NodeStatus {
 		if x := &s.Replicas[i]; x.Leader == nil {
 			x.Lacking = n.fence.Lacking(x.Company)
 		} else if *x.Leader == n.cfg.ID {
-			x.Unheard = n.raftState.Unheard(x)
+			x.Unheard = n.raftState.Unheard(x, n.notAlive)
 		}
 	}
 	s.Missing = n.services.Missing() // after the replicas, so that it covers each of them

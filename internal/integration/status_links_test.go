@@ -30,3 +30,22 @@ func TestStatusSeesACutBetweenFollowers(t *testing.T) {
 		c.Wait("the repair to show", tolerates(1))
 	})
 }
+
+// An election must not hide an owner whose messages have been lost for a long time.
+func TestStatusSeesACutAfterAnElection(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c, ctx := testcluster.New(t, 3, testcluster.Companies(1)), t.Context()
+		h := c.Dial(1)
+		ok(h.LeadAll(ctx, 1))(t)
+		c.Network.Block(c.Host(0), c.Host(1), true)
+		c.Network.Block(c.Host(0), c.Host(2), true)
+		c.Wait("the cut to show", func() bool {
+			s := ok(h.Status(ctx))(t)
+			return s.Nodes[0].Detector == "dead" && len(s.Companies[1].CutOff) == 1
+		})
+		ok(h.LeadAll(ctx, 2))(t)
+		if s := ok(h.Status(ctx))(t); len(s.Companies[1].CutOff) != 1 {
+			t.Errorf("%+v", s.Companies)
+		}
+	})
+}

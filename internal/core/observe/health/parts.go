@@ -90,8 +90,12 @@ func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.Replic
 		c.Leader = nil // it has not yet noticed that it lost its majority
 	}
 	for _, n := range living {
-		// Only the leader knows of a real fault that loses a follower's replies. A replica that is starting has not replied yet.
-		unheard := c.Leader != nil && slices.Contains(serving[*c.Leader].Unheard, n) && serving[n].SinceMS > electionMS && j.v.Statuses[n].Work == ""
+		// Only the leader knows of a real fault that loses a follower's replies.
+		unheard := c.Leader != nil && slices.Contains(serving[*c.Leader].Unheard, n) && j.v.Statuses[n].Work == ""
+		if unheard && serving[n].SinceMS <= electionMS { // the replica is starting and has not replied yet, or its leader is new
+			state, _ := j.detectorState(n, true)
+			unheard = (state == "suspect" || state == "dead") && j.v.Statuses[n].UptimeMS > message.HealthyLag.Milliseconds()
+		}
 		if unheard || c.Leader != nil && j.cuts.separates(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
 			c.CutOff = append(c.CutOff, n)
 		}

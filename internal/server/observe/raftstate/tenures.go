@@ -77,16 +77,19 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 	return h.Heard(id, s.witness(leader), now.Add(last-clock).UnixMilli(), now.UnixMilli())
 }
 
-// Unheard returns the field of that name for the status of a leader.
-func (s *Server) Unheard(x *message.ReplicaStatus) (nodes []message.NodeID) {
+// Unheard returns the field of that name for the status of a leader. A new leader cannot tell how long an owner has been silent, so
+// it lists those that have never replied to it and that the failure detector suspects.
+func (s *Server) Unheard(x *message.ReplicaStatus, suspected func(message.NodeID) bool) (nodes []message.NodeID) {
 	limit := max(message.HealthyLag, 9*s.cfg.Election) // idle followers reply every 8/3 timeouts, and two replies may be lost
 	r, c := s.host.Replica(x.Company), s.host.Directory().Company(x.Company)
-	if r == nil || c == nil || x.SinceMS < limit.Milliseconds() {
+	if r == nil || c == nil {
 		return nil
 	}
 	heard := r.LastHeard(x.Term)
 	for _, o := range c.Owners {
-		if o.Replica != r.Replica && !o.Joining && coalesce.Now()-heard[o.Replica] > limit {
+		at, replied := heard[o.Replica]
+		overdue := x.SinceMS >= limit.Milliseconds() && coalesce.Now()-at > limit
+		if o.Replica != r.Replica && !o.Joining && (overdue || !replied && suspected(o.Node)) {
 			nodes = append(nodes, o.Node)
 		}
 	}
