@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/election"
 	"dmalloc/client/admin"
+	"dmalloc/election"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
