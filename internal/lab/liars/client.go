@@ -1,6 +1,7 @@
 package liars
 
 import (
+	"cmp"
 	"fmt"
 
 	"dmalloc/internal/core/registers/signed"
@@ -47,19 +48,13 @@ func (c *client) next() {
 	})
 }
 
-func (c *client) currentTrust() *signed.Trust {
-	if c.trust == nil {
-		c.trust = c.w.trust
-	}
-	return c.trust
-}
-
 func (c *client) write(number int, then func()) {
 	w := c.w
 	value := fmt.Sprintf("%s, value %d", c.name, w.events)
 	written := w.history.write(number, value, c.key.Public().Writer())
 	w.trace("%s writes %q to register %d", c.name, value, number)
-	c.run(signed.NewWrite(c.currentTrust(), idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
+	c.trust = cmp.Or(c.trust, w.trust)
+	c.run(signed.NewWrite(c.trust, idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
 		w.trace("%s completes the write with tag %s", c.name, r.Tag)
 		written()
 		c.ended(r)
@@ -71,7 +66,8 @@ func (c *client) read(number int, then func(signed.Record)) {
 	w := c.w
 	seen := w.history.read(number)
 	w.trace("%s reads register %d", c.name, number)
-	c.run(signed.NewRead(c.currentTrust(), idOf(number), w.nonce()), func(r signed.Record) {
+	c.trust = cmp.Or(c.trust, w.trust)
+	c.run(signed.NewRead(c.trust, idOf(number), w.nonce()), func(r signed.Record) {
 		w.trace("%s reads %q with tag %s", c.name, r.Value, r.Tag)
 		seen(r)
 		c.ended(r)

@@ -36,9 +36,6 @@ func (h *recorder) begin(number int, do history.Action) history.Op {
 
 // write records the call of a write, and returns a function that records its return. Until then its outcome is unknown.
 func (h *recorder) write(number int, text string, writer message.ClientID) (ended func()) {
-	if h.numbers == nil {
-		h.numbers = map[value]uint64{}
-	}
 	h.writes++
 	h.numbers[value{number, text, writer}] = h.writes
 	o, i := h.begin(number, history.Write), len(h.ops)

@@ -70,6 +70,7 @@ type world struct {
 // Run simulates one history.
 func Run(cfg Config) Result {
 	w := &world{Result: Result{Config: cfg}, rng: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
+	w.history.numbers = map[value]uint64{}
 	w.createCluster([]int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}[w.rng.IntN(3)])
 	clients := make([]*client, 2+w.rng.IntN(3))
 	for i := range clients {

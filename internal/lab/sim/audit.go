@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"dmalloc/internal/core/company"
@@ -11,15 +12,13 @@ import (
 // addAllocation records an allocation that a client has received, and checks that it overlaps no other (SIM3).
 func (w *world) addAllocation(h *allocation) {
 	for _, x := range w.allocations {
-		if !x.freeRequested && h.at < x.at+message.Addr(x.size) && x.at < h.at+message.Addr(h.size) {
+		if x.freeRequested {
+			continue
+		}
+		if h.at < x.at+message.Addr(x.size) && x.at < h.at+message.Addr(h.size) {
 			w.fail("SIM3", h.name, "%d bytes at %s of %s overlap %d bytes at %s of %s", h.size, h.at, h.name, x.size, x.at, x.name)
 		}
-	}
-	for _, b := range h.blocks {
-		for _, x := range w.allocations {
-			if x.freeRequested {
-				continue
-			}
+		for _, b := range h.blocks {
 			for _, y := range x.blocks {
 				if b.Company == y.Company && b.Behind < y.Behind+message.Addr(y.Size) && y.Behind < b.Behind+message.Addr(b.Size) {
 					w.fail("SIM3", h.name, "%d bytes at %s of %s share storage with %d bytes at %s of %s", b.Size, b.Behind, h.name, y.Size, y.Behind, x.name)
@@ -33,18 +32,11 @@ func (w *world) addAllocation(h *allocation) {
 // audit reads everything once more, frees everything, and checks that nothing is left.
 func (w *world) audit() {
 	c := w.newClient("the auditor", 0)
-	rest := func(description string) bool {
-		if w.run(w.clientsIdle) && w.run(w.clusterIdle) {
-			return true
-		}
-		w.stuck(description + " did not finish: " + w.pendingWork())
-		return false
-	}
 	if w.faults&Documents != 0 {
 		if !w.drain() { // abandoned edits may still arrive
 			return
 		}
-		if w.doc.healed = w.now; !rest("delivering the document to devices") {
+		if w.doc.healed = w.now; !w.settle("delivering the document to devices") {
 			return
 		}
 		w.doc.checkFinal()
@@ -52,14 +44,14 @@ func (w *world) audit() {
 	final := map[*cell]uint64{}
 	for _, x := range w.shared {
 		c.cell(x, record{about: x.name, kind: opRead}, finishTimeout/2)
-		if !rest("the final read") {
+		if !w.settle("the final read") {
 			return
 		}
 		final[x] = w.history[len(w.history)-1].out
 	}
 	for i := range numRegisters {
 		c.register(registerAt(i), 0, finishTimeout/2)
-		if !rest("the final read") {
+		if !w.settle("the final read") {
 			return
 		}
 	}
@@ -67,10 +59,10 @@ func (w *world) audit() {
 	if w.faults&Bank != 0 {
 		d := &bankTxn{c: c}
 		d.readAll()
-		if d.start(finishTimeout / 2); !rest("the final read of the accounts") {
+		if d.start(finishTimeout / 2); !w.settle("the final read of the accounts") {
 			return
 		}
-		if w.closeBank(c); !rest("closing the bank") {
+		if w.closeBank(c); !w.settle("closing the bank") {
 			return
 		}
 	}
@@ -78,29 +70,27 @@ func (w *world) audit() {
 		if !w.drain() {
 			return
 		}
-		if w.checkEdits(c); !rest("the final read of the documents") {
+		if w.checkEdits(c); !w.settle("the final read of the documents") {
 			return
 		}
 	}
 	if w.faults&Documents != 0 {
 		c.dropKeys(w.doc.company, c.begin(nil), documentKey, []byte(reserveKey))
-		if !rest("removing the document") {
+		if !w.settle("removing the document") {
 			return
 		}
 	}
 	w.checkCachedWrites()
-	for _, h := range w.allocations {
-		if !h.freeRequested && !h.shared {
-			for which := range h.edges {
-				c.readEdge(h, which, finishTimeout/2)
-				if !rest("the final read") {
-					return
-				}
+	for _, h := range w.heldAllocations() {
+		for which := range h.edges {
+			c.readEdge(h, which, finishTimeout/2)
+			if !w.settle("the final read") {
+				return
 			}
 		}
 	}
 	w.checkSameState()
-	w.freeAll(c, rest)
+	w.freeAll(c)
 }
 
 // dropKeys removes keys of a company, and then calls end.
@@ -121,7 +111,7 @@ func (w *world) drain() bool {
 }
 
 // freeAll frees the allocations that clients hold and those of unanswered mallocs. No others may exist (SIM5).
-func (w *world) freeAll(c *client, rest func(string) bool) {
+func (w *world) freeAll(c *client) {
 	if !w.drain() {
 		return
 	}
@@ -141,7 +131,7 @@ func (w *world) freeAll(c *client, rest func(string) bool) {
 			return
 		}
 		c.free(h, finishTimeout/2, c.begin(nil))
-		if !rest("freeing all allocations") {
+		if !w.settle("freeing all allocations") {
 			return
 		}
 	}
@@ -185,15 +175,12 @@ func (w *world) checkSameState() {
 		var first []byte
 		for o := range g.replicas {
 			var b bytes.Buffer
-			var err error
+			_, _ = o.state().WriteTo(&b) // a bytes.Buffer does not fail
+			verify := o.heap.Verify
 			if g.id == 0 {
-				_, _ = o.dir.Snapshot().WriteTo(&b) // a bytes.Buffer does not fail
-				err = o.dir.Check()
-			} else {
-				_, _ = o.heap.Snapshot().WriteTo(&b)
-				err = o.heap.Verify()
+				verify = o.dir.Check
 			}
-			switch {
+			switch err := verify(); {
 			case err != nil:
 				w.fail("SIM4", "", "company %s on node %s: %v", g.id, o.n.id, err)
 			case first == nil:
@@ -221,10 +208,7 @@ func (w *world) checkEmpty() {
 				w.fail("SIM5", w.companyName(g.id), "everything was freed, but company %s still has %d leases", g.id, n)
 			}
 			summary := o.heap.String()
-			if first == "" {
-				first = summary
-			}
-			if summary != first {
+			if first = cmp.Or(first, summary); summary != first {
 				w.fail("SIM4", "", "node %s differs from the previous owner in its reported status of company %s after entry %d", o.n.id, g.id, o.applied)
 			}
 		}

@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"dmalloc/internal/core/leases/cache"
 	"dmalloc/message"
@@ -32,7 +33,7 @@ type cell struct {
 // allocateShared allocates the shared cells before the faults start: two small allocations, and one that spans companies.
 func (w *world) allocateShared() bool {
 	c := w.newClient("the setup client", 0)
-	sizes := []uint64{64, 128, w.maxCapacity() + message.PageSize}
+	sizes := []uint64{64, 128, slices.Max(c.freeSpace) + message.PageSize}
 	for i, size := range sizes {
 		w.allocateSharedOne(c, i, size)
 		if !w.run(func() bool { return len(w.shared) > i }) {
@@ -73,21 +74,13 @@ func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 func (x *cell) locate() {
 	var m *message.Message
 	x.company, m = x.h.bytesAt(x.which, message.READ)
-	x.at, x.txn, x.leaseNode = m.Address, m.Txn, message.NoNode
+	x.at, x.txn, x.leaseNode, x.ends = m.Address, m.Txn, message.NoNode, map[uint64]uint64{}
 	b := x.h.blocks[0]
 	x.block = cache.Extent{Address: x.h.at, Size: b.Size}
 	if m.Flags&message.PartOf != 0 {
 		b = x.h.blocks[len(x.h.blocks)-1]
 		x.block = cache.Extent{Address: b.Behind, Size: b.Size, Txn: m.Txn}
 	}
-}
-
-// maxCapacity returns the largest capacity of any company.
-func (w *world) maxCapacity() (largest uint64) {
-	for _, c := range w.plan.Companies[1:] {
-		largest = max(largest, c.Capacity)
-	}
-	return largest
 }
 
 // Limits per cell that keep the linearizability check fast. Each operation with an unknown outcome may double its work.
@@ -156,9 +149,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 		}
 	}
 	end := c.begin(open)
-	if w.cfg.Tell {
-		w.say(x.name, "%s begins: %s", c.name, r.describe())
-	}
+	w.say(x.name, "%s begins: %s", c.name, r.describe())
 	c.s.doViaHolder(x, company, m, timeout, func(a *message.Message, sent bool) {
 		switch {
 		case a == nil && !sent:
@@ -177,9 +168,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 				x.added += r.in
 			}
 			w.addRecord(r)
-			if w.cfg.Tell {
-				w.say(x.name, "%s completes: %s", c.name, r)
-			}
+			w.say(x.name, "%s completes: %s", c.name, r)
 		}
 		end()
 	})

@@ -42,7 +42,7 @@ func (w *world) newUser(name string) *session {
 
 // die crashes the client: it abandons the running operation and starts a new session.
 func (c *client) die() {
-	c.s.close()
+	c.s.closed = true
 	c.w.count(statClientCrashed)
 	if c.busy && c.abandon != nil {
 		c.w.unknown++
@@ -51,21 +51,18 @@ func (c *client) die() {
 	c.w.say("", "%s crashes and restarts", c.name)
 	c.busy, c.abandon = false, nil
 	c.s = c.w.newUser(c.name)
-	c.s.config = c.w.plan.Registers
-	if c.left > 0 {
-		c.workSoon()
-	}
+	c.workSoon()
 }
 
+// workSoon schedules the next operation, if any remain.
 func (c *client) workSoon() {
+	if c.left <= 0 {
+		return
+	}
 	s := c.s
 	c.w.after(1+c.w.rng.Int64N(20), func() {
 		if c.s == s && !c.busy && c.left > 0 {
 			c.left--
-			if c.focus == 0 && c.w.has(Leases) && c.w.oneIn(3) {
-				c.useLease()
-				return
-			}
 			c.work()
 		}
 	})
@@ -81,9 +78,7 @@ func (c *client) begin(abandon func()) (end func()) {
 			return
 		}
 		c.busy, c.abandon = false, nil
-		if c.left > 0 {
-			c.workSoon()
-		}
+		c.workSoon()
 	}
 }
 
@@ -99,28 +94,27 @@ func (c *client) timeout() int64 {
 
 // work starts one random operation.
 func (c *client) work() {
-	if c.focus > 0 && c.w.has(Leases) {
+	switch w := c.w; {
+	case w.has(Leases) && c.focus > 0:
 		c.focus--
 		c.useCell(c.leased)
-		return
-	}
-	if b := c.w.bank; c.w.has(Bank) && b.begun < maxTxns && b.unknown < maxUnknownTxns && c.w.oneIn(3) {
+	case w.has(Leases) && w.oneIn(3):
+		c.useLease()
+	case w.has(Bank) && w.bank.begun < maxTxns && w.bank.unknown < maxUnknownTxns && w.oneIn(3):
 		c.useBank()
-		return
-	}
-	if c.w.has(Edits) && c.w.oneIn(4) {
+	case w.has(Edits) && w.oneIn(4):
 		c.useEdits()
-		return
-	}
-	switch d := c.w.rng.IntN(10); {
-	case c.w.has(Wide) && d%2 == 0:
-		c.useOwn()
-	case d < 4 && len(c.w.shared) > 0:
-		c.useCell(c.w.shared[c.w.rng.IntN(len(c.w.shared))])
-	case d < 7:
-		c.useOwn()
 	default:
-		c.useRegister()
+		switch d := w.rng.IntN(10); {
+		case w.has(Wide) && d%2 == 0:
+			c.useOwn()
+		case d < 4 && len(w.shared) > 0:
+			c.useCell(w.shared[w.rng.IntN(len(w.shared))])
+		case d < 7:
+			c.useOwn()
+		default:
+			c.useRegister()
+		}
 	}
 }
 
@@ -148,16 +142,12 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 		}
 	}
 	end := c.begin(lost)
-	if w.cfg.Tell {
-		w.say(r.about, "%s begins: %s", c.name, r.describe())
-	}
+	w.say(r.about, "%s begins: %s", c.name, r.describe())
 	run = c.s.runRegister(id, value, timeout, func(out uint64, ok bool) {
 		if ok {
 			r.ret, r.out = w.stamp(), out
 			w.addRecord(r)
-			if w.cfg.Tell {
-				w.say(r.about, "%s completes: %s", c.name, r)
-			}
+			w.say(r.about, "%s completes: %s", c.name, r)
 		} else {
 			w.unknown++
 			w.say(r.about, "%s gives up: %s", c.name, r.describe())
@@ -171,8 +161,8 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 func (c *client) useOwn() {
 	w := c.w
 	if w.has(Wide) && w.oneIn(2) {
-		if h := w.randomAllocation(); h != nil {
-			c.visit(h, w.rng.IntN(2))
+		if all := w.heldAllocations(); len(all) > 0 {
+			c.visit(all[w.rng.IntN(len(all))], w.rng.IntN(2))
 			return
 		}
 	}
@@ -215,9 +205,7 @@ func (c *client) allocate(size uint64) {
 	c.malloc(size, c.timeout(), func(h *allocation) {
 		if h != nil {
 			h.name = name
-			if w.cfg.Tell {
-				w.say(name, "%s receives %d bytes at %s: %s", c.name, size, h.at, describeBlocks(h.blocks))
-			}
+			w.say(name, "%s receives %d bytes at %s: %s", c.name, size, h.at, describeBlocks(h.blocks))
 			w.addAllocation(h)
 			c.held = append(c.held, h)
 		}
@@ -264,7 +252,7 @@ func (h *allocation) addressOf(which int) message.Addr {
 }
 
 // access reads or writes 8 bytes at an address. It routes the request by the client's cached block lists, and follows redirects.
-func (c *client) access(a message.Addr, make func() *message.Message, timeout int64, try int, end func(*message.Message)) {
+func (c *client) access(a message.Addr, request message.Message, timeout int64, try int, end func(*message.Message)) {
 	s := c.s
 	p, ok := s.spans.Find(a)
 	if !ok {
@@ -273,16 +261,16 @@ func (c *client) access(a message.Addr, make func() *message.Message, timeout in
 	}
 	if ok && p.Left < 8 {
 		s.spans.Forget(a)
-		c.access(a, make, timeout, try+1, end)
+		c.access(a, request, timeout, try+1, end)
 		return
 	}
-	m := make()
+	m := new(request)
 	p.Address(m)
 	until := c.w.now + timeout
 	s.do(p.Company, m, timeout, func(answer *message.Message, _ bool) {
 		if answer != nil && c.learnPlacement(a, p, answer) && try < 4 {
 			c.w.count(statRedirected)
-			c.access(a, make, until-c.w.now, try+1, end)
+			c.access(a, request, until-c.w.now, try+1, end)
 			return
 		}
 		end(answer)
@@ -290,40 +278,39 @@ func (c *client) access(a message.Addr, make func() *message.Message, timeout in
 }
 
 func (c *client) learnPlacement(a message.Addr, p span.Place, answer *message.Message) (again bool) {
-	lists := &c.s.spans
-	if c.w.cfg.planted == staleBlockLists && answer.Status == message.Elsewhere {
-		had := *lists
-		again = lists.Heard(a, p, answer)
-		if had.Len() > 0 {
-			*lists = had
-		}
-		return again
+	had := c.s.spans
+	again = c.s.spans.Heard(a, p, answer)
+	if c.w.cfg.planted == staleBlockLists && answer.Status == message.Elsewhere && had.Len() > 0 {
+		c.s.spans = had
 	}
-	return lists.Heard(a, p, answer)
+	return again
 }
 
 func (c *client) writeEdge(h *allocation, which int) {
 	w := c.w
 	value := w.newValue()
-	write := func() *message.Message {
-		m := message.New(message.WRITE)
-		m.Size, m.Data = 8, binary.LittleEndian.AppendUint64(nil, value)
-		return m
-	}
+	write := message.New(message.WRITE)
+	write.Size, write.Data = 8, binary.LittleEndian.AppendUint64(nil, value)
 	e := &h.edges[which]
 	e.tried = append(e.tried, value)
 	maybe := func() { e.maybe = append(e.maybe, value) }
-	end := c.begin(maybe)
 	w.say(h.name, "%s writes %d to the %s of %s", c.name, value, edgeName(which), h.name)
-	c.access(h.addressOf(which), write, c.timeout(), 0, func(a *message.Message) {
+	c.accessEdge(h, which, write, c.timeout(), maybe, func([]byte) { e.value = value })
+}
+
+// accessEdge runs a read or write of an edge word. It calls done with the reply's data, or unknown if the client gets no reply.
+func (c *client) accessEdge(h *allocation, which int, m *message.Message, timeout int64, unknown func(), done func(data []byte)) {
+	end := c.begin(unknown)
+	c.access(h.addressOf(which), *m, timeout, 0, func(a *message.Message) {
 		switch {
 		case a == nil:
-			w.unknown++
-			maybe()
+			c.w.unknown++
+			unknown()
+		case h.freeRequested: // by another client, so its addresses may have been reallocated
 		case a.Status != message.Done:
-			w.fail("SIM9", h.name, "%s wrote to %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
+			c.w.fail("SIM9", h.name, "%s sent %s for %s at %s and got %s: %s", c.name, m.Op, h.name, h.at, a.Status, a.Text)
 		default:
-			e.value = value
+			done(a.Data)
 		}
 		end()
 	})
@@ -335,20 +322,11 @@ func edgeName(which int) string { return [...]string{"begin", "end"}[which] }
 func (c *client) readEdge(h *allocation, which int, timeout int64) {
 	w := c.w
 	e := &h.edges[which]
-	end := c.begin(func() {})
-	c.access(h.addressOf(which), readWord, timeout, 0, func(a *message.Message) {
-		switch {
-		case a == nil:
-			w.unknown++
-		case a.Status != message.Done:
-			w.fail("SIM9", h.name, "%s read %s at %s and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
-		default:
-			if got := decodeWord(a.Data); got != e.value && !slices.Contains(e.maybe, got) && !slices.Contains(w.lateWrites, got) {
-				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but the last acknowledged write was %d and the writes with unknown outcome were %v", c.name, got, edgeName(which),
-					h.name, h.at, e.value, e.maybe)
-			}
+	c.accessEdge(h, which, readWord(), timeout, func() {}, func(data []byte) {
+		if got := decodeWord(data); got != e.value && !slices.Contains(e.maybe, got) && !slices.Contains(w.lateWrites, got) {
+			w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but the last acknowledged write was %d and the writes with unknown outcome were %v", c.name, got, edgeName(which),
+				h.name, h.at, e.value, e.maybe)
 		}
-		end()
 	})
 }
 
@@ -358,37 +336,18 @@ func readWord() *message.Message {
 	return m
 }
 
-// randomAllocation returns an unshared allocation that some client holds, or nil.
-func (w *world) randomAllocation() *allocation {
-	var all []*allocation
-	for _, h := range w.allocations {
-		if !h.freeRequested && !h.shared {
-			all = append(all, h)
-		}
-	}
-	if len(all) == 0 {
-		return nil
-	}
-	return all[w.rng.IntN(len(all))]
+// heldAllocations returns the unshared allocations that clients hold.
+func (w *world) heldAllocations() []*allocation {
+	return slices.DeleteFunc(slices.Clone(w.allocations), func(h *allocation) bool { return h.freeRequested || h.shared })
 }
 
 // visit reads an allocation that another client may hold, and may free concurrently.
 func (c *client) visit(h *allocation, which int) {
 	w := c.w
-	end := c.begin(func() {})
 	w.say(h.name, "%s reads the %s of %s", c.name, edgeName(which), h.name)
-	c.access(h.addressOf(which), readWord, c.timeout(), 0, func(a *message.Message) {
-		switch {
-		case a == nil:
-			w.unknown++
-		case h.freeRequested: // its addresses may have been reallocated
-		case a.Status != message.Done:
-			w.fail("SIM9", h.name, "%s read %s at %s, which another client holds, and got %s: %s", c.name, h.name, h.at, a.Status, a.Text)
-		default:
-			if got := decodeWord(a.Data); got != 0 && !slices.Contains(h.edges[which].tried, got) && !slices.Contains(w.lateWrites, got) {
-				w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but no client wrote that value there", c.name, got, edgeName(which), h.name, h.at)
-			}
+	c.accessEdge(h, which, readWord(), c.timeout(), func() {}, func(data []byte) {
+		if got := decodeWord(data); got != 0 && !slices.Contains(h.edges[which].tried, got) && !slices.Contains(w.lateWrites, got) {
+			w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but no client wrote that value there", c.name, got, edgeName(which), h.name, h.at)
 		}
-		end()
 	})
 }

@@ -42,7 +42,7 @@ func (v *device) start() {
 func (v *device) die() {
 	v.doc.w.count(statClientCrashed)
 	v.doc.w.say(aboutDocument, "%s crashes and restarts", v.name)
-	v.s.close()
+	v.s.closed = true
 	v.disconnect()
 	v.start()
 }
@@ -307,7 +307,6 @@ func (v *device) drive() {
 
 // read fetches the document for the Board or, if c is nil, for the device's own copy.
 func (v *device) read(c *watch.Copy) {
-	q := v.s
 	v.s.do(v.doc.company, getKey(documentKey), backgroundTimeout, func(a *message.Message, _ bool) {
 		var s *watch.State
 		switch {
@@ -320,7 +319,7 @@ func (v *device) read(c *watch.Copy) {
 			s, _ = watch.Read(a.GetReply().Version, a.Data)
 		}
 		switch {
-		case v.s != q || v.doc.w.failure != nil:
+		case v.doc.w.failure != nil:
 		case c == nil && s != nil && !s.Gone:
 			v.updateCopy(&watch.Event{Kind: watch.Whole, State: s, Hash: s.Hash})
 		case c == nil:

@@ -38,9 +38,6 @@ const maxEditsPerDoc = document.HistoryLen - 4
 
 func (w *world) openEdits() {
 	w.edits = &editWorkload{}
-	if w.faults&Edits == 0 {
-		return
-	}
 	for id := message.CompanyID(1); int(id) < len(w.plan.Companies); id++ {
 		w.edits.docs = append(w.edits.docs, &editedDoc{company: id, key: []byte{'d', byte(id)}})
 	}

@@ -69,12 +69,7 @@ func (n *node) crash(long int64) {
 	w.trace(7, uint64(w.now), uint64(n.id))
 	w.say("", "node %s crashes", n.id)
 	n.stop()
-	run := n.run
-	w.after(long, func() {
-		if n.run == run {
-			n.revive()
-		}
-	})
+	w.after(long, n.inRun(n.revive))
 }
 
 func (n *node) revive() {
@@ -87,12 +82,7 @@ func (n *node) revive() {
 func (n *node) freeze(long int64) {
 	n.w.say("", "node %s pauses", n.id)
 	n.frozen, n.frozenAt = true, n.w.now
-	run := n.run
-	n.w.after(long, func() {
-		if n.run == run {
-			n.thaw()
-		}
-	})
+	n.w.after(long, n.inRun(n.thaw))
 }
 
 // thaw resumes a frozen node. Its deferred events run in random order, because timers and messages race.
@@ -145,11 +135,7 @@ func (w *world) mayLoseDisk(n *node) bool {
 		if o.lost {
 			continue
 		}
-		dead, all := o.g.deadVoters()
-		if o.voting {
-			dead++
-		}
-		if all-dead <= all/2 {
+		if live, all := o.g.voters(func(x *owner) bool { return !x.lost && x != o }); live <= all/2 {
 			return false
 		}
 	}
@@ -181,28 +167,4 @@ func (w *world) survivors(group []message.Member, without *node) (count int) {
 		}
 	}
 	return count
-}
-
-// clusterIdle reports whether the cluster has no background work in progress.
-func (w *world) clusterIdle() bool {
-	d := w.directory()
-	if len(d.Registers.Next) > 0 {
-		return false
-	}
-	for i, g := range w.groups {
-		if slices.ContainsFunc(d.Companies[i].Owners, func(o message.Owner) bool { return o.Joining }) {
-			return false
-		}
-		for o := range g.replicas {
-			if !o.up() || o.applied < g.length() || len(o.queue)+len(o.inFlight) > 0 || o.heap != nil && len(o.heap.Pending()) > 0 {
-				return false
-			}
-		}
-	}
-	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }) && w.directoryConverged()
-}
-
-// directoryConverged reports whether the directory needs no further change.
-func (w *world) directoryConverged() bool {
-	return !w.dynamicMembership() || w.nextChange(w.directory(), 0).Op == message.NONE
 }

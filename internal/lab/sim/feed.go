@@ -11,9 +11,6 @@ import (
 
 // recordFeed appends an entry's changes of the document to the change feed, as in internal/server/documents/feed.go.
 func (o *owner) recordFeed(a *company.Applied) {
-	if o.heap == nil || o.g.w.faults&Documents == 0 || o.g.id != o.g.w.doc.company {
-		return
-	}
 	for _, k := range a.Keys {
 		if k.Key == documentID {
 			o.feed = append(o.feed, message.FeedRow{Key: []byte(k.Key), Index: o.applied, Version: k.Version, Before: k.Before, Edit: k.Edit})

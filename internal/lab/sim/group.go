@@ -2,9 +2,9 @@ package sim
 
 import (
 	"hash/crc32"
+	"slices"
 
 	"dmalloc/internal/core/cluster/directory"
-	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
@@ -28,22 +28,23 @@ type group struct {
 	owners       []*owner // including defunct ones
 	entries      []*message.Batch
 	term         uint64
-	leader       *owner          // of the current term; nil before the first election
-	leaderBoot   int             // the leader's boot count; after a restart it cannot lead in the same term
-	resultHashes []uint64        // per entry, from the first owner that applied it
-	loggedTerm   uint64          // the highest term with a TERM entry in the log
-	token        uint64          // the last lease token issued
-	learners     []ring.Step     // non-voting replicas
-	gone         []uint64        // removed replicas
-	endedTokens  map[uint64]bool // tokens of leases that have ended
-	newest       int64           // the latest start time of any applied request
-	waited       map[uint64]bool // entries that waited for a quorum, and so may follow newer ones
+	leader       *owner                    // of the current term; nil before the first election
+	leaderBoot   int                       // the leader's boot count; after a restart it cannot lead in the same term
+	resultHashes []uint64                  // per entry, from the first owner that applied it
+	loggedTerm   uint64                    // the highest term with a TERM entry in the log
+	token        uint64                    // the last lease token issued
+	learners     map[uint64]message.NodeID // non-voting replicas
+	gone         map[uint64]bool           // removed replicas
+	endedTokens  map[uint64]bool           // tokens of leases that have ended
+	newest       int64                     // the latest start time of any applied request
+	waited       map[uint64]bool           // entries that waited for a quorum, and so may follow newer ones
 
 	truth *directory.State // directory group only: the state with every entry applied immediately
 }
 
 func newGroup(w *world, c *message.Company) *group {
 	g := &group{w: w, id: c.ID, cfg: company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}}
+	g.learners, g.gone = map[uint64]message.NodeID{}, map[uint64]bool{}
 	g.endedTokens, g.waited = map[uint64]bool{}, map[uint64]bool{}
 	if g.id == 0 {
 		g.truth = directory.New(w.plan)
@@ -64,15 +65,7 @@ func (o *owner) connected() bool { return o.up() && !o.n.frozen && !o.n.cutOff }
 
 // hasQuorum reports whether a majority of the voters is connected. Voters that lost their disks count toward the total.
 func (g *group) hasQuorum() bool {
-	all, there := 0, 0
-	for _, o := range g.owners {
-		if o.voting {
-			all++
-			if o.connected() {
-				there++
-			}
-		}
-	}
+	there, all := g.voters((*owner).connected)
 	return there > all/2
 }
 
@@ -98,14 +91,8 @@ func (g *group) tick() {
 
 // elect makes a random connected voter the leader of the next term. The previous leader finds out later.
 func (g *group) elect() {
-	w := g.w
-	var able []*owner
-	for _, o := range g.owners {
-		if o.voting && o.connected() {
-			able = append(able, o)
-		}
-	}
-	g.lead(able[w.rng.IntN(len(able))])
+	able := slices.DeleteFunc(slices.Clone(g.owners), func(o *owner) bool { return !o.voting || !o.connected() })
+	g.lead(able[g.w.rng.IntN(len(able))])
 }
 
 // lead makes an owner the leader of the next term.
@@ -165,10 +152,8 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 
 func (g *group) lose(b *message.Batch, why string) {
 	g.w.count(statEntryLost)
-	if g.w.cfg.Tell {
-		for _, m := range b.Messages {
-			g.w.say(g.about(m), "the entry proposed by node %s for %s is lost: %s", b.Node, describe(m), why)
-		}
+	for _, m := range b.Messages {
+		g.w.say(g.w.subject(g.id, m), "the entry proposed by node %s for %s is lost: %s", b.Node, describe(m), why)
 	}
 }
 
@@ -180,13 +165,11 @@ func (g *group) append(b *message.Batch) {
 		if m.Op == message.TERM {
 			g.loggedTerm = max(g.loggedTerm, m.Term)
 		}
-	}
-	w.trace(2, uint64(w.now), uint64(g.id), b.Number, b.Term, uint64(len(b.Messages)))
-	if w.cfg.Tell {
-		for _, m := range b.Messages {
-			w.say(g.about(m), "entry %d of company %s, by node %s in term %d: %s", g.length(), g.id, b.Node, b.Term, describe(m))
+		if w.cfg.Tell {
+			w.say(w.subject(g.id, m), "entry %d of company %s, by node %s in term %d: %s", g.length(), g.id, b.Node, b.Term, describe(m))
 		}
 	}
+	w.trace(2, uint64(w.now), uint64(g.id), b.Number, b.Term, uint64(len(b.Messages)))
 	if g.truth != nil {
 		g.truth.Apply(g.length(), b)
 		w.syncWithDirectory()
@@ -198,17 +181,17 @@ func (g *group) append(b *message.Batch) {
 	}
 }
 
-// deadVoters returns the number of voters that have lost their disks, and the number of all voters.
-func (g *group) deadVoters() (dead, all int) {
+// voters returns the number of voters that match, and the number of all voters.
+func (g *group) voters(match func(*owner) bool) (some, all int) {
 	for _, o := range g.owners {
 		if o.voting {
 			all++
-			if o.lost {
-				dead++
+			if match(o) {
+				some++
 			}
 		}
 	}
-	return dead, all
+	return some, all
 }
 
 // ownerOn returns a node's owner that still has its data, preferring one that was not removed. It returns nil if there is none.
@@ -241,12 +224,4 @@ func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *co
 	case had != sum:
 		g.w.fail("SIM4", "", "company %s: node %s computed a different result for entry %d than the first owner that applied it", g.id, o.n.id, index)
 	}
-}
-
-// about returns the story subject of a message.
-func (g *group) about(m *message.Message) string {
-	if m.Op == message.TERM {
-		return aboutLeaders
-	}
-	return g.w.subject(g.id, m)
 }

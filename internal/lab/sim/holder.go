@@ -14,7 +14,7 @@ import (
 //
 //	client ──▶ read:  copy ─▶ clock ─▶ reply, or READ with the token ─▶ Filled ─▶ the same again
 //	       ──▶ write: Begin ─▶ pieces ─▶ WRITE with the token ─▶ End ─▶ reply, or Absorb ─▶ reply
-//	leader ──▶ onRevoke: Revoke ─▶ pieces ─▶ Gone ─▶ reply
+//	leader ──▶ relinquish: Revoke ─▶ pieces ─▶ Gone ─▶ reply
 //
 // If it cannot serve a request, it says so immediately, and the client sends the request to the leader with the same sequence
 // number.
@@ -27,7 +27,7 @@ type holder struct {
 	tried     map[requestID]bool                     // requests that could be cached, and whether they were
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
 	syncing   []pendingSync                          // syncs that wait for a write-back
-	released  map[message.CompanyID]map[uint64]bool  // tokens of released leases, whose writes must not be lost any more
+	released  []message.Lease                        // released leases, whose writes must not be lost any more
 	ticked    time.Duration                          // when tick was last called
 	ticks     int
 }
@@ -52,7 +52,7 @@ type pendingSync struct {
 func (n *node) leaseHolder() *holder {
 	if n.holder == nil {
 		n.holder = &holder{n: n, cache: cache.New(1 << 20), session: n.session(), running: map[requestID][]func(*message.Message){},
-			tried: map[requestID]bool{}, released: map[message.CompanyID]map[uint64]bool{}, maxIndex: map[message.CompanyID]uint64{}}
+			tried: map[requestID]bool{}, maxIndex: map[message.CompanyID]uint64{}}
 	}
 	return n.holder
 }
@@ -81,6 +81,17 @@ func (h *holder) observeIndex(id message.CompanyID, a *message.Message) {
 	}
 }
 
+// do sends the holder's own request for a range, which is in a part of a spanning allocation if m has a transaction ID.
+func (h *holder) do(id message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) {
+	if !m.Txn.IsZero() {
+		m.Flags |= message.PartOf
+	}
+	h.n.self.do(id, m, timeout, func(a *message.Message, sent bool) {
+		h.observeIndex(id, a)
+		end(a, sent)
+	})
+}
+
 // requestLease requests a lease on a cell's page or, if all is set, on the rest of its block.
 func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
 	h := n.leaseHolder()
@@ -88,9 +99,6 @@ func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
 	m.Address, m.Size, m.Txn, m.Final, m.Value, m.Length = x.at, 8, x.txn, n.id, h.session, length
 	if all {
 		m.Size = 0
-	}
-	if !x.txn.IsZero() {
-		m.Flags |= message.PartOf
 	}
 	mode := "r"
 	if exclusive {
@@ -129,9 +137,8 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseR
 	n, w := h.n, h.n.w
 	back := m.Flags&message.WriteBack != 0
 	sent := h.clock()
-	n.self.do(x.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
+	h.do(x.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		defer func() { h.cache.EndRequest(q, a != nil) }()
-		h.observeIndex(x.company, a)
 		if a == nil || a.Status != message.Done {
 			return
 		}
@@ -219,10 +226,6 @@ func (h *holder) read(x *cell, m *message.Message, reply func(*message.Message))
 func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 	w, n := h.n.w, h.n
 	data := make([]byte, 8)
-	var txn message.Txn
-	if m.Flags&message.PartOf != 0 {
-		txn = m.Txn
-	}
 	finish := func(ok bool) {
 		if !ok {
 			end(nil)
@@ -238,17 +241,17 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 		n.freeze(1 + w.rng.Int64N(400)) // the whole process
 	}
 	if w.cfg.planted == noClockCheck {
-		finish(h.cache.Read(m.Address, txn, data, func() time.Duration { return h.ticked }))
+		finish(h.cache.Read(m.Address, m.Txn, data, func() time.Duration { return h.ticked }))
 		return
 	}
 	if !pause {
-		finish(h.cache.Read(m.Address, txn, data, h.clock))
+		finish(h.cache.Read(m.Address, m.Txn, data, h.clock))
 		return
 	}
 	w.count(statReadPaused)
 	ok := false
 	next, stop := iter.Pull(func(yield func(bool) bool) {
-		ok = h.cache.Read(m.Address, txn, data, func() time.Duration {
+		ok = h.cache.Read(m.Address, m.Txn, data, func() time.Duration {
 			yield(true)
 			return h.clock()
 		})
@@ -272,11 +275,7 @@ func (h *holder) fill(x *cell, end func()) {
 	q.Address = max(x.block.Address, f.Address)
 	q.Size = min(uint64(x.block.Address)+x.block.Size, uint64(f.Address)+f.Size) - uint64(q.Address)
 	q.Txn, q.Token = x.txn, f.Token
-	if !x.txn.IsZero() {
-		q.Flags |= message.PartOf
-	}
-	h.n.self.do(x.company, q, 150, func(a *message.Message, _ bool) {
-		h.observeIndex(x.company, a)
+	h.do(x.company, q, 150, func(a *message.Message, _ bool) {
 		if a != nil && a.Status == message.Done {
 			h.cache.EndFill(f, a.Address, a.Data, []cache.Extent{x.block})
 		}
@@ -284,11 +283,7 @@ func (h *holder) fill(x *cell, end func()) {
 	})
 }
 
-// onRevoke handles REVOKE. It calls gone once the lease is no longer used and never will be (LEASE15).
-func (n *node) onRevoke(l message.Lease, gone func()) {
-	n.leaseHolder().relinquish(l, gone) // a holder is needed to remember the revoked token
-}
-
+// relinquish calls gone once the lease is no longer used and never will be (LEASE15).
 func (h *holder) relinquish(l message.Lease, gone func()) {
 	if h.n.w.cfg.planted == revokeDrops {
 		h.cache.Abandon(l) // without reporting the loss
@@ -317,13 +312,9 @@ func (h *holder) finishPending() {
 
 // recordReleased remembers a lease that was released before the log ended it.
 func (h *holder) recordReleased(l message.Lease) {
-	if h.n.w.groups[l.Company].endedTokens[l.Token] {
-		return
+	if !h.n.w.groups[l.Company].endedTokens[l.Token] {
+		h.released = append(h.released, l)
 	}
-	if h.released[l.Company] == nil {
-		h.released[l.Company] = map[uint64]bool{}
-	}
-	h.released[l.Company][l.Token] = true
 }
 
 // sync writes back a cell's cached writes at a client's request.

@@ -140,11 +140,7 @@ func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 	for _, p := range pieces {
 		q := message.New(message.WRITE)
 		q.Address, q.Size, q.Data, q.Token, q.Txn = p.Address, uint64(len(p.Data)), p.Data, p.Token, p.Txn
-		if !p.Txn.IsZero() {
-			q.Flags |= message.PartOf
-		}
-		h.n.self.do(p.Company, q, backgroundTimeout, func(a *message.Message, sent bool) {
-			h.observeIndex(p.Company, a)
+		h.do(p.Company, q, backgroundTimeout, func(a *message.Message, sent bool) {
 			outcome := cache.Written
 			if h.n.w.cfg.planted == unfencedFlush && a != nil && a.Status == message.Fenced {
 				again := *q

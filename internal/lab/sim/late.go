@@ -63,16 +63,14 @@ func (w *world) sendRequest(to message.NodeID, m *message.Message, reply func(*m
 		if !n.up {
 			return
 		}
-		run, gaps := n.run, n.stalls
-		n.whenRunning(func() {
-			switch {
-			case n.run != run:
-			case n.stalls != gaps && m.Op.Logged() && w.cfg.planted != doneLate:
+		stalls := n.stalls
+		n.whenRunning(n.inRun(func() {
+			if n.stalls != stalls && m.Op.Logged() && w.cfg.planted != doneLate {
 				w.count(statLateRefused)
 				reply(m.Answer(message.Unavailable, ""))
-			default:
-				do(n)
+				return
 			}
-		})
+			do(n)
+		}))
 	})
 }

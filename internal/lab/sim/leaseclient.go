@@ -67,9 +67,7 @@ func (s *session) forward(company message.CompanyID, m *message.Message, timeout
 func (c *call) askHolder() {
 	w, h := c.s.w, c.via
 	to, x, m, try, back := h.n.id, c.x, c.m, c.try, c.mayCache
-	if w.cfg.Tell {
-		w.say(x.name, "%s sends to lease holder %s: %s%s", c.s.name, to, describe(m), attemptSuffix(try))
-	}
+	w.say(x.name, "%s sends to lease holder %s: %s%s", c.s.name, to, describe(m), attemptSuffix(try))
 	reply := func(a *message.Message) { w.transmit(func() { c.onReply(to, try, a) }) }
 	w.sendTo(to, func(n *node) {
 		if n.holder == h { // the process has not restarted since

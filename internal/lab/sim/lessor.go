@@ -104,11 +104,11 @@ func (o *owner) revokeBlocking(tokens []uint64) {
 	}
 }
 
-// blockingLeases returns the leases that caused a READ to be refused.
-func (o *owner) blockingLeases(m *message.Message) (tokens []uint64) {
+// tokensAt returns the tokens of the matching leases on the page that m accesses.
+func (o *owner) tokensAt(m *message.Message, match func(leases.Lease) bool) (tokens []uint64) {
 	page := uint64(m.Address-o.g.id.Base()) / message.PageSize
 	for _, l := range o.heap.AllLeases() {
-		if l.WriteBack && l.Touches(page, 1) {
+		if match(l) && l.Touches(page, 1) {
 			tokens = append(tokens, l.Token)
 		}
 	}
@@ -121,7 +121,7 @@ func (o *owner) revoke(l leases.Lease) {
 	shown := l.Message(o.g.id, o.g.id.Base())
 	w.say(w.leaseSubject(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d", o.n.id, o.g.id, l.Node, l.Token)
 	w.sendTo(l.Node, func(n *node) {
-		n.onRevoke(shown, func() {
+		n.leaseHolder().relinquish(shown, func() { // a holder is needed to remember the revoked token
 			w.sendTo(o.n.id, func(*node) {
 				if o.up() {
 					o.watch.Released(l.Token)

@@ -256,9 +256,7 @@ func (c *client) spread(size uint64) (blocks []message.Block) {
 func (c *client) free(h *allocation, timeout int64, end func()) {
 	s := c.s
 	h.freeRequested = true
-	for i := range h.edges {
-		c.w.lateWrites = append(c.w.lateWrites, h.edges[i].maybe...)
-	}
+	c.w.lateWrites = slices.Concat(c.w.lateWrites, h.edges[0].maybe, h.edges[1].maybe)
 	home, _ := h.at.Company()
 	q := message.New(message.FREE)
 	q.Address = h.at
@@ -268,13 +266,14 @@ func (c *client) free(h *allocation, timeout int64, end func()) {
 		}
 		h.freed = a != nil
 		s.spans.Forget(h.at)
-		if a == nil || len(a.Blocks) < 2 {
-			if a == nil {
-				c.w.unknown++
-			}
+		switch {
+		case a == nil:
+			c.w.unknown++
 			end()
-			return
+		case len(a.Blocks) < 2:
+			end()
+		default:
+			s.conclude(message.DROP, home, h.at, a.Txn, companiesOf(a.Blocks[1:]), timeout, func(bool) { end() })
 		}
-		s.release(home, h.at, a.Txn, a.Blocks[1:], timeout, func(bool) { end() })
 	})
 }

@@ -177,17 +177,11 @@ func (o *owner) updateCapacity() {
 
 // members returns the group's Raft configuration.
 func (g *group) members() ring.Members {
-	m := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}, Lost: map[uint64]bool{}}
+	m := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: g.learners, Gone: g.gone, Lost: map[uint64]bool{}}
 	for _, o := range g.owners {
 		if o.voting {
 			m.Voting[o.replica], m.Lost[o.replica] = o.n.id, o.lost
 		}
-	}
-	for _, s := range g.learners {
-		m.Joining[s.Replica] = s.Node
-	}
-	for _, r := range g.gone {
-		m.Gone[r] = true
 	}
 	return m
 }
@@ -224,9 +218,9 @@ func (o *owner) reconcileMembers() {
 		}
 		switch s.Kind {
 		case ring.Join:
-			g.learners = append(g.learners, s)
+			g.learners[s.Replica] = s.Node
 		case ring.Promote:
-			g.dropLearner(s.Replica)
+			delete(g.learners, s.Replica)
 			g.replica(s.Replica).voting = true
 		case ring.Remove:
 			g.remove(s.Replica)
@@ -250,29 +244,25 @@ func (o *owner) reconcileMembers() {
 	}
 }
 
-func (g *group) dropLearner(replica uint64) {
-	g.learners = slices.DeleteFunc(g.learners, func(s ring.Step) bool { return s.Replica == replica })
-}
-
 // remove removes a replica from the group permanently, without notifying it.
 func (g *group) remove(replica uint64) {
-	g.dropLearner(replica)
-	g.gone = append(g.gone, replica)
+	delete(g.learners, replica)
+	g.gone[replica] = true
 	if o := g.replica(replica); o != nil {
 		o.voting, o.removed = false, true
 		if !o.lost {
 			g.w.count(statOwnerRemoved)
 		}
 	}
-	dead, all := g.deadVoters()
-	if live := all - dead; live <= all/2 {
+	if live, all := g.voters(func(o *owner) bool { return !o.lost }); live <= all/2 {
 		g.w.fail("SIM12", "", "company %s: only %d of its %d voters still have their disks after replica %d was removed", g.id, live, all, replica)
 	}
 }
 
 // follows reports whether Raft replicates the log to the owner.
 func (o *owner) follows() bool {
-	return o.voting || slices.ContainsFunc(o.g.learners, func(s ring.Step) bool { return s.Replica == o.replica })
+	_, learns := o.g.learners[o.replica]
+	return o.voting || learns
 }
 
 // applyAssignments starts the replicas that the directory assigns to this incarnation, and stops those that it no longer lists.
@@ -297,7 +287,7 @@ func (n *node) applyAssignments() {
 				continue
 			}
 			o := newOwner(n.w.groups[i], n, seat.Replica)
-			o.removed = slices.Contains(o.g.gone, o.replica) // the move was abandoned before the replica started
+			o.removed = o.g.gone[o.replica] // the move was abandoned before the replica started
 			o.g.owners = append(o.g.owners, o)
 			o.start()
 			n.w.say("", "node %s joins company %d as replica %d", n.id, i, seat.Replica)

@@ -48,17 +48,22 @@ func (n *node) whenRunning(do func()) {
 	do()
 }
 
+// inRun returns a function that calls do, unless the node has started or stopped since.
+func (n *node) inRun(do func()) func() {
+	run := n.run
+	return func() {
+		if n.run == run {
+			do()
+		}
+	}
+}
+
 // sendTo sends a message that runs do at a node, if the node is up when it arrives.
 func (w *world) sendTo(id message.NodeID, do func(n *node)) (twice bool) {
 	n := w.nodes[id]
 	return w.transmit(func() {
 		if n.up {
-			run := n.run
-			n.whenRunning(func() {
-				if n.run == run {
-					do(n)
-				}
-			})
+			n.whenRunning(n.inRun(func() { do(n) }))
 		}
 	})
 }
@@ -96,7 +101,7 @@ func (n *node) start() {
 func (n *node) stop() {
 	n.run++
 	n.up, n.frozen, n.deferred, n.downAt = false, false, nil, n.w.now
-	n.self.close()
+	n.self.closed = true
 	for _, o := range n.owners {
 		o.stop()
 	}
@@ -182,12 +187,12 @@ func (n *node) loseDisk() {
 	w := n.w
 	n.stop()
 	if w.cfg.planted == sameMember {
-		n.registers.forget()
+		clear(n.registers.disk) // but the member keeps its identity
 		w.after(1+w.rng.Int64N(60), n.start)
 		return
 	}
 	for _, o := range n.owners {
-		o.lost, o.snapshot, o.dirSnapshot = true, nil, nil
+		o.lost, o.snapshot = true, nil
 	}
 	n.incarnation++
 	n.starts = 0

@@ -2,6 +2,9 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
+	"io"
+	"slices"
 
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
@@ -24,8 +27,7 @@ type owner struct {
 	removed bool // removed from its company, which it may not know
 
 	// On disk.
-	snapshot      *company.Snapshot
-	dirSnapshot   *directory.Snapshot
+	snapshot      io.WriterTo // nil before the first
 	snapshotIndex uint64
 	compactedTo   uint64 // its log starts after this entry; a follower that needs earlier ones gets a snapshot
 
@@ -45,7 +47,7 @@ type owner struct {
 	number      uint64
 	last        int64 // when the last batch was made
 	readers     []pendingRead
-	pendingTxns []pendingTxn // unfinished transactions
+	pendingTxns map[company.PendingKey]*pendingTxn
 	watch       *leases.Timers
 	alarmAt     int64 // when the lease timer fires next
 	treeCache   company.ChunkCache
@@ -91,7 +93,7 @@ func (o *owner) start() {
 	}
 	o.watch, o.alarmAt = leases.NewWatch(), 0
 	o.treeCache = company.ChunkCache{}
-	o.load(o.snapshot, o.dirSnapshot)
+	o.load()
 }
 
 // stop discards the owner's memory.
@@ -101,24 +103,30 @@ func (o *owner) stop() {
 	o.queue, o.inFlight, o.readers, o.pendingTxns = nil, nil, nil, nil
 }
 
-// load restores the state from a snapshot, or creates the initial state if there is none.
-func (o *owner) load(s *company.Snapshot, d *directory.Snapshot) {
+// state returns a snapshot of the owner's state machine.
+func (o *owner) state() io.WriterTo {
+	if o.g.id == 0 {
+		return o.dir.Snapshot()
+	}
+	return o.heap.Snapshot()
+}
+
+// load restores the state from the snapshot, or creates the initial state if there is none.
+func (o *owner) load() {
 	var err error
 	o.feed, o.feedStart = nil, o.applied
+	b := &o.g.w.buffer
+	if b.Reset(); o.snapshot != nil {
+		_, _ = o.snapshot.WriteTo(b) // a bytes.Buffer does not fail
+	}
 	switch {
-	case o.g.id == 0 && d == nil:
+	case o.g.id == 0 && o.snapshot == nil:
 		o.dir = directory.New(o.g.w.plan)
 	case o.g.id == 0:
-		b := &o.g.w.buffer
-		b.Reset()
-		_, _ = d.WriteTo(b) // a bytes.Buffer does not fail
 		o.dir, err = directory.Load(bytes.NewReader(b.Bytes()))
-	case s == nil:
+	case o.snapshot == nil:
 		o.heap = company.New(o.g.cfg)
 	default:
-		b := &o.g.w.buffer
-		b.Reset()
-		_, _ = s.WriteTo(b)
 		o.heap, err = company.Load(bytes.NewReader(b.Bytes()), o.g.cfg)
 	}
 	if o.heap != nil {
@@ -271,25 +279,20 @@ func (o *owner) propose() {
 			b.Messages[i] = q.m
 		}
 		o.last = o.g.w.now
-		f := &proposal{b, o.queue}
+		o.inFlight = append(o.inFlight, &proposal{b, o.queue})
 		o.queue = nil
-		o.inFlight = append(o.inFlight, f)
 		boot := o.boot
 		o.g.w.after(1+o.g.w.rng.Int64N(4), func() { o.g.arrive(o, boot, b, 0) })
-		o.later(entryTimeout, func() {
-			if o.takeProposal(b) != nil {
-				replyUnknown(f.owed)
-			}
-		})
+		o.later(entryTimeout, func() { replyUnknown(o.takeProposal(b)) })
 	})
 }
 
-// takeProposal removes and returns the in-flight proposal of a batch, or nil if there is none.
-func (o *owner) takeProposal(b *message.Batch) *proposal {
+// takeProposal removes the in-flight proposal of a batch, if there is one, and returns its requests.
+func (o *owner) takeProposal(b *message.Batch) []request {
 	for i, f := range o.inFlight {
 		if f.batch.Number == b.Number && f.batch.Origin == b.Origin {
-			o.inFlight = append(o.inFlight[:i:i], o.inFlight[i+1:]...)
-			return f
+			o.inFlight = slices.Delete(o.inFlight, i, i+1)
+			return f.owed
 		}
 	}
 	return nil
@@ -315,12 +318,7 @@ func (o *owner) catchUp() {
 
 // takeSnapshot takes a Raft snapshot, and sometimes compacts the log.
 func (o *owner) takeSnapshot() {
-	if o.dir != nil {
-		o.dirSnapshot = o.dir.Snapshot()
-	} else {
-		o.snapshot = o.heap.Snapshot()
-	}
-	o.snapshotIndex = o.applied
+	o.snapshot, o.snapshotIndex = o.state(), o.applied
 	if o.g.w.oneIn(2) {
 		o.compactedTo = o.applied
 	}
@@ -330,14 +328,9 @@ func (o *owner) takeSnapshot() {
 func (o *owner) installSnapshot(from *owner) {
 	o.g.w.count(statSnapshotInstalled)
 	o.g.w.say(aboutLeaders, "node %s installs the Raft snapshot from node %s for company %s at entry %d", o.n.id, from.n.id, o.g.id, from.applied)
-	if o.g.id == 0 {
-		o.dirSnapshot = from.dir.Snapshot()
-	} else {
-		o.snapshot = from.heap.Snapshot()
-	}
-	o.snapshotIndex, o.applied = from.applied, from.applied
+	o.snapshot, o.snapshotIndex, o.applied = from.state(), from.applied, from.applied
 	o.known = max(o.known, o.applied)
-	o.load(o.snapshot, o.dirSnapshot)
+	o.load()
 }
 
 func (o *owner) apply(index uint64, b *message.Batch) {
@@ -350,33 +343,26 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 		a = o.heap.Apply(index, b)
 	}
 	o.applied = index
-	if len(a.Cuts) > 0 {
-		o.buildTrees(a.Cuts)
-	}
+	o.buildTrees(a.Cuts)
 	o.g.checkSameResults(o, index, b, &a)
 	o.recordFeed(&a)
 	if o.heap != nil {
 		o.updateLeaseWatch(&a)
 	}
-	if len(o.inFlight) == 0 || b.Node != o.n.id {
-		return
-	}
-	if f := o.takeProposal(b); f != nil {
-		for i, q := range f.owed {
-			if a.Results[i].Index != index {
-				o.g.w.count(statDeduplicated)
-			}
-			if a.Results[i].Code == message.Leased {
-				var tokens []uint64
-				for _, l := range a.Results[i].Leases {
-					tokens = append(tokens, l.Token)
-				}
-				o.revokeBlocking(tokens)
-			}
-			r := a.Results[i].Answer(q.m)
-			r.Term = o.term
-			q.reply(r)
+	for i, q := range o.takeProposal(b) {
+		if a.Results[i].Index != index {
+			o.g.w.count(statDeduplicated)
 		}
+		if a.Results[i].Code == message.Leased {
+			var tokens []uint64
+			for _, l := range a.Results[i].Leases {
+				tokens = append(tokens, l.Token)
+			}
+			o.revokeBlocking(tokens)
+		}
+		r := a.Results[i].Answer(q.m)
+		r.Term = o.term
+		q.reply(r)
 	}
 }
 
@@ -408,20 +394,9 @@ func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 		case planted == deposedExpires && m.Op == message.EXPIRE:
 			n.Term = max(m.Term, term)
 		case planted == olderToken && m.Token != 0 && m.Op == message.WRITE:
-			n.Token = o.newerToken(m)
+			n.Token = cmp.Or(o.tokensAt(m, func(l leases.Lease) bool { return l.Exclusive })...) // the current token, or 0
 		}
 		c.Messages[i] = &n
 	}
 	return &c
-}
-
-// newerToken returns the token of the current exclusive lease on the page that m writes, or 0.
-func (o *owner) newerToken(m *message.Message) uint64 {
-	page := uint64(m.Address-o.g.id.Base()) / message.PageSize
-	for _, l := range o.heap.AllLeases() {
-		if l.Exclusive && l.Touches(page, 1) {
-			return l.Token
-		}
-	}
-	return 0
 }

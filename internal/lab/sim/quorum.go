@@ -2,7 +2,6 @@ package sim
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"dmalloc/internal/core/registers"
 	"dmalloc/message"
@@ -35,7 +34,7 @@ func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64
 	} else {
 		r.op = registers.NewRead(call)
 	}
-	s.runs = append(s.runs, r)
+	s.run = r
 	r.send(r.op.Start())
 	r.resendLater()
 	return r
@@ -75,7 +74,6 @@ func (r *quorumRun) finish(value uint64, ok bool) {
 		return
 	}
 	r.finished = true
-	r.s.runs = slices.DeleteFunc(r.s.runs, func(x *quorumRun) bool { return x == r })
 	r.s.w.trace(6, uint64(r.s.w.now), value)
 	r.end(value, ok)
 }
@@ -99,16 +97,14 @@ func (r *quorumRun) onReply(a registers.Reply) {
 	}
 }
 
-// follow adopts a newer configuration, and restarts the running operations in it.
+// follow adopts a newer configuration, and restarts the running operation in it.
 func (s *session) follow(c message.Registers) {
 	if c.Epoch <= s.config.Epoch {
 		return
 	}
 	s.config = c
-	for _, r := range slices.Clone(s.runs) {
-		if !r.finished {
-			r.send(r.op.Restart(c.Epoch, s.w.replicasOf(c, r.op.Register())))
-		}
+	if r := s.run; !r.finished && !s.closed {
+		r.send(r.op.Restart(c.Epoch, s.w.replicasOf(c, r.op.Register())))
 	}
 }
 

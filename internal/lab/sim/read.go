@@ -1,6 +1,9 @@
 package sim
 
-import "dmalloc/message"
+import (
+	"dmalloc/internal/core/leases"
+	"dmalloc/message"
+)
 
 // read models ReadIndex: a leader with a quorum supplies the commit index, and the owner reads once it has applied that far.
 // Followers serve reads only with the class Near.
@@ -41,7 +44,7 @@ func (o *owner) answer(m *message.Message) *message.Message {
 	} else {
 		a = o.heap.Read(m)
 		if a.Status == message.Leased {
-			o.revokeBlocking(o.blockingLeases(m))
+			o.revokeBlocking(o.tokensAt(m, func(l leases.Lease) bool { return l.WriteBack }))
 		}
 	}
 	a.Term = o.term

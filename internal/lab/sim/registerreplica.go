@@ -39,9 +39,6 @@ func newRegisterReplica(n *node, self message.Member, c message.Registers) *regi
 // stop discards what is not on disk.
 func (k *registerReplica) stop() { k.pending, k.syncing = nil, false }
 
-// forget loses the disk but keeps the member's identity. Only a planted bug does that.
-func (k *registerReplica) forget() { clear(k.disk) }
-
 // adopt installs a newer configuration. Some time after a membership change completes, the replica deletes the registers that it no
 // longer stores.
 func (k *registerReplica) adopt(c message.Registers) {

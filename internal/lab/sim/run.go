@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"dmalloc/message"
 )
@@ -12,9 +14,7 @@ func Run(c Config) Result {
 	r := play(c)
 	if r.Failed() && !c.Tell {
 		c.Tell = true
-		again := play(c)
-		again.Config.Tell = false
-		return again
+		r.Story = play(c).Story
 	}
 	return r
 }
@@ -59,33 +59,33 @@ func (w *world) simulate() {
 		return
 	}
 	w.heal()
-	if !w.run(w.clientsIdle) {
-		w.stuck("the clients did not finish")
-		return
+	if w.settle("the clients' work") {
+		w.audit()
 	}
-	if !w.run(w.clusterIdle) {
-		w.stuck("the cluster did not become idle: " + w.pendingWork())
-		return
+}
+
+// settle runs until the clients and then the cluster are idle, and reports whether that happened.
+func (w *world) settle(work string) bool {
+	if w.run(w.clientsIdle) && w.run(w.clusterIdle) {
+		return true
 	}
-	w.audit()
+	w.stuck(work + " did not finish: " + cmp.Or(w.pendingWork(), "a client is still waiting"))
+	return false
 }
 
 func (w *world) clientsIdle() bool {
 	if w.snapshots != nil && w.snapshots.busy > 0 {
 		return false
 	}
-	for _, c := range w.clients {
-		if c.left > 0 || c.busy {
-			return false
-		}
-	}
-	return w.doc.settled()
+	return !slices.ContainsFunc(w.clients, func(c *client) bool { return c.left > 0 || c.busy }) && w.doc.settled()
 }
 
 // stuck reports a violation of SIM8, unless another failure came first.
 func (w *world) stuck(problem string) { w.fail("SIM8", "", "%s", problem) }
 
-// pendingWork describes why the cluster is not idle.
+func (w *world) clusterIdle() bool { return w.pendingWork() == "" }
+
+// pendingWork describes some background work that the cluster has in progress. It returns "" if there is none.
 func (w *world) pendingWork() string {
 	d := w.directory()
 	if len(d.Registers.Next) > 0 {
@@ -98,16 +98,21 @@ func (w *world) pendingWork() string {
 			}
 		}
 		for o := range g.replicas {
-			if o.applied < g.length() {
+			switch {
+			case !o.up() || len(o.queue)+len(o.inFlight) > 0:
+				return "an owner is down or has unanswered requests"
+			case o.applied < g.length():
 				return fmt.Sprintf("node %s has applied %d of %d entries of company %d", o.n.id, o.applied, g.length(), i)
-			}
-			if o.heap != nil && len(o.heap.Pending()) > 0 {
+			case o.heap != nil && len(o.heap.Pending()) > 0:
 				return fmt.Sprintf("company %d has an unfinished transaction on node %s: %v", i, o.n.id, o.heap.Pending()[0])
 			}
 		}
 	}
-	if c := w.nextChange(d, 0); c.Op != message.NONE {
+	if slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }) {
+		return "a node is down"
+	}
+	if c := w.nextChange(d, 0); w.dynamicMembership() && c.Op != message.NONE {
 		return fmt.Sprintf("the directory has a pending %s: %v", c.Op, c)
 	}
-	return "events are still pending"
+	return ""
 }

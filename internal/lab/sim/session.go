@@ -21,9 +21,9 @@ type session struct {
 	lastSeq uint64
 	open    []uint64 // sequence numbers that may still be retried
 	leaders []message.NodeID
-	closed  bool
+	closed  bool              // it has crashed, so its pending calls never complete
 	config  message.Registers // the client's view of the registers' configuration
-	runs    []*quorumRun
+	run     *quorumRun        // its latest operation on a register
 	writes  uint64
 	dir     *message.Directory // the client's view
 	user    bool               // it belongs to a user, not to a node
@@ -32,12 +32,6 @@ type session struct {
 
 func (w *world) newSession(name string) *session {
 	return &session{w: w, name: name, id: w.newClientID(), config: w.plan.Registers, dir: w.plan}
-}
-
-// close crashes the session. Its pending calls never complete.
-func (s *session) close() {
-	s.closed = true
-	s.runs = nil
 }
 
 // begin returns a new sequence number, and the lowest one that may still be retried.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"dmalloc/message"
@@ -80,27 +81,24 @@ func (w *world) companyName(id message.CompanyID) string { return "company " + i
 
 // subject returns the story subject of a message: its workload, the cell or allocation at its address, or else its company.
 func (w *world) subject(id message.CompanyID, m *message.Message) string {
-	if id == 0 {
-		switch m.Op {
-		case message.BOOT:
-			return aboutStarts
-		case message.REGCHANGE, message.REGDONE:
-			return aboutRegisters
-		}
+	switch {
+	case m.Op == message.TERM:
+		return aboutLeaders
+	case m.Op == message.BOOT:
+		return aboutStarts
+	case m.Op == message.REGCHANGE || m.Op == message.REGDONE:
+		return aboutRegisters
+	case id == 0:
 		return ""
-	}
-	if w.edits.concerns(m) {
+	case w.edits.concerns(m):
 		return aboutEdits
-	}
-	if w.doc.concerns(id, m) {
+	case w.doc.concerns(id, m):
 		return aboutDocument
-	}
-	if w.bank.concerns(m) {
+	case w.bank.concerns(m):
 		return aboutBank
 	}
 	if m.Address != 0 || !m.Txn.IsZero() {
-		for i := len(w.allocations) - 1; i >= 0; i-- {
-			h := w.allocations[i]
+		for _, h := range slices.Backward(w.allocations) {
 			if !m.Txn.IsZero() && h.txn == m.Txn {
 				return w.cellAt(h, m)
 			}

@@ -116,9 +116,7 @@ func (d *bankTxn) record(ret int64) {
 		r.Read[i], r.Saw[i], r.Add[i] = a.reads, a.saw, a.add
 	}
 	w := d.c.w
-	if w.cfg.Tell {
-		w.say(aboutBank, "%s read %v from accounts %v and adds %v; outcome known: %t", d.c.name, r.Saw, r.Read, r.Add, ret != 0)
-	}
+	w.say(aboutBank, "%s read %v from accounts %v and adds %v; outcome known: %t", d.c.name, r.Saw, r.Read, r.Add, ret != 0)
 	w.bank.history = append(w.bank.history, r)
 }
 
@@ -160,19 +158,15 @@ func (d *bankTxn) read(i int) {
 		case r.Status != message.Done:
 			d.c.w.fail("SIM9", aboutBank, "%s read an account in company %s and got %s: %s", d.c.name, a.x.company, r.Status, r.Text)
 		default:
-			d.onRead(i, r)
+			a.saw, a.version = decodeWord(r.Data[:8]), r.GetReply().Version
+			if d.singleRead {
+				d.record(d.c.w.stamp())
+				d.end()
+				return
+			}
+			d.read(i + 1)
 		}
 	})
-}
-
-func (d *bankTxn) onRead(i int, r *message.Message) {
-	d.ops[i].saw, d.ops[i].version = decodeWord(r.Data[:8]), r.GetReply().Version
-	if d.singleRead {
-		d.record(d.c.w.stamp())
-		d.end()
-		return
-	}
-	d.read(i + 1)
 }
 
 // groupByCompany groups the checks and changes by company, and reports whether there are any changes.
@@ -280,24 +274,12 @@ func (d *bankTxn) askAll(to []message.CompanyID, m *message.Message, end func(in
 	}
 }
 
-// twoPhaseCommit commits atomically across several companies.
+// twoPhaseCommit commits atomically across several companies. It first asks every participant except the home to validate and
+// hold its part.
 func (d *bankTxn) twoPhaseCommit() {
 	seq, _ := d.s.begin()
 	d.txn = message.Txn{Client: d.s.id, Seq: seq}
 	d.c.w.bank.txns[d.txn] = true
-	d.prepare()
-}
-
-// refused retries after a conflict or abort. Any other refusal violates SIM9.
-func (d *bankTxn) refused(id message.CompanyID, a *message.Message) {
-	if a.Status != message.Conflict && a.Status != message.Aborted { // an owner may have aborted a slow transaction
-		d.c.w.fail("SIM9", aboutBank, "the transaction of %s in company %s failed with %s: %s", d.c.name, id, a.Status, a.Text)
-	}
-	d.retry()
-}
-
-// prepare asks every participant except the home to validate and hold its part.
-func (d *bankTxn) prepare() {
 	m := message.New(message.PREPARE)
 	m.Txn, m.Value = d.txn, uint64(d.order[0])
 	d.askAll(d.order[1:], m, func(_ []uint64, refused *message.Message, all bool) {
@@ -310,6 +292,14 @@ func (d *bankTxn) prepare() {
 			d.abort(func(bool) { d.refused(refused.Company, refused) })
 		}
 	})
+}
+
+// refused retries after a conflict or abort. Any other refusal violates SIM9.
+func (d *bankTxn) refused(id message.CompanyID, a *message.Message) {
+	if a.Status != message.Conflict && a.Status != message.Aborted { // an owner may have aborted a slow transaction
+		d.c.w.fail("SIM9", aboutBank, "the transaction of %s in company %s failed with %s: %s", d.c.name, id, a.Status, a.Text)
+	}
+	d.retry()
 }
 
 // decide sends the home its part. Applying that entry is the commit point.
@@ -367,7 +357,7 @@ func (d *bankTxn) committed() {
 		d.c.w.count(statTxnCheckOnly)
 	}
 	s, seq := d.s, d.txn.Seq
-	s.completeCommit(d.order[0], d.txn, d.order[1:], backgroundTimeout, func(bool) { s.finished(seq) })
+	s.conclude(message.COMMITPREPARED, d.order[0], 0, d.txn, d.order[1:], backgroundTimeout, func(bool) { s.finished(seq) })
 	d.end()
 }
 

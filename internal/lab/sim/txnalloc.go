@@ -78,9 +78,7 @@ func (d *bankTxn) finishAllocs() {
 			d.c.held = append(d.c.held, h)
 		default:
 			h.freed = d.outcome == applied
-			for i := range h.edges {
-				w.lateWrites = append(w.lateWrites, h.edges[i].maybe...)
-			}
+			w.lateWrites = slices.Concat(w.lateWrites, h.edges[0].maybe, h.edges[1].maybe)
 		}
 	}
 	if h := l.allocated; h != nil {

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+
 	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
@@ -9,49 +11,39 @@ const recoverAfter = 180 // how long a transaction may stay unfinished before th
 
 // pendingTxn is an unfinished transaction and the time when the leader first saw it.
 type pendingTxn struct {
-	key  company.PendingKey
 	at   int64
 	busy bool
 }
 
 // recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/reconcile.go does.
 func (o *owner) recoverTxns() {
-	w := o.g.w
-	all := o.heap.Pending()
-	var next []pendingTxn
-	for i := range all {
-		s := pendingTxn{key: all[i].Key(), at: w.now}
-		for _, had := range o.pendingTxns {
-			if had.key == s.key {
-				s = had
-			}
-		}
-		if w.now-s.at >= recoverAfter && !s.busy {
+	now, before := o.g.w.now, o.pendingTxns
+	o.pendingTxns = map[company.PendingKey]*pendingTxn{}
+	for _, p := range o.heap.Pending() {
+		s := cmp.Or(before[p.Key()], &pendingTxn{at: now})
+		o.pendingTxns[p.Key()] = s
+		if now-s.at >= recoverAfter && !s.busy {
 			s.busy = true
-			o.recoverTxn(&all[i])
+			o.recoverTxn(&p)
 		}
-		next = append(next, s)
 	}
-	o.pendingTxns = next
 }
 
 // allowRetry records that an attempt to recover a transaction has ended, so that another may start.
 func (o *owner) allowRetry(key company.PendingKey) {
-	for i := range o.pendingTxns {
-		if o.pendingTxns[i].key == key {
-			o.pendingTxns[i].busy = false
-		}
+	if s := o.pendingTxns[key]; s != nil {
+		s.busy = false
 	}
 }
 
 func (o *owner) recoverTxn(p *company.Pending) {
 	key, self := p.Key(), o.n.self
 	if p.State == message.Freeing {
-		self.release(o.g.id, p.Address, p.Txn, p.Blocks[1:], backgroundTimeout, func(bool) { o.allowRetry(key) })
+		self.conclude(message.DROP, o.g.id, p.Address, p.Txn, companiesOf(p.Blocks[1:]), backgroundTimeout, func(bool) { o.allowRetry(key) })
 		return
 	}
 	if len(p.Others) > 0 {
-		self.completeCommit(o.g.id, p.Txn, p.Others, backgroundTimeout, func(bool) {
+		self.conclude(message.COMMITPREPARED, o.g.id, 0, p.Txn, p.Others, backgroundTimeout, func(bool) {
 			o.g.w.count(statTxnCompleted)
 			o.allowRetry(key)
 		})
@@ -79,17 +71,6 @@ func (o *owner) recoverTxn(p *company.Pending) {
 	})
 }
 
-// completeCommit commits the prepared parts of a committed transaction, and then tells its home to forget it.
-func (s *session) completeCommit(home message.CompanyID, txn message.Txn, others []message.CompanyID, timeout int64, end func(ok bool)) {
-	s.sendAll(message.COMMITPREPARED, txn, others, timeout, func(ok bool) {
-		if !ok {
-			end(false)
-			return
-		}
-		s.sendAll(message.FINISH, txn, []message.CompanyID{home}, timeout, end)
-	})
-}
-
 // sendAll sends an operation whose only argument is the transaction ID to each of the companies.
 func (s *session) sendAll(op message.Op, txn message.Txn, to []message.CompanyID, timeout int64, end func(ok bool)) {
 	done := gather(len(to), end)
@@ -100,9 +81,10 @@ func (s *session) sendAll(op message.Op, txn message.Txn, to []message.CompanyID
 	}
 }
 
-// release frees the parts of a freed allocation, and then its address range at the home.
-func (s *session) release(home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block, timeout int64, end func(ok bool)) {
-	s.sendAll(message.DROP, txn, companiesOf(parts), timeout, func(ok bool) {
+// conclude sends op to the other companies of a transaction, and then tells its home to forget it. op is COMMITPREPARED, or DROP
+// for the parts of the freed allocation at a.
+func (s *session) conclude(op message.Op, home message.CompanyID, a message.Addr, txn message.Txn, others []message.CompanyID, timeout int64, end func(ok bool)) {
+	s.sendAll(op, txn, others, timeout, func(ok bool) {
 		if !ok {
 			end(false)
 			return

@@ -75,7 +75,7 @@ func (h *holder) recordLoss(x *cell) {
 		if a.by != h || a.lost {
 			continue
 		}
-		if h.released[x.company][a.token] {
+		if slices.ContainsFunc(h.released, func(l message.Lease) bool { return l.Company == x.company && l.Token == a.token }) {
 			w.fail("SIM11", x.name, "node %s released the lease with token %d without writing back its cached value %d", h.n.id, a.token, a.value)
 		}
 		a.lost = true
@@ -103,12 +103,8 @@ func (w *world) revert(x *cell) {
 // onFirstApply runs the checks that need to see each entry once, when the first owner applies it.
 func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied) {
 	w := g.w
-	if w.late != nil {
-		g.checkNotLate(index, b, a)
-	}
-	if w.faults&Documents != 0 && g.id == w.doc.company {
-		w.doc.onApply(a)
-	}
+	g.checkNotLate(index, b, a)
+	w.doc.onApply(a)
 	if w.faults&Leases == 0 || g.id == 0 {
 		return
 	}
@@ -151,11 +147,8 @@ func (g *group) onCommit(m *message.Message, value uint64) {
 		}
 		x.committed = value
 		if i := slices.IndexFunc(x.absorbed, func(a cachedWrite) bool { return a.value == value }); i >= 0 {
-			by, before := x.absorbed[i].by, i
-			x.absorbed = slices.DeleteFunc(x.absorbed, func(a cachedWrite) bool {
-				before--
-				return a.by == by && before >= -1
-			})
+			last := x.absorbed[i]
+			x.absorbed = slices.DeleteFunc(x.absorbed, func(a cachedWrite) bool { return a.by == last.by && a.since <= last.since })
 		}
 	}
 }
@@ -169,9 +162,6 @@ func (g *group) onLeaseEnded(l leases.Lease) {
 	w.say(w.leaseSubject(shown), "the lease of node %s with token %d ends", l.Node, l.Token)
 	for _, x := range w.shared {
 		if l.WriteBack && x.company == g.id && shown.Address <= x.at && x.at < shown.Address+message.Addr(shown.Size) {
-			if x.ends == nil {
-				x.ends = map[uint64]uint64{}
-			}
 			x.ends[l.Token] = x.committed
 			w.revert(x)
 		}
