@@ -55,16 +55,6 @@ func ParseMix(s string) (Mix, error) {
 	return m, nil
 }
 
-func (m Mix) String() string {
-	var parts []string
-	for _, k := range Kinds {
-		if m[k] > 0 {
-			parts = append(parts, fmt.Sprintf("%s=%d", k, m[k]))
-		}
-	}
-	return strings.Join(parts, ",")
-}
-
 // Config is one measurement.
 type Config struct {
 	Mix     Mix
@@ -91,13 +81,8 @@ type Row struct {
 
 // Report is the result of a measurement.
 type Report struct {
-	Name    string  `json:"name"`
-	Mix     string  `json:"mix"`
-	Size    uint64  `json:"size"`
-	Clients int     `json:"clients"`
-	Seconds float64 `json:"seconds"`
-	Rows    []Row   `json:"rows"`
-	Error   string  `json:"first_error,omitempty"`
+	Rows  []Row
+	Error string // the first
 }
 
 // worker is one client of a measurement.
@@ -292,7 +277,7 @@ func (w *worker) do(ctx context.Context, kind string) error {
 }
 
 func report(cfg Config, workers []*worker, length time.Duration) Report {
-	r := Report{Mix: cfg.Mix.String(), Size: cfg.Size, Clients: cfg.Clients, Seconds: length.Seconds()}
+	var r Report
 	var all []time.Duration
 	errors := 0
 	bytes := 0

@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"maps"
 	"sync"
 	"testing"
 	"time"
@@ -112,7 +113,7 @@ func TestRunCountsAndCleansUp(t *testing.T) {
 
 func TestParseMix(t *testing.T) {
 	m, err := ParseMix("write=70, read=30")
-	if err != nil || m.String() != "write=70,read=30" {
+	if err != nil || !maps.Equal(m, Mix{"write": 70, "read": 30}) {
 		t.Errorf("%v %v", m, err)
 	}
 	for _, s := range []string{"", "walk", "write=x", "write=-1"} {

@@ -48,28 +48,23 @@ func (r *Report) Details(w io.Writer) error {
 
 // parameters writes each pair of loads once, with the names of the rows that use it.
 func (r *Report) parameters(b *bufio.Writer) {
-	type loads struct{ ours, theirs string }
-	var order []loads
-	names := map[loads][]string{}
-	for i := range r.Outcomes {
-		o := &r.Outcomes[i]
-		l := loads{o.Ours.shape(), "-"}
+	rows := [][]string{{"benchmarks", "dmalloc", "baseline"}}
+	for _, o := range r.Outcomes {
+		ours, theirs := o.Ours.shape(), "-"
 		if o.hasBaseline() {
-			l.theirs = o.Theirs.shape()
+			theirs = o.Theirs.shape()
 		}
-		if l.theirs == l.ours {
-			l.theirs = "the same"
+		if theirs == ours {
+			theirs = "the same"
 		}
-		if names[l] == nil {
-			order = append(order, l)
+		if i := slices.IndexFunc(rows, func(row []string) bool { return row[1] == ours && row[2] == theirs }); i >= 0 {
+			rows[i][0] += ", `" + o.Name + "`"
+		} else {
+			rows = append(rows, []string{"`" + o.Name + "`", ours, theirs})
 		}
-		names[l] = append(names[l], "`"+o.Name+"`")
 	}
 	b.WriteString(parametersIntro)
-	tableHead(b, "benchmarks", "dmalloc", "baseline")
-	for _, l := range order {
-		tableRow(b, strings.Join(names[l], ", "), l.ours, l.theirs)
-	}
+	Markdown(b, rows)
 }
 
 // hasBaseline is false for a row that is compared with a constant, which is a target and so has no place on a page.
@@ -99,7 +94,7 @@ func results(b *bufio.Writer, some []*Outcome) {
 	if len(some) == 0 {
 		return
 	}
-	tableHead(b, "benchmark", "workload", "compared with", "dmalloc", "baseline", "ratio (range)")
+	rows := [][]string{{"benchmark", "workload", "compared with", "dmalloc", "baseline", "ratio (range)"}}
 	for _, o := range some {
 		against, ours, theirs, ratio := o.Against, "-", "-", "not measured: "+o.Skipped
 		if len(o.Us) > 0 {
@@ -114,8 +109,9 @@ func results(b *bufio.Writer, some []*Outcome) {
 		if !o.hasBaseline() {
 			against = "-"
 		}
-		tableRow(b, "`"+o.Name+"`", o.Work, against, ours, theirs, ratio)
+		rows = append(rows, []string{"`" + o.Name + "`", o.Work, against, ours, theirs, ratio})
 	}
+	Markdown(b, rows)
 }
 
 // grouped is Number with thousands separators.
@@ -132,14 +128,10 @@ func grouped(v float64) string {
 
 // Markdown writes an empty line and a table, whose header is the first row.
 func Markdown(b *bufio.Writer, rows [][]string) {
-	tableHead(b, rows[0]...)
+	fmt.Fprintf(b, "\n| %s |\n|%s\n", strings.Join(rows[0], " | "), strings.Repeat(" --- |", len(rows[0])))
 	for _, row := range rows[1:] {
 		tableRow(b, row...)
 	}
-}
-
-func tableHead(b *bufio.Writer, names ...string) {
-	fmt.Fprintf(b, "\n| %s |\n|%s\n", strings.Join(names, " | "), strings.Repeat(" --- |", len(names)))
 }
 
 func tableRow(b *bufio.Writer, cells ...string) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -15,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/sys/platform"
+	"dmalloc/internal/lab/bench/peer"
 )
 
 //go:embed load.lua
@@ -62,9 +61,8 @@ var resultLine = regexp.MustCompile(`(?m)^result ((?:\d+ ){7})(.*)$`)
 
 func (g *generator) runOne(ctx context.Context, address string, connections, seed int, length time.Duration) (float64, error) {
 	seconds := int(math.Ceil(length.Seconds())) // wrk accepts no fractions
-	cmd := exec.CommandContext(ctx, program, "--threads", "1", "--connections", strconv.Itoa(connections), "--duration", strconv.Itoa(seconds),
+	cmd := peer.Command(ctx, program, "--threads", "1", "--connections", strconv.Itoa(connections), "--duration", strconv.Itoa(seconds),
 		"--timeout", strconv.Itoa(int(replyLimit.Seconds())), "--script", g.script, "http://"+address, "--", g.requests, strconv.Itoa(seed), g.expected)
-	cmd.SysProcAttr = platform.ChildAttr()
 	out, err := cmd.CombinedOutput()
 	found := resultLine.FindStringSubmatch(string(out))
 	if err != nil || found == nil {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/bench/peer"
-	"dmalloc/internal/sys/platform"
+	"dmalloc/internal/lab/bench/program"
 )
 
 // Workloads that run with part of their heap paged out by `dmalloc run --keep`.
@@ -46,8 +46,8 @@ status = dict(line.split(":", 1) for line in open("/proc/self/status"))
 print("result", took, checksum, (int(status["VmHWM"].split()[0]) - int(status["RssFile"].split()[0])) << 10)
 `
 
-// Launcher returns the words that precede a command to run it with a --keep limit, in bytes.
-type Launcher func(limit uint64) []string
+// keepOption returns the option for a limit in bytes, or for the smallest that it accepts.
+func keepOption(limit uint64) string { return fmt.Sprintf("--keep=%dKiB", max(limit, 1<<20)>>10) }
 
 // result describes one run of a workload.
 type result struct {
@@ -61,7 +61,7 @@ type result struct {
 // size counts the bytes of the buffer or of sort's input, the rows for Numpy, or the entries for Dict. Miss
 // measures for the given length of time. If launch is nil, the workload runs without dmalloc, which Miss and Scan
 // do not support. Temporary files go into dir.
-func Run(ctx context.Context, work string, launch Launcher, dir string, size uint64, length time.Duration) (float64, error) {
+func Run(ctx context.Context, work string, launch program.Launcher, dir string, size uint64, length time.Duration) (float64, error) {
 	var run func(prefix []string) (result, error)
 	if work == Sort {
 		if _, err := exec.LookPath("sort"); err != nil {
@@ -100,7 +100,7 @@ func Run(ctx context.Context, work string, launch Launcher, dir string, size uin
 	if err != nil || launch == nil {
 		return alone.seconds, err
 	}
-	paged, err := run(launch(alone.peak / 2))
+	paged, err := run(launch.With(keepOption(alone.peak / 2)))
 	if err == nil && paged.checksum != alone.checksum {
 		err = fmt.Errorf("the output differs under `dmalloc run`: its checksum is %s instead of %s", paged.checksum, alone.checksum)
 	}
@@ -127,9 +127,9 @@ func findPython(ctx context.Context, numpy bool) (string, error) {
 	return "", missing
 }
 
-func readBuffer(ctx context.Context, launch Launcher, python, mode string, size, limit uint64, length time.Duration) (value float64, err error) {
+func readBuffer(ctx context.Context, launch program.Launcher, python, mode string, size, limit uint64, length time.Duration) (value float64, err error) {
 	// Python's own allocator keeps the interpreter's small objects out of the paged heap.
-	command := append(launch(limit), python, "-c", bufferScript, mode, fmt.Sprint(size), fmt.Sprint(limit), fmt.Sprint(length.Seconds()))
+	command := append(launch.With(keepOption(limit)), python, "-c", bufferScript, mode, fmt.Sprint(size), fmt.Sprint(limit), fmt.Sprint(length.Seconds()))
 	err = runWorkload(ctx, []string{"PYTHONMALLOC=pymalloc"}, command, &value)
 	return value, err
 }
@@ -178,8 +178,8 @@ func runSort(ctx context.Context, prefix []string, input string, size uint64) (r
 // runWorkload runs a command that prints only the word "result" and the given values, or nothing if there are none. Any
 // other output is an error, so that a warning that paging is unavailable cannot pass for a fast run.
 func runWorkload(ctx context.Context, env, command []string, values ...any) error {
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Env, cmd.SysProcAttr = append(os.Environ(), env...), platform.ChildAttr()
+	cmd := peer.Command(ctx, command...)
+	cmd.Env = append(os.Environ(), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s failed: %w: %.500s", command[0], err, out)

@@ -1,21 +1,14 @@
 package peer
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"dmalloc/internal/lab/bench"
-	"dmalloc/internal/sys/platform"
 )
-
-const backupGrace = 2 * time.Second // for a canceled tool to exit
 
 // repositories is the state of a backup tool, which has no server processes. There is one full repository per replica.
 type repositories struct {
@@ -29,14 +22,6 @@ func launchRepositories(s *Server, cfg Config) error {
 }
 
 func readyRepositories(context.Context, *Server) error { return nil }
-
-// secondWord takes 0.14.0 from "restic 0.14.0 compiled with …".
-func secondWord(out string) string {
-	if words := strings.Fields(out); len(words) > 1 {
-		return words[1]
-	}
-	return ""
-}
 
 // Renew replaces the repositories with empty ones.
 func (s *Server) Renew(ctx context.Context) error {
@@ -96,12 +81,10 @@ func (s *Server) tool(ctx context.Context, dir string, args ...string) error {
 	if s.kind.name == Restic {
 		args = append([]string{"--repo", "repository", "--password-file", "password", "--cache-dir", "cache", "--quiet"}, args...)
 	}
-	cmd := exec.CommandContext(ctx, s.kind.program, args...)
-	var output bytes.Buffer
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, &output, &output, platform.ChildAttr(), backupGrace
+	cmd := Command(ctx, append([]string{s.kind.program}, args...)...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "BORG_BASE_DIR=" + dir, "BORG_UNKNOWN_UNENCRYPTED_REPO_ACCESS_IS_OK=yes"}
-	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%s %s: %w: %s", s.kind.name, strings.Join(args, " "), cmp.Or(context.Cause(ctx), err), Tail(output.Bytes()))
+	if _, err := Output(ctx, cmd, dir); err != nil {
+		return fmt.Errorf("%s %s: %w", s.kind.name, strings.Join(args, " "), err)
 	}
 	return nil
 }

@@ -47,7 +47,13 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	}
 	// Without this, a batch would have adjacent addresses in one company, which is the best case.
 	rand.New(rand.NewPCG(1, 2)).Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-	r, err := measure(ctx, o, "write", conns, func(c Conn) Conn { return batchConn{c, send, targets, o.Batch} })
+	r, err := measure(ctx, o, "write", conns, func(c *adapter) {
+		c.useKeys(func(context.Context, []byte, message.Addr) error { return nil }) // the targets exist already
+		c.access = func(ctx context.Context, p []byte, _ message.Addr) error {
+			from := rand.IntN(len(targets) - o.Batch + 1) // distinct targets, because etcd refuses a Txn that puts a key twice
+			return send(ctx, c.Conn, targets[from:from+o.Batch], p)
+		}
+	})
 	r.PerSecond, r.Count = r.PerSecond*float64(o.Batch), r.Count*o.Batch
 	return r, err
 }
@@ -77,26 +83,6 @@ func PrepareBatches(ctx context.Context, o *Order, c Conn) (send SendBatch, targ
 		return etcdBatch, targets, func() { _, _ = e.call(cleanup, etcdDelete, all) }, nil
 	}
 	return nil, nil, func() {}, message.Errorf(message.Unsupported, "%s does not support batches", o.Peer)
-}
-
-// batchConn sends a batch for each write. Its targets exist already, so it allocates and frees nothing.
-type batchConn struct {
-	Conn
-	send    SendBatch
-	targets []message.Addr
-	size    int
-}
-
-func (batchConn) Malloc(context.Context, uint64) (message.Allocation, error) {
-	return message.Allocation{}, nil
-}
-
-func (batchConn) Free(context.Context, message.Addr) error { return nil }
-
-// WriteAt writes to distinct targets, because etcd refuses a Txn that puts a key twice.
-func (c batchConn) WriteAt(ctx context.Context, p []byte, _ message.Addr) (uint64, error) {
-	from := rand.IntN(len(c.targets) - c.size + 1)
-	return 0, c.send(ctx, c.Conn, c.targets[from:from+c.size], p)
 }
 
 func writeBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {

@@ -82,13 +82,13 @@ func TestRedisReads(t *testing.T) {
 }
 
 func TestVersions(t *testing.T) {
-	if v := etcdVersion("etcd Version: 3.4.23\nGit SHA: x\n"); v != "3.4.23" {
+	if v := versionIn("etcd Version: 3.4.23\nGit SHA: x\n"); v != "3.4.23" {
 		t.Error(v)
 	}
-	if v := redisVersion("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=1\n"); v != "7.0.15" {
+	if v := versionIn("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=1\n"); v != "7.0.15" {
 		t.Error(v)
 	}
-	if etcdVersion("") != "" || redisVersion("nothing") != "" {
+	if versionIn("") != "" || versionIn("nothing") != "" {
 		t.Error("a version of nothing")
 	}
 }
@@ -96,9 +96,9 @@ func TestVersions(t *testing.T) {
 // What is read under a lease lies within the leased block.
 func TestLeasedPlaces(t *testing.T) {
 	for _, size := range []uint64{7, 16, 300, 5000, leasedBlock} {
-		c := leasedConn{places: &places{block: 1 << 40}}
+		c := &places{block: 1 << 40}
 		for range 3 * leasedBlock / size {
-			a, err := c.Malloc(t.Context(), size)
+			a, err := c.take(t.Context(), size)
 			if err != nil || a.Address < 1<<40 || uint64(a.Address)+size > 1<<40+leasedBlock {
 				t.Fatalf("%d bytes at %s, %v", size, a.Address, err)
 			}

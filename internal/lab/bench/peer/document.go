@@ -19,15 +19,8 @@ const (
 
 const measuredDocuments = "measured-documents" // name of the namespace
 
-// documentConn maps each address to a document.
-type documentConn struct {
-	clientConn
-	keys    *keys
-	entries int
-}
-
 // documents creates the namespace for a document workload, and returns a function that adapts connections to it.
-func documents(ctx context.Context, conns []Conn, work string) (adapt func(Conn) Conn, release func(), err error) {
+func documents(ctx context.Context, conns []Conn, work string) (adapt func(*adapter), release func(), err error) {
 	entries, pager := 10, message.Pager{}
 	switch work {
 	case DocumentEditLarge:
@@ -41,7 +34,7 @@ func documents(ctx context.Context, conns []Conn, work string) (adapt func(Conn)
 	if _, err := h.MakeNamespace(ctx, measuredDocuments, pager); err != nil {
 		return nil, nil, err
 	}
-	return func(c Conn) Conn { return &documentConn{asClient(c), newKeys(), entries} }, func() {
+	return func(c *adapter) { editDocuments(c, entries) }, func() {
 		_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments)
 		if pager.Mirrors() {
 			_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments+"-far")
@@ -49,22 +42,20 @@ func documents(ctx context.Context, conns []Conn, work string) (adapt func(Conn)
 	}, nil
 }
 
-func (c *documentConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	a := c.keys.take(size)
-	_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+name(a.Address), documentOf(c.entries, make([]byte, size)), client.AnyVersion)
-	return a, err
-}
-
-func (c *documentConn) Free(context.Context, message.Addr) error { return nil } // with its namespace
-
-// WriteAt edits an entry, as a client with a local copy of the document would.
-func (c *documentConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
-	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entryOf(int(p[0])%c.entries, p)}}}
-	done, err := c.heap.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
-	if err == nil && len(done.Dropped) > 0 {
-		err = message.Errorf(message.Internal, "the edit dropped an entry of the document")
+// editDocuments maps each address to a document, and edits an entry as a client with a local copy of the document would.
+func editDocuments(c *adapter, entries int) {
+	c.useKeys(func(ctx context.Context, p []byte, a message.Addr) error {
+		_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+name(a), documentOf(entries, p), client.AnyVersion)
+		return err
+	})
+	c.access = func(ctx context.Context, p []byte, a message.Addr) error {
+		e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entryOf(int(p[0])%entries, p)}}}
+		done, err := c.heap.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
+		if err == nil && len(done.Dropped) > 0 {
+			err = message.Errorf(message.Internal, "the edit dropped an entry of the document")
+		}
+		return err
 	}
-	return done.Rev, err
 }
 
 // entryOf returns an entry whose text has one letter per byte of p.

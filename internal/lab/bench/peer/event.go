@@ -243,15 +243,15 @@ func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 	}
 	last, cancel := context.WithTimeout(ctx, eventsLast)
 	defer cancel()
-	took := make([]float64, len(done))
+	took := make([]time.Duration, len(done))
 	for i, c := range done {
 		at, err := h.await(last, c.rev)
 		if err != nil {
 			return r, err
 		}
-		took[i] = float64(at.Sub(c.begun).Microseconds())
+		took[i] = at.Sub(c.begun)
 	}
-	return r.withLatencies(took, o.Length), nil
+	return ResultOf(bench.Sum(o.Work, took, r.Errors, 0, o.Length), r.Error), nil
 }
 
 // NextEvent calls kill, and measures the time until a watcher is notified of a change that started afterwards. conns must lead to surviving

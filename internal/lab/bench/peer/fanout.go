@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/bench"
 	"dmalloc/message"
 )
 
@@ -106,29 +107,23 @@ func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 		return r, err
 	}
 	all := make([]*notifications, o.InFlight)
-	var watching, joining sync.WaitGroup
+	var watching sync.WaitGroup
 	defer watching.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	slots := make(chan struct{}, joinAtOnce)
-	for i := range all {
-		h := &notifications{signal: make(chan struct{}, 1)}
-		all[i] = h
-		slots <- struct{}{}
+	_ = bench.ForEach(joinAtOnce, len(all), func(i int) error { // it fails only when ctx has ended
+		all[i] = &notifications{signal: make(chan struct{}, 1)}
 		watching.Go(func() {
-			if err := s.watch(ctx, h.record); err != nil {
+			if err := s.watch(ctx, all[i].record); err != nil {
 				cancel(err) // the first one counts
 			}
 		})
-		joining.Go(func() {
-			defer func() { <-slots }()
-			_, _ = h.await(ctx, 1)
-		})
-	}
-	joining.Wait()
-	var took []float64
+		_, err := all[i].await(ctx, 1)
+		return err
+	})
+	var took []time.Duration
 	for n, until := 1, time.Now().Add(o.Length); ctx.Err() == nil && time.Now().Before(until); n++ {
-		begun, last := time.Now(), time.Time{}
+		begun, last := time.Now(), time.Duration(0)
 		rev, err := s.change(ctx, n)
 		if err != nil {
 			return r, err
@@ -138,14 +133,12 @@ func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 			if err != nil {
 				return r, context.Cause(ctx)
 			}
-			if at.After(last) {
-				last = at
-			}
+			last = max(last, at.Sub(begun))
 		}
-		took = append(took, float64(last.Sub(begun).Microseconds()))
+		took = append(took, last)
 	}
 	if len(took) == 0 {
 		return r, context.Cause(ctx)
 	}
-	return r.withLatencies(took, o.Length), nil
+	return ResultOf(bench.Sum(o.Work, took, 0, 0, o.Length), ""), nil
 }

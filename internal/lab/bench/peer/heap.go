@@ -16,12 +16,6 @@ func dialHeap(ctx context.Context, o *Order, i int) (Conn, error) {
 	return client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], client.Options{Confirm: o.Work == ConfirmedRead, Spread: o.Work == ChangeTwo, Dial: o.Dial})
 }
 
-// leasedConn reads within one leased block. Its Malloc returns addresses inside that block, so the ordinary read workload can use it.
-type leasedConn struct {
-	Conn
-	places *places
-}
-
 // places hands out addresses within a block, wrapping around at its end.
 type places struct {
 	block message.Addr
@@ -46,12 +40,10 @@ func leasedReads(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 			return Result{}, err
 		}
 	}
-	return measure(ctx, o, "read", conns, func(c Conn) Conn { return leasedConn{c, all} })
+	return measure(ctx, o, "read", conns, func(c *adapter) { c.malloc, c.free = all.take, freeNothing })
 }
 
-func (c leasedConn) Malloc(_ context.Context, size uint64) (message.Allocation, error) {
-	n := c.places.next.Add(1)
-	return message.Allocation{Address: c.places.block + message.Addr(n*size%(leasedBlock-size+1)), Size: size}, nil
+func (p *places) take(_ context.Context, size uint64) (message.Allocation, error) {
+	n := p.next.Add(1)
+	return message.Allocation{Address: p.block + message.Addr(n*size%(leasedBlock-size+1)), Size: size}, nil
 }
-
-func (leasedConn) Free(context.Context, message.Addr) error { return nil }

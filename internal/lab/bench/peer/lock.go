@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -47,11 +48,33 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	if o.Work == LockHandoff {
 		return handoffs(ctx, o, lockers, name(names.take(0).Address))
 	}
-	pool := &lockPool{free: make(chan message.Addr, o.InFlight)}
+	free := make(chan message.Addr, o.InFlight) // the names of one lock for each operation in flight, as numbers
 	for range o.InFlight {
-		pool.free <- names.take(0).Address
+		free <- names.take(0).Address
 	}
-	return measure(ctx, o, "pair", conns, func(c Conn) Conn { return lockConn{c, lockers[slices.Index(conns, c)], pool} })
+	var unlocks sync.Map // message.Addr to the function that unlocks it
+	// A lock and its unlock are measured as a malloc and its free.
+	return measure(ctx, o, "pair", conns, func(c *adapter) {
+		l := lockers[slices.Index(conns, c.Conn)]
+		c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
+			a := <-free
+			unlock, err := l.lock(ctx, name(a))
+			if err != nil {
+				free <- names.take(0).Address // the old lock may be held
+			}
+			unlocks.Store(a, unlock)
+			return message.Allocation{Address: a, Size: size}, err
+		}
+		c.free = func(ctx context.Context, a message.Addr) error {
+			unlock, _ := unlocks.Load(a)
+			err := unlock.(func(context.Context) error)(ctx)
+			if err != nil {
+				a = names.take(0).Address
+			}
+			free <- a
+			return err
+		}
+	})
 }
 
 func lockerOf(ctx context.Context, c Conn) (locker, error) {
@@ -77,40 +100,6 @@ func (l heapLocker) lock(ctx context.Context, name string) (func(context.Context
 
 func (heapLocker) close(context.Context) {}
 
-// lockPool has one lock for each operation in flight.
-type lockPool struct {
-	free   chan message.Addr // the locks' names, as numbers
-	unlock sync.Map          // message.Addr to the function that unlocks it
-}
-
-// lockConn lets package bench measure a lock and its unlock as a malloc and its free.
-type lockConn struct {
-	Conn
-	locker locker
-	pool   *lockPool
-}
-
-func (c lockConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	a := <-c.pool.free
-	unlock, err := c.locker.lock(ctx, name(a))
-	if err != nil {
-		c.pool.free <- newKeys().take(0).Address // the old lock may be held
-		return message.Allocation{}, err
-	}
-	c.pool.unlock.Store(a, unlock)
-	return message.Allocation{Address: a, Size: size}, nil
-}
-
-func (c lockConn) Free(ctx context.Context, a message.Addr) error {
-	unlock, _ := c.pool.unlock.Load(a)
-	err := unlock.(func(context.Context) error)(ctx)
-	if err != nil {
-		a = newKeys().take(0).Address
-	}
-	c.pool.free <- a
-	return err
-}
-
 // handoffs passes one lock back and forth between the first two lockers.
 func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Result, error) {
 	if len(lockers) < 2 {
@@ -122,7 +111,7 @@ func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Res
 	if err != nil {
 		return Result{}, err
 	}
-	var took []float64
+	var took []time.Duration
 	count := time.Now().Add(o.Warmup)
 	for turn := 1; len(took) == 0 || time.Since(count) < o.Length; turn++ {
 		var d time.Duration
@@ -130,10 +119,10 @@ func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Res
 			return Result{}, err
 		}
 		if time.Now().After(count) {
-			took = append(took, float64(d.Microseconds()))
+			took = append(took, d)
 		}
 	}
-	return Result{}.withLatencies(took, o.Length), unlock(ctx)
+	return ResultOf(bench.Sum(o.Work, took, 0, 0, o.Length), ""), unlock(ctx)
 }
 
 // handoff makes a locker wait for a lock, unlocks it, and times how long the waiter takes to get it.

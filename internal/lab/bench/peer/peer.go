@@ -88,11 +88,9 @@ type Result struct {
 	Error     string  `json:"first_error,omitempty"`
 }
 
-// withLatencies returns r with the figures of operations that took the given microseconds. It sorts took, which must not be empty.
-func (r Result) withLatencies(took []float64, length time.Duration) Result {
-	slices.Sort(took)
-	r.Count, r.PerSecond, r.P50, r.P99 = len(took), float64(len(took))/length.Seconds(), took[len(took)/2], took[len(took)*99/100]
-	return r
+// ResultOf returns the figures of a row.
+func ResultOf(row bench.Row, firstError string) Result {
+	return Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors, Error: firstError}
 }
 
 // dialers maps each peer to a function that opens the i-th connection of an order.
@@ -123,9 +121,10 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	return run(ctx, &o, conns)
 }
 
-// run runs an order's workload. Most workloads are measured as the writes or reads of adapted connections.
+// run runs an order's workload. Most workloads are measured as the writes of adapted connections.
 func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
-	kind, adapt, release := "write", func(c Conn) Conn { return c }, func() {}
+	var adapt func(*adapter)
+	release := func() {}
 	switch o.Work {
 	case Event, KeyEvent:
 		return events(ctx, o, conns)
@@ -140,46 +139,79 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	case LeasedRead:
 		return leasedReads(ctx, o, conns)
 	case ConfirmedRead:
-		kind = "read"
+		return measure(ctx, o, "read", conns, nil)
 	case Lookup:
-		kind, adapt = "read", func(c Conn) Conn { return namingConn{asClient(c)} }
+		adapt = lookups
 	case Change:
-		adapt = transactional
+		adapt = transactions
 	case ChangeTwo:
-		known := &companyAddresses{at: map[message.CompanyID]message.Addr{}}
-		adapt = func(c Conn) Conn { return twoConn{asClient(c), known} }
+		adapt = twoCompanies()
 	case TablePut, TableGet:
-		if o.Work == TableGet {
-			kind = "read"
-		}
 		release, err = measuredTable(ctx, conns[0].(*client.Conn))
-		adapt = func(c Conn) Conn { return &tableConn{asClient(c), newKeys()} }
+		adapt = func(c *adapter) { tableKeys(c, o.Work == TableGet) }
 	case ReadPast:
-		kind = "read"
 		adapt, release = snapshotReads(ctx, conns[0].(*client.Conn))
 	case DocumentEdit, DocumentEditLarge, DocumentEditLive, DocumentEditFar:
 		adapt, release, err = documents(ctx, conns, o.Work)
+	case WriteAll:
+		adapt = onBlocks(client.MallocOptions{Acks: message.AcksAll}, write)
 	default:
-		kind = o.Work
-		if f, is := features[o.Work]; is {
-			kind, adapt = f.kind, func(c Conn) Conn { return f.adapt(c.(*client.Conn)) }
+		if features[o.Work] == nil {
+			return measure(ctx, o, o.Work, conns, nil)
 		}
+		adapt = onBlocks(client.MallocOptions{}, features[o.Work])
 	}
 	if err != nil {
 		return Result{}, err
 	}
 	defer release()
-	return measure(ctx, o, kind, conns, adapt)
+	return measure(ctx, o, "write", conns, adapt)
 }
 
-// measure runs one of bench.Kinds on the adapted connections.
-func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt func(Conn) Conn) (Result, error) {
+// adapter lets package bench measure other operations as the mallocs, frees and writes of a connection.
+type adapter struct {
+	Conn
+	heap   *client.Conn // the same connection, or nil if it does not lead to dmalloc
+	malloc func(ctx context.Context, size uint64) (message.Allocation, error)
+	free   func(ctx context.Context, a message.Addr) error
+	access func(ctx context.Context, p []byte, a message.Addr) error // in place of a write
+}
+
+func (c *adapter) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
+	return c.malloc(ctx, size)
+}
+
+func (c *adapter) Free(ctx context.Context, a message.Addr) error { return c.free(ctx, a) }
+
+func (c *adapter) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
+	return 0, c.access(ctx, p, a)
+}
+
+// useKeys makes each allocation a new key, which create stores. The keys remain until their table or namespace is dropped.
+func (c *adapter) useKeys(create func(ctx context.Context, p []byte, a message.Addr) error) {
+	keys := newKeys()
+	c.free = freeNothing
+	c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
+		a := keys.take(size)
+		return a, create(ctx, make([]byte, size), a.Address)
+	}
+}
+
+func freeNothing(context.Context, message.Addr) error { return nil }
+
+// measure runs one of bench.Kinds on the connections. Unless adapt is nil, it first replaces operations of each.
+func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt func(*adapter)) (Result, error) {
 	if !slices.Contains(bench.Kinds, work) {
 		return Result{}, message.Errorf(message.InvalidArgument, "unknown workload %s", message.Quote(work))
 	}
 	heaps := make([]bench.Heap, len(conns))
 	for i, c := range conns {
-		heaps[i] = adapt(c)
+		if heaps[i] = c; adapt != nil {
+			a := &adapter{Conn: c, malloc: c.Malloc, free: c.Free}
+			a.heap, _ = c.(*client.Conn)
+			adapt(a)
+			heaps[i] = a
+		}
 	}
 	r, err := bench.Run(ctx, bench.Config{Mix: bench.Mix{work: 1}, Size: o.Size, Clients: o.InFlight, Warmup: o.Warmup, Length: o.Length,
 		Blocks: min(4*o.InFlight, 1024), Heaps: heaps})
@@ -187,10 +219,9 @@ func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt fun
 		return Result{}, err
 	}
 	if len(r.Rows) == 0 {
-		return Result{}, message.Errorf(message.Timeout, "no %s completed within %v", work, o.Length)
+		return Result{}, message.Errorf(message.Timeout, "no %s completed within %v", o.Work, o.Length)
 	}
-	row := r.Rows[len(r.Rows)-1]
-	return Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors, Error: r.Error}, nil
+	return ResultOf(r.Rows[len(r.Rows)-1], r.Error), nil
 }
 
 // dialAll opens the connections, a few at a time. On error it still returns those that it opened.

@@ -219,19 +219,19 @@ func TestPlain(t *testing.T) {
 	for i := range 3 {
 		same(filepath.Join(copies, fmt.Sprint(i)))
 	}
-	s, err := plain.Send(from)
+	address, stop, err := plain.Send(from)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close()
+	defer stop()
 	to := filepath.Join(dir, "to")
 	for _, name := range []string{to, ""} {
-		if _, err := Do(ctx, Order{Peer: TCP, Addresses: []string{s.Address()}, Size: uint64(len(want)), File: name}); err != nil {
+		if _, err := Do(ctx, Order{Peer: TCP, Addresses: []string{address}, Size: uint64(len(want)), File: name}); err != nil {
 			t.Error(err)
 		}
 	}
 	same(to)
-	if _, err := Do(ctx, Order{Peer: TCP, Addresses: []string{s.Address()}, Size: 1}); err == nil {
+	if _, err := Do(ctx, Order{Peer: TCP, Addresses: []string{address}, Size: 1}); err == nil {
 		t.Error("too many bytes went unnoticed")
 	}
 }

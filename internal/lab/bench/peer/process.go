@@ -2,19 +2,21 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
+	"time"
 
 	"dmalloc/internal/sys/platform"
 )
 
 // process is one process of a peer. It can be restarted after it was killed.
 type process struct {
-	name    string
-	program string
-	args    []string
-	log     string // file for its output
+	name  string
+	words []string // its command line
+	log   string   // file for its output
 
 	cmd    *exec.Cmd
 	exited chan struct{} // closed when it has ended
@@ -40,8 +42,8 @@ func (p *process) start() error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.Command(p.program, p.args...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, platform.ChildAttr()
+	cmd := Command(context.Background(), p.words...)
+	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", p.name, err)
 	}
@@ -68,11 +70,30 @@ func (p *process) ended() error {
 		return nil
 	}
 	output, _ := os.ReadFile(p.log)
-	return &exitedError{p.name, p.err, Tail(output)}
+	return &exitedError{p.name, p.err, tail(output)}
 }
 
-// Tail returns the end of a program's output, for an error message.
-func Tail(output []byte) string {
+// tail returns the end of a program's output, for an error message.
+func tail(output []byte) string {
 	output = bytes.TrimSpace(output)
 	return string(output[max(0, len(output)-500):])
+}
+
+// Command returns a command whose process ends with ctx, or with this process.
+func Command(ctx context.Context, words ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	cmd.SysProcAttr = platform.ChildAttr()
+	return cmd
+}
+
+// Output runs a Command in dir and returns its standard output. An error includes the end of its standard error.
+func Output(ctx context.Context, cmd *exec.Cmd, dir string) ([]byte, error) {
+	const grace = 2 * time.Second // for a canceled process to exit
+	var stderr bytes.Buffer
+	cmd.Dir, cmd.Stderr, cmd.WaitDelay = dir, &stderr, grace
+	out, err := cmd.Output()
+	if err != nil { // the context's error is more informative than "signal: killed"
+		return nil, fmt.Errorf("%w: %s", cmp.Or(context.Cause(ctx), err), tail(stderr.Bytes()))
+	}
+	return out, nil
 }

@@ -40,12 +40,7 @@ func dialRedis(ctx context.Context, o *Order, _ int) (Conn, error) {
 	if o.Peer == Redis {
 		replicas = o.Replicas - 1
 	}
-	return dialOneRedis(ctx, o.Addresses[0], replicas)
-}
-
-func dialOneRedis(ctx context.Context, address string, replicas int) (*redisConn, error) {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", address)
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", o.Addresses[0])
 	if err != nil {
 		return nil, err
 	}
@@ -197,20 +192,19 @@ func launchRedisAs(s *Server, count int, words ...string) error {
 
 // readyRedis waits for a write that all replicas have.
 func readyRedis(ctx context.Context, s *Server) error {
-	replicas := len(s.Addresses) - 1
-	c, err := dialOneRedis(ctx, s.Addresses[0], 0)
+	conn, err := dialRedis(ctx, &Order{Peer: Redis, Addresses: s.Addresses, Replicas: len(s.Addresses)}, 0)
 	if err != nil {
 		return err
 	}
-	defer c.Close()
+	defer conn.Close()
+	c := conn.(*redisConn)
 	info, err := c.do(ctx, false, "INFO", "replication")
 	if err != nil {
 		return err
 	}
-	if online := strings.Count(string(info.text), "state=online"); online < replicas {
-		return message.Errorf(message.Unavailable, "only %d of %d Redis replicas are online", online, replicas)
+	if online := strings.Count(string(info.text), "state=online"); online < c.replicas {
+		return message.Errorf(message.Unavailable, "only %d of %d Redis replicas are online", online, c.replicas)
 	}
-	c.replicas = replicas
 	_, err = c.do(ctx, true, "SET", "ready", "yes")
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -44,14 +45,14 @@ type kind struct {
 
 func kinds() []kind {
 	return []kind{
-		{Etcd, "etcd", "--version", "etcd-server", etcdVersion, launchEtcd, readyEtcd},
-		{Redis, "redis-server", "--version", "redis-server", redisVersion, launchRedis, readyRedis},
-		{RedisVolatile, "redis-server", "--version", "redis-server", redisVersion, launchVolatile, readyRedis},
-		{Memcached, "memcached", "--version", "memcached", secondWord, launchMemcached, readyToWrite},
+		{Etcd, "etcd", "--version", "etcd-server", versionIn, launchEtcd, readyEtcd},
+		{Redis, "redis-server", "--version", "redis-server", versionIn, launchRedis, readyRedis},
+		{RedisVolatile, "redis-server", "--version", "redis-server", versionIn, launchVolatile, readyRedis},
+		{Memcached, "memcached", "--version", "memcached", versionIn, launchMemcached, readyToWrite},
 		{Raw, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyToWrite},
 		{RawGroups, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyToWrite},
-		{Restic, "restic", "version", "restic", secondWord, launchRepositories, readyRepositories},
-		{Borg, "borg", "--version", "borgbackup", secondWord, launchRepositories, readyRepositories},
+		{Restic, "restic", "version", "restic", versionIn, launchRepositories, readyRepositories},
+		{Borg, "borg", "--version", "borgbackup", versionIn, launchRepositories, readyRepositories},
 		{PouchDB, "npm", "--version", "npm", pouchVersionOf, launchPouch, readyPouch},
 	}
 }
@@ -180,7 +181,7 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 // run starts one process of the peer.
 func (s *Server) run(name, program string, args ...string) error {
 	words := slices.Concat(s.before, []string{program}, args)
-	p := &process{name: name, program: words[0], args: words[1:], log: s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"}
+	p := &process{name: name, words: words, log: s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"}
 	if err := p.start(); err != nil {
 		return err
 	}
@@ -196,22 +197,8 @@ func (s *Server) Close() {
 	_ = os.RemoveAll(s.dir)
 }
 
-// etcdVersion takes 3.4.23 from "etcd Version: 3.4.23\n…".
-func etcdVersion(out string) string {
-	line, _, _ := strings.Cut(out, "\n")
-	_, v, _ := strings.Cut(line, ": ")
-	return strings.TrimSpace(v)
-}
-
-// redisVersion takes 7.0.15 from "Redis server v=7.0.15 sha=…".
-func redisVersion(out string) string {
-	for _, word := range strings.Fields(out) {
-		if v, ok := strings.CutPrefix(word, "v="); ok {
-			return v
-		}
-	}
-	return ""
-}
+// versionIn takes the first dotted number from what a program prints, such as 7.0.15 from "Redis server v=7.0.15 sha=…".
+func versionIn(out string) string { return regexp.MustCompile(`\d+\.\d\S*`).FindString(out) }
 
 // readyToWrite succeeds once the peer accepts a write.
 func readyToWrite(ctx context.Context, s *Server) error {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"dmalloc/client"
@@ -53,7 +52,7 @@ func launchPouch(s *Server, _ Config) error {
 	cmd := exec.Command("npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
 	cmd.Dir, cmd.SysProcAttr = s.dir, platform.ChildAttr()
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("npm ci: %w: %s", err, Tail(out))
+		return fmt.Errorf("npm ci: %w: %s", err, tail(out))
 	}
 	address, err := raw.FreeAddresses(1)
 	if err != nil {
@@ -83,12 +82,9 @@ func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error
 		return 0, 0, err
 	}
 	defer os.RemoveAll(dir)
-	cmd := exec.CommandContext(ctx, "node", filepath.Join(s.dir, "sync.js"), "copy", "http://"+s.Addresses[0], dir)
-	var stderr strings.Builder
-	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = s.dir, platform.ChildAttr(), &stderr
-	out, err := cmd.Output()
+	out, err := Output(ctx, Command(ctx, "node", filepath.Join(s.dir, "sync.js"), "copy", "http://"+s.Addresses[0], dir), s.dir)
 	if err != nil {
-		return 0, 0, fmt.Errorf("replicate PouchDB documents: %w: %.500s", err, stderr.String())
+		return 0, 0, fmt.Errorf("replicate PouchDB documents: %w", err)
 	}
 	var took struct{ First, Next float64 }
 	if err := json.Unmarshal(out, &took); err != nil {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strconv"
@@ -12,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// Transaction and table workloads. They are measured as writes or reads.
+// Transaction and table workloads.
 const (
 	Change    = "change"                  // an optimistic read-modify-write
 	ChangeTwo = "change in two companies" // an atomic write to two companies
@@ -28,96 +29,66 @@ func measuredTable(ctx context.Context, h *client.Conn) (release func(), err err
 	return func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }, err
 }
 
-func transactional(c Conn) Conn {
-	if e, ok := c.(*etcdConn); ok {
-		return etcdTxn{e}
+// transactions measures optimistic read-modify-write transactions.
+func transactions(c *adapter) {
+	if e, ok := c.Conn.(*etcdConn); ok {
+		c.access = e.change
+		return
 	}
-	return txConn{asClient(c)}
+	c.access = func(ctx context.Context, p []byte, a message.Addr) error {
+		return c.heap.Atomically(ctx, func(tx *client.Tx) error {
+			if err := tx.ReadAt(make([]byte, len(p)), a); err != nil {
+				return err
+			}
+			return tx.WriteAt(p, a)
+		})
+	}
 }
 
-// clientConn is a connection to dmalloc. A type that embedded the client itself would make the compiler wrap its 200 methods.
-type clientConn struct {
-	Conn
-	heap *client.Conn
-}
-
-func asClient(c Conn) clientConn { return clientConn{c, c.(*client.Conn)} }
-
-// txConn turns each write into an optimistic read-modify-write transaction.
-type txConn struct{ clientConn }
-
-func (c txConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
-	return 0, c.heap.Atomically(ctx, func(tx *client.Tx) error {
-		if err := tx.ReadAt(make([]byte, len(p)), a); err != nil {
-			return err
+// twoCompanies measures atomic writes to an address and to one in another company.
+func twoCompanies() func(*adapter) {
+	var mu sync.Mutex // guards known during the mallocs, which all precede the first write
+	known := map[message.CompanyID]message.Addr{}
+	return func(c *adapter) {
+		c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
+			a, err := c.heap.Malloc(ctx, size)
+			if id, ok := a.Address.Company(); ok && err == nil {
+				mu.Lock()
+				known[id] = a.Address
+				mu.Unlock()
+			}
+			return a, err
 		}
-		return tx.WriteAt(p, a)
-	})
-}
-
-// companyAddresses holds one allocated address per company.
-type companyAddresses struct {
-	mu sync.Mutex // guards what follows
-	at map[message.CompanyID]message.Addr
-}
-
-// twoConn writes atomically to the given address and to one in another company.
-type twoConn struct {
-	clientConn
-	known *companyAddresses
-}
-
-func (c twoConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	a, err := c.Conn.Malloc(ctx, size)
-	if id, ok := a.Address.Company(); ok && err == nil {
-		c.known.mu.Lock()
-		c.known.at[id] = a.Address
-		c.known.mu.Unlock()
-	}
-	return a, err
-}
-
-func (c twoConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
-	id, _ := a.Company()
-	other := message.Addr(0)
-	c.known.mu.Lock()
-	for i, b := range c.known.at {
-		if i != id {
-			other = b
+		c.access = func(ctx context.Context, p []byte, a message.Addr) error {
+			id, _ := a.Company()
+			for company, other := range known {
+				if company != id {
+					return c.heap.Atomically(ctx, func(tx *client.Tx) error { return cmp.Or(tx.WriteAt(p, a), tx.WriteAt(p, other)) })
+				}
+			}
+			return message.Errorf(message.Unsupported, "all blocks are in company %s, but this benchmark requires several companies", id)
 		}
 	}
-	c.known.mu.Unlock()
-	if other == 0 {
-		return 0, message.Errorf(message.Unsupported, "all blocks are in company %s, but this benchmark requires several companies", id)
-	}
-	return 0, c.heap.Atomically(ctx, func(tx *client.Tx) error {
-		if err := tx.WriteAt(p, a); err != nil {
-			return err
-		}
-		return tx.WriteAt(p, other)
-	})
-}
-
-// tableConn maps each address to a table key.
-type tableConn struct {
-	clientConn
-	keys *keys
 }
 
 func name(a message.Addr) string { return strconv.FormatUint(uint64(a), 16) }
 
-func (c *tableConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	a := c.keys.take(size)
-	_, err := c.WriteAt(ctx, make([]byte, size), a.Address)
-	return a, err
-}
-
-func (c *tableConn) Free(context.Context, message.Addr) error { return nil } // with its table
-
-// WriteAt puts a text with one letter per byte of p.
-func (c *tableConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
-	row, err := c.heap.TablePut(ctx, measured, name(a), letters(p), client.AnyVersion)
-	return row.Version, err
+// tableKeys maps each address to a table key, and measures puts or gets.
+func tableKeys(c *adapter, gets bool) {
+	put := func(ctx context.Context, p []byte, a message.Addr) error {
+		_, err := c.heap.TablePut(ctx, measured, name(a), letters(p), client.AnyVersion)
+		return err
+	}
+	c.useKeys(put)
+	if c.access = put; gets {
+		c.access = func(ctx context.Context, p []byte, a message.Addr) error {
+			row, err := c.heap.TableGet(ctx, measured, name(a))
+			if err == nil && len(row.Value) != len(p)+2 {
+				err = message.Errorf(message.Internal, "wrote %d bytes, but read back %d", len(p), len(row.Value)-2)
+			}
+			return err
+		}
+	}
 }
 
 // letters returns a JSON string with one letter per byte of p.
@@ -130,38 +101,28 @@ func letters(p []byte) []byte {
 	return append(text, '"')
 }
 
-func (c *tableConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
-	row, err := c.heap.TableGet(ctx, measured, name(a))
-	if err == nil && len(row.Value) != len(p)+2 {
-		err = message.Errorf(message.Internal, "wrote %d bytes, but read back %d", len(p), len(row.Value)-2)
-	}
-	return err
-}
-
 const etcdTxnCall = "/etcdserverpb.KV/Txn"
-
-// etcdTxn is txConn for etcd: a Txn that compares the revision that was read.
-type etcdTxn struct{ *etcdConn }
 
 func number(b []byte, field protowire.Number, n uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), n)
 }
 
-func (c etcdTxn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
+// change reads a key, and writes it with a Txn that compares the revision that was read.
+func (c *etcdConn) change(ctx context.Context, p []byte, a message.Addr) error {
 	for {
 		answer, err := c.call(ctx, etcdRange, field(nil, 1, key(a)))
 		if err != nil {
-			return 0, err
+			return err
 		}
 		revision, _ := find(answer, 2, 3)
 		const byRevision = 2
 		compare := number(field(number(nil, 2, byRevision), 3, key(a)), 6, revision.number)
 		put := field(nil, 2, field(field(nil, 1, key(a)), 2, p))
 		if answer, err = c.call(ctx, etcdTxnCall, field(field(nil, 1, compare), 2, put)); err != nil {
-			return 0, err
+			return err
 		}
 		if done, _ := find(answer, 2); done.number == 1 {
-			return 0, nil
+			return nil
 		}
 	}
 }

@@ -1,4 +1,4 @@
 // Package plain moves bytes with the disk or the network alone, as the baseline of the file transfer benchmarks.
 //
-// A Sender has one goroutine, which Close waits for. Copy has one for each copy, and waits for them.
+// Send has one goroutine, which its stop function waits for. Copy has one for each copy, and waits for them.
 package plain

@@ -42,7 +42,7 @@ func copyOnce(ctx context.Context, from, to string) error {
 	return out.Sync()
 }
 
-// Receive reads size bytes from a Sender into a file, or discards them if file is empty.
+// Receive reads size bytes from Send into a file, or discards them if file is empty.
 func Receive(ctx context.Context, address, file string, size uint64) error {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "tcp", address)
@@ -67,47 +67,30 @@ func Receive(ctx context.Context, address, file string, size uint64) error {
 	return err
 }
 
-// Sender sends a file once to each client that connects, until it is closed.
-type Sender struct {
-	listener net.Listener
-	file     string
-	wg       sync.WaitGroup
-}
-
-// Send starts a Sender on a loopback port.
-func Send(file string) (*Sender, error) {
+// Send listens on a loopback port, and sends a file to each client that connects. stop waits for a transfer in progress.
+func Send(file string) (address string, stop func(), err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
-	s := &Sender{listener: l, file: file}
-	s.wg.Go(func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			s.give(c) // sequentially, since only one transfer is measured at a time
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			give(c, file) // sequentially, since only one transfer is measured at a time
 		}
 	})
-	return s, nil
+	return l.Addr().String(), func() {
+		_ = l.Close()
+		wg.Wait()
+	}, nil
 }
 
-func (s *Sender) give(c net.Conn) {
+func give(c net.Conn, file string) {
 	defer c.Close()
-	f, err := os.Open(s.file)
+	f, err := os.Open(file)
 	if err != nil {
 		return // the receiver reports the missing data
 	}
 	defer f.Close()
 	_, _ = io.CopyBuffer(stream{c}, stream{f}, make([]byte, step))
-}
-
-// Address returns the address that the Sender listens on.
-func (s *Sender) Address() string { return s.listener.Addr().String() }
-
-// Close stops the Sender, and waits for a transfer in progress.
-func (s *Sender) Close() {
-	_ = s.listener.Close()
-	s.wg.Wait()
 }

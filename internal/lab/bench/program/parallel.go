@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/preload"
@@ -34,26 +33,19 @@ var source embed.FS
 const result = `^([0-9.e-]+)\n$`
 
 // RunParallel runs one of ParallelWorkloads, and returns microseconds for Handoff and seconds for the others. size counts
-// operations, or rows for Stencil and Join. run is the command `dmalloc run`, to which options can be added, or nil to run
-// without dmalloc. Files remain in dir for later calls.
-func RunParallel(ctx context.Context, work string, run []string, dir string, size uint64) (float64, error) {
-	under := func(options ...string) []string {
-		if run == nil {
-			return nil
-		}
-		return slices.Concat(run, options, []string{"--"})
-	}
+// operations, or rows for Stencil and Join. Files remain in dir for later calls.
+func RunParallel(ctx context.Context, work string, run Launcher, dir string, size uint64) (float64, error) {
 	count := fmt.Sprint(size)
 	switch work {
 	case Stencil:
-		return stencil(ctx, under("-n", "2"), dir, count)
+		return stencil(ctx, run.With("-n", "2"), dir, count)
 	case Join:
 		servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 		if len(servers) == 0 {
 			return 0, &peer.Missing{Why: "PostgreSQL is not installed in /usr/lib/postgresql; on Debian, run apt-get install postgresql"}
 		}
 		script, _ := source.ReadFile("source/join.sh")
-		return figure(ctx, result, append([]string{"bash", "-c", string(script), "join.sh", filepath.Dir(servers[len(servers)-1]), dir, count}, under("--shm")...)...)
+		return figure(ctx, result, append([]string{"bash", "-c", string(script), "join.sh", filepath.Dir(servers[len(servers)-1]), dir, count}, run.With("--shm")...)...)
 	}
 	name := map[string]string{Mutex: "mutex", Handoff: "handoff", Malloc: "malloc"}[work]
 	program, err := compile(ctx, dir, run != nil, "source/"+name+".c")
@@ -61,9 +53,9 @@ func RunParallel(ctx context.Context, work string, run []string, dir string, siz
 	case err != nil:
 		return 0, err
 	case work == Handoff:
-		return handoff(ctx, append(under("--node", "0"), program, count, "0"), append(under("--node", "1"), program, count, "1"))
+		return handoff(ctx, append(run.With("--node", "0"), program, count, "0"), append(run.With("--node", "1"), program, count, "1"))
 	}
-	return figure(ctx, result, append(under("--shm"), program, count)...)
+	return figure(ctx, result, append(run.With("--shm"), program, count)...)
 }
 
 // compile builds a program from embedded files in a new directory. For a cluster, it defines CLUSTER and links the library.
@@ -78,7 +70,7 @@ func compile(ctx context.Context, dir string, cluster bool, files ...string) (pr
 		os.WriteFile(filepath.Join(dir, "dmalloc.h"), []byte(preload.Header), 0o644)); err != nil {
 		return "", err
 	}
-	cc := command(ctx, append([]string{"cc", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", "-I.", "-o", "program"}, files...))
+	cc := peer.Command(ctx, append([]string{"cc", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", "-I.", "-o", "program"}, files...)...)
 	if cc.Dir = dir; cluster {
 		library, err := preload.Library(ctx)
 		if err != nil {
@@ -100,7 +92,7 @@ func stencil(ctx context.Context, prefix []string, dir, size string) (float64, e
 			return 0, nil, err
 		}
 		var said bytes.Buffer
-		cmd := command(ctx, append(prefix, program, size, "50"))
+		cmd := peer.Command(ctx, append(prefix, program, size, "50")...)
 		cmd.Stderr = &said
 		if checksum, err = cmd.Output(); err == nil {
 			_, err = fmt.Sscanf(said.String(), "50 steps took %g s", &seconds)
@@ -126,7 +118,7 @@ func handoff(ctx context.Context, first, second []string) (value float64, err er
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var saidA, saidB bytes.Buffer
-	a, b := command(ctx, first), command(ctx, second)
+	a, b := peer.Command(ctx, first...), peer.Command(ctx, second...)
 	a.Stderr, b.Stderr = &saidA, &saidB
 	if a.Stdin, err = b.StdoutPipe(); err != nil {
 		return 0, err

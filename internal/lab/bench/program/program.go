@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/bench/peer"
-	"dmalloc/internal/sys/platform"
 )
 
 // Workloads of unmodified programs, which time themselves.
@@ -34,6 +33,17 @@ for _ in range(3):
     assert json.loads(json.dumps(rows)) == rows
 print(time.perf_counter() - began)
 `
+
+// Launcher is the command `dmalloc run`, or nil to run programs without dmalloc.
+type Launcher []string
+
+// With returns the words that precede a program's command line.
+func (l Launcher) With(options ...string) []string {
+	if l == nil {
+		return nil
+	}
+	return slices.Concat(l, options, []string{"--"})
+}
 
 // Run runs one of Workloads with the command prefix cfg.Before, and returns seconds or operations per second. size is the amount of data
 // that Redis holds when it forks, and length is roughly how long redis-benchmark runs.
@@ -63,23 +73,17 @@ func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length 
 		return 0, err
 	}
 	cli := []string{"redis-cli", "-h", host, "-p", port}
-	if out, err := command(ctx, append(cli, "bgsave")).CombinedOutput(); err != nil || !bytes.Contains(out, []byte("started")) {
+	if out, err := peer.Command(ctx, append(cli, "bgsave")...).CombinedOutput(); err != nil || !bytes.Contains(out, []byte("started")) {
 		return 0, fmt.Errorf("redis-cli could not start a background save: %.500s", out)
 	}
 	us, err := figure(ctx, `latest_fork_usec:(\d+)`, append(cli, "info", "stats")...)
-	_ = command(ctx, append(cli, "shutdown", "nosave")).Run() // ends the child, too
+	_ = peer.Command(ctx, append(cli, "shutdown", "nosave")...).Run() // ends the child, too
 	return us / 1e6, err
-}
-
-func command(ctx context.Context, words []string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.SysProcAttr = platform.ChildAttr()
-	return cmd
 }
 
 // figure runs a command and extracts a number from its output.
 func figure(ctx context.Context, pattern string, words ...string) (float64, error) {
-	cmd := command(ctx, words)
+	cmd := peer.Command(ctx, words...)
 	out, err := cmd.CombinedOutput()
 	found := regexp.MustCompile(pattern).FindSubmatch(out)
 	if err != nil || found == nil {

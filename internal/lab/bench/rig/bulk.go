@@ -21,15 +21,8 @@ import (
 
 // bulk is the file of the transfer benchmarks, and its address on the heap.
 type bulk struct {
-	name   string
-	sender *plain.Sender
-	at     message.Addr // 0: not on the heap
-}
-
-func (b *bulk) close() {
-	if b.sender != nil {
-		b.sender.Close()
-	}
+	name string
+	at   message.Addr // 0: not on the heap
 }
 
 // bulk runs a file transfer task, and returns the time from the start of its process to its exit.
@@ -37,9 +30,6 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	if c.file.name == "" {
 		name := filepath.Join(c.dir, "file")
 		if err := fill(name, c.cfg.Size); err != nil {
-			return 0, err
-		}
-		if c.file.sender, err = plain.Send(name); err != nil {
 			return 0, err
 		}
 		c.file.name = name
@@ -55,9 +45,14 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	case t.Peer == peer.Heap:
 		return c.download(ctx, filepath.Join(copies, "read"))
 	}
-	o := peer.Order{Peer: t.Peer, Work: t.Work, Addresses: []string{c.file.sender.Address()}, Replicas: c.cfg.Replicas, Size: t.Size, Dir: copies, File: c.file.name}
+	o := peer.Order{Peer: t.Peer, Work: t.Work, Replicas: c.cfg.Replicas, Size: t.Size, Dir: copies, File: c.file.name}
 	if t.Peer == peer.TCP {
-		o.File = ""
+		address, stop, err := plain.Send(c.file.name)
+		if err != nil {
+			return 0, err
+		}
+		defer stop()
+		o.Addresses, o.File = []string{address}, ""
 		if t.Work == compare.Download {
 			o.File = filepath.Join(copies, "read")
 		}

@@ -55,7 +55,6 @@ func (c *Comparison) End() {
 	for name := range c.heaps {
 		c.Close(name)
 	}
-	c.file.close()
 	c.tidy()
 }
 

@@ -45,14 +45,13 @@ func (s *Session) growth(ctx context.Context) error {
 		}
 		data = append(data, a.Address)
 	}
-	w := &growthWatch{s: s, nodes: nodes, data: data}
 	if !s.JSON {
 		fmt.Fprintf(s.Out, "# %s in allocations of %s, %d owners each\n", message.SizeText(uint64(len(data))*growthPiece), message.SizeText(growthPiece), c.Settings().Replicas)
 	}
-	if err := w.settle(ctx, time.Time{}); err != nil {
+	if err := s.settle(ctx, time.Time{}); err != nil {
 		return err
 	}
-	if err := w.moved(ctx); err != nil {
+	if err := s.moved(ctx, nodes, data); err != nil {
 		return err
 	}
 	clients := s.Clients[0]
@@ -68,22 +67,15 @@ func (s *Session) growth(ctx context.Context) error {
 		{"node remove", func() error { return c.RemoveNode(ctx, id) }},
 		{"kill and replace", func() error { return c.Kill(ctx, message.NodeID(nodes-1)) }},
 	} {
-		took, err := w.loaded(ctx, phase.name, clients, phase.do)
+		took, err := s.loaded(ctx, data, phase.name, clients, phase.do)
 		if err == nil { // baseline: the same load for the same time, with no change
-			_, err = w.loaded(ctx, "nothing", clients, func() error { return pause(ctx, took) })
+			_, err = s.loaded(ctx, data, "nothing", clients, func() error { return pause(ctx, took) })
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", phase.name, err)
 		}
 	}
 	return nil
-}
-
-// growthWatch observes the cluster during membership changes.
-type growthWatch struct {
-	s     *Session
-	nodes int // initial count
-	data  []message.Addr
 }
 
 // Traffic counters: the total bytes that nodes received, and Raft's share of them by kind.
@@ -95,7 +87,7 @@ const (
 )
 
 // settle waits until every company is fully replicated and no replica is moving. Unless since is zero, it prints the time since then.
-func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
+func (s *Session) settle(ctx context.Context, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, growthLimit)
 	defer cancel()
 	quiet := time.Now()
@@ -106,7 +98,7 @@ func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 			return fmt.Errorf("wait for replica moves to finish: %w", err)
 		}
 		now, whole := "", true
-		all, err := w.s.heap.Companies(ctx)
+		all, err := s.heap.Companies(ctx)
 		for _, c := range all {
 			now += fmt.Sprint(c.ID, c.Owners, len(c.Moves), c.Missing, ";")
 			whole = whole && len(c.Moves) == 0 && c.Missing == 0
@@ -115,44 +107,44 @@ func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 			last, quiet, seen = now, time.Now(), 0
 		}
 	}
-	if !since.IsZero() && !w.s.JSON {
-		fmt.Fprintf(w.s.Out, "  all companies were fully replicated, with no moves in progress, after %.2f s\n", quiet.Sub(since).Seconds())
+	if !since.IsZero() && !s.JSON {
+		fmt.Fprintf(s.Out, "  all companies were fully replicated, with no moves in progress, after %.2f s\n", quiet.Sub(since).Seconds())
 	}
 	return nil
 }
 
 // moved adds a node to the idle cluster and counts the bytes sent. It compares them with the minimum, which is the size of the moved
 // replicas, and with the fair share, which the new node would hold if bytes were spread evenly instead of replicas.
-func (w *growthWatch) moved(ctx context.Context) error {
+func (s *Session) moved(ctx context.Context, nodes int, data []message.Addr) error {
 	const look = 3 * time.Second
-	idle, err := w.s.counters(ctx)
+	idle, err := s.counters(ctx)
 	if err != nil {
 		return err
 	}
 	if err := pause(ctx, look); err != nil {
 		return err
 	}
-	before, err := w.s.counters(ctx)
+	before, err := s.counters(ctx)
 	if err != nil {
 		return err
 	}
-	owned, err := w.s.heap.Companies(ctx)
+	owned, err := s.heap.Companies(ctx)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	if _, err := w.s.cluster.AddNode(ctx); err != nil {
+	if _, err := s.cluster.AddNode(ctx); err != nil {
 		return err
 	}
-	if err := w.settle(ctx, start); err != nil {
+	if err := s.settle(ctx, start); err != nil {
 		return err
 	}
-	after, err := w.s.counters(ctx)
+	after, err := s.counters(ctx)
 	if err != nil {
 		return err
 	}
 	seconds := time.Since(start).Seconds()
-	owns, err := w.s.heap.Companies(ctx)
+	owns, err := s.heap.Companies(ctx)
 	if err != nil {
 		return err
 	}
@@ -170,17 +162,16 @@ func (w *growthWatch) moved(ctx context.Context) error {
 			}
 		}
 	}
-	s := w.s.cluster.Settings()
-	share := float64(len(w.data)) * growthPiece * float64(s.Replicas) / float64(w.nodes+1)
+	share := float64(len(data)) * growthPiece * float64(s.cluster.Settings().Replicas) / float64(nodes+1)
 	got, log, again, snapshots := sent(gotBytes), sent(logBytes), sent(againBytes), sent(snapshotBytes)
 	row := map[string]any{"operation": "node add, idle", "seconds": seconds - settledFor.Seconds(), "bytes": got, "log": log, "log_again": again,
 		"snapshots": snapshots, "replicas": replicas, "least": minMoves, "share": share, "ratio": ratioOrNil(got, minMoves), "ratio_of_share": ratioOrNil(got, share)}
-	if w.s.JSON {
-		return json.NewEncoder(w.s.Out).Encode(row)
+	if s.JSON {
+		return json.NewEncoder(s.Out).Encode(row)
 	}
 	const mib = 1 << 20
-	fmt.Fprintf(w.s.Out, "  node add, idle cluster: sent %.0f MiB (Raft snapshots %.0f, log entries %.0f of which %.0f were resent, other %.1f)\n", got/mib, snapshots/mib, log/mib, again/mib, (got-snapshots-log)/mib)
-	fmt.Fprintf(w.s.Out, "  the %d moved replicas hold %.0f MiB, the minimum to send (sent %.2f times that); an even share for the new node is %.0f MiB (sent %.2f times that)\n",
+	fmt.Fprintf(s.Out, "  node add, idle cluster: sent %.0f MiB (Raft snapshots %.0f, log entries %.0f of which %.0f were resent, other %.1f)\n", got/mib, snapshots/mib, log/mib, again/mib, (got-snapshots-log)/mib)
+	fmt.Fprintf(s.Out, "  the %d moved replicas hold %.0f MiB, the minimum to send (sent %.2f times that); an even share for the new node is %.0f MiB (sent %.2f times that)\n",
 		replicas, minMoves/mib, got/minMoves, share/mib, got/share)
 	return nil
 }
@@ -196,21 +187,17 @@ func ratioOrNil(something, of float64) any {
 
 // loaded calls do under a read and write load, waits for the cluster to settle, and prints the clients' latencies and errors. It returns
 // how long the change took.
-func (w *growthWatch) loaded(ctx context.Context, name string, clients int, do func() error) (time.Duration, error) {
+func (s *Session) loaded(ctx context.Context, data []message.Addr, name string, clients int, do func() error) (time.Duration, error) {
 	load, stop := context.WithCancel(ctx)
 	defer stop()
-	var (
-		all    sync.WaitGroup
-		mu     sync.Mutex
-		took   []time.Duration
-		failed atomic.Int64
-	)
+	var all sync.WaitGroup
+	var failed atomic.Int64
+	byClient := make([][]time.Duration, clients)
 	for i := range clients {
 		all.Go(func() {
-			h, rng, p := w.s.heaps[i%len(w.s.heaps)], rand.New(rand.NewPCG(uint64(i), 2)), make([]byte, w.s.Size)
-			var own []time.Duration
+			h, rng, p := s.heaps[i%len(s.heaps)], rand.New(rand.NewPCG(uint64(i), 2)), make([]byte, s.Size)
 			for load.Err() == nil {
-				a := w.data[rng.IntN(len(w.data))] + message.Addr(rng.IntN(growthPiece-len(p)))
+				a := data[rng.IntN(len(data))] + message.Addr(rng.IntN(growthPiece-len(p)))
 				begin := time.Now()
 				var err error
 				if rng.IntN(2) == 0 {
@@ -223,20 +210,17 @@ func (w *growthWatch) loaded(ctx context.Context, name string, clients int, do f
 				}
 				if err != nil {
 					failed.Add(1)
-					fmt.Fprintf(w.s.Err, "dmalloc: during %s: %v\n", name, err)
+					fmt.Fprintf(s.Err, "dmalloc: during %s: %v\n", name, err)
 				}
-				own = append(own, time.Since(begin))
+				byClient[i] = append(byClient[i], time.Since(begin))
 			}
-			mu.Lock()
-			took = append(took, own...)
-			mu.Unlock()
 		})
 	}
-	time.Sleep(w.s.Warmup)
+	time.Sleep(s.Warmup)
 	begin := time.Now()
 	err := do()
 	if err == nil {
-		err = w.settle(ctx, begin)
+		err = s.settle(ctx, begin)
 	}
 	busy := time.Since(begin) - settledFor
 	stop()
@@ -244,16 +228,16 @@ func (w *growthWatch) loaded(ctx context.Context, name string, clients int, do f
 	if err != nil {
 		return 0, err
 	}
-	stalls := 0
+	took, stalls := slices.Concat(byClient...), 0
 	for _, d := range took {
 		if d > growthStall {
 			stalls++
 		}
 	}
 	r := bench.Sum(name, took, int(failed.Load()), 0, time.Since(begin))
-	if w.s.JSON {
-		return busy, json.NewEncoder(w.s.Out).Encode(map[string]any{"operation": name, "clients": clients, "seconds": busy.Seconds(), "count": r.Count, "errors": r.Errors, "p50_us": r.P50, "max_us": r.Max, "over_300_ms": stalls})
+	if s.JSON {
+		return busy, json.NewEncoder(s.Out).Encode(map[string]any{"operation": name, "clients": clients, "seconds": busy.Seconds(), "count": r.Count, "errors": r.Errors, "p50_us": r.P50, "max_us": r.Max, "over_300_ms": stalls})
 	}
-	fmt.Fprintf(w.s.Out, "%-28s %8d %10.2f %10d %8d %12.0f %12.1f %12d\n", name, clients, busy.Seconds(), r.Count, r.Errors, r.P50, r.Max/1e3, stalls)
+	fmt.Fprintf(s.Out, "%-28s %8d %10.2f %10d %8d %12.0f %12.1f %12d\n", name, clients, busy.Seconds(), r.Count, r.Errors, r.P50, r.Max/1e3, stalls)
 	return busy, nil
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
@@ -20,7 +18,7 @@ const idleAfter = 3 * time.Second
 func (c *Comparison) idle(ctx context.Context, system string) (float64, error) {
 	var pids []int
 	if h := c.heaps[system]; h != nil {
-		pids = slices.Collect(maps.Values(h.Processes()))
+		pids = processes(h)
 	} else {
 		pids = c.servers[system].Processes()
 	}

@@ -3,7 +3,6 @@ package rig
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"syscall"
 
@@ -23,25 +22,26 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 	if t.Work == compare.Second {
 		return 1, nil
 	}
+	var under program.Launcher
+	if t.Peer == compare.Mapped {
+		under = program.Launcher{string(c.Program), "run", "--connect", addresses(h)[0]}
+	}
 	if slices.Contains(program.Workloads, t.Work) {
-		cfg := peer.Config{Dir: c.dir}
-		if t.Peer == compare.Mapped {
-			cfg.Before = []string{string(c.Program), "run", "--connect", addresses(h)[0], "--"}
-		}
-		return program.Run(ctx, t.Work, cfg, t.Size, c.cfg.Length)
+		return program.Run(ctx, t.Work, peer.Config{Dir: c.dir, Before: under.With()}, t.Size, c.cfg.Length)
 	}
 	if err := c.canMap(); err != nil {
 		return 0, err
 	}
 	if slices.Contains(keep.Workloads, t.Work) {
-		return c.paging(ctx, t, h)
+		if under != nil { // the first `dmalloc run` may have to compile the library and start mapd, which must not be timed
+			if _, err := peer.Output(ctx, peer.Command(ctx, append(under.With(), "true")...), c.dir); err != nil {
+				return 0, err
+			}
+		}
+		return keep.Run(ctx, t.Work, under, c.dir, t.Size, c.cfg.Length)
 	}
 	if slices.Contains(program.ParallelWorkloads, t.Work) {
-		var run []string
-		if t.Peer == compare.Mapped {
-			run = []string{string(c.Program), "run", "--connect", addresses(h)[0]}
-		}
-		return program.RunParallel(ctx, t.Work, run, c.dir, t.Size)
+		return program.RunParallel(ctx, t.Work, under, c.dir, t.Size)
 	}
 	s := &sharing{Comparison: c, cluster: h}
 	a, err := h.Heap().Malloc(ctx, max(t.Size, message.PageSize))
@@ -65,22 +65,6 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 		return r.Took.Seconds(), err
 	}
 	return float64(r.Value) / r.Took.Seconds(), err
-}
-
-// paging measures one of keep.Workloads.
-func (c *Comparison) paging(ctx context.Context, t compare.Task, h Cluster) (float64, error) {
-	var launch keep.Launcher
-	if t.Peer == compare.Mapped {
-		// The first `dmalloc run` may have to compile the library and start mapd, which must not be timed.
-		if _, err := c.process(ctx, c.dir, nil, "run", "--connect", addresses(h)[0], "--", "true"); err != nil {
-			return 0, err
-		}
-		launch = func(limit uint64) []string {
-			limit = max(limit, 1<<20) // the smallest that --keep accepts
-			return []string{string(c.Program), "run", "--connect", addresses(h)[0], "--keep", fmt.Sprintf("%dKiB", limit>>10), "--"}
-		}
-	}
-	return keep.Run(ctx, t.Work, launch, c.dir, t.Size, c.cfg.Length)
 }
 
 // sharing is a shared memory region with a probe process on each of three nodes.

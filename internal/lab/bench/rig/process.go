@@ -2,14 +2,12 @@ package rig
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"runtime"
 	"time"
 
@@ -17,14 +15,10 @@ import (
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/company/owner/raw"
-	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
-const (
-	endLimit    = 30 * time.Second // time allowed to a client process in addition to its measurement
-	clientGrace = 2 * time.Second  // for a canceled process to exit
-)
+const endLimit = 30 * time.Second // time allowed to a client process in addition to its measurement
 
 // Program is the path of this executable. Each measurement runs in a new process of it.
 type Program string
@@ -58,14 +52,9 @@ func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err e
 
 // process runs this executable and returns its standard output. An error includes the end of its standard error.
 func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, string(p), args...)
-	var out, stderr bytes.Buffer
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, in, &out, &stderr, platform.ChildAttr(), clientGrace
-	if err := cmd.Run(); err != nil {
-		err = cmp.Or(context.Cause(ctx), err) // more informative than "signal: killed"
-		return nil, fmt.Errorf("%w: %s", err, peer.Tail(stderr.Bytes()))
-	}
-	return out.Bytes(), nil
+	cmd := peer.Command(ctx, append([]string{string(p)}, args...)...)
+	cmd.Stdin = in
+	return peer.Output(ctx, cmd, dir)
 }
 
 // Serve runs one measurement and writes its result to out. It is the child side of Program.client.
@@ -111,5 +100,5 @@ func readInside(ctx context.Context, o peer.Order, start Inside) (peer.Result, e
 	row, err := spinReads(ctx, o.Work, runtime.NumCPU(), o.Size, o.Warmup, o.Length, func(p []byte, at int) error {
 		return heap.ReadAt(ctx, p, a.Address+message.Addr(at))
 	})
-	return peer.Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors}, err
+	return peer.ResultOf(row, ""), err
 }

@@ -60,7 +60,7 @@ func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
 	if err != nil {
 		return scale.Rest{}, err
 	}
-	cpu, err := cpuPercent(ctx, s.pids(), max(minIdleMeasurement, 2*s.Length))
+	cpu, err := cpuPercent(ctx, processes(s.cluster), max(minIdleMeasurement, 2*s.Length))
 	if err != nil {
 		return scale.Rest{}, err
 	}
@@ -110,7 +110,7 @@ func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, erro
 	if err != nil {
 		return scale.Sample{}, err
 	}
-	used, err := s.cpuTime() // before querying the nodes, which uses CPU time
+	used, err := processorTime(processes(s.cluster)) // before querying the nodes, which uses CPU time
 	if err != nil {
 		return scale.Sample{}, err
 	}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,31 +51,19 @@ type Session struct {
 	control bench.Killer // nil if nodes cannot be killed
 }
 
-// measurement is a benchmark and its name on the command line.
-type measurement struct {
-	name string
-	do   func(s *Session, ctx context.Context) error
-}
-
-func measurements() []measurement {
-	return []measurement{
-		{"mix", (*Session).mix},
-		{"failover", (*Session).failover},
-		{"allocations", (*Session).allocations},
-		{"file", (*Session).file},
-		{"registers", (*Session).registers},
-		{"leases", (*Session).leases},
-		{"growth", (*Session).growth},
-	}
+// measurements has the benchmarks by their names on the command line.
+var measurements = map[string]func(*Session, context.Context) error{
+	"mix":         (*Session).mix,
+	"failover":    (*Session).failover,
+	"allocations": (*Session).allocations,
+	"file":        (*Session).file,
+	"registers":   (*Session).registers,
+	"leases":      (*Session).leases,
+	"growth":      (*Session).growth,
 }
 
 // Names returns the benchmarks that Measure accepts.
-func Names() (all []string) {
-	for _, m := range measurements() {
-		all = append(all, m.name)
-	}
-	return all
-}
+func Names() []string { return slices.Sorted(maps.Keys(measurements)) }
 
 // Open creates cfg.Conns clients, each with its own connections. The session takes ownership of c, which is nil if another process started
 // the cluster.
@@ -113,10 +103,8 @@ func (s *Session) Close() {
 
 // Measure runs the named benchmark and prints its rows.
 func (s *Session) Measure(ctx context.Context, name string) error {
-	for _, m := range measurements() {
-		if m.name == name {
-			return m.do(s, ctx)
-		}
+	if do := measurements[name]; do != nil {
+		return do(s, ctx)
 	}
 	return message.Errorf(message.InvalidArgument, "unknown benchmark %s; choose from %s", message.Quote(name), strings.Join(Names(), ", "))
 }
@@ -250,8 +238,7 @@ func (s *Session) row(system string, clients int, r bench.Row) {
 		line := map[string]any{"system": system, "clients": clients, "size": s.Size}
 		b, _ := json.Marshal(r)
 		_ = json.Unmarshal(b, &line)
-		out, _ := json.Marshal(line)
-		fmt.Fprintln(s.Out, string(out))
+		_ = json.NewEncoder(s.Out).Encode(line)
 		return
 	}
 	fmt.Fprintf(s.Out, "%-16s %-34s %8d %10.0f %8.1f %10s %10s %10s %10.0f %7d\n", system, r.Operation, clients, r.PerSecond, r.MBs, micros(r.P50), micros(r.P90), micros(r.P99), r.Max, r.Errors)

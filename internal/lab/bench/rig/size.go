@@ -91,8 +91,7 @@ func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs
 
 func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 	c := scale.Cost{Step: step.Name}
-	m := &meter{pids: r.pids}
-	stopMeter, stopWriter := bench.InBackground(ctx, m.start(&c)), bench.InBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
+	stopMeter, stopWriter := meter(ctx, r.pids, &c), bench.InBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
 	begin := time.Now()
 	_, err := r.process(ctx, r.dir, nil, "shell", "--connect", r.entry, "--stop-on-error", "-c", step.Commands)
 	end := time.Now()
@@ -118,13 +117,8 @@ func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 }
 
 // pids returns the processes of the live nodes.
-func (r *sizeRun) pids() (all []int) {
-	for _, pid := range r.cluster.Processes() {
-		if pid != 0 {
-			all = append(all, pid)
-		}
-	}
-	return all
+func (r *sizeRun) pids() []int {
+	return slices.DeleteFunc(processes(r.cluster), func(pid int) bool { return pid == 0 })
 }
 
 // settle waits until the nodes have finished their background work, so that it counts toward the step that caused it. It returns

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/scale"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/wait"
@@ -63,34 +64,26 @@ func (w *steadyWriter) run(ctx context.Context) (seen scale.Writer) {
 	return seen
 }
 
-// meter adds up the resource use of processes that may start and exit while it runs.
-type meter struct {
-	pids func() []int
-	last map[int]platform.Usage
-}
-
-// start takes the first reading. It returns a function that adds all further use to c, until its context ends.
-func (m *meter) start(c *scale.Cost) func(context.Context) {
-	m.last = map[int]platform.Usage{}
-	m.read(&scale.Cost{})
-	return func(ctx context.Context) {
-		for more := true; more; m.read(c) {
+// meter adds to c the resource use of processes, which may start and exit, until stop is called.
+func meter(ctx context.Context, pids func() []int, c *scale.Cost) (stop func()) {
+	last := map[int]platform.Usage{}
+	read := func(c *scale.Cost) {
+		for _, pid := range pids() {
+			now, err := platform.ProcessUsage(pid)
+			if err != nil {
+				continue // it has just exited
+			}
+			c.CPU += (now.CPU - last[pid].CPU).Seconds()
+			c.Read += now.Read - last[pid].Read
+			c.Written += now.Written - last[pid].Written
+			c.Memory = max(c.Memory, now.Resident)
+			last[pid] = now
+		}
+	}
+	read(&scale.Cost{}) // earlier use does not count
+	return bench.InBackground(ctx, func(ctx context.Context) {
+		for more := true; more; read(c) {
 			more = wait.Sleep(ctx, meterInterval)
 		}
-	}
-}
-
-func (m *meter) read(c *scale.Cost) {
-	for _, pid := range m.pids() {
-		now, err := platform.ProcessUsage(pid)
-		if err != nil {
-			continue // it has just exited
-		}
-		last := m.last[pid]
-		c.CPU += (now.CPU - last.CPU).Seconds()
-		c.Read += now.Read - last.Read
-		c.Written += now.Written - last.Written
-		c.Memory = max(c.Memory, now.Resident)
-		m.last[pid] = now
-	}
+	})
 }

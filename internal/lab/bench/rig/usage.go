@@ -59,7 +59,7 @@ func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 	}
 	x.done += x.changes
 	x.at = time.Now()
-	x.cpu, err = s.cpuTime()
+	x.cpu, err = processorTime(processes(s.cluster))
 	return x, err
 }
 
@@ -76,10 +76,7 @@ func retryQuery(ctx context.Context, action string, ask func() bool) error {
 	return message.Errorf(message.Unavailable, "cannot read %s", action)
 }
 
-// cpuTime returns the total CPU time of all nodes.
-func (s *Scaling) cpuTime() (time.Duration, error) { return processorTime(s.pids()) }
-
-func (s *Scaling) pids() []int { return slices.Collect(maps.Values(s.cluster.Processes())) }
+func processes(c Cluster) []int { return slices.Collect(maps.Values(c.Processes())) }
 
 // sumCounters returns each counter summed over all nodes.
 func sumCounters(nodes []message.NodeStats) map[string]float64 {

@@ -58,13 +58,13 @@ func (r *Report) Page(w io.Writer) error {
 	r.sweeps(func(s *Sweep, results []Result) {
 		fmt.Fprintf(b, "\n## %s\n\n![%s](%s)\n", strings.ToUpper(s.Title[:1])+s.Title[1:], s.Title, s.Picture())
 		compare.Markdown(b, r.trimmed(table(s, results)))
-		if rows := resourceTable(s, results); rows != nil {
-			fmt.Fprintf(b, "\n%s:\n", resourceTitle(results))
+		if title, rows := resourceTable(s, results); rows != nil {
+			fmt.Fprintf(b, "\n%s:\n", title)
 			compare.Markdown(b, rows)
 		}
 	})
 	r.Machine.Environment(b, r.Version)
-	fmt.Fprintf(b, "| date | %s |\n| measurements | %s |\n| total time | %v |\n", r.Date.UTC().Format(time.DateOnly), r.schedule(), r.Took.Round(time.Second))
+	fmt.Fprintf(b, "| date | %s |\n| measurements | %s |\n| total time | %v |\n", r.Date.UTC().Format(time.DateOnly), compare.Schedule(r.Rounds, r.Length, r.Warmup), r.Took.Round(time.Second))
 	return b.Flush()
 }
 

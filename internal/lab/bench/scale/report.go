@@ -100,37 +100,28 @@ func table(s *Sweep, results []Result) [][]string {
 	return rows
 }
 
-// resourceTable returns a sweep's table of idle costs or memory use, or nil if neither was measured.
-func resourceTable(s *Sweep, results []Result) [][]string {
-	var rows [][]string
+// resourceTable returns a sweep's table of idle costs or memory use, with its title. rows is nil if neither was measured.
+func resourceTable(s *Sweep, results []Result) (title string, rows [][]string) {
 	for i := range results {
 		r := &results[i]
 		value := fmt.Sprint(r.Point.Value)
 		switch {
 		case r.Rest != nil:
 			if rows == nil {
+				title = "Cost of the idle cluster (totals for all nodes, except memory)"
 				rows = [][]string{{s.Axis, "startup (s)", "CPU (% of a core)", "frames/s", "network (KiB/s)", "memory per node (MiB)", "disk (MiB)"}}
 			}
 			rows = append(rows, []string{value, compare.Number(r.Start.Seconds()), compare.Number(r.Rest.CPU), compare.Number(r.Rest.Frames),
 				compare.Number(r.Rest.Bytes / (1 << 10)), compare.Number(r.Rest.Resident / (1 << 20)), compare.Number(r.Rest.Disk / (1 << 20))})
 		case r.Memory != nil:
 			if rows == nil {
+				title = "Memory per allocation on each replica"
 				rows = [][]string{{s.Axis, "tables and pages (bytes)", "resident (bytes)"}}
 			}
 			rows = append(rows, []string{value, compare.Number(r.Memory.Counted), compare.Number(r.Memory.Resident)})
 		}
 	}
-	return rows
-}
-
-// resourceTitle returns the title for the table that resourceTable returns.
-func resourceTitle(results []Result) string {
-	for i := range results {
-		if results[i].Memory != nil {
-			return "Memory per allocation on each replica"
-		}
-	}
-	return "Cost of the idle cluster (totals for all nodes, except memory)"
+	return title, rows
 }
 
 // sweeps calls f with the results of each sweep.
@@ -146,19 +137,15 @@ func (r *Report) sweeps(f func(s *Sweep, results []Result)) {
 // Table writes tables for a terminal.
 func (r *Report) Table(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString(r.Machine.Head(r.Version, r.Date, r.schedule()))
+	b.WriteString(r.Machine.Head(r.Version, r.Date, compare.Schedule(r.Rounds, r.Length, r.Warmup)))
 	r.sweeps(func(s *Sweep, results []Result) {
 		fmt.Fprintf(&b, "\n%s: %s\n%s", s.Name, s.Title, compare.Align(table(s, results)))
-		if rows := resourceTable(s, results); rows != nil {
-			fmt.Fprintf(&b, "\n%s\n%s", resourceTitle(results), compare.Align(rows))
+		if title, rows := resourceTable(s, results); rows != nil {
+			fmt.Fprintf(&b, "\n%s\n%s", title, compare.Align(rows))
 		}
 	})
 	_, err := io.WriteString(w, b.String())
 	return err
-}
-
-func (r *Report) schedule() string {
-	return compare.Schedule(r.Rounds, r.Length, r.Warmup)
 }
 
 // line is the JSON form of one load at one point.

@@ -155,25 +155,21 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 }
 
 func (row *Row) measure(ctx context.Context, b Bench) error {
-	one := func(t Task) (Sample, error) {
-		s, err := b.Measure(ctx, t)
-		if err == nil && s.PerSecond <= 0 {
-			err = message.Errorf(message.Unavailable, "no %s succeeded: %s", t.Work, s.Error)
+	var got []Sample
+	for _, t := range []Task{row.Busy, row.Lone} {
+		if t == (Task{}) {
+			break
 		}
-		return s, err
-	}
-	s, err := one(row.Busy)
-	if err != nil {
-		return err
-	}
-	if row.Lone != (Task{}) {
-		few, err := one(row.Lone)
+		s, err := b.Measure(ctx, t)
 		if err != nil {
 			return err
 		}
-		row.Few = append(row.Few, few)
+		if s.PerSecond <= 0 {
+			return message.Errorf(message.Unavailable, "no %s succeeded: %s", t.Work, s.Error)
+		}
+		got = append(got, s)
 	}
-	row.Many = append(row.Many, s)
+	row.Many, row.Few = append(row.Many, got[0]), append(row.Few, got[1:]...)
 	return nil
 }
 
