@@ -3,6 +3,8 @@ package workload
 import (
 	"context"
 
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -89,6 +91,22 @@ func preallocated(s *scenario) {
 	s.hold(all...)
 }
 
+// repeatedMalloc keeps repeating a keyed allocation, so that an attempt meets an outage of its company.
+func repeatedMalloc(s *scenario) {
+	q := &request{name: "malloc", cells: []*cell{{kind: keyCell, name: s.id}}, op: history.Op{Do: history.Write}, unrecorded: true, step: true,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			a, err := h.Malloc(ctx, 64)
+			return one(uint64(a.Address)), err
+		}}
+	by := s.newCaller(q, false, s.dice)
+	first, err := s.send(q, by, s.dice)
+	for i := 0; i < 8 && err == nil && by.key != ""; i++ {
+		s.linger()
+		s.repeat(q, by, s.since, first, s.dice)
+	}
+	s.free(block{address: message.Addr(first.values[0])})
+}
+
 func (s *scenario) hold(all ...block) {
 	for _, b := range all {
 		s.fill(b)
@@ -109,7 +127,7 @@ func renaming(s *scenario) {
 	s.step(to("DELETE /v1/names/%s", s.id))
 	s.step(rename)
 	s.free(first)
-	s.step(to("POST /v1/transactions").with(`{"if":[%s],"do":[{"free":{"address":"%s"}}]}`, wordJSON(second.address, 1), second.address), message.Conflict)
+	s.step(to("POST /v1/transactions").with(`{"if":[{"address":"%s","data":%s}],"do":[{"free":{"address":"%[1]s"}}]}`, second.address, message.JSON(encodeWord(1))), message.Conflict)
 	s.linger()
 	found := s.step(lookUp).Address
 	s.expect(found == second.address, "the name leads to %s instead of %s", found, second.address)

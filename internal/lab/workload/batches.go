@@ -62,7 +62,7 @@ func getBatch(ctx context.Context, h *client.Heap, table string, cells []*cell) 
 
 func ranges(cells []*cell, v uint64) (all []batches.Range) {
 	for _, c := range cells {
-		all = append(all, batches.Range{Address: c.words[0], Data: encodeWord(v)})
+		all = append(all, batches.Range{Address: c.words[0], Data: c.bytes(v)})
 	}
 	return all
 }
@@ -71,7 +71,7 @@ func writeBatch(r *run, c *cell, dice *rand.Rand) *request {
 	v := r.value()
 	q := &request{name: "write in a batch", cells: r.batchOf(c, dice), op: history.Op{Do: history.Write, Arg: v}}
 	if c.kind == wordCell {
-		q.viaHTTP = to("POST /v1/batch/write").with(`{"writes":%s}`, list(q.cells, func(c *cell) string { return wordJSON(c.words[0], v) }))
+		q.viaHTTP = to("POST /v1/batch/write").with(`{"writes":%s}`, list(ranges(q.cells, v), rangeJSON))
 		q.viaGo = func(ctx context.Context, h *client.Heap) (reply, error) {
 			return reply{}, h.WriteBatch(ctx, ranges(q.cells, v))
 		}
@@ -89,7 +89,6 @@ func writeBatch(r *run, c *cell, dice *rand.Rand) *request {
 	return q
 }
 
-// wordJSON is how a request names the 8 bytes at an address and their value.
-func wordJSON(a message.Addr, v uint64) string {
-	return fmt.Sprintf(`{"address":"%s","data":%s}`, a, message.JSON(encodeWord(v)))
+func rangeJSON(x batches.Range) string {
+	return fmt.Sprintf(`{"address":"%s","data":%s}`, x.Address, message.JSON(x.Data))
 }

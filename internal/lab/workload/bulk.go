@@ -41,8 +41,6 @@ func makeBulk(ctx context.Context, r *run) error {
 	return err
 }
 
-func slowProducer(r *run) { pause(r.producer, bulkPause) }
-
 // imported returns the rows of the import of a number.
 func (c *cell) imported(v uint64) (all []row) {
 	value := string(padded(v, largestRow))
@@ -123,7 +121,7 @@ func changeBulk(r *run, _ *cell, dice *rand.Rand) *request {
 
 // sendBulk makes one attempt, which it may abandon, and then repeats an earlier request that had a key.
 func (r *run) sendBulk(q *request, c *cell, dice *rand.Rand) {
-	by, timeout := caller{heap: r.producer}, r.cfg.Patience/2
+	by, timeout := caller{heap: r.slower}, r.cfg.Patience/2
 	if n := dice.IntN(8); n == 0 {
 		timeout = time.Duration(1 + dice.Int64N(int64(5*bulkPause)))
 	} else if n < 3 && r.cfg.URLs != nil {

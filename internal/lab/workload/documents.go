@@ -57,6 +57,22 @@ func getDocument(r *run, c *cell, _ *rand.Rand) *request {
 		viaHTTP: to("GET /v1/documents/%s", r.path(c)).reading(func(x *response) reply { return sum(x.Entries, x.number("Rev")) })}
 }
 
+// listDocument shows whether a document exists, and its version.
+func listDocument(r *run, c *cell, _ *rand.Rand) *request {
+	found := func(rows []client.DocumentRow) reply {
+		if len(rows) == 0 || rows[0].ID != c.name {
+			return reply{}
+		}
+		return reply{code: message.Taken, version: rows[0].Rev}
+	}
+	return &request{name: "list", cells: []*cell{c}, op: history.Op{Do: history.Read}, refusals: map[message.Code]meaning{message.Taken: unswapped},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			rows, _, err := h.Documents(ctx, r.object, c.name, 2)
+			return found(rows), err
+		},
+		viaHTTP: to("GET /v1/documents/%s?from=%s&limit=2", r.object, c.name).reading(func(x *response) reply { return found(x.Documents) })}
+}
+
 func putDocument(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
 	return &request{name: "put", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},

@@ -42,42 +42,54 @@ type featureState struct {
 // builder makes a request for a cell. It returns nil if the request does not apply to that cell.
 type builder func(r *run, c *cell, dice *rand.Rand) *request
 
+// from limits a builder to a cluster format and later ones.
+func from(format int64, b builder) builder {
+	return func(r *run, c *cell, dice *rand.Rand) *request {
+		if r.clusterFormat.Load() < format {
+			return nil
+		}
+		return b(r, c, dice)
+	}
+}
+
 func features() []feature {
 	words := []builder{read, read, read, writeWord, swapWord, addToWord}
 	keys := []builder{read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, removeKey}
-	documents := []builder{read, read, read, read, putDocument, appendEntry, appendEntry, appendEntry, dropDocument, staleEdits}
+	documents := []builder{read, read, read, listDocument, putDocument, appendEntry, appendEntry, appendEntry, dropDocument, staleEdits}
 	return []feature{
 		{"memory", 0, makeWords, words, nil, 1},
 		{"ranges", 5, makeRanges, []builder{read, read, writeWord, writeAll}, nil, 4},
 		{"names", 6, makeNames, []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName}, nil, 1},
 		{"transactions", 5, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup, incrementAll, addAtomically, addAtomically}, nil, 1},
-		{"table keys", 5, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil, 1},
+		{"table keys", 5, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable, race(putKeyIfUnchanged, putKeyIfAbsent)}), nil, 1},
+		{"overwrites", 6, makeCrowded, []builder{read, putKey, race(putKeyIfUnchanged, putKeyIfUnchanged, putKeyUnlessTagged)}, nil, 4},
 		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, removeKey}, nil, 1},
 		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, removeKey, removePrefix, expireKey}, nil, 1},
-		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countKey, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil, 1},
+		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countRows, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil, 1},
 		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, removePrefix, putUnread}), watchKeys, 1},
 		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, renew, release, requireLock}, nil, 1},
 		{"documents", 5, makeDocuments(""), documents, watchDocuments, 1},
 		{"live documents", 5, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
 		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager, 1},
-		{"registers", 0, makeRegisters, []builder{read, read, sumRegister, writeRegister, writeRegister, raceWrites}, nil, 1},
-		{"leases", 0, makeLeased, slices.Concat(words, []builder{takeLease, takeLease, releaseLease, syncLease}), nil, 1},
-		{"rows", 6, makeRows(1, 12), []builder{read, countRows, exportRows, exportRows, writeRows, writeRows, writeRows, addToRows}, nil, 1},
-		{"drops", 6, makeRows(1, 40), []builder{read, countRows, exportRows, dropRows, refillRows}, nil, 3},
-		{"imports", 6, makeBulk, []builder{changeBulk}, slowProducer, 6},
+		{"registers", 0, makeRegisters, []builder{read, read, read, sumRegister, writeRegister, writeRegister, race(writeRegister), amid(writeRegister, writeRegister, read)}, nil, 1},
+		{"leases", 0, makeLeased, slices.Concat(words, []builder{takeLease, takeLease, releaseLease, syncLease,
+			from(5, swapGroup), amid(from(5, writeAll), takeLease, read), from(6, readBatch), from(6, writeBatch)}), nil, 1},
+		{"rows", 6, makeUnevenRows, []builder{read, countRows, exportRows, exportRows, writeRows, writeRows, amid(writeRows, read), addToRows}, nil, 1},
+		{"drops", 6, makeRows(40), []builder{read, countRows, exportRows, dropRows, refillRows}, nil, 3},
+		{"imports", 6, makeBulk, []builder{changeBulk}, nil, 6},
 		{"values", 5, makeValues, []builder{read, read, read, loadValue, loadValue, loadValue, removeKey}, nil, 2},
 		{"files", 6, makeFiles, []builder{read, read, read, loadValue, loadValue, removeKey}, nil, 5},
 		{"deadlines", 6, makeKeys, []builder{raceDeadline}, nil, 3},
 		{"scenarios", 6, makeScratch, []builder{play("batch malloc", mallocInBatch), play("transactional malloc", mallocInTransaction), play("renaming", renaming),
 			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
-			play("labels", labels), play("renewing", renewing),
+			play("labels", labels), play("repeated malloc", repeatedMalloc), play("renewing", renewing),
 			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
 		{"model", message.UpdateFormat, makeModel, modelOf((*model).changeKey, (*model).changeKey, (*model).scan, (*model).putBatch, (*model).removePrefix,
 			(*model).changeMemory, (*model).transaction, (*model).transaction, (*model).atomically, (*model).atomically,
 			(*model).writeBatch, (*model).writeSkew, (*model).writeSkew), nil, 3},
 		{"leased model", message.UpdateFormat, makeModel, modelOf((*model).lease, (*model).lease, (*model).sync, (*model).verify, (*model).transaction), nil, 6},
 		{"idle keys", 6, makeIdle, []builder{alone(play("idle keys", checkIdle))}, nil, 20},
-		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated)}, nil, 10},
+		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated), play("repeated malloc", repeatedMalloc)}, nil, 10},
 		{"jobs", 6, makeScratch, []builder{play("jobs", jobs)}, nil, 100},
 		{"snapshots", 6, makeScratch, []builder{alone(play("snapshots", snapshots))}, nil, 400},
 		{"busy document", message.DedupFormat, makeDocuments(""), []builder{alone(play("busy document", busyDocument))}, nil, 200},
@@ -122,11 +134,13 @@ type cell struct {
 	roams     bool   // it depends on more than the company that stores it now
 
 	// Set.mu guards these.
-	ops   []history.Op
-	open  int         // requests in progress
-	seen  observation // the latest, for conditional requests
-	bulk  bulkState
-	edits []string // the IDs of the acknowledged inserts into a permanent document
+	ops    []history.Op
+	open   int         // requests in progress
+	seen   observation // the latest, for conditional requests
+	bulk   bulkState
+	tag    message.Tag // of an acknowledged write of a register
+	tagged int64       // when that write began
+	edits  []string    // the IDs of the acknowledged inserts into a permanent document
 }
 
 // observation is what a reply has shown of a cell.

@@ -13,7 +13,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -61,7 +60,7 @@ func makeRanges(ctx context.Context, r *run) error {
 func makeLeased(ctx context.Context, r *run) error {
 	err := cmp.Or(makeWords(ctx, r), makeRanges(ctx, r))
 	for _, c := range r.cells {
-		c.live = r.settings.WriteBack
+		c.live, c.roams = r.settings.WriteBack, true // see makeTransactional
 	}
 	return err
 }
@@ -256,10 +255,15 @@ func parsed(text []byte) reply {
 	return one(uint64(n))
 }
 
-func readRegister(_ *run, c *cell, _ *rand.Rand) *request {
+// readRegister also checks the tag. The history alone accepts either of two concurrent writes as the winner.
+func readRegister(r *run, c *cell, _ *rand.Rand) *request {
+	tag, since := c.tag, c.tagged
 	return &request{name: "read", cells: []*cell{c}, op: history.Op{Do: history.Read},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.ReadRegister(ctx, c.register)
+			if err == nil && x.Tag.Compare(tag) < 0 && !r.rolledBack(since) && !r.announced(registerLoss, since) {
+				r.find(history.Stale, "%s has the tag %s, although %s was acknowledged", c.name, x.Tag, tag)
+			}
 			return parsed(x.Value), err
 		},
 		viaHTTP: to("GET /read/%d", c.register).reading(func(x *response) reply { return parsed(x.Value) })}
@@ -281,26 +285,19 @@ func sumRegister(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
-	v := r.value()
+	v, began := r.value(), r.clock.Stamp()
 	text := fmt.Appendf(nil, "%*d", sizeOf(v, largestValue), v) // replicas cache only small values
 	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.WriteRegister(ctx, c.register, text)
+			tag, err := h.WriteRegister(ctx, c.register, text)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if err == nil && (tag.Compare(c.tag) > 0 || began-c.tagged > int64(time.Second)) { // tags may restart after a loss
+				c.tag, c.tagged = tag, began
+			}
 			return reply{}, err
 		},
 		viaHTTP: to("POST /write").with(`{"addr":%d,"value":"%s"}`, c.register, text)}
-}
-
-// raceWrites lets two clients choose the same timestamp. The faster one reads while the other is still writing.
-func raceWrites(r *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "race two writes", cells: []*cell{c, c}, script: func(dice *rand.Rand) {
-		_ = wait.Each([]*client.Heap{oneOf(dice, r.heaps[0], r.heaps[1], r.producer), r.slow}, func(h *client.Heap) error { // the history has the outcomes
-			wait.Sleep(r.loading, rand.N(2*longestPause))
-			_, _ = r.send(writeRegister(r, c, nil), caller{heap: h}, r.newDice())
-			_, err := r.send(readRegister(r, c, nil), caller{heap: h}, r.newDice())
-			return err
-		})
-	}}
 }
 
 func decimal(v uint64) []byte { return strconv.AppendUint(nil, v, 10) }

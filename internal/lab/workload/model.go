@@ -269,9 +269,7 @@ func (m *model) writeBatch() {
 		writes = append(writes, x)
 		copy(m.memory[at:], x.Data)
 	}
-	body := list(writes, func(x batches.Range) string {
-		return fmt.Sprintf(`{"address":"%s","data":%s}`, x.Address, message.JSON(x.Data))
-	})
+	body := list(writes, rangeJSON)
 	m.ask(history.Write, "write in a batch", body, reply{}, to("POST /v1/batch/write").with(`{"writes":%s}`, body),
 		func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, h.WriteBatch(ctx, writes) })
 	m.readMemory(0, regionSize)

@@ -3,6 +3,8 @@ package workload
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,9 +20,9 @@ type flag struct {
 }
 
 // newFlag returns a flag in a random company. Words lie before the memory of models, and are used in turn.
-func (m *model) newFlag() flag {
+func (m *model) newFlag(ctx context.Context) flag {
 	v := m.value()
-	if m.dice.IntN(2) == 0 {
+	if m.dice.IntN(3) == 0 {
 		a := oneOf(m.dice, m.regions...) + regionSize + 8*message.Addr(m.flags.Add(1)%256)
 		return flag{func(ctx context.Context, h *client.Heap) error {
 			_, err := h.WriteAt(ctx, encodeWord(v), a)
@@ -31,14 +33,16 @@ func (m *model) newFlag() flag {
 			return decodeWord(b) == v, err
 		}}
 	}
-	key, scan := string(decimal(v))+".", m.dice.IntN(2) == 0
+	prefix, scan := fmt.Sprint(v, "."), m.dice.IntN(3) > 0
+	key := prefix + oneOf(m.dice, "", "3x", "x", "x")                      // before, between or after its neighbors
+	_ = m.putNeighbors(ctx, prefix, oneOf(m.dice, 0, 6, 6), m.cfg.Timeout) // the answers are the same without them
 	return flag{func(ctx context.Context, h *client.Heap) error {
 		_, err := h.TablePutTTL(ctx, m.object, key, decimal(v), client.AnyVersion, longTTL)
 		return err
 	}, func(ctx context.Context, h *client.Heap) (bool, error) {
 		if scan {
-			rows, err := allRows(ctx, h, m.object, client.TableQuery{Prefix: key})
-			return len(rows) > 0, err
+			rows, err := allRows(ctx, h, m.object, client.TableQuery{Prefix: prefix})
+			return slices.ContainsFunc(rows, func(x client.TableRow) bool { return x.Key == key }), err
 		}
 		if _, err := h.TableGet(ctx, m.object, key); message.CodeOf(err) != message.Missing {
 			return true, err
@@ -48,11 +52,11 @@ func (m *model) newFlag() flag {
 }
 
 // writeSkew has two clients each set a flag and read that of the other. In any serial order, one of them finds it set. The second
-// client begins while the first one slowly commits.
+// client begins while the first one slowly commits, or just before.
 func (m *model) writeSkew() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
-	flags, saw := [2]flag{m.newFlag(), m.newFlag()}, [2]bool{}
+	flags, saw := [2]flag{m.newFlag(ctx), m.newFlag(ctx)}, [2]bool{}
 	turn := func(ctx context.Context, h *client.Heap, i int) (err error) {
 		if err = flags[i].set(ctx, h); err == nil {
 			saw[i], err = flags[1-i].isSet(ctx, h)
@@ -60,10 +64,15 @@ func (m *model) writeSkew() {
 		return err
 	}
 	committing, first := make(chan struct{}), make(chan error, 1)
-	signal := sync.OnceFunc(func() { close(committing) })
+	signal, delay := sync.OnceFunc(func() { close(committing) }), oneOf(m.dice, 0, 2*longestPause)
 	m.servers.Go(func() {
 		defer signal()
-		first <- m.slow.Atomically(ctx, func(tx *client.Tx) error { defer signal(); return turn(tx, m.slow, 0) })
+		first <- m.slow.Atomically(ctx, func(tx *client.Tx) error {
+			err := turn(tx, m.slow, 0)
+			signal()
+			wait.Sleep(ctx, delay)
+			return err
+		})
 	})
 	<-committing
 	wait.Sleep(ctx, time.Duration(m.dice.Int64N(int64(longestPause))))

@@ -79,7 +79,7 @@ func (q *request) completed(op history.Op, a reply, i int) history.Op {
 	case absent, present:
 		op.Do, op.Blind = history.Read, false
 	case unswapped:
-		op.Blind = true
+		op.Do, op.Blind = history.Swap, true
 	default:
 		op.Swapped = op.Do == history.Swap && (op.Blind || a.values[0] == op.Old)
 	}

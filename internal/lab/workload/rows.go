@@ -22,13 +22,25 @@ const largestRow = 200
 
 type row struct{ key, value string }
 
-func makeRows(cells, keys int) func(context.Context, *run) error {
+func makeRows(keys int) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
-		for _, c := range r.addCells(rowsCell, "r", cells) {
-			c.size, c.roams = keys, true
-		}
+		r.cells = []*cell{{kind: rowsCell, name: "r00", size: keys, roams: true}}
 		return makeTable(ctx, r.heaps[0], r.object, "text", "text")
 	}
+}
+
+// makeUnevenRows adds a cell that avoids the first company if it can, so the home of a transaction may have none of its keys.
+func makeUnevenRows(ctx context.Context, r *run) error {
+	err := makeRows(12)(ctx, r)
+	c := &cell{kind: rowsCell, name: "s", size: 6, roams: true}
+	for i, tries := 0, 0; i < c.size && tries < 50 && err == nil; i++ {
+		var home message.CompanyID
+		if home, err = r.heaps[0].TablePlace(ctx, r.object, c.key(i)); home == 1 {
+			c.name, i, tries = fmt.Sprint("s", tries), -1, tries+1
+		}
+	}
+	r.cells = append(r.cells, c)
+	return err
 }
 
 func (c *cell) key(i int) string { return fmt.Sprintf("%s-%02d", c.name, i) }
@@ -100,15 +112,16 @@ func listRows(r *run, c *cell, _ *rand.Rand) *request {
 		})
 }
 
+// countRows counts the keys that begin with a cell's name. A keyCell has one.
 func countRows(r *run, c *cell, _ *rand.Rand) *request {
 	counted := func(n uint64) reply {
 		switch int(n) {
 		case 0:
 			return reply{}
-		case c.size / 2:
+		case max(1, c.size/2):
 			return inconclusive()
 		}
-		return reply{torn: fmt.Sprintf("%d rows instead of %d", n, c.size/2)}
+		return reply{torn: fmt.Sprintf("%d rows instead of %d", n, max(1, c.size/2))}
 	}
 	return readRows(c, "count",
 		to("GET /v1/tables/%s?count=true&prefix=%s", r.object, c.name).reading(func(x *response) reply { return counted(uint64(x.Count)) }),
@@ -149,6 +162,9 @@ func writeRows(r *run, c *cell, _ *rand.Rand) *request {
 			change.Kind, change.Data, rows = client.TxPut, message.JSON(rows[0].value), rows[1:]
 		}
 		t.Do = append(t.Do, change)
+	}
+	for i := range v % 7 { // absent keys outside the cell involve other companies
+		t.Do = append(t.Do, client.TxChange{Kind: client.TxRemove, Table: r.object, Key: fmt.Sprint("x", v+i)})
 	}
 	q := r.transaction("write rows in a transaction", []*cell{c}, history.Op{Do: history.Write, Arg: v}, t)
 	q.refusals = map[message.Code]meaning{message.Missing: nothing} // the table may be dropped

@@ -59,10 +59,13 @@ func alone(b builder) builder {
 
 // build makes a request and sends it, for a script.
 func (r *run) build(b builder, c *cell, dice *rand.Rand) (reply, error) {
+	return r.do(r.newRequest(b, c, dice), dice)
+}
+
+func (r *run) newRequest(b builder, c *cell, dice *rand.Rand) *request {
 	r.mu.Lock()
-	q := b(r, c, dice)
-	r.mu.Unlock()
-	return r.do(q, dice)
+	defer r.mu.Unlock()
+	return b(r, c, dice)
 }
 
 func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }

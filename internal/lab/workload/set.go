@@ -55,7 +55,7 @@ type Set struct {
 	values        atomic.Uint64   // makes each written value unique
 	snapshots     atomic.Uint64   // numbers them
 	heaps         [2]*client.Heap // the Go clients that all workloads share
-	slow          *client.Heap    // pauses at its messages
+	slow, slower  *client.Heap    // pause at their messages
 	undo          atomic.Pointer[Saved]
 	lostStep      atomic.Bool  // a step of a script has an unknown outcome
 	pauses        atomic.Int64 // in progress
@@ -115,7 +115,7 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 // connect prepares s for the cluster that Config.Dial reaches.
 func (s *Set) connect(ctx context.Context) {
 	s.heaps = [2]*client.Heap{s.cfg.Dial(), s.cfg.Dial()}
-	s.slow = slowed(s.cfg.Dial())
+	s.slow, s.slower = slowed(s.cfg.Dial(), longestPause), slowed(s.cfg.Dial(), bulkPause)
 	d, _ := s.heaps[0].Directory(ctx) // with an error, it is the one that Dial has read
 	s.settings, s.cluster = d.Settings, d.Settings.Cluster
 	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))
@@ -336,9 +336,7 @@ func (r *run) readAll() {
 	dice := rand.New(rand.NewPCG(r.cfg.Seed, 0))
 	for _, c := range r.cells {
 		for _, overHTTP := range []bool{false, true} {
-			r.mu.Lock()
-			q := read(r, c, dice)
-			r.mu.Unlock()
+			q := r.newRequest(read, c, dice)
 			_, _ = r.send(q, r.newCaller(q, overHTTP, dice), dice) // it reports a failure
 		}
 	}

@@ -13,13 +13,15 @@ import (
 // Saved is a snapshot in the histories.
 type Saved struct {
 	window
-	number uint64
+	number   uint64
+	versions map[*cell]uint64 // the newest that were known when it began
 }
 
 // Snapshot announces that a snapshot is being taken. Call end when it is complete, or has failed.
 func (s *Set) Snapshot() (saved *Saved, end func()) {
-	saved = &Saved{window: window{cause: saving}, number: s.snapshots.Add(1)}
+	saved = &Saved{window: window{cause: saving}, number: s.snapshots.Add(1), versions: map[*cell]uint64{}}
 	return saved, s.announce(&saved.window, func(c *cell) (history.Op, bool) {
+		saved.versions[c] = s.newest[c].version
 		return history.Op{Do: history.Save, Old: saved.number, Blind: true}, !s.omitted(c)
 	})
 }
@@ -78,6 +80,9 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 			if err != nil {
 				return fmt.Errorf("read %s of %s from snapshot %.8s: %w", c.name, r.object, id, err)
 			}
+			if a.version != 0 && a.version < saved.versions[c] && !c.live && !c.dropped {
+				r.find(history.Stale, "snapshot %.8s has version %d of %s, which already had version %d", id, a.version, c.name, saved.versions[c])
+			}
 			if earlier := r.recordSaved(c, saved, a); !earlier.Blind && earlier.Got != a.values[0] {
 				r.find(history.Lost, "snapshot %.8s held %d in %s, and now holds %d", id, earlier.Got, c.name, a.values[0])
 			}
@@ -93,9 +98,7 @@ func (r *run) halfDropped(p *client.Past) bool {
 }
 
 func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *cell) (a reply, err error) {
-	r.mu.Lock()
-	q := read(r, c, r.newDice())
-	r.mu.Unlock()
+	q := r.newRequest(read, c, r.newDice())
 	switch {
 	case q.inSnapshot != nil:
 		a, err = q.inSnapshot(ctx, h)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/tables"
 	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
@@ -29,6 +30,25 @@ func makeKeys(ctx context.Context, r *run) error {
 	return makeTable(ctx, r.heaps[0], r.object, "text", "int")
 }
 
+// makeCrowded surrounds the cells with idle keys, so that successive snapshots share parts of the index.
+func makeCrowded(ctx context.Context, r *run) error {
+	err := makeKeys(ctx, r)
+	for _, c := range r.cells {
+		err = cmp.Or(err, r.putNeighbors(ctx, c.name+"-", 80, 0), r.preset(ctx, putKey(r, c, nil)))
+	}
+	return err
+}
+
+// putNeighbors puts n keys that have a prefix followed by a number.
+func (r *run) putNeighbors(ctx context.Context, prefix string, n int, ttl time.Duration) error {
+	puts := make([]tables.Put, n)
+	for i := range puts {
+		puts[i] = tables.Put{Key: fmt.Sprint(prefix, i), Value: decimal(1), TTL: ttl}
+	}
+	_, err := r.heaps[0].TablePutBatch(ctx, r.object, puts)
+	return err
+}
+
 // makeScratch creates a table for scenarios. Its cells only limit how many of them run at once.
 func makeScratch(ctx context.Context, r *run) error {
 	r.addCells(keyCell, "k", 3)
@@ -45,10 +65,7 @@ func makeRecreated(ctx context.Context, r *run) error {
 }
 
 func makeKeysAndWords(ctx context.Context, r *run) error {
-	if err := makeKeys(ctx, r); err != nil {
-		return err
-	}
-	return makeWords(ctx, r)
+	return cmp.Or(makeKeys(ctx, r), makeWords(ctx, r))
 }
 
 // versionOf reads the version from an ETag.
@@ -118,7 +135,8 @@ func keyOverHTTP(x client.TxChange, when uint64) httpRequest {
 	case client.ExistingVersion:
 		return q.provided("If-Match", "*")
 	}
-	return q.provided("If-Match", fmt.Sprintf(`"%d"`, when))
+	forms := []string{`"%d"`, `W/"%d"`, `"other", "%d"`} // the node evaluates a list itself
+	return q.provided("If-Match", fmt.Sprintf(forms[when%uint64(len(forms))], when))
 }
 
 func putKey(r *run, c *cell, _ *rand.Rand) *request {
@@ -136,22 +154,6 @@ func randomTTL(dice *rand.Rand) time.Duration {
 	return time.Duration(20+dice.IntN(1000)) * time.Millisecond
 }
 
-// countKey counts the keys that begin with a cell's name. A count of 0 reads the cell as absent, and any other does not tell its value.
-func countKey(r *run, c *cell, _ *rand.Rand) *request {
-	counted := func(n uint64) reply {
-		if n > 0 {
-			return reply{code: message.Taken}
-		}
-		return reply{}
-	}
-	return &request{name: "count", cells: []*cell{c}, op: history.Op{Do: history.Read}, refusals: map[message.Code]meaning{message.Taken: nothing},
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			n, err := h.TableCount(ctx, r.object, c.name)
-			return counted(n), err
-		},
-		viaHTTP: to("GET /v1/tables/%s?count=true&prefix=%s", r.object, c.name).reading(func(x *response) reply { return counted(uint64(x.Count)) })}
-}
-
 func putKeyIfAbsent(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put if absent", client.NoVersion, 0)
 	q.op.Do, q.refusals[message.Conflict] = history.Swap, unswapped
@@ -165,6 +167,13 @@ func putKeyIfUnchanged(r *run, c *cell, _ *rand.Rand) *request {
 	}
 	q := put(r, c, "put if unchanged", c.seen.version, 0)
 	q.op.Do, q.op.Old, q.refusals[message.Conflict] = history.Swap, c.seen.value, nothing
+	return q
+}
+
+// putKeyUnlessTagged has a precondition that always holds. The node evaluates it again after each race that it loses.
+func putKeyUnlessTagged(r *run, c *cell, _ *rand.Rand) *request {
+	q := put(r, c, "put unless tagged", client.AnyVersion, 0)
+	q.viaHTTP, q.refusals[message.Conflict] = q.viaHTTP.provided("If-None-Match", `"other"`), nothing
 	return q
 }
 

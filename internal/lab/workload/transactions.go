@@ -17,10 +17,7 @@ import (
 // plain requests. A recovery of any company may abort a transaction.
 func makeTransactional(ctx context.Context, r *run) error {
 	words, err := r.allocate(ctx, blocks)
-	if err != nil {
-		return err
-	}
-	err = makeKeysAndWords(ctx, r)
+	err = cmp.Or(err, makeKeysAndWords(ctx, r))
 	r.cells = slices.Insert(r.cells, 1, &cell{kind: groupCell, name: "group", words: words})
 	for _, c := range r.cells {
 		c.roams = true

@@ -25,7 +25,7 @@ func (s *Set) newestOf(c *cell) versioned {
 
 // checkVersion checks the version in an answer (WORKLOAD7). earlier is the newest that was known when the request began.
 func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned) {
-	if len(q.cells) != 1 || q.unrecorded || a.code != message.Done {
+	if len(q.cells) != 1 || q.unrecorded || a.code != message.Done && a.version == 0 {
 		return
 	}
 	c, op := q.cells[0], q.completed(op, a, 0)

@@ -118,7 +118,9 @@ func (s *Set) MayLoseLeader() (end func()) {
 func (s *Set) flushed(c *cell) bool {
 	recently := history.Op{Call: int64(s.Now() - flushTime), Return: history.Forever}
 	return c.open == 0 && c.seen.value != 0 && s.overlapping(c, recently, history.Discard) == nil &&
-		!slices.ContainsFunc(c.ops, func(o history.Op) bool { return o.Changes() && o.Return > recently.Call })
+		!slices.ContainsFunc(c.ops, func(o history.Op) bool {
+			return o.Changes() && (o.Do != history.Swap || o.Arg != 0) && o.Return > recently.Call
+		})
 }
 
 // admit prepares the open windows for a request. A flushed cell is changed again only on demand, so that reads can show that it has
