@@ -150,6 +150,16 @@ func takeLease(_ *run, c *cell, dice *rand.Rand) *request {
 		viaHTTP: to("POST /v1/leases").with(`{"address":"%s","mode":%q,"length_ms":%d}`, c.words[0], mode, length.Milliseconds())}
 }
 
+// writeLeased writes as the holder of a lease. With write-back, whatever comes next must recall the bytes.
+func writeLeased(r *run, c *cell, _ *rand.Rand) *request {
+	q := writeWord(r, c, nil)
+	return &request{name: "write under a lease", cells: q.cells, op: q.op, noKey: true,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, _ = h.Lease(ctx, c.words[0], "w", time.Second) // the answers are the same without one
+			return q.viaGo(ctx, h)
+		}}
+}
+
 func releaseLease(_ *run, c *cell, _ *rand.Rand) *request {
 	return &request{name: "release", cells: []*cell{c}, noCell: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {

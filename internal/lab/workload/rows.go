@@ -22,25 +22,14 @@ const largestRow = 200
 
 type row struct{ key, value string }
 
-func makeRows(keys int) func(context.Context, *run) error {
+// makeRows creates a cell for each number of keys. The home of a transaction may have no key of a small one.
+func makeRows(keys ...int) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
-		r.cells = []*cell{{kind: rowsCell, name: "r00", size: keys, roams: true}}
+		for i, c := range r.addCells(rowsCell, "r", len(keys)) {
+			c.size, c.roams = keys[i], true
+		}
 		return makeTable(ctx, r.heaps[0], r.object, "text", "text")
 	}
-}
-
-// makeUnevenRows adds a cell that avoids the first company if it can, so the home of a transaction may have none of its keys.
-func makeUnevenRows(ctx context.Context, r *run) error {
-	err := makeRows(12)(ctx, r)
-	c := &cell{kind: rowsCell, name: "s", size: 6, roams: true}
-	for i, tries := 0, 0; i < c.size && tries < 50 && err == nil; i++ {
-		var home message.CompanyID
-		if home, err = r.heaps[0].TablePlace(ctx, r.object, c.key(i)); home == 1 {
-			c.name, i, tries = fmt.Sprint("s", tries), -1, tries+1
-		}
-	}
-	r.cells = append(r.cells, c)
-	return err
 }
 
 func (c *cell) key(i int) string { return fmt.Sprintf("%s-%02d", c.name, i) }
