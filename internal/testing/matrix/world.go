@@ -2,6 +2,7 @@ package matrix
 
 import (
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -138,6 +139,7 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 				cfg.Hosts[id] = host(id)
 			}
 			cfg.Host, cfg.Spill, cfg.MaxSpill = host(int(cfg.ID)), spillDir, 1<<30
+			cfg.Log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})).With("node", cfg.ID)
 			cfg.AwaitDisk = func() {
 				time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond))
 				if resumed, ok := w.stalledDisks.Load(cfg.ID); ok {
