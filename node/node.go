@@ -106,8 +106,8 @@ type Config struct {
 	MaxSpill int
 	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
 	DiskSpace func() (free, total uint64)
-	// AwaitDisk, if not nil, is called before new Raft entries are synced. Tests sleep in it. An injected slow disk sleeps under locks,
-	// which would stop virtual time.
+	// AwaitDisk, if not nil, is called before new Raft entries are synced, and before a Raft snapshot is written. Tests sleep in it.
+	// An injected slow disk sleeps under locks, which would stop virtual time.
 	AwaitDisk func()
 	// ReadCPU reads the times of the processors. With nil, load never puts more companies to use.
 	ReadCPU func() cgroup.CPU

@@ -193,15 +193,20 @@ func (r *run) moveToNewCluster(format int, files ...[]byte) {
 	defer r.withoutSnapshots()()
 	var id string
 	for _, file := range files {
-		r.command("load a snapshot file", func(ctx context.Context, c *client.Conn) error {
-			s, err := c.LoadSnapshot(ctx, bytes.NewReader(file), nil)
-			id = s.ID
-			return err
-		})
+		id = r.loadFile(file)
 	}
 	r.command("restore it", func(ctx context.Context, c *client.Conn) error { _, err := c.Restore(ctx, id); return err })
 	r.publish()
 	r.await("move the clients", r.load.Moved)
+}
+
+func (r *run) loadFile(file []byte) (id string) {
+	r.command("load a snapshot file", func(ctx context.Context, c *client.Conn) error {
+		s, err := c.LoadSnapshot(ctx, bytes.NewReader(file), nil)
+		id = s.ID
+		return err
+	})
+	return id
 }
 
 // snapshotCopies returns the number of copies of each listed snapshot.

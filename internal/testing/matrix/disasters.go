@@ -111,6 +111,18 @@ func salvage(r *run) {
 	r.moveToNewCluster(format, r.salvage(ids[lost:]))
 }
 
+// salvageCopies salvages what a crash of all nodes would leave at several busy instants, and adds the results to the cluster's snapshots.
+func salvageCopies(r *run) {
+	for range 4 {
+		r.pass(election / 4)
+		r.burst()
+		saved, end := r.load.Snapshot()
+		file := r.salvage(r.running())
+		end()
+		r.keep(r.loadFile(file), saved)
+	}
+}
+
 // salvageStale restores a snapshot of as few nodes as have every company between them. One has been down for a while, and has missed
 // both changes and slot moves.
 func salvageStale(r *run) {
@@ -132,7 +144,7 @@ func salvageStale(r *run) {
 	r.moveToNewCluster(d.Format(), r.salvage(survivors))
 }
 
-// salvage returns a snapshot file of what survives on some stopped nodes.
+// salvage returns a snapshot file of what survives on some nodes.
 func (r *run) salvage(survivors []message.NodeID) []byte {
 	file, report, err := r.Salvage(survivors...)
 	if err != nil {

@@ -107,12 +107,15 @@ func destroyTolerated(r *run) {
 	}
 }
 
-// spreadRegisters moves the registers to some of the nodes, and then to all.
+// spreadRegisters moves the registers to some of the nodes, where they must stay, to others, and then to all.
 func spreadRegisters(r *run) {
 	all := r.running()
-	for _, ids := range [][]message.NodeID{all[:r.Settings.RegisterReplicas], all} {
+	for _, ids := range [][]message.NodeID{all[:r.Settings.RegisterReplicas], all[1:], all} {
 		r.command(fmt.Sprint("move the registers to nodes ", ids), func(ctx context.Context, c *client.Conn) error { return c.SpreadRegisters(ctx, ids, nil) })
-		r.pass(r.between(0, time.Second))
+		r.pass(time.Second + r.lasts())
+		if now := r.directory().Registers.Members; len(now) > len(ids) {
+			r.fail(history.Defect, "the registers were moved to nodes %v, but are now on %v", ids, now)
+		}
 	}
 }
 
@@ -177,5 +180,7 @@ func missWrites(r *run) {
 	})
 }
 
-// mirrored reports whether three nodes each have everything.
-func mirrored(d *message.Directory) bool { return current(d) && replicated(d) && len(d.Nodes) == 3 }
+// mirrored reports whether three nodes each have everything, and two can go on alone.
+func mirrored(d *message.Directory) bool {
+	return current(d) && replicated(d) && len(d.Nodes) == 3 && d.Settings.Acks != "all"
+}

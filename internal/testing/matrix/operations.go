@@ -84,6 +84,7 @@ func AllOperations() []Operation {
 		{Name: "storm", perform: outage(storm), nodes: 3, family: outages, overlaps: true},
 		{Name: "restores", perform: restore, family: backups, overlaps: true},
 		{Name: "backup to a new cluster", perform: outage(backUp), family: backups},
+		{Name: "salvage copies", perform: outage(salvageCopies), family: backups, fits: current},
 		{Name: "scheduled snapshots", perform: scheduleSnapshots, family: backups},
 		{Name: "destroy the tolerated nodes", perform: outage(destroyTolerated), family: members, fits: replicated},
 		{Name: "node add", perform: addNode, family: members},

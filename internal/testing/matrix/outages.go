@@ -36,6 +36,9 @@ func stallDisk(r *run) {
 	defer r.truth.begin(fault{silenced, id, id}, func(bool) {})()
 	r.world.stalledDisks.Store(id, resumed)
 	defer close(resumed)
+	if r.dice.IntN(2) == 0 {
+		defer r.separate([]message.NodeID{id}, slices.DeleteFunc(r.running(), func(other message.NodeID) bool { return other == id }))()
+	}
 	for range 2 {
 		r.pass(r.between(election/4, election))
 		r.burst()
@@ -122,14 +125,25 @@ func partition(r *run) {
 	if len(ids) > 2 && r.dice.IntN(3) == 0 {
 		ids = ids[:len(ids)-1]
 	}
-	r.fault("partition %v from %v", ids[:few], ids[few:])
-	for _, a := range ids[:few] {
-		for _, b := range ids[few:] {
-			defer r.truth.begin(fault{severed, a, b}, func(on bool) { r.Network.Block(r.Host(a), r.Host(b), on) })()
-			defer r.truth.begin(fault{severed, b, a}, func(on bool) { r.Network.Block(r.Host(b), r.Host(a), on) })()
-		}
-	}
+	defer r.separate(ids[:few], ids[few:])()
 	r.endure()
+}
+
+func (r *run) separate(some, others []message.NodeID) (heal func()) {
+	r.fault("partition %v from %v", some, others)
+	set := func(on bool) {
+		r.truth.record(func(m *moment) {
+			for _, a := range some {
+				for _, b := range others {
+					r.Network.Block(r.Host(a), r.Host(b), on)
+					r.Network.Block(r.Host(b), r.Host(a), on)
+					m.faults[fault{severed, a, b}], m.faults[fault{severed, b, a}] = on, on
+				}
+			}
+		})
+	}
+	set(true)
+	return func() { set(false) }
 }
 
 // oneWayCut drops the messages that a node sends to some others, or that it receives from them.

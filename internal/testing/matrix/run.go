@@ -103,7 +103,9 @@ func (r *run) play(t *testing.T) {
 		r.world.rate = highRate
 	}
 	r.ctx, r.world.stalledDisks = t.Context(), new(sync.Map)
-	r.use(r.world.start(t, memnet.NewWide(r.world.bandwidth, r.world.distances)))
+	network := memnet.NewWide(r.world.bandwidth, r.world.distances)
+	network.Jitter = r.world.jitter
+	r.use(r.world.start(t, network))
 	r.publish()
 	r.note("seed %d: %s, %s", r.cfg.Seed, r.world, message.JSON(r.Settings))
 	var script sync.WaitGroup

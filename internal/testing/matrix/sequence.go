@@ -30,6 +30,9 @@ const (
 // sequence performs three to six operations. Most are of one family, because many bugs need several related steps.
 func sequence(r *run) {
 	focus, last := oneOf(r.dice, outages, members, members, backups, backups, resources), ""
+	if r.dice.IntN(3) == 0 { // a restored cluster differs from a new one for good
+		r.restore(r.snapshot())
+	}
 	rare := r.dice.Uint64N(3)
 	for i := range 3 + r.dice.Uint64N(4) {
 		r.dice = rand.New(rand.NewPCG(r.cfg.Seed, 1+i)) // timing decides how many numbers the last operation has drawn

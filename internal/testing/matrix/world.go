@@ -32,6 +32,7 @@ type world struct {
 
 	bandwidth int             // as in memnet.NewWide
 	distances []time.Duration // likewise
+	jitter    time.Duration   // as in memnet.Network
 	syncTime  time.Duration   // the longest that the sync of a Raft log takes
 
 	stalledDisks *sync.Map // by node, a channel that is closed when its disk works again
@@ -43,8 +44,8 @@ type world struct {
 }
 
 func (w world) String() string {
-	return fmt.Sprintf("%d hosts, spill %t, bandwidth %d, distances %v, sync time %v, archive of %d bytes, rate %d, workloads %q",
-		w.hosts, w.spill, w.bandwidth, w.distances, w.syncTime, w.archive, w.rate, w.workloads)
+	return fmt.Sprintf("%d hosts, spill %t, bandwidth %d, distances %v, jitter %v, sync time %v, archive of %d bytes, rate %d, workloads %q",
+		w.hosts, w.spill, w.bandwidth, w.distances, w.jitter, w.syncTime, w.archive, w.rate, w.workloads)
 }
 
 // fixedWorld returns the world of an operation's fixed cells, which has default settings and a fast network.
@@ -65,6 +66,7 @@ func drawWorld(dice *rand.Rand) world {
 	w := world{hosts: oneOf(dice, 1, 2, 3, 7), spill: dice.IntN(5) == 0,
 		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 1<<10, 1<<10, 100<<10, 100<<10, 3<<20)}
 	s := w.drawCluster(dice)
+	w.jitter = oneOf[time.Duration](dice, 0, 10, 40) * time.Millisecond
 	w.syncTime = oneOf[time.Duration](dice, 0, 1, 4, 4, 12) * time.Millisecond
 	if farthest := oneOf(dice, 0, time.Millisecond, 5*time.Millisecond); farthest > 0 {
 		for range 8 {
@@ -78,7 +80,7 @@ func drawWorld(dice *rand.Rand) world {
 			w.workloads = append(w.workloads[1:], name)
 		}
 	}
-	need("registers", w.nodes > 3) // only such clusters can move or sign them
+	need("registers", true) // no other workload uses their protocol
 	need("leases", s.WriteBack)
 	return w
 }

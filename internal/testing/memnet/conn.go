@@ -3,6 +3,7 @@ package memnet
 import (
 	"bytes"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -142,6 +143,9 @@ func (s *stream) put(p []byte, now time.Time) {
 	}
 	if s.sent.Before(now) {
 		s.sent = now
+		if most := s.from.net.Jitter; most > 0 && rand.IntN(50) == 0 {
+			s.sent = now.Add(rand.N(most))
+		}
 	}
 	for data := range slices.Chunk(bytes.Clone(p), maxSegment) {
 		if rate := s.from.net.bandwidth; rate > 0 {

@@ -21,6 +21,9 @@ const (
 
 // Network connects hosts. Create it inside the bubble that uses it. It is safe for concurrent use.
 type Network struct {
+	// Jitter is the longest delay of one write in 50, as after a lost packet. It holds up only its connection. Set it before use.
+	Jitter time.Duration
+
 	mu      sync.Mutex // guards everything in this package
 	hosts   map[netip.Addr]*Host
 	blocked map[[2]*Host]bool // by sender and receiver

@@ -134,14 +134,21 @@ func (c *Cluster) Impostor() *Cluster {
 	return other
 }
 
-// Salvage makes a snapshot file from the data directories of stopped nodes. It first gives them the settings that a launcher
-// stores there.
+// Salvage makes a snapshot file from the data directories of stopped nodes, or from copies of those of running ones. It first
+// gives them the settings that a launcher stores there.
 func (c *Cluster) Salvage(ids ...message.NodeID) (file []byte, report *salvage.Report, err error) {
 	c.T.Helper()
 	var dirs []string
 	for _, id := range ids {
-		dirs = append(dirs, c.Dir(id))
-		c.check(os.WriteFile(filepath.Join(c.Dir(id), "cluster.json"), message.JSON(founding.Record{Settings: c.Settings}), 0o600))
+		dir := c.Dir(id)
+		if c.Nodes[id] != nil {
+			dir += ".copy"
+			synctest.Wait()
+			c.check(copyDir(dir, c.Dir(id)))
+			defer os.RemoveAll(dir)
+		}
+		dirs = append(dirs, dir)
+		c.check(os.WriteFile(filepath.Join(dir, "cluster.json"), message.JSON(founding.Record{Settings: c.Settings}), 0o600))
 	}
 	var out bytes.Buffer
 	report, err = salvage.Write(&out, dirs, time.Now())

@@ -306,7 +306,7 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 			return nil, err
 		}
 	}
-	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.BeforeCompact, halt: h.disk.halt,
+	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.BeforeCompact, awaitDisk: h.cfg.AwaitDisk, halt: h.disk.halt,
 		tracer: &h.tracer, meter: h.meter, state: state, waiting: map[uint64]chan []company.Result{}}
 	h.initSnapshotTrigger(m, seat.Company)
 	r := newReplica(h, seat, m)

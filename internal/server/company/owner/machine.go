@@ -102,6 +102,7 @@ type machine struct {
 	generation      uint64
 	observer        Observer
 	beforeCompact   func(message.CompanyID) error // Config.BeforeCompact; may be nil
+	awaitDisk       func()                        // Config.AwaitDisk; may be nil
 	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
 	tracer          *rafttrace.Tracer             // may be nil
@@ -279,6 +280,9 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 		c.mu.Unlock()
 		releaseSnapshot(s)
 	}()
+	if c.awaitDisk != nil {
+		c.awaitDisk()
+	}
 	if c.beforeCompact != nil && c.beforeCompact(c.id) != nil {
 		return sm.ErrSnapshotStopped
 	}
