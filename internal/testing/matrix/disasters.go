@@ -113,11 +113,12 @@ func salvage(r *run) {
 
 // salvageCopies salvages what a crash of all nodes would leave at several busy instants, and adds the results to the cluster's snapshots.
 func salvageCopies(r *run) {
-	for range 4 {
-		r.pass(election / 4)
+	for range 3 {
+		r.awaitHealth()
 		r.burst()
 		saved, end := r.load.Snapshot()
 		file := r.salvage(r.running())
+		r.pass(election) // the file has the entries that are about to commit
 		end()
 		r.keep(r.loadFile(file), saved)
 	}

@@ -79,12 +79,14 @@ type run struct {
 func Run(t *testing.T, cfg Config) Result {
 	r := &run{cfg: cfg, dice: rand.New(rand.NewPCG(cfg.Seed, 0)), faults: map[message.NodeID]*faults.View{}, moves: true}
 	r.result.Findings = map[string][]history.Finding{Cluster: nil}
+	ended := false
 	defer func() {
-		if t.Failed() { // there will be no result
+		if !ended { // a node that halts leaves goroutines behind, which causes a panic
 			t.Log(r.result.Story)
 		}
 	}()
 	testcluster.Run(t, r.play)
+	ended = true
 	for _, x := range slices.Concat(r.reports...) {
 		r.result.Findings[x.Name] = append(r.result.Findings[x.Name], x.Check()...)
 		r.result.Counts.Add(x.Counts)
