@@ -81,6 +81,8 @@ type NodeStatus struct {
 	Missing []MissingCopies `json:"missing_copies,omitempty"`
 	// OldClient says that a client from before format 6 uses tables or snapshots through this node, or did a short time ago.
 	OldClient bool `json:"old_client,omitempty"`
+	// Unstarted lists the replicas of new generations that have failed to start. Only Company, Replica and State are set.
+	Unstarted []ReplicaStatus `json:"unstarted,omitempty"`
 }
 
 // BackupStatus is the status of scheduled snapshots and their backup files on one node.

@@ -47,6 +47,7 @@ func (n *Node) reconcileAssignments() {
 			delete(n.failedStarts, id)
 			if err := n.startAssigned(c, o); err != nil {
 				n.failedStarts[id] = time.Now()
+				n.startErrors.Store(id, err)
 				n.cfg.Log.Error("failed to join a company", "company", c.ID, "replica", o.Replica, "error", err)
 			}
 		}
@@ -92,8 +93,8 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 				return err
 			}
 			n.snapshots.AttachSeed(&assignment)
-		} else if assignment.Seeded && !n.checkSeed(c.ID, o.Replica) {
-			return nil
+		} else if assignment.Seeded && !n.owners.HasSeed(c.ID, o.Replica) { // the company must not start empty
+			return message.Errorf(message.Corrupt, "the initial state of company %s is missing; restore %s from a backup", c.ID, owner.SeedPath(n.cfg.Dir, c.ID, o.Replica))
 		}
 		n.preferredPending[c.ID] = true
 		return n.startReplica(assignment)

@@ -62,11 +62,10 @@ func (n *Node) Identity() *identity   { return n.identity }
 func (n *Node) FindRecord(id message.CompanyID, replica uint64) *ReplicaRecord {
 	return n.identity.find(id, replica)
 }
-func (n *Node) MarkDropped(id message.CompanyID, replica uint64)    { n.identity.markDropped(id, replica) }
-func (n *Node) ForgetFailedStarts()                                 { clear(n.failedStarts) }
-func (n *Node) CheckSeed(id message.CompanyID, replica uint64) bool { return n.checkSeed(id, replica) }
-func (n *Node) ReconcileAssignments()                               { n.reconcileAssignments() }
-func (n *Node) CheckingMembership() bool                            { return n.checkingMembership.Load() }
+func (n *Node) MarkDropped(id message.CompanyID, replica uint64) { n.identity.markDropped(id, replica) }
+func (n *Node) ForgetFailedStarts()                              { clear(n.failedStarts) }
+func (n *Node) ReconcileAssignments()                            { n.reconcileAssignments() }
+func (n *Node) CheckingMembership() bool                         { return n.checkingMembership.Load() }
 
 // Leadership.
 

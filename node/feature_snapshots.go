@@ -17,6 +17,7 @@ func (n *Node) newSnapshots() *snapshots.Service {
 		Reserve: logReserve, FreeSpace: n.freeSpace, HeapBytes: cmp.Or(n.cfg.Memory, n.cfg.Settings.Memory),
 		Open: n.open.Load, Admitted: n.startRecorded, Started: n.started, Now: n.now, RefreshDirectory: n.refreshDirectory, FreshDirectory: n.freshDirectory,
 		Seeds: n.snapshotSeeds, SeedReady: n.wakeReconciler, Thresholds: n.cfg.Settings.Thresholds,
+		SeedFetched: func(s snapshots.Seed, err error) { n.startErrors.Store(replicaKey{s.Company, s.Replica}, err) },
 	})
 }
 

@@ -111,6 +111,8 @@ func (n *Node) redirect(m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Stale, "")
 	if c == nil { // the sender may have a newer directory
 		a.Text = fmt.Sprintf("node %s knows only companies 0 to %d, not company %s; if a node has just been added, try again", n.cfg.ID, len(d.Companies)-1, m.Company)
+	} else if failed := n.unstarted(*c); len(failed) > 0 {
+		a.Text = fmt.Sprintf("the replica on node %s is not serving: %s", n.cfg.ID, failed[0].State)
 	} else if c.Generation > 0 && slices.ContainsFunc(c.Founders, func(f message.Founder) bool { return f.Node == n.cfg.ID && c.Owner(f.Replica) != nil }) {
 		a.Text = fmt.Sprintf("node %s is still loading the restored data of company %s", n.cfg.ID, m.Company)
 	} else {
@@ -196,6 +198,7 @@ func (n *Node) Status() message.NodeStatus {
 			x.Unheard = n.raftState.Unheard(x, n.notAlive)
 		}
 	}
+	s.Unstarted = n.unstarted(n.directory.Load().Companies...)
 	s.Missing = n.services.Missing() // after the replicas, so that it covers each of them
 	return s
 }

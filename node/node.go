@@ -161,6 +161,7 @@ type Node struct {
 	discoveredPeers atomic.Pointer[[]message.Node] // addresses from package discovery
 
 	unannounced unannouncedGenerations
+	startErrors sync.Map // by replicaKey: the last error in saving, fetching or loading its state, or nil
 	inflight    inflight // repeatable requests that are not answered yet
 
 	assignMu     wait.Mutex               // serializes changes to this node's replica assignments

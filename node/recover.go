@@ -34,7 +34,8 @@ func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 	if f == nil || f.From != k.Replica || c.Owner(f.Replica) == nil || n.identity.find(c.ID, f.Replica) != nil {
 		return true
 	}
-	if err := n.owners.WriteSeed(c.ID, f.Replica); err != nil {
+	err := n.owners.WriteSeed(c.ID, f.Replica)
+	if n.startErrors.Store(replicaKey{c.ID, f.Replica}, err); err != nil {
 		n.cfg.Log.Error("failed to save a company's state for recovery", "company", c.ID, "replica", k.Replica, "error", err)
 		return false
 	}
@@ -42,13 +43,18 @@ func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 	return true
 }
 
-// checkSeed reports whether the seed for the founder of a new generation exists. Without it, the company would start empty.
-func (n *Node) checkSeed(id message.CompanyID, replica uint64) bool {
-	if !n.owners.HasSeed(id, replica) {
-		n.cfg.Log.Error("cannot restart company in a new generation: its initial state is not on this node", "company", id, "replica", replica)
-		return false
+// unstarted returns the replicas with which this node has failed to found the current generations of these companies.
+func (n *Node) unstarted(companies ...message.Company) (all []message.ReplicaStatus) {
+	for _, c := range companies {
+		f, r := n.founder(&c), n.owners.Replica(c.ID)
+		if f == nil || c.Owner(f.Replica) == nil || r != nil && r.Replica >= f.Replica {
+			continue
+		}
+		if err, _ := n.startErrors.Load(replicaKey{c.ID, f.Replica}); err != nil {
+			all = append(all, message.ReplicaStatus{Company: c.ID, Replica: f.Replica, State: fmt.Sprintf("it failed to start, and keeps trying: %v", err)})
+		}
 	}
-	return true
+	return all
 }
 
 // sealTimeout limits one attempt to write a company's whole state to a Raft snapshot.

@@ -135,16 +135,16 @@ func TestFounderNeedsSeed(t *testing.T) {
 		n := h.Nodes[0]
 		n.AssignMu().Lock()
 		defer n.AssignMu().Unlock()
-		if n.CheckSeed(1, 9) {
+		if n.Owners().HasSeed(1, 9) {
 			t.Error("another replica of the company was accepted as a seed")
 		}
-		if n.CheckSeed(message.MaxCompany, 9) {
+		if n.Owners().HasSeed(message.MaxCompany, 9) {
 			t.Error("a missing seed was accepted")
 		}
 		if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if !n.CheckSeed(message.MaxCompany, 9) {
+		if !n.Owners().HasSeed(message.MaxCompany, 9) {
 			t.Error("an existing seed was not found")
 		}
 	})

@@ -1,14 +1,19 @@
 package node_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -63,9 +68,9 @@ func TestRestore(t *testing.T) {
 				t.Errorf("node %s still has what was allocated later: %v", id, err)
 			}
 		}
-		past := testcluster.Must[*client.Past](t)(heap.Past(ctx, r.Undo.ID))
+		undo := testcluster.Must[*client.Past](t)(heap.Past(ctx, r.Undo.ID))
 		var word [8]byte
-		if err := past.ReadAt(word[:], words[0]); err != nil {
+		if err := undo.ReadAt(word[:], words[0]); err != nil {
 			t.Fatal(err)
 		}
 		if n := binary.LittleEndian.Uint64(word[:]); n < undone.Load() || undone.Load() == 0 {
@@ -98,6 +103,64 @@ func TestRestore(t *testing.T) {
 		list := testcluster.Must[[]message.Snapshot](t)(heap.Snapshots(ctx))
 		if len(list) != 3 || list[1].Undoes != snap.ID {
 			t.Errorf("%+v", list)
+		}
+	})
+}
+
+// unloadableFile returns a snapshot file with valid checksums, in which company 1 has data outside any allocation.
+func unloadableFile(t *testing.T) *bytes.Buffer {
+	store, file, name := image.NewMemStore(), new(bytes.Buffer), testcluster.Must[image.Name](t)
+	check := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := company.New(company.Config{ID: 1, Capacity: 1 << 20}).Snapshot()
+	defer s.End()
+	_, root, err := s.WriteChunks(store, new(company.ChunkCache))
+	check(err)
+	memory := image.NewMemory(store)
+	check(memory.Page(1, bytes.Repeat([]byte{1}, message.PageSize)))
+	pages, _, err := memory.End()
+	check(err)
+	root.Memory, root.Pages = &pages, 1
+	record := message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1}}
+	manifest := past.Piece(record, []image.Name{name(image.Put(store, root.Piece()))})
+	out := image.NewFileWriter(file, image.Name{}, nil)
+	check(image.Copy(out, store, name(image.Put(store, manifest))))
+	check(out.End())
+	return file
+}
+
+func TestUnloadableRestoreIsReportedAndUndone(t *testing.T) {
+	t.Run("some companies", func(t *testing.T) { undoUnloadable(t, 3) })
+	t.Run("the only company", func(t *testing.T) { undoUnloadable(t, 1) })
+}
+
+func undoUnloadable(t *testing.T, nodes int) {
+	testcluster.Run(t, func(t *testing.T) {
+		heap := testcluster.New(t, nodes).Heap()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		word := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 8)).Address
+		testcluster.Must[uint64](t)(heap.WriteAt(ctx, []byte("before"), word))
+		testcluster.Must[client.SnapFile](t)(heap.LoadSnapshot(ctx, unloadableFile(t), func(string) {}))
+		r, restoreErr := heap.Restore(ctx, testcluster.Must[[]message.Snapshot](t)(heap.Snapshots(ctx))[0].ID)
+		short, stop := context.WithTimeout(ctx, 2*time.Second)
+		defer stop()
+		readErr := heap.ReadAt(short, make([]byte, 1), word)
+		status, err := heap.Status(ctx)
+		if restoreErr == nil || readErr == nil || err != nil {
+			t.Fatalf("restore: %v; read: %v; status: %v", restoreErr, readErr, err)
+		}
+		for _, text := range []string{restoreErr.Error(), readErr.Error(), status.Companies[1].Why} {
+			if !strings.Contains(text, "inconsistent state") {
+				t.Errorf("the cause is missing: %s", text)
+			}
+		}
+		back := testcluster.Must[client.Restored](t)(heap.Restore(ctx, r.Undo.ID))
+		if got := fixture.TextAt(ctx, t, heap, word, 6); got != "before" || !back.Undo.Incomplete {
+			t.Errorf("after the undo: read %q, and its undo snapshot is %+v", got, back.Undo)
 		}
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"dmalloc/client/internal/idempotency"
@@ -128,7 +127,8 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if *plan, err = sc.planRestore(ctx, d, heap); err != nil {
 		return r, err
 	}
-	if err := sc.preflush(ctx); err != nil {
+	failed, _ := failedToStart(d, sc.nodeStatuses(ctx, d)) // they cannot be held, and have no writes to save
+	if err := sc.preflush(ctx, failed); err != nil {
 		return r, err
 	}
 	// Any change of the directory invalidates the plan, so applications must make none from here to the commit.
@@ -153,7 +153,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if try > regularAttempts {
 		irregular = message.SnapIrregular
 	}
-	s, err := sc.cut(ctx, restoreCut, irregular)
+	s, err := sc.cut(ctx, restoreCut, irregular, failed...)
 	if err != nil {
 		return r, err
 	}
@@ -163,7 +163,15 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
 	}
 	s.registers = registers
-	r.Undo, err = sc.persist(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id})
+	r.Undo, err = sc.persist(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0})
+	if err == nil && len(failed) > 0 {
+		if still, _ := failedToStart(d, sc.nodeStatuses(ctx, d)); !slices.Equal(still, failed) {
+			err = message.Errorf(message.Stale, "a company started after this restore was planned")
+		}
+	}
+	for _, c := range failed {
+		s.receiptTrees[c] = d.Company(c).Tree
+	}
 	if err != nil {
 		sc.releaseHold(ctx, s)
 		return r, err
@@ -219,8 +227,8 @@ func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore
 
 // preflush has the owners write what has changed since the last snapshot, so that little is left to write while the restore
 // blocks writes.
-func (sc SnapshotClient) preflush(ctx context.Context) error {
-	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular)
+func (sc SnapshotClient) preflush(ctx context.Context, without []message.CompanyID) error {
+	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular, without...)
 	if err != nil {
 		return err
 	}
@@ -265,23 +273,17 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		if err == nil {
 			d = decided
 		}
-		var wg sync.WaitGroup
-		statuses := make([]message.NodeStatus, len(d.Nodes))
-		for _, n := range d.Present() {
-			wg.Go(func() {
-				rpc.Knows(ctx, sc.backend, n.ID, d) // a node with an older directory fetches this one
-				statuses[n.ID] = rpc.NodeStatus(ctx, sc.backend, n.ID)
-			})
-		}
-		wg.Wait()
+		statuses := sc.nodeStatuses(ctx, d)
 		pending, blocked := notServing(before, d, statuses)
-		switch {
+		switch failed, why := failedToStart(d, statuses); {
 		case err != nil && (ctx.Err() != nil || !majorityAnswered(&d.Companies[0], statuses)):
 			return rpc.Interrupted(err, "the snapshot was restored, but the nodes may still be loading it")
 		case err != nil:
 			wait.Report(ctx, "loading the data; waiting for the directory to elect a leader")
 			wait.Sleep(ctx, foundersPoll)
 			continue
+		case len(failed) > 0:
+			return message.Errorf(message.Unavailable, "the snapshot was restored, but %s", why)
 		case len(pending) == 0:
 			return nil
 		}
@@ -295,6 +297,32 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 			return message.Errorf(message.Timeout, "the snapshot was restored, but companies %s are not serving requests yet; run `companies` to check on them", strings.Join(pending, ", "))
 		}
 	}
+}
+
+// nodeStatuses returns the statuses by node ID. That of a node that does not answer is zero.
+func (sc SnapshotClient) nodeStatuses(ctx context.Context, d *message.Directory) []message.NodeStatus {
+	statuses := make([]message.NodeStatus, len(d.Nodes))
+	_ = wait.Each(d.Present(), func(n message.Node) error {
+		rpc.Knows(ctx, sc.backend, n.ID, d) // a node with an older directory fetches this one
+		statuses[n.ID] = rpc.NodeStatus(ctx, sc.backend, n.ID)
+		return nil
+	})
+	return statuses
+}
+
+// failedToStart lists the restored companies that have never had a majority, because their founders fail to start. why describes one.
+func failedToStart(d *message.Directory, statuses []message.NodeStatus) (failed []message.CompanyID, why string) {
+	founders := map[message.CompanyID]int{}
+	for n, s := range statuses {
+		for _, r := range s.Unstarted {
+			if c := d.Company(r.Company); c != nil && c.Image != "" && c.Owner(r.Replica) != nil {
+				if founders[c.ID]++; founders[c.ID] == (len(c.Founders)+1)/2 {
+					failed, why = append(failed, c.ID), fmt.Sprintf("company %s is not serving on node %d: %s", c.ID, n, r.State)
+				}
+			}
+		}
+	}
+	return failed, why
 }
 
 // notServing lists the companies that do not serve the restored data yet. blocked means that one of them cannot, because too few of

@@ -316,6 +316,9 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	result := repl.Result{Text: fmt.Sprintf("restored snapshot %s in %s; to undo, run `snap restore %s`\n", shortID(x.ID), format.Elapsed(s.Now().Sub(begin)), shortID(r.Undo.ID)),
 		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}
+	if r.Undo.Incomplete {
+		result.Text = fmt.Sprintf("restored snapshot %s; this cannot be undone, because snapshot %s lacks the companies that had failed to start\n", shortID(x.ID), shortID(r.Undo.ID))
+	}
 	if x.Undoes != "" {
 		result.Note = fmt.Sprintf("note: this undid the restore of %.8s, so the heap is as it was before that", x.Undoes)
 		result.Fields = append(result.Fields, repl.Field{"undid", x.Undoes})

@@ -174,7 +174,7 @@ func (s *Service) fetchSeed(st *chunkstore.Store, d *message.Directory, c *messa
 	if err == nil {
 		err = draft.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
 	}
-	if err != nil {
+	if s.cfg.SeedFetched(Seed{c.ID, replica}, err); err != nil {
 		return errors.Join(fmt.Errorf("fetch the initial state of company %s: %w", c.ID, err), draft.Abort())
 	}
 	s.cfg.SeedReady()

@@ -82,6 +82,8 @@ type Config struct {
 	Seeds func(d *message.Directory) Seeds
 	// SeedReady tells the node that a missing seed has arrived, so that it can start the replica.
 	SeedReady func()
+	// SeedFetched reports the result of each attempt to fetch a seed.
+	SeedFetched func(Seed, error)
 }
 
 // New returns the snapshot service of a node. It opens no files.

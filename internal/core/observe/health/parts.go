@@ -107,7 +107,7 @@ func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.Replic
 }
 
 func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.ReplicaStatus, bool) {
-	for _, r := range s.Replicas {
+	for _, r := range slices.Concat(s.Replicas, s.Unstarted) {
 		if r.Company == c && r.Replica == id {
 			return r, true
 		}

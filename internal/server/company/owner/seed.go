@@ -113,10 +113,10 @@ func (h *Host) syncDir(dir string) error {
 
 // loadSeed loads a replica's seed into state.
 func (h *Host) loadSeed(seat Assignment, state Machine) error {
-	path := h.seedPath(seat.Company, seat.Replica)
+	path, advice := h.seedPath(seat.Company, seat.Replica), "restore the file from a backup, because no other node has it"
 	from := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
 	if seat.Seed != nil {
-		path, from = "a snapshot on this node", seat.Seed
+		path, from, advice = "a snapshot", seat.Seed, "if the other owners fail too, restore another snapshot, such as the undo snapshot in `snap ls`"
 	}
 	return h.disk.run(func() error {
 		defer h.meter.Hold()()
@@ -127,8 +127,8 @@ func (h *Host) loadSeed(seat Assignment, state Machine) error {
 			err = errors.Join(err, f.Close())
 		}
 		if err != nil {
-			return &message.Error{Code: message.Corrupt, Err: err, Text: fmt.Sprintf(
-				"company %s was restarted from %s, which cannot be read: %v; restore the file from a backup, because no other node has it", seat.Company, path, err)}
+			return &message.Error{Code: message.Corrupt, Text: fmt.Sprintf(
+				"company %s was restarted from %s, which cannot be read: %v; %s", seat.Company, path, err, advice)}
 		}
 		install()
 		if h, ok := state.(*Heap); ok {
