@@ -1,7 +1,10 @@
 package workload
 
 import (
+	"cmp"
 	"context"
+	"io"
+	"math/rand/v2"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
@@ -83,12 +86,39 @@ func preallocated(s *scenario) {
 	ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)
 	defer cancel()
 	var all []block
-	for range min(s.settings.Runs, 3) {
-		if a, err := s.heaps[0].Malloc(ctx, 48); err == nil {
-			all = append(all, block{a.Address, letters(s.value(), 48)})
+	s.maySnapshot(func() {
+		for range min(s.settings.Runs, 3) {
+			if a, err := s.heaps[0].Malloc(ctx, 48); err == nil {
+				all = append(all, block{a.Address, letters(s.value(), 48)})
+			}
 		}
-	}
+	}, func(p *client.Past) {
+		for _, b := range all {
+			s.expect(message.CodeOf(p.ReadAt(make([]byte, 1), b.address)) != message.NotAllocated, "a snapshot lacks the block at %s", b.address)
+		}
+	})
 	s.hold(all...)
+}
+
+// slowBlocks abandons a transaction that allocates, which must leak nothing. Then it frees a block in a transaction of all
+// companies, and looks it up at once. An odd size tells the block from a later one at its address.
+func slowBlocks(s *scenario) {
+	ctx, cancel := context.WithTimeout(s.serving, rand.N(longestPause))
+	defer cancel()
+	size := 1001 + s.frees.Add(1)%1000*2
+	_ = s.slow.Atomically(ctx, func(tx *client.Tx) error { _, err := tx.Malloc(size); return cmp.Or(err, io.EOF) })
+	a := s.step(to("POST /v1/malloc").with(`{"size":%d}`, size)).Address
+	if !s.throughGo(history.Write, "free slowly", func(ctx context.Context, h *client.Heap) error {
+		err := s.slow.Atomically(ctx, func(tx *client.Tx) error {
+			_, err := s.slow.TableCount(tx, s.object, s.id)
+			return cmp.Or(err, tx.Free(a))
+		})
+		x, _ := h.Lookup(ctx, a)
+		s.expect(err != nil || x.Address != a || x.Size != size, "%d bytes at %s are still allocated after they were freed", size, a)
+		return err
+	}) {
+		s.lostStep.Store(true)
+	}
 }
 
 // repeatedMalloc keeps repeating a keyed allocation, so that an attempt meets an outage of its company.

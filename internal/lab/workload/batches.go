@@ -45,11 +45,7 @@ func readBatch(r *run, c *cell, dice *rand.Rand) *request {
 }
 
 func getBatch(ctx context.Context, h *client.Heap, table string, cells []*cell) (a reply, err error) {
-	var keys []string
-	for _, c := range cells {
-		keys = append(keys, c.name)
-	}
-	rows, err := h.TableGetBatch(ctx, table, keys)
+	rows, err := h.TableGetBatch(ctx, table, mapped(cells, func(c *cell) string { return c.name }))
 	for i, row := range rows {
 		a.values[i] = parsed(row.Value).values[0]
 	}
@@ -60,11 +56,8 @@ func getBatch(ctx context.Context, h *client.Heap, table string, cells []*cell) 
 	return a, err
 }
 
-func ranges(cells []*cell, v uint64) (all []batches.Range) {
-	for _, c := range cells {
-		all = append(all, batches.Range{Address: c.words[0], Data: c.bytes(v)})
-	}
-	return all
+func ranges(cells []*cell, v uint64) []batches.Range {
+	return mapped(cells, func(c *cell) batches.Range { return batches.Range{Address: c.words[0], Data: c.bytes(v)} })
 }
 
 func writeBatch(r *run, c *cell, dice *rand.Rand) *request {
@@ -77,14 +70,10 @@ func writeBatch(r *run, c *cell, dice *rand.Rand) *request {
 		}
 		return q
 	}
-	var puts []tables.Put
-	for _, c := range q.cells {
-		puts = append(puts, tables.Put{Key: c.name, Value: decimal(v)})
-	}
+	puts := mapped(q.cells, func(c *cell) tables.Put { return tables.Put{Key: c.name, Value: decimal(v)} })
 	q.viaHTTP = to("POST /v1/batch/put").with(`{"table":%q,"puts":%s}`, r.object, list(q.cells, func(c *cell) string { return fmt.Sprintf(`{"key":%q,"value":%d}`, c.name, v) }))
 	q.viaGo = func(ctx context.Context, h *client.Heap) (reply, error) {
-		_, err := h.TablePutBatch(ctx, r.object, puts)
-		return reply{}, err
+		return acknowledged(h.TablePutBatch(ctx, r.object, puts))
 	}
 	return q
 }

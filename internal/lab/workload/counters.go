@@ -25,9 +25,6 @@ func increment(r *run, c *cell, dice *rand.Rand) *request {
 
 // incrementAll increments several keys in one transaction.
 func incrementAll(r *run, c *cell, dice *rand.Rand) *request {
-	if c.kind != keyCell || r.clusterFormat.Load() < message.UpdateFormat {
-		return nil
-	}
 	var t client.Transaction
 	cells := r.batchOf(c, dice)
 	for _, c := range cells {

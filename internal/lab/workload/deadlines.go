@@ -12,9 +12,6 @@ import (
 // raceDeadline gives a key a short TTL, and rewrites, renews or reads it at the last moment. The time in which that request and the
 // expiry are in the log together ranges from a millisecond to hundreds on a slow disk.
 func raceDeadline(r *run, c *cell, dice *rand.Rand) *request {
-	if c.open > 0 {
-		return nil
-	}
 	const ttl = 150 * time.Millisecond
 	first := put(r, c, "put with a TTL", client.AnyVersion, ttl)
 	second := []builder{putKey, putKey, putExpiring, expireKey, getKey}[dice.IntN(5)](r, c, dice)

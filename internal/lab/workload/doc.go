@@ -8,7 +8,7 @@
 //
 // Requests start at a fixed rate, whether or not earlier ones have ended, so an unavailable company does not stop the load on the
 // others. Most changes have an idempotency key. Their clients abandon some attempts, ignore some replies, and repeat some answered
-// requests, both at once and much later.
+// requests, both at once and much later. Others are canceled at a random step.
 //
 //	WORKLOAD1  Each cell is linearizable, whichever clients and requests use it. A repeated request has no effect.
 //	WORKLOAD2  Every answer to a request with an idempotency key has the same outcome.

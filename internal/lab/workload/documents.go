@@ -77,8 +77,7 @@ func putDocument(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
 	return &request{name: "put", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.PutDocument(ctx, r.path(c), &client.Document{Entries: []client.DocumentEntry{{Body: message.JSON(entry{v})}}}, client.AnyVersion)
-			return reply{}, err
+			return acknowledged(h.PutDocument(ctx, r.path(c), &client.Document{Entries: []client.DocumentEntry{{Body: message.JSON(entry{v})}}}, client.AnyVersion))
 		},
 		viaHTTP: to("PUT /v1/documents/%s", r.path(c)).with(`{"entries":[{"n":%d}]}`, v)}
 }
@@ -109,9 +108,6 @@ func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func dropDocument(r *run, c *cell, _ *rand.Rand) *request {
-	if c.permanent {
-		return nil
-	}
 	return &request{name: "delete", cells: []*cell{c}, op: history.Op{Do: history.Write},
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {

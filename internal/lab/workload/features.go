@@ -29,14 +29,15 @@ type feature struct {
 
 // featureState is what the requests of a workload remember. Set.mu guards it.
 type featureState struct {
-	lastToken uint64         // the largest that a lock was granted with
-	recreated time.Time      // when its table was last dropped
-	frees     atomic.Uint64  // by scenarios
-	models    atomic.Uint64  // that have begun
-	flags     atomic.Uint64  // words that models have used as flags
-	idle      idleState      // constant after setUp
-	regions   []message.Addr // the pages that models use in turn
-	vacated   chan *scenario // those whose names can be reused; it has room for all that can run at once
+	lastToken    uint64         // the largest that a lock was granted with
+	recreated    time.Time      // when its table was last dropped
+	nextSnapshot atomic.Int64   // the earliest time
+	frees        atomic.Uint64  // by scenarios
+	models       atomic.Uint64  // that have begun
+	flags        atomic.Uint64  // words that models have used as flags
+	idle         idleState      // constant after setUp
+	regions      []message.Addr // the pages that models use in turn
+	vacated      chan *scenario // those whose names can be reused; it has room for all that can run at once
 }
 
 // builder makes a request for a cell. It returns nil if the request does not apply to that cell.
@@ -44,52 +45,69 @@ type builder func(r *run, c *cell, dice *rand.Rand) *request
 
 // from limits a builder to a cluster format and later ones.
 func from(format int64, b builder) builder {
+	return on(func(r *run, _ *cell) bool { return r.clusterFormat.Load() >= format }, b)
+}
+
+// on limits a builder to the cells that meet a condition.
+func on(ok func(*run, *cell) bool, b builder) builder {
 	return func(r *run, c *cell, dice *rand.Rand) *request {
-		if r.clusterFormat.Load() < format {
+		if !ok(r, c) {
 			return nil
 		}
 		return b(r, c, dice)
 	}
 }
 
+func unused(_ *run, c *cell) bool    { return c.open == 0 }
+func filled(_ *run, c *cell) bool    { return c.seen.value != 0 }
+func empty(_ *run, c *cell) bool     { return c.seen.value == 0 }
+func removable(_ *run, c *cell) bool { return c.words == nil && !c.permanent }
+func inMemory(_ *run, c *cell) bool  { return c.words != nil }
+func isWord(_ *run, c *cell) bool    { return c.size == 0 }
+func hasHTTP(r *run, _ *cell) bool   { return r.cfg.URLs != nil }
+func isKey(_ *run, c *cell) bool     { return c.kind == keyCell }
+
 func features() []feature {
-	words := []builder{read, read, read, writeWord, swapWord, addToWord}
-	keys := []builder{read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, removeKey}
-	documents := []builder{read, read, read, listDocument, putDocument, appendEntry, appendEntry, appendEntry, dropDocument, staleEdits}
+	remove := on(removable, removeKey)
+	words := []builder{read, read, read, writeWord, on(isWord, swapWord), on(isWord, addToWord)}
+	keys := []builder{read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, remove}
+	documents := []builder{read, read, read, listDocument, putDocument, appendEntry, appendEntry, appendEntry, on(removable, dropDocument), staleEdits}
 	return []feature{
 		{"memory", 0, makeWords, words, nil, 1},
 		{"ranges", 5, makeRanges, []builder{read, read, writeWord, writeAll}, nil, 4},
 		{"names", 6, makeNames, []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName}, nil, 1},
-		{"transactions", 5, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup, incrementAll, addAtomically, addAtomically}, nil, 1},
+		{"transactions", 5, makeTransactional, []builder{read, read, read, read, remove, remove, on(isKey, putKey), writeAll, writeAll, writeAll,
+			on(inMemory, swapGroup), on(inMemory, addToGroup), from(message.UpdateFormat, on(isKey, incrementAll)), addAtomically, addAtomically}, nil, 1},
 		{"table keys", 5, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable, race(putKeyIfUnchanged, putKeyIfAbsent)}), nil, 1},
 		{"overwrites", 6, makeCrowded, []builder{read, putKey, race(putKeyIfUnchanged, putKeyIfUnchanged, putKeyUnlessTagged)}, nil, 4},
-		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, removeKey}, nil, 1},
-		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, removeKey, removePrefix, expireKey}, nil, 1},
-		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countRows, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil, 1},
-		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, removePrefix, putUnread}), watchKeys, 1},
-		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, renew, release, requireLock}, nil, 1},
+		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, remove}, nil, 1},
+		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, remove, removePrefix, expireKey}, nil, 1},
+		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countRows, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, remove}, nil, 1},
+		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, on(removable, removePrefix), putUnread}), watchKeys, 1},
+		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, on(filled, renew), on(filled, release), on(filled, requireLock)}, nil, 1},
 		{"documents", 5, makeDocuments(""), documents, watchDocuments, 1},
 		{"live documents", 5, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
 		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager, 1},
-		{"registers", 0, makeRegisters, []builder{read, read, read, sumRegister, writeRegister, writeRegister, race(writeRegister), amid(writeRegister, writeRegister, read)}, nil, 1},
+		{"registers", 0, makeRegisters, []builder{read, read, read, on(hasHTTP, sumRegister), writeRegister, writeRegister, race(writeRegister), amid(writeRegister, writeRegister, read)}, nil, 1},
 		{"leases", 0, makeLeased, slices.Concat(words, []builder{takeLease, writeLeased, writeLeased, releaseLease, syncLease,
 			from(5, swapGroup), amid(from(5, writeAll), takeLease, read), from(6, readBatch), from(6, writeBatch)}), nil, 1},
 		{"rows", 6, makeRows(12, 4), []builder{read, countRows, exportRows, exportRows, writeRows, writeRows, amid(writeRows, read), addToRows}, nil, 1},
-		{"drops", 6, makeRows(40), []builder{read, countRows, exportRows, dropRows, refillRows}, nil, 3},
+		{"drops", 6, makeRows(40), []builder{read, countRows, exportRows, on(filled, dropRows), on(empty, refillRows)}, nil, 3},
 		{"imports", 6, makeBulk, []builder{changeBulk}, nil, 6},
-		{"values", 5, makeValues, []builder{read, read, read, loadValue, loadValue, loadValue, removeKey}, nil, 2},
-		{"files", 6, makeFiles, []builder{read, read, read, loadValue, loadValue, removeKey}, nil, 5},
-		{"deadlines", 6, makeKeys, []builder{raceDeadline}, nil, 3},
+		{"values", 5, makeValues, []builder{read, read, read, loadValue, loadValue, loadValue, remove}, nil, 2},
+		{"files", 6, makeFiles, []builder{read, read, read, loadValue, loadValue, remove}, nil, 5},
+		{"deadlines", 6, makeKeys, []builder{on(unused, raceDeadline)}, nil, 3},
 		{"scenarios", 6, makeScratch, []builder{play("batch malloc", mallocInBatch), play("transactional malloc", mallocInTransaction), play("renaming", renaming),
 			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
 			play("labels", labels), play("repeated malloc", repeatedMalloc), play("renewing", renewing),
 			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
 		{"model", message.UpdateFormat, makeModel, modelOf((*model).changeKey, (*model).changeKey, (*model).scan, (*model).putBatch, (*model).removePrefix,
 			(*model).changeMemory, (*model).transaction, (*model).transaction, (*model).atomically, (*model).atomically,
-			(*model).writeBatch, (*model).writeSkew, (*model).writeSkew), nil, 3},
-		{"leased model", message.UpdateFormat, makeModel, modelOf((*model).lease, (*model).lease, (*model).sync, (*model).verify, (*model).transaction), nil, 6},
+			(*model).writeBatch, (*model).writeSkew, (*model).writeSkew, (*model).startWatch), nil, 3},
+		{"leased model", message.UpdateFormat, makeModel, modelOf((*model).lease, (*model).lease, (*model).recall, (*model).recall, (*model).sync, (*model).verify, (*model).transaction), nil, 6},
 		{"idle keys", 6, makeIdle, []builder{alone(play("idle keys", checkIdle))}, nil, 20},
-		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated), play("repeated malloc", repeatedMalloc)}, nil, 10},
+		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated), play("repeated malloc", repeatedMalloc),
+			from(message.RunTransactionsFormat, play("slow blocks", slowBlocks))}, nil, 10},
 		{"jobs", 6, makeScratch, []builder{play("jobs", jobs)}, nil, 100},
 		{"snapshots", 6, makeScratch, []builder{alone(play("snapshots", snapshots))}, nil, 400},
 		{"busy document", message.DedupFormat, makeDocuments(""), []builder{alone(play("busy document", busyDocument))}, nil, 200},
@@ -97,12 +115,7 @@ func features() []feature {
 }
 
 // Names lists the workloads.
-func Names() (all []string) {
-	for _, f := range features() {
-		all = append(all, f.name)
-	}
-	return all
-}
+func Names() []string { return mapped(features(), func(f feature) string { return f.name }) }
 
 // kind says what holds a cell's number.
 type kind int

@@ -63,9 +63,6 @@ func acquire(r *run, c *cell, dice *rand.Rand) *request {
 
 func renew(_ *run, c *cell, _ *rand.Rand) *request {
 	held := c.seen.value
-	if held == 0 {
-		return nil
-	}
 	return &request{name: "renew", cells: []*cell{c}, op: history.Op{Do: history.Swap, Old: held, Arg: held, Blind: true}, ttl: lockTTL,
 		refusals: map[message.Code]meaning{message.Fenced: unswapped},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
@@ -76,9 +73,6 @@ func renew(_ *run, c *cell, _ *rand.Rand) *request {
 
 func release(_ *run, c *cell, _ *rand.Rand) *request {
 	held := c.seen.value
-	if held == 0 {
-		return nil
-	}
 	return &request{name: "release", cells: []*cell{c}, op: history.Op{Do: history.Swap, Old: held, Blind: true},
 		refusals: map[message.Code]meaning{message.Fenced: unswapped},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
@@ -90,9 +84,6 @@ func release(_ *run, c *cell, _ *rand.Rand) *request {
 // requireLock commits a transaction under a token, which shows that the token still holds the lock.
 func requireLock(r *run, c *cell, _ *rand.Rand) *request {
 	held := c.seen.value
-	if held == 0 {
-		return nil
-	}
 	q := r.transaction("require in a transaction", []*cell{c}, history.Op{Do: history.Read},
 		client.Transaction{If: []client.TxCheck{{Lock: c.name, Token: held}}})
 	q.refusals[message.Fenced], q.shows = nothing, held

@@ -101,16 +101,12 @@ func writeWord(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
 	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.WriteAt(ctx, c.bytes(v), c.words[0])
-			return reply{}, err
+			return acknowledged(h.WriteAt(ctx, c.bytes(v), c.words[0]))
 		},
 		viaHTTP: to("PUT /v1/memory/%s", c.words[0]).with("%s", c.bytes(v))}
 }
 
 func swapWord(r *run, c *cell, _ *rand.Rand) *request {
-	if c.size > 0 {
-		return nil
-	}
 	old, v := c.seen.value, r.value()
 	found := func(current uint64, swapped bool) reply {
 		if swapped {
@@ -128,9 +124,6 @@ func swapWord(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func addToWord(_ *run, c *cell, _ *rand.Rand) *request {
-	if c.size > 0 {
-		return nil
-	}
 	return &request{name: "add", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: 1},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			old, err := h.FetchAdd(ctx, c.words[0], 1)
@@ -144,8 +137,7 @@ func takeLease(_ *run, c *cell, dice *rand.Rand) *request {
 	mode, length := []string{"r", "r", "w"}[dice.IntN(3)], time.Duration(200+dice.IntN(1000))*time.Millisecond
 	return &request{name: "lease", cells: []*cell{c}, noCell: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.Lease(ctx, c.words[0], mode, length)
-			return reply{}, err
+			return acknowledged(h.Lease(ctx, c.words[0], mode, length))
 		},
 		viaHTTP: to("POST /v1/leases").with(`{"address":"%s","mode":%q,"length_ms":%d}`, c.words[0], mode, length.Milliseconds())}
 }
@@ -160,22 +152,18 @@ func writeLeased(r *run, c *cell, _ *rand.Rand) *request {
 		}}
 }
 
+// leaseRequest makes a request about the lease on a cell.
+func leaseRequest[T any](c *cell, name string, f func(*client.Heap, context.Context, message.Addr) (T, error), viaHTTP httpRequest) *request {
+	return &request{name: name, cells: []*cell{c}, noCell: true, viaHTTP: viaHTTP,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) { return acknowledged(f(h, ctx, c.words[0])) }}
+}
+
 func releaseLease(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "release", cells: []*cell{c}, noCell: true,
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.Release(ctx, c.words[0])
-			return reply{}, err
-		},
-		viaHTTP: to("DELETE /v1/leases/%s", c.words[0])}
+	return leaseRequest(c, "release", (*client.Heap).Release, to("DELETE /v1/leases/%s", c.words[0]))
 }
 
 func syncLease(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "sync", cells: []*cell{c}, noCell: true,
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.Sync(ctx, c.words[0])
-			return reply{}, err
-		},
-		viaHTTP: to("POST /v1/sync").with(`{"address":"%s"}`, c.words[0])}
+	return leaseRequest(c, "sync", (*client.Heap).Sync, to("POST /v1/sync").with(`{"address":"%s"}`, c.words[0]))
 }
 
 func makeNames(_ context.Context, r *run) error {
@@ -280,10 +268,7 @@ func readRegister(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 // sumRegister reads a register through a job.
-func sumRegister(r *run, c *cell, _ *rand.Rand) *request {
-	if r.cfg.URLs == nil {
-		return nil
-	}
+func sumRegister(_ *run, c *cell, _ *rand.Rand) *request {
 	return &request{name: "read in a job", cells: []*cell{c}, op: history.Op{Do: history.Read},
 		viaHTTP: to("POST /v1/jobs").with(`{"job":"sum","addresses":["reg:%d"]}`, c.register).reading(func(x *response) reply {
 			var out struct{ Result struct{ Sum number } }

@@ -34,6 +34,7 @@ type model struct {
 	unsynced     int64        // when the oldest write began that a lease may still buffer, or 0
 	recent       []string     // its requests, for findings
 	awaitWatcher func()       // nil if it has none
+	next         *client.Heap // if not nil, it sends the next request
 
 	tx      *client.Tx // if not nil, requests go through this transaction of the producer
 	txErr   error
@@ -64,9 +65,11 @@ func modelOf(steps ...func(*model)) []builder {
 		m.transact(client.Transaction{Do: []client.TxChange{{Address: m.base, Data: letters(s.value(), regionSize)}}}, message.Done)
 		if !m.leased {
 			defer m.removeKeys()
+			m.moveBack()
+			m.startWatch()
 			ctx, cancel := context.WithCancel(m.serving)
 			defer cancel()
-			m.awaitWatcher = m.watchKeys(ctx)
+			m.awaitWatcher = m.watchKeys(ctx, m.heaps[0], oneOf(m.dice, []client.WatchOptions{{Prefix: m.id + "."}, {Prefix: m.anyPrefix()}, {Key: m.anyKey()}}...))
 			defer m.awaitWatcher()
 		}
 		for i := 0; i < modelSteps && m.running() && (i < modelSteps/4 || s.loading.Err() == nil); i++ {
@@ -92,18 +95,21 @@ func (m *model) ask(do history.Action, name string, args any, want reply, viaHTT
 	if !m.running() || m.txErr != nil {
 		return a
 	}
+	if m.leased && m.settings.WriteBack && do == history.Write && name != "transaction" {
+		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
+	}
 	q := &request{name: name, cells: []*cell{{kind: keyCell, name: m.id}}, op: history.Op{Do: do}, unrecorded: true, viaHTTP: viaHTTP, viaGo: viaGo,
 		noKey: viaHTTP.route == "", refusals: map[message.Code]meaning{message.Missing: nothing}}
 	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil { // otherwise send judges it, because it may mean a timeout
 		q.refusals[message.Conflict] = nothing
 	}
-	// Batches have no receipts, and a transaction may learn of its commit without one.
-	if do == history.Write && m.tx == nil && !q.noKey && name != "write in a batch" && name != "transaction" && m.dice.IntN(2) == 0 {
+	// Batches have no receipts.
+	if do == history.Write && m.tx == nil && !q.noKey && name != "write in a batch" && m.dice.IntN(2) == 0 {
 		q.askForReceipt()
 	}
 	by := m.newCaller(q, m.dice.IntN(2) == 0, m.dice)
-	if m.tx != nil || m.leased && m.dice.IntN(5) > 0 {
-		by = caller{heap: m.producer}
+	if m.next != nil || m.tx != nil || m.leased && m.dice.IntN(5) > 0 {
+		by, m.next = caller{heap: cmp.Or(m.next, m.producer)}, nil
 	}
 	m.recent = append(m.recent, fmt.Sprintf("%s %.400s (%s, atomically: %t)", name, fmt.Sprint(args), by, m.tx != nil))
 	var err error
@@ -238,9 +244,6 @@ func (m *model) readMemory(at, n int) {
 }
 
 func (m *model) changeMemory() {
-	if m.leased && m.settings.WriteBack {
-		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
-	}
 	switch x := m.memoryChange(); {
 	case x.Kind == client.TxAdd && m.tx != nil:
 		m.txErr = cmp.Or(m.txErr, m.tx.Add(x.Address, x.Delta))
@@ -252,8 +255,7 @@ func (m *model) changeMemory() {
 		m.ask(history.Write, "write", []int{at, len(x.Data)}, reply{},
 			to("PUT /v1/memory/%s", m.base).with("%s", x.Data).provided("Content-Range", fmt.Sprintf("bytes %d-%d/*", at, at+len(x.Data)-1)),
 			func(ctx context.Context, h *client.Heap) (reply, error) {
-				_, err := h.WriteAt(ctx, x.Data, x.Address)
-				return reply{}, err
+				return acknowledged(h.WriteAt(ctx, x.Data, x.Address))
 			})
 		m.apply(x)
 	}
@@ -287,12 +289,17 @@ func (m *model) changeWord(x client.TxChange) {
 	}
 }
 
-// lease fills the holder's cache, which changes must then keep current.
+// lease fills the caches of one or two holders, which changes must then keep current.
 func (m *model) lease() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
 	_, _ = m.producer.Lease(ctx, m.base, oneOf(m.dice, "r", "w", "w", "w"), time.Second) // the answers are the same without one
+	other := oneOf(m.dice, nil, nil, m.heaps[0], m.heaps[1])
+	if other != nil {
+		_, _ = other.Lease(ctx, m.base, oneOf(m.dice, "r", "r", "w"), time.Second)
+	}
 	for range 3 {
+		m.next = other
 		m.verify()
 		m.changeMemory()
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -97,12 +98,16 @@ func (m *model) changeKey() {
 	if m.tx == nil || !m.misses(x) { // which might fail only at the commit
 		m.sendChange(x, when)
 	}
-	want := reply{text: m.describe(x.Key)}
-	if !m.keys[x.Key].exists {
+	m.get(x.Key)
+}
+
+func (m *model) get(key string) {
+	want := reply{text: m.describe(key)}
+	if !m.keys[key].exists {
 		want.code = message.Missing
 	}
-	m.learn(x.Key, m.ask(history.Read, "get", x.Key, want, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
-		row, err := h.TableGet(ctx, m.table, x.Key)
+	m.learn(key, m.ask(history.Read, "get", key, want, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
+		row, err := h.TableGet(ctx, m.table, key)
 		return describeRows(row), err
 	}).version)
 }
@@ -222,15 +227,26 @@ func (m *model) removeKeys() {
 	m.verify()
 }
 
+// startWatch creates or removes each key while a slow watcher reads its first state.
+func (m *model) startWatch() {
+	ctx, cancel := context.WithCancel(m.serving)
+	defer cancel()
+	defer m.watchKeys(ctx, m.slow, client.WatchOptions{Prefix: m.id + "."})()
+	for _, key := range m.keyNames() {
+		wait.Sleep(ctx, rand.N(5*longestPause))
+		kind := map[bool]client.TxKind{false: client.TxIncrement, true: client.TxRemove}[m.keys[key].exists]
+		m.sendChange(client.TxChange{Kind: kind, Table: m.table, Key: key}, client.AnyVersion)
+	}
+}
+
 // watchKeys watches a prefix or a key. await returns when the watcher agrees with the table, after any rollback that has ended the
 // scenario. No later write can repair its copy. The watcher often stops at a position, also within a burst, and resumes there.
-func (m *model) watchKeys(ctx context.Context) (await func()) {
-	o := oneOf(m.dice, client.WatchOptions{Prefix: m.id + "."}, client.WatchOptions{Prefix: m.anyPrefix()}, client.WatchOptions{Key: m.anyKey()})
+func (m *model) watchKeys(ctx context.Context, h *client.Heap, o client.WatchOptions) (await func()) {
 	w := &watcher{name: fmt.Sprint("watcher of ", o), contents: map[string]string{}, last: map[string]event{}}
 	dice, resumed := m.newDice(), o
 	m.servers.Go(func() {
 		for ok := true; ok; ok = wait.Sleep(ctx, retryPause/10) {
-			for e := range m.heaps[0].WatchTable(ctx, m.table, resumed) {
+			for e := range h.WatchTable(ctx, m.table, resumed) {
 				m.receive(w, event{kind: e.Kind, name: e.Row.Key, content: string(e.Row.Value), version: e.Row.Version})
 				if resumed.Resume = cmp.Or(e.Position, resumed.Resume); e.Position != "" && e.Row.Key != "" && dice.IntN(3) == 0 {
 					break

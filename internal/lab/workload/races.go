@@ -14,10 +14,7 @@ const maxRounds = 6
 
 // race sends several changes of one cell at once, between two reads. Conditional ones all expect what the first read has found.
 func race(changes ...builder) builder {
-	return func(r *run, c *cell, _ *rand.Rand) *request {
-		if c.open > 0 {
-			return nil
-		}
+	return on(unused, func(r *run, c *cell, _ *rand.Rand) *request {
 		cells := slices.Repeat([]*cell{c}, maxOpen)
 		return &request{name: "race", cells: cells, script: func(dice *rand.Rand) {
 			change, overHTTP := oneOf(dice, changes...), dice.IntN(2) == 0
@@ -31,7 +28,7 @@ func race(changes ...builder) builder {
 			})
 			_, _ = r.send(r.newRequest(read, c, dice), caller{heap: r.heaps[0]}, dice)
 		}}
-	}
+	})
 }
 
 // amid has a slow client make a change. A faster one sends requests for the same cell between its steps, and after the last one.

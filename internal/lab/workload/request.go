@@ -73,7 +73,15 @@ type reply struct {
 	torn    string    // what a read found, if no request can have written that
 }
 
+// acknowledged is the reply to a call whose result says nothing about its cell.
+func acknowledged[T any](_ T, err error) (reply, error) { return reply{}, err }
+
 func (q *request) changes() bool { return q.op.Do != history.Read && !q.noCell }
+
+// cancelable omits requests whose unknown outcome would explain almost any history.
+func (q *request) cancelable() bool {
+	return q.viaGo != nil && (q.changes() || q.noCell) && !q.exempt && !q.chosen && q.cells[0].kind != nameCell
+}
 
 // needsNoSpace reports whether q must succeed on a full heap, because it deletes something or replaces an existing key's number.
 func (q *request) needsNoSpace() bool {
@@ -93,6 +101,7 @@ type caller struct {
 	key  string       // the idempotency key, or ""
 	// first is when the first attempt began, if the attempts say how old they are. It is zero during that attempt.
 	first *time.Time
+	limit time.Duration // if not 0, the client cancels the request after this time
 }
 
 // attempt describes the next attempt.
@@ -147,6 +156,8 @@ func (r *run) perform(q *request, dice *rand.Rand) {
 	by := r.newCaller(q, dice.IntN(2) == 0, dice)
 	if q.viaGo != nil && q.op.Arg != 0 && dice.IntN(4) == 0 {
 		by = caller{heap: r.producer}
+	} else if q.cancelable() && dice.IntN(10) == 0 {
+		by = caller{heap: r.slow, limit: 1 + rand.N(longestPause/4<<dice.IntN(5))}
 	}
 	_, _ = r.sendAndRepeat(q, by, dice) // it reports a failure
 }
@@ -201,7 +212,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	usual := max(r.cfg.Timeout, q.viaHTTP.timeout)
 	timeout, ignore := usual, false
 	switch {
-	case by.heap == r.slow && q.changes() && dice.IntN(4) == 0:
+	case by.heap == r.slow && q.changes() && by.limit == 0 && dice.IntN(4) == 0:
 		timeout = time.Duration(1 + dice.Int64N(int64(300*time.Millisecond)))
 	case !retry && by.heap != nil, by.heap == r.slow:
 		timeout = r.cfg.Patience / 2
@@ -297,6 +308,9 @@ func (r *run) sendTwin(ctx context.Context, q *request, by caller, dice *rand.Ra
 func (r *run) attempt(ctx context.Context, q *request, by caller, timeout time.Duration, dice *rand.Rand) (a reply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	if by.limit != 0 {
+		defer time.AfterFunc(by.limit, cancel).Stop()
+	}
 	switch {
 	case by.heap == nil:
 		a, err = r.call(ctx, q.viaHTTP, by, dice)
@@ -307,7 +321,8 @@ func (r *run) attempt(ctx context.Context, q *request, by caller, timeout time.D
 	}
 	_, batch := errors.AsType[*batches.Error](err)
 	switch code := message.CodeOf(err); {
-	case code == message.Internal && ctx.Err() != nil && errors.Is(err, ctx.Err()):
+	case code == message.Internal && ctx.Err() != nil && errors.Is(err, ctx.Err()),
+		by.limit != 0 && ctx.Err() != nil && (code == message.Conflict || code == message.Aborted): // hindered until then
 		return reply{}, message.Errorf(message.Timeout, "%v", err)
 	case q.refusals[code] != 0 && !batch:
 		return reply{code: code}, nil

@@ -181,9 +181,6 @@ func addToRows(r *run, c *cell, dice *rand.Rand) *request {
 
 // dropRows takes several steps, but must look atomic, even if its client abandons it.
 func dropRows(r *run, c *cell, _ *rand.Rand) *request {
-	if c.seen.value == 0 {
-		return nil
-	}
 	return &request{name: "drop the table", cells: []*cell{c}, op: history.Op{Do: history.Write}, slow: true,
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo:    func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, h.DropTable(ctx, r.object) },
@@ -192,9 +189,6 @@ func dropRows(r *run, c *cell, _ *rand.Rand) *request {
 
 // refillRows creates the table again, and writes its rows.
 func refillRows(r *run, c *cell, dice *rand.Rand) *request {
-	if c.seen.value != 0 {
-		return nil
-	}
 	write := writeRows(r, c, dice)
 	create := &request{name: "create the table", cells: []*cell{c}, noCell: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {

@@ -31,10 +31,7 @@ type scenario struct {
 
 // play makes a builder of a scenario.
 func play(name string, steps func(*scenario)) builder {
-	return func(r *run, c *cell, _ *rand.Rand) *request {
-		if r.cfg.URLs == nil {
-			return nil
-		}
+	return on(hasHTTP, func(r *run, c *cell, _ *rand.Rand) *request {
 		return &request{name: name, cells: []*cell{c}, script: func(dice *rand.Rand) {
 			s := &scenario{run: r, id: fmt.Sprint(r.object, "-", r.value()), dice: dice, since: r.clock.Stamp(), check: history.Unexpected}
 			ctx, cancel := context.WithTimeout(r.serving, r.cfg.Timeout)
@@ -44,17 +41,14 @@ func play(name string, steps func(*scenario)) builder {
 				steps(s)
 			}
 		}}
-	}
+	})
 }
 
 // alone starts an expensive scenario only while its workload has no other in progress.
 func alone(b builder) builder {
-	return func(r *run, c *cell, dice *rand.Rand) *request {
-		if slices.ContainsFunc(r.cells, func(c *cell) bool { return c.open > 0 }) {
-			return nil
-		}
-		return b(r, c, dice)
-	}
+	return on(func(r *run, _ *cell) bool {
+		return !slices.ContainsFunc(r.cells, func(c *cell) bool { return c.open > 0 })
+	}, b)
 }
 
 // build makes a request and sends it, for a script.

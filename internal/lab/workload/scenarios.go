@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -71,6 +72,9 @@ func fencing(s *scenario) {
 	defer s.discard("%s", key)
 	s.expect(token > old, "token %d followed token %d", token, old)
 	s.step(to("DELETE %s?token=%d", lock, old), message.Fenced)
+	brief, cancel := context.WithTimeout(s.serving, rand.N(longestPause/2))
+	defer cancel()
+	_, _ = s.slow.AcquireLock(brief, s.id, client.LockOptions{TTL: lockTTL, Wait: client.NoWait}) // a client that gives up must not affect the holder
 	s.linger()
 	s.expectListed("/v1/locks?limit=1&from="+s.id, 1)
 	s.step(write(token))

@@ -140,9 +140,6 @@ func keyOverHTTP(x client.TxChange, when uint64) httpRequest {
 }
 
 func putKey(r *run, c *cell, _ *rand.Rand) *request {
-	if c.kind != keyCell {
-		return nil
-	}
 	return put(r, c, "put", client.AnyVersion, 0)
 }
 
@@ -178,9 +175,6 @@ func putKeyUnlessTagged(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func removeKey(r *run, c *cell, _ *rand.Rand) *request {
-	if c.words != nil || c.permanent {
-		return nil
-	}
 	q := r.keyRequest("remove", c, history.Op{Do: history.Write}, client.TxChange{Kind: client.TxRemove}, client.AnyVersion)
 	if c.dropped { // a table that is being dropped refuses changes while its keys can still be read
 		q.refusals[message.Missing] = nothing
@@ -191,9 +185,6 @@ func removeKey(r *run, c *cell, _ *rand.Rand) *request {
 // removePrefix removes the keys that begin with a cell's name. That is not atomic: a value that is put during the request may be
 // removed too.
 func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
-	if c.permanent {
-		return nil
-	}
 	return &request{name: "remove by prefix", cells: []*cell{c}, op: history.Op{Do: history.Write}, extraEffects: maxOpen - 1,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			n, err := h.TableRemovePrefix(ctx, r.object, c.name)
@@ -221,9 +212,12 @@ func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 
 // list joins the JSON that f makes of each item.
 func list[T any](items []T, f func(T) string) string {
-	texts := make([]string, len(items))
-	for i, item := range items {
-		texts[i] = f(item)
+	return "[" + strings.Join(mapped(items, f), ",") + "]"
+}
+
+func mapped[T, U any](items []T, f func(T) U) (all []U) {
+	for _, item := range items {
+		all = append(all, f(item))
 	}
-	return "[" + strings.Join(texts, ",") + "]"
+	return all
 }

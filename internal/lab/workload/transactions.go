@@ -3,6 +3,7 @@ package workload
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -104,18 +105,12 @@ func writeAll(r *run, c *cell, dice *rand.Rand) *request {
 }
 
 func swapGroup(r *run, c *cell, _ *rand.Rand) *request {
-	if c.words == nil {
-		return nil
-	}
 	cells, old, v := []*cell{c}, c.seen.value, r.value()
 	return r.transaction("swap in a transaction", cells, history.Op{Do: history.Swap, Old: old, Arg: v, Blind: true},
 		client.Transaction{If: holds(c, old), Do: r.writes(cells, v)})
 }
 
 func addToGroup(r *run, c *cell, _ *rand.Rand) *request {
-	if c.words == nil {
-		return nil
-	}
 	var t client.Transaction
 	for _, a := range c.words {
 		t.Do = append(t.Do, client.TxChange{Kind: client.TxAdd, Address: a, Delta: 1})
@@ -128,18 +123,26 @@ func readGroup(r *run, c *cell, _ *rand.Rand) *request {
 	guess := c.seen.value
 	q := r.transaction("read in a transaction", []*cell{c}, history.Op{Do: history.Read}, client.Transaction{If: holds(c, guess)})
 	q.viaHTTP.parse = func(*response) reply { return one(guess) }
-	q.viaGo = func(ctx context.Context, h *client.Heap) (a reply, err error) {
-		err = h.Atomically(ctx, func(tx *client.Tx) (err error) { a, err = loadWords(tx, c); return err })
-		return a, err
-	}
+	q.viaGo = optimistic(c, 0, func(tx *client.Tx, _ *client.Heap) (reply, error) { return loadWords(tx, c) }).viaGo
 	return q
 }
+
+// errTorn is how a function may react to inconsistent reads. Atomically must run it again all the same.
+var errTorn = errors.New("the reads are inconsistent")
 
 // optimistic makes a request that reads a cell and adds to it in Atomically.
 func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply, error)) *request {
 	q := &request{name: "read and write atomically", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: delta}, slow: true, once: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (a reply, err error) {
-			err = h.Atomically(ctx, func(tx *client.Tx) (err error) { a, err = add(tx, h); return err })
+			err = h.Atomically(ctx, func(tx *client.Tx) (err error) {
+				if a, err = add(tx, h); err == nil && a.torn != "" && rand.IntN(2) == 0 {
+					return errTorn
+				}
+				return err
+			})
+			if errors.Is(err, errTorn) {
+				return a, nil
+			}
 			return a, err
 		}}
 	if delta == 0 {
@@ -153,11 +156,8 @@ func addAtomically(r *run, c *cell, _ *rand.Rand) *request {
 	return optimistic(c, 1, func(tx *client.Tx, h *client.Heap) (reply, error) {
 		a, err := loadWords(tx, c)
 		if c.kind == keyCell {
-			x, err := h.TableGet(tx, r.object, c.name)
-			if err == nil {
-				a = parsed(x.Value)
-			}
-			if err == nil || message.CodeOf(err) == message.Missing {
+			if a, err = getKey(r, c, nil).viaGo(tx, h); err == nil || message.CodeOf(err) == message.Missing {
+				a = one(a.values[0]) // without the version, which is not that of the sum
 				_, err = h.TablePut(tx, r.object, c.name, decimal(a.values[0]+1), client.AnyVersion)
 			}
 			return a, err

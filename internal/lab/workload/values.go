@@ -101,8 +101,7 @@ func loadValue(r *run, c *cell, _ *rand.Rand) *request {
 	}
 	return &request{name: "load", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v}, slow: c.file != nil, upload: c.file != nil,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.TableLoad(ctx, r.object, c.name, bytes.NewReader(data), client.AnyVersion)
-			return reply{}, err
+			return acknowledged(h.TableLoad(ctx, r.object, c.name, bytes.NewReader(data), client.AnyVersion))
 		},
 		viaHTTP: route.with("%s", data)}
 }
