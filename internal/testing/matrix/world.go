@@ -81,7 +81,7 @@ func drawWorld(dice *rand.Rand) world {
 		}
 	}
 	need("registers", true) // no other workload uses their protocol
-	need("leases", s.WriteBack)
+	need(oneOf(dice, "leases", "leased model"), s.WriteBack)
 	return w
 }
 

@@ -242,7 +242,13 @@ func (c *Cluster) Join(key uint64) *node.Node {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	l := c.Listen()
-	id := Must[message.NodeID](c.T)(c.Heap().Admit(ctx, message.Node{Key: key, Address: l.Addr().String()}))
+	var id message.NodeID
+	var err error
+	poll(func() bool { // a real node also asks again
+		id, err = c.Heap().Admit(ctx, message.Node{Key: key, Address: l.Addr().String()})
+		return message.CodeOf(err) != message.Unavailable
+	})
+	c.check(err)
 	n := c.StartOn(id, l)
 	c.Ready(n)
 	return n
