@@ -98,7 +98,7 @@
 // number let the proposer recognize its own batch. Node is the proposer, and term is the term in which it was the leader. Elapsed
 // is the time since the same leader's previous batch. It drives the company's clock, which advances only through the log. A batch
 // has one message, or up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages). Clients never see batches.
-// The epoch of a logged message is 0, except that a CHANGE, PREPARE or BATCH has the proposer's Directory.VersionFloor there.
+// The epoch of a logged message is 0, except that a CHANGE, PREPARE, BATCH or PAGEOUT has the proposer's Directory.VersionFloor there.
 //
 // Time is the proposer's wall clock in Unix milliseconds, by which keys expire (section 17). A leader uses version 3 only if a
 // message has a TTL or a key may be overdue.

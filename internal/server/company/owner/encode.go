@@ -45,7 +45,7 @@ func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte
 		if m.Op == message.LEASE { // the lease is granted by this leader, in its current term
 			m.Term = b.Term
 		}
-		if m.Op == message.CHANGE || m.Op == message.PREPARE || m.Op == message.BATCH {
+		if m.Op == message.CHANGE || m.Op == message.PREPARE || m.Op == message.BATCH || m.Op == message.PAGEOUT {
 			m.Epoch = versionFloor // a node that admits a table's keys (FENCE2) knows of all drops before its creation
 		}
 		if m.Attempt.Age != 0 {
