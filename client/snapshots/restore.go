@@ -32,6 +32,7 @@ const (
 	foundersTimeout    = 10 * time.Second // how long to wait for owners that make no progress in fetching the snapshot
 	foundersPoll       = 200 * time.Millisecond
 	servingPoll        = 20 * time.Millisecond
+	startFailureGrace  = 20 * time.Second // how long founders may fail to start; they retry every second or two
 )
 
 // Restore rolls the whole heap back to a snapshot. It first takes a snapshot of the current state, so that it can be undone.
@@ -268,6 +269,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 	step, cancel := wait.Step(ctx)
 	defer func() { cancel() }()
 	begin := time.Now()
+	cause, lastHealthy := "", begin // why a company fails to start, and when none did
 	for d := before; ; {
 		decided, err := sc.backend.Decided(ctx)
 		if err == nil {
@@ -275,15 +277,21 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		}
 		statuses := sc.nodeStatuses(ctx, d)
 		pending, blocked := notServing(before, d, statuses)
-		switch failed, why := failedToStart(d, statuses); {
+		if ctx.Err() == nil { // otherwise the statuses are incomplete
+			_, cause = failedToStart(d, statuses)
+		}
+		if cause == "" {
+			lastHealthy = time.Now()
+		}
+		switch {
+		case cause != "" && (ctx.Err() != nil || time.Since(lastHealthy) >= startFailureGrace):
+			return message.Errorf(message.Unavailable, "the snapshot was restored, but %s", cause)
 		case err != nil && (ctx.Err() != nil || !majorityAnswered(&d.Companies[0], statuses)):
 			return rpc.Interrupted(err, "the snapshot was restored, but the nodes may still be loading it")
 		case err != nil:
 			wait.Report(ctx, "loading the data; waiting for the directory to elect a leader")
 			wait.Sleep(ctx, foundersPoll)
 			continue
-		case len(failed) > 0:
-			return message.Errorf(message.Unavailable, "the snapshot was restored, but %s", why)
 		case len(pending) == 0:
 			return nil
 		}
@@ -293,7 +301,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 			cancel()
 			step, cancel = wait.Step(ctx)
 		}
-		if step.Err() != nil {
+		if step.Err() != nil && cause == "" { // a later round reports the cause
 			return message.Errorf(message.Timeout, "the snapshot was restored, but companies %s are not serving requests yet; run `companies` to check on them", strings.Join(pending, ", "))
 		}
 	}

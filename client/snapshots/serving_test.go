@@ -17,11 +17,12 @@ type loadingCluster struct {
 	answering message.NodeID
 	ready     time.Time
 	elected   time.Time // until then, the directory has no leader
+	failing   bool      // until ready, the founders fail to start
 }
 
 func threeOwners() *message.Directory {
 	owners := []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}}
-	return &message.Directory{Nodes: []message.Node{{ID: 0}, {ID: 1}, {ID: 2}}, Companies: []message.Company{{Owners: owners}, {ID: 1, Owners: owners}}}
+	return &message.Directory{Nodes: []message.Node{{ID: 0}, {ID: 1}, {ID: 2}}, Companies: []message.Company{{Owners: owners}, {ID: 1, Owners: owners, Image: "seed", Founders: make([]message.Founder, 3)}}}
 }
 
 func (c loadingCluster) Decided(context.Context) (*message.Directory, error) {
@@ -38,6 +39,8 @@ func (c loadingCluster) Call(_ context.Context, n message.NodeID, _ *message.Mes
 	s := message.NodeStatus{TimeMS: time.Now().UnixMilli()}
 	if c.answering > 1 && time.Now().After(c.ready) {
 		s.Replicas = []message.ReplicaStatus{{Company: 1, Replica: uint64(n) + 1, Leader: new(message.NodeID)}}
+	} else if c.failing {
+		s.Unstarted = []message.ReplicaStatus{{Company: 1, Replica: uint64(n) + 1, State: "no seed"}}
 	}
 	return &message.Message{Status: message.Done, Data: message.JSON(s)}, nil
 }
@@ -63,6 +66,26 @@ func TestRestoreOutlastsAnElectionOfTheDirectory(t *testing.T) {
 			err := New(c).awaitServing(wait.WithStepTimeout(t.Context(), time.Second), threeOwners())
 			if message.CodeOf(err) != want || err != nil && !strings.Contains(err.Error(), "the snapshot was restored") {
 				t.Errorf("with %d nodes: %v", answering, err)
+			}
+		})
+	}
+}
+
+func TestRestoreReportsOnlyLastingFailures(t *testing.T) {
+	for _, x := range []struct {
+		failure, timeout time.Duration
+		want             message.Code
+	}{
+		{5 * time.Second, time.Hour, message.Done},
+		{5 * time.Second, time.Second, message.Unavailable},
+		{time.Minute, time.Hour, message.Unavailable},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), x.timeout)
+			defer cancel()
+			err := New(loadingCluster{answering: 3, ready: time.Now().Add(x.failure), failing: true}).awaitServing(ctx, threeOwners())
+			if message.CodeOf(err) != x.want || err != nil && !strings.Contains(err.Error(), "no seed") {
+				t.Errorf("%+v: %v", x, err)
 			}
 		})
 	}

@@ -116,7 +116,7 @@ func (h *Host) loadSeed(seat Assignment, state Machine) error {
 	path, advice := h.seedPath(seat.Company, seat.Replica), "restore the file from a backup, because no other node has it"
 	from := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
 	if seat.Seed != nil {
-		path, from, advice = "a snapshot", seat.Seed, "if the other owners fail too, restore another snapshot, such as the undo snapshot in `snap ls`"
+		path, from, advice = "a snapshot", seat.Seed, "if the other owners fail too, stop the applications and restore another snapshot, such as the undo snapshot in `snap ls`"
 	}
 	return h.disk.run(func() error {
 		defer h.meter.Hold()()
