@@ -239,15 +239,14 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	if err == nil {
 		err = answer.Err()
 	}
+	var receiptErr error
 	if err != nil {
 		again = again || message.CodeOf(err) == message.Aborted // the heap was restored in the meantime
 		if answer = h.abort(ctx, txn, home, blocks[1:]); answer == nil {
 			return a, again, err
 		}
 		// The transaction did commit; only the reply was lost.
-		if err := h.resolveInDoubt(ctx, home, m); err != nil {
-			return a, false, err
-		}
+		receiptErr = h.resolveInDoubt(ctx, home, m)
 	}
 	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: o.Acks}
 	h.updateSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
@@ -263,7 +262,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	}
 	a.Blocks = h.withNodes(a.Blocks)
 	a, err = names.Finish(ctx, h.NameClient, a, o.Name, answer)
-	return a, false, err
+	return a, false, cmp.Or(err, receiptErr)
 }
 
 const abortTimeout = 2 * time.Second

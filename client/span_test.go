@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -25,6 +26,7 @@ type companies struct {
 	after bool // the message at which the client dies is still applied
 
 	loses message.Op // its replies are lost until an OUTCOME arrives
+	mutes message.Op // its replies are always lost
 }
 
 func newCompanies(dies int, after bool) *companies {
@@ -51,7 +53,7 @@ func (c *companies) Ask(_ message.NodeID, m *message.Message, s transport.Sink, 
 	if m.Op == message.OUTCOME {
 		c.loses = 0
 	}
-	if !dead && m.Op != c.loses {
+	if !dead && m.Op != c.loses && m.Op != c.mutes {
 		go s.Done(tag, a, nil)
 	}
 	return 0
@@ -248,6 +250,46 @@ func TestReceiptAfterLostCommitReply(t *testing.T) {
 		}
 		if err != nil || len(got.Leaves()) != 2 || leaves != 2 {
 			t.Errorf("transaction: %v of %d leaves, %v", got.Leaves(), leaves, err)
+		}
+	})
+}
+
+func TestCommitFinishesWithoutItsReceipt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompanies(0, false)
+		h := c.heap(t)
+		asked, _ := WithReceipts(t.Context())
+		ctx, cancel := context.WithTimeout(asked, time.Second)
+		defer cancel()
+		c.mutes = message.COMMIT
+		a, err := h.Malloc(ctx, spanSize)
+		if message.CodeOf(err) != message.Timeout || a.Size != spanSize {
+			t.Fatalf("allocation: %+v, %v", a, err)
+		}
+		c.settle(t.Context(), t, h)
+		ctx, cancel = context.WithTimeout(asked, time.Second)
+		defer cancel()
+		c.mutes = message.CHANGE
+		err = h.Atomically(ctx, func(tx *Tx) error { return tx.WriteAt(make([]byte, spanSize), a.Address) })
+		time.Sleep(time.Second)
+		synctest.Wait()
+		for id, x := range c.all {
+			if message.CodeOf(err) != message.Timeout || len(x.Pending()) > 0 {
+				t.Errorf("transaction: %v; pending in company %s: %v", err, id, x.Pending())
+			}
+		}
+	})
+}
+
+func TestUnvalidatedErrorIsNotReturned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own := errors.New("insufficient funds")
+		err := newCompanies(0, false).heap(t).Atomically(t.Context(), func(tx *Tx) error {
+			tx.add(message.Item{Kind: message.CheckBytes, Size: 1, Data: []byte{0}}, 0) // no company can validate this address
+			return own
+		})
+		if err == nil || errors.Is(err, own) {
+			t.Errorf("got %v, want the error of the validation", err)
 		}
 	})
 }

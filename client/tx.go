@@ -52,7 +52,7 @@ const (
 
 // Atomically runs f, which reads and changes the heap through tx. It applies all of f's changes atomically, and only if everything
 // that f has read is still unchanged. f may run several times, so it should have no other side effects. If f returns an error,
-// Atomically changes nothing and returns that error.
+// Atomically changes nothing and returns that error, unless it cannot validate what f has read: then it returns the reason.
 //
 // A transaction can have 16,384 checks and changes, and 4 MiB (message.MaxTxItems and MaxTxBytes). Conflict means that others kept
 // changing what f had read until ctx ended. The text of Timeout and Unavailable says whether the transaction may have committed.
@@ -77,7 +77,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			tx.h.refresh(ctx)
 		}
 		if err == nil || code != message.Conflict && code != message.Aborted {
-			if failed != nil && (err == nil || ctx.Err() == nil) {
+			if failed != nil && err == nil {
 				return failed
 			}
 			return err
@@ -345,19 +345,17 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		if h.abort(ctx, m.Txn, home, m.Blocks) == nil {
 			return err
 		}
-		if err := h.resolveInDoubt(ctx, home, m); err != nil { // the transaction did commit; only the reply was lost
-			return err
-		}
+		err = h.resolveInDoubt(ctx, home, m) // only the reply was lost, so the second phase runs even without a receipt
 	}
 	// The transaction has committed. Until a participant learns that, its readers ask the home.
 	if everyOwner.Load() || h.steps != nil && h.steps.awaitParts || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
-		if err := h.Conclude(ctx, home, m.Txn, others); errors.As(err, new(laggingError)) {
-			return err
+		if lagging := h.Conclude(ctx, home, m.Txn, others); errors.As(lagging, new(laggingError)) {
+			return lagging
 		}
-		return nil
+		return err
 	}
 	h.concludeAsync(home, m.Txn, others)
-	return nil
+	return err
 }
 
 // changesAllocations reports whether a part of a transaction allocates or frees. Lookups do not ask the home about prepared
