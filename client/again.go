@@ -92,7 +92,7 @@ func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown
 }
 
 // resolveInDoubt finishes a transaction's deciding message m, which OUTCOME has shown to be applied. Only the stored reply to m
-// names its receipt (RECEIPT1), so m is repeated if ctx asks for one. Like abort, that outlasts ctx.
+// names its receipt (RECEIPT1), so m is repeated if ctx asks for one. The request continues after ctx ends.
 func (h *Heap) resolveInDoubt(ctx context.Context, home message.CompanyID, m *message.Message) error {
 	if proofs.Request(ctx, m) != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)

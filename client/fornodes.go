@@ -126,8 +126,8 @@ func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica
 // Forward sends m to the leader of a company on behalf of a lease holder. m keeps its sequence number if it has one, so that a
 // client's request is applied once whichever route it takes. Forward does not go through other holders, and it returns a Leased
 // reply instead of waiting for the conflicting lease.
-// The flag WriteBack marks a WRITE of dirty bytes. Nothing else can change them meanwhile, so it may be applied twice, and it starts
-// again after TooOld. It keeps its sequence number, so that a delayed copy cannot overwrite a later write.
+// The flag WriteBack marks a WRITE of dirty bytes. Nothing else can change them meanwhile, so it may be applied twice.
+// Forward resends it once after TooOld. It keeps its sequence number, so that a delayed copy cannot overwrite a later write.
 func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() && m.Seq == 0 {
 		f.h.assignSeq(m)

@@ -55,7 +55,7 @@ func (n *Node) CheckFormat(m *message.Message, reply service.Reply) bool {
 func (n *Node) RegisterNodes(id message.RegisterID) []message.NodeID { return n.registerNodes(id) }
 func (n *Node) UnderReplicated() []web.UnderReplicated               { return n.underReplicated() }
 
-// Replica assignments. AssignMu guards Identity, FindRecord, MarkDropped, ForgetFailedStarts and CheckSeed.
+// Replica assignments. AssignMu guards Identity, FindRecord, MarkDropped, ForgetFailedStarts and StartAssigned.
 
 func (n *Node) AssignMu() sync.Locker { return &n.assignMu }
 func (n *Node) Identity() *identity   { return n.identity }
@@ -66,6 +66,8 @@ func (n *Node) MarkDropped(id message.CompanyID, replica uint64) { n.identity.ma
 func (n *Node) ForgetFailedStarts()                              { clear(n.failedStarts) }
 func (n *Node) ReconcileAssignments()                            { n.reconcileAssignments() }
 func (n *Node) CheckingMembership() bool                         { return n.checkingMembership.Load() }
+
+func (n *Node) StartAssigned(c *message.Company, o message.Owner) error { return n.startAssigned(c, o) }
 
 // Leadership.
 

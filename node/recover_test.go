@@ -138,8 +138,11 @@ func TestFounderNeedsSeed(t *testing.T) {
 		if n.Owners().HasSeed(1, 9) {
 			t.Error("another replica of the company was accepted as a seed")
 		}
-		if n.Owners().HasSeed(message.MaxCompany, 9) {
-			t.Error("a missing seed was accepted")
+		o := message.Owner{Node: n.Config().ID, Replica: 9}
+		c := &message.Company{ID: message.MaxCompany, Generation: 1, Owners: []message.Owner{o},
+			Founders: []message.Founder{{Node: o.Node, Incarnation: n.Config().Incarnation, Replica: o.Replica, From: 1}}}
+		if err := n.StartAssigned(c, o); message.CodeOf(err) != message.Corrupt || n.FindRecord(c.ID, o.Replica) != nil {
+			t.Errorf("a missing seed was accepted: %v", err)
 		}
 		if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
 			t.Fatal(err)

@@ -58,7 +58,7 @@ func (l *Listing) Outage() Outage {
 	return l.surveyor.outage
 }
 
-// Down reports whether a survey has found that a company cannot serve, or the last read from it has.
+// Down reports whether a survey has found that a company cannot serve, or its last read failed as unavailable.
 func (l *Listing) Down(c message.CompanyID) (down bool) {
 	l.update(func(*Gaps) { down = l.failed[c] })
 	return down || l.Outage().Companies[c] != nil
