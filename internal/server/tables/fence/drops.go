@@ -86,8 +86,11 @@ func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 }
 
 // newestVersion returns the highest version that the companies of a table have issued, or 0 if it no longer exists.
-func (g *Guard) newestVersion(ctx context.Context, table *message.Table) (uint64, error) {
-	d, err := g.freshDirectory(ctx)
+func (g *Guard) newestVersion(ctx context.Context, table *message.Table) (_ uint64, err error) {
+	d := g.host.Directory()
+	if t := d.Table(table.Name); t == nil || t.ID != table.ID || !t.SamePlacement(table) { // the directory refuses an outdated placement
+		d, err = g.freshDirectory(ctx)
+	}
 	if err != nil || d.Table(table.Name) == nil || d.Table(table.Name).ID != table.ID {
 		return 0, err
 	}
