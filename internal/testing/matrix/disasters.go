@@ -147,7 +147,7 @@ func salvageStale(r *run) {
 
 // salvage returns a snapshot file of what survives on some nodes.
 func (r *run) salvage(survivors []message.NodeID) []byte {
-	file, report, err := r.Salvage(survivors...)
+	file, report, err := r.SalvageCopies(survivors...)
 	if err != nil {
 		r.fail(history.Defect, "salvage nodes %v: %v", survivors, err)
 		runtime.Goexit()

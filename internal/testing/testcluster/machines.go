@@ -134,21 +134,27 @@ func (c *Cluster) Impostor() *Cluster {
 	return other
 }
 
-// Salvage makes a snapshot file from the data directories of stopped nodes, or from copies of those of running ones. It first
-// gives them the settings that a launcher stores there.
+// Salvage makes a snapshot file from the data directories of stopped nodes. It first gives them the settings that a launcher
+// stores there.
 func (c *Cluster) Salvage(ids ...message.NodeID) (file []byte, report *salvage.Report, err error) {
-	c.T.Helper()
+	return c.salvage("", ids)
+}
+
+// SalvageCopies is Salvage for copies of the directories, whose nodes may be running.
+func (c *Cluster) SalvageCopies(ids ...message.NodeID) (file []byte, report *salvage.Report, err error) {
+	synctest.Wait()
+	for _, id := range ids {
+		c.check(copyDir(c.Dir(id)+".copy", c.Dir(id)))
+		defer os.RemoveAll(c.Dir(id) + ".copy")
+	}
+	return c.salvage(".copy", ids)
+}
+
+func (c *Cluster) salvage(suffix string, ids []message.NodeID) (file []byte, report *salvage.Report, err error) {
 	var dirs []string
 	for _, id := range ids {
-		dir := c.Dir(id)
-		if c.Nodes[id] != nil {
-			dir += ".copy"
-			synctest.Wait()
-			c.check(copyDir(dir, c.Dir(id)))
-			defer os.RemoveAll(dir)
-		}
-		dirs = append(dirs, dir)
-		c.check(os.WriteFile(filepath.Join(dir, "cluster.json"), message.JSON(founding.Record{Settings: c.Settings}), 0o600))
+		dirs = append(dirs, c.Dir(id)+suffix)
+		c.check(os.WriteFile(filepath.Join(c.Dir(id)+suffix, "cluster.json"), message.JSON(founding.Record{Settings: c.Settings}), 0o600))
 	}
 	var out bytes.Buffer
 	report, err = salvage.Write(&out, dirs, time.Now())

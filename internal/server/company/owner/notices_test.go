@@ -85,7 +85,7 @@ func TestOnlyQuickHeapChangesFormAStreak(t *testing.T) {
 // days.
 func TestSnapshotStatusIsDeliveredWithBackoff(t *testing.T) {
 	h := emptyHost(Config{})
-	r := newReplica(h, Assignment{Company: 1, Replica: 1}, nil)
+	r := newReplica(h, Assignment{Company: 1, Replica: 1}, &machine{})
 	h.replicas[1].Store(r)
 	p, info := h.pacer, raftio.SnapshotInfo{ShardID: r.shard(), ReplicaID: 2}
 	election := time.Duration(p.times.Election) * p.times.Tick

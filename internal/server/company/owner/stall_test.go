@@ -25,7 +25,7 @@ func TestEntriesAreNotForwarded(t *testing.T) {
 func TestBatchIsRefusedAfterStall(t *testing.T) {
 	now := time.Duration(0)
 	h := emptyHost(Config{Stalls: stall.New(func() time.Duration { return now })})
-	r := newReplica(h, Assignment{Company: 1}, nil)
+	r := newReplica(h, Assignment{Company: 1}, &machine{})
 	var answers []message.Code
 	ask := func() request {
 		return request{m: message.New(message.WRITE), reply: func(a *message.Message) { answers = append(answers, a.Status) }, stallMark: h.cfg.Stalls.Now()}
