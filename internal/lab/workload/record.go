@@ -28,8 +28,8 @@ func (r *run) record(q *request, op history.Op, a reply, err error) {
 	}
 	for i, c := range q.cells {
 		losses := r.overlapping(c, op, history.Discard)
-		if err == nil && slices.ContainsFunc(losses, func(w *window) bool { return w.call < op.Call && op.Return < w.end }) {
-			continue // whatever it did or saw may be lost
+		if err == nil && q.ttl == 0 && slices.ContainsFunc(losses, func(w *window) bool { return w.call < op.Call && op.Return < w.end }) {
+			continue // whatever it did or saw may be lost, but the history must show that a deadline is possible
 		}
 		if q.changes() {
 			r.recordOtherEffects(c, op, q.extraEffects+len(losses))
