@@ -197,6 +197,7 @@ func (r *run) moveToNewCluster(format int, files ...[]byte) {
 	}
 	r.command("restore it", func(ctx context.Context, c *client.Conn) error { _, err := c.Restore(ctx, id); return err })
 	r.publish()
+	r.calm()
 	r.await("move the clients", r.load.Moved)
 }
 

@@ -17,12 +17,7 @@ const election = time.Second
 func (r *run) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(min(time.Until(end), r.between(200*time.Millisecond, 800*time.Millisecond))) {
 		ids := r.running()
-		for _, v := range r.faults {
-			v.DropReplies = 0
-			for other, l := range v.Links {
-				v.Links[other] = faults.Link{Cut: l.Cut}
-			}
-		}
+		r.calm()
 		switch kind := r.dice.IntN(4); {
 		case len(ids) < 2:
 		case kind == 0:
@@ -41,6 +36,17 @@ func (r *run) pass(d time.Duration) {
 		r.collectLooks()
 		r.lookAt(shuffled(r.dice, append(views(), (*look).status, (*look).status))[0])
 	}
+}
+
+// calm ends lost replies and slow links. Under those, work of many steps can outlast the patience.
+func (r *run) calm() {
+	for _, v := range r.faults {
+		v.DropReplies = 0
+		for other, l := range v.Links {
+			v.Links[other] = faults.Link{Cut: l.Cut}
+		}
+	}
+	r.inject()
 }
 
 // view returns the faults of a node, for changing them before inject.

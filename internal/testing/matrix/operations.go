@@ -181,5 +181,6 @@ func upgrade(r *run) {
 	rollingRestart(r)
 	defer r.withoutSnapshots()()
 	r.command("upgrade", func(ctx context.Context, c *client.Conn) error { _, err := c.Control.Upgrade(ctx); return err })
+	r.calm()
 	r.await("start the other workloads", r.load.Upgraded)
 }

@@ -240,6 +240,7 @@ func (r *run) await(what string, step func(context.Context) error) {
 		}
 		if time.Since(began) > time.Second { // quick failures are routine
 			r.note("%s: an attempt failed: %v", what, err)
+			r.calm()
 		}
 		if time.Now().After(limit) {
 			r.fail(history.Stuck, "%s: no success within %v: %v", what, patience, err)
