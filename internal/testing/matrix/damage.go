@@ -32,7 +32,7 @@ func damageSnapshots(r *run) {
 	}
 }
 
-// lie has a replica of signed registers lie in every way. No other may be accused.
+// lie injects each Byzantine fault into one replica of signed registers, and checks that no other replica is accused.
 func lie(r *run) {
 	id := r.running()[0]
 	for _, how := range shuffled(r.dice, []faults.Lie{faults.Old, faults.Other, faults.Split, faults.Silent}) {

@@ -169,7 +169,7 @@ func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 	return t.count != 0 && t != tally{1, a.ID} // EVICTED4
 }
 
-// OfClient stands in for the Attempt of a request that had none, because its sender did not know of format 7 (EVICTED6).
+// OfClient returns a substitute Attempt for a request whose sender predates format 7 and sent none (EVICTED6).
 func OfClient(id message.ClientID) message.Attempt {
 	return message.Attempt{Key: KeyOf(id), ID: several | uint32(CallerOf(""))}
 }
