@@ -124,6 +124,9 @@ func idle(r *run) {
 
 // lead transfers the leadership of each company. With stalled, the successor stands still for the first part of the transfer.
 func (r *run) lead(stalled bool) {
+	if stalled && r.Settings.WriteBack { // a stalled holder cannot flush its cache before its lease ends
+		defer r.load.MayLoseLeader()()
+	}
 	d := r.directory()
 	for _, c := range shuffled(r.dice, d.Companies) {
 		to := r.owners(&c)[0]
