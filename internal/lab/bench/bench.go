@@ -110,7 +110,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	defer func() { freeAll(ctx, cfg, shared) }()
 	if cfg.Mix["write"]+cfg.Mix["read"] > 0 {
 		var err error
-		if shared, err = allocateShared(ctx, cfg); err != nil {
+		if shared, err = Fill(ctx, cfg.Heaps, cfg.Clients, cfg.Blocks, cfg.Size); err != nil {
 			return Report{}, fmt.Errorf("allocate the benchmark's blocks: %w", err)
 		}
 	}
@@ -131,30 +131,18 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	begin := time.Now()
 	run(ctx, workers, cfg.Length, true)
 	length := time.Since(begin)
-	var wg sync.WaitGroup
 	for _, w := range workers {
-		wg.Go(func() {
-			for _, a := range w.own {
-				_ = w.heap.Free(context.WithoutCancel(ctx), a)
-			}
-		})
+		shared = append(shared, w.own...) // to be freed
 	}
-	wg.Wait()
 	return report(cfg, workers, length), ctx.Err()
 }
 
-// allocateShared allocates the shared blocks, cfg.Clients at a time. On error it still returns the blocks that it allocated.
-func allocateShared(ctx context.Context, cfg Config) ([]message.Addr, error) {
-	return Collect(cfg.Clients, cfg.Blocks, func(i int) (message.Addr, error) {
-		a, err := cfg.Heaps[i%len(cfg.Heaps)].Malloc(ctx, cfg.Size)
+// Fill allocates count blocks, clients at a time. On error it still returns the blocks that it allocated.
+func Fill(ctx context.Context, heaps []Heap, clients, count int, size uint64) ([]message.Addr, error) {
+	return Collect(clients, count, func(i int) (message.Addr, error) {
+		a, err := heaps[i%len(heaps)].Malloc(ctx, size)
 		return a.Address, err
 	})
-}
-
-// Fill allocates count blocks, clients at a time, and leaves them allocated.
-func Fill(ctx context.Context, heaps []Heap, clients, count int, size uint64) error {
-	_, err := allocateShared(ctx, Config{Clients: clients, Blocks: count, Size: size, Heaps: heaps})
-	return err
 }
 
 func freeAll(ctx context.Context, cfg Config, all []message.Addr) {

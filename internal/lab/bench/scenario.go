@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/message"
 )
 
@@ -18,8 +19,24 @@ type Killer interface {
 	Resume(ctx context.Context, id message.NodeID) error
 }
 
+// Leader finds the leader of an address's company, waiting until there is one.
+func Leader(ctx context.Context, h *client.Heap, a message.Addr) (message.NodeID, error) {
+	company, _ := a.Company()
+	for ctx.Err() == nil {
+		all, err := h.Companies(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if l := all[company].Leader; l != nil {
+			return *l, nil
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	return 0, ctx.Err()
+}
+
 // Failover repeatedly kills the leader of an allocation's company, and measures the time from each kill to the next acknowledged write.
-func Failover(ctx context.Context, h Heap, leader func(ctx context.Context, a message.Addr) (message.NodeID, error), k Killer, rounds int) (Row, error) {
+func Failover(ctx context.Context, h *client.Heap, k Killer, rounds int) (Row, error) {
 	a, err := h.Malloc(ctx, 16)
 	if err != nil {
 		return Row{}, err
@@ -31,7 +48,7 @@ func Failover(ctx context.Context, h Heap, leader func(ctx context.Context, a me
 		if _, err := h.WriteAt(ctx, []byte("before the kill!"), a.Address); err != nil {
 			return Row{}, err
 		}
-		node, err := leader(ctx, a.Address)
+		node, err := Leader(ctx, h, a.Address)
 		if err != nil {
 			return Row{}, err
 		}
@@ -62,25 +79,21 @@ func Allocations(ctx context.Context, h Heap, total, few, clients int, size uint
 		return early, late, message.Errorf(message.InvalidArgument, "invalid --total %d: expected at least %d", total, few)
 	}
 	var done atomic.Int64
-	fill := func(from, to int) error {
-		return ForEach(clients, to-from, func(int) error {
+	sampleWith := func(live int) (Row, error) {
+		if err := ForEach(clients, live-int(done.Load()), func(int) error {
 			_, err := h.Malloc(ctx, size)
 			if err == nil {
 				progress(int(done.Add(1)))
 			}
 			return err
-		})
+		}); err != nil {
+			return Row{}, err
+		}
+		return sample(ctx, h, fmt.Sprintf("malloc with %d live", live), size)
 	}
-	if err := fill(0, few); err != nil {
-		return early, late, err
+	if early, err = sampleWith(few); err == nil {
+		late, err = sampleWith(total)
 	}
-	if early, err = sample(ctx, h, fmt.Sprintf("malloc with %d live", few), size); err != nil {
-		return early, late, err
-	}
-	if err := fill(few, total); err != nil {
-		return early, late, err
-	}
-	late, err = sample(ctx, h, fmt.Sprintf("malloc with %d live", total), size)
 	return early, late, err
 }
 

@@ -35,10 +35,8 @@ func mappedRows(bulk uint64) []Row {
 	ours := func(work string, size uint64) Task { return newTask(Mapped, work, size, 1, 1) }
 	plain := func(work string, size uint64) Task { return newTask(Plain, work, size, 1, 1) }
 	row := func(name, work, against string, u Unit, aim float64, ours, theirs Task) Row {
-		r := Row{Name: name, Work: work, Against: against, Group: "mapped", Heap: peer.HeapOne, Unit: u, Aim: aim, UpperBound: u != PerSecond, Ours: ours, Theirs: theirs}
-		if theirs.Work == "read" {
-			r.Server = theirs.Peer
-		}
+		r := newRow(name, work, against, u, aim, ours, theirs)
+		r.Group, r.Heap = "mapped", peer.HeapOne
 		if ours.Size == bulk {
 			r.Rounds = fewRounds
 		}

@@ -2,6 +2,7 @@ package compare
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"net/url"
@@ -144,9 +145,8 @@ func tableRow(b *bufio.Writer, cells ...string) {
 func (r *Report) environment(b *bufio.Writer) {
 	r.Machine.Environment(b, r.Version)
 	var peers []string
-	for i := range r.Outcomes {
-		o := &r.Outcomes[i]
-		if p := productOf(o.Server) + " " + o.Version; o.Version != "" && o.Group != "dmalloc" && !slices.Contains(peers, p) {
+	for _, o := range r.Outcomes {
+		if p := cmp.Or(productOf[o.Server], o.Server) + " " + o.Version; o.Version != "" && o.Group != "dmalloc" && !slices.Contains(peers, p) {
 			peers = append(peers, p)
 		}
 	}
@@ -157,18 +157,8 @@ func (r *Report) environment(b *bufio.Writer) {
 	tableRow(b, "measurements", Schedule(r.Rounds, r.Length, r.Warmup))
 }
 
-// productOf returns the name of the product that a server of package peer runs.
-func productOf(server string) string {
-	switch server {
-	case peer.Raw, peer.RawGroups:
-		return "Dragonboat"
-	case peer.Redis, peer.RedisVolatile:
-		return "Redis"
-	case peer.PouchDB:
-		return "PouchDB"
-	}
-	return server
-}
+// productOf has the products that servers of package peer run, where the names differ.
+var productOf = map[string]string{peer.Raw: "Dragonboat", peer.RawGroups: "Dragonboat", peer.Redis: "Redis", peer.RedisVolatile: "Redis", peer.PouchDB: "PouchDB"}
 
 // Schedule describes how often and how long each measurement runs.
 func Schedule(rounds int, length, warmup time.Duration) string {

@@ -3,7 +3,6 @@ package compare
 import (
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // Ratio summarizes the per-round ratios of dmalloc's result to the baseline's.
@@ -39,24 +38,29 @@ func medianOf(samples []Sample) float64 {
 	return Median(all)
 }
 
-// Verdict states whether the median meets the target, with any caveats.
+// Verdict states whether the median meets the target, with any caveats. Scripts depend on its wording, in JSON and CSV.
 func (o *Outcome) Verdict() string {
-	r := o.Ratio()
-	text := "no aim"
-	switch {
+	return o.verdict("no aim", "met, not in every round", "not met, but in some rounds", "not met")
+}
+
+// result is the verdict as the table shows it.
+func (o *Outcome) result() string {
+	return o.verdict("no target", "met (missed in some rounds)", "missed (met in some rounds)", "missed")
+}
+
+func (o *Outcome) verdict(noAim, mostlyMet, mostlyMissed, missed string) string {
+	text := missed
+	switch r := o.Ratio(); {
 	case r == (Ratio{}):
 		return "not measured: " + o.Skipped
 	case o.Aim == 0:
-	case o.meets(r.Median):
+		text = noAim
+	case o.meets(r.Min) && o.meets(r.Max):
 		text = "met"
-		if !o.meets(r.Min) || !o.meets(r.Max) {
-			text = "met, not in every round"
-		}
-	default:
-		text = "not met"
-		if o.meets(r.Min) || o.meets(r.Max) {
-			text = "not met, but in some rounds"
-		}
+	case o.meets(r.Median):
+		text = mostlyMet
+	case o.meets(r.Min) || o.meets(r.Max):
+		text = mostlyMissed
 	}
 	return text + o.failureNotes()
 }
@@ -74,18 +78,6 @@ func (o *Outcome) failureNotes() (text string) {
 		text += fmt.Sprintf("; ended after %s: %s", Plural(len(o.Us), "round"), o.Skipped)
 	}
 	return text
-}
-
-// result is the verdict as the table shows it. Scripts depend on the wording of Verdict, in JSON and CSV.
-func (o *Outcome) result() string {
-	verdict := o.Verdict()
-	for _, w := range [][2]string{{"no aim", "no target"}, {"met, not in every round", "met (missed in some rounds)"},
-		{"not met, but in some rounds", "missed (met in some rounds)"}, {"not met", "missed"}} {
-		if rest, ok := strings.CutPrefix(verdict, w[0]); ok {
-			return w[1] + rest
-		}
-	}
-	return verdict
 }
 
 func (o *Outcome) meets(ratio float64) bool {

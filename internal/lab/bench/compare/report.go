@@ -42,8 +42,7 @@ type line struct {
 
 func (r *Report) lines() []line {
 	var all []line
-	for i := range r.Outcomes {
-		o := &r.Outcomes[i]
+	for _, o := range r.Outcomes {
 		x := o.Ratio()
 		all = append(all, line{o.Name, o.Work, o.Against, o.Version, o.Unit, o.Aim, o.UpperBound, x.Median, x.Min, x.Max, len(o.Us), o.Us, o.Them, o.Verdict()})
 	}

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -78,6 +79,15 @@ const fanOutWatchers = 4000
 // fewRounds limits the rounds of slow workloads.
 const fewRounds = 3
 
+const (
+	heap = peer.Heap
+	word = 16 // bytes of a small operation
+)
+
+// many and one return small operations with 256 in flight, and with one.
+func many(system, work string) Task { return newTask(system, work, word, 8, 256) }
+func one(system, work string) Task  { return newTask(system, work, word, 1, 1) }
+
 // newTask returns a task with the given size and concurrency.
 func newTask(system, work string, size uint64, connections, inFlight int) Task {
 	return Task{Peer: system, Work: work, Size: size, Connections: connections, InFlight: inFlight}
@@ -88,152 +98,153 @@ func batched(system, work string, batch, inFlight int) Task {
 	return Task{Peer: system, Work: work, Size: 16, Connections: 8, InFlight: inFlight, Batch: batch}
 }
 
+// groupOf has the group of each baseline other than dmalloc itself.
+var groupOf = map[string]string{
+	peer.Etcd: "etcd", peer.Raw: "raw", peer.RawGroups: "raw", peer.RawInside: "raw", peer.Redis: "redis", peer.RedisVolatile: "redis",
+	peer.Disk: "machine", peer.TCP: "machine", peer.Restic: "restic", peer.Borg: "borg", peer.PouchDB: "pouchdb",
+}
+
+// newRow derives a row's group, servers and rounds from its tasks.
+func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Task) Row {
+	r := Row{Name: name, Work: work, Against: against, Unit: unit, Aim: aim, UpperBound: unit != PerSecond, Ours: ours, Theirs: theirs,
+		Group: cmp.Or(groupOf[theirs.Peer], "dmalloc"), Heap: ours.Peer, Asked: theirs.Peer == peer.PouchDB}
+	if !slices.Contains([]string{ours.Peer, peer.RawInside, peer.Disk, peer.TCP, Plain}, theirs.Peer) {
+		r.Server = theirs.Peer
+	}
+	switch ours.Work {
+	case Inside:
+		r.Heap = "" // it has a cluster of its own
+	case Upload, Download, SnapFirst, SnapNext, SnapRemove, EventFailover, peer.Event, peer.Crowd, peer.SyncFirst, peer.SyncNext:
+		r.Rounds = fewRounds
+	}
+	return r
+}
+
 // Rows returns all comparisons. bulk is the size of the transferred file, and held is the size of the heap in the snapshot rows.
 func Rows(bulk, held uint64) []Row {
-	const heap, word = peer.Heap, 16
-	rate := func(name, work, against, group, server string, aim float64, ours, theirs Task) Row {
-		return Row{Name: name, Work: work, Against: against, Group: group, Server: server, Unit: PerSecond, Aim: aim, Ours: ours, Theirs: theirs}
-	}
 	size := message.SizeText(bulk)
 	rows := []Row{
-		rate("writes-etcd", "durable 16 B writes, 256 in flight", "etcd put", "etcd", peer.Etcd, 8,
-			newTask(heap, "write", word, 8, 256), newTask(peer.Etcd, "write", word, 8, 256)),
-		rate("pairs-etcd", "malloc+free pairs, 256 in flight", "etcd put+delete", "etcd", peer.Etcd, 8,
-			newTask(heap, "pair", word, 8, 256), newTask(peer.Etcd, "pair", word, 8, 256)),
-		rate("reads-etcd", "linearizable 16 B reads, 256 in flight", "etcd get, linearizable", "etcd", peer.Etcd, 12,
-			newTask(heap, "read", word, 8, 256), newTask(peer.Etcd, "read", word, 8, 256)),
-		rate("pages-etcd", "durable 4 KiB writes, 64 in flight", "etcd put", "etcd", peer.Etcd, 4,
+		newRow("writes-etcd", "durable 16 B writes, 256 in flight", "etcd put", PerSecond, 8, many(heap, "write"), many(peer.Etcd, "write")),
+		newRow("pairs-etcd", "malloc+free pairs, 256 in flight", "etcd put+delete", PerSecond, 8, many(heap, "pair"), many(peer.Etcd, "pair")),
+		newRow("reads-etcd", "linearizable 16 B reads, 256 in flight", "etcd get, linearizable", PerSecond, 12, many(heap, "read"), many(peer.Etcd, "read")),
+		newRow("pages-etcd", "durable 4 KiB writes, 64 in flight", "etcd put", PerSecond, 4,
 			newTask(heap, "write", 4096, 8, 64), newTask(peer.Etcd, "write", 4096, 8, 64)),
-		rate("writes-etcd-one", "durable 16 B writes, 256 in flight, one company", "etcd put", "etcd", peer.Etcd, 8,
-			newTask(peer.HeapOne, "write", word, 8, 256), newTask(peer.Etcd, "write", word, 8, 256)),
-		rate("pairs-etcd-one", "malloc+free pairs, 256 in flight, one company", "etcd put+delete", "etcd", peer.Etcd, 8,
-			newTask(peer.HeapOne, "pair", word, 8, 256), newTask(peer.Etcd, "pair", word, 8, 256)),
-		rate("reads-etcd-one", "linearizable 16 B reads, 256 in flight, one company", "etcd get, linearizable", "etcd", peer.Etcd, 12,
-			newTask(peer.HeapOne, "read", word, 8, 256), newTask(peer.Etcd, "read", word, 8, 256)),
-		rate("pages-etcd-one", "durable 4 KiB writes, 64 in flight, one company", "etcd put", "etcd", peer.Etcd, 4,
+		newRow("writes-etcd-one", "durable 16 B writes, 256 in flight, one company", "etcd put", PerSecond, 8, many(peer.HeapOne, "write"), many(peer.Etcd, "write")),
+		newRow("pairs-etcd-one", "malloc+free pairs, 256 in flight, one company", "etcd put+delete", PerSecond, 8,
+			many(peer.HeapOne, "pair"), many(peer.Etcd, "pair")),
+		newRow("reads-etcd-one", "linearizable 16 B reads, 256 in flight, one company", "etcd get, linearizable", PerSecond, 12,
+			many(peer.HeapOne, "read"), many(peer.Etcd, "read")),
+		newRow("pages-etcd-one", "durable 4 KiB writes, 64 in flight, one company", "etcd put", PerSecond, 4,
 			newTask(peer.HeapOne, "write", 4096, 8, 64), newTask(peer.Etcd, "write", 4096, 8, 64)),
 
-		rate("writes-raw", "durable 16 B writes, 256 in flight", "raw Dragonboat, one proposal per write", "raw", peer.Raw, 1.3,
-			newTask(heap, "write", word, 8, 256), newTask(peer.Raw, "write", word, 8, 256)),
-		{Name: "latency-raw", Work: "durable 16 B write, 1 in flight", Against: "raw Dragonboat", Group: "raw", Server: peer.Raw,
-			Unit: Microseconds, Aim: 1.25, UpperBound: true, Ours: newTask(heap, "write", word, 1, 1), Theirs: newTask(peer.Raw, "write", word, 1, 1)},
-		rate("writes-raw-groups", "durable 16 B writes, 256 in flight", "raw Dragonboat, one group per company", "raw", peer.RawGroups, 1.3,
-			newTask(heap, "write", word, 8, 256), newTask(peer.RawGroups, "write", word, 8, 256)),
-		rate("writes-raw-one", "durable 16 B writes, 256 in flight, one company", "raw Dragonboat, one proposal per write", "raw", peer.Raw, 1.3,
-			newTask(peer.HeapOne, "write", word, 8, 256), newTask(peer.Raw, "write", word, 8, 256)),
-		rate("writes-raw-in-process", "durable 16 B writes, 256 in flight", "raw Dragonboat, clients and replicas in one process", "raw", "", 0,
-			newTask(heap, "write", word, 8, 256), newTask(peer.RawInside, "write", word, 1, 256)),
-		{Name: "latency-raw-in-process", Work: "durable 16 B write, 1 in flight", Against: "raw Dragonboat, client and replicas in one process", Group: "raw",
-			Unit: Microseconds, UpperBound: true, Ours: newTask(heap, "write", word, 1, 1), Theirs: newTask(peer.RawInside, "write", word, 1, 1)},
+		newRow("writes-raw", "durable 16 B writes, 256 in flight", "raw Dragonboat, one proposal per write", PerSecond, 1.3,
+			many(heap, "write"), many(peer.Raw, "write")),
+		newRow("latency-raw", "durable 16 B write, 1 in flight", "raw Dragonboat", Microseconds, 1.25, one(heap, "write"), one(peer.Raw, "write")),
+		newRow("writes-raw-groups", "durable 16 B writes, 256 in flight", "raw Dragonboat, one group per company", PerSecond, 1.3,
+			many(heap, "write"), many(peer.RawGroups, "write")),
+		newRow("writes-raw-one", "durable 16 B writes, 256 in flight, one company", "raw Dragonboat, one proposal per write", PerSecond, 1.3,
+			many(peer.HeapOne, "write"), many(peer.Raw, "write")),
+		newRow("writes-raw-in-process", "durable 16 B writes, 256 in flight", "raw Dragonboat, clients and replicas in one process", PerSecond, 0,
+			many(heap, "write"), newTask(peer.RawInside, "write", word, 1, 256)),
+		newRow("latency-raw-in-process", "durable 16 B write, 1 in flight", "raw Dragonboat, client and replicas in one process", Microseconds, 0,
+			one(heap, "write"), one(peer.RawInside, "write")),
 
-		rate("writes-redis", "durable 16 B writes, 256 in flight", "Redis SET+WAIT, appendfsync always", "redis", peer.Redis, 0,
-			newTask(heap, "write", word, 8, 256), newTask(peer.Redis, "write", word, 256, 256)),
-		rate("reads-redis", "linearizable 16 B reads, 64 connections, 1 in flight each", "Redis GET, volatile", "redis", peer.RedisVolatile, 0,
+		newRow("writes-redis", "durable 16 B writes, 256 in flight", "Redis SET+WAIT, appendfsync always", PerSecond, 0,
+			many(heap, "write"), newTask(peer.Redis, "write", word, 256, 256)),
+		newRow("reads-redis", "linearizable 16 B reads, 64 connections, 1 in flight each", "Redis GET, volatile", PerSecond, 0,
 			newTask(heap, "read", word, 64, 64), newTask(peer.RedisVolatile, "read", word, 64, 64)),
-		rate("leased-remote-redis", "16 B reads from a node that holds a read lease, 64 connections, 1 in flight each", "Redis GET, volatile", "redis", peer.RedisVolatile, 0,
+		newRow("leased-remote-redis", "16 B reads from a node that holds a read lease, 64 connections, 1 in flight each", "Redis GET, volatile", PerSecond, 0,
 			newTask(heap, peer.LeasedRead, word, 64, 64), newTask(peer.RedisVolatile, "read", word, 64, 64)),
-		rate("reads-redis-one", "linearizable 16 B reads, 64 connections, 1 in flight each, one company", "Redis GET, volatile", "redis", peer.RedisVolatile, 0,
+		newRow("reads-redis-one", "linearizable 16 B reads, 64 connections, 1 in flight each, one company", "Redis GET, volatile", PerSecond, 0,
 			newTask(peer.HeapOne, "read", word, 64, 64), newTask(peer.RedisVolatile, "read", word, 64, 64)),
-		rate("leased-redis", "16 B reads under a read lease, from an embedded node", "Redis GET, volatile, 64 connections", "redis", peer.RedisVolatile, 20,
+		newRow("leased-redis", "16 B reads under a read lease, from an embedded node", "Redis GET, volatile, 64 connections", PerSecond, 20,
 			newTask(heap, Inside, word, 1, 0), newTask(peer.RedisVolatile, "read", word, 64, 64)),
 
-		rate("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", "dmalloc", "", 0,
-			newTask(heap, "regread", word, 8, 256), newTask(heap, "read", word, 8, 256)),
-		rate("register-reads-quorum", "register reads, 16 B, 256 in flight", "heap reads confirmed by a majority", "dmalloc", "", 0,
-			newTask(heap, "regread", word, 8, 256), newTask(heap, peer.ConfirmedRead, word, 8, 256)),
-		rate("register-writes", "register writes, 16 B, 256 in flight", "heap writes (Raft)", "dmalloc", "", 0,
-			newTask(heap, "regwrite", word, 8, 256), newTask(heap, "write", word, 8, 256)),
+		newRow("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", PerSecond, 0, many(heap, "regread"), many(heap, "read")),
+		newRow("register-reads-quorum", "register reads, 16 B, 256 in flight", "heap reads confirmed by a majority", PerSecond, 0,
+			many(heap, "regread"), many(heap, peer.ConfirmedRead)),
+		newRow("register-writes", "register writes, 16 B, 256 in flight", "heap writes (Raft)", PerSecond, 0, many(heap, "regwrite"), many(heap, "write")),
 		signedRow("signed-reads", "signed register reads, 16 B, 4 replicas, 64 in flight", "regread", PerSecond, 64),
 		signedRow("signed-writes", "signed register writes, 16 B, 4 replicas, 64 in flight", "regwrite", PerSecond, 64),
 		signedRow("signed-read-latency", "signed register read, 16 B, 4 replicas, 1 in flight", "regread", Microseconds, 1),
 		signedRow("signed-write-latency", "signed register write, 16 B, 4 replicas, 1 in flight", "regwrite", Microseconds, 1),
 
-		rate("change-etcd", "optimistic 16 B read-modify-write, 256 in flight", "etcd get, then Txn on the revision", "etcd", peer.Etcd, 3,
-			newTask(heap, peer.Change, word, 8, 256), newTask(peer.Etcd, peer.Change, word, 8, 256)),
-		rate("batch-writes", "durable 16 B writes in batches of 1024, 16 batches in flight", "single writes, 256 in flight", "dmalloc", "", 10,
-			batched(heap, peer.BatchWrite, 1024, 16), newTask(heap, "write", word, 8, 256)),
+		newRow("change-etcd", "optimistic 16 B read-modify-write, 256 in flight", "etcd get, then Txn on the revision", PerSecond, 3,
+			many(heap, peer.Change), many(peer.Etcd, peer.Change)),
+		newRow("batch-writes", "durable 16 B writes in batches of 1024, 16 batches in flight", "single writes, 256 in flight", PerSecond, 10,
+			batched(heap, peer.BatchWrite, 1024, 16), many(heap, "write")),
 		// These two are between rows without etcd, so that the millions of revisions that they leave burden no other row.
-		rate("batch-put-etcd", "table puts of 16 B values in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", "etcd", peer.Etcd, 6,
+		newRow("batch-put-etcd", "table puts of 16 B values in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", PerSecond, 6,
 			batched(heap, peer.BatchPut, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
-		rate("batch-writes-etcd", "durable 16 B writes in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", "etcd", peer.Etcd, 8,
+		newRow("batch-writes-etcd", "durable 16 B writes in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", PerSecond, 8,
 			batched(heap, peer.BatchWrite, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
-		{Name: "change-two", Work: "atomic 16 B write across two companies, 1 in flight", Against: "a single write", Group: "dmalloc",
-			Unit: Microseconds, Aim: 2.5, UpperBound: true, Ours: newTask(heap, peer.ChangeTwo, word, 1, 1), Theirs: newTask(heap, "write", word, 1, 1)},
-		rate("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", "etcd", peer.Etcd, 6,
-			newTask(heap, peer.TablePut, word, 8, 256), newTask(peer.Etcd, "write", word, 8, 256)),
-		rate("table-get-etcd", "table gets of 16 B values, 256 in flight", "etcd get, linearizable", "etcd", peer.Etcd, 10,
-			newTask(heap, peer.TableGet, word, 8, 256), newTask(peer.Etcd, "read", word, 8, 256)),
-		rate("http-put-etcd", "table puts over HTTP, 64 connections", "etcd put, JSON gateway", "etcd", peer.Etcd, 3,
+		newRow("change-two", "atomic 16 B write across two companies, 1 in flight", "a single write", Microseconds, 2.5,
+			one(heap, peer.ChangeTwo), one(heap, "write")),
+		newRow("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", PerSecond, 6, many(heap, peer.TablePut), many(peer.Etcd, "write")),
+		newRow("table-get-etcd", "table gets of 16 B values, 256 in flight", "etcd get, linearizable", PerSecond, 10,
+			many(heap, peer.TableGet), many(peer.Etcd, "read")),
+		newRow("http-put-etcd", "table puts over HTTP, 64 connections", "etcd put, JSON gateway", PerSecond, 3,
 			newTask(heap, httpload.Put, word, 64, 64), newTask(peer.Etcd, httpload.Put, word, 64, 64)),
-		rate("http-get-etcd", "table gets over HTTP, 64 connections", "etcd get, linearizable, JSON gateway", "etcd", peer.Etcd, 3,
+		newRow("http-get-etcd", "table gets over HTTP, 64 connections", "etcd get, linearizable, JSON gateway", PerSecond, 3,
 			newTask(heap, httpload.Get, word, 64, 64), newTask(peer.Etcd, httpload.Get, word, 64, 64)),
-		rate("lock-etcd", "lock and unlock without contention, 256 in flight", "etcd mutex, one lease per connection", "etcd", peer.Etcd, 3,
-			newTask(heap, peer.LockPair, word, 8, 256), newTask(peer.Etcd, peer.LockPair, word, 8, 256)),
-		{Name: "lock-handoff-etcd", Work: "time from an unlock until a waiter has the lock", Against: "etcd mutex", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, UpperBound: true, Ours: newTask(heap, peer.LockHandoff, word, 2, 1), Theirs: newTask(peer.Etcd, peer.LockHandoff, word, 2, 1)},
-		{Name: "table-event-etcd", Work: "time from a put to its notification, 1000 puts/s", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, UpperBound: true, Ours: newTask(heap, peer.KeyEvent, word, 2, 256), Theirs: newTask(peer.Etcd, peer.KeyEvent, word, 2, 256)},
-		rate("document-edit", "single-entry edits of 10-entry documents, 256 in flight", "durable 16 B writes", "dmalloc", "", 0.6,
-			newTask(heap, peer.DocumentEdit, word, 8, 256), newTask(heap, "write", word, 8, 256)),
-		rate("document-edit-etcd", "single-entry edits of 10-entry documents, 256 in flight", "etcd put", "etcd", peer.Etcd, 2.5,
-			newTask(heap, peer.DocumentEdit, word, 8, 256), newTask(peer.Etcd, "write", word, 8, 256)),
-		{Name: "document-event-etcd", Work: "time from an edit to its notification, 1000 edits/s", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, peer.Event, word, 2, 256), Theirs: newTask(peer.Etcd, peer.Event, word, 2, 256)},
-		{Name: "document-crowd-etcd", Work: "time to notify 4000 watchers on one node of an edit", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, peer.Crowd, word, 1, fanOutWatchers), Theirs: newTask(peer.Etcd, peer.Crowd, word, 1, fanOutWatchers)},
-		rate("document-edit-large", "single-entry edits of 1000-entry documents, 64 in flight", "durable 16 B writes", "dmalloc", "", 0,
+		newRow("lock-etcd", "lock and unlock without contention, 256 in flight", "etcd mutex, one lease per connection", PerSecond, 3,
+			many(heap, peer.LockPair), many(peer.Etcd, peer.LockPair)),
+		newRow("lock-handoff-etcd", "time from an unlock until a waiter has the lock", "etcd mutex", Microseconds, 1,
+			newTask(heap, peer.LockHandoff, word, 2, 1), newTask(peer.Etcd, peer.LockHandoff, word, 2, 1)),
+		newRow("table-event-etcd", "time from a put to its notification, 1000 puts/s", "etcd put and watch", Microseconds, 1,
+			newTask(heap, peer.KeyEvent, word, 2, 256), newTask(peer.Etcd, peer.KeyEvent, word, 2, 256)),
+		newRow("document-edit", "single-entry edits of 10-entry documents, 256 in flight", "durable 16 B writes", PerSecond, 0.6,
+			many(heap, peer.DocumentEdit), many(heap, "write")),
+		newRow("document-edit-etcd", "single-entry edits of 10-entry documents, 256 in flight", "etcd put", PerSecond, 2.5,
+			many(heap, peer.DocumentEdit), many(peer.Etcd, "write")),
+		newRow("document-event-etcd", "time from an edit to its notification, 1000 edits/s", "etcd put and watch", Microseconds, 1,
+			newTask(heap, peer.Event, word, 2, 256), newTask(peer.Etcd, peer.Event, word, 2, 256)),
+		newRow("document-crowd-etcd", "time to notify 4000 watchers on one node of an edit", "etcd put and watch", Microseconds, 1,
+			newTask(heap, peer.Crowd, word, 1, fanOutWatchers), newTask(peer.Etcd, peer.Crowd, word, 1, fanOutWatchers)),
+		newRow("document-edit-large", "single-entry edits of 1000-entry documents, 64 in flight", "durable 16 B writes", PerSecond, 0,
 			newTask(heap, peer.DocumentEditLarge, word, 8, 64), newTask(heap, "write", word, 8, 64)),
 
-		{Name: "file-write", Work: "writing a " + size + " file with the shell", Against: "dd conv=fsync, one copy per replica", Group: "machine",
-			Unit: Seconds, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, Upload, bulk, 1, 1), Theirs: newTask(peer.Disk, Upload, bulk, 1, 1)},
-		{Name: "file-read", Work: "reading " + size + " into a file with the shell", Against: "one loopback TCP connection, into a file", Group: "machine",
-			Unit: Seconds, Aim: 2, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, Download, bulk, 1, 1), Theirs: newTask(peer.TCP, Download, bulk, 1, 1)},
-		{Name: "file-read-discard", Work: "reading " + size + " into a file with the shell", Against: "one loopback TCP connection, data discarded", Group: "machine",
-			Unit: Seconds, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, Download, bulk, 1, 1), Theirs: newTask(peer.TCP, Receive, bulk, 1, 1)},
+		newRow("file-write", "writing a "+size+" file with the shell", "dd conv=fsync, one copy per replica", Seconds, 0,
+			newTask(heap, Upload, bulk, 1, 1), newTask(peer.Disk, Upload, bulk, 1, 1)),
+		newRow("file-read", "reading "+size+" into a file with the shell", "one loopback TCP connection, into a file", Seconds, 2,
+			newTask(heap, Download, bulk, 1, 1), newTask(peer.TCP, Download, bulk, 1, 1)),
+		newRow("file-read-discard", "reading "+size+" into a file with the shell", "one loopback TCP connection, data discarded", Seconds, 0,
+			newTask(heap, Download, bulk, 1, 1), newTask(peer.TCP, Receive, bulk, 1, 1)),
 
-		{Name: "snap-wait", Work: "write stall during a snapshot, five companies, 64 writes in flight", Against: "write latency at the same load, without snapshots", Group: "dmalloc",
-			Unit: Microseconds, Aim: 2.5, UpperBound: true, Ours: newTask(peer.HeapFive, SnapWait, word, 8, 64), Theirs: newTask(peer.HeapFive, "write", word, 8, 64)},
+		newRow("snap-wait", "write stall during a snapshot, five companies, 64 writes in flight", "write latency at the same load, without snapshots", Microseconds, 2.5,
+			newTask(peer.HeapFive, SnapWait, word, 8, 64), newTask(peer.HeapFive, "write", word, 8, 64)),
 	}
 	rows = append(rows, featureRows()...)
 	rows = append(rows, snapRows(held, peer.Restic, "restic backup", "restic forget --prune")...)
 	rows = append(rows, snapRows(held, peer.Borg, "borg create", "borg delete, compact")...)
 	rows = append(rows,
 		// The failover rows come after the other cluster rows, because they move the leaders.
-		Row{Name: "failover-etcd", Work: "failover: leader killed to next acknowledged write, default settings", Against: "etcd", Group: "etcd", Server: peer.Etcd,
-			Unit: Seconds, Aim: 0.5, UpperBound: true, Ours: newTask(heap, Failover, word, 1, 1), Theirs: newTask(peer.Etcd, Failover, word, 1, 1)},
-		Row{Name: "event-failover-etcd", Work: "failover: leader killed to next notification, default settings", Against: "etcd watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Seconds, Aim: 1, UpperBound: true, Rounds: fewRounds, Ours: newTask(peer.HeapOne, EventFailover, word, 2, 1), Theirs: newTask(peer.Etcd, EventFailover, word, 2, 1)},
-	)
-	rows = append(rows,
+		newRow("failover-etcd", "failover: leader killed to next acknowledged write, default settings", "etcd", Seconds, 0.5,
+			one(heap, Failover), one(peer.Etcd, Failover)),
+		newRow("event-failover-etcd", "failover: leader killed to next notification, default settings", "etcd watch", Seconds, 1,
+			newTask(peer.HeapOne, EventFailover, word, 2, 1), newTask(peer.Etcd, EventFailover, word, 2, 1)),
 		syncRow("documents-first", "initial sync of 10,000 documents of 3 KB to a file", peer.SyncFirst, 0.05),
 		syncRow("documents-next", "second sync of the 10,000 documents, no changes", peer.SyncNext, 0.5))
-	for i := range rows {
-		if rows[i].Ours.Work != Inside { // which has a cluster of its own
-			rows[i].Heap = rows[i].Ours.Peer
-		}
-	}
 	return append(rows, mappedRows(bulk)...)
 }
 
 // signedRow compares signed registers with plain ones.
 func signedRow(name, text, work string, unit Unit, inFlight int) Row {
 	connections := min(inFlight, 8)
-	return Row{Name: name, Work: text, Against: "plain registers", Group: "dmalloc", Server: peer.Heap, Unit: unit, UpperBound: unit == Microseconds,
-		Ours: newTask(peer.HeapSigned, work, 16, connections, inFlight), Theirs: newTask(peer.Heap, work, 16, connections, inFlight)}
+	return newRow(name, text, "plain registers", unit, 0,
+		newTask(peer.HeapSigned, work, word, connections, inFlight), newTask(heap, work, word, connections, inFlight))
 }
 
 // syncRow compares the synchronization of documents to a local copy.
 func syncRow(name, text, work string, aim float64) Row {
 	const size = peer.SyncedSize
-	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB with its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: aim, UpperBound: true,
-		Rounds: fewRounds, Asked: true, Ours: newTask(peer.Heap, work, size, 1, 1), Theirs: newTask(peer.PouchDB, work, size, 1, 1)}
+	return newRow(name+"-pouchdb", text, "PouchDB with its own server", Seconds, aim, newTask(heap, work, size, 1, 1), newTask(peer.PouchDB, work, size, 1, 1))
 }
 
 // snapRows compare snapshots with the backups of another program.
 func snapRows(held uint64, program, backup, remove string) []Row {
 	row := func(name, work, text, against string, aim float64) Row {
-		return Row{Name: name + "-" + program, Work: text, Against: against, Group: program, Server: program, Unit: Seconds, Aim: aim, UpperBound: true, Rounds: fewRounds,
-			Ours: newTask(peer.Heap, work, held, 1, 1), Theirs: newTask(program, work, held, 1, 1)}
+		return newRow(name+"-"+program, text, against, Seconds, aim, newTask(heap, work, held, 1, 1), newTask(program, work, held, 1, 1))
 	}
 	size := message.SizeText(held)
 	return []Row{

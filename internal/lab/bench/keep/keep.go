@@ -1,11 +1,9 @@
 package keep
 
 import (
-	"bufio"
 	"context"
 	"crypto/sha256"
 	_ "embed"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -148,18 +146,14 @@ const (
 // writeLines writes random lines, the same on every call, up to a total of size bytes.
 func writeLines(name string, size uint64) error {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
-	f, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	w, random := bufio.NewWriter(f), rand.NewPCG(1, 1)
+	lines, random := make([]byte, 0, size), rand.NewPCG(1, 1)
 	for range size / lineLength {
 		for range lineLength - 1 {
-			_ = w.WriteByte(alphabet[random.Uint64()%64]) // Flush reports errors
+			lines = append(lines, alphabet[random.Uint64()%64])
 		}
-		_ = w.WriteByte('\n')
+		lines = append(lines, '\n')
 	}
-	return errors.Join(w.Flush(), f.Close())
+	return os.WriteFile(name, lines, 0o666)
 }
 
 // runSort times the whole process, including the startup of `dmalloc run`.

@@ -10,22 +10,14 @@ import (
 	"dmalloc/internal/lab/bench"
 )
 
-// repositories is the state of a backup tool, which has no server processes. There is one full repository per replica.
-type repositories struct {
-	copies         int
-	oldest, newest int // numbers of the existing backups; newest is 0 if there are none
-}
-
-func launchRepositories(s *Server, cfg Config) error {
-	s.repositories.copies = cfg.Replicas
-	return nil
-}
+// A backup tool has no server processes. There is one full repository per replica.
+func launchRepositories(*Server, Config) error { return nil }
 
 func readyRepositories(context.Context, *Server) error { return nil }
 
 // Renew replaces the repositories with empty ones.
 func (s *Server) Renew(ctx context.Context) error {
-	s.repositories.oldest, s.repositories.newest = 1, 0
+	s.oldest, s.newest = 1, 0
 	return s.forEachRepository(func(dir string) error {
 		if err := os.RemoveAll(dir); err != nil {
 			return err
@@ -45,10 +37,10 @@ func (s *Server) Renew(ctx context.Context) error {
 
 // Backup backs up a file to all repositories in parallel.
 func (s *Server) Backup(ctx context.Context, file string) error {
-	s.repositories.newest++
+	s.newest++
 	return s.forEachRepository(func(dir string) error {
 		if s.kind.name == Borg {
-			return s.tool(ctx, dir, "create", fmt.Sprintf("repository::%d", s.repositories.newest), file)
+			return s.tool(ctx, dir, "create", fmt.Sprintf("repository::%d", s.newest), file)
 		}
 		return s.tool(ctx, dir, "backup", file)
 	})
@@ -56,23 +48,22 @@ func (s *Server) Backup(ctx context.Context, file string) error {
 
 // RemoveOldest removes the oldest backup from all repositories, and reclaims its space.
 func (s *Server) RemoveOldest(ctx context.Context) error {
-	r := &s.repositories
 	err := s.forEachRepository(func(dir string) error {
 		if s.kind.name == Restic {
-			return s.tool(ctx, dir, "forget", "--prune", "--keep-last", fmt.Sprint(r.newest-r.oldest))
+			return s.tool(ctx, dir, "forget", "--prune", "--keep-last", fmt.Sprint(s.newest-s.oldest))
 		}
-		if err := s.tool(ctx, dir, "delete", fmt.Sprintf("repository::%d", r.oldest)); err != nil {
+		if err := s.tool(ctx, dir, "delete", fmt.Sprintf("repository::%d", s.oldest)); err != nil {
 			return err
 		}
 		return s.tool(ctx, dir, "compact", "repository")
 	})
-	r.oldest++
+	s.oldest++
 	return err
 }
 
 // forEachRepository calls do for each repository's directory, in parallel.
 func (s *Server) forEachRepository(do func(dir string) error) error {
-	n := s.repositories.copies
+	n := s.cfg.Replicas
 	return bench.ForEach(n, n, func(i int) error { return do(filepath.Join(s.dir, fmt.Sprint(i))) })
 }
 

@@ -39,7 +39,7 @@ func answering(t *testing.T, replicas int, answers string) *redisConn {
 		_ = there.Close()
 	}()
 	t.Cleanup(func() { here.Close(); there.Close() })
-	return &redisConn{keys: newKeys(), conn: here, in: bufio.NewReader(here), replicas: replicas}
+	return &redisConn{keys: newKeys(), Conn: here, in: bufio.NewReader(here), replicas: replicas}
 }
 
 func TestRedisCommand(t *testing.T) {

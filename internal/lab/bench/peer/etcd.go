@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
@@ -41,7 +42,6 @@ func (asBytes) Name() string { return "proto" }
 // etcdConn is one HTTP/2 connection to one member. It multiplexes concurrent calls.
 type etcdConn struct {
 	*keys
-	noRegisters
 	conn *grpc.ClientConn
 }
 
@@ -170,17 +170,6 @@ func (c *etcdConn) watch(ctx context.Context, create []byte, handle func(answer 
 	}
 }
 
-// status returns the ids of the member and of its leader. leader is 0 if there is none.
-func (c *etcdConn) status(ctx context.Context) (self, leader uint64, err error) {
-	answer, err := c.call(ctx, etcdStatus, nil)
-	if err != nil {
-		return 0, 0, err
-	}
-	id, _ := find(answer, 1, 2)
-	l, _ := find(answer, 4)
-	return id.number, l.number, nil
-}
-
 // launchEtcd starts a static cluster, with etcd's defaults for every setting that affects the results.
 func launchEtcd(s *Server, cfg Config) error {
 	ports, err := raw.FreeAddresses(2 * cfg.Replicas)
@@ -208,12 +197,7 @@ func launchEtcd(s *Server, cfg Config) error {
 
 // readyEtcd requires a linearizable read from each member, which succeeds only if there is a leader.
 func readyEtcd(ctx context.Context, s *Server) error {
-	for _, a := range s.Addresses {
-		if err := memberReady(ctx, a); err != nil {
-			return err
-		}
-	}
-	return nil
+	return bench.ForEach(1, len(s.Addresses), func(i int) error { return memberReady(ctx, s.Addresses[i]) })
 }
 
 func memberReady(ctx context.Context, address string) error {

@@ -21,7 +21,7 @@ func (s *Server) withoutLeader(ctx context.Context, measure func(conns []*etcdCo
 		return 0, message.Errorf(message.Unsupported, "failover is not supported for %s", s.kind.name)
 	}
 	var conns []*etcdConn
-	var leader, self uint64
+	var leader part
 	ids := map[uint64]int{}
 	for i, a := range s.Addresses {
 		c, err := dialMember(ctx, a)
@@ -30,12 +30,15 @@ func (s *Server) withoutLeader(ctx context.Context, measure func(conns []*etcdCo
 		}
 		defer c.Close()
 		conns = append(conns, c)
-		if self, leader, err = c.status(ctx); err != nil {
+		status, err := c.call(ctx, etcdStatus, nil)
+		if err != nil {
 			return 0, fmt.Errorf("find the etcd leader: %w", err)
 		}
-		ids[self] = i
+		self, _ := find(status, 1, 2)
+		leader, _ = find(status, 4)
+		ids[self.number] = i
 	}
-	at, ok := ids[leader]
+	at, ok := ids[leader.number]
 	if !ok {
 		return 0, message.Errorf(message.Unavailable, "etcd has no leader")
 	}

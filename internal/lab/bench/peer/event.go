@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -229,9 +230,8 @@ func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 			defer mu.Unlock()
 			switch {
 			case err != nil:
-				if r.Errors++; r.Error == "" {
-					r.Error = err.Error()
-				}
+				r.Errors++
+				r.Error = cmp.Or(r.Error, err.Error())
 			case begun.After(count):
 				done = append(done, changed{begun, rev})
 			}

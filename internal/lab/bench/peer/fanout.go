@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client"
 	"dmalloc/internal/lab/bench"
 	"dmalloc/message"
 )
@@ -26,29 +25,23 @@ const (
 
 // newFanOutTarget returns a watchTarget whose watchers all connect to one member.
 func newFanOutTarget(ctx context.Context, o *Order, conns []Conn) (s watchTarget, release func(), err error) {
-	if e, ok := conns[0].(*etcdConn); ok {
-		x := &etcdFanOut{etcdTarget: etcdTarget{writer: e, at: e.take(16).Address}}
-		release := func() { closeAll(x.shared) }
-		for range o.InFlight/streamsEach + 1 {
-			c, err := dialMember(ctx, o.Addresses[0])
-			if err != nil {
-				release()
-				return nil, nil, err
-			}
-			x.shared = append(x.shared, c)
-		}
-		return x, release, nil
-	}
-	h, ok := conns[0].(*client.Conn)
-	if !ok {
-		return nil, nil, message.Errorf(message.Unsupported, "this peer does not support watches")
-	}
-	d, err := h.Directory(ctx)
-	if err != nil {
+	if s, release, err = newWatchTarget(ctx, Event, []Conn{conns[0], conns[0]}); err != nil {
 		return nil, nil, err
 	}
-	_, release, err = documents(ctx, conns, DocumentEdit)
-	return &httpFanOut{documentTarget{writer: h, name: measuredDocuments + "/" + client.NewDocumentID()}, d.Present()[0].HTTP}, release, err
+	if t, ok := s.(*documentTarget); ok {
+		d, err := t.writer.Directory(ctx)
+		if err != nil {
+			release()
+			return nil, nil, err
+		}
+		return &httpFanOut{*t, d.Present()[0].HTTP}, release, nil
+	}
+	shared, err := bench.Collect(1, o.InFlight/streamsEach+1, func(int) (*etcdConn, error) { return dialMember(ctx, o.Addresses[0]) })
+	if err != nil {
+		closeAll(shared)
+		return nil, nil, err
+	}
+	return &etcdFanOut{etcdTarget: *s.(*etcdTarget), shared: shared}, func() { closeAll(shared) }, nil
 }
 
 // etcdFanOut gives each watcher its own gRPC stream. The streams share connections.

@@ -26,23 +26,26 @@ const (
 	handoffPause = 10 * time.Millisecond
 )
 
-// locker takes locks through one connection.
-type locker interface {
-	// lock waits until it has the lock.
-	lock(ctx context.Context, name string) (unlock func(context.Context) error, err error)
-	close(ctx context.Context)
-}
+// locker takes a lock through one connection. It waits until it has the lock.
+type locker func(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 
 // locks runs one of the lock workloads.
 func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	var lockers []locker
 	for _, c := range conns {
-		l, err := lockerOf(ctx, c)
-		if err != nil {
-			return Result{}, err
+		switch c := c.(type) {
+		case *client.Conn:
+			lockers = append(lockers, heapLocker{c}.lock)
+		case *etcdConn:
+			l, err := newEtcdLocker(ctx, c)
+			if err != nil {
+				return Result{}, err
+			}
+			defer l.close(context.WithoutCancel(ctx))
+			lockers = append(lockers, l.lock)
+		default:
+			return Result{}, message.Errorf(message.Unsupported, "this peer does not support locks")
 		}
-		defer l.close(context.WithoutCancel(ctx))
-		lockers = append(lockers, l)
 	}
 	names := newKeys()
 	if o.Work == LockHandoff {
@@ -55,10 +58,10 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	var unlocks sync.Map // message.Addr to the function that unlocks it
 	// A lock and its unlock are measured as a malloc and its free.
 	return measure(ctx, o, "pair", conns, func(c *adapter) {
-		l := lockers[slices.Index(conns, c.Conn)]
+		lock := lockers[slices.Index(conns, c.Conn)]
 		c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
 			a := <-free
-			unlock, err := l.lock(ctx, name(a))
+			unlock, err := lock(ctx, name(a))
 			if err != nil {
 				free <- names.take(0).Address // the old lock may be held
 			}
@@ -77,16 +80,6 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	})
 }
 
-func lockerOf(ctx context.Context, c Conn) (locker, error) {
-	switch c := c.(type) {
-	case *etcdConn:
-		return newEtcdLocker(ctx, c)
-	case *client.Conn:
-		return heapLocker{c}, nil
-	}
-	return nil, message.Errorf(message.Unsupported, "this peer does not support locks")
-}
-
 // heapLocker takes the locks that Go programs use, which renew themselves.
 type heapLocker struct{ conn *client.Conn }
 
@@ -98,8 +91,6 @@ func (l heapLocker) lock(ctx context.Context, name string) (func(context.Context
 	return held.Unlock, nil
 }
 
-func (heapLocker) close(context.Context) {}
-
 // handoffs passes one lock back and forth between the first two lockers.
 func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Result, error) {
 	if len(lockers) < 2 {
@@ -107,7 +98,7 @@ func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Res
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Warmup+o.Length+eventsLast)
 	defer cancel()
-	unlock, err := lockers[0].lock(ctx, name)
+	unlock, err := lockers[0](ctx, name)
 	if err != nil {
 		return Result{}, err
 	}
@@ -133,7 +124,7 @@ func handoff(ctx context.Context, unlock func(context.Context) error, waiter loc
 		wg      sync.WaitGroup
 	)
 	wg.Go(func() {
-		next, waitErr = waiter.lock(ctx, name)
+		next, waitErr = waiter(ctx, name)
 		got = time.Now()
 	})
 	wait.Sleep(ctx, handoffPause)

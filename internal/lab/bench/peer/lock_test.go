@@ -26,17 +26,15 @@ func (l lateLocker) lock(context.Context, string) (func(context.Context) error, 
 	}, nil
 }
 
-func (lateLocker) close(context.Context) {}
-
 func TestHandoffs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Order{Length: 100 * time.Millisecond, Warmup: 20 * time.Millisecond}
 		l := lateLocker{make(chan struct{}, 1), 3 * time.Millisecond}
-		if r, err := handoffs(t.Context(), o, []locker{l, l}, "a"); err != nil || r.Count < 5 || r.P50 != 3000 {
+		if r, err := handoffs(t.Context(), o, []locker{l.lock, l.lock}, "a"); err != nil || r.Count < 5 || r.P50 != 3000 {
 			t.Errorf("%+v, %v", r, err)
 		}
 		l.holders = make(chan struct{}, 2)
-		if _, err := handoffs(t.Context(), o, []locker{l, l}, "a"); message.CodeOf(err) != message.Broken {
+		if _, err := handoffs(t.Context(), o, []locker{l.lock, l.lock}, "a"); message.CodeOf(err) != message.Broken {
 			t.Errorf("a lock with two holders: %v", err)
 		}
 	})

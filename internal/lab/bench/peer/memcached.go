@@ -17,7 +17,6 @@ import (
 // memcachedConn uses memcached's meta commands, one at a time.
 type memcachedConn struct {
 	*keys
-	noRegisters
 	net.Conn
 	mu sync.Mutex // guards in
 	in *bufio.Reader

@@ -94,11 +94,9 @@ func ResultOf(row bench.Row, firstError string) Result {
 }
 
 // dialers maps each peer to a function that opens the i-th connection of an order.
-func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, error) {
-	return map[string]func(context.Context, *Order, int) (Conn, error){
-		Heap: dialHeap, HeapOne: dialHeap, HeapSpread: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
-		Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRaw, RawInside: startRaw,
-	}
+var dialers = map[string]func(context.Context, *Order, int) (Conn, error){
+	Heap: dialHeap, HeapOne: dialHeap, HeapSpread: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
+	Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRaw, RawInside: startRaw,
 }
 
 // Do runs the measurement that an order describes.
@@ -109,7 +107,7 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	case TCP:
 		return Result{}, plain.Receive(ctx, o.Addresses[0], o.File, o.Size)
 	}
-	dial := dialers()[o.Peer]
+	dial := dialers[o.Peer]
 	if dial == nil || o.Connections < 1 || o.InFlight < 1 {
 		return Result{}, message.Errorf(message.InvalidArgument, "a measurement requires a known peer, and at least one connection and one operation; got %d connections to %s and %d operations", o.Connections, message.Quote(o.Peer), o.InFlight)
 	}
@@ -233,7 +231,8 @@ func dialAll(ctx context.Context, o *Order, dial func(context.Context, *Order, i
 	return conns, err
 }
 
-// keys generates addresses for peers that have no allocator. A random start keeps them distinct between connections.
+// keys generates addresses for peers that have no allocator, and refuses the register operations for them. A random start keeps
+// the addresses distinct between connections.
 type keys struct{ next atomic.Uint64 }
 
 func newKeys() *keys {
@@ -246,13 +245,10 @@ func (k *keys) take(size uint64) message.Allocation {
 	return message.Allocation{Address: message.Addr(k.next.Add(1)), Size: size}
 }
 
-// noRegisters implements the register operations for peers that do not support them.
-type noRegisters struct{}
-
-func (noRegisters) ReadRegister(context.Context, uint64) (client.Register, error) {
+func (*keys) ReadRegister(context.Context, uint64) (client.Register, error) {
 	return client.Register{}, message.Errorf(message.Unsupported, "this peer does not support registers")
 }
 
-func (noRegisters) WriteRegister(context.Context, uint64, []byte) (message.Tag, error) {
+func (*keys) WriteRegister(context.Context, uint64, []byte) (message.Tag, error) {
 	return message.Tag{}, message.Errorf(message.Unsupported, "this peer does not support registers")
 }

@@ -69,7 +69,7 @@ func TestPeers(t *testing.T) {
 			if err != nil || r.Count == 0 || r.Errors > 0 || r.PerSecond <= 0 || r.P50 <= 0 || r.P50 > r.P99 {
 				t.Errorf("%+v, %v", r, err)
 			}
-			conns, err := dialAll(ctx, &order, dialers()[name])
+			conns, err := dialAll(ctx, &order, dialers[name])
 			for _, c := range conns {
 				defer c.Close()
 			}
@@ -189,8 +189,7 @@ func TestPeerExitsDuringStart(t *testing.T) {
 		return s.run("a shell", "/bin/sh", "-c", "echo the port is taken; exit 3")
 	}, ready: func(context.Context, *Server) error { return errors.New("not yet") }}
 	_, err := k.start(limit(t), Config{Dir: dir})
-	var e *exitedError
-	if !errors.As(err, &e) || !strings.Contains(err.Error(), "a shell exited (exit status 3): the port is taken") {
+	if !errors.Is(err, errExited) || !strings.Contains(err.Error(), "a shell exited (exit status 3): the port is taken") {
 		t.Error(err)
 	}
 	if left, _ := os.ReadDir(dir); len(left) != 0 || times != 3 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -23,18 +24,8 @@ type process struct {
 	err    error         // the result of Wait; written before gone is closed
 }
 
-// exitedError reports that a process exited unexpectedly.
-type exitedError struct {
-	name   string
-	cause  error
-	output string
-}
-
-func (e *exitedError) Error() string {
-	return fmt.Sprintf("%s exited (%v): %s", e.name, e.cause, e.output)
-}
-
-func (e *exitedError) Unwrap() error { return e.cause }
+// errExited reports that a process exited unexpectedly.
+var errExited = errors.New("exited")
 
 func (p *process) start() error {
 	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -62,7 +53,7 @@ func (p *process) kill() {
 	<-p.exited
 }
 
-// ended returns an *exitedError if the process has exited, and nil otherwise.
+// ended returns errExited if the process has exited, and nil otherwise.
 func (p *process) ended() error {
 	select {
 	case <-p.exited:
@@ -70,7 +61,7 @@ func (p *process) ended() error {
 		return nil
 	}
 	output, _ := os.ReadFile(p.log)
-	return &exitedError{p.name, p.err, tail(output)}
+	return fmt.Errorf("%s %w (%v): %s", p.name, errExited, p.err, tail(output))
 }
 
 // tail returns the end of a program's output, for an error message.

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -20,9 +19,8 @@ type group interface {
 // rawConn adapts raw Dragonboat to Conn. Every change is a proposal whose content the state machine ignores.
 type rawConn struct {
 	group
-	*keys       // generates the addresses that Malloc returns
-	noRegisters // raw Dragonboat does not support the register operations
-	close       func() error
+	*keys // generates the addresses that Malloc returns
+	close func() error
 }
 
 // rawGroups returns the number of Raft groups of Raw or RawGroups.
@@ -79,11 +77,8 @@ func launchRaw(s *Server, cfg Config) error {
 	}
 	raft, clients := addresses[:cfg.Replicas], addresses[cfg.Replicas:]
 	for i := range cfg.Replicas {
-		configJSON, err := json.Marshal(raw.ServerConfig{Index: i, Raft: raft, Listen: clients[i], Config: raw.Config{
+		configJSON := message.JSON(raw.ServerConfig{Index: i, Raft: raft, Listen: clients[i], Config: raw.Config{
 			Dir: filepath.Join(s.dir, fmt.Sprint(i)), Groups: groups, Tick: cfg.Raft.Tick, Election: cfg.Raft.Election, Heartbeat: cfg.Raft.Heartbeat}})
-		if err != nil {
-			return err
-		}
 		if err := s.run(fmt.Sprintf("raw Dragonboat %d", i), cfg.Program, slices.Concat(cfg.RawArgs, []string{string(configJSON)})...); err != nil {
 			return err
 		}

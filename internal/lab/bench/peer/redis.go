@@ -27,12 +27,11 @@ const (
 // redisConn has one operation in flight at a time, because Redis replies in order and WAIT blocks all later commands.
 type redisConn struct {
 	*keys
-	noRegisters
 	replicas int // that a write waits for
-	conn     net.Conn
-	mu       sync.Mutex // guards what follows
-	in       *bufio.Reader
-	out      []byte
+	net.Conn
+	mu  sync.Mutex // guards what follows
+	in  *bufio.Reader
+	out []byte
 }
 
 func dialRedis(ctx context.Context, o *Order, _ int) (Conn, error) {
@@ -44,10 +43,8 @@ func dialRedis(ctx context.Context, o *Order, _ int) (Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &redisConn{keys: newKeys(), conn: c, in: bufio.NewReader(c), replicas: replicas}, nil
+	return &redisConn{keys: newKeys(), Conn: c, in: bufio.NewReader(c), replicas: replicas}, nil
 }
-
-func (c *redisConn) Close() error { return c.conn.Close() }
 
 // command appends a command in the Redis protocol (RESP).
 func command(b []byte, words ...string) []byte {
@@ -104,7 +101,7 @@ func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer
 	if !ok {
 		until = time.Now().Add(redisTimeout)
 	}
-	if err := c.conn.SetDeadline(until); err != nil {
+	if err := c.SetDeadline(until); err != nil {
 		return answer{}, err
 	}
 	c.out = command(c.out[:0], words...)
@@ -112,7 +109,7 @@ func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer
 	if wait {
 		c.out = command(c.out, "WAIT", strconv.Itoa(c.replicas), redisWait)
 	}
-	if _, err := c.conn.Write(c.out); err != nil {
+	if _, err := c.Write(c.out); err != nil {
 		return answer{}, err
 	}
 	a, err := c.answer()

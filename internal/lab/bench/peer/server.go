@@ -79,11 +79,11 @@ type Server struct {
 	Started   time.Duration // from its first process until it could be used
 
 	kind      kind
-	before    []string
+	cfg       Config
 	dir       string
 	processes []*process
 
-	repositories repositories // of restic and borg, which have no server processes
+	oldest, newest int // numbers of the backups of restic or borg; newest is 0 if there are none
 }
 
 // Start starts a peer by its name and waits until it can be used.
@@ -117,8 +117,7 @@ func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 			s.Version, s.Started = version, time.Since(begin)
 			return s, nil
 		}
-		var ended *exitedError
-		if try == startTries || ctx.Err() != nil || !errors.As(err, &ended) {
+		if try == startTries || ctx.Err() != nil || !errors.Is(err, errExited) {
 			return nil, fmt.Errorf("start %s: %w", k.name, err)
 		}
 	}
@@ -141,7 +140,7 @@ func (k kind) installed(ctx context.Context) (string, error) {
 }
 
 func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) {
-	s := &Server{kind: k, before: cfg.Before}
+	s := &Server{kind: k, cfg: cfg}
 	if s.dir, err = os.MkdirTemp(cfg.Dir, k.name+"-"); err != nil {
 		return nil, err
 	}
@@ -180,7 +179,7 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 
 // run starts one process of the peer.
 func (s *Server) run(name, program string, args ...string) error {
-	words := slices.Concat(s.before, []string{program}, args)
+	words := slices.Concat(s.cfg.Before, []string{program}, args)
 	p := &process{name: name, words: words, log: s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"}
 	if err := p.start(); err != nil {
 		return err
@@ -202,7 +201,7 @@ func versionIn(out string) string { return regexp.MustCompile(`\d+\.\d\S*`).Find
 
 // readyToWrite succeeds once the peer accepts a write.
 func readyToWrite(ctx context.Context, s *Server) error {
-	c, err := dialers()[s.kind.name](ctx, &Order{Peer: s.kind.name, Addresses: s.Addresses}, 0)
+	c, err := dialers[s.kind.name](ctx, &Order{Peer: s.kind.name, Addresses: s.Addresses}, 0)
 	if err != nil {
 		return err
 	}

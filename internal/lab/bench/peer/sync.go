@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"dmalloc/client/copy"
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/server/company/owner/raw"
-	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
 
@@ -49,8 +47,8 @@ func launchPouch(s *Server, _ Config) error {
 	if err := os.CopyFS(s.dir, files); err != nil {
 		return err
 	}
-	cmd := exec.Command("npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
-	cmd.Dir, cmd.SysProcAttr = s.dir, platform.ChildAttr()
+	cmd := Command(context.Background(), "npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
+	cmd.Dir = s.dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("npm ci: %w: %s", err, tail(out))
 	}

@@ -1,6 +1,7 @@
 package plain
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -23,20 +24,12 @@ func Copy(ctx context.Context, file, dir string, copies int) error {
 }
 
 func copyOnce(ctx context.Context, from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
 	out, err := os.Create(to)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	if _, err := io.CopyBuffer(stream{out}, stream{in}, make([]byte, step)); err != nil {
-		return err
-	}
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(writeFile(out, from), ctx.Err()); err != nil {
 		return err
 	}
 	return out.Sync()
@@ -75,8 +68,9 @@ func Send(file string) (address string, stop func(), err error) {
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
-			give(c, file) // sequentially, since only one transfer is measured at a time
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() { // sequentially, since only one transfer is measured at a time
+			_ = writeFile(c, file) // the receiver reports missing data
+			_ = c.Close()
 		}
 	})
 	return l.Addr().String(), func() {
@@ -85,12 +79,12 @@ func Send(file string) (address string, stop func(), err error) {
 	}, nil
 }
 
-func give(c net.Conn, file string) {
-	defer c.Close()
+func writeFile(to io.ReadWriter, file string) error {
 	f, err := os.Open(file)
 	if err != nil {
-		return // the receiver reports the missing data
+		return err
 	}
 	defer f.Close()
-	_, _ = io.CopyBuffer(stream{c}, stream{f}, make([]byte, step))
+	_, err = io.CopyBuffer(stream{to}, stream{f}, make([]byte, step))
+	return err
 }

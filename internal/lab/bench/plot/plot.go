@@ -3,11 +3,10 @@ package plot
 import (
 	"bytes"
 	"cmp"
-	"encoding/xml"
 	"fmt"
+	"html"
 	"math"
 	"slices"
-	"strings"
 )
 
 // Series is one line of a plot. X and Y have the same length. The axes are logarithmic, so points that are not positive are omitted, along
@@ -80,10 +79,10 @@ func SVG(title string, panels ...Panel) []byte {
 
 // begin writes the start of a picture: its styles, its background, and its title at x.
 func begin(b *bytes.Buffer, title, moreStyle string, width, height, x int) {
-	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`, width, height, width, height, escape(title))
+	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`, width, height, width, height, html.EscapeString(title))
 	fmt.Fprintf(b, "\n<style>%s%s</style>\n", style, moreStyle)
 	fmt.Fprintf(b, `<rect class="back" width="%d" height="%d"/>`+"\n", width, height)
-	fmt.Fprintf(b, `<text class="title" x="%d" y="24">%s</text>`+"\n", x, escape(title))
+	fmt.Fprintf(b, `<text class="title" x="%d" y="24">%s</text>`+"\n", x, html.EscapeString(title))
 }
 
 // axis maps values to coordinates on a logarithmic scale.
@@ -112,9 +111,9 @@ func (p *Panel) draw(b *bytes.Buffer, x float64) {
 		}
 	}
 	l, r, t, d := x+left, x+panelWidth-right, float64(top), float64(height-bottom)
-	fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", l, t-14, escape(p.Title))
-	fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`+"\n", (l+r)/2, d+36, escape(p.X))
-	fmt.Fprintf(b, `<text transform="translate(%.1f %.1f) rotate(-90)" text-anchor="middle">%s</text>`+"\n", x+16, (t+d)/2, escape(p.Y))
+	fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", l, t-14, html.EscapeString(p.Title))
+	fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`+"\n", (l+r)/2, d+36, html.EscapeString(p.X))
+	fmt.Fprintf(b, `<text transform="translate(%.1f %.1f) rotate(-90)" text-anchor="middle">%s</text>`+"\n", x+16, (t+d)/2, html.EscapeString(p.Y))
 	if len(xs) == 0 {
 		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">nothing was measured</text>`+"\n", (l+r)/2, (t+d)/2)
 		fmt.Fprintf(b, `<path class="axis" d="M%.1f %.1fV%.1fH%.1f"/>`+"\n", l, t, d, r)
@@ -134,12 +133,11 @@ func (p *Panel) draw(b *bytes.Buffer, x float64) {
 	for i := range p.Series {
 		p.Series[i].draw(b, across, up)
 	}
-	for i := range p.Series {
-		s := &p.Series[i]
+	for i, s := range p.Series {
 		lx, ly := l+float64(i%2)*170, d+56+float64(i/2*legendStep)
 		fmt.Fprintf(b, `<path class="%s" d="M%.1f %.1fH%.1f"/>`, s.class(), lx, ly-4, lx+26)
 		s.mark(b, lx+13, ly-4)
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", lx+32, ly, escape(s.Name))
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", lx+32, ly, html.EscapeString(s.Name))
 	}
 }
 
@@ -187,7 +185,7 @@ func (s *Series) draw(b *bytes.Buffer, across, up axis) {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(s.X[i], s.X[j]) })
-	var path strings.Builder
+	var path, points bytes.Buffer
 	pen := "M"
 	for _, i := range order {
 		if !drawn(s.X[i], s.Y[i]) {
@@ -196,16 +194,11 @@ func (s *Series) draw(b *bytes.Buffer, across, up axis) {
 		}
 		fmt.Fprintf(&path, "%s%.1f %.1f", pen, across.place(s.X[i]), up.place(s.Y[i]))
 		pen = "L"
+		s.mark(&points, across.place(s.X[i]), up.place(s.Y[i]))
+		points.WriteByte('\n')
 	}
-	if path.Len() == 0 {
-		return
-	}
-	fmt.Fprintf(b, `<path class="%s" d="%s"/>`+"\n", s.class(), &path)
-	for _, i := range order {
-		if drawn(s.X[i], s.Y[i]) {
-			s.mark(b, across.place(s.X[i]), up.place(s.Y[i]))
-			b.WriteByte('\n')
-		}
+	if path.Len() > 0 {
+		fmt.Fprintf(b, `<path class="%s" d="%s"/>`+"\n%s", s.class(), &path, &points)
 	}
 }
 
@@ -235,9 +228,3 @@ func Short(v float64) string {
 }
 
 func trim(v float64) string { return fmt.Sprintf("%.4g", v) }
-
-func escape(s string) string {
-	var b bytes.Buffer
-	_ = xml.EscapeText(&b, []byte(s)) // writing to a buffer cannot fail
-	return b.String()
-}

@@ -3,6 +3,7 @@ package plot
 import (
 	"bytes"
 	"fmt"
+	"html"
 	"math"
 )
 
@@ -44,8 +45,8 @@ func Ratios(title, below, above, caption string, bars ...Bar) []byte {
 
 	var b bytes.Buffer
 	begin(&b, title, barStyle, barsWidth, floor+barsBottom, 16)
-	fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="end">← %s</text>`, one-8, barsTop-10, escape(below))
-	fmt.Fprintf(&b, `<text x="%.1f" y="%d">%s →</text>`+"\n", one+8, barsTop-10, escape(above))
+	fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="end">← %s</text>`, one-8, barsTop-10, html.EscapeString(below))
+	fmt.Fprintf(&b, `<text x="%.1f" y="%d">%s →</text>`+"\n", one+8, barsTop-10, html.EscapeString(above))
 	tick := func(factor, v float64) {
 		if x := across.place(v); x >= barsLeft && x <= barsRight {
 			fmt.Fprintf(&b, `<path class="grid" d="M%.1f %dV%d"/><text x="%.1f" y="%d" text-anchor="middle">%s×</text>`+"\n", x, barsTop, floor, x, floor+16, Short(factor))
@@ -62,7 +63,7 @@ func Ratios(title, below, above, caption string, bars ...Bar) []byte {
 		bar.draw(&b, across, barsTop+barStep*i+barStep/2)
 	}
 	fmt.Fprintf(&b, `<path class="axis" d="M%.1f %dV%dM%d %dH%d"/>`+"\n", one, barsTop-22, floor, barsLeft, floor, barsRight)
-	fmt.Fprintf(&b, `<text class="detail" x="%d" y="%d" text-anchor="middle">%s</text>`+"\n", (barsLeft+barsRight)/2, floor+38, escape(caption))
+	fmt.Fprintf(&b, `<text class="detail" x="%d" y="%d" text-anchor="middle">%s</text>`+"\n", (barsLeft+barsRight)/2, floor+38, html.EscapeString(caption))
 	b.WriteString("</svg>\n")
 	return b.Bytes()
 }
@@ -74,8 +75,8 @@ func (bar Bar) draw(b *bytes.Buffer, across axis, y int) {
 		colour = 1
 	}
 	one, end := across.place(1), across.place(bar.Median)
-	fmt.Fprintf(b, `<text class="name" x="16" y="%d">%s</text><text class="detail" x="16" y="%d">%s</text>`+"\n", y-2, escape(bar.Name), y+12, escape(bar.Detail))
+	fmt.Fprintf(b, `<text class="name" x="16" y="%d">%s</text><text class="detail" x="16" y="%d">%s</text>`+"\n", y-2, html.EscapeString(bar.Name), y+12, html.EscapeString(bar.Detail))
 	fmt.Fprintf(b, `<rect class="bar p%d" x="%.1f" y="%d" width="%.1f" height="%d"/>`, colour, min(one, end), y-barHeight/2, math.Abs(end-one), barHeight)
 	fmt.Fprintf(b, `<path class="range" d="M%.1f %dv8m0 -4H%.1fm0 -4v8"/>`, across.place(bar.Min), y-4, across.place(bar.Max))
-	fmt.Fprintf(b, `<text class="name" x="%d" y="%d" text-anchor="end">%s</text>`+"\n", barsWidth-16, y+4, escape(bar.Text))
+	fmt.Fprintf(b, `<text class="name" x="%d" y="%d" text-anchor="end">%s</text>`+"\n", barsWidth-16, y+4, html.EscapeString(bar.Text))
 }

@@ -19,20 +19,14 @@ import (
 	"dmalloc/message"
 )
 
-// bulk is the file of the transfer benchmarks, and its address on the heap.
-type bulk struct {
-	name string
-	at   message.Addr // 0: not on the heap
-}
-
 // bulk runs a file transfer task, and returns the time from the start of its process to its exit.
 func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Duration, err error) {
-	if c.file.name == "" {
+	if c.file == "" {
 		name := filepath.Join(c.dir, "file")
 		if err := fill(name, c.cfg.Size); err != nil {
 			return 0, err
 		}
-		c.file.name = name
+		c.file = name
 	}
 	copies, err := os.MkdirTemp(c.dir, "copies-")
 	if err != nil {
@@ -45,9 +39,9 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	case t.Peer == peer.Heap:
 		return c.download(ctx, filepath.Join(copies, "read"))
 	}
-	o := peer.Order{Peer: t.Peer, Work: t.Work, Replicas: c.cfg.Replicas, Size: t.Size, Dir: copies, File: c.file.name}
+	o := peer.Order{Peer: t.Peer, Work: t.Work, Replicas: c.cfg.Replicas, Size: t.Size, Dir: copies, File: c.file}
 	if t.Peer == peer.TCP {
-		address, stop, err := plain.Send(c.file.name)
+		address, stop, err := plain.Send(c.file)
 		if err != nil {
 			return 0, err
 		}
@@ -61,7 +55,7 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	_, err = c.client(ctx, o)
 	took = time.Since(begin)
 	if err == nil && o.Peer == peer.TCP && o.File != "" {
-		err = compareFiles(c.file.name, o.File)
+		err = compareFiles(c.file, o.File)
 	}
 	return took, err
 }
@@ -75,11 +69,11 @@ func (c *Comparison) shell(ctx context.Context, lines string) (out []byte, took 
 
 // unload frees the file's allocation, which would otherwise fill a company.
 func (c *Comparison) unload(ctx context.Context) error {
-	if c.file.at != 0 {
-		if err := c.heaps[peer.Heap].Heap().Free(ctx, c.file.at); err != nil {
+	if c.fileAt != 0 {
+		if err := c.heaps[peer.Heap].Heap().Free(ctx, c.fileAt); err != nil {
 			return fmt.Errorf("free the last file: %w", err)
 		}
-		c.file.at = 0
+		c.fileAt = 0
 	}
 	return nil
 }
@@ -88,8 +82,8 @@ func (c *Comparison) upload(ctx context.Context) (time.Duration, error) {
 	if err := c.unload(ctx); err != nil {
 		return 0, err
 	}
-	at, took, err := c.put(ctx, c.file.name, c.cfg.Size)
-	c.file.at = at
+	at, took, err := c.put(ctx, c.file, c.cfg.Size)
+	c.fileAt = at
 	return took, err
 }
 
@@ -109,16 +103,16 @@ func (c *Comparison) put(ctx context.Context, name string, size uint64) (message
 }
 
 func (c *Comparison) download(ctx context.Context, to string) (time.Duration, error) {
-	if c.file.at == 0 {
+	if c.fileAt == 0 {
 		if _, err := c.upload(ctx); err != nil {
 			return 0, err
 		}
 	}
-	_, took, err := c.shell(ctx, fmt.Sprintf(`r %s "%s"`, c.file.at, to))
+	_, took, err := c.shell(ctx, fmt.Sprintf(`r %s "%s"`, c.fileAt, to))
 	if err != nil {
 		return 0, err
 	}
-	return took, compareFiles(c.file.name, to)
+	return took, compareFiles(c.file, to)
 }
 
 // compareFiles returns an error unless two files have the same contents.
@@ -158,7 +152,7 @@ func (c *Comparison) failover(ctx context.Context, t compare.Task) (time.Duratio
 		return 0, err
 	}
 	defer conn.Close()
-	row, err := bench.Failover(ctx, conn.Heap, leaderOf(conn.Heap), c.heaps[peer.Heap], 1)
+	row, err := bench.Failover(ctx, conn.Heap, c.heaps[peer.Heap], 1)
 	return time.Duration(row.Max * float64(time.Microsecond)), err
 }
 
@@ -168,12 +162,7 @@ func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Durati
 	if heap == nil {
 		return c.servers[t.Peer].NextEvent(ctx)
 	}
-	conn, err := client.Dial(ctx, c.addresses(t.Peer)[0])
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	node, err := leaderOf(conn.Heap)(ctx, message.CompanyID(1).Base()) // there is one company, which has all documents
+	node, err := bench.Leader(ctx, heap.Heap(), message.CompanyID(1).Base()) // there is one company, which has all documents
 	if err != nil {
 		return 0, err
 	}

@@ -48,24 +48,6 @@ func addresses(c Cluster) (all []string) {
 	return all
 }
 
-// leaderOf returns a function that finds the leader of an address's company, waiting until there is one.
-func leaderOf(h *client.Heap) func(ctx context.Context, a message.Addr) (message.NodeID, error) {
-	return func(ctx context.Context, a message.Addr) (message.NodeID, error) {
-		company, _ := a.Company()
-		for ctx.Err() == nil {
-			all, err := h.Companies(ctx)
-			if err != nil {
-				return 0, err
-			}
-			if l := all[company].Leader; l != nil {
-				return *l, nil
-			}
-			time.Sleep(20 * time.Millisecond)
-		}
-		return 0, ctx.Err()
-	}
-}
-
 // pause sleeps for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) error {
 	if wait.Sleep(ctx, d) {

@@ -8,6 +8,7 @@ import (
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/message"
 )
 
 // ComparisonConfig holds the parameters of a comparison.
@@ -30,7 +31,8 @@ type Comparison struct {
 	tidy         func() // deletes dir
 	heaps        map[string]Cluster
 	servers      map[string]*peer.Server
-	file         bulk
+	file         string                    // of the transfer benchmarks
+	fileAt       message.Addr              // its address on the heap, or 0
 	snapshotters map[string]*snapshotState // snapshots, by the program that keeps them
 	filled       bool                      // the heap has the documents that are synced
 }
@@ -110,7 +112,7 @@ func (c *Comparison) Close(server string) {
 		h.Close()
 		c.filled = false
 		delete(c.heaps, server)
-		c.file.at = 0
+		c.fileAt = 0
 		return
 	}
 	if s := c.servers[server]; s != nil { // a heap that failed to restart is in neither map

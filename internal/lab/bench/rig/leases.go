@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"runtime"
+	"slices"
 	"time"
 
 	"dmalloc/client"
@@ -138,15 +139,11 @@ func (s *Session) overConnections(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	url := ""
-	for _, n := range nodes {
-		if n.Address == s.Address {
-			url = "http://" + n.HTTP + "/v1/memory/" + a.Address.String() + fmt.Sprintf("?size=%d", s.Size)
-		}
-	}
-	if url == "" {
+	at := slices.IndexFunc(nodes, func(n client.Node) bool { return n.Address == s.Address })
+	if at < 0 {
 		return nil
 	}
+	url := fmt.Sprintf("http://%s/v1/memory/%s?size=%d", nodes[at].HTTP, a.Address, s.Size)
 	web := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256}}
 	defer web.CloseIdleConnections()
 	clients := min(64, s.Clients[len(s.Clients)-1])

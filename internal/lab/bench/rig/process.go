@@ -31,16 +31,12 @@ func This() (Program, error) {
 
 // client runs one measurement in a child process.
 func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err error) {
-	configJSON, err := json.Marshal(o)
-	if err != nil {
-		return r, err
-	}
 	if o.Length > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.Warmup+o.Length+endLimit)
 		defer cancel()
 	}
-	out, err := p.process(ctx, "", bytes.NewReader(configJSON), "bench", "client")
+	out, err := p.process(ctx, "", bytes.NewReader(message.JSON(o)), "bench", "client")
 	if err != nil {
 		return r, err
 	}
@@ -60,16 +56,13 @@ func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...
 // Serve runs one measurement and writes its result to out. It is the child side of Program.client.
 func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error {
 	owner.LogTo(slog.New(slog.DiscardHandler))
-	var r peer.Result
-	var err error
+	do := peer.Do
 	if o.Work == compare.Inside {
-		r, err = readInside(ctx, o, start)
-	} else {
-		if o.Peer != peer.RawInside {
-			runtime.GOMAXPROCS(1) // keep the client from competing with the servers for every CPU
-		}
-		r, err = peer.Do(ctx, o)
+		do = start.readLeased
+	} else if o.Peer != peer.RawInside {
+		runtime.GOMAXPROCS(1) // keep the client from competing with the servers for every CPU
 	}
+	r, err := do(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -83,8 +76,8 @@ func ServeRaw(ctx context.Context, cfg raw.ServerConfig) error {
 	return raw.Serve(ctx, cfg)
 }
 
-// readInside measures reads of leased pages from a node embedded in this process.
-func readInside(ctx context.Context, o peer.Order, start Inside) (peer.Result, error) {
+// readLeased measures reads of leased pages from a node embedded in this process.
+func (start Inside) readLeased(ctx context.Context, o peer.Order) (peer.Result, error) {
 	heap, end, err := start(ctx, o.Dir)
 	if err != nil {
 		return peer.Result{}, err

@@ -84,7 +84,7 @@ func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 		defer c.Close()
 		heaps = append(heaps, c)
 	}
-	if err := bench.Fill(ctx, heaps, fillers, live-s.live, 16); err != nil {
+	if _, err := bench.Fill(ctx, heaps, fillers, live-s.live, 16); err != nil {
 		return scale.Memory{}, err
 	}
 	s.live = live

@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -71,9 +72,7 @@ func Open(ctx context.Context, cfg Config, c Cluster) (*Session, error) {
 	s := &Session{Config: cfg, cluster: c}
 	if c != nil {
 		s.control = c
-		if s.Address == "" {
-			s.Address = c.Directory().Nodes[0].Address
-		}
+		s.Address = cmp.Or(s.Address, c.Directory().Nodes[0].Address)
 	}
 	for range max(1, s.Conns) {
 		conn, err := client.DialWith(ctx, s.Address, s.Options)
@@ -163,7 +162,7 @@ func (s *Session) failover(ctx context.Context) error {
 		return message.Errorf(message.Unsupported, "the failover benchmark kills nodes, but this cluster's launcher is unreachable; omit --connect to start a new cluster")
 	}
 	s.head()
-	row, err := bench.Failover(ctx, s.heap, leaderOf(s.heap), s.control, s.Rounds)
+	row, err := bench.Failover(ctx, s.heap, s.control, s.Rounds)
 	if err == nil {
 		s.row("dmalloc", 1, row)
 	}
@@ -198,7 +197,7 @@ func (s *Session) allocations(ctx context.Context) error {
 	}
 	replicas := len(d.Companies[1].Owners)
 	fmt.Fprintf(s.Err, "resident memory of all nodes grew from %s to %s: %.0f bytes per allocation per replica, including %d bytes of data and garbage collector overhead; malloc took %.2f times as long\n",
-		message.RoughSize(before), message.RoughSize(after), float64(after-min(before, after))/float64(s.Total)/float64(replicas), s.Size, late.P50/early.P50)
+		message.RoughSize(before), message.RoughSize(after), grown(before, after)/float64(s.Total)/float64(replicas), s.Size, late.P50/early.P50)
 	return nil
 }
 

@@ -67,7 +67,7 @@ func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs
 		return nil, err
 	}
 	defer r.cluster.Close()
-	victim, err := leaderOf(r.cluster.Heap())(ctx, message.CompanyID(1).Base())
+	victim, err := bench.Leader(ctx, r.cluster.Heap(), message.CompanyID(1).Base())
 	if err != nil {
 		return nil, err
 	}

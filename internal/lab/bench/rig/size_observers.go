@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -56,9 +57,8 @@ func (w *steadyWriter) run(ctx context.Context) (seen scale.Writer) {
 		cancel()
 		seen.Longest = max(seen.Longest, time.Since(begin).Seconds())
 		if err != nil {
-			if seen.Errors++; seen.Errors == 1 {
-				seen.Error = err.Error()
-			}
+			seen.Errors++
+			seen.Error = cmp.Or(seen.Error, err.Error())
 		}
 	}
 	return seen

@@ -87,8 +87,7 @@ func (row *Row) cells() []string {
 // table returns a sweep's table, including its header.
 func table(s *Sweep, results []Result) [][]string {
 	rows := [][]string{append([]string{s.Axis}, columns...)}
-	for i := range results {
-		r := &results[i]
+	for _, r := range results {
 		value := fmt.Sprint(r.Point.Value)
 		if r.Failed != "" {
 			rows = append(rows, []string{value, "-", "-", "-", "-", "-", "-", "-", "-", "failed: " + r.Failed})
@@ -102,8 +101,7 @@ func table(s *Sweep, results []Result) [][]string {
 
 // resourceTable returns a sweep's table of idle costs or memory use, with its title. rows is nil if neither was measured.
 func resourceTable(s *Sweep, results []Result) (title string, rows [][]string) {
-	for i := range results {
-		r := &results[i]
+	for _, r := range results {
 		value := fmt.Sprint(r.Point.Value)
 		switch {
 		case r.Rest != nil:
@@ -179,11 +177,9 @@ type pointLine struct {
 // JSON writes one line for the run and the machine, one per point, and one per load of each point.
 func (r *Report) JSON(w io.Writer) error {
 	var lines []any
-	for i := range r.Results {
-		x := &r.Results[i]
+	for _, x := range r.Results {
 		lines = append(lines, pointLine{x.Sweep.Name, x.Point.Value, x.Point.Shape, x.Start.Seconds(), x.Rest, x.Memory, x.Failed})
-		for j := range x.Rows {
-			row := &x.Rows[j]
+		for _, row := range x.Rows {
 			lines = append(lines, line{x.Sweep.Name, x.Point.Value, x.Point.Shape, row.Name, medianOf(row.Many, rate), medianOf(row.latencySamples(), p50), medianOf(row.latencySamples(), p99),
 				medianOf(row.Many, cpu), medianOf(row.Many, frames), medianOf(row.Many, perEntry), row.Many, row.Few, row.Failed})
 		}

@@ -56,16 +56,8 @@ const (
 
 // Sweeps returns all sweeps, in the order in which they run.
 func Sweeps() []Sweep {
-	both := func(busy int, lone bool) (all []Load) {
-		for _, l := range []Load{{Name: "write"}, {Name: "read"}} {
-			l.Busy = Task{l.Name, word, busy}
-			if lone {
-				l.Lone = Task{l.Name, word, 1}
-			}
-			all = append(all, l)
-		}
-		return all
-	}
+	load := func(name, work string) Load { return Load{name, Task{work, word, many}, Task{work, word, 1}} }
+	both := []Load{load("write", "write"), load("read", "read")}
 	sweep := func(name, title, axis string, rest bool, values []int, point func(v int) Point) Sweep {
 		s := Sweep{Name: name, Title: title, Axis: axis, Rest: rest}
 		for _, v := range values {
@@ -77,20 +69,20 @@ func Sweeps() []Sweep {
 	}
 	return []Sweep{
 		sweep("clients", "operations in flight, 3 nodes", "operations in flight", false, []int{1, 4, 16, 64, 256, 1024}, func(v int) Point {
-			return Point{Shape: Shape{Nodes: three, Replicas: three}, Loads: both(v, false)}
+			return Point{Shape: Shape{Nodes: three, Replicas: three},
+				Loads: []Load{{Name: "write", Busy: Task{"write", word, v}}, {Name: "read", Busy: Task{"read", word, v}}}}
 		}),
 		sweep("companies", "companies on 3 nodes", "companies", true, []int{1, 2, 4, 8, 16, 32, 64}, func(v int) Point {
-			return Point{Shape: Shape{Nodes: three, Companies: v, Replicas: three}, Loads: both(many, true)}
+			return Point{Shape: Shape{Nodes: three, Companies: v, Replicas: three}, Loads: both}
 		}),
 		sweep("nodes", "nodes on one machine, one company per node (at most 64)", "nodes", true, []int{3, 5, 8, 12, 16, 20, 40, 60, 100}, func(v int) Point {
-			return Point{Shape: Shape{Nodes: v, Replicas: three}, Loads: both(many, true)}
+			return Point{Shape: Shape{Nodes: v, Replicas: three}, Loads: both}
 		}),
 		sweep("allocations", "live allocations of 16 B, 3 nodes", "live allocations", false, []int{1e3, 1e4, 1e5, 1e6}, func(v int) Point {
-			return Point{Shape: Shape{Nodes: three, Replicas: three}, Live: v,
-				Loads: []Load{{"malloc and free", Task{Pair, word, many}, Task{Pair, word, 1}}}}
+			return Point{Shape: Shape{Nodes: three, Replicas: three}, Live: v, Loads: []Load{load("malloc and free", Pair)}}
 		}),
 		sweep("replicas", "replicas per company, 5 nodes", "replicas", true, []int{1, 3, 5}, func(v int) Point {
-			return Point{Shape: Shape{Nodes: 5, Replicas: v}, Loads: both(many, true)}
+			return Point{Shape: Shape{Nodes: 5, Replicas: v}, Loads: both}
 		}),
 	}
 }
