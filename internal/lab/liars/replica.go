@@ -19,12 +19,6 @@ type replica struct {
 
 func (r *replica) learn() { r.trust = r.w.trust }
 
-func (r *replica) restart() {
-	if r.w.trace("replica %s restarts", r.self); r.w.Config.Without == signed.KeepPromises {
-		clear(r.promises[:])
-	}
-}
-
 func (r *replica) judge() signed.Replica {
 	return signed.Replica{Trust: r.trust, Self: r.self, Key: r.key}
 }

@@ -136,7 +136,10 @@ func (w *world) writer() key {
 func (w *world) restart() {
 	for _, r := range w.replicas {
 		if w.chance(60) {
-			r.restart()
+			w.trace("replica %s restarts", r.self)
+			if w.Config.Without == signed.KeepPromises {
+				clear(r.promises[:])
+			}
 		}
 	}
 }

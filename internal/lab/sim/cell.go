@@ -59,13 +59,9 @@ func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 		}
 		h.name, h.shared = fmt.Sprintf("shared allocation %d", i+1), true
 		w.addAllocation(h)
-		switch i {
-		case 0:
-			w.shared = append(w.shared, &cell{h: h, counter: true})
-		case 1:
-			w.shared = append(w.shared, &cell{h: h})
-		default:
-			w.shared = append(w.shared, &cell{h: h}, &cell{h: h, which: 1, counter: true})
+		w.shared = append(w.shared, &cell{h: h, counter: i == 0})
+		if i == 2 { // the spanning allocation has a cell at each end
+			w.shared = append(w.shared, &cell{h: h, which: 1, counter: true})
 		}
 	})
 }

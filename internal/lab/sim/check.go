@@ -91,10 +91,7 @@ func (w *world) checkLinearizable() {
 // checkCounters checks that each counter includes every acknowledged add, and nothing that was not requested (SIM6).
 func (w *world) checkCounters(final map[*cell]uint64) {
 	for _, x := range w.shared {
-		if !x.counter {
-			continue
-		}
-		if got := final[x]; got < x.added || got > x.added+x.maybeAdded {
+		if got := final[x]; x.counter && (got < x.added || got > x.added+x.maybeAdded) {
 			w.fail("SIM6", x.name, "%s is %d, but acknowledged adds total %d, and adds with unknown outcome at most %d more", x.name, got, x.added, x.maybeAdded)
 		}
 	}

@@ -226,19 +226,14 @@ func (c *client) freeOwn(h *allocation) {
 func (h *allocation) bytesAt(which int, op message.Op) (message.CompanyID, *message.Message) {
 	m := message.New(op)
 	m.Size = 8
-	if which == 0 {
+	if which == 0 || len(h.blocks) == 1 {
 		home, _ := h.at.Company()
-		m.Address = h.at
+		m.Address = h.addressOf(which)
 		return home, m
 	}
 	last := h.blocks[len(h.blocks)-1]
-	off := (last.Size - 8) &^ 7
-	if len(h.blocks) == 1 {
-		m.Address = h.at + message.Addr(off)
-		return last.Company, m
-	}
 	m.Flags |= message.PartOf
-	m.Txn, m.Address = h.txn, last.Behind+message.Addr(off)
+	m.Txn, m.Address = h.txn, last.Behind+message.Addr((last.Size-8)&^7)
 	return last.Company, m
 }
 

@@ -15,8 +15,8 @@ type device struct {
 	interval int64
 	s        *session
 	copy     localCopy
-	saved    localCopy // the copy on disk, which survives a crash
-	reported map[string]map[string]bool
+	saved    localCopy                 // the copy on disk, which survives a crash
+	reported map[string][]document.Met // by edit ID
 
 	online    bool
 	sending   bool
@@ -191,12 +191,7 @@ func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 	if edit := v.doc.edits[sentID]; edit == nil || edit.version > rev {
 		w.fail("SIM18", aboutDocument, "edit %s of %s was acknowledged at version %d, but is missing from that version", sentID, v.name, rev)
 	}
-	if v.reported[sentID] == nil {
-		v.reported[sentID] = map[string]bool{}
-	}
-	for i := range r.Met {
-		v.reported[sentID][entryName(&r.Met[i].Entry)] = true
-	}
+	v.reported[sentID] = append(v.reported[sentID], r.Met...)
 	if v.copy = v.copy.answered(id, rev, r); v.copy.needsFullRead() {
 		v.read(nil)
 	}

@@ -70,28 +70,24 @@ func (c *client) useEdits() {
 	}
 	w.edits.edits++
 	e := &document.Edit{ID: fmt.Sprintf("g%d", w.edits.edits), Of: "d"}
-	var n *note
+	var result *outcome
 	if i := slices.IndexFunc(p.notes, func(n *note) bool { return n.inserted == applied && n.removed == notApplied }); i >= 0 && w.oneIn(2) {
-		n = p.notes[i]
-		n.removed = maybeApplied
+		n := p.notes[i]
+		result = &n.removed
 		e.Changes = []document.Change{{Kind: document.Remove, Entry: document.Entry{ID: n.id}}}
 	} else {
-		n = &note{id: fmt.Sprintf("n%d", w.edits.edits), inserted: maybeApplied}
-		p.notes = append(p.notes, n)
+		n := &note{id: fmt.Sprintf("n%d", w.edits.edits)}
+		p.notes, result = append(p.notes, n), &n.inserted
 		e.Changes = []document.Change{{Kind: document.Insert, Entry: document.Entry{ID: n.id, Sig: "s"}}}
 	}
-	removes := n.removed == maybeApplied
+	*result = maybeApplied
 	seen := p.version
 	end := c.begin(nil)
 	c.s.do(p.company, p.editMessage(e), c.timeout(), func(a *message.Message, _ bool) {
 		if a == nil {
 			w.unknown++
 		} else if a.Status == message.Done {
-			if removes {
-				n.removed = applied
-			} else {
-				n.inserted = applied
-			}
+			*result = applied
 			if a.ChangeReply().Version <= seen {
 				w.fail("SIM16", aboutEdits, "edit %s created version %d, but a client had already seen version %d before the edit began", e.ID, a.ChangeReply().Version, seen)
 			}

@@ -23,7 +23,7 @@ type holder struct {
 	cache     *cache.Cache
 	session   uint64
 	maxIndex  map[message.CompanyID]uint64           // the highest log index in any reply
-	running   map[requestID][]func(*message.Message) // duplicates that wait for the reply to a running request
+	running   map[requestID][]func(*message.Message) // the replies owed to a running request and its duplicates
 	tried     map[requestID]bool                     // requests that could be cached, and whether they were
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
 	syncing   []pendingSync                          // syncs that wait for a write-back
@@ -183,21 +183,17 @@ func (h *holder) handle(x *cell, m *message.Message, back bool, reply func(*mess
 	key := requestID{m.Client, m.Seq}
 	absorbed, again := h.tried[key]
 	if back && absorbed {
-		reply(h.absorbedAnswer(m))
+		reply(writeAnswer(m))
 		return
 	}
-	if others, ok := h.running[key]; ok {
-		h.running[key] = append(others, reply)
+	if h.running[key] = append(h.running[key], reply); len(h.running[key]) > 1 {
 		return
 	}
-	h.running[key] = nil
 	end := func(a *message.Message) {
-		others := h.running[key]
-		delete(h.running, key)
-		reply(a)
-		for _, other := range others {
-			other(a)
+		for _, reply := range h.running[key] {
+			reply(a)
 		}
+		delete(h.running, key)
 	}
 	if back && !again {
 		h.tried[key] = false

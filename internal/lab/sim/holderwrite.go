@@ -16,15 +16,17 @@ func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message))
 			return false
 		}
 		h.tried[requestID{m.Client, m.Seq}] = true
-		h.n.w.count(statWriteCached)
-		h.recordCachedWrite(x, decodeWord(m.Data), token)
+		w, value := h.n.w, decodeWord(m.Data)
+		w.count(statWriteCached)
+		x.absorbed = append(x.absorbed, cachedWrite{by: h, value: value, token: token, since: w.stamp()})
+		w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
 		if outcome == cache.Buffered {
-			end(h.absorbedAnswer(m))
+			end(writeAnswer(m))
 			return true
 		}
 		h.flush(h.cache.Flush(x.at, 8), func(all bool) {
 			if all {
-				end(h.absorbedAnswer(m))
+				end(writeAnswer(m))
 			} // otherwise the outcome is unknown, so do not reply
 		})
 		return true
@@ -39,7 +41,7 @@ func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message))
 	})
 }
 
-func (h *holder) absorbedAnswer(m *message.Message) *message.Message {
+func writeAnswer(m *message.Message) *message.Message {
 	a := m.Answer(message.Done, "")
 	a.Address, a.Size = m.Address, uint64(len(m.Data))
 	return a

@@ -13,17 +13,13 @@ func (c *client) useLease() {
 	}
 	end := c.begin(nil)
 	w.after(20+w.rng.Int64N(40), end)
-	if w.oneIn(12) {
+	if release := w.oneIn(12); release || w.oneIn(8) {
 		w.sendTo(id, func(n *node) {
-			if n.holder != nil {
+			switch {
+			case n.holder == nil:
+			case release:
 				n.holder.releaseAll()
-			}
-		})
-		return
-	}
-	if w.oneIn(8) {
-		w.sendTo(id, func(n *node) {
-			if n.holder != nil {
+			default:
 				n.holder.sync(x)
 			}
 		})

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 
@@ -24,7 +25,7 @@ type localCopy interface {
 
 func newLocalCopy(w *world, seeded bool) localCopy {
 	if seeded {
-		return &rebasedCopy{w: w, d: document.New(documentID)}
+		return rebasedCopy{w: w, d: document.New(documentID)}
 	}
 	return &offlineCopy{w, offline.New(documentID)}
 }
@@ -99,75 +100,64 @@ type rebasedCopy struct {
 	ackedRev uint64 // the version that includes the sent edit, once it is acknowledged
 }
 
-func (p *rebasedCopy) shown() *document.Document { return p.d }
-func (p *rebasedCopy) settled() bool             { return p.sent == nil && p.d.ChangesID == "" }
-func (p *rebasedCopy) needsFullRead() bool       { return p.sent != nil && p.ackedRev != 0 && !p.included }
-func (p *rebasedCopy) rev() uint64               { return p.seen }
+func (p rebasedCopy) shown() *document.Document { return p.d }
+func (p rebasedCopy) settled() bool             { return p.sent == nil && p.d.ChangesID == "" }
+func (p rebasedCopy) needsFullRead() bool       { return p.sent != nil && p.ackedRev != 0 && !p.included }
+func (p rebasedCopy) rev() uint64               { return p.seen }
 
-func (p *rebasedCopy) edit(next *document.Document) localCopy {
-	x := *p
-	x.d = document.Commit(p.d, next, p.w.newID("g"))
-	on := x.d.Base
-	if on == nil {
-		on = p.d
-	}
-	x.d.Changes = document.Annotate(x.d.Changes, on)
-	return &x
+func (p rebasedCopy) edit(next *document.Document) localCopy {
+	d := document.Commit(p.d, next, p.w.newID("g"))
+	d.Changes = document.Annotate(d.Changes, cmp.Or(d.Base, p.d))
+	p.d = d
+	return p
 }
 
-func (p *rebasedCopy) send() (localCopy, *document.Edit) {
-	x := *p
-	if x.sent == nil {
-		set := p.d
-		if set.Base != nil {
-			set = set.Base
-		}
+func (p rebasedCopy) send() (localCopy, *document.Edit) {
+	if p.sent == nil {
+		set := cmp.Or(p.d.Base, p.d)
 		if set.ChangesID == "" {
 			return p, nil
 		}
-		x.sent, x.included, x.ackedRev = &document.Edit{ID: set.ChangesID, Rev: p.seen, Changes: set.Changes}, false, 0
+		p.sent, p.included, p.ackedRev = &document.Edit{ID: set.ChangesID, Rev: p.seen, Changes: set.Changes}, false, 0
 	}
-	if x.ackedRev != 0 {
+	if p.ackedRev != 0 {
 		return p, nil
 	}
-	e := *x.sent
-	return &x, &e
+	return p, new(*p.sent)
 }
 
-func (p *rebasedCopy) answered(id string, rev uint64, _ *document.Report) localCopy {
+func (p rebasedCopy) answered(id string, rev uint64, _ *document.Report) localCopy {
 	if p.sent == nil || p.sent.ID != id {
 		return p
 	}
-	x := *p
-	if x.ackedRev = rev; x.included {
-		x.sent = nil
+	if p.ackedRev = rev; p.included {
+		p.sent = nil
 	}
-	return &x
+	return p
 }
 
-func (p *rebasedCopy) heard(e *watch.Event, s *document.Stored) localCopy {
+func (p rebasedCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 	if s == nil || e.State.Rev < p.seen {
 		return p
 	}
-	x := *p
-	x.seen = e.State.Rev
-	synced := x.sent != nil && !x.included && (slices.Contains(s.Edits(), x.sent.ID) || x.ackedRev != 0 && x.seen >= x.ackedRev)
-	if synced && x.w.cfg.planted != syncedLate {
-		x.d = document.MarkSynced(x.d, x.sent.ID)
+	p.seen = e.State.Rev
+	synced := p.sent != nil && !p.included && (slices.Contains(s.Edits(), p.sent.ID) || p.ackedRev != 0 && p.seen >= p.ackedRev)
+	if synced && p.w.cfg.planted != syncedLate {
+		p.d = document.MarkSynced(p.d, p.sent.ID)
 	}
-	if !synced || x.w.cfg.planted != guessTrusted {
-		x.d = document.Rebase(x.d, &s.Document, x.w.newID("g"))
+	if !synced || p.w.cfg.planted != guessTrusted {
+		p.d = document.Rebase(p.d, &s.Document, p.w.newID("g"))
 	}
-	if synced && x.w.cfg.planted == syncedLate {
-		x.d = document.MarkSynced(x.d, x.sent.ID)
+	if synced && p.w.cfg.planted == syncedLate {
+		p.d = document.MarkSynced(p.d, p.sent.ID)
 	}
-	if x.d.Base != nil {
-		d := *x.d
+	if p.d.Base != nil {
+		d := *p.d
 		d.Changes = document.Annotate(d.Changes, d.Base)
-		x.d = &d
+		p.d = &d
 	}
-	if x.included = x.included || synced; x.included && x.ackedRev != 0 {
-		x.sent = nil
+	if p.included = p.included || synced; p.included && p.ackedRev != 0 {
+		p.sent = nil
 	}
-	return &x
+	return p
 }

@@ -62,9 +62,6 @@ func (m *mallocCall) finish(h *allocation) {
 
 // next tries the company with the most free space among those not tried yet.
 func (m *mallocCall) next() {
-	if m.s.closed {
-		return
-	}
 	to, ok := m.c.emptiestCompany(m.size, m.tried)
 	if !ok {
 		m.refreshFreeSpace()

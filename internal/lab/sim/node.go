@@ -59,9 +59,9 @@ func (n *node) inRun(do func()) func() {
 }
 
 // sendTo sends a message that runs do at a node, if the node is up when it arrives.
-func (w *world) sendTo(id message.NodeID, do func(n *node)) (twice bool) {
+func (w *world) sendTo(id message.NodeID, do func(n *node)) {
 	n := w.nodes[id]
-	return w.transmit(func() {
+	w.transmit(func() {
 		if n.up {
 			n.whenRunning(n.inRun(func() { do(n) }))
 		}
@@ -70,14 +70,8 @@ func (w *world) sendTo(id message.NodeID, do func(n *node)) (twice bool) {
 
 // later runs do after a delay, unless the node stops first.
 func (n *node) later(after int64, do func()) {
-	run := n.run
-	n.w.after(after, func() {
-		n.whenRunning(func() {
-			if n.run == run && n.up {
-				do()
-			}
-		})
-	})
+	guarded := n.inRun(do)
+	n.w.after(after, func() { n.whenRunning(guarded) })
 }
 
 // start starts the process from its disk.

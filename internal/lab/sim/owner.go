@@ -243,9 +243,7 @@ func (o *owner) handle(q request) {
 		q.reply(q.m.Answer(message.Busy, "")) // simulates a full queue: nothing was done
 	default:
 		if w.cfg.planted == acknowledgeEarly && q.m.Op == message.WRITE {
-			a := q.m.Answer(message.Done, "")
-			a.Address, a.Size = q.m.Address, q.m.Size
-			q.reply(a)
+			q.reply(writeAnswer(q.m))
 			q.reply = func(*message.Message) {}
 		}
 		if w.cfg.planted == editEarly {

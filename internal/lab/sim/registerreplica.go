@@ -23,7 +23,6 @@ type registerReplica struct {
 	replica registers.Replica
 	disk    map[message.RegisterID]storedRegister
 	pending []pendingPut
-	syncing bool
 }
 
 // pendingPut is a value that is not on disk yet.
@@ -37,7 +36,7 @@ func newRegisterReplica(n *node, self message.Member, c message.Registers) *regi
 }
 
 // stop discards what is not on disk.
-func (k *registerReplica) stop() { k.pending, k.syncing = nil, false }
+func (k *registerReplica) stop() { k.pending = nil }
 
 // adopt installs a newer configuration. Some time after a membership change completes, the replica deletes the registers that it no
 // longer stores.
@@ -72,8 +71,9 @@ func (k *registerReplica) handle(q registers.Request, reply func(registers.Reply
 		x := k.disk[q.Register]
 		reply(judge.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
 	case registers.Store:
-		k.pending = append(k.pending, pendingPut{q, reply})
-		k.syncSoon()
+		if k.pending = append(k.pending, pendingPut{q, reply}); len(k.pending) == 1 {
+			k.syncSoon()
+		}
 	default:
 		reply(judge.Refused(q))
 	}
@@ -88,10 +88,6 @@ func (k *registerReplica) replicaFor(q registers.Request) *registers.Replica {
 }
 
 func (k *registerReplica) syncSoon() {
-	if k.syncing {
-		return
-	}
-	k.syncing = true
 	w := k.n.w
 	long := int64(6)
 	if w.has(SlowSync) {
@@ -103,7 +99,7 @@ func (k *registerReplica) syncSoon() {
 // sync writes the pending puts to disk and then acknowledges them.
 func (k *registerReplica) sync() {
 	pending := k.pending
-	k.pending, k.syncing = nil, false
+	k.pending = nil
 	for _, p := range pending {
 		id := p.q.Register
 		if had, ok := k.disk[id]; !ok || p.q.Tag.Compare(had.tag) > 0 {

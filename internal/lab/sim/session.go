@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/internal/core/company/span"
@@ -85,9 +86,6 @@ func (s *session) newCall(company message.CompanyID, m *message.Message, timeout
 
 // finish ends the call and retires its sequence number. Copies that arrive later are refused or get the stored reply.
 func (c *call) finish(a *message.Message) {
-	if c.finished || c.s.closed {
-		return
-	}
 	c.finished = true
 	if !c.foreign {
 		c.s.finished(c.m.Seq)
@@ -103,11 +101,7 @@ func (c *call) target(hint message.NodeID) message.NodeID {
 	if hint != message.NoNode {
 		return hint
 	}
-	known := c.s.dir.Company(c.company)
-	if known == nil {
-		known = c.s.w.directory().Company(c.company)
-	}
-	owners := known.Owners
+	owners := cmp.Or(c.s.dir.Company(c.company), c.s.w.directory().Company(c.company)).Owners
 	c.turn++
 	return owners[c.turn%len(owners)].Node
 }

@@ -81,7 +81,7 @@ func (d *sharedDoc) startDevices() {
 	n := 2 + w.rng.IntN(2)
 	pace := []int64{15, 40, 80}[w.rng.IntN(3)]
 	for i := range n {
-		v := &device{doc: d, name: "device " + string(rune('A'+i)), interval: pace, reported: map[string]map[string]bool{}}
+		v := &device{doc: d, name: "device " + string(rune('A'+i)), interval: pace, reported: map[string][]document.Met{}}
 		v.copy = newLocalCopy(w, w.oneIn(2))
 		v.saved = v.copy
 		d.devices = append(d.devices, v)
@@ -134,7 +134,7 @@ func (d *sharedDoc) checkFinal() {
 		}
 		for id, reported := range v.reported {
 			for _, x := range d.edits[id].unseen {
-				if !reported[x] {
+				if !slices.ContainsFunc(reported, func(m document.Met) bool { return entryName(&m.Entry) == x }) {
 					d.w.fail("SIM18", aboutDocument, "edit %s of %s replaced %s without having seen it, and the device was not notified", id, v.name, x)
 				}
 			}

@@ -29,23 +29,21 @@ func (o *owner) recoverTxns() {
 	}
 }
 
-// allowRetry records that an attempt to recover a transaction has ended, so that another may start.
-func (o *owner) allowRetry(key company.PendingKey) {
-	if s := o.pendingTxns[key]; s != nil {
-		s.busy = false
-	}
-}
-
 func (o *owner) recoverTxn(p *company.Pending) {
-	key, self := p.Key(), o.n.self
+	self := o.n.self
+	allowRetry := func() { // this attempt has ended, so another may start
+		if s := o.pendingTxns[p.Key()]; s != nil {
+			s.busy = false
+		}
+	}
 	if p.State == message.Freeing {
-		self.conclude(message.DROP, o.g.id, p.Address, p.Txn, companiesOf(p.Blocks[1:]), backgroundTimeout, func(bool) { o.allowRetry(key) })
+		self.conclude(message.DROP, o.g.id, p.Address, p.Txn, companiesOf(p.Blocks[1:]), backgroundTimeout, func(bool) { allowRetry() })
 		return
 	}
 	if len(p.Others) > 0 {
 		self.conclude(message.COMMITPREPARED, o.g.id, 0, p.Txn, p.Others, backgroundTimeout, func(bool) {
 			o.g.w.count(statTxnCompleted)
-			o.allowRetry(key)
+			allowRetry()
 		})
 		return
 	}
@@ -53,7 +51,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 	m.Txn = p.Txn
 	self.do(p.HomeCompany, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		if a == nil || a.Status != message.Done {
-			o.allowRetry(key)
+			allowRetry()
 			return
 		}
 		end := message.New(message.ABORT)
@@ -66,7 +64,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 		end.Txn = p.Txn
 		self.do(o.g.id, end, backgroundTimeout, func(*message.Message, bool) {
 			o.g.w.count(statTxnRecovered)
-			o.allowRetry(key)
+			allowRetry()
 		})
 	})
 }

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 
@@ -110,12 +111,8 @@ func (w *world) chooseScenario() {
 	}
 	settings := message.Settings{Nodes: nodes, Replicas: []int{2, 3, 3, 3, 5}[d.IntN(5)], Companies: companies,
 		RegisterReplicas: []int{2, 3, 3, 3, 4, 5}[d.IntN(6)], Memory: uint64(24+d.IntN(24)) * message.PageSize}
-	if w.cfg.Clients == 0 {
-		w.cfg.Clients = 2 + d.IntN(4)
-	}
-	if w.cfg.Ops == 0 {
-		w.cfg.Ops = max(1, 150/w.cfg.Clients)
-	}
+	w.cfg.Clients = cmp.Or(w.cfg.Clients, 2+d.IntN(4))
+	w.cfg.Ops = cmp.Or(w.cfg.Ops, max(1, 150/w.cfg.Clients))
 	if w.faults&(Bank|Edits|Documents) != 0 {
 		settings.Memory *= 6 // key values reserve space in each company
 	}

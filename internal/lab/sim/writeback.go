@@ -34,12 +34,6 @@ func (h *holder) tokenOf(x *cell) uint64 {
 	return 0
 }
 
-func (h *holder) recordCachedWrite(x *cell, value, token uint64) {
-	w := h.n.w
-	x.absorbed = append(x.absorbed, cachedWrite{by: h, value: value, token: token, since: w.stamp()})
-	w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
-}
-
 // relabel moves the cached writes that a new lease has taken over to its token. A write-back that was in flight under an older
 // lease keeps its token, and its own reply decides its outcome.
 func (h *holder) relabel(l message.Lease) {
