@@ -169,16 +169,13 @@ func ports(f Facts) (out []Finding) {
 		}
 	}
 	if free := len(f.Ports); len(out) == 0 && free > 0 {
-		out = append(out, finding("ports", Pass, "", "%d of %d are free: %s", free, len(f.Ports), f.Ports[0].Address+more(len(f.Ports)-1)))
+		which := f.Ports[0].Address
+		if free > 1 {
+			which += fmt.Sprintf(" and %d more", free-1)
+		}
+		out = append(out, finding("ports", Pass, "", "%d of %[1]d are free: %s", free, which))
 	}
 	return out
-}
-
-func more(n int) string {
-	if n == 0 {
-		return ""
-	}
-	return fmt.Sprintf(" and %d more", n)
 }
 
 func disk(f Facts) (out []Finding) {

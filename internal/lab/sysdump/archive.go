@@ -55,10 +55,8 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 	if err := a.part(cluster); err != nil {
 		return a.sum, err
 	}
-	done := 0
 	err := eachNode(ctx, s, d, func(p *part) error {
-		done++
-		say("%d of %d nodes", done, len(d.Present()))
+		say("%d of %d nodes", a.sum.Nodes+a.sum.Silent+1, len(d.Present()))
 		if p.answers {
 			a.sum.Nodes++
 		} else {
@@ -72,38 +70,23 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 	return a.sum, a.finish(o)
 }
 
-// eachNode queries the nodes concurrently, and passes their results to f in node order. A slot is released only after f has consumed its
-// result, so at most width results are in memory.
+// eachNode queries the nodes concurrently, and passes their results to f in node order. A node is queried only once f has consumed
+// an earlier result, so at most width results are in memory.
 func eachNode(ctx context.Context, s Source, d *message.Directory, f func(*part) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	defer cancel()
-	slots := make(chan struct{}, width)
 	nodes := d.Present()
-	parts := make([]chan *part, len(nodes))
-	for i := range parts {
-		parts[i] = make(chan *part, 1)
-	}
-	tasks.Go(func() {
-		for i, n := range nodes {
-			select {
-			case slots <- struct{}{}:
-			case <-ctx.Done():
-				return
-			}
-			tasks.Go(func() { parts[i] <- collectNode(ctx, s, d, n.ID) })
+	var parts []chan *part // of the nodes queried so far
+	for i := range nodes {
+		for _, n := range nodes[len(parts):min(i+width, len(nodes))] {
+			result := make(chan *part, 1)
+			parts = append(parts, result)
+			tasks.Go(func() { result <- collectNode(ctx, s, d, n.ID) })
 		}
-	})
-	for i := range parts {
-		select {
-		case p := <-parts[i]:
-			if err := f(p); err != nil {
-				return err
-			}
-			<-slots
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := cmp.Or(f(<-parts[i]), ctx.Err()); err != nil {
+			return err
 		}
 	}
 	return nil

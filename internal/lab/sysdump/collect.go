@@ -184,20 +184,17 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 	first, end := context.WithTimeout(ctx, firstReplyTimeout)
 	a, err := s.Ask(first, n, message.New(message.STATUS))
 	end()
-	if err != nil {
+	requests := nodeRequests(d, n)
+	if p.answers = err == nil; p.answers {
+		p.addJSON("status.json", a.Data)
+	} else {
 		p.fail("status.json", err)
-		// A node that is still opening its files answers only the first two requests, which show what it is doing.
 		if message.CodeOf(err) != message.Unavailable || first.Err() != nil {
 			return p
 		}
-		for _, q := range nodeRequests(d, n)[:2] {
-			p.take(ctx, s, n, q)
-		}
-		return p
+		requests = requests[:2] // a node that is still opening its files answers only these, which show what it is doing
 	}
-	p.answers = true
-	p.addJSON("status.json", a.Data)
-	for _, q := range nodeRequests(d, n) {
+	for _, q := range requests {
 		p.take(ctx, s, n, q)
 	}
 	return p

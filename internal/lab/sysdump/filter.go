@@ -43,14 +43,12 @@ func filterJSON(data []byte) ([]byte, error) {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
-	if err := e.Encode(filterMember("", "", v)); err != nil {
-		return nil, err
-	}
-	return b.Bytes(), nil
+	err := e.Encode(filterMember("", "", v))
+	return b.Bytes(), err
 }
 
 func filterMember(parent, name string, v any) any {
-	if secret(name) || slices.Contains(opaqueMembers, name) {
+	if secretName.MatchString(name) || slices.Contains(opaqueMembers, name) {
 		return removed
 	}
 	switch v := v.(type) {
@@ -107,21 +105,15 @@ func filterStacks(data []byte) []byte {
 	return withoutSecretText(stackArguments.ReplaceAll(data, []byte("(...)")))
 }
 
+const secretWords = "token|secret|password|passphrase|private|credential|authorization"
+
 // secretText matches secrets in text: token=…, "password": …, Bearer ….
-var secretText = regexp.MustCompile(`(?i)((?:token|secret|password|passphrase|private|credential|authorization)[\w-]*["']?\s*[=:]\s*(?:bearer\s+)?|\bbearer\s+)("[^"]*"|\S+)`)
+var secretText = regexp.MustCompile(`(?i)((?:` + secretWords + `)[\w-]*["']?\s*[=:]\s*(?:bearer\s+)?|\bbearer\s+)("[^"]*"|\S+)`)
 
 // withoutSecretText redacts the secrets in plain text.
 func withoutSecretText(data []byte) []byte {
 	return secretText.ReplaceAll(data, []byte("${1}"+removed))
 }
 
-// secret reports whether a member's name suggests a value that must not leave the cluster.
-func secret(name string) bool {
-	name = strings.ToLower(name)
-	for _, word := range []string{"token", "secret", "password", "passphrase", "private", "credential", "authorization"} {
-		if strings.Contains(name, word) {
-			return true
-		}
-	}
-	return name == "key" || strings.HasSuffix(name, "_key") || strings.HasSuffix(name, "apikey")
-}
+// secretName matches the name of a member whose value must not leave the cluster.
+var secretName = regexp.MustCompile(`(?i)` + secretWords + `|(^|_|api)key$`)
