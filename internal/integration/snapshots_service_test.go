@@ -122,3 +122,32 @@ func TestSchedule(t *testing.T) {
 		}
 	})
 }
+
+// A node reconciles its store with the list of snapshots, even if the directory never stops changing.
+func TestBusyDirectoryDoesNotStarveSnapshots(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.New(t, 3), t.Context()
+		heap := h.Dial(0)
+		s, err := heap.Snap(ctx, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		for i := range 200 {
+			if i == 1 {
+				if err := heap.DropSnapshot(ctx, s.ID); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := heap.Schedule(ctx, message.Schedule{EveryMS: 3_600_000, Keep: 1 + i%2}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(5 * time.Millisecond)
+		}
+		for id, n := range h.Nodes {
+			if all, err := askStore[[]message.Copy](snapshotsOf(n), message.KEPT, nil); err != nil || len(all) != 0 {
+				t.Errorf("node %s still has %+v, error %v", id, all, err)
+			}
+		}
+	})
+}

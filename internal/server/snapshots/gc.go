@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -37,6 +38,7 @@ const never = math.MaxUint64
 // leaves the list.
 func (s *Service) onDirectory(d *message.Directory) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, x := range d.Snapshots {
 		if d.Epoch > s.recent[snapshotPrefix+x.ID].unlistedAt {
 			delete(s.recent, snapshotPrefix+x.ID)
@@ -44,8 +46,13 @@ func (s *Service) onDirectory(d *message.Directory) {
 		}
 	}
 	s.trackList()
-	s.mu.Unlock()
-	s.triggerReconcile()
+	// Names and tables may change many times a second, and reconcile reads every manifest.
+	relevant := *d
+	relevant.Epoch, relevant.Names, relevant.Tables = 0, nil, nil
+	if !reflect.DeepEqual(relevant, s.seen) {
+		s.seen = relevant
+		s.triggerReconcile()
+	}
 }
 
 // triggerReconcile asks run to reconcile soon.

@@ -42,6 +42,7 @@ type Service struct {
 	measured *measurement              // the latest; nil before the first
 	copies   map[string]*localCopy     // by snapshot ID
 	current  bool                      // copies has every snapshot from before this node's start, so any other is new
+	seen     message.Directory         // the fields of the latest directory that reconcile may depend on
 
 	values valueSizes
 
@@ -143,13 +144,16 @@ func (s *Service) close() error {
 func (s *Service) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	wake := s.wake
 	for {
 		select {
 		case <-s.host.Context().Done():
 			return
-		case <-s.wake:
+		case <-wake:
 			timer.Reset(reconcileDelay) // coalesce a burst of changes
+			wake = nil                  // a steady stream of them must not postpone the work
 		case <-timer.C:
+			wake = s.wake
 			if next := s.reconcile(); next > 0 {
 				timer.Reset(next)
 			}
