@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -44,6 +45,8 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 	if m.Op.Logged() {
 		h.assignSeq(m)
 		defer h.seqs.End(m.Seq)
+	} else { // the holder reports lost writes to one request, so it must recognize a retry
+		m.Client, m.Seq = h.id, rand.Uint64()|1
 	}
 	r := h.request(c, m)
 	defer r.close()

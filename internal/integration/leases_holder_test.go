@@ -233,3 +233,30 @@ func TestCopiesOfASlowRelease(t *testing.T) {
 		}
 	})
 }
+
+// A sync whose reply is lost must not hide the loss of cached writes.
+func TestRetriedSyncReportsLostWrites(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.New(t, 1, writeBack), t.Context()
+		conn := h.Dial(0)
+		x := ok(conn.Malloc(ctx, message.PageSize))(t)
+		l := ok(conn.Lease(ctx, x.Address, "w", 30*time.Second))(t)
+		ok(conn.Write(ctx, []byte("gone"), x.Address))(t)
+		end := message.New(message.RELEASE) // as if the lease had expired
+		end.Company, end.Token, end.Final, end.Address, end.Size = l.Company, l.Token, l.Holder, l.Address, l.Size
+		if err := call(h.Any(), end).Err(); err != nil {
+			t.Fatal(err)
+		}
+		h.Network.Block(h.Host(0), h.Clients, true)
+		time.AfterFunc(100*time.Millisecond, func() {
+			h.Clients.DropConnections()
+			h.Network.Block(h.Host(0), h.Clients, false)
+		})
+		if _, err := conn.Sync(ctx, 0); message.CodeOf(err) != message.Fenced {
+			t.Errorf("the first sync returned %v, expected fenced", err)
+		}
+		if _, err := conn.Sync(ctx, 0); err != nil {
+			t.Errorf("the next sync returned %v", err)
+		}
+	})
+}

@@ -39,6 +39,13 @@ type Holder struct {
 	changed  chan struct{}
 	inflight map[requestID][]func(*message.Message) // replies owed to duplicates of a request in progress
 	lost     []message.Block                        // lost writes not yet reported; at most maxLostRanges
+	reported []lossReport                           // the latest ones; at most maxLostRanges
+}
+
+// lossReport is the lost writes that a reply has listed.
+type lossReport struct {
+	to   requestID
+	lost []message.Block
 }
 
 // requestID identifies a client's request across retries.
@@ -52,7 +59,7 @@ const (
 	forwardTimeout = 3 * time.Second // for a request to a leader on a client's behalf
 	flushTimeout   = 5 * time.Second // for writing back one piece
 	idleInterval   = time.Minute
-	maxLostRanges  = 256 // further losses are only logged
+	maxLostRanges  = 256 // older losses are only logged
 )
 
 // Config holds what a Holder needs from its node besides service.Host.
@@ -302,7 +309,7 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
 			held := h.cache.Held(h.clock.Now())
 			a.Data = message.JSON(held[:min(len(held), 1000)])
-			a.Blocks = h.takeLost(m.Address-m.Address%message.PageSize, message.PageSize)
+			a.Blocks = h.takeLost(m, m.Address-m.Address%message.PageSize, message.PageSize)
 			return a
 		}
 		h.flushLease(ctx, l, h.cache.Release(l))
@@ -313,7 +320,7 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 		}
 		out := m.Answer(message.Done, "")
 		out.Data, out.Token = message.JSON(l), l.Token
-		if out.Blocks = h.takeLost(l.Address, l.Size); len(out.Blocks) > 0 {
+		if out.Blocks = h.takeLost(m, l.Address, l.Size); len(out.Blocks) > 0 {
 			out.Status, out.Text = message.Fenced, lostText
 		}
 		return out

@@ -3,6 +3,7 @@ package holder
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"sync"
 
 	"dmalloc/internal/core/leases/cache"
@@ -331,10 +332,11 @@ func (h *Holder) recordLost(lost []cache.Range) {
 	defer h.mu.Unlock()
 	for _, x := range lost {
 		h.host.Log().Warn("cached writes were lost: their lease ended before they were flushed", "address", x.Address, "size", x.Size)
-		if c, ok := x.Address.Company(); ok && len(h.lost) < maxLostRanges {
+		if c, ok := x.Address.Company(); ok {
 			h.lost = append(h.lost, message.Block{Company: c, Address: x.Address, Size: x.Size})
 		}
 	}
+	h.lost = h.lost[max(0, len(h.lost)-maxLostRanges):]
 }
 
 // handleSync writes back the dirty bytes of a range, or all of them if the size is 0.
@@ -347,7 +349,7 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 			h.flush(ctx, h.cache.Flush(m.Address, m.Size))
 		}
 		ok := h.waitUntil(ctx, func() bool { return h.dirtyBytes(m) == 0 })
-		lost := h.takeLost(m.Address, m.Size)
+		lost := h.takeLost(m, m.Address, m.Size)
 		a := m.Answer(message.Done, "")
 		a.Value = before
 		for _, b := range lost {
@@ -374,10 +376,15 @@ func (h *Holder) dirtyBytes(m *message.Message) uint64 {
 // lostText is the text of a response that reports lost writes.
 const lostText = "a lease ended before its cached writes were flushed"
 
-// takeLost removes and returns the lost writes that overlap a range, or all of them if size is 0.
-func (h *Holder) takeLost(at message.Addr, size uint64) (out []message.Block) {
+// takeLost removes and returns the lost writes that overlap a range, or all of them if size is 0. A retry of m gets them
+// again, because the first reply may not have arrived.
+func (h *Holder) takeLost(m *message.Message, at message.Addr, size uint64) (out []message.Block) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	id := requestID{m.Client, m.Seq}
+	if i := slices.IndexFunc(h.reported, func(r lossReport) bool { return r.to == id }); i >= 0 {
+		return h.reported[i].lost
+	}
 	var rest []message.Block
 	for _, b := range h.lost {
 		if size == 0 || b.Address < at+message.Addr(size) && at < b.Address+message.Addr(b.Size) {
@@ -387,5 +394,8 @@ func (h *Holder) takeLost(at message.Addr, size uint64) (out []message.Block) {
 		}
 	}
 	h.lost = rest
+	if len(out) > 0 && m.Seq != 0 {
+		h.reported = append(h.reported[max(0, len(h.reported)+1-maxLostRanges):], lossReport{id, out})
+	}
 	return out
 }
