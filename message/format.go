@@ -48,16 +48,17 @@ const (
 	UpdateFormat           = 7 // a key can be incremented, keep its deadline in a SetKey, or lose it in an ExtendKey
 	WideTablesFormat       = 7 // table types of up to 16 KiB instead of 2 KiB
 
-	ClientTombstonesFormat  = 8 // an evicted reply to a request without an Attempt leaves a tombstone for its client ID
-	CompactionFormat        = 8 // COMPACT
-	LargeTransactionsFormat = 8 // a transaction may have MaxTxItems and MaxTxBytes in a company, and a larger work budget
-	LostPrepareFormat       = 8 // a recovered company refuses the retry of a keyed PREPARE or allocation that it may have lost
-	MinGenerationFormat     = 8 // RESTORE can raise Directory.MinGeneration
-	NeedsFormat             = 8 // NEEDS and RESTORE set Company.Need
-	LockReserveFormat       = 8 // a full company accepts locks and the notes of pagers
-	ReferralFormat          = 8 // a company can refer an allocation to another one
-	RelistFormat            = 8 // a KEEP of a listed snapshot moves it to the end of the list
-	RestoringFormat         = 8 // RESTORE sets and clears Directory.Restoring
-	RunTransactionsFormat   = 8 // a transaction can free an open block of a run, and its locks keep a block open
-	VersionFloorFormat      = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
+	ClientTombstonesFormat   = 8 // an evicted reply to a request without an Attempt leaves a tombstone for its client ID
+	CompactionFormat         = 8 // COMPACT
+	DocumentConditionsFormat = 8 // in a cluster created in it, the conditional headers are part of a keyed document request
+	LargeTransactionsFormat  = 8 // a transaction may have MaxTxItems and MaxTxBytes in a company, and a larger work budget
+	LostPrepareFormat        = 8 // a recovered company refuses the retry of a keyed PREPARE or allocation that it may have lost
+	MinGenerationFormat      = 8 // RESTORE can raise Directory.MinGeneration
+	NeedsFormat              = 8 // NEEDS and RESTORE set Company.Need
+	LockReserveFormat        = 8 // a full company accepts locks and the notes of pagers
+	ReferralFormat           = 8 // a company can refer an allocation to another one
+	RelistFormat             = 8 // a KEEP of a listed snapshot moves it to the end of the list
+	RestoringFormat          = 8 // RESTORE sets and clears Directory.Restoring
+	RunTransactionsFormat    = 8 // a transaction can free an open block of a run, and its locks keep a block open
+	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
 )

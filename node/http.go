@@ -53,6 +53,7 @@ func (n *Node) openWeb() (err error) {
 		Heap: webHeap{n.heap}, Observer: webHeap{outside.Heap}, Control: n.control, Graph: outside.Graph, Ready: n.unready, UnderReplicated: n.underReplicated, Metrics: n.writeMetrics,
 		Listener: n.cfg.HTTP, Messages: n.cfg.Listener, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
 		PublicURLs: n.cfg.PublicURLs, Cluster: n.cfg.Settings.Cluster, Directory: n.directorySince, DropReply: n.dropsReply, Audit: n.audit, Spool: n.resources.NewSpoolBudget(),
+		FirstFormat: n.cfg.Settings.Version,
 		Report: func(err error, stack []byte) {
 			n.cfg.Log.Error("HTTP request failed", "error", err, "stack", string(stack))
 		},

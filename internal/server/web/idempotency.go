@@ -123,6 +123,10 @@ func (c *Call) Conditions() string {
 	return fmt.Sprintf("%q %q", strings.Join(c.R.Header["If-Match"], ", "), strings.Join(c.R.Header["If-None-Match"], ", "))
 }
 
+// FirstFormat returns the format in which the cluster was created. All attempts of a request see the same one, and no node of an
+// older release has served any of them, so the arguments of BindKey may depend on it.
+func (c *Call) FirstFormat() int { return c.s.cfg.FirstFormat }
+
 // Pin calls f. In a keyed request it returns the first result that f had in any attempt.
 func Pin[T any](ctx context.Context, c *Call, label string, f func() (T, error)) (v T, err error) {
 	if c.keyed == nil {

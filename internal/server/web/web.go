@@ -95,6 +95,8 @@ type Config struct {
 	Audit      *audit.Log                    // receives administrative, destructive and refused requests; may be nil
 	Node       message.NodeID
 	Cluster    string // the cluster's ID; a request that names another is refused
+	// FirstFormat is the data format in which the cluster was created.
+	FirstFormat int
 	// Directory returns the node's copy, after trying to update it to the given Generations. nil: Heap-Generation is ignored.
 	Directory func(generations uint64) *message.Directory
 	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is

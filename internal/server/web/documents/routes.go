@@ -87,7 +87,7 @@ func documentRoutes() []web.Route {
 				{Name: "changes_id", Kind: input.Text, About: "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
 			RequestName: "DocumentEdit", Status: http.StatusOK, Codes: documentCodes, Handler: web.Handle(decodeEdit, patchDocument)},
 		{Method: "DELETE", Path: "/v1/documents/{ns}/{id}", Name: "dropDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, About: "delete a document", Versioned: true, Keyed: true,
-			Status: http.StatusNoContent, Codes: documentCodes, Handler: web.HandleAction(dropDocument)},
+			Status: http.StatusNoContent, Codes: documentCodes, Handler: web.Handle(decodeDrop, dropDocument)},
 	}
 }
 
@@ -193,6 +193,15 @@ func changeDocument(ctx context.Context, c *web.Call, apply func(ifVersion uint6
 	})
 }
 
+// withConditions adds the conditional headers to the arguments that identify a keyed request. Earlier releases omit them, and a
+// retry must be recognized across an upgrade.
+func withConditions(d *web.Decoder, arguments ...any) []any {
+	if d.FirstFormat() < message.DocumentConditionsFormat {
+		return arguments
+	}
+	return append(arguments, d.Conditions())
+}
+
 // idGenerator returns a generator of ids. With an Idempotency-Key it is deterministic, so that a retry gets the same ids.
 func idGenerator(c *web.Call, body []byte) (func() string, error) {
 	key, err := c.IdempotencyKey()
@@ -220,7 +229,7 @@ func decodeDocument(d *web.Decoder) (in documentRequest) {
 		in.newID, err = idGenerator(d.Call, b)
 	}
 	d.Check(err)
-	d.BindKey(string(b))
+	d.BindKey(withConditions(d, string(b))...)
 	return in
 }
 
@@ -256,10 +265,10 @@ func decodeEdit(d *web.Decoder) *client.DocumentEdit {
 	e, err := document.ParseRequest(b)
 	d.Check(err)
 	if key, err := d.IdempotencyKey(); d.Check(err) && key != "" && e.ID == "" { // the document stores the edit's result under this id
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)))
+		sum := sha256.Sum256(fmt.Append(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)), withConditions(d)...))
 		e.ID = fmt.Sprintf("%x", sum[:16])
 	}
-	d.BindKey(string(b))
+	d.BindKey(withConditions(d, string(b))...)
 	return e
 }
 
@@ -274,8 +283,14 @@ func patchDocument(ctx context.Context, c *web.Call, h Heap, e *client.DocumentE
 	return done, err
 }
 
-func dropDocument(ctx context.Context, c *web.Call, h Heap) error {
-	return changeDocument(ctx, c, func(ifVersion uint64) error { return h.DropDocument(ctx, documentName(c), ifVersion) })
+func decodeDrop(d *web.Decoder) web.None {
+	none := web.NoBody(d)
+	d.BindKey(withConditions(d)...)
+	return none
+}
+
+func dropDocument(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
+	return web.None{}, changeDocument(ctx, c, func(ifVersion uint64) error { return h.DropDocument(ctx, documentName(c), ifVersion) })
 }
 
 // documentETag is the ETag of a document. The hash alone would not do, because different documents can share it; no two share a
