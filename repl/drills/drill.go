@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -58,7 +60,7 @@ func CheckDrill(line string) error {
 	}
 	q, err := parseDrill(c)
 	if err == nil {
-		err = q.readScript()
+		err = q.prepareFiles()
 	}
 	return err
 }
@@ -67,7 +69,7 @@ func drillVerbs() []repl.Verb {
 	return []repl.Verb{
 		{Name: "drill", Forms: []string{"[OPTION...]"}, Run: runDrill, Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does:     "inject faults under load and check the results",
-			More:     "A drill injects faults on a schedule generated from a seed. Meanwhile, clients use the Go and HTTP APIs, and retry requests on other nodes with the same idempotency key. The drill then heals all faults and reports PASS or FAIL, depending on whether the cluster kept its guarantees. The fault kinds are " + drillKinds() + "; the default is the kinds that every cluster must tolerate. The drill prints its faults as a script, which you can run again with `drill --replay FILE` or `dmalloc up -f FILE`. No other program may use the heap during a drill. Ctrl-C stops the drill early, heals the cluster and checks the operations recorded so far.",
+			More:     "A drill injects faults on a schedule generated from a seed. Meanwhile, clients use the Go and HTTP APIs, and retry requests on other nodes with the same idempotency key. The drill then heals all faults and reports PASS or FAIL, depending on whether the cluster kept its guarantees. The fault kinds are " + drillKinds() + "; the default is the kinds that every cluster must tolerate. The drill prints its faults as a script, which you can run again with `drill --replay FILE` or `dmalloc up -f FILE`. No other program may use the heap during a drill. Ctrl-C stops the drill early, heals the cluster and checks the operations recorded so far; an interrupted drill never passes.",
 			Examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"}},
 		monkeyVerb(),
 		{Name: "verify", Forms: []string{"[COMPANY]"}, Run: verify, Effects: []repl.Effect{repl.NoChange}, Long: true,
@@ -117,17 +119,15 @@ func allDrillOptions() []drillOption {
 			}
 			return nil
 		}},
-		{"--rate", "N", "maximum calls per second for each client (default 200)", func(q *drillRequest, v string) (err error) {
-			q.cfg.Rate, err = repl.ParseCount(v)
-			return err
+		{"--rate", "N", "maximum calls per second for each client (default 200)", func(q *drillRequest, v string) error {
+			return setCount(&q.cfg.Rate, "--rate", v)
 		}},
 		{"--faults", "LIST", "comma-separated fault kinds; a weight such as kill:3 makes that kind three times as frequent", func(q *drillRequest, v string) (err error) {
 			q.cfg.Kinds, err = drill.ParseKinds(v)
 			return err
 		}},
-		{"--clients", "K", "number of clients (default 4)", func(q *drillRequest, v string) (err error) {
-			q.cfg.Clients, err = repl.ParseCount(v)
-			return err
+		{"--clients", "K", "number of clients (default 4)", func(q *drillRequest, v string) error {
+			return setCount(&q.cfg.Clients, "--clients", v)
 		}},
 		{"--mapped", "K", "number of programs that use shared memory while clients access the same words (default 0)", func(q *drillRequest, v string) error {
 			n, err := message.ParseNumber(v)
@@ -162,6 +162,13 @@ func allDrillOptions() []drillOption {
 	}
 }
 
+func setCount(n *int, option, value string) (err error) {
+	if *n, err = repl.ParseCount(value); err != nil {
+		return fmt.Errorf("%s: %w", option, err)
+	}
+	return nil
+}
+
 var heapStates = []string{"normal", "full"}
 
 // drillKindLists completes the last kind in a value of --faults.
@@ -189,8 +196,13 @@ func parseDrill(c *repl.Call) (drillRequest, error) {
 	return q, nil
 }
 
-// readScript reads the script of --replay.
-func (q *drillRequest) readScript() error {
+// prepareFiles reads the script of --replay, and checks that the directories of the other files exist.
+func (q *drillRequest) prepareFiles() error {
+	for _, name := range []string{q.script, q.html} {
+		if _, err := os.Stat(filepath.Dir(name)); err != nil && name != "" {
+			return userfile.Error("write", name, err)
+		}
+	}
 	if q.replay == "" {
 		return nil
 	}
@@ -213,7 +225,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Options.Control == nil || s.Options.Dialer == nil {
 		return repl.Result{}, message.Errorf(message.Unsupported, "cannot run a drill: this shell has no launcher to kill and revive nodes; use `dmalloc drill`, or the shell of `dmalloc up`")
 	}
-	if err := q.readScript(); err != nil {
+	if err := q.prepareFiles(); err != nil {
 		return repl.Result{}, err
 	}
 	snapshots, err := describeCluster(s, c, &q.cfg)
@@ -413,7 +425,7 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 		r.Fields = append(r.Fields, repl.Field{"example", lines})
 	}
 	if err := saveDrill(q, res, &r); err != nil {
-		return r, err
+		return r, fmt.Errorf("%w; the verdict for seed %d was %s", err, res.Seed, res.Verdict)
 	}
 	if !res.OK() {
 		r.Failure = message.Errorf(message.Broken, "the drill failed: %s", res.Findings[0])

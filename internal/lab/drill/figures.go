@@ -38,7 +38,8 @@ type KeyFigures struct {
 // String describes the figures for people.
 func (f *KeyFigures) String() string {
 	return strings.Join([]string{
-		fmt.Sprintf("locks: %d acquired, %d renewed, %d writes under them; %d holders frozen past their deadline, %d requests fenced", f.Locks, f.Renewals, f.Increments, f.Frozen, f.Fenced),
+		fmt.Sprintf("locks: %d acquired, %d renewed, %s under them; %s frozen past the deadline, %s fenced",
+			f.Locks, f.Renewals, count(f.Increments, "write"), count(f.Frozen, "holder"), count(f.Fenced, "request")),
 		fmt.Sprintf("expiry: %d keys with a short TTL, %d seen to expire, %d rewritten at their deadline", f.Expiring, f.Expired, f.Rewritten),
 		fmt.Sprintf("tables: %d transactions, %d listings, %d counts, %d exports, %d imports", f.Transactions, f.Listings, f.Counts, f.Exports, f.Imports),
 		fmt.Sprintf("key watches: %d events, %d resumptions; slots: %d moved in %d moves", f.Events, f.Resumes, f.Slots, f.Moves),

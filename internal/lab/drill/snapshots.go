@@ -67,7 +67,7 @@ func (s *Snapshots) String() string {
 		text += fmt.Sprintf("; %d lost with a majority of the disks", s.Gone)
 	}
 	if s.Refused > 0 {
-		text += fmt.Sprintf("; %d more attempts failed during faults", s.Refused)
+		text += fmt.Sprintf("; %s failed during faults", count(s.Refused, "more attempt"))
 	}
 	return text
 }

@@ -1,6 +1,9 @@
 package drill
 
 import (
+	"fmt"
+	"hash/fnv"
+	"io"
 	"maps"
 	"net/http"
 	"path"
@@ -59,9 +62,20 @@ func (t *traffic) RoundTrip(q *http.Request) (*http.Response, error) {
 		t.figures.OutOfMemory++
 	}
 	if key := q.Header.Get("Idempotency-Key"); key != "" {
-		t.countKeyed(key+q.Method+q.URL.Path, q.URL.Host, sent)
+		t.countKeyed(key+requestHash(q), q.URL.Host, sent)
 	}
 	return a, nil
+}
+
+// requestHash tells apart the requests that share an idempotency key.
+func requestHash(q *http.Request) string {
+	sum := fnv.New64()
+	fmt.Fprint(sum, q.Method, q.URL.RequestURI(), q.Header["If-Match"], q.Header["If-None-Match"], q.Header["Content-Range"])
+	if q.GetBody != nil {
+		body, _ := q.GetBody() // it is in memory, so nothing can fail
+		_, _ = io.Copy(sum, body)
+	}
+	return string(sum.Sum(nil))
 }
 
 // countKeyed counts an answer as a change if it is the first to its request, and otherwise as a repeat.

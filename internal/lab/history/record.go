@@ -234,10 +234,13 @@ func (r *Recorder) History() History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := History{Full: r.kept.Load() > r.maxCalls}
-	var tries []try
+	var tries, steady []try
 	for _, l := range r.logs {
 		h.Ops = append(h.Ops, l.ops...)
 		tries = append(tries, l.tries...)
+		if !l.room { // nobody calls in the time before the final checks, which must not count as an outage
+			steady = append(steady, l.tries...)
+		}
 		h.Refused += l.refused
 		h.Unread += l.unread
 		h.Lost = append(h.Lost, l.lost...)
@@ -247,7 +250,7 @@ func (r *Recorder) History() History {
 	}
 	sortByCall(h.Ops)
 	h.Tries = len(tries)
-	h.Longest, h.Where = longestGap(tries)
+	h.Longest, h.Where = longestGap(steady)
 	if at := r.healed.Load(); at > 0 {
 		h.Back, h.Never = back(tries, at)
 	}

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"time"
@@ -111,5 +112,17 @@ func TestLongestGap(t *testing.T) {
 		if got, where := longestGap(c.tries); got != c.want {
 			t.Errorf("%s: %d in %s, want %d", c.name, got, where, c.want)
 		}
+	}
+}
+
+func TestInterruptionIsNoOutage(t *testing.T) {
+	now := time.Second
+	r := NewRecorder(func() time.Duration { return now }, 10)
+	client, last := r.Log(), r.LastLog()
+	client.End(client.Start(Op{Do: Read}), context.Canceled)
+	now += time.Minute
+	last.End(last.Start(Op{Do: Read}), nil)
+	if got := r.History().Longest; got > time.Second {
+		t.Errorf("the longest outage is %v", got)
 	}
 }
