@@ -158,7 +158,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch { // the name may belong to a new table
 			return h.transact(ctx, t)
 		}
-		return transactResult{}, tx.explain(tx.items[i], message.Errorf(message.Missing, "a table of the transaction has been dropped; nothing was changed"))
+		return transactResult{}, tx.explain(tx.items[i], message.Errorf(message.Missing, "a table that the transaction uses has been dropped; nothing was changed"))
 	case i >= 0 && tx.items[i].Kind == message.ExtendKey:
 		return transactResult{}, message.Errorf(message.Missing, "cannot change the TTL of a key that does not exist; nothing was changed")
 	default:

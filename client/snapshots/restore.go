@@ -93,7 +93,7 @@ func contentionAdvice(d *message.Directory, attempts int) string {
 	if !directory.YieldsToRestore(d, message.NAME) {
 		advice += ", and stop the programs that change names, or run `upgrade`"
 	}
-	return fmt.Sprintf("this was attempt %d, because the directory kept changing; %s", attempts, advice)
+	return fmt.Sprintf("gave up after %d attempts, because the directory kept changing; %s", attempts, advice)
 }
 
 // pauseDirectory has the nodes delay changes to tables, names and jobs, until a restore commits or shortly after the monitor stops.
@@ -167,7 +167,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	r.Undo, err = sc.persist(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0})
 	if err == nil && len(failed) > 0 {
 		if still, _ := failedToStart(d, sc.nodeStatuses(ctx, d)); !slices.Equal(still, failed) {
-			err = message.Errorf(message.Stale, "a company started after this restore was planned")
+			err = message.Errorf(message.Stale, "a failed company has started since this restore was planned; nothing was changed; try again")
 		}
 	}
 	for _, c := range failed {

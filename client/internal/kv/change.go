@@ -139,7 +139,7 @@ func VersionConflict(k Value, ifVersion uint64) error {
 	case ifVersion == ExistingVersion:
 		return ErrAbsent
 	case k.Pending:
-		return message.Errorf(message.Conflict, "the key already exists, because this transaction has set it, and has no version until the commit; nothing was changed")
+		return message.Errorf(message.Conflict, "the key already exists: this transaction has set it, and the commit will give it a version; nothing was changed")
 	case k.Version == NoVersion:
 		return message.Errorf(message.Conflict, "expected version %s, but the key does not exist; nothing was changed", message.IndexText(ifVersion))
 	case ifVersion == NoVersion:

@@ -128,7 +128,7 @@ func (h *Host) loadSeed(seat Assignment, state Machine) error {
 		}
 		if err != nil {
 			return &message.Error{Code: message.Corrupt, Text: fmt.Sprintf(
-				"company %s was restarted from %s, which cannot be read: %v; %s", seat.Company, path, err, advice)}
+				"company %s must start from %s, which cannot be read: %v; %s", seat.Company, path, err, advice)}
 		}
 		install()
 		if h, ok := state.(*Heap); ok {

@@ -79,7 +79,7 @@ func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 	}
 	g.host.Slow(m, submit, service.QueryTimeout, func(ctx context.Context) (_ *message.Message, err error) {
 		if drop.Length, err = g.newestVersion(ctx, &q.Table); err != nil { // a released client would not supply the version floor
-			return nil, message.Errorf(message.Unavailable, "cannot read the last versions of %s: %v", q.Name, err)
+			return nil, message.Errorf(message.Unavailable, "cannot finish dropping %s, because its latest versions cannot be read: %v", q.Name, err)
 		}
 		return g.host.RejectLate(m, received), nil
 	})
