@@ -68,7 +68,7 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 			if only != nil {
 				again += fmt.Sprintf(" -matrix.workload %q", strings.Join(only, ","))
 			}
-			t.Logf("what was done to the cluster, in seconds of virtual time:\n%s\nto run it again: go test -tags long ./internal/integration -run 'TestFullMatrix$' -v %s",
+			t.Logf("what was done to the cluster, in seconds of virtual time:\n%s\nto run it again: ./test.sh -tags long ./internal/integration -run 'TestFullMatrix$' -v %s",
 				r.Story, again)
 		}
 	})
@@ -122,7 +122,7 @@ func TestFullMatrix(t *testing.T) {
 // explore does runs with new seeds until the time is over. Most are of the last operation.
 func (all *matrixTotals) explore(t *testing.T, operations []matrix.Operation, only []string) {
 	t.Parallel()
-	for end, ran := time.Now().Add(*matrixTime), true; ran && time.Now().Before(end); {
+	for end, ran := time.Now().Add(*matrixTime), true; ran; ran = ran && time.Now().Before(end) {
 		op, seed := operations[len(operations)-1], matrix.LongSeeds+rand.Uint64N(1e9)
 		if rand.IntN(10) == 0 {
 			op = operations[rand.IntN(len(operations))]

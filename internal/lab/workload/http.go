@@ -48,6 +48,7 @@ type response struct {
 	Created       bool
 	Token         number
 	Version       number
+	LeftMS        int64 `json:"ms_left"`
 	Value         json.RawMessage
 	Entries       []entry
 	Keys          []client.TableRow

@@ -99,7 +99,7 @@ func (m *model) ask(do history.Action, name string, args any, want reply, viaHTT
 		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
 	}
 	q := &request{name: name, cells: []*cell{{kind: keyCell, name: m.id}}, op: history.Op{Do: do}, unrecorded: true, viaHTTP: viaHTTP, viaGo: viaGo,
-		noKey: viaHTTP.route == "", refusals: map[message.Code]meaning{message.Missing: nothing}}
+		key: m.keyFor(viaHTTP), noKey: viaHTTP.route == "", refusals: map[message.Code]meaning{message.Missing: nothing}}
 	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil { // otherwise send judges it, because it may mean a timeout
 		q.refusals[message.Conflict] = nothing
 	}
@@ -173,7 +173,9 @@ func (m *model) transaction() {
 		t.Do = append(t.Do, x)
 	}
 	m.modelState = before
-	m.transact(t, want)
+	if m.transact(t, want); want == message.Conflict && m.dice.IntN(2) == 0 {
+		m.transact(client.Transaction{Do: t.Do}, message.Done)
+	}
 	if m.verify(); m.awaitWatcher != nil {
 		m.awaitWatcher()
 	}

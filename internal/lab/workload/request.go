@@ -41,6 +41,9 @@ type request struct {
 	exempt bool   // from maxOpen, because it uses too many cells to find room in all
 	upload bool   // it stores chunks, and fails with Conflict if a restore or a recovery may have removed some
 
+	key      string // its idempotency key over HTTP; "" for a new one
+	lookedUp bool   // the directory remembers its key, so not even a rollback lets a repeat take effect
+
 	slow bool // it often goes through the slow client, which abandons some changes halfway
 	once bool // it has no key, and is not retried
 
@@ -137,6 +140,9 @@ func (r *run) newCaller(q *request, overHTTP bool, dice *rand.Rand) (by caller) 
 	if q.changes() && !noKey && (by.heap == nil || q.step || dice.IntN(2) == 0) {
 		if by.key = crand.Text(); dice.IntN(2) == 0 {
 			by.first = new(time.Time)
+		}
+		if by.heap == nil && q.key != "" {
+			by.key = q.key
 		}
 	}
 	return by
@@ -370,7 +376,11 @@ func (r *run) count(q *request, by caller, a reply, attempts int) {
 func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand.Rand) {
 	ctx, cancel := r.lifetime(q)
 	defer cancel()
-	if r.forgotten(q, began) || r.Now()-time.Duration(began) > longestRepeat {
+	since := began
+	if q.lookedUp {
+		since = r.clock.Stamp()
+	}
+	if r.forgotten(q, since) || r.Now()-time.Duration(began) > longestRepeat {
 		return
 	}
 	if by.heap != nil {
@@ -381,9 +391,9 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand
 	defer r.recorded(op.Call)
 	again, err := r.attempt(ctx, q, by, r.cfg.Timeout, dice)
 	switch {
-	case r.forgotten(q, began): // meanwhile, so it may have been taken for a new request
+	case r.forgotten(q, since): // meanwhile, so it may have been taken for a new request
 		r.record(q, op, reply{}, message.Errorf(message.Retry, "the outcome is unknown"))
-	case transient(err), r.evicted(err):
+	case transient(err), r.evicted(err), message.CodeOf(err) == message.TooOld && r.forgotten(q, began):
 	case err != nil || again != first:
 		r.find(history.Repeated, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
 			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)

@@ -2,10 +2,12 @@ package workload
 
 import (
 	"context"
+	crand "crypto/rand"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,14 +28,16 @@ type scenario struct {
 	check      string        // the kind of its findings
 	timeout    time.Duration // see httpRequest
 	over       bool
-	unsure     bool // one of its requests may still take effect
+	unsure     bool     // one of its requests may still take effect
+	key        string   // see keyFor
+	sent       sync.Map // the requests that have had that key
 }
 
 // play makes a builder of a scenario.
 func play(name string, steps func(*scenario)) builder {
 	return on(hasHTTP, func(r *run, c *cell, _ *rand.Rand) *request {
 		return &request{name: name, cells: []*cell{c}, script: func(dice *rand.Rand) {
-			s := &scenario{run: r, id: fmt.Sprint(r.object, "-", r.value()), dice: dice, since: r.clock.Stamp(), check: history.Unexpected}
+			s := &scenario{run: r, id: fmt.Sprint(r.object, "-", r.value()), dice: dice, since: r.clock.Stamp(), check: history.Unexpected, key: crand.Text()}
 			ctx, cancel := context.WithTimeout(r.serving, r.cfg.Timeout)
 			defer cancel()
 			if d, err := r.heaps[0].Decided(ctx); err == nil {
@@ -86,13 +90,21 @@ func (s *scenario) step(q httpRequest, outcomes ...message.Code) *response {
 // discard deletes a named object if it exists, even after the end.
 func (s *scenario) discard(format string, args ...any) { s.exchange(to("DELETE "+format, args...)) }
 
+// keyFor gives all distinct requests the same idempotency key. None may be taken for a retry of another.
+func (s *scenario) keyFor(q httpRequest) string {
+	if _, again := s.sent.LoadOrStore(fmt.Sprint(q.route, q.header, q.body), true); again || s.settings.Version < message.DocumentConditionsFormat {
+		return ""
+	}
+	return s.key
+}
+
 // exchange sends a request until it is answered.
 func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 	var last atomic.Pointer[response] // repetitions write it too
 	last.Store(new(response))
 	via.answered, via.timeout = last.Store, s.timeout
 	via.parse = func(x *response) reply { return reply{text: x.outcome()} }
-	q := &request{name: "step", cells: []*cell{{kind: keyCell, name: via.route}}, op: history.Op{Do: history.Write}, unrecorded: true, viaHTTP: via,
+	q := &request{name: "step", cells: []*cell{{kind: keyCell, name: via.route}}, op: history.Op{Do: history.Write}, unrecorded: true, viaHTTP: via, key: s.keyFor(via),
 		refusals: map[message.Code]meaning{message.Missing: nothing, message.Conflict: nothing, message.Taken: nothing, message.Fenced: nothing,
 			message.NotAllocated: nothing, message.AlreadyFree: nothing, message.InvalidArgument: nothing, message.Lost: nothing, message.NoSuchJob: nothing}}
 	if strings.HasPrefix(via.route, "GET") || via.route == "POST /v1/jobs" { // the jobs here only read

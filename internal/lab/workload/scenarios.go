@@ -89,14 +89,16 @@ func fencing(s *scenario) {
 func renewing(s *scenario) {
 	ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)
 	defer cancel()
-	l, err := s.producer.Lock(ctx, s.id, client.LockOptions{TTL: lockTTL / 2})
+	l, err := oneOf(s.dice, s.producer, s.slow).Lock(ctx, s.id, client.LockOptions{TTL: lockTTL / 2})
 	if err != nil {
 		return // the workload "locks" judges errors
 	}
 	s.linger()
 	get := to("GET /v1/locks/%s", s.id)
-	token := uint64(s.step(get, message.Done, message.Missing).Token)
-	s.expect(token == l.Token() || l.Context().Err() != nil || s.skewed(0) || s.cfg.Skew > 0, "the holder relies on token %d, but the lock has %d", l.Token(), token)
+	until := time.Now().Add(l.Left())
+	x := s.step(get, message.Done, message.Missing)
+	agrees := uint64(x.Token) == l.Token() && time.Until(until).Milliseconds() <= x.LeftMS+2 // deadlines are whole milliseconds
+	s.expect(agrees || l.Context().Err() != nil || s.skewed(0) || s.cfg.Skew > 0, "the holder relies on token %d for %v, but the lock is %s", l.Token(), time.Until(until), x.body)
 	if l.Unlock(ctx) == nil {
 		s.step(get, message.Missing)
 	}

@@ -98,6 +98,7 @@ func put(r *run, c *cell, name string, when uint64, ttl time.Duration) *request 
 func (r *run) keyRequest(name string, c *cell, op history.Op, x client.TxChange, when uint64) *request {
 	x.Table, x.Key = cmp.Or(x.Table, r.object), c.name
 	return &request{name: name, cells: []*cell{c}, op: op, ttl: max(x.TTL, 0), refusals: map[message.Code]meaning{message.Missing: absent}, viaHTTP: keyOverHTTP(x, when),
+		lookedUp: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (_ reply, err error) {
 			var row client.TableRow
 			switch {

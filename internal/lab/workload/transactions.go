@@ -151,6 +151,22 @@ func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply
 	return q
 }
 
+// inTransaction makes a change in Atomically. It also writes a spare object, so that the commit may need two phases.
+func inTransaction(change, write builder) builder {
+	return func(r *run, c *cell, dice *rand.Rand) *request {
+		alone, spare := change(r, c, dice), write(r, &cell{name: fmt.Sprint("spare", dice.IntN(4))}, dice)
+		steps := oneOf(dice, []*request{alone, spare}, []*request{spare, alone})
+		q := optimistic(c, 0, func(tx *client.Tx, h *client.Heap) (reply, error) {
+			if _, err := steps[0].viaGo(tx, h); err != nil {
+				return reply{}, err
+			}
+			return acknowledged(steps[1].viaGo(tx, h))
+		})
+		q.name, q.op, q.refusals = alone.name+" atomically", alone.op, alone.refusals
+		return q
+	}
+}
+
 // addAtomically loses an update unless the commit validates its reads.
 func addAtomically(r *run, c *cell, _ *rand.Rand) *request {
 	return optimistic(c, 1, func(tx *client.Tx, h *client.Heap) (reply, error) {

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -135,12 +138,19 @@ func killedRestore(r *run) {
 // scheduleSnapshots has the cluster take snapshots and remove them again. It must spare all others.
 func scheduleSnapshots(r *run) {
 	const keep = 2
-	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error {
-		return c.Schedule(ctx, message.Schedule{EveryMS: 1000, Keep: keep})
-	})
-	var seen []string
+	schedule := message.Schedule{EveryMS: 1000, Keep: keep}
+	if current(r.directory()) {
+		schedule.To = r.T.TempDir()
+	}
+	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error { return c.Schedule(ctx, schedule) })
+	var seen, files []string
+	written := map[string]bool{}
 	r.await("wait for the schedule", func(context.Context) error {
 		r.pass(300 * time.Millisecond)
+		files, _ = filepath.Glob(filepath.Join(schedule.To, "dmalloc-*.snap")) // the pattern is valid
+		for _, path := range files {
+			written[path] = true
+		}
 		var listed []string
 		for _, s := range r.directory().Snapshots {
 			if s.Scheduled {
@@ -153,9 +163,29 @@ func scheduleSnapshots(r *run) {
 		if len(seen) <= keep || !slices.Equal(listed, seen[len(seen)-keep:]) {
 			return errors.New("it has not replaced its oldest snapshot")
 		}
+		if schedule.To != "" && (len(written) <= keep || len(files) != keep) {
+			return fmt.Errorf("it has written %d files, and keeps %q", len(written), files)
+		}
 		return nil
 	})
 	r.operate("end the schedule", func(ctx context.Context) error { return r.admin.Schedule(ctx, message.Schedule{}) })
+	if schedule.To != "" {
+		r.loadOldestBackup(schedule.To)
+	}
+}
+
+// loadOldestBackup loads a file of a schedule that has ended. No later schedule may remove that snapshot.
+func (r *run) loadOldestBackup(dir string) {
+	var file []byte
+	r.await("read a backup", func(context.Context) (err error) { // a node may still be pruning
+		files, _ := filepath.Glob(filepath.Join(dir, "dmalloc-*.snap"))
+		file, err = os.ReadFile(files[0])
+		return err
+	})
+	id := r.loadFile(file)
+	if slices.ContainsFunc(r.directory().Snapshots, func(s message.Snapshot) bool { return s.ID == id && s.Scheduled }) {
+		r.fail(history.Defect, "snapshot %.8s was loaded from a file, but the schedule may still remove it", id)
+	}
 }
 
 // backUp saves a full and an incremental backup, loses the whole cluster, and continues in a new one.

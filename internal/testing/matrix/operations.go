@@ -96,6 +96,7 @@ func AllOperations() []Operation {
 		{Name: "spanning allocation", perform: spanCompanies, family: resources, fits: canSpan},
 		{Name: "damaged snapshots", perform: outage(damageSnapshots), family: backups, fits: replicated},
 		{Name: "missed writes", perform: outage(missWrites), family: outages, fits: mirrored},
+		{Name: "cached writes", perform: cacheWrites, nodes: 3, options: []testcluster.Option{writeBack}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.WriteBack }},
 		{Name: "new address", perform: outage(changeAddress), nodes: 3, family: members},
 		{Name: "lie", perform: lie, nodes: 4, options: []testcluster.Option{signed}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.Signed }},
 		{Name: "idle", perform: idle, family: resources},

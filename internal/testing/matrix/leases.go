@@ -1,0 +1,51 @@
+package matrix
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+func writeBack(s *message.Settings) { s.WriteBack = true }
+
+// cacheWrites leaves writes in a node's cache during an outage. Unless that node crashes, other clients must see each write, or
+// `sync` must report its loss. The workloads allow any cached write to be lost in an outage.
+func cacheWrites(r *run) {
+	id := r.running()[0]
+	holder, conn := r.Nodes[id], r.Dial(id)
+	var blocks [4]message.Allocation
+	for i := range blocks {
+		r.await("allocate", func(ctx context.Context) (err error) {
+			blocks[i], err = conn.Malloc(ctx, 3*message.PageSize)
+			return err
+		})
+		defer r.free(blocks[i].Address)
+	}
+	r.calm()
+	for _, b := range blocks {
+		r.operate("cache a write on node "+id.String(), func(ctx context.Context) error {
+			_, _ = conn.Lease(ctx, b.Address, "w", oneOf(r.dice, time.Second, 10*time.Second)) // the answers are the same without one
+			_, err := conn.WriteAt(ctx, []byte{1}, b.Address)
+			return err
+		})
+	}
+	outage(oneOf(r.dice, partition, stall, kill))(r)
+	r.awaitHealth()
+	r.lead(false)
+	reader := r.Dial(r.running()[0])
+	for _, b := range blocks {
+		got := []byte{0}
+		r.await("read it", func(ctx context.Context) error { return reader.ReadAt(ctx, got, b.Address) })
+		r.await("sync it", func(ctx context.Context) error {
+			_, err := conn.Sync(ctx, b.Address)
+			if err == nil && got[0] == 0 && r.Nodes[id] == holder {
+				r.fail(history.Lost, "a read missed the write at %s, but `sync` reports no loss", b.Address)
+			} else if message.CodeOf(err) == message.Fenced {
+				return nil
+			}
+			return err
+		})
+	}
+}
