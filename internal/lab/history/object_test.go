@@ -211,3 +211,16 @@ func TestCheckObjectAgreesWithPorcupine(t *testing.T) {
 		t.Errorf("%d of %d histories are legal, so one verdict is hardly tested", legal, histories)
 	}
 }
+
+func TestManyOverlappingDeletionsAreDecided(t *testing.T) {
+	ops := []Op{{Do: Read, Got: 7, Call: 1000, Return: 1001}}
+	for i := range int64(100) {
+		ops = append(ops, Op{Do: Write, Call: 1 + i, Return: 500 + i})
+	}
+	if f := CheckObject("k", ops); f == nil || f.Check != NotLinear {
+		t.Errorf("a read of a value that was never written gave %v", f)
+	}
+	if f := CheckObject("k", append(ops, Op{Do: Write, Arg: 7, Call: 900, Return: Forever, Unknown: true, Optional: true})); f != nil {
+		t.Errorf("a read of an unanswered write gave %v", f)
+	}
+}

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 	"time"
@@ -38,6 +39,7 @@ type orderSearch struct {
 
 	ops      []Op
 	begin    [][]int // by call: those that begin between the previous return and its own
+	class    []int   // by call: equal for interchangeable ones, of which it is enough to try the one that returns first
 	restores []int
 	seen     map[prefixKey][]prefix
 	stack    []prefix
@@ -47,7 +49,7 @@ type orderSearch struct {
 func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at int64) {
 	ops = byReturn(ops)
 	s.ops, s.begin, s.seen = ops, make([][]int, len(ops)+1), map[prefixKey][]prefix{}
-	s.restores, s.stack = nil, nil
+	s.class, s.restores, s.stack = classify(ops), nil, nil
 	for i, o := range ops {
 		first := sort.Search(i, func(j int) bool { return ops[j].Return >= o.Call })
 		if s.begin[first] = append(s.begin[first], i); o.Do == Restore {
@@ -69,6 +71,22 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	return porcupine.Illegal, at
 }
 
+// classify numbers the calls by their effects. During a long outage, many deletions of one object pile up.
+func classify(ops []Op) []int {
+	class, deletions := make([]int, len(ops)), map[Op]int{}
+	for i, o := range ops {
+		switch class[i] = i + 1; {
+		case o.Do == Write && o.Arg == 0 && !o.Raced:
+			o.Call, o.Return, o.Via = 0, 0, ""
+			deletions[o] = cmp.Or(deletions[o], class[i])
+			class[i] = deletions[o]
+		case i > 0 && o == ops[i-1]:
+			class[i] = class[i-1]
+		}
+	}
+	return class
+}
+
 func (s *orderSearch) late() bool { return !s.deadline.IsZero() && time.Now().After(s.deadline) }
 
 // extend pushes the prefixes that have one more call than p, with the most likely one on top.
@@ -81,7 +99,7 @@ func (s *orderSearch) extend(p prefix) {
 		}
 	}
 	for i, n := range slices.Backward(p.open) {
-		if i > 0 && s.ops[n] == s.ops[p.open[i-1]] {
+		if slices.ContainsFunc(p.open[:i], func(earlier int) bool { return s.class[earlier] == s.class[n] }) {
 			continue
 		}
 		s.steps++
