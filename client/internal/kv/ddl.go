@@ -99,7 +99,7 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	if err != nil {
 		return err
 	}
-	return idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
+	err = idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
 		if t := d.Table(name); t == nil || t.ID != id { // it is gone, or a concurrent attempt has pinned a table that is newer than d
 			if d, err = st.Decided(ctx); err != nil {
 				return err
@@ -107,6 +107,10 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		}
 		return st.FinishDrop(ctx, d, name, id, fence)
 	})
+	if message.CodeOf(err) == message.Missing { // the stored reply to an earlier attempt, which somebody else overtook
+		return nil
+	}
+	return err
 }
 
 // FinishDrop drops the table with a name and an ID, unless a restore has ended fence. It succeeds if somebody else is faster.
