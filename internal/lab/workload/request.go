@@ -275,7 +275,8 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)), r.evicted(err):
 	case code == message.Conflict && q.upload && r.forgotten(q, op.Call): // see "Commands of many steps" in docs/design/snapshots.md
 	default:
-		r.find(history.Defect, "%s of %s (%s) failed with %s, which no fault explains: %v", q.name, q.cells[0].name, by, code, err)
+		r.find(history.Defect, "%s of %s (%s) failed with %s after %.1f s, which no fault explains: %v",
+			q.name, q.cells[0].name, by, code, time.Duration(op.Return-op.Call).Seconds(), err)
 	}
 	op.Raced = attempts > 1 && q.chosen && q.cells[0].kind == lockCell && a.code == message.Taken
 	r.record(q, op, a, err)
