@@ -94,6 +94,7 @@ func restore(r *run) {
 func (r *run) restore(s snapshot) {
 	r.restoring = true
 	defer func() { r.restoring = false }()
+	r.writeRegister(ownRegisters+r.dice.Uint64N(1<<32), "newer than the snapshot") // the workloads create theirs only once
 	var result client.Restored
 	fence := r.directory().Fence()
 	end := r.load.Restore(s.saved)

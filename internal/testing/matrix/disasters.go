@@ -102,10 +102,15 @@ func recoverRegisters(r *run) {
 func salvage(r *run) {
 	r.checkCluster()
 	ids, lost, format := r.running(), r.tolerated(), max(r.directory().Format(), message.BackupsFormat) // the file has registers
+	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 { // the other survivors have what it misses
+		r.fault("kill node %s", ids[lost])
+		r.Kill(ids[lost])
+		r.pass(election + r.lasts())
+	}
 	r.burst()
 	saved, end := r.load.Snapshot()
 	r.fault("power failure of all nodes")
-	r.PowerOff(r.dice, ids...)
+	r.PowerOff(r.dice, r.running()...)
 	end()
 	defer r.load.Restore(saved)()
 	r.moveToNewCluster(format, r.salvage(ids[lost:]))

@@ -140,23 +140,16 @@ func changeAddress(r *run) {
 // missWrites checks what dmalloc promises about a replica that is down: no change with acks "all" succeeds without it, and it fetches
 // the registers that it has missed.
 func missWrites(r *run) {
-	const register = 1000
 	var a message.Allocation
-	write := func(value string) {
-		r.await("write a register", func(ctx context.Context) error {
-			_, err := r.admin.WriteRegister(ctx, register, []byte(value))
-			return err
-		})
-	}
 	r.await("allocate", func(ctx context.Context) (err error) {
 		a, _, err = r.admin.MakeBlock(ctx, 32, client.MallocOptions{Name: "w-all", Acks: message.AcksAll}) // the workloads remove it
 		return err
 	})
-	write("old")
+	r.writeRegister(ownRegisters, "old")
 	id := r.running()[0]
 	r.fault("kill node %s", id)
 	r.Kill(id)
-	write("new")
+	r.writeRegister(ownRegisters, "new")
 	r.pass(election)
 	for i, change := range []func(context.Context) error{
 		func(ctx context.Context) error { _, err := r.admin.WriteAt(ctx, []byte{1}, a.Address); return err },
@@ -173,10 +166,20 @@ func missWrites(r *run) {
 	}
 	r.restart(id)
 	r.await("wait for the register", func(ctx context.Context) error {
-		if x, err := r.admin.RegisterAt(ctx, id, register); string(x.Value) != "new" {
+		if x, err := r.admin.RegisterAt(ctx, id, ownRegisters); string(x.Value) != "new" {
 			return fmt.Errorf("node %s has %q (%v)", id, x.Value, err)
 		}
 		return nil
+	})
+}
+
+// ownRegisters is the first register that no workload uses.
+const ownRegisters = 1000
+
+func (r *run) writeRegister(address uint64, value string) {
+	r.await("write a register", func(ctx context.Context) error {
+		_, err := r.admin.WriteRegister(ctx, address, []byte(value))
+		return err
 	})
 }
 
