@@ -119,7 +119,7 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 	}
 	leader, led := near.leader(c)
 	switch shown := t.Term != 0 && (t.ToMS == 0 || t.ToMS > at.UnixMilli()); {
-	case shown && near.never(func(m *moment) bool { return m.nodes[t.Leader] != nil }):
+	case shown && near.never(func(m *moment) bool { return m.nodes[t.Leader] != nil || m.delays(t.Leader) }):
 		return fmt.Errorf("node %s was not running", t.Leader)
 	case shown && p.around(at, detection+margin, margin).never(func(m *moment) bool { return m.spare(c) >= 0 }):
 		return errors.New("the company had no majority")

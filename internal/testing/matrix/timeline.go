@@ -43,6 +43,16 @@ func (m *moment) reaches(a, b message.NodeID) bool {
 	return m.mayReach(a, b) && !m.faults[fault{silenced, a, a}] && !m.faults[fault{silenced, b, b}]
 }
 
+// delays reports whether a fault may be holding up a node's last messages, which then make it look alive when they arrive.
+func (m *moment) delays(from message.NodeID) bool {
+	for to := range m.nodes {
+		if !m.reaches(from, to) {
+			return true
+		}
+	}
+	return false
+}
+
 // replica returns the state of a node's replica of a company, or the zero value.
 func (m *moment) replica(c message.CompanyID, id message.NodeID) message.ReplicaStatus {
 	if n := m.nodes[id]; n != nil {
