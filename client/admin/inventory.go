@@ -10,6 +10,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 
@@ -174,7 +175,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 	out := make([]Company, len(d.Companies))
 	for i, c := range d.Companies {
 		x := Company{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
-		var applied uint64
+		applied, following := uint64(0), 0
 		for _, o := range c.Owners {
 			if !o.Joining {
 				x.Owners = append(x.Owners, o.Node)
@@ -194,7 +195,9 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 					x.Moves[len(x.Moves)-1].Applied = r.Applied
 					continue
 				}
-				x.Alive++
+				if x.Alive++; !health.Stranded(r) {
+					following++
+				}
 				if r.Applied >= applied {
 					applied, x.Used, x.Stored, x.InTables, x.Room, x.Allocations = r.Applied, r.Used, r.Stored, r.InTables, r.Room, r.Count
 				}
@@ -205,7 +208,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 				}
 			}
 		}
-		if x.Alive*2 <= len(x.Owners) {
+		if following*2 <= len(x.Owners) {
 			x.Leader = nil // without a majority it cannot serve, even if it claims to lead
 		}
 		for j := range x.Moves {

@@ -75,18 +75,22 @@ const AwaitsDirectory = "the elected owner has restarted, and cannot serve until
 // electionMS is the time that a replica may need to find its leader.
 const electionMS = 1000
 
+// Stranded reports whether a replica has had no leader for longer than an election takes. It then does not count toward the
+// majority of a replica that claims to lead, as one with a stalled disk does indefinitely.
+func Stranded(r message.ReplicaStatus) bool { return r.Leader == nil && r.SinceMS > electionMS }
+
 // saysBehind reports whether a node's report that it has not caught up applies to its replica r. The node also reports that while
 // another of its companies stays without a leader.
 func saysBehind(s message.NodeStatus, r message.ReplicaStatus) bool {
-	stranded := func(o message.ReplicaStatus) bool { return o.Leader == nil && o.SinceMS > electionMS }
-	return !s.CaughtUp && (r.Leader == nil || !slices.ContainsFunc(s.Replicas, stranded))
+	return !s.CaughtUp && (r.Leader == nil || !slices.ContainsFunc(s.Replicas, Stranded))
 }
 
 // cutOff finds the serving owners that cannot reach the leader or, if there is none, a majority.
 func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
 	living := slices.Sorted(maps.Keys(serving))
 	able := MayLead(living, len(c.Owners), j.cuts)
-	if c.Leader != nil && !slices.Contains(able, *c.Leader) && !slices.Contains(c.Broken, *c.Leader) {
+	following := len(slices.DeleteFunc(slices.Collect(maps.Values(serving)), Stranded))
+	if c.Leader != nil && (!slices.Contains(able, *c.Leader) || 2*following <= len(c.Owners) && following < len(serving)) && !slices.Contains(c.Broken, *c.Leader) {
 		c.Leader = nil // it has not yet noticed that it lost its majority
 	}
 	for _, n := range living {
