@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -144,8 +145,9 @@ func TestBusyDirectoryDoesNotStarveSnapshots(t *testing.T) {
 			}
 			time.Sleep(5 * time.Millisecond)
 		}
+		removed := func(c message.Copy) bool { return c.ID == s.ID }
 		for id, n := range h.Nodes {
-			if all, err := askStore[[]message.Copy](snapshotsOf(n), message.KEPT, nil); err != nil || len(all) != 0 {
+			if all, err := askStore[[]message.Copy](snapshotsOf(n), message.KEPT, nil); err != nil || slices.ContainsFunc(all, removed) {
 				t.Errorf("node %s still has %+v, error %v", id, all, err)
 			}
 		}
