@@ -39,15 +39,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.Header().Set("Cache-Control", "no-store")
 	var who *credential
 	rt, err := s.serve(a, r, &who)
-	// A failure after the header was sent truncates the response. It is then shorter than its Content-Length, so net/http closes the
-	// connection, and the client notices.
+	// A failure after the header was sent truncates the response. If it is then shorter than its Content-Length, net/http closes the
+	// connection, and the client notices. Without one, it would look complete. A stream of events has no end to miss.
 	cut := err != nil && a.Status != 0
 	if err != nil && !cut {
 		s.fail(a, err)
 	}
 	s.stats.observe(rt, a.Status, time.Since(begin), cut)
 	s.logRequest(r, rt, who, a.Status, err)
-	if dropped || errors.Is(err, ErrTruncated) {
+	if dropped || cut && a.Header().Get("Content-Length") == "" && !strings.HasPrefix(a.Header().Get("Content-Type"), EventStream) {
 		panic(http.ErrAbortHandler) // net/http closes the connection, or resets the stream of HTTP/2
 	}
 }
@@ -223,6 +223,3 @@ func lockDetailsOf(err error) lockHeldDetails {
 	}
 	return lockHeldDetails{}
 }
-
-// ErrTruncated marks a failure in a response without a Content-Length. Only an aborted connection tells the client about it.
-var ErrTruncated = errors.New("the response is incomplete")

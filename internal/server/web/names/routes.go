@@ -65,10 +65,7 @@ func listNames(c *web.Call) error {
 	if limit > 0 || next == "" {
 		return c.WriteJSON(http.StatusOK, nameList{web.NonNil(page), next, listing.From(c.R.Context()).Gaps().Stale})
 	}
-	if err := streamNames(c, page, next); err != nil {
-		return fmt.Errorf("%w: %w", web.ErrTruncated, err)
-	}
-	return nil
+	return streamNames(c, page, next)
 }
 
 // namePage reads one page of names. The request's timeout applies to each page.

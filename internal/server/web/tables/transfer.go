@@ -72,11 +72,8 @@ func exportTable(c *web.Call) error {
 		}
 		return c.W.Write(p)
 	}), o)
-	switch {
-	case errors.Is(err, errHeadersOnly):
+	if errors.Is(err, errHeadersOnly) {
 		return nil
-	case err != nil && c.W.Status != 0:
-		return errors.Join(err, web.ErrTruncated)
 	}
 	return err
 }
