@@ -17,8 +17,9 @@ func (n *Node) openSpill() (err error) {
 	if dir == "" {
 		return nil
 	}
+	log := n.cfg.Log // the cleanups of the page stores reach the file, so a reference to the node would keep it alive for good
 	n.spill, err = spill.Open(spill.Config{Dir: dir, MinFree: logReserve, MaxSize: n.cfg.MaxSpill, Full: func(err error) {
-		n.cfg.Log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
+		log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
 	}})
 	if err == nil && spill.InMemory(dir) {
 		err = message.Errorf(message.InvalidArgument, "cannot spill to %s: it is on an in-memory file system; give --spill a directory on a disk", dir)
