@@ -17,7 +17,7 @@ func (n *Node) openSpill() (err error) {
 	if dir == "" {
 		return nil
 	}
-	log := n.cfg.Log // the cleanups of the page stores reach the file, so a reference to the node would keep it alive for good
+	log := n.cfg.Log // do not capture n: the page stores' cleanups keep this callback reachable
 	n.spill, err = spill.Open(spill.Config{Dir: dir, MinFree: logReserve, MaxSize: n.cfg.MaxSpill, Full: func(err error) {
 		log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
 	}})

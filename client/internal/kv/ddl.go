@@ -107,7 +107,7 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		}
 		return st.FinishDrop(ctx, d, name, id, fence)
 	})
-	if message.CodeOf(err) == message.Missing { // the stored reply to an earlier attempt, which somebody else overtook
+	if message.CodeOf(err) == message.Missing { // another client finished the drop during an earlier attempt
 		return nil
 	}
 	return err

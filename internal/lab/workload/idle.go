@@ -69,10 +69,6 @@ func checkIdle(s *scenario) {
 	}) || s.Now() > longTTL/4 { // the lock expires in the end
 		return
 	}
-	s.step(to("PUT /v1/tables/%s", s.object).with(`{"keys":"text","type":{"a":"text","b":"text?"}}`), message.Taken)
-	nearlyIdle := letters(0, 3*message.PageSize) // successive snapshots differ in few of its bytes
-	nearlyIdle[s.dice.IntN(len(nearlyIdle))]++
-	s.step(to("PUT /v1/tables/%s/large", s.object).with(`{"a":%q}`, nearlyIdle))
 	slack := s.idle.to.Sub(s.idle.from) + now.to.Sub(now.from) + 2*s.cfg.Skew + time.Second
 	if s.skewed(0) || s.Now() > longestRepeat { // Settle forgets old windows
 		slack = longTTL
@@ -92,4 +88,8 @@ func checkIdle(s *scenario) {
 		s.expect(sameDeadline && slices.Equal(is.Value, was.Value) && is.Type == was.Type && (is.Version == was.Version || s.rolledBack(0)),
 			"%s has become %s in %v, although nothing changes it", message.JSON(was), message.JSON(is), age)
 	}
+	s.step(to("PUT /v1/tables/%s", s.object).with(`{"keys":"text","type":{"a":"text","b":"text?"}}`), message.Taken)
+	nearlyIdle := letters(0, 3*message.PageSize) // successive snapshots differ in few of its bytes
+	nearlyIdle[s.dice.IntN(len(nearlyIdle))]++
+	s.step(to("PUT /v1/tables/%s/large", s.object).with(`{"a":%q}`, nearlyIdle))
 }

@@ -90,7 +90,8 @@ func (s *scenario) step(q httpRequest, outcomes ...message.Code) *response {
 // discard deletes a named object if it exists, even after the end.
 func (s *scenario) discard(format string, args ...any) { s.exchange(to("DELETE "+format, args...)) }
 
-// keyFor gives all distinct requests the same idempotency key. None may be taken for a retry of another.
+// keyFor gives all distinct requests the same idempotency key. None may be taken for a retry of another. It returns "" for a
+// request that was sent before, and in a cluster that does not tell all requests apart.
 func (s *scenario) keyFor(q httpRequest) string {
 	if _, again := s.sent.LoadOrStore(fmt.Sprint(q.route, q.header, q.body), true); again || s.settings.Version < message.DocumentConditionsFormat {
 		return ""

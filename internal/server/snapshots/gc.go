@@ -48,7 +48,7 @@ func (s *Service) onDirectory(d *message.Directory) {
 	s.trackList()
 	// Names and tables may change many times a second, and reconcile reads every manifest.
 	relevant := *d
-	relevant.Epoch, relevant.Names, relevant.Tables = 0, nil, nil
+	relevant.Epoch, relevant.VersionFloor, relevant.Names, relevant.Tables = 0, 0, nil, nil
 	if !reflect.DeepEqual(relevant, s.seen) {
 		s.seen = relevant
 		s.triggerReconcile()

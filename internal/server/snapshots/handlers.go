@@ -142,6 +142,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 		return c, errors.Join(err, d.Abort())
 	}
 	s.noteStored(c.ID, parts, c.Companies)
+	s.triggerReconcile() // schedules its removal, in case it is never listed
 	if q.Token != 0 {
 		s.noteManifest(q.Token, c.ID, parts)
 		for _, company := range parts {

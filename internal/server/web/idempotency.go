@@ -123,8 +123,8 @@ func (c *Call) Conditions() string {
 	return fmt.Sprintf("%q %q", strings.Join(c.R.Header["If-Match"], ", "), strings.Join(c.R.Header["If-None-Match"], ", "))
 }
 
-// FirstFormat returns the format in which the cluster was created. All attempts of a request see the same one, and no node of an
-// older release has served any of them, so the arguments of BindKey may depend on it.
+// FirstFormat returns the format in which the cluster was created. It never changes, and releases that predate it cannot join the
+// cluster, so the arguments of BindKey may depend on it.
 func (c *Call) FirstFormat() int { return c.s.cfg.FirstFormat }
 
 // Pin calls f. In a keyed request it returns the first result that f had in any attempt.

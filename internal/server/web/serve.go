@@ -40,7 +40,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var who *credential
 	rt, err := s.serve(a, r, &who)
 	// A failure after the header was sent truncates the response. If it is then shorter than its Content-Length, net/http closes the
-	// connection, and the client notices. Without one, it would look complete. A stream of events has no end to miss.
+	// connection, and the client notices. Without a Content-Length it would look complete, so abort the connection. Event streams
+	// are exempt, because their clients reconnect.
 	cut := err != nil && a.Status != 0
 	if err != nil && !cut {
 		s.fail(a, err)

@@ -102,8 +102,8 @@ func recoverRegisters(r *run) {
 func salvage(r *run) {
 	r.checkCluster()
 	ids, lost, format := r.running(), r.tolerated(), max(r.directory().Format(), message.BackupsFormat) // the file has registers
-	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 { // the other survivors have what it misses
-		r.fault("kill node %s", ids[lost])
+	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 {
+		r.fault("kill node %s", ids[lost]) // the other survivors have what it misses
 		r.Kill(ids[lost])
 		r.pass(election + r.lasts())
 	}

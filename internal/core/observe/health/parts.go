@@ -75,8 +75,8 @@ const AwaitsDirectory = "the elected owner has restarted, and cannot serve until
 // electionMS is the time that a replica may need to find its leader.
 const electionMS = 1000
 
-// Stranded reports whether a replica has had no leader for longer than an election takes. It then does not count toward the
-// majority of a replica that claims to lead, as one with a stalled disk does indefinitely.
+// Stranded reports whether a replica has had no leader for longer than an election takes. A leader with a stalled disk keeps
+// claiming to lead, so stranded replicas do not count toward its majority.
 func Stranded(r message.ReplicaStatus) bool { return r.Leader == nil && r.SinceMS > electionMS }
 
 // saysBehind reports whether a node's report that it has not caught up applies to its replica r. The node also reports that while
