@@ -310,7 +310,7 @@ func (p *poller) read(all []*watch.Copy) {
 		individually, err = p.readBatch(all, got, index)
 	}
 	var moved movedError
-	if err != nil && !errors.As(err, &moved) {
+	if err != nil && !errors.As(err, &moved) || p.outdated(all, got, index) {
 		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
 	p.updateBoard(func(b *watch.Board) {
@@ -332,6 +332,19 @@ func (p *poller) read(all []*watch.Copy) {
 			}
 		}
 	})
+}
+
+// outdated reports whether a document was absent as of an index that the Board will not accept. A company keeps answering like that
+// until it has finished moving the document's slot, so asking again at once would spin.
+func (p *poller) outdated(all []*watch.Copy, got []*watch.State, index []uint64) bool {
+	p.feed.mu.Lock()
+	defer p.feed.mu.Unlock()
+	for i, c := range all {
+		if got[i] != nil && got[i].Gone && index[i] < c.NeededIndex() {
+			return true
+		}
+	}
+	return false
 }
 
 // movedError says that another company has answered a read, because the document's slot has moved there.

@@ -261,6 +261,9 @@ func (b *Board) Reads(id message.CompanyID, limit int) (all []*Copy) {
 	return all
 }
 
+// NeededIndex returns the log index that a read must reflect to bring the copy up to date.
+func (c *Copy) NeededIndex() uint64 { return max(c.knownIndex, c.partialIndex, c.requiredIndex) }
+
 // Got processes the result of a read that reflects the log exactly up to index.
 func (b *Board) Got(c *Copy, index uint64, s *State) {
 	c.reading, c.answered = false, c.requests // only one read is in flight at a time
