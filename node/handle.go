@@ -196,6 +196,7 @@ func (n *Node) Status() message.NodeStatus {
 			x.Lacking = n.fence.Lacking(x.Company)
 		} else if *x.Leader == n.cfg.ID {
 			x.Unheard = n.raftState.Unheard(x, n.notAlive)
+			x.Announcing = n.unannounced.overdue(replicaKey{x.Company, x.Replica})
 		}
 	}
 	s.Unstarted = n.unstarted(n.directory.Load().Companies...)

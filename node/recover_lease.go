@@ -66,6 +66,14 @@ func (u *unannouncedGenerations) startedAt(r *owner.Replica) (since time.Time, o
 	return since, ok
 }
 
+// overdue reports whether a founder has been waiting for longer than a connected cluster needs.
+func (u *unannouncedGenerations) overdue(founder replicaKey) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	since, ok := u.since[founder]
+	return ok && time.Since(since) > announceTimeout
+}
+
 // announceGeneration asks all live nodes whether they know the generation that r has founded. Once they all do, r may serve.
 func (n *Node) announceGeneration(r *owner.Replica) {
 	since, ok := n.unannounced.startedAt(r)

@@ -148,7 +148,7 @@ func (l *look) unreachable(id message.NodeID) bool {
 func (l *look) available(c message.CompanyID) bool {
 	r, ok := l.recent.leader(c)
 	return ok && l.reachable(*r.Leader) && l.recent.always(func(m *moment) bool {
-		return !m.awaitsDirectory(c) && 2*countOf(m.owners(c), func(o message.Owner) bool {
+		return !m.awaitsDirectory(c) && !m.leader(c).Announcing && 2*countOf(m.owners(c), func(o message.Owner) bool {
 			return !o.Joining && m.replica(c, o.Node).Replica == o.Replica && m.reaches(l.from, o.Node)
 		}) > len(m.owners(c))
 	})

@@ -334,8 +334,10 @@ func (j *evaluator) died() (all []message.NodeID) {
 // noLeaderReason explains why companies with a majority have no leader. An owner that knows no leader may be campaigning, or may
 // just have started, and its status does not say which.
 func (j *evaluator) noLeaderReason(ids ...message.CompanyID) string {
-	if slices.ContainsFunc(j.report.Companies, func(c Company) bool { return c.ID == ids[0] && c.Why == AwaitsDirectory }) {
-		return AwaitsDirectory
+	for _, c := range j.report.Companies {
+		if c.ID == ids[0] && (c.Why == AwaitsDirectory || c.Why == awaitsLeases) {
+			return c.Why
+		}
 	}
 	for _, n := range j.d.Company(ids[0]).OwnerNodes() { // an owner cannot be elected while it loads its data
 		if s, ok := j.answers(n); ok && s.Work != "" {

@@ -72,6 +72,9 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 // AwaitsDirectory is the Why of a company whose leader refuses requests, because it may have missed a recovery while it was down.
 const AwaitsDirectory = "the elected owner has restarted, and cannot serve until it reaches a majority of the directory's owners"
 
+// awaitsLeases is the Why of a company whose leader refuses requests, because some node may still have leases on its old data.
+const awaitsLeases = "after a restore or a recovery, the elected owner waits up to 31 s for all live nodes to drop their leases; check for broken links"
+
 // electionMS is the time that a replica may need to find its leader.
 const electionMS = 1000
 
@@ -154,6 +157,8 @@ func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []nee
 		c.State, c.Why = Unavailable, "no leader: "+j.noLeaderReason(c.ID)
 	case c.ID != 0 && j.v.Statuses[*c.Leader].Boot > j.d.Node(*c.Leader).Boot:
 		c.State, c.Leader, c.Why = Unavailable, nil, AwaitsDirectory
+	case slices.ContainsFunc(j.v.Statuses[*c.Leader].Replicas, func(r message.ReplicaStatus) bool { return r.Company == c.ID && r.Announcing }):
+		c.State, c.Leader, c.Why = Unavailable, nil, awaitsLeases
 	case len(c.Missing)+len(c.Broken) > 0:
 		c.State = Degraded
 		if c.Why == "" {
