@@ -34,6 +34,12 @@ type objectState struct {
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
+	// To rule out every order costs far more than to find one. So the first checks admit optional calls as soon as they get stuck.
+	for _, patience := range []int{1 << 12, 1 << 18} {
+		if f := (&orderSearch{patience: patience}).check(name, ops); f == nil || f.Check != Undecided {
+			return f
+		}
+	}
 	return new(orderSearch).check(name, ops)
 }
 
@@ -50,12 +56,10 @@ func (s *orderSearch) check(name string, ops []Op) *Finding {
 			return nil
 		}
 		var needed []Op
-		if result == porcupine.Illegal {
-			needed, optional, result = explain(optional, at, func(more []Op) porcupine.CheckResult {
-				result, _ := s.run(slices.Concat(admitted, more), at)
-				return result
-			})
-		}
+		needed, optional, result = explain(optional, at, result, func(more []Op) porcupine.CheckResult {
+			result, _ := s.run(slices.Concat(admitted, more), at)
+			return result
+		})
 		switch result {
 		case porcupine.Illegal:
 			return violation(name, ops, at)
@@ -69,8 +73,8 @@ func (s *orderSearch) check(name string, ops []Op) *Finding {
 }
 
 // explain divides optional calls into a few with which the history passes check at a time, and the rest. It tries each call alone,
-// and then ever more of the latest ones. The result is that of the last check.
-func explain(optional []Op, at int64, check func(more []Op) porcupine.CheckResult) (needed, rest []Op, result porcupine.CheckResult) {
+// and then ever more of the latest ones. It gets the result without any of them, and returns that of the last check.
+func explain(optional []Op, at int64, without porcupine.CheckResult, check func(more []Op) porcupine.CheckResult) (needed, rest []Op, result porcupine.CheckResult) {
 	slices.SortStableFunc(optional, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
 	end := sort.Search(len(optional), func(i int) bool { return optional[i].Call > at })
 	for i := end - 1; i >= 0; i-- {
@@ -79,7 +83,7 @@ func explain(optional []Op, at int64, check func(more []Op) porcupine.CheckResul
 		}
 	}
 	start := end
-	for result = porcupine.Illegal; result == porcupine.Illegal && start > 0; result = check(optional[start:end]) {
+	for result = without; result != porcupine.Ok && start > 0; result = check(optional[start:end]) {
 		start = max(0, start-2-(end-start)/2)
 	}
 	if result != porcupine.Ok {

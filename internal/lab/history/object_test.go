@@ -203,6 +203,9 @@ func TestCheckObjectAgreesWithPorcupine(t *testing.T) {
 		if f := CheckObject("x", ops); (f == nil) != want {
 			t.Fatalf("got %v, want legal=%t:\n%s", f, want, objectLines(ops))
 		}
+		if f := (&orderSearch{patience: 3}).check("x", ops); (f == nil) != want && (f == nil || f.Check != Undecided) {
+			t.Fatalf("an impatient search got %v, want legal=%t:\n%s", f, want, objectLines(ops))
+		}
 		if want {
 			legal++
 		}
@@ -222,5 +225,16 @@ func TestManyOverlappingDeletionsAreDecided(t *testing.T) {
 	}
 	if f := CheckObject("k", append(ops, Op{Do: Write, Arg: 7, Call: 900, Return: Forever, Unknown: true, Optional: true})); f != nil {
 		t.Errorf("a read of an unanswered write gave %v", f)
+	}
+}
+
+// The concurrent additions have too many orders to prove that the read needs the unanswered write.
+func TestUnansweredWriteAfterManyConcurrentCalls(t *testing.T) {
+	ops := []Op{{Do: Write, Arg: 7, Call: 900, Return: Forever, Unknown: true, Optional: true}, {Do: Read, Got: 7, Call: 1000, Return: 1001}}
+	for i := range int64(30) {
+		ops = append(ops, Op{Do: Add, Arg: 1 << i, Blind: true, Call: 1 + i, Return: 500 + i})
+	}
+	if f := CheckObject("k", ops); f != nil {
+		t.Errorf("%s: %.200s", f.Check, f.Text)
 	}
 }

@@ -35,6 +35,7 @@ type orderSearch struct {
 	apply    func(objectState, Op) []objectState // the specification
 	passive  func(Op) bool                       // if such a call leaves the content unchanged, applying it at once excludes no order; may be nil
 	deadline time.Time                           // zero for none
+	patience int                                 // steps without progress after which a run gives up; 0 for no limit
 	steps    int                                 // of all runs
 
 	ops      []Op
@@ -57,12 +58,15 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 		}
 	}
 	s.push(prefix{open: s.begin[0]})
-	for visited := 0; len(s.stack) > 0; visited++ {
+	for visited, progress := 0, s.steps; len(s.stack) > 0; visited++ {
 		p := s.stack[len(s.stack)-1]
 		if p.due == len(ops) || ops[p.due].Return > end {
 			return porcupine.Ok, end
 		}
-		if at = max(at, ops[p.due].Return); s.steps > maxSteps || visited+len(s.stack) > maxPrefixes || s.late() {
+		if ops[p.due].Return > at {
+			at, progress = ops[p.due].Return, s.steps
+		}
+		if s.patience > 0 && s.steps-progress > s.patience || s.steps > maxSteps || visited+len(s.stack) > maxPrefixes || s.late() {
 			return porcupine.Unknown, at
 		}
 		s.stack = s.stack[:len(s.stack)-1]
