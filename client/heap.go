@@ -157,6 +157,7 @@ type Heap struct {
 	key         *idempotency.Key         // of a Heap from Idempotent; nil otherwise
 	commitPoint *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
+	progress    idempotency.Progress     // of commitOnce
 	latency     *latencies
 	leaders     *rpc.LeaderCache
 	leases      *leases.Cache

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -118,10 +119,17 @@ func (s *txSteps) noteValidation(c message.CompanyID, a *message.Message) {
 // Each attempt has its own client ID, and companies remember their refusals, so a repetition replays all attempts in order. To keep
 // them few, commitOnce polls a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, it returns a
 // blockedError.
+//
+// After long contention, the replay alone would outlast every retry. So a repetition skips the attempts that this process has
+// already seen fail, once the log indexes in the first replies show that the companies have not forgotten the transaction.
 func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idempotency.Attempt, build func(tx *Tx) error) (*Tx, error) {
 	key := h.key
-	h = h.unkeyed() // for the messages that may be applied any number of times
+	h = h.unkeyed()   // for the messages that may be applied any number of times
+	var origin string // identifies the transaction and the history in which it began
 	for try, backoff := uint64(0), txMinBackoff; ; try, backoff = try+1, min(2*backoff, txMaxBackoff) {
+		if origin != "" && try > maxReplayedAttempts {
+			try = h.progress.Advance(fmt.Sprint(origin, h.directory().Generations()), try)
+		}
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
 		k := h.derive(message.ClientID(sum[:len(id)]), true)
 		k.key, k.attempt = key, attempt
@@ -145,6 +153,9 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idem
 		code := message.CodeOf(err)
 		if code != message.Conflict && code != message.Aborted {
 			return tx, err
+		}
+		if origin == "" && len(k.steps.logged) > 0 {
+			origin = fmt.Sprint(id, try, k.steps.logged)
 		}
 		if code == message.Aborted {
 			h.refresh(ctx)
