@@ -14,6 +14,7 @@ func (n *Node) openLeasing() {
 	s := &n.cfg.Settings
 	n.lessor = lessor.New(host{n}, lessor.Config{Started: n.started, Stall: n.stalls, Send: host{n}.send})
 	n.holder = holder.New(host{n}, holder.Config{Session: n.session(), Budget: s.Cache, WriteBack: s.WriteBack, Stall: n.stalls, Uptime: n.cfg.Uptime, Validate: n.precheck})
+	n.holder.LoadLosses()
 	n.runs = holder.NewAllocator(host{n}, holder.AllocatorConfig{Session: n.session(), Blocks: s.Runs, Started: n.started, Admitted: n.startRecorded})
 }
 

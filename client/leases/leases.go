@@ -129,7 +129,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	}
 	lc.b.LeaseCache().Remove(Held{Lease: l})
 	if answer.Status == message.Fenced {
-		return l, message.Errorf(message.Fenced, "the lease was released, but it had expired before these writes were written back, so they are lost: %s", lostRanges(answer))
+		return l, message.Errorf(message.Fenced, "the lease was released, but the unflushed writes in these ranges were lost when a lease ended or the node crashed: %s", lostRanges(answer))
 	}
 	return l, nil
 }
@@ -147,14 +147,14 @@ func errNoLease(holder message.NodeID, a message.Addr, answer *message.Message) 
 		text += "; it holds " + formatLeases(has)
 	}
 	if len(answer.Blocks) > 0 {
-		text += "; writes under an earlier lease were lost: " + lostRanges(answer)
+		text += "; unflushed writes under an earlier lease were lost: " + lostRanges(answer)
 	}
 	return message.Errorf(message.Fenced, "%s; run `leases` to list all leases", text)
 }
 
 // Sync makes the user's node write back the writes that it has buffered under leases: those in the block that contains a, or
-// all if a is 0. It returns the number of bytes written back. Fenced means that some are lost because their lease had expired;
-// the error lists them.
+// all if a is 0. It returns the number of bytes written back. Fenced means that some are lost because their lease had expired,
+// or may be lost because the node has crashed; the error lists their ranges.
 func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return 0, err
@@ -183,7 +183,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		return 0, err
 	}
 	if answer.Status == message.Fenced {
-		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but these writes are lost because their lease had ended: %s", message.SizeText(answer.Value), lostRanges(answer))
+		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but the unflushed writes in these ranges were lost when a lease ended or the node crashed: %s", message.SizeText(answer.Value), lostRanges(answer))
 	}
 	return answer.Value, answer.Err()
 }

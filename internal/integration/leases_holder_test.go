@@ -260,3 +260,30 @@ func TestRetriedSyncReportsLostWrites(t *testing.T) {
 		}
 	})
 }
+
+// A sync must not confirm a write that was only in the cache of a crashed process.
+func TestSyncAfterACrash(t *testing.T) {
+	for name, x := range map[string]struct {
+		idle time.Duration
+		want message.Code
+	}{"under the lease": {0, message.Fenced}, "after the lease": {3 * time.Second, message.Done}} {
+		t.Run(name, func(t *testing.T) {
+			testcluster.Run(t, func(t *testing.T) {
+				h, ctx := testcluster.New(t, 1, writeBack), t.Context()
+				conn := h.Dial(0)
+				a := ok(conn.Malloc(ctx, message.PageSize))(t).Address
+				ok(conn.Lease(ctx, a, "w", 2*time.Second))(t)
+				ok(conn.Write(ctx, []byte("cached"), a))(t)
+				time.Sleep(x.idle)
+				for _, want := range []message.Code{x.want, message.Done} {
+					h.Kill(0)
+					h.Ready(h.Restart(0))
+					if _, err := conn.Sync(ctx, 0); message.CodeOf(err) != want {
+						t.Errorf("sync returned %v, expected %s", err, want)
+					}
+					time.Sleep(time.Second)
+				}
+			})
+		})
+	}
+}

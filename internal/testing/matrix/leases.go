@@ -10,11 +10,11 @@ import (
 
 func writeBack(s *message.Settings) { s.WriteBack = true }
 
-// cacheWrites leaves writes in a node's cache during an outage. Unless that node crashes, other clients must see each write, or
+// cacheWrites leaves writes in a node's cache during an outage. Other clients must see each write, or
 // `sync` must report its loss. The workloads allow any cached write to be lost in an outage.
 func cacheWrites(r *run) {
 	id := r.running()[0]
-	holder, conn := r.Nodes[id], r.Dial(id)
+	conn := r.Dial(id)
 	var blocks [4]message.Allocation
 	for i := range blocks {
 		r.await("allocate", func(ctx context.Context) (err error) {
@@ -40,7 +40,7 @@ func cacheWrites(r *run) {
 		r.await("read it", func(ctx context.Context) error { return reader.ReadAt(ctx, got, b.Address) })
 		r.await("sync it", func(ctx context.Context) error {
 			_, err := conn.Sync(ctx, b.Address)
-			if err == nil && got[0] == 0 && r.Nodes[id] == holder {
+			if err == nil && got[0] == 0 {
 				r.fail(history.Lost, "a read missed the write at %s, but `sync` reports no loss", b.Address)
 			} else if message.CodeOf(err) == message.Fenced {
 				return nil

@@ -18,7 +18,7 @@
 //   - It updates the cache only from responses that it can place in the order of the log (NODE4, writeThroughOnce).
 //   - It absorbs a write at most once, and only in the session that the write names (dedup.go).
 //   - It writes dirty pages back before it requests a lease that may replace theirs (LEASE18).
-//   - It logs absorbed writes that are lost, and reports them to the next SYNC or RELEASE.
+//   - It logs absorbed writes that are lost, and reports them to the next SYNC or RELEASE, even after a crash (losses.go).
 //
 // # Preallocated blocks
 //

@@ -28,6 +28,7 @@ type Holder struct {
 	wake     chan struct{} // capacity 1
 	stopping atomic.Bool   // no more leases are acquired
 	dedup    dedupTable
+	losses   losses
 
 	// maxIndex is the highest log index seen in a response, by company. An entry at or below it was applied before any
 	// request that is sent now.
@@ -38,14 +39,6 @@ type Holder struct {
 	mu       sync.Mutex // guards the fields below
 	changed  chan struct{}
 	inflight map[requestID][]func(*message.Message) // replies owed to duplicates of a request in progress
-	lost     []message.Block                        // lost writes not yet reported; at most maxLostRanges
-	reported []lossReport                           // the latest ones; at most maxLostRanges
-}
-
-// lossReport is the lost writes that a reply has listed.
-type lossReport struct {
-	to   requestID
-	lost []message.Block
 }
 
 // requestID identifies a client's request across retries.
@@ -59,7 +52,6 @@ const (
 	forwardTimeout = 3 * time.Second // for a request to a leader on a client's behalf
 	flushTimeout   = 5 * time.Second // for writing back one piece
 	idleInterval   = time.Minute
-	maxLostRanges  = 256 // older losses are only logged
 )
 
 // Config holds what a Holder needs from its node besides service.Host.
@@ -339,6 +331,7 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 	}
 	pieces := h.cache.Revoke(l)
 	if len(pieces) == 0 && h.cache.Gone(l) {
+		h.wakeUp()
 		h.broadcast()
 		reply(m.Answer(message.Done, ""))
 		return
@@ -352,9 +345,10 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 // flushLease writes back the dirty ranges of a lease that is no longer in use. Data that is still dirty when ctx ends is lost.
 func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.DirtyRange) {
 	h.flush(ctx, pieces)
-	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
+	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) && h.lossesRecorded() }) {
 		h.recordLost(h.cache.Abandon(l))
 	}
+	h.wakeUp()
 	h.broadcast()
 }
 
@@ -375,6 +369,7 @@ func (h *Holder) run() {
 				h.flush(ctx, pieces)
 			})
 		}
+		h.forgetFlushed()
 		wait := idleInterval
 		if next, ok := h.cache.Next(); ok {
 			wait = min(wait, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
@@ -396,6 +391,7 @@ func (h *Holder) run() {
 // must call it before it cancels its own context, while it can still reach the leaders.
 func (h *Holder) ReleaseAll(ctx context.Context) {
 	h.stopping.Store(true)
+	defer h.forgetFlushed()
 	all := h.cache.Held(h.clock.Now())
 	if len(all) == 0 {
 		return

@@ -3,7 +3,6 @@ package holder
 import (
 	"context"
 	"encoding/binary"
-	"slices"
 	"sync"
 
 	"dmalloc/internal/core/leases/cache"
@@ -158,7 +157,7 @@ func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
 	since := h.cfg.Stall.Now()
 	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
 		if fresh && l.WriteBack {
-			if a := h.absorb(ctx, m); a != nil {
+			if a := h.absorb(ctx, m, l); a != nil {
 				return a
 			}
 		}
@@ -178,12 +177,12 @@ func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message
 }
 
 // absorb applies a write to the cache only. It returns nil if the write must go through the log.
-func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Message {
-	outcome := h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+func (h *Holder) absorb(ctx context.Context, m *message.Message, l message.Lease) *message.Message {
+	outcome := h.buffer(m, l)
 	if outcome == cache.NotBuffered {
 		if f, ok := h.cache.BeginFill(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
 			h.fill(ctx, m.Company, f)
-			outcome = h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+			outcome = h.buffer(m, l)
 		}
 	}
 	switch outcome {
@@ -323,22 +322,6 @@ func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcom
 	return cache.Fenced // no refusal is worth a retry
 }
 
-// recordLost logs lost writes, and remembers them for the next SYNC or RELEASE.
-func (h *Holder) recordLost(lost []cache.Range) {
-	if len(lost) == 0 {
-		return
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, x := range lost {
-		h.host.Log().Warn("cached writes were lost: their lease ended before they were flushed", "address", x.Address, "size", x.Size)
-		if c, ok := x.Address.Company(); ok {
-			h.lost = append(h.lost, message.Block{Company: c, Address: x.Address, Size: x.Size})
-		}
-	}
-	h.lost = h.lost[max(0, len(h.lost)-maxLostRanges):]
-}
-
 // handleSync writes back the dirty bytes of a range, or all of them if the size is 0.
 func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 	h.runRequest(m, reply, flushTimeout, func(ctx context.Context) *message.Message {
@@ -348,7 +331,7 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 		} else {
 			h.flush(ctx, h.cache.Flush(m.Address, m.Size))
 		}
-		ok := h.waitUntil(ctx, func() bool { return h.dirtyBytes(m) == 0 })
+		ok := h.waitUntil(ctx, func() bool { return h.dirtyBytes(m) == 0 && h.lossesRecorded() })
 		lost := h.takeLost(m, m.Address, m.Size)
 		a := m.Answer(message.Done, "")
 		a.Value = before
@@ -371,31 +354,4 @@ func (h *Holder) dirtyBytes(m *message.Message) uint64 {
 		return h.cache.Stats().Dirty
 	}
 	return h.cache.Unwritten(m.Address, m.Size)
-}
-
-// lostText is the text of a response that reports lost writes.
-const lostText = "a lease ended before its cached writes were flushed"
-
-// takeLost removes and returns the lost writes that overlap a range, or all of them if size is 0. A retry of m gets them
-// again, because the first reply may not have arrived.
-func (h *Holder) takeLost(m *message.Message, at message.Addr, size uint64) (out []message.Block) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	id := requestID{m.Client, m.Seq}
-	if i := slices.IndexFunc(h.reported, func(r lossReport) bool { return r.to == id }); i >= 0 {
-		return h.reported[i].lost
-	}
-	var rest []message.Block
-	for _, b := range h.lost {
-		if size == 0 || b.Address < at+message.Addr(size) && at < b.Address+message.Addr(b.Size) {
-			out = append(out, b)
-		} else {
-			rest = append(rest, b)
-		}
-	}
-	h.lost = rest
-	if len(out) > 0 && m.Seq != 0 {
-		h.reported = append(h.reported[max(0, len(h.reported)+1-maxLostRanges):], lossReport{id, out})
-	}
-	return out
 }
