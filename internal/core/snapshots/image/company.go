@@ -60,7 +60,17 @@ func ParseCompany(p Piece) (c Company, err error) {
 }
 
 // KeyTree returns the root of the tree of keys. Keys must not be 0.
-func (c Company) KeyTree(src Source) (Name, error) {
+func (c Company) KeyTree(src Source) (Name, error) { return c.statePart(src, 1) }
+
+// BeforeKeys returns a company whose state ends where the tree of keys begins, if it has one.
+func (c Company) BeforeKeys(src Source) (_ Company, err error) {
+	if c.Keys != 0 {
+		c.State, err = c.statePart(src, 0)
+	}
+	return c, err
+}
+
+func (c Company) statePart(src Source, i int) (Name, error) {
 	p, err := getOne(src, c.State)
 	if err != nil {
 		return Name{}, err
@@ -69,7 +79,7 @@ func (c Company) KeyTree(src Source) (Name, error) {
 	if err != nil || len(l.Names) != 3 {
 		return Name{}, corrupt("the state of company %s in the snapshot has no tree of keys", c.Company)
 	}
-	return l.Names[1], nil
+	return l.Names[i], nil
 }
 
 // WriteTo writes the company as a Raft snapshot, which company.Load reads. Without memory, all its bytes are zero, and no page is

@@ -208,8 +208,12 @@ func (h *Heap) Capacity(id message.CompanyID) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+	head, err := p.BeforeKeys(h.src)
+	if err != nil {
+		return 0, err
+	}
 	var first firstFrame
-	if err := p.WriteTo(&first, h.src, false); err != nil && !errors.Is(err, errStopped) {
+	if err := head.WriteTo(&first, h.src, false); err != nil && !errors.Is(err, errStopped) {
 		return 0, err
 	}
 	return company.StoredCapacity(&first, id)

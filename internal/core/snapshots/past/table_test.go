@@ -72,3 +72,16 @@ func TestLostChunkFailsAScan(t *testing.T) {
 		}
 	}
 }
+
+// Each attempt of a restore reads the capacity of every company over the network.
+func TestCapacityReadsNoKeys(t *testing.T) {
+	o := newOneTable(t)
+	o.put(rand.New(rand.NewPCG(1, 2)).Perm(2000), 1)
+	h, err := Open(lossy{o, o.company.Keys("", "\xff", 2)[1].Key}, o.snap().ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := h.Capacity(1); err != nil || got < o.company.Status().Held {
+		t.Errorf("got a capacity of %d: %v", got, err)
+	}
+}
