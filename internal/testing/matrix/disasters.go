@@ -207,6 +207,7 @@ func anotherCluster(r *run) {
 	r.fault("kill all nodes, and start another cluster at their addresses")
 	r.Kill(ids...)
 	time.Sleep(time.Second)
+	defer r.truth.begin(fault{kind: replaced}, func(bool) {})()
 	other := r.Impostor()
 	urls := urlsOf(other)
 	load := r.startLoad(func() *testcluster.Cluster { return other }, func() []string { return urls })

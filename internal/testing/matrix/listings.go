@@ -26,13 +26,16 @@ type listing struct {
 }
 
 // list runs a listing, which must name the companies that it needs and cannot read. It may fail altogether only while the state of
-// some company is uncertain.
+// some company is uncertain, or to say that it has reached another cluster.
 func (l *look) list(command string, needs func(message.CompanyID) bool) (x listing, ok bool) {
 	if !l.ask(command, listingLimit, &x) {
 		return x, false
 	}
 	all := l.recent[0].directory.Companies
-	if x.Error != nil && len(x.Missing) == 0 {
+	if x.Error != nil && strings.Contains(l.said, "another cluster now answers") {
+		l.claim(true, false, l.recent.never(func(m *moment) bool { return m.faults[fault{kind: replaced}] }), "another cluster answers")
+		return x, false
+	} else if x.Error != nil && len(x.Missing) == 0 {
 		l.require(slices.ContainsFunc(all, func(c message.Company) bool {
 			return !l.available(c.ID) && !l.unavailable(c.ID) && !l.recent.always(func(m *moment) bool { return m.awaitsDirectory(c.ID) })
 		}), "it lists nothing")

@@ -19,6 +19,7 @@ const (
 	severed  // nothing passes in this direction
 	silenced // the connections are half-open, but new ones work
 	lowDisk
+	replaced // another cluster answers at all addresses
 )
 
 // moment is the truth from its time until the next moment.
