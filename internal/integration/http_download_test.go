@@ -1,6 +1,7 @@
 package integration_test
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"testing"
@@ -16,8 +17,10 @@ func TestFailedDownloadDoesNotLookComplete(t *testing.T) {
 		s := ok(c.Dial(0).Snap(t.Context(), ""))(t)
 		c.Kill(2)
 		a, err := c.HTTPClient().Get("http://" + c.Nodes[0].Status().HTTP + "/v1/snapshots/" + s.ID + "/file")
-		if err != nil {
+		if errors.Is(err, io.EOF) { // aborted before the header was flushed
 			return
+		} else if err != nil {
+			t.Fatal(err)
 		}
 		defer a.Body.Close()
 		if file, err := io.ReadAll(a.Body); err == nil && a.StatusCode == http.StatusOK {
