@@ -42,7 +42,7 @@ func (f *KeyFigures) String() string {
 			f.Locks, f.Renewals, count(f.Increments, "write"), count(f.Frozen, "holder"), count(f.Fenced, "request")),
 		fmt.Sprintf("expiry: %d keys with a short TTL, %d seen to expire, %d rewritten at their deadline", f.Expiring, f.Expired, f.Rewritten),
 		fmt.Sprintf("tables: %d transactions, %d listings, %d counts, %d exports, %d imports", f.Transactions, f.Listings, f.Counts, f.Exports, f.Imports),
-		fmt.Sprintf("key watches: %d events, %d resumptions; slots: %d moved in %d moves", f.Events, f.Resumes, f.Slots, f.Moves),
+		fmt.Sprintf("key watches: %d events, %s; slots: %d moved in %s", f.Events, count(f.Resumes, "resumption"), f.Slots, count(f.Moves, "move")),
 	}, "\n  ")
 }
 

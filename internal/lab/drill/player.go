@@ -2,6 +2,7 @@ package drill
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -276,7 +277,7 @@ func (c Command) Kind() Kind {
 func (p *player) findings() []history.Finding {
 	out := slices.Clone(p.restartFailures)
 	for _, d := range p.done {
-		if d.Err != nil {
+		if d.Err != nil && !errors.Is(d.Err, context.Canceled) { // an interrupted drill fails anyway
 			out = append(out, history.Finding{Check: history.NotInject, Text: fmt.Sprintf("cannot run `%s`: %v", d.Command, d.Err)})
 		}
 	}

@@ -34,7 +34,7 @@ type objectState struct {
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
-	// To rule out every order costs far more than to find one. So the first checks admit optional calls as soon as they get stuck.
+	// Ruling out every order costs far more than finding one. So the first checks admit optional calls as soon as they get stuck.
 	for _, patience := range []int{1 << 12, 1 << 18} {
 		if f := (&orderSearch{patience: patience}).check(name, ops); f == nil || f.Check != Undecided {
 			return f
