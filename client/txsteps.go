@@ -155,7 +155,8 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idem
 			return tx, err
 		}
 		if origin == "" && len(k.steps.logged) > 0 {
-			origin = fmt.Sprint(id, try, k.steps.logged)
+			period := time.Now().Truncate(message.ClientExpiry / 4) // a full replay in each period keeps the attempts from expiring
+			origin = fmt.Sprint(id, try, k.steps.logged, period)
 		}
 		if code == message.Aborted {
 			h.refresh(ctx)
