@@ -51,7 +51,7 @@ func (r *request) giveUp(ctx context.Context) error {
 	outcome := "nothing was changed"
 	switch {
 	case r.m.Op == message.SYNC:
-		outcome = "data that has not been written back remains cached on the node"
+		outcome = "writes may still be cached on the node, or lost if it has crashed"
 	case r.m.Op == message.READ:
 		outcome = "nothing was read"
 	case r.m.Op == message.RESERVE: // only a commit turns a reservation into an allocation

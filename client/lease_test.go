@@ -533,7 +533,7 @@ func TestSync(t *testing.T) {
 		return a
 	}
 	n, err := h.Sync(ctx, 0)
-	if message.CodeOf(err) != message.Fenced || n != 8 || !strings.Contains(err.Error(), "wrote back 8 bytes, but the unflushed writes in these ranges were lost when a lease ended or the node crashed: 16 bytes at 0x500000001000") {
+	if message.CodeOf(err) != message.Fenced || n != 8 || !strings.Contains(err.Error(), "wrote back 8 bytes, but cached writes in these ranges may have been lost, because a lease ended or the node crashed: 16 bytes at 0x500000001000") {
 		t.Errorf("%d %v", n, err)
 	}
 }

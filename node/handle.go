@@ -128,6 +128,7 @@ func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	q := m.PingRequest()
 	if q.AskShutdown { // only a node that is shutting down asks
 		n.documents.NoteShutdown(m.Source, q.Echo)
+		n.holder.FlushAll()
 	}
 	message.Set(a, message.PingReply{Echo: q.Echo, ShuttingDown: q.AskShutdown && n.documents.ShuttingDown()})
 	reply(a)

@@ -449,6 +449,7 @@ func (n *Node) Close() {
 		var last sync.WaitGroup
 		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first, because the other owners may be about to stop too
 		last.Go(func() { n.runs.EndSession(ctx) })
+		last.Go(func() { n.awaitFlushes(ctx) })
 		n.holder.ReleaseAll(ctx)
 		last.Wait()
 		cancel()

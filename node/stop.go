@@ -43,6 +43,28 @@ func (n *Node) Drain(ctx context.Context) error {
 	return cmp.Or(n.resign(ctx), unfinished) // it may have won an election in the meantime
 }
 
+// awaitFlushes has the other nodes flush their cached writes, for which they may need this node's replicas.
+func (n *Node) awaitFlushes(ctx context.Context) {
+	if !n.cfg.Settings.WriteBack {
+		return
+	}
+	_ = wait.Each(n.directory.Load().Present(), func(peer message.Node) error { // the node stops in any case
+		for peer.ID != n.cfg.ID && !n.dead(peer.ID) {
+			var status message.NodeStatus
+			a, err := n.askOnce(ctx, peer.ID, message.New(message.STATUS))
+			if err != nil || json.Unmarshal(a.Data, &status) != nil || status.Cache.Dirty == 0 {
+				return err
+			}
+			m := message.New(message.TEST)
+			message.Set(m, message.PingRequest{AskShutdown: true, Echo: n.session()})
+			if _, err := n.heap.Ask(ctx, peer.ID, m); err != nil || !wait.Sleep(ctx, drainPoll) {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
 // resign transfers the leadership of every company that this node leads and that has other owners.
 func (n *Node) resign(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, resignTimeout)

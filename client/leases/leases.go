@@ -129,7 +129,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	}
 	lc.b.LeaseCache().Remove(Held{Lease: l})
 	if answer.Status == message.Fenced {
-		return l, message.Errorf(message.Fenced, "the lease was released, but the unflushed writes in these ranges were lost when a lease ended or the node crashed: %s", lostRanges(answer))
+		return l, message.Errorf(message.Fenced, "the lease was released, but cached writes in these ranges may have been lost, because a lease ended or the node crashed: %s", lostRanges(answer))
 	}
 	return l, nil
 }
@@ -147,7 +147,7 @@ func errNoLease(holder message.NodeID, a message.Addr, answer *message.Message) 
 		text += "; it holds " + formatLeases(has)
 	}
 	if len(answer.Blocks) > 0 {
-		text += "; unflushed writes under an earlier lease were lost: " + lostRanges(answer)
+		text += "; cached writes under an earlier lease may have been lost: " + lostRanges(answer)
 	}
 	return message.Errorf(message.Fenced, "%s; run `leases` to list all leases", text)
 }
@@ -183,7 +183,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		return 0, err
 	}
 	if answer.Status == message.Fenced {
-		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but the unflushed writes in these ranges were lost when a lease ended or the node crashed: %s", message.SizeText(answer.Value), lostRanges(answer))
+		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but cached writes in these ranges may have been lost, because a lease ended or the node crashed: %s", message.SizeText(answer.Value), lostRanges(answer))
 	}
 	return answer.Value, answer.Err()
 }

@@ -261,7 +261,7 @@ func TestCopiesAreReportedByEveryService(t *testing.T) {
 	storeNothing := []string{"controlplane", "discovery", "documents", "earlier runs", "fence", "holder", "injector", "jobs", "key views", "lessor",
 		"mappings", "names", "packer", "pagers", "raft state", "rebalance", "recorder", "resources", "runs", "status watch"}
 	reportedBy := map[string]string{"raft": "core", "journal": "core", "registers": "core", "snapshots": "snapshots", "receipts": "receipts"}
-	private := []string{"elections.json", "identity.json", "lock", "signing.key"}
+	private := []string{"elections.json", "identity.json", "lock", "signing.key", "unflushed.json"}
 	testcluster.Run(t, func(t *testing.T) {
 		c := newMaintained(t, 1, 1)
 		asked, _ := client.WithReceipts(t.Context())

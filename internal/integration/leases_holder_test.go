@@ -3,6 +3,8 @@ package integration_test
 import (
 	"bytes"
 	"context"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -263,27 +265,62 @@ func TestRetriedSyncReportsLostWrites(t *testing.T) {
 
 // A sync must not confirm a write that was only in the cache of a crashed process.
 func TestSyncAfterACrash(t *testing.T) {
-	for name, x := range map[string]struct {
-		idle time.Duration
-		want message.Code
-	}{"under the lease": {0, message.Fenced}, "after the lease": {3 * time.Second, message.Done}} {
+	for name, want := range map[string]message.Code{"cached": message.Fenced, "damaged record": message.Fenced, "expired": message.Done, "synced": message.Done} {
 		t.Run(name, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
 				h, ctx := testcluster.New(t, 1, writeBack), t.Context()
 				conn := h.Dial(0)
-				a := ok(conn.Malloc(ctx, message.PageSize))(t).Address
-				ok(conn.Lease(ctx, a, "w", 2*time.Second))(t)
-				ok(conn.Write(ctx, []byte("cached"), a))(t)
-				time.Sleep(x.idle)
-				for _, want := range []message.Code{x.want, message.Done} {
-					h.Kill(0)
+				samePage := []message.Addr{ok(conn.Malloc(ctx, 64))(t).Address, ok(conn.Malloc(ctx, 64))(t).Address}
+				ok(conn.Lease(ctx, samePage[0], "w", 2*time.Second))(t)
+				for _, a := range samePage {
+					ok(conn.Write(ctx, []byte("cached"), a))(t)
+				}
+				switch name {
+				case "expired":
+					time.Sleep(3 * time.Second)
+				case "synced":
+					ok(conn.Sync(ctx, 0))(t)
+				}
+				h.Kill(0)
+				if name == "damaged record" {
+					if err := os.WriteFile(filepath.Join(h.Dir(0), "unflushed.json"), []byte("{}"), 0o600); err != nil {
+						t.Fatal(err)
+					}
+				}
+				for _, want := range []message.Code{want, message.Done} {
 					h.Ready(h.Restart(0))
-					if _, err := conn.Sync(ctx, 0); message.CodeOf(err) != want {
-						t.Errorf("sync returned %v, expected %s", err, want)
+					for _, a := range append(samePage, 0) {
+						if _, err := h.Dial(0).Sync(ctx, a); message.CodeOf(err) != want {
+							t.Errorf("sync %s returned %v, expected %s", a, err, want)
+						}
 					}
 					time.Sleep(time.Second)
+					h.Kill(0)
 				}
 			})
 		})
 	}
+}
+
+// The holder stops last, when it no longer has a majority.
+func TestStoppingAllNodesKeepsCachedWrites(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.New(t, 3, writeBack), t.Context()
+		conn := h.Dial(2)
+		a := ok(conn.Malloc(ctx, 3))(t).Address
+		ok(conn.Lease(ctx, a, "w", 30*time.Second))(t)
+		ok(conn.Write(ctx, []byte("new"), a))(t)
+		for id := range message.NodeID(3) {
+			h.Stop(id)
+		}
+		for id := range message.NodeID(3) {
+			h.Restart(id)
+		}
+		h.AwaitStart()
+		conn, got := h.Dial(2), make([]byte, 3)
+		if err := conn.ReadAt(ctx, got, a); err != nil || string(got) != "new" {
+			t.Errorf("read %q: %v", got, err)
+		}
+		ok(conn.Sync(ctx, 0))(t)
+	})
 }

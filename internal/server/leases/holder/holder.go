@@ -74,6 +74,7 @@ func New(host service.Host, cfg Config) *Holder {
 	}
 	return &Holder{host: host, cfg: cfg, clock: boottime.Clock{Source: cfg.Uptime}, cache: cache.New(budget), session: cfg.Session,
 		slots: make(chan struct{}, maxInflight), wake: make(chan struct{}, 1), changed: make(chan struct{}),
+		losses:   losses{flushing: map[*cache.DirtyRange]bool{}},
 		inflight: map[requestID][]func(*message.Message){}, dedup: dedupTable{entries: map[requestID]dedupEntry{}}}
 }
 
@@ -254,7 +255,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	h.wakeUp()
 	h.broadcast()
 	if ok && h.stopping.Load() { // ReleaseAll has already listed the leases
-		h.cache.Abandon(l)
+		h.recordLost(h.cache.Abandon(l))
 		ok = false
 	}
 	if !ok {
@@ -301,10 +302,11 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
 			held := h.cache.Held(h.clock.Now())
 			a.Data = message.JSON(held[:min(len(held), 1000)])
-			a.Blocks = h.takeLost(m, m.Address-m.Address%message.PageSize, message.PageSize)
+			a.Blocks = h.takeLost(m, cache.Range{Address: m.Address - m.Address%message.PageSize, Size: message.PageSize})
 			return a
 		}
 		h.flushLease(ctx, l, h.cache.Release(l))
+		h.waitUntil(ctx, func() bool { return h.lossesKnown(rangeOf(l)) }) // if ctx ends, sendRelease fails
 		if a, err := h.sendRelease(ctx, l); err != nil {
 			return h.unknownOutcome(m, err)
 		} else if a.Status != message.Done && a.Status != message.Fenced {
@@ -312,7 +314,7 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 		}
 		out := m.Answer(message.Done, "")
 		out.Data, out.Token = message.JSON(l), l.Token
-		if out.Blocks = h.takeLost(m, l.Address, l.Size); len(out.Blocks) > 0 {
+		if out.Blocks = h.takeLost(m, rangeOf(l)); len(out.Blocks) > 0 {
 			out.Status, out.Text = message.Fenced, lostText
 		}
 		return out
@@ -327,7 +329,8 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 	}
 	l := message.Lease{Company: m.Company, Address: m.Address, Size: m.Size, Token: m.Token}
 	if plantedDrops {
-		h.cache.Abandon(l)
+		h.recordLost(h.cache.Abandon(l))
+		h.takeLost(m, rangeOf(l))
 	}
 	pieces := h.cache.Revoke(l)
 	if len(pieces) == 0 && h.cache.Gone(l) {
@@ -345,7 +348,7 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 // flushLease writes back the dirty ranges of a lease that is no longer in use. Data that is still dirty when ctx ends is lost.
 func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.DirtyRange) {
 	h.flush(ctx, pieces)
-	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) && h.lossesRecorded() }) {
+	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
 		h.recordLost(h.cache.Abandon(l))
 	}
 	h.wakeUp()
@@ -369,7 +372,7 @@ func (h *Holder) run() {
 				h.flush(ctx, pieces)
 			})
 		}
-		h.forgetFlushed()
+		h.forgetFlushed(false)
 		wait := idleInterval
 		if next, ok := h.cache.Next(); ok {
 			wait = min(wait, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
@@ -391,17 +394,15 @@ func (h *Holder) run() {
 // must call it before it cancels its own context, while it can still reach the leaders.
 func (h *Holder) ReleaseAll(ctx context.Context) {
 	h.stopping.Store(true)
-	defer h.forgetFlushed()
+	defer h.forgetFlushed(true)
 	all := h.cache.Held(h.clock.Now())
-	if len(all) == 0 {
-		return
-	}
 	h.flush(ctx, h.cache.FlushAll())
 	byCompany := map[message.CompanyID]bool{}
 	for _, l := range all {
 		h.flush(ctx, h.cache.Release(l))
 		byCompany[l.Company] = true
 	}
+	h.waitUntil(ctx, func() bool { return h.settled(wholeHeap()) })
 	h.recordLost(h.cache.Drop())
 	var wg sync.WaitGroup
 	for id := range byCompany {

@@ -3,6 +3,7 @@ package holder
 import (
 	"encoding/json"
 	"errors"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -27,11 +28,12 @@ const (
 // losses keeps track of absorbed writes until they are flushed or their loss is reported, also across a crash.
 type losses struct {
 	mu       sync.Mutex
-	dirty    []cache.Range // of the leases that have absorbed writes
-	lost     []cache.Range // not yet reported
-	saved    []cache.Range // the content of lossFile
-	bytes    uint64        // that this process has lost
-	reported []lossReport  // the latest ones; at most maxLostRanges
+	dirty    []cache.Range              // of the leases that have absorbed writes
+	flushing map[*cache.DirtyRange]bool // the cache forgets these if their lease ends meanwhile
+	lost     []cache.Range              // not yet reported
+	saved    []cache.Range              // the content of lossFile
+	bytes    uint64                     // that this process has lost
+	reported []lossReport               // the latest ones; at most maxLostRanges
 }
 
 // lossReport is the lost writes that a reply has listed.
@@ -40,16 +42,43 @@ type lossReport struct {
 	lost []message.Block
 }
 
+// wholeHeap is the range of a SYNC without a size.
+func wholeHeap() cache.Range {
+	base := message.CompanyID(1).Base()
+	return cache.Range{Address: base, Size: uint64(message.CompanyID(message.MaxCompany).Limit() - base)}
+}
+
+func rangeOf(l message.Lease) cache.Range { return cache.Range{Address: l.Address, Size: l.Size} }
+
+// split divides x into the parts before, in and after y. Any of them may be empty.
+func split(x, y cache.Range) (before, in, after cache.Range) {
+	end := x.Address + message.Addr(x.Size)
+	from := min(max(y.Address, x.Address), end)
+	to := min(max(y.Address+message.Addr(y.Size), from), end)
+	between := func(from, to message.Addr) cache.Range { return cache.Range{Address: from, Size: uint64(to - from)} }
+	return between(x.Address, from), between(from, to), between(to, end)
+}
+
+// lossRecord is the content of lossFile.
+type lossRecord struct {
+	Ranges []cache.Range
+	CRC    uint32
+}
+
+func checksum(all []cache.Range) uint32 { return crc32.Checksum(message.JSON(all), castagnoli) }
+
 // LoadLosses takes over the ranges that the node's last process has left unflushed. Call it before any request is served.
 func (h *Holder) LoadLosses() {
 	data, err := os.ReadFile(filepath.Join(h.host.Dir(), lossFile))
-	if err == nil {
-		err = json.Unmarshal(data, &h.losses.saved)
+	if errors.Is(err, fs.ErrNotExist) {
+		return
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		h.host.Log().Warn("cannot determine which cached writes were lost in the restart", "file", lossFile, "why", err.Error())
+	var x lossRecord
+	if err != nil || json.Unmarshal(data, &x) != nil || x.CRC != checksum(x.Ranges) {
+		h.host.Log().Warn("the record of cached writes is unreadable, so any of them may have been lost", "file", lossFile)
+		x.Ranges = []cache.Range{wholeHeap()}
 	}
-	h.losses.lost = slices.Clone(h.losses.saved)
+	h.losses.saved, h.losses.lost = x.Ranges, slices.Clone(x.Ranges)
 }
 
 // saveLosses updates lossFile, and reports whether it is current. The caller holds losses.mu.
@@ -58,8 +87,13 @@ func (h *Holder) saveLosses() bool {
 	if slices.Equal(all, h.losses.saved) {
 		return true
 	}
-	durably := atomicfile.Options{SyncDir: func(dir string) error { return atomicfile.SyncDir(dir, syscall.EINVAL) }}
-	err := atomicfile.WriteFile(os.OpenFile, filepath.Join(h.host.Dir(), lossFile), message.JSON(all), durably)
+	var err error
+	if path := filepath.Join(h.host.Dir(), lossFile); len(all) == 0 {
+		err = os.Remove(path)
+	} else {
+		durably := atomicfile.Options{SyncDir: func(dir string) error { return atomicfile.SyncDir(dir, syscall.EINVAL) }}
+		err = atomicfile.WriteFile(os.OpenFile, path, message.JSON(lossRecord{all, checksum(all)}), durably)
+	}
 	if err == nil {
 		h.losses.saved = all
 	}
@@ -71,7 +105,7 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 	l := &h.losses
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if x := (cache.Range{Address: lease.Address, Size: lease.Size}); !slices.Contains(l.dirty, x) {
+	if x := rangeOf(lease); !slices.Contains(l.dirty, x) {
 		if l.dirty = append(l.dirty, x); len(l.lost) >= maxLostRanges || !h.saveLosses() {
 			l.dirty = l.dirty[:len(l.dirty)-1]
 			return cache.NotBuffered
@@ -80,16 +114,28 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 	return h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 }
 
-// forgetFlushed removes the leases that have ended from lossFile. To do that after each flush would cost a disk sync.
-func (h *Holder) forgetFlushed() {
+// forgetFlushed removes flushed leases from lossFile. The next write under such a lease costs an fsync, so the current ones stay
+// unless all is set.
+func (h *Holder) forgetFlushed(all bool) {
 	l := &h.losses
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dirty = slices.DeleteFunc(l.dirty, func(x cache.Range) bool {
 		lease, held := h.cache.At(x.Address, h.clock.Now())
-		return !(held && lease.WriteBack) && h.cache.Unwritten(x.Address, x.Size) == 0 && l.bytes == h.cache.Stats().Lost
+		return (all || !held || !lease.WriteBack) && h.dirtyBytes(x) == 0 && h.lossesKnownLocked(x)
 	})
 	h.saveLosses() // after a failure, it only lists too much
+}
+
+// noteFlush notes whether the outcome of a piece is open.
+func (l *losses) noteFlush(p *cache.DirtyRange, open bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if open {
+		l.flushing[p] = true
+	} else {
+		delete(l.flushing, p)
+	}
 }
 
 // recordLost logs lost writes, and remembers them for the next SYNC or RELEASE.
@@ -108,16 +154,28 @@ func (h *Holder) recordLost(lost []cache.Range) {
 	h.broadcast()
 }
 
-// lossesRecorded reports whether recordLost has received all that the cache has discarded.
-func (h *Holder) lossesRecorded() bool {
+// settled reports whether each absorbed write in a range has been flushed or recorded as lost.
+func (h *Holder) settled(x cache.Range) bool { return h.dirtyBytes(x) == 0 && h.lossesKnown(x) }
+
+// lossesKnown is settled for the writes that have left the cache.
+func (h *Holder) lossesKnown(x cache.Range) bool {
 	h.losses.mu.Lock()
 	defer h.losses.mu.Unlock()
+	return h.lossesKnownLocked(x)
+}
+
+func (h *Holder) lossesKnownLocked(x cache.Range) bool {
+	for p := range h.losses.flushing {
+		if _, in, _ := split(x, cache.Range{Address: p.Address, Size: uint64(len(p.Data))}); in.Size > 0 {
+			return false
+		}
+	}
 	return h.losses.bytes == h.cache.Stats().Lost
 }
 
-// takeLost removes and returns the lost writes that overlap a range, or all of them if size is 0. A retry of m gets them
-// again, because the first reply may not have arrived.
-func (h *Holder) takeLost(m *message.Message, at message.Addr, size uint64) (out []message.Block) {
+// takeLost removes and returns the lost writes in a range. A retry of m gets them again, because the first reply may not have
+// arrived.
+func (h *Holder) takeLost(m *message.Message, asked cache.Range) (out []message.Block) {
 	l := &h.losses
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,14 +185,14 @@ func (h *Holder) takeLost(m *message.Message, at message.Addr, size uint64) (out
 	}
 	var rest []cache.Range
 	for _, x := range l.lost {
-		if overlaps := size == 0 || x.Address < at+message.Addr(size) && at < x.Address+message.Addr(x.Size); overlaps && len(out) < maxLostRanges {
-			c, _ := x.Address.Company()
-			out = append(out, message.Block{Company: c, Address: x.Address, Size: x.Size})
+		if before, in, after := split(x, asked); in.Size > 0 && len(out) < maxLostRanges {
+			c, _ := in.Address.Company()
+			out, rest = append(out, message.Block{Company: c, Address: in.Address, Size: in.Size}), append(rest, before, after)
 		} else {
 			rest = append(rest, x)
 		}
 	}
-	l.lost = rest
+	l.lost = slices.DeleteFunc(rest, func(x cache.Range) bool { return x.Size == 0 })
 	if len(out) > 0 && m.Seq != 0 {
 		l.reported = append(l.reported[max(0, len(l.reported)+1-maxLostRanges):], lossReport{id, out})
 	}

@@ -285,7 +285,10 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, 8)
-	for _, p := range pieces {
+	for i := range pieces {
+		h.losses.noteFlush(&pieces[i], true)
+	}
+	for i, p := range pieces {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -296,6 +299,7 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool
 			lost = append(lost, gone...)
 			mu.Unlock()
 			h.recordLost(gone)
+			h.losses.noteFlush(&pieces[i], false)
 			h.broadcast()
 		})
 	}
@@ -325,14 +329,19 @@ func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcom
 // handleSync writes back the dirty bytes of a range, or all of them if the size is 0.
 func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 	h.runRequest(m, reply, flushTimeout, func(ctx context.Context) *message.Message {
-		before := h.dirtyBytes(m)
+		asked := cache.Range{Address: m.Address, Size: m.Size}
+		if m.Size == 0 {
+			asked = wholeHeap()
+		}
+		before := h.dirtyBytes(asked)
 		if m.Size == 0 {
 			h.flush(ctx, h.cache.FlushAll())
 		} else {
 			h.flush(ctx, h.cache.Flush(m.Address, m.Size))
 		}
-		ok := h.waitUntil(ctx, func() bool { return h.dirtyBytes(m) == 0 && h.lossesRecorded() })
-		lost := h.takeLost(m, m.Address, m.Size)
+		ok := h.waitUntil(ctx, func() bool { return h.settled(asked) })
+		h.forgetFlushed(true)
+		lost := h.takeLost(m, asked)
 		a := m.Answer(message.Done, "")
 		a.Value = before
 		for _, b := range lost {
@@ -348,10 +357,10 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// dirtyBytes returns how many bytes in the range of a SYNC are not written back.
-func (h *Holder) dirtyBytes(m *message.Message) uint64 {
-	if m.Size == 0 {
+// dirtyBytes returns how many bytes in a range are not written back.
+func (h *Holder) dirtyBytes(x cache.Range) uint64 {
+	if x == wholeHeap() {
 		return h.cache.Stats().Dirty
 	}
-	return h.cache.Unwritten(m.Address, m.Size)
+	return h.cache.Unwritten(x.Address, x.Size)
 }

@@ -3,6 +3,7 @@ package holder
 import (
 	"context"
 
+	"dmalloc/internal/core/leases/cache"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
@@ -75,8 +76,12 @@ func (h *Holder) Status() message.CacheStatus {
 func (h *Holder) Held() uint64 { return h.cache.Stats().Bytes }
 
 // SetBudget limits the size of the cache. Dirty pages that must be evicted are written back in the background.
-func (h *Holder) SetBudget(bytes uint64) {
-	pieces := h.cache.SetBudget(bytes)
+func (h *Holder) SetBudget(bytes uint64) { h.flushInBackground(h.cache.SetBudget(bytes)) }
+
+// FlushAll begins to write back all dirty pages.
+func (h *Holder) FlushAll() { h.flushInBackground(h.cache.FlushAll()) }
+
+func (h *Holder) flushInBackground(pieces []cache.DirtyRange) {
 	if len(pieces) == 0 {
 		return
 	}
