@@ -304,13 +304,14 @@ func (p *poller) read(all []*watch.Copy) {
 	got, index := make([]*watch.State, len(all)), make([]uint64, len(all))
 	var individually []*watch.Copy
 	var err error
+	needed := p.neededIndex(all)
 	if len(all) == 1 {
 		got[0], index[0], err = p.readOne(all[0])
 	} else {
 		individually, err = p.readBatch(all, got, index)
 	}
 	var moved movedError
-	if err != nil && !errors.As(err, &moved) || p.outdated(all, got, index) {
+	if !errors.As(err, &moved) && (err != nil || slices.Max(index) < needed) {
 		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
 	p.updateBoard(func(b *watch.Board) {
@@ -334,17 +335,15 @@ func (p *poller) read(all []*watch.Copy) {
 	})
 }
 
-// outdated reports whether a document was absent as of an index that the Board will not accept. A company keeps answering like that
-// until it has finished moving the document's slot, so asking again at once would spin.
-func (p *poller) outdated(all []*watch.Copy, got []*watch.State, index []uint64) bool {
+// neededIndex returns the log index that the reply to a new request must reflect. A company keeps answering as of an older one while
+// it moves a slot or is being restored, so asking again at once would spin.
+func (p *poller) neededIndex(all []*watch.Copy) (index uint64) {
 	p.feed.mu.Lock()
 	defer p.feed.mu.Unlock()
-	for i, c := range all {
-		if got[i] != nil && got[i].Gone && index[i] < c.NeededIndex() {
-			return true
-		}
+	for _, c := range all {
+		index = max(index, c.NeededIndex())
 	}
-	return false
+	return index
 }
 
 // movedError says that another company has answered a read, because the document's slot has moved there.
@@ -431,12 +430,13 @@ func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message,
 
 // revalidate checks which cached documents have changed, without reading them.
 func (p *poller) revalidate(all []watch.Check) {
-	items := make([]message.Item, len(all))
+	items, copies := make([]message.Item, len(all)), make([]*watch.Copy, len(all))
 	for i, k := range all {
-		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(k.Copy.Key), Value: k.Rev}
+		items[i], copies[i] = message.Item{Kind: message.CheckKey, Key: []byte(k.Copy.Key), Value: k.Rev}, k.Copy
 	}
+	needed := p.neededIndex(copies)
 	a, rows, err := p.refresh(items, 0)
-	if err != nil {
+	if err != nil || a.Index < needed {
 		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
 	p.updateBoard(func(b *watch.Board) {

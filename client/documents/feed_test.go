@@ -1,8 +1,14 @@
 package documents
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/documents/watch"
 	"dmalloc/message"
 )
 
@@ -22,4 +28,37 @@ func TestReadFromAnotherTermIsIgnored(t *testing.T) {
 	if f = (&poller{id: 1}); !f.matchesFeed(&message.Message{Term: 7}) {
 		t.Error("an answer from the log does not count for what is there")
 	}
+}
+
+// unchangedAt is a company that reports no change as of a log index.
+type unchangedAt struct {
+	kv.Host
+	index uint64
+}
+
+func (unchangedAt) Directory() *message.Directory { return &message.Directory{} }
+
+func (h unchangedAt) Do(_ context.Context, _ message.CompanyID, m *message.Message) (*message.Message, error) {
+	a := m.Answer(message.Done, "")
+	a.Index = h.index
+	return a, nil
+}
+
+// During a restore, the feed may come from the new generation while the old one still answers reads.
+func TestRevalidationBacksOffBehindTheFeed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for index, want := range map[uint64]time.Duration{99: feed.MinBackoff, 100: 0} {
+			cf, w := &changeFeed{store: &kv.Store{Host: unchangedAt{index: index}}}, new(DocumentWatch)
+			cf.store.InitRoutes()
+			cf.board.Join(&w.watcher, []watch.Seen{{Company: 1, Key: "namespace/d", Name: "n/d"}})
+			cf.board.Begin(1, 100)
+			cf.board.Next(&w.watcher)
+			cf.board.Woken()
+			begin := time.Now()
+			(&poller{feed: cf, id: 1, ctx: t.Context()}).revalidate([]watch.Check{{Copy: cf.board.Reads(1, 1)[0]}})
+			if got := time.Since(begin); got != want {
+				t.Errorf("waited %v after a reply as of index %d, expected %v", got, index, want)
+			}
+		}
+	})
 }
