@@ -219,6 +219,9 @@ func (r *run) moveToNewCluster(format int, files ...[]byte) {
 	if r.cfg.Operation.drawn && !r.Settings.Signed { // the workloads rely on the settings, but not on the size
 		r.world.nodes = oneOf(r.dice, r.world.nodes, 3)
 	}
+	if r.truth.sample().last().directory.Generations() > 0 { // an older format would refuse a second restore until it is upgraded
+		format = max(format, message.MinGenerationFormat)
+	}
 	r.use(r.world.start(r.T, r.Network, testcluster.Format(format)))
 	r.note("start a new cluster: %s", message.JSON(r.Settings))
 	defer r.withoutSnapshots()()
