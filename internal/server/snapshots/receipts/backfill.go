@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"iter"
 	"time"
 
 	"dmalloc/internal/core/snapshots/translog"
@@ -73,25 +74,47 @@ func (l *Ledger) missing() (all []message.MissingCopies) {
 // trees no state transfer mentions.
 func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 	gaps, err := s.Gaps()
-	for _, g := range gaps {
-		if g.Company == r.ID {
-			err = cmp.Or(l.fillGap(s, g), err)
-		}
-	}
 	head, _ := treeHead(r)
-	for tree := (chunkstore.Tree{Company: r.ID, Generation: head.Origin.Generation}); err == nil; {
-		first, _ := s.Leaf(tree, 0) // the tree may be empty
-		link, unlinked := translog.ParseAfter(first)
-		if unlinked != nil {
-			break
+	for _, g := range gaps {
+		if g.Company != r.ID {
+			continue
 		}
-		tree.Generation = link.Before.Origin.Generation
-		g := chunkstore.Gap{Tree: tree, To: link.Before.Size, Root: link.Before.Root}
-		if g.From, err = s.Size(tree, g.To); err == nil && g.From < g.To {
+		failed := l.fillGap(s, g)
+		for c := range lineage(s, head) { // older programs also recorded gaps with the root of another cluster's tree
+			if message.CodeOf(failed) == message.Corrupt && c.Origin.Cluster == l.cluster && c.Origin.Generation == g.Generation && c.Root != g.Root && c.Size >= g.To {
+				failed = l.fillGap(s, chunkstore.Gap{Tree: g.Tree, From: g.From, To: c.Size, Root: c.Root})
+			}
+		}
+		err = cmp.Or(failed, err)
+	}
+	for c := range lineage(s, head) {
+		if err != nil || c.Origin == head.Origin {
+			continue
+		}
+		g := chunkstore.Gap{Tree: treeOf(c), To: c.Size, Root: c.Root}
+		if g.From, err = s.Size(g.Tree, g.To); err == nil && g.From < g.To {
 			err = l.fillGap(s, g)
 		}
 	}
 	return err
+}
+
+// lineage yields a checkpoint, and then the last one of each earlier generation, as far as the first leaves are stored.
+func lineage(s *chunkstore.Ledger, c translog.Checkpoint) iter.Seq[translog.Checkpoint] {
+	return func(yield func(translog.Checkpoint) bool) {
+		for yield(c) {
+			first, _ := s.Leaf(treeOf(c), 0) // the tree may be empty
+			link, unlinked := translog.ParseAfter(first)
+			if unlinked != nil {
+				return
+			}
+			c = link.Before
+		}
+	}
+}
+
+func treeOf(c translog.Checkpoint) chunkstore.Tree {
+	return chunkstore.Tree{Company: c.Origin.Company, Generation: c.Origin.Generation}
 }
 
 // fillGap durably fills a gap from the first node that has the leaves. Missing means that all nodes have answered, and none has them.

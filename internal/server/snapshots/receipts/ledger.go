@@ -166,12 +166,12 @@ func (l *Ledger) Sync(message.CompanyID) error {
 // Adopt takes over the tree of a replica whose state came from a snapshot or seed, and schedules the backfill of its leaves.
 func (l *Ledger) Adopt(r *owner.Replica) {
 	checkpoint, edge := treeHead(r)
-	if checkpoint.Size == 0 {
+	if checkpoint.Size == 0 || checkpoint.Origin.Cluster != l.cluster { // a backup has the tree of its cluster, but not the leaves
 		return
 	}
 	s, err := l.openStore()
 	if err == nil {
-		err = s.Adopt(chunkstore.Tree{Company: r.ID, Generation: checkpoint.Origin.Generation}, edge)
+		err = s.Adopt(treeOf(checkpoint), edge)
 	}
 	if err != nil {
 		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", r.ID, err))
