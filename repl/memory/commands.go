@@ -256,7 +256,7 @@ func (f filter) selects(company message.CompanyID, owners []message.NodeID) bool
 	return (f.company == nil || company == *f.company) && (f.node == nil || slices.Contains(owners, *f.node))
 }
 
-// eachAllocation calls do for every allocation that matches f. Each page has its own timeout.
+// eachAllocation calls do for every allocation that matches f. Each request has its own timeout, because a page may need many companies.
 func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Allocation) error) error {
 	l := listing.From(c.Ctx)
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
@@ -266,7 +266,7 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 		if f.limit > 0 && f.company == nil && f.node == nil {
 			limit = min(limit, f.limit-given)
 		}
-		page, err := allocationPage(s, c, from, limit)
+		page, err := s.Heap.Table(c.Ctx, from, limit)
 		if err != nil {
 			return err
 		}
@@ -291,12 +291,6 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 		from = page[len(page)-1].Address + 1
 		c.Progress.Set("%s", format.Count(given, "allocation"))
 	}
-}
-
-func allocationPage(s *repl.Shell, c *repl.Call, from message.Addr, limit int) ([]message.Allocation, error) {
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	return s.Heap.Table(ctx, from, limit)
 }
 
 var (
