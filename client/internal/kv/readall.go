@@ -55,11 +55,19 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 	for restarts := 0; ; restarts++ {
 		sink.Reset()
 		v := &pinnedViews{st: st, schema: s, nodes: map[message.CompanyID]message.NodeID{}}
+		fence := st.Directory().Fence()
 		err := v.open(multistep.Begin(ctx), patience)
 		if err == nil {
 			err = v.read(ctx, patience, sink)
 		}
 		v.close(ctx)
+		if message.CodeOf(err) == message.Missing && restarts < maxRestarts { // a restore may have replaced the table with another
+			d := rpc.CurrentDirectory(ctx, st)
+			if now, gone := st.FindAny(d, s.Name); gone == nil && (now.ID != s.ID || d.Fence() != fence) {
+				s = now
+				continue
+			}
+		}
 		if !errors.As(err, new(lostView)) || restarts == maxRestarts {
 			return v.schema, err
 		}
