@@ -136,8 +136,24 @@ func free(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (web.None, e
 	return web.None{}, h.Free(ctx, a)
 }
 
-func getAllocation(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (allocationDetails, error) {
-	x, err := h.Lookup(ctx, a)
+// lookUpResolved returns the allocation at a, which the path stood for. It resolves the path again afterward, because a named
+// allocation may have been freed meanwhile, and its address reused.
+func lookUpResolved(ctx context.Context, c *web.Call, h Heap, a message.Addr) (message.Allocation, error) {
+	for {
+		x, err := h.Lookup(ctx, a)
+		if err != nil {
+			return x, err
+		}
+		now, err := c.ResolveAddress(c.Vars[0])
+		if err != nil || now == a {
+			return x, err
+		}
+		a = now
+	}
+}
+
+func getAllocation(ctx context.Context, c *web.Call, h Heap, a message.Addr) (allocationDetails, error) {
+	x, err := lookUpResolved(ctx, c, h, a)
 	if err != nil {
 		return allocationDetails{}, err
 	}
