@@ -46,3 +46,22 @@ func TestSlowRequestDoesNotReplaceView(t *testing.T) {
 		}
 	})
 }
+
+// KEYVIEWS2. An export waits for others that may still be reading, but not until their views expire.
+func TestExportReplacesAnAbandonedView(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.New(t, 1).Heap(), t.Context()
+		ok(h.MakeTable(ctx, message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`"text"`)}}))(t)
+		for token := range uint64(4) {
+			m := message.New(message.PIN)
+			m.Company, m.Token, m.Value = 1, token, message.PinOpen
+			m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Key: []byte{0}, Last: []byte{255}, Data: make([]byte, 32)})
+			ok(h.Ask(ctx, 0, m))(t)
+		}
+		for _, want := range []message.Code{message.Busy, message.Done} {
+			if _, err := h.ExportTable(ctx, "t", new(bytes.Buffer), client.ExportOptions{Timeout: 7 * time.Second}); message.CodeOf(err) != want {
+				t.Errorf("the export returned %v, expected %s", err, want)
+			}
+		}
+	})
+}

@@ -4,7 +4,8 @@
 // replace. It stays on its node if the leadership moves, and is lost with the process.
 //
 //	KEYVIEWS1  A view contains every change that was committed before it was requested.
-//	KEYVIEWS2  A node keeps at most maxViews views of each company, and releases a view that has not been read for idleLimit.
+//	KEYVIEWS2  A node keeps at most maxViews views of each company, and releases a view that has not been read for idleLimit,
+//	           or for contendedIdleLimit if another needs its place.
 //	KEYVIEWS3  A slow request never replaces the view of a later one. Its client has given up on it, and may have unlocked the table.
 //
 // The client makes the views of several companies agree: see Store.ReadAll in client/internal/kv. Each request has a goroutine, and

@@ -2,6 +2,8 @@ package keyviews
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +18,8 @@ const (
 	// maxRequests lets an export open the views of all companies at once. The node has too few query slots for that.
 	maxRequests = 128
 	idleLimit   = 30 * time.Second
+	// contendedIdleLimit applies while another export needs the place. A fault can make several clients abandon their views at once.
+	contendedIdleLimit = 10 * time.Second
 )
 
 type viewID struct {
@@ -138,14 +142,9 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	if !s.isLatest(m) {
 		return nil, message.Errorf(message.Unavailable, "a later request has opened the export's view of company %s", m.Company)
 	}
-	id, open := viewID{m.Company, m.Token}, 0
+	id := viewID{m.Company, m.Token}
 	s.release(id)
-	for other := range s.views {
-		if other.company == m.Company {
-			open++
-		}
-	}
-	if open == maxViews {
+	if !s.makeRoom(m.Company) {
 		return nil, message.Errorf(message.OutOfMemory, "%d other exports are reading company %s", maxViews, m.Company)
 	}
 	v, refused := r.ViewKeys(&items[0])
@@ -156,6 +155,20 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	a := m.Answer(message.Done, "")
 	a.Value = uint64(s.host.ID())
 	return a, nil
+}
+
+// makeRoom reports whether a company can have another view. The caller holds s.mu.
+func (s *server) makeRoom(c message.CompanyID) bool {
+	open := slices.DeleteFunc(slices.Collect(maps.Keys(s.views)), func(id viewID) bool { return id.company != c })
+	if len(open) < maxViews {
+		return true
+	}
+	oldest := slices.MinFunc(open, func(a, b viewID) int { return s.views[a].used.Compare(s.views[b].used) })
+	if time.Since(s.views[oldest].used) < contendedIdleLimit {
+		return false
+	}
+	s.release(oldest)
+	return true
 }
 
 func (s *server) read(m *message.Message) (*message.Message, error) {
