@@ -196,6 +196,7 @@ func TestCopiesThatAreLostBlockNothing(t *testing.T) {
 		for id := range message.NodeID(3) {
 			c.Restart(id)
 		}
+		c.AwaitStart()
 		r := c.awaitVerdict("no complete copy is left of snapshot " + c.snapshots[0][:8])
 		if r.State != health.Degraded || !strings.Contains(strings.Join(r.Warnings, "\n"), "`snap rm ID`") {
 			t.Errorf("%s: %q", r.Verdict, r.Warnings)

@@ -1,6 +1,7 @@
 package integration_test
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +24,7 @@ func TestAllocationsOfManySlowCompanies(t *testing.T) {
 			}
 		})
 		var out strings.Builder
-		repl.Run(t.Context(), repl.Options{Heap: conn.Heap, Commands: []string{"set timeout 1s", "t"}, Output: "json", Out: &out, Err: &out})
+		repl.Run(t.Context(), repl.Options{Heap: conn.Heap, Commands: []string{"set timeout 1s", "t"}, Output: "json", Out: &out, Err: io.Discard})
 		if !strings.Contains(out.String(), a.Address.String()) || strings.Contains(out.String(), `"ok":false`) {
 			t.Errorf("`t` printed %s", out.String())
 		}

@@ -123,6 +123,10 @@ func (c expiryCluster) testRenewals(t *testing.T) {
 
 func (c expiryCluster) testUpdatesInTransactions(t *testing.T) {
 	table, h := c.table(t, "t"), c.Heap()
+	for ok(h.TablePlace(c.ctx, "t", "a"))(t) == ok(h.TablePlace(c.ctx, "t", "b"))(t) { // its random ID places the keys
+		check(t, h.DropTable(c.ctx, "t"))
+		table = c.table(t, "t")
+	}
 	c.Do(t, "PUT /v1/tables/t/a?ttl=1h 1", "PUT /v1/tables/t/b?ttl=1h 2", "PUT /v1/tables/t/c?ttl=1h 3", "PUT /v1/tables/t/d?ttl=1h 4")
 	state := func(ctx context.Context) (all string) {
 		for e, err := range table.Scan(ctx) {
