@@ -132,6 +132,7 @@ func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
 	defer r.mu.Unlock()
 	op := &c.ops[slices.IndexFunc(c.ops, func(o history.Op) bool { return o.Call == saved.call && o.Old == saved.number })]
 	earlier = *op
+	earlier.Blind = earlier.Blind || c.bulk.failed[earlier.Got] // that import was in progress then, and reads now ignore its rows
 	op.Blind, op.Got, op.Torn = false, a.values[0], a.torn
 	return earlier
 }
