@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -46,10 +47,16 @@ func (h *Heap) sendReferable(ctx context.Context, c message.CompanyID, m *messag
 		return a, err
 	}
 	to, _ := a.Address.Company()
-	if a, err = ask(to, nil); err != nil || !lacksSpace(a) {
-		return a, err
+	if multistep.From(ctx) == nil { // a restore discards the referral, so a retry would not find what is allocated afterwards
+		ctx = multistep.Since(ctx, c, a.Term>>message.TermBits)
 	}
-	return ask(c, nil)
+	if a, err = ask(to, nil); err == nil && lacksSpace(a) {
+		a, err = ask(c, nil)
+	}
+	if err == nil && a.Status == message.TooOld && multistep.From(ctx).Check(h.directory()) != nil {
+		return nil, message.Errorf(message.Unavailable, "the heap was restored, or a company recovered, during the allocation; try again with the same key")
+	}
+	return a, err
 }
 
 // lacksSpace reports whether a company has refused an allocation for its size. With a tag, it was the name that was refused.

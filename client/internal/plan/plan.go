@@ -69,6 +69,8 @@ func Fenced(ctx context.Context, m *message.Message) bool {
 		return len(m.Data) > 0
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
 		return namesFence(ctx) != 0 || multistep.From(ctx) != nil
+	case message.MALLOC, message.RESERVE:
+		return multistep.From(ctx) != nil
 	}
 	return false
 }

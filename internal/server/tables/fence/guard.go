@@ -124,7 +124,7 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 func hasFence(m *message.Message) bool {
 	switch m.Op {
 	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER,
-		message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
+		message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP, message.MALLOC, message.RESERVE:
 		return m.Fence() != 0
 	}
 	return false
