@@ -272,7 +272,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
 		(code == message.Conflict || code == message.Aborted) && !retry && !time.Now().Before(deadline): // hindered until its deadline
 		return a, err // it had no effect
-	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)), r.evicted(err):
+	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op)), r.evicted(err):
 	case code == message.Conflict && q.upload && r.forgotten(q, op.Call): // see "Commands of many steps" in docs/design/snapshots.md
 	default:
 		r.find(history.Defect, "%s of %s (%s) failed with %s after %.1f s, which no fault explains: %v",

@@ -160,11 +160,12 @@ func (s *Set) MayLose(ctx context.Context, h *client.Heap, company message.Compa
 	}, nil
 }
 
-// justRecovered reports whether a recovery ended less than clockLag before a time.
-func (s *Set) justRecovered(at int64) bool {
+// justRecovered reports whether a recovery ended less than clockLag before a request. The clock may also have stood still
+// while the request waited.
+func (s *Set) justRecovered(op history.Op) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.recoveries, func(end int64) bool { return end <= at && at-end < int64(clockLag) })
+	return slices.ContainsFunc(s.recoveries, func(end int64) bool { return end <= op.Call && op.Call-end < int64(clockLag)+op.Return-op.Call })
 }
 
 // forgotten reports whether the cluster may have lost the outcome of a request that began at a time.
