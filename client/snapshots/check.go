@@ -98,6 +98,9 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 		return c, err
 	}
 	loss, e := p.Lost()
+	if _, err := sc.FindSnapshot(ctx, id); err != nil { // the nodes delete a removed snapshot one after another
+		return c, err
+	}
 	if e != nil {
 		return c, e
 	}

@@ -169,5 +169,12 @@ func TestScrubRepairsFlippedBits(t *testing.T) {
 			t.Errorf("what is lost was not named: %+v %v", lost, err)
 		}
 		t.Log(err)
+
+		if err := heap.DropSnapshot(ctx, s.ID); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := heap.CheckSnapshot(ctx, s.ID); message.CodeOf(err) != message.Missing {
+			t.Errorf("a removed snapshot is reported as %v", err)
+		}
 	})
 }

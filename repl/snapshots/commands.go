@@ -280,6 +280,11 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if c.Ctx.Err() != nil {
 			return repl.Result{}, c.Ctx.Err()
 		}
+		if message.CodeOf(err) == message.Missing && len(c.Args) == 1 {
+			if _, err := findSnapshot(s, c, repl.Word{Text: x.ID}); message.CodeOf(err) == message.Missing { // the schedule has removed it meanwhile
+				continue
+			}
+		}
 		finding := k.Finding()
 		if err != nil {
 			k.Wrong = err.Error()
