@@ -35,7 +35,8 @@ def interrupted(kind, action, *modules):
         if frame.f_globals["__name__"] not in names or frame.f_code.co_name == "<genexpr>":
             return None
         frame.f_trace_opcodes = True
-        place = frame.f_code, frame.f_lasti, frame.f_back.f_code, frame.f_back.f_lasti
+        # Hashing the code objects themselves would take most of the time.
+        place = id(frame.f_code), frame.f_lasti, id(frame.f_back.f_code), frame.f_back.f_lasti
         if event == "opcode" and place not in visited:
             visited.add(place)
             raised.append(f"{frame.f_code.co_name}, line {frame.f_lineno}, offset {frame.f_lasti}")
