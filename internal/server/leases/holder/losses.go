@@ -89,7 +89,7 @@ func (h *Holder) saveLosses() bool {
 	}
 	var err error
 	if path := filepath.Join(h.host.Dir(), lossFile); len(all) == 0 {
-		err = os.Remove(path)
+		err = os.RemoveAll(path) // it may be gone already
 	} else {
 		durably := atomicfile.Options{SyncDir: func(dir string) error { return atomicfile.SyncDir(dir, syscall.EINVAL) }}
 		err = atomicfile.WriteFile(os.OpenFile, path, message.JSON(lossRecord{all, checksum(all)}), durably)
