@@ -18,6 +18,15 @@ const probeTimeout = time.Second
 
 type sendFunc func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)
 
+// fenceIfKeyed stops a keyed allocation at a restore. That discards the stored replies which have led it to a company, so a retry
+// would not find what it allocates there afterwards.
+func (h *Heap) fenceIfKeyed(ctx context.Context) context.Context {
+	if h.seqs.Pinned {
+		return multistep.Begin(ctx)
+	}
+	return ctx
+}
+
 // sendReferable sends m, which allocates size bytes, to company c. Under a key, another company may serve it, but OutOfMemory is
 // always the reply of c.
 func (h *Heap) sendReferable(ctx context.Context, c message.CompanyID, m *message.Message, size uint64, send sendFunc) (*message.Message, error) {
@@ -39,6 +48,8 @@ func (h *Heap) sendReferable(ctx context.Context, c message.CompanyID, m *messag
 			}
 		} else if err == nil && lacksSpace(a) {
 			base.setFreeSpace(c, a.AllocReply().Largest)
+		} else if err == nil && a.Status == message.TooOld && m.Op != message.BATCH && multistep.From(ctx).Check(h.directory()) != nil {
+			return nil, message.Errorf(message.Unavailable, "the heap was restored, or a company recovered, during the allocation; try again with the same key")
 		}
 		return a, err
 	}
@@ -47,16 +58,10 @@ func (h *Heap) sendReferable(ctx context.Context, c message.CompanyID, m *messag
 		return a, err
 	}
 	to, _ := a.Address.Company()
-	if multistep.From(ctx) == nil { // a restore discards the referral, so a retry would not find what is allocated afterwards
-		ctx = multistep.Since(ctx, c, a.Term>>message.TermBits)
+	if a, err = ask(to, nil); err != nil || !lacksSpace(a) {
+		return a, err
 	}
-	if a, err = ask(to, nil); err == nil && lacksSpace(a) {
-		a, err = ask(c, nil)
-	}
-	if err == nil && a.Status == message.TooOld && multistep.From(ctx).Check(h.directory()) != nil {
-		return nil, message.Errorf(message.Unavailable, "the heap was restored, or a company recovered, during the allocation; try again with the same key")
-	}
-	return a, err
+	return ask(c, nil)
 }
 
 // lacksSpace reports whether a company has refused an allocation for its size. With a tag, it was the name that was refused.

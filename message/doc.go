@@ -156,7 +156,7 @@
 //
 // The replies of steps 3 and 4 turn into TooOld once a company that they describe has been restored or recovered.
 //
-// A request about keys or addresses, or a DROP, may have a fence in term (Directory.Fence), which
+// A request about keys or addresses, a DROP, a MALLOC or a RESERVE may have a fence in term (Directory.Fence), which
 // identifies the last restore that the client knew of when it planned the request. After a later restore, the node replies Stale,
 // and the client checks its plan against the new directory. With or without a term, the node replies Missing for a table or a
 // type that a restore has removed.

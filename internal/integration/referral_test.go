@@ -22,7 +22,7 @@ func (c hookedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// A restore discards the referral of a keyed allocation, so a retry would not find what the first attempt allocates afterwards.
+// A restore discards the referral or refusal of a company, so a retry would not find what the first attempt allocates afterwards.
 func TestKeyedAllocationAcrossARestoreHappensOnce(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.New(t, 3, testcluster.Packed, func(s *message.Settings) { s.Memory = 3 << 20 })
@@ -43,21 +43,34 @@ func TestKeyedAllocationAcrossARestoreHappensOnce(t *testing.T) {
 				}}, err
 			}
 			first := ok(client.DialWith(ctx, c.Address(0), options))(t)
-			ok(first.Malloc(ctx, 700<<10))(t) // company 1 now refers the next one
-			key, o := message.ClientID{1, byte(i)}, client.MallocOptions{Name: []string{"", "block"}[i%2]}
+			filler := []*client.Conn{first, c.Dial(0)}[i%2] // only a client that knows of this block asks for a referral
+			ok(filler.Malloc(ctx, 700<<10))(t)
+			key := message.ClientID{1, byte(i)}
 			writes.Store(int64(1 + i/2))
-			if _, err := first.Idempotent(key).MallocWith(ctx, 400<<10, o); err != nil && message.CodeOf(err) != message.Unavailable {
+			if _, err := first.Idempotent(key).Malloc(ctx, 400<<10); err != nil && message.CodeOf(err) != message.Unavailable {
 				t.Fatal(err)
 			}
 			if writes.Swap(0) <= 0 {
 				check(t, <-restored)
-				a, err := c.Dial(1).Idempotent(key).MallocWith(ctx, 400<<10, o)
+				a, err := c.Dial(1).Idempotent(key).Malloc(ctx, 400<<10)
 				if all := ok(admin.Table(ctx, 0, 10))(t); err != nil || len(all) != 1 {
 					t.Errorf("restore before write %d: the retry returned %s, %v, and the heap has %v", 1+i/2, a.Address, err, all)
 				}
 			}
 			check(t, first.Close())
 			ok(admin.Restore(ctx, empty.ID))(t)
+		}
+	})
+}
+
+func TestKeyedAllocationAfterARollbackOfARestore(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, message.LatestFormat, 2)
+		rollBack, stale := copyData(t, c), c.Dial(0)
+		ok(stale.Restore(ctx, ok(stale.Snap(ctx, ""))(t).ID))(t)
+		rollBack()
+		for i := range byte(4) {
+			ok(stale.Idempotent(message.ClientID{1, i}).Malloc(ctx, 1<<20))(t)
 		}
 	})
 }
