@@ -37,16 +37,21 @@ func (s *Set) Restore(saved *Saved) (end func()) {
 	undo := &Saved{window: window{cause: rollback, restores: saved}, number: s.snapshots.Add(1)}
 	s.undo.Store(undo)
 	return s.announce(&undo.window, func(c *cell) (history.Op, bool) {
-		removal := func(o history.Op) bool {
-			return o.Do == history.Write && o.Arg == 0 && o.Call < saved.end && saved.call < o.Return
-		}
-		if c.dropped && slices.ContainsFunc(c.ops, removal) {
-			c.ops = append(c.ops, optional(history.Op{Do: history.Write, Call: undo.call, Return: history.Forever, Via: "the nodes finish a restored drop"}))
-		}
 		// The undo snapshot may lack what is written to a register during the restore.
 		return history.Op{Do: history.Restore, Arg: saved.number, Old: undo.number, Blind: true,
 			Reissues: c.kind == lockCell, Unknown: c.kind == registerCell}, saved.ops[c].Old != 0
 	})
+}
+
+// resumeDrop lets the nodes finish a drop that the snapshot may have caught halfway. It belongs to the end of the restore, because
+// Moved first records and ends the requests to the old cluster.
+func (saved *Saved) resumeDrop(c *cell, from int64) {
+	removal := func(o history.Op) bool {
+		return o.Do == history.Write && o.Arg == 0 && o.Call < saved.end && saved.call < o.Return
+	}
+	if c.dropped && slices.ContainsFunc(c.ops, removal) {
+		c.ops = append(c.ops, optional(history.Op{Do: history.Write, Call: from, Return: history.Forever, Via: "the nodes finish a restored drop"}))
+	}
 }
 
 // Undo returns the undo snapshot of the last announced restore, which holds exactly what that replaced.

@@ -76,6 +76,9 @@ func (s *Set) end(w *window) {
 		c.ops = append(c.ops, op)
 		op.Optional = true
 		c.ops = append(c.ops, slices.Repeat([]history.Op{op}, w.repeats)...)
+		if w.restores != nil {
+			w.restores.resumeDrop(c, w.call)
+		}
 	}
 }
 
