@@ -64,7 +64,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			return a, err
 		}
 	}
-	ctx = h.fenceIfKeyed(ctx)
+	ctx = fenceIfKeyed(ctx, h)
 	// Only a definite refusal moves the request to another company. One that may have been applied is retried in the same company.
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}

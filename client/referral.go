@@ -20,7 +20,7 @@ type sendFunc func(context.Context, message.CompanyID, *message.Message) (*messa
 
 // fenceIfKeyed stops a keyed allocation at a restore. That discards the stored replies which have led it to a company, so a retry
 // would not find what it allocates there afterwards.
-func (h *Heap) fenceIfKeyed(ctx context.Context) context.Context {
+func fenceIfKeyed(ctx context.Context, h *Heap) context.Context {
 	if h.seqs.Pinned {
 		return multistep.Begin(ctx)
 	}

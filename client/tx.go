@@ -491,7 +491,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 	if err := tx.usable(); err != nil {
 		return 0, err
 	}
-	ctx = tx.h.fenceIfKeyed(ctx)
+	ctx = fenceIfKeyed(ctx, tx.h)
 	var alarm error
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.chooseCompany(size, tried)
