@@ -173,6 +173,8 @@
 //
 // A lock is a key with a TTL in the table LockTable, in company 1, and its token is the key's version. A CHANGE acquires it with
 // a CheckKey for version 0 and a SetKey. With a CheckKey for the token, an ExtendKey renews it and a DropKey releases it.
+// While the lock is held, the leader may delay an acquisition by up to length milliseconds, to log it together with the release. A
+// CHANGE that only checks the lock ends these delays, and is logged after the acquisitions.
 //
 // # 18. Receipts
 //

@@ -56,6 +56,15 @@ func (m *Message) ScanPage() ScanPage {
 	return ScanPage{Mode: mode, More: more, Count: m.Value, RowBytes: m.Size, NowMS: m.Token}
 }
 
+// LockRequest is a CHANGE that acquires a lock.
+type LockRequest struct {
+	DelayMS uint64 // how long the leader may delay it while the lock is held; the leader replaces this with the actual delay
+}
+
+func (v LockRequest) Operands() Operands { return Operands{Length: v.DelayMS} }
+
+func (m *Message) LockRequest() LockRequest { return LockRequest{DelayMS: m.Length} }
+
 // ChangeReply is the reply to a successful CHANGE or COMMITPREPARED.
 type ChangeReply struct {
 	Applied bool   // false if a COMMITPREPARED found that the transaction had already ended

@@ -47,6 +47,7 @@ func TestViews(t *testing.T) {
 	pinView(t, (*Message).LockConflict, LockConflict{Home: 2}, Message{Value: 2})
 	pinView(t, (*Message).PinReadReply, PinReadReply{RowBytes: 2, More: true}, Message{Size: 2, Length: 1})
 	pinView(t, (*Message).IncrementReply, IncrementReply{Version: 2, Sum: -1, LeftMS: 3}, Message{Value: 1, Length: 2, Size: 1<<64 - 1, Token: 3})
+	pinView(t, (*Message).LockRequest, LockRequest{DelayMS: 2}, Message{Length: 2})
 	pinView(t, (*Message).DropKeysReply, DropKeysReply{Deleted: 2, Left: 3}, Message{Value: 2, Size: 3})
 	pinView(t, (*Message).RefreshReply, RefreshReply{Examined: 2, Newest: 3, Live: true}, Message{Value: 2, Length: 3, Token: 1})
 	pinView(t, (*Message).FeedRequest, FeedRequest{Kind: 2, Cursor: 3, WaitMS: 4}, Message{Length: 2, Value: 3, Size: 4})

@@ -143,3 +143,11 @@ func (s *clients) list() []client {
 	}
 	return all
 }
+
+// HasReply reports whether m is a retry whose reply is stored.
+func (c *Company) HasReply(m *message.Message) (stored bool) {
+	if e := c.clients.byID[m.Client]; e != nil {
+		_, stored = e.Value.(*client).w.replies.find(m.Seq)
+	}
+	return stored
+}

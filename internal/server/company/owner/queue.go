@@ -38,6 +38,7 @@ type queue struct {
 	delayTimer   *time.Timer // starts when nothing is in flight; nil if the queue does not wait for clients
 	delayElapsed bool        // delayTimer has fired
 	paused       bool        // the proposal workers take no requests: see Replica.HandOver
+	gathering    int         // likewise, unless it is 0: see Replica.Together
 	closed       bool
 	nodeBytes    *atomic.Int64 // bytes in all queues of the node
 }
@@ -88,7 +89,7 @@ func (q *queue) put(r request) bool {
 
 // due reports whether a worker may take the queued requests. q.mu is held.
 func (q *queue) due() bool {
-	if q.paused {
+	if q.paused || q.gathering > 0 {
 		return false
 	}
 	if len(q.items) > 0 && (q.urgent || q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages) {
@@ -123,6 +124,20 @@ func (q *queue) pause(on bool) {
 	defer q.mu.Unlock()
 	q.paused = on
 	q.urgent = q.urgent || !on && len(q.items) > 0 // they have waited long enough
+	q.signalIfDue()
+}
+
+// Together runs f, and proposes nothing meanwhile, so that the requests that f submits can share an entry. f must not block.
+func (r *Replica) Together(f func()) {
+	r.writes.gather(1)
+	defer r.writes.gather(-1)
+	f()
+}
+
+func (q *queue) gather(delta int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.gathering += delta
 	q.signalIfDue()
 }
 
