@@ -35,6 +35,8 @@ func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 	switch c.Op {
 	case message.MOVE:
 		return f.Change(ctx, c.Op, c.Move)
+	case message.NEEDS:
+		return f.Change(ctx, c.Op, c.Needs)
 	case message.FOUND:
 		return f.Change(ctx, c.Op, c.Company)
 	case message.REGCHANGE:

@@ -61,4 +61,5 @@ const (
 	RestoringFormat          = 8 // RESTORE sets and clears Directory.Restoring
 	RunTransactionsFormat    = 8 // a transaction can free an open block of a run, and its locks keep a block open
 	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
+	ZonesFormat              = 8 // ADMIT, BOOT and RESOURCES record Node.Zone, and the initial placement follows zones and hosts
 )

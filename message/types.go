@@ -297,6 +297,8 @@ type Settings struct {
 	Learn bool `json:"learn,omitempty"`
 	// Packed is set if companies with the same owners are filled one after another. Otherwise new data is spread over all of them.
 	Packed bool `json:"packed,omitempty"`
+	// Zones are the zones that the initial nodes had at creation, by ID, or nil if none had one. Node.Zone is the current one.
+	Zones []string `json:"zones,omitempty"`
 	// Thresholds is zero except in dmalloc's own tests.
 	Thresholds Thresholds `json:"thresholds,omitzero"`
 }
@@ -399,29 +401,6 @@ func (c *Company) OwnerNodes() []NodeID {
 		}
 	}
 	return nodes
-}
-
-// Node is the directory's record of a node.
-type Node struct {
-	ID      NodeID `json:"id"`
-	Host    string `json:"host"`
-	Address string `json:"address"` // for the wire protocol
-	HTTP    string `json:"http"`
-	Boot    uint64 `json:"boot"` // how often it has started; used to refuse an outdated copy of its files
-	// Incarnation counts the disks that the node has lost. Each incarnation has new replica IDs and a new Raft address, so that
-	// it receives nothing that was sent to the previous one.
-	Incarnation uint64 `json:"incarnation"`
-	Memory      uint64 `json:"memory,omitempty"`  // bytes that it contributes to the heap; 0 means Settings.Memory
-	Leaving     bool   `json:"leaving,omitempty"` // being drained: it gets no new replicas, and its replicas move away
-	Gone        bool   `json:"gone,omitempty"`    // permanently removed; its ID is never reused
-	// DiskFull means that the node is short of disk space, so that its companies refuse new data.
-	DiskFull bool `json:"disk_full,omitempty"`
-	// Lost means that a recovery of the registers gave the node up, and that it has not started since.
-	Lost bool `json:"lost,omitempty"`
-	// Key is a random number that a joining node chose before it sent ADMIT, so that a retry gets the same ID.
-	Key uint64 `json:"key,omitempty"`
-	// Signs is the public key with which the node signs receipts, in the format of a key file.
-	Signs string `json:"signs,omitempty"`
 }
 
 // Job is the directory's record of a job module. The module's bytes are stored in registers of JobSpace.

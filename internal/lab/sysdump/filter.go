@@ -21,7 +21,7 @@ const removed = "(removed)"
 
 // safeMembers are the JSON members whose strings never hold user data, as NAME or PARENT.NAME.
 var safeMembers = strings.Fields(`
-	id cluster acks version versions host address http control signs base limit image tree sha256 undoes slots
+	id cluster acks version versions host zone zones address http control signs base limit image tree sha256 undoes slots
 	state detector verdict warnings partial why work kill_costs lacking kind fault date liars.what end_seen_by missing_copies.items discard
 	schedule.to backup.to backup.file tables.name former.name jobs.name counters.name columns rows`)
 

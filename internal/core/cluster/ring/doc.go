@@ -4,6 +4,7 @@
 //	Owners    placement of one key          rendezvous hashing: each node has a weight for the key, and
 //	                                        the R heaviest nodes own it
 //	Replicas  placement of a register shard rendezvous hashing of the shard: see Place
+//	Spread    copies of any kind            different zones first, then different hosts
 //	Plan      companies of a new cluster    spread evenly over the circle below
 //	Next      repair and rebalancing        the next change to the directory
 //	NextStep  one company's reconfiguration the next Raft membership change
@@ -15,17 +16,19 @@
 //	       5         3        …
 //	          node 4
 //
-// Nodes appear on the circle in ID order. If they run on several hosts, neighbors are on different hosts where possible, so that
-// the loss of one host does not cost a company its majority.
+// Nodes appear on the circle in ID order. Neighbors are in different zones or on different hosts where possible.
 //
 //	RING1  Owners are distinct and are the nodes with the highest weights. The order of the argument does not matter.
 //	RING2  Removing a node moves only the keys that it owned. Adding one moves only the keys that it receives.
 //	RING3  In a plan, the replica counts of any two nodes differ by at most 1, and so do the numbers of companies
-//	    of which they are the preferred leader.
+//	    of which they are the preferred leader. RING7 takes precedence over the replica counts.
 //	RING4  A company's capacity fits on each owner, along with that owner's other replicas.
 //	RING5  Next terminates. It never gives a company two owners on one node, or fewer than a majority of live owners. It
-//	    moves a replica only off a lost node, or because the counts of RING3 differ by 2 or more.
+//	    moves a replica only off a lost node, to reduce Crowding, or because the counts of RING3 differ by 2 or more.
+//	    The last kind of move never increases Crowding.
 //	RING6  Wherever the steps of NextStep are interrupted, a majority of the company's voters has its log.
+//	RING7  A new copy shares its zone with as few other copies as possible, and then its host. Once Next has finished with
+//	    all nodes up, no company is Misplaced, unless its data does not fit elsewhere.
 //
 // The circle is even, but recomputing it for an added node would move more than RING2 allows. The directory therefore stores the
 // initial plan and changes it one replica at a time.

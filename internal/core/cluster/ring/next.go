@@ -19,14 +19,15 @@ type Change struct {
 	Nodes   []message.NodeID // for REGCHANGE: the nodes that will store the registers
 	Epoch   uint64           // for REGCHANGE: the directory epoch on which the plan is based
 	Node    message.NodeID   // for GONE
+	Needs   Usage            // for NEEDS
 }
 
 // Next returns the next change that brings d closer to the desired placement. dead reports whether a node has been dead long
 // enough to be replaced. Each change reduces the defect that prompted it, so the sequence terminates (RING5).
 //
 // In order of priority, Next cancels joins that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
-// adds missing ones, starting with the company most at risk; moves the registers to the usable nodes; balances replicas; adds a
-// company; and removes a drained node.
+// adds missing ones, starting with the company most at risk; moves the registers to the usable nodes; balances replicas; separates
+// replicas that share a zone or host; adds a company; and removes a drained node.
 func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
 	return NextWith(d, Liveness{Dead: dead})
 }
@@ -37,6 +38,7 @@ type Liveness struct {
 	Down  func(message.NodeID) bool    // dead or never heard from: it keeps its replicas, but is the last choice for new ones
 	Away  func(message.NodeID) bool    // unreachable now: it founds no company, because its disk may be lost without the directory knowing
 	Stuck func(message.CompanyID) bool // the company's move is not progressing, so other moves need not wait for it
+	Used  func() Usage                 // of all companies, or nil if that is unknown now; without the function, all data fits
 }
 
 func (b Liveness) withDefaults() Liveness {
@@ -62,7 +64,7 @@ func NextWith(d *message.Directory, b Liveness) Change {
 	if len(p.usable) == 0 {
 		return Change{}
 	}
-	for _, rule := range []func() (Change, bool){p.cancelJoin, p.replace, p.moveRegisters, p.balance, p.addCompany, p.finishRemoval} {
+	for _, rule := range []func() (Change, bool){p.cancelJoin, p.replace, p.moveRegisters, p.balance, p.separate, p.addCompany, p.finishRemoval} {
 		if c, ok := rule(); ok {
 			return c
 		}
@@ -76,6 +78,7 @@ type planner struct {
 	dead      func(message.NodeID) bool
 	down      func(message.NodeID) bool
 	away      func(message.NodeID) bool
+	used      func() Usage
 	usable    []message.NodeID // neither gone nor leaving nor dead
 	isUsable  map[message.NodeID]bool
 	load      map[message.NodeID]int // by node, the companies >= 1 that it will own once all moves have finished
@@ -87,7 +90,7 @@ type planner struct {
 func newPlanner(d *message.Directory, b Liveness) *planner {
 	b = b.withDefaults()
 	dead := func(id message.NodeID) bool { return b.Dead(id) || d.Nodes[id].Lost && b.Away(id) } // a user has given it up
-	p := &planner{d: d, dead: dead, down: b.Down, away: b.Away, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
+	p := &planner{d: d, dead: dead, down: b.Down, away: b.Away, used: b.Used, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
 	var candidates []message.Node
 	for _, n := range d.Nodes {
 		if !p.excluded(n.ID) && (n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)) { // a node that was admitted must also have started
@@ -181,29 +184,18 @@ func (p *planner) wanted(c *message.Company) int {
 	return wantedAmong(p.d, c.ID, len(p.usable))
 }
 
-// hosts returns the hosts of c's final owners, ignoring the replica without.
-func (p *planner) hosts(c *message.Company, without uint64) map[string]bool {
-	hosts := map[string]bool{}
-	for _, o := range finalOwners(c) {
-		if o.Replica != without {
-			hosts[p.d.Nodes[o.Node].Host] = true
-		}
-	}
-	return hosts
-}
-
-// choose returns the best node to replace c's replica instead. It prefers, in this order, a node that is not down, a host that
-// the other owners do not use, and the lowest load. For the directory, the position on the circle takes the place of the load.
+// choose returns the best node to replace c's replica instead. It prefers, in this order, a node that is not down, the least
+// Crowding, and the lowest load. For the directory, the position on the circle takes the place of the load.
 func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bool) {
 	return p.chooseFrom(p.usable, c, instead)
 }
 
 // chooseFrom is like choose, but considers only the given nodes.
 func (p *planner) chooseFrom(nodes []message.NodeID, c *message.Company, instead uint64) (message.NodeID, bool) {
-	hosts, taken := p.hosts(c, instead), ownerNodes(c)
+	others, taken := p.sites(c, instead), ownerNodes(c)
 	best, found := message.NoNode, false
 	better := func(a, b message.NodeID) bool {
-		return cmp.Or(compareBool(p.down(a), p.down(b)), compareBool(hosts[p.d.Nodes[a].Host], hosts[p.d.Nodes[b].Host]),
+		return cmp.Or(compareBool(p.down(a), p.down(b)), cmp.Compare(Crowding(p.d.Site(a), others), Crowding(p.d.Site(b), others)),
 			cmp.Compare(p.cost(c, a), p.cost(c, b)), cmp.Compare(a, b)) < 0
 	}
 	for _, n := range nodes {
@@ -405,7 +397,7 @@ func (p *planner) staying(members []message.Member, may func(message.NodeID) boo
 	return stay
 }
 
-// balance moves a replica to a node that has at least two fewer. It never reduces the number of hosts that a company spans.
+// balance moves a replica to a node that has at least two fewer. It never increases Crowding, so it cannot undo separate.
 func (p *planner) balance() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
@@ -415,12 +407,12 @@ func (p *planner) balance() (Change, bool) {
 		from         message.Owner
 		to           message.NodeID
 		gap          int
-		addsHost     bool // the company spans one more host afterward
+		gain         int  // in Crowding
 		skewsLeaders bool // it moves a preferred leader to a node with no fewer of them, or misses the chance to move one to a node with fewer
 	}
 	var best *option
 	better := func(a, b *option) bool {
-		return cmp.Or(cmp.Compare(b.gap, a.gap), compareBool(b.addsHost, a.addsHost), compareBool(a.skewsLeaders, b.skewsLeaders), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to)) < 0
+		return cmp.Or(cmp.Compare(b.gap, a.gap), cmp.Compare(b.gain, a.gain), compareBool(a.skewsLeaders, b.skewsLeaders), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to)) < 0
 	}
 	for i := range p.d.Companies {
 		c := &p.d.Companies[i]
@@ -429,17 +421,17 @@ func (p *planner) balance() (Change, bool) {
 		}
 		owners := ownerNodes(c)
 		for at, o := range c.Owners {
-			hosts := p.hosts(c, o.Replica)
+			others, now := p.sites(c, o.Replica), p.crowding(c, o.Node, o.Replica)
 			for _, to := range p.usable {
 				gap := p.load[o.Node] - p.load[to]
 				if gap < 2 || owners[to] || !p.isUsable[o.Node] || p.down(to) {
 					continue
 				}
-				had, has := !hosts[p.d.Nodes[o.Node].Host], !hosts[p.d.Nodes[to].Host]
-				if had && !has {
+				gain := now - Crowding(p.d.Site(to), others)
+				if gain < 0 {
 					continue
 				}
-				x := &option{c, o, to, gap, has && !had, (at == 0) != (p.preferred[o.Node] > p.preferred[to])}
+				x := &option{c, o, to, gap, gain, (at == 0) != (p.preferred[o.Node] > p.preferred[to])}
 				if best == nil || better(x, best) {
 					best = x
 				}

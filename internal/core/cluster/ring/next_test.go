@@ -366,7 +366,7 @@ func TestNextPrefersAnotherHost(t *testing.T) {
 	b.dead[2] = true
 	b.settle(t)
 	for _, c := range b.d.Companies[1:] {
-		if p := b.planner(); len(p.hosts(&c, 0)) != 3 {
+		if exposure(b.d, c.OwnerNodes()) != 0 {
 			t.Errorf("company %d is on %v", c.ID, c.OwnerNodes())
 		}
 	}

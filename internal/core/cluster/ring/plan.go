@@ -50,6 +50,9 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		if i < len(hosts) {
 			d.Nodes[i].Host = hosts[i]
 		}
+		if i < len(s.Zones) {
+			d.Nodes[i].Zone = s.Zones[i]
+		}
 	}
 	if s.RegisterReplicas <= 0 {
 		s.RegisterReplicas = RegisterReplicas
@@ -72,12 +75,39 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		}
 		d.Companies = append(d.Companies, company(message.CompanyID(k+1), owners))
 	}
+	if s.Version >= message.ZonesFormat {
+		spreadFounders(d, around)
+	}
 	for i := range d.Companies[1:] {
 		c := &d.Companies[i+1]
 		c.Base, c.Limit = c.ID.Base(), c.ID.Limit()
 	}
 	SetCapacities(d)
 	return d
+}
+
+// spreadFounders applies RING7 to a plan. It keeps the even circle unless a company is Misplaced there, and always keeps the
+// preferred leaders.
+func spreadFounders(d *message.Directory, around []message.NodeID) {
+	d.Companies[0] = company(0, Spread(around, directorySize(d, d.Settings.Replicas), d.Site))
+	companies := d.Companies[1:]
+	if !slices.ContainsFunc(companies, func(c message.Company) bool { return Misplaced(d, c.OwnerNodes(), around) }) {
+		return
+	}
+	load := make([]int, len(around))
+	for _, c := range companies {
+		load[c.Owners[0].Node]++
+	}
+	for i, c := range companies {
+		leader := slices.Index(around, c.Owners[0].Node)
+		ranked := slices.Concat(around[leader:], around[:leader])
+		slices.SortStableFunc(ranked[1:], func(a, b message.NodeID) int { return load[a] - load[b] })
+		owners := Spread(ranked, len(c.Owners), d.Site)
+		for _, n := range owners[1:] {
+			load[n]++
+		}
+		companies[i] = company(c.ID, owners)
+	}
 }
 
 // ownerNodes returns the nodes of c's owners, including joining and leaving ones.
@@ -98,12 +128,12 @@ func company(id message.CompanyID, nodes []message.NodeID) message.Company {
 	return c
 }
 
-// circle orders the nodes so that neighbors are on different hosts where possible. It spaces the nodes of each host evenly around
-// the circle, and merges the hosts.
+// circle orders the nodes so that neighbors are in different zones or, without zones, on different hosts where possible. It spaces
+// the nodes of each evenly around the circle.
 func circle(nodes []message.Node) []message.NodeID {
 	size := map[string]int{}
 	for _, n := range nodes {
-		size[n.Host]++
+		size[cmp.Or(n.Zone, n.Host)]++
 	}
 	type place struct {
 		node      message.NodeID
@@ -112,8 +142,9 @@ func circle(nodes []message.Node) []message.NodeID {
 	seen := map[string]int{}
 	places := make([]place, len(nodes))
 	for i, n := range nodes {
-		places[i] = place{n.ID, seen[n.Host], size[n.Host]}
-		seen[n.Host]++
+		domain := cmp.Or(n.Zone, n.Host)
+		places[i] = place{n.ID, seen[domain], size[domain]}
+		seen[domain]++
 	}
 	slices.SortFunc(places, func(a, b place) int {
 		return cmp.Or(cmp.Compare((2*a.at+1)*b.parts, (2*b.at+1)*a.parts), cmp.Compare(a.node, b.node))

@@ -41,7 +41,7 @@ func Wanted(d *message.Directory, id message.CompanyID) int {
 // wantedAmong returns the target replica count of a company if the given number of nodes can own it.
 func wantedAmong(d *message.Directory, id message.CompanyID, nodes int) int {
 	if id == 0 && !OnEveryNode(d.Settings) {
-		return min(DirectoryOwners, nodes)
+		return min(directoryOwners(d), nodes)
 	}
 	return min(max(CompanyFactor(d), 1), nodes, message.MaxReplicas)
 }
