@@ -52,6 +52,7 @@ const (
 	CompactionFormat         = 8 // COMPACT
 	DocumentConditionsFormat = 8 // in a cluster created in it, the conditional headers are part of a keyed document request
 	LargeTransactionsFormat  = 8 // a transaction may have MaxTxItems and MaxTxBytes in a company, and a larger work budget
+	LongLeasesFormat         = 8 // leader leases grow with the latency; after a restart, an older program would vote during one
 	LostPrepareFormat        = 8 // a recovered company refuses the retry of a keyed PREPARE or allocation that it may have lost
 	MinGenerationFormat      = 8 // RESTORE can raise Directory.MinGeneration
 	NeedsFormat              = 8 // NEEDS and RESTORE set Company.Need

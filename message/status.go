@@ -70,6 +70,10 @@ type NodeStatus struct {
 	DiskTotal uint64 `json:"disk_total"`
 	// DiskStalledMS is how long the disk has not responded, or 0 if it works.
 	DiskStalledMS int64 `json:"disk_stalled_ms,omitempty"`
+	// SyncUS is the usual duration of a sync on the node's disk, in microseconds.
+	SyncUS int64 `json:"sync_us,omitempty"`
+	// ElectionMS is the node's election timeout, if slow syncs or round trips have raised it above the configured one.
+	ElectionMS int64 `json:"election_ms,omitempty"`
 	// Delays are the artificial delays that a topology or a fault adds to the frames that this node sends to its neighbors. They
 	// do not include the network's own latency.
 	Delays []Delay `json:"delays,omitempty"`
@@ -124,6 +128,8 @@ type PeerState struct {
 	State   string `json:"state"` // alive, suspect, dead, unknown
 	ForMS   int64  `json:"for_ms"`
 	Unheard bool   `json:"unheard,omitempty"` // it does not answer direct probes; it stays alive if it answers through other nodes
+	// RoundTripUS is the measured round-trip time in microseconds, or 0. Nodes that share no company usually do not measure it.
+	RoundTripUS int64 `json:"round_trip_us,omitempty"`
 }
 
 // Watched is a document that clients are watching through a node.

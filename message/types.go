@@ -313,7 +313,7 @@ func (s Settings) ElectionTimeout() time.Duration {
 	return time.Duration(s.Tick*s.Election) * time.Millisecond
 }
 
-// LongestRoundTrip returns the longest round-trip time between two owners with which a company can still elect a leader. A new
+// LongestRoundTrip returns the longest round-trip time between two owners for which the configured timeout is enough. A new
 // leader steps down unless a majority replies within an election timeout, a third of which is reserved for disk writes and ticks.
 func (s Settings) LongestRoundTrip() time.Duration {
 	return s.ElectionTimeout() * 2 / 3
