@@ -18,7 +18,7 @@ import (
 //
 // It deletes every key that existed when the call began; one that is put during the call may remain. It works in batches, so others
 // can see a partial result, and after a failure some keys may be gone: call it again. In a transaction it is atomic, but limited to
-// about 4,000 keys in each company.
+// about 16,000 keys.
 func (tc *TableClient) TableRemovePrefix(ctx context.Context, name, prefix string) (removed uint64, err error) {
 	return tc.removeRange(ctx, name, TableQuery{Prefix: prefix}.keyRange)
 }
