@@ -211,7 +211,7 @@ func TestWrittenOnce(t *testing.T) {
 	}
 }
 
-// The independent verifier in docs/reference/receipts.md agrees.
+// An independent verifier agrees. docs/reference/receipts.md refers to it as the last test of this file.
 func TestOtherPrograms(t *testing.T) {
 	file, err := os.ReadFile("testdata/hello.tlog-proof")
 	if err != nil {
