@@ -44,6 +44,9 @@ func describeNode(n picture.Node) []string {
 	if n.Host != "" {
 		lines = append(lines, n.Host)
 	}
+	if n.Zone != "" {
+		lines = append(lines, "zone "+n.Zone)
+	}
 	if n.Address != "" {
 		lines = append(lines, n.Address)
 	}

@@ -91,7 +91,7 @@ func (n *Node) overrideAddresses(d *message.Directory) {
 
 // self returns this node's directory entry for the current start.
 func (n *Node) self() message.Node {
-	me := message.Node{ID: n.cfg.ID, Host: n.cfg.Host, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation}
+	me := message.Node{ID: n.cfg.ID, Host: n.cfg.Host, Zone: n.cfg.Zone, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation}
 	if me.Host == "" && int(n.cfg.ID) < len(n.cfg.Hosts) {
 		me.Host = n.cfg.Hosts[n.cfg.ID]
 	}

@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/observe/observer"
 	"dmalloc/internal/server/web"
@@ -35,11 +36,14 @@ func (n *Node) openWeb() (err error) {
 	if n.cfg.HTTP == nil {
 		return nil
 	}
-	names, secure := n.cfg.Hosts, (*tls.Config)(nil)
+	names, secure := slices.Clone(n.cfg.Hosts), (*tls.Config)(nil)
+	for _, f := range n.cfg.Founders {
+		names = append(names, founding.HostOf(f.Address))
+	}
 	if n.cfg.Certs != nil {
 		// The node also answers to the names in its certificate.
 		secure = n.cfg.Certs.Server()
-		names = append(slices.Clone(names), secure.Certificates[0].Leaf.DNSNames...)
+		names = append(names, secure.Certificates[0].Leaf.DNSNames...)
 	}
 	outside, err := observer.New(host{n}, n.control, transport.Config{TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard, Dial: n.cfg.Dial})
 	if err != nil {

@@ -59,6 +59,7 @@ type Config struct {
 	Settings    message.Settings
 	Hosts       []string // the hosts of the cluster's initial nodes, by ID
 	Host        string   // this node's host, if it was added later or may have moved
+	Zone        string   // this node's zone; "" keeps the recorded one
 	Dir         string   // the data directory, which persists across restarts
 	Listener    net.Listener
 	HTTP        net.Listener

@@ -38,7 +38,8 @@ func (n *Node) planPlacement() {
 			d := directoryOf(r)
 			lost := n.lostNodes()
 			down := func(id message.NodeID) bool { return n.deadOrUnknown(id) || d.Nodes[id].DiskFull } // the last choices for new replicas
-			c := ring.NextWith(d, ring.Liveness{Dead: func(id message.NodeID) bool { return lost[id] }, Down: down, Away: n.notAlive, Stuck: n.membershipChanges.stuck(d, time.Now())})
+			c := ring.NextWith(d, ring.Liveness{Dead: func(id message.NodeID) bool { return lost[id] }, Down: down, Away: n.notAlive,
+				Used: n.resources.RecentUsage, Stuck: n.membershipChanges.stuck(d, time.Now())})
 			if c.Op == message.NONE || c.Op == message.GONE && n.stillNeeded(ctx, c.Node) {
 				return
 			}

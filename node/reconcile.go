@@ -41,6 +41,9 @@ func (n *Node) announceStart() {
 		switch message.CodeOf(err) {
 		case message.Done:
 			n.refreshUntilStartRecorded()
+			if me.Zone != "" && n.directory.Load().Format() < message.ZonesFormat {
+				n.cfg.Log.Warn("the zone has no effect until you run `upgrade`", "zone", me.Zone)
+			}
 			close(n.announced)
 			_ = n.heap.ListKey(n.ctx) // otherwise the first write of a signed register does this, and needs the directory's leader
 			return

@@ -45,7 +45,7 @@ func (n *Node) openServices() (err error) {
 	})
 	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.TraceVotes(on) }})
 	n.resources = resources.New(host{n}, resources.Config{
-		Memory: n.cfg.Memory, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
+		Memory: n.cfg.Memory, Zone: n.cfg.Zone, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
 		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail,
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)

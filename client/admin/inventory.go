@@ -103,7 +103,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 		}
 	}()
 	for i, n := range present {
-		out := control.Node{ID: n.ID, State: "dead", Address: n.Address, HTTP: n.HTTP, Host: n.Host, Boot: n.Boot, Leaving: n.Leaving, Leads: []message.CompanyID{}, Owns: []message.CompanyID{}}
+		out := control.Node{ID: n.ID, State: "dead", Address: n.Address, HTTP: n.HTTP, Host: n.Host, Zone: n.Zone, Boot: n.Boot, Leaving: n.Leaving, Leads: []message.CompanyID{}, Owns: []message.CompanyID{}}
 		// The launcher does not list nodes that joined by themselves.
 		if !slices.ContainsFunc(processes, func(p control.Node) bool { return p.ID == n.ID }) {
 			out.State = "unknown"

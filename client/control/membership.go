@@ -13,6 +13,7 @@ import (
 
 // AddNode has the launcher start another node, and returns when the node has joined. If host is empty, the launcher chooses
 // a host with free capacity. The error is Unsupported if the cluster has no launcher. The last argument is ignored.
+// As in a hostfile, a zone may follow the host: "alpha zone=east".
 func (c *Client) AddNode(ctx context.Context, host string, _ func(string)) (n Node, err error) {
 	m := message.New(message.NODEADD)
 	m.Data = message.JSON(message.AddRequest{Host: host})

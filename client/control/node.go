@@ -11,6 +11,7 @@ type Node struct {
 	Address string              `json:"address"`
 	HTTP    string              `json:"http"`
 	Host    string              `json:"host"`
+	Zone    string              `json:"zone,omitempty"`
 	Memory  uint64              `json:"memory"` // resident bytes
 	Cache   uint64              `json:"cache"`  // bytes of pages that it caches under leases
 	Leads   []message.CompanyID `json:"leads"`

@@ -428,7 +428,7 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.
 		}
 		for _, n := range candidates {
 			switch {
-			case inventory[n] == nil || d.Node(n).Leaving || len(x.Founders) == ring.Wanted(d, id):
+			case inventory[n] == nil || d.Node(n).Leaving || d.Company(id) != nil && len(x.Founders) == ring.Wanted(d, id):
 			case inSnapshot && !slices.Contains(inventory[n].Companies, id):
 				if c := d.Company(id); c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == n && !o.Joining }) {
 					awaited = append(awaited, n) // only owners fetch a missing part
@@ -440,6 +440,7 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.
 		if len(x.Founders) == 0 {
 			return nil, awaited, message.Errorf(message.Missing, "no reachable node stores the snapshot of company %s; revive a node that does", id)
 		}
+		x.Founders = ring.Spread(x.Founders, ring.Wanted(d, id), d.Site) // a new company has a choice
 		all = append(all, x)
 	}
 	return all, awaited, nil

@@ -29,6 +29,7 @@ type nodeFlags struct {
 	settingsFlags
 	peers, join                   string
 	listen, advertise, http, host string
+	zone                          string
 	data, spill, config           string
 	certs, tokens                 string
 	origins, public, pagers       []string
@@ -64,7 +65,8 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 	fl.StringVar(&f.listen, "listen", "", "HOST:PORT of the message port (default: this node's entry in --peers; with --join, a free port)")
 	fl.StringVar(&f.advertise, "advertise", "", "HOST:PORT at which other nodes and clients reach the message port (default: this node's entry in --peers, or --listen)")
 	fl.StringVar(&f.http, "http", "", "HTTP address, as HOST:PORT (default: 127.0.0.1 and the message port plus 1000; with --join, a free port)")
-	fl.StringVar(&f.host, "host", "", "name of this host; a company's replicas are placed on different hosts where possible")
+	fl.StringVar(&f.host, "host", "", "name of this host; replicas are placed on different hosts where possible")
+	fl.StringVar(&f.zone, "zone", "", "name of this host's availability zone or rack; replicas are placed in different zones where possible (default: the node's last zone)")
 	f.settingsFlags.add(fl)
 	pathVar(fl, &f.spill, "spill", "", spillUsage)
 	pathVar(fl, &f.config, "config", "", "configuration file, with lines such as DMALLOC_DATA=/var/lib/dmalloc")
@@ -83,7 +85,7 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 }
 
 // standaloneOnly are the flags that a launcher's node gets from its configuration instead.
-var standaloneOnly = []string{"data", "listen", "advertise", "http", "host", "spill", "drills",
+var standaloneOnly = []string{"data", "listen", "advertise", "http", "host", "zone", "spill", "drills",
 	"memory", "replicas", "companies", "register-replicas", "registers", "replace-after", "cache", "write-back", "runs", "acks"}
 
 // nodeCommand runs one node, as a service or for a launcher.
@@ -224,7 +226,7 @@ func (f *nodeFlags) apply(cfg *launcher.NodeConfig) (token string, err error) {
 
 func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	cfg := daemon.Config{Join: seeds.Fields(f.join), Listen: f.listen, Advertise: f.advertise, HTTP: f.http, Host: f.host, Drills: f.drills,
-		Node: launcher.NodeConfig{Dir: f.data, Spill: f.spill}, Connect: find, Out: os.Stdout}
+		Node: launcher.NodeConfig{Dir: f.data, Spill: f.spill, Zone: f.zone}, Connect: find, Out: os.Stdout}
 	switch {
 	case f.peers != "" && f.join != "":
 		return usage("--peers cannot be combined with --join; use --peers for every node of a cluster that has no launcher")
@@ -239,6 +241,9 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 		cfg.Out = io.Discard // the log has the same facts
 	case len(cfg.Join) == 0:
 		return usage("--join is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)")
+	}
+	if err := launcher.CheckZone(f.zone); f.zone != "" && err != nil {
+		return usage("--zone: %v", err)
 	}
 	if err := f.settingsFlags.apply(&cfg.Settings); err != nil {
 		return err

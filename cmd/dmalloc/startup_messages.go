@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/ring"
@@ -17,8 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// startupWarnings returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and any host whose loss would
-// cost a majority.
+// startupWarnings returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and unused hosts.
 func startupWarnings(ctx context.Context, heap *client.Heap, d *message.Directory, hosts []launcher.Host) (all []string) {
 	if r, err := heap.Status(ctx); err == nil {
 		if r.State != health.Healthy && r.Cluster.Answering < r.Cluster.Nodes {
@@ -32,8 +30,7 @@ func startupWarnings(ctx context.Context, heap *client.Heap, d *message.Director
 	return all
 }
 
-// hostLossWarning returns a warning if losing one host would lose a majority of some company's replicas. It applies only with several hosts,
-// whose user presumably wants to survive that. The result depends on the hostfile, because nodes fill one host before the next.
+// hostLossWarning returns a warning if the hostfile lists several hosts, but the first one took all nodes. `status` cannot know that.
 func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 	machine := func(host string) string {
 		if (launcher.Host{Name: host}).Local() {
@@ -52,35 +49,10 @@ func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 			used = append(used, m)
 		}
 	}
-	if len(listed) < 2 || len(used) == 0 || ring.CompanyFactor(d) < 2 {
+	if len(listed) < 2 || len(used) != 1 || ring.CompanyFactor(d) < 2 {
 		return ""
 	}
-	if len(used) == 1 {
-		return fmt.Sprintf("all replicas are on %s, because it has enough slots for every node; reduce its slots in the hostfile, or start more nodes with -n", used[0])
-	}
-	var fatal []string
-	for _, m := range used {
-		for i := range d.Companies {
-			there, owners := 0, d.Companies[i].OwnerNodes()
-			for _, o := range owners {
-				if machine(d.Node(o).Host) == m {
-					there++
-				}
-			}
-			if 2*there >= len(owners) {
-				fatal = append(fatal, m)
-				break
-			}
-		}
-	}
-	if len(fatal) == 0 {
-		return ""
-	}
-	text := fmt.Sprintf("if %s fails, part of the heap loses its majority until the host returns", strings.Join(fatal, " or "))
-	if len(used) == 2 {
-		text += "; use three hosts to tolerate the loss of one"
-	}
-	return text
+	return fmt.Sprintf("all replicas are on %s, because it has enough slots for every node; reduce its slots in the hostfile, or start more nodes with -n", used[0])
 }
 
 // pageAddress returns the URL of the web page for a browser on this machine, with a hint if the browser needs a certificate.

@@ -20,10 +20,10 @@ func TestHostLossWarning(t *testing.T) {
 		"one machine, two names":  {[]launcher.Host{here, {Name: "127.0.0.1"}}, "lll", ""},
 		"all on the first":        {[]launcher.Host{here, alpha}, "lll", "all replicas are on this machine"},
 		"all on another":          {[]launcher.Host{alpha, beta}, "aaa", "all replicas are on host alpha.example"},
-		"two hosts":               {[]launcher.Host{here, alpha}, "lla", "if this machine fails"},
-		"two hosts, each too big": {[]launcher.Host{alpha, beta}, "aabb", "if host alpha.example or host beta.example fails"},
+		"two hosts":               {[]launcher.Host{here, alpha}, "lla", ""}, // `status` warns: see TestCannotLose
+		"two hosts, each too big": {[]launcher.Host{alpha, beta}, "aabb", ""},
 		"three hosts":             {[]launcher.Host{here, alpha, beta}, "lab", ""},
-		"three hosts, one larger": {[]launcher.Host{here, alpha, beta}, "lllab", "if this machine fails"},
+		"three hosts, one larger": {[]launcher.Host{here, alpha, beta}, "lllab", ""},
 	} {
 		var on []string
 		for _, h := range c.on {

@@ -42,7 +42,7 @@ func (s *standalone) enter(ctx context.Context) error {
 	if err := s.me.save(s.Node.Dir); err != nil { // DAEMON1
 		return err
 	}
-	self := founding.Report{Nonce: s.me.Key, Peers: s.Peers, Settings: settings}
+	self := founding.Report{Nonce: s.me.Key, Peers: s.Peers, Settings: settings, Site: message.Site{Zone: s.Node.Zone, Host: s.Host}}
 	l, err := s.openLobby(self, id, own)
 	if err != nil {
 		return Failure{fmt.Errorf("listen for peers: %w", err)}

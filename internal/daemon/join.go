@@ -104,7 +104,7 @@ func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Direc
 	if err := s.me.save(s.Node.Dir); err != nil { // DAEMON1
 		return err
 	}
-	if me.ID, err = c.Admit(ctx, message.Node{ID: message.NoNode, Host: s.Host, Memory: me.Memory, Key: me.Key}); err != nil {
+	if me.ID, err = c.Admit(ctx, message.Node{ID: message.NoNode, Host: s.Host, Zone: s.Node.Zone, Memory: me.Memory, Key: me.Key}); err != nil {
 		return err
 	}
 	if s.found, err = c.Directory(ctx); err != nil {

@@ -107,7 +107,7 @@ func (p Process) nodeConfig(c launcher.NodeConfig, at ports, own *certs.Config, 
 		p.Log.Warn(warning)
 	}
 	return node.Config{
-		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Dir: c.Dir, Spill: c.Spill, Memory: c.Memory,
+		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Zone: c.Zone, Dir: c.Dir, Spill: c.Spill, Memory: c.Memory,
 		Listener: at.messages, HTTP: at.http, Control: c.Control,
 		Certs: own, Tokens: c.Tokens, Guard: guard, Origins: c.Origins, PublicURLs: c.PublicURLs, Pagers: c.Pagers, Debug: c.Debug,
 		Version: p.Version, Log: p.Log, Journal: p.Journal, SetGCLimits: collectWithin, AlignTimers: true,

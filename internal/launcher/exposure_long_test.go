@@ -21,7 +21,7 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 		"messages":     {Nodes: 1, Bind: open},
 		"HTTP":         {Nodes: 1, HTTP: "0.0.0.0:0"},
 		"all HTTP":     {Nodes: 1, HTTP: ":0"},
-		"another host": {Nodes: 3, Hosts: []Host{{localHost, 2, 0}, {"alpha.example", 1, 0}}, RemoteShell: "false"},
+		"another host": {Nodes: 3, Hosts: []Host{{localHost, 2, 0, ""}, {"alpha.example", 1, 0, ""}}, RemoteShell: "false"},
 	} {
 		_, err := Start(testContext(t), c)
 		var refusal *ExposureError
@@ -46,7 +46,7 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 		}
 	}
 	// Hosts that get no nodes are not checked.
-	l := start(t, Config{Nodes: 1, Hosts: []Host{{localHost, 1, 0}, {"alpha.example", 1, 0}}})
+	l := start(t, Config{Nodes: 1, Hosts: []Host{{localHost, 1, 0, ""}, {"alpha.example", 1, 0, ""}}})
 	if s := state(l, 0); s.State != Alive {
 		t.Errorf("%+v", s)
 	}

@@ -26,7 +26,8 @@ import (
 type Host struct {
 	Name     string
 	Slots    int
-	MaxSlots int // max_slots: added nodes may exceed Slots up to this limit; 0 if not specified
+	MaxSlots int    // max_slots: added nodes may exceed Slots up to this limit; 0 if not specified
+	Zone     string // empty if not specified
 }
 
 const (
@@ -53,14 +54,16 @@ func ReadHostfile(path string) ([]Host, error) {
 
 // hostSlots holds the slot counts that a hostfile gives for one host.
 type hostSlots struct {
-	slots    int  // the sum over its lines; a line without a count adds one
-	explicit bool // at least one line has a slot count
-	maxSlots int  // the smallest max_slots; 0 if not specified
+	slots    int    // the sum over its lines; a line without a count adds one
+	explicit bool   // at least one line has a slot count
+	maxSlots int    // the smallest max_slots; 0 if not specified
+	zone     string // of one line
 }
 
 // ParseHostfile parses Open MPI's format, with lines "host slots=K max_slots=M". Both counts are optional, and spaces around "="
 // are allowed. It also accepts MPICH's "host:K". A host without counts has one slot, and a host with only max_slots has that
-// many. The slots of a repeated host add up. "#" starts a comment. name is used only in errors.
+// many. The slots of a repeated host add up. "zone=NAME" gives a host a zone. "#" starts a comment.
+// name is used only in errors.
 func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	var hosts []Host
 	totals := map[string]*hostSlots{}
@@ -96,6 +99,12 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 				name, n, host, all.slots, all.maxSlots)
 		}
 		h := &hosts[at[key]]
+		if here.zone != "" {
+			if other := (Config{Hosts: hosts}).zoneOf(host); other != "" && other != here.zone {
+				return nil, message.Errorf(message.InvalidArgument, "%s:%d: host %s is already in zone %s; give each machine one zone", name, n, host, other)
+			}
+			h.Zone = here.zone
+		}
 		h.Slots, h.MaxSlots = all.slots, all.maxSlots
 		if !all.explicit && all.maxSlots > 0 {
 			h.Slots = all.maxSlots
@@ -150,8 +159,18 @@ func parseHost(line string) (name string, r hostSlots, err error) {
 	}
 	for rest := words[1:]; len(rest) > 0; rest = rest[3:] {
 		key := rest[0]
+		if key == "zone" {
+			if len(rest) < 3 || rest[1] != "=" || r.zone != "" {
+				return "", r, errors.New("zone requires exactly one name, as in zone=east")
+			}
+			r.zone = rest[2]
+			if err := CheckZone(r.zone); err != nil {
+				return "", r, err
+			}
+			continue
+		}
 		if key != "slots" && key != "max_slots" && key != "max-slots" {
-			return "", r, fmt.Errorf("unknown setting %s: expected slots=K or max_slots=M after the host name", message.Quote(key))
+			return "", r, fmt.Errorf("unknown setting %s: expected slots=K, max_slots=M or zone=NAME after the host name", message.Quote(key))
 		}
 		key = strings.ReplaceAll(key, "-", "_")
 		if len(rest) < 3 || rest[1] != "=" {

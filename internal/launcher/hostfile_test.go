@@ -11,25 +11,25 @@ import (
 
 func TestParseHostfile(t *testing.T) {
 	for in, want := range map[string][]Host{
-		"localhost slots=100":                         {{"localhost", 100, 0}},
-		"a\nb\n":                                      {{"a", 1, 0}, {"b", 1, 0}},
-		"a slots=2\nb slots=3 max_slots=4":            {{"a", 2, 0}, {"b", 3, 4}},
-		"# all\n\n  a   slots = 2 # two\r\n\tb":       {{"a", 2, 0}, {"b", 1, 0}},
-		"a slots=2\nb\na slots=3":                     {{"a", 5, 0}, {"b", 1, 0}},
-		"a\na\na":                                     {{"a", 3, 0}},
-		"a max_slots=2 slots= 2":                      {{"a", 2, 2}},
-		"a max-slots=2":                               {{"a", 2, 2}},
-		"a max_slots=4\na":                            {{"a", 4, 4}},
-		"a slots=2\na max_slots=4":                    {{"a", 3, 4}},
-		"a:4\na:4\nb:1 max_slots=2":                   {{"a", 8, 0}, {"b", 1, 2}},
-		"[fd00::1]:4\nfd00::2 slots=2\nfd00::4":       {{"[fd00::1]", 4, 0}, {"fd00::2", 2, 0}, {"fd00::4", 1, 0}},
-		"\ufeffa slots=2\r\nb\u00a0slots=3\u00a0\r\n": {{"a", 2, 0}, {"b", 3, 0}},
-		"Beta\nbeta slots=2":                          {{"Beta", 3, 0}},
-		"a\rb":                                        {{"a", 1, 0}, {"b", 1, 0}},
-		"a\r\n\r\nb":                                  {{"a", 1, 0}, {"b", 1, 0}},
-		"\xff\xfea\x00:\x004\x00\n\x00b\x00":          {{"a", 4, 0}, {"b", 1, 0}},
-		"user@10.0.0.1 slots =4":                      {{"user@10.0.0.1", 4, 0}},
-		"a slots=2147483647\na slots=2147483647\na":   {{"a", 1<<31 - 1, 0}},
+		"localhost slots=100":                         {{"localhost", 100, 0, ""}},
+		"a\nb\n":                                      {{"a", 1, 0, ""}, {"b", 1, 0, ""}},
+		"a slots=2\nb slots=3 max_slots=4":            {{"a", 2, 0, ""}, {"b", 3, 4, ""}},
+		"# all\n\n  a   slots = 2 # two\r\n\tb":       {{"a", 2, 0, ""}, {"b", 1, 0, ""}},
+		"a slots=2\nb\na slots=3":                     {{"a", 5, 0, ""}, {"b", 1, 0, ""}},
+		"a\na\na":                                     {{"a", 3, 0, ""}},
+		"a max_slots=2 slots= 2":                      {{"a", 2, 2, ""}},
+		"a max-slots=2":                               {{"a", 2, 2, ""}},
+		"a max_slots=4\na":                            {{"a", 4, 4, ""}},
+		"a slots=2\na max_slots=4":                    {{"a", 3, 4, ""}},
+		"a:4\na:4\nb:1 max_slots=2":                   {{"a", 8, 0, ""}, {"b", 1, 2, ""}},
+		"[fd00::1]:4\nfd00::2 slots=2\nfd00::4":       {{"[fd00::1]", 4, 0, ""}, {"fd00::2", 2, 0, ""}, {"fd00::4", 1, 0, ""}},
+		"\ufeffa slots=2\r\nb\u00a0slots=3\u00a0\r\n": {{"a", 2, 0, ""}, {"b", 3, 0, ""}},
+		"Beta\nbeta slots=2":                          {{"Beta", 3, 0, ""}},
+		"a\rb":                                        {{"a", 1, 0, ""}, {"b", 1, 0, ""}},
+		"a\r\n\r\nb":                                  {{"a", 1, 0, ""}, {"b", 1, 0, ""}},
+		"\xff\xfea\x00:\x004\x00\n\x00b\x00":          {{"a", 4, 0, ""}, {"b", 1, 0, ""}},
+		"user@10.0.0.1 slots =4":                      {{"user@10.0.0.1", 4, 0, ""}},
+		"a slots=2147483647\na slots=2147483647\na":   {{"a", 1<<31 - 1, 0, ""}},
 	} {
 		if got, err := ParseHostfile("hosts", strings.NewReader(in)); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%q: %v, %v; want %v", in, got, err, want)
@@ -76,7 +76,7 @@ func TestParseHostfileRefuses(t *testing.T) {
 }
 
 func TestAssign(t *testing.T) {
-	hosts := []Host{{"a", 2, 0}, {"b", 1, 0}, {"c", 3, 0}}
+	hosts := []Host{{"a", 2, 0, ""}, {"b", 1, 0, ""}, {"c", 3, 0, ""}}
 	if got, err := Assign(hosts, 5); err != nil || !slices.Equal(got, []string{"a", "a", "b", "c", "c"}) {
 		t.Errorf("%v, %v", got, err)
 	}

@@ -434,7 +434,7 @@ func TestPorts(t *testing.T) {
 func TestBadConfig(t *testing.T) {
 	setUpProcesses(t)
 	for _, c := range []Config{{Nodes: -1}, {Nodes: message.MaxNodes + 1}, {Nodes: 3, Companies: -1}, {Nodes: 3, Companies: message.MaxCompany + 1}, {Nodes: 3, Replicas: -1}, {Nodes: 3, Replicas: 10}, {Nodes: 3, Acks: "one"}, {Nodes: 3, RemoteShell: "  "},
-		{Nodes: 3, Hosts: []Host{{"localhost", 2, 0}}}, {Nodes: 3, Memory: 100}, {Nodes: 3, Tick: -1}, {Nodes: 3, Election: 4, Heartbeat: 2}, {Nodes: 3, Port: -5},
+		{Nodes: 3, Hosts: []Host{{"localhost", 2, 0, ""}}}, {Nodes: 3, Memory: 100}, {Nodes: 3, Tick: -1}, {Nodes: 3, Election: 4, Heartbeat: 2}, {Nodes: 3, Port: -5},
 		{Nodes: 3, RemoteBinary: "/opt/my programs/dmalloc"}, {Nodes: 3, Data: "/proc/nowhere"}} {
 		l, err := Start(testContext(t), c)
 		if err == nil {
@@ -505,7 +505,7 @@ func TestOneMachineWithSeveralNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	data := filepath.Join(t.TempDir(), "data")
-	l := start(t, Config{Nodes: 3, Data: data, Hosts: []Host{{"127.0.0.1", 1, 0}, {own, 1, 0}, {"localhost", 1, 0}}})
+	l := start(t, Config{Nodes: 3, Data: data, Hosts: []Host{{"127.0.0.1", 1, 0, ""}, {own, 1, 0, ""}, {"localhost", 1, 0, ""}}})
 	want := []string{"127.0.0.1", "127.0.0.1", "127.0.0.1"}
 	if got := l.Hosts(); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
@@ -513,7 +513,7 @@ func TestOneMachineWithSeveralNames(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	l = start(t, Config{Data: data, Hosts: []Host{{own, 4, 0}}})
+	l = start(t, Config{Data: data, Hosts: []Host{{own, 4, 0, ""}}})
 	if got := l.Hosts(); !slices.Equal(got, want) {
 		t.Errorf("with another hostfile: %v, want %v", got, want)
 	}
@@ -536,7 +536,7 @@ func TestRemoteHostsWithCustomShell(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Config{Nodes: 5, Hosts: []Host{{"alpha.example", 2, 0}, {"beta.example", 2, 0}, {"localhost", 4, 0}}, RemoteShell: script + " -q", RemoteBinary: binary,
+	c := Config{Nodes: 5, Hosts: []Host{{"alpha.example", 2, 0, ""}, {"beta.example", 2, 0, ""}, {"localhost", 4, 0, ""}}, RemoteShell: script + " -q", RemoteBinary: binary,
 		Bind: func(string) string { return "127.0.0.1" }}
 	l := start(t, c)
 	ctx := testContext(t)

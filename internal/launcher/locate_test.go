@@ -31,7 +31,7 @@ func TestRenamedHosts(t *testing.T) {
 	config := func(names string) Config {
 		c := Config{Nodes: 3, Data: data, RemoteShell: agent, RemoteBinary: binary, Bind: func(string) string { return "127.0.0.1" }}
 		for name := range strings.FieldsSeq(names) {
-			c.Hosts = append(c.Hosts, Host{name, 1, 0})
+			c.Hosts = append(c.Hosts, Host{name, 1, 0, ""})
 		}
 		return c
 	}

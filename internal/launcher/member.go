@@ -150,7 +150,7 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	incarnation := *l.state.incarnation(m.id)
 	added := l.state.findAdded(m.id) != nil
 	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.state.initialSettings(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Advertise: l.hostAddress(m.host),
-		Control: l.controlAddress(m.host), ForwardRequests: true, Hosts: l.state.Hosts, Host: m.host, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || added, Debug: l.cfg.Debug,
+		Control: l.controlAddress(m.host), ForwardRequests: true, Hosts: l.state.Hosts, Host: m.host, Zone: l.cfg.zoneOf(m.host), Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || added, Debug: l.cfg.Debug,
 		Memory: l.cfg.Memory, Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, PublicURLs: l.cfg.PublicURLs, Pagers: l.cfg.Pagers}))
 	req := agentRequest{Do: opStart, Node: m.id, Run: run, Dir: m.dir, Kept: expectFiles, Args: l.cfg.NodeArgs, Line: line}
 	l.mu.Unlock()

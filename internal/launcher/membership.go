@@ -64,6 +64,10 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err != nil {
 		return client.Node{}, err
 	}
+	host, zone, err := l.cutZone(host)
+	if err != nil {
+		return client.Node{}, err
+	}
 	l.addNodeMu.Lock()
 	defer l.addNodeMu.Unlock()
 	admission, err := l.prepareAdmission(host)
@@ -73,8 +77,9 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err := l.checkCertificate(ctx, directory, admission); err != nil {
 		return client.Node{}, err
 	}
+	zone = or(zone, l.cfg.zoneOf(admission.Host))
 	progress("registering the new node in the directory")
-	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Key: admission.Key, Memory: l.memoryOfNewNode(ctx, directory)})
+	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Zone: zone, Key: admission.Key, Memory: l.memoryOfNewNode(ctx, directory)})
 	if err != nil {
 		return client.Node{}, fmt.Errorf("admit a node: %w", err)
 	}
@@ -88,7 +93,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return client.Node{ID: id, State: m.state, Pid: m.pid, Address: m.address, HTTP: m.http, Host: m.host}, nil
+	return client.Node{ID: id, State: m.state, Pid: m.pid, Address: m.address, HTTP: m.http, Host: m.host, Zone: zone}, nil
 }
 
 // prepareAdmission returns the admission to request: an unfinished earlier one, or else a new one, which it saves first.

@@ -98,7 +98,7 @@ func startWithRegistry(t *testing.T, c Config, r **fakeRegistry) *Launcher {
 }
 
 func TestChooseHost(t *testing.T) {
-	l := &Launcher{cfg: Config{Hosts: []Host{{"a", 1, 0}, {"b", 2, 3}, {"localhost", 1, 2}}}, nodes: []*member{{id: 0, host: "a"}, {id: 1, host: "b"}}}
+	l := &Launcher{cfg: Config{Hosts: []Host{{"a", 1, 0, ""}, {"b", 2, 3, ""}, {"localhost", 1, 2, ""}}}, nodes: []*member{{id: 0, host: "a"}, {id: 1, host: "b"}}}
 	for _, step := range []struct{ asked, want string }{{"", "b"}, {"", "localhost"}, {"", "b"}, {"", "localhost"}, {"", ""}, {"a", "a"}, {"b", ""}, {"127.0.0.1", ""}, {"-x", ""}, {"c", "c"}} {
 		got, err := l.chooseHost(step.asked)
 		if got != step.want || (err != nil) != (step.want == "") {

@@ -27,6 +27,7 @@ type NodeConfig struct {
 	Control         string   `json:"control"`        // the launcher's control address on this machine; empty if there is none
 	Hosts           []string `json:"hosts"`          // the hosts of the original nodes, by ID
 	Host            string   `json:"host,omitempty"` // the current name of this node's host
+	Zone            string   `json:"zone,omitempty"` // empty keeps the node's last one
 	Temporary       bool     `json:"temporary"`      // the files are deleted when the cluster stops
 	Incarnation     uint64   `json:"incarnation"`    // counts the disks that the node has lost
 	ForwardRequests bool     `json:"orders"`         // the launcher accepts requests through the node's pipes: see Pipe

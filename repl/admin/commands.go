@@ -58,6 +58,12 @@ func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		r.Rows = append(r.Rows, []string{n.ID.String(), n.State, n.Detector, believed, pid, n.Address, n.HTTP, memory, kept, format.List(n.Leads), format.List(n.Owns)})
 	}
+	if slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Zone != "" }) {
+		r.Columns = append(r.Columns, "zone")
+		for i, n := range nodes {
+			r.Rows[i] = append(r.Rows[i], n.Zone)
+		}
+	}
 	r.Fields = []repl.Field{{"nodes", nodes}}
 	if slices.ContainsFunc(nodes, func(n client.Node) bool { return n.State != "alive" }) {
 		if companies, err := s.Heap.Companies(c.Ctx); err == nil { // the note is optional

@@ -23,6 +23,8 @@ func Feature() repl.Feature {
 		Close: func(s *repl.Shell) { unfollow(s); closeViewers(s) },
 		Values: map[string]string{
 			"HOST":      "a host name or IP address, as in the hostfile",
+			"ZONE":      "the name of an availability zone or rack",
+			"--zone":    "the zone of HOST, if the hostfile gives it none",
 			"--last":    "print the previous trace without running its command again",
 			"QUERY":     "one SELECT statement, which takes the rest of the line",
 			"--power":   "simulate a power failure: writes that were not fsynced are lost or torn",

@@ -17,7 +17,7 @@ import (
 // memberVerbs returns the commands that change the cluster's membership or format.
 func memberVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "node", Destructive: true, Forms: []string{"add [HOST]", "remove ID"}, Run: member, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		{Name: "node", Destructive: true, Forms: []string{"add [HOST] [--zone ZONE]", "remove ID"}, Run: member, Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does: "add or remove a node",
 			Each: []string{
 				"start a new node and wait until it has joined",
@@ -48,6 +48,9 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	host := ""
 	if len(c.Args) > 1 {
 		host = c.Args[1].Text
+	}
+	if zone, ok := c.Option("--zone"); ok {
+		host += " zone=" + zone.Text
 	}
 	begin := s.Now()
 	c.Progress.Set("starting a node")

@@ -46,7 +46,7 @@ func statusText(r health.Report) string {
 	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
 	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company%s, acks %s\n%s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
 		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(cmp.Or(strings.Join(c.Versions, ", "), "unknown"), false), format.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false),
-		c.ToleranceText(), memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack)+preallocationText(c.Runs), replacedText(c.ReplaceAfterMS))
+		format.Escape(c.ToleranceText(), false), memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack)+preallocationText(c.Runs), replacedText(c.ReplaceAfterMS))
 	if c.Master != nil {
 		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
 	}

@@ -191,6 +191,9 @@ func (f *frame) aboutNode() string {
 	if n.Host != "" {
 		text += " on " + n.Host
 	}
+	if n.Zone != "" {
+		text += " in zone " + n.Zone
+	}
 	if n.HTTP != "" {
 		text += ", http://" + n.HTTP
 	}

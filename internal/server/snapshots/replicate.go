@@ -51,7 +51,7 @@ func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
 	if c := d.Company(id); c != nil {
 		return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() })
 	}
-	return slices.Contains(ring.SnapshotNodes(d, id), s.host.ID())
+	return ring.StoresForeignPart(d, id, s.host.ID())
 }
 
 // fetchOwned fetches a snapshot's manifest, and the missing parts that this node owns.

@@ -184,6 +184,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		r := boot(n, req)
 		if r.Code == message.Done && d.Format() >= message.TransactionsFormat { // older programs would drop it
 			n.Signs = req.Signs
+			setZone(d, n, req.Zone)
 		}
 		if r.Code == message.Done && d.Settings.Signed {
 			return recordKey(d, n)

@@ -38,10 +38,18 @@ func admit(d *message.Directory, data []byte) company.Result {
 	}
 	id := message.NodeID(len(d.Nodes))
 	d.Nodes = append(d.Nodes, message.Node{ID: id, Host: req.Host, Address: req.Address, HTTP: req.HTTP, Memory: req.Memory, Key: req.Key})
+	setZone(d, d.Node(id), req.Zone)
 	return company.Result{Value: uint64(id)}
 }
 
-// setResources records a node's memory and disk alarm, unless the request is from an earlier start.
+// setZone records the zone that a node was given. A node that was given none keeps its last one.
+func setZone(d *message.Directory, n *message.Node, zone string) {
+	if zone != "" && len(zone) <= maxName && d.Format() >= message.ZonesFormat {
+		n.Zone = zone
+	}
+}
+
+// setResources records a node's memory, zone and disk alarm, unless the request is from an earlier start.
 func setResources(d *message.Directory, n *message.Node, req message.Node) company.Result {
 	if why := lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format); why.Code != message.Done {
 		return why
@@ -50,6 +58,7 @@ func setResources(d *message.Directory, n *message.Node, req message.Node) compa
 		return refuse(message.Conflict, "node %s has restarted since it reported its resources; nothing was changed", n.ID)
 	}
 	n.Memory, n.DiskFull = req.Memory, req.DiskFull
+	setZone(d, n, req.Zone)
 	ring.SetCapacities(d)
 	return company.Result{}
 }

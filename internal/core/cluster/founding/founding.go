@@ -1,6 +1,7 @@
 package founding
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -31,6 +32,7 @@ type Report struct {
 	Peers    []string         `json:"peers,omitempty"`
 	Settings message.Settings `json:"settings,omitzero"` // of the cluster that it would create
 	Seen     []uint64         `json:"seen,omitempty"`    // from its last Step
+	Site     message.Site     `json:"site,omitzero"`
 
 	// A member of a cluster sends these. An older binary has no Record and no Known.
 	Cluster string         `json:"cluster,omitempty"`
@@ -164,8 +166,12 @@ func newRecord(settings message.Settings, all Survey) Record {
 	r, sum := Record{Settings: settings}, sha256.New()
 	for _, a := range all {
 		r.Founders = append(r.Founders, Founder{a.Address, a.Report.Nonce})
-		r.Hosts = append(r.Hosts, HostOf(a.Address))
+		r.Hosts = append(r.Hosts, cmp.Or(a.Report.Site.Host, HostOf(a.Address)))
+		r.Settings.Zones = append(r.Settings.Zones, a.Report.Site.Zone)
 		sum.Write(binary.LittleEndian.AppendUint64(nil, a.Report.Nonce))
+	}
+	if slices.Max(r.Settings.Zones) == "" {
+		r.Settings.Zones = nil
 	}
 	r.Settings.Cluster = hex.EncodeToString(sum.Sum(nil)[:8])
 	return r

@@ -22,6 +22,7 @@
 //	HEALTH7  Healthy also means that no node lacks a copy that is due, whichever service stores it.
 //	HEALTH8  A running node is needed until the others have their copies. A copy that is failing or not yet due counts only if
 //	    fewer than two owners have the item. A node that is down is needed if none has it. Lost items never count.
+//	HEALTH9  A healthy cluster at several sites stays available without any one zone or host that CannotLose does not list.
 //
 // A report describes the recent past. A node that replies too late counts as unreachable.
 //

@@ -58,6 +58,7 @@ func Evaluate(v View) Report {
 	j.setKillCosts()
 	j.distances()
 	wants := j.registers()
+	j.placement()
 	j.verdict(append(needs, wants...))
 	j.report.Cluster.Tolerates, j.report.Partial = j.tolerates(), j.partial()
 	return j.report

@@ -13,6 +13,7 @@ import (
 type Memory struct {
 	key       string // the epochs and node states for which the cached results are valid
 	registers *shards
+	critical  *[]Domain
 	searches  map[string]searchResult
 }
 

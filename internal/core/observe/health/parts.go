@@ -236,12 +236,7 @@ func (j *evaluator) mayStoreRegisters(n Node) bool {
 // group evaluates one replica group of a shard, and counts its available replicas beyond the quorum. A member whose disk was lost
 // cannot return, because its node is now a different member.
 func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (_ State, spare int, _ need) {
-	want := registers.Quorum(len(group))
-	if j.d.Settings.Signed {
-		want = signed.Quorum(len(group))
-	} else if j.d.Settings.Acks == "all" {
-		want = len(group)
-	}
+	want := j.registerQuorum(len(group))
 	there := 0
 	var down []message.NodeID
 	for _, m := range group {
@@ -261,4 +256,15 @@ func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (_
 		return Degraded, there - want, need{}
 	}
 	return Healthy, there - want, need{}
+}
+
+// registerQuorum returns how many of its replicas a write to a register needs.
+func (j *evaluator) registerQuorum(replicas int) int {
+	switch {
+	case j.d.Settings.Signed:
+		return signed.Quorum(replicas)
+	case j.d.Settings.Acks == "all":
+		return replicas
+	}
+	return registers.Quorum(replicas)
 }

@@ -105,6 +105,8 @@ type Cluster struct {
 	MaxMemory uint64 `json:"max_memory,omitempty"`
 	// Tolerates is how many more nodes may fail, whichever they are, before some data cannot be read or written.
 	Tolerates int `json:"tolerates"`
+	// CannotLose lists the zones and hosts on which some data depends. It is empty for a cluster on one machine.
+	CannotLose []Domain `json:"cannot_lose,omitempty"`
 	// Master leads all companies that it owns whenever it is up. It is nil if none was chosen.
 	Master *message.NodeID `json:"master,omitempty"`
 	// Snapshots is the number of heap snapshots, and SnapshotMS is when the newest was taken.

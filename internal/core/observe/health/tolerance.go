@@ -76,11 +76,7 @@ func (j *evaluator) tolerates() int {
 		reliable := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool {
 			return slices.Contains(c.CutOff, n) || slices.Contains(c.CatchingUp, n) || j.v.Statuses[n].Stopping
 		})
-		needed := len(c.Owners)/2 + 1
-		if c.ID != 0 && j.d.Settings.Acks == "all" {
-			needed = len(c.Owners)
-		}
-		least = min(least, len(reliable)-needed)
+		least = min(least, len(reliable)-j.writeQuorum(c))
 	}
 	for _, s := range r.shortages {
 		if !s.Recent && !s.Lost {
@@ -95,6 +91,14 @@ func (j *evaluator) tolerates() int {
 	return max(0, least)
 }
 
+// writeQuorum returns how many owners a write to a company needs.
+func (j *evaluator) writeQuorum(c Company) int {
+	if c.ID != 0 && j.d.Settings.Acks == "all" {
+		return len(c.Owners)
+	}
+	return len(c.Owners)/2 + 1
+}
+
 // ToleranceText says how many node failures the cluster tolerates now. It explains a number that is lower than a majority of all
 // nodes would suggest.
 func (c Cluster) ToleranceText() string {
@@ -107,6 +111,9 @@ func (c Cluster) ToleranceText() string {
 		text += ", because with acks all, writes need every owner"
 	case c.Tolerates == (c.Replicas-1)/2 && c.Tolerates < (c.Answering-1)/2:
 		text += ", because each company needs a majority of its " + count(c.Replicas, "owner")
+	}
+	if len(c.CannotLose) > 0 {
+		text += "; cannot lose " + domainNames(c.CannotLose)
 	}
 	return text
 }

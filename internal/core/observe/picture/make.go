@@ -58,7 +58,7 @@ func (v View) node(n health.Node) Node {
 		x.Master = *m == n.ID
 	}
 	if d != nil {
-		x.Host, x.Address, x.HTTP, x.Leaving = d.Host, d.Address, d.HTTP, d.Leaving
+		x.Host, x.Zone, x.Address, x.HTTP, x.Leaving = d.Host, d.Zone, d.Address, d.HTTP, d.Leaving
 	}
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil && *c.Leader == n.ID {

@@ -40,6 +40,7 @@ type Node struct {
 	CatchingUp  bool                `json:"catching_up,omitempty"`
 	Leaving     bool                `json:"leaving,omitempty"` // it is being removed from the cluster
 	Host        string              `json:"host,omitempty"`
+	Zone        string              `json:"zone,omitempty"`
 	Address     string              `json:"address,omitempty"`
 	HTTP        string              `json:"http,omitempty"`
 	Master      bool                `json:"master,omitempty"` // it was chosen to lead all companies that it owns

@@ -24,12 +24,14 @@ const (
 	marginShare = 8
 
 	reportTimeout = 5 * time.Second
+	usageLifetime = 5 * time.Second
 	pollInterval  = 20 * time.Millisecond
 )
 
 // Config is what the service needs besides its host.
 type Config struct {
 	Memory    uint64                      // the --memory of this start; 0 keeps the recorded one
+	Zone      string                      // likewise its --zone
 	DiskSpace func() (free, total uint64) // of the data directory; zeros if they are unknown
 	SyncDelay func() time.Duration        // of the injected fault `disk slow`
 	Admitted  func() bool                 // the cached directory records this start of the node
@@ -45,6 +47,9 @@ type Service struct {
 
 	reporting  atomic.Bool               // the task of report is running
 	probeBegan atomic.Pointer[time.Time] // nil between probes
+
+	recent   ring.Usage // of RecentUsage
+	measured time.Time
 }
 
 // New returns the service.
@@ -80,8 +85,11 @@ func (s *Service) tick() {
 	want := message.Node{ID: recorded.ID, Incarnation: recorded.Incarnation, Boot: recorded.Boot, Memory: cmp.Or(s.cfg.Memory, d.Memory(recorded.ID))}
 	unsupported := directory.CanChangeResources(d)
 	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
+	if d.Format() >= message.ZonesFormat { // BOOT did not record it if the node started before `upgrade`
+		want.Zone = cmp.Or(s.cfg.Zone, recorded.Zone)
+	}
 	switch {
-	case want.Memory == d.Memory(want.ID) && want.DiskFull == recorded.DiskFull:
+	case want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && want.DiskFull == recorded.DiskFull:
 		if slices.ContainsFunc(d.Companies, s.needsLess) && s.reporting.CompareAndSwap(false, true) {
 			s.host.Go(s.updateNeeds)
 		}
@@ -116,13 +124,33 @@ func (s *Service) updateNeeds() {
 	}
 }
 
+// RecentUsage returns the usage of all companies, or nil if one is unavailable. It reuses the result for a while, because a move
+// that does not fit is planned again and again. Only the placement task may call it.
+func (s *Service) RecentUsage() ring.Usage {
+	if time.Since(s.measured) >= usageLifetime {
+		ctx, cancel := context.WithTimeout(s.host.Context(), reportTimeout)
+		defer cancel()
+		s.recent = nil
+		if used, ok := s.usage(ctx); ok {
+			s.recent = used
+		}
+		s.measured = time.Now()
+	}
+	return s.recent
+}
+
 // usage returns the current usage of all companies, unless one of them is unavailable.
 func (s *Service) usage(ctx context.Context) (used ring.Usage, ok bool) {
-	for _, c := range s.host.Directory().Companies[1:] {
+	err := wait.Each(s.host.Directory().Companies[1:], func(c message.Company) error {
 		// A read waits until the leader has applied its log. Before that, it would report too little.
-		if a, err := s.host.Heap().Forward(ctx, c.ID, message.New(message.LOOK)); err != nil || a.Err() != nil {
-			return nil, false
+		a, err := s.host.Heap().Forward(ctx, c.ID, message.New(message.LOOK))
+		if err != nil {
+			return err
 		}
+		return a.Err()
+	})
+	if err != nil {
+		return nil, false
 	}
 	companies, err := s.host.Heap().Companies(ctx)
 	return admin.Usage(companies), err == nil

@@ -55,7 +55,7 @@ func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
 	return r.Listens, err
 }
 
-func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.NodeID) {
+func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.Node) {
 	if h, err := w.cluster.client(ctx); err == nil && refresh {
 		_, _ = h.Decided(ctx) // the caller retries
 	}
@@ -67,9 +67,9 @@ func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.
 		switch {
 		case n.Gone || n.ID == w.self.Node:
 		case n.Host == d.Node(w.self.Node).Host:
-			near = append(near, n.ID)
+			near = append(near, n)
 		default:
-			far = append(far, n.ID)
+			far = append(far, n)
 		}
 	}
 	return far, near

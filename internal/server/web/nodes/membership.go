@@ -16,7 +16,8 @@ var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
 func memberRoutes() []web.Route {
 	return []web.Route{
 		{Method: "POST", Path: "/v1/nodes", Name: "addNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "start a new node, and wait until it has joined. Replicas move to it in the background",
-			Body:   []input.Field{{Name: "host", Kind: input.Text, About: "the host on which to start the node (default: a host with a free slot)"}},
+			Body: []input.Field{{Name: "host", Kind: input.Text, About: "the host on which to start the node (default: a host with a free slot)"},
+				{Name: "zone", Kind: input.Text, About: "the zone of that host (default: its zone in the hostfile)"}},
 			Status: http.StatusCreated, Codes: memberCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeHost, addNode)},
 		{Method: "DELETE", Path: "/v1/nodes/{id}", Name: "removeNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
 			Status: http.StatusOK, Codes: memberCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeNode, removeNode)},
@@ -26,6 +27,9 @@ func memberRoutes() []web.Route {
 func decodeHost(d *web.Decoder) string {
 	d.AllowEmptyBody()
 	host := d.Text("host")
+	if zone := d.Text("zone"); zone != "" {
+		host += " zone=" + zone
+	}
 	requireLauncher(d)
 	return host
 }

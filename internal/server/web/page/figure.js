@@ -290,7 +290,7 @@ export class Figure {
  */
 function listing(state) {
   const nodes = state.nodes.map((n) => [`node ${n.id}`, condition(n, state.at_ms) + (n.master ? ", master" : ""), n.leads.map(companyName).join(", ") || "-", n.owns.length, n.memory ? `${Math.round(n.memory / 1048576)} MiB` : "-", n.state === "alive" ? rough(n.ops) : "-",
-    n.p99_us ? span(n.p99_us / 1000) : "-", n.host ?? "-", n.http ?? "-"]);
+    n.p99_us ? span(n.p99_us / 1000) : "-", (n.host ?? "-") + (n.zone ? ` (${n.zone})` : ""), n.http ?? "-"]);
   const links = state.links.map((l) => [`${l.a}-${l.b}`, trouble(l)]);
   return [
     table("Nodes", ["node", "state", "leads", "owns", "memory", "ops/s", "p99", "host", "HTTP"], nodes),

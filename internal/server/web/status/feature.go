@@ -29,6 +29,7 @@ func Feature() web.Feature {
 			"status.nodeList":      "ClusterNodeList",
 			"message.MemoryUse":    "MemoryUsage",
 			"health.Report":        "ClusterStatus",
+			"health.Domain":        "FailureDomain",
 			"health.Cluster":       "ClusterSummary",
 			"health.Node":          "NodeStatus",
 			"health.Clock":         "ClockOffset",

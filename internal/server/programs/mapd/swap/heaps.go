@@ -44,7 +44,7 @@ type Host interface {
 	// KeepSwap hands state to the supervisor, or takes it back if note is nil.
 	KeepSwap(k Kind, id uint64, note any, fds ...int)
 	// Others returns the cluster's other nodes, on other machines and on this one. With refresh, it asks for the newest list.
-	Others(ctx context.Context, refresh bool) (far, near []message.NodeID)
+	Others(ctx context.Context, refresh bool) (far, near []message.Node)
 	// Leaving reports whether the node is stopping.
 	Leaving() bool
 	// Expect announces that a reply or a fault is about to arrive.

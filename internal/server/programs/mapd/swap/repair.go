@@ -83,9 +83,9 @@ func (s *Heaps) repair() {
 	s.mu.Unlock()
 	ctx, stuck := context.Background(), map[nodes]bool{}
 	if len(short) > 0 {
-		targets := s.candidates(ctx, 0, false)
+		targets := s.candidates(ctx, 0, 0, false)
 		if len(targets) < copies {
-			targets = s.candidates(ctx, 0, true)
+			targets = s.candidates(ctx, 0, 0, true)
 		}
 		var movable []nodes
 		for _, on := range short {

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/programs/mapd/stash"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
@@ -209,25 +210,44 @@ func (s *Heaps) take(n int) (taken []uint32) {
 }
 
 // candidates returns the nodes that may store a slot, those on other machines first.
-func (s *Heaps) candidates(ctx context.Context, i uint32, refresh bool) (all []*peer) {
+func (s *Heaps) candidates(ctx context.Context, i uint32, have nodes, refresh bool) (all []*peer) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	far, near := s.host.Others(ctx, refresh)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, group := range [][]message.NodeID{far, near} {
-		for k := range group {
-			if p := s.peer(group[(k+int(s.self.Node)+int(i/stripe))%len(group)]); !p.Silent(0) && !p.Leaving() {
-				all = append(all, p)
-			}
+	for _, group := range [][]message.Node{far, near} {
+		group = slices.DeleteFunc(group, func(n message.Node) bool { p := s.peer(n.ID); return p.Silent(0) || p.Leaving() })
+		for _, n := range rank(group, int(s.self.Node)+int(i/stripe), have) {
+			all = append(all, s.peer(n.ID))
 		}
 	}
 	return all
 }
 
+// rank orders nodes for the two copies of a stripe. The first is one that has a copy, or else the one whose turn it is. Those that
+// share the least with it (RING7) follow, and take turns too.
+func rank(group []message.Node, turn int, have nodes) []message.Node {
+	if len(group) < 2 {
+		return group
+	}
+	first := slices.IndexFunc(group, func(n message.Node) bool { return have.has(n.ID) })
+	if first < 0 {
+		first = turn % len(group)
+	}
+	cost := func(n message.Node) int { return ring.Crowding(n.Site(), []ring.Site{group[first].Site()}) }
+	rest := slices.Concat(group[first+1:], group[:first])
+	slices.SortStableFunc(rest, func(a, b message.Node) int { return cost(a) - cost(b) })
+	if best := slices.IndexFunc(rest, func(n message.Node) bool { return cost(n) > cost(rest[0]) }); best > 0 {
+		second := turn / len(group) % best
+		rest[0], rest[second] = rest[second], rest[0]
+	}
+	return slices.Insert(rest, 0, group[first])
+}
+
 // replicate stores pages on further nodes, in parallel, until they have enough copies. It returns all nodes that have them.
 func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
-	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], false), func(p *peer) bool { return have.has(p.Node) })
+	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], have, false), func(p *peer) bool { return have.has(p.Node) })
 	for have.count() < copies && len(rest) > 0 {
 		errs := make([]error, min(copies-have.count(), len(rest)))
 		var puts sync.WaitGroup

@@ -68,8 +68,11 @@ func (*cluster) Expect() bool                                           { return
 func (*cluster) Waiting(*ctlsock.Message)                               {}
 func (*cluster) ServeSocket(int)                                        {}
 
-func (c *cluster) Others(context.Context, bool) (far, near []message.NodeID) {
-	return c.others, nil
+func (c *cluster) Others(context.Context, bool) (far, near []message.Node) {
+	for _, id := range c.others {
+		far = append(far, message.Node{ID: id})
+	}
+	return far, nil
 }
 
 func (c *cluster) DialStash(n message.NodeID, _ string) (net.Conn, uint64, error) {

@@ -1,0 +1,53 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"dmalloc/message"
+)
+
+// placed returns a healthy cluster whose nodes got sites such as "zone/host" after its replicas were placed.
+func placed(layout string) View {
+	sites := strings.Fields(layout)
+	v := healthyView(len(sites))
+	v.Directory.Raised = message.ZonesFormat
+	for i, site := range sites {
+		n := &v.Directory.Nodes[i]
+		n.Zone, n.Host, _ = strings.Cut(site, "/")
+	}
+	return v
+}
+
+func TestCannotLose(t *testing.T) {
+	for _, c := range []struct{ layout, names, warning string }{
+		{"/a /a /a", "", ""},
+		{"/a /b /c", "", ""},
+		{"x/a x/b x/c", "zone x", ""},
+		{"x/a y/a z/a", "host a", ""},
+		{"/a /a /b", "host a", "if host a fails, some companies lose their quorum; spread the nodes evenly over more hosts"},
+		{"/a /a /b /b", "host a or host b", "if host a or host b fails"},
+		{"x/a x/b y/c", "zone x", "more zones"},
+		{"/a /a /a /b /c", "host a", "replicas will move"},
+		{"/a /b /c /a /b /c", "host a or host b or host c", "some registers"},
+	} {
+		r := Evaluate(placed(c.layout))
+		warnings := strings.Join(r.Warnings, "\n")
+		if domainNames(r.Cluster.CannotLose) != c.names || (warnings == "") != (c.warning == "") || !strings.Contains(warnings, c.warning) {
+			t.Errorf("%s: %s; warnings %q", c.layout, r.Cluster.ToleranceText(), warnings)
+		}
+		for _, host := range []string{"a", "b", "c"} { // HEALTH9
+			v := placed(c.layout)
+			for _, n := range v.Directory.Nodes {
+				if n.Host == host {
+					v = without(v, "dead", int(n.ID))
+				}
+			}
+			named := slices.ContainsFunc(r.Cluster.CannotLose, func(d Domain) bool { return d.Name == host })
+			if after := Evaluate(v); len(v.Statuses) > 0 && named != (after.State == Unavailable) {
+				t.Errorf("%s: %s, but without host %s: %s", c.layout, r.Cluster.ToleranceText(), host, after.Verdict)
+			}
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package launcher
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+var zoneName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
+// CheckZone rejects an invalid name of a zone.
+func CheckZone(name string) error {
+	if !zoneName.MatchString(name) {
+		return message.Errorf(message.InvalidArgument, "invalid zone %s: expected up to 63 letters, digits, dots, hyphens and underscores, such as eu-west-1a", message.Quote(name))
+	}
+	return nil
+}
+
+// zoneOf returns the zone that the hostfile gives a host, or "".
+func (c Config) zoneOf(host string) string {
+	for _, h := range c.Hosts {
+		if h.Zone != "" && machineKey(h.Name) == machineKey(host) {
+			return h.Zone
+		}
+	}
+	return ""
+}
+
+// zonesOf returns Settings.Zones for a new cluster on the given hosts.
+func (c Config) zonesOf(hosts []string) (zones []string) {
+	for _, host := range hosts {
+		zones = append(zones, c.zoneOf(host))
+	}
+	if slices.Max(zones) == "" {
+		return nil
+	}
+	return zones
+}
+
+// cutZone splits the argument of AddNode into a host and a zone, which must agree with the hostfile.
+func (l *Launcher) cutZone(where string) (host, zone string, err error) {
+	host, zone, found := strings.Cut(where, " zone=")
+	if !found {
+		return host, "", nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch listed := cmp.Or(l.cfg.zoneOf(host), zone); {
+	case host == "":
+		err = message.Errorf(message.InvalidArgument, "a zone requires a host; also name the host of the new node")
+	case listed != zone:
+		err = message.Errorf(message.InvalidArgument, "the hostfile puts host %s in zone %s, not %s; omit the zone or choose another host", host, listed, zone)
+	case l.state.Settings.Version < message.ZonesFormat:
+		err = message.Errorf(message.Unsupported, "the cluster's data format does not support zones; run `upgrade` first")
+	}
+	return host, zone, cmp.Or(CheckZone(zone), err)
+}
