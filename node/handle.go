@@ -34,6 +34,9 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		}
 		n.packer.Answered(m, a)
 		took := time.Since(n.started) - begin
+		if m.Op == message.CHANGE { // waiting for a lock's holder is not latency
+			took -= time.Duration(min(m.LockRequest().DelayMS, uint64(took.Milliseconds()))) * time.Millisecond
+		}
 		n.stats.Observe(m.Op, a.Status, took)
 		n.audit.Answered(m, a.Status, took)
 		reply(a)

@@ -17,6 +17,7 @@ import (
 	"dmalloc/internal/server/snapshots/receipts"
 	"dmalloc/internal/server/tables/fence"
 	"dmalloc/internal/server/tables/keyviews"
+	"dmalloc/internal/server/tables/lockqueue"
 	"dmalloc/internal/server/tables/rebalance"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/stall"
@@ -36,6 +37,7 @@ func (n *Node) openServices() (err error) {
 	n.openLeasing()
 	moves := rebalance.New(host{n}, n.stalls)
 	n.documents, n.snapshots = n.newDocuments(moves.AddTable), n.newSnapshots()
+	locks := lockqueue.New(host{n}, n.stalls, moves.Change(n.documents.Change))
 	n.fence = fence.New(host{n}, n.stalls, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
@@ -66,8 +68,9 @@ func (n *Node) openServices() (err error) {
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-		n.names.Service(moves.Change(n.documents.Change), moves.Change(n.documents.Batch)),
+		n.names.Service(locks.Change, moves.Change(n.documents.Batch)),
 		moves.Service(),
+		locks.Service(),
 		n.fence.Service(),
 		jobs.Service(),
 		keyviews.New(host{n}),

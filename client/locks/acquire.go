@@ -91,7 +91,7 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 			return outcome{Info: got}, err
 		})
 		if won != 0 && idempotency.IsCertain(err) && (first.Refused || first.Token != won) { // another attempt has answered otherwise
-			a.abandon()
+			a.abandon(true)
 		}
 	}
 	switch {
@@ -127,7 +127,8 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 	set := message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: encode(a.request, a.Holder), TTL: millis(a.TTL)}
 	for {
 		sent := a.shared.uptime.Exact()
-		reply, ok, err := change(ctx, a.store, key, 0, set)
+		delay := a.allowedDelay(ctx, sent)
+		reply, ok, err := changeWithin(ctx, a.store, delay, key, 0, set)
 		switch {
 		case ok:
 			return a.won(reply.ChangeReply().Version, sent), nil
@@ -139,8 +140,11 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 			}
 			return Info{}, err
 		case err != nil:
-			if reply == nil && !a.keyed {
-				a.abandon()
+			if reply == nil && (!a.keyed || delay > 0) {
+				a.abandon(!a.keyed)
+			}
+			if !a.keyed && errors.Is(ctx.Err(), context.Canceled) {
+				err = a.expired(ctx)
 			}
 			return Info{}, err
 		case reply.CheckFailure().Check == withdrawalCheck:
@@ -160,6 +164,28 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 			return Info{}, &HeldError{r.Info}
 		}
 	}
+}
+
+// allowedDelay returns how long the leader may queue a request. The caller counts the TTL from when the request was sent, and needs
+// time to receive a refusal.
+func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.Duration {
+	a.shared.mu.Lock()
+	defer a.shared.mu.Unlock()
+	if a.Waiting != nil || a.shared.closed {
+		return 0
+	}
+	delay := a.TTL / marginShare
+	if a.Wait != 0 {
+		delay = min(delay, (a.Wait-(now-a.begin))/2)
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		delay = min(delay, time.Until(deadline)/2)
+	}
+	return max(delay, 0)
+}
+
+func (a *acquisition) expired(ctx context.Context) error {
+	return rpc.Expired(ctx, "waiting for lock "+message.Quote(a.name), "the lock was not acquired")
 }
 
 // noSpace explains why the company has refused a lock for lack of space.
@@ -190,8 +216,8 @@ func (a *acquisition) won(token uint64, sent time.Duration) Info {
 	return got
 }
 
-// abandon releases the lock in the background if this acquisition has taken it.
-func (a *acquisition) abandon() {
+// abandon removes the request from the leader's queue in the background. With release, it frees the lock if the request has taken it.
+func (a *acquisition) abandon(release bool) {
 	s := a.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -204,7 +230,7 @@ func (a *acquisition) abandon() {
 		defer cancel()
 		// A read could overtake the abandoned request. A logged check is ordered after it.
 		key := keyOf(a.name)
-		if _, free, err := change(ctx, s.store, key, 0); err == nil && !free {
+		if _, free, err := change(ctx, s.store, key, 0); err == nil && !free && release {
 			if r, err := read(ctx, s.store, a.name); err == nil && r.Token != 0 && r.request == a.request {
 				_, _, _ = change(ctx, s.store, key, r.Token, message.Item{Kind: message.DropKey, Key: key}) // otherwise it expires
 			}

@@ -3,6 +3,8 @@ package locks
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -65,13 +67,14 @@ func Close(lc LockClient) {
 	s := lc.shared
 	s.mu.Lock()
 	s.closed = true
-	var held []*Handle
-	for h := range s.handles {
-		held = append(held, h)
-	}
+	held, awaited := slices.Collect(maps.Keys(s.handles)), slices.Collect(maps.Keys(s.queues))
 	s.mu.Unlock()
 	defer s.cancel()
 	defer time.AfterFunc(rpc.CleanupTimeout, s.cancel).Stop()
+	_ = wait.Each(awaited, func(name string) error { // withdraws what the leader has queued
+		_, _, err := change(s.ctx, s.store, keyOf(name), 0)
+		return err
+	})
 	_ = wait.Each(held, func(h *Handle) error { // a lock that cannot be released expires
 		if !h.unlocking.TryLock() { // an Unlock is under way, perhaps without a deadline
 			return nil
@@ -90,9 +93,22 @@ func (lc LockClient) supported(ctx context.Context) error {
 // change sends a CHANGE of one lock. ok is false if the lock's version is not the expected one, where 0 means that it is free. If
 // there is no reply, the outcome is unknown.
 func change(ctx context.Context, st *kv.Store, key []byte, expected uint64, do ...message.Item) (reply *message.Message, ok bool, err error) {
-	items := append([]message.Item{{Kind: message.CheckKey, Key: key, Value: expected}}, do...)
+	return changeWithin(ctx, st, 0, key, expected, do...)
+}
+
+// changeWithin is change for a request that the leader may delay while the lock is held.
+func changeWithin(ctx context.Context, st *kv.Store, delay time.Duration, key []byte, expected uint64, do ...message.Item) (reply *message.Message, ok bool, err error) {
 	for {
-		reply, err = st.ChangeKeys(ctx, message.LockCompany, items...)
+		m := message.New(message.CHANGE)
+		message.Set(m, message.LockRequest{DelayMS: uint64(delay.Milliseconds())})
+		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: key, Value: expected})
+		for i := range do {
+			m.Data = message.AppendItem(m.Data, &do[i])
+		}
+		if reply, err = st.Do(ctx, message.LockCompany, m); err != nil {
+			return nil, false, err
+		}
+		err = reply.Err()
 		switch {
 		case message.CodeOf(err) != message.Conflict:
 			return reply, err == nil, err

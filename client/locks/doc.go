@@ -15,8 +15,9 @@
 //     prepared transaction delays a renewal, a release or an expiry.
 //   - One scan lists the locks as of one instant.
 //
-// The waiters of one client form a queue for each lock (queue.go). Only the first of them sends requests, and the change feed
-// tells it when. A [Handle] renews a lock and knows for how long it is safe to use (handle.go).
+// The waiters of one client form a queue for each lock (queue.go). Only the first of them sends requests. The leader queues a
+// request briefly, to grant it together with the release (package lockqueue). After that, the change feed says when to try again.
+// A [Handle] renews a lock and knows for how long it is safe to use (handle.go).
 //
 // Goroutines: one for each renewal in progress, and one for each acquisition that was given up with an unknown outcome. [Close] waits for them.
 package locks

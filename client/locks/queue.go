@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/keywatch"
-	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -135,7 +134,7 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 		case <-over:
 			return Info{}, errWaitOver
 		case <-ctx.Done():
-			return Info{}, rpc.Expired(ctx, "waiting for lock "+message.Quote(a.name), "the lock was not acquired")
+			return Info{}, a.expired(ctx)
 		case <-a.shared.ctx.Done():
 			return Info{}, errClosed
 		}
@@ -162,8 +161,7 @@ func (a *acquisition) compete(ctx context.Context, q *queue) (Info, error) {
 			q.changes = a.shared.watches.Notify(schema, keyOf(a.name))
 		}
 	})
-	// The success of a keyed request may be the stored reply to an earlier attempt, whose lock is gone.
-	q.blocked = message.CodeOf(err) == message.Taken || err == nil && q.changes != nil && !a.keyed
+	q.blocked = message.CodeOf(err) == message.Taken // after a success, the next waiter queues at the leader
 	return got, err
 }
 

@@ -1,0 +1,221 @@
+package lockqueue
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	maxDelay      = 500 * time.Millisecond // less than the time after which a client repeats a request that a node has accepted
+	maxQueued     = 1024                   // requests for all locks; further ones are proposed at once
+	maxLocks      = message.ReservedLocks  // requests for further ones are proposed at once
+	maxBytes      = 1024                   // a larger request is not a plain operation on one lock
+	longestStreak = 32
+	pollInterval  = 4 * time.Millisecond // for all but a handover: expiry, a change of leader, the end of a delay
+)
+
+// Queue holds the acquisitions that this node delays.
+type Queue struct {
+	host   service.Host
+	stalls *stall.Watch
+	next   service.Handler
+
+	mu     sync.Mutex // guards what follows; held during calls of next, which keeps them in order
+	locks  map[string]*lock
+	queued int
+}
+
+type lock struct {
+	key     []byte
+	waiters []request // oldest first
+	polled  bool      // its goroutine is running
+	freeing bool      // the last request that was proposed is a release
+	streak  int
+
+	// Replies set these, perhaps during a call of next.
+	inFlight atomic.Int64
+	refused  atomic.Bool
+	resume   atomic.Pointer[time.Time] // when other clients have had the time to react to the last reply
+}
+
+type request struct {
+	m       *message.Message
+	reply   service.Reply
+	arrived time.Time
+	mark    stall.Moment
+	delay   time.Duration // the longest that it allows
+}
+
+// New returns a queue that passes all requests to next.
+func New(host service.Host, stalls *stall.Watch, next service.Handler) *Queue {
+	return &Queue{host: host, stalls: stalls, next: next, locks: map[string]*lock{}}
+}
+
+// Service returns the hooks.
+func (q *Queue) Service() service.Service { return service.Service{Name: "lockqueue", Tick: q.sweep} }
+
+// Change is a handler for the steps of transactions.
+func (q *Queue) Change(m *message.Message, reply service.Reply) {
+	mayBeLock := m.Op == message.CHANGE && m.Company == message.LockCompany && len(m.Data) <= maxBytes && bytes.Contains(m.Data, []byte(message.LockTable))
+	if !mayBeLock || !q.serve(m, reply) {
+		q.next(m, reply)
+	}
+}
+
+// serve reports whether it has queued or proposed m.
+func (q *Queue) serve(m *message.Message, reply service.Reply) bool {
+	var few [2]message.Item
+	items, err := message.ParseItemsInto(few[:], m.Data)
+	if err != nil || len(items) == 0 || items[0].Kind != message.CheckKey {
+		return false
+	}
+	check, last, r := &items[0], &items[len(items)-1], q.host.Replica(m.Company)
+	if r == nil || !bytes.HasPrefix(check.Key, []byte(message.LockTable)) || !bytes.Equal(check.Key, last.Key) {
+		return false
+	}
+	delay := time.Duration(min(m.LockRequest().DelayMS, uint64(maxDelay.Milliseconds()))) * time.Millisecond
+	x := request{m, reply, time.Now(), q.stalls.Now(), delay}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	l := q.locks[string(check.Key)]
+	if l == nil && len(q.locks) < maxLocks {
+		l = &lock{key: bytes.Clone(check.Key)}
+		q.locks[string(l.key)] = l
+	}
+	switch {
+	case l == nil:
+	case last.Kind == message.SetKey:
+		q.acquire(r, l, x)
+		return true
+	case last.Kind == message.DropKey && check.Value == l.token(r):
+		r.Together(func() { q.release(l, x) })
+		return true
+	case last.Kind == message.CheckKey && check.Value == 0: // LOCKQUEUE2
+		q.dequeue(l, func(request) bool { return true })
+	}
+	return false
+}
+
+// token returns the lock's token in the applied state, or 0 if it is free.
+func (l *lock) token(r *owner.Replica) (token uint64) {
+	service.View(r, func(c *company.Company) {
+		if e, found := c.KeyTree().Find(l.key); found {
+			token = e.Version
+		}
+	})
+	return token
+}
+
+// held predicts whether the lock is held after the requests in flight.
+func (l *lock) held(r *owner.Replica) bool {
+	if l.inFlight.Load() > 0 {
+		return !l.freeing
+	}
+	return l.token(r) != 0
+}
+
+func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
+	waits := x.delay > 0 && q.queued < maxQueued && r.Leads() && l.held(r)
+	if waits {
+		service.View(r, func(c *company.Company) { waits = !c.HasReply(x.m) })
+	}
+	if waits && !l.polled {
+		l.polled = q.host.Go(func() {
+			for q.poll(r, l, !wait.Sleep(q.host.Context(), pollInterval)) {
+			}
+		})
+	}
+	if !waits || !l.polled {
+		q.propose(l, x, false)
+		return
+	}
+	l.waiters = append(l.waiters, x)
+	q.queued++
+}
+
+func (q *Queue) release(l *lock, x request) {
+	q.propose(l, x, true)
+	if l.refused.Swap(false) || l.streak == longestStreak || len(l.waiters) == 0 { // LOCKQUEUE3
+		l.streak = 0
+		return
+	}
+	l.streak++
+	q.grant(l)
+}
+
+// grant proposes the oldest acquisition, with its retransmissions.
+func (q *Queue) grant(l *lock) {
+	client, seq := l.waiters[0].m.Client, l.waiters[0].m.Seq
+	q.dequeue(l, func(x request) bool { return x.m.Client == client && x.m.Seq == seq })
+}
+
+// dequeue proposes the acquisitions that are due.
+func (q *Queue) dequeue(l *lock, due func(request) bool) {
+	l.waiters = slices.DeleteFunc(l.waiters, func(x request) bool {
+		if !due(x) {
+			return false
+		}
+		q.queued--
+		q.propose(l, x, false)
+		return true
+	})
+}
+
+func (q *Queue) propose(l *lock, x request, release bool) {
+	if late := q.host.RejectLate(x.m, x.mark); late != nil {
+		x.reply(late)
+		return
+	}
+	begin := time.Now()
+	message.Set(x.m, message.LockRequest{DelayMS: uint64(begin.Sub(x.arrived).Milliseconds())})
+	if x.m.Attempt.Age != 0 {
+		x.m.Attempt = x.m.Attempt.After(begin.Sub(x.arrived))
+	}
+	l.freeing = release
+	l.inFlight.Add(1)
+	q.next(x.m, func(a *message.Message) {
+		if a.Status == message.Conflict {
+			l.refused.Store(true)
+		}
+		l.resume.Store(new(time.Now().Add(2 * time.Since(begin)))) // an entry takes a round trip, and the feed up to two
+		l.inFlight.Add(-1)
+		x.reply(a)
+	})
+}
+
+// poll proposes the acquisitions that no longer wait for a release, and reports whether others remain.
+func (q *Queue) poll(r *owner.Replica, l *lock, stopping bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := time.Now()
+	q.dequeue(l, func(x request) bool { return stopping || !r.Leads() || now.Sub(x.arrived) >= x.delay })
+	if len(l.waiters) > 0 && l.inFlight.Load() == 0 && l.token(r) == 0 {
+		if resume := l.resume.Load(); resume == nil || now.After(*resume) {
+			q.grant(l)
+		}
+	}
+	l.polled = len(l.waiters) > 0
+	return l.polled
+}
+
+// sweep forgets the locks that are not contended.
+func (q *Queue) sweep() {
+	r := q.host.Replica(message.LockCompany)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	maps.DeleteFunc(q.locks, func(_ string, l *lock) bool {
+		active, contended := l.polled || l.inFlight.Load() > 0, l.streak > 0 || l.refused.Load()
+		return !active && (!contended || r == nil || !r.Leads() || l.token(r) == 0)
+	})
+}
