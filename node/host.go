@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// host is the node as other packages see it: it implements service.Host, client.Carrier, owner.Observer and the failure
-// detector's carrier. It is the only type that holds a *Node, and exists so that Node need not export these methods.
+// host is the node as other packages see it: it implements service.Host, client.Carrier, owner.Sender, owner.Observer and the
+// failure detector's carrier. It is the only type that holds a *Node, and exists so that Node need not export these methods.
 type host struct{ n *Node }
 
 func (h host) ID() message.NodeID            { return h.n.cfg.ID }
@@ -59,4 +59,17 @@ func (h host) RejectLate(m *message.Message, since stall.Moment) *message.Messag
 
 func (h host) Slow(m *message.Message, reply service.Reply, timeout time.Duration, f func(context.Context) (*message.Message, error)) {
 	h.n.runSlow(m, reply, timeout, f)
+}
+
+// SendRaft drops batches for a replica whose disk was lost. Raft keeps sending it every entry until its replacement has caught up,
+// and the replacement needs that bandwidth.
+func (h host) SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error {
+	if n := h.Directory().Node(to); n != nil && incarnation < n.Incarnation {
+		return nil
+	}
+	return h.n.transport.SendRaft(to, incarnation, parts...)
+}
+
+func (h host) SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error {
+	return h.n.transport.SendChunk(ctx, to, incarnation, payload)
 }

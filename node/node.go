@@ -312,11 +312,12 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.owners, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
+		Carrier: host{n}, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, AwaitDisk: n.cfg.AwaitDisk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(), Progress: n.cfg.Progress,
 		Format:       func() int { return max(stored, n.directory.Load().Format()) },
+		DiskLow:      n.resources.DiskLow,
 		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
 	})
 	if err != nil {

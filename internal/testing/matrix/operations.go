@@ -87,6 +87,7 @@ func AllOperations() []Operation {
 		{Name: "salvage copies", perform: outage(salvageCopies), family: backups, fits: current},
 		{Name: "scheduled snapshots", perform: scheduleSnapshots, family: backups},
 		{Name: "destroy the tolerated nodes", perform: outage(destroyTolerated), family: members, fits: replicated},
+		{Name: "return over a slow link", perform: outage(slowReturn), options: []testcluster.Option{shortLogs}, family: members, fits: replicated},
 		{Name: "node add", perform: addNode, family: members},
 		{Name: "node remove", perform: func(r *run) { r.removeNode(r.running()[0]) }, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},

@@ -2,6 +2,7 @@ package memnet
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -148,7 +149,7 @@ func (s *stream) put(p []byte, now time.Time) {
 		}
 	}
 	for data := range slices.Chunk(bytes.Clone(p), maxSegment) {
-		if rate := s.from.net.bandwidth; rate > 0 {
+		if rate := cmp.Or(s.to.inbound, s.from.net.bandwidth); rate > 0 {
 			s.sent = s.sent.Add(time.Duration(len(data)) * time.Second / time.Duration(rate))
 		}
 		s.segments = append(s.segments, segment{data, s.sent.Add(s.from.latency(s.to))})

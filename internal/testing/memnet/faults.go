@@ -10,6 +10,9 @@ func (n *Network) Block(from, to *Host, on bool) {
 // Stall holds all data to and from the host, as if its process were stopped, or lets it pass again.
 func (h *Host) Stall(on bool) { h.net.change(func() { h.stalled = on }) }
 
+// Throttle limits each connection to the host to this many bytes a second. 0 restores the network's bandwidth.
+func (h *Host) Throttle(bandwidth int) { h.net.change(func() { h.inbound = bandwidth }) }
+
 // Kill closes the host's connections and ports, as the kernel does when a process dies. Its dials fail until Boot.
 func (h *Host) Kill() { h.net.change(func() { h.stop(killed) }) }
 

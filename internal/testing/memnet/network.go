@@ -50,6 +50,7 @@ type Host struct {
 	distance  time.Duration
 	state     state
 	stalled   bool
+	inbound   int // see Throttle
 	listeners map[uint16]*listener
 	conns     map[*conn]struct{}
 	silenced  []*stream // until Boot

@@ -156,6 +156,9 @@ func (s *Service) usage(ctx context.Context) (used ring.Usage, ok bool) {
 	return admin.Usage(companies), err == nil
 }
 
+// DiskLow reports whether the disk has an alarm, or is close to one.
+func (s *Service) DiskLow() bool { return s.diskFull(true) }
+
 // diskFull reports whether the disk is nearly full. An alarm needs more space to end than to begin, so that it does not flap.
 func (s *Service) diskFull(alarm bool) bool {
 	free, total := s.cfg.DiskSpace()

@@ -79,8 +79,11 @@ func (h *Host) admit(m *pb.Message) bool {
 	case r == nil:
 	case m.Type == pb.Replicate:
 		r.machine.backlog.Admit(m, r.machine.applied.Load())
-	case m.Type == pb.ReplicateResp && m.Reject && r.Leads():
-		return r.compactForFollower(m.Hint)
+	case m.Type == pb.ReplicateResp && r.Leads():
+		if m.Reject && !r.compactForFollower(m.Hint) {
+			return false
+		}
+		r.machine.lagging.Responded(m, r.machine.applied.Load())
 	}
 	return true
 }
@@ -311,6 +314,7 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 	}
 	if r := c.t.pacer.h.findReplica(chunk.ShardID, chunk.From); r != nil {
 		r.machine.lagging.sent.Store(true)
+		r.machine.lagging.Sending(&chunk)
 	}
 	c.t.traffic.snapshot.Add(uint64(len(payload)))
 	c.t.pacer.h.tracer.Chunk(trace.Sent, c.t.owner.Node, c.to.node, &chunk)

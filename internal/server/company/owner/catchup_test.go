@@ -7,6 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lni/dragonboat/v4"
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
 	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -59,7 +62,7 @@ func TestStopWhileLoading(t *testing.T) {
 		dir := memdir.New(t)
 		h, r := startWithGap(t, dir, time.Hour, &seqMachine{})
 		writeAndSettle(t, r, 7, 100)
-		r.snapshot(testContext(t), 0)
+		r.snapshot(testContext(t), dragonboat.SnapshotOption{})
 		writeAndSettle(t, r, 8, 100)
 		h.Close()
 
@@ -89,4 +92,41 @@ func TestStopWhileLoading(t *testing.T) {
 			}
 		})
 	})
+}
+
+func TestLogIsKeptForAFollowerWithinBounds(t *testing.T) {
+	const applied = 1000
+	acknowledge := func(r *Replica, indexes ...uint64) {
+		for _, index := range indexes {
+			time.Sleep(catchUpPatience * 2 / 3)
+			r.machine.lagging.Responded(&pb.Message{From: 2, LogIndex: index}, applied)
+		}
+	}
+	for _, x := range []struct {
+		name     string
+		then     func(*Replica)
+		kept     uint64
+		postpone bool
+	}{
+		{"transfer", func(*Replica) {}, 900, true},
+		{"slow progress", func(r *Replica) { acknowledge(r, 101, 102, 103) }, 897, true},
+		{"no progress", func(r *Replica) { acknowledge(r, 101, 101, 101) }, 0, false},
+		{"nearly done", func(r *Replica) { acknowledge(r, 700) }, 300, false},
+		{"done", func(r *Replica) { acknowledge(r, applied) }, 0, false},
+		{"too many bytes", func(r *Replica) { r.machine.log.bytes = catchUpLog + 1 }, 0, false},
+		{"large state", func(r *Replica) { r.machine.log.bytes, r.machine.log.uncounted = 3<<30, 1<<30 }, 900, true},
+		{"too many entries", func(r *Replica) { r.machine.log.entries = catchUpEntries + 1 }, 0, false},
+		{"low disk", func(r *Replica) { r.host.cfg.DiskLow = func() bool { return true } }, 0, false},
+		{"deposed", func(r *Replica) { r.lead.Store(&leadership{}) }, 0, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &Replica{host: &Host{}, machine: &machine{state: &fixedSizeMachine{}, log: retention{entries: 900}}}
+			r.lead.Store(&leadership{mine: true})
+			r.machine.lagging.Sending(&pb.Chunk{ReplicaID: 2, Index: 100})
+			x.then(r)
+			if kept, postpone := r.neededByFollowers(applied); kept != x.kept || postpone != x.postpone {
+				t.Errorf("%s: got %d and %t, want %d and %t", x.name, kept, postpone, x.kept, x.postpone)
+			}
+		})
+	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 
+	"dmalloc/internal/server/company/owner/catchup"
 	"dmalloc/message"
 )
 
@@ -90,8 +91,11 @@ func (r *Replica) CompactForJoin() bool {
 
 // lagging is what a leader knows about followers that are far behind.
 type lagging struct {
-	waiting atomic.Uint64 // followers whose logs end before this index wait for the pending snapshot
-	sent    atomic.Bool   // a snapshot has been sent since the last one began
+	catchup.Followers
+	round     atomic.Pointer[catchUpRound]
+	postponed atomic.Pointer[time.Time] // when a snapshot was last put off for them
+	waiting   atomic.Uint64             // followers whose logs end before this index wait for the pending snapshot
+	sent      atomic.Bool               // a snapshot has been sent since the last one began
 }
 
 // compactForFollower is CompactForJoin for a follower that returns with a log that ends at index last. While the result is false,
@@ -136,9 +140,18 @@ func (h *Host) snapshot(r *Replica) {
 	ctx, cancel := context.WithTimeout(h.ctx, timeout)
 	defer cancel()
 	// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
-	kept := c.entriesToKeep()
-	c.lagging.sent.Store(false)
-	r.snapshot(ctx, kept)
+	kept, applied := c.entriesToKeep(), c.applied.Load()
+	lag, postpone := r.neededByFollowers(applied)
+	if kept = max(kept, lag); postpone {
+		c.lagging.postponed.Store(new(time.Now()))
+	} else {
+		cut := dragonboat.SnapshotOption{CompactionOverhead: kept}
+		if lag > 0 && kept < applied { // the snapshot may cover more entries than applied
+			cut = dragonboat.SnapshotOption{CompactionIndex: applied - kept}
+		}
+		c.lagging.sent.Store(false)
+		r.snapshot(ctx, cut)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kept == 0 && c.log.entries == 0 {
@@ -152,10 +165,11 @@ func (h *Host) snapshot(r *Replica) {
 	}
 }
 
-// snapshot makes Raft take a snapshot, and compact all but the last kept entries that it covers.
-func (r *Replica) snapshot(ctx context.Context, kept uint64) {
+// snapshot makes Raft take a snapshot, and compact the log as cut says. The zero value keeps no entry that the snapshot covers.
+func (r *Replica) snapshot(ctx context.Context, cut dragonboat.SnapshotOption) {
+	cut.OverrideCompactionOverhead = true
 	_ = r.syncRequest(ctx, func(ctx context.Context) error {
-		index, err := r.host.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: kept})
+		index, err := r.host.nh.SyncRequestSnapshot(ctx, r.shard(), cut)
 		r.machine.noteSnapshot(index)
 		return err
 	})

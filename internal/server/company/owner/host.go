@@ -60,6 +60,7 @@ type Config struct {
 	Files         vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
 	Disk          faultfs.Disk // injects disk faults; may be nil
 	AwaitDisk     func()       // as in node.Config; may be nil
+	DiskLow       func() bool  // reports that the disk has no space to keep logs for followers; may be nil
 	// Journal is ignored unless Files is nil.
 	Journal Journal
 	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other

@@ -30,3 +30,20 @@ func (p *progress) earlier(now time.Time) uint64 {
 	}
 	return 0
 }
+
+// catchUpRound is the time in which a joining replica must reach an index.
+type catchUpRound struct {
+	index uint64
+	end   time.Time
+}
+
+// CatchUpTarget returns the index that a joining replica must have applied to become a voter. It stays the same for a short round:
+// under load, a replica with a slower link or disk than the majority never has the leader's latest entry.
+func (r *Replica) CatchUpTarget() uint64 {
+	round := r.machine.lagging.round.Load()
+	if now := time.Now(); round == nil || now.After(round.end) {
+		round = &catchUpRound{globalIndex(r.Generation, r.machine.applied.Load()), now.Add(message.HealthyLag / 2)}
+		r.machine.lagging.round.Store(round)
+	}
+	return round.index
+}

@@ -16,6 +16,15 @@ const (
 	snapshotGap = 10 * time.Second
 )
 
+// The limits of a log that a leader keeps for followers that are catching up.
+const (
+	catchUpLog      = 256 << 20 // bytes, or catchUpMultiple times the state if that is more
+	catchUpMultiple = 4
+	catchUpEntries  = 1 << 20          // beyond the usual number; bounds the log's index in memory, and the time to replay it
+	catchUpPatience = 30 * time.Second // without progress, besides the time to load a snapshot; outlasts the timeout of a chunk
+	catchUpRecheck  = 100 * time.Millisecond
+)
+
 // retention decides when a replica takes a snapshot. Its methods take the current result of Machine.Bytes as estimate.
 type retention struct {
 	bytes, entries uint64    // applied since the last snapshot began
@@ -103,12 +112,28 @@ func (r *retention) complete(size uint64) {
 	r.stored, r.uncounted = size, size-min(size, r.estimated)
 }
 
+// neededByFollowers returns how many of the entries up to applied a snapshot must keep for followers that are catching up. Without
+// them, a follower would need another snapshot after each one that it has received. If they are most of the log, the snapshot
+// would free too little, and is postponed.
+func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bool) {
+	c := r.machine
+	c.mu.RLock()
+	size, log := c.log.size(c.state.Bytes()), c.log
+	c.mu.RUnlock()
+	entries = c.lagging.Lag(applied, catchUpPatience+time.Duration(size/slowestSave)*time.Second)
+	tooLong := log.bytes > max(catchUpLog, catchUpMultiple*size) || log.entries > catchUpEntries+logMultiple*size/entryLookupCost
+	if diskLow := r.host.cfg.DiskLow; entries == 0 || tooLong || !r.Leads() || diskLow != nil && diskLow() {
+		return 0, false
+	}
+	return entries, entries > log.entries/2
+}
+
 // compactIfDue is called after entries were applied. It requests a snapshot if one is due.
 func (c *machine) compactIfDue() {
 	c.mu.RLock()
 	estimate, log := c.state.Bytes(), c.log
 	c.mu.RUnlock()
-	if log.due(estimate, c.snapshotGap) {
+	if at := c.lagging.postponed.Load(); log.due(estimate, c.snapshotGap) && (at == nil || time.Since(*at) >= catchUpRecheck) {
 		c.requestSnapshot()
 	}
 	if c.idleTimer != nil && log.dueWhenIdle(estimate) {

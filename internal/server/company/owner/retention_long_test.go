@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lni/dragonboat/v4"
+
 	"dmalloc/internal/server/company/owner/tanlog"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -65,7 +67,7 @@ func TestCrashAtEachStepOfARotation(t *testing.T) {
 					}
 					w.next++
 				}
-				r.snapshot(testContext(t), kept)
+				r.snapshot(testContext(t), dragonboat.SnapshotOption{CompactionOverhead: kept})
 				time.Sleep(5 * time.Millisecond) // the compaction usually precedes the next entry, then
 			}
 		}()

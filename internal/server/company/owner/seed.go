@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lni/dragonboat/v4"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/company"
@@ -224,7 +225,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 			return nil
 		}
 		// Raft may refuse because nothing new was applied or another snapshot is in progress. The loop tries again.
-		r.snapshot(ctx, 0)
+		r.snapshot(ctx, dragonboat.SnapshotOption{})
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-r.stopped:

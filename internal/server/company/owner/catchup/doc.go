@@ -2,7 +2,7 @@
 // Raft snapshot from its leader. That work grows with the data, so no timeout can bound it.
 //
 // A [Meter] describes the progress of such work, so that callers can show it, and can keep waiting for as long as it advances. A
-// [Backlog] keeps the replica from slowing down the company's writes meanwhile.
+// [Backlog] keeps the replica from slowing down the company's writes meanwhile. [Followers] tells its leader which entries to keep.
 //
-// The package starts no goroutines. Next: package owner, which uses both.
+// The package starts no goroutines. Next: package owner, which uses them.
 package catchup

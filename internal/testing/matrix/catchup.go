@@ -1,0 +1,35 @@
+package matrix
+
+import (
+	"context"
+	"crypto/rand"
+
+	"dmalloc/message"
+)
+
+// slowReturn has a node catch up over a slow link, with or without its disk, while the workloads keep writing.
+func slowReturn(r *run) {
+	id, missed := r.victims()[0], make([]byte, 2<<20)
+	_, _ = rand.Read(missed) // it cannot fail
+	r.calm()
+	r.fault("kill node %s, which returns over a slow link", id)
+	r.Kill(id)
+	var block message.Allocation
+	r.await("write what the node misses", func(ctx context.Context) (err error) {
+		if block, err = r.admin.Malloc(ctx, uint64(len(missed))); err == nil {
+			_, err = r.admin.WriteAt(ctx, missed, block.Address)
+		}
+		return err
+	})
+	defer r.free(block.Address)
+	if r.dice.IntN(2) == 0 && r.tolerated() > 0 {
+		r.operate("replace the disk of node "+id.String(), func(ctx context.Context) error { return r.Wipe(ctx, id) })
+	}
+	r.Host(id).Throttle(1 << 20)
+	defer r.Host(id).Throttle(0)
+	r.restart(id)
+	r.awaitHealth()
+}
+
+// shortLogs makes the leaders want to cut their logs during a transfer.
+func shortLogs(s *message.Settings) { s.Thresholds.RaftSnapshotEntries = 60 }
