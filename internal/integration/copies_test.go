@@ -260,7 +260,7 @@ func TestCopiesOfNewSnapshotsDoNotDegrade(t *testing.T) {
 func TestCopiesAreReportedByEveryService(t *testing.T) {
 	// Their state is in Raft or in registers, which "core" reports, or means nothing on another node.
 	storeNothing := []string{"controlplane", "discovery", "documents", "earlier runs", "fence", "holder", "injector", "jobs", "key views", "lessor",
-		"mappings", "names", "packer", "pagers", "raft state", "rebalance", "recorder", "resources", "runs", "status watch"}
+		"lockqueue", "mappings", "names", "packer", "pagers", "raft state", "rebalance", "recorder", "resources", "runs", "status watch"}
 	reportedBy := map[string]string{"raft": "core", "journal": "core", "registers": "core", "snapshots": "snapshots", "receipts": "receipts"}
 	private := []string{"elections.json", "identity.json", "lock", "signing.key", "unflushed.json"}
 	testcluster.Run(t, func(t *testing.T) {
