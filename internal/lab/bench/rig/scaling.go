@@ -1,7 +1,6 @@
 package rig
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -9,7 +8,6 @@ import (
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/bench/scale"
-	"dmalloc/message"
 )
 
 const (
@@ -33,8 +31,7 @@ type Scaling struct {
 // Open starts a cluster.
 func (s *Scaling) Open(ctx context.Context, shape scale.Shape) (err error) {
 	s.live = 0
-	companies := cmp.Or(shape.Companies, min(shape.Nodes, message.MaxCompany)) // explicit, so that the load is spread over all of them
-	if s.cluster, err = s.Start(ctx, Shape{Nodes: shape.Nodes, Companies: companies, Replicas: shape.Replicas}); err != nil {
+	if s.cluster, err = s.Start(ctx, Shape{Nodes: shape.Nodes, Companies: shape.Companies, Replicas: shape.Replicas}); err != nil {
 		return err
 	}
 	if s.empty, err = s.readUsage(ctx); err != nil {

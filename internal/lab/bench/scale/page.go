@@ -26,7 +26,8 @@ results, and [Performance](performance.md) compares dmalloc with other systems. 
 [spread onto their companies](../tables.md#growing-with-the-cluster).
 
 All nodes and the client process run on one machine and share its CPUs. The results therefore show the combined cost of
-the nodes, not the throughput that they would reach on separate machines.
+the nodes, not the throughput that they would reach on separate machines. Where a title mentions the number of companies,
+the load is spread over all of them, which makes batches smaller.
 `
 
 const legend = `

@@ -7,7 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// Shape is the cluster configuration for a point. If Companies is 0, the cluster gets the default number.
+// Shape is the cluster configuration for a point. If Companies is 0, the cluster gets the default number, and packs them.
+// Otherwise the load is spread over all companies.
 type Shape struct {
 	Nodes     int `json:"nodes"`
 	Companies int `json:"companies,omitempty"`
@@ -76,7 +77,7 @@ func Sweeps() []Sweep {
 			return Point{Shape: Shape{Nodes: three, Companies: v, Replicas: three}, Loads: both}
 		}),
 		sweep("nodes", "nodes on one machine, one company per node (at most 64)", "nodes", true, []int{3, 5, 8, 12, 16, 20, 40, 60, 100}, func(v int) Point {
-			return Point{Shape: Shape{Nodes: v, Replicas: three}, Loads: both}
+			return Point{Shape: Shape{Nodes: v, Companies: min(v, message.MaxCompany), Replicas: three}, Loads: both}
 		}),
 		sweep("allocations", "live allocations of 16 B, 3 nodes", "live allocations", false, []int{1e3, 1e4, 1e5, 1e6}, func(v int) Point {
 			return Point{Shape: Shape{Nodes: three, Replicas: three}, Live: v, Loads: []Load{load("malloc and free", Pair)}}
