@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -37,11 +38,15 @@ type compareFlags struct {
 	write    string
 	plan     bool
 	quiet    bool
+
+	roundTrips []time.Duration
+	sync       time.Duration
 }
 
 // benchCompareCommand compares dmalloc with other systems.
 func benchCompareCommand() *cobra.Command {
-	f := compareFlags{size: 1 << 30, snapSize: 256 << 20}
+	f := compareFlags{size: 1 << 30, snapSize: 256 << 20,
+		roundTrips: []time.Duration{time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond}, sync: 2 * time.Millisecond}
 	cmd := &cobra.Command{
 		Use:   "compare",
 		Short: "compare dmalloc with etcd, Redis, Dragonboat, restic, borg, disk and network",
@@ -53,12 +58,18 @@ against both systems alternately, for several rounds. The table shows the median
 that are not installed are skipped and marked as such. If a row fails, the other rows are still measured and written,
 and the exit status is 1. All processes stop when the command exits, even if it is killed.
 
-` + compareRows(),
+The rows of "--peers network" compare table puts and gets with etcd's, with TLS and with the delays of --round-trip and
+--sync. Either option selects these rows, unless --peers is given. They require Linux 5.19, and no privileges.
+
+` + f.rowList(),
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 			defer stop()
 			_ = os.Unsetenv(variableOf("certs")) // its child processes connect to clusters without certificates
+			if f.peers == nil && (cmd.Flags().Changed("round-trip") || cmd.Flags().Changed("sync")) {
+				f.peers = []string{compare.Network}
+			}
 			return f.run(ctx, os.Stdout)
 		},
 	}
@@ -70,6 +81,8 @@ and the exit status is 1. All processes stop when the command exits, even if it 
 	fl.StringSliceVar(&f.peers, "peers", nil, "measure only the rows for these peers: "+strings.Join(compare.Groups, ", "))
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, csv or json")
 	fl.IntVar(&f.replicas, "replicas", 3, "number of replicas in each system")
+	fl.DurationSliceVar(&f.roundTrips, "round-trip", f.roundTrips, "round-trip times between the nodes in the network rows")
+	fl.DurationVar(&f.sync, "sync", f.sync, "time added to every disk sync in the network rows")
 	fl.Var(&f.size, "size", "size of the data in the file transfer and paging rows")
 	fl.Var(&f.snapSize, "snap-size", "size of the heap in the snapshot rows")
 	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file, and a chart beside it; for docs/reference/performance.md, micro-benchmarks go to "+compare.DetailsFile)
@@ -78,11 +91,15 @@ and the exit status is 1. All processes stop when the command exits, even if it 
 	return cmd
 }
 
-// compareRows returns the list of rows for the help text.
-func compareRows() string {
+func (f *compareFlags) allRows() []compare.Row {
+	return append(compare.Rows(uint64(f.size), uint64(f.snapSize)), compare.NetworkRows(f.roundTrips, f.sync)...)
+}
+
+// rowList returns the list of rows for the help text.
+func (f *compareFlags) rowList() string {
 	var b strings.Builder
 	b.WriteString("Rows:\n")
-	for _, r := range compare.Rows(1<<30, 256<<20) {
+	for _, r := range f.allRows() {
 		asked := ""
 		if r.Asked {
 			asked = " (only on request)"
@@ -113,6 +130,10 @@ func (f *compareFlags) check() ([]compare.Row, error) {
 	switch {
 	case f.replicas < 1 || f.replicas > 9:
 		return nil, usage("invalid --replicas %d: expected 1 to 9", f.replicas)
+	case slices.Min(f.roundTrips) <= 0 || slices.Max(f.roundTrips) > time.Second:
+		return nil, usage("invalid --round-trip %v: expected more than 0s, and at most 1s", f.roundTrips)
+	case f.sync < 0 || f.sync > time.Second:
+		return nil, usage("invalid --sync %v: expected 0s to 1s", f.sync)
 	case f.size < 1<<20:
 		return nil, usage("invalid --size %s: it must be at least 1MiB", &f.size)
 	case f.snapSize < 1<<20:
@@ -123,7 +144,7 @@ func (f *compareFlags) check() ([]compare.Row, error) {
 	if s, err := os.Stat(filepath.Dir(f.write)); f.write != "" && (err != nil || !s.IsDir()) {
 		return nil, usage("invalid --write %s: expected a file in an existing directory", f.write)
 	}
-	rows, err := compare.Select(compare.Rows(uint64(f.size), uint64(f.snapSize)), f.rows, f.peers)
+	rows, err := compare.Select(f.allRows(), f.rows, f.peers)
 	if err != nil {
 		return nil, exit{exitUsage, err}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -62,6 +63,7 @@ type Config struct {
 	Clients int           // operations in flight
 	Warmup  time.Duration // not counted
 	Length  time.Duration // counted
+	Pause   time.Duration // mean of a client's random pause before each operation; 0 means none
 	Blocks  int           // allocations that writes and reads are spread over; 0 means 4 per client
 	Heaps   []Heap        // client i uses Heaps[i mod len]
 }
@@ -192,12 +194,20 @@ func run(ctx context.Context, workers []*worker, length time.Duration, count boo
 	var wg sync.WaitGroup
 	for _, w := range workers {
 		wg.Go(func() {
-			for ctx.Err() == nil && time.Now().Before(end) {
+			for ctx.Err() == nil && w.awaitTurn(ctx, end) {
 				w.step(ctx, count)
 			}
 		})
 	}
 	wg.Wait()
+}
+
+// awaitTurn waits until the next operation is due. It returns false if that is after end.
+func (w *worker) awaitTurn(ctx context.Context, end time.Time) bool {
+	if w.cfg.Pause > 0 {
+		wait.Sleep(ctx, min(time.Duration(w.rng.ExpFloat64()*float64(w.cfg.Pause)), time.Until(end)))
+	}
+	return time.Now().Before(end)
 }
 
 // step does one operation drawn from the mix.

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -56,6 +57,15 @@ func golden() *Report {
 		}
 		r.Outcomes = append(r.Outcomes, o)
 	}
+	for i, o := range Plan(NetworkRows([]time.Duration{30 * time.Millisecond}, 2*time.Millisecond)) {
+		measured := delay.Conditions{RoundTrip: 30200 * time.Microsecond, Sync: 2300 * time.Microsecond}
+		if i%2 == 1 {
+			o.Skipped = ""
+			o.Us = []Sample{{Value: 450, P50: 33000, Measured: measured}}
+			o.Them = []Sample{{Value: 400, P50: 36000, Measured: measured, Warning: "a warning"}}
+		}
+		r.Outcomes = append(r.Outcomes, o)
+	}
 	return r
 }
 
@@ -92,7 +102,7 @@ type script struct {
 	cancel func()
 }
 
-func (s *script) Open(_ context.Context, server string) (string, error) {
+func (s *script) Open(_ context.Context, server string, _ delay.Conditions) (string, error) {
 	s.said = append(s.said, "open "+server)
 	if server == s.absent {
 		return "", &peer.Missing{Peer: server, Program: "p", Package: "q"}
@@ -261,6 +271,18 @@ func TestTicks(t *testing.T) {
 	} {
 		if idle, all := ticks(stat); idle != want[0] || all != want[1] {
 			t.Errorf("%q: %d of %d, want %v", stat, idle, all, want)
+		}
+	}
+}
+
+// Batches and other conditions get new servers, whichever rows are selected.
+func TestRunSeparatesServers(t *testing.T) {
+	for _, rows := range [][]Row{some(t, "batch-put-etcd", "table-get-etcd"), NetworkRows([]time.Duration{time.Millisecond, time.Second}, 0)} {
+		ones := slices.Repeat([]float64{1}, len(rows))
+		s := &script{give: map[string][]float64{peer.Heap: ones, peer.HeapNodes: ones, peer.Etcd: ones}}
+		_, err := Run(t.Context(), s, rows, 1, func(*Outcome, int) {})
+		if said := strings.Join(s.said, " "); err != nil || strings.Count(said, "open etcd") != 2 {
+			t.Errorf("%s, %v", said, err)
 		}
 	}
 }

@@ -4,7 +4,7 @@
 //	Rows ──▶ Run: each round, each row: ours, theirs (the next round: theirs, ours) ──▶ Outcomes ──▶ Table, CSV, JSON
 //	             └─ Bench: starts servers, measures one Task                                └──▶ Page, Details, Chart (without targets)
 //
-//	COMPARE1  The two sides of a ratio are measured back to back, in the same round.
+//	COMPARE1  The two sides of a ratio are measured one after the other, in the same round.
 //	COMPARE2  A ratio is the median of the rounds' ratios, and is always shown with their minimum and maximum.
 //	COMPARE3  No row is omitted. An unmeasured row gives the reason, and a row that missed its target says so.
 //

@@ -26,11 +26,18 @@ func (r *Report) Page(w io.Writer, chart string) error {
 	if busy := r.Machine.Busy(); busy != "" {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
+	if r.hasOldEtcd() {
+		fmt.Fprintf(b, "\n**Warning:** %s.\n", oldEtcd)
+	}
 	if chart != "" {
 		fmt.Fprintf(b, "\n![A bar chart of the ratios in the following table](%s)\n", url.PathEscape(chart))
 	}
 	results(b, r.outcomes(headlineRows()))
 	b.WriteString(legend)
+	if rows := r.networkTable(); rows != nil {
+		b.WriteString(networkIntro)
+		Markdown(b, rows)
+	}
 	r.sections(b, userSections)
 	r.environment(b)
 	fmt.Fprintf(b, method, r.Rounds, strings.Join(Groups, ","))
@@ -51,6 +58,9 @@ func (r *Report) Details(w io.Writer) error {
 func (r *Report) parameters(b *bufio.Writer) {
 	rows := [][]string{{"benchmarks", "dmalloc", "baseline"}}
 	for _, o := range r.Outcomes {
+		if o.Group == Network { // networkIntro describes them
+			continue
+		}
 		ours, theirs := o.Ours.shape(), "-"
 		if o.hasBaseline() {
 			theirs = o.Theirs.shape()
@@ -97,22 +107,28 @@ func results(b *bufio.Writer, some []*Outcome) {
 	}
 	rows := [][]string{{"benchmark", "workload", "compared with", "dmalloc", "baseline", "ratio (range)"}}
 	for _, o := range some {
-		against, ours, theirs, ratio := o.Against, "-", "-", "not measured: "+o.Skipped
+		against, ours, theirs := o.Against, "-", "-"
 		if len(o.Us) > 0 {
-			x, word := o.inWords()
 			ours, theirs = grouped(medianOf(o.Us))+" "+string(o.Unit), grouped(medianOf(o.Them))+" "+string(o.Unit)
-			ratio = fmt.Sprintf("**%s× %s** (%s–%s)", grouped(x.Median), word, grouped(x.Min), grouped(x.Max))
-			if !o.hasBaseline() {
-				theirs, ratio = "-", "-"
-			}
-			ratio += o.failureNotes()
 		}
 		if !o.hasBaseline() {
-			against = "-"
+			against, theirs = "-", "-"
 		}
-		rows = append(rows, []string{"`" + o.Name + "`", o.Work, against, ours, theirs, ratio})
+		rows = append(rows, []string{"`" + o.Name + "`", o.Work, against, ours, theirs, o.ratioText()})
 	}
 	Markdown(b, rows)
+}
+
+// ratioText formats a row's ratio for a page.
+func (o *Outcome) ratioText() string {
+	switch {
+	case len(o.Us) == 0:
+		return "not measured: " + o.Skipped
+	case !o.hasBaseline():
+		return "-" + o.failureNotes()
+	}
+	x, word := o.inWords()
+	return fmt.Sprintf("**%s× %s** (%s–%s)", grouped(x.Median), word, grouped(x.Min), grouped(x.Max)) + o.failureNotes()
 }
 
 // grouped is Number with thousands separators.

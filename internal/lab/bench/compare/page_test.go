@@ -46,6 +46,9 @@ func TestManualHasTheGeneratedText(t *testing.T) {
 			want = append(want, "## "+s.title+"\n\n"+s.intro+"\n")
 		}
 	}
+	if bytes.Contains(manual, []byte("| `put-1ms-1` |")) {
+		want = append(want, networkIntro)
+	}
 	for _, text := range want {
 		if !bytes.Contains(manual, []byte(text)) {
 			t.Errorf("the generated pages in docs do not contain:\n%s", text)

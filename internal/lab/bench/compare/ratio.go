@@ -3,6 +3,7 @@ package compare
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Ratio summarizes the per-round ratios of dmalloc's result to the baseline's.
@@ -31,9 +32,13 @@ func Median(of []float64) float64 {
 }
 
 func medianOf(samples []Sample) float64 {
+	return medianBy(samples, func(s Sample) float64 { return s.Value })
+}
+
+func medianBy(samples []Sample, figure func(Sample) float64) float64 {
 	var all []float64
 	for _, s := range samples {
-		all = append(all, s.Value)
+		all = append(all, figure(s))
 	}
 	return Median(all)
 }
@@ -70,6 +75,9 @@ func (o *Outcome) failureNotes() (text string) {
 	failed := 0
 	for _, s := range slices.Concat(o.Us, o.Them) {
 		failed += s.Errors
+		if !strings.Contains(text, s.Warning) {
+			text += "; " + s.Warning
+		}
 	}
 	if failed > 0 {
 		text += fmt.Sprintf("; %d operations failed", failed)

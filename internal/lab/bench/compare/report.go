@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"dmalloc/internal/lab/bench/peer"
 )
 
 // Report holds the results of a comparison run.
@@ -20,6 +23,12 @@ type Report struct {
 	Length   time.Duration // of a measurement
 	Warmup   time.Duration
 	Outcomes []Outcome
+}
+
+const oldEtcd = "etcd 3.4 can be much slower than 3.7 at reads, transactions and locks, so those ratios overstate dmalloc's lead"
+
+func (r *Report) hasOldEtcd() bool {
+	return slices.ContainsFunc(r.Outcomes, func(o Outcome) bool { return o.Server == peer.Etcd && strings.HasPrefix(o.Version, "3.4.") })
 }
 
 // line is the machine-readable form of a row.
@@ -100,7 +109,19 @@ func (r *Report) Table(w io.Writer) error {
 		rows = append(rows, r.Outcomes[i].cells())
 	}
 	head := r.Machine.Head(r.Version, r.Date, Plural(r.Replicas, "replica")+" per system, "+Schedule(r.Rounds, r.Length, r.Warmup))
-	_, err := io.WriteString(w, head+Align(rows))
+	if r.hasOldEtcd() {
+		head += "# " + oldEtcd + "\n"
+	}
+	text := head + Align(rows)
+	if network := r.networkTable(); network != nil {
+		for _, row := range network {
+			for i := range row {
+				row[i] = strings.NewReplacer("`", "", "**", "").Replace(row[i])
+			}
+		}
+		text += "\n" + Align(network)
+	}
+	_, err := io.WriteString(w, text)
 	return err
 }
 

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
@@ -50,7 +52,8 @@ type Task struct {
 	Size        uint64
 	Connections int
 	InFlight    int
-	Batch       int // elements in each operation, which are counted one by one; 0 without batches
+	Batch       int           // elements in each operation, which are counted one by one; 0 without batches
+	Pause       time.Duration // mean of a client's random pause before each operation
 }
 
 // Row is one comparison.
@@ -66,12 +69,13 @@ type Row struct {
 	UpperBound bool    // Aim is an upper bound instead of a lower bound
 	Ours       Task
 	Theirs     Task
-	Rounds     int  // limit on rounds; 0: no limit
-	Asked      bool // measured only if the row or its group is requested
+	Rounds     int              // limit on rounds; 0: no limit
+	Asked      bool             // measured only if the row or its group is requested
+	Conditions delay.Conditions // of both servers
 }
 
 // Groups lists the valid values of --peers.
-var Groups = []string{"etcd", "raw", "redis", "machine", "dmalloc", "restic", "borg", "pouchdb", "mapped"}
+var Groups = []string{"etcd", "raw", "redis", "machine", "dmalloc", "restic", "borg", "pouchdb", "mapped", Network}
 
 // fanOutWatchers is just below a node's limit on watchers.
 const fanOutWatchers = 4000
@@ -120,7 +124,7 @@ func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Tas
 	return r
 }
 
-// Rows returns all comparisons. bulk is the size of the transferred file, and held is the size of the heap in the snapshot rows.
+// Rows returns all comparisons but NetworkRows. bulk is the size of the transferred file, and held is the size of the heap in the snapshot rows.
 func Rows(bulk, held uint64) []Row {
 	size := message.SizeText(bulk)
 	rows := []Row{
@@ -136,12 +140,14 @@ func Rows(bulk, held uint64) []Row {
 			many(peer.HeapOne, "read"), many(peer.Etcd, "read")),
 		newRow("pages-etcd-one", "durable 4 KiB writes, 64 in flight, one company", "etcd put", PerSecond, 4,
 			newTask(peer.HeapOne, "write", 4096, 8, 64), newTask(peer.Etcd, "write", 4096, 8, 64)),
+		newRow("writes-etcd-five", "durable 16 B writes, 256 in flight, five nodes", "etcd put, one member per replica", PerSecond, 0,
+			many(peer.HeapFiveNodes, "write"), many(peer.Etcd, "write")),
 
 		newRow("writes-raw", "durable 16 B writes, 256 in flight", "raw Dragonboat, one proposal per write", PerSecond, 1.3,
 			many(heap, "write"), many(peer.Raw, "write")),
 		newRow("latency-raw", "durable 16 B write, 1 in flight", "raw Dragonboat", Microseconds, 1.25, one(heap, "write"), one(peer.Raw, "write")),
-		newRow("writes-raw-groups", "durable 16 B writes, 256 in flight", "raw Dragonboat, one group per company", PerSecond, 1.3,
-			many(heap, "write"), many(peer.RawGroups, "write")),
+		newRow("writes-raw-groups", "durable 16 B writes, 256 in flight, one company per node", "raw Dragonboat, one group per company", PerSecond, 1.3,
+			many(peer.HeapSpread, "write"), many(peer.RawGroups, "write")),
 		newRow("writes-raw-one", "durable 16 B writes, 256 in flight, one company", "raw Dragonboat, one proposal per write", PerSecond, 1.3,
 			many(peer.HeapOne, "write"), many(peer.Raw, "write")),
 		newRow("writes-raw-in-process", "durable 16 B writes, 256 in flight", "raw Dragonboat, clients and replicas in one process", PerSecond, 0,
@@ -173,7 +179,6 @@ func Rows(bulk, held uint64) []Row {
 			many(heap, peer.Change), many(peer.Etcd, peer.Change)),
 		newRow("batch-writes", "durable 16 B writes in batches of 1024, 16 batches in flight", "single writes, 256 in flight", PerSecond, 10,
 			batched(heap, peer.BatchWrite, 1024, 16), many(heap, "write")),
-		// These two are between rows without etcd, so that the millions of revisions that they leave burden no other row.
 		newRow("batch-put-etcd", "table puts of 16 B values in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", PerSecond, 6,
 			batched(heap, peer.BatchPut, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
 		newRow("batch-writes-etcd", "durable 16 B writes in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", PerSecond, 8,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
 )
@@ -13,7 +14,7 @@ import (
 // Bench runs measurements. The real implementation starts processes; tests return fixed numbers.
 type Bench interface {
 	// Open starts a server of package peer and returns its version. A *peer.Missing error means that it is not installed.
-	Open(ctx context.Context, server string) (version string, err error)
+	Open(ctx context.Context, server string, under delay.Conditions) (version string, err error)
 	// Close stops the server.
 	Close(server string)
 	// Measure runs one task and returns its result in the given unit.
@@ -25,6 +26,10 @@ type Sample struct {
 	Value  float64 `json:"value"`
 	Errors int     `json:"errors"` // operations that failed; they do not count
 	Error  string  `json:"first_error,omitempty"`
+
+	P50      float64          `json:"p50_us,omitempty"` // median latency, if the task has one
+	Measured delay.Conditions `json:"measured,omitzero"`
+	Warning  string           `json:"warning,omitempty"` // why the value may mislead
 }
 
 // Outcome holds the results of a row.
@@ -46,11 +51,11 @@ func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *
 	}
 	for i := 0; i < len(all); {
 		var of []*Outcome
-		heap, server := all[i].Heap, all[i].Server
-		for ; i < len(all) && all[i].Heap == heap && all[i].Server == server; i++ {
+		first := &all[i].Row
+		for ; i < len(all) && all[i].sharesServers(first); i++ {
 			of = append(of, &all[i])
 		}
-		if err := runServers(ctx, b, heap, server, of, rounds, progress); err != nil {
+		if err := runServers(ctx, b, first.Heap, first.Server, of, rounds, progress); err != nil {
 			for j := range all {
 				if len(all[j].Us) == 0 && all[j].Skipped == "" {
 					all[j].Skipped = "the run ended before this row"
@@ -60,6 +65,12 @@ func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *
 		}
 	}
 	return all, nil
+}
+
+// sharesServers reports whether two rows may run on the same servers. Batches get their own, because they leave millions of
+// revisions in etcd. They also enlarge its read buffer, which etcd 3.4.16 copies for every read, even when it is empty.
+func (r *Row) sharesServers(other *Row) bool {
+	return r.Heap == other.Heap && r.Server == other.Server && r.Conditions == other.Conditions && r.Theirs.Batch == other.Theirs.Batch
 }
 
 // Plan returns outcomes for the rows without measuring them.
@@ -86,7 +97,7 @@ func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome
 			if s == "" || slices.Contains(up, s) {
 				continue
 			}
-			version, err := b.Open(ctx, s)
+			version, err := b.Open(ctx, s, of[0].Conditions)
 			if err != nil {
 				return err
 			}

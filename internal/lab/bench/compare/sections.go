@@ -9,7 +9,7 @@ type section struct {
 
 var userSections = []section{
 	{"More comparisons with etcd",
-		"pages-etcd writes-etcd-one reads-etcd-one pairs-etcd-one pages-etcd-one name-etcd idle-etcd start-etcd",
+		"pages-etcd writes-etcd-one reads-etcd-one pairs-etcd-one pages-etcd-one writes-etcd-five name-etcd idle-etcd start-etcd",
 		`By default, three nodes have three companies (Raft groups), and fill one before they use the next. The benchmarks
 whose names end in ` + "`-one`" + ` use a cluster with a single company. The ` + "`companies`" + ` benchmark under
 [optional features](#optional-features) shows the cost of spreading writes over all three.`},
@@ -59,9 +59,8 @@ election settings, and with the same framing and connections as a node. Each ope
 state machine only counts. The in-process variants have no client connections or framing.
 
 Raw Dragonboat writes its log through the page cache, which a node bypasses (see [group commit](../design/group-commit.md)). It
-also has a single Raft group, so one leader receives all operations and syncs them together, whereas dmalloc has one
-company per node, each led by a different node. Two benchmarks remove this difference: ` + "`writes-raw-groups`" + ` gives
-Dragonboat the same number of groups and the same leaders, and ` + "`writes-raw-one`" + ` gives dmalloc a single company.`},
+has a single Raft group, and dmalloc fills one company at a time. In ` + "`writes-raw-groups`" + `, both spread their writes over
+one group per node.`},
 	{"Shared memory",
 		"held-shm held-redis held-memcached fault fault-p99 handover go-acquire mutex-private mutex-handoff",
 		`These benchmarks measure loads from resident pages, and page faults that fetch a page from another node. The home node
@@ -98,6 +97,14 @@ and range. The two results are also medians, so their quotient can differ from t
 changes during a run, so the same workload can have different results in different rows. Compare results only within a row.
 `
 
+const networkIntro = `
+## Slower networks and disks
+
+Both systems run with mutual TLS and the same [added delays](micro-benchmarks.md#added-delays). Each name gives the
+table operation, the round trip between nodes, and the number of clients, which run beside the leader. Ideally, each put
+takes one round trip and one sync. The "random" rows compare latencies: 150 clients each put about once a second.
+`
+
 const method = `
 ## Method
 
@@ -114,7 +121,7 @@ const detailedMethod = `
 ## Method
 
 Only the two systems being compared are running, and one is idle while the other is measured (` + "`idle-etcd`" + ` shows the cost
-of that). The two measurements of a round run back to back, and their order alternates between rounds. Slow benchmarks,
+of that). The two measurements of a round alternate in order, and each waits until all servers are idle. Slow benchmarks,
 such as file transfers, run at most %d rounds. If a benchmark fails, the run restarts both systems and continues without it.
 
 Each measurement uses a new client process limited to one CPU. Except in the HTTP benchmarks, the clients are written in
@@ -133,6 +140,13 @@ Go and driven by the same code. [Workload parameters](#workload-parameters) list
 * **restic and borg** back up a file with the same contents as the heap, to all repositories in parallel. restic always
   encrypts; borg runs without encryption.
 * **PouchDB** is installed with npm, and is measured only on request (` + "`--peers pouchdb`" + `).
+
+### Added delays
+
+Nodes and etcd members reach each other through TCP proxies, which add latency but model neither loss nor congestion.
+A seccomp filter delays each sync, by 2 ms by default. Both share the servers' CPUs. Probes measure the resulting times, and a
+benchmark fails if its puts are faster than the delays allow. Clients use 16 B values and up to 8 connections. Each
+measurement is extended by the time of 40 ideal puts.
 
 ### What is timed
 

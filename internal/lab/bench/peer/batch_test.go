@@ -12,7 +12,7 @@ import (
 func TestEtcdBatch(t *testing.T) {
 	slow.Skip(t)
 	ctx := limit(t)
-	c, err := dialMember(ctx, started(t, ctx, Etcd, t.TempDir()).Addresses[0])
+	c, err := dialMember(ctx, started(t, ctx, Etcd, t.TempDir()).Addresses[0], "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@
 //
 //	one file per peer  etcd.go redis.go raw.go heap.go; package plain for the disk and the network alone;
 //	                   backup.go for restic and borg, which run once per operation
+//	slower networks    network.go runs dmalloc and etcd with TLS under package delay
 //	shared workloads   batch.go for batches, event.go for watches, lock.go for locks (with etcd's recipe in etcd_lock.go)
 //
 // A Conn maps an allocation to a key, and a free to its deletion. An operation that a peer lacks fails with Unsupported.

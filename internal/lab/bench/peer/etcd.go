@@ -11,9 +11,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"dmalloc/certs"
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
@@ -46,11 +48,19 @@ type etcdConn struct {
 }
 
 func dialEtcd(ctx context.Context, o *Order, i int) (Conn, error) {
-	return dialMember(ctx, o.Addresses[i%len(o.Addresses)])
+	return dialMember(ctx, o.Addresses[i%len(o.Addresses)], o.Certs)
 }
 
-func dialMember(ctx context.Context, address string) (*etcdConn, error) {
-	c, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.ForceCodec(asBytes{})))
+func dialMember(ctx context.Context, address, certsDir string) (*etcdConn, error) {
+	security := insecure.NewCredentials()
+	if certsDir != "" {
+		own, err := certs.Load(certsDir, certs.Client)
+		if err != nil {
+			return nil, err
+		}
+		security = credentials.NewTLS(own.Client())
+	}
+	c, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(security), grpc.WithDefaultCallOptions(grpc.ForceCodec(asBytes{})))
 	if err != nil {
 		return nil, err
 	}
@@ -177,17 +187,31 @@ func launchEtcd(s *Server, cfg Config) error {
 		return err
 	}
 	clients, peers := ports[:cfg.Replicas], ports[cfg.Replicas:]
+	advertised, err := s.advertise(peers)
+	if err != nil {
+		return err
+	}
+	scheme := "http://"
+	if s.certs != "" {
+		scheme = "https://"
+	}
 	var members []string
-	for i, p := range peers {
-		members = append(members, fmt.Sprintf("m%d=http://%s", i, p))
+	for i, p := range advertised {
+		members = append(members, fmt.Sprintf("m%d=%s%s", i, scheme, p))
 	}
 	for i := range cfg.Replicas {
 		name := fmt.Sprintf("m%d", i)
-		if err := s.run("etcd "+name, s.kind.program,
-			"--name", name, "--data-dir", filepath.Join(s.dir, name), "--logger", "zap", "--log-level", "error",
-			"--listen-client-urls", "http://"+clients[i], "--advertise-client-urls", "http://"+clients[i],
-			"--listen-peer-urls", "http://"+peers[i], "--initial-advertise-peer-urls", "http://"+peers[i],
-			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new", "--initial-cluster-token", filepath.Base(s.dir)); err != nil {
+		args := []string{"--name", name, "--data-dir", filepath.Join(s.dir, name), "--logger", "zap", "--log-level", "error",
+			"--listen-client-urls", scheme + clients[i], "--advertise-client-urls", scheme + clients[i],
+			"--listen-peer-urls", scheme + peers[i], "--initial-advertise-peer-urls", scheme + advertised[i],
+			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new", "--initial-cluster-token", filepath.Base(s.dir)}
+		if s.certs != "" {
+			own := fmt.Sprintf("%s/node-%d", s.certs, i)
+			for _, prefix := range []string{"--", "--peer-"} {
+				args = append(args, prefix+"cert-file", own+".crt", prefix+"key-file", own+".key", prefix+"trusted-ca-file", s.certs+"/ca.crt", prefix+"client-cert-auth")
+			}
+		}
+		if err := s.run("etcd "+name, s.kind.program, args...); err != nil {
 			return err
 		}
 	}
@@ -197,15 +221,32 @@ func launchEtcd(s *Server, cfg Config) error {
 
 // readyEtcd requires a linearizable read from each member, which succeeds only if there is a leader.
 func readyEtcd(ctx context.Context, s *Server) error {
-	return bench.ForEach(1, len(s.Addresses), func(i int) error { return memberReady(ctx, s.Addresses[i]) })
+	return bench.ForEach(1, len(s.Addresses), func(i int) error {
+		_, err := s.callMember(ctx, i, etcdRange, field(nil, 1, key(1)))
+		return err
+	})
 }
 
-func memberReady(ctx context.Context, address string) error {
-	c, err := dialMember(ctx, address)
+// callMember makes one call on a new connection.
+func (s *Server) callMember(ctx context.Context, member int, method string, request []byte) ([]byte, error) {
+	c, err := dialMember(ctx, s.Addresses[member], s.certs)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.Close()
-	_, err = c.call(ctx, etcdRange, field(nil, 1, key(1)))
-	return err
+	return c.call(ctx, method, request)
+}
+
+func (s *Server) etcdLeader(ctx context.Context) (int, error) {
+	for i := range s.Addresses {
+		status, err := s.callMember(ctx, i, etcdStatus, nil)
+		if err != nil {
+			return 0, fmt.Errorf("find the etcd leader: %w", err)
+		}
+		self, _ := find(status, 1, 2)
+		if leader, _ := find(status, 4); leader.number == self.number {
+			return i, nil
+		}
+	}
+	return 0, message.Errorf(message.Unavailable, "etcd has no leader")
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"dmalloc/internal/lab/bench"
 	"dmalloc/message"
 )
 
@@ -20,27 +21,14 @@ func (s *Server) withoutLeader(ctx context.Context, measure func(conns []*etcdCo
 	if s.kind.name != Etcd {
 		return 0, message.Errorf(message.Unsupported, "failover is not supported for %s", s.kind.name)
 	}
-	var conns []*etcdConn
-	var leader part
-	ids := map[uint64]int{}
-	for i, a := range s.Addresses {
-		c, err := dialMember(ctx, a)
-		if err != nil {
-			return 0, fmt.Errorf("connect to etcd: %w", err)
-		}
-		defer c.Close()
-		conns = append(conns, c)
-		status, err := c.call(ctx, etcdStatus, nil)
-		if err != nil {
-			return 0, fmt.Errorf("find the etcd leader: %w", err)
-		}
-		self, _ := find(status, 1, 2)
-		leader, _ = find(status, 4)
-		ids[self.number] = i
+	conns, err := bench.Collect(1, len(s.Addresses), func(i int) (*etcdConn, error) { return dialMember(ctx, s.Addresses[i], s.certs) })
+	defer closeAll(conns)
+	if err != nil {
+		return 0, err
 	}
-	at, ok := ids[leader.number]
-	if !ok {
-		return 0, message.Errorf(message.Unavailable, "etcd has no leader")
+	at, err := s.etcdLeader(ctx)
+	if err != nil {
+		return 0, err
 	}
 	took, err := measure(conns, at)
 	if err == nil {
@@ -49,7 +37,7 @@ func (s *Server) withoutLeader(ctx context.Context, measure func(conns []*etcdCo
 	if err != nil {
 		return 0, err
 	}
-	return took, s.await(ctx, func(ctx context.Context) error { return memberReady(ctx, s.Addresses[at]) })
+	return took, s.await(ctx, func(ctx context.Context) error { return readyEtcd(ctx, s) })
 }
 
 // NextEvent kills the leader, measures the time until a watcher on another member is notified of a change, and restarts the member.

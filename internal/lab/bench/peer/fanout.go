@@ -36,7 +36,7 @@ func newFanOutTarget(ctx context.Context, o *Order, conns []Conn) (s watchTarget
 		}
 		return &httpFanOut{*t, d.Present()[0].HTTP}, release, nil
 	}
-	shared, err := bench.Collect(1, o.InFlight/streamsEach+1, func(int) (*etcdConn, error) { return dialMember(ctx, o.Addresses[0]) })
+	shared, err := bench.Collect(1, o.InFlight/streamsEach+1, func(int) (*etcdConn, error) { return dialMember(ctx, o.Addresses[0], o.Certs) })
 	if err != nil {
 		closeAll(shared)
 		return nil, nil, err

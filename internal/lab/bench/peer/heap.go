@@ -2,9 +2,11 @@ package peer
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 	"time"
 
+	"dmalloc/certs"
 	"dmalloc/client"
 	"dmalloc/message"
 )
@@ -12,8 +14,22 @@ import (
 const leasedBlock = 1 << 20 // bytes that leased reads are spread over
 
 // dialHeap connects to a dmalloc cluster. Each Conn is a separate client with its own TCP connections.
-func dialHeap(ctx context.Context, o *Order, i int) (Conn, error) {
-	return client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], client.Options{Confirm: o.Work == ConfirmedRead, Spread: o.Work == ChangeTwo, Dial: o.Dial})
+func dialHeap(ctx context.Context, o *Order, i int) (_ Conn, err error) {
+	options := client.Options{Confirm: o.Work == ConfirmedRead, Spread: o.Work == ChangeTwo, Dial: o.Dial}
+	if o.Certs != "" {
+		if options.Certs, err = certs.Load(o.Certs, certs.Client); err != nil {
+			return nil, err
+		}
+	}
+	if o.Direct != "" {
+		options.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address == o.Addresses[0] {
+				address = o.Direct
+			}
+			return new(net.Dialer).DialContext(ctx, "tcp", address)
+		}
+	}
+	return client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], options)
 }
 
 // places hands out addresses within a block, wrapping around at its end.

@@ -29,6 +29,8 @@ const (
 	HeapOne       = "dmalloc, one company" // a single Raft group, like the peers
 	HeapSpread    = "dmalloc, one company per node"
 	HeapFive      = "dmalloc, five companies"
+	HeapFiveNodes = "dmalloc, five nodes"
+	HeapNodes     = "dmalloc-node" // without a launcher; it requires Config.Conditions
 	HeapSigned    = "dmalloc, signed registers"
 	HeapRuns      = "dmalloc, runs"
 	HeapSpill     = "dmalloc, spill"
@@ -67,6 +69,9 @@ type Order struct {
 	Dir         string        `json:"dir,omitempty"`  // for files of the measurement
 	File        string        `json:"file,omitempty"` // the source for Disk, or the destination for TCP ("" discards the data)
 	Raft        Raft          `json:"raft"`
+	Pause       time.Duration `json:"pause,omitempty"`  // see bench.Config
+	Certs       string        `json:"certs,omitempty"`  // directory of certificates; "" means no TLS
+	Direct      string        `json:"direct,omitempty"` // reaches the dmalloc node at Addresses[0] without its proxy
 
 	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-"` // connects to dmalloc; nil means TCP
 }
@@ -96,6 +101,7 @@ func ResultOf(row bench.Row, firstError string) Result {
 // dialers maps each peer to a function that opens the i-th connection of an order.
 var dialers = map[string]func(context.Context, *Order, int) (Conn, error){
 	Heap: dialHeap, HeapOne: dialHeap, HeapSpread: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
+	HeapFiveNodes: dialHeap, HeapNodes: dialHeap,
 	Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRaw, RawInside: startRaw,
 }
 
@@ -212,7 +218,7 @@ func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt fun
 		}
 	}
 	r, err := bench.Run(ctx, bench.Config{Mix: bench.Mix{work: 1}, Size: o.Size, Clients: o.InFlight, Warmup: o.Warmup, Length: o.Length,
-		Blocks: min(4*o.InFlight, 1024), Heaps: heaps})
+		Pause: o.Pause, Blocks: min(4*o.InFlight, 1024), Heaps: heaps})
 	if err != nil {
 		return Result{}, err
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -30,6 +31,8 @@ type Config struct {
 	RawArgs  []string // arguments that run Program as a raw Dragonboat replica; a raw.ServerConfig in JSON follows
 	Raft     Raft     // timing of raw Dragonboat
 	Before   []string // prefix for each of the peer's command lines, such as dmalloc run
+
+	Conditions delay.Conditions // if set, Etcd and HeapNodes run with these delays, and with mutual TLS
 }
 
 // kind describes how to start one type of peer.
@@ -46,6 +49,7 @@ type kind struct {
 func kinds() []kind {
 	return []kind{
 		{Etcd, "etcd", "--version", "etcd-server", versionIn, launchEtcd, readyEtcd},
+		{HeapNodes, "", "", "", versionIn, launchNodes, readyNodes},
 		{Redis, "redis-server", "--version", "redis-server", versionIn, launchRedis, readyRedis},
 		{RedisVolatile, "redis-server", "--version", "redis-server", versionIn, launchVolatile, readyRedis},
 		{Memcached, "memcached", "--version", "memcached", versionIn, launchMemcached, readyToWrite},
@@ -75,13 +79,17 @@ func (m *Missing) Error() string {
 // Server is a running peer.
 type Server struct {
 	Version   string
-	Addresses []string      // where clients connect
-	Started   time.Duration // from its first process until it could be used
+	Addresses []string         // where clients connect
+	Started   time.Duration    // from its first process until it could be used
+	Delays    *delay.Injector  // nil without conditions
+	Measured  delay.Conditions // by probes, before the first process started
 
 	kind      kind
 	cfg       Config
 	dir       string
 	processes []*process
+	certs     string   // directory; "" without TLS
+	listeners []string // of HeapNodes, whose Addresses are proxies
 
 	oldest, newest int // numbers of the backups of restic or borg; newest is 0 if there are none
 }
@@ -149,6 +157,9 @@ func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) 
 			s.Close()
 		}
 	}()
+	if err := s.applyConditions(); err != nil {
+		return nil, err
+	}
 	if err := k.launch(s, cfg); err != nil {
 		return nil, err
 	}
@@ -157,10 +168,11 @@ func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) 
 
 // await polls ready until it succeeds, one of the peer's processes exits, or startLimit has passed.
 func (s *Server) await(ctx context.Context, ready func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	commit := s.cfg.Conditions.RoundTrip + s.cfg.Conditions.Sync
+	ctx, cancel := context.WithTimeout(ctx, startLimit+300*commit)
 	defer cancel()
 	for {
-		try, stop := context.WithTimeout(ctx, 2*time.Second)
+		try, stop := context.WithTimeout(ctx, 2*time.Second+10*commit)
 		err := ready(try)
 		stop()
 		if err == nil {
@@ -181,7 +193,11 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 func (s *Server) run(name, program string, args ...string) error {
 	words := slices.Concat(s.cfg.Before, []string{program}, args)
 	p := &process{name: name, words: words, log: s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"}
-	if err := p.start(); err != nil {
+	start := p.start
+	if s.Delays != nil {
+		start = func() error { return s.Delays.Do(p.start) }
+	}
+	if err := start(); err != nil {
 		return err
 	}
 	s.processes = append(s.processes, p)
@@ -192,6 +208,9 @@ func (s *Server) run(name, program string, args ...string) error {
 func (s *Server) Close() {
 	for _, p := range s.processes {
 		p.kill()
+	}
+	if s.Delays != nil {
+		s.Delays.Close()
 	}
 	_ = os.RemoveAll(s.dir)
 }

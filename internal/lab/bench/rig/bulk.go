@@ -79,9 +79,6 @@ func (c *Comparison) unload(ctx context.Context) error {
 }
 
 func (c *Comparison) upload(ctx context.Context) (time.Duration, error) {
-	if err := c.unload(ctx); err != nil {
-		return 0, err
-	}
 	at, took, err := c.put(ctx, c.file, c.cfg.Size)
 	c.fileAt = at
 	return took, err

@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/lab/bench/compare"
+	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
@@ -61,7 +62,7 @@ func (c *Comparison) End() {
 }
 
 // Open starts a peer, or a heap.
-func (c *Comparison) Open(ctx context.Context, server string) (string, error) {
+func (c *Comparison) Open(ctx context.Context, server string, under delay.Conditions) (string, error) {
 	if shape, ours := c.shape(server); ours {
 		h, err := c.cfg.Start(ctx, shape)
 		if err == nil {
@@ -69,7 +70,7 @@ func (c *Comparison) Open(ctx context.Context, server string) (string, error) {
 		}
 		return c.cfg.Version, err
 	}
-	s, err := c.startPeer(ctx, server)
+	s, err := c.startPeer(ctx, server, under)
 	if err != nil {
 		return "", err
 	}
@@ -77,8 +78,9 @@ func (c *Comparison) Open(ctx context.Context, server string) (string, error) {
 	return s.Version, nil
 }
 
-func (c *Comparison) startPeer(ctx context.Context, name string) (*peer.Server, error) {
-	return peer.Start(ctx, name, peer.Config{Dir: c.dir, Replicas: c.cfg.Replicas, Program: string(c.Program), RawArgs: []string{"bench", "raw-node"}, Raft: c.cfg.Raft})
+func (c *Comparison) startPeer(ctx context.Context, name string, under delay.Conditions) (*peer.Server, error) {
+	return peer.Start(ctx, name, peer.Config{Dir: c.dir, Replicas: c.cfg.Replicas, Program: string(c.Program), RawArgs: []string{"bench", "raw-node"},
+		Raft: c.cfg.Raft, Conditions: under})
 }
 
 // shape returns the configuration of a dmalloc cluster by name. It returns false for any other peer.
@@ -93,6 +95,8 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 		s.Companies = s.Nodes
 	case peer.HeapFive:
 		s.Companies = 5
+	case peer.HeapFiveNodes:
+		s.Nodes = max(s.Nodes, 5)
 	case peer.HeapSigned:
 		s.Nodes, s.RegisterReplicas, s.Signed = max(s.Nodes, signed.MinReplicas), signed.MinReplicas, true
 	case peer.HeapRuns:
@@ -135,10 +139,27 @@ func (c *Comparison) addresses(system string) []string {
 // measureLimit bounds one measurement with its preparation, so that a row that hangs does not hold up the run for good.
 const measureLimit = 10 * time.Minute
 
-// Measure runs one task in a separate process.
+// Measure runs one task in a separate process, after all servers have finished their background work.
 func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Length+measureLimit)
 	defer cancel()
+	if t.Work != compare.Download && t.Work != compare.Receive && t.Peer != peer.Disk { // later reads need the file
+		if err := c.unload(ctx); err != nil {
+			return compare.Sample{}, err
+		}
+	}
+	settled := c.settle(ctx)
+	s, err := c.measure(ctx, t, u)
+	if !settled {
+		s.Warning = "the servers were still busy before a measurement"
+	}
+	return s, err
+}
+
+func (c *Comparison) measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
+	if s := c.servers[t.Peer]; s != nil && s.Delays != nil {
+		return c.delayed(ctx, s, t, u)
+	}
 	if t.Peer == compare.Mapped || t.Peer == compare.Plain {
 		value, err := c.programs(ctx, t, u)
 		return compare.Sample{Value: value}, err
@@ -162,19 +183,20 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 	case compare.Failover:
 		return inSeconds(c.failover(ctx, t))
 	}
-	if err := c.unload(ctx); err != nil {
-		return compare.Sample{}, err
-	}
 	if t.Work == httpload.Put || t.Work == httpload.Get {
 		rate, err := c.overHTTP(ctx, t)
 		return compare.Sample{Value: rate}, err
 	}
 	r, err := c.client(ctx, c.order(t, t.Work))
-	s := compare.Sample{Value: r.PerSecond, Errors: r.Errors, Error: r.Error}
+	return sampleOf(r, u), err
+}
+
+func sampleOf(r peer.Result, u compare.Unit) compare.Sample {
+	s := compare.Sample{Value: r.PerSecond, P50: r.P50, Errors: r.Errors, Error: r.Error}
 	if u == compare.Microseconds {
 		s.Value = r.P50
 	}
-	return s, err
+	return s
 }
 
 func inSeconds(took time.Duration, err error) (compare.Sample, error) {
@@ -216,5 +238,5 @@ func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, e
 // order builds the request for a client process to run a workload with a task's parameters.
 func (c *Comparison) order(t compare.Task, work string) peer.Order {
 	return peer.Order{Peer: t.Peer, Work: work, Addresses: c.addresses(t.Peer), Replicas: c.cfg.Replicas, Size: t.Size,
-		Connections: t.Connections, InFlight: t.InFlight, Batch: t.Batch, Warmup: c.cfg.Warmup, Length: c.cfg.Length, Dir: c.dir, Raft: c.cfg.Raft}
+		Connections: t.Connections, InFlight: t.InFlight, Batch: t.Batch, Pause: t.Pause, Warmup: c.cfg.Warmup, Length: c.cfg.Length, Dir: c.dir, Raft: c.cfg.Raft}
 }

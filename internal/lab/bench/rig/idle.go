@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/sys/platform"
 )
 
@@ -26,6 +27,31 @@ func (c *Comparison) idle(ctx context.Context, system string) (float64, error) {
 		return 0, err
 	}
 	return cpuPercent(ctx, pids, c.cfg.Length)
+}
+
+const (
+	settleLimit    = time.Minute
+	settledPercent = 4 // of a core, per server process; heartbeats use less
+)
+
+// settle waits until the servers have finished the work that an earlier measurement left, such as saving a heap or compacting a
+// log. It reports whether they did so within settleLimit.
+func (c *Comparison) settle(ctx context.Context) bool {
+	var pids []int
+	for _, h := range c.heaps {
+		pids = append(pids, processes(h)...)
+	}
+	for _, s := range c.servers {
+		pids = append(pids, s.Processes()...)
+	}
+	for begin := time.Now(); time.Since(begin) < settleLimit; {
+		percent, err := cpuPercent(ctx, pids, min(c.cfg.Length/4, time.Second/2))
+		if err != nil || percent <= float64(settledPercent*len(pids)) { // the measurement reports a dead server
+			return true
+		}
+		syscall.Sync() // writeback does not count as the servers' CPU time
+	}
+	return false
 }
 
 // cpuPercent measures the CPU use of processes over a period, in percent of a core.
@@ -53,7 +79,7 @@ func (c *Comparison) startTime(ctx context.Context, system string) (time.Duratio
 		defer h.Close()
 		return time.Since(begin), nil
 	}
-	s, err := c.startPeer(ctx, system)
+	s, err := c.startPeer(ctx, system, delay.Conditions{})
 	if err != nil {
 		return 0, err
 	}

@@ -33,7 +33,7 @@ func This() (Program, error) {
 func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err error) {
 	if o.Length > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, o.Warmup+o.Length+endLimit)
+		ctx, cancel = context.WithTimeout(ctx, 2*(o.Warmup+o.Length)+endLimit)
 		defer cancel()
 	}
 	out, err := p.process(ctx, "", bytes.NewReader(message.JSON(o)), "bench", "client")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/bench/compare"
+	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
 )
@@ -102,7 +103,7 @@ func (k *heapSnapshotter) renew(ctx context.Context) error {
 	if k.at != 0 { // restart, because earlier snapshots would affect the time of the first one
 		self := k.c.snapshotters[peer.Heap]
 		k.c.Close(peer.Heap)
-		if _, err := k.c.Open(ctx, peer.Heap); err != nil {
+		if _, err := k.c.Open(ctx, peer.Heap, delay.Conditions{}); err != nil {
 			return err
 		}
 		k.c.snapshotters[peer.Heap], k.at = self, 0

@@ -1,0 +1,95 @@
+package peer
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dmalloc/certs"
+	"dmalloc/client"
+	"dmalloc/internal/lab/bench"
+	"dmalloc/internal/lab/bench/delay"
+	"dmalloc/internal/server/company/owner/raw"
+	"dmalloc/message"
+)
+
+// applyConditions prepares the delays and the certificates of a server, if it has conditions.
+func (s *Server) applyConditions() (err error) {
+	if s.cfg.Conditions == (delay.Conditions{}) {
+		return nil
+	}
+	if s.Delays, err = delay.New(s.cfg.Conditions); err != nil {
+		return &Missing{Why: err.Error()}
+	}
+	if s.Measured, err = s.Delays.Measure(s.dir); err != nil {
+		return fmt.Errorf("measure the delays: %w", err)
+	}
+	s.certs = filepath.Join(s.dir, "certs")
+	return certs.Make(s.certs, nil, s.cfg.Replicas)
+}
+
+// advertise returns the addresses at which the members reach each other's listeners.
+func (s *Server) advertise(listeners []string) ([]string, error) {
+	if s.Delays == nil {
+		return listeners, nil
+	}
+	return bench.Collect(1, len(listeners), func(i int) (string, error) { return s.Delays.Proxy(listeners[i]) })
+}
+
+// Beside places an order's clients beside a member: they reach it without delay, and the others as that member does.
+func (s *Server) Beside(member int, o Order) Order {
+	o.Addresses, o.Certs = s.Addresses[member:member+1], s.certs
+	if s.listeners != nil {
+		o.Direct = s.listeners[member]
+	}
+	return o
+}
+
+// Leader returns the member that leads etcd, or the dmalloc company that takes new tables.
+func (s *Server) Leader(ctx context.Context) (int, error) {
+	if s.kind.name == Etcd {
+		return s.etcdLeader(ctx)
+	}
+	c, err := dialHeap(ctx, new(s.Beside(0, Order{})), 0)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	heap := c.(*client.Conn).Heap
+	id, err := bench.Leader(ctx, heap, message.CompanyID(1).Base())
+	if err != nil {
+		return 0, err
+	}
+	d, err := heap.Directory(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return slices.Index(s.Addresses, d.Nodes[id].Address), nil
+}
+
+// launchNodes starts dmalloc as an operator would, with `dmalloc node` and its default settings.
+func launchNodes(s *Server, cfg Config) error {
+	ports, err := raw.FreeAddresses(2 * cfg.Replicas)
+	if err != nil {
+		return err
+	}
+	s.listeners = ports[:cfg.Replicas]
+	if s.Addresses, err = s.advertise(s.listeners); err != nil {
+		return err
+	}
+	for i, http := range ports[cfg.Replicas:] {
+		if err := s.run(fmt.Sprint("node ", i), cfg.Program, "node", "--peers", strings.Join(s.Addresses, ","),
+			"--listen", s.listeners[i], "--advertise", s.Addresses[i], "--http", http, "--certs", s.certs,
+			"--replicas", fmt.Sprint(cfg.Replicas), "--data", filepath.Join(s.dir, fmt.Sprint(i))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func readyNodes(ctx context.Context, s *Server) error {
+	_, err := s.Leader(ctx)
+	return err
+}
