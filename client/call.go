@@ -79,7 +79,7 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 	defer h.start(to, m, deliver)()
 	forgetCopy := func() {} // only the original and the newest copy stay open
 	defer func() { forgetCopy() }()
-	timer := time.NewTimer(max(limit, timeout))
+	timer := time.NewTimer(max(limit, timeout, limit+caller{h}.Slack(to))) // the sum overflows if there is no limit
 	defer timer.Stop()
 	for {
 		select {

@@ -61,3 +61,11 @@ func (c caller) Lookup(ctx context.Context, a message.Addr) (message.Allocation,
 func (c caller) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	return c.h.ReadAt(ctx, p, a)
 }
+
+// Slack returns how long the network may delay a reply from a node, or from any node if n is NoNode.
+func (c caller) Slack(n message.NodeID) time.Duration {
+	if w, ok := c.h.cfg.Carrier.(*connCarrier); ok {
+		return w.slack(n)
+	}
+	return 0
+}

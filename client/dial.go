@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
 	"dmalloc/client/registers"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
@@ -42,6 +43,9 @@ func (c *Conn) Close() error {
 // node that answers is used. The Conn learns the addresses of the other nodes and follows their changes. If all of them
 // stop answering, it resolves and dials the given addresses again. It never uses a node of another cluster: if one has taken over
 // these addresses, requests fail with Unavailable and say so.
+//
+// The address may also be that of a port forward or a TCP load balancer. Requests for nodes that cannot be reached at their own
+// addresses are relayed through it.
 func Dial(ctx context.Context, address string) (*Conn, error) {
 	return DialWith(ctx, address, Options{})
 }
@@ -55,11 +59,12 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	o.seeds = addresses
 	c, err := seeds.First(ctx, addresses, func(ctx context.Context, address string) (*Conn, error) { return dialOne(ctx, address, o) })
 	if err != nil {
 		return nil, err
 	}
-	c.carrier.seeker = newSeeker(c, addresses)
+	c.carrier.seeker = newSeeker(c)
 	if c.nodeStarting {
 		c.carrier.seeker.start()
 	}
@@ -83,29 +88,36 @@ func dialOne(ctx context.Context, address string, o Options) (*Conn, error) {
 }
 
 func dial(ctx context.Context, t *transport.Transport, address string, o Options) (*Conn, error) {
-	identity, err := t.Identify(ctx, address)
+	begin := time.Now()
+	identity, err := t.Enter(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	t.Pin(identity.Cluster)
-	home := identity.Node
-	t.SetPeers(map[message.NodeID]transport.Peer{home: {Address: address}})
+	entered, home := time.Now(), identity.Node
 	var d message.Directory
 	var s message.NodeStatus
-	for op, into := range map[message.Op]any{message.DIRECTORY: &d, message.STATUS: &s} {
+	into := map[message.Op]any{message.DIRECTORY: &d, message.STATUS: &s}
+	err = wait.Each([]message.Op{message.DIRECTORY, message.STATUS}, func(op message.Op) error {
 		a, err := t.Call(ctx, home, message.New(op), nil)
 		if err == nil {
 			err = a.Err()
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if err := json.Unmarshal(a.Data, into); err != nil {
-			return nil, fmt.Errorf("invalid reply from the node: %w", err)
+		if err := json.Unmarshal(a.Data, into[op]); err != nil {
+			return fmt.Errorf("invalid reply from the node: %w", err)
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	if n := d.Node(home); n != nil {
-		n.Address = address // the address that works from here, which may differ from the directory's
+	o.seeds = seeds.Prefer(o.seeds, address)
+	toHome := min(entered.Sub(begin), time.Since(entered)) // a pause may have lengthened one of them
+	o.roundTrip = toHome
+	for _, peer := range s.Detector {
+		o.roundTrip = max(o.roundTrip, toHome+time.Duration(peer.RoundTripUS)*time.Microsecond)
 	}
 	port := ""
 	if o.Dial == nil && isLocalAddress(address) { // the launcher listens only on loopback
@@ -154,7 +166,8 @@ func Connect(d *message.Directory, home message.NodeID, states func(context.Cont
 }
 
 func connect(t *transport.Transport, d *message.Directory, home message.NodeID, control *Control, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
-	w := &connCarrier{Transport: t, home: home}
+	t.SetSeeds(o.seeds)
+	w := &connCarrier{Transport: t, home: home, roundTrip: o.roundTrip}
 	h, err := New(Config{Carrier: w, Home: home, HomeFirst: len(d.Settings.Topology) > 0, Directory: d, States: states, Faults: faults, Chronicle: o.Chronicle, Confirm: o.Confirm, Spread: o.Spread, Uptime: o.Uptime})
 	if err != nil {
 		_ = t.Close()
@@ -179,11 +192,20 @@ func (c *Conn) SetPeers(nodes []message.Node) {
 type connCarrier struct {
 	*transport.Transport
 	home       message.NodeID
-	entryMoves atomic.Int64 // how often the client has moved to the next entry node, starting from home
-	probedAt   atomic.Int64 // when the entry node was last probed, in Unix nanoseconds; 0 if it was not
+	roundTrip  time.Duration // to the farthest node, as Dial estimated it
+	entryMoves atomic.Int64  // how often the client has moved to the next entry node, starting from home
+	probedAt   atomic.Int64  // when the entry node was last probed, in Unix nanoseconds; 0 if it was not
 	dir        atomic.Pointer[message.Directory]
 
 	seeker *seeker // nil unless Dial made the Conn
+}
+
+// slack returns how long the network may delay a node's reply. For NoNode, it returns the longest delay for any node.
+func (w *connCarrier) slack(n message.NodeID) time.Duration {
+	if w.Connected(n) {
+		return w.roundTrip * 3 / 2
+	}
+	return 6 * w.roundTrip // TCP, TLS or a token, the hello, a relay's check, the request, and one to spare
 }
 
 // SetDirectory takes the nodes' addresses from a directory. With a topology it takes only that of the entry node.
@@ -236,7 +258,7 @@ func (w *connCarrier) checkEntryNode(d *message.Directory) {
 		if w.probedAt.CompareAndSwap(asked, now.UnixNano()) {
 			w.Transport.Ask(entry, message.New(message.TEST), transport.Funcs(nil, func(*message.Message, error) {}), 0)
 		}
-	case now.UnixNano()-asked > int64(entryProbeTimeout) && w.entryMoves.CompareAndSwap(at, at+1):
+	case now.UnixNano()-asked > int64(entryProbeTimeout+w.slack(entry)) && w.entryMoves.CompareAndSwap(at, at+1):
 		w.probedAt.Store(0)
 		w.updatePeers()
 	}

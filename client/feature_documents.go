@@ -20,7 +20,9 @@ func (h *Heap) bindDocuments(from *Heap) {
 }
 
 // NodeTimeout completes caller as a documents.Transport.
-func (c caller) NodeTimeout(n message.NodeID) time.Duration { return c.h.nodeTimeout(n) }
+func (c caller) NodeTimeout(n message.NodeID) time.Duration {
+	return max(c.h.nodeTimeout(n), c.Slack(n))
+}
 
 // The types of package [documents].
 type (

@@ -30,7 +30,9 @@ type Options struct {
 	// machine's uptime; a test under testing/synctest passes one that follows its virtual clock.
 	Uptime func() time.Duration
 
-	learned []auth.Key // from a node of the same Unix user; see Conn.Options
+	learned   []auth.Key    // from a node of the same Unix user; see Conn.Options
+	seeds     []string      // the addresses that were given to Dial
+	roundTrip time.Duration // to the farthest node, as Dial estimated it
 }
 
 // keys returns the keys with which the client answers a node's authentication challenge.

@@ -456,7 +456,7 @@ func (h *Heap) refresh(ctx context.Context) {
 	for _, n := range order {
 		m := message.New(message.DIRECTORY)
 		m.Epoch = d.Epoch
-		a, err := h.call(ctx, n, m, h.nodeTimeout(n))
+		a, err := h.call(ctx, n, m, 0)
 		if err != nil || a.Status != message.Done {
 			continue
 		}

@@ -18,9 +18,8 @@ const (
 // whose names may lead to other machines by now. It also searches until it finds a node that has finished starting, because an
 // earlier one may not know where the others have moved, and no request would reveal that while this node leads.
 type seeker struct {
-	addresses []string
-	options   Options
-	heap      *Heap
+	options Options
+	heap    *Heap
 
 	ctx     context.Context // ends with the Conn
 	cancel  context.CancelFunc
@@ -29,8 +28,8 @@ type seeker struct {
 	task    sync.WaitGroup
 }
 
-func newSeeker(c *Conn, addresses []string) *seeker {
-	s := &seeker{addresses: addresses, options: c.options, heap: c.Heap}
+func newSeeker(c *Conn) *seeker {
+	s := &seeker{options: c.options, heap: c.Heap}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -65,7 +64,7 @@ func (s *seeker) search() (early bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, seekTimeout)
 	defer cancel()
 	cluster := s.heap.directory().Settings.Cluster
-	c, err := seeds.First(ctx, s.addresses, func(ctx context.Context, address string) (*Conn, error) {
+	c, err := seeds.First(ctx, s.options.seeds, func(ctx context.Context, address string) (*Conn, error) {
 		c, err := dialOne(ctx, address, s.options)
 		if err == nil && c.directory().Settings.Cluster != cluster {
 			_ = c.Close()

@@ -129,7 +129,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		if !idempotency.CanPin(caller{h}) {
 			return false
 		}
-		soon, cancel := context.WithTimeout(ctx, resultWait)
+		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
 		defer cancel()
 		first, found, err := idempotency.Recall[transactResult](soon, caller{h}, idempotency.ResultLabel)
 		out = first
@@ -167,7 +167,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	tx.fillVersions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
 	if idempotency.CanPin(caller{h}) && (attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut || x.Kind == TxIncrement })) {
-		soon, cancel := context.WithTimeout(ctx, resultWait)
+		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
 		defer cancel()
 		if first, err := idempotency.Pin(soon, caller{h}, idempotency.ResultLabel, func() (transactResult, error) { return out, nil }); err == nil {
 			return first, nil

@@ -31,6 +31,8 @@ func (n *Node) openTransport() (err error) {
 		TLS:              client.Options{Certs: n.cfg.Certs}.TLS(),
 		Guard:            n.cfg.Guard,
 		Refused:          n.audit.RefusedPeer,
+		Proxied:          n.audit.Proxied,
+		Ready:            func() bool { return n.open.Load() && n.unready() == nil },
 		Dial:             n.cfg.Dial,
 	})
 	if err != nil {

@@ -133,7 +133,7 @@ func (col *collector) annotate(s *picture.State) {
 // collectOnce starts to fetch the events in the background. The function that it returns waits for them, and adds them and
 // the occupancy to a picture.
 func (ac AdminClient) collectOnce(all context.Context) (annotate func(*picture.State)) {
-	ctx, cancel := context.WithTimeout(all, rpc.StatusTimeout)
+	ctx, cancel := rpc.WithTimeout(all, ac.backend, rpc.StatusTimeout)
 	var (
 		chronicle []message.LauncherEvent
 		elections []message.Tenure
@@ -147,7 +147,7 @@ func (ac AdminClient) collectOnce(all context.Context) (annotate func(*picture.S
 		wait.Wait()
 		cancel()
 		some, _ := nextBatch(leadersIn(s), 0)
-		ctx, cancel := context.WithTimeout(all, occupancyOnceTimeout)
+		ctx, cancel := rpc.WithTimeout(all, ac.backend, occupancyOnceTimeout)
 		setOccupancy(s, ac.queryOccupancy(ctx, some))
 		cancel()
 		var y picture.Timeline

@@ -67,7 +67,7 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 	} else if len(silent) > 0 {
 		ac.backend.Notify(rpc.Nodes(silent) + " did not answer, so some elections or votes may be missing")
 	}
-	soon, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	soon, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
 	events, _ := ac.Chronicle(soon, 0, 0) // without them, the report does not say what happened to a leader
 	return election.Explain(records, events), ctx.Err()

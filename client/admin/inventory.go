@@ -62,7 +62,7 @@ func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error)
 
 // refreshQuickly bounds Refresh, which would wait for one paused node after another.
 func (ac AdminClient) refreshQuickly(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
+	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
 	ac.backend.Refresh(ctx)
 }

@@ -110,7 +110,7 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 	if err != nil {
 		return m, err
 	}
-	short, cancel := context.WithTimeout(ctx, transferTimeout)
+	short, cancel := rpc.WithTimeout(ctx, ac.backend, transferTimeout)
 	defer cancel()
 	a, err := ac.backend.Call(short, node, message.New(message.TEST), rpc.StatusWait)
 	ready := err == nil && a.Status == message.Done && d.Master != nil && *d.Master == node

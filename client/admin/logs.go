@@ -72,7 +72,7 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 	if list == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
 	faults, _ := list(ctx)
 	var voters []message.NodeID
@@ -104,7 +104,7 @@ func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replic
 	if states == nil || !slices.ContainsFunc(all, func(r raftlog.Replica) bool { return r.State == raftlog.Unreachable }) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
 	nodes, _ := states(ctx)
 	for _, n := range nodes {
@@ -235,7 +235,7 @@ func (ac AdminClient) operations(ctx context.Context, n message.NodeID, companie
 		m := message.New(message.LOG)
 		m.Company = id
 		message.Set(m, message.LogRequest{Count: uint64(count), Details: true})
-		soon, cancel := context.WithTimeout(ctx, logTimeout)
+		soon, cancel := rpc.WithTimeout(ctx, ac.backend, logTimeout)
 		a, err := rpc.AskNode(soon, ac.backend, n, m)
 		cancel()
 		var lines []message.LogLine

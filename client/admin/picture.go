@@ -28,7 +28,7 @@ func (ac AdminClient) Picture(ctx context.Context) (picture.State, error) {
 
 // pollOnce returns a picture without events and occupancy.
 func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
-	ctx, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
+	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
 	p := newPoller(ctx, ac)
 	p.tasks.Go(func() { p.queryLauncher() })

@@ -49,7 +49,7 @@ func newPoller(ctx context.Context, ac AdminClient) *poller {
 		tried: map[message.NodeID]bool{}, polling: map[message.NodeID]bool{}, launcherTried: ac.backend.Launcher().States == nil && ac.backend.Launcher().Faults == nil}
 	p.hold = max(pulseInterval/2, time.Duration(len(ac.backend.Directory().Present()))*pulseInterval/100)
 	p.interval = max(pulseInterval, p.hold)
-	p.reports.Fresh = (p.hold + pulseGrace).Milliseconds()
+	p.reports.Fresh = (p.hold + pulseGrace + rpc.Slack(ac.backend)).Milliseconds()
 	return p
 }
 
@@ -179,7 +179,7 @@ func (p *poller) pollLauncher() {
 
 // queryLauncher fetches the process states and active faults, and reports whether they have changed.
 func (p *poller) queryLauncher() bool {
-	ctx, cancel := context.WithTimeout(p.ctx, rpc.StatusTimeout)
+	ctx, cancel := rpc.WithTimeout(p.ctx, p.admin.backend, rpc.StatusTimeout)
 	defer cancel()
 	var (
 		processes map[message.NodeID]string
@@ -214,7 +214,7 @@ func (p *poller) queryLauncher() bool {
 
 // awaitFirstRound waits for firstRoundDone, but no longer than Status would.
 func (p *poller) awaitFirstRound() {
-	timer := time.NewTimer(rpc.StatusTimeout)
+	timer := time.NewTimer(rpc.StatusTimeout + rpc.Slack(p.admin.backend))
 	defer timer.Stop()
 	for !p.firstRoundDone() {
 		select {

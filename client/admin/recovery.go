@@ -184,7 +184,7 @@ func isRecovering(c *message.Company) bool {
 // replicaStatuses returns the status of a company's owners by replica ID. It leaves out a node that does not run the replica
 // that the directory lists.
 func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) map[uint64]message.ReplicaStatus {
-	ctx, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
+	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
 	var (
 		mu sync.Mutex

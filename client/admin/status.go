@@ -13,7 +13,7 @@ import (
 )
 
 // Status reports the health of the cluster, and what would repair it. It asks all nodes directly and in parallel, so it
-// needs no majority and takes at most a second. The only error is that of ctx.
+// needs no majority and takes at most a second, plus a few round trips. The only error is that of ctx.
 func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return health.Report{}, err
@@ -23,7 +23,7 @@ func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 
 // collectHealth gathers the reports of all nodes and the launcher, and caches the newest directory that it finds.
 func (ac AdminClient) collectHealth(ctx context.Context) health.View {
-	ask, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
+	ask, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
 	v := health.View{Statuses: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
 	var (

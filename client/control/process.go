@@ -2,14 +2,18 @@ package control
 
 import (
 	"context"
-	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
 // States returns the state of each node's process, as the launcher sees it.
 func (c *Client) States(ctx context.Context) ([]Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
+	limit := rpc.StatusWait
+	if r := c.relay.Load(); r != nil {
+		limit += rpc.Slack(r.nodes)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var nodes []Node
 	err := c.query(ctx, message.New(message.STATUS), &nodes)

@@ -69,7 +69,7 @@ func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterI
 func AuditRegister(ctx context.Context, rc RegisterClient, id message.RegisterID) { rc.audit(ctx, id) }
 
 func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
-	limited, cancel := context.WithTimeout(ctx, auditTimeout)
+	limited, cancel := rpc.WithTimeout(ctx, rc.backend, auditTimeout)
 	defer cancel()
 	read := signed.NewRead(rc.trust(), id, newNonce())
 	_ = rc.runSigned(limited, read, false) // without a value there is nothing to test
@@ -110,7 +110,7 @@ func (s *signer) throttleAccusations(all []signed.Evidence) (due []signed.Eviden
 
 // accuse sends each piece of evidence to the other replicas of its register.
 func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
-	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
+	ctx, cancel := rpc.WithTimeout(ctx, rc.backend, auditTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, e := range all {

@@ -39,7 +39,7 @@ const listTimeout = time.Minute
 func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change any) error {
 	ctx, done := wait.Step(ctx)
 	defer done()
-	limited, cancel := context.WithTimeout(ctx, listTimeout)
+	limited, cancel := rpc.WithTimeout(ctx, sc.backend, listTimeout)
 	defer cancel()
 	err := rpc.Change(limited, sc.backend, op, change)
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {

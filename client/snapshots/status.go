@@ -79,7 +79,7 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 	if err != nil || len(d.Snapshots) == 0 {
 		return []Status{}, err
 	}
-	limited, cancel := context.WithTimeout(ctx, max(timeout, inventoryTimeout))
+	limited, cancel := rpc.WithTimeout(ctx, sc.backend, max(timeout, inventoryTimeout))
 	defer cancel()
 	inventory := sc.inventory(limited, d, timeout)
 	if except != message.NoNode {

@@ -49,15 +49,17 @@ func find(ctx context.Context, list string, own client.Options) (c *client.Conn,
 		return first.conn, first.at, err
 	}
 	// Dial again with the whole list, so that the client can fall back on it later.
-	_ = first.Close()
 	all := []string{first.at}
 	for _, address := range addresses {
 		if !strings.Contains(address, "://") && len(all) < message.MaxNodes {
 			all = append(all, withDefaultPort(address))
 		}
 	}
-	c, err = client.DialWith(ctx, strings.Join(all, ","), own)
-	return c, first.at, err
+	if c, err = client.DialWith(ctx, strings.Join(all, ","), own); err != nil { // a distant caller may have run out of time
+		return first.conn, first.at, nil
+	}
+	_ = first.Close()
+	return c, first.at, nil
 }
 
 // withDefaultPort adds the default port to an address that has none.

@@ -20,7 +20,6 @@ import (
 const (
 	statusPause  = 200 * time.Millisecond // between the checks of --wait
 	identifyTime = time.Second            // for each address in a list to name its cluster
-	reportTime   = 5 * time.Second        // a report gives each node one second
 )
 
 // statusCommand reports a cluster's health in its exit status.
@@ -93,8 +92,6 @@ func examine(ctx context.Context, where *target, timeout time.Duration) (*client
 			return nil, health.Report{}, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, reportTime)
-	defer cancel()
 	report, err := c.Status(ctx)
 	if err != nil {
 		_ = c.Close()

@@ -106,8 +106,10 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	var creds credentials
 	switch {
 	case errors.Is(err, errHTTP):
-		t.count(hellosRefused)
-		t.refuseHTTP(nc)
+		if !t.answerHealthCheck(nc, nil) {
+			t.count(hellosRefused)
+			t.refuseHTTP(nc)
+		}
 		return nil, acceptedHello{}, false
 	case errors.As(err, &bad):
 		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)

@@ -39,6 +39,9 @@ type conn struct {
 	gotReply    bool         // the current batch of incoming frames included a reply; owned by the reader
 	since       atomic.Int64 // a stall.Moment, see earliestRequest; set only for accepted connections
 
+	roundTrip   time.Duration // of ping
+	relayFailed atomic.Bool   // the peer has reported that it cannot reach a node
+
 	ctx      context.Context // canceled when the connection closes
 	once     sync.Once
 	closeErr error // set once, before queue is closed
@@ -73,6 +76,9 @@ func (c *conn) run(ctx context.Context) error {
 	}
 	return c.closeErr
 }
+
+// Close discards a connection that has not been run.
+func (c *conn) Close() error { return c.nc.Close() }
 
 // close closes the connection and records why. Only the first call has an effect.
 func (c *conn) close(why error) {

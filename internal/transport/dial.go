@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/sys/deadpeer"
@@ -26,8 +27,9 @@ const RedialWithin = maxBackoff
 // dialer maintains the outgoing connection of one class to a neighbor. It dials on demand. After a failure it backs off
 // exponentially, and sends fail immediately in the meantime, so that callers do not wait for a dead node.
 type dialer struct {
-	link  *link
-	class class
+	link    *link
+	class   class
+	serving atomic.Int32 // connections past their handshake
 
 	mu         sync.Mutex         // guards what follows
 	queue      *queue             // nil unless connected or dialing
@@ -35,6 +37,10 @@ type dialer struct {
 	retryAt    int64              // timestamp at which the backoff ends
 	failures   int                // consecutive failures
 	lastErr    error              // why the last connection or dial failed
+
+	reach        reach
+	recheckAt    int64         // timestamp from which recheckSeeds is due; 0 until a dial has failed
+	recheckAfter time.Duration // the next interval
 }
 
 // open returns the connection's send queue. If there is no connection, it starts dialing in the background.
@@ -54,14 +60,23 @@ func (o *dialer) open() (*queue, *LinkError) {
 		e.Err = o.lastErr
 		return nil, e
 	}
-	q := newQueue(t.cfg.Limits.queueSize(o.class))
-	ctx, cancel := context.WithCancel(t.ctx)
-	if !t.spawn(func() { defer cancel(); o.run(ctx, q, peer.Address) }) {
-		cancel()
+	if !o.start(func(ctx context.Context, q *queue) { o.run(ctx, q, peer.Address) }) {
 		return nil, unsent(node, message.Canceled, "the transport is closed")
 	}
+	return o.queue, nil
+}
+
+// start gives the dialer a new queue, which run serves in the background. It fails if the transport is closed. o.mu must be held.
+func (o *dialer) start(run func(context.Context, *queue)) bool {
+	t := o.link.t
+	q := newQueue(t.cfg.Limits.queueSize(o.class))
+	ctx, cancel := context.WithCancel(t.ctx)
+	if !t.spawn(func() { defer cancel(); run(ctx, q) }) {
+		cancel()
+		return false
+	}
 	o.queue, o.disconnect = q, cancel
-	return q, nil
+	return true
 }
 
 // connected reports whether a connection exists or is being dialed.
@@ -71,21 +86,62 @@ func (o *dialer) connected() bool {
 	return o.queue != nil
 }
 
+// Connected reports whether a request to a neighbor needs no handshake.
+func (t *Transport) Connected(n message.NodeID) bool {
+	return isNode(n) && t.link(n).dialers[classMessage].serving.Load() > 0
+}
+
 // run dials and then serves the connection until it closes.
 func (o *dialer) run(ctx context.Context, q *queue, address string) {
+	c, err := o.connect(ctx, address)
+	if err != nil {
+		o.closed(q, err, false)
+		o.recheckSeeds(ctx)
+		return
+	}
+	o.serve(ctx, q, c)
+}
+
+// dial connects to the node to, or to any node if that is NoNode.
+func (o *dialer) dial(ctx context.Context, address string, to message.NodeID) (*conn, error) {
 	t := o.link.t
 	t.count(dials)
-	nc, h, err := t.dial(ctx, address, hello{from: t.cfg.Self, to: o.link.node, version: t.helloVersion(o.class), class: o.class,
+	c, _, err := t.dial(ctx, address, hello{from: t.cfg.Self, to: to, version: t.helloVersion(o.class), class: o.class,
 		cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation})
 	if err != nil {
 		t.count(dialsFailed)
-		o.closed(q, fmt.Errorf("dial %s: %w", address, err), false)
-		return
+		return nil, fmt.Errorf("dial %s: %w", address, err)
+	}
+	return c, nil
+}
+
+// dialDirect connects to the dialer's node at its own address.
+func (o *dialer) dialDirect(ctx context.Context, address string) (*conn, error) {
+	c, err := o.dial(ctx, address, o.link.node)
+	if err == nil {
+		o.noteDirect()
+	}
+	return c, err
+}
+
+// noteDirect records that the node's own address works from here.
+func (o *dialer) noteDirect() {
+	o.setReach(reachDirect)
+	o.link.t.inside.Store(true)
+}
+
+// serve sends the frames in q over c, until that closes. The caller must cancel ctx afterward.
+func (o *dialer) serve(ctx context.Context, q *queue, c *conn) {
+	t := o.link.t
+	c.queue = q
+	o.serving.Add(1)
+	defer o.serving.Add(-1)
+	if c.node != o.link.node {
+		t.spawn(func() { o.superviseRelay(ctx, c) })
 	}
 	o.link.noteHeard()
 	since := t.now()
-	c := &conn{t: t, nc: nc, node: o.link.node, incarnation: h.incarnation, class: o.class, link: o.link, queue: q, address: address}
-	err = c.run(ctx)
+	err := c.run(ctx)
 	o.closed(q, err, time.Duration(t.now()-since) > time.Second)
 }
 
@@ -99,9 +155,11 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 	}
 	backoff := min(minBackoff<<min(o.failures, 8), maxBackoff)
 	backoff = backoff/2 + rand.N(backoff/2) // jitter, so that nodes do not redial in lockstep
-	o.failures++
-	o.lastErr, o.retryAt = err, t.now()+int64(backoff)
-	o.queue, o.disconnect = nil, nil
+	if o.queue == q {                       // otherwise the connection was retired
+		o.failures++
+		o.lastErr, o.retryAt = err, t.now()+int64(backoff)
+		o.queue, o.disconnect = nil, nil
+	}
 	o.mu.Unlock()
 	q.close()
 	o.failRequests(q, err)
@@ -149,7 +207,7 @@ func (o *dialer) reset(moved bool) {
 }
 
 // dial connects to address, performs the TLS handshake if TLS is configured, and exchanges hellos.
-func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn, listenerHello, error) {
+func (t *Transport) dial(ctx context.Context, address string, h hello) (*conn, listenerHello, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.Limits.Dial)
 	defer cancel()
 	raw, err := t.cfg.Dial(ctx, address)
@@ -177,7 +235,7 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn
 		_ = raw.Close()
 		return nil, listenerHello{}, err
 	}
-	return nc, got, nil
+	return &conn{t: t, nc: nc, node: got.from, incarnation: got.incarnation, class: h.class, link: t.link(got.from), address: address}, got, nil
 }
 
 func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error) {
@@ -198,7 +256,7 @@ func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error)
 	if want := t.pinned.Load(); want != 0 && got.cluster != want {
 		return listenerHello{}, fmt.Errorf("%w: %016x instead of %016x", ErrOtherCluster, got.cluster, want)
 	}
-	if h.to != message.NoNode && got.from != h.to {
+	if !isNode(got.from) || h.to != message.NoNode && got.from != h.to {
 		return listenerHello{}, message.Errorf(message.NoSuchNode, "the address belongs to node %s, not node %s", got.from, h.to)
 	}
 	if got.version != Version || (h.cluster != 0 && got.cluster != h.cluster) {
@@ -226,19 +284,26 @@ type Identity struct {
 // Identify connects to address as a client, using TLS if it is configured, and returns the identity of the node there. Only ctx
 // cancels it; Close does not. If the node shares its tokens, the Transport uses them from then on to reach nodes on other hosts.
 func (t *Transport) Identify(ctx context.Context, address string) (Identity, error) {
-	nc, h, err := t.dial(ctx, address, hello{from: message.NoNode, to: message.NoNode, version: Version})
+	c, id, err := t.identify(ctx, address)
+	if err == nil {
+		_ = c.Close()
+	}
+	return id, err
+}
+
+func (t *Transport) identify(ctx context.Context, address string) (*conn, Identity, error) {
+	c, h, err := t.dial(ctx, address, hello{from: message.NoNode, to: message.NoNode, version: Version})
 	if refusal, ok := errors.AsType[auth.Refusal](err); ok {
-		return Identity{}, fmt.Errorf("the node at %s refused the connection: %w", address, refusal)
+		return nil, Identity{}, fmt.Errorf("the node at %s refused the connection: %w", address, refusal)
 	}
 	if err != nil {
 		e := &message.Error{Code: message.Unavailable, Text: "connection failed", Err: err}
 		if errors.Is(err, &message.Error{Code: message.Forbidden}) {
 			e.Code, e.Text = message.Forbidden, "the handshake with the node at "+address+" failed"
 		}
-		return Identity{}, e
+		return nil, Identity{}, e
 	}
-	_ = nc.Close()
 	guard := auth.NewGuard(h.tokens)
 	t.keys.Store(new(slices.Concat(t.cfg.Keys, guard.Keys())))
-	return Identity{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation, Guarded: h.guarded, Guard: guard}, nil
+	return c, Identity{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation, Guarded: h.guarded, Guard: guard}, nil
 }

@@ -212,6 +212,8 @@ func (c *conn) relay(f *frame) {
 			client := &proxiedRequest{c: c, id: f.id, to: f.dst}
 			if _, e = t.sendRequest(&onward, nil, pendingRequest{waiter: client}); e != nil {
 				client.done()
+			} else if m := new(message.Message); t.cfg.Proxied != nil && message.DecodeTo(m, f.payload) == nil {
+				t.cfg.Proxied(Peer{Address: c.address, Role: c.role, Credential: c.credential}, f.dst, m)
 			}
 		}
 	} else {
@@ -247,6 +249,9 @@ func (c *conn) handleRelayFailure(f *frame) {
 		c.t.count(repliesDropped)
 		return
 	}
+	if message.Code(f.payload[0]) == message.Unavailable {
+		c.relayFailed.Store(true)
+	}
 	w.fail(&LinkError{To: w.to, Code: message.Code(f.payload[0]), Sent: f.payload[1] != 0,
 		Text: fmt.Sprintf("node %s could not relay the request: %s", f.src, sanitize(f.payload[2:]))})
 }
@@ -260,6 +265,11 @@ type proxiedRequest struct {
 }
 
 func (r *proxiedRequest) done() { r.once.Do(func() { r.c.numProxied.Add(-1) }) }
+
+// mayOverstay reports whether the client is still connected, and far from its limit.
+func (r *proxiedRequest) mayOverstay() bool {
+	return r.c.ctx.Err() == nil && int(r.c.numProxied.Load()) < r.c.t.cfg.Limits.Proxied/2
+}
 
 func (r *proxiedRequest) sendToClient(f frame) {
 	back := f

@@ -39,6 +39,10 @@
 // A client has no node ID to which a reply could be routed, so the first node proxies a client's request: it sends the request
 // on under a request ID of its own, and passes the reply back.
 //
+// A client also uses a proxy for a node whose address does not work from where it runs (fallback.go). It then connects that node's
+// link to a seed, an address that the user gave. Unlike a TCP tunnel, this keeps the node's Unix user from vouching for the client,
+// and is subject to the faults and limits of the links between nodes.
+//
 // A relayed frame is only as trustworthy as the relay. TRANSPORT6 and TRANSPORT8 authenticate the last hop, not the source.
 //
 // An injected fault affects the frames that this node sends to a neighbor. The neighbor controls the other direction.
@@ -74,6 +78,9 @@
 //	TRANSPORT13 After Pin, a client sends no request to a node of another cluster.
 //	TRANSPORT14 A connection is closed within 10 s after the peer's machine has stopped answering (package deadpeer). Every dial
 //	    resolves the peer's name again.
+//	TRANSPORT15 A client relays only through a node of its cluster, and only until the destination's own address works. If that
+//	    address has worked before, no request waits for a seed.
+//	TRANSPORT16 Without credentials, plain HTTP requests for /healthz and /readyz get a status code, and nothing else.
 //
 // The package knows nothing of Dragonboat or of the directory's rules, and never retries a request. Package client retries,
 // and package owner connects Dragonboat to the transport. Next: package owner.

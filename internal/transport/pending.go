@@ -57,7 +57,7 @@ func (w *pendingRequest) fail(e *LinkError) {
 	w.waiter.fail(e)
 }
 
-// proxiedTimeout is how long a proxied request may wait for its reply.
+// proxiedTimeout is how long a proxied request may wait for its reply if space is scarce. Some, such as a snapshot, take longer.
 const proxiedTimeout = int64(time.Minute)
 
 // pendingTable matches replies to requests by ID. It holds at most limit requests; further ones fail with Busy.
@@ -79,7 +79,7 @@ func newPendingTable(limit int) *pendingTable {
 func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 	p.mu.Lock()
 	old := p.removeExpired(w.started)
-	ok = len(p.requests) < p.limit
+	ok = len(p.requests) < p.limit && (w.local || int(p.numProxied.Load()) <= p.limit/2) // clients cannot crowd out the node
 	if ok {
 		if p.lastID++; p.lastID == 0 { // ID 0 is reserved for one-way messages
 			p.lastID++
@@ -106,7 +106,11 @@ func (p *pendingTable) removeExpired(now int64) (old []pendingRequest) {
 		return nil
 	}
 	p.lastExpiry = now
+	scarce := len(p.requests) > p.limit/4
 	for id, w := range p.requests {
+		if r, ok := w.waiter.(*proxiedRequest); ok && !scarce && r.mayOverstay() {
+			continue
+		}
 		if !w.local && now-w.started > proxiedTimeout {
 			old = append(old, w)
 			p.delete(id, w)

@@ -60,12 +60,15 @@ func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	if err == nil {
 		return s, true
 	}
+	if looksLikeHTTP(first.head[:]) && t.answerHealthCheck(nc, first.head[:first.n]) {
+		return nil, false
+	}
 	if t.count(tlsHandshakesFailed); auth.AboutCertificate(err.Error()) {
 		t.refused(nc, "", err)
 	}
 	var plain tls.RecordHeaderError
 	if errors.As(err, &plain) && plain.Conn != nil {
-		if looksLikeHTTP(first.head[:]) && string(first.head[:]) != shellLookup {
+		if looksLikeHTTP(first.head[:]) && string(first.head[:len(shellLookup)]) != shellLookup {
 			t.refuseHTTP(nc)
 			return nil, false
 		}
@@ -154,7 +157,7 @@ func (t *Transport) checkListenerCertificate(nc net.Conn, h hello) error {
 // firstBytes records the first bytes that the peer sends, which show whether it uses TLS.
 type firstBytes struct {
 	net.Conn
-	head [len(shellLookup)]byte
+	head [requestHead]byte
 	n    int
 }
 

@@ -119,8 +119,8 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 	}
 	if err == nil && got.class&tokensFollow != 0 {
 		got.guarded = true
-		if auth.SameUser(nc) { // a joining node must not accept tokens that another user chose
-			got.tokens, err = readTokens(nc)
+		if got.tokens, err = readTokens(nc); !auth.SameUser(nc) { // a joining node must not accept tokens that another user chose
+			got.tokens = nil
 		}
 	}
 	return got, err

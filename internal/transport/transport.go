@@ -23,6 +23,8 @@ type Peer struct {
 	Release *Release
 	// Credential is set for Handle. It names the token or certificate of the peer at Address, and contains no secret.
 	Credential string
+
+	seed bool // Address was given to Enter, and need not be the node's own
 }
 
 // Config configures a Transport.
@@ -59,6 +61,10 @@ type Config struct {
 	// Guard restricts who may connect, and whom this side accepts as a listener (TRANSPORT11). A nil Guard admits everyone. It is
 	// ignored if TLS is set.
 	Guard *auth.Guard
+	// Ready answers the health checks of load balancers (TRANSPORT16). nil means that the node is not ready.
+	Ready func() bool
+	// Proxied, if not nil, is called for each client's request that this node sends on. It must not block or retain m.
+	Proxied func(from Peer, to message.NodeID, m *message.Message)
 	// Refused, if not nil, is called when a peer's credentials are not accepted, or do not permit a request. It must not block.
 	Refused func(from Peer, request string, why error)
 	Keys    []auth.Key // used, with the keys of Guard, to answer a listener's challenge
@@ -120,6 +126,8 @@ type Transport struct {
 	handshakes  auth.Pending               // accepted connections whose handshake is in progress
 	keys        atomic.Pointer[[]auth.Key] // besides those of the Guard, which may change
 	pinned      atomic.Uint64              // the only cluster that a client connects to; 0 means any
+	seeds       atomic.Pointer[[]string]   // see SetSeeds; nil if there are none
+	inside      atomic.Bool                // some node has been reached at its own address
 	batch       replyBatch
 	numAccepted atomic.Int32 // accepted connections past the handshake
 	counters    counterValues
@@ -215,7 +223,10 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 		} else {
 			old = l.peer.Swap(nil)
 		}
-		moved := old != nil && (!known || old.Address != p.Address)
+		moved := old != nil && (!known || old.Address != p.Address && !old.seed)
+		if old != nil && old.seed && old.Address == p.Address {
+			l.dialers[classMessage].noteDirect()
+		}
 		for c := range l.dialers {
 			l.dialers[c].reset(moved)
 		}

@@ -10,6 +10,21 @@ import (
 // MaxResendInterval caps the exponential backoff between copies of a request that has no reply yet.
 const MaxResendInterval = 2 * time.Second
 
+// Slack returns how much longer than usual a node may take to answer c, because c is far away. [Caller.Call] allows for that.
+func Slack(c Caller) time.Duration {
+	if far, ok := c.(interface {
+		Slack(message.NodeID) time.Duration
+	}); ok {
+		return far.Slack(message.NoNode)
+	}
+	return 0
+}
+
+// WithTimeout is context.WithTimeout for a limit that was chosen for a nearby cluster. It adds the [Slack] of c.
+func WithTimeout(ctx context.Context, c Caller, limit time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, limit+Slack(c))
+}
+
 // CallTwice asks a node, and once more if it was silent: a message may have been lost with its connection.
 func CallTwice(ctx context.Context, c Caller, n message.NodeID, ask func() *message.Message) (*message.Message, error) {
 	a, err := c.Call(ctx, n, ask(), StatusRetry)

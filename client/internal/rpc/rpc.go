@@ -140,7 +140,7 @@ func DecodeDirectory(data []byte) (*message.Directory, error) {
 // CurrentDirectory updates the cached directory and returns it. If the directory's company does not answer soon, it settles
 // for the newest copy on any node, because the other companies may still be serving.
 func CurrentDirectory(ctx context.Context, c Caller) *message.Directory {
-	soon, cancel := context.WithTimeout(ctx, StatusWait)
+	soon, cancel := WithTimeout(ctx, c, StatusWait)
 	defer cancel()
 	if _, err := c.Decided(soon); err != nil {
 		LearnNewestDirectory(ctx, c)
@@ -175,7 +175,7 @@ func LearnNewestDirectory(ctx context.Context, c Caller) {
 // PublishDirectory waits until the reachable nodes know the cached directory. A node that is asked for a newer epoch than it
 // has fetches it.
 func PublishDirectory(ctx context.Context, c Caller) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := WithTimeout(ctx, c, 2*time.Second)
 	defer cancel()
 	d := c.Directory()
 	_ = wait.Each(d.Nodes, func(n message.Node) error { // the others hear of it later

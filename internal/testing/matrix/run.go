@@ -176,8 +176,13 @@ func (r *run) checkCluster() {
 
 // startLoad starts the workloads, with clients of their own.
 func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []string) *workload.Set {
+	routes := rand.New(rand.NewPCG(r.cfg.Seed, 1))
 	dial := func() *client.Heap {
-		return cluster().Dial(oneOf(r.dice, slices.Sorted(maps.Keys(cluster().Nodes))...)).Heap
+		id := oneOf(r.dice, slices.Sorted(maps.Keys(cluster().Nodes))...)
+		if routes.IntN(4) == 0 {
+			return dialBalancer(cluster(), routes, urls).Heap
+		}
+		return cluster().Dial(id).Heap
 	}
 	load, err := workload.Start(r.ctx, workload.Config{Dial: dial, HTTP: cluster().HTTPClient(), URLs: urls,
 		Only: r.world.workloads, Seed: r.cfg.Seed, Rate: r.world.rate, Timeout: 2 * time.Second, Later: 5 * time.Minute, Patience: patience})

@@ -277,9 +277,15 @@ func (c *Cluster) Options() client.Options {
 // Dial connects to a node over the network, as a program does. The connection closes when the test ends.
 func (c *Cluster) Dial(id message.NodeID) *client.Conn {
 	c.T.Helper()
+	return c.DialWith(c.Address(id), c.Options())
+}
+
+// DialWith is Dial for any address and options.
+func (c *Cluster) DialWith(address string, o client.Options) *client.Conn {
+	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	conn := Must[*client.Conn](c.T)(client.DialWith(ctx, c.Address(id), c.Options()))
+	conn := Must[*client.Conn](c.T)(client.DialWith(ctx, address, o))
 	c.T.Cleanup(func() { _ = conn.Close() })
 	return conn
 }

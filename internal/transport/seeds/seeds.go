@@ -39,6 +39,11 @@ func Split(list string) ([]string, error) {
 	return all, nil
 }
 
+// Prefer returns a copy of addresses that begins with first.
+func Prefer(addresses []string, first string) []string {
+	return append([]string{first}, slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return a == first })...)
+}
+
 // First returns the first connection that succeeds, and closes any others. connect must return soon after its context
 // ends, and its errors should name the address. addresses must not be empty.
 func First[C io.Closer](ctx context.Context, addresses []string, connect func(ctx context.Context, address string) (C, error)) (C, error) {

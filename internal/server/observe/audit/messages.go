@@ -24,7 +24,7 @@ func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message
 		return reply
 	}
 	admin := isAdministrative(m)
-	if !admin && m.Op != message.TABLEDROP && m.Op != message.JOBDROP {
+	if !admin && !isDestructive(m) {
 		return reply
 	}
 	r := Request{Caller{from.Address, from.Credential}, m.Op.String(), targetOf(m)}
@@ -38,6 +38,18 @@ func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message
 		}
 		reply(a)
 	}
+}
+
+// Proxied is a transport.Config.Proxied. It logs who has sent a request, which the node that logs the outcome does not know.
+func (l *Log) Proxied(from transport.Peer, to message.NodeID, m *message.Message) {
+	if admin := isAdministrative(m); admin || isDestructive(m) {
+		r := Request{Caller{from.Address, from.Credential}, m.Op.String(), targetOf(m)}
+		l.Finished(r, admin && from.Role.Access() == message.Admin, "relayed to node "+to.String())
+	}
+}
+
+func isDestructive(m *message.Message) bool {
+	return m.Op == message.TABLEDROP || m.Op == message.JOBDROP
 }
 
 // isAdministrative reports whether a request needs the role admin, and stands for something that a person has asked for.

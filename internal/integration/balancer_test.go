@@ -1,0 +1,53 @@
+package integration_test
+
+import (
+	"fmt"
+	"net"
+	"testing"
+	"time"
+
+	"dmalloc/certs"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/testing/memnet"
+	"dmalloc/internal/testing/slow"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/node"
+)
+
+// A new client sees a healthy cluster as healthy, wherever it runs. The matrix covers the other features behind a balancer.
+func TestDistantClients(t *testing.T) {
+	slow.Skip(t)
+	for _, roundTrip := range []time.Duration{0, 600 * time.Millisecond, 900 * time.Millisecond} {
+		t.Run(fmt.Sprint(roundTrip), func(t *testing.T) {
+			testcluster.Run(t, func(t *testing.T) {
+				dir, load := t.TempDir(), testcluster.Must[*certs.Config](t)
+				check(t, certs.Make(dir, []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}, 3))
+				c := testcluster.Start(t, testcluster.Config{Nodes: 3, Network: memnet.NewWide(0, []time.Duration{roundTrip / 2, 0, 0, 0}),
+					Options: []testcluster.Option{testcluster.Companies(1)},
+					Node:    func(cfg *node.Config) { cfg.Certs = load(certs.Load(dir, certs.Node(cfg.ID))) }})
+				var hosts []string
+				for _, n := range c.Peers() {
+					host, _, _ := net.SplitHostPort(n.Address)
+					hosts = append(hosts, host)
+				}
+				for name, b := range map[string]*testcluster.Balancer{"direct": nil, "forward": {Sticky: true, Silent: true}, "balancer": {}} {
+					address, o := c.Address(0), c.Options()
+					if o.Certs = load(certs.Load(dir, certs.Client)); b != nil {
+						b.Hosts = func() []string { return hosts }
+						address, o = testcluster.BalancerAddress, b.Hide(o)
+					}
+					if r, err := c.DialWith(address, o).Status(t.Context()); err != nil || r.State != health.Healthy {
+						t.Errorf("%s: %s, %v", name, r.Verdict, err)
+					}
+					nodes, err := c.DialWith(address, o).Nodes(t.Context())
+					check(t, err)
+					for _, n := range nodes {
+						if n.State != "alive" {
+							t.Errorf("%s: node %s is %s", name, n.ID, n.State)
+						}
+					}
+				}
+			})
+		})
+	}
+}

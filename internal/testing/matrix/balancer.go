@@ -1,0 +1,23 @@
+package matrix
+
+import (
+	"math/rand/v2"
+	"net"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/internal/testing/testcluster"
+)
+
+// dialBalancer connects a client that reaches the nodes only through a port forward or a load balancer.
+func dialBalancer(c *testcluster.Cluster, dice *rand.Rand, urls func() []string) *client.Conn {
+	b := testcluster.Balancer{Sticky: oneOf(dice, true, false), Silent: oneOf(dice, true, false)}
+	b.Hosts = func() (hosts []string) {
+		for _, url := range urls() {
+			host, _, _ := net.SplitHostPort(strings.TrimPrefix(url, "http://"))
+			hosts = append(hosts, host)
+		}
+		return hosts
+	}
+	return c.DialWith(testcluster.BalancerAddress, b.Hide(c.Options()))
+}
