@@ -53,6 +53,12 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The disk of {{ $labels.instance }} does not respond."}
 
+      - alert: DmallocFrequentElections
+        expr: max by (job, company) (changes(dmalloc_company_term[15m])) > 6
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Company {{ $labels.company }} has had more than 6 elections in 15 minutes. `elections` in the shell shows their causes."}
+
       - alert: DmallocSlowWrites
         expr: |
           histogram_quantile(0.99, sum by (job, op, le) (rate(

@@ -15,6 +15,7 @@ const (
 	Transfer  = "transfer"  // a user moved the leadership
 	Rebalance = "rebalance" // the cluster moved the leadership
 	Shutdown  = "shutdown"  // the leader handed over before a planned stop
+	SlowDisk  = "slow_disk" // the leader handed over because its disk was much slower than the others
 	Resumed   = "resumed"   // there was no election: the leader was silent, and then continued its term
 	Unknown   = "unknown"   // no node that answered saw the election
 )
@@ -79,7 +80,7 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (news bool) {
 	if request {
 		c.ToMS = at
 	}
-	if b.Cause == Rebalance || b.Cause == Shutdown {
+	if b.Cause == Rebalance || b.Cause == Shutdown || b.Cause == SlowDisk {
 		c.Cause = b.Cause
 	}
 	if !b.Trial && !slices.Contains(c.Votes, b.By) {
@@ -204,7 +205,7 @@ func mergeCampaigns(records []Record) (out []Campaign) {
 // candidate knows why it timed out.
 func (c Campaign) authority() int {
 	switch {
-	case c.Cause == Rebalance || c.Cause == Shutdown:
+	case c.Cause == Rebalance || c.Cause == Shutdown || c.Cause == SlowDisk:
 		return 4
 	case c.Own:
 		return 3

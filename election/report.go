@@ -102,6 +102,8 @@ func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent
 		return before + " handed over to " + winner + " on request"
 	case Rebalance:
 		return before + " handed over to " + winner + " to rebalance the cluster"
+	case SlowDisk:
+		return before + " handed over to " + winner + " because its own disk was slow"
 	case Shutdown:
 		return before + " handed over to " + winner + " before it shut down"
 	case Resumed:

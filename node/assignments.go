@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -147,7 +148,7 @@ func (n *Node) checkMembership(replicas []replicaKey) {
 	started := n.spawn(func() {
 		defer n.checkingMembership.Store(false)
 		for _, s := range replicas {
-			ctx, cancel := context.WithTimeout(n.ctx, memberTimeout)
+			ctx, cancel := wait.Within(n.ctx, memberTimeout)
 			member, err := n.heap.Member(ctx, s.company, s.replica)
 			cancel()
 			if err == nil && !member {
@@ -187,7 +188,7 @@ func (n *Node) dropReplica(k replicaRecord) error {
 	if k.Company != 0 {
 		n.table.Detach(k.Company)
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, dropTimeout)
+	ctx, cancel := wait.Within(n.ctx, dropTimeout)
 	defer cancel()
 	if err := n.owners.Drop(ctx, k.Company, k.Generation, k.Replica); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"dmalloc/election"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -62,7 +63,7 @@ func (n *Node) balanceLeaders() {
 	}
 	started := n.spawn(func() {
 		defer b.running.Store(false)
-		ctx, cancel := context.WithTimeout(n.ctx, balanceTimeout)
+		ctx, cancel := wait.Within(n.ctx, balanceTimeout)
 		defer cancel()
 		all, ok := n.leadership(ctx, d)
 		if !ok {
@@ -105,10 +106,24 @@ func (n *Node) noteRestarts(d *message.Directory) {
 // transferLeadership transfers a company's leadership in the background, unless a transfer is in progress.
 func (n *Node) transferLeadership(r *owner.Replica, to message.Owner, cause string) {
 	n.spawn(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, transferTimeout)
+		ctx, cancel := wait.Within(n.ctx, transferTimeout)
 		defer cancel()
 		_ = r.HandOver(ctx, to, cause, n.documents.Hold)
 	})
+}
+
+// transferFromSlowDisk gives up a leadership if this node's disk alone is slow. Every write waits for the leader's disk, but a
+// majority need not include a slow follower.
+func (n *Node) transferFromSlowDisk(r *owner.Replica) {
+	d := n.directory.Load()
+	if !n.latency.SlowDisk(n.cfg.ID) || d.Settings.Learn {
+		return
+	}
+	owners := slices.DeleteFunc(n.otherVoters(d.Company(r.ID)), func(o message.Owner) bool { return n.notAlive(o.Node) || n.latency.SlowDisk(o.Node) })
+	peers := n.candidates(n.ctx, d, (&message.Company{Owners: owners}).OwnerNodes())
+	if to, found, _ := successor(owners, r.Status(), peers); found {
+		n.transferLeadership(r, to, election.SlowDisk)
+	}
 }
 
 // transferToServingOwner gives up a leadership that this node cannot use, because the directory has not recorded its restart. An
@@ -147,7 +162,7 @@ func (n *Node) leadership(ctx context.Context, d *message.Directory) (all []ring
 		led := ring.Leadership{Company: x.ID, Leader: *x.Leader}
 		for _, o := range d.Company(x.ID).Owners {
 			node := d.Node(o.Node)
-			if !o.Joining && !o.Leaving && node != nil && !node.Leaving && !n.notAlive(o.Node) {
+			if !o.Joining && !o.Leaving && node != nil && !node.Leaving && !n.notAlive(o.Node) && !n.latency.SlowDisk(o.Node) {
 				led.Eligible = append(led.Eligible, o.Node)
 			}
 		}

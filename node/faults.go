@@ -26,6 +26,9 @@ func (n *Node) SetFaults(v faults.View) {
 			n.transport.SetFault(id, transport.LinkFault{Cut: l.Cut, Delay: l.Delay, Drop: l.Drop})
 		}
 	}
+	if _, slow := n.disk.State(); slow > v.DiskSlow {
+		n.latency.ResetSyncs()
+	}
 	n.disk.Set(v.DiskFull, v.DiskSlow)
 	n.replyLoss.Store(math.Float64bits(v.DropReplies))
 	n.clockSkew.Store(int64(v.Clock))

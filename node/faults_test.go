@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/server/cluster/latency"
 	"dmalloc/internal/server/observe/raftstate"
 	"dmalloc/internal/server/observe/statuswatch"
 	"dmalloc/internal/transport"
@@ -20,7 +21,7 @@ func TestSetFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer link.Close()
-	n := &Node{cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, statusWatch: statuswatch.New(nil, statuswatch.Config{})}
+	n := &Node{latency: latency.New(latency.Config{}), cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, statusWatch: statuswatch.New(nil, statuswatch.Config{})}
 	n.raftState = raftstate.New(host{n}, raftstate.Config{Dir: t.TempDir(), Now: n.now})
 	n.SetFaults(faults.View{DiskFull: true, DiskSlow: time.Second, Clock: time.Hour, Links: map[message.NodeID]faults.Link{0: {Cut: true}, 2: {Delay: time.Second, Drop: 0.5}}})
 	if full, slow := n.disk.State(); !full || slow != time.Second {

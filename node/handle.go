@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/server/company/tasks"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/tables/fence"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -182,7 +183,10 @@ func (n *Node) Status() message.NodeStatus {
 	s.Work, _ = n.owners.Progress()
 	s.TimeMS = time.Now().UnixMilli()
 	s.DiskFree, s.DiskTotal = n.cfg.DiskSpace()
-	s.DiskStalledMS = n.resources.DiskStalled().Milliseconds()
+	s.DiskStalledMS, s.SyncUS = n.resources.DiskStalled().Milliseconds(), n.latency.Sync().Microseconds()
+	if timeout := n.owners.ElectionTimeout(); timeout > n.cfg.Settings.ElectionTimeout() {
+		s.ElectionMS = timeout.Milliseconds()
+	}
 	s.Detector, s.Jobs = n.detectorView(), n.jobs.Running()
 	for _, other := range n.directory.Load().Nodes {
 		if d := n.transport.Delay(other.ID); d > 0 {
@@ -290,7 +294,7 @@ func (n *Node) runSlow(m *message.Message, reply func(*message.Message), timeout
 	}
 	started := n.spawn(func() {
 		defer func() { <-n.querySlots }()
-		ctx, cancel := context.WithTimeout(n.ctx, timeout)
+		ctx, cancel := wait.Within(n.ctx, timeout)
 		defer cancel()
 		a, err := f(ctx)
 		if err != nil {

@@ -57,7 +57,7 @@ func (n *Node) openWeb() (err error) {
 		Heap: webHeap{n.heap}, Observer: webHeap{outside.Heap}, Control: n.control, Graph: outside.Graph, Ready: n.unready, UnderReplicated: n.underReplicated, Metrics: n.writeMetrics,
 		Listener: n.cfg.HTTP, Messages: n.cfg.Listener, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
 		PublicURLs: n.cfg.PublicURLs, Cluster: n.cfg.Settings.Cluster, Directory: n.directorySince, DropReply: n.dropsReply, Audit: n.audit, Spool: n.resources.NewSpoolBudget(),
-		FirstFormat: n.cfg.Settings.Version,
+		FirstFormat: n.cfg.Settings.Version, Allowance: n.latency.Allowance,
 		Report: func(err error, stack []byte) {
 			n.cfg.Log.Error("HTTP request failed", "error", err, "stack", string(stack))
 		},
@@ -135,7 +135,11 @@ func (n *Node) writeMetrics(w io.Writer) {
 	fmt.Fprintf(w, "dmalloc_jobs_running %d\n", n.jobs.Running())
 	fmt.Fprintf(w, "dmalloc_replicas_resting %d\n", n.owners.IdleReplicas())
 	s := n.Status()
+	fmt.Fprintf(w, "dmalloc_election_timeout_seconds %g\n", n.owners.ElectionTimeout().Seconds())
 	for _, b := range s.Detector {
+		if b.RoundTripUS > 0 {
+			fmt.Fprintf(w, "dmalloc_peer_round_trip_seconds{node=\"%s\"} %g\n", b.Node, float64(b.RoundTripUS)/1e6)
+		}
 		for _, state := range []string{"alive", "suspect", "dead"} {
 			is := 0
 			if b.State == state {

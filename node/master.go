@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -93,7 +94,7 @@ func (m *master) hasYielded(company message.CompanyID, leads bool, term uint64) 
 // claimLeadership runs on the master. It requests the leadership of each company in which this node votes and another node leads.
 func (n *Node) claimLeadership() {
 	d := n.directory.Load()
-	if !n.isMaster(d) || !n.startRecorded() || n.stopping.Load() {
+	if !n.isMaster(d) || !n.startRecorded() || n.stopping.Load() || n.latency.SlowDisk(n.cfg.ID) {
 		clear(n.master.backoffs)
 		return
 	}
@@ -131,7 +132,7 @@ func (n *Node) takeOverAll(d *message.Directory, due []*owner.Replica) {
 		slots <- struct{}{}
 		all.Go(func() {
 			defer func() { <-slots }()
-			ctx, cancel := context.WithTimeout(n.ctx, takeoverTimeout)
+			ctx, cancel := wait.Within(n.ctx, takeoverTimeout)
 			defer cancel()
 			if leader, _, known := r.Leader(); !known || !n.master.beginRequest(r.ID, cancel) || !n.readyToTakeOver(ctx, d.Company(r.ID), leader) {
 				return // retry at a later tick

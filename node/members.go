@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Send sends a packet of the failure detector.
+// Send sends a packet of the failure detector, or a report of latencies.
 func (h host) Send(to message.NodeID, packet []byte) error {
 	m := message.New(message.GOSSIP)
 	m.Target, m.Final, m.Data = to, to, packet
@@ -37,7 +37,7 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 	}
 	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: host{n}, Nodes: nodes, Log: n.cfg.Log,
 		Changed: func(member.Status) { n.statusWatch.Notify() }, Started: n.announced, StartupGrace: n.startupGrace(),
-		Load: func() uint16 { return uint16(n.jobs.Running()) }})
+		Far: n.latency.Far, Load: func() uint16 { return uint16(n.jobs.Running()) }})
 	if err != nil {
 		return fmt.Errorf("start the failure detector: %w", err)
 	}
@@ -46,7 +46,9 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 
 func answerGossip(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(m.Answer(message.Done, ""))
-	n.members.Receive(m.Source, m.Data)
+	if !n.latency.Receive(m.Source, m.Data) {
+		n.members.Receive(m.Source, m.Data)
+	}
 }
 
 // suspectOrDead reports whether a node seems dead or paused. It may be used only to choose which node to ask first.
@@ -61,7 +63,8 @@ func (n *Node) detectorView() []message.PeerState {
 	var all []message.PeerState
 	for _, s := range n.members.View() {
 		if s.Node != n.cfg.ID {
-			all = append(all, message.PeerState{Node: s.Node, State: s.State.String(), ForMS: now.Sub(s.Since).Milliseconds(), Unheard: n.members.Unheard(s.Node)})
+			all = append(all, message.PeerState{Node: s.Node, State: s.State.String(), ForMS: now.Sub(s.Since).Milliseconds(), Unheard: n.members.Unheard(s.Node),
+				RoundTripUS: n.latency.RoundTrip(s.Node).Microseconds()})
 		}
 	}
 	return all

@@ -25,6 +25,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/server/cluster/discovery"
+	"dmalloc/internal/server/cluster/latency"
 	"dmalloc/internal/server/cluster/member"
 	"dmalloc/internal/server/cluster/packer"
 	"dmalloc/internal/server/cluster/resources"
@@ -107,8 +108,8 @@ type Config struct {
 	MaxSpill int
 	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
 	DiskSpace func() (free, total uint64)
-	// AwaitDisk, if not nil, is called before new Raft entries are synced, and before a Raft snapshot is written. Tests sleep in it.
-	// An injected slow disk sleeps under locks, which would stop virtual time.
+	// AwaitDisk, if not nil, is called before new Raft entries are synced, a Raft snapshot is written or the disk is probed.
+	// Tests sleep in it. An injected slow disk sleeps under locks, which would stop virtual time.
 	AwaitDisk func()
 	// ReadCPU reads the times of the processors. With nil, load never puts more companies to use.
 	ReadCPU func() cgroup.CPU
@@ -134,6 +135,7 @@ type Node struct {
 	polled     tasks.Set     // the queries that have no time limit
 	control    *client.Control
 	keeper     *quorum.Server
+	latency    *latency.Monitor
 	members    *member.Members
 	stalls     *stall.Watch
 	nearHeap   *client.Heap // prefers this node's own replicas, for jobs
@@ -219,7 +221,9 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
 		failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.latency = latency.New(latency.Config{Self: cfg.ID, Directory: n.directory.Load, Send: host{n}.Send, ObserveSync: n.stats.LogSync.Add,
+		Suspected: func(id message.NodeID) bool { return n.members.State(id) == member.Suspect }})
+	n.ctx, n.cancel = context.WithCancel(wait.WithAllowance(context.Background(), n.latency.Allowance))
 	n.audit = audit.New(cfg.Log, n.directory.Load)
 	n.starting.Store(cfg.Discovery != nil)
 	defer func() {
@@ -312,7 +316,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.owners, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: host{n}, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
+		Carrier: host{n}, Inbox: &n.inbox, Latency: n.latency, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, AwaitDisk: n.cfg.AwaitDisk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(), Progress: n.cfg.Progress,
@@ -447,7 +451,7 @@ const releaseTimeout = time.Second
 func (n *Node) Close() {
 	if n.open.Load() {
 		n.documents.BeginShutdown()
-		ctx, cancel := context.WithTimeout(n.ctx, releaseTimeout)
+		ctx, cancel := wait.Within(n.ctx, releaseTimeout)
 		var last sync.WaitGroup
 		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first, because the other owners may be about to stop too
 		last.Go(func() { n.runs.EndSession(ctx) })

@@ -32,7 +32,7 @@ func (n *Node) planPlacement() {
 	}
 	started := n.spawn(func() {
 		defer n.planning.Store(false)
-		ctx, cancel := context.WithTimeout(n.ctx, planTimeout)
+		ctx, cancel := wait.Within(n.ctx, planTimeout)
 		defer cancel()
 		for ctx.Err() == nil && r.Leads() {
 			d := directoryOf(r)
@@ -174,7 +174,7 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 	case first.Node == n.cfg.ID || n.cfg.Settings.Learn || n.members.State(first.Node) != member.Alive:
 		delete(n.preferredPending, r.ID)
 	default:
-		ctx, cancel := context.WithTimeout(n.ctx, time.Second)
+		ctx, cancel := wait.Within(n.ctx, time.Second)
 		defer cancel()
 		applied := r.Status().Applied
 		if n.heap.Applied(ctx, first.Node, r.ID, first.Replica) >= applied {

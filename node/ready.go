@@ -17,6 +17,7 @@ const leaderlessTimeout = 3 * time.Second
 
 // Ready waits until this node has caught up in each of its companies that has a majority.
 func (n *Node) Ready(ctx context.Context) error {
+	ctx = wait.WithAllowance(ctx, n.latency.Allowance)
 	for n.addedLater() && !n.startRecorded() || n.joining() { // wait until its replicas are assigned and promoted
 		if !wait.Sleep(ctx, busyInterval) {
 			return ctx.Err()
@@ -28,7 +29,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 	for _, r := range n.owners.Replicas() {
 		for {
-			short, cancel := context.WithTimeout(ctx, patience)
+			short, cancel := wait.Within(ctx, patience)
 			err := r.CatchUp(short)
 			cancel()
 			if ctx.Err() != nil {
@@ -44,7 +45,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		}
 	}
 	n.loaded.Store(true)
-	short, cancel := context.WithTimeout(ctx, leaderlessTimeout)
+	short, cancel := wait.Within(ctx, leaderlessTimeout)
 	defer cancel()
 	n.awaitStartRecorded(short) // the directory may have no majority
 	n.resources.AwaitMemory(short)

@@ -35,7 +35,7 @@ func (n *Node) announceStart() {
 		return
 	}
 	for n.ctx.Err() == nil {
-		ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
+		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
 		err := n.heap.Change(ctx, message.BOOT, me)
 		cancel()
 		switch message.CodeOf(err) {
@@ -63,7 +63,7 @@ func (n *Node) announceStart() {
 // checkRecord shows Config.CheckLastStart the last start of this node that the directory has recorded.
 func (n *Node) checkRecord() error {
 	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
-		ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
+		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
 		d, err := n.heap.Decided(ctx)
 		cancel()
 		if err == nil {
@@ -140,6 +140,7 @@ func (n *Node) reconcileLoop() {
 				n.reconcileMembership(r, tick%membershipAuditTicks == 0)
 			}
 			n.transferToPreferred(r)
+			n.transferFromSlowDisk(r)
 			n.reconcileCapacity(r)
 			if r.ID != 0 {
 				pending[r.ID] = n.resolveTransactions(r, pending[r.ID])
@@ -170,7 +171,7 @@ func (n *Node) changeInProgress() bool {
 }
 
 func (n *Node) refreshDirectory() {
-	ctx, cancel := context.WithTimeout(n.ctx, time.Second)
+	ctx, cancel := wait.Within(n.ctx, time.Second)
 	defer cancel()
 	n.refreshDirectoryContext(ctx)
 }
@@ -207,7 +208,7 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 	if members, known := r.KnownMembers(d); known && !c.Changing() && ring.NextStep(c, members, r.Replica, func(uint64) bool { return false }, n.dead).Kind == ring.Settled {
 		return // reading the membership would wake an idle company
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, 3*time.Second)
+	ctx, cancel := wait.Within(n.ctx, 3*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
 		members, configChangeID, err := r.Members(ctx, d)
@@ -258,7 +259,7 @@ func (n *Node) resolveTransactions(r *owner.Replica, seen map[company.PendingKey
 	}
 	now := n.now()
 	next := map[company.PendingKey]time.Time{}
-	ctx, cancel := context.WithTimeout(n.ctx, resolveTimeout)
+	ctx, cancel := wait.Within(n.ctx, resolveTimeout)
 	defer cancel()
 	for _, p := range all {
 		first, ok := seen[p.Key()]
@@ -266,7 +267,7 @@ func (n *Node) resolveTransactions(r *owner.Replica, seen map[company.PendingKey
 			first = now
 		}
 		next[p.Key()] = first
-		if now.Sub(first) < resolveAfter || ctx.Err() != nil {
+		if now.Sub(first) < wait.Extend(n.ctx, resolveAfter) || ctx.Err() != nil {
 			continue
 		}
 		var err error

@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -75,7 +76,7 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 		return !seeded
 	}
 	n.spawn(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, sealTimeout)
+		ctx, cancel := wait.Within(n.ctx, sealTimeout)
 		defer cancel()
 		err := r.Seal(ctx)
 		if err == nil {

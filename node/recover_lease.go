@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -9,6 +8,7 @@ import (
 
 	"dmalloc/internal/server/cluster/member"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -81,7 +81,7 @@ func (n *Node) announceGeneration(r *owner.Replica) {
 		return
 	}
 	d := n.directory.Load()
-	ctx, cancel := context.WithTimeout(n.ctx, announceTimeout)
+	ctx, cancel := wait.Within(n.ctx, announceTimeout)
 	defer cancel()
 	informed := make([]bool, len(d.Nodes))
 	for {

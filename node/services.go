@@ -48,7 +48,7 @@ func (n *Node) openServices() (err error) {
 	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.TraceVotes(on) }})
 	n.resources = resources.New(host{n}, resources.Config{
 		Memory: n.cfg.Memory, Zone: n.cfg.Zone, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
-		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail,
+		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail, AwaitDisk: n.cfg.AwaitDisk, Probed: n.latency.AddSync,
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
 	n.raftState = raftstate.New(host{n}, raftstate.Config{

@@ -29,10 +29,11 @@ const (
 // limit. The error says what was left undone, and does not prevent Close.
 func (n *Node) Drain(ctx context.Context) error {
 	n.stopping.Store(true)
+	ctx = wait.WithAllowance(ctx, n.latency.Allowance)
 	var leases sync.WaitGroup
 	defer leases.Wait()
 	leases.Go(func() { // first, because the other nodes may be about to stop too
-		ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+		ctx, cancel := wait.Within(ctx, releaseTimeout)
 		defer cancel()
 		n.holder.ReleaseAll(ctx)
 	})
@@ -67,7 +68,7 @@ func (n *Node) awaitFlushes(ctx context.Context) {
 
 // resign transfers the leadership of every company that this node leads and that has other owners.
 func (n *Node) resign(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, resignTimeout)
+	ctx, cancel := wait.Within(ctx, resignTimeout)
 	defer cancel()
 	for {
 		d := n.directory.Load()
@@ -98,7 +99,7 @@ func (n *Node) resign(ctx context.Context) error {
 			if found {
 				peers[to.Node].leads++
 				transfers.Go(func() {
-					ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+					ctx, cancel := wait.Within(ctx, peerTimeout)
 					defer cancel()
 					_ = r.HandOver(ctx, to, election.Shutdown, n.documents.Hold) // the next round tries again
 				})
@@ -137,7 +138,7 @@ func (n *Node) candidates(ctx context.Context, d *message.Directory, nodes []mes
 	master, hasMaster := d.ActiveMaster()
 	for _, id := range nodes {
 		asked.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+			ctx, cancel := wait.Within(ctx, peerTimeout)
 			defer cancel()
 			c := &candidate{master: hasMaster && id == master}
 			a, err := n.askOnce(ctx, id, message.New(message.STATUS))
@@ -192,7 +193,7 @@ func lastIf(b bool) int {
 
 // finishRequests waits for HTTP requests, queries and jobs. Clients resend all other requests to another node.
 func (n *Node) finishRequests(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, drainRequestsTimeout)
+	ctx, cancel := wait.Within(ctx, drainRequestsTimeout)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()

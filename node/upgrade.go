@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -46,7 +47,7 @@ func (n *Node) dismissNewcomer(d *message.Directory, boot *message.Message) {
 		return
 	}
 	n.spawn(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, planTimeout)
+		ctx, cancel := wait.Within(n.ctx, planTimeout)
 		defer cancel()
 		current, err := n.heap.Decided(ctx) // d may be older than the node's first start
 		if err == nil && neverStarted(current.Node(sender.ID)) {

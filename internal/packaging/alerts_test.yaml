@@ -220,3 +220,15 @@ tests:
         eval_time: 6h10m
         exp_samples:
           - {labels: '{alertname="DmallocMixedVersions", job="dmalloc"}', value: 1}
+
+  - name: one company keeps electing, and another has had a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x30}
+      - {series: 'dmalloc_company_term{job="dmalloc", instance="a", company="1"}', values: 2+1x30}
+      - {series: 'dmalloc_company_term{job="dmalloc", instance="a", company="2"}', values: 2+1x5 7x25}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="DmallocFrequentElections", job="dmalloc", company="1"}', value: 1}

@@ -10,6 +10,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -121,7 +122,7 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 			return q.m.Answer(message.Unavailable, "the node is shutting down")
 		}
 	}
-	ctx, cancel := context.WithTimeout(q.host.Context(), confirmTimeout)
+	ctx, cancel := wait.Within(q.host.Context(), confirmTimeout)
 	defer cancel()
 	if err := q.r.AwaitFresh(ctx); err != nil {
 		return q.m.Answer(message.Unavailable, fmt.Sprintf("node %s cannot confirm with a majority that its replica of company %s is up to date; try another owner", q.host.ID(), q.r.ID))

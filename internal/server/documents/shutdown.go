@@ -65,7 +65,7 @@ func (s *Service) ShuttingDown() bool { return s.stopping.Load() }
 // leaders have finished. They may get the order to stop slightly later, so it polls them for peerShutdownGrace.
 // A leader that keeps running writes back too, and dirties nothing more if it needs this node (DOCUMENTS5).
 func (s *Service) Shutdown(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
+	ctx, cancel := wait.Within(ctx, shutdownTimeout)
 	defer cancel()
 	_ = wait.Each(s.allCaches(), func(c *cache) error { return s.flush(ctx, c.r.ID) }) // the node stops in any case
 	tables := s.liveIDs()

@@ -119,7 +119,7 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 		return nil
 	}
 	// The cached directory may be stale, and a snapshot that a newer one lists may have no other copy.
-	ctx, cancel := context.WithTimeout(s.host.Context(), directoryTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), directoryTimeout)
 	defer cancel()
 	if d, err = s.host.Heap().Decided(ctx); err != nil {
 		return err

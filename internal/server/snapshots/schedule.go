@@ -136,7 +136,7 @@ var errNoDirectory = message.Errorf(message.Unavailable, "the directory (company
 
 // decided reads the directory linearizably, and gives up soon if it has no majority.
 func (s *Service) decided(ctx context.Context) (*message.Directory, error) {
-	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
+	ctx, cancel := wait.Within(ctx, directoryTimeout)
 	defer cancel()
 	d, err := s.host.Heap().Decided(ctx)
 	if c := message.CodeOf(err); c == message.Unavailable || c == message.Timeout {

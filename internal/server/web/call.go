@@ -62,7 +62,7 @@ func (c *Call) parseQuery() (err error) {
 			return message.Errorf(message.InvalidArgument, "parameter %s appears %d times; specify it only once", message.Quote(name), len(values))
 		}
 	}
-	c.Timeout = DefaultTimeout
+	c.Timeout = wait.Extend(c.R.Context(), DefaultTimeout)
 	if rt.Timeout > 0 {
 		c.Timeout = rt.Timeout
 	}
@@ -97,7 +97,7 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 	case rt.Long:
 		return c.LongContext()
 	case rt.Timeout > MaxTimeout && rt.Events == nil && c.Query.Get("timeout") == "": // its default allows for work, not for an outage
-		return c.context(c.Timeout, stepTimeout)
+		return c.context(c.Timeout, wait.Extend(c.R.Context(), stepTimeout))
 	}
 	return c.context(c.Timeout, 0)
 }

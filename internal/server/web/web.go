@@ -97,6 +97,8 @@ type Config struct {
 	Cluster    string // the cluster's ID; a request that names another is refused
 	// FirstFormat is the data format in which the cluster was created.
 	FirstFormat int
+	// Allowance, if not nil, returns the time that a slow cluster adds to default timeouts.
+	Allowance func() time.Duration
 	// Directory returns the node's copy, after trying to update it to the given Generations. nil: Heap-Generation is ignored.
 	Directory func(generations uint64) *message.Directory
 	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
@@ -170,7 +172,7 @@ func New(cfg Config) (*Server, error) {
 		s.debug = profiles()
 	}
 	var base context.Context
-	base, s.end = context.WithCancel(context.Background())
+	base, s.end = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Allowance))
 	s.http = &http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: 5 * time.Second,

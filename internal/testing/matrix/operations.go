@@ -100,6 +100,8 @@ func AllOperations() []Operation {
 		{Name: "cached writes", perform: cacheWrites, nodes: 3, options: []testcluster.Option{writeBack}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.WriteBack }},
 		{Name: "new address", perform: outage(changeAddress), nodes: 3, family: members},
 		{Name: "lie", perform: lie, nodes: 4, options: []testcluster.Option{signed}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.Signed }},
+		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
+		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
 		{Name: "idle", perform: idle, family: resources},
 	}...)
 }

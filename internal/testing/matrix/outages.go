@@ -40,7 +40,7 @@ func stallDisk(r *run) {
 		defer r.separate([]message.NodeID{id}, slices.DeleteFunc(r.running(), func(other message.NodeID) bool { return other == id }))()
 	}
 	for range 2 {
-		r.pass(r.between(election/4, election))
+		r.pass(r.between(election/4, 2*election)) // followers wait for a while for a leader that is syncing
 		r.burst()
 	}
 }

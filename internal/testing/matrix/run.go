@@ -104,7 +104,7 @@ func (r *run) play(t *testing.T) {
 	if len(r.cfg.Only) == 1 {
 		r.world.rate = highRate
 	}
-	r.ctx, r.world.stalledDisks = t.Context(), new(sync.Map)
+	r.ctx, r.world.stalledDisks, r.world.slowDisks = t.Context(), new(sync.Map), new(sync.Map)
 	network := memnet.NewWide(r.world.bandwidth, r.world.distances)
 	network.Jitter = r.world.jitter
 	r.use(r.world.start(t, network))

@@ -36,6 +36,7 @@ type world struct {
 	syncTime  time.Duration   // the longest that the sync of a Raft log takes
 
 	stalledDisks *sync.Map // by node, a channel that is closed when its disk works again
+	slowDisks    *sync.Map // by node, the time.Duration that its syncs may take in addition
 
 	madeFor   Operation
 	workloads []string // nil means all
@@ -144,6 +145,10 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 			cfg.Log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})).With("node", cfg.ID)
 			cfg.AwaitDisk = func() {
 				time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond))
+				if longest, ok := w.slowDisks.Load(cfg.ID); ok {
+					third := longest.(time.Duration) / 3
+					time.Sleep(third + rand.N(2*third))
+				}
 				if resumed, ok := w.stalledDisks.Load(cfg.ID); ok {
 					<-resumed.(chan struct{})
 				}

@@ -16,6 +16,8 @@
 //	QUIESCE4  A replica does not go idle while it has a pending request, because Raft counts timeouts in ticks.
 //	QUIESCE5  A follower that has lost its connection to the leader waits only for the random part of the election timeout.
 //	QUIESCE6  With Times.Textbook, no leader goes idle and QUIESCE5 does not apply, so Raft behaves as its paper describes.
+//	QUIESCE7  Ticks slow down to match the timeout that the caller sets, and back off while elections fail. Idle heartbeats keep
+//	    their rate.
 //
 // Safety does not depend on this package: Raft is safe with any clock behavior, and leases use a separate clock.
 //

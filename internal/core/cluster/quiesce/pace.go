@@ -31,6 +31,8 @@ func (t Times) grace() time.Duration {
 const (
 	askEvery      = 4  // one in this many idle heartbeats requests a reply
 	heavyCooldown = 12 // in election timeouts; Raft needs ten to lift its proposal rate limit and release memory
+	freeElections = 3  // in a row without a winner, before the timeout backs off; a few split votes are normal
+	maxDoublings  = 3
 )
 
 // Beat is the content of a Raft heartbeat or an idle heartbeat.
@@ -57,6 +59,11 @@ type Replica struct {
 	sinceLeader  int           // ticks since the last message from the leader
 	leaderGoneAt time.Duration // when the leader starts to count as gone; 0 for never
 
+	stretch   float64 // by which the interval between ticks exceeds Times.Tick
+	progress  float64 // toward the next tick, from 0 to 1
+	elections int     // since there last was a leader
+	lastTerm  uint64  // of those elections
+
 	leads     bool // as passed to the last Step
 	followers []Follower
 	idleBeats int // sent since the leader went idle
@@ -64,7 +71,7 @@ type Replica struct {
 
 // New returns the schedule of a replica that is awake.
 func New(t Times) *Replica {
-	r := &Replica{times: t}
+	r := &Replica{times: t, stretch: 1}
 	r.Work(0)
 	return r
 }
@@ -74,6 +81,30 @@ func (r *Replica) Idle() bool { return r.idle }
 
 // Ticks returns the total number of ticks delivered.
 func (r *Replica) Ticks() uint64 { return r.ticks }
+
+// SetTimeout spaces the ticks so that the election timeout is at least d (QUIESCE7).
+func (r *Replica) SetTimeout(d time.Duration) {
+	r.stretch = max(1, float64(d)/float64(time.Duration(r.times.Election)*r.times.Tick))
+}
+
+// Election records a request for votes that the replica has sent or received. Pre-votes do not count: they fail throughout a
+// partition, and the election after it should not wait.
+func (r *Replica) Election(term uint64) {
+	if term > r.lastTerm && !r.times.Textbook {
+		r.lastTerm = term
+		r.elections++
+	}
+}
+
+// tickDue advances by one Times.Tick, and reports whether that completes a stretched tick.
+func (r *Replica) tickDue() bool {
+	backoff := 1 << min(max(0, r.elections-freeElections), maxDoublings)
+	if r.progress += 1 / (r.stretch * float64(backoff)); r.progress < 1 {
+		return false
+	}
+	r.progress--
+	return true
+}
 
 // Work wakes the replica and keeps it awake. It returns the ticks that a follower has missed, which the caller must deliver
 // first.
@@ -101,7 +132,7 @@ func (r *Replica) wake(now time.Duration) (ticks int) {
 	if r.idle = false; !was || r.leads {
 		return 0
 	}
-	return r.catchUp(int((now - r.lastIdleBeat - r.times.grace()) / r.times.Tick))
+	return r.catchUp(int(float64((now-r.lastIdleBeat-r.times.grace())/r.times.Tick) / r.stretch))
 }
 
 // catchUp returns the ticks that bring sinceLeader up to silence. They never complete the election timeout, because two followers
@@ -117,7 +148,7 @@ func (r *Replica) give(ticks int) int {
 }
 
 // Heard records that Raft received entries or a snapshot from a leader.
-func (r *Replica) Heard() { r.idle, r.sinceLeader, r.leaderGoneAt = false, 0, 0 }
+func (r *Replica) Heard() { r.idle, r.sinceLeader, r.leaderGoneAt, r.elections = false, 0, 0, 0 }
 
 // Heartbeat records that Raft received a heartbeat.
 func (r *Replica) Heartbeat(b Beat) {
@@ -193,11 +224,13 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 	if r.idle && (leads != r.leads || !leads && now-r.lastIdleBeat > r.times.IdleInterval()+r.times.IdleStep()/2) {
 		d.Ticks = r.Work(now)
 	}
-	r.leads = leads
+	if r.leads = leads; leads {
+		r.elections = 0
+	}
 	switch {
 	case r.idle && leads && passed.IdleInterval:
 		return r.idleBeat(now)
-	case r.idle || !passed.Tick:
+	case r.idle || !passed.Tick || !r.tickDue():
 		return d
 	case leads && r.cooldown == 0 && r.waiting == 0 && !r.times.Textbook:
 		return r.becomeIdle(now)

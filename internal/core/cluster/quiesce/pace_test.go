@@ -227,3 +227,28 @@ func TestTextbookTiming(t *testing.T) {
 		}
 	}
 }
+
+// QUIESCE7.
+func TestTicksStretchAndBackOff(t *testing.T) {
+	r := New(usual)
+	expect := func(when string, want int) {
+		t.Helper()
+		got := 0
+		for range 64 {
+			got += r.Step(0, Passed{Tick: true}, false).Ticks
+		}
+		if got != want {
+			t.Errorf("%s: %d ticks in 64 steps, want %d", when, got, want)
+		}
+	}
+	r.SetTimeout(time.Millisecond)
+	expect("with a shorter timeout than the configured one", 64)
+	r.SetTimeout(2 * time.Duration(usual.Election) * usual.Tick)
+	for term, want := range []int{32, 32, 32, 32, 16, 8, 4, 4} {
+		r.Election(uint64(term))
+		r.Election(uint64(term)) // with another voter
+		expect("while elections fail", want)
+	}
+	r.Heard()
+	expect("with a leader", 32)
+}

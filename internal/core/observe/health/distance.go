@@ -5,14 +5,14 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/cluster/timing"
 	"dmalloc/message"
 )
 
 // maxNamedLinks limits the node pairs that a warning lists.
 const maxNamedLinks = 4
 
-// distances warns about owners whose round trip is too long for an election. The problem is otherwise invisible while they have a
-// leader.
+// distances warns about owners whose round trip is too long for the configured election timeout.
 func (j *evaluator) distances() {
 	limit := j.d.Settings.LongestRoundTrip()
 	if limit == 0 { // an unknown cluster
@@ -23,7 +23,7 @@ func (j *evaluator) distances() {
 	for a := range j.d.Nodes {
 		for b := range a {
 			one, two := j.d.Nodes[b].ID, j.d.Nodes[a].ID
-			if trip := j.delay(one, two) + j.delay(two, one); trip > limit && j.shareCompany(one, two) {
+			if trip := max(j.delay(one, two)+j.delay(two, one), j.roundTrip(one, two), j.roundTrip(two, one)); trip > limit && j.shareCompany(one, two) {
 				far = append(far, fmt.Sprintf("%s-%s", one, two))
 				longest = max(longest, trip)
 			}
@@ -36,11 +36,52 @@ func (j *evaluator) distances() {
 	if len(far) > maxNamedLinks {
 		names += fmt.Sprintf(" and %d more", len(far)-maxNamedLinks)
 	}
-	j.warn("a round trip between nodes %s takes up to %v, but an election must finish within %v; the affected companies may be unable to elect leaders; heal the slow links",
-		names, longest.Round(time.Millisecond), limit)
+	j.warn("a round trip between nodes %s takes up to %v, which slows down the writes and elections that need these links%s",
+		names, longest.Round(time.Millisecond), j.raisedTimeout())
 }
 
-// delay returns the delay of frames from one node to another, as the sender reports it.
+// slowDisks warns about disks that are slow enough to affect leaderships and elections.
+func (j *evaluator) slowDisks() {
+	var slow []message.NodeID
+	var longest time.Duration
+	for _, n := range j.d.Nodes {
+		if s, ok := j.answers(n.ID); ok && s.SyncUS >= timing.SlowSync.Microseconds() && s.DiskStalledMS == 0 {
+			slow, longest = append(slow, n.ID), max(longest, time.Duration(s.SyncUS)*time.Microsecond)
+		}
+	}
+	if len(slow) > 0 {
+		j.warn("a disk sync on %s takes up to %v, which slows down the writes and elections that wait for it%s; check for other load on the disk, or throttling",
+			nodes(slow), longest.Round(time.Millisecond), j.raisedTimeout())
+	}
+}
+
+// raisedTimeout returns a clause that says which nodes have adapted their election timeouts, or "".
+func (j *evaluator) raisedTimeout() string {
+	var raised []message.NodeID
+	var longest time.Duration
+	for _, n := range j.d.Nodes {
+		if s, ok := j.answers(n.ID); ok && s.ElectionMS > 0 {
+			raised, longest = append(raised, n.ID), max(longest, time.Duration(s.ElectionMS)*time.Millisecond)
+		}
+	}
+	if len(raised) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; the election timeout of %s has risen to as much as %v", nodes(raised), longest.Round(10*time.Millisecond))
+}
+
+// roundTrip returns the round trip that one node has measured to another, or 0.
+func (j *evaluator) roundTrip(from, to message.NodeID) time.Duration {
+	s, ok := j.answers(from)
+	for _, p := range s.Detector {
+		if ok && p.Node == to {
+			return time.Duration(p.RoundTripUS) * time.Microsecond
+		}
+	}
+	return 0
+}
+
+// delay returns the injected delay of frames from one node to another, as the sender reports it.
 func (j *evaluator) delay(from, to message.NodeID) time.Duration {
 	s, ok := j.answers(from)
 	if !ok {

@@ -17,7 +17,7 @@ func TestDistances(t *testing.T) {
 	}{
 		"near":             {func(View) {}, ""},
 		"within bounds":    {func(v View) { change(v, 0, to(1, 100_000)); change(v, 1, to(0, 100_000)) }, ""},
-		"too far":          {func(v View) { change(v, 0, to(1, 100_000)); change(v, 1, to(0, 101_000)) }, "a round trip between nodes 0-1 takes up to 201ms, but an election must finish within 200ms"},
+		"too far":          {func(v View) { change(v, 0, to(1, 100_000)); change(v, 1, to(0, 101_000)) }, "a round trip between nodes 0-1 takes up to 201ms, which slows down"},
 		"in one direction": {func(v View) { change(v, 2, to(0, 300_000)) }, "between nodes 0-2 takes "},
 		"all": {func(v View) {
 			for i := range 3 {
@@ -38,7 +38,7 @@ func TestDistances(t *testing.T) {
 			v.Directory.Settings.Tick, v.Directory.Settings.Election = 30, 10
 			c.change(v)
 			got := strings.Join(Evaluate(v).Warnings, "\n")
-			if c.says == "" && strings.Contains(got, "elected") || !strings.Contains(got, c.says) {
+			if c.says == "" && strings.Contains(got, "round trip") || !strings.Contains(got, c.says) {
 				t.Errorf("warnings: %s", got)
 			}
 		})

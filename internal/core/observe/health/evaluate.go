@@ -57,6 +57,7 @@ func Evaluate(v View) Report {
 	j.cutByProbes()
 	j.setKillCosts()
 	j.distances()
+	j.slowDisks()
 	wants := j.registers()
 	j.placement()
 	j.verdict(append(needs, wants...))

@@ -1,7 +1,6 @@
 package controlplane
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -56,7 +55,7 @@ func (s *Service) tick() {
 
 // prune starts the removal of the given nodes, except those that a launcher manages. It reports whether it did so for all.
 func (s *Service) prune(nodes map[message.NodeID]string) (all bool) {
-	ctx, cancel := context.WithTimeout(s.host.Context(), directoryTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), directoryTimeout)
 	defer cancel()
 	launched, err := s.cfg.Launcher().States(ctx)
 	if err != nil && !s.cfg.Standalone && message.CodeOf(err) != message.Unsupported {

@@ -10,6 +10,7 @@ import (
 	"dmalloc/client/control"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -70,7 +71,7 @@ func (s *Service) stopping() error {
 }
 
 func (s *Service) serve(m *message.Message) *message.Message {
-	ctx, cancel := context.WithTimeout(s.host.Context(), launcherTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), launcherTimeout)
 	defer cancel()
 	if !s.cfg.Standalone {
 		wait := ctx
@@ -107,7 +108,7 @@ func (s *Service) serve(m *message.Message) *message.Message {
 
 // execute does what a launcher would do, and returns the reply's data.
 func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
+	ctx, cancel := wait.Within(ctx, directoryTimeout)
 	defer cancel()
 	switch {
 	case m.Op == message.NODEREMOVE:
@@ -125,7 +126,7 @@ func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) 
 
 // decided returns the current directory. It gives up before a shell does, so that the user learns why.
 func (s *Service) decided(ctx context.Context, action string) (*message.Directory, error) {
-	ctx, cancel := context.WithTimeout(ctx, majorityTimeout)
+	ctx, cancel := wait.Within(ctx, majorityTimeout)
 	defer cancel()
 	d, err := s.host.Heap().Decided(ctx)
 	if err != nil {

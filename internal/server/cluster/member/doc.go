@@ -61,7 +61,7 @@
 // The package works around four properties of memberlist:
 //   - Members never sets Node.State. To see suspects, the watcher requests the table over a stream to its own node.
 //   - A send that fails with anything but a socket error aborts the probe without suspecting the target. The network therefore
-//     returns an error only while the cluster starts.
+//     returns an error only while the cluster starts, and for a far node (Config.Far).
 //   - memberlist forgets a dead node after a while, so this package's table remembers it.
 //   - The encoding of a large table differs between memberlist's versions, so streams convert it (withUnsignedCount).
 //

@@ -40,6 +40,9 @@ type Config struct {
 	StartupGrace time.Duration
 	Started      <-chan struct{}
 
+	// Far, if not nil, reports whether a node is known to be alive, but too far away to answer a probe in time.
+	Far func(message.NodeID) bool
+
 	Load    func() uint16 // returns the number of running jobs, which is gossiped; nil means always 0
 	Changed func(Status)  // called for each state change, serially and in order; must not call Close
 }
@@ -106,7 +109,7 @@ func New(cfg Config) (*Members, error) {
 	first, _ := newTable(nil).next(m.ids(), cfg.Self, nil, time.Now())
 	m.table.Store(first)
 	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.isKnown)
-	m.network.onGossip = m.requestRefresh
+	m.network.onGossip, m.network.far = m.requestRefresh, cfg.Far
 	m.network.quietUntil.Store(int64(coalesce.Now() + cfg.StartupGrace))
 	m.running.Go(m.run)
 	return m, nil

@@ -22,8 +22,9 @@ type network struct {
 	cluster    uint32
 	carrier    Transport
 	known      func(message.NodeID) bool
-	onGossip   func()       // called when a packet with gossip is sent or received
-	quietUntil atomic.Int64 // end of Config.StartupGrace, by coalesce.Now; only streams are sent before it
+	far        func(message.NodeID) bool // Config.Far
+	onGossip   func()                    // called when a packet with gossip is sent or received
+	quietUntil atomic.Int64              // end of Config.StartupGrace, by coalesce.Now; only streams are sent before it
 	packets    chan *memberlist.Packet
 	streams    chan net.Conn
 	done       chan struct{}
@@ -79,14 +80,17 @@ func (n *network) WriteTo(b []byte, to string) (time.Time, error) {
 	return n.WriteToAddress(b, memberlist.Address{Addr: to})
 }
 
-// WriteToAddress fails only during the quiet period at startup. Otherwise it treats a packet that it cannot send as lost, because
-// memberlist would take an error for a local fault and abort the probe without suspecting the target.
+// WriteToAddress fails only during the quiet period at startup, and for a probe of a far node. It treats a packet that it cannot
+// send as lost, because memberlist would take an error for a local fault and abort the probe without suspecting the target.
 func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	if int64(coalesce.Now()) < n.quietUntil.Load() {
 		return time.Now(), errStarting
 	}
+	var err error
 	if id, ok := parseAddress(to.Addr); ok {
-		if isProbe(b) {
+		if isProbe(b) && n.far != nil && n.far(id) {
+			err = errFar // it is still sent, for the gossip that it carries
+		} else if isProbe(b) {
 			n.unanswered[id%message.MaxNodes].Add(1)
 		}
 		n.send(id, packetFrame(n.cluster, b))
@@ -94,11 +98,14 @@ func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, er
 	if hasGossip(b) {
 		n.onGossip()
 	}
-	return time.Now(), nil
+	return time.Now(), err
 }
 
-// errStarting makes memberlist abort a probe without suspecting the target.
-var errStarting = errors.New("the cluster is starting")
+// These errors make memberlist abort a probe without suspecting the target.
+var (
+	errStarting = errors.New("the cluster is starting")
+	errFar      = errors.New("the node is too far away for a probe")
+)
 
 func (n *network) send(to message.NodeID, frame []byte) {
 	select {

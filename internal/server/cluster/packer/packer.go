@@ -1,7 +1,6 @@
 package packer
 
 import (
-	"context"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/cgroup"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -133,7 +133,7 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 
 // widen commits WIDEN. If that fails and the load lasts, a later tick tries again.
 func (s *Service) widen(d *message.Directory) {
-	ctx, cancel := context.WithTimeout(s.host.Context(), widenTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), widenTimeout)
 	defer cancel()
 	m := message.New(message.WIDEN)
 	m.Value = uint64(d.Widened) + 1

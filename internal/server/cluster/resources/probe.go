@@ -40,7 +40,7 @@ func (s *Service) probeLoop() {
 	for err == nil && wait.Sleep(ctx, coalesce.Until(probeInterval)) {
 		s.probeBegan.Store(new(time.Now()))
 		err = s.probe(ctx, lock)
-		s.probeBegan.Store(nil)
+		s.cfg.Probed(time.Since(*s.probeBegan.Swap(nil)))
 	}
 	id, dir := s.host.ID(), s.host.Dir()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -61,7 +61,10 @@ func (s *Service) probe(ctx context.Context, lock *os.File) error {
 	if !os.SameFile(opened, current) {
 		return fs.ErrNotExist
 	}
-	for began := time.Now(); time.Since(began) < s.cfg.SyncDelay() && wait.Sleep(ctx, coalesce.Beat); {
+	for began := time.Now(); time.Since(began) < s.cfg.SyncDelay() && wait.Sleep(ctx, min(coalesce.Beat, s.cfg.SyncDelay()-time.Since(began))); {
+	}
+	if s.cfg.AwaitDisk != nil {
+		s.cfg.AwaitDisk()
 	}
 	_, err := lock.WriteAt([]byte{'\n'}, 0)
 	if err == nil {

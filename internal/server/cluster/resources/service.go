@@ -34,6 +34,8 @@ type Config struct {
 	Zone      string                      // likewise its --zone
 	DiskSpace func() (free, total uint64) // of the data directory; zeros if they are unknown
 	SyncDelay func() time.Duration        // of the injected fault `disk slow`
+	AwaitDisk func()                      // as in node.Config; may be nil
+	Probed    func(took time.Duration)    // receives the duration of each probe of the disk
 	Admitted  func() bool                 // the cached directory records this start of the node
 	Down      func(message.NodeID) bool   // the failure detector has declared the node dead
 	Refresh   func()                      // fetches the directory
@@ -117,7 +119,7 @@ func (s *Service) needsLess(c message.Company) bool {
 // updateNeeds records the current usage of all companies, so that the shares become equal again as data is freed.
 func (s *Service) updateNeeds() {
 	defer s.reporting.Store(false)
-	ctx, cancel := context.WithTimeout(s.host.Context(), reportTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 	defer cancel()
 	if used, ok := s.usage(ctx); ok && s.host.Heap().Change(ctx, message.NEEDS, used) == nil {
 		s.cfg.Refresh()
@@ -178,7 +180,7 @@ func (s *Service) diskReserve(total uint64, alarm bool) uint64 {
 }
 
 func (s *Service) report(d *message.Directory, want message.Node) {
-	ctx, cancel := context.WithTimeout(s.host.Context(), reportTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 	defer cancel()
 	before := d.Node(want.ID)
 	if want.Memory < d.Memory(want.ID) && !s.mayShrink(ctx, d, want.Memory) {

@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -65,7 +66,7 @@ func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) b
 	running := &s.tasks[min(company, 1)]
 	started := running.Add(1) <= maxTasks && s.host.Go(func() {
 		defer running.Add(-1)
-		ctx, cancel := context.WithTimeout(s.host.Context(), stepTimeout)
+		ctx, cancel := wait.Within(s.host.Context(), stepTimeout)
 		defer cancel()
 		f(ctx)
 	})

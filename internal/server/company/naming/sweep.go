@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -77,7 +78,7 @@ func (s *Server) sweep(r *owner.Replica, f func(context.Context)) {
 // load sends all names of a company to the directory. Each batch has its own timeout. After a failure, the next sweep starts again.
 func (s *Server) load(r *owner.Replica) {
 	step := func(f func(context.Context) error) bool {
-		ctx, cancel := context.WithTimeout(s.host.Context(), loadTimeout)
+		ctx, cancel := wait.Within(s.host.Context(), loadTimeout)
 		defer cancel()
 		return r.Leads() && f(ctx) == nil
 	}

@@ -9,6 +9,13 @@ const (
 	maxDelay        = 4 * time.Millisecond
 	largeBatchBytes = 256 << 10 // a batch this large is not delayed: its data costs more than the entry's overhead
 	largeBatch      = 100       // nor is one with this many requests, for the same reason
+
+	minDistance      = 5 * time.Millisecond // the round trip to a majority from which entries are pipelined and leases are kept
+	freeEntries      = 16                   // in a pipeline, before further ones are spaced
+	spacedEntries    = 64                   // that may start in one round trip
+	minSpacing       = time.Millisecond
+	maxPipelineBytes = 8 << 20
+	maxEntries       = freeEntries + spacedEntries // in flight
 )
 
 // batchPolicy decides how long a queue collects requests before a worker takes them.
@@ -25,6 +32,9 @@ const (
 //
 // A large batch follows the rules for few clients. Its entry is cheap for each request, and with all clients in one entry the
 // clients, the disks and the replicas would take turns instead of working at the same time.
+//
+// None of this pays if an entry spends most of its time on the network, because waiting for it costs up to a round trip. Entries
+// are then pipelined: a request waits at most for the spacing between two entries.
 //
 // The number of clients is estimated from the recent number of queued and in-flight requests. A lone client is never delayed.
 // Clients that have left delay only a few entries, because the estimate decays by an eighth with each entry.
@@ -46,6 +56,16 @@ func (g *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool 
 		return waiting >= inFlight
 	}
 	return 4*waiting >= 3*g.clients || inFlight == 0 && delayElapsed
+}
+
+// spacing returns the time between the start of the last entry and the next, given the entries in flight. pipelined is false if the
+// round trip to a majority is not what makes entries slow.
+func (g *batchPolicy) spacing(roundTrip time.Duration, entries int) (_ time.Duration, pipelined bool) {
+	pipelined = roundTrip >= minDistance && g.latency < 2*roundTrip
+	if entries < freeEntries {
+		return 0, pipelined
+	}
+	return max(roundTrip/spacedEntries, minSpacing), pipelined
 }
 
 // noteEnqueue updates the estimate after a request was queued.

@@ -77,6 +77,10 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 func (h *Host) admit(m *pb.Message) bool {
 	switch r := h.findReplica(m.ShardID, m.To); {
 	case r == nil:
+	case confirmsRead(m):
+		r.offers.add(m.LogTerm)
+	case m.Type == pb.Propose: // only membership changes are forwarded
+		r.memberChanges.Add(1)
 	case m.Type == pb.Replicate:
 		r.machine.backlog.Admit(m, r.machine.applied.Load())
 	case m.Type == pb.ReplicateResp && r.Leads():

@@ -8,6 +8,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"dmalloc/internal/server/company/owner/catchup"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -137,7 +138,7 @@ func (h *Host) snapshot(r *Replica) {
 	c.mu.RLock()
 	timeout := snapshotTimeout + time.Duration(c.state.Bytes()/slowestSave)*time.Second
 	c.mu.RUnlock()
-	ctx, cancel := context.WithTimeout(h.ctx, timeout)
+	ctx, cancel := wait.Within(h.ctx, timeout)
 	defer cancel()
 	// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
 	kept, applied := c.entriesToKeep(), c.applied.Load()

@@ -16,7 +16,8 @@
 //	    only in the page cache.
 //	OWNER7  An owner never skips an entry or a snapshot that it cannot apply. The node exits with one line that says why.
 //
-// leaseguard.go states OWNER11 to OWNER16, which make leader leases safe. acks.go states ACKS1 to ACKS3, which cover `--acks all`.
+// leaseguard.go states OWNER11 to OWNER16, and longlease.go OWNER20 to OWNER22, which make leader leases safe.
+// acks.go states ACKS1 to ACKS3, which cover `--acks all`.
 //
 //	OWNER17 A write that was queued while this process was stalled is refused and has no effect, because it may be outdated.
 //	OWNER18 A leader steps down before Raft sees a message from a newer leader, however late Dragonboat reports the change.
@@ -39,8 +40,8 @@
 // run between beginRequest and endRequest, and take its timeout from ticks.go.
 //
 // Goroutines: each Replica has its proposal and read workers, and one each for lease renewal, key expiry and compacting values.
-// Replica.stop ends them. The Host has one goroutine that ticks, one that requests snapshots and one that waits for a disk
-// failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running, because goroutines that
+// Replica.stop ends them. The Host has one goroutine that ticks, one that requests snapshots, one for OWNER21 and one that waits
+// for a disk failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running, because goroutines that
 // are blocked in it end only with the process.
 //
 // Next: package node, which starts the owners of one process.

@@ -44,7 +44,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 	}
 	r.writes.pause(true)
 	defer r.writes.pause(false)
-	election := time.Duration(r.host.cfg.Settings.Election*r.host.cfg.Settings.Tick) * time.Millisecond
+	election := r.host.ElectionTimeout()
 
 	quiet, cancel := context.WithTimeout(ctx, election)
 	defer cancel()
@@ -89,7 +89,7 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause strin
 			}
 			// An APPLIED request for `--acks all` has replaced this one: an owner keeps one pending for each node.
 			wait.Sleep(ctx, handOverPoll)
-		case <-time.After(queryResendInterval): // the request or its reply may be lost
+		case <-time.After(max(queryResendInterval, r.host.ElectionTimeout())): // the request or its reply may be lost
 			forget()
 		case <-ctx.Done():
 			forget()

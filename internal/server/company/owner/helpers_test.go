@@ -12,6 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/cluster/latency"
 	"dmalloc/message"
 )
 
@@ -108,6 +109,7 @@ func singleNodeConfig(dir string) Config {
 // emptyHost returns a Host without files, Dragonboat or replicas.
 func emptyHost(cfg Config) *Host {
 	cfg.Settings = singleNodeConfig("").Settings
+	cfg.Latency = latency.New(latency.Config{})
 	h := &Host{cfg: cfg}
 	h.pacer = newPacer(h)
 	return h

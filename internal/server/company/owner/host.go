@@ -24,6 +24,7 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/cluster/latency"
 	"dmalloc/internal/server/company/owner/catchup"
 	"dmalloc/internal/server/company/owner/rafttrace"
 	"dmalloc/internal/server/company/owner/tanlog"
@@ -31,6 +32,7 @@ import (
 	"dmalloc/internal/server/observe/recorder"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -57,10 +59,11 @@ type Config struct {
 	ObserveReadIndex func(took time.Duration)
 	// ObserveStages receives the same times for each request just before its reply, even if the request has failed. It may be nil.
 	ObserveStages func(m *message.Message, wait, raft time.Duration)
-	Files         vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
-	Disk          faultfs.Disk // injects disk faults; may be nil
-	AwaitDisk     func()       // as in node.Config; may be nil
-	DiskLow       func() bool  // reports that the disk has no space to keep logs for followers; may be nil
+	Files         vfs.FS           // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
+	Disk          faultfs.Disk     // injects disk faults; may be nil
+	AwaitDisk     func()           // as in node.Config; may be nil
+	DiskLow       func() bool      // reports that the disk has no space to keep logs for followers; may be nil
+	Latency       *latency.Monitor // adapts the timing to the network and the disks; may be nil
 	// Journal is ignored unless Files is nil.
 	Journal Journal
 	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
@@ -105,7 +108,7 @@ type Host struct {
 	origin uint64
 
 	clock   boottime.Clock
-	lease   time.Duration // the duration of a leader lease, counted from when its ReadIndex was requested
+	lease   time.Duration // the configured duration of a leader lease, counted from when its ReadIndex was requested
 	guard   *leaseGuard
 	traffic *traffic
 	meter   *catchup.Meter
@@ -146,6 +149,9 @@ const (
 func Open(cfg Config) (_ *Host, err error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Latency == nil {
+		cfg.Latency = latency.New(latency.Config{})
 	}
 	if cfg.Format == nil {
 		cfg.Format = func() int { return cfg.Settings.Version }
@@ -191,9 +197,10 @@ func Open(cfg Config) (_ *Host, err error) {
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
 	h.pacer = newPacer(h)
 	h.initTracer()
-	h.ctx, h.cancel = context.WithCancel(context.Background())
-	election := time.Duration(cfg.Settings.Election*cfg.Settings.Tick) * time.Millisecond
-	h.lease, h.guard = leaseDuration(election), newLeaseGuard(h.clock.Now, promiseDuration(election), h.revokeLease)
+	h.ctx, h.cancel = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Latency.Allowance))
+	election := cfg.Settings.ElectionTimeout()
+	h.lease = leaseDuration(election)
+	h.guard = newLeaseGuard(h.clock.Now, promiseFor(h.lease), h.revokeLease, h.wantedLease)
 	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
@@ -210,7 +217,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   leaderListener{h},
 		SystemEventListener: systemListener{h},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.AwaitDisk, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
+			LogDBFactory:     logFactory{disk.commit, cfg.AwaitDisk, cfg.Latency, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
@@ -223,10 +230,11 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
-			h.guard.noteRestart(n.ShardID)
+			h.guard.noteRestart(n.ShardID, h.madeLongPromises())
 		}
 	}
 	h.tasks.Go(h.pacer.tickLoop)
+	h.tasks.Go(h.longPromisesLoop)
 	h.tasks.Go(h.snapshotLoop)
 	h.tasks.Go(h.resignOnFailure)
 	return h, nil

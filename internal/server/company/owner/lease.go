@@ -3,6 +3,7 @@ package owner
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/core/company"
@@ -13,9 +14,15 @@ import (
 
 // leaderLease allows a leader to serve reads without contacting a majority. leaseguard.go explains why that is safe.
 type leaderLease struct {
-	leadership *leadership
-	until      time.Duration
+	leadership    *leadership
+	memberChanges uint64 // as in Replica, when the ReadIndex began
+	until         time.Duration
+	length        time.Duration
+	used          atomic.Bool // a read has relied on it
 }
+
+// keepLeaseFor is how long after the last read a leader whose majority is far away goes on renewing its lease.
+const keepLeaseFor = 10 * time.Second
 
 // maxInlineRead is the size of the largest read that the receiving goroutine serves itself, provided that the leader holds a
 // lease and no entry is being applied. A larger read would delay the requests that arrive after it.
@@ -26,9 +33,10 @@ const maxInlineRead = 64 << 10
 func (r *Replica) hasLease() bool { return r.leaseRemaining(r.lease.Load()) > 0 }
 
 // leaseRemaining returns the time until a lease expires. The result is not positive if the lease is nil, expired or revoked, or
-// belongs to an earlier leadership.
+// belongs to an earlier leadership or membership.
 func (r *Replica) leaseRemaining(h *leaderLease) time.Duration {
-	if h == nil || h.leadership != r.lead.Load() || !h.leadership.mine || raftTerm(h.leadership.term) <= r.revokedTerm.Load() {
+	if h == nil || h.leadership != r.lead.Load() || !h.leadership.mine || raftTerm(h.leadership.term) <= r.revokedTerm.Load() ||
+		h.memberChanges != r.memberChanges.Load() {
 		return 0
 	}
 	return h.until - r.host.clock.Now()
@@ -43,15 +51,11 @@ func (r *Replica) AwaitFresh(ctx context.Context) error {
 	return r.CatchUp(ctx)
 }
 
-// extendLease records that a majority has acknowledged the leader at some time after begin.
-func (r *Replica) extendLease(l *leadership, begin time.Duration) {
-	until := begin + r.host.lease
+// extendLease replaces the lease, unless the present one lasts longer.
+func (r *Replica) extendLease(next *leaderLease) {
 	for {
 		old := r.lease.Load()
-		if old != nil && old.leadership == l && old.until >= until {
-			return
-		}
-		if r.lease.CompareAndSwap(old, &leaderLease{l, until}) {
+		if r.leaseRemaining(old) > 0 && old.until >= next.until || r.lease.CompareAndSwap(old, next) {
 			return
 		}
 	}
@@ -108,21 +112,34 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	return a
 }
 
-// renewIfDue starts a renewal in the background if less than half of the lease is left.
+// renewIfDue records a read, and starts a renewal in the background if less than half of the lease is left.
 func (r *Replica) renewIfDue(left time.Duration) {
-	if left < r.host.lease/2 {
+	if h := r.lease.Load(); left < h.length/2 || !h.used.Load() && r.host.pacer.roundTrip() >= minDistance {
+		h.used.Store(true)
 		wait.Signal(r.renewal) // does nothing if a signal is already pending
 	}
 }
 
-// renewLoop renews the lease whenever renewIfDue signals, until the replica stops.
+// renewLoop renews the lease when half of it is left, until the replica stops. Where a round trip is cheap, only a read causes that.
 func (r *Replica) renewLoop() {
+	var lastRead time.Time
+	var due <-chan time.Time
+	untilDue := func() time.Duration {
+		h := r.lease.Load()
+		return r.leaseRemaining(h) - h.length/2
+	}
 	for {
 		select {
 		case <-r.renewal:
-			r.confirmLeadership(r.lead.Load())
+			lastRead = time.Now()
+		case <-due:
 		case <-r.stopped:
 			return
+		}
+		due = nil
+		held := untilDue() > 0 || r.confirmLeadership(r.lead.Load())
+		if held && r.host.pacer.roundTrip() >= minDistance && time.Since(lastRead) < keepLeaseFor {
+			due = time.After(max(untilDue(), minDistance))
 		}
 	}
 }
@@ -133,7 +150,9 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 	if !l.mine {
 		return false
 	}
-	begin := r.host.clock.Now()
+	begin, memberChanges := r.host.clock.Now(), r.memberChanges.Load()
+	offered := r.offers.collect(r.host.guard.wanted(r.shard()))
+	defer offered()
 	r.beginRequest()
 	defer r.endRequest(false)
 	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(entryTimeout))
@@ -145,7 +164,8 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 		ok := res.Completed()
 		state.Release()
 		if ok {
-			r.extendLease(l, begin)
+			length := max(r.host.lease, offered())
+			r.extendLease(&leaderLease{leadership: l, memberChanges: memberChanges, until: begin + length, length: length})
 			r.host.observeReadIndex(r.host.clock.Now() - begin)
 		}
 		return ok
@@ -184,6 +204,9 @@ func (r *Replica) readBatch(batch []request) {
 	begin := time.Now()
 	ok := plantedStale || r.confirmLeadership(l)
 	end := time.Now()
+	if r.lease.Load() != nil && r.host.pacer.roundTrip() >= minDistance {
+		wait.Signal(r.renewal)
+	}
 	r.host.cfg.BatchReplies(func() {
 		for _, q := range batch {
 			r.host.observeStages(q, begin, end)

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/sys/wait"
 )
 
 // leaseGuard makes leader leases safe. A leader that a majority has just confirmed may serve reads locally for a while, provided
@@ -14,11 +16,11 @@ import (
 // that leave this node:
 //
 //	OWNER11  A replica that acknowledges a leader of term t (HeartbeatResp, ReplicateResp) promises to grant no vote in a
-//	     higher term. The promise lasts for promiseDuration from when the acknowledgment is sent. Until it expires, such
+//	     higher term. The promise outlasts a lease, counted from when the acknowledgment is sent. Until it expires, such
 //	     votes are dropped, and so are the replica's own vote requests.
-//	OWNER12  A replica that has granted a vote in a term above t no longer acknowledges a leader of term t. It is therefore
+//	OWNER12  A replica that has voted in a term above t, also for itself, no longer acknowledges a leader of term t. It is therefore
 //	     harmless if a vote overtakes an acknowledgment that is queued for another connection.
-//	OWNER13  A replica that has just restarted grants no votes for promiseDuration, because it may have acknowledged a
+//	OWNER13  A replica that has just restarted grants no votes for the length of a promise, because it may have acknowledged a
 //	     leader before the restart.
 //	OWNER14  A leader that transfers its leadership (TimeoutNow) or grants a vote holds no lease from then on, in its term or
 //	     any earlier one. The lease is revoked before the message is sent.
@@ -32,16 +34,19 @@ import (
 // promise expires between the two. No vote is dropped, therefore, when the leader has really died.
 //
 //	leader    begin ── ReadIndex ──▶ confirmed:  lease ·····▶ begin + leaseDuration
-//	follower         acknowledges ── promise ──────────────────────▶ + promiseDuration    ····▶ election timeout
+//	follower         acknowledges ── promise ──────────────────────▶ + promiseFor(lease)  ····▶ election timeout
 //
 // Source: section 6.4.1 of Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
 type leaseGuard struct {
-	now      func() time.Duration
-	duration time.Duration
-	revoke   func(shard, term uint64) // revokes the leases of this and earlier terms; called before the message is sent
+	now        func() time.Duration
+	duration   time.Duration
+	revoke     func(shard, term uint64)         // revokes the leases of this and earlier terms; called before the message is sent
+	wanted     func(shard uint64) time.Duration // the lease that a shard needs, which may require a longer promise (OWNER20)
+	longWanted chan struct{}                    // capacity 1; asks for allowLong
 
 	mu       sync.Mutex          // guards the fields below
 	promises map[uint64]*promise // by shard
+	long     bool                // longer promises are allowed (OWNER21)
 }
 
 // promise records the acknowledgments and votes that one replica has sent.
@@ -52,13 +57,19 @@ type promise struct {
 	transferTerm uint64        // the highest term in which a candidate was the target of a leadership transfer
 }
 
-// leaseDuration is how long a confirmed leader may serve reads locally, and promiseDuration is how long its followers withhold
+// leaseDuration is how long a confirmed leader may serve reads locally, and promiseFor is how long its followers withhold
 // their votes. The margin between them allows one clock to run 25% faster than another.
-func leaseDuration(election time.Duration) time.Duration   { return election / 2 }
-func promiseDuration(election time.Duration) time.Duration { return leaseDuration(election) * 5 / 4 }
+func leaseDuration(election time.Duration) time.Duration { return election / 2 }
+func promiseFor(lease time.Duration) time.Duration       { return lease * 5 / 4 }
 
-func newLeaseGuard(now func() time.Duration, duration time.Duration, revoke func(shard, term uint64)) *leaseGuard {
-	return &leaseGuard{now: now, duration: duration, revoke: revoke, promises: map[uint64]*promise{}}
+func newLeaseGuard(now func() time.Duration, duration time.Duration, revoke func(shard, term uint64), wanted func(shard uint64) time.Duration) *leaseGuard {
+	return &leaseGuard{now: now, duration: duration, revoke: revoke, wanted: wanted, longWanted: make(chan struct{}, 1), promises: map[uint64]*promise{}}
+}
+
+func (b *leaseGuard) allowLong(on bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.long = on
 }
 
 // promiseOf returns a shard's promise, and creates it if necessary. b.mu is held.
@@ -72,26 +83,43 @@ func (b *leaseGuard) promiseOf(shard uint64) *promise {
 }
 
 // noteRestart starts a promise for a replica that existed before this process started (OWNER13).
-func (b *leaseGuard) noteRestart(shard uint64) {
+func (b *leaseGuard) noteRestart(shard uint64, long bool) {
+	duration := b.duration
+	if long {
+		duration = max(duration, promiseFor(maxLease))
+		wait.Signal(b.longWanted) // so that the file is eventually removed
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.promiseOf(shard).until = b.now() + b.duration
+	b.promiseOf(shard).until = b.now() + duration
 }
 
-// allowAck reports whether an acknowledgment of a leader of the given term may be sent. If that leader is the latest one, it
-// renews the promise.
-func (b *leaseGuard) allowAck(shard, term uint64) bool {
+// allowAck reports whether an acknowledgment of a leader may be sent. If that leader is the latest one, it renews the promise.
+func (b *leaseGuard) allowAck(m *pb.Message) bool {
+	var lease time.Duration
+	if confirmsRead(m) {
+		lease = b.wanted(m.ShardID)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	x := b.promiseOf(shard)
-	if x.votedTerm > term {
+	x, duration := b.promiseOf(m.ShardID), b.duration
+	if x.votedTerm > m.Term {
 		return false
 	}
-	if term >= x.ackedTerm {
-		x.until, x.ackedTerm = b.now()+b.duration, term
+	if m.Term < x.ackedTerm {
+		return true
 	}
+	if promiseFor(lease) > duration {
+		if wait.Signal(b.longWanted); b.long {
+			duration, m.LogTerm = promiseFor(lease), uint64(lease.Milliseconds())
+		}
+	}
+	x.until, x.ackedTerm = max(x.until, b.now()+duration), m.Term
 	return true
 }
+
+// confirmsRead reports whether a message counts toward a ReadIndex.
+func confirmsRead(m *pb.Message) bool { return m.Type == pb.HeartbeatResp && m.Hint != 0 }
 
 // remaining returns the time until a replica's promise expires.
 func (b *leaseGuard) remaining(shard uint64) time.Duration {
@@ -152,9 +180,9 @@ func filterMessages(all []pb.Message, allow func(*pb.Message) bool) []pb.Message
 func (b *leaseGuard) allow(m *pb.Message) bool {
 	switch m.Type {
 	case pb.HeartbeatResp, pb.ReplicateResp:
-		return b.allowAck(m.ShardID, m.Term)
+		return b.allowAck(m)
 	case pb.RequestVote: // an implicit vote for the sender; Hint == From marks a leadership transfer
-		return m.Hint == m.From || b.remaining(m.ShardID) == 0
+		return m.Hint == m.From || b.remaining(m.ShardID) == 0 && b.allowVote(m.ShardID, m.Term)
 	case pb.RequestVoteResp:
 		return m.Reject || b.allowVote(m.ShardID, m.Term)
 	case pb.TimeoutNow:

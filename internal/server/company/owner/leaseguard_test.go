@@ -12,7 +12,7 @@ const testPromise = 100 * time.Millisecond
 
 func newTestGuard(now *time.Duration) (b *leaseGuard, revoked *uint64) {
 	revoked = new(uint64)
-	return newLeaseGuard(func() time.Duration { return *now }, testPromise, func(_, term uint64) { *revoked = max(*revoked, term) }), revoked
+	return newLeaseGuard(func() time.Duration { return *now }, testPromise, func(_, term uint64) { *revoked = max(*revoked, term) }, func(uint64) time.Duration { return 0 }), revoked
 }
 
 func TestLeaseGuardFiltersMessages(t *testing.T) {
@@ -50,7 +50,7 @@ func TestLeaseGuardFiltersMessages(t *testing.T) {
 	if *revoked != 4 {
 		t.Errorf("a leader that hands over barred leases up to term %d, and leads in 4", *revoked)
 	}
-	b.noteRestart(shard + 1)
+	b.noteRestart(shard+1, false)
 	if m := (pb.Message{Type: pb.RequestVoteResp, ShardID: shard + 1, Term: 9}); b.allow(&m) { // OWNER13
 		t.Error("a vote left a replica that has just been started again")
 	}
@@ -80,14 +80,15 @@ type voter struct {
 }
 
 // When a leader is elected, no replica holds a lease of an earlier term, however late messages arrive. The model randomly
-// interleaves confirmation rounds, elections, restarts, leadership transfers and clock steps.
+// interleaves confirmation rounds, elections, restarts, leadership transfers and clock steps. In the second half of the seeds,
+// followers offer leases of any length, also beyond their election timeouts.
 func TestNoLeaseOutlivesAnElection(t *testing.T) {
 	var held, elections int
-	for seed := range uint64(20_000) {
+	for seed := range uint64(40_000) {
 		g := &electionModel{t: t, seed: seed, random: rand.New(rand.NewPCG(seed, 1)), now: time.Hour, held: &held, elections: &elections}
 		for range 3 {
 			v := &voter{}
-			v.guard, v.revoked = newTestGuard(&g.now)
+			g.guard(v, seed >= 20_000 && g.random.IntN(4) > 0)
 			g.voters = append(g.voters, v)
 		}
 		for range 60 {
@@ -117,6 +118,13 @@ type electionModel struct {
 	held, elections *int
 }
 
+func (g *electionModel) guard(v *voter, long bool) {
+	v.guard, v.revoked = newTestGuard(&g.now)
+	if v.guard.allowLong(long); long {
+		v.guard.wanted = func(uint64) time.Duration { return time.Duration(g.random.IntN(6)) * testLease }
+	}
+}
+
 func (g *electionModel) step() {
 	a, b := g.random.IntN(3), g.random.IntN(3)
 	v, o := g.voters[a], g.voters[b]
@@ -134,9 +142,10 @@ func (g *electionModel) step() {
 			g.campaign(b, true)
 		}
 	case 5:
+		long := v.guard.long
 		*v = voter{term: v.term, voted: v.voted, heard: g.now}
-		v.guard, v.revoked = newTestGuard(&g.now)
-		v.guard.noteRestart(testShard)
+		g.guard(v, long)
+		v.guard.noteRestart(testShard, long)
 	case 6:
 		if n := len(v.delayedAcks); n > 0 {
 			v.delayedAcks[g.random.IntN(n)]()
@@ -182,6 +191,8 @@ func (g *electionModel) vote(c, i int) {
 	}
 	if v.transferee {
 		o.guard.noteTransfer(testShard, v.term)
+	} else if !v.guard.allow(&pb.Message{Type: pb.RequestVote, ShardID: testShard, Term: v.term, From: 1}) {
+		return
 	}
 	o.see(v.term)
 	o.voted = v.term
@@ -218,11 +229,12 @@ func (g *electionModel) sendAck(v, o *voter, i int, leads uint64, round int) {
 	if v.leads != leads {
 		return
 	}
-	if o.guard.allow(&pb.Message{Type: pb.HeartbeatResp, ShardID: testShard, Term: v.leads}) {
+	m := &pb.Message{Type: pb.HeartbeatResp, ShardID: testShard, Term: v.leads, Hint: 1}
+	if o.guard.allow(m) {
 		v.acks[round][i] = true
 	}
 	if 2*(len(v.acks[round])+1) > len(g.voters) {
-		v.lease, v.leased = max(v.lease, v.begins[round]+testLease), v.leads
+		v.lease, v.leased = max(v.lease, v.begins[round]+max(testLease, time.Duration(m.LogTerm)*time.Millisecond)), v.leads
 		*g.held++
 		for n, o := range g.voters {
 			if o.leads > v.leased && v.lease > g.now && v.leased > *v.revoked {

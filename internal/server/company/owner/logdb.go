@@ -11,6 +11,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/cluster/latency"
 	"dmalloc/internal/server/company/owner/logread"
 	"dmalloc/internal/server/company/owner/rafttrace"
 	"dmalloc/internal/server/company/owner/tanlog"
@@ -22,8 +23,9 @@ import (
 type logFactory struct {
 	commit   func(dirs ...string) error // completes the syncs that tan has requested
 	await    func()                     // Config.AwaitDisk
-	onGrid   bool                       // as in Config
-	election time.Duration              // the election timeout
+	latency  *latency.Monitor
+	onGrid   bool          // as in Config
+	election time.Duration // the election timeout
 	replica  func(shard, replica uint64) *Replica
 	tracer   *rafttrace.Tracer
 	records  map[tanlog.ReplicaID][]tanlog.Record
@@ -39,7 +41,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if f.onGrid { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit, f.await}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election, f.records), nil
+	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit, f.await, f.latency}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election, f.records), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }
@@ -105,8 +107,9 @@ func (l *stateLog) forget(shard, replica uint64) {
 // log, and the journal combines them into one.
 type journaledLog struct {
 	raftio.ILogDB
-	commit func(dirs ...string) error
-	await  func()
+	commit  func(dirs ...string) error
+	await   func()
+	latency *latency.Monitor
 }
 
 func (c journaledLog) commitAfter(err error) error {
@@ -120,6 +123,10 @@ func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) erro
 	if len(updates) == 0 {
 		return nil
 	}
+	return c.latency.TimeWrite(slices.ContainsFunc(updates, hasEntries), func() error { return c.save(updates, worker) })
+}
+
+func (c journaledLog) save(updates []raftpb.Update, worker uint64) error {
 	if err := c.ILogDB.SaveRaftState(syncMembership(updates), worker); err != nil {
 		return err
 	}

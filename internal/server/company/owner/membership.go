@@ -9,6 +9,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -27,7 +28,7 @@ func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership
 
 func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error) {
 	for {
-		short, cancel := context.WithTimeout(ctx, membershipTimeout)
+		short, cancel := wait.Within(ctx, membershipTimeout)
 		m, err := r.queryMembership(short)
 		cancel()
 		if !errors.Is(err, dragonboat.ErrTimeout) || ctx.Err() != nil {
@@ -113,6 +114,7 @@ func (r *Replica) IsMember(ctx context.Context, replica uint64) (bool, error) {
 
 // ChangeMembership executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was planned for.
 func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, order uint64) error {
+	r.memberChanges.Add(1)
 	nh, shard := r.host.nh, r.shard()
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
 	err := r.syncRequest(ctx, func(ctx context.Context) error {

@@ -34,6 +34,9 @@ type pacer struct {
 	transport atomic.Pointer[raftTransport]
 	wake      chan struct{} // capacity 1; signals that a replica became active while allIdle was set
 
+	electing bool         // a replica had no leader at the last step; used only by step
+	distance atomic.Int64 // the round trip to a majority, as a time.Duration
+
 	mu       sync.Mutex    // guards the fields below, and Replica.paced of every replica
 	clock    time.Duration // the time at the last step, by the clock that package quiesce sees
 	lastStep time.Duration // the time of the last step, by coalesce.Now
@@ -92,18 +95,25 @@ func (p *pacer) untilTick() time.Duration {
 func (p *pacer) step() time.Duration {
 	var ticks []pb.Message
 	idleBeats := map[nodeAddr][]pb.Message{}
+	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing)))
+	p.electing = false
 	at := coalesce.Now()
 	p.mu.Lock()
 	now, passed := p.now(at), p.times.Between(p.lastStep, at)
 	p.clock, p.lastStep, p.allIdle = now, at, true
-	patient := now < p.h.cfg.StartupGrace && (at+p.times.Phase)/p.times.Tick%4 != 0
 	for id := range p.h.replicas {
 		r := p.h.replicas[id].Load()
 		if r == nil {
 			continue
 		}
 		l := r.lead.Load()
-		due := r.paced.Step(now, quiesce.Passed{Tick: passed.Tick && !(patient && l.known && !l.mine), IdleInterval: passed.IdleInterval}, r.Leads())
+		timeout := p.h.cfg.Latency.Timeouts(l.node).Current
+		if now < p.h.cfg.StartupGrace && l.known && !l.mine {
+			timeout = max(timeout, 4*p.h.cfg.Settings.ElectionTimeout())
+		}
+		r.paced.SetTimeout(timeout)
+		p.electing = p.electing || !l.known
+		due := r.paced.Step(now, passed, l.mine)
 		ticks = r.appendTicks(ticks, due.Ticks)
 		for _, f := range due.IdleHeartbeats {
 			m := pb.Message{Type: pb.Quiesce, ShardID: r.shard(), From: r.Replica, To: f.Replica, Term: f.Beat.Term, Commit: f.Beat.Commit}
@@ -235,6 +245,9 @@ func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
 				r.paced.followers[m.To] = to
 				r.paced.Sent(m.To, quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit})
 			}
+			if m.Type == pb.RequestVote {
+				r.paced.Election(m.Term)
+			}
 			if !isRoutine(m) {
 				ticks = p.activate(r, now, ticks)
 			}
@@ -262,6 +275,9 @@ func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 				r.paced.Heartbeat(quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit})
 			case m.Type == pb.Replicate || m.Type == pb.InstallSnapshot:
 				r.paced.Heard()
+			case m.Type == pb.RequestVote:
+				r.paced.Election(m.Term)
+				fallthrough
 			case !isRoutine(m):
 				ticks = p.activate(r, now, ticks)
 			}
@@ -290,6 +306,7 @@ func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers 
 
 // connectionLost handles the loss of a Raft connection to a node. When a node's process dies, its connections close at once.
 func (p *pacer) connectionLost(node message.NodeID) {
+	p.h.cfg.Latency.Disconnected(node)
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for _, r := range p.h.Replicas() {
 			switch l := r.lead.Load(); {
@@ -303,6 +320,14 @@ func (p *pacer) connectionLost(node message.NodeID) {
 		return ticks
 	})
 }
+
+// ElectionTimeout returns the shortest election timeout of this node's replicas, as adapted to the usual latencies.
+func (h *Host) ElectionTimeout() time.Duration {
+	return max(h.cfg.Settings.ElectionTimeout(), h.cfg.Latency.Timeouts(message.NoNode).Usual)
+}
+
+// roundTrip returns the time in which the network carries an entry to a majority and back.
+func (p *pacer) roundTrip() time.Duration { return time.Duration(p.distance.Load()) }
 
 // IdleReplicas returns the number of idle (quiescent) replicas.
 func (h *Host) IdleReplicas() (n int) {

@@ -35,12 +35,20 @@ type queue struct {
 	inFlight     int         // requests that workers have taken and not yet finished
 	urgent       bool        // holds a request from putFirst, or a SNAP, which writers of all companies wait for
 	policy       batchPolicy // its estimate of clients stays 0 if delayTimer is nil
-	delayTimer   *time.Timer // starts when nothing is in flight; nil if the queue does not wait for clients
+	delayTimer   *time.Timer // ends a delay or a spacing; nil if the queue does not wait for clients
 	delayElapsed bool        // delayTimer has fired
 	paused       bool        // the proposal workers take no requests: see Replica.HandOver
 	gathering    int         // likewise, unless it is 0: see Replica.Together
 	closed       bool
 	nodeBytes    *atomic.Int64 // bytes in all queues of the node
+
+	// For pipelining, which is off if roundTrip is nil:
+	roundTrip     func() time.Duration // to a majority
+	addWorker     func()               // starts a worker in addition to the first proposalWorkers
+	addedWorkers  int
+	inFlightBytes *atomic.Int64
+	entries       int // batches in flight
+	lastTake      time.Time
 }
 
 func newQueue(nodeBytes *atomic.Int64) *queue {
@@ -89,13 +97,27 @@ func (q *queue) put(r request) bool {
 
 // due reports whether a worker may take the queued requests. q.mu is held.
 func (q *queue) due() bool {
-	if q.paused || q.gathering > 0 {
+	if q.paused || q.gathering > 0 || len(q.items) == 0 {
 		return false
 	}
-	if len(q.items) > 0 && (q.urgent || q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages) {
+	if spacing, ok := q.spacing(); ok {
+		return time.Since(q.lastTake) >= spacing
+	}
+	if q.addedWorkers > 0 && q.entries >= proposalWorkers { // those are only for a pipeline
+		return false
+	}
+	if q.urgent || q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages {
 		return true
 	}
 	return q.policy.due(len(q.items), q.bytes, q.inFlight, q.delayElapsed)
+}
+
+// spacing is batchPolicy.spacing for this queue. Bulk data gets only a short pipeline, which bounds its memory. q.mu is held.
+func (q *queue) spacing() (_ time.Duration, pipelined bool) {
+	if q.roundTrip == nil || q.inFlightBytes.Load() >= maxPipelineBytes {
+		return 0, false
+	}
+	return q.policy.spacing(q.roundTrip(), q.entries)
 }
 
 // signalIfDue wakes a worker if a batch is due. q.mu is held.
@@ -110,6 +132,7 @@ func (q *queue) done(n int, took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.inFlight -= n
+	q.entries--
 	q.policy.noteLatency(took)
 	if q.delayTimer != nil && q.inFlight == 0 && q.policy.manyClients() && !q.closed {
 		q.delayElapsed = false
@@ -186,12 +209,27 @@ func (q *queue) take(buf []request) []request {
 		n++
 	}
 	q.inFlight += n
+	q.entries++
+	if spacing, ok := q.spacing(); ok && !q.closed {
+		q.extendPipeline(spacing)
+	}
 	buf = append(buf[:0], q.items[:n]...)
 	rest := copy(q.items, q.items[n:])
 	clear(q.items[rest:])
 	q.items = q.items[:rest]
 	q.signalIfDue() // another worker may take the rest
 	return buf
+}
+
+// extendPipeline provides a worker for the next entry, and wakes it after the spacing. q.mu is held.
+func (q *queue) extendPipeline(spacing time.Duration) {
+	if q.lastTake = time.Now(); spacing > 0 {
+		q.delayTimer.Reset(spacing)
+	}
+	if q.entries == proposalWorkers+q.addedWorkers && q.entries < maxEntries {
+		q.addedWorkers++
+		q.addWorker()
+	}
 }
 
 // close wakes the workers and returns the requests that were still queued.

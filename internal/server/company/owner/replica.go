@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	proposalWorkers = 4 // entries of a company in flight
+	proposalWorkers = 4 // entries of a company in flight, unless its majority is far away
 	readWorkers     = 1 // ReadIndex rounds of a company in flight: a second one halves the batches and gains nothing
 
 	// entryTimeout is how long an entry may be in flight before its requests get Retry. Clients retry much sooner, so this only
@@ -68,9 +68,11 @@ type Replica struct {
 	stopped         chan struct{} // closed by stop
 	fragmented      chan struct{} // capacity 1; wakes compactValuesLoop
 
-	lease       atomic.Pointer[leaderLease]
-	revokedTerm atomic.Uint64 // no lease is valid in this Raft term or an earlier one
-	renewal     chan struct{} // capacity 1; wakes renewLoop
+	lease         atomic.Pointer[leaderLease]
+	revokedTerm   atomic.Uint64 // no lease is valid in this Raft term or an earlier one
+	memberChanges atomic.Uint64 // membership changes that were proposed here (OWNER22)
+	offers        leaseOffers
+	renewal       chan struct{} // capacity 1; wakes renewLoop
 
 	elapsedMu sync.Mutex
 	lastBatch time.Time // when this leader last proposed
@@ -79,6 +81,7 @@ type Replica struct {
 func newReplica(h *Host, seat Assignment, m *machine) *Replica {
 	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
 	m.noteDeadline() // a state from a seed serves reads before it has applied an entry
+	r.writes.roundTrip, r.writes.addWorker, r.writes.inFlightBytes = h.pacer.roundTrip, r.startProposer, &r.inFlightBytes
 	r.acks.r, r.fragmented = r, make(chan struct{}, 1)
 	r.paced = paceState{quiesce.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
 	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
@@ -92,7 +95,7 @@ func (r *Replica) start() {
 	r.session = r.host.nh.GetNoOPSession(r.shard())
 	r.machine.expiry.wake = make(chan struct{}, 1)
 	for range proposalWorkers {
-		r.workers.Go(func() { r.runWorker(r.writes, r.propose) })
+		r.startProposer()
 	}
 	r.workers.Go(r.renewLoop)
 	if r.ID != 0 {
@@ -103,6 +106,8 @@ func (r *Replica) start() {
 		r.workers.Go(func() { r.runWorker(r.reads, r.readBatch) })
 	}
 }
+
+func (r *Replica) startProposer() { r.workers.Go(func() { r.runWorker(r.writes, r.propose) }) }
 
 func (r *Replica) stop() {
 	close(r.stopped)

@@ -18,7 +18,7 @@ import (
 // out at once, and is retried like any other.
 const dragonboatTick = 24 * time.Hour
 
-// timeout returns the timeout to pass to Dragonboat so that a request times out after d.
+// timeout returns the timeout to pass to Dragonboat so that a request times out after d, or later if the ticks are stretched.
 func (p *pacer) timeout(d time.Duration) time.Duration {
 	return min(d/p.times.Tick+1, math.MaxInt64/p.ownTick/2) * p.ownTick
 }
@@ -56,7 +56,7 @@ func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 		return
 	}
 	p.update(func(now time.Duration) []pb.Message {
-		pause := time.Duration(p.times.Election) * p.times.Tick
+		pause := p.h.ElectionTimeout()
 		if failed {
 			pause <<= min(r.paced.snapshotFailures[info.ReplicaID], maxBackoffDoublings)
 			r.paced.snapshotFailures[info.ReplicaID]++

@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/copy"
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -36,7 +37,7 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
 	ns, id, _ := strings.Cut(name, "/")
 	name = ns + ConflictSuffix + "/" + id
-	ctx, cancel := context.WithTimeout(ctx, txnTimeout)
+	ctx, cancel := wait.Within(ctx, txnTimeout)
 	defer cancel()
 	for _, rest := range [...]int{maxConflicts - 1, 0} { // if the document would be too large, drop all older records
 		d, _, err := heap.Document(ctx, name)

@@ -8,6 +8,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/offline"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -55,7 +56,7 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 	if s.Kind == offline.Kept { // ignore a checkpoint, because the stored note is more up to date
 		s = &offline.Step{Kind: offline.LossSeen}
 	}
-	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
+	ctx, cancel := wait.Within(k.ctx, txnTimeout)
 	defer cancel()
 	err = k.heap.Mirror(ctx, name, func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
 		x, was, err := parseNote(name[strings.Index(name, "/")+1:], note)
@@ -113,7 +114,7 @@ func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 
 // Belong records which remote cluster the documents belong to, for the next leader.
 func (k *keeper) Belong(cluster string) error {
-	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
+	ctx, cancel := wait.Within(k.ctx, txnTimeout)
 	defer cancel()
 	return k.heap.NoteMirror(ctx, k.ns, k.company, []byte(cluster))
 }

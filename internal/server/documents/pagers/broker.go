@@ -114,7 +114,7 @@ func parseRequest(step uint64, data []byte) (*paging.Request, error) {
 // namespace returns the state of a namespace with a custom pager, and creates it if necessary.
 func (b *broker) namespace(name string) (*namespace, error) {
 	if t := b.cluster.Table(name); t == nil || !t.Pager.IsCustom() { // the caller may have a newer directory
-		ctx, cancel := context.WithTimeout(b.ctx, clusterTimeout)
+		ctx, cancel := wait.Within(b.ctx, clusterTimeout)
 		defer cancel()
 		if err := b.cluster.RefreshTables(ctx); err != nil {
 			return nil, err

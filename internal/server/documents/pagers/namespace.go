@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client/locks"
 	"dmalloc/internal/core/documents/paging"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -98,7 +99,7 @@ func (n *namespace) tick() {
 
 // readLock returns the token that holds the pager's lock, or 0, and reacts to a pager that has come or gone.
 func (n *namespace) readLock() (uint64, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, clusterTimeout)
+	ctx, cancel := wait.Within(n.ctx, clusterTimeout)
 	defer cancel()
 	asked := time.Now()
 	token, holder, err := n.cluster.Holder(ctx, n.name)

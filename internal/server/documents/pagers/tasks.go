@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/documents"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/documents/paging"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -27,7 +28,7 @@ const roundTimeout = paging.CallTimeout + 2*clusterTimeout
 // document meanwhile, the push wins. One that left the version alone, such as the eviction of a document that was not cached yet,
 // may still be newer than the answer, so the call is repeated.
 func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
-	ctx, cancel := context.WithTimeout(n.ctx, roundTimeout)
+	ctx, cancel := wait.Within(n.ctx, roundTimeout)
 	defer cancel()
 	d, err := n.cluster.Open(n.name, id, message.ClientID{})
 	if err != nil {
@@ -118,7 +119,7 @@ func (w *writeTask) explain(err error) error {
 
 // round returns false if the document has changed while the pager decided (PAGERS2).
 func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*roundTimeout)
+	ctx, cancel := wait.Within(ctx, 2*roundTimeout)
 	defer cancel()
 	q := w.request
 	if !q.First && !w.accepted { // PAGERS5

@@ -139,7 +139,7 @@ func (in *Injector) current() state {
 
 // exchange sends this node's copy to all others, and merges their copies. It returns the error of each.
 func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
-	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
+	ctx, cancel := wait.Within(ctx, exchangeTimeout)
 	defer cancel()
 	d, data := in.host.Directory(), message.JSON(in.current())
 	in.link.SetDirectory(d)

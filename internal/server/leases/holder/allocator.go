@@ -113,7 +113,7 @@ func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok b
 // Tell waits until the companies know of all blocks handed out before the call, and no block is open. It gives up after
 // one second.
 func (s *Allocator) Tell(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
+	ctx, cancel := wait.Within(ctx, tellTimeout)
 	defer cancel()
 	return s.waitReported(ctx, func() { s.stock.CloseAll(s.now()) })
 }
@@ -168,7 +168,7 @@ func (s *Allocator) run() {
 
 func (s *Allocator) step() time.Duration {
 	s.mu.Lock()
-	asks, wait := s.stock.Due(s.now())
+	asks, pause := s.stock.Due(s.now())
 	s.mu.Unlock()
 	for _, a := range asks {
 		send := s.claimOrSettle
@@ -176,13 +176,13 @@ func (s *Allocator) step() time.Duration {
 			send = s.requestRun
 		}
 		s.host.Go(func() { // at most one for each run and each size
-			ctx, cancel := context.WithTimeout(s.host.Context(), leaderTimeout)
+			ctx, cancel := wait.Within(s.host.Context(), leaderTimeout)
 			defer cancel()
 			send(ctx, a)
 			s.broadcast()
 		})
 	}
-	return wait
+	return pause
 }
 
 // newRequest returns a request that names this node.
@@ -299,7 +299,7 @@ func (s *Allocator) drain() {
 		return
 	}
 	s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.Context(), leaderTimeout)
+		ctx, cancel := wait.Within(s.host.Context(), leaderTimeout)
 		defer cancel()
 		s.EndSession(ctx)
 	})
@@ -384,7 +384,7 @@ func (s *Allocator) recoverSessions() {
 }
 
 func (s *Allocator) trySettle(x sessionRecord) bool {
-	ctx, cancel := context.WithTimeout(s.host.Context(), leaderTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), leaderTimeout)
 	defer cancel()
 	return s.settleSession(ctx, x)
 }
@@ -411,7 +411,7 @@ func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message))
 	}
 	started := s.host.Go(func() {
 		defer func() { <-s.tellSlots }()
-		ctx, cancel := context.WithTimeout(s.host.Context(), tellTimeout)
+		ctx, cancel := wait.Within(s.host.Context(), tellTimeout)
 		defer cancel()
 		mark := func() { s.stock.CloseAll(s.now()) }
 		if m.Address != 0 {

@@ -155,7 +155,7 @@ func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), li
 	}
 	started := h.host.Go(func() {
 		defer func() { <-h.slots }()
-		ctx, cancel := context.WithTimeout(h.host.Context(), limit)
+		ctx, cancel := wait.Within(h.host.Context(), limit)
 		defer cancel()
 		finish(f(ctx))
 	})
@@ -367,7 +367,7 @@ func (h *Holder) run() {
 		h.broadcast()
 		if len(pieces) > 0 {
 			flushing.Go(func() {
-				ctx, cancel := context.WithTimeout(h.host.Context(), flushTimeout)
+				ctx, cancel := wait.Within(h.host.Context(), flushTimeout)
 				defer cancel()
 				h.flush(ctx, pieces)
 			})

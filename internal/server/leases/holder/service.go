@@ -1,11 +1,10 @@
 package holder
 
 import (
-	"context"
-
 	"dmalloc/internal/core/leases/cache"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -86,7 +85,7 @@ func (h *Holder) flushInBackground(pieces []cache.DirtyRange) {
 		return
 	}
 	h.host.Go(func() {
-		ctx, cancel := context.WithTimeout(h.host.Context(), flushTimeout)
+		ctx, cancel := wait.Within(h.host.Context(), flushTimeout)
 		defer cancel()
 		h.flush(ctx, pieces)
 	})

@@ -1,12 +1,12 @@
 package lessor
 
 import (
-	"context"
 	"time"
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -106,7 +106,7 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint6
 	}
 	h.tried = time.Now() // if the abort fails, try again after the same time
 	s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.Context(), abortTimeout)
+		ctx, cancel := wait.Within(s.host.Context(), abortTimeout)
 		defer cancel()
 		if err := s.host.Heap().AbortRestore(ctx, r.ID, r.Generation, token); err != nil {
 			s.host.Log().Warn("cannot abort an abandoned restore", "company", r.ID, "error", err)

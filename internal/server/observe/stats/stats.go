@@ -80,6 +80,7 @@ type Stats struct {
 	Queue     Histogram                     // time that a request waits for the previous proposal
 	Commit    Histogram                     // time to propose, replicate and apply
 	ReadIndex Histogram                     // time to confirm leadership for a read
+	LogSync   Histogram                     // time to write and sync the Raft log
 	// RegisterSync is the time of the fsync that concurrent register writes share.
 	RegisterSync Histogram
 	codes        [256]atomic.Uint64
@@ -119,7 +120,7 @@ func (s *Stats) Report(id message.NodeID, more []message.Counter) message.NodeSt
 			out.Operations[op.String()] = l
 		}
 	}
-	for name, h := range map[string]*Histogram{"queue": &s.Queue, "commit": &s.Commit, "read_index": &s.ReadIndex, "register_sync": &s.RegisterSync} {
+	for name, h := range map[string]*Histogram{"queue": &s.Queue, "commit": &s.Commit, "read_index": &s.ReadIndex, "log_sync": &s.LogSync, "register_sync": &s.RegisterSync} {
 		out.Stages[name] = h.summary()
 	}
 	for _, c := range message.Codes() {
@@ -143,7 +144,7 @@ func (s *Stats) WritePrometheus(w io.Writer) {
 	for _, st := range []struct {
 		name string
 		h    *Histogram
-	}{{"queue", &s.Queue}, {"commit", &s.Commit}, {"read_index", &s.ReadIndex}, {"register_sync", &s.RegisterSync}} {
+	}{{"queue", &s.Queue}, {"commit", &s.Commit}, {"read_index", &s.ReadIndex}, {"log_sync", &s.LogSync}, {"register_sync", &s.RegisterSync}} {
 		writeLatency(w, "dmalloc_stage", fmt.Sprintf("stage=%q", st.name), st.h)
 	}
 	for _, c := range message.Codes() {

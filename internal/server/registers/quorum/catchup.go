@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -88,7 +89,7 @@ func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error)
 	}
 	if k.signing != nil { // a liar's list may be endless
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, signedExchangeTimeout)
+		ctx, cancel = wait.Within(ctx, signedExchangeTimeout)
 		defer cancel()
 	}
 	caught := 0
@@ -245,7 +246,7 @@ func (k *Server) fetchValue(ctx context.Context, peer message.Member, id message
 
 // call sends a request to a node, with requestTimeout. It returns a reply that reports a failure as an error.
 func (k *Server) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := wait.Within(ctx, requestTimeout)
 	defer cancel()
 	a, err := k.cfg.Ask.Ask(ctx, node, m)
 	if err == nil {

@@ -469,7 +469,7 @@ func (k *Server) refreshDirectory(then func()) {
 	}
 	k.tasks.Go(func() {
 		defer k.refreshing.Store(false)
-		ctx, cancel := context.WithTimeout(k.ctx, requestTimeout)
+		ctx, cancel := wait.Within(k.ctx, requestTimeout)
 		defer cancel()
 		k.cfg.Refresh(ctx)
 		then()

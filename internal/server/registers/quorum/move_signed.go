@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -23,7 +24,7 @@ func (u *badListError) Unwrap() error { return u.err }
 // indicate which registers exist. A member that lists a higher tag than the copy found must produce a certified value. Otherwise
 // a liar could keep a move busy forever (QUORUM6).
 func (k *Server) copySigned(ctx context.Context, id message.RegisterID, epoch uint64, tags map[message.Member]message.Tag) error {
-	copying, cancel := context.WithTimeout(ctx, 4*requestTimeout)
+	copying, cancel := wait.Within(ctx, 4*requestTimeout)
 	defer cancel()
 	copied, err := k.signing.Client.CopyRegister(copying, id, epoch)
 	if err != nil {

@@ -2,7 +2,6 @@ package receipts
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"iter"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -134,7 +134,7 @@ func (l *Ledger) fillGap(s *chunkstore.Ledger, g chunkstore.Gap) error {
 
 // fetchLeaves fetches the next batch of a gap's leaves from a node.
 func (l *Ledger) fetchLeaves(to message.NodeID, g chunkstore.Gap, from int64) (all [][]byte, err error) {
-	ctx, cancel := context.WithTimeout(l.host.Context(), service.QueryTimeout)
+	ctx, cancel := wait.Within(l.host.Context(), service.QueryTimeout)
 	defer cancel()
 	m := message.New(message.LEAVES)
 	m.Company = g.Company

@@ -7,6 +7,7 @@ import (
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -27,7 +28,7 @@ func (g *Guard) sweep(ctx context.Context, r *owner.Replica) {
 	g.mu.Lock()
 	x := g.repairsOf(r)
 	g.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
+	ctx, cancel := wait.Within(ctx, repairTimeout)
 	defer cancel()
 	for !x.swept {
 		var id string

@@ -1,13 +1,13 @@
 package fence
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"time"
 	"weak"
 
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -67,7 +67,7 @@ func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 		return
 	}
 	x.running[id] = g.host.Go(func() {
-		ctx, cancel := context.WithTimeout(g.host.Context(), repairTimeout)
+		ctx, cancel := wait.Within(g.host.Context(), repairTimeout)
 		defer cancel()
 		repaired := g.host.Heap().RepairCompany(ctx, t, r.ID) == nil && r.CatchUp(ctx) == nil
 		g.mu.Lock()

@@ -1,7 +1,6 @@
 package keyviews
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +9,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -129,7 +129,7 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	if err != nil || m.Company == 0 || len(items) != 1 || items[0].Kind != message.CheckKeys {
 		return nil, message.Errorf(message.InvalidArgument, "PIN requires one range of keys in a company of the heap")
 	}
-	ctx, cancel := context.WithTimeout(s.host.Context(), service.QueryTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), service.QueryTimeout)
 	defer cancel()
 	if err := r.CatchUp(ctx); err != nil { // KEYVIEWS1
 		return nil, message.Errorf(message.Unavailable, "the leader of company %s could not reach a majority of its owners", m.Company)

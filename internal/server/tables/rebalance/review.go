@@ -12,6 +12,7 @@ import (
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -36,7 +37,7 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	defer func() { s.queues[r.ID].paused.Store(errors.Is(err, errPaused)) }()
 	d := s.host.Directory()
 	if blocked != nil { // a stale directory must not cause a refusal
-		ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
+		ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 		defer cancel()
 		if d, err = s.host.Heap().Decided(ctx); err != nil {
 			return true, err
@@ -88,7 +89,7 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	} else if !ok {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 	defer cancel()
 	if err := s.checkClients(ctx); err != nil {
 		return true, err
@@ -111,7 +112,7 @@ func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) er
 	if c := d.Company(r.ID); x.repaired || c == nil || c.Generation == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), moveTimeout)
 	defer cancel()
 	for _, t := range d.Tables {
 		if t.Moves == 0 || int(r.ID) >= t.Reach() {
@@ -141,7 +142,7 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 	q.moving.Store(true)
 	defer s.release(q, func(*waiter) bool { return true }, s.propose)
 	defer q.moving.Store(false)
-	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
+	ctx, cancel := wait.Within(s.host.Context(), moveTimeout)
 	defer cancel()
 	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
 		x.refused.add(time.Now(), x.target)
@@ -154,7 +155,7 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 // loads returns how full the other companies are. It leaves out those that have no leader, and those that are changing their
 // owners unless changing is set. complete is then false.
 func (s *Service) loads(ctx context.Context, d *message.Directory, except message.CompanyID, changing bool) (others []balance.Load, complete bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, planTimeout)
+	ctx, cancel := wait.Within(ctx, planTimeout)
 	defer cancel()
 	all, err := s.host.Heap().Companies(ctx)
 	for _, c := range all {

@@ -8,6 +8,7 @@ import (
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/balance"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -25,7 +26,7 @@ func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 	first, _ := usage(d, r)
 	s.host.Submit(m, func(a *message.Message) {
 		if a.Status != message.Done || first.Roomy() || !s.host.Go(func() {
-			ctx, cancel := context.WithTimeout(s.host.Context(), startTimeout)
+			ctx, cancel := wait.Within(s.host.Context(), startTimeout)
 			defer cancel()
 			err := s.startElsewhere(ctx, t, first)
 			for message.CodeOf(err) == message.Stale && ctx.Err() == nil { // another move began first

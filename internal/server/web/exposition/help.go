@@ -11,7 +11,10 @@ var Help = map[string]string{
 	"dmalloc_malformed_requests_total": "Messages rejected because they could not be decoded.",
 
 	"dmalloc_operation_duration_seconds": "Request latency on this node, by operation.",
-	"dmalloc_stage_duration_seconds":     "Latency of each stage of reads and writes: queue (waiting for the previous log entry), commit (replicating and applying), read_index (confirming leadership), register_sync (syncing registers to disk).",
+	"dmalloc_stage_duration_seconds":     "Latency of each stage of reads and writes: queue (waiting for the previous log entry), commit (replicating and applying), read_index (confirming leadership), log_sync (syncing the Raft log to disk), register_sync (syncing registers to disk).",
+
+	"dmalloc_election_timeout_seconds": "Election timeout of this node's replicas. It rises above the configured one if syncs or round trips are slow.",
+	"dmalloc_peer_round_trip_seconds":  "Measured round-trip time to each live node that shares a company with this one.",
 
 	"dmalloc_build_info":            "Always 1. The label has the version of dmalloc that this node runs.",
 	"dmalloc_data_format":           "Data format of the cluster, which `upgrade` raises.",

@@ -1,0 +1,63 @@
+package timing
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// SlowSync is the sync time from which a disk counts as slow.
+	SlowSync = 50 * time.Millisecond
+	// An overdue sync is assumed to take overdueSync. If only its elapsed time counted, most of an election timeout would pass while
+	// the estimate grew.
+	overdueSync = time.Second
+	// overdueLinger lets the messages arrive that an overdue sync has held up.
+	overdueLinger = 200 * time.Millisecond
+)
+
+// Disk estimates a node's sync time. The zero value is a fast disk.
+type Disk struct {
+	samples      [5]time.Duration // the newest first
+	running      []time.Duration  // when each sync in progress began, the oldest first
+	overdueUntil time.Duration
+}
+
+// Begin records the start of a sync that Raft waits for.
+func (d *Disk) Begin(now time.Duration) { d.running = append(d.running, now) }
+
+// End records the end of the sync that began at the given time.
+func (d *Disk) End(began time.Duration) {
+	i := slices.Index(d.running, began)
+	d.running = slices.Delete(d.running, i, i+1)
+}
+
+// Add records the duration of a sync.
+func (d *Disk) Add(took time.Duration) {
+	copy(d.samples[1:], d.samples[:])
+	d.samples[0] = took
+}
+
+// Reset discards the recorded durations.
+func (d *Disk) Reset() { clear(d.samples[:]) }
+
+// Usual returns the median of the recent syncs.
+func (d *Disk) Usual() time.Duration {
+	sorted := d.samples
+	slices.Sort(sorted[:])
+	return sorted[len(sorted)/2]
+}
+
+// current returns the time to allow for the syncs in progress (TIMING3).
+func (d *Disk) current(now time.Duration) time.Duration {
+	usual, elapsed := d.Usual(), time.Duration(0)
+	if len(d.running) > 0 {
+		elapsed = now - d.running[0]
+	}
+	if elapsed > max(SlowSync, usual*5/4) {
+		d.overdueUntil = now + overdueLinger
+	}
+	if now < d.overdueUntil {
+		return max(usual, elapsed, overdueSync)
+	}
+	return usual
+}

@@ -1,0 +1,253 @@
+package timing
+
+import (
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	// MaxTimeout is the longest election timeout that measurements can cause.
+	MaxTimeout = 12 * time.Second
+	// FastTimeout is the default election timeout. Fixed timeouts elsewhere assume a cluster that needs no more.
+	FastTimeout = 300 * time.Millisecond
+
+	maxLoneSync = 1500 * time.Millisecond // TIMING4
+
+	reportInterval = time.Second
+	urgentInterval = 200 * time.Millisecond // replaces reportInterval during an election
+	silentAfter    = 3 * reportInterval     // plus a round trip, without the echo of a newer report
+	farRoundTrip   = 400 * time.Millisecond // the failure detector's probes barely allow for this
+	slowDiskRatio  = 4                      // by which a disk must be slower than the others to give up its leaderships
+	slowDiskAfter  = 3 * time.Second        // and for how long
+)
+
+// Election returns the election timeout for a round trip and a sync time. A vote waits for up to two syncs on each side. A leader
+// lease lasts half of the timeout, and must cover two round trips to be renewed without a gap.
+func Election(roundTrip, sync time.Duration) time.Duration {
+	return min(5*roundTrip+4*sync, MaxTimeout)
+}
+
+// Allowance returns the time to add to a timeout that was chosen for a fast cluster, in one that needs the given election timeout.
+// It covers several consecutive writes.
+func Allowance(election time.Duration) time.Duration { return 3 * max(0, election-FastTimeout) }
+
+// peer is what a node knows about another.
+type peer struct {
+	last       Report
+	arrived    time.Duration   // when last arrived
+	echoed     time.Duration   // when the newest report that it has confirmed was sent; 0 after a lost connection
+	roundTrips []time.Duration // the last three
+	slowSince  time.Duration   // since when its syncs have taken SlowSync, or 0
+}
+
+// roundTrip returns the shortest recent sample, which leaves out the time in queues. A first sample may include a handshake.
+func (p *peer) roundTrip() time.Duration {
+	if len(p.roundTrips) < 2 {
+		return 0
+	}
+	return slices.Min(p.roundTrips)
+}
+
+func (p *peer) alive(now time.Duration) bool {
+	return p.echoed != 0 && now-p.echoed < silentAfter+p.roundTrip()
+}
+
+func (p *peer) record(now time.Duration, r Report) {
+	if p.last, p.arrived = r, now; r.Sync < SlowSync {
+		p.slowSince = 0
+	} else if p.slowSince == 0 {
+		p.slowSince = now
+	}
+}
+
+// Tracker holds one node's measurements. All times come from one monotonic clock, and are positive.
+type Tracker struct {
+	Disk Disk
+
+	self      message.NodeID
+	peers     []peer // by node; this node's own entry has its last Step
+	announced Report // the last one that was sent
+	distance  time.Duration
+}
+
+// New returns the tracker of a node.
+func New(self message.NodeID) *Tracker { return &Tracker{self: self, peers: make([]peer, self+1)} }
+
+// peer returns a node's entry, or an empty one.
+func (t *Tracker) peer(id message.NodeID) *peer {
+	if int(id) < len(t.peers) {
+		return &t.peers[id]
+	}
+	return &peer{}
+}
+
+// Receive records another node's report.
+func (t *Tracker) Receive(now time.Duration, from message.NodeID, r Report) {
+	if from == t.self || from >= message.MaxNodes {
+		return
+	}
+	for len(t.peers) <= int(from) {
+		t.peers = append(t.peers, peer{})
+	}
+	p := &t.peers[from]
+	if trip := now - r.Echo - r.Held; r.Echo > 0 && r.Echo <= now && trip < MaxTimeout {
+		if r.Echo != p.last.Echo { // reports that queued up while this node was paused count once
+			p.roundTrips = append(p.roundTrips[max(0, len(p.roundTrips)-2):], max(0, trip))
+		}
+		p.echoed = r.Echo
+	}
+	p.record(now, r)
+}
+
+// Disconnected records that the connection to a node has closed.
+func (t *Tracker) Disconnected(id message.NodeID) { t.peer(id).echoed = 0 }
+
+// Step updates the timeouts, and reports whether reports are due. electing means that one of the node's companies has no leader.
+func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (due bool) {
+	own := Report{Sent: now, Sync: t.Disk.Usual(), CurrentSync: t.Disk.current(now)}
+	t.distance = 0
+	for i := range d.Companies {
+		if c := &d.Companies[i]; owns(c, t.self) {
+			own.Timeouts.Usual = max(own.Timeouts.Usual, t.ofMajority(now, c, func(p *peer) time.Duration {
+				return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync)))
+			}))
+			own.Timeouts.Current = max(own.Timeouts.Current, t.ofMajority(now, c, func(p *peer) time.Duration {
+				sync := p.last.Sync
+				if p.alive(now) {
+					sync = max(sync, tolerated(p.last.CurrentSync), min(p.last.CurrentSync, own.CurrentSync))
+				}
+				return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync)))
+			}))
+			t.distance = max(t.distance, t.ofMajority(now, c, (*peer).roundTrip))
+		}
+	}
+	t.peers[t.self].record(now, own)
+	interval, old := reportInterval, t.announced
+	if electing {
+		interval = urgentInterval
+	}
+	due = now/interval != old.Sent/interval || differ(own.CurrentSync, old.CurrentSync, SlowSync) || differ(own.Timeouts.Current, old.Timeouts.Current, FastTimeout)
+	if due {
+		t.announced = own
+	}
+	return due
+}
+
+// tolerated returns the sync time of a single disk if the others should wait for it, and otherwise 0 (TIMING4).
+func tolerated(sync time.Duration) time.Duration {
+	if sync > maxLoneSync {
+		return 0
+	}
+	return sync
+}
+
+// differ reports whether one duration exceeds both the other and the floor by a half.
+func differ(a, b, floor time.Duration) bool { return 2*max(a, b) > 3*max(min(a, b), floor) }
+
+func owns(c *message.Company, id message.NodeID) bool {
+	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == id })
+}
+
+// ofMajority returns the highest cost in the cheapest majority that this node can form with other voters (TIMING1). It uses the last
+// known costs of silent nodes only if too few are alive.
+func (t *Tracker) ofMajority(now time.Duration, c *message.Company, cost func(*peer) time.Duration) time.Duration {
+	alive, silent := make([]time.Duration, 0, 16), make([]time.Duration, 0, 16)
+	for _, o := range c.Owners {
+		switch p := t.peer(o.Node); {
+		case o.Node == t.self || o.Joining:
+		case p.alive(now):
+			alive = append(alive, cost(p))
+		default:
+			silent = append(silent, cost(p))
+		}
+	}
+	slices.Sort(alive)
+	slices.Sort(silent)
+	all := append(alive, silent...)
+	if len(all) == 0 {
+		return cost(&t.peers[t.self])
+	}
+	return slices.Max(all[:(len(all)+1)/2])
+}
+
+// Reports returns the reports to send after a Step, by recipient. Besides the owners of its companies, a node measures those that
+// the failure detector suspects, because they may only be far away. The directory's owners balance leaderships, so they hear of a
+// slow disk. They also tell a node without companies how slow the cluster is.
+func (t *Tracker) Reports(now time.Duration, d *message.Directory, suspected func(message.NodeID) bool) map[message.NodeID]Report {
+	var partners []message.NodeID
+	for i := range d.Companies {
+		if c := &d.Companies[i]; owns(c, t.self) {
+			partners = append(partners, c.OwnerNodes()...)
+		}
+	}
+	if len(partners) == 0 || t.announced.Sync >= SlowSync {
+		partners = append(partners, d.Companies[0].OwnerNodes()...)
+	}
+	all := map[message.NodeID]Report{}
+	for _, n := range d.Nodes {
+		p, r := t.peer(n.ID), t.announced
+		r.Echo, r.Held = p.last.Sent, now-p.arrived
+		distant := p.alive(now) && len(p.roundTrips) > 0 && slices.Min(p.roundTrips) >= farRoundTrip
+		r.Subscribes = distant || slices.Contains(partners, n.ID) || suspected(n.ID)
+		if n.ID != t.self && !n.Gone && (r.Subscribes || p.last.Subscribes && r.Held < silentAfter) {
+			all[n.ID] = r
+		}
+	}
+	return all
+}
+
+// Timeouts returns the timeouts of a local replica with the given leader, which may be NoNode (TIMING2).
+func (t *Tracker) Timeouts(now time.Duration, leader message.NodeID) Timeouts {
+	own := t.peers[t.self].last.Timeouts
+	if p := t.peer(leader); p.alive(now) {
+		return Timeouts{max(own.Usual, p.last.Timeouts.Usual), max(own.Current, p.last.Timeouts.Current)}
+	}
+	return own
+}
+
+// Slowest returns the longest usual election timeout that this node, or its way to any live peer, needs.
+func (t *Tracker) Slowest(now time.Duration) time.Duration {
+	slowest := t.peers[t.self].last.Timeouts.Usual
+	for i := range t.peers {
+		if p := &t.peers[i]; p.alive(now) {
+			slowest = max(slowest, p.last.Timeouts.Usual, Election(p.roundTrip(), 0))
+		}
+	}
+	return slowest
+}
+
+// Distance returns the longest round trip from this node to the nearest majority of one of its companies.
+func (t *Tracker) Distance() time.Duration { return t.distance }
+
+// RoundTrip returns the round-trip time to a node, or 0 if that node is silent or not measured.
+func (t *Tracker) RoundTrip(now time.Duration, id message.NodeID) time.Duration {
+	if p := t.peer(id); p.alive(now) {
+		return p.roundTrip()
+	}
+	return 0
+}
+
+// Far reports whether a node is alive, but too far away to answer the failure detector in time.
+func (t *Tracker) Far(now time.Duration, id message.NodeID) bool {
+	return t.RoundTrip(now, id) >= farRoundTrip
+}
+
+// SlowDisk reports whether a node's disk has been slow for a while, and most other disks are neither slow nor nearly as slow.
+func (t *Tracker) SlowDisk(now time.Duration, id message.NodeID) bool {
+	slow, balance := t.peer(id), 0
+	if slow.slowSince == 0 || now-slow.slowSince < slowDiskAfter {
+		return false
+	}
+	for i := range t.peers {
+		switch p := &t.peers[i]; {
+		case i == int(id) || i != int(t.self) && !p.alive(now):
+		case p.last.Sync < min(SlowSync, slow.last.Sync/slowDiskRatio):
+			balance++
+		default:
+			balance--
+		}
+	}
+	return balance > 0
+}

@@ -1,0 +1,126 @@
+package latency
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/cluster/timing"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/message"
+)
+
+// Config configures a Monitor. With the zero value, the cluster always counts as fast.
+type Config struct {
+	Self        message.NodeID
+	Directory   func() *message.Directory
+	Suspected   func(message.NodeID) bool
+	Send        func(to message.NodeID, packet []byte) error // must not block
+	ObserveSync func(time.Duration)
+}
+
+// Monitor is a timing.Tracker that is safe for concurrent use. That type documents the methods that they share.
+type Monitor struct {
+	cfg       Config
+	allowance atomic.Int64 // many requests read it
+
+	mu      sync.Mutex
+	tracker *timing.Tracker
+}
+
+// New returns a Monitor without measurements.
+func New(cfg Config) *Monitor { return &Monitor{cfg: cfg, tracker: timing.New(cfg.Self)} }
+
+// Step updates the timeouts, sends the reports that are due, and returns the node's distance from its majorities.
+func (m *Monitor) Step(electing bool) (distance time.Duration) {
+	if m.cfg.Directory == nil {
+		return 0
+	}
+	var reports map[message.NodeID]timing.Report
+	m.mu.Lock()
+	if now, d := coalesce.Now(), m.cfg.Directory(); m.tracker.Step(now, d, electing) {
+		reports = m.tracker.Reports(now, d, m.cfg.Suspected)
+		m.allowance.Store(int64(timing.Allowance(m.tracker.Slowest(now))))
+	}
+	distance = m.tracker.Distance()
+	m.mu.Unlock()
+	for to, r := range reports {
+		_ = m.cfg.Send(to, r.Encode()) // the next report replaces a lost one
+	}
+	return distance
+}
+
+// Receive handles a packet from another node. It returns false if the packet is not a report.
+func (m *Monitor) Receive(from message.NodeID, packet []byte) bool {
+	r, ok := timing.Decode(packet)
+	if ok {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.tracker.Receive(coalesce.Now(), from, r)
+	}
+	return ok
+}
+
+// TimeWrite runs a write that Raft waits for. syncs says whether it is known to sync; otherwise only its duration can show that.
+func (m *Monitor) TimeWrite(syncs bool, write func() error) error {
+	m.mu.Lock()
+	began := coalesce.Now()
+	m.tracker.Disk.Begin(began)
+	m.mu.Unlock()
+	err := write()
+	m.mu.Lock()
+	m.tracker.Disk.End(began)
+	m.mu.Unlock()
+	if took := coalesce.Now() - began; syncs || took >= timing.SlowSync {
+		if m.AddSync(took); m.cfg.ObserveSync != nil {
+			m.cfg.ObserveSync(took)
+		}
+	}
+	return err
+}
+
+// AddSync records the duration of a sync.
+func (m *Monitor) AddSync(took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tracker.Disk.Add(took)
+}
+
+// ResetSyncs discards the measurements of a disk that is known to have changed.
+func (m *Monitor) ResetSyncs() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tracker.Disk.Reset()
+}
+
+// Sync returns the usual duration of a sync.
+func (m *Monitor) Sync() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.tracker.Disk.Usual()
+}
+
+// Allowance returns the time to add to a timeout that was chosen for a fast cluster.
+func (m *Monitor) Allowance() time.Duration { return time.Duration(m.allowance.Load()) }
+
+func (m *Monitor) Disconnected(id message.NodeID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tracker.Disconnected(id)
+}
+
+func (m *Monitor) Timeouts(leader message.NodeID) timing.Timeouts {
+	return query(m, m.tracker.Timeouts, leader)
+}
+
+func (m *Monitor) RoundTrip(id message.NodeID) time.Duration {
+	return query(m, m.tracker.RoundTrip, id)
+}
+func (m *Monitor) Far(id message.NodeID) bool      { return query(m, m.tracker.Far, id) }
+func (m *Monitor) SlowDisk(id message.NodeID) bool { return query(m, m.tracker.SlowDisk, id) }
+
+func query[T any](m *Monitor, f func(now time.Duration, id message.NodeID) T, id message.NodeID) T {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return f(coalesce.Now(), id)
+}

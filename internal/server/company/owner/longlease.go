@@ -1,0 +1,110 @@
+package owner
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// A leader lease must outlast two round trips to be of use, so it grows with the election timeout. Nodes need not agree on that
+// timeout:
+//
+//	OWNER20  A follower that confirms a ReadIndex states, in the unused field LogTerm, for a lease of how many milliseconds it
+//	     has promised. 0 means the configured duration. The leader takes the shortest that it received during the ReadIndex.
+//	OWNER21  A node makes longer promises only while longPromisesFile exists. If it finds that file when it starts, OWNER13
+//	     applies for the longest promise.
+//	OWNER22  A lease ends before a membership change is proposed. After two changes, a majority could consist of replicas that
+//	     have made only short promises.
+
+const (
+	maxLease         = 2 * time.Second // unless the configured one is longer; it delays the first election after a restart
+	longPromisesFile = "long-promises"
+	longPromisesIdle = 30 * time.Second // without such a promise, before the file is removed
+)
+
+// wantedLease returns the duration of a lease that suits the measured latency of a shard.
+func (h *Host) wantedLease(shard uint64) time.Duration {
+	id, _ := splitShard(shard)
+	r := h.Replica(id)
+	if r == nil || h.cfg.Format() < message.LongLeasesFormat {
+		return 0
+	}
+	return min(leaseDuration(h.cfg.Latency.Timeouts(r.lead.Load().node).Usual), maxLease).Truncate(time.Millisecond)
+}
+
+// madeLongPromises reports whether the previous process may have made long promises.
+func (h *Host) madeLongPromises() bool {
+	_, err := h.disk.inner.Stat(filepath.Join(h.cfg.Dir, longPromisesFile))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// longPromisesLoop keeps longPromisesFile for as long as the guard asks for it (OWNER21). If the file cannot be written, leases stay
+// short.
+func (h *Host) longPromisesLoop() {
+	path := filepath.Join(h.cfg.Dir, longPromisesFile)
+	for h.ctx.Err() == nil {
+		select {
+		case <-h.guard.longWanted:
+		case <-h.ctx.Done():
+			return
+		}
+		h.guard.allowLong(h.disk.touch(path) == nil)
+		for wait.Sleep(h.ctx, longPromisesIdle) && len(h.guard.longWanted) > 0 {
+			<-h.guard.longWanted
+		}
+		h.guard.allowLong(false)
+		if wait.Sleep(h.ctx, promiseFor(maxLease)) {
+			_ = h.disk.inner.Remove(path) // a leftover only delays an election
+		}
+	}
+}
+
+// touch durably creates an empty file in the node's directory. A failure does not stop the node.
+func (s *diskGuard) touch(path string) error {
+	f, err := s.inner.Create(path)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	dir, err := s.inner.OpenDir(s.dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// leaseOffers tracks the shortest lease that followers have offered during each ReadIndex in progress (OWNER20).
+type leaseOffers struct {
+	mu       sync.Mutex
+	shortest []*time.Duration
+}
+
+// collect starts tracking. The function that it returns stops it, and returns the shortest offer, or wanted if that is shorter.
+func (o *leaseOffers) collect(wanted time.Duration) (stop func() time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.shortest = append(o.shortest, &wanted)
+	return func() time.Duration {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.shortest = slices.DeleteFunc(o.shortest, func(d *time.Duration) bool { return d == &wanted })
+		return wanted
+	}
+}
+
+// add records an offer. It must be called before Raft gets the message.
+func (o *leaseOffers) add(ms uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, d := range o.shortest {
+		*d = min(*d, time.Duration(ms)*time.Millisecond)
+	}
+}

@@ -1,0 +1,85 @@
+package matrix
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	elections "dmalloc/election"
+	"dmalloc/internal/lab/history"
+)
+
+// adaptation is how long a cluster may take to adapt its timeouts to a slower or faster world.
+const adaptation = 10 * time.Second
+
+// slowDisks makes the syncs of some nodes take up to a second.
+func slowDisks(r *run) {
+	ids, longest := r.victims(), oneOf[time.Duration](r.dice, 200, 450, 1000)*time.Millisecond
+	ids = ids[:oneOf(r.dice, 1, len(ids), len(ids))]
+	r.fault("the syncs of nodes %v take up to %v", ids, longest)
+	for _, id := range ids {
+		r.world.slowDisks.Store(id, longest)
+	}
+	r.endureSlowness(r.world.slowDisks.Clear)
+}
+
+// slowNetwork puts the nodes up to 600 ms apart.
+func slowNetwork(r *run) {
+	roundTrip := oneOf[time.Duration](r.dice, 150, 350, 600) * time.Millisecond
+	r.fault("a round trip between nodes takes %v", roundTrip)
+	r.calm()
+	for a := range r.Nodes {
+		for b := range r.Nodes {
+			link := r.view(a).Links[b]
+			link.Delay = roundTrip / 2
+			r.view(a).Links[b] = link
+		}
+	}
+	r.inject()
+	r.endureSlowness(r.calm)
+}
+
+// endureSlowness checks that a cluster that has adapted accepts writes and keeps its leaders. Then it cuts off a node, whose leases
+// are longer than usual, and ends the slowness.
+func (r *run) endureSlowness(end func()) {
+	time.Sleep(adaptation)
+	before := r.truth.sample().last()
+	for limit := time.Now().Add(5 * time.Second); time.Now().Before(limit); time.Sleep(election) {
+		ctx, cancel := context.WithTimeout(r.ctx, patience/2)
+		a, err := r.admin.Malloc(ctx, 64<<10)
+		if err == nil {
+			err = r.admin.Free(ctx, a.Address)
+		}
+		if cancel(); err != nil {
+			r.fail(history.Stuck, "a write failed in a cluster that is only slow: %v", err)
+		}
+	}
+	r.expectNoTimeouts(before)
+	ids := r.victims()
+	heal := r.separate(ids[:1], ids[1:])
+	time.Sleep(r.between(0, 4*time.Second))
+	end()
+	time.Sleep(detection)
+	heal()
+	r.await("wait for the configured election timeout", func(context.Context) error {
+		for id, n := range r.Nodes {
+			if ms := n.Status().ElectionMS; ms != 0 {
+				return fmt.Errorf("node %s has one of %d ms", id, ms)
+			}
+		}
+		return nil
+	})
+}
+
+// expectNoTimeouts fails if a follower has replaced its leader since a moment. A transfer is allowed.
+func (r *run) expectNoTimeouts(since *moment) {
+	r.await("read the elections", func(ctx context.Context) error {
+		report, err := r.admin.ExplainElections(ctx)
+		for _, t := range report.Terms {
+			if t.Term > since.leader(t.Company).Term && t.Cause == elections.Timeout {
+				r.fail(history.Defect, "company %s was only slow, but in term %d %s", t.Company, t.Term, t.Text)
+			}
+		}
+		return err
+	})
+}
