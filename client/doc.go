@@ -79,7 +79,7 @@
 // [admin.AdminClient] inspects and repairs the cluster.
 //
 //	Status Picture WatchPicture Nodes Companies Directory Elections ExplainElections RaftLogs Chronicle Stats Verify Graph WatchGraph SQL Log
-//	Lead LeadAll ClearMaster Recover Failover TookOver
+//	Lead LeadAll ClearMaster SetReplicas Recover Failover TookOver
 //
 // The field Conn.Control starts and stops the nodes' processes and injects faults ([Control]). The methods of [ForNodes] serve
 // the cluster's own processes; programs need none of them. These names are deprecated:

@@ -44,6 +44,10 @@ func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 		m.Data = message.JSON(c.Nodes)
 		message.Set(m, message.RegChangeRequest{Planned: true, Epoch: c.Epoch})
 		return f.h.changeDirectory(ctx, m)
+	case message.REGLAYOUT:
+		m := message.New(c.Op)
+		m.Value, m.Data = c.Epoch, message.JSON(c.Layout)
+		return f.h.changeDirectory(ctx, m)
 	case message.GONE:
 		return f.Gone(ctx, c.Node)
 	}

@@ -236,6 +236,11 @@
 //	shard       mix(number ^ space * 0x9e3779b97f4a7c15) >> 54
 //	replicas    the members with the greatest mix(mix(shard) ^ mix(node)), as many as the configuration's replicas
 //
+// If the configuration has sites, the replicas are picked one by one: each is the first member in that order that shares a zone,
+// and then a host, with the fewest of those already picked. Unless two members both have a zone, their hosts count as their zones.
+// For the members in next, next_layout overrides replicas and sites. A client that follows these two rules sets length to 1 in its
+// requests. If another client would choose the wrong replicas, the node runs the operation on the right ones, or refuses it.
+//
 // REGGET with term 0 returns whatever the replica has, and must not count toward a quorum. In REGGET and STATS, seq and low
 // report how many reads the client has completed in one round and in two rounds since its last report. The node adds them to its
 // counters.
@@ -485,6 +490,7 @@
 //	128 TABLEMOVE        data, value               to company 0. Data: a move of slots (TableMove, JSON); value 0 begins it,
 //	                                               1 ends it, 2 cancels it. A move with "after" begins only if no other
 //	                                               move has begun since it was planned
+//	141 REPLICAS         value, size, data         to company 0. Companies get value replicas, and registers size
 //	94  MASTER           value, size               to company 0. Node value becomes the preferred leader of all companies that
 //	                                               it owns; size 1 clears the preference
 //	81  UPGRADE          value                     to company 0. Raises the cluster format to value. If the cluster has a
@@ -548,7 +554,7 @@
 //
 //	1 OK, 2 ALIVE, 12 REVOKE, 29 TERM, 38 BOOT, 39 REPLACE, 40 RETIRE, 46 REGDIGEST, 48 REGDONE, 49 GOSSIP, 51 JOBRUN,
 //	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED, 111 PAGEOUT,
-//	123 TAG, 135 RESOURCES, 138 WIDEN, 139 NEEDS
+//	123 TAG, 135 RESOURCES, 138 WIDEN, 139 NEEDS, 142 REGLAYOUT, 143 REGUSE
 //
 // In BOOT and ADMIT, value is the newest format that the sender's program supports. A program that supports at most format 5
 // sends 0. The request is refused if the program does not support the cluster's format.

@@ -58,7 +58,9 @@ const (
 	NeedsFormat              = 8 // NEEDS and RESTORE set Company.Need
 	LockReserveFormat        = 8 // a full company accepts locks and the notes of pagers
 	ReferralFormat           = 8 // a company can refer an allocation to another one
+	RegisterUseFormat        = 8 // in a cluster created in it, REGUSE precedes the first write to a register
 	RelistFormat             = 8 // a KEEP of a listed snapshot moves it to the end of the list
+	ReplicasFormat           = 8 // REPLICAS and REGLAYOUT
 	RestoringFormat          = 8 // RESTORE sets and clears Directory.Restoring
 	RunTransactionsFormat    = 8 // a transaction can free an open block of a run, and its locks keep a block open
 	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor

@@ -199,6 +199,10 @@ const (
 
 	COMPACT // release free pages of the arenas of values, or pack the values of the keys in Data: section 17
 
+	REPLICAS  // directory: set Directory.Replicas to Value and RegisterReplicas to Size; Data is as in NEEDS
+	REGLAYOUT // directory: move the registers to the RegisterLayout in Data, which was planned at directory epoch Value
+	REGUSE    // directory: set Directory.RegistersUsed
+
 	opEnd
 )
 
@@ -312,6 +316,8 @@ var specs = [math.MaxUint8 + 1]Spec{
 	REGCHANGE:  logged("REGCHANGE", ToDirectory, FromAnyone, Admin, "spread registers", noReceipt, noDoubt, anyFormat),
 	REGDONE:    logged("REGDONE", ToDirectory, FromNodes, Admin, "registers spread", noReceipt, noDoubt, anyFormat),
 	REGRECOVER: logged("REGRECOVER", ToDirectory, FromAnyone, Admin, "recover registers", noReceipt, noDoubt, since(RegisterRecoveryFormat, "recovery of registers")),
+	REGLAYOUT:  logged("REGLAYOUT", ToDirectory, FromNodes, Admin, "place registers", noReceipt, noDoubt, since(ReplicasFormat, "changing the placement of registers")),
+	REGUSE:     logged("REGUSE", ToDirectory, FromNodes, Admin, "first register write", noReceipt, noDoubt, since(RegisterUseFormat, "recording the use of registers")),
 	REGTAG:     unlogged("REGTAG", ToNode, FromAnyone, ReadWrite, sendOnce, allowLate),
 	REGGET:     unlogged("REGGET", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	REGPUT:     unlogged("REGPUT", ToNode, FromAnyone, ReadWrite, sendOnce, refuseLate),
@@ -356,6 +362,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	APPLIED: unlogged("APPLIED", ToNode, FromNodes, Admin, sendOnce, allowLate),
 
 	// Membership and placement. Anyone may ask for a change; only nodes plan one or report its progress.
+	REPLICAS:  logged("REPLICAS", ToDirectory, FromAnyone, Admin, "set the replicas", noReceipt, noDoubt, since(ReplicasFormat, "changing the number of replicas")),
 	MASTER:    logged("MASTER", ToDirectory, FromAnyone, Admin, "choose a master", noReceipt, noDoubt, checkedOnApply),
 	RECOVER:   logged("RECOVER", ToDirectory, FromAnyone, Admin, "recover a company", noReceipt, noDoubt, anyFormat),
 	UPGRADE:   logged("UPGRADE", ToDirectory, FromAnyone, Admin, "upgrade", noReceipt, noDoubt, anyFormat),

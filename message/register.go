@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 )
 
 // Space is a namespace of registers. The same number in two spaces identifies two different registers.
@@ -142,6 +143,62 @@ type Registers struct {
 	// Discarded maps each node that a recovery excluded to the epoch at which the latest such recovery ended. The node must
 	// delete the values that it stored before that epoch, because its tags may exceed those of later writes.
 	Discarded map[NodeID]uint64 `json:"discarded,omitempty"`
+
+	// The values of these fields are never modified in place.
+	Sites      []Site           `json:"sites,omitempty"`       // with Replicas, the RegisterLayout of Members
+	NextLayout *RegisterLayout  `json:"next_layout,omitempty"` // that of Next, if it differs
+	Former     []RegisterLayout `json:"former,omitempty"`      // those under which signed values may have been certified, oldest first
+}
+
+// RegisterLayout determines which of the members store each register.
+type RegisterLayout struct {
+	Replicas int    `json:"replicas"`
+	Sites    []Site `json:"sites,omitempty"` // by node ID; empty if they do not affect the placement
+	Until    uint64 `json:"until,omitempty"` // in Registers.Former: its last epoch
+}
+
+// Equal reports whether two layouts have the same number of replicas and the same sites.
+func (l RegisterLayout) Equal(o RegisterLayout) bool {
+	return l.Replicas == o.Replicas && slices.Equal(l.Sites, o.Sites)
+}
+
+// Site returns the site of a node, or the zero Site if the layout is older than the node.
+func (l RegisterLayout) Site(n NodeID) Site {
+	if int64(n) >= int64(len(l.Sites)) {
+		return Site{}
+	}
+	return l.Sites[n]
+}
+
+// Layout returns the layout of r.Members.
+func (r Registers) Layout() RegisterLayout {
+	return RegisterLayout{Replicas: r.Replicas, Sites: r.Sites}
+}
+
+// Target returns the layout that applies once the reconfiguration in progress has finished.
+func (r Registers) Target() RegisterLayout {
+	if r.NextLayout != nil {
+		return *r.NextLayout
+	}
+	return r.Layout()
+}
+
+// LayoutAt returns the layout that signed registers had in an epoch.
+func (r Registers) LayoutAt(epoch uint64) RegisterLayout {
+	for _, l := range r.Former {
+		if epoch <= l.Until {
+			return l
+		}
+	}
+	return r.Layout()
+}
+
+// KnowsLayouts is the Length of a register request whose sender follows Registers.Sites and Registers.NextLayout.
+const KnowsLayouts = 1
+
+// RegistersUnused reports whether it is certain that no register of UserSpace was written up to this version of the directory.
+func (d *Directory) RegistersUnused() bool {
+	return d.Settings.Version >= RegisterUseFormat && !d.RegistersUsed
 }
 
 // MaxReplicas is the maximum number of replicas of a register or a company.
@@ -149,7 +206,7 @@ const MaxReplicas = 9
 
 // Check validates a configuration that was received from another process.
 func (r Registers) Check() error {
-	if r.Epoch == 0 || r.Replicas < 1 || r.Replicas > MaxReplicas || len(r.Members) == 0 {
+	if next := r.Target().Replicas; r.Epoch == 0 || min(r.Replicas, next) < 1 || max(r.Replicas, next) > MaxReplicas || len(r.Members) == 0 {
 		return Errorf(InvalidArgument, "invalid register configuration: %d replicas on %d nodes in epoch %d", r.Replicas, len(r.Members), r.Epoch)
 	}
 	for _, list := range [][]Member{r.Members, r.Next} {

@@ -74,7 +74,7 @@ func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
 		5: {CHANGE, PREPARE, COMMITPREPARED, PAGEOUT, MAP, SNAP},
 		6: {BATCH, TAG, REAP, TABLEMOVE, RECORD},
 		7: {REGRECOVER, RESOURCES, WIDEN},
-		8: {NEEDS},
+		8: {NEEDS, REPLICAS, REGLAYOUT, REGUSE},
 	}
 	for op := NONE; op.Valid(); op++ {
 		s, was := op.Spec(), 0

@@ -489,6 +489,11 @@ type Directory struct {
 	Raised int `json:"raised,omitempty"`
 	// Widened counts the WIDEN entries. In a packed cluster, Widened+1 of the companies with the same owners take new data.
 	Widened int `json:"widened,omitempty"`
+	// Replicas and RegisterReplicas are the targets that the last REPLICAS set, or 0 if those of Settings still apply.
+	Replicas         int `json:"replicas,omitempty"`
+	RegisterReplicas int `json:"register_replicas,omitempty"`
+	// RegistersUsed is set permanently by REGUSE.
+	RegistersUsed bool `json:"registers_used,omitempty"`
 }
 
 // Company returns the company with the given ID, or nil if there is none.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/registers"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/server/registers/quorum"
@@ -51,6 +52,9 @@ func (n *Node) openRegisters() (err error) {
 		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.refreshDirectoryContext, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing, AwaitConfirm: true, Thresholds: n.cfg.Settings.Thresholds,
 		Moved: func(count uint64) { n.owners.ReportRegisterMove(count) }, // n.owners is not set yet
+		Coordinate: func(ctx context.Context, m *message.Message) (*message.Message, error) {
+			return registers.Coordinate(ctx, n.heap.RegisterClient, m)
+		},
 	})
 	if err != nil {
 		return err
@@ -81,8 +85,31 @@ func (n *Node) learnRegisters(d *message.Directory) {
 	}
 }
 
+// firstWriteTimeout limits one attempt to commit REGUSE. The client resends its write.
+const firstWriteTimeout = 3 * time.Second
+
+// answerRegister passes a request to the register replica. The directory must first record the cluster's first write, because until
+// then a snapshot does without a quorum of the registers.
 func answerRegister(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.keeper.Handle(m, reply)
+	writes := (m.Op == message.REGPUT || m.Op == message.REGPERMIT) && m.Register().Space == message.UserSpace
+	if !writes || !n.directory.Load().RegistersUnused() {
+		n.keeper.Handle(m, reply)
+		return
+	}
+	proceed := func(failure *message.Message) {
+		if failure != nil {
+			reply(failure)
+		} else {
+			n.keeper.Handle(m, reply)
+		}
+	}
+	n.runSlow(m, proceed, firstWriteTimeout, func(ctx context.Context) (*message.Message, error) {
+		_ = n.heap.Change(ctx, message.REGUSE, nil) // refused if another replica was first
+		if d, _ := n.freshDirectory(ctx); d.RegistersUnused() {
+			return nil, message.Errorf(message.Timeout, "the first register write of a cluster needs a majority of the directory's owners; run `status` for advice")
+		}
+		return nil, nil
+	})
 }
 
 // registerMoveRetryDelay is the delay after a failed attempt to move registers.

@@ -9,6 +9,7 @@
 //	history      Chronicle, (Explain)Elections, TookOver   history.go
 //	logs         Log, RaftLogs, OnNode                     logs.go
 //	monitoring   Picture, WatchPicture, Graph, WatchGraph  picture.go, graph.go
+//	replication  SetReplicas                                replicas.go
 //	leadership   Lead, LeadAll, ClearMaster, Failover       leadership.go, failover.go
 //	repair       Verify, Recover                           verify.go, recovery.go
 //
@@ -23,7 +24,7 @@
 //
 // SQL and Verify may take any time. They poll the nodes for their progress (task.go).
 //
-// Only Lead, LeadAll, ClearMaster and Recover change the cluster. Recover is the only one that can lose acknowledged writes,
+// Only Lead, LeadAll, ClearMaster, SetReplicas and Recover change the cluster. Recover is the only one that can lose acknowledged writes,
 // so it refuses while there is any evidence of a majority; docs/design/recovery.md has the argument.
 //
 // No method takes part in a transaction or reads a snapshot (SCOPE1 in package scope). Package control has the operations

@@ -84,7 +84,7 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 		need = signed.Quorum
 	}
 	for shard := range ring.Shards {
-		replicas := ring.Replicas(shard, config.Members, config.Replicas)
+		replicas := ring.Replicas(shard, config.Members, config.Layout())
 		all := len(replicas)
 		if left := len(slices.DeleteFunc(replicas, func(m message.Member) bool { return !reachable[m] })); left == 0 {
 			r.Lost++
@@ -109,14 +109,15 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 			spare = append(spare, n.ID)
 		}
 	}
-	if len(r.nodes) < config.Replicas {
+	wanted := ring.FullMembers(d)
+	if len(r.nodes) < wanted {
 		r.nodes = append(r.nodes, spare...)
 	}
 	switch {
 	case directory.CanRecoverRegisters(d) != nil:
 		r.Refused = fmt.Sprintf("the cluster uses data format %d, which does not support that; stop all nodes, run `dmalloc snap salvage FILE --data DIR`, and restore that file in a new cluster", d.Format())
-	case d.Settings.Signed && len(r.nodes) < config.Replicas:
-		r.Refused = fmt.Sprintf("signed registers need %d nodes, but only %d are reachable; add nodes, then run `recover registers`", config.Replicas, len(r.nodes))
+	case d.Settings.Signed && len(r.nodes) < wanted:
+		r.Refused = fmt.Sprintf("signed registers need %d nodes, but only %d are reachable; add nodes, then run `recover registers`", wanted, len(r.nodes))
 	case lost != nil && slices.ContainsFunc(r.Missing, func(n message.NodeID) bool { return !slices.Contains(lost, n) }):
 		r.Refused = fmt.Sprintf("they lack other nodes than the company does (%s); restart those, or run `recover registers`", rpc.Nodes(r.Missing))
 	}

@@ -41,7 +41,7 @@ func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 }
 
 func clusterKeys(d *message.Directory) (*translog.Keys, error) {
-	k := &translog.Keys{Cluster: d.Settings.Cluster, Majority: d.Settings.Replicas/2 + 1, Of: map[message.CompanyID]int{}}
+	k := &translog.Keys{Cluster: d.Settings.Cluster, Majority: cmp.Or(d.Replicas, d.Settings.Replicas)/2 + 1, Of: map[message.CompanyID]int{}}
 	for i := range d.Nodes {
 		if s := d.Nodes[i].Signs; s != "" {
 			k.Public = append(k.Public, s)

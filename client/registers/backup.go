@@ -80,6 +80,9 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+	if len(all) == 0 && d.RegistersUnused() { // the other members have none either
+		return nil, nil
+	}
 	if rpc.CurrentDirectory(ctx, rc.backend).Registers.Epoch > config.Epoch {
 		return nil, errMoved
 	}
@@ -94,7 +97,7 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 	for from := uint64(0); ; from = all[len(all)-1] + 1 {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
-		m.Value = listPage
+		m.Value, m.Length = listPage, message.KnowsLayouts
 		a, err := rc.backend.Call(ctx, member.Node, m, listTimeout)
 		if err == nil {
 			err = a.Err()

@@ -35,7 +35,7 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 	for len(all) < limit {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
-		m.Value = uint64(min(limit-len(all), 1000))
+		m.Value, m.Length = uint64(min(limit-len(all), 1000)), message.KnowsLayouts
 		a, err := rc.askNode(ctx, node, m)
 		if err != nil {
 			return nil, err

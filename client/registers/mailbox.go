@@ -136,7 +136,7 @@ func (r *coordinator) allocRequest(q registers.Request) *request {
 // sendRequest sends one request of the operation.
 func (r *coordinator) sendRequest(q registers.Request, now time.Time) {
 	m := &r.m
-	*m = message.Message{Op: message.REGGET, Source: message.NoNode}
+	*m = message.Message{Op: message.REGGET, Source: message.NoNode, Length: message.KnowsLayouts}
 	m.SetReplica(q.Epoch, q.To.Incarnation)
 	switch q.Kind {
 	case registers.GetTag:

@@ -129,8 +129,8 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 // checkNewMembers refuses a membership in which some shard has no reachable quorum. Once the change begins, every operation
 // also needs a quorum of the new replicas, and without one the change never ends.
 func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directory, nodes []message.NodeID) error {
-	next := d.Registers
-	next.Members, next.Next = nil, nil
+	layout := d.Registers.Target()
+	next := message.Registers{Replicas: layout.Replicas, Sites: layout.Sites}
 	for _, id := range nodes {
 		if n := d.Node(id); n != nil { // the directory refuses unknown nodes
 			next.Members = append(next.Members, message.Member{Node: id, Incarnation: n.Incarnation})

@@ -172,3 +172,24 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 	err := run.run(ctx, registers.NewWrite(run.call(), rc.shared.writer, run.number, value))
 	return run.op.Result().Tag, err
 }
+
+// Coordinate answers a REGTAG, REGGET or REGPUT with a whole operation on the register's replicas. Nodes call it for older clients.
+func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*message.Message, error) {
+	a := m.Answer(message.Done, "")
+	a.SetReplica(m.RegisterEpoch(), m.Incarnation())
+	if m.Op == message.REGPUT {
+		run := rc.newCoordinator(m.Register())
+		defer run.close()
+		a.SetTag(m.Tag())
+		return a, run.run(ctx, registers.NewWriteWithTag(run.call(), m.Tag(), m.Data))
+	}
+	got, err := Read(ctx, rc, m.Register())
+	if err != nil && message.CodeOf(err) != message.NotWritten {
+		return nil, err
+	}
+	a.SetTag(got.Tag)
+	if a.Size = uint64(len(got.Value)); m.Op == message.REGGET && a.Size <= m.Size {
+		a.Data = got.Value
+	}
+	return a, nil
+}

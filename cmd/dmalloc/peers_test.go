@@ -67,11 +67,12 @@ func TestPeers(t *testing.T) {
 
 	t.Log("all nodes crash, and the first to return waits for the others")
 	f.kill(0, 1, 2)
-	expect(t, f.command(2, "--replicas", "2"), exitUsage, "has 3 replicas, but 2 were requested")
-	f.start(2)
+	expect(t, f.command(2, "--companies", "7"), exitUsage, "which cannot be changed to 7")
+	f.run(2, f.command(2, "--replicas", "2"))
 	f.await("host 2", func() bool { return f.probe(2, "/readyz") == http.StatusServiceUnavailable })
 	f.start(1, 0)
 	f.ready(0, 1, 2)
+	f.awaitLog(2, "the cluster keeps --replicas 3")
 	f.intact(2)
 
 	t.Log("all addresses change, and two disks change places")

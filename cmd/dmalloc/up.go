@@ -416,6 +416,11 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 	listening, stop := context.WithCancel(context.Background())
 	c.listen = stop
 	c.listens.Go(func() { reportFailovers(listening, c.launcher, c.heap, cfg.Notice) }) // ends in Close
+	if cfg.Replicas != 0 || cfg.RegisterReplicas != 0 {
+		if text := cfg.IgnoredReplicas(currentDirectory(ctx, c.heap)); text != "" {
+			cfg.Notice(text)
+		}
+	}
 	if !quiet {
 		d := c.launcher.Directory()
 		for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
@@ -439,7 +444,7 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 		if s := d.Settings; s.Learn {
 			tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v", time.Duration(s.Heartbeat*s.Tick)*time.Millisecond, s.ElectionTimeout(), 2*s.ElectionTimeout())
 		}
-		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < launcher.DefaultRegisters {
+		if r := currentDirectory(ctx, c.heap).Registers.Replicas; cfg.RegisterReplicas != 0 && r < launcher.DefaultRegisters {
 			tell("%s", fewReplicas(r))
 		} else if d.Settings.Signed {
 			tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", r, signed.MaxFaulty(r))

@@ -251,6 +251,9 @@ func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership
 			return
 		}
 	}
+	if d, err := n.Heap().Directory(ctx); err == nil && s.Settings.IgnoredReplicas(d) != "" {
+		s.Log.Warn("ignoring an option", "reason", s.Settings.IgnoredReplicas(d))
+	}
 	s.Log.Info("node is ready", "node", me.ID)
 	fmt.Fprintf(s.Out, "node %s is ready\n", me.ID)
 	s.Status(fmt.Sprintf("node %s of cluster %s is ready", me.ID, me.Settings.Cluster), true)

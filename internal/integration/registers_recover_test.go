@@ -23,7 +23,7 @@ import (
 // registersOn returns n registers that have replicas on all the given nodes.
 func registersOn(config message.Registers, n int, nodes ...message.NodeID) (all []uint64) {
 	for address := uint64(1); len(all) < n; address++ {
-		replicas := ring.Replicas(ring.Shard(message.RegisterID{Address: address}), config.Members, config.Replicas)
+		replicas := ring.Replicas(ring.Shard(message.RegisterID{Address: address}), config.Members, config.Layout())
 		if !slices.ContainsFunc(nodes, func(id message.NodeID) bool { return !slices.Contains(replicas, message.Member{Node: id}) }) {
 			all = append(all, address)
 		}

@@ -189,6 +189,7 @@ func TestSnapshotNeedsTheRegisters(t *testing.T) {
 		ctx := testContext(t)
 		c := testcluster.New(t, 3, testcluster.Companies(1), func(s *message.Settings) { s.RegisterReplicas = 1 })
 		heap := c.Nodes[0].Heap()
+		values{1: "x"}.write(ctx, t, heap)
 		c.Stop(2)
 		if _, err := heap.Snap(ctx, ""); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "`snap --without registers`") {
 			t.Errorf("with a replica down: %v", err)

@@ -239,7 +239,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 		if s.Version < message.RunsFormat && s.Runs != 0 {
 			return s, message.Errorf(message.InvalidArgument, "the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first", c.Data, s.Version)
 		}
-		return s, c.checkImmutable(found)
+		return s, c.checkImmutable(found, s.Version)
 	}
 	if err := c.learnDefaults(); err != nil {
 		return message.Settings{}, err
@@ -248,7 +248,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 	s := message.Settings{Version: DataVersion, Learn: c.Learn, Nodes: or(c.Nodes, DefaultNodes), Replicas: or(c.Replicas, DefaultReplicas),
 		Memory: or(c.Memory, DefaultMemory), Acks: or(c.Acks, DefaultAcks), Tick: or(c.Tick, DefaultTick),
 		Election: c.Election, Heartbeat: or(c.Heartbeat, DefaultHeartbeat), Topology: c.Topology,
-		RegisterReplicas: or(c.RegisterReplicas, DefaultRegisters),
+		RegisterReplicas: or(c.RegisterReplicas, max(c.Replicas, DefaultRegisters)),
 		LogShards:        or(c.LogShards, DefaultLogShards), Executors: or(c.Executors, DefaultExecutors)}
 	c.applyMutable(&s)
 	if err := c.applySigned(&s); err != nil {
@@ -350,8 +350,9 @@ func or[T comparable](a, b T) T {
 }
 
 // checkImmutable returns an error if c conflicts with a setting that the existing cluster's files depend on.
-func (c *Config) checkImmutable(found *clusterState) error {
+func (c *Config) checkImmutable(found *clusterState, format int) error {
 	s := &found.Settings
+	fixedReplicas := format < message.ReplicasFormat // otherwise only the directory knows them: see IgnoredReplicas
 	differ := func(field string, created, asked any) error {
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
 			c.Data, field, created, asked)
@@ -362,10 +363,10 @@ func (c *Config) checkImmutable(found *clusterState) error {
 			c.Data, len(found.ids()), found.history(), c.Nodes, len(found.ids()))
 	case c.Learn && !s.Learn:
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created without --learn, which cannot be added later; omit the option or choose another directory", c.Data)
-	case c.Replicas != 0 && c.Replicas != s.Replicas:
+	case fixedReplicas && c.Replicas != 0 && c.Replicas != s.Replicas:
 		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d replicas, but %d were requested; start it with --replicas %d or choose another directory",
 			c.Data, s.Replicas, c.Replicas, s.Replicas)
-	case c.RegisterReplicas != 0 && c.RegisterReplicas != s.RegisterReplicas:
+	case fixedReplicas && c.RegisterReplicas != 0 && c.RegisterReplicas != s.RegisterReplicas:
 		return differ("--register-replicas", s.RegisterReplicas, c.RegisterReplicas)
 	case c.Signed != nil && *c.Signed != s.Signed:
 		kind := map[bool]string{false: "plain", true: "signed"}

@@ -2,6 +2,7 @@ package launcher
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -30,7 +31,16 @@ func (c Config) Resume(s message.Settings, format int) (message.Settings, error)
 		return s, message.Errorf(message.InvalidArgument, "the cluster has data format %d, which does not support --runs; omit the option, or run `upgrade` first", format)
 	}
 	c.Nodes = 0
-	return s, c.checkImmutable(&clusterState{Settings: s})
+	return s, c.checkImmutable(&clusterState{Settings: s}, format)
+}
+
+// IgnoredReplicas returns a warning if c asks for other numbers of replicas than the running cluster has, and otherwise "".
+func (c Config) IgnoredReplicas(d *message.Directory) string {
+	owners, registers := or(d.Replicas, d.Settings.Replicas), or(d.RegisterReplicas, d.Registers.Replicas)
+	if or(c.Replicas, owners) == owners && or(c.RegisterReplicas, registers) == registers {
+		return ""
+	}
+	return fmt.Sprintf("the cluster keeps --replicas %d and --register-replicas %d, because these options apply only at creation; to change them, run `replicas COUNT`", owners, registers)
 }
 
 // Origin returns how a launcher created the cluster that the node directory dir belongs to. It reads the node's copy of

@@ -32,7 +32,6 @@ func TestPersistentCluster(t *testing.T) {
 		words  []string
 	}{
 		{Config{Nodes: 5}, []string{data, "3 nodes", "5 were requested", "-n 3"}},
-		{Config{Replicas: 3}, []string{"1 replicas", "--replicas 1"}},
 		{Config{Companies: 3}, []string{"companies 7", "changed to 3"}},
 		{Config{Tick: 50}, []string{"tick 30"}},
 		{Config{Election: 50}, []string{"election ticks 10"}},

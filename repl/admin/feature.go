@@ -18,7 +18,7 @@ func Feature() repl.Feature {
 			"basic commands":  {"kill", "revive"},
 			"monitoring":      {"status", "top", "nodes", "companies", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"},
 			"fault injection": {"pause", "resume"},
-			"administration":  {"node", "lead", "verify", "recover", "upgrade"}, // verify is in package drills
+			"administration":  {"node", "replicas", "lead", "verify", "recover", "upgrade"}, // verify is in package drills
 		},
 		Close: func(s *repl.Shell) { unfollow(s); closeViewers(s) },
 		Values: map[string]string{
@@ -58,6 +58,7 @@ type Heap interface {
 	// LeadAll sets the master, and ClearMaster clears it.
 	LeadAll(ctx context.Context, node message.NodeID) (client.Mastery, error)
 	ClearMaster(ctx context.Context) error
+	SetReplicas(ctx context.Context, n int) error
 	// Failover calls down to stop a node, and waits until its companies have new leaders. It returns the error of down.
 	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
 	// Survey reports what survives of a company that has lost its majority.

@@ -25,6 +25,7 @@ func memberVerbs() []repl.Verb {
 			},
 			More:     "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it automatically, two at a time; `companies` shows the progress. A node can be removed while it is down, and its number is never reused. A launcher deletes the node's files. Ctrl-C stops waiting but does not cancel the removal; run `node remove ID` again to keep waiting. `node add` needs a launcher; without one, start `dmalloc node` on the new host.",
 			Examples: []string{"node add", "node remove 3"}},
+		replicasVerb(),
 		recoverVerb(),
 		upgradeVerb(),
 	}

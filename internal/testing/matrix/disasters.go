@@ -18,7 +18,7 @@ import (
 // unchanged while one is down.
 func recoverable(d *message.Directory) bool {
 	s := d.Settings
-	return s.Replicas == 3 && s.RegisterReplicas < 5 && s.ReplaceAfter < 0 && s.Acks != "all" && d.Format() >= message.LostPrepareFormat
+	return s.Replicas == 3 && d.Registers.Replicas < 5 && s.ReplaceAfter < 0 && s.Acks != "all" && d.Format() >= message.LostPrepareFormat
 }
 
 // recover loses two owners of a company, and recovers every company that has lost its majority with them, one after the other. With

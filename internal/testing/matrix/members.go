@@ -49,7 +49,7 @@ func (r *run) removeNode(id message.NodeID) {
 
 // hasSpareNode reports whether everything can have all its replicas with one node less.
 func hasSpareNode(d *message.Directory) bool {
-	return len(d.Present()) > max(d.Settings.Replicas, d.Settings.RegisterReplicas)
+	return len(d.Present()) > max(d.Settings.Replicas, d.Registers.Replicas)
 }
 
 // tolerated asks `status` how many nodes may fail.
@@ -110,7 +110,7 @@ func destroyTolerated(r *run) {
 // spreadRegisters moves the registers to some of the nodes, where they must stay, to others, and then to all.
 func spreadRegisters(r *run) {
 	all := r.running()
-	for _, ids := range [][]message.NodeID{all[:r.Settings.RegisterReplicas], all[1:], all} {
+	for _, ids := range [][]message.NodeID{all[:r.directory().Registers.Replicas], all[1:], all} {
 		r.command(fmt.Sprint("move the registers to nodes ", ids), func(ctx context.Context, c *client.Conn) error { return c.SpreadRegisters(ctx, ids, nil) })
 		r.pass(time.Second + r.lasts())
 		if now := r.directory().Registers.Members; len(now) > len(ids) {

@@ -92,6 +92,7 @@ func AllOperations() []Operation {
 		{Name: "node remove", perform: func(r *run) { r.removeNode(r.running()[0]) }, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "move registers", perform: spreadRegisters, nodes: 4, family: members, fits: hasSpareNode},
+		{Name: "change of replicas", perform: outage(changeReplicas), nodes: 5, family: members, fits: canChangeReplicas},
 		{Name: "master", perform: chooseMaster, family: members},
 		{Name: "compaction", perform: func(r *run) { r.whileCompacting(outage(kill)) }, family: resources, fits: current},
 		{Name: "spanning allocation", perform: spanCompanies, family: resources, fits: canSpan},

@@ -107,6 +107,12 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return beginRegisterChange(d, m.Data, false, q.Epoch)
 	case message.REGRECOVER:
 		return recoverRegisters(d, m.Data, m.Value)
+	case message.REGLAYOUT:
+		return beginLayoutChange(d, m.Data, m.Value)
+	case message.REGUSE:
+		return useRegisters(d)
+	case message.REPLICAS:
+		return setReplicas(d, m.Value, m.Size, m.Data)
 	case message.REGDONE:
 		return finishRegisterChange(d, m.Value)
 	case message.REGKEY:

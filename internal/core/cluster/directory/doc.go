@@ -9,6 +9,7 @@
 //	ADMIT, DISMISS, GONE  add a node; start its removal; finish its removal
 //	MOVE    starts a change of a company's owners, which REPLACE finishes
 //	FOUND   creates a company
+//	REPLICAS sets the number of replicas; the planner then proposes MOVE and REGLAYOUT
 //	NEEDS   records how much memory each company needs
 //	WIDEN   puts one more of the companies with the same owners to use
 //	RECOVER restarts a company that has permanently lost its majority from the state of one owner

@@ -60,12 +60,12 @@ func targetMembers(r *message.Registers) []message.Member {
 }
 
 // setNext sets the target members and raises the epoch (DIRECTORY5). Setting them to the current members cancels the change in
-// progress.
+// progress, unless that also changes the layout.
 func setNext(r *message.Registers, next []message.Member) {
 	if slices.Equal(next, targetMembers(r)) {
 		return
 	}
-	if slices.Equal(next, r.Members) {
+	if slices.Equal(next, r.Members) && r.NextLayout == nil {
 		next = nil
 	}
 	r.Epoch++
@@ -119,6 +119,7 @@ func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	if epoch != r.Epoch {
 		return refuse(message.Stale, "the register reconfiguration of epoch %d was superseded; the current epoch is %d", epoch, r.Epoch) // DIRECTORY5
 	}
+	finishLayoutChange(d)
 	r.Epoch++
 	r.Members, r.Next = r.Next, nil
 	for _, n := range d.Nodes { // former members count too, because they may not have deleted their shards yet

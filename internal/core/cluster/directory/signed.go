@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/message"
@@ -51,7 +52,7 @@ func recordMembers(d *message.Directory) {
 // tooFew refuses to put signed registers on fewer nodes than they have replicas, because they would tolerate fewer Byzantine
 // replicas than configured.
 func tooFew(d *message.Directory, nodes int, advice string) company.Result {
-	if r := d.Registers.Replicas; d.Settings.Signed && nodes < r {
+	if r := ring.FullMembers(d); d.Settings.Signed && nodes < r {
 		return refuse(message.InvalidArgument, "signed registers need %d nodes, and only %d would keep them; nothing was done; %s", r, nodes, advice)
 	}
 	return company.Result{}

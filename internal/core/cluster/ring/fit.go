@@ -15,16 +15,24 @@ func WithMemory(d *message.Directory, id message.NodeID, memory uint64) *message
 	return d
 }
 
-// without predicts the owners and capacities after a node has left, by applying the planner's moves to a copy of d.
+// without predicts the owners and capacities after a node has left.
 func without(d *message.Directory, id message.NodeID) *message.Directory {
 	d = d.Clone()
 	d.Nodes[id].Leaving = true
+	return settle(d)
+}
+
+// settle applies the planner's moves to d, and returns it.
+func settle(d *message.Directory) *message.Directory {
 	for i := range d.Companies {
 		d.Companies[i].Owners = finalOwners(&d.Companies[i])
 	}
 	for { // RING5
 		p := newPlanner(d, Liveness{})
 		change, ok := p.replace()
+		if !ok {
+			change, ok = p.trim()
+		}
 		if !ok {
 			change, ok = p.balance()
 		}

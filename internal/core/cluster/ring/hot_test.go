@@ -17,7 +17,7 @@ func hot(testing.TB) []allocs.Operation {
 	return []allocs.Operation{
 		{Name: "who keeps a register", MaxAllocs: 0, Do: func() { key++; p.Groups(Shard(message.RegisterID{Address: key})) }},
 		{Name: "weigh 20 nodes", MaxAllocs: 1, Do: func() { key++; Owners(key, nodes, 3) }},
-		{Name: "replicas of a shard among 20", MaxAllocs: 6, Do: func() { key++; Replicas(int(key%Shards), members, 3) }},
+		{Name: "replicas of a shard among 20", MaxAllocs: 6, Do: func() { key++; Replicas(int(key%Shards), members, message.RegisterLayout{Replicas: 3}) }},
 	}
 }
 

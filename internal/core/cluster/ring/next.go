@@ -14,19 +14,21 @@ const MaxConcurrentMoves = 2
 // Change is the next proposal of the directory's leader. Op is NONE if there is nothing to do.
 type Change struct {
 	Op      message.Op
-	Move    message.Move     // for MOVE
-	Company message.Company  // for FOUND: the ID and the owners' nodes, preferred leader first
-	Nodes   []message.NodeID // for REGCHANGE: the nodes that will store the registers
-	Epoch   uint64           // for REGCHANGE: the directory epoch on which the plan is based
-	Node    message.NodeID   // for GONE
-	Needs   Usage            // for NEEDS
+	Move    message.Move           // for MOVE
+	Company message.Company        // for FOUND: the ID and the owners' nodes, preferred leader first
+	Nodes   []message.NodeID       // for REGCHANGE: the nodes that will store the registers
+	Epoch   uint64                 // for REGCHANGE and REGLAYOUT: the directory epoch on which the plan is based
+	Node    message.NodeID         // for GONE
+	Layout  message.RegisterLayout // for REGLAYOUT
+	Needs   Usage                  // for NEEDS
 }
 
 // Next returns the next change that brings d closer to the desired placement. dead reports whether a node has been dead long
 // enough to be replaced. Each change reduces the defect that prompted it, so the sequence terminates (RING5).
 //
 // In order of priority, Next cancels joins that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
-// adds missing ones, starting with the company most at risk; moves the registers to the usable nodes; balances replicas; separates
+// adds missing ones, starting with the company most at risk; removes surplus owners; changes the layout of the registers;
+// moves them to the usable nodes; balances replicas; separates
 // replicas that share a zone or host; adds a company; and removes a drained node.
 func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
 	return NextWith(d, Liveness{Dead: dead})
@@ -64,7 +66,7 @@ func NextWith(d *message.Directory, b Liveness) Change {
 	if len(p.usable) == 0 {
 		return Change{}
 	}
-	for _, rule := range []func() (Change, bool){p.cancelJoin, p.replace, p.moveRegisters, p.balance, p.separate, p.addCompany, p.finishRemoval} {
+	for _, rule := range []func() (Change, bool){p.cancelJoin, p.replace, p.trim, p.layOutRegisters, p.moveRegisters, p.balance, p.separate, p.addCompany, p.finishRemoval} {
 		if c, ok := rule(); ok {
 			return c
 		}
@@ -379,7 +381,7 @@ func (p *planner) padSigned(nodes []message.NodeID) []message.NodeID {
 	}
 	nodes = slices.Clone(nodes)
 	for _, n := range more {
-		if len(nodes) < p.d.Registers.Replicas && !slices.Contains(nodes, n) {
+		if len(nodes) < FullMembers(p.d) && !slices.Contains(nodes, n) {
 			nodes = append(nodes, n)
 		}
 	}

@@ -1,6 +1,10 @@
 package ring
 
-import "dmalloc/message"
+import (
+	"slices"
+
+	"dmalloc/message"
+)
 
 // Shards is the number of register shards, each of which has its own replicas. It must never change, because it determines where
 // stored registers are. With 1024 shards, the loads of twenty nodes differ by about a tenth.
@@ -13,8 +17,12 @@ func Shard(r message.RegisterID) int {
 
 // Replicas returns the members that store a shard, highest weight first. As in Owners, the weight depends only on the node ID, so
 // a node's new incarnation takes the place of its old one. members must not contain a node twice.
-func Replicas(shard int, members []message.Member, r int) []message.Member {
-	return heaviest(mix(uint64(shard)), members, r, func(m message.Member) message.NodeID { return m.Node })
+func Replicas(shard int, members []message.Member, l message.RegisterLayout) []message.Member {
+	key, node := mix(uint64(shard)), func(m message.Member) message.NodeID { return m.Node }
+	if len(l.Sites) > 0 {
+		members = Spread(heaviest(key, members, len(members), node), l.Replicas, func(m message.Member) Site { return l.Site(m.Node) })
+	}
+	return heaviest(key, members, l.Replicas, node)
 }
 
 // Placement holds the replicas of every shard in one register configuration. It is immutable.
@@ -34,9 +42,9 @@ func Place(r message.Registers) *Placement {
 
 // Groups computes the result of Placement.Groups for a single shard.
 func Groups(r message.Registers, shard int) [][]message.Member {
-	groups := [][]message.Member{Replicas(shard, r.Members, r.Replicas)}
+	groups := [][]message.Member{Replicas(shard, r.Members, r.Layout())}
 	if len(r.Next) > 0 {
-		if next := Replicas(shard, r.Next, r.Replicas); !sameMembers(groups[0], next) {
+		if next := Replicas(shard, r.Next, r.Target()); !slices.Equal(groups[0], next) {
 			groups = append(groups, next)
 		}
 	}
@@ -50,7 +58,7 @@ func (p *Placement) Groups(shard int) [][]message.Member { return p.groups[shard
 // ShardWithoutQuorum looks for a shard that has fewer than a quorum of available replicas among r.Members, and returns that shard's replicas.
 func ShardWithoutQuorum(r message.Registers, quorum func(replicas int) int, available func(message.Member) bool) (replicas []message.Member, few bool) {
 	for s := range Shards {
-		all, n := Replicas(s, r.Members, r.Replicas), 0
+		all, n := Replicas(s, r.Members, r.Layout()), 0
 		for _, m := range all {
 			if available(m) {
 				n++
@@ -77,15 +85,3 @@ func (p *Placement) Holds(shard int, m message.Member) bool {
 
 // Moving reports whether the shard's replicas are changing.
 func (p *Placement) Moving(shard int) bool { return len(p.groups[shard]) > 1 }
-
-func sameMembers(a, b []message.Member) bool {
-	if len(a) != len(b) {
-		return false
-	}
-	for i := range a {
-		if a[i] != b[i] {
-			return false
-		}
-	}
-	return true
-}

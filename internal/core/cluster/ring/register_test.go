@@ -37,7 +37,7 @@ func TestReplicasNeverChange(t *testing.T) {
 		{1, 3, 2, []message.NodeID{0, 1}}, {3, 3, 2, []message.NodeID{0, 2}}, {0, 3, 2, []message.NodeID{1, 2}},
 		{1, 20, 3, []message.NodeID{14, 15, 16}}, {1 << 63, 20, 3, []message.NodeID{9, 14, 18}}, {7, 2, 3, []message.NodeID{0, 1}},
 	} {
-		got := nodesOf(Replicas(Shard(message.RegisterID{Address: row.address}), members(row.nodes), row.r))
+		got := nodesOf(Replicas(Shard(message.RegisterID{Address: row.address}), members(row.nodes), message.RegisterLayout{Replicas: row.r}))
 		if !slices.Equal(got, row.want) {
 			t.Errorf("register %d on %d nodes: %v; want %v", row.address, row.nodes, got, row.want)
 		}
@@ -56,7 +56,7 @@ func TestReplicasMoveLittle(t *testing.T) {
 		rest := slices.Delete(slices.Clone(all), gone, gone+1)
 		moved := 0
 		for s := range Shards {
-			before, after := nodesOf(Replicas(s, all, r)), nodesOf(Replicas(s, rest, r))
+			before, after := nodesOf(Replicas(s, all, message.RegisterLayout{Replicas: r})), nodesOf(Replicas(s, rest, message.RegisterLayout{Replicas: r}))
 			for _, m := range after {
 				if !slices.Contains(before, m) {
 					moved++
@@ -78,7 +78,7 @@ func TestReplicasAreEven(t *testing.T) {
 	for _, n := range []int{3, 5, 8, 20} {
 		held := make([]int, n)
 		for s := range Shards {
-			for _, m := range Replicas(s, members(n), 3) {
+			for _, m := range Replicas(s, members(n), message.RegisterLayout{Replicas: 3}) {
 				held[m.Node]++
 			}
 		}
@@ -104,7 +104,7 @@ func TestPlace(t *testing.T) {
 	next[2].Incarnation = 1
 	p := Place(message.Registers{Epoch: 7, Replicas: 3, Members: old, Next: next})
 	for s := range Shards {
-		before := Replicas(s, old, 3)
+		before := Replicas(s, old, message.RegisterLayout{Replicas: 3})
 		if moving := slices.Contains(before, old[2]); moving != p.Moving(s) || len(p.Groups(s)) != 1+map[bool]int{true: 1}[moving] {
 			t.Fatalf("shard %d on %v: moving is %v", s, before, p.Moving(s))
 		}

@@ -1,6 +1,10 @@
 package ring
 
-import "dmalloc/message"
+import (
+	"cmp"
+
+	"dmalloc/message"
+)
 
 // OnEveryNode reports whether the number of replicas follows the number of nodes, up to message.MaxReplicas. It does in a cluster
 // for learning that began with a replica on every node.
@@ -14,7 +18,7 @@ func CompanyFactor(d *message.Directory) int {
 	if OnEveryNode(d.Settings) {
 		return min(len(d.Present()), message.MaxReplicas)
 	}
-	return d.Settings.Replicas
+	return cmp.Or(d.Replicas, d.Settings.Replicas)
 }
 
 // RegisterFactor returns the current replication factor of the registers. If they are on every node, Registers.Replicas is only
@@ -25,6 +29,11 @@ func RegisterFactor(d *message.Directory) int {
 		return min(r.Replicas, max(len(r.Members), len(r.Next)))
 	}
 	return r.Replicas
+}
+
+// FullMembers returns the number of members that registers need to have all their replicas, now and after a pending change.
+func FullMembers(d *message.Directory) int {
+	return max(d.Registers.Target().Replicas, d.RegisterReplicas)
 }
 
 // Wanted returns the target replica count of a company: its replication factor, limited by the number of nodes that are staying.
@@ -41,7 +50,7 @@ func Wanted(d *message.Directory, id message.CompanyID) int {
 // wantedAmong returns the target replica count of a company if the given number of nodes can own it.
 func wantedAmong(d *message.Directory, id message.CompanyID, nodes int) int {
 	if id == 0 && !OnEveryNode(d.Settings) {
-		return min(directoryOwners(d), nodes)
+		return min(max(directoryOwners(d), CompanyFactor(d)), nodes)
 	}
 	return min(max(CompanyFactor(d), 1), nodes, message.MaxReplicas)
 }

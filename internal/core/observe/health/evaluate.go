@@ -193,7 +193,7 @@ func (j *evaluator) cluster() {
 		j.warn("the nodes run %d different versions (%s); restart the nodes that run an older one", len(c.Versions), strings.Join(c.Versions, ", "))
 	}
 	// A cluster that was created with fewer nodes than replicas is compared with its original size.
-	if c.Nodes < min(c.Replicas, s.Nodes) {
+	if c.Nodes < min(c.Replicas, max(s.Nodes, j.d.Replicas)) {
 		tolerated := "no node failure"
 		if n := (c.Nodes - 1) / 2; n > 0 {
 			tolerated = "only " + count(n, "node failure")
@@ -275,7 +275,7 @@ func (j *evaluator) verdict(needs []need) {
 	if r.State == Degraded {
 		parts = j.degradedReasons(underReplicated, cutOff, behind, waiting)
 	}
-	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.restore(), j.copies()); len(faults) > 0 {
+	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.restore(), j.resizing(), j.copies()); len(faults) > 0 {
 		r.State, parts = worse(r.State, Degraded), append(parts, faults...)
 	}
 	var failing []string

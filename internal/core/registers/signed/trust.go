@@ -123,7 +123,7 @@ func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member
 			members = append(members, t.signers[i].Member)
 		}
 	}
-	return ring.Replicas(ring.Shard(id), members, t.Registers.Replicas)
+	return ring.Replicas(ring.Shard(id), members, t.Registers.LayoutAt(epoch))
 }
 
 // checkSignatures returns what is wrong with a certificate regardless of the membership, or "".

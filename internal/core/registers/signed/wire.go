@@ -25,6 +25,7 @@ func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
 	m.SetReplica(q.Epoch, 0)
+	m.Length = message.KnowsLayouts
 	m.Size, m.Data = q.MaxSize, append(make([]byte, 0, 1024+len(q.Record.Value)), q.Nonce[:]...)
 	switch q.Op {
 	case message.REGPERMIT:

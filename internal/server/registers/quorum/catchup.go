@@ -248,6 +248,7 @@ func (k *Server) fetchValue(ctx context.Context, peer message.Member, id message
 func (k *Server) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
 	ctx, cancel := wait.Within(ctx, requestTimeout)
 	defer cancel()
+	m.Length = message.KnowsLayouts
 	a, err := k.cfg.Ask.Ask(ctx, node, m)
 	if err == nil {
 		err = a.Err()

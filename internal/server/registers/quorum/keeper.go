@@ -45,6 +45,8 @@ type Config struct {
 	Signing      *Signing                 // nil if registers are not signed
 	AwaitConfirm bool                     // serve no value until Confirm is called (QUORUM7)
 	Thresholds   message.Thresholds
+	// Coordinate runs an older client's request as a whole operation (QUORUM9).
+	Coordinate func(context.Context, *message.Message) (*message.Message, error)
 }
 
 // Server is a node's register replica. Its methods are safe for concurrent use.
@@ -65,6 +67,7 @@ type Server struct {
 	directoryEpoch atomic.Uint64 // the newest epoch learned from the directory itself, not from a peer
 	confirmed      atomic.Bool   // Confirm has been called
 	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
+	coordinating   atomic.Int64  // calls of cfg.Coordinate in progress
 	counts         counts
 	furthest       moveProgress
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
@@ -244,6 +247,9 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	if k.liar.mode() == faults.Silent && m.Op != message.REGLIARS {
+		return
+	}
+	if m.Length != message.KnowsLayouts && k.handleOldClient(m, reply) {
 		return
 	}
 	switch m.Op {

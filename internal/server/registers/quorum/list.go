@@ -39,7 +39,7 @@ func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 	entries := k.store.List(m.Register(), int(min(max(m.Value, 1), MaxRows)), want)
 	rows, lie := make([]Row, len(entries)), k.liar.nextLie()
 	for i, e := range entries {
-		rows[i] = Row{Space: e.ID.Space, Address: e.ID.Address, Size: k.valueSize(e.Size), Tag: e.Tag}
+		rows[i] = Row{Space: e.ID.Space, Address: e.ID.Address, Size: k.valueSize(e.Size, e.Tag), Tag: e.Tag}
 		if lie != 0 {
 			rows[i].Tag = k.falseValue(lie, e.ID).Tag
 		}

@@ -240,9 +240,9 @@ func (k *Server) quorumSize(group []message.Member) int {
 }
 
 // valueSize returns the size of a value, given its stored size, which includes any certificate.
-func (k *Server) valueSize(stored int) uint64 {
+func (k *Server) valueSize(stored int, tag message.Tag) uint64 {
 	if k.signing != nil {
-		stored -= signed.Overhead(k.Registers().Replicas)
+		stored -= signed.Overhead(k.Registers().LayoutAt(tag.Op).Replicas)
 	}
 	return uint64(stored)
 }

@@ -130,7 +130,7 @@ func (s *salvager) reportRegisters(stores []*registerStore, config message.Regis
 	}
 	var shards [Missing + 1]int
 	for shard := range ring.Shards {
-		replicas, present, intact := ring.Replicas(shard, config.Members, config.Replicas), 0, 0
+		replicas, present, intact := ring.Replicas(shard, config.Members, config.Layout()), 0, 0
 		for _, m := range replicas {
 			if slices.ContainsFunc(stores, func(r *registerStore) bool { return r.member() == m }) {
 				present++

@@ -1,0 +1,76 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/message"
+)
+
+// SetReplicas changes the number of owners of each company to n. The directory, registers and snapshots follow. It returns once
+// the change is recorded; Status reports the cluster as degraded until the replicas have moved.
+//
+// InvalidArgument means that too few nodes are running, and OutOfMemory that the data would not fit. Nothing was changed then.
+func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
+	if err := rpc.Supports(ctx, ac.backend, directory.CanSetReplicas); err != nil {
+		return err
+	}
+	err := idempotency.Once(ctx, ac.backend, message.REPLICAS, func(b Backend) error {
+		m, err := New(b).planReplicas(ctx, n)
+		if err != nil {
+			return fmt.Errorf("cannot change the number of replicas to %d: %w", n, err)
+		}
+		return b.Commit(ctx, m)
+	})
+	if err == nil {
+		_, err = ac.backend.Decided(ctx) // so that this client's next status has the change
+	}
+	return err
+}
+
+func (ac AdminClient) planReplicas(ctx context.Context, n int) (*message.Message, error) {
+	d, err := ac.backend.Decided(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range d.Companies[1:] { // a read waits until the leader has applied its log, and so knows its usage
+		if _, err := rpc.Ask(ctx, ac.backend, c.ID, message.New(message.LOOK)); err != nil {
+			return nil, err
+		}
+	}
+	companies, err := ac.Companies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	reachable := ac.reachableMembers(ctx, d)
+	running := func(id message.NodeID) bool {
+		return reachable[message.Member{Node: id, Incarnation: d.Node(id).Incarnation}]
+	}
+	needs, err := ring.CheckReplicas(d, n, running, Usage(companies))
+	m := message.New(message.REPLICAS)
+	m.Value, m.Size, m.Data = uint64(n), uint64(registerReplicas(d, n)), message.JSON(needs)
+	return m, cmp.Or(ctx.Err(), err)
+}
+
+// registerReplicas returns the number of replicas with which registers tolerate as many failures as a company of n owners, as far as
+// signed ones can. Registers that were created with more replicas than the companies keep them.
+func registerReplicas(d *message.Directory, n int) int {
+	s := d.Settings
+	staying := slices.DeleteFunc(d.Present(), func(x message.Node) bool { return x.Leaving })
+	switch {
+	case s.Signed && (n-1)/2 > signed.MaxFaulty(signed.MinReplicas) && len(staying) >= signed.MaxReplicas:
+		return signed.MaxReplicas
+	case s.Signed:
+		return s.RegisterReplicas
+	case s.RegisterReplicas > s.Replicas:
+		n = max(n, s.RegisterReplicas)
+	}
+	return max(n, ring.RegisterReplicas)
+}

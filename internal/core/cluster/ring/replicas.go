@@ -1,0 +1,95 @@
+package ring
+
+import (
+	"cmp"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// CheckReplicas returns an error if the companies cannot have n owners each. running reports whether a node is up. The needs are
+// those of [Fit].
+func CheckReplicas(d *message.Directory, n int, running func(message.NodeID) bool, used Usage) (needs Usage, err error) {
+	up := slices.DeleteFunc(stayingWithout(d, message.NoNode), func(id message.NodeID) bool { return !running(id) })
+	switch {
+	case n < 1 || n > message.MaxReplicas:
+		return nil, message.Errorf(message.InvalidArgument, "expected 1 to %d", message.MaxReplicas)
+	case OnEveryNode(d.Settings):
+		return nil, message.Errorf(message.InvalidArgument, "with --learn, every node has a replica; add or remove nodes instead")
+	case n > len(up):
+		return nil, message.Errorf(message.InvalidArgument, "each needs a running node, and the cluster has %d; add or restart nodes first", len(up))
+	case d.Chosen && n > len(d.Registers.Members):
+		return nil, message.Errorf(message.InvalidArgument, "the registers are confined to %d of the nodes; give them more with `reg spread` first", len(d.Registers.Members))
+	}
+	for _, x := range d.Present() { // the planner may not know yet that it is down, and would drop a live replica instead
+		if n < CompanyFactor(d) && !running(x.ID) && len(owned(d, x.ID)) > 0 {
+			return nil, message.Errorf(message.InvalidArgument, "node %s has replicas, but is unreachable; first restart it, or run `node remove %[1]s`", x.ID)
+		}
+	}
+	next := d.Clone()
+	next.Replicas = n
+	needs, why := Fit(d, settle(next), used)
+	if why != "" {
+		return nil, message.Errorf(message.OutOfMemory, "%s; first add nodes, restart them with a larger --memory, or delete data", why)
+	}
+	return needs, nil
+}
+
+// trim removes an owner from a company that has too many: preferably an unreachable one, then the most crowded, then the busiest.
+func (p *planner) trim() (Change, bool) {
+	if p.moves >= MaxConcurrentMoves {
+		return Change{}, false
+	}
+	unreliable := func(o message.Owner) bool { return p.excluded(o.Node) || p.down(o.Node) || p.away(o.Node) }
+	for _, c := range p.byRisk() {
+		if c.Changing() || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
+			continue
+		}
+		worst := slices.MaxFunc(c.Owners, func(a, b message.Owner) int {
+			return cmp.Or(compareBool(unreliable(a), unreliable(b)),
+				cmp.Compare(p.crowding(c, a.Node, a.Replica), p.crowding(c, b.Node, b.Replica)),
+				compareBool(a != c.Owners[0], b != c.Owners[0]), // the preferred leader stays
+				cmp.Compare(p.cost(c, a.Node), p.cost(c, b.Node)))
+		})
+		return p.move(c, message.NoNode, worst.Replica)
+	}
+	return Change{}, false
+}
+
+// WantedLayout returns the layout that the registers should have. It has sites only if they can affect the placement, because older
+// clients do not know them.
+func WantedLayout(d *message.Directory) message.RegisterLayout {
+	l := message.RegisterLayout{Replicas: cmp.Or(d.RegisterReplicas, d.Registers.Replicas)}
+	var all, present []Site
+	for _, n := range d.Nodes {
+		if all = append(all, n.Site()); !n.Gone {
+			present = append(present, n.Site())
+		}
+	}
+	sharesWithSome := func(s Site) bool {
+		zone, host := sharing(s, present)
+		return 1 < zone && zone < len(present) || 1 < host && host < len(present)
+	}
+	if d.Format() >= message.ReplicasFormat && l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
+		l.Sites = all
+	}
+	return l
+}
+
+// layOutRegisters gives the registers the wanted layout. Operations need the new replicas from the start of the change, so it waits
+// until every shard would have a quorum of them.
+func (p *planner) layOutRegisters() (Change, bool) {
+	r, want, signed := p.d.Registers, WantedLayout(p.d), p.d.Settings.Signed
+	if len(r.Members) == 0 || len(r.Next) > 0 || want.Equal(r.Layout()) || signed && len(r.Members) < want.Replicas {
+		return Change{}, false
+	}
+	quorum := func(n int) int {
+		if signed {
+			return 2*n/3 + 1
+		}
+		return n/2 + 1
+	}
+	r.Replicas, r.Sites = want.Replicas, want.Sites
+	_, few := ShardWithoutQuorum(r, quorum, func(m message.Member) bool { return !p.dead(m.Node) && !p.away(m.Node) })
+	return Change{Op: message.REGLAYOUT, Layout: want, Epoch: p.d.Epoch}, !few
+}

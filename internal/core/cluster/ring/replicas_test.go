@@ -1,0 +1,75 @@
+package ring
+
+import (
+	"fmt"
+	"hash/crc32"
+	"testing"
+
+	"dmalloc/message"
+)
+
+func TestRegistersSpreadOverHosts(t *testing.T) {
+	s := message.Settings{Version: message.LatestFormat, Nodes: 6, Replicas: 3, Memory: 1 << 30}
+	for _, hosts := range [][]string{nil, {"a", "b", "c", "d", "e", "f"}} {
+		if l := WantedLayout(Plan(s, hosts)); l.Sites != nil {
+			t.Errorf("hosts %v do not affect the placement, but the layout is %v", hosts, l)
+		}
+	}
+	d := Plan(s, []string{"a", "a", "b", "b", "c", "c"})
+	if c := NextWith(d, Liveness{Away: func(n message.NodeID) bool { return n == 0 || n == 2 }}); c.Op == message.REGLAYOUT {
+		t.Error("the registers move to replicas that have no quorum")
+	}
+	l, sum := Next(d, nil).Layout, crc32.NewIEEE()
+	for shard := range Shards {
+		g := nodesOf(Replicas(shard, d.Registers.Members, l))
+		if len(g) != 3 || g[0]/2 == g[1]/2 || g[0]/2 == g[2]/2 || g[1]/2 == g[2]/2 {
+			t.Fatalf("shard %d is on nodes %v", shard, g)
+		}
+		fmt.Fprint(sum, g)
+	}
+	if got := sum.Sum32(); got != 0xaa9fa9a {
+		t.Errorf("the placement of stored registers has changed: checksum %#x", got)
+	}
+	if d.Settings.Version = message.ReplicasFormat - 1; WantedLayout(d).Sites != nil {
+		t.Error("the layout has sites, which older nodes would ignore")
+	}
+}
+
+func TestEveryNumberOfReplicasIsReached(t *testing.T) {
+	d := Plan(message.Settings{Version: message.LatestFormat, Nodes: 9, Replicas: 3, Memory: 1 << 30}, []string{"a", "a", "a", "b", "b", "b", "c", "c", "c"})
+	for _, d.Replicas = range []int{5, 9, 3, 7, 1, 3} {
+		for _, c := range settle(d).Companies {
+			want := d.Replicas
+			if c.ID == 0 {
+				want = max(want, DirectoryOwners)
+			}
+			if len(c.Owners) != want || want > 1 && exposure(d, c.OwnerNodes()) > 0 {
+				t.Errorf("with %d replicas, company %s is on nodes %v", d.Replicas, c.ID, c.OwnerNodes())
+			}
+		}
+	}
+}
+
+func TestCheckReplicas(t *testing.T) {
+	d := Plan(message.Settings{Version: message.LatestFormat, Nodes: 5, Replicas: 3, Memory: 30 << 20}, nil)
+	full := Usage{1: 9 << 20, 2: 9 << 20, 3: 9 << 20, 4: 9 << 20, 5: 9 << 20}
+	for _, c := range []struct {
+		n, running int
+		used       Usage
+		want       message.Code
+		needs      bool
+	}{
+		{5, 5, nil, message.Done, false},
+		{0, 5, nil, message.InvalidArgument, false},
+		{5, 4, nil, message.InvalidArgument, false},
+		{5, 5, Usage{1: 9 << 20}, message.Done, true},
+		{5, 5, full, message.OutOfMemory, false},
+		{2, 5, full, message.Done, false},
+		{2, 4, nil, message.InvalidArgument, false},
+	} {
+		needs, err := CheckReplicas(d, c.n, func(n message.NodeID) bool { return int(n) < c.running }, c.used)
+		if message.CodeOf(err) != c.want || (needs != nil) != c.needs {
+			t.Errorf("%+v: needs %v, %v", c, needs, err)
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package integration_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"dmalloc/client/registers"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/testing/slow"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// replicaTest is a cluster with some registers.
+type replicaTest struct {
+	*testcluster.Cluster
+	ctx context.Context
+}
+
+const replicaTestRegisters = 12
+
+func newReplicaTest(t *testing.T, cfg testcluster.Config) replicaTest {
+	slow.Skip(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	return replicaTest{testcluster.Start(t, cfg), ctx}
+}
+
+func (c replicaTest) write(value string) {
+	for i := range uint64(replicaTestRegisters) {
+		testcluster.Must[message.Tag](c.T)(c.Heap().WriteRegister(c.ctx, i, []byte(value)))
+	}
+}
+
+func (c replicaTest) expect(value string) {
+	c.T.Helper()
+	for i := range uint64(replicaTestRegisters) {
+		if got, err := c.Heap().ReadRegister(c.ctx, i); err != nil || string(got.Value) != value {
+			c.T.Fatalf("register %d is %q, %v; want %q", i, got.Value, err, value)
+		}
+	}
+}
+
+// set changes the number of replicas, and checks the first status that is healthy again.
+func (c replicaTest) set(n int) {
+	c.T.Helper()
+	heap := c.Heap()
+	if err := heap.SetReplicas(c.ctx, n); err != nil {
+		c.T.Fatal(err)
+	}
+	for ; ; time.Sleep(300 * time.Millisecond) {
+		if r := testcluster.Must[health.Report](c.T)(heap.Status(c.ctx)); r.State == health.Healthy {
+			if r.Cluster.Tolerates != (n-1)/2 || len(r.Companies[1].Owners) != n {
+				c.T.Fatalf("with %d replicas: %+v, %+v", n, r.Cluster, r.Companies)
+			}
+			return
+		}
+	}
+}
+
+func TestChangeReplicas(t *testing.T) {
+	for name, cfg := range map[string]testcluster.Config{
+		"plain":  {Nodes: 5, Options: []testcluster.Option{testcluster.Companies(2)}},
+		"signed": {Nodes: 7, Options: []testcluster.Option{testcluster.Companies(1), func(s *message.Settings) { s.Signed, s.RegisterReplicas = true, 4 }}},
+	} {
+		testcluster.Subtest(t, name, func(t *testing.T) {
+			c := newReplicaTest(t, cfg)
+			c.write("three")
+			if _, err := c.Heap().Snap(c.ctx, ""); err != nil {
+				t.Fatal(err)
+			}
+			c.set(5)
+			if all, err := c.Heap().KeptSnapshots(c.ctx); err != nil || all[0].Copies != 5 {
+				t.Errorf("snapshots: %+v, %v", all, err)
+			}
+			c.Stop(0)
+			c.Stop(1)
+			c.expect("three")
+			c.write("five")
+			c.Start(0)
+			c.Start(1)
+			c.AwaitStart()
+			c.set(3)
+			c.expect("five")
+		})
+	}
+}
+
+func TestUnusedRegistersDoNotStopSnapshots(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newReplicaTest(t, testcluster.Config{Nodes: 3, Options: []testcluster.Option{func(s *message.Settings) { s.RegisterReplicas = 1 }}})
+		only := testcluster.Must[registers.Placement](t)(c.Heap().RegisterPlace(c.ctx, 1)).Nodes[0]
+		c.Stop(only)
+		if _, err := c.Heap().Snap(c.ctx, ""); err != nil {
+			t.Fatal(err)
+		}
+		c.Ready(c.Start(only))
+		testcluster.Must[message.Tag](t)(c.Heap().WriteRegister(c.ctx, 1, []byte("x")))
+		c.Stop(only)
+		if _, err := c.Heap().Snap(c.ctx, ""); message.CodeOf(err) != message.Unavailable {
+			t.Errorf("a snapshot without the only register: %v", err)
+		}
+	})
+}
+
+// Registers survive the loss of a host, and a client that ignores hosts agrees with the others even if it asks a wrong replica.
+func TestRegistersFollowHosts(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newReplicaTest(t, testcluster.Config{Nodes: 6, Options: []testcluster.Option{testcluster.Companies(1)},
+			Node: func(cfg *node.Config) { cfg.Hosts = []string{"a", "a", "b", "b", "c", "c"} }})
+		c.write("new")
+		config := c.WaitDirectory("the layout", func(d *message.Directory) bool { return d.Registers.Sites != nil }).Registers
+		time.Sleep(3 * time.Second) // all nodes learn of it
+		for i := range uint64(replicaTestRegisters) {
+			id := message.RegisterID{Address: i}
+			old := ring.Replicas(ring.Shard(id), config.Members, message.RegisterLayout{Replicas: 3})
+			if wrong := slices.IndexFunc(old, func(m message.Member) bool { return !slices.Contains(ring.Groups(config, ring.Shard(id))[0], m) }); wrong >= 0 {
+				old = old[wrong : wrong+1]
+			}
+			for _, to := range old {
+				ask := func(m *message.Message) *message.Message {
+					m.Source, m.Target, m.Final = message.NoNode, to.Node, to.Node
+					m.SetRegister(id)
+					m.SetReplica(config.Epoch, 0)
+					replies := make(chan *message.Message, 1)
+					c.Nodes[to.Node].Handle(m, func(a *message.Message) { replies <- a })
+					return <-replies
+				}
+				got := ask(&message.Message{Op: message.REGGET, Size: 100})
+				put := ask(&message.Message{Op: message.REGPUT, Value: 2, Data: []byte("old")})
+				if string(got.Data) != "new" || put.Err() != nil {
+					t.Fatalf("%s on node %s: read %q, %v; write: %v", id, to, got.Data, got.Err(), put.Err())
+				}
+			}
+		}
+		c.Stop(0)
+		c.Stop(1)
+		c.expect("old")
+	})
+}

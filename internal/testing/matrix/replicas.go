@@ -1,0 +1,38 @@
+package matrix
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+func canChangeReplicas(d *message.Directory) bool {
+	return current(d) && !ring.OnEveryNode(d.Settings) && len(d.Present()) >= d.Settings.Replicas
+}
+
+// changeReplicas goes to another number of replicas and back, because the other operations rely on the cluster's settings.
+func changeReplicas(r *run) {
+	r.snapshot()
+	other := 1 + r.dice.IntN(min(len(r.Nodes), message.MaxReplicas)-1)
+	if other >= r.Settings.Replicas {
+		other++
+	}
+	for _, n := range []int{other, r.Settings.Replicas} {
+		r.command(fmt.Sprint("replicas ", n), func(ctx context.Context, c *client.Conn) error { return c.SetReplicas(ctx, n) })
+		if r.pass(r.between(0, 2*time.Second)); r.dice.IntN(2) == 0 { // while the replicas move
+			r.powerFailure(r.running()[:oneOf(r.dice, 1, len(r.Nodes))])
+		}
+		r.awaitHealth()
+		d := r.directory()
+		for _, c := range d.Companies[1:] {
+			if len(c.Owners) != n && !c.Changing() || d.Registers.Replicas < n && !d.Settings.Signed {
+				r.fail(history.Defect, "the cluster is called healthy, but company %s has %d replicas and registers %d, instead of %d", c.ID, len(c.Owners), d.Registers.Replicas, n)
+			}
+		}
+	}
+}

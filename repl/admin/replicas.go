@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"fmt"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func replicasVerb() repl.Verb {
+	return repl.Verb{Name: "replicas", Destructive: true, Forms: []string{"COUNT [--yes]"}, Run: setReplicas, Effects: []repl.Effect{repl.NoChange}, NoAbbreviation: true,
+		Does:     "change the number of replicas",
+		More:     "Each company gets COUNT owners, and registers and snapshots follow. The replicas move in the background, and `status` is degraded until they have. More replicas leave less capacity, so the command fails if the data would not fit.",
+		Examples: []string{"replicas 3"}}
+}
+
+func setReplicas(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	n, err := repl.ParseCount(c.Args[0].Text)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if d := s.QuickDirectory(c); d == nil || n < ring.CompanyFactor(d) {
+		if err := s.Confirm(c, fmt.Sprintf("With %s, the cluster will tolerate %s.", format.Count(n, "replica"), format.Count((n-1)/2, "node failure"))); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	if err := heap(s).SetReplicas(c.Ctx, n); err != nil {
+		return repl.Result{}, err
+	}
+	d, err := s.Heap.Directory(c.Ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	r := repl.Result{Fields: []repl.Field{{"replicas", n}, {"register_replicas", d.RegisterReplicas}},
+		Text: fmt.Sprintf("each company will have %s, and each register %s; `status` shows the progress\n", format.Count(n, "owner"), format.Count(d.RegisterReplicas, "replica"))}
+	if d.Settings.Signed && signed.MaxFaulty(d.RegisterReplicas) < (n-1)/2 {
+		r.Note = "note: signed registers tolerate fewer failures than the companies: one, or two if you run this command with at least 7 nodes"
+	}
+	return r, nil
+}
