@@ -152,7 +152,7 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, 
 	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular // never 0
 	s.stopPolls = func() {}
 	begin := time.Now()
-	limit := uint64(maxHoldMS)
+	limit := uint64(min(maxHoldMS+rpc.Slack(sc.backend).Milliseconds(), message.MaxLease))
 	if cutStep == message.SnapCaptureHeld {
 		limit, s.stopPolls = holdUntilReleased, sc.monitor(ctx, s.dir.Present(), task{id: noSnapshot, token: s.token}).stop
 	}
@@ -209,7 +209,7 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 
 // releaseHold releases the hold in all companies, even if ctx has ended.
 func (sc SnapshotClient) releaseHold(ctx context.Context, s consistentCut) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxHoldMS*time.Millisecond)
+	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), sc.backend, maxHoldMS*time.Millisecond)
 	defer cancel()
 	_ = sc.broadcastStep(ctx, &s, message.SnapRelease, 0) // on failure, the cluster ends the hold
 }

@@ -3,6 +3,7 @@ package integration_test
 import (
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,6 +47,15 @@ func TestDistantClients(t *testing.T) {
 							t.Errorf("%s: node %s is %s", name, n.ID, n.State)
 						}
 					}
+					conn := c.DialWith(address, o)
+					if _, err := conn.Snap(t.Context(), name); err != nil {
+						t.Errorf("%s: %v", name, err)
+					}
+					c.Clients.Stall(true)
+					if r, _ := conn.Status(t.Context()); strings.Contains(r.Verdict, "salvage") {
+						t.Errorf("%s, offline: %s", name, r.Verdict)
+					}
+					c.Clients.Stall(false)
 				}
 			})
 		})

@@ -305,6 +305,8 @@ func (j *evaluator) verdict(needs []need) {
 		// Without a launcher, a node that has lost its data looks like one that is down.
 		switch {
 		case !slices.ContainsFunc(sets[0], func(n message.NodeID) bool { return j.states[n] == unknown }):
+		case r.Cluster.Answering == 0:
+			r.Verdict += "; no node answers, so first check this machine's connection to the cluster"
 		case slices.Contains(lost, 0):
 			r.Verdict += "; if those nodes have lost their data, rescue the rest with `dmalloc snap salvage`"
 		case len(lost) > 0:
