@@ -132,7 +132,7 @@ func (sc SnapshotClient) cut(ctx context.Context, cutStep, irregular uint64, wit
 }
 
 func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, without []message.CompanyID) (s consistentCut, err error) {
-	hold, cancel := holdContext(ctx)
+	hold, cancel := sc.holdContext(ctx)
 	defer cancel()
 	defer func() { err = explainHoldTimeout(ctx, err) }()
 	if s.dir, err = sc.backend.Decided(hold); err != nil {
@@ -152,7 +152,7 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, 
 	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular // never 0
 	s.stopPolls = func() {}
 	begin := time.Now()
-	limit := uint64(min(maxHoldMS+rpc.Slack(sc.backend).Milliseconds(), message.MaxLease))
+	limit := uint64(min(maxHoldMS+wait.Extend(ctx, rpc.Slack(sc.backend)).Milliseconds(), message.MaxLease))
 	if cutStep == message.SnapCaptureHeld {
 		limit, s.stopPolls = holdUntilReleased, sc.monitor(ctx, s.dir.Present(), task{id: noSnapshot, token: s.token}).stop
 	}
@@ -175,9 +175,9 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, 
 }
 
 // holdContext limits an attempt to pause writes to holdTimeout, or to the caller's step timeout if that is shorter.
-func holdContext(ctx context.Context) (context.Context, context.CancelFunc) {
+func (sc SnapshotClient) holdContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	step, endStep := wait.Step(ctx)
-	hold, cancel := context.WithTimeout(step, holdTimeout)
+	hold, cancel := rpc.WithTimeout(step, sc.backend, holdTimeout)
 	return hold, func() { cancel(); endStep() }
 }
 

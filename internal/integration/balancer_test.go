@@ -18,14 +18,16 @@ import (
 // A new client sees a healthy cluster as healthy, wherever it runs. The matrix covers the other features behind a balancer.
 func TestDistantClients(t *testing.T) {
 	slow.Skip(t)
-	for _, roundTrip := range []time.Duration{0, 600 * time.Millisecond, 900 * time.Millisecond} {
-		t.Run(fmt.Sprint(roundTrip), func(t *testing.T) {
+	const far = 300 * time.Millisecond // one way; the first distance is that of the clients
+	for _, distances := range [][]time.Duration{{0}, {far, 0, 0, 0}, {far * 3 / 2, 0, 0, 0}, {0, 0, 0, far}} {
+		t.Run(fmt.Sprint(distances), func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
 				dir, load := t.TempDir(), testcluster.Must[*certs.Config](t)
 				check(t, certs.Make(dir, []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}, 3))
-				c := testcluster.Start(t, testcluster.Config{Nodes: 3, Network: memnet.NewWide(0, []time.Duration{roundTrip / 2, 0, 0, 0}),
+				c := testcluster.Start(t, testcluster.Config{Nodes: 3, Network: memnet.NewWide(0, distances),
 					Options: []testcluster.Option{testcluster.Companies(1)},
 					Node:    func(cfg *node.Config) { cfg.Certs = load(certs.Load(dir, certs.Node(cfg.ID))) }})
+				time.Sleep(5 * time.Second) // the nodes measure their round trips
 				var hosts []string
 				for _, n := range c.Peers() {
 					host, _, _ := net.SplitHostPort(n.Address)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -20,9 +21,9 @@ func Slack(c Caller) time.Duration {
 	return 0
 }
 
-// WithTimeout is context.WithTimeout for a limit that was chosen for a nearby cluster. It adds the [Slack] of c.
+// WithTimeout is [wait.Within] for a limit that was chosen for a nearby cluster. It adds the [Slack] of c.
 func WithTimeout(ctx context.Context, c Caller, limit time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, limit+Slack(c))
+	return wait.Within(ctx, limit+Slack(c))
 }
 
 // CallTwice asks a node, and once more if it was silent: a message may have been lost with its connection.
