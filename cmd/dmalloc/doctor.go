@@ -209,7 +209,7 @@ func runAgent(ctx context.Context, agent, host string) error {
 
 // askCluster queries the status of a running cluster.
 func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	connecting, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	out := &doctor.Cluster{Own: version(), Versions: map[message.NodeID]string{}, Clocks: map[message.NodeID]doctor.Offset{}}
 	own, err := clientOptions(dir, certs.Client)
@@ -217,7 +217,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 		out.Err, out.Denied = err.Error(), true
 		return out
 	}
-	c, err := connect(ctx, address, own)
+	c, err := connect(connecting, address, own)
 	if err != nil {
 		out.Err, out.Denied = err.Error(), message.CodeOf(err) == message.Forbidden
 		return out

@@ -55,7 +55,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	if err != nil || d.Table(t.Name) == nil { // another client may have dropped it already
 		return t, err
 	}
-	soon, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	soon, cancel := rpc.WithTimeout(ctx, st, rpc.StatusWait)
 	defer cancel()
 	rpc.PublishDirectory(soon, st) // a leader that does not know the definition needs the directory to serve it
 	s, err := st.findSchema(d, t.Name)
@@ -152,7 +152,7 @@ func (st *Store) Catalog(ctx context.Context) (*message.Directory, error) {
 // withoutDropped omits the tables that some company has marked as dropped. It waits only briefly, because listing and defining
 // tables must work while a company is down.
 func (st *Store) withoutDropped(ctx context.Context, all ...message.Table) []message.Table {
-	ctx, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	ctx, cancel := rpc.WithTimeout(ctx, st, rpc.StatusWait)
 	defer cancel()
 	var checks []byte
 	var widest Schema

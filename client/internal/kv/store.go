@@ -9,8 +9,10 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/core/tables"
@@ -208,3 +210,6 @@ func samePager(a, b *message.Pager) bool {
 func (st *Store) WithNamespace(ctx context.Context, name string, f func(s *Schema) error) error {
 	return st.withSchema(ctx, name, st.FindNamespace, f)
 }
+
+// Slack lets [rpc.Slack] see through the Store.
+func (st *Store) Slack(message.NodeID) time.Duration { return rpc.Slack(st.Host) }
