@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
@@ -95,7 +96,7 @@ func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown
 // names its receipt (RECEIPT1), so m is repeated if ctx asks for one. The request continues after ctx ends.
 func (h *Heap) resolveInDoubt(ctx context.Context, home message.CompanyID, m *message.Message) error {
 	if proofs.Request(ctx, m) != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+		ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), caller{h}, abortTimeout)
 		defer cancel()
 		send := h.doNumbered
 		if m.Seq == 0 { // only an earlier attempt with the same idempotency key has sent it

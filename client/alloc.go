@@ -140,7 +140,7 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 	short, cancel := ctx, context.CancelFunc(func() {})
 	if len(h.directory().Companies) > 2 {
 		if deadline, ok := ctx.Deadline(); ok {
-			short, cancel = context.WithTimeout(ctx, max(time.Second, time.Until(deadline)*2/5))
+			short, cancel = rpc.WithTimeout(ctx, caller{h}, max(time.Second, time.Until(deadline)*2/5))
 		}
 	}
 	defer cancel()
@@ -272,7 +272,7 @@ const abortTimeout = 2 * time.Second
 // participants. Those that it cannot reach ask the home later. If the transaction turns out to have committed, abort returns the
 // home's reply; otherwise it returns nil.
 func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyID, others []message.Block) *message.Message {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), caller{h}, abortTimeout)
 	defer cancel()
 	m := message.New(message.OUTCOME)
 	m.Txn = txn

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/rtt"
 	"dmalloc/client/leases"
+	"dmalloc/internal/core/cluster/timing"
 	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
@@ -160,6 +162,9 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 			}
 		case <-timer:
 			heard := h.cfg.Carrier.Heard(to)
+			if t.alive && len(r.probes) == 0 {
+				r.probe(to)
+			}
 			switch {
 			case half:
 				half = false
@@ -219,15 +224,16 @@ func (r *request) probablyLost(t *attempt, waited time.Duration) bool {
 	return !t.alive && time.Since(t.at) >= r.h.latency.reply.Get(t.to).Timeout(r.h.nodeTimeout(t.to), rtt.Max)
 }
 
-// probe sends TEST to a node whose attempt did not ask for an ALIVE and may take long. The reply updates Carrier.Heard and the
-// estimate of the round-trip time.
+// probe sends TEST to a node whose attempt did not ask for an ALIVE and may take long, or that has taken long. The reply updates
+// Carrier.Heard, the estimate of the round-trip time and the cluster's slack.
 func (r *request) probe(to message.NodeID) {
 	m := message.New(message.TEST)
 	m.Target, m.Final = to, to
 	r.traceMessage(m)
-	begin, liveness := time.Now(), &r.h.latency.liveness
-	r.probes = append(r.probes, r.h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, func(_ *message.Message, err error) {
+	begin, liveness, slack := time.Now(), &r.h.latency.liveness, &r.h.latency.slack
+	r.probes = append(r.probes, r.h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, func(a *message.Message, err error) {
 		if err == nil {
+			slack.Store(int64(min(time.Duration(a.Index)*time.Millisecond, timing.MaxTimeout)))
 			liveness.Add(to, time.Since(begin))
 		}
 	}), 0))
@@ -272,6 +278,9 @@ func (r *request) handleEvent(ctx context.Context, of *attempt, got attemptEvent
 		return nil, message.NoNode
 	case a != nil:
 		h.latency.reply.Add(to, took)
+		if took < timing.SlowSync && h.latency.slack.Load() != 0 && r.m.Op.Logged() && a.Index != 0 && r.started == 1 { // the cluster is fast again
+			h.latency.slack.Store(0)
+		}
 		if took < h.latency.liveness.Get(to).Mean() { // the round trip cannot have taken longer
 			h.latency.liveness.Add(to, took)
 		}
@@ -323,7 +332,9 @@ func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Messa
 		}
 		return nil, message.NoNode
 	case message.NotLeader:
-		r.noteRefusal(a.Status, a.Text)
+		if n, first, _ := r.attemptsTo(a.Final); n == 0 || !first.alive { // otherwise the leader has the request, and is only slow
+			r.noteRefusal(a.Status, a.Text)
+		}
 		if r.only != message.NoNode { // that node finds the leader itself
 			return nil, message.NoNode
 		}
@@ -373,8 +384,9 @@ func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Messa
 
 // latencies holds the client's estimates of the latency to each node.
 type latencies struct {
-	liveness rtt.Table // from a request to the first sign of life: the network round trip
-	reply    rtt.Table // from a request to its reply: the round trip plus the leader's work
+	liveness rtt.Table    // from a request to the first sign of life: the network round trip
+	reply    rtt.Table    // from a request to its reply: the round trip plus the leader's work
+	slack    atomic.Int64 // the time.Duration by which the cluster has said that it is slow
 }
 
 // nodeTimeout returns how long a node may be silent before the client tries another.

@@ -62,10 +62,13 @@ func (c caller) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	return c.h.ReadAt(ctx, p, a)
 }
 
-// Slack returns how long the network may delay a reply from a node, or from any node if n is NoNode.
+// Slack returns how long slow networks and disks may delay a reply from a node, or from any node if n is NoNode.
 func (c caller) Slack(n message.NodeID) time.Duration {
-	if w, ok := c.h.cfg.Carrier.(*connCarrier); ok {
-		return w.slack(n)
+	switch w := c.h.cfg.Carrier.(type) {
+	case *connCarrier:
+		return max(w.slack(n), time.Duration(c.h.latency.slack.Load()))
+	case interface{ Slack() time.Duration }: // a node measures it
+		return w.Slack()
 	}
 	return 0
 }

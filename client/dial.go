@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
 	"dmalloc/client/registers"
+	"dmalloc/internal/core/cluster/timing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/seeds"
@@ -132,6 +133,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 		return nil, err
 	}
 	c.options, c.nodeStarting = given, !s.CaughtUp
+	c.latency.slack.Store(int64(timing.Slack(time.Duration(s.ElectionMS) * time.Millisecond)))
 	control.SetNodes(c.Heap)
 	return c, nil
 }

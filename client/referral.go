@@ -76,7 +76,7 @@ func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) [
 	if to == c {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := rpc.WithTimeout(ctx, caller{h}, probeTimeout)
 	defer cancel()
 	if !ok && c == 1 && h.refreshFreeSpace(ctx) == nil { // once is enough for a request that tries all companies
 		to, ok = h.chooseCompany(size, nil)

@@ -405,7 +405,7 @@ func (r *request) backoff(ctx context.Context, round int) (*message.Message, boo
 // electionGrace returns how long a company may normally be leaderless after a failure: three minimum election timeouts.
 func (h *Heap) electionGrace() time.Duration {
 	s := h.directory().Settings
-	return max(time.Second, 3*time.Duration(s.Election*s.Tick)*time.Millisecond)
+	return max(time.Second, 3*s.ElectionTimeout(), 3*caller{h}.Slack(message.NoNode))
 }
 
 func (r *request) traceMessage(m *message.Message) {

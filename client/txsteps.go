@@ -182,7 +182,7 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 		return c != nil && c.Generation > c.Restored
 	}
 	if !slices.ContainsFunc(companies, recovered) {
-		limit := resultWait
+		limit := resultWait + rpc.Slack(caller{h})
 		if deadline, ok := ctx.Deadline(); ok {
 			limit = min(limit, time.Until(deadline)/4)
 		}

@@ -47,3 +47,6 @@ func (h host) Heard(to message.NodeID) time.Time {
 
 // SetDirectory adopts a directory that the node's client has fetched, unless the cached one is newer.
 func (h host) SetDirectory(d *message.Directory) { h.n.adoptDirectory(d) }
+
+// Slack returns how much longer a write may take than in a fast cluster.
+func (h host) Slack() time.Duration { return h.n.latency.Slack() }

@@ -52,7 +52,10 @@ func allSettings() []setting {
 	switches := []string{"on", "off"}
 	return []setting{
 		{"output", outputs, func(s *Shell) string { return s.Output }, func(s *Shell, v string) { s.Output = v }},
-		{"timeout", nil, func(s *Shell) string { return s.Timeout.String() }, func(s *Shell, v string) { s.Timeout, _ = message.ParseDuration(v) }},
+		{"timeout", nil, func(s *Shell) string { return s.Timeout.String() }, func(s *Shell, v string) {
+			s.Timeout, _ = message.ParseDuration(v)
+			s.Options.AdaptTimeout = nil
+		}},
 		{"color", colorModes, func(s *Shell) string { return s.color }, func(s *Shell, v string) { s.color = v; s.Console.setColor(v) }},
 		{"errors", afterErrors, func(s *Shell) string { return afterErrors[bit(s.stopOnError)] }, func(s *Shell, v string) { s.stopOnError = v == afterErrors[1] }},
 		{"yes", switches, func(s *Shell) string { return format.OnOff(s.Yes) }, func(s *Shell, v string) { s.Yes = v == "on" }},

@@ -41,7 +41,7 @@ func (s *Shell) resolveName(c *Call, name string) (message.Addr, error) {
 
 // QuickDirectory returns the directory as the shell's node knows it, or nil after QuickTimeout.
 func (s *Shell) QuickDirectory(c *Call) *message.Directory {
-	ctx, cancel := context.WithTimeout(c.Ctx, min(QuickTimeout, s.Timeout))
+	ctx, cancel := context.WithTimeout(c.Ctx, s.QuickTimeout())
 	defer cancel()
 	d, err := s.Heap.Directory(ctx)
 	if err != nil {
@@ -59,7 +59,12 @@ func (s *Shell) QuickTable(c *Call, name string) *message.Table {
 }
 
 // QuickTimeout limits the wait for optional information, such as the leases that `t` shows.
-const QuickTimeout = 500 * time.Millisecond
+func (s *Shell) QuickTimeout() time.Duration {
+	if s.Options.AdaptTimeout != nil {
+		return s.Timeout / 10
+	}
+	return min(defaultTimeout/10, s.Timeout)
+}
 
 // NoLauncher returns the error for an action on a node that requires a launcher.
 func NoLauncher(action string) error {

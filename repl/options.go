@@ -39,13 +39,15 @@ type Options struct {
 	Commands    []string // run these and leave; each may hold several, separated by ';' outside quotes
 	Script      string   // run this file after Commands and leave; "-" is In
 
-	Output      string        // table, json or csv; "" means table
-	Timeout     time.Duration // how long one command may take; 0 means 5 s
-	StopOnError bool          // leave after the first command that failed
-	Yes         bool          // never ask for a confirmation
-	Color       string        // auto, on or off; "" means auto: a terminal without NO_COLOR
-	Version     string        // of this program, for sysdump
-	History     string        // file for the lines of an interactive shell; "" means DefaultHistory()
+	Output  string        // table, json or csv; "" means table
+	Timeout time.Duration // how long one command may take; 0 means 5 s
+	// AdaptTimeout, if not nil, replaces Timeout before each command, until `set timeout`.
+	AdaptTimeout func() time.Duration
+	StopOnError  bool   // leave after the first command that failed
+	Yes          bool   // never ask for a confirmation
+	Color        string // auto, on or off; "" means auto: a terminal without NO_COLOR
+	Version      string // of this program, for sysdump
+	History      string // file for the lines of an interactive shell; "" means DefaultHistory()
 
 	// Notices receives a function that prints a message without disturbing the edited line or a command's progress. The launcher
 	// uses it. The function may be called at any time, even after the shell has ended.

@@ -362,6 +362,9 @@ func (s *Shell) confirmArguments(cmd Command) error {
 
 // limit applies the timeout to a whole command or, if it is long, to each of its steps (REPL8).
 func (s *Shell) limit(ctx context.Context, v *Verb) (context.Context, context.CancelFunc) {
+	if s.Options.AdaptTimeout != nil {
+		s.Timeout = s.Options.AdaptTimeout()
+	}
 	if v.Long {
 		return wait.WithStepTimeout(ctx, s.Timeout), func() {}
 	}

@@ -97,7 +97,7 @@ func (s *Shell) applyCommandLine() {
 		s.color = o.Color
 		s.Console.setColor(s.color)
 	}
-	if o.Timeout != defaultTimeout {
+	if o.Timeout != defaultTimeout && o.AdaptTimeout == nil {
 		s.Timeout = o.Timeout
 	}
 	s.stopOnError, s.Yes = s.stopOnError || o.StopOnError, s.Yes || o.Yes

@@ -186,7 +186,7 @@ func (r *mapReader) readNode(ctx context.Context, n message.NodeID, versions []m
 
 // readMap returns one replica's map of a company.
 func (ac AdminClient) readMap(ctx context.Context, id message.CompanyID, n message.NodeID) (*heapmap.Map, error) {
-	ctx, cancel := context.WithTimeout(ctx, mapTimeout)
+	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, mapTimeout)
 	defer cancel()
 	q := message.New(message.SPACE)
 	q.Company, q.Value = id, message.SpaceRanges

@@ -93,7 +93,7 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 		if err != nil || led == nil {
 			return r, err
 		}
-		if time.Since(begin) > stepDownTimeout {
+		if time.Since(begin) > stepDownTimeout+2*rpc.Slack(b) {
 			return r, message.Errorf(message.InvalidArgument, "company %s still has a majority: node %s is in contact with its leader, node %s; the owners that this client cannot reach (%s) may still be running; nothing was changed",
 				company, led.reporter, led.leader, rpc.Nodes(r.Missing))
 		}

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/documents/watch"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -133,7 +134,7 @@ func (cf *changeFeed) startPollers() {
 		}
 		p := &poller{feed: cf, id: id, lastReply: time.Now()}
 		p.ctx, p.cancel = context.WithCancel(context.Background())
-		p.unreachableTimer = time.AfterFunc(feed.UnreachableTimeout, p.reportUnreachable)
+		p.unreachableTimer = time.AfterFunc(feed.UnreachableTimeout+rpc.Slack(p.feed.store), p.reportUnreachable)
 		cf.pollers[id] = p
 		p.tasks.Go(p.run)
 	}
@@ -244,7 +245,7 @@ func (p *poller) run() {
 		if err != nil {
 			return err
 		}
-		p.unreachableTimer.Reset(feed.UnreachableTimeout)
+		p.unreachableTimer.Reset(feed.UnreachableTimeout + rpc.Slack(p.feed.store))
 		p.updateBoard(func(b *watch.Board) {
 			p.lastReply = time.Now()
 			if b.SetUnreachable(p.id, false, 0); q.Cursor == 0 || a.FeedReply().Gap {
@@ -353,7 +354,7 @@ func (e movedError) Error() string { return "the document has moved to company "
 
 func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
 	st := p.feed.store
-	ctx, cancel := context.WithTimeout(p.ctx, readTimeout)
+	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
 	defer cancel()
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
@@ -405,7 +406,7 @@ func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64
 
 // refresh asks which keys no longer have the versions in items.
 func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message, rows []message.RefreshRow, err error) {
-	ctx, cancel := context.WithTimeout(p.ctx, readTimeout)
+	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
 	defer cancel()
 	m := message.New(message.REFRESH)
 	m.Size = size

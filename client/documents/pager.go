@@ -1,10 +1,10 @@
 package documents
 
 import (
-	"context"
 	"slices"
 	"strings"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -63,7 +63,7 @@ func (s mirrorPager) Unwatch(string) {} // the leader itself forgets documents t
 
 // seek asks the leader to fetch mirrored documents. If that fails, the next listing of the namespace finds them.
 func (p *poller) seek(keys [][]byte) {
-	ctx, cancel := context.WithTimeout(p.ctx, readTimeout)
+	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
 	defer cancel()
 	for some := range slices.Chunk(keys, maxReadBatch) {
 		m := message.New(message.SEEK)

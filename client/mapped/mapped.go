@@ -195,14 +195,14 @@ func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all 
 // snapshot may wait. Save reports whether there were mappings and all of them were saved.
 func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
-		list, cancel := context.WithTimeout(ctx, time.Second)
+		list, cancel := rpc.WithTimeout(ctx, mc.b, time.Second)
 		all, err := mc.listMappings(list, c.ID)
 		if cancel(); err != nil {
 			return false
 		}
 		for _, x := range all {
 			for _, unit := range coherence.Unsaved(x) { // a read recalls the unit from its holder
-				read, cancel := context.WithTimeout(ctx, 5*time.Second)
+				read, cancel := rpc.WithTimeout(ctx, mc.b, 5*time.Second)
 				err := mc.b.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
 				if cancel(); err != nil {
 					return false
@@ -230,7 +230,7 @@ func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page 
 
 // queryDaemons returns the report of each node in directory order. It is empty for a node that does not answer.
 func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []message.MapdReport {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ctx, cancel := rpc.WithTimeout(ctx, mc.b, 2*time.Second)
 	defer cancel()
 	nodes := mc.b.Directory().Nodes
 	all := make([]message.MapdReport, len(nodes))

@@ -32,7 +32,7 @@ func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, n
 	if refusal == nil {
 		return x, nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), nc.b, rollbackTimeout)
 	defer cancel()
 	if err := nc.b.Free(ctx, x.Address); err != nil { // with a key, this is deduplicated like the MALLOC
 		return x, fmt.Errorf("%w; %s may still be allocated", refusal, x.Address)

@@ -66,7 +66,7 @@ func (nc NameClient) confirmHint(ctx context.Context, name string) (message.Name
 	}
 	d := nc.b.Directory()
 	if home := rpc.CompanyIn(d, x.Address); home != nil && home.Generation == x.generation {
-		ctx, cancel := context.WithTimeout(ctx, hintTimeout)
+		ctx, cancel := rpc.WithTimeout(ctx, nc.b, hintTimeout)
 		defer cancel()
 		if state, err := nc.askTags(ctx, d, home.ID, message.TagsState, x.Name); err == nil && message.TagState(state[0]) == message.TagLive {
 			return x.Name, home

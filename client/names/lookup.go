@@ -188,7 +188,7 @@ func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (e
 			err = errReindexing
 		}
 		if err == nil {
-			check, cancel := context.WithTimeout(ctx, listTimeout)
+			check, cancel := rpc.WithTimeout(ctx, nc.b, listTimeout)
 			ended, err = Ended(check, nc, page.dir, page.entries)
 			cancel()
 			if message.CodeOf(err) != message.Stale {

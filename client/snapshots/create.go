@@ -134,7 +134,7 @@ func (sc SnapshotClient) cut(ctx context.Context, cutStep, irregular uint64, wit
 func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, without []message.CompanyID) (s consistentCut, err error) {
 	hold, cancel := sc.holdContext(ctx)
 	defer cancel()
-	defer func() { err = explainHoldTimeout(ctx, err) }()
+	defer func() { err = explainHoldTimeout(ctx, err, sc.holdSlack()) }()
 	if s.dir, err = sc.backend.Decided(hold); err != nil {
 		return s, err
 	}
@@ -152,7 +152,7 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, 
 	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular // never 0
 	s.stopPolls = func() {}
 	begin := time.Now()
-	limit := uint64(min(maxHoldMS+wait.Extend(ctx, rpc.Slack(sc.backend)).Milliseconds(), message.MaxLease))
+	limit := uint64(min(maxHoldMS+sc.holdSlack().Milliseconds(), message.MaxLease))
 	if cutStep == message.SnapCaptureHeld {
 		limit, s.stopPolls = holdUntilReleased, sc.monitor(ctx, s.dir.Present(), task{id: noSnapshot, token: s.token}).stop
 	}
@@ -174,22 +174,25 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, 
 	return s, err
 }
 
+// holdSlack returns how much longer the steps of a hold may take in a slow cluster.
+func (sc SnapshotClient) holdSlack() time.Duration { return 4 * rpc.Slack(sc.backend) }
+
 // holdContext limits an attempt to pause writes to holdTimeout, or to the caller's step timeout if that is shorter.
 func (sc SnapshotClient) holdContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	step, endStep := wait.Step(ctx)
-	hold, cancel := rpc.WithTimeout(step, sc.backend, holdTimeout)
+	hold, cancel := context.WithTimeout(step, holdTimeout+sc.holdSlack())
 	return hold, func() { cancel(); endStep() }
 }
 
 // explainHoldTimeout rewords a timeout that occurred while the caller's context still had time. It comes from holdContext,
 // which the caller can only shorten, so the usual advice to allow more time would mislead.
-func explainHoldTimeout(caller context.Context, err error) error {
+func explainHoldTimeout(caller context.Context, err error, slack time.Duration) error {
 	if caller.Err() != nil || message.CodeOf(err) != message.Timeout {
 		return err
 	}
 	cause, _, _ := strings.Cut(err.Error(), "; ") // the rest is the outcome of the hold request, and that advice
 	return message.Errorf(message.Timeout, "could not pause writes in all companies within the timeout or the fixed limit of %v: %s; "+
-		"nothing was changed; run `status` to check the cluster, then try again", holdTimeout, cause)
+		"nothing was changed; run `status` to check the cluster, then try again", (holdTimeout + slack).Truncate(time.Second), cause)
 }
 
 // readMetadata reads the directory again while the companies are held, so that names and tables belong to the same instant

@@ -53,7 +53,7 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 	defer cancel()
 	d, err := sc.backend.Decided(deciding)
 	if err != nil || directory.CanSnapRegisters(d) != nil {
-		return c, explainHoldTimeout(ctx, err)
+		return c, explainHoldTimeout(ctx, err, sc.holdSlack())
 	}
 	addresses, err := sc.backend.RegisterAddresses(ctx)
 	if err != nil || len(addresses) == 0 {

@@ -389,7 +389,7 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 				wait.Report(ctx, "waiting for node %s to fetch the snapshot", n)
 			}
 		}
-		if time.Since(advanced) >= foundersTimeout {
+		if time.Since(advanced) >= foundersTimeout+sc.holdSlack() {
 			if err != nil {
 				return r, err
 			}

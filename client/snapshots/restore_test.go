@@ -73,15 +73,15 @@ func TestHoldTimeoutDoesNotAdviseMoreTime(t *testing.T) {
 	defer cancel()
 	timeout := rpc.Expired(expired, "waiting for company 1", "the outcome is unknown")
 
-	err := explainHoldTimeout(t.Context(), timeout)
+	err := explainHoldTimeout(t.Context(), timeout, 0)
 	if text := err.Error(); message.CodeOf(err) != message.Timeout || strings.Contains(text, rpc.AllowMoreTime) ||
 		!strings.Contains(text, "fixed limit of 5s: timed out while waiting for company 1; nothing was changed") {
 		t.Errorf("the hold timed out: %v", err)
 	}
-	if err := explainHoldTimeout(expired, timeout); !errors.Is(err, timeout) || !strings.Contains(err.Error(), rpc.AllowMoreTime) {
+	if err := explainHoldTimeout(expired, timeout, 0); !errors.Is(err, timeout) || !strings.Contains(err.Error(), rpc.AllowMoreTime) {
 		t.Errorf("the caller timed out: %v", err)
 	}
-	if err := explainHoldTimeout(t.Context(), nil); err != nil {
+	if err := explainHoldTimeout(t.Context(), nil, 0); err != nil {
 		t.Errorf("no error: %v", err)
 	}
 }

@@ -155,7 +155,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 	var chunkErr error
 	probes := probes{}
 	defer func() {
-		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+		cleanup, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), st, rpc.CleanupTimeout)
 		defer cancel()
 		switch { // TableTidy collects what this leaves
 		case stored == nil:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/admin"
 	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
@@ -32,7 +33,7 @@ func reportFailovers(ctx context.Context, launcher *launcher.Launcher, heap *cli
 		}
 		for _, h := range news {
 			if last = h.Number; h.What == message.NodeDied && h.Node != nil {
-				short, cancel := context.WithTimeout(ctx, commandTimeout(launcher.Settings()))
+				short, cancel := context.WithTimeout(ctx, commandTimeout(heap))
 				text := describeFailover(heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS)))
 				if cancel(); text != "" && ctx.Err() == nil {
 					say(text)
@@ -56,3 +57,6 @@ func describeFailover(f client.Failover) string {
 	}
 	return strings.Join(words, "; ")
 }
+
+// commandTimeout returns the default time limit of a command in a cluster.
+func commandTimeout(heap *client.Heap) time.Duration { return admin.Timeout(heap.AdminClient) }

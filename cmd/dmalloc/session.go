@@ -40,17 +40,12 @@ type sessionFlags struct {
 
 const defaultTimeout = 5 * time.Second
 
-// commandTimeout returns the default time limit of a command in a cluster. It is long enough for an election with one split vote.
-func commandTimeout(s message.Settings) time.Duration {
-	return max(defaultTimeout, 5*s.ElectionTimeout())
-}
-
 func (f *sessionFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringArrayVarP(&f.commands, "command", "c", nil, "run these commands, separated by ';', and exit")
 	pathVar(fl, &f.script, "file", "f", "run the commands in this file, one per line, and exit")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
-	fl.DurationVar(&f.timeout, "timeout", defaultTimeout, "time limit for each command, after which it fails with unavailable or timeout; the default is longer with --learn")
+	fl.DurationVar(&f.timeout, "timeout", defaultTimeout, "time limit for each command, after which it fails with unavailable or timeout; the default is longer with --learn, and on slow networks or disks")
 	f.timeoutFlag = fl.Lookup("timeout")
 	fl.BoolVarP(&f.stop, "stop-on-error", "e", false, "stop at the first command that fails")
 	fl.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
@@ -96,11 +91,10 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	if f.interactive() && eofPending(os.Stdin) {
 		return nil
 	}
+	var adapted func() time.Duration
 	if f.timeoutFlag != nil && !f.timeoutFlag.Changed {
-		short, cancel := context.WithTimeout(ctx, time.Second)
-		d, _ := heap.Directory(short) // on failure, the cached copy
-		f.timeout = commandTimeout(d.Settings)
-		cancel()
+		adapted = func() time.Duration { return commandTimeout(heap) }
+		f.timeout = adapted()
 	}
 	for _, g := range f.graphs {
 		draw := heap.Graph
@@ -119,7 +113,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 		Heap: heap, Control: control, Grapher: heap.Graph, Watcher: heap.WatchGraph, Dialer: dialer(heap, f.own), Interactive: f.interactive(), Commands: f.commands, Script: f.script,
 		Drill:  f.drillSetup(heap),
 		Begin:  func(ctx context.Context) (repl.Transaction, error) { return heap.Begin(ctx) },
-		Output: f.output, Timeout: f.timeout, StopOnError: f.stop, Yes: f.yes, Color: f.color, Version: version(), Notices: launcherNotices.redirect,
+		Output: f.output, Timeout: f.timeout, AdaptTimeout: adapted, StopOnError: f.stop, Yes: f.yes, Color: f.color, Version: version(), Notices: launcherNotices.redirect,
 	})
 	if status != exitOK {
 		return exit{status: status}

@@ -23,7 +23,7 @@ type leaseIndex struct {
 
 // fetchLeases requests all leases once. If some do not arrive in time, why explains that.
 func fetchLeases(s *repl.Shell, c *repl.Call) (found leaseIndex, why error) {
-	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), min(repl.QuickTimeout, s.Timeout))
+	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), s.QuickTimeout())
 	defer cancel()
 	all, why := s.Heap.Leases(ctx)
 	found = newLeaseIndex(all)

@@ -27,7 +27,7 @@ func hasNames(s *repl.Shell, c *repl.Call) bool {
 	if d != nil && d.MoreNames || s.FromSnapshot {
 		return d != nil && (d.MoreNames || len(d.Names) > 0)
 	}
-	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), min(repl.QuickTimeout, s.Timeout))
+	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), s.QuickTimeout())
 	defer cancel()
 	const probe = 64 // the first entries may be those of freed allocations
 	names, next, err := s.Heap.NamesFrom(ctx, "", probe)

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/tables/fanout"
 	"dmalloc/message"
 )
@@ -38,7 +39,7 @@ type poll struct {
 func (h *Hub) startPoller(c message.CompanyID) {
 	p := &poller{hub: h, company: c, interrupt: make(chan struct{}, 1), begun: make(chan struct{}), lastReply: time.Now()}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.silence = time.AfterFunc(feed.UnreachableTimeout, func() {
+	p.silence = time.AfterFunc(feed.UnreachableTimeout+rpc.Slack(p.hub.store), func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		p.unreachable = time.Since(p.lastReply) >= feed.UnreachableTimeout
@@ -100,7 +101,7 @@ func (p *poller) nextPoll() poll {
 // replied records a sign of life. h.mu must be held.
 func (p *poller) replied(from message.NodeID) {
 	p.owner, p.lastReply = from, time.Now()
-	if p.silence.Reset(feed.UnreachableTimeout); p.unreachable {
+	if p.silence.Reset(feed.UnreachableTimeout + rpc.Slack(p.hub.store)); p.unreachable {
 		p.unreachable = false
 		p.hub.checkReach()
 	}
@@ -145,7 +146,7 @@ func (p *poller) directoryAfterGap() *message.Directory {
 	if !useful {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(p.ctx, feed.PollWait)
+	ctx, cancel := rpc.WithTimeout(p.ctx, h.store, feed.PollWait)
 	defer cancel()
 	d, err := h.store.Decided(ctx)
 	if err != nil {

@@ -188,7 +188,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	if err == nil {
 		return true, nil
 	}
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+	cleanup, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), st, rpc.CleanupTimeout)
 	defer cancel()
 	_ = wait.Each(companies, func(c message.CompanyID) error { return st.AbortTx(cleanup, c, locks[c]) }) // the rest expires
 	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {

@@ -114,7 +114,7 @@ func (v *pinnedViews) request(c message.CompanyID, step uint64, data []byte) *me
 func (v *pinnedViews) open(caller context.Context, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(caller, patience)
 	defer cancel()
-	for limit := firstLockLimit; ; limit = min(2*limit, patience) {
+	for limit := firstLockLimit + 3*rpc.Slack(v.st); ; limit = min(2*limit, patience) {
 		// These scans find an unavailable company before anything is locked, and make leaders write live documents to the log.
 		r := v.schema.SpaceRange(SpaceKeys)
 		if err := wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {

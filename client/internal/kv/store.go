@@ -64,6 +64,9 @@ type Store struct {
 	routes  *routes
 }
 
+// Slack is for [rpc.Slack].
+func (st *Store) Slack(message.NodeID) time.Duration { return rpc.Slack(st.Host) }
+
 // WithoutKey returns the Store of the long-lived client. It and the next two methods make package idempotency hand out Stores.
 func (st *Store) WithoutKey() idempotency.Caller { return st.Host.WithoutKey().(Host).Store() }
 

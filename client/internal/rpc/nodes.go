@@ -4,14 +4,14 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 // MaxResendInterval caps the exponential backoff between copies of a request that has no reply yet.
 const MaxResendInterval = 2 * time.Second
 
-// Slack returns how much longer than usual a node may take to answer c, because c is far away. [Caller.Call] allows for that.
+// Slack returns how much longer than usual a node may take to answer c, because c is far away or the cluster is slow.
+// [Caller.Call] allows for that.
 func Slack(c Caller) time.Duration {
 	if far, ok := c.(interface {
 		Slack(message.NodeID) time.Duration
@@ -21,9 +21,9 @@ func Slack(c Caller) time.Duration {
 	return 0
 }
 
-// WithTimeout is [wait.Within] for a limit that was chosen for a nearby cluster. It adds the [Slack] of c.
+// WithTimeout is context.WithTimeout for a limit that was chosen for a nearby cluster. It adds the [Slack] of c.
 func WithTimeout(ctx context.Context, c Caller, limit time.Duration) (context.Context, context.CancelFunc) {
-	return wait.Within(ctx, limit+Slack(c))
+	return context.WithTimeout(ctx, max(limit, limit+Slack(c)))
 }
 
 // CallTwice asks a node, and once more if it was silent: a message may have been lost with its connection.

@@ -16,7 +16,7 @@ func WithAllowance(ctx context.Context, allowance func() time.Duration) context.
 // Extend adds the context's allowance, if it has one, to a timeout that was chosen for a fast cluster.
 func Extend(ctx context.Context, timeout time.Duration) time.Duration {
 	if allowance, _ := ctx.Value(allowanceKey{}).(func() time.Duration); allowance != nil {
-		return timeout + allowance()
+		return max(timeout, timeout+allowance()) // the sum overflows if the timeout stands for no limit
 	}
 	return timeout
 }

@@ -29,9 +29,8 @@ func Election(roundTrip, sync time.Duration) time.Duration {
 	return min(5*roundTrip+4*sync, MaxTimeout)
 }
 
-// Allowance returns the time to add to a timeout that was chosen for a fast cluster, in one that needs the given election timeout.
-// It covers several consecutive writes.
-func Allowance(election time.Duration) time.Duration { return 3 * max(0, election-FastTimeout) }
+// Slack returns how much longer a write may take in a cluster that needs the given election timeout than in a fast one.
+func Slack(election time.Duration) time.Duration { return max(0, election-FastTimeout) }
 
 // peer is what a node knows about another.
 type peer struct {

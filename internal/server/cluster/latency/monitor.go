@@ -21,8 +21,8 @@ type Config struct {
 
 // Monitor is a timing.Tracker that is safe for concurrent use. That type documents the methods that they share.
 type Monitor struct {
-	cfg       Config
-	allowance atomic.Int64 // many requests read it
+	cfg   Config
+	slack atomic.Int64 // many requests read it
 
 	mu      sync.Mutex
 	tracker *timing.Tracker
@@ -40,7 +40,7 @@ func (m *Monitor) Step(electing bool) (distance time.Duration) {
 	m.mu.Lock()
 	if now, d := coalesce.Now(), m.cfg.Directory(); m.tracker.Step(now, d, electing) {
 		reports = m.tracker.Reports(now, d, m.cfg.Suspected)
-		m.allowance.Store(int64(timing.Allowance(m.tracker.Slowest(now))))
+		m.slack.Store(int64(timing.Slack(m.tracker.Slowest(now))))
 	}
 	distance = m.tracker.Distance()
 	m.mu.Unlock()
@@ -100,8 +100,11 @@ func (m *Monitor) Sync() time.Duration {
 	return m.tracker.Disk.Usual()
 }
 
-// Allowance returns the time to add to a timeout that was chosen for a fast cluster.
-func (m *Monitor) Allowance() time.Duration { return time.Duration(m.allowance.Load()) }
+// Slack returns how much longer a write may take than in a fast cluster.
+func (m *Monitor) Slack() time.Duration { return time.Duration(m.slack.Load()) }
+
+// Allowance returns the time to add to a timeout that was chosen for a fast cluster. It covers several consecutive writes.
+func (m *Monitor) Allowance() time.Duration { return 3 * m.Slack() }
 
 func (m *Monitor) Disconnected(id message.NodeID) {
 	m.mu.Lock()

@@ -153,7 +153,7 @@ func (r *Replica) retryReads() (remain bool) {
 				r.answerRead(d.leader, d.request, a, d.now)
 			case !l.mine:
 				d.reply(r.notLeader(d.m, l))
-			case time.Since(d.since) > delayedReadTimeout:
+			case time.Since(d.since) > wait.Extend(r.host.ctx, delayedReadTimeout):
 				d.reply(r.stillExpiring(d.m))
 			default:
 				r.delay(d)

@@ -97,7 +97,7 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint6
 	if h.token != token {
 		*h = restoreHold{r.Generation, token, time.Now(), time.Now()}
 	}
-	limit := abandonedAfter
+	limit := wait.Extend(s.host.Context(), abandonedAfter)
 	if token&message.SnapIrregular != 0 {
 		limit = abandonedAfterIrregular
 	}

@@ -13,6 +13,7 @@ import (
 // Host is the node that owns an observer. Its Carrier serves the requests to the node itself.
 type Host interface {
 	client.Carrier
+	Slack() time.Duration
 	ID() message.NodeID
 	Directory() *message.Directory
 }
@@ -76,6 +77,8 @@ func (c *carrier) updateAddresses() {
 		c.link.SetDirectory(d)
 	}
 }
+
+func (c *carrier) Slack() time.Duration { return c.host.Slack() }
 
 func (c *carrier) Forget(id uint64) { c.link.Forget(id) }
 
