@@ -57,7 +57,7 @@ groups:
         expr: max by (job, company) (changes(dmalloc_company_term[15m])) > 6
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Company {{ $labels.company }} has had more than 6 elections in 15 minutes. `elections` in the shell shows their causes."}
+        annotations: {summary: "Company {{ $labels.company }} has had more than 6 elections in 15 minutes. `leaders` in the shell shows their causes."}
 
       - alert: DmallocSlowWrites
         expr: |

@@ -284,6 +284,8 @@
 // 1 MiB. Each node serves these from its own state, even if all other nodes are down. While a node is still opening its files, it
 // serves GOROUTINES, JOURNAL and TRACE, and replies Unavailable to everything else.
 //
+// In the reply to TEST, index is the number of milliseconds by which slow disks or round trips may delay a write.
+//
 // SQL and VERIFY with a token other than 0 have no time limit. Until the result is ready, the node replies within 250 ms without
 // data, and the client sends the same request again. In such a reply, value changes while the work advances, text describes it,
 // and index is that of the state that VERIFY has captured, or 0. Length 1 cancels the work, and so do 10 s without a request.
