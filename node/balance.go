@@ -120,7 +120,9 @@ func (n *Node) transferFromSlowDisk(r *owner.Replica) {
 		return
 	}
 	owners := slices.DeleteFunc(n.otherVoters(d.Company(r.ID)), func(o message.Owner) bool { return n.notAlive(o.Node) || n.latency.SlowDisk(o.Node) })
-	peers := n.candidates(n.ctx, d, (&message.Company{Owners: owners}).OwnerNodes())
+	ctx, cancel := context.WithTimeout(n.ctx, peerTimeout) // not extended, because other companies wait
+	defer cancel()
+	peers := n.candidates(ctx, d, (&message.Company{Owners: owners}).OwnerNodes())
 	if to, found, _ := successor(owners, r.Status(), peers); found {
 		n.transferLeadership(r, to, election.SlowDisk)
 	}

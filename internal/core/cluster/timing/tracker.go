@@ -16,7 +16,7 @@ const (
 	maxLoneSync = 1500 * time.Millisecond // TIMING4
 
 	reportInterval = time.Second
-	urgentInterval = 200 * time.Millisecond // replaces reportInterval during an election
+	urgentInterval = 200 * time.Millisecond // replaces reportInterval during an election or an overdue sync
 	silentAfter    = 3 * reportInterval     // plus a round trip, without the echo of a newer report
 	farRoundTrip   = 400 * time.Millisecond // the failure detector's probes barely allow for this
 	slowDiskRatio  = 4                      // by which a disk must be slower than the others to give up its leaderships
@@ -51,6 +51,11 @@ func (p *peer) roundTrip() time.Duration {
 
 func (p *peer) alive(now time.Duration) bool {
 	return p.echoed != 0 && now-p.echoed < silentAfter+p.roundTrip()
+}
+
+// current reports whether what the peer said of overdue syncs still counts. Its machine may have failed during one.
+func (p *peer) current(now time.Duration) bool {
+	return p.alive(now) && now-p.arrived < 2*urgentInterval
 }
 
 func (p *peer) record(now time.Duration, r Report) {
@@ -114,7 +119,7 @@ func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (
 			}))
 			own.Timeouts.Current = max(own.Timeouts.Current, t.ofMajority(now, c, func(p *peer) time.Duration {
 				sync := p.last.Sync
-				if p.alive(now) {
+				if p.current(now) {
 					sync = max(sync, tolerated(p.last.CurrentSync), min(p.last.CurrentSync, own.CurrentSync))
 				}
 				return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync)))
@@ -124,10 +129,11 @@ func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (
 	}
 	t.peers[t.self].record(now, own)
 	interval, old := reportInterval, t.announced
-	if electing {
+	if electing || own.CurrentSync > own.Sync || own.Timeouts.Current > own.Timeouts.Usual {
 		interval = urgentInterval
 	}
-	due = now/interval != old.Sent/interval || differ(own.CurrentSync, old.CurrentSync, SlowSync) || differ(own.Timeouts.Current, old.Timeouts.Current, FastTimeout)
+	due = now/interval != old.Sent/interval || differ(own.CurrentSync, old.CurrentSync, SlowSync) || differ(own.Timeouts.Current, old.Timeouts.Current, FastTimeout) ||
+		differ(own.Timeouts.Usual, old.Timeouts.Usual, FastTimeout)
 	if due {
 		t.announced = own
 	}
@@ -200,17 +206,22 @@ func (t *Tracker) Reports(now time.Duration, d *message.Directory, suspected fun
 // Timeouts returns the timeouts of a local replica with the given leader, which may be NoNode (TIMING2).
 func (t *Tracker) Timeouts(now time.Duration, leader message.NodeID) Timeouts {
 	own := t.peers[t.self].last.Timeouts
-	if p := t.peer(leader); p.alive(now) {
-		return Timeouts{max(own.Usual, p.last.Timeouts.Usual), max(own.Current, p.last.Timeouts.Current)}
+	p := t.peer(leader)
+	if p.alive(now) {
+		own = Timeouts{max(own.Usual, p.last.Timeouts.Usual), max(own.Current, p.last.Timeouts.Usual)}
+	}
+	if p.current(now) {
+		own.Current = max(own.Current, p.last.Timeouts.Current)
 	}
 	return own
 }
 
-// Slowest returns the longest usual election timeout that this node, or its way to any live peer, needs.
+// Slowest returns the longest usual election timeout that this node, or its way to any live peer, needs. It leaves out a
+// peer whose disk alone is slow, because that one leads nothing.
 func (t *Tracker) Slowest(now time.Duration) time.Duration {
 	slowest := t.peers[t.self].last.Timeouts.Usual
 	for i := range t.peers {
-		if p := &t.peers[i]; p.alive(now) {
+		if p := &t.peers[i]; p.alive(now) && !t.SlowDisk(now, message.NodeID(i)) {
 			slowest = max(slowest, p.last.Timeouts.Usual, Election(p.roundTrip(), 0))
 		}
 	}

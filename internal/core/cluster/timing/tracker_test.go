@@ -84,6 +84,11 @@ func TestFollowersGiveUpOnAHangingDisk(t *testing.T) {
 	g.expect(t, 1, 2, Timeouts{})
 	g.run(maxLoneSync)
 	g.expect(t, 1, 0, Timeouts{}) // TIMING4
+	g.trackers[2].Disk.Begin(g.clock(2))
+	g.run(100 * ms)
+	g.dead[2] = true
+	g.run(2 * urgentInterval)
+	g.expect(t, 1, 2, Timeouts{})
 }
 
 func TestOnlyALoneSlowDiskIsAvoided(t *testing.T) {
