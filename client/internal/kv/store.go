@@ -213,6 +213,3 @@ func samePager(a, b *message.Pager) bool {
 func (st *Store) WithNamespace(ctx context.Context, name string, f func(s *Schema) error) error {
 	return st.withSchema(ctx, name, st.FindNamespace, f)
 }
-
-// Slack lets [rpc.Slack] see through the Store.
-func (st *Store) Slack(message.NodeID) time.Duration { return rpc.Slack(st.Host) }
