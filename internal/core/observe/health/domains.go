@@ -17,7 +17,7 @@ type Domain struct {
 	Registers bool                `json:"registers"` // some register shard needs it
 
 	nodes   int
-	crowded bool // some of that data would survive the loss of any one node
+	crowded bool // some of that data would survive the loss of any one node, and is not about to be rearranged
 }
 
 // criticalDomains finds the zones and hosts that the cluster cannot lose (HEALTH9).
@@ -26,27 +26,28 @@ func (j *evaluator) criticalDomains() []Domain {
 	if len(all) == 0 {
 		return nil
 	}
-	check := func(replicas []message.NodeID, quorum int, mark func(*Domain)) {
+	check := func(replicas []message.NodeID, quorum int, warn bool, mark func(*Domain)) {
 		spare, held := len(replicas)-quorum, map[int]int{}
 		for _, n := range replicas {
 			for _, i := range of[n] {
 				if held[i]++; held[i] == spare+1 {
-					all[i].crowded = all[i].crowded || spare > 0
+					all[i].crowded = all[i].crowded || warn && spare > 0
 					mark(&all[i])
 				}
 			}
 		}
 	}
 	for _, c := range j.report.Companies {
-		check(c.Owners, j.writeQuorum(c), func(d *Domain) { d.Companies = append(d.Companies, c.ID) })
+		check(c.Owners, j.writeQuorum(c), len(c.Owners) <= ring.Wanted(j.d, c.ID), func(d *Domain) { d.Companies = append(d.Companies, c.ID) })
 	}
+	settled := len(j.d.Registers.Next) == 0 && ring.WantedLayout(j.d).Equal(j.d.Registers.Layout())
 	for shard := range j.report.Registers.Shards {
 		for _, group := range ring.Groups(j.d.Registers, shard) {
 			var replicas []message.NodeID
 			for _, m := range group {
 				replicas = append(replicas, m.Node)
 			}
-			check(replicas, j.registerQuorum(len(group)), func(d *Domain) { d.Registers = true })
+			check(replicas, j.registerQuorum(len(group)), settled, func(d *Domain) { d.Registers = true })
 		}
 	}
 	slices.SortFunc(all, func(a, b Domain) int { return cmp.Or(cmp.Compare(b.Kind, a.Kind), cmp.Compare(a.Name, b.Name)) })
@@ -104,7 +105,7 @@ func (j *evaluator) placement() {
 	case j.d.Format() < message.ZonesFormat:
 		advice = "run `upgrade`, and if that does not help, " + advice
 	case j.d.Chosen && data == "some registers":
-		advice = "move the registers to nodes in more " + avoidable[0].Kind + "s"
+		advice = "use `reg spread` to give them nodes in more " + avoidable[0].Kind + "s"
 	}
 	j.warn("if %s fails, %s lose their quorum; %s", domainNames(avoidable), data, advice)
 }

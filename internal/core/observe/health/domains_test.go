@@ -20,6 +20,14 @@ func placed(layout string) View {
 	return v
 }
 
+func TestRegistersOfAnOldFormatNeedAnUpgrade(t *testing.T) {
+	v := placed("/a /b /c /a /b /c")
+	v.Directory.Raised = message.ZonesFormat - 1
+	if r := Evaluate(v); r.State != Healthy || !strings.Contains(strings.Join(r.Warnings, ""), "some registers lose their quorum; run `upgrade`") {
+		t.Errorf("%s: %q", r.Verdict, r.Warnings)
+	}
+}
+
 func TestCannotLose(t *testing.T) {
 	for _, c := range []struct{ layout, names, warning string }{
 		{"/a /a /a", "", ""},
@@ -30,7 +38,7 @@ func TestCannotLose(t *testing.T) {
 		{"/a /a /b /b", "host a or host b", "if host a or host b fails"},
 		{"x/a x/b y/c", "zone x", "more zones"},
 		{"/a /a /a /b /c", "host a", "replicas will move"},
-		{"/a /b /c /a /b /c", "host a or host b or host c", "some registers"},
+		{"/a /b /c /a /b /c", "host a or host b or host c", ""}, // the verdict says that registers are being spread
 	} {
 		r := Evaluate(placed(c.layout))
 		warnings := strings.Join(r.Warnings, "\n")
