@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client/admin"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -17,6 +18,9 @@ import (
 // recoverable reports whether two nodes can be a company's majority without being the directory's, and whether the cluster goes on
 // unchanged while one is down.
 func recoverable(d *message.Directory) bool {
+	if len(d.Present()) >= ring.DirectoryOwners && ring.Wanted(d, 0) < ring.DirectoryOwners { // it has fewer owners in unequal zones
+		return false
+	}
 	s := d.Settings
 	return s.Replicas == 3 && d.Registers.Replicas < 5 && s.ReplaceAfter < 0 && s.Acks != "all" && d.Format() >= message.LostPrepareFormat
 }

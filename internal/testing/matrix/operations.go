@@ -91,6 +91,7 @@ func AllOperations() []Operation {
 		{Name: "node add", perform: addNode, family: members},
 		{Name: "node remove", perform: func(r *run) { r.removeNode(r.running()[0]) }, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},
+		{Name: "lose a zone", perform: outage(loseZone), nodes: 4, family: outages, fits: canLoseZone},
 		{Name: "move registers", perform: spreadRegisters, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "change of replicas", perform: outage(changeReplicas), nodes: 5, family: members, fits: canChangeReplicas},
 		{Name: "master", perform: chooseMaster, family: members},

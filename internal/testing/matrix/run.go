@@ -105,6 +105,7 @@ func (r *run) play(t *testing.T) {
 		r.world.rate = highRate
 	}
 	r.ctx, r.world.stalledDisks, r.world.slowDisks = t.Context(), new(sync.Map), new(sync.Map)
+	r.world.moved = map[message.NodeID]message.Site{}
 	network := memnet.NewWide(r.world.bandwidth, r.world.distances)
 	network.Jitter = r.world.jitter
 	r.use(r.world.start(t, network))

@@ -1,6 +1,7 @@
 package matrix
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -27,8 +28,8 @@ const (
 type world struct {
 	nodes   int
 	options []testcluster.Option
-	hosts   int // that the nodes are spread over, as far as the placement of replicas is concerned
-	spill   bool
+	sites
+	spill bool
 
 	bandwidth int             // as in memnet.NewWide
 	distances []time.Duration // likewise
@@ -45,13 +46,13 @@ type world struct {
 }
 
 func (w world) String() string {
-	return fmt.Sprintf("%d hosts, spill %t, bandwidth %d, distances %v, jitter %v, sync time %v, archive of %d bytes, rate %d, workloads %q",
-		w.hosts, w.spill, w.bandwidth, w.distances, w.jitter, w.syncTime, w.archive, w.rate, w.workloads)
+	return fmt.Sprintf("sites %+v, spill %t, bandwidth %d, distances %v, jitter %v, sync time %v, archive of %d bytes, rate %d, workloads %q",
+		w.sites, w.spill, w.bandwidth, w.distances, w.jitter, w.syncTime, w.archive, w.rate, w.workloads)
 }
 
 // fixedWorld returns the world of an operation's fixed cells, which has default settings and a fast network.
 func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
-	w := world{nodes: max(op.nodes, oneOf(dice, 3, 3, 5)), hosts: 1, rate: usualRate, archive: 1 << 10}
+	w := world{nodes: max(op.nodes, oneOf(dice, 3, 3, 5)), sites: sites{hosts: 1, together: 1}, rate: usualRate, archive: 1 << 10}
 	w.options = append([]testcluster.Option{testcluster.Companies(3)}, op.options...)
 	if op.packed {
 		w.nodes, w.options = 3, append(w.options, testcluster.Packed)
@@ -64,7 +65,7 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 
 // drawWorld chooses each feature independently (swarm testing). A feature that is off cannot hide what another one does.
 func drawWorld(dice *rand.Rand) world {
-	w := world{hosts: oneOf(dice, 1, 2, 3, 7), spill: dice.IntN(5) == 0,
+	w := world{sites: sites{hosts: oneOf(dice, 1, 2, 3, 7)}, spill: dice.IntN(5) == 0,
 		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 1<<10, 1<<10, 100<<10, 100<<10, 3<<20)}
 	s := w.drawCluster(dice)
 	w.jitter = oneOf[time.Duration](dice, 0, 10, 40) * time.Millisecond
@@ -83,6 +84,7 @@ func drawWorld(dice *rand.Rand) world {
 	}
 	need("registers", true) // no other workload uses their protocol
 	need(oneOf(dice, "leases", "leased model"), s.WriteBack)
+	w.zones, w.together = oneOf(dice, 0, 0, 2, 3, 3), oneOf(dice, 1, 1, 2)
 	return w
 }
 
@@ -135,13 +137,13 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 			spillDir = ""
 		}
 	}
-	host := func(id int) string { return fmt.Sprint("host", id%w.hosts) }
-	return testcluster.Start(t, testcluster.Config{Nodes: w.nodes, HTTP: true, Options: slices.Concat(w.options, more), Network: network,
+	return testcluster.Start(t, testcluster.Config{Nodes: w.nodes, HTTP: true, Options: slices.Concat(w.options, more, []testcluster.Option{w.found}), Network: network,
 		Node: func(cfg *node.Config) {
 			for id := range cfg.Hosts {
-				cfg.Hosts[id] = host(id)
+				cfg.Hosts[id] = w.initial(id).Host
 			}
-			cfg.Host, cfg.Spill, cfg.MaxSpill = host(int(cfg.ID)), spillDir, 1<<30
+			site := cmp.Or(w.moved[cfg.ID], w.initial(int(cfg.ID)))
+			cfg.Host, cfg.Zone, cfg.Spill, cfg.MaxSpill = site.Host, site.Zone, spillDir, 1<<30
 			cfg.Log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})).With("node", cfg.ID)
 			cfg.AwaitDisk = func() {
 				time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond))
