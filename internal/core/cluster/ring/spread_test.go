@@ -127,3 +127,18 @@ func TestSpreadPlansNeverChange(t *testing.T) {
 		t.Errorf("the plans have checksum %#x", got)
 	}
 }
+
+func TestForeignSnapshotPartsAreSpread(t *testing.T) {
+	d := found("a1 a2 b1 b2 c1 c2", 3, false).d
+	for id := message.CompanyID(7); id < 20; id++ {
+		nodes := SnapshotNodes(d, id)
+		if why := fatalPrefix(d, []message.Company{company(id, nodes)}, 1); why != "" {
+			t.Error(why)
+		}
+		for _, n := range append(nodes, Owners(uint64(id), stayingWithout(d, message.NoNode), 3)...) {
+			if !StoresForeignPart(d, id, n) {
+				t.Errorf("a client would wait for node %s to store part %s", n, id)
+			}
+		}
+	}
+}
