@@ -371,6 +371,9 @@ func (r *request) handleReply(ctx context.Context, of *attempt, a *message.Messa
 		}
 		r.lastErr = a.Err()
 		r.noteRefusal(a.Status, a.Text)
+		if base := r.h.unkeyed(); a.Status == message.Busy && r.m.Client == base.id {
+			r.m.Low = min(base.seqs.Low(), r.m.Seq) // it may have been too far ahead of a request that has ended since
+		}
 		if a.Status == message.Stale {
 			r.h.refresh(ctx)
 		}

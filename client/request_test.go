@@ -188,3 +188,22 @@ func TestCancel(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// A request that is too far ahead of a slow one, such as a queued lock acquisition, succeeds once that has ended.
+func TestRetryAcknowledgesNewReplies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: func(m *message.Message) *message.Message {
+			if m.Seq != m.Low {
+				return m.Answer(message.Busy, "the window is full")
+			}
+			return serve(m)
+		}})
+		slow, _ := h.seqs.Begin()
+		time.AfterFunc(500*time.Millisecond, func() { h.seqs.End(slow) })
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if _, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize); err != nil {
+			t.Fatal(err)
+		}
+	})
+}

@@ -39,6 +39,13 @@ func (s *sequenceNumbers) Begin() (seq, low uint64) {
 	return seq, s.low
 }
 
+// Low returns the lowest number that is not finished.
+func (s *sequenceNumbers) Low() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.low
+}
+
 // Issued returns how many numbers have been issued.
 func (s *sequenceNumbers) Issued() uint64 {
 	s.mu.Lock()
