@@ -35,6 +35,11 @@ func (lc LockClient) AcquireLock(ctx context.Context, name string, o Options) (I
 	if err := lc.supported(ctx); err != nil {
 		return Info{}, err
 	}
+	ctx, leave, err := lc.shared.enter(ctx)
+	if err != nil {
+		return Info{}, err
+	}
+	defer leave()
 	o.TTL, o.Holder = cmp.Or(o.TTL, DefaultTTL), cmp.Or(o.Holder, defaultHolder())
 	a := &acquisition{Options: o, shared: lc.shared, store: lc.store, name: name, request: rand.Uint64(), begin: begin}
 	if lc.store.Key() != nil {
@@ -54,6 +59,7 @@ type acquisition struct {
 	begin   time.Duration // on the clock of package boottime
 	since   uint64        // the log index of its first read; a reply from a later entry is not that of an earlier attempt
 	heldBy  Info          // the last holder that it saw
+	sawFree bool          // the feed has reported a release, so it goes ahead of the leader's queue (LOCKQUEUE3)
 }
 
 func (a *acquisition) run(ctx context.Context) (Info, error) {
@@ -128,6 +134,7 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 	for {
 		sent := a.shared.uptime.Exact()
 		delay := a.allowedDelay(ctx, sent)
+		a.sawFree = false
 		reply, ok, err := changeWithin(ctx, a.store, delay, key, 0, set)
 		switch {
 		case ok:
@@ -169,9 +176,7 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 // allowedDelay returns how long the leader may queue a request. The caller counts the TTL from when the request was sent, and needs
 // time to receive a refusal.
 func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.Duration {
-	a.shared.mu.Lock()
-	defer a.shared.mu.Unlock()
-	if a.Waiting != nil || a.shared.closed {
+	if a.Waiting != nil || a.sawFree {
 		return 0
 	}
 	delay := a.TTL / marginShare
@@ -185,6 +190,9 @@ func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.
 }
 
 func (a *acquisition) expired(ctx context.Context) error {
+	if errors.Is(context.Cause(ctx), errClosed) {
+		return errClosed
+	}
 	return rpc.Expired(ctx, "waiting for lock "+message.Quote(a.name), "the lock was not acquired")
 }
 
@@ -221,12 +229,12 @@ func (a *acquisition) abandon(release bool) {
 	s := a.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || s.cleanups == maxCleanups {
+	if s.cleanups == maxCleanups {
 		return
 	}
 	s.cleanups++
 	s.workers.Go(func() {
-		ctx, cancel := context.WithTimeout(s.ctx, min(a.TTL, cleanupTimeout))
+		ctx, cancel := s.within(s.ctx, min(a.TTL, cleanupTimeout))
 		defer cancel()
 		// A read could overtake the abandoned request. A logged check is ordered after it.
 		key := keyOf(a.name)

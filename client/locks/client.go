@@ -39,17 +39,20 @@ func New(c Config) LockClient {
 	}
 	s := &shared{store: c.Store, watches: c.Watches, uptime: c.Uptime, queues: map[string]*queue{}, handles: map[*Handle]struct{}{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.open, s.interrupt = context.WithCancel(s.ctx)
 	return LockClient{c.Store, s}
 }
 
 // shared is the state that a client shares with the clients derived from it.
 type shared struct {
-	store   *kv.Store // without an idempotency key
-	watches *keywatch.Hub
-	uptime  boottime.Source
-	ctx     context.Context //nolint:containedctx // it ends with the client
-	cancel  context.CancelFunc
-	workers sync.WaitGroup
+	store     *kv.Store // without an idempotency key
+	watches   *keywatch.Hub
+	uptime    boottime.Source
+	ctx       context.Context //nolint:containedctx // it ends with the client
+	cancel    context.CancelFunc
+	open      context.Context //nolint:containedctx // it ends when Close begins, with mu held
+	interrupt context.CancelFunc
+	workers   sync.WaitGroup
 
 	mu       sync.Mutex // guards what follows
 	queues   map[string]*queue
@@ -57,24 +60,56 @@ type shared struct {
 	handles  map[*Handle]struct{}
 	suspend  suspendDetector
 	cleanups int
-	closed   bool
 }
 
 var errClosed = message.Errorf(message.Canceled, "the connection was closed")
 
-// Close releases the locks that the client renews, and ends its waits. It takes at most rpc.CleanupTimeout.
+// enter starts a call that Close interrupts and waits for. The caller must call leave.
+func (s *shared) enter(ctx context.Context) (_ context.Context, leave func(), _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open.Err() != nil {
+		return nil, nil, errClosed
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(s.open, func() { cancel(errClosed) })
+	s.workers.Add(1)
+	return ctx, func() {
+		stop()
+		cancel(nil)
+		s.workers.Done()
+	}, nil
+}
+
+// within limits a cleanup, allowing for the distance to the cluster.
+func (s *shared) within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	return rpc.WithTimeout(ctx, s.store.Host, limit)
+}
+
+// limitClose ends the cleanups after cleanupTimeout, or when the cluster stops answering. Slow disks must not look like an outage.
+func (s *shared) limitClose() {
+	defer s.cancel()
+	ctx, cancel := s.within(s.ctx, cleanupTimeout)
+	defer cancel()
+	for err := error(nil); err == nil && wait.Sleep(ctx, maxRetryDelay); {
+		probe, stop := s.within(ctx, 2*rpc.CleanupTimeout) // a read may wait for several syncs
+		_, err = read(probe, s.store, "")
+		stop()
+	}
+}
+
+// Close releases the locks that the client renews, and undoes the acquisitions in progress. It gives up on a nearby cluster that is
+// silent for 4 seconds.
 func Close(lc LockClient) {
 	s := lc.shared
 	s.mu.Lock()
-	s.closed = true
-	held, awaited := slices.Collect(maps.Keys(s.handles)), slices.Collect(maps.Keys(s.queues))
+	s.interrupt()
+	held := slices.Collect(maps.Keys(s.handles))
 	s.mu.Unlock()
+	var limiter sync.WaitGroup
+	limiter.Go(s.limitClose)
+	defer limiter.Wait()
 	defer s.cancel()
-	defer time.AfterFunc(rpc.CleanupTimeout, s.cancel).Stop()
-	_ = wait.Each(awaited, func(name string) error { // withdraws what the leader has queued
-		_, _, err := change(s.ctx, s.store, keyOf(name), 0)
-		return err
-	})
 	_ = wait.Each(held, func(h *Handle) error { // a lock that cannot be released expires
 		if !h.unlocking.TryLock() { // an Unlock is under way, perhaps without a deadline
 			return nil

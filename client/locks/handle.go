@@ -43,6 +43,11 @@ type Handle struct {
 
 // Hold acquires a lock and keeps renewing it. See Heap.Lock.
 func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, error) {
+	ctx, leave, err := lc.shared.enter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
 	lc.store = lc.shared.store // a stored reply would say nothing about the time that is left
 	sent := lc.shared.uptime.Exact()
 	got, err := lc.AcquireLock(ctx, name, o)
@@ -58,7 +63,7 @@ func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, 
 		err = h.start(sent, func(ctx context.Context) error { return lc.RenewLock(ctx, name, h.token, h.ttl) })
 	}
 	if err != nil {
-		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+		cleanup, cancel := lc.shared.within(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 		defer cancel()
 		_ = lc.ReleaseLock(cleanup, name, h.token) // otherwise it expires
 		return nil, err
@@ -71,7 +76,7 @@ func (h *Handle) start(sent time.Duration, renew func(context.Context) error) er
 	s := h.client.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.open.Err() != nil {
 		return errClosed
 	}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
@@ -177,7 +182,7 @@ func (c lockContext) Err() error            { c.h.check(); return c.Context.Err(
 // Unlock ends the lock's context and releases the lock. It fails with [ErrLost] if the lock had been lost. If it fails otherwise, it
 // may be called again, and the lock expires anyway. Further calls do nothing.
 //
-// ctx may be derived from the lock's context. If ctx has ended or ends with the lock, the release still gets 2 seconds.
+// ctx may be derived from the lock's context. If ctx has ended or ends with the lock, the release still gets 2 seconds, or more far from the cluster.
 func (h *Handle) Unlock(ctx context.Context) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -195,7 +200,7 @@ func (h *Handle) release(ctx context.Context) error {
 	h.cancel(lostError("lock " + message.Quote(h.name) + " was released; acquire it again"))
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+		ctx, cancel = h.client.shared.within(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 		defer cancel()
 	}
 	err := h.client.ReleaseLock(ctx, h.name, h.token)

@@ -127,16 +127,14 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 		}
 		select {
 		case <-turn:
-		case <-changed:
-			q.blocked, looked = q.changes.Held(), false
+		case <-changed: // a busy lock may never look free from afar, so a new holder is a reason to queue at the leader again
+			a.sawFree, q.blocked = !q.changes.Held(), false
 		case token := <-w.granted:
 			return a.won(token, a.begin), nil
 		case <-over:
 			return Info{}, errWaitOver
 		case <-ctx.Done():
 			return Info{}, a.expired(ctx)
-		case <-a.shared.ctx.Done():
-			return Info{}, errClosed
 		}
 	}
 }

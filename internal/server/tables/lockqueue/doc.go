@@ -11,9 +11,9 @@
 //
 //	LOCKQUEUE1  The queue only delays requests, as a network might. The company decides them, so tokens, deduplication and mutual
 //	    exclusion do not depend on this package, and a new leader needs none of its state.
-//	LOCKQUEUE2  A check of a lock is proposed after the queued acquisitions. That is how a client withdraws one.
+//	LOCKQUEUE2  A check of a lock is proposed once the earlier acquisitions are answered. That is how a client withdraws one.
 //	LOCKQUEUE3  Clients outside the queue get their chance. A release leaves the lock free for a moment if an acquisition has been
-//	    refused since the last one, and after longestStreak handovers.
+//	    refused since the last one, and after longestStreak handovers. Only a request that allows no delay can take it then.
 //
-// Goroutines: one for each lock with queued requests. Next: package locks, the client.
+// Goroutines: one for each lock with queued requests, and one for each check that waits. Next: package locks, the client.
 package lockqueue

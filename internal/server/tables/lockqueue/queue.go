@@ -2,6 +2,7 @@ package lockqueue
 
 import (
 	"bytes"
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -30,6 +31,7 @@ type Queue struct {
 	host   service.Host
 	stalls *stall.Watch
 	next   service.Handler
+	checks atomic.Int64 // that wait in followAnswers
 
 	mu     sync.Mutex // guards what follows; held during calls of next, which keeps them in order
 	locks  map[string]*lock
@@ -41,7 +43,9 @@ type lock struct {
 	waiters []request // oldest first
 	polled  bool      // its goroutine is running
 	freeing bool      // the last request that was proposed is a release
+	yielded bool      // the last release left the lock to clients outside the queue
 	streak  int
+	answers []context.Context // one for each request in flight, which ends with its reply
 
 	// Replies set these, perhaps during a call of next.
 	inFlight atomic.Int64
@@ -103,8 +107,26 @@ func (q *Queue) serve(m *message.Message, reply service.Reply) bool {
 		return true
 	case last.Kind == message.CheckKey && check.Value == 0: // LOCKQUEUE2
 		q.dequeue(l, func(request) bool { return true })
+		return l.inFlight.Load() > 0 && q.followAnswers(l, x)
 	}
 	return false
+}
+
+// followAnswers proposes x once the requests now in flight are answered, because concurrent proposals reach the log in any order.
+func (q *Queue) followAnswers(l *lock, x request) bool {
+	if q.checks.Load() >= maxQueued {
+		x.reply(x.m.Answer(message.Busy, "too many lock requests are being withdrawn; nothing was changed; try again"))
+		return true
+	}
+	q.checks.Add(1)
+	earlier := slices.Clone(l.answers)
+	return q.host.Go(func() {
+		defer q.checks.Add(-1)
+		for _, answer := range earlier {
+			<-answer.Done()
+		}
+		q.next(x.m, x.reply)
+	})
 }
 
 // token returns the lock's token in the applied state, or 0 if it is free.
@@ -125,8 +147,13 @@ func (l *lock) held(r *owner.Replica) bool {
 	return l.token(r) != 0
 }
 
+// quiet reports whether nothing is in flight, and other clients have had the time to react to the last reply.
+func (l *lock) quiet() bool {
+	return l.inFlight.Load() == 0 && (l.resume.Load() == nil || time.Now().After(*l.resume.Load()))
+}
+
 func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
-	waits := x.delay > 0 && q.queued < maxQueued && r.Leads() && l.held(r)
+	waits := x.delay > 0 && q.queued < maxQueued && r.Leads() && (len(l.waiters) > 0 || l.yielded && !l.quiet() || l.held(r))
 	if waits {
 		service.View(r, func(c *company.Company) { waits = !c.HasReply(x.m) })
 	}
@@ -146,12 +173,12 @@ func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
 
 func (q *Queue) release(l *lock, x request) {
 	q.propose(l, x, true)
-	if l.refused.Swap(false) || l.streak == longestStreak || len(l.waiters) == 0 { // LOCKQUEUE3
+	if l.yielded = l.refused.Swap(false) || l.streak == longestStreak; l.yielded { // LOCKQUEUE3
 		l.streak = 0
-		return
+	} else if len(l.waiters) > 0 {
+		l.streak++
+		q.grant(l)
 	}
-	l.streak++
-	q.grant(l)
 }
 
 // grant proposes the oldest acquisition, with its retransmissions.
@@ -184,12 +211,15 @@ func (q *Queue) propose(l *lock, x request, release bool) {
 	}
 	l.freeing = release
 	l.inFlight.Add(1)
+	answer, answered := context.WithCancel(q.host.Context())
+	l.answers = append(slices.DeleteFunc(l.answers, func(c context.Context) bool { return c.Err() != nil }), answer)
 	q.next(x.m, func(a *message.Message) {
 		if a.Status == message.Conflict {
 			l.refused.Store(true)
 		}
 		l.resume.Store(new(time.Now().Add(2 * time.Since(begin)))) // an entry takes a round trip, and the feed up to two
 		l.inFlight.Add(-1)
+		answered()
 		x.reply(a)
 	})
 }
@@ -200,10 +230,8 @@ func (q *Queue) poll(r *owner.Replica, l *lock, stopping bool) bool {
 	defer q.mu.Unlock()
 	now := time.Now()
 	q.dequeue(l, func(x request) bool { return stopping || !r.Leads() || now.Sub(x.arrived) >= x.delay })
-	if len(l.waiters) > 0 && l.inFlight.Load() == 0 && l.token(r) == 0 {
-		if resume := l.resume.Load(); resume == nil || now.After(*resume) {
-			q.grant(l)
-		}
+	if len(l.waiters) > 0 && l.quiet() && l.token(r) == 0 {
+		q.grant(l)
 	}
 	l.polled = len(l.waiters) > 0
 	return l.polled
@@ -215,7 +243,7 @@ func (q *Queue) sweep() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	maps.DeleteFunc(q.locks, func(_ string, l *lock) bool {
-		active, contended := l.polled || l.inFlight.Load() > 0, l.streak > 0 || l.refused.Load()
+		active, contended := l.polled || !l.quiet(), l.streak > 0 || l.refused.Load()
 		return !active && (!contended || r == nil || !r.Leads() || l.token(r) == 0)
 	})
 }
