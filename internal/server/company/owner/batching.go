@@ -13,6 +13,7 @@ const (
 	minDistance      = 5 * time.Millisecond // the round trip to a majority from which entries are pipelined and leases are kept
 	freeEntries      = 16                   // in a pipeline, before further ones are spaced
 	spacedEntries    = 64                   // that may start in one round trip
+	nearFor          = 2 * time.Second
 	minSpacing       = time.Millisecond
 	maxPipelineBytes = 8 << 20
 	maxEntries       = freeEntries + spacedEntries // in flight
@@ -41,6 +42,9 @@ const (
 type batchPolicy struct {
 	clients int           // estimated number of outstanding requests, queued or in flight
 	latency time.Duration // moving average of the time that an entry takes
+	// near is how much longer, in the time of entries, a quick one proves that the majority is near. On busy processors, the measured
+	// round trip alone could suggest otherwise, and more entries would make them busier.
+	near time.Duration
 }
 
 // manyClients reports whether there are enough clients to make a delay worthwhile.
@@ -61,7 +65,7 @@ func (g *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool 
 // spacing returns the time between the start of the last entry and the next, given the entries in flight. pipelined is false if the
 // round trip to a majority is not what makes entries slow.
 func (g *batchPolicy) spacing(roundTrip time.Duration, entries int) (_ time.Duration, pipelined bool) {
-	pipelined = roundTrip >= minDistance && g.latency < 2*roundTrip
+	pipelined = roundTrip >= minDistance && g.latency < 2*roundTrip && g.near == 0
 	if entries < freeEntries {
 		return 0, pipelined
 	}
@@ -84,6 +88,9 @@ func (g *batchPolicy) noteLatency(took time.Duration) {
 		g.latency = took
 	}
 	g.latency += (took - g.latency) / 8
+	if g.near = max(0, g.near-took); took < minDistance {
+		g.near = nearFor
+	}
 }
 
 // delay returns how long to wait for the clients that were just answered. It never exceeds the latency of an entry, so a useless

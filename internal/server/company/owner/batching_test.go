@@ -197,9 +197,26 @@ func TestDelayRestartsAfterEachEntry(t *testing.T) {
 // The delay grows with the number of clients, but never exceeds the latency of an entry.
 func TestBatchDelay(t *testing.T) {
 	const ms = time.Millisecond
-	for g, want := range map[batchPolicy]time.Duration{{10, ms}: ms, {10, 9 * ms}: baseDelay, {60, 9 * ms}: 3 * ms, {60, 2 * ms}: 2 * ms, {5000, 9 * ms}: maxDelay} {
+	for g, want := range map[batchPolicy]time.Duration{{10, ms, 0}: ms, {10, 9 * ms, 0}: baseDelay, {60, 9 * ms, 0}: 3 * ms, {60, 2 * ms, 0}: 2 * ms, {5000, 9 * ms, 0}: maxDelay} {
 		if got := g.delay(); got != want {
 			t.Errorf("%d clients, entries of %v: %v, want %v", g.clients, g.latency, got, want)
+		}
+	}
+}
+
+func TestOnlyDistanceCausesPipelining(t *testing.T) {
+	const roundTrip = 4 * minDistance
+	var g batchPolicy
+	for _, c := range []struct {
+		entries int
+		took    time.Duration
+		want    bool
+	}{{1, roundTrip, true}, {1, minDistance / 2, false}, {int(nearFor / roundTrip), roundTrip, true}, {20, 3 * roundTrip, false}} {
+		for range c.entries {
+			g.noteLatency(c.took)
+		}
+		if _, got := g.spacing(roundTrip, 1); got != c.want {
+			t.Errorf("after %d entries of %v, pipelining is %v", c.entries, c.took, got)
 		}
 	}
 }
