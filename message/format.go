@@ -58,9 +58,9 @@ const (
 	NeedsFormat              = 8 // NEEDS and RESTORE set Company.Need
 	LockReserveFormat        = 8 // a full company accepts locks and the notes of pagers
 	ReferralFormat           = 8 // a company can refer an allocation to another one
-	RegisterUseFormat        = 8 // in a cluster created in it, REGUSE precedes the first write to a register
+	RegisterUseFormat        = 8 // a node that stores a register sends REGUSE
 	RelistFormat             = 8 // a KEEP of a listed snapshot moves it to the end of the list
-	ReplicasFormat           = 8 // REPLICAS and REGLAYOUT
+	ReplicasFormat           = 8 // REPLICAS and REGLAYOUT; a MOVE of a leaving voter to its own node keeps it
 	RestoringFormat          = 8 // RESTORE sets and clears Directory.Restoring
 	RunTransactionsFormat    = 8 // a transaction can free an open block of a run, and its locks keep a block open
 	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor

@@ -196,9 +196,9 @@ func (r Registers) LayoutAt(epoch uint64) RegisterLayout {
 // KnowsLayouts is the Length of a register request whose sender follows Registers.Sites and Registers.NextLayout.
 const KnowsLayouts = 1
 
-// RegistersUnused reports whether it is certain that no register of UserSpace was written up to this version of the directory.
+// RegistersUnused reports whether the nodes record the use of UserSpace, and none has. A node that cannot reach the directory does so late.
 func (d *Directory) RegistersUnused() bool {
-	return d.Settings.Version >= RegisterUseFormat && !d.RegistersUsed
+	return d.Format() >= RegisterUseFormat && !d.RegistersUsed
 }
 
 // MaxReplicas is the maximum number of replicas of a register or a company.

@@ -183,6 +183,7 @@ type Node struct {
 	copied             atomic.Bool       // since its start, the node has once had every copy that it can get
 	stopping           atomic.Bool       // Drain has begun
 	openJobs           atomic.Int64      // requests for jobs that are not answered yet
+	reportingRegisters atomic.Bool       // the task of reportRegisters is running
 	movingRegisters    atomic.Bool       // the task of moveRegisters is running
 	planning           atomic.Bool       // the task of planPlacement is running
 	membershipChanges  membershipChanges // used only by that task

@@ -113,6 +113,7 @@ func (n *Node) reconcileLoop() {
 		}
 		n.reconcileAssignments()
 		n.moveRegisters()
+		n.reportRegisters()
 		n.planPlacement()
 		n.balanceLeaders()
 		n.claimLeadership()

@@ -85,31 +85,33 @@ func (n *Node) learnRegisters(d *message.Directory) {
 	}
 }
 
-// firstWriteTimeout limits one attempt to commit REGUSE. The client resends its write.
-const firstWriteTimeout = 3 * time.Second
+// firstWriteDelay is how long the first register write waits for the directory to record it.
+const firstWriteDelay = 200 * time.Millisecond
 
-// answerRegister passes a request to the register replica. The directory must first record the cluster's first write, because until
-// then a snapshot does without a quorum of the registers.
+// answerRegister passes a request to the register replica. It tries to record the cluster's first write beforehand, because until
+// then a snapshot may leave out unreachable registers. Registers need no leader, so the write proceeds in any case.
 func answerRegister(n *Node, m *message.Message, reply func(*message.Message)) {
 	writes := (m.Op == message.REGPUT || m.Op == message.REGPERMIT) && m.Register().Space == message.UserSpace
-	if !writes || !n.directory.Load().RegistersUnused() {
+	if !writes || !n.directory.Load().RegistersUnused() || n.keeper.HasUserRegisters() {
 		n.keeper.Handle(m, reply)
 		return
 	}
-	proceed := func(failure *message.Message) {
-		if failure != nil {
-			reply(failure)
-		} else {
-			n.keeper.Handle(m, reply)
-		}
-	}
-	n.runSlow(m, proceed, firstWriteTimeout, func(ctx context.Context) (*message.Message, error) {
-		_ = n.heap.Change(ctx, message.REGUSE, nil) // refused if another replica was first
-		if d, _ := n.freshDirectory(ctx); d.RegistersUnused() {
-			return nil, message.Errorf(message.Timeout, "the first register write of a cluster needs a majority of the directory's owners; run `status` for advice")
-		}
-		return nil, nil
+	n.runSlow(m, func(*message.Message) { n.keeper.Handle(m, reply) }, firstWriteDelay, func(ctx context.Context) (*message.Message, error) {
+		return nil, n.heap.Change(ctx, message.REGUSE, nil)
 	})
+}
+
+// reportRegisters records the use of registers that were written without the directory, or before an upgrade.
+func (n *Node) reportRegisters() {
+	if n.directory.Load().RegistersUnused() && n.keeper.HasUserRegisters() && n.reportingRegisters.CompareAndSwap(false, true) {
+		n.spawn(func() {
+			defer n.reportingRegisters.Store(false)
+			ctx, cancel := wait.Within(n.ctx, planTimeout)
+			defer cancel()
+			_ = n.heap.Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
+			n.refreshDirectoryContext(ctx)
+		})
+	}
 }
 
 // registerMoveRetryDelay is the delay after a failed attempt to move registers.

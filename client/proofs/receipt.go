@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/sys/wait"
@@ -149,6 +150,9 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		}
 		if !wait.Sleep(ctx, delay) {
 			break
+		}
+		if delay == retryInterval && !slices.Equal(voters(rpc.CurrentDirectory(ctx, pc.caller).Company(c.ID)), voters(c)) {
+			return pc.Receipt(ctx, of) // former owners will never sign
 		}
 	}
 	if err != nil {

@@ -25,23 +25,28 @@ const (
 
 // Addresses returns, in order, the address of every user register of which a write completed before the call. It may also
 // return registers that have no value yet. It asks enough replicas of each shard to intersect every write quorum, and does
-// not wait for the others.
+// not wait for the others. If too few answer, it returns what they listed, with Unavailable.
 func Addresses(ctx context.Context, rc RegisterClient) ([]uint64, error) {
+	return rc.addresses(ctx, 0, math.MaxInt)
+}
+
+// addresses is like Addresses, but returns at most limit, starting at from.
+func (rc RegisterClient) addresses(ctx context.Context, from uint64, limit int) ([]uint64, error) {
 	for try := 1; ; try++ {
 		d, err := rc.backend.Decided(ctx)
 		if err != nil {
 			return nil, err
 		}
-		all, err := rc.listQuorums(ctx, d)
+		all, err := rc.listQuorums(ctx, d, from, limit)
 		if message.CodeOf(err) != message.Stale || try == maxListAttempts || !wait.Sleep(ctx, time.Duration(try)*listRetry) {
-			return all, err
+			return all[:min(len(all), limit)], err
 		}
 	}
 }
 
 // listQuorums merges the lists of the members. While registers move, the old members suffice, because every write still
 // needs a quorum of them. Stale means that the configuration has changed.
-func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) ([]uint64, error) {
+func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, from uint64, limit int) ([]uint64, error) {
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type list struct {
@@ -56,7 +61,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 	lists := make(chan list, len(config.Members))
 	for _, m := range config.Members {
 		go func() { // ends with asking; lists has space for every result
-			addresses, err := rc.listMember(asking, m, config.Epoch)
+			addresses, err := rc.listMember(asking, m, config.Epoch, from, limit)
 			lists <- list{m, addresses, err}
 		}()
 	}
@@ -80,21 +85,18 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if len(all) == 0 && d.RegistersUnused() { // the other members have none either
-		return nil, nil
-	}
 	if rpc.CurrentDirectory(ctx, rc.backend).Registers.Epoch > config.Epoch {
 		return nil, errMoved
 	}
-	return nil, message.Errorf(message.Unavailable, "the registers on nodes %s have no quorum (unreachable: %s)",
+	return all, message.Errorf(message.Unavailable, "the registers on nodes %s have no quorum (unreachable: %s)",
 		memberList(short), memberList(slices.DeleteFunc(slices.Clone(short), func(m message.Member) bool { return listed[m] })))
 }
 
 var errMoved = message.Errorf(message.Stale, "the registers moved to other nodes while they were being listed; try again")
 
 // listMember returns the addresses that one member stores. After a later epoch, it may have deleted some.
-func (rc RegisterClient) listMember(ctx context.Context, member message.Member, epoch uint64) (all []uint64, err error) {
-	for from := uint64(0); ; from = all[len(all)-1] + 1 {
+func (rc RegisterClient) listMember(ctx context.Context, member message.Member, epoch, from uint64, limit int) (all []uint64, err error) {
+	for ; ; from = all[len(all)-1] + 1 {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
 		m.Value, m.Length = listPage, message.KnowsLayouts
@@ -126,7 +128,7 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 			}
 			all = append(all, r.Address)
 		}
-		if len(rows) < listPage || all[len(all)-1] == math.MaxUint64 {
+		if len(rows) < listPage || len(all) >= limit || all[len(all)-1] == math.MaxUint64 {
 			return all, nil
 		}
 	}

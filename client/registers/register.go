@@ -173,10 +173,19 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 	return run.op.Result().Tag, err
 }
 
-// Coordinate answers a REGTAG, REGGET or REGPUT with a whole operation on the register's replicas. Nodes call it for older clients.
+// Coordinate answers a REGTAG, REGGET, REGPUT or REGLIST with a whole operation on the replicas. Nodes call it for older clients.
 func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*message.Message, error) {
 	a := m.Answer(message.Done, "")
 	a.SetReplica(m.RegisterEpoch(), m.Incarnation())
+	if m.Op == message.REGLIST {
+		all, err := rc.addresses(ctx, m.Register().Address, listPage)
+		rows := make([]Entry, len(all))
+		for i, address := range all {
+			rows[i].Address = address
+		}
+		a.Data = message.JSON(rows)
+		return a, err
+	}
 	if m.Op == message.REGPUT {
 		run := rc.newCoordinator(m.Register())
 		defer run.close()

@@ -18,6 +18,7 @@ type Backend interface {
 	// HeldNames returns the names in d that belong in a snapshot of these companies, which must be held.
 	HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error)
 	// RegisterAddresses lists, in order, every register that has been written, and possibly some that are being written.
+	// With Unavailable, it returns those that it found.
 	RegisterAddresses(ctx context.Context) ([]uint64, error)
 	// ReadQuorum reads a register linearizably.
 	ReadQuorum(ctx context.Context, address uint64) ([]byte, message.Tag, error)

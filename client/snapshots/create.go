@@ -43,7 +43,7 @@ const (
 // affected.
 //
 // From data format 6 on, the snapshot also contains the registers. They are read linearizably, one by one, before that
-// instant, so their values do not belong to one instant.
+// instant, so their values do not belong to one instant. If they are unused, they need no quorum: see [UnusedRegisters].
 //
 // Unavailable names a company that has no majority, and OutOfMemory says which disks are full.
 func (sc SnapshotClient) Snap(ctx context.Context, note string) (CreateResult, error) {
@@ -74,6 +74,9 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	if len(without) == 0 {
 		registers, unread = sc.captureRegisters(ctx) // first, because the nodes keep a cut only for a short time
 		defer registers.close()
+	}
+	if note := strings.TrimSpace(row.Note + " " + UnusedRegisters); registers.unused && len(note) <= message.MaxNote {
+		row.Note, unread = note, nil
 	}
 	if unread != nil && (ctx.Err() != nil || !errors.As(unread, new(unreadableRegisters))) {
 		return CreateResult{}, fmt.Errorf("take snapshot: %w", unread)

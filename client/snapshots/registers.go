@@ -22,6 +22,9 @@ import (
 // Registers stands for the registers among the companies that SnapWithout omits.
 const Registers message.CompanyID = math.MaxUint32
 
+// UnusedRegisters ends the note of a snapshot that left out the registers although the caller did not ask for that.
+const UnusedRegisters = "(without registers: no quorum, and no known write)"
+
 const (
 	registersInFlight = 32               // concurrent reads or writes, of up to 1 MiB each
 	registerTimeout   = 10 * time.Second // for one of them: without a quorum, it would wait as long as its context lasts
@@ -38,6 +41,7 @@ type capturedRegisters struct {
 	set    *message.RegisterSet
 	upload *uploader // retains the chunks on one node, until the manifest does
 	maxTS  uint64    // the greatest timestamp of their tags
+	unused bool      // they have no quorum, but neither the directory nor a reachable node knows of one
 }
 
 func (c capturedRegisters) close() {
@@ -57,6 +61,7 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 	}
 	addresses, err := sc.backend.RegisterAddresses(ctx)
 	if err != nil || len(addresses) == 0 {
+		c.unused = message.CodeOf(err) == message.Unavailable && len(addresses) == 0 && d.RegistersUnused()
 		return c, unreadable(err)
 	}
 	nodes := ring.SnapshotNodes(d, message.RegisterPart)

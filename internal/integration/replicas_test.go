@@ -2,11 +2,13 @@ package integration_test
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"testing"
 	"time"
 
 	"dmalloc/client/registers"
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/testing/slow"
@@ -95,8 +97,8 @@ func TestUnusedRegistersDoNotStopSnapshots(t *testing.T) {
 		c := newReplicaTest(t, testcluster.Config{Nodes: 3, Options: []testcluster.Option{func(s *message.Settings) { s.RegisterReplicas = 1 }}})
 		only := testcluster.Must[registers.Placement](t)(c.Heap().RegisterPlace(c.ctx, 1)).Nodes[0]
 		c.Stop(only)
-		if _, err := c.Heap().Snap(c.ctx, ""); err != nil {
-			t.Fatal(err)
+		if s, err := c.Heap().Snap(c.ctx, ""); err != nil || s.Note != snapshots.UnusedRegisters {
+			t.Fatalf("note %q, %v", s.Note, err)
 		}
 		c.Ready(c.Start(only))
 		testcluster.Must[message.Tag](t)(c.Heap().WriteRegister(c.ctx, 1, []byte("x")))
@@ -104,6 +106,18 @@ func TestUnusedRegistersDoNotStopSnapshots(t *testing.T) {
 		if _, err := c.Heap().Snap(c.ctx, ""); message.CodeOf(err) != message.Unavailable {
 			t.Errorf("a snapshot without the only register: %v", err)
 		}
+	})
+}
+
+func TestFirstRegisterWriteNeedsNoLeader(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newReplicaTest(t, testcluster.Config{Nodes: 2, Options: []testcluster.Option{func(s *message.Settings) { s.RegisterReplicas = 1 }}})
+		c.AwaitStart()
+		only := testcluster.Must[registers.Placement](t)(c.Heap().RegisterPlace(c.ctx, 1)).Nodes[0]
+		c.Stop(1 - only)
+		testcluster.Must[message.Tag](t)(c.Nodes[only].Heap().WriteRegister(c.ctx, 1, []byte("x")))
+		c.Start(1 - only)
+		c.WaitDirectory("the record of the write", func(d *message.Directory) bool { return d.RegistersUsed })
 	})
 }
 
@@ -129,6 +143,10 @@ func TestRegistersFollowHosts(t *testing.T) {
 					replies := make(chan *message.Message, 1)
 					c.Nodes[to.Node].Handle(m, func(a *message.Message) { replies <- a })
 					return <-replies
+				}
+				var rows []registers.Entry // a backup must find all registers, whichever nodes it asks
+				if err := json.Unmarshal(ask(&message.Message{Op: message.REGLIST, Value: 4096}).Data, &rows); err != nil || len(rows) != replicaTestRegisters-int(i) {
+					t.Fatalf("node %s lists %v from %s on, %v", to, rows, id, err)
 				}
 				got := ask(&message.Message{Op: message.REGGET, Size: 100})
 				put := ask(&message.Message{Op: message.REGPUT, Value: 2, Data: []byte("old")})

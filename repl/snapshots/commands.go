@@ -108,6 +108,9 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if x.Note != "" {
 		r.Fields = append(r.Fields, repl.Field{"note", x.Note})
 	}
+	if strings.HasSuffix(x.Note, snapshots.UnusedRegisters) {
+		r.Note = "note: the registers were left out, because some have no quorum and none is known to have been written"
+	}
 	r.Fields = append(r.Fields, repl.Field{"registers", x.Registers})
 	if total != nil {
 		r.Fields = append(r.Fields, repl.Field{"total_size", *total})
@@ -183,6 +186,8 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		if s.Output == "csv" { // its columns mean the same as the JSON fields
 			id, taken, size = x.ID, x.Taken, format.Plain(x.Size)
+		} else {
+			x.Copies = min(x.Copies, x.Wanted) // former owners keep spare copies
 		}
 		alone, copies := format.Plain(x.Alone), fmt.Sprint(x.Copies)
 		if x.AloneUnknown {

@@ -74,6 +74,10 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 			return refuse(message.InvalidArgument, "company %s has no replica %d", c.ID, m.From)
 		}
 	}
+	if from != nil && from.Leaving && !from.Joining && from.Node == m.Node && d.Format() >= message.ReplicasFormat {
+		from.Leaving = false // it stays after all
+		return company.Result{}
+	}
 	if c.Changing() && (from == nil || !from.Joining || from.Leaving) {
 		return refuse(message.Busy, "a membership change is already in progress in company %s; try again when it has finished", c.ID) // DIRECTORY6
 	}

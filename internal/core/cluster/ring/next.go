@@ -26,7 +26,7 @@ type Change struct {
 // Next returns the next change that brings d closer to the desired placement. dead reports whether a node has been dead long
 // enough to be replaced. Each change reduces the defect that prompted it, so the sequence terminates (RING5).
 //
-// In order of priority, Next cancels joins that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
+// In order of priority, Next cancels changes that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
 // adds missing ones, starting with the company most at risk; removes surplus owners; changes the layout of the registers;
 // moves them to the usable nodes; balances replicas; separates
 // replicas that share a zone or host; adds a company; and removes a drained node.
@@ -66,7 +66,7 @@ func NextWith(d *message.Directory, b Liveness) Change {
 	if len(p.usable) == 0 {
 		return Change{}
 	}
-	for _, rule := range []func() (Change, bool){p.cancelJoin, p.replace, p.trim, p.layOutRegisters, p.moveRegisters, p.balance, p.separate, p.addCompany, p.finishRemoval} {
+	for _, rule := range []func() (Change, bool){p.cancelJoin, p.cancelTrim, p.replace, p.trim, p.layOutRegisters, p.moveRegisters, p.balance, p.separate, p.addCompany, p.finishRemoval} {
 		if c, ok := rule(); ok {
 			return c
 		}

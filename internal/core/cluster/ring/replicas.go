@@ -40,13 +40,13 @@ func (p *planner) trim() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
-	unreliable := func(o message.Owner) bool { return p.excluded(o.Node) || p.down(o.Node) || p.away(o.Node) }
+	unreliable := func(o message.Owner) bool { return p.excluded(o.Node) || p.down(o.Node) }
 	for _, c := range p.byRisk() {
 		if c.Changing() || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
 			continue
 		}
 		worst := slices.MaxFunc(c.Owners, func(a, b message.Owner) int {
-			return cmp.Or(compareBool(unreliable(a), unreliable(b)),
+			return cmp.Or(compareBool(p.away(a.Node), p.away(b.Node)), compareBool(unreliable(a), unreliable(b)),
 				cmp.Compare(p.crowding(c, a.Node, a.Replica), p.crowding(c, b.Node, b.Replica)),
 				compareBool(a != c.Owners[0], b != c.Owners[0]), // the preferred leader stays
 				cmp.Compare(p.cost(c, a.Node), p.cost(c, b.Node)))
@@ -54,6 +54,28 @@ func (p *planner) trim() (Change, bool) {
 		return p.move(c, message.NoNode, worst.Replica)
 	}
 	return Change{}, false
+}
+
+// cancelTrim keeps a leaving owner that the majority needs, because others have failed since. trim then chooses one of those. If
+// Raft removes the owner all the same, NextStep reports that to the directory.
+func (p *planner) cancelTrim() (Change, bool) {
+	for _, c := range p.byRisk() {
+		live := slices.DeleteFunc(slices.Clone(c.Owners), func(o message.Owner) bool { return o.Joining || p.dead(o.Node) || p.away(o.Node) })
+		_, voters := p.countVoters(c)
+		for _, o := range live {
+			if o.Leaving && p.isUsable[o.Node] && !p.down(o.Node) && len(live)-1 <= (voters-1)/2 && p.d.Format() >= message.ReplicasFormat {
+				return p.move(c, o.Node, o.Replica)
+			}
+		}
+	}
+	return Change{}, false
+}
+
+// RegistersIgnoreSites reports whether the registers are not spread until the operator runs `replicas` or sets a zone. Nodes cannot
+// act for older clients if registers are signed, nor tell which of their requests need all replicas.
+func RegistersIgnoreSites(d *message.Directory) bool {
+	return (d.Settings.Signed || d.Settings.Acks == "all") && d.Replicas == 0 && len(d.Registers.Sites) == 0 &&
+		!slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return n.Zone != "" })
 }
 
 // WantedLayout returns the layout that the registers should have. It has sites only if they can affect the placement, because older
@@ -70,7 +92,7 @@ func WantedLayout(d *message.Directory) message.RegisterLayout {
 		zone, host := sharing(s, present)
 		return 1 < zone && zone < len(present) || 1 < host && host < len(present)
 	}
-	if d.Format() >= message.ReplicasFormat && l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
+	if d.Format() >= message.ReplicasFormat && !RegistersIgnoreSites(d) && l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
 		l.Sites = all
 	}
 	return l

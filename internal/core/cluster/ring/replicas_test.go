@@ -73,3 +73,15 @@ func TestCheckReplicas(t *testing.T) {
 		}
 	}
 }
+
+func TestSitesDoNotShutOutOlderClients(t *testing.T) {
+	for _, s := range []message.Settings{{Signed: true, RegisterReplicas: 4}, {Acks: "all"}} {
+		s.Version, s.Nodes, s.Replicas = message.LatestFormat, 6, 3
+		d := Plan(s, []string{"a", "a", "b", "b", "c", "c"})
+		asked, zoned := d.Clone(), d.Clone()
+		asked.Replicas, zoned.Nodes[0].Zone = 3, "x"
+		if WantedLayout(d).Sites != nil || WantedLayout(asked).Sites == nil || WantedLayout(zoned).Sites == nil {
+			t.Errorf("%+v: by default %v, after `replicas` %v, with a zone %v", s, WantedLayout(d), WantedLayout(asked), WantedLayout(zoned))
+		}
+	}
+}

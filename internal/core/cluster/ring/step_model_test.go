@@ -324,3 +324,33 @@ func TestNextStepKeepsMajorities(t *testing.T) {
 		}
 	})
 }
+
+// Two of five owners die after a third was chosen to leave.
+func TestReductionSurvivesFailures(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		d := ring.Plan(message.Settings{Version: message.LatestFormat, Nodes: 5, Replicas: 5, Companies: 1, Memory: 1 << 30}, nil)
+		d.Replicas = 3
+		w := &cluster{t: t, s: directory.New(d)}
+		w.plan()
+		nodes := rapid.Permutation(d.Companies[1].OwnerNodes()).Draw(t, "nodes")
+		w.dead = map[message.NodeID]bool{nodes[0]: true, nodes[1]: true}
+		revive := rapid.IntRange(-5, 5).Draw(t, "revive") // never, if negative
+		for round := range 20 {
+			if c := ring.NextWith(w.s.Current(), ring.Liveness{Away: func(n message.NodeID) bool { return w.dead[n] }}); c.Op == message.MOVE {
+				w.log(c.Op, c.Move, 0)
+			}
+			if round == revive {
+				clear(w.dead)
+			}
+			for id := range w.groups {
+				w.step(id, rapid.IntRange(0, 3).Draw(t, "late"))
+				w.step(id, 0)
+			}
+			w.deleteUnlisted()
+			if c := w.s.Current().Company(1); len(c.Owners) == 3 && len(w.groups[1].Voting) == 3 {
+				return
+			}
+		}
+		t.Fatalf("the reduction has stalled: %s", w.stuck())
+	})
+}

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -106,6 +107,8 @@ func (j *evaluator) placement() {
 		advice = "run `upgrade`, and if that does not help, " + advice
 	case j.d.Chosen && data == "some registers":
 		advice = "use `reg spread` to give them nodes in more " + avoidable[0].Kind + "s"
+	case ring.RegistersIgnoreSites(j.d) && data == "some registers":
+		advice = fmt.Sprintf("to spread them, rebuild Go programs that use an older client, then run `replicas %d`; if that does not help, %s", j.report.Cluster.Replicas, advice)
 	}
 	j.warn("if %s fails, %s lose their quorum; %s", domainNames(avoidable), data, advice)
 }

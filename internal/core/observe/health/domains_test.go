@@ -59,3 +59,14 @@ func TestCannotLose(t *testing.T) {
 		}
 	}
 }
+
+func TestRegistersThatLagNameTheCommand(t *testing.T) {
+	if text := (Cluster{Answering: 5, Replicas: 5, RegisterReplicas: 3, Tolerates: 1}).ToleranceText(); !strings.Contains(text, "`replicas 5`") {
+		t.Error(text)
+	}
+	v := placed("/a /b /c /a /b /c")
+	v.Directory.Settings.Signed, v.Directory.Registers.Replicas = true, 4
+	if r := Evaluate(v); r.State != Healthy || !strings.Contains(strings.Join(r.Warnings, "\n"), "`replicas 3`") {
+		t.Errorf("%s; warnings %q", r.Verdict, r.Warnings)
+	}
+}

@@ -189,7 +189,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	slices.Sort(s.Nodes)
 	s.Needed = k.Needs(s.Origin.Company)
 	if len(s.Nodes) < s.Needed {
-		return nil, corrupt("%s, but %d signatures are required; either the file was modified, or the signers' keys are missing from the key file", signers(s.Nodes), s.Needed)
+		return nil, corrupt("%s, but %d signatures are required; either the file was modified, or the nodes or the number of replicas changed and you need a key file from the time of signing", signers(s.Nodes), s.Needed)
 	}
 	return s, nil
 }

@@ -50,6 +50,12 @@ func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 	reply(a)
 }
 
+// HasUserRegisters reports whether this replica stores a register of UserSpace, which sorts first.
+func (k *Server) HasUserRegisters() bool {
+	first := k.store.List(message.RegisterID{}, 1, nil)
+	return len(first) > 0 && first[0].ID.Space == message.UserSpace
+}
+
 // shardSet is a bitmap of shards.
 type shardSet []byte
 

@@ -1,13 +1,12 @@
 package quorum
 
 import (
-	"context"
-	"math/bits"
 	"slices"
 	"time"
 
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -21,7 +20,7 @@ var errOldClient = message.Errorf(message.Unsupported, "this program cannot foll
 // handleOldClient answers the request of a client that ignores Registers.Sites and NextLayout, and reports whether it did. It does
 // not if the client chooses the right replicas anyway.
 //
-// Otherwise each node that the client asks runs a whole read or write on the right replicas. Every reply is then as good as a
+// Otherwise each node that the client asks runs a whole read, write or listing on the right replicas. Every reply is then as good as a
 // quorum, so it does not matter which ones the client counts. A node cannot do that for signed registers.
 func (k *Server) handleOldClient(m *message.Message, reply func(*message.Message)) bool {
 	k.mu.RLock()
@@ -31,12 +30,15 @@ func (k *Server) handleOldClient(m *message.Message, reply func(*message.Message
 	seen.Sites, seen.NextLayout = nil, nil
 	switch m.Op {
 	case message.REGLIST:
-		if len(actual.Sites) == 0 || listingSuffices(seen, place) {
+		// Only a backup asks for full pages of all shards. Any other listing is about this node alone.
+		if m.Value < MaxRows || len(m.Data) > 0 || m.Register().Space != message.UserSpace || len(actual.Sites) == 0 && actual.NextLayout == nil {
 			return false
 		}
-		reply(m.Fail(errOldClient))
+		list := *m
+		list.SetReplica(actual.Epoch, k.cfg.Self.Incarnation) // for the reply
+		k.coordinate(&list, reply)
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE:
-		if actual.NextLayout != nil || len(actual.Former) > 0 {
+		if actual.NextLayout != nil || len(actual.Sites) > 0 || len(actual.Former) > 0 {
 			reply(m.Fail(errOldClient))
 		} else if m.RegisterEpoch() > actual.Epoch { // which may have another layout
 			k.refreshDirectory(func() {})
@@ -69,7 +71,7 @@ func (k *Server) coordinate(m *message.Message, reply func(*message.Message)) {
 	}
 	k.tasks.Go(func() {
 		defer k.coordinating.Add(-1)
-		ctx, cancel := context.WithTimeout(k.ctx, coordinateTimeout)
+		ctx, cancel := wait.Within(k.ctx, coordinateTimeout)
 		defer cancel()
 		a, err := k.cfg.Coordinate(ctx, m)
 		if err != nil {
@@ -77,38 +79,4 @@ func (k *Server) coordinate(m *message.Message, reply func(*message.Message)) {
 		}
 		reply(a)
 	})
-}
-
-// listingSuffices reports whether a backup finds every register if it asks members until it has met every quorum of seen. That is
-// so if each actual quorum is among those, which is usual in small clusters.
-func listingSuffices(seen message.Registers, actual *ring.Placement) bool {
-	met := quorums(ring.Place(seen))
-	for q := range quorums(actual) {
-		if !met[q] {
-			return false
-		}
-	}
-	return true
-}
-
-// quorums returns the smallest majorities of the current replicas of all shards, each sorted by node.
-func quorums(place *ring.Placement) map[[message.MaxReplicas]message.NodeID]bool {
-	all := map[[message.MaxReplicas]message.NodeID]bool{}
-	for shard := range ring.Shards {
-		group := place.Groups(shard)[0]
-		for subset := range uint(1) << len(group) {
-			if bits.OnesCount(subset) != registers.Quorum(len(group)) {
-				continue
-			}
-			var q [message.MaxReplicas]message.NodeID
-			for i, m := range group {
-				if subset&(1<<i) != 0 {
-					q[i] = m.Node
-				}
-			}
-			slices.Sort(q[:])
-			all[q] = true
-		}
-	}
-	return all
 }
