@@ -29,6 +29,7 @@ type reach uint8
 const (
 	reachUnknown reach = iota
 	reachDirect
+	reachAssumed // like reachDirect, but only the addresses of other nodes have worked
 	reachSeed
 )
 
@@ -59,7 +60,7 @@ func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 	o.mu.Lock()
 	last := o.reach
 	o.mu.Unlock()
-	if t.seeds.Load() == nil || last == reachDirect {
+	if t.seeds.Load() == nil || last == reachDirect || last == reachAssumed {
 		return o.dialDirect(ctx, address)
 	}
 	const own = "" // stands for address, which may be a seed as well
@@ -86,7 +87,7 @@ func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 		}
 		return c, nil
 	case inside:
-		o.setReach(reachDirect)
+		o.setReach(reachAssumed)
 		return nil, directErr
 	}
 	return nil, <-seedErrs // what answers at the node's address from here says nothing about the node
@@ -165,10 +166,13 @@ func (o *dialer) recheckDue() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now, first := o.link.t.now(), o.recheckAt == 0
-	if o.reach != reachDirect || now < o.recheckAt {
+	if o.reach != reachDirect && o.reach != reachAssumed || now < o.recheckAt {
 		return false
 	}
 	o.recheckAt, o.recheckAfter = now+int64(o.recheckAfter), min(2*o.recheckAfter, recheckMax)
+	if o.reach == reachAssumed { // only a seed may ever show that the node has returned
+		o.recheckAfter = 2 * recheckFirst
+	}
 	return !first
 }
 

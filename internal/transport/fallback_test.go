@@ -111,6 +111,21 @@ func TestSeedsRelay(t *testing.T) {
 	})
 }
 
+// With ssh -L, the forwarded port may equal one node's own address.
+func TestReturningNodeIsFoundThroughSeed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newForwarded(t, nil)
+		f.client.inside.Store(true)
+		f.nodes[0].SetFault(2, LinkFault{Cut: true})
+		for range 5 {
+			f.reaches(2)
+		}
+		if f.nodes[0].SetFault(2, LinkFault{}); !f.reaches(2) {
+			t.Fatal("the node still seems to be down")
+		}
+	})
+}
+
 func TestRelayedRequestMayTakeMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newForwarded(t, func(c *Config) {
