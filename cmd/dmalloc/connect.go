@@ -78,7 +78,7 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), launcher.DefaultPort)
 		}
 		if at, err = messageAddressOf(ctx, u.Scheme, u.Host, own); err == nil {
-			c, err = client.DialWith(ctx, at, own)
+			c, err = dialAdvertised(ctx, u.Scheme, u.Host, at, own)
 		}
 		return c, at, err
 	}
@@ -100,12 +100,61 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	case bad != nil:
 		return nil, "", err
 	}
-	c, err = client.DialWith(ctx, at, own)
+	c, err = dialAdvertised(ctx, scheme, address, at, own)
 	return c, at, err
 }
 
-// messageAddressOf asks a node over HTTP for its message address.
-func messageAddressOf(ctx context.Context, scheme, host string, own client.Options) (string, error) {
+// forwardHint is for a user who has forwarded only a node's HTTP port.
+const forwardHint = "behind a port forward or a load balancer, forward a node's message port and connect to that"
+
+// dialAdvertised connects to the message address at, which the HTTP server at host has named. Behind a port forward, that address
+// may lead nowhere, or to a cluster on the caller's own machine.
+func dialAdvertised(ctx context.Context, scheme, host, at string, own client.Options) (*client.Conn, error) {
+	var wanted struct{ Cluster string }
+	looked := make(chan error, 1)
+	go func() { looked <- lookUp(ctx, scheme, host, "/v1/origins", own, &wanted) }()
+	c, err := client.DialWith(ctx, at, own)
+	if bad := <-looked; bad != nil && err == nil {
+		_ = c.Close()
+		return nil, bad
+	}
+	if message.CodeOf(err) == message.Unavailable {
+		return nil, message.Errorf(message.Unavailable, "%s is an HTTP address, and the message address that it names does not work from here (%v); %s", host, err, forwardHint)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if d, _ := c.Directory(ctx); wanted.Cluster != "" && d.Settings.Cluster != wanted.Cluster { // on failure, d is the one from connecting
+		_ = c.Close()
+		return nil, message.Errorf(message.Unavailable, "%s is an HTTP address, and the message address that it names, %s, leads to another cluster from here; %s", host, at, forwardHint)
+	}
+	return c, nil
+}
+
+// messageAddressOf asks a node over HTTP for its message address, or for that of a live node with the same HTTP port.
+func messageAddressOf(ctx context.Context, scheme, host string, own client.Options) (at string, err error) {
+	var reply struct{ Nodes []client.Node }
+	if err := lookUp(ctx, scheme, host, "/v1/nodes", own, &reply); err != nil {
+		return "", err
+	}
+	_, port, _ := net.SplitHostPort(host)
+	for _, n := range reply.Nodes {
+		switch _, its, err := net.SplitHostPort(n.HTTP); {
+		case err != nil || its != port || n.Address == "":
+		case n.HTTP == host:
+			return n.Address, nil
+		case at == "" || n.State == "alive":
+			at = n.Address
+		}
+	}
+	if at == "" {
+		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses); %s", host, launcher.DefaultPort, forwardHint)
+	}
+	return at, nil
+}
+
+// lookUp decodes a node's response to a GET request. It leaves reply empty if the server has no such route.
+func lookUp(ctx context.Context, scheme, host, path string, own client.Options, reply any) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	web := &http.Transport{}
@@ -113,32 +162,26 @@ func messageAddressOf(ctx context.Context, scheme, host string, own client.Optio
 	if own.Certs != nil {
 		web.TLSClientConfig = own.Certs.Client()
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+host+"/v1/nodes", nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+host+path, nil)
 	if err != nil {
-		return "", message.Errorf(message.Unavailable, "%v", err)
+		return message.Errorf(message.Unavailable, "%v", err)
 	}
 	if own.Token != "" {
 		r.Header.Set("Authorization", "Bearer "+own.Token)
 	}
 	a, err := web.RoundTrip(r) // do not follow redirects: contact only the given address
 	if err != nil {
-		return "", message.Errorf(message.Unavailable, "cannot reach a node at %s://%s: %v", scheme, host, err)
+		return message.Errorf(message.Unavailable, "cannot reach a node at %s://%s: %v", scheme, host, err)
 	}
 	defer a.Body.Close()
 	if a.StatusCode == http.StatusMisdirectedRequest {
-		return "", message.Errorf(message.Unavailable, "%s is a node's message address; write it without %s://", host, scheme)
+		return message.Errorf(message.Unavailable, "%s is a node's message address; write it without %s://", host, scheme)
 	}
 	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
-		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, launcher.DefaultPort)
+		return message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, launcher.DefaultPort)
 	}
-	var reply struct{ Nodes []client.Node }
-	if a.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(&reply) == nil {
-		_, port, _ := net.SplitHostPort(host)
-		for _, n := range reply.Nodes {
-			if _, its, err := net.SplitHostPort(n.HTTP); err == nil && its == port && n.Address != "" {
-				return n.Address, nil
-			}
-		}
+	if a.StatusCode == http.StatusOK {
+		_ = json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(reply) // the server need not be a node
 	}
-	return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, launcher.DefaultPort)
+	return nil
 }
