@@ -45,7 +45,7 @@ problems.txt in the archive lists the nodes that did not respond.
 			defer c.Close()
 			var sum sysdump.Summary
 			err = repl.ReplacePrivateFile(args[0], func(w io.Writer) (err error) {
-				sum, err = sysdump.Write(cmd.Context(), c, w, sysdump.Options{Now: time.Now(), Version: version()})
+				sum, err = sysdump.Write(cmd.Context(), c, w, sysdump.Options{Now: time.Now(), Version: version(), Timeout: commandTimeout(c.Heap)})
 				return err
 			})
 			if err != nil {

@@ -2,13 +2,16 @@ package integration_test
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"dmalloc/certs"
+	"dmalloc/client/admin"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/lab/sysdump"
 	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
@@ -52,6 +55,12 @@ func TestDistantClients(t *testing.T) {
 					conn := c.DialWith(address, o)
 					if _, err := conn.Snap(t.Context(), name); err != nil {
 						t.Errorf("%s: %v", name, err)
+					}
+					if name == "forward" {
+						sum, err := sysdump.Write(t.Context(), c.DialWith(address, o), io.Discard, sysdump.Options{Timeout: admin.Timeout(conn.AdminClient)})
+						if err != nil || len(sum.Problems) > 0 {
+							t.Errorf("sysdump: %q, %v", sum.Problems, err)
+						}
 					}
 					c.Clients.Stall(true)
 					if r, _ := conn.Status(t.Context()); strings.Contains(r.Verdict, "salvage") {

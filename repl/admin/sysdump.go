@@ -15,16 +15,20 @@ import (
 func sysdumpVerb() repl.Verb {
 	return repl.Verb{Name: "sysdump", Forms: []string{"FILE"}, Run: writeSysdump, Effects: []repl.Effect{repl.NoChange}, Long: true,
 		Does:     "collect diagnostics from all nodes in an archive",
-		More:     "FILE is written as a .tar.gz archive. The command works without a quorum. It queries all nodes concurrently and waits up to 5 s for each. The file problems.txt in the archive lists anything that could not be collected. " + strings.ReplaceAll(sysdump.Contents, "\n", " "),
+		More:     "FILE is written as a .tar.gz archive. The command works without a quorum. It queries all nodes concurrently and waits up to 5 s for each, or longer on a slow network. The file problems.txt in the archive lists anything that could not be collected. " + strings.ReplaceAll(sysdump.Contents, "\n", " "),
 		Examples: []string{"sysdump cluster.tar.gz"}}
 }
 
 // writeSysdump collects diagnostics in an archive.
 func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
+	o := sysdump.Options{Now: s.Now(), Version: s.Options.Version, Progress: func(text string) { c.Progress.Set("%s", text) }}
+	if s.Options.AdaptTimeout != nil {
+		o.Timeout = s.Timeout
+	}
 	var sum sysdump.Summary
 	err := userfile.ReplacePrivate(name, func(w io.Writer) (err error) {
-		sum, err = sysdump.Write(c.Ctx, heap(s), w, sysdump.Options{Now: s.Now(), Version: s.Options.Version, Progress: func(text string) { c.Progress.Set("%s", text) }})
+		sum, err = sysdump.Write(c.Ctx, heap(s), w, o)
 		return err
 	})
 	if err != nil {

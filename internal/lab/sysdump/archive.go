@@ -17,9 +17,10 @@ import (
 
 // Options hold the metadata of a dump, and a progress callback.
 type Options struct {
-	Now      time.Time    // timestamp of the archive
-	Version  string       // of the program that collects
-	Progress func(string) // receives progress messages; may be nil
+	Now      time.Time     // timestamp of the archive
+	Version  string        // of the program that collects
+	Progress func(string)  // receives progress messages; may be nil
+	Timeout  time.Duration // for each node, if it is longer than NodeTime
 }
 
 // Summary describes what was collected.
@@ -51,11 +52,12 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 		}
 	}
 	say("querying the cluster")
-	cluster, d := collectCluster(ctx, s)
+	limit := max(o.Timeout, NodeTime)
+	cluster, d := collectCluster(ctx, s, limit)
 	if err := a.part(cluster); err != nil {
 		return a.sum, err
 	}
-	err := eachNode(ctx, s, d, func(p *part) error {
+	err := eachNode(ctx, s, d, limit, func(p *part) error {
 		say("%d of %d nodes", a.sum.Nodes+a.sum.Silent+1, len(d.Present()))
 		if p.answers {
 			a.sum.Nodes++
@@ -72,7 +74,7 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 
 // eachNode queries the nodes concurrently, and passes their results to f in node order. A node is queried only once f has consumed
 // an earlier result, so at most width results are in memory.
-func eachNode(ctx context.Context, s Source, d *message.Directory, f func(*part) error) error {
+func eachNode(ctx context.Context, s Source, d *message.Directory, limit time.Duration, f func(*part) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -83,7 +85,7 @@ func eachNode(ctx context.Context, s Source, d *message.Directory, f func(*part)
 		for _, n := range nodes[len(parts):min(i+width, len(nodes))] {
 			result := make(chan *part, 1)
 			parts = append(parts, result)
-			tasks.Go(func() { result <- collectNode(ctx, s, d, n.ID) })
+			tasks.Go(func() { result <- collectNode(ctx, s, d, n.ID, limit) })
 		}
 		if err := cmp.Or(f(<-parts[i]), ctx.Err()); err != nil {
 			return err

@@ -24,8 +24,8 @@ type Source interface {
 }
 
 const (
-	NodeTime          = 5 * time.Second // time limit per node
-	firstReplyTimeout = time.Second     // time limit for a node's first reply
+	NodeTime        = 5 * time.Second // the shortest time limit per node
+	firstReplyShare = 5               // a node's first reply may take this fraction of the limit
 
 	width    = 32        // nodes queried concurrently
 	logLines = 200       // of each company
@@ -78,8 +78,8 @@ func (p *part) addJSON(name string, data []byte) {
 }
 
 // collectCluster collects this client's view of the cluster.
-func collectCluster(ctx context.Context, s Source) (*part, *message.Directory) {
-	ctx, cancel := context.WithTimeout(ctx, NodeTime)
+func collectCluster(ctx context.Context, s Source, limit time.Duration) (*part, *message.Directory) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	p := &part{dir: "cluster/"}
 	keep := func(name string, v any, err error) {
@@ -177,11 +177,11 @@ func nodeRequests(d *message.Directory, n message.NodeID) []nodeRequest {
 }
 
 // collectNode collects everything from one node. It gives up on a node that does not respond to the first request.
-func collectNode(ctx context.Context, s Source, d *message.Directory, n message.NodeID) *part {
-	ctx, cancel := context.WithTimeout(ctx, NodeTime)
+func collectNode(ctx context.Context, s Source, d *message.Directory, n message.NodeID, limit time.Duration) *part {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	p := &part{dir: fmt.Sprintf("nodes/%s/", n)}
-	first, end := context.WithTimeout(ctx, firstReplyTimeout)
+	first, end := context.WithTimeout(ctx, limit/firstReplyShare)
 	a, err := s.Ask(first, n, message.New(message.STATUS))
 	end()
 	requests := nodeRequests(d, n)
@@ -195,6 +195,10 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 		requests = requests[:2] // a node that is still opening its files answers only these, which show what it is doing
 	}
 	for _, q := range requests {
+		if ctx.Err() != nil {
+			p.fail(q.name, fmt.Errorf("skipped: the node exceeded its time limit of %v", limit))
+			continue
+		}
 		p.take(ctx, s, n, q)
 	}
 	return p
@@ -202,10 +206,6 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 
 // take sends one request and adds the reply as a file.
 func (p *part) take(ctx context.Context, s Source, n message.NodeID, q nodeRequest) {
-	if ctx.Err() != nil {
-		p.fail(q.name, fmt.Errorf("skipped: the node exceeded its time limit of %v", NodeTime))
-		return
-	}
 	a, err := s.Ask(ctx, n, q.message)
 	switch {
 	case err != nil:

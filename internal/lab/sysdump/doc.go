@@ -7,7 +7,7 @@
 //	archive: index.txt  problems.txt  cluster/…  nodes/0/…  nodes/1/…      .tar.gz
 //
 //	SYSDUMP1  Whatever cannot be collected is listed in problems.txt with the reason. It never aborts the dump.
-//	SYSDUMP2  Collection is bounded: each node gets NodeTime; a file has at most maxFile bytes, a node maxNode, the archive maxAll.
+//	SYSDUMP2  Collection is bounded: each node has a time limit; a file has at most maxFile bytes, a node maxNode, the archive maxAll.
 //	SYSDUMP3  The archive has no user data and no secrets; [Contents] has the details. A log attribute or a JSON string is kept
 //	    only if an allow-list names it. The collector filters, not the node, so this also holds for nodes of older versions.
 //	    The dump never requests environment variables, command lines, or heap or register data.
