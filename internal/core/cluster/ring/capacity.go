@@ -27,7 +27,7 @@ func SetCapacities(d *message.Directory) {
 	for i := 1; i < len(d.Companies); i++ {
 		c := &d.Companies[i]
 		c.Capacity = 0
-		for n := range ownerNodes(c) {
+		for _, n := range c.OwnerNodes() {
 			held[n], c.Capacity = append(held[n], c), MaxCapacity
 		}
 	}
@@ -68,7 +68,7 @@ func neededPages(c *message.Company) uint64 {
 func EnoughMemory(d *message.Directory) string {
 	pages := make([]uint64, len(d.Nodes))
 	for i := range d.Companies {
-		for n := range ownerNodes(&d.Companies[i]) {
+		for _, n := range d.Companies[i].OwnerNodes() {
 			pages[n] += neededPages(&d.Companies[i])
 		}
 	}

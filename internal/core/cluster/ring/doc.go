@@ -25,7 +25,7 @@
 //	RING4  A company's capacity fits on each owner, along with that owner's other replicas.
 //	RING5  Next terminates. It never gives a company two owners on one node, or fewer than a majority of live owners. It
 //	    moves a replica only off a lost node, to reduce Crowding, or because the counts of RING3 differ by 2 or more.
-//	    The last kind of move never increases Crowding.
+//	    The last two kinds of move increase neither Crowding nor exposure.
 //	RING6  Wherever the steps of NextStep are interrupted, a majority of the company's voters has its log.
 //	RING7  A new copy shares its zone with as few other copies as possible, and then its host. Once Next has finished with
 //	    all nodes up, no company is Misplaced, unless its data does not fit elsewhere.

@@ -28,8 +28,8 @@ type Change struct {
 //
 // In order of priority, Next cancels changes that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
 // adds missing ones, starting with the company most at risk; removes surplus owners; changes the layout of the registers;
-// moves them to the usable nodes; balances replicas; separates
-// replicas that share a zone or host; adds a company; and removes a drained node.
+// moves them to the usable nodes; balances replicas; separates replicas that share a zone or host; adds a company; and removes a
+// drained node.
 func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
 	return NextWith(d, Liveness{Dead: dead})
 }
@@ -194,14 +194,14 @@ func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bo
 
 // chooseFrom is like choose, but considers only the given nodes.
 func (p *planner) chooseFrom(nodes []message.NodeID, c *message.Company, instead uint64) (message.NodeID, bool) {
-	others, taken := p.sites(c, instead), ownerNodes(c)
+	others, taken := p.sites(c, instead), c.OwnerNodes()
 	best, found := message.NoNode, false
 	better := func(a, b message.NodeID) bool {
 		return cmp.Or(compareBool(p.down(a), p.down(b)), cmp.Compare(Crowding(p.d.Site(a), others), Crowding(p.d.Site(b), others)),
 			cmp.Compare(p.cost(c, a), p.cost(c, b)), cmp.Compare(a, b)) < 0
 	}
 	for _, n := range nodes {
-		if !taken[n] && (!found || better(n, best)) {
+		if !slices.Contains(taken, n) && (!found || better(n, best)) {
 			best, found = n, true
 		}
 	}
@@ -399,48 +399,33 @@ func (p *planner) staying(members []message.Member, may func(message.NodeID) boo
 	return stay
 }
 
-// balance moves a replica to a node that has at least two fewer. It never increases Crowding, so it cannot undo separate.
+// balance moves a replica to a node that has at least two fewer.
 func (p *planner) balance() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
-	type option struct {
-		c            *message.Company
-		from         message.Owner
-		to           message.NodeID
-		gap          int
-		gain         int  // in Crowding
-		skewsLeaders bool // it moves a preferred leader to a node with no fewer of them, or misses the chance to move one to a node with fewer
+	// A move skews if it takes a preferred leader to a node with no fewer of them, or misses the chance to take one to a node with fewer.
+	skews := func(r relocation) bool {
+		return (r.from == r.c.Owners[0]) != (p.preferred[r.from.Node] > p.preferred[r.to])
 	}
-	var best *option
-	better := func(a, b *option) bool {
-		return cmp.Or(cmp.Compare(b.gap, a.gap), cmp.Compare(b.gain, a.gain), compareBool(a.skewsLeaders, b.skewsLeaders), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to)) < 0
+	better := func(a, b relocation) bool {
+		return cmp.Or(b.gap-a.gap, b.gain-a.gain, compareBool(skews(a), skews(b)), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to)) < 0
 	}
+	var best relocation
 	for i := range p.d.Companies {
 		c := &p.d.Companies[i]
 		if c.ID == 0 || c.Changing() || !p.hasMajority(c) {
 			continue
 		}
-		owners := ownerNodes(c)
-		for at, o := range c.Owners {
-			others, now := p.sites(c, o.Replica), p.crowding(c, o.Node, o.Replica)
-			for _, to := range p.usable {
-				gap := p.load[o.Node] - p.load[to]
-				if gap < 2 || owners[to] || !p.isUsable[o.Node] || p.down(to) {
-					continue
-				}
-				gain := now - Crowding(p.d.Site(to), others)
-				if gain < 0 {
-					continue
-				}
-				x := &option{c, o, to, gap, gain, (at == 0) != (p.preferred[o.Node] > p.preferred[to])}
-				if best == nil || better(x, best) {
-					best = x
+		for _, o := range c.Owners {
+			for r := range p.relocations(c, o, p.usable) {
+				if r.gap >= 2 && p.isUsable[o.Node] && !p.down(r.to) && (best.c == nil || better(r, best)) {
+					best = r
 				}
 			}
 		}
 	}
-	if best == nil {
+	if best.c == nil {
 		return Change{}, false
 	}
 	return p.move(best.c, best.to, best.from.Replica)
@@ -475,7 +460,7 @@ func (p *planner) addCompany() (Change, bool) {
 func (p *planner) finishRemoval() (Change, bool) {
 	held := map[message.NodeID]bool{}
 	for i := range p.d.Companies {
-		for n := range ownerNodes(&p.d.Companies[i]) {
+		for _, n := range p.d.Companies[i].OwnerNodes() {
 			held[n] = true
 		}
 	}

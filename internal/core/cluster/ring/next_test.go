@@ -58,7 +58,7 @@ func (b *fakeDirectory) apply(t fatal, c Change) {
 			from.Leaving = true
 			return
 		}
-		if ownerNodes(x)[c.Move.Node] {
+		if slices.Contains(x.OwnerNodes(), c.Move.Node) {
 			t.Fatalf("%+v: two owners of company %d on one node: %+v", c.Move, x.ID, x.Owners)
 		}
 		o := message.Owner{Node: c.Move.Node, Replica: x.Next, Joining: true, Instead: c.Move.From}
@@ -182,7 +182,7 @@ func TestNextForADeadNode(t *testing.T) {
 	b.dead[2] = true
 	b.settle(t)
 	for i := range b.d.Companies {
-		if c := &b.d.Companies[i]; ownerNodes(c)[2] || len(c.Owners) != b.want(c) {
+		if c := &b.d.Companies[i]; slices.Contains(c.OwnerNodes(), 2) || len(c.Owners) != b.want(c) {
 			t.Errorf("company %d is on %v", c.ID, c.OwnerNodes())
 		}
 	}
@@ -209,7 +209,7 @@ func TestNextForALeavingNode(t *testing.T) {
 			t.Fatalf("node 1 of %d stays: %s", nodes, message.JSON(b.d))
 		}
 		for i := range b.d.Companies {
-			if c := &b.d.Companies[i]; ownerNodes(c)[1] || len(c.Owners) != b.want(c) {
+			if c := &b.d.Companies[i]; slices.Contains(c.OwnerNodes(), 1) || len(c.Owners) != b.want(c) {
 				t.Errorf("company %d is on %v", c.ID, c.OwnerNodes())
 			}
 		}
@@ -350,7 +350,7 @@ func TestNextRepairsTheCompanyAtMostRiskFirst(t *testing.T) {
 	for len(b.d.Companies[1].Owners) < 5 {
 		t.Fatal("company 1 lacks owners")
 	}
-	if c := Next(b.d, b.isDead); c.Op != message.MOVE || !ownerNodes(b.d.Company(c.Move.Company))[7] {
+	if c := Next(b.d, b.isDead); c.Op != message.MOVE || !slices.Contains(b.d.Company(c.Move.Company).OwnerNodes(), 7) {
 		t.Fatalf("dead nodes come first: %+v", c)
 	}
 	b.dead = map[message.NodeID]bool{2: true, 4: true}

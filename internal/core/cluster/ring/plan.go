@@ -110,15 +110,6 @@ func spreadFounders(d *message.Directory, around []message.NodeID) {
 	}
 }
 
-// ownerNodes returns the nodes of c's owners, including joining and leaving ones.
-func ownerNodes(c *message.Company) map[message.NodeID]bool {
-	nodes := make(map[message.NodeID]bool, len(c.Owners))
-	for _, o := range c.Owners {
-		nodes[o.Node] = true
-	}
-	return nodes
-}
-
 // company returns a new company on the given nodes, with replica IDs from 1. The first owner is the preferred leader.
 func company(id message.CompanyID, nodes []message.NodeID) message.Company {
 	c := message.Company{ID: id, Owners: make([]message.Owner, len(nodes)), Next: uint64(len(nodes)) + 1}

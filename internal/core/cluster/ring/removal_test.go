@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,7 +53,7 @@ func TestWithout(t *testing.T) {
 			d := Plan(message.Settings{Nodes: nodes, Replicas: replicas, Memory: 64 << 20}, nil)
 			next, assigned := without(d, 1), map[message.NodeID]uint64{}
 			for _, c := range next.Companies[1:] {
-				if len(c.Owners) != min(replicas, nodes-1) || ownerNodes(&c)[1] {
+				if len(c.Owners) != min(replicas, nodes-1) || slices.Contains(c.OwnerNodes(), 1) {
 					t.Fatalf("%d nodes, %d replicas: the owners are %v", nodes, replicas, c.Owners)
 				}
 				for _, o := range c.Owners {

@@ -2,6 +2,7 @@ package ring
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"dmalloc/message"
@@ -22,12 +23,31 @@ func (p *planner) crowding(c *message.Company, n message.NodeID, without uint64)
 	return Crowding(p.d.Site(n), p.sites(c, without))
 }
 
-// separation is a move that reduces a company's Crowding.
-type separation struct {
+// relocation is a possible move of a replica.
+type relocation struct {
+	c    *message.Company
 	from message.Owner
 	to   message.NodeID
 	gain int // in Crowding
 	gap  int // how many more companies the old node owns than the new one
+}
+
+// relocations yields the moves of an owner that increase neither Crowding, so that none undoes another, nor exposure.
+func (p *planner) relocations(c *message.Company, o message.Owner, targets []message.NodeID) iter.Seq[relocation] {
+	return func(yield func(relocation) bool) {
+		owners, moved, others := c.OwnerNodes(), c.OwnerNodes(), p.sites(c, o.Replica)
+		at, now := slices.Index(owners, o.Node), Crowding(p.d.Site(o.Node), others)
+		for _, to := range targets {
+			gain := now - Crowding(p.d.Site(to), others)
+			moved[at] = to
+			if gain < 0 || slices.Contains(owners, to) || gain > 0 && exposure(p.d, moved) > exposure(p.d, owners) {
+				continue
+			}
+			if !yield(relocation{c, o, to, gain, p.load[o.Node] - p.load[to]}) {
+				return
+			}
+		}
+	}
 }
 
 // separate moves a replica out of a zone or host that it shares with another, if the data still fits afterward.
@@ -57,26 +77,20 @@ func (p *planner) separate() (Change, bool) {
 
 // separations lists the moves for a company whose owners are all up, the best first. Uneven load costs capacity, so a replica moves
 // to a busier node only if the company is Misplaced.
-func (p *planner) separations(c *message.Company, targets []message.NodeID) (all []separation) {
+func (p *planner) separations(c *message.Company, targets []message.NodeID) (all []relocation) {
 	owners := c.OwnerNodes()
 	if c.Changing() || slices.ContainsFunc(owners, func(n message.NodeID) bool { return p.away(n) || !p.isUsable[n] }) {
 		return nil
 	}
 	anywhere := c.ID == 0 || Misplaced(p.d, owners, targets) // the directory takes no capacity
 	for _, o := range slices.Backward(c.Owners) {            // the first is the preferred leader
-		others := p.sites(c, o.Replica)
-		now := Crowding(p.d.Site(o.Node), others)
-		for _, to := range targets {
-			gain := now - Crowding(p.d.Site(to), others)
-			if gain <= 0 || slices.Contains(owners, to) {
-				continue
-			}
-			if gap := p.load[o.Node] - p.load[to]; anywhere || gap >= 0 {
-				all = append(all, separation{o, to, gain, gap})
+		for r := range p.relocations(c, o, targets) {
+			if r.gain > 0 && (anywhere || r.gap >= 0) {
+				all = append(all, r)
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b separation) int { return cmp.Or(b.gain-a.gain, b.gap-a.gap) })
+	slices.SortStableFunc(all, func(a, b relocation) int { return cmp.Or(b.gain-a.gain, b.gap-a.gap) })
 	return all
 }
 

@@ -17,21 +17,18 @@ func SnapshotNodes(d *message.Directory, id message.CompanyID) (all []message.No
 		}
 		return all
 	}
-	ranked, copies := rankForPart(d, id)
 	if d.Format() < message.ZonesFormat {
-		return ranked[:copies]
+		return rankForPart(d, id, CompanyFactor(d))
 	}
-	return Spread(ranked, copies, d.Site)
+	return Spread(rankForPart(d, id, len(d.Nodes)), max(1, CompanyFactor(d)), d.Site)
 }
 
 // StoresForeignPart reports whether a node stores the part of a company that this cluster lacks. Older clients ignore sites, and
 // wait for copies on the first nodes in rendezvous order, so those store it too.
 func StoresForeignPart(d *message.Directory, id message.CompanyID, n message.NodeID) bool {
-	ranked, copies := rankForPart(d, id)
-	return slices.Contains(ranked[:copies], n) || slices.Contains(SnapshotNodes(d, id), n)
+	return slices.Contains(rankForPart(d, id, CompanyFactor(d)), n) || slices.Contains(SnapshotNodes(d, id), n)
 }
 
-func rankForPart(d *message.Directory, id message.CompanyID) (ranked []message.NodeID, copies int) {
-	ranked = Owners(uint64(id), stayingWithout(d, message.NoNode), len(d.Nodes))
-	return ranked, min(max(1, CompanyFactor(d)), len(ranked))
+func rankForPart(d *message.Directory, id message.CompanyID, count int) []message.NodeID {
+	return Owners(uint64(id), stayingWithout(d, message.NoNode), max(1, count))
 }

@@ -92,6 +92,17 @@ func TestOneDistantNodeDoesNotTakeEverything(t *testing.T) {
 	}
 }
 
+// Two owners in each zone would be less crowded, but zone c has only one host.
+func TestMovesMakeNoHostCritical(t *testing.T) {
+	b := found("a1 a2 a3 c1", 4, false)
+	id := b.add("c1")
+	b.d.Nodes[id].Zone = "c"
+	b.settle(t)
+	if why := fatalPrefix(b.d, b.d.Companies[1:5], 2); why != "" {
+		t.Error(why)
+	}
+}
+
 func TestSeparationNeedsMemory(t *testing.T) {
 	for name, c := range map[string]struct {
 		used Usage
