@@ -74,10 +74,22 @@ func (j *evaluator) domains() (all []Domain, of map[message.NodeID][]int) {
 		of[n] = append(of[n], i)
 	}
 	for _, n := range nodes {
-		add(n.ID, "zone", n.Zone)
+		add(n.ID, "zone", cmp.Or(n.Zone, zoneOfHost(nodes, n.Host)))
 		add(n.ID, "host", n.Host)
 	}
 	return all, of
+}
+
+// zoneOfHost returns the zone that the nodes on a host were given, or "" if they disagree.
+func zoneOfHost(nodes []message.Node, host string) (zone string) {
+	for _, n := range nodes {
+		if host != "" && n.Host == host && n.Zone != "" {
+			if zone = cmp.Or(zone, n.Zone); zone != n.Zone {
+				return ""
+			}
+		}
+	}
+	return zone
 }
 
 // placement reports the critical domains. It does not warn about those that the user must expect: one that has all nodes, or one
@@ -96,12 +108,20 @@ func (j *evaluator) placement() {
 	if slices.ContainsFunc(avoidable, func(d Domain) bool { return len(d.Companies) > 0 }) {
 		data = "some companies"
 	}
-	var nodes []message.NodeID
-	for _, n := range j.report.Nodes {
-		nodes = append(nodes, n.ID)
+	present := j.d.Present()
+	var staying, unzoned []message.NodeID
+	for _, n := range present {
+		if !n.Leaving {
+			staying = append(staying, n.ID)
+		}
+		if n.Zone == "" && zoneOfHost(present, n.Host) != "" {
+			unzoned = append(unzoned, n.ID)
+		}
 	}
 	switch {
-	case slices.ContainsFunc(j.report.Companies, func(c Company) bool { return ring.Misplaced(j.d, c.Owners, nodes) }):
+	case len(unzoned) > 0:
+		advice = "give node " + unzoned[0].String() + " the zone of its host"
+	case slices.ContainsFunc(j.report.Companies, func(c Company) bool { return ring.Misplaced(j.d, c.Owners, staying) }):
 		advice = "replicas will move once the other nodes are up and have enough free --memory"
 	case j.d.Format() < message.ZonesFormat:
 		advice = "run `upgrade`, and if that does not help, " + advice

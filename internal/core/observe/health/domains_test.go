@@ -28,6 +28,21 @@ func TestRegistersOfAnOldFormatNeedAnUpgrade(t *testing.T) {
 	}
 }
 
+func TestNoReplicaWillMoveToALeavingNode(t *testing.T) {
+	v := placed("/a /a /a /b /c")
+	v.Directory.Nodes[4].Leaving = true
+	if r := Evaluate(v); !strings.Contains(strings.Join(r.Warnings, ""), "over more hosts") {
+		t.Errorf("%q", r.Warnings)
+	}
+}
+
+func TestNodeWithoutAZoneFailsWithItsHost(t *testing.T) {
+	r := Evaluate(placed("x/a /a y/b"))
+	if got := domainNames(r.Cluster.CannotLose); got != "zone x or host a" {
+		t.Errorf("cannot lose %s", got)
+	}
+}
+
 func TestCannotLose(t *testing.T) {
 	for _, c := range []struct{ layout, names, warning string }{
 		{"/a /a /a", "", ""},
@@ -37,6 +52,7 @@ func TestCannotLose(t *testing.T) {
 		{"/a /a /b", "host a", "if host a fails, some companies lose their quorum; spread the nodes evenly over more hosts"},
 		{"/a /a /b /b", "host a or host b", "if host a or host b fails"},
 		{"x/a x/b y/c", "zone x", "more zones"},
+		{"x/a /b y/c z/d x/b", "zone x or host b", "give node 1 the zone of its host"},
 		{"/a /a /a /b /c", "host a", "replicas will move"},
 		{"/a /b /c /a /b /c", "host a or host b or host c", ""}, // the verdict says that registers are being spread
 	} {
