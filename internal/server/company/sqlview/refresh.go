@@ -58,7 +58,7 @@ func (b *batch) nodes(d *message.Directory) {
 	b.exec(sqlClearNodes)
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
-		b.exec(sqlPutNode, int64(n.ID), n.Host, n.Address, n.HTTP, sqlInt(n.Boot), sqlInt(n.Incarnation))
+		b.exec(sqlPutNode, int64(n.ID), n.Host, n.Address, n.HTTP, sqlInt(n.Boot), sqlInt(n.Incarnation), n.Zone)
 	}
 }
 

@@ -29,7 +29,8 @@ CREATE TABLE nodes (
 	address     TEXT NOT NULL,
 	http        TEXT NOT NULL,
 	boot        INTEGER NOT NULL,
-	incarnation INTEGER NOT NULL
+	incarnation INTEGER NOT NULL,
+	zone        TEXT NOT NULL
 );
 CREATE TABLE extents (
 	company      INTEGER NOT NULL,
@@ -121,7 +122,7 @@ const (
 	sqlTrimLog      = `DELETE FROM log WHERE company = ? AND seq < ?`
 	sqlPutCompany   = `INSERT OR REPLACE INTO companies (id, base, "limit", capacity, used, leader, term, applied, epoch, here, log_dropped) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	sqlClearNodes   = `DELETE FROM nodes`
-	sqlPutNode      = `INSERT OR REPLACE INTO nodes (id, host, address, http, boot, incarnation) VALUES (?, ?, ?, ?, ?, ?)`
+	sqlPutNode      = `INSERT OR REPLACE INTO nodes (id, host, address, http, boot, incarnation, zone) VALUES (?, ?, ?, ?, ?, ?, ?)`
 	sqlClearOwners  = `DELETE FROM owners`
 	sqlClearLeases  = `DELETE FROM leases`
 	sqlPutLease     = `INSERT OR REPLACE INTO leases (company, addr, size, mode, token, holder, session, length_ms, write_back, mapped) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`

@@ -24,7 +24,7 @@ func TestDirectory(t *testing.T) {
 	table := openTable(t)
 	table.SetDirectory(nil) // ignored
 	d := &message.Directory{Epoch: 3,
-		Nodes: []message.Node{{ID: 0, Host: "a", Address: "a:1", HTTP: "a:2", Boot: 4}, {ID: 1, Host: "b"}},
+		Nodes: []message.Node{{ID: 0, Host: "a", Address: "a:1", HTTP: "a:2", Boot: 4}, {ID: 1, Host: "b", Zone: "east"}},
 		Companies: []message.Company{{ID: 0}, {ID: 1, Base: 0x10, Limit: 0x20, Owners: []message.Owner{{Node: 1, Replica: 7}, {Node: 0, Replica: 8, Joining: true}}},
 			{ID: 2, Owners: []message.Owner{{Node: 1, Replica: 1}}}}}
 	table.SetDirectory(d)
@@ -34,7 +34,7 @@ func TestDirectory(t *testing.T) {
 			t.Errorf("%s:\n got %q\nwant %q", query, got, want)
 		}
 	}
-	check(`SELECT id || host || address || http || boot FROM nodes ORDER BY id`, "0aa:1a:24", "1b0")
+	check(`SELECT id || host || address || http || boot || zone FROM nodes ORDER BY id`, "0aa:1a:24", "1b0east")
 	check(`SELECT * FROM companies`)
 	check(`SELECT * FROM owners`)
 	table.Attach(1, newFake()) // the company now gets rows
