@@ -130,7 +130,7 @@ func (s *Service) updateNeeds() {
 // that does not fit is planned again and again. Only the placement task may call it.
 func (s *Service) RecentUsage() ring.Usage {
 	if time.Since(s.measured) >= usageLifetime {
-		ctx, cancel := context.WithTimeout(s.host.Context(), reportTimeout)
+		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 		defer cancel()
 		s.recent = nil
 		if used, ok := s.usage(ctx); ok {
