@@ -38,21 +38,14 @@ func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 		}
 		return "host " + host
 	}
-	var listed, used []string
-	for _, h := range hosts {
-		if m := machine(h.Name); !slices.Contains(listed, m) {
-			listed = append(listed, m)
-		}
-	}
-	for _, n := range d.Present() {
-		if m := machine(n.Host); !slices.Contains(used, m) {
-			used = append(used, m)
-		}
-	}
-	if len(listed) < 2 || len(used) != 1 || ring.CompanyFactor(d) < 2 {
+	nodes := d.Present()
+	first := machine(nodes[0].Host)
+	othersListed := slices.ContainsFunc(hosts, func(h launcher.Host) bool { return machine(h.Name) != machine(hosts[0].Name) })
+	othersUsed := slices.ContainsFunc(nodes, func(n message.Node) bool { return machine(n.Host) != first })
+	if !othersListed || othersUsed || ring.CompanyFactor(d) < 2 {
 		return ""
 	}
-	return fmt.Sprintf("all replicas are on %s, because it has enough slots for every node; reduce its slots in the hostfile, or start more nodes with -n", used[0])
+	return fmt.Sprintf("all replicas are on %s, because it has enough slots for every node; reduce its slots in the hostfile, or start more nodes with -n", first)
 }
 
 // pageAddress returns the URL of the web page for a browser on this machine, with a hint if the browser needs a certificate.

@@ -296,7 +296,7 @@ func httpGoodRequests() []httpGoodRequest {
 		{"healAll", "DELETE", "/v1/faults", "", 200, `{"healed":[{"id":2,…}]}`},
 		{"healAll", "DELETE", "/v1/faults", "{}", 200, `{"healed":[]}`},
 
-		{"addNode", "POST", "/v1/nodes", `{"host":"alpha"}`, 201, `{"id":3,"state":"alive",…"host":"alpha",…`},
+		{"addNode", "POST", "/v1/nodes", `{"host":"alpha","zone":"east"}`, 201, `{"id":3,"state":"alive",…"host":"alpha","zone":"east",…`},
 		{"removeNode", "DELETE", "/v1/nodes/3", "", 200, `{"node":3,"done":true,"left":0,"of":…,"text":""}`},
 		{"addNode", "POST", "/v1/nodes", "", 201, `{"id":4,…`},
 		{"removeNode", "DELETE", "/v1/nodes/4", "", 200, `{"node":4,"done":true,…`},

@@ -164,7 +164,8 @@ func (l *shellLauncher) AddNode(_ context.Context, host string, progress func(st
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.states[s.ID] = "alive"
-	return client.Node{ID: s.ID, State: "alive", Address: s.Address, Host: host}, nil
+	host, zone, _ := strings.Cut(host, " zone=")
+	return client.Node{ID: s.ID, State: "alive", Address: s.Address, Host: host, Zone: zone}, nil
 }
 
 func (l *shellLauncher) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (client.Removal, error) {

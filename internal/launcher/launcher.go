@@ -148,11 +148,10 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 		}
 		hosts[i] = first[machineKey(host)]
 	}
-	if found == nil && settings.Version >= message.ZonesFormat {
-		settings.Zones = l.cfg.zonesOf(hosts)
-	}
 	l.state = clusterState{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes), Restoring: l.cfg.Restoring && found == nil}
-	if found != nil {
+	if found == nil {
+		l.state.Settings.Zones = l.cfg.zonesOf(hosts)
+	} else {
 		l.state.Hosts = found.Hosts // the first directory is computed from them at each start
 		l.state.Made = found.Made
 		l.state.Formed, l.state.Incarnations, l.state.Lost = found.Formed, found.Incarnations, found.Lost
