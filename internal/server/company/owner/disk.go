@@ -10,12 +10,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/vfs"
 
 	"dmalloc/internal/server/company/logfile"
+	"dmalloc/internal/server/company/owner/catchup"
 	"dmalloc/internal/server/company/owner/tanlog"
 	"dmalloc/internal/server/faults/faultfs"
 	"dmalloc/internal/server/faults/powerfs"
@@ -37,12 +39,16 @@ type diskGuard struct {
 	disk    faultfs.Disk
 	journal *logfile.Journal // may be nil
 
+	meter    *catchup.Meter
+	counting atomic.Pointer[time.Time] // since when syncs count as progress, or nil
+	syncs    atomic.Uint64             // that have counted
+
 	mu  sync.Mutex
 	err error // the first failure
 }
 
 func newDiskGuard(cfg Config) *diskGuard {
-	s := &diskGuard{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk}
+	s := &diskGuard{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk, meter: &catchup.Meter{Report: cfg.Progress}}
 	if s.inner == nil {
 		s.inner = powerfs.FS
 	}
@@ -53,7 +59,21 @@ func newDiskGuard(cfg Config) *diskGuard {
 // wrap builds the file system that Dragonboat uses.
 func (s *diskGuard) wrap() {
 	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Bulk: isSnapshot, FillPattern: tanlog.FillPattern(), Journal: s.journal})
-	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure, Gone: s.gone})
+	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure, Gone: s.gone, Synced: s.synced})
+}
+
+// countSyncs makes syncs count as progress until stop is called. A node or a replica needs dozens to start, one after another, which
+// on a slow disk takes longer than a launcher or systemd waits in silence.
+func (s *diskGuard) countSyncs() (stop func()) {
+	began := new(time.Now())
+	s.counting.Store(began)
+	return func() { s.counting.CompareAndSwap(began, nil) }
+}
+
+func (s *diskGuard) synced() {
+	if began := s.counting.Load(); began != nil && time.Since(*began) >= time.Second {
+		s.meter.Advance(catchup.Syncing, 0, s.syncs.Add(1))
+	}
 }
 
 // isSnapshot reports whether a file is a Raft snapshot or a seed.

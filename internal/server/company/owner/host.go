@@ -164,6 +164,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	dir := filepath.Join(cfg.Dir, raftDir)
 	disk := newDiskGuard(cfg)
+	defer disk.countSyncs()()
 	defer func() {
 		if err != nil {
 			disk.closeJournal()
@@ -172,7 +173,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	if err := disk.prepare(dir); err != nil {
 		return nil, err
 	}
-	meter := &catchup.Meter{Report: cfg.Progress}
+	meter := disk.meter
 	var checked tanlog.Report
 	if cfg.Files == nil {
 		if err := disk.replayJournal(cfg.Journal, cfg.Settings.Thresholds.JournalBytes); err != nil {
@@ -324,6 +325,7 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 	h.mu.Unlock()
 	r.start()
 	handle := m.handle()
+	defer h.disk.countSyncs()()
 	err := h.disk.run(func() error {
 		return h.nh.StartConcurrentReplica(members, seat.Join, func(_, _ uint64) sm.IConcurrentStateMachine { return handle }, config.Config{
 			ReplicaID: seat.Replica, ShardID: r.shard(),

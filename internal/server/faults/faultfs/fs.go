@@ -17,6 +17,8 @@ type Options struct {
 	Failed func(op, path string, err error)
 	// Gone, if not nil, reports whether the whole tree of files has been deleted. A missing file is then a failure, too.
 	Gone func() bool
+	// Synced, if not nil, is called after each sync.
+	Synced func()
 }
 
 // Wrap returns a file system that injects the faults of o.Disk into inner, and reports failures to o.Failed.
@@ -155,6 +157,9 @@ func (f *file) WriteAt(p []byte, at int64) (int, error) {
 }
 
 func (f *file) Sync() error {
+	if f.fs.o.Synced != nil {
+		defer f.fs.o.Synced()
+	}
 	if err := f.fs.o.Disk.BeforeSync(); err != nil {
 		return f.fs.report("sync", f.path, &fs.PathError{Op: "sync", Path: f.path, Err: err})
 	}

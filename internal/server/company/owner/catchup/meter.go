@@ -14,6 +14,7 @@ type Stage string
 
 const (
 	Checking  Stage = "checking files" // of all companies
+	Syncing   Stage = "syncing files"
 	Saving    Stage = "saving a snapshot"
 	Receiving Stage = "receiving a snapshot"
 	Loading   Stage = "loading a snapshot"
@@ -36,8 +37,8 @@ type Meter struct {
 	held     int
 }
 
-// Advance records progress. amount is the number of entries left for Applying, of registers done for Moving, and otherwise of
-// bytes done.
+// Advance records progress. amount is the number of entries left for Applying, of items done for Moving and Syncing, and
+// otherwise of bytes done.
 func (m *Meter) Advance(stage Stage, company message.CompanyID, amount uint64) {
 	if m == nil {
 		return
@@ -56,7 +57,7 @@ func (m *Meter) Advance(stage Stage, company message.CompanyID, amount uint64) {
 		m.text = fmt.Sprintf("%s (%s)", stage, message.RoughSize(amount))
 	case Applying:
 		m.text = fmt.Sprintf("%s of company %s (%d entries left)", stage, company, amount)
-	case Moving:
+	case Moving, Syncing:
 		m.text = fmt.Sprintf("%s (%d done)", stage, amount)
 	default:
 		m.text = fmt.Sprintf("%s of company %s (%s)", stage, company, message.RoughSize(amount))
