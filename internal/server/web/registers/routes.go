@@ -48,6 +48,8 @@ func Feature() web.Feature {
 			"health.Liar":                   "ByzantineNode",
 			"message.Registers":             "RegisterMembership",
 			"message.Member":                "RegisterMember",
+			"message.Site":                  "Site",
+			"message.RegisterLayout":        "RegisterLayout",
 			"registers.moveResult":          "SetRegisterMembersResult",
 		},
 		Properties: map[string]jsonschema.Schema{
