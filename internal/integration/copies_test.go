@@ -234,7 +234,11 @@ func TestCopiesThatDoNotFitStopARemoval(t *testing.T) {
 func TestCopiesOfNewSnapshotsDoNotDegrade(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := newMaintained(t, 3, 0)
-		conn := c.Dial(0)
+		// Unlike Dial, Connect has no address through which it could relay to node 2.
+		d := testcluster.Must[*message.Directory](t)(c.Heap().Directory(t.Context()))
+		conn := testcluster.Must[*client.Conn](t)(client.Connect(d, 0, nil, nil, c.Options()))
+		defer conn.Close()
+		conn.SetPeers(c.Peers())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for id := range message.CompanyID(2) {
