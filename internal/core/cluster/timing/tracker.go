@@ -14,6 +14,7 @@ const (
 	FastTimeout = 300 * time.Millisecond
 
 	maxLoneSync = 1500 * time.Millisecond // TIMING4
+	syncsInARow = 8                       // that a write to the log needs when it starts a new file
 
 	reportInterval = time.Second
 	urgentInterval = 200 * time.Millisecond // replaces reportInterval during an election or an overdue sync
@@ -115,14 +116,14 @@ func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (
 	for i := range d.Companies {
 		if c := &d.Companies[i]; owns(c, t.self) {
 			own.Timeouts.Usual = max(own.Timeouts.Usual, t.ofMajority(now, c, func(p *peer) time.Duration {
-				return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync)))
+				return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync, p.last.Sync)))
 			}))
 			own.Timeouts.Current = max(own.Timeouts.Current, t.ofMajority(now, c, func(p *peer) time.Duration {
 				sync := p.last.Sync
 				if p.current(now) {
-					sync = max(sync, tolerated(p.last.CurrentSync), min(p.last.CurrentSync, own.CurrentSync))
+					sync = max(sync, tolerated(p.last.CurrentSync, own.Sync), min(p.last.CurrentSync, own.CurrentSync))
 				}
-				return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync)))
+				return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync, p.last.Sync)))
 			}))
 			t.distance = max(t.distance, t.ofMajority(now, c, (*peer).roundTrip))
 		}
@@ -140,9 +141,10 @@ func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (
 	return due
 }
 
-// tolerated returns the sync time of a single disk if the others should wait for it, and otherwise 0 (TIMING4).
-func tolerated(sync time.Duration) time.Duration {
-	if sync > maxLoneSync {
+// tolerated returns the sync time of a single disk if the others should wait for it, and otherwise 0 (TIMING4). usual is that
+// of the others.
+func tolerated(sync, usual time.Duration) time.Duration {
+	if sync > max(maxLoneSync, syncsInARow*usual) {
 		return 0
 	}
 	return sync

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"dmalloc/internal/server/company/owner/tanlog"
 	"dmalloc/internal/server/faults/faultfs"
 	"dmalloc/internal/server/faults/powerfs"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -235,28 +237,28 @@ func (s *diskGuard) syncTree(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	for _, name := range names {
-		if name == "LOCK" { // closing it would release a lock that this process may hold
-			continue
-		}
-		path := filepath.Join(dir, name)
-		info, err := s.fs.Stat(path)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-		case err != nil:
-			return err
-		case info.IsDir():
-			if err := s.syncTree(path); err != nil {
-				return err
-			}
-		case info.Mode().IsRegular():
-			s.releaseReserved(path, info.Size())
-			if err := s.sync(path); err != nil {
-				return err
-			}
-		}
+	for batch := range slices.Chunk(names, parallelSyncs) {
+		err = errors.Join(err, wait.Each(batch, func(name string) error { return s.syncEntry(filepath.Join(dir, name)) }))
 	}
 	return errors.Join(err, s.sync(dir))
+}
+
+// parallelSyncs is the number of a directory's entries that are synced at once. One at a time would take a minute on a slow disk.
+const parallelSyncs = 8
+
+func (s *diskGuard) syncEntry(path string) error {
+	info, err := s.fs.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case info.IsDir():
+		return s.syncTree(path)
+	case info.Mode().IsRegular() && filepath.Base(path) != "LOCK": // closing it would release a lock that this process may hold
+		s.releaseReserved(path, info.Size())
+		return s.sync(path)
+	}
+	return nil
 }
 
 // releaseReserved frees the disk space that is reserved beyond the end of an old log file. Each start creates a new file, so a

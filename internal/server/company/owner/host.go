@@ -104,6 +104,7 @@ type Config struct {
 type Host struct {
 	cfg    Config
 	nh     *dragonboat.NodeHost
+	log    *rotatingLog
 	disk   *diskGuard
 	origin uint64
 
@@ -199,8 +200,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	h.pacer = newPacer(h)
 	h.initTracer()
 	h.ctx, h.cancel = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Latency.Allowance))
-	election := cfg.Settings.ElectionTimeout()
-	h.lease = leaseDuration(election)
+	h.lease = leaseDuration(cfg.Settings.ElectionTimeout())
 	h.guard = newLeaseGuard(h.clock.Now, promiseFor(h.lease), h.revokeLease, h.wantedLease)
 	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
 	if err != nil {
@@ -218,7 +218,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   leaderListener{h},
 		SystemEventListener: systemListener{h},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.AwaitDisk, cfg.Latency, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
+			LogDBFactory:     logFactory{h, checked.Records},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
@@ -326,7 +326,7 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 	r.start()
 	handle := m.handle()
 	defer h.disk.countSyncs()()
-	err := h.disk.run(func() error {
+	start := func() error {
 		return h.nh.StartConcurrentReplica(members, seat.Join, func(_, _ uint64) sm.IConcurrentStateMachine { return handle }, config.Config{
 			ReplicaID: seat.Replica, ShardID: r.shard(),
 			CheckQuorum: true, PreVote: true, OrderedConfigChange: true,
@@ -335,6 +335,12 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 			CompactionOverhead: maxKeptEntries,
 			IsNonVoting:        !seat.Voting,
 		})
+	}
+	err := h.disk.run(func() error {
+		if err := h.log.prepareStart(r.shard(), seat.Replica, seat.Join, members); err != nil {
+			return err
+		}
+		return h.blockingRaft(start)
 	})
 	if err != nil {
 		h.mu.Lock()
@@ -352,6 +358,7 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 
 // Drop stops a replica that its company has removed, and deletes its files. If it is interrupted, another call completes it.
 func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, replica uint64) error {
+	defer h.disk.countSyncs()()
 	shard := shardOf(id, generation)
 	h.mu.Lock()
 	r := h.Replica(id)
@@ -367,11 +374,16 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 		if err := h.nh.StopReplica(shard, replica); err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
 			return err
 		}
-		err := h.nh.SyncRemoveData(ctx, shard, replica)
-		if errors.Is(err, dragonboat.ErrShardNotStopped) { // another replica of the company runs here
-			err = h.nh.RemoveData(shard, replica)
+		if err := h.log.prepareRemoval(shard, replica); err != nil {
+			return err
 		}
-		return err
+		return h.blockingRaft(func() error {
+			err := h.nh.SyncRemoveData(ctx, shard, replica)
+			if errors.Is(err, dragonboat.ErrShardNotStopped) { // another replica of the company runs here
+				err = h.nh.RemoveData(shard, replica)
+			}
+			return err
+		})
 	})
 	if err != nil {
 		return fmt.Errorf("delete replica %d of company %s: %w", replica, id, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/core/cluster/timing"
 	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/server/cluster/latency"
 	"dmalloc/internal/server/company/owner/logread"
@@ -21,14 +22,8 @@ import (
 // logFactory creates the Raft log store. That is tan, Dragonboat's log engine, inside these wrappers, from the outermost:
 // those of package logread, stateLog, commitObserver, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
 type logFactory struct {
-	commit   func(dirs ...string) error // completes the syncs that tan has requested
-	await    func()                     // Config.AwaitDisk
-	latency  *latency.Monitor
-	onGrid   bool          // as in Config
-	election time.Duration // the election timeout
-	replica  func(shard, replica uint64) *Replica
-	tracer   *rafttrace.Tracer
-	records  map[tanlog.ReplicaID][]tanlog.Record
+	h       *Host
+	records map[tanlog.ReplicaID][]tanlog.Record
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
@@ -38,10 +33,24 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if err != nil {
 		return nil, err
 	}
-	if f.onGrid { // Dragonboat creates its tickers next
+	h := f.h
+	h.log = db
+	db.costly = func() bool { return h.slowDisk() && (h.cfg.DiskLow == nil || !h.cfg.DiskLow()) }
+	if h.cfg.AlignTimers { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit, f.await, f.latency}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election, f.records), nil
+	observed := commitObserver{journaledLog{db, h.disk.commit, h.cfg.AwaitDisk, h.cfg.Latency}, h.findReplica}
+	return logread.Wrap(&stateLog{ILogDB: observed, tracer: &h.tracer, states: map[replicaKey]raftpb.State{}}, h.cfg.Settings.ElectionTimeout(), f.records), nil
+}
+
+func (h *Host) slowDisk() bool { return h.cfg.Latency.Sync() >= timing.SlowSync }
+
+// blockingRaft runs a call in which Dragonboat syncs files while it blocks all replicas. On a slow disk, that must not cause elections.
+func (h *Host) blockingRaft(call func() error) error {
+	if h.slowDisk() {
+		return h.cfg.Latency.TimeWrite(false, call)
+	}
+	return call()
 }
 
 type replicaKey struct{ shard, replica uint64 }

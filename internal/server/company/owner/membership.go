@@ -90,11 +90,17 @@ func (h *Host) configChangeIndexes() map[replicaKey]uint64 {
 
 // Status returns the status of all replicas on this node, ordered by company.
 func (h *Host) Status() []message.ReplicaStatus {
-	members := h.configChangeIndexes()
+	var members map[replicaKey]uint64
+	if h.disk.counting.Load() == nil { // Dragonboat is locked while it creates or removes a replica's files, and this node must not seem dead
+		members = h.configChangeIndexes()
+	}
 	var all []message.ReplicaStatus
 	for _, r := range h.Replicas() {
 		s := r.Status()
-		s.Members = members[replicaKey{r.shard(), r.Replica}]
+		if index, ok := members[replicaKey{r.shard(), r.Replica}]; ok {
+			r.reportedMembers.Store(index)
+		}
+		s.Members = r.reportedMembers.Load()
 		all = append(all, s)
 	}
 	return all

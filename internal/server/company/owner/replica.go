@@ -62,6 +62,7 @@ type Replica struct {
 	lastNeededAll   atomic.Bool                                  // the last entry had changes that every owner must apply
 	lastMembership  atomic.Pointer[dragonboat.Membership]        // what Members last read
 	logReader       atomic.Pointer[dragonboat.ReadonlyLogReader] // set by Start, because GetLogReader takes a lock that Raft's workers must not wait for
+	reportedMembers atomic.Uint64                                // ReplicaStatus.Members, as last read
 	handingOver     atomic.Bool                                  // HandOver is running
 	sized           atomic.Bool                                  // caches HasCapacity
 	workers         sync.WaitGroup

@@ -38,6 +38,7 @@ type rotatingLog struct {
 	raftio.ILogDB
 	create func(vfs.FS) (raftio.ILogDB, error)
 	fs     vfs.FS
+	costly func() bool // reports that the disk is too slow for a rotation; may be nil
 
 	mu       sync.Mutex // guards the fields below
 	replicas map[replicaKey]*replicaLog
@@ -185,11 +186,11 @@ func (l *rotatingLog) SaveRaftState(updates []pb.Update, _ uint64) error {
 func hasEntries(u pb.Update) bool { return len(u.EntriesToSave) > 0 }
 
 // SaveSnapshots records each snapshot at the start of a new file. It does not rotate for a large state: tan's files are small in
-// comparison, and reopening a long log would delay writes.
+// comparison, and reopening a long log would delay writes. On a slow disk, so would the dozen syncs of a rotation.
 func (l *rotatingLog) SaveSnapshots(updates []pb.Update) error {
 	for i, u := range updates {
 		err := l.with(u.ShardID, u.ReplicaID, func(r *replicaLog) error {
-			if u.Snapshot.FileSize < tanFileSize {
+			if u.Snapshot.FileSize < tanFileSize && (l.costly == nil || !l.costly()) {
 				if err := l.rotate(r); err != nil {
 					return err
 				}
@@ -275,4 +276,28 @@ func (l *rotatingLog) Close() (err error) {
 		r.mu.Unlock()
 	}
 	return errors.Join(err, l.ILogDB.Close())
+}
+
+// Dragonboat blocks all replicas of a node while it starts or removes one. The next two methods do most of that work beforehand,
+// because it takes a dozen syncs.
+
+// prepareStart saves a new replica's bootstrap record as Dragonboat would, and opens its log.
+func (l *rotatingLog) prepareStart(shard, replica uint64, join bool, members map[uint64]string) error {
+	_, err := l.GetBootstrapInfo(shard, replica)
+	if errors.Is(err, raftio.ErrNoBootstrapInfo) && (join || len(members) > 0) {
+		err = l.SaveBootstrapInfo(shard, replica, pb.NewBootstrapInfo(join, pb.ConcurrentStateMachine, members))
+	}
+	if err == nil {
+		_, err = l.GetSnapshot(shard, replica) // tan opens its files at the first call
+	}
+	return err
+}
+
+// prepareRemoval does the rotation for RemoveNodeData.
+func (l *rotatingLog) prepareRemoval(shard, replica uint64) error {
+	err := l.with(shard, replica, l.rotate)
+	if err == nil {
+		_, err = l.GetSnapshot(shard, replica)
+	}
+	return err
 }
