@@ -230,11 +230,11 @@ func (r *request) probe(to message.NodeID) {
 	m := message.New(message.TEST)
 	m.Target, m.Final = to, to
 	r.traceMessage(m)
-	begin, liveness, slack := time.Now(), &r.h.latency.liveness, &r.h.latency.slack
+	begin, h := time.Now(), r.h
 	r.probes = append(r.probes, r.h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, func(a *message.Message, err error) {
 		if err == nil {
-			slack.Store(int64(min(time.Duration(a.Index)*time.Millisecond, timing.MaxTimeout)))
-			liveness.Add(to, time.Since(begin))
+			h.latency.learnSlack(a)
+			h.latency.liveness.Add(to, time.Since(begin))
 		}
 	}), 0))
 }
@@ -390,6 +390,32 @@ type latencies struct {
 	liveness rtt.Table    // from a request to the first sign of life: the network round trip
 	reply    rtt.Table    // from a request to its reply: the round trip plus the leader's work
 	slack    atomic.Int64 // the time.Duration by which the cluster has said that it is slow
+	asked    atomic.Int64 // when RefreshSlack was last called, by coalesce.Now
+}
+
+// learnSlack takes the slack from the reply to a TEST.
+func (l *latencies) learnSlack(a *message.Message) {
+	l.slack.Store(int64(min(time.Duration(a.Index)*time.Millisecond, timing.MaxTimeout)))
+}
+
+// RefreshSlack is called before each command. After a pause, in which no request could reveal a change, it asks the home node.
+func (c caller) RefreshSlack() {
+	now := int64(coalesce.Now())
+	if last := c.h.latency.asked.Swap(now); last == 0 || time.Duration(now-last) < time.Second {
+		return
+	}
+	m, done := message.New(message.TEST), make(chan struct{})
+	m.Final = c.Home()
+	defer c.h.start(m.Final, m, func(a *message.Message, err error) {
+		if err == nil {
+			c.h.latency.learnSlack(a)
+		}
+		close(done)
+	})()
+	select {
+	case <-done:
+	case <-time.After(c.h.cfg.Attempt): // a client that is farther away has slack of its own
+	}
 }
 
 // nodeTimeout returns how long a node may be silent before the client tries another.

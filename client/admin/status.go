@@ -104,5 +104,8 @@ func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s messag
 // Timeout returns a time limit that suits one command in this cluster: 5 seconds, or more if its elections are slow, or its network or
 // disks are. It is long enough for an election with one split vote.
 func Timeout(ac AdminClient) time.Duration {
+	if c, ok := ac.backend.(interface{ RefreshSlack() }); ok {
+		c.RefreshSlack()
+	}
 	return max(5*time.Second, 5*ac.backend.Directory().Settings.ElectionTimeout(), (6 * rpc.Slack(ac.backend)).Round(time.Second))
 }

@@ -273,7 +273,10 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 	u := &uploader{sc: sc, ctx: ctx, token: binary.LittleEndian.Uint64(random[:]) | 1, quit: make(chan struct{})}
 	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
 	for _, u.node = range nodes {
-		err := u.notify(ctx, message.StoreChunks, 0)
+		_, err := sc.backend.Call(ctx, u.node, message.New(message.TEST), rpc.StatusTimeout)
+		if err == nil {
+			err = u.notify(ctx, message.StoreChunks, 0, stallTimeout) // the node may have to create its store
+		}
 		if err == nil {
 			u.mon = sc.monitor(ctx, []message.Node{{ID: u.node}}, task{id: noSnapshot})
 			u.wg.Go(u.keepAlive)
@@ -293,7 +296,7 @@ func (u *uploader) keepAlive() {
 	for {
 		select {
 		case <-tick.C:
-			_ = u.notify(u.ctx, message.StoreChunks, 1)
+			_ = u.notify(u.ctx, message.StoreChunks, 1, rpc.StatusTimeout)
 		case <-u.ctx.Done():
 			return
 		case <-u.quit:
@@ -311,8 +314,8 @@ func (u *uploader) request(step uint64, data []byte, before uint64) *message.Mes
 }
 
 // notify sends a STORE without data.
-func (u *uploader) notify(ctx context.Context, step, before uint64) error {
-	a, err := u.sc.backend.Call(ctx, u.node, u.request(step, nil, before), rpc.StatusTimeout)
+func (u *uploader) notify(ctx context.Context, step, before uint64, limit time.Duration) error {
+	a, err := u.sc.backend.Call(ctx, u.node, u.request(step, nil, before), limit)
 	if err != nil {
 		return err
 	}
@@ -385,7 +388,7 @@ func (u *uploader) close() {
 	u.mon.stop()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), rpc.StatusTimeout)
 	defer cancel()
-	_ = u.notify(ctx, message.StoreDiscard, 0) // on failure, the upload expires
+	_ = u.notify(ctx, message.StoreDiscard, 0, rpc.StatusTimeout) // on failure, the upload expires
 }
 
 // pendingPart describes the first part of a snapshot that no majority of its nodes stores, or returns "". blocked means that too

@@ -202,9 +202,10 @@ func TestFeaturesWorkInASlowCluster(t *testing.T) {
 	for _, x := range []struct{ roundTrip, sync time.Duration }{{600 * time.Millisecond, 0}, {0, time.Second}} {
 		testcluster.Subtest(t, fmt.Sprintf("round trip %v, sync %v", x.roundTrip, x.sync), func(t *testing.T) {
 			c := startSlowCluster(t, x.roundTrip, testcluster.Companies(2))
+			h, file := c.Dial(0), filepath.Join(t.TempDir(), "file")
+			admin.Timeout(h.AdminClient) // the shell is open before the disks become slow
 			c.sync.Store(new(func(message.NodeID) time.Duration { return x.sync }))
 			c.write(0, 1, time.Second, 15*time.Second)
-			h, file := c.Dial(0), filepath.Join(t.TempDir(), "file")
 			shell := func(lines ...string) {
 				for _, line := range lines {
 					var out strings.Builder
