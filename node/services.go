@@ -48,11 +48,11 @@ func (n *Node) openServices() (err error) {
 	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.TraceVotes(on) }})
 	n.resources = resources.New(host{n}, resources.Config{
 		Memory: n.cfg.Memory, Zone: n.cfg.Zone, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
-		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail, AwaitDisk: n.cfg.AwaitDisk, Probed: n.latency.AddSync,
+		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail, AwaitDisk: n.cfg.AwaitDisk, Probed: n.latency.AddProbe,
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
 	n.raftState = raftstate.New(host{n}, raftstate.Config{
-		Dir: n.cfg.Dir, Now: n.now, Election: n.cfg.Settings.ElectionTimeout(), Operations: n.table.Log,
+		Dir: n.cfg.Dir, Now: n.now, Election: n.cfg.Settings.ElectionTimeout(), Slack: n.latency.Slack, Operations: n.table.Log,
 	})
 	commands, faults, err := n.newControlPlane()
 	if err != nil {

@@ -18,6 +18,7 @@ const (
 // Disk estimates a node's sync time. The zero value is a fast disk.
 type Disk struct {
 	samples      [5]time.Duration // the newest first
+	lastWrite    time.Duration    // the duration of the last sync of the log
 	running      []time.Duration  // when each sync in progress began, the oldest first
 	overdueUntil time.Duration
 }
@@ -31,10 +32,17 @@ func (d *Disk) End(began time.Duration) {
 	d.running = slices.Delete(d.running, i, i+1)
 }
 
-// Add records the duration of a sync.
+// Add records the duration of a sync of the log.
 func (d *Disk) Add(took time.Duration) {
+	d.lastWrite = took
+	d.AddProbe(took)
+}
+
+// AddProbe records the duration of a sync that tests an idle disk. It can only confirm or refute that the disk is slow, because the
+// log's direct writes can be much faster than a sync through the file system's journal.
+func (d *Disk) AddProbe(took time.Duration) {
 	copy(d.samples[1:], d.samples[:])
-	d.samples[0] = took
+	d.samples[0] = min(took, d.lastWrite)
 }
 
 // Reset discards the recorded durations.

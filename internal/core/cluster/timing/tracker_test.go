@@ -119,3 +119,16 @@ func FuzzReport(f *testing.F) {
 		}
 	})
 }
+
+func TestProbesOnlyConfirmOrRefute(t *testing.T) {
+	var d Disk
+	for _, c := range []struct{ write, probes, want time.Duration }{{ms, time.Second, ms}, {time.Second, time.Second, time.Second}, {time.Second, ms, ms}} {
+		d.Add(c.write)
+		for range 3 {
+			d.AddProbe(c.probes)
+		}
+		if d.Usual() != c.want {
+			t.Errorf("after a write of %v and probes of %v, the sync time is %v", c.write, c.probes, d.Usual())
+		}
+	}
+}

@@ -86,6 +86,13 @@ func (m *Monitor) AddSync(took time.Duration) {
 	m.tracker.Disk.Add(took)
 }
 
+// AddProbe records the duration of a probe of the disk.
+func (m *Monitor) AddProbe(took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tracker.Disk.AddProbe(took)
+}
+
 // ResetSyncs discards the measurements of a disk that is known to have changed.
 func (m *Monitor) ResetSyncs() {
 	m.mu.Lock()

@@ -29,7 +29,8 @@ const (
 type Config struct {
 	Dir      string
 	Now      func() time.Time
-	Election time.Duration // the election timeout
+	Election time.Duration        // the configured election timeout
+	Slack    func() time.Duration // by how much a slow cluster exceeds it
 	// Operations returns the last count operations that the node has applied, in one company or in all.
 	Operations func(company message.CompanyID, all bool, count int) []message.LogLine
 }
@@ -59,7 +60,7 @@ func New(host service.Host, cfg Config) *Server {
 		file = saved{} // RAFTSTATE1
 	}
 	s.history = election.Restore(file.Record, file.StoppedMS)
-	s.history.MaxSilenceMS = max(s.history.MaxSilenceMS, (cfg.Election + sampleInterval).Milliseconds())
+	s.history.MaxSilenceMS = s.maxSilence().Milliseconds()
 	return s
 }
 
@@ -95,7 +96,7 @@ func (s *Server) Update(f func(*election.History) (changed bool)) {
 // Count records a vote request or a vote. Raft's goroutines call it.
 func (s *Server) Count(b election.Ballot) {
 	s.Update(func(h *election.History) bool {
-		return h.Count(b, s.cfg.Now().UnixMilli(), campaignPause*s.cfg.Election.Milliseconds())
+		return h.Count(b, s.cfg.Now().UnixMilli(), campaignPause*s.election().Milliseconds())
 	})
 }
 

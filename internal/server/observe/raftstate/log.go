@@ -68,7 +68,7 @@ func (s *Server) replica(m *message.Message) (x raftlog.Replica, err error) {
 		s.View(func(h *election.History) {
 			campaigns := func(term uint64) bool {
 				c, ok := h.Campaign(m.Company, term, x.Node)
-				return ok && !rejected && c.ToMS >= s.startMS && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.cfg.Election.Milliseconds()
+				return ok && !rejected && c.ToMS >= s.startMS && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.election().Milliseconds()
 			}
 			tenures := h.History(m.Company)
 			x.SteppedDown = slices.ContainsFunc(tenures, func(t message.Tenure) bool {

@@ -43,7 +43,15 @@ func (s *Server) sampleLoop() {
 	}
 }
 
+func (s *Server) election() time.Duration { return s.cfg.Election + s.cfg.Slack() }
+
+// maxSilence returns the longest silence of a leader that is not an interruption.
+func (s *Server) maxSilence() time.Duration {
+	return max(message.HealthyLag, s.election()+sampleInterval)
+}
+
 func (s *Server) sampleAll(h *election.History) (changed bool) {
+	h.MaxSilenceMS = s.maxSilence().Milliseconds()
 	for id := range message.CompanyID(message.MaxCompany + 1) {
 		changed = s.sample(h, id) || changed
 	}
@@ -80,7 +88,7 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 // Unheard returns the field of that name for the status of a leader. A new leader cannot tell how long an owner has been silent, so
 // it lists those that have never replied to it and that the failure detector suspects.
 func (s *Server) Unheard(x *message.ReplicaStatus, suspected func(message.NodeID) bool) (nodes []message.NodeID) {
-	limit := max(message.HealthyLag, 9*s.cfg.Election) // idle followers reply every 8/3 timeouts, and two replies may be lost
+	limit := max(message.HealthyLag, 9*s.cfg.Election, 2*s.election()) // idle followers reply every 8/3 timeouts, and two replies may be lost
 	r, c := s.host.Replica(x.Company), s.host.Directory().Company(x.Company)
 	if r == nil || c == nil {
 		return nil
