@@ -51,7 +51,7 @@ type Moving struct {
 const homeTimeout = time.Second
 
 // Directory fetches the cluster's metadata from a node: the nodes, the companies and the settings. If no node answers, it
-// returns the cached copy. Callers must not modify the result.
+// returns the cached copy. Either may lack the latest changes. Callers must not modify the result.
 func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return ac.backend.Directory(), err

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -36,10 +37,10 @@ const (
 // it checks every company. The results report differences and unreachable owners; an error means that nothing could be
 // compared. It reads all data without blocking writers, and waits for as long as the owners make progress.
 func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all bool) ([]Verified, error) {
-	d, err := ac.Directory(ctx)
-	if err != nil {
+	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
+	d := rpc.CurrentDirectory(ctx, ac.backend)
 	if !all && d.Company(company) == nil {
 		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
 	}

@@ -23,8 +23,13 @@ type fakeBackend struct {
 	asked  []message.NodeID
 }
 
-func (f *fakeBackend) Key() *idempotency.Key              { return nil }
-func (f *fakeBackend) WithoutKey() idempotency.Caller     { return f }
+func (f *fakeBackend) Key() *idempotency.Key          { return nil }
+func (f *fakeBackend) WithoutKey() idempotency.Caller { return f }
+func (f *fakeBackend) Decided(ctx context.Context) (*message.Directory, error) {
+	f.Refresh(ctx)
+	return f.Directory(), nil
+}
+
 func (f *fakeBackend) Directory() *message.Directory      { return &f.dir }
 func (f *fakeBackend) Refresh(context.Context)            {}
 func (f *fakeBackend) FirstNode() message.NodeID          { return 0 }

@@ -73,7 +73,7 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 			return message.Job{}, fmt.Errorf("add job %s: %w", name, err)
 		}
 	}
-	jc.b.Refresh(ctx)
+	rpc.CurrentDirectory(ctx, jc.b)
 	old := jc.cachedJob(name)
 	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
 		if message.CodeOf(err) == message.Aborted { // another attempt with the same key has stored its own copy
@@ -94,7 +94,7 @@ func (jc JobClient) DropJob(ctx context.Context, name string) error {
 }
 
 func (jc JobClient) dropJob(ctx context.Context, name string) error {
-	jc.b.Refresh(ctx)
+	rpc.CurrentDirectory(ctx, jc.b)
 	old := jc.cachedJob(name)
 	m := message.New(message.JOBDROP)
 	m.Data = []byte(name)

@@ -32,8 +32,7 @@ func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	pc.caller.Refresh(ctx)
-	k, err := clusterKeys(pc.caller.Directory())
+	k, err := clusterKeys(rpc.CurrentDirectory(ctx, pc.caller))
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
 	"dmalloc/repl"
 )
 
@@ -211,6 +213,24 @@ func TestShellReadsCreateNoFileByMistake(t *testing.T) {
 				t.Errorf("%s: made %q and said %q; want %q and %q", c.line, files, said, c.file, c.says)
 			}
 			_ = os.Remove(c.file)
+		}
+	})
+}
+
+// shellLagging gets its directory from a node that is behind.
+type shellLagging struct {
+	*client.Heap
+	old *message.Directory
+}
+
+func (h shellLagging) Directory(context.Context) (*message.Directory, error) { return h.old, nil }
+
+func TestShellChecksTheNewestSnapshot(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		h := shellLagging{l.conn.Heap, testcluster.Must[*message.Directory](t)(l.conn.Directory(t.Context()))}
+		l.do("m 100; snap")
+		if _, out, said := l.run(repl.Options{Heap: h}, "snap check"); !strings.Contains(out, l.snapshots()[0].ID[:8]) {
+			t.Error(out, said)
 		}
 	})
 }

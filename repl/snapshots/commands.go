@@ -266,12 +266,14 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		all = append(all, x)
 	} else {
 		ctx, cancel := c.RequestContext()
-		d, err := s.Heap.Directory(ctx)
+		kept, err := heap(s).KeptSnapshots(ctx)
 		cancel()
 		if err != nil {
 			return repl.Result{}, err
 		}
-		all = d.Snapshots
+		for _, k := range kept {
+			all = append(all, k.Snapshot)
+		}
 	}
 	r := repl.Result{Columns: []string{"snapshot", "read", "finding"}, Right: []bool{false, true}, Show: s.OnTerminal(format.Sizes(message.RoughSize, "read")), Empty: "no snapshots"}
 	list := []checked{}
