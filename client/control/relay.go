@@ -69,7 +69,7 @@ func concernsFaults(m *message.Message) bool {
 
 // tryNodes tries the nodes until one has returned a final reply. It may modify m.
 func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Message, error) {
-	var last error
+	var last, unanswered error // the latter is from an attempt that may have arrived
 	for round := range relayRounds {
 		silent := false
 		for _, n := range r.candidates(m) {
@@ -83,6 +83,8 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 			}
 			if err == nil {
 				err = a.Err()
+			} else if link, ok := errors.AsType[*transport.LinkError](err); !ok || link.Sent {
+				unanswered = err
 			}
 			if message.CodeOf(err) != message.Unsupported {
 				silent, last = true, fmt.Errorf("node %s: %w", n, err)
@@ -103,6 +105,10 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 		case <-ctx.Done():
 			return nil, expiredError(ctx, m, last)
 		}
+	}
+	if unanswered != nil && m.Op != message.FAULTS && m.Op != message.CHRONICLE { // these change nothing
+		return nil, message.Errorf(message.Unavailable, "the request to %s got no reply, so the outcome is unknown (%v); run `nodes` or `faults` to check, "+
+			"through another node if you use a port forward", describe(m), unanswered)
 	}
 	return nil, message.Errorf(message.Unavailable, "no node could execute or forward the request to %s (%v); run `nodes` to see which nodes are up, and try again", describe(m), last)
 }

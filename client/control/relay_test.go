@@ -167,6 +167,10 @@ func TestLauncherUnreachable(t *testing.T) {
 		if err := control.Kill(withTimeout(t, 10*time.Second), 0); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "nodes") {
 			t.Error(err)
 		}
+		control, _ = newRelayed(t, map[message.NodeID]string{0: "gone", 1: "loses", 2: "gone", 3: "gone"}) // as behind a forward to node 0
+		if text := fmt.Sprint(control.Kill(t.Context(), 0)); !strings.Contains(text, "the outcome is unknown") || strings.Contains(text, "nothing was sent") {
+			t.Error(text)
+		}
 		control, _ = newRelayed(t, map[message.NodeID]string{0: "silent", 1: "silent", 2: "silent", 3: "silent"})
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
 		defer cancel()
