@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"dmalloc/internal/sys/deadpeer"
@@ -206,10 +208,24 @@ func (o *dialer) reset(moved bool) {
 	}
 }
 
+// hangUpAttempts is how often an address that may lead to any node is dialed if it accepts the connection and then closes it. A
+// load balancer does that when it has chosen a dead node.
+const hangUpAttempts = 6
+
 // dial connects to address, performs the TLS handshake if TLS is configured, and exchanges hellos.
 func (t *Transport) dial(ctx context.Context, address string, h hello) (*conn, listenerHello, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.Limits.Dial)
 	defer cancel()
+	for attempt := 1; ; attempt++ {
+		c, got, err := t.dialOnce(ctx, address, h)
+		hungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+		if !hungUp || h.to != message.NoNode || attempt == hangUpAttempts {
+			return c, got, err
+		}
+	}
+}
+
+func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*conn, listenerHello, error) {
 	raw, err := t.cfg.Dial(ctx, address)
 	if err != nil {
 		return nil, listenerHello{}, err

@@ -25,6 +25,7 @@ type forwarded struct {
 	backend   atomic.Uint32 // where the seed leads
 	routed    atomic.Bool   // the nodes' own addresses work
 	seedDials atomic.Int32
+	hangUps   atomic.Int32 // so many connections to the seed are closed without a reply
 }
 
 func newForwarded(t *testing.T, change func(*Config)) *forwarded {
@@ -41,6 +42,11 @@ func newForwarded(t *testing.T, change func(*Config)) *forwarded {
 	f.client = start(t, Config{Self: message.NoNode, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		if address == "seed" {
 			f.seedDials.Add(1)
+			if f.hangUps.Add(-1) >= 0 {
+				near, far := net.Pipe()
+				go func() { _, _ = readHello(far); _ = far.Close() }()
+				return near, nil
+			}
 			address = f.peers[message.NodeID(f.backend.Load())].Address
 		} else if !f.routed.Load() {
 			return nil, syscall.EHOSTUNREACH
@@ -172,4 +178,18 @@ func TestHealthCheckNeedsNoCredentials(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestBalancerChoosesDeadNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newForwarded(t, nil)
+		for dead, works := range map[int32]bool{2: true, 100: false} {
+			f.hangUps.Store(dead)
+			if _, err := f.client.Identify(t.Context(), "seed"); (err == nil) != works {
+				t.Errorf("after %d dead nodes: %v", dead, err)
+			}
+		}
+		f.hangUps.Store(seedAttempts)
+		mustCall(t, f.client, 2, request(1, ""))
+	})
 }
