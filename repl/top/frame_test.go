@@ -215,3 +215,10 @@ func TestAFullCompanyFillsItsStrip(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeURLWithTLS(t *testing.T) {
+	f := frame{State: broken()}
+	if f.TLS = true; !strings.Contains(f.aboutNode(), "https://") {
+		t.Error(f.aboutNode())
+	}
+}

@@ -194,7 +194,9 @@ func (f *frame) aboutNode() string {
 	if n.Zone != "" {
 		text += " in zone " + n.Zone
 	}
-	if n.HTTP != "" {
+	if n.HTTP != "" && f.TLS {
+		text += ", https://" + n.HTTP
+	} else if n.HTTP != "" {
 		text += ", http://" + n.HTTP
 	}
 	if len(n.Owns) > 0 {

@@ -40,6 +40,7 @@ func Make(v View) State {
 	}
 	for _, n := range r.Nodes {
 		s.Nodes = append(s.Nodes, v.node(n))
+		s.TLS = s.TLS || v.Statuses[n.ID].Certificates != nil
 	}
 	for _, c := range r.Companies {
 		s.Companies = append(s.Companies, v.company(c))

@@ -18,6 +18,7 @@ type State struct {
 	// Partial says whose view this is, if unreachable nodes may still be serving companies. Show it before the verdict.
 	Partial string `json:"partial,omitempty"`
 	Learn   bool   `json:"learn,omitempty"` // the cluster was created with --learn
+	TLS     bool   `json:"tls,omitempty"`   // the nodes use certificates, so they serve HTTPS
 	// Control reports whether there is a launcher, which can kill, partition and revive nodes.
 	Control   bool      `json:"control"`
 	Ops       uint64    `json:"ops"`    // user operations per second, on all nodes
