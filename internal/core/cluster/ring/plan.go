@@ -89,7 +89,7 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 // spreadFounders applies RING7 to a plan. It keeps the even circle unless a company is Misplaced there, and always keeps the
 // preferred leaders.
 func spreadFounders(d *message.Directory, around []message.NodeID) {
-	d.Companies[0] = company(0, Spread(around, directorySize(d, d.Settings.Replicas), d.Site))
+	d.Companies[0] = company(0, Spread(around, directorySize(d, d.Settings.Replicas, func(message.NodeID) bool { return false }), d.Site))
 	companies := d.Companies[1:]
 	if !slices.ContainsFunc(companies, func(c message.Company) bool { return Misplaced(d, c.OwnerNodes(), around) }) {
 		return

@@ -40,10 +40,14 @@ func (p *planner) trim() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
+	absent := func(n message.NodeID) bool { return !p.isUsable[n] || p.down(n) || p.away(n) }
 	unreliable := func(o message.Owner) bool { return p.excluded(o.Node) || p.down(o.Node) }
 	for _, c := range p.byRisk() {
 		if c.Changing() || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
 			continue
+		}
+		if c.ID == 0 && !OnEveryNode(p.d.Settings) && len(c.Owners) <= directorySize(p.d, CompanyFactor(p.d), absent) {
+			continue // fewer owners would be safer only with nodes that are not running
 		}
 		worst := slices.MaxFunc(c.Owners, func(a, b message.Owner) int {
 			return cmp.Or(compareBool(p.away(a.Node), p.away(b.Node)), compareBool(unreliable(a), unreliable(b)),

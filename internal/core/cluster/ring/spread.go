@@ -77,13 +77,16 @@ func Misplaced(d *message.Directory, voters, nodes []message.NodeID) bool {
 }
 
 // directoryOwners returns the number of replicas that the directory should have, if there are enough nodes.
-func directoryOwners(d *message.Directory) int { return directorySize(d, CompanyFactor(d)) }
+func directoryOwners(d *message.Directory) int {
+	neverStarted := func(id message.NodeID) bool { return d.Nodes[id].Key != 0 && d.Nodes[id].Boot == 0 }
+	return directorySize(d, CompanyFactor(d), neverStarted)
+}
 
 // directorySize gives the directory only three replicas, like the companies, if more would make it depend on one zone or host. For
 // example, four voters in three zones cannot lose the zone that has two.
-func directorySize(d *message.Directory, replicas int) int {
+func directorySize(d *message.Directory, replicas int, ignore func(message.NodeID) bool) int {
 	if replicas == 3 && d.Format() >= message.ZonesFormat {
-		best := Spread(stayingWithout(d, message.NoNode), DirectoryOwners, d.Site)
+		best := Spread(slices.DeleteFunc(stayingWithout(d, message.NoNode), ignore), DirectoryOwners, d.Site)
 		if len(best) > replicas && exposure(d, best[:replicas]) < exposure(d, best) {
 			return replicas
 		}

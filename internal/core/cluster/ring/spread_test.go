@@ -153,3 +153,17 @@ func TestForeignSnapshotPartsAreSpread(t *testing.T) {
 		}
 	}
 }
+
+func TestDirectoryShrinksOnlyForRunningNodes(t *testing.T) {
+	for state, want := range map[string]int{"running": 3, "dead": 5, "never started": 5} {
+		b := found("a1 a2 a3 a4 b1", 3, false)
+		n := b.d.Node(b.add("c1"))
+		n.Zone, b.dead[n.ID] = "c", state == "dead"
+		if state == "never started" {
+			n.Key, n.Boot = 1, 0
+		}
+		if b.settle(t); len(b.d.Companies[0].Owners) != want {
+			t.Errorf("the node in the third zone is %s, and the directory is on %v", state, b.d.Companies[0].OwnerNodes())
+		}
+	}
+}
