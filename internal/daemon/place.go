@@ -121,6 +121,18 @@ func (s *standalone) place(ctx context.Context) (p placement, err error) {
 	return p, nil
 }
 
+// ownHost returns the founders' name for this machine, or "" if none of them runs here. It is usually an address, not the hostname.
+func ownHost(ctx context.Context, hosts []string, isLocal func(netip.Addr) bool) string {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, host := range hosts {
+		if all, _ := lookUp(ctx, host); !loopback(host) && slices.ContainsFunc(all, isLocal) {
+			return host
+		}
+	}
+	return ""
+}
+
 // bindAddress returns the address to listen on. A name is no good for that where it leads to loopback, as a Debian host's
 // own name does, or where it does not resolve yet, as a new pod's name does. Such a node listens on all interfaces.
 func bindAddress(ctx context.Context, listen, advertise string) string {

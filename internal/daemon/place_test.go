@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -73,6 +74,15 @@ func TestPlace(t *testing.T) {
 		p, err := s.place(t.Context())
 		if got := p.listen + " " + p.advertise + " " + p.http; err == nil && got != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v %v --listen %q --advertise %q: %s, %v; want %s", c.Peers, c.Join, c.Listen, c.Advertise, got, err, c.want)
+		}
+	}
+}
+
+func TestJoinerUsesTheFoundersNameForItsMachine(t *testing.T) {
+	for own, want := range map[string]string{"192.0.2.2": "192.0.2.2", "192.0.2.3": ""} {
+		isLocal := func(a netip.Addr) bool { return a.IsLoopback() || a.Unmap().String() == own }
+		if got := ownHost(t.Context(), []string{"127.0.0.1", "192.0.2.1", "192.0.2.2"}, isLocal); got != want {
+			t.Errorf("on %s: %q", own, got)
 		}
 	}
 }

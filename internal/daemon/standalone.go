@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/cluster/discovery"
+	"dmalloc/internal/sys/localhost"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -62,6 +63,8 @@ type standalone struct {
 	ports ports
 	guard *auth.Guard
 	found *message.Directory // fetched from a member during this start; nil if none was queried
+
+	usesHostname bool // Host is the default of a node with --join
 
 	mu sync.Mutex // guards me once the node runs
 	me membership
@@ -119,6 +122,9 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	if s.me.Settings, err = s.settingsFor(s.me); err != nil {
 		return err
 	}
+	if s.usesHostname { // the node records its host at each start, and gets no replicas before the first
+		s.Host = cmp.Or(ownHost(ctx, s.me.Hosts, localhost.Address), s.Host)
+	}
 	return s.serve(ctx)
 }
 
@@ -138,6 +144,7 @@ func (s *standalone) openPorts(ctx context.Context) error {
 	if !unspecified(founding.HostOf(at.http)) {
 		s.ports.http.advertise(at.http) // by its name, which is what a certificate lists
 	}
+	s.usesHostname = s.Host == "" && len(s.Join) > 0 && !loopback(at.host)
 	s.Host = cmp.Or(s.Host, at.host)
 	return nil
 }
