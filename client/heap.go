@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -100,15 +101,9 @@ type Local interface {
 
 // WithDefaults returns a copy of c with the defaults in place of zeros.
 func (c Config) WithDefaults() Config {
-	if c.Attempt == 0 {
-		c.Attempt = 120 * time.Millisecond
-	}
-	if c.Hedge == 0 {
-		c.Hedge = registers.DefaultHedge
-	}
-	if c.Window == 0 {
-		c.Window = 8
-	}
+	c.Attempt = cmp.Or(c.Attempt, 120*time.Millisecond)
+	c.Hedge = cmp.Or(c.Hedge, registers.DefaultHedge)
+	c.Window = cmp.Or(c.Window, 8)
 	return c
 }
 

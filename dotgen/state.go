@@ -63,10 +63,7 @@ func unhealthyText(s picture.State) string {
 }
 
 func stateWord(s string) string {
-	if s == "" {
-		return unknown
-	}
-	return s
+	return cmp.Or(s, unknown)
 }
 
 const maxVerdictLines = 4

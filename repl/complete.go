@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
@@ -283,10 +284,7 @@ func files(prefix string) []string {
 		quote, prefix = prefix[:1], prefix[1:]
 	}
 	dir, base := filepath.Split(prefix)
-	from := dir
-	if from == "" {
-		from = "."
-	}
+	from := cmp.Or(dir, ".")
 	entries, err := os.ReadDir(from)
 	if err != nil {
 		return nil

@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"cmp"
 	"io"
 	"os"
 	"path/filepath"
@@ -81,15 +82,9 @@ func (o Options) WithDefaults() (Options, error) {
 	if o.Err == nil {
 		o.Err = os.Stderr
 	}
-	if o.Output == "" {
-		o.Output = outputs[0]
-	}
-	if o.Color == "" {
-		o.Color = colorModes[0]
-	}
-	if o.Timeout == 0 {
-		o.Timeout = defaultTimeout
-	}
+	o.Output = cmp.Or(o.Output, outputs[0])
+	o.Color = cmp.Or(o.Color, colorModes[0])
+	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	if o.History == "" {
 		o.History = DefaultHistory()
 	}

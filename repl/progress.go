@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -115,10 +116,7 @@ func (m *Progress) run() {
 func (m *Progress) draw(i int, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	text := m.text
-	if text == "" {
-		text = "still running"
-	}
+	text := cmp.Or(m.text, "still running")
 	switch {
 	case m.silent:
 	case m.con.errIsTerminal:

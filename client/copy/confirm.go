@@ -2,6 +2,7 @@ package copy
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -28,10 +29,7 @@ func (c *Copy) confirm(ctx context.Context) (attempted, same bool) {
 		return true, false
 	}
 	c.mu.Lock()
-	remaining := make([]string, 0, len(c.docs))
-	for name := range c.docs {
-		remaining = append(remaining, name)
-	}
+	remaining := slices.Collect(maps.Keys(c.docs))
 	c.mu.Unlock()
 	timeout.Reset(catchUpTimeout)
 	if !c.waitUntil(ctx, timeout, func() bool { // the stream is about to report those that have changed

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -115,9 +116,7 @@ func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, erro
 // OpenIn opens a copy whose documents are not in a file. If ctx carries a transaction or a snapshot, the copy never connects,
 // and Sync says why.
 func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Copy {
-	if o.Yield == 0 {
-		o.Yield = 24 * time.Hour
-	}
+	o.Yield = cmp.Or(o.Yield, 24*time.Hour)
 	c := &Copy{up: up, keeper: k, o: o, docs: has.Documents, spaces: has.Spaces, cluster: has.Cluster, sendSlots: make(chan struct{}, 16),
 		wake: make(chan struct{}, 1), eventSlots: make(chan struct{}, 64), renew: make(chan struct{}, 1), inbox: map[string][]streamEvent{},
 		sending: map[string]bool{}, changed: map[string]bool{}, withLosses: map[string]bool{}, stateChanged: make(chan struct{}), rollbacks: map[string]*rollback{}}
@@ -306,9 +305,7 @@ func (c *Copy) Names() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := make([]string, 0, len(c.docs))
-	for name := range c.docs {
-		all = append(all, name)
-	}
+	all = slices.AppendSeq(all, maps.Keys(c.docs))
 	slices.Sort(all)
 	return all
 }

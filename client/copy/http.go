@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
@@ -106,9 +107,7 @@ func (w *Web) request(ctx context.Context, method, path string, head http.Header
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "invalid node URL %s: %s", message.Quote(node), err)
 	}
-	for name, values := range head {
-		r.Header[name] = values
-	}
+	maps.Copy(r.Header, head)
 	if w.token != "" {
 		r.Header.Set("Authorization", "Bearer "+w.token)
 	}

@@ -25,8 +25,8 @@ func (dc *DocumentClient) SameDocuments(ctx context.Context, ns, from, before st
 	}
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) (err error) {
 		r := s.SpaceRange(kv.SpaceKeys)
-		if r.From, err = lowerBound(s, from); err == nil && before != "" {
-			r.Before, err = lowerBound(s, before)
+		if r.From, err = s.StoredBound(from); err == nil && before != "" {
+			r.Before, err = s.StoredBound(before)
 		}
 		if err != nil {
 			return err
@@ -70,15 +70,6 @@ func (dc *DocumentClient) matches(ctx context.Context, s *kv.Schema, r kv.Range,
 		return false, nil
 	}
 	return same, err
-}
-
-// lowerBound returns the stored key at which the IDs begin that are not less than id.
-func lowerBound(s *kv.Schema, id string) ([]byte, error) {
-	key, err := s.KeyCodec.From(id)
-	if err != nil {
-		return nil, err
-	}
-	return s.StoredKey(kv.SpaceKeys, key)
 }
 
 // PageETag returns the HTTP entity tag of a page of [DocumentClient.Documents]. It depends only on the IDs, the revs and next, so a

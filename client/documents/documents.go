@@ -361,7 +361,7 @@ func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit 
 		return nil, "", message.Errorf(message.InvalidArgument, "the number of documents to list must be from 1 to %d, not %d", kv.MaxPage, limit)
 	}
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
-		begin, err := lowerBound(s, from)
+		begin, err := s.StoredBound(from)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package leases
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -59,9 +60,7 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 	if err := checkLease(mode, length); err != nil {
 		return message.Lease{}, err
 	}
-	if length == 0 {
-		length = message.DefaultLease * time.Millisecond
-	}
+	length = cmp.Or(length, message.DefaultLease*time.Millisecond)
 	var begin time.Time
 	m := message.New(message.LEASE)
 	m.Length = uint64(length.Milliseconds())

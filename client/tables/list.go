@@ -96,21 +96,12 @@ func (q TableQuery) keyRange(s *kv.Schema) (kv.Range, error) {
 	if err != nil {
 		return r, err
 	}
-	from, err := storedBound(s, q.From)
+	from, err := s.StoredBound(q.From)
 	if err != nil || q.End == "" {
 		return r.StartingAt(from), err
 	}
-	end, err := storedBound(s, q.End)
+	end, err := s.StoredBound(q.End)
 	return r.StartingAt(from).EndingAt(end), err
-}
-
-// storedBound returns the least stored key that begins with a key or a partial key.
-func storedBound(s *kv.Schema, key string) ([]byte, error) {
-	b, err := s.KeyCodec.From(key)
-	if err != nil {
-		return nil, err
-	}
-	return s.StoredKey(kv.SpaceKeys, b)
 }
 
 // iterate yields the elements of all pages of a range. page returns the first elements of a range, and the stored key that follows

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"reflect"
@@ -45,9 +46,7 @@ type Ref[V any] struct {
 //
 // Create one Content per table and per type: a Ref inside a decoded value is bound to the newest Content for its type.
 func ContentOf[V any](tc *TableClient, name string, cacheBytes int64) *Content[V] {
-	if cacheBytes == 0 {
-		cacheBytes = DefaultRefs
-	}
+	cacheBytes = cmp.Or(cacheBytes, DefaultRefs)
 	c := &Content[V]{tc: tc, name: name, shardLimit: cacheBytes / cacheShards}
 	tc.contents.Store(reflect.TypeFor[V](), c)
 	return c

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"runtime/pprof"
@@ -144,9 +145,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 	}
 	var started rig.Cluster
 	if f.address == "" {
-		if f.up.nodes == 0 {
-			f.up.nodes = 3
-		}
+		f.up.nodes = cmp.Or(f.up.nodes, 3)
 		c, err := f.up.config("")
 		if err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -62,9 +63,7 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
 			case renew:
 				err = certs.Renew(args[0], hosts, nodes) // 0 keeps the current number
 			default:
-				if nodes == 0 {
-					nodes = launcher.DefaultNodes
-				}
+				nodes = cmp.Or(nodes, launcher.DefaultNodes)
 				err = certs.Make(args[0], hosts, nodes)
 			}
 			var lines []string

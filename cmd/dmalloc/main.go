@@ -121,8 +121,7 @@ func run(args []string) int {
 	if err == nil {
 		return exitOK
 	}
-	var e exit
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[exit](err); ok {
 		if e.err != nil {
 			tell("dmalloc: %v", e.err)
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -124,9 +125,7 @@ func commandManuals(cmd *cobra.Command, date string) map[string]string {
 		if c.Hidden || c.Name() == "help" || c.Name() == "completion" {
 			continue // these pages replace help, and the package ships the completion scripts
 		}
-		for name, text := range commandManuals(c, date) {
-			pages[name] = text
-		}
+		maps.Copy(pages, commandManuals(c, date))
 	}
 	return pages
 }

@@ -69,8 +69,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 func (h *hostAgent) reap(c *child) {
 	err := c.cmd.Wait()
 	exitText := "exited with status 0"
-	var status *exec.ExitError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*exec.ExitError](err); ok {
 		exitText = status.Error()
 	}
 	c.input.close()

@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -160,10 +161,8 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Hosts) == 0 {
 		c.Hosts = LocalHosts()
 	}
-	if c.RemoteShell == "" {
-		c.RemoteShell = DefaultRemoteShell
-	}
-	c.StartTimeout = or(c.StartTimeout, DefaultStartTimeout)
+	c.RemoteShell = cmp.Or(c.RemoteShell, DefaultRemoteShell)
+	c.StartTimeout = cmp.Or(c.StartTimeout, DefaultStartTimeout)
 	if len(strings.Fields(c.RemoteShell)) == 0 {
 		return bad("--agent is empty; specify a remote shell that is run as AGENT HOST COMMAND, such as ssh")
 	}
@@ -244,17 +243,17 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 	if err := c.learnDefaults(); err != nil {
 		return message.Settings{}, err
 	}
-	c.usualPorts(or(c.Nodes, DefaultNodes))
-	s := message.Settings{Version: DataVersion, Learn: c.Learn, Nodes: or(c.Nodes, DefaultNodes), Replicas: or(c.Replicas, DefaultReplicas),
-		Memory: or(c.Memory, DefaultMemory), Acks: or(c.Acks, DefaultAcks), Tick: or(c.Tick, DefaultTick),
-		Election: c.Election, Heartbeat: or(c.Heartbeat, DefaultHeartbeat), Topology: c.Topology,
-		RegisterReplicas: or(c.RegisterReplicas, max(c.Replicas, DefaultRegisters)),
-		LogShards:        or(c.LogShards, DefaultLogShards), Executors: or(c.Executors, DefaultExecutors)}
+	c.usualPorts(cmp.Or(c.Nodes, DefaultNodes))
+	s := message.Settings{Version: DataVersion, Learn: c.Learn, Nodes: cmp.Or(c.Nodes, DefaultNodes), Replicas: cmp.Or(c.Replicas, DefaultReplicas),
+		Memory: cmp.Or(c.Memory, DefaultMemory), Acks: cmp.Or(c.Acks, DefaultAcks), Tick: cmp.Or(c.Tick, DefaultTick),
+		Election: c.Election, Heartbeat: cmp.Or(c.Heartbeat, DefaultHeartbeat), Topology: c.Topology,
+		RegisterReplicas: cmp.Or(c.RegisterReplicas, max(c.Replicas, DefaultRegisters)),
+		LogShards:        cmp.Or(c.LogShards, DefaultLogShards), Executors: cmp.Or(c.Executors, DefaultExecutors)}
 	c.applyMutable(&s)
 	if err := c.applySigned(&s); err != nil {
 		return s, err
 	}
-	s.Companies = or(c.Companies, ring.Companies(s.Nodes, s.Memory))
+	s.Companies = cmp.Or(c.Companies, ring.Companies(s.Nodes, s.Memory))
 	s.Packed = c.Companies == 0 // whoever asks for a number of companies wants that many active logs
 	if s.Election == 0 {
 		s.Election = electionFor(transport.LongestRoundTrip(s.Nodes, s.Topology), s.Tick)
@@ -287,8 +286,8 @@ func (c *Config) learnDefaults() error {
 	if !c.Learn {
 		return nil
 	}
-	c.Nodes = or(c.Nodes, LearnNodes)
-	if c.Replicas = or(c.Replicas, c.Nodes); c.Replicas > message.MaxReplicas {
+	c.Nodes = cmp.Or(c.Nodes, LearnNodes)
+	if c.Replicas = cmp.Or(c.Replicas, c.Nodes); c.Replicas > message.MaxReplicas {
 		return message.Errorf(message.InvalidArgument, "--learn puts a replica on each of the %d nodes, but a company has at most %d; use fewer nodes, such as -n %d", c.Nodes, message.MaxReplicas, LearnNodes)
 	}
 	if c.Signed == nil || !*c.Signed { // so that registers tolerate the same failures as the company
@@ -296,10 +295,10 @@ func (c *Config) learnDefaults() error {
 		if replicas >= c.Nodes {
 			replicas = message.MaxReplicas // with fewer members than replicas, every member stores every register
 		}
-		c.RegisterReplicas = or(c.RegisterReplicas, replicas)
+		c.RegisterReplicas = cmp.Or(c.RegisterReplicas, replicas)
 	}
-	c.Companies, c.ReplaceAfter = or(c.Companies, 1), or(c.ReplaceAfter, -1)
-	c.Tick, c.Election, c.Heartbeat = or(c.Tick, learnTick), or(c.Election, learnElection), or(c.Heartbeat, learnHeartbeat)
+	c.Companies, c.ReplaceAfter = cmp.Or(c.Companies, 1), cmp.Or(c.ReplaceAfter, -1)
+	c.Tick, c.Election, c.Heartbeat = cmp.Or(c.Tick, learnTick), cmp.Or(c.Election, learnElection), cmp.Or(c.Heartbeat, learnHeartbeat)
 	return nil
 }
 
@@ -309,7 +308,7 @@ func (c *Config) applySigned(s *message.Settings) error {
 	if s.Signed = c.Signed != nil && *c.Signed; !s.Signed {
 		return nil
 	}
-	if s.RegisterReplicas = or(c.RegisterReplicas, signed.MinReplicas); c.RegisterReplicas == 0 && s.Nodes >= signed.MaxReplicas {
+	if s.RegisterReplicas = cmp.Or(c.RegisterReplicas, signed.MinReplicas); c.RegisterReplicas == 0 && s.Nodes >= signed.MaxReplicas {
 		s.RegisterReplicas = signed.MaxReplicas
 	}
 	switch n := s.RegisterReplicas; {
@@ -330,23 +329,15 @@ func electionFor(roundTrip time.Duration, tick int) int {
 
 // applyMutable copies to s the settings that may change between starts.
 func (c *Config) applyMutable(s *message.Settings) {
-	s.ReplaceAfter = or(c.ReplaceAfter, s.ReplaceAfter)
-	s.Cache = or(c.Cache, s.Cache)
-	s.Acks = or(c.Acks, s.Acks)
+	s.ReplaceAfter = cmp.Or(c.ReplaceAfter, s.ReplaceAfter)
+	s.Cache = cmp.Or(c.Cache, s.Cache)
+	s.Acks = cmp.Or(c.Acks, s.Acks)
 	if c.WriteBack != nil {
 		s.WriteBack = *c.WriteBack
 	}
 	if c.Runs != nil {
 		s.Runs = *c.Runs
 	}
-}
-
-func or[T comparable](a, b T) T {
-	var zero T
-	if a == zero {
-		return b
-	}
-	return a
 }
 
 // checkImmutable returns an error if c conflicts with a setting that the existing cluster's files depend on.

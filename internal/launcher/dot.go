@@ -52,7 +52,7 @@ func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []s
 	if n < 0 || n > message.MaxNodes {
 		return nil, nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a topology: expected 1 to %d", n, message.MaxNodes)
 	}
-	p := &dotParser{lexer: lexer{name: name, text: normalizeSpace(text), line: 1, column: 1}, nodes: or(n, message.MaxNodes), edges: map[[2]message.NodeID]edgeAt{}}
+	p := &dotParser{lexer: lexer{name: name, text: normalizeSpace(text), line: 1, column: 1}, nodes: cmp.Or(n, message.MaxNodes), edges: map[[2]message.NodeID]edgeAt{}}
 	if err := p.graph(); err != nil {
 		return nil, p.warnings, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -472,10 +473,7 @@ func (l *Launcher) Close() error {
 func (l *Launcher) close() error {
 	l.mu.Lock()
 	l.closing = true
-	agents := make([]*agentConn, 0, len(l.agents))
-	for _, a := range l.agents {
-		agents = append(agents, a)
-	}
+	agents := slices.Collect(maps.Values(l.agents))
 	l.mu.Unlock()
 	l.stop()
 	l.agentStartMu.Lock() // a host agent that is still starting is stopped by ensureAgent

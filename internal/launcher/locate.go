@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"os"
@@ -24,7 +25,7 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 		names[machineKey(hosts[id])] = hosts[id]
 	}
 	name := func(host string) string {
-		names[machineKey(host)] = or(names[machineKey(host)], host)
+		names[machineKey(host)] = cmp.Or(names[machineKey(host)], host)
 		return names[machineKey(host)]
 	}
 	var founders []message.NodeID

@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -264,7 +265,7 @@ func (l *Launcher) hostAddress(host string) string {
 	if advertised := l.hostAddresses[host]; advertised != "" {
 		return advertised
 	}
-	return or(l.advertised, bareHost(host))
+	return cmp.Or(l.advertised, bareHost(host))
 }
 
 // handleExit records that a node's process has exited. It returns a notice for the user if the exit was unexpected. l.mu is held.

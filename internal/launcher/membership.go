@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -77,7 +78,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err := l.checkCertificate(ctx, directory, admission); err != nil {
 		return client.Node{}, err
 	}
-	zone = or(zone, l.cfg.zoneOf(admission.Host))
+	zone = cmp.Or(zone, l.cfg.zoneOf(admission.Host))
 	progress("registering the new node in the directory")
 	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Zone: zone, Key: admission.Key, Memory: l.memoryOfNewNode(ctx, directory)})
 	if err != nil {
@@ -174,15 +175,15 @@ func (l *Launcher) chooseHost(host string) (string, error) {
 				if h.MaxSlots > 0 && used[machineKey(host)] >= h.MaxSlots {
 					return "", message.Errorf(message.InvalidArgument, "host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots", host, used[machineKey(host)])
 				}
-				return or(names[machineKey(host)], h.Name), nil
+				return cmp.Or(names[machineKey(host)], h.Name), nil
 			}
 		}
-		return or(names[machineKey(host)], host), nil
+		return cmp.Or(names[machineKey(host)], host), nil
 	}
 	for _, limit := range []func(Host) int{func(h Host) int { return h.Slots }, func(h Host) int { return h.MaxSlots }} {
 		for _, h := range l.cfg.Hosts {
 			if used[machineKey(h.Name)] < limit(h) && (!l.allLocal || h.Local()) {
-				return or(names[machineKey(h.Name)], h.Name), nil
+				return cmp.Or(names[machineKey(h.Name)], h.Name), nil
 			}
 		}
 	}

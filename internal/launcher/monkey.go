@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -121,10 +122,7 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	if err != nil {
 		return none, err
 	}
-	duration := time.Duration(q.ForMS) * time.Millisecond
-	if duration == 0 {
-		duration = forever
-	}
+	duration := cmp.Or(time.Duration(q.ForMS)*time.Millisecond, forever)
 	life, stop := context.WithTimeout(l.stopping, duration)
 	now := time.Now()
 	k := &monkey{l: l, witness: witness, request: q, stop: stop, done: make(chan struct{}), began: now, last: now, terms: map[message.CompanyID]uint64{}, faultLock: make(chan struct{}, 1), userArrived: make(chan struct{}, 1)}
@@ -242,7 +240,7 @@ func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
 	for round := 1; ctx.Err() == nil && len(planned) > 0; round++ {
 		for _, p := range planned {
 			k.setActivity("waiting to inject the next fault")
-			if !sleep(ctx, time.Until(k.last.Add(p.After))) {
+			if !wait.Sleep(ctx, time.Until(k.last.Add(p.After))) {
 				break
 			}
 			k.last = time.Now()
@@ -277,7 +275,7 @@ func (k *monkey) finish() {
 	defer cancel()
 	k.setActivity("comparing the replicas")
 	k.countElections(patience)
-	k.verify(k.l.stopping, func() bool { return sleep(patience, monkeyPollInterval) })
+	k.verify(k.l.stopping, func() bool { return wait.Sleep(patience, monkeyPollInterval) })
 	k.update(func(status *message.Monkey) {
 		status.Running, status.Now, status.TookMS = false, "", time.Since(k.began).Milliseconds()
 	})
@@ -290,18 +288,6 @@ func (k *monkey) announce(text string) {
 	defer k.l.mu.Unlock()
 	k.l.events.add(time.Now(), message.Announced, message.NoNode, text)
 	k.l.wake()
-}
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(max(0, d))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // runFault injects one fault, holds it and heals it. It skips the fault if that would cost a company its majority.
@@ -346,7 +332,7 @@ func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health
 		if !behind || yieldToUsers && k.waitingUsers.Load() > 0 {
 			return r, states, !behind
 		}
-		sleep(ctx, monkeyPollInterval/2)
+		wait.Sleep(ctx, monkeyPollInterval/2)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -64,7 +65,7 @@ func (w slowWitness) Status(context.Context) (health.Report, error) {
 }
 
 func (slowWitness) Verify(ctx context.Context, _ message.CompanyID, _ bool) ([]client.Verified, error) {
-	sleep(ctx, 10*time.Minute)
+	wait.Sleep(ctx, 10*time.Minute)
 	return nil, ctx.Err()
 }
 

@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,9 +48,7 @@ func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine boo
 // clients on other hosts cannot reach the launcher without a node. It returns when the nodes have caught up. They restart even if
 // ctx ends first.
 func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
-	if off == 0 {
-		off = defaultOutage
-	}
+	off = cmp.Or(off, defaultOutage)
 	defer l.preemptMonkey(ctx)()
 	l.mu.Lock()
 	if err := l.errIfClosing(l.closing); err != nil {

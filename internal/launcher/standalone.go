@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,8 +37,8 @@ func (c Config) Resume(s message.Settings, format int) (message.Settings, error)
 
 // IgnoredReplicas returns a warning if c asks for other numbers of replicas than the running cluster has, and otherwise "".
 func (c Config) IgnoredReplicas(d *message.Directory) string {
-	owners, registers := or(d.Replicas, d.Settings.Replicas), or(d.RegisterReplicas, d.Registers.Replicas)
-	if or(c.Replicas, owners) == owners && or(c.RegisterReplicas, registers) == registers {
+	owners, registers := cmp.Or(d.Replicas, d.Settings.Replicas), cmp.Or(d.RegisterReplicas, d.Registers.Replicas)
+	if cmp.Or(c.Replicas, owners) == owners && cmp.Or(c.RegisterReplicas, registers) == registers {
 		return ""
 	}
 	return fmt.Sprintf("the cluster keeps --replicas %d and --register-replicas %d, because these options apply only at creation; to change them, run `replicas COUNT`", owners, registers)

@@ -1,6 +1,7 @@
 package launcher
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -49,9 +50,7 @@ func (c *Config) usualPorts(nodes int) {
 			}
 			return
 		}
-		if taken == 0 {
-			taken = busy
-		}
+		taken = cmp.Or(taken, busy)
 	}
 	c.Notice(fmt.Sprintf("port %d and the alternative ranges are in use; using free ports instead (run `nodes` to list them)", taken))
 }

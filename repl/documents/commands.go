@@ -2,6 +2,7 @@ package documents
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -133,9 +134,7 @@ func describeConflict(m client.DocumentMet) string {
 	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
 		subject, was = "the link", message.Quote(m.Link)
 	}
-	if was == "" {
-		was = "{}"
-	}
+	was = cmp.Or(was, "{}")
 	done := "your change replaced it"
 	switch {
 	case m.Refused:

@@ -144,8 +144,7 @@ func Tool(w io.Writer, words []string, read func(name string) ([]byte, error), a
 	if err == nil && asJSON {
 		return repl.WriteJSON(w, "doc", r, time.Since(begun))
 	}
-	var e *message.Error
-	if errors.As(err, &e) && asJSON {
+	if e, ok := errors.AsType[*message.Error](err); ok && asJSON {
 		_ = repl.WriteErrorJSON(w, "doc", e, time.Since(begun)) // the original error matters more
 	}
 	if err == nil {

@@ -1,6 +1,7 @@
 package drills
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -365,9 +366,7 @@ func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 			if v.Wrong != "" {
 				return message.Errorf(message.Broken, "%s", v.Wrong)
 			}
-			if missing == "" {
-				missing = v.Missing
-			}
+			missing = cmp.Or(missing, v.Missing)
 		}
 		if err == nil && missing == "" {
 			return nil

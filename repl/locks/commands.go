@@ -74,9 +74,7 @@ func lockOptions(c *repl.Call) (o client.LockOptions, err error) {
 			}
 		}
 	}
-	if o.Wait == 0 {
-		o.Wait = client.NoWait
-	}
+	o.Wait = cmp.Or(o.Wait, client.NoWait)
 	return o, nil
 }
 

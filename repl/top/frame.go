@@ -128,10 +128,7 @@ var banners = map[health.State]style{health.Healthy: fine, health.Degraded: warn
 
 // header draws the header: the health verdict with its advice, and the cluster's throughput and latency.
 func (f *frame) header() {
-	state := strings.ToUpper(string(f.State.State))
-	if state == "" {
-		state = "UNKNOWN"
-	}
+	state := cmp.Or(strings.ToUpper(string(f.State.State)), "UNKNOWN")
 	work := rate(f.Ops) + " ops/s"
 	if f.P99US > 0 {
 		work += "  p99 " + latency(f.P99US)

@@ -64,6 +64,15 @@ func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
 	return b, nil
 }
 
+// StoredBound returns the least stored key that begins with a key or a partial key.
+func (s *Schema) StoredBound(key string) ([]byte, error) {
+	b, err := s.KeyCodec.From(key)
+	if err != nil {
+		return nil, err
+	}
+	return s.StoredKey(SpaceKeys, b)
+}
+
 // CompanyOf returns the company to ask first for a key. It stores the key unless the key has moved since the schema was read.
 func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
 	if s.Slots == nil {

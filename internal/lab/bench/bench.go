@@ -105,9 +105,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	if cfg.Clients < 1 || len(cfg.Heaps) == 0 || len(cfg.Mix) == 0 {
 		return Report{}, message.Errorf(message.InvalidArgument, "a measurement requires a mix and at least one client")
 	}
-	if cfg.Blocks == 0 {
-		cfg.Blocks = 4 * cfg.Clients
-	}
+	cfg.Blocks = cmp.Or(cfg.Blocks, 4*cfg.Clients)
 	var shared []message.Addr
 	defer func() { freeAll(ctx, cfg, shared) }()
 	if cfg.Mix["write"]+cfg.Mix["read"] > 0 {

@@ -171,8 +171,7 @@ func (l *Log) End(o Op, err error) Outcome {
 	case Unknown:
 		l.unknown(o)
 	}
-	var e *message.Error
-	if errors.As(err, &e) && e.Code == message.Internal && len(l.defects) < maxDefects {
+	if e, ok := errors.AsType[*message.Error](err); ok && e.Code == message.Internal && len(l.defects) < maxDefects {
 		l.defects = append(l.defects, o.String()+": "+err.Error())
 	}
 	return out

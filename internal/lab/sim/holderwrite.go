@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"encoding/binary"
-
 	"dmalloc/internal/core/leases/cache"
 	"dmalloc/message"
 )
@@ -108,7 +106,7 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	case a.Status != message.Done || a.Index <= before:
 		outcome = cache.Refused // an error, or a stored reply to a duplicate: the cache may hold newer data
 	default:
-		bytes = resultBytes(m, a)
+		bytes = cache.WrittenBytes(m, a)
 	}
 	if h.n.w.cfg.planted == readUnderWrite {
 		if u, _, _ = h.cache.Begin(m.Address, 8, h.clock()); u == nil {
@@ -117,19 +115,6 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	}
 	h.recordLosses(h.cache.End(u, outcome, bytes))
 	h.finishPending()
-}
-
-// resultBytes returns the bytes that a successful operation left at its address.
-func resultBytes(m, a *message.Message) []byte {
-	switch {
-	case m.Op == message.WRITE:
-		return m.Data
-	case m.Op == message.ADD:
-		return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old+m.Value)
-	case a.WordReply().Changed:
-		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)
-	}
-	return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old)
 }
 
 // flush writes pieces back, and tells end whether all succeeded.

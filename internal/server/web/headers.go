@@ -1,6 +1,7 @@
 package web
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -98,11 +99,7 @@ func (c *Call) checkBodyHeaders() error {
 		return &StatusError{http.StatusUnsupportedMediaType, message.Unsupported.String(), "multipart bodies are not supported; nothing was changed; send the raw data (with curl, use -T FILE or --data-binary @FILE instead of -F)"}
 	}
 	if len(c.R.Trailer) > 0 {
-		names := make([]string, 0, len(c.R.Trailer))
-		for name := range c.R.Trailer {
-			names = append(names, name)
-		}
-		slices.Sort(names)
+		names := slices.Sorted(maps.Keys(c.R.Trailer))
 		return message.Errorf(message.InvalidArgument, "trailers are not supported, but the request declares %s; nothing was changed; use headers instead", message.Quote(strings.Join(names, ", ")))
 	}
 	var err error

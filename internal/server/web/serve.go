@@ -174,8 +174,7 @@ func (s *Server) fail(a *response, err error) {
 
 // classify returns the status, the code and the message for an error.
 func (s *Server) classify(err error) *StatusError {
-	var f *StatusError
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*StatusError](err); ok {
 		return f
 	}
 	code := message.CodeOf(err)

@@ -16,8 +16,7 @@ const privateMode = 0o600
 
 // Error returns the error for a failed operation on a file.
 func Error(doing, name string, err error) error {
-	var p *os.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*os.PathError](err); ok {
 		err = p.Err
 	}
 	return message.Errorf(message.InvalidArgument, "cannot %s %s: %v", doing, message.Quote(name), err)

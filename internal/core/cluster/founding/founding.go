@@ -204,10 +204,7 @@ func describe(r Report) []setting {
 	if ms, ever := s.ReplacementDelay(); ever {
 		replaceAfter = fmt.Sprintf("%gs", float64(ms)/1000)
 	}
-	cache := s.Cache
-	if cache == 0 {
-		cache = message.DefaultCache
-	}
+	cache := cmp.Or(s.Cache, message.DefaultCache)
 	return []setting{
 		{"--peers", strings.Join(r.Peers, ",")},
 		{"a binary for data format", fmt.Sprint(s.Version)},

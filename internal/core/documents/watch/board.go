@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"container/list"
 	"slices"
 
@@ -331,10 +332,7 @@ func (b *Board) forget(c *Copy) {
 // account updates the memory usage of c, and evicts copies while the total exceeds the limit (WATCH6).
 func (b *Board) account(c *Copy) {
 	b.updateLRU(c)
-	limit := b.Limit
-	if limit == 0 {
-		limit = DefaultLimit
-	}
+	limit := cmp.Or(b.Limit, DefaultLimit)
 	for _, l := range [...]*list.List{b.unwatched, b.delivered, b.undelivered} {
 		for b.bytes > limit && l.Len() > 0 {
 			old := l.Front().Value.(*Copy)

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"encoding/binary"
 	"time"
 
 	"dmalloc/message"
@@ -137,4 +138,17 @@ func (c *Cache) invalidate(p *page) (lost []span) {
 	p.invalid, p.dirty = false, nil
 	c.setImage(p, nil)
 	return lost
+}
+
+// WrittenBytes returns the bytes that a successful WRITE, ADD or CAS has left at its address.
+func WrittenBytes(m, a *message.Message) []byte {
+	switch {
+	case m.Op == message.WRITE:
+		return m.Data
+	case m.Op == message.ADD:
+		return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old+m.Value)
+	case a.WordReply().Changed:
+		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)
+	}
+	return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old)
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -174,12 +175,8 @@ func (j *evaluator) cluster() {
 	if ms, ever := s.ReplacementDelay(); ever {
 		c.ReplaceAfterMS = ms
 	}
-	if c.Cache == 0 {
-		c.Cache = message.DefaultCache
-	}
-	if c.Acks == "" {
-		c.Acks = "majority"
-	}
+	c.Cache = cmp.Or(c.Cache, message.DefaultCache)
+	c.Acks = cmp.Or(c.Acks, "majority")
 	for _, n := range j.report.Nodes {
 		if n.Answers {
 			c.Answering++

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"dmalloc/message"
@@ -91,9 +92,7 @@ func satisfied(n need, set map[message.NodeID]bool) bool {
 
 func sorted(set map[message.NodeID]bool) []message.NodeID {
 	out := make([]message.NodeID, 0, len(set))
-	for x := range set {
-		out = append(out, x)
-	}
+	out = slices.AppendSeq(out, maps.Keys(set))
 	slices.Sort(out)
 	return out
 }

@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -172,10 +173,7 @@ func (b *Board) Lost(tableID string) {
 func (b *Board) Queued() int { return b.queued }
 
 func (b *Board) limit() int {
-	if b.Limit == 0 {
-		return DefaultLimit
-	}
-	return b.Limit
+	return cmp.Or(b.Limit, DefaultLimit)
 }
 
 // evict enforces FANOUT4. It frees a quarter of the limit at a time, because it has to sort the watchers.

@@ -1,7 +1,9 @@
 package member
 
 import (
+	"cmp"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,9 +57,7 @@ func (c Config) WithDefaults() (Config, error) {
 			c.ProbeInterval *= 2
 		}
 	}
-	if c.ProbeTimeout == 0 {
-		c.ProbeTimeout = c.ProbeInterval * 2 / 5
-	}
+	c.ProbeTimeout = cmp.Or(c.ProbeTimeout, c.ProbeInterval*2/5)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
@@ -159,12 +159,7 @@ func (m *Members) isKnown(id message.NodeID) bool { return (*m.known.Load())[id]
 // ids returns the known nodes, sorted.
 func (m *Members) ids() []message.NodeID {
 	known := *m.known.Load()
-	ids := make([]message.NodeID, 0, len(known))
-	for id := range known {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
+	return slices.Sorted(maps.Keys(known))
 }
 
 // View returns the status of every node in the directory, sorted by ID. This node is always alive.

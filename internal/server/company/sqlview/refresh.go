@@ -3,6 +3,7 @@ package sqlview
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -93,9 +94,7 @@ func (b *batch) leases(all []companyState) {
 func (t *Table) writeLog(b *batch, after uint64) (newest uint64) {
 	var ids []message.CompanyID
 	t.mu.Lock()
-	for id := range t.companies {
-		ids = append(ids, id)
-	}
+	ids = slices.AppendSeq(ids, maps.Keys(t.companies))
 	newest = t.seq
 	t.mu.Unlock()
 	for _, id := range ids {

@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -38,14 +39,10 @@ func (l *lossyLink) transmit(ctx context.Context, tries int) error {
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
+	if !wait.Sleep(ctx, d) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // send runs f as a remote call: it transmits the request, calls f and transmits the reply.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -77,9 +79,7 @@ func run(ctx context.Context, cfg *Config) error {
 			if err != nil {
 				return err
 			}
-			for name := range has.Documents {
-				names = append(names, name)
-			}
+			names = slices.AppendSeq(names, maps.Keys(has.Documents))
 			if c == nil {
 				k := &keeper{ctx: ctx, heap: cfg.Heap.ForNodes, ns: cfg.Table.Name, company: cfg.Company}
 				c = copy.OpenIn(ctx, k, has, up, copy.Options{Event: func(e copy.Event) { logEvent(ctx, cfg, &e) }})

@@ -1,6 +1,7 @@
 package holder
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -68,10 +69,7 @@ type Config struct {
 
 // New returns the Holder of a node. Its background work starts when the node runs its Service.
 func New(host service.Host, cfg Config) *Holder {
-	budget := cfg.Budget
-	if budget == 0 {
-		budget = message.DefaultCache
-	}
+	budget := cmp.Or(cfg.Budget, message.DefaultCache)
 	return &Holder{host: host, cfg: cfg, clock: boottime.Clock{Source: cfg.Uptime}, cache: cache.New(budget), session: cfg.Session,
 		slots: make(chan struct{}, maxInflight), wake: make(chan struct{}, 1), changed: make(chan struct{}),
 		losses:   losses{flushing: map[*cache.DirtyRange]bool{}},

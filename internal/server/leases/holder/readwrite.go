@@ -2,7 +2,6 @@ package holder
 
 import (
 	"context"
-	"encoding/binary"
 	"sync"
 
 	"dmalloc/internal/core/leases/cache"
@@ -261,22 +260,9 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 		// they overlap.
 		end(cache.Refused, nil)
 	default:
-		end(cache.Written, writtenBytes(m, a))
+		end(cache.Written, cache.WrittenBytes(m, a))
 	}
 	return relayResponse(m, a), w.Token
-}
-
-// writtenBytes returns the bytes that a successful WRITE, ADD or CAS has left at its address.
-func writtenBytes(m, a *message.Message) []byte {
-	switch {
-	case m.Op == message.WRITE:
-		return m.Data
-	case m.Op == message.ADD:
-		return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old+m.Value)
-	case a.WordReply().Changed:
-		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)
-	}
-	return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old)
 }
 
 // flush writes pieces back concurrently. It reports whether all were written, and returns the ranges that were lost.

@@ -3,6 +3,7 @@ package lessor
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -164,10 +165,7 @@ func (l *deferred) reply(to func(*message.Message), a *message.Message) {
 
 func (s *mappingManager) step() (busy bool) {
 	s.mu.Lock()
-	ids := make([]message.CompanyID, 0, len(s.companies))
-	for id := range s.companies {
-		ids = append(ids, id)
-	}
+	ids := slices.Collect(maps.Keys(s.companies))
 	s.mu.Unlock()
 	var todo deferred
 	for _, id := range ids {

@@ -151,8 +151,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	for i := 0; err == nil && i < len(c.entry); i++ {
 		_, err = m.ExportedFunction(c.entry[i]).Call(ctx)
 	}
-	var exit *sys.ExitError
-	if errors.As(err, &exit) && exit.ExitCode() == 0 {
+	if exit, ok := errors.AsType[*sys.ExitError](err); ok && exit.ExitCode() == 0 {
 		err = nil
 	}
 	if err == nil {

@@ -42,9 +42,7 @@ func (c Config) WithDefaults() Config {
 	if c.Queue <= 0 {
 		c.Queue = DefaultQueue
 	}
-	if c.Memory == 0 {
-		c.Memory = DefaultMemory
-	}
+	c.Memory = cmp.Or(c.Memory, DefaultMemory)
 	if c.Time <= 0 {
 		c.Time = DefaultTime
 	}

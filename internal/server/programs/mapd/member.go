@@ -3,6 +3,7 @@
 package mapd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -204,10 +205,7 @@ func (m *memory) tick(late bool) time.Duration {
 		m.flush(&flush{n: m.count(), drop: true, then: m.leave})
 	}
 	m.serve()
-	if m.until == 0 {
-		return math.MaxInt64
-	}
-	return m.until
+	return cmp.Or(m.until, math.MaxInt64)
 }
 
 func (m *memory) idle() bool {

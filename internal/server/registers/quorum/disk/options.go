@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -68,15 +69,9 @@ type Options struct {
 }
 
 func (o Options) withDefaults() (Options, error) {
-	if o.SegmentSize == 0 {
-		o.SegmentSize = defaultSegmentSize
-	}
-	if o.QueueBytes == 0 {
-		o.QueueBytes = defaultQueueBytes
-	}
-	if o.Shards == 0 {
-		o.Shards = 1
-	}
+	o.SegmentSize = cmp.Or(o.SegmentSize, defaultSegmentSize)
+	o.QueueBytes = cmp.Or(o.QueueBytes, defaultQueueBytes)
+	o.Shards = cmp.Or(o.Shards, 1)
 	if o.Shard == nil {
 		o.Shard = func(message.RegisterID) int { return 0 }
 	}
@@ -89,9 +84,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.BatchReplies == nil {
 		o.BatchReplies = func(f func()) { f() }
 	}
-	if o.MinDead == 0 {
-		o.MinDead = minDeadBytes
-	}
+	o.MinDead = cmp.Or(o.MinDead, minDeadBytes)
 	if o.SegmentSize < 0 || o.SegmentSize > maxSegmentSize || o.QueueBytes < 0 || o.Shards < 0 {
 		return o, message.Errorf(message.InvalidArgument,
 			"invalid options (segment size %d, queue size %d, %d shards): all must be positive, and the segment size can be at most %d bytes",
