@@ -61,7 +61,7 @@ func (mc moverClient) Send(c message.CompanyID, m *message.Message) (*message.Me
 }
 
 func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(mc.ctx), rpc.CleanupTimeout)
+	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(mc.ctx), mc.st, rpc.CleanupTimeout)
 	defer cancel()
 	step := func(c message.CompanyID, op message.Op) (*message.Message, error) {
 		m := message.New(op)

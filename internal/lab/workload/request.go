@@ -230,11 +230,12 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	deadline := time.Now().Add(timeout)
 	twin := r.sendTwin(ctx, q, by, dice)
 	a, err := r.attempt(ctx, q, by, timeout, dice)
-	attempts := 1
+	attempts, previous := 1, err
 	for ; retry && (ignore || transient(err)) && ctx.Err() == nil; attempts++ {
 		if attempts > 1 {
 			wait.Sleep(ctx, retryPause*time.Duration(min(attempts-1, 5)))
 		}
+		previous = err
 		a, err = r.attempt(ctx, q, by, max(timeout, usual), dice)
 		ignore = false
 	}
@@ -261,7 +262,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	case q.noCell && code != message.Internal:
 	case transient(err):
 		if retry {
-			r.find(history.Stuck, "%s of %s (%s) was not answered although the faults are over: %v", q.name, q.cells[0].name, by, err)
+			r.find(history.Stuck, "%s of %s (%s) was not answered although the faults are over: %v; before that: %v", q.name, q.cells[0].name, by, err, previous)
 		}
 	case code == message.OutOfMemory && !r.mayBeFull(op.Call):
 		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)

@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -113,7 +114,7 @@ func (c *cache) mayCache(table string) bool {
 // serve serves q from memory, sends it through the log, or queues it.
 func (c *cache) serve(q *request) {
 	if q.deadline.IsZero() {
-		q.arrived, q.deadline = c.s.cfg.Stalls.Now(), time.Now().Add(queueTimeout)
+		q.arrived, q.deadline = c.s.cfg.Stalls.Now(), time.Now().Add(wait.Extend(c.s.host.Context(), queueTimeout))
 	}
 	c.mu.Lock()
 	defer c.unlock()
@@ -140,7 +141,7 @@ func (c *cache) serve(q *request) {
 		c.afterUnlock(func() {
 			q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s is not ready to serve its live namespaces yet; nothing was changed; try again", c.r.ID)))
 		})
-	case q.fromMemory == nil:
+	case q.fromMemory == nil, q.tries > 0 && c.bypassing > 0: // a cache that is full would otherwise reopen for each request
 		c.bypass(q)
 	case c.bypassing > 0 || c.s.holds[c.r.ID].Load() > 0 || c.s.stopping.Load():
 		c.enqueue(q)

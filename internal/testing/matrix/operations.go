@@ -87,7 +87,7 @@ func AllOperations() []Operation {
 		{Name: "salvage copies", perform: outage(salvageCopies), family: backups, fits: current},
 		{Name: "scheduled snapshots", perform: scheduleSnapshots, family: backups},
 		{Name: "destroy the tolerated nodes", perform: outage(destroyTolerated), family: members, fits: replicated},
-		{Name: "return over a slow link", perform: outage(slowReturn), options: []testcluster.Option{shortLogs}, family: members, fits: replicated},
+		{Name: "return over a slow link", perform: outage(slowReturn), options: []testcluster.Option{shortLogs}, family: members, fits: survivesANode},
 		{Name: "node add", perform: addNode, family: members},
 		{Name: "node remove", perform: func(r *run) { r.removeNode(r.running()[0]) }, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},
@@ -116,6 +116,9 @@ func (op Operation) suits(d *message.Directory, running int) bool {
 func current(d *message.Directory) bool { return d.Format() == message.LatestFormat }
 
 func replicated(d *message.Directory) bool { return d.Settings.Replicas >= 3 }
+
+// survivesANode reports whether writes succeed while a node is down.
+func survivesANode(d *message.Directory) bool { return replicated(d) && d.Settings.Acks != "all" }
 
 func hasOriginalNodes(d *message.Directory) bool {
 	return len(d.Nodes) == d.Settings.Nodes && len(d.Present()) == len(d.Nodes)

@@ -273,3 +273,11 @@ func TestAnswerWithTheIDInsteadOfTheHandle(t *testing.T) {
 		r.answer("delete a", paging.Accept)
 	})
 }
+
+// A caller would retry any other code forever.
+func TestAcceptedWriteStaysTooOld(t *testing.T) {
+	w := writeTask{n: &namespace{name: "a"}, accepted: true}
+	if err := w.explain(message.Errorf(message.TooOld, "the reply is gone")); message.CodeOf(err) != message.TooOld {
+		t.Errorf("%v has the code %s", err, message.CodeOf(err))
+	}
+}

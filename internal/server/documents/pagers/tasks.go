@@ -109,9 +109,9 @@ func (w *writeTask) explain(err error) error {
 	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
 		return err
 	}
-	code := message.Unavailable                                  // most others promise that nothing was changed
-	if w.refused || message.CodeOf(err) == message.OutOfMemory { // a retry cannot succeed
-		code = message.CodeOf(err)
+	code := message.Unavailable                                                                             // most others promise that nothing was changed
+	if cause := message.CodeOf(err); w.refused || cause == message.OutOfMemory || cause == message.TooOld { // a retry cannot succeed
+		code = cause
 	}
 	return message.Errorf(code, "%s accepted the write, but storing it in the cluster failed: %s",
 		paging.Describe(w.n.name, ""), strings.Replace(err.Error(), "; nothing was changed", "", 1))

@@ -69,7 +69,11 @@ func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 	x.running[id] = g.host.Go(func() {
 		ctx, cancel := wait.Within(g.host.Context(), repairTimeout)
 		defer cancel()
-		repaired := g.host.Heap().RepairCompany(ctx, t, r.ID) == nil && r.CatchUp(ctx) == nil
+		err := g.host.Heap().RepairCompany(ctx, t, r.ID)
+		if err != nil && g.host.Context().Err() == nil {
+			g.host.Log().Warn("failed to check which keys have moved", "company", r.ID, "table", t.Name, "error", err)
+		}
+		repaired := err == nil && r.CatchUp(ctx) == nil
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if delete(x.running, id); repaired {
