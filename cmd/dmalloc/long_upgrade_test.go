@@ -168,7 +168,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 
 	console := startReleased()
-	f.stop(joined)
+	f.kill(joined) // that release can deadlock if it stops while the registers move to it
 	if _, _ = io.WriteString(console, "exit\n"); f.wait(launcher) != 0 {
 		t.Fatal("the launcher failed")
 	}
