@@ -42,12 +42,20 @@ func (t *Transport) SetSeeds(addresses []string) {
 }
 
 // Enter is Identify for a new client. It pins the node's cluster and keeps the connection, because the next one to this address
-// may lead to another node.
+// may lead to another node. For the same reason, a slow connection is hedged: a load balancer may have chosen a hung node.
 func (t *Transport) Enter(ctx context.Context, address string) (Identity, error) {
-	c, id, err := t.identify(ctx, address)
-	if err != nil {
-		return id, err
+	type entry struct {
+		*conn
+		id Identity
 	}
+	first, err := seeds.Hedge(ctx, seedAttempts, func(ctx context.Context) (entry, error) {
+		c, id, err := t.identify(ctx, address)
+		return entry{c, id}, err
+	})
+	if err != nil {
+		return Identity{}, err
+	}
+	c, id := first.conn, first.id
 	t.Pin(id.Cluster)
 	c.link.peer.Store(&Peer{Address: address, seed: true})
 	c.link.dialers[classMessage].adopt(t.ctx, nil, c)

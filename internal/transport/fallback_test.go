@@ -193,3 +193,22 @@ func TestBalancerChoosesDeadNodes(t *testing.T) {
 		mustCall(t, f.client, 2, request(1, ""))
 	})
 }
+
+func TestEnterPassesHungBackends(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newForwarded(t, nil)
+		var dials atomic.Int32
+		client := start(t, Config{Self: message.NoNode, Dial: func(ctx context.Context, address string) (net.Conn, error) {
+			if dials.Add(1) < seedAttempts {
+				hung, _ := net.Pipe()
+				return hung, nil
+			}
+			return f.client.cfg.Dial(ctx, address)
+		}})
+		begin := time.Now()
+		if _, err := client.Enter(t.Context(), "seed"); err != nil || time.Since(begin) > time.Second {
+			t.Fatalf("%v after %v", err, time.Since(begin))
+		}
+		mustCall(t, client, 0, request(1, ""))
+	})
+}

@@ -2,6 +2,7 @@ package seeds
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -90,6 +91,25 @@ func First[C io.Closer](ctx context.Context, addresses []string, connect func(ct
 		return none, errs
 	}
 	return conns[winner], nil
+}
+
+// Hedge is First for one address, with up to n attempts; n is at least 2. The others run only while the first is undecided, so a
+// failure is neither repeated nor delayed.
+func Hedge[C io.Closer](ctx context.Context, n int, connect func(context.Context) (C, error)) (C, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	const original = "original"
+	attempts := make([]string, n)
+	attempts[0] = original
+	c, err := First(ctx, attempts, func(ctx context.Context, attempt string) (none C, _ error) {
+		if attempt == original {
+			defer cancel()
+		} else if ctx.Err() != nil {
+			return none, &message.Error{Code: message.Unavailable}
+		}
+		return connect(ctx)
+	})
+	return c, errors.Unwrap(err)
 }
 
 // failures holds the error of each address.

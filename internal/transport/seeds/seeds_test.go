@@ -94,3 +94,29 @@ func FuzzSplit(f *testing.F) {
 		}
 	})
 }
+
+func TestHedge(t *testing.T) {
+	for backends, want := range map[string]message.Code{"up": message.CodeOf(nil), "slow down down": message.CodeOf(nil),
+		"down": message.Unavailable, "locked": message.Forbidden, "silent locked down": message.Forbidden} {
+		synctest.Test(t, func(t *testing.T) {
+			var dials atomic.Int32
+			_, err := Hedge(t.Context(), 3, func(ctx context.Context) (*conn, error) {
+				switch Fields(backends)[dials.Add(1)-1] { // a needless attempt panics
+				case "silent":
+					time.Sleep(time.Second)
+					fallthrough
+				case "down":
+					return nil, message.Errorf(message.Unavailable, "down")
+				case "locked":
+					return nil, message.Errorf(message.Forbidden, "refused")
+				case "slow":
+					time.Sleep(time.Second)
+				}
+				return &conn{}, ctx.Err()
+			})
+			if message.CodeOf(err) != want {
+				t.Errorf("%s: %v", backends, err)
+			}
+		})
+	}
+}
