@@ -86,3 +86,11 @@ func TestRegistersThatLagNameTheCommand(t *testing.T) {
 		t.Errorf("%s; warnings %q", r.Verdict, r.Warnings)
 	}
 }
+
+func TestChangeInProgressIsNotAdvised(t *testing.T) {
+	v := placed("/a /b /c /d /e")
+	v.Directory.Replicas, v.Directory.RegisterReplicas = 5, 5
+	if text := Evaluate(v).Cluster.ToleranceText(); !strings.Contains(text, "(more are being added)") {
+		t.Error(text)
+	}
+}

@@ -157,6 +157,7 @@ func (j *evaluator) cluster() {
 	s := j.d.Settings
 	c := Cluster{ID: s.Cluster, Nodes: len(j.d.Present()), Versions: []string{}, Epoch: j.d.Epoch, Replicas: ring.CompanyFactor(j.d),
 		RegisterReplicas: ring.RegisterFactor(j.d), Signed: s.Signed, Acks: s.Acks, Memory: s.Memory}
+	c.registersGrow = ring.FullMembers(j.d) > j.d.Registers.Replicas
 	for i, n := range j.d.Present() {
 		if memory := j.d.Memory(n.ID); i == 0 {
 			c.Memory, c.MaxMemory = memory, memory

@@ -112,6 +112,8 @@ type Cluster struct {
 	// Snapshots is the number of heap snapshots, and SnapshotMS is when the newest was taken.
 	Snapshots  int   `json:"snapshots,omitempty"`
 	SnapshotMS int64 `json:"snapshot_ms,omitempty"`
+
+	registersGrow bool // more replicas have been requested than registers have
 }
 
 // Node is the health of a node.

@@ -110,7 +110,11 @@ func (c Cluster) ToleranceText() string {
 	case c.Acks == "all":
 		text += ", because with acks all, writes need every owner"
 	case !c.Signed && c.RegisterReplicas > 0 && c.Tolerates == (c.RegisterReplicas-1)/2 && c.Tolerates < (c.Replicas-1)/2 && c.Replicas <= c.Answering:
-		text += fmt.Sprintf(", because registers have only %s (run `replicas %d` to add more)", count(c.RegisterReplicas, "replica"), c.Replicas)
+		advice := fmt.Sprintf("run `replicas %d` to add more", c.Replicas)
+		if c.registersGrow {
+			advice = "more are being added"
+		}
+		text += fmt.Sprintf(", because registers have only %s (%s)", count(c.RegisterReplicas, "replica"), advice)
 	case c.Tolerates == (c.Replicas-1)/2 && c.Tolerates < (c.Answering-1)/2:
 		text += ", because each company needs a majority of its " + count(c.Replicas, "owner")
 	}
