@@ -39,7 +39,7 @@ func TestExplain(t *testing.T) {
 		r.Terms[1].Text != "n1 heard nothing from n0 for 510 ms; n0 had been killed" {
 		t.Errorf("%+v", r.Terms)
 	}
-	if len(r.Failures) != 2 || r.Failures[1].Text != "n2 was not elected; it had the votes of n2" {
+	if len(r.Failures) != 2 || r.Failures[1].Text != "n2 was not elected; n2 voted for it, but no majority reached it in time" {
 		t.Errorf("%+v", r.Failures)
 	}
 	faults := []message.LauncherEvent{{AtMS: 1, What: message.FaultBegan, Text: "slow 0 1 5ms"}, {AtMS: 2, What: message.FaultEnded, Text: "slow 0 1 5ms"},

@@ -167,7 +167,7 @@ func failureText(c Campaign) string {
 	for i, n := range c.Votes {
 		voters[i] = name(n)
 	}
-	return fmt.Sprintf("%s was not elected; it had the votes of %s", name(c.Candidate), strings.Join(voters, ", "))
+	return fmt.Sprintf("%s was not elected; %s voted for it, but no majority reached it in time", name(c.Candidate), strings.Join(voters, ", "))
 }
 
 func durationText(ms int64) string {
