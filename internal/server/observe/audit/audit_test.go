@@ -60,3 +60,16 @@ func TestLinesHaveNoBodiesAndAreShort(t *testing.T) {
 		}
 	}
 }
+
+func TestFaultExchangeIsRoutine(t *testing.T) {
+	m := message.New(message.FAULT)
+	if !isAdministrative(m) {
+		t.Error("a new fault is not logged")
+	}
+	if m.Size = message.FaultExchange; isAdministrative(m) {
+		t.Error("each exchange is logged")
+	}
+	if m.Data = message.JSON(message.FaultRequest{Fault: "disk full 1"}); !isAdministrative(m) {
+		t.Error("a fault that a launcher would inject passes as an exchange")
+	}
+}

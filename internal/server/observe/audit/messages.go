@@ -64,6 +64,8 @@ func isAdministrative(m *message.Message) bool {
 	case message.TRACE: // the first request starts a trace, and the others poll
 		var q trace.Query
 		return json.Unmarshal(m.Data, &q) != nil || q.Run == 0
+	case message.FAULT: // nodes repeat the exchange, and the injector logs any change that it brings
+		return m.Size != message.FaultExchange || targetOf(m) != ""
 	case message.NODEREMOVE:
 		return m.Size != message.RemovePoll
 	}
