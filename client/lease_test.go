@@ -593,7 +593,9 @@ func TestForward(t *testing.T) {
 }
 
 // A part of a spanning allocation is leased in the company that stores it.
-func TestLeaseOfAPart(t *testing.T) {
+func TestLeaseOfAPart(t *testing.T) { synctest.Test(t, testLeaseOfAPart) } // in real time, a slow reply causes a retry
+
+func testLeaseOfAPart(t *testing.T) {
 	c := newCompanies(0, false)
 	a, err := c.heap(t).Malloc(t.Context(), spanSize)
 	if err != nil || len(a.Blocks) != 3 {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"path/filepath"
+	"slices"
 
 	"dmalloc/message"
 )
@@ -92,6 +93,9 @@ func (s *Store) installManifest(m manifest) error {
 
 // saveBlob implements PutBlob in the writer. Blobs are stored in the manifest, because they are few and rarely written.
 func (s *Store) saveBlob(name string, blob []byte) error {
+	if old, ok := s.manifest.Kept[name]; ok && slices.Equal(old, blob) { // on a slow disk, retries would queue up faster than they are written
+		return nil
+	}
 	m := s.manifest.clone()
 	if m.Kept == nil {
 		m.Kept = map[string][]byte{}

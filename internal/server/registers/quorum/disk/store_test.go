@@ -499,3 +499,18 @@ func TestPutQueuedDuringStallIsRejected(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestRepeatedBlobIsNotWrittenAgain(t *testing.T) {
+	s := mustOpen(t, newMemFS(), Options{})
+	defer s.Close()
+	var serials []uint64
+	for _, blob := range []string{"a", "a", "b"} {
+		if err := keepBlob(s, "name", blob); err != nil {
+			t.Fatal(err)
+		}
+		serials = append(serials, uint64(s.manifest.Serial))
+	}
+	if serials[1] != serials[0] || serials[2] == serials[1] {
+		t.Errorf("the manifests have the serial numbers %v", serials)
+	}
+}
