@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/admin"
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/sys/wait"
@@ -20,7 +21,7 @@ import (
 const (
 	firstPause   = 20 * time.Millisecond // between surveys; it doubles while nothing changes
 	longestPause = 250 * time.Millisecond
-	attemptTime  = 5 * time.Second // for one attempt to join a cluster
+	connectTime  = 10 * time.Second // about ten round trips, which may take 600 ms each
 )
 
 // enter creates or joins a cluster for an empty node, by the rules of package founding. It has no time limit.
@@ -97,16 +98,18 @@ var errNoMajority = errors.New("the cluster's directory (company 0) has no major
 
 // rejoin makes one attempt to enter the cluster that via belongs to, as a new incarnation or as a new node.
 func (s *standalone) rejoin(ctx context.Context, self founding.Report, now founding.Survey, via founding.Answer, own client.Options) error {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	dialing, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
-	if err := s.followGuard(ctx, via.Address, own); err != nil {
+	if err := s.followGuard(dialing, via.Address, own); err != nil {
 		return err
 	}
-	c, err := client.DialWith(ctx, via.Address, own)
+	c, err := client.DialWith(dialing, via.Address, own)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	ctx, cancel = context.WithTimeout(ctx, admin.Timeout(c.AdminClient))
+	defer cancel()
 	d, err := c.ForNodes.Decided(ctx) // an incarnation must never be used twice, so a cached directory will not do
 	if err != nil {
 		return errNoMajority

@@ -16,8 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// probeTimeout bounds one probe, including the name lookup and the handshakes.
-const probeTimeout = 3 * time.Second
+// probeTimeout bounds one probe, including the name lookup and the handshakes, which take up to five round trips.
+const probeTimeout = 5 * time.Second
 
 // Prober identifies the node that listens at an address. It has the calling node's credentials.
 type Prober struct {
@@ -54,11 +54,10 @@ func (p Prober) ask(ctx context.Context, address string) (*founding.Report, erro
 		return nil, err
 	}
 	defer t.Close()
-	identity, err := t.Identify(ctx, address)
+	identity, err := t.Enter(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	t.SetPeers(map[message.NodeID]transport.Peer{identity.Node: {Address: address}})
 	call := func(op message.Op, into any) error {
 		a, err := t.Call(ctx, identity.Node, message.New(op), nil)
 		if err == nil {

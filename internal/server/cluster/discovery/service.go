@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -224,7 +225,7 @@ func (s *Service) exchange(ctx context.Context, id message.NodeID) bool {
 }
 
 func (s *Service) ask(ctx context.Context, id message.NodeID, m *message.Message) *message.Message {
-	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
+	ctx, cancel := wait.Within(ctx, exchangeTimeout)
 	defer cancel()
 	a, _ := s.host.Heap().Ask(ctx, id, m) // the next round asks again
 	return a
