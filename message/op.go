@@ -70,7 +70,7 @@ const (
 	REGDIGEST
 	REGCHANGE // directory: set the registers' members to those in Data. Value 1: planned at directory epoch Size. Value 0: chosen by a user at register epoch Size (0: any)
 	REGDONE   // directory: the registers' reconfiguration of epoch Value is complete
-	GOSSIP    // a packet of the failure detector, or a report of latencies; it has no reply
+	GOSSIP    // a packet of the failure detector; it has no reply
 	JOB       // run the job described in Data on the node that stores most of its input
 	JOBRUN    // run the job on this node
 	JOBADD    // directory: add the job module described in Data

@@ -129,6 +129,7 @@ func (n *Node) redirect(m *message.Message, reply func(*message.Message)) {
 func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
 	a.Data, a.Index = m.Data, uint64(n.latency.Slack().Milliseconds())
+	n.latency.Receive(m.Source, m.Data)
 	q := m.PingRequest()
 	if q.AskShutdown { // only a node that is shutting down asks
 		n.documents.NoteShutdown(m.Source, q.Echo)

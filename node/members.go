@@ -8,9 +8,16 @@ import (
 	"dmalloc/message"
 )
 
-// Send sends a packet of the failure detector, or a report of latencies.
-func (h host) Send(to message.NodeID, packet []byte) error {
-	m := message.New(message.GOSSIP)
+// Send sends a packet of the failure detector.
+func (h host) Send(to message.NodeID, packet []byte) error { return h.tell(message.GOSSIP, to, packet) }
+
+// sendReport sends a report of latencies. As the data of a TEST, it does not disturb an older node.
+func (h host) sendReport(to message.NodeID, packet []byte) error {
+	return h.tell(message.TEST, to, packet)
+}
+
+func (h host) tell(op message.Op, to message.NodeID, packet []byte) error {
+	m := message.New(op)
 	m.Target, m.Final, m.Data = to, to, packet
 	return h.n.transport.Tell(to, m)
 }
@@ -46,9 +53,7 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 
 func answerGossip(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(m.Answer(message.Done, ""))
-	if !n.latency.Receive(m.Source, m.Data) {
-		n.members.Receive(m.Source, m.Data)
-	}
+	n.members.Receive(m.Source, m.Data)
 }
 
 // suspectOrDead reports whether a node seems dead or paused. It may be used only to choose which node to ask first.

@@ -222,7 +222,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
 		failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
-	n.latency = latency.New(latency.Config{Self: cfg.ID, Directory: n.directory.Load, Send: host{n}.Send, ObserveSync: n.stats.LogSync.Add,
+	n.latency = latency.New(latency.Config{Self: cfg.ID, Directory: n.directory.Load, Send: host{n}.sendReport, ObserveSync: n.stats.LogSync.Add,
 		Suspected: func(id message.NodeID) bool { return n.members.State(id) == member.Suspect }})
 	n.ctx, n.cancel = context.WithCancel(wait.WithAllowance(context.Background(), n.latency.Allowance))
 	n.audit = audit.New(cfg.Log, n.directory.Load)

@@ -22,7 +22,7 @@ type Report struct {
 	Subscribes  bool // the sender needs the receiver's reports
 }
 
-// reportTag is the first byte of a report. It tells reports from the failure detector's packets, which use the same operation.
+// reportTag is the first byte of a report. It tells reports from other data in a TEST.
 const reportTag = 'T'
 
 // Encode returns the report's wire format: reportTag, and then the fields in little-endian order.

@@ -50,15 +50,13 @@ func (m *Monitor) Step(electing bool) (distance time.Duration) {
 	return distance
 }
 
-// Receive handles a packet from another node. It returns false if the packet is not a report.
-func (m *Monitor) Receive(from message.NodeID, packet []byte) bool {
-	r, ok := timing.Decode(packet)
-	if ok {
+// Receive handles a packet from another node. It ignores one that is not a report.
+func (m *Monitor) Receive(from message.NodeID, packet []byte) {
+	if r, ok := timing.Decode(packet); ok {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.tracker.Receive(coalesce.Now(), from, r)
 	}
-	return ok
 }
 
 // TimeWrite runs a write that Raft waits for. syncs says whether it is known to sync; otherwise only its duration can show that.
