@@ -22,7 +22,7 @@ func TestSetFaults(t *testing.T) {
 	}
 	defer link.Close()
 	n := &Node{latency: latency.New(latency.Config{}), cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, statusWatch: statuswatch.New(nil, statuswatch.Config{})}
-	n.raftState = raftstate.New(host{n}, raftstate.Config{Dir: t.TempDir(), Now: n.now})
+	n.raftState = raftstate.New(host{n}, raftstate.Config{Dir: t.TempDir(), Now: n.now, Slack: n.latency.Slack})
 	n.SetFaults(faults.View{DiskFull: true, DiskSlow: time.Second, Clock: time.Hour, Links: map[message.NodeID]faults.Link{0: {Cut: true}, 2: {Delay: time.Second, Drop: 0.5}}})
 	if full, slow := n.disk.State(); !full || slow != time.Second {
 		t.Errorf("the disk is %v, %v", full, slow)
