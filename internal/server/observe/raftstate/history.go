@@ -60,7 +60,6 @@ func New(host service.Host, cfg Config) *Server {
 		file = saved{} // RAFTSTATE1
 	}
 	s.history = election.Restore(file.Record, file.StoppedMS)
-	s.history.MaxSilenceMS = s.maxSilence().Milliseconds()
 	return s
 }
 

@@ -51,7 +51,6 @@ func (s *Server) maxSilence() time.Duration {
 }
 
 func (s *Server) sampleAll(h *election.History) (changed bool) {
-	h.MaxSilenceMS = s.maxSilence().Milliseconds()
 	for id := range message.CompanyID(message.MaxCompany + 1) {
 		changed = s.sample(h, id) || changed
 	}
@@ -66,6 +65,7 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 	if !ok || r == nil {
 		return false
 	}
+	h.MaxSilenceMS = s.maxSilence().Milliseconds()
 	heard := r.LastHeard(term)
 	now, clock := s.cfg.Now(), coalesce.Now()
 	var last time.Duration
