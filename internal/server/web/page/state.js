@@ -16,6 +16,7 @@
  * @property {string} [detector]
  * @property {boolean} [catching_up]
  * @property {string} [host]
+ * @property {string} [zone]
  * @property {string} [address]
  * @property {string} [http]
  * @property {boolean} [master]
