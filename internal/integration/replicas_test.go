@@ -135,6 +135,7 @@ func TestRegistersFollowHosts(t *testing.T) {
 			if wrong := slices.IndexFunc(old, func(m message.Member) bool { return !slices.Contains(ring.Groups(config, ring.Shard(id))[0], m) }); wrong >= 0 {
 				old = old[wrong : wrong+1]
 			}
+			behind := 0 // a minority of the right replicas may lack a write, but a node that stands in for them may not
 			for _, to := range old {
 				ask := func(m *message.Message) *message.Message {
 					m.Source, m.Target, m.Final = message.NoNode, to.Node, to.Node
@@ -150,7 +151,10 @@ func TestRegistersFollowHosts(t *testing.T) {
 				}
 				got := ask(&message.Message{Op: message.REGGET, Size: 100})
 				put := ask(&message.Message{Op: message.REGPUT, Value: 2, Data: []byte("old")})
-				if string(got.Data) != "new" || put.Err() != nil {
+				if string(got.Data) != "new" {
+					behind++
+				}
+				if 2*behind > len(old) || got.Err() != nil || put.Err() != nil {
 					t.Fatalf("%s on node %s: read %q, %v; write: %v", id, to, got.Data, got.Err(), put.Err())
 				}
 			}

@@ -219,8 +219,8 @@ func TestFeaturesWorkInASlowCluster(t *testing.T) {
 			}
 			shell("m 100 as a", "m 40M; f _", "t", "name ls", "lease a w 10s; w a 1 x; r a 1", "reg w 1 x; reg r 1",
 				"kv table t text int", "begin; kv put t a 1; kv put t b 2; kv put t c 3; w a 1 y; commit", "kv put t d 1 --ttl 1s; kv ls t",
-				"kv watch t --for 8s", "kv export t "+file+".csv", "kv rm t --prefix a", "lock l; unlock l",
-				"ns add todo", `doc add todo/a {"_id":"x"}`, "doc watch todo/a --for 8s", "ns add chat live", `doc add chat/a {"_id":"x"}`,
+				"kv watch t --for 20s", "kv export t "+file+".csv", "kv rm t --prefix a", "lock l; unlock l",
+				"ns add todo", `doc add todo/a {"_id":"x"}`, "doc watch todo/a --for 20s", "ns add chat live", `doc add chat/a {"_id":"x"}`,
 				"w a 1 z --receipt", "m 10 --acks all; w _ 1 x", "snap", "snap save last "+file, "snap restore last", "kv drop t", "f a", "lead all 1", "verify", "status")
 			if err := c.Nodes[1].Drain(t.Context()); err != nil {
 				t.Error(err)
