@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"dmalloc/election"
@@ -246,9 +247,10 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 	}
 }
 
-// resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter. seen holds
-// when each was first noticed, and the result replaces it at the next tick.
-func (n *Node) resolveTransactions(r *owner.Replica, seen map[company.PendingKey]time.Time) map[company.PendingKey]time.Time {
+// resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter. due holds
+// when each is due, and the result replaces it at the next tick. They take turns, because one may use up the time of a tick: its home
+// may be down, or it may wait for another of them.
+func (n *Node) resolveTransactions(r *owner.Replica, due map[company.PendingKey]time.Time) map[company.PendingKey]time.Time {
 	var all []company.Pending
 	r.View(func(m owner.Machine) {
 		if h, ok := m.(*owner.Heap); ok {
@@ -260,17 +262,17 @@ func (n *Node) resolveTransactions(r *owner.Replica, seen map[company.PendingKey
 	}
 	now := n.now()
 	next := map[company.PendingKey]time.Time{}
+	for _, p := range all {
+		next[p.Key()] = cmp.Or(due[p.Key()], now.Add(wait.Extend(n.ctx, resolveAfter)))
+	}
+	slices.SortStableFunc(all, func(a, b company.Pending) int { return next[a.Key()].Compare(next[b.Key()]) })
 	ctx, cancel := wait.Within(n.ctx, resolveTimeout)
 	defer cancel()
 	for _, p := range all {
-		first, ok := seen[p.Key()]
-		if !ok {
-			first = now
+		if now.Before(next[p.Key()]) || ctx.Err() != nil {
+			break
 		}
-		next[p.Key()] = first
-		if now.Sub(first) < wait.Extend(n.ctx, resolveAfter) || ctx.Err() != nil {
-			continue
-		}
+		next[p.Key()] = now
 		var err error
 		if len(p.Others) > 0 {
 			err = n.heap.Conclude(ctx, r.ID, p.Txn, p.Others)

@@ -70,3 +70,18 @@ func TestResumedWatchIncludesCommittedTransactions(t *testing.T) {
 		}
 	})
 }
+
+// A client dies after it has reserved a block and prepared the transaction that takes it. The reservation cannot end before the
+// transaction does, so it must not use up the leader's attempts.
+func TestAbandonedTransactionThatAllocates(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		reserve, prepare := message.New(message.RESERVE), message.New(message.PREPARE)
+		reserve.Txn, reserve.Size, reserve.Value = message.Txn{Client: message.ClientID{1}, Seq: 1}, 64, 1
+		block := message.Item{Kind: message.TakeBlock, Of: reserve.Txn, Size: 64, Address: ok(h.Forward(ctx, 1, reserve))(t).Address}
+		prepare.Txn, prepare.Value, prepare.Data = message.Txn{Client: message.ClientID{1}, Seq: 2}, 2, message.AppendItem(nil, &block)
+		check(t, ok(h.Forward(ctx, 1, prepare))(t).Err())
+		c.Wait("the release of the block", func() bool { return ok(h.Companies(ctx))(t)[1].Used == 0 })
+	})
+}
