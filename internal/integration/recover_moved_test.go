@@ -2,15 +2,19 @@ package integration_test
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -60,6 +64,50 @@ func TestRecoveryFromAReplicaThatMissedAMove(t *testing.T) {
 		if got := string(ok(h.TableGet(ctx, "given", moved[1]))(t).Value); got != "2" {
 			t.Errorf("a put after the recovery is lost: the value is %s", got)
 		}
+	})
+}
+
+// The repair of a recovered company waits for the locks on the table. Overlapping transactions on its remaining keys must not starve it.
+func TestRepairAmidTransactions(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 5, testcluster.Companies(5), testcluster.ReplaceAfter(time.Hour))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		h := c.Dial(0)
+		makeTable(ctx, t, h, "t")
+		table := ok(h.Decided(ctx))(t).Table("t")
+		shared := message.Item{Kind: message.CheckKey, Key: append(ok(hex.DecodeString(table.ID))(t), message.TableKeys, 'k')}
+		for slots.Initial(slots.LayoutOf(table)).Owner(shared.Key) != 3 {
+			shared.Key = append(shared.Key, 'k')
+		}
+		abandon := func(seq uint64) error { // the leader ends the transaction two seconds later
+			m := message.New(message.PREPARE)
+			m.Txn, m.Value, m.Data = message.Txn{Client: message.ClientID{1}, Seq: seq}, 1, message.AppendItem(nil, &shared)
+			a, err := h.Forward(ctx, 3, m)
+			if err != nil {
+				return err
+			}
+			return a.Err()
+		}
+		check(t, abandon(1))
+		time.Sleep(time.Second)
+		c.Kill(2)
+		check(t, h.MoveSlots(ctx, "t", table.SlotsOf(3)[:1], 1))
+		c.Kill(3, 4)
+		c.Restart(2)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer cancel()
+		wg.Go(func() {
+			for seq := uint64(2); wait.Sleep(ctx, 200*time.Millisecond); seq++ {
+				_ = abandon(seq) // the company is down at first
+			}
+		})
+		c.Wait("the recovery", func() bool {
+			_, err := h.Recover(ctx, 3, true)
+			return err == nil
+		})
+		check(t, h.RepairCompany(ctx, table, 3))
 	})
 }
 

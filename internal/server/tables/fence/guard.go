@@ -111,7 +111,7 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 		case t == nil:
 		case int(x.kind) > len(t.Types): // FENCE2
 			code, why = message.Missing, fmt.Sprintf("table %s has no type version %d, %s", t.Name, x.kind, replaced)
-		case len(surplus) > 0 && x.touches(t, surplus): // FENCE3
+		case len(surplus) > 0 && (x.touches(t, surplus) || delaysRepair(m, t, r.ID)): // FENCE3
 			g.repair(r, string(id), t)
 			code, why = message.Unavailable, fmt.Sprintf("company %s has been recovered or restored, and is checking which keys of %s have moved to other companies; nothing was changed; try again", r.ID, t.Name)
 		}

@@ -58,6 +58,12 @@ func (g *Guard) surplus(r *owner.Replica, id string, t *message.Table) []int {
 	return surplus
 }
 
+// delaysRepair reports whether a request must wait for the repair whatever its keys are. The repair needs an instant at which no key
+// of the table is locked. During a move it also needs the other company, whose failure must not stop these requests.
+func delaysRepair(m *message.Message, t *message.Table, c message.CompanyID) bool {
+	return m.Op == message.PREPARE && !t.Move.Involves(c)
+}
+
 // repair starts the repair of a table in the replica's company, unless one is running.
 func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 	g.mu.Lock()
