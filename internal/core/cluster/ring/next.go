@@ -249,7 +249,7 @@ func (p *planner) byRisk() []*message.Company {
 // cancelJoin cancels the join of a replica whose node is no longer usable. The replica may already be a voter, so it stays listed
 // until Raft has removed it, and only then does another one join.
 //
-// The join is not canceled if it replaces a replica that cannot stay and no other node is available, unless its own node is
+// The join is not canceled if it replaces a lost replica of its own node and no other node is available, unless that node is
 // being removed. A join that adds a missing owner is also canceled if its node is only down and another node is up.
 func (p *planner) cancelJoin() (Change, bool) {
 	for _, c := range p.byRisk() {
@@ -268,7 +268,7 @@ func (p *planner) cancelJoin() (Change, bool) {
 				continue
 			}
 			old := c.Owner(instead)
-			if stays := old != nil && old.Node != o.Node && p.isUsable[old.Node]; other || stays || instead == 0 || p.d.Nodes[o.Node].Leaving {
+			if moves := old != nil && old.Node != o.Node; other || moves || instead == 0 || p.d.Nodes[o.Node].Leaving {
 				return p.move(c, message.NoNode, o.Replica)
 			}
 		}

@@ -533,3 +533,15 @@ func TestNextKeepsAllReplicasOfSignedRegisters(t *testing.T) {
 		t.Errorf("%+v", b.d.Registers)
 	}
 }
+
+// The only node that could replace a dead one dies too. Its join must not block the removal of the first.
+func TestRemovalWhileTheReplacementIsDead(t *testing.T) {
+	b := newFakeDirectory(6, 5, nil)
+	b.dead[0] = true
+	join := Next(b.d, b.isDead)
+	b.apply(t, join)
+	b.dead[join.Move.Node], b.d.Nodes[0].Leaving = true, true
+	if b.settle(t); Holds(b.d, 0) {
+		t.Errorf("node 0 still owns the companies %v", owned(b.d, 0))
+	}
+}
