@@ -3,6 +3,7 @@ package delay
 import (
 	"fmt"
 	"os"
+	"syscall"
 	"time"
 	"unsafe"
 
@@ -65,13 +66,26 @@ func (in *Injector) interceptSyncs() error {
 	in.tasks.Go(func() {
 		in.postpone(in.Sync, listener, func() (func(), error) {
 			var n notification
-			err := conn.Read(n.receive)
+			err := n.await(conn)
 			return func() {
 				in.Syncs.Add(1)
 				_ = conn.Control(n.resume)
 			}, err
 		})
 	})
+	return nil
+}
+
+// await waits for a notification. It fails only if the listener is closed. Read also fails, until the next notification, after a
+// signal has made the kernel report POLLERR to Go's poller.
+func (n *notification) await(listener syscall.RawConn) error {
+	for listener.Read(n.receive) != nil {
+		var received bool
+		if err := listener.Control(func(fd uintptr) { received = n.receive(fd) }); err != nil || received {
+			return err
+		}
+		time.Sleep(time.Millisecond)
+	}
 	return nil
 }
 

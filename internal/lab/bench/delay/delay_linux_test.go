@@ -3,6 +3,7 @@ package delay
 import (
 	"bytes"
 	"crypto/rand"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -14,9 +15,17 @@ import (
 )
 
 func injector(t *testing.T) *Injector {
+	// Unknown flags and an invalid filter both give EINVAL, so ask without a filter. A kernel that knows the flags gives EFAULT.
+	const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
+	if _, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, 0); errno != unix.EFAULT {
+		t.Skipf("this system lacks the seccomp notifications of Linux 5.19: %v", errno)
+	}
 	in, err := New(Conditions{RoundTrip: time.Millisecond, Sync: 2 * time.Millisecond})
+	if errors.Is(err, unix.EBUSY) {
+		t.Skip("another program, such as a container runtime, receives this process's seccomp notifications")
+	}
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	t.Cleanup(in.Close)
 	return in
