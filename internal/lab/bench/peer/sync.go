@@ -37,6 +37,7 @@ const (
 	syncedSpace  = "synced-documents" // name of the namespace
 	syncedRows   = 10                 // entries of a document
 	fillAtOnce   = 64
+	installLimit = 5 * time.Minute
 )
 
 func pouchVersionOf(string) string { return pouchVersion }
@@ -47,10 +48,10 @@ func launchPouch(s *Server, _ Config) error {
 	if err := os.CopyFS(s.dir, files); err != nil {
 		return err
 	}
-	cmd := Command(context.Background(), "npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
-	cmd.Dir = s.dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("npm ci: %w: %s", err, tail(out))
+	ctx, cancel := context.WithTimeout(context.Background(), installLimit)
+	defer cancel()
+	if _, err := Output(ctx, Command(ctx, "npm", "ci", "--no-audit", "--no-fund", "--loglevel=error"), s.dir); err != nil {
+		return fmt.Errorf("npm ci: %w", err)
 	}
 	address, err := raw.FreeAddresses(1)
 	if err != nil {

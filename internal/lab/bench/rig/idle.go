@@ -45,11 +45,11 @@ func (c *Comparison) settle(ctx context.Context) bool {
 		pids = append(pids, s.Processes()...)
 	}
 	for begin := time.Now(); time.Since(begin) < settleLimit; {
+		syscall.Sync() // writeback does not count as the servers' CPU time
 		percent, err := cpuPercent(ctx, pids, min(c.cfg.Length/4, time.Second/2))
 		if err != nil || percent <= float64(settledPercent*len(pids)) { // the measurement reports a dead server
 			return true
 		}
-		syscall.Sync() // writeback does not count as the servers' CPU time
 	}
 	return false
 }
