@@ -36,9 +36,9 @@ func golden() *Report {
 		o := Outcome{Row: row}
 		switch i {
 		case 0: // met
-			o.Version, o.Us, o.Them = "3.4.23", samples(90000, 100000, 80000), samples(10000, 10000, 9000)
+			o.Version, o.Us, o.Them = "3.4.23", samples(110000, 120000, 100000), samples(10000, 10000, 9000)
 		case 1: // met at the median only
-			o.Version, o.Us, o.Them = "3.4.23", samples(90000, 81000, 70000), samples(10000, 10000, 10000)
+			o.Version, o.Us, o.Them = "3.4.23", samples(100000, 91000, 70000), samples(10000, 10000, 10000)
 		case 2: // missed
 			o.Version, o.Us, o.Them = "3.4.23", samples(9000, 9100, 11000), samples(10000, 10000, 10000)
 			o.Us[1].Errors = 2

@@ -101,8 +101,12 @@ const networkIntro = `
 ## Slower networks and disks
 
 Both systems run with mutual TLS and the same [added delays](micro-benchmarks.md#added-delays). Each name gives the
-table operation, the round trip between nodes, and the number of clients, which run beside the leader. Ideally, each put
-takes one round trip and one sync. The "random" rows compare latencies: 150 clients each put about once a second.
+table operation, the round trip between nodes, and the number of clients. Ideally, each put takes one round trip and one
+added sync delay. The "random" rows compare latencies: 150 clients each put about once a second.
+
+Clients reach the leader without delay. For gets, etcd's leader asks a majority, while dmalloc's relies on its lease, which
+assumes that clocks run at nearly the same rate. A client one round trip away would add that time to both systems, so its
+gets would be only about twice as fast as etcd's.
 `
 
 const method = `
@@ -131,6 +135,7 @@ Go and driven by the same code. [Workload parameters](#workload-parameters) list
 
 * **etcd** runs with its default settings, which include fsync. The client uses gRPC (google.golang.org/grpc) with
   hand-encoded messages. Like dmalloc and raw Dragonboat, it multiplexes concurrent operations over 8 connections.
+  Without added delays, these are spread over the members, so followers forward requests; dmalloc's Go client calls the leader.
   Its locks follow the recipe of the official client's mutex, with one lease per connection that is granted before the
   measurement. In etcd's favor, a waiter does not read its own key again, and starts its watch at the next revision.
 * **Durable Redis** uses ` + "`appendfsync always`" + ` on every replica. Its guarantee differs from the others': WAIT returns
