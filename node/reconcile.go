@@ -221,6 +221,7 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 		step := ring.NextStep(c, members, r.Replica, func(replica uint64) bool {
 			for _, o := range c.Owners {
 				if o.Replica == replica {
+					r.SendHeartbeat(o, d.Node(o.Node).Incarnation)
 					return r.CatchUpTarget() <= n.heap.Applied(ctx, o.Node, r.ID, replica)
 				}
 			}

@@ -4,13 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"dmalloc/client/registers"
 	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -162,5 +165,45 @@ func TestRegistersFollowHosts(t *testing.T) {
 		c.Stop(0)
 		c.Stop(1)
 		c.expect("old")
+	})
+}
+
+// A read is waiting for the last follower when that is removed. The company must still be able to grow again.
+func TestReplicasGrowFromOne(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newReplicaTest(t, testcluster.Config{Nodes: 3, Options: []testcluster.Option{testcluster.Companies(1)}})
+		h := c.Dial(0)
+		address := ok(h.Malloc(c.ctx, 8))(t).Address
+		for _, n := range c.Nodes {
+			far := faults.Link{Delay: 10 * time.Millisecond}
+			n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{0: far, 1: far, 2: far}})
+		}
+		reading, stop := context.WithCancel(c.ctx)
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for wait.Sleep(reading, time.Microsecond) {
+				m := message.New(message.READ)
+				m.Address, m.Size, m.Flags = address, 8, message.Confirm
+				_, _ = h.Forward(reading, 1, m) // only its ReadIndex matters
+			}
+		})
+		c.set(1)
+		stop()
+		wg.Wait()
+		id := ok(h.Decided(c.ctx))(t).Companies[1].Owners[0].Node
+		leader := c.Nodes[id]
+		check(t, h.Lead(c.ctx, 0, id))
+		check(t, h.SetReplicas(c.ctx, 3))
+		for !ok(leader.Heap().Directory(c.ctx))(t).Companies[1].Changing() {
+			time.Sleep(time.Millisecond)
+		}
+		learner := ok(leader.Heap().Directory(c.ctx))(t).Companies[1].Owners[1].Node
+		c.Nodes[learner].SetFaults(faults.View{Links: map[message.NodeID]faults.Link{id: {Cut: true}}}) // only a heartbeat makes up for the lost reply
+		time.Sleep(3 * time.Second)
+		c.Nodes[learner].SetFaults(faults.View{})
+		c.Wait("three voters", func() bool {
+			company := ok(leader.Heap().Directory(c.ctx))(t).Companies[1]
+			return len(company.Owners) == 3 && !company.Changing()
+		})
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lni/dragonboat/v4"
+	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/sys/wait"
@@ -138,6 +139,14 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 		return fmt.Errorf("change replica %d of company %s: %w", s.Replica, r.ID, err)
 	}
 	return nil
+}
+
+// SendHeartbeat sends a leader's heartbeat to a learner, whose reply makes Raft resume its replication. Dragonboat sends learners none
+// while a ReadIndex is pending, and one stays pending for good if the last other voter was removed before it answered.
+func (r *Replica) SendHeartbeat(to message.Owner, incarnation uint64) {
+	if l := r.lead.Load(); l.mine {
+		r.host.pacer.send(nodeAddr{to.Node, incarnation}, []pb.Message{{Type: pb.Heartbeat, ShardID: r.shard(), From: r.Replica, To: to.Replica, Term: raftTerm(l.term)}})
+	}
 }
 
 // HasCapacity reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
