@@ -3,7 +3,9 @@ package integration_test
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/directory"
@@ -83,5 +85,25 @@ func TestAbandonedTransactionThatAllocates(t *testing.T) {
 		prepare.Txn, prepare.Value, prepare.Data = message.Txn{Client: message.ClientID{1}, Seq: 2}, 2, message.AppendItem(nil, &block)
 		check(t, ok(h.Forward(ctx, 1, prepare))(t).Err())
 		c.Wait("the release of the block", func() bool { return ok(h.Companies(ctx))(t)[1].Used == 0 })
+	})
+}
+
+func TestListingInATransactionKeepsTheTTLOfAMovedKey(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		makeTable(ctx, t, h, "t")
+		ok(h.TableIncrement(ctx, "t", "k", 1, time.Hour))(t)
+		from := ok(h.TablePlace(ctx, "t", "k"))(t)
+		move := sync.OnceFunc(func() { check(t, h.MoveSlots(ctx, "t", ok(h.Decided(ctx))(t).Table("t").SlotsOf(from), 3-from)) })
+		check(t, h.Atomically(ctx, func(tx *client.Tx) error {
+			ok(h.TableIncrement(tx, "t", "k", 1, 0))(t)
+			move()
+			rows, _, err := h.TableScan(tx, "t", client.TableQuery{Values: true})
+			if len(rows) != 1 || rows[0].LeftMS == 0 {
+				t.Errorf("listed %+v, %v; want one key with a TTL", rows, err)
+			}
+			return err
+		}))
 	})
 }

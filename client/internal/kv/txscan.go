@@ -36,7 +36,13 @@ func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []me
 		case found:
 			rows[at] = pendingRow(x, q.mode, ttlAfter(x, true, rows[at].TTL))
 		default:
-			rows = slices.Insert(rows, at, pendingRow(x, q.mode, ttlAfter(x, false, 0)))
+			own := Value{TTL: ttlAfter(x, false, 0)}
+			if x.KeepDeadline { // the row whose deadline it keeps may be in another company
+				if own, err = tx.ReadKey(c, x.Key); err != nil {
+					return nil, nil, err
+				}
+			}
+			rows = slices.Insert(rows, at, pendingRow(x, q.mode, own.TTL))
 		}
 	}
 	return rows, resume, nil
