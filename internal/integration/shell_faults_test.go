@@ -56,6 +56,7 @@ func TestShellSaysWhatNodesWaitFor(t *testing.T) {
 			{"revive 1", "for other nodes", 0},
 			{"revive 2", "for other nodes", 0},
 			{"kill 2; slow 0 2 1ms; revive 2", "node 2 waits for other nodes: injected faults: slow 0 2 1ms", 1},
+			{"heal; kill 2; disk slow 2 1ms; revive 2", "node 2 waits for disk writes: injected faults: disk slow 2 1ms", 1},
 		} {
 			var said shellBuffer
 			ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)

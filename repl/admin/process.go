@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -378,17 +379,17 @@ func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Durat
 				return
 			}
 			r, err := backgroundStatus(ctx, s)
-			if text := obstacle(r, starting); err == nil && text != "" && text != lastText {
+			if what, text := obstacle(r, starting); err == nil && text != "" && text != lastText {
 				lastText = text
-				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.Verb.Name, subject, text))
+				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for %s: %s", c.Verb.Name, subject, what, text))
 			}
 		}
 	})
 	return func() { cancel(); looking.Wait() }
 }
 
-// obstacle returns the verdict if the starting nodes need others for a majority, or else the injected faults that affect them.
-func obstacle(r health.Report, starting func(health.Node) bool) string {
+// obstacle returns what the starting nodes wait for. why is the verdict if they need others for a majority, or else their injected faults.
+func obstacle(r health.Report, starting func(health.Node) bool) (what, why string) {
 	var ids []message.NodeID
 	for _, n := range r.Nodes {
 		if starting(n) {
@@ -399,10 +400,15 @@ func obstacle(r health.Report, starting func(health.Node) bool) string {
 		return !slices.ContainsFunc(set, func(n message.NodeID) bool { return !slices.Contains(ids, n) })
 	})
 	if len(r.Revive) > 0 && !enough {
-		return r.Verdict
+		return "other nodes", r.Verdict
 	}
 	isKill := func(f health.Fault) bool { return f.Kind == "kill" } // the command is about to end those
-	return health.Advice(ids, nil, slices.DeleteFunc(r.Faults, isKill))
+	why = health.Advice(ids, nil, slices.DeleteFunc(slices.Clone(r.Faults), isKill))
+	disks := slices.DeleteFunc(r.Faults, func(f health.Fault) bool { return !strings.HasPrefix(f.Kind, "disk") })
+	if health.DescribeFaults(disks, ids) != "" {
+		return "disk writes", why
+	}
+	return "other nodes", why
 }
 
 // refreshNodes makes the client notice that a node is reachable again. It may be the shell's own node.
