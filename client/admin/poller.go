@@ -138,10 +138,7 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 			clock = health.Clock{AheadMS: pulse.TimeMS - time.Now().Add(-half).UnixMilli(), WithinMS: half.Milliseconds() + 1}
 		}
 	case message.InvalidArgument, message.Unsupported, message.Busy:
-		var ok bool
-		if pulse.NodeStatus, clock, ok = p.admin.probeNode(p.ctx, n); ok {
-			err = nil
-		}
+		pulse.NodeStatus, clock, err = p.admin.probeNode(p.ctx, n)
 	}
 	if err == nil && pulse.Epoch > p.admin.backend.Directory().Epoch {
 		p.admin.backend.SetDirectory(rpc.FetchDirectory(p.ctx, p.admin.backend, n))

@@ -193,8 +193,8 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 	statuses := map[uint64]message.ReplicaStatus{}
 	for _, o := range c.Owners {
 		wg.Go(func() {
-			s, _, ok := ac.probeNode(ctx, o.Node)
-			if !ok {
+			s, _, err := ac.probeNode(ctx, o.Node)
+			if err != nil {
 				return
 			}
 			for _, r := range s.Replicas {

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"sync"
 	"time"
 
@@ -58,10 +59,13 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 		})
 	}
 	probe := func(n message.NodeID) {
-		if s, clock, ok := ac.probeNode(ask, n); ok {
-			mu.Lock()
-			defer mu.Unlock()
+		s, clock, err := ac.probeNode(ask, n)
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
 			v.Statuses[n], v.Clocks[n] = s, clock
+		} else if v.Processes[n] == "" && strings.Contains(err.Error(), health.Opening) {
+			v.Processes[n] = "starting"
 		}
 	}
 	for _, n := range newest.Present() {
@@ -87,18 +91,19 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 
 // probeNode fetches a node's status and estimates its clock offset. The node read its clock during the round trip, so the
 // error is at most half of that time.
-func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, ok bool) {
+func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, err error) {
 	var begin time.Time
 	a, err := rpc.CallTwice(ctx, ac.backend, n, func() *message.Message {
 		begin = time.Now()
 		return message.New(message.STATUS)
 	})
-	if err != nil || json.Unmarshal(a.Data, &s) != nil {
-		return s, c, false
+	if err != nil {
+		return s, c, err
 	}
+	err = json.Unmarshal(a.Data, &s)
 	half := time.Since(begin) / 2
 	c = health.Clock{AheadMS: s.TimeMS - begin.Add(half).UnixMilli(), WithinMS: half.Milliseconds() + 1, Unmeasured: s.TimeMS == 0}
-	return s, c, true
+	return s, c, err
 }
 
 // Timeout returns a time limit that suits one command in this cluster: 5 seconds, or more if its elections are slow, or its network or

@@ -96,6 +96,8 @@ func nodeProblems(n health.Node) string {
 	var problems []string
 	switch {
 	case n.Answers:
+	case n.State == "starting":
+		return "still opening its files; wait for it"
 	case n.State == "silent":
 		problems = append(problems, "running but unreachable (partitioned or overloaded)")
 	default:

@@ -273,6 +273,10 @@ func (j *evaluator) verdict(needs []need) {
 	if r.State == Degraded {
 		parts = j.degradedReasons(underReplicated, cutOff, behind, waiting)
 	}
+	starting := j.unanswering(true)
+	if len(starting) > 0 {
+		parts = append(parts, nodesAre(starting)+" still starting")
+	}
 	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.restore(), j.resizing(), j.copies()); len(faults) > 0 {
 		r.State, parts = worse(r.State, Degraded), append(parts, faults...)
 	}
@@ -302,7 +306,7 @@ func (j *evaluator) verdict(needs []need) {
 		}
 		// Without a launcher, a node that has lost its data looks like one that is down.
 		switch {
-		case !slices.ContainsFunc(sets[0], func(n message.NodeID) bool { return j.states[n] == unknown }):
+		case len(starting) > 0, !slices.ContainsFunc(sets[0], func(n message.NodeID) bool { return j.states[n] == unknown }):
 		case r.Cluster.Answering == 0:
 			r.Verdict += "; no node answers, so first check this machine's connection to the cluster"
 		case slices.Contains(lost, 0):
@@ -321,6 +325,16 @@ func (j *evaluator) verdict(needs []need) {
 	if made := DescribeFaults(j.v.Faults, nil); made != "" {
 		r.Verdict += "; " + InjectedPrefix + made
 	}
+}
+
+// unanswering returns the nodes without a status that are starting, or those that are not.
+func (j *evaluator) unanswering(starting bool) (all []message.NodeID) {
+	for _, n := range j.report.Nodes {
+		if !n.Answers && (n.State == "starting") == starting {
+			all = append(all, n.ID)
+		}
+	}
+	return all
 }
 
 // died returns the dead nodes that were not killed by an injected fault.
@@ -358,18 +372,9 @@ func (j *evaluator) noLeaderReason(ids ...message.CompanyID) string {
 
 // degradedReasons explains why an available cluster is not healthy.
 func (j *evaluator) degradedReasons(underReplicated, cutOff, behind, waiting []message.CompanyID) (parts []string) {
-	var quiet []message.NodeID
-	for _, n := range j.report.Nodes {
-		if !n.Answers {
-			quiet = append(quiet, n.ID)
-		}
-	}
+	quiet := j.unanswering(false)
 	if len(quiet) > 0 {
-		verb := "are"
-		if len(quiet) == 1 {
-			verb = "is"
-		}
-		parts = append(parts, fmt.Sprintf("%s %s unreachable", nodes(quiet), verb))
+		parts = append(parts, nodesAre(quiet)+" unreachable")
 	}
 	var subjects []string
 	if len(underReplicated) > 0 {
@@ -407,6 +412,13 @@ func companies(ids []message.CompanyID) string {
 		return "company " + ids[0].String() + " has"
 	}
 	return "companies " + list(ids) + " have"
+}
+
+func nodesAre(ids []message.NodeID) string {
+	if len(ids) == 1 {
+		return nodes(ids) + " is"
+	}
+	return nodes(ids) + " are"
 }
 
 func nodes(ids []message.NodeID) string {

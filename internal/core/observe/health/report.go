@@ -24,11 +24,14 @@ func worse(a, b State) State {
 	return b
 }
 
+// Opening is in the text with which a node refuses STATUS while it starts. Clients of other versions depend on these words.
+const Opening = "is still opening its files"
+
 // View is the input of Evaluate.
 type View struct {
 	Directory *message.Directory
 	Statuses  map[message.NodeID]message.NodeStatus // the replies of the nodes that responded
-	Processes map[message.NodeID]string             // from the launcher, if there is one: alive, dead, paused or starting
+	Processes map[message.NodeID]string             // alive, dead, paused or starting; without a launcher, only starting is known
 	Clocks    map[message.NodeID]Clock              // of the nodes that responded
 	Faults    []Fault                               // the injected faults, from the launcher
 	Liars     []Liar                                // of signed registers
