@@ -282,7 +282,7 @@
 //
 // STATUS, STATS, ELECTIONS, DIRECTORY, SQL and LOG return JSON in data. GOROUTINES, METRICS and JOURNAL return text, truncated at
 // 1 MiB. Each node serves these from its own state, even if all other nodes are down. While a node is still opening its files, it
-// serves GOROUTINES, JOURNAL and TRACE, and replies Unavailable to everything else.
+// serves GOROUTINES, JOURNAL and TRACE (a new founder also PEER), and replies Unavailable to everything else.
 //
 // In the reply to TEST, index is the number of milliseconds by which slow disks or round trips may delay a write.
 //

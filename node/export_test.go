@@ -45,6 +45,9 @@ func (n *Node) WriteMetrics(w io.Writer)        { n.writeMetrics(w) }
 // Cancel cancels the node's context, as Close does before it waits for the goroutines.
 func (n *Node) Cancel() { n.cancel() }
 
+// SetOpening makes the node answer as it does while it opens its files.
+func (n *Node) SetOpening(opening bool) { n.open.Store(!opening) }
+
 // The directory.
 
 func (n *Node) CachedDirectory() *message.Directory     { return n.directory.Load() }

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/company/tasks"
 	"dmalloc/internal/server/service"
@@ -54,8 +55,10 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		alive.Source = n.cfg.ID
 		reply(alive)
 	}
-	if !n.open.Load() && m.Op != message.GOROUTINES && m.Op != message.JOURNAL && m.Op != message.TRACE { // these help to diagnose a slow start
-		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s is still opening its files; nothing was changed", n.cfg.ID)))
+	// These help to diagnose a slow start, or let the other founders begin theirs.
+	early := m.Op == message.GOROUTINES || m.Op == message.JOURNAL || m.Op == message.TRACE || m.Op == message.PEER && n.founding.Load()
+	if !early && !n.open.Load() {
+		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s %s, so wait and try again; nothing was changed", n.cfg.ID, health.Opening)))
 		return
 	}
 	if m.Op == message.JOB || m.Op == message.JOBRUN {

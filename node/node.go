@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -178,6 +179,7 @@ type Node struct {
 	replyLoss atomic.Uint64 // the probability of the injected fault `drop replies`, as the bits of a float64
 
 	open               atomic.Bool       // the replicas are open, so requests can be served
+	founding           atomic.Bool       // this is a founder's first start, and it can answer PEER
 	starting           atomic.Bool       // a node without a launcher has not caught up yet: see Rejoin
 	loaded             atomic.Bool       // Ready has waited for the replicas
 	copied             atomic.Bool       // since its start, the node has once had every copy that it can get
@@ -268,7 +270,12 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.nearHeap.SignAs(n.heap)
-	if err := n.openRegisters(); err != nil {
+	// After a restart, an early reply to PEER would omit the starts that the log records (FOUNDING3).
+	n.founding.Store(n.identity.Boot == 1 && !cfg.Join && !n.addedLater())
+	registers := make(chan error, 1)
+	go func() { registers <- n.openRegisters() }() // its syncs overlap those of the log
+	err = n.openLog()
+	if err := cmp.Or(<-registers, err); err != nil {
 		return nil, err
 	}
 	if err := n.openOwners(initial); err != nil {
@@ -311,8 +318,8 @@ func (n *Node) openFiles() error {
 	return err
 }
 
-// openOwners opens the Raft log and starts the replicas in it. On a new node, it starts the initial replicas.
-func (n *Node) openOwners(initial *message.Directory) (err error) {
+// openLog opens the Raft log.
+func (n *Node) openLog() (err error) {
 	owner.LogTo(n.cfg.Log)
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.owners, err = owner.Open(owner.Config{
@@ -325,9 +332,11 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		DiskLow:      n.resources.DiskLow,
 		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
 	})
-	if err != nil {
-		return err
-	}
+	return err
+}
+
+// openOwners starts the replicas in the Raft log. On a new node, it starts the initial replicas.
+func (n *Node) openOwners(initial *message.Directory) error {
 	if n.identity.journal() == owner.NewJournal { // record the journal before anything is written to it
 		n.identity.Journal = true
 		if err := n.identity.save(n.cfg.Dir); err != nil {
@@ -342,6 +351,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 			return message.Errorf(message.Corrupt, "node %s has lost the Raft log of company %s; run `revive %s --wipe`", n.cfg.ID, k.Company, n.cfg.ID)
 		}
 	}
+	var all []owner.Assignment
 	for _, k := range slices.Clone(n.identity.Replicas) {
 		if k.Removed {
 			continue // reconcileAssignments deletes it
@@ -361,7 +371,21 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 				assignment.Founders = append(assignment.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
 			}
 		}
-		if err := n.startReplica(assignment); err != nil {
+		all = append(all, assignment)
+	}
+	if err := n.owners.Prepare(all...); err != nil {
+		return err
+	}
+	if n.founding.Load() { // one save instead of one in each markStarted
+		for _, s := range all {
+			n.identity.find(s.Company, s.Replica).Started = true
+		}
+		if err := n.identity.save(n.cfg.Dir); err != nil {
+			return err
+		}
+	}
+	for _, s := range all {
+		if err := n.startReplica(s); err != nil {
 			return err
 		}
 	}

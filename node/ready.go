@@ -23,7 +23,7 @@ func (n *Node) Ready(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	founding, patience := n.identity.Boot == 1 && !n.cfg.Join && !n.addedLater(), leaderlessTimeout
+	founding, patience := n.founding.Load(), leaderlessTimeout
 	if founding { // all owners are starting, so the first election succeeds, however long the election timeout is
 		patience = max(patience, 5*n.cfg.Settings.ElectionTimeout())
 	}

@@ -237,14 +237,20 @@ func (s *diskGuard) syncTree(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	for batch := range slices.Chunk(names, parallelSyncs) {
-		err = errors.Join(err, wait.Each(batch, func(name string) error { return s.syncEntry(filepath.Join(dir, name)) }))
-	}
+	err = errors.Join(err, syncEach(names, func(name string) error { return s.syncEntry(filepath.Join(dir, name)) }))
 	return errors.Join(err, s.sync(dir))
 }
 
-// parallelSyncs is the number of a directory's entries that are synced at once. One at a time would take a minute on a slow disk.
+// parallelSyncs is the number of files that are synced at once. One at a time would take a minute on a slow disk.
 const parallelSyncs = 8
+
+// syncEach calls f for all elements, parallelSyncs at a time.
+func syncEach[T any](all []T, f func(T) error) (err error) {
+	for batch := range slices.Chunk(all, parallelSyncs) {
+		err = errors.Join(err, wait.Each(batch, f))
+	}
+	return err
+}
 
 func (s *diskGuard) syncEntry(path string) error {
 	info, err := s.fs.Stat(path)
@@ -297,11 +303,12 @@ func (s *diskGuard) sync(path string) error {
 // would lose all acknowledged data. It skips the directories that it cannot open, which are not this node's responsibility. It
 // also skips the ancestors of a temporary directory, which need not survive a power failure.
 func (s *diskGuard) syncAncestors() {
+	var syncs sync.WaitGroup
+	defer syncs.Wait()
 	temporary := powerfs.IsTemporary(s.dir)
 	for dir := s.dir; !temporary || powerfs.IsTemporary(dir); dir = filepath.Dir(dir) {
 		if d, err := s.inner.OpenDir(dir); err == nil {
-			_ = d.Sync()
-			_ = d.Close()
+			syncs.Go(func() { _, _ = d.Sync(), d.Close() })
 		}
 		if dir == filepath.Dir(dir) {
 			return

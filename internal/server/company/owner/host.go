@@ -302,12 +302,30 @@ type Assignment struct {
 	Tree string
 }
 
-// Start starts a replica of a company. state must be empty.
-func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
+// founders returns the addresses of a company's initial members, by replica.
+func (h *Host) founders(seat Assignment) map[uint64]dragonboat.Target {
 	members := map[uint64]dragonboat.Target{}
-	known := []message.Owner{{Node: h.cfg.Node, Replica: seat.Replica}}
 	for _, o := range seat.Founders {
 		members[o.Replica] = target(h.cfg.Settings.Cluster, o.Node, o.Incarnation)
+	}
+	return members
+}
+
+// Prepare creates or opens the logs of replicas concurrently, so that Start has few syncs left to do.
+func (h *Host) Prepare(seats ...Assignment) error {
+	defer h.disk.countSyncs()()
+	return h.disk.run(func() error {
+		return syncEach(seats, func(s Assignment) error {
+			return h.log.prepareStart(shardOf(s.Company, s.Generation), s.Replica, s.Join, h.founders(s))
+		})
+	})
+}
+
+// Start starts a replica of a company. state must be empty.
+func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
+	members := h.founders(seat)
+	known := []message.Owner{{Node: h.cfg.Node, Replica: seat.Replica}}
+	for _, o := range seat.Founders {
 		known = append(known, message.Owner{Node: o.Node, Replica: o.Replica})
 	}
 	h.SetReplicaNodes(seat.Company, known)

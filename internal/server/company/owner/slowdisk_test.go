@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/internal/server/faults/faultfs"
 	"dmalloc/internal/testing/memdir"
+	"dmalloc/message"
 )
 
 func TestStartOnASlowDiskReportsProgress(t *testing.T) {
@@ -30,6 +31,35 @@ func TestStartOnASlowDiskReportsProgress(t *testing.T) {
 		defer h.Close()
 		if disk.Set(false, 0); last.Equal(began) || time.Since(last) > 2*time.Second {
 			t.Errorf("the start took %v, and reported no progress in the last %v", time.Since(began), time.Since(last))
+		}
+	})
+}
+
+func TestLogsArePreparedConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disk faultfs.Switch
+		cfg := singleNodeConfig(memdir.New(t))
+		cfg.Disk = &disk
+		h, err := Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer h.Close()
+		prepare := func(companies ...message.CompanyID) time.Duration {
+			var all []Assignment
+			for _, id := range companies {
+				all = append(all, Assignment{Company: id, Replica: 1, Join: true})
+			}
+			disk.Set(false, time.Second)
+			defer disk.Set(false, 0)
+			began := time.Now()
+			if err := h.Prepare(all...); err != nil || !h.HasLog(companies[0], 0, 1) {
+				t.Fatalf("no log: %v", err)
+			}
+			return time.Since(began)
+		}
+		if one, four := prepare(1), prepare(2, 3, 4, 5); four > one {
+			t.Errorf("one log took %v, but four took %v", one, four)
 		}
 	})
 }
