@@ -167,6 +167,7 @@ func TestHealthCheckNeedsNoCredentials(t *testing.T) {
 			request, status string
 		}{
 			{0, "GET /readyz", "200"}, {0, "HEAD /readyz", "200"}, {1, "GET /readyz", "503"}, {1, "OPTIONS /healthz", "200"},
+			{1, "OPTIONS /healthz?x=1", "200"}, {1, "GET /readyz?verbose", "503"},
 			{0, "GET /readyzz", "421"}, {0, "GET /metrics", "421"}, {0, "GET /", "421"},
 		} {
 			s := dialRaw(t, w.peers[c.node].Address)

@@ -16,10 +16,11 @@ const requestHead = len("OPTIONS /healthz ")
 func (t *Transport) answerHealthCheck(nc net.Conn, seen []byte) bool {
 	line, _ := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(seen), nc), requestHead).ReadSlice('\n') // the start is enough
 	_, target, _ := bytes.Cut(line, []byte("/"))
+	target = target[:max(0, bytes.IndexAny(target, " ?"))]
 	status := "200 OK"
 	switch {
-	case bytes.HasPrefix(target, []byte("healthz ")):
-	case !bytes.HasPrefix(target, []byte("readyz ")):
+	case string(target) == "healthz":
+	case string(target) != "readyz":
 		return false
 	case t.cfg.Ready == nil || !t.cfg.Ready():
 		status = "503 Service Unavailable"
