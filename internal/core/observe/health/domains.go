@@ -123,6 +123,8 @@ func (j *evaluator) placement() {
 		advice = "give node " + unzoned[0].String() + " the zone of its host"
 	case slices.ContainsFunc(j.report.Companies, func(c Company) bool { return ring.Misplaced(j.d, c.Owners, staying) }):
 		advice = "replicas will move once the other nodes are up and have enough free --memory"
+	case j.report.Cluster.Replicas == 4 && data == "some companies":
+		advice = "four replicas need four " + avoidable[0].Kind + "s, but three or five need only three"
 	case j.d.Format() < message.ZonesFormat:
 		advice = "run `upgrade`, and if that does not help, " + advice
 	case j.d.Chosen && data == "some registers":

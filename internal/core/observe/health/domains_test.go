@@ -94,3 +94,40 @@ func TestChangeInProgressIsNotAdvised(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestFourReplicasInThreeZones(t *testing.T) {
+	v := placed("x/a y/b z/c x/d y/e z/f")
+	v.Directory.Replicas = 4
+	v = ownedBy(v, 0, 1, 2, 3)
+	if r := Evaluate(v); !strings.Contains(strings.Join(r.Warnings, ""), "four replicas need four zones") {
+		t.Errorf("%s: %q", r.Verdict, r.Warnings)
+	}
+}
+
+func TestCompaniesThatCannotGetAllOwners(t *testing.T) {
+	v := healthyView(5)
+	v.Directory.Replicas = 5
+	r := Evaluate(without(ownedBy(v, 0, 1, 2, 3), "dead", 4))
+	if c := r.Companies[1]; c.State != Degraded || c.Why != "it should have 5 owners, but too few nodes are reachable" || !strings.Contains(r.Verdict, "companies 0,1,2,3,4,5 ") {
+		t.Errorf("%s: %+v", r.Verdict, c)
+	}
+}
+
+// ownedBy gives every company except the directory the same owners, and makes the first of them its leader.
+func ownedBy(v View, owners ...message.NodeID) View {
+	for n, s := range v.Statuses {
+		s.Replicas = slices.DeleteFunc(s.Replicas, func(r message.ReplicaStatus) bool { return r.Company != 0 })
+		v.Statuses[n] = s
+	}
+	for i := range v.Directory.Companies[1:] {
+		c := &v.Directory.Companies[i+1]
+		c.Owners = nil
+		for _, n := range owners {
+			s, replica := v.Statuses[n], uint64(n)+1
+			c.Owners = append(c.Owners, message.Owner{Node: n, Replica: replica})
+			s.Replicas = append(s.Replicas, message.ReplicaStatus{Company: c.ID, Replica: replica, Leader: &owners[0], Term: 2, Applied: 100})
+			v.Statuses[n] = s
+		}
+	}
+	return v
+}

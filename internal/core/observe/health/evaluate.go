@@ -220,7 +220,7 @@ func (j *evaluator) verdict(needs []need) {
 			split = append(split, c.ID)
 		case c.State == Unavailable:
 			leaderless = append(leaderless, c.ID)
-		case len(c.Missing)+len(c.Broken) > 0:
+		case len(c.Missing)+len(c.Broken) > 0 || j.lacksNodes(c.ID):
 			underReplicated = append(underReplicated, c.ID)
 		case len(c.CutOff) > 0:
 			cutOff = append(cutOff, c.ID)
@@ -267,7 +267,10 @@ func (j *evaluator) verdict(needs []need) {
 		}
 		parts = append(parts, subject+" "+lack)
 	}
-	if heap := slices.DeleteFunc(slices.Clone(underReplicated), func(id message.CompanyID) bool { return id == 0 }); len(heap) > 0 && j.d.Settings.Acks == "all" {
+	unblocked := func(id message.CompanyID) bool {
+		return id == 0 || len(r.Companies[id].Missing)+len(r.Companies[id].Broken) == 0
+	}
+	if heap := slices.DeleteFunc(slices.Clone(underReplicated), unblocked); len(heap) > 0 && j.d.Settings.Acks == "all" {
 		parts = append(parts, "writes to companies "+list(heap)+" are blocked until all of their owners are reachable")
 	}
 	if r.State == Degraded {

@@ -406,3 +406,16 @@ func TestUnheardOwnerIsCutOff(t *testing.T) {
 		t.Errorf("%s; %s", r.Verdict, r.Cluster.ToleranceText())
 	}
 }
+
+func TestDetectorsThatLagBehindAStart(t *testing.T) {
+	for uptime, want := range map[int64]string{500: "it has only just started", 60_000: "its links may be slow or cut"} {
+		v := healthyView(3)
+		for n, s := range v.Statuses {
+			s.UptimeMS, s.Detector = uptime, []message.PeerState{{Node: 2, State: "dead"}}
+			v.Statuses[n] = s
+		}
+		if r := Evaluate(v); !slices.Equal(r.Warnings, []string{"node 2 is responding, but the failure detector reports it as dead: " + want}) {
+			t.Errorf("after %d ms: %q", uptime, r.Warnings)
+		}
+	}
+}

@@ -8,6 +8,9 @@ import (
 	"dmalloc/message"
 )
 
+// newsSpreadsMS is how long the other nodes may take to learn that a node has returned.
+const newsSpreadsMS = 10_000
+
 // warnPartitions warns about responding nodes that cannot reach each other. It knows that from the injected faults or, for a real
 // partition, from pairs of nodes that consider each other dead. They continue to do so briefly after a partition heals.
 func (j *evaluator) warnPartitions() {
@@ -48,7 +51,11 @@ func (j *evaluator) warnPartitions() {
 		case len(cut) > 0:
 			j.warnPartition("node %s and %s cannot reach each other", n.ID, nodes(cut))
 		case n.Answers && (n.Detector == "suspect" || n.Detector == "dead"):
-			j.warn("node %s is responding, but the failure detector reports it as %s: its links may be slow or cut", n.ID, n.Detector)
+			why := "its links may be slow or cut"
+			if up := j.v.Statuses[n.ID].UptimeMS; up > 0 && up < newsSpreadsMS {
+				why = "it has only just started"
+			}
+			j.warn("node %s is responding, but the failure detector reports it as %s: %s", n.ID, n.Detector, why)
 		}
 	}
 }

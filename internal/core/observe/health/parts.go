@@ -170,6 +170,8 @@ func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []nee
 		c.State, c.Why = Degraded, nodes(c.CatchingUp)+" catching up"
 	case len(absent) > 0:
 		c.State, c.Why = Degraded, "waiting for "+nodes(absent)+" to respond and join"
+	case j.lacksNodes(c.ID):
+		c.State, c.Why = Degraded, fmt.Sprintf("it should have %d owners, but too few nodes are reachable", ring.Wanted(j.d, c.ID))
 	}
 	return nil
 }

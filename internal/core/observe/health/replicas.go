@@ -7,6 +7,13 @@ import (
 	"dmalloc/message"
 )
 
+// lacksNodes reports whether a company has fewer owners than it should, even with those that are joining, and no reachable node could
+// become another. The directory is exempt, because its size follows the cluster's.
+func (j *evaluator) lacksNodes(id message.CompanyID) bool {
+	owners := len(j.d.Company(id).Owners)
+	return id != 0 && j.report.Cluster.Answering <= owners && owners < ring.Wanted(j.d, id)
+}
+
 // resizing describes what remains of a change of the number of replicas, or of the registers' layout.
 func (j *evaluator) resizing() (parts []string) {
 	var pending []message.CompanyID
