@@ -28,6 +28,9 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 		}
 		c.file = name
 	}
+	if err := readThrough(c.file); err != nil {
+		return 0, err
+	}
 	copies, err := os.MkdirTemp(c.dir, "copies-")
 	if err != nil {
 		return 0, err
@@ -193,4 +196,15 @@ func fill(name string, bytes uint64) error {
 		return err
 	}
 	return f.Sync() // otherwise writeback would disturb a measurement
+}
+
+// readThrough brings a file into the page cache. Other rows may have evicted it, and a transfer would then wait for the disk.
+func readThrough(name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = io.Copy(io.Discard, f)
+	return err
 }
