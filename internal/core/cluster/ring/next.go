@@ -178,7 +178,9 @@ func (p *planner) hasMajority(c *message.Company) bool {
 // moveInProgress reports whether c has a membership change that can make progress: c has a majority, no joining replica is on a dead
 // node, and no additional one is on a stopped node.
 func (p *planner) moveInProgress(c *message.Company) bool {
-	waits := func(o message.Owner) bool { return o.Joining && (p.dead(o.Node) || o.Instead == 0 && p.stopped(o.Node)) }
+	waits := func(o message.Owner) bool {
+		return o.Joining && (p.dead(o.Node) || o.Instead == 0 && p.stopped(o.Node))
+	}
 	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, waits)
 }
 
