@@ -175,17 +175,11 @@ func (p *planner) hasMajority(c *message.Company) bool {
 	return live > voters/2
 }
 
-// moveInProgress reports whether c has a membership change that can make progress: c has a majority, no joining replica is on a dead
-// node, and no additional one is on a stopped node.
+// moveInProgress reports whether c has a membership change that can make progress: c has a majority, and no joining replica is on
+// a dead node.
 func (p *planner) moveInProgress(c *message.Company) bool {
-	waits := func(o message.Owner) bool {
-		return o.Joining && (p.dead(o.Node) || o.Instead == 0 && p.stopped(o.Node))
-	}
-	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, waits)
+	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && p.dead(o.Node) })
 }
-
-// stopped reports whether a node is down because it does not respond, and not only because its disk is full.
-func (p *planner) stopped(id message.NodeID) bool { return p.down(id) && p.away(id) }
 
 // wanted returns the target number of owners of c.
 func (p *planner) wanted(c *message.Company) int {
@@ -308,7 +302,7 @@ func (p *planner) replace() (Change, bool) {
 	}
 	for _, c := range all {
 		if !c.Changing() && len(c.Owners) < p.wanted(c) {
-			if to, ok := p.choose(c, 0); ok && !p.stopped(to) {
+			if to, ok := p.choose(c, 0); ok {
 				return p.move(c, to, 0)
 			}
 		}

@@ -545,35 +545,3 @@ func TestRemovalWhileTheReplacementIsDead(t *testing.T) {
 		t.Errorf("node 0 still owns the companies %v", owned(b.d, 0))
 	}
 }
-
-// Joins that wait for a stopped node do not keep the other companies from growing, and no further one is planned for it.
-func TestGrowthPassesAStoppedNode(t *testing.T) {
-	b := newFakeDirectory(5, 3, nil)
-	b.d.Replicas = 5
-	const stopped = 2
-	waiting := 0
-	for i := range b.d.Companies[1:] {
-		if c := &b.d.Companies[i+1]; waiting < MaxConcurrentMoves && !slices.Contains(c.OwnerNodes(), stopped) {
-			for n := range message.NodeID(5) {
-				if !slices.Contains(c.OwnerNodes(), n) {
-					c.Owners = append(c.Owners, message.Owner{Node: n, Replica: 10 + uint64(n), Joining: n == stopped})
-				}
-			}
-			waiting++
-		}
-	}
-	is := func(n message.NodeID) bool { return n == stopped }
-	if c := NextWith(b.d, Liveness{Down: is, Away: is}); waiting != MaxConcurrentMoves || c.Op != message.MOVE || c.Move.Node == stopped || c.Move.From != 0 {
-		t.Errorf("%d joins wait, and next is %+v", waiting, c)
-	}
-
-	b = newFakeDirectory(3, 3, nil)
-	company := b.d.Company(1)
-	company.Owners = slices.DeleteFunc(company.Owners, func(o message.Owner) bool { return o.Node == stopped })
-	if c := NextWith(b.d, Liveness{Down: is, Away: is}); c.Op != message.NONE {
-		t.Errorf("only a stopped node is free, and next is %+v", c)
-	}
-	if c := NextWith(b.d, Liveness{Down: is}); c.Op != message.MOVE || c.Move.Node != stopped {
-		t.Errorf("only a node with a full disk is free, and next is %+v", c)
-	}
-}
