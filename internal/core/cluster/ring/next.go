@@ -86,6 +86,7 @@ type planner struct {
 	load      map[message.NodeID]int // by node, the companies >= 1 that it will own once all moves have finished
 	preferred map[message.NodeID]int // by node, how many of those have it as first owner (preferred leader)
 	moves     int                    // moves that are in progress and not stuck
+	waiting   int                    // how many of those add an owner on a stopped node, and so transfer nothing
 	position  map[message.NodeID]int // by node, its index on the circle
 }
 
@@ -108,6 +109,9 @@ func newPlanner(d *message.Directory, b Liveness) *planner {
 		c := &d.Companies[i]
 		if p.moveInProgress(c) && !b.Stuck(c.ID) {
 			p.moves++
+			if slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && o.Instead == 0 && p.stopped(o.Node) }) {
+				p.waiting++
+			}
 		}
 		if c.ID == 0 {
 			continue
@@ -180,6 +184,10 @@ func (p *planner) hasMajority(c *message.Company) bool {
 func (p *planner) moveInProgress(c *message.Company) bool {
 	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && p.dead(o.Node) })
 }
+
+// stopped reports whether a node is down because it does not respond, and not only because its disk is full. That includes a node
+// that has just been added.
+func (p *planner) stopped(id message.NodeID) bool { return p.down(id) && p.away(id) }
 
 // wanted returns the target number of owners of c.
 func (p *planner) wanted(c *message.Company) int {
@@ -276,9 +284,10 @@ func (p *planner) cancelJoin() (Change, bool) {
 	return Change{}, false
 }
 
-// replace repairs a company that has an owner on a dead or leaving node, or too few owners.
+// replace repairs a company that has an owner on a dead or leaving node, or too few owners. Joins that wait for a stopped node hold
+// back only further joins of that kind, which would all start at once when it returns.
 func (p *planner) replace() (Change, bool) {
-	if p.moves >= MaxConcurrentMoves {
+	if p.moves-p.waiting >= MaxConcurrentMoves {
 		return Change{}, false
 	}
 	all := p.byRisk()
@@ -302,7 +311,7 @@ func (p *planner) replace() (Change, bool) {
 	}
 	for _, c := range all {
 		if !c.Changing() && len(c.Owners) < p.wanted(c) {
-			if to, ok := p.choose(c, 0); ok {
+			if to, ok := p.choose(c, 0); ok && (p.moves < MaxConcurrentMoves || !p.stopped(to)) {
 				return p.move(c, to, 0)
 			}
 		}

@@ -545,3 +545,33 @@ func TestRemovalWhileTheReplacementIsDead(t *testing.T) {
 		t.Errorf("node 0 still owns the companies %v", owned(b.d, 0))
 	}
 }
+
+// Joins that wait for a stopped node do not keep other companies from growing, but they do limit the joins on that node.
+func TestGrowthPassesAStoppedNode(t *testing.T) {
+	const nodes, stopped = 5, 2
+	d := Plan(message.Settings{Nodes: nodes, Replicas: 3, Companies: 10, Memory: 1 << 30}, nil)
+	d.Replicas = nodes
+	is := func(n message.NodeID) bool { return n == stopped }
+	for range 100 {
+		next := NextWith(d, Liveness{Down: is, Away: is})
+		if next.Op != message.MOVE {
+			break
+		}
+		c := d.Company(next.Move.Company)
+		c.Owners = append(c.Owners, message.Owner{Node: next.Move.Node, Replica: 10 + uint64(next.Move.Node), Joining: is(next.Move.Node)})
+	}
+	waiting := 0
+	for _, c := range d.Companies[1:] {
+		for n := range message.NodeID(nodes) {
+			if !is(n) && !slices.Contains(c.OwnerNodes(), n) {
+				t.Errorf("company %s has no replica on node %s: %+v", c.ID, n, c.Owners)
+			}
+		}
+		if c.Changing() {
+			waiting++
+		}
+	}
+	if waiting != MaxConcurrentMoves {
+		t.Errorf("%d joins wait for the stopped node", waiting)
+	}
+}
