@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -111,6 +112,12 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 		facts.Hosts = reach(ctx, f.agent, all)
 	}
 	facts.Nodes, facts.Memory = f.nodes, uint64(f.memory)
+	if f.connect != "" {
+		facts.Cluster = askCluster(ctx, f.connect, f.certs)
+		if !given && f.hostfile == "" {
+			facts.Nodes = max(facts.Cluster.NodesHere, 1)
+		}
+	}
 	if kept, ok, err := launcher.StoredSettings(f.data); f.data != "" && err == nil && ok && !given {
 		facts.Nodes = kept.Nodes
 	}
@@ -120,9 +127,6 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	facts.Limits, facts.Paging, facts.Tools = doctor.MeasureLimits(), doctor.MeasurePaging(), doctor.MeasureTools(ctx)
 	if f.certs != "" {
 		facts.Certificates = doctor.MeasureCertificates(f.certs)
-	}
-	if f.connect != "" {
-		facts.Cluster = askCluster(ctx, f.connect, f.certs)
 	}
 	return facts, nil
 }
@@ -227,6 +231,11 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	if err != nil {
 		out.Err = err.Error()
 		return out
+	}
+	for _, n := range currentDirectory(ctx, c.Heap).Present() {
+		if host, _, err := net.SplitHostPort(n.Address); err == nil && (launcher.Host{Name: host}).Local() {
+			out.NodesHere++
+		}
 	}
 	out.Verdict, out.State, out.Certificates = report.Verdict, string(report.State), report.Certificates
 	for _, n := range report.Nodes {

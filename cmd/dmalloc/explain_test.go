@@ -36,8 +36,8 @@ func TestStatusWithoutAQuorum(t *testing.T) {
 	if r.State != health.Unavailable || len(r.Revive) != 2 || !strings.Contains(r.Verdict, "; revive 0 or 1; injected faults: kill 0 (end with `revive 0`)") {
 		t.Errorf("%+v", r)
 	}
-	out, err := exec.Command(binary, "doctor", "-n", "3", "--connect", last.Address).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "FAIL  cluster    unavailable: companies 0,1,2,3 have no majority") {
+	out, err := exec.Command(binary, "doctor", "--connect", last.Address).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "required for 3 nodes") || !strings.Contains(string(out), "FAIL  cluster    unavailable: companies 0,1,2,3 have no majority") {
 		t.Errorf("doctor: %v\n%s", err, out)
 	}
 	file := filepath.Join(c.dir, "dump.tar.gz")

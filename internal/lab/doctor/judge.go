@@ -115,6 +115,7 @@ type Cluster struct {
 	Clocks   map[message.NodeID]Offset
 	Warnings []string
 
+	NodesHere    int // that run on this machine
 	Certificates []health.Expiry
 }
 
