@@ -24,6 +24,7 @@ func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.L
 	defer cancel()
 	leaderless := "no node has reported a leader"
 	for {
+		asked := time.Now()
 		if companies, err := heap.Companies(wait); err == nil {
 			nodes, _ := launcher.Nodes(wait) // without them, no node counts as dead
 			without := slices.DeleteFunc(slices.Clone(companies), func(c client.Company) bool { return c.Leader != nil })
@@ -34,7 +35,7 @@ func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.L
 			show.say(fmt.Sprintf("%d of %d companies have a leader", len(companies)-len(without), len(companies)))
 		}
 		select {
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(max(20*time.Millisecond, 2*time.Since(asked))): // slow answers mean busy nodes, which each query delays further
 		case <-wait.Done():
 			if ctx.Err() != nil {
 				return "", errors.New("canceled")
