@@ -39,7 +39,7 @@ func (j *evaluator) criticalDomains() []Domain {
 		}
 	}
 	for _, c := range j.report.Companies {
-		check(c.Owners, j.writeQuorum(c), len(c.Owners) <= ring.Wanted(j.d, c.ID), func(d *Domain) { d.Companies = append(d.Companies, c.ID) })
+		check(c.Owners, j.writeQuorum(c), len(c.Owners) == ring.Wanted(j.d, c.ID), func(d *Domain) { d.Companies = append(d.Companies, c.ID) })
 	}
 	settled := len(j.d.Registers.Next) == 0 && ring.WantedLayout(j.d).Equal(j.d.Registers.Layout())
 	for shard := range j.report.Registers.Shards {

@@ -95,6 +95,15 @@ func TestChangeInProgressIsNotAdvised(t *testing.T) {
 	}
 }
 
+func TestGrowingCompaniesNeedNoMoreZones(t *testing.T) {
+	v := placed("x/a y/b z/c x/d y/e z/f")
+	v.Directory.Replicas = 5
+	r := Evaluate(ownedBy(v, 0, 1, 2, 3))
+	if domainNames(r.Cluster.CannotLose) == "" || strings.Contains(strings.Join(r.Warnings, ""), "some companies lose") {
+		t.Errorf("cannot lose %s; warnings %q", domainNames(r.Cluster.CannotLose), r.Warnings)
+	}
+}
+
 func TestFourReplicasInThreeZones(t *testing.T) {
 	v := placed("x/a y/b z/c x/d y/e z/f")
 	v.Directory.Replicas = 4
