@@ -136,7 +136,7 @@ func underReplicatedNote(x client.Company) string {
 	if x.Alive == len(x.Owners) {
 		return fmt.Sprintf("%s is under-replicated (it has %d of the %d owners that it should have); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
 	}
-	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
+	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, len(x.Owners))
 }
 
 // moveNote describes a membership change of a company.

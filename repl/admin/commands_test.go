@@ -4,13 +4,16 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/message"
 )
 
 func TestUnderReplicatedNote(t *testing.T) {
+	five := []message.NodeID{0, 1, 2, 3, 4}
 	for want, x := range map[string]client.Company{
-		"": {ID: 1, Alive: 3},
-		"company 2 is under-replicated (2 of 3 owners alive); ":     {ID: 2, Alive: 2, Missing: 1},
-		"the directory is under-replicated (4 of 5 owners alive); ": {Alive: 4, Missing: 1},
+		"": {ID: 1, Owners: five[:3], Alive: 3},
+		"company 2 is under-replicated (2 of 3 owners alive); ":     {ID: 2, Owners: five[:3], Alive: 2, Missing: 1},
+		"company 3 is under-replicated (2 of 3 owners alive); ":     {ID: 3, Owners: five[:3], Alive: 2, Missing: 3}, // it is growing to five
+		"the directory is under-replicated (4 of 5 owners alive); ": {Owners: five, Alive: 4, Missing: 1},
 	} {
 		if got := underReplicatedNote(x); got != want {
 			t.Errorf("%+v: %q", x, got)
