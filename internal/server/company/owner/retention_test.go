@@ -45,6 +45,7 @@ func startWithGap(t *testing.T, dir string, gap time.Duration, state Machine) (*
 		t.Fatal(err)
 	}
 	h.snapshotGap = gap
+	h.log.costly = nil // on a busy machine, the disk could count as slow and keep its log files longer
 	r, err := h.Start(singleSeat(h), state)
 	if err != nil {
 		h.Close()
@@ -83,11 +84,13 @@ func TestDiskSpaceIsReturned(t *testing.T) {
 				r.machine.mu.Lock()
 				r.machine.log.applied = time.Now().Add(-time.Hour)
 				r.machine.mu.Unlock()
-				r.machine.idleTimer.Reset(0)
 			} else if err := h.Drop(testContext(t), 1, 0, 1); err != nil {
 				t.Fatal(err)
 			}
 			waitUntil(t, "one short log file is left", func() bool {
+				if end == "idle" {
+					r.machine.idleTimer.Reset(0) // repeatedly, because the last write sets the timer after its reply
+				}
 				bytes, logs := diskUse(dir)
 				return bytes < 3<<20 && logs == 1
 			})
