@@ -102,7 +102,11 @@ var stackArguments = regexp.MustCompile(`(?m)\([0-9a-fx{}?_., ]+\)?$`)
 
 // filterStacks removes the arguments from stack traces, because those that are passed by value may be user data.
 func filterStacks(data []byte) []byte {
-	return withoutSecretText(stackArguments.ReplaceAll(data, []byte("(...)")))
+	filtered := make([]byte, 0, len(data))
+	for stack := range bytes.SplitAfterSeq(data, []byte("\n\ngoroutine ")) { // most need no search for secrets
+		filtered = append(filtered, withoutSecretText(stackArguments.ReplaceAll(stack, []byte("(...)")))...)
+	}
+	return filtered
 }
 
 const secretWords = "token|secret|password|passphrase|private|credential|authorization"
@@ -112,7 +116,13 @@ var secretText = regexp.MustCompile(`(?i)((?:` + secretWords + `)[\w-]*["']?\s*[
 
 // withoutSecretText redacts the secrets in plain text.
 func withoutSecretText(data []byte) []byte {
-	return secretText.ReplaceAll(data, []byte("${1}"+removed))
+	lower := bytes.ToLower(data)
+	for word := range strings.SplitSeq(secretWords+"|bearer", "|") {
+		if bytes.Contains(lower, []byte(word)) { // much faster than the expression
+			return secretText.ReplaceAll(data, []byte("${1}"+removed))
+		}
+	}
+	return data
 }
 
 // secretName matches the name of a member whose value must not leave the cluster.

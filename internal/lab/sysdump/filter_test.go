@@ -104,3 +104,14 @@ func TestEveryMemberIsClassified(t *testing.T) {
 		t.Errorf("filtered %v, want %v; add a member to safeMembers only if it cannot hold user data", got, want)
 	}
 }
+
+func TestEverySecretWordIsRemovedFromEveryStack(t *testing.T) {
+	const stack = "goroutine 1 [select]:\nmain.f(0x1, 0x2)\n\tmain.go:1\n\n"
+	clean := strings.Replace(stack, "0x1, 0x2", "...", 1)
+	for _, before := range strings.Split(strings.ToUpper(strings.ReplaceAll(secretWords, "|", "=|")+"=|bearer "), "|") {
+		got := string(filterStacks([]byte(stack + stack + before + "s3cret\n\n" + stack)))
+		if want := clean + clean + before + removed + "\n\n" + clean; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
