@@ -58,6 +58,7 @@ one of three results:
   WARN  the cluster may be slow, or an optional tool is missing
   FAIL  the cluster will not start, or cannot meet its guarantees
 
+Without -n, the number of nodes on this machine comes from --data, --hostfile or --connect, if one is given.
 The checks leave no files behind. The exit status is 1 if any check fails.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
