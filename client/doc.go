@@ -78,7 +78,8 @@
 //
 // [admin.AdminClient] inspects and repairs the cluster.
 //
-//	Status Picture WatchPicture Nodes Companies Directory Elections ExplainElections RaftLogs Chronicle Stats Verify Graph WatchGraph SQL Log
+//	Status Picture WatchPicture Nodes Companies Directory Elections ExplainElections RaftLogs StepRaft FindProposal
+//	Chronicle Stats Verify Graph WatchGraph SQL Log
 //	Lead LeadAll ClearMaster SetReplicas Recover Failover TookOver
 //
 // The field Conn.Control starts and stops the nodes' processes and injects faults ([Control]). The methods of [ForNodes] serve

@@ -183,7 +183,9 @@ func (r *request) run(ctx context.Context) result {
 		if err := r.fence(ctx); err != nil {
 			return result{m: r.m.Fail(err), outdated: err != multistep.ErrReplaced} // a recovered company may still have the reply
 		}
-		if n, ok := rpc.Pinned(ctx); ok && rpc.Pins(r.m) {
+		if n, err := rpc.OnlyNode(ctx, r.m); err != nil {
+			return result{err: err, sent: r.sent}
+		} else if n != message.NoNode {
 			a, sent, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m, r.sent)
 			return result{m: a, err: err, sent: r.sent || sent}
 		}

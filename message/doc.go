@@ -464,6 +464,8 @@
 //	58  GOROUTINES, 59 METRICS, 60 JOURNAL         data (text)
 //	137 TRACE        data: a cursor (JSON)         data (JSON): the next cursor, and the events that the node has recorded.
 //	                                               It records for 5 s after each request. The JSON may change between releases
+//	144 STEP         company, data (JSON)          data (JSON): the state of a replica under the fault `raft hold`, after the
+//	                                               step that data describes. The JSON may change between releases
 //	61  VERIFY       company, index, size, value   section 7
 //	85  PULSE        value, size                   value, data (JSON): section 14
 //	86  SPACE        company, value                data (Layout, JSON): how full the company's window is. A node spends at

@@ -203,6 +203,8 @@ const (
 	REGLAYOUT // directory: move the registers to the RegisterLayout in Data, which was planned at directory epoch Value
 	REGUSE    // directory: set Directory.RegistersUsed
 
+	STEP // deliver or drop a Raft message of a held company, or end a replica's timer, as Data says
+
 	opEnd
 )
 
@@ -352,6 +354,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	GOROUTINES:  unlogged("GOROUTINES", ToNode, FromAnyone, Admin, repeatable, allowLate),
 	METRICS:     unlogged("METRICS", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
 	TRACE:       unlogged("TRACE", ToNode, FromAnyone, Admin, repeatable, allowLate),
+	STEP:        unlogged("STEP", ToNode, FromAnyone, Admin, sendOnce, allowLate),
 	JOURNAL:     unlogged("JOURNAL", ToNode, FromAnyone, Admin, repeatable, allowLate),
 
 	// Failure detection and replication.

@@ -34,6 +34,8 @@ type ReplicaStatus struct {
 	Paused bool `json:"paused,omitempty"`
 	// Announcing is set on a leader that has waited for more than a moment until all live nodes know of a restore or a recovery.
 	Announcing bool `json:"announcing,omitempty"`
+	// Held is set while the company is under the injected fault `raft hold`.
+	Held bool `json:"held,omitempty"`
 	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
 	Lacking []string `json:"lacking,omitempty"`
 	// Unheard is set on a leader. It lists the owners that have not replied to it for HealthyLag and several election timeouts.

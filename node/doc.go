@@ -65,7 +65,8 @@
 // # Injected faults
 //
 // The launcher sends the faults to inject, and SetFaults (faults.go) passes them on: link faults to the transport, disk
-// faults to one switch under the log and the registers, and clock skew to now. Skew shifts what other nodes see: the clocks
+// faults to one switch under the log and the registers, a hold to the replicas, and clock skew to now.
+// Skew shifts what other nodes see: the clocks
 // of the companies that this node leads, which decide when clients and freed addresses are forgotten (by at most one
 // minute for each change, however large); the times of elections; and the moment at which an abandoned transaction is
 // resolved. It does not shift timeouts, election timers or the failure detector.

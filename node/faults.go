@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// SetFaults replaces the injected faults of this node's links, disk and clock. Faults that v does not contain are cleared. Link
+// SetFaults replaces the injected faults of this node's links, disk, clock and replicas. Faults that v does not contain are cleared. Link
 // faults apply only between nodes; the only fault that affects a client's connection is the loss of replies.
 func (n *Node) SetFaults(v faults.View) {
 	ids := n.cfg.Settings.Nodes
@@ -32,6 +32,9 @@ func (n *Node) SetFaults(v faults.View) {
 	n.disk.Set(v.DiskFull, v.DiskSlow)
 	n.replyLoss.Store(math.Float64bits(v.DropReplies))
 	n.clockSkew.Store(int64(v.Clock))
+	if n.held.Store(v.Hold); n.open.Load() {
+		n.owners.Hold(v.Hold)
+	}
 	if n.keeper != nil {
 		n.keeper.Lie(v.Lie)
 	}

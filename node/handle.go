@@ -236,6 +236,10 @@ func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.redirect(m, reply)
 		return
 	}
+	if r.Held() {
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("company %s is held; start an election with `raft timeout NODE`, or run `raft release` first", r.ID)))
+		return
+	}
 	leader, term, known := r.Leader()
 	if !r.Leads() {
 		a := m.Answer(message.NotLeader, fmt.Sprintf("node %s is not the leader of company %s", n.cfg.ID, m.Company))

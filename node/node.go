@@ -176,7 +176,9 @@ type Node struct {
 	disk      faultfs.Switch // injects disk faults under the log and the registers
 	clockSkew atomic.Int64   // injected skew, in nanoseconds
 
-	replyLoss atomic.Uint64 // the probability of the injected fault `drop replies`, as the bits of a float64
+	held      atomic.Pointer[message.CompanyID] // the company under the fault `raft hold`
+	rounds    chan chan struct{}                // reconcileLoop closes each at the end of its next round
+	replyLoss atomic.Uint64                     // the probability of the injected fault `drop replies`, as the bits of a float64
 
 	open               atomic.Bool       // the replicas are open, so requests can be served
 	founding           atomic.Bool       // this is a founder's first start, and it can answer PEER
@@ -223,7 +225,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.DiskSpace = func() (free, total uint64) { return resources.DiskSpace(cfg.Dir) }
 	}
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
-		failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
+		failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1), rounds: make(chan chan struct{})}
 	n.latency = latency.New(latency.Config{Self: cfg.ID, Directory: n.directory.Load, Send: host{n}.sendReport, ObserveSync: n.stats.LogSync.Add,
 		Suspected: func(id message.NodeID) bool { return n.members.State(id) == member.Suspect }})
 	n.ctx, n.cancel = context.WithCancel(wait.WithAllowance(context.Background(), n.latency.Allowance))
@@ -328,8 +330,12 @@ func (n *Node) openLog() (err error) {
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, AwaitDisk: n.cfg.AwaitDisk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(), Progress: n.cfg.Progress,
-		Format:       func() int { return max(stored, n.directory.Load().Format()) },
-		DiskLow:      n.resources.DiskLow,
+		Format:  func() int { return max(stored, n.directory.Load().Format()) },
+		DiskLow: n.resources.DiskLow,
+		Held:    n.held.Load(),
+		IncarnationOf: func(id message.NodeID) uint64 {
+			return cmp.Or(n.directory.Load().Node(id), &message.Node{}).Incarnation
+		},
 		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
 	})
 	return err

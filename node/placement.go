@@ -112,7 +112,7 @@ func directoryOf(r *owner.Replica) (d *message.Directory) {
 // considered them dead or unknown, and the transport must have received nothing from them.
 func (n *Node) lostNodes() map[message.NodeID]bool {
 	ms, enabled := n.cfg.Settings.ReplacementDelay() // from the process, because settings that may change between starts are not in the log
-	if !enabled {
+	if !enabled || n.held.Load() != nil {            // a user who steps through Raft leaves nodes down on purpose
 		return nil
 	}
 	replaceAfter, lost := time.Duration(ms)*time.Millisecond, map[message.NodeID]bool{}

@@ -28,7 +28,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		patience = max(patience, 5*n.cfg.Settings.ElectionTimeout())
 	}
 	for _, r := range n.owners.Replicas() {
-		for {
+		for !r.Held() {
 			short, cancel := wait.Within(ctx, patience)
 			err := r.CatchUp(short)
 			cancel()
@@ -138,7 +138,7 @@ func (n *Node) joining() bool {
 	}
 	for _, c := range d.Companies {
 		for _, o := range c.Owners {
-			if o.Node == n.cfg.ID && o.Joining {
+			if held := n.held.Load(); o.Node == n.cfg.ID && o.Joining && (held == nil || *held != c.ID) {
 				return true
 			}
 		}

@@ -97,11 +97,13 @@ func (n *Node) reconcileLoop() {
 	idleGC, recorder := newIdleCollector(), events.NewRecorder(n.cfg.Log)
 	n.adjustMemory()
 	for tick := 1; ; tick++ {
+		round := make(chan struct{})
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-timer.C:
 		case <-n.wake:
+		case round = <-n.rounds:
 		}
 		n.loadLocalDirectory()
 		if n.directoryMayBeStale() && (tick%directoryRefreshTicks == 1 || n.changeInProgress()) {
@@ -137,10 +139,13 @@ func (n *Node) reconcileLoop() {
 				n.transferToServingOwner(r)
 				continue
 			}
-			n.lessor.EndAbandonedHold(r, n.snapshots.LastAwaited)
 			if sealed {
-				n.reconcileMembership(r, tick%membershipAuditTicks == 0)
+				n.reconcileMembership(r, tick%membershipAuditTicks == 0 && !r.Held())
 			}
+			if r.Held() { // the rest would wait for the user's steps, or add entries between them
+				continue
+			}
+			n.lessor.EndAbandonedHold(r, n.snapshots.LastAwaited)
 			n.transferToPreferred(r)
 			n.transferFromSlowDisk(r)
 			n.reconcileCapacity(r)
@@ -151,6 +156,17 @@ func (n *Node) reconcileLoop() {
 				r.CompactValues()
 			}
 		}
+		close(round)
+	}
+}
+
+// awaitRound makes reconcileLoop run, and waits for the end of that round.
+func (n *Node) awaitRound(ctx context.Context) {
+	round := make(chan struct{})
+	select {
+	case n.rounds <- round:
+		<-round
+	case <-ctx.Done():
 	}
 }
 
@@ -242,7 +258,9 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 			return
 		}
 		if err := r.ChangeMembership(ctx, step, d.Node(step.Node).Incarnation, configChangeID); err != nil {
-			n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
+			if err != owner.ErrHeld {
+				n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
+			}
 			return
 		}
 	}

@@ -52,7 +52,7 @@ func (n *Node) openServices() (err error) {
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
 	n.raftState = raftstate.New(host{n}, raftstate.Config{
-		Dir: n.cfg.Dir, Now: n.now, Election: n.cfg.Settings.ElectionTimeout(), Slack: n.latency.Slack, Operations: n.table.Log,
+		Dir: n.cfg.Dir, Now: n.now, Election: n.cfg.Settings.ElectionTimeout(), Slack: n.latency.Slack, Operations: n.table.Log, Reconcile: n.awaitRound,
 	})
 	commands, faults, err := n.newControlPlane()
 	if err != nil {

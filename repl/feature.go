@@ -26,7 +26,10 @@ type Feature struct {
 	Files map[string]FileUse
 
 	Begin func(*Shell, *Call) error // called by `begin` when the transaction is open
-	Close func(*Shell)              // called when the shell ends; stops the feature's background work
+	After func(*Shell, *Call)       // called when a command has printed its result
+	// HeldChange runs in place of a command that changes data, while a company is held.
+	HeldChange func(*Shell, *Call) (Result, error)
+	Close      func(*Shell) // called when the shell ends; stops the feature's background work
 }
 
 // FileUse is a set of properties of a command's FILE argument.

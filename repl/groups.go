@@ -42,7 +42,7 @@ func (s *Shell) stopGroupingForLog(line string) {
 // calls begin with the index of each.
 func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (n int, done bool) {
 	// Each of these shows single requests, or depends on them.
-	if s.groups == nil || len(lines) < group.MinOps || s.Tx != nil || s.Tracing || s.receiptsOn || s.timing || s.Heap.InDoubt() != 0 {
+	if s.groups == nil || len(lines) < group.MinOps || s.Tx != nil || s.Tracing || s.receiptsOn || s.timing || s.Heap.InDoubt() != 0 || s.held.Load() != nil {
 		return 1, false
 	}
 	start := s.Options.now()

@@ -41,6 +41,9 @@ func (s *Shell) help(c *Call) (Result, error) {
 	if r, ok := helpKeys(subject); ok {
 		return r, nil
 	}
+	if r, ok, err := helpLessons(c.Args, width); ok {
+		return r, err
+	}
 	if subject == topicsTopic {
 		return helpTopics(width), nil
 	}
@@ -210,8 +213,8 @@ func helpTopics(width int) Result {
 	all := format.Map(allTopics(), func(t topic) topicSummary { return t.summary() })
 	return Result{Fields: []Field{{topicsTopic, all}}, Columns: []string{"name", "kind", "text"},
 		Rows: format.Map(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
-		Text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts)\n",
-			topicNames(groups), topicNames(terms), errorsTopic, keysTopic), width)}
+		Text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts), %s (on Raft)\n",
+			topicNames(groups), topicNames(terms), errorsTopic, keysTopic, lessonsTopic), width)}
 }
 
 func topicNames(topics []topic) string {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/message"
 )
 
 const (
@@ -14,7 +15,7 @@ const (
 	watchWait  = 3 * time.Second // timeout of one poll, which has to wait for paused nodes
 )
 
-// leaderWatch polls every second whether each company has a leader, and reports changes. It pauses while a command runs, so that a
+// leaderWatch polls every second whether each company has a leader, and whether one is held. It pauses while a command runs, so that a
 // trace shows only the command's messages.
 type leaderWatch struct {
 	cancel context.CancelFunc
@@ -29,18 +30,14 @@ type leaderWatch struct {
 }
 
 // newLeaderWatch starts the polling goroutine, which calls tell, and calls ownerDown when an owner stops answering. stop ends it.
-func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool), ownerDown func()) *leaderWatch {
+func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool, held *message.CompanyID), ownerDown func()) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &leaderWatch{cancel: cancel, ownerDown: ownerDown}
 	w.wait.Go(func() {
 		tick := time.NewTicker(watchEvery)
 		defer tick.Stop()
-		was := false
 		for {
-			if now, ok := w.poll(ctx, heap); ok && now != was {
-				was = now
-				tell(now)
-			}
+			w.poll(ctx, heap, tell)
 			select {
 			case <-ctx.Done():
 				return
@@ -51,8 +48,8 @@ func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool), 
 	return w
 }
 
-// poll checks the leaders once. ok is false if the watch is paused or got no usable reply.
-func (w *leaderWatch) poll(ctx context.Context, heap Heap) (leaderless, ok bool) {
+// poll checks the companies once, and calls tell unless the watch is paused or got no usable reply.
+func (w *leaderWatch) poll(ctx context.Context, heap Heap, tell func(leaderless bool, held *message.CompanyID)) {
 	ctx, cancel := context.WithTimeout(ctx, watchWait)
 	defer cancel()
 	w.mu.Lock()
@@ -60,22 +57,27 @@ func (w *leaderWatch) poll(ctx context.Context, heap Heap) (leaderless, ok bool)
 	w.cancelPoll = cancel
 	w.mu.Unlock()
 	if resting {
-		return false, false
+		return
 	}
 	var companies []client.Company
 	err := CatchPanic(func() (err error) { companies, err = heap.Companies(ctx); return err })
 	if ctx.Err() != nil || err != nil {
-		return false, false
+		return
 	}
 	missing := slices.ContainsFunc(companies, func(c client.Company) bool { return c.Missing > 0 })
 	if missing && !w.missing {
 		w.ownerDown()
 	}
 	w.missing = missing
-	for _, c := range companies {
-		leaderless = leaderless || c.Leader == nil
+	var held *message.CompanyID
+	if i := slices.IndexFunc(companies, func(c client.Company) bool { return c.Held }); i >= 0 {
+		held = &companies[i].ID
 	}
-	return leaderless, len(companies) > 0
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if ctx.Err() == nil && len(companies) > 0 { // a command that has begun meanwhile knows better
+		tell(slices.ContainsFunc(companies, func(c client.Company) bool { return c.Leader == nil }), held)
+	}
 }
 
 // pause suspends polling until the returned function is called.

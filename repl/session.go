@@ -40,10 +40,13 @@ func runTerminal(ctx context.Context, o Options) int {
 	s.interrupts = catchInterrupts(reader.interrupted)
 	defer s.interrupts.stop()
 	var leaderless atomic.Bool
-	show := func() { reader.SetPrompt(prompt(o.Heap.Home(), leaderless.Load(), s.inTransaction.Load(), con)) }
-	w := newLeaderWatch(ctx, o.Heap, func(now bool) {
-		leaderless.Store(now)
-		show()
+	show := func() {
+		reader.SetPrompt(prompt(o.Heap.Home(), leaderless.Load(), s.held.Load() != nil, s.inTransaction.Load(), con))
+	}
+	w := newLeaderWatch(ctx, o.Heap, func(now bool, held *message.CompanyID) {
+		if was, wasHeld := leaderless.Swap(now), s.held.Swap(held); was != now || (wasHeld == nil) != (held == nil) {
+			show()
+		}
 	}, func() { s.replacements.arm(o.Heap, con) })
 	defer w.stop()
 	s.pauseLeaderWatch = w.pause
@@ -82,15 +85,19 @@ func (s *Shell) readLoop(ctx context.Context, reader LineReader, show func()) {
 	}
 }
 
-// prompt shows the node that the shell is on, marked while a company has no leader, and whether a transaction has begun.
-func prompt(home message.NodeID, leaderless, begun bool, con *Console) string {
+// prompt shows the node that the shell is on, marked while a company has no leader, whether a company is held, and
+// whether a transaction has begun.
+func prompt(home message.NodeID, leaderless, held, begun bool, con *Console) string {
 	mark, colour := "", format.Green
-	if leaderless {
+	if leaderless && !held { // during a hold, that is normal
 		mark, colour = "!", format.Red
 	}
 	where := "n" + home.String() + mark
 	if con.Colors() {
 		where = colour + where + format.Reset
+	}
+	if held {
+		where += " held"
 	}
 	if begun {
 		where += " begun"

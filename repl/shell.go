@@ -56,6 +56,8 @@ type Shell struct {
 	Tx            *OpenTx      // the transaction that commands are part of; nil: there is none
 	inTransaction *atomic.Bool // Tx != nil, for the prompt, which another goroutine may draw
 
+	held *atomic.Pointer[message.CompanyID] // see Held
+
 	lastAddress
 	terminalSettings
 
@@ -124,7 +126,7 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 
 func newShell(o Options, con *Console) *Shell {
 	s := &Shell{Options: o, Heap: o.Heap, Console: con, Output: o.Output, Timeout: o.Timeout, color: o.Color, stopOnError: o.StopOnError, Yes: o.Yes,
-		history: &history.History{}, state: new(sync.Map), replacements: newReplacementWatch(), inTransaction: new(atomic.Bool), terminalSettings: defaultTerminalSettings(), pauseLeaderWatch: func() func() { return func() {} }}
+		history: &history.History{}, state: new(sync.Map), replacements: newReplacementWatch(), inTransaction: new(atomic.Bool), held: new(atomic.Pointer[message.CompanyID]), terminalSettings: defaultTerminalSettings(), pauseLeaderWatch: func() func() { return func() {} }}
 	con.setColor(s.color)
 	if o.Notices != nil {
 		o.Notices(func(text string) { con.Say("", text) })
@@ -184,7 +186,7 @@ type Call struct {
 func (c *Call) run() (r Result, err error) {
 	err = CatchPanic(func() (err error) {
 		if err = c.sh.resolveNodes(c); err == nil {
-			r, err = c.Verb.Run(c.sh, c)
+			r, err = c.sh.runner(c)(c.sh, c)
 		}
 		return err
 	})
@@ -350,6 +352,11 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	}
 	s.printTiming(took)
 	s.Console.Flush()
+	for _, f := range features {
+		if f.After != nil {
+			f.After(s, call)
+		}
+	}
 }
 
 // confirmArguments asks a user at a terminal about arguments that are probably mistakes.

@@ -7,6 +7,7 @@
 //	inventory    Directory, Nodes, Companies               inventory.go
 //	diagnostics  SQL, Log, Stats                           diagnostics.go
 //	history      Chronicle, (Explain)Elections, TookOver   history.go
+//	stepping     StepRaft, FindProposal, Steered           stepping.go
 //	logs         Log, RaftLogs, OnNode                     logs.go
 //	monitoring   Picture, WatchPicture, Graph, WatchGraph  picture.go, graph.go
 //	replication  SetReplicas                                replicas.go

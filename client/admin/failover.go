@@ -33,7 +33,7 @@ type Successor struct {
 const leaderPollInterval = 10 * time.Millisecond
 
 // Failover calls down, which must kill or pause node. It then waits until the companies that the node led have new leaders,
-// or ctx ends. It does not wait for companies that cannot elect a leader. It returns the error of down.
+// or ctx ends. It does not wait for companies that cannot elect a leader, or are held. It returns the error of down.
 //
 // If this client runs inside the node that goes down, it cannot observe the outcome, and the result is empty.
 func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
@@ -48,7 +48,11 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	if err := down(ctx); err != nil {
 		return f, err
 	}
-	candidatesOf := ac.candidates(ctx, node)
+	var faults []health.Fault
+	if ac.backend.Launcher().Faults != nil {
+		faults, _ = ac.backend.Launcher().Faults(ctx)
+	}
+	candidatesOf := ac.candidates(ctx, node, faults)
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
@@ -58,6 +62,9 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 		term, was := led[c.ID]
 		if len(owners) > 0 && !was {
 			continue
+		}
+		if id, held := health.HeldBy(faults); held && id == c.ID {
+			owners = nil
 		}
 		wg.Go(func() {
 			if len(owners) > 0 {
@@ -102,17 +109,13 @@ func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[mes
 
 // candidates returns a function that lists the owners that can be elected leader of a company once a node is down. The list
 // is empty if the remaining owners are no majority or cannot reach each other.
-func (ac AdminClient) candidates(ctx context.Context, down message.NodeID) func(message.Company) []message.NodeID {
+func (ac AdminClient) candidates(ctx context.Context, down message.NodeID, faults []health.Fault) func(message.Company) []message.NodeID {
 	dead := map[message.NodeID]bool{down: true}
 	if ac.backend.Launcher().States != nil {
 		processes, _ := ac.backend.Launcher().States(ctx) // the launcher does not list nodes that joined by themselves
 		for _, p := range processes {
 			dead[p.ID] = dead[p.ID] || p.State == "dead" || p.State == "paused"
 		}
-	}
-	var faults []health.Fault
-	if ac.backend.Launcher().Faults != nil {
-		faults, _ = ac.backend.Launcher().Faults(ctx)
 	}
 	ac.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
 	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes))

@@ -35,6 +35,8 @@ type Company struct {
 	Stored uint64 `json:"stored,omitempty"`
 	// InTables is the part of Stored that keys and values take. Older nodes do not report it.
 	InTables uint64 `json:"-"`
+	// Held is set while the company is under the injected fault `raft hold`.
+	Held bool `json:"held,omitempty"`
 }
 
 // Moving describes a replica that is joining or leaving a company.
@@ -195,6 +197,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 					x.Moves[len(x.Moves)-1].Applied = r.Applied
 					continue
 				}
+				x.Held = x.Held || r.Held
 				if x.Alive++; !health.Stranded(r) {
 					following++
 				}

@@ -33,7 +33,7 @@ const raftTail = 16
 
 // RaftLogs returns the Raft state and the newest log entries of a company's replicas. It asks each owner, and needs no majority.
 // before is an earlier result or the zero View. An owner that does not answer has its last known state, from there or from the
-// other owners.
+// other owners. For a held company, it also lists the pending messages.
 func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return raftlog.View{}, err
@@ -43,10 +43,7 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 	if c == nil {
 		return raftlog.View{}, noSuchCompany(d, company)
 	}
-	var all []raftlog.Replica
-	for _, n := range c.OwnerNodes() {
-		all = append(all, raftlog.Replica{Node: n, State: raftlog.Unreachable})
-	}
+	all := unreachableOwners(c)
 	ask := func(q raftlog.Query, which func(*raftlog.Replica) bool) raftlog.View {
 		var asking sync.WaitGroup
 		for i := range all {
@@ -58,11 +55,32 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 		return raftlog.Assemble(company, all, before, time.Now().UnixMilli(), d.Settings.ElectionTimeout().Milliseconds())
 	}
 	v := ask(raftlog.Query{Tail: raftTail}, func(*raftlog.Replica) bool { return true })
+	var pending []raftlog.Message
+	if v.Held() {
+		var held []message.NodeID
+		for _, r := range all {
+			if r.Held {
+				held = append(held, r.Node)
+			}
+		}
+		if s, err := ac.newStepper(ctx, company, held); err == nil { // it waits until the replicas have no work left
+			pending, v = s.pending(), ask(raftlog.Query{Tail: raftTail}, func(r *raftlog.Replica) bool { return r.Held })
+		}
+	}
 	indexes := v.Indexes(raftTail) // if a log lags, the others must report their entries at its end too
 	v = ask(raftlog.Query{Tail: raftTail, Indexes: indexes}, func(r *raftlog.Replica) bool { return r.Lacks(indexes) })
 	ac.addProcessStates(ctx, v.Replicas)
 	ac.markPartitioned(ctx, d, c, v)
+	v.Pending = pending
 	return v, ctx.Err()
+}
+
+// unreachableOwners returns a company's replicas as they appear until they answer.
+func unreachableOwners(c *message.Company) (all []raftlog.Replica) {
+	for _, n := range c.OwnerNodes() {
+		all = append(all, raftlog.Replica{Node: n, State: raftlog.Unreachable})
+	}
+	return all
 }
 
 // markPartitioned marks the voters that an injected fault separates from the leader or, if no leader reaches a majority, from a

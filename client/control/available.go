@@ -46,7 +46,9 @@ func staysUnavailable(ctx context.Context, status func(context.Context) (health.
 		blocked := health.CheckRemoval(r, node)
 		if i := slices.IndexFunc(r.Companies, func(c health.Company) bool {
 			return c.State == health.Unavailable && (c.ID == 0 || slices.Contains(c.Owners, node))
-		}); i >= 0 {
+		}); i >= 0 && r.Companies[i].Why == health.Held {
+			blocked = message.Errorf(message.Unavailable, "stopped waiting, because company %s is held; the change continues with `raft step` or `raft release`", r.Companies[i].ID)
+		} else if i >= 0 {
 			blocked = message.Errorf(message.Unavailable, "stopped waiting, because company %s has no majority; the change may continue once it has one; "+
 				"run `status` for advice, and `nodes` to see the node's state", r.Companies[i].ID)
 		}

@@ -443,6 +443,7 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 			time.Since(begin).Seconds(), http, describeStorage(cfg, old))
 		if s := d.Settings; s.Learn {
 			tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v", time.Duration(s.Heartbeat*s.Tick)*time.Millisecond, s.ElectionTimeout(), 2*s.ElectionTimeout())
+			tell("type `h lessons` for guided lessons on Raft")
 		}
 		if r := currentDirectory(ctx, c.heap).Registers.Replicas; cfg.RegisterReplicas != 0 && r < launcher.DefaultRegisters {
 			tell("%s", fewReplicas(r))
@@ -459,7 +460,7 @@ func entryNode(d *message.Directory) message.Node {
 	return nodes[max(slices.IndexFunc(nodes, func(n message.Node) bool { return n.Address != "" }), 0)]
 }
 
-// pageNode returns the node whose web page the launcher announces. A page loses its history when its node fails, and a learner
+// pageNode returns the node whose web page the launcher announces. A page has to reload when its node fails, and a learner
 // kills the first leader, node 0.
 func pageNode(d *message.Directory) message.Node {
 	if nodes := d.Present(); d.Settings.Learn && nodes[len(nodes)-1].HTTP != "" {

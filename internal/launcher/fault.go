@@ -46,6 +46,9 @@ func (l *Launcher) fault(ctx context.Context, words string, duration time.Durati
 			return client.Fault{}, err
 		}
 	}
+	if f.Kind == faults.Hold && l.store.dir != "" && !l.cfg.Drills {
+		return client.Fault{}, message.Errorf(message.Unsupported, "the cluster in %s is persistent, and a hold would block its clients' writes; to allow this, start the cluster with --drills or without --data", l.store.dir)
+	}
 	if err := f.CheckLinks(l.Directory().Links()); err != nil {
 		return client.Fault{}, err
 	}

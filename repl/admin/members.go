@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/control"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -64,8 +66,23 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	took := format.Elapsed(s.Now().Sub(begin))
+	awaitHeldJoin(s, c, n.ID)
 	return repl.Result{Text: fmt.Sprintf("node %s joined at %s in %v%s\n", n.ID, format.Escape(n.Address, false), took, afterJoin(s.QuickDirectory(c), n.ID)),
 		Fields: []repl.Field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
+}
+
+// awaitHeldJoin waits until the directory has given a new node its replica of the held company, if that grows onto every node. The
+// next step then finds the leader's proposal, however quickly it follows.
+func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
+	company, held := s.Held()
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	for held && wait.Sleep(ctx, 20*time.Millisecond) {
+		d, err := s.Heap.Directory(ctx)
+		if err != nil || d.Node(id) != nil && (ring.CompanyFactor(d) < len(d.Present()) || slices.Contains(d.Company(company).OwnerNodes(), id)) {
+			return
+		}
+	}
 }
 
 func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {

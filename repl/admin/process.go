@@ -214,10 +214,13 @@ func takeDown(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.No
 	for _, x := range f.TookOver {
 		r.Text += fmt.Sprintf("%s: node %s took over as leader after %s\n", companyName(x.Company), x.Node, format.Elapsed(time.Duration(x.GapMS)*time.Millisecond))
 	}
-	if n := len(f.WithoutLeader); n > 0 {
+	id, held := s.Held()
+	if held && slices.Equal(f.WithoutLeader, []message.CompanyID{id}) {
+		r.Text += noLeader(f.WithoutLeader) + "; `raft timeout NODE` starts an election\n"
+	} else if len(f.WithoutLeader) > 0 {
 		r.Text += noLeader(f.WithoutLeader) + "; run `status` to see what to repair\n"
 	}
-	if after := replacedAfter(ctx, s, d, o.done, f.WithoutLeader); after > 0 && (duration == 0 || duration > after) {
+	if after := replacedAfter(ctx, s, d, o.done, f.WithoutLeader); after > 0 && !held && (duration == 0 || duration > after) {
 		r.Fields = append(r.Fields, repl.Field{"replace_after_ms", after.Milliseconds()})
 		r.Note = fmt.Sprintf("note: the replicas of %s will move to other nodes after %s of downtime", format.NodesText(o.done), format.Duration(after))
 	}
@@ -322,6 +325,9 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // restarted describes nodes that the launcher reports as ready.
 func restarted(s *repl.Shell, c *repl.Call, took time.Duration, started func(message.NodeID) bool) (string, []repl.Field) {
 	behind, verdict := control.ConfirmCaughtUp(c.Ctx, s.Heap.Status, started)
+	if id, held := s.Held(); held && len(behind) == 0 {
+		return fmt.Sprintf("restarted in %s; %s is still held", format.Elapsed(took), id.Name()), nil
+	}
 	if len(behind) == 0 {
 		return "restarted and caught up in " + format.Elapsed(took), nil
 	}

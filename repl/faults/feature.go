@@ -23,7 +23,7 @@ func Feature() repl.Feature {
 			"PERCENT": "the percentage of messages to drop, above 0% and up to 100%",
 			"OFFSET":  "a signed duration, such as +2s or -500ms",
 			"NUMBER":  "a positive integer",
-			"FAULT":   "a fault number as listed by `faults`, or a kind: partition, slow, drop, disk, clock or lie. The default is all faults",
+			"FAULT":   "a fault number as listed by `faults`, or a kind: partition, slow, drop, disk, clock, lie or hold. The default is all faults",
 			"LIE":     "old, other, silent or split",
 			"disk":    "disk faults",
 			diskKinds: "only full disks, or only slow disks",

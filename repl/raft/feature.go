@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/stepping"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -17,12 +18,25 @@ func Feature() repl.Feature {
 				Does:     "list the elections, with their causes and votes",
 				More:     "Each row is one Raft term. gap_ms is how long the company had no leader before that term began; <= marks an upper bound. The cause is start, timeout (the old leader fell silent), transfer (by `lead`), rebalance, slow_disk (the leader's disk alone was slow), shutdown or resumed (a silent leader continued its term). Timeouts, failed elections and current outages are explained below the table. Each node stores the elections that it saw, and the list combines the nodes that answer.",
 				Examples: []string{"leaders", "leaders 1"}},
-			{Name: "raft", NoAbbreviation: true, YieldsToAlias: true, Forms: []string{"[COMPANY]"}, Run: showLogs, Long: true, Effects: []repl.Effect{repl.NoChange},
-				Does:     "show the Raft logs of a company side by side",
-				More:     "Each numbered column is a log index, and each cell is the term of the replica's entry there. ? marks an entry that the replica does not know to be committed, s one that a snapshot has replaced, and . one that is unknown. A replica that does not answer is shown with its last known state. Without COMPANY, the command shows the company of _, or company 1. `watch raft` follows the logs.",
-				Examples: []string{"raft", "raft 1"}},
+			{Name: "raft", NoAbbreviation: true, YieldsToAlias: true, Forms: []string{"[COMPANY]", "hold [COMPANY]", "step [MESSAGE...]", "drop MESSAGE...", "timeout NODE", "release"}, Run: runRaft, Long: true, Effects: []repl.Effect{repl.NoChange},
+				Does: "show a company's Raft logs, or step through Raft",
+				Each: []string{
+					"show the Raft logs of a company side by side",
+					"stop a company's timers and queue its messages",
+					"deliver the oldest pending message, or these",
+					"discard pending messages",
+					"end a node's election or heartbeat timer",
+					"deliver all messages and restart the timers",
+				},
+				More: "Each numbered column is a log index, and each cell is the term of the replica's entry there. ? marks an entry that the replica does not know to be committed, s one that a snapshot has replaced, and . one that is unknown. A replica that does not answer is shown with its last known state. Without COMPANY, the command uses the held company, the company of _, or company 1. `watch raft` follows the logs.\n" +
+					"A hold is an injected fault, so `heal` also ends it, and a persistent cluster allows it only with --drills. During a hold, `raft` adds each follower's next and match index, and the pending messages. A write returns as soon as the leader has appended it, and the step that decides it prints its outcome. A killed node loses its pending messages. `h lessons` lists guided examples.",
+				Examples: []string{"raft", "raft 1", "raft hold", "raft timeout 1", "raft step", "raft drop 2", "raft release"}},
 		},
 		Groups: map[string][]string{"monitoring": {"leaders", "raft"}},
+		Values: map[string]string{
+			"MESSAGE": "the number of a pending message, or a range such as 5-8. They are taken in order, so a later one may be the reply to an earlier one",
+		},
+		HeldChange: heldChange, After: reportDecided, Close: abandonWrites,
 	}
 }
 
@@ -31,6 +45,8 @@ type Heap interface {
 	ExplainElections(ctx context.Context) (election.Report, error)
 	// RaftLogs takes the last known state of unreachable replicas from before, which may be the zero View.
 	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
+	StepRaft(ctx context.Context, company message.CompanyID, a stepping.Action) ([]stepping.Step, error)
+	FindProposal(ctx context.Context, company message.CompanyID, leader message.NodeID, request uint32) (raftlog.Entry, error)
 }
 
 func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }

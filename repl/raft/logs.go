@@ -22,25 +22,21 @@ const (
 type lastViews map[string]raftlog.View
 
 func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	id, err := s.CurrentCompany(), error(nil)
-	if len(c.Args) > 0 {
-		if id, err = repl.ParseCompany(c.Args[0].Text); err != nil {
-			return repl.Result{}, err
-		}
-	}
-	d := s.QuickDirectory(c) // this also tells the client if the owners have changed
-	last := repl.StateOf[lastViews](s)
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	v, err := heap(s).RaftLogs(ctx, id, last[id.String()])
+	id, err := companyIn(s, c.Args)
 	if err != nil {
 		return repl.Result{}, err
 	}
+	d := s.QuickDirectory(c) // this also tells the client if the owners have changed
+	v, err := view(s, c, id)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	pending := v.Pending
 	if d != nil && len(d.Settings.Topology) > 0 && s.Options.Dialer != nil {
 		v = addOtherSides(s, c, v, d.Settings.ElectionTimeout())
 	}
-	last[id.String()] = v
-	r := repl.Result{Fields: []repl.Field{{"company", id}, {"replicas", v.Replicas}}, Literal: true}
+	repl.StateOf[lastViews](s)[id.String()], v.Pending = v, pending
+	r := repl.Result{Fields: []repl.Field{{"company", id}, {"replicas", v.Replicas}, {"pending", format.NonNil(pending)}}, Literal: true}
 	var indexes []uint64
 	for columns := maxColumns; columns > 0; columns-- {
 		indexes = v.Indexes(columns)
@@ -50,6 +46,10 @@ func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 	r.Footer = slices.Concat(describeEntries(v, indexes), describeSilent(v), legend(v, r.Rows))
+	if v.Held() {
+		s.SetHeld(&id)
+		r.Footer = append(r.Footer, pendingLines(v)...)
+	}
 	if len(c.Args) == 0 && s.Options.Interactive && d != nil && len(d.Companies) > 2 {
 		r.Note = "this is " + id.Name() + "; `raft COMPANY` shows another"
 	}
@@ -101,6 +101,18 @@ func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) 
 			rows[i] = append(rows[i], cell(&v.Replicas[i]))
 		}
 	}
+	if leader := newestLeader(v); leader != nil && v.Held() {
+		add("next", func(r *raftlog.Replica) string {
+			p, _ := leader.Follower(r.Node)
+			return known(p.Next, message.IndexText)
+		})
+		add("match", func(r *raftlog.Replica) string {
+			if p, follows := leader.Follower(r.Node); follows {
+				return message.IndexText(p.Match)
+			}
+			return "-"
+		})
+	}
 	for i, index := range indexes {
 		if i > 0 && index > indexes[i-1]+1 {
 			add("…", func(*raftlog.Replica) string { return "" })
@@ -146,7 +158,7 @@ func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 			}
 		}
 		everywhere := len(entries) == 1 && have == len(v.Replicas)
-		if everywhere && i < len(indexes)-minDescribed {
+		if everywhere && (v.Held() || i < len(indexes)-minDescribed) { // a hold needs the room for its messages
 			continue
 		}
 		slices.SortFunc(entries, func(a, b raftlog.Entry) int { return cmp.Compare(a.Term, b.Term) })

@@ -25,6 +25,28 @@ func Pinned(ctx context.Context) (message.NodeID, bool) {
 	return n, ok
 }
 
+type steerKey struct{}
+
+// Chooser selects the only node for a change, or NoNode for the usual routing. pinned is the node of [Pin], or NoNode.
+type Chooser = func(m *message.Message, pinned message.NodeID) (message.NodeID, error)
+
+// Steer returns a context in which choose selects the node for each logged request.
+func Steer(ctx context.Context, choose Chooser) context.Context {
+	return context.WithValue(ctx, steerKey{}, choose)
+}
+
+// OnlyNode returns the node to which [Pin] or [Steer] confines a request, or NoNode.
+func OnlyNode(ctx context.Context, m *message.Message) (message.NodeID, error) {
+	n, pinned := Pinned(ctx)
+	if !pinned || !Pins(m) {
+		n = message.NoNode
+	}
+	if choose, ok := ctx.Value(steerKey{}).(Chooser); ok && m.Op.Logged() {
+		return choose(m, n)
+	}
+	return n, nil
+}
+
 // Pins reports whether a pin applies to a request. It does not apply to the lookups of names and tables that lead to a request,
 // because the node need not lead their companies too.
 func Pins(m *message.Message) bool {

@@ -14,6 +14,7 @@
 //	disk slow 2 100ms   each sync of the disk of node 2 takes 100 ms longer
 //	clock 2 +2s         the clock of node 2 is two seconds ahead
 //	lie 2 old           node 2 returns old register values; or forged ones (other), none (silent), or a mix (split)
+//	raft hold 1         the Raft timers of company 1 stand still, and its messages wait for the user (package stepping)
 //
 //	FAULT1  Parsing the result of String yields the same fault.
 //	FAULT2  Faults combine into the same View in any order. A cut takes precedence, delays and clock offsets add up to their

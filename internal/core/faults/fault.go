@@ -24,12 +24,13 @@ const (
 	Clock
 	Lying
 	DropReplies
+	Hold
 
 	kindEnd
 )
 
 var kinds = [...]string{Partition: "partition", OneWay: "one-way", Slow: "slow", Drop: "drop",
-	DiskFull: "disk full", DiskSlow: "disk slow", Clock: "clock", Lying: "lie", DropReplies: "drop replies"}
+	DiskFull: "disk full", DiskSlow: "disk slow", Clock: "clock", Lying: "lie", DropReplies: "drop replies", Hold: "hold"}
 
 func (k Kind) String() string {
 	if k > 0 && k < kindEnd {
@@ -62,15 +63,16 @@ const (
 
 // Fault is an injected fault that lasts until it is healed. Kind determines which fields apply.
 type Fault struct {
-	ID     uint64 // assigned by Set.Add; 0 before that
-	Kind   Kind
-	Groups [][]message.NodeID // Partition: two or more, disjoint. OneWay: the first cannot reach the second
-	Node   message.NodeID     // the affected node; for Slow and Drop, one end of the link
-	Other  message.NodeID     // the other end of Slow and Drop
-	By     time.Duration      // Slow, DiskSlow, Clock
-	Loss   float64            // Drop, DropReplies: percent, above 0
-	Lie    Lie                // Lying
-	Until  time.Time          // when the fault expires; zero means never
+	ID      uint64 // assigned by Set.Add; 0 before that
+	Kind    Kind
+	Groups  [][]message.NodeID // Partition: two or more, disjoint. OneWay: the first cannot reach the second
+	Node    message.NodeID     // the affected node; for Slow and Drop, one end of the link
+	Other   message.NodeID     // the other end of Slow and Drop
+	By      time.Duration      // Slow, DiskSlow, Clock
+	Loss    float64            // Drop, DropReplies: percent, above 0
+	Lie     Lie                // Lying
+	Company message.CompanyID  // Hold
+	Until   time.Time          // when the fault expires; zero means never
 }
 
 // String formats the fault in the syntax that Parse accepts.
@@ -90,6 +92,8 @@ func (f Fault) String() string {
 		return fmt.Sprintf("disk full %s", f.Node)
 	case DiskSlow:
 		return fmt.Sprintf("disk slow %s %s", f.Node, f.By)
+	case Hold:
+		return fmt.Sprintf("raft hold %s", f.Company)
 	case Lying:
 		return fmt.Sprintf("lie %s %s", f.Node, f.Lie)
 	case Clock:

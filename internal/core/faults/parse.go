@@ -30,6 +30,7 @@ func forms() []form {
 		{"disk slow", "disk slow NODE DURATION", "disk slow 2 100ms", 2, (*parser).diskSlow},
 		{"clock", "clock NODE OFFSET", "clock 2 +2s", 2, (*parser).clock},
 		{"lie", "lie NODE old|other|silent|split", "lie 2 old", 2, (*parser).lie},
+		{"raft hold", "raft hold COMPANY", "raft hold 1", 1, (*parser).hold},
 	}
 }
 
@@ -171,6 +172,14 @@ func (p *parser) lie(w []string) Fault {
 		p.fail(message.InvalidArgument, "invalid lie mode %s: expected old, other, silent or split", message.Quote(w[1]))
 	}
 	return f
+}
+
+func (p *parser) hold(w []string) Fault {
+	id, err := message.ParseNumber(w[0])
+	if err != nil || id > message.MaxCompany {
+		p.fail(message.InvalidArgument, "invalid company %s: expected a company ID; run `companies` to list the companies", message.Quote(w[0]))
+	}
+	return Fault{Kind: Hold, Company: message.CompanyID(id)}
 }
 
 func (p *parser) partition(w []string) Fault {

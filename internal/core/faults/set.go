@@ -19,8 +19,11 @@ type Set struct {
 	faults []Fault
 }
 
-// Add adds a fault, and returns it with its ID set.
+// Add adds a fault, and returns it with its ID set. Only one company can be held at a time.
 func (s *Set) Add(f Fault) (Fault, error) {
+	if i := slices.IndexFunc(s.faults, func(x Fault) bool { return x.Kind == Hold }); i >= 0 && f.Kind == Hold {
+		return Fault{}, message.Errorf(message.InvalidArgument, "company %s is already held; run `raft release` first", s.faults[i].Company)
+	}
 	if len(s.faults) >= MaxFaults {
 		return Fault{}, message.Errorf(message.Busy, "the limit of %d active faults has been reached; run `heal` before adding %s", MaxFaults, f)
 	}
@@ -96,6 +99,7 @@ var healChoices = []struct {
 	{"disk slow", []Kind{DiskSlow}},
 	{"clock", []Kind{Clock}},
 	{"lie", []Kind{Lying}},
+	{"hold", []Kind{Hold}},
 }
 
 // ParseChoice parses the arguments of `heal`: a fault's ID, a kind, or nothing to select all faults.

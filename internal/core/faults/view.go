@@ -24,11 +24,13 @@ type View struct {
 	Lie      Lie                     `json:"lie,omitempty"`
 	// DropReplies is the fraction, from 0 to 1, of its replies to clients' changes that the node drops.
 	DropReplies float64 `json:"drop_replies,omitempty"`
+	// Hold is the company whose Raft timers and messages stand still.
+	Hold *message.CompanyID `json:"hold,omitempty"`
 }
 
 // Healthy reports whether no fault affects the node.
 func (v View) Healthy() bool {
-	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0 && v.Lie == 0 && v.DropReplies == 0
+	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0 && v.Lie == 0 && v.DropReplies == 0 && v.Hold == nil
 }
 
 // For combines the faults that affect node, in a cluster with the given number of nodes (FAULT2, FAULT3).
@@ -47,6 +49,8 @@ func (s Set) For(node message.NodeID, nodes int) View {
 			if f.Node == node {
 				v.DropReplies = 1 - (1-v.DropReplies)*(1-f.Loss/100)
 			}
+		case Hold:
+			v.Hold = &f.Company
 		case DiskFull:
 			v.DiskFull = v.DiskFull || f.Node == node
 		case DiskSlow:

@@ -45,12 +45,13 @@ func restartAdvice(sets [][]message.NodeID, states map[message.NodeID]string, ac
 	return alternatives(sets, states)
 }
 
-// Behind returns the companies in which one of the selected owners is not known to be up to date with a leader.
+// Behind returns the companies in which one of the selected owners is not known to be up to date with a leader. It omits
+// a held company, in which nobody catches up by waiting.
 func (r Report) Behind(selected func(message.NodeID) bool) (behind []message.CompanyID) {
 	for _, c := range r.Companies {
 		impaired := slices.Concat(c.Missing, c.Broken, c.CutOff, c.CatchingUp)
 		lags := func(n message.NodeID) bool { return selected(n) && (c.Leader == nil || slices.Contains(impaired, n)) }
-		if slices.ContainsFunc(c.Owners, lags) {
+		if c.Why != Held && slices.ContainsFunc(c.Owners, lags) {
 			behind = append(behind, c.ID)
 		}
 	}

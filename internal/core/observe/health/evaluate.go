@@ -210,10 +210,13 @@ func (j *evaluator) verdict(needs []need) {
 	r := &j.report
 	r.State = r.Registers.State
 	var lost, split, leaderless, underReplicated, cutOff, behind, waiting []message.CompanyID
+	var parts []string
 	for _, c := range r.Companies {
 		r.State = worse(r.State, c.State)
 		switch {
 		case slices.Contains(j.loading, c.ID):
+		case c.Why == Held:
+			parts = append(parts, "company "+c.ID.String()+" is held")
 		case c.State == Unavailable && 2*(len(c.Missing)+len(c.Broken)) >= len(c.Owners):
 			lost = append(lost, c.ID)
 		case c.State == Unavailable && len(c.CutOff) > 0 && len(c.CutOff)+len(c.Missing)+len(c.Broken) == len(c.Owners):
@@ -239,7 +242,6 @@ func (j *evaluator) verdict(needs []need) {
 		r.State, r.Verdict = Unavailable, "unavailable: no information about the cluster"
 		return
 	}
-	var parts []string
 	if len(lost) > 0 {
 		parts = append(parts, companies(lost)+" no majority")
 	}

@@ -62,11 +62,26 @@ func (f Fault) Ends() string {
 		return strings.Replace(f.Fault, "kill", "revive", 1)
 	case "pause":
 		return strings.Replace(f.Fault, "pause", "resume", 1)
+	case faults.Hold.String():
+		return "raft release"
 	}
 	return "heal"
 }
 
-// nodes returns the nodes that f affects.
+// HeldBy returns the company that the fault `raft hold` has stopped, if there is one.
+func HeldBy(active []Fault) (_ message.CompanyID, held bool) {
+	for _, f := range active {
+		if x, err := faults.Parse(strings.Fields(f.Fault), message.MaxNodes); err == nil && x.Kind == faults.Hold {
+			return x.Company, true
+		}
+	}
+	return 0, false
+}
+
+// Held is the Why of a company under the fault `raft hold`.
+const Held = "held: it advances only by `raft step`"
+
+// nodes returns the nodes that f affects. A hold affects a company instead.
 func (f Fault) nodes() (all []message.NodeID) {
 	words := strings.Fields(f.Fault)
 	x, err := faults.Parse(words, message.MaxNodes)
@@ -76,7 +91,7 @@ func (f Fault) nodes() (all []message.NodeID) {
 			return []message.NodeID{x.Node}
 		}
 		return nil
-	case err != nil:
+	case err != nil || x.Kind == faults.Hold:
 		return nil
 	case x.Kind == faults.Slow || x.Kind == faults.Drop:
 		return []message.NodeID{x.Node, x.Other}
@@ -94,10 +109,10 @@ const maxNamedFaults = 4
 
 // DescribeFaults describes the injected faults that affect any of the nodes, or all faults if nodes is nil, each with the command that
 // ends it: "kill 0 (end with `revive 0`)". It returns "" if there are none.
-func DescribeFaults(faults []Fault, nodes []message.NodeID) string {
+func DescribeFaults(active []Fault, nodes []message.NodeID) string {
 	var words []string
-	for _, f := range faults {
-		if nodes == nil || slices.ContainsFunc(f.nodes(), func(n message.NodeID) bool { return slices.Contains(nodes, n) }) {
+	for _, f := range active {
+		if nodes == nil || f.Kind == faults.Hold.String() || slices.ContainsFunc(f.nodes(), func(n message.NodeID) bool { return slices.Contains(nodes, n) }) {
 			words = append(words, fmt.Sprintf("%s (end with `%s`)", f.Fault, f.Ends()))
 		}
 	}

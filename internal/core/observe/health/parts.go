@@ -80,7 +80,9 @@ const electionMS = 1000
 
 // Stranded reports whether a replica has had no leader for longer than an election takes. A leader with a stalled disk keeps
 // claiming to lead, so stranded replicas do not count toward its majority.
-func Stranded(r message.ReplicaStatus) bool { return r.Leader == nil && r.SinceMS > electionMS }
+func Stranded(r message.ReplicaStatus) bool {
+	return r.Leader == nil && r.SinceMS > electionMS && !r.Held
+}
 
 // saysBehind reports whether a node's report that it has not caught up applies to its replica r. The node also reports that while
 // another of its companies stays without a leader.
@@ -130,7 +132,9 @@ func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []nee
 	if len(j.d.Settings.Topology) > 0 {
 		n.with = servers
 	}
-	switch {
+	switch id, held := HeldBy(j.v.Faults); {
+	case held && id == c.ID && serving >= majority:
+		c.State, c.Why = Unavailable, Held
 	case serving < majority:
 		c.State, c.Leader = Unavailable, nil // a node that still claims to lead cannot commit
 		why := fmt.Sprintf("%d of %d owners available, %d needed", serving, len(c.Owners), majority)

@@ -13,11 +13,28 @@ import (
 // maxDescribed is how many requests of an entry, and how many changes of a request, a description lists.
 const maxDescribed = 2
 
+// Requests has the index of the first entry that contains each request, among the described entries of one log.
+type Requests map[request]uint64
+
+type request struct {
+	client message.ClientID
+	seq    uint64
+}
+
 // Describe says what the requests of a log entry ask for (RAFTLOG3). The company may still refuse them when it applies the entry.
-func Describe(d *message.Directory, b *message.Batch) string {
+// It marks a retry of a request that it has seen in an earlier entry.
+func (seen Requests) Describe(d *message.Directory, index uint64, b *message.Batch) string {
 	var parts []string
-	for _, m := range b.Messages[:min(len(b.Messages), maxDescribed)] {
-		parts = append(parts, describe(d, m))
+	for _, m := range b.Messages {
+		id, text := request{m.Client, m.Seq}, ""
+		if first, ok := seen[id]; ok {
+			text = " (duplicate of entry " + message.IndexText(first) + ")"
+		} else if m.Client != (message.ClientID{}) && m.Seq != 0 {
+			seen[id] = index
+		}
+		if len(parts) < maxDescribed {
+			parts = append(parts, describe(d, m)+text)
+		}
 	}
 	if more := len(b.Messages) - len(parts); more > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", more))

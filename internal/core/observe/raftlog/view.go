@@ -67,6 +67,9 @@ type Replica struct {
 	SilentMS    int64 `json:"silent_ms"`              // since it last heard from a leader or, as the leader, from a follower
 	LeaseMS     int64 `json:"lease_ms,omitempty"`     // what remains of its leader lease
 	SteppedDown bool  `json:"stepped_down,omitempty"` // it led in Term, and no longer does
+	Held        bool  `json:"held,omitempty"`         // it is under the fault `raft hold`
+
+	Followers []Progress `json:"followers,omitempty"` // of a leader, by node
 
 	State      string          `json:"state,omitempty"`
 	AgeMS      int64           `json:"age_ms,omitempty"`      // 0 if the replica has just reported, or if nothing is known
@@ -85,6 +88,15 @@ func (r *Replica) Entry(index uint64) (Entry, bool) {
 	return r.Entries[i], true
 }
 
+// Follower returns what a leader knows about the replica on a node.
+func (r *Replica) Follower(node message.NodeID) (Progress, bool) {
+	i := slices.IndexFunc(r.Followers, func(p Progress) bool { return p.Node == node })
+	if i < 0 {
+		return Progress{}, false
+	}
+	return r.Followers[i], true
+}
+
 // Answered reports whether the state is the replica's current answer.
 func (r *Replica) Answered() bool { return r.State == "" || r.State == CutOff }
 
@@ -92,7 +104,13 @@ func (r *Replica) Answered() bool { return r.State == "" || r.State == CutOff }
 type View struct {
 	Company  message.CompanyID `json:"company"`
 	AtMS     int64             `json:"at_ms"`
-	Replicas []Replica         `json:"replicas"` // by node
+	Replicas []Replica         `json:"replicas"`          // by node
+	Pending  []Message         `json:"pending,omitempty"` // of a held company, oldest first; nil if the caller's role may not step
+}
+
+// Held reports whether the company is under the fault `raft hold`.
+func (v View) Held() bool {
+	return slices.ContainsFunc(v.Replicas, func(r Replica) bool { return r.Held && r.Answered() })
 }
 
 // Assemble builds a view from one Replica for each owner. An owner that did not report has only Node and State. It gets its last
@@ -108,7 +126,7 @@ func Assemble(company message.CompanyID, all []Replica, before View, nowMS, elec
 			known := lastKnown(r.Node, all, before.aged(company, r.Node, nowMS))
 			known.State = r.State
 			*r = known
-		case leader == nil || r == leader:
+		case leader == nil || r == leader || r.Held:
 		case (r.Leader != nil || r.SteppedDown) && r.Term < leader.Term, r.Leader == nil && r.SilentMS >= electionMS:
 			r.State = CutOff
 		}

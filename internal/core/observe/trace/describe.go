@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -28,13 +29,14 @@ type replica struct {
 	asked        map[message.NodeID]uint64 // the term in each candidate's last request for a pre-vote
 	stored       bool                      // it has received entries or a snapshot
 	shownAck     uint64                    // the index in its last acknowledgment that the trace shows
+	previous     map[uint64]uint64         // the terms of the entries that its appends had to follow, by index
 	unanswered   bool                      // it has received entries, and not replied yet
 }
 
 func (n *narrator) replica(node message.NodeID, company message.CompanyID) *replica {
 	r := n.replicas[replicaKey{node, company}]
 	if r == nil {
-		r = &replica{acks: map[message.NodeID]uint64{}, asked: map[message.NodeID]uint64{}}
+		r = &replica{acks: map[message.NodeID]uint64{}, asked: map[message.NodeID]uint64{}, previous: map[uint64]uint64{}}
 		n.replicas[replicaKey{node, company}] = r
 	}
 	return r
@@ -44,7 +46,7 @@ func (n *narrator) replica(node message.NodeID, company message.CompanyID) *repl
 func (n *narrator) observe(e *linked) {
 	r := n.replica(e.Node, e.Company)
 	if e.Way == Received && e.Kind == Append {
-		r.followedTerm = e.Term
+		r.followedTerm, r.previous[e.Index-e.Count] = e.Term, e.LogTerm
 	}
 	switch {
 	case e.Kind == Ack || e.Kind == NewerTerm:
@@ -110,7 +112,7 @@ func (n *narrator) local(e *linked) string {
 		return fmt.Sprintf("sync term %s and its vote for %s", term, e.otherName())
 	case Sync:
 		if e.Last != 0 {
-			return fmt.Sprintf("sync %s (term %s), overwriting its own %s", e.entries(), term, entries(e.first(), e.Last))
+			return fmt.Sprintf("sync %s (%s), overwriting its own %s", e.entries(), e.EntryTerms(), Entries(e.first(), e.Last))
 		}
 		return "sync " + e.entries()
 	case Commit:
@@ -167,13 +169,14 @@ func (n *narrator) message(e *linked) string {
 		if e.Count == 0 {
 			return "announce commit index " + message.IndexText(e.Commit)
 		}
+		terms := e.EntryTerms()
 		if e.Detail != "" && e.Count == 1 {
-			term += ", " + e.Detail
+			terms += ", " + e.Detail
 		}
-		return fmt.Sprintf("append %s (term %s)", e.entries(), term)
+		return fmt.Sprintf("append %s (%s)", e.entries(), terms)
 	case Ack:
 		if e.Rejected {
-			return fmt.Sprintf("reject: no matching entry %s, its log ends at %s", message.IndexText(e.Index), message.IndexText(e.Last))
+			return n.rejection(e)
 		}
 		// A follower also acknowledges each announcement of the commit index, which says nothing new.
 		if r := n.replica(e.From, e.Company); e.Index > r.shownAck && (r.stored || e.Way == Received) {
@@ -206,6 +209,21 @@ func (n *narrator) message(e *linked) string {
 		return fmt.Sprintf("snapshot up to entry %s (%s)", message.IndexText(e.Index), message.SizeText(e.Size))
 	}
 	return ""
+}
+
+// rejection names the entry that an append had to follow, and what the follower has instead.
+func (n *narrator) rejection(e *linked) string {
+	text := "reject: previous entry " + message.IndexText(e.Index)
+	if term := n.replica(e.From, e.Company).previous[e.Index]; term != 0 {
+		text += " (term " + message.TermText(term) + ")"
+	}
+	switch {
+	case e.Index > e.Last:
+		return text + " is missing, its log ends at " + message.IndexText(e.Last)
+	case e.LogTerm != 0:
+		return text + " has term " + message.TermText(e.LogTerm) + " in its log"
+	}
+	return text + " has another term in its log"
 }
 
 // refusal returns why a voter has refused. Raft has two reasons for each kind of vote, and the voter's term or vote shows whether
@@ -310,9 +328,18 @@ func reply(e *Event) string {
 	return "reply"
 }
 
-func (e *Event) entries() string { return entries(e.first(), e.Index) }
+func (e *Event) entries() string { return Entries(e.first(), e.Index) }
 
-func entries(first, last uint64) string {
+// EntryTerms names the terms of the entries in an Append or a Sync.
+func (e *Event) EntryTerms() string {
+	if e.FirstTerm != e.LastTerm {
+		return "terms " + message.TermText(e.FirstTerm) + "-" + message.TermText(e.LastTerm)
+	}
+	return "term " + message.TermText(cmp.Or(e.LastTerm, e.Term))
+}
+
+// Entries names a range of log entries.
+func Entries(first, last uint64) string {
 	if first == last {
 		return "entry " + message.IndexText(last)
 	}

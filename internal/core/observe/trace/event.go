@@ -14,8 +14,8 @@ type Kind string
 const (
 	Request      Kind = "request"       // Op, and for memory Address and Size
 	Reply        Kind = "reply"         // Status, and Index if the request was logged
-	Append       Kind = "append"        // AppendEntries: Count entries up to Index; without entries it announces Commit
-	Ack          Kind = "ack"           // the log matches up to Index; if Rejected, it lacks entry Index and ends at Last
+	Append       Kind = "append"        // AppendEntries: Count entries up to Index, after one of LogTerm; without entries it announces Commit
+	Ack          Kind = "ack"           // the log matches up to Index; if Rejected, it ends at Last, and its entry Index has LogTerm or is missing
 	Heartbeat    Kind = "heartbeat"     // recorded only on request
 	HeartbeatAck Kind = "heartbeat_ack" // likewise
 	Confirm      Kind = "confirm"       // a heartbeat by which a leader confirms its leadership for a read (ReadIndex)
@@ -93,6 +93,9 @@ type Event struct {
 	Last     uint64            `json:"last,omitempty"`
 	LogTerm  uint64            `json:"log_term,omitempty"`
 	Rejected bool              `json:"rejected,omitempty"`
+	// FirstTerm and LastTerm are those of the entries in an Append or a Sync. An older node reports neither.
+	FirstTerm uint64 `json:"first_term,omitempty"`
+	LastTerm  uint64 `json:"last_term,omitempty"`
 	// Other is a third node, or nil. For a received vote request, it is the leader that the voter knew. For a refused vote, it is
 	// the node that has the vote.
 	Other  *message.NodeID `json:"other,omitempty"`
@@ -132,7 +135,7 @@ func (e *Event) Message() MessageKey {
 // Routine reports whether an operation is polling or gossip, which traces omit.
 func Routine(op message.Op) bool {
 	switch op {
-	case message.NONE, message.TEST, message.ALIVE, message.GOSSIP, message.PEER, message.TRACE, message.STATUS, message.PULSE,
+	case message.NONE, message.TEST, message.ALIVE, message.GOSSIP, message.PEER, message.TRACE, message.STEP, message.STATUS, message.PULSE,
 		message.DIRECTORY, message.FORMAT, message.WHOISLEADER, message.ELECTIONS, message.LOG, message.MEMBER, message.FAULTS, message.CHRONICLE,
 		message.FEED, message.RENEW, message.MAPD, message.KEPT, message.REGCONF, message.REGDIGEST, message.REGLIARS, message.SPACE:
 		return true

@@ -43,7 +43,7 @@ func (l *Line) add(s *Step) bool {
 	case last.Kind == Commit && s.Kind == Apply && last.Text == learnsCommit+s.entries():
 		l.Text += ", apply it"
 	case l.Steps[0].Kind == Apply && last.Kind == Apply && s.Kind == Apply:
-		l.Text = "apply " + entries(l.Steps[0].first(), s.Index)
+		l.Text = "apply " + Entries(l.Steps[0].first(), s.Index)
 	case last.Way == Local && s.Way == Sent && leadsTo[last.Kind] == s.Kind:
 		l.Text += ", " + s.Text
 	default:

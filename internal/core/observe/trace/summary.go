@@ -233,5 +233,5 @@ func (s *Step) summaryText() string {
 			who += "'s old replica" // a wiped node stays, with a new one
 		}
 	}
-	return fmt.Sprintf("append %s: %s %s%s", entries(s.Last, s.Last), who, s.Change, s.fate())
+	return fmt.Sprintf("append %s: %s %s%s", Entries(s.Last, s.Last), who, s.Change, s.fate())
 }

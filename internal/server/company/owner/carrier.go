@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -67,16 +68,23 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	}
 	t.observe(trace.Received, from, batch.Requests)
 	t.pacer.h.detectNewLeaders(batch.Requests)
+	var arrived []pb.Message
+	if t.pacer.h.held.Load() != nil {
+		arrived = slices.DeleteFunc(slices.Clone(batch.Requests), func(m pb.Message) bool { return m.Type == pb.Quiesce })
+	}
 	batch.Requests = filterMessages(batch.Requests, t.pacer.h.admit)
 	if batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
 		t.messages(*batch)
 	}
+	t.pacer.h.noteArrivals(from, arrived)
 }
 
 // admit reports whether Raft gets an incoming message. It keeps a follower that is catching up from delaying the company's writes.
 func (h *Host) admit(m *pb.Message) bool {
 	switch r := h.findReplica(m.ShardID, m.To); {
 	case r == nil:
+	case r.Held() && !r.admitHeld(m):
+		return false
 	case confirmsRead(m):
 		r.offers.add(m.LogTerm)
 	case m.Type == pb.Propose: // only membership changes are forwarded
@@ -107,6 +115,9 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 	t.pacer.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
 	if id, _ := splitShard(chunk.ShardID); chunk.ChunkId > 0 {
 		t.pacer.h.meter.Advance(catchup.Receiving, id, chunk.FileSize/max(1, chunk.ChunkCount)*(chunk.ChunkId+1))
+	}
+	if chunk.IsLastChunk() {
+		defer t.pacer.h.noteArrivals(from, []pb.Message{{ShardID: chunk.ShardID}})
 	}
 	return t.chunks(*chunk)
 }
@@ -283,6 +294,7 @@ func (c *connection) Close() {}
 // SendMessageBatch silently drops a batch that cannot be sent. After an error, Dragonboat would back off from the peer for longer
 // than the Sender needs to reconnect.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
+	b.Requests = c.t.pacer.h.withoutHeld(b.Requests)
 	c.t.pacer.observeOutgoing(c.to, b.Requests)
 	b.Requests = c.t.pacer.h.deferNotices(c.to, filterMessages(b.Requests, c.allow))
 	if len(b.Requests) == 0 {
@@ -317,6 +329,9 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 		return fmt.Errorf("encode a snapshot chunk: %w", err)
 	}
 	if r := c.t.pacer.h.findReplica(chunk.ShardID, chunk.From); r != nil {
+		if err := r.awaitSnapshotStep(c.ctx, chunk.ReplicaID); err != nil {
+			return err
+		}
 		r.machine.lagging.sent.Store(true)
 		r.machine.lagging.Sending(&chunk)
 	}

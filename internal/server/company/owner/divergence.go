@@ -51,7 +51,7 @@ func (c *lastCommitted) contradictedBy(m *pb.Message) uint64 {
 	return 0
 }
 
-// commitObserver keeps each replica's lastCommitted up to date.
+// commitObserver keeps each replica's lastCommitted up to date, and passes the messages of saved updates to a hold.
 type commitObserver struct {
 	raftio.ILogDB
 	replica func(shard, replica uint64) *Replica
@@ -82,7 +82,15 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 			r.committed.note(u.State.Term, index, term)
 		}
 	}
-	return l.ILogDB.SaveRaftState(updates, worker)
+	if err := l.ILogDB.SaveRaftState(updates, worker); err != nil {
+		return err
+	}
+	for i := range updates {
+		if r := l.replica(updates[i].ShardID, updates[i].ReplicaID); r != nil {
+			r.capture(updates[i].Messages)
+		}
+	}
+	return nil
 }
 
 // diverged reports whether these or earlier messages contradict a committed entry of a local replica, and stops the node if so

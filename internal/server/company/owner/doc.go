@@ -28,6 +28,8 @@
 //   - It recovers from some other panics, and then returns neither a host nor an error.
 //   - It refuses to start with a partly written flag file, which an interrupted first start can leave.
 //
+// hold.go and step.go implement the fault `raft hold`, with which a user steps through Raft.
+//
 // Package catchup reports the progress of replicas that are far behind.
 //
 // retention.go decides when a snapshot replaces the log, and rotate.go allows the log's files to be deleted afterward. paths.go

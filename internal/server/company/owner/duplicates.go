@@ -27,7 +27,7 @@ type requestID struct {
 // join returns the function that replies to m and to its later duplicates. The caller must call it exactly once. If m is itself a
 // duplicate, join returns nil, and reply gets the reply to the original, or Busy if too many duplicates are waiting.
 func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func(*message.Message) {
-	if len(m.Data) < minDedupBytes || m.Client == (message.ClientID{}) || m.Seq == 0 {
+	if m.Client == (message.ClientID{}) || m.Seq == 0 {
 		return reply
 	}
 	key := requestID{m.Client, m.Seq}

@@ -25,6 +25,9 @@ type FlushFunc func(ctx context.Context, id message.CompanyID) (release func(), 
 // this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
 // than two election timeouts. cause is for the election history.
 func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, hold FlushFunc) error {
+	if r.Held() {
+		return ErrHeld
+	}
 	if !r.handingOver.CompareAndSwap(false, true) {
 		return message.Errorf(message.Busy, "company %s is already transferring its leadership", r.ID)
 	}

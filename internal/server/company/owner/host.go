@@ -98,6 +98,10 @@ type Config struct {
 	// Leaving lists the replicas whose Drop has begun. It may have been interrupted at any step, so their files may be
 	// incomplete.
 	Leaving []Assignment
+	// Held is the company that is held from the start, or nil: see Hold.
+	Held *message.CompanyID
+	// IncarnationOf returns another node's incarnation. Only a hold needs it.
+	IncarnationOf func(message.NodeID) uint64
 }
 
 // Host runs all replicas of this node on one Dragonboat NodeHost.
@@ -129,6 +133,9 @@ type Host struct {
 	closed  bool
 
 	contradicted atomic.Bool // a leader's log differs from a local one: see diverged
+
+	holdMu sync.Mutex // orders the calls of Replica.setHeld
+	held   atomic.Pointer[message.CompanyID]
 
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 
@@ -196,6 +203,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		nodes: map[[2]uint64]message.NodeID{}, unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{}, snapshotRequests: make(chan message.CompanyID, message.MaxCompany+1),
 		disk: disk, meter: meter, traffic: &traffic{}, snapshotGap: cmp.Or(time.Duration(cfg.Settings.Thresholds.RaftIdleMS)*time.Millisecond, snapshotGap)}
 	h.clock.Source = cfg.Uptime
+	h.held.Store(cfg.Held)
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
 	h.pacer = newPacer(h)
 	h.initTracer()
@@ -341,6 +349,9 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 	h.mu.Lock()
 	h.replicas[seat.Company].Store(r)
 	h.mu.Unlock()
+	h.holdMu.Lock()
+	r.setHeld(h.holds(r.shard()))
+	h.holdMu.Unlock()
 	r.start()
 	handle := m.handle()
 	defer h.disk.countSyncs()()

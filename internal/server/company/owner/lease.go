@@ -150,6 +150,10 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 	if !l.mine {
 		return false
 	}
+	holdBegins := *r.holdBegins.Load()
+	if r.Held() {
+		return r.confirmHeld(r.host.ctx, l)
+	}
 	begin, memberChanges := r.host.clock.Now(), r.memberChanges.Load()
 	offered := r.offers.collect(r.host.guard.wanted(r.shard()))
 	defer offered()
@@ -170,6 +174,7 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 		}
 		return ok
 	case <-l.over:
+	case <-holdBegins: // without ticks, the ReadIndex would not time out
 	case <-r.stopped:
 	}
 	return false

@@ -10,6 +10,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/server/company/owner/raftpeek"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -20,6 +21,15 @@ const membershipTimeout = time.Second
 
 // queryMembership makes one attempt at a linearizable read of the membership.
 func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership, err error) {
+	if r.Held() {
+		if r.confirmHeld(ctx, r.lead.Load()) {
+			m = raftpeek.Membership(r.host.nh, r.shard())
+		}
+		if m == nil {
+			err = dragonboat.ErrShardNotReady
+		}
+		return m, err
+	}
 	err = r.syncRequest(ctx, func(ctx context.Context) error {
 		m, err = r.host.nh.SyncGetShardMembership(ctx, r.shard())
 		return err
@@ -119,22 +129,47 @@ func (r *Replica) IsMember(ctx context.Context, replica uint64) (bool, error) {
 	return votes || joins || witness, nil
 }
 
+// ErrHeld is the result of a membership change that waits for the steps of a hold.
+var ErrHeld = errors.New("the company is held")
+
 // ChangeMembership executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was planned for.
 func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, order uint64) error {
-	r.memberChanges.Add(1)
 	nh, shard := r.host.nh, r.shard()
-	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
-	err := r.syncRequest(ctx, func(ctx context.Context) error {
-		switch s.Kind {
-		case ring.Join:
-			return nh.SyncRequestAddNonVoting(ctx, shard, s.Replica, address, order)
-		case ring.Remove:
-			return nh.SyncRequestDeleteReplica(ctx, shard, s.Replica, order)
-		case ring.Promote:
-			return nh.SyncRequestAddReplica(ctx, shard, s.Replica, address, order)
+	if r.Held() {
+		if now, _ := raftpeek.Read(nh, shard); now.Changing || now.Busy { // Raft would append an empty entry for a second change
+			return ErrHeld
 		}
-		return nil
-	})
+	}
+	r.memberChanges.Add(1)
+	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
+	r.beginRequest()
+	defer r.endRequest(false)
+	deadline, _ := ctx.Deadline()
+	var (
+		state *dragonboat.RequestState
+		err   error
+	)
+	switch timeout := r.host.pacer.timeout(max(0, time.Until(deadline))); s.Kind {
+	case ring.Join:
+		state, err = nh.RequestAddNonVoting(shard, s.Replica, address, order, timeout)
+	case ring.Remove:
+		state, err = nh.RequestDeleteReplica(shard, s.Replica, order, timeout)
+	default:
+		state, err = nh.RequestAddReplica(shard, s.Replica, address, order, timeout)
+	}
+	if r.Held() {
+		return ErrHeld
+	}
+	if err == nil {
+		select {
+		case result := <-state.ResultC():
+			if !result.Completed() {
+				err = fmt.Errorf("the change was not applied (rejected: %t, timed out: %t)", result.Rejected(), result.Timeout())
+			}
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("change replica %d of company %s: %w", s.Replica, r.ID, err)
 	}

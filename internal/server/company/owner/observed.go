@@ -1,7 +1,6 @@
 package owner
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -12,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// This file reconstructs the parts of a replica's Raft state that Dragonboat does not expose, from what the replica saves
-// and receives: its vote and commit index, the progress of the other replicas, and why it campaigns.
+// This file records what a replica saves and receives: its commit index on disk, the progress of the other replicas, and why it
+// campaigns.
 //
 // Nothing here affects Raft. Package raftstate reports it.
 
@@ -23,8 +22,7 @@ type observedState struct {
 	saved         pb.State
 	heard         time.Duration // the last message from a leader or to one, by coalesce.Now; 0 if there was none
 	peers         map[uint64]*observedPeer
-	rejectedBy    []uint64 // the replicas that have refused its last request for a vote or a pre-vote
-	transferCause string   // of the leadership transfer that the replica expects
+	transferCause string // of the leadership transfer that the replica expects
 }
 
 // observedPeer is what another replica's messages have shown. Its numbers are Raft's own, without a generation.
@@ -106,15 +104,6 @@ func (r *Replica) LastHeard(term uint64) (byReplica map[uint64]time.Duration) {
 	return byReplica
 }
 
-// Rejected reports whether a majority of c's voters has refused the replica's last campaign. Raft then makes it a follower.
-func (r *Replica) Rejected(c *message.Company) bool {
-	r.observed.mu.Lock()
-	defer r.observed.mu.Unlock()
-	voters := slices.DeleteFunc(slices.Clone(c.Owners), func(o message.Owner) bool { return o.Joining })
-	others := slices.DeleteFunc(slices.Clone(voters), func(o message.Owner) bool { return slices.Contains(r.observed.rejectedBy, o.Replica) })
-	return 2*len(others) < len(voters)
-}
-
 // Ballot adds to a vote request what the replica knows of its cause. sent is whether the replica sent m, and handingOver whether
 // it is giving up its leadership.
 func (s *observedState) Ballot(vote message.Vote, m *pb.Message, sent, handingOver bool) election.Ballot {
@@ -122,12 +111,8 @@ func (s *observedState) Ballot(vote message.Vote, m *pb.Message, sent, handingOv
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if vote.For != vote.By {
-		if !sent && m.Reject && !slices.Contains(s.rejectedBy, m.From) {
-			s.rejectedBy = append(s.rejectedBy, m.From)
-		}
 		return b
 	}
-	s.rejectedBy = slices.DeleteFunc(s.rejectedBy, func(id uint64) bool { return sent && id == m.To })
 	switch b.Own = sent; {
 	case m.Type == pb.RequestVote && m.Hint == m.From: // marks the target of a transfer
 		if b.Cause = election.Transfer; s.transferCause != "" && (sent || handingOver) {

@@ -103,7 +103,7 @@ func (p *pacer) step() time.Duration {
 	p.clock, p.lastStep, p.allIdle = now, at, true
 	for id := range p.h.replicas {
 		r := p.h.replicas[id].Load()
-		if r == nil {
+		if r == nil || r.Held() {
 			continue
 		}
 		l := r.lead.Load()
@@ -141,7 +141,7 @@ func (p *pacer) step() time.Duration {
 // appendTicks appends messages for the last n ticks that package quiesce has granted the replica. Dragonboat measures timeouts by
 // the tick number in Hint. The pacer's mu is held.
 func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
-	for i := n - 1; i >= 0; i-- {
+	for i := n - 1; i >= 0 && !r.Held(); i-- {
 		to = append(to, pb.Message{Type: pb.LocalTick, ShardID: r.shard(), From: r.Replica, To: r.Replica, Hint: r.paced.Ticks() - uint64(i)})
 	}
 	return to
@@ -160,7 +160,7 @@ func (p *pacer) deliverLocal(msgs []pb.Message) {
 // send sends messages directly to another node, bypassing Dragonboat.
 func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
 	t := p.transport.Load()
-	if len(msgs) == 0 || t == nil || p.h.disk.failure() != nil {
+	if msgs = p.h.withoutHeld(msgs); len(msgs) == 0 || t == nil || p.h.disk.failure() != nil {
 		return
 	}
 	b := t.newBatch(msgs)

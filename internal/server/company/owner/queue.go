@@ -39,6 +39,7 @@ type queue struct {
 	delayElapsed bool        // delayTimer has fired
 	paused       bool        // the proposal workers take no requests: see Replica.HandOver
 	gathering    int         // likewise, unless it is 0: see Replica.Together
+	held         bool        // the replica is held, so a request does not wait for the entries in flight
 	closed       bool
 	nodeBytes    *atomic.Int64 // bytes in all queues of the node
 
@@ -100,6 +101,9 @@ func (q *queue) due() bool {
 	if q.paused || q.gathering > 0 || len(q.items) == 0 {
 		return false
 	}
+	if q.held {
+		return true
+	}
 	if spacing, ok := q.spacing(); ok {
 		return time.Since(q.lastTake) >= spacing
 	}
@@ -148,6 +152,22 @@ func (q *queue) pause(on bool) {
 	q.paused = on
 	q.urgent = q.urgent || !on && len(q.items) > 0 // they have waited long enough
 	q.signalIfDue()
+}
+
+func (q *queue) setHeld(on bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.held = on; on && !q.closed && q.entries > 0 {
+		q.extendPipeline(0)
+	}
+	q.signalIfDue()
+}
+
+// restsWith reports whether that many batches are in flight, and no worker is about to take another.
+func (q *queue) restsWith(entries int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.entries == entries && (!q.due() || entries >= maxEntries)
 }
 
 // Together runs f, and proposes nothing meanwhile, so that the requests that f submits can share an entry. f must not block.
@@ -210,7 +230,7 @@ func (q *queue) take(buf []request) []request {
 	}
 	q.inFlight += n
 	q.entries++
-	if spacing, ok := q.spacing(); ok && !q.closed {
+	if spacing, ok := q.spacing(); (ok || q.held) && !q.closed {
 		q.extendPipeline(spacing)
 	}
 	buf = append(buf[:0], q.items[:n]...)

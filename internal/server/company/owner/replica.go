@@ -69,6 +69,10 @@ type Replica struct {
 	stopped         chan struct{} // closed by stop
 	fragmented      chan struct{} // capacity 1; wakes compactValuesLoop
 
+	hold       atomic.Pointer[hold]          // nil unless it is held
+	holdBegins atomic.Pointer[chan struct{}] // closed and replaced when a hold begins
+	proposed   atomic.Int32                  // entries that Raft has accepted, and that have no outcome yet
+
 	lease         atomic.Pointer[leaderLease]
 	revokedTerm   atomic.Uint64 // no lease is valid in this Raft term or an earlier one
 	memberChanges atomic.Uint64 // membership changes that were proposed here (OWNER22)
@@ -83,6 +87,7 @@ func newReplica(h *Host, seat Assignment, m *machine) *Replica {
 	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
 	m.noteDeadline() // a state from a seed serves reads before it has applied an entry
 	r.writes.roundTrip, r.writes.addWorker, r.writes.inFlightBytes = h.pacer.roundTrip, r.startProposer, &r.inFlightBytes
+	r.holdBegins.Store(new(make(chan struct{})))
 	r.acks.r, r.fragmented = r, make(chan struct{}, 1)
 	r.paced = paceState{quiesce.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
 	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
@@ -142,7 +147,10 @@ func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
 	if r.acks.rejoin(m, reply) {
 		return
 	}
-	if reply = r.duplicates.join(m, reply); reply != nil {
+	if len(m.Data) >= minDedupBytes || r.Held() { // during a hold, every client retries
+		reply = r.duplicates.join(m, reply)
+	}
+	if reply != nil {
 		r.enqueue(r.writes, m, reply)
 	}
 }
@@ -231,6 +239,7 @@ func (r *Replica) propose(batch []request) {
 		return
 	}
 	var results []company.Result
+	r.proposed.Add(1)
 	select {
 	case results = <-done:
 		defer func() {
@@ -250,6 +259,7 @@ func (r *Replica) propose(batch []request) {
 		defer state.Release()
 	case <-l.over:
 	}
+	r.proposed.Add(-1)
 	end := time.Now()
 	r.host.cfg.BatchReplies(func() {
 		var answers []message.Message // allocated, and not used yet
@@ -341,6 +351,10 @@ func (r *Replica) CatchUp(ctx context.Context) error {
 
 // tryReadIndex runs one ReadIndex, and reports whether it succeeded.
 func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool {
+	holdBegins := *r.holdBegins.Load()
+	if r.Held() {
+		return r.confirmHeld(ctx, r.lead.Load())
+	}
 	r.beginRequest()
 	defer r.endRequest(false)
 	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(timeout))
@@ -352,8 +366,9 @@ func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool 
 		state.Release()
 		return res.Completed()
 	case <-ctx.Done():
-		return false
+	case <-holdBegins:
 	}
+	return false
 }
 
 // setLeader records a change of leader. If this replica is the new leader, it proposes a TERM entry, because Dragonboat does not
@@ -442,7 +457,7 @@ func (r *Replica) Applying() time.Duration { return time.Duration(r.machine.appl
 func (r *Replica) Status() message.ReplicaStatus {
 	l := r.lead.Load()
 	s := message.ReplicaStatus{Company: r.ID, Replica: r.Replica, Term: l.term, Applied: globalIndex(r.Generation, r.machine.applied.Load()),
-		SinceMS: time.Since(l.since).Milliseconds(), Changes: r.machine.changes.Load()}
+		SinceMS: time.Since(l.since).Milliseconds(), Changes: r.machine.changes.Load(), Held: r.Held()}
 	if l.known {
 		node := l.node
 		s.Leader = &node

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/core/stepping"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -64,6 +65,9 @@ func isAdministrative(m *message.Message) bool {
 	case message.TRACE: // the first request starts a trace, and the others poll
 		var q trace.Query
 		return json.Unmarshal(m.Data, &q) != nil || q.Run == 0
+	case message.STEP:
+		var q stepping.Request
+		return json.Unmarshal(m.Data, &q) != nil || q.Changes()
 	case message.FAULT: // nodes repeat the exchange, and the injector logs any change that it brings
 		return m.Size != message.FaultExchange || targetOf(m) != ""
 	case message.NODEREMOVE:

@@ -1,5 +1,5 @@
 // Package raftstate shows how Raft works on one node. It records the elections that the node observes, and serves the requests
-// behind `leaders`, `log` and `raft`: ELECTIONS, WHOISLEADER and LOG. None of them needs a majority.
+// behind `leaders`, `log` and `raft`: ELECTIONS, WHOISLEADER, LOG and STEP. None of them needs a majority.
 //
 //	RAFTSTATE1  The election history survives a restart, but nothing depends on it. The node does not sync its file, and
 //	    starts with an empty history if the file is missing or damaged.

@@ -1,6 +1,7 @@
 package raftstate
 
 import (
+	"context"
 	"encoding/json"
 	"math"
 	"os"
@@ -33,6 +34,8 @@ type Config struct {
 	Slack    func() time.Duration // by how much a slow cluster exceeds it
 	// Operations returns the last count operations that the node has applied, in one company or in all.
 	Operations func(company message.CompanyID, all bool, count int) []message.LogLine
+	// Reconcile returns when the node has made the membership changes that are due.
+	Reconcile func(context.Context)
 }
 
 // Server records and reports one node's part in Raft. It is safe for concurrent use.
@@ -69,6 +72,7 @@ func (s *Server) path() string { return filepath.Join(s.cfg.Dir, election.File) 
 func (s *Server) Service() service.Service {
 	return service.Service{Name: "raft state", Run: s.saveLoop, Handlers: map[message.Op]service.Handler{
 		message.ELECTIONS: s.answerElections,
+		message.STEP:      s.answerStep,
 		message.LOG:       s.answerLog,
 		message.WHOISLEADER: func(m *message.Message, reply service.Reply) {
 			var a *message.Message

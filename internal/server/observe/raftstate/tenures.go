@@ -90,7 +90,7 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 func (s *Server) Unheard(x *message.ReplicaStatus, suspected func(message.NodeID) bool) (nodes []message.NodeID) {
 	limit := max(message.HealthyLag, 9*s.cfg.Election, 2*s.election()) // idle followers reply every 8/3 timeouts, and two replies may be lost
 	r, c := s.host.Replica(x.Company), s.host.Directory().Company(x.Company)
-	if r == nil || c == nil {
+	if r == nil || c == nil || r.Held() {
 		return nil
 	}
 	heard := r.LastHeard(x.Term)

@@ -1,6 +1,7 @@
 // The page: hears of the cluster, and has the parts draw what is new. Next: state.js, which knows what there is to draw.
 
 import { Breaker } from "./breaker.js";
+import { packRecording, unpackRecording } from "./carry.js";
 import { AddressSpace, Matrix } from "./companies.js";
 import { DataBrowser, reason } from "./data.js";
 import { attribute, byId, clock, count, icon, make, prose, rough, Rows, say, span } from "./dom.js";
@@ -18,7 +19,7 @@ const old = recording();
 const history = old?.history ?? new History();
 const timeline = new Timeline(history, draw);
 const figure = new Figure(byId("figure"), byId("figure-table"), select);
-const raft = new RaftPanel(timeline, select, draw);
+const raft = new RaftPanel(timeline, select, draw, async (method, path, body) => (await ask(token, method, path, body)).json().catch(() => null));
 const matrix = new Matrix(byId("companies"), byId("marks"));
 const space = new AddressSpace(byId("space"), look);
 const breaker = new Breaker(byId("breaker"), async (method, path, body) => (await ask(token, method, path, body)).json(), select);
@@ -249,6 +250,7 @@ async function move() {
     // A dead node's port may be somebody else's: the token goes along only where a certificate shows whose it is.
     const view = new URLSearchParams({ from: location.host, ...(selected >= 0 && { node: String(selected) }), ...(tables && { tables: "1" }), ...(theme !== "auto" && { theme }), ...(breaker.on && { on: "1" }),
       ...(raft.company !== null && { raft: String(raft.company) }),
+      past: await packRecording(history, raft.replay.frames),
       ...(token && location.protocol === "https:" && { token }) });
     location.replace(`${origin}/#${view}`);
     await new Promise(() => {});
@@ -354,7 +356,7 @@ function getAPI(event) {
 }
 
 /** Takes what stands behind #, and takes it out of the address: it may have a token. */
-function arrive() {
+async function arrive() {
   const view = new URLSearchParams(location.hash.slice(1));
   if (location.hash && !old) {
     globalThis.history.replaceState(null, "", location.pathname + location.search);
@@ -372,6 +374,11 @@ function arrive() {
     raft.open(Number(view.get("raft")) || 0);
   }
   breaker.turn(view.has("on") && !old);
+  const past = !old && history.moments.length === 0 && view.has("past") && (await unpackRecording(view.get("past") ?? "").catch(() => null));
+  if (past) {
+    history.moments = past.history.moments;
+    past.frames.forEach((f) => raft.replay.add(f));
+  }
 }
 
 byId("theme").addEventListener("click", () => {
@@ -400,6 +407,7 @@ byId("look").addEventListener("submit", (event) => {
 });
 document.addEventListener("visibilitychange", () => (document.hidden ? hide() : follow()));
 addEventListener("hashchange", arrive);
-arrive();
-draw();
-follow();
+arrive().finally(() => {
+  draw();
+  follow();
+});

@@ -3,6 +3,7 @@
 
 import { attribute, byId, clock, companyName, generation, icons, make, Rows, say, span, svg } from "./dom.js";
 import { caption, isHeartbeat, Replay, waited } from "./replay.js";
+import { Stepper } from "./stepper.js";
 import { Refusal, watch } from "./stream.js";
 
 /** @typedef {import("./replay.js").Flight} Flight */
@@ -16,7 +17,11 @@ import { Refusal, watch } from "./stream.js";
 const stage = { width: 640, height: 380, radius: 148, stretch: 1.2, disc: 27, ring: 33, client: { x: 36, y: 24 } };
 /** How far the live view stays behind the newest frame, in milliseconds, so that late frames do not make it stutter. */
 const playbackDelay = 200;
+/** How long the serving node keeps a frame, to sort its events. */
+const frameDelay = 300;
 const mostFlights = 80;
+/** The pending messages that are drawn on one link. The list has all of them. */
+const mostWaiting = 3;
 /** A shorter election timeout, in milliseconds, would seem to expire while the slowed messages travel, so it gets no ring. */
 const shortestTimer = 1500;
 /** The number of colors for terms in page.css. */
@@ -94,9 +99,12 @@ export class RaftPanel {
    * @param {import("./timeline.js").Timeline} timeline
    * @param {(node: number) => void} select
    * @param {() => void} changed called when another company is chosen
+   * @param {import("./stepper.js").Request} ask
    */
-  constructor(timeline, select, changed) {
+  constructor(timeline, select, changed, ask) {
     this.timeline = timeline;
+    this.stepper = new Stepper(ask, () => performance.now() + this.offset + frameDelay, () => this.schedule());
+    this.waiting = svg("g", { class: "waiting", click: (event) => this.stepper.step({ action: "deliver", id: Number(event.target.closest("[data-id]").dataset.id) }) });
     this.choice = /** @type {HTMLSelectElement} */ (byId("raft-company"));
     this.speed = /** @type {HTMLSelectElement} */ (byId("raft-speed"));
     this.wires = svg("path", { class: "mesh" });
@@ -104,7 +112,7 @@ export class RaftPanel {
     const [discs, messages] = [svg("g"), svg("g", { class: "messages" })];
     const client = svg("g", { class: "client", transform: `translate(${stage.client.x} ${stage.client.y})` }, svg("rect", { x: -30, y: -14, width: 60, height: 28, rx: 6 }), svg("text", {}, "client"));
     byId("raft-stage").append(svg("svg", { viewBox: `0 0 ${stage.width} ${stage.height}`, role: "img", "aria-label": "Messages between the replicas; the list and the table below have the same information" },
-      this.wires, this.cuts, client, discs, messages));
+      this.wires, this.cuts, client, discs, messages, this.waiting));
     this.discs = discs;
     this.messages = messages;
     discs.addEventListener("click", (event) => {
@@ -118,7 +126,12 @@ export class RaftPanel {
       changed();
     });
     byId("raft-play").addEventListener("click", () => {
-      if (this.timeline.at === null || this.playing) {
+      const state = this.timeline.history.moments.at(-1)?.state;
+      if (this.steps()) {
+        this.stepper.release();
+      } else if (this.timeline.at === null && this.stream && state?.control) {
+        this.stepper.hold(Boolean(state.learn));
+      } else if (this.timeline.at === null || this.playing) {
         this.hold(this.at);
       } else {
         this.playing = true;
@@ -127,7 +140,12 @@ export class RaftPanel {
       }
     });
     byId("raft-back").addEventListener("click", () => this.hold(this.replay.step(this.at, -1) ?? this.at));
-    byId("raft-next").addEventListener("click", () => this.hold(Math.min(this.head(), this.replay.step(this.at, 1) ?? this.at)));
+    byId("raft-next").addEventListener("click", () => (this.steps() ? this.stepper.step({ action: "deliver" }) : this.hold(Math.min(this.head(), this.replay.step(this.at, 1) ?? this.at))));
+  }
+
+  /** Whether the panel shows a held company as it is now, so that its controls act on the cluster and not on the replay. */
+  steps() {
+    return this.stepper.held && this.timeline.at === null;
   }
 
   /** @param {number | null} company null closes the panel */
@@ -141,6 +159,7 @@ export class RaftPanel {
   reset() {
     this.stop();
     this.playing = false;
+    this.stepper.reset(this.company ?? 0);
     this.replay = new Replay((a, b) => (this.timeline.history.moments.at(-1)?.state.links.find((l) => l.a === Math.min(a, b) && l.b === Math.max(a, b))?.slow_us ?? 0) / 1000);
   }
 
@@ -175,6 +194,9 @@ export class RaftPanel {
       await watch(token, `v1/raft/watch?company=${this.company}&view=${view}`, signal, (m) => {
         const frame = JSON.parse(m.data);
         this.replay.add(frame);
+        if (frame.logs) {
+          this.stepper.report(frame.logs);
+        }
         // The frame that was quickest gives the best estimate. The estimate decays, because the two clocks drift.
         this.offset = Math.max(frame.at_ms - performance.now(), first ? -Infinity : this.offset - 1);
         first = false;
@@ -245,12 +267,13 @@ export class RaftPanel {
       this.choice.value = String(this.company);
     }
     const rewound = this.timeline.at !== null;
-    say(byId("raft-play"), rewound && !this.playing ? "Play" : "Pause");
-    attribute(byId("raft-next"), "disabled", !rewound);
+    say(byId("raft-play"), this.steps() ? "Resume" : rewound && !this.playing ? "Play" : "Pause");
+    attribute(byId("raft-next"), "disabled", !rewound && this.stepper.pending.length === 0);
+    this.stepper.show(!rewound);
     attribute(this.speed, "disabled", !rewound);
     const replicas = scene?.replicas ?? [];
     say(byId("raft-status"), this.problem || (!scene ? (rewound ? "Raft was not being recorded at this time." : "Waiting for the replicas …") : scene.omitted ? "The company is too busy to show every message." : ""));
-    say(byId("raft-timeout"), !scene ? "" : scene.election < shortestTimer ? `The election timeout of ${span(scene.election)} is too short to show; start a cluster with --learn to see the timers.`
+    say(byId("raft-timeout"), !scene ? "" : scene.held ? "The company is held. Click a message to deliver it." : scene.election < shortestTimer ? `The election timeout of ${span(scene.election)} is too short to show; start a cluster with --learn to see the timers.`
       : `A ring is an election timer: it turns orange after ${span(scene.election)}, and expires at a random time before ${span(2 * scene.election)}.`);
     const seats = new Map(replicas.map((r, i) => [r.node, seat(i, replicas.length)]));
     const process = (/** @type {Replica} */ r) => {
@@ -259,13 +282,14 @@ export class RaftPanel {
     };
     this.drawLinks(state, seats);
     fit(this.discs, replicas.length, createDisc);
-    replicas.forEach((r, i) => this.drawDisc(this.discs.children[i], r, seat(i, replicas.length), process(r), scene?.election ?? 0, replicas.filter((x) => x.role !== "learner").length));
+    replicas.forEach((r, i) => this.drawDisc(this.discs.children[i], r, seat(i, replicas.length), process(r), scene && !scene.held ? scene.election : 0, replicas.filter((x) => x.role !== "learner").length));
     const flights = (scene?.flights ?? []).toSorted((a, b) => Number(isHeartbeat(b.event)) - Number(isHeartbeat(a.event))).slice(-mostFlights);
-    fit(this.messages, flights.length, () => svg("g", {}, svg("path"), svg("g", {}, svg("rect"), svg("text"))));
+    fit(this.messages, flights.length, createMessage);
     flights.forEach((f, i) => this.drawFlight(this.messages.children[i], f, seats));
+    this.drawWaiting(seats);
     this.notes.show((scene?.notes ?? []).toReversed(), (n) => n.id);
-    const columns = Math.max(4, Math.min(24, Math.floor((byId("raft-logs").clientWidth - 320) / 35)));
-    const key = JSON.stringify([columns, this.replay.texts.size, this.selected, replicas.map((r) => [r.node, r.role, r.term, r.vote, r.commit, r.first, r.last, process(r)])]);
+    const columns = Math.max(4, Math.min(24, Math.floor((byId("raft-logs").clientWidth - (this.steps() ? 470 : 320)) / 35)));
+    const key = JSON.stringify([columns, this.steps(), this.replay.texts.size, this.selected, replicas.map((r) => [r.node, r.role, r.term, r.vote, r.commit, r.first, r.last, process(r)])]);
     if (key !== this.logsKey || replicas.some((r, i) => r.entries !== this.replicas[i].entries)) {
       this.logsKey = key;
       this.replicas = replicas;
@@ -330,27 +354,37 @@ export class RaftPanel {
    */
   drawFlight(g, f, seats) {
     const e = f.event;
-    const [p, q] = [e.from, e.to].map((n) => seats.get(n ?? -1) ?? stage.client); // a node that is not an owner is a client
-    const length = Math.hypot(q.x - p.x, q.y - p.y) || 1;
-    const [dx, dy] = [(q.x - p.x) / length, (q.y - p.y) / length];
-    // Messages keep to the right of their link, so that a request and a reply do not cover each other.
-    const point = (/** @type {number} */ part) => {
-      const along = stage.ring + part * (length - 2 * stage.ring);
-      return `${(p.x + dx * along - dy * 6).toFixed(1)} ${(p.y + dy * along + dx * 6).toFixed(1)}`;
-    };
     const progress = (this.at - f.start) / (f.end - f.start);
     const part = Math.min(reach(f), this.still.matches ? 0.5 : progress);
     const lost = f.fate === "dropped" && part === reach(f);
-    const [trail, body] = g.children;
-    const [box, text] = body.children;
-    const label = `${lost ? "× " : ""}${caption(e)}`.trim();
-    const [w, h] = label ? [label.length * 6.6 + 12, 18] : [8, 8];
-    attribute(g, "class", `message ${e.kind}${e.rejected ? " rejected" : ""}${lost ? " lost" : ""}`);
     attribute(g, "opacity", f.fate === "unknown" && reach(f) < 1 && !this.still.matches ? Math.min(1, 3 * (1 - progress)).toFixed(2) : null);
-    attribute(trail, "d", `M${point(this.still.matches ? 0 : Math.max(0, part - 0.3))}L${point(part)}`);
-    attribute(body, "transform", `translate(${point(part)})`);
-    Object.entries({ x: -w / 2, y: -h / 2, width: w, height: h, rx: h / 2 }).forEach(([name, value]) => attribute(box, name, value));
-    say(text, label);
+    drawMessage(g, e, seats, this.still.matches ? 0 : Math.max(0, part - 0.3), part, `${lost ? "× " : ""}${caption(e)}`.trim());
+    g.classList.toggle("lost", lost);
+  }
+
+  /**
+   * Draws the pending messages on their links, the oldest farthest from the sender.
+   * @param {Map<number, Point>} seats
+   */
+  drawWaiting(seats) {
+    const all = this.steps() ? this.stepper.pending : [];
+    const shown = all.map((m) => ({ m, before: all.filter((x) => x.from === m.from && x.to === m.to && x.id < m.id).length })).filter((x) => x.before < mostWaiting).slice(0, mostFlights);
+    fit(this.waiting, shown.length, createMessage);
+    shown.forEach(({ m, before }, i) => {
+      attribute(this.waiting.children[i], "data-id", m.id);
+      drawMessage(this.waiting.children[i], m, seats, 0, 0.44 - 0.18 * before, String(m.id));
+    });
+  }
+
+  /**
+   * The cell with a replica's buttons during a hold.
+   * @param {Replica} r
+   * @param {boolean} dead
+   */
+  actions(r, dead) {
+    const button = (/** @type {string} */ text, /** @type {() => void} */ click) => make("button", { type: "button", "aria-label": `${text} n${r.node}`, click }, text);
+    return dead ? make("td", {}, button("Revive", () => this.stepper.process(r.node, "revive")))
+      : make("td", {}, button("Time out", () => this.stepper.step({ action: "timeout", node: r.node })), button("Kill", () => this.stepper.process(r.node, "kill")));
   }
 
   /**
@@ -363,14 +397,15 @@ export class RaftPanel {
     const shown = Math.min(columns, end % 2 ** 40); // a generation's log begins at 1
     const indexes = Array.from({ length: shown }, (_, i) => end - shown + 1 + i);
     const about = (/** @type {number} */ index, /** @type {number} */ term) => this.replay.texts.get(`${index} ${term}`) ?? "";
-    const head = make("tr", {}, ...["node", "role", "term", "vote", "commit"].map((t) => make("th", { scope: "col" }, t)), ...indexes.map((i) => make("th", { scope: "col", class: "entry" }, generation(i, "index"))));
+    const head = make("tr", {}, ...["node", "role", "term", "vote", "commit"].map((t) => make("th", { scope: "col" }, t)), ...indexes.map((i) => make("th", { scope: "col", class: "entry" }, generation(i, "index"))),
+      this.steps() && make("th", { scope: "col" }, "actions"));
     const rows = replicas.map((r) => {
       const known = (/** @type {string} */ text) => make("td", {}, r.role === "unknown" ? "?" : text);
       return make("tr", { class: r.node === this.selected ? "selected" : null }, make("th", { scope: "row" }, `n${r.node}`), make("td", { class: `role ${process(r) ? "away" : r.role}` }, process(r) || r.role),
         known(generation(r.term, "term")), known(r.vote !== null ? `n${r.vote}` : r.unreachable ? "?" : "-"), known(generation(r.commit, "index")), ...indexes.map((index) => {
           const c = logCell(r, index);
           return make("td", { class: "entry" }, c.kind && make("span", { class: `${c.kind} term${c.term % termColors}`, title: about(index, c.term) || null }, c.text));
-        }));
+        }), this.steps() && this.actions(r, process(r) === "dead"));
     });
     byId("raft-logs").replaceChildren(make("table", { class: "logs" }, make("thead", {}, head), make("tbody", {}, ...rows)));
     const newest = indexes.flatMap((index) => [...new Set(replicas.map((r) => logCell(r, index).term))].filter((term) => about(index, term)).sort((a, b) => a - b).map((term) => ({ index, term })));
@@ -391,6 +426,38 @@ function fit(parent, n, create) {
   while (parent.childElementCount > n) {
     parent.lastElementChild?.remove();
   }
+}
+
+function createMessage() {
+  return svg("g", {}, svg("path"), svg("g", {}, svg("rect"), svg("text")));
+}
+
+/**
+ * Draws a message on its link. The parts of the way are between 0 and 1.
+ * @param {Element} g
+ * @param {{from?: number, to?: number, kind: string, rejected?: boolean}} m
+ * @param {Map<number, Point>} seats
+ * @param {number} behind where its trail begins
+ * @param {number} part where it is
+ * @param {string} label
+ */
+function drawMessage(g, m, seats, behind, part, label) {
+  const [p, q] = [m.from, m.to].map((n) => seats.get(n ?? -1) ?? stage.client); // a node that is not an owner is a client
+  const length = Math.hypot(q.x - p.x, q.y - p.y) || 1;
+  const [dx, dy] = [(q.x - p.x) / length, (q.y - p.y) / length];
+  // Messages keep to the right of their link, so that a request and a reply do not cover each other.
+  const point = (/** @type {number} */ at) => {
+    const along = stage.ring + at * (length - 2 * stage.ring);
+    return `${(p.x + dx * along - dy * 6).toFixed(1)} ${(p.y + dy * along + dx * 6).toFixed(1)}`;
+  };
+  const [trail, body] = g.children;
+  const [box, text] = body.children;
+  const [w, h] = label ? [label.length * 6.6 + 12, 18] : [8, 8];
+  attribute(g, "class", `message ${m.kind}${m.rejected ? " rejected" : ""}`);
+  attribute(trail, "d", `M${point(behind)}L${point(part)}`);
+  attribute(body, "transform", `translate(${point(part)})`);
+  Object.entries({ x: -w / 2, y: -h / 2, width: w, height: h, rx: h / 2 }).forEach(([name, value]) => attribute(box, name, value));
+  say(text, label);
 }
 
 function createDisc() {

@@ -14,7 +14,9 @@ import { kept } from "./state.js";
  * @typedef {{index: number, term: number, text?: string}} Entry
  * @typedef {{node: number, role: string, term: number, vote: number | null, commit: number, first: number, last: number, entries: Entry[],
  *   silent_ms: number, state?: string}} Report
- * @typedef {{from_ms: number, at_ms: number, replicas: Report[]}} Logs
+ * @typedef {{id: number, from: number, to: number, kind: string, term: number, index: number, count: number, commit: number,
+ *   rejected: boolean, text: string}} Pending
+ * @typedef {{from_ms: number, at_ms: number, replicas: Report[], held?: boolean, pending?: Pending[]}} Logs
  * @typedef {{at_ms: number, company: number, election_ms: number, events: RaftEvent[], logs?: Logs, omitted?: number}} Frame
  */
 /**
@@ -296,6 +298,7 @@ export class Replay {
     return {
       happened: recent.reduce((earliest, f) => (f.end > at ? Math.min(earliest, f.over) : earliest), known),
       election: frame.election_ms,
+      held: Boolean(this.frames.findLast((f, i) => i < next && f.logs)?.logs?.held),
       omitted: this.frames.slice(Math.max(0, next - 20), next).some((f) => f.omitted && at - f.at_ms < longestSilence),
       replicas: replicas.sort((a, b) => a.node - b.node),
       flights: recent.filter((f) => f.start <= at && at < f.end),
@@ -428,7 +431,7 @@ function narration(r, e) {
 
 /**
  * The label of a message; "" for a heartbeat and its reply.
- * @param {RaftEvent} e
+ * @param {RaftEvent | Pending & {detail?: string}} e
  */
 export function caption(e) {
   const index = generation(e.index, "index");

@@ -32,7 +32,7 @@ const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img
 var pageSource embed.FS
 
 // modules are the dashboard's scripts, in dependency order.
-var modules = []string{"state", "dom", "layout", "figure", "companies", "stream", "breaker", "data", "timeline", "replay", "raft", "save", "page"}
+var modules = []string{"state", "dom", "layout", "figure", "companies", "stream", "breaker", "data", "timeline", "replay", "stepper", "raft", "save", "carry", "page"}
 
 // pageFile is a file of the page as it is served.
 type pageFile struct {

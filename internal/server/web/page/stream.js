@@ -22,14 +22,14 @@ export class Refusal extends Error {
  * @param {string} token
  * @param {string} method
  * @param {string} path
- * @param {object} [body]
+ * @param {object | number} [body]
  * @param {AbortSignal} [signal]
  * @returns {Promise<Response>}
  */
 export async function ask(token, method, path, body, signal) {
   /** @type {{[name: string]: string}} */
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
-  const answer = await fetch(path, { method, headers, body: body && JSON.stringify(body), signal, cache: "no-store" });
+  const answer = await fetch(path, { method, headers, body: body === undefined ? body : JSON.stringify(body), signal, cache: "no-store" });
   if (answer.ok) {
     return answer;
   }

@@ -1,4 +1,4 @@
-// Package raft has the HTTP route that streams a company's Raft messages and logs, from which the dashboard draws its animation.
+// Package raft has the HTTP routes of the dashboard's Raft panel: one streams a company's messages and logs, and one steps a held company.
 //
 //	each owner's recorder ──▶ followNode ──┐
 //	RaftLogs ───────────────▶ followLogs ──┴─▶ buffer ──▶ frame, ten times a second

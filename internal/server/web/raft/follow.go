@@ -86,7 +86,7 @@ func (f *follower) followLogs(ctx context.Context) {
 			continue
 		}
 		view = next
-		now := logs{FromMS: millis(begin), AtMS: millis(time.Now()), Replicas: []replica{}}
+		now := logs{FromMS: millis(begin), AtMS: millis(time.Now()), Replicas: []replica{}, Held: view.Held(), Pending: view.Pending}
 		for _, r := range view.Replicas {
 			now.Replicas = append(now.Replicas, replica{r.Node, r.Role, r.Term, r.Vote, r.Commit, r.First, r.Last, r.Entries, r.SilentMS, r.State})
 			if owners[r.Node] == nil {
@@ -102,7 +102,8 @@ func (f *follower) followLogs(ctx context.Context) {
 			}
 		}
 		// Unchanged logs are repeated too, because a viewer ignores a report that overlaps with events.
-		if !slices.EqualFunc(now.Replicas, last.Replicas, sameState) || now.AtMS-last.AtMS >= float64(2*repeatAfter.Milliseconds()) {
+		if !slices.EqualFunc(now.Replicas, last.Replicas, sameState) || now.Held != last.Held || !slices.Equal(now.Pending, last.Pending) ||
+			now.AtMS-last.AtMS >= float64(2*repeatAfter.Milliseconds()) {
 			last = now
 			f.mu.Lock()
 			f.logs = append(f.logs[max(0, len(f.logs)-2):], now) // enough to span sortingDelay

@@ -20,9 +20,11 @@ type frame struct {
 
 // logs is the state of the replicas, each of which answered at some time between FromMS and AtMS.
 type logs struct {
-	FromMS   float64   `json:"from_ms"`
-	AtMS     float64   `json:"at_ms"`
-	Replicas []replica `json:"replicas"`
+	FromMS   float64           `json:"from_ms"`
+	AtMS     float64           `json:"at_ms"`
+	Replicas []replica         `json:"replicas"`
+	Held     bool              `json:"held,omitempty"` // the company is under the fault `raft hold`
+	Pending  []raftlog.Message `json:"pending,omitempty"`
 }
 
 // replica is the part of a raftlog.Replica that the stream publishes.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/stepping"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
@@ -15,10 +16,11 @@ import (
 // maxStreams limits the streams of a node. Each one polls all owners of its company.
 const maxStreams = 8
 
-// Heap is what this route needs of the node's client.
+// Heap is what these routes need of the node's client.
 type Heap interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
+	StepRaft(ctx context.Context, company message.CompanyID, a stepping.Action) ([]stepping.Step, error)
 	Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error)
 }
 
@@ -29,8 +31,9 @@ func Feature() web.Feature {
 			About:  "watch the Raft messages and logs of one company as server-sent events. The owners record their events while the stream is open. If timeout is set, the stream ends after that time",
 			Query:  []web.Param{{Name: "company", About: "the company's id; 0 is the directory, and the default is 1"}, web.ViewParam},
 			Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Busy}, Timeout: web.MaxStreamTimeout, Unlimited: true, MaxStreams: maxStreams,
-			Events: &web.StreamSchema{Name: "RaftStreamEvent", Payloads: map[string]any{"frame": frame{}}}, Handler: web.HandleRaw(watchRaft)}},
-		TypeNames: map[string]string{"raft.frame": "RaftFrame", "raft.event": "RaftEvent", "raft.logs": "RaftLogs", "raft.replica": "RaftReplica", "raftlog.Entry": "RaftEntry"},
+			Events: &web.StreamSchema{Name: "RaftStreamEvent", Payloads: map[string]any{"frame": frame{}}}, Handler: web.HandleRaw(watchRaft)}, stepRoute()},
+		TypeNames: map[string]string{"raft.frame": "RaftFrame", "raft.event": "RaftEvent", "raft.logs": "RaftLogs", "raft.replica": "RaftReplica", "raftlog.Entry": "RaftEntry",
+			"raftlog.Message": "RaftMessage", "stepping.Step": "RaftStep", "raft.stepResult": "StepRaftResult"},
 	}
 }
 

@@ -34,7 +34,8 @@ type Tracer struct {
 	Self      message.NodeID
 	Group     func(shard uint64) Group
 	NodeOf    func(id message.CompanyID, replica uint64) (message.NodeID, bool)
-	LastIndex func(shard uint64) uint64 // of the replica's log on disk
+	LastIndex func(shard uint64) uint64        // of the replica's log on disk
+	TermAt    func(shard, index uint64) uint64 // likewise; 0 if it lacks the entry
 
 	votes sync.Map // shard -> the replica that has this node's vote, or 0; current while recording, because Saving precedes a reply
 }
@@ -54,22 +55,26 @@ func (t *Tracer) Messages(way trace.Way, peer message.NodeID, batch []pb.Message
 // Between records Raft messages between any two nodes.
 func (t *Tracer) Between(way trace.Way, from, to message.NodeID, batch []pb.Message) {
 	for i := range batch {
-		if e := t.describe(&batch[i]); e.Kind != "" {
+		if e := t.Describe(&batch[i]); e.Kind != "" {
 			e.Way, e.From, e.To = way, from, to
+			if m := &batch[i]; e.Kind == trace.Ack && e.Rejected && from == t.Self {
+				e.LogTerm = t.Group(m.ShardID).term(t.TermAt(m.ShardID, m.LogIndex))
+			}
 			t.Record(e)
 		}
 	}
 }
 
-// describe returns the event of a message. It has no Kind if traces omit such messages.
-func (t *Tracer) describe(m *pb.Message) trace.Event {
+// Describe returns the event of a message. It has no Kind if traces omit such messages.
+func (t *Tracer) Describe(m *pb.Message) trace.Event {
 	g := t.Group(m.ShardID)
 	e := trace.Event{Company: g.Company, Term: g.term(m.Term), Rejected: m.Reject}
 	switch m.Type {
 	case pb.Replicate:
 		e.Kind, e.Count, e.Commit = trace.Append, uint64(len(m.Entries)), g.index(m.Commit)
-		e.Index = g.index(m.LogIndex + e.Count)
+		e.Index, e.LogTerm = g.index(m.LogIndex+e.Count), g.term(m.LogTerm)
 		if e.Count > 0 {
+			e.FirstTerm, e.LastTerm = g.term(m.Entries[0].Term), g.term(m.Entries[e.Count-1].Term)
 			e.Detail = entryDetail(&m.Entries[e.Count-1])
 			t.describeChange(&e, g, m)
 		}
@@ -101,6 +106,8 @@ func (t *Tracer) describe(m *pb.Message) trace.Event {
 		}
 	case pb.TimeoutNow:
 		e.Kind = trace.Transfer
+	case pb.InstallSnapshot: // only a hold sees it as a message
+		e.Kind, e.Index = trace.Snapshot, g.index(m.Snapshot.Index)
 	case pb.NoOP:
 		e.Kind = trace.NewerTerm
 	}
@@ -165,7 +172,8 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 	}
 	if n := len(u.EntriesToSave); n > 0 {
 		last := &u.EntriesToSave[n-1]
-		e := trace.Event{Kind: trace.Sync, Company: g.Company, Term: g.term(last.Term), Index: g.index(last.Index), Count: uint64(n)}
+		e := trace.Event{Kind: trace.Sync, Company: g.Company, Term: g.term(last.Term), Index: g.index(last.Index), Count: uint64(n),
+			FirstTerm: g.term(u.EntriesToSave[0].Term), LastTerm: g.term(last.Term)}
 		if old := t.LastIndex(u.ShardID); old >= u.EntriesToSave[0].Index {
 			e.Last, overwrites = g.index(old), true
 		}

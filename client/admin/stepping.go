@@ -1,0 +1,233 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/stepping"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// lookTimeout is how long a stepper waits for a replica's state before it does without that replica.
+const lookTimeout = 8 * time.Second
+
+// StepRaft delivers or drops pending messages of a company that is under the fault `raft hold`, or ends the timer of one of its
+// replicas. It returns the steps that it has taken, also with an error. RaftLogs lists the pending messages.
+func (ac AdminClient) StepRaft(ctx context.Context, company message.CompanyID, a stepping.Action) (steps []stepping.Step, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	if len(a.IDs) > stepping.MaxIDs {
+		return nil, message.Errorf(message.InvalidArgument, "%d messages were given, but the limit is %d; nothing was changed", len(a.IDs), stepping.MaxIDs)
+	}
+	ac.refreshQuickly(ctx)
+	s, err := ac.newStepper(ctx, company, nil)
+	if err != nil {
+		return nil, err
+	}
+	if a.Do == stepping.Timeout {
+		step, err := s.timeout(ctx, a.Node)
+		if err != nil {
+			return nil, err
+		}
+		return []stepping.Step{step}, nil
+	}
+	if pending := s.pending(); len(a.IDs) == 0 && a.Do == stepping.Deliver {
+		if len(pending) == 0 {
+			return nil, message.Errorf(message.Missing, "no message is pending; write something, or run `raft timeout NODE`")
+		}
+		a.IDs = []uint64{pending[0].ID}
+	}
+	for _, id := range a.IDs {
+		step, err := s.dispose(ctx, id, a.Do)
+		if err != nil {
+			return steps, err
+		}
+		steps = append(steps, step)
+	}
+	return steps, nil
+}
+
+// FindProposal waits briefly until a held leader's log has the request with the given trace ID. It returns the zero Entry otherwise.
+func (ac AdminClient) FindProposal(ctx context.Context, company message.CompanyID, leader message.NodeID, request uint32) (raftlog.Entry, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return raftlog.Entry{}, err
+	}
+	r, err := (&stepper{ac: ac, company: company}).call(ctx, leader, stepping.Request{Do: stepping.Find, Count: uint64(request)})
+	return r.Found, err
+}
+
+// Steered returns a context in which a Heap calls choose before it sends a change to a company. If choose returns a node, the
+// change goes only there, and is sent only once.
+func Steered(ctx context.Context, choose func(m *message.Message, pinned message.NodeID) (message.NodeID, error)) context.Context {
+	return rpc.Steer(ctx, choose)
+}
+
+// stepper sends the requests of package stepping to the replicas of one company.
+type stepper struct {
+	ac       AdminClient
+	company  message.CompanyID
+	epoch    uint64
+	next     uint64                              // the lowest unused number
+	replicas map[message.NodeID]stepping.Replica // those that have answered
+}
+
+// newStepper collects the state of the given owners, or of all that may be running if there are none.
+func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID, nodes []message.NodeID) (*stepper, error) {
+	d := ac.backend.Directory()
+	c := d.Company(company)
+	if c == nil {
+		return nil, noSuchCompany(d, company)
+	}
+	s := &stepper{ac: ac, company: company, replicas: map[message.NodeID]stepping.Replica{}}
+	if c.Changing() {
+		s.epoch = d.Epoch
+	}
+	if nodes == nil {
+		all := unreachableOwners(c)
+		ac.addProcessStates(ctx, all)
+		for _, r := range all {
+			if r.State == raftlog.Unreachable {
+				nodes = append(nodes, r.Node)
+			}
+		}
+	}
+	if err := s.askAll(ctx, nodes, stepping.Look); len(s.replicas) == 0 {
+		return nil, cmp.Or(err, error(message.Errorf(message.Unavailable, "no owner of company %s is running; run `revive all`", company)))
+	}
+	s.number(ctx)
+	return s, ctx.Err()
+}
+
+// call sends one request, and does not record the reply.
+func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request) (r stepping.Replica, err error) {
+	q.Next, q.Epoch = s.next, s.epoch
+	a, err := rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
+	for a != nil && a.Status == message.Busy && wait.Sleep(ctx, leaderPollInterval) { // the node has not executed it
+		a, err = rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
+	}
+	if err == nil {
+		err = json.Unmarshal(a.Data, &r)
+	}
+	return r, err
+}
+
+// ask sends a request to one replica, which also numbers its new messages.
+func (s *stepper) ask(ctx context.Context, n message.NodeID, q stepping.Request) (stepping.Replica, error) {
+	q.Number = true
+	r, err := s.call(ctx, n, q)
+	s.record(n, r, err)
+	return r, err
+}
+
+func (s *stepper) record(n message.NodeID, r stepping.Replica, err error) {
+	if s.replicas[n], s.next = r, max(s.next, r.NextID); err != nil {
+		delete(s.replicas, n)
+	}
+}
+
+// askAll sends a request to several replicas at once. It returns the most telling error.
+func (s *stepper) askAll(ctx context.Context, nodes []message.NodeID, do string) (err error) {
+	ctx, cancel := rpc.WithTimeout(ctx, s.ac.backend, lookTimeout)
+	defer cancel()
+	replies, errs := make([]stepping.Replica, len(nodes)), make([]error, len(nodes))
+	var asking sync.WaitGroup
+	for i, n := range nodes {
+		asking.Go(func() { replies[i], errs[i] = s.call(ctx, n, stepping.Request{Do: do}) })
+	}
+	asking.Wait()
+	for i, n := range nodes {
+		if s.record(n, replies[i], errs[i]); errs[i] != nil && (err == nil || message.CodeOf(err) == message.Unavailable) {
+			err = errs[i]
+		}
+	}
+	return err
+}
+
+func (s *stepper) nodes() []message.NodeID { return slices.Sorted(maps.Keys(s.replicas)) }
+
+// number has one replica after another number its new messages (STEPPING2). It then tells all of them the next number, so that a
+// number is not used again when its replica dies.
+func (s *stepper) number(ctx context.Context) {
+	used := map[uint64]bool{}
+	for _, n := range s.nodes() {
+		var again []uint64
+		for _, m := range s.replicas[n].Pending {
+			if m.ID == 0 || used[m.ID] {
+				again = append(again, m.ID)
+			}
+			used[m.ID] = true
+		}
+		if again != nil {
+			_, _ = s.ask(ctx, n, stepping.Request{Do: stepping.Look, Again: again}) // a replica that fails is left out
+		}
+	}
+	_ = s.askAll(ctx, slices.DeleteFunc(s.nodes(), func(n message.NodeID) bool { return s.replicas[n].NextID == s.next }), stepping.Look)
+}
+
+// pending returns the numbered messages, oldest first.
+func (s *stepper) pending() []raftlog.Message {
+	all := []raftlog.Message{}
+	for _, r := range s.replicas {
+		all = append(all, r.Pending...)
+	}
+	slices.SortFunc(all, func(a, b raftlog.Message) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.DeleteFunc(all, func(m raftlog.Message) bool { return m.ID == 0 })
+}
+
+// timeout lets an election timeout pass for all replicas, and ends the timer of one.
+func (s *stepper) timeout(ctx context.Context, n message.NodeID) (stepping.Step, error) {
+	before, ok := s.replicas[n]
+	if !ok {
+		return stepping.Step{}, message.Errorf(message.InvalidArgument, "node %s has no running replica of company %s; run `raft %[2]s` to list the replicas", n, s.company)
+	}
+	if before.Role != raftlog.Leader && before.Role != raftlog.Learner {
+		_ = s.askAll(ctx, s.nodes(), stepping.Age)
+	}
+	after, err := s.ask(ctx, n, stepping.Request{Do: stepping.Timeout})
+	s.number(ctx)
+	return stepping.ExplainTimeout(before, after), err
+}
+
+// dispose delivers or drops one message.
+func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepping.Step, err error) {
+	pending := s.pending()
+	i := slices.IndexFunc(pending, func(m raftlog.Message) bool { return m.ID == id })
+	if i < 0 {
+		return step, message.Errorf(message.Missing, "message %d is not pending; run `raft` to list the messages", id)
+	}
+	m := pending[i]
+	lost := func(why string) stepping.Step {
+		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "never gets it: " + why, Sent: []uint64{}}
+	}
+	var before stepping.Replica
+	if _, running := s.replicas[m.To]; running && do == stepping.Deliver {
+		before, _ = s.ask(ctx, m.To, stepping.Request{Do: stepping.Expect, About: m})
+	}
+	if _, running := s.replicas[m.To]; ctx.Err() != nil || !running || do == stepping.Drop {
+		_, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Drop, About: m})
+		return lost(map[bool]string{true: "you dropped it", false: "the node is down"}[do == stepping.Drop]), err
+	}
+	sender, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Send, About: m})
+	if err != nil || sender.Lost != "" {
+		return lost(sender.Lost), err
+	}
+	after, err := s.ask(ctx, m.To, stepping.Request{Do: stepping.Await, About: m, Count: before.Arrived})
+	if s.epoch != 0 { // the leader may react to the progress of a learner
+		_ = s.askAll(ctx, s.nodes(), stepping.Look)
+	}
+	s.number(ctx)
+	if step = stepping.Explain(m, before, after); after.Arrived == before.Arrived {
+		step.Lost, step.Text = true, "has not got it in time; the network has lost or delayed it"
+	}
+	return step, err
+}

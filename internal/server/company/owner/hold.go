@@ -1,0 +1,258 @@
+package owner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/core/stepping"
+	"dmalloc/internal/server/company/owner/raftpeek"
+	"dmalloc/message"
+)
+
+// hold is the state of a replica under the injected fault `raft hold`; package stepping has the overview. The replica gets no ticks.
+// Its messages are queued when the log has saved the update that contains them, because that is in a fixed order. The copies that
+// Dragonboat passes to the transport are discarded.
+//
+// The lease guard sees each message before it is queued, so the queue is only a part of the network (STEPPING1).
+type hold struct {
+	mu       sync.Mutex // guards the fields below
+	released bool
+	pending  []*heldMessage // oldest first
+	bytes    int            // of their entries
+	nextID   uint64
+	// beats lets heartbeats and their replies into the queue, during a step that causes them. Any others were under way when the
+	// hold began, or confirm a read.
+	beats bool
+	// aged means that an election timeout has passed since the replica last heard from its leader.
+	aged      bool
+	arrived   map[message.NodeID]uint64 // messages, by sender
+	snapshots map[uint64]chan bool      // by replica ID: whether Dragonboat may send the snapshot that it has begun
+
+	overflow, withheld, cut uint64 // messages that were lost: to a full queue, to the lease guard, and to an injected fault
+}
+
+// heldMessage is a message in the queue of a hold.
+type heldMessage struct {
+	raftlog.Message
+	m        pb.Message
+	to       nodeAddr
+	size     int
+	sent     int       // attempts to transmit it
+	snapshot chan bool // capacity 1; nil unless m is a snapshot, which Dragonboat sends by itself
+}
+
+// Hold holds a company's replica on this node, now or when it starts, and releases any other. nil holds none.
+func (h *Host) Hold(id *message.CompanyID) {
+	h.holdMu.Lock()
+	defer h.holdMu.Unlock()
+	h.held.Store(id)
+	for _, r := range h.Replicas() {
+		r.setHeld(h.holds(r.shard()))
+	}
+}
+
+// holds reports whether a shard belongs to the held company.
+func (h *Host) holds(shard uint64) bool {
+	held := h.held.Load()
+	id, _ := splitShard(shard)
+	return held != nil && *held == id
+}
+
+// Held reports whether the replica is under the fault `raft hold`.
+func (r *Replica) Held() bool { return r.hold.Load() != nil }
+
+// setHeld begins or ends a hold. The hold counts as a request, so that the replica stays awake and gets no missed ticks afterward.
+func (r *Replica) setHeld(on bool) {
+	if on {
+		if r.hold.CompareAndSwap(nil, &hold{arrived: map[message.NodeID]uint64{}, snapshots: map[uint64]chan bool{}}) {
+			close(*r.holdBegins.Swap(new(make(chan struct{}))))
+			r.writes.setHeld(true)
+			r.beginRequest()
+		}
+		return
+	}
+	x := r.hold.Swap(nil)
+	if x == nil {
+		return
+	}
+	x.mu.Lock()
+	pending := x.pending
+	x.pending, x.released = nil, true
+	x.mu.Unlock()
+	for _, p := range pending {
+		_ = r.transmit(p) // like any Raft message, it may be lost
+	}
+	r.writes.setHeld(false)
+	r.endRequest(false)
+}
+
+// withoutHeld removes the messages of the held company from those that are about to be sent.
+func (h *Host) withoutHeld(all []pb.Message) []pb.Message {
+	if h.held.Load() == nil {
+		return all
+	}
+	return filterMessages(all, func(m *pb.Message) bool { return !h.holds(m.ShardID) })
+}
+
+// capture queues the messages of an update that has been saved, if the replica is held.
+func (r *Replica) capture(all []pb.Message) {
+	x, h := r.hold.Load(), r.host
+	if x == nil {
+		return
+	}
+	var fresh []*heldMessage
+	for _, m := range all {
+		node, known := h.nodeOf(r.ID, m.To)
+		if e := h.tracer.Describe(&m); known && e.Kind != "" {
+			e.From, e.To = h.cfg.Node, node
+			e.Kind = cmp.Or(map[trace.Kind]trace.Kind{trace.Confirm: trace.Heartbeat, trace.ConfirmAck: trace.HeartbeatAck}[e.Kind], e.Kind)
+			m.Entries = slices.Clone(m.Entries) // Dragonboat reuses the slice, but not the commands
+			p := &heldMessage{Message: stepping.MessageOf(e), m: m, to: nodeAddr{node, h.cfg.IncarnationOf(node)}}
+			for _, entry := range m.Entries {
+				p.size += len(entry.Cmd)
+			}
+			fresh = append(fresh, p)
+		}
+	}
+	slices.SortStableFunc(fresh, func(a, b *heldMessage) int { return cmp.Compare(a.To, b.To) }) // Raft broadcasts in the order of a map
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, p := range fresh {
+		if p.m.Type == pb.InstallSnapshot && !x.released {
+			p.snapshot = make(chan bool, 1)
+			x.snapshots[p.m.To] = p.snapshot
+		}
+		switch {
+		case x.released, !x.beats && (p.m.Type == pb.Heartbeat || p.m.Type == pb.HeartbeatResp):
+		case !h.guard.allow(&p.m):
+			x.withheld++
+			h.tracer.Messages(trace.Withheld, p.To, []pb.Message{p.m})
+		case len(x.pending) >= stepping.MaxPending || x.bytes > 0 && x.bytes+p.size > stepping.MaxPendingBytes:
+			x.overflow++
+			r.discard(p)
+		default:
+			x.pending, x.bytes = append(x.pending, p), x.bytes+p.size
+		}
+	}
+}
+
+// take removes a message from the queue. It returns nil if there is no such message.
+func (x *hold) take(id uint64) *heldMessage {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	i := slices.IndexFunc(x.pending, func(p *heldMessage) bool { return p.ID == id })
+	if i < 0 {
+		return nil
+	}
+	p := x.pending[i]
+	x.pending, x.bytes = slices.Delete(x.pending, i, i+1), x.bytes-p.size
+	return p
+}
+
+// transmit sends a message that was queued. An error means that nothing was sent.
+func (r *Replica) transmit(p *heldMessage) error {
+	t := r.host.pacer.transport.Load()
+	if p.snapshot != nil {
+		p.snapshot <- true
+		return nil
+	}
+	b := t.newBatch([]pb.Message{p.m})
+	b.SourceAddress = t.cfg.RaftAddress
+	parts, err := encodeParts(&b)
+	if err != nil {
+		return err
+	}
+	if p.sent++; p.sent == 1 {
+		t.pacer.observeOutgoing(p.to, b.Requests)
+		t.observe(trace.Sent, p.To, b.Requests)
+	}
+	return t.owner.Carrier.SendRaft(p.to.node, p.to.incarnation, parts...)
+}
+
+// discard drops a message that was queued.
+func (r *Replica) discard(p *heldMessage) {
+	if p.snapshot != nil {
+		p.snapshot <- false
+	}
+	if r.host.tracer.On() {
+		r.host.tracer.Between(trace.Sent, p.From, p.To, []pb.Message{p.m})
+		r.host.tracer.Between(trace.Dropped, p.From, p.To, []pb.Message{p.m})
+	}
+}
+
+var errSnapshotDropped = errors.New("the snapshot was dropped during a hold")
+
+// awaitSnapshotStep waits until the user has decided on a snapshot that the replica has queued for another.
+func (r *Replica) awaitSnapshotStep(ctx context.Context, to uint64) error {
+	var decision chan bool
+	r.withHold(func(x *hold) {
+		decision = x.snapshots[to]
+		delete(x.snapshots, to)
+	})
+	if decision == nil {
+		return nil
+	}
+	select {
+	case send := <-decision:
+		if send {
+			return nil
+		}
+	case <-ctx.Done():
+	case <-r.stopped:
+	}
+	return errSnapshotDropped
+}
+
+// withHold calls f with the replica's hold locked, if it has one.
+func (r *Replica) withHold(f func(*hold)) {
+	if x := r.hold.Load(); x != nil {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		f(x)
+	}
+}
+
+// admitHeld reports whether Raft gets a message for a held replica.
+//
+// Raft ignores a request for a vote until it has had an election timeout of ticks without a leader. Ticks could also start its own
+// election, so an aged replica gets none. Instead, the request is marked like that of a leadership transfer, which lifts only that
+// rule. The lease guard has seen the unmarked request, and keeps its promise by the real clock.
+func (r *Replica) admitHeld(m *pb.Message) bool {
+	s, _ := raftpeek.Read(r.host.nh, r.shard())
+	r.withHold(func(x *hold) {
+		switch m.Type {
+		case pb.RequestPreVote, pb.RequestVote:
+			if x.aged && s.Role != raftlog.Leader {
+				m.Hint = m.From
+			}
+		case pb.Heartbeat, pb.Replicate:
+			x.aged = x.aged && m.Term < s.Term
+		}
+	})
+	return m.Type != pb.Quiesce
+}
+
+// noteArrivals counts the messages that a held replica has received from a node. Raft must already have them in its queue.
+func (h *Host) noteArrivals(from message.NodeID, all []pb.Message) {
+	h.eachHeld(all, func(x *hold) { x.arrived[from]++ })
+}
+
+// eachHeld calls f for each message of the held company, with the hold of its replica on this node locked.
+func (h *Host) eachHeld(all []pb.Message, f func(*hold)) {
+	id := h.held.Load()
+	if id == nil {
+		return
+	}
+	for i := range all {
+		if r := h.Replica(*id); r != nil && r.shard() == all[i].ShardID {
+			r.withHold(f)
+		}
+	}
+}

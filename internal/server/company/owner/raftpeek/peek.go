@@ -1,0 +1,112 @@
+package raftpeek
+
+import (
+	"reflect"
+	"sync"
+
+	"github.com/lni/dragonboat/v4"
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/observe/raftlog"
+)
+
+// roles has the names of Dragonboat's states, in the order of their values. dmalloc has no witnesses.
+var roles = []string{raftlog.Follower, raftlog.Candidate, raftlog.PreCandidate, raftlog.Leader, raftlog.Learner, raftlog.Unknown}
+
+// State is a replica's Raft state in memory, which may be ahead of its disk. Vote and Leader are replica IDs, or 0.
+type State struct {
+	Role               string
+	Term, Vote, Leader uint64
+	Commit, Applied    uint64
+	Grants             int                 // the votes or pre-votes of its current campaign, including its own
+	Members            map[uint64]Progress // by replica ID, including its own
+	Ticks              uint64              // until a leader sends heartbeats, or another replica starts an election
+	Changing           bool                // a leader has proposed a membership change, and has not applied it
+	Busy               bool                // it has input to handle, or output to save, send or apply
+}
+
+// Progress is what a leader knows about a member.
+type Progress struct {
+	Next, Match uint64
+	Votes       bool
+}
+
+// Read returns the state of a shard's replica. ok is false if that is not running.
+func Read(nh *dragonboat.NodeHost, shard uint64) (s State, ok bool) {
+	node, ok := nodeOf(nh, shard)
+	if !ok {
+		return s, false
+	}
+	s.Applied = machineOf(node).GetLastApplied()
+	defer lock(node.FieldByName("raftMu"))()
+	peer := node.FieldByName("p")
+	raft := peer.FieldByName("raft").Elem()
+	number := func(name string) uint64 { return raft.FieldByName(name).Uint() }
+	s.Role, s.Term, s.Vote, s.Leader = roles[number("state")], number("term"), number("vote"), number("leaderID")
+	s.Commit, s.Changing = raft.FieldByName("log").Elem().FieldByName("committed").Uint(), raft.FieldByName("pendingConfigChange").Bool()
+	for _, granted := range raft.FieldByName("votes").Seq2() {
+		if granted.Bool() {
+			s.Grants++
+		}
+	}
+	s.Members = map[uint64]Progress{}
+	for name, votes := range map[string]bool{"remotes": true, "nonVotings": false} {
+		for id, p := range raft.FieldByName(name).Seq2() {
+			s.Members[id.Uint()] = Progress{p.Elem().FieldByName("next").Uint(), p.Elem().FieldByName("match").Uint(), votes}
+		}
+	}
+	elapsed, timeout := number("electionTick"), number("randomizedElectionTimeout")
+	if s.Role == raftlog.Leader {
+		elapsed, timeout = number("heartbeatTick"), number("heartbeatTimeout")
+	}
+	s.Ticks = timeout - min(elapsed, timeout-1)
+	s.Busy = hasInput(node) || s.Applied < s.Commit || address(peer).(interface{ HasUpdate(apply bool) bool }).HasUpdate(true)
+	return s, true
+}
+
+// Membership returns the membership that a shard's replica has applied, or nil if that is not running.
+func Membership(nh *dragonboat.NodeHost, shard uint64) *dragonboat.Membership {
+	node, ok := nodeOf(nh, shard)
+	if !ok {
+		return nil
+	}
+	m := machineOf(node).GetMembership()
+	removed := map[uint64]struct{}{}
+	for id := range m.Removed {
+		removed[id] = struct{}{}
+	}
+	return &dragonboat.Membership{ConfigChangeID: m.ConfigChangeId, Nodes: m.Addresses, NonVotings: m.NonVotings, Removed: removed}
+}
+
+// hasInput reports whether messages or proposals are queued. Raft takes them while it holds raftMu, as the caller does.
+func hasInput(node reflect.Value) bool {
+	messages, proposals := node.FieldByName("mq").Elem(), node.FieldByName("incomingProposals").Elem()
+	defer lock(messages.FieldByName("mu"))()
+	defer lock(proposals.FieldByName("mu"))()
+	return messages.FieldByName("idx").Uint() > 0 || messages.FieldByName("nodrop").Len() > 0 ||
+		proposals.FieldByName("idx").Uint() > 0 || node.FieldByName("configChangeC").Len() > 0
+}
+
+func nodeOf(nh *dragonboat.NodeHost, shard uint64) (reflect.Value, bool) {
+	node, ok := address(reflect.ValueOf(nh).Elem().FieldByName("mu").FieldByName("shards")).(*sync.Map).Load(shard)
+	return reflect.Indirect(reflect.ValueOf(node)), ok
+}
+
+// machine is the part of Dragonboat's state machine that has its own locks.
+type machine interface {
+	GetLastApplied() uint64
+	GetMembership() pb.Membership
+}
+
+func machineOf(node reflect.Value) machine { return address(node.FieldByName("sm").Elem()).(machine) }
+
+// address returns a pointer to a private field.
+func address(field reflect.Value) any {
+	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Interface()
+}
+
+func lock(field reflect.Value) (unlock func()) {
+	mu := address(field).(*sync.Mutex)
+	mu.Lock()
+	return mu.Unlock
+}

@@ -1,0 +1,278 @@
+package owner
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/core/stepping"
+	"dmalloc/internal/server/company/owner/raftpeek"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	stepWait    = 4 * time.Second // for a message to arrive, or for a replica to finish its work
+	stepPoll    = time.Millisecond
+	redialPause = 50 * time.Millisecond
+	steppedTail = 32 // the entries whose terms a step reports
+)
+
+// Step executes a request of package stepping, and returns the replica's state once it has no work left (STEPPING2). A leader calls
+// lead in between, for the proposals that the node makes by itself.
+func (r *Replica) Step(ctx context.Context, q stepping.Request, lead func(context.Context)) (_ stepping.Replica, err error) {
+	if !r.Held() {
+		return stepping.Replica{}, message.Errorf(message.InvalidArgument, "company %s is not held; run `raft hold %[1]s` first", r.ID)
+	}
+	var (
+		lost  string
+		found raftlog.Entry
+	)
+	switch q.Do {
+	case stepping.Look:
+	case stepping.Age:
+		r.withHold(func(x *hold) { x.aged = true })
+	case stepping.Timeout:
+		defer r.allowBeats(false)
+		r.endTimer(ctx)
+	case stepping.Expect:
+		r.expect(ctx, trace.Kind(q.About.Kind))
+	case stepping.Send, stepping.Drop:
+		lost, err = r.dispose(ctx, q)
+	case stepping.Await:
+		defer r.allowBeats(false)
+		pollStep(ctx, func() (arrived bool) {
+			r.withHold(func(x *hold) { arrived = x.arrived[q.About.From] > q.Count })
+			return arrived
+		})
+	case stepping.Find:
+		pollStep(ctx, func() bool { found = r.find(uint32(q.Count)); return found.Index != 0 })
+	default:
+		err = message.Errorf(message.InvalidArgument, "unknown step %s", message.Quote(q.Do))
+	}
+	if err != nil {
+		return stepping.Replica{}, err
+	}
+	s := r.settle(ctx)
+	if s.Role == raftlog.Leader && q.Epoch != 0 {
+		lead(ctx)
+		s = r.settle(ctx)
+	}
+	x := r.report(s, q)
+	x.Lost, x.Found = lost, found
+	return x, nil
+}
+
+// pollStep reports whether the condition became true within stepWait.
+func pollStep(ctx context.Context, condition func() bool) bool {
+	ctx, cancel := wait.Within(ctx, stepWait)
+	defer cancel()
+	for !condition() {
+		if !wait.Sleep(ctx, stepPoll) {
+			return false
+		}
+	}
+	return true
+}
+
+func (r *Replica) allowBeats(on bool) { r.withHold(func(x *hold) { x.beats = on }) }
+
+// endTimer gives Raft the ticks that its timer lacks. They all have the same number, so that no request times out.
+func (r *Replica) endTimer(ctx context.Context) {
+	s := r.settle(ctx)
+	r.allowBeats(true)
+	r.host.pacer.update(func(time.Duration) []pb.Message {
+		return slices.Repeat([]pb.Message{{Type: pb.LocalTick, ShardID: r.shard(), From: r.Replica, To: r.Replica, Hint: r.paced.Ticks()}}, int(s.Ticks))
+	})
+}
+
+// expect prepares for a message. If the replica may vote in response, also for itself, it first waits out its promise to a leader
+// (OWNER11). The lease guard would withhold the vote otherwise.
+func (r *Replica) expect(ctx context.Context, kind trace.Kind) {
+	r.allowBeats(kind == trace.Heartbeat)
+	for kind == trace.Vote || kind == trace.PreVoteReply {
+		if left := r.host.guard.remaining(r.shard()); left == 0 || !wait.Sleep(ctx, left) {
+			return
+		}
+	}
+}
+
+// dispose sends or drops a queued message. lost says why one that was to be sent cannot arrive.
+func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string, err error) {
+	var p *heldMessage
+	if x := r.hold.Load(); x != nil {
+		p = x.take(q.About.ID)
+	}
+	switch {
+	case p == nil:
+		return "", message.Errorf(message.Missing, "message %d is no longer pending; run `raft` to list the messages", q.About.ID)
+	case q.Do == stepping.Drop:
+		r.discard(p)
+		return "", nil
+	}
+	var cut uint64
+	r.withHold(func(x *hold) { cut = x.cut })
+	sent := pollStep(ctx, func() bool { // the link to a node that has just restarted may still be down
+		return r.transmit(p) == nil || !wait.Sleep(ctx, redialPause)
+	})
+	r.withHold(func(x *hold) {
+		if x.cut > cut {
+			lost = "an injected network fault drops it"
+		} else if !sent {
+			lost = "the sender cannot connect to it"
+		}
+	})
+	return lost, nil
+}
+
+// settle waits until the replica has no work left, and returns its state. After stepWait it returns the state in any case.
+func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
+	// Without ticks, a replica that has just started needs some message to make its first update.
+	r.host.pacer.deliverLocal([]pb.Message{{Type: pb.NoOP, ShardID: r.shard(), From: r.Replica, To: r.Replica}})
+	pollStep(ctx, func() (running bool) {
+		l, proposed := r.lead.Load(), r.hasProposedAll()
+		s, running = raftpeek.Read(r.host.nh, r.shard())
+		leads := s.Role == raftlog.Leader
+		if !running || s.Busy || l.mine != leads {
+			return false
+		}
+		return !leads || raftTerm(l.term) == s.Term && r.hasTermEntry(l) && proposed && r.hasProposedAll()
+	})
+	return s
+}
+
+// hasProposedAll reports whether every write that can be proposed has been passed to Raft, and awaits its outcome.
+func (r *Replica) hasProposedAll() bool {
+	r.machine.waitMu.Lock()
+	waiting := len(r.machine.waiting)
+	r.machine.waitMu.Unlock()
+	return r.writes.restsWith(waiting) && int(r.proposed.Load()) == waiting
+}
+
+// hasTermEntry reports whether a leader has appended its TERM entry, which follows its no-op.
+func (r *Replica) hasTermEntry(l *leadership) (has bool) {
+	r.readLog(func(log logReader) {
+		_, last := log.GetRange()
+		term, _ := log.Term(last - 1)
+		has = term == raftTerm(l.term)
+	})
+	return has || l.begun.Load()
+}
+
+// find returns the last entry in the log's tail that has the request with the given trace.RequestID, or the zero Entry.
+func (r *Replica) find(request uint32) (found raftlog.Entry) {
+	r.readLog(func(log logReader) {
+		first, last := log.GetRange()
+		for i := last; i >= first && i > 0 && last-i < steppedTail && found.Index == 0; i-- {
+			entries, _ := log.Entries(i, i+1, 1)
+			for _, e := range entries {
+				b, err := message.DecodeBatch(command(e))
+				if err == nil && slices.ContainsFunc(b.Messages, func(m *message.Message) bool { return trace.RequestID(m) == request }) {
+					found = raftlog.Entry{Index: globalIndex(r.Generation, i), Term: globalTerm(r.Generation, e.Term)}
+				}
+			}
+		}
+	})
+	return found
+}
+
+// report returns the reply to a request, and numbers the new messages if the request asks for that.
+func (r *Replica) report(s raftpeek.State, q stepping.Request) stepping.Replica {
+	x := stepping.Replica{Replica: r.describeState(s), Grants: s.Grants}
+	x.Commit = globalIndex(r.Generation, s.Commit)
+	for _, p := range s.Members {
+		if p.Votes {
+			x.Voters++
+		}
+	}
+	r.readLog(func(log logReader) {
+		_, last := log.GetRange()
+		x.Last = globalIndex(r.Generation, last)
+		for i := last - min(last, steppedTail) + 1; i <= last && q.Do != stepping.Look; i++ {
+			if term, err := log.Term(i); err == nil {
+				x.Entries = append(x.Entries, raftlog.Entry{Index: globalIndex(r.Generation, i), Term: globalTerm(r.Generation, term)})
+			}
+		}
+	})
+	r.withHold(func(h *hold) {
+		h.nextID = max(h.nextID, q.Next, 1)
+		for _, p := range h.pending {
+			if q.Number && (p.ID == 0 || slices.Contains(q.Again, p.ID)) {
+				p.ID = h.nextID
+				h.nextID++
+			}
+			x.Pending = append(x.Pending, p.Message)
+		}
+		x.NextID, x.Arrived, x.Overflow, x.Withheld = h.nextID, h.arrived[q.About.From], h.overflow, h.withheld
+	})
+	return x
+}
+
+// SavedTerm returns the last Raft term that the replica has passed to its log. It has sent no vote in a later one.
+func (r *Replica) SavedTerm() uint64 {
+	saved, _, _ := r.observed.Get()
+	return globalTerm(r.Generation, saved.Term)
+}
+
+// confirmHeld replaces ReadIndex during a hold, in which heartbeats would disturb the steps. It gives the same proof: after the
+// call has begun, a majority reports that it has not gone beyond this leader's term. It grants no lease.
+func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
+	s, running := raftpeek.Read(r.host.nh, r.shard())
+	if !running || !l.mine || !l.begun.Load() || s.Role != raftlog.Leader || s.Term != raftTerm(l.term) {
+		return false
+	}
+	ctx, cancel := wait.Within(ctx, membershipTimeout)
+	defer cancel()
+	answers, voters := make(chan bool, len(s.Members)), 0
+	for replica, p := range s.Members {
+		if !p.Votes {
+			continue
+		}
+		voters++
+		node, known := r.host.nodeOf(r.ID, replica)
+		if replica == r.Replica || !known {
+			answers <- known
+			continue
+		}
+		defer r.host.cfg.Ask(node, stepping.Request{Do: stepping.Term, Count: replica}.Message(r.ID), func(a *message.Message, err error) {
+			answers <- err == nil && a.Status == message.Done && a.Term >= globalTerm(r.Generation, 1) && a.Term <= l.term
+		})()
+	}
+	for yes, left := 0, voters; 2*yes <= voters; left-- {
+		if left == 0 {
+			return false
+		}
+		select {
+		case ok := <-answers:
+			if ok {
+				yes++
+			}
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return pollStep(ctx, func() bool { now, _ := raftpeek.Read(r.host.nh, r.shard()); return now.Applied >= s.Commit })
+}
+
+// describeState converts Raft's state in memory.
+func (r *Replica) describeState(s raftpeek.State) raftlog.Replica {
+	node := func(replica uint64) *message.NodeID {
+		if n, ok := r.host.nodeOf(r.ID, replica); ok {
+			return &n
+		}
+		return nil
+	}
+	x := raftlog.Replica{Node: r.host.cfg.Node, Role: cmp.Or(s.Role, raftlog.Unknown), Term: globalTerm(r.Generation, s.Term), Vote: node(s.Vote), Leader: node(s.Leader), Held: r.Held()}
+	for replica, p := range s.Members {
+		if n := node(replica); s.Role == raftlog.Leader && replica != r.Replica && n != nil {
+			x.Followers = append(x.Followers, raftlog.Progress{Node: *n, Next: globalIndex(r.Generation, p.Next), Match: globalIndex(r.Generation, p.Match), Learner: !p.Votes})
+		}
+	}
+	slices.SortFunc(x.Followers, func(a, b raftlog.Progress) int { return cmp.Compare(a.Node, b.Node) })
+	return x
+}

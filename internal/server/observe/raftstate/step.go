@@ -1,0 +1,58 @@
+package raftstate
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/stepping"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	stepTimeout   = time.Minute // a step may wait for a leader lease to expire
+	directoryWait = 3 * time.Second
+	directoryPoll = 10 * time.Millisecond
+)
+
+// answerStep handles STEP: see package stepping.
+func (s *Server) answerStep(m *message.Message, reply service.Reply) {
+	var q stepping.Request
+	if err := json.Unmarshal(m.Data, &q); err != nil {
+		reply(m.Fail(message.Errorf(message.InvalidArgument, "invalid STEP request: %v", err)))
+		return
+	}
+	if q.Do == stepping.Term {
+		a := m.Answer(message.Done, "")
+		if r := s.host.Replica(m.Company); r != nil && r.Replica == q.Count {
+			a.Term = r.SavedTerm()
+		}
+		reply(a)
+		return
+	}
+	id := m.Company
+	service.Query(s.host, m, reply, stepTimeout, func(ctx context.Context) (any, error) {
+		r := s.awaitReplica(ctx, id, q.Epoch)
+		if r == nil {
+			return nil, message.Errorf(message.Unavailable, "node %s has no running replica of company %s", s.host.ID(), id)
+		}
+		return r.Step(ctx, q, s.cfg.Reconcile)
+	})
+}
+
+// awaitReplica returns the node's replica of a company, or nil. It waits a little for the directory of an epoch, and for a replica
+// that this directory has added.
+func (s *Server) awaitReplica(ctx context.Context, id message.CompanyID, epoch uint64) *owner.Replica {
+	ctx, cancel := wait.Within(ctx, directoryWait)
+	defer cancel()
+	for {
+		r, d := s.host.Replica(id), s.host.Directory()
+		if c := d.Company(id); d.Epoch >= epoch && (r != nil || c == nil || !slices.Contains(c.OwnerNodes(), s.host.ID())) || !wait.Sleep(ctx, directoryPoll) {
+			return r
+		}
+	}
+}

@@ -1,0 +1,155 @@
+// The controls of a held company in the Raft panel: its pending messages, and the requests that a click makes. Next: raft.js, which
+// draws the replicas.
+
+import { attribute, byId, make, prose, Rows, say } from "./dom.js";
+
+/** @typedef {import("./replay.js").Logs} Logs */
+/** @typedef {import("./replay.js").Pending} Pending */
+/** @typedef {(method: string, path: string, body?: object | number) => Promise<any>} Request */
+
+/** A browser opens only a few connections to a node, and the page's streams take two. */
+const mostWrites = 2;
+/** How often an allocation is tried, until one is in the company that is shown. */
+const mostAllocations = 16;
+
+export class Stepper {
+  company = 0;
+  held = false;
+  /** @type {Pending[]} */
+  pending = [];
+  /** The serving node's time of the last click's result. Reports that began earlier are out of date. */
+  since = 0;
+  /** @type {Promise<unknown>} the clicks run one after another */
+  queue = Promise.resolve();
+  /** @type {Map<number, string>} the page's own allocation in each company */
+  blocks = new Map();
+  writes = 0;
+  written = 0;
+
+  /**
+   * @param {Request} ask
+   * @param {() => number} now the serving node's time
+   * @param {() => void} changed
+   */
+  constructor(ask, now, changed) {
+    this.ask = ask;
+    this.now = now;
+    this.changed = changed;
+    const button = (/** @type {Pending} */ m, /** @type {string} */ action, /** @type {string} */ text) =>
+      make("button", { type: "button", "aria-label": `${text} message ${m.id}`, click: () => this.step({ action, id: m.id }) }, text);
+    /** @type {Rows<Pending, HTMLLIElement>} */
+    this.rows = new Rows(byId("raft-pending"), (m) => make("li", { "data-from": m.from, "data-to": m.to, "data-kind": m.kind }, button(m, "deliver", "Deliver"), button(m, "drop", "Drop"),
+      make("b", {}, `${m.id}  n${m.from} → n${m.to}`), make("span", {}, m.text)), () => {});
+    byId("raft-write").addEventListener("click", () => this.write());
+  }
+
+  /** @param {number} company */
+  reset(company) {
+    Object.assign(this, { company, held: false, pending: [] });
+    this.tell("");
+  }
+
+  /** @param {Logs} logs */
+  report(logs) {
+    if (logs.from_ms >= this.since) {
+      this.held = Boolean(logs.held);
+      this.pending = logs.pending ?? [];
+    }
+  }
+
+  /** @param {boolean} live whether the panel shows the present */
+  show(live) {
+    byId("raft-hold").hidden = !live || !this.held;
+    byId("raft-idle").hidden = this.pending.length > 0;
+    attribute(byId("raft-write"), "disabled", this.writes >= mostWrites);
+    this.rows.show(this.pending, (m) => `${m.id} ${m.from} ${m.text}`);
+  }
+
+  /** @param {string} text */
+  tell(text) {
+    byId("raft-said").replaceChildren(...prose(text));
+  }
+
+  /**
+   * Runs a click's requests after those of earlier clicks, and shows the result.
+   * @param {() => Promise<string>} work
+   */
+  run(work) {
+    this.queue = this.queue.then(work).catch((error) => String(error.message)).then((text) => {
+      this.tell(text);
+      this.changed();
+    });
+  }
+
+  /** @param {boolean} learn whether the cluster is for learning, so that the page may allocate in it unasked */
+  hold(learn) {
+    this.run(async () => {
+      await Promise.race([learn && this.block().catch(() => {}), new Promise((resolve) => setTimeout(resolve, 1000))]); // there may be no leader
+      await this.ask("POST", "v1/faults", { fault: `raft hold ${this.company}` });
+      Object.assign(this, { held: true, since: this.now() });
+      return "The timers stand still, and each message waits for your click.";
+    });
+  }
+
+  release() {
+    this.run(async () => {
+      for (const f of (await this.ask("GET", "v1/faults")).faults) {
+        if (f.kind === "hold") {
+          await this.ask("DELETE", `v1/faults/${f.id}`);
+        }
+      }
+      Object.assign(this, { held: false, pending: [], since: this.now() });
+      return "";
+    });
+  }
+
+  /** @param {{action: string, id?: number, node?: number}} what */
+  step(what) {
+    this.run(async () => {
+      const { step, pending } = await this.ask("POST", "v1/raft/step", { company: this.company, ...what });
+      Object.assign(this, { pending, since: this.now() });
+      return `${step.message ? `Message ${step.message.id}: ` : ""}n${step.node} ${step.text}.`;
+    });
+  }
+
+  /**
+   * @param {number} node
+   * @param {"kill" | "revive"} how
+   */
+  process(node, how) {
+    this.run(async () => {
+      await this.ask("POST", `v1/nodes/${node}/${how}`);
+      return how === "kill" ? `n${node} is dead, and its pending messages are lost.` : `n${node} has restarted, and is held too.`;
+    });
+  }
+
+  /** Returns the address of the page's allocation in the company. It makes one if there is none. */
+  async block() {
+    const company = this.company;
+    for (let i = 0; i < mostAllocations && !this.blocks.has(company); i++) {
+      const { address, blocks } = await this.ask("POST", "v1/malloc?timeout=30s", { size: 8 });
+      if (blocks[0].company === company) {
+        this.blocks.set(company, address);
+      } else {
+        await this.ask("DELETE", `v1/allocations/${address}`);
+      }
+    }
+    return this.blocks.get(company) ?? Promise.reject(new Error("no new allocation went to this company"));
+  }
+
+  /** Writes the next number. It does not wait in the queue of clicks, because those decide it. */
+  async write() {
+    const value = ++this.written;
+    const status = byId("raft-written");
+    this.writes++;
+    say(status, `The write of ${value} is pending${this.blocks.has(this.company) ? "" : ", after an allocation for it"}.`);
+    try {
+      await this.ask("PUT", `v1/memory/${await this.block()}?timeout=30s`, value);
+      say(status, `The write of ${value} has succeeded.`);
+    } catch (error) {
+      say(status, `The write of ${value} got no confirmation: ${/** @type {Error} */ (error).message}`);
+    }
+    this.writes--;
+    this.changed();
+  }
+}

@@ -1,0 +1,66 @@
+package repl
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"dmalloc/docs"
+	tty "dmalloc/internal/core/terminal"
+	"dmalloc/message"
+)
+
+const lessonsTopic = "lessons"
+
+// helpLessons is `h lessons`, which lists the lessons of the manual, and `h lessons NUMBER`, which shows one.
+func helpLessons(words []Word, width int) (_ Result, ok bool, _ error) {
+	if name := strings.ToLower(words[0].Text); name != lessonsTopic && name != "lesson" {
+		return Result{}, false, nil
+	}
+	type lesson struct {
+		Number int    `json:"number"`
+		Title  string `json:"title"`
+		Text   string `json:"text,omitempty"`
+	}
+	sections := strings.Split(docs.Lessons, "\n## ")
+	_, introduction, _ := strings.Cut(sections[0], "\n")
+	r := Result{Text: plainText(introduction, width) + "\n", Columns: []string{"number", "title"}}
+	var all []lesson
+	for i, section := range sections[1:] {
+		heading, text, _ := strings.Cut(section, "\n")
+		_, title, _ := strings.Cut(heading, " ")
+		if len(words) == 2 && words[1].Text == strconv.Itoa(i+1) {
+			text = plainText(text, width)
+			return Result{Text: heading + "\n\n" + text, Fields: []Field{{"lesson", lesson{i + 1, title, text}}}}, true, nil
+		}
+		all, r.Rows = append(all, lesson{Number: i + 1, Title: title}), append(r.Rows, []string{strconv.Itoa(i + 1), title})
+		r.Text += fmt.Sprintf("  h lessons %d  %s\n", i+1, title)
+	}
+	if len(words) > 1 {
+		return Result{}, true, message.Errorf(message.InvalidArgument, "there is no lesson %s: expected one number from 1 to %d; `h lessons` lists them", message.Quote(words[len(words)-1].Text), len(all))
+	}
+	r.Fields = []Field{{lessonsTopic, all}}
+	return r, true, nil
+}
+
+// markup matches the links, emphasis and comments of Markdown. Its groups are the text to keep.
+var markup = regexp.MustCompile(`\[([^\]]*)\]\([^)]*\)|\*+([^*]+)\*+|<!--.*?-->`)
+
+// plainText converts Markdown for a terminal. It folds the paragraphs, and leaves code blocks as they are.
+func plainText(markdown string, width int) string {
+	var blocks []string
+	for i, part := range strings.Split(markdown, "```") {
+		if i%2 == 1 {
+			_, code, _ := strings.Cut(part, "\n") // after the name of the language
+			blocks = append(blocks, strings.TrimSuffix(code, "\n"))
+			continue
+		}
+		for paragraph := range strings.SplitSeq(part, "\n\n") {
+			if words := strings.Fields(markup.ReplaceAllString(paragraph, "$1$2")); len(words) > 0 {
+				blocks = append(blocks, tty.Fold(strings.Join(words, " "), width))
+			}
+		}
+	}
+	return strings.Join(blocks, "\n\n") + "\n"
+}

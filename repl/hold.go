@@ -1,0 +1,74 @@
+package repl
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Held returns the company under the fault `raft hold`, as far as the shell knows. It learns of another client's hold from `raft`
+// and, at a terminal, from its polls.
+func (s *Shell) Held() (_ message.CompanyID, held bool) {
+	if id := s.held.Load(); id != nil {
+		return *id, true
+	}
+	return 0, false
+}
+
+// SetHeld records that a company is held, or with nil that none is.
+func (s *Shell) SetHeld(id *message.CompanyID) { s.held.Store(id) }
+
+// runner returns the function that runs a command. During a hold, a feature runs the changes that one node can serve.
+func (s *Shell) runner(c *Call) func(*Shell, *Call) (Result, error) {
+	if _, held := s.Held(); held && s.Tx == nil && c.effect() != NoChange && slices.Contains(onCommands, c.Verb.Name) {
+		if i := slices.IndexFunc(features, func(f Feature) bool { return f.HeldChange != nil }); i >= 0 {
+			return features[i].HeldChange
+		}
+	}
+	return c.Verb.Run
+}
+
+// Detached is a command that runs in the background, without a timeout.
+type Detached struct {
+	Line   string          // as it was typed
+	Done   <-chan struct{} // closed when it has ended
+	cancel context.CancelFunc
+	shell  *Shell
+	last   lastAddress // when it began
+	result Result
+	err    error
+}
+
+// detachedTimeout stands for no timeout.
+const detachedTimeout = 365 * 24 * time.Hour
+
+// Detach starts a command in a copy of the shell that prints nothing. The command gets the values of ctx. The caller must call End.
+func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
+	inner, call, done := *s, *c, make(chan struct{})
+	inner.Console, inner.Timeout, inner.interrupts, inner.Ask = newConsole(io.Discard, io.Discard, nil, nil), detachedTimeout, nil, nil
+	d := &Detached{Line: c.Verb.Name + " " + strings.TrimSpace(c.rawArgs), Done: done, shell: &inner, last: s.lastAddress}
+	call.sh, call.untimed, call.Progress = &inner, nil, &Progress{con: inner.Console}
+	call.Ctx, d.cancel = context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(ctx), 0))
+	go func() {
+		defer close(done)
+		d.err = CatchPanic(func() (err error) {
+			d.result, err = call.Verb.Run(&inner, &call)
+			return err
+		})
+	}()
+	return d
+}
+
+// End cancels the command if it still runs, and returns its result. If it has set `_`, so does s.
+func (d *Detached) End(s *Shell) (Result, error) {
+	d.cancel()
+	if <-d.Done; d.shell.lastAddress != d.last {
+		s.lastAddress = d.shell.lastAddress
+	}
+	return d.result, d.err
+}

@@ -1,0 +1,210 @@
+package raft
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client/admin"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/core/stepping"
+	tty "dmalloc/internal/core/terminal"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// maxPendingWrites bounds the commands that wait for a held company.
+const maxPendingWrites = 12
+
+// pendingWrites are the commands that wait for a held company, by the entry that they first proposed.
+type pendingWrites map[string]*pendingWrite
+
+// pendingWrite is a command whose request a held leader has appended. It went only to that leader, so it is never proposed again.
+type pendingWrite struct {
+	*repl.Detached
+	company  message.CompanyID
+	entry    raftlog.Entry
+	requests chan proposal // capacity 1; a command may need several requests, one after another
+}
+
+// proposal is a request that is about to be sent to a held company.
+type proposal struct {
+	leader message.NodeID
+	id     uint32
+}
+
+// heldChange runs a change during a hold. If it goes to the held company, it returns as soon as the leader has appended it.
+func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	id, held, _ := heldCompany(s, c)
+	if !held {
+		return c.Verb.Run(s, c)
+	}
+	v, err := view(s, c, id)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	writes := repl.StateOf[pendingWrites](s)
+	w, full := &pendingWrite{company: id, requests: make(chan proposal, 1)}, len(writes) >= maxPendingWrites
+	w.Detached = s.Detach(admin.Steered(c.Ctx, func(m *message.Message, only message.NodeID) (message.NodeID, error) {
+		switch leader := newestLeader(v); {
+		case m.Company != id:
+			return only, nil
+		case full:
+			return 0, message.Errorf(message.Busy, "%d writes are already pending; nothing was changed; run `raft step` or `raft release`", maxPendingWrites)
+		case only == message.NoNode && leader == nil:
+			return 0, message.Errorf(message.Unavailable, "%s is held, and has no leader; nothing was changed; start an election with `raft timeout NODE`", id.Name())
+		case only == message.NoNode:
+			only = leader.Node
+		}
+		select {
+		case w.requests <- proposal{only, trace.RequestID(m)}:
+		default: // one of several concurrent requests stands for the command
+		}
+		return only, nil
+	}), c)
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	if !w.awaitProposal(ctx, s) {
+		r, err := w.End(s)
+		if err != nil && ctx.Err() != nil {
+			err = ctx.Err()
+		}
+		return r, err
+	}
+	writes[fmt.Sprintf("%020d %020d", w.entry.Index, w.entry.Term)] = w
+	text := fmt.Sprintf("proposed as entry %s (term %s); its outcome is pending\n", message.IndexText(w.entry.Index), message.TermText(w.entry.Term))
+	return withPending(s, c, id, repl.Result{Text: text, Fields: []repl.Field{{"proposed", true}, {"index", w.entry.Index}, {"term", w.entry.Term}}})
+}
+
+// newestLeader returns the running replica that leads in the highest term, even if another has a later term. It may return nil.
+func newestLeader(v raftlog.View) (leader *raftlog.Replica) {
+	for i := range v.Replicas {
+		if r := &v.Replicas[i]; r.Answered() && r.Role == raftlog.Leader && (leader == nil || r.Term > leader.Term) {
+			leader = r
+		}
+	}
+	return leader
+}
+
+// awaitProposal waits until the held leader has appended the command's next request. It returns false if the command or ctx ends.
+func (w *pendingWrite) awaitProposal(ctx context.Context, s *repl.Shell) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { // ends with this call
+		defer cancel()
+		select {
+		case <-w.Done:
+		case <-ctx.Done():
+		}
+	}()
+	for {
+		select {
+		case p := <-w.requests:
+			for ctx.Err() == nil && len(w.requests) == 0 {
+				if e, err := heap(s).FindProposal(ctx, w.company, p.leader, p.id); e.Index != 0 {
+					w.entry = e
+					return true
+				} else if err != nil { // the hold may have ended
+					break
+				}
+			}
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// outcome is what has become of a pending write.
+type outcome struct {
+	Line      string `json:"line"`
+	Index     uint64 `json:"index"`
+	Term      uint64 `json:"term"`
+	Committed bool   `json:"committed"`
+	Result    string `json:"result"` // what the command would have printed
+}
+
+func (o outcome) text(width int) string {
+	return tty.Fold(fmt.Sprintf("`%s`: %s\n", format.Escape(o.Line, false), o.Result), width)
+}
+
+// hasUndecided reports whether a write of v's company still has no outcome.
+func hasUndecided(s *repl.Shell, v raftlog.View) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(repl.StateOf[pendingWrites](s))), func(w *pendingWrite) bool {
+		return w.company == v.Company && !w.isDecided(v)
+	})
+}
+
+// isDecided reports whether a replica has committed the write's entry, or one that excludes it.
+func (w *pendingWrite) isDecided(v raftlog.View) bool {
+	return stepping.FateOf(w.entry, v) != stepping.Undecided || slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool { return r.Commit >= w.entry.Index })
+}
+
+// takeDecided ends the writes that v shows to be decided, and returns their outcomes.
+func takeDecided(ctx context.Context, s *repl.Shell, v raftlog.View) (all []outcome) {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	writes := repl.StateOf[pendingWrites](s)
+	for _, key := range slices.Sorted(maps.Keys(writes)) {
+		w := writes[key]
+		if w.company != v.Company || !w.isDecided(v) {
+			continue
+		}
+		fate := stepping.FateOf(w.entry, v)
+		proposer := newestLeader(v)
+		// Only the leader that proposed the entry replies, and the command may then make a further request.
+		if fate != stepping.Discarded && proposer != nil && proposer.Term == w.entry.Term && w.awaitProposal(ctx, s) {
+			continue
+		}
+		delete(writes, key)
+		r, err := w.End(s)
+		o := outcome{Line: w.Line, Index: w.entry.Index, Term: w.entry.Term, Committed: err == nil || fate == stepping.Committed}
+		switch index := message.IndexText(w.entry.Index); {
+		case err == nil:
+			o.Result = strings.TrimSpace(r.Text)
+		case fate == stepping.Discarded:
+			o.Result = "failed, because a later leader has replaced entry " + index
+		case fate == stepping.Undecided:
+			o.Result = "its outcome is unknown, because entry " + index + " is no longer at the end of the log"
+		case proposer != nil && proposer.Term == w.entry.Term && message.CodeOf(err) != message.Canceled:
+			o.Result = fmt.Sprintf("entry %s is committed, with the reply: %v", index, err)
+		default:
+			o.Result = "a later leader has committed entry " + index + "; the reply is lost"
+		}
+		all = append(all, o)
+	}
+	return all
+}
+
+// reportDecided prints the outcomes that something other than a `raft` command has brought about, such as `heal`.
+func reportDecided(s *repl.Shell, c *repl.Call) {
+	companies := map[message.CompanyID]bool{}
+	for _, w := range repl.StateOf[pendingWrites](s) {
+		companies[w.company] = true
+	}
+	var limit time.Duration
+	if _, held := s.Held(); held && c.Verb.Name == "heal" {
+		if _, held, _ = heldCompany(s, c); !held {
+			limit = s.Timeout
+		}
+	}
+	for id := range companies {
+		v, _ := awaitView(s, c, id, limit, func(v raftlog.View) bool { return !hasUndecided(s, v) })
+		for _, o := range takeDecided(c.Ctx, s, v) {
+			s.Console.Say("", strings.TrimSpace(o.text(s.Console.Width())))
+		}
+	}
+}
+
+// abandonWrites ends the pending writes of a shell that exits.
+func abandonWrites(s *repl.Shell) {
+	for _, w := range repl.StateOf[pendingWrites](s) {
+		if _, err := w.End(s); err != nil {
+			s.Console.Say(format.Yellow, "note: the outcome of `"+w.Line+"` is unknown; it was still pending")
+		}
+	}
+}
