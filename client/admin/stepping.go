@@ -121,9 +121,10 @@ func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request
 	return r, err
 }
 
-// ask sends a request to one replica, which also numbers its new messages.
+// ask sends a request to one replica, which also numbers its new messages. A sender does not, because it may be a leader that
+// is already reacting to the receiver's progress.
 func (s *stepper) ask(ctx context.Context, n message.NodeID, q stepping.Request) (stepping.Replica, error) {
-	q.Number = true
+	q.Number = q.Do != stepping.Send
 	r, err := s.call(ctx, n, q)
 	s.record(n, r, err)
 	return r, err
@@ -207,7 +208,7 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 	}
 	m := pending[i]
 	lost := func(why string) stepping.Step {
-		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "never gets it: " + why, Sent: []uint64{}}
+		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "does not get it, because " + why, Sent: []uint64{}}
 	}
 	var before stepping.Replica
 	if _, running := s.replicas[m.To]; running && do == stepping.Deliver {
@@ -215,7 +216,7 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 	}
 	if _, running := s.replicas[m.To]; ctx.Err() != nil || !running || do == stepping.Drop {
 		_, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Drop, About: m})
-		return lost(map[bool]string{true: "you dropped it", false: "the node is down"}[do == stepping.Drop]), err
+		return lost(map[bool]string{true: "it was dropped", false: "it is down"}[do == stepping.Drop]), err
 	}
 	sender, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Send, About: m})
 	if err != nil || sender.Lost != "" {

@@ -92,6 +92,9 @@ func (c change) handled(m raftlog.Message) string {
 	case trace.Ack, trace.HeartbeatAck:
 		return c.acknowledged(m)
 	case trace.Heartbeat:
+		if c.after.Role == raftlog.Learner {
+			return "follows " + trace.Name(m.From) + c.learned()
+		}
 		return "restarts its election timer" + c.learned()
 	case trace.Snapshot:
 		if c.after.Commit > c.before.Commit {
@@ -117,7 +120,7 @@ func (c change) voted(m raftlog.Message, what string) string {
 	case len(c.sent) == 0:
 		return "ignores it, because it has heard from its leader since the last timeout"
 	case !c.sent[0].Rejected:
-		return "grants the " + what + ": the log of " + trace.Name(m.From) + " is up to date"
+		return "grants the " + what + ": " + trace.Name(m.From) + "'s log is up to date"
 	case what == "pre-vote" && m.Term == b.Term:
 		return "refuses, because it is already in " + term(b.Term)
 	case what == "vote" && m.Term == b.Term && b.Vote != nil && *b.Vote == b.Node:
@@ -125,7 +128,7 @@ func (c change) voted(m raftlog.Message, what string) string {
 	case what == "vote" && m.Term == b.Term && b.Vote != nil && *b.Vote != m.From:
 		return "refuses, because it has voted for " + trace.Name(*b.Vote) + " in " + term(b.Term)
 	}
-	return fmt.Sprintf("refuses, because its own log is more up to date: it ends with entry %s (%s)", message.IndexText(b.Last), term(last.Term))
+	return fmt.Sprintf("refuses, because its own log is more up to date: last is %s (%s)", message.IndexText(b.Last), term(last.Term))
 }
 
 // counted explains what a reply does to a campaign in the given role.
@@ -134,6 +137,8 @@ func (c change) counted(role, what string) string {
 	switch {
 	case c.before.Role != role:
 		return "ignores it, because it is not asking for " + what + "s any more"
+	case c.after.Role == role && c.after.Grants == c.before.Grants:
+		return fmt.Sprintf("still has %d of the %d %ss that it needs", c.after.Grants, majority, what)
 	case c.after.Role == role:
 		return fmt.Sprintf("has %d of the %d %ss that it needs", c.after.Grants, majority, what)
 	case c.after.Role == raftlog.Leader:

@@ -122,9 +122,9 @@ func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string,
 	})
 	r.withHold(func(x *hold) {
 		if x.cut > cut {
-			lost = "an injected network fault drops it"
+			lost = "an injected network fault has dropped it"
 		} else if !sent {
-			lost = "the sender cannot connect to it"
+			lost = "the sender has no connection to it"
 		}
 	})
 	return lost, nil
