@@ -76,7 +76,7 @@ func (w *leaderWatch) poll(ctx context.Context, heap Heap, tell func(leaderless 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if ctx.Err() == nil && len(companies) > 0 { // a command that has begun meanwhile knows better
-		tell(slices.ContainsFunc(companies, func(c client.Company) bool { return c.Leader == nil }), held)
+		tell(slices.ContainsFunc(companies, func(c client.Company) bool { return c.Leader == nil && !c.Held }), held)
 	}
 }
 

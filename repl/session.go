@@ -89,7 +89,7 @@ func (s *Shell) readLoop(ctx context.Context, reader LineReader, show func()) {
 // whether a transaction has begun.
 func prompt(home message.NodeID, leaderless, held, begun bool, con *Console) string {
 	mark, colour := "", format.Green
-	if leaderless && !held { // during a hold, that is normal
+	if leaderless {
 		mark, colour = "!", format.Red
 	}
 	where := "n" + home.String() + mark

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/chromedp/chromedp"
 )
 
 // raftRow is an expression for the cells of a node's row in the Raft panel's table of logs.
@@ -41,4 +43,60 @@ func TestBrowserShowsRaft(t *testing.T) {
 	})
 	b.mu.Unlock()
 	b.quiet(false)
+}
+
+// clickOn clicks an element with the mouse, which fails if it is covered or outside the window.
+func (b *tab) clickOn(selector string) {
+	b.t.Helper()
+	b.until(selector+" in view", fmt.Sprintf(`(() => { const x = document.querySelector(%q), r = x?.getBoundingClientRect();
+		return Boolean(x?.contains(document.elementFromPoint(r.x + r.width / 2, r.y + r.height / 2))) && scrollY === 0; })()`, selector))
+	b.do("click "+selector, chromedp.Click(selector))
+}
+
+// A split vote can be staged with the mouse on a small screen, and its replay survives the node that served the page.
+func TestBrowserStepsASplitVote(t *testing.T) {
+	l, pages := pageOf(t, "--learn", "-n", "5", "--memory", "64MiB")
+	l.must("lead 0 2")
+	b := openTab(t)
+	b.do("a laptop's screen", chromedp.EmulateViewport(1366, 768))
+	b.open(pages[3])
+	b.until("node 0 as the leader", raftRow(0)+`[1] === "leader"`)
+	act := func(selector, said string) {
+		t.Helper()
+		b.clickOn(selector)
+		b.until(said, fmt.Sprintf(`document.querySelector("#raft-said").innerText.includes(%q)`, said))
+	}
+	deliver := func(from, to int, kind, said string) {
+		t.Helper()
+		row := fmt.Sprintf(`#raft-pending li[data-from="%d"][data-to="%d"][data-kind=%q] button`, from, to, kind)
+		b.until("the message "+row, fmt.Sprintf(`(document.querySelector(%[1]q)?.scrollIntoView({block: "nearest"}), document.querySelector(%[1]q) !== null)`, row))
+		act(row, fmt.Sprintf("n%d %s", to, said))
+	}
+	act("#raft-play", "timers stand still")
+	act(`[aria-label="Kill n0"]`, "n0 is dead")
+	for _, candidate := range []int{1, 4} {
+		act(fmt.Sprintf(`[aria-label="Time out n%d"]`, candidate), fmt.Sprintf("n%d times out", candidate))
+		deliver(candidate, 2, "prevote", "grants")
+		deliver(2, candidate, "prevote_reply", "has 2 of the 3")
+		deliver(candidate, 3, "prevote", "grants")
+		deliver(3, candidate, "prevote_reply", "has 3 pre-votes")
+	}
+	deliver(1, 2, "vote", "moves to term")
+	deliver(4, 3, "vote", "moves to term")
+	deliver(1, 3, "vote", "refuses, because it has voted for n4")
+	const votes = `[...document.querySelectorAll(".logs tbody tr")].slice(1).map((r) => r.cells[3].innerText).join() === "n1,n1,n4,n4"`
+	b.until("two votes for each candidate", votes)
+	if !eval[bool](b, `["#raft-play", "#raft-stage", "#raft-hold", "#raft-logs"].every((x) => document.querySelector(x).getBoundingClientRect().bottom <= innerHeight)`) {
+		t.Error("the controls, the nodes and the logs do not fit the window together")
+	}
+
+	l.must("raft release; revive 0")
+	b.until("a leader", `[...document.querySelectorAll(".logs td.role")].filter((c) => c.innerText === "leader").length === 1`)
+	l.must("kill 3")
+	b.until("another node's page", fmt.Sprintf("location.href !== %q && %s", pages[3], isLive))
+	const note = `[...document.querySelectorAll("#raft-notes li")].findLast((x) => x.innerText.includes("n3 votes for n4"))`
+	b.until("the vote from before the move", note+" !== undefined")
+	b.do("rewind", js(note+".firstChild.click()"))
+	b.until("the candidates again", `document.body.classList.contains("past") && `+raftRow(1)+`[1] === "candidate" && `+raftRow(4)+`[1] === "candidate"`)
+	b.quiet(true)
 }

@@ -13,7 +13,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/creack/pty"
 )
+
+// lessonSessions returns the console blocks of the two clusters that the lessons start.
+func lessonSessions(t *testing.T) (timed, stepped []block) {
+	all := byPage(ofKind(t, "console"))[lessonsPage]
+	first := slices.IndexFunc(all, func(b block) bool { return strings.Contains(b.text(), "raft hold") })
+	return all[:first], all[first:]
+}
 
 // The lessons work line by line at a terminal, in one cluster, and each step prints what the page shows. The test mostly waits for
 // elections, so it takes little processor time.
@@ -22,7 +31,8 @@ func TestLessons(t *testing.T) {
 	term := openTerminal(t, startArguments(t, lessonsPage))
 	term.requireFixedOwners()
 	var programs map[string]*python
-	for _, b := range byPage(ofKind(t, "console"))[lessonsPage] {
+	timed, _ := lessonSessions(t)
+	for _, b := range timed {
 		for _, e := range b.exchanges() {
 			want := strings.Join(e.output, "\n")
 			run := func() string { return term.step(e.command, strings.Contains(want, "error: ")) }
@@ -45,7 +55,32 @@ func TestLessons(t *testing.T) {
 	}
 }
 
+// The lessons that step through Raft need no second attempt at any command, and each line's output fits a terminal of 80x24.
+func TestLessonsWithSteps(t *testing.T) {
+	t.Parallel()
+	term := openTerminal(t, startArguments(t, lessonsPage))
+	if err := pty.Setsize(term.tty, &pty.Winsize{Rows: 24, Cols: 80}); err != nil {
+		t.Fatal(err)
+	}
+	_, stepped := lessonSessions(t)
+	for _, b := range stepped {
+		for _, e := range b.exchanges() {
+			got, want := term.step(e.command, false), strings.Join(e.output, "\n")
+			hide := func(text string) string { return logPosition.ReplaceAllString(maskLogs(text), "$1 N") }
+			if !outputMatches(hide(got), hide(want)) || stepFailure.MatchString(got) {
+				t.Fatalf("%s: `%s` prints\n%s\nbut the page shows\n%s", b, e.command, got, want)
+			}
+			if rows := strings.Split(got, "\n"); len(rows) > 22 || slices.ContainsFunc(rows, func(row string) bool { return len([]rune(row)) > 80 }) {
+				t.Errorf("%s: the output of `%s` does not fit between two prompts:\n%s", b, e.command, got)
+			}
+		}
+	}
+}
+
 var (
+	logPosition = regexp.MustCompile(`\b(term|entry|entries) \d+(-\d+)?`)
+	stepFailure = regexp.MustCompile(`error: |needs the pager|has not got it|withholds`)
+
 	onlyLooks = regexp.MustCompile(`^(raft|page \w+|r _ 5; trace r _ 5)$`)
 
 	logHeader = regexp.MustCompile(`(?m)^node +role +term .*$`)

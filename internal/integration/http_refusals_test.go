@@ -263,6 +263,9 @@ func httpBadRequests() []httpBadRequest {
 		{"POST", "/v1/monkey", `{"every":"soon"}`, 400, "invalid_argument", "soon"},
 		{"POST", "/v1/monkey", `{"seed":"x"}`, 400, "invalid_argument", "must be an integer"},
 		{"POST", "/v1/monkey", `{"at":"everybody"}`, 400, "invalid_argument", "everybody"},
+		{"POST", "/v1/raft/step", `{"company":1,"action":"skip"}`, 400, "invalid_argument", "expected deliver, drop or timeout"},
+		{"POST", "/v1/raft/step", `{"company":1,"action":"drop"}`, 400, "invalid_argument", "needs the field id"},
+		{"POST", "/v1/raft/step", `{"company":1,"action":"timeout"}`, 400, "invalid_argument", "needs the field node"},
 		{"PUT", "/v1/monkey", "", 405, "method_not_allowed", ""},
 
 		{"PUT", "/v1/documents/todo/a", "", 400, "invalid_argument", "the text is empty"},

@@ -295,6 +295,11 @@ func httpGoodRequests() []httpGoodRequest {
 		{"heal", "DELETE", "/v1/faults/1", "", 200, `{"healed":[{"id":1,…}]}`},
 		{"healAll", "DELETE", "/v1/faults", "", 200, `{"healed":[{"id":2,…}]}`},
 		{"healAll", "DELETE", "/v1/faults", "{}", 200, `{"healed":[]}`},
+		{"beginFault", "POST", "/v1/faults", `{"fault":"raft hold 1"}`, 201, `{"id":3,"kind":"hold","fault":"raft hold 1"}`},
+		{"stepRaft", "POST", "/v1/raft/step", `{"company":1,"action":"timeout","node":1}`, 200, `{"step":{"node":1,"text":"is the leader,…"pending":[{"id":1,"from":1,"to":0,"kind":"heartbeat",…`},
+		{"stepRaft", "POST", "/v1/raft/step", `{"company":1,"action":"drop","id":2}`, 200, `{"step":{"message":{"id":2,…"lost":true,…"pending":[{"id":1,…`},
+		{"stepRaft", "POST", "/v1/raft/step", `{"company":1,"action":"deliver"}`, 200, `{"step":{"message":{"id":1,…"pending":[{"id":3,"from":0,"to":1,"kind":"heartbeat_ack",…`},
+		{"heal", "DELETE", "/v1/faults/3", "", 200, `{"healed":[{"id":3,…}]}`},
 
 		{"addNode", "POST", "/v1/nodes", `{"host":"alpha","zone":"east"}`, 201, `{"id":3,"state":"alive",…"host":"alpha","zone":"east",…`},
 		{"removeNode", "DELETE", "/v1/nodes/3", "", 200, `{"node":3,"done":true,"left":0,"of":…,"text":""}`},

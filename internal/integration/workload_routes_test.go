@@ -36,6 +36,7 @@ func unsentRoutes() map[string]string {
 		"POST /v1/faults":                       fault,
 		"DELETE /v1/faults":                     fault,
 		"DELETE /v1/faults/{id}":                fault,
+		"POST /v1/raft/step":                    fault,
 		"POST /v1/monkey":                       fault,
 		"DELETE /v1/monkey":                     fault,
 		"POST /v1/nodes":                        layout,

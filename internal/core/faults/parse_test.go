@@ -129,6 +129,8 @@ func anyFault(t *rapid.T, nodes int) Fault {
 	case Slow, Drop:
 		f.Node = node("node")
 		f.Other = (f.Node + 1 + message.NodeID(rapid.IntRange(0, nodes-2).Draw(t, "other"))) % message.NodeID(nodes)
+	case Hold:
+		f.Company = message.CompanyID(rapid.IntRange(0, message.MaxCompany).Draw(t, "company"))
 	default:
 		f.Node = node("node")
 	}
@@ -197,7 +199,7 @@ func TestEveryKindHasASyntax(t *testing.T) {
 			t.Errorf("no form makes %s", k)
 		}
 	}
-	if s := (Fault{Kind: kindEnd}).String(); s != "kind_10" {
+	if s := (Fault{Kind: kindEnd}).String(); s != "kind_11" {
 		t.Errorf("an unknown kind prints as %q", s)
 	}
 }

@@ -168,8 +168,10 @@ func TestFaultsCompose(t *testing.T) {
 		const nodes = 5
 		var s, shuffled, read Set
 		for range rapid.IntRange(0, 8).Draw(t, "faults") {
-			if _, err := s.Add(anyFault(t, nodes)); err != nil {
-				t.Fatal(err)
+			f := anyFault(t, nodes)
+			second := f.Kind == Hold && s.For(0, nodes).Hold != nil
+			if _, err := s.Add(f); (err != nil) != second {
+				t.Fatalf("%s after %v: %v", f, s.List(), err)
 			}
 		}
 		all := s.List()

@@ -158,6 +158,9 @@ func (c change) appended(m raftlog.Message) string {
 		}
 		return "rejects it, because it has no entry " + message.IndexText(previous)
 	}
+	if c.after.Last < c.before.Last && !slices.ContainsFunc(c.before.Entries, func(e raftlog.Entry) bool { return e.Index <= m.Index-m.Count+1 }) {
+		return "discards the end of its log, and syncs up to entry " + message.IndexText(c.after.Last) + c.learned() // it has reported only its last entries
+	}
 	for _, old := range c.before.Entries {
 		if now, ok := c.after.Entry(old.Index); ok && now.Term != old.Term {
 			return fmt.Sprintf("discards its %s, and syncs %s", trace.Entries(old.Index, c.before.Last), trace.Entries(old.Index, c.after.Last)) + c.learned()

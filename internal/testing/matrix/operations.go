@@ -104,6 +104,7 @@ func AllOperations() []Operation {
 		{Name: "lie", perform: lie, nodes: 4, options: []testcluster.Option{signed}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.Signed }},
 		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
 		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
+		{Name: "step through Raft", perform: outage(stepRaft), nodes: 3, family: outages, fits: replicated},
 		{Name: "idle", perform: idle, family: resources},
 	}...)
 }

@@ -29,6 +29,7 @@ type moment struct {
 	skew      time.Duration                          // the largest error of a clock so far
 	nodes     map[message.NodeID]*message.NodeStatus // those that are running
 	joining   bool                                   // another node may be running already
+	held      *message.CompanyID                     // under the fault `raft hold`
 	directory *message.Directory                     // the newest that any node has had
 }
 
@@ -83,8 +84,11 @@ func (m *moment) spare(c message.CompanyID) int {
 	return best - countOf(owners, func(o message.Owner) bool { return !o.Joining && !o.Leaving })/2 - 1
 }
 
-// leader returns the state of the replica that a majority follows and reaches, or the zero value.
+// leader returns the state of the replica that a majority follows and reaches, or the zero value. During a hold, nobody reaches it.
 func (m *moment) leader(c message.CompanyID) message.ReplicaStatus {
+	if m.held != nil && *m.held == c {
+		return message.ReplicaStatus{}
+	}
 	for _, a := range m.owners(c) {
 		follows := func(o message.Owner) bool {
 			r := m.replica(c, o.Node)

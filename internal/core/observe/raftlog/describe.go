@@ -19,6 +19,7 @@ type Requests map[request]uint64
 type request struct {
 	client message.ClientID
 	seq    uint64
+	op     message.Op
 }
 
 // Describe says what the requests of a log entry ask for (RAFTLOG3). The company may still refuse them when it applies the entry.
@@ -26,7 +27,7 @@ type request struct {
 func (seen Requests) Describe(d *message.Directory, index uint64, b *message.Batch) string {
 	var parts []string
 	for _, m := range b.Messages {
-		id, text := request{m.Client, m.Seq}, ""
+		id, text := request{m.Client, m.Seq, m.Op}, ""
 		if first, ok := seen[id]; ok {
 			text = " (duplicate of entry " + message.IndexText(first) + ")"
 		} else if m.Client != (message.ClientID{}) && m.Seq != 0 {

@@ -87,8 +87,22 @@ func TestDescribeOmitsKeysAndValues(t *testing.T) {
 	put := message.New(message.CHANGE)
 	put.Data = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("aaaaaaaa\x01alice"), Data: []byte("secret"), Value: 1})
 	write := &message.Message{Op: message.WRITE, Address: 0x500000001000, Data: []byte("hello")}
-	got := Describe(d, &message.Batch{Messages: []*message.Message{put, write, write}})
+	got := Requests{}.Describe(d, 1, &message.Batch{Messages: []*message.Message{put, write, write}})
 	if want := "set a key in accounts; write 5 bytes at 0x500000001000; and 1 more"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestDescribeMarksRetries(t *testing.T) {
+	seen := Requests{}
+	for i, c := range []struct {
+		client message.ClientID
+		seq    uint64
+		want   string
+	}{{message.ClientID{1}, 7, ""}, {message.ClientID{2}, 7, ""}, {message.ClientID{1}, 8, ""}, {message.ClientID{1}, 7, " (duplicate of entry 10)"}} {
+		write := &message.Message{Op: message.WRITE, Client: c.client, Seq: c.seq, Address: 0x500000001000, Data: []byte("hello")}
+		if got := seen.Describe(&message.Directory{}, uint64(10+i), &message.Batch{Messages: []*message.Message{write}}); got != "write 5 bytes at 0x500000001000"+c.want {
+			t.Errorf("entry %d is described as %q", 10+i, got)
+		}
 	}
 }

@@ -29,7 +29,7 @@ func (h *Host) initTracer() {
 		},
 		TermAt: func(shard, index uint64) (term uint64) {
 			id, _ := splitShard(shard)
-			if r := h.Replica(id); r != nil && r.shard() == shard && r.logReader.Load() != nil {
+			if r := h.Replica(id); r != nil && r.shard() == shard && r.logReader.Load() != nil && index <= h.tracer.LastIndex(shard) {
 				term, _ = (*r.logReader.Load()).Term(index)
 			}
 			return term

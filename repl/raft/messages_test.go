@@ -1,0 +1,24 @@
+package raft
+
+import (
+	"strings"
+	"testing"
+
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/stepping"
+)
+
+func TestBroadcastsShareALine(t *testing.T) {
+	all := []raftlog.Message{{ID: 1, To: 1, Text: "a"}, {ID: 2, To: 2, Text: "a"}, {ID: 3, To: 3, Text: "a"}, {ID: 4, To: 3, Text: "a"},
+		{ID: 6, From: 1, Text: "b"}, {ID: 8, From: 2, Text: "b"}}
+	want := "pending:\n  1-3  n0 -> n1,n2,n3  a\n  4  n0 -> n3  a\n  6,8  n1,n2 -> n0  b"
+	if got := strings.Join(pendingLines(raftlog.View{Pending: all}), "\n"); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+	steps := []stepping.Step{{Message: &all[0], Node: 1, Text: "agrees", Sent: []uint64{6}}, {Message: &all[1], Node: 2, Text: "agrees", Sent: []uint64{8}},
+		{Message: &all[2], Node: 3, Text: "refuses"}, {Node: 4, Text: "times out"}}
+	want = "1,2  n0 -> n1,n2  a\n  each of n1,n2 agrees; sends 6,8\n3  n0 -> n3  a\n  n3 refuses\nn4 times out\n"
+	if got := stepsText(steps, 80); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
