@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -180,15 +179,7 @@ func TestBrowserListLooks(t *testing.T) {
 			if found := eval[string](b, `(async () => JSON.stringify((await axe.run()).violations.map((v) => [v.help, v.nodes[0].html])))()`); found != "[]" {
 				t.Errorf("%d wide, %s: axe says %s", width, scheme, found)
 			}
-			if dir := os.Getenv("DMALLOC_SHOTS"); dir != "" {
-				png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("list-%d-%s.png", width, scheme)), png, 0o644); err != nil {
-					t.Fatal(err)
-				}
-			}
+			b.shoot(fmt.Sprintf("list-%d-%s", width, scheme))
 		}
 	}
 	b.quiet(false)

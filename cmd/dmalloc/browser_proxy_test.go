@@ -5,7 +5,6 @@ package main
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -43,17 +42,8 @@ func TestBrowserBehindNginx(t *testing.T) {
 	}
 	b.add(strings.Repeat("x", 1<<20))
 	b.shows("the document would have", pasted, "milk")
-	if dir := os.Getenv("DMALLOC_SHOTS"); dir != "" {
-		for name, w := range map[string]*tab{"proxy-page.png": page, "proxy-list.png": a} {
-			png, err := chromedp.Run(w.ctx, chromedp.FullScreenshot(100))
-			if err == nil {
-				err = os.WriteFile(filepath.Join(dir, name), png, 0o644)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	page.shoot("proxy-page")
+	a.shoot("proxy-list")
 }
 
 // The tests of values hold for the script as it is served, and for a real node.

@@ -86,6 +86,7 @@ func TestBrowserStepsASplitVote(t *testing.T) {
 	deliver(1, 3, "vote", "refuses, because it has voted for n4")
 	const votes = `[...document.querySelectorAll(".logs tbody tr")].slice(1).map((r) => r.cells[3].innerText).join() === "n1,n1,n4,n4"`
 	b.until("two votes for each candidate", votes)
+	b.shoot("split-vote")
 	if !eval[bool](b, `["#raft-play", "#raft-stage", "#raft-hold", "#raft-logs"].every((x) => document.querySelector(x).getBoundingClientRect().bottom <= innerHeight)`) {
 		t.Error("the controls, the nodes and the logs do not fit the window together")
 	}
@@ -98,5 +99,6 @@ func TestBrowserStepsASplitVote(t *testing.T) {
 	b.until("the vote from before the move", note+" !== undefined")
 	b.do("rewind", js(note+".firstChild.click()"))
 	b.until("the candidates again", `document.body.classList.contains("past") && `+raftRow(1)+`[1] === "candidate" && `+raftRow(4)+`[1] === "candidate"`)
+	b.shoot("split-vote-replayed")
 	b.quiet(true)
 }

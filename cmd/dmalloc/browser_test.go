@@ -153,6 +153,20 @@ func (b *tab) click(words string) {
 	b.do("click "+words, js(find+".click()"))
 }
 
+// shoot saves a screenshot in the directory DMALLOC_SHOTS, if that is set.
+func (b *tab) shoot(name string) {
+	b.t.Helper()
+	if dir := os.Getenv("DMALLOC_SHOTS"); dir != "" {
+		png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, name+".png"), png, 0o644)
+		}
+		if err != nil {
+			b.t.Fatal(err)
+		}
+	}
+}
+
 // leaderOf is an expression for the node that leads a company in the page's table, -1 if none does.
 func leaderOf(company string) string {
 	return fmt.Sprintf(`(() => { const row = [...document.querySelectorAll(".matrix tbody tr")].find((r) => r.cells[0].innerText === %q);
@@ -343,15 +357,7 @@ func TestBrowserLooks(t *testing.T) {
 			t.Errorf("%s: the page is %d wide, and the window %d", c.name, wide, c.width)
 		}
 		accessible(c.name)
-		if dir := os.Getenv("DMALLOC_SHOTS"); dir != "" {
-			png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(filepath.Join(dir, strings.ReplaceAll(c.name, " ", "-")+".png"), png, 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
+		b.shoot(strings.ReplaceAll(c.name, " ", "-"))
 	}
 	b.quiet(false)
 }
