@@ -86,6 +86,8 @@ func TestBrowserStepsASplitVote(t *testing.T) {
 	deliver(1, 3, "vote", "refuses, because it has voted for n4")
 	const votes = `[...document.querySelectorAll(".logs tbody tr")].slice(1).map((r) => r.cells[3].innerText).join() === "n1,n1,n4,n4"`
 	b.until("two votes for each candidate", votes)
+	deliver(2, 1, "vote_reply", "has 2 of the 3 votes")
+	b.until("the counts of the votes", `[1, 4].map((n) => document.querySelector('[data-replica="' + n + '"] .more').textContent).join() === "2 of 3 votes,1 of 3 votes"`)
 	b.shoot("split-vote")
 	if !eval[bool](b, `["#raft-play", "#raft-stage", "#raft-hold", "#raft-logs"].every((x) => document.querySelector(x).getBoundingClientRect().bottom <= innerHeight)`) {
 		t.Error("the controls, the nodes and the logs do not fit the window together")

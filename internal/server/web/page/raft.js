@@ -113,6 +113,9 @@ export class RaftPanel {
     const client = svg("g", { class: "client", transform: `translate(${stage.client.x} ${stage.client.y})` }, svg("rect", { x: -30, y: -14, width: 60, height: 28, rx: 6 }), svg("text", {}, "client"));
     byId("raft-stage").append(svg("svg", { viewBox: `0 0 ${stage.width} ${stage.height}`, role: "img", "aria-label": "Messages between the replicas; the list and the table below have the same information" },
       this.wires, this.cuts, client, discs, messages, this.waiting));
+    this.logHead = make("thead");
+    this.logRows = make("tbody");
+    byId("raft-logs").append(make("table", { class: "logs" }, this.logHead, this.logRows));
     this.discs = discs;
     this.messages = messages;
     discs.addEventListener("click", (event) => {
@@ -273,7 +276,7 @@ export class RaftPanel {
     attribute(this.speed, "disabled", !rewound);
     const replicas = scene?.replicas ?? [];
     say(byId("raft-status"), this.problem || (!scene ? (rewound ? "Raft was not being recorded at this time." : "Waiting for the replicas …") : scene.omitted ? "The company is too busy to show every message." : ""));
-    say(byId("raft-timeout"), !scene ? "" : scene.held ? "The company is held. Click a message to deliver it." : scene.election < shortestTimer ? `The election timeout of ${span(scene.election)} is too short to show; start a cluster with --learn to see the timers.`
+    say(byId("raft-timeout"), !scene ? "" : scene.held ? `The company is held.${rewound ? "" : " Click a message to deliver it."}` : scene.election < shortestTimer ? `The election timeout of ${span(scene.election)} is too short to show; start a cluster with --learn to see the timers.`
       : `A ring is an election timer: it turns orange after ${span(scene.election)}, and expires at a random time before ${span(2 * scene.election)}.`);
     const seats = new Map(replicas.map((r, i) => [r.node, seat(i, replicas.length)]));
     const process = (/** @type {Replica} */ r) => {
@@ -399,15 +402,24 @@ export class RaftPanel {
     const about = (/** @type {number} */ index, /** @type {number} */ term) => this.replay.texts.get(`${index} ${term}`) ?? "";
     const head = make("tr", {}, ...["node", "role", "term", "vote", "commit"].map((t) => make("th", { scope: "col" }, t)), ...indexes.map((i) => make("th", { scope: "col", class: "entry" }, generation(i, "index"))),
       this.steps() && make("th", { scope: "col" }, "actions"));
-    const rows = replicas.map((r) => {
+    this.logHead.replaceChildren(head);
+    fit(this.logRows, replicas.length, () => make("tr"));
+    replicas.forEach((r, i) => {
+      const row = this.logRows.children[i];
       const known = (/** @type {string} */ text) => make("td", {}, r.role === "unknown" ? "?" : text);
-      return make("tr", { class: r.node === this.selected ? "selected" : null }, make("th", { scope: "row" }, `n${r.node}`), make("td", { class: `role ${process(r) ? "away" : r.role}` }, process(r) || r.role),
+      // The buttons stay in place, because replacing them would lose the focus, or a click that has begun.
+      const actions = `${r.node} ${process(r) === "dead"}`;
+      [...row.children].filter((cell) => !this.steps() || cell.getAttribute("data-actions") !== actions).forEach((cell) => cell.remove());
+      if (this.steps() && row.childElementCount === 0) {
+        attribute(row.appendChild(this.actions(r, process(r) === "dead")), "data-actions", actions);
+      }
+      attribute(row, "class", r.node === this.selected ? "selected" : null);
+      row.prepend(make("th", { scope: "row" }, `n${r.node}`), make("td", { class: `role ${process(r) ? "away" : r.role}` }, process(r) || r.role),
         known(generation(r.term, "term")), known(r.vote !== null ? `n${r.vote}` : r.unreachable ? "?" : "-"), known(generation(r.commit, "index")), ...indexes.map((index) => {
           const c = logCell(r, index);
           return make("td", { class: "entry" }, c.kind && make("span", { class: `${c.kind} term${c.term % termColors}`, title: about(index, c.term) || null }, c.text));
-        }), this.steps() && this.actions(r, process(r) === "dead"));
+        }));
     });
-    byId("raft-logs").replaceChildren(make("table", { class: "logs" }, make("thead", {}, head), make("tbody", {}, ...rows)));
     const newest = indexes.flatMap((index) => [...new Set(replicas.map((r) => logCell(r, index).term))].filter((term) => about(index, term)).sort((a, b) => a - b).map((term) => ({ index, term })));
     byId("raft-entries").replaceChildren(...newest.slice(-4).map((x) => make("li", {}, make("b", {}, generation(x.index, "index")), ` term ${generation(x.term, "term")}: ${about(x.index, x.term)}`)));
   }

@@ -253,6 +253,7 @@ export class Replay {
       const entries = [...older, ...r.entries].sort((a, b) => a.index - b.index).slice(-logTail);
       const timer = was.timer || (r.role === "follower" && !unreachable && r.silent_ms < election ? logs.at_ms - r.silent_ms : 0);
       this.change(r.node, at, { role: r.role, term: r.term, vote: r.vote, commit: r.commit, first: r.first, last: r.last, entries, timer, unreachable,
+        grants: r.role === was.role && r.term === was.term ? was.grants : r.role.endsWith("candidate") ? [r.node] : [],
         run: was.timer ? was.run : { began: timer, length: Infinity } });
     }
   }
@@ -330,6 +331,15 @@ export function waited(r, at) {
 }
 
 /**
+ * Whether an event is the first sign of a replica's candidacy. During a hold, it may send its requests much later, or never.
+ * @param {Replica} r
+ * @param {RaftEvent} e
+ */
+function beginsCandidacy(r, e) {
+  return e.term > r.term && (e.kind === "sync_vote" ? e.other === e.node : e.kind === "vote" && e.way === "sent");
+}
+
+/**
  * What an event says about the replica that recorded it, except for its entries.
  * @param {Replica} r
  * @param {RaftEvent} e
@@ -339,6 +349,9 @@ export function waited(r, at) {
 function effect(r, e, timer) {
   const follower = r.role === "learner" ? r.role : "follower";
   const term = e.term > r.term ? { term: e.term, vote: null } : {};
+  if (beginsCandidacy(r, e)) {
+    return { role: "candidate", term: e.term, vote: e.node, grants: [e.node], timer };
+  }
   switch (e.way ? `${e.way} ${e.kind}` : e.kind) {
     case "received heartbeat":
     case "received append":
@@ -351,13 +364,8 @@ function effect(r, e, timer) {
     }
     case "timeout":
       return { role: "pre-candidate", grants: [e.node], timer };
-    case "sent vote":
-      return r.role === "candidate" && r.term === e.term ? {} : { role: "candidate", term: e.term, vote: e.node, grants: [e.node], timer };
     case "sync_vote":
-      if (e.other === e.node) { // its own candidacy, which begins when it asks for votes
-        return {};
-      }
-      return { role: follower, term: e.term, vote: e.other ?? null, ...(e.other !== undefined && { timer }) };
+      return e.other === e.node ? {} : { role: follower, term: e.term, vote: e.other ?? null, ...(e.other !== undefined && { timer }) };
     case "leader":
       return { ...term, role: e.other === e.node ? "leader" : follower, timer };
     case "step_down":
@@ -396,8 +404,9 @@ function narration(r, e) {
       return `${who} times out, and asks for pre-votes`;
     case "sent prevote_reply":
       return e.rejected ? `${who} refuses ${to} its pre-vote` : "";
+    case "sync_vote":
     case "sent vote":
-      return r.role === "candidate" && r.term === e.term ? "" : `${who} becomes a candidate in ${term}, and asks for votes`;
+      return beginsCandidacy(r, e) ? `${who} becomes a candidate in ${term}, and asks for votes` : "";
     case "sent vote_reply":
       return e.rejected ? `${who} refuses ${to} its vote${e.other === undefined ? "" : `: it has voted for n${e.other}`}` : `${who} votes for ${to} in ${term}`;
     case "withheld vote_reply":
