@@ -55,7 +55,7 @@ install -Dm644 -t "$files/lib/systemd/system" internal/packaging/dmalloc.service
 install -Dm644 -t "$files/etc/dmalloc" internal/packaging/node.conf
 install -Dm644 -t "$files/share/dmalloc" docs/alerts.yaml docs/grafana.json docs/nginx.conf
 # Help and error messages refer to the manual's pages.
-git ls-files -z docs README.md | xargs -0 -I{} install -Dm644 {} "$files/share/doc/dmalloc/{}"
+git ls-files -z docs README.md ':!*.go' | xargs -0 -I{} install -Dm644 {} "$files/share/doc/dmalloc/{}"
 internal/packaging/notices.sh >"$files/share/doc/dmalloc/THIRD-PARTY-NOTICES"
 
 mkdir -p "$dist"

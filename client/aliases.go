@@ -8,6 +8,7 @@ import (
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/core/stepping"
 	"dmalloc/internal/transport"
 )
 
@@ -43,6 +44,11 @@ type (
 	RaftView    = raftlog.View
 	RaftReplica = raftlog.Replica
 	RaftEntry   = raftlog.Entry
+	// RaftAction is the argument of Heap.StepRaft, and RaftStep its result.
+	RaftAction   = stepping.Action
+	RaftStep     = stepping.Step
+	RaftMessage  = raftlog.Message
+	RaftProgress = raftlog.Progress
 
 	// Past reads the heap as of a snapshot. PastChange is one difference between two snapshots.
 	Past       = past.Heap

@@ -93,7 +93,7 @@ var values = map[string]string{
 	"COUNT":      "a positive integer",
 	"COMMAND":    "a command name, such as w or kv",
 	"SUBCOMMAND": "one of the command's subcommands, such as put in `h kv put`",
-	"TOPIC":      "a term or command group (`h topics` lists them), an error code (`h errors` lists them), `keys` for the keyboard shortcuts, or `lessons` for guided lessons on Raft",
+	"TOPIC":      "a term or command group (`h topics` lists them), an error code (`h errors` lists them), `keys` for the keyboard shortcuts, or the lessons on Raft (`h lessons` lists them)",
 	"LABEL":      "a name of up to 64 characters (a to z, digits, - and _) that starts with a letter",
 	"TEXT":       "the rest of the line",
 	"LINE":       "a command with its arguments",

@@ -193,3 +193,41 @@ func TestHoldStepsASnapshot(t *testing.T) {
 		x.deliver(0, 2, "snapshot", "loads the snapshot")
 	})
 }
+
+func TestHoldInTheShell(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 3, testcluster.Companies(1))
+		lines := [][2]string{
+			{"lead all 0; m 100", "0x500000001000"},
+			{"raft step", "error: no company is held"},
+			{"raft hold 9", "error: company 9 does not exist"},
+			{"raft hold", "company 1 is held until `raft release`\nno message is pending"},
+			{"raft hold 0", "error: company 1 is already held"},
+			{"status", "company 1 is held"},
+			{"w _ 5 hello", "its outcome is pending\npending:\n  1,2  n0 -> n1,n2  append entry"},
+			{"r _ 5", "00 00 00 00 00"},
+			{"raft", "next  match"},
+			{"raft step 1 3", "sends 4,5\n`w _ 5 hello`: wrote 5 bytes"},
+			{"r _ 5", "hello"},
+			{"raft drop 2", "n2 does not get it, because it was dropped"},
+			{"raft step 3-1", `error: invalid message number "3-1"`},
+			{"raft step 1-9999", "error: too many messages"},
+			{"raft timeout 9", "error: node 9 has no running replica"},
+			{"w _ 5 again", "its outcome is pending"},
+			{"heal", "`w _ 5 again`: wrote 5 bytes"},
+			{"r _ 5", "again"},
+			{"h lessons", "h lessons 7  A split vote"},
+			{"h lessons 7", "held> raft timeout 1\n"},
+			{"h lessons 99", `error: there is no lesson "99"`},
+		}
+		var script strings.Builder
+		for _, line := range lines {
+			script.WriteString(line[0] + "\n")
+		}
+		o := l.options()
+		o.Output, o.Timeout = "table", time.Minute
+		for i, said := range strings.Split("\n"+shellTranscript(t, o, script.String()), "\n> ")[1:] {
+			wantText(t, lines[i][0], strings.TrimPrefix(said, lines[i][0]), lines[i][1])
+		}
+	})
+}

@@ -24,7 +24,7 @@ type group struct {
 // internal/core, internal/server or internal/lab; a public Go package below client.
 var groups = []group{
 	{"message", []string{"message"}, nil},
-	{"core", []string{"block", "election", "dotgen", "internal/core"}, []string{"message"}},
+	{"core", []string{"block", "election", "dotgen", "docs", "internal/core"}, []string{"message"}},
 	{"tools", []string{"internal/sys", "internal/testing", "internal/preload"}, nil},
 	{"wire", []string{"certs", "internal/transport", "internal/preload/ctlsock", "internal/sigcache"}, []string{"message", "core", "tools"}},
 	{"client", []string{"client", "internal/listing", "internal/multistep"}, []string{"message", "core", "tools", "wire"}},

@@ -17,7 +17,6 @@ import (
 // scripted is a company on nodes 0 to 2. Node 1's clock is an hour ahead, and node 2 never answers.
 type scripted struct {
 	Heap
-	Heap
 	events map[message.NodeID][]trace.Event // by this clock
 }
 
