@@ -25,7 +25,7 @@ func helpLessons(words []Word, width int) (_ Result, ok bool, _ error) {
 	}
 	sections := strings.Split(docs.Lessons, "\n## ")
 	_, introduction, _ := strings.Cut(sections[0], "\n")
-	r := Result{Text: plainText(introduction, width) + "\n", Columns: []string{"number", "title"}}
+	r := Result{Columns: []string{"number", "title"}}
 	var all []lesson
 	for i, section := range sections[1:] {
 		heading, text, _ := strings.Cut(section, "\n")
@@ -40,7 +40,7 @@ func helpLessons(words []Word, width int) (_ Result, ok bool, _ error) {
 	if len(words) > 1 {
 		return Result{}, true, message.Errorf(message.InvalidArgument, "there is no lesson %s: expected one number from 1 to %d; `h lessons` lists them", message.Quote(words[len(words)-1].Text), len(all))
 	}
-	r.Fields = []Field{{lessonsTopic, all}}
+	r.Text, r.Fields = r.Text+"\n"+plainText(introduction, width), []Field{{lessonsTopic, all}}
 	return r, true, nil
 }
 

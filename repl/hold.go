@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -22,6 +23,24 @@ func (s *Shell) Held() (_ message.CompanyID, held bool) {
 
 // SetHeld records that a company is held, or with nil that none is.
 func (s *Shell) SetHeld(id *message.CompanyID) { s.held.Store(id) }
+
+// blameHold names a hold as the likely cause of an error that looks like an outage. A script may not know of the hold yet.
+func (s *Shell) blameHold(ctx context.Context, err error) error {
+	code := message.CodeOf(err)
+	if code != message.Timeout && code != message.Unavailable || s.Options.Control == nil || strings.Contains(err.Error(), " is held") {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, holdLookup)
+	defer cancel()
+	faults, _ := s.Options.Control.Faults(ctx)
+	if id, held := health.HeldBy(faults); held {
+		return message.Errorf(code, "%s is held, so requests to it may need `raft step` or `raft release`: %v", id.Name(), err)
+	}
+	return err
+}
+
+// holdLookup is the most that blameHold delays an error.
+const holdLookup = 250 * time.Millisecond
 
 // runner returns the function that runs a command. During a hold, a feature runs the changes that one node can serve.
 func (s *Shell) runner(c *Call) func(*Shell, *Call) (Result, error) {

@@ -331,7 +331,7 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	}
 	took := s.Options.now().Sub(start)
 	if err != nil {
-		err = s.suggestAgain(cmd.Verb, before, s.Explain(ctx, err))
+		err = s.suggestAgain(cmd.Verb, before, s.blameHold(parent, s.Explain(ctx, err)))
 	}
 	traceFields := finishTrace(r, err != nil)
 	if r.Fields = append(r.Fields, traceFields...); err != nil {

@@ -189,7 +189,7 @@ func (s *stepper) pending() []raftlog.Message {
 func (s *stepper) timeout(ctx context.Context, n message.NodeID) (stepping.Step, error) {
 	before, ok := s.replicas[n]
 	if !ok {
-		return stepping.Step{}, message.Errorf(message.InvalidArgument, "node %s has no running replica of company %s; run `raft %[2]s` to list the replicas", n, s.company)
+		return stepping.Step{}, message.Errorf(message.InvalidArgument, "node %s has no replica of company %s that answers; run `raft %[2]s` to list the replicas", n, s.company)
 	}
 	if before.Role != raftlog.Leader && before.Role != raftlog.Learner {
 		_ = s.askAll(ctx, s.nodes(), stepping.Age)
@@ -208,7 +208,7 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 	}
 	m := pending[i]
 	lost := func(why string) stepping.Step {
-		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "does not get it, because " + why, Sent: []uint64{}}
+		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "misses it, because " + why, Sent: []uint64{}}
 	}
 	var before stepping.Replica
 	if _, running := s.replicas[m.To]; running && do == stepping.Deliver {
@@ -216,7 +216,7 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 	}
 	if _, running := s.replicas[m.To]; ctx.Err() != nil || !running || do == stepping.Drop {
 		_, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Drop, About: m})
-		return lost(map[bool]string{true: "it was dropped", false: "it is down"}[do == stepping.Drop]), err
+		return lost(map[bool]string{true: "the message was dropped", false: "it is dead, paused or unreachable"}[do == stepping.Drop]), err
 	}
 	sender, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Send, About: m})
 	if err != nil || sender.Lost != "" {

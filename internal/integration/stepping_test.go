@@ -129,7 +129,7 @@ func TestHoldDecidesAWrite(t *testing.T) {
 			t.Fatalf("the write is not pending as one entry: %+v", v)
 		}
 		x.Nodes[0].SetFaults(faults.View{Hold: new(message.CompanyID(1)), Links: map[message.NodeID]faults.Link{2: {Cut: true}}})
-		x.deliver(0, 2, "append", "does not get it")
+		x.deliver(0, 2, "append", "misses it, because an injected network fault")
 		x.deliver(0, 1, "append", "syncs entry")
 		if got, err := x.read(x.ctx); got != "first" {
 			t.Errorf("a read before the commit: %q, %v", got, err)
@@ -209,10 +209,11 @@ func TestHoldInTheShell(t *testing.T) {
 			{"raft", "next  match"},
 			{"raft step 1 3", "sends 4,5\n`w _ 5 hello`: wrote 5 bytes"},
 			{"r _ 5", "hello"},
-			{"raft drop 2", "n2 does not get it, because it was dropped"},
+			{"raft drop 2", "n2 misses it, because the message was dropped"},
 			{"raft step 3-1", `error: invalid message number "3-1"`},
 			{"raft step 1-9999", "error: too many messages"},
-			{"raft timeout 9", "error: node 9 has no running replica"},
+			{"raft timeout 9", "error: node 9 has no replica"},
+			{"raft deliver", "expected a company, or one of hold, step"},
 			{"w _ 5 again", "its outcome is pending"},
 			{"heal", "`w _ 5 again`: wrote 5 bytes"},
 			{"r _ 5", "again"},
@@ -228,6 +229,23 @@ func TestHoldInTheShell(t *testing.T) {
 		o.Output, o.Timeout = "table", time.Minute
 		for i, said := range strings.Split("\n"+shellTranscript(t, o, script.String()), "\n> ")[1:] {
 			wantText(t, lines[i][0], strings.TrimPrefix(said, lines[i][0]), lines[i][1])
+		}
+		l.do("raft hold")
+		wantText(t, "a script that knows of no hold", shellTranscript(t, o, "m 8"), "error: company 1 is held", "the outcome is unknown")
+	})
+}
+
+func TestReleaseContinuesAnElection(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		x := holdCompany(t)
+		x.Kill(0)
+		time.Sleep(10 * time.Second) // the leader lease expires
+		x.timeout(2, "times out")
+		x.Nodes[1].SetFaults(faults.View{})
+		x.Nodes[2].SetFaults(faults.View{})
+		time.Sleep(20 * time.Millisecond) // less than any timer
+		if l := x.view().Leader(); l == nil || l.Node != 2 {
+			t.Errorf("the pending requests have not elected node 2: %+v", x.view())
 		}
 	})
 }

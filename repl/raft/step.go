@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/raftlog"
@@ -35,6 +36,11 @@ func runRaft(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return step(s, c, stepping.Timeout)
 		case "release":
 			return release(s, c)
+		}
+		if word := c.Args[0].Text; word != "" && unicode.IsLetter(rune(word[0])) {
+			if _, err := repl.ParseCompany(word); err != nil {
+				return repl.Result{}, c.Usage("invalid argument %s: expected a company, or one of hold, step, drop, timeout and release", message.Quote(word))
+			}
 		}
 	}
 	return showLogs(s, c)

@@ -20,7 +20,7 @@ func messageText(e trace.Event) string {
 	switch e.Kind {
 	case trace.Append:
 		if e.Count == 0 {
-			return fmt.Sprintf("append nothing after %s (term %s); commit is %s", index, logTerm, message.IndexText(e.Commit))
+			return fmt.Sprintf("empty append after %s (term %s); commit is %s", index, logTerm, message.IndexText(e.Commit))
 		}
 		return fmt.Sprintf("append %s (%s) after %s (term %s)", trace.Entries(e.Index-e.Count+1, e.Index), e.EntryTerms(), message.IndexText(e.Index-e.Count), logTerm)
 	case trace.Ack:

@@ -220,7 +220,11 @@ func (c change) committed() string {
 	if c.after.Voters != c.before.Voters {
 		return fmt.Sprintf("%s; from now on, a majority is %d of %d voters", text, c.after.Voters/2+1, c.after.Voters)
 	}
-	return fmt.Sprintf("%s: %d of %d voters have confirmed %s", text, c.after.confirmed(c.after.Commit), c.after.Voters, message.IndexText(c.after.Commit))
+	what := "it"
+	if c.after.Commit > c.before.Commit+1 {
+		what = "the last"
+	}
+	return fmt.Sprintf("%s: %d of %d voters have confirmed %s", text, c.after.confirmed(c.after.Commit), c.after.Voters, what)
 }
 
 // confirmed counts the voters that a leader knows to have an entry, including itself.

@@ -197,6 +197,24 @@ func TestElectionExplainsRefusals(t *testing.T) {
 `)
 }
 
+func TestRefusedAppendNamesThePreviousEntry(t *testing.T) {
+	s := new(script)
+	s.send(0, 0, 1, Event{Kind: Append, Term: 6, Index: 10, Count: 1, LogTerm: 5})
+	s.send(100, 1, 0, Event{Kind: Ack, Term: 6, Index: 9, Last: 8, Rejected: true})
+	s.send(1000, 0, 1, Event{Kind: Append, Term: 6, Index: 10, Count: 2, LogTerm: 4, FirstTerm: 5, LastTerm: 6})
+	s.send(1100, 1, 0, Event{Kind: Ack, Term: 6, Index: 8, Last: 8, LogTerm: 3, Rejected: true})
+	s.local(2000, 0, Event{Kind: Leader, Term: 6, Other: new(message.NodeID(0))})
+	expectText(t, Build(s.lanes(0, 1), threeOwners), `
+     ms  node      event in company 1
+  0.000  n0        become the leader of term 6
+  0.000  n0 -> n1  append entry 10 (term 6)
+  0.100  n1 -> n0  reject: previous entry 9 (term 5) is missing, its log ends at
+                    8
+  1.000  n0 -> n1  append entries 9-10 (terms 5-6)
+  1.100  n1 -> n0  reject: previous entry 8 (term 4) has term 3 in its log
+`)
+}
+
 // TRACE1.
 func TestEventsHoldNoUserData(t *testing.T) {
 	const secret = 7355608

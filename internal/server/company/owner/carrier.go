@@ -81,9 +81,13 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 
 // admit reports whether Raft gets an incoming message. It keeps a follower that is catching up from delaying the company's writes.
 func (h *Host) admit(m *pb.Message) bool {
-	switch r := h.findReplica(m.ShardID, m.To); {
+	r := h.findReplica(m.ShardID, m.To)
+	if r != nil && r.aged.Load() {
+		r.admitAged(m)
+	}
+	switch {
 	case r == nil:
-	case r.Held() && !r.admitHeld(m):
+	case m.Type == pb.Quiesce && r.Held():
 		return false
 	case confirmsRead(m):
 		r.offers.add(m.LogTerm)

@@ -29,9 +29,7 @@ type hold struct {
 	nextID   uint64
 	// beats lets heartbeats and their replies into the queue, during a step that causes them. Any others were under way when the
 	// hold began, or confirm a read.
-	beats bool
-	// aged means that an election timeout has passed since the replica last heard from its leader.
-	aged      bool
+	beats     bool
 	arrived   map[message.NodeID]uint64 // messages, by sender
 	snapshots map[uint64]chan bool      // by replica ID: whether Dragonboat may send the snapshot that it has begun
 
@@ -219,24 +217,20 @@ func (r *Replica) withHold(f func(*hold)) {
 	}
 }
 
-// admitHeld reports whether Raft gets a message for a held replica.
+// admitAged handles a message for a replica for which `raft timeout` has let an election timeout pass. That outlasts the hold, until the
+// replica hears from a leader.
 //
 // Raft ignores a request for a vote until it has had an election timeout of ticks without a leader. Ticks could also start its own
 // election, so an aged replica gets none. Instead, the request is marked like that of a leadership transfer, which lifts only that
 // rule. The lease guard has seen the unmarked request, and keeps its promise by the real clock.
-func (r *Replica) admitHeld(m *pb.Message) bool {
+func (r *Replica) admitAged(m *pb.Message) {
 	s, _ := raftpeek.Read(r.host.nh, r.shard())
-	r.withHold(func(x *hold) {
-		switch m.Type {
-		case pb.RequestPreVote, pb.RequestVote:
-			if x.aged && s.Role != raftlog.Leader {
-				m.Hint = m.From
-			}
-		case pb.Heartbeat, pb.Replicate:
-			x.aged = x.aged && m.Term < s.Term
-		}
-	})
-	return m.Type != pb.Quiesce
+	switch {
+	case s.Role == raftlog.Leader, (m.Type == pb.Heartbeat || m.Type == pb.Replicate) && m.Term >= s.Term:
+		r.aged.Store(false)
+	case m.Type == pb.RequestPreVote, m.Type == pb.RequestVote:
+		m.Hint = m.From
+	}
 }
 
 // noteArrivals counts the messages that a held replica has received from a node. Raft must already have them in its queue.

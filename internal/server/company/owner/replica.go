@@ -71,6 +71,7 @@ type Replica struct {
 
 	hold       atomic.Pointer[hold]          // nil unless it is held
 	holdBegins atomic.Pointer[chan struct{}] // closed and replaced when a hold begins
+	aged       atomic.Bool                   // see admitAged
 	proposed   atomic.Int32                  // entries that Raft has accepted, and that have no outcome yet
 
 	lease         atomic.Pointer[leaderLease]

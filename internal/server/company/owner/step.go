@@ -36,7 +36,7 @@ func (r *Replica) Step(ctx context.Context, q stepping.Request, lead func(contex
 	switch q.Do {
 	case stepping.Look:
 	case stepping.Age:
-		r.withHold(func(x *hold) { x.aged = true })
+		r.aged.Store(true)
 	case stepping.Timeout:
 		defer r.allowBeats(false)
 		r.endTimer(ctx)
@@ -122,7 +122,7 @@ func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string,
 	})
 	r.withHold(func(x *hold) {
 		if x.cut > cut {
-			lost = "an injected network fault has dropped it"
+			lost = "an injected network fault has dropped the message"
 		} else if !sent {
 			lost = "the sender has no connection to it"
 		}

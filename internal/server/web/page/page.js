@@ -19,7 +19,7 @@ const old = recording();
 const history = old?.history ?? new History();
 const timeline = new Timeline(history, draw);
 const figure = new Figure(byId("figure"), byId("figure-table"), select);
-const raft = new RaftPanel(timeline, select, draw, async (method, path, body) => (await ask(token, method, path, body)).json().catch(() => null));
+const raft = new RaftPanel(timeline, select, draw, async (method, path, body, key) => (await ask(token, method, path, body, undefined, key)).json().catch(() => null));
 const matrix = new Matrix(byId("companies"), byId("marks"));
 const space = new AddressSpace(byId("space"), look);
 const breaker = new Breaker(byId("breaker"), async (method, path, body) => (await ask(token, method, path, body)).json(), select);

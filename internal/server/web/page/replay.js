@@ -87,6 +87,8 @@ export class Replay {
   burst = { happened: 0, from: 0, to: 0 };
   size = 0;
   noted = 0;
+  /** Whether the last report was of a held company. */
+  held = false;
 
   /** @param {(from: number, to: number) => number} delay the configured or injected delay of a link, in milliseconds */
   constructor(delay = () => 0) {
@@ -96,12 +98,15 @@ export class Replay {
   /** @param {Frame} frame */
   add(frame) {
     const logs = frame.logs;
-    const before = logs ? leading(frame.events, (e) => e.at_ms <= logs.at_ms) : 0;
-    frame.events.slice(0, before).forEach((e) => this.event(e));
+    this.held = logs ? Boolean(logs.held) : this.held;
+    // The clients of a held company retry all the time, which would bury the user's steps.
+    const events = frame.events.filter((e) => !this.held || (e.kind !== "request" && !(e.kind === "reply" && e.rejected)));
+    const before = logs ? leading(events, (e) => e.at_ms <= logs.at_ms) : 0;
+    events.slice(0, before).forEach((e) => this.event(e));
     if (logs) {
       this.report(logs, frame.election_ms, Boolean(frame.omitted));
     }
-    frame.events.slice(before).forEach((e) => this.event(e));
+    events.slice(before).forEach((e) => this.event(e));
     this.frames.push(frame);
     this.size += frame.events.length;
     this.forget(frame.at_ms);

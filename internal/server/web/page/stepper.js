@@ -2,15 +2,18 @@
 // draws the replicas.
 
 import { attribute, byId, make, prose, Rows, say } from "./dom.js";
+import { Refusal } from "./stream.js";
 
 /** @typedef {import("./replay.js").Logs} Logs */
 /** @typedef {import("./replay.js").Pending} Pending */
-/** @typedef {(method: string, path: string, body?: object | number) => Promise<any>} Request */
+/** @typedef {(method: string, path: string, body?: object | number, key?: string) => Promise<any>} Request */
 
 /** A browser opens only a few connections to a node, and the page's streams take two. */
 const mostWrites = 2;
 /** How often an allocation is tried, until one is in the company that is shown. */
 const mostAllocations = 16;
+/** After so many milliseconds, a click says that it is waiting, such as for a leader lease to expire. */
+const slowClick = 500;
 
 export class Stepper {
   company = 0;
@@ -60,6 +63,7 @@ export class Stepper {
   /** @param {boolean} live whether the panel shows the present */
   show(live) {
     byId("raft-hold").hidden = !live || !this.held;
+    byId("raft-said").hidden = !live;
     byId("raft-idle").hidden = this.pending.length > 0;
     attribute(byId("raft-write"), "disabled", this.writes >= mostWrites);
     this.rows.show(this.pending, (m) => `${m.id} ${m.from} ${m.text}`);
@@ -75,7 +79,9 @@ export class Stepper {
    * @param {() => Promise<string>} work
    */
   run(work) {
+    const waiting = setTimeout(() => this.tell("Waiting for the nodes …"), slowClick);
     this.queue = this.queue.then(work).catch((error) => String(error.message)).then((text) => {
+      clearTimeout(waiting);
       this.tell(text);
       this.changed();
     });
@@ -119,15 +125,36 @@ export class Stepper {
   process(node, how) {
     this.run(async () => {
       await this.ask("POST", `v1/nodes/${node}/${how}`);
-      return how === "kill" ? `n${node} is dead, and its pending messages are lost.` : `n${node} has restarted, and is held too.`;
+      return how === "kill" ? `n${node} is dead, and the messages that it had queued are lost.` : `n${node} has restarted, and is held too.`;
     });
+  }
+
+  /**
+   * Makes a change, and waits for it for as long as the company is held.
+   * @param {string} method
+   * @param {string} path
+   * @param {object | number} body
+   */
+  async change(method, path, body) {
+    const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
+    for (;;) {
+      const held = this.held;
+      try {
+        return await this.ask(method, `${path}?timeout=30s`, body, key);
+      } catch (error) {
+        if (!(error instanceof Refusal) || error.status < 503 || error.status > 504 || !(held || this.held)) {
+          throw error;
+        }
+        await new Promise((resolve) => setTimeout(resolve, 1000));
+      }
+    }
   }
 
   /** Returns the address of the page's allocation in the company. It makes one if there is none. */
   async block() {
     const company = this.company;
     for (let i = 0; i < mostAllocations && !this.blocks.has(company); i++) {
-      const { address, blocks } = await this.ask("POST", "v1/malloc?timeout=30s", { size: 8 });
+      const { address, blocks } = await this.change("POST", "v1/malloc", { size: 8 });
       if (blocks[0].company === company) {
         this.blocks.set(company, address);
       } else {
@@ -144,10 +171,11 @@ export class Stepper {
     this.writes++;
     say(status, `The write of ${value} is pending${this.blocks.has(this.company) ? "" : ", after an allocation for it"}.`);
     try {
-      await this.ask("PUT", `v1/memory/${await this.block()}?timeout=30s`, value);
+      await this.change("PUT", `v1/memory/${await this.block()}`, value);
       say(status, `The write of ${value} has succeeded.`);
     } catch (error) {
-      say(status, `The write of ${value} got no confirmation: ${/** @type {Error} */ (error).message}`);
+      say(status, `The write of ${value} got no confirmation.`);
+      this.tell(/** @type {Error} */ (error).message);
     }
     this.writes--;
     this.changed();

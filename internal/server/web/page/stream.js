@@ -24,11 +24,11 @@ export class Refusal extends Error {
  * @param {string} path
  * @param {object | number} [body]
  * @param {AbortSignal} [signal]
+ * @param {string} [key] makes it safe to repeat the request
  * @returns {Promise<Response>}
  */
-export async function ask(token, method, path, body, signal) {
-  /** @type {{[name: string]: string}} */
-  const headers = token ? { Authorization: `Bearer ${token}` } : {};
+export async function ask(token, method, path, body, signal, key) {
+  const headers = { ...(token && { Authorization: `Bearer ${token}` }), ...(key && { "Idempotency-Key": key }) };
   const answer = await fetch(path, { method, headers, body: body === undefined ? body : JSON.stringify(body), signal, cache: "no-store" });
   if (answer.ok) {
     return answer;
