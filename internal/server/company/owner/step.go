@@ -20,6 +20,7 @@ const (
 	stepWait    = 4 * time.Second // for a message to arrive, or for a replica to finish its work
 	stepPoll    = time.Millisecond
 	redialPause = 50 * time.Millisecond
+	wakePause   = 200 * time.Millisecond
 	steppedTail = 32 // the entries whose terms a step reports
 )
 
@@ -132,9 +133,12 @@ func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string,
 
 // settle waits until the replica has no work left, and returns its state. After stepWait it returns the state in any case.
 func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
-	// Without ticks, a replica that has just started needs some message to make its first update.
-	r.host.pacer.deliverLocal([]pb.Message{{Type: pb.NoOP, ShardID: r.shard(), From: r.Replica, To: r.Replica}})
+	var woken time.Time
 	pollStep(ctx, func() (running bool) {
+		if time.Since(woken) > wakePause { // without ticks, a replica needs some message after its start to make its first update
+			r.host.pacer.deliverLocal([]pb.Message{{Type: pb.NoOP, ShardID: r.shard(), From: r.Replica, To: r.Replica}})
+			woken = time.Now()
+		}
 		l, proposed := r.lead.Load(), r.hasProposedAll()
 		s, running = raftpeek.Read(r.host.nh, r.shard())
 		leads := s.Role == raftlog.Leader
