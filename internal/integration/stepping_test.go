@@ -239,7 +239,6 @@ func TestReleaseContinuesAnElection(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		x := holdCompany(t)
 		x.Kill(0)
-		time.Sleep(10 * time.Second) // the leader lease expires
 		x.timeout(2, "times out")
 		x.Nodes[1].SetFaults(faults.View{})
 		x.Nodes[2].SetFaults(faults.View{})

@@ -29,7 +29,7 @@ func Feature() repl.Feature {
 					"deliver all messages and restart the timers",
 				},
 				More: "Each numbered column is a log index, and each cell is the term of the replica's entry there. ? marks an entry that the replica does not know to be committed, s one that a snapshot has replaced, and . one that is unknown. A replica that does not answer is shown with its last known state. Without COMPANY, the command uses the held company, the company of _, or company 1. `watch raft` follows the logs.\n" +
-					"A hold is an injected fault, so `heal` also ends it, and a persistent cluster allows it only with --drills. During a hold, `raft` adds each follower's next and match index, and the pending messages. A write returns as soon as the leader has appended it, and the step that decides it prints its outcome. A killed node loses the messages that it has queued. `h lessons` lists guided examples.",
+					"A hold is an injected fault, so `heal` also ends it, and a persistent cluster allows it only with --drills. During a hold, `raft` adds the pending messages and, if there is a leader, each follower's next and match index. A write returns as soon as the leader has appended it, and the step that decides it prints its outcome. A killed node loses the messages that it has queued. `h lessons` lists guided examples.",
 				Examples: []string{"raft", "raft 1", "raft hold", "raft timeout 1", "raft step", "raft drop 2", "raft release"}},
 		},
 		Groups: map[string][]string{"monitoring": {"leaders", "raft"}},

@@ -25,7 +25,8 @@ type requestID struct {
 }
 
 // join returns the function that replies to m and to its later duplicates. The caller must call it exactly once. If m is itself a
-// duplicate, join returns nil, and reply gets the reply to the original, or Busy if too many duplicates are waiting.
+// duplicate, join returns nil, and reply gets the reply to the original. If too many duplicates are waiting, the oldest gets Busy,
+// because its client has most likely given up on it.
 func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func(*message.Message) {
 	if m.Client == (message.ClientID{}) || m.Seq == 0 {
 		return reply
@@ -35,8 +36,10 @@ func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func
 	waiting, inFlight := c.waiting[key]
 	switch {
 	case inFlight && len(waiting) >= maxDuplicates:
+		oldest := waiting[0]
+		c.waiting[key] = append(waiting[1:], reply)
 		c.mu.Unlock()
-		reply(m.Answer(message.Busy, fmt.Sprintf("%d retries of this request are already pending; wait for their response", len(waiting))))
+		oldest(m.Answer(message.Busy, fmt.Sprintf("%d later retries of this request are pending; wait for their response", len(waiting))))
 		return nil
 	case inFlight:
 		c.waiting[key] = append(waiting, reply)

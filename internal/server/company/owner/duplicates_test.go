@@ -72,7 +72,7 @@ func TestDuplicatesShareAnEntry(t *testing.T) {
 	}
 }
 
-// Only maxDuplicates duplicates may wait for one reply. Further ones get Busy.
+// Only maxDuplicates duplicates may wait for one reply. The oldest ones get Busy.
 func TestDuplicatesAreBounded(t *testing.T) {
 	var c duplicates
 	m := message.New(message.WRITE)
@@ -81,8 +81,12 @@ func TestDuplicatesAreBounded(t *testing.T) {
 	own := map[*message.Message]bool{} // each caller may modify its reply, so the replies must be distinct
 	hear := func(a *message.Message) { count[a.Status]++; own[a] = true }
 	first := c.join(m, hear)
-	for range maxDuplicates + 2 {
-		if c.join(m, hear) != nil {
+	for i := range maxDuplicates + 2 {
+		if c.join(m, func(a *message.Message) {
+			if hear(a); (a.Status == message.Busy) != (i < 2) {
+				t.Errorf("copy %d gets %s", i, a.Status)
+			}
+		}) != nil {
 			t.Fatal("a copy is taken for the first")
 		}
 	}

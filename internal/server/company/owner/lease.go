@@ -222,6 +222,8 @@ func (r *Replica) readBatch(batch []request) {
 				r.answerRead(l, q, a, now)
 			case !l.mine:
 				q.reply(r.notLeader(q.m, l))
+			case r.Held() && !l.begun.Load():
+				q.reply(q.m.Answer(message.Retry, "the new leader of company "+r.ID.String()+" cannot read until it has committed its first entries"))
 			default:
 				q.reply(q.m.Answer(message.Retry, "company "+r.ID.String()+" could not confirm its leader"))
 			}

@@ -37,6 +37,7 @@ func (r *Replica) Step(ctx context.Context, q stepping.Request, lead func(contex
 	switch q.Do {
 	case stepping.Look:
 	case stepping.Age:
+		r.expect(ctx, trace.Vote)
 		r.aged.Store(true)
 	case stepping.Timeout:
 		defer r.allowBeats(false)

@@ -100,7 +100,7 @@ export class Replay {
     const logs = frame.logs;
     this.held = logs ? Boolean(logs.held) : this.held;
     // The clients of a held company retry all the time, which would bury the user's steps.
-    const events = frame.events.filter((e) => !this.held || (e.kind !== "request" && !(e.kind === "reply" && e.rejected)));
+    const events = frame.events.filter((e) => !this.held || (e.kind !== "request" && e.kind !== "reply"));
     const before = logs ? leading(events, (e) => e.at_ms <= logs.at_ms) : 0;
     events.slice(0, before).forEach((e) => this.event(e));
     if (logs) {

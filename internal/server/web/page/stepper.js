@@ -169,9 +169,11 @@ export class Stepper {
     const value = ++this.written;
     const status = byId("raft-written");
     this.writes++;
-    say(status, `The write of ${value} is pending${this.blocks.has(this.company) ? "" : ", after an allocation for it"}.`);
+    say(status, `An allocation for the write of ${value} is pending.`);
     try {
-      await this.change("PUT", `v1/memory/${await this.block()}`, value);
+      const address = await this.block();
+      say(status, `The write of ${value} is pending.`);
+      await this.change("PUT", `v1/memory/${address}`, value);
       say(status, `The write of ${value} has succeeded.`);
     } catch (error) {
       say(status, `The write of ${value} got no confirmation.`);
