@@ -74,6 +74,7 @@ func Operations() []Operation {
 		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true, family: resources, fits: canWiden},
 		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
 		{Name: "abandoned drop", perform: func(r *run) { r.whileCompacting(abandonDrop) }},
+		{Name: "step through Raft", perform: outage(stepRaft), nodes: 3, family: outages, fits: replicated},
 		{Name: "killed restore", perform: killedRestore, family: backups},
 	}
 }
@@ -104,7 +105,6 @@ func AllOperations() []Operation {
 		{Name: "lie", perform: lie, nodes: 4, options: []testcluster.Option{signed}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.Signed }},
 		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
 		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
-		{Name: "step through Raft", perform: outage(stepRaft), nodes: 3, family: outages, fits: replicated},
 		{Name: "idle", perform: idle, family: resources},
 	}...)
 }
