@@ -78,10 +78,10 @@ func TestHintsWork(t *testing.T) {
 	if err := json.Unmarshal([]byte(a.must("GET", "/openapi.json", "")), &spec); err != nil {
 		t.Fatal(err)
 	}
-	// These would disturb the other requests, never end, or need a pager, so their hints are only compared.
+	// These would disturb the other requests, never end, or need a pager or a hold, so their hints are only compared.
 	notSent := map[string]string{"addNode": "{}", "corrupt": "{}", "recover": "{}", "kill": `{"for": "5s"}`, "pause": `{"for": "5s"}`,
 		"startMonkey": `{"for": "5s"}`, "watchDocuments": `{"documents": ["todo/groceries"]}`,
-		"pollPager": `{}`, "answerPager": `{}`}
+		"pollPager": `{}`, "answerPager": `{}`, "stepRaft": `{"company": 1, "action": "deliver"}`}
 	fill := strings.NewReplacer("{addr}", address, "{name}", "accounts", "{ns}/{id}", "todo/groceries", "{ns}", "todo", "{id}", "0", "{tool}", "diff", "{lock}", "deploy", "{handle}", "1")
 	sent, batches := 0, map[string]string{}
 	for _, pattern := range slices.Sorted(maps.Keys(spec.Paths)) {
