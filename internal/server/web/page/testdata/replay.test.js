@@ -193,10 +193,9 @@ test("a message on a slow link does not hold the panel's time back", () => {
 
 test("during a hold, a candidacy begins with its own vote, and the clients' retries are left out", () => {
   const replay = new Replay();
-  const report = { node: 1, role: "follower", term: 2, vote: null, commit: 0, first: 0, last: 0, entries: [], silent_ms: 0 };
   const events = [local(10, 1, "timeout"), local(20, 1, "sync_vote", { term: 3, other: 1 }), local(30, 1, "request", { way: "received", to: 1, detail: "WRITE" }),
     local(40, 1, "vote", { way: "sent", from: 1, to: 2, term: 2 })];
-  replay.add({ at_ms: 50, company: 1, election_ms: 3000, events, logs: { from_ms: 0, at_ms: 1, held: true, replicas: [report] } });
+  replay.add({ at_ms: 50, company: 1, election_ms: 3000, events, logs: { from_ms: 0, at_ms: 1, held: true, replicas: [report(1)] } });
   assert.deepEqual(replay.notes.map((n) => n.text), ["n1 times out, and asks for pre-votes", "n1 becomes a candidate in term 3, and asks for votes"]);
   assert.equal(replay.latest(1).term, 3);
 });
