@@ -71,13 +71,15 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
 }
 
+const directoryPoll = 20 * time.Millisecond
+
 // awaitHeldJoin waits until the directory has given a new node its replica of the held company, if that grows onto every node. The
 // next step then finds the leader's proposal, however quickly it follows.
 func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 	company, held := s.Held()
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	for held && wait.Sleep(ctx, 20*time.Millisecond) {
+	for held && wait.Sleep(ctx, directoryPoll) {
 		d, err := s.Heap.Directory(ctx)
 		if err != nil || d.Node(id) != nil && (ring.CompanyFactor(d) < len(d.Present()) || slices.Contains(d.Company(company).OwnerNodes(), id)) {
 			return
@@ -110,8 +112,21 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	took := format.Elapsed(s.Now().Sub(begin))
-	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v%s\n", id, took, afterRemoval(s.QuickDirectory(c), id, r.Of)),
+	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v%s\n", id, took, afterRemoval(directoryWithout(s, c, id), id, r.Of)),
 		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
+}
+
+// directoryWithout returns the directory after a removal. In a cluster for learning, whose new size is reported, it waits briefly
+// until the shell's node knows of the removal's end.
+func directoryWithout(s *repl.Shell, c *repl.Call, id message.NodeID) *message.Directory {
+	ctx, cancel := context.WithTimeout(c.Ctx, s.QuickTimeout())
+	defer cancel()
+	for {
+		d := s.QuickDirectory(c)
+		if d == nil || !d.Settings.Learn || len(d.Companies) != 2 || !ring.Holds(d, id) && !d.Companies[1].Changing() || !wait.Sleep(ctx, directoryPoll) {
+			return d
+		}
+	}
 }
 
 // afterJoin returns the end of the message of `node add`: what the node will own. d may be nil or out of date.
