@@ -81,9 +81,11 @@ func isDown(n health.Node) bool { return !n.Answers || n.Detector == "dead" }
 // replacements describes the replicas that have moved away from nodes that were down.
 func replacements(before, now health.Report) (lines []string) {
 	for _, n := range before.Nodes {
+		// A node that is cut off can be declared dead and replaced between two polls.
+		down := isDown(n) || slices.ContainsFunc(now.Nodes, func(x health.Node) bool { return x.ID == n.ID && x.Detector == "dead" })
 		for _, was := range before.Companies {
 			i := slices.IndexFunc(now.Companies, func(c health.Company) bool { return c.ID == was.ID })
-			if !isDown(n) || i < 0 || !slices.Contains(was.Owners, n.ID) || slices.Contains(now.Companies[i].Owners, n.ID) {
+			if !down || i < 0 || !slices.Contains(was.Owners, n.ID) || slices.Contains(now.Companies[i].Owners, n.ID) {
 				continue
 			}
 			owners := slices.Sorted(slices.Values(now.Companies[i].Owners))
