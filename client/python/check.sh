@@ -26,7 +26,8 @@ install_environment() {
 start_tests() {
 	local log=$logs/${#pids[@]}
 	"$1" --version >"$log"
-	"$1" -m pytest -q -ra -p no:cacheprovider "${@:2}" >>"$log" 2>&1 &
+	# After the limit, the log is still printed. It has the stacks of a test that hangs.
+	timeout 25m "$1" -m pytest -q -ra -p no:cacheprovider "${@:2}" >>"$log" 2>&1 &
 	pids+=($!)
 }
 

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import dmalloc
+from dmalloc._interrupts import Flag
 from harness import PATIENCE, events_until, eventually
 from proxy import refusal
 
@@ -246,3 +247,14 @@ def test_ctrl_c_does_not_wait_for_an_outage(direct, proxied, proxy, name, monkey
         raise KeyboardInterrupt
     proxy.intercept = lambda request: None
     eventually(lambda: direct.lock_info(name) is None)
+
+
+def test_a_wait_ends_if_its_timeout_passes_before_it_blocks():
+    """A busy machine can suspend the thread for longer than the pause between two attempts."""
+    rescue = Flag()
+    with ThreadPoolExecutor(1) as pool:
+        waits = pool.submit(lambda: [Flag().wait(n * 1e-9, unless=rescue) for n in range(3000)])
+        try:
+            assert not any(waits.result(PATIENCE))
+        finally:
+            rescue.set()

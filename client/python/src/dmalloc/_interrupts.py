@@ -12,7 +12,6 @@ import _thread
 import functools
 import math
 import os
-import queue
 import signal
 import sys
 import threading
@@ -98,14 +97,19 @@ class Flag:
     def wait(self, timeout: float = math.inf, unless: Flag | None = None) -> bool:
         """Wait until this flag or the other is set, and return `is_set`."""
         flags = [self] if unless is None else [self, unless]
-        woken: queue.SimpleQueue[None] = queue.SimpleQueue()
-        wake = functools.partial(woken.put, None)
+        # Not a SimpleQueue: in Python 3.10 and 3.11, its `get` waits forever if the timeout passes before it blocks.
+        asleep = threading.Lock()
+        asleep.acquire()
+
+        def wake() -> None:
+            with suppress(RuntimeError):  # it has been called before
+                asleep.release()
+
         try:
             for flag in flags:
                 flag.callbacks.add(wake)
             if not (flags[0]._set or flags[-1]._set):
-                with suppress(queue.Empty):
-                    woken.get(timeout=max(timeout, 0) if timeout < threading.TIMEOUT_MAX else None)
+                asleep.acquire(timeout=max(timeout, 0) if timeout < threading.TIMEOUT_MAX else -1)
         finally:
             for flag in flags:
                 flag.callbacks.discard(wake)
