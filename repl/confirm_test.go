@@ -3,10 +3,13 @@ package repl
 import (
 	"bytes"
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"dmalloc/client"
+	"dmalloc/message"
 	"dmalloc/repl/internal/stub"
 )
 
@@ -39,4 +42,34 @@ func TestTimeoutRestartsAfterAQuestion(t *testing.T) {
 			t.Errorf("the command had %s after the answer, want %s:\n%s", left, s.Timeout, &out)
 		}
 	})
+}
+
+// doubtful is a transaction whose first commit has an unknown outcome.
+type doubtful struct {
+	Transaction
+	tried bool
+}
+
+func (d *doubtful) Commit(ctx context.Context) (client.Committed, error) {
+	if d.tried {
+		return d.Transaction.Commit(ctx)
+	}
+	d.tried = true
+	return client.Committed{}, message.Errorf(message.Unavailable, "the outcome is unknown")
+}
+
+// The first attempt may have committed, so a later failure leaves nothing to confirm or to abort.
+func TestCommitInDoubtIsRetriedAfterAFailure(t *testing.T) {
+	for _, ask := range []func(string) (string, error){nil, func(string) (string, error) { return "no", nil }} {
+		f, printed := stub.New(), new(bytes.Buffer)
+		begin := func(context.Context) (Transaction, error) { return &doubtful{Transaction: f.Transaction()}, nil }
+		s := newShell(Options{Heap: f, Begin: begin, Output: "table", Timeout: time.Minute, now: steppingClock()}, newConsole(printed, printed, nil, nil))
+		s.Ask = ask
+		for _, line := range []string{"m 8", "begin", "w _ 1 a", "commit", "mistake", "commit"} {
+			s.runLine(t.Context(), line)
+		}
+		if got := printed.String(); s.Tx != nil || strings.Contains(got, "nothing was changed") || !strings.Contains(got, "committed:") {
+			t.Error(got)
+		}
+	}
 }

@@ -42,6 +42,7 @@ type OpenTx struct {
 	Failed      string // the first command that failed, or ""
 
 	Crashed bool // a command ended in an internal error and may have left partial changes, so commit must abort
+	Sent    bool // a commit has an unknown outcome, so later commands cannot change what is committed
 }
 
 // Do calls f with the transaction. change says that f, if it succeeds, makes a change that takes effect at the commit.
@@ -119,7 +120,7 @@ func (s *Shell) LeaveTransaction() {
 // recordFailure notes that a command failed in a transaction, because later commands may have depended on it.
 func (s *Shell) recordFailure(cmd string, err error) {
 	b := s.Tx
-	if b == nil || cmd == "commit" || cmd == "begin" {
+	if b == nil || b.Sent || cmd == "commit" || cmd == "begin" {
 		return
 	}
 	b.takePending() // or the next command would be reported as pending

@@ -79,6 +79,7 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if b.Transaction.Over() {
 		s.LeaveTransaction()
 	} else if err != nil {
+		b.Sent = true
 		err = &message.Error{Code: message.CodeOf(err), Text: s.Explain(c.Ctx, err).Error() + "; it is safe to run `commit` again"}
 	}
 	if err != nil {
