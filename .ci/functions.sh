@@ -6,11 +6,18 @@ unchecked() { echo "$1: $2" | tee -a "$work/unchecked"; }
 # tested runs a go test command. It records which tests were skipped, and repeats failures at the end of the output, where
 # thousands of stack traces cannot hide them.
 tested() {
-	"$@" -v 2>&1 | awk -v results="$work/results" -f .ci/results.awk | tee "$work/test.log" && return
+	local log=$work/test.$$.log
+	"$@" -v 2>&1 | awk -v results="$work/results" -f .ci/results.awk | tee "$log" && return
 	printf '\n== summary of the failures\n'
-	awk -f .ci/failures.awk "$work/test.log"
+	awk -f .ci/failures.awk "$log"
 	return 1
 }
+
+# race_test ARGUMENT... is go test with the race detector. By default, each test binary sleeps for a second before it exits.
+#
+# In Go 1.26, all timers of a synctest bubble share one context of the race detector, which can crash if two threads fire them at once.
+# The tests of owner, member and integration fire enough timers for that, so they run on one thread.
+race_test() { GORACE=atexit_sleep_ms=0 go test -tags long -timeout 80m -race "$@"; }
 
 # lower_priority NICENESS gives the step only the processor time that the tests leave.
 lower_priority() { renice -n "$1" -p $$ >/dev/null; }
@@ -58,8 +65,10 @@ build_fuzzers() {
 # The lists of packages and tests are derived from the source, so that code keeps its checks when it moves.
 test_files() { grep -rlE --include='*_test.go' "$1" .; }
 tagged() { test_files "^//go:build (.* )?$1\b"; }
+test_names() { xargs grep -hoE '^func (Test|Fuzz|Example)\w*' | cut -c6- | sort -u | paste -sd'|'; }
 packages() { xargs dirname | sort -u; }
 long_packages() { tagged long | packages; }
+long_integration_tests() { echo "^($(tagged long | grep '^./internal/integration/' | test_names))\$"; }
 planted_packages() { tagged planted | xargs grep -l '^func TestPlant' | packages; }
 fuzz_targets() { grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z]+' . | sed -E 's#^\./(.*)/[^/]+:func (Fuzz.*)#\1 \2#' | sort; }
 
