@@ -6,6 +6,7 @@
 //	options      the environment variable DMALLOC
 //	descriptors  the descriptors that the library keeps open
 //	ctlsock      connections to mapd
+//	ranks        the variables of a job's launcher
 //
 //	table        the private heap: the page table that is shared with mapd (a header only)
 //	chunks       the heap's layout
@@ -18,6 +19,7 @@
 //	privileges   setuid, unshare and similar functions
 //
 //	view         shared memory: mappings, and their userfaultfd
+//	staging      reading and writing without privileges
 //	dmalloc      the public API (a header only)
 //
 //	board        POSIX synchronization: the table of threads that is shared with mapd
@@ -38,7 +40,7 @@
 //	shm_sem      named semaphores
 //	shm_exec     keeping the option shm across exec
 //
-//	ranks          parallel programs: the launcher's variables
+//	apart          parallel programs: separate addresses for each rank's private memory
 //	arenas         the heap that ranks share
 //	shared_malloc  dm_malloc and its variants
 //
