@@ -6,7 +6,6 @@
 //	options      the environment variable DMALLOC
 //	descriptors  the descriptors that the library keeps open
 //	ctlsock      connections to mapd
-//	ranks        the variables of a job's launcher
 //
 //	table        the private heap: the page table that is shared with mapd (a header only)
 //	chunks       the heap's layout
@@ -19,7 +18,6 @@
 //	privileges   setuid, unshare and similar functions
 //
 //	view         shared memory: mappings, and their userfaultfd
-//	staging      reading and writing without privileges
 //	dmalloc      the public API (a header only)
 //
 //	board        POSIX synchronization: the table of threads that is shared with mapd
@@ -40,7 +38,7 @@
 //	shm_sem      named semaphores
 //	shm_exec     keeping the option shm across exec
 //
-//	apart          parallel programs: separate addresses for each rank's private memory
+//	ranks          parallel programs: the launcher's variables
 //	arenas         the heap that ranks share
 //	shared_malloc  dm_malloc and its variants
 //

@@ -5,5 +5,3 @@ package ranks
 import "syscall"
 
 func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
-
-func disableRandomization() {}

@@ -204,16 +204,12 @@ void dm_free(void *p) {
 	}
 }
 
-size_t shared_size(const char *call, const void *p) {
-	uint8_t *state;
-	struct run *r = check(call, p, &state);
-	return r->count ? r->size : r->units * UNIT - PAGE;
-}
-
 void *dm_realloc(void *p, size_t size) {
+	uint8_t *state;
 	if (!p)
 		return dm_malloc(size);
-	size_t has = shared_size("dm_realloc", p);
+	struct run *r = check("dm_realloc", p, &state);
+	size_t has = r->count ? r->size : r->units * UNIT - PAGE;
 	if (size == 0)
 		return dm_free(p), NULL;
 	void *moved = size <= has && size > has / 2 ? NULL : dm_malloc(size);

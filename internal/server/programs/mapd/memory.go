@@ -51,9 +51,6 @@ type leaseState struct {
 	accepted uint64        // Mapping.Accepted, in the last epoch that the node entered
 	locked   bool          // this node's programs keep POSIX synchronization objects in the memory
 	robust   bool          // some node's programs keep robust mutexes in it
-	jobs     bool          // it is a scratch mapping: the heap of a job
-
-	unsavedFirst, unsavedEnd int // the pages of requests with ctlsock.Later, until they are saved
 }
 
 // memory is this node's state of one shared memory. All access to it goes through do.
@@ -84,8 +81,6 @@ type memory struct {
 	held      []coherence.Message // messages that wait for holds to end
 	lost      map[int]bool        // pages reported lost in this epoch
 	flushes   map[uint64]*flush
-	saving    bool   // a flush of the unsaved pages is running
-	deferrals uint64 // counts the requests with ctlsock.Later
 	serial    uint64
 	sleeps    []*sleep
 	questions map[uint64]*question
@@ -185,7 +180,7 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 			}
 		}
 	case x.Epoch != m.epoch || m.epoch == 0:
-	case x.Kind.ForLocks():
+	case x.Kind > coherence.Wake:
 		m.handleLockMessage(from, x)
 	case x.Kind.ForHome():
 		if m.home != nil {
