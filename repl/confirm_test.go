@@ -73,3 +73,22 @@ func TestCommitInDoubtIsRetriedAfterAFailure(t *testing.T) {
 		}
 	}
 }
+
+// refused is a transaction whose first commit fails without effect, so that it takes further changes.
+type refused struct{ doubtful }
+
+func (*refused) Tx(context.Context) (*client.Tx, error) { return new(client.Tx), nil }
+
+func TestFailureAfterARefusedCommitAbortsAScript(t *testing.T) {
+	f, printed := stub.New(), new(bytes.Buffer)
+	begin := func(context.Context) (Transaction, error) {
+		return &refused{doubtful{Transaction: f.Transaction()}}, nil
+	}
+	s := newShell(Options{Heap: f, Begin: begin, Output: "table", Timeout: time.Minute, now: steppingClock()}, newConsole(printed, printed, nil, nil))
+	for _, line := range []string{"m 8", "begin", "commit", "w _ 1 a", "mistake", "commit"} {
+		s.runLine(t.Context(), line)
+	}
+	if got := printed.String(); s.Tx != nil || !strings.Contains(got, "aborted because mistake failed") {
+		t.Error(got)
+	}
+}

@@ -79,7 +79,8 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if b.Transaction.Over() {
 		s.LeaveTransaction()
 	} else if err != nil {
-		b.Sent = true
+		_, closed := b.Transaction.Tx(c.Ctx) // it takes further changes only if the commit has had no effect
+		b.Sent = closed != nil
 		err = &message.Error{Code: message.CodeOf(err), Text: s.Explain(c.Ctx, err).Error() + "; it is safe to run `commit` again"}
 	}
 	if err != nil {
