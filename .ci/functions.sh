@@ -17,7 +17,7 @@ tested() {
 #
 # In Go 1.26, all timers of a synctest bubble share one context of the race detector, which can crash if two threads fire them at once.
 # The tests of owner, member and integration fire enough timers for that, so they run on one thread.
-race_test() { GORACE=atexit_sleep_ms=0 go test -tags long -timeout 80m -race "$@"; }
+race_test() { GORACE=atexit_sleep_ms=0 go test -tags long -timeout 40m -race "$@"; }
 
 # lower_priority NICENESS gives the step only the processor time that the tests leave.
 lower_priority() { renice -n "$1" -p $$ >/dev/null; }

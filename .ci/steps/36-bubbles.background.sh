@@ -9,4 +9,4 @@ bubbles() {
 	cat "$work/half.log"
 	return "$status"
 }
-tested bubbles
+tested bubbles -timeout 80m # at this priority, they may wait for as long as the long tests run
