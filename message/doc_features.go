@@ -272,6 +272,9 @@
 // From format 6 on, a mapping can have a File: the exact size, mode and owner of a POSIX shared memory object. MapCreate
 // allocates an empty one, and MapChange changes it and starts a new epoch. Both have a FileChange in their MapStep.
 //
+// From format 8 on, MapCreate with a Reserve creates a scratch mapping, the heap of a job. Heap snapshots omit it, and MapClose
+// with Scratch discards it unsaved. A MapJoin without Scratch is Unsupported.
+//
 // In a cluster with certificates, RENEW and the steps from MapJoin on need a node's certificate.
 //
 // # 22. Signed registers

@@ -63,6 +63,7 @@ const (
 	ReplicasFormat           = 8 // REPLICAS and REGLAYOUT; a MOVE of a leaving voter to its own node keeps it
 	RestoringFormat          = 8 // RESTORE sets and clears Directory.Restoring
 	RunTransactionsFormat    = 8 // a transaction can free an open block of a run, and its locks keep a block open
+	ScratchFormat            = 8 // a mapping can be the heap of a job, with Mapping.Reserve
 	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
 	ZonesFormat              = 8 // ADMIT, BOOT and RESOURCES record Node.Zone, and the initial placement follows zones and hosts
 )

@@ -32,7 +32,11 @@ type Mapping struct {
 	Unlinked  string   `json:"unlinked,omitempty"` // the program that unlinked it; the allocation is freed with the mapping
 	File      *File    `json:"file,omitempty"`     // from format 6 on; a mapping that has one outlives its members
 	Accepted  uint64   `json:"accepted,omitempty"` // the log index at which the loss of a member's pages was last accepted
+	Reserve   uint64   `json:"reserve,omitempty"`  // from format 8 on, the size to which a scratch mapping can grow; otherwise 0
 }
+
+// Scratch reports whether the mapping is the heap of a job. Its pages are saved only on request, and heap snapshots omit it.
+func (m *Mapping) Scratch() bool { return m.Reserve != 0 }
 
 // File holds the attributes of a POSIX shared memory object. Its allocation has the same size, but at least one page.
 type File struct {
@@ -52,6 +56,7 @@ type FileChange struct {
 	Mode    *uint32 `json:"mode,omitempty"`
 	UID     *uint32 `json:"uid,omitempty"`
 	GID     *uint32 `json:"gid,omitempty"`
+	Reserve uint64  `json:"reserve,omitempty"` // MapCreate: Mapping.Reserve
 }
 
 // Attributes returns m.File. An allocation that shm_open did not create has its own size, no owner, and is open to all users.
@@ -86,13 +91,16 @@ type Unit struct {
 	Loan  Loan   `json:"loan,omitempty"`
 	Floor uint64 `json:"floor,omitempty"` // the page version (stamp) at which it was lent for writing
 	AtMS  int64  `json:"at_ms,omitempty"` // the wall-clock time of that loan, for display
+	Blank bool   `json:"blank,omitempty"` // lent for writing since it was added to a scratch mapping, so the company has only zeros
 }
 
 // Pages returns the number of pages in the mapping.
 func (m *Mapping) Pages() int { return int((m.Size + PageSize - 1) / PageSize) }
 
-// UnitPages returns the number of pages in a unit.
-func (m *Mapping) UnitPages() int { return max(1, (m.Pages()+MaxUnits-1)/MaxUnits) }
+// UnitPages returns the number of pages in a unit. It stays the same as a scratch mapping grows.
+func (m *Mapping) UnitPages() int {
+	return max(1, int((max(m.Size, m.Reserve)+MaxUnits*PageSize-1)/(MaxUnits*PageSize)))
+}
 
 // UnitsOf returns the range [first, end) of the units that overlap the size bytes at a.
 func (m *Mapping) UnitsOf(a Addr, size uint64) (first, end int) {
@@ -165,6 +173,8 @@ type MapStep struct {
 	Unit   Unit        `json:"unit,omitzero"`
 	By     string      `json:"by,omitempty"`
 	File   *FileChange `json:"file,omitempty"`
+	// Scratch says in MapJoin that the member can serve a scratch mapping. In MapClose, it discards one together with its members.
+	Scratch bool `json:"scratch,omitempty"`
 }
 
 // Renewal is the Data of RENEW.

@@ -3,6 +3,7 @@ package mapped
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"sync"
 	"time"
 
@@ -200,7 +201,7 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 		if cancel(); err != nil {
 			return false
 		}
-		for _, x := range all {
+		for _, x := range slices.DeleteFunc(all, (*message.Mapping).Scratch) {
 			for _, unit := range coherence.Unsaved(x) { // a read recalls the unit from its holder
 				read, cancel := rpc.WithTimeout(ctx, mc.b, 5*time.Second)
 				err := mc.b.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)

@@ -33,6 +33,9 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 	if !ok {
 		return c.outOfMemory(e, message.PageSize)
 	}
+	if e.format < message.ScratchFormat {
+		s.File.Reserve = 0
+	}
 	c.insertRecord(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
 	return c.storeFile(e, m, coherence.Create(a, e.index, s.Member.Node, *s.File))
 }
@@ -51,7 +54,7 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	switch next, _ := c.space.Contains(x.Address + message.Addr(before)); {
 	case coherence.Exhausted(old):
 		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`", x.Address, x.Address)
-	case after > before && !c.fits(e, after-before):
+	case after > before && !c.fits(e, after-before), x.Scratch() && x.Size > x.Reserve:
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s by %s: its company %s has %s free; free some memory, or start the cluster with a larger `--memory`",
 			x.Address, message.SizeText(after-before), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
 	case after > before+next.Size&^pageMask:

@@ -46,7 +46,7 @@ func (s *Snapshot) WriteChunks(sink image.Sink, drawn *ChunkCache) (image.Name, 
 	})
 	err := plain.writeStateChunks(sink, drawn, &im)
 	if err == nil {
-		im.Memory, im.Pages, err = image.WritePages(sink, s.pages, &drawn.pages)
+		im.Memory, im.Pages, err = image.WritePages(sink, plain.pages, &drawn.pages)
 	}
 	if err != nil {
 		return image.Name{}, SnapshotRoot{}, err
@@ -81,6 +81,7 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *ChunkCache, im *Snap
 func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p := *s
 	p.index, p.leader, p.leases, p.hold = 0, leaderInfo{node: message.NoNode}, leases.New(), hold{}
+	p.omitScratch()
 	p.maps, p.evicted = newMaps(), nil
 	p.omitPendingNames()
 	p.runs, p.settled, p.lastRun = ordered.New(runLess), ordered.New(settledLess), 0
@@ -101,4 +102,17 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 		return true
 	})
 	return &p
+}
+
+// omitScratch removes the heaps of jobs, of which the company has only the pages that somebody has asked for.
+func (s *Snapshot) omitScratch() {
+	ordered.Ascend(s.maps, func(x *message.Mapping) bool {
+		if off := uint64(x.Address - s.cfg.Base); x.Scratch() {
+			s.records, s.tags = ordered.Clone(s.records), s.tags.clone()
+			s.records.Delete(record{at: uint32(off / message.Alignment)})
+			s.tags.End(uint32(off / message.Alignment))
+			s.pages = s.pages.Without(off/message.PageSize, uint64(x.Pages()))
+		}
+		return true
+	})
 }

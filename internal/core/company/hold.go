@@ -9,7 +9,7 @@ import (
 // companies and then cutting (capturing) each one yields a consistent snapshot of the heap.
 //
 //	HOLD1  A held company refuses changes with Busy and the hold's Token. They have no effect and may be retried. Leases can still
-//	    end, the leader can change, and the hold itself can end.
+//	    end, the leader can change, and the hold itself can end. The heaps of jobs, which a heap snapshot omits, can change too.
 //	HOLD2  A held company has no write-back lease and grants none, so it has every write that a lease holder has accepted.
 //	HOLD3  CUT succeeds only under the hold that it names, so nothing visible changes between HOLD and CUT. Transactions can only
 //	    end: those that were decided earlier, and those that will never commit.
@@ -46,6 +46,9 @@ func (c *Company) checkHold(m *message.Message) *Result {
 		return nil
 	case message.MAP:
 		if m.Value == message.MapJoin || m.Value == message.MapExpire || m.Value == message.MapReturn {
+			return nil
+		}
+		if x := c.Mapping(m.Address); x != nil && x.Scratch() && (m.Value == message.MapLend || m.Value == message.MapSave || m.Value == message.MapChange) {
 			return nil
 		}
 	case message.LEASE:

@@ -50,6 +50,9 @@ func (c *Company) Mappings() (all []*message.Mapping) {
 	return all
 }
 
+// Needs reports whether a request needs the contents of a mapping in its range. A heap snapshot omits the heaps of jobs.
+func Needs(op message.Op, x *message.Mapping) bool { return op != message.SNAP || !x.Scratch() }
+
 // checkLoans refuses access to n bytes at off if any has a stronger loan than maxLoan: MAP1. The refusal has their range.
 func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan) (refused *Result) {
 	if c.maps.Len() == 0 {
@@ -58,7 +61,7 @@ func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan)
 	a := c.cfg.Base + message.Addr(off)
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
-		if !coherence.RecallSatisfied(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
+		if Needs(op, x) && !coherence.RecallSatisfied(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
 			refused = c.mappingConflict(op, x, uint64(maxLoan))
 			refused.Address, refused.Size = a, n
 		}
@@ -107,7 +110,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 		return *refused
 	}
 	if m.Value == message.MapSave {
-		return c.saveMapped(x, m)
+		return c.saveMapped(old, m)
 	}
 	if m.Value == message.MapAccept && e.format >= message.AcceptedFormat && len(old.Absent()) > 0 {
 		x.Accepted = e.index
@@ -159,6 +162,7 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 		return c.checkTerm(m)
 	case m.Value == message.MapJoin && !x.Attended(): // a transaction may be about to free it
 		return c.checkByteLocks(m, off, x.Size, false)
+	case coherence.Discards(x, m.Value, s):
 	case m.Value == message.MapClose && x.Attended():
 		return c.mappingConflict(m.Op, x, Closing)
 	case m.Value == message.MapClose:
@@ -191,6 +195,7 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	if err := c.pages.WriteAt(c.off(a), data); err != nil {
 		return refuse(message.Internal, "%v", err) // the range is inside the allocation
 	}
+	c.maps.ReplaceOrInsert(coherence.Saved(x, first, end))
 	r, _ := c.recordContaining(a)
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }

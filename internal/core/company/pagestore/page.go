@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"iter"
 	"runtime"
+	"slices"
 
 	"dmalloc/message"
 )
@@ -84,6 +85,21 @@ func (s *Snapshot) tracker() *tracker {
 		return nil
 	}
 	return s.pin.tracker
+}
+
+// Without returns a view of the snapshot that lacks the n pages starting at page i. It is valid until s ends.
+func (s *Snapshot) Without(i, n uint64) *Snapshot {
+	view := &Snapshot{slices.Clone(s.top), s.at, s.pin}
+	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; i++ {
+		if k := i / chunkPages; find(s.top, i) != nil {
+			if view.top[k] == s.top[k] {
+				view.top[k] = new(*s.top[k])
+			}
+			view.top[k].pages[i%chunkPages] = nil
+			view.top[k].count--
+		}
+	}
+	return view
 }
 
 // Moment identifies a snapshot of a store. Since uses it to find what has changed between two snapshots.

@@ -14,7 +14,9 @@ const rememberedChanges = 16
 func Create(a message.Addr, token uint64, home message.NodeID, c message.FileChange) *message.Mapping {
 	m := Open(a, message.PageSize, token, home)
 	f := withAccess(message.File{UID: -1, GID: -1, Creator: c.Request}, c)
-	m.File = &f
+	if m.File = &f; c.Reserve != 0 {
+		m.Reserve = min(max(c.Reserve, m.Size), message.WindowSize)
+	}
 	return m
 }
 
@@ -47,7 +49,9 @@ func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, rec
 	next.File, next.Size, next.Epoch = &f, max(f.Size, message.PageSize), old.Epoch+1
 	_, units := next.UnitsOf(next.Address, next.Size)
 	next.Units = make([]message.Unit, units)
-	copy(next.Units, old.Units)
+	for i := copy(next.Units, old.Units); i < units && old.Scratch() && old.Attended(); i++ { // saves a log entry at each first use
+		next.Units[i] = message.Unit{Loan: message.LentToWrite, Floor: firstStamp(next.Epoch), Blank: true}
+	}
 	switch {
 	case next.UnitPages() != old.UnitPages():
 		return &next, 0

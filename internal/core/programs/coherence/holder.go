@@ -22,6 +22,8 @@ type Memory interface {
 // maxPendingWants limits a node's unanswered Want messages.
 const maxPendingWants = 64
 
+var zeros [MaxRun * message.PageSize]byte
+
 // Holder is one node's side of the protocol. It requests pages from the home, and sends, downgrades or invalidates its copies
 // when the home tells it to.
 type Holder struct {
@@ -130,15 +132,18 @@ func (h *Holder) Want(first, n int, write bool) {
 	if !h.begun {
 		return
 	}
-	lacks := func(page int) bool {
-		return !h.State(page).Allows(write) && !slices.ContainsFunc(h.pendingWants, func(r pageRun) bool { return r.first <= page && page < r.first+r.n })
-	}
-	Runs(first, min(first+n, len(h.table)), lacks, func(first, n int, lacking bool) {
+	lacks := func(page int) bool { return !h.State(page).Allows(write) && !h.Wanted(page) }
+	Runs(max(first, 0), min(first+n, len(h.table)), lacks, func(first, n int, lacking bool) {
 		if lacking && len(h.pendingWants) < maxPendingWants {
 			h.pendingWants = append(h.pendingWants, pageRun{first, n})
 			h.SendToHome(Message{Kind: Want, First: first, Pages: n, Write: write})
 		}
 	})
+}
+
+// Wanted reports whether a request for a page has no reply yet.
+func (h *Holder) Wanted(page int) bool {
+	return slices.ContainsFunc(h.pendingWants, func(r pageRun) bool { return r.first <= page && page < r.first+r.n })
 }
 
 // Handle processes a message. It returns false if it ignores the message as malformed or as part of another epoch (COHERENCE7).
@@ -166,6 +171,9 @@ func (h *Holder) Handle(m Message) bool {
 		h.protect(m)
 		h.setState(m.First, m.Pages, Shared)
 		h.SendToHome(Message{Kind: Done, First: m.First, Data: h.mem.Read(m.First, m.Pages)})
+	case Zeros:
+		m.Kind, m.Data = Bytes, zeros[:m.Pages*message.PageSize]
+		h.handleReply(m)
 	case Bytes, Upgrade, AlreadyHeld, Lost:
 		h.handleReply(m)
 	case Revive:

@@ -16,6 +16,9 @@ type Log interface {
 	Save(first int, data []byte, then func()) // must not retain data
 }
 
+// firstUse is the number of blank pages that a node gets when it asks for fewer.
+const firstUse = 16
+
 // memberSet is a bit set of indexes into the mapping's Members.
 type memberSet uint64
 
@@ -186,8 +189,12 @@ func (h *Home) serve(w want) bool {
 		h.send(to, Message{Kind: AlreadyHeld, First: w.first})
 		return true
 	}
+	blank := func(page int) bool { return p.holders == 0 && h.m.Units[h.unit(page)].Blank }
+	if blank(w.first) { // nobody else has an interest in such pages yet, and a program reads them only to write them
+		w.n, w.write = min(max(w.n, firstUse), len(h.pages)-w.first), true
+	}
 	n := 1
-	for n < w.n && h.pages[w.first+n] == p && ready(w.first+n) {
+	for n < w.n && h.pages[w.first+n] == p && ready(w.first+n) && blank(w.first+n) == blank(w.first) {
 		n++
 	}
 	h.transferPages(pageRun{w.first, n}, p, w)
@@ -210,12 +217,15 @@ func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 	m := Message{First: r.first, Pages: r.n, Write: w.write, Stamp: t.stamp, Node: h.m.Members[w.from].Node}
 	end := func([]byte) { h.endTransfer(t) }
 	h.sendAndAwait(t, others, Message{Kind: Drop, First: r.first, Pages: r.n}, func([]byte) {
-		switch source {
-		case to:
+		switch {
+		case source == to:
 			m.Kind = Upgrade
 			h.send(to, m)
 			h.endTransfer(t)
-		case 0:
+		case source == 0 && h.m.Units[h.unit(r.first)].Blank:
+			m.Kind = Zeros
+			h.sendAndAwait(t, to, m, end)
+		case source == 0:
 			h.log.Load(r.first, r.n, func(data []byte) {
 				m.Kind, m.Data = Bytes, data
 				h.sendAndAwait(t, to, m, end)

@@ -4,4 +4,7 @@ package coherence
 
 import "testing"
 
-func TestManyHistories(t *testing.T) { runHistories(t, 1500) }
+func TestManyHistories(t *testing.T) {
+	runHistories(t, 1500, false)
+	runHistories(t, 1500, true)
+}

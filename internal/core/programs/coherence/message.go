@@ -13,7 +13,7 @@ type Kind uint8
 // Messages to the home.
 const (
 	Have  Kind = iota + 1 // Data is the sender's table
-	Want                  // requests the pages, or a prefix of them; the reply is Bytes, Upgrade, AlreadyHeld or Lost
+	Want                  // requests the pages, or a prefix of them; the reply is Bytes, Zeros, Upgrade, AlreadyHeld or Lost
 	Done                  // acknowledges the command for the pages at First; after Downgrade, Data has their contents
 	Flush                 // save the pages in the log; with Write, also invalidate the sender's copies. Stamp is the request ID
 )
@@ -38,10 +38,14 @@ const (
 	Answer                       // the answer to Ask, in Write
 	Robust                       // programs keep robust mutexes in the memory
 	Prefetch                     // a program of the receiver will write the page First
+	Zeros                        // like Bytes, for blank pages
 )
 
 // ForHome reports whether the Home handles messages of this kind.
 func (k Kind) ForHome() bool { return k < Survey }
+
+// ForLocks reports whether the caller handles messages of this kind, within their epoch.
+func (k Kind) ForLocks() bool { return k >= Ask && k <= Prefetch }
 
 // Takes reports whether messages of this kind revoke the programs' read or write access to pages.
 func (k Kind) Takes() bool { return k == Give || k == Drop || k == Downgrade }

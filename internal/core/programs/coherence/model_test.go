@@ -156,7 +156,10 @@ func (l epochLog) Load(first, n int, then func([]byte)) {
 }
 
 func (l epochLog) Save(first int, data []byte, then func()) {
-	l.do(message.MapSave, message.MapStep{}, func() { decode(l.logged[first:], data) }, then)
+	l.do(message.MapSave, message.MapStep{}, func() {
+		decode(l.logged[first:], data)
+		l.m = Saved(l.m, first, first+len(data)/message.PageSize)
+	}, then)
 }
 
 func (w *world) step(step, epoch uint64, s message.MapStep) bool {
@@ -224,7 +227,7 @@ func (w *world) clientAccess(page int, write bool) bool {
 }
 
 func (n *machine) memberStep() message.MapStep {
-	s := message.MapStep{Member: message.Mapper{Node: n.id, Session: n.session}}
+	s := message.MapStep{Member: message.Mapper{Node: n.id, Session: n.session}, Scratch: true}
 	if x := n.m.Member(n.id); x != nil {
 		s.Member.Joined = x.Joined
 	}
@@ -249,6 +252,10 @@ func (n *machine) renew() {
 		if m := *n.m; m.Home == n.id {
 			if n.bug == "overlooks dead members" {
 				m.Dead = nil
+			}
+			if n.bug == "keeps a saved unit blank" {
+				m.Units = slices.Clone(m.Units)
+				m.Units[1].Blank = true
 			}
 			n.home = NewHome(m, before, n, epochLog{n, n.epoch})
 		}
@@ -376,7 +383,15 @@ func (w *world) runUntil(what string, f func() bool) {
 	}
 }
 
-func runHistory(seed uint64, bug string) (w *world, found violation) {
+// growScratch replaces the mapping with the heap of a job, whose pages after the first are blank.
+func (w *world) growScratch() {
+	size := w.m.Size
+	w.m = Create(w.m.Address, 1, 0, message.FileChange{Reserve: size})
+	w.step(message.MapJoin, 0, w.nodes[0].memberStep())
+	w.m, _ = Change(w.m, message.FileChange{Request: 1, Size: &size})
+}
+
+func runHistory(seed uint64, bug string, scratch bool) (w *world, found violation) {
 	defer func() {
 		if r := recover(); r != nil {
 			var ok bool
@@ -389,6 +404,9 @@ func runHistory(seed uint64, bug string) (w *world, found violation) {
 	for i := range w.nodes {
 		w.nodes[i] = &machine{world: w, id: message.NodeID(i), session: 1}
 		w.nodes[i].restart()
+	}
+	if scratch {
+		w.growScratch()
 	}
 	for range 10_000 {
 		w.randomEvent(true, seed%2 == 1)
@@ -411,15 +429,16 @@ func runHistory(seed uint64, bug string) (w *world, found violation) {
 // usable again after the faults.
 func TestHistories(t *testing.T) {
 	slow.Skip(t)
-	runHistories(t, *seeds)
+	runHistories(t, *seeds, false)
+	runHistories(t, *seeds, true)
 }
 
-func runHistories(t *testing.T, count int) {
+func runHistories(t *testing.T, count int, scratch bool) {
 	writes, losses := uint64(0), 0
 	for seed := range uint64(count) {
-		w, wrong := runHistory(seed, "")
+		w, wrong := runHistory(seed, "", scratch)
 		if wrong != "" {
-			t.Fatalf("seed %d: %s", seed, wrong)
+			t.Fatalf("seed %d, scratch %v: %s", seed, scratch, wrong)
 		}
 		writes, losses = writes+w.writes, losses+w.losses
 	}
@@ -429,10 +448,10 @@ func runHistories(t *testing.T, count int) {
 }
 
 func TestPlantedBugsAreFound(t *testing.T) {
-	for _, bug := range []string{"copies before it protects", "answers before it punches", "keeps no spare", "takes steps of an old epoch", "overlooks dead members", "does not freeze", "forgets its last version"} {
+	for _, bug := range []string{"copies before it protects", "answers before it punches", "keeps no spare", "takes steps of an old epoch", "overlooks dead members", "does not freeze", "forgets its last version", "keeps a saved unit blank"} {
 		wrong := violation("")
 		for seed := uint64(0); seed < 2000 && wrong == ""; seed++ {
-			_, wrong = runHistory(seed, bug)
+			_, wrong = runHistory(seed, bug, bug == "keeps a saved unit blank")
 		}
 		if wrong == "" {
 			t.Errorf("a node or log that %s is not found", bug)

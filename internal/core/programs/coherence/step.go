@@ -21,7 +21,7 @@ func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapp
 
 // Step applies a step that its sender proposed in the given epoch, and returns the new mapping. It does not modify old.
 func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
-	if step >= message.MapLeave && step <= message.MapSave && (epoch != old.Epoch || !old.Attended()) {
+	if step >= message.MapLeave && step <= message.MapSave && (epoch != old.Epoch || !old.Attended()) || Discards(old, step, s) && epoch != old.Epoch {
 		return nil, message.Errorf(message.Fenced, "epoch %d of the mapping at %s has ended; nothing was changed", epoch, old.Address)
 	}
 	if s.First < 0 || s.First > s.End || s.End > len(old.Units) || s.Unit.Loan > message.LentToWrite || s.Member.Node >= message.MaxNodes {
@@ -32,6 +32,8 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	x := m.Member(s.Member.Node)
 	present := x != nil && x.Left == 0 && x.Session == s.Member.Session
 	switch {
+	case step == message.MapJoin && m.Scratch() && !s.Scratch:
+		return nil, message.Errorf(message.Unsupported, "the mapd of node %s is from an older dmalloc, and cannot use the heap of a job; end the node's programs, and restart it", s.Member.Node)
 	case step == message.MapJoin:
 		if err := join(&m, s.Member); err != nil {
 			return nil, err
@@ -42,6 +44,9 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	case step == message.MapExpire && present && x.Joined == s.Member.Joined:
 		m.Epoch++
 		x.Left, m.Awaited = m.Epoch, append(slices.Clip(m.Awaited), x.Node)
+	case Discards(old, step, s):
+		m.Epoch++
+		m.Members, m.Awaited = nil, nil
 	case step == message.MapClose:
 		m.Awaited, m.File = nil, nil
 	case step == message.MapAccept:
@@ -59,6 +64,24 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	}
 	normalize(&m)
 	return &m, nil
+}
+
+// Discards reports whether a step ends the heap of a job without saving it.
+func Discards(m *message.Mapping, step uint64, s message.MapStep) bool {
+	return step == message.MapClose && s.Scratch && m.Scratch() && m.Unlinked != ""
+}
+
+// Saved returns the mapping after pages of the units [first, end) were saved, or old if that changes nothing.
+func Saved(old *message.Mapping, first, end int) *message.Mapping {
+	if !slices.ContainsFunc(old.Units[first:end], func(u message.Unit) bool { return u.Blank }) {
+		return old
+	}
+	m := *old
+	m.Units = slices.Clone(m.Units)
+	for i := first; i < end; i++ {
+		m.Units[i].Blank = false
+	}
+	return &m
 }
 
 func join(m *message.Mapping, member message.Mapper) *message.Error {
@@ -88,7 +111,7 @@ func join(m *message.Mapping, member message.Mapper) *message.Error {
 }
 
 func lend(m *message.Mapping, s message.MapStep) {
-	if s.Unit.Loan != message.LentToWrite {
+	if s.Unit.Blank = false; s.Unit.Loan != message.LentToWrite {
 		s.Unit = message.Unit{Loan: s.Unit.Loan}
 	}
 	for i := s.First; i < s.End; i++ {
@@ -135,6 +158,7 @@ func forgetAbsent(m *message.Mapping, epoch uint64) {
 // all pages count as lost.
 func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 	m := Open(old.Address, old.Size, token, old.Home)
+	m.Reserve, m.Units = old.Reserve, make([]message.Unit, len(old.Units))
 	m.Epoch, m.Dead, m.Unlinked, m.File = 1, &message.Mapper{Node: old.Home, Left: 1}, old.Unlinked, old.File
 	lend(m, message.MapStep{End: len(m.Units), Unit: message.Unit{Loan: message.LentToWrite}})
 	return m
@@ -142,7 +166,7 @@ func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 
 // Check returns an error if the mapping is inconsistent.
 func Check(m *message.Mapping) error {
-	if m.Size == 0 || m.Size > message.WindowSize || m.Address%message.PageSize != 0 || len(m.Members) > message.MaxMappers {
+	if m.Size == 0 || max(m.Size, m.Reserve) > message.WindowSize || m.Scratch() && m.Size > m.Reserve || m.Address%message.PageSize != 0 || len(m.Members) > message.MaxMappers {
 		return errors.New("invalid address, size or number of members")
 	}
 	if _, units := m.UnitsOf(m.Address, m.Size); units != len(m.Units) {
@@ -174,6 +198,10 @@ func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *mess
 	if at := m.Units[page/m.UnitPages()].AtMS; at != 0 {
 		age = fmt.Sprintf("the version from %v ago", time.Duration(max(nowMS-at, 1000)/1000)*time.Second)
 	}
-	return message.Errorf(message.Lost, "the page at %s of %s is lost: its latest contents may be on the host of node %s, which is down or unreachable; the cluster has %s; run `map accept %s` to continue with that version",
-		m.Address+message.Addr(page)*message.PageSize, name, cmp.Or(strings.Join(slices.Compact(nodes), " or "), m.Home.String()), age, name)
+	advice := fmt.Sprintf("the cluster has %s; run `map accept %s` to continue with that version", age, name)
+	if m.Scratch() {
+		advice = "the heap of a job is not replicated, so start the job again"
+	}
+	return message.Errorf(message.Lost, "the page at %s of %s is lost: its latest contents may be on the host of node %s, which is down or unreachable; %s",
+		m.Address+message.Addr(page)*message.PageSize, name, cmp.Or(strings.Join(slices.Compact(nodes), " or "), m.Home.String()), advice)
 }

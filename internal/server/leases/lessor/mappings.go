@@ -51,6 +51,8 @@ type mappingState struct {
 	recalls []message.Recall
 	expired time.Time // when this leader last saw that a member had expired
 	used    time.Time // when it last saw a program, or the expiry of a member
+
+	freeProposed time.Time
 }
 
 type memberState struct {
@@ -208,7 +210,7 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 			t.polls = append(t.polls, p)
 		}
 	}
-	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) })
+	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) || m.Scratch() })
 }
 
 // sync updates t from the replica's current mappings.
@@ -263,27 +265,37 @@ func awaitsRanks(m *message.Mapping) bool {
 	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
 }
 
-// freeAbandoned frees such heaps once no program has used them for abandonTime. Other unlinked memories wait for the machine without
-// a limit, but a parallel program has ended by then. The members can leave only after the loss of pages is accepted.
+// isUnused reports whether no member has had a program since it learned that the mapping is unlinked.
+func (l *mappingState) isUnused() bool {
+	for _, x := range l.members {
+		if x.version != l.version || len(x.programs) > 0 {
+			return false
+		}
+	}
+	return slices.Contains(l.recalls, message.Recall{Close: true, Free: true})
+}
+
+// freeAbandoned frees the heaps of jobs that have ended. If one has lost a machine, that is when no program has used it for
+// abandonTime; other unlinked memories wait for the machine without a limit. A scratch mapping is discarded. The members of an older
+// heap leave by themselves, once the loss of pages is accepted.
 func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
 	for _, l := range t.mappings {
-		if !awaitsRanks(l.Mapping) {
-			continue
-		}
 		for _, x := range l.members {
 			if len(x.programs) > 0 {
 				l.used = now
 			}
 		}
-		if now.Sub(l.used) < abandonTime {
+		ended := l.Scratch() && len(l.Awaited) == 0 && l.isUnused() || awaitsRanks(l.Mapping) && now.Sub(l.used) >= abandonTime
+		if !ended || now.Sub(l.freeProposed) < leases.RetryInterval {
 			continue
 		}
-		l.used = l.used.Add(leases.RetryInterval)
-		m := message.New(message.MAP)
-		m.Company, m.Address, m.Token, m.Value, m.Source, m.Data = r.ID, l.Address, l.Token, message.MapClose, s.host.ID(), []byte("{}")
-		if len(l.Absent()) > 0 {
-			m.Value = message.MapAccept
+		l.freeProposed = now
+		m, step := message.New(message.MAP), message.MapRequest{Step: message.MapClose, Token: l.Token, Epoch: l.Epoch}
+		if len(l.Absent()) > 0 && !l.Scratch() {
+			step.Step = message.MapAccept
 		}
+		m.Company, m.Address, m.Source, m.Data = r.ID, l.Address, s.host.ID(), message.JSON(message.MapStep{Scratch: l.Scratch()})
+		message.Set(m, step)
 		*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
 	}
 }

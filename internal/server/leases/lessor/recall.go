@@ -53,7 +53,7 @@ func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState,
 			case first == end:
 			case a.Value == company.Closing:
 				f(l, message.Recall{Close: true})
-			default:
+			case company.Needs(w.request.Op, l.Mapping):
 				f(l, message.Recall{First: first, End: end, Loan: message.Loan(a.Value)})
 			}
 		}
