@@ -52,7 +52,7 @@ func OpenDevice() (int, error) {
 	case err == unix.ENOENT:
 		return -1, errors.New(Device + " does not exist (Linux 6.6 or newer is required; in a container, pass the device through)")
 	case err != nil:
-		return -1, fmt.Errorf("cannot open %s: %w (to grant access, run as root: setfacl -m u:%d:rw %[1]s)", Device, err, os.Getuid())
+		return -1, fmt.Errorf("cannot open %s: %w (to grant access permanently, run as root: echo 'a+ %[1]s - - - - u:%[3]d:rw' >>/etc/tmpfiles.d/dmalloc.conf && systemd-tmpfiles --create dmalloc.conf)", Device, err, os.Getuid())
 	}
 	return fd, nil
 }
@@ -115,7 +115,7 @@ func (u FD) Allow(start, size uint64, write bool) {
 	switch err := u.ioctl(iocContinue, [4]uint64{start, size, mode}); {
 	case err == nil:
 	case err == unix.ENOENT && size > pageSize: // the program has split the mapping
-		u.Allow(start, pageSize, write)
+		u.Allow(start, size/pageSize/2*pageSize, write)
 	case err != unix.EEXIST || !write || u.ioctl(iocWriteProtect, [4]uint64{start, size}) != nil:
 		u.Wake(start, size)
 	}

@@ -57,7 +57,7 @@ func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64
 	c, mode := companies[index%uint64(len(companies))], uint32(0o600)
 	var x *message.Mapping
 	if err := reclaiming(ctx, h, func() (err error) {
-		x, err = h.MapStep(ctx, &message.Mapping{Address: c.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &message.FileChange{Request: rand.Uint64(), Mode: &mode}})
+		x, err = h.MapStep(ctx, &message.Mapping{Address: c.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &message.FileChange{Request: rand.Uint64(), Mode: &mode, Reserve: c.Capacity}})
 		return err
 	}); err != nil {
 		return a, err

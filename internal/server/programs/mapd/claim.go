@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/core/programs/readahead"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
@@ -18,10 +19,12 @@ import (
 )
 
 const (
-	maxClaims     = 4096 // per memory
-	sweepLimit    = 64   // a routine sweep stops after finding this many claims in use
-	scanThreshold = 16   // sequential page accesses after which prefetching starts
-	maxPrefetch   = 4 * coherence.MaxRun
+	maxClaims   = 4096 // per memory
+	sweepLimit  = 64   // a routine sweep stops after finding this many claims in use
+	maxWindow   = 128  // pages of a window of readAhead
+	busyWindow  = 32   // the same, while other nodes take pages, because the end of a scan then takes some that they are using
+	minBlock    = 16   // pages of prefetchAround
+	maxPrefetch = 4 * coherence.MaxRun
 )
 
 type claimRecord struct {
@@ -42,8 +45,10 @@ type claim struct {
 	claimRecord
 	uffd    uffd.FD
 	unroute func() // nil until the program has mapped the memory
-	next    int    // the page after the last ones made accessible
-	streak  int    // the length of the current sequential scan, in pages
+
+	reads, writes readahead.Tracker
+	nextWrite     int                   // the trigger of the last scan, if that writes; otherwise 0
+	waited        map[int]time.Duration // by ctlsock.WaitUnit
 }
 
 // addressRange returns the program's addresses for those of the given pages that it has mapped.
@@ -106,6 +111,7 @@ func (m *memory) adopt(c *claim) {
 	if m.claims[c.ID], m.used = c, time.Now(); c.Pages == 0 {
 		return
 	}
+	c.waited = map[int]time.Duration{}
 	c.uffd, c.unroute = m.w.faults.Add(c.uffd, &faultRoute{Start: c.Start, Size: uint64(c.Pages) * pageSize, Since: c.Watched, Handle: func(f uffd.Fault) {
 		m.w.Expect()
 		m.do(func() {
@@ -170,16 +176,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		c.wake()
 		return
 	}
-	if page != c.next && page != c.next-1 { // next-1 is a write to the page that was just read
-		c.streak = 0
-	}
-	ahead := 0
-	if c.streak >= scanThreshold {
-		ahead = min(c.streak, maxPrefetch)
-	}
 	if m.usable(page, f.Write) {
 		m.allow(c, page)
-		m.want(c.next, ahead, f.Write)
 		return
 	}
 	if slices.ContainsFunc(m.waiters, func(w *waiter) bool {
@@ -187,18 +185,21 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	}) {
 		return // a duplicate: a signal interrupted the thread, or another thread waits for the same page
 	}
+	if page > 0 && page == c.nextWrite { // the scan reads each page and then writes it, which would take two transfers
+		f.Write = true
+	}
 	if len(m.links) == 0 {
 		m.prefetchAround(page, f.Write)
 	}
-	began := time.Now()
+	began, wanted := time.Now(), m.holder.Wanted(page)
 	u := m.stats.Record(page, c.Pid, f, began)
 	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
 	// A waiting thread holds only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
 	// pages get both.
 	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
-	h, w := &hold{first: first, n: n, write: f.Write, thread: f.Thread}, &waiter{claim: c, thread: f.Thread, first: first, n: n, ahead: ahead, write: f.Write}
+	h, w := &hold{first: first, n: n, write: f.Write, thread: f.Thread}, &waiter{claim: c, thread: f.Thread, first: first, n: n, write: f.Write}
 	if h.growing = n > 1; h.growing {
-		w.hold, w.ahead = h, 0
+		w.hold = h
 	}
 	w.then = func(err error) {
 		if m.locked && u.HoldTime > 0 {
@@ -208,6 +209,7 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		case err == nil:
 			m.allow(c, first)
 			u.Arrived(began)
+			c.waited[page*pageSize/ctlsock.WaitUnit] += time.Since(began)
 		case !m.has(page):
 			c.wake()
 		case n == 1:
@@ -220,14 +222,70 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 			m.hold(h, u.HoldTime)
 		}
 	}
-	m.wait(w)
+	if m.wait(w); !wanted && u.HoldTime == 0 { // the neighbors of a contended page are likely to be in use, too
+		m.readAhead(c, page, f.Write)
+	}
+}
+
+// readAhead prefetches the pages that follow a fault, if it belongs to a scan. A scan that writes is followed separately, so that
+// it upgrades the pages of a scan that reads in large batches.
+func (m *memory) readAhead(c *claim, page int, write bool) {
+	scans := &c.reads
+	if write {
+		scans = &c.writes
+	}
+	window := maxWindow
+	if time.Since(m.lostRun) < time.Second {
+		window = busyWindow
+	}
+	p := scans.Miss(page, window)
+	if p.Count > 0 {
+		if m.scanner, c.nextWrite = c, 0; write {
+			c.nextWrite = p.Trigger
+		}
+	}
+	switch p.Stride {
+	case 1:
+		m.want(p.First, p.Trigger-p.First, write)
+		m.want(p.Trigger+1, p.First+p.Count-p.Trigger-1, write)
+	case -1:
+		m.want(p.Trigger+1, p.First-p.Trigger, write)
+		m.want(p.First-p.Count+1, p.Trigger-(p.First-p.Count+1), write)
+	default:
+		for page := range p.Pages() {
+			m.want(page, 1, write)
+		}
+	}
+}
+
+// allowPrefetched maps pages that arrive before the program needs them, which costs much less than the fault that it saves.
+func (m *memory) allowPrefetched(first int) {
+	awaited := slices.ContainsFunc(m.waiters, func(w *waiter) bool { return uint(first-w.first) < uint(w.n) })
+	if m.scanner != nil && !awaited && m.usable(first, false) {
+		m.allow(m.scanner, first)
+	}
+}
+
+// waited answers Waited.
+func (r request) waited(units uint64) (a ctlsock.Message) {
+	a.Data = make([]byte, 8*min(units, message.WindowSize/ctlsock.WaitUnit))
+	r.m.do(func() {
+		for _, c := range r.m.claims {
+			for unit, d := range c.waited {
+				if c.Pid == r.pid && unit < len(a.Data)/8 {
+					order.PutUint64(a.Data[8*unit:], order.Uint64(a.Data[8*unit:])+uint64(d))
+				}
+			}
+		}
+	})
+	return a
 }
 
 // prefetchAround requests the largest aligned block around a page of which the node already has a quarter, counting the block
 // before it. The first use of a page takes a log entry, which would otherwise dominate a program that fills a new memory in any
 // order but ascending. The caller has checked that no other node could want the pages.
 func (m *memory) prefetchAround(page int, write bool) {
-	for n := maxPrefetch; n >= scanThreshold; n /= 4 {
+	for n := maxPrefetch; n >= minBlock; n /= 4 {
 		first, has := page/n*n, 0
 		for _, e := range m.table[max(first-n, 0):min(first+n, len(m.table))] {
 			if e.State().Allows(write) {
@@ -250,10 +308,6 @@ func (m *memory) allow(c *claim, page int) {
 	if start, size := c.addressRange(page, n); size > 0 {
 		c.uffd.Allow(start, size, write)
 	}
-	if page == c.next {
-		c.streak += min(n, c.streak+1)
-	}
-	c.next = page + n
 }
 
 func (m *memory) poison(c *claim, page int, why error) {

@@ -17,8 +17,8 @@
 //	MAPD3  A program uses a memory for as long as it has the file open or mapped. A lock on the file shows this, not a connection.
 //	MAPD4  A shared memory that can no longer be served is truncated to zero bytes, so every access raises SIGBUS. Its programs
 //	       get a message on their standard error.
-//	MAPD5  With Config.Outlive, mapd exits only when no program on any node depends on it. If its node stays down for orphanTime, it
-//	       hands over the pages that it stores for other nodes.
+//	MAPD5  With Config.Outlive, mapd exits only when no program on any node depends on it, including a job's ranks. If its node stays
+//	       down for orphanTime, it hands over the pages that it stores for other nodes.
 //	MAPD6  A program that holds a robust mutex or a flock is killed before another node can take the lock over: fenceTime after its
 //	       node sent the last successful RENEW, or when the node leaves. Other nodes wait for fenceTime after the member has expired.
 //

@@ -157,18 +157,20 @@ func (w *worker) servePeer(raw net.Conn) {
 	case h.Stash:
 		w.stash.Serve(c, h.From, h.Session)
 	default:
-		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x coherence.Message) {
-			if m := w.memory(a); m != nil && m.Token == token {
-				m.do(func() { m.receive(h.From, x) })
+		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x coherence.Message, more bool) {
+			if m := w.memory(a); m != nil && m.Token == token { // the replies about single pages share a write
+				m.run(func() { m.receive(h.From, x) }, !more || x.Pages > 1)
 			}
 		})
 	}
 }
 
-// readFrames reads until the connection ends, or a frame is malformed.
-func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Message)) {
+// readFrames reads until the connection ends, or a frame is malformed. more means that the next frame has arrived in full, and is
+// for the same memory.
+func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Message, more bool)) {
 	var body bytes.Buffer // grows as data arrives, because the declared length is untrusted
-	in, head := &io.LimitedReader{R: bufio.NewReaderSize(c, 32<<10)}, make([]byte, frameHead)
+	r := bufio.NewReaderSize(c, 128<<10)
+	in, head := &io.LimitedReader{R: r}, make([]byte, frameHead)
 	for {
 		if _, err := io.ReadFull(in.R, head); err != nil || order.Uint32(head) > maxQueued {
 			return
@@ -182,7 +184,9 @@ func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Me
 		if err != nil {
 			return
 		}
-		f(message.Addr(order.Uint64(head[4:])), order.Uint64(head[12:]), x)
+		next, _ := r.Peek(r.Buffered()) // it does not read
+		more := len(next) >= frameHead && bytes.Equal(next[4:frameHead], head[4:]) && uint64(len(next)-4) >= uint64(order.Uint32(next))
+		f(message.Addr(order.Uint64(head[4:])), order.Uint64(head[12:]), x, more)
 	}
 }
 

@@ -19,7 +19,13 @@ func FuzzFrames(f *testing.F) {
 	f.Add(two)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var again []byte
-		readFrames(bytes.NewReader(b), func(a message.Addr, token uint64, x coherence.Message) { again = appendFrame(again, a, token, &x) })
+		var announced []bool
+		readFrames(bytes.NewReader(b), func(a message.Addr, token uint64, x coherence.Message, more bool) {
+			again, announced = appendFrame(again, a, token, &x), append(announced, more)
+		})
+		if len(again) == len(b) && len(b) > 0 && announced[len(announced)-1] {
+			t.Fatalf("the last frame of %x announces another, so its replies would wait", b)
+		}
 		if !bytes.HasPrefix(b, again) || bytes.HasPrefix(b, two) && len(again) < len(two) {
 			t.Fatalf("%x was read as %x", b, again)
 		}

@@ -79,7 +79,7 @@ func (m *memory) runMembership() {
 
 // due returns the next membership request for the company's leader.
 func (m *memory) due() *message.Message {
-	me := message.MapStep{Member: m.w.self}
+	me := message.MapStep{Member: m.w.self, Scratch: true}
 	switch {
 	case !m.joined:
 		m.leaving = false
@@ -136,6 +136,7 @@ func (m *memory) enter(v *message.Mapping) bool {
 		m.since = since
 	}
 	m.noteAccepted(v)
+	m.jobs = v.Scratch()
 	links, before := m.links, m.home
 	m.view, m.epoch, m.links, m.home, m.held = v, v.Epoch, map[message.NodeID]*link{}, nil, nil
 	for _, x := range v.Members {
@@ -175,12 +176,13 @@ func (m *memory) freeze() {
 // deadline has passed, and closes the memory.
 func (m *memory) tick(late bool) time.Duration {
 	m.expire()
-	if m.w.leaving.Load() && (late || m.until == 0 && time.Since(m.used) > usableLease) {
+	if m.stopping() && (late || m.until == 0 && time.Since(m.used) > usableLease) {
 		m.close("its node stopped before it could save the memory")
 		return math.MaxInt64
 	}
 	m.checkInode()
-	if m.sweep(sweepLimit); len(m.claims) > 0 && !m.w.leaving.Load() {
+	m.saveDeferred()
+	if m.sweep(sweepLimit); len(m.claims) > 0 && !m.stopping() {
 		m.used = time.Now()
 	}
 	for _, l := range m.links {
@@ -208,8 +210,19 @@ func (m *memory) tick(late bool) time.Duration {
 	return cmp.Or(m.until, math.MaxInt64)
 }
 
+// idle reports whether the node should save its pages and leave. It keeps those of a job, whose heap the leader discards at its end.
 func (m *memory) idle() bool {
-	return m.w.leaving.Load() || len(m.claims) == 0 && (m.closing || m.unlinked || time.Since(m.used) >= idleTime)
+	return m.stopping() || len(m.claims) == 0 && !(m.jobs && m.unlinked) && (m.closing || m.unlinked || time.Since(m.used) >= idleTime)
+}
+
+// stopping reports whether the memory must be left because the node stops. mapd outlives its node for a job's ranks (MAPD5).
+func (m *memory) stopping() bool {
+	return m.w.leaving.Load() && !(m.jobs && len(m.claims) > 0 && m.w.outlives.Load())
+}
+
+// serves reports whether a memory exists and continues to serve programs.
+func (m *memory) serves() (does bool) {
+	return m != nil && m.do(func() { does = !m.stopping() }) && does
 }
 
 // leave runs after an idle memory is flushed. A node remains a member while it has data of a unit with lost pages, unless the
@@ -225,7 +238,7 @@ func (m *memory) leave(err error) {
 	case err == nil && m.locked: // the log has everything now, and the next epoch discards the spares
 		m.locked, m.holder.KeepSpares = false, false
 		m.rejoin()
-	case err != nil && (m.closing || m.w.leaving.Load()):
+	case err != nil && (m.closing || m.stopping()):
 		go m.do(func() { m.close("its node stopped") }) // deferred, because a message is being handled
 	case err != nil:
 		m.used, m.unlinked = time.Now(), false // until the next renewal

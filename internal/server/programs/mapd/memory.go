@@ -51,6 +51,9 @@ type leaseState struct {
 	accepted uint64        // Mapping.Accepted, in the last epoch that the node entered
 	locked   bool          // this node's programs keep POSIX synchronization objects in the memory
 	robust   bool          // some node's programs keep robust mutexes in it
+	jobs     bool          // it is a scratch mapping: the heap of a job
+
+	unsavedFirst, unsavedEnd int // the pages of requests with ctlsock.Later, until they are saved
 }
 
 // memory is this node's state of one shared memory. All access to it goes through do.
@@ -81,6 +84,10 @@ type memory struct {
 	held      []coherence.Message // messages that wait for holds to end
 	lost      map[int]bool        // pages reported lost in this epoch
 	flushes   map[uint64]*flush
+	saving    bool      // a flush of the unsaved pages is running
+	deferrals uint64    // counts the requests with ctlsock.Later
+	scanner   *claim    // the last one for which pages were prefetched
+	lostRun   time.Time // when another node last took several pages at once
 	serial    uint64
 	sleeps    []*sleep
 	questions map[uint64]*question
@@ -136,7 +143,10 @@ func (m *memory) mapTable(n int) error {
 
 // do runs f under the lock, then handles the resulting local messages and sends the remote ones. It returns false without
 // running f if the memory is closed.
-func (m *memory) do(f func()) bool {
+func (m *memory) do(f func()) bool { return m.run(f, true) }
+
+// run is do, except that the remote messages may wait for the next call.
+func (m *memory) run(f func(), send bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.holder == nil {
@@ -147,10 +157,12 @@ func (m *memory) do(f func()) bool {
 		m.receive(m.w.self.Node, m.own[i])
 	}
 	clear(m.own)
-	for _, l := range m.unsent {
-		l.flush()
+	if m.own = m.own[:0]; send {
+		for _, l := range m.unsent {
+			l.flush()
+		}
+		m.unsent = m.unsent[:0]
 	}
-	m.own, m.unsent = m.own[:0], m.unsent[:0]
 	return true
 }
 
@@ -180,7 +192,7 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 			}
 		}
 	case x.Epoch != m.epoch || m.epoch == 0:
-	case x.Kind > coherence.Wake:
+	case x.Kind.ForLocks():
 		m.handleLockMessage(from, x)
 	case x.Kind.ForHome():
 		if m.home != nil {
@@ -206,8 +218,12 @@ func (m *memory) handle(x coherence.Message) bool {
 func (m *memory) handled(x coherence.Message) {
 	switch x.Kind {
 	case coherence.Give, coherence.Drop, coherence.Downgrade:
-		m.stats.Taken(x.First, x.Pages)
+		if m.stats.Taken(x.First, x.Pages); x.Pages > 1 {
+			m.lostRun = time.Now()
+		}
 		return
+	case coherence.Bytes, coherence.Zeros, coherence.Upgrade:
+		m.allowPrefetched(x.First)
 	case coherence.Begin:
 		m.begun()
 	case coherence.Lost:

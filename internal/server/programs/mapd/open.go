@@ -102,7 +102,7 @@ func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRec
 
 // join makes this node a member of a mapping, unless it already is. It returns nil, nil if another goroutine is joining.
 func (w *worker) join(ctx context.Context, h *client.Heap, note memoryRecord) (m *memory, err error) {
-	if w.leaving.Load() {
+	if w.leaving.Load() && !w.memory(note.Address).serves() {
 		return nil, message.Errorf(message.Unavailable, "node %s is stopping", w.self.Node)
 	}
 	w.mu.Lock()
@@ -125,7 +125,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, note memoryRecord) (m
 	} else if x.Address != note.Address {
 		return nil, message.Errorf(message.InvalidArgument, "%s is inside the allocation at %s; open the start address instead", note.Address, x.Address)
 	}
-	x, err := h.MapStep(ctx, &message.Mapping{Address: note.Address, Token: note.Token}, message.MapJoin, message.MapStep{Member: w.self})
+	x, err := h.MapStep(ctx, &message.Mapping{Address: note.Address, Token: note.Token}, message.MapJoin, message.MapStep{Member: w.self, Scratch: true})
 	if err != nil {
 		return nil, err
 	}

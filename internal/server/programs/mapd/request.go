@@ -52,7 +52,7 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 	switch {
 	case g.put != nil && q.Op == ctlsock.Put:
 		err, g.put = g.put(q.Data), nil
-	case q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock:
+	case q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock || q.Op == ctlsock.Waited:
 		return g.file(q)
 	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink || q.Op == ctlsock.NewArena || q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile:
 		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
@@ -115,7 +115,7 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	case ctlsock.Hold:
 		return r.hold(&hold{first: r.first, write: flags&ctlsock.Write != 0, copied: flags&ctlsock.Copy != 0, growing: true})
 	case ctlsock.Sync:
-		return nil, r.await(nil, func(done func(error)) { m.flush(&flush{first: r.first, n: r.n, then: done}) })
+		return nil, r.sync(flags)
 	case ctlsock.Fence:
 		return nil, r.until(usableLease, func() bool { m.expire(); return m.until != 0 })
 	case ctlsock.Wait:

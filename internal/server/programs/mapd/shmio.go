@@ -25,6 +25,9 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	if r.m == nil || r.m.Token != q.Args[1] {
 		return a, gone(message.Addr(q.Args[0]))
 	}
+	if q.Op == ctlsock.Waited {
+		return r.waited(q.Args[2]), nil
+	}
 	if q.Op >= ctlsock.UseLocks {
 		return r.locks(q)
 	}

@@ -17,7 +17,6 @@ type waiter struct {
 	thread   int
 	first, n int
 	done     int
-	ahead    int // the number of following pages to prefetch
 	write    bool
 	hold     *hold // pins the pages that have arrived; if nil, other nodes may take them again
 	then     func(error)
@@ -47,7 +46,7 @@ func (m *memory) usable(page int, write bool) bool {
 }
 
 func (m *memory) want(first, n int, write bool) {
-	if n > 0 && !m.leaving && !m.w.leaving.Load() {
+	if n > 0 && !m.leaving && !m.stopping() {
 		m.holder.Want(first, n, write)
 	}
 }
@@ -81,7 +80,7 @@ func (m *memory) try(w *waiter) bool {
 		w.then(nil)
 		return true
 	case !m.lost[page]:
-		m.want(page, min(max(w.n-w.done, w.ahead), maxPrefetch), w.write)
+		m.want(page, min(w.n-w.done, maxPrefetch), w.write)
 	case time.Now().After(m.lostDeadline) && !m.recovers(w.claim, page):
 		w.then(coherence.LostPageError(m.view, m.Name, page, time.Now().UnixMilli()))
 		return true
@@ -134,36 +133,6 @@ func (m *memory) release(over func(*hold) bool) bool {
 	}
 	m.serve()
 	return true
-}
-
-// flush is a pending request for the home to save pages to the log.
-type flush struct {
-	first, n int
-	drop     bool
-	then     func(error)
-}
-
-func (m *memory) flush(f *flush) {
-	m.serial++
-	if m.flushes[m.serial] = f; m.holder.Begun() {
-		m.sendFlush(m.serial, f)
-	}
-}
-
-func (m *memory) sendFlush(id uint64, f *flush) {
-	first := min(f.first, m.count()-1) // the memory may have shrunk
-	m.holder.SendToHome(coherence.Message{Kind: coherence.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
-}
-
-func (m *memory) flushed(id uint64, lost bool) {
-	f := m.flushes[id]
-	switch delete(m.flushes, id); {
-	case f == nil:
-	case lost:
-		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so it was only partly saved; run `map accept %[1]s` to continue with their older contents", m.Address))
-	default:
-		f.then(nil)
-	}
 }
 
 // begun runs when an epoch has begun. It resends the requests that the last epoch left unanswered, and wakes all sleepers,

@@ -45,6 +45,7 @@ type worker struct {
 	config       atomic.Pointer[config]
 	full         atomic.Bool // this machine is short of memory
 	leaving      atomic.Bool
+	outlives     atomic.Bool // mapd may keep running after its node has stopped
 	handingOver  atomic.Bool // other nodes must move their pages away from this one
 	heartbeat    *heartbeat
 	certs        *certs.Config
@@ -129,6 +130,7 @@ func (w *worker) take(b ctlsock.Config) {
 	}
 	w.config.Store(next)
 	w.guard.Replace(b.Tokens)
+	w.outlives.Store(b.Outlive)
 	w.leaving.Store(b.Leave)
 	w.cluster.updatePeers()
 }
@@ -145,14 +147,18 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 				w.take(b)
 			} else {
 				configs = nil
+				w.outlives.Store(false)
 				w.leaving.Store(true)
 			}
 		case <-tick:
 		}
 		w.serveAlias()
-		late, due, claimed := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease, false
+		late, due, claimed, stopping := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease, false, false
 		for _, m := range w.all() {
-			m.do(func() { due, claimed = min(due, m.tick(late)), claimed || len(m.claims) > 0 })
+			m.do(func() {
+				due, claimed = min(due, m.tick(late)), claimed || len(m.claims) > 0
+				stopping = stopping || m.holder != nil && m.stopping()
+			})
 		}
 		w.heartbeat.due.Store(int64(due + watchdogGrace))
 
@@ -168,8 +174,11 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 		switch {
 		case !w.leaving.Load(): // also if the node was restarted before the worker had left
 			stayed, left, answered = time.Now(), false, false
-		case !left && len(w.all()) == 0:
+		case !left && !stopping:
 			answer := w.leave(outlive, late)
+			if answer == ctlsock.Stays && claimed { // a heap gets the full time to be saved after its last rank here has ended
+				stayed = time.Now()
+			}
 			if left = answer == ctlsock.Left; answer != "" && !answered && !orphan {
 				answered = true
 				fmt.Print(answer)
@@ -184,7 +193,7 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 // leave continues the shutdown of private heaps. It returns the answer to Config.Leave, or "" if it needs more time.
 func (w *worker) leave(outlive, late bool) string {
 	if !outlive {
-		if w.heaps.Recall() || late {
+		if len(w.all()) == 0 && (w.heaps.Recall() || late) {
 			return ctlsock.Left
 		}
 		return ""
@@ -192,7 +201,7 @@ func (w *worker) leave(outlive, late bool) string {
 	switch done, stays := w.heaps.RecallFitting(func(pid uint64) int64 { return swap.Spare(os.DirFS("/"), pid, swap.ShortShare) }); {
 	case !done || !w.stash.Released():
 		return ""
-	case stays:
+	case stays || len(w.all()) > 0:
 		return ctlsock.Stays
 	}
 	return ctlsock.Left

@@ -3,6 +3,7 @@
 package swap
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -41,7 +42,9 @@ type job struct {
 
 var jobs = sync.Pool{New: func() any { return new(job) }}
 
-func address(page int) uint64 { return uint64(message.PrivateBase) + uint64(page)*pageSize }
+func (h *heap) address(page int) uint64 {
+	return cmp.Or(h.knownBase.Load(), uint64(message.PrivateBase)) + uint64(page)*pageSize
+}
 
 // attach takes a userfaultfd, and serves its faults.
 func (h *heap) attach(fd int) {
@@ -53,7 +56,7 @@ func (h *heap) attach(fd int) {
 		h.s.host.KeepSwap(keptFaults, h.id, true, fd)
 		h.uffd, h.faults = uffd.FD(fd), os.NewFile(uintptr(fd), "userfaultfd")
 		h.setTarget()
-		h.uffd.Wake(address(0), 2*message.PrivateSize) // the previous worker may have read faults; they now occur again
+		h.uffd.Wake(h.address(0), 2*message.PrivateSize) // the previous worker may have read faults; they now occur again
 		h.users.Go(h.readFaults)
 	}
 	answer(&h.served, accepted)
@@ -76,12 +79,12 @@ func (h *heap) readFaults() {
 
 // fault handles a page fault. It resumes the thread, or starts the jobs that will.
 func (h *heap) fault(at uint64) {
-	if at-address(0) >= message.PrivateSize { // mlockall populates the evictor's staging area
+	if at-h.address(0) >= message.PrivateSize { // mlockall populates the evictor's staging area
 		_, _ = h.uffd.Copy(at, zeros[:pageSize])
 		h.uffd.Wake(at, pageSize)
 		return
 	}
-	page := int((at - address(0)) / pageSize)
+	page := int((at - h.address(0)) / pageSize)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var e entry
@@ -196,7 +199,7 @@ func (h *heap) fetch(j *job) bool {
 		}
 		h.s.mu.Unlock()
 		if final || time.Now().After(end) {
-			h.warn("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", address(j.pages[0]), first.list()))
+			h.warn("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", h.address(j.pages[0]), first.list()))
 			return false
 		}
 		if !wait.Sleep(h.ctx, 50*time.Millisecond) {
@@ -208,11 +211,11 @@ func (h *heap) fetch(j *job) bool {
 // abandon ends a job whose pages could not be fetched.
 func (h *heap) abandon(j *job) {
 	if page, e := j.pages[0], j.entries[0]; j.demand && h.swap(page, e, e|filling) {
-		h.uffd.Poison(address(page))
+		h.uffd.Poison(h.address(page))
 		h.swap(page, e|filling, e)
 	}
 	for _, page := range j.pages {
-		h.uffd.Wake(address(page), pageSize)
+		h.uffd.Wake(h.address(page), pageSize)
 	}
 }
 
@@ -227,11 +230,11 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 			}
 		}
 		if n == 0 {
-			h.uffd.Wake(address(pages[i]), pageSize)
+			h.uffd.Wake(h.address(pages[i]), pageSize)
 			i++
 		}
 		for end, step := i+n, n; i < end; {
-			size, err := h.uffd.Copy(address(pages[i]), data[i*pageSize:][:min(step, end-i)*pageSize])
+			size, err := h.uffd.Copy(h.address(pages[i]), data[i*pageSize:][:min(step, end-i)*pageSize])
 			if err == unix.ENOENT && step > 1 { // the program has split the mapping
 				step = 1
 				continue
@@ -240,7 +243,7 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 			// A page that is present although its entry says zeros may be in the middle of being discarded.
 			h.settle(pages[i], entries[i:][:n], size > 0 || err == unix.EEXIST && entries[i] != 0, hot)
 			if size == 0 {
-				h.uffd.Wake(address(pages[i]), pageSize)
+				h.uffd.Wake(h.address(pages[i]), pageSize)
 			}
 			i += n
 		}

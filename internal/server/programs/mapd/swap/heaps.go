@@ -156,7 +156,7 @@ func (s *Heaps) open(f memfile.File) (*heap, error) {
 		return nil, err
 	}
 	h := &heap{head: &memfile.As[head](b)[0], s: s, id: f.Stat().Ino, file: f, mapped: b, nudged: make(chan struct{}, 1)}
-	if int64(len(b)) == tableSize {
+	if h.knownBase.Store(h.base.Load()); int64(len(b)) == tableSize {
 		h.table, h.fetching, h.warned = &memfile.As[table](b)[0], map[int]bool{}, map[string]bool{}
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
@@ -303,7 +303,7 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 	s.each(func(h *heap) {
 		p := message.Program{Node: s.self.Node, Pid: int(h.pid.Load())}
 		p.Name = name(p.Pid)
-		x := message.Mapped{Name: p.Name, Kind: message.PrivateMemory, Address: message.PrivateBase, Home: p.Node, Programs: []message.Program{p}}
+		x := message.Mapped{Name: p.Name, Kind: message.PrivateMemory, Address: message.Addr(h.address(0)), Home: p.Node, Programs: []message.Program{p}}
 		if h.pages() == 0 {
 			x.Here = h.used.Load() * pageSize
 		}

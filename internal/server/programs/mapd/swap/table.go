@@ -49,6 +49,8 @@ type head struct {
 
 	spent  atomic.Uint64     // counts the ranges that have been added to behind
 	behind [16]atomic.Uint64 // ranges that are to be evicted first: a page number, and above it a count
+
+	base, knownBase atomic.Uint64 // the heap's address, or 0 for message.PrivateBase; mapd copies it to show that it knows the field
 }
 
 type table struct {

@@ -1,0 +1,80 @@
+//go:build linux
+
+package mapd
+
+import (
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/message"
+)
+
+// flush is a pending request for the home to save pages to the log.
+type flush struct {
+	first, n int
+	drop     bool
+	then     func(error)
+}
+
+func (m *memory) flush(f *flush) {
+	m.serial++
+	if m.flushes[m.serial] = f; m.holder.Begun() {
+		m.sendFlush(m.serial, f)
+	}
+}
+
+func (m *memory) sendFlush(id uint64, f *flush) {
+	first := min(f.first, m.count()-1) // the memory may have shrunk
+	m.holder.SendToHome(coherence.Message{Kind: coherence.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
+}
+
+func (m *memory) flushed(id uint64, lost bool) {
+	f := m.flushes[id]
+	switch delete(m.flushes, id); {
+	case f == nil:
+	case lost:
+		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so it was only partly saved; run `map accept %[1]s` to continue with their older contents", m.Address))
+	default:
+		f.then(nil)
+	}
+}
+
+// sync answers Sync. Requests with Later are saved together, as one range, unless that would include many other pages.
+func (r request) sync(flags uint64) error {
+	m := r.m
+	return r.await(nil, func(done func(error)) {
+		none := m.unsavedFirst == m.unsavedEnd
+		near := r.first < m.unsavedEnd+coherence.MaxRun && m.unsavedFirst < r.first+r.n+coherence.MaxRun
+		switch {
+		case flags&ctlsock.Deferred != 0 && none:
+			done(nil)
+		case flags&ctlsock.Deferred != 0:
+			m.flushUnsaved(done)
+		case flags&ctlsock.Later != 0 && (none || near):
+			if none {
+				m.unsavedFirst, m.unsavedEnd = r.first, r.first
+			}
+			m.unsavedFirst, m.unsavedEnd, m.deferrals = min(m.unsavedFirst, r.first), max(m.unsavedEnd, r.first+r.n), m.deferrals+1
+			done(nil)
+		default:
+			m.flush(&flush{first: r.first, n: r.n, then: done})
+		}
+	})
+}
+
+// saveDeferred starts to save the pages of requests with Later.
+func (m *memory) saveDeferred() {
+	if m.unsavedFirst != m.unsavedEnd && !m.saving {
+		m.saving = true
+		m.flushUnsaved(func(error) { m.saving = false })
+	}
+}
+
+func (m *memory) flushUnsaved(then func(error)) {
+	deferrals := m.deferrals
+	m.flush(&flush{first: m.unsavedFirst, n: m.unsavedEnd - m.unsavedFirst, then: func(err error) {
+		if m.deferrals == deferrals {
+			m.unsavedEnd = m.unsavedFirst
+		}
+		then(err)
+	}})
+}
