@@ -6,6 +6,7 @@
 //	options      the environment variable DMALLOC
 //	descriptors  the descriptors that the library keeps open
 //	ctlsock      connections to mapd
+//	ranks        the variables of a job's launcher
 //
 //	table        the private heap: the page table that is shared with mapd (a header only)
 //	chunks       the heap's layout
@@ -18,6 +19,7 @@
 //	privileges   setuid, unshare and similar functions
 //
 //	view         shared memory: mappings, and their userfaultfd
+//	staging      reading and writing without privileges
 //	dmalloc      the public API (a header only)
 //
 //	board        POSIX synchronization: the table of threads that is shared with mapd
@@ -38,13 +40,34 @@
 //	shm_sem      named semaphores
 //	shm_exec     keeping the option shm across exec
 //
-//	ranks          parallel programs: the launcher's variables
+//	apart          parallel programs: separate addresses for each rank's private memory
 //	arenas         the heap that ranks share
 //	shared_malloc  dm_malloc and its variants
 //
 //	api          the rest of the public API
 //	fork         the fork handlers
 //	start        initialization
+//
+// The directory threads has a second library, for `dmalloc run --threads`. It includes the modules that its file flags names, and
+// adds these. docs/design/mapped-memory.md explains the design.
+//
+//	job         the rank, variables that all ranks share, and refusals
+//	standalone  private replacements for the C library
+//	worker      the library's own threads
+//	rpc         calls between ranks
+//	trap        a system call of the program (a header only)
+//	thread      creating and ending the program's threads
+//	clocks      time
+//	futexes     waiting and waking
+//	signals     signal actions and delivery
+//	home        calls that are forwarded to rank 0
+//	mappings    mmap and related calls
+//	allocation  malloc and its variants
+//	machines    the ranks' processors
+//	image       moving the program's address space to the heap
+//	report      the line about time spent waiting for pages
+//	calls       the table of system calls
+//	begin       initialization
 //
 // Invariants:
 //
@@ -53,4 +76,8 @@
 //	PRELOAD3  While no page of its heap is on another node, a program survives the exit of mapd.
 //	PRELOAD4  A module uses only those listed before it; a test reads the list. Calls to libc do not count, although the
 //	          dynamic linker may bind them to the library's replacements, such as fcntl and madvise.
+//	PRELOAD5  With --threads, every system call is in the table of calls.c, or ends the program with a message. The exception is
+//	          calls that older kernels lack, which fail as they would there.
+//	PRELOAD6  Once the program's memory has moved, the second library leaves the C library's state alone, which is then shared. A
+//	          test lists the functions that it imports for its start.
 package preload

@@ -19,7 +19,8 @@ func TestModulesAreLayered(t *testing.T) {
 	layer := func(file string) int {
 		return slices.Index(modules, strings.TrimSuffix(filepath.Base(file), filepath.Ext(file)))
 	}
-	for _, file := range sources("*.[ch]") {
+	threaded, _ := filepath.Glob("threads/*.[ch]")
+	for _, file := range append(sources("*.[ch]"), threaded...) {
 		if layer(file) < 0 {
 			t.Fatalf("doc.go does not list the module of %s", file)
 		}

@@ -13,11 +13,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 )
 
-//go:embed c all:lib
+//go:embed c threads all:lib
 var files embed.FS
 
 // Header is dmalloc.h.
@@ -35,23 +36,63 @@ func sources(pattern string) []string {
 	return names
 }
 
+// A library is built in the last of its directories, with the files named flags in all of them. build.sh does the same.
+type library []string
+
+var (
+	mainLibrary    = library{"c"}
+	threadsLibrary = library{"c", "threads"}
+)
+
 // fileName is as build.sh makes it: PRELOAD1.
-func fileName() string {
+func (l library) fileName() string {
 	sum := sha256.New()
-	for _, name := range sources("*") {
-		text, _ := files.ReadFile(name)
-		sum.Write(text)
+	for _, dir := range l {
+		names, _ := fs.Glob(files, dir+"/*") // the pattern is good
+		for _, name := range names {
+			text, _ := files.ReadFile(name)
+			sum.Write(text)
+		}
 	}
 	return fmt.Sprintf("%x.so", sum.Sum(nil)[:8])
 }
 
+// compile builds the library from the sources in root.
+func (l library) compile(ctx context.Context, root, output string, options ...string) error {
+	dir := filepath.Join(root, l[len(l)-1])
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	var args []string
+	for _, name := range l {
+		args = append(args, "@../"+name+"/flags")
+	}
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) == ".c" {
+			args = append(args, e.Name())
+		}
+	}
+	return compile(ctx, dir, slices.Concat(args, options, []string{"-shared", "-o", output, "-ldl"})...)
+}
+
 // Library is the path of the library in the user's cache. It puts it there if it is missing (PRELOAD2).
-func Library(ctx context.Context) (string, error) {
+func Library(ctx context.Context) (string, error) { return mainLibrary.install(ctx) }
+
+// ThreadsLibrary is like Library, for the library of `dmalloc run --threads`.
+func ThreadsLibrary(ctx context.Context) (string, error) {
+	if runtime.GOARCH != "amd64" {
+		return "", errors.New("--threads requires x86-64")
+	}
+	return threadsLibrary.install(ctx)
+}
+
+func (l library) install(ctx context.Context) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err == nil && strings.ContainsAny(cache, " :") {
 		err = fmt.Errorf("the path %q contains a space or a colon, which LD_PRELOAD does not allow", cache)
 	}
-	path := filepath.Join(cache, "dmalloc", fileName())
+	path := filepath.Join(cache, "dmalloc", l.fileName())
 	if s, missing := os.Stat(path); err == nil && missing == nil && s.Size() > 0 {
 		return path, nil
 	}
@@ -66,12 +107,12 @@ func Library(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("cannot cache the preload library: %w; set XDG_CACHE_HOME to another directory", err)
 	}
 	defer os.RemoveAll(work)
-	made := filepath.Join(work, "lib", fileName())
+	made := filepath.Join(work, "lib", l.fileName())
 	if err := os.CopyFS(work, files); err != nil {
 		return "", fmt.Errorf("unpack the preload library: %w", err)
 	}
 	if _, err := os.Stat(made); err != nil {
-		if err := compile(ctx, work, slices.Concat([]string{"@c/flags", "-shared", "-o", made}, sources("*.c"), []string{"-ldl"})...); err != nil {
+		if err := l.compile(ctx, work, made); err != nil {
 			return "", err
 		}
 	}
@@ -117,6 +158,10 @@ func Ignores(path string) error {
 		return errors.New("it is a 32-bit or musl executable; use a 64-bit glibc build")
 	case err == nil && s.Mode()&(os.ModeSetuid|os.ModeSetgid) != 0:
 		return errors.New("it is setuid or setgid, so it ignores LD_PRELOAD; put it before `dmalloc run`, as in sudo dmalloc run")
+	}
+	symbols, _ := f.DynamicSymbols() // none are as good as no such symbol
+	if slices.ContainsFunc(symbols, func(s elf.Symbol) bool { return s.Name == "__tsan_init" }) {
+		return errors.New("it was built with ThreadSanitizer, which needs its own malloc and addresses; run that build without dmalloc")
 	}
 	return nil
 }

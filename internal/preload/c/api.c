@@ -1,6 +1,7 @@
 #include "api.h"
 #include "arenas.h"
 #include "ctlsock.h"
+#include "ranks.h"
 #include "view.h"
 
 #include <limits.h>
@@ -217,8 +218,11 @@ int dm_barrier(dm_barrier_t *barrier, uint32_t parties) {
 		return -1;
 	if (before + 1 >= parties)
 		return change(&barrier->arrived, 0, 0) < 0 || change(&barrier->round, ~0U, 1) < 0 ? -1 : dm_wake(&barrier->round, INT_MAX);
-	while ((now = change(&barrier->round, ~0U, 0)) == round)
-		if (dm_wait(&barrier->round, (uint32_t)round, -1))
+	for (bool late = false; (now = change(&barrier->round, ~0U, 0)) == round;) {
+		if (late)
+			warn_of_exited_rank(barrier, parties);
+		if ((late = dm_wait(&barrier->round, (uint32_t)round, 1000)) && errno != ETIMEDOUT)
 			return -1;
+	}
 	return now < 0 ? -1 : 0;
 }

@@ -26,7 +26,7 @@ static char failure[sizeof error_text];                        /* why the launch
 static _Atomic bool ready;
 
 static int map_range(const struct arena *a, size_t offset, size_t length) {
-	struct view v = {.address = (uintptr_t)a->base, .token = a->token, .start = a->base + offset, .offset = offset, .length = length, .prot = PROT_READ | PROT_WRITE};
+	struct view v = {.address = (uintptr_t)a->base, .token = a->token, .start = a->base + offset, .offset = offset, .length = length, .prot = PROT_READ | PROT_WRITE, .few_calls = true};
 	return view_mmap(v, MAP_FIXED_NOREPLACE) == MAP_FAILED ? -1 : 0;
 }
 
@@ -90,8 +90,11 @@ static bool prepare(void) {
 	pthread_mutex_lock(&start_lock);
 	if (*failure)
 		fail(ENOMEM, "%s", failure);
-	else if (!ready && (heap || create() == 0) && resize(arena_of((uintptr_t)heap), PAGE) == 0)
+	else if (!ready && (heap || create() == 0) && resize(arena_of((uintptr_t)heap), PAGE) == 0) {
 		heap->lock.__data.__kind = VITAL, ready = true;
+		if (user_faults_only && rank_number() == 0)
+			print_line(STDERR_FILENO, "system calls other than read and write can fail with EFAULT (Bad address) on memory from dm_malloc: %s", why_user_faults_only);
+	}
 	pthread_mutex_unlock(&start_lock);
 	static _Atomic bool warned; /* programs take NULL to mean that the heap is full */
 	if (!ready && fail(ENOMEM, "the heap of dm_malloc is not available: %s", last_error()) && !atomic_exchange(&warned, true))

@@ -1,5 +1,6 @@
 #include "chunks.h"
 
+char *heap_base = HEAP_BASE;
 bool has_heap;
 _Atomic uint32_t heap_used, heap_dirty;
 
@@ -7,7 +8,7 @@ int heap_start(void) {
 	if (sysconf(_SC_PAGESIZE) != (long)PAGE)
 		return fail(ENOTSUP, "this kernel's page size is not 4096 bytes");
 	if (sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) != table)
-		return fail(ENOMEM, "cannot map the heap at %p: the addresses are in use, or ulimit -v is too low", (void *)HEAP_BASE);
+		return fail(ENOMEM, "cannot map the heap at %p: the addresses are in use, or ulimit -v is too low", (void *)table);
 	return 0;
 }
 

@@ -5,9 +5,9 @@
 #define CHUNK ((size_t)32 << 10)
 #define CHUNKS (HEAP_PAGES * PAGE / CHUNK)
 
-static inline bool in_heap(const void *p) { return (uintptr_t)p - (uintptr_t)HEAP_BASE < CHUNKS * CHUNK; }
-static inline uint32_t chunk_of(const void *p) { return (uint32_t)(((uintptr_t)p - (uintptr_t)HEAP_BASE) / CHUNK); }
-static inline char *chunk_at(uint32_t i) { return HEAP_BASE + i * CHUNK; }
+static inline bool in_heap(const void *p) { return (uintptr_t)p - (uintptr_t)heap_base < CHUNKS * CHUNK; }
+static inline uint32_t chunk_of(const void *p) { return (uint32_t)(((uintptr_t)p - (uintptr_t)heap_base) / CHUNK); }
+static inline char *chunk_at(uint32_t i) { return heap_base + i * CHUNK; }
 
 enum { INSIDE, FREE, LARGE, SMALL }; /* SMALL + class */
 

@@ -2,6 +2,7 @@
  * object that was destroyed and created again for its own. */
 #include "condition.h"
 #include "mutex.h"
+#include "ranks.h"
 #include "waiting.h"
 
 /* Before glibc 2.36, dlsym returns an obsolete version of these functions. */
@@ -219,8 +220,12 @@ PUBLIC int pthread_barrier_wait(pthread_barrier_t *barrier) {
 	bool last = (uint32_t)next == 0;
 	if (last)
 		object_wake(&o, false);
-	for (uint64_t seen = next; !last && seen >> 32 == old >> 32; seen = b->word)
+	int64_t late = last ? 0 : monotonic_now() + SECOND;
+	for (uint64_t seen = next; !last && seen >> 32 == old >> 32; seen = b->word) {
+		if (monotonic_now() >= late)
+			warn_of_exited_rank(b, b->count);
 		object_wait(&o, &b->word, seen, 0, FOREVER);
+	}
 	unwatch(&w);
 	return last ? PTHREAD_BARRIER_SERIAL_THREAD : 0;
 }

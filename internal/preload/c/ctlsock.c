@@ -271,6 +271,22 @@ int ctl_call(struct call *c) {
 	return fd < 0 ? -1 : 0;
 }
 
+static int with_features(int fd, uint64_t features) {
+	if (ioctl(fd, UFFDIO_API, &(struct uffdio_api){.api = UFFD_API, .features = features}) == 0)
+		return fd;
+	close_fd(fd);
+	return fail(ENOTSUP, "this kernel's userfaultfd cannot write-protect and poison shared memory (Linux 6.6 or newer is required)");
+}
+
+int new_user_uffd(uint64_t features) {
+#ifndef __x86_64__
+	return errno = ENOTSUP, -1;
+#endif
+	enum { USER_MODE_ONLY = 1 };
+	int fd = (int)syscall(SYS_userfaultfd, O_CLOEXEC | O_NONBLOCK | USER_MODE_ONLY);
+	return fd < 0 ? (errno = ENOTSUP, -1) : with_features(fd, features);
+}
+
 int new_uffd(uint64_t features) {
 #ifndef __x86_64__
 	return fail(ENOTSUP, "page fault handling is supported only on x86-64");
@@ -286,8 +302,5 @@ int new_uffd(uint64_t features) {
 	}
 	if (fd < 0)
 		return fail(errno == EMFILE ? EMFILE : ENOTSUP, "cannot create a userfaultfd from /dev/userfaultfd: %s (seccomp or SELinux rules may forbid it)", strerrordesc_np(errno));
-	if (ioctl(fd, UFFDIO_API, &(struct uffdio_api){.api = UFFD_API, .features = features}) == 0)
-		return fd;
-	close_fd(fd);
-	return fail(ENOTSUP, "this kernel's userfaultfd cannot write-protect and poison shared memory (Linux 6.6 or newer is required)");
+	return with_features(fd, features);
 }

@@ -7,9 +7,9 @@ enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT, NOTIFY, ASLEEP }; /* on t
 enum { WRITE = 1, COPY = 2, CREATE = 4, EXCLUSIVE = 8, HANDLE = 16, NAMELESS = 32, POSIX = 64 };
 
 /* Requests for POSIX shared memory and locks. */
-enum { OPEN_FILE = 17, FIND_FILE, UNLINK_FILE, CHANGE_FILE, READ_FILE, WRITE_FILE, USE_LOCKS, PROBE_OWNER, PROBE_FLOCK, NEW_ARENA };
+enum { OPEN_FILE = 17, FIND_FILE, UNLINK_FILE, CHANGE_FILE, READ_FILE, WRITE_FILE, USE_LOCKS, PROBE_OWNER, PROBE_FLOCK, NEW_ARENA, WAITED };
 enum { SET_SIZE, SET_MINIMUM_SIZE, SET_MODE, SET_OWNER };
-enum { READ_ONLY = 128 };
+enum { READ_ONLY = 128, LATER = 256, DEFERRED = 512 };
 
 struct call {
 	struct header {
@@ -37,3 +37,4 @@ int line_open(void);
 int line_send(uint32_t op, uint64_t argument, int fd); /* never waits */
 
 int new_uffd(uint64_t features);
+int new_user_uffd(uint64_t features); /* only for the faults of user mode, which needs no privileges */

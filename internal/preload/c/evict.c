@@ -281,7 +281,7 @@ static bool cover(unsigned long request, char *start, size_t size) {
 	long result = raw(SYS_ioctl, evictor.uffd, request, &r);
 	size_t half = size / PAGE / 2 * PAGE;
 	if (result != -EINVAL || half == 0)
-		return result == 0 || (result == -EINVAL && start != HEAP_BASE);
+		return result == 0 || (result == -EINVAL && start != heap_base);
 	return cover(request, start, half) && cover(request, start + half, size - half);
 }
 
@@ -328,9 +328,9 @@ void evict_finish(void) {
 	}
 	paging = false;
 	table->top = 0;
-	cover(UFFDIO_UNREGISTER, HEAP_BASE, evictor.watched * PAGE);
+	cover(UFFDIO_UNREGISTER, heap_base, evictor.watched * PAGE);
 	cover(UFFDIO_UNREGISTER, workspace->staging[0], sizeof workspace->staging);
-	raw(SYS_madvise, HEAP_BASE, evictor.mapped * PAGE, MADV_DOFORK);
+	raw(SYS_madvise, heap_base, evictor.mapped * PAGE, MADV_DOFORK);
 }
 
 static bool hung_up(void) {

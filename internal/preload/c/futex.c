@@ -8,25 +8,8 @@ FIND_ORIGINAL(pthread_once)
 FIND_ORIGINAL(mtx_init)
 FIND_ORIGINAL(cnd_init)
 
-static int futex_wait_shared(_Atomic uint32_t *word, const struct object *o, int op, uint32_t value, const struct timespec *timeout) {
-	struct limit l = {.clock = op & FUTEX_CLOCK_REALTIME ? CLOCK_REALTIME : CLOCK_MONOTONIC, .deadline = timeout};
-	struct timespec end;
-	if (timeout && (timeout->tv_sec < 0 || timeout->tv_nsec < 0 || timeout->tv_nsec >= SECOND))
-		return EINVAL;
-	if (timeout && (op & FUTEX_CMD_MASK) == FUTEX_WAIT) { /* relative */
-		int64_t start = monotonic_now() + timeout->tv_nsec;
-		end = (struct timespec){start / SECOND + (timeout->tv_sec < INT32_MAX ? timeout->tv_sec : INT32_MAX), start % SECOND};
-		l = *UNTIL(CLOCK_MONOTONIC, &end);
-	}
-	uint32_t ticket;
-	_Atomic uint32_t *bucket = object_arm(o, &ticket);
-	int result = *word == value ? 0 : EAGAIN;
-	while (!result && *bucket == ticket && *word == value)
-		result = doze(bucket, ticket, &l);
-	return result;
-}
-
-/* C++ and Rust wait on atomic variables through this function. */
+/* C++ and Rust wait on atomic variables through this function. The wait polls, because libstdc++ counts the waiters in private memory,
+ * and so omits the wake-up if all of them are in other processes. */
 static __attribute__((noinline)) long futex_near(void *word, long op, long value, long timeout, long other, long bits) {
 	static _Atomic bool warned;
 	struct object o;
@@ -38,7 +21,7 @@ static __attribute__((noinline)) long futex_near(void *word, long op, long value
 		return object_wake(&o, false) + (woken > 0 ? woken : 0);
 	}
 	if (command == FUTEX_WAIT || command == FUTEX_WAIT_BITSET)
-		result = futex_wait_shared(word, &o, (int)op, (uint32_t)value, (const struct timespec *)timeout);
+		result = word_wait(word, &o, (int)op, (uint32_t)value, (const struct timespec *)timeout, true);
 	else if (!atomic_exchange(&warned, true))
 		print_line(STDERR_FILENO, "cannot use futex operation %d on the cluster shared memory at %p: only waiting and waking work between nodes; use a pthread mutex", command, word);
 	return result ? (errno = result, -1) : 0;

@@ -31,14 +31,34 @@ struct bridge bridge;
 /* fetch reads the word with a write, which gets the page in one fault instead of two. */
 static uint64_t fetch(struct mutex *m) { return atomic_fetch_add(&m->word, 0); }
 
+/* A program that has found a dead holder usually finds more, so it asks about the next one without waiting first. */
+static _Atomic bool recovering;
+
 static bool has_died(const struct object *o, uint64_t owner, bool robust) {
 	if (is_local_owner(owner) && is_local_owner_alive(owner))
-		return false;
+		return recovering = false;
 	int error = errno;
 	struct call c = {.request = {PROBE_OWNER, 0, {o->address, o->token, robust, owner}}};
 	bool died = ctl_call(&c) == 0 && !c.reply.args[0];
 	errno = error;
-	return died;
+	return recovering = died;
+}
+
+/* The page of a new robust mutex is saved, or the mutex would no longer be robust if this machine failed and an older version replaced
+ * it. mapd does that in the background, for many at a time. A process waits for it before it locks one. */
+static _Atomic bool unsaved;
+
+static void save(const struct object *o, const void *m, uint64_t when) {
+	int error = errno;
+	if (ctl_call(&(struct call){.request = {SYNC, 0, {o->address, o->claim, o->offset, sizeof(struct mutex), when}}}))
+		print_line(STDERR_FILENO, "the robust mutex at %p may not survive the failure of this machine: %s", m, last_error());
+	errno = error;
+}
+
+static void await_saves(const struct mutex *m) {
+	for (struct view v = {0}; view_find((void *)((uintptr_t)v.start + v.length), SIZE_MAX, &v);)
+		if (v.locks.robust)
+			save(&(struct object){.address = v.address, .claim = v.claim}, m, DEFERRED);
 }
 
 static void release(struct mutex *m, const struct object *o, struct slot *me) {
@@ -78,6 +98,8 @@ static int contend(struct mutex *m, struct object *o, struct slot *me, struct li
 		print_line(STDERR_FILENO, "the mutex at %p is not initialized, or is held by a program that uses an older dmalloc; start all its programs with the same version", (void *)m);
 		abort();
 	}
+	if (robust && unsaved && atomic_exchange(&unsaved, false))
+		await_saves(m), word = fetch(m);
 	if (robust && !o->locks.robust)
 		locate(m, o, true);
 	if ((word & ~WAITERS) == me->id && type == PTHREAD_MUTEX_RECURSIVE)
@@ -87,10 +109,10 @@ static int contend(struct mutex *m, struct object *o, struct slot *me, struct li
 	for (int64_t began = 0, probe = 0;; word = fetch(m)) {
 		int64_t now = word && l ? monotonic_now() : 0;
 		if (now && !began)
-			probe = (began = now) + (robust ? SECOND / 50 : SECOND);
+			probe = (began = now) + (!robust ? SECOND : recovering ? 0 : SECOND / 50);
 		bool due = word && (last || now >= probe), died = due && (robust || (!last && !warned)) && has_died(o, word & ~WAITERS, robust);
 		if (due)
-			probe = now + (now - began < SECOND ? now - began : SECOND);
+			probe = now + (now == began ? SECOND / 50 : now - began < SECOND ? now - began : SECOND);
 		if (!word || (died && robust)) {
 			me->held += robust;
 			if (atomic_compare_exchange_strong(&m->word, &word, me->id | (word & WAITERS)))
@@ -190,12 +212,9 @@ PUBLIC int pthread_mutex_init(pthread_mutex_t *mutex, const pthread_mutexattr_t 
 	bool shared = near_view(mutex) && locate(mutex, &o, robust);
 	int result = ORIGINAL(pthread_mutex_init)(mutex, attributes);
 	if (shared && robust && locate(mutex, &o, true)) { /* again, because pages may have been replaced while the thread waited for this one */
-		int error = errno;
 		m->accepted = o.locks.accepted;
-		/* The page is saved, or the mutex would no longer be robust if this machine failed and an older version replaced it. */
-		if (ctl_call(&(struct call){.request = {SYNC, 0, {o.address, o.claim, o.offset, sizeof *m}}}))
-			print_line(STDERR_FILENO, "the robust mutex at %p may not survive the failure of this machine: %s", (void *)m, last_error());
-		errno = error;
+		save(&o, m, LATER);
+		unsaved = true;
 	}
 	return result;
 }

@@ -48,7 +48,7 @@ static void wake_evictor(void) {
 	futex_wake(&table->wakeups);
 }
 
-static void advise_heap(int advice) { raw(SYS_madvise, HEAP_BASE, evictor.mapped * PAGE, advice); }
+static void advise_heap(int advice) { raw(SYS_madvise, heap_base, evictor.mapped * PAGE, advice); }
 
 /* seal withholds the heap from a child that the library has not prepared, which would read zeros where pages are away. */
 static void seal(void) {
@@ -82,14 +82,14 @@ bool pager_grow(size_t top) {
 	sigset_t before;
 	enter(&before);
 	size_t pages = top * (CHUNK / PAGE), bytes = evictor.mapped * PAGE, old = bytes;
-	bool grown = top <= CHUNKS && extend(HEAP_BASE, &bytes, pages * PAGE);
+	bool grown = top <= CHUNKS && extend(heap_base, &bytes, pages * PAGE);
 	if (grown && !(grown = extend(chunks, &chunk_bytes, top * sizeof *chunks) && (!paging || extend_table(pages))))
-		sys_munmap(HEAP_BASE + old, bytes - old);
+		sys_munmap(heap_base + old, bytes - old);
 	if (grown)
 		evictor.mapped = (uint32_t)pages;
 	if (grown && paging) {
-		raw(SYS_madvise, HEAP_BASE + old, bytes - old, MADV_NOHUGEPAGE);
-		raw(SYS_madvise, HEAP_BASE + old, bytes - old, MADV_DONTFORK);
+		raw(SYS_madvise, heap_base + old, bytes - old, MADV_NOHUGEPAGE);
+		raw(SYS_madvise, heap_base + old, bytes - old, MADV_DONTFORK);
 		wake_evictor();
 		for (uint32_t watched; paging && (watched = evictor.watched) < pages;)
 			futex_wait(&evictor.watched, watched, 10000);
@@ -118,6 +118,7 @@ static struct table *new_table(size_t size, int *fd, uint64_t *id) {
 	}
 	raw(SYS_madvise, t, size, MADV_DONTDUMP);
 	t->pid = (uint64_t)getpid();
+	t->base = heap_base == HEAP_BASE ? 0 : (uintptr_t)heap_base;
 	t->used = heap_used * (CHUNK / PAGE);
 	*id = s.st_ino;
 	return t;
@@ -249,6 +250,8 @@ static int begin_paging(size_t limit) {
 		t->ring *= 2;
 	int result = request(ANNOUNCE, 0, fd, &t->known, MAX_RESENDS);
 	close_fd(fd);
+	if (result == 0 && t->known_base != t->base)
+		result = fail(ENOTSUP, "the node runs an older dmalloc, which cannot page the heap of a rank; restart the node");
 	if (result)
 		return sys_munmap(t, size), -1;
 	use_table(t, size, id);
@@ -298,7 +301,7 @@ void pager_consider(void) {
 
 /* forget clears the entries of pages whose contents are about to be dropped, so that old contents never come back. */
 static void forget(char *start, size_t size) {
-	size_t first = (size_t)(start - HEAP_BASE) / PAGE, end = first + size / PAGE + (size % PAGE != 0);
+	size_t first = (size_t)(start - heap_base) / PAGE, end = first + size / PAGE + (size % PAGE != 0);
 	for (size_t page = first; paging && page < end && page < evictor.mapped; page++) {
 		if (table->groups[page / GROUP] == UNUSED) {
 			page |= GROUP - 1;

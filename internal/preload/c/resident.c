@@ -6,9 +6,9 @@ FIND_ORIGINAL(pthread_attr_setstack)
 
 /* Unlike mlock, the mark is inherited by children, survives munlockall, and has no resource limit. */
 void keep_resident(const void *p, size_t size) {
-	for (uintptr_t at = (uintptr_t)p / PAGE * PAGE; has_heap && in_heap((void *)at) && at / PAGE - (uintptr_t)HEAP_BASE / PAGE < evictor.mapped && at < (uintptr_t)p + size; at += PAGE) {
+	for (uintptr_t at = (uintptr_t)p / PAGE * PAGE; has_heap && in_heap((void *)at) && at / PAGE - (uintptr_t)heap_base / PAGE < evictor.mapped && at < (uintptr_t)p + size; at += PAGE) {
 		chunks[chunk_of((void *)at)].resident |= (uint8_t)(1 << at % CHUNK / PAGE);
-		for (_Atomic uint64_t *entry = &table->entries[(at - (uintptr_t)HEAP_BASE) / PAGE]; paging && *entry & LEAVING;)
+		for (_Atomic uint64_t *entry = &table->entries[(at - (uintptr_t)heap_base) / PAGE]; paging && *entry & LEAVING;)
 			futex_wait(entry, *entry, 50);
 	}
 }

@@ -10,6 +10,10 @@
 #include "dmalloc.h"
 #pragma GCC visibility pop
 
+#ifndef PREFIX /* of the functions that the program has called, for messages */
+#define PREFIX "dm_"
+#endif
+
 enum { CLASSES = 39, MAX_SMALL = 28 << 10, CACHED = 128, CACHED_BYTES = 64 << 10 };
 enum { WARM_UP = 256 }; /* allocations before a thread caches blocks, which stay unusable if its process ends abruptly */
 
@@ -182,7 +186,7 @@ static inline __attribute__((always_inline)) struct run *check(const char *call,
 	struct run *r = run_of(p);
 	size_t offset = (uintptr_t)p - (uintptr_t)r - PAGE, i = r && r->count ? offset * r->inverse >> 32 : 0;
 	if (!r || (r->count ? i >= r->count || i * r->size != offset : offset != 0))
-		invalid(call, p, "the pointer did not come from dm_malloc, or the block is already free");
+		invalid(call, p, "the pointer did not come from " PREFIX "malloc, or the block is already free");
 	if (!r->count && is_root(p))
 		invalid(call, p, "the block of dm_root cannot be freed or resized");
 	if (*(*state = &r->states[i]) != USED_BLOCK && r->count)
@@ -194,22 +198,26 @@ void dm_free(void *p) {
 	uint8_t *state;
 	if (!p)
 		return;
-	struct run *r = check("dm_free", p, &state);
+	struct run *r = check(PREFIX "free", p, &state);
 	unsigned class = r->class;
 	if (r->count && cache && cache->refills == WARM_UP && (r->owner & ~1ULL) == owner_of(class) && cache->counts[class] < CACHED && cache->counts[class] * r->size < CACHED_BYTES) {
 		set_state(state, CACHED_BLOCK);
 		cache->blocks[class][cache->counts[class]++] = (struct block){p, state};
 	} else if (r->count ? __atomic_exchange_n(state, FREE_BLOCK, __ATOMIC_SEQ_CST) != USED_BLOCK : !run_free(r)) {
-		invalid("dm_free", p, "the block is already free (double free)");
+		invalid(PREFIX "free", p, "the block is already free (double free)");
 	}
 }
 
-void *dm_realloc(void *p, size_t size) {
+size_t shared_size(const char *call, const void *p) {
 	uint8_t *state;
+	struct run *r = check(call, p, &state);
+	return r->count ? r->size : r->units * UNIT - PAGE;
+}
+
+void *dm_realloc(void *p, size_t size) {
 	if (!p)
 		return dm_malloc(size);
-	struct run *r = check("dm_realloc", p, &state);
-	size_t has = r->count ? r->size : r->units * UNIT - PAGE;
+	size_t has = shared_size(PREFIX "realloc", p);
 	if (size == 0)
 		return dm_free(p), NULL;
 	void *moved = size <= has && size > has / 2 ? NULL : dm_malloc(size);

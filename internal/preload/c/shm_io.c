@@ -2,8 +2,7 @@
  * a handle. Other descriptors therefore need no extra system call, and the calls remain cancellation points. No lock is taken. */
 #undef _FORTIFY_SOURCE
 #include "shm_handle.h"
-
-#include <sys/uio.h>
+#include "staging.h"
 
 FIND_ORIGINAL(read)
 FIND_ORIGINAL(write)
@@ -67,21 +66,22 @@ static ssize_t after_write(ssize_t result, int fd, const struct iovec *parts, in
 	return result < 0 && errno == EPERM && is_handle(fd, &h) ? transfer(&h, true, parts, count, offset, append) : result;
 }
 
-#define ONE(p, size) &(struct iovec){(void *)(p), size}, 1
+#define STAGED(writing, call, fd, v, n, at, flags) (needs_staging(v, n) ? staged(writing, fd, v, n, at, flags) : call)
+#define READ(call, fd, v, n, at, flags) after_read(STAGED(false, call, fd, v, n, at, flags), fd, v, n, at)
+#define WRITE(call, fd, v, n, at, flags) after_write(STAGED(true, call, fd, v, n, at, flags), fd, v, n, at, (flags)&RWF_APPEND)
+#define ONE(p, size) (&(struct iovec){(void *)(p), size})
 
-PUBLIC ssize_t read(int fd, void *p, size_t size) { return after_read(ORIGINAL(read)(fd, p, size), fd, ONE(p, size), CURRENT); }
-PUBLIC ssize_t pread(int fd, void *p, size_t size, off_t at) { return after_read(ORIGINAL(pread)(fd, p, size, at), fd, ONE(p, size), at); }
-PUBLIC ssize_t readv(int fd, const struct iovec *v, int n) { return after_read(ORIGINAL(readv)(fd, v, n), fd, v, n, CURRENT); }
-PUBLIC ssize_t preadv(int fd, const struct iovec *v, int n, off_t at) { return after_read(ORIGINAL(preadv)(fd, v, n, at), fd, v, n, at); }
-PUBLIC ssize_t preadv2(int fd, const struct iovec *v, int n, off_t at, int flags) { return after_read(ORIGINAL(preadv2)(fd, v, n, at, flags), fd, v, n, at); }
+PUBLIC ssize_t read(int fd, void *p, size_t size) { return READ(ORIGINAL(read)(fd, p, size), fd, ONE(p, size), 1, CURRENT, 0); }
+PUBLIC ssize_t pread(int fd, void *p, size_t size, off_t at) { return READ(ORIGINAL(pread)(fd, p, size, at), fd, ONE(p, size), 1, at, 0); }
+PUBLIC ssize_t readv(int fd, const struct iovec *v, int n) { return READ(ORIGINAL(readv)(fd, v, n), fd, v, n, CURRENT, 0); }
+PUBLIC ssize_t preadv(int fd, const struct iovec *v, int n, off_t at) { return READ(ORIGINAL(preadv)(fd, v, n, at), fd, v, n, at, 0); }
+PUBLIC ssize_t preadv2(int fd, const struct iovec *v, int n, off_t at, int flags) { return READ(ORIGINAL(preadv2)(fd, v, n, at, flags), fd, v, n, at, flags); }
 
-PUBLIC ssize_t write(int fd, const void *p, size_t size) { return after_write(ORIGINAL(write)(fd, p, size), fd, ONE(p, size), CURRENT, false); }
-PUBLIC ssize_t pwrite(int fd, const void *p, size_t size, off_t at) { return after_write(ORIGINAL(pwrite)(fd, p, size, at), fd, ONE(p, size), at, false); }
-PUBLIC ssize_t writev(int fd, const struct iovec *v, int n) { return after_write(ORIGINAL(writev)(fd, v, n), fd, v, n, CURRENT, false); }
-PUBLIC ssize_t pwritev(int fd, const struct iovec *v, int n, off_t at) { return after_write(ORIGINAL(pwritev)(fd, v, n, at), fd, v, n, at, false); }
-PUBLIC ssize_t pwritev2(int fd, const struct iovec *v, int n, off_t at, int flags) {
-	return after_write(ORIGINAL(pwritev2)(fd, v, n, at, flags), fd, v, n, at, flags & RWF_APPEND);
-}
+PUBLIC ssize_t write(int fd, const void *p, size_t size) { return WRITE(ORIGINAL(write)(fd, p, size), fd, ONE(p, size), 1, CURRENT, 0); }
+PUBLIC ssize_t pwrite(int fd, const void *p, size_t size, off_t at) { return WRITE(ORIGINAL(pwrite)(fd, p, size, at), fd, ONE(p, size), 1, at, 0); }
+PUBLIC ssize_t writev(int fd, const struct iovec *v, int n) { return WRITE(ORIGINAL(writev)(fd, v, n), fd, v, n, CURRENT, 0); }
+PUBLIC ssize_t pwritev(int fd, const struct iovec *v, int n, off_t at) { return WRITE(ORIGINAL(pwritev)(fd, v, n, at), fd, v, n, at, 0); }
+PUBLIC ssize_t pwritev2(int fd, const struct iovec *v, int n, off_t at, int flags) { return WRITE(ORIGINAL(pwritev2)(fd, v, n, at, flags), fd, v, n, at, flags); }
 
 /* The kernel sees a handle as one hole, so programs that skip holes would skip all the data. */
 PUBLIC off_t lseek(int fd, off_t offset, int whence) {

@@ -1,5 +1,6 @@
 /* Initializes the library when a process starts. */
 #include "allocator.h"
+#include "apart.h"
 #include "arenas.h"
 #include "chunks.h"
 #include "ctlsock.h"
@@ -16,6 +17,7 @@ static __attribute__((constructor)) void start(void) {
 	if (text && !strchr(text, '/')) /* scripts also keep the path of the command in a variable of this name */
 		read_options(text);
 	fork_start();
+	ranks_apart();
 	if (ctl_find() || heap_start()) {
 		print_line(STDERR_FILENO, "falling back to ordinary memory: %s", last_error());
 	} else {

@@ -4,6 +4,7 @@
 #include "base.h"
 
 #define HEAP_BASE ((char *)0x540000000000)
+extern __attribute__((visibility("hidden"))) char *heap_base; /* HEAP_BASE, except in the ranks of a job */
 #define HEAP_PAGES ((size_t)1 << 26)
 #define GROUP 512 /* entries */
 #define BEHIND 16 /* ranges that a long scan has passed */
@@ -25,6 +26,7 @@ struct table {
 	_Atomic uint64_t text_length; /* text is a line for the program's standard error */
 	char text[512];
 	_Atomic uint64_t spent, behind[BEHIND];
+	_Atomic uint64_t base, known_base;
 
 	/* The table of a program that is not paging ends here. */
 	_Alignas(4096) uint32_t outbox_pages[RING];
@@ -50,4 +52,4 @@ enum { UNUSED, VACANT, OCCUPIED }; /* groups */
 #define RETURNS (3ULL << 39)
 #define STAMP(left) ((uint64_t)(left) >> 4 << 41)
 
-static inline char *page_at(size_t i) { return HEAP_BASE + i * PAGE; }
+static inline char *page_at(size_t i) { return heap_base + i * PAGE; }

@@ -11,7 +11,8 @@
 struct view *_Atomic views;
 _Atomic size_t view_count;
 _Atomic uint32_t pid_for_mapd;
-bool view_regions[1 << 15];
+bool view_regions[1 << 15], user_faults_only;
+char why_user_faults_only[sizeof error_text];
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static _Atomic unsigned version; /* a sequence lock for view_find: it is odd while the views change */
@@ -148,9 +149,18 @@ int view_unlink(const char *name, int flags) {
 }
 
 /* The one userfaultfd of all views stays open, or missing pages would read as zeros once mapd is gone. */
-static int views_uffd(void) {
+static int views_uffd(const struct view *v) {
 	int fd = own_fd(VIEWS_UFFD);
-	return fd >= 0 ? fd : own_keep(VIEWS_UFFD, new_uffd(FEATURES));
+	if (user_faults_only && !v->few_calls)
+		return fail(ENOTSUP, "%s", why_user_faults_only);
+	if (fd >= 0)
+		return fd;
+	fd = (user_faults_only ? new_user_uffd : new_uffd)(FEATURES);
+	if (fd < 0 && errno == ENOTSUP && v->few_calls && !user_faults_only) {
+		strcpy(why_user_faults_only, last_error());
+		user_faults_only = (fd = new_user_uffd(FEATURES)) >= 0;
+	}
+	return own_keep(VIEWS_UFFD, fd);
 }
 
 /* map_part maps a view without access. It does not set v->start if it fails. */
@@ -180,7 +190,7 @@ static int watch(struct view *v, size_t n, int uffd) {
 
 int view_map(struct view *v, int fd, int place) {
 	static bool warned;
-	int uffd = views_uffd();
+	int uffd = views_uffd(v);
 	if (uffd < 0 && (errno != ENOTSUP || !v->opens))
 		return -1;
 	if (uffd < 0 && !warned) {
@@ -236,7 +246,7 @@ void views_in_parent(void) {
 /* inherit maps n parts of a view again. */
 static int inherit(struct view *v, size_t n) {
 	struct view opened = *v;
-	int fd = view_open(&opened, "", 0, 0), uffd = fd < 0 || v->file ? 0 : views_uffd(), result = fd < 0 || uffd < 0 ? -1 : 0;
+	int fd = view_open(&opened, "", 0, 0), uffd = fd < 0 || v->file ? 0 : views_uffd(v), result = fd < 0 || uffd < 0 ? -1 : 0;
 	if (result == 0 && v->file) /* several groups of parts may share the old mapping, so it stays */
 		opened.file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
 	for (size_t i = 0; i < n && result == 0; i++) {

@@ -11,6 +11,7 @@ struct view {
 	int opens;      /* the reference count of dm_open; 0 if mmap created the view */
 	bool read_only; /* its descriptor was opened with O_RDONLY */
 	bool unforked;  /* MADV_DONTFORK */
+	bool few_calls; /* see user_faults_only */
 	struct lock_state {
 		uint64_t changes, accepted; /* from mapd's reply to USE_LOCKS; changes is 0 before the first */
 		bool robust;
@@ -20,6 +21,10 @@ struct view {
 /* The views in address order. Using them directly needs the lock. */
 extern struct view *_Atomic views;
 extern _Atomic size_t view_count;
+
+/* If the program may not have a full userfaultfd, views with few_calls settle for one that does not serve system calls. */
+extern __attribute__((visibility("hidden"))) bool user_faults_only;
+extern char why_user_faults_only[sizeof error_text];
 
 extern _Atomic uint32_t pid_for_mapd; /* this process's ID in the namespace of mapd, as of the last OPEN */
 

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 
 enum { FUTEX_WAITV = 449, WAITV_32_BITS = 2 };
+enum { FIRST_POLL = 100 * 1000, LAST_POLL = 50 * 1000 * 1000 }; /* nanoseconds; in between, a pause is about an eighth of the time so far */
 
 static void set_lock_state(struct view *v, const void *state) { v->locks = *(const struct lock_state *)state; }
 
@@ -99,13 +100,35 @@ static bool tell(uint32_t op, const struct object *o, uint64_t a, uint64_t b) {
 	return sent;
 }
 
+int object_sleep(const struct object *o, _Atomic uint32_t *bucket, uint32_t ticket, const struct limit *l) {
+	if ((board->holding && atomic_exchange(&board->holding, 0)) || (l->holder && !is_local_owner(l->holder)))
+		tell(ASLEEP, o, (uint64_t)raw(SYS_gettid, 0), l->holder);
+	return doze(bucket, ticket, l);
+}
+
 int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, uint64_t flags, const struct limit *l) {
 	uint32_t ticket;
 	_Atomic uint32_t *bucket = object_arm(o, &ticket);
 	bool same = (seen & flags) == flags ? *word == seen : atomic_compare_exchange_strong(word, &seen, seen | flags);
-	if (same && ((board->holding && atomic_exchange(&board->holding, 0)) || (l->holder && !is_local_owner(l->holder))))
-		tell(ASLEEP, o, (uint64_t)raw(SYS_gettid, 0), l->holder);
-	return same ? doze(bucket, ticket, l) : 0;
+	return same ? object_sleep(o, bucket, ticket, l) : 0;
+}
+
+int word_wait(_Atomic uint32_t *word, const struct object *o, int op, uint32_t value, const struct timespec *timeout, bool poll) {
+	struct limit l = {.clock = op & FUTEX_CLOCK_REALTIME ? CLOCK_REALTIME : CLOCK_MONOTONIC, .deadline = timeout};
+	struct timespec end;
+	if (timeout && (timeout->tv_sec < 0 || timeout->tv_nsec < 0 || timeout->tv_nsec >= SECOND))
+		return EINVAL;
+	if (timeout && (op & FUTEX_CMD_MASK) == FUTEX_WAIT) { /* relative */
+		int64_t start = monotonic_now() + timeout->tv_nsec;
+		end = (struct timespec){start / SECOND + (timeout->tv_sec < INT32_MAX ? timeout->tv_sec : INT32_MAX), start % SECOND};
+		l = *UNTIL(CLOCK_MONOTONIC, &end);
+	}
+	uint32_t ticket;
+	_Atomic uint32_t *bucket = object_arm(o, &ticket);
+	int result = *word == value ? 0 : EAGAIN;
+	for (l.pause = poll ? FIRST_POLL : 0; !result && *bucket == ticket && *word == value; l.pause += l.pause < LAST_POLL ? l.pause / 8 : 0)
+		result = object_sleep(o, bucket, ticket, &l);
+	return result;
 }
 
 bool object_wake(const struct object *o, bool write) {

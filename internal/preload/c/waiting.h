@@ -31,12 +31,16 @@ static inline bool is_shared(const void *p, struct object *o) { return near_view
 /* object_wait sets flags in *word and sleeps, unless *word differs from seen. It returns 0, EINTR, ETIMEDOUT or EINVAL. */
 int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, uint64_t flags, const struct limit *l);
 
+/* word_wait is FUTEX_WAIT or FUTEX_WAIT_BITSET, and returns an error number. With poll, it notices a change without a wake-up. */
+int word_wait(_Atomic uint32_t *word, const struct object *o, int op, uint32_t value, const struct timespec *timeout, bool poll);
+
 /* object_wake does not touch the object, which a woken thread may free. With write, the nodes of the waiters start to fetch its page
  * for writing. It reports whether a thread on this node waited. */
 bool object_wake(const struct object *o, bool write);
 
 /* The steps of object_wait. */
 _Atomic uint32_t *object_arm(const struct object *o, uint32_t *ticket);
+int object_sleep(const struct object *o, _Atomic uint32_t *bucket, uint32_t ticket, const struct limit *l);
 int doze(_Atomic uint32_t *word, uint32_t value, const struct limit *l);
 int64_t monotonic_now(void);
 static inline bool is_wait_clock(clockid_t clock) { return clock == CLOCK_REALTIME || clock == CLOCK_MONOTONIC; }

@@ -51,7 +51,7 @@ type Config struct {
 // The lines with which mapd answers Config.Leave.
 const (
 	Left  = "left\n"
-	Stays = "stays\n" // a program's pages do not fit on this machine, so mapd must keep running
+	Stays = "stays\n" // a job is running, or a program's pages do not fit on this machine, so mapd must keep running
 )
 
 // LeaveTime limits how long a stopping mapd may take to save and return pages.

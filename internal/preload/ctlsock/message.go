@@ -26,7 +26,7 @@ const (
 	Get               // …, flags: fetch the pages to this node
 	Hold              // …, flags: fetch and pin them until Put, for at most HoldTime. With Copy, returns their contents
 	Put               // ends a Hold; data: the new contents, if the hold had Copy and Write
-	Sync              // save the pages to the log
+	Sync              // …, flags: save the pages to the log
 	Fence             // check that this node's lease on the mapping is still valid
 	Wait              // …, value, milliseconds or -1: if the 4-byte word equals value, wait for Wake
 	Wake              // …, the number of waiters to wake
@@ -50,6 +50,7 @@ const (
 	ProbeOwner             // …, 1 for a robust mutex, an owner ID. Returns 1 if that thread may be alive
 	ProbeFlock             // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
 	NewArena               // the index of a company. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
+	Waited                 // address, token, a count. Returns the nanoseconds that the caller has waited for each of that many WaitUnits, as u64
 )
 
 // The attributes that ChangeFile can set.
@@ -70,6 +71,8 @@ const (
 	Nameless // Open: create an anonymous memory, which is freed when its last program closes it
 	POSIX    // Open, Unlink: the name comes from shm_open
 	ReadOnly // Open, OpenFile: mark the handle as opened with O_RDONLY
+	Later    // Sync: return at once, and save the pages within a moment
+	Deferred // Sync: ignore the range, and wait until the pages of earlier requests with Later are saved
 )
 
 const (
@@ -77,6 +80,8 @@ const (
 	MaxData = 64 << 20
 	// HoldTime is the longest time for which Hold pins pages.
 	HoldTime = time.Second
+	// WaitUnit is the number of bytes for which Waited has one sum. It is the unit of the heap of dm_malloc.
+	WaitUnit = 64 << 10
 	headSize = 56
 )
 
