@@ -32,8 +32,8 @@ func (f runFlags) runRanks(ctx context.Context, args []string) error {
 		return err
 	}
 	failure := ranks.Run(ctx, ranks.Job{
-		Spec:  ranks.Spec{Args: args, Cluster: id, Keep: uint64(f.keep), Shm: f.shm},
-		Ranks: f.ranks, Nodes: nodes, SupervisorArgs: []string{"run", "--" + superviseFlag}, RemoteShell: f.agent, RemoteBinary: f.binary,
+		Spec:  ranks.Spec{Args: args, Cluster: id, Keep: uint64(f.keep), Shm: f.shm, Threads: f.threads},
+		Ranks: f.ranks, Nodes: nodes, Chosen: len(f.nodes) > 0, SupervisorArgs: []string{"run", "--" + superviseFlag}, RemoteShell: f.agent, RemoteBinary: f.binary,
 	})
 	switch {
 	case failure == nil:
@@ -69,7 +69,23 @@ func (f runFlags) liveNodes(ctx context.Context) (id string, nodes []client.Node
 	if nodes = slices.DeleteFunc(nodes, func(n client.Node) bool { return n.State != "alive" || n.Leaving || n.Detector == "dead" }); len(nodes) == 0 {
 		return "", nil, exit{exitNoCluster, errors.New("no node is alive to run a rank; run `dmalloc status` to see why")}
 	}
-	return d.Settings.Cluster, nodes, nil
+	nodes, err = f.chosen(nodes)
+	return d.Settings.Cluster, nodes, err
+}
+
+// chosen returns the nodes that --node lists, in its order, or all.
+func (f runFlags) chosen(live []client.Node) (nodes []client.Node, err error) {
+	if len(f.nodes) == 0 {
+		return live, nil
+	}
+	for _, id := range f.nodes {
+		i := slices.IndexFunc(live, func(n client.Node) bool { return int(n.ID) == id })
+		if i < 0 {
+			return nil, exit{exitNoCluster, fmt.Errorf("--node lists node %d, which is not alive; run `nodes` in the shell to list the nodes", id)}
+		}
+		nodes = append(nodes, live[i])
+	}
+	return nodes, nil
 }
 
 // localCluster returns the addresses of a few nodes of the only cluster on this machine.
@@ -90,7 +106,13 @@ func localCluster(ctx context.Context) (string, error) {
 // superviseRank attaches a rank to its node exactly as `dmalloc run --node` would.
 func superviseRank(ctx context.Context) error {
 	err := ranks.Supervise(ctx, func(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failure) {
-		p, err := runFlags{cluster: s.Cluster, node: int(s.Node), keep: size(s.Keep), shm: s.Shm}.resolve(ctx, s.Args)
+		if s.Threads && s.Rank > 0 { // the library replaces this program with that of rank 0
+			s.Args = []string{"/bin/sh", "-c", "echo 'dmalloc: /bin/sh did not load the library for --threads' >&2; exit 126"}
+		}
+		p, err := runFlags{cluster: s.Cluster, node: int(reachableNode(s)), keep: size(s.Keep), shm: s.Shm, threads: s.Threads}.resolve(ctx, s.Args)
+		if code := message.CodeOf(err); code == message.NoSuchNode || code == message.Unavailable {
+			err = fmt.Errorf("%w; or list the nodes for the ranks with --node", err)
+		}
 		if err == nil {
 			return p, nil
 		}
@@ -102,4 +124,16 @@ func superviseRank(ctx context.Context) error {
 		return exit{exitFailed, err}
 	}
 	return nil
+}
+
+// reachableNode returns the node of a rank. If programs cannot reach that one, as in the packaged service, another on its host stands in.
+func reachableNode(s ranks.Spec) message.NodeID {
+	others := slices.DeleteFunc(s.Others, func(n message.NodeID) bool {
+		_, err := ctlsock.Find(s.Cluster, n)
+		return err != nil
+	})
+	if len(others) == 0 || slices.Contains(others, s.Node) {
+		return s.Node
+	}
+	return others[s.Rank%len(others)]
 }

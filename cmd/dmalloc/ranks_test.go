@@ -150,7 +150,24 @@ func TestRanks(t *testing.T) {
 			j.tell("")
 			j.vanishes() // although nobody reads the output
 			_, _ = io.Copy(io.Discard, j.pipe)
-			j.ends(7, "rank 0 on node 0 exited with status 7")
+			j.ends(7, "rank 0 on node 0 exited with status 7", "rank 1 did not end within 5s of SIGTERM")
+		},
+		"chosen nodes": func(t *testing.T, h hosting) {
+			j := h.startRanks(append(run, "--node", "2,0"), 3, `echo $DMALLOC_RANK $DMALLOC_SOCKET`)
+			j.expect("0 "+h.socket(2), "1 "+h.socket(0), "2 "+h.socket(2))
+			j.ends(0)
+		},
+		"a rank saves its work after SIGTERM": func(t *testing.T, h hosting) {
+			j := h.startRanks(run, 2, `[ $DMALLOC_RANK = 0 ] && trap "" TERM; echo up; [ $DMALLOC_RANK = 1 ] && exec sleep 600; read x; echo saved; read x`)
+			j.expect("up", "up")
+			h.check(j.cmd.Process.Signal(syscall.SIGTERM))
+			h.until("the notice", func() bool { return strings.Contains(j.said(), "waiting for rank 0 to finish after SIGTERM") })
+			j.tell("")
+			j.expect("saved")
+			j.tell("")
+			if _ = j.cmd.Wait(); j.cmd.ProcessState.ExitCode() != 143 || strings.Contains(j.said(), "SIGKILL") {
+				t.Errorf("%v: %s", j.cmd.ProcessState, j.said())
+			}
 		},
 		"a rank is killed": func(t *testing.T, h hosting) {
 			h.startRanks(run, 5, `[ $DMALLOC_RANK = 4 ] && kill -KILL $$; sleep 600`).ends(137, "rank 4 on node 1 was killed by SIGKILL")
@@ -202,7 +219,10 @@ func TestRanks(t *testing.T) {
 			}{
 				{"-n 0 true", exitUsage, "1 to 256 ranks"},
 				{"-n 257 true", exitUsage, "1 to 256 ranks"},
-				{"-n 2 --node 1 true", exitUsage, "--node cannot be combined with -n"},
+				{"--node 0,1 true", exitUsage, "give a single --node, or add -n"},
+				{"-n 2 --node 1,7 true", exitNoCluster, "node 7, which is not alive"},
+				{"--threads true", exitUsage, "add -n"},
+				{"-n 2 --threads --shm true", exitUsage, "cannot be combined with --threads"},
 				{"--agent rsh true", exitUsage, "add -n"},
 				{"-n 9 no-such-program", exitNotFound, "cannot start rank 0 on node 0: program"},
 			} {
@@ -256,6 +276,10 @@ func TestRanksOnOtherHosts(t *testing.T) {
 	run = slices.Clip(run)
 
 	h.startRanks(append(run, "--remote-binary", "/nonexistent"), 1, "true").ends(exitNoCluster, "cannot start rank 0 on node 0 (host "+m.address(2)+")", "not found", "--remote-binary")
+
+	h.startRanks(append(run, "--threads"), 2, "true").ends(1, "--threads needs a node on this machine")
+	beside := slices.Concat(run[:2], m.on(3, binary, "run", "--connect", h.must("nodes").Nodes[0].Address, "--agent", agent, "-n", "2").Args)
+	h.matchesNative(beside, threadsProgram(t))
 
 	const awkward = "a b'\"$x;\n\xff*"
 	j := h.startRanks(run, 3, `printf '%s %s %s\n' "$(ip netns identify)" "$(pwd)" "$(printf %s "$1" | od -An -tx1 | tr -d ' ')"; `+lingering+"sleep 600; :", awkward)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,12 +37,14 @@ const (
 
 type runFlags struct {
 	connect, certs string
-	node           int
+	nodes          []int
+	node           int // the one of them that serves the program, or -1
 	keep           size
 	shm            bool
 	cluster        string // the cluster's ID, if it is known without --connect
 
 	ranks         int
+	threads       bool
 	agent, binary string
 	supervise     bool
 }
@@ -49,7 +52,7 @@ type runFlags struct {
 func runCommand() *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
-		Use:   "run [--keep SIZE] [--shm] [--node ID | -n N] -- PROGRAM [ARG...]",
+		Use:   "run [--keep SIZE] [--shm] [-n N [--threads]] [--node ID,...] -- PROGRAM [ARG...]",
 		Short: "run an unmodified program on cluster memory",
 		Long: `Run a program with its heap, and the heaps of its children, in cluster memory. dmalloc replaces itself with the
 program, so the output and exit status are the program's own. A node must be running on this machine as the same user.
@@ -58,11 +61,16 @@ program, so the output and exit status are the program's own. A node must be run
   dmalloc run --keep 512MiB -- redis-server   keep 512 MiB here, and move the coldest pages to other nodes
   dmalloc run --shm -- python3 worker.py      make shm_open, and so Python's SharedMemory, cluster-wide
   dmalloc run -n 8 -- ./solver                start 8 processes, spread over the cluster's nodes
+  dmalloc run -n 4 --threads -- xz -T4 file   spread the threads of one unmodified program over 4 nodes
 
 With -n, dmalloc starts N processes (ranks) on the live nodes in turn, and waits for them. Each has DMALLOC_RANK and
 DMALLOC_RANKS in its environment. Output is forwarded line by line, input goes to rank 0, and signals go to all ranks.
 The first rank that fails ends the others and gives the exit status. Ranks on other hosts are started through --agent,
 in the same directory, with the environment of a login there.
+
+With --threads, main runs once, on this machine, and new threads go to the ranks in turn. All of the program's memory is
+shared, and its files are those of this machine. The program gives its usual result, or ends with status 126 and a
+message that names what is unsupported, such as fork.
 
 The shell command maps lists the running programs. Only memory from malloc is covered: memory from mmap or from a
 program's own allocator stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
@@ -75,17 +83,22 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 				return usage("missing program to run; for example: dmalloc run -- redis-server")
 			case changed("keep") && f.keep < minKeep:
 				return usage("--keep %s is too small: the minimum is 1MiB", &f.keep)
-			case f.node < 0 || f.node >= message.MaxNodes:
-				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", f.node)
-			case changed("ranks") && changed("node"):
-				return usage("--node cannot be combined with -n, which spreads the ranks over all live nodes; use one of them")
+			case len(f.nodes) > 0 && slices.Min(f.nodes) < 0:
+				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", slices.Min(f.nodes))
+			case len(f.nodes) > 0 && slices.Max(f.nodes) >= message.MaxNodes:
+				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", slices.Max(f.nodes))
+			case f.threads && f.options() != "":
+				return usage("--keep and --shm cannot be combined with --threads, which keeps all of the program's memory in the cluster; omit them")
 			case changed("ranks"):
 				return f.runRanks(cmd.Context(), args)
+			case f.threads:
+				return usage("--threads needs the number of ranks; add -n N")
+			case len(f.nodes) > 1:
+				return usage("one program runs on one node; give a single --node, or add -n N")
 			case changed("agent") || changed("remote-binary"):
 				return usage("--agent and --remote-binary apply only to ranks on other hosts; add -n N, or omit them")
-			case !changed("node"):
-				f.node = -1
 			}
+			f.node = append(f.nodes, -1)[0]
 			return f.run(cmd.Context(), args)
 		},
 	}
@@ -93,10 +106,11 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 	fl.SetInterspersed(false)
 	fl.Var(&f.keep, "keep", "the most memory that each process's heap may use on this machine (at least 1MiB); the rest moves to other nodes")
 	fl.BoolVar(&f.shm, "shm", false, "make shm_open names cluster-wide")
-	fl.IntVar(&f.node, "node", 0, "the local node that serves the program (default: the --connect node, or the lowest-numbered one)")
+	fl.IntSliceVar(&f.nodes, "node", nil, "the local node that serves the program (default: the --connect node, or the lowest-numbered one); with -n, the nodes for the ranks, separated by commas (default: all)")
 	fl.StringVar(&f.connect, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.IntVarP(&f.ranks, "ranks", "n", 0, fmt.Sprintf("start this many processes (1 to %d), spread over the live nodes", ranks.MaxRanks))
+	fl.BoolVar(&f.threads, "threads", false, "with -n: run the program once, and spread its threads over the ranks")
 	fl.StringVar(&f.agent, "agent", launcher.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	fl.StringVar(&f.binary, "remote-binary", "", "path of the dmalloc binary on other hosts (default: the same as on this machine)")
 	fl.BoolVar(&f.supervise, superviseFlag, false, "supervise one rank (started by -n)")
@@ -129,7 +143,7 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 	}
 	options := f.options()
 	ignores := preload.Ignores(program)
-	if ignores != nil && (ignores != preload.ErrGo || options != "") {
+	if ignores != nil && (ignores != preload.ErrGo || options != "" || f.threads) {
 		return p, usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), ignores)
 	}
 	socket, err := f.socket(ctx)
@@ -140,7 +154,11 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 		return p, exit{exitNoCluster, err}
 	}
 	set := map[string]string{ctlsock.SocketEnv: socket, "DMALLOC": options}
-	if ignores == nil {
+	if f.threads {
+		if err := addThreadsVariables(ctx, set); err != nil {
+			return p, exit{exitNoCluster, err}
+		}
+	} else if ignores == nil {
 		library, err := preload.Library(ctx)
 		if err != nil {
 			return p, exit{exitNoCluster, err}
@@ -153,7 +171,17 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 			env = append(slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, name+"=") }), name+"="+value)
 		}
 	}
-	return ranks.Program{Path: program, Env: env, Socket: socket}, nil
+	return ranks.Program{Path: program, Args: args, Env: env, Node: message.NodeID(f.node), Socket: socket}, nil
+}
+
+func addThreadsVariables(ctx context.Context, set map[string]string) error {
+	library, err := preload.ThreadsLibrary(ctx)
+	set["LD_PRELOAD"] = strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
+	set["LD_USE_LOAD_BIAS"] = "1" // before glibc 2.36, the loader would ignore the library's fixed address
+	// With rseq, the kernel would write to shared pages at each context switch. A stack that is not cached must be cleared for reuse.
+	set["GLIBC_TUNABLES"] = strings.TrimPrefix(os.Getenv("GLIBC_TUNABLES")+":glibc.pthread.rseq=0:glibc.pthread.stack_cache_size=0x8000000", ":")
+	set["OMP_WAIT_POLICY"] = cmp.Or(os.Getenv("OMP_WAIT_POLICY"), "passive") // a thread that spins keeps a page from its writer
+	return err
 }
 
 // options returns the options for the preloaded library.
@@ -204,10 +232,13 @@ func (f runFlags) checkMapd(ctx context.Context, socket string) error {
 	if _, err := ctlsock.Report(ctx, socket, true, 0); err != nil {
 		return fmt.Errorf("start the node's mapd: %w", err)
 	}
-	if f.options() == "" {
+	if f.options() == "" && !f.threads {
 		return nil
 	}
 	u, err := uffd.New(ctlsock.DeviceOf(ctx, socket))
+	if err != nil && f.threads {
+		return fmt.Errorf("--threads requires userfaultfd: %w", err)
+	}
 	if err != nil {
 		return fmt.Errorf("--shm and --keep require userfaultfd: %w; without it you can still use `dmalloc run` with neither flag, mem.Acquire and Release, dm_get and dm_put, and `r` and `w`", err)
 	}

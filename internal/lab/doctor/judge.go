@@ -281,7 +281,7 @@ func paging(f Facts) []Finding {
 	case f.Paging == nil:
 		return nil
 	case f.Paging.Err != "":
-		return []Finding{finding("programs", Warn, "userfaultfd is needed only for `run --shm`, `run --keep` and demand-paged shared memory", "%s", f.Paging.Err)}
+		return []Finding{finding("programs", Warn, "userfaultfd is needed only for `run --shm`, `run --keep`, `run --threads` and demand-paged shared memory", "%s", f.Paging.Err)}
 	}
 	return []Finding{finding("programs", Pass, "", "userfaultfd works, so programs can map shared memory")}
 }

@@ -5,3 +5,5 @@ package ranks
 import "syscall"
 
 func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+
+func disableRandomization() {}

@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,8 +20,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/client"
-	"dmalloc/internal/launcher"
-	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/watchdog"
 	"dmalloc/message"
@@ -41,6 +39,7 @@ type Job struct {
 	Spec           Spec
 	Ranks          int
 	Nodes          []client.Node // rank i runs on Nodes[i%len(Nodes)]
+	Chosen         bool          // by the user, so no other node may stand in for one
 	SupervisorArgs []string      // the arguments with which dmalloc calls Supervise
 	RemoteShell    string        // as in launcher.Config
 	RemoteBinary   string
@@ -49,12 +48,21 @@ type Job struct {
 // rank is the launcher's end of a supervisor.
 type rank struct {
 	*link
-	name     string // for messages
+	number   int
+	node     message.NodeID
 	host     string // empty for this one
 	cmd      *exec.Cmd
 	turn     chan struct{} // closed when it may connect
 	first    bool          // on its host
+	exited   bool
 	finished bool
+}
+
+func (r *rank) String() string {
+	if r.host != "" {
+		return fmt.Sprintf("rank %d on node %s (host %s)", r.number, r.node, r.host)
+	}
+	return fmt.Sprintf("rank %d on node %s", r.number, r.node)
 }
 
 // event is a supervisor's frame, or the loss of its link.
@@ -66,6 +74,7 @@ type event struct {
 
 // coordinator is the state of Run. Only that goroutine uses the fields below events.
 type coordinator struct {
+	threads     bool
 	ranks       []*rank
 	outputs     [streams]*output
 	orphans     atomic.Bool // a supervisor on this host may have left its processes to the launcher
@@ -78,12 +87,16 @@ type coordinator struct {
 	failure     *Failure       // the first one
 	interrupt   syscall.Signal // the latest signal that asked the job to end
 	interrupted time.Time
+	stopping    bool             // the user has sent SIGINT or SIGTERM
+	lingering   <-chan time.Time // not nil once a rank has failed after that, and the others may still be saving their work
+	killed      []string         // the ranks that needed SIGKILL
+	notices     chan []byte      // lines for standard error
 }
 
 // Run runs a job on the process's standard streams and forwards the process's signals to it. It returns nil if all ranks succeed.
 // The process should then exit, because goroutines may still be blocked on those streams.
 func Run(ctx context.Context, job Job) *Failure {
-	l := &coordinator{events: make(chan event), waiting: map[string][]*rank{}, counts: map[kind]int{}}
+	l := &coordinator{threads: job.Spec.Threads, events: make(chan event), waiting: map[string][]*rank{}, counts: map[kind]int{}}
 	if err := errors.Join(platform.AdoptOrphans(), l.place(ctx, job)); err != nil {
 		return &Failure{statusFailed, err.Error()}
 	}
@@ -94,6 +107,8 @@ func Run(ctx context.Context, job Job) *Failure {
 	defer signal.Stop(signals)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a write then returns EPIPE
 	var processes, forwarding sync.WaitGroup
+	l.notices = make(chan []byte, 1)
+	go l.outputs[stderr].forward(l.notices, func() {}) // ends with the process
 	for _, r := range l.ranks {
 		processes.Go(func() { l.attend(r) })
 		for s := stdout; s <= stderr; s++ {
@@ -122,6 +137,10 @@ func Run(ctx context.Context, job Job) *Failure {
 			l.forward(sig.(syscall.Signal))
 		case err := <-broken:
 			l.failOutput(err)
+		case <-l.lingering:
+			if !l.ending {
+				l.notices <- fmt.Appendf(nil, "dmalloc: waiting for %s to finish after %s; send the signal again to end the job\n", l.running(), unix.SignalName(l.interrupt))
+			}
 		case <-impatient: // the user wants the job to end, but nobody reads the rest of its output
 			l.fail(statusSignal+int(l.interrupt), "")
 			l.closeLinks()
@@ -137,6 +156,9 @@ func Run(ctx context.Context, job Job) *Failure {
 				l.failOutput(<-broken)
 			}
 			if l.failure != nil && l.failure.Text != "" {
+				if len(l.killed) > 0 {
+					l.failure.Text += fmt.Sprintf("; %s did not end within %v of SIGTERM, and got SIGKILL", rankList(l.killed), grace)
+				}
 				l.outputs[stderr].endLine()
 			}
 			return l.failure
@@ -145,42 +167,6 @@ func Run(ctx context.Context, job Job) *Failure {
 			impatient = time.After(2 * grace)
 		}
 	}
-}
-
-func (l *coordinator) place(ctx context.Context, job Job) error {
-	for i := range job.Ranks {
-		node, spec := job.Nodes[i%len(job.Nodes)], job.Spec
-		r := &rank{link: newLink(ctx), name: fmt.Sprintf("rank %d on node %s", i, node.ID), host: remoteHost(node), turn: make(chan struct{})}
-		spec.Node, spec.Rank, spec.Ranks, spec.Remote = node.ID, i, job.Ranks, r.host != ""
-		r.cmd = ctlsock.Self(job.SupervisorArgs...)
-		if spec.Remote {
-			r.name += " (host " + r.host + ")"
-			words, err := launcher.RemoteCommand(job.RemoteShell, r.host, job.RemoteBinary)
-			if err == nil {
-				spec.Dir, err = os.Getwd()
-			}
-			if err != nil {
-				return fmt.Errorf("cannot start %s: %w", r.name, err)
-			}
-			r.cmd = exec.Command(words[0], append(words[1:], job.SupervisorArgs...)...)
-		}
-		r.send(frame{Kind: prepare, Spec: &spec})
-		r.first = len(l.waiting[r.host]) == 0
-		l.ranks, l.waiting[r.host] = append(l.ranks, r), append(l.waiting[r.host], r)
-	}
-	return nil
-}
-
-// remoteHost returns the name under which the remote shell reaches a node, or "" if the node is on this host.
-func remoteHost(n client.Node) string {
-	address, _, _ := net.SplitHostPort(n.Address) // the directory holds valid addresses
-	switch {
-	case launcher.Host{Name: address}.Local():
-		return ""
-	case launcher.Host{Name: n.Host}.Local(): // "localhost" in a hostfile that was used on another host
-		return address
-	}
-	return n.Host
 }
 
 func (l *coordinator) openOutputs(failed func(error)) {
@@ -206,35 +192,76 @@ func (l *coordinator) handle(e event) {
 	case r.finished:
 	case e.lost != nil || e.Kind == finished:
 		if e.lost != nil && l.started {
-			l.fail(statusLost, "lost %s: %v", r.name, e.lost)
+			l.fail(statusLost, "lost %s: %v", r, e.lost)
 		} else if e.lost != nil {
-			l.fail(statusLost, "cannot start %s: %v", r.name, e.lost)
+			l.fail(statusLost, "cannot start %s: %v", r, e.lost)
 		}
-		r.finished = true
+		if r.finished = true; e.N != 0 {
+			l.killed = append(l.killed, strconv.Itoa(r.number))
+		}
 		if l.all(finished) {
 			l.closeLinks() // RANKS1
 		}
 	case e.Kind == failed:
-		l.fail(e.N, "cannot start %s: %s", r.name, e.Text)
+		l.fail(e.N, "cannot start %s: %s", r, e.Text)
 	case e.Kind == ready && !l.ending:
-		l.heap = cmp.Or(l.heap, e.Text)
+		l.heap, r.node = cmp.Or(l.heap, e.Text), message.NodeID(e.N)
 		if l.admit(r.host, 1); r.first {
 			l.admit(r.host, maxLogins-1)
 		}
 		if l.started = l.all(ready); l.started {
 			l.broadcast(frame{Kind: start, Text: l.heap})
-			go l.ranks[0].sendStream(stdin, input{})
+			if !l.threads {
+				go l.ranks[0].sendStream(stdin, input{})
+			}
 		}
 	case e.Kind == exited:
-		if status := syscall.WaitStatus(e.N); status.Signaled() {
-			l.fail(statusSignal+int(status.Signal()), "%s was killed by %s", r.name, cmp.Or(unix.SignalName(status.Signal()), status.Signal().String()))
-		} else if status.ExitStatus() != 0 {
-			l.fail(status.ExitStatus(), "%s exited with status %d", r.name, status.ExitStatus())
-		}
-		if l.all(exited) {
-			l.end()
+		l.handleExit(r, syscall.WaitStatus(e.N))
+	}
+}
+
+func (l *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
+	var failure *Failure
+	if status.Signaled() {
+		failure = &Failure{statusSignal + int(status.Signal()), fmt.Sprintf("%s was killed by %s", r, cmp.Or(unix.SignalName(status.Signal()), status.Signal().String()))}
+	} else if status.ExitStatus() != 0 {
+		failure = &Failure{status.ExitStatus(), fmt.Sprintf("%s exited with status %d", r, status.ExitStatus())}
+	}
+	r.exited = true
+	last := l.all(exited)
+	if l.threads && l.ending { // RANKS5
+		return
+	}
+	if l.threads && failure != nil && (!status.Signaled() || status.Signal() == syscall.SIGPIPE || status.Signal() == l.interrupt) {
+		failure.Text = "" // the program or the library has said why
+	}
+	l.failure = cmp.Or(l.failure, failure)
+	switch {
+	case last || l.threads || failure != nil && !l.stopping:
+		l.end()
+	case failure != nil && l.lingering == nil:
+		l.lingering = time.After(grace)
+	case l.counts[exited] == 1:
+		l.broadcast(frame{Kind: departed, N: r.number})
+	}
+}
+
+// running lists the ranks that have not exited.
+func (l *coordinator) running() string {
+	var numbers []string
+	for _, r := range l.ranks {
+		if !r.exited {
+			numbers = append(numbers, strconv.Itoa(r.number))
 		}
 	}
+	return rankList(numbers)
+}
+
+func rankList(numbers []string) string {
+	if len(numbers) == 1 {
+		return "rank " + numbers[0]
+	}
+	return "ranks " + strings.Join(numbers, ", ")
 }
 
 // all counts one more rank that has reached a stage, and reports whether it was the last.
@@ -289,7 +316,15 @@ func (l *coordinator) forward(sig syscall.Signal) {
 		if interrupts(sig) {
 			l.interrupt, l.interrupted = sig, time.Now()
 		}
-		l.broadcast(frame{Kind: deliver, N: int(sig)})
+		if l.threads {
+			l.ranks[0].send(frame{Kind: deliver, N: int(sig)})
+			return
+		}
+		if l.broadcast(frame{Kind: deliver, N: int(sig)}); sig == syscall.SIGINT || sig == syscall.SIGTERM {
+			if l.stopping = true; l.lingering != nil {
+				l.end()
+			}
+		}
 	}
 }
 

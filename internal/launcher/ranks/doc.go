@@ -17,6 +17,8 @@
 //	RANKS3  Both ends of a link keep reading, because each stream has credit-based flow control. A slow reader of the job's output
 //	        therefore blocks the ranks' writes, but delays no heartbeat, signal or exit status.
 //	RANKS4  Two ranks never share a line of output.
+//	RANKS5  With Spec.Threads, rank 0 is on the launcher's host, has its standard streams, and alone gets its signals. The first rank
+//	        that ends gives the job's status, and the others are killed at once.
 //
 // Nodes take no part in this: a node never starts a process for a client.
 package ranks

@@ -14,7 +14,7 @@ import (
 
 const (
 	greeting = "dmalloc rank supervisor, protocol "
-	version  = "1"
+	version  = "2"
 
 	heartbeatInterval = time.Second
 	maxMissed         = 10       // heartbeats, after which a link has failed
@@ -44,13 +44,14 @@ const (
 	deliver // signal N
 	suspend // stop the rank, and expect no heartbeats until the next order
 	resume
-	end // end the rank and its descendants
+	end      // end the rank and its descendants
+	departed // rank N has exited, as the first, and the job continues
 
 	// From a supervisor.
-	ready    // Text is the job's heap, if this is rank 0
+	ready    // N is the rank's node, and Text the job's heap if this is rank 0
 	failed   // the rank cannot start: Text says why, and N is the exit status
 	exited   // N is the rank's wait status
-	finished // no process is left, and all output has been sent
+	finished // no process is left, and all output has been sent; N is 1 if the rank itself needed SIGKILL
 )
 
 type frame struct {

@@ -136,6 +136,28 @@ func TestStalledLine(t *testing.T) {
 	})
 }
 
+// An unfinished line is shown after a moment, unless it is only the end of a full buffer.
+func TestPrompts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var merged bytes.Buffer
+		o, chunks := &output{w: &merged}, make(chan []byte)
+		defer close(chunks)
+		go o.forward(chunks, func() {})
+		shows := func(written, want string) {
+			t.Helper()
+			chunks <- []byte(written)
+			time.Sleep(2 * promptDelay)
+			if synctest.Wait(); string(merged.Next(merged.Len())) != want {
+				t.Fatalf("%.20q is not shown as %.20q", written, want)
+			}
+		}
+		shows("name? ", "name? ")
+		shows("\r10%", "\r10%")
+		shows("\n"+strings.Repeat("x", fullBuffer), "\n")
+		shows("y\n", strings.Repeat("x", fullBuffer)+"y\n")
+	})
+}
+
 func TestRemoteHost(t *testing.T) {
 	for _, c := range []struct{ host, address, want string }{
 		{"rack1", "127.0.0.1:7000", ""},

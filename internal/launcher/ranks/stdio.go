@@ -18,6 +18,10 @@ const (
 	maxLine = 64 << 10
 	// maxStall limits their wait for the next piece, because the line's rank may itself be waiting for one of them.
 	maxStall = 2 * time.Second
+	// promptDelay is how long an unfinished line waits for its end, before it is shown as a prompt or a progress bar.
+	promptDelay = 250 * time.Millisecond
+	// fullBuffer is the least that a program writes when its buffer is full. That ends anywhere in a line, which is therefore no prompt.
+	fullBuffer = 4096
 )
 
 // output is where the ranks' lines are merged.
@@ -41,6 +45,7 @@ type source struct {
 func (o *output) forward(chunks <-chan []byte, taken func()) {
 	s := &source{to: o}
 	defer s.unlock()
+	var prompt <-chan time.Time
 	for {
 		var stalled <-chan time.Time
 		if s.locked {
@@ -49,13 +54,21 @@ func (o *output) forward(chunks <-chan []byte, taken func()) {
 		select {
 		case <-stalled:
 			s.unlock()
+		case <-prompt:
+			s.write(s.pending)
+			s.unlock()
+			s.pending, prompt = s.pending[:0], nil
 		case data := <-chunks:
 			if len(data) == 0 {
 				s.write(s.pending)
 				return
 			}
 			taken()
-			s.add(data)
+			if s.add(data); len(s.pending) == 0 || len(data) >= fullBuffer {
+				prompt = nil
+			} else if prompt == nil || len(s.pending) < len(data) { // a new line has begun
+				prompt = time.After(promptDelay)
+			}
 		}
 	}
 }

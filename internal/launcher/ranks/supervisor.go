@@ -30,23 +30,28 @@ const (
 	statusSignal    = 128 // plus the signal's number
 )
 
-// Spec tells a supervisor what to run. Job.Spec sets the first four fields, and the launcher the rest.
+// Spec tells a supervisor what to run. Job.Spec sets the first five fields, and the launcher the rest.
 type Spec struct {
 	Args    []string
 	Cluster string
 	Keep    uint64
 	Shm     bool
+	Threads bool // the ranks run one threaded program (RANKS5)
 
 	Node        message.NodeID
+	Others      []message.NodeID // nodes on the same host, in case programs cannot reach Node
 	Rank, Ranks int
 	Remote      bool
 	Dir         string // the working directory of a remote rank
+	Streams     []int  // inherited descriptors for the rank's standard streams; without them, they are forwarded
 }
 
 // Program is a command that is ready to run on a node.
 type Program struct {
 	Path   string
+	Args   []string
 	Env    []string
+	Node   message.NodeID
 	Socket string // the node's control socket
 }
 
@@ -70,6 +75,8 @@ type supervisor struct {
 	tree        *watchdog.Tree // nil until the rank has started
 	pipes       []*os.File     // the rank's output
 	forwarding  sync.WaitGroup
+	departures  *os.File         // names the first rank that has exited, for one that waits at a barrier; may be nil
+	killed      bool             // the rank has not ended within the grace period
 	reported    bool             // the rank has exited
 	deadline    <-chan time.Time // for SIGKILL; not nil once the rank is being ended
 	over        bool             // no process is left
@@ -108,6 +115,7 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 			s.end()
 		case <-children:
 		case <-s.deadline:
+			s.killed = !s.reported
 			s.tree.Kill()
 			s.reap()
 			s.finish()
@@ -140,6 +148,8 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 		s.signal(syscall.SIGSTOP)
 	case f.Kind == resume:
 		s.signal(syscall.SIGCONT)
+	case f.Kind == departed && s.departures != nil:
+		fmt.Fprint(s.departures, f.N)
 	case f.Kind == end:
 		s.end()
 	}
@@ -152,7 +162,7 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 func interrupts(sig syscall.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
 
 func (s *supervisor) prepare(resolve Resolver) (failure *Failure) {
-	if s.spec.Remote {
+	if s.spec.Dir != "" {
 		if err := errors.Join(os.Chdir(s.spec.Dir), os.Setenv("PWD", s.spec.Dir)); err != nil {
 			return &Failure{statusCannotRun, fmt.Sprintf("%v; run the job in a directory that exists on every host", err)}
 		}
@@ -170,22 +180,50 @@ func (s *supervisor) prepare(resolve Resolver) (failure *Failure) {
 			heap, s.release = value, release
 		}
 	}
-	s.send(frame{Kind: ready, Text: heap})
+	s.send(frame{Kind: ready, N: int(s.program.Node), Text: heap})
 	return nil
 }
 
-func (s *supervisor) start(heap string) (err error) {
-	var theirs, ours [streams]*os.File
-	for i := range streams {
-		if ours[i], theirs[i], err = os.Pipe(); err != nil {
-			return err
+// openStreams returns the rank's ends of its standard streams, and the supervisor's ends if they are pipes.
+func (s *supervisor) openStreams() (theirs, ours []*os.File, err error) {
+	for _, fd := range s.spec.Streams {
+		syscall.CloseOnExec(fd)
+		theirs = append(theirs, os.NewFile(uintptr(fd), "stream"))
+	}
+	for i := len(theirs); i < streams; i++ {
+		r, w, err := os.Pipe()
+		if err != nil {
+			return nil, nil, err
 		}
 		if i == stdin {
-			ours[i], theirs[i] = theirs[i], ours[i]
+			r, w = w, r
 		}
-		defer theirs[i].Close()
+		theirs, ours = append(theirs, w), append(ours, r)
 	}
+	return theirs, ours, nil
+}
+
+func (s *supervisor) environment(heap string) []string {
 	env := append(s.program.Env, "DMALLOC_RANK="+strconv.Itoa(s.spec.Rank), "DMALLOC_RANKS="+strconv.Itoa(s.spec.Ranks), ctlsock.HeapEnv+"="+heap)
+	if s.departures, _ = os.CreateTemp("", "dmalloc"); s.departures == nil {
+		return env
+	}
+	_ = os.Remove(s.departures.Name()) // it is only for a message
+	return append(env, fmt.Sprintf("DMALLOC_EXITED=/proc/%d/fd/%d", os.Getpid(), s.departures.Fd()))
+}
+
+func (s *supervisor) start(heap string) error {
+	theirs, ours, err := s.openStreams()
+	if err != nil {
+		return err
+	}
+	for _, f := range theirs {
+		defer f.Close()
+	}
+	if !s.spec.Threads && s.spec.Ranks > 1 {
+		disableRandomization()
+	}
+	env := s.environment(heap)
 	run := func(path string, args []string) error {
 		cmd := &exec.Cmd{Path: path, Args: args, Env: env, Stdin: theirs[stdin], Stdout: theirs[stdout], Stderr: theirs[stderr], SysProcAttr: platform.ChildAttr()}
 		if err := cmd.Start(); err != nil {
@@ -194,13 +232,16 @@ func (s *supervisor) start(heap string) (err error) {
 		s.pid = cmd.Process.Pid
 		return nil
 	}
-	if err = run(s.program.Path, s.spec.Args); errors.Is(err, syscall.ENOEXEC) { // a script without #!
-		err = run("/bin/sh", append([]string{"sh", s.program.Path}, s.spec.Args[1:]...))
+	if err = run(s.program.Path, s.program.Args); errors.Is(err, syscall.ENOEXEC) { // a script without #!
+		err = run("/bin/sh", append([]string{"sh", s.program.Path}, s.program.Args[1:]...))
 	}
 	if err != nil {
 		return err
 	}
-	s.tree, s.pipes = watchdog.NewTree(s.pid), ours[stdout:]
+	if s.tree = watchdog.NewTree(s.pid); len(ours) == 0 {
+		return nil
+	}
+	s.pipes = ours[stdout:]
 	go s.feed(ours[stdin]) // ends with the process
 	for i := stdout; i <= stderr; i++ {
 		s.forwarding.Go(func() { s.sendStream(i, drained{ours[i]}) })
@@ -231,7 +272,9 @@ func (s *supervisor) end() {
 	if s.tree == nil {
 		s.finish()
 	} else if s.deadline == nil {
-		s.deadline = time.After(grace)
+		if s.deadline = time.After(grace); s.spec.Threads { // a handler must not run in a part of the program
+			s.signal(syscall.SIGKILL)
+		}
 		s.signal(syscall.SIGCONT)
 		s.terminate()
 	}
@@ -275,9 +318,13 @@ func (s *supervisor) finish() {
 	for _, pipe := range s.pipes {
 		_ = pipe.SetReadDeadline(time.Now()) // pipes support deadlines
 	}
+	last := frame{Kind: finished}
+	if s.killed {
+		last.N = 1
+	}
 	go func() { // ends with the process
 		s.forwarding.Wait()
-		s.send(frame{Kind: finished})
+		s.send(last)
 	}()
 }
 

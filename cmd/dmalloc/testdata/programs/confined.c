@@ -1,16 +1,22 @@
-/* Runs a command without userfaultfd, as a container's seccomp rules would. */
+/* Runs a command without userfaultfd, as a container's seccomp rules would. With --user, it may handle the faults of user mode, as
+ * any user of a default Linux may. */
 #include <errno.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
 #include <stddef.h>
+#include <string.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 int main(int count, char **words) {
+	int user = count > 1 && strcmp(words[1], "--user") == 0;
+	count -= user, words += user;
 	struct sock_filter rules[] = {
 		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-		BPF_JUMP(BPF_JMP | BPF_JEQ, SYS_userfaultfd, 3, 0),
+		BPF_JUMP(BPF_JMP | BPF_JEQ, SYS_userfaultfd, 0, 2),
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args[0])),
+		BPF_JUMP(BPF_JMP | BPF_JSET, user /* UFFD_USER_MODE_ONLY */, 4, 3),
 		BPF_JUMP(BPF_JMP | BPF_JEQ, SYS_ioctl, 0, 3),
 		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args[1])),
 		BPF_JUMP(BPF_JMP | BPF_JEQ, 0xaa00 /* USERFAULTFD_IOC_NEW */, 0, 1),

@@ -1,0 +1,91 @@
+package ranks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/client"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/preload/ctlsock"
+)
+
+// firstStreamCopy is the lowest descriptor for a copy of a standard stream. Those below it may be the user's.
+const firstStreamCopy = 200
+
+// place prepares a supervisor for each rank.
+func (l *coordinator) place(ctx context.Context, job Job) (err error) {
+	nodes := job.Nodes
+	if job.Spec.Threads {
+		home := slices.IndexFunc(nodes, func(n client.Node) bool { return remoteHost(n) == "" })
+		if home < 0 {
+			return errors.New("--threads needs a node on this machine, where the program's files are; start one with `dmalloc node --join HOST:PORT`, or include it in --node")
+		}
+		nodes = slices.Concat(nodes[home:], nodes[:home])
+	}
+	for i := range job.Ranks {
+		node, spec := nodes[i%len(nodes)], job.Spec
+		r := &rank{link: newLink(ctx), number: i, node: node.ID, host: remoteHost(node), turn: make(chan struct{})}
+		spec.Node, spec.Rank, spec.Ranks, spec.Remote = node.ID, i, job.Ranks, r.host != ""
+		for _, other := range nodes {
+			if !job.Chosen && remoteHost(other) == r.host {
+				spec.Others = append(spec.Others, other.ID)
+			}
+		}
+		if r.cmd, err = job.command(r.host); err == nil && spec.Remote && !spec.Threads {
+			spec.Dir, err = os.Getwd()
+		}
+		if err == nil && spec.Threads && i == 0 {
+			spec.Streams, err = copyStreams()
+		}
+		if err != nil {
+			return fmt.Errorf("cannot start %s: %w", r, err)
+		}
+		r.send(frame{Kind: prepare, Spec: &spec})
+		r.first = len(l.waiting[r.host]) == 0
+		l.ranks, l.waiting[r.host] = append(l.ranks, r), append(l.waiting[r.host], r)
+	}
+	return nil
+}
+
+// command returns the command that starts a supervisor on a host.
+func (job Job) command(host string) (*exec.Cmd, error) {
+	if host == "" {
+		return ctlsock.Self(job.SupervisorArgs...), nil
+	}
+	words, err := launcher.RemoteCommand(job.RemoteShell, host, job.RemoteBinary)
+	if err != nil {
+		return nil, err
+	}
+	return exec.Command(words[0], append(words[1:], job.SupervisorArgs...)...), nil
+}
+
+// copyStreams copies the launcher's standard streams to descriptors that its children inherit.
+func copyStreams() (copies []int, err error) {
+	for stream := range streams {
+		fd, err := unix.FcntlInt(uintptr(stream), unix.F_DUPFD, firstStreamCopy)
+		if err != nil {
+			return nil, fmt.Errorf("copy a standard stream: %w; raise ulimit -n", err)
+		}
+		copies = append(copies, fd)
+	}
+	return copies, nil
+}
+
+// remoteHost returns the name under which the remote shell reaches a node, or "" if the node is on this host.
+func remoteHost(n client.Node) string {
+	address, _, _ := net.SplitHostPort(n.Address) // the directory holds valid addresses
+	switch {
+	case launcher.Host{Name: address}.Local():
+		return ""
+	case launcher.Host{Name: n.Host}.Local(): // "localhost" in a hostfile that was used on another host
+		return address
+	}
+	return n.Host
+}
