@@ -91,21 +91,33 @@ func listMaps(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var notes []string
 	for _, m := range all {
 		label := m.Name
-		if strings.HasPrefix(m.Unlinked, message.ArenaPrefix) { // it never had a name
-			label, m.Unlinked = "(dm_malloc)", ""
+		if isJobHeap(m) { // it never had a name
+			label = "(dm_malloc)"
 		}
 		r.Rows = append(r.Rows, []string{label, m.Address.String(), m.Kind, m.Home.String(), format.Plain(m.Size), format.Plain(m.Here), format.Plain(m.Elsewhere), format.Plain(m.Lost), programsOf(m)})
-		switch name := cmp.Or(m.Name, m.Address.String()); {
-		case m.Lost > 0 && m.Kind == message.SharedMemory:
-			notes = append(notes, fmt.Sprintf("run `map accept %s` to continue without the lost data", name))
-		case m.Unlinked != "":
-			notes = append(notes, fmt.Sprintf("%s unlinked %s, which will be freed when its last program detaches", m.Unlinked, name))
-		case m.Copies == 1:
-			notes = append(notes, fmt.Sprintf("pages of %s are stored on only one other node", programsOf(m)))
+		if note := noteOn(m); note != "" {
+			notes = append(notes, note)
 		}
 	}
 	r.Note = strings.Join(notes, "; ")
 	return r, nil
+}
+
+func isJobHeap(m message.Mapped) bool { return strings.HasPrefix(m.Unlinked, message.ArenaPrefix) }
+
+// noteOn returns what `maps` says about a memory below its table, if anything.
+func noteOn(m message.Mapped) string {
+	switch name := cmp.Or(m.Name, m.Address.String()); {
+	case m.Lost > 0 && isJobHeap(m):
+		return fmt.Sprintf("the job's heap at %s has lost pages, and will be freed after the job ends", name)
+	case m.Lost > 0 && m.Kind == message.SharedMemory:
+		return fmt.Sprintf("run `map accept %s` to continue without the lost data", name)
+	case m.Unlinked != "" && !isJobHeap(m):
+		return fmt.Sprintf("%s unlinked %s, which will be freed when its last program detaches", m.Unlinked, name)
+	case m.Copies == 1:
+		return fmt.Sprintf("pages of %s are stored on only one other node", programsOf(m))
+	}
+	return ""
 }
 
 func programsOf(m message.Mapped) string {
