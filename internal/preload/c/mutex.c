@@ -35,13 +35,16 @@ static uint64_t fetch(struct mutex *m) { return atomic_fetch_add(&m->word, 0); }
 static _Atomic bool recovering;
 
 static bool has_died(const struct object *o, uint64_t owner, bool robust) {
-	if (is_local_owner(owner) && is_local_owner_alive(owner))
-		return recovering = false;
+	if (is_local_owner(owner) && is_local_owner_alive(owner)) {
+		recovering = false;
+		return false;
+	}
 	int error = errno;
 	struct call c = {.request = {PROBE_OWNER, 0, {o->address, o->token, robust, owner}}};
 	bool died = ctl_call(&c) == 0 && !c.reply.args[0];
 	errno = error;
-	return recovering = died;
+	recovering = died;
+	return died;
 }
 
 /* The page of a new robust mutex is saved, or the mutex would no longer be robust if this machine failed and an older version replaced
