@@ -23,7 +23,7 @@ const (
 	sweepLimit  = 64   // a routine sweep stops after finding this many claims in use
 	maxWindow   = 128  // pages of a window of readAhead
 	busyWindow  = 32   // the same, while other nodes take pages, because the end of a scan then takes some that they are using
-	minBlock    = 16   // pages of prefetchAround
+	minBlock    = 16   // pages of prefetchAround and extendsWrites
 	maxPrefetch = 4 * coherence.MaxRun
 )
 
@@ -232,6 +232,9 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 func (m *memory) readAhead(c *claim, page int, write bool) {
 	scans := &c.reads
 	if write {
+		if !m.jobs && !m.extendsWrites(page) { // a page that is prefetched for writing is lost with its machine, even if unused
+			return
+		}
 		scans = &c.writes
 	}
 	window := maxWindow
@@ -256,6 +259,15 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 			m.want(page, 1, write)
 		}
 	}
+}
+
+// extendsWrites reports whether the node may write all of the minBlock pages before a page, or all of those after it.
+func (m *memory) extendsWrites(page int) bool {
+	writable := func(first int) bool {
+		return first >= 0 && first+minBlock <= len(m.table) &&
+			!slices.ContainsFunc(m.table[first:first+minBlock], func(e coherence.Entry) bool { return !e.State().Allows(true) })
+	}
+	return writable(page-minBlock) || writable(page+1)
 }
 
 // allowPrefetched maps pages that arrive before the program needs them, which costs much less than the fault that it saves.
