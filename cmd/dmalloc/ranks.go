@@ -107,7 +107,8 @@ func localCluster(ctx context.Context) (string, error) {
 func superviseRank(ctx context.Context) error {
 	err := ranks.Supervise(ctx, func(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failure) {
 		if s.Threads && s.Rank > 0 { // the library replaces this program with that of rank 0
-			s.Args = []string{"/bin/sh", "-c", "echo 'dmalloc: /bin/sh did not load the library for --threads' >&2; exit 126"}
+			const script = ": runs the threads of rank %d; echo 'dmalloc: /bin/sh did not load the library for --threads' >&2; exit 126"
+			s.Args = append([]string{"/bin/sh", "-c", fmt.Sprintf(script, s.Rank)}, s.Args...) // for ps
 		}
 		p, err := runFlags{cluster: s.Cluster, node: int(reachableNode(s)), keep: size(s.Keep), shm: s.Shm, threads: s.Threads}.resolve(ctx, s.Args)
 		if code := message.CodeOf(err); code == message.NoSuchNode || code == message.Unavailable {

@@ -109,7 +109,7 @@ func isJobHeap(m message.Mapped) bool { return strings.HasPrefix(m.Unlinked, mes
 func noteOn(m message.Mapped) string {
 	switch name := cmp.Or(m.Name, m.Address.String()); {
 	case m.Lost > 0 && isJobHeap(m):
-		return fmt.Sprintf("the job's heap at %s has lost pages, and will be freed after the job ends", name)
+		return fmt.Sprintf("the job's heap at %s has lost pages, and is freed about 20 s after the end of the job", name)
 	case m.Lost > 0 && m.Kind == message.SharedMemory:
 		return fmt.Sprintf("run `map accept %s` to continue without the lost data", name)
 	case m.Unlinked != "" && !isJobHeap(m):
