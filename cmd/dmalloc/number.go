@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -26,6 +27,27 @@ func (n number) Set(text string) error {
 	}
 	if err != nil || n.Value.Set(plain) != nil {
 		return errors.New("the number is out of range")
+	}
+	return nil
+}
+
+// nodeList is a flag for node IDs separated by commas. As with any number, the last use of the flag overrides the others.
+type nodeList []int
+
+func (l *nodeList) Type() string { return "ids" }
+
+func (l *nodeList) String() string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(*l), "[]"), " ", ",")
+}
+
+func (l *nodeList) Set(text string) error {
+	*l = nil
+	for word := range strings.SplitSeq(text, ",") {
+		id, err := message.ParseNumber(word)
+		if err != nil || id >= message.MaxNodes {
+			return errors.New("expected node IDs, such as 2 or 0,2; run `nodes` in the shell to list the nodes")
+		}
+		*l = append(*l, int(id))
 	}
 	return nil
 }

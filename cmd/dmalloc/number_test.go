@@ -23,3 +23,22 @@ func TestNumberFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeListFlag(t *testing.T) {
+	const refused = "expected node IDs"
+	for args, want := range map[string]string{"--node=2,0": "2,0", "--node=0x10,010": "16,10", "--node=1 --node=2": "2",
+		"--node=-1": refused, "--node=1,": refused, "--node=": refused, "--node=99999999": refused} {
+		run, _, err := root().Find([]string{"run"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = run.ParseFlags(strings.Fields(args))
+		got := run.Flags().Lookup("node").Value.String()
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, want) || err == nil && got != want {
+			t.Errorf("%s: %s, want %s", args, got, want)
+		}
+	}
+}

@@ -37,7 +37,7 @@ const (
 
 type runFlags struct {
 	connect, certs string
-	nodes          []int
+	nodes          nodeList
 	node           int // the one of them that serves the program, or -1
 	keep           size
 	shm            bool
@@ -83,10 +83,6 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 				return usage("missing program to run; for example: dmalloc run -- redis-server")
 			case changed("keep") && f.keep < minKeep:
 				return usage("--keep %s is too small: the minimum is 1MiB", &f.keep)
-			case len(f.nodes) > 0 && slices.Min(f.nodes) < 0:
-				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", slices.Min(f.nodes))
-			case len(f.nodes) > 0 && slices.Max(f.nodes) >= message.MaxNodes:
-				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", slices.Max(f.nodes))
 			case f.threads && f.options() != "":
 				return usage("--keep and --shm cannot be combined with --threads, which keeps all of the program's memory in the cluster; omit them")
 			case changed("ranks"):
@@ -106,7 +102,7 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 	fl.SetInterspersed(false)
 	fl.Var(&f.keep, "keep", "the most memory that each process's heap may use on this machine (at least 1MiB); the rest moves to other nodes")
 	fl.BoolVar(&f.shm, "shm", false, "make shm_open names cluster-wide")
-	fl.IntSliceVar(&f.nodes, "node", nil, "the local node that serves the program (default: the --connect node, or the lowest-numbered one); with -n, the nodes for the ranks, separated by commas (default: all)")
+	fl.Var(&f.nodes, "node", "the local node that serves the program (default: the --connect node, or the lowest-numbered one); with -n, the nodes for the ranks, separated by commas (default: all)")
 	fl.StringVar(&f.connect, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.IntVarP(&f.ranks, "ranks", "n", 0, fmt.Sprintf("start this many processes (1 to %d), spread over the live nodes", ranks.MaxRanks))
