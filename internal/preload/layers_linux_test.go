@@ -2,6 +2,7 @@ package preload
 
 import (
 	"debug/elf"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,11 @@ import (
 
 	"dmalloc/internal/testing/slow"
 )
+
+func sources(pattern string) []string {
+	names, _ := fs.Glob(files, "c/"+pattern) // the patterns are good
+	return names
+}
 
 // TestModulesAreLayered checks PRELOAD4.
 func TestModulesAreLayered(t *testing.T) {

@@ -31,11 +31,6 @@ var Header string
 //go:embed examples
 var Examples embed.FS
 
-func sources(pattern string) []string {
-	names, _ := fs.Glob(files, "c/"+pattern) // the patterns are good
-	return names
-}
-
 // A library is built in the last of its directories, with the files named flags in all of them. build.sh does the same.
 type library []string
 
