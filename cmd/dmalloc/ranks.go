@@ -127,7 +127,7 @@ func superviseRank(ctx context.Context) error {
 	return nil
 }
 
-// reachableNode returns the node of a rank. If programs cannot reach that one, as in the packaged service, another on its host stands in.
+// reachableNode returns a rank's node, or another on the same host if programs cannot reach it, as with the packaged service.
 func reachableNode(s ranks.Spec) message.NodeID {
 	others := slices.DeleteFunc(s.Others, func(n message.NodeID) bool {
 		_, err := ctlsock.Find(s.Cluster, n)

@@ -39,7 +39,7 @@ type Job struct {
 	Spec           Spec
 	Ranks          int
 	Nodes          []client.Node // rank i runs on Nodes[i%len(Nodes)]
-	Chosen         bool          // by the user, so no other node may stand in for one
+	Chosen         bool          // the user chose Nodes, so ranks use no other node
 	SupervisorArgs []string      // the arguments with which dmalloc calls Supervise
 	RemoteShell    string        // as in launcher.Config
 	RemoteBinary   string

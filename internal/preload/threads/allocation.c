@@ -16,7 +16,7 @@ static __attribute__((cold)) void *failed(size_t size) {
 
 static inline void check_started(void) {
 	if (!ranks)
-		refuse("one of its libraries is initialized before dmalloc's; this needs glibc 2.34 or later, and no library that was linked with -z initfirst");
+		refuse("one of its libraries is initialized before dmalloc's; use glibc 2.34 or later, and link no library with -z initfirst");
 }
 
 static size_t product(size_t a, size_t b) { return __builtin_mul_overflow(a, b, &a) ? SIZE_MAX : a; }

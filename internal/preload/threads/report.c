@@ -85,7 +85,7 @@ static void report_waits(void) {
 		return;
 	char what[128];
 	describe(what, sizeof what, (struct run *)CALL(slowest, hottest_run, 0));
-	job_print("the threads spent %ld%% of their working time waiting for pages, above all for %s; see docs/parallel.md", percent, what);
+	job_print("the threads spent %ld%% of their working time waiting for pages, longest for %s; see docs/parallel.md", percent, what);
 }
 
 long on_exit_group(struct trap *t) {
