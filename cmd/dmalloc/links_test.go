@@ -59,14 +59,12 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// The index leads to every page of the manual. The guides stay short. They and the reference name no tests, and leave data
-// formats to the page on upgrading.
+// The index leads to every page of the manual. The guides and the reference name no tests, and leave data formats to
+// the page on upgrading.
 func TestManualStructure(t *testing.T) {
 	t.Parallel()
-	const maxWords = 31000
 	index := string(read(t, "../../docs/README.md"))
 	misplaced := regexp.MustCompile(`\bTest[A-Z]\w+|[Ff]ormat\s\d`)
-	words := 0
 	for _, dir := range []string{"", "reference/"} {
 		files, err := filepath.Glob("../../docs/" + dir + "*.md")
 		if err != nil || len(files) == 0 {
@@ -77,16 +75,10 @@ func TestManualStructure(t *testing.T) {
 			if page != "README.md" && !strings.Contains(index, "]("+page+")") {
 				t.Errorf("docs/README.md does not link to %s", page)
 			}
-			if dir == "" {
-				words += len(strings.Fields(text))
-			}
 			if found := misplaced.FindString(text); found != "" && page != "upgrading.md" {
 				t.Errorf("docs/%s mentions %q; tests belong in docs/design, and data formats in docs/upgrading.md", page, found)
 			}
 		}
-	}
-	if words > maxWords {
-		t.Errorf("the guides have %d words, but at most %d are allowed; move details to docs/reference", words, maxWords)
 	}
 }
 

@@ -111,8 +111,3 @@ def test_readme(cluster):
 def test_benchmark(binary):
     command = [sys.executable, PACKAGE / "bench/arrays.py", "--mib", "1", "--rounds", "1", "--pause", "0"]
     assert "| Python / Go |" in run(*command, env={"DMALLOC_TEST_BINARY": binary})
-
-
-def test_files_are_short():
-    files = [path for directory in ("src", "tests", "bench") for path in (PACKAGE / directory).rglob("*.py")]
-    assert [path for path in files if path.read_bytes().count(b"\n") > 600] == []

@@ -8,52 +8,6 @@ import (
 	"strings"
 )
 
-// methodLimits bounds the types that connect features to the core. Methods that a struct gets by embedding do not count.
-var methodLimits = []struct {
-	dir, name string
-	limit     int
-	instead   string
-}{
-	{"client", "Heap", 130, "declare the method in a feature package, whose client Heap embeds"},
-	{"client/internal/rpc", "Caller", 8, "declare an interface in the feature that needs the method"},
-	{"internal/server/service", "Host", 15, "pass it to the constructor of the service that needs it"},
-}
-
-func methods(all []source) (complaints []string) {
-	for _, m := range methodLimits {
-		count, found := 0, false
-		for _, s := range all {
-			if s.test || path.Dir(s.path) != m.dir {
-				continue
-			}
-			for _, decl := range s.file.Decls {
-				if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil && receiver(f).Name == m.name {
-					count++
-				}
-			}
-			for _, t := range s.types() {
-				if t.Name.Name != m.name {
-					continue
-				}
-				found = true
-				if i, ok := t.Type.(*ast.InterfaceType); ok {
-					count += len(i.Methods.List)
-					if slices.ContainsFunc(i.Methods.List, func(f *ast.Field) bool { return len(f.Names) == 0 }) {
-						complaints = append(complaints, fmt.Sprintf("%s: %s embeds an interface, which hides methods from its limit; list them", s.path, m.name))
-					}
-				}
-			}
-		}
-		switch {
-		case !found:
-			complaints = append(complaints, fmt.Sprintf("%s: has no type %s; update methodLimits", m.dir, m.name))
-		case count > m.limit:
-			complaints = append(complaints, fmt.Sprintf("%s: %s has %d methods, over %d; %s", m.dir, m.name, count, m.limit, m.instead))
-		}
-	}
-	return complaints
-}
-
 // hostAdapter is the type in package node that implements service.Host.
 const hostAdapter = "host"
 

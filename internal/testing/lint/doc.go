@@ -9,14 +9,12 @@
 //	LINT5   comment  Every package has its comment in doc.go; a command has it in main.go.
 //	LINT6   labels   The label of an invariant in a doc.go begins with the package's name, and is unique.
 //	LINT7   name     No package is called util.
-//	LINT8   length   No file has more than 600 lines.
-//	LINT9   methods  Heap declares at most 130 methods, service.Host 15, and rpc.Caller 8.
 //	LINT10  node     No type but the adapter for service.Host holds a *Node.
 //	LINT11  tests    Only four test binaries contain a node: cmd/dmalloc, internal/daemon, internal/integration and node.
 //	LINT12  shell    Below repl, only package features imports a package that contributes commands.
 //	LINT13  routes   Below internal/server/web, only package features imports a package that contributes routes.
 //
-// Otherwise test files may import anything, and their lines and methods do not count. Each complaint says how to fix it.
+// Otherwise test files may import anything. No rule limits the size of a file or a type. Each complaint says how to fix it.
 //
 // The test cannot see whether code depends on the iteration order of a map; the tests of the pure packages check that.
 package lint

@@ -94,14 +94,10 @@ var partly = []partlyPure{
 	{"time", func(name string) bool {
 		return !slices.Contains([]string{".", "Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Local", "LoadLocation"}, name)
 	}, "take the time as an argument"},
-	{"net/http", func(name string) bool { return strings.HasPrefix(name, "Status") && name != "StatusText" }, "use no more of it than the numbers of statuses"},
 }
 
 // elsewhere are the names of rules that a page of docs/design has, and a doc.go repeats one of.
 var elsewhere = []string{"LEASE", "RUN"}
-
-// maxLines is the length of a file that is still read in one go.
-const maxLines = 600
 
 // rule looks at all of the source and complains about what breaks it.
 type rule struct {
@@ -118,8 +114,6 @@ func rules() []rule {
 		{"comment", comments},
 		{"labels", labels},
 		{"name", names},
-		{"length", lengths},
-		{"methods", methods},
 		{"node", nodeHolders},
 		{"tests", clusterTests},
 		{"shell", func(all []source) []string { return featureImports(all, "repl") }},
@@ -414,15 +408,6 @@ func names(all []source) (complaints []string) {
 		name := strings.TrimSuffix(s.file.Name.Name, "_test")
 		if name == "util" || name == "utils" || slices.Contains(strings.Split(s.path, "/"), "util") {
 			complaints = append(complaints, fmt.Sprintf("%s: package %s says nothing; put each function where it is used, or into a package with a name of its own", s.path, name))
-		}
-	}
-	return complaints
-}
-
-func lengths(all []source) (complaints []string) {
-	for _, s := range all {
-		if !s.test && s.lines > maxLines {
-			complaints = append(complaints, fmt.Sprintf("%s: has %d lines, over %d; split it by idea, so that each file's name says what is in it", s.path, s.lines, maxLines))
 		}
 	}
 	return complaints

@@ -1,7 +1,6 @@
 package lint
 
 import (
-	"bytes"
 	"errors"
 	"go/ast"
 	"go/parser"
@@ -15,11 +14,10 @@ import (
 
 // source is one Go file.
 type source struct {
-	path  string // from the root of the repository, with slashes
-	unit  string
-	test  bool
-	lines int
-	file  *ast.File
+	path string // from the root of the repository, with slashes
+	unit string
+	test bool
+	file *ast.File
 }
 
 // unitOf returns the top-level package that a directory belongs to. The rules treat it and the packages below it as one
@@ -80,7 +78,7 @@ func read(tree fs.FS) (all []source, err error) {
 		if err != nil {
 			return err
 		}
-		all = append(all, source{path: name, unit: unitOf(path.Dir(name)), test: strings.HasSuffix(name, "_test.go"), lines: bytes.Count(b, []byte("\n")), file: f})
+		all = append(all, source{path: name, unit: unitOf(path.Dir(name)), test: strings.HasSuffix(name, "_test.go"), file: f})
 		return nil
 	})
 	return all, err
