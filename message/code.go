@@ -3,7 +3,6 @@ package message
 import (
 	"errors"
 	"fmt"
-	"net/http"
 )
 
 // Code classifies the outcome of a request. The numbers are part of the wire format, so only append to the list.
@@ -55,43 +54,43 @@ var codes = [...]struct {
 	name   string
 	status int
 }{
-	Done:            {"ok", http.StatusOK},
-	InvalidArgument: {"invalid_argument", http.StatusBadRequest},
-	NotAllocated:    {"not_allocated", http.StatusNotFound},
-	AlreadyFree:     {"already_free", http.StatusConflict},
-	OutOfMemory:     {"out_of_memory", http.StatusInsufficientStorage},
-	OutOfBounds:     {"out_of_bounds", http.StatusBadRequest},
-	NoSuchNode:      {"no_such_node", http.StatusNotFound},
-	AlreadyDead:     {"already_dead", http.StatusConflict},
-	AlreadyAlive:    {"already_alive", http.StatusConflict},
-	Unavailable:     {"unavailable", http.StatusServiceUnavailable},
-	Timeout:         {"timeout", http.StatusGatewayTimeout},
-	Unsupported:     {"unsupported", http.StatusNotImplemented},
-	NotLeader:       {"not_leader", http.StatusServiceUnavailable},
-	Stale:           {"stale", http.StatusServiceUnavailable},
-	Retry:           {"retry", http.StatusServiceUnavailable},
-	TooOld:          {"too_old", http.StatusConflict},
-	Elsewhere:       {"elsewhere", http.StatusServiceUnavailable},
-	Leased:          {"leased", http.StatusConflict},
-	Busy:            {"busy", http.StatusServiceUnavailable},
-	Internal:        {"internal", http.StatusInternalServerError},
-	Corrupt:         {"corrupt", http.StatusInternalServerError},
+	Done:            {"ok", statusOK},
+	InvalidArgument: {"invalid_argument", statusBadRequest},
+	NotAllocated:    {"not_allocated", statusNotFound},
+	AlreadyFree:     {"already_free", statusConflict},
+	OutOfMemory:     {"out_of_memory", statusInsufficientStorage},
+	OutOfBounds:     {"out_of_bounds", statusBadRequest},
+	NoSuchNode:      {"no_such_node", statusNotFound},
+	AlreadyDead:     {"already_dead", statusConflict},
+	AlreadyAlive:    {"already_alive", statusConflict},
+	Unavailable:     {"unavailable", statusServiceUnavailable},
+	Timeout:         {"timeout", statusGatewayTimeout},
+	Unsupported:     {"unsupported", statusNotImplemented},
+	NotLeader:       {"not_leader", statusServiceUnavailable},
+	Stale:           {"stale", statusServiceUnavailable},
+	Retry:           {"retry", statusServiceUnavailable},
+	TooOld:          {"too_old", statusConflict},
+	Elsewhere:       {"elsewhere", statusServiceUnavailable},
+	Leased:          {"leased", statusConflict},
+	Busy:            {"busy", statusServiceUnavailable},
+	Internal:        {"internal", statusInternalServerError},
+	Corrupt:         {"corrupt", statusInternalServerError},
 	Canceled:        {"canceled", 499},
-	Aborted:         {"aborted", http.StatusConflict},
-	Forbidden:       {"forbidden", http.StatusForbidden},
-	NotWritten:      {"not_written", http.StatusNotFound},
-	NoSuchJob:       {"no_such_job", http.StatusNotFound},
-	JobFailed:       {"job_failed", http.StatusUnprocessableEntity},
-	Broken:          {"broken", http.StatusInternalServerError},
-	Fenced:          {"fenced", http.StatusConflict},
-	Taken:           {"taken", http.StatusConflict},
-	Missing:         {"missing", http.StatusNotFound},
-	Conflict:        {"conflict", http.StatusPreconditionFailed},
-	Lost:            {"lost", http.StatusConflict},
-	InUse:           {"in_use", http.StatusConflict},
-	Rejected:        {"rejected", http.StatusUnprocessableEntity},
+	Aborted:         {"aborted", statusConflict},
+	Forbidden:       {"forbidden", statusForbidden},
+	NotWritten:      {"not_written", statusNotFound},
+	NoSuchJob:       {"no_such_job", statusNotFound},
+	JobFailed:       {"job_failed", statusUnprocessableEntity},
+	Broken:          {"broken", statusInternalServerError},
+	Fenced:          {"fenced", statusConflict},
+	Taken:           {"taken", statusConflict},
+	Missing:         {"missing", statusNotFound},
+	Conflict:        {"conflict", statusPreconditionFailed},
+	Lost:            {"lost", statusConflict},
+	InUse:           {"in_use", statusConflict},
+	Rejected:        {"rejected", statusUnprocessableEntity},
 
-	PagerUnavailable: {"pager_unavailable", http.StatusServiceUnavailable},
+	PagerUnavailable: {"pager_unavailable", statusServiceUnavailable},
 }
 
 // String returns the code's name, as it appears in JSON.
@@ -107,7 +106,7 @@ func (c Code) HTTPStatus() int {
 	if c < codeEnd {
 		return codes[c].status
 	}
-	return http.StatusInternalServerError
+	return statusInternalServerError
 }
 
 // Valid reports whether this version of the protocol defines the code.

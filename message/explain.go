@@ -2,7 +2,6 @@ package message
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 )
 
@@ -122,11 +121,11 @@ func Explain(c Code) Explanation {
 
 // httpOnlyExplanations covers the errors that only the HTTP API returns. The wire protocol has no Code for them.
 var httpOnlyExplanations = []Explanation{
-	{Code: "not_found", HTTP: http.StatusNotFound, Means: "The path does not exist.", Done: nothingDone, Do: "Request `GET /v1` to list all paths."},
-	{Code: "method_not_allowed", HTTP: http.StatusMethodNotAllowed, Means: "The path does not support this HTTP method.", Done: nothingDone, Do: "Use one of the methods listed in the `Allow` header."},
-	{Code: "length_required", HTTP: http.StatusLengthRequired, Means: "The request has a large body but no Content-Length header.", Done: nothingDone, Do: "Send a Content-Length header, so that the node can reject an oversized body before it writes anything."},
-	{Code: "too_large", HTTP: http.StatusRequestEntityTooLarge, Means: "The request body, or a part of it, is too large.", Done: nothingDone, Do: "Send less data per request. The message gives the limit."},
-	{Code: "unauthorized", HTTP: http.StatusUnauthorized, Means: "The node was started with --token-file, and the request does not include a valid token.", Done: nothingDone, Do: "Send the header `Authorization: Bearer TOKEN` with a token from that file."},
+	{Code: "not_found", HTTP: statusNotFound, Means: "The path does not exist.", Done: nothingDone, Do: "Request `GET /v1` to list all paths."},
+	{Code: "method_not_allowed", HTTP: statusMethodNotAllowed, Means: "The path does not support this HTTP method.", Done: nothingDone, Do: "Use one of the methods listed in the `Allow` header."},
+	{Code: "length_required", HTTP: statusLengthRequired, Means: "The request has a large body but no Content-Length header.", Done: nothingDone, Do: "Send a Content-Length header, so that the node can reject an oversized body before it writes anything."},
+	{Code: "too_large", HTTP: statusRequestEntityTooLarge, Means: "The request body, or a part of it, is too large.", Done: nothingDone, Do: "Send less data per request. The message gives the limit."},
+	{Code: "unauthorized", HTTP: statusUnauthorized, Means: "The node was started with --token-file, and the request does not include a valid token.", Done: nothingDone, Do: "Send the header `Authorization: Bearer TOKEN` with a token from that file."},
 }
 
 // Explanations returns the explanations of all protocol codes, followed by those of the HTTP-only codes.
