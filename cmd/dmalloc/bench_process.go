@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/bench/rig"
 	"dmalloc/internal/lab/lockdrill"
+	"dmalloc/internal/lab/lockdrill/posix"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/internal/server/company/owner/raw"
 )
@@ -46,7 +47,10 @@ func probeCommand() *cobra.Command {
 func lockProbeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "lock-probe NAME LOCK ID", Short: "compete for a POSIX lock (started by drill)", Hidden: true, Args: cobra.ExactArgs(3),
-		Run: func(_ *cobra.Command, args []string) { lockdrill.Serve(args[0], args[1], args[2]) },
+		Run: func(_ *cobra.Command, args []string) {
+			name, lock, id := args[0], args[1], args[2]
+			lockdrill.Serve(posix.Object{}, name, lock, id)
+		},
 	}
 }
 
