@@ -51,7 +51,7 @@ type matrixTotals struct {
 
 // run does a run in a parallel subtest, and fails that for each finding.
 func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, only []string) {
-	t.Run(fmt.Sprintf("%s, seed %d", op.Name, seed), func(t *testing.T) {
+	t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 		r := matrix.Run(t, matrix.Config{Operation: op, Seed: seed, Only: only})
 		all.mu.Lock()
 		defer all.mu.Unlock()
@@ -87,19 +87,37 @@ func (all *matrixTotals) log(t *testing.T) {
 	t.Logf("%d runs, %d cells, %d administrative operations, %d faults; requests: %+v", all.runs, all.cells, all.operations, all.faults, all.requests)
 }
 
-// sequencesInCI is the number of drawn worlds that run with fixed seeds.
-const sequencesInCI = 8
+// CI runs the seeds from 1 to these.
+const (
+	sequenceSeeds  = 8
+	fixedCellSeeds = 2
+)
 
-// TestFullMatrix covers every fixed cell and some drawn worlds, or runs what the flags ask for.
-func TestFullMatrix(t *testing.T) {
-	all, operations := newMatrixTotals(t), append(matrix.Operations(), matrix.Sequence())
-	if *matrixOperation != "" {
-		operations = []matrix.Operation{matrixOperationNamed(t, *matrixOperation)}
+// TestMatrixSequences runs sequences of operations in the worlds that a few fixed seeds choose.
+func TestMatrixSequences(t *testing.T) {
+	all := newMatrixTotals(t)
+	for seed := uint64(1); seed <= sequenceSeeds; seed++ {
+		all.run(t, matrix.Sequence(), seed, nil)
 	}
+}
+
+// TestFullMatrix covers every fixed cell, or runs what the flags ask for. It has a subtest for each operation.
+func TestFullMatrix(t *testing.T) {
+	all := newMatrixTotals(t)
+
+	operations := matrix.Operations()
+	switch {
+	case *matrixOperation != "":
+		operations = []matrix.Operation{matrixOperationNamed(t, *matrixOperation)}
+	case *matrixTime > 0 || *matrixSeed != 0:
+		operations = append(operations, matrix.Sequence())
+	}
+
 	var only []string
 	if *matrixWorkload != "" {
 		only = strings.Split(*matrixWorkload, ",")
 	}
+
 	if *matrixTime > 0 {
 		for range runtime.GOMAXPROCS(0) {
 			t.Run("worker", func(t *testing.T) { all.explore(t, operations, only) })
@@ -107,16 +125,25 @@ func TestFullMatrix(t *testing.T) {
 		return
 	}
 	for _, op := range operations {
-		first, last := uint64(1), uint64(2)
-		if *matrixSeed != 0 {
-			first, last = *matrixSeed, *matrixSeed
-		} else if op.Name == matrix.Sequence().Name {
-			last = sequencesInCI
-		}
-		for seed := first; seed <= last; seed++ {
-			all.run(t, op, seed, only)
-		}
+		t.Run(op.Name, func(t *testing.T) {
+			t.Parallel()
+			first, last := matrixSeeds(op)
+			for seed := first; seed <= last; seed++ {
+				all.run(t, op, seed, only)
+			}
+		})
 	}
+}
+
+// matrixSeeds returns the range of seeds with which TestFullMatrix runs an operation.
+func matrixSeeds(op matrix.Operation) (first, last uint64) {
+	switch {
+	case *matrixSeed != 0:
+		return *matrixSeed, *matrixSeed
+	case op.Name == matrix.Sequence().Name:
+		return 1, sequenceSeeds
+	}
+	return 1, fixedCellSeeds
 }
 
 // explore does runs with new seeds until the time is over. Most are of the last operation.
@@ -131,8 +158,8 @@ func (all *matrixTotals) explore(t *testing.T, operations []matrix.Operation, on
 			debug.SetTraceback("all")
 			panic(fmt.Sprintf("%s, seed %d did not finish within %v", op.Name, seed, matrixHang))
 		})
-		ran = false                       // -failfast skips the subtest
-		t.Run("run", func(t *testing.T) { // it returns when its parallel subtest has
+		ran = false                         // -failfast skips the subtest
+		t.Run(op.Name, func(t *testing.T) { // it returns when its parallel subtest has
 			ran = true
 			all.run(t, op, seed, only)
 		})
