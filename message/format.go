@@ -9,8 +9,8 @@ const (
 
 // The first data format that has each feature or rule. Code compares a format with these names, never with a number.
 //
-// Formats up to 7 are released, so their rows cannot change. A new logged operation, or any other change to how log entries are
-// applied, gets a row with format 8.
+// Formats up to 8 are released, so their rows cannot change, and they get no new ones. A new logged operation, or any other change to
+// how log entries are applied, gets a row with format 9. The first such change also raises LatestFormat.
 const (
 	RunsFormat = 4 // preallocated runs of small blocks
 

@@ -66,7 +66,7 @@ func TestEveryOperationHasASpec(t *testing.T) {
 // A released binary cannot apply an operation that was added later. Such an operation must therefore name a newer format, or a
 // cluster could log it while an owner still runs that binary.
 func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
-	const lastReleased = 7
+	const lastReleased = 8
 	released := map[int][]Op{ // by Spec.Format
 		3: {MALLOC, FREE, WRITE, CAS, ADD, RESERVE, COMMIT, CONFIRM, ABORT, OUTCOME, DROP, FINISH, NAME, TABLEADD, TABLEDROP,
 			LEASE, RELEASE, EXPIRE, RUN, CLAIM, SETTLE, KEEP, FORGET, RESTORE, SCHEDULE, REGKEY, REGCHANGE, REGDONE, JOBADD,
@@ -74,7 +74,7 @@ func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
 		5: {CHANGE, PREPARE, COMMITPREPARED, PAGEOUT, MAP, SNAP},
 		6: {BATCH, TAG, REAP, TABLEMOVE, RECORD},
 		7: {REGRECOVER, RESOURCES, WIDEN},
-		8: {NEEDS, REPLICAS, REGLAYOUT, REGUSE},
+		8: {COMPACT, NEEDS, REPLICAS, REGLAYOUT, REGUSE},
 	}
 	for op := NONE; op.Valid(); op++ {
 		s, was := op.Spec(), 0
@@ -88,6 +88,8 @@ func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
 			t.Errorf("%s was released as a logged operation of format %d; restore its row", op, was)
 		case was == 0 && s.Logged && s.Format <= lastReleased:
 			t.Errorf("%s is new, but names the released format %d; add a name for format %d to format.go, and pass it to since in the row", op, s.Format, lastReleased+1)
+		case s.Format > LatestFormat:
+			t.Errorf("%s needs format %d, which no cluster can have; raise LatestFormat", op, s.Format)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func TestRemovedKeysReleaseTheirSpace(t *testing.T) {
 		snapshot, err := h.Snap(ctx, "")
 		check(snapshot, err)
 		before := list()
-		expect("while nodes of the last release may be owners", false)
+		expect("while nodes of format 7 may be owners", false)
 		check(h.Control.Upgrade(ctx))
 		expect("after the upgrade", true)
 		if list() != before {
