@@ -17,15 +17,18 @@ elif [[ -n "${1:-}" && "${1:0:1}" != - ]]; then
 	fi
 fi
 mkdir -p "$home/bin"
-if [[ $OSTYPE == linux* ]]; then
-	"$home/internal/preload/build.sh" 2>/dev/null || true # only dmalloc run needs the library, and it reports what is missing
-fi
 ( # a subshell, so that dmalloc does not inherit the settings of the build
 	cd "$home"
 	# shellcheck source=/dev/null
 	source internal/packaging/toolchain.sh
 	select_go || exit 3
 	set_build_flags
+	if [[ $OSTYPE == linux* ]]; then
+		# The program embeds the C libraries, so they come first. The Go runtime needs only one processor, and compiles meanwhile.
+		go build runtime 2>/dev/null &
+		internal/preload/build.sh 2>/dev/null || true # only dmalloc run needs them, and it reports what is missing
+		wait
+	fi
 	build_go bin/dmalloc || { say "the build failed"; exit 3; }
 ) || exit
 exec "$home/bin/dmalloc" up ${nodes[@]+"${nodes[@]}"} --hostfile "$home/hostfile" "$@"

@@ -73,15 +73,20 @@ select_go() {
 	return 1
 }
 
-# set_build_flags makes builds cheaper and the program no slower: no debugging information (stack traces and profiles do not need
-# it), one thread for each package, SQLite optimized for size, and few garbage collections in the compiler and the linker. Tests keep
-# the default collector. The user's own settings override all this. Go reuses a compiled package only under the same flags.
+# set_build_flags makes builds cheaper. Go reuses a compiled package only under the same flags, so run.sh, test.sh and CI all use
+# these. The user's own settings override them.
+#
+#   -trimpath     lets clones in different directories share what they have compiled
+#   -dwarf=false  omits debugging information, which stack traces and profiles do not need
+#   -c=1          uses one thread for each package
+#   -toolexec     makes the compiler and the linker collect garbage rarely; tests keep the default collector
+#   -Og           compiles SQLite in a third of the time of -Os; queries are as fast, and loading rows takes about a tenth longer
 # shellcheck disable=SC2089,SC2090 # the go command interprets the quotes
 set_build_flags() {
 	local tools="env GOGC=${GOGC:-off} GOMEMLIMIT=${GOMEMLIMIT:-512MiB}"
-	GOFLAGS="'-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=$tools' $(go env GOFLAGS)"
+	GOFLAGS="-trimpath '-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=$tools' $(go env GOFLAGS)"
 	CGO_CFLAGS=$(go env CGO_CFLAGS)
-	[[ $CGO_CFLAGS != "-O2 -g" ]] || CGO_CFLAGS=-Os
+	[[ $CGO_CFLAGS != "-O2 -g" ]] || CGO_CFLAGS=-Og
 	export GOFLAGS CGO_CFLAGS
 }
 
