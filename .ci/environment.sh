@@ -6,11 +6,9 @@ export CGO_ENABLED=1 DEBIAN_FRONTEND=noninteractive
 export DMALLOC_MUST_MAP=1
 # Properties are tried on the same cases each time, so that the verdict is about the change. go test alone draws new ones.
 export RAPID_SEED=${RAPID_SEED:-1}
-# Packages are built without the paths of this machine. With the same flag for everything, nothing is compiled twice.
-# go vet has a step of its own, so go test need not repeat it for each set of flags.
-GOFLAGS="$(go env GOFLAGS) -trimpath -vet=off"
-# SQLite compiles in a sixth of the time that the default flags take.
-export GOFLAGS CGO_CFLAGS=-Og
+# The flags are those of run.sh and test.sh. go vet has a step of its own, so go test need not repeat it.
+GOFLAGS="$(go env GOFLAGS) -vet=off"
+export GOFLAGS
 GOMEMLIMIT=2GiB set_build_flags
 # Whoever unpacked the source, git may say which commit it is.
 export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0=$PWD

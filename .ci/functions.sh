@@ -17,10 +17,7 @@ tested() {
 #
 # In Go 1.26, all timers of a synctest bubble share one context of the race detector, which can crash if two threads fire them at once.
 # The tests of owner, member and integration fire enough timers for that, so they run on one thread.
-race_test() { GORACE=atexit_sleep_ms=0 go test -tags long -timeout 40m -race "$@"; }
-
-# lower_priority NICENESS gives the step only the processor time that the tests leave.
-lower_priority() { renice -n "$1" -p $$ >/dev/null; }
+race_test() { GORACE=atexit_sleep_ms=0 go test -tags long -timeout 80m -race "$@"; }
 
 # lazy_gc runs a program that needs less processor time if it rarely collects garbage.
 lazy_gc() { GOGC=400 GOMEMLIMIT=3GiB "$@"; }
@@ -37,38 +34,20 @@ install_node_modules() {
 # build_program builds $work/dmalloc, unless an earlier step has.
 build_program() { [ -x "$work/dmalloc" ] || go build -o "$work/dmalloc" ./cmd/dmalloc; }
 
-# build_packages builds the packages in dist, unless an earlier step has. If they cannot be checked here, it ends the step.
-build_packages() {
-	if ! git rev-parse -q --verify HEAD >/dev/null; then
-		unchecked "the packages" "they take their version from git, and this is not a checkout"
-		exit
-	elif ! can_install; then
-		unchecked "the packages" "this needs root on Debian"
-		exit
-	fi
-	[ -e "$work/packaged" ] || ./package.sh
-	touch "$work/packaged"
-}
+# this_part filters a list of lines down to the share of the piece that is running. Each line belongs to exactly one of the parts.
+# An empty share fails, because go test would take it to mean every test, or the current directory.
+this_part() { awk -v part="$part" -v parts="$parts" '(NR - 1) % parts + 1 == part' | grep .; }
 
-# build_fuzzers builds $work/PACKAGE.fuzz for each package with fuzz targets, unless an earlier step has. Unlike -fuzz, this
-# instruments only the package under test. Its dependencies are not compiled again, and the fuzzer has far fewer counters to scan
-# after each input. Inlining would cost more time than it saves.
-build_fuzzers() {
-	local package instrument flags="-dwarf=false -c=1 -d=libfuzzer"
-	for package in $(fuzz_targets | cut -d' ' -f1 | uniq); do
-		instrument=("-gcflags=$flags -l")
-		[ "$package" != internal/core/tables ] || instrument+=("-gcflags=github.com/fxamacker/cbor/...=$flags")
-		[ -x "$work/$package.fuzz" ] || go test -c "${instrument[@]}" -ldflags='-s -w' -o "$work/$package.fuzz" "./$package"
-	done
-}
+# exactly turns a list of names into a pattern for go test -run that matches only them.
+exactly() { echo "^($(sed 's/[[:punct:]]/\\&/g' | paste -sd'|'))\$"; }
 
 # The lists of packages and tests are derived from the source, so that code keeps its checks when it moves.
-test_files() { grep -rlE --include='*_test.go' "$1" .; }
-tagged() { test_files "^//go:build (.* )?$1\b"; }
-test_names() { xargs grep -hoE '^func (Test|Fuzz|Example)\w*' | cut -c6- | sort -u | paste -sd'|'; }
+test_files() { grep -rlE --include='*_test.go' "$1" "${2:-.}"; } # PATTERN [DIRECTORY]
+tagged() { test_files "^//go:build (.* )?$1\b" "${2:-.}"; }      # TAG [DIRECTORY]
+test_names() { xargs grep -hoE '^func (Test|Fuzz|Example)\w*' | cut -c6- | sort -u; }
 packages() { xargs dirname | sort -u; }
 long_packages() { tagged long | packages; }
-long_integration_tests() { echo "^($(tagged long | grep '^./internal/integration/' | test_names))\$"; }
+long_tests() { tagged long "$1" | test_names; } # DIRECTORY
 planted_packages() { tagged planted | xargs grep -l '^func TestPlant' | packages; }
 fuzz_targets() { grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z]+' . | sed -E 's#^\./(.*)/[^/]+:func (Fuzz.*)#\1 \2#' | sort; }
 

@@ -1,73 +1,110 @@
-# The functions with which .ci/run finds, runs and times the steps.
-shopt -s extglob nullglob
-background= # the process group of the background steps, while their result is outstanding
+# The functions with which .ci/run schedules the steps. A piece is a step, or a part of one such as race:2/4.
 
-# step_names FILE... prints the names of those steps.
-step_names() { printf '%s\n' "$@" | sed -E 's#.*/([0-9]+-)?([^.]+).*#\2#'; }
+deferred_foreground=() deferred_background=() # the pieces of each lane, in the plan's order
+declare -A estimate                           # the seconds that each deferred piece takes on a fast machine
+slowdown=2                                    # a slow machine takes this many times as long
+deadline=                                     # when the pieces must have ended, in seconds since the start; empty for never
+lanes=()                                      # the process groups of the running stage
 
-# step_file NAME prints the file of that step.
-step_file() {
-	local file
-	for file in .ci/steps/*.sh; do
-		[ "$(step_names "$file")" != "$1" ] || { echo "$file" && return; }
-	done
-	[[ $1 == -* ]] || echo ".ci/run: there is no step \"$1\"" >&2
-	echo "usage: .ci/run [STEP...]; without a STEP, it runs all but current. The steps are:" >&2
-	step_names .ci/steps/*.sh | fmt >&2
-	return 2
-}
-
-# run_steps FILE... runs each step in a shell of its own, and ends the run at the first failure.
-run_steps() {
-	local file name result TIMEFORMAT='%R %U %S'
-	for file; do
-		kill -0 "$background" 2>/dev/null || wait_for_background
-		name=$(step_names "$file") result=passed
-		printf '\n== %s (at %d s)\n' "$name" "$SECONDS"
-		# In a subshell, the CPU time does not include background steps that end meanwhile.
-		(time bash -euo pipefail -c 'source .ci/functions.sh; source "$0"' "$file" 2>&1) 2>"$work/$name.time" || result=FAILED
-		echo "$name $result $(tail -n 1 "$work/$name.time")" >>"$work/times"
-		[ "$result" = passed ] || exit 1
+# defer LANE STEP PARTS SECONDS adds the pieces of a step to a lane.
+defer() {
+	local -n pieces=deferred_$1
+	local step=$2 parts=$3 seconds=$4 part piece
+	for ((part = 1; part <= parts; part++)); do
+		piece=$step
+		((parts == 1)) || piece+=:$part/$parts
+		pieces+=("$piece")
+		estimate[$piece]=$seconds
 	done
 }
 
-# start_background FILE... runs the steps in a process group of their own, which ends with this script.
-start_background() {
-	set -m
-	run_steps "$@" >"$work/background.log" 2>&1 &
-	background=$!
+# check_names PIECE... fails with the usage if one of them does not exist.
+check_names() {
+	local piece syntax='^([a-z-]+)(:[1-9][0-9]*/[1-9][0-9]*)?$'
+	for piece; do
+		if [[ $piece =~ $syntax && -f .ci/steps/${BASH_REMATCH[1]}.sh ]]; then
+			continue
+		fi
+		[[ $piece == -* ]] || echo ".ci/run: there is no step \"$piece\"" >&2
+		echo "usage: .ci/run [all | STEP[:PART/PARTS]...]; without an argument, it runs the gate. The steps are:" >&2
+		basename -s .sh .ci/steps/*.sh | fmt >&2
+		return 2
+	done
+}
+
+# rotate PIECE... prints the pieces, beginning with another one after each commit, so that all get their turn.
+rotate() {
+	local commits first
+	commits=$(git rev-list --count HEAD 2>/dev/null) || commits=0
+	first=$((commits % $# + 1))
+	echo "${@:first}" "${@:1:first-1}"
+}
+
+# fits PIECE reports whether the piece would end before the deadline, even on a slow machine.
+fits() { [ -z "$deadline" ] || ((SECONDS + slowdown * ${estimate[$1]} <= deadline)); }
+
+# run_piece PIECE runs it in a shell of its own, and records its result and its times.
+run_piece() {
+	local step part parts result=passed log=$work/${1//\//-}.log TIMEFORMAT='%R %U %S'
+	IFS=:/ read -r step part parts <<<"$1"
+	printf '\n== %s (at %d s)\n' "$1" "$SECONDS"
+	{
+		time part=${part:-1} parts=${parts:-1} bash -euo pipefail -c 'source .ci/functions.sh; source "$0"' ".ci/steps/$step.sh" 2>&1 | tee "$log"
+	} 2>"$log.time" || result=FAILED
+	echo "$1 $result $(tail -n 1 "$log.time") $log" >>"$work/times"
+}
+
+# run_lane NICENESS PIECE... runs those pieces that fit, one after the other.
+run_lane() {
+	local piece lane=$BASHPID
+	(($1 == 0)) || renice -n "$1" -p "$lane" >/dev/null
+	for piece in "${@:2}"; do
+		if fits "$piece"; then
+			run_piece "$piece"
+		fi
+	done
+}
+
+# run_stage FOREGROUND BACKGROUND runs two lists of pieces side by side, and fails if a piece has failed. An estimate can be too low,
+# so it also stops what is still running at the deadline.
+run_stage() {
+	local foreground background
+	read -ra foreground <<<"$1"
+	read -ra background <<<"$2"
+
+	set -m # each lane gets a process group, so that it can be stopped with everything that it has started
+	run_lane 0 "${foreground[@]}" &
+	lanes=($!)
+	run_lane 19 "${background[@]}" >"$work/background.log" 2>&1 &
+	lanes+=($!)
 	set +m
-}
 
-# wait_for_background prints the output of the background steps, and ends the run if one has failed.
-wait_for_background() {
-	[ -n "$background" ] || return 0
-	local status=0
-	wait "$background" || status=$?
-	background=
+	while [ -n "$deadline" ] && ((SECONDS < deadline)) && kill -0 "${lanes[@]}" 2>/dev/null; do
+		sleep 1
+	done
+	if [ -n "$deadline" ] && ((SECONDS >= deadline)); then
+		stop_lanes
+	else
+		wait "${lanes[0]}"
+		wait "${lanes[1]}"
+	fi
+	lanes=()
+
 	cat "$work/background.log"
-	((status == 0)) || exit "$status"
+	! grep -qs ' FAILED ' "$work/times"
 }
 
-# finish prints the times and the checks that could not run, and cleans up.
+stop_lanes() {
+	local lane
+	for lane in "${lanes[@]}"; do
+		kill -- "-$lane" 2>/dev/null || true
+	done
+	wait 2>/dev/null
+}
+
 finish() {
 	local status=$?
-	[ -z "$background" ] || kill -- "-$background" 2>/dev/null || true
-	touch "$work"/{times,results,unchecked}
-	awk -v wall="$SECONDS" '
-		BEGIN { printf "\n%-12s %8s %8s\n", "step", "wall (s)", "CPU (s)" }
-		{ printf "%-12s %8.0f %8.0f  %s\n", $1, $3, $4 + $5, $2; cpu += $4 + $5 }
-		END { printf "%-12s %8.0f %8.0f\n\n", "whole run", wall, cpu }' "$work/times"
-	# A test that one step skipped, as under the race detector, may have passed in another. Measurements assert nothing.
-	sort -u "$work/results" | awk -F'\t' '
-		$1 == "PASS" { passed[$2, $3] = 1 }
-		$1 == "SKIP" && !passed[$2, $3]++ && $4 !~ /DMALLOC_MEASURE/ { sub(/^ */, "", $4); print $2 " " $3 ": skipped: " $4 }' >>"$work/unchecked"
-	if ((status != 0)); then
-		echo "The run failed. To repeat one step, run .ci/run STEP."
-	elif [ -s "$work/unchecked" ]; then
-		printf 'No check failed, but these checked NOTHING on this machine:\n%s\n' "$(sort -u "$work/unchecked")"
-	else
-		echo "Every check of these steps ran and passed."
-	fi
+	stop_lanes
+	report "$status"
 	rm -rf "$work"
 }

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Checks the Python client: style, types, and tests against real clusters. Arguments go to pytest.
 #   --all      tests the oldest and the newest supported Python, which requires micromamba
-#   --install  only installs what is missing; Debian's packages require root
+#   --lint     only checks the style and the types
+#   --install  only installs the Debian packages that are missing, which requires root
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 python=${PYTHON:-/usr/bin/python3}
@@ -33,7 +34,7 @@ start_tests() {
 
 mode=
 case ${1-} in
---all | --install)
+--all | --lint | --install)
 	mode=$1
 	shift
 	;;
@@ -54,18 +55,20 @@ if ((${#missing[@]})); then
 	apt-get update -q
 	DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}"
 fi
-if [ -n "$mode" ] && command -v micromamba >/dev/null; then
-	install_environment oldest "${oldest[@]}" "${tools[@]}"
-	install_environment newest "${newest[@]}" "${tools[@]}"
-elif [ -n "$mode" ]; then
-	echo "SKIPPED Python ${oldest[0]#*=} and ${newest[0]#*=}: micromamba is not installed; install it to test more than $python"
-	[ "$mode" != --all ] || mode=
-fi
 [ "$mode" != --install ] || exit 0
 
 "$python" -m flake8 --extend-exclude build,.venv .
 "$python" -m mypy --strict src
+[ "$mode" != --lint ] || exit 0
+
+if [ "$mode" = --all ] && ! command -v micromamba >/dev/null; then
+	echo "SKIPPED Python ${oldest[0]#*=} and ${newest[0]#*=}: micromamba is not installed; install it to test more than $python"
+	mode=
+fi
 [ "$mode" = --all ] || exec "$python" -m pytest -q -ra "$@"
+
+install_environment oldest "${oldest[@]}" "${tools[@]}"
+install_environment newest "${newest[@]}" "${tools[@]}"
 
 # The runs can overlap, because each has its own clusters and temporary directories.
 logs=$(mktemp -d)
@@ -75,10 +78,17 @@ start_tests "$environments/oldest/bin/python" "$@"
 start_tests "$environments/newest/bin/python" "$@"
 # Only the system's Python has hiredis and the distribution's pip and setuptools. It also repeats the tests that depend
 # on the interpreter's version, or on how it was linked.
+system_run=${#pids[@]}
 start_tests "$python" -k 'benchmark or packaging or interrupts or leaving or copying or instruction or mapping' "$@"
 status=0
 for i in "${!pids[@]}"; do
-	wait "${pids[i]}" || status=$?
+	result=0
+	wait "${pids[i]}" || result=$?
+	# pytest exits with 5 if no test was selected. The files in the arguments may have none for the system's Python.
+	if ((i == system_run && result == 5)); then
+		result=0
+	fi
+	((result == 0)) || status=$result
 	unset 'pids[i]'
 	cat "$logs/$i"
 done

@@ -1,5 +1,4 @@
 # Type-checks and vets everything for macOS, and the client for Windows.
-lower_priority 19
 # The same analyzers as go vet of this Go release: the two that are turned off are newer.
 go build -o "$work/crossvet" ./internal/testing/crossvet
 crossvet=(env GOGC=200 GOMEMLIMIT=4GiB "GOFLAGS=$GOFLAGS -tags=long" "$work/crossvet" -scannererr=false -sqlrowserr=false)

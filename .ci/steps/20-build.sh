@@ -1,2 +1,0 @@
-# Builds the program that later steps run.
-build_program

@@ -1,0 +1,3 @@
+# Builds every package, and the program that later steps run.
+go build ./...
+build_program

@@ -1,0 +1,7 @@
+# Runs the long tests of all packages but the command: the launcher's processes, the C library and exhaustive searches. The matrix
+# has the steps sequences and cells.
+install_node_modules
+names=$(long_tests . | grep -vx -e TestMatrixSequences -e TestFullMatrix | exactly)
+selected=$(long_packages | grep -vx ./cmd/dmalloc | this_part)
+# One package at a time, because a search that uses every processor would starve the tests that run on the real clock.
+tested go test -tags long -p 1 -timeout 45m -run "$names" $selected
