@@ -72,18 +72,16 @@ run_stage() {
 	read -ra foreground <<<"$1"
 	read -ra background <<<"$2"
 
+	: >"$work/background.log"
 	set -m # each lane gets a process group, so that it can be stopped with everything that it has started
 	run_lane 0 "${foreground[@]}" &
 	lanes=($!)
-	run_lane 19 "${background[@]}" >"$work/background.log" 2>&1 &
+	run_lane 19 "${background[@]}" >>"$work/background.log" 2>&1 &
 	lanes+=($!)
 	set +m
 
-	while [ -n "$deadline" ] && ((SECONDS < deadline)) && kill -0 "${lanes[@]}" 2>/dev/null; do
-		sleep 1
-	done
-	if [ -n "$deadline" ] && ((SECONDS >= deadline)); then
-		stop_lanes
+	if [ -n "$deadline" ]; then
+		stop_lanes_at_deadline
 	else
 		wait "${lanes[0]}"
 		wait "${lanes[1]}"
@@ -92,6 +90,16 @@ run_stage() {
 
 	cat "$work/background.log"
 	! grep -qs ' FAILED ' "$work/times"
+}
+
+# stop_lanes_at_deadline returns earlier if both lanes end by themselves.
+stop_lanes_at_deadline() {
+	while kill -0 "${lanes[@]}" 2>/dev/null; do
+		sleep 1
+		if ((SECONDS >= deadline)); then
+			stop_lanes
+		fi
+	done
 }
 
 stop_lanes() {
@@ -104,6 +112,7 @@ stop_lanes() {
 
 finish() {
 	local status=$?
+	((BASHPID == $$)) || return 0 # a lane that is stopped just as it starts still has this trap
 	stop_lanes
 	report "$status"
 	rm -rf "$work"

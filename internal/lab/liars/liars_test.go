@@ -8,7 +8,7 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-// .ci/run plays 20,000 more.
+// The CI step sim-liars plays 20,000 more.
 func TestHistories(t *testing.T) {
 	slow.Skip(t)
 	total, err := Many(t.Context(), Config{}, 1000, 2, nil)

@@ -1,3 +1,3 @@
-// Package scripts tests how run.sh selects a Go toolchain and reports the build. The tests run a copy of the script against
-// fake go commands (testdata/go), so they compile and download nothing.
+// Package scripts tests how run.sh selects a Go toolchain and reports the build, and how .ci/run schedules its steps. The tests run
+// copies of the scripts against fake go commands (testdata/go) and fake steps, so they compile and download nothing.
 package scripts
