@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -123,6 +124,9 @@ func TestPagesShell(t *testing.T) {
 	}
 }
 
+// scriptLine matches the line number that ends an error in a script, but not at a terminal.
+var scriptLine = regexp.MustCompile(`(?m) \(line \d+\)$`)
+
 // A session that a page shows has the output that is shown. TestTutorial covers the pages in terminalPages.
 func TestPagesConsole(t *testing.T) {
 	t.Parallel()
@@ -143,7 +147,7 @@ func TestPagesConsole(t *testing.T) {
 			b.run(t, &out, &out, commands)
 			// A terminal shows a size in a table with its unit, and a pipe without.
 			unitless := strings.NewReplacer(" bytes", "").Replace
-			if !outputMatches(unitless(out.String()), unitless(strings.Join(want, "\n"))) {
+			if !outputMatches(unitless(scriptLine.ReplaceAllString(out.String(), "")), unitless(strings.Join(want, "\n"))) {
 				t.Errorf("%s: the session prints\n%s\nbut the page shows\n%s", b, &out, strings.Join(want, "\n"))
 			}
 		})
