@@ -3,6 +3,8 @@
 package main
 
 import (
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -34,6 +36,25 @@ func expectSameKeys(t *testing.T, l *live, fixture string) {
 	keys := filepath.Join(t.TempDir(), "keys")
 	l.must("keys " + keys)
 	expectOutput(t, []string{"verify", fixture + ".tlog-proof", "--keys", keys}, "write of 6 bytes")
+}
+
+// retryKeyed repeats a fixture's request with an idempotency key, and returns the body of the response. The stored result does not
+// expire in the fixture, because only a running cluster counts its age.
+func retryKeyed(t *testing.T, method, url, body string, header http.Header) string {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header = header
+
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, _ := io.ReadAll(response.Body) // the caller checks it
+	return string(text)
 }
 
 // changeAndRestore checks that an allocation that is freed now stays free after a restart, and then restores the fixture's snapshot.

@@ -22,7 +22,7 @@ import (
 //
 // and opened once more for add 0x500000001010 1. FILE begins with "dmalloc keeps".
 // Format 5 has more, and its small allocations have other addresses: see released_test.go. Later formats have other data: see
-// released6_test.go and released7_test.go.
+// released6_test.go, released7_test.go and released8_test.go.
 func TestStoredFormats(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/kept/format-[345].tar.gz")

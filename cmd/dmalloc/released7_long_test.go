@@ -5,7 +5,6 @@ package main
 import (
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -58,23 +57,11 @@ func TestFormat7DataDirectory(t *testing.T) {
 	expectFormat7Data(t, l)
 }
 
-// retryIncrement repeats the keyed request of one generation, and returns the response. The stored result does not expire in the
-// fixture, because only a running cluster counts its age.
+// retryIncrement repeats the keyed request of one generation, and returns the response.
 func retryIncrement(t *testing.T, address, prefix string) string {
 	t.Helper()
 	url := "http://" + address + "/v1/tables/" + prefix + "-stock/counter/increment"
-	r, err := http.NewRequestWithContext(t.Context(), "POST", url, strings.NewReader(`{"delta":40}`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header.Set("Idempotency-Key", prefix)
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body) // the caller checks it
-	return string(body)
+	return retryKeyed(t, "POST", url, `{"delta":40}`, http.Header{"Idempotency-Key": {prefix}})
 }
 
 func TestFormat7OfflineCopy(t *testing.T) {

@@ -45,6 +45,11 @@ func TestSalvageReleasedFormats(t *testing.T) {
 		expectLaterChanges(t, l)
 		expectFormat7Data(t, l)
 	})
+	t.Run("8", func(t *testing.T) {
+		l := start(t, "-n", "3", "--memory", "24MiB", "--restore", salvage(t, "8", "node-2"))
+		expectLaterChanges(t, l)
+		expectFormat8Data(t, l)
+	})
 }
 
 func TestSalvageRefusals(t *testing.T) {
