@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// pageSection is a second-level heading of a page, and the blocks under it.
+// pageSection is a heading of a page below its title, and the blocks up to the next heading.
 type pageSection struct {
 	heading string
 	blocks  []block
 }
 
 func sectionsOf(t *testing.T, page string) (all []pageSection) {
-	for _, text := range strings.Split(string(read(t, "../../"+page)), "\n## ")[1:] {
+	for _, text := range regexp.MustCompile(`\n##+ `).Split(string(read(t, "../../"+page)), -1)[1:] {
 		heading, _, _ := strings.Cut(text, "\n")
 		all = append(all, pageSection{heading, parseBlocks(page, text)})
 	}
@@ -37,9 +37,10 @@ func sectionOf(t *testing.T, page, heading string) pageSection {
 	return all[i]
 }
 
-// The commands of docs/production.md work, in order, with those of docs/upgrading.md before the sections on recovery. The
-// upgrade reinstalls the same version. Before a section on recovery, the test causes the failure that it describes. Every
-// section is interrupted and begun again, or repeated. After it, the cluster must be healthy and have its data.
+// The commands of docs/production.md work, in order, with those of docs/upgrading.md before the sections on recovery, and the
+// production procedures of docs/restoring.md at the end. The upgrade reinstalls the same version. Before a section on recovery,
+// the test causes the failure that it describes. Every section is interrupted and begun again, or repeated. After it, the
+// cluster must be healthy and have its data.
 func TestProduction(t *testing.T) {
 	inSite(t, func(s *site) {
 		o := newOperator(s)
@@ -86,10 +87,11 @@ func TestProduction(t *testing.T) {
 					o.publish(v)
 				}
 			},
-			"Recover from a lost majority": loseMajority,
-			"Restore a backup":             loseMajority,
+			"Salvaging in production": loseMajority,
+			"Restoring in production": loseMajority,
 		}
-		sections := sectionsOf(t, "docs/production.md")
+		sections := append(sectionsOf(t, "docs/production.md"),
+			sectionOf(t, "docs/restoring.md", "Restoring in production"), sectionOf(t, "docs/restoring.md", "Salvaging in production"))
 		recovery := slices.IndexFunc(sections, func(s pageSection) bool { return s.heading == "Replace a lost disk" })
 		for _, section := range slices.Insert(sections, recovery, sectionsOf(t, "docs/upgrading.md")...) {
 			if len(section.blocks) == 0 {
@@ -115,16 +117,16 @@ func TestProduction(t *testing.T) {
 
 // interruptions has patterns for the arguments of ssh or scp. A section is killed once before each of these commands.
 var interruptions = map[string][]string{
-	"Create the cluster":           {"root@beta chown *"},
-	"Renew the certificates":       {"root@beta chown *"},
-	"Replace the CA":               {"new/node-* root@beta:*", "root@beta mkdir *"},
-	"Restart the nodes":            {"root@beta systemctl restart *"},
-	"Replace the binary":           {"root@alpha systemctl restart *"},
-	"Go back":                      {"root@alpha systemctl restart *"},
-	"Replace a host":               {"root@delta systemctl enable *"},
-	"Change addresses":             {"root@db2 systemctl restart *"},
-	"Restore a backup":             {"root@db2 *mv *", "root@db3 systemctl start *"},
-	"Recover from a lost majority": {"* snap salvage *", "root@db3 systemctl start *"},
+	"Create the cluster":      {"root@beta chown *"},
+	"Renew the certificates":  {"root@beta chown *"},
+	"Replace the CA":          {"new/node-* root@beta:*", "root@beta mkdir *"},
+	"Restart the nodes":       {"root@beta systemctl restart *"},
+	"Replace the binary":      {"root@alpha systemctl restart *"},
+	"Go back":                 {"root@alpha systemctl restart *"},
+	"Replace a host":          {"root@delta systemctl enable *"},
+	"Change addresses":        {"root@db2 systemctl restart *"},
+	"Restoring in production": {"root@db2 *mv *", "root@db3 systemctl start *"},
+	"Salvaging in production": {"* snap salvage *", "root@db3 systemctl start *"},
 }
 
 // refusedWhenDone matches the commands that fail, as the page says, if an earlier attempt has done their work.
