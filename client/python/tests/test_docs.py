@@ -15,9 +15,11 @@ import dmalloc
 from harness import PACKAGE, PATIENCE, ROOT, run
 
 
-def examples(page, cluster):
-    """Return a page's Python blocks, with the addresses of the cluster."""
+def examples(page, cluster, heading=None):
+    """Return the Python blocks of a page or of one of its sections, with the addresses of the cluster."""
     text = re.sub(r"localhost:800(\d)", lambda match: cluster.addresses[int(match[1])], page.read_text("utf-8"))
+    if heading:
+        text = text.split(f"\n## {heading}\n")[1].partition("\n## ")[0]
     return re.findall(r"^```python\n(.*?)^```", text, re.M | re.S)
 
 
@@ -91,12 +93,14 @@ def test_sqlite_pager_saves_nothing_without_the_lock(sqlite_example, tmp_path):
         pager.load(call)
 
 
-def test_work_queue_recipe(cluster):
-    check_output(examples(ROOT / "docs/recipes.md", cluster)[0], env={"DMALLOC_HTTP": ",".join(cluster.addresses)})
+@pytest.mark.parametrize("heading", ["Work queue", "Leader election", "Watched configuration"])
+def test_recipe(cluster, heading):
+    (program,) = examples(ROOT / "docs/recipes.md", cluster, heading)
+    check_output(program, env={"DMALLOC_HTTP": ",".join(cluster.addresses)})
 
 
 def test_shared_array_recipe(cluster, mapping_python):
-    _, create, worker, read = examples(ROOT / "docs/recipes.md", cluster)
+    create, worker, read = examples(ROOT / "docs/recipes.md", cluster, "Shared array")
     env = {"DMALLOC_HTTP": ",".join(cluster.addresses)}
     run(sys.executable, "-c", create, env=env)
     with ThreadPoolExecutor() as pool:
