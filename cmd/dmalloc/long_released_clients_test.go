@@ -85,8 +85,11 @@ func TestReleasedClients(t *testing.T) {
 	}
 	format6 := releasedClient(t, format6Commit, address, "main.go", "tables.go")
 	format7 := releasedClient(t, format7Commit, address, "main.go", "tables.go")
+	format8 := releasedClient(t, format8Commit, address, "main.go", "tables.go")
 	works(format6)
-	if works(format7); paused() {
+	works(format7)
+	works(format8)
+	if paused() {
 		t.Error("moves are paused for a client that can follow them")
 	}
 	format5 := releasedClient(t, format5Commit, address, "main.go", "tables.go")
@@ -114,6 +117,7 @@ func TestReleasedClients(t *testing.T) {
 	l.must("snap")
 	works(format6)
 	works(format7)
+	works(format8)
 	format5("memory", "[42]")
 	format5("keys", "error: keys have moved")
 	format5("list", "error: keys have moved")
@@ -126,7 +130,12 @@ func TestReleasedClientsWithPackedTables(t *testing.T) {
 	for _, c := range []struct {
 		commit          string
 		size, companies int
-	}{{format5Commit, 10, 1}, {format6Commit, 120_000, 2}, {format7Commit, 120_000, 2}} {
+	}{
+		{format5Commit, 10, 1},
+		{format6Commit, 120_000, 2},
+		{format7Commit, 120_000, 2},
+		{format8Commit, 120_000, 2},
+	} {
 		t.Run(c.commit, func(t *testing.T) {
 			l := start(t, "-n", "3", "--memory", "48MiB")
 			ctx, h := t.Context(), l.dial(0)

@@ -26,6 +26,7 @@ const (
 	format5Commit = "6d5d00b" // has no --peers
 	format6Commit = "43da12dc"
 	format7Commit = "a87b170f"
+	format8Commit = "c11b42c8"
 )
 
 // unoptimized halves the compile time of a copy of dmalloc that shares nothing with the build cache and runs only briefly.
@@ -77,17 +78,58 @@ func buildReleased(t *testing.T, commit, pkg string, files []string) string {
 	return program
 }
 
-// sharedDependencies returns the flags of `go mod edit` that give a release today's versions of a few modules. Pebble imports
-// them, but they decide nothing that dmalloc stores or sends. Pebble, Dragonboat and memberlist keep the release's versions,
-// and come from the build cache while those are also today's.
+// sharedModules decide nothing that dmalloc stores or sends. A release is built with today's versions of them, so that they come
+// from the build cache.
+//
+// The other modules keep the release's versions, and are compiled again if those are not today's. Never add snappy, lz4, cbor,
+// wazero, Pebble, Dragonboat, memberlist, x/mod (receipts) or x/text (imports). x/net, x/crypto and miekg/dns are not listed because
+// their newer versions require a newer x/mod or x/text.
+var sharedModules = []string{
+	// Pebble and Dragonboat import these. dmalloc does not use Pebble's zstd compression.
+	"github.com/DataDog/zstd",
+	"github.com/HdrHistogram/hdrhistogram-go",
+	"github.com/VictoriaMetrics/metrics",
+	"github.com/cockroachdb/redact",
+	"github.com/google/uuid",
+	"github.com/klauspost/compress",
+	"github.com/prometheus/client_golang",
+	"github.com/prometheus/client_model",
+	"github.com/prometheus/common",
+	"github.com/prometheus/procfs",
+	"google.golang.org/grpc",
+	"google.golang.org/protobuf",
+
+	// The operating system and goroutines.
+	"github.com/gofrs/flock",
+	"golang.org/x/sync",
+	"golang.org/x/sys",
+	"golang.org/x/term",
+
+	// The command line, the terminal, `graph` and `sql`.
+	"charm.land/bubbletea/v2",
+	"github.com/bits-and-blooms/bitset",
+	"github.com/charmbracelet/x/ansi",
+	"github.com/cpuguy83/go-md2man/v2",
+	"github.com/emicklei/dot",
+	"github.com/fatih/color",
+	"github.com/lucasb-eyer/go-colorful",
+	"github.com/mattn/go-colorable",
+	"github.com/mattn/go-isatty",
+	"github.com/mattn/go-runewidth",
+	"github.com/mattn/go-sqlite3",
+	"github.com/olekukonko/errors",
+	"github.com/spf13/pflag",
+	"github.com/xo/terminfo",
+	"go.yaml.in/yaml/v3",
+}
+
+// sharedDependencies returns the flags of `go mod edit` that give a release today's versions of sharedModules.
 func sharedDependencies(t *testing.T) []string {
 	const flag = `{{if .Replace}}-replace={{.Path}}={{.Dir}}{{else}}-require={{.Path}}@{{.Version}}{{end}}`
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", flag,
-		"github.com/DataDog/zstd", "github.com/google/uuid", "google.golang.org/grpc", "google.golang.org/protobuf",
-		"github.com/klauspost/compress", "github.com/prometheus/client_golang", "github.com/prometheus/client_model",
-		"github.com/prometheus/common", "github.com/prometheus/procfs").Output()
+	args := append([]string{"list", "-m", "-f", flag}, sharedModules...)
+	out, err := exec.CommandContext(t.Context(), "go", args...).Output()
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("go.mod should require every one of sharedModules, but `go list -m` failed: %v", err)
 	}
 	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
@@ -240,10 +282,20 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-// Standalone nodes of format 7 move to this version one at a time, under load. The two versions have different versions of
-// memberlist, so in each mixture both must detect the death and the return of the other.
+// The release of format 7 has an older version of memberlist.
 func TestRollingUpgradeFromFormat7(t *testing.T) {
-	released := buildReleased(t, format7Commit, "./cmd/dmalloc", nil)
+	upgradeStandaloneNodes(t, format7Commit, 7)
+}
+
+func TestRollingUpgradeFromFormat8(t *testing.T) {
+	upgradeStandaloneNodes(t, format8Commit, 8)
+}
+
+// upgradeStandaloneNodes moves the nodes of a release to this version one at a time, under load, and then raises the format if
+// there is a newer one. In each mixture, both versions must detect the death and the return of the other.
+func upgradeStandaloneNodes(t *testing.T, commit string, format int) {
+	released := buildReleased(t, commit, "./cmd/dmalloc", nil)
+	canRaise := format < message.LatestFormat
 	f := newFleet(t, 3, "--memory", "16MiB", "--replace-after", "never")
 	programs := []string{released, released, released}
 	start := func(hosts ...int) {
@@ -252,34 +304,42 @@ func TestRollingUpgradeFromFormat7(t *testing.T) {
 		}
 		f.ready(hosts...)
 	}
+
 	start(0, 1, 2)
 	f.shell(0, storeSample)
 	load := startLoad(t, []string{f.address(0), f.address(1), f.address(2)}, f.url(1))
-	f.awaitDetectors(load.conns[0].Heap)
-	restart := func(i int) {
+	conn := load.conns[0]
+	f.awaitDetectors(conn.Heap)
+	restartWithThisVersion := func(i int) {
 		load.postTo(f.url((i + 1) % 3))
 		load.progress(f)
 		f.kill(i)
-		f.awaitDetectors(load.conns[0].Heap)
-		start(i)
-		f.awaitDetectors(load.conns[0].Heap)
-	}
-	for i := range programs {
+		f.awaitDetectors(conn.Heap)
 		programs[i] = binary
-		restart(i)
-		if i == 0 { // now released nodes watch a new one die
-			restart(i)
-			// A released leader approves a format that it does not know.
-			f.shell(0, "lead 0 1")
-			if _, err := load.conns[0].Raise(within(t, requestLimit)); message.CodeOf(err) != message.Unsupported {
-				t.Fatalf("an upgrade with two released nodes: %v", err)
-			}
+		start(i)
+		f.awaitDetectors(conn.Heap)
+	}
+
+	restartWithThisVersion(0)
+	restartWithThisVersion(0) // now released nodes watch a new one die
+	if canRaise {
+		f.shell(0, "lead 0 1") // a released leader approves a format that it does not know
+		_, err := conn.Raise(within(t, requestLimit))
+		if message.CodeOf(err) != message.Unsupported {
+			t.Fatalf("an upgrade with two released nodes got %v, want unsupported", err)
 		}
 	}
-	if d, err := load.conns[0].Decided(within(t, requestLimit)); err != nil || d.Format() != 7 {
-		t.Fatalf("before `upgrade`: %v, %v", d, err)
+
+	restartWithThisVersion(1)
+	restartWithThisVersion(2)
+	d, err := conn.Decided(within(t, requestLimit))
+	if err != nil || d.Format() != format {
+		t.Fatalf("before `upgrade`, the directory is %v (error %v), want format %d", d, err, format)
 	}
-	f.shell(0, "upgrade")
+	if canRaise {
+		f.shell(0, "upgrade")
+	}
+
 	load.progress(f)
 	load.judge()
 	expectSample(t, f.shell(1, readSample+"; verify"))
