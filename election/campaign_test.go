@@ -101,7 +101,7 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// Released versions saved the last tenure as open, with the time of the stop unless they crashed.
+// Releases before format 8 saved the last tenure as open, with the time of the stop unless they crashed.
 func TestRestoreReleasedFile(t *testing.T) {
 	var r Record
 	if err := json.Unmarshal([]byte(`{"tenures":[{"company":1,"term":2,"leader":0,"from_ms":100,"to_ms":500,"gap_ms":50},

@@ -17,7 +17,7 @@ import (
 
 const (
 	// bulkItems is the number of keys in one log entry. Other writers of the company wait while it is applied. Each key
-	// may need a check too, and released nodes accept 4096 items.
+	// may need a check too, and formats before 8 accept 4096 items.
 	bulkItems = 2000
 	// bulkBytes limits one batch, unless it is a single key, and bulkMemory limits one batch for each company together.
 	bulkBytes  = message.MaxData / 2

@@ -156,7 +156,7 @@ func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
 			})
 			if kind == "plain" {
 				check(t, h.DropTable(ctx, "t"))
-				check(t, h.Change(ctx, message.TABLEDROP, table)) // the last step of a released client
+				check(t, h.Change(ctx, message.TABLEDROP, table)) // the last step of a client before format 8
 				return
 			}
 			if err := h.Idempotent(message.ClientID{1}).DropTable(first, "t"); (err != nil) != (kind == "retried") {

@@ -149,7 +149,7 @@ func TestWatchesFollowARollback(t *testing.T) {
 	}
 }
 
-// Leaders that do not own the directory hear of a table late, and a released client does not tell them.
+// Leaders that do not own the directory hear of a table late, and a client before format 8 does not tell them.
 func TestNewTablesNeedNoRetry(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -65,7 +65,7 @@ func TestLargeTransactionsNeedAnUpgrade(t *testing.T) {
 				t.Errorf("%d changes: %v", len(large.Do), err)
 			}
 		}
-		m := message.New(message.CHANGE) // the retry of a released client, which does not count its items
+		m := message.New(message.CHANGE) // the retry of a client before format 8, which does not count its items
 		m.Company, m.Attempt.Age = 1, 1
 		m.Data = bytes.Repeat(message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("a key of a table"), KeepDeadline: true}), message.MaxItems+1)
 		replies := make(chan *message.Message, 1)
