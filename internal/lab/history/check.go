@@ -39,6 +39,8 @@ const (
 	Repeated      = "repeat"   // a repeated request had another outcome than the first
 	Unexpected    = "http"     // a status or the state differs from what the acknowledged HTTP requests imply
 	Locks         = "lock"     // a lock had two holders, or its tokens did not grow
+	Abandoned     = "waiter"   // a waiter that gave up has kept a lock, or blocks the other waiters
+	FalseClaim    = "claim"    // a request took effect although its error said that nothing was changed
 )
 
 // Finding is one violation.
@@ -47,6 +49,7 @@ type Finding struct {
 	Key   string `json:"key,omitempty"`
 	Text  string `json:"text"`
 	Ops   []Op   `json:"-"` // the shortest counter-example that was found, where calls show it
+	At    int64  `json:"-"` // from CheckObject: the stamp until which the history could be explained
 	space Space
 
 	Requests []string `json:"requests,omitempty"` // the HTTP requests that led to it, with their replies

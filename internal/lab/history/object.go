@@ -107,7 +107,7 @@ func violation(name string, ops []Op, at int64) *Finding {
 	ops = byReturn(ops)
 	returned := sort.Search(len(ops), func(i int) bool { return ops[i].Return > at })
 	shown := slices.DeleteFunc(ops[max(0, returned-shownCalls):], func(o Op) bool { return o.Call > at })
-	return &Finding{Check: NotLinear, Key: name,
+	return &Finding{Check: NotLinear, Key: name, At: at,
 		Text: fmt.Sprintf("no order of the calls explains the one that returned at %s:\n%s", seconds(at), objectLines(shown))}
 }
 
@@ -222,10 +222,10 @@ func (c content) step(o Op) (next content, ok bool) {
 	return next, ok
 }
 
-func objectLines(ops []Op) string { return Join(ops, "\n", objectLine) }
+func objectLines(ops []Op) string { return Join(ops, "\n", ObjectLine) }
 
-// objectLine describes a call for a finding.
-func objectLine(o Op) string {
+// ObjectLine describes a call for a finding.
+func ObjectLine(o Op) string {
 	text := map[Action]string{Read: "read", Write: fmt.Sprint("write ", o.Arg), Add: fmt.Sprint("add ", o.Arg),
 		Update: fmt.Sprint("update to ", o.Arg), Renew: "renew",
 		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: fmt.Sprint("snapshot ", o.Old), Restore: fmt.Sprint("restore ", o.Arg, ", undo ", o.Old),

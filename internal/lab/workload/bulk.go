@@ -151,6 +151,10 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 	if err != nil && !transient(err) && code != message.TooOld && (code != message.OutOfMemory || !r.mayBeFull(call)) {
 		r.find(history.Defect, "%s of %s failed with %s, which no fault explains: %v", q.name, c.name, code, err)
 	}
+	if DeniesEffect(err) {
+		r.recordDeniedBulk(q, c, call, err)
+		return
+	}
 	stopped := code == message.TooOld && r.rolledBack(call) // so nothing of it may follow the restore
 	first := history.Op{Do: history.Discard, Call: call, Return: call, Via: q.name + " begins"}
 	r.mu.Lock()
@@ -168,5 +172,18 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 		r.addOp(c, history.Op{Do: history.Write, Arg: q.op.Arg, Call: min(first.Return+1, end), Return: end, Via: q.name})
 	} else if !stopped {
 		r.addOp(c, history.Op{Do: history.Discard, Call: end, Return: end, Via: q.name + ": " + code.String()})
+	}
+}
+
+// recordDeniedBulk leaves a request out of the history, because its error says that nothing was changed.
+func (r *run) recordDeniedBulk(q *request, c *cell, call int64, claim error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.counts.Denied++
+	c.noteDenied(history.Op{Do: history.Discard, Call: call, Return: history.Forever, Via: q.name}, claim)
+
+	wasSettled := c.bulk.settled == c.bulk.begun-1
+	if wasSettled {
+		c.bulk.settled = c.bulk.begun
 	}
 }

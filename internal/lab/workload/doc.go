@@ -8,7 +8,8 @@
 //
 // Requests start at a fixed rate, whether or not earlier ones have ended, so an unavailable company does not stop the load on the
 // others. Most changes have an idempotency key. Their clients abandon some attempts, ignore some replies, and repeat some answered
-// requests, both at once and much later. Others are canceled at a random step.
+// requests, both at once and much later. About a third of the callers are hasty: they have a short timeout, or cancel the request
+// at a random step (haste.go).
 //
 //	WORKLOAD1  Each cell is linearizable, whichever clients and requests use it. A repeated request has no effect.
 //	WORKLOAD2  Every answer to a request with an idempotency key has the same outcome.
@@ -20,6 +21,8 @@
 //	WORKLOAD7  The versions and lock tokens of a cell grow, also with a restore, and none is issued twice.
 //	WORKLOAD8  Random requests on objects that nobody else uses get the answers that a sequential model predicts.
 //	WORKLOAD9  Keys and locks that nothing changes keep their values, types and deadlines, and until a rollback their versions.
+//	WORKLOAD10 A request has no effect if the error of each attempt says so, by its text or by its code (claims.go).
+//	WORKLOAD11 A waiter that gives up neither keeps the lock nor blocks other waiters, unless there is an outage (waiters.go).
 //
 // Goroutines: Start starts one for each workload, watcher and pager, and one for each request in progress, of which a cell has at
 // most maxOpen, or waiting to be repeated, for at most Config.Later. Finish waits for all of them. Next: package matrix, which runs

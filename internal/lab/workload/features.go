@@ -35,6 +35,7 @@ type featureState struct {
 	frees        atomic.Uint64  // by scenarios
 	models       atomic.Uint64  // that have begun
 	flags        atomic.Uint64  // words that models have used as flags
+	contested    cell           // stands for the lock of the contest in progress
 	idle         idleState      // constant after setUp
 	regions      []message.Addr // the pages that models use in turn
 	vacated      chan *scenario // those whose names can be reused; it has room for all that can run at once
@@ -84,7 +85,7 @@ func features() []feature {
 		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, remove, removePrefix, expireKey}, nil, 1},
 		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countRows, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, remove}, nil, 1},
 		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, on(removable, removePrefix), putUnread}), watchKeys, 1},
-		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, on(filled, renew), on(filled, release), on(filled, requireLock)}, nil, 1},
+		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, on(filled, renew), on(filled, release), on(filled, requireLock), contestLock}, nil, 1},
 		{"documents", 5, makeDocuments(""), append([]builder{amid(on(removable, inTransaction(appendEntry, putDocument)), appendEntry, read)}, documents...), watchDocuments, 1},
 		{"live documents", 5, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
 		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager, 1},
@@ -148,8 +149,9 @@ type cell struct {
 
 	// Set.mu guards these.
 	ops    []history.Op
-	open   int         // requests in progress
-	seen   observation // the latest, for conditional requests
+	denied []history.Op // the latest calls that are not in ops because their errors said that nothing was changed
+	open   int          // requests in progress
+	seen   observation  // the latest, for conditional requests
 	bulk   bulkState
 	tag    message.Tag // of an acknowledged write of a register
 	tagged int64       // when that write began

@@ -118,7 +118,7 @@ func (q httpRequest) reading(parse func(*response) reply) httpRequest {
 func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Rand) (*http.Response, error) {
 	urls := s.cfg.URLs()
 	method, path, _ := strings.Cut(q.route, " ")
-	request, err := http.NewRequestWithContext(ctx, method, urls[dice.IntN(len(urls))]+path, strings.NewReader(q.body))
+	request, err := http.NewRequestWithContext(ctx, method, urls[dice.IntN(len(urls))]+by.withTimeout(path), strings.NewReader(q.body))
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +159,8 @@ func (s *Set) call(ctx context.Context, q httpRequest, by caller, dice *rand.Ran
 	}
 	switch {
 	case q.then != nil && (err == nil || message.CodeOf(err) == message.Missing):
-		return s.call(ctx, *q.then, by, dice)
+		second, err := s.call(ctx, *q.then, by, dice)
+		return second, ofLaterCall(err)
 	case err != nil || q.parse == nil:
 		return reply{}, err
 	}

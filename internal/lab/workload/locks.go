@@ -50,6 +50,7 @@ func acquire(r *run, c *cell, dice *rand.Rand) *request {
 		return one(token)
 	}
 	return &request{name: "acquire", cells: []*cell{c}, op: history.Op{Do: history.Swap, Blind: true}, chosen: true, ttl: lockTTL,
+		waits:    patience > 0,
 		refusals: map[message.Code]meaning{message.Taken: taken},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.AcquireLock(ctx, c.name, client.LockOptions{TTL: lockTTL, Wait: cmp.Or(patience, client.NoWait)})

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -8,39 +9,72 @@ import (
 	"dmalloc/message"
 )
 
-// record adds a request to the histories of its cells. op has its times, and err is not nil if its outcome is unknown.
-func (r *run) record(q *request, op history.Op, a reply, err error) {
-	if q.unrecorded && err != nil && !q.once {
+// record adds a request to the histories of its cells. op has its times.
+func (r *run) record(q *request, op history.Op, x delivery) {
+	failed := x.err != nil
+	if q.changes() && x.attempts.denyAll(q) {
+		r.countDenied()
+	}
+	if q.unrecorded && !q.once && x.leavesStepUndone(q) {
 		r.lostStep.Store(true)
 	}
-	if q.noCell || q.unrecorded || err != nil && !q.changes() {
+	failedRead := failed && !q.changes()
+	if q.noCell || q.unrecorded || failedRead {
 		return
 	}
-	if err != nil {
+
+	if failed {
 		op.Return = history.Forever
-		op.Via += ": " + message.CodeOf(err).String()
+		op.Via += ": " + message.CodeOf(x.err).String()
 	}
 	op.Expires = r.expiry(q, op)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, w := range r.windows {
 		w.widen(&op)
 	}
 	for i, c := range q.cells {
-		losses := r.overlapping(c, op, history.Discard)
-		if err == nil && q.ttl == 0 && slices.ContainsFunc(losses, func(w *window) bool { return w.call < op.Call && op.Return < w.end }) {
-			continue // whatever it did or saw may be lost, but the history must show that a deadline is possible
-		}
-		if q.changes() {
-			r.recordOtherEffects(c, op, q.extraEffects+len(losses))
-		}
-		switch {
-		case err != nil || len(losses) > 0 && q.changes():
-			c.ops = append(c.ops, optional(op))
-		case len(losses) == 0 && q.refusals[a.code] != nothing:
-			c.add(q.completed(op, a, i), a.version)
+		if x.attempts.deny(i) {
+			c.noteDenied(op, x.err)
+		} else {
+			r.recordInCell(q, op, x, i)
 		}
 	}
+}
+
+// leavesStepUndone reports whether a step of a script has failed without a final refusal, and is not sent again.
+func (x delivery) leavesStepUndone(q *request) bool {
+	sentAnew := errors.As(x.err, new(givenUpError))
+	refused := x.attempts.denyAll(q) && !transient(x.err)
+	return x.err != nil && !sentAnew && !refused
+}
+
+// recordInCell adds a request to the history of its cell number i. r.mu is held.
+func (r *run) recordInCell(q *request, op history.Op, x delivery, i int) {
+	c, failed := q.cells[i], x.err != nil
+	losses := r.overlapping(c, op, history.Discard)
+	encloses := func(w *window) bool { return w.call < op.Call && op.Return < w.end }
+	if !failed && q.ttl == 0 && slices.ContainsFunc(losses, encloses) {
+		return // whatever it did or saw may be lost, but the history must show that a deadline is possible
+	}
+
+	if q.changes() {
+		r.recordOtherEffects(c, op, q.extraEffects+len(losses))
+	}
+	mayBeLost := len(losses) > 0 && q.changes()
+	switch {
+	case failed || mayBeLost:
+		c.ops = append(c.ops, optional(op))
+	case len(losses) == 0 && q.refusals[x.reply.code] != nothing:
+		c.add(q.completed(op, x.reply, i), x.reply.version)
+	}
+}
+
+func (r *run) countDenied() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.counts.Denied++
 }
 
 // recordOtherEffects lets a change take effect n more times, and once before each restore that it overlaps. A loss or a restore

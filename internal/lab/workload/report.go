@@ -15,11 +15,25 @@ type Counts struct {
 	Retries  int // attempts after the first
 	Repeats  int // answered requests that were sent again, and answered again
 	Events   int // that watchers received
+
+	TimedOut int // attempts at a change that ended at their deadline
+	Canceled int // attempts at a change that their client canceled
+	Waiters  int // of both, those that were waiting for a lock
+	Denied   int // failed changes that were held to their claim that nothing was changed
 }
 
 // Add adds other to c.
 func (c *Counts) Add(other Counts) {
-	*c = Counts{c.Go + other.Go, c.HTTP + other.HTTP, c.Changes + other.Changes, c.Retries + other.Retries, c.Repeats + other.Repeats, c.Events + other.Events}
+	c.Go += other.Go
+	c.HTTP += other.HTTP
+	c.Changes += other.Changes
+	c.Retries += other.Retries
+	c.Repeats += other.Repeats
+	c.Events += other.Events
+	c.TimedOut += other.TimedOut
+	c.Canceled += other.Canceled
+	c.Waiters += other.Waiters
+	c.Denied += other.Denied
 }
 
 // Result is the outcome of one workload.
@@ -30,6 +44,7 @@ type Result struct {
 
 	findings  []history.Finding
 	histories map[string][]history.Op // by cell
+	denied    map[string][]history.Op // likewise; see cell.denied
 }
 
 // Report is the outcome of all workloads that have run.
@@ -49,9 +64,17 @@ func (s *Set) report() (all Report) {
 		s.end(w)
 	}
 	for _, r := range s.runs {
-		x := Result{Name: r.name, Counts: r.counts, Tally: maps.Clone(r.tallies), findings: slices.Clone(r.findings), histories: map[string][]history.Op{}}
+		x := Result{
+			Name:      r.name,
+			Counts:    r.counts,
+			Tally:     maps.Clone(r.tallies),
+			findings:  slices.Clone(r.findings),
+			histories: map[string][]history.Op{},
+			denied:    map[string][]history.Op{},
+		}
 		for _, c := range r.cells {
 			x.histories[c.name] = slices.Clone(c.ops)
+			x.denied[c.name] = slices.Clone(c.denied)
 		}
 		if r.slowdown <= 1 && (x.Go == 0 || x.HTTP == 0 && s.cfg.URLs != nil || x.Changes == 0) {
 			x.findings = append(x.findings, history.Finding{Check: history.Idle, Text: "the run proves nothing, because a kind of client got no answer, or nothing was changed"})
@@ -68,7 +91,7 @@ func (x *Result) Check() []history.Finding {
 		if len(found) >= maxFindings {
 			break
 		}
-		if f := history.CheckObject(name, ops); f != nil {
+		if f := checkCell(name, ops, x.denied[name]); f != nil {
 			found = append(found, *f)
 		}
 	}
@@ -98,7 +121,8 @@ func (s *Set) Settle(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			if f := history.CheckObject(c.name, r.compact(c)); f != nil {
+			settled, denied := r.compact(c)
+			if f := checkCell(c.name, settled, denied); f != nil {
 				r.mu.Lock()
 				r.findings = append(r.findings, *f)
 				r.mu.Unlock()
@@ -111,7 +135,7 @@ func (s *Set) Settle(ctx context.Context) {
 }
 
 // compact shortens the history of a cell, and returns the calls that are to be checked in exchange.
-func (r *run) compact(c *cell) (settled []history.Op) {
+func (r *run) compact(c *cell) (settled, denied []history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := slices.Min(append([]int64{r.clock.Stamp()}, r.pending...))
@@ -121,7 +145,7 @@ func (r *run) compact(c *cell) (settled []history.Op) {
 		}
 	}
 	if settled, c.ops = history.Compact(c.ops, before); len(r.findings) >= maxFindings {
-		return nil
+		return nil, nil
 	}
-	return settled
+	return settled, slices.Clone(c.denied)
 }

@@ -30,7 +30,7 @@ type request struct {
 	// inSnapshot replaces viaGo for the plain read of a cell from a snapshot, which the context carries. It may be nil.
 	inSnapshot func(context.Context, *client.Heap) (reply, error)
 
-	// refusals are the errors that are answers. All others leave the outcome unknown.
+	// refusals are the errors that are answers. All others leave the outcome unknown, unless they deny any effect (claims.go).
 	refusals map[message.Code]meaning
 
 	shows  uint64 // if not 0, the value that its success shows its cell to hold
@@ -39,6 +39,7 @@ type request struct {
 	noKey  bool   // it takes no idempotency key
 	step   bool   // of a script, which needs its outcome
 	exempt bool   // from maxOpen, because it uses too many cells to find room in all
+	waits  bool   // for a lock
 	upload bool   // it stores chunks, and fails with Conflict if a restore or a recovery may have removed some
 
 	key      string // its idempotency key over HTTP; "" for a new one
@@ -81,9 +82,23 @@ func acknowledged[T any](_ T, err error) (reply, error) { return reply{}, err }
 
 func (q *request) changes() bool { return q.op.Do != history.Read && !q.noCell }
 
-// cancelable omits requests whose unknown outcome would explain almost any history.
+// abandonable omits requests whose unknown outcome would explain almost any history.
+func (q *request) abandonable() bool {
+	return !q.exempt && !q.chosen && q.cells[0].kind != nameCell
+}
+
+// cancelable reports whether q is a change that a Go client may abandon.
 func (q *request) cancelable() bool {
-	return q.viaGo != nil && (q.changes() || q.noCell) && !q.exempt && !q.chosen && q.cells[0].kind != nameCell
+	return q.viaGo != nil && (q.changes() || q.noCell) && q.abandonable()
+}
+
+// needsOutcome reports whether a script ends if the request fails.
+func (q *request) needsOutcome() bool { return q.step || q.unrecorded }
+
+// retriedBy reports whether a caller can safely send the request again.
+func (q *request) retriedBy(by caller) bool {
+	plainRead := !q.changes() && !q.noCell && !q.once
+	return by.key != "" || plainRead
 }
 
 // needsNoSpace reports whether q must succeed on a full heap, because it deletes something or replaces an existing key's number.
@@ -104,7 +119,7 @@ type caller struct {
 	key  string       // the idempotency key, or ""
 	// first is when the first attempt began, if the attempts say how old they are. It is zero during that attempt.
 	first *time.Time
-	limit time.Duration // if not 0, the client cancels the request after this time
+	haste
 }
 
 // attempt describes the next attempt.
@@ -126,6 +141,9 @@ func (c caller) String() string {
 	}
 	if c.key != "" {
 		text += " with key " + c.key[:6]
+	}
+	if c.hurried() {
+		text += fmt.Sprintf(", giving up after %v", c.limit.Round(time.Microsecond))
 	}
 	return text
 }
@@ -163,7 +181,7 @@ func (r *run) perform(q *request, dice *rand.Rand) {
 	if q.viaGo != nil && q.op.Arg != 0 && dice.IntN(4) == 0 {
 		by = caller{heap: r.producer}
 	} else if q.cancelable() && dice.IntN(10) == 0 {
-		by = caller{heap: r.slow, limit: 1 + rand.N(longestPause/4<<dice.IntN(5))}
+		by = caller{heap: r.slow, haste: haste{limit: 1 + rand.N(longestPause/4<<dice.IntN(5)), cancels: true}}
 	}
 	_, _ = r.sendAndRepeat(q, by, dice) // it reports a failure
 }
@@ -186,9 +204,19 @@ func (r *run) sendAndRepeat(q *request, by caller, dice *rand.Rand) (reply, erro
 	if q.slow && q.viaGo != nil && dice.IntN(2) == 0 {
 		by = caller{heap: r.slow}
 	}
+	if !by.hurried() && dice.IntN(3) == 0 {
+		by = r.hurry(q, by, dice)
+	}
+
 	began := r.clock.Stamp()
 	a, err := r.send(q, by, dice)
+	if q.needsOutcome() && errors.As(err, new(givenUpError)) { // if the claim is false, the script sees two effects
+		by, began = by.anew(), r.clock.Stamp()
+		a, err = r.send(q, by, dice)
+	}
+
 	if err == nil && by.key != "" {
+		by.haste = haste{}
 		r.Set.requests.Go(func() { r.repeatLater(q, by, began, a, r.newDice()) })
 	}
 	return a, err
@@ -206,83 +234,139 @@ func (r *run) repeatLater(q *request, by caller, began int64, first reply, dice 
 	}
 }
 
+// givenUpError is the error of a hasty caller that could have retried, but was told that nothing was changed.
+type givenUpError struct{ error }
+
+func (e givenUpError) Unwrap() error { return e.error }
+
 // send makes attempts until the request is answered or cannot be retried, and records it.
 func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	op := q.op
 	op.Call, op.Via = r.begin(), fmt.Sprintf("%s, %s", q.name, by)
 	defer r.recorded(op.Call)
-	retry := by.key != "" || !q.changes() && !q.noCell && !q.once
-	ctx, cancel := r.lifetime(q)
-	defer cancel()
 	earlier := r.newestOf(q.cells[0])
-	usual := max(r.cfg.Timeout, q.viaHTTP.timeout)
-	timeout, ignore := usual, false
-	switch {
-	case by.heap == r.slow && q.changes() && by.limit == 0 && dice.IntN(4) == 0:
-		timeout = time.Duration(1 + dice.Int64N(int64(300*time.Millisecond)))
-	case !retry && by.heap != nil, by.heap == r.slow:
-		timeout = r.cfg.Patience / 2
-	case by.key != "" && dice.IntN(8) == 0: // the retry may overtake this attempt
-		timeout = time.Duration(1 + dice.Int64N(int64(2*time.Millisecond)))
-	case by.key != "" && dice.IntN(8) == 0:
-		ignore = true
-	}
-	deadline := time.Now().Add(timeout)
-	twin := r.sendTwin(ctx, q, by, dice)
-	a, err := r.attempt(ctx, q, by, timeout, dice)
-	attempts, previous := 1, err
-	for ; retry && (ignore || transient(err)) && ctx.Err() == nil; attempts++ {
-		if attempts > 1 {
-			wait.Sleep(ctx, retryPause*time.Duration(min(attempts-1, 5)))
-		}
-		previous = err
-		a, err = r.attempt(ctx, q, by, max(timeout, usual), dice)
-		ignore = false
-	}
-	if twin != nil {
-		attempts++
-		if other, ok := <-twin; ok && err == nil && other != a && !r.forgotten(q, op.Call) {
-			r.find(history.Repeated, "%s of %s (%s) was sent twice at once, and returned both %+v and %+v", q.name, q.cells[0].name, by, a, other)
-		}
-	}
+
+	x := r.deliver(q, by, op.Call, dice)
 	op.Return = r.clock.Stamp()
+
 	switch {
-	case err != nil:
-		r.tally(q.name+": "+message.CodeOf(err).String(), 1)
-	case a.code != message.Done:
-		r.tally(q.name+": "+a.code.String(), 1)
+	case x.err != nil:
+		r.tally(q.name+": "+message.CodeOf(x.err).String(), 1)
+	case x.reply.code != message.Done:
+		r.tally(q.name+": "+x.reply.code.String(), 1)
 	default:
 		r.tally(q.name, 1)
 	}
-	switch code := message.CodeOf(err); {
-	case err == nil:
-		r.count(q, by, a, attempts)
-		r.checkVersion(q, op, a, earlier)
+	if x.err == nil {
+		r.count(q, by, x.reply, len(x.attempts))
+		r.checkVersion(q, op, x.reply, earlier)
+	} else {
+		r.judgeFailure(q, by, op, x)
+	}
+
+	refusedLock := q.chosen && q.cells[0].kind == lockCell && x.reply.code == message.Taken
+	op.Raced = refusedLock && len(x.attempts) > 1
+	r.record(q, op, x)
+	return x.reply, x.err
+}
+
+// delivery is what has come of all attempts at a request.
+type delivery struct {
+	reply    reply
+	err      error
+	attempts attempts
+	overdue  bool // the first attempt has used up its time
+}
+
+// deliver makes the attempts at a request that began at a stamp.
+func (r *run) deliver(q *request, by caller, began int64, dice *rand.Rand) (x delivery) {
+	ctx, cancel := r.lifetime(q)
+	defer cancel()
+	usual := max(r.cfg.Timeout, q.viaHTTP.timeout)
+	timeout, ignore := r.planFirstAttempt(q, by, usual, dice)
+	deadline := time.Now().Add(timeout)
+
+	twin := r.sendTwin(ctx, q, by, dice)
+	x.reply, x.err = r.attempt(ctx, q, by, timeout, dice)
+	x.attempts = attempts{x.err}
+	x.overdue = !time.Now().Before(deadline)
+
+	retries := q.retriedBy(by)
+	wouldRetry := retries && transient(x.err)
+	believesDenial := by.hurried() && q.changes() && DeniesEffect(x.err)
+	if wouldRetry && believesDenial {
+		x.err = givenUpError{x.err}
+		return x
+	}
+
+	by.haste = haste{}
+	for retries && (ignore || transient(x.err)) && ctx.Err() == nil {
+		if n := len(x.attempts); n > 1 {
+			wait.Sleep(ctx, retryPause*time.Duration(min(n-1, 5)))
+		}
+		x.reply, x.err = r.attempt(ctx, q, by, max(timeout, usual), dice)
+		x.attempts = append(x.attempts, x.err)
+		ignore = false
+	}
+
+	if twin != nil {
+		other := <-twin
+		x.attempts = slices.Insert(x.attempts, 0, other.err)
+		bothAnswered := x.err == nil && other.err == nil
+		if bothAnswered && other.reply != x.reply && !r.forgotten(q, began) {
+			r.find(history.Repeated, "%s of %s (%s) was sent twice at once, and returned both %+v and %+v", q.name, q.cells[0].name, by, x.reply, other.reply)
+		}
+	}
+	return x
+}
+
+// planFirstAttempt chooses the timeout of the first attempt, and whether its reply is ignored.
+func (r *run) planFirstAttempt(q *request, by caller, usual time.Duration, dice *rand.Rand) (timeout time.Duration, ignore bool) {
+	mayRace := by.key != "" && !by.hurried()
+	switch {
+	case by.heap == r.slow && q.changes() && !by.hurried() && dice.IntN(4) == 0:
+		return time.Duration(1 + dice.Int64N(int64(300*time.Millisecond))), false
+	case !q.retriedBy(by) && by.heap != nil, by.heap == r.slow:
+		return r.cfg.Patience / 2, false
+	case mayRace && dice.IntN(8) == 0: // the retry may overtake this attempt
+		return time.Duration(1 + dice.Int64N(int64(2*time.Millisecond))), false
+	}
+	return usual, mayRace && dice.IntN(8) == 0
+}
+
+// judgeFailure reports the error of a request unless a fault, or the caller's impatience, explains it.
+func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
+	err, code := x.err, message.CodeOf(x.err)
+	what := fmt.Sprintf("%s of %s (%s)", q.name, q.cells[0].name, by)
+	retries := q.retriedBy(by)
+
+	switch {
 	case q.unrecorded && r.rolledBack(op.Call) && code != message.Internal:
 	case q.noCell && code != message.Internal:
+	case errors.As(err, new(givenUpError)):
 	case transient(err):
-		if retry {
-			r.find(history.Stuck, "%s of %s (%s) was not answered although the faults are over: %v; before that: %v", q.name, q.cells[0].name, by, err, previous)
+		if retries {
+			previous := x.attempts[max(0, len(x.attempts)-2)]
+			r.find(history.Stuck, "%s was not answered although the faults are over: %v; before that: %v", what, err, previous)
 		}
 	case code == message.OutOfMemory && !r.mayBeFull(op.Call):
-		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
+		r.find(history.Defect, "%s was refused although the heap has free space: %v", what, err)
 	case code == message.OutOfMemory && q.needsNoSpace() && !message.IsDiskFull(err):
-		r.find(history.Defect, "%s of %s (%s) was refused although it needs no space: %v", q.name, q.cells[0].name, by, err)
+		r.find(history.Defect, "%s was refused although it needs no space: %v", what, err)
 	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
-		r.find(history.Defect, "%s of %s (%s) was refused although locks have a reserve: %v", q.name, q.cells[0].name, by, err)
-	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
-		(code == message.Conflict || code == message.Aborted) && !retry && !time.Now().Before(deadline): // hindered until its deadline
-		return a, err // it had no effect
-	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op)), r.evicted(err):
+		r.find(history.Defect, "%s was refused although locks have a reserve: %v", what, err)
+	case hindered(code) && !retries && x.overdue:
+	case code == message.OutOfMemory:
+	case code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op)):
+	case r.evicted(err):
 	case code == message.Conflict && q.upload && r.forgotten(q, op.Call): // see "Commands of many steps" in docs/design/snapshots.md
 	default:
-		r.find(history.Defect, "%s of %s (%s) failed with %s after %.1f s, which no fault explains: %v",
-			q.name, q.cells[0].name, by, code, time.Duration(op.Return-op.Call).Seconds(), err)
+		r.find(history.Defect, "%s failed with %s after %.1f s, which no fault explains: %v", what, code, time.Duration(op.Return-op.Call).Seconds(), err)
 	}
-	op.Raced = attempts > 1 && q.chosen && q.cells[0].kind == lockCell && a.code == message.Taken
-	r.record(q, op, a, err)
-	return a, err
 }
+
+// hindered reports whether a request may fail with a code because other transactions were in its way until it gave up.
+func hindered(code message.Code) bool { return code == message.Conflict || code == message.Aborted }
 
 // lifetime returns the context of all attempts of a request.
 func (r *run) lifetime(q *request) (context.Context, context.CancelFunc) {
@@ -296,29 +380,27 @@ func (r *run) lifetime(q *request) (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// sendTwin sometimes begins an attempt that races with the first one, and otherwise returns nil. The channel is closed after its
-// answer, if it gets one. Only atomic requests promise equal answers to both.
-func (r *run) sendTwin(ctx context.Context, q *request, by caller, dice *rand.Rand) <-chan reply {
-	if by.key == "" || by.first != nil || q.extraEffects > 0 || q.slow || dice.IntN(8) > 0 {
+// sendTwin sometimes begins an attempt that races with the first one, and otherwise returns nil. Only atomic requests promise equal
+// answers to both.
+func (r *run) sendTwin(ctx context.Context, q *request, by caller, dice *rand.Rand) <-chan delivery {
+	mayRace := by.key != "" && by.first == nil && !by.hurried()
+	if !mayRace || q.extraEffects > 0 || q.slow || dice.IntN(8) > 0 {
 		return nil
 	}
-	answer := make(chan reply, 1)
+	result := make(chan delivery, 1)
 	r.Set.requests.Go(func() {
-		defer close(answer)
-		if a, err := r.attempt(ctx, q, by, r.cfg.Timeout, r.newDice()); err == nil {
-			answer <- a
-		}
+		a, err := r.attempt(ctx, q, by, r.cfg.Timeout, r.newDice())
+		result <- delivery{reply: a, err: err}
 	})
-	return answer
+	return result
 }
 
 // attempt sends a request once. A refusal that is an answer is in the reply, and not an error.
 func (r *run) attempt(ctx context.Context, q *request, by caller, timeout time.Duration, dice *rand.Rand) (a reply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	began := time.Now()
+	ctx, cancel := by.attemptContext(ctx, timeout)
 	defer cancel()
-	if by.limit != 0 {
-		defer time.AfterFunc(by.limit, cancel).Stop()
-	}
+
 	switch {
 	case by.heap == nil:
 		a, err = r.call(ctx, q.viaHTTP, by, dice)
@@ -327,11 +409,15 @@ func (r *run) attempt(ctx context.Context, q *request, by caller, timeout time.D
 	default:
 		a, err = q.viaGo(ctx, by.heap)
 	}
+	r.countGivenUp(ctx, q, by, err)
+
+	gaveUp := by.hurried() && time.Since(began) >= by.limit
 	_, batch := errors.AsType[*batches.Error](err)
 	switch code := message.CodeOf(err); {
-	case code == message.Internal && ctx.Err() != nil && errors.Is(err, ctx.Err()),
-		by.limit != 0 && ctx.Err() != nil && (code == message.Conflict || code == message.Aborted): // hindered until then
+	case code == message.Internal && ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		return reply{}, message.Errorf(message.Timeout, "%v", err)
+	case gaveUp && hindered(code) && !batch: // it is not an answer, but its code still makes the claim
+		return reply{}, message.Errorf(message.Timeout, "%s, so nothing was changed: %v", code, err)
 	case q.refusals[code] != 0 && !batch:
 		return reply{code: code}, nil
 	case err == nil && q.shows != 0:
@@ -394,7 +480,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand
 	again, err := r.attempt(ctx, q, by, r.cfg.Timeout, dice)
 	switch {
 	case r.forgotten(q, since): // meanwhile, so it may have been taken for a new request
-		r.record(q, op, reply{}, message.Errorf(message.Retry, "the outcome is unknown"))
+		r.record(q, op, delivery{err: message.Errorf(message.Retry, "the outcome is unknown")})
 	case transient(err), r.evicted(err), message.CodeOf(err) == message.TooOld && r.forgotten(q, began):
 	case err != nil || again != first:
 		r.find(history.Repeated, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",

@@ -34,6 +34,11 @@ type Config struct {
 	Only []string            // the workloads to run; nil means all
 	Seed uint64
 
+	// DialRelayed is Dial for a client that reaches only one node, which relays its requests to the others. It may be nil.
+	DialRelayed func() *client.Heap
+	// AnnouncesOutages promises a call of MayLoseLeader for every fault that may make a company unavailable.
+	AnnouncesOutages bool
+
 	Prefix        string // of all names; "" means "w-". Remove removes everything that has it
 	FirstRegister uint64 // the workloads use at most 16 registers from this one on; 0 means 1
 
@@ -56,6 +61,7 @@ type Set struct {
 	snapshots     atomic.Uint64   // numbers them
 	heaps         [2]*client.Heap // the Go clients that all workloads share
 	slow, slower  *client.Heap    // pause at their messages
+	relayed       *client.Heap    // see Config.DialRelayed
 	undo          atomic.Pointer[Saved]
 	lostStep      atomic.Bool  // a step of a script has an unknown outcome
 	pauses        atomic.Int64 // in progress
@@ -116,6 +122,7 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 func (s *Set) connect(ctx context.Context) {
 	s.heaps = [2]*client.Heap{s.cfg.Dial(), s.cfg.Dial()}
 	s.slow, s.slower = slowed(s.cfg.Dial(), longestPause), slowed(s.cfg.Dial(), bulkPause)
+	s.relayed = s.dialRelayed()
 	d, _ := s.heaps[0].Directory(ctx) // with an error, it is the one that Dial has read
 	s.settings, s.cluster = d.Settings, d.Settings.Cluster
 	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))

@@ -207,7 +207,7 @@ func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 			if err := h.DropTable(ctx, r.object); err != nil && message.CodeOf(err) != message.Missing {
 				return reply{}, err
 			}
-			return reply{}, makeTable(ctx, h, r.object, "text", "int")
+			return reply{}, ofLaterCall(makeTable(ctx, h, r.object, "text", "int"))
 		}}
 }
 

@@ -1,0 +1,120 @@
+package workload
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/client/batches"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// This file holds errors to the claim that nothing was changed (WORKLOAD10). A request whose attempts have all made that claim is
+// left out of the history, so any effect that it has breaks WORKLOAD1.
+
+// maxDenied is how many such requests a cell remembers, to explain a violation.
+const maxDenied = 128
+
+// DeniesEffect reports whether an error tells its caller that the attempt has changed nothing, by its text or by the documented
+// meaning of its code. It reads an error as a user would, and so shares no code with the client.
+func DeniesEffect(err error) bool {
+	if err == nil {
+		return false
+	}
+	if _, ok := errors.AsType[laterCallError](err); ok {
+		return false
+	}
+	if batch, ok := errors.AsType[*batches.Error](err); ok {
+		mayHaveEffect := func(err error) bool { return !DeniesEffect(err) }
+		return !slices.ContainsFunc(batch.Errors, mayHaveEffect)
+	}
+
+	text, code := err.Error(), message.CodeOf(err)
+	if strings.Contains(text, "the rows that were written remain") { // the exception that out_of_memory documents for an import
+		return textDeniesEffect(text)
+	}
+	canceledUnsent := code == message.Canceled && strings.HasSuffix(text, "canceled") // otherwise it adds that the outcome is unknown
+	return canceledUnsent || textDeniesEffect(text) || codeDeniesEffect(code)
+}
+
+func textDeniesEffect(text string) bool {
+	text = strings.ToLower(text)
+	claims := []string{"nothing was changed", "nothing was allocated", "nothing was written", "nothing was sent", "was not applied"}
+	return slices.ContainsFunc(claims, func(claim string) bool { return strings.Contains(text, claim) })
+}
+
+// codeDeniesEffect looks up the answer to "Was anything changed?" in docs/reference/errors.md.
+func codeDeniesEffect(code message.Code) bool {
+	answer := message.Explain(code).Done
+	return strings.HasPrefix(answer, "No.") || strings.HasPrefix(answer, "Not by this attempt.")
+}
+
+// laterCallError is the error of the second call of a request that consists of two. It says nothing about the first.
+type laterCallError struct{ error }
+
+func (e laterCallError) Unwrap() error { return e.error }
+
+// ofLaterCall marks an error, which may be nil, as a laterCallError.
+func ofLaterCall(err error) error {
+	if err == nil {
+		return nil
+	}
+	return laterCallError{err}
+}
+
+// attempts holds the error of each attempt at a request, which is nil for one that was answered.
+type attempts []error
+
+// deny reports whether every attempt has claimed to leave the request's cell number i unchanged. An error speaks only for its own
+// attempt, and in a batch only for its own element.
+func (all attempts) deny(i int) bool {
+	for _, err := range all {
+		if batch, ok := errors.AsType[*batches.Error](err); ok && i < len(batch.Errors) {
+			err = batch.Errors[i]
+		}
+		if !DeniesEffect(err) {
+			return false
+		}
+	}
+	return len(all) > 0
+}
+
+// denyAll is deny for all cells.
+func (all attempts) denyAll(q *request) bool {
+	for i := range q.cells {
+		if !all.deny(i) {
+			return false
+		}
+	}
+	return true
+}
+
+// noteDenied remembers a call that claims to have had no effect. Set.mu is held.
+func (c *cell) noteDenied(op history.Op, claim error) {
+	op.Via += fmt.Sprintf(": %q", claim)
+	c.denied = append(c.denied, optional(op))
+	if len(c.denied) > maxDenied {
+		c.denied = slices.Delete(c.denied, 0, 1)
+	}
+}
+
+// checkCell checks the history of a cell. If one false claim explains a violation, the finding names it.
+func checkCell(name string, ops, denied []history.Op) *history.Finding {
+	f := history.CheckObject(name, ops)
+	if f == nil || f.Check != history.NotLinear {
+		return f
+	}
+
+	for _, op := range denied {
+		other := history.CheckObject(name, append(slices.Clone(ops), op))
+		explains := other == nil || other.At > f.At
+		if explains {
+			f.Check = history.FalseClaim
+			f.Text = fmt.Sprintf("this call has taken effect, although its error denies that: %s\nwithout it, %s", history.ObjectLine(op), f.Text)
+			break
+		}
+	}
+	return f
+}

@@ -1,0 +1,126 @@
+package workload
+
+import (
+	"context"
+	crand "crypto/rand"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// The limits of hasty clients range from one message to an election.
+const (
+	shortestLimit = 200 * time.Microsecond
+	longestLimit  = 400 * time.Millisecond
+)
+
+// haste makes a client give up its first attempt early. The zero value is a patient client.
+//
+// A hasty client believes an error that says that nothing was changed, and does not retry under its idempotency key. That retry would
+// hide a false claim.
+type haste struct {
+	limit time.Duration
+	// cancels makes a Go client cancel its context, and an HTTP client close its connection. Otherwise the limit is the deadline of
+	// the context, or the parameter `timeout`.
+	cancels bool
+}
+
+func (h haste) hurried() bool { return h.limit != 0 }
+
+// drawHaste chooses a limit whose logarithm is uniform.
+func drawHaste(dice *rand.Rand) haste {
+	factor := math.Pow(float64(longestLimit/shortestLimit), dice.Float64())
+	return haste{limit: time.Duration(factor * float64(shortestLimit)), cancels: dice.IntN(2) == 0}
+}
+
+// hurry returns a hasty caller in place of by, unless the request needs an outcome and cannot be retried.
+func (r *run) hurry(q *request, by caller, dice *rand.Rand) caller {
+	mayStayUnknown := q.abandonable() && !q.needsOutcome()
+	if !mayStayUnknown && !q.retriedBy(by) {
+		return by
+	}
+	by.haste = drawHaste(dice)
+
+	overHTTP := by.heap == nil
+	if overHTTP && mayStayUnknown && dice.IntN(2) == 0 {
+		by.key, by.first = "", nil
+	}
+	if slices.Contains(r.heaps[:], by.heap) { // any other client was chosen for a reason
+		by.heap = oneOf(dice, by.heap, r.slow, r.relayed, r.relayed)
+	}
+	return by
+}
+
+// anew returns a patient caller whose request is not a retry of c's.
+func (c caller) anew() caller {
+	fresh := caller{heap: c.heap}
+	if c.key != "" {
+		fresh.key = crand.Text()
+	}
+	if c.first != nil {
+		fresh.first = new(time.Time)
+	}
+	return fresh
+}
+
+// attemptContext returns the context of one attempt, which ends after the timeout or at the limit of a hasty caller.
+func (c caller) attemptContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if c.hurried() && !c.cancels && c.heap != nil {
+		timeout = c.limit
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	if !c.cancels {
+		return ctx, cancel
+	}
+	timer := time.AfterFunc(c.limit, cancel)
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
+}
+
+// withTimeout adds the limit of a hasty caller to the path of an HTTP request.
+func (c caller) withTimeout(path string) string {
+	if !c.hurried() || c.cancels {
+		return path
+	}
+	separator := "?"
+	if strings.Contains(path, "?") {
+		separator = "&"
+	}
+	return path + separator + "timeout=" + max(c.limit, time.Millisecond).Round(time.Millisecond).String()
+}
+
+// countGivenUp counts an attempt that has failed because its client gave up.
+func (r *run) countGivenUp(ctx context.Context, q *request, by caller, err error) {
+	canceled := by.cancels && errors.Is(ctx.Err(), context.Canceled)
+	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded) || message.CodeOf(err) == message.Timeout
+	if err == nil || !q.changes() || (!canceled && !timedOut) {
+		return
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if canceled {
+		r.counts.Canceled++
+	} else {
+		r.counts.TimedOut++
+	}
+	if q.waits {
+		r.counts.Waiters++
+	}
+}
+
+// dialRelayed connects the client whose requests the nodes relay. Without one, a shared client stands in.
+func (s *Set) dialRelayed() *client.Heap {
+	if s.cfg.DialRelayed == nil {
+		return s.heaps[1]
+	}
+	return s.cfg.DialRelayed()
+}

@@ -1,0 +1,202 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	quitters        = 3                // waiters that give up, in one contest
+	contestPatience = 15 * time.Second // longer than a client tries to undo an acquisition
+	contestTTL      = 2 * contestPatience
+	longestHold     = 100 * time.Millisecond
+)
+
+// contest checks that waiters which give up leave nothing behind (WORKLOAD11). It has a lock of its own, whose TTL is too long to
+// repair anything. One client holds the lock briefly, while several hasty waiters and a patient one queue for it. Whoever gets the
+// lock releases it at once, so it must soon be free, and nobody may be left waiting.
+type contest struct {
+	*run
+	lock  string
+	since int64
+
+	contenders sync.Map // the standing of each, by the name under which it would hold the lock
+}
+
+// standing says what it means to find a lock held by a contender.
+type standing int
+
+const (
+	waiting   standing = iota // its call has not returned
+	mayHold                   // it has won, or nobody has promised to undo its request
+	withdrawn                 // it has given up, and its client must release the lock in the background
+	refused                   // it was told that nothing was changed
+)
+
+// contestLock starts a contest unless one is in progress.
+func contestLock(r *run, _ *cell, _ *rand.Rand) *request {
+	if r.contested.open > 0 {
+		return nil
+	}
+	return &request{name: "contest", cells: []*cell{&r.contested}, script: func(dice *rand.Rand) {
+		c := &contest{run: r, lock: fmt.Sprint(r.object, "-contest-", r.value()), since: r.clock.Stamp()}
+		c.play(dice)
+	}}
+}
+
+func (c *contest) play(dice *rand.Rand) {
+	var waiters sync.WaitGroup
+	defer waiters.Wait()
+	ctx, cancel := context.WithTimeout(c.serving, contestPatience)
+	defer cancel()
+
+	token := c.acquire(ctx, "first", caller{heap: c.heaps[0]}, client.NoWait, dice)
+
+	// The waiters of one client form a queue of their own, and those of different clients meet at the leader.
+	shared := oneOf(dice, c.heaps[0], c.heaps[1], c.relayed)
+	for i := range quitters {
+		by, patience := c.drawQuitter(shared, dice)
+		c.enter(ctx, &waiters, fmt.Sprint("quitter ", i), by, patience)
+	}
+	c.enter(ctx, &waiters, "patient", caller{heap: shared}, contestTTL)
+
+	wait.Sleep(ctx, time.Duration(dice.Int64N(int64(longestHold))))
+	c.release(ctx, token)
+	c.awaitEnd(ctx)
+}
+
+// drawQuitter chooses a client, and how it gives up: it is canceled, its deadline passes, or its wait is over.
+func (c *contest) drawQuitter(shared *client.Heap, dice *rand.Rand) (by caller, patience time.Duration) {
+	by = c.newCaller(c.acquisition("", 0), dice.IntN(3) == 0, dice)
+	if by.heap != nil {
+		by.heap = oneOf(dice, shared, shared, by.heap)
+	}
+
+	limit := time.Millisecond + time.Duration(dice.Int64N(int64(longestHold)))
+	switch way := dice.IntN(4); {
+	case way < 2:
+		by.haste = haste{limit: limit, cancels: true}
+	case way == 2 && by.heap != nil: // over HTTP, the timeout begins after the wait
+		by.haste = haste{limit: limit}
+	default:
+		return by, limit.Round(time.Millisecond)
+	}
+	return by, contestTTL
+}
+
+// enter starts a waiter, which releases the lock if it gets it.
+func (c *contest) enter(ctx context.Context, waiters *sync.WaitGroup, name string, by caller, patience time.Duration) {
+	c.contenders.Store(name, waiting)
+	dice := c.newDice()
+	waiters.Go(func() {
+		wait.Sleep(ctx, time.Duration(dice.Int64N(int64(longestHold/8))))
+		c.release(ctx, c.acquire(ctx, name, by, patience, dice))
+	})
+}
+
+func (c *contest) acquisition(holder string, patience time.Duration) *request {
+	const body = `{"ttl":"%s","wait":"%s","holder":%q}`
+	return &request{
+		name:  "wait in a contest",
+		cells: []*cell{{kind: lockCell, name: c.lock}},
+		op:    history.Op{Do: history.Swap},
+		waits: patience > 0,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			x, err := h.AcquireLock(ctx, c.lock, client.LockOptions{TTL: contestTTL, Wait: patience, Holder: holder})
+			return one(x.Token), err
+		},
+		viaHTTP: to("POST /v1/locks/%s", c.lock).with(body, contestTTL, patience, holder).reading(token),
+	}
+}
+
+// acquire makes one attempt and notes the contender's standing. It returns the token, or 0 after an error.
+func (c *contest) acquire(ctx context.Context, name string, by caller, patience time.Duration, dice *rand.Rand) uint64 {
+	a, err := c.attempt(ctx, c.acquisition(name, patience), by, contestTTL, dice)
+
+	// Under a key, the lock is left for the retry. Over HTTP, the response may have been on its way.
+	undoes := by.heap != nil && by.key == ""
+	switch {
+	case err == nil:
+		c.contenders.Store(name, mayHold)
+		return a.values[0]
+	case DeniesEffect(err):
+		c.contenders.Store(name, refused)
+	case undoes && transient(err):
+		c.contenders.Store(name, withdrawn)
+	default:
+		c.contenders.Store(name, mayHold)
+	}
+
+	if message.CodeOf(err) == message.Internal {
+		c.find(history.Defect, "%s (%s) waited for lock %s, and failed with an error that no fault explains: %v", name, by, c.lock, err)
+	}
+	return 0
+}
+
+// release releases the lock, unless the token is 0.
+func (c *contest) release(ctx context.Context, token uint64) {
+	if token == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	_ = c.heaps[0].ReleaseLock(ctx, c.lock, token) // awaitEnd tries again
+}
+
+// awaitEnd watches the lock until it is free and nobody waits for it.
+func (c *contest) awaitEnd(ctx context.Context) {
+	state := "could not be read"
+	for wait.Sleep(ctx, retryPause) {
+		anyWaiting := c.anyWaiting()
+		held, err := c.heaps[0].GetLock(ctx, c.lock)
+		switch free := message.CodeOf(err) == message.Missing; {
+		case free && !anyWaiting:
+			return
+		case free:
+			state = "is free, but a client is still waiting for it"
+		case err == nil:
+			state = fmt.Sprintf("is still held by %q", held.Holder)
+			c.judgeHolder(ctx, held)
+		}
+	}
+
+	if c.serving.Err() == nil && !c.disturbed() {
+		c.find(history.Abandoned, "%v after some of its waiters gave up, lock %s %s", contestPatience, c.lock, state)
+	}
+}
+
+func (c *contest) anyWaiting() bool {
+	for _, s := range c.contenders.Range {
+		if s == waiting {
+			return true
+		}
+	}
+	return false
+}
+
+// judgeHolder releases the lock for a contender that will not do so, and reports one that cannot have got it.
+func (c *contest) judgeHolder(ctx context.Context, held client.LockInfo) {
+	s, _ := c.contenders.Load(held.Holder)
+	if s == refused && !c.rolledBack(c.since) {
+		c.find(history.FalseClaim, "lock %s is held by %q, which was told that nothing was changed", c.lock, held.Holder)
+	}
+
+	leftToClient := s == waiting || (s == withdrawn && !c.disturbed())
+	if !leftToClient {
+		c.release(ctx, held.Token)
+	}
+}
+
+// disturbed reports whether a fault may have kept a client from undoing its request. The lock is then left to expire.
+func (c *contest) disturbed() bool {
+	outage := !c.cfg.AnnouncesOutages || c.announced(leaderLoss, c.since)
+	return outage || c.rolledBack(c.since) || c.mayBeFull(c.since)
+}
