@@ -32,7 +32,7 @@ const matrixHang = 15 * time.Minute
 func matrixOperationNamed(t *testing.T, name string) matrix.Operation {
 	t.Helper()
 	var names []string
-	for _, op := range append(matrix.AllOperations(), matrix.Sequence()) {
+	for _, op := range append(matrix.Operations(), matrix.Sequence()) {
 		if op.Name == name {
 			return op
 		}
@@ -87,16 +87,13 @@ func (all *matrixTotals) log(t *testing.T) {
 	t.Logf("%d runs, %d cells, %d administrative operations, %d faults; requests: %+v", all.runs, all.cells, all.operations, all.faults, all.requests)
 }
 
-// CI runs the seeds from 1 to these.
-const (
-	sequenceSeeds  = 8
-	fixedCellSeeds = 2
-)
+// sequenceSeeds lists the seeds of the sequences that CI runs.
+func sequenceSeeds() []uint64 { return []uint64{1, 2, 3, 4, 5, 6, 7, 8} }
 
 // TestMatrixSequences runs sequences of operations in the worlds that a few fixed seeds choose.
 func TestMatrixSequences(t *testing.T) {
 	all := newMatrixTotals(t)
-	for seed := uint64(1); seed <= sequenceSeeds; seed++ {
+	for _, seed := range sequenceSeeds() {
 		all.run(t, matrix.Sequence(), seed, nil)
 	}
 }
@@ -127,23 +124,22 @@ func TestFullMatrix(t *testing.T) {
 	for _, op := range operations {
 		t.Run(op.Name, func(t *testing.T) {
 			t.Parallel()
-			first, last := matrixSeeds(op)
-			for seed := first; seed <= last; seed++ {
+			for _, seed := range matrixSeeds(op) {
 				all.run(t, op, seed, only)
 			}
 		})
 	}
 }
 
-// matrixSeeds returns the range of seeds with which TestFullMatrix runs an operation.
-func matrixSeeds(op matrix.Operation) (first, last uint64) {
+// matrixSeeds returns the seeds with which TestFullMatrix runs an operation.
+func matrixSeeds(op matrix.Operation) []uint64 {
 	switch {
 	case *matrixSeed != 0:
-		return *matrixSeed, *matrixSeed
+		return []uint64{*matrixSeed}
 	case op.Name == matrix.Sequence().Name:
-		return 1, sequenceSeeds
+		return sequenceSeeds()
 	}
-	return 1, fixedCellSeeds
+	return fixedCellSeeds(op)
 }
 
 // explore does runs with new seeds until the time is over. Most are of the last operation.

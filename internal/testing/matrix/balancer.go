@@ -12,6 +12,11 @@ import (
 // dialBalancer connects a client that reaches the nodes only through a port forward or a load balancer.
 func dialBalancer(c *testcluster.Cluster, dice *rand.Rand, urls func() []string) *client.Conn {
 	b := testcluster.Balancer{Sticky: oneOf(dice, true, false), Silent: oneOf(dice, true, false)}
+	return dialThrough(c, b, urls)
+}
+
+// dialThrough connects a client to a balancer in front of the running nodes.
+func dialThrough(c *testcluster.Cluster, b testcluster.Balancer, urls func() []string) *client.Conn {
 	b.Hosts = func() (hosts []string) {
 		for _, url := range urls() {
 			host, _, _ := net.SplitHostPort(strings.TrimPrefix(url, "http://"))

@@ -11,7 +11,7 @@
 //
 // A run of Sequence has a different operation in each round, in a world that its seed chooses (world.go, thresholds.go, sequence.go).
 //
-// A new operation is a row in Operations, and a new workload is one in package workload. Either gets all its cells without further
+// A new operation is a row in operations.go, and a new workload is one in package workload. Either gets all its cells without further
 // code. An operation must tell the workloads what it may discard; see workload.Set.MayLose.
 //
 // A seed fixes the choices of faults and requests, but not the scheduling of goroutines, Raft's timeouts or random IDs. A failure

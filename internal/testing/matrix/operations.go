@@ -21,6 +21,7 @@ type Operation struct {
 	// These describe the world of its fixed cells.
 	options []testcluster.Option
 	packed  bool // the cluster has three nodes, and fills its companies one after another
+	small   bool // the cluster has three nodes
 	resizes bool // half of the seeds use --learn, with which it changes the size of every quorum
 
 	// These say how a sequence may use it.
@@ -32,8 +33,22 @@ type Operation struct {
 // Sequence is the operation whose seed chooses a world, and several other operations.
 func Sequence() Operation { return Operation{Name: "sequence", perform: sequence, drawn: true} }
 
-// Operations lists the columns of the matrix that have fixed cells in CI.
-func Operations() []Operation {
+// Operations lists the columns of the matrix.
+func Operations() []Operation { return slices.Concat(commonOperations(), rareOperations()) }
+
+// FixedCells lists the runs with which CI covers every operation. An odd seed adds an ordinary fault to the operation.
+func FixedCells() (all []Config) {
+	for _, op := range commonOperations() {
+		all = append(all, Config{Operation: op, Seed: 1}, Config{Operation: op, Seed: 2})
+	}
+	for _, op := range rareOperations() {
+		all = append(all, Config{Operation: op, Seed: 1})
+	}
+	return all
+}
+
+// commonOperations lists those that CI runs both with and without an ordinary fault.
+func commonOperations() []Operation {
 	fault := func(name string, perform func(*run)) Operation {
 		return Operation{Name: name, perform: outage(perform), family: outages, overlaps: true}
 	}
@@ -79,9 +94,9 @@ func Operations() []Operation {
 	}
 }
 
-// AllOperations adds those that CI reaches only through sequences.
-func AllOperations() []Operation {
-	return append(Operations(), []Operation{
+// rareOperations lists those that CI runs once, because they are expensive or vary a common one.
+func rareOperations() []Operation {
+	return []Operation{
 		{Name: "storm", perform: outage(storm), nodes: 3, family: outages, overlaps: true},
 		{Name: "restores", perform: restore, family: backups, overlaps: true},
 		{Name: "backup to a new cluster", perform: outage(backUp), family: backups},
@@ -99,19 +114,25 @@ func AllOperations() []Operation {
 		{Name: "compaction", perform: func(r *run) { r.whileCompacting(outage(kill)) }, family: resources, fits: current},
 		{Name: "spanning allocation", perform: spanCompanies, family: resources, fits: canSpan},
 		{Name: "damaged snapshots", perform: outage(damageSnapshots), family: backups, fits: replicated},
-		{Name: "missed writes", perform: outage(missWrites), family: outages, fits: mirrored},
+		{Name: "missed writes", perform: outage(missWrites), small: true, family: outages, fits: mirrored},
 		{Name: "cached writes", perform: cacheWrites, nodes: 3, options: []testcluster.Option{writeBack}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.WriteBack }},
 		{Name: "new address", perform: outage(changeAddress), nodes: 3, family: members},
 		{Name: "lie", perform: lie, nodes: 4, options: []testcluster.Option{signed}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.Signed }},
 		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
 		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
 		{Name: "idle", perform: idle, family: resources},
-	}...)
+		{Name: "crash before replying", perform: outage(crashBeforeReplying), family: outages},
+	}
 }
 
 // suits reports whether a sequence may use the operation on a cluster.
 func (op Operation) suits(d *message.Directory, running int) bool {
-	return op.family != fixedOnly && running >= op.nodes && (op.fits == nil || op.fits(d))
+	return op.family != fixedOnly && op.possibleIn(d, running)
+}
+
+// possibleIn reports whether a cluster meets the operation's requirements.
+func (op Operation) possibleIn(d *message.Directory, running int) bool {
+	return running >= op.nodes && (op.fits == nil || op.fits(d))
 }
 
 func current(d *message.Directory) bool { return d.Format() == message.LatestFormat }

@@ -82,6 +82,26 @@ func kill(r *run) {
 	r.restartLater(dead)
 }
 
+// crashBeforeReplying kills nodes that have just executed requests without answering them. Their clients, and the nodes that relay
+// for them, cannot know the outcome.
+func crashBeforeReplying(r *run) {
+	const silence = 20 * time.Millisecond // too short for a client to suspect the node
+	for range 3 {
+		id := r.victims()[0]
+		r.fault("node %s loses all replies for %v, and is killed", id, silence)
+		r.view(id).DropReplies = 1
+		r.inject()
+		r.load.Burst(r.world.rate, silence)
+		time.Sleep(silence)
+		r.Kill(id)
+
+		r.calm()
+		time.Sleep(election / 2)
+		r.restart(id)
+		r.awaitHealth()
+	}
+}
+
 func (r *run) powerFailure(ids []message.NodeID) {
 	r.fault("power failure of nodes %v", ids)
 	before := r.truth.sample().last()

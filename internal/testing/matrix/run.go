@@ -135,6 +135,7 @@ func (r *run) script() {
 	if op.drawn {
 		op.perform(r)
 	} else {
+		r.expectPossible(op)
 		for round := range rounds {
 			r.round(op, (uint64(round)+r.cfg.Seed)%2 == 1)
 		}
@@ -149,6 +150,14 @@ func (r *run) script() {
 	r.compareReplicas()
 	if op.drawn {
 		r.emptyHeap()
+	}
+}
+
+// expectPossible ends a run whose fixed world lacks something that its operation needs. Such a cell would prove nothing.
+func (r *run) expectPossible(op Operation) {
+	if !op.possibleIn(r.directory(), len(r.Nodes)) {
+		r.fail(history.Idle, "the world of the fixed cell does not meet the requirements of %q; set its nodes or options", op.Name)
+		runtime.Goexit()
 	}
 }
 
@@ -185,8 +194,19 @@ func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []strin
 		}
 		return cluster().Dial(id).Heap
 	}
-	load, err := workload.Start(r.ctx, workload.Config{Dial: dial, HTTP: cluster().HTTPClient(), URLs: urls,
-		Only: r.world.workloads, Seed: r.cfg.Seed, Rate: r.world.rate, Timeout: 2 * time.Second, Later: 5 * time.Minute, Patience: patience})
+	load, err := workload.Start(r.ctx, workload.Config{
+		Dial:             dial,
+		DialRelayed:      func() *client.Heap { return dialThrough(cluster(), testcluster.Balancer{Sticky: true}, urls).Heap },
+		HTTP:             cluster().HTTPClient(),
+		URLs:             urls,
+		Only:             r.world.workloads,
+		Seed:             r.cfg.Seed,
+		AnnouncesOutages: true,
+		Rate:             r.world.rate,
+		Timeout:          2 * time.Second,
+		Later:            5 * time.Minute,
+		Patience:         patience,
+	})
 	r.T.Cleanup(load.Close)
 	if err != nil {
 		r.T.Fatal(err)

@@ -57,6 +57,9 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 	if op.packed {
 		w.nodes, w.options = 3, append(w.options, testcluster.Packed)
 	}
+	if op.small {
+		w.nodes = 3
+	}
 	if op.resizes && seed/2%2 == 1 { // the lowest bit chooses the rounds with faults
 		w.options = append(w.options, testcluster.Learn)
 	}
@@ -91,7 +94,7 @@ func drawWorld(dice *rand.Rand) world {
 // drawCluster first chooses an operation that not every cluster can perform, and then a cluster that can. In the opposite order,
 // those with many requirements would hardly ever run.
 func (w *world) drawCluster(dice *rand.Rand) message.Settings {
-	w.madeFor = oneOf(dice, slices.DeleteFunc(AllOperations(), func(op Operation) bool { return op.nodes == 0 && op.fits == nil })...)
+	w.madeFor = oneOf(dice, slices.DeleteFunc(Operations(), func(op Operation) bool { return op.nodes == 0 && op.fits == nil })...)
 	for {
 		w.nodes = oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7)
 		w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
