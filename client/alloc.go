@@ -319,7 +319,7 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 		// After a restore, the parts may be in use again. If the allocation is still being freed, its leader finishes that.
 		ctx := multistep.Since(ctx, c, message.GenerationOf(answer.Index))
 		if err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:]); err != nil && message.CodeOf(err) != message.TooOld {
-			return err
+			return multistep.Interrupted(err, "the allocation was freed, but not all of its space is available yet")
 		}
 	}
 	size := answer.Size

@@ -187,7 +187,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 			}
 		case <-ctx.Done(): // the caller's deadline is no evidence against the node
 			a := r.drainEvents(ctx)
-			r.sent = r.sent || r.m.Op.Logged() && r.hasInFlight()
+			r.sent = r.mayBeApplied()
 			return a, message.NoNode
 		}
 	}

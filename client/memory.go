@@ -298,16 +298,21 @@ func (h *Heap) writePiece(ctx context.Context, p []byte, a message.Addr) (Writte
 
 func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Written, error) {
 	var (
-		mu sync.Mutex
-		w  Written
+		mu      sync.Mutex
+		w       Written
+		started bool // a piece may have been written
 	)
 	err := h.transfer(ctx, p, a, func(ctx context.Context, p []byte, a message.Addr) error {
 		one, err := h.writePiece(ctx, p, a)
 		mu.Lock()
 		w.Index, w.WriteBack = max(w.Index, one.Index), w.WriteBack || one.WriteBack
+		started = started || err != errCrossesBlock
 		mu.Unlock()
 		return err
 	})
+	if started {
+		err = multistep.Interrupted(err, "some of the bytes may have been written")
+	}
 	return w, err
 }
 

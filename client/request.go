@@ -141,7 +141,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 				return result{m: a, err: err, sent: true}
 			}
 			if ctx.Err() != nil {
-				return result{err: r.giveUp(ctx), sent: r.sent}
+				return r.unanswered(ctx)
 			}
 		}
 	}
@@ -181,7 +181,11 @@ func (r *request) run(ctx context.Context) result {
 	defer cancel()
 	for round := 0; ; round++ {
 		if err := r.fence(ctx); err != nil {
-			return result{m: r.m.Fail(err), outdated: err != multistep.ErrReplaced} // a recovered company may still have the reply
+			outdated := err != multistep.ErrReplaced // a recovered company may still have the reply
+			if r.mayBeApplied() {
+				err = multistep.Interrupted(err, multistep.OutcomeUnknown)
+			}
+			return result{m: r.m.Fail(err), outdated: outdated}
 		}
 		if n, err := rpc.OnlyNode(ctx, r.m); err != nil {
 			return result{err: err, sent: r.sent}
@@ -220,10 +224,18 @@ func (r *request) run(ctx context.Context) result {
 		}
 		over = over || replacesHolder(r.h, r.only)
 		if over || r.clusterReplaced() && time.Since(r.begin) > r.h.electionGrace() { // the seeker has had time to find new addresses
-			r.sent = r.sent || r.m.Op.Logged() && r.hasInFlight()
-			return result{err: r.giveUp(ctx), sent: r.sent}
+			return r.unanswered(ctx)
 		}
 	}
+}
+
+// mayBeApplied reports whether an attempt may have been applied, or may still be.
+func (r *request) mayBeApplied() bool { return r.sent || (r.m.Op.Logged() && r.hasInFlight()) }
+
+// unanswered ends a request that has no final reply.
+func (r *request) unanswered(ctx context.Context) result {
+	r.sent = r.mayBeApplied()
+	return result{err: r.giveUp(ctx), sent: r.sent}
 }
 
 // fence tells the company for which restore of the heap the request was planned. It fails if a later one has invalidated the plan.
@@ -270,7 +282,7 @@ func (r *request) try(ctx context.Context, to message.NodeID) (result, bool) {
 	case a != nil:
 		return result{m: a, sent: true}, true
 	case ctx.Err() != nil:
-		return result{err: r.giveUp(ctx), sent: r.sent}, true
+		return r.unanswered(ctx), true
 	}
 	return result{}, false
 }

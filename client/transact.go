@@ -169,7 +169,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	if idempotency.CanPin(caller{h}) && (attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut || x.Kind == TxIncrement })) {
 		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
 		defer cancel()
-		if first, err := idempotency.Pin(soon, caller{h}, idempotency.ResultLabel, func() (transactResult, error) { return out, nil }); err == nil {
+		if first, err := idempotency.PinResult(soon, caller{h}, func() (transactResult, error) { return out, nil }); err == nil {
 			return first, nil
 		}
 	}

@@ -37,7 +37,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 	AlreadyFree: {"The allocation has already been freed.",
 		"No. The memory remains free.", "No action is needed if you meant to free it. If the error is unexpected, another client may have freed it; run `log` to see recent operations.", failedExit},
 	OutOfMemory: {"There is not enough free space in any one company (shard), or in all companies combined. This code is also used when a fixed limit, such as the number of tables, is reached.",
-		"No. Nothing was allocated.", "Free some memory, request less, or add a node. The message reports the largest free range. `companies` shows each company's usage, and the JSON field `room` is its largest free range. Capacity is counted in whole pages, so a single small allocation occupies a full page.", failedExit},
+		"No. Nothing was allocated. An import that stops halfway keeps the rows that it has written, and its message says so.", "Free some memory, request less, or add a node. The message reports the largest free range. `companies` shows each company's usage, and the JSON field `room` is its largest free range. Capacity is counted in whole pages, so a single small allocation occupies a full page.", failedExit},
 	OutOfBounds: {"The read or write extends past the end of the allocation.",
 		nothingDone, "Run `who ADDRESS` to see the allocation and its size.", failedExit},
 	NoSuchNode: {"The cluster has no node with this ID.",

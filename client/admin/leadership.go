@@ -10,6 +10,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/election"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -108,7 +109,7 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 	m := Mastery{Node: node, Leads: []message.CompanyID{}, Later: []message.CompanyID{}, Other: []message.CompanyID{}}
 	d, err := ac.backend.Decided(ctx)
 	if err != nil {
-		return m, err
+		return m, multistep.Interrupted(err, "the master was chosen all the same")
 	}
 	short, cancel := rpc.WithTimeout(ctx, ac.backend, transferTimeout)
 	defer cancel()

@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -31,6 +32,7 @@ func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
 	})
 	if err == nil {
 		_, err = ac.backend.Decided(ctx) // so that this client's next status has the change
+		err = multistep.Interrupted(err, "the number of replicas was set all the same")
 	}
 	return err
 }

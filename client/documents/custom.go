@@ -119,7 +119,7 @@ func (dc *DocumentClient) submit(ctx context.Context, x *location, kind paging.K
 	}
 	if !found && err == nil {
 		var r *paging.Reply
-		out, err = idempotency.Pin(ctx, st, idempotency.ResultLabel, func() (pinned submitted, err error) {
+		out, err = idempotency.PinResult(ctx, st, func() (pinned submitted, err error) {
 			r, err = dc.feed.broker().Ask(ctx, message.PagerWrite, q)
 			pinned = submitted{Edited: Edited{Rev: r.Rev, Hash: r.Hash, Repeated: r.Repeated}, Receipts: r.Receipts}
 			if len(r.Body) <= maxPinnedReport {

@@ -63,6 +63,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	if err != nil && idempotency.IsFinal(err) && !st.InTx(ctx) && old != nil && kv.HasMarkers(old.Pager) { // it keeps that pager
 		return t, cmp.Or(changeMarkers(ctx, st, name, true, st.SetReadOnly), err)
 	}
+	defined := err == nil
 	// A leader assigns new revs when it learns of the pager live, which should precede the first edit. The broker has to learn of
 	// a custom pager's options, and of its end.
 	if err == nil && (p.Kind == message.PagerLive || kv.HasMarkers(&p) || old != nil && old.Pager.IsCustom()) {
@@ -72,6 +73,9 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		err = changeMarkers(ctx, st, name, true, st.SetReadOnly)
 	} else if err == nil && st.Directory().Generations() != before.Generations() { // a restore may have brought the markers back
 		err = changeMarkers(ctx, st, name, false, st.ClearReadOnly)
+	}
+	if defined {
+		err = multistep.Interrupted(err, "the namespace was defined, but not all companies know that yet, so repeat the request")
 	}
 	return t, err
 }

@@ -85,7 +85,7 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 	first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
 	if !found && err == nil {
 		var won uint64
-		first, err = idempotency.Pin(ctx, a.store, idempotency.ResultLabel, func() (outcome, error) {
+		first, err = idempotency.PinResult(ctx, a.store, func() (outcome, error) {
 			got, err := a.run(ctx)
 			if message.CodeOf(err) == message.Taken {
 				got, err = a.withdraw(ctx)

@@ -183,7 +183,7 @@ func (pc PagerClient) PushDocument(ctx context.Context, name string, token uint6
 			return first, err
 		}
 	}
-	return idempotency.Pin(ctx, pc.store, idempotency.ResultLabel, func() (documents.Edited, error) {
+	return idempotency.PinResult(ctx, pc.store, func() (documents.Edited, error) {
 		done, err := pc.push(ctx, namespace, id, token, body)
 		if message.CodeOf(err) == message.Missing { // the namespace may have been removed and created again
 			if _, err = pc.store.Decided(ctx); err == nil {

@@ -15,6 +15,7 @@ import (
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -73,7 +74,7 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 		r, err := sc.tryRestore(ctx, id, try, &plan)
 		if c := message.CodeOf(err); c != message.Stale || try == maxRestoreAttempts || ctx.Err() != nil {
 			if err == nil {
-				err = sc.finishRestore(ctx, plan)
+				err = multistep.Interrupted(sc.finishRestore(ctx, plan), "the heap was restored, but perhaps not its registers")
 			} else if try > regularAttempts && (c == message.Stale || c == message.Timeout) {
 				err = fmt.Errorf("%w; %s", err, contentionAdvice(sc.backend.Directory(), try))
 			}
@@ -287,7 +288,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		case cause != "" && (ctx.Err() != nil || time.Since(lastHealthy) >= startFailureGrace):
 			return message.Errorf(message.Unavailable, "the snapshot was restored, but %s", cause)
 		case err != nil && (ctx.Err() != nil || !majorityAnswered(&d.Companies[0], statuses)):
-			return rpc.Interrupted(err, "the snapshot was restored, but the nodes may still be loading it")
+			return multistep.Interrupted(err, "the snapshot was restored, but the nodes may still be loading it")
 		case err != nil:
 			wait.Report(ctx, "loading the data; waiting for the directory to elect a leader")
 			wait.Sleep(ctx, foundersPoll)

@@ -207,7 +207,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 			return row, err
 		}
 	}
-	row.Version, err = idempotency.Pin(ctx, k, idempotency.ResultLabel, func() (version uint64, err error) {
+	row.Version, err = idempotency.PinResult(ctx, k, func() (version uint64, err error) {
 		if chunkErr != nil {
 			return 0, chunkErr
 		}
@@ -218,10 +218,12 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		default:
 			if version, err = putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag); err == nil {
 				version, err = replaceIncomplete(ctx, idempotency.Unkeyed(st), s, stored, &m, version)
+				err = multistep.Interrupted(err, multistep.OutcomeUnknown)
 			}
 		}
 		if err == nil {
 			err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m)
+			err = multistep.Interrupted(err, multistep.OutcomeUnknown)
 		}
 		return version, err
 	})

@@ -58,6 +58,7 @@ func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored 
 	if lost == nil {
 		return nil
 	} else if lost != errChunksLost {
+		lost = multistep.Interrupted(lost, "the check was not completed")
 		return message.Errorf(message.CodeOf(lost), "the value was stored, but could not be verified (%.200v); the outcome is unknown", lost)
 	}
 	k, err := st.Get(ctx, s, stored)

@@ -180,7 +180,7 @@ func (im *importer) runOnce(r io.Reader) (Imported, error) {
 	ctx, cancel = im.step()
 	defer cancel()
 	result.Generations, result.Counted = im.planned.Generations(), true
-	result, err = idempotency.Pin(ctx, keyed, idempotency.ResultLabel, func() (recorded, error) { return result, nil })
+	result, err = idempotency.PinResult(ctx, keyed, func() (recorded, error) { return result, nil })
 	return result.imported(), err
 }
 

@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/documents/paging"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -79,11 +80,8 @@ func doubt(err error, unknown bool) error {
 	if err == nil || !unknown {
 		return err
 	}
-	code := message.CodeOf(err)
-	if code == message.PagerUnavailable || code == message.Busy { // these promise that nothing was changed
-		code = message.Unavailable
-	}
-	return message.Errorf(code, "%s", strings.Replace(err.Error(), unchanged, "the outcome is unknown", 1))
+	err = multistep.Interrupted(err, multistep.OutcomeUnknown)
+	return message.Errorf(message.CodeOf(err), "%s", strings.Replace(err.Error(), unchanged, multistep.OutcomeUnknown, 1))
 }
 
 func (c Client) locate(ctx context.Context) (message.NodeID, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -53,7 +54,7 @@ func Decide[C Caller, T any](ctx context.Context, c C, op message.Op, run func(C
 	if v, found, err := Recall[T](ctx, c, ResultLabel); found || err != nil {
 		return v, err
 	}
-	return Pin(ctx, c, ResultLabel, func() (v T, err error) {
+	return PinResult(ctx, c, func() (v T, err error) {
 		first, err := Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
 		if err != nil {
 			return v, err
@@ -76,7 +77,8 @@ func Decide[C Caller, T any](ctx context.Context, c C, op message.Op, run func(C
 		if err := first.Err(); err != nil {
 			return v, err
 		}
-		return resume(Unkeyed(c), first.Data)
+		v, err = resume(Unkeyed(c), first.Data)
+		return v, multistep.Interrupted(err, multistep.OutcomeUnknown)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -48,6 +49,7 @@ func decodePinned[T any](a *message.Message) (v T, err error) {
 }
 
 // Pin calls f, and returns the first outcome that f had in any attempt at this request. Without a key it just calls f.
+// f must not change anything; see PinResult.
 func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)) (T, error) {
 	v, err := f()
 	if !CanPin(c) || !IsFinal(err) {
@@ -62,6 +64,18 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 		return v, err
 	}
 	return decodePinned[T](a)
+}
+
+// PinResult is [Pin] for the change that a request makes. If its outcome cannot be stored, the change has been made all the same, so
+// the error must not say that nothing was changed.
+func PinResult[T any](ctx context.Context, c Caller, change func() (T, error)) (T, error) {
+	v, changeErr := change()
+	if !IsFinal(changeErr) {
+		return v, changeErr
+	}
+
+	v, err := Pin(ctx, c, ResultLabel, func() (T, error) { return v, changeErr })
+	return v, multistep.Interrupted(err, multistep.OutcomeUnknown)
 }
 
 // PinLookup is [Pin] for a lookup in the heap. f also returns the company in which it found the result, taken from a directory

@@ -53,7 +53,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	}
 	d, err := st.Decided(ctx)
 	if err != nil || d.Table(t.Name) == nil { // another client may have dropped it already
-		return t, err
+		return t, multistep.Interrupted(err, t.Name+" was created all the same")
 	}
 	soon, cancel := rpc.WithTimeout(ctx, st, rpc.StatusWait)
 	defer cancel()
@@ -115,6 +115,7 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 
 // FinishDrop drops the table with a name and an ID, unless a restore has ended fence. It succeeds if somebody else is faster.
 func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id string, fence uint64) error {
+	const state = "some of the data may be gone, so repeat the request"
 	for d.Fence() == fence {
 		s, err := st.findSchema(d, name)
 		if err == nil && s.ID == id {
@@ -124,11 +125,11 @@ func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id 
 		case err == nil, code == message.Missing:
 			return nil
 		case code != message.Stale && st.Directory().Generations() == d.Generations():
-			return rpc.Interrupted(err, "some of the data may be gone, so repeat the request")
+			return multistep.Interrupted(err, state)
 		}
 		wait.Sleep(ctx, loopBackoff) // the directory refuses until a recovery has finished
 		if d, err = st.Decided(ctx); err != nil {
-			return err
+			return multistep.Interrupted(err, state)
 		}
 	}
 	return multistep.ErrReplaced

@@ -14,6 +14,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -52,10 +53,10 @@ func RemoveRange(ctx context.Context, st *Store, s *Schema, r Range, hook Remova
 	if idempotency.CanPin(st) {
 		x.keyed = st
 	}
-	return idempotency.Pin(ctx, st, idempotency.ResultLabel, func() (uint64, error) {
+	return idempotency.PinResult(ctx, st, func() (uint64, error) {
 		err := x.checkAnswered(ctx) // before listing, so that a repetition does not depend on the table's companies
 		if err == nil {
-			err = x.run(ctx, r)
+			err = multistep.Interrupted(x.run(ctx, r), "some of the keys may have been removed")
 		}
 		if errors.Is(err, errAnswered) { // Pin returns the stored result
 			err = nil

@@ -24,18 +24,6 @@ func Expired(ctx context.Context, while, known string) error {
 	return message.Errorf(message.Timeout, "timed out while %s; %s; %s", while, known, AllowMoreTime)
 }
 
-// Interrupted rewords the timeout, outage or cancellation that stopped one step of long work. That step's "nothing was changed" is not true of the
-// whole, so state replaces it. Other errors are returned unchanged.
-func Interrupted(err error, state string) error {
-	if code := message.CodeOf(err); code == message.Unavailable || code == message.Timeout {
-		return message.Errorf(code, "%s", strings.Replace(err.Error(), "nothing was changed", state, 1))
-	}
-	if message.CodeOf(err) == message.Canceled || errors.Is(err, context.Canceled) {
-		return message.Errorf(message.Canceled, "canceled; %s", state)
-	}
-	return err
-}
-
 type definite struct{ error }
 
 func (d definite) Unwrap() error { return d.error }
