@@ -11,4 +11,4 @@ import (
 func Plant(name string) bool { return snapshots.Plant(name) || locks.Plant(name) }
 
 // Plants lists the bugs that Plant knows. They need a cluster to show.
-func Plants() []string { return []string{"loose-restore", "unchecked-token"} }
+func Plants() []string { return append(locks.Plants(), "loose-restore") }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/client/locks"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/testing/planted"
 )
@@ -17,7 +18,7 @@ func init() {
 
 // The other bugs of owners, holders and clients need real processes to show; cmd/dmalloc has them.
 func TestPlantedBugsFail(t *testing.T) {
-	ofClients := slices.DeleteFunc(client.Plants(), func(name string) bool { return name == "unchecked-token" })
+	ofClients := slices.DeleteFunc(client.Plants(), func(name string) bool { return slices.Contains(locks.Plants(), name) })
 	planted.Fail(t, append(ofClients, "hasty-all"), []planted.Bug{
 		{Name: "hasty-all", Test: "TestAcksAll"},
 		{Name: "loose-restore", Test: "TestRestore"},

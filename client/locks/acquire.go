@@ -148,7 +148,7 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 			return Info{}, err
 		case err != nil:
 			if reply == nil && (!a.keyed || delay > 0) {
-				a.abandon(!a.keyed)
+				a.abandon(!a.keyed && !plantedKept)
 			}
 			if !a.keyed && errors.Is(ctx.Err(), context.Canceled) {
 				err = a.expired(ctx)

@@ -2,5 +2,9 @@
 
 package locks
 
-// Without the build tag planted, the injected bug of plant.go is compiled out.
-const plantedUnchecked = false
+// Without the build tag planted, the injected bugs of plant.go are compiled out.
+const (
+	plantedUnchecked = false
+	plantedKept      = false
+	plantedStuck     = false
+)

@@ -70,7 +70,7 @@ func (a *acquisition) join(ctx context.Context) (*queue, *waiter, error) {
 	return q, w, nil
 }
 
-func (a *acquisition) leave(q *queue, w *waiter) {
+func (a *acquisition) leave(ctx context.Context, q *queue, w *waiter) {
 	s := a.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,6 +86,7 @@ func (a *acquisition) leave(q *queue, w *waiter) {
 		if q.changes != nil {
 			q.changes.Close()
 		}
+	case plantedStuck && ctx.Err() != nil:
 	case wasFirst:
 		close(next.Value.(*waiter).first)
 	}
@@ -97,7 +98,7 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	defer a.leave(q, w)
+	defer a.leave(ctx, q, w)
 	var over <-chan time.Time
 	if a.Wait > 0 {
 		t := time.NewTimer(a.Wait)

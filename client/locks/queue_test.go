@@ -20,7 +20,7 @@ func TestWaitersAreBounded(t *testing.T) {
 			if !isClosed(w.first) {
 				t.Fatalf("waiter %d is not first after those before it have left", i)
 			}
-			a.leave(q, w)
+			a.leave(t.Context(), q, w)
 		})
 	}
 	if _, _, err := (&acquisition{shared: s, name: "other"}).join(t.Context()); message.CodeOf(err) != message.Busy {

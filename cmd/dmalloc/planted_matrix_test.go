@@ -26,6 +26,9 @@ func matrixPlants() []matrixPlant {
 		{"unsynced-registers", "power failure of all nodes", "registers", history.Defect}, // a register has never been written
 		{"blind-expiry", "lead", "deadlines", history.NotLinear},
 		{"unchecked-token", "lead", "scenarios", history.Locks},
+		{"relay-unsent", "crash before replying", "memory", history.FalseClaim},
+		{"quitter-keeps-lock", "lead", "locks", history.Abandoned},
+		{"quitter-keeps-turn", "lead", "locks", history.Abandoned},
 	}
 }
 

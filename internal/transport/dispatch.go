@@ -227,7 +227,7 @@ func (c *conn) relay(f *frame) {
 // failureFrame returns the frame that tells the source of a request that a relay could not forward it.
 func (e *LinkError) failureFrame(self, to message.NodeID, id uint64) *frame {
 	sent := byte(0)
-	if e.Sent {
+	if e.Sent && !plantedUnsent {
 		sent = 1
 	}
 	text := e.Text

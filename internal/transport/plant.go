@@ -11,6 +11,7 @@ var (
 	plantedLoop        bool // a relay forwards a frame that it has already forwarded
 	plantedName        bool // a certificate is not checked against the node ID in the hello
 	plantedIncarnation bool // Raft frames for another incarnation are delivered
+	plantedUnsent      bool // a relay reports every failed request as unsent, even one that it has delivered
 )
 
 // Plant enables the named bug in every Transport of this process, and reports whether the name is known. It must be called before
@@ -24,6 +25,7 @@ func Plant(name string) bool {
 		"relay-loop":      &plantedLoop,
 		"any-name":        &plantedName,
 		"any-incarnation": &plantedIncarnation,
+		"relay-unsent":    &plantedUnsent,
 	}[name]
 	if bug == nil {
 		return false
@@ -34,5 +36,5 @@ func Plant(name string) bool {
 
 // Plants returns the names that Plant accepts.
 func Plants() []string {
-	return []string{"mixed-answers", "any-answerer", "frame-twice", "torn-frame", "relay-loop", "any-name", "any-incarnation"}
+	return []string{"mixed-answers", "any-answerer", "frame-twice", "torn-frame", "relay-loop", "any-name", "any-incarnation", "relay-unsent"}
 }

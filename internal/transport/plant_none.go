@@ -12,4 +12,5 @@ const (
 	plantedLoop        = false
 	plantedName        = false
 	plantedIncarnation = false
+	plantedUnsent      = false
 )

@@ -20,5 +20,6 @@ func TestPlantedBugsFail(t *testing.T) {
 		{Name: "any-name", Test: "TestTLSRefusals"}, // the listener's check
 		{Name: "any-name", Test: "TestTLSImpostor"}, // the dialer's check
 		{Name: "any-incarnation", Test: "TestOtherIncarnationIsDropped"},
+		{Name: "relay-unsent", Test: "TestRelayReportsDeliveredRequestAsSent"},
 	})
 }

@@ -161,6 +161,22 @@ func TestProxiedRequestLimit(t *testing.T) {
 	})
 }
 
+// A node that dies with a request may have executed it, and the relay must pass that doubt on (TRANSPORT5).
+func TestRelayReportsDeliveredRequestAsSent(t *testing.T) {
+	g := &heldRequests{}
+	w := newNetwork(t, 2, nil, func(c *Config) { c.Handle = g.handle })
+	results := make(chan error, 1)
+	w.client(t, 0).Start(1, request(1, "x"), nil, func(_ *message.Message, err error) { results <- err })
+	eventually(t, "the request arrives", func() bool { return g.count() == 1 })
+
+	w.nodes[1].Close()
+
+	e := linkError(t, receive(t, results, "the failure"))
+	if !e.MaybeSent() {
+		t.Errorf("the request failed with %q, want an error that says that it may have arrived", e)
+	}
+}
+
 // A request that could not be proxied does not count against Limits.Proxied.
 func TestFailedRelaysAreNotCounted(t *testing.T) {
 	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Proxied = 3 })
