@@ -41,7 +41,7 @@ func DeniesEffect(err error) bool {
 
 func textDeniesEffect(text string) bool {
 	text = strings.ToLower(text)
-	claims := []string{"nothing was changed", "nothing was allocated", "nothing was written", "nothing was sent", "was not applied"}
+	claims := []string{"nothing was changed", "nothing was allocated", "nothing was written", "nothing was sent"}
 	return slices.ContainsFunc(claims, func(claim string) bool { return strings.Contains(text, claim) })
 }
 
