@@ -180,6 +180,37 @@ func TestErrorReportsOutcome(t *testing.T) {
 	}
 }
 
+// The refusal of a retransmission says nothing about the first attempt, which the node may still be working on.
+func TestCancelWithAnAttemptInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		writes := 0
+		holdsFirstWrite := func(m *message.Message) *message.Message {
+			if m.Op != message.WRITE {
+				return nil
+			}
+			writes++
+			if writes == 1 {
+				return nil
+			}
+			return m.Answer(message.Busy, "")
+		}
+		h, carrier := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: holdsFirstWrite})
+		carrier.heard[0] = time.Now().Add(time.Minute) // the node never seems silent
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		h.SetTrace(func(e Event) {
+			if e.Message != nil && e.Message.Status == message.Busy {
+				cancel()
+			}
+		})
+
+		_, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize)
+		if err == nil || !strings.Contains(err.Error(), "the outcome is unknown") {
+			t.Errorf("WriteAt = %v, want an unknown outcome", err)
+		}
+	})
+}
+
 func TestCancel(t *testing.T) {
 	h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: silent, 1: silent, 2: silent})
 	ctx, cancel := context.WithCancel(t.Context())

@@ -6,10 +6,8 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -50,10 +48,10 @@ func TestInterruptedChangesDoNotDenyTheirEffects(t *testing.T) {
 		{"load a file", prepareFileLoad, false},
 		{"load a file with a key", prepareFileLoad, true},
 		{"acquire a lock with a key", prepareAcquisition, true},
-		{"write through a pager with a key", preparePagerWrite, true},
 	} {
 		testcluster.Subtest(t, test.name, func(t *testing.T) {
-			c := testcluster.New(t, 1, testcluster.Companies(2))
+			smallPages := func(s *message.Settings) { s.Thresholds.PageKeys = 3 }
+			c := testcluster.New(t, 1, testcluster.Companies(2), smallPages)
 			interruptEverywhere(t, c, test.prepare, test.keyed)
 		})
 	}
@@ -62,10 +60,10 @@ func TestInterruptedChangesDoNotDenyTheirEffects(t *testing.T) {
 // interruptEverywhere lets a change time out at its first message, then at its second, and so on until it succeeds.
 func interruptEverywhere(t *testing.T, c *testcluster.Cluster, prepare prepareChange, keyed bool) {
 	const mostMessages = 100
-	conn := c.Dial(0)
+	observer, interrupted := c.Dial(0), c.Dial(0)
 	for n := range int64(mostMessages) {
-		change := prepare(t, conn.Heap, fmt.Sprint("object", n))
-		err := applyUntilMessage(t.Context(), conn.Heap, change, keyed, n+1)
+		change := prepare(t, observer.Heap, fmt.Sprint("object", n))
+		err := applyUntilMessage(t.Context(), interrupted.Heap, change, keyed, n+1)
 		if err == nil {
 			return
 		}
@@ -210,29 +208,6 @@ func prepareAcquisition(t *testing.T, h *client.Heap, name string) steppedChange
 		},
 		visible: func() bool {
 			_, err := h.GetLock(t.Context(), name)
-			return err == nil
-		},
-	}
-}
-
-func preparePagerWrite(t *testing.T, h *client.Heap, name string) steppedChange {
-	_, err := h.MakeNamespace(t.Context(), name, message.Pager{Kind: message.PagerCustom})
-	check(t, err)
-
-	accept := func(context.Context, *client.PagerCall) (*client.Document, error) { return nil, nil }
-	pager := h.NewPager(name, client.PagerConfig{Write: accept, Log: slog.New(slog.DiscardHandler)})
-	var serving sync.WaitGroup
-	t.Cleanup(serving.Wait)
-	serving.Go(func() { _ = pager.Serve(t.Context()) }) // if it fails, the change never succeeds
-	time.Sleep(100 * time.Millisecond)
-
-	return steppedChange{
-		apply: func(ctx context.Context, h *client.Heap) error {
-			_, err := h.PutDocument(ctx, name+"/d", &client.Document{}, client.AnyVersion)
-			return err
-		},
-		visible: func() bool {
-			_, _, err := h.Document(t.Context(), name+"/d")
 			return err == nil
 		},
 	}

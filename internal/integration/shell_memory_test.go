@@ -137,7 +137,7 @@ func (p *shellProbe) transfer(size int, a message.Addr) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.largest = max(p.largest, size); a == p.failAt {
-		return message.Errorf(message.Unavailable, "company 1 has no majority")
+		return message.Errorf(message.Unavailable, "company 1 has no majority; nothing was changed")
 	}
 	return nil
 }
@@ -197,6 +197,8 @@ func TestShellFiles(t *testing.T) {
 		p.failAt = big + shellPiece
 		if status, _, said := l.run(o, "w big in"); status != repl.ExitFailed || !strings.Contains(said, "only the first 8 MiB of 9 MiB were written") {
 			t.Errorf("a write that failed halfway: %q", said)
+		} else if strings.Contains(said, "nothing was changed") {
+			t.Errorf("a write that failed halfway said %q, want no claim that nothing was changed", said)
 		}
 		if err := errors.Join(os.WriteFile("old", []byte("old"), 0o640), os.Symlink("old", "link")); err != nil {
 			t.Fatal(err)
