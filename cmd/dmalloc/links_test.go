@@ -60,11 +60,11 @@ func TestLinks(t *testing.T) {
 }
 
 // The index leads to every page of the manual. The guides and the reference name no tests, and leave data formats to
-// the page on upgrading.
+// their reference page and to the steps for upgrading.
 func TestManualStructure(t *testing.T) {
 	t.Parallel()
 	index := string(read(t, "../../docs/README.md"))
-	misplaced := regexp.MustCompile(`\bTest[A-Z]\w+|[Ff]ormat\s\d`)
+	testName, format := regexp.MustCompile(`\bTest[A-Z]\w+`), regexp.MustCompile(`[Ff]ormat\s\d`)
 	for _, dir := range []string{"", "reference/"} {
 		files, err := filepath.Glob("../../docs/" + dir + "*.md")
 		if err != nil || len(files) == 0 {
@@ -75,8 +75,11 @@ func TestManualStructure(t *testing.T) {
 			if page != "README.md" && !strings.Contains(index, "]("+page+")") {
 				t.Errorf("docs/README.md does not link to %s", page)
 			}
-			if found := misplaced.FindString(text); found != "" && page != "upgrading.md" {
-				t.Errorf("docs/%s mentions %q; tests belong in docs/design, and data formats in docs/upgrading.md", page, found)
+			if found := testName.FindString(text); found != "" {
+				t.Errorf("docs/%s mentions %q; tests belong in docs/design", page, found)
+			}
+			if found := format.FindString(text); found != "" && page != "reference/formats.md" && page != "upgrading.md" {
+				t.Errorf("docs/%s mentions %q; data formats belong in docs/reference/formats.md", page, found)
 			}
 		}
 	}
