@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"dmalloc/client"
@@ -37,6 +38,12 @@ func (h haste) hurried() bool { return h.limit != 0 }
 func drawHaste(dice *rand.Rand) haste {
 	factor := math.Pow(float64(longestLimit/shortestLimit), dice.Float64())
 	return haste{limit: time.Duration(factor * float64(shortestLimit)), cancels: dice.IntN(2) == 0}
+}
+
+// HurryAll makes every caller hasty that can be, until end is called.
+func (s *Set) HurryAll() (end func()) {
+	s.hurries.Add(1)
+	return sync.OnceFunc(func() { s.hurries.Add(-1) })
 }
 
 // hurry returns a hasty caller in place of by, unless the request needs an outcome and cannot be retried.

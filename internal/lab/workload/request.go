@@ -204,7 +204,8 @@ func (r *run) sendAndRepeat(q *request, by caller, dice *rand.Rand) (reply, erro
 	if q.slow && q.viaGo != nil && dice.IntN(2) == 0 {
 		by = caller{heap: r.slow}
 	}
-	if !by.hurried() && dice.IntN(3) == 0 {
+	hasty := r.hurries.Load() > 0 || dice.IntN(3) == 0
+	if hasty && !by.hurried() {
 		by = r.hurry(q, by, dice)
 	}
 

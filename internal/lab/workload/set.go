@@ -65,6 +65,7 @@ type Set struct {
 	undo          atomic.Pointer[Saved]
 	lostStep      atomic.Bool  // a step of a script has an unknown outcome
 	pauses        atomic.Int64 // in progress
+	hurries       atomic.Int64 // likewise
 	runs          []*run
 
 	// These end in turn: when no new requests are to start, when repeats are to wait no longer, and when everything is to end.

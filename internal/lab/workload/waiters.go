@@ -17,7 +17,8 @@ const (
 	quitters        = 3                // waiters that give up, in one contest
 	contestPatience = 15 * time.Second // longer than a client tries to undo an acquisition
 	contestTTL      = 2 * contestPatience
-	longestHold     = 100 * time.Millisecond
+	longestArrival  = 10 * time.Millisecond  // of a waiter, after the contest has begun
+	longestHold     = 100 * time.Millisecond // of the first holder, after that
 )
 
 // contest checks that waiters which give up leave nothing behind (WORKLOAD11). It has a lock of its own, whose TTL is too long to
@@ -59,45 +60,56 @@ func (c *contest) play(dice *rand.Rand) {
 	defer cancel()
 
 	token := c.acquire(ctx, "first", caller{heap: c.heaps[0]}, client.NoWait, dice)
+	hold := longestArrival + upTo(dice, longestHold)
 
 	// The waiters of one client form a queue of their own, and those of different clients meet at the leader.
 	shared := oneOf(dice, c.heaps[0], c.heaps[1], c.relayed)
 	for i := range quitters {
-		by, patience := c.drawQuitter(shared, dice)
-		c.enter(ctx, &waiters, fmt.Sprint("quitter ", i), by, patience)
+		arrival := upTo(dice, longestArrival)
+		by, patience := c.drawQuitter(shared, hold-arrival, dice)
+		c.enter(ctx, &waiters, fmt.Sprint("quitter ", i), by, arrival, patience)
 	}
-	c.enter(ctx, &waiters, "patient", caller{heap: shared}, contestTTL)
+	c.enter(ctx, &waiters, "patient", caller{heap: shared}, upTo(dice, longestArrival), contestTTL)
 
-	wait.Sleep(ctx, time.Duration(dice.Int64N(int64(longestHold))))
+	wait.Sleep(ctx, hold)
 	c.release(ctx, token)
 	c.awaitEnd(ctx)
 }
 
-// drawQuitter chooses a client, and how it gives up: it is canceled, its deadline passes, or its wait is over.
-func (c *contest) drawQuitter(shared *client.Heap, dice *rand.Rand) (by caller, patience time.Duration) {
+// upTo returns a random duration that is positive and at most the limit.
+func upTo(dice *rand.Rand, limit time.Duration) time.Duration {
+	return 1 + time.Duration(dice.Int64N(int64(limit)))
+}
+
+// drawQuitter chooses a client, and how it gives up: it is canceled, its deadline passes, or its wait is over. Most give up while
+// the lock is being handed over, which begins after untilRelease.
+func (c *contest) drawQuitter(shared *client.Heap, untilRelease time.Duration, dice *rand.Rand) (by caller, patience time.Duration) {
 	by = c.newCaller(c.acquisition("", 0), dice.IntN(3) == 0, dice)
 	if by.heap != nil {
 		by.heap = oneOf(dice, shared, shared, by.heap)
 	}
 
-	limit := time.Millisecond + time.Duration(dice.Int64N(int64(longestHold)))
+	limit := untilRelease + upTo(dice, time.Millisecond<<dice.IntN(3))
+	if dice.IntN(3) == 0 {
+		limit = upTo(dice, untilRelease)
+	}
 	switch way := dice.IntN(4); {
 	case way < 2:
 		by.haste = haste{limit: limit, cancels: true}
 	case way == 2 && by.heap != nil: // over HTTP, the timeout begins after the wait
 		by.haste = haste{limit: limit}
 	default:
-		return by, limit.Round(time.Millisecond)
+		return by, max(limit, time.Millisecond).Round(time.Millisecond)
 	}
 	return by, contestTTL
 }
 
 // enter starts a waiter, which releases the lock if it gets it.
-func (c *contest) enter(ctx context.Context, waiters *sync.WaitGroup, name string, by caller, patience time.Duration) {
+func (c *contest) enter(ctx context.Context, all *sync.WaitGroup, name string, by caller, arrival, patience time.Duration) {
 	c.contenders.Store(name, waiting)
 	dice := c.newDice()
-	waiters.Go(func() {
-		wait.Sleep(ctx, time.Duration(dice.Int64N(int64(longestHold/8))))
+	all.Go(func() {
+		wait.Sleep(ctx, arrival)
 		c.release(ctx, c.acquire(ctx, name, by, patience, dice))
 	})
 }

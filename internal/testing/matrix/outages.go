@@ -87,12 +87,14 @@ func kill(r *run) {
 func crashBeforeReplying(r *run) {
 	const silence = 20 * time.Millisecond // too short for a client to suspect the node
 	for range 3 {
-		id := r.victims()[0]
+		id := r.dataLeader()
 		r.fault("node %s loses all replies for %v, and is killed", id, silence)
 		r.view(id).DropReplies = 1
 		r.inject()
+		endHurry := r.load.HurryAll()
 		r.load.Burst(r.world.rate, silence)
 		time.Sleep(silence)
+		endHurry()
 		r.Kill(id)
 
 		r.calm()
@@ -100,6 +102,16 @@ func crashBeforeReplying(r *run) {
 		r.restart(id)
 		r.awaitHealth()
 	}
+}
+
+// dataLeader returns the leader of a random company other than the directory's, or any running node if that company has none.
+func (r *run) dataLeader() message.NodeID {
+	now := r.truth.sample().last()
+	company := oneOf(r.dice, now.directory.Companies[1:]...)
+	if leader := now.leader(company.ID).Leader; leader != nil {
+		return *leader
+	}
+	return r.running()[0]
 }
 
 func (r *run) powerFailure(ids []message.NodeID) {
