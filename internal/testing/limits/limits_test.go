@@ -135,8 +135,8 @@ func TestAllAreListed(t *testing.T) {
 		"message MaxCells",       // the resolution of a layout, whose cells grow with the company
 		"message MaxNameBatch",   // a page of a listing
 		"message MaxElements",    // the client splits a larger batch
-		"message MaxItems",       // a limit only before format 8, which docs/upgrading.md describes
-		"message MaxListedNames", // a limit only in format 5, which docs/upgrading.md describes
+		"message MaxItems",       // a limit only before format 8, which docs/reference/formats.md describes
+		"message MaxListedNames", // a limit only in format 5, which docs/reference/formats.md describes
 		"client MaxLockList",     // a page of a listing
 		"client MaxTableList",    // a page of a listing, which says where the next one begins
 	}
