@@ -140,12 +140,16 @@ func DecodeDirectory(data []byte) (*message.Directory, error) {
 // CurrentDirectory updates the cached directory and returns it. If the directory's company does not answer soon, it settles
 // for the newest copy on any node, because the other companies may still be serving.
 func CurrentDirectory(ctx context.Context, c Caller) *message.Directory {
+	updateDirectory(ctx, c)
+	return c.Directory()
+}
+
+// updateDirectory does the work of CurrentDirectory, and reports whether any node has answered.
+func updateDirectory(ctx context.Context, c Caller) (answered bool) {
 	soon, cancel := WithTimeout(ctx, c, StatusWait)
 	defer cancel()
-	if _, err := c.Decided(soon); err != nil {
-		LearnNewestDirectory(ctx, c)
-	}
-	return c.Directory()
+	_, err := c.Decided(soon)
+	return err == nil || LearnNewestDirectory(ctx, c)
 }
 
 // ListDirectory is [Caller.Decided], but a listing gets the newest reachable copy while the directory is down.
@@ -158,8 +162,8 @@ func ListDirectory(ctx context.Context, c Caller) (*message.Directory, error) {
 	return d, err
 }
 
-// LearnNewestDirectory caches the newest directory that any node has.
-func LearnNewestDirectory(ctx context.Context, c Caller) {
+// LearnNewestDirectory caches the newest directory that any node has, and reports whether it got one.
+func LearnNewestDirectory(ctx context.Context, c Caller) bool {
 	var best *message.Directory
 	Broadcast(ctx, c, message.DIRECTORY, func(_ message.NodeID, a *message.Message) {
 		if len(a.Data) == 0 {
@@ -170,6 +174,7 @@ func LearnNewestDirectory(ctx context.Context, c Caller) {
 		}
 	})
 	c.SetDirectory(best)
+	return best != nil
 }
 
 // PublishDirectory waits until the reachable nodes know the cached directory. A node that is asked for a newer epoch than it
@@ -204,7 +209,18 @@ func Supports(ctx context.Context, c Caller, check func(*message.Directory) erro
 	if check(c.Directory()) == nil {
 		return nil
 	}
-	return check(CurrentDirectory(ctx, c))
+
+	answered := updateDirectory(ctx, c)
+	refusal := check(c.Directory())
+	switch {
+	case refusal == nil:
+		return nil
+	case ctx.Err() != nil:
+		return Expired(ctx, "checking the cluster's data format", "nothing was changed")
+	case !answered:
+		return message.Errorf(message.Unavailable, "cannot check the cluster's data format: no node responds; nothing was changed; run `status`")
+	}
+	return refusal
 }
 
 // CompanyIn returns the company of an address, or nil if d has none.
