@@ -138,6 +138,9 @@ func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 	if j := jc.cachedJob(name); j != nil {
 		return *j, nil
 	}
+	if ctx.Err() != nil { // the cached directory may lack a new module
+		return message.Job{}, rpc.Expired(ctx, "looking up job "+message.Quote(name), "nothing was changed")
+	}
 	return message.Job{}, message.Errorf(message.NoSuchJob, "job %s does not exist; run `job ls` to list the jobs, or `job add` to add one", message.Quote(name))
 }
 

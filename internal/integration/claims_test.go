@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/jobs"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/testing/slow"
@@ -229,6 +230,23 @@ func TestCachedFormatDoesNotRefuseARequest(t *testing.T) {
 			if message.CodeOf(err) != want {
 				t.Errorf("with a timeout of %v, TableIncrement = %v, want %s", timeout, err, want)
 			}
+		}
+	})
+}
+
+// Likewise, a module that the cached directory lacks may have been added since.
+func TestCachedDirectoryDoesNotDenyAJob(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 1)
+		conn := c.Dial(0)
+		c.Host(0).Stall(true)
+		defer c.Host(0).Stall(false)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+
+		_, err := jobs.Find(ctx, conn.JobClient, "new")
+		if message.CodeOf(err) != message.Timeout {
+			t.Errorf("Find = %v, want a timeout", err)
 		}
 	})
 }
