@@ -657,3 +657,28 @@ func (c holderCarrier) Ask(to message.NodeID, m *message.Message, s transport.Si
 	}
 	return c.companies.Ask(to, m, s, tag)
 }
+
+// Leased promises that nothing was changed. A write in pieces keeps that code only if the lease has stopped every piece.
+func TestLargeWriteMeetsALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		data := make([]byte, 40*message.MaxData) // more pieces than are sent at once
+		for firstLeased, want := range map[message.Addr]message.Code{
+			leasedPage:     message.Leased,
+			leasedPage + 1: message.Timeout, // the first piece is written
+		} {
+			r := &leaseCluster{home: redirectTo(0)}
+			r.leader = func(m *message.Message) *message.Message {
+				if m.Op == message.WRITE && m.Address >= firstLeased {
+					return m.Answer(message.Leased, "leased")
+				}
+				return serveBytes(m)
+			}
+			h := r.open(t)
+
+			_, err := h.writePieces(withTimeout(t, time.Second), data, leasedPage)
+			if message.CodeOf(err) != want {
+				t.Errorf("with a lease from %s on, the write failed with %s (%v), want %s", firstLeased, message.CodeOf(err), err, want)
+			}
+		}
+	})
+}

@@ -304,9 +304,11 @@ func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Writt
 	)
 	err := h.transfer(ctx, p, a, func(ctx context.Context, p []byte, a message.Addr) error {
 		one, err := h.writePiece(ctx, p, a)
+		refused := err == errCrossesBlock || multistep.HadNoEffect(err)
+
 		mu.Lock()
 		w.Index, w.WriteBack = max(w.Index, one.Index), w.WriteBack || one.WriteBack
-		started = started || err != errCrossesBlock
+		started = started || !refused
 		mu.Unlock()
 		return err
 	})

@@ -11,9 +11,23 @@ import (
 // OutcomeUnknown is the state of a change that may have been applied, or may be applied later.
 const OutcomeUnknown = "the outcome is unknown"
 
+// HadNoEffect reports whether a step was stopped before it changed anything. If that is true of every step so far, the step's error
+// is true of the whole change, and needs no rewording.
+func HadNoEffect(err error) bool {
+	switch message.CodeOf(err) {
+	case message.Busy, message.Leased, message.PagerUnavailable:
+		return true
+	case message.Timeout, message.Unavailable:
+		return strings.Contains(err.Error(), "nothing was changed")
+	case message.Canceled:
+		return strings.HasSuffix(err.Error(), "canceled") // otherwise the outcome follows
+	}
+	return false
+}
+
 // Interrupted rewords the timeout, outage or cancellation that stopped one step of a longer change. That step's "nothing was changed"
-// is not true of the whole, so state replaces it, and so is a code that makes the same promise. Other errors, and nil, are returned
-// unchanged.
+// is not true of the whole, so state replaces it. A code that makes the same promise, such as Busy, is replaced too. Other errors, and
+// nil, are returned unchanged.
 func Interrupted(err error, state string) error {
 	code := message.CodeOf(err)
 	if code == message.Canceled || errors.Is(err, context.Canceled) {
