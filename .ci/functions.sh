@@ -48,7 +48,6 @@ test_names() { xargs grep -hoE '^func (Test|Fuzz|Example)\w*' | cut -c6- | sort 
 packages() { xargs dirname | sort -u; }
 long_packages() { tagged long | packages; }
 long_tests() { tagged long "$1" | test_names; } # DIRECTORY
-planted_packages() { tagged planted | xargs grep -l '^func TestPlant' | packages; }
 fuzz_targets() { grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z]+' . | sed -E 's#^\./(.*)/[^/]+:func (Fuzz.*)#\1 \2#' | sort; }
 
 # The race detector covers every test that starts a cluster in its process, and all of the client and the server except

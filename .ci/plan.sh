@@ -10,24 +10,23 @@ setup_foreground=(install)
 setup_background=(compile)
 
 always_foreground=(gofmt build test sequences)
-always_background=(scripts python javascript alerts vet staticcheck)
+always_background=(scripts python javascript alerts vet staticcheck crossvet)
 
 # The deferred steps are divided into pieces. The time is that of the longest piece on two fast cores, including what it compiles.
 # If a piece takes more than about four minutes, give its step more parts.
 #
 #     lane       step             parts seconds
-defer foreground program          8     150
+defer foreground program          8     170
 defer foreground long             3     150
-defer foreground pytest           3     150
-defer foreground race             4     150
-defer foreground race-long        1     150
-defer foreground planted          2     150
+defer foreground pytest           3     170
+defer foreground race             4     180
+defer foreground race-long        1     180
+defer foreground planted          4     200
 defer foreground portable         1     150
-defer foreground fuzz             3     150
+defer foreground fuzz             3     50
 defer foreground packages         1     150
-defer foreground vulns            1     150
-defer background cells            4     150
-defer background race-integration 8     150
-defer background crossvet         1     150
-defer background sim              1     150
-defer background sim-liars        1     150
+defer foreground vulns            1     60
+defer background cells            6     130
+defer background race-integration 8     200
+defer background sim              3     100
+defer background sim-liars        1     30
