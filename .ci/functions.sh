@@ -36,7 +36,11 @@ build_program() { [ -x "$work/dmalloc" ] || go build -o "$work/dmalloc" ./cmd/dm
 
 # this_part filters a list of lines down to the share of the piece that is running. Each line belongs to exactly one of the parts.
 # An empty share fails, because go test would take it to mean every test, or the current directory.
-this_part() { awk -v part="$part" -v parts="$parts" '(NR - 1) % parts + 1 == part' | grep .; }
+this_part() {
+	awk -v part="$part" -v parts="$parts" '(NR - 1) % parts + 1 == part' | grep . && return
+	echo "part $part of $parts has nothing to run; divide the step into fewer parts" >&2
+	return 1
+}
 
 # exactly turns a list of names into a pattern for go test -run that matches only them.
 exactly() { echo "^($(sed 's/[[:punct:]]/\\&/g' | paste -sd'|'))\$"; }

@@ -20,8 +20,8 @@ defer foreground program          8     170
 defer foreground long             3     150
 defer foreground pytest           3     170
 defer foreground race             4     180
-defer foreground race-long        1     180
-defer foreground planted          4     200
+defer foreground race-long        1     130
+defer foreground planted          2     150
 defer foreground portable         1     150
 defer foreground fuzz             3     50
 defer foreground packages         1     150

@@ -8,15 +8,18 @@ report() {
 	print_failures
 	print_times
 
-	local missing unchecked
+	local failed missing unchecked
+	failed=$(awk '$2 == "FAILED" { print $1 }' "$work/times" | xargs)
 	missing=$(printf '%s\n' "${planned[@]}" | grep -vxFf <(cut -d' ' -f1 "$work/times") || true)
 	unchecked=$({ cat "$work/unchecked" && skipped_tests; } | sort -u)
 	if [ -n "$missing" ]; then
 		printf 'These did not run, or not to their end. To run everything, use .ci/run all.\n%s\n\n' "$(fmt <<<"$missing")"
 	fi
 
-	if (($1 != 0)); then
-		echo "The run failed. To repeat a step, run .ci/run STEP."
+	if [ -n "$failed" ]; then
+		echo "The run failed. To repeat what failed, run: .ci/run $failed"
+	elif (($1 != 0)); then
+		echo "The run was interrupted."
 	elif [ -n "$unchecked" ]; then
 		printf 'No check failed, but these checked NOTHING in this run:\n%s\n' "$unchecked"
 	else

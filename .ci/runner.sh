@@ -2,14 +2,16 @@
 
 deferred_foreground=() deferred_background=() # the pieces of each lane, in the plan's order
 declare -A estimate                           # the seconds that each deferred piece takes on a fast machine
+declare -A parts_of                           # how many pieces each deferred step has
 slowdown=2                                    # a slow machine takes this many times as long
 deadline=                                     # when the pieces must have ended, in seconds since the start; empty for never
 lanes=()                                      # the process groups of the running stage
 
 # defer LANE STEP PARTS SECONDS adds the pieces of a step to a lane.
 defer() {
-	local -n pieces=deferred_$1
+	local -n pieces=deferred_$1 # another name for that lane's array
 	local step=$2 parts=$3 seconds=$4 part piece
+	parts_of[$step]=$parts
 	for ((part = 1; part <= parts; part++)); do
 		piece=$step
 		((parts == 1)) || piece+=:$part/$parts
@@ -18,40 +20,31 @@ defer() {
 	done
 }
 
-# check_names PIECE... fails with the usage if one of them does not exist.
-check_names() {
-	local piece syntax='^([a-z-]+)(:[1-9][0-9]*/[1-9][0-9]*)?$'
-	for piece; do
-		if [[ $piece =~ $syntax && -f .ci/steps/${BASH_REMATCH[1]}.sh ]]; then
-			continue
-		fi
-		[[ $piece == -* ]] || echo ".ci/run: there is no step \"$piece\"" >&2
-		echo "usage: .ci/run [all | STEP[:PART/PARTS]...]; without an argument, it runs the gate. The steps are:" >&2
-		basename -s .sh .ci/steps/*.sh | fmt >&2
-		return 2
-	done
-}
-
 # rotate PIECE... prints the pieces, beginning with another one after each commit, so that all get their turn.
 rotate() {
-	local commits first
+	local pieces=("$@") commits first
 	commits=$(git rev-list --count HEAD 2>/dev/null) || commits=0
-	first=$((commits % $# + 1))
-	echo "${@:first}" "${@:1:first-1}"
+	first=$((commits % ${#pieces[@]}))
+	echo "${pieces[@]:first}" "${pieces[@]:0:first}"
 }
 
 # fits PIECE reports whether the piece would end before the deadline, even on a slow machine.
 fits() { [ -z "$deadline" ] || ((SECONDS + slowdown * ${estimate[$1]} <= deadline)); }
 
-# run_piece PIECE runs it in a shell of its own, and records its result and its times.
-run_piece() {
-	local step part parts result=passed log=$work/${1//\//-}.log TIMEFORMAT='%R %U %S'
+# run_script PIECE runs the step's file in a shell of its own, with the variables part and parts.
+run_script() {
+	local step part parts
 	IFS=:/ read -r step part parts <<<"$1"
-	printf '\n== %s (at %d s)\n' "$1" "$SECONDS"
-	{
-		time part=${part:-1} parts=${parts:-1} bash -euo pipefail -c 'source .ci/functions.sh; source "$0"' ".ci/steps/$step.sh" 2>&1 | tee "$log"
-	} 2>"$log.time" || result=FAILED
-	echo "$1 $result $(tail -n 1 "$log.time") $log" >>"$work/times"
+	part=${part:-1} parts=${parts:-1} bash -euo pipefail -c 'source .ci/functions.sh; source "$0"' ".ci/steps/$step.sh"
+}
+
+# run_piece PIECE runs it, and records its result, its times and the file with its output.
+run_piece() {
+	local piece=$1 result=passed TIMEFORMAT='%R %U %S'
+	local log=$work/${piece//\//-}.log
+	printf '\n== %s (at %d s)\n' "$piece" "$SECONDS"
+	{ time run_script "$piece" 2>&1 | tee "$log"; } 2>"$log.time" || result=FAILED # time prints to the standard error
+	echo "$piece $result $(tail -n 1 "$log.time") $log" >>"$work/times"
 }
 
 # run_lane NICENESS PIECE... runs those pieces that fit, one after the other.

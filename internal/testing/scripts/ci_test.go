@@ -33,7 +33,7 @@ type ciTree struct {
 // newCITree returns a tree in which each step of smallPlan only records that it ran.
 func newCITree(t *testing.T) ciTree {
 	tree := ciTree{t, t.TempDir()}
-	for _, file := range []string{"run", "runner.sh", "report.sh", "functions.sh"} {
+	for _, file := range []string{"run", "runner.sh", "report.sh", "usage.sh", "functions.sh"} {
 		install(t, "../../../.ci/"+file, filepath.Join(tree.dir, ".ci", file))
 	}
 	tree.write(".ci/environment.sh", "export work=$(mktemp -d)")
@@ -168,9 +168,31 @@ func TestThePartsOfAStepCoverItsListOnce(t *testing.T) {
 
 	tree.run(0, "race:1/3", "race:2/3", "race:3/3", "race")
 	tree.expectRecord("items", "1 4 7 2 5 3 6 1 2 3 4 5 6 7")
+}
 
-	tree.run(1, "race:4/3")
-	tree.run(2, "rcae")
+func TestWrongArgumentsAreExplained(t *testing.T) {
+	t.Parallel()
+	tree := newCITree(t)
+	tree.step("race", "seq 7 | this_part")
+	for _, c := range []struct {
+		args   string
+		status int
+		says   string
+	}{
+		{"--help", 0, "race(3)"},
+		{"rcae", 2, `there is no step "rcae"`},
+		{"all test", 2, "all cannot be combined"},
+		{"test:1/2", 2, "the step test has no parts"},
+		{"race:2", 2, "such as race:1/3"},
+		{"race:4/3", 2, "there is no part 4 of 3"},
+		{"race:8/8", 1, "part 8 of 8 has nothing to run"},
+		{"race:8/8", 1, "run: .ci/run race:8/8"},
+	} {
+		output := tree.run(c.status, strings.Fields(c.args)...)
+		if !strings.Contains(output, c.says) {
+			t.Errorf(".ci/run %s printed %q, want it to contain %q", c.args, output, c.says)
+		}
+	}
 }
 
 // A step that the plan omits would never run.
