@@ -32,10 +32,10 @@ refuse() {
 check_piece() {
 	local step=${1%%:*} share=${1#*:}
 	[ "$step" != all ] || refuse "all cannot be combined with anything else; run .ci/run all"
-	[ -f ".ci/steps/$step.sh" ] || refuse "there is no step \"$step\"; .ci/run --help lists the steps"
+	[[ $step != */* && -f .ci/steps/$step.sh ]] || refuse "there is no step \"$step\"; .ci/run --help lists the steps"
 	[[ $1 == *:* ]] || return 0
 
-	is_divided "$step" || refuse "the step $step has no parts; run .ci/run $step"
+	is_divided "$step" || refuse "the step $step has no parts in .ci/plan.sh; run .ci/run $step"
 	local example="such as $step:1/${parts_of[$step]}"
 	[[ $share =~ ^([1-9][0-9]*)/([1-9][0-9]*)$ ]] || refuse "\"$1\" is not of the form STEP:PART/PARTS, $example"
 	local part=${BASH_REMATCH[1]} parts=${BASH_REMATCH[2]}
