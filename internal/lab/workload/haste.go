@@ -124,7 +124,7 @@ func (r *run) countGivenUp(ctx context.Context, q *request, by caller, err error
 	}
 }
 
-// dialRelayed connects the client whose requests the nodes relay. Without one, a shared client stands in.
+// dialRelayed connects the client whose requests the nodes relay. Without one, it uses a shared client.
 func (s *Set) dialRelayed() *client.Heap {
 	if s.cfg.DialRelayed == nil {
 		return s.heaps[1]

@@ -118,7 +118,8 @@ func (q httpRequest) reading(parse func(*response) reply) httpRequest {
 func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Rand) (*http.Response, error) {
 	urls := s.cfg.URLs()
 	method, path, _ := strings.Cut(q.route, " ")
-	request, err := http.NewRequestWithContext(ctx, method, urls[dice.IntN(len(urls))]+by.withTimeout(path), strings.NewReader(q.body))
+	target := urls[dice.IntN(len(urls))] + by.withTimeout(path)
+	request, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(q.body))
 	if err != nil {
 		return nil, err
 	}

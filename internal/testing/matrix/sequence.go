@@ -60,7 +60,8 @@ func sequence(r *run) {
 // drawOperation chooses one of the wanted operations that the cluster is fit for.
 func (r *run) drawOperation(wanted func(Operation) bool) Operation {
 	d := r.directory()
-	return oneOf(r.dice, slices.DeleteFunc(Operations(), func(op Operation) bool { return !wanted(op) || !op.suits(d, len(r.Nodes)) })...)
+	excluded := func(op Operation) bool { return !wanted(op) || !op.suits(d, len(r.Nodes)) }
+	return oneOf(r.dice, slices.DeleteFunc(Operations(), excluded)...)
 }
 
 // burst returns in the middle of a burst of requests. Most races last milliseconds, and a steady load that met them would cost too much.

@@ -94,7 +94,8 @@ func drawWorld(dice *rand.Rand) world {
 // drawCluster first chooses an operation that not every cluster can perform, and then a cluster that can. In the opposite order,
 // those with many requirements would hardly ever run.
 func (w *world) drawCluster(dice *rand.Rand) message.Settings {
-	w.madeFor = oneOf(dice, slices.DeleteFunc(Operations(), func(op Operation) bool { return op.nodes == 0 && op.fits == nil })...)
+	suitsAnyCluster := func(op Operation) bool { return op.nodes == 0 && op.fits == nil }
+	w.madeFor = oneOf(dice, slices.DeleteFunc(Operations(), suitsAnyCluster)...)
 	for {
 		w.nodes = oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7)
 		w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
