@@ -4,13 +4,13 @@ package message
 // for compatibility.
 const (
 	OldestFormat = 3
-	LatestFormat = 8
+	LatestFormat = 9
 )
 
 // The first data format that has each feature or rule. Code compares a format with these names, never with a number.
 //
 // Formats up to 8 are released, so their rows cannot change, and they get no new ones. A new logged operation, or any other change to
-// how log entries are applied, gets a row with format 9. The first such change also raises LatestFormat.
+// how log entries are applied, gets a row with format 9.
 const (
 	RunsFormat = 4 // preallocated runs of small blocks
 
@@ -66,4 +66,6 @@ const (
 	ScratchFormat            = 8 // a mapping can be the heap of a job, with Mapping.Reserve
 	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
 	ZonesFormat              = 8 // ADMIT, BOOT and RESOURCES record Node.Zone, and the initial placement follows zones and hosts
+
+	AccessByNameFormat = 9 // every read or change of an allocation can state the name that the allocation must have
 )
