@@ -28,7 +28,7 @@
 // lease cannot overtake an exclusive one. The queue holds up to MaxWaiting requests; further ones fail with Busy.
 //
 // Check verifies LEASE1 and LEASE21 to LEASE23. model_test.go explores every order of events in a small cluster that consists of
-// the table, the watch and holders that follow LEASE11 to LEASE16.
+// the Table, the leaders' Timers, and holders that follow LEASE11 to LEASE16.
 //
 // Next: package company, which applies log entries to the table, and package cache, the holder's side.
 package leases

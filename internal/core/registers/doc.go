@@ -26,7 +26,7 @@
 //
 // # Driving an operation
 //
-//	o := register.NewWrite(register.Call{…}, writer, op, value)
+//	o := registers.NewWrite(registers.Call{…}, writer, op, value)
 //	send(o.Start())
 //	for !o.Done() {
 //		select {

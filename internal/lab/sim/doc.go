@@ -6,13 +6,13 @@
 //	   │                  delay, loss,     │                 models Raft: an ordered log that is correct by construction;
 //	   │                  duplication,     └─ ReadIndex      leaders change, proposals are lost, duplicated or late,
 //	   │                  partitions                         owners lag, crash and load snapshots
-//	   ├── holders: cache.Cache ── WRITE with a token, READ to fill ──▶ owners ── REVOKE, EXPIRE: lease.Timers
+//	   ├── holders: cache.Cache ── WRITE with a token, READ to fill ──▶ owners ── REVOKE, EXPIRE: leases.Timers
 //	   ├── devices: offline.Copy, watch.Board ──▶ owners: edits of a document, and its change feed
-//	   └── register.Operation ──▶ network ──▶ register replicas: register.Replica, synced and unsynced values
+//	   └── registers.Operation ──▶ network ──▶ register replicas: registers.Replica, synced and unsynced values
 //
 //	no faults: shared allocations ─▶ faults ─▶ no faults: everything finishes, and is read, freed and compared
 //
-// The real packages are company, directory, register, ring, lease, cache, span, document, offline, watch and message. Raft, disks
+// The real packages are company, directory, registers, ring, leases, cache, span, document, offline, watch and message. Raft, disks
 // and the network are models, and so are the packages client, owner, quorum and node, which the simulator follows step by step.
 // A history therefore tests the core and the protocols, but not the code of those packages. Drills test that with real processes.
 //

@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// The keys of a table belong to fixed companies, so one full company breaks every table. Allocations therefore leave headroom.
-// Headroom is only a preference: an allocation that needs it gets it.
+// A full company refuses new keys for every table that has slots in it, until those slots have moved. Allocations therefore leave
+// headroom. Headroom is only a preference: an allocation that needs it gets it.
 const (
 	MinHeadroom    = 32 // an allocation is divided rather than leave a company less than 1/32 of its capacity
 	wantedHeadroom = 8  // once divided, it takes enough companies to leave each 1/8

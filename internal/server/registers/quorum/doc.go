@@ -3,7 +3,7 @@
 // in the background (anti-entropy), and moves registers when the membership changes. docs/design/registers.md describes the
 // design, and package registers implements the protocol.
 //
-//	REGTAG REGGET REGPUT ──▶ Server ── check the epoch (register.Replica) ──▶ quorum/disk ── fsync ──▶ reply
+//	REGTAG REGGET REGPUT ──▶ Server ── check the epoch (registers.Replica) ──▶ quorum/disk ── fsync ──▶ reply
 //	REGCONF, directory ────▶   │  adopts a newer configuration, in order with the puts
 //	                           ├── catch-up: compare shard digests with a peer, then fetch its newer values
 //	                           └── Move: fence the old epoch, then copy; runs on the node that leads the directory
