@@ -8,10 +8,12 @@
 //	removal    directory: select the entry ──▶ company: end the tag ──▶ directory: purge the entry
 //	free       company: end the tag ──▶ directory: purge the entry ──▶ company: forget the tag
 //	restore    company: list the live tags ──▶ directory: add their entries
+//	recovery   company: reject the pending tags, list the live ones ──▶ directory: add their entries
 //
 //	NAMING1  A tag becomes live only after the directory has added its entry.
 //	NAMING2  An entry is purged only after its company has reported that the tag has ended.
 //	NAMING3  Each step names the company's generation, so it has no effect after a restore.
+//	NAMING4  Once the directory has loaded a recovered company's names, only a request to the new generation adds one.
 //
 // Every step may be repeated, and may run on several nodes at once. naming.go has the steps, which keep no state. [Server] runs
 // them around the requests that create or end names, in a bounded number of goroutines, and its Sweep finishes what

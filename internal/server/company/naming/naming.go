@@ -33,6 +33,17 @@ func Complete(ctx context.Context, c Cluster, d *message.Directory, n message.Na
 	return decision.Value, send(ctx, c, homeOf(n), m)
 }
 
+// Discard rejects a tag that was pending when its company was recovered. The lost entries may have decided it either way, and may
+// have freed its allocation since, so it is lost with them.
+func Discard(ctx context.Context, c Cluster, n message.Name, generation uint64) error {
+	m := message.New(message.TAG)
+	m.Address = n.Address
+	m.Status = message.TooOld
+	m.Text = fmt.Sprintf("company %s was recovered, and has lost the request that creates the name %s; run `name ls` to check the name before you repeat the request", homeOf(n), n.Name)
+	message.Set(m, message.NameStep{Step: message.TagDecide, Tag: n.Tag, Generation: generation})
+	return send(ctx, c, homeOf(n), m)
+}
+
 // claim returns the directory's decision on a name. It first purges an entry that is in the way but has ended.
 func claim(ctx context.Context, c Cluster, d *message.Directory, step uint64, n message.Name, generation uint64) (*message.Message, error) {
 	for {

@@ -86,6 +86,13 @@ func (s *Server) load(r *owner.Replica) {
 	if c := s.host.Directory().Company(r.ID); c.Generation != r.Generation || !step(r.CatchUp) {
 		return
 	}
+
+	for _, n := range inheritedTags(r) { // NAMING4
+		if !step(func(ctx context.Context) error { return Discard(ctx, s.host.Heap(), n, r.Generation) }) {
+			return
+		}
+	}
+
 	for from, report := r.ID.Base(), (message.NameReport{Company: r.ID}); !report.Complete; {
 		service.View(r, func(c *company.Company) { report.Names = c.Names(from, message.MaxNameBatch) })
 		if report.Complete = len(report.Names) == 0; !report.Complete {
@@ -96,4 +103,17 @@ func (s *Server) load(r *owner.Replica) {
 		}
 	}
 	step(func(ctx context.Context) error { _, err := s.freshDirectory(ctx); return err })
+}
+
+// inheritedTags lists the pending tags that an earlier generation of a company has issued. A tag is at least the index of the entry
+// that issued it. The list omits the tags that adopt an entry from format 5, because those never add a name.
+func inheritedTags(r *owner.Replica) (inherited []message.Name) {
+	service.View(r, func(c *company.Company) {
+		for _, n := range c.PendingNames() {
+			if message.GenerationOf(n.Tag) != r.Generation && c.TagState(n) != message.TagAdopting {
+				inherited = append(inherited, n)
+			}
+		}
+	})
+	return inherited
 }
