@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -24,6 +25,14 @@ func (f ForNodes) FinishDrop(ctx context.Context, d *message.Directory, t *messa
 		return err
 	}
 	return f.h.keys.FinishDrop(ctx, d, t.Name, t.ID, d.Fence())
+}
+
+// FinishSwitch makes a company refuse or accept the changes of a namespace, as its pager demands. d must have the company's generation.
+func (f ForNodes) FinishSwitch(ctx context.Context, d *message.Directory, namespace string, c message.CompanyID) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	return f.h.keys.FinishSwitchIn(multistep.At(ctx, d), d, namespace, c)
 }
 
 // RepairTable makes the companies agree again on who owns a table's keys, after one of them was recovered.

@@ -11,13 +11,15 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
 // MakeNamespace creates a namespace, or changes the pager of an existing one. It fails with Taken if an ordinary table has the
-// name. While the pager is readonly, the documents cannot be changed.
+// name. While the pager is readonly, the documents cannot be changed. If a change of the pager fails partway, the nodes make
+// the namespace behave as it is listed.
 func (dc *DocumentClient) MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error) {
 	return defineNamespace(ctx, dc.store, name, p)
 }
@@ -53,26 +55,29 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		}
 	}
 	before := st.Directory()
-	if !kv.HasMarkers(&p) && !st.InTx(ctx) { // before the directory changes, so that the request can be repeated after a failure
+	if !slots.HasMarkers(&p) && !st.InTx(ctx) { // before the directory changes, so that the request can be repeated after a failure
 		if err := changeMarkers(ctx, st, name, true, st.ClearReadOnly); err != nil {
 			return message.Table{}, err
 		}
 	}
 	old := st.Directory().Table(name)
 	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p}, st.Directory().Settings.Packed)
-	if err != nil && idempotency.IsFinal(err) && !st.InTx(ctx) && old != nil && kv.HasMarkers(old.Pager) { // it keeps that pager
+	if err != nil && idempotency.IsFinal(err) && !st.InTx(ctx) && old != nil && slots.HasMarkers(old.Pager) { // it keeps that pager
 		return t, cmp.Or(changeMarkers(ctx, st, name, true, st.SetReadOnly), err)
 	}
 	defined := err == nil
 	// A leader assigns new revs when it learns of the pager live, which should precede the first edit. The broker has to learn of
 	// a custom pager's options, and of its end.
-	if err == nil && (p.Kind == message.PagerLive || kv.HasMarkers(&p) || old != nil && old.Pager.IsCustom()) {
+	if err == nil && (p.Kind == message.PagerLive || slots.HasMarkers(&p) || old != nil && old.Pager.IsCustom()) {
 		rpc.PublishDirectory(ctx, st)
 	}
-	if err == nil && kv.HasMarkers(&p) {
+
+	// The markers that were removed above may be back: after a restore, or because the nodes took a slow client for dead.
+	mayBeMarked := (old != nil && slots.HasMarkers(old.Pager)) || st.Directory().Generations() != before.Generations()
+	if err == nil && slots.HasMarkers(&p) {
 		err = changeMarkers(ctx, st, name, true, st.SetReadOnly)
-	} else if err == nil && st.Directory().Generations() != before.Generations() { // a restore may have brought the markers back
-		err = changeMarkers(ctx, st, name, false, st.ClearReadOnly)
+	} else if err == nil && mayBeMarked {
+		err = changeMarkers(ctx, st, name, false, st.FinishSwitch)
 	}
 	if defined {
 		err = multistep.Interrupted(err, "the namespace was defined, but not all companies know that yet, so repeat the request")
@@ -80,14 +85,14 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	return t, err
 }
 
-// changeMarkers calls change if the namespace exists, and kv.HasMarkers of its current pager equals marked.
+// changeMarkers calls change if the namespace exists, and slots.HasMarkers of its current pager equals marked.
 func changeMarkers(ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error) error {
 	d, err := st.Decided(ctx)
 	if err != nil {
 		return err
 	}
 	s, err := st.FindNamespace(d, name)
-	if err != nil || kv.HasMarkers(s.Pager) != marked {
+	if err != nil || slots.HasMarkers(s.Pager) != marked {
 		return nil
 	}
 	return change(multistep.At(ctx, d), s)

@@ -274,7 +274,7 @@ func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table
 		if err != nil {
 			return t, err
 		}
-		if HasMarkers(s.Pager) {
+		if slots.HasMarkers(s.Pager) {
 			err = st.SetReadOnly(ctx, s)
 		}
 		return s.Table, err

@@ -3,8 +3,10 @@ package kv
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -12,9 +14,9 @@ import (
 // A namespace with the pager readonly refuses changes. Each of its companies has a marker that every change checks. So once
 // MakeNamespace has returned, even a client with a stale directory cannot change a document. A namespace with a custom pager has
 // the same markers: see guarded.go.
-
-// PagerReadOnly is the pager of a read-only namespace.
-const PagerReadOnly = "readonly"
+//
+// The directory decides which pager a namespace has. If a client dies between its change of the directory and that of the markers,
+// the leader of each company makes its marker agree with the directory again.
 
 // readOnlyError refuses a change, and says how to make the namespace writable.
 func (s *Schema) readOnlyError() error {
@@ -26,70 +28,159 @@ func (s *Schema) readOnlyError() error {
 
 // CheckWritable fails if the schema is that of a read-only namespace.
 func (s *Schema) CheckWritable() error {
-	if s.Pager != nil && s.Pager.Kind == PagerReadOnly {
+	if s.Pager != nil && s.Pager.Kind == slots.PagerReadOnly {
 		return s.readOnlyError()
 	}
 	return nil
 }
-
-// HasMarkers reports whether a namespace with this pager, which may be nil, refuses ordinary changes.
-func HasMarkers(p *message.Pager) bool { return p.IsCustom() || p != nil && p.Kind == PagerReadOnly }
 
 // CheckDirectWrite is CheckWritable for a change that would not go through a custom pager.
 func (s *Schema) CheckDirectWrite() error {
-	if HasMarkers(s.Pager) {
+	if slots.HasMarkers(s.Pager) {
 		return s.readOnlyError()
 	}
 	return nil
 }
 
-// SetReadOnly sets the read-only marker of a namespace in all its companies.
+// SetReadOnly sets the read-only marker of a namespace in all its companies. It also rewrites the markers that exist, so that a
+// FinishSwitch that has seen the previous pager cannot remove them.
 func (st *Store) SetReadOnly(ctx context.Context, s *Schema) error {
-	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
-		return message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerReadOnly}, k.Version == 0
+	var written sync.Map // the set of companies in which this call has written the marker
+	return st.inRounds(ctx, s, func(s *Schema, c message.CompanyID) (bool, error) {
+		_, rewritten := written.Load(c)
+		changed, err := st.updateMarker(ctx, s, c, true, !rewritten)
+		if changed {
+			written.Store(c, true)
+		}
+		return changed, err
 	})
 }
 
-// ClearReadOnly removes the read-only markers of a namespace.
+// ClearReadOnly removes the read-only markers of a namespace, before the directory gets a pager without them.
 func (st *Store) ClearReadOnly(ctx context.Context, s *Schema) error {
-	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
-		return message.Item{Kind: message.DropKey, Key: s.MarkerKey()}, k.Kind == markerReadOnly && k.Version != 0
+	return st.inRounds(ctx, s, func(s *Schema, c message.CompanyID) (bool, error) {
+		return st.updateMarker(ctx, s, c, false, false)
 	})
 }
 
-// updateMarkers calls change with the marker of each company, and applies the returned item by compare-and-swap if it is needed.
-// A move copies the marker to its target, so the work is done only when a whole round has found nothing to change.
-func (st *Store) updateMarkers(ctx context.Context, s *Schema, change func(marker Value) (message.Item, bool)) error {
+// FinishSwitch makes the markers of a namespace agree with its current pager, in all its companies.
+func (st *Store) FinishSwitch(ctx context.Context, s *Schema) error {
+	return st.inRounds(ctx, s, func(s *Schema, c message.CompanyID) (bool, error) {
+		return st.alignMarker(ctx, s, c)
+	})
+}
+
+// FinishSwitchIn is FinishSwitch for one company. It does not need the others.
+func (st *Store) FinishSwitchIn(ctx context.Context, d *message.Directory, name string, c message.CompanyID) error {
+	s, err := st.FindNamespace(d, name)
+	if err != nil {
+		return err
+	}
+	return st.Covering(ctx, s, func(s *Schema) error {
+		_, err := st.alignMarker(ctx, s, c)
+		return err
+	})
+}
+
+// inRounds calls update for each company of a namespace. A move copies the marker to its target, so the work is done only when a
+// whole round has changed nothing.
+func (st *Store) inRounds(ctx context.Context, s *Schema, update func(*Schema, message.CompanyID) (changed bool, err error)) error {
 	return st.Covering(ctx, s, func(s *Schema) error {
 		for {
-			var changed atomic.Bool
-			if err := st.updateEachMarker(ctx, s, change, &changed); err != nil || !changed.Load() {
+			var again atomic.Bool
+			err := wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
+				changed, err := update(s, c)
+				if changed {
+					again.Store(true)
+				}
+				return err
+			})
+			if err != nil || !again.Load() {
 				return err
 			}
 		}
 	})
 }
 
-func (st *Store) updateEachMarker(ctx context.Context, s *Schema, change func(marker Value) (message.Item, bool), changed *atomic.Bool) error {
-	return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
-		for {
-			marker, err := st.ReadKey(ctx, c, s.MarkerKey())
-			if err != nil {
-				return err
-			}
-			if marker.Version != 0 && marker.Kind == markerDropped {
-				return s.DroppedError()
-			}
-			x, needed := change(marker)
-			if !needed {
-				return nil
-			}
-			changed.Store(true)
-			x.Route = s.Coverage()
-			_, err = st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: x.Key, Value: marker.Version}, x)
-			if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a conflict means that a transaction depends on the marker
-				return err
-			}
+// updateMarker sets or removes the marker in one company. With rewrite, it sets the marker even if it exists.
+func (st *Store) updateMarker(ctx context.Context, s *Schema, c message.CompanyID, marked, rewrite bool) (changed bool, err error) {
+	for {
+		version, err := st.readOnlyVersion(ctx, s, c)
+		if err != nil {
+			return false, err
 		}
-	})
+		if exists := version != NoVersion; exists == marked && !rewrite {
+			return false, nil
+		}
+
+		swapped, err := st.swapMarker(ctx, s, c, version, marked)
+		if swapped || err != nil {
+			return swapped, err
+		}
+	}
+}
+
+// alignMarker makes the marker in one company agree with the namespace's current pager, if it disagrees with that of s.
+//
+// Another switch may run meanwhile. The directory is read between the read of the marker and its compare-and-swap, so the marker of
+// a later SetReadOnly is never removed. An absent marker has no version that could protect it in the same way. The directory is
+// therefore read again after a change, which is undone if the pager has changed.
+func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID) (changed bool, err error) {
+	version, err := st.readOnlyVersion(ctx, s, c)
+	if exists := version != NoVersion; err != nil || exists == slots.HasMarkers(s.Pager) {
+		return false, err
+	}
+
+	// The state that this call has last written. If the marker differs from it again, a client is about to change the pager, and
+	// undoing its work at once could go on forever.
+	var written bool
+	for {
+		d, err := st.Decided(ctx)
+		if err != nil {
+			return changed, err
+		}
+		t := d.Table(s.Name)
+		if t == nil || t.ID != s.ID {
+			return changed, nil
+		}
+		marked, exists := slots.HasMarkers(t.Pager), version != NoVersion
+		if exists == marked || (changed && written == marked) {
+			return changed, nil
+		}
+
+		swapped, err := st.swapMarker(ctx, s, c, version, marked)
+		if err != nil {
+			return changed, err
+		}
+		if swapped {
+			changed, written = true, marked
+		}
+		if version, err = st.readOnlyVersion(ctx, s, c); err != nil {
+			return changed, err
+		}
+	}
+}
+
+// readOnlyVersion returns the version of the read-only marker in a company, or NoVersion. It fails if the namespace is being removed.
+func (st *Store) readOnlyVersion(ctx context.Context, s *Schema, c message.CompanyID) (uint64, error) {
+	check, err := st.ExpectMarker(ctx, s, c)
+	return check.Value, err
+}
+
+// swapMarker sets or removes the marker in one company, if it still has the given version. Otherwise it returns false after a backoff.
+func (st *Store) swapMarker(ctx context.Context, s *Schema, c message.CompanyID, version uint64, marked bool) (swapped bool, err error) {
+	check := message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: version}
+	change := message.Item{Kind: message.DropKey, Key: check.Key, Route: s.Coverage()}
+	if marked {
+		change.Kind, change.Value = message.SetKey, markerReadOnly
+	}
+
+	_, err = st.ChangeKeys(ctx, c, check, change)
+	if message.CodeOf(err) != message.Conflict { // a conflict can also mean that a transaction depends on the marker
+		return err == nil, err
+	}
+	if !wait.Sleep(ctx, rand.N(conflictBackoff)) {
+		return false, err
+	}
+	return false, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
@@ -28,7 +29,7 @@ func TestSchemaIsReplacedOnlyWhenItChanges(t *testing.T) {
 	retyped := definition(id, nil)
 	retyped.Tables[0].Types = append(retyped.Tables[0].Types, json.RawMessage(`"text"`))
 	for what, changed := range map[string]*message.Directory{
-		"ID": definition("0000000000000002", nil), "pager": definition(id, &message.Pager{Kind: PagerReadOnly}), "type": retyped,
+		"ID": definition("0000000000000002", nil), "pager": definition(id, &message.Pager{Kind: slots.PagerReadOnly}), "type": retyped,
 	} {
 		var st Store
 		first := mustFind(t, &st, definition(id, nil))

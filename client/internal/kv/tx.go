@@ -156,7 +156,7 @@ func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 	marker := s.MarkerKey()
 	switch {
 	case tx.touches(c, marker):
-	case !HasMarkers(s.Pager):
+	case !slots.HasMarkers(s.Pager):
 		tx.CheckKey(c, marker, 0)
 	default:
 		if k, err := tx.ReadKey(c, marker); err != nil || k.Version != 0 && k.Kind == markerDropped {

@@ -26,6 +26,12 @@ const (
 	MarkerReadOnly = 2
 )
 
+// PagerReadOnly is the pager of a read-only namespace.
+const PagerReadOnly = "readonly"
+
+// HasMarkers reports whether a namespace with this pager, which may be nil, must have MarkerReadOnly in each of its companies.
+func HasMarkers(p *message.Pager) bool { return p.IsCustom() || (p != nil && p.Kind == PagerReadOnly) }
+
 // Returning is the type number of the record that a cancelled move stores. The keys that come with it may exceed the
 // company's capacity and its reserve.
 const Returning = 1

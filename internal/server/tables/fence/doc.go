@@ -8,7 +8,8 @@
 //	FENCE5  A pre-format-7 client's keyed request leaves a tombstone when its reply is evicted, like that of a current client.
 //	FENCE6  A leader whose company has marked a table as dropped finishes the drop, unless the client does.
 //	FENCE7  The leader of a recovered or restored company deletes the keys of tables that no longer exist, and no others.
+//	FENCE8  A leader whose company's read-only marker disagrees with a namespace's pager corrects it, unless the client does.
 //
-// Checking a put or a get allocates nothing. One goroutine finishes drops, and each running repair has
-// another. Next: package plan, the client's part of FENCE1, and package slots.
+// Checking a put or a get allocates nothing. One goroutine searches for unfinished work, and each piece of such work and each
+// running repair has another. Next: package plan, the client's part of FENCE1, and package slots.
 package fence

@@ -4,49 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"time"
 
 	"dmalloc/internal/core/tables/slots"
-	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
-	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
-
-// dropInterval is the time between two searches for unfinished drops. A client has at least that long to finish its own.
-const dropInterval = 2 * time.Second
-
-// Service returns the callbacks that the node must call.
-func (g *Guard) Service() service.Service {
-	return service.Service{Name: "fence", Run: g.finishDrops, Handlers: map[message.Op]service.Handler{message.TABLEDROP: g.handleDrop}}
-}
-
-// finishDrops keeps FENCE6 and FENCE7. The search reads only local replicas, so it wakes no idle company.
-func (g *Guard) finishDrops() {
-	ctx := wait.WithStepTimeout(g.host.Context(), service.QueryTimeout)
-	for marked := []string(nil); wait.Sleep(ctx, coalesce.Until(dropInterval)); {
-		c, replicas, before := g.tables(), g.host.Replicas(), marked
-		marked = nil
-		for id, t := range c.byID {
-			if !slices.ContainsFunc(replicas, func(r *owner.Replica) bool {
-				return r.Leads() && c.current(r) && dropped(r, id) // a marker from before a restore says nothing about the restored table
-			}) {
-				continue
-			}
-			if marked = append(marked, id); slices.Contains(before, id) {
-				if err := g.host.Heap().FinishDrop(ctx, c.Directory, t); err != nil && ctx.Err() == nil {
-					g.host.Log().Warn("failed to finish a drop", "table", t.Name, "error", err)
-				}
-			}
-		}
-		for _, r := range replicas {
-			if r.Generation > 0 && r.Leads() {
-				g.sweep(ctx, r)
-			}
-		}
-	}
-}
 
 // handleDrop serves TABLEDROP.
 func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {

@@ -39,6 +39,11 @@ func New(host service.Host, stalls *stall.Watch, freshDirectory func(context.Con
 	return &Guard{host: host, stalls: stalls, freshDirectory: freshDirectory, repairs: map[message.CompanyID]*repairs{}}
 }
 
+// Service returns the callbacks that the node must call.
+func (g *Guard) Service() service.Service {
+	return service.Service{Name: "fence", Run: g.finishAbandoned, Handlers: map[message.Op]service.Handler{message.TABLEDROP: g.handleDrop}}
+}
+
 // catalog has the tables of one directory by their binary IDs.
 type catalog struct {
 	*message.Directory

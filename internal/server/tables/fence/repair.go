@@ -19,7 +19,7 @@ const repairTimeout = 3 * time.Second
 type repairs struct {
 	replica       weak.Pointer[owner.Replica] // weak, so that the state of a deleted replica is freed
 	done, running map[string]bool
-	swept         bool // it has no orphans; only finishDrops uses this, without the lock
+	swept         bool // it has no orphans; only finishAbandoned uses this, without the lock
 }
 
 // repairsOf needs g.mu.
