@@ -152,6 +152,9 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	if h.Line == 0 && f.header == nil {
 		notes = append(notes, "read the cells in the order "+Argument(strings.Join(h.Names, ",")))
 	}
+	if note := f.options.provenMarks.note; note != "" {
+		notes = append(notes, note)
+	}
 	if r.hashRow != "" {
 		notes = append(notes, r.hashRow+` begins with # and was imported as a row; to skip such lines, set the option "comment" to "#"`)
 	}

@@ -37,7 +37,7 @@ func TestEachColumnHasItsDecimalMark(t *testing.T) {
 	}
 }
 
-// Another column may raise a question, but it never answers one, and never changes a value.
+// Another column may raise a question, but it never changes a value. It answers a question only about a separator that it has too.
 func TestOtherColumnsChangeNoNumber(t *testing.T) {
 	s := schema(t, "text", `{"a":"float","b":"float"}`)
 	for seed := range uint64(200) {
@@ -46,8 +46,8 @@ func TestOtherColumnsChangeNoNumber(t *testing.T) {
 		cell := func() string {
 			return pick(g, "7", "1.250", `"1,250"`, `"1,050"`, `"3,4"`, "3.4", "5.90", "0.125", "1.250.000")
 		}
-		column := func(file string) (values []any, err error) {
-			x, err := load(t, strings.ReplaceAll(file, " ", delimiter), table, Options{Quote: "double"})
+		column := func(file, decimal string) (values []any, err error) {
+			x, err := load(t, strings.ReplaceAll(file, " ", delimiter), table, Options{Quote: "double", Decimal: decimal})
 			for _, r := range x.rows {
 				v, _ := x.schema.Type.Export(r.Value)
 				values = append(values, v.(map[string]any)["a"])
@@ -55,15 +55,57 @@ func TestOtherColumnsChangeNoNumber(t *testing.T) {
 			return values, err
 		}
 		layout := "key a b\nx " + cell() + " %s\ny " + cell() + " %s\n"
-		file := fmt.Sprintf(layout, cell(), cell())
-		got, err := column(file)
+		other := []string{cell(), cell()}
+		file := fmt.Sprintf(layout, other[0], other[1])
+		got, err := column(file, "")
 		if errors.As(err, new(*Question)) {
 			continue
 		}
-		if want, alone := column(fmt.Sprintf(layout, "1", "2")); err != nil || alone != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+
+		aloneFile := fmt.Sprintf(layout, "1", "2")
+		want, alone := column(aloneFile, "")
+		if errors.As(alone, new(*Question)) {
+			want, alone = column(aloneFile, markThatExplains(other, aloneFile))
+		}
+		if err != nil || alone != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("seed %d: %q with %q: got %v, %v; want %v, %v", seed, file, delimiter, got, err, want, alone)
 		}
 	}
+}
+
+func TestMarkOfOtherColumnsGetsANote(t *testing.T) {
+	const note = `used the decimal point of other columns for line 2, column 3 ("b"): "1.859"`
+	s := schema(t, "text", `{"a":"float","b":"float"}`)
+	for lastCell, wantNote := range map[string]bool{"1.799": true, "1.8": false} {
+		for _, table := range []*Schema{nil, &s} {
+			got := described(t, "key;a;b\nx;3.4;1.859\ny;12.5;"+lastCell+"\n", table, Options{})
+			if !strings.Contains(got, "x,3.4,1.859") || strings.Contains(got, note) != wantNote {
+				t.Errorf("above %s: got %s, want the number 1.859, and a note: %v", lastCell, got, wantNote)
+			}
+		}
+	}
+}
+
+// markThatExplains returns the decimal mark that some cells prove, provided that they have each separator of a file. Otherwise it
+// returns "".
+func markThatExplains(cells []string, file string) (mark string) {
+	proofs := map[string]string{`"3,4"`: Comma, "1.250.000": Comma, "3.4": Point, "5.90": Point, "0.125": Point}
+	unexplained := separatorsOf(file)
+	for _, cell := range cells {
+		proven, ok := proofs[cell]
+		if !ok {
+			continue
+		}
+		if mark != "" && mark != proven {
+			return ""
+		}
+		mark = proven
+		unexplained &^= separatorsOf(cell)
+	}
+	if unexplained != 0 {
+		return ""
+	}
+	return mark
 }
 
 func TestTrailingZeros(t *testing.T) {

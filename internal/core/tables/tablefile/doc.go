@@ -16,6 +16,8 @@
 //	TABLEFILE4  An error in a row names its line and, if one cell or character is at fault, its column.
 //	TABLEFILE5  The [Report] counts every line that is skipped, and every cell that is not stored as it is written.
 //
+// testdata/corpus.txt pins the results for files as common programs write them. They must not change from one release to the next.
+//
 // Duplicate keys are the caller's concern, because finding them takes more than one row. See client/transfer, and
 // [File.KeyQuestion].
 package tablefile

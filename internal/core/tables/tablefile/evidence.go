@@ -22,6 +22,8 @@ type evidence struct {
 	numbers                 *numbers
 	notation                csvtext.Notation
 	unlikeExport            bool   // some fraction is not quoted as an export of text would quote it
+	quotedZeroEnded         bool   // some cell is like "3.10", with the quotes
+	bareValue               bool   // some number, date or boolean has no quotes
 	firstComma              string // describes a cell that stays text, but would be a number with a decimal comma
 	doubt                   string // describes a cell that may be a number, but also something that a number would not keep
 
@@ -60,6 +62,7 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 	}
 	seen := e.cells
 	e.cells++
+	e.noteQuotes(written, text)
 	s := csvtext.UsualNotation(written)
 	if s != written && e.notation.Unusual == "" {
 		e.notation.Unusual = describe()
@@ -107,12 +110,28 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 	}
 }
 
+// noteQuotes records whether the file uses quotes to tell text from other values. A missing value shows nothing, because programs
+// that quote every cell leave NULL bare.
+func (e *evidence) noteQuotes(cell string, quoted bool) {
+	switch {
+	case quoted:
+		e.quotedZeroEnded = e.quotedZeroEnded || csvtext.IsZeroEnded(cell)
+	case !e.bareValue:
+		first := strings.TrimLeft(cell, "-.")
+		e.bareValue = isBoolean(cell) || (first != "" && csvtext.IsDigits(first[:1]))
+	}
+}
+
+func isBoolean(word string) bool {
+	return strings.EqualFold(word, "true") || strings.EqualFold(word, "false")
+}
+
 func (e *evidence) addWord(word string, describe func() string) {
 	if e.words++; e.words == 1 {
 		e.firstWord = describe()
 	}
 	switch {
-	case strings.EqualFold(word, "true") || strings.EqualFold(word, "false"):
+	case isBoolean(word):
 		e.bools++
 	case e.firstJSON == "" && strings.ContainsAny(word[:1], `{["`) && json.Valid([]byte(word)):
 		e.firstJSON = describe()

@@ -212,10 +212,13 @@ func (x *inference) holdsValues(i int) bool {
 // settleTypes keeps as text the columns whose numbers may be something else, and makes sure that the others have a known decimal
 // mark. It explains the types that may surprise.
 func (x *inference) settleTypes(o Options) (notes []string, err error) {
+	leavesValuesBare := slices.ContainsFunc(x.columns, func(e evidence) bool { return e.bareValue })
 	for i := range x.columns {
 		e := &x.columns[i]
 		if o.Decimal == "" && e.isNumber() {
-			e.doubt = e.notation.Doubt(e.plainInts > 0 || x.Delimiter == ',' && !x.Quoted && !e.unlikeExport)
+			quotedAsText := leavesValuesBare && e.quotedZeroEnded
+			quotedAsInExport := x.Delimiter == ',' && !x.Quoted && !e.unlikeExport
+			e.doubt = e.notation.Doubt(e.plainInts > 0 || quotedAsText || quotedAsInExport)
 		}
 		if !x.holdsValues(i) || !e.isNumber() {
 			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && (!e.otherWords || 2*e.words <= e.cells)}

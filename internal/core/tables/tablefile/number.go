@@ -16,16 +16,50 @@ const (
 	Comma = "comma"
 )
 
-// numbers reads the numbers of one column. A number such as 1,234 depends on the decimal mark, which the user states or other
-// numbers of the column prove. Another column proves nothing, because its 3,4 may be a list and its 3.4 a version.
+// separators is a set of the two characters that can be either a decimal mark or a thousands separator.
+type separators uint8
+
+const (
+	hasPoint separators = 1 << iota
+	hasComma
+)
+
+func separatorsOf(number string) (set separators) {
+	if strings.Contains(number, ".") {
+		set |= hasPoint
+	}
+	if strings.Contains(number, ",") {
+		set |= hasComma
+	}
+	return set
+}
+
+// numbers reads the numbers of one column. A number such as 1,234 is ambiguous: it depends on the decimal mark, which the user
+// states or other numbers prove. See fileNumbers.markFor.
 type numbers struct {
 	mark         string // the option, or what an earlier pass has proved
 	commaFile    bool   // commas separate the cells
 	point, comma bool   // a number was valid only with that mark
 	maybeComma   bool   // the column stays text, but would have numbers with a decimal comma
-	open         *Question
-	assumed      *Question // the first number that was read with a point because that is the convention of comma-separated files
+	integers     bool   // the table requires integers in this column
+
+	proven         separators // those in the numbers that were valid with only one mark
+	ambiguous      separators // those in the numbers that were valid with both
+	firstAmbiguous string     // describes the first of those
+
+	open    *Question // the first ambiguous number that was not assumed
+	assumed *Question // the first number that was read with a point because that is the convention of comma-separated files
 }
+
+func (n numbers) provesMark() bool { return n.point || n.comma }
+
+// provenMarks is the decimal marks that an earlier pass has proved. Unlike Options.Decimal, they do not say that 1.10 is a number.
+type provenMarks struct {
+	byColumn map[int]string
+	note     string // for the Report, if some column took its mark from the others
+}
+
+const borrowedMarkNote = `used the decimal %s of other columns for %s; if that is wrong, import again and set the option "decimal"`
 
 // fileNumbers has an element for each cell of a row.
 type fileNumbers []numbers
@@ -33,7 +67,7 @@ type fileNumbers []numbers
 func newNumbers(o Options, h csvtext.Header) fileNumbers {
 	all := make(fileNumbers, len(h.Names))
 	for i := range all {
-		all[i] = numbers{mark: cmp.Or(o.Decimal, o.provenMarks[i]), commaFile: h.Delimiter == ','}
+		all[i] = numbers{mark: cmp.Or(o.Decimal, o.provenMarks.byColumn[i]), commaFile: h.Delimiter == ','}
 	}
 	return all
 }
@@ -72,11 +106,19 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 		return withPoint
 	case withComma == "":
 		n.point = true
+		n.proven |= separatorsOf(s)
 		return withPoint
 	case withPoint == "":
 		n.comma = true
+		n.proven |= separatorsOf(s)
 		return withComma
 	}
+
+	if n.ambiguous == 0 {
+		n.firstAmbiguous = where() + ": " + message.Quote(s)
+	}
+	n.ambiguous |= separatorsOf(s)
+	n.integers = !fractional
 	first, result := &n.open, "0"
 	if n.commaFile && fractional && strings.Contains(s, ".") {
 		first, result = &n.assumed, withPoint
@@ -90,26 +132,77 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 
 // end returns a Question if the file has to be read again with known decimal marks. One evident answer settles all columns.
 func (all fileNumbers) end() (evident error) {
-	marks, anyComma := map[int]string{}, all.shows(Comma) || slices.ContainsFunc(all, func(n numbers) bool { return n.maybeComma })
+	marks := provenMarks{byColumn: map[int]string{}}
+	anyComma := all.mayHaveDecimalComma()
 	for i, n := range all {
 		q := n.open
 		if q == nil && anyComma { // the file does not follow the convention
 			q = n.assumed
 		}
-		switch {
-		case q == nil:
-			marks[i] = n.mark
+		if q == nil {
+			marks.byColumn[i] = n.mark
 			continue
-		case n.point && !n.comma:
-			marks[i] = Point
-		case n.comma && !n.point && n.assumed == nil:
-			marks[i] = Comma
-		default:
+		}
+
+		mark := all.markFor(n)
+		if mark == "" {
 			return q
 		}
-		q.Evident, q.provenMarks, evident = marks[i], marks, q
+		marks.byColumn[i] = mark
+		if !n.provesMark() && marks.note == "" {
+			marks.note = fmt.Sprintf(borrowedMarkNote, mark, n.firstAmbiguous)
+		}
+		q.Evident = mark
+		q.provenMarks = marks
+		evident = q
 	}
 	return evident
+}
+
+func (all fileNumbers) mayHaveDecimalComma() bool {
+	return all.shows(Comma) || slices.ContainsFunc(all, func(n numbers) bool { return n.maybeComma })
+}
+
+// markFor returns the decimal mark of a column that has ambiguous numbers, or "" if the user must choose it.
+//
+// The column's own numbers come first. Other columns show only what the separators that they contain mean: 3.4 explains 1.859, but
+// 3,4 does not make 1.250 a thousand times larger, because it may be a list or come from another program. That restriction does not
+// apply to a column of integers, which has no use for three decimals.
+func (all fileNumbers) markFor(n numbers) string {
+	mark := ""
+	switch {
+	case n.provesMark():
+		mark = onlyMark(n.point, n.comma)
+	case n.integers || all.explains(n.ambiguous):
+		mark = onlyMark(all.shows(Point), all.shows(Comma))
+		if mark == Point && all.mayHaveDecimalComma() {
+			return ""
+		}
+	}
+
+	if mark == Comma && n.assumed != nil { // the convention of comma-separated files says otherwise
+		return ""
+	}
+	return mark
+}
+
+// explains reports whether each of these separators also appears in a number that is not ambiguous.
+func (all fileNumbers) explains(set separators) bool {
+	for _, n := range all {
+		set &^= n.proven
+	}
+	return set == 0
+}
+
+// onlyMark returns "" unless exactly one mark is proven.
+func onlyMark(point, comma bool) string {
+	switch {
+	case point && !comma:
+		return Point
+	case comma && !point:
+		return Comma
+	}
+	return ""
 }
 
 // trimFraction removes the zeros that end a fraction, so that 100.00 is an integer.

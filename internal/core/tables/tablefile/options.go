@@ -29,9 +29,8 @@ type Options struct {
 	Comment   string   // the text with which comment lines begin, or None
 	Null      []string // the cells that mean a missing value
 
-	// provenMarks has the decimal marks that columns prove, by position. Unlike Decimal, they do not say that 1.10 is a number.
-	provenMarks map[int]string
-	sampleSize  int // set by Open
+	provenMarks provenMarks // set by Question.Answer
+	sampleSize  int         // set by Open
 }
 
 // Check refuses unknown option values.
@@ -61,7 +60,7 @@ type Question struct {
 	Choices []Choice // likely values of the option
 	Evident string   // the choice that the rest of the file proves, or ""
 
-	provenMarks map[int]string // what the evident answer means for Options
+	provenMarks provenMarks // what the evident answer means for Options
 }
 
 // Choice is a possible answer to a Question.
