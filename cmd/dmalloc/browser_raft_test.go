@@ -53,6 +53,76 @@ func (b *tab) clickOn(selector string) {
 	b.do("click "+selector, chromedp.Click(selector))
 }
 
+// allowFaults turns the fault switch on, and selects a duration. "" means until healed.
+func (b *tab) allowFaults(duration string) {
+	b.t.Helper()
+	b.do("select the duration", js(fmt.Sprintf(`document.querySelector('[aria-label="fault duration"]').value = %q`, duration)))
+	b.do("turn the switch on", js(`document.querySelector('#power[aria-checked="false"]')?.click()`))
+}
+
+// pausesOnlyTheReplay clicks Pause, checks that the cluster still accepts changes, and returns to the live view.
+func (b *tab) pausesOnlyTheReplay(l *live, shot string) {
+	b.t.Helper()
+	b.clickOn("#raft-play")
+	b.until("a paused replay", `document.body.classList.contains("past") && document.querySelector("#raft-play").innerText === "Play"`)
+	if isHeld(l) {
+		b.t.Fatal("Pause has held the company, want only the replay paused")
+	}
+	l.must("m 8")
+	b.shoot(shot)
+	b.do("return to the live view", js(`[...document.querySelectorAll("button")].find((x) => x.innerText.includes("Back to live")).click()`))
+	b.until("the live view", `document.querySelector("#raft-play").innerText === "Pause"`)
+}
+
+func isHeld(l *live) bool { return len(l.must("faults").Faults) > 0 }
+
+// In an ordinary cluster, Pause is never a fault. A hold from the shell can be stepped, but Kill needs the switch.
+func TestBrowserPausesOnlyTheReplay(t *testing.T) {
+	l, pages := pageOf(t, "-n", "3", "--memory", "64MiB")
+	b := openTab(t)
+	b.open(pages[0])
+	b.clickOn("#show-raft")
+	b.until("the replicas", `document.querySelector(".logs tbody tr") !== null`)
+	b.pausesOnlyTheReplay(l, "pause-ordinary")
+
+	l.must("raft hold 1")
+	b.until("a disabled Kill", `document.querySelector('[aria-label="Kill n1"]')?.disabled === true`)
+	b.allowFaults("30s")
+	b.until("an enabled Kill", `!document.querySelector('[aria-label="Kill n1"]').disabled`)
+	b.clickOn("#raft-play")
+	b.until("the end of the hold", `document.querySelector("#raft-play").innerText === "Pause"`)
+	b.pausesOnlyTheReplay(l, "pause-ordinary-switch-on")
+	b.quiet(false)
+}
+
+// With --learn, Pause holds the company only while the fault switch is on. The hold ends after its duration, or with its page.
+func TestBrowserHoldObeysTheSwitch(t *testing.T) {
+	l, pages := pageOf(t, "--learn", "-n", "3", "--memory", "64MiB")
+	b := openTab(t)
+	b.open(pages[0])
+	b.until("node 0 as the leader", raftRow(0)+`[1] === "leader"`)
+	b.pausesOnlyTheReplay(l, "pause-learn")
+
+	const said = `document.querySelector("#raft-said").innerText`
+	b.allowFaults("5s")
+	b.clickOn("#raft-play")
+	b.until("a hold with a duration", said+`.includes("stand still for")`)
+	b.shoot("hold")
+	b.until("the end of the duration", said+` === "The hold has ended."`)
+	if isHeld(l) {
+		t.Fatal("the company is still held after the duration, want the hold ended")
+	}
+
+	b.allowFaults("")
+	b.clickOn("#raft-play")
+	b.until("a hold without a duration", said+`.includes("until you resume")`)
+	if !isHeld(l) {
+		t.Fatal("Pause has not held the company, although the switch is on")
+	}
+	b.do("leave the page", chromedp.Navigate("about:blank"))
+	until(t, "the hold to end with its page", func() bool { return !isHeld(l) })
+}
+
 // A split vote can be staged with the mouse on a small screen, and its replay survives the node that served the page.
 func TestBrowserStepsASplitVote(t *testing.T) {
 	l, pages := pageOf(t, "--learn", "-n", "5", "--memory", "64MiB")
@@ -72,6 +142,7 @@ func TestBrowserStepsASplitVote(t *testing.T) {
 		b.until("the message "+row, fmt.Sprintf(`(document.querySelector(%[1]q)?.scrollIntoView({block: "nearest"}), document.querySelector(%[1]q) !== null)`, row))
 		act(row, fmt.Sprintf("n%d %s", to, said))
 	}
+	b.allowFaults("")
 	act("#raft-play", "timers stand still")
 	act(`[aria-label="Kill n0"]`, "n0 is dead")
 	for _, candidate := range []int{1, 4} {

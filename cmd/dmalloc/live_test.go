@@ -83,6 +83,7 @@ type answer struct {
 
 		Detector string `json:"detector"`
 	} `json:"nodes"`
+	Faults []client.Fault `json:"faults"`
 }
 
 func (l *live) do(format string, args ...any) answer {

@@ -19,10 +19,10 @@ const old = recording();
 const history = old?.history ?? new History();
 const timeline = new Timeline(history, draw);
 const figure = new Figure(byId("figure"), byId("figure-table"), select);
-const raft = new RaftPanel(timeline, select, draw, async (method, path, body, key) => (await ask(token, method, path, body, undefined, key)).json().catch(() => null));
+const breaker = new Breaker(byId("breaker"), async (method, path, body) => (await ask(token, method, path, body)).json(), select);
+const raft = new RaftPanel(timeline, select, draw, async (method, path, body, key) => (await ask(token, method, path, body, undefined, key)).json().catch(() => null), breaker);
 const matrix = new Matrix(byId("companies"), byId("marks"));
 const space = new AddressSpace(byId("space"), look);
-const breaker = new Breaker(byId("breaker"), async (method, path, body) => (await ask(token, method, path, body)).json(), select);
 const dataBrowser = new DataBrowser(byId("data"), (path) => ask(token, "GET", path));
 /** @type {Rows<ClusterEvent, HTMLLIElement>} */
 const events = new Rows(byId("events"), (e) => make("li", {}, make("button", { type: "button", title: "Show the cluster at this moment", click: () => timeline.go(e.at_ms) }, clock(e.at_ms, true)), " ", make("span")), (li, e) => {
@@ -241,6 +241,16 @@ function hide() {
   raft.stop();
 }
 
+/** Ends the page's hold when the page is closed, because nobody is left to step through it. */
+function endOwnHold() {
+  const id = raft.stepper.ownHold;
+  if (id > 0) {
+    raft.stepper.ownHold = 0;
+    const headers = { ...(token && { Authorization: `Bearer ${token}` }) };
+    fetch(`v1/faults/${id}`, { method: "DELETE", headers, keepalive: true }).catch(() => {}); // it may have expired
+  }
+}
+
 /** Goes to the page of another node, if one answers. */
 async function move() {
   const all = others(history.moments.at(-1)?.state, location);
@@ -250,8 +260,10 @@ async function move() {
     // A dead node's port may be somebody else's: the token goes along only where a certificate shows whose it is.
     const view = new URLSearchParams({ from: location.host, ...(selected >= 0 && { node: String(selected) }), ...(tables && { tables: "1" }), ...(theme !== "auto" && { theme }), ...(breaker.on && { on: "1" }),
       ...(raft.company !== null && { raft: String(raft.company) }),
+      hold: String(raft.stepper.ownHold),
       past: await packRecording(history, raft.replay.frames),
       ...(token && location.protocol === "https:" && { token }) });
+    raft.stepper.ownHold = 0; // the next page takes it over
     location.replace(`${origin}/#${view}`);
     await new Promise(() => {});
   } catch {
@@ -374,6 +386,7 @@ async function arrive() {
     raft.open(Number(view.get("raft")) || 0);
   }
   breaker.turn(view.has("on") && !old);
+  raft.stepper.ownHold ||= Number(view.get("hold")) || 0;
   const past = !old && history.moments.length === 0 && view.has("past") && (await unpackRecording(view.get("past") ?? "").catch(() => null));
   if (past) {
     history.moments = past.history.moments;
@@ -407,6 +420,7 @@ byId("look").addEventListener("submit", (event) => {
 });
 document.addEventListener("visibilitychange", () => (document.hidden ? hide() : follow()));
 addEventListener("hashchange", arrive);
+addEventListener("pagehide", endOwnHold);
 arrive().finally(() => {
   draw();
   follow();

@@ -100,10 +100,12 @@ export class RaftPanel {
    * @param {(node: number) => void} select
    * @param {() => void} changed called when another company is chosen
    * @param {import("./stepper.js").Request} ask
+   * @param {import("./breaker.js").Breaker} breaker
    */
-  constructor(timeline, select, changed, ask) {
+  constructor(timeline, select, changed, ask, breaker) {
     this.timeline = timeline;
-    this.stepper = new Stepper(ask, () => performance.now() + this.offset + frameDelay, () => this.schedule());
+    this.breaker = breaker;
+    this.stepper = new Stepper(ask, breaker, () => performance.now() + this.offset + frameDelay, () => this.schedule());
     this.waiting = svg("g", { class: "waiting", click: (event) => this.stepper.step({ action: "deliver", id: Number(event.target.closest("[data-id]").dataset.id) }) });
     this.choice = /** @type {HTMLSelectElement} */ (byId("raft-company"));
     this.speed = /** @type {HTMLSelectElement} */ (byId("raft-speed"));
@@ -129,11 +131,10 @@ export class RaftPanel {
       changed();
     });
     byId("raft-play").addEventListener("click", () => {
-      const state = this.timeline.history.moments.at(-1)?.state;
       if (this.steps()) {
         this.stepper.release();
-      } else if (this.timeline.at === null && this.stream && state?.control) {
-        this.stepper.hold(Boolean(state.learn));
+      } else if (this.timeline.at === null && this.canHold() && this.breaker.on) {
+        this.stepper.hold();
       } else if (this.timeline.at === null || this.playing) {
         this.hold(this.at);
       } else {
@@ -144,6 +145,23 @@ export class RaftPanel {
     });
     byId("raft-back").addEventListener("click", () => this.hold(this.replay.step(this.at, -1) ?? this.at));
     byId("raft-next").addEventListener("click", () => (this.steps() ? this.stepper.step({ action: "deliver" }) : this.hold(Math.min(this.head(), this.replay.step(this.at, 1) ?? this.at))));
+  }
+
+  /** Whether the fault switch makes Pause hold the company. In an ordinary cluster, Pause only ever stops the replay. */
+  canHold() {
+    const state = this.timeline.history.moments.at(-1)?.state;
+    return Boolean(this.stream && state?.control && state.learn);
+  }
+
+  /** Says what Pause has done, or will do, in a cluster where that depends on the fault switch. */
+  holdHint() {
+    if (!this.canHold() || this.stepper.held) {
+      return "";
+    }
+    if (this.timeline.at === null) {
+      return this.breaker.on ? "The fault switch is on, so Pause holds the company." : "";
+    }
+    return this.breaker.on || this.playing ? "" : "Only the replay is paused. To hold the company, turn on the fault switch, and pause the live view.";
   }
 
   /** Whether the panel shows a held company as it is now, so that its controls act on the cluster and not on the replay. */
@@ -275,7 +293,7 @@ export class RaftPanel {
     this.stepper.show(!rewound);
     attribute(this.speed, "disabled", !rewound);
     const replicas = scene?.replicas ?? [];
-    say(byId("raft-status"), this.problem || (!scene ? (rewound ? "Raft was not being recorded at this time." : "Waiting for the replicas …") : scene.omitted ? "The company is too busy to show every message." : ""));
+    say(byId("raft-status"), this.problem || (!scene ? (rewound ? "Raft was not being recorded at this time." : "Waiting for the replicas …") : scene.omitted ? "The company is too busy to show every message." : this.holdHint()));
     say(byId("raft-timeout"), !scene ? "" : scene.held ? `The company is held.${rewound ? "" : " Click a message to deliver it."}` : scene.election < shortestTimer ? `The election timeout of ${span(scene.election)} is too short to show; start a cluster with --learn to see the timers.`
       : `A ring is an election timer: it turns orange after ${span(scene.election)}, and expires at a random time before ${span(2 * scene.election)}.`);
     const seats = new Map(replicas.map((r, i) => [r.node, seat(i, replicas.length)]));
@@ -297,6 +315,10 @@ export class RaftPanel {
       this.logsKey = key;
       this.replicas = replicas;
       this.drawLogs(replicas, columns, process);
+    }
+    for (const button of this.logRows.querySelectorAll("button.breaks")) {
+      attribute(button, "disabled", !this.breaker.on);
+      attribute(button, "title", this.breaker.on ? null : "Turn on the fault switch first");
     }
   }
 
@@ -386,8 +408,12 @@ export class RaftPanel {
    */
   actions(r, dead) {
     const button = (/** @type {string} */ text, /** @type {() => void} */ click) => make("button", { type: "button", "aria-label": `${text} n${r.node}`, click }, text);
-    return dead ? make("td", {}, button("Revive", () => this.stepper.process(r.node, "revive")))
-      : make("td", {}, button("Time out", () => this.stepper.step({ action: "timeout", node: r.node })), button("Kill", () => this.stepper.process(r.node, "kill")));
+    if (dead) {
+      return make("td", {}, button("Revive", () => this.stepper.process(r.node, "revive")));
+    }
+    const kill = button("Kill", () => this.stepper.process(r.node, "kill"));
+    kill.classList.add("breaks");
+    return make("td", {}, button("Time out", () => this.stepper.step({ action: "timeout", node: r.node })), kill);
   }
 
   /**

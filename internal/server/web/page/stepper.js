@@ -1,9 +1,10 @@
 // The controls of a held company in the Raft panel: its pending messages, and the requests that a click makes. Next: raft.js, which
 // draws the replicas.
 
-import { attribute, byId, make, prose, Rows, say } from "./dom.js";
+import { attribute, byId, make, prose, Rows, say, span } from "./dom.js";
 import { Refusal } from "./stream.js";
 
+/** @typedef {import("./breaker.js").Breaker} Breaker */
 /** @typedef {import("./replay.js").Logs} Logs */
 /** @typedef {import("./replay.js").Pending} Pending */
 /** @typedef {(method: string, path: string, body?: object | number, key?: string) => Promise<any>} Request */
@@ -18,6 +19,8 @@ const slowClick = 500;
 export class Stepper {
   company = 0;
   held = false;
+  /** The fault ID of the hold that this page has begun, which ends with the page; 0 if there is none. */
+  ownHold = 0;
   /** @type {Pending[]} */
   pending = [];
   /** The serving node's time of the last click's result. Reports that began earlier are out of date. */
@@ -31,11 +34,13 @@ export class Stepper {
 
   /**
    * @param {Request} ask
+   * @param {Breaker} breaker its switch and duration apply to holds and kills, as to every other fault
    * @param {() => number} now the serving node's time
    * @param {() => void} changed
    */
-  constructor(ask, now, changed) {
+  constructor(ask, breaker, now, changed) {
     this.ask = ask;
+    this.breaker = breaker;
     this.now = now;
     this.changed = changed;
     const button = (/** @type {Pending} */ m, /** @type {string} */ action, /** @type {string} */ text) =>
@@ -54,10 +59,15 @@ export class Stepper {
 
   /** @param {Logs} logs */
   report(logs) {
-    if (logs.from_ms >= this.since) {
-      this.held = Boolean(logs.held);
-      this.pending = logs.pending ?? [];
+    if (logs.from_ms < this.since) {
+      return;
     }
+    if (this.held && !logs.held) {
+      this.ownHold = 0;
+      this.tell("The hold has ended.");
+    }
+    this.held = Boolean(logs.held);
+    this.pending = logs.pending ?? [];
   }
 
   /** @param {boolean} live whether the panel shows the present */
@@ -87,13 +97,16 @@ export class Stepper {
     });
   }
 
-  /** @param {boolean} learn whether the cluster is for learning, so that the page may allocate in it unasked */
-  hold(learn) {
+  /** Holds the company for the selected duration. It allocates for later writes, so it is only for a cluster with --learn. */
+  hold() {
+    const duration = this.breaker.lasts();
     this.run(async () => {
-      await Promise.race([learn && this.block().catch(() => {}), new Promise((resolve) => setTimeout(resolve, 1000))]); // there may be no leader
-      await this.ask("POST", "v1/faults", { fault: `raft hold ${this.company}` });
-      Object.assign(this, { held: true, since: this.now() });
-      return "The timers stand still, and each message waits for your click.";
+      await Promise.race([this.block().catch(() => {}), new Promise((resolve) => setTimeout(resolve, 1000))]); // there may be no leader
+      const fault = await this.ask("POST", "v1/faults", { fault: `raft hold ${this.company}`, ...duration });
+      Object.assign(this, { held: true, ownHold: fault.id, since: this.now() });
+
+      const end = duration.for ? `for ${span(Math.ceil(fault.left_ms / 1000) * 1000)}` : "until you resume or close this page";
+      return `The timers stand still ${end}, and each message waits for your click.`;
     });
   }
 
@@ -104,7 +117,7 @@ export class Stepper {
           await this.ask("DELETE", `v1/faults/${f.id}`);
         }
       }
-      Object.assign(this, { held: false, pending: [], since: this.now() });
+      Object.assign(this, { held: false, ownHold: 0, pending: [], since: this.now() });
       return "";
     });
   }
@@ -124,7 +137,7 @@ export class Stepper {
    */
   process(node, how) {
     this.run(async () => {
-      await this.ask("POST", `v1/nodes/${node}/${how}`);
+      await this.ask("POST", `v1/nodes/${node}/${how}`, how === "kill" ? this.breaker.lasts() : undefined);
       return how === "kill" ? `n${node} is dead, and the messages that it had queued are lost.` : `n${node} has restarted, and is held too.`;
     });
   }
