@@ -64,6 +64,7 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 		resend = time.After(interval)
 	}
 	m.Target, m.Final = to, to
+	h.stateCaller(ctx, m)
 	if trace != nil {
 		m.Flags |= message.Traced
 		c := *m

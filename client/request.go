@@ -177,6 +177,7 @@ func (r *request) run(ctx context.Context) result {
 	if a := r.h.refuseOversized(r.m); a != nil {
 		return result{m: a}
 	}
+	r.h.stateCaller(ctx, r.m)
 	ctx, cancel := wait.Step(ctx)
 	defer cancel()
 	for round := 0; ; round++ {

@@ -58,6 +58,7 @@ const (
 	fKey
 	fAttempt
 	fAge
+	fCaller
 
 	fEnd
 )
@@ -156,6 +157,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	num(fKey, m.Attempt.Key)
 	num(fAttempt, uint64(m.Attempt.ID))
 	num(fAge, uint64(m.Attempt.Age))
+	num(fCaller, uint64(m.Caller))
 	binary.LittleEndian.PutUint32(b[head:], uint32(present))
 	return b, at, nil
 }
@@ -292,6 +294,7 @@ func (m *Message) decode(b []byte) error {
 	m.Length = num(fLength, math.MaxUint64, "length")
 	if present >= fKey {
 		m.Attempt = Attempt{num(fKey, math.MaxUint64, "key"), uint32(num(fAttempt, math.MaxUint32, "attempt")), uint32(num(fAge, math.MaxUint32, "age"))}
+		m.Caller = Caller(num(fCaller, math.MaxUint64, "caller"))
 	}
 	if r.err == nil && len(r.b) > 0 {
 		r.fail("%d unexpected bytes after the message", len(r.b))

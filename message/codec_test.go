@@ -25,6 +25,7 @@ func genMessage(t *rapid.T) *Message {
 	m.Txn.Seq = num.Draw(t, "txnseq")
 	m.Token, m.Length = num.Draw(t, "token"), num.Draw(t, "length")
 	m.Attempt = Attempt{num.Draw(t, "key"), uint32(num.Draw(t, "attempt")), uint32(num.Draw(t, "age"))}
+	m.Caller = Caller(num.Draw(t, "caller"))
 	for range rapid.IntRange(0, 4).Draw(t, "blocks") {
 		m.Blocks = append(m.Blocks, Block{Address: Addr(num.Draw(t, "ba")), Size: num.Draw(t, "bs"),
 			Company: CompanyID(rapid.Uint32Range(0, MaxCompany).Draw(t, "bc")), Behind: Addr(num.Draw(t, "bb"))})

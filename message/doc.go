@@ -66,6 +66,7 @@
 //	22   key       varint   from format 7 on: hash of the request's idempotency key; section 4
 //	23   attempt   varint   from format 7 on: identifies one attempt under that key, up to 32 bits
 //	24   age       varint   from format 7 on: milliseconds since the request was first sent, up to 32 bits
+//	25   caller    varint   from format 9 on: for whom a node sends or logs the request; section 21
 //
 //	flag  name          meaning
 //	1     NeedCallback  send ALIVE before starting the work

@@ -275,6 +275,10 @@
 // From format 8 on, MapCreate with a Reserve creates a scratch mapping, the heap of a job. Heap snapshots omit it, and MapClose
 // with Scratch discards it unsaved. A MapJoin without Scratch is Unsupported.
 //
+// A scratch mapping whose File has an owner is protected: it is the memory of a program that runs with --threads. A request that
+// would read, change, map or free it is Forbidden unless its caller is 1 (an admin), or 2 plus the owner's uid. LEASE is always
+// Forbidden. The node that accepts a request sets the caller. From format 9 on, messages between nodes and log entries carry it.
+//
 // In a cluster with certificates, RENEW and the steps from MapJoin on need a node's certificate.
 //
 // # 22. Signed registers

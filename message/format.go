@@ -68,4 +68,5 @@ const (
 	ZonesFormat              = 8 // ADMIT, BOOT and RESOURCES record Node.Zone, and the initial placement follows zones and hosts
 
 	AccessByNameFormat = 9 // every read or change of an allocation can state the name that the allocation must have
+	CallerFormat       = 9 // requests carry their Caller, and a company checks the access to protected memory when it applies them
 )

@@ -52,6 +52,7 @@ type Message struct {
 	Token   uint64 // the lease under which the request is made
 	Length  uint64 // the duration of a lease, in milliseconds
 	Attempt Attempt
+	Caller  Caller
 }
 
 // New returns a message with the given operation, whose Source, Target and Final are NoNode.
@@ -98,7 +99,7 @@ func (m *Message) Equal(n *Message) bool {
 		m.Source != n.Source || m.Target != n.Target || m.Final != n.Final || m.Address != n.Address ||
 		m.Size != n.Size || m.Value != n.Value || m.Company != n.Company || m.Epoch != n.Epoch ||
 		m.Term != n.Term || m.Index != n.Index || m.Txn != n.Txn || m.Status != n.Status || m.Text != n.Text || m.Token != n.Token || m.Length != n.Length || m.Attempt != n.Attempt ||
-		len(m.Blocks) != len(n.Blocks) || len(m.Path) != len(n.Path) || !bytes.Equal(m.Data, n.Data) {
+		m.Caller != n.Caller || len(m.Blocks) != len(n.Blocks) || len(m.Path) != len(n.Path) || !bytes.Equal(m.Data, n.Data) {
 		return false
 	}
 	for i := range m.Blocks {

@@ -18,6 +18,7 @@ func (n *Node) openTransport() (err error) {
 				reply(a)
 				return
 			}
+			m.Caller = from.Caller
 			n.fence.AddKey(from, m)
 			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.audit.Watch(from, m, n.recorder.Serve(m, n.withReplyLoss(m, reply)))))
 		},

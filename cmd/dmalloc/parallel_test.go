@@ -83,12 +83,12 @@ func TestSharedMalloc(t *testing.T) {
 	// The sanitizers cannot run under a preloaded library, so the test does the launcher's job.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	heap, release, err := ctlsock.NewHeap(ctx, h.socket(0))
+	heap, err := ctlsock.NewHeap(ctx, h.socket(0), 0)
 	h.check(err)
-	defer release()
+	defer heap.Release()
 	var ranks []*process
 	for rank := range 3 {
-		ranks = append(ranks, h.begin(rank, "env", ctlsock.HeapEnv+"="+heap, fmt.Sprint("DMALLOC_RANK=", rank), "DMALLOC_RANKS=3", compiled(t, "shared_malloc-asan")))
+		ranks = append(ranks, h.begin(rank, "env", ctlsock.HeapEnv+"="+heap.Value, fmt.Sprint("DMALLOC_RANK=", rank), "DMALLOC_RANKS=3", compiled(t, "shared_malloc-asan")))
 	}
 	ranks[0].finishes()
 }

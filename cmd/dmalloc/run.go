@@ -70,7 +70,8 @@ in the same directory, with the environment of a login there.
 
 With --threads, main runs once, on this machine, and new threads go to the ranks in turn. All of the program's memory is
 shared, and its files are those of this machine. The program gives its usual result, or ends with status 126 and a
-message that names what is unsupported, such as fork.
+message that names what is unsupported, such as fork. Only an admin can access that memory through the cluster, or
+your Unix user if the cluster has no tokens or certificates. The program does not get DMALLOC_TOKEN.
 
 The shell command maps lists the running programs. Only memory from malloc is covered: memory from mmap or from a
 program's own allocator stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
@@ -162,6 +163,9 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 		set["LD_PRELOAD"] = strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
 	}
 	env := os.Environ()
+	if f.threads { // the environment is part of the memory that moves into the cluster
+		env = withoutCredentials(env)
+	}
 	for name, value := range set {
 		if value != "" {
 			env = append(slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, name+"=") }), name+"="+value)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"dmalloc/internal/launcher"
@@ -17,6 +18,17 @@ import (
 const tokenVariable = "DMALLOC_TOKEN"
 
 func environmentToken() string { return strings.TrimSpace(os.Getenv(tokenVariable)) }
+
+// credentialVariables are the environment variables that hold dmalloc's credentials, or say where they are.
+var credentialVariables = []string{tokenVariable, "DMALLOC_TOKEN_FILE", "DMALLOC_CERTS"}
+
+// withoutCredentials removes credentialVariables from an environment.
+func withoutCredentials(env []string) []string {
+	return slices.DeleteFunc(env, func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return slices.Contains(credentialVariables, name)
+	})
+}
 
 // needsToken reports whether a connection was refused for a missing or unsuitable token.
 func needsToken(err error) bool {

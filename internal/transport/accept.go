@@ -53,6 +53,9 @@ func (t *Transport) serve(raw net.Conn) {
 	defer t.numAccepted.Add(-1)
 	c := &conn{t: t, nc: nc, node: h.from, role: h.role, incarnation: h.incarnation, class: h.class,
 		queue: newQueue(t.cfg.Limits.queueSize(h.class)), address: nc.RemoteAddr().String(), credential: h.credentials.name}
+	if c.class == classMessage {
+		c.user = t.localCaller(nc)
+	}
 	if valid := h.credentials.valid; valid != nil { // AUTH4
 		defer context.AfterFunc(valid, func() { c.close(errRevoked) })()
 	}

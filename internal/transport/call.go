@@ -39,7 +39,7 @@ func Funcs(alive func(), done func(*message.Message, error)) Sink { return &func
 func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint64) (id uint64) {
 	m.Source, m.Target = t.cfg.Self, to
 	f := frame{kind: kindRequest, src: t.cfg.Self, dst: to}
-	id, e := t.sendRequest(&f, m, pendingRequest{sink: s, tag: tag, local: true})
+	id, e := t.sendRequest(&f, t.forWire(m), pendingRequest{sink: s, tag: tag, local: true})
 	if e != nil {
 		s.Done(tag, nil, e)
 	}
@@ -50,6 +50,7 @@ func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint6
 // this side has no connection to the node but the node has dialed one, Tell uses that instead of opening a second one.
 func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
 	m.Source, m.Target = t.cfg.Self, to
+	m = t.forWire(m)
 	l, e := t.nextLink(to)
 	if e != nil {
 		t.count(unroutable)

@@ -28,6 +28,7 @@ type conn struct {
 	nc          net.Conn
 	node        message.NodeID // the peer; NoNode for a client
 	role        Role           // a client's role; on a node's connection, each frame determines the role
+	user        message.Caller // the peer's Unix user; set only for an accepted connection, in a cluster without credentials
 	incarnation uint64
 	class       class
 	link        *link // nil for a client

@@ -113,6 +113,7 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 	}
 	m.Path = x.path
 	peer := Peer{Address: c.address, Incarnation: c.incarnation, Role: role, Since: c.earliestRequest(), Release: c.release, Credential: c.credential}
+	peer.Caller = c.callerOf(role, m)
 	if f.kind == kindProxied {
 		peer.Credential = "unknown (relayed by a node)"
 	}
@@ -139,6 +140,7 @@ func (x *inboundRequest) reply(a *message.Message) {
 	}
 	own := *a // copy it: the caller may have cached a for retries of the request
 	own.Source, own.Target = c.t.cfg.Self, to
+	own.Caller = message.AnyCaller // a may be a copy of the request, and older clients cannot decode this field
 	if len(own.Path) == 0 {
 		own.Path = x.path
 	}
@@ -209,6 +211,7 @@ func (c *conn) relay(f *frame) {
 			e = unsent(f.dst, message.Busy, "node %s is already relaying %d requests for this client; wait for replies before sending more", t.cfg.Self, n-1)
 		} else {
 			onward.src, onward.kind, onward.prefix = t.cfg.Self, kindProxied, []byte{byte(c.role)}
+			onward.payload = c.withCaller(f.payload)
 			client := &proxiedRequest{c: c, id: f.id, to: f.dst}
 			if _, e = t.sendRequest(&onward, nil, pendingRequest{waiter: client}); e != nil {
 				client.done()

@@ -81,6 +81,8 @@
 //	TRANSPORT15 A client relays only through a node of its cluster, and only until the destination's own address works. If that
 //	    address has worked before, no request waits for a seed.
 //	TRANSPORT16 Without credentials, plain HTTP requests for /healthz and /readyz get a status code, and nothing else.
+//	TRANSPORT17 Only a node can state for whom it sends a request. A client's Peer.Caller follows from its role or, in a cluster
+//	    without credentials, from the Unix user who owns its socket (caller.go).
 //
 // The package knows nothing of Dragonboat or of the directory's rules, and never retries a request. Package client retries,
 // and package owner connects Dragonboat to the transport. Next: package owner.

@@ -23,6 +23,8 @@ type Peer struct {
 	Release *Release
 	// Credential is set for Handle. It names the token or certificate of the peer at Address, and contains no secret.
 	Credential string
+	// Caller is set for Handle, and replaces the one in the request (TRANSPORT17).
+	Caller message.Caller
 
 	seed bool // Address was given to Enter, and need not be the node's own
 }

@@ -262,6 +262,8 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		*r = refuse(message.Unsupported, "company %s cannot do %s through its log; it allocates, frees and writes", c.cfg.ID, m.Op)
 	} else if wrong := c.cfg.checkArguments(m); wrong != nil {
 		*r = *wrong
+	} else if denied := c.checkAccessOnApply(e, m); denied != nil {
+		*r = *denied
 	} else if held := c.checkHold(m); held != nil {
 		*r = *held
 	} else if c.refers(e, m) {

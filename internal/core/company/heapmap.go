@@ -29,7 +29,7 @@ func (c *Company) MapSource(format int) *MapSource {
 const maxHeadScan = 1 << 16
 
 // heads returns the first bytes of the blocks of a small heap. It omits those that a READ would have to wait for, because a
-// viewer must not revoke leases or resolve transactions.
+// viewer must not revoke leases or resolve transactions. It omits protected memory, too, because every role may view the heap.
 func (c *Company) heads() map[message.Addr][]byte {
 	if c.count > heapmap.SmallHeap || c.records.Len() > maxHeadScan {
 		return nil
@@ -39,7 +39,7 @@ func (c *Company) heads() map[message.Addr][]byte {
 		if r.isAllocation() {
 			m := message.New(message.READ)
 			m.Address, m.Size = c.addr(r.at), min(c.backed(r), heapmap.HeadSize)
-			if a := c.read(m); a.Status == message.Done {
+			if a := c.Read(m); a.Status == message.Done {
 				heads[m.Address] = a.Data
 			}
 		}

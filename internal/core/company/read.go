@@ -16,6 +16,10 @@ func (c *Company) Read(m *message.Message) *message.Message {
 	if wrong := c.cfg.checkArguments(m); wrong != nil {
 		return wrong.Answer(m)
 	}
+	if denied := c.CheckAccess(m); denied != nil {
+		denied.Index = c.index
+		return denied.Answer(m)
+	}
 	if read := operations[m.Op].read; read != nil {
 		return read(c, m)
 	}

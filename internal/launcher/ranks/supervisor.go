@@ -172,16 +172,34 @@ func (s *supervisor) prepare(resolve Resolver) (failure *Failure) {
 	}
 	heap := ""
 	if s.spec.Rank == 0 {
-		ctx, cancel := context.WithTimeout(s.ctx, heapTime)
-		defer cancel()
-		if value, release, err := ctlsock.NewHeap(ctx, s.program.Socket); err != nil {
-			heap = "!" + err.Error() // only a program that uses the heap needs to know
-		} else {
-			heap, s.release = value, release
-		}
+		heap = s.createHeap()
 	}
 	s.send(frame{Kind: ready, N: int(s.program.Node), Text: heap})
 	return nil
+}
+
+const unprotectedWarning = "dmalloc: warning: every client of the cluster can access this program's memory, because its node or the " +
+	"data format is too old to protect it; restart the nodes with this version of dmalloc, and run `upgrade` in the shell\n"
+
+// createHeap creates the job's heap, and returns the value for ctlsock.HeapEnv.
+func (s *supervisor) createHeap() string {
+	ctx, cancel := context.WithTimeout(s.ctx, heapTime)
+	defer cancel()
+
+	var flags uint64
+	if s.spec.Threads {
+		flags = ctlsock.Protected
+	}
+	heap, err := ctlsock.NewHeap(ctx, s.program.Socket, flags)
+	if err != nil {
+		return "!" + err.Error() // only a program that uses the heap needs to know
+	}
+	s.release = heap.Release
+
+	if s.spec.Threads && !heap.Protected {
+		_, _ = syscall.Write(s.spec.Streams[stderr], []byte(unprotectedWarning)) // the user may have closed it
+	}
+	return heap.Value
 }
 
 // openStreams returns the rank's ends of its standard streams, and the supervisor's ends if they are pipes.

@@ -15,16 +15,22 @@ import (
 // token and maximum size of each arena, or has "!" and the reason why there is no heap.
 const HeapEnv = "DMALLOC_HEAP"
 
-// NewHeap creates an empty arena in each company that can take one, through the mapd at path. It returns the value for HeapEnv. The
-// arenas are freed when release has been called or this process has exited, and no program maps them.
-func NewHeap(ctx context.Context, path string) (value string, release func(), err error) {
+// Heap is the heap of a job. It is freed when Release has been called or this process has exited, and no program maps it.
+type Heap struct {
+	Value     string // for HeapEnv
+	Protected bool   // an older mapd or data format cannot protect it
+	Release   func()
+}
+
+// NewHeap creates an empty arena in each company that can take one, through the mapd at path. flags is 0 or Protected.
+func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 	var arenas [message.MaxCompany]Message
 	create := func(i uint64) (err error) {
-		arenas[i], err = Call(ctx, path, Message{Op: NewArena, Args: [6]uint64{i}})
+		arenas[i], err = Call(ctx, path, Message{Op: NewArena, Args: [6]uint64{i, flags}})
 		return err
 	}
 	if err := create(0); err != nil {
-		return "", nil, err
+		return Heap{}, err
 	}
 	var others sync.WaitGroup
 	for i := uint64(1); i < min(arenas[0].Args[5], message.MaxCompany); i++ {
@@ -37,9 +43,10 @@ func NewHeap(ctx context.Context, path string) (value string, release func(), er
 			words = append(words, fmt.Sprintf("%x:%x:%x", a.Args[0], a.Args[1], a.Args[4]))
 		}
 	}
-	return strings.Join(words, ","), func() {
+	release := func() {
 		for i := range arenas {
 			arenas[i].Close()
 		}
-	}, nil
+	}
+	return Heap{Value: strings.Join(words, ","), Protected: len(arenas[0].Data) > 0, Release: release}, nil
 }

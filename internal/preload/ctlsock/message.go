@@ -49,7 +49,7 @@ const (
 	UseLocks               // …, 1 for a robust mutex. Returns Mapping.Accepted, the board's Changes, mapd's session, the node, and the board
 	ProbeOwner             // …, 1 for a robust mutex, an owner ID. Returns 1 if that thread may be alive
 	ProbeFlock             // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
-	NewArena               // the index of a company. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
+	NewArena               // the index of a company, flags. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
 	Waited                 // address, token, a count. Returns the nanoseconds that the caller has waited for each of that many WaitUnits, as u64
 )
 
@@ -63,16 +63,17 @@ const (
 
 // Flags of requests.
 const (
-	Write    = 1 << iota
-	Copy     // Hold: the program has no userfaultfd
-	Create   // Open: create the memory if it does not exist
-	Only     // Open: with Create, fail if it exists
-	Handle   // Open: return a handle, which has the attributes of the memory but cannot be read, written or mapped
-	Nameless // Open: create an anonymous memory, which is freed when its last program closes it
-	POSIX    // Open, Unlink: the name comes from shm_open
-	ReadOnly // Open, OpenFile: mark the handle as opened with O_RDONLY
-	Later    // Sync: return at once, and save the pages within a moment
-	Deferred // Sync: ignore the range, and wait until the pages of earlier requests with Later are saved
+	Write     = 1 << iota
+	Copy      // Hold: the program has no userfaultfd
+	Create    // Open: create the memory if it does not exist
+	Only      // Open: with Create, fail if it exists
+	Handle    // Open: return a handle, which has the attributes of the memory but cannot be read, written or mapped
+	Nameless  // Open: create an anonymous memory, which is freed when its last program closes it
+	POSIX     // Open, Unlink: the name comes from shm_open
+	ReadOnly  // Open, OpenFile: mark the handle as opened with O_RDONLY
+	Later     // Sync: return at once, and save the pages within a moment
+	Deferred  // Sync: ignore the range, and wait until the pages of earlier requests with Later are saved
+	Protected // NewArena: the arena is for --threads. The reply has one byte of data if it is protected (message.Mapping.Protected)
 )
 
 const (

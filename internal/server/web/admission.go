@@ -100,6 +100,21 @@ type httpCaller Call
 
 func (c *httpCaller) Account() string { return cmp.Or(c.credential, anonymous).name }
 
+// Identity follows from the request's token and certificate, or from its Unix user if the node requires neither.
+func (c *httpCaller) Identity() uint64 {
+	hasCredentials := c.R.TLS != nil || len(*c.s.tokens.Load()) > 0
+	if !hasCredentials {
+		return uint64(c.request.conn.localCaller())
+	}
+
+	hasToken := c.credential != anonymous || len(*c.s.tokens.Load()) == 0
+	isAdmin := hasToken && len(c.credential.scopes) == 0 && (*Call)(c).RequireRole(message.Admin, "") == nil
+	if isAdmin {
+		return uint64(message.AdminCaller)
+	}
+	return uint64(message.AnyCaller)
+}
+
 func (c *httpCaller) PagerCall() string {
 	handle := c.R.Header.Get(pagerCallHeader)
 	return handle[:min(len(handle), maxHandle)]

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"dmalloc/internal/transport"
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
 )
 
 // connection is an accepted connection, with the state that limitListener needs to choose one to close. The methods that requests call
@@ -20,6 +22,9 @@ type connection struct {
 	address  netip.Addr
 	unwatch  func() // ends the watch for a dead peer
 	begun    bool   // Read has returned data
+
+	identifying sync.Once
+	user        message.Caller // see localCaller
 
 	mu      sync.Mutex  // guards the fields below
 	token   *credential // of its last admitted request; nil if it has had none
@@ -37,6 +42,15 @@ func connectionOf(c net.Conn) *connection {
 	}
 	conn, _ := c.(*connection)
 	return conn
+}
+
+// localCaller identifies the peer by its Unix user. It asks the kernel once for each connection.
+func (c *connection) localCaller() message.Caller {
+	if c == nil {
+		return message.AnyCaller
+	}
+	c.identifying.Do(func() { c.user = auth.LocalCaller(c.Conn) })
+	return c.user
 }
 
 // networkOf returns an IPv4 address, or the /64 prefix of an IPv6 address, because one host can use all addresses in that prefix.

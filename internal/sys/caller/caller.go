@@ -6,6 +6,8 @@ import "context"
 type Caller interface {
 	// Account names the token whose share of a limit the request uses. It is not secret, and nodes with the same tokens agree on it.
 	Account() string
+	// Identity returns the message.Caller that decides whether the request may access protected memory.
+	Identity() uint64
 	// PagerCall returns the handle of the pager call whose handler makes the request, or "".
 	PagerCall() string
 	// AdmitWaiter is called before the request waits for another program. It returns false if the caller has no limit of its own on
@@ -26,11 +28,23 @@ func From(ctx context.Context) Caller {
 	return Handler("")
 }
 
+// Job is a job that a node runs for the caller with this identity.
+type Job struct {
+	Handler
+	For uint64
+}
+
+// Identity implements Caller.
+func (j Job) Identity() uint64 { return j.For }
+
 // Handler is the handler of the pager call with this handle.
 type Handler string
 
 // Account implements Caller.
 func (Handler) Account() string { return "" }
+
+// Identity implements Caller.
+func (Handler) Identity() uint64 { return 0 }
 
 // PagerCall implements Caller.
 func (h Handler) PagerCall() string { return string(h) }

@@ -14,16 +14,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SameUser reports whether the other end of a TCP connection is a socket on this machine that belongs to this
-// process's Unix user. A dialer must call it after the listener has spoken, because a socket has no owner before accept.
-func SameUser(c net.Conn) bool {
+// peerUser returns the Unix user who owns the other end of a TCP connection, if that is a socket on this machine.
+func peerUser(c net.Conn) (uid uint32, known bool) {
 	local, ok := c.LocalAddr().(*net.TCPAddr)
 	remote, ok2 := c.RemoteAddr().(*net.TCPAddr)
 	if !ok || !ok2 || ambiguousUID() {
-		return false
+		return 0, false
 	}
-	uid, ok := socketOwner(remote, local)
-	return ok && int(uid) == os.Geteuid()
+	return socketOwner(remote, local)
 }
 
 // ambiguousUID reports whether this process has the uid that the kernel also reports for all users that are not mapped

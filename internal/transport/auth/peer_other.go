@@ -4,5 +4,5 @@ package auth
 
 import "net"
 
-// SameUser reports false: only Linux tells who owns the other end of a TCP connection.
-func SameUser(net.Conn) bool { return false }
+// peerUser knows no user: only Linux tells who owns the other end of a TCP connection.
+func peerUser(net.Conn) (uid uint32, known bool) { return 0, false }

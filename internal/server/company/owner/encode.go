@@ -42,6 +42,9 @@ func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte
 		m := *q.m
 		m.Source, m.Target, m.Epoch, m.Path = message.NoNode, message.NoNode, 0, nil
 		m.Flags &= message.PartOf | message.Exclusive | message.WriteBack | message.Receipt
+		if b.Format < message.CallerFormat { // an owner that runs an older program could not decode it
+			m.Caller = message.AnyCaller
+		}
 		if m.Op == message.LEASE { // the lease is granted by this leader, in its current term
 			m.Term = b.Term
 		}

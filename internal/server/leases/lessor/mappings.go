@@ -254,6 +254,7 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 			x.expiryProposed = now
 			m := message.New(message.MAP)
 			m.Company, m.Address, m.Token, m.Value, m.Term, m.Source = r.ID, l.Address, l.Token, message.MapExpire, t.term, s.host.ID()
+			m.Caller = message.AdminCaller
 			m.Data = message.JSON(message.MapStep{Member: *l.Member(node)})
 			*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
 		}
@@ -295,6 +296,7 @@ func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now
 			step.Step = message.MapAccept
 		}
 		m.Company, m.Address, m.Source, m.Data = r.ID, l.Address, s.host.ID(), message.JSON(message.MapStep{Scratch: l.Scratch()})
+		m.Caller = message.AdminCaller
 		message.Set(m, step)
 		*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
 	}

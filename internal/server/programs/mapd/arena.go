@@ -45,7 +45,7 @@ func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) erro
 }
 
 // newArena answers NewArena.
-func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64) (a ctlsock.Message, err error) {
+func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64, protect bool) (a ctlsock.Message, err error) {
 	d, err := h.Directory(ctx)
 	if err == nil {
 		err = needsFiles(ctx, h, d)
@@ -55,9 +55,16 @@ func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64
 	}
 	companies := d.Companies[1:]
 	c, mode := companies[index%uint64(len(companies))], uint32(0o600)
+	file := message.FileChange{Mode: &mode, Reserve: c.Capacity}
+	protected := protect && d.Format() >= message.ScratchFormat
+	if protected {
+		file.UID = &g.uid
+	}
+
 	var x *message.Mapping
 	if err := reclaiming(ctx, h, func() (err error) {
-		x, err = h.MapStep(ctx, &message.Mapping{Address: c.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &message.FileChange{Request: rand.Uint64(), Mode: &mode, Reserve: c.Capacity}})
+		file.Request = rand.Uint64()
+		x, err = h.MapStep(ctx, &message.Mapping{Address: c.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &file})
 		return err
 	}); err != nil {
 		return a, err
@@ -67,5 +74,8 @@ func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64
 		err = failed
 	}
 	a.Args[4], a.Args[5] = min(c.Capacity, uint64(c.Limit-x.Address)), uint64(len(companies))
+	if protected {
+		a.Data = []byte{1}
+	}
 	return a, err
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -75,6 +76,11 @@ func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Messag
 
 // attach joins a mapping and opens it for the program. For a handle, it waits for the current attributes and returns them.
 func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRecord, flags uint64) (a ctlsock.Message, f message.File, err error) {
+	// mapd sees no token, so it cannot tell an admin's program from others. Only the ranks of a job may open its protected memory.
+	// They get the mapping's token from their launcher, and run as a user who controls mapd anyway.
+	controlsMapd := g.uid == 0 || int(g.uid) == os.Geteuid()
+	mayBeRank := note.Token != 0 && controlsMapd
+
 	for err == nil && len(a.FDs) == 0 {
 		var m *memory
 		if m, err = g.w.join(ctx, h, note); m != nil {
@@ -85,6 +91,10 @@ func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRec
 					err = gone(m.Address)
 				case note.Size > m.Size:
 					err = message.Errorf(message.OutOfBounds, "the memory at %s has only %s, but %s were requested", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
+				case !mayBeRank && m.view == nil: // the first RENEW tells whether the memory is protected
+				case !mayBeRank && m.view.Protected():
+					err = message.Errorf(message.Forbidden, "the allocation at %s is the memory of a program that runs with --threads, "+
+						"which other programs cannot map; share a named memory instead", m.Address)
 				case flags&ctlsock.Handle == 0:
 					a, err = m.claim(g.pid, flags)
 				case m.until != 0 && m.view != nil:

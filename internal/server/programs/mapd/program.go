@@ -31,10 +31,11 @@ func (w *worker) serveAlias() {
 // serveProgram handles the requests on one connection of a program. If the connection is a line (see ctlsock.Announce), it
 // passes it to package swap.
 func (w *worker) serveProgram(c net.Conn) {
-	g := &programConn{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
+	g := &programConn{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w, uid: unknownUser}
 	g.control(func(fd int) {
 		if peerCred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
 			g.pid = int(peerCred.Pid)
+			g.uid = peerCred.Uid
 		}
 	})
 	for q, err := g.Receive(); err == nil; q, err = g.Receive() {

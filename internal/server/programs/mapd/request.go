@@ -17,11 +17,15 @@ import (
 	"dmalloc/message"
 )
 
+// unknownUser is the uid of a program whose credentials cannot be read. No user has it.
+const unknownUser = math.MaxUint32
+
 // programConn is a program's connection to the control socket.
 type programConn struct {
 	*ctlsock.Conn
 	w   *worker
 	pid int
+	uid uint32
 	put func(data []byte) error // releases the connection's hold; nil if it has none
 }
 
@@ -65,7 +69,7 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 		case ctlsock.Unlink:
 			return a, g.unlink(ctx, h, nameOf(*q))
 		case ctlsock.NewArena:
-			return g.newArena(ctx, h, q.Args[0])
+			return g.newArena(ctx, h, q.Args[0], q.Args[1]&ctlsock.Protected != 0)
 		case ctlsock.OpenFile:
 			return g.openFile(ctx, h, q)
 		case ctlsock.FindFile:

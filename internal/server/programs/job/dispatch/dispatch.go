@@ -12,6 +12,7 @@ import (
 	"dmalloc/internal/server/programs/job"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
@@ -174,6 +175,7 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 		defer cancel()
 		ctx, cancel = stall.WithCaller(ctx, func() bool { return s.cfg.Uptime.Exact() < end }) // expires also if the machine was suspended
 		defer cancel()
+		ctx = caller.With(ctx, caller.Job{For: uint64(m.Caller)})
 		run := &runningJob{s: s, m: m, reply: reply}
 		out, begun, err := do(ctx, q, run)
 		if err != nil {

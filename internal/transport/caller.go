@@ -1,0 +1,73 @@
+package transport
+
+import (
+	"net"
+
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+)
+
+// This file decides on whose behalf a request is made (TRANSPORT17).
+
+func (t *Transport) hasCredentials() bool { return t.cfg.TLS != nil || t.cfg.Guard != nil }
+
+// localCaller identifies the peer of an accepted connection by its Unix user, unless the cluster has credentials.
+func (t *Transport) localCaller(nc net.Conn) message.Caller {
+	if t.hasCredentials() {
+		return message.AnyCaller
+	}
+	return auth.LocalCaller(nc)
+}
+
+// callerOf returns the caller of a request that has arrived on c. role is that of the original sender.
+func (c *conn) callerOf(role Role, m *message.Message) message.Caller {
+	identified := c.user != message.AnyCaller
+	fromNode := c.node != message.NoNode
+
+	switch {
+	case role.Access() != message.Admin:
+		return message.AnyCaller
+	case role != RoleNode && c.t.hasCredentials():
+		return message.AdminCaller
+	case fromNode && identified && m.Caller == message.AdminCaller: // the node means its own Unix user, who may not be ours
+		return c.user
+	case fromNode:
+		return m.Caller
+	case !identified && m.FromMapd(): // a mapd on another host, which has no way to prove that: see Role
+		return message.AdminCaller
+	}
+	return c.user
+}
+
+// withCaller returns the payload with which to relay a client's request. Without credentials, the role does not tell the
+// destination who the client is, so the relay states it.
+func (c *conn) withCaller(payload []byte) []byte {
+	if c.t.hasCredentials() {
+		return payload
+	}
+	m, err := message.Decode(payload)
+	if err != nil {
+		return payload // the destination refuses it
+	}
+
+	m.Caller = c.callerOf(c.role, m)
+	stated, err := c.t.forWire(m).Append(nil)
+	if err != nil {
+		panic(err) // MESSAGE1
+	}
+	return stated
+}
+
+// forWire returns m without its caller, unless the cluster's format shows that every node can decode that field.
+func (t *Transport) forWire(m *message.Message) *message.Message {
+	if m.Caller == message.AnyCaller {
+		return m
+	}
+	if t.cfg.Format != nil && t.cfg.Format() >= message.CallerFormat {
+		return m
+	}
+
+	plain := *m
+	plain.Caller = message.AnyCaller
+	return &plain
+}
