@@ -2,6 +2,7 @@ package repl
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,7 +19,7 @@ func aliasVerbs() []Verb {
 				"list the aliases",
 				"define WORD as an alias for LINE",
 			},
-			More:     "Arguments after an alias are appended to its LINE. An alias cannot replace a command or an abbreviation of one, except `lock`, `unlock` and `locks`. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
+			More:     "Arguments after an alias are appended to its LINE. The names of most commands, and their abbreviations, are reserved. That list never grows, so an alias stays valid when a later version adds a command with its name; the alias then hides the command. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
 			Examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"}},
 		{Name: "unalias", NoAbbreviation: true, Forms: []string{"WORD"}, Run: (*Shell).unalias, Effects: []Effect{NoChange},
 			Does:     "remove an alias",
@@ -26,20 +27,57 @@ func aliasVerbs() []Verb {
 	}
 }
 
-// checkAliasName returns an error unless w is a valid name that is neither a command nor an abbreviation of one.
+// reservedCommands are the commands that an alias can neither replace nor abbreviate. These are the names that every release
+// has refused. Never add to the list: a user may have an alias with any other name, which then hides the command of that name.
+var reservedCommands = strings.Fields(`
+	h t m f w r d cas add who name snap kv ns doc begin commit abort again lease release leases sync map unmap maps page hot
+	reg job kill revive pause resume nodes memory status top companies leaders lead graph sql log trace sysdump stats node
+	verify recover upgrade partition slow drop disk clock lie corrupt faults heal drill monkey receipt keys
+	alias unalias set history watch clear sleep echo exit`)
+
+// reservedSynonyms are the other names of reservedCommands. They cannot be abbreviated. Never add to this list either.
+var reservedSynonyms = []string{"help", "table", "malloc", "free", "write", "read", "dump", "rollback", "quit"}
+
+var aliasName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_-]*$`)
+
+// checkAliasName returns an error if w is malformed or reserved. The result does not depend on the table of commands, so a new
+// command cannot invalidate an alias.
 func checkAliasName(w string) error {
-	for i, r := range w {
-		if !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || i > 0 && (r >= '0' && r <= '9' || r == '-' || r == '_')) {
-			return message.Errorf(message.InvalidArgument, "invalid alias name %s: expected a letter followed by letters, digits, - or _", message.Quote(w))
-		}
+	if !aliasName.MatchString(w) {
+		return message.Errorf(message.InvalidArgument, "invalid alias name %s: expected a letter followed by letters, digits, - or _", message.Quote(w))
 	}
-	all := verbs()
-	if i := slices.IndexFunc(all, func(v Verb) bool {
-		return !v.YieldsToAlias && strings.HasPrefix(v.Name, w) || slices.Contains(v.Aliases, w)
-	}); i >= 0 {
-		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), all[i].Name)
+
+	command, reserved := reservedFor(w)
+	if reserved {
+		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), command)
 	}
 	return nil
+}
+
+// reservedFor returns the command for which a word is reserved.
+func reservedFor(w string) (command string, reserved bool) {
+	if slices.Contains(reservedCommands, w) || slices.Contains(reservedSynonyms, w) {
+		return matching(w)[0].Name, true
+	}
+	for _, name := range reservedCommands {
+		if strings.HasPrefix(name, w) {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// expandAlias returns the rest of the line that begins with c, with the alias's text in place of its name. ok is false if c does not
+// name an alias. An alias takes precedence over a command.
+func (s *Shell) expandAlias(c Command) (line string, ok bool) {
+	text, ok := s.aliases[c.name]
+	if !ok {
+		return "", false
+	}
+	if c.traced {
+		text = traceVerb + " " + text
+	}
+	return text + c.after, true
 }
 
 // alias is `alias` and `alias WORD = LINE`.
@@ -73,7 +111,12 @@ func (s *Shell) alias(c *Call) (Result, error) {
 	}
 	s.aliases[name] = line
 	s.offerAliases()
-	return Result{Text: name + " = " + format.Escape(line, false) + "\n", Fields: []Field{{"name", name}, {"line", line}}}, nil
+
+	r := Result{Text: name + " = " + format.Escape(line, false) + "\n", Fields: []Field{{"name", name}, {"line", line}}}
+	if len(matching(name)) > 0 {
+		r.Note = "note: this alias hides the command `" + name + "` until you run `unalias " + name + "`"
+	}
+	return r, nil
 }
 
 // unalias is `unalias WORD`.

@@ -85,12 +85,13 @@ func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
 	return of(r)
 }
 
-// RunCaptured runs a line without asking for confirmation, and returns all of its output. Calls may run concurrently.
+// RunCaptured runs a line without aliases or confirmations, and returns all of its output. Calls may run concurrently.
 func (s *Shell) RunCaptured(ctx context.Context, line string) (output string, ok bool) {
 	var out, errs bytes.Buffer
 	inner := *s
 	inner.Console, inner.history, inner.interrupts, inner.Ask = newConsole(&out, &errs, nil, nil), &history.History{}, nil, nil
 	inner.Output, inner.failed, inner.Tracing, inner.terminalSettings = "table", false, false, defaultTerminalSettings()
+	inner.aliases = nil // the program wrote the line, so it means the command
 	inner.runLine(ctx, line)
 	inner.Console.Flush()
 	return out.String() + errs.String(), !inner.failed

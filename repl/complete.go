@@ -192,7 +192,9 @@ func (c *completer) candidates(before, prefix string) []string {
 		c.cache.mu.Lock()
 		defer c.cache.mu.Unlock()
 		for _, a := range c.cache.aliases {
-			names = append(names, a+" ")
+			if !slices.Contains(names, a+" ") { // it may hide a command
+				names = append(names, a+" ")
+			}
 		}
 		return names
 	}

@@ -90,6 +90,9 @@ type unanswered struct{ Heap }
 
 // opOf returns the one request that a parsed line will make, if it can be in a group. Such a line must not fail before its request.
 func (s *Shell) opOf(c *Command, parsing error) (op group.Op, ok bool) {
+	if _, isAlias := s.aliases[c.name]; isAlias {
+		return op, false
+	}
 	if parsing != nil || c.more || c.traced || len(c.options) > 0 || c.check() != nil || c.Verb.Batch == nil {
 		return op, false
 	}

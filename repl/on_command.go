@@ -13,7 +13,7 @@ import (
 var onCommands = []string{"m", "f", "w", "r", "d", "t", "cas", "add", "kv", "doc", "log", "leaders", "sql", "stats"}
 
 func onVerb() Verb {
-	return Verb{Name: "on", NoAbbreviation: true, YieldsToAlias: true, Forms: []string{"NODE LINE"}, Run: (*Shell).runOn, Effects: []Effect{NoChange}, Long: true,
+	return Verb{Name: "on", NoAbbreviation: true, Forms: []string{"NODE LINE"}, Run: (*Shell).runOn, Effects: []Effect{NoChange}, Long: true,
 		Does: "run a command through one node, without failover",
 		More: "The shell follows no redirects, so a read or a change fails unless NODE leads its company, and the error says why. This shows what the minority side of a partition can do. " +
 			"A leader that is cut off steps down after an election timeout, so put `partition` and `on` on one line to reach it before that. LINE is one of " + strings.Join(onCommands, ", ") + ". Names and tables are looked up as usual.",

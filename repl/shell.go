@@ -248,11 +248,9 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 		start := s.Options.now()
 		var err error
 		c, err = parseNext(rest)
-		if full := s.aliases[c.name]; (c.Verb == nil || c.Verb.YieldsToAlias) && full != "" && len(rest) <= behind {
+		if expanded, isAlias := s.expandAlias(c); isAlias && len(rest) <= behind {
 			behind = len(c.after)
-			if rest = full + c.after; c.traced {
-				rest = traceVerb + " " + rest
-			}
+			rest = expanded
 			c, err = parseNext(rest)
 		}
 		if c.Verb == nil && err == nil {

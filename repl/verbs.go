@@ -27,7 +27,6 @@ type Verb struct {
 	Effects        []Effect // what it changes: one element for each form, or one for all
 	Long           bool     // has no overall timeout; the timeout applies to each of its requests
 	NoAbbreviation bool     // cannot be abbreviated, so that existing abbreviations keep their meaning
-	YieldsToAlias  bool     // an alias may have its name, because startup files had such aliases before the command existed
 
 	// Destructive marks a command that can destroy data or a process. It is never suggested; see also ConfirmAbbreviation.
 	Destructive bool

@@ -28,16 +28,16 @@ type Locks interface {
 
 func lockVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "lock", NoAbbreviation: true, YieldsToAlias: true, Long: true, Forms: []string{"LOCK [--ttl TTL] [--wait DURATION] [--holder HOLDER]"}, Run: lock, Effects: []repl.Effect{repl.NoChange},
+		{Name: "lock", NoAbbreviation: true, Long: true, Forms: []string{"LOCK [--ttl TTL] [--wait DURATION] [--holder HOLDER]"}, Run: lock, Effects: []repl.Effect{repl.NoChange},
 			Does: "acquire a lock, and hold it until `unlock`",
 			More: "The shell renews the lock, and releases it on exit. If the shell dies, the lock expires after its TTL (default 10s). Without --wait, the command fails if the lock is held. " +
 				"Every transaction that the shell begins while it has a lock commits only if the lock is still held. Changes outside transactions are not checked. `lock ls` lists the locks; to acquire a lock named ls, quote the name.",
 			Examples: []string{"lock migration", "lock deploy --wait 1m --ttl 30s --holder alice"}},
-		{Name: "unlock", NoAbbreviation: true, YieldsToAlias: true, Forms: []string{"LOCK [--token TOKEN]"}, Run: unlock, Effects: []repl.Effect{repl.NoChange},
+		{Name: "unlock", NoAbbreviation: true, Forms: []string{"LOCK [--token TOKEN]"}, Run: unlock, Effects: []repl.Effect{repl.NoChange},
 			Does:     "release a lock",
 			More:     "To release a lock that another client holds, give the token that `locks` shows. That client finds out at its next renewal or transaction.",
 			Examples: []string{"unlock migration", "unlock deploy --token 812"}},
-		{Name: "locks", NoAbbreviation: true, YieldsToAlias: true, Long: true, Forms: []string{"[LOCK]"}, Run: repl.Partial(listLocks), Effects: []repl.Effect{repl.NoChange},
+		{Name: "locks", NoAbbreviation: true, Long: true, Forms: []string{"[LOCK]"}, Run: repl.Partial(listLocks), Effects: []repl.Effect{repl.NoChange},
 			Does:     "list the held locks, their holders and time left",
 			Examples: []string{"locks", "locks deploy"}},
 	}

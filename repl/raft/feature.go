@@ -18,7 +18,7 @@ func Feature() repl.Feature {
 				Does:     "list the elections, with their causes and votes",
 				More:     "Each row is one Raft term. gap_ms is how long the company had no leader before that term began; <= marks an upper bound. The cause is start, timeout (the old leader fell silent), transfer (by `lead`), rebalance, slow_disk (the leader's disk alone was slow), shutdown or resumed (a silent leader continued its term). Timeouts, failed elections and current outages are explained below the table. Each node stores the elections that it saw, and the list combines the nodes that answer.",
 				Examples: []string{"leaders", "leaders 1"}},
-			{Name: "raft", NoAbbreviation: true, YieldsToAlias: true, Forms: []string{"[COMPANY]", "hold [COMPANY]", "step [MESSAGE...]", "drop MESSAGE...", "timeout NODE", "release"}, Run: runRaft, Long: true, Effects: []repl.Effect{repl.NoChange},
+			{Name: "raft", NoAbbreviation: true, Forms: []string{"[COMPANY]", "hold [COMPANY]", "step [MESSAGE...]", "drop MESSAGE...", "timeout NODE", "release"}, Run: runRaft, Long: true, Effects: []repl.Effect{repl.NoChange},
 				Does: "show a company's Raft logs, or step through Raft",
 				Each: []string{
 					"show the Raft logs of a company side by side",
