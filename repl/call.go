@@ -121,7 +121,7 @@ func (s *Shell) InSnapshot(snapshot Heap, f func(*Shell) (Result, error)) (Resul
 	inner := *s
 	inner.Heap, inner.FromSnapshot = snapshot, true
 	r, err := f(&inner)
-	s.lastAddress = inner.lastAddress
+	s.references = inner.references
 	return r, err
 }
 

@@ -58,7 +58,7 @@ type Detached struct {
 	Done   <-chan struct{} // closed when it has ended
 	cancel context.CancelFunc
 	shell  *Shell
-	last   lastAddress // when it began
+	claim  referenceClaim
 	result Result
 	err    error
 }
@@ -67,10 +67,17 @@ type Detached struct {
 const detachedTimeout = 365 * 24 * time.Hour
 
 // Detach starts a command in a copy of the shell that prints nothing. The command gets the values of ctx. The caller must call End.
+// The reference that the command should set is unset until then.
 func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
 	inner, call, done := *s, *c, make(chan struct{})
 	inner.Console, inner.Timeout, inner.interrupts, inner.Ask = newConsole(io.Discard, io.Discard, nil, nil), detachedTimeout, nil, nil
-	d := &Detached{Line: c.Verb.Name + " " + strings.TrimSpace(c.rawArgs), Done: done, shell: &inner, last: s.lastAddress}
+	d := &Detached{Line: c.Verb.Name + " " + strings.TrimSpace(c.rawArgs), Done: done, shell: &inner, claim: s.claim}
+	if r := d.claim.reference; r != NoReference {
+		s.invalidate(d.claim, "is still pending")
+		s.unset[r].pending = d
+		s.claim.set = true
+	}
+
 	call.sh, call.untimed, call.Progress = &inner, nil, &Progress{con: inner.Console}
 	call.Ctx, d.cancel = context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(ctx), 0))
 	go func() {
@@ -83,11 +90,21 @@ func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
 	return d
 }
 
-// End cancels the command if it still runs, and returns its result. If it has set `_`, so does s.
+// End cancels the command if it still runs, and returns its result. It settles the command's reference in s, unless a later
+// command has claimed that.
 func (d *Detached) End(s *Shell) (Result, error) {
 	d.cancel()
-	if <-d.Done; d.shell.lastAddress != d.last {
-		s.lastAddress = d.shell.lastAddress
+	<-d.Done
+
+	r := d.claim.reference
+	switch {
+	case s.unset[r].pending != d:
+	case d.err != nil:
+		s.invalidate(d.claim, "ended without a result")
+	case r == LastAddress:
+		s.SetLastAddress(d.shell.last)
+	default:
+		s.SetReference(r)
 	}
 	return d.result, d.err
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/sys/platform"
 )
 
@@ -63,6 +64,22 @@ func (i *input) ReadFor(p []byte, patience time.Duration) (int, error) {
 			return i.file.Read(p)
 		}
 	}
+}
+
+// drainPause is the silence that ends Drain. A terminal queues only a few KiB, so a long paste arrives in parts.
+const drainPause = 100 * time.Millisecond
+
+// Drain reads until the input pauses, and returns what it has read. It gives up after the longest possible paste.
+func (i *input) Drain() (drained []byte) {
+	buf := make([]byte, readAtOnce)
+	for len(drained) <= tty.MaxPaste {
+		n, err := i.ReadFor(buf, drainPause)
+		if err != nil || n == 0 {
+			break // the next Read meets a lasting error again
+		}
+		drained = append(drained, buf[:n]...)
+	}
+	return drained
 }
 
 // Ready reports whether Read would return immediately.

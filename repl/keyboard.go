@@ -147,11 +147,11 @@ func (k *keyboard) waiting() bool {
 	return held || k.in.Ready()
 }
 
-// drop discards the type-ahead.
-func (k *keyboard) drop() {
+// drop discards the type-ahead that has been read, and returns it.
+func (k *keyboard) drop() []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.keys.Drop()
+	return k.keys.Drop()
 }
 
 func (k *keyboard) Close() error {

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// lastAddress is the state of `_`.
+// lastAddress is the latest value of `_`. Only resolveLastAddress knows whether it is still valid.
 type lastAddress struct {
 	last    message.Addr
 	hasLast bool
@@ -16,14 +16,35 @@ type lastAddress struct {
 }
 
 // SetLastAddress remembers the address that `_` stands for.
-func (s *Shell) SetLastAddress(a message.Addr) { s.lastAddress = lastAddress{a, true, a} }
+func (s *Shell) SetLastAddress(a message.Addr) {
+	s.chosen = a
+	s.SetListedAddress(a)
+}
 
 // SetListedAddress is SetLastAddress for a row of a listing, which the user did not choose.
-func (s *Shell) SetListedAddress(a message.Addr) { s.last, s.hasLast = a, true }
+func (s *Shell) SetListedAddress(a message.Addr) {
+	s.last, s.hasLast = a, true
+	s.SetReference(LastAddress)
+}
+
+// resolveLastAddress returns the address that `_` stands for.
+func (s *Shell) resolveLastAddress() (message.Addr, error) {
+	if err := s.checkReference(LastAddress); err != nil {
+		return 0, err
+	}
+	if !s.hasLast {
+		return 0, message.Errorf(message.InvalidArgument, "_ is not set yet: it refers to the last address that m, t or d printed")
+	}
+	return s.last, nil
+}
+
+// IsLastAddress reports whether the word is `_`, without an offset.
+func (w Word) IsLastAddress() bool { return w.Text == "_" && !w.Quoted }
 
 // confirmLastAddress asks a user at a terminal before a command changes something at `_`, if a listing has moved it.
 func (s *Shell) confirmLastAddress(cmd Command) error {
-	if s.Ask == nil || s.chosen == 0 || s.chosen == s.last || !cmd.usesLastAddress() || cmd.effect() == NoChange {
+	moved := s.chosen != 0 && s.chosen != s.last && s.unset[LastAddress].why == ""
+	if s.Ask == nil || !moved || !cmd.usesLastAddress() || cmd.effect() == NoChange {
 		return nil
 	}
 	c := &Call{Command: cmd, Progress: &Progress{con: s.Console}} // no progress is shown yet

@@ -33,7 +33,7 @@ func TestAsksWhenAListingHasMovedTheLastAddress(t *testing.T) {
 		{"t; f _", "no", 1, false},
 		{"t; f _", "yes", 1, true},
 		{"t; f _", "", 0, true},
-		{"t; f _; t; f _", "no", 2, false},
+		{"t; f _\nt; f _", "no", 2, false},
 		{"t; add _ 1; f _", "yes", 1, true},
 		{"d net; w _+1 1 x", "no", 1, false},
 		{"t; cas _ 0 1", "no", 1, false},

@@ -78,8 +78,21 @@ const AgainVerb = "again"
 // suggestAgain adds advice to run `again` to the error of a non-idempotent command whose outcome is unknown. before is the value of
 // InDoubt when the command started.
 func (s *Shell) suggestAgain(v *Verb, before uint64, err error) error {
-	if now := s.Heap.InDoubt(); now == 0 || now == before && v.Name != AgainVerb {
+	now := s.Heap.InDoubt()
+	if now == 0 || (now == before && v.Name != AgainVerb) {
 		return err
 	}
+
+	if now != before {
+		s.Retry = nil // it belongs to an earlier change, which `again` would retry in place of this one
+	}
+	if s.claim.reference == LastAddress {
+		s.mallocInDoubt = now
+	}
 	return &message.Error{Code: message.CodeOf(err), Text: err.Error() + "; run `again` to retry without applying the change twice"}
+}
+
+// AgainAllocates reports whether `again` would retry an allocation, and so should set `_`.
+func (s *Shell) AgainAllocates() bool {
+	return s.Retry == nil && s.mallocInDoubt != 0 && s.mallocInDoubt == s.Heap.InDoubt()
 }

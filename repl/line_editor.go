@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"sync"
+
+	tty "dmalloc/internal/core/terminal"
 )
 
 // lineEditor is a LineReader with the other terminal operations that an interactive shell needs.
@@ -14,6 +16,8 @@ type lineEditor interface {
 	LineReader
 	hints(shown func() bool) // shows the expected arguments in gray while shown is true
 	interrupted()            // called when Ctrl-C arrives as a signal
+	discard()                // drops the pasted lines and the type-ahead; only for the goroutine that reads lines
+	takeDiscarded() []string // returns the lines that interrupted and discard have dropped since the last call
 	lend() (back func())     // gives the terminal to another program until back is called
 }
 
@@ -48,6 +52,7 @@ type dumbTerminal struct {
 	in       *input
 	lines    *lines
 	out, err io.Writer
+	dropped  []string // lines that were discarded, until takeDiscarded
 
 	mu     sync.Mutex // guards prompt
 	prompt string
@@ -81,6 +86,24 @@ func (p *dumbTerminal) Ask(question string) (string, error) {
 		return "", errInterrupted
 	}
 	return line, err
+}
+
+// discard leaves canonical mode while it drains the terminal, because the kernel would hold back an unfinished line.
+func (p *dumbTerminal) discard() {
+	m, err := newModes(p.in.file, p.out)
+	if err != nil {
+		return // the terminal is closed, which also ends the input
+	}
+	_ = m.set(m.typed())
+	defer func() { _ = m.set(m.found) }()
+
+	p.dropped = append(p.dropped, tty.Lines(p.in.Drain())...)
+}
+
+func (p *dumbTerminal) takeDiscarded() []string {
+	lines := p.dropped
+	p.dropped = nil
+	return lines
 }
 
 func (p *dumbTerminal) SetPrompt(prompt string) {

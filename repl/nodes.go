@@ -82,7 +82,8 @@ func (s *Shell) resolveNodes(c *Call) (err error) {
 	return err
 }
 
-// CurrentCompany returns the company that holds `_`, or company 1 while `_` is not set.
+// CurrentCompany returns the company that holds the latest value of `_`, or company 1 if it never had one. A command that acts
+// on the company, rather than showing it, must first call CheckCurrentCompany.
 func (s *Shell) CurrentCompany() message.CompanyID {
 	if id, ok := s.last.Company(); ok && s.hasLast {
 		return id
@@ -90,8 +91,21 @@ func (s *Shell) CurrentCompany() message.CompanyID {
 	return 1
 }
 
+// CheckCurrentCompany returns an error if a command has left `_` unset. instead is what the user can give, such as "a node number".
+func (s *Shell) CheckCurrentCompany(word, instead string) error {
+	why := s.unset[LastAddress].why
+	if why == "" {
+		return nil
+	}
+	return message.Errorf(message.InvalidArgument, "`%s` refers to the company of _, which is not set, because %s; give %s", word, why, instead)
+}
+
 // currentLeader returns the number of the node that leads CurrentCompany, and tells the user which it is.
 func (s *Shell) currentLeader(c *Call) (string, error) {
+	if err := s.CheckCurrentCompany(leaderWord, "a node number"); err != nil {
+		return "", err
+	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	companies, err := s.Heap.Companies(ctx)

@@ -261,20 +261,17 @@ func ParseSize(w, action string) (uint64, error) {
 // offset +N. Every command parses its addresses here.
 func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 	base, offset, plus := strings.Cut(w.Text, "+")
-	a := s.last
-	if base == "_" && !w.Quoted {
-		if !s.hasLast {
-			return 0, message.Errorf(message.InvalidArgument, "_ is not set yet: it refers to the last address that m, t or d printed")
-		}
-	} else {
-		var err error
-		if a, err = message.ParseAddr(base); err != nil && message.IsName(base) {
-			a, err = s.resolveName(c, base)
-		}
-		if err != nil {
-			return 0, err
-		}
+	a, err := message.ParseAddr(base)
+	switch {
+	case base == "_" && !w.Quoted:
+		a, err = s.resolveLastAddress()
+	case err != nil && message.IsName(base):
+		a, err = s.resolveName(c, base)
 	}
+	if err != nil {
+		return 0, err
+	}
+
 	if !plus {
 		return a, nil
 	}

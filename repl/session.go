@@ -33,6 +33,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	s.aliasesChanged = live.setAliases
 	reader.hints(con.Colors)
 	s.history, s.Ask, s.lend = kept, reader.Ask, reader.lend
+	s.discardInput = reader.discard
 	if err != nil {
 		con.Say(format.Yellow, "history will not be saved: "+err.Error())
 	}
@@ -50,21 +51,24 @@ func runTerminal(ctx context.Context, o Options) int {
 	}, func() { s.replacements.arm(o.Heap, con) })
 	defer w.stop()
 	s.pauseLeaderWatch = w.pause
-	s.readLoop(ctx, reader, show)
+	s.readLoop(ctx, reader, func() {
+		s.skipPasted(reader.takeDiscarded())
+		show() // `set color` may have changed the prompt
+	})
 	s.abortOpenTransaction(ctx)
 	con.Flush()
 	return ExitOK
 }
 
-// readLoop reads and runs lines until the user exits. show sets the prompt, which `set color` may change.
-func (s *Shell) readLoop(ctx context.Context, reader LineReader, show func()) {
+// readLoop reads and runs lines until the user exits.
+func (s *Shell) readLoop(ctx context.Context, reader LineReader, beforePrompt func()) {
 	home := s.Heap.Home()
 	for !s.finished(ctx) {
 		if now := s.Heap.Home(); now != home {
 			s.Console.Say(format.Gray, fmt.Sprintf("note: the shell switched from node %s to node %s", home, now))
 			home = now
 		}
-		show()
+		beforePrompt()
 		line, err := reader.ReadLine()
 		switch {
 		case ctx.Err() != nil:
@@ -82,6 +86,17 @@ func (s *Shell) readLoop(ctx context.Context, reader LineReader, show func()) {
 			reader.Remember(line)
 			s.runLine(ctx, line)
 		}
+	}
+}
+
+// skipPasted reports the lines that Ctrl-C or a declined question has discarded.
+func (s *Shell) skipPasted(lines []string) {
+	if len(lines) == 0 {
+		return
+	}
+	s.Console.Say("", format.Count(len(lines), "pasted line")+" not run")
+	for _, line := range lines {
+		s.invalidateSkipped(line)
 	}
 }
 
@@ -104,22 +119,3 @@ func prompt(home message.NodeID, leaderless, held, begun bool, con *Console) str
 	}
 	return "dmalloc " + where + "> "
 }
-
-// Confirm asks the user before an action that is hard to undo. It does not ask in a script, with --yes, or after `set yes on`.
-func (s *Shell) Confirm(c *Call, description string) error {
-	if !s.Asks(c) {
-		return nil
-	}
-	c.Progress.Pause()
-	defer c.Progress.Resume()
-	s.Console.Say(format.Yellow, description)
-	answer, err := s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
-	c.restartTimeout()
-	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "yes" || answer == "y") {
-		return nil
-	}
-	return message.Errorf(message.Canceled, "canceled; nothing was changed")
-}
-
-// Asks reports whether Confirm would ask the user.
-func (s *Shell) Asks(c *Call) bool { return s.Ask != nil && !s.Yes && !c.Flag("--yes") }

@@ -58,10 +58,12 @@ type Shell struct {
 
 	held *atomic.Pointer[message.CompanyID] // see Held
 
-	lastAddress
+	references
 	terminalSettings
 
 	interrupts       *interrupts   // nil in a script
+	declines         *atomic.Int64 // counts the declined questions, also those of copies of the shell
+	discardInput     func()        // discards pasted lines and type-ahead; nil in a script
 	pauseLeaderWatch func() func() // keeps the background watch quiet while a command runs
 	replacements     *replacementWatch
 }
@@ -125,8 +127,24 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 }
 
 func newShell(o Options, con *Console) *Shell {
-	s := &Shell{Options: o, Heap: o.Heap, Console: con, Output: o.Output, Timeout: o.Timeout, color: o.Color, stopOnError: o.StopOnError, Yes: o.Yes,
-		history: &history.History{}, state: new(sync.Map), replacements: newReplacementWatch(), inTransaction: new(atomic.Bool), held: new(atomic.Pointer[message.CompanyID]), terminalSettings: defaultTerminalSettings(), pauseLeaderWatch: func() func() { return func() {} }}
+	s := &Shell{
+		Options:          o,
+		Heap:             o.Heap,
+		Console:          con,
+		Output:           o.Output,
+		Timeout:          o.Timeout,
+		color:            o.Color,
+		stopOnError:      o.StopOnError,
+		Yes:              o.Yes,
+		history:          &history.History{},
+		state:            new(sync.Map),
+		replacements:     newReplacementWatch(),
+		inTransaction:    new(atomic.Bool),
+		held:             new(atomic.Pointer[message.CompanyID]),
+		declines:         new(atomic.Int64),
+		terminalSettings: defaultTerminalSettings(),
+		pauseLeaderWatch: func() func() { return func() {} },
+	}
 	con.setColor(s.color)
 	if o.Notices != nil {
 		o.Notices(func(text string) { con.Say("", text) })
@@ -239,12 +257,23 @@ func (s *Shell) runLine(ctx context.Context, line string) {
 func (s *Shell) runCommands(ctx context.Context, line string) {
 	if err := checkLine(line); err != nil {
 		s.fail("", err, 0)
+		s.invalidateSkipped(line)
 		return
 	}
 	s.reserveOutput(line)
+
 	behind := len(line) // aliases expand only in this many final bytes, so they do not nest
-	dropped := s.interrupts.since()
-	for c, rest, first := (Command{more: true}), line, true; c.more && !s.finished(ctx) && !dropped(); rest = c.next {
+	interrupted, declined := s.interrupts.since(), s.declinedSince()
+	remembered := false
+	for c, rest := (Command{more: true}), line; c.more && !s.finished(ctx); rest = c.next {
+		if declined() && !endsCommand(strings.TrimLeft(rest, Spaces+";")) {
+			s.Console.Say(format.Gray, "the rest of the line was not run")
+		}
+		if interrupted() || declined() {
+			s.invalidateSkipped(rest)
+			return
+		}
+
 		start := s.Options.now()
 		var err error
 		c, err = parseNext(rest)
@@ -256,16 +285,29 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 		if c.Verb == nil && err == nil {
 			continue
 		}
-		if first {
+
+		if !remembered {
 			s.history.Add(line)
-			first = false
+			remembered = true
 		}
 		if err != nil {
-			s.fail(c.name, explainCarriageReturns(rest, noteUnreadRest(c, rest, err)), s.Options.now().Sub(start))
+			s.failToParse(c, rest, err, s.Options.now().Sub(start))
 			continue
 		}
 		s.runCommand(ctx, c, start)
 		s.warnSwallowedCommand(c)
+	}
+}
+
+// failToParse reports a syntax error in c, which is the first command of line.
+func (s *Shell) failToParse(c Command, line string, err error, took time.Duration) {
+	s.fail(c.name, explainCarriageReturns(line, noteUnreadRest(c, line, err)), took)
+	s.invalidateUnparsed(c, line)
+	if c.more {
+		return
+	}
+	for _, unread := range Split(line)[1:] {
+		s.invalidateSkipped(unread)
 	}
 }
 
@@ -287,7 +329,7 @@ func explainCarriageReturns(line string, err error) error {
 
 // warnSwallowedCommand tells an interactive user that something that looks like a command was taken as text.
 func (s *Shell) warnSwallowedCommand(c Command) {
-	if s.Ask == nil || !c.HasTail {
+	if s.Ask == nil || !c.HasTail || c.Verb.Name == "watch" { // watch runs all of its text
 		return
 	}
 	for _, part := range Split(c.Tail)[1:] {
@@ -300,12 +342,25 @@ func (s *Shell) warnSwallowedCommand(c Command) {
 	}
 }
 
-// runCommand runs one command and prints its result or error (REPL1, REPL2).
-func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time) {
+// errUnfinished is the failure of a command that a panic has cut short.
+var errUnfinished = errors.New("the command did not finish")
+
+// runCommand runs one command, and leaves the reference that it should set either set or unset (REPL9).
+func (s *Shell) runCommand(ctx context.Context, cmd Command, start time.Time) {
+	settle := s.claimReference(cmd)
+	failure := errUnfinished
+	defer func() { settle(failure) }()
+
+	failure = s.execute(ctx, cmd, start)
+}
+
+// execute runs one command and prints its result or error (REPL1, REPL2). It returns the error that it has reported.
+func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) error {
 	if err := cmd.check(); err != nil {
 		s.fail(cmd.Verb.Name, explainCarriageReturns(cmd.rawArgs, err), s.Options.now().Sub(start))
-		return
+		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	defer s.interrupts.during(cancel)()
@@ -313,8 +368,9 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	defer s.paged(parent, cancel)()
 	if err := s.confirmArguments(cmd); err != nil { // before the timeout starts, because the user may take a while
 		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
-		return
+		return err
 	}
+
 	prepared := s.Options.now()
 	finishTrace := s.startTrace(ctx, &cmd)
 	start = start.Add(s.Options.now().Sub(prepared))
@@ -331,17 +387,13 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	if err != nil {
 		err = s.suggestAgain(cmd.Verb, before, s.blameHold(parent, s.Explain(ctx, err)))
 	}
+
 	traceFields := finishTrace(r, err != nil)
-	if r.Fields = append(r.Fields, traceFields...); err != nil {
+	r.Fields = append(r.Fields, traceFields...)
+	if err != nil {
 		s.fail(cmd.Verb.Name, err, took, traceFields...)
-	} else if err := s.Print(cmd.Verb.Name, s.markPending(r), took); err != nil {
-		s.fail(cmd.Verb.Name, err, took)
-	} else if r.Failure != nil {
-		s.failed = true
-		if s.Output != "json" {
-			s.Console.Flush()
-			s.Console.Say(format.Red, "error: "+s.withLine(r.Failure))
-		}
+	} else {
+		err = s.report(cmd.Verb.Name, r, took)
 	}
 	for _, f := range r.Fields {
 		if sp, ok := f.Value.(*format.Spool); ok {
@@ -355,6 +407,25 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 			f.After(s, call)
 		}
 	}
+	return err
+}
+
+// report prints a result. It returns an error, which it has also reported, if printing fails or the result includes a failure.
+func (s *Shell) report(cmd string, r Result, took time.Duration) error {
+	if err := s.Print(cmd, s.markPending(r), took); err != nil {
+		s.fail(cmd, err, took)
+		return err
+	}
+	if r.Failure == nil {
+		return nil
+	}
+
+	s.failed = true
+	if s.Output != "json" {
+		s.Console.Flush()
+		s.Console.Say(format.Red, "error: "+s.withLine(r.Failure))
+	}
+	return r.Failure
 }
 
 // confirmArguments asks a user at a terminal about arguments that are probably mistakes.

@@ -35,23 +35,31 @@ func equivalentCommands(word string) []string {
 // topic, or a command with a similar spelling, but never a destructive command.
 func unknown(name string, all []Verb) error {
 	lower := strings.ToLower(name)
-	near := equivalentCommands(lower)
+	near := suggestedCommands(lower, all)
 	advice := "`h` lists the commands"
 	if t := findTopic(lower, allTopics()); t != nil && len(matching(lower)) == 0 {
 		advice = "`h " + t.name + "` lists the related commands"
-	} else if len(near) == 0 {
-		var names []string
-		for i := range all {
-			if !all[i].Destructive {
-				names = append(append(names, all[i].Name), all[i].Aliases...)
-			}
-		}
-		near = strings.Fields(Nearest(lower, names))
+		near = equivalentCommands(lower) // a topic is a better guess than a similar spelling
 	}
 	if len(near) > 0 {
 		advice = "did you mean " + strings.Join(format.Map(near, suggestion), " or ") + "?"
 	}
 	return message.Errorf(message.InvalidArgument, "%s is not a command; %s", message.Quote(name), advice)
+}
+
+// suggestedCommands returns the equivalents of another shell's command, or else a command with a similar spelling.
+func suggestedCommands(word string, all []Verb) []string {
+	if equivalents := equivalentCommands(word); len(equivalents) > 0 {
+		return equivalents
+	}
+
+	var names []string
+	for i := range all {
+		if !all[i].Destructive {
+			names = append(append(names, all[i].Name), all[i].Aliases...)
+		}
+	}
+	return strings.Fields(Nearest(word, names))
 }
 
 // suggestion names a command or a subcommand, and says what it does.

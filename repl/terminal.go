@@ -15,7 +15,6 @@ import (
 	"github.com/chzyer/readline"
 
 	tty "dmalloc/internal/core/terminal"
-	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/history"
 )
 
@@ -42,7 +41,7 @@ type terminal struct {
 	mu      sync.Mutex // guards what follows
 	past    []string
 	waiting []string // pasted lines that have not run yet
-	dropped int      // how many of them Ctrl-C discarded
+	dropped []string // lines that were discarded, until takeDiscarded
 
 	// Only readline's goroutine uses these.
 	typed []rune // the line before PageUp
@@ -114,9 +113,6 @@ func (t *terminal) signalled(s os.Signal) {
 
 // ReadLine returns the next line of a multi-line paste, or else reads a new line.
 func (t *terminal) ReadLine() (string, error) {
-	if n := t.takeDropped(); n > 0 {
-		_, _ = fmt.Fprintf(t.Stderr(), "%s not run\n", format.Count(n, "pasted line"))
-	}
 	if line, ok := t.nextPasted(); ok {
 		t.view.echo(line)
 		return line, nil
@@ -214,20 +210,25 @@ func (t *terminal) nextPasted() (string, bool) {
 	return line, true
 }
 
-func (t *terminal) takeDropped() int {
+func (t *terminal) takeDiscarded() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n := t.dropped
-	t.dropped = 0
-	return n
+	lines := t.dropped
+	t.dropped = nil
+	return lines
 }
 
-// interrupted handles Ctrl-C during a command. It discards the type-ahead and the remaining pasted lines.
-func (t *terminal) interrupted() {
-	t.keys.drop()
+// interrupted handles Ctrl-C during a command. The kernel has discarded the input that the shell has not read.
+func (t *terminal) interrupted() { t.drop(t.keys.drop()) }
+
+// discard also drains the terminal, which still has the rest of a paste that was not bracketed.
+func (t *terminal) discard() { t.drop(append(t.keys.drop(), t.in.Drain()...)) }
+
+// drop discards the remaining pasted lines, and records them together with the lines of typeAhead.
+func (t *terminal) drop(typeAhead []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.dropped += len(t.waiting)
+	t.dropped = slices.Concat(t.dropped, t.waiting, tty.Lines(typeAhead))
 	t.waiting = nil
 }
 

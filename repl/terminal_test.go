@@ -603,3 +603,37 @@ func Example() {
 	// hello
 	// 1 allocation
 }
+
+// REPL10, for every way in which lines can be waiting.
+func TestDecliningStopsAPaste(t *testing.T) {
+	t.Parallel()
+	const rest = "echo not this\r"
+	for _, tt := range []struct {
+		name, term, typed, answer, want string
+	}{
+		{"Ctrl-C", "xterm", "kv drop old; " + rest, "\x03", "the rest of the line was not run"},
+		{"Ctrl-D", "xterm", "kv drop old; " + rest, "\x04", "the rest of the line was not run"},
+		{"bracketed, Ctrl-C", "xterm", "\x1b[200~kv drop old\r" + rest + rest + "\x1b[201~\r", "\x03", "2 pasted lines not run"},
+		{"bracketed, no", "xterm", "\x1b[200~kv drop old\r" + rest + "\x1b[201~\r", "no\r", "1 pasted line not run"},
+		{"not bracketed", "xterm", "kv drop old\recho answer\r" + rest + "echo unfinished", "", "2 pasted lines not run"},
+		{"longer than the queue", "xterm", "kv drop old\recho answer\r" + strings.Repeat(rest, 3000), "", "3000 pasted lines not run"},
+		{"dumb, Ctrl-C", "dumb", "kv drop old; " + rest, "\x03", "canceled"},
+		{"dumb, paste", "dumb", "kv drop old\recho answer\r" + rest + "echo unfinished", "", "2 pasted lines not run"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			p := startShell(t, os.DevNull, "NO_COLOR=1", "TERM="+tt.term)
+			p.expect("dmalloc n0> ")
+			p.send(tt.typed)
+			p.expect("Type yes to continue: ")
+			p.send(tt.answer)
+			p.expect(tt.want)
+			p.expect("dmalloc n0> ")
+
+			p.send("echo alive\r")
+			p.expect(`\nalive\r\n`)
+			if strings.Contains(p.seen, "\nnot this") {
+				t.Errorf("the shell ran a later command, want it to stop: %q", p.seen)
+			}
+		})
+	}
+}

@@ -31,6 +31,10 @@ type Verb struct {
 	// Destructive marks a command that can destroy data or a process. It is never suggested; see also ConfirmAbbreviation.
 	Destructive bool
 
+	// Sets returns the reference that a line should set, if any. It is also called for lines whose arguments are invalid. It is nil
+	// for a command that never sets one.
+	Sets func(s *Shell, c *Command) Reference
+
 	// Batch returns the one request that a line will make, if a script may send it together with those of neighboring lines.
 	// Such a line must not fail before its request. Most commands have no such function.
 	Batch func(s *Shell, c *Command) (op group.Op, ok bool)

@@ -57,10 +57,17 @@ func parseWatch(c *Call) (w watchRequest, err error) {
 	return w, nil
 }
 
+// runsItsTail reports whether the command is `watch` or `on`, whose LINE is another command to run.
+func (v *Verb) runsItsTail() bool { return v.Name == "watch" || v.Name == "on" }
+
 // watchedLine returns the command that a line beginning with `watch` or `on` runs, and any other line unchanged.
 func watchedLine(line string) string {
 	c, err := parseNext(line)
-	if err != nil || c.Verb == nil || c.Verb.Name != "watch" && c.Verb.Name != "on" || !c.HasTail || c.more || c.Tail == "" && !strings.HasSuffix(line, " ") {
+	if err != nil || c.Verb == nil || !c.Verb.runsItsTail() {
+		return line
+	}
+	tailBegun := c.HasTail && (c.Tail != "" || strings.HasSuffix(line, " "))
+	if !tailBegun || c.more {
 		return line
 	}
 	return c.Tail
@@ -101,15 +108,26 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	} else {
 		s.Console.StopPaging()
 	}
+
+	declined := s.declinedSince()
 	for n := 1; ; n++ {
 		round(c.Ctx, w.line)
-		s.lastAddress, s.exiting = inner.lastAddress, inner.exiting
-		s.Receipts, s.NoReceipt = inner.Receipts, inner.NoReceipt
-		if n == w.times || inner.finished(c.Ctx) || !wait.Sleep(c.Ctx, w.interval) {
+		done := n == w.times || inner.finished(c.Ctx) || declined()
+		if done || !wait.Sleep(c.Ctx, w.interval) {
 			break
 		}
 	}
+
+	s.references = inner.references
+	s.KeepReference() // each run has settled its own
+	s.Receipts, s.NoReceipt = inner.Receipts, inner.NoReceipt
+	s.Retry = inner.Retry
+	s.exiting = inner.exiting
 	s.failed = s.failed || inner.failed
+
+	if declined() {
+		return Result{}, message.Errorf(message.Canceled, "`watch` has stopped, because it cannot ask for confirmation; run the command alone, or run `set yes on` first")
+	}
 	if err := c.Ctx.Err(); err != nil && !errors.Is(context.Cause(c.Ctx), errCanceled) {
 		return Result{}, err
 	}

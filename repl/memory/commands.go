@@ -16,15 +16,15 @@ import (
 
 func heapVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "t", Aliases: []string{"table"}, Forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, Run: repl.Partial(listAllocations), Effects: []repl.Effect{repl.NoChange}, Long: true,
+		{Name: "t", Aliases: []string{"table"}, Forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, Run: repl.Partial(listAllocations), Sets: repl.Always(repl.LastAddress), Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does:     "list allocations with their sizes and blocks",
 			Each:     []string{"list allocations with their sizes and blocks", "list the allocations stored in one company", "list the allocations stored on one node"},
 			More:     "Each block is shown with its company and the nodes that store it, and leased allocations with their holders. The list starts at ADDRESS and has at most COUNT rows. A single number that is too small to be an address is read as COUNT. Long lists are printed as they arrive.",
 			Examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"}},
-		{Name: "m", Aliases: []string{"malloc"}, Forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--if-missing] [--acks majority|all]"}, Run: malloc, Effects: []repl.Effect{repl.Provable},
+		{Name: "m", Aliases: []string{"malloc"}, Forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--if-missing] [--acks majority|all]"}, Run: malloc, Sets: repl.Always(repl.LastAddress), Effects: []repl.Effect{repl.Provable},
 			Does:     "allocate SIZE bytes and print the address",
 			Each:     []string{"allocate SIZE bytes and print the address", "allocate SIZE bytes and name the allocation"},
-			More:     "New memory is filled with zeros. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
+			More:     "New memory is filled with zeros. _ then stands for its address; if the allocation fails, _ is unset. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
 			Examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"}},
 		{Name: "f", Destructive: true, Aliases: []string{"free"}, Forms: []string{"ADDRESS"}, Run: free, Batch: batchMemory, Effects: []repl.Effect{repl.Provable},
 			Does:     "free the allocation that starts at ADDRESS",
@@ -337,10 +337,22 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return do(allocationRow{a, name, name == "" && namesErr != nil, found.overlapping(a)})
 		})
 	})
+	listsAll := f.from == 0 && f.company == nil && f.node == nil
+	if err == nil && n == 0 && listsAll {
+		keepAddressOfEmptyHeap(s, c)
+	}
 	if err == nil && s.Output == "table" {
 		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(why)
 	}
 	return r, err
+}
+
+// keepAddressOfEmptyHeap is called when a listing of all allocations has no rows. If that proves the heap empty, `_` cannot
+// refer to another allocation, so it stays: `f _; t; f _` reports a double free.
+func keepAddressOfEmptyHeap(s *repl.Shell, c *repl.Call) {
+	if !s.FromSnapshot && listing.From(c.Ctx).Err() == nil {
+		s.KeepReference()
+	}
 }
 
 // totalScope qualifies the total of an incomplete listing.

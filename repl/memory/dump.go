@@ -19,7 +19,7 @@ import (
 )
 
 func dumpVerb() repl.Verb {
-	return repl.Verb{Name: "d", Aliases: []string{"dump"}, Forms: []string{"ADDRESS [FILE]", "net"}, Run: dump, Effects: []repl.Effect{repl.NoChange}, Long: true,
+	return repl.Verb{Name: "d", Aliases: []string{"dump"}, Forms: []string{"ADDRESS [FILE]", "net"}, Run: dump, Sets: repl.Always(repl.LastAddress), Effects: []repl.Effect{repl.NoChange}, Long: true,
 		Does: "dump allocations in hex and text",
 		Each: []string{
 			"dump the allocation that contains ADDRESS",
@@ -34,6 +34,10 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[0].Text == "net" && !c.Args[0].Quoted {
 		return repl.Partial(dumpAll)(s, c)
 	}
+	if c.Args[0].IsLastAddress() {
+		s.KeepReference()
+	}
+
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
 		return repl.Result{}, err
@@ -107,6 +111,9 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		sp.Close()
 		return repl.Result{}, err
+	}
+	if n == 0 {
+		keepAddressOfEmptyHeap(s, c)
 	}
 	if s.Output == "json" {
 		if n == 0 {

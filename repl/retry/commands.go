@@ -11,11 +11,18 @@ import (
 
 func againVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: repl.AgainVerb, Forms: []string{""}, NoAbbreviation: true, Run: again, Effects: []repl.Effect{repl.Provable},
+		{Name: repl.AgainVerb, Forms: []string{""}, NoAbbreviation: true, Run: again, Sets: againSets, Effects: []repl.Effect{repl.Provable},
 			Does:     "retry the last change whose outcome is unknown",
 			More:     "If m, add, cas or a document change fails with an unknown outcome, typing the command a second time could apply it twice. `again` resends the request with its original id. If the first attempt succeeded, you get its result; otherwise the change is applied now.",
 			Examples: []string{"again"}},
 	}
+}
+
+func againSets(s *repl.Shell, _ *repl.Command) repl.Reference {
+	if s.AgainAllocates() {
+		return repl.LastAddress
+	}
+	return repl.NoReference
 }
 
 // again retries the last request whose outcome is unknown, and prints the result of the original command.

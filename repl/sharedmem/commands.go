@@ -15,7 +15,7 @@ import (
 
 func mapVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "map", Forms: []string{"LABEL SIZE", "ADDRESS", "accept ADDRESS"}, Run: mapMemory, Effects: []repl.Effect{repl.Unprovable}, NoAbbreviation: true,
+		{Name: "map", Forms: []string{"LABEL SIZE", "ADDRESS", "accept ADDRESS"}, Run: mapMemory, Sets: mapSets, Effects: []repl.Effect{repl.Unprovable}, NoAbbreviation: true,
 			Does: "share memory between programs on any nodes",
 			Each: []string{
 				"create a shared memory region and print its address",
@@ -43,15 +43,30 @@ func mapVerbs() []repl.Verb {
 	}
 }
 
+// mapSets returns `_` for the forms that print an address.
+func mapSets(_ *repl.Shell, c *repl.Command) repl.Reference {
+	if isAccept(c.Args) {
+		return repl.NoReference
+	}
+	return repl.LastAddress
+}
+
+func isAccept(args []repl.Word) bool {
+	return len(args) > 1 && strings.EqualFold(args[0].Text, "accept") && !args[0].Quoted
+}
+
 func mapMemory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var m message.Mapped
 	var err error
 	switch first := c.Args[0]; {
 	case len(c.Args) == 1:
+		if first.IsLastAddress() {
+			s.KeepReference()
+		}
 		if m.Address, err = s.ParseAddress(c, first); err == nil {
 			m, err = heap(s).MapAt(c.Ctx, m.Address)
 		}
-	case strings.EqualFold(first.Text, "accept") && !first.Quoted:
+	case isAccept(c.Args):
 		return withMemory(s, c, c.Args[1], heap(s).AcceptLoss, "%s continues with the surviving contents of its pages\n")
 	default:
 		if m.Size, err = message.ParseSize(c.Args[1].Text); err == nil {

@@ -41,11 +41,11 @@ func snapForms() []repl.Subcommand {
 }
 
 func snapVerb() repl.Verb {
-	return repl.Verb{Name: "snap", Run: snap, NoAbbreviation: true, Long: true,
+	return repl.Verb{Name: "snap", Run: snap, Sets: snapSets, NoAbbreviation: true, Long: true,
 		Does: "take, compare and restore snapshots of the heap",
 		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause for a few disk syncs and round trips; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
 			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"size\" counts allocations, keys, values, documents and registers (? if unknown; in CSV, only allocations), \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
-			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot, so a second `snap restore last` undoes the first. An interactive shell asks for confirmation. `snap restore` and `snap load` accept files from any cluster. Write ./NAME to restore a file whose name is `last` or has only hexadecimal digits. " +
+			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot, so a second `snap restore last` undoes the first. An interactive shell asks for confirmation. `snap restore` and `snap load` accept files from any cluster. After a failed `snap`, `snap load` or `snap restore`, `last` is unset until one of them succeeds. Write ./NAME to restore a file whose name is `last` or has only hexadecimal digits. " +
 			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and removes the oldest files; `status` reports failures.",
 		Examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap restore heap.snap --yes", "snap rm last"}}.With(snapForms())
 }
@@ -59,8 +59,26 @@ func snap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return takeSnapshot(s, c)
 }
 
+// snapSets returns the reference that a line should set. A restore sets `last` to the snapshot that undoes it.
+func snapSets(_ *repl.Shell, c *repl.Command) repl.Reference {
+	if len(c.Args) == 0 || !slices.Contains(snapSubcommands(), c.Args[0].Text) {
+		return repl.LastSnapshot
+	}
+	switch c.Args[0].Text {
+	case "as", "load", "restore":
+		return repl.LastSnapshot
+	case "t":
+		return repl.LastAddress
+	}
+	return repl.NoReference
+}
+
 // findSnapshot resolves a SNAPSHOT argument.
 func findSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, error) {
+	if err := s.CheckSnapshotWord(w); err != nil {
+		return message.Snapshot{}, err
+	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	return heap(s).FindSnapshot(ctx, w.Text)
@@ -101,6 +119,8 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	s.SetReference(repl.LastSnapshot)
+
 	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, x.Snapshot, x.TableCount)
 	waited := (x.WaitedUS + 999) / 1000
 	r := repl.Result{Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot, x.TableCount, total), message.RoughSize(x.Added), waited),
@@ -326,6 +346,8 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	s.SetReference(repl.LastSnapshot)
+
 	result := repl.Result{Text: fmt.Sprintf("restored snapshot %s in %s; to undo, run `snap restore %s`\n", shortID(x.ID), format.Elapsed(s.Now().Sub(begin)), shortID(r.Undo.ID)),
 		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}
 	if r.Undo.Incomplete {
@@ -354,7 +376,12 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 	if x.Undoes != "" {
 		action = "undoes the restore of " + shortID(x.Undoes) + ", and " + action
 	}
-	return x, s.Confirm(c, fmt.Sprintf("This %s since %s (%s ago). Keys whose old deadline has passed will expire; `snap diff` lists them. The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken))))
+
+	err = s.Confirm(c, fmt.Sprintf("This %s since %s (%s ago). Keys whose old deadline has passed will expire; `snap diff` lists them. The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken))))
+	if err != nil && w.Text == message.LastSnapshot {
+		s.KeepReference() // the question advises `snap diff`, and `last` is still the snapshot that the user meant
+	}
+	return x, err
 }
 
 // confirmFile loads the file to restore. It asks first, because a load takes long and changes the meaning of `last`.

@@ -96,6 +96,8 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	s.SetReference(repl.LastSnapshot)
+
 	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, f.Snapshot, f.TableCount)
 	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount, total), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
 		Note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",

@@ -101,8 +101,23 @@ func (k *Keys) Flush() {
 	}
 }
 
-// Drop discards all buffered input.
-func (k *Keys) Drop() { *k = Keys{} }
+// Drop discards all buffered input. It returns the part that has not been decoded.
+func (k *Keys) Drop() []byte {
+	rest := k.buf
+	*k = Keys{}
+	return rest
+}
+
+// Lines returns the lines of raw terminal input that are not blank, without the codes that bracket a paste.
+func Lines(input []byte) (lines []string) {
+	text := strings.NewReplacer(pasteBegins, "", pasteEnds, "", "\r", "\n").Replace(string(input))
+	for line := range strings.SplitSeq(text, "\n") {
+		if strings.TrimSpace(line) != "" {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
 
 // Next returns the next event, or false if it needs more input.
 func (k *Keys) Next() (Event, bool) {

@@ -74,6 +74,9 @@ func ExportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	if w, ok := c.Option("--snapshot"); ok {
+		if err := s.CheckSnapshotWord(w); err != nil {
+			return repl.Result{}, err
+		}
 		once, cancel := c.RequestContext()
 		defer cancel()
 		x, err := heap(s).FindSnapshot(once, w.Text)
@@ -179,6 +182,7 @@ func askAboutFile(s *repl.Shell, c *repl.Call, q *client.ImportQuestion) (string
 	for {
 		answer, err := s.Ask("Type a number, or press Enter to cancel: ")
 		if answer = strings.TrimSpace(answer); err != nil || answer == "" {
+			s.Decline()
 			return "", message.Errorf(message.Canceled, "canceled")
 		}
 		for i, choice := range q.Choices {

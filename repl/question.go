@@ -1,0 +1,46 @@
+package repl
+
+import (
+	"strings"
+
+	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+)
+
+// Confirm asks the user before an action that is hard to undo. It does not ask in a script, with --yes, or after `set yes on`.
+func (s *Shell) Confirm(c *Call, description string) error {
+	if !s.Asks(c) {
+		return nil
+	}
+	c.Progress.Pause()
+	defer c.Progress.Resume()
+
+	s.Console.Say(format.Yellow, description)
+	answer, err := s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
+	c.restartTimeout()
+
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	if err == nil && (answer == "yes" || answer == "y") {
+		return nil
+	}
+	s.Decline()
+	return message.Errorf(message.Canceled, "canceled; nothing was changed")
+}
+
+// Asks reports whether Confirm would ask the user.
+func (s *Shell) Asks(c *Call) bool { return s.Ask != nil && !s.Yes && !c.Flag("--yes") }
+
+// Decline records that the user has refused or interrupted a question. Nothing that was entered before will run: neither the rest
+// of the line, of an alias or of a `watch`, nor pasted lines or type-ahead (REPL10). Confirm calls it; so must any other user of Ask.
+func (s *Shell) Decline() {
+	s.declines.Add(1)
+	if s.discardInput != nil {
+		s.discardInput()
+	}
+}
+
+// declinedSince returns a function that reports whether the user has declined a question since this call.
+func (s *Shell) declinedSince() func() bool {
+	before := s.declines.Load()
+	return func() bool { return s.declines.Load() != before }
+}

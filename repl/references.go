@@ -1,0 +1,205 @@
+package repl
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"unicode"
+
+	"dmalloc/message"
+)
+
+// Reference is a word that stands for the result of an earlier command.
+//
+// A command that should set a reference says so in Verb.Sets. Its own arguments still see the old value, but the old value does not
+// outlive it: however the command ends, the reference either has the command's result or is unset (REPL9).
+type Reference uint8
+
+const (
+	NoReference  Reference = iota
+	LastAddress            // `_`, and `leader`, which follows it
+	LastSnapshot           // `last`. The cluster resolves it; the shell only knows whether it may be used
+	referenceCount
+)
+
+// references is the state of all references. It is a plain value, so that a copy of the shell has its own.
+type references struct {
+	lastAddress
+	unset [referenceCount]unsetReason
+	claim referenceClaim // of the running command
+
+	mallocInDoubt uint64 // the Heap.InDoubt of a command that should have set `_`; `again` completes that command
+}
+
+// unsetReason says why a reference cannot be used. The zero value means that it can.
+type unsetReason struct {
+	why     string    // a clause, such as "`m` failed"
+	pending *Detached // the command that will set the reference, unless a later one claims it first
+}
+
+// referenceClaim records what a command has done about the reference that it should set.
+type referenceClaim struct {
+	reference Reference
+	command   string // its name, for messages
+	set       bool   // it has set the reference, or has left that to a Detached
+	kept      bool   // see KeepReference
+}
+
+// Always is the Verb.Sets of a command whose forms all set r.
+func Always(r Reference) func(*Shell, *Command) Reference {
+	return func(*Shell, *Command) Reference { return r }
+}
+
+// claimOf returns the claim that c makes. The arguments of c need not be valid. `on` and `watch` claim for the command inside them.
+func (s *Shell) claimOf(c Command) referenceClaim {
+	if c.Verb != nil && c.Verb.runsItsTail() {
+		c, _ = parseNext(c.Tail)
+	}
+	if c.Verb == nil || c.Verb.Sets == nil {
+		return referenceClaim{}
+	}
+	return referenceClaim{reference: c.Verb.Sets(s, &c), command: c.FullName()}
+}
+
+// claimReference is called before a command starts. The caller must call settle when it has ended, with its error.
+func (s *Shell) claimReference(c Command) (settle func(failure error)) {
+	claim := s.claimOf(c)
+	s.claim = claim
+
+	return func(failure error) {
+		switch {
+		case s.claim.kept:
+		case failure != nil:
+			s.invalidate(claim, describeFailure(failure))
+		case !s.claim.set:
+			s.invalidate(claim, "found nothing")
+		}
+	}
+}
+
+// invalidate unsets the reference of a claim. outcome says what became of the command.
+func (s *Shell) invalidate(claim referenceClaim, outcome string) {
+	if claim.reference != NoReference {
+		s.unset[claim.reference] = unsetReason{why: "`" + claim.command + "` " + outcome}
+	}
+}
+
+func describeFailure(err error) string {
+	switch {
+	case message.CodeOf(err) == message.Canceled, errors.Is(err, context.Canceled):
+		return "was canceled"
+	case message.CodeOf(err) == message.Timeout:
+		return "timed out"
+	}
+	return "failed"
+}
+
+// SetReference records that the running command has given r its new meaning. It is undone if the command then fails.
+func (s *Shell) SetReference(r Reference) {
+	s.unset[r] = unsetReason{}
+	if s.claim.reference == r {
+		s.claim.set = true
+	}
+}
+
+// KeepReference exempts the running command from unsetting its reference. It is for the cases in which the old value cannot be
+// mistaken for the command's result, such as `d _`, which would have set `_` to the same allocation.
+func (s *Shell) KeepReference() { s.claim.kept = true }
+
+// CheckSnapshotWord returns an error if w is `last`, and that is unset. A command must call it before it looks up a SNAPSHOT.
+func (s *Shell) CheckSnapshotWord(w Word) error {
+	if w.Text != message.LastSnapshot {
+		return nil
+	}
+	return s.checkReference(LastSnapshot)
+}
+
+// checkReference returns an error if r is unset.
+func (s *Shell) checkReference(r Reference) error {
+	reason := s.unset[r]
+	if reason.why == "" {
+		return nil
+	}
+	if s.claim.reference == r {
+		s.KeepReference() // later errors still name the first cause
+	}
+
+	if r == LastSnapshot {
+		return message.Errorf(message.InvalidArgument, "`last` is not set, because %s; run `snap ls`, and give the ID of a snapshot", reason.why)
+	}
+	advice := "give an address or a name (`t` lists them)"
+	switch {
+	case reason.pending != nil:
+		advice = "run `raft step` or `raft release` until it prints its address"
+	case s.AgainAllocates():
+		advice = "run `again` to retry the allocation, or give an address or a name"
+	}
+	return message.Errorf(message.InvalidArgument, "_ is not set, because %s; %s", reason.why, advice)
+}
+
+// invalidateUnparsed unsets the reference that a command with a syntax error would have set. text is the line from c on.
+func (s *Shell) invalidateUnparsed(c Command, text string) {
+	if c.Verb != nil {
+		s.invalidate(s.claimOf(c), "had a syntax error")
+		return
+	}
+
+	if c.name != "" {
+		text = c.name + c.after
+	}
+	for _, meant := range guessCommands(text) {
+		claim := s.claimOf(meant)
+		onlyShows := claim.reference == LastAddress && meant.effect() == NoChange // a stray `ls` should not cost the user `_`
+		if !onlyShows {
+			s.invalidate(claim, "seems to have been mistyped")
+		}
+	}
+}
+
+// invalidateSkipped unsets the references that the commands in text, which will not run, would have set.
+func (s *Shell) invalidateSkipped(text string) {
+	for _, part := range Split(text) {
+		commands := []string{part}
+		c, _ := parseNext(part)
+		if expanded, isAlias := s.expandAlias(c); isAlias {
+			commands = Split(expanded)
+		}
+
+		for _, command := range commands {
+			c, _ := parseNext(command)
+			s.invalidate(s.claimOf(c), "was not run")
+		}
+	}
+}
+
+// guessCommands returns the commands that text, which begins with an unknown word, may have been meant as: those that the shell
+// suggests for the word, or else those that have the same first letter and accept the arguments.
+func guessCommands(text string) (guesses []Command) {
+	text = strings.TrimLeft(text, Spaces+`"'`)
+	arguments := strings.TrimLeftFunc(text, unicode.IsLetter)
+	word := strings.ToLower(text[:len(text)-len(arguments)])
+	if word == "" {
+		return nil
+	}
+	arguments = " " + strings.TrimLeft(arguments, Spaces)
+
+	all := verbs()
+	for _, name := range suggestedCommands(word, all) {
+		c, _ := parseNext(name + arguments)
+		guesses = append(guesses, c)
+	}
+	if len(guesses) > 0 {
+		return guesses
+	}
+
+	for _, v := range all {
+		if v.Sets == nil || v.Name[0] != word[0] {
+			continue
+		}
+		c, err := parseNext(v.Name + arguments)
+		if err == nil && c.check() == nil {
+			guesses = append(guesses, c)
+		}
+	}
+	return guesses
+}
