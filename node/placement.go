@@ -22,6 +22,13 @@ import (
 // planTimeout limits one round of placement planning.
 const planTimeout = 5 * time.Second
 
+// How old the planner's measurement of the companies' usage may be. A move that does not fit is planned again and again, so an old
+// one is good enough to keep waiting. A change needs a recent one, because clients may be adding data quickly.
+const (
+	usageAgeToWait = 5 * time.Second
+	usageAgeToAct  = 200 * time.Millisecond
+)
+
 // planPlacement runs on the directory's leader. In the background, it proposes the next changes to the placement of replicas, in
 // response to nodes that join, leave or stay dead. It relies on this node's own view of which nodes are dead. That is safe: if
 // this node is the one that is partitioned, it has no majority and cannot commit a change.
@@ -35,15 +42,11 @@ func (n *Node) planPlacement() {
 		ctx, cancel := wait.Within(n.ctx, planTimeout)
 		defer cancel()
 		for ctx.Err() == nil && r.Leads() {
-			d := directoryOf(r)
-			lost := n.lostNodes()
-			down := func(id message.NodeID) bool { return n.deadOrUnknown(id) || d.Nodes[id].DiskFull } // the last choices for new replicas
-			c := ring.NextWith(d, ring.Liveness{Dead: func(id message.NodeID) bool { return lost[id] }, Down: down, Away: n.notAlive,
-				Used: n.resources.RecentUsage, Stuck: n.membershipChanges.stuck(d, time.Now())})
+			c := n.nextChange(directoryOf(r))
 			if c.Op == message.NONE || c.Op == message.GONE && n.stillNeeded(ctx, c.Node) {
 				return
 			}
-			if err := n.heap.CommitPlanned(ctx, c); err != nil {
+			if err := n.commitPlanned(c); err != nil {
 				if message.CodeOf(err) != message.Stale && n.ctx.Err() == nil {
 					n.cfg.Log.Warn("failed to plan a placement change", "change", c, "error", err)
 				}
@@ -57,6 +60,31 @@ func (n *Node) planPlacement() {
 	if !started {
 		n.planning.Store(false)
 	}
+}
+
+// nextChange returns the planner's next change to d.
+func (n *Node) nextChange(d *message.Directory) ring.Change {
+	lost := n.lostNodes()
+	beliefs := ring.Liveness{
+		Dead:  func(id message.NodeID) bool { return lost[id] },
+		Down:  func(id message.NodeID) bool { return n.deadOrUnknown(id) || d.Nodes[id].DiskFull },
+		Away:  n.notAlive,
+		Stuck: n.membershipChanges.stuck(d, time.Now()),
+		Used:  func() ring.Usage { return n.resources.EstimateUsage(usageAgeToWait) },
+	}
+	if ring.NextWith(d, beliefs).Op == message.NONE {
+		return ring.Change{}
+	}
+
+	beliefs.Used = func() ring.Usage { return n.resources.EstimateUsage(usageAgeToAct) }
+	return ring.NextWith(d, beliefs)
+}
+
+// commitPlanned has a timeout of its own, because measuring the usage during an outage can take most of a round.
+func (n *Node) commitPlanned(c ring.Change) error {
+	ctx, cancel := wait.Within(n.ctx, planTimeout)
+	defer cancel()
+	return n.heap.CommitPlanned(ctx, c)
 }
 
 // stillNeeded reports whether a leaving node may have data that the others lack. If so, it pauses, because it has asked every node.

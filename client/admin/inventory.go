@@ -37,6 +37,10 @@ type Company struct {
 	InTables uint64 `json:"-"`
 	// Held is set while the company is under the injected fault `raft hold`.
 	Held bool `json:"held,omitempty"`
+	// Occupied is the part of the capacity that the company cannot give up. Unlike Used, it counts partly used pages in full.
+	Occupied uint64 `json:"-"`
+	// Loading is set if the owner that reported the usage is busy with long work, so that it may not have all the data yet.
+	Loading bool `json:"-"`
 }
 
 // Moving describes a replica that is joining or leaving a company.
@@ -203,6 +207,8 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 				}
 				if r.Applied >= applied {
 					applied, x.Used, x.Stored, x.InTables, x.Room, x.Allocations = r.Applied, r.Used, r.Stored, r.InTables, r.Room, r.Count
+					x.Occupied = ring.Occupied(r)
+					x.Loading = s.Work != ""
 				}
 				// Trust only the leader's own claim: a follower may not have noticed its death yet.
 				if r.Leader != nil && *r.Leader == o.Node && r.Term >= x.Term {

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Usage has the bytes that companies use.
+// Usage has the bytes that companies use; see [Occupied].
 type Usage = map[message.CompanyID]uint64
 
 // SetNeeds records the usage of some companies as their Need, and recomputes the capacities.
@@ -65,7 +65,9 @@ func neededPages(c *message.Company) uint64 {
 }
 
 // EnoughMemory returns the smallest --memory, in whole MiB, with which every node covers the needs of its companies.
-func EnoughMemory(d *message.Directory) string {
+func EnoughMemory(d *message.Directory) string { return message.FormatSize(memoryForNeeds(d)) }
+
+func memoryForNeeds(d *message.Directory) uint64 {
 	pages := make([]uint64, len(d.Nodes))
 	for i := range d.Companies {
 		for _, n := range d.Companies[i].OwnerNodes() {
@@ -73,5 +75,5 @@ func EnoughMemory(d *message.Directory) string {
 		}
 	}
 	const mask = 1<<20 - 1
-	return message.FormatSize((slices.Max(pages)*message.PageSize + mask) &^ mask)
+	return (slices.Max(pages)*message.PageSize + mask) &^ mask
 }

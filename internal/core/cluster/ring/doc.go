@@ -7,6 +7,7 @@
 //	Spread    copies of any kind            different zones first, then different hosts
 //	Plan      companies of a new cluster    spread evenly over the circle below
 //	Next      repair and rebalancing        the next change to the directory
+//	Unplaced  prediction                    the repairs for which no node has space
 //	NextStep  one company's reconfiguration the next Raft membership change
 //	NextTransfer  leader balancing          the next leadership transfer
 //
@@ -29,6 +30,8 @@
 //	RING6  Wherever the steps of NextStep are interrupted, a majority of the company's voters has its log.
 //	RING7  A new copy shares its zone with as few other copies as possible, and then its host. Once Next has finished with
 //	    all nodes up, no company is Misplaced, unless its data does not fit elsewhere.
+//	RING8  A node gets another replica only if the data passes Fit. A change that no user has requested also lowers no capacity
+//	    so far that the company is nearly full, and moves no company to a node whose disk is nearly full.
 //
 // The circle is even, but recomputing it for an added node would move more than RING2 allows. The directory therefore stores the
 // initial plan and changes it one replica at a time.

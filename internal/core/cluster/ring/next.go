@@ -29,7 +29,7 @@ type Change struct {
 // In order of priority, Next cancels changes that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
 // adds missing ones, starting with the company most at risk; removes surplus owners; changes the layout of the registers;
 // moves them to the usable nodes; balances replicas; separates replicas that share a zone or host; adds a company; and removes a
-// drained node.
+// drained node. Next assumes that all data fits; see Liveness.Used.
 func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
 	return NextWith(d, Liveness{Dead: dead})
 }
@@ -66,12 +66,19 @@ func NextWith(d *message.Directory, b Liveness) Change {
 	if len(p.usable) == 0 {
 		return Change{}
 	}
-	for _, rule := range []func() (Change, bool){p.cancelJoin, p.cancelTrim, p.replace, p.trim, p.layOutRegisters, p.moveRegisters, p.balance, p.separate, p.addCompany, p.finishRemoval} {
-		if c, ok := rule(); ok {
-			return c
-		}
-	}
-	return Change{}
+	change, _ := p.first(
+		(*planner).cancelJoin,
+		(*planner).cancelTrim,
+		(*planner).replace,
+		(*planner).trim,
+		(*planner).layOutRegisters,
+		(*planner).moveRegisters,
+		(*planner).balance,
+		(*planner).separate,
+		(*planner).addCompany,
+		(*planner).finishRemoval,
+	)
+	return change
 }
 
 // planner holds a directory and the statistics that Next derives from it.
@@ -80,7 +87,6 @@ type planner struct {
 	dead      func(message.NodeID) bool
 	down      func(message.NodeID) bool
 	away      func(message.NodeID) bool
-	used      func() Usage
 	usable    []message.NodeID // neither gone nor leaving nor dead
 	isUsable  map[message.NodeID]bool
 	load      map[message.NodeID]int // by node, the companies >= 1 that it will own once all moves have finished
@@ -88,12 +94,28 @@ type planner struct {
 	moves     int                    // moves that are in progress and not stuck
 	waiting   int                    // how many of those add an owner on a stopped node, and so transfer nothing
 	position  map[message.NodeID]int // by node, its index on the circle
+
+	measure  func() Usage // Liveness.Used
+	measured bool
+	used     Usage                      // the result of measure
+	unplaced map[message.CompanyID]bool // those for whose new replica no node has space
 }
 
 func newPlanner(d *message.Directory, b Liveness) *planner {
 	b = b.withDefaults()
 	dead := func(id message.NodeID) bool { return b.Dead(id) || d.Nodes[id].Lost && b.Away(id) } // a user has given it up
-	p := &planner{d: d, dead: dead, down: b.Down, away: b.Away, used: b.Used, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
+	p := &planner{
+		d:         d,
+		dead:      dead,
+		down:      b.Down,
+		away:      b.Away,
+		isUsable:  map[message.NodeID]bool{},
+		load:      map[message.NodeID]int{},
+		preferred: map[message.NodeID]int{},
+		position:  map[message.NodeID]int{},
+		measure:   b.Used,
+		unplaced:  map[message.CompanyID]bool{},
+	}
 	var candidates []message.Node
 	for _, n := range d.Nodes {
 		if !p.excluded(n.ID) && (n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)) { // a node that was admitted must also have started
@@ -235,7 +257,35 @@ func compareBool(a, b bool) int {
 }
 
 func (p *planner) move(c *message.Company, to message.NodeID, from uint64) (Change, bool) {
-	return Change{Op: message.MOVE, Move: message.Move{Company: c.ID, Node: to, From: from, Epoch: p.d.Epoch}}, true
+	return p.moveOf(c, to, from), true
+}
+
+func (p *planner) moveOf(c *message.Company, to message.NodeID, from uint64) Change {
+	return Change{Op: message.MOVE, Move: message.Move{Company: c.ID, Node: to, From: from, Epoch: p.d.Epoch}}
+}
+
+// place returns the change that gives c a new replica on the best node with space for it. If there are nodes, but none has the space,
+// it marks c as unplaced. A node that is down is no substitute for those that are up and full.
+func (p *planner) place(c *message.Company, instead uint64, by origin) (Change, bool) {
+	best, exists := p.choose(c, instead)
+	if !exists || p.unplaced[c.ID] {
+		return Change{}, false
+	}
+
+	candidates := slices.Clone(p.usable)
+	if !p.down(best) {
+		candidates = slices.DeleteFunc(candidates, p.down)
+	}
+	for exists {
+		change, fits := p.admit(p.moveOf(c, best, instead), by)
+		if fits {
+			return change, true
+		}
+		candidates = slices.DeleteFunc(candidates, func(n message.NodeID) bool { return n == best })
+		best, exists = p.chooseFrom(candidates, c, instead)
+	}
+	p.unplaced[c.ID] = true
+	return Change{}, false
 }
 
 // byRisk returns the companies that have a majority, starting with those that can tolerate the fewest further failures.
@@ -300,23 +350,58 @@ func (p *planner) replace() (Change, bool) {
 				if !lost(o.Node) {
 					continue
 				}
-				if to, ok := p.choose(c, o.Replica); ok {
-					return p.move(c, to, o.Replica)
-				}
-				if p.d.Nodes[o.Node].Leaving && p.keepsMajorityWithout(c, o) || p.dead(o.Node) && p.gainsByShrinking(c) {
-					return p.move(c, message.NoNode, o.Replica)
+				change, ok := p.replaceOwner(c, o)
+				if ok {
+					return change, true
 				}
 			}
 		}
 	}
+
 	for _, c := range all {
-		if !c.Changing() && len(c.Owners) < p.wanted(c) {
-			if to, ok := p.choose(c, 0); ok && (p.moves < MaxConcurrentMoves || !p.stopped(to)) {
-				return p.move(c, to, 0)
-			}
+		if c.Changing() || len(c.Owners) >= p.wanted(c) {
+			continue
+		}
+		to, exists := p.choose(c, 0)
+		if !exists || (p.moves >= MaxConcurrentMoves && p.stopped(to)) {
+			continue
+		}
+		change, ok := p.place(c, 0, p.originOfAdditions())
+		if ok {
+			return change, true
 		}
 	}
 	return Change{}, false
+}
+
+// replaceOwner returns the change that takes a replica off a dead or leaving node.
+func (p *planner) replaceOwner(c *message.Company, o message.Owner) (Change, bool) {
+	leaving := p.d.Nodes[o.Node].Leaving
+	by := automatic
+	if leaving {
+		by = requested
+	}
+	change, ok := p.place(c, o.Replica, by)
+	if ok {
+		return change, true
+	}
+
+	// A leaving node gives up its replica if too few nodes remain, but never for lack of space.
+	dispensable := leaving && !p.unplaced[c.ID] && p.keepsMajorityWithout(c, o)
+	harmful := p.dead(o.Node) && p.gainsByShrinking(c)
+	if dispensable || harmful {
+		return p.move(c, message.NoNode, o.Replica)
+	}
+	return Change{}, false
+}
+
+// originOfAdditions says why companies lack owners: because of `replicas`, unless a node has failed.
+func (p *planner) originOfAdditions() origin {
+	failed := func(n message.Node) bool { return !n.Gone && p.dead(n.ID) }
+	if p.d.Replicas == 0 || slices.ContainsFunc(p.d.Nodes, failed) {
+		return automatic
+	}
+	return requested
 }
 
 // keepsMajorityWithout reports whether c still has a live majority after o is removed.
@@ -408,7 +493,7 @@ func (p *planner) staying(members []message.Member, may func(message.NodeID) boo
 	return stay
 }
 
-// balance moves a replica to a node that has at least two fewer.
+// balance moves a replica to a node that has at least two fewer, and has space for it.
 func (p *planner) balance() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
@@ -417,10 +502,11 @@ func (p *planner) balance() (Change, bool) {
 	skews := func(r relocation) bool {
 		return (r.from == r.c.Owners[0]) != (p.preferred[r.from.Node] > p.preferred[r.to])
 	}
-	better := func(a, b relocation) bool {
-		return cmp.Or(b.gap-a.gap, b.gain-a.gain, compareBool(skews(a), skews(b)), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to)) < 0
+	bestFirst := func(a, b relocation) int {
+		return cmp.Or(b.gap-a.gap, b.gain-a.gain, compareBool(skews(a), skews(b)), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to))
 	}
-	var best relocation
+
+	var all []relocation
 	for i := range p.d.Companies {
 		c := &p.d.Companies[i]
 		if c.ID == 0 || c.Changing() || !p.hasMajority(c) {
@@ -428,23 +514,29 @@ func (p *planner) balance() (Change, bool) {
 		}
 		for _, o := range c.Owners {
 			for r := range p.relocations(c, o, p.usable) {
-				if r.gap >= 2 && p.isUsable[o.Node] && !p.down(r.to) && (best.c == nil || better(r, best)) {
-					best = r
+				if r.gap >= 2 && p.isUsable[o.Node] && !p.down(r.to) {
+					all = append(all, r)
 				}
 			}
 		}
 	}
-	if best.c == nil {
-		return Change{}, false
+
+	for len(all) > 0 {
+		best := slices.MinFunc(all, bestFirst)
+		change, fits := p.admit(p.moveOf(best.c, best.to, best.from.Replica), automatic)
+		if fits {
+			return change, true
+		}
+		all = slices.DeleteFunc(all, func(r relocation) bool { return r.c == best.c && r.to == best.to })
 	}
-	return p.move(best.c, best.to, best.from.Replica)
+	return Change{}, false
 }
 
 // addCompany creates another company when the cluster has grown. If the cluster was created with a non-default number of
 // companies, the difference from the default is preserved. A cluster for learning keeps the companies that it has.
 //
 // The founders must be reachable, because a company would never start if a majority of its founders had already lost their disks.
-// If too few nodes are reachable, addCompany waits.
+// If too few nodes are reachable, or their other companies cannot spare its share, addCompany waits.
 func (p *planner) addCompany() (Change, bool) {
 	s := p.d.Settings
 	usual := Companies(s.Nodes, s.Memory)
@@ -462,7 +554,7 @@ func (p *planner) addCompany() (Change, bool) {
 		c.Owners = append(c.Owners, message.Owner{Node: n, Replica: uint64(len(c.Owners)) + 1})
 	}
 	slices.SortStableFunc(c.Owners, func(a, b message.Owner) int { return cmp.Compare(p.preferred[a.Node], p.preferred[b.Node]) })
-	return Change{Op: message.FOUND, Company: c}, true
+	return p.admit(Change{Op: message.FOUND, Company: c}, automatic)
 }
 
 // finishRemoval finds a leaving node that holds no more replicas.

@@ -29,10 +29,31 @@ func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.
 		}
 	}
 	needs, why := Fit(d, without(d, id), used)
+	if why == "" {
+		why = checkEachMove(d, id, running, used)
+	}
 	if why != "" {
 		return nil, message.Errorf(message.OutOfMemory, "cannot remove node %s: %s; nothing was changed; first add a node, restart the others with a larger --memory, or delete data", id, why)
 	}
 	return needs, nil
+}
+
+// checkEachMove returns the reason for which a removal would stop halfway, or "". The data may fit in the end, but not on the way
+// there, or only on a node that is down.
+func checkEachMove(d *message.Directory, id message.NodeID, running func(message.NodeID) bool, used Usage) (why string) {
+	if len(used) == 0 { // no company has data, whereas the planner takes nil for an unknown usage
+		return ""
+	}
+	beliefs := Liveness{
+		Down: func(n message.NodeID) bool { return !running(n) },
+		Used: func() Usage { return used },
+	}
+	for _, c := range Unplaced(withLeaving(d, id), beliefs) {
+		if slices.Contains(owned(d, id), c) {
+			return fmt.Sprintf("company %s uses %s, which does not fit on any other running node", c, message.RoughSize(used[c]))
+		}
+	}
+	return ""
 }
 
 // Removal reports the progress of a node's removal. The fields Of and Left are equal, because the directory has no history.

@@ -63,11 +63,9 @@ func (p *planner) separate() (Change, bool) {
 			if full[s.to] {
 				continue
 			}
-			switch needs, fits := p.fits(c, s.to); {
-			case needs != nil:
-				return Change{Op: message.NEEDS, Needs: needs}, true
-			case fits:
-				return p.move(c, s.to, s.from.Replica)
+			change, fits := p.admit(p.moveOf(c, s.to, s.from.Replica), automatic)
+			if fits {
+				return change, true
 			}
 			full[s.to] = true
 		}
@@ -92,21 +90,4 @@ func (p *planner) separations(c *message.Company, targets []message.NodeID) (all
 	}
 	slices.SortStableFunc(all, func(a, b relocation) int { return cmp.Or(b.gain-a.gain, b.gap-a.gap) })
 	return all
-}
-
-// fits reports whether a node has the memory for a replica of c. The needs are those of [Fit].
-func (p *planner) fits(c *message.Company, n message.NodeID) (needs Usage, ok bool) {
-	if c.ID == 0 || p.used == nil {
-		return nil, true
-	}
-	used := p.used()
-	if used == nil {
-		return nil, false
-	}
-	next := p.d.Clone()
-	grown := next.Company(c.ID)
-	grown.Owners = append(grown.Owners, message.Owner{Node: n})
-	SetCapacities(next)
-	needs, why := Fit(p.d, next, used)
-	return needs, why == ""
 }

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/admin"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/service"
@@ -24,7 +23,6 @@ const (
 	marginShare = 8
 
 	reportTimeout = 5 * time.Second
-	usageLifetime = 5 * time.Second
 	pollInterval  = 20 * time.Millisecond
 )
 
@@ -49,8 +47,9 @@ type Service struct {
 
 	reporting  atomic.Bool               // the task of report is running
 	probeBegan atomic.Pointer[time.Time] // nil between probes
+	lastProbe  atomic.Int64              // the time.Duration that the last complete probe took
 
-	recent   ring.Usage // of RecentUsage
+	estimate ring.Usage // of EstimateUsage
 	measured time.Time
 }
 
@@ -112,8 +111,7 @@ func (s *Service) needsLess(c message.Company) bool {
 	if c.Need < c.Capacity/2 || c.Need == 0 || r == nil || !r.Leads() {
 		return false
 	}
-	status := r.Status()
-	return max(status.Used, status.Bytes) < c.Need/2
+	return ring.Occupied(r.Status()) < c.Need/2
 }
 
 // updateNeeds records the current usage of all companies, so that the shares become equal again as data is freed.
@@ -124,38 +122,6 @@ func (s *Service) updateNeeds() {
 	if used, ok := s.usage(ctx); ok && s.host.Heap().Change(ctx, message.NEEDS, used) == nil {
 		s.cfg.Refresh()
 	}
-}
-
-// RecentUsage returns the usage of all companies, or nil if one is unavailable. It reuses the result for a while, because a move
-// that does not fit is planned again and again. Only the placement task may call it.
-func (s *Service) RecentUsage() ring.Usage {
-	if time.Since(s.measured) >= usageLifetime {
-		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
-		defer cancel()
-		s.recent = nil
-		if used, ok := s.usage(ctx); ok {
-			s.recent = used
-		}
-		s.measured = time.Now()
-	}
-	return s.recent
-}
-
-// usage returns the current usage of all companies, unless one of them is unavailable.
-func (s *Service) usage(ctx context.Context) (used ring.Usage, ok bool) {
-	err := wait.Each(s.host.Directory().Companies[1:], func(c message.Company) error {
-		// A read waits until the leader has applied its log. Before that, it would report too little.
-		a, err := s.host.Heap().Forward(ctx, c.ID, message.New(message.LOOK))
-		if err != nil {
-			return err
-		}
-		return a.Err()
-	})
-	if err != nil {
-		return nil, false
-	}
-	companies, err := s.host.Heap().Companies(ctx)
-	return admin.Usage(companies), err == nil
 }
 
 // DiskLow reports whether the disk has an alarm, or is close to one.
@@ -208,7 +174,7 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 		if r == nil || r.CatchUp(ctx) != nil {
 			return false
 		}
-		used[c.ID] = r.Status().Used
+		used[c.ID] = ring.Occupied(r.Status())
 	}
 	if needs, why := ring.Fit(d, next, used); needs == nil && why == "" {
 		return true
