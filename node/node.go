@@ -167,6 +167,7 @@ type Node struct {
 	unannounced unannouncedGenerations
 	startErrors sync.Map // by replicaKey: the last error in saving, fetching or loading its state, or nil
 	inflight    inflight // repeatable requests that are not answered yet
+	readiness   readiness
 
 	assignMu     wait.Mutex               // serializes changes to this node's replica assignments
 	removable    map[replicaKey]bool      // local replicas that their companies have confirmed to be non-members

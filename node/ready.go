@@ -77,19 +77,19 @@ func (n *Node) Rejoin(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// unready returns the reason for which /readyz fails, or nil.
+// unready returns the reason for which /readyz fails, or nil. The first reasons are those that need no answer from another node.
 func (n *Node) unready() error {
 	if n.stopping.Load() {
 		return message.Errorf(message.Unavailable, "the node is shutting down")
-	}
-	if err := n.checkLeaders(); err != nil {
-		return err
 	}
 	if item := n.stillCopying(); item != "" {
 		return message.Errorf(message.Unavailable, "the node is catching up with the cluster: it is still copying %s", item)
 	}
 	if n.starting.Load() {
 		return message.Errorf(message.Unavailable, "the node is catching up with the cluster")
+	}
+	if why := n.unreliable(); why != "" {
+		return message.Errorf(message.Unavailable, "%s; run `status` for advice", why)
 	}
 	return nil
 }

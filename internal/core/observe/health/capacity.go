@@ -3,11 +3,9 @@ package health
 import (
 	"fmt"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
-
-// nearlyFullPercent is the usage of a company's capacity at which the report starts to warn.
-const nearlyFullPercent = 90
 
 // NearlyFull reports whether a company is about to refuse values. Scattered small blocks can occupy all of its pages while few
 // bytes are in use, so the largest possible allocation counts, too.
@@ -15,7 +13,7 @@ func NearlyFull(r message.ReplicaStatus) bool {
 	if r.Capacity == 0 || r.Used == 0 {
 		return false
 	}
-	return r.Used*100 >= r.Capacity*nearlyFullPercent || r.Room*100 < min(r.Capacity*(100-nearlyFullPercent), message.MaxData*100)
+	return r.Used*100 >= r.Capacity*ring.NearlyFullPercent || r.Room*100 < min(r.Capacity*(100-ring.NearlyFullPercent), message.MaxData*100)
 }
 
 // capacities warns about nearly full companies. A table key belongs to a fixed company, so free space elsewhere does not help it.

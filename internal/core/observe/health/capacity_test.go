@@ -24,6 +24,7 @@ func TestNearlyFullCompanies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := healthyView(5)
+			v.Directory.Settings.ReplaceAfter = -1 // replacement has its own warnings
 			for _, s := range v.Statuses {
 				for i := range s.Replicas {
 					r := &s.Replicas[i]

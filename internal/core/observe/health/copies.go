@@ -112,8 +112,11 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 	return "", false
 }
 
-// CheckRemoval returns an error if a node has handed over its replicas, but cannot leave without the user's help.
+// CheckRemoval returns an error if a leaving node cannot leave without the user's help.
 func CheckRemoval(r Report, id message.NodeID) error {
+	if slices.Contains(r.stranded, id) {
+		return message.Errorf(message.OutOfMemory, "node %s cannot leave yet: its replicas no longer fit on the other nodes; add a node or delete data; the removal will then finish by itself", id)
+	}
 	if why, stuck := r.Needs(id); stuck && slices.Contains(r.drained, id) {
 		return message.Errorf(message.Unavailable, "node %s cannot leave yet: %s; the removal will then finish by itself", id, why)
 	}

@@ -23,6 +23,9 @@
 //	HEALTH8  A running node is needed until the others have their copies. A copy that is failing or not yet due counts only if
 //	    fewer than two owners have the item. A node that is down is needed if none has it. Lost items never count.
 //	HEALTH9  A healthy cluster at several sites stays available without any one zone or host that CannotLose does not list.
+//	HEALTH10 A node is ready only if it counts toward Tolerates in each of its companies. In a healthy cluster, every node that
+//	    answers is ready once it has heard from its leaders.
+//	HEALTH11 Unless a warning says otherwise, the nodes have space for the replicas of any one node, host or zone.
 //
 // A report describes the recent past. A node that replies too late counts as unreachable.
 //

@@ -33,19 +33,34 @@ type evaluator struct {
 	report           Report
 }
 
+// newEvaluator returns an evaluator that knows the state of each node.
+func newEvaluator(v View) *evaluator {
+	j := &evaluator{
+		v:      v,
+		d:      cmp.Or(v.Directory, &message.Directory{}),
+		states: map[message.NodeID]string{},
+		report: Report{
+			Revive:    [][]message.NodeID{},
+			Nodes:     []Node{},
+			Companies: []Company{},
+			Warnings:  []string{},
+			Faults:    append([]Fault{}, v.Faults...),
+		},
+	}
+	j.cuts = CutBy(v.Faults, len(j.d.Nodes))
+	j.nodes()
+	return j
+}
+
 // Evaluate analyzes a view and returns the report.
 func Evaluate(v View) Report {
-	d := v.Directory
-	if d == nil {
-		d = &message.Directory{}
-	}
-	j := &evaluator{v: v, d: d, states: map[message.NodeID]string{}, report: Report{Revive: [][]message.NodeID{}, Nodes: []Node{}, Companies: []Company{}, Warnings: []string{}, Faults: append([]Fault{}, v.Faults...)}}
-	j.cuts = CutBy(v.Faults, len(d.Nodes))
-	j.nodes()
+	j := newEvaluator(v)
+	d := j.d
 	j.cutByTopology()
 	j.certificates()
 	j.warnPartitions()
 	j.cluster()
+	j.findUnplaced()
 	var needs []need
 	for i := range d.Companies {
 		c, wants := j.company(&d.Companies[i])
@@ -61,6 +76,7 @@ func Evaluate(v View) Report {
 	j.slowDisks()
 	wants := j.registers()
 	j.placement()
+	j.warnOfReplacements()
 	j.verdict(append(needs, wants...))
 	j.report.Cluster.Tolerates, j.report.Partial = j.tolerates(), j.partial()
 	return j.report
@@ -223,7 +239,7 @@ func (j *evaluator) verdict(needs []need) {
 			split = append(split, c.ID)
 		case c.State == Unavailable:
 			leaderless = append(leaderless, c.ID)
-		case len(c.Missing)+len(c.Broken) > 0 || j.lacksNodes(c.ID):
+		case len(c.Missing)+len(c.Broken) > 0 || j.lacksNodes(c.ID) || j.lacksSpace(c.ID):
 			underReplicated = append(underReplicated, c.ID)
 		case len(c.CutOff) > 0:
 			cutOff = append(cutOff, c.ID)
@@ -284,6 +300,10 @@ func (j *evaluator) verdict(needs []need) {
 	}
 	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.restore(), j.resizing(), j.copies()); len(faults) > 0 {
 		r.State, parts = worse(r.State, Degraded), append(parts, faults...)
+	}
+	if rejoining := j.rejoining(); len(rejoining) > 0 && r.State == Healthy { // otherwise the verdict has the cause
+		r.State = Degraded
+		parts = append(parts, nodesAre(rejoining)+" catching up after a start")
 	}
 	var failing []string
 	if r.Backup, failing = j.backups(); len(failing) > 0 {
@@ -395,6 +415,9 @@ func (j *evaluator) degradedReasons(underReplicated, cutOff, behind, waiting []m
 			verb = "is"
 		}
 		parts = append(parts, strings.Join(subjects, " and ")+" "+verb+" under-replicated")
+	}
+	if len(j.report.unplaced) > 0 {
+		parts = append(parts, companies(j.report.unplaced)+" no space for a new replica")
 	}
 	if len(cutOff) > 0 {
 		parts = append(parts, companies(cutOff)+" owners that are cut off from the leader")

@@ -176,6 +176,8 @@ func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []nee
 		c.State, c.Why = Degraded, "waiting for "+nodes(absent)+" to respond and join"
 	case j.lacksNodes(c.ID):
 		c.State, c.Why = Degraded, fmt.Sprintf("it should have %d owners, but too few nodes are reachable", ring.Wanted(j.d, c.ID))
+	case j.lacksSpace(c.ID):
+		c.State, c.Why = Degraded, fmt.Sprintf("it should have %d owners, but no other node has space for it", ring.Wanted(j.d, c.ID))
 	}
 	return nil
 }

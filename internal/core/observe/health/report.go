@@ -85,7 +85,9 @@ type Report struct {
 	Backup *Backup `json:"backup,omitempty"`
 
 	shortages []shortage
-	drained   []message.NodeID // leaving nodes that have no replica left
+	drained   []message.NodeID    // leaving nodes that have no replica left
+	unplaced  []message.CompanyID // see ring.Unplaced
+	stranded  []message.NodeID    // leaving nodes that own one of those
 }
 
 // Cluster summarizes the cluster's configuration.

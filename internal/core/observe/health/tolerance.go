@@ -28,7 +28,7 @@ func (j *evaluator) nodeFaults() (parts []string) {
 		switch s, ok := j.answers(n.ID); {
 		case !ok:
 		case s.DiskStalledMS > 0:
-			parts = append(parts, fmt.Sprintf("the disk of node %s has not responded for %v", n.ID, (time.Duration(s.DiskStalledMS)*time.Millisecond).Round(time.Second)))
+			parts = append(parts, stallText(s))
 		case j.syncDelay(n.ID) >= hangingSync:
 			parts = append(parts, fmt.Sprintf("the disk of node %s takes %v for each write", n.ID, j.syncDelay(n.ID)))
 		case s.Stopping:
@@ -40,7 +40,12 @@ func (j *evaluator) nodeFaults() (parts []string) {
 	return parts
 }
 
-// hangingSync is the delay at which a disk counts as hanging. A node reports that too, but only near the end of each probe.
+func stallText(s message.NodeStatus) string {
+	stalled := time.Duration(s.DiskStalledMS) * time.Millisecond
+	return fmt.Sprintf("the disk of node %s has not responded for %v", s.ID, stalled.Round(time.Second))
+}
+
+// hangingSync is the delay at which a disk counts as hanging. A node reports that too, but only once a probe has taken that long.
 const hangingSync = 5 * time.Second
 
 // syncDelay returns the longest delay that a fault injects into the disk of a node.
@@ -73,9 +78,7 @@ func (j *evaluator) tolerates() int {
 		least = r.Registers.spare
 	}
 	for _, c := range r.Companies {
-		reliable := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool {
-			return slices.Contains(c.CutOff, n) || slices.Contains(c.CatchingUp, n) || j.v.Statuses[n].Stopping
-		})
+		reliable := slices.DeleteFunc(slices.Clone(c.Owners), func(n message.NodeID) bool { return j.unreliable(c, n) != "" })
 		least = min(least, len(reliable)-j.writeQuorum(c))
 	}
 	for _, s := range r.shortages {

@@ -6,7 +6,8 @@
 //	RESOURCES1  A smaller --memory is recorded only if the data of the node's companies fits. Otherwise the node stops.
 //	RESOURCES2  While a live owner's disk is nearly full, its company has no free capacity. Like any full company, it refuses new
 //	    data, and still serves reads, deletions and overwrites.
-//	RESOURCES3  A disk that stops responding shows in the node's status within 10 s, even if the cluster is idle.
+//	RESOURCES3  A disk that stops responding shows in the node's status within 10 s, even if the cluster is idle. It shows
+//	    until the disk completes a write in time.
 //	RESOURCES4  A node whose data directory was deleted or replaced stops within 5 s, because its writes are no longer durable.
 //	RESOURCES5  Temporary files take at most half of the space that the disk has left before it is nearly full.
 //

@@ -22,12 +22,26 @@ const (
 	stalledAfter  = 5 * time.Second // a probe that takes longer means that the disk hangs
 )
 
-// DiskStalled returns for how long the disk has not responded, or 0 if it works (RESOURCES3).
+// DiskStalled returns for how long the disk has not responded, or 0 if it works (RESOURCES3). A disk that has completed a probe too
+// late counts as hanging until it completes one in time.
 func (s *Service) DiskStalled() time.Duration {
-	if began := s.probeBegan.Load(); began != nil && time.Since(*began) >= stalledAfter {
-		return time.Since(*began)
+	var longest time.Duration
+	if began := s.probeBegan.Load(); began != nil {
+		longest = time.Since(*began)
 	}
-	return 0
+	longest = max(longest, time.Duration(s.lastProbe.Load()))
+	if longest < stalledAfter {
+		return 0
+	}
+	return longest
+}
+
+// nextProbe returns the time until the next probe. After a stall there is no pause, so that the end of the stall shows at once.
+func (s *Service) nextProbe() time.Duration {
+	if s.DiskStalled() > 0 {
+		return 0
+	}
+	return coalesce.Until(probeInterval)
 }
 
 // probeLoop probes the disk until the node stops. It writes to the lock file, whose contents mean nothing.
@@ -37,10 +51,14 @@ func (s *Service) probeLoop() {
 	if err == nil {
 		defer lock.Close()
 	}
-	for err == nil && wait.Sleep(ctx, coalesce.Until(probeInterval)) {
-		s.probeBegan.Store(new(time.Now()))
+	for err == nil && ctx.Err() == nil && wait.Sleep(ctx, s.nextProbe()) {
+		began := time.Now()
+		s.probeBegan.Store(&began)
 		err = s.probe(ctx, lock)
-		s.cfg.Probed(time.Since(*s.probeBegan.Swap(nil)))
+		took := time.Since(began)
+		s.lastProbe.Store(int64(took))
+		s.probeBegan.Store(nil)
+		s.cfg.Probed(took)
 	}
 	id, dir := s.host.ID(), s.host.Dir()
 	if errors.Is(err, fs.ErrNotExist) {

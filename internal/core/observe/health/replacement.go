@@ -1,0 +1,151 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/message"
+)
+
+// replacesNodes reports whether the cluster replaces dead nodes by itself.
+func (j *evaluator) replacesNodes() bool {
+	_, enabled := j.d.Settings.ReplacementDelay()
+	return enabled
+}
+
+// beliefs returns what the planner will believe if the unreachable nodes stay away, and some more fail.
+func (j *evaluator) beliefs(used ring.Usage, failed []message.NodeID) ring.Liveness {
+	away := func(n message.NodeID) bool { return j.states[n] != "alive" || slices.Contains(failed, n) }
+	return ring.Liveness{
+		Dead: func(n message.NodeID) bool { return j.replacesNodes() && away(n) && j.states[n] != "starting" },
+		Down: func(n message.NodeID) bool { return away(n) || j.d.Nodes[n].DiskFull },
+		Away: away,
+		Used: func() ring.Usage { return used },
+	}
+}
+
+// usage returns what each company occupies. Like the planner, it counts a company as full if none of its owners says.
+func (j *evaluator) usage() ring.Usage {
+	used := ring.Usage{}
+	for _, c := range j.d.Companies {
+		r := j.newestReplica(&c)
+		if r.Company == c.ID {
+			used[c.ID] = ring.Occupied(r)
+		} else {
+			used[c.ID] = c.Capacity
+		}
+	}
+	return used
+}
+
+// findUnplaced finds the companies that need a new replica for which no node has space, and says what to do.
+func (j *evaluator) findUnplaced() {
+	r := &j.report
+	r.unplaced = ring.Unplaced(j.d, j.beliefs(j.usage(), nil))
+	if len(r.unplaced) == 0 {
+		return
+	}
+
+	for _, id := range r.unplaced {
+		for _, n := range j.d.Company(id).OwnerNodes() {
+			if j.d.Nodes[n].Leaving {
+				r.stranded = append(r.stranded, n)
+			}
+		}
+	}
+
+	advice := "add a node or delete data"
+	if full := j.fullDisks(); len(full) > 0 {
+		advice = "free disk space on " + nodes(full) + ", " + advice
+	}
+	if away := j.unanswering(false); len(away) > 0 {
+		advice = "bring back " + nodes(away) + ", " + advice
+	}
+	j.warn("%s to wait for a new replica, because it does not fit on the other nodes with space left for writes; %s", companies(r.unplaced), advice)
+}
+
+// fullDisks returns the reachable nodes whose disks are nearly full.
+func (j *evaluator) fullDisks() (all []message.NodeID) {
+	for _, n := range j.d.Present() {
+		if n.DiskFull && j.states[n.ID] == "alive" {
+			all = append(all, n.ID)
+		}
+	}
+	return all
+}
+
+// lacksSpace reports whether a company has fewer owners than it should, because no node has space for another.
+func (j *evaluator) lacksSpace(id message.CompanyID) bool {
+	return slices.Contains(j.report.unplaced, id) && len(j.d.Company(id).Owners) < ring.Wanted(j.d, id)
+}
+
+// loss is a set of nodes that may fail together.
+type loss struct {
+	name  string
+	nodes []message.NodeID
+}
+
+// warnOfReplacements warns if the other nodes would lack the memory to replace a zone, a host or a node (HEALTH11). It is silent
+// where more memory would not help, because too few nodes or no majority would be left.
+func (j *evaluator) warnOfReplacements() {
+	unavailable := slices.ContainsFunc(j.report.Companies, func(c Company) bool { return c.State == Unavailable })
+	if !j.replacesNodes() || unavailable || len(j.report.unplaced) > 0 {
+		return
+	}
+
+	used := j.usage()
+	var example string
+	var memory uint64 // that suffices for every loss
+	for _, l := range j.tolerableLosses() {
+		beliefs := j.beliefs(used, l.nodes)
+		enough := ring.MemoryToReplace(j.d, beliefs)
+		memory = max(memory, enough)
+		if enough > 0 && example == "" && len(ring.Unplaced(j.d, beliefs)) > 0 {
+			example = l.name
+		}
+	}
+	if example != "" {
+		j.warn("if %s fails, its replicas will not all fit on the other nodes, so some companies will stay under-replicated; "+
+			"add nodes, delete data, or restart the nodes with --memory %s or more", example, message.FormatSize(memory))
+	}
+}
+
+// tolerableLosses lists the zones, hosts and nodes that own companies, and without which every company keeps its majority. The
+// largest come first.
+func (j *evaluator) tolerableLosses() []loss {
+	domains, of := j.domains()
+	all := make([]loss, len(domains))
+	for i, d := range domains {
+		all[i].name = d.Kind + " " + d.Name
+	}
+	for _, n := range j.d.Present() {
+		for _, i := range of[n.ID] {
+			all[i].nodes = append(all[i].nodes, n.ID)
+		}
+		all = append(all, loss{name: fmt.Sprint("node ", n.ID), nodes: []message.NodeID{n.ID}})
+	}
+
+	slices.SortStableFunc(all, func(a, b loss) int { return len(b.nodes) - len(a.nodes) })
+	all = slices.CompactFunc(all, func(a, b loss) bool { return slices.Equal(a.nodes, b.nodes) })
+	return slices.DeleteFunc(all, func(l loss) bool { return !j.needsReplacement(l) })
+}
+
+// needsReplacement reports whether a loss would take replicas from some companies, and the majority from none.
+func (j *evaluator) needsReplacement(l loss) bool {
+	affected := false
+	for _, c := range j.report.Companies {
+		serving := c.serving()
+		left := len(serving)
+		for _, n := range serving {
+			if slices.Contains(l.nodes, n) {
+				left--
+			}
+		}
+		if 2*left <= len(c.Owners) {
+			return false
+		}
+		affected = affected || (c.ID != 0 && left < len(serving))
+	}
+	return affected
+}
