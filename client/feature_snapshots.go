@@ -24,7 +24,7 @@ type (
 // snapshots share no state with that Heap.
 func (h *Heap) bindSnapshots(*Heap) { h.SnapshotClient = snapshots.New(caller{h}) }
 
-// The methods of caller below implement snapshots.Backend, which documents them.
+// The methods of caller below implement snapshots.Backend and the optional interfaces beside it, which document them.
 
 func (c caller) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	return c.h.Settle(ctx, company, home, txn)
@@ -49,6 +49,22 @@ func (c caller) ReadQuorum(ctx context.Context, address uint64) ([]byte, message
 
 func (c caller) Overwrite(ctx context.Context, address uint64, tag message.Tag, value []byte) error {
 	return registers.Overwrite(ctx, c.h.RegisterClient, address, tag, value)
+}
+
+func (c caller) ReadNote(ctx context.Context, number uint32) ([]byte, error) {
+	return registers.ReadNote(ctx, c.h.RegisterClient, number)
+}
+
+func (c caller) WriteNote(ctx context.Context, number uint32, value []byte) error {
+	return registers.WriteNote(ctx, c.h.RegisterClient, number, value)
+}
+
+func (c caller) UnfinishedRestore(ctx context.Context, d *message.Directory) (*message.Restore, error) {
+	return snapshots.UnfinishedRestore(ctx, c.h.SnapshotClient, d)
+}
+
+func (c caller) WholeTables(ctx context.Context, all []message.Table) []message.Table {
+	return c.h.keys.WithoutDropped(ctx, all...)
 }
 
 // Every returns the interval between the snapshots of a schedule as text, such as "1h", "1h30m" or "20s".

@@ -85,8 +85,27 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	}
 	wg.Wait()
 	ac.backend.SetDirectory(newest)
-	v.Directory = newest
+	v.Directory = ac.withUnfinishedRestore(ctx, newest)
 	return v
+}
+
+// withUnfinishedRestore returns d with Restoring set, also in the data formats that record it outside the directory.
+func (ac AdminClient) withUnfinishedRestore(ctx context.Context, d *message.Directory) *message.Directory {
+	finder, ok := ac.backend.(interface {
+		UnfinishedRestore(context.Context, *message.Directory) (*message.Restore, error)
+	})
+	if !ok {
+		return d
+	}
+	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
+	defer cancel()
+	restoring, _ := finder.UnfinishedRestore(ctx, d) // it fails if the registers have no quorum, which the report says anyway
+	if restoring == d.Restoring {
+		return d
+	}
+	d = new(*d)
+	d.Restoring = restoring
+	return d
 }
 
 // probeNode fetches a node's status and estimates its clock offset. The node read its clock during the round trip, so the

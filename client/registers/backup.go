@@ -136,7 +136,10 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 
 // ReadQuorum is ReadRegister, except that a majority suffices under `--acks all` too, as it does for the rest of a snapshot.
 func ReadQuorum(ctx context.Context, rc RegisterClient, address uint64) (Register, error) {
-	id := message.RegisterID{Address: address}
+	return rc.readQuorum(ctx, message.RegisterID{Address: address})
+}
+
+func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID) (Register, error) {
 	if rc.backend.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
 	}
@@ -149,14 +152,17 @@ func ReadQuorum(ctx context.Context, rc RegisterClient, address uint64) (Registe
 		return Register{}, err
 	}
 	got := run.op.Result()
-	return rc.finishRead(id, Register{Address: address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds})
+	return rc.finishRead(id, Register{Address: id.Address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds})
 }
 
 // Overwrite stores a value on a quorum under the given tag, which must be greater than the register's and must not be used
 // for another value. Repeating it has no effect, even after later writes. Signed registers accept only tags that their
 // replicas have certified, so there it is an ordinary write.
 func Overwrite(ctx context.Context, rc RegisterClient, address uint64, tag message.Tag, value []byte) error {
-	id := message.RegisterID{Address: address}
+	return rc.overwrite(ctx, message.RegisterID{Address: address}, tag, value)
+}
+
+func (rc RegisterClient) overwrite(ctx context.Context, id message.RegisterID, tag message.Tag, value []byte) error {
 	if rc.backend.Directory().Settings.Signed {
 		_, err := rc.writeSigned(ctx, id, value)
 		return err

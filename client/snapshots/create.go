@@ -91,7 +91,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		err = fmt.Errorf("%w; to leave them out, run `snap --without registers`", unread)
 	}
 	if err == nil {
-		row, err = sc.persist(ctx, s, row)
+		row, err = sc.persist(ctx, &s, row)
 	}
 	if err == nil {
 		err = sc.addToList(ctx, message.KEEP, row)
@@ -99,7 +99,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	if err != nil {
 		return CreateResult{}, fmt.Errorf("take snapshot: %w", err)
 	}
-	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds(), TableCount: message.CountTables(s.dir.Tables)}, nil
+	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds(), TableCount: message.CountTables(s.tables)}, nil
 }
 
 // consistentCut identifies the state of all companies at one instant, except for those that the caller omitted.
@@ -113,6 +113,7 @@ type consistentCut struct {
 	unreachable  []string                     // companies that did not answer
 	inDoubt      []message.CompanyID          // companies with prepared transactions
 	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut; set by persist
+	tables       []message.Table              // those of dir that were not being dropped; set by persist
 	registers    capturedRegisters
 	stopPolls    func() // ends the polls that keep the hold of a restore
 }
@@ -366,9 +367,9 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 
 // persist waits for the images of a cut and stores their manifest on the nodes. It returns the completed entry for the
 // directory's list of snapshots.
-func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row message.Snapshot) (message.Snapshot, error) {
+func (sc SnapshotClient) persist(ctx context.Context, s *consistentCut, row message.Snapshot) (message.Snapshot, error) {
 	row.TakenMS, row.Companies = s.at.UnixMilli(), len(s.companies)
-	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.dir.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names, Tables: s.dir.Tables}
+	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.dir.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names}
 	if directory.HasTags(s.dir) {
 		record.Format, record.Incomplete = s.dir.Format(), row.Incomplete
 		record.MoreNames = s.dir.MoreNames || s.dir.Reindexing()
@@ -380,7 +381,7 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 	if row.Undoes != "" {
 		doing = "saving the last changes"
 	}
-	images, err := sc.awaitImages(ctx, s, doing)
+	images, err := sc.awaitImages(ctx, *s, doing)
 	if err != nil {
 		return row, err
 	}
@@ -390,9 +391,12 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 		names[i], s.receiptTrees[s.companies[i].ID] = d.name, d.Tree
 		row.Allocations, row.Size, row.Added = row.Allocations+d.Allocations, row.Size+d.Size, row.Added+d.Added
 	}
+	s.tables = sc.wholeTables(ctx, s.dir, record.Companies, names)
+	record.Tables = s.tables
+
 	p := past.Piece(record, names)
 	row.ID = p.Name().String()
-	return row, sc.storeManifest(ctx, s, p)
+	return row, sc.storeManifest(ctx, *s, p)
 }
 
 // storeManifest stores a snapshot's manifest on the nodes. It succeeds if a majority of each company's owners has it, and

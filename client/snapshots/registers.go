@@ -195,8 +195,8 @@ func RestoreRegisters(ctx context.Context, sc SnapshotClient, plan message.Resto
 		return nil
 	}
 	d, err := sc.backend.Directory(), sc.writeRegisters(ctx, plan)
-	if err == nil && d.Format() >= message.RestoringFormat {
-		err = sc.fenceRestores(ctx, plan.Undo.ID)
+	if err == nil {
+		err = sc.recordEnd(ctx, plan)
 	}
 	if err != nil {
 		return fmt.Errorf("the heap was restored, but perhaps not all of the registers: %w; %s; to undo, run `snap restore %.8s`", err, finishAdvice(d, plan.Undo.Undoes), plan.Undo.ID)

@@ -165,7 +165,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
 	}
 	s.registers = registers
-	r.Undo, err = sc.persist(ctx, s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0})
+	r.Undo, err = sc.persist(ctx, &s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0})
 	if err == nil && len(failed) > 0 {
 		if still, _ := failedToStart(d, sc.nodeStatuses(ctx, d)); !slices.Equal(still, failed) {
 			err = message.Errorf(message.Stale, "a failed company has started since this restore was planned; nothing was changed; try again")
@@ -174,11 +174,14 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	for _, c := range failed {
 		s.receiptTrees[c] = d.Company(c).Tree
 	}
+	plan.Undo = &r.Undo
+	if err == nil {
+		err = sc.recordStart(ctx, d, *plan)
+	}
 	if err != nil {
 		sc.releaseHold(ctx, s)
 		return r, err
 	}
-	plan.Undo = &r.Undo
 	for i := range plan.Companies {
 		plan.Companies[i].Tree = s.receiptTrees[plan.Companies[i].Company]
 	}

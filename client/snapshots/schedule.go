@@ -40,8 +40,12 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 	if err != nil {
 		return err
 	}
+	restoring, err := UnfinishedRestore(ctx, sc, d)
+	if err != nil {
+		return err
+	}
 	for _, id := range beyondRetention(d.Snapshots, s.Keep) {
-		if d.Restoring != nil && d.Restoring.Undo.Undoes == id {
+		if restoring != nil && restoring.Undo.Undoes == id {
 			continue
 		}
 		if e := sc.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // Missing: another client removed it first

@@ -45,7 +45,14 @@ func TestNodesFinishAnAbandonedDrop(t *testing.T) {
 			ok(h.MakeNamespace(ctx, "kept", message.Pager{Kind: "readonly"}))(t) // it has markers too
 			halfDrop(t, h, "t")
 			halfDrop(t, h, "n")
-			snapshot := ok(h.Snap(ctx, ""))(t).ID
+			created := ok(h.Snap(ctx, ""))(t)
+			snapshot := created.ID
+			if want := (message.TableCount{Namespaces: 1}); created.TableCount != want {
+				t.Errorf("the snapshot counts %+v, want %+v", created.TableCount, want)
+			}
+			if rows := ok(h.SQL(ctx, "select name from documents"))(t).Rows; len(rows) != 0 {
+				t.Errorf("SQL lists the documents %v, want none", rows)
+			}
 			for view, ctx := range map[string]context.Context{"heap": ctx, "snapshot": client.WithPast(ctx, ok(h.Past(ctx, snapshot))(t))} {
 				if all := ok(h.Tables(ctx))(t); len(all) != 1 {
 					t.Errorf("the %s lists %d tables, want only kept", view, len(all))
@@ -64,14 +71,16 @@ func TestNodesFinishAnAbandonedDrop(t *testing.T) {
 			var file bytes.Buffer
 			var census past.Census
 			ok(h.SaveSnapshot(ctx, &file, snapshot, "", func(string) {}))(t)
-			if keys, _ := census.Keys(ok(past.ReadFile(&file, nil, census.Take))(t)); keys != nil && len(census.Dropped) != 2 {
+			whole := ok(past.ReadFile(&file, nil, census.Take))(t)
+			if keys, _ := census.Keys(whole); keys != nil && len(census.Dropped) != 2 { // the manifests of older releases list them
 				t.Errorf("the file has the dropped tables %v, want two", census.Dropped)
+			}
+			if listed := whole.Record.Tables; len(listed) != 1 { // this is all that an incremental file shows
+				t.Errorf("the manifest lists %d tables, want only kept", len(listed))
 			}
 			for range 2 {
 				c.WaitDirectory("the drops to finish", func(d *message.Directory) bool { return len(d.Tables) == 1 && d.Table("kept") != nil })
-				if stored := ok(h.Companies(ctx))(t)[1].Stored; stored != 0 {
-					t.Errorf("the dropped tables still take %d bytes", stored)
-				}
+				c.Wait("the deletion of the keys", func() bool { return ok(h.Companies(ctx))(t)[1].Stored == 0 })
 				ok(h.Restore(ctx, snapshot))(t)
 			}
 		})
@@ -205,4 +214,24 @@ func TestDropSparesARestoredTable(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A drop that begins after the instant of a snapshot, but before the snapshot is complete, must not hide the table in it.
+func TestSnapshotKeepsATableThatIsDroppedMeanwhile(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		admin, h := c.Dial(0), c.Dial(0)
+		fillTableAndNamespace(t, admin)
+		var dropped atomic.Bool
+		h.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Op == message.REFRESH && !dropped.Swap(true) {
+				halfDrop(t, admin, "t")
+			}
+		})
+
+		snapshot := ok(h.Past(ctx, ok(h.Snap(ctx, ""))(t).ID))(t)
+		if n, err := admin.TableCount(client.WithPast(ctx, snapshot), "t", ""); n != 8 || !dropped.Load() {
+			t.Errorf("the snapshot has %d keys of the table (%v), want 8; dropped meanwhile: %t", n, err, dropped.Load())
+		}
+	})
 }

@@ -34,7 +34,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	if st.Key() != nil {
 		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t, pack) })
 	}
-	if d := rpc.CurrentDirectory(ctx, st); d.Table(t.Name) != nil && len(st.withoutDropped(ctx, *d.Table(t.Name))) == 0 {
+	if d := rpc.CurrentDirectory(ctx, st); d.Table(t.Name) != nil && len(st.WithoutDropped(ctx, *d.Table(t.Name))) == 0 {
 		if err := st.FinishDrop(ctx, d, t.Name, d.Table(t.Name).ID, d.Fence()); err != nil {
 			return t, err
 		}
@@ -145,14 +145,14 @@ func (st *Store) Catalog(ctx context.Context) (*message.Directory, error) {
 	if p := SnapshotOf(ctx); p != nil {
 		d.Tables = p.Tables()
 	} else {
-		d.Tables = st.withoutDropped(ctx, d.Tables...)
+		d.Tables = st.WithoutDropped(ctx, d.Tables...)
 	}
 	return d, nil
 }
 
-// withoutDropped omits the tables that some company has marked as dropped. It waits only briefly, because listing and defining
+// WithoutDropped omits the tables that some company has marked as dropped. It waits only briefly, because listing and defining
 // tables must work while a company is down.
-func (st *Store) withoutDropped(ctx context.Context, all ...message.Table) []message.Table {
+func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []message.Table {
 	ctx, cancel := rpc.WithTimeout(ctx, st, rpc.StatusWait)
 	defer cancel()
 	var checks []byte

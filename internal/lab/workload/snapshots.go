@@ -77,8 +77,12 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 		return err
 	}
 	for _, r := range s.runs {
+		halfDropped, err := r.halfDropped(p)
+		if err != nil {
+			return fmt.Errorf("read the keys of snapshot %.8s: %w", id, err)
+		}
 		for _, c := range r.cells {
-			if _, ok := saved.ops[c]; !ok || c.kind == lockCell || c.dropped && r.halfDropped(p) {
+			if _, ok := saved.ops[c]; !ok || c.kind == lockCell || (c.dropped && halfDropped) {
 				continue
 			}
 			a, err := r.readSaved(client.WithPast(ctx, p), h, p, c)
@@ -97,9 +101,12 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 }
 
 // halfDropped reports whether a snapshot hides the workload's table, whose keys could still be read when it was taken.
-func (r *run) halfDropped(p *client.Past) bool {
-	named := func(t message.Table) bool { return t.Name == r.object }
-	return slices.ContainsFunc(p.Record.Tables, named) && !slices.ContainsFunc(p.Tables(), named)
+func (r *run) halfDropped(p *client.Past) (bool, error) {
+	isDropped := slices.ContainsFunc(r.cells, func(c *cell) bool { return c.dropped })
+	if !isDropped || slices.ContainsFunc(p.Tables(), func(t message.Table) bool { return t.Name == r.object }) {
+		return false, nil
+	}
+	return p.HasHiddenKeys()
 }
 
 func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *cell) (a reply, err error) {

@@ -2,6 +2,7 @@ package documents
 
 import (
 	"encoding/hex"
+	"slices"
 	"strings"
 
 	"dmalloc/internal/core/company"
@@ -17,7 +18,7 @@ const keysPerBatch = 1000
 
 // List yields the documents of all local replicas, for the SQL table "documents".
 func (s *Service) List(yield func(sqlview.Document) bool) {
-	spaces := s.host.Directory().Namespaces()
+	spaces := slices.DeleteFunc(s.host.Directory().Namespaces(), s.isBeingRemoved)
 	for _, r := range s.host.Replicas() {
 		dirty := s.dirtyRows(r.ID) // before reading the replica, so that a document being written back is in one of the two
 		for i := range spaces {
@@ -26,6 +27,18 @@ func (s *Service) List(yield func(sqlview.Document) bool) {
 			}
 		}
 	}
+}
+
+// isBeingRemoved reports whether some local replica has marked a namespace as dropped, and so may have deleted part of it.
+func (s *Service) isBeingRemoved(ns message.Table) bool {
+	id, err := hex.DecodeString(ns.ID)
+	if err != nil || len(id) != message.TableID {
+		return false
+	}
+	return slices.ContainsFunc(s.host.Replicas(), func(r *owner.Replica) (dropped bool) {
+		service.View(r, func(c *company.Company) { _, dropped = c.Placement(string(id)) })
+		return dropped
+	})
 }
 
 // listNamespace yields a namespace's documents in one company, and reports whether yield wants more. Rows in dirty

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client/snapshots"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -32,6 +31,8 @@ type plan struct {
 	written      backupTarget // the last one that succeeded
 	file         backupFile   // the newest in schedule.To
 	restore      attempts     // of finishRestore
+
+	finishedFence uint64 // the Directory.Fence for which finishRestore has last succeeded
 }
 
 // follow updates the plan from a directory. A failure is cleared when the schedule changes, or when any node takes a snapshot.
@@ -76,22 +77,32 @@ func (s *Service) runSchedule() {
 		s.startSnapshot(d, leads)
 	}
 	s.startBackup()
-	if leads && d.Restoring != nil && directory.FinishesRestores(d) && s.plan.restore.ready() {
-		s.plan.restore.running = s.host.Go(func() { s.finishRestore(*d.Restoring) })
+
+	mayHaveNote := d.Format() < message.RestoringFormat && s.plan.finishedFence != d.Fence()
+	mayBeUnfinished := d.Restoring != nil || mayHaveNote
+	if leads && mayBeUnfinished && !d.Settings.Signed && s.plan.restore.ready() { // see directory.FinishesRestores
+		s.plan.restore.running = s.host.Go(func() { s.finishRestore(d) })
 	}
 }
 
-// finishRestore writes the registers of a restore. It does not wait to see whether the client has died, because writing them
+// finishRestore writes the registers of an unfinished restore, if there is one. It does not wait to see whether the client has died, because writing them
 // twice is harmless, and a late restore would overwrite more of what applications have written since.
-func (s *Service) finishRestore(r message.Restore) {
-	var next attempts
-	if err := snapshots.RestoreRegisters(wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout), s.host.Heap().SnapshotClient, r); err != nil {
-		s.host.Log().Warn("cannot restore the registers", "error", err)
-		next.retryAt = time.Now().Add(scheduledRetry)
+func (s *Service) finishRestore(d *message.Directory) {
+	ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
+	r, err := snapshots.UnfinishedRestore(ctx, s.host.Heap().SnapshotClient, d)
+	if r != nil {
+		err = snapshots.RestoreRegisters(ctx, s.host.Heap().SnapshotClient, *r)
 	}
+
 	s.plan.mu.Lock()
 	defer s.plan.mu.Unlock()
-	s.plan.restore = next
+	if err != nil {
+		s.host.Log().Warn("cannot restore the registers", "error", err)
+		s.plan.restore = attempts{retryAt: time.Now().Add(scheduledRetry)}
+		return
+	}
+	s.plan.restore = attempts{}
+	s.plan.finishedFence = d.Fence()
 }
 
 // startSnapshot takes a snapshot if one is due and this node leads the directory. Without a majority there is no leader to

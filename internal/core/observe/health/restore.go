@@ -17,7 +17,7 @@ func (j *evaluator) restore() (parts []string) {
 	}
 	if r := j.d.Restoring; r != nil {
 		parts = append(parts, fmt.Sprintf("the registers of snapshot %.8s have not all been restored yet", r.Undo.Undoes))
-		if j.d.Settings.Signed {
+		if j.d.Settings.Signed || j.d.Format() < message.RestoringFormat { // where nodes of older releases would not finish it
 			j.warn("if `snap restore %.8s` was interrupted, run it again, or remove that snapshot to keep the registers as they are", r.Undo.Undoes)
 		}
 	}

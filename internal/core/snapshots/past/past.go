@@ -35,11 +35,18 @@ func Open(src image.Source, id image.Name) (*Heap, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Heap{ID: id, src: newChunkCache(src), parts: map[message.CompanyID]*part{}}
-	if h.Record, h.images, err = Parse(got[0]); err != nil {
+	record, images, err := Parse(got[0])
+	if err != nil {
 		return nil, err
 	}
+	h := OpenImages(src, record, images)
+	h.ID = id
 	return h, nil
+}
+
+// OpenImages is Open for a snapshot whose manifest has not been stored yet. images has one name for each of record.Companies.
+func OpenImages(src image.Source, record message.SnapshotRecord, images []image.Name) *Heap {
+	return &Heap{Record: record, src: newChunkCache(src), images: images, parts: map[message.CompanyID]*part{}}
 }
 
 // Images lists the companies and the names of their images.

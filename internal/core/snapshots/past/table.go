@@ -91,6 +91,27 @@ func (h *Heap) Tables() []message.Table {
 	})
 }
 
+// HasHiddenKeys reports whether the snapshot has keys of a table that Tables omits, as it does after half a drop.
+func (h *Heap) HasHiddenKeys() (bool, error) {
+	shown := map[string]bool{string(slots.MarkerKey(message.LockTable)): true}
+	for _, t := range h.Tables() {
+		shown[string(slots.MarkerOf(&t))] = true
+	}
+
+	end := bytes.Repeat([]byte{0xff}, message.MaxKey+1)
+	for _, id := range h.Record.Companies {
+		hidden := false
+		err := h.eachKey(id, nil, end, func(key []byte, _ keytree.Entry) bool {
+			hidden = slots.Placed(key) && !shown[string(slots.MarkerKey(string(key[:message.TableID])))]
+			return !hidden
+		})
+		if hidden || err != nil {
+			return hidden, err
+		}
+	}
+	return false, nil
+}
+
 // readValue fills value from a company whose part has been read.
 func (h *Heap) readValue(id message.CompanyID, at message.Addr, value []byte) error {
 	return h.parts[id].read(h.src, value, uint64(at-id.Base()))

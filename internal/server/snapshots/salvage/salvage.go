@@ -89,7 +89,8 @@ func Write(w io.Writer, dirs []string, now time.Time) (*Report, error) {
 }
 
 func (s *salvager) write(out *image.FileWriter, now time.Time) (err error) {
-	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.report.Cluster, TakenMS: now.UnixMilli(), Tables: s.directory.Tables}
+	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.report.Cluster, TakenMS: now.UnixMilli()}
+	record.Tables = slices.DeleteFunc(slices.Clone(s.directory.Tables), s.wasBeingDropped)
 	var images []image.Name
 	for _, src := range s.companies[1:] {
 		name, err := s.writeCompany(out, src, &record)

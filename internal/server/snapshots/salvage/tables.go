@@ -57,14 +57,19 @@ func (src *source) notePlacements(c *state, tables []message.Table) {
 	}
 }
 
+// wasBeingDropped reports whether some company has marked a table as dropped.
+func (s *salvager) wasBeingDropped(t message.Table) bool {
+	return slices.ContainsFunc(s.companies[1:], func(src *source) bool { return src.placements[prefixOf(&t)].dropped })
+}
+
 // settleTables decides where the keys of each table belong, and collects those that are elsewhere (SALVAGE5).
 func (s *salvager) settleTables() error {
 	for i := range s.directory.Tables {
 		t := &s.directory.Tables[i]
-		records, dropped := map[message.CompanyID]*slots.Record{}, false
+		records, dropped := map[message.CompanyID]*slots.Record{}, s.wasBeingDropped(*t)
 		for _, src := range s.companies[1:] {
 			p := src.placements[prefixOf(t)]
-			if dropped = dropped || p.dropped; s.committed[p.txn] {
+			if s.committed[p.txn] {
 				p.record = p.next
 			}
 			if p.record != nil {

@@ -1,0 +1,40 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/message"
+)
+
+// tableBackend is a Backend that knows which tables are being dropped.
+type tableBackend interface {
+	// WholeTables returns those of the tables that no reachable company has marked as dropped.
+	WholeTables(ctx context.Context, all []message.Table) []message.Table
+}
+
+// wholeTables returns the tables of d, except those whose drop had begun when the images were captured. The manifest omits them, so
+// that whatever reads only the manifest does not count them. After a restore, the leaders delete the keys that they have left.
+func (sc SnapshotClient) wholeTables(ctx context.Context, d *message.Directory, companies []message.CompanyID, images []image.Name) []message.Table {
+	live, ok := sc.backend.(tableBackend)
+	if !ok || len(d.Tables) == 0 {
+		return d.Tables
+	}
+
+	// A marker is never removed, so a table that is whole now was whole then. Only the others need a look at the images.
+	whole := live.WholeTables(ctx, d.Tables)
+	suspects := slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return hasTable(whole, t) })
+	var nodes []message.NodeID
+	for _, n := range d.Present() {
+		nodes = append(nodes, n.ID)
+	}
+	captured := past.OpenImages(NewChunkReader(ctx, sc, nodes), message.SnapshotRecord{Companies: companies, Tables: suspects}, images)
+	whole = append(whole, captured.Tables()...)
+	return slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return !hasTable(whole, t) })
+}
+
+func hasTable(all []message.Table, t message.Table) bool {
+	return slices.ContainsFunc(all, func(x message.Table) bool { return x.ID == t.ID })
+}
