@@ -114,7 +114,7 @@ func (s *Shell) alias(c *Call) (Result, error) {
 
 	r := Result{Text: name + " = " + format.Escape(line, false) + "\n", Fields: []Field{{"name", name}, {"line", line}}}
 	if len(matching(name)) > 0 {
-		r.Note = "note: this alias hides the command `" + name + "` until you run `unalias " + name + "`"
+		r.Note = "note: this alias hides the command " + name + "; `unalias` removes it"
 	}
 	return r, nil
 }

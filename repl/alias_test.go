@@ -73,7 +73,7 @@ func TestAliasHidesALaterCommand(t *testing.T) {
 	}
 
 	_, _, said = runOn(t, stub.New(), Options{Commands: []string{"alias raft = t; unalias replicas; replicas"}})
-	for _, want := range []string{"hides the command `raft`", "usage: replicas COUNT"} {
+	for _, want := range []string{"hides the command raft", "usage: replicas COUNT"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("said %q, want %q in it", said, want)
 		}
