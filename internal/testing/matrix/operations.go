@@ -80,6 +80,7 @@ func commonOperations() []Operation {
 		{Name: "upgrade", perform: upgrade, options: format(5), family: members, fits: func(d *message.Directory) bool { return !current(d) }},
 		{Name: "upgrade from format 6", perform: upgrade, options: format(6)},
 		{Name: "upgrade from format 7", perform: upgrade, options: format(7)},
+		{Name: "upgrade from format 8", perform: upgrade, options: format(8)},
 		{Name: "full heap", perform: fullHeap, family: resources},
 		{Name: "nearly full disk", perform: nearlyFullDisk, family: resources},
 		{Name: "change of memory", perform: changeMemory, family: resources, fits: current},

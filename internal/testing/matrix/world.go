@@ -112,7 +112,7 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 func drawSettings(seed uint64) testcluster.Option {
 	return func(s *message.Settings) {
 		dice := rand.New(rand.NewPCG(seed, 0))
-		s.Version = oneOf(dice, append(slices.Repeat([]int{message.LatestFormat}, 17), 5, 6, 7)...)
+		s.Version = oneOf(dice, append(slices.Repeat([]int{message.LatestFormat}, 16), 8, 5, 6, 7)...)
 		s.Replicas = min(s.Nodes, oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 5))
 		s.RegisterReplicas = min(s.Nodes, oneOf(dice, 3, 3, 5))
 		s.Companies, s.Packed = oneOf(dice, 1, 2, 2, 3, 3, 3, 4, 6), dice.IntN(4) == 0
