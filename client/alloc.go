@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
@@ -40,10 +40,18 @@ func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (me
 	if scope.Active(ctx) {
 		return h.mallocScoped(ctx, size, o)
 	}
+
+	var x message.Allocation
+	var err error
 	if o.Name != "" {
-		return allocateNamed(ctx, h, size, o)
+		x, err = allocateNamed(ctx, h, size, o)
+	} else {
+		x, err = h.allocate(ctx, size, o.Acks)
 	}
-	return h.allocate(ctx, size, o.Acks)
+	if err == nil {
+		byname.From(ctx).ForgetRange(x.Address, x.Size)
+	}
+	return x, err
 }
 
 func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (message.Allocation, error) {
@@ -306,7 +314,11 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	}
 	m := message.New(message.FREE)
 	m.Address, m.Epoch = a, h.directory().Epoch // this directory may have a name that the company's leader does not know yet
-	m.Data = plan.ExpectedName(ctx, a)
+	if named, ok := byname.From(ctx).At(a); ok && named.Address == a {
+		m.Data = []byte(named.Name)
+	} else if named.Tag != 0 {
+		m.NameChecks = []message.NameCheck{named.NameCheck} // a new allocation may start inside the old one
+	}
 	if h.preallocates() {
 		h.prepareRunFree(ctx, m)
 	}

@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
@@ -68,10 +68,15 @@ func existingBlock(ctx context.Context, h *Heap, a message.Addr, size uint64, o 
 	return x, err
 }
 
-// WithRestoreFence returns a context for one operation that looks up names and then uses their addresses. If the heap is restored in
-// between, those addresses may belong to other allocations, so the requests fail with Unavailable and change nothing. Free fails with
-// NotAllocated if the allocation no longer has the name that was looked up last.
-func WithRestoreFence(ctx context.Context) context.Context { return plan.WithNames(ctx) }
+// WithRestoreFence returns a context for one operation that looks up names and then uses their addresses. It keeps the operation from
+// reaching another allocation at those addresses:
+//
+//   - If a named allocation is freed or loses its name in between, every read, change and transaction on its bytes fails with
+//     NotAllocated. Before data format 9, only Free does.
+//   - If the heap is restored in between, the requests fail with Unavailable.
+//
+// A request that fails in this way changes nothing.
+func WithRestoreFence(ctx context.Context) context.Context { return byname.Begin(ctx) }
 
 func allocateNamed(ctx context.Context, h *Heap, size uint64, o MallocOptions) (message.Allocation, error) {
 	if err := message.CheckName(o.Name); err != nil {

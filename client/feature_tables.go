@@ -123,7 +123,7 @@ func (c caller) AbortTx(ctx context.Context, company message.CompanyID, txn mess
 }
 
 func (c caller) ValidateReads(ctx context.Context, companies []message.CompanyID, checks map[message.CompanyID][]byte) (bool, error) {
-	return c.h.validateReadOnly(ctx, companies, checks)
+	return (&Tx{h: c.h, ctx: ctx}).validateReadOnly(companies, checks)
 }
 
 // txLog is a transaction as a kv.TxLog.

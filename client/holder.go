@@ -48,6 +48,7 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 	} else { // the holder reports lost writes to one request, so it must recognize a retry
 		m.Client, m.Seq = h.id, rand.Uint64()|1
 	}
+	addNameChecks(ctx, m)
 	r := h.request(c, m)
 	defer r.close()
 	r.only = holder

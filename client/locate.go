@@ -27,12 +27,17 @@ func (h *Heap) companyOf(ctx context.Context, a message.Addr) (message.CompanyID
 
 // find is like locate, but refreshes the directory if the address belongs to an unknown company.
 func (h *Heap) find(ctx context.Context, a message.Addr) (span.Place, error) {
-	p, err := h.locate(a)
+	return h.findNamed(ctx, a, referenceAt(ctx, a))
+}
+
+// findNamed is find for an address that came from the given lookup, which may be nil.
+func (h *Heap) findNamed(ctx context.Context, a message.Addr, named *message.Reference) (span.Place, error) {
+	p, err := h.locateNamed(a, named)
 	if err == nil {
 		return p, nil
 	}
 	if _, err := h.companyOf(ctx, a); err != nil {
 		return span.Place{}, err
 	}
-	return h.locate(a)
+	return h.locateNamed(a, named)
 }

@@ -212,7 +212,7 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if scope.Active(ctx) {
 		return h.readScoped(ctx, p, a)
 	}
-	if h.cfg.Local != nil && h.cfg.Local.Read(a, message.Txn{}, p) {
+	if h.readsLocally(ctx, a) && h.cfg.Local.Read(a, message.Txn{}, p) {
 		return nil
 	}
 	if len(p) > message.MaxData {
@@ -230,7 +230,7 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 }
 
 func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
-	if h.cfg.Local != nil { // a known part of a spanning allocation, or one piece of a longer read, may be cached
+	if h.readsLocally(ctx, a) { // a known part of a spanning allocation, or one piece of a longer read, may be cached
 		if at, err := h.locate(a); err == nil && (at.Left == 0 || uint64(len(p)) <= at.Left) {
 			if h.cfg.Local.Read(at.Backing, at.Txn, p) {
 				return nil

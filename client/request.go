@@ -129,6 +129,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 	if x := proofs.Request(ctx, m); x != nil {
 		defer func() { proofs.Collect(x, company, end.m) }()
 	}
+	addNameChecks(ctx, m)
 	r := h.request(company, m)
 	defer r.close()
 	if h.cfg.Near && m.Op == message.READ {

@@ -41,7 +41,8 @@ type Tx struct {
 type txItem struct {
 	message.Item
 	at      message.Addr
-	company message.CompanyID // of a key
+	company message.CompanyID  // of a key
+	named   *message.Reference // the lookup from which at came, or nil
 }
 
 const (
@@ -126,7 +127,11 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 }
 
 func (tx *Tx) add(x message.Item, at message.Addr) {
-	tx.items = append(tx.items, txItem{Item: x, at: at})
+	item := txItem{Item: x, at: at}
+	if x.Kind != message.TakeBlock {
+		item.named = referenceAt(tx.ctx, at)
+	}
+	tx.items = append(tx.items, item)
 }
 
 // apply applies a buffered change to b, which holds the bytes that start at from.
@@ -200,7 +205,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 			continue
 		}
 		for n := x.Length(); n > 0; {
-			p, err := tx.h.find(tx.ctx, x.at)
+			p, err := tx.h.findNamed(tx.ctx, x.at, x.named)
 			if err != nil {
 				return nil, err
 			}
@@ -271,7 +276,7 @@ func (tx *Tx) send() error {
 		}
 		// A keyed transaction is logged even if it only checks, so that its outcome is remembered.
 		changes := tx.h.steps != nil && tx.h.key != nil || slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
-		err = tx.h.commit(tx.ctx, all, changes)
+		err = tx.commitParts(all, changes)
 		if moved := kv.RedirectsOf(err); moved != nil {
 			if err := tx.h.keys.Reroute(txLog{tx}, &trail, all, moved); err != nil {
 				return err
@@ -292,17 +297,25 @@ func (tx *Tx) send() error {
 	}
 }
 
-// commit applies the parts of a transaction atomically. With several companies it runs a two-phase commit: the others prepare
+// request returns the message that carries a company's part of the transaction.
+func (tx *Tx) request(op message.Op, c message.CompanyID, part []byte) *message.Message {
+	m := message.New(op)
+	m.Data = part
+	m.NameChecks = tx.nameChecks(c)
+	return m
+}
+
+// commitParts applies the parts of a transaction atomically. With several companies it runs a two-phase commit: the others prepare
 // (PREPARE), and the home company decides.
-func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, changes bool) error {
+func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error {
+	h, ctx := tx.h, tx.ctx
 	companies := make([]message.CompanyID, 0, len(all))
 	for c := range all {
 		companies = append(companies, c)
 	}
 	slices.Sort(companies)
 	home, others := companies[0], companies[1:]
-	m := message.New(message.CHANGE)
-	m.Data = all[home]
+	m := tx.request(message.CHANGE, home, all[home])
 	if len(others) == 0 {
 		if !changes {
 			m.Op = message.LOOK
@@ -311,7 +324,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		return err
 	}
 	if !changes {
-		if valid, err := h.validateReadOnly(ctx, companies, all); valid || err != nil {
+		if valid, err := tx.validateReadOnly(companies, all); valid || err != nil {
 			return err
 		}
 	}
@@ -328,8 +341,8 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || names.RemovedLate(h.directory(), all))
 	errs := make([]error, len(others))
 	_ = wait.Each(others, func(c message.CompanyID) error {
-		p := message.New(message.PREPARE)
-		p.Txn, p.Value, p.Data = m.Txn, uint64(home), all[c]
+		p := tx.request(message.PREPARE, c, all[c])
+		p.Txn, p.Value = m.Txn, uint64(home)
 		a, err := h.sendPart(ctx, c, p)
 		if err == nil && a.PrepareReply().Acks == message.AcksAll {
 			everyOwner.Store(true)
@@ -401,7 +414,7 @@ const maxValidationRounds = 3
 
 // validateReadOnly reports whether all checks of a transaction hold at one instant, without writing to any log. They do if they
 // hold in two consecutive rounds over all companies, and nothing has changed between the rounds.
-func (h *Heap) validateReadOnly(ctx context.Context, companies []message.CompanyID, all map[message.CompanyID][]byte) (bool, error) {
+func (tx *Tx) validateReadOnly(companies []message.CompanyID, all map[message.CompanyID][]byte) (bool, error) {
 	before := make([]uint64, len(companies))
 	for try := range maxValidationRounds {
 		now := make([]uint64, len(companies))
@@ -409,11 +422,9 @@ func (h *Heap) validateReadOnly(ctx context.Context, companies []message.Company
 		errs := make([]error, len(companies))
 		for i, c := range companies {
 			wg.Go(func() {
-				m := message.New(message.LOOK)
-				m.Data = all[c]
-				a, err := h.do(ctx, c, m)
+				a, err := tx.h.do(tx.ctx, c, tx.request(message.LOOK, c, all[c]))
 				if err == nil {
-					h.steps.noteValidation(c, a)
+					tx.h.steps.noteValidation(c, a)
 					now[i], err = a.Index, kv.RefusalOf(c, a)
 				}
 				errs[i] = err

@@ -12,7 +12,8 @@ import (
 const Version = 1
 
 // MaxMessage is an upper bound on the encoded size of a message, with every field at its largest.
-const MaxMessage = MaxTxBytes + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 + 512
+const MaxMessage = MaxTxBytes + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 +
+	MaxNameChecks*NameCheckSize + 512
 
 // DataLimit returns the maximum length of the Data of a message with this operation, in the newest format.
 func (o Op) DataLimit() int {
@@ -59,6 +60,7 @@ const (
 	fAttempt
 	fAge
 	fCaller
+	fNameChecks
 
 	fEnd
 )
@@ -88,6 +90,9 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	}
 	if !m.idsInRange() {
 		return b, 0, malformed("ID out of range: the highest company ID is %d, and the highest node ID is %d", MaxCompany, MaxNodes-1)
+	}
+	if !nameChecksInRange(m.NameChecks) {
+		return b, 0, malformed("a message can have %d name checks, with names of 1 to %d bytes", MaxNameChecks, MaxNameLen)
 	}
 	b = append(b, Version, byte(m.Op), 0, 0, 0, 0)
 	head := len(b) - 4
@@ -158,6 +163,10 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	num(fAttempt, uint64(m.Attempt.ID))
 	num(fAge, uint64(m.Attempt.Age))
 	num(fCaller, uint64(m.Caller))
+	if len(m.NameChecks) > 0 {
+		present |= fNameChecks
+		b = appendNameChecks(b, m.NameChecks)
+	}
 	binary.LittleEndian.PutUint32(b[head:], uint32(present))
 	return b, at, nil
 }
@@ -295,6 +304,9 @@ func (m *Message) decode(b []byte) error {
 	if present >= fKey {
 		m.Attempt = Attempt{num(fKey, math.MaxUint64, "key"), uint32(num(fAttempt, math.MaxUint32, "attempt")), uint32(num(fAge, math.MaxUint32, "age"))}
 		m.Caller = Caller(num(fCaller, math.MaxUint64, "caller"))
+	}
+	if present&fNameChecks != 0 {
+		m.NameChecks = r.nameChecks()
 	}
 	if r.err == nil && len(r.b) > 0 {
 		r.fail("%d unexpected bytes after the message", len(r.b))

@@ -33,6 +33,14 @@ func genMessage(t *rapid.T) *Message {
 	for range rapid.IntRange(0, 4).Draw(t, "path") {
 		m.Path = append(m.Path, NodeID(rapid.Uint32Range(0, MaxNodes-1).Draw(t, "hop")))
 	}
+	for range rapid.IntRange(0, 3).Draw(t, "name checks") {
+		m.NameChecks = append(m.NameChecks, NameCheck{
+			Name:    rapid.StringMatching("[a-z]{1,64}").Draw(t, "name"),
+			Address: Addr(num.Draw(t, "named address")),
+			Tag:     num.Draw(t, "tag"),
+			Seen:    num.Draw(t, "seen"),
+		})
+	}
 	return m
 }
 

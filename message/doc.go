@@ -67,6 +67,8 @@
 //	23   attempt   varint   from format 7 on: identifies one attempt under that key, up to 32 bits
 //	24   age       varint   from format 7 on: milliseconds since the request was first sent, up to 32 bits
 //	25   caller    varint   from format 9 on: for whom a node sends or logs the request; section 21
+//	26   checks    from format 9 on: a varint count, up to 16384 (MaxNameChecks); then address, tag and seen of each name
+//	               check as varints, and its name as a byte string: section 23
 //
 //	flag  name          meaning
 //	1     NeedCallback  send ALIVE before starting the work

@@ -16,6 +16,13 @@
 //	                               that the directory has for the company, start again
 //	TAGS   company, data, value 1  the reply's data has the live entries of the addresses in data
 //
+// From format 9 on, a request can depend on a name. The reply to a TAGS about a single live tag has the allocation's size in size,
+// and in txn its transaction if it spans companies. For each request to those addresses, the client sends a name check to the
+// allocation's home company: the address, the tag, the name, and in seen the index of the reply to TAGS. READ, WRITE, CAS, ADD, DUMP,
+// LEASE, MAP, BATCH, GATHER, CHANGE, PREPARE and LOOK accept checks. If one of the tags has ended, the reply is NotAllocated, and
+// nothing was done. A lease holder uses its cache for such a request only if the lease's token is at most seen. A request with
+// PartOf has no check; instead, its txn must be the one that TAGS returned.
+//
 // A client changes names with these requests:
 //
 //	MALLOC, COMMIT  data, epoch  data is the name of the new allocation, and epoch that of the client's directory. The request

@@ -67,6 +67,6 @@ const (
 	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
 	ZonesFormat              = 8 // ADMIT, BOOT and RESOURCES record Node.Zone, and the initial placement follows zones and hosts
 
-	AccessByNameFormat = 9 // every read or change of an allocation can state the name that the allocation must have
+	AccessByNameFormat = 9 // a request may have NameChecks
 	CallerFormat       = 9 // requests carry their Caller, and a company checks the access to protected memory when it applies them
 )

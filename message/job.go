@@ -22,6 +22,9 @@ type JobRequest struct {
 	Job       string          `json:"job"` // a built-in, or the name of a module
 	Addresses []JobAddress    `json:"addresses"`
 	Args      json.RawMessage `json:"args,omitempty"` // any JSON; the job interprets it
+
+	// References has the names from which addresses came, so that the job cannot reach another allocation there. RunJob sets it.
+	References []Reference `json:"references,omitempty"`
 }
 
 // JobResult is the output of a job, with its cost.

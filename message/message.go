@@ -3,6 +3,7 @@ package message
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -53,6 +54,8 @@ type Message struct {
 	Length  uint64 // the duration of a lease, in milliseconds
 	Attempt Attempt
 	Caller  Caller
+
+	NameChecks []NameCheck // the request fails unless all of them hold
 }
 
 // New returns a message with the given operation, whose Source, Target and Final are NoNode.
@@ -100,6 +103,9 @@ func (m *Message) Equal(n *Message) bool {
 		m.Size != n.Size || m.Value != n.Value || m.Company != n.Company || m.Epoch != n.Epoch ||
 		m.Term != n.Term || m.Index != n.Index || m.Txn != n.Txn || m.Status != n.Status || m.Text != n.Text || m.Token != n.Token || m.Length != n.Length || m.Attempt != n.Attempt ||
 		m.Caller != n.Caller || len(m.Blocks) != len(n.Blocks) || len(m.Path) != len(n.Path) || !bytes.Equal(m.Data, n.Data) {
+		return false
+	}
+	if !slices.Equal(m.NameChecks, n.NameChecks) {
 		return false
 	}
 	for i := range m.Blocks {

@@ -16,6 +16,8 @@ const formatCheckTimeout = time.Second
 // returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
 	switch format = m.ItemsFormat(); { // the newest format first
+	case len(m.NameChecks) > 0:
+		return message.AccessByNameFormat, "checking a name with each request"
 	case format == message.LargeTransactionsFormat:
 		return format, directory.LargeTransactions
 	case m.Attempt != (message.Attempt{}):

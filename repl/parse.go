@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"dmalloc/internal/byname"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 )
@@ -258,8 +259,28 @@ func ParseSize(w, action string) (uint64, error) {
 }
 
 // ParseAddress parses an address: hexadecimal with 0x, decimal, `_` for the last one printed, or a name, each with an optional
-// offset +N. Every command parses its addresses here.
+// offset +N. The offset from a name must stay within its allocation. Every command that accesses memory parses its addresses here.
 func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
+	base, offset, err := s.parseBaseAndOffset(c, w)
+	if err != nil {
+		return 0, err
+	}
+	if word, _, _ := strings.Cut(w.Text, "+"); message.IsName(word) {
+		if err := byname.From(c.Ctx).CheckOffset(base, offset); err != nil {
+			return 0, err
+		}
+	}
+	return base + message.Addr(offset), nil
+}
+
+// ParsePosition is ParseAddress for the start of a listing, which may be anywhere.
+func (s *Shell) ParsePosition(c *Call, w Word) (message.Addr, error) {
+	base, offset, err := s.parseBaseAndOffset(c, w)
+	return base + message.Addr(offset), err
+}
+
+// parseBaseAndOffset parses the two parts of an address. Their sum does not overflow.
+func (s *Shell) parseBaseAndOffset(c *Call, w Word) (message.Addr, uint64, error) {
 	base, offset, plus := strings.Cut(w.Text, "+")
 	a, err := message.ParseAddr(base)
 	switch {
@@ -269,20 +290,20 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 		a, err = s.resolveName(c, base)
 	}
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 
 	if !plus {
-		return a, nil
+		return a, 0, nil
 	}
 	n, err := message.ParseSize(offset)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "invalid offset %s: expected a number of bytes, such as 16, 4k or 0x10", message.Quote(offset))
+		return 0, 0, message.Errorf(message.InvalidArgument, "invalid offset %s: expected a number of bytes, such as 16, 4k or 0x10", message.Quote(offset))
 	}
 	if uint64(a)+n < n {
-		return 0, message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(w.Text))
+		return 0, 0, message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(w.Text))
 	}
-	return a + message.Addr(n), nil
+	return a, n, nil
 }
 
 // ParseCompany parses a company number.

@@ -8,6 +8,7 @@ import (
 	"dmalloc/client/internal/batch"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
@@ -75,6 +76,7 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 		Applied: func(run []int, address uint64) {
 			for _, i := range run {
 				addresses[i] = message.Addr(address)
+				byname.From(ctx).ForgetRange(addresses[i], sizes[i])
 				address += block.Footprint(sizes[i])
 			}
 		},
@@ -180,7 +182,7 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 	p := plan{Kind: message.WRITE, Errors: make([]error, len(writes)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			x.Data = writes[i].Data
-			return place(b, writes[i], x)
+			return place(ctx, b, writes[i], x)
 		},
 		Single: func(ctx context.Context, b Backend, i int) error {
 			return b.WriteAt(ctx, writes[i].Data, writes[i].Address)
@@ -200,7 +202,7 @@ func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
 	p := plan{Kind: message.READ, Errors: make([]error, len(reads)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			x.Size = uint64(len(reads[i].Data))
-			return place(b, reads[i], x)
+			return place(ctx, b, reads[i], x)
 		},
 		Gathered: func(i int, g *message.Gathered) bool { return copy(reads[i].Data, g.Data) == len(reads[i].Data) },
 		Single: func(ctx context.Context, b Backend, i int) error {
@@ -223,10 +225,16 @@ func begin(ctx context.Context, b Backend, n int, address func(i int) message.Ad
 }
 
 // place sets the address of x, and returns the company that stores the range. A range that crosses companies has none.
-func place(b Backend, r Range, x *message.Element) (batch.Target, error) {
+func place(ctx context.Context, b Backend, r Range, x *message.Element) (batch.Target, error) {
 	at, err := b.PlaceOf(r.Address)
 	if err != nil || at.Left > 0 && uint64(len(r.Data)) > at.Left {
 		return batch.Target{}, err
+	}
+	if !at.Txn.IsZero() {
+		named, ok := byname.From(ctx).Checkable(r.Address)
+		if ok && named.Txn != at.Txn { // the cached block list is another allocation's, which a single request corrects
+			return batch.Target{}, nil
+		}
 	}
 	x.Address = at.Backing
 	return batch.Target{Company: at.Company, Txn: at.Txn}, nil

@@ -8,11 +8,23 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const runTimeout = 40 * time.Second // longer than any job may run
+
+// referencesOf returns the lookups of ctx from which the inputs of a job came.
+func referencesOf(ctx context.Context, inputs []message.JobAddress) (all []message.Reference) {
+	for _, a := range inputs {
+		r, ok := byname.From(ctx).Checkable(message.Addr(a.Number))
+		if a.Heap && ok {
+			all = append(all, r)
+		}
+	}
+	return all
+}
 
 // RunJob runs a job on the node that stores most of its addresses, and returns the job's result.
 //
@@ -30,6 +42,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 	if len(q.Args) > message.MaxJobArgs {
 		return out, message.Errorf(message.InvalidArgument, "a job accepts at most %d bytes of arguments, but got %d", message.MaxJobArgs, len(q.Args))
 	}
+	q.References = referencesOf(ctx, q.Addresses)
 	d := jc.b.Directory()
 	var last error
 	lost, order := 0, d.From(jc.b.FirstNode())

@@ -57,21 +57,23 @@ func (h *hints) drop(name string) {
 	delete(h.byName, name)
 }
 
-// confirmHint returns the entry and the company of a name if its hint is still true, and a nil company otherwise. One read is
-// enough for a linearizable result, because a name keeps its allocation for as long as the tag is live.
-func (nc NameClient) confirmHint(ctx context.Context, name string) (message.Name, *message.Company) {
+// confirmHint looks up a name by its hint, and reports whether that is still true. One read is enough for a linearizable result,
+// because a name keeps its allocation for as long as the tag is live.
+func (nc NameClient) confirmHint(ctx context.Context, name string) (lookupResult, bool) {
 	x, ok := nc.hints.get(name)
 	if !ok {
-		return message.Name{}, nil
+		return lookupResult{}, false
 	}
+
 	d := nc.b.Directory()
 	if home := rpc.CompanyIn(d, x.Address); home != nil && home.Generation == x.generation {
 		ctx, cancel := rpc.WithTimeout(ctx, nc.b, hintTimeout)
 		defer cancel()
-		if state, err := nc.askTags(ctx, d, home.ID, message.TagsState, x.Name); err == nil && message.TagState(state[0]) == message.TagLive {
-			return x.Name, home
+		r, state, err := nc.askTag(ctx, d, home.ID, x.Name)
+		if err == nil && state == message.TagLive {
+			return lookupResult{Reference: r, home: home, tagged: true}, true
 		}
 	}
 	nc.hints.drop(name)
-	return message.Name{}, nil
+	return lookupResult{}, false
 }

@@ -13,6 +13,7 @@ import (
 	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
@@ -22,58 +23,83 @@ import (
 // Named returns the address of the allocation with a name. The lookup is linearizable, because an outdated address could
 // belong to another allocation. NotAllocated means that nothing has this name. Under an idempotency key, retries get the first
 // result, or TooOld if the allocation's company has been restored or recovered since.
+//
+// If ctx is from client.WithRestoreFence, its later requests for the allocation's bytes check that it still has the name.
 func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, error) {
 	untagged := false // the name is from format 5, so the company cannot check it
-	lookup := func() (message.Addr, *message.Company, error) {
-		n, home, err := nc.lookup(ctx, name)
+	lookup := func() (pinned, *message.Company, error) {
+		found, err := nc.lookup(ctx, name)
 		if err != nil {
-			return 0, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
+			return pinned{}, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
 		}
-		plan.NoteName(ctx, nc.b.Directory(), home)
-		if n.Address == 0 {
-			return 0, nil, message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
+		plan.NoteName(ctx, nc.b.Directory(), found.home)
+		if found.Address == 0 {
+			return pinned{}, nil, message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
 		}
-		untagged = n.Tag == 0
-		return n.Address, home, nil
+		untagged = !found.tagged
+		return pinned(found.Reference), found.home, nil
 	}
-	a, err := idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
+
+	r, err := idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
 	if err == nil && !untagged {
-		plan.NoteAddress(ctx, name, a)
+		r.Name = name
+		byname.From(ctx).Add(message.Reference(r))
 	}
-	return a, err
+	return r.Address, err
 }
 
-// lookup returns the entry of a name, which is zero if there is none, and the company that has confirmed it. The company is nil for a snapshot.
-func (nc NameClient) lookup(ctx context.Context, name string) (message.Name, *message.Company, error) {
+// lookupResult is what a lookup has found. Its Address is 0 if nothing has the name.
+type lookupResult struct {
+	message.Reference
+	home   *message.Company // the company that has confirmed it; nil for a snapshot
+	tagged bool             // that company stores the name
+}
+
+// lookup finds a name in the snapshot of ctx, by a hint, or in the index.
+func (nc NameClient) lookup(ctx context.Context, name string) (lookupResult, error) {
 	if p := nc.b.Snapshot(ctx); p != nil {
 		a, err := p.Named(name)
-		return message.Name{Name: name, Address: a}, nil, err
+		return lookupResult{Reference: uncheckable(message.Name{Name: name, Address: a})}, err
 	}
-	if n, home := nc.confirmHint(ctx, name); home != nil {
-		return n, home, nil
+	if found, ok := nc.confirmHint(ctx, name); ok {
+		return found, nil
 	}
+
 	for {
-		page, err := nc.readIndex(ctx, name, 1)
-		found := len(page.entries) > 0 && page.entries[0].Name == name
-		var ended []message.Name
-		if err == nil && found {
-			ended, err = Ended(ctx, nc, page.dir, page.entries)
-		} else if err == nil && page.reindexing {
-			err = errReindexing
-		}
-		switch {
-		case message.CodeOf(err) == message.Stale && wait.Sleep(ctx, maxPollInterval):
-		case err != nil || !found || len(ended) > 0:
-			return message.Name{}, nil, explainWait(err)
-		default:
-			n := page.entries[0]
-			home := rpc.CompanyIn(page.dir, n.Address)
-			if n.Tag != 0 && home != nil {
-				nc.hints.put(hint{n, home.Generation})
-			}
-			return n, home, nil
+		found, err := nc.lookUpInIndex(ctx, name)
+		if message.CodeOf(err) != message.Stale || !wait.Sleep(ctx, maxPollInterval) {
+			return found, explainWait(err)
 		}
 	}
+}
+
+// lookUpInIndex reads the entry of a name, and has its company confirm it. Stale means that it must be called again.
+func (nc NameClient) lookUpInIndex(ctx context.Context, name string) (lookupResult, error) {
+	page, err := nc.readIndex(ctx, name, 1)
+	if err != nil {
+		return lookupResult{}, err
+	}
+	if len(page.entries) == 0 || page.entries[0].Name != name {
+		if page.reindexing {
+			return lookupResult{}, errReindexing
+		}
+		return lookupResult{}, nil
+	}
+
+	if err := scope.Refuse(ctx); err != nil {
+		return lookupResult{}, err
+	}
+	entry := page.entries[0]
+	r, live, err := nc.confirm(ctx, page.dir, entry)
+	if err != nil || !live {
+		return lookupResult{}, err
+	}
+
+	found := lookupResult{Reference: r, home: rpc.CompanyIn(page.dir, entry.Address), tagged: entry.Tag != 0}
+	if found.tagged && found.home != nil {
+		nc.hints.put(hint{entry, found.home.Generation})
+	}
+	return found, nil
 }
 
 // errReindexing is Stale, so that the caller reads again.
@@ -229,9 +255,9 @@ func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map
 	var mu sync.Mutex // guards found
 	err := wait.Each(slices.Collect(maps.Keys(groups)), func(c message.CompanyID) error {
 		for batch := range slices.Chunk(groups[c], message.MaxNameBatch) {
-			data, err := nc.askTags(ctx, d, c, message.TagsNames, batch...)
+			reply, err := nc.askTags(ctx, d, c, message.TagsNames, batch...)
 			if err == nil {
-				batch, err = message.ParseNames(data)
+				batch, err = message.ParseNames(reply.Data)
 			}
 			if err != nil {
 				return err

@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"
@@ -45,16 +46,35 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 	if err := message.CheckName(name); err != nil {
 		return err
 	}
+	if named, ok := byname.From(ctx).Checkable(a); ok {
+		return rename(named, name, a)
+	}
 	if !directory.HasTags(nc.b.Directory()) && !directory.HasTags(rpc.CurrentDirectory(ctx, nc.b)) { // otherwise the company checks this when it issues the tag
 		x, err := nc.b.Lookup(ctx, a)
 		if err != nil {
 			return err
 		}
 		if x.Address != a {
-			return message.Errorf(message.InvalidArgument, "%s is inside the allocation at %s; only a whole allocation can have a name", a, x.Address)
+			return errNotStart(a, x.Address)
 		}
 	}
 	return Set(ctx, nc, message.Name{Name: name, Address: a}, false)
+}
+
+// rename answers a request to name an address that came from another name. The allocation already had a name at the lookup, so the
+// answer is known, and a request could only reach its successor.
+func rename(named message.Reference, name string, a message.Addr) error {
+	switch {
+	case a != named.Address:
+		return errNotStart(a, named.Address)
+	case name != named.Name:
+		return message.Errorf(message.Taken, "%s already has the name %s; run `name rm %[2]s` first", a, named.Name)
+	}
+	return nil
+}
+
+func errNotStart(a, start message.Addr) error {
+	return message.Errorf(message.InvalidArgument, "%s is inside the allocation at %s; only a whole allocation can have a name", a, start)
 }
 
 // Unname removes a name, but not its allocation. NotAllocated means that nothing has this name.
@@ -69,6 +89,7 @@ func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error 
 	m.Data, m.Size = message.JSON(n), message.KnowsIndex
 	if remove {
 		m.Value = message.NameRemove
+		byname.From(ctx).ForgetName(n.Name)
 	}
 	if err := nc.b.Commit(ctx, m); err != nil {
 		return err

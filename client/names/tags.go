@@ -41,9 +41,13 @@ func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []mes
 			return ended, err
 		}
 		if !wait.Sleep(ctx, delay) {
-			return ended, message.Errorf(message.Timeout, "the allocation named %s is still being created or freed; try again", names[0].Name)
+			return ended, errUndecided(names[0].Name)
 		}
 	}
+}
+
+func errUndecided(name string) error {
+	return message.Errorf(message.Timeout, "the allocation named %s is still being created or freed; try again", name)
 }
 
 // byCompany groups names by their companies. It omits those whose company is not in d.
@@ -57,8 +61,8 @@ func byCompany(d *message.Directory, names []message.Name) map[message.CompanyID
 	return groups
 }
 
-// askTags sends one TAGS, and returns the answer's data. Stale means that the company has another generation than in d.
-func (nc NameClient) askTags(ctx context.Context, d *message.Directory, c message.CompanyID, question uint64, names ...message.Name) ([]byte, error) {
+// askTags sends one TAGS, and returns the reply. Stale means that the company has another generation than in d.
+func (nc NameClient) askTags(ctx context.Context, d *message.Directory, c message.CompanyID, question uint64, names ...message.Name) (*message.Message, error) {
 	m := message.New(message.TAGS)
 	m.Value, m.Data = question, make([]byte, 0, 16*len(names))
 	for _, n := range names {
@@ -74,7 +78,7 @@ func (nc NameClient) askTags(ctx context.Context, d *message.Directory, c messag
 	case len(a.Data) != len(names):
 		return nil, message.Errorf(message.Internal, "company %s was queried for %d names, but returned %d results", c, len(names), len(a.Data))
 	}
-	return a.Data, nil
+	return a, nil
 }
 
 // tagStates asks each company once about the tags of at most message.MaxNameBatch names, and calls f for each reply. Calls of f do not
@@ -82,21 +86,19 @@ func (nc NameClient) askTags(ctx context.Context, d *message.Directory, c messag
 func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names []message.Name, f func(message.Name, message.TagState)) error {
 	var mu sync.Mutex
 	ask := func(c message.CompanyID, names []message.Name) error {
-		states, err := nc.askTags(ctx, d, c, message.TagsState, names...)
-		if err != nil && message.CodeOf(err) != message.Stale {
-			listing.From(ctx).MarkStale(c)
+		reply, err := nc.askTags(ctx, d, c, message.TagsState, names...)
+		if err != nil {
+			if message.CodeOf(err) != message.Stale {
+				listing.From(ctx).MarkStale(c)
+			}
+			return err
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		for i, state := range states {
+		for i, state := range reply.Data {
 			f(names[i], message.TagState(state))
 		}
-		return err
-	}
-	if len(names) == 1 && names[0].Tag != 0 { // a lookup, which needs no goroutine
-		if home := rpc.CompanyIn(d, names[0].Address); home != nil {
-			return ask(home.ID, names)
-		}
+		return nil
 	}
 	groups := byCompany(d, slices.DeleteFunc(slices.Clone(names), func(n message.Name) bool { return n.Tag == 0 }))
 	return wait.Each(slices.Collect(maps.Keys(groups)), func(c message.CompanyID) error { return ask(c, groups[c]) })

@@ -201,7 +201,7 @@ func (q *queue) limit(f *frame, size int) int {
 
 // estimateSize returns an upper estimate of the size of m's encoding.
 func estimateSize(m *message.Message) int {
-	return 256 + len(m.Data) + len(m.Text) + len(m.Blocks)*40 + len(m.Path)*5
+	return 256 + len(m.Data) + len(m.Text) + len(m.Blocks)*40 + len(m.Path)*5 + len(m.NameChecks)*message.NameCheckSize
 }
 
 func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error {

@@ -233,7 +233,7 @@ func parseFilter(s *repl.Shell, c *repl.Call) (f filter, err error) {
 	} else if len(args) > 0 {
 		n, err := message.ParseNumber(args[0].Text)
 		if len(args) == 2 || err != nil || n >= message.HeapBase || strings.HasPrefix(strings.ToLower(args[0].Text), "0x") {
-			if f.from, err = s.ParseAddress(c, args[0]); err != nil {
+			if f.from, err = s.ParsePosition(c, args[0]); err != nil {
 				return f, err
 			}
 			args = args[1:]

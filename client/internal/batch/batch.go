@@ -197,7 +197,9 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 			m.Op, sender = message.BATCH, idempotency.Branch(c, "request", int(r.to.Company), r.elements[0])
 		}
 		a, err := p.do(ctx, sender, r.to.Company, m)
-		if message.CodeOf(err) == message.Missing { // a restore has replaced the table, and single requests look it up again
+		tableReplaced := message.CodeOf(err) == message.Missing  // by a restore; single requests look it up again
+		nameEnded := message.CodeOf(err) == message.NotAllocated // single requests find the elements that depend on it
+		if tableReplaced || nameEnded {
 			skipped = append(skipped, r.elements...)
 			break
 		}

@@ -6,60 +6,23 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"slices"
-	"sync/atomic"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
-type namesKey struct{}
-
-// lookups records the name lookups of one operation.
-type lookups struct {
-	fence atomic.Uint64                // of the first lookup
-	last  atomic.Pointer[message.Name] // the result of the latest one
-}
-
-// WithNames returns a context that remembers its name lookups.
-func WithNames(ctx context.Context) context.Context {
-	return context.WithValue(ctx, namesKey{}, new(lookups))
-}
-
-func namesFence(ctx context.Context) uint64 {
-	if l, ok := ctx.Value(namesKey{}).(*lookups); ok {
-		return l.fence.Load()
-	}
-	return 0
-}
-
-// NoteAddress records that the operation got an address from a name that the allocation's company stores.
-func NoteAddress(ctx context.Context, name string, a message.Addr) {
-	if l, ok := ctx.Value(namesKey{}).(*lookups); ok {
-		l.last.Store(&message.Name{Name: name, Address: a})
-	}
-}
-
-// ExpectedName returns the name that the allocation at a must still have to be freed, or nil if a did not come from a name.
-func ExpectedName(ctx context.Context, a message.Addr) []byte {
-	if l, ok := ctx.Value(namesKey{}).(*lookups); ok {
-		if n := l.last.Load(); n != nil && n.Address == a {
-			return []byte(n.Name)
-		}
-	}
-	return nil
-}
-
 // NoteName records a lookup that home has confirmed. d is the client's directory afterwards, and home is nil if nothing was found.
 func NoteName(ctx context.Context, d *message.Directory, home *message.Company) {
-	l, ok := ctx.Value(namesKey{}).(*lookups)
-	switch {
-	case !ok || home == nil:
-	case d.Company(home.ID) != nil && d.Company(home.ID).Restored > home.Generation:
-		l.fence.CompareAndSwap(0, d.Fence()-1) // a restore has already followed
-	default:
-		l.fence.CompareAndSwap(0, d.Fence())
+	if home == nil {
+		return
 	}
+	fence := d.Fence()
+	if now := d.Company(home.ID); now != nil && now.Restored > home.Generation {
+		fence-- // a restore has already followed
+	}
+	byname.From(ctx).NoteFence(fence)
 }
 
 // Fenced reports whether a restore can change the meaning of a request.
@@ -68,7 +31,7 @@ func Fenced(ctx context.Context, m *message.Message) bool {
 	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
 		return len(m.Data) > 0
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
-		return namesFence(ctx) != 0 || multistep.From(ctx) != nil
+		return byname.From(ctx).Fence() != 0 || multistep.From(ctx) != nil
 	case message.MALLOC, message.RESERVE:
 		return multistep.From(ctx) != nil
 	}
@@ -77,7 +40,7 @@ func Fenced(ctx context.Context, m *message.Message) bool {
 
 // CheckNames fails if a name was looked up with ctx before a restore that d knows of.
 func CheckNames(ctx context.Context, d *message.Directory) error {
-	if fence := namesFence(ctx); fence != 0 && fence < d.Fence() {
+	if fence := byname.From(ctx).Fence(); fence != 0 && fence < d.Fence() {
 		return message.Errorf(message.Unavailable, "the heap was restored after the request had looked up a name, so the address may belong to another allocation now; nothing was changed; try again")
 	}
 	return nil

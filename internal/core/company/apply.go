@@ -266,6 +266,8 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		*r = *denied
 	} else if held := c.checkHold(m); held != nil {
 		*r = *held
+	} else if renamed := c.checkNames(m); renamed != nil {
+		*r = *renamed
 	} else if c.refers(e, m) {
 		*r = Result{Code: message.Elsewhere, Text: referred, Address: m.Blocks[0].Address}
 	} else {

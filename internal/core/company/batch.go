@@ -156,6 +156,9 @@ func (c *Company) GatherAt(m *message.Message, now uint64) *message.Message {
 	if refused := c.cfg.checkBatch(m); refused != nil {
 		return refused.Answer(m)
 	}
+	if renamed := c.checkNames(m); renamed != nil {
+		return renamed.Answer(m)
+	}
 	return c.gatherWith(m, func(single *message.Message) *message.Message { return c.ReadAt(single, now) })
 }
 

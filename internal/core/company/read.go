@@ -20,6 +20,9 @@ func (c *Company) Read(m *message.Message) *message.Message {
 		denied.Index = c.index
 		return denied.Answer(m)
 	}
+	if renamed := c.checkNames(m); renamed != nil {
+		return renamed.Answer(m)
+	}
 	if read := operations[m.Op].read; read != nil {
 		return read(c, m)
 	}

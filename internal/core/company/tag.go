@@ -14,6 +14,7 @@ import (
 //	TAG1  A tag identifies one use of a name. It is never reused, and it ends in the log entry that frees the allocation.
 //	TAG2  An allocation that was requested with a name is invisible until TAG confirms it. Snapshots of the heap omit it.
 //	TAG3  The entry that confirms or rejects a pending tag also stores the reply to the original request.
+//	TAG4  A request with name checks is served only if all their tags exist when it is applied or read.
 
 // tags holds the names of a company.
 type tags struct {
@@ -238,6 +239,11 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 		} else if x, ok := c.tagAt(n.Address); ok && x.Wait == waitNone {
 			a.Data = message.AppendName(a.Data, c.nameOf(x))
 		}
+	}
+
+	isLookup := m.Value == message.TagsState && len(asked) == 1
+	if isLookup && message.TagState(a.Data[0]) == message.TagLive {
+		c.describeNamed(a, asked[0].Address)
 	}
 	return a
 }

@@ -99,6 +99,7 @@ func features() []feature {
 		{"files", 6, makeFiles, []builder{read, read, read, loadValue, loadValue, remove}, nil, 5},
 		{"deadlines", 6, makeKeys, []builder{on(unused, raceDeadline)}, nil, 3},
 		{"scenarios", 6, makeScratch, []builder{play("batch malloc", mallocInBatch), play("transactional malloc", mallocInTransaction), play("renaming", renaming),
+			from(message.AccessByNameFormat, play("late access by name", lateAccess)),
 			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
 			play("labels", labels), play("repeated malloc", repeatedMalloc), play("renewing", renewing),
 			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},

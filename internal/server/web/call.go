@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"dmalloc/internal/byname"
 	saved "dmalloc/internal/core/text"
 	"dmalloc/internal/listing"
 	"dmalloc/internal/multistep"
@@ -218,7 +219,18 @@ func (c *Call) ResolveAddress(word string) (message.Addr, error) {
 	if message.CodeOf(nerr) == message.NotAllocated {
 		return 0, message.Errorf(message.CodeOf(err), "%v; no allocation has this name either; GET /v1/names lists the names", err)
 	}
-	return named, nerr
+	if nerr != nil {
+		return 0, nerr
+	}
+	return named, byname.From(ctx).Displaced()
+}
+
+// NameOffset returns the address of NAME+offset, given the address that ResolveAddress returned for the name.
+func (c *Call) NameOffset(named message.Addr, offset uint64) (message.Addr, error) {
+	if err := byname.From(c.R.Context()).CheckOffset(named, offset); err != nil {
+		return 0, err
+	}
+	return input.AddOffset(named, offset)
 }
 
 // DefaultPage is the number of rows in a page of a listing.

@@ -27,7 +27,7 @@ var groups = []group{
 	{"core", []string{"block", "election", "dotgen", "docs", "internal/core"}, []string{"message"}},
 	{"tools", []string{"internal/sys", "internal/testing", "internal/preload"}, nil},
 	{"wire", []string{"certs", "internal/transport", "internal/preload/ctlsock", "internal/sigcache"}, []string{"message", "core", "tools"}},
-	{"client", []string{"client", "internal/listing", "internal/multistep"}, []string{"message", "core", "tools", "wire"}},
+	{"client", []string{"client", "internal/byname", "internal/listing", "internal/multistep"}, []string{"message", "core", "tools", "wire"}},
 	{"launcher", []string{"internal/launcher"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"server", []string{"internal/server"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"node", []string{"node"}, []string{"message", "core", "tools", "wire", "client", "server"}},

@@ -3,6 +3,7 @@ package cache
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -25,6 +26,11 @@ const (
 // Buffer buffers a write of bytes at a. It requires an exclusive write-back lease, and the bytes that the write replaces must be
 // cached. txn is as in Read.
 func (c *Cache) Buffer(a message.Addr, txn message.Txn, bytes []byte, now Clock) BufferResult {
+	return c.BufferIfLeasedBy(math.MaxUint64, a, txn, bytes, now)
+}
+
+// BufferIfLeasedBy is Buffer, but only under a lease that the company had granted by a log index.
+func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, bytes []byte, now Clock) BufferResult {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
 	if !ok || last-first >= maxPages {
 		return NotBuffered
@@ -33,7 +39,10 @@ func (c *Cache) Buffer(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 	defer c.mu.Unlock()
 	co := &c.companies[company]
 	h := co.covering(first, last)
-	if h == nil || !h.absorbs() || h.maybeReplaced || co.requested(first, last) || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
+	if h == nil || h.lease.Token > index {
+		return NotBuffered
+	}
+	if !h.absorbs() || h.maybeReplaced || co.requested(first, last) || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
 		return NotBuffered
 	}
 	if first != last { // readers must not see a partial write; see readMany

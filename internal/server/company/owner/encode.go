@@ -35,7 +35,7 @@ func releaseEntryBuffer(entry []byte) {
 func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte, error) {
 	size := 64
 	for _, q := range batch {
-		size += 96 + len(q.m.Data) + len(q.m.Blocks)*40
+		size += 96 + len(q.m.Data) + len(q.m.Blocks)*40 + len(q.m.NameChecks)*message.NameCheckSize
 	}
 	buf := b.AppendHead(newEntryBuffer(size), len(batch))
 	for _, q := range batch {

@@ -219,7 +219,7 @@ func (q *queue) take(buf []request) []request {
 	n, size := 0, 0
 	for n < len(q.items) && n < message.MaxMessages {
 		m := q.items[n].m
-		more := messageOverhead + len(m.Data) + len(m.Blocks)*40
+		more := messageOverhead + len(m.Data) + len(m.Blocks)*40 + len(m.NameChecks)*message.NameCheckSize
 		if n > 0 && size+more > message.MaxBatch {
 			break
 		}

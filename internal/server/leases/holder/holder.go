@@ -231,6 +231,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	q := message.New(message.LEASE)
 	q.Address, q.Size, q.Length, q.Txn = m.Address, m.Size, m.Length, m.Txn
 	q.Flags = m.Flags & (message.Exclusive | message.PartOf)
+	q.NameChecks = m.NameChecks
 	q.Final, q.Value = h.host.ID(), h.session
 	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
 		q.Flags |= message.WriteBack

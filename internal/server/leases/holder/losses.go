@@ -111,7 +111,7 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 			return cache.NotBuffered
 		}
 	}
-	return h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+	return h.cache.BufferIfLeasedBy(m.LookedUp(), m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 }
 
 // forgetFlushed removes flushed leases from lossFile. The next write under such a lease costs an fsync, so the current ones stay

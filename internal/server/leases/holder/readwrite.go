@@ -53,9 +53,22 @@ func (h *Holder) readCached(m *message.Message) *message.Message {
 	if !h.cache.Read(m.Address, txnOf(m), data, h.clock.Now) {
 		return nil
 	}
+	if !h.leasedSinceLookup(m) { // after the copy, so that the lease covers it
+		return nil
+	}
 	a := m.Answer(message.Done, "")
 	a.Address, a.Size, a.Data = m.Address, m.Size, data
 	return a
+}
+
+// leasedSinceLookup reports whether the cache can stand in for the name checks of m. It does not know names, but an allocation
+// cannot be freed while its pages are leased.
+func (h *Holder) leasedSinceLookup(m *message.Message) bool {
+	if len(m.NameChecks) == 0 {
+		return true
+	}
+	l, held := h.cache.At(m.Address, h.clock.Now())
+	return held && l.Token <= m.LookedUp()
 }
 
 func txnOf(m *message.Message) message.Txn {
@@ -95,6 +108,7 @@ func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint
 	}
 	q := message.New(message.READ)
 	q.Address, q.Size, q.Txn, q.Flags, q.Token = m.Address, m.Size, m.Txn, m.Flags&message.PartOf, token
+	q.NameChecks = m.NameChecks
 	a, err := h.forward(ctx, m.Company, q)
 	if err != nil {
 		return h.unknownOutcome(m, err)

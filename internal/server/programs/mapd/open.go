@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -48,8 +49,18 @@ func (g *programConn) String() string {
 	return fmt.Sprintf("%s (%d) on node %s", processName(g.pid), g.pid, g.w.self.Node)
 }
 
-// open handles Open.
-func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Message) (a ctlsock.Message, err error) {
+// open handles Open. A program that may create the memory starts again if another one removes the name at the same time.
+func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Message) (ctlsock.Message, error) {
+	createsByName := q.Args[0] == 0 && q.Args[3]&ctlsock.Create != 0 && message.IsName(nameOf(q))
+	for {
+		a, err := g.openOnce(byname.Begin(ctx), h, q)
+		if !createsByName || message.CodeOf(err) != message.NotAllocated || !wait.Sleep(ctx, pollInterval) {
+			return a, err
+		}
+	}
+}
+
+func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Message) (a ctlsock.Message, err error) {
 	note, flags := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
 	switch {
 	case note.Address != 0:
@@ -67,6 +78,13 @@ func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Messag
 	}
 	if err == nil {
 		a, _, err = g.attach(ctx, h, note, flags)
+	}
+	if _, named := byname.From(ctx).Checkable(note.Address); named && err == nil {
+		// This node may have been a member already, and then no request has checked the name.
+		if _, err := h.Lookup(ctx, note.Address); err != nil {
+			a.Close()
+			return ctlsock.Message{}, err
+		}
 	}
 	if err == nil && flags&ctlsock.Nameless != 0 {
 		_, err = h.MapStep(ctx, &message.Mapping{Address: note.Address}, message.MapUnlink, message.MapStep{By: g.String()})
@@ -145,6 +163,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, note memoryRecord) (m
 
 // unlink handles Unlink. It removes the name; the memory remains until its last program closes it.
 func (g *programConn) unlink(ctx context.Context, h *client.Heap, name string) error {
+	ctx = byname.Begin(ctx)
 	a, err := h.Named(ctx, name)
 	var x *message.Mapping
 	if err == nil { // an allocation that cannot be mapped keeps its name

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
@@ -152,6 +153,7 @@ func (g *programConn) allocateFile(ctx context.Context, h *client.Heap, c messag
 // findFile answers FindFile, the first half of shm_unlink. The second half names the object by its token, so a request that is
 // resent cannot remove a newer object of the same name.
 func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string) (a ctlsock.Message, err error) {
+	ctx = byname.Begin(ctx)
 	at, err := h.Named(ctx, name)
 	if err != nil {
 		return a, err

@@ -150,7 +150,7 @@ func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E
 	for _, use := range b.uses {
 		a, err := address(&all[use.element]), use.name.err
 		if err == nil {
-			*a, err = input.AddOffset(use.name.address, uint64(*a))
+			*a, err = b.c.NameOffset(use.name.address, uint64(*a))
 		} else if message.CodeOf(err) != message.InvalidArgument { // the code for a name that does not exist
 			return nil, err
 		}

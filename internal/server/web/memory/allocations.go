@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -141,12 +142,12 @@ func free(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (web.None, e
 func lookUpResolved(ctx context.Context, c *web.Call, h Heap, a message.Addr) (message.Allocation, error) {
 	for {
 		x, err := h.Lookup(ctx, a)
-		if err != nil {
+		if err != nil && message.CodeOf(err) != message.NotAllocated {
 			return x, err
 		}
-		now, err := c.ResolveAddress(c.Vars[0])
-		if err != nil || now == a {
-			return x, err
+		now, resolveErr := c.ResolveAddress(c.Vars[0])
+		if resolveErr != nil || now == a {
+			return x, cmp.Or(err, resolveErr)
 		}
 		a = now
 	}

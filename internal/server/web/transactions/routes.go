@@ -247,7 +247,13 @@ func (l *transactionParser) address(members input.Members, change bool) (a messa
 	if of = l.labels[base]; of != 0 && change {
 		return message.Addr(offset), of, nil
 	}
-	if a, err = l.c.ResolveAddress(base); err == nil {
+
+	a, err = l.c.ResolveAddress(base)
+	switch {
+	case err != nil:
+	case message.IsName(base):
+		a, err = l.c.NameOffset(a, offset)
+	default:
 		a, err = input.AddOffset(a, offset)
 	}
 	return a, 0, err

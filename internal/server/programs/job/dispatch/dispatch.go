@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/byname"
 	"dmalloc/internal/server/programs/job"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/boottime"
@@ -161,7 +162,7 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("invalid job request: %v", err)))
 		return
 	}
-	if len(q.Addresses) > message.MaxJobAddresses || len(q.Args) > message.MaxJobArgs {
+	if max(len(q.Addresses), len(q.References)) > message.MaxJobAddresses || len(q.Args) > message.MaxJobArgs {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a job accepts at most %d addresses and %d bytes of arguments", message.MaxJobAddresses, message.MaxJobArgs)))
 		return
 	}
@@ -171,7 +172,7 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 	}
 	end := s.cfg.Uptime.Exact() + limit
 	started := s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.Context(), limit)
+		ctx, cancel := context.WithTimeout(byname.Begin(s.host.Context(), q.References...), limit)
 		defer cancel()
 		ctx, cancel = stall.WithCaller(ctx, func() bool { return s.cfg.Uptime.Exact() < end }) // expires also if the machine was suspended
 		defer cancel()

@@ -1,0 +1,112 @@
+package client
+
+import (
+	"context"
+
+	"dmalloc/internal/byname"
+	"dmalloc/internal/core/company/span"
+	"dmalloc/message"
+)
+
+// This file makes the requests of an operation check the names that it has looked up (BYNAME1). There are three cases:
+//
+//   - A request to the allocation's home company carries a message.NameCheck.
+//   - The other companies of a spanning allocation do not know its name. But their requests identify the allocation by the
+//     transaction that created it, so it is enough to use the right block list.
+//   - This node's own cache knows neither, so reads by name bypass Config.Local. The lease holder decides whether it can serve them.
+
+// addNameChecks gives m the checks for the addresses that it accesses. A transaction has its own: see Tx.nameChecks.
+func addNameChecks(ctx context.Context, m *message.Message) {
+	switch m.Op {
+	case message.READ, message.WRITE, message.CAS, message.ADD, message.DUMP, message.LEASE, message.MAP:
+		m.NameChecks = checksOfAddress(byname.From(ctx), m)
+	case message.BATCH, message.GATHER:
+		m.NameChecks = checksOfElements(byname.From(ctx), m)
+	}
+}
+
+func checksOfAddress(lookups *byname.Lookups, m *message.Message) []message.NameCheck {
+	if m.Flags&message.PartOf != 0 {
+		return nil
+	}
+	r, ok := lookups.Checkable(m.Address)
+	if !ok {
+		return nil
+	}
+	return []message.NameCheck{r.NameCheck}
+}
+
+func checksOfElements(lookups *byname.Lookups, m *message.Message) []message.NameCheck {
+	if m.Flags&message.PartOf != 0 || lookups.Empty() {
+		return nil
+	}
+
+	var checks checkSet
+	var x message.Element
+	for all := m.Elements(); all.Next(&x); {
+		if r, ok := lookups.Checkable(x.Address); ok {
+			checks.add(r.NameCheck)
+		}
+	}
+	return checks.list
+}
+
+// checkSet collects the checks of one request, without duplicates. The zero value is empty.
+type checkSet struct {
+	list []message.NameCheck
+	tags map[uint64]bool // a tag is unique within a company
+}
+
+func (s *checkSet) add(check message.NameCheck) {
+	if s.tags[check.Tag] {
+		return
+	}
+	if s.tags == nil {
+		s.tags = map[uint64]bool{}
+	}
+	s.tags[check.Tag] = true
+	s.list = append(s.list, check)
+}
+
+// nameChecks returns the checks for a company's part of the transaction.
+func (tx *Tx) nameChecks(c message.CompanyID) []message.NameCheck {
+	var checks checkSet
+	for i := range tx.items {
+		r := tx.items[i].named
+		if r == nil {
+			continue
+		}
+		if home, _ := r.Address.Company(); home == c {
+			checks.add(r.NameCheck)
+		}
+	}
+	return checks.list
+}
+
+// referenceAt returns the lookup of ctx from which an address came, or nil if there is none that can be checked.
+func referenceAt(ctx context.Context, a message.Addr) *message.Reference {
+	r, ok := byname.From(ctx).Checkable(a)
+	if !ok {
+		return nil
+	}
+	return new(r)
+}
+
+// locateNamed is locate for an address that may have come from a name. It discards a cached block list that belongs to another
+// allocation. The request then goes to the home company, which checks the name before it reveals the list.
+func (h *Heap) locateNamed(a message.Addr, named *message.Reference) (span.Place, error) {
+	p, err := h.locate(a)
+	inOtherCompany := err == nil && !p.Txn.IsZero()
+	if named == nil || !inOtherCompany || p.Txn == named.Txn {
+		return p, err
+	}
+
+	h.forgetSpan(a)
+	home, _ := named.Address.Company()
+	return span.Place{Company: home, Backing: a}, nil
+}
+
+// readsLocally reports whether a read at a may be served from Config.Local.
+func (h *Heap) readsLocally(ctx context.Context, a message.Addr) bool {
+	return h.cfg.Local != nil && referenceAt(ctx, a) == nil
+}

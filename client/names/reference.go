@@ -1,0 +1,78 @@
+package names
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/listing"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// uncheckable returns the reference to an entry for which companies cannot check requests.
+func uncheckable(n message.Name) message.Reference {
+	return message.Reference{NameCheck: message.NameCheck{Name: n.Name, Address: n.Address}}
+}
+
+// askTag asks an entry's company about its tag. The reference is valid if the tag is live.
+func (nc NameClient) askTag(ctx context.Context, d *message.Directory, home message.CompanyID, n message.Name) (message.Reference, message.TagState, error) {
+	a, err := nc.askTags(ctx, d, home, message.TagsState, n)
+	if err != nil {
+		return message.Reference{}, message.TagEnded, err
+	}
+
+	r := uncheckable(n)
+	if d.Format() >= message.AccessByNameFormat && a.Size != 0 {
+		r.Tag = n.Tag
+		r.Seen = a.Index
+		r.Size = a.Size
+		r.Txn = a.Txn
+	}
+	return r, message.TagState(a.Data[0]), nil
+}
+
+// confirm returns the reference to an entry of the index, or false if its tag has ended. It waits while the tag is undecided.
+// Stale means that the company was restored or recovered after d was read.
+func (nc NameClient) confirm(ctx context.Context, d *message.Directory, n message.Name) (message.Reference, bool, error) {
+	home := rpc.CompanyIn(d, n.Address)
+	if n.Tag == 0 || home == nil { // an entry from format 5 counts as it is
+		return uncheckable(n), true, nil
+	}
+
+	for delay := time.Millisecond; ; delay = min(2*delay, maxPollInterval) {
+		r, state, err := nc.askTag(ctx, d, home.ID, n)
+		if err != nil {
+			if message.CodeOf(err) != message.Stale {
+				listing.From(ctx).MarkStale(home.ID)
+			}
+			return r, false, err
+		}
+		if state == message.TagLive || state == message.TagEnded {
+			return r, state == message.TagLive, nil
+		}
+		if !wait.Sleep(ctx, delay) {
+			return r, false, errUndecided(n.Name)
+		}
+	}
+}
+
+// pinned is a reference as the directory stores it for the retries of a keyed request. Before AccessByNameFormat, that is only the
+// address, because a node of an older release may get the retry.
+type pinned message.Reference
+
+func (p pinned) MarshalJSON() ([]byte, error) {
+	if p.Tag == 0 {
+		return json.Marshal(p.Address)
+	}
+	return json.Marshal(message.Reference(p))
+}
+
+func (p *pinned) UnmarshalJSON(b []byte) error {
+	if bytes.HasPrefix(b, []byte("{")) {
+		return json.Unmarshal(b, (*message.Reference)(p))
+	}
+	return json.Unmarshal(b, &p.Address)
+}

@@ -1,0 +1,29 @@
+package company
+
+import "dmalloc/message"
+
+// checkNames refuses a request unless each allocation that it reaches by name still has that name (TAG4). Only clusters with
+// message.AccessByNameFormat admit such a request to the log.
+func (c *Company) checkNames(m *message.Message) *Result {
+	for _, check := range m.NameChecks {
+		if x, ok := c.tagAt(check.Address); ok && x.ID == check.Tag && x.Name == check.Name {
+			continue
+		}
+		r := refuse(message.NotAllocated,
+			"the allocation named %s at %s was freed or lost its name during the request; nothing was changed; run `name ls` to list the names",
+			message.Quote(check.Name), check.Address)
+		r.Index = c.index
+		return &r
+	}
+	return nil
+}
+
+// describeNamed adds to the reply of a lookup what a client needs to check its later requests: the size of the allocation at a, and
+// its transaction if it spans companies.
+func (c *Company) describeNamed(reply *message.Message, a message.Addr) {
+	r, _ := c.recordAt(c.at(a))
+	reply.Size = r.size
+	if r.home {
+		reply.Txn = c.linkAt(r.at).txn
+	}
+}

@@ -1,0 +1,89 @@
+package workload
+
+import (
+	"context"
+
+	"dmalloc/client"
+	"dmalloc/internal/byname"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// access reads or changes the word at an address.
+type access func(ctx context.Context, h *client.Heap, a message.Addr) error
+
+// accesses lists every kind of request that can follow the lookup of a name.
+func accesses() []access {
+	word := encodeWord(1)
+	return []access{
+		func(ctx context.Context, h *client.Heap, a message.Addr) error {
+			return h.ReadAt(ctx, make([]byte, len(word)), a)
+		},
+		func(ctx context.Context, h *client.Heap, a message.Addr) error {
+			_, err := h.WriteAt(ctx, word, a)
+			return err
+		},
+		func(ctx context.Context, h *client.Heap, a message.Addr) error {
+			_, _, err := h.CompareAndSwap(ctx, a, 0, 1)
+			return err
+		},
+		func(ctx context.Context, h *client.Heap, a message.Addr) error {
+			_, err := h.FetchAdd(ctx, a, 1)
+			return err
+		},
+		func(ctx context.Context, h *client.Heap, a message.Addr) error {
+			return h.ReadBatch(ctx, []client.Range{{Address: a, Data: make([]byte, len(word))}})
+		},
+		func(ctx context.Context, h *client.Heap, a message.Addr) error {
+			return h.WriteBatch(ctx, []client.Range{{Address: a, Data: word}})
+		},
+		func(ctx context.Context, h *client.Heap, a message.Addr) error {
+			return h.Atomically(ctx, func(tx *client.Tx) error { return tx.Add(a, 1) })
+		},
+	}
+}
+
+// lateAccess uses a name over HTTP, and then delays a request between its lookup and its access until the name has ended. That
+// request must fail, whichever allocation has the address by then.
+func lateAccess(s *scenario) {
+	const size = 64
+	named := block{content: letters(s.value(), size)}
+	named.address = s.step(to("POST /v1/malloc").with(`{"size":%d,"name":%q}`, size, s.id)).Address
+	s.step(to("POST /v1/transactions").with(`{"do":[{"write":{"address":%q,"value":%q}}]}`, s.id, named.content))
+	s.expectBody(to("GET /v1/memory/%s", s.id), string(named.content))
+
+	var reference message.Reference
+	s.throughGo(history.Read, "look up", func(ctx context.Context, h *client.Heap) error {
+		ctx = client.WithRestoreFence(ctx)
+		a, err := h.Named(ctx, s.id)
+		reference, _ = byname.From(ctx).At(a)
+		return err
+	})
+
+	successor := named
+	if s.dice.IntN(2) == 0 { // a new allocation gets the address only by chance, whereas this one certainly keeps it
+		s.step(to("DELETE /v1/names/%s", s.id))
+	} else {
+		s.free(named)
+		successor.address = s.step(to("POST /v1/malloc").with(`{"size":%d}`, size)).Address
+		s.fill(successor)
+	}
+	defer s.free(successor)
+
+	all := accesses()
+	late := all[s.dice.IntN(len(all))]
+	refused := false
+	checkable := reference.Tag != 0 // the client may not have heard of an upgrade
+	if checkable {
+		s.throughGo(history.Write, "late access by name", func(ctx context.Context, h *client.Heap) error {
+			err := late(byname.Begin(ctx, reference), h, reference.Address+8)
+			refused = message.CodeOf(err) == message.NotAllocated
+			if refused {
+				return nil
+			}
+			return err
+		})
+		s.expect(refused, "a request by name reached %s after the name had ended", reference.Address)
+	}
+	s.expectBody(successor.read(), string(successor.content))
+}

@@ -1,0 +1,84 @@
+package message
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// NameCheck is a condition on a request: the allocation at Address must still have the name that a lookup found there. The company
+// checks it in the same step as it serves the request. Section 23 has the rules. It needs AccessByNameFormat.
+type NameCheck struct {
+	Name    string `json:"name"`
+	Address Addr   `json:"address"`
+	Tag     uint64 `json:"tag"`
+	// Seen is the company's log index at the lookup. A free ends every lease on its pages, so a lease that was granted by then, and
+	// still lasts, proves that the allocation has not been freed.
+	Seen uint64 `json:"seen"`
+}
+
+// Reference is the result of looking up a name: the addresses that the name stands for, and how to check that it still does.
+// Before AccessByNameFormat, it has only Name and Address.
+type Reference struct {
+	NameCheck
+	Size uint64 `json:"size"`
+	Txn  Txn    `json:"txn,omitzero"` // identifies an allocation that spans companies
+}
+
+// MaxNameChecks is the most checks that one message can have. Each item of a transaction may use another name.
+const MaxNameChecks = MaxTxItems
+
+// NameCheckSize is an upper bound on the encoded size of a NameCheck.
+const NameCheckSize = 3*binary.MaxVarintLen64 + 1 + MaxNameLen
+
+// minNameCheckSize is the encoded size of a NameCheck with one-byte numbers and a one-byte name.
+const minNameCheckSize = 5
+
+// LookedUp returns the log index of the earliest lookup that the name checks of m rely on. Without checks, it returns the largest
+// index.
+func (m *Message) LookedUp() uint64 {
+	index := uint64(math.MaxUint64)
+	for _, check := range m.NameChecks {
+		index = min(index, check.Seen)
+	}
+	return index
+}
+
+// nameChecksInRange reports whether Decode accepts the checks.
+func nameChecksInRange(checks []NameCheck) bool {
+	for _, check := range checks {
+		if check.Name == "" || len(check.Name) > MaxNameLen {
+			return false
+		}
+	}
+	return len(checks) <= MaxNameChecks
+}
+
+func appendNameChecks(b []byte, checks []NameCheck) []byte {
+	b = binary.AppendUvarint(b, uint64(len(checks)))
+	for _, check := range checks {
+		b = binary.AppendUvarint(b, uint64(check.Address))
+		b = binary.AppendUvarint(b, check.Tag)
+		b = binary.AppendUvarint(b, check.Seen)
+		b = binary.AppendUvarint(b, uint64(len(check.Name)))
+		b = append(b, check.Name...)
+	}
+	return b
+}
+
+func (r *reader) nameChecks() []NameCheck {
+	n := r.length(MaxNameChecks, "name checks")
+	if n*minNameCheckSize > len(r.b) {
+		r.fail("%d name checks cannot fit in the remaining %d bytes", n, len(r.b))
+		return nil
+	}
+
+	checks := make([]NameCheck, n)
+	for i := range checks {
+		check := &checks[i]
+		check.Address = Addr(r.uvarint())
+		check.Tag = r.uvarint()
+		check.Seen = r.uvarint()
+		check.Name = string(r.take(r.length(MaxNameLen, "name")))
+	}
+	return checks
+}
