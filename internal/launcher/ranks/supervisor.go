@@ -178,8 +178,8 @@ func (s *supervisor) prepare(resolve Resolver) (failure *Failure) {
 	return nil
 }
 
-const unprotectedWarning = "dmalloc: warning: every client of the cluster can access this program's memory, because its node or the " +
-	"data format is too old to protect it; restart the nodes with this version of dmalloc, and run `upgrade` in the shell\n"
+const unprotectedWarning = "dmalloc: warning: other users of the cluster may be able to access this program's memory, because its " +
+	"node or the data format is too old; restart the nodes with this version of dmalloc, and run `upgrade` in the shell\n"
 
 // createHeap creates the job's heap, and returns the value for ctlsock.HeapEnv.
 func (s *supervisor) createHeap() string {

@@ -18,7 +18,7 @@ const HeapEnv = "DMALLOC_HEAP"
 // Heap is the heap of a job. It is freed when Release has been called or this process has exited, and no program maps it.
 type Heap struct {
 	Value     string // for HeapEnv
-	Protected bool   // an older mapd or data format cannot protect it
+	Protected bool   // by every node; an older mapd or data format cannot guarantee that
 	Release   func()
 }
 

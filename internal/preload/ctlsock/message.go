@@ -73,7 +73,7 @@ const (
 	ReadOnly  // Open, OpenFile: mark the handle as opened with O_RDONLY
 	Later     // Sync: return at once, and save the pages within a moment
 	Deferred  // Sync: ignore the range, and wait until the pages of earlier requests with Later are saved
-	Protected // NewArena: the arena is for --threads. The reply has one byte of data if it is protected (message.Mapping.Protected)
+	Protected // NewArena: the arena is for --threads. The reply has one byte of data if every node will protect it
 )
 
 const (

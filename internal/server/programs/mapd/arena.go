@@ -56,8 +56,7 @@ func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64
 	companies := d.Companies[1:]
 	c, mode := companies[index%uint64(len(companies))], uint32(0o600)
 	file := message.FileChange{Mode: &mode, Reserve: c.Capacity}
-	protected := protect && d.Format() >= message.ScratchFormat
-	if protected {
+	if protect {
 		file.UID = &g.uid
 	}
 
@@ -74,7 +73,7 @@ func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64
 		err = failed
 	}
 	a.Args[4], a.Args[5] = min(c.Capacity, uint64(c.Limit-x.Address)), uint64(len(companies))
-	if protected {
+	if protect && d.Format() >= message.CallerFormat { // before that, a leader may run a program that ignores the owner
 		a.Data = []byte{1}
 	}
 	return a, err
