@@ -70,6 +70,9 @@ type RegisterSet struct {
 // LastSnapshot refers to the most recent snapshot. It is not a prefix of any ID.
 const LastSnapshot = "last"
 
+// AllSnapshots stands for every snapshot in a KEPT that has a node verify its copies. It is not a prefix of any ID.
+const AllSnapshots = "*"
+
 // FindSnapshot returns the only snapshot whose ID has the prefix begin, or the most recent one if begin is LastSnapshot.
 func FindSnapshot(all []Snapshot, begin string) (Snapshot, error) {
 	if begin == LastSnapshot {
@@ -149,15 +152,19 @@ type Copy struct {
 	// Work counts the bytes of chunks, of any snapshot, that the node has written, checked or deleted since it started. It shows
 	// that the node makes progress. Only the reply about one snapshot has it, and not from older programs.
 	Work *uint64 `json:"work,omitempty"`
+	// Verifying is set while the node is reading its chunks of the snapshot. Companies is empty until it has finished.
+	Verifying bool `json:"verifying,omitempty"`
 }
 
 // Checked is the result of scrubbing a snapshot on one node. It is the reply to CHECK.
 type Checked struct {
 	Node   NodeID `json:"node"`
 	Pieces uint64 `json:"pieces"` // chunks read
-	Mended uint64 `json:"mended"` // damaged chunks that were repaired from other nodes
+	Mended uint64 `json:"mended"` // damaged chunks that were repaired
 	Lost   uint64 `json:"lost"`   // damaged chunks of which no other node has an intact copy
 	Anew   bool   `json:"anew"`   // the store's metadata was damaged, so the node fetches everything again
+	// FromHeap counts those of Mended that no other node had, and that the node wrote again from the heap.
+	FromHeap uint64 `json:"from_heap,omitempty"`
 }
 
 // SnapshotRecord is the text of a snapshot's root chunk, whose children are the chunk trees of Companies. It has the metadata

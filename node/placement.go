@@ -89,12 +89,20 @@ func (n *Node) commitPlanned(c ring.Change) error {
 
 // stillNeeded reports whether a leaving node may have data that the others lack. If so, it pauses, because it has asked every node.
 func (n *Node) stillNeeded(ctx context.Context, id message.NodeID) bool {
-	report, err := n.heap.Status(ctx)
-	if why, _ := report.Needs(id); why == "" && err == nil {
-		return false
+	// The others count a copy until they find it damaged, so they read their snapshots last of all. If that outlasts ctx, they
+	// continue, and a later round has the result.
+	needed := n.othersLack(ctx, id) || n.heap.VerifySnapshots(ctx, message.AllSnapshots) != nil || n.othersLack(ctx, id)
+	if needed {
+		wait.Sleep(ctx, reconcileInterval)
 	}
-	wait.Sleep(ctx, reconcileInterval)
-	return true
+	return needed
+}
+
+// othersLack reports whether the other nodes may lack data that a node has.
+func (n *Node) othersLack(ctx context.Context, id message.NodeID) bool {
+	report, err := n.heap.Status(ctx)
+	why, _ := report.Needs(id)
+	return why != "" || err != nil
 }
 
 // stuckAfter is how long a company's membership change may last before other changes stop waiting for it. If the replica is merely

@@ -32,13 +32,20 @@ func (c CheckResult) Repaired() (n uint64) {
 func (c CheckResult) Finding() string {
 	words := []string{"intact"}
 	for _, n := range c.Nodes {
+		source := "other nodes"
+		if n.FromHeap == n.Mended {
+			source = "the heap"
+		} else if n.FromHeap > 0 {
+			source = "other nodes and the heap"
+		}
+
 		switch {
 		case n.Anew:
 			words = append(words, fmt.Sprintf("node %s had a corrupt copy and is fetching it again", n.Node))
 		case n.Mended == 1:
-			words = append(words, fmt.Sprintf("node %s had 1 corrupt chunk, repaired from other nodes", n.Node))
+			words = append(words, fmt.Sprintf("node %s had 1 corrupt chunk, repaired from %s", n.Node, source))
 		case n.Mended > 1:
-			words = append(words, fmt.Sprintf("node %s had %d corrupt chunks, repaired from other nodes", n.Node, n.Mended))
+			words = append(words, fmt.Sprintf("node %s had %d corrupt chunks, repaired from %s", n.Node, n.Mended, source))
 		}
 	}
 	for _, n := range c.Silent {
@@ -47,8 +54,8 @@ func (c CheckResult) Finding() string {
 	return strings.Join(words, "; ")
 }
 
-// CheckSnapshot scrubs a snapshot: every node verifies its copy and repairs it from the other nodes. It then reads the whole
-// snapshot, as a restore would. If data is permanently lost, the result lists the affected allocations and the error is
+// CheckSnapshot scrubs a snapshot: every node verifies its copy and repairs it from the other nodes or the heap. It then reads the
+// whole snapshot, as a restore would. If data is permanently lost, the result lists the affected allocations and the error is
 // Corrupt.
 func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckResult, err error) {
 	d, err := sc.backend.Decided(ctx)
@@ -58,7 +65,7 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 	var mu sync.Mutex // guards c and failed
 	var failed error
 	var wg sync.WaitGroup
-	mon := sc.monitor(ctx, d.Present(), task{doing: "checking the copies", id: id})
+	mon := sc.monitor(ctx, d.Present(), task{doing: "checking the copies", id: noSnapshot})
 	for _, n := range d.Present() {
 		wg.Go(func() {
 			m := message.New(message.CHECK)

@@ -33,6 +33,7 @@
 //   - No acknowledged write is missing from both the restored heap and the undo snapshot (Q4). The hold of a restore does not
 //     expire, and once RESTORE has been sent it is released only after the directory has fenced that restore. The exception is a
 //     company that fails to start: it cannot be held, so it is only checked again just before the commit.
+//   - The nodes have read the target of a restore, and the chunks that its undo snapshot shares, before RESTORE is sent.
 //   - A fetched chunk is used only if its hash matches its name.
 //
 // The nodes' side is internal/server/snapshots. docs/design/snapshots.md describes the whole design.

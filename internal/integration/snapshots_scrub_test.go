@@ -161,6 +161,9 @@ func TestScrubRepairsFlippedBits(t *testing.T) {
 		}
 		h.Wait("the snapshot to be whole again", whole)
 
+		for a := range want { // otherwise the nodes would repair the snapshot from the heap
+			testcluster.Must[uint64](t)(heap.WriteAt(ctx, bytes.Repeat([]byte{1}, 256<<10), a))
+		}
 		for _, n := range h.Nodes { // all of them, so nobody has them
 			flipBits(t, n, "*.blob", 1)
 		}

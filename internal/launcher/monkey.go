@@ -30,11 +30,12 @@ const (
 	forever               = 100 * 365 * 24 * time.Hour
 )
 
-// Observer lets the monkey observe the cluster. client.Heap implements it.
+// Observer lets the monkey, and the check before a wipe, observe the cluster. client.Heap implements it.
 type Observer interface {
 	Status(ctx context.Context) (health.Report, error)
 	Elections(ctx context.Context) ([]message.Tenure, error)
 	Verify(ctx context.Context, company message.CompanyID, all bool) ([]client.Verified, error)
+	VerifySnapshots(ctx context.Context, id string) error
 }
 
 // FaultPlanner plans one round of the monkey's faults. The same seed and round give the same faults. It returns an error if the request

@@ -20,6 +20,7 @@ var errNoStatus = message.Errorf(message.Unavailable, "nothing can be seen")
 func (failingWitness) Status(context.Context) (health.Report, error) {
 	return health.Report{}, errNoStatus
 }
+func (failingWitness) VerifySnapshots(context.Context, string) error       { return errNoStatus }
 func (failingWitness) Elections(context.Context) ([]message.Tenure, error) { return nil, errNoStatus }
 func (failingWitness) Verify(context.Context, message.CompanyID, bool) ([]client.Verified, error) {
 	return nil, errNoStatus

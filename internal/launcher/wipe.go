@@ -2,6 +2,7 @@ package launcher
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -28,6 +29,9 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	if err != nil || l.cfg.LeaderlessOwners == nil {
 		return err
 	}
+	if err := l.verifySnapshots(ctx); err != nil {
+		return fmt.Errorf("node %s was not wiped: %w", id, err)
+	}
 	if why, _ := l.health(ctx).Needs(id); why != "" {
 		return message.Errorf(message.Unavailable, "node %s was not wiped: %s", id, why)
 	}
@@ -48,6 +52,14 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 		return message.Errorf(message.Canceled, "canceled; node %s was not wiped", id)
 	}
 	return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no leader; run `status` for advice", id)
+}
+
+// verifySnapshots has the running nodes read their snapshots, so that the cluster's health counts only intact copies.
+func (l *Launcher) verifySnapshots(ctx context.Context) error {
+	if l.cfg.Witness == nil || l.cfg.Witness() == nil {
+		return nil
+	}
+	return l.cfg.Witness().VerifySnapshots(ctx, message.AllSnapshots)
 }
 
 // health returns the cluster's health. The report is empty while the launcher has no client.

@@ -14,10 +14,20 @@ type lackingWitness struct {
 	failingWitness
 	l    *Launcher
 	next [][]message.NodeID
+
+	verified bool // until then, the nodes do not know that their copies are damaged
+}
+
+func (w *lackingWitness) VerifySnapshots(context.Context, string) error {
+	w.verified = true
+	return nil
 }
 
 func (w *lackingWitness) Status(context.Context) (health.Report, error) {
 	v := health.View{Directory: w.l.Directory(), Statuses: map[message.NodeID]message.NodeStatus{0: {}, 1: {}}}
+	if !w.verified {
+		return health.Evaluate(v), nil
+	}
 	for _, id := range w.next[0] {
 		v.Statuses[id] = message.NodeStatus{Missing: []message.MissingCopies{{Items: []string{"snapshot a"}, Companies: []message.CompanyID{1}, Discard: "snap rm ID"}}}
 	}

@@ -17,9 +17,17 @@ const copyGrace = 30 * time.Second
 
 // localCopy is what this node has of one snapshot. It is kept in memory, because every STATUS needs it.
 type localCopy struct {
-	parts, stored []message.CompanyID // nil until the manifest has been read
-	due           time.Time
-	fetch         service.Fetch
+	parts []message.CompanyID              // nil until the manifest has been read
+	roots map[message.CompanyID]image.Name // of the parts that are stored
+	store *chunkstore.Store                // which says whether they are intact
+	due   time.Time
+	fetch service.Fetch
+}
+
+// has reports whether a part is stored, and not known to be damaged.
+func (c *localCopy) has(part message.CompanyID) bool {
+	root, stored := c.roots[part]
+	return stored && !c.store.Broken(root)
 }
 
 // localCopy returns the record of a snapshot, creating it if necessary. The caller holds s.mu.
@@ -51,26 +59,36 @@ func (s *Service) survey(st *chunkstore.Store, d *message.Directory) {
 	for _, x := range d.Snapshots {
 		l, _, _ := st.Label(snapshotPrefix + x.ID) // what is unreadable counts as missing, and the fetch reports why
 		parts, names, _ := manifestParts(l.Value)
-		s.noteStored(x.ID, parts, storedParts(parts, names, l.Roots))
+		s.noteStored(st, x.ID, parts, names, l.Roots)
 	}
 }
 
-// storedParts returns those parts of a manifest whose names are among a label's roots.
-func storedParts(parts []message.CompanyID, names, roots []image.Name) []message.CompanyID {
-	stored := []message.CompanyID{}
+// intactParts returns those parts of a manifest whose names are among a label's roots, and not known to be damaged.
+func intactParts(st *chunkstore.Store, parts []message.CompanyID, names, roots []image.Name) []message.CompanyID {
+	intact := []message.CompanyID{}
 	for i, n := range names {
-		if slices.Contains(roots, n) {
-			stored = append(stored, parts[i])
+		if slices.Contains(roots, n) && !st.Broken(n) {
+			intact = append(intact, parts[i])
 		}
 	}
-	return stored
+	return intact
 }
 
-func (s *Service) noteStored(id string, parts, stored []message.CompanyID) {
+// noteStored records the parts of a manifest, with their names, and the roots of its label.
+func (s *Service) noteStored(st *chunkstore.Store, id string, parts []message.CompanyID, names, roots []image.Name) {
+	stored := map[message.CompanyID]image.Name{}
+	for i, n := range names {
+		if slices.Contains(roots, n) {
+			stored[parts[i]] = n
+		}
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.localCopy(id)
-	c.parts, c.stored = parts, stored
+	c.parts = parts
+	c.roots = stored
+	c.store = st
 }
 
 func (s *Service) noteFetch(id string, err error, lost bool) {
@@ -113,5 +131,5 @@ func (s *Service) lacking(d *message.Directory, x message.Snapshot, c *localCopy
 			parts = append(parts, id)
 		}
 	}
-	return slices.DeleteFunc(parts, func(id message.CompanyID) bool { return slices.Contains(c.stored, id) || !s.owns(d, id) })
+	return slices.DeleteFunc(parts, func(id message.CompanyID) bool { return c.has(id) || !s.owns(d, id) })
 }

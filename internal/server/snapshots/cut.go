@@ -68,7 +68,7 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 
 // writeCut writes a cut as a chunk tree, under a temporary label that keeps it until it belongs to a snapshot.
 func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
-	st, err := s.openStore()
+	st, err := s.checkedStore()
 	if err != nil {
 		return kept, err
 	}
@@ -80,6 +80,9 @@ func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 	d := st.Draft()
 	name, im, err := c.WriteChunks(cancelableSink{s.host.Context(), d}, before)
 	if err == nil {
+		err = s.readBack(st, name)
+	}
+	if err == nil {
 		kept = message.Kept{Company: c.company, Image: name.String(), Allocations: im.Allocations, Size: im.Size, Added: d.Added(), Tree: c.ReceiptTree()}
 		s.protectLabel(c.label(), never)
 		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // STORE syncs it
@@ -88,6 +91,16 @@ func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 		return kept, errors.Join(err, d.Abort())
 	}
 	return kept, nil
+}
+
+// readBack reads the suspect chunks of a new image. A restore takes one cut before it blocks writes, so the cut that it takes while
+// they are blocked has only the last changes left to read.
+func (s *Service) readBack(st *chunkstore.Store, root image.Name) error {
+	intact, err := st.Intact(s.host.Context(), root)
+	if err == nil && !intact {
+		return message.Errorf(message.Unavailable, "node %s found a damaged file while it was writing the snapshot; try again", s.host.ID())
+	}
+	return err
 }
 
 // storedManifest records which snapshot the cuts with a token belong to.

@@ -9,24 +9,30 @@
 //	SNAP is applied ─▶ enqueueCuts ─▶ writeCut ─▶ label "cut TOKEN COMPANY" ─▶ KEPT returns the root     cut.go
 //	STORE manifest ─▶ commitSnapshot ─▶ label "snap ID" replaces the labels of the cuts                 handlers.go
 //	new directory ─▶ reconcile ─▶ delete what is not listed, fetch what is missing                      gc.go, replicate.go
+//	damage is found ─▶ reconcile ─▶ rewrite the chunks from other nodes, or from the heap               repair.go
 //
-// The service also receives snapshots from files (upload.go), repairs damaged chunks (scrub.go), supplies the initial
+// The service also receives snapshots from files (upload.go), serves `snap check` (check.go), supplies the initial
 // state of restored companies (seed.go), takes scheduled snapshots (schedule.go), writes them to files (backup.go) and
 // reports their failures (report.go). [Offline] and [Inspect] read the stores of stopped nodes.
 //
 //	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
 //	SNAPSHOTS2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed,
 //	            and not if it was stored again since the collector selected it.
-//	SNAPSHOTS3  A corrupt store is emptied only if other nodes hold every listed snapshot in full.
+//	SNAPSHOTS3  A corrupt store is emptied only if other nodes have just read every listed snapshot in full.
 //	SNAPSHOTS4  A backup file is removed only if its name has this cluster's ID, and a later one is complete and durable.
 //	SNAPSHOTS5  A snapshot that a client has stored but not yet listed is kept for cutTTL, which starts again if the node
 //	            restarts. Clients try to list it for half that time.
 //	SNAPSHOTS6  No timeout limits work that grows with the data. Clients poll a counter of the store's work instead, and each
 //	            poll restarts cutTTL for the cuts and the snapshot that it names.
 //	SNAPSHOTS7  A node reports each part that it owns and lacks (copies.go), and keeps those that it no longer owns.
+//	            A part with a chunk that is known to be damaged counts as lacking.
+//	SNAPSHOTS8  A node that is asked about one snapshot reads its parts before it lists them (verify.go). After that, a cut reads
+//	            every chunk that it shares. So a restore relies on no chunk that has not just been read or written.
+//	SNAPSHOTS9  A node finds damage without being asked (patrol.go): a changed or deleted file within seconds, and any other
+//	            by reading all chunks at a bounded rate.
 //
 // One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot,
-// one backup and one measurement (measure.go) run at a time.
+// one backup, one scrub, one measurement (measure.go) and one verification of each snapshot run at a time.
 //
 // Next: package chunkstore, which keeps the chunks on disk.
 package snapshots

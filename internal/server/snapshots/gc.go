@@ -60,7 +60,7 @@ func (s *Service) triggerReconcile() {
 	wait.Signal(s.wake)
 }
 
-// reconcile deletes what the directory no longer lists and fetches what is missing. It returns the delay until the next
+// reconcile deletes what the directory no longer lists, and fetches what is missing or damaged. It returns the delay until the next
 // attempt, or 0 if there is nothing to retry.
 func (s *Service) reconcile() time.Duration {
 	d := s.host.Directory()
@@ -69,7 +69,10 @@ func (s *Service) reconcile() time.Duration {
 	}
 	st, err := s.openStore()
 	if err == nil {
+		err = s.findDamage(st)
 		s.survey(st, d)
+	}
+	if err == nil {
 		err = s.collectGarbage(st, d)
 	}
 	if message.CodeOf(err) == message.Corrupt && s.resetStore(s.host.Context(), err) == nil {

@@ -25,7 +25,7 @@ func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 		}
 		service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
 			if len(m.Data) > 0 {
-				return s.copyOf(string(m.Data))
+				return s.copyOf(string(m.Data), m.Value == 0)
 			}
 			return s.listCopies()
 		})
@@ -68,7 +68,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 		}
 		c.TableCount = message.CountTables(record.Tables)
 		parts, names := past.Parts(record, images)
-		c.Companies = storedParts(parts, names, l.Roots)
+		c.Companies = intactParts(st, parts, names, l.Roots)
 		sizes, known := measured[l.Name]
 		c.Alone, c.AloneUnknown, c.ValueSizes = sizes.alone, !known, sizes.values
 		all = append(all, c)
@@ -76,8 +76,9 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 	return all, nil
 }
 
-// copyOf returns what this node stores of one snapshot. Unlike listCopies, it reads only that snapshot's label.
-func (s *Service) copyOf(id string) (c message.Copy, err error) {
+// copyOf returns what this node stores of one snapshot. Unlike listCopies, it reads only that snapshot's label. With verify, which
+// is set unless the request only keeps a new snapshot alive, it lists no part before it has read them all (SNAPSHOTS8).
+func (s *Service) copyOf(id string, verify bool) (c message.Copy, err error) {
 	c = message.Copy{ID: id, Companies: []message.CompanyID{}, Work: new(s.work.Load())}
 	if id == "-" { // a snapshot that has no ID yet
 		return c, nil
@@ -86,12 +87,20 @@ func (s *Service) copyOf(id string) (c message.Copy, err error) {
 	if err != nil {
 		return c, err
 	}
+	if verify {
+		verified, err := s.awaitVerification(st, id)
+		if err != nil || !verified {
+			c.Verifying = !verified
+			return c, err
+		}
+	}
+
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil || !found {
 		return c, err
 	}
 	parts, names, err := manifestParts(l.Value)
-	c.Companies = storedParts(parts, names, l.Roots)
+	c.Companies = intactParts(st, parts, names, l.Roots)
 	return c, err
 }
 
@@ -113,7 +122,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	if err != nil {
 		return c, err
 	}
-	st, err := s.openStore()
+	st, err := s.checkedStore()
 	if err != nil {
 		return c, err
 	}
@@ -125,14 +134,21 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 			s.host.Log().Warn("fetching the registers of a snapshot failed", "snapshot", c.ID[:8], "error", err)
 		}
 	}
+	earlier, _, err := st.Label(snapshotPrefix + c.ID) // a snapshot may be loaded again
+	if err != nil {
+		return c, errors.Join(err, d.Abort())
+	}
 	var roots []image.Name
 	for i, n := range names {
-		is, err := d.Have(n)
+		intact, err := d.Have(n)
 		if err != nil {
 			return c, errors.Join(err, d.Abort())
 		}
-		if is {
-			roots, c.Companies = append(roots, n), append(c.Companies, parts[i])
+		if intact {
+			c.Companies = append(c.Companies, parts[i])
+		}
+		if intact || slices.Contains(earlier.Roots, n) { // a damaged part may have the only copies of its other chunks
+			roots = append(roots, n)
 		}
 	}
 	if err := s.markPending(ctx, st, c.ID); err != nil {
@@ -141,7 +157,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {
 		return c, errors.Join(err, d.Abort())
 	}
-	s.noteStored(c.ID, parts, c.Companies)
+	s.noteStored(st, c.ID, parts, names, roots)
 	s.triggerReconcile() // schedules its removal, in case it is never listed
 	if q.Token != 0 {
 		s.noteManifest(q.Token, c.ID, parts)

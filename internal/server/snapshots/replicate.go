@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -19,14 +20,15 @@ var errNoSource = errors.New("no reachable node has an intact copy; bring back t
 
 // replicate fetches what this node lacks of the snapshots, the newest first. It reports whether it has everything.
 func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complete bool) {
-	complete = true
+	unrepaired := s.repair(st, d)
+	complete = len(unrepaired) == 0
 	census := sync.OnceValues(func() ([]client.KeptSnapshot, error) { return s.host.Heap().KeptSnapshots(s.host.Context()) })
 	for _, x := range slices.Backward(d.Snapshots) {
 		// A queued cut may be the missing part, and writing it is much cheaper than fetching it.
 		if s.host.Context().Err() != nil || len(s.queue) > 0 {
 			return false
 		}
-		err := s.fetchOwned(st, d, x.ID)
+		err := s.fetchOwned(st, d, x.ID, unrepaired)
 		if err == nil {
 			err = s.removeLateCuts(st, x.ID)
 		}
@@ -54,8 +56,9 @@ func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
 	return ring.StoresForeignPart(d, id, s.host.ID())
 }
 
-// fetchOwned fetches a snapshot's manifest, and the missing parts that this node owns.
-func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id string) error {
+// fetchOwned fetches a snapshot's manifest, and the missing parts that this node owns. It also fails if one of the parts that it
+// owns is among the unrepaired roots.
+func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id string, unrepaired map[image.Name]error) error {
 	var name image.Name
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return err
@@ -78,7 +81,11 @@ func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id stri
 	}
 	var failed error
 	for i, n := range names {
-		if slices.Contains(l.Roots, n) || !s.owns(d, parts[i]) {
+		if !s.owns(d, parts[i]) {
+			continue
+		}
+		if slices.Contains(l.Roots, n) {
+			failed = cmp.Or(failed, unrepaired[n])
 			continue
 		}
 		draft, roots := st.Draft(), append(slices.Clone(l.Roots), n)
@@ -92,7 +99,7 @@ func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id stri
 		}
 		l.Roots = roots
 	}
-	s.noteStored(id, parts, storedParts(parts, names, l.Roots))
+	s.noteStored(st, id, parts, names, l.Roots)
 	if failed == nil && !found && len(l.Roots) == 0 {
 		return st.Draft().Commit(l.Name, l.Value)
 	}

@@ -36,13 +36,14 @@ type Service struct {
 	recent  map[string]protection // by label
 	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
 	// protectLabel uses a label's Once first decides whether it is deleted.
-	removals map[string]*sync.Once
-	awaited  map[uint64]time.Time      // by token: when a client last said that it waits for the snapshot
-	stored   map[uint64]storedManifest // by token
-	measured *measurement              // the latest; nil before the first
-	copies   map[string]*localCopy     // by snapshot ID
-	current  bool                      // copies has every snapshot from before this node's start, so any other is new
-	seen     message.Directory         // the fields of the latest directory that reconcile may depend on
+	removals      map[string]*sync.Once
+	awaited       map[uint64]time.Time      // by token: when a client last said that it waits for the snapshot
+	stored        map[uint64]storedManifest // by token
+	measured      *measurement              // the latest; nil before the first
+	copies        map[string]*localCopy     // by snapshot ID
+	current       bool                      // copies has every snapshot from before this node's start, so any other is new
+	verifications map[string]*verification  // by snapshot ID, or message.AllSnapshots
+	seen          message.Directory         // the fields of the latest directory that reconcile may depend on
 
 	values valueSizes
 
@@ -52,6 +53,8 @@ type Service struct {
 	previous map[message.CompanyID]*company.ChunkCache // each company's last cut, to skip unchanged chunks; used only by run
 	uploads  uploadTable
 	plan     plan
+	patrol   patrol
+	repairs  repairState
 	logged   *message.Directory // whose snapshots have been logged; used only by runSchedule
 }
 
@@ -89,8 +92,19 @@ type Config struct {
 
 // New returns the snapshot service of a node. It opens no files.
 func New(host service.Host, cfg Config) *Service {
-	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{},
-		copies: map[string]*localCopy{}, awaited: map[uint64]time.Time{}, stored: map[uint64]storedManifest{}, previous: map[message.CompanyID]*company.ChunkCache{}}
+	return &Service{
+		host:          host,
+		cfg:           cfg,
+		queue:         make(chan pendingCut, maxQueuedCuts),
+		wake:          make(chan struct{}, 1),
+		results:       map[cutID]*cutResult{},
+		recent:        map[string]protection{},
+		copies:        map[string]*localCopy{},
+		verifications: map[string]*verification{},
+		awaited:       map[uint64]time.Time{},
+		stored:        map[uint64]storedManifest{},
+		previous:      map[message.CompanyID]*company.ChunkCache{},
+	}
 }
 
 // Service returns the handlers and callbacks that the node must call.
@@ -107,12 +121,17 @@ func (s *Service) Service() service.Service {
 		Run:      s.run,
 		Applied:  s.enqueueCuts,
 		Learn:    s.onDirectory,
-		Tick:     s.runSchedule,
+		Tick:     s.tick,
 		Missing:  s.missing,
 		Counters: s.counters,
 		Gauges:   s.gauges,
 		Close:    s.close,
 	}
+}
+
+func (s *Service) tick() {
+	s.runSchedule()
+	s.runPatrol()
 }
 
 // openStore opens the chunk store on first use, because most clusters never take a snapshot.
@@ -122,13 +141,31 @@ func (s *Service) openStore() (*chunkstore.Store, error) {
 	if s.opened != nil {
 		return s.opened, nil
 	}
-	st, err := chunkstore.Open(chunkstore.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace,
-		HeapBytes: s.cfg.HeapBytes, Work: &s.work, PackSize: uint64(s.cfg.Thresholds.PackBytes), MinReclaim: uint64(s.cfg.Thresholds.PackBytes)})
+	st, err := chunkstore.Open(chunkstore.Config{
+		Dir:           filepath.Join(s.host.Dir(), storeDir),
+		ReservedBytes: s.cfg.Reserve,
+		Free:          s.cfg.FreeSpace,
+		HeapBytes:     s.cfg.HeapBytes,
+		Work:          &s.work,
+		Context:       s.host.Context(),
+		OnDamage:      s.triggerReconcile,
+		PackSize:      uint64(s.cfg.Thresholds.PackBytes),
+		MinReclaim:    uint64(s.cfg.Thresholds.PackBytes),
+	})
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", s.host.ID(), err)
 	}
 	s.opened = st
 	return st, nil
+}
+
+// checkedStore is openStore for a caller that is about to rely on stored chunks, whose files may have been changed or deleted.
+func (s *Service) checkedStore() (*chunkstore.Store, error) {
+	st, err := s.openStore()
+	if err != nil {
+		return nil, err
+	}
+	return st, st.CheckFiles()
 }
 
 func (s *Service) close() error {

@@ -3,10 +3,10 @@ package chunkstore
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"dmalloc/internal/core/snapshots/image"
-	"dmalloc/message"
 )
 
 const (
@@ -16,9 +16,9 @@ const (
 	roundBytes, roundDivisor = 256 << 20, 16
 )
 
-// liveChunk is a chunk that compaction has to move out of a pack.
+// liveChunk is a chunk that a pack has, according to the index.
 type liveChunk struct {
-	location
+	entry
 	name image.Name
 }
 
@@ -83,7 +83,7 @@ func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
 			return nil
 		}
 		if _, in := slices.BinarySearch(packs, e.pack); in {
-			all = append(all, liveChunk{e.location, image.Name(key)})
+			all = append(all, liveChunk{e, image.Name(key)})
 		}
 		return nil
 	})
@@ -105,12 +105,13 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 		if !found || e.location != r.location {
 			continue
 		}
-		raw, err := s.packs.read(e.location)
-		if message.CodeOf(err) == message.Corrupt { // keep the pack; Check will report the chunk
+		if s.isDamaged(r.name, e) { // it keeps its pack, because it would be trusted in a new one
 			continue
 		}
+		raw, err := s.packs.read(e.location)
 		if err != nil {
-			return err
+			s.integrity.noteDamagedBody(e.location)
+			continue
 		}
 		at, err := s.packs.append(r.name, e, raw)
 		if err != nil {
@@ -119,10 +120,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 		s.relocate(r.name, e, at)
 		s.work.Add(e.size)
 	}
-	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
-		return s.writeErr
-	}
-	return s.commitBatch()
+	return s.commitIfLarge()
 }
 
 // relocate records a chunk's new location. s.mu is held.
@@ -156,6 +154,7 @@ func (s *Store) deletePacks(all []uint64) error {
 		return err
 	}
 	for _, number := range all {
+		s.integrity.trust(number, math.MaxUint64) // nothing in it is left to suspect
 		if err := s.packs.remove(number); err != nil {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}

@@ -11,6 +11,8 @@
 //	CHUNKSTORE2  When Commit returns, its label and all earlier labels are durable.
 //	CHUNKSTORE3  Get returns the chunk that matches the name, or reports it as missing or damaged. It never returns other bytes.
 //	CHUNKSTORE4  The store stops writing before the disk is full, because the Raft log needs the remaining space.
+//	CHUNKSTORE6  A draft shares a stored chunk only if this process has written or read it, and all of its descendants, since the
+//	    last reason to doubt their packs. Put replaces a damaged copy.
 //
 // Chunk bodies are appended to separate files, called packs, in order of arrival. A body is compressed if Snappy shortens it
 // by an eighth. A header before it lets sequential readers skip the index (sequential.go). Pebble holds the metadata. The values
@@ -29,6 +31,11 @@
 //
 // Pebble's write-ahead log is disabled. Pebble persists writes in order, and Commit flushes all writes so far, so a crash
 // leaves the store as it was at some earlier moment. Open then deletes any pack that Pebble has no record of.
+//
+// The index says what the store should have, and only a read shows what it has. A pack becomes suspect (integrity.go) at Open, when
+// another program changes its file (filecheck.go), when a read of it fails, and at Distrust. Scrub ends the suspicion. Meanwhile,
+// walks of the chunk trees (walk.go) read the suspect chunks, and remember which trees are intact. Without a suspect pack, an
+// incremental snapshot reads nothing.
 //
 // The package also provides Ledger, a separate database for the Merkle tree leaves and hashes that prove receipts.
 //

@@ -51,8 +51,18 @@ func (s *Store) dropTempRef(n image.Name) {
 	s.dirtyTempRefs[n] = true
 }
 
-// Have reports whether the store has a chunk. If so, the chunk is retained until the draft ends.
+// Have reports whether the store has a chunk and its descendants, undamaged (CHUNKSTORE6). If so, they are retained until the draft
+// ends.
 func (d *Draft) Have(n image.Name) (bool, error) {
+	found, err := d.retain(n)
+	if err != nil || !found {
+		return false, err
+	}
+	return d.s.isIntact(d.s.cfg.Context, n)
+}
+
+// retain reports whether the index lists a chunk, and if so retains it.
+func (d *Draft) retain(n image.Name) (bool, error) {
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()
 	e, found, err := d.s.entry(n)
@@ -63,7 +73,7 @@ func (d *Draft) Have(n image.Name) (bool, error) {
 	return found, err
 }
 
-// Put adds a chunk. The chunks that it refers to must already be in the store.
+// Put adds a chunk, or replaces a damaged copy of it. The chunks that it refers to must already be in the store, and intact.
 func (d *Draft) Put(n image.Name, p image.Piece) error {
 	names, err := p.Names()
 	if err != nil {
@@ -80,11 +90,13 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	if err != nil {
 		return err
 	}
+	s.integrity.forgetBroken(n)
 	if found {
 		if d.refs[n] == 0 {
 			d.addRef(n, e)
+			e.count++
 		}
-		return nil
+		return s.rewriteIfDamaged(n, e, p)
 	}
 	for _, child := range names {
 		e, found, err := s.entry(child)
@@ -111,10 +123,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	s.packs.updateLive(at, true)
 	d.addRef(n, entry{location: at, kind: p.Kind, size: uint64(len(p.Body))})
 	d.added += uint64(len(p.Body))
-	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
-		return s.writeErr
-	}
-	return s.commitBatch()
+	return s.commitIfLarge()
 }
 
 // Commit durably stores the roots and value under a label, replacing the label's previous contents, and ends the draft.

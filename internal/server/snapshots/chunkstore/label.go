@@ -3,7 +3,6 @@ package chunkstore
 import (
 	"context"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"runtime"
 
@@ -103,6 +102,7 @@ func (s *Store) removeLast(name string) (freed uint64, err error) {
 		x.live = 0
 	}
 	s.filter = nameFilter{}
+	s.integrity.forgetChunks()
 	s.work.Add(freed)
 	return freed, s.commitBatch()
 }
@@ -135,6 +135,7 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 			return freed, err
 		}
 		s.dirtyEntries[n] = entry{}
+		s.integrity.forgetChunk(n)
 		s.packs.updateLive(e.location, false)
 		s.addTempRefs(children)
 		names, freed = append(names, children...), freed+e.size
@@ -241,49 +242,6 @@ func (s *Store) totalBytes(ctx context.Context) (sum uint64, err error) {
 	return sum, err
 }
 
-// Check reads all chunks that are reachable from a label, and returns how many it read. It calls damaged for each chunk that is
-// corrupt or missing. If damaged repairs the chunk, Check continues with its children.
-func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name) error) (pieces uint64, err error) {
-	l, _, err := s.label(name)
-	if err != nil {
-		return 0, err
-	}
-	var index indexReader
-	defer index.close()
-	seen := map[image.Name]bool{}
-	for all := l.Roots; len(all) > 0 && ctx.Err() == nil; {
-		n := all[len(all)-1]
-		all = all[:len(all)-1]
-		if seen[n] {
-			continue
-		}
-		pieces++
-		p, _, err := s.getChunkWith(&index, n)
-		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
-			seen[n] = true
-			if err := damaged(n); err != nil {
-				return pieces, err
-			}
-			if p, err = s.getChunk(n); err != nil {
-				continue
-			}
-		} else if err != nil {
-			return pieces, err
-		}
-		s.work.Add(uint64(len(p.Body)))
-		if p.Kind == image.Bytes {
-			continue
-		}
-		seen[n] = true
-		names, err := p.Names()
-		if err != nil {
-			return pieces, err
-		}
-		all = append(all, names...)
-	}
-	return pieces, ctx.Err()
-}
-
 // Clear deletes everything in the store. It works even if the metadata is damaged beyond repair.
 func (s *Store) Clear() error {
 	s.compactMu.Lock() // a running compaction would use packs that are deleted here
@@ -298,24 +256,9 @@ func (s *Store) Clear() error {
 	for number, x := range s.packs.all {
 		x.live, x.storedLive, all = 0, 0, append(all, number)
 	}
-	return s.deletePacks(all)
-}
-
-// Repair repairs a damaged chunk by storing a correct copy. It does nothing if the chunk has no entry.
-func (s *Store) Repair(n image.Name, p image.Piece) error {
-	if p.Name() != n {
-		return message.Errorf(message.Corrupt, "the data received for snapshot chunk %s does not match its hash", n)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e, found, err := s.entry(n)
-	if err != nil || !found {
+	if err := s.deletePacks(all); err != nil {
 		return err
 	}
-	at, err := s.packs.add(n, p)
-	if err != nil {
-		return fmt.Errorf("repair a snapshot: %w", err)
-	}
-	s.relocate(n, e, at)
-	return s.commitAndSync()
+	s.integrity.forgetChunks()
+	return nil
 }

@@ -3,6 +3,8 @@ package chunkstore
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,10 +44,11 @@ type packs struct {
 
 // pack is one file.
 type pack struct {
-	file       vfs.File
-	size       uint64 // includes packs.buf, for the active pack
-	live       uint64 // bytes of referenced chunks
-	storedLive uint64 // the value of live in Pebble
+	file       vfs.File  // nil if the file is missing
+	stamp      fileStamp // of the file, as this process found or left it
+	size       uint64    // includes packs.buf, for the active pack
+	live       uint64    // bytes of referenced chunks
+	storedLive uint64    // the value of live in Pebble
 }
 
 // location is the position of a body in a pack. The body is compressed if length is less than the chunk's size.
@@ -79,16 +82,10 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 			}
 			continue
 		}
-		f, err := p.files.Open(p.path(number))
-		if err != nil {
+		p.all[number] = &pack{live: bytes, storedLive: bytes}
+		if err := p.reopen(number); err != nil {
 			return err
 		}
-		p.all[number] = &pack{file: f, live: bytes, storedLive: bytes}
-		x, err := f.Stat()
-		if err != nil {
-			return err
-		}
-		p.all[number].size = uint64(x.Size())
 	}
 	for number, bytes := range live { // a pack whose file is missing gets size 0, so reads report damage
 		if p.last = max(p.last, number); p.all[number] == nil {
@@ -110,6 +107,13 @@ func (p *packs) close() (err error) {
 	return err
 }
 
+// numbers returns the numbers of all packs, in ascending order.
+func (p *packs) numbers() []uint64 {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return slices.Sorted(maps.Keys(p.all))
+}
+
 // bytes returns the total size of the packs.
 func (p *packs) bytes() (sum uint64) {
 	p.mu.RLock()
@@ -129,19 +133,23 @@ func (p *packs) startPack() error {
 	if err != nil {
 		return err
 	}
-	dir, err := p.files.OpenDir(p.dir)
-	if err == nil {
-		err = errors.Join(dir.Sync(), dir.Close())
-	}
-	if err != nil {
+	if err := p.syncDir(); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last++
-	p.active, p.synced = &pack{file: f}, 0
+	p.active, p.synced = &pack{file: f, stamp: stampOf(f.Stat())}, 0
 	p.all[p.last] = p.active
 	return nil
+}
+
+func (p *packs) syncDir() error {
+	dir, err := p.files.OpenDir(p.dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // add appends a chunk's body, compressed if that shortens it by an eighth.
@@ -183,7 +191,12 @@ func (p *packs) writeBuffer() error {
 	if p.syncErr != nil || len(p.buf) == 0 {
 		return p.syncErr
 	}
-	if _, err := p.active.file.WriteAt(p.buf, int64(p.active.size)-int64(len(p.buf))); err != nil {
+	untouched := stampOf(p.active.file.Stat()) == p.active.stamp
+	_, err := p.active.file.WriteAt(p.buf, int64(p.active.size)-int64(len(p.buf)))
+	if untouched { // this write must not hide one by another program
+		p.active.stamp = stampOf(p.active.file.Stat())
+	}
+	if err != nil {
 		return err
 	}
 	p.mu.Lock()
@@ -254,12 +267,27 @@ func (p *packs) updateLive(l location, needed bool) {
 	}
 }
 
+// contains reports whether a location is within its pack.
+func (p *packs) contains(l location) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.all[l.pack].contains(l)
+}
+
+// contains reports whether a location is within the pack, which may be nil.
+func (x *pack) contains(l location) bool {
+	if x == nil || x.file == nil {
+		return false
+	}
+	return l.offset <= x.size && l.length <= x.size-l.offset
+}
+
 // read returns the bytes at a location, without decompressing them.
 func (p *packs) read(l location) ([]byte, error) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	x := p.all[l.pack]
-	if x == nil || l.length > uint64(snappy.MaxEncodedLen(image.MaxBody)) || l.offset > x.size || l.length > x.size-l.offset {
+	if !x.contains(l) || l.length > uint64(snappy.MaxEncodedLen(image.MaxBody)) {
 		return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s does not contain %d bytes at offset %d", p.path(l.pack), l.length, l.offset)
 	}
 	b := make([]byte, l.length)
@@ -346,5 +374,9 @@ func (p *packs) remove(number uint64) error {
 	if x == nil || x.file == nil {
 		return nil
 	}
-	return errors.Join(x.file.Close(), p.files.Remove(p.path(number)))
+	closed := x.file.Close()
+	if err := p.files.Remove(p.path(number)); !errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(closed, err)
+	}
+	return closed
 }

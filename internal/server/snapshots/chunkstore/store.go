@@ -2,10 +2,13 @@ package chunkstore
 
 import (
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"iter"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -52,6 +55,11 @@ type Config struct {
 	// operation whose duration depends on the amount of data, including Open.
 	Work *atomic.Uint64
 
+	// Context, if not nil, ends the reads of drafts, whose methods take none.
+	Context context.Context //nolint:containedctx // image.Sink takes no context
+	// OnDamage, if not nil, is called when the store discovers damage. It must not block, or call the store.
+	OnDamage func()
+
 	PackSize, MinReclaim uint64 // override packBytes and minReclaimBytes in tests
 }
 
@@ -64,11 +72,13 @@ type Store struct {
 	db  database
 
 	packs      packs
+	integrity  *integrity
 	background background
 	compactMu  sync.Mutex // held by compact and Clear
 
-	work    *atomic.Uint64 // see Config.Work
-	version atomic.Uint64  // see Version
+	work     *atomic.Uint64 // see Config.Work
+	version  atomic.Uint64  // see Version
+	scrubbed atomic.Uint64  // integrity.doubts at the start of the last complete Scrub
 
 	mu             sync.Mutex // guards the fields below, and serializes writes to packs
 	batch          writeBatch
@@ -79,6 +89,8 @@ type Store struct {
 	dirtyTempRefs  map[image.Name]bool   // chunks whose tempRefs count is not yet written to Pebble
 	storedTempRefs map[image.Name]bool   // chunks that have a tempRefs count in Pebble
 	writeErr       error                 // the first failed write to Pebble; nothing is written after it
+
+	unsyncedRepairs bool // a chunk has been rewritten since the last commitAndSync
 }
 
 // entry is a chunk's index entry: its location, reference count, kind and uncompressed size.
@@ -116,11 +128,15 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.Files == nil {
 		cfg.Files = defaultFS
 	}
+	if cfg.Context == nil {
+		cfg.Context = context.Background()
+	}
 	if cfg.ReadOnly {
 		cfg.Files = unlockedFS{cfg.Files}
 	}
 	cfg.PackSize, cfg.MinReclaim = cmp.Or(cfg.PackSize, packBytes), cmp.Or(cfg.MinReclaim, minReclaimBytes)
 	s := &Store{cfg: cfg, work: cmp.Or(cfg.Work, new(atomic.Uint64)), dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
+	s.integrity = newIntegrity(cfg.OnDamage)
 	cacheBytes := int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
 	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
 		L0CompactionThreshold: l0CompactionThreshold, L0StopWritesThreshold: 4 * l0CompactionThreshold, ReadOnly: cfg.ReadOnly}
@@ -129,6 +145,9 @@ func Open(cfg Config) (*Store, error) {
 		o.Levels[i].FilterPolicy, o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = bloom.FilterPolicy(10), blockBytes, 4<<10
 	}
 	db, err := pebble.Open(cfg.Dir, o)
+	if err != nil && isDamagedDatabase(err) && !cfg.ReadOnly {
+		return nil, message.Errorf(message.Corrupt, "the snapshots in %s are damaged: %v", cfg.Dir, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
 	}
@@ -140,6 +159,12 @@ func Open(cfg Config) (*Store, error) {
 		return nil, errors.Join(err, s.packs.close(), dbOf(s.db).Close())
 	}
 	return s, nil
+}
+
+// isDamagedDatabase reports whether Pebble has failed to open because a file is corrupt, missing or truncated.
+func isDamagedDatabase(err error) bool {
+	truncated := strings.Contains(err.Error(), "object size mismatch") // Pebble does not mark this error
+	return truncated || pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist)
 }
 
 // silentLogger keeps Pebble out of the node's log. Failures are returned as errors instead.
@@ -167,6 +192,12 @@ func (s *Store) recover() error {
 	s.packs.files, s.packs.dir, s.packs.maxSize = s.cfg.Files, s.cfg.Dir, s.cfg.PackSize
 	if err := s.packs.open(live, s.cfg.ReadOnly); err != nil {
 		return fmt.Errorf("open the snapshots in %s: %w", s.cfg.Dir, err)
+	}
+	s.Distrust()
+	for number, x := range s.packs.all {
+		if x.size < x.live { // the file is missing or truncated
+			s.integrity.noteChangedFile(number)
+		}
 	}
 	if s.cfg.ReadOnly {
 		return nil
@@ -202,7 +233,7 @@ func (s *Store) scan(kind byte, f func(key, value []byte) error) error {
 		err = f(all.Key()[1:], all.Value())
 	}
 	if e := all.Close(); e != nil {
-		return readError(e)
+		return s.integrity.noteIndexError(readError(e))
 	}
 	return err
 }
@@ -265,16 +296,16 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 	if e, found, err = s.index.entry(s.db, n); !found && err == nil {
 		s.noteMiss()
 	}
-	return e, found, err
+	return e, found, s.integrity.noteIndexError(err)
 }
 
 // storedEntry looks up a chunk in Pebble only.
 func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
 	v, found, err := s.get(key('i', n[:]))
-	if err != nil || !found {
-		return entry{}, false, err
+	if err == nil && found {
+		e, found, err = parseEntry(n, v)
 	}
-	return parseEntry(n, v)
+	return e, found, s.integrity.noteIndexError(err)
 }
 
 func parseEntry(n image.Name, v []byte) (e entry, found bool, err error) {
@@ -339,30 +370,51 @@ func (s *Store) getChunkWith(index *indexReader, n image.Name) (image.Piece, loc
 }
 
 func (s *Store) getChunk(n image.Name) (image.Piece, error) {
+	e, found, err := s.storedEntry(n)
+	if err != nil {
+		return image.Piece{}, err
+	}
+	if !found {
+		return image.Piece{}, notStored(n)
+	}
+	return s.readCurrent(n, e, s.storedEntry)
+}
+
+func notStored(n image.Name) error {
+	return message.Errorf(message.Missing, "snapshot chunk %s is not stored on this node", n)
+}
+
+// readCurrent reads a chunk, and records it if it is damaged. A chunk may move or be deleted after e was looked up, so a failure
+// counts only if lookup then returns the same location.
+func (s *Store) readCurrent(n image.Name, e entry, lookup func(image.Name) (entry, bool, error)) (image.Piece, error) {
 	for {
-		e, found, err := s.storedEntry(n)
-		if err != nil {
-			return image.Piece{}, err
-		}
-		if !found {
-			return image.Piece{}, message.Errorf(message.Missing, "snapshot chunk %s is not stored on this node", n)
-		}
-		p, err := s.readChunk(n, e)
-		if err == nil {
+		p, failure := s.readChunk(n, e)
+		if failure == nil {
 			return p, nil
 		}
-		if now, _, again := s.storedEntry(n); again != nil || now.location == e.location { // retry only if it has moved
+
+		now, found, err := lookup(n)
+		switch {
+		case err != nil:
 			return p, err
+		case !found:
+			return p, notStored(n)
+		case now.location != e.location:
+			e = now
+			continue
 		}
+
+		// The absence of a file, or of its end, is known already, and a record for each of its chunks would only take memory.
+		if s.packs.contains(e.location) || !s.integrity.isSuspect(e.pack) {
+			s.integrity.noteDamagedBody(e.location)
+		}
+		return p, failure
 	}
 }
 
 // readChunk reads a chunk and verifies it against its name.
 func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
 	body, err := s.packs.body(e.location, e.size)
-	if err != nil && message.CodeOf(err) != message.Corrupt {
-		return image.Piece{}, err
-	}
 	if p := (image.Piece{Kind: e.kind, Body: body}); err == nil && p.Name() == n {
 		return p, nil
 	}
@@ -430,6 +482,14 @@ func (s *Store) commitBatch() error {
 	return s.writeErr
 }
 
+// commitIfLarge commits the batch if it has reached its limits. s.mu is held.
+func (s *Store) commitIfLarge() error {
+	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
+		return s.writeErr
+	}
+	return s.commitBatch()
+}
+
 func (s *Store) recordErr(err error) {
 	if err != nil && s.writeErr == nil {
 		s.writeErr = fmt.Errorf("write a snapshot: %w", err)
@@ -452,6 +512,7 @@ func (s *Store) commitAndSync() error {
 	}
 	select {
 	case <-done:
+		s.unsyncedRepairs = false
 		return nil
 	case err := <-s.background.writeErrors:
 		return fmt.Errorf("write a snapshot: %w", err)

@@ -8,28 +8,38 @@ import (
 
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
 // handleCheck serves CHECK.
 func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
-	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) { return s.scrub(ctx, string(m.Data)) })
+	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) { return s.check(ctx, string(m.Data)) })
 }
 
-// scrub verifies all local chunks of a snapshot, and repairs damaged ones from other nodes.
-func (s *Service) scrub(ctx context.Context, id string) (c message.Checked, err error) {
+// check reads all local chunks of a snapshot, and repairs damaged ones from other nodes, or else from the heap.
+func (s *Service) check(ctx context.Context, id string) (c message.Checked, err error) {
 	c.Node = s.host.ID()
 	if s.neverUsed() {
 		return c, nil
 	}
-	st, err := s.openStore()
-	if message.CodeOf(err) == message.Corrupt {
+
+	st, err := s.checkedStore()
+	if err == nil {
+		err = s.checkChunks(ctx, st, id, &c)
+	}
+	if err == nil && c.Lost > 0 {
+		err = s.recheckWithHeap(ctx, st, id, &c)
+	}
+	if message.CodeOf(err) == message.Corrupt { // the index is damaged, not just chunks
 		c.Anew = true
 		return c, s.resetStore(ctx, err)
 	}
-	if err != nil {
-		return c, err
-	}
+	return c, err
+}
+
+// checkChunks reads the local chunks of a snapshot, repairs them from other nodes, and counts them in c.
+func (s *Service) checkChunks(ctx context.Context, st *chunkstore.Store, id string, c *message.Checked) (err error) {
 	others := s.peerSource(ctx, s.host.Directory(), 0)
 	c.Pieces, err = st.Check(ctx, snapshotPrefix+id, func(name image.Name) error {
 		p, err := others.Get([]image.Name{name})
@@ -45,16 +55,28 @@ func (s *Service) scrub(ctx context.Context, id string) (c message.Checked, err 
 		}
 		return err
 	})
-	if message.CodeOf(err) == message.Corrupt { // the index is damaged, not just chunks
-		c.Anew = true
-		return c, s.resetStore(ctx, err)
+	return err
+}
+
+// recheckWithHeap looks in the heap for the chunks that c counts as lost, and corrects c.
+func (s *Service) recheckWithHeap(ctx context.Context, st *chunkstore.Store, id string, c *message.Checked) error {
+	if err := s.repairFromHeap(st); err != nil {
+		return err
 	}
-	return c, err
+	lost := c.Lost
+	c.Lost = 0
+	err := s.checkChunks(ctx, st, id, c)
+	c.FromHeap = lost - min(lost, c.Lost)
+	c.Mended += c.FromHeap
+	return err
 }
 
 // resetStore empties a store whose index is corrupt, so that reconcile fetches everything again. It refuses unless
 // other nodes hold every snapshot in full (SNAPSHOTS3).
 func (s *Service) resetStore(ctx context.Context, why error) error {
+	if err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots); err != nil {
+		return err
+	}
 	all, err := s.host.Heap().KeptElsewhere(ctx, s.host.ID())
 	if err != nil {
 		return err

@@ -1,0 +1,42 @@
+package snapshots
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// VerifyCopies has the reachable nodes read their copies of a snapshot, or of message.AllSnapshots, and waits until they have. Their
+// listings and their status then count only intact copies. If ctx ends first, the nodes continue, and a later call has less to wait.
+func VerifyCopies(ctx context.Context, sc SnapshotClient, id string) error {
+	d := sc.backend.Directory()
+	if len(d.Snapshots) == 0 {
+		return nil
+	}
+	mon := sc.monitor(ctx, d.Present(), task{doing: "verifying the copies of the snapshots", id: noSnapshot})
+	defer mon.stop()
+	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode)
+	defer cancel()
+
+	verifying := map[message.NodeID]bool{} // a node that misses one poll has not finished
+	for {
+		for n, c := range sc.copiesOf(ctx, d, id) {
+			if c != nil {
+				verifying[message.NodeID(n)] = c.Verifying
+			}
+		}
+		maps.DeleteFunc(verifying, func(_ message.NodeID, is bool) bool { return !is })
+		if len(verifying) == 0 || ctx.Err() != nil {
+			return ctx.Err()
+		}
+
+		if !wait.Sleep(advancing, foundersPoll) && ctx.Err() == nil {
+			return message.Errorf(message.Unavailable, "the verification of the snapshots on %s has made no progress for %v; run `status` to check the disks",
+				rpc.Nodes(slices.Sorted(maps.Keys(verifying))), stallTimeout)
+		}
+	}
+}

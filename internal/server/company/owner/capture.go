@@ -1,0 +1,14 @@
+package owner
+
+import "dmalloc/internal/core/company"
+
+// Capture returns the state that this replica has applied, or nil for a replica of the directory. The caller must call its End.
+func (r *Replica) Capture() *company.Snapshot {
+	r.machine.mu.Lock()
+	defer r.machine.mu.Unlock()
+	heap, ok := r.machine.state.(*Heap)
+	if !ok {
+		return nil
+	}
+	return heap.Company.Snapshot()
+}

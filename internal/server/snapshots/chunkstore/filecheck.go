@@ -1,0 +1,156 @@
+package chunkstore
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dmalloc/message"
+)
+
+// fileStamp changes when a file is written, truncated or replaced. That of a missing file is zero.
+type fileStamp struct {
+	size     int64
+	modified int64 // in nanoseconds
+	inode    uint64
+}
+
+// stampOf takes the results of a Stat.
+func stampOf(info vfs.FileInfo, err error) fileStamp {
+	if err != nil {
+		return fileStamp{}
+	}
+	stamp := fileStamp{size: info.Size(), modified: info.ModTime().UnixNano()}
+	if sys, ok := info.Sys().(*syscall.Stat_t); ok {
+		stamp.inode = sys.Ino
+	}
+	return stamp
+}
+
+// CheckFiles looks for files that another program has changed or deleted, at the cost of one stat for each pack. It returns an
+// error if the index is unusable, with the code Corrupt if [Store.Clear] helps.
+func (s *Store) CheckFiles() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.checkIndexFiles(); err != nil {
+		return err
+	}
+
+	for number, x := range s.packs.all {
+		info, err := s.cfg.Files.Stat(s.packs.path(number))
+		deleted := errors.Is(err, fs.ErrNotExist)
+		if err != nil && !deleted {
+			return fmt.Errorf("check the snapshot files: %w", err)
+		}
+		if stampOf(info, err) == x.stamp {
+			continue
+		}
+
+		err = s.adoptChangedFile(number, deleted)
+		s.integrity.noteChangedFile(number)
+		if err != nil {
+			return fmt.Errorf("check the snapshot files: %w", err)
+		}
+	}
+	return nil
+}
+
+// adoptChangedFile makes a pack use the file that a restart would find. s.mu is held.
+func (s *Store) adoptChangedFile(number uint64, deleted bool) error {
+	if err := s.packs.sealIfActive([]uint64{number}); err != nil {
+		return err
+	}
+	if deleted && s.checkFreeSpace() == nil {
+		_ = s.packs.undelete(number) // what it fails to write counts as damaged
+	}
+	return s.packs.reopen(number)
+}
+
+// checkIndexFiles returns an error if the index is corrupt, or lacks a file. s.mu is held.
+func (s *Store) checkIndexFiles() error {
+	// Pebble deletes tables at any time, so only those that are in use before and after the listing must be in it.
+	before := s.tableFiles()
+	names, err := s.cfg.Files.List(s.cfg.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("check the snapshot files: %w", err)
+	}
+	after := s.tableFiles()
+
+	var deleted error
+	if !hasManifest(names) {
+		deleted = message.Errorf(message.Unavailable, "the index of the snapshots in %s has been deleted; restart the node", s.cfg.Dir)
+	}
+	s.integrity.setDeletedIndex(deleted)
+	if deleted != nil {
+		return deleted
+	}
+
+	for _, name := range before {
+		if slices.Contains(after, name) && !slices.Contains(names, name) {
+			return s.integrity.noteIndexError(message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s has been deleted", name))
+		}
+	}
+	return s.integrity.indexError()
+}
+
+// tableFiles returns the names of the files that hold the index.
+func (s *Store) tableFiles() (names []string) {
+	levels, _ := dbOf(s.db).SSTables() // without options, it cannot fail
+	for _, tables := range levels {
+		for i := range tables {
+			names = append(names, tables[i].BackingSSTNum.String()+".sst")
+		}
+	}
+	return names
+}
+
+// hasManifest reports whether the files include Pebble's list of tables, and the marker that says which list is current.
+func hasManifest(names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		_, manifest, found := strings.Cut(name, ".MANIFEST-")
+		return found && slices.Contains(names, "MANIFEST-"+manifest)
+	})
+}
+
+// reopen opens a pack's file, instead of the one that it has. The pack must not be active.
+func (p *packs) reopen(number uint64) error {
+	var stamp fileStamp
+	f, err := p.files.Open(p.path(number))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		f = nil
+	case err != nil:
+		return err
+	default:
+		stamp = stampOf(f.Stat())
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x := p.all[number]
+	old := x.file
+	x.file = f
+	x.stamp = stamp
+	x.size = uint64(stamp.size)
+	if old == nil {
+		return nil
+	}
+	return old.Close()
+}
+
+// undelete writes the file of a pack again. The deleted one is readable for as long as it is open, and may have the only copies.
+func (p *packs) undelete(number uint64) error {
+	x := p.all[number]
+	f, err := p.files.Create(p.path(number), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, io.NewSectionReader(x.file, 0, int64(x.size)))
+	return errors.Join(err, f.Sync(), f.Close(), p.syncDir())
+}

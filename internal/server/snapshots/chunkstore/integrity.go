@@ -1,0 +1,221 @@
+package chunkstore
+
+import (
+	"cmp"
+	"sync"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// integrity is what this process knows about the condition of the files (CHUNKSTORE6). It is not stored: after a start, every
+// pack is suspect. A damaged chunk keeps its entry, because it has references, and because its file may come back.
+type integrity struct {
+	onDamage func() // see Config.OnDamage
+
+	mu      sync.Mutex                 // guards the fields below; no other lock is taken while it is held
+	doubts  uint64                     // counts the events that have invalidated earlier reads
+	suspect map[uint64]uint64          // packs whose chunks must be read before use, each with the value of doubts that made it so
+	damaged map[uint64]map[uint64]bool // by pack, the offsets of the bodies that a read has found damaged
+	losses  uint64                     // counts the discoveries of damage
+
+	// A chunk does not know its parents, so only a walk from the roots shows which trees a damaged chunk breaks.
+	intact map[image.Name]bool // trees that were complete after the latest doubt; empty while no pack is suspect
+	broken map[image.Name]bool // trees that were incomplete at their last walk
+
+	corruptIndex error // set until the store is cleared
+	deletedIndex error // set while files of the index are missing
+}
+
+func newIntegrity(onDamage func()) *integrity {
+	if onDamage == nil {
+		onDamage = func() {}
+	}
+	return &integrity{
+		onDamage: onDamage,
+		suspect:  map[uint64]uint64{},
+		damaged:  map[uint64]map[uint64]bool{},
+		intact:   map[image.Name]bool{},
+		broken:   map[image.Name]bool{},
+	}
+}
+
+// doubt makes packs suspect.
+func (k *integrity) doubt(packs ...uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.doubtLocked(packs...)
+}
+
+func (k *integrity) doubtLocked(packs ...uint64) {
+	k.doubts++
+	for _, number := range packs {
+		k.suspect[number] = k.doubts
+	}
+	if len(k.intact) > 0 {
+		k.intact = map[image.Name]bool{}
+	}
+}
+
+// now returns the value to pass as since, after reads that begin now.
+func (k *integrity) now() uint64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.doubts
+}
+
+// trust ends the suspicion of a pack whose chunks have all been read, unless a new doubt has arisen meanwhile.
+func (k *integrity) trust(pack, since uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.suspect[pack] > since {
+		return
+	}
+	delete(k.suspect, pack)
+	delete(k.damaged, pack)
+	if len(k.suspect) == 0 {
+		k.intact = map[image.Name]bool{}
+	}
+}
+
+func (k *integrity) isSuspect(pack uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, is := k.suspect[pack]
+	return is
+}
+
+// noteChangedFile records that a pack's file is not as the store left it. That may also have undone earlier damage.
+func (k *integrity) noteChangedFile(pack uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.damaged, pack)
+	k.doubtLocked(pack)
+	k.noteLoss()
+}
+
+// noteDamagedBody records a failed read. Only the first one counts, because other nodes keep asking for a chunk that they lack.
+func (k *integrity) noteDamagedBody(at location) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.damaged[at.pack][at.offset] {
+		return
+	}
+	if k.damaged[at.pack] == nil {
+		k.damaged[at.pack] = map[uint64]bool{}
+	}
+	k.damaged[at.pack][at.offset] = true
+	k.doubtLocked(at.pack)
+	k.noteLoss()
+}
+
+// noteLoss announces a discovery of damage. k.mu is held.
+func (k *integrity) noteLoss() {
+	k.losses++
+	k.onDamage()
+}
+
+// noteIndexError records the error of a read of the index, if it shows corruption. It returns err.
+func (k *integrity) noteIndexError(err error) error {
+	if err == nil || message.CodeOf(err) != message.Corrupt {
+		return err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.corruptIndex == nil {
+		k.corruptIndex = err
+		k.noteLoss()
+	}
+	return err
+}
+
+// setDeletedIndex records the result of looking for the files of the index.
+func (k *integrity) setDeletedIndex(err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	changed := (err == nil) != (k.deletedIndex == nil)
+	k.deletedIndex = err
+	if changed {
+		k.noteLoss()
+	}
+}
+
+// indexError returns why the index cannot be relied on, or nil.
+func (k *integrity) indexError() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return cmp.Or(k.deletedIndex, k.corruptIndex)
+}
+
+// verdict reports whether a stored chunk and its descendants are known to be intact, or known not to be.
+func (k *integrity) verdict(n image.Name) (intact, broken bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.broken[n] {
+		return false, true
+	}
+	return len(k.suspect) == 0 || k.intact[n], false
+}
+
+// record stores the result of the walk of a tree.
+func (k *integrity) record(n image.Name, intact bool, since uint64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !intact {
+		k.broken[n] = true
+		return
+	}
+	delete(k.broken, n)
+	if since == k.doubts && len(k.suspect) > 0 {
+		k.intact[n] = true
+	}
+}
+
+// forgetBroken discards the verdict that a chunk is broken.
+func (k *integrity) forgetBroken(n image.Name) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.broken, n)
+}
+
+// forgetChunk discards the verdicts on a deleted chunk.
+func (k *integrity) forgetChunk(n image.Name) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.intact, n)
+	delete(k.broken, n)
+}
+
+// forgetChunks discards all verdicts, after all entries have been deleted.
+func (k *integrity) forgetChunks() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	clear(k.intact)
+	clear(k.broken)
+	k.corruptIndex = nil
+}
+
+// Distrust makes the store read every chunk again before it relies on it.
+func (s *Store) Distrust() { s.integrity.doubt(s.packs.numbers()...) }
+
+// Broken reports whether a root is known to lead to a damaged chunk. It does not block. See also [Store.Audit].
+func (s *Store) Broken(root image.Name) bool {
+	_, broken := s.integrity.verdict(root)
+	return broken || s.integrity.indexError() != nil
+}
+
+// Losses returns a number that grows whenever the store discovers damage.
+func (s *Store) Losses() uint64 {
+	k := s.integrity
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.losses
+}
+
+// NeedsScrub reports whether [Store.Scrub] could end the suspicion of some pack.
+func (s *Store) NeedsScrub() bool {
+	k := s.integrity
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.doubts != s.scrubbed.Load() && len(k.suspect) > 0
+}

@@ -1,0 +1,57 @@
+package chunkstore
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Scrub reads every chunk, in the order in which they are on the disk, and trusts the packs in which it finds no damage. It follows
+// the index and not the labels, because a draft can also share a chunk that has leaked.
+//
+// It calls pace with the stored size of each chunk, and stops if that returns an error. It does not count as Config.Work, which
+// would hide a stall of other work.
+func (s *Store) Scrub(pace func(bytes uint64) error) error {
+	since := s.integrity.now()
+	all := s.packs.numbers()
+	s.mu.Lock()
+	err := s.commitBatch() // liveChunks sees only what is in Pebble
+	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
+
+	perRound := max(int(roundBytes/s.cfg.PackSize), len(all)/roundDivisor, 1)
+	for packs := range slices.Chunk(all, perRound) {
+		if err := s.scrubPacks(packs, since, pace); err != nil {
+			return err
+		}
+	}
+	s.scrubbed.Store(since)
+	return nil
+}
+
+func (s *Store) scrubPacks(packs []uint64, since uint64, pace func(bytes uint64) error) error {
+	chunks, err := s.liveChunks(packs)
+	if err != nil {
+		return err
+	}
+
+	damaged := map[uint64]bool{}
+	for _, c := range chunks {
+		if err := pace(c.length); err != nil {
+			return err
+		}
+		_, err := s.readCurrent(c.name, c.entry, s.lockedEntry)
+		if err != nil && message.CodeOf(err) != message.Missing { // Missing: it has been deleted meanwhile
+			damaged[c.pack] = true
+		}
+	}
+
+	for _, number := range packs {
+		if !damaged[number] {
+			s.integrity.trust(number, since)
+		}
+	}
+	return nil
+}

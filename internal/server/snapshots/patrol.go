@@ -1,0 +1,112 @@
+package snapshots
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	fileCheckInterval = 5 * time.Second
+
+	scrubRate = 8 << 20 // bytes a second
+	// After a scrub, the disk rests for scrubRest times its duration. It also rests for scrubInterval, or only for
+	// suspectScrubDelay if the store has suspect files, which make snapshots slower.
+	scrubRest         = 20
+	scrubInterval     = time.Hour
+	suspectScrubDelay = 5 * time.Second
+)
+
+// patrol is the state of the periodic search for damage (SNAPSHOTS9). It has no timers: the node's tick drives it.
+type patrol struct {
+	mu        sync.Mutex // guards what follows
+	checking  bool
+	checkedAt time.Time
+
+	scrubbing  bool
+	scrubbedAt time.Time // when the last scrub ended, or the store was first seen
+	scrubTook  time.Duration
+}
+
+// runPatrol starts the checks that are due. The store reports what they find through its OnDamage.
+func (s *Service) runPatrol() {
+	st := s.storeIfOpen()
+	if st == nil {
+		return
+	}
+	p := &s.patrol
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.scrubbedAt.IsZero() {
+		p.scrubbedAt = time.Now()
+	}
+
+	if !p.checking && time.Since(p.checkedAt) >= fileCheckInterval {
+		p.checking = s.host.Go(func() { s.checkFiles(st) })
+	}
+
+	rest := scrubInterval
+	if st.NeedsScrub() {
+		rest = suspectScrubDelay
+	}
+	if !p.scrubbing && time.Since(p.scrubbedAt) >= max(rest, scrubRest*p.scrubTook) {
+		p.scrubbing = s.host.Go(func() { s.scrubStore(st) })
+	}
+}
+
+// storeIfOpen returns the store, or nil if it is not open yet. It does not block.
+func (s *Service) storeIfOpen() *chunkstore.Store {
+	if !s.storeMu.TryLock() {
+		return nil
+	}
+	defer s.storeMu.Unlock()
+	return s.opened
+}
+
+func (s *Service) checkFiles(st *chunkstore.Store) {
+	if st.CheckFiles() != nil {
+		s.triggerReconcile() // which meets the same error, and reports it
+	}
+
+	p := &s.patrol
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.checking = false
+	p.checkedAt = time.Now()
+}
+
+func (s *Service) scrubStore(st *chunkstore.Store) {
+	ctx := s.host.Context()
+	begin := time.Now()
+	err := st.Scrub(scrubPace(ctx))
+	took := time.Since(begin)
+	if err != nil && ctx.Err() == nil {
+		s.host.Log().Warn("scrubbing the snapshots failed", "error", err)
+		took = max(took, scrubInterval/scrubRest) // so that it is not repeated at once
+	}
+
+	p := &s.patrol
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.scrubbing = false
+	p.scrubbedAt = time.Now()
+	p.scrubTook = took
+}
+
+// scrubPace returns a function that limits reads to scrubRate. It wakes up once a second, together with the node's other timers.
+func scrubPace(ctx context.Context) func(bytes uint64) error {
+	var spent uint64
+	return func(bytes uint64) error {
+		spent += max(bytes, message.PageSize) // a short read costs the disk as much as a page
+		if spent > scrubRate {
+			spent -= scrubRate
+			wait.Sleep(ctx, coalesce.Until(time.Second))
+		}
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,121 @@
+package snapshots
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/message"
+)
+
+const (
+	// A repair from the heap hashes all of it. It is repeated because a replica may have been loading, but ever more rarely.
+	heapRepairBackoff  = 8
+	maxHeapRepairPause = 24 * time.Hour
+)
+
+// repairState is what reconcile remembers about damage to the store. Only run uses it.
+type repairState struct {
+	store  *chunkstore.Store
+	losses uint64 // of the store, at the last audit
+
+	heapPause   time.Duration // after the last repair from the heap
+	heapRetryAt time.Time
+}
+
+// findDamage checks the store's files. If the store has discovered damage, it finds all the trees that lead to it.
+func (s *Service) findDamage(st *chunkstore.Store) error {
+	if err := st.CheckFiles(); err != nil {
+		return err
+	}
+	if s.repairs.store != st {
+		s.repairs = repairState{store: st}
+	}
+	losses := st.Losses()
+	if losses == s.repairs.losses {
+		return nil
+	}
+
+	s.host.Log().Warn("a snapshot file of this node is damaged, or another program has changed it; checking the snapshots")
+	if err := s.auditAll(st); err != nil {
+		return err
+	}
+	s.repairs = repairState{store: st, losses: losses}
+	return nil
+}
+
+func (s *Service) auditAll(st *chunkstore.Store) error {
+	labels, err := st.Labels()
+	if err != nil {
+		return err
+	}
+	return st.Audit(s.host.Context(), labels...)
+}
+
+// repair rewrites the damaged chunks under all labels, from other nodes or else from the heap. It returns why each root that is
+// still broken could not be repaired.
+func (s *Service) repair(st *chunkstore.Store, d *message.Directory) (failures map[image.Name]error) {
+	failures = s.repairFromPeers(st, d)
+	due := s.cfg.Open() && !time.Now().Before(s.repairs.heapRetryAt)
+	if len(failures) == 0 || !due {
+		return failures
+	}
+
+	if err := s.repairFromHeap(st); err != nil {
+		s.host.Log().Warn("repairing snapshots from the heap failed", "error", err)
+	}
+	s.repairs.heapPause = min(max(heapRepairBackoff*s.repairs.heapPause, reconcileRetry), maxHeapRepairPause)
+	s.repairs.heapRetryAt = time.Now().Add(s.repairs.heapPause)
+	return s.repairFromPeers(st, d)
+}
+
+func (s *Service) repairFromPeers(st *chunkstore.Store, d *message.Directory) (failures map[image.Name]error) {
+	labels, _ := st.Labels() // garbage collection has reported an error
+	var broken []image.Name
+	for _, l := range labels {
+		for _, root := range l.Roots {
+			if st.Broken(root) && !slices.Contains(broken, root) {
+				broken = append(broken, root)
+			}
+		}
+	}
+	if len(broken) == 0 {
+		return nil
+	}
+
+	ctx := s.host.Context()
+	peers := s.peerSource(ctx, d, 0)
+	failures = map[image.Name]error{}
+	for _, root := range broken {
+		if len(s.queue) > 0 { // a snapshot must not wait for all of this
+			failures[root] = errCutsWaiting
+		} else if err := st.RepairTree(ctx, root, peers); err != nil {
+			failures[root] = err
+		}
+	}
+	if len(failures) == 0 {
+		s.host.Log().Info("repaired the damaged snapshots of this node")
+	}
+	return failures
+}
+
+var errCutsWaiting = errors.New("the repair waits for a new snapshot to be written")
+
+// repairFromHeap rewrites the damaged chunks whose content is still in a local replica. A chunk's name is its hash, so it does not
+// matter how far the replica has applied its log.
+func (s *Service) repairFromHeap(st *chunkstore.Store) error {
+	var failed error
+	for _, r := range s.host.Replicas() {
+		state := r.Capture()
+		if state == nil {
+			continue
+		}
+		_, _, err := state.WriteChunks(st.Repairer(s.host.Context()), new(company.ChunkCache))
+		state.End()
+		failed = errors.Join(failed, err)
+	}
+	return errors.Join(failed, st.Sync())
+}

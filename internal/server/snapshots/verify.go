@@ -1,0 +1,110 @@
+package snapshots
+
+import (
+	"maps"
+	"time"
+
+	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/message"
+)
+
+// A client that is about to rely on a snapshot, as a restore does, asks each node which parts of it the node has. The node reads
+// those parts before it answers (SNAPSHOTS8). Clients of every release ask again while an owner lacks its part and makes progress,
+// and pause no writes until then.
+//
+// The node also distrusts the rest of its store. So the undo snapshot reads each chunk that it shares, and rewrites a damaged one
+// from the heap.
+
+const (
+	// verifyWait is how long a request waits for a verification. Its client waits less than a second.
+	verifyWait = 100 * time.Millisecond
+
+	// A restore may ask again after it has saved the current heap. A verification therefore stays valid after the last request
+	// for verifiedFor, plus verifiedFactor times its duration.
+	verifiedFor    = 10 * time.Second
+	verifiedFactor = 10
+)
+
+// verification reads the local parts of one snapshot, or of all, in the background. Service.mu guards the fields.
+type verification struct {
+	fence uint64        // of the directory; each restore needs a verification of its own
+	done  chan struct{} // closed after err and lasts are set
+	err   error
+	lasts time.Duration // zero until done
+	used  time.Time
+}
+
+// reusable reports whether a request may have the result of v.
+func (v *verification) reusable(d *message.Directory) bool {
+	running := v.lasts == 0
+	return running || (v.fence == d.Fence() && time.Since(v.used) < v.lasts)
+}
+
+// awaitVerification reports whether the store's verdicts on a snapshot, or on message.AllSnapshots, come from a recent read. If
+// not, that read continues in the background.
+func (s *Service) awaitVerification(st *chunkstore.Store, id string) (bool, error) {
+	v := s.verification(st, id)
+	if v == nil {
+		return true, nil
+	}
+	select {
+	case <-v.done:
+	case <-time.After(verifyWait):
+		return false, nil
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if v.err != nil && s.verifications[id] == v { // the next request tries again
+		delete(s.verifications, id)
+	}
+	return true, v.err
+}
+
+// verification returns the current verification of a snapshot, and starts it if necessary. It returns nil if the node has not heard
+// of the snapshot.
+func (s *Service) verification(st *chunkstore.Store, id string) *verification {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.host.Directory()
+	maps.DeleteFunc(s.verifications, func(_ string, v *verification) bool { return !v.reusable(d) })
+	if v := s.verifications[id]; v != nil {
+		v.used = time.Now()
+		return v
+	}
+	if id != message.AllSnapshots && s.copies[id] == nil && !isListed(d, id) {
+		return nil
+	}
+
+	v := &verification{fence: d.Fence(), done: make(chan struct{})}
+	s.verifications[id] = v
+	s.host.Go(func() {
+		defer close(v.done)
+		begin := time.Now()
+		err := s.verify(st, id)
+
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		v.err = err
+		v.used = time.Now()
+		v.lasts = verifiedFor + verifiedFactor*time.Since(begin)
+	})
+	return v
+}
+
+// verify reads all local chunks of a snapshot, or of message.AllSnapshots. Reconcile repairs those that are damaged.
+func (s *Service) verify(st *chunkstore.Store, id string) error {
+	if err := st.CheckFiles(); err != nil {
+		return err
+	}
+	st.Distrust()
+
+	if id == message.AllSnapshots {
+		return s.auditAll(st)
+	}
+	l, _, err := st.Label(snapshotPrefix + id)
+	if err != nil {
+		return err
+	}
+	return st.Audit(s.host.Context(), l)
+}
