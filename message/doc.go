@@ -425,6 +425,9 @@
 // InvalidArgument, which tells the node that they cannot follow moved keys. Others reply Unsupported. They must reply before they
 // can watch documents or read snapshots in which keys have moved.
 //
+// While members of the registers are down, a node may also send a client one REGLAYOUT. Clients from before format 8 reply
+// InvalidArgument, and then get a register configuration without those members (docs/design/registers.md).
+//
 // A node closes a connection if it receives anything other than a frame, or if the client does not read its replies for 10 s. It
 // accepts 4096 connections. Package transport describes the rest: connection classes, relaying and Raft's frames.
 //

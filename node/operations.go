@@ -24,6 +24,10 @@ func (n *Node) coreService() service.Service {
 		message.REGSTORE:  answerRegister,
 		message.REGLIARS:  answerRegister,
 
+		// Changes of the registers' members.
+		message.REGCHANGE:  changeRegisters,
+		message.REGRECOVER: recoverRegisters,
+
 		// Status and diagnostics.
 		message.NONE:       answerTest,
 		message.TEST:       answerTest,

@@ -51,7 +51,8 @@ func (n *Node) openRegisters() (err error) {
 		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), MustExist: n.identity.Registers,
 		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.refreshDirectoryContext, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing, AwaitConfirm: true, Thresholds: n.cfg.Settings.Thresholds,
-		Moved: func(count uint64) { n.owners.ReportRegisterMove(count) }, // n.owners is not set yet
+		Moved:  func(count uint64) { n.owners.ReportRegisterMove(count) }, // n.owners is not set yet
+		Outage: n.registerOutage,
 		Coordinate: func(ctx context.Context, m *message.Message) (*message.Message, error) {
 			return registers.Coordinate(ctx, n.heap.RegisterClient, m)
 		},

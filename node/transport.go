@@ -20,7 +20,14 @@ func (n *Node) openTransport() (err error) {
 			}
 			m.Caller = from.Caller
 			n.fence.AddKey(from, m)
-			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.audit.Watch(from, m, n.recorder.Serve(m, n.withReplyLoss(m, reply)))))
+
+			// A reply passes these in reverse order.
+			reply = n.withReplyLoss(m, reply)
+			reply = n.recorder.Serve(m, reply)
+			reply = n.audit.Watch(from, m, reply)
+			reply = n.fence.ForClient(from.Release, m, reply)
+			reply = n.withDetourConfig(from, m, reply)
+			n.handleRemote(from.Role, m, reply)
 		},
 		Raft:             n.inbox.Batch,
 		RaftDisconnected: n.inbox.ConnectionLost,

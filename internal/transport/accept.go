@@ -60,6 +60,9 @@ func (t *Transport) serve(raw net.Conn) {
 		defer context.AfterFunc(valid, func() { c.close(errRevoked) })()
 	}
 	c.since.Store(int64(since))
+	if h.from == message.NoNode {
+		c.layouts = newLayoutProbe(c)
+	}
 	if isNode(h.from) {
 		c.link = t.link(h.from)
 		c.link.noteHeard()

@@ -37,6 +37,7 @@ type conn struct {
 	credential  string       // see Peer.Credential
 	numProxied  atomic.Int32 // this client's proxied requests in flight
 	release     *Release     // a client's version; nil until it has been probed; owned by the reader
+	layouts     *LayoutProbe // set only for a client's accepted connection
 	gotReply    bool         // the current batch of incoming frames included a reply; owned by the reader
 	since       atomic.Int64 // a stall.Moment, see earliestRequest; set only for accepted connections
 

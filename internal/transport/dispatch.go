@@ -14,6 +14,9 @@ func (c *conn) dispatch(f *frame) error {
 	if c.node == message.NoNode && c.noteRelease(f) {
 		return nil
 	}
+	if c.layouts.takeAnswer(f) {
+		return nil
+	}
 	if err := c.validate(f); err != nil {
 		return err
 	}
@@ -112,7 +115,15 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		x.path = f.path()
 	}
 	m.Path = x.path
-	peer := Peer{Address: c.address, Incarnation: c.incarnation, Role: role, Since: c.earliestRequest(), Release: c.release, Credential: c.credential}
+	peer := Peer{
+		Address:     c.address,
+		Incarnation: c.incarnation,
+		Role:        role,
+		Since:       c.earliestRequest(),
+		Release:     c.release,
+		Layouts:     c.layouts,
+		Credential:  c.credential,
+	}
 	peer.Caller = c.callerOf(role, m)
 	if f.kind == kindProxied {
 		peer.Credential = "unknown (relayed by a node)"

@@ -11,7 +11,7 @@ import (
 // format 6 does not know FORMAT, so it refuses that as malformed. Later ones answer Unsupported.
 
 const (
-	releaseProbeID = 1 // the probe's frame ID; a node sends a client no other request
+	releaseProbeID = 1 // the probe's frame ID; a node sends a client only this request and that of a LayoutProbe
 	// oldClientGrace is how long an old client counts after its connection has ended, so that it can restart.
 	oldClientGrace = 10 * time.Minute
 )

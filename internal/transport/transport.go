@@ -21,6 +21,8 @@ type Peer struct {
 	Since stall.Moment
 	// Release is set for Handle if the sender is a directly connected client that has used tables or snapshots.
 	Release *Release
+	// Layouts is set for Handle if the sender is a directly connected client.
+	Layouts *LayoutProbe
 	// Credential is set for Handle. It names the token or certificate of the peer at Address, and contains no secret.
 	Credential string
 	// Caller is set for Handle, and replaces the one in the request (TRANSPORT17).

@@ -20,7 +20,8 @@
 //	QUORUM7  After a start, a replica serves no value until it knows every earlier recovery. Otherwise the members that a recovery
 //	    gave up could return together, and form a quorum of their old epoch.
 //	QUORUM8  A node that a recovery left out deletes all its registers before it serves a later epoch.
-//	QUORUM9  A client that does not know layouts never gets a quorum of the wrong replicas (oldclients.go).
+//	QUORUM9  A client that does not know layouts never gets a quorum of the wrong replicas (oldclients.go). No replica serves
+//	    the epoch of a detour configuration, which leads such a client around the members that are down (detour.go).
 //
 // Signed registers tolerate Byzantine replicas (signed.go; package signed implements the protocol). They use the same store,
 // where each value follows its certificate, and a second store for promises. lie.go injects the fault that makes a node lie.

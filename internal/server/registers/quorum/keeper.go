@@ -47,6 +47,8 @@ type Config struct {
 	Thresholds   message.Thresholds
 	// Coordinate runs an older client's request as a whole operation (QUORUM9).
 	Coordinate func(context.Context, *message.Message) (*message.Message, error)
+	// Outage returns the members that are down. It is called only for an older client whose choice of replicas is wrong.
+	Outage func() Outage
 }
 
 // Server is a node's register replica. Its methods are safe for concurrent use.

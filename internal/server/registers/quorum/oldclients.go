@@ -15,7 +15,15 @@ const (
 	coordinateTimeout = 10 * time.Second
 )
 
-var errOldClient = message.Errorf(message.Unsupported, "this program cannot follow the placement of the registers; rebuild it with a current dmalloc client")
+// UpgradeClient returns the error for a request that fails because its client does not know the layout of the registers. Its code is
+// Forbidden, because that is the only one that such a client reports at once, and without a text of its own before it.
+func UpgradeClient(consequence string) error {
+	const advice = "upgrade this dmalloc client, because it does not know how the cluster places registers on zones and hosts"
+	return message.Errorf(message.Forbidden, "%s; %s", advice, consequence)
+}
+
+// errOldSigner is short, because the client quotes only the beginning of a signed replica's error.
+var errOldSigner = message.Errorf(message.Unsupported, "upgrade this dmalloc client")
 
 // handleOldClient answers the request of a client that ignores Registers.Sites and NextLayout, and reports whether it did. It does
 // not if the client chooses the right replicas anyway.
@@ -23,44 +31,97 @@ var errOldClient = message.Errorf(message.Unsupported, "this program cannot foll
 // Otherwise each node that the client asks runs a whole read, write or listing on the right replicas. Every reply is then as good as a
 // quorum, so it does not matter which ones the client counts. A node cannot do that for signed registers.
 func (k *Server) handleOldClient(m *message.Message, reply func(*message.Message)) bool {
-	k.mu.RLock()
-	replica, place := k.replica, k.place
-	k.mu.RUnlock()
-	actual, seen := replica.Config, replica.Config
-	seen.Sites, seen.NextLayout = nil, nil
 	switch m.Op {
 	case message.REGLIST:
-		// Only a backup asks for full pages of all shards. Any other listing is about this node alone.
-		if m.Value < MaxRows || len(m.Data) > 0 || m.Register().Space != message.UserSpace || len(actual.Sites) == 0 && actual.NextLayout == nil {
-			return false
-		}
-		list := *m
-		list.SetReplica(actual.Epoch, k.cfg.Self.Incarnation) // for the reply
-		k.coordinate(&list, reply)
+		return k.handleOldList(m, reply)
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE:
-		if actual.NextLayout != nil || len(actual.Sites) > 0 || len(actual.Former) > 0 {
-			reply(m.Fail(errOldClient))
-		} else if m.RegisterEpoch() > actual.Epoch { // which may have another layout
-			k.refreshDirectory(func() {})
-			reply(m.Answer(message.Busy, "the node is fetching a newer register configuration"))
-		} else {
-			return false
-		}
+		return k.handleOldSigned(m, reply)
 	case message.REGTAG, message.REGGET, message.REGPUT:
-		switch q, shard := k.decodeRequest(m), ring.Shard(m.Register()); {
-		case q.Epoch == 0 || q.Kind == registers.Put && q.Tag.TS == 0:
-			return false // neither counts toward a quorum
-		case replica.Decide(q) == registers.Refuse: // now, because the replica may be about to adopt the request's epoch
-			reply(k.encodeReply(m, replica.Refused(q)))
-		case slices.EqualFunc(ring.Groups(seen, shard), place.Groups(shard), slices.Equal):
-			return false
-		default:
-			k.coordinate(m, reply)
-		}
+		return k.handleOldAccess(m, reply)
+	}
+	return false
+}
+
+func (k *Server) handleOldList(m *message.Message, reply func(*message.Message)) bool {
+	config := k.Registers()
+
+	// Only a backup asks for full pages of all shards. Any other listing is about this node alone.
+	isBackup := m.Value >= MaxRows && len(m.Data) == 0 && m.Register().Space == message.UserSpace
+	hasLayout := len(config.Sites) > 0 || config.NextLayout != nil
+	if !isBackup || !hasLayout {
+		return false
+	}
+
+	list := *m
+	list.SetReplica(config.Epoch, k.cfg.Self.Incarnation) // for the reply
+	k.coordinate(&list, reply)
+	return true
+}
+
+func (k *Server) handleOldSigned(m *message.Message, reply func(*message.Message)) bool {
+	config := k.Registers()
+	switch {
+	case config.NextLayout != nil || len(config.Sites) > 0 || len(config.Former) > 0:
+		reply(m.Fail(errOldSigner))
+	case m.RegisterEpoch() > config.Epoch: // which may have another layout
+		k.refreshDirectory(func() {})
+		reply(m.Answer(message.Busy, "the node is fetching a newer register configuration"))
 	default:
 		return false
 	}
 	return true
+}
+
+// handleOldAccess serves REGTAG, REGGET and REGPUT.
+func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message)) bool {
+	q := k.decodeRequest(m)
+	if q.Epoch == 0 || (q.Kind == registers.Put && q.Tag.TS == 0) {
+		return false // neither counts toward a quorum
+	}
+
+	if isDetourEpoch(q.Epoch) {
+		if isExpiredDetourEpoch(q.Epoch) {
+			reply(redirect(m, k.cfg.Outage().DetourConfig()))
+		} else {
+			k.coordinate(m, reply)
+		}
+		return true
+	}
+
+	k.mu.RLock()
+	replica, place := k.replica, k.place
+	k.mu.RUnlock()
+	if replica.Decide(q) == registers.Refuse { // now, because the replica may be about to adopt the request's epoch
+		reply(k.encodeReply(m, replica.Refused(q)))
+		return true
+	}
+
+	shard := ring.Shard(q.Register)
+	chosen := ring.Groups(withoutLayouts(replica.Config), shard)
+	actual := place.Groups(shard)
+	if slices.EqualFunc(chosen, actual, slices.Equal) {
+		return false
+	}
+
+	outage := k.cfg.Outage()
+	stranded := outage.hasQuorums(actual) && !outage.hasQuorums(chosen)
+	switch {
+	case stranded && outage.allowsDetours():
+		reply(redirect(m, outage.DetourConfig()))
+	case stranded && q.Kind != registers.Put: // a put may have taken effect elsewhere
+		reply(m.Fail(UpgradeClient("the register is available, but the nodes that this client chose for it are down; nothing was changed")))
+	default:
+		k.coordinate(m, reply)
+	}
+	return true
+}
+
+// redirect returns the reply that makes a client restart its operation in a detour configuration.
+func redirect(m *message.Message, detour message.Registers) *message.Message {
+	a := m.Answer(message.Stale, "this client must use other nodes")
+	a.SetReplica(detour.Epoch, 0)
+	a.Data = message.JSON(detour)
+	return a
 }
 
 func (k *Server) coordinate(m *message.Message, reply func(*message.Message)) {
