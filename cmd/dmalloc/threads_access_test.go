@@ -5,12 +5,14 @@ package main
 import (
 	"bytes"
 	"io/fs"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"dmalloc/certs"
 	"dmalloc/message"
 )
 
@@ -73,6 +75,25 @@ func TestThreadsKeepTokensOutOfTheirMemory(t *testing.T) {
 	data := h.contents(memory)
 	if !bytes.Contains(data, []byte(environmentSecret)) || bytes.Contains(data, []byte(admin)) {
 		t.Error("want the program's environment in its memory, but without the admin's token")
+	}
+	j.want("again", "again")
+}
+
+func TestThreadsAdmitOnlyAdminCertificates(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "certs")
+	expect(t, exec.Command(binary, "certs", dir, "--nodes", "2"), 0, "client.crt")
+	h := host(t, "-n", "2", "--companies", "1", "--certs", dir)
+	j, memory := h.startProtected("DMALLOC_CERTS=" + dir)
+
+	for role, want := range map[message.Access]int{message.ReadWrite: http.StatusForbidden, message.Admin: http.StatusOK} {
+		expect(t, exec.Command(binary, "certs", dir, "--role", role.String()), 0, role.String())
+		secure := loaded(t, filepath.Join(dir, role.String()), certs.Client).Client()
+		for _, n := range h.must("nodes").Nodes {
+			status, body, err := request(t, "GET", "https://"+n.HTTP+"/v1/memory/"+memory.Address.String()+"?size=8", "", "", secure)
+			if status != want {
+				t.Errorf("a %s certificate gets %d %q, %v from node %d, want %d", role, status, body, err, n.ID, want)
+			}
+		}
 	}
 	j.want("again", "again")
 }
