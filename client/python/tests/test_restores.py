@@ -1,3 +1,4 @@
+import numpy as np
 import pytest
 
 import dmalloc
@@ -35,3 +36,37 @@ def test_a_restore_stops_calls_of_many_requests(binary, monkeypatch):
                 with pytest.raises(dmalloc.TooOld, match="restored"):
                     call()
                 assert dict(table.items()) == rows and block.read() == bytes(2)
+
+
+def test_a_restore_stops_an_assignment_of_many_parts(binary, monkeypatch):
+    monkeypatch.setattr(_transfer, "_WRITERS", 1)
+    with Cluster(binary, nodes=1) as cluster, Proxy(cluster.addresses) as proxy:
+        with dmalloc.connect(proxy.address, timeout=PATIENCE, attempt_timeout=30) as heap:
+            heap.put_array("a", np.zeros(1 << 20, np.uint8))
+            array, snapshot = heap.get_array("a"), cluster.do("snap")["id"]
+            countdown = [True, False]
+
+            def restore_before_second(request):
+                if request.target.startswith("/v1/transactions") and countdown and countdown.pop():
+                    cluster.do(f"snap restore {snapshot} --yes")
+
+            proxy.intercept = restore_before_second
+            with pytest.raises(dmalloc.TooOld, match="restored"):
+                array[:] = 1
+            assert not array.read().any()
+
+
+def test_a_restore_into_the_middle_of_an_upload_publishes_nothing(binary):
+    with Cluster(binary, nodes=1) as cluster, Proxy(cluster.addresses) as proxy:
+        with dmalloc.connect(proxy.address, timeout=PATIENCE, attempt_timeout=30) as heap:
+            before_each_write = ["snap restore last --yes", "snap", None]
+
+            def undo_second_write(request):
+                if request.target.startswith("/v1/memory") and before_each_write:
+                    if command := before_each_write.pop():
+                        cluster.do(command)
+
+            proxy.intercept = undo_second_write
+            with pytest.raises(dmalloc.TooOld, match="restored"):
+                heap.put_array("a", np.ones(8))
+            assert heap.arrays() == []

@@ -45,6 +45,16 @@ class Version(NamedTuple):
         """Return the condition of a transaction that the address still belongs to this version."""
         return {"address": hex(self.address + self.offset + self.nbytes), "value": self.allocation}
 
+    def update(self, transport: Transport, writes: Iterable[tuple[int, memoryview]], cancel: Flag | None) -> None:
+        """Write at offsets from the first element, atomically, unless the version has been freed."""
+        start = self.address + self.offset
+        changes = b",".join(
+            b'{"write":{"address":"%#x","data":"%b"}}' % (start + offset, base64.b64encode(data))
+            for offset, data in writes
+        )
+        body = b'{"if":[%b],"do":[%b]}' % (_wire.dumps(self.is_allocated()), changes)
+        transport.request("POST", "/v1/transactions", body, cancel=cancel)
+
 
 class ArrayStore:
     def __init__(self, transport: Transport, locks: set[Lock]) -> None:
@@ -74,16 +84,6 @@ class ArrayStore:
             "call get_array again, or use read_array, which retries"
         )
 
-    def update(self, version: Version, writes: Iterable[tuple[int, memoryview]], cancel: Flag | None) -> None:
-        """Write at offsets from the first element, atomically, unless the version has been freed."""
-        start = version.address + version.offset
-        changes = b",".join(
-            b'{"write":{"address":"%#x","data":"%b"}}' % (start + offset, base64.b64encode(data))
-            for offset, data in writes
-        )
-        body = b'{"if":[%b],"do":[%b]}' % (_wire.dumps(version.is_allocated()), changes)
-        self.transport.request("POST", "/v1/transactions", body, cancel=cancel)
-
     def put(self, name: str, header: bytes, data: memoryview) -> None:
         try:
             self._catalog.get(name)  # this also rejects an invalid name before the upload
@@ -101,11 +101,13 @@ class ArrayStore:
         with Lock(self.transport, self._locks, allocation, _UPLOAD_TTL) as lock:
             try:
                 block = self._allocate(allocation, len(header) + len(data) + len(allocation))
-                _transfer.write(self.transport, allocation, len(header) + len(data), memoryview(allocation.encode()))
-                _transfer.write(self.transport, allocation, 0, memoryview(header))
-                _transfer.write(self.transport, allocation, len(header), data)
-                version = Version(allocation, block.address, len(header), len(data))
-                lock.atomically(lambda tx: tx.table(self._catalog).put(name, version._asdict()))
+                # A snapshot from the middle of this upload has the lock and the allocation, but not all the bytes.
+                fenced = self.transport.fenced()
+                _transfer.write(fenced, allocation, len(header) + len(data), memoryview(allocation.encode()))
+                _transfer.write(fenced, allocation, 0, memoryview(header))
+                _transfer.write(fenced, allocation, len(header), data)
+                row = Version(allocation, block.address, len(header), len(data))._asdict()
+                fenced.within_fence(lambda: lock.atomically(lambda tx: tx.table(self._catalog).put(name, row)))
             finally:
                 with suppress(errors.Error):  # the outcome does not depend on it, and the lock expires
                     lock.release()

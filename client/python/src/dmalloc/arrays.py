@@ -114,14 +114,18 @@ class Array:
     def __setitem__(self, index: Any, value: ArrayLike) -> None:
         """Write only the selected elements. The index has integers, slices, ... and None.
 
-        The assignment is atomic if it covers up to 512 KiB in up to 4,000 contiguous runs. Otherwise each element is.
+        The assignment is atomic if it covers up to 512 KiB in up to 4,000 contiguous runs. Otherwise each element is,
+        and a restore or a recovery stops it with TooOld.
         """
         self._store.transport.refuse_in_transaction("assigning to an array")
         assignment = _slices.Assignment(self.shape, self.dtype, index, value)
         data, parts = _bytes_of(assignment.values), assignment.parts()
+        transport = self._store.transport
+        if len(parts) > 1:
+            transport = transport.fenced(concurrent=True)
 
         def send(part: range, cancel: Flag | None) -> None:
-            self._store.update(self._version, assignment.writes(part, data), cancel)
+            self._version.update(transport, assignment.writes(part, data), cancel)
 
         try:
             _transfer.write_parts(send, parts, len(data), atomic=len(parts) == 1)
