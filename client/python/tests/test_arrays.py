@@ -176,7 +176,7 @@ def test_a_failed_assignment_says_whether_it_may_be_partial(proxied, proxy, name
     proxied.put_array(name, np.zeros((4001, 2)))
     array = proxied.get_array(name)
     array._store = proxied.with_timeout(0.2)._arrays
-    proxy.intercept = lambda request: refusal(503, "busy")
+    proxy.intercept = lambda request: refusal(503, "busy") if request.method == "POST" else None
     pytest.raises(dmalloc.Busy, array.__setitem__, np.s_[1:, 0], 1)
     pytest.raises(dmalloc.OutcomeUnknown, array.__setitem__, np.s_[:, 0], 1)
 
