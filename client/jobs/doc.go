@@ -3,7 +3,8 @@
 //
 // The directory lists each module's name, size and SHA-256. The bytes are stored in registers, 512 KiB in each, at addresses
 // derived from the digest and a random generation, so no two modules share a register. AddJob writes the registers first and
-// then commits the directory entry, so a listed module is always complete. A reader verifies the digest.
+// then commits the directory entry, so a listed module is always complete. A reader verifies the digest. The directory's leader
+// empties the registers that an interrupted AddJob or DropJob leaves behind.
 //
 // RunJob retries on another node only while that is safe. A job stops before its first write and waits for the client's
 // permission. If its node fails before that, the job has changed nothing and runs again elsewhere. If the node fails later,

@@ -76,8 +76,11 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 	rpc.CurrentDirectory(ctx, jc.b)
 	old := jc.cachedJob(name)
 	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
-		if message.CodeOf(err) == message.Aborted { // another attempt with the same key has stored its own copy
+		switch message.CodeOf(err) {
+		case message.Aborted: // another attempt with the same key has stored its own copy
 			jc.deletePieces(ctx, job)
+		case message.NoSuchJob:
+			err = message.Errorf(message.NoSuchJob, "cannot add job %s: the nodes have removed part of the module, as they do if an upload pauses for minutes; nothing was changed; add it again", name)
 		}
 		return message.Job{}, err
 	}
@@ -108,16 +111,24 @@ func (jc JobClient) dropJob(ctx context.Context, name string) error {
 	return nil
 }
 
-// deletePieces empties the registers of a module that the directory no longer lists. It ignores errors, because a leftover
-// piece only wastes space.
+// deletePieces empties the registers of a module that the directory no longer lists. It ignores errors, because the nodes
+// remove leftover pieces.
 func (jc JobClient) deletePieces(ctx context.Context, job message.Job) {
+	for _, id := range Pieces(job) {
+		_ = jc.b.WriteModulePiece(ctx, id, nil)
+	}
+}
+
+// Pieces returns the registers that hold a module, or nil if its description is invalid.
+func Pieces(job message.Job) (all []message.RegisterID) {
 	sum, err := moduleDigest(job)
 	if err != nil {
-		return
+		return nil
 	}
 	for i := range pieceCount(job.Size) {
-		_ = jc.b.WriteModulePiece(ctx, pieceRegister(sum, job.Generation, i), nil)
+		all = append(all, pieceRegister(sum, job.Generation, i))
 	}
+	return all
 }
 
 // Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum always exist and are not listed.

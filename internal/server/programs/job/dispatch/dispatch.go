@@ -48,15 +48,18 @@ type Dispatcher struct {
 	cfg     Config
 	modules moduleCache
 	paused  pausedJobs
+
+	leftovers leftovers
 }
 
 // New returns a node's dispatcher.
 func New(host service.Host, cfg Config) *Dispatcher { return &Dispatcher{host: host, cfg: cfg} }
 
-// Service returns the dispatcher's handlers.
+// Service returns the dispatcher's handlers and its background loop.
 func (s *Dispatcher) Service() service.Service {
 	return service.Service{
 		Name:     "jobs",
+		Run:      s.collectLeftovers,
 		Handlers: map[message.Op]service.Handler{message.JOB: s.handleJob, message.JOBRUN: s.handleForwarded, message.JOBADD: s.handleAdd},
 	}
 }
@@ -85,6 +88,8 @@ func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 	if job.Builtin(j.Name) {
 		return message.Errorf(message.InvalidArgument, "%s is a built-in job; choose another name for the module", j.Name)
 	}
+
+	s.leftovers.spare(j) // DISPATCH3
 	module, err := s.host.Heap().JobModule(ctx, j)
 	if err != nil {
 		return err

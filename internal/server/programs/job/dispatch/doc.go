@@ -13,6 +13,7 @@
 //
 //	DISPATCH1  A job that may have written is never started again.
 //	DISPATCH2  A module is validated before the directory lists its name.
+//	DISPATCH3  The directory's leader empties the pieces of modules that are not listed, except those that it has just validated.
 //
 // Each request has one goroutine. The transport bounds the open requests, and job.Runner the jobs that run.
 // Next: package job.

@@ -1,0 +1,104 @@
+package dispatch
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/client/jobs"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// A leftover is a stored piece of a module that the directory does not list. A client leaves some if it dies while it adds, replaces
+// or removes a module, or if its module is refused. An upload in progress looks the same, except that it keeps adding pieces.
+
+const (
+	searchInterval = time.Minute
+	// quietSearches is how many searches in a row must find no new leftover before any is removed. An upload thus has that many
+	// intervals for each piece. If it takes longer, the validation of its module fails (DISPATCH2).
+	quietSearches = 2
+)
+
+// leftovers is what the directory's leader has seen of them.
+type leftovers struct {
+	mu     sync.Mutex // guards what follows, and is held while a piece is emptied
+	pieces map[message.RegisterID]bool
+	quiet  int // the searches since the last one that found a new piece
+}
+
+// observe records the result of a search, and reports whether its pieces are due for removal.
+func (l *leftovers) observe(found []message.RegisterID) (due bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.pieces
+	l.pieces = map[message.RegisterID]bool{}
+	l.quiet++
+	for _, id := range found {
+		l.pieces[id] = true
+		if !before[id] {
+			l.quiet = 0
+		}
+	}
+	return len(found) > 0 && l.quiet >= quietSearches
+}
+
+// spare keeps the pieces of a module for at least quietSearches more intervals. When it returns, none is being emptied (DISPATCH3).
+func (l *leftovers) spare(module message.Job) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, id := range jobs.Pieces(module) {
+		delete(l.pieces, id)
+	}
+}
+
+// remove calls empty, unless the piece has been spared since the last search.
+func (l *leftovers) remove(id message.RegisterID, empty func() error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.pieces[id] {
+		return nil
+	}
+	return empty()
+}
+
+// collectLeftovers runs until the node stops. Only the directory's leader collects, because every new module passes through it.
+func (s *Dispatcher) collectLeftovers() {
+	ctx := wait.WithStepTimeout(s.host.Context(), service.QueryTimeout)
+	for wait.Sleep(ctx, coalesce.Until(searchInterval)) {
+		if err := s.collectOnce(ctx); err != nil && ctx.Err() == nil {
+			s.host.Log().Warn("failed to remove the leftovers of job modules", "error", err)
+		}
+	}
+}
+
+func (s *Dispatcher) collectOnce(ctx context.Context) error {
+	r, heap := s.host.Replica(0), s.host.Heap()
+	if r == nil || !r.Leads() {
+		s.leftovers.observe(nil)
+		return nil
+	}
+	found, err := heap.UnlistedJobPieces(ctx, s.host.Directory()) // the cached directory, so that an idle cluster stays idle
+	if err != nil || !s.leftovers.observe(found) {
+		return err
+	}
+
+	d, err := heap.Decided(ctx)
+	if err != nil {
+		return err
+	}
+	for _, module := range d.Jobs {
+		s.leftovers.spare(module)
+	}
+	for _, id := range found {
+		if !r.Leads() {
+			return nil
+		}
+		if err := s.leftovers.remove(id, func() error { return heap.EmptyJobPiece(ctx, id) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
