@@ -154,6 +154,8 @@ type Copy struct {
 	Work *uint64 `json:"work,omitempty"`
 	// Verifying is set while the node is reading its chunks of the snapshot. Companies is empty until it has finished.
 	Verifying bool `json:"verifying,omitempty"`
+	// Lost is set, in the reply about one snapshot, if the node lacks a part that it has found neither elsewhere nor in its heap.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // Checked is the result of scrubbing a snapshot on one node. It is the reply to CHECK.

@@ -43,7 +43,8 @@ const (
 // The snapshot's registers are then written one by one; other registers keep their values. If that is interrupted, the error
 // says whether the nodes finish it, or another Restore has to.
 //
-// Missing means that there is no such snapshot, or that the reachable nodes do not have all of it. OutOfMemory means that
+// The nodes first read the snapshot, and repair it if they can.
+// Missing means that there is no such snapshot, or that the reachable nodes do not have all of it intact. OutOfMemory means that
 // the nodes have too little memory or that the list of snapshots is full; nothing was changed.
 func (sc SnapshotClient) Restore(ctx context.Context, id string) (RestoreResult, error) {
 	return idempotency.Decide(ctx, sc.backend, message.RESTORE,
@@ -368,7 +369,7 @@ func majorityAnswered(c *message.Company, statuses []message.NodeStatus) bool {
 }
 
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably
-// its current owners.
+// its current owners. A node lists a part only after it has read it (SNAPSHOTS8).
 func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
 	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, MoreNames: heap.Record.MoreNames, Tables: slices.Clone(heap.Record.Tables)}
 	if directory.CanMoveSlots(d) == nil && heap.Record.Format < message.TABLEMOVE.Spec().Format {
@@ -384,13 +385,23 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 			return r, ctx.Err()
 		}
 		var awaited []message.NodeID
-		if r.Companies, awaited, err = chooseFounders(d, heap, inventory); err == nil && len(awaited) == 0 {
+		r.Companies, awaited, err = chooseFounders(d, heap, inventory)
+		for n, c := range inventory {
+			if c != nil && c.Verifying { // it may be the best founder of a new company
+				awaited = append(awaited, message.NodeID(n))
+			}
+		}
+		if err == nil && len(awaited) == 0 {
 			break
+		}
+		stillTrying := func(n message.NodeID) bool { return !inventory[n].Lost }
+		if err != nil && len(awaited) > 0 && !slices.ContainsFunc(awaited, stillTrying) {
+			return r, err // otherwise the work of other snapshots could prolong the wait for ever
 		}
 		for _, n := range awaited {
 			if now := inventory[n].Work; now != nil && *now != work[n] {
 				work[n], advanced = *now, time.Now()
-				wait.Report(ctx, "waiting for node %s to fetch the snapshot", n)
+				wait.Report(ctx, "waiting for node %s to fetch or verify the snapshot", n)
 			}
 		}
 		if time.Since(advanced) >= foundersTimeout+sc.holdSlack() {
@@ -442,7 +453,8 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.
 			}
 		}
 		if len(x.Founders) == 0 {
-			return nil, awaited, message.Errorf(message.Missing, "no reachable node stores the snapshot of company %s; revive a node that does", id)
+			return nil, awaited, message.Errorf(message.Missing, "no reachable node has an intact copy of company %s of the snapshot; nothing was changed; "+
+				"revive a node that has one, or load the snapshot's file again; `snap check` lists what is lost", id)
 		}
 		x.Founders = ring.Spread(x.Founders, ring.Wanted(d, id), d.Site) // a new company has a choice
 		all = append(all, x)

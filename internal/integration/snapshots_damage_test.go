@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -171,9 +172,14 @@ func TestDamagedRestoreIsRefused(t *testing.T) {
 			current := c.overwrite(len(c.saved))
 			c.rot(c.saved, 100, c.all()...)
 
-			if _, err := c.Heap().Restore(t.Context(), c.id); message.CodeOf(err) != message.Missing {
+			// The nodes are busy with other snapshots, which must not look like progress with this one.
+			c.must(c.Heap().Schedule(t.Context(), message.Schedule{EveryMS: 2000, Keep: 1}))
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
+			if _, err := c.Heap().Restore(ctx, c.id); message.CodeOf(err) != message.Missing {
 				t.Fatalf("Restore = %v, want Missing", err)
 			}
+			c.must(c.Heap().Schedule(t.Context(), message.Schedule{}))
 			c.wantHeap(current)
 			c.wantLost()
 
@@ -355,5 +361,19 @@ func TestDamagedCopiesAreRepairedBeforeARemoval(t *testing.T) {
 		c.must(c.remove(0))
 		c.Stop(0)
 		c.wantReadable(c.id)
+	})
+}
+
+// Without a verification, every later snapshot would share the damaged chunk, and the schedule would keep none that is intact.
+func TestDamagedChunkDoesNotSpoilTheSchedule(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newFragile(t, 1, 256<<10)
+		c.must(c.Heap().Schedule(t.Context(), message.Schedule{EveryMS: 60_000, Keep: 1}))
+		time.Sleep(30 * time.Second)
+		c.rot(c.saved, 1, 0)
+		time.Sleep(40 * time.Second)
+
+		c.overwrite(len(c.saved))
+		c.wantReadable(message.LastSnapshot)
 	})
 }

@@ -98,6 +98,14 @@ func (s *Service) noteFetch(id string, err error, lost bool) {
 	c.fetch = c.fetch.After(err, lost)
 }
 
+// isLost reports whether the last attempt to complete a snapshot found that no node has all of it.
+func (s *Service) isLost(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.copies[id]
+	return c != nil && c.fetch.Lost
+}
+
 // missing reports the snapshots of which this node lacks a part that it owns. Neighbors with the same problem share an entry.
 func (s *Service) missing() (all []message.MissingCopies) {
 	s.mu.Lock()

@@ -93,6 +93,7 @@ func (s *Service) copyOf(id string, verify bool) (c message.Copy, err error) {
 			c.Verifying = !verified
 			return c, err
 		}
+		c.Lost = s.isLost(id)
 	}
 
 	l, found, err := st.Label(snapshotPrefix + id)

@@ -59,8 +59,9 @@ func (s *Service) auditAll(st *chunkstore.Store) error {
 // still broken could not be repaired.
 func (s *Service) repair(st *chunkstore.Store, d *message.Directory) (failures map[image.Name]error) {
 	failures = s.repairFromPeers(st, d)
-	due := s.cfg.Open() && !time.Now().Before(s.repairs.heapRetryAt)
-	if len(failures) == 0 || !due {
+	newDamage := st.Losses() != s.repairs.losses
+	due := newDamage || !time.Now().Before(s.repairs.heapRetryAt)
+	if len(failures) == 0 || !due || !s.cfg.Open() {
 		return failures
 	}
 

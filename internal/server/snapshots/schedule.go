@@ -16,6 +16,10 @@ const (
 	scheduledStepTimeout = time.Minute      // for each request of a scheduled snapshot or backup
 	scheduledRetry       = 10 * time.Second // after a failed snapshot
 	overdueAfter         = 5 * time.Second  // when a node that does not lead checks why a snapshot is missing
+
+	// A verification reads as much as the heap holds, so it is followed by a pause of verifyRest times its duration.
+	verifyRest     = 20
+	minVerifyPause = 30 * time.Second
 )
 
 // plan is the state of the schedule on this node.
@@ -32,7 +36,8 @@ type plan struct {
 	file         backupFile   // the newest in schedule.To
 	restore      attempts     // of finishRestore
 
-	finishedFence uint64 // the Directory.Fence for which finishRestore has last succeeded
+	finishedFence uint64    // the Directory.Fence for which finishRestore has last succeeded
+	verifyAt      time.Time // before which verifyBeforeRetention does nothing
 }
 
 // follow updates the plan from a directory. A failure is cleared when the schedule changes, or when any node takes a snapshot.
@@ -127,6 +132,7 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 		if err != nil {
 			err = fmt.Errorf("take snapshot: %w", err)
 		} else if leads {
+			s.verifyBeforeRetention(ctx)
 			err = s.host.Heap().TakeScheduledSnapshot(ctx, schedule)
 		}
 		s.cfg.RefreshDirectory() // so that the next tick sees the new snapshot
@@ -141,6 +147,28 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 			p.take, p.dueSince = attempts{}, time.Time{}
 		}
 	})
+}
+
+// verifyBeforeRetention has the nodes verify the newest scheduled snapshot. The next one then shares no damaged chunk, and so does not
+// displace an older snapshot that is the last to be intact.
+func (s *Service) verifyBeforeRetention(ctx context.Context) {
+	p := &s.plan
+	p.mu.Lock()
+	newest := p.newest.ID
+	due := newest != "" && !time.Now().Before(p.verifyAt)
+	p.mu.Unlock()
+	if !due {
+		return
+	}
+
+	begin := time.Now()
+	if err := s.host.Heap().VerifySnapshots(ctx, newest); err != nil { // one bad disk must not stop the schedule
+		s.host.Log().Warn("verifying the last scheduled snapshot failed", "error", err)
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.verifyAt = time.Now().Add(max(minVerifyPause, verifyRest*time.Since(begin)))
 }
 
 var errNoDirectory = message.Errorf(message.Unavailable, "the directory (company 0) has no majority that this node can reach")
