@@ -1,0 +1,209 @@
+package matrix
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// damageDetection is how long a node may take to find a changed snapshot file, or any damage in a small store after its start.
+const damageDetection = 10 * time.Second
+
+// damageRunningNode changes or deletes the snapshot files of a running node. It must repair them without being asked to.
+func damageRunningNode(r *run) {
+	r.snapshot()
+	defer r.load.Pause()()
+	for _, how := range r.someOf(testcluster.Scramble, testcluster.Truncate, testcluster.Delete) {
+		r.awaitCopies()
+		id := r.running()[0]
+		r.fault("%s the snapshot files of node %s", how, id)
+		r.DamageSnapshotFiles(id, testcluster.ChunkFiles, how)
+		r.expectRepair()
+	}
+}
+
+// damageStoppedNode is damageRunningNode for a node that is down. Then it also finds silent damage, and survives the loss of its index.
+func damageStoppedNode(r *run) {
+	r.snapshot()
+	defer r.load.Pause()()
+	for _, how := range r.someOf(testcluster.Rot, testcluster.Truncate, testcluster.Delete) {
+		r.awaitCopies()
+		id := r.running()[0]
+		files := testcluster.ChunkFiles
+		if r.cfg.Operation.drawn && how != testcluster.Rot {
+			files = oneOf(r.dice, testcluster.ChunkFiles, testcluster.IndexFiles, testcluster.AllFiles)
+		}
+
+		r.fault("kill node %s, and %s its snapshot files %s", id, how, files)
+		r.Kill(id)
+		r.DamageSnapshotFiles(id, files, how)
+		r.restart(id)
+		r.expectRepair()
+	}
+}
+
+// someOf returns one kind of damage in a sequence, and all of them in a fixed cell.
+func (r *run) someOf(all ...testcluster.Damage) []testcluster.Damage {
+	all = shuffled(r.dice, all)
+	if r.cfg.Operation.drawn {
+		return all[:1]
+	}
+	return all
+}
+
+// awaitCopies waits until every owner has every snapshot. A healthy cluster may still lack copies of a new one.
+func (r *run) awaitCopies() {
+	r.calm()
+	r.awaitHealth()
+	r.await("wait for all copies of the snapshots", func(context.Context) error {
+		for _, n := range r.Nodes {
+			if len(n.Status().Missing) > 0 {
+				return errors.New("a node lacks some")
+			}
+		}
+		return nil
+	})
+}
+
+// expectRepair checks that no copy is damaged, once the nodes have had the time to notice and `status` is healthy.
+func (r *run) expectRepair() {
+	time.Sleep(damageDetection)
+	r.awaitCopies()
+	for id := range r.snapshotCopies() {
+		r.await("check snapshot "+id[:8], func(ctx context.Context) error {
+			c, err := r.admin.CheckSnapshot(ctx, id)
+			if err == nil && c.Finding() != "intact" {
+				r.fail(history.Defect, "the cluster is healthy, but the check of snapshot %.8s says: %s", id, c.Finding())
+			}
+			return unlessMissing(err)
+		})
+	}
+}
+
+// loseSnapshotFiles deletes the chunks of all nodes, and leaves the heap intact. A new snapshot must be readable, and the cluster
+// must admit which of the old ones are lost.
+func loseSnapshotFiles(r *run) {
+	r.snapshot()
+	r.pass(r.lasts())
+	defer r.load.Pause()()
+	r.awaitCopies()
+	time.Sleep(election) // a restored company no longer depends on its snapshot
+
+	ids := r.running()
+	r.fault("kill all nodes, and delete their snapshot files")
+	r.Kill(ids...)
+	for _, id := range ids {
+		r.DamageSnapshotFiles(id, testcluster.ChunkFiles, testcluster.Delete)
+	}
+	r.restart(ids...)
+
+	defer r.withoutSnapshots()() // an overlapping restore could choose a lost one
+	if s := r.snapshot(); !r.readable(s.id) {
+		r.fail(history.Lost, "snapshot %.8s of the intact heap was acknowledged, but cannot be read", s.id)
+	}
+	r.removeLostSnapshots()
+}
+
+// readable reports whether a snapshot can be saved to a file.
+func (r *run) readable(id string) (is bool) {
+	r.calm()
+	r.await("read snapshot "+id[:8], func(ctx context.Context) error {
+		if _, err := r.admin.KeptSnapshots(ctx); err != nil {
+			return err
+		}
+		_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
+		is = err == nil
+		return unlessMissing(err)
+	})
+	return is
+}
+
+// removeLostSnapshots removes the snapshots that cannot be read, after checking that `status` and `snap ls` say so.
+func (r *run) removeLostSnapshots() {
+	time.Sleep(damageDetection)
+	var state health.State
+	r.await("ask for the status", func(ctx context.Context) error {
+		report, err := r.admin.Status(ctx)
+		state = report.State
+		return err
+	})
+
+	for id, copies := range r.snapshotCopies() {
+		if r.readable(id) {
+			continue
+		}
+		if copies > 0 || state == health.Healthy {
+			r.fail(history.Defect, "snapshot %.8s cannot be read, but it is listed with %d copies, and the cluster is %s", id, copies, state)
+		}
+		r.snapshots = slices.DeleteFunc(r.snapshots, func(s snapshot) bool { return s.id == id })
+		r.operate("remove the lost snapshot "+id[:8], func(ctx context.Context) error { return unlessMissing(r.admin.DropSnapshot(ctx, id)) })
+	}
+}
+
+// restoreDamaged restores a snapshot of which one page has silently rotted in all copies. That must succeed while the heap has the
+// page. Otherwise it must be refused, and the workloads must notice nothing.
+func restoreDamaged(r *run) {
+	defer r.withoutSnapshots()()
+	page := make([]byte, message.PageSize)
+	var block message.Allocation
+	r.await("allocate a page", func(ctx context.Context) (err error) {
+		block, err = r.admin.Malloc(ctx, 2*message.PageSize)
+		return err
+	})
+	defer r.free(block.Address)
+	fill := func() {
+		_, _ = rand.Read(page) // it cannot fail
+		r.await("write the page", func(ctx context.Context) error {
+			_, err := r.admin.WriteAt(ctx, page, block.Address)
+			return err
+		})
+	}
+
+	fill()
+	s := r.snapshot()
+	r.pass(r.lasts())
+	r.rotEverywhere(page)
+	r.restore(s)
+
+	fill()
+	s = r.snapshot()
+	old := slices.Clone(page)
+	fill()
+	r.rotEverywhere(old)
+	r.expectRefusal(s)
+	r.removeLostSnapshots()
+}
+
+// rotEverywhere silently damages a page in the snapshots of all nodes.
+func (r *run) rotEverywhere(page []byte) {
+	r.awaitCopies()
+	r.fault("flip a bit in all copies of a page of the snapshot")
+	places := 0
+	for _, id := range r.running() {
+		places += r.RotChunk(id, page[len(page)/2:][:16])
+	}
+	if places == 0 {
+		r.fail(history.Idle, "no snapshot file has the page, so nothing was damaged")
+	}
+}
+
+// expectRefusal tries to restore a snapshot that is lost.
+func (r *run) expectRefusal(s snapshot) {
+	fence := r.directory().Fence()
+	r.operate("restore the damaged snapshot "+s.id[:8], func(ctx context.Context) error {
+		_, err := r.admin.Restore(ctx, s.id)
+		if r.directory().Fence() != fence {
+			r.fail(history.Restoring, "the heap was replaced by snapshot %.8s, of which no node has an intact copy", s.id)
+			return nil
+		}
+		return unlessMissing(err)
+	})
+}
