@@ -22,6 +22,7 @@ type Operation struct {
 	options []testcluster.Option
 	packed  bool // the cluster has three nodes, and fills its companies one after another
 	small   bool // the cluster has three nodes
+	zoned   bool // the cluster has six nodes in three zones
 	resizes bool // half of the seeds use --learn, with which it changes the size of every quorum
 
 	// These say how a sequence may use it.
@@ -109,6 +110,8 @@ func rareOperations() []Operation {
 		{Name: "node remove", perform: func(r *run) { r.removeNode(r.running()[0]) }, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a zone", perform: outage(loseZone), nodes: 4, family: outages, fits: canLoseZone},
+		{Name: "replace nodes of a filled heap", perform: outage(replaceInFilledHeap), nodes: 4, zoned: true,
+			options: []testcluster.Option{testcluster.ReplaceAfter(2 * time.Second)}, family: members, fits: replacesNodes},
 		{Name: "move registers", perform: spreadRegisters, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "change of replicas", perform: outage(changeReplicas), nodes: 5, family: members, fits: canChangeReplicas},
 		{Name: "master", perform: chooseMaster, family: members},

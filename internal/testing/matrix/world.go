@@ -42,12 +42,13 @@ type world struct {
 	madeFor   Operation
 	workloads []string // nil means all
 	rate      int
-	archive   int // bytes that are stored before the workloads start
+	archive   int    // bytes that are stored before the workloads start
+	fill      uint64 // the percentage of the heap that is in use when dead nodes are replaced
 }
 
 func (w world) String() string {
-	return fmt.Sprintf("sites %+v, spill %t, bandwidth %d, distances %v, jitter %v, sync time %v, archive of %d bytes, rate %d, workloads %q",
-		w.sites, w.spill, w.bandwidth, w.distances, w.jitter, w.syncTime, w.archive, w.rate, w.workloads)
+	return fmt.Sprintf("sites %+v, spill %t, bandwidth %d, distances %v, jitter %v, sync time %v, archive of %d bytes, fill %d%%, rate %d, workloads %q",
+		w.sites, w.spill, w.bandwidth, w.distances, w.jitter, w.syncTime, w.archive, w.fill, w.rate, w.workloads)
 }
 
 // fixedWorld returns the world of an operation's fixed cells, which has default settings and a fast network.
@@ -60,6 +61,12 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 	if op.small {
 		w.nodes = 3
 	}
+	if op.zoned {
+		w.nodes = 6
+		w.sites = sites{hosts: 6, zones: 3, together: 1}
+		w.options = append(w.options, testcluster.Companies(6))
+	}
+	w.fill = 64                      // only some of a zone's replicas then fit on the other nodes
 	if op.resizes && seed/2%2 == 1 { // the lowest bit chooses the rounds with faults
 		w.options = append(w.options, testcluster.Learn)
 	}
@@ -88,6 +95,7 @@ func drawWorld(dice *rand.Rand) world {
 	need("registers", true) // no other workload uses their protocol
 	need(oneOf(dice, "leases", "leased model"), s.WriteBack)
 	w.zones, w.together = oneOf(dice, 0, 0, 2, 3, 3), oneOf(dice, 1, 1, 2)
+	w.fill = oneOf[uint64](dice, 0, 40, 55, 65, 75, 85, 95)
 	return w
 }
 
