@@ -5,6 +5,7 @@ package message
 const (
 	OldestFormat = 3
 	LatestFormat = 9
+	DetourFormat = 9 // every node serves the detour epochs of old register clients
 )
 
 // The first data format that has each feature or rule. Code compares a format with these names, never with a number.

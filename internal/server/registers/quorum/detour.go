@@ -26,9 +26,6 @@ const (
 	trueEpochBits = 20
 )
 
-// detourFormat is the first data format in which every node knows detour epochs. An older node refuses them.
-const detourFormat = 9
-
 // detourLifetime is how long a client may keep a detour configuration. Renewing it costs the client one round trip.
 const detourLifetime = 10 * time.Second
 
@@ -98,7 +95,7 @@ func (o Outage) DetourConfig() message.Registers {
 
 // allowsDetours is false for signed registers, because their clients trust no node to act for them.
 func (o Outage) allowsDetours() bool {
-	return o.directory.Format() >= detourFormat && !o.directory.Settings.Signed
+	return o.directory.Format() >= message.DetourFormat && !o.directory.Settings.Signed
 }
 
 func (o Outage) isDown(m message.Member) bool { return slices.Contains(o.down, m) }
