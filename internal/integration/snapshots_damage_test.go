@@ -351,12 +351,7 @@ func TestDamagedCopiesAreRepairedBeforeARemoval(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := newFragile(t, 3, 256<<10)
 		c.overwrite(len(c.saved))
-		c.Join(1)
-		c.WaitDirectory("the directory to list four nodes", func(d *message.Directory) bool { return len(d.Present()) == 4 })
-		c.awaitVerdict("healthy")
-		for id := range message.NodeID(3) {
-			c.RotChunk(id+1, c.saved[100:132])
-		}
+		c.rot(c.saved, 1, 1, 2)
 
 		c.must(c.remove(0))
 		c.Stop(0)
