@@ -241,7 +241,7 @@ func TestReceiptAfterLostCommitReply(t *testing.T) {
 			p, _ := h.locate(at)
 			parts[p.Company] = message.AppendItem(nil, &message.Item{Kind: message.SetBytes, Address: p.Backing, Of: p.Txn, Data: []byte{1}})
 		}
-		err = h.commit(losing(message.CHANGE), parts, true)
+		err = (&Tx{h: h, ctx: losing(message.CHANGE)}).commitParts(parts, true)
 		synctest.Wait()
 		var leaves int64
 		for _, x := range c.all {
