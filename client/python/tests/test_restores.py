@@ -67,6 +67,6 @@ def test_a_restore_into_the_middle_of_an_upload_publishes_nothing(binary):
                         cluster.do(command)
 
             proxy.intercept = undo_second_write
-            with pytest.raises(dmalloc.TooOld, match="restored"):
+            with pytest.raises(dmalloc.LockLost):
                 heap.put_array("a", np.ones(8))
             assert heap.arrays() == []

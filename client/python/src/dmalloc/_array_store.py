@@ -101,13 +101,11 @@ class ArrayStore:
         with Lock(self.transport, self._locks, allocation, _UPLOAD_TTL) as lock:
             try:
                 block = self._allocate(allocation, len(header) + len(data) + len(allocation))
-                # A snapshot from the middle of this upload has the lock and the allocation, but not all the bytes.
-                fenced = self.transport.fenced()
-                _transfer.write(fenced, allocation, len(header) + len(data), memoryview(allocation.encode()))
-                _transfer.write(fenced, allocation, 0, memoryview(header))
-                _transfer.write(fenced, allocation, len(header), data)
-                row = Version(allocation, block.address, len(header), len(data))._asdict()
-                fenced.within_fence(lambda: lock.atomically(lambda tx: tx.table(self._catalog).put(name, row)))
+                _transfer.write(self.transport, allocation, len(header) + len(data), memoryview(allocation.encode()))
+                _transfer.write(self.transport, allocation, 0, memoryview(header))
+                _transfer.write(self.transport, allocation, len(header), data)
+                version = Version(allocation, block.address, len(header), len(data))
+                lock.atomically(lambda tx: tx.table(self._catalog).put(name, version._asdict()))
             finally:
                 with suppress(errors.Error):  # the outcome does not depend on it, and the lock expires
                     lock.release()
