@@ -129,7 +129,7 @@ func killedRestore(r *run) {
 	r.pass(3*time.Second + r.lasts())
 	defer r.load.Restore(s.saved)()
 	r.operate("kill a committed restore", func(ctx context.Context) error { return r.KillRestore(ctx, s.id, testcluster.RestoreCommitted) })
-	if !directory.FinishesRestores(r.directory()) {
+	if r.directory().Settings.Signed { // the nodes finish the others in every format
 		r.load.RestoreAgain()
 		r.operate("repeat the restore", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, s.id); return err })
 	}

@@ -34,7 +34,7 @@ func (r *run) recover(stale bool) {
 	survivor, lost := owners[0], owners[1:]
 	if stale {
 		r.fault("kill node %s", survivor)
-		r.Kill(survivor)
+		r.killWithPendingName(c.ID, survivor)
 		r.shuffleSlots(c.ID)
 		r.pass(r.lasts())
 	}
@@ -70,7 +70,11 @@ func (r *run) recover(stale bool) {
 		if ends[id](); i == 0 {
 			endRegisters()
 		}
-		r.pass(time.Second + r.lasts())
+		if id == c.ID {
+			r.expectSettledName(func() { r.pass(time.Second + r.lasts()) })
+		} else {
+			r.pass(time.Second + r.lasts())
+		}
 	}
 	r.restart(lost...)
 }

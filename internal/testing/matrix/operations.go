@@ -91,6 +91,7 @@ func commonOperations() []Operation {
 		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true, family: resources, fits: canWiden},
 		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
 		{Name: "abandoned drop", perform: func(r *run) { r.whileCompacting(abandonDrop) }},
+		{Name: "abandoned switch of pager", perform: abandonSwitches, family: outages},
 		{Name: "step through Raft", perform: outage(stepRaft), nodes: 3, family: outages, fits: replicated},
 		{Name: "killed restore", perform: killedRestore, family: backups},
 	}
@@ -129,6 +130,8 @@ func rareOperations() []Operation {
 		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
 		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
 		{Name: "idle", perform: idle, family: resources},
+		{Name: "abandoned upload", perform: abandonUpload, family: resources},
+		{Name: "killed restore in format 7", perform: killedRestore, options: []testcluster.Option{testcluster.Format(7)}},
 		{Name: "crash before replying", perform: outage(crashBeforeReplying), family: outages},
 	}
 }

@@ -1,0 +1,128 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/testing/testcluster/fixture"
+	"dmalloc/message"
+)
+
+// In these operations, the client of a command of several steps dies halfway, and nobody repeats the command. Then nodes are killed.
+// The nodes must finish the command or clean up after it.
+
+// abandonedName is that of the table, namespace or module of such a command.
+const abandonedName = "abandoned"
+
+// abandonAt runs a command, and gives it up at its first request with the given operation.
+func (r *run) abandonAt(ctx context.Context, op message.Op, command func(context.Context) error) error {
+	ctx, die := context.WithCancel(ctx)
+	defer die()
+	defer r.admin.SetTrace(nil)
+	r.admin.SetTrace(func(e client.Event) {
+		if e.Message != nil && e.Message.Op == op {
+			die()
+		}
+	})
+	if err := command(ctx); !errors.Is(ctx.Err(), context.Canceled) {
+		return err
+	}
+	return nil
+}
+
+// abandonDrop gives up a drop after its first marker.
+func abandonDrop(r *run) {
+	r.operate("abandon a drop", func(ctx context.Context) error {
+		rows := strings.NewReader("key,value\na,1\nb,2\nc,3\nd,4\n")
+		if _, err := r.admin.ImportTable(ctx, abandonedName, rows, client.ImportOptions{Create: true}); err != nil {
+			return err
+		}
+		return r.abandonAt(ctx, message.SCAN, func(ctx context.Context) error { return r.admin.DropTable(ctx, abandonedName) })
+	})
+	outage(kill)(r)
+	r.await("wait for the nodes to finish the drop", func(context.Context) error {
+		if r.directory().Table(abandonedName) != nil {
+			return errors.New("the table still exists")
+		}
+		return nil
+	})
+}
+
+// abandonSwitches gives up a switch to a pager that refuses ordinary writes, and then the switch back.
+func abandonSwitches(r *run) {
+	switchTo := func(pager string) func(context.Context) error {
+		return func(ctx context.Context) error {
+			_, err := r.admin.MakeNamespace(ctx, abandonedName, message.Pager{Kind: pager})
+			return err
+		}
+	}
+	abandon := func(pager string, at message.Op) {
+		r.operate("abandon a switch to "+pager, func(ctx context.Context) error { return r.abandonAt(ctx, at, switchTo(pager)) })
+		outage(kill)(r)
+		r.await("wait for the nodes to finish the switch", r.checkMarkers)
+	}
+	open, closed := oneOf(r.dice, "cluster", "live"), oneOf(r.dice, slots.PagerReadOnly, message.PagerCustom)
+	if directory.CanUseCustomPagers(r.directory()) != nil {
+		closed = slots.PagerReadOnly
+	}
+
+	r.operate("create a namespace", switchTo(open))
+	abandon(closed, message.GET) // the directory has changed, and the client reads the markers
+	abandon(open, oneOf(r.dice, message.CHANGE, message.TABLEADD))
+	r.operate("remove the namespace", func(ctx context.Context) error {
+		if err := switchTo(open)(ctx); err != nil {
+			return err
+		}
+		return r.admin.DropNamespace(ctx, abandonedName)
+	})
+}
+
+// checkMarkers fails unless each company treats the writes of a client with an outdated directory as the listed pager demands.
+func (r *run) checkMarkers(ctx context.Context) error {
+	t := r.directory().Table(abandonedName)
+	for c := message.CompanyID(1); int(c) < t.Reach(); c++ {
+		m := message.New(message.GET)
+		m.Data = slots.MarkerOf(t)
+		a, err := r.admin.Forward(ctx, c, m)
+		if err == nil {
+			err = a.Err()
+		}
+		if err != nil {
+			return err
+		}
+		if refuses := a.GetReply().Version != 0; refuses != slots.HasMarkers(t.Pager) {
+			return fmt.Errorf("the namespace is listed as %s, but company %s refuses writes: %t", t.Pager.Kind, c, refuses)
+		}
+	}
+	return nil
+}
+
+// abandonUpload gives up adding a module after it has stored its pieces.
+func abandonUpload(r *run) {
+	const collection = 3 * time.Minute // the nodes cannot tell a dead client from a slow one any sooner
+	r.operate("abandon the upload of a module", func(ctx context.Context) error {
+		return r.abandonAt(ctx, message.DIRECTORY, func(ctx context.Context) error {
+			_, err := r.admin.AddJob(ctx, abandonedName, fixture.WaitingJob(false))
+			return err
+		})
+	})
+	outage(kill)(r)
+
+	defer r.load.Pause()() // the workloads add modules too
+	r.endFaults()
+	r.awaitHealth()
+	time.Sleep(collection)
+	r.await("wait for the nodes to remove the module's pieces", func(ctx context.Context) error {
+		pieces, err := r.admin.UnlistedJobPieces(ctx, r.directory())
+		if len(pieces) > 0 {
+			return fmt.Errorf("%d pieces belong to no module", len(pieces))
+		}
+		return err
+	})
+}

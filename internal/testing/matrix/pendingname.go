@@ -1,0 +1,89 @@
+package matrix
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// pendingName is created and freed while the owner that later survives has seen only its first step.
+const pendingName = "pending"
+
+// killWithPendingName kills an owner of a company while a new name there waits for the directory. It then frees the name.
+func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeID) {
+	if !directory.HasTags(r.directory()) {
+		r.Kill(owner)
+		return
+	}
+	claimed, killed := make(chan struct{}, 1), make(chan struct{})
+	for _, n := range r.Nodes {
+		heap := n.Heap()
+		defer heap.SetTrace(nil)
+		heap.SetTrace(func(e client.Event) {
+			if m := e.Message; m != nil && m.Op == message.NAME && bytes.Contains(m.Data, message.JSON(pendingName)) {
+				wait.Signal(claimed)
+				<-killed
+			}
+		})
+	}
+
+	ctx, cancel := context.WithTimeout(r.ctx, patience/2)
+	defer cancel()
+	answered := make(chan struct{})
+	go func() { // ends with ctx; the check does not depend on the outcome
+		defer close(answered)
+		m := message.New(message.MALLOC)
+		m.Size, m.Data = 64, []byte(pendingName)
+		_, _ = r.admin.Forward(ctx, company, m)
+	}()
+	select {
+	case <-claimed:
+		time.Sleep(100 * time.Millisecond) // for the entry to reach the owner
+	case <-answered:
+	}
+	close(killed)
+	r.Kill(owner)
+	<-answered
+	r.freePendingName()
+}
+
+func (r *run) freePendingName() {
+	r.await("free the name "+pendingName, func(ctx context.Context) error {
+		a, err := r.admin.Named(ctx, pendingName)
+		if message.CodeOf(err) == message.NotAllocated {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		return r.admin.Free(ctx, a)
+	})
+}
+
+// expectSettledName calls pass after a recovery of the company of pendingName. The name must not appear meanwhile.
+func (r *run) expectSettledName(pass func()) {
+	exists := func() (found bool) {
+		r.await("look up the name "+pendingName, func(ctx context.Context) error {
+			_, err := r.admin.Named(ctx, pendingName)
+			found = err == nil
+			if message.CodeOf(err) == message.NotAllocated {
+				return nil
+			}
+			return err
+		})
+		return found
+	}
+
+	before := exists()
+	pass()
+	if exists() && !before {
+		r.fail(history.Defect, "the name %s was absent when the recovery returned, and has appeared since", pendingName)
+	}
+	r.freePendingName()
+}
