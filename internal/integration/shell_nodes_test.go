@@ -51,7 +51,7 @@ func TestShellReportsReplacement(t *testing.T) {
 		for _, c := range [][2]string{
 			{"kill 0 --for 2s; revive 0", ""},
 			{"kill 3; revive 3", ""}, // it owns only the directory, which every node has
-			{"kill 0; sleep 20s; revive 0", "note: the replicas of node 0 will move to other nodes after 4s of downtime\n" +
+			{"kill 0; sleep 20s; revive 0", "note: the replicas of node 0 will move to other nodes after 4s of downtime, if they fit\n" +
 				"note: the directory: removed node 0, which is down; owners: 1,2,3\n" +
 				"note: company 1: node 3 replaced node 0, which is down; owners: 1,2,3\n"},
 			{"partition 1|0,2,3; sleep 20s", "note: the directory: removed node 1, which is down; owners: 0,2,3\n" +

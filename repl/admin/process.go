@@ -222,7 +222,7 @@ func takeDown(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.No
 	}
 	if after := replacedAfter(ctx, s, d, o.done, f.WithoutLeader); after > 0 && !held && (duration == 0 || duration > after) {
 		r.Fields = append(r.Fields, repl.Field{"replace_after_ms", after.Milliseconds()})
-		r.Note = fmt.Sprintf("note: the replicas of %s will move to other nodes after %s of downtime", format.NodesText(o.done), format.Duration(after))
+		r.Note = fmt.Sprintf("note: the replicas of %s will move to other nodes after %s of downtime, if they fit", format.NodesText(o.done), format.Duration(after))
 	}
 	s.WatchReplacements()
 	return r, nil
