@@ -64,6 +64,7 @@ func (r *run) tolerated() (n int) {
 
 // loseNode loses a node for good. The cluster replaces its replicas by itself if it is set up to, and otherwise on request.
 func loseNode(r *run) {
+	r.awaitHealth() // during another fault, no failure may be tolerated, and the operation would do nothing
 	if r.tolerated() == 0 {
 		return
 	}
@@ -86,6 +87,7 @@ func loseNode(r *run) {
 // the cluster is called healthy, until no original disk is left.
 func destroyTolerated(r *run) {
 	r.snapshot()
+	r.awaitHealth()
 	for left := r.running(); len(left) > 0; {
 		before, ids := r.snapshotCopies(), left[:min(len(left), r.tolerated())]
 		if left = left[len(ids):]; len(ids) == 0 {
