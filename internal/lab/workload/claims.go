@@ -100,21 +100,26 @@ func (c *cell) noteDenied(op history.Op, claim error) {
 	}
 }
 
-// checkCell checks the history of a cell. If one false claim explains a violation, the finding names it.
+// checkCell checks the history of a cell. The finding names every call whose false claim would explain a violation, because the
+// history cannot tell them apart.
 func checkCell(name string, ops, denied []history.Op) *history.Finding {
 	f := history.CheckObject(name, ops)
 	if f == nil || f.Check != history.NotLinear {
 		return f
 	}
 
+	var suspects []string
 	for _, op := range denied {
 		other := history.CheckObject(name, append(slices.Clone(ops), op))
 		explains := other == nil || other.At > f.At
 		if explains {
-			f.Check = history.FalseClaim
-			f.Text = fmt.Sprintf("this call has taken effect, although its error denies that: %s\nwithout it, %s", history.ObjectLine(op), f.Text)
-			break
+			suspects = append(suspects, history.ObjectLine(op))
 		}
+	}
+	if suspects != nil {
+		f.Check = history.FalseClaim
+		f.Text = fmt.Sprintf("any of these calls would explain the history, if it has taken effect although its error denies that:\n%s\nwithout them, %s",
+			strings.Join(suspects, "\n"), f.Text)
 	}
 	return f
 }
