@@ -234,9 +234,15 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 // salvage can lose chunks in one company while their manifest survives in another.
 func replaceIncomplete(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, version uint64) (uint64, error) {
 	k, err := st.Get(ctx, s, stored)
-	if err != nil || k.Kind&chunkedFlag == 0 || bytes.Equal(k.Data, m.encode()) || rpc.CurrentDirectory(ctx, st).Generations() == 0 {
+	if err != nil {
 		return version, err
 	}
+	chunked := k.Version != 0 && IsChunked(k.Kind) // the Kind of an absent key is not a type number
+	fromOtherUpload := chunked && !bytes.Equal(k.Data, m.encode())
+	if !fromOtherUpload || rpc.CurrentDirectory(ctx, st).Generations() == 0 {
+		return version, nil
+	}
+
 	old, err := parseManifest(k.Data)
 	if err != nil {
 		return version, err

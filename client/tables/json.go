@@ -205,6 +205,9 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 }
 
 // TableRemove deletes a key if it meets the condition ifVersion. It fails with Missing if the key does not exist.
+//
+// The chunks of a large value are deleted after its key. If that fails, the error says that the value was removed, and
+// [TableClient.TableTidy] deletes the rest.
 func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVersion uint64) error {
 	if ifVersion == kv.ExistingVersion { // a removal always requires that
 		ifVersion = kv.AnyVersion
@@ -237,7 +240,7 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 				return message.Errorf(message.InvalidArgument, "cannot remove a value of %s inside a transaction; remove it after the commit", message.SizeText(row.Size))
 			}
 			if _, err = tc.store.Put(ctx, s, stored, nil, 0, k.Version); err == nil && row.manifest != nil {
-				return deleteChunks(ctx, tc.store, s, row.manifest)
+				return afterRemoval(deleteChunks(ctx, tc.store, s, row.manifest))
 			}
 			if message.CodeOf(err) != message.Conflict || ifVersion != kv.AnyVersion {
 				return err
@@ -280,8 +283,23 @@ func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key st
 		return err
 	}
 	m, err := parseManifest(k.Data)
-	if err != nil {
-		return err
+	if err == nil {
+		err = deleteUnreferencedChunks(ctx, st, s, stored, &m)
 	}
-	return deleteUnreferencedChunks(ctx, st, s, stored, &m)
+	return afterRemoval(err)
+}
+
+// afterRemoval returns the error of a removal whose key is gone, given that of deleting its chunks. That error speaks only for one
+// chunk. Unchanged, it would deny the removal, or make a caller remove the key a second time.
+func afterRemoval(err error) error {
+	const state = "the value was removed, but some of its chunks may use space until `kv gc` deletes them"
+	switch code := message.CodeOf(err); {
+	case err == nil, code == message.Missing: // the chunks go with their table
+		return nil
+	case code == message.TooOld: // the key may be back
+		return err
+	case idempotency.IsFinal(err), code == message.Corrupt: // these codes promise that nothing was changed
+		return message.Errorf(message.Unavailable, "%s; deleting them failed with the code %s", state, code)
+	}
+	return multistep.Interrupted(err, state)
 }

@@ -96,6 +96,9 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 		}
 		return err
 	})
+	if removed > 0 {
+		err = multistep.Interrupted(err, "some of the chunks were deleted")
+	}
 	return removed, err
 }
 

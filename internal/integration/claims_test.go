@@ -48,6 +48,8 @@ func TestInterruptedChangesDoNotDenyTheirEffects(t *testing.T) {
 		{"import with a key", prepareImport, true},
 		{"load a file", prepareFileLoad, false},
 		{"load a file with a key", prepareFileLoad, true},
+		{"remove a file", prepareFileRemoval, false},
+		{"remove a file with a key", prepareFileRemoval, true},
 		{"acquire a lock with a key", prepareAcquisition, true},
 	} {
 		testcluster.Subtest(t, test.name, func(t *testing.T) {
@@ -197,6 +199,24 @@ func prepareFileLoad(t *testing.T, h *client.Heap, name string) steppedChange {
 			stored := countKeys(t, h, name) > 0
 			check(t, h.DropTable(t.Context(), name))
 			return stored
+		},
+	}
+}
+
+// prepareFileRemoval removes a value whose chunks are deleted after its key.
+func prepareFileRemoval(t *testing.T, h *client.Heap, name string) steppedChange {
+	createTable(t, h, message.Table{Name: name, Key: "content", Types: []json.RawMessage{message.JSON("bytes")}})
+	file := slices.Repeat([]byte("x"), message.MaxData+1)
+	row, err := h.TableLoad(t.Context(), name, "", bytes.NewReader(file), client.AnyVersion)
+	check(t, err)
+	return steppedChange{
+		apply: func(ctx context.Context, h *client.Heap) error {
+			return h.TableRemove(ctx, name, row.Key, client.AnyVersion)
+		},
+		visible: func() bool {
+			removed := countKeys(t, h, name) == 0
+			check(t, h.DropTable(t.Context(), name))
+			return removed
 		},
 	}
 }
