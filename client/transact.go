@@ -219,6 +219,11 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 			if x.Of < 1 || x.Of > i || t.Do[x.Of-1].Kind != TxMalloc {
 				return nil, message.Errorf(message.InvalidArgument, "do[%d] refers to do[%d], which is not an earlier allocation", i, x.Of-1)
 			}
+			if size := t.Do[x.Of-1].Size; uint64(a) >= size {
+				return nil, message.Errorf(message.NotAllocated,
+					"do[%d]: the offset %d is beyond the end of the %s that do[%d] allocates; nothing was changed",
+					i, uint64(a), message.SizeText(size), x.Of-1)
+			}
 			a += *results[x.Of-1].Address
 		}
 		r, err := tx.change(x, a)
