@@ -235,6 +235,9 @@ func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	f.h.refresh(ctx)
+
+	// The leaders must follow the new rules by the time the user is told.
+	rpc.CurrentDirectory(ctx, caller(f))
+	rpc.PublishDirectory(ctx, caller(f))
 	return int(a.Value), nil
 }

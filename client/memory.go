@@ -313,7 +313,7 @@ func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Writt
 		return err
 	})
 	if started {
-		err = multistep.Interrupted(err, "some of the bytes may have been written")
+		err = multistep.InterruptedWrite(err, "some of the bytes may have been written")
 	}
 	return w, err
 }

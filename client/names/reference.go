@@ -25,7 +25,7 @@ func (nc NameClient) askTag(ctx context.Context, d *message.Directory, home mess
 	}
 
 	r := uncheckable(n)
-	if d.Format() >= message.AccessByNameFormat && a.Size != 0 {
+	if a.Size != 0 { // from message.AccessByNameFormat on
 		r.Tag = n.Tag
 		r.Seen = a.Index
 		r.Size = a.Size

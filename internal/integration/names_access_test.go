@@ -174,6 +174,48 @@ func TestKeyedRetryByNameAcrossTheUpgrade(t *testing.T) {
 	})
 }
 
+// Neither the nodes' own clients nor a connected one have a reason to read the directory again.
+func TestUpgradeTurnsTheChecksOn(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, message.AccessByNameFormat-1)
+		a, connected := c.malloc(1, "x"), c.Dial(1)
+		clients := []*client.Heap{connected.Heap, c.Nodes[0].Heap(), c.Nodes[1].Heap(), c.Nodes[2].Heap()}
+		c.resolves("x", a)
+		ok(connected.Named(c.ctx, "x"))(t)
+		ok(c.Dial(0).Control.Upgrade(c.ctx))(t)
+
+		var slow []context.Context
+		for _, h := range clients {
+			ctx := client.WithRestoreFence(c.ctx)
+			ok(h.Named(ctx, "x"))(t)
+			slow = append(slow, ctx)
+		}
+		c.replace(c.Dial(2), a)
+
+		for i, h := range clients {
+			_, err := h.WriteAt(slow[i], []byte("hello"), a)
+			c.expect(message.NotAllocated, err)
+		}
+		c.expectContent(a, ledger)
+	})
+}
+
+func TestOffsetStaysInTheLabeledAllocation(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest, testcluster.Companies(1))
+		hole, neighbor := c.malloc(1, ""), c.malloc(2, "")
+		check(t, c.heap.Free(c.ctx, hole))
+		for _, change := range []string{`{"write":{"address":"new+64","value":"hello"}}`, `{"free":{"address":"new+64"}}`} {
+			request := `POST /v1/transactions {"do":[{"malloc":{"size":64,"as":"new"}},` + change + `]}`
+			if reply := c.Send(0, request).Body.String(); !strings.Contains(reply, "is beyond the end") {
+				t.Errorf("%s returned %s, want a refusal of the offset", request, reply)
+			}
+		}
+		c.expectContent(neighbor, make([]byte, 8))
+		c.allocated(neighbor)
+	})
+}
+
 func TestLeaseHolderChecksNames(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := newNameTest(t, directory.Latest, writeBack)

@@ -42,6 +42,18 @@ func Interrupted(err error, state string) error {
 	default:
 		return err
 	}
+	return replaceClaims(err, code, state)
+}
+
+// InterruptedWrite is Interrupted for a piece of a longer write. That can also stop because its allocation has been freed.
+func InterruptedWrite(err error, state string) error {
+	if message.CodeOf(err) == message.NotAllocated {
+		return replaceClaims(err, message.NotAllocated, state)
+	}
+	return Interrupted(err, state)
+}
+
+func replaceClaims(err error, code message.Code, state string) error {
 	claims := strings.NewReplacer("nothing was changed", state, "nothing was allocated", state, "nothing was read", state)
 	return message.Errorf(code, "%s", claims.Replace(err.Error()))
 }

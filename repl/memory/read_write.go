@@ -156,7 +156,7 @@ func copyIn(s *repl.Shell, c *repl.Call, f *os.File, a message.Addr, size uint64
 		case at == 0:
 			return err
 		}
-		err = multistep.Interrupted(err, "the rest may be missing")
+		err = multistep.InterruptedWrite(err, "the rest may be missing")
 		return fmt.Errorf("only the first %s of %s were written: %w", message.SizeText(at), message.SizeText(size), s.Explain(c.Ctx, err))
 	})
 	return all, err

@@ -73,7 +73,7 @@ func lateAccess(s *scenario) {
 	all := accesses()
 	late := all[s.dice.IntN(len(all))]
 	refused := false
-	checkable := reference.Tag != 0 // the client may not have heard of an upgrade
+	checkable := reference.Tag != 0 // a leader that was cut off may not have heard of an upgrade
 	if checkable {
 		s.throughGo(history.Write, "late access by name", func(ctx context.Context, h *client.Heap) error {
 			err := late(byname.Begin(ctx, reference), h, reference.Address+8)

@@ -52,12 +52,27 @@ func (s *Server) Service(change, batch service.Handler) service.Service {
 		message.TAG:            s.handleTag,
 		message.NAME:           s.handleName,
 		message.NAMES:          s.readNames,
+		message.TAGS:           s.readTags,
 		message.FREE:           s.releasingNames(s.host.Submit),
 		message.BATCH:          s.afterAdoption(batch),
 		message.CHANGE:         change,
 		message.PREPARE:        change,
 		message.COMMITPREPARED: change,
 	}}
+}
+
+// readTags serves TAGS. A reply with the allocation's size invites the client to send name checks, so it has that only if the
+// cluster's format allows them. The client cannot decide this, because nothing tells it of an upgrade.
+func (s *Server) readTags(m *message.Message, reply service.Reply) {
+	if s.host.Directory().Format() >= message.AccessByNameFormat {
+		s.host.Submit(m, reply)
+		return
+	}
+	s.host.Submit(m, func(a *message.Message) {
+		a.Size = 0
+		a.Txn = message.Txn{}
+		reply(a)
+	})
 }
 
 // spawn runs f in the background. It returns false if the node is stopping or already runs too many such tasks.

@@ -274,7 +274,7 @@ func partialWriteError(c *web.Call, err error, done, length uint64) error {
 	if done == 0 {
 		return err
 	}
-	f := c.Classify(multistep.Interrupted(err, "the rest may be missing"))
+	f := c.Classify(multistep.InterruptedWrite(err, "the rest may be missing"))
 	return &web.StatusError{Status: f.Status, Code: f.Code, Text: fmt.Sprintf("only the first %s of %s were written: %s", message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.Text)}
 }
 
