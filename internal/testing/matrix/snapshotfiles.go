@@ -106,24 +106,24 @@ func loseSnapshotFiles(r *run) {
 	r.restart(ids...)
 
 	defer r.withoutSnapshots()() // an overlapping restore could choose a lost one
-	if s := r.snapshot(); !r.readable(s.id) {
-		r.fail(history.Lost, "snapshot %.8s of the intact heap was acknowledged, but cannot be read", s.id)
+	s := r.snapshot()
+	if err := r.readError(s.id); err != nil {
+		r.fail(history.Lost, "snapshot %.8s of the intact heap was acknowledged, but cannot be read: %v", s.id, err)
 	}
 	r.removeLostSnapshots()
 }
 
-// readable reports whether a snapshot can be saved to a file.
-func (r *run) readable(id string) (is bool) {
+// readError returns why a snapshot cannot be saved to a file, or nil if it can.
+func (r *run) readError(id string) (missing error) {
 	r.calm()
 	r.await("read snapshot "+id[:8], func(ctx context.Context) error {
 		if _, err := r.admin.KeptSnapshots(ctx); err != nil {
 			return err
 		}
-		_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
-		is = err == nil
-		return unlessMissing(err)
+		_, missing = r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
+		return unlessMissing(missing)
 	})
-	return is
+	return missing
 }
 
 // removeLostSnapshots removes the snapshots that cannot be read, after checking that `status` and `snap ls` say so.
@@ -137,11 +137,12 @@ func (r *run) removeLostSnapshots() {
 	})
 
 	for id, copies := range r.snapshotCopies() {
-		if r.readable(id) {
+		unreadable := r.readError(id)
+		if unreadable == nil {
 			continue
 		}
 		if copies > 0 || state == health.Healthy {
-			r.fail(history.Defect, "snapshot %.8s cannot be read, but it is listed with %d copies, and the cluster is %s", id, copies, state)
+			r.fail(history.Defect, "snapshot %.8s is listed with %d copies, and the cluster is %s, but it cannot be read: %v", id, copies, state, unreadable)
 		}
 		r.snapshots = slices.DeleteFunc(r.snapshots, func(s snapshot) bool { return s.id == id })
 		r.operate("remove the lost snapshot "+id[:8], func(ctx context.Context) error { return unlessMissing(r.admin.DropSnapshot(ctx, id)) })
@@ -177,6 +178,7 @@ func restoreDamaged(r *run) {
 	s = r.snapshot()
 	old := slices.Clone(page)
 	fill()
+	r.compareReplicas() // a replica that still had the old page could repair the snapshot
 	r.rotEverywhere(old)
 	r.expectRefusal(s)
 	r.removeLostSnapshots()
