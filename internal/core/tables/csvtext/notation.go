@@ -20,10 +20,10 @@ type Notation struct {
 
 var zeroGroup = regexp.MustCompile(`[.,]0`)
 
-// IsZeroEnded reports whether s is like 3.10 or 2.0, which a number would shorten to 3.1 and 2.
+// IsZeroEnded reports whether s is like 3.10, which a number would shorten to 3.1.
 func IsZeroEnded(s string) bool {
-	integer, fraction, _ := strings.Cut(strings.TrimPrefix(s, "-"), ".")
-	return strings.HasSuffix(fraction, "0") && IsDigits(fraction) && (integer == "" || IsDigits(integer))
+	integer, fraction, _ := strings.Cut(s, ".")
+	return len(fraction) > 1 && strings.HasSuffix(fraction, "0") && IsDigits(integer) && IsDigits(fraction)
 }
 
 // Add takes a number as it is written, and in JSON's notation.
@@ -51,7 +51,7 @@ func (n *Notation) Add(written, number string, describe func() string) {
 }
 
 // Doubt describes a cell that may lose information as a number, or returns "". Trailing zeros carry none if all cells have the same
-// number of decimals. suspect says that the column also has integers, or another sign of versions.
+// number of decimals. suspect says that the column also has integers, or that its quotes mark it as text.
 func (n *Notation) Doubt(suspect bool) string {
 	switch {
 	case n.Unusual != "":

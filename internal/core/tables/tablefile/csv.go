@@ -85,8 +85,7 @@ func appendValueCell(b []byte, c column, v any) ([]byte, error) {
 	case uint64:
 		return strconv.AppendUint(b, v, 10), nil
 	case string:
-		needsQuotes := csvtext.IsZeroEnded(v) && !csvtext.LooksLikeFormula(v) // they tell Infer that 3.10 is not a price
-		if c.typ.Kind() == "text" && needsQuotes {
+		if c.typ.Kind() == "text" && csvtext.IsZeroEnded(v) { // the quotes tell Infer that 3.10 is not a price
 			return strconv.AppendQuote(b, v), nil
 		}
 		if c.typ.Kind() != "any" {
@@ -121,8 +120,6 @@ type csvReader struct {
 	rows    int64
 	key     []any
 	fields  map[string]any
-
-	keepsQuotedZeros bool // in columns of the type any; see File.keepsQuotedZeros
 }
 
 func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
@@ -134,27 +131,11 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-
-	keepsQuotedZeros := false
-	if slices.ContainsFunc(l.columns, func(c column) bool { return c.typ != nil && c.typ.Kind() == "any" }) {
-		keepsQuotedZeros, err = f.keepsQuotedZeros(h)
-		if err != nil {
-			return Report{}, err
-		}
-	}
-
 	records, err := f.records(h, "checking the file")
 	if err != nil {
 		return Report{}, err
 	}
-	r := &csvReader{
-		records:          records,
-		layout:           l,
-		schema:           s,
-		fields:           map[string]any{},
-		numbers:          newNumbers(f.options, h),
-		keepsQuotedZeros: keepsQuotedZeros,
-	}
+	r := &csvReader{records: records, layout: l, schema: s, fields: map[string]any{}, numbers: newNumbers(f.options, h)}
 	var row Row
 	var label string // the first cell of the last row
 	err = r.each(func() (err error) {
@@ -393,8 +374,6 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	case kind == "ref" || kind == "null":
 		return trimmed, nil
 	case kind == "any" && !isJSONCell(text):
-		return text, nil
-	case kind == "any" && r.keepsQuotedZeros && r.isQuoted(at) && csvtext.IsZeroEnded(trimmed):
 		return text, nil
 	case trimmed == "TRUE" || trimmed == "FALSE":
 		return trimmed == "TRUE", nil

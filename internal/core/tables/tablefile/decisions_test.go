@@ -110,46 +110,11 @@ func markThatExplains(cells []string, file string) (mark string) {
 
 func TestTrailingZeros(t *testing.T) {
 	for cells, want := range map[string]string{
-		"19.99 5.90": "float", `"19.99" "5.90"`: "text", "5.90": "float", "1.250 2.125": "float",
+		"19.99 5.90": "float", `"19.99" "5.90"`: "float", "5.90": "float", "1.250 2.125": "float",
 		"1.10 1.9": "text", "1.10 2": "text", "01.10 02.25": "text", `"3.10" 3.11`: "text",
 	} {
 		if got := created(t, "id,value\na,"+strings.ReplaceAll(cells, " ", "\nb,")); !strings.HasPrefix(got, `"`+want) {
 			t.Errorf("%s: got %s, want %s", cells, got, want)
-		}
-	}
-}
-
-func TestQuotesProtectZeros(t *testing.T) {
-	const text, number = `"v":"3.10"`, `"v":3.1}`
-	allQuoted := `"id","n","v"` + "\n" + `"a",NA,"3.10"` + "\n"
-	filler := strings.Repeat(`"`+strings.Repeat("k", 300)+`",NA,"3.11"`+"\n", sampleSize/300)
-	anyTable := schema(t, "text", `{"n":"text?","v":"any"}`)
-
-	for _, c := range []struct {
-		name, file string
-		options    Options
-		want       string
-	}{
-		{"bare text", "id,n,v\na,x,\"3.10\"\n", Options{}, text},
-		{"bare header", "id,n,v\n\"a\",\"x\",\"3.10\"\n", Options{}, text},
-		{"semicolons", "id;n;v\na;x;\"3.10\"\n", Options{}, text},
-		{"negative", "id,n,v\na,x,\"-3.10\"\n", Options{}, `"v":"-3.10"`},
-		{"bare cell after the sample", allQuoted + filler + `"z",8,"3.12"`, Options{}, text},
-		{"only missing values are bare", allQuoted, Options{}, number},
-		{"only null markers are bare", allQuoted + `"b",unset,"3.11"`, Options{Null: []string{"unset"}}, number},
-		{"no quotes", "id,n,v\na,x,3.10\n", Options{}, number},
-		{"no zero to lose", "id,n,v\na,x,\"3.1\"\n", Options{}, number},
-		{"decimal mark", "id,n,v\na,x,\"3.10\"\n", Options{Decimal: Point}, number},
-	} {
-		for name, table := range map[string]*Schema{"a new table": nil, "the type any": &anyTable} {
-			x, err := load(t, c.file, table, c.options)
-			if err != nil {
-				t.Errorf("%s, into %s: got %v, want %s", c.name, name, err, c.want)
-				continue
-			}
-			if got := write(t, JSONLines, x.schema, x.rows[:1]); !strings.Contains(got, c.want) {
-				t.Errorf("%s, into %s: got %s, want %s", c.name, name, got, c.want)
-			}
 		}
 	}
 }

@@ -21,7 +21,9 @@ type evidence struct {
 	hasTime                 bool // some cell is a time with its zone
 	numbers                 *numbers
 	notation                csvtext.Notation
-	quotedZeros             int    // cells like "3.10", with the quotes
+	unlikeExport            bool   // some fraction is not quoted as an export of text would quote it
+	quotedZeroEnded         bool   // some cell is like "3.10", with the quotes
+	bareValue               bool   // some number, date or boolean has no quotes
 	firstComma              string // describes a cell that stays text, but would be a number with a decimal comma
 	doubt                   string // describes a cell that may be a number, but also something that a number would not keep
 
@@ -30,7 +32,7 @@ type evidence struct {
 	otherWords bool     // some word does not
 
 	// These describe the first such cell.
-	firstWord, firstJSON, firstEmpty, firstLong, firstQuotedZero string
+	firstWord, firstJSON, firstEmpty, firstLong string
 }
 
 // identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
@@ -40,7 +42,7 @@ var zonedTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d[Tt ][\d:.,]+([Zz]|[-+]\d\d:
 
 var floatType, _ = tables.ParseType([]byte("float"))
 
-func (e *evidence) add(cell string, null, text, quoted bool, where func() string) {
+func (e *evidence) add(cell string, null, text bool, where func() string) {
 	written := strings.TrimSpace(cell)
 	describe := func() string { return where() + ": " + message.Quote(written) }
 	switch {
@@ -60,6 +62,7 @@ func (e *evidence) add(cell string, null, text, quoted bool, where func() string
 	}
 	seen := e.cells
 	e.cells++
+	e.noteQuotes(written, text)
 	s := csvtext.UsualNotation(written)
 	if s != written && e.notation.Unusual == "" {
 		e.notation.Unusual = describe()
@@ -93,6 +96,7 @@ func (e *evidence) add(cell string, null, text, quoted bool, where func() string
 	if e.ints < seen && e.floats < seen {
 		return
 	}
+	e.unlikeExport = e.unlikeExport || text != csvtext.IsZeroEnded(s)
 	if n := e.numbers.read(s, true, where); n != "" {
 		if isInt64(n) {
 			e.ints++
@@ -103,18 +107,19 @@ func (e *evidence) add(cell string, null, text, quoted bool, where func() string
 		if n != "0" || e.numbers.commaFile { // otherwise a question about the decimal mark comes first
 			e.notation.Add(s, n, describe)
 		}
-		hasFraction := strings.Contains(n, ".") // the point in "1.250" may separate thousands
-		if quoted && hasFraction && csvtext.IsZeroEnded(written) {
-			e.addQuotedZero(describe)
-		}
 	}
 }
 
-func (e *evidence) addQuotedZero(describe func() string) {
-	if e.quotedZeros == 0 {
-		e.firstQuotedZero = describe()
+// noteQuotes records whether the file uses quotes to tell text from other values. A missing value shows nothing, because programs
+// that quote every cell leave NULL bare.
+func (e *evidence) noteQuotes(cell string, quoted bool) {
+	switch {
+	case quoted:
+		e.quotedZeroEnded = e.quotedZeroEnded || csvtext.IsZeroEnded(cell)
+	case !e.bareValue:
+		first := strings.TrimLeft(cell, "-.")
+		e.bareValue = isBoolean(cell) || (first != "" && csvtext.IsDigits(first[:1]))
 	}
-	e.quotedZeros++
 }
 
 func isBoolean(word string) bool {

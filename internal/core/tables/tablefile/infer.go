@@ -97,8 +97,6 @@ type inference struct {
 	numbers  fileNumbers // those of the columns
 	key      []int
 	deadline int // the column of the deadlines, or -1
-
-	keepsQuotedZeros bool // see File.keepsQuotedZeros
 }
 
 func (f *File) inferCSV() (d Definition, err error) {
@@ -118,20 +116,13 @@ func (f *File) inferCSV() (d Definition, err error) {
 	}
 	err = r.each(func() error {
 		for i := range x.columns {
-			x.columns[i].add(r.cell(i), r.isNull(i), r.isText(i), r.isQuoted(i), func() string { return r.where(i) })
+			x.columns[i].add(r.cell(i), r.isNull(i), r.isText(i), func() string { return r.where(i) })
 		}
 		return nil
 	})
 	if err != nil {
 		return d, err
 	}
-	if slices.ContainsFunc(x.columns, func(e evidence) bool { return e.quotedZeros > 0 }) {
-		x.keepsQuotedZeros, err = f.keepsQuotedZeros(x.Header)
-		if err != nil {
-			return d, err
-		}
-	}
-
 	var renamed tally
 	for i, e := range x.columns {
 		if written[i] == "" && e.cells+e.nulls == 0 {
@@ -221,10 +212,13 @@ func (x *inference) holdsValues(i int) bool {
 // settleTypes keeps as text the columns whose numbers may be something else, and makes sure that the others have a known decimal
 // mark. It explains the types that may surprise.
 func (x *inference) settleTypes(o Options) (notes []string, err error) {
+	leavesValuesBare := slices.ContainsFunc(x.columns, func(e evidence) bool { return e.bareValue })
 	for i := range x.columns {
 		e := &x.columns[i]
 		if o.Decimal == "" && e.isNumber() {
-			e.doubt = x.doubt(e)
+			quotedAsText := leavesValuesBare && e.quotedZeroEnded
+			quotedAsInExport := x.Delimiter == ',' && !x.Quoted && !e.unlikeExport
+			e.doubt = e.notation.Doubt(e.plainInts > 0 || quotedAsText || quotedAsInExport)
 		}
 		if !x.holdsValues(i) || !e.isNumber() {
 			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && (!e.otherWords || 2*e.words <= e.cells)}
@@ -246,17 +240,6 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 	}
 	_, notes = reasons.notes("chose the type text for", "column")
 	return notes, x.numbers.end()
-}
-
-// doubt describes a cell that a column of numbers may not preserve, or returns "".
-func (x *inference) doubt(e *evidence) string {
-	if x.keepsQuotedZeros && e.quotedZeros > 0 {
-		return e.firstQuotedZero
-	}
-
-	// An export that has lost its header has no bare cell if its keys need quotes.
-	mayBeExport := x.Line == 0 && e.quotedZeros == e.cells
-	return e.notation.Doubt(e.plainInts > 0 || mayBeExport)
 }
 
 // inferKey returns the key type, and sets the option Key.

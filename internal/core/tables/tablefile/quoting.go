@@ -126,39 +126,3 @@ func (f *File) survey(h csvtext.Header, quoting string) (s quoteSurvey, err erro
 	}
 	return s, err
 }
-
-// errBareCell ends the search for a cell without quotes.
-var errBareCell = errors.New("a cell has no quotes")
-
-// keepsQuotedZeros reports whether a cell such as "3.10" is text wherever the table does not require a number. Such a cell needs no
-// quotes, so they are deliberate, unless the file quotes everything. The option Decimal says that the cell is a number anyway.
-//
-// It reads the file up to the first cell without quotes.
-func (f *File) keepsQuotedZeros(h csvtext.Header) (bool, error) {
-	if f.options.Decimal != "" {
-		return false, nil
-	}
-	bareHeader := h.Line > 0 && !h.Quoted
-	if bareHeader {
-		return true, nil
-	}
-
-	r, err := f.records(h, "checking the quotes")
-	if err != nil {
-		return false, err
-	}
-	err = r.each(func() error {
-		for i, cell := range r.Cells {
-			// Programs that quote everything still leave NULL bare.
-			missing := csvtext.IsBlank(cell) || csvtext.IsUsualNull(cell) || r.isNull(i)
-			if !missing && !r.isQuoted(i) {
-				return errBareCell
-			}
-		}
-		return nil
-	})
-	if errors.Is(err, errBareCell) {
-		return true, nil
-	}
-	return false, err
-}

@@ -165,11 +165,6 @@ func (r *records) isNull(i int) bool {
 		(r.Spans[i].Null || r.options.Null != nil && !csvtext.IsBlank(r.Cells[i]) && slices.Contains(r.options.Null, strings.TrimSpace(r.Cells[i])))
 }
 
-// isQuoted reports whether the current row has a cell, and has it in quotes.
-func (r *records) isQuoted(i int) bool {
-	return i >= 0 && i < len(r.Cells) && r.Spans[i].Quoted
-}
-
 // isText reports whether a cell is text even if it is blank, because the file writes a missing value in another way.
 func (r *records) isText(i int) bool {
 	return i >= 0 && i < len(r.Cells) &&
