@@ -161,7 +161,10 @@ export class RaftPanel {
     if (this.timeline.at === null) {
       return this.breaker.on ? "The fault switch is on, so Pause holds the company." : "";
     }
-    return this.breaker.on || this.playing ? "" : "Only the replay is paused. To hold the company, turn on the fault switch, and pause the live view.";
+    if (this.breaker.on) {
+      return "This is a replay. To hold the company, go back to live, and pause there.";
+    }
+    return this.playing ? "" : "Only the replay is paused. To hold the company, turn on the fault switch, and pause the live view.";
   }
 
   /** Whether the panel shows a held company as it is now, so that its controls act on the cluster and not on the replay. */
