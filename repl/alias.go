@@ -47,24 +47,15 @@ func checkAliasName(w string) error {
 		return message.Errorf(message.InvalidArgument, "invalid alias name %s: expected a letter followed by letters, digits, - or _", message.Quote(w))
 	}
 
-	command, reserved := reservedFor(w)
-	if reserved {
-		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), command)
-	}
-	return nil
-}
-
-// reservedFor returns the command for which a word is reserved.
-func reservedFor(w string) (command string, reserved bool) {
 	if slices.Contains(reservedCommands, w) || slices.Contains(reservedSynonyms, w) {
-		return matching(w)[0].Name, true
+		return message.Errorf(message.InvalidArgument, "invalid alias name %s: it already refers to the command %s; choose another name", message.Quote(w), matching(w)[0].Name)
 	}
 	for _, name := range reservedCommands {
 		if strings.HasPrefix(name, w) {
-			return name, true
+			return message.Errorf(message.InvalidArgument, "invalid alias name %s: it is reserved, because the command %s begins with it; choose another name", message.Quote(w), name)
 		}
 	}
-	return "", false
+	return nil
 }
 
 // expandAlias returns the rest of the line that begins with c, with the alias's text in place of its name. ok is false if c does not

@@ -89,3 +89,20 @@ func TestAliasIsNeverGrouped(t *testing.T) {
 		t.Error("a script would send the hidden command in a group, want the alias to run")
 	}
 }
+
+func TestAliasRefusalSaysWhy(t *testing.T) {
+	for name, want := range map[string]string{
+		"map":    "it already refers to the command map",
+		"malloc": "it already refers to the command m;",
+		"ma":     "it is reserved, because the command map begins with it",
+	} {
+		if err := checkAliasName(name); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("checkAliasName(%s) = %v, want %q", name, err, want)
+		}
+	}
+	for _, name := range []string{"mal", "ta", "fr"} {
+		if err := checkAliasName(name); err != nil {
+			t.Errorf("checkAliasName(%s) = %v, but the manual calls that name valid", name, err)
+		}
+	}
+}

@@ -30,8 +30,10 @@
 //	REPL8  No command waits without making progress, unless waiting is its purpose. The timeout bounds a whole command or, if
 //	    it is long, each of its steps (wait.Step).
 //	REPL9  `_` and `last` never outlive a command that should have set them. If that command fails, is pending or is not run,
-//	    they are unset, and using them is an error that says why (references.go).
-//	REPL10 After Ctrl-C or a declined question, nothing runs that the user entered before (question.go).
+//	    they are unset, and using them is an error that says why (references.go). After a command that the shell cannot identify,
+//	    nothing is changed through them without consent (doubt.go).
+//	REPL10 After Ctrl-C or a declined question, nothing runs that the user entered before (question.go). Type-ahead never
+//	    answers a question.
 //
 // Goroutines: one draws the progress of a running command (progress.go), and a command may start more for its own duration.
 // An interactive shell has three more: for interrupts (interrupt.go), for the terminal's other signals (terminal.go), and

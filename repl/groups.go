@@ -96,5 +96,8 @@ func (s *Shell) opOf(c *Command, parsing error) (op group.Op, ok bool) {
 	if parsing != nil || c.more || c.traced || len(c.options) > 0 || c.check() != nil || c.Verb.Batch == nil {
 		return op, false
 	}
+	if s.inDoubt(LastAddress) && c.usesLastAddress() {
+		return op, false
+	}
 	return c.Verb.Batch(s, c)
 }

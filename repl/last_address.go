@@ -12,18 +12,24 @@ import (
 type lastAddress struct {
 	last    message.Addr
 	hasLast bool
-	chosen  message.Addr // what last would be if listings did not move it; 0 if only listings have set it
+	chosen  message.Addr // what last would be if listings did not move it; 0 if it would be unset, or was in doubt
+
+	emptyListing string // the command that has printed no address since last was set; "" if there is none
 }
 
 // SetLastAddress remembers the address that `_` stands for.
 func (s *Shell) SetLastAddress(a message.Addr) {
-	s.chosen = a
 	s.SetListedAddress(a)
+	s.chosen = a
 }
 
 // SetListedAddress is SetLastAddress for a row of a listing, which the user did not choose.
 func (s *Shell) SetListedAddress(a message.Addr) {
+	if s.inDoubt(LastAddress) {
+		s.chosen = 0
+	}
 	s.last, s.hasLast = a, true
+	s.emptyListing = ""
 	s.SetReference(LastAddress)
 }
 
@@ -41,18 +47,48 @@ func (s *Shell) resolveLastAddress() (message.Addr, error) {
 // IsLastAddress reports whether the word is `_`, without an offset.
 func (w Word) IsLastAddress() bool { return w.Text == "_" && !w.Quoted }
 
-// confirmLastAddress asks a user at a terminal before a command changes something at `_`, if a listing has moved it.
+// confirmLastAddress stops a command that changes something at `_`, if that may not be the address that the user has in mind.
+// After a listing, only a user at a terminal is asked, because scripts rely on the last address printed.
 func (s *Shell) confirmLastAddress(cmd Command) error {
-	moved := s.chosen != 0 && s.chosen != s.last && s.unset[LastAddress].why == ""
-	if s.Ask == nil || !moved || !cmd.usesLastAddress() || cmd.effect() == NoChange {
+	isSet := s.hasLast && s.unset[LastAddress].why == ""
+	surprise := s.listingSurprise()
+	suspect := s.inDoubt(LastAddress) || (s.Ask != nil && surprise != "")
+	if !isSet || !suspect || !cmd.usesLastAddress() || cmd.effect() == NoChange {
 		return nil
 	}
+
 	c := &Call{Command: cmd, Progress: &Progress{con: s.Console}} // no progress is shown yet
-	err := s.Confirm(c, fmt.Sprintf("A listing has moved _ from %s to its last row.\n`%s` will act on %s.", s.chosen, cmd.FullName(), s.last))
-	if err == nil {
-		s.chosen = s.last
+	var err error
+	if s.inDoubt(LastAddress) {
+		err = s.confirmDoubtful(c, doubtfulUse{
+			reference: LastAddress,
+			word:      "_",
+			target:    s.last.String(),
+			instead:   "an address or a name (_ was " + s.last.String() + ")",
+		})
+	} else {
+		err = s.Confirm(c, fmt.Sprintf("%s\n`%s` will act on %s.", surprise, cmd.FullName(), s.last))
 	}
-	return err
+	if err != nil {
+		return err
+	}
+
+	s.chosen = s.last
+	s.emptyListing = ""
+	return nil
+}
+
+// listingSurprise says what a listing has done to `_` that the user may not expect. It returns "" if there is nothing.
+func (s *Shell) listingSurprise() string {
+	switch {
+	case s.emptyListing != "":
+		return "`" + s.emptyListing + "` listed nothing, so _ is still an earlier address."
+	case s.chosen == s.last:
+		return ""
+	case s.chosen == 0:
+		return "A listing has set _ to its last row."
+	}
+	return fmt.Sprintf("A listing has moved _ from %s to its last row.", s.chosen)
 }
 
 // usesLastAddress reports whether `_` appears in the place of an ADDRESS. Elsewhere it is text, such as a key.

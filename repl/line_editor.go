@@ -17,7 +17,7 @@ type lineEditor interface {
 	hints(shown func() bool) // shows the expected arguments in gray while shown is true
 	interrupted()            // called when Ctrl-C arrives as a signal
 	discard()                // drops the pasted lines and the type-ahead; only for the goroutine that reads lines
-	takeDiscarded() []string // returns the lines that interrupted and discard have dropped since the last call
+	takeDiscarded() []string // returns the lines that Ask, interrupted and discard have dropped since the last call
 	lend() (back func())     // gives the terminal to another program until back is called
 }
 
@@ -66,12 +66,17 @@ func (p *dumbTerminal) ReadLine() (string, error) {
 	p.mu.Lock()
 	prompt := p.prompt
 	p.mu.Unlock()
-	return p.Ask(prompt)
+	return p.read(prompt)
 }
 
 func (p *dumbTerminal) Ask(question string) (string, error) {
+	p.discard()
+	return p.read(question)
+}
+
+func (p *dumbTerminal) read(prompt string) (string, error) {
 	p.in.ClearInterrupt()
-	if _, err := io.WriteString(p.out, question); err != nil {
+	if _, err := io.WriteString(p.out, prompt); err != nil {
 		return "", err
 	}
 	line, err := p.lines.next()

@@ -12,7 +12,7 @@ import (
 // LineReader reads lines from a user at a terminal. Any goroutine may use SetPrompt and the two writers, and only one the rest.
 type LineReader interface {
 	ReadLine() (string, error)           // io.EOF if the user exits; errInterrupted, with the partial line, on Ctrl-C
-	Ask(question string) (string, error) // reads a line that is not added to the history
+	Ask(question string) (string, error) // reads a line that is typed after the question appears, and is not added to the history
 	SetPrompt(prompt string)
 	Remember(line string) // adds a line to the history
 	Stdout() io.Writer    // output through these writers does not disturb the prompt

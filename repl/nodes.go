@@ -91,18 +91,28 @@ func (s *Shell) CurrentCompany() message.CompanyID {
 	return 1
 }
 
-// CheckCurrentCompany returns an error if a command has left `_` unset. instead is what the user can give, such as "a node number".
-func (s *Shell) CheckCurrentCompany(word, instead string) error {
-	why := s.unset[LastAddress].why
-	if why == "" {
+// CheckCurrentCompany returns an error if a command has left `_` unset, or if `_` is in doubt and c acts on the cluster. instead is
+// what the user can give, such as "a node number".
+func (s *Shell) CheckCurrentCompany(c *Call, word, instead string) error {
+	if why := s.unset[LastAddress].why; why != "" {
+		return message.Errorf(message.InvalidArgument, "`%s` refers to the company of _, which is not set, because %s; give %s", word, why, instead)
+	}
+
+	onlyAsksNode := c.Verb.runsItsTail() || slices.Contains(onCommands, c.Verb.Name)
+	if onlyAsksNode {
 		return nil
 	}
-	return message.Errorf(message.InvalidArgument, "`%s` refers to the company of _, which is not set, because %s; give %s", word, why, instead)
+	return s.confirmDoubtful(c, doubtfulUse{
+		reference: LastAddress,
+		word:      "`" + word + "` refers to the company of _, which",
+		target:    "company " + s.CurrentCompany().String(),
+		instead:   instead,
+	})
 }
 
 // currentLeader returns the number of the node that leads CurrentCompany, and tells the user which it is.
 func (s *Shell) currentLeader(c *Call) (string, error) {
-	if err := s.CheckCurrentCompany(leaderWord, "a node number"); err != nil {
+	if err := s.CheckCurrentCompany(c, leaderWord, "a node number"); err != nil {
 		return "", err
 	}
 

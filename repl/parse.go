@@ -273,7 +273,7 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 	return base + message.Addr(offset), nil
 }
 
-// ParsePosition is ParseAddress for the start of a listing, which may be anywhere.
+// ParsePosition is ParseAddress for a place that is only described, such as the start of a listing. It may be anywhere.
 func (s *Shell) ParsePosition(c *Call, w Word) (message.Addr, error) {
 	base, offset, err := s.parseBaseAndOffset(c, w)
 	return base + message.Addr(offset), err

@@ -3,8 +3,6 @@ package repl
 import (
 	"context"
 	"errors"
-	"strings"
-	"unicode"
 
 	"dmalloc/message"
 )
@@ -12,7 +10,8 @@ import (
 // Reference is a word that stands for the result of an earlier command.
 //
 // A command that should set a reference says so in Verb.Sets. Its own arguments still see the old value, but the old value does not
-// outlive it: however the command ends, the reference either has the command's result or is unset (REPL9).
+// outlive it: however the command ends, the reference either has the command's result or is unset (REPL9). Only a listing
+// without rows leaves it alone. If the shell cannot tell what a command should have set, see doubt.go.
 type Reference uint8
 
 const (
@@ -26,7 +25,8 @@ const (
 type references struct {
 	lastAddress
 	unset [referenceCount]unsetReason
-	claim referenceClaim // of the running command
+	doubt [referenceCount]string // the text that the shell did not understand since the reference was set; "" if there is none
+	claim referenceClaim         // of the running command
 
 	mallocInDoubt uint64 // the Heap.InDoubt of a command that should have set `_`; `again` completes that command
 }
@@ -43,6 +43,7 @@ type referenceClaim struct {
 	command   string // its name, for messages
 	set       bool   // it has set the reference, or has left that to a Detached
 	kept      bool   // see KeepReference
+	derived   bool   // its arguments contain `_`, so its result is as doubtful as that
 }
 
 // Always is the Verb.Sets of a command whose forms all set r.
@@ -58,7 +59,7 @@ func (s *Shell) claimOf(c Command) referenceClaim {
 	if c.Verb == nil || c.Verb.Sets == nil {
 		return referenceClaim{}
 	}
-	return referenceClaim{reference: c.Verb.Sets(s, &c), command: c.FullName()}
+	return referenceClaim{reference: c.Verb.Sets(s, &c), command: c.FullName(), derived: c.usesLastAddress()}
 }
 
 // claimReference is called before a command starts. The caller must call settle when it has ended, with its error.
@@ -70,17 +71,24 @@ func (s *Shell) claimReference(c Command) (settle func(failure error)) {
 		switch {
 		case s.claim.kept:
 		case failure != nil:
+			s.invalidateWrapped(c)
 			s.invalidate(claim, describeFailure(failure))
-		case !s.claim.set:
-			s.invalidate(claim, "found nothing")
+		case s.claim.set && !claim.derived:
+			s.doubt[claim.reference] = ""
+		case !s.claim.set && claim.reference == LastAddress:
+			s.emptyListing = claim.command
 		}
 	}
 }
 
 // invalidate unsets the reference of a claim. outcome says what became of the command.
 func (s *Shell) invalidate(claim referenceClaim, outcome string) {
-	if claim.reference != NoReference {
-		s.unset[claim.reference] = unsetReason{why: "`" + claim.command + "` " + outcome}
+	if claim.reference == NoReference {
+		return
+	}
+	s.unset[claim.reference] = unsetReason{why: "`" + claim.command + "` " + outcome}
+	if claim.reference == LastAddress {
+		s.chosen = 0
 	}
 }
 
@@ -137,21 +145,31 @@ func (s *Shell) checkReference(r Reference) error {
 	return message.Errorf(message.InvalidArgument, "_ is not set, because %s; %s", reason.why, advice)
 }
 
-// invalidateUnparsed unsets the reference that a command with a syntax error would have set. text is the line from c on.
-func (s *Shell) invalidateUnparsed(c Command, text string) {
-	if c.Verb != nil {
-		s.invalidate(s.claimOf(c), "had a syntax error")
+// invalidateUnrun unsets the reference that c would have set, or doubts all references if c is unknown. text is the line from c on.
+func (s *Shell) invalidateUnrun(c Command, text, outcome string) {
+	if c.Verb == nil {
+		s.doubtReferences(Split(text)[0])
+		return
+	}
+	s.invalidateWrapped(c)
+	s.invalidate(s.claimOf(c), outcome)
+}
+
+// invalidateWrapped handles the commands inside an `on` or a `watch` that has failed or will not run.
+func (s *Shell) invalidateWrapped(c Command) {
+	if !c.Verb.runsItsTail() {
 		return
 	}
 
-	if c.name != "" {
-		text = c.name + c.after
-	}
-	for _, meant := range guessCommands(text) {
-		claim := s.claimOf(meant)
-		onlyShows := claim.reference == LastAddress && meant.effect() == NoChange // a stray `ls` should not cost the user `_`
-		if !onlyShows {
-			s.invalidate(claim, "seems to have been mistyped")
+	for i, part := range Split(c.Tail) {
+		inner, err := parseNext(part)
+		_, isAlias := s.aliases[inner.name]
+		switch {
+		case i > 0 && err == nil && inner.Verb == nil: // nothing follows the ';'
+		case inner.Verb == nil, isAlias, inner.Verb.runsItsTail():
+			s.doubtReferences(c.name + c.rawArgs)
+		default:
+			s.invalidate(s.claimOf(inner), "was not run")
 		}
 	}
 }
@@ -166,40 +184,10 @@ func (s *Shell) invalidateSkipped(text string) {
 		}
 
 		for _, command := range commands {
-			c, _ := parseNext(command)
-			s.invalidate(s.claimOf(c), "was not run")
+			c, err := parseNext(command)
+			if c.Verb != nil || err != nil {
+				s.invalidateUnrun(c, command, "was not run")
+			}
 		}
 	}
-}
-
-// guessCommands returns the commands that text, which begins with an unknown word, may have been meant as: those that the shell
-// suggests for the word, or else those that have the same first letter and accept the arguments.
-func guessCommands(text string) (guesses []Command) {
-	text = strings.TrimLeft(text, Spaces+`"'`)
-	arguments := strings.TrimLeftFunc(text, unicode.IsLetter)
-	word := strings.ToLower(text[:len(text)-len(arguments)])
-	if word == "" {
-		return nil
-	}
-	arguments = " " + strings.TrimLeft(arguments, Spaces)
-
-	all := verbs()
-	for _, name := range suggestedCommands(word, all) {
-		c, _ := parseNext(name + arguments)
-		guesses = append(guesses, c)
-	}
-	if len(guesses) > 0 {
-		return guesses
-	}
-
-	for _, v := range all {
-		if v.Sets == nil || v.Name[0] != word[0] {
-			continue
-		}
-		c, err := parseNext(v.Name + arguments)
-		if err == nil && c.check() == nil {
-			guesses = append(guesses, c)
-		}
-	}
-	return guesses
 }

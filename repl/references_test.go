@@ -89,12 +89,6 @@ func TestLastAddressDoesNotOutliveItsCommand(t *testing.T) {
 		"m 8 # caf\xe9":             "`m` was not run",
 		"nonsense x; m 8":           "`m` was not run",
 		"alias x = m 8\nfoo x; x":   "`m` was not run",
-		"maloc 8":                   "`m` seems to have been mistyped",
-		"alloc 8":                   "`m` seems to have been mistyped",
-		"M 8":                       "`m` seems to have been mistyped",
-		"m8":                        "`m` seems to have been mistyped",
-		"m\u200b8":                  "`m` seems to have been mistyped",
-		"mm 8":                      "`map` seems to have been mistyped",
 		"alias x = m 1\nx":          "`m` failed",
 		"trace m 1":                 "`m` failed",
 		"on 0 m 1":                  "`m` failed",
@@ -106,7 +100,6 @@ func TestLastAddressDoesNotOutliveItsCommand(t *testing.T) {
 		"map x none":                "`map` failed",
 		"d 0x500000002000":          "`d` failed",
 		"d _ missing/file; t 0":     "`t` failed",
-		"t company 9":               "`t company` found nothing",
 		"snap t ffff":               "`snap t` failed",
 	} {
 		t.Run(lines, func(t *testing.T) {
@@ -137,7 +130,7 @@ func TestLastAddressDoesNotOutliveItsCommand(t *testing.T) {
 
 func TestLastAddressSurvivesOtherFailures(t *testing.T) {
 	for _, lines := range []string{
-		"w _ 99 short", "nonsense", "ls", "typo", "mistake", "kil 1", "again", "snap load missing", "map accept 0",
+		"w _ 99 short", "t company 9", "on 9999 r _ 1", "nonsense; d 0x500000001000", "again", "snap load missing", "map accept 0",
 		"d _ missing/file", "map _", "watch --times 2 100ms d _", "alias x = m 1", "echo a; m 1", "m 1; t", "m 1; d 0x500000001004",
 	} {
 		s := newReferenceShell(t)

@@ -89,12 +89,12 @@ func (s *Shell) readLoop(ctx context.Context, reader LineReader, beforePrompt fu
 	}
 }
 
-// skipPasted reports the lines that Ctrl-C or a declined question has discarded.
+// skipPasted reports the lines that Ctrl-C or a question has discarded.
 func (s *Shell) skipPasted(lines []string) {
 	if len(lines) == 0 {
 		return
 	}
-	s.Console.Say("", format.Count(len(lines), "pasted line")+" not run")
+	s.Console.Say(format.Yellow, "discarded the pending input: "+format.Count(len(lines), "pasted line")+" not run")
 	for _, line := range lines {
 		s.invalidateSkipped(line)
 	}

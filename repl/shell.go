@@ -168,6 +168,7 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 			return
 		case err != nil:
 			s.fail("", err, 0)
+			s.doubtReferences(fmt.Sprintf("line %d", s.line))
 		default:
 			s.runLines(ctx, lines.appendBuffered([]string{line}), s.line)
 		}
@@ -302,7 +303,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 // failToParse reports a syntax error in c, which is the first command of line.
 func (s *Shell) failToParse(c Command, line string, err error, took time.Duration) {
 	s.fail(c.name, explainCarriageReturns(line, noteUnreadRest(c, line, err)), took)
-	s.invalidateUnparsed(c, line)
+	s.invalidateUnrun(c, line, "had a syntax error")
 	if c.more {
 		return
 	}

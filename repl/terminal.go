@@ -151,8 +151,13 @@ func (t *terminal) edit() (string, error) {
 	return line, err
 }
 
-// Ask reads a line with question as the prompt. Lines that were pasted earlier do not answer it.
+// Ask reads a line with question as the prompt. It discards type-ahead, and the lines of a bracketed paste keep waiting.
 func (t *terminal) Ask(question string) (string, error) {
+	typeAhead := tty.Lines(t.drain())
+	t.mu.Lock()
+	t.dropped = append(t.dropped, typeAhead...)
+	t.mu.Unlock()
+
 	was := t.view.prompt(question)
 	defer t.view.prompt(was)
 	line, err := t.edit()
@@ -213,6 +218,9 @@ func (t *terminal) nextPasted() (string, bool) {
 func (t *terminal) takeDiscarded() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if len(t.waiting) > 0 {
+		return nil // these were entered first, so they must not set a reference after the dropped lines have unset it
+	}
 	lines := t.dropped
 	t.dropped = nil
 	return lines
@@ -222,7 +230,10 @@ func (t *terminal) takeDiscarded() []string {
 func (t *terminal) interrupted() { t.drop(t.keys.drop()) }
 
 // discard also drains the terminal, which still has the rest of a paste that was not bracketed.
-func (t *terminal) discard() { t.drop(append(t.keys.drop(), t.in.Drain()...)) }
+func (t *terminal) discard() { t.drop(t.drain()) }
+
+// drain removes and returns all type-ahead, whether or not the shell has read it.
+func (t *terminal) drain() []byte { return append(t.keys.drop(), t.in.Drain()...) }
 
 // drop discards the remaining pasted lines, and records them together with the lines of typeAhead.
 func (t *terminal) drop(typeAhead []byte) {

@@ -615,10 +615,10 @@ func TestDecliningStopsAPaste(t *testing.T) {
 		{"Ctrl-D", "xterm", "kv drop old; " + rest, "\x04", "the rest of the line was not run"},
 		{"bracketed, Ctrl-C", "xterm", "\x1b[200~kv drop old\r" + rest + rest + "\x1b[201~\r", "\x03", "2 pasted lines not run"},
 		{"bracketed, no", "xterm", "\x1b[200~kv drop old\r" + rest + "\x1b[201~\r", "no\r", "1 pasted line not run"},
-		{"not bracketed", "xterm", "kv drop old\recho answer\r" + rest + "echo unfinished", "", "2 pasted lines not run"},
-		{"longer than the queue", "xterm", "kv drop old\recho answer\r" + strings.Repeat(rest, 3000), "", "3000 pasted lines not run"},
+		{"not bracketed", "xterm", "kv drop old\r" + rest + "echo unfinished", "no\r", "2 pasted lines not run"},
+		{"longer than the queue", "xterm", "kv drop old\r" + strings.Repeat(rest, 3000), "no\r", "3000 pasted lines not run"},
 		{"dumb, Ctrl-C", "dumb", "kv drop old; " + rest, "\x03", "canceled"},
-		{"dumb, paste", "dumb", "kv drop old\recho answer\r" + rest + "echo unfinished", "", "2 pasted lines not run"},
+		{"dumb, paste", "dumb", "kv drop old\r" + rest + "echo unfinished", "no\r", "2 pasted lines not run"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := startShell(t, os.DevNull, "NO_COLOR=1", "TERM="+tt.term)
@@ -634,6 +634,38 @@ func TestDecliningStopsAPaste(t *testing.T) {
 			if strings.Contains(p.seen, "\nnot this") {
 				t.Errorf("the shell ran a later command, want it to stop: %q", p.seen)
 			}
+		})
+	}
+}
+
+// REPL9 and REPL10.
+func TestTypeAheadDoesNotAnswer(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name, term, typed, answer, outcome string
+	}{
+		{"declined", "xterm", "kill 1\ry\rm 8\r", "no\r", "nothing was changed"},
+		{"confirmed", "xterm", "kill 1\rno\rm 8\r", "yes\r", "node 1 killed"},
+		{"after a bracketed paste", "xterm", "\x1b[200~kill 1\rm 4\r\x1b[201~\rno\rm 8\r", "yes\r", "node 1 killed"},
+		{"dumb", "dumb", "kill 1\ry\rm 8\r", "no\r", "nothing was changed"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			const prompt = "dmalloc n0!?> "
+			p := startShell(t, os.DevNull, "NO_COLOR=1", "TERM="+tt.term)
+			p.expect(prompt)
+			p.send("m 16; kill 2\r")
+			p.expect("node 2 killed")
+			p.expect(prompt)
+
+			p.send(tt.typed)
+			p.expect("Type yes to continue: ")
+			p.send(tt.answer)
+			p.expect(tt.outcome)
+			p.expect("discarded the pending input: 2 pasted lines not run")
+			p.expect(prompt)
+
+			p.send("w _ 3 BAD\r")
+			p.expect("_ is not set, because `m` was not run")
 		})
 	}
 }

@@ -27,13 +27,18 @@ func TestShellLastSnapshotAfterAFailure(t *testing.T) {
 			"snap load " + saved + ".missing":    "`snap load` failed",
 			"snap load":                          "`snap load` failed",
 			"snap laod " + saved:                 "`snap` failed",
-			"snpa load " + saved:                 "`snap load` seems to have been mistyped",
 			"snap --without x":                   "`snap` failed",
 			"snap as":                            "`snap as` failed",
 			"snap restore " + saved + ".missing": "`snap restore` failed",
 		} {
 			for _, use := range []string{"snap restore last", "snap rm last", "snap r last block", "snap save last " + saved, "kv export t - --snapshot last"} {
 				wantText(t, failure+"; "+use, l.runScript(failure+"\n"+use), "`last` is not set, because "+why, "`snap ls`")
+			}
+		}
+		for _, mistake := range []string{"snpa load " + saved, "load " + saved} {
+			for _, change := range []string{"snap restore last", "snap rm last"} {
+				said := l.runScript(mistake + "\n" + change + "\nsnap r last block 3")
+				wantText(t, mistake+"; "+change, said, "`last` may be out of date", "old")
 			}
 		}
 		wantText(t, "the heap after the refusals", l.do("r block 3"), "new")
@@ -56,11 +61,25 @@ func TestShellLastAddressDuringAHold(t *testing.T) {
 			{"m 100\nf _\nraft release\nw _ 5 hello\nr _ 5", "\nhello"},
 			{"m 100\nm 200\nraft release\nd _", ": 200 bytes"},
 			{"m 100\nm none\nraft release\nw _ 5 hello", "_ is not set, because `m` failed"},
+			{"m 100\nblok\nraft release\nw _ 5 hello", "_ may be out of date"},
 			{"m 100\nd keep\nraft release\nr _ 8", "\nprecious"},
 			{"m 1000GiB\nraft release\nw _ 5 hello", "_ is not set, because `m`"},
 		} {
 			wantText(t, tt.script, l.runScript("d keep\nraft hold\n"+tt.script), tt.want)
 			wantText(t, fmt.Sprintf("the earlier block after %q", tt.script), l.do("r keep 8"), "precious")
 		}
+	})
+}
+
+func TestShellOffsetBeyondAName(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 3, testcluster.Companies(1))
+		l.do("m 4k as first; m 4k as second; w second 6 secret; w first+4090 6 inside; snap")
+
+		wantText(t, "who", l.do("who first+4096"), l.do("who second"))
+		for _, read := range []string{"r first+4096 6", "snap r last first+4096 6", "snap r last first+4096"} {
+			wantTexts(t, read, l.runScript(read), "first+4096 is beyond the end of that allocation", "!secret")
+		}
+		wantText(t, "the last bytes", l.do("snap r last first+4090 6"), "inside")
 	})
 }

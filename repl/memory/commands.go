@@ -162,7 +162,7 @@ func fetchAdd(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // who shows the allocation and the company of an address. A free address has only a company.
 func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	a, err := s.ParseAddress(c, c.Args[0])
+	a, err := s.ParsePosition(c, c.Args[0])
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -337,22 +337,10 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return do(allocationRow{a, name, name == "" && namesErr != nil, found.overlapping(a)})
 		})
 	})
-	listsAll := f.from == 0 && f.company == nil && f.node == nil
-	if err == nil && n == 0 && listsAll {
-		keepAddressOfEmptyHeap(s, c)
-	}
 	if err == nil && s.Output == "table" {
 		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(why)
 	}
 	return r, err
-}
-
-// keepAddressOfEmptyHeap is called when a listing of all allocations has no rows. If that proves the heap empty, `_` cannot
-// refer to another allocation, so it stays: `f _; t; f _` reports a double free.
-func keepAddressOfEmptyHeap(s *repl.Shell, c *repl.Call) {
-	if !s.FromSnapshot && listing.From(c.Ctx).Err() == nil {
-		s.KeepReference()
-	}
 }
 
 // totalScope qualifies the total of an incomplete listing.

@@ -112,9 +112,6 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		sp.Close()
 		return repl.Result{}, err
 	}
-	if n == 0 {
-		keepAddressOfEmptyHeap(s, c)
-	}
 	if s.Output == "json" {
 		if n == 0 {
 			_, _ = io.WriteString(sp, "[")

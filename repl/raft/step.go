@@ -108,7 +108,7 @@ func isQuiet(v raftlog.View) bool {
 
 func hold(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if _, held := s.Held(); !held && len(c.Args) == 1 {
-		if err := s.CheckCurrentCompany("raft hold", "a company number"); err != nil {
+		if err := s.CheckCurrentCompany(c, "raft hold", "a company number"); err != nil {
 			return repl.Result{}, err
 		}
 	}

@@ -248,6 +248,9 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
+		if err := s.ConfirmSnapshotWord(c, w, x.ID); err != nil {
+			return repl.Result{}, err
+		}
 		if !slices.Contains(gone, x.ID) {
 			gone = append(gone, x.ID)
 		}
@@ -369,6 +372,10 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 	if err != nil {
 		return x, err
 	}
+	if err := s.ConfirmSnapshotWord(c, w, x.ID); err != nil {
+		return x, err
+	}
+
 	taken, action := time.UnixMilli(x.TakenMS), "rolls back every change made to the heap"
 	if x.Registers > 0 {
 		action += " and to " + format.Count(int(x.Registers), "register")

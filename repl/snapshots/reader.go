@@ -158,6 +158,9 @@ func tableSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // readSnapshot is `r`. Without a size or a file, it reads to the end of the allocation.
 func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return runInSnapshot(s, c, "r", func(s *repl.Shell, args []repl.Word) ([]repl.Word, error) {
+		if err := checkOffset(s, c, args[0]); err != nil {
+			return nil, err
+		}
 		if len(args) > 1 {
 			return args, nil
 		}
@@ -170,6 +173,37 @@ func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		x, err := s.Heap.Lookup(ctx, a)
 		return []repl.Word{args[0], {Text: format.Plain(x.Size - uint64(a-x.Address))}}, err
 	})
+}
+
+// checkOffset refuses NAME+N if it is beyond the allocation that NAME had in the snapshot, where another one may be.
+func checkOffset(s *repl.Shell, c *repl.Call, w repl.Word) error {
+	name, _, hasOffset := strings.Cut(w.Text, "+")
+	if !hasOffset || !message.IsName(name) {
+		return nil
+	}
+	at, err := s.ParsePosition(c, w)
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	base, err := s.Heap.Named(ctx, name)
+	if err != nil {
+		return err
+	}
+	named, err := s.Heap.Lookup(ctx, base)
+	if err != nil {
+		return err
+	}
+
+	offset := uint64(at - base)
+	if offset < named.Size {
+		return nil
+	}
+	return message.Errorf(message.NotAllocated,
+		"%s+%d is beyond the end of that allocation, which has %s in the snapshot; use an offset below %d",
+		name, offset, message.SizeText(named.Size), named.Size)
 }
 
 // keysSnapshot is `kv ls`, or `kv get` if a key is named.
