@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -195,7 +196,7 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		notes = append(notes, `the nodes are still computing "alone"; run `+"`snap ls` again shortly")
 	}
 	if slices.ContainsFunc(all, func(x client.KeptSnapshot) bool { return x.Copies == 0 }) {
-		notes = append(notes, "a snapshot with 0 copies is lost; run `snap rm ID`, then `snap load FILE` if you have a backup")
+		notes = append(notes, "to repair a snapshot with 0 copies, "+health.LostSnapshotAdvice)
 	}
 	r.Note = strings.Join(notes, "\n")
 	for _, x := range all {

@@ -3,6 +3,7 @@ package snapshots
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -92,6 +93,7 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	defer done()
+	before, _ := heap(s).KeptSnapshots(c.Ctx) // only the wording of the result depends on it
 	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
 	if err != nil {
 		return repl.Result{}, err
@@ -102,7 +104,11 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount, total), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
 		Note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
 		Fields: []repl.Field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}, {"registers", f.Registers}}}
-	if f.Known {
+	wasLost := slices.ContainsFunc(before, func(x snapshots.Status) bool { return x.ID == f.ID && x.Copies == 0 })
+	switch {
+	case wasLost:
+		r.Text = fmt.Sprintf("repaired snapshot %s, which had no complete copy; `last` now refers to it\n", shortID(f.ID))
+	case f.Known:
 		r.Text = fmt.Sprintf("snapshot %s already exists; `last` now refers to it\n", shortID(f.ID))
 	}
 	return r, nil

@@ -33,7 +33,7 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 	}
 	if message.CodeOf(err) == message.Corrupt { // the index is damaged, not just chunks
 		c.Anew = true
-		return c, s.resetStore(ctx, err)
+		return c, s.resetStore(ctx, st, err)
 	}
 	return c, err
 }
@@ -71,9 +71,9 @@ func (s *Service) recheckWithHeap(ctx context.Context, st *chunkstore.Store, id 
 	return err
 }
 
-// resetStore empties a store whose index is corrupt, so that reconcile fetches everything again. It refuses unless
-// other nodes hold every snapshot in full (SNAPSHOTS3).
-func (s *Service) resetStore(ctx context.Context, why error) error {
+// resetStore empties a store whose index is corrupt, so that reconcile fetches everything again. Unless other nodes hold
+// every snapshot in full, it sets the store aside instead (SNAPSHOTS3). st is nil if the store could not be opened.
+func (s *Service) resetStore(ctx context.Context, st *chunkstore.Store, why error) error {
 	if err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots); err != nil {
 		return err
 	}
@@ -83,16 +83,20 @@ func (s *Service) resetStore(ctx context.Context, why error) error {
 	}
 	for _, k := range all {
 		if k.Copies < 1 {
-			return message.Errorf(message.Corrupt, "node %s cannot repair its snapshots, because the reachable nodes have no complete copy of %.8s; check `status` for unreachable nodes, or remove the snapshot with `snap rm %.8s`: %v", s.host.ID(), k.ID, k.ID, why)
+			return s.setAside(st, why)
 		}
 	}
+
 	s.storeMu.Lock()
-	if s.opened != nil {
-		err = s.opened.Clear()
-	} else {
+	defer s.storeMu.Unlock()
+	switch {
+	case s.opened != st: // it has been replaced meanwhile
+		return nil
+	case st != nil:
+		err = st.Clear()
+	default:
 		err = os.RemoveAll(filepath.Join(s.host.Dir(), storeDir))
 	}
-	s.storeMu.Unlock()
 	if err != nil {
 		return fmt.Errorf("discard corrupt snapshots: %w", err)
 	}

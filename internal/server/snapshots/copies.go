@@ -30,6 +30,16 @@ func (c *localCopy) has(part message.CompanyID) bool {
 	return stored && !c.store.Broken(root)
 }
 
+// damaged reports whether a stored part is known to be damaged. Unlike a part that is still on its way, it gets no copyGrace.
+func (c *localCopy) damaged() bool {
+	for part := range c.roots {
+		if !c.has(part) {
+			return true
+		}
+	}
+	return false
+}
+
 // localCopy returns the record of a snapshot, creating it if necessary. The caller holds s.mu.
 func (s *Service) localCopy(id string) *localCopy {
 	if s.copies[id] == nil {
@@ -95,6 +105,9 @@ func (s *Service) noteFetch(id string, err error, lost bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.localCopy(id)
+	if c.fetch.Lost && !lost { // the snapshot has been loaded again, so the earlier failures say nothing about this attempt
+		c.fetch = service.Fetch{}
+	}
 	c.fetch = c.fetch.After(err, lost)
 }
 
@@ -117,7 +130,7 @@ func (s *Service) missing() (all []message.MissingCopies) {
 		if len(m.Companies) == 0 {
 			continue
 		}
-		m.Recent = m.Error == "" && time.Now().Before(c.due)
+		m.Recent = m.Error == "" && time.Now().Before(c.due) && !c.damaged()
 		last := len(all) - 1
 		if last < 0 || !sameProblem(all[last], m) {
 			all, last = append(all, m), last+1

@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,11 +68,26 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 }
 
 // writeCut writes a cut as a chunk tree, under a temporary label that keeps it until it belongs to a snapshot.
-func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
-	st, err := s.checkedStore()
+func (s *Service) writeCut(c pendingCut) (message.Kept, error) {
+	st, err := s.writableStore()
 	if err != nil {
-		return kept, err
+		return message.Kept{}, err
 	}
+	kept, failure := s.writeCutTo(st, c)
+	if failure == nil {
+		return kept, nil
+	}
+
+	// The write may have been the first to meet a damaged or deleted index.
+	replacement, err := s.writableStore()
+	if err != nil || replacement == st {
+		return kept, cmp.Or(err, failure)
+	}
+	delete(s.previous, c.company)
+	return s.writeCutTo(replacement, c)
+}
+
+func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.Kept, err error) {
 	before := s.previous[c.company]
 	if before == nil {
 		before = new(company.ChunkCache)

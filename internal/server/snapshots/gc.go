@@ -75,7 +75,7 @@ func (s *Service) reconcile() time.Duration {
 	if err == nil {
 		err = s.collectGarbage(st, d)
 	}
-	if message.CodeOf(err) == message.Corrupt && s.resetStore(s.host.Context(), err) == nil {
+	if message.CodeOf(err) == message.Corrupt && s.resetStore(s.host.Context(), st, err) == nil {
 		return reconcileDelay
 	}
 	if err != nil {

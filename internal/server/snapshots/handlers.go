@@ -123,7 +123,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	if err != nil {
 		return c, err
 	}
-	st, err := s.checkedStore()
+	st, err := s.writableStore()
 	if err != nil {
 		return c, err
 	}
@@ -141,6 +141,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	}
 	var roots []image.Name
 	for i, n := range names {
+		s.rescue(d, n)
 		intact, err := d.Have(n)
 		if err != nil {
 			return c, errors.Join(err, d.Abort())
@@ -188,9 +189,9 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 		// Most chunks are pages. Garbage is expensive here, because the cost of each collection grows with the heap.
 		answer.Data = make([]byte, 0, min(len(names)*(message.PageSize+16), message.MaxData))
 		for p, err := range st.Chunks(names) {
-			if err != nil { // a manifest is stored in its snapshot's label
-				if l, found, e := st.Label(snapshotPrefix + names[answer.Value].String()); e == nil && found {
-					p, err = manifestChunk(l.Value), nil
+			if err != nil {
+				if other, found := s.findElsewhere(st, names[answer.Value]); found {
+					p, err = other, nil
 				}
 			}
 			if err != nil && answer.Value == 0 {

@@ -21,6 +21,7 @@ const (
 // measurement computes, in the background, how much space removing each snapshot would free. That takes time in proportion to the
 // result, so listings share one measurement for as long as the store does not change. Service.mu guards the fields.
 type measurement struct {
+	store   *chunkstore.Store
 	version uint64 // of the store
 	cancel  context.CancelFunc
 	done    chan struct{}
@@ -75,13 +76,13 @@ func (s *Service) measureInAdvance(st *chunkstore.Store) time.Duration {
 func (s *Service) measure(st *chunkstore.Store) *measurement {
 	version := st.Version()
 	if m := s.measured; m != nil {
-		if m.version == version && m.err == nil {
+		if m.store == st && m.version == version && m.err == nil {
 			return m
 		}
 		m.cancel()
 	}
 	ctx, cancel := context.WithCancel(s.host.Context())
-	m := &measurement{version: version, cancel: cancel, done: make(chan struct{}), bytes: map[string]snapshotSizes{}}
+	m := &measurement{store: st, version: version, cancel: cancel, done: make(chan struct{}), bytes: map[string]snapshotSizes{}}
 	s.measured = m
 	s.host.Go(func() {
 		defer close(m.done)
@@ -99,8 +100,11 @@ func (s *Service) measure(st *chunkstore.Store) *measurement {
 
 func (s *Service) measureLabels(ctx context.Context, st *chunkstore.Store, m *measurement) error {
 	labels, err := st.Labels()
+	// After a restart, the replay of the log may write the cuts of a listed snapshot again. They share all of it until they expire.
+	cuts := slices.DeleteFunc(slices.Clone(labels), func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, cutPrefix) })
+
 	for _, l := range slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) }) {
-		bytes, err := st.ExclusiveBytes(ctx, l.Name)
+		bytes, err := st.ExclusiveBytes(ctx, l.Name, cuts...)
 		if err != nil {
 			return err
 		}

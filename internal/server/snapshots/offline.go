@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -30,7 +31,10 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 		if _, err := os.ReadDir(dir); err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", dir, errors.Unwrap(err))
 		}
-		found = append(found, findStores(dir)...)
+		for _, store := range findStores(dir) {
+			found = append(found, store)
+			found = append(found, findSetAside(filepath.Dir(store))...)
+		}
 	}
 	skipped := false
 	for _, dir := range found {

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/snapshots/chunkstore"
@@ -16,7 +17,7 @@ import (
 )
 
 // errNoSource names no chunk, so that all snapshots with this problem share one report.
-var errNoSource = errors.New("no reachable node has an intact copy; bring back the nodes that are down, or run `snap rm ID`")
+var errNoSource = errors.New("no reachable node has an intact copy; bring back any node that is down; otherwise " + health.LostSnapshotAdvice)
 
 // replicate fetches what this node lacks of the snapshots, the newest first. It reports whether it has everything.
 func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complete bool) {
@@ -107,7 +108,11 @@ func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id stri
 }
 
 // peerSource reads chunks from the other nodes, beginning with the owners of company id. Each read fails soon if no node
-// answers, so a transfer needs no timeout of its own.
+// answers, so a transfer needs no timeout of its own. If this node has set a store aside, it finally asks itself.
 func (s *Service) peerSource(ctx context.Context, d *message.Directory, id message.CompanyID) image.Source {
-	return s.host.Heap().Pieces(ctx, service.Peers(d, s.host.ID(), id))
+	nodes := service.Peers(d, s.host.ID(), id)
+	if len(s.damagedStores()) > 0 {
+		nodes = append(nodes, s.host.ID())
+	}
+	return s.host.Heap().Pieces(ctx, nodes)
 }

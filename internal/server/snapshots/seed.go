@@ -80,6 +80,12 @@ func (s *Service) AttachSeed(assignment *owner.Assignment) {
 		return
 	}
 	l, found, err := st.Label(seedLabel(assignment.Company, assignment.Replica))
+	for _, old := range s.damagedStores() {
+		if err == nil && !found {
+			st = old
+			l, found, err = old.Label(seedLabel(assignment.Company, assignment.Replica))
+		}
+	}
 	if err == nil && !found {
 		return
 	}

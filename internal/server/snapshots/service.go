@@ -27,9 +27,12 @@ type Service struct {
 	queue chan pendingCut
 	wake  chan struct{} // signals a change of the snapshot list or of the owners; capacity 1
 
-	storeMu sync.Mutex // guards opened; not mu, because opening a store after a crash takes long
-	opened  *chunkstore.Store
-	work    atomic.Uint64 // of the store; read without storeMu, which is held while it opens
+	storeMu         sync.Mutex // guards the next three fields; not mu, because opening a store after a crash takes long
+	opened          *chunkstore.Store
+	damaged         []*chunkstore.Store // those that have been set aside
+	searchedDamaged bool                // openSetAside has run
+
+	work atomic.Uint64 // of the store; read without storeMu, which is held while it opens
 
 	mu      sync.Mutex // guards what follows
 	results map[cutID]*cutResult
@@ -138,9 +141,15 @@ func (s *Service) tick() {
 func (s *Service) openStore() (*chunkstore.Store, error) {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
+	return s.openStoreLocked()
+}
+
+func (s *Service) openStoreLocked() (*chunkstore.Store, error) {
 	if s.opened != nil {
 		return s.opened, nil
 	}
+
+	s.openSetAside()
 	st, err := chunkstore.Open(chunkstore.Config{
 		Dir:           filepath.Join(s.host.Dir(), storeDir),
 		ReservedBytes: s.cfg.Reserve,
@@ -171,10 +180,14 @@ func (s *Service) checkedStore() (*chunkstore.Store, error) {
 func (s *Service) close() error {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
-	if s.opened == nil {
-		return nil
+	var err error
+	for _, st := range s.damaged {
+		err = errors.Join(err, st.Close())
 	}
-	return s.opened.Close()
+	if s.opened == nil {
+		return err
+	}
+	return errors.Join(err, s.opened.Close())
 }
 
 // run writes the queued cuts and reconciles the store with the directory, until the node stops.

@@ -56,6 +56,7 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 		}
 		added, err := s.appendChunks(ctx, l, q.Sent, pieces)
 		if err != nil {
+			s.triggerReconcile() // checks the files
 			return nil, errors.Join(err, s.closeUpload(q.Token))
 		}
 		answer := m.Answer(message.Done, "")
@@ -66,7 +67,11 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 
 // openUpload returns the upload with the given token. If there is none and begin is set, it starts one.
 func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
-	st, err := s.openStore()
+	open := s.openStore
+	if begin {
+		open = s.writableStore
+	}
+	st, err := open()
 	if err != nil {
 		return nil, err
 	}

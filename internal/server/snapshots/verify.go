@@ -76,6 +76,10 @@ func (s *Service) verification(st *chunkstore.Store, id string) *verification {
 		return nil
 	}
 
+	if c := s.copies[id]; c != nil && c.fetch.Lost { // the client may have just loaded it on another node
+		s.triggerReconcile()
+	}
+
 	v := &verification{fence: d.Fence(), done: make(chan struct{})}
 	s.verifications[id] = v
 	s.host.Go(func() {

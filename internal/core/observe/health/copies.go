@@ -9,6 +9,11 @@ import (
 	"dmalloc/message"
 )
 
+// LostSnapshotAdvice says what to do about a snapshot that has no complete copy. Removal comes last, because the nodes together may
+// still be able to read all of it.
+const LostSnapshotAdvice = "try `snap save ID FILE`, then run `snap load FILE` with that file or a backup; " +
+	"only if you have neither, run `snap rm ID`"
+
 // shortage is one item that one node lacks.
 type shortage struct {
 	*message.MissingCopies
@@ -70,9 +75,9 @@ func (j *evaluator) copies() (parts []string) {
 			parts = append(parts, text)
 		}
 	}
-	if items, s := r.describe(func(s shortage) bool { return s.Lost && s.Discard != "" }); items != "" {
+	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard != "" }); items != "" {
 		parts = append(parts, "no complete copy is left of "+items)
-		j.warn("no complete copy is left of %s; load its backup file if you have one, or run `%s`", items, s.Discard)
+		j.warn("no complete copy is left of %s; %s", items, LostSnapshotAdvice)
 	}
 	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard == "" }); items != "" {
 		j.warn("no complete copy is left of %s", items) // not degraded, because nothing could end that state

@@ -19,12 +19,13 @@ const (
 type background struct {
 	writeErrors chan error         // capacity 1
 	stop        context.CancelFunc // ends the pauses; call it before closing the database, which waits for them
+	retired     *atomic.Bool       // the store will not be repaired
 }
 
 // listen sets the event listener of o.
 func listen(o *pebble.Options) background {
 	ctx, stop := context.WithCancel(context.Background())
-	b := background{make(chan error, 1), stop}
+	b := background{make(chan error, 1), stop, new(atomic.Bool)}
 	var compaction atomic.Pointer[error] // the result of the latest one
 	compaction.Store(new(error))
 	o.EventListener = &pebble.EventListener{
@@ -38,7 +39,7 @@ func listen(o *pebble.Options) background {
 				case b.writeErrors <- err:
 				default:
 				}
-			} else if errors.Is(err, *compaction.Load()) {
+			} else if errors.Is(err, *compaction.Load()) && !b.retired.Load() {
 				return // a compaction holds the database's mutex here, so a pause would delay the repair
 			}
 			select {

@@ -61,6 +61,25 @@ func (s *Store) CheckFiles() error {
 	return nil
 }
 
+// CheckIndex reads the whole index, unless it has done so since Open. The error has the code Corrupt if the index is damaged.
+func (s *Store) CheckIndex() error {
+	if s.indexRead.Load() {
+		return nil
+	}
+
+	for _, kind := range []byte{'i', 'l'} { // Open has read the others
+		err := s.scan(kind, func(key, value []byte) error {
+			s.work.Add(uint64(len(key) + len(value)))
+			return s.cfg.Context.Err()
+		})
+		if err != nil {
+			return err
+		}
+	}
+	s.indexRead.Store(true)
+	return nil
+}
+
 // adoptChangedFile makes a pack use the file that a restart would find. s.mu is held.
 func (s *Store) adoptChangedFile(number uint64, deleted bool) error {
 	if err := s.packs.sealIfActive([]uint64{number}); err != nil {

@@ -46,7 +46,7 @@ func decodeLabel(name string, b []byte) (Label, error) {
 func (s *Store) label(name string) (Label, bool, error) {
 	v, found, err := s.get(key('l', []byte(name)))
 	if err != nil || !found {
-		return Label{Name: name}, false, err
+		return Label{Name: name}, false, s.integrity.noteIndexError(err)
 	}
 	l, err := decodeLabel(name, v)
 	return l, true, err
@@ -176,8 +176,9 @@ func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 }
 
 // ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. The result can be too low, if a
-// chunk has several references that are all within the label. The cost is proportional to the result.
-func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error) {
+// chunk has several references that are all within the label. The cost is proportional to the result. The references
+// from the expiring labels do not count.
+func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Label) (uint64, error) {
 	l, _, err := s.label(name)
 	if err != nil {
 		return 0, err
@@ -188,6 +189,14 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error)
 	if only {
 		return s.totalBytes(ctx)
 	}
+
+	ignored := map[image.Name]uint64{}
+	for _, other := range expiring {
+		for _, n := range other.Roots {
+			ignored[n]++
+		}
+	}
+
 	var index indexReader
 	defer index.close()
 	all, sum := l.Roots, uint64(0)
@@ -198,7 +207,7 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error)
 		if err != nil {
 			return 0, err
 		}
-		if !found || e.count > 1 {
+		if !found || e.count > 1+ignored[n] {
 			continue
 		}
 		sum += e.size

@@ -68,17 +68,19 @@ type Config struct {
 // Changes accumulate in memory until commitBatch writes them to Pebble atomically. A chunk's reference count includes its
 // temporary references, which are also recorded separately so that Open can release them after a crash.
 type Store struct {
-	cfg Config
-	db  database
+	cfg   Config
+	db    database
+	files *movableFS // also in cfg.Files
 
 	packs      packs
 	integrity  *integrity
 	background background
 	compactMu  sync.Mutex // held by compact and Clear
 
-	work     *atomic.Uint64 // see Config.Work
-	version  atomic.Uint64  // see Version
-	scrubbed atomic.Uint64  // integrity.doubts at the start of the last complete Scrub
+	work      *atomic.Uint64 // see Config.Work
+	version   atomic.Uint64  // see Version
+	scrubbed  atomic.Uint64  // integrity.doubts at the start of the last complete Scrub
+	indexRead atomic.Bool    // CheckIndex has succeeded
 
 	mu             sync.Mutex // guards the fields below, and serializes writes to packs
 	batch          writeBatch
@@ -134,8 +136,11 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.ReadOnly {
 		cfg.Files = unlockedFS{cfg.Files}
 	}
+	files := newMovableFS(cfg.Files, cfg.Dir)
+	cfg.Files = files
+	cfg.Dir = files.home
 	cfg.PackSize, cfg.MinReclaim = cmp.Or(cfg.PackSize, packBytes), cmp.Or(cfg.MinReclaim, minReclaimBytes)
-	s := &Store{cfg: cfg, work: cmp.Or(cfg.Work, new(atomic.Uint64)), dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
+	s := &Store{cfg: cfg, files: files, work: cmp.Or(cfg.Work, new(atomic.Uint64)), dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
 	s.integrity = newIntegrity(cfg.OnDamage)
 	cacheBytes := int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
 	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
@@ -146,7 +151,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	db, err := pebble.Open(cfg.Dir, o)
 	if err != nil && isDamagedDatabase(err) && !cfg.ReadOnly {
-		return nil, message.Errorf(message.Corrupt, "the snapshots in %s are damaged: %v", cfg.Dir, err)
+		return nil, message.Errorf(message.Corrupt, "the snapshots in %s are damaged: %s", cfg.Dir, describeDamage(err))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
@@ -165,6 +170,12 @@ func Open(cfg Config) (*Store, error) {
 func isDamagedDatabase(err error) bool {
 	truncated := strings.Contains(err.Error(), "object size mismatch") // Pebble does not mark this error
 	return truncated || pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist)
+}
+
+// describeDamage returns the text of an error from Pebble, without the placeholder that Pebble appends on a line of its own.
+func describeDamage(err error) string {
+	text, _, _ := strings.Cut(err.Error(), "\n")
+	return text
 }
 
 // silentLogger keeps Pebble out of the node's log. Failures are returned as errors instead.
@@ -280,7 +291,7 @@ func (s *Store) get(k []byte) (value []byte, found bool, err error) {
 // readError converts a read error from Pebble. The code is Corrupt if Pebble's files are damaged.
 func readError(err error) error {
 	if pebble.IsCorruptionError(err) {
-		return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: %v", err)
+		return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: %s", describeDamage(err))
 	}
 	return fmt.Errorf("read the snapshots: %w", err)
 }
