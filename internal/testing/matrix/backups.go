@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"dmalloc/client"
@@ -244,19 +245,32 @@ func (r *run) loadFile(file []byte) (id string) {
 	return id
 }
 
-// snapshotCopies returns the number of copies of each listed snapshot.
-func (r *run) snapshotCopies() map[string]int {
-	copies := map[string]int{}
-	r.await("list the snapshots", func(ctx context.Context) error {
-		all, err := r.admin.KeptSnapshots(ctx)
-		for _, s := range all {
-			if copies[s.ID] = min(s.Copies, s.Wanted); s.Unanswered > 0 {
-				return errors.New("some nodes have not answered")
-			}
+// keptSnapshots lists the snapshots, once every node has reported its copies.
+func (r *run) keptSnapshots() (all []client.KeptSnapshot) {
+	r.await("list the snapshots", func(ctx context.Context) (err error) {
+		all, err = r.admin.KeptSnapshots(ctx)
+		if slices.ContainsFunc(all, func(s client.KeptSnapshot) bool { return s.Unanswered > 0 }) {
+			return errors.New("some nodes have not answered")
 		}
 		return err
 	})
+	return all
+}
+
+// snapshotCopies returns the number of copies of each listed snapshot.
+func (r *run) snapshotCopies() map[string]int {
+	copies := map[string]int{}
+	for _, s := range r.keptSnapshots() {
+		copies[s.ID] = min(s.Copies, s.Wanted)
+	}
 	return copies
+}
+
+// removedByItsCreator reports whether a snapshot of a workload or of the schedule has left the list. Those may do so at any time.
+func (r *run) removedByItsCreator(s message.Snapshot) bool {
+	temporary := s.Scheduled || strings.HasPrefix(s.Note, workloadPrefix)
+	listed := slices.ContainsFunc(r.directory().Snapshots, func(x message.Snapshot) bool { return x.ID == s.ID })
+	return temporary && !listed
 }
 
 // checkSnapshots reads every listed snapshot. Its ID is a hash of its content, and the workloads know what most must contain.
@@ -265,7 +279,7 @@ func (r *run) checkSnapshots() {
 		r.await("read snapshot "+id[:8], func(ctx context.Context) error {
 			_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
 			err = errors.Join(err, r.checkSummary(ctx, id))
-			if _, listed := r.admin.FindSnapshot(ctx, id); message.CodeOf(listed) == message.Missing { // the schedule has just removed it
+			if _, listed := r.admin.FindSnapshot(ctx, id); message.CodeOf(listed) == message.Missing { // a workload or the schedule has just removed it
 				return nil
 			}
 			return err

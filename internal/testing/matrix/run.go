@@ -26,6 +26,8 @@ import (
 const (
 	// patience is how long a cluster without faults may take for anything.
 	patience = 30 * time.Second
+	// workloadPrefix begins the names of the workloads' objects, and the notes of their snapshots.
+	workloadPrefix = "w-"
 	// Cluster is the name under which findings about the cluster as a whole appear among those of the workloads.
 	Cluster = "cluster"
 	// LongSeeds is the first seed whose fixed cells may have several rounds, and may idle for minutes before they repeat their last requests.
@@ -199,6 +201,7 @@ func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []strin
 		DialRelayed:      func() *client.Heap { return dialThrough(cluster(), testcluster.Balancer{Sticky: true}, urls).Heap },
 		HTTP:             cluster().HTTPClient(),
 		URLs:             urls,
+		Prefix:           workloadPrefix,
 		Only:             r.world.workloads,
 		Seed:             r.cfg.Seed,
 		AnnouncesOutages: true,

@@ -136,13 +136,14 @@ func (r *run) removeLostSnapshots() {
 		return err
 	})
 
-	for id, copies := range r.snapshotCopies() {
+	for _, listed := range shuffled(r.dice, r.keptSnapshots()) {
+		id := listed.ID
 		unreadable := r.readError(id)
-		if unreadable == nil {
+		if unreadable == nil || r.removedByItsCreator(listed.Snapshot) {
 			continue
 		}
-		if copies > 0 || state == health.Healthy {
-			r.fail(history.Defect, "snapshot %.8s is listed with %d copies, and the cluster is %s, but it cannot be read: %v", id, copies, state, unreadable)
+		if listed.Copies > 0 || state == health.Healthy {
+			r.fail(history.Defect, "snapshot %.8s is listed with %d copies, and the cluster is %s, but it cannot be read: %v", id, listed.Copies, state, unreadable)
 		}
 		r.snapshots = slices.DeleteFunc(r.snapshots, func(s snapshot) bool { return s.id == id })
 		r.operate("remove the lost snapshot "+id[:8], func(ctx context.Context) error { return unlessMissing(r.admin.DropSnapshot(ctx, id)) })
