@@ -1,0 +1,129 @@
+//go:build long && !race
+
+package matrix
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// maxSnapshotWrites is far more than the client of a small snapshot writes to the network.
+const maxSnapshotWrites = 200
+
+// The client of a snapshot crashes after its first write to the network, in another cluster after its second, and so on until one
+// survives. Whatever it leaves behind shares a page with the next snapshot.
+func TestSnapshotClientCrashesAfterEachWrite(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		t.Run(fmt.Sprint("damaged ", damaged), func(t *testing.T) {
+			survived := false
+			for writes := int64(1); !survived && writes <= maxSnapshotWrites; writes++ {
+				t.Run(fmt.Sprint(writes), func(t *testing.T) { // it waits for its parallel subtest
+					testcluster.Subtest(t, "writes", func(t *testing.T) {
+						survived = !crashSnapshotClient(t, writes, damaged)
+						if !survived && writes == maxSnapshotWrites {
+							t.Errorf("the client has crashed after %d writes, want it to finish before that", writes)
+						}
+					})
+				})
+			}
+		})
+	}
+}
+
+// crashSnapshotClient runs one case, and reports whether the crash came before the end of the snapshot.
+func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool) {
+	r := newBareRun(t, 5, testcluster.Companies(6), signed, smallSnapshotFiles)
+	defer r.expectNoFindings()
+	at := r.allocatePage()
+	counter := r.allocatePage()
+	r.writeRegister(ownRegisters, "first")
+	testcluster.Must[client.Restored](t)(r.admin.Restore(r.ctx, r.mustSnap("")))
+	defer r.keepWriting(counter)()
+
+	const note = "of the crashed client"
+	page := r.writeRandomPage(at)
+	snap := func(ctx context.Context, c *client.Conn) error {
+		_, err := c.Snap(ctx, note)
+		return err
+	}
+	crashed = r.crashClient(r.ctx, snap, writes) != nil
+
+	var retry string
+	r.await("take the snapshot again", func(ctx context.Context) error {
+		s, err := r.admin.Snap(ctx, "")
+		retry = s.ID
+		return err
+	})
+	r.writeRandomPage(at)
+	r.compareReplicas() // a replica that still had the old page could repair the snapshots
+	r.awaitCopies()
+	if damaged {
+		r.rotEverywhere(page)
+		r.expectRefusal(snapshot{id: retry})
+		time.Sleep(time.Second) // the nodes check their other snapshots
+	}
+
+	expectListing := func() {
+		for _, s := range r.keptSnapshots() {
+			hasPage := s.ID == retry || s.Note == note
+			r.expectCopies(s, damaged && hasPage)
+			if s.Note == note {
+				t.Logf("snapshot %.8s is listed with %d copies; its client has crashed: %t", s.ID, s.Copies, crashed)
+			}
+		}
+	}
+	expectListing()
+	r.operate("remove the second snapshot", func(ctx context.Context) error { return r.admin.DropSnapshot(ctx, retry) })
+	time.Sleep(time.Second) // the nodes delete its chunks
+	expectListing()
+	return crashed
+}
+
+// smallSnapshotFiles makes a removal compact files, and a read take many requests.
+func smallSnapshotFiles(s *message.Settings) {
+	s.Thresholds.PackBytes = message.PageSize
+	s.Thresholds.FetchChunks = 4
+}
+
+// keepWriting changes a block and a register until stop is called.
+func (r *run) keepWriting(at message.Addr) (stop func()) {
+	ctx, cancel := context.WithCancel(r.ctx)
+	conn := r.Dial(1)
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for n := 0; wait.Sleep(ctx, 50*time.Millisecond); n++ {
+			value := fmt.Append(nil, n)
+			_, _ = conn.WriteAt(ctx, value, at) // the hold of a crashed client may refuse it
+			_, _ = conn.WriteRegister(ctx, ownRegisters+1, value)
+		}
+	})
+	return func() {
+		cancel()
+		writer.Wait()
+	}
+}
+
+// expectCopies checks that a snapshot is either lost and listed without copies, or readable and listed with all of them.
+func (r *run) expectCopies(s client.KeptSnapshot, lost bool) {
+	unreadable := r.readError(s.ID)
+	if lost && (s.Copies != 0 || unreadable == nil) {
+		r.T.Errorf("damaged snapshot %.8s (%q) has %d copies, and reading it returns %v; want no copies and an error", s.ID, s.Note, s.Copies, unreadable)
+	}
+	if !lost && (s.Copies < s.Wanted || unreadable != nil) {
+		r.T.Errorf("intact snapshot %.8s (%q) has %d copies, and reading it returns %v; want %d copies and no error", s.ID, s.Note, s.Copies, unreadable, s.Wanted)
+	}
+}
+
+func (r *run) expectNoFindings() {
+	if got := r.result.Findings[Cluster]; len(got) > 0 {
+		r.T.Errorf("the findings are %v, want none", got)
+	}
+}
