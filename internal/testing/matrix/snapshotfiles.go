@@ -88,8 +88,8 @@ func (r *run) expectRepair() {
 	}
 }
 
-// loseSnapshotFiles deletes the chunks of all nodes, and leaves the heap intact. A new snapshot must be readable, and the cluster
-// must admit which of the old ones are lost.
+// loseSnapshotFiles deletes the chunks or the index of all nodes, and leaves the heap intact. A new snapshot must be readable, and
+// the cluster must admit which of the old ones are lost.
 func loseSnapshotFiles(r *run) {
 	r.snapshot()
 	r.pass(r.lasts())
@@ -98,10 +98,11 @@ func loseSnapshotFiles(r *run) {
 	time.Sleep(election) // a restored company no longer depends on its snapshot
 
 	ids := r.running()
-	r.fault("kill all nodes, and delete their snapshot files")
+	files := oneOf(r.dice, testcluster.ChunkFiles, testcluster.IndexFiles)
+	r.fault("kill all nodes, and delete their snapshot files %s", files)
 	r.Kill(ids...)
 	for _, id := range ids {
-		r.DamageSnapshotFiles(id, testcluster.ChunkFiles, testcluster.Delete)
+		r.DamageSnapshotFiles(id, files, testcluster.Delete)
 	}
 	r.restart(ids...)
 
