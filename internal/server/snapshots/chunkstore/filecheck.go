@@ -103,7 +103,8 @@ func (s *Store) checkIndexFiles() error {
 
 	var deleted error
 	if !hasManifest(names) {
-		deleted = message.Errorf(message.Unavailable, "the index of the snapshots in %s has been deleted; restart the node", s.cfg.Dir)
+		deleted = message.Errorf(message.Unavailable, "the index of the snapshots in %s has been deleted; "+
+			"if a snapshot has 0 copies, try `snap save ID FILE` first; then restart the node", s.cfg.Dir)
 	}
 	s.integrity.setDeletedIndex(deleted)
 	if deleted != nil {
