@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -348,6 +349,9 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	c.Progress.Set("restoring snapshot %s", shortID(x.ID))
 	r, err := heap(s).Restore(c.Ctx, x.ID)
 	if err != nil {
+		if canRepeatRestoreOfLast(s, c, x.ID, err) {
+			s.KeepReference()
+		}
 		return repl.Result{}, err
 	}
 	s.SetReference(repl.LastSnapshot)
@@ -362,6 +366,22 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		result.Fields = append(result.Fields, repl.Field{"undid", x.Undoes})
 	}
 	return result, nil
+}
+
+// canRepeatRestoreOfLast reports whether the command is `snap restore last`, and would restore the same snapshot after its failure.
+// It would not if the attempt has taken its undo snapshot, or may still do so.
+func canRepeatRestoreOfLast(s *repl.Shell, c *repl.Call, id string, failure error) bool {
+	if c.Args[1].Text != message.LastSnapshot {
+		return false
+	}
+	code := message.CodeOf(failure)
+	interrupted := code == message.Timeout || code == message.Unavailable || code == message.Canceled
+	if interrupted && !multistep.HadNoEffect(failure) {
+		return false
+	}
+
+	last, err := findSnapshot(s, c, c.Args[1])
+	return err == nil && last.ID == id
 }
 
 // confirmListed finds the snapshot to restore, and asks for confirmation.
