@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"dmalloc/client/internal/rpc"
@@ -191,7 +192,8 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 		overdue = overdue || time.Since(r.roundStart) > r.rc.backend.NodeTimeout(m.Node)
 		silent = append(silent, m.Node)
 		if a := r.refusals[m.Node]; a != nil && why == "" {
-			why = " (node " + m.Node.String() + " reports " + message.Quote(a.Text) + ")"
+			cause, _, _ := strings.Cut(a.Text, ";") // the rest, such as "nothing was changed", is true only of that node
+			why = " (node " + m.Node.String() + " reports " + message.Quote(cause) + ")"
 		}
 	}
 	if why == "" && !overdue && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
