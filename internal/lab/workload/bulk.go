@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -74,14 +75,14 @@ func readBulk(r *run, c *cell, dice *rand.Rand) *request {
 		return a
 	}
 	scan := func(ctx context.Context, h *client.Heap) (reply, error) {
-		rows, err := r.pagedRows(client.WithRestoreFence(ctx), h, c, cut)
+		rows, err := r.pagedRows(ctx, h, c, cut)
 		return r.newestImport(c, rows), err
 	}
 	q := readRows(c, "scan in pages",
 		to("GET /v1/tables/%s?values=true&prefix=%s", r.object, c.name).
 			reading(func(x *response) reply { return ifSettled(r.newestImport(c, plainRows(x.Keys...)), x.Next == "") }),
 		func(ctx context.Context, h *client.Heap) (reply, error) {
-			a, err := scan(ctx, h)
+			a, err := scan(multistep.Begin(ctx), h) // it is two listings, and a restore may come between them
 			return ifSettled(a, true), err
 		})
 	q.inSnapshot, q.slow = scan, false

@@ -76,7 +76,9 @@ func (l *look) catalogs() {
 		l.claim(x.Error != nil, l.unavailable(0), l.available(0), "the names are unavailable")
 	}
 	if x := new(listing); l.ask("locks", listingLimit, x) && (x.Error == nil || x.Error.Code != message.Unsupported.String()) {
-		l.claim(x.Error != nil, l.unavailable(1), l.available(0) && l.available(1), "the locks are unavailable")
+		// A read that meets an expired lock waits for its removal, which is a write.
+		writable := l.during.never(func(m *moment) bool { return m.leader(1).Paused })
+		l.claim(x.Error != nil, l.unavailable(1), l.available(0) && l.available(1) && writable, "the locks are unavailable")
 	}
 	x, _ := l.list("snap ls", isDirectory)
 	for _, s := range x.Snapshots {

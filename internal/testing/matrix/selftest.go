@@ -14,6 +14,8 @@ import (
 	"dmalloc/message"
 )
 
+// This file tests the matrix's own checks. Package integration runs these functions, because only its tests may contain a node.
+
 // newBareRun returns a run without workloads, so that a test decides all that happens to its cluster.
 func newBareRun(t *testing.T, nodes int, options ...testcluster.Option) *run {
 	r := &run{
@@ -67,8 +69,9 @@ func (r *run) removeAtFirstFetch(id string) (removed *atomic.Bool) {
 	return removed
 }
 
-// Workloads remove their own snapshots at any time. Any other snapshot that disappears is a finding.
-func TestSnapshotIsRemovedBetweenListingAndReading(t *testing.T) {
+// RemoveSnapshotBetweenListingAndReading checks that a snapshot that disappears is a finding, unless it is a workload's. Workloads
+// remove their own snapshots at any time.
+func RemoveSnapshotBetweenListingAndReading(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		note     string
@@ -92,8 +95,9 @@ func TestSnapshotIsRemovedBetweenListingAndReading(t *testing.T) {
 	}
 }
 
-// Nothing makes the nodes read the snapshot after the damage, so they still list their copies.
-func TestUnreadableSnapshotOfAWorkloadIsAFinding(t *testing.T) {
+// DamageSnapshotOfAWorkload checks that an unreadable snapshot is a finding even if it is a workload's. Nothing makes the nodes read
+// it after the damage, so they still list their copies.
+func DamageSnapshotOfAWorkload(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		r := newBareRun(t, 3, testcluster.Companies(1))
 		at := r.allocatePage()

@@ -1,5 +1,3 @@
-//go:build long && !race
-
 package matrix
 
 import (
@@ -18,9 +16,9 @@ import (
 // maxSnapshotWrites is far more than the client of a small snapshot writes to the network.
 const maxSnapshotWrites = 200
 
-// The client of a snapshot crashes after its first write to the network, in another cluster after its second, and so on until one
-// survives. Whatever it leaves behind shares a page with the next snapshot.
-func TestSnapshotClientCrashesAfterEachWrite(t *testing.T) {
+// CrashSnapshotClientAfterEachWrite crashes the client of a snapshot after its first write to the network, in another cluster after
+// its second, and so on until one survives. Whatever it leaves behind shares a page with the next snapshot.
+func CrashSnapshotClientAfterEachWrite(t *testing.T) {
 	for _, damaged := range []bool{false, true} {
 		t.Run(fmt.Sprint("damaged ", damaged), func(t *testing.T) {
 			survived := false
