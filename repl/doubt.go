@@ -12,10 +12,27 @@ import (
 
 // doubtReferences records that the shell could not identify the command in text.
 func (s *Shell) doubtReferences(text string) {
-	quoted := message.Quote(strings.Trim(text, Spaces))
-	s.doubt[LastSnapshot] = quoted
+	s.doubtBecause("the shell did not understand " + message.Quote(strings.Trim(text, Spaces)))
+}
+
+// doubtSkipped is doubtReferences for text that was not run. An answer to a question was never meant as a command.
+func (s *Shell) doubtSkipped(text string) {
+	if meansYes(text) || meansNo(text) {
+		return
+	}
+	s.doubtBecause(message.Quote(strings.Trim(text, Spaces)) + " was not run, and may have been meant to set it")
+}
+
+// UnknownSubcommand records that the running command cannot identify its subcommand, which counts as an unknown command.
+func (s *Shell) UnknownSubcommand(c *Call) {
+	s.KeepReference()
+	s.doubtReferences(Split(c.name + c.after)[0])
+}
+
+func (s *Shell) doubtBecause(why string) {
+	s.doubt[LastSnapshot] = why
 	if s.hasLast {
-		s.doubt[LastAddress] = quoted
+		s.doubt[LastAddress] = why
 	}
 }
 
@@ -30,6 +47,7 @@ type doubtfulUse struct {
 	word      string // as the user knows it, such as "_"
 	target    string // what the word stands for now
 	instead   string // what the user can give in its place
+	warning   string // the command's own question, if it has one
 }
 
 // confirmDoubtful lets a command change something through a reference. If that is in doubt, it asks, and refuses where it would
@@ -40,10 +58,14 @@ func (s *Shell) confirmDoubtful(c *Call, use doubtfulUse) error {
 		return nil
 	}
 
-	problem := fmt.Sprintf("%s may be out of date, because the shell did not understand %s", use.word, s.doubt[r])
+	problem := fmt.Sprintf("%s may be out of date, because %s", use.word, s.doubt[r])
 	var err error
 	if s.Asks(c) {
-		err = s.Confirm(c, fmt.Sprintf("%s.\n`%s` will act on %s.", problem, c.FullName(), use.target))
+		question := fmt.Sprintf("%s.\n`%s` will act on %s.", problem, c.FullName(), use.target)
+		if use.warning != "" {
+			question += "\n" + use.warning
+		}
+		err = s.Confirm(c, question)
 	} else {
 		err = message.Errorf(message.InvalidArgument, "%s; nothing was changed; give %s", problem, use.instead)
 	}
@@ -57,14 +79,20 @@ func (s *Shell) confirmDoubtful(c *Call, use doubtfulUse) error {
 }
 
 // ConfirmSnapshotWord must be called before a command restores or removes the snapshot with this ID, to which w has resolved.
-func (s *Shell) ConfirmSnapshotWord(c *Call, w Word, id string) error {
-	if w.Text != message.LastSnapshot {
+// warning is the command's own question, or "" if it has none. The user sees it and any doubt about w in a single question.
+func (s *Shell) ConfirmSnapshotWord(c *Call, w Word, id, warning string) error {
+	if w.Text == message.LastSnapshot && s.inDoubt(LastSnapshot) {
+		return s.confirmDoubtful(c, doubtfulUse{
+			reference: LastSnapshot,
+			word:      "`last`",
+			target:    fmt.Sprintf("snapshot %.8s", id),
+			instead:   "the ID of a snapshot (`snap ls` lists them)",
+			warning:   warning,
+		})
+	}
+
+	if warning == "" {
 		return nil
 	}
-	return s.confirmDoubtful(c, doubtfulUse{
-		reference: LastSnapshot,
-		word:      "`last`",
-		target:    fmt.Sprintf("snapshot %.8s", id),
-		instead:   "the ID of a snapshot (`snap ls` lists them)",
-	})
+	return s.Confirm(c, warning)
 }

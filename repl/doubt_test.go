@@ -4,17 +4,24 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"unicode/utf8"
+
+	"dmalloc/message"
 )
 
 // REPL9.
 func TestUnknownCommandStopsChangesThroughReferences(t *testing.T) {
-	const doubted = "may be out of date, because the shell did not understand"
 	for _, mistake := range []string{
 		"blok", "on 1 block", "on m 10", "on block", "watch 1x m 10", "watch --times 1 blok", "watch block", "watch on 0 m 8",
 		"n 10", "mm 10", "maloc 8", "alloc 8", "M 8", "m8", "m\u200b8", `"m 8`, "load x.snap", "ls", "trace blok", "blok caf\xe9",
-		"blok\nd _", "blok\nd _+1", "blok\non 0 d _+1", "blok\nt _ 1", "blok\nt company 9",
+		"blok\nd _", "blok\nd _+1", "blok\non 0 d _+1", "blok\nt _ 1", "blok\nt company 9", "snap list", "snap laod x.snap",
 	} {
 		t.Run(mistake, func(t *testing.T) {
+			doubted := "may be out of date, because the shell did not understand"
+			if !utf8.ValidString(mistake) {
+				doubted = "was not run, and may have been meant to set it"
+			}
+
 			s := newReferenceShell(t)
 			s.run("alias block = m 4k\nw _ 4 KEEP\n" + mistake)
 
@@ -96,6 +103,76 @@ func TestCommandGivenAsAnAnswerUnsetsItsReference(t *testing.T) {
 	for _, want := range []string{`"m 8" was taken as the answer no`, "_ is not set, because `m` was not run"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("said %q, want %q in it", said, want)
+		}
+	}
+}
+
+func TestDiscardedLineIsNotReportedAsRun(t *testing.T) {
+	for line, want := range map[string]string{
+		"yes":     "wrote 1 byte",
+		" Y":      "wrote 1 byte",
+		"no":      "wrote 1 byte",
+		"n":       "wrote 1 byte",
+		"maloc 8": `_ may be out of date, because "maloc 8" was not run`,
+	} {
+		s := newReferenceShell(t)
+		s.skipPasted([]string{line})
+		if said := s.run("w _ 1 x"); !strings.Contains(said, want) {
+			t.Errorf("after %q was discarded, `w _` said %q, want %q", line, said, want)
+		}
+	}
+}
+
+func TestDoubtfulRestoreAsksOnceAndSaysWhatItDoes(t *testing.T) {
+	for _, answer := range []string{"no", "yes"} {
+		s := newReferenceShell(t)
+		s.run("blok")
+		var shown []string
+		s.Ask = func(string) (string, error) {
+			shown = append(shown, s.printed.String())
+			return answer, nil
+		}
+
+		s.run("snap restore last")
+		if len(shown) != 1 {
+			t.Fatalf("with the answer %s, asked after %q, want one question", answer, shown)
+		}
+		for _, want := range []string{"`last` may be out of date", "This rolls back every change"} {
+			if !strings.Contains(shown[0], want) {
+				t.Errorf("the question was %q, want %q in it", shown[0], want)
+			}
+		}
+	}
+}
+
+func TestTerminalAsksWhenAListingMovesLeader(t *testing.T) {
+	const question = "no longer refers to company 1"
+	const inNextCompany = firstBlock + message.WindowSize
+
+	for _, command := range []string{"kill leader", "raft hold"} {
+		s := newReferenceShell(t)
+		answer := "no"
+		ask := func(string) (string, error) { return answer, nil }
+		s.Ask = ask
+
+		s.SetListedAddress(firstBlock + 4096)
+		if said := s.run(command); strings.Contains(said, "A listing") {
+			t.Errorf("after a listing within the company, `%s` said %q, want no question about it", command, said)
+		}
+
+		s = newReferenceShell(t)
+		s.Ask = ask
+		s.SetListedAddress(inNextCompany)
+		if said := s.run(command); !strings.Contains(said, question) || !strings.Contains(said, "nothing was changed") {
+			t.Errorf("`%s` said %q, want it to ask %q and to be canceled", command, said, question)
+		}
+
+		answer = "yes"
+		if said := s.run(command + "\n" + command); strings.Count(said, question) != 1 {
+			t.Errorf("`%s` twice said %q, want one question", command, said)
+		}
+		if said := s.run("w _ 1 x"); !strings.Contains(said, "A listing has moved _") {
+			t.Errorf("after consent to the company, `w _` said %q, want it to ask about the address", said)
 		}
 	}
 }

@@ -14,6 +14,8 @@ type lastAddress struct {
 	hasLast bool
 	chosen  message.Addr // what last would be if listings did not move it; 0 if it would be unset, or was in doubt
 
+	chosenCompany message.CompanyID // what CurrentCompany would be if listings did not move `_`; 0 until the user has chosen one
+
 	emptyListing string // the command that has printed no address since last was set; "" if there is none
 }
 
@@ -21,6 +23,7 @@ type lastAddress struct {
 func (s *Shell) SetLastAddress(a message.Addr) {
 	s.SetListedAddress(a)
 	s.chosen = a
+	s.chosenCompany = s.CurrentCompany()
 }
 
 // SetListedAddress is SetLastAddress for a row of a listing, which the user did not choose.
@@ -74,6 +77,7 @@ func (s *Shell) confirmLastAddress(cmd Command) error {
 	}
 
 	s.chosen = s.last
+	s.chosenCompany = s.CurrentCompany()
 	s.emptyListing = ""
 	return nil
 }

@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -17,6 +18,9 @@ import (
 
 // leaderWord stands for the leader of the company that holds `_`.
 const leaderWord = "leader"
+
+// defaultCompany is the current company until `_` has a value.
+const defaultCompany message.CompanyID = 1
 
 // nodeTokens are the placeholders whose values are nodes.
 var nodeTokens = []string{"ID", "NODE", "A", "B"}
@@ -88,11 +92,11 @@ func (s *Shell) CurrentCompany() message.CompanyID {
 	if id, ok := s.last.Company(); ok && s.hasLast {
 		return id
 	}
-	return 1
+	return defaultCompany
 }
 
-// CheckCurrentCompany returns an error if a command has left `_` unset, or if `_` is in doubt and c acts on the cluster. instead is
-// what the user can give, such as "a node number".
+// CheckCurrentCompany returns an error if a command has left `_` unset, or if c acts on the cluster and the company may not be the
+// one that the user has in mind. instead is what the user can give, such as "a node number".
 func (s *Shell) CheckCurrentCompany(c *Call, word, instead string) error {
 	if why := s.unset[LastAddress].why; why != "" {
 		return message.Errorf(message.InvalidArgument, "`%s` refers to the company of _, which is not set, because %s; give %s", word, why, instead)
@@ -102,12 +106,27 @@ func (s *Shell) CheckCurrentCompany(c *Call, word, instead string) error {
 	if onlyAsksNode {
 		return nil
 	}
-	return s.confirmDoubtful(c, doubtfulUse{
-		reference: LastAddress,
-		word:      "`" + word + "` refers to the company of _, which",
-		target:    "company " + s.CurrentCompany().String(),
-		instead:   instead,
-	})
+
+	chosen, current := cmp.Or(s.chosenCompany, defaultCompany), s.CurrentCompany()
+	var err error
+	switch {
+	case s.inDoubt(LastAddress):
+		err = s.confirmDoubtful(c, doubtfulUse{
+			reference: LastAddress,
+			word:      "`" + word + "` refers to the company of _, which",
+			target:    "company " + current.String(),
+			instead:   instead,
+		})
+	case current != chosen:
+		surprise := fmt.Sprintf("A listing has moved _ to its last row, so `%s` no longer refers to company %s.", word, chosen)
+		err = s.Confirm(c, fmt.Sprintf("%s\n`%s` will act on company %s.", surprise, c.FullName(), current))
+	}
+	if err != nil {
+		return err
+	}
+
+	s.chosenCompany = current
+	return nil
 }
 
 // currentLeader returns the number of the node that leads CurrentCompany, and tells the user which it is.

@@ -19,18 +19,26 @@ func (s *Shell) Confirm(c *Call, description string) error {
 	answer, err := s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
 	c.restartTimeout()
 
-	word := strings.ToLower(strings.TrimSpace(answer))
-	if err == nil && (word == "yes" || word == "y") {
+	if err == nil && meansYes(answer) {
 		return nil
 	}
 
-	meansNo := word == "" || word == "no" || word == "n"
-	if err == nil && !meansNo { // it may be the next command of a user who has overlooked the question
+	if err == nil && !meansNo(answer) { // it may be the next command of a user who has overlooked the question
 		s.Console.Say(format.Gray, "note: "+message.Quote(answer)+" was taken as the answer no, and was not run")
 		s.invalidateSkipped(answer)
 	}
 	s.Decline()
 	return message.Errorf(message.Canceled, "canceled; nothing was changed")
+}
+
+func meansYes(answer string) bool {
+	word := strings.ToLower(strings.TrimSpace(answer))
+	return word == "yes" || word == "y"
+}
+
+func meansNo(answer string) bool {
+	word := strings.ToLower(strings.TrimSpace(answer))
+	return word == "" || word == "no" || word == "n"
 }
 
 // Asks reports whether Confirm would ask the user.

@@ -25,7 +25,7 @@ const (
 type references struct {
 	lastAddress
 	unset [referenceCount]unsetReason
-	doubt [referenceCount]string // the text that the shell did not understand since the reference was set; "" if there is none
+	doubt [referenceCount]string // a clause that says why the reference may be out of date; "" if it is not
 	claim referenceClaim         // of the running command
 
 	mallocInDoubt uint64 // the Heap.InDoubt of a command that should have set `_`; `again` completes that command
@@ -185,8 +185,11 @@ func (s *Shell) invalidateSkipped(text string) {
 
 		for _, command := range commands {
 			c, err := parseNext(command)
-			if c.Verb != nil || err != nil {
+			switch {
+			case c.Verb != nil:
 				s.invalidateUnrun(c, command, "was not run")
+			case err != nil:
+				s.doubtSkipped(command)
 			}
 		}
 	}

@@ -26,7 +26,6 @@ func TestShellLastSnapshotAfterAFailure(t *testing.T) {
 		for failure, why := range map[string]string{
 			"snap load " + saved + ".missing":    "`snap load` failed",
 			"snap load":                          "`snap load` failed",
-			"snap laod " + saved:                 "`snap` failed",
 			"snap --without x":                   "`snap` failed",
 			"snap as":                            "`snap as` failed",
 			"snap restore " + saved + ".missing": "`snap restore` failed",
@@ -35,7 +34,7 @@ func TestShellLastSnapshotAfterAFailure(t *testing.T) {
 				wantText(t, failure+"; "+use, l.runScript(failure+"\n"+use), "`last` is not set, because "+why, "`snap ls`")
 			}
 		}
-		for _, mistake := range []string{"snpa load " + saved, "load " + saved} {
+		for _, mistake := range []string{"snpa load " + saved, "load " + saved, "snap laod " + saved, "snap list", "watch --times 1 snap list"} {
 			for _, change := range []string{"snap restore last", "snap rm last"} {
 				said := l.runScript(mistake + "\n" + change + "\nsnap r last block 3")
 				wantText(t, mistake+"; "+change, said, "`last` may be out of date", "old")

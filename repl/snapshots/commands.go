@@ -250,7 +250,7 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		if err := s.ConfirmSnapshotWord(c, w, x.ID); err != nil {
+		if err := s.ConfirmSnapshotWord(c, w, x.ID, ""); err != nil {
 			return repl.Result{}, err
 		}
 		if !slices.Contains(gone, x.ID) {
@@ -393,9 +393,6 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 	if err != nil {
 		return x, err
 	}
-	if err := s.ConfirmSnapshotWord(c, w, x.ID); err != nil {
-		return x, err
-	}
 
 	taken, action := time.UnixMilli(x.TakenMS), "rolls back every change made to the heap"
 	if x.Registers > 0 {
@@ -405,7 +402,8 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 		action = "undoes the restore of " + shortID(x.Undoes) + ", and " + action
 	}
 
-	err = s.Confirm(c, fmt.Sprintf("This %s since %s (%s ago). Keys whose old deadline has passed will expire; `snap diff` lists them. The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken))))
+	warning := fmt.Sprintf("This %s since %s (%s ago). Keys whose old deadline has passed will expire; `snap diff` lists them. The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken)))
+	err = s.ConfirmSnapshotWord(c, w, x.ID, warning)
 	if err != nil && w.Text == message.LastSnapshot {
 		s.KeepReference() // the question advises `snap diff`, and `last` is still the snapshot that the user meant
 	}

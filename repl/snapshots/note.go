@@ -72,6 +72,8 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 	default:
 		return checkNoFileName(words)
 	}
+
+	s.UnknownSubcommand(c)
 	return message.Errorf(message.InvalidArgument, "%s is not a subcommand of `snap`; %s No snapshot was taken; to take one with this note, use `snap as TEXT`",
 		message.Quote(words[0].Text), advice)
 }
