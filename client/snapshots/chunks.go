@@ -74,7 +74,8 @@ func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, err
 
 // fetchPrefix returns the chunks for a non-empty prefix of names.
 func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
-	last := message.Errorf(message.Missing, "snapshot chunk %s was not found on any reachable node", names[0])
+	last := message.Errorf(message.Missing, "snapshot chunk %s was not found on any reachable node; "+
+		"start any node that is down, or load a backup of the snapshot with `snap load FILE`", names[0])
 	first := r.source.Load()
 	queue, silent, busy := slices.Concat(r.nodes[first:], r.nodes[:first]), map[message.NodeID]int{}, map[message.NodeID]int{}
 	for i := 0; i < len(queue); i++ {
