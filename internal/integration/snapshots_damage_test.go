@@ -224,6 +224,8 @@ func TestDamagedFilesOfOneNodeAreRepaired(t *testing.T) {
 		{testcluster.ChunkFiles, testcluster.Truncate, true, 10 * time.Second},
 		{testcluster.ChunkFiles, testcluster.Scramble, true, 10 * time.Second},
 		{testcluster.IndexFiles, testcluster.Delete, true, 10 * time.Second},
+		{testcluster.IndexFiles, testcluster.Truncate, true, 10 * time.Second},
+		{testcluster.IndexFiles, testcluster.Scramble, true, 10 * time.Second},
 	} {
 		testcluster.Subtest(t, fmt.Sprint(d), func(t *testing.T) {
 			c := newFragile(t, 3, 256<<10)
@@ -310,6 +312,46 @@ func TestDamagedIndexOfARunningNodeIsReported(t *testing.T) {
 		c.Ready(c.Restart(1))
 		c.wantRepaired(c.id)
 	})
+}
+
+// The nodes have the index in their caches, so no lookup meets the damage. They must find it while they can still rescue the snapshots.
+func TestDamagedIndexIsFoundBehindTheCache(t *testing.T) {
+	snap := func(c *fragile) { c.newSnapshot() }
+	check := func(c *fragile) {
+		testcluster.Must[snapshots.CheckResult](c.T)(c.Heap().CheckSnapshot(c.T.Context(), c.newSnapshot()))
+	}
+	restore := func(c *fragile) { c.restore(c.id) }
+
+	for _, test := range []struct {
+		name string
+		how  testcluster.Damage
+		find func(*fragile)
+	}{
+		{"patrol", testcluster.Scramble, func(*fragile) {}},
+		{"snap", testcluster.Scramble, snap},
+		{"check", testcluster.Scramble, check},
+		{"check", testcluster.Rot, check},
+		{"restore", testcluster.Rot, restore},
+	} {
+		testcluster.Subtest(t, fmt.Sprint(test.how, " ", test.name), func(t *testing.T) {
+			c := newFragile(t, 3, 256<<10)
+			c.wantRepaired(c.id) // which fills the caches
+			c.overwrite(len(c.saved))
+			time.Sleep(firstScrub) // the logs are compacted; replaying them would write the snapshot again
+			for _, id := range c.all() {
+				c.DamageSnapshotFiles(id, testcluster.IndexFiles, test.how)
+			}
+
+			test.find(c)
+			time.Sleep(10 * time.Second)
+
+			c.whileStopped(func(message.NodeID) {})
+			for _, id := range append(c.snapshots, c.id) {
+				c.wantReadable(id)
+			}
+			c.wantRepaired(c.id)
+		})
+	}
 }
 
 func TestDamagedChunkIsFoundByTheScrub(t *testing.T) {

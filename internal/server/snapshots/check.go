@@ -17,7 +17,7 @@ func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
 	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) { return s.check(ctx, string(m.Data)) })
 }
 
-// check reads all local chunks of a snapshot, and repairs damaged ones from other nodes, or else from the heap.
+// check reads the index and all local chunks of a snapshot, and repairs damaged ones from other nodes, or else from the heap.
 func (s *Service) check(ctx context.Context, id string) (c message.Checked, err error) {
 	c.Node = s.host.ID()
 	if s.neverUsed() {
@@ -25,6 +25,9 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 	}
 
 	st, err := s.checkedStore()
+	if err == nil {
+		err = st.VerifyIndex()
+	}
 	if err == nil {
 		err = s.checkChunks(ctx, st, id, &c)
 	}

@@ -96,9 +96,12 @@ func (s *Service) verification(st *chunkstore.Store, id string) *verification {
 	return v
 }
 
-// verify reads all local chunks of a snapshot, or of message.AllSnapshots. Reconcile repairs those that are damaged.
+// verify reads the index, and all local chunks of a snapshot, or of message.AllSnapshots. Reconcile repairs those that are damaged.
 func (s *Service) verify(st *chunkstore.Store, id string) error {
 	if err := st.CheckFiles(); err != nil {
+		return err
+	}
+	if err := st.VerifyIndex(); err != nil {
 		return err
 	}
 	st.Distrust()

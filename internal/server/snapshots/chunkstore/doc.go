@@ -35,7 +35,7 @@
 // The index says what the store should have, and only a read shows what it has. A pack becomes suspect (integrity.go) at Open, when
 // another program changes its file (filecheck.go), when a read of it fails, and at Distrust. Scrub ends the suspicion. Meanwhile,
 // walks of the chunk trees (walk.go) read the suspect chunks, and remember which trees are intact. Without a suspect pack, an
-// incremental snapshot reads nothing.
+// incremental snapshot reads no chunk. The store verifies the files of the index separately (tables.go).
 //
 // The package also provides Ledger, a separate database for the Merkle tree leaves and hashes that prove receipts.
 //

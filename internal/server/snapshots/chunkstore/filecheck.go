@@ -33,9 +33,18 @@ func stampOf(info vfs.FileInfo, err error) fileStamp {
 	return stamp
 }
 
-// CheckFiles looks for files that another program has changed or deleted, at the cost of one stat for each pack. It returns an
-// error if the index is unusable, with the code Corrupt if [Store.Clear] helps.
+// CheckFiles looks for files that another program has changed or deleted, at the cost of one stat for each file. It reads the
+// tables of the index that are new or changed. It returns an error if the index is unusable, with the code Corrupt if [Store.Clear]
+// helps.
 func (s *Store) CheckFiles() error {
+	if err := s.checkDirectory(); err != nil {
+		return err
+	}
+	return s.verifyChangedTables() // without s.mu, because it may take long
+}
+
+// checkDirectory is the part of CheckFiles that needs only the metadata of the files.
+func (s *Store) checkDirectory() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.checkIndexFiles(); err != nil {

@@ -9,9 +9,13 @@ import (
 // Scrub reads every chunk, in the order in which they are on the disk, and trusts the packs in which it finds no damage. It follows
 // the index and not the labels, because a draft can also share a chunk that has leaked.
 //
-// It calls pace with the stored size of each chunk, and stops if that returns an error. It does not count as Config.Work, which
-// would hide a stall of other work.
+// It first verifies the tables of the index. It calls pace with the stored size of each table and chunk, and stops if that returns
+// an error. It does not count as Config.Work, which would hide a stall of other work.
 func (s *Store) Scrub(pace func(bytes uint64) error) error {
+	if err := s.verifyTables(s.tableFiles(), pace); err != nil {
+		return err
+	}
+
 	since := s.integrity.now()
 	all := s.packs.numbers()
 	s.mu.Lock()

@@ -73,6 +73,7 @@ type Store struct {
 	files *movableFS // also in cfg.Files
 
 	packs      packs
+	tables     tableStamps
 	integrity  *integrity
 	background background
 	compactMu  sync.Mutex // held by compact and Clear
@@ -158,6 +159,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s.db = database{db}
 	s.batch = newBatch(s.db)
+	s.stampTables()
 	if err := s.recover(); err != nil {
 		s.background.stop()
 		s.index.close()
