@@ -165,7 +165,7 @@ func TestScrubRepairsFlippedBits(t *testing.T) {
 			testcluster.Must[uint64](t)(heap.WriteAt(ctx, bytes.Repeat([]byte{1}, 256<<10), a))
 		}
 		for _, n := range h.Nodes { // all of them, so nobody has them
-			flipBits(t, n, "*.blob", 1)
+			flipBits(t, n, "../"+storeDir+"*/*.blob", 1) // also in the stores that were set aside above
 		}
 		lost, err := heap.CheckSnapshot(ctx, s.ID)
 		if message.CodeOf(err) != message.Corrupt || len(lost.Loss.Allocations)+len(lost.Loss.Companies) == 0 {

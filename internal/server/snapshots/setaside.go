@@ -111,6 +111,11 @@ func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Pi
 		}
 	}
 
+	// Nothing is ever deleted from a store that has been set aside, so it also has the snapshots that were removed since.
+	isThis := func(x message.Snapshot) bool { return x.ID == name.String() }
+	if !slices.ContainsFunc(s.host.Directory().Snapshots, isThis) {
+		damaged = nil
+	}
 	for _, store := range append(damaged, st) {
 		l, found, err := store.Label(snapshotPrefix + name.String())
 		if found && err == nil {
