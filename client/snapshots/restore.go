@@ -396,7 +396,7 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 		}
 		stillTrying := func(n message.NodeID) bool { return !inventory[n].Lost }
 		if err != nil && len(awaited) > 0 && !slices.ContainsFunc(awaited, stillTrying) {
-			return r, err // otherwise the work of other snapshots could prolong the wait for ever
+			return r, err // otherwise the work of other snapshots could prolong the wait indefinitely
 		}
 		for _, n := range awaited {
 			if now := inventory[n].Work; now != nil && *now != work[n] {

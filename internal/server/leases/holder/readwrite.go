@@ -61,8 +61,8 @@ func (h *Holder) readCached(m *message.Message) *message.Message {
 	return a
 }
 
-// leasedSinceLookup reports whether the cache can stand in for the name checks of m. It does not know names, but an allocation
-// cannot be freed while its pages are leased.
+// leasedSinceLookup reports whether the lease makes the name checks of m unnecessary. The cache does not know names, but an
+// allocation cannot be freed while its pages are leased.
 func (h *Holder) leasedSinceLookup(m *message.Message) bool {
 	if len(m.NameChecks) == 0 {
 		return true
