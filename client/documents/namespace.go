@@ -62,18 +62,23 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	}
 	old := st.Directory().Table(name)
 	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p}, st.Directory().Settings.Packed)
-	if err != nil && idempotency.IsFinal(err) && !st.InTx(ctx) && old != nil && slots.HasMarkers(old.Pager) { // it keeps that pager
+	refused := err != nil && idempotency.IsFinal(err)
+	wasMarked := old != nil && slots.HasMarkers(old.Pager)
+	if refused && wasMarked && !st.InTx(ctx) { // it keeps that pager
 		return t, cmp.Or(changeMarkers(ctx, st, name, true, st.SetReadOnly), err)
 	}
 	defined := err == nil
+
 	// A leader assigns new revs when it learns of the pager live, which should precede the first edit. The broker has to learn of
 	// a custom pager's options, and of its end.
-	if err == nil && (p.Kind == message.PagerLive || slots.HasMarkers(&p) || old != nil && old.Pager.IsCustom()) {
+	wasCustom := old != nil && old.Pager.IsCustom()
+	nodesMustKnow := p.Kind == message.PagerLive || slots.HasMarkers(&p) || wasCustom
+	if defined && nodesMustKnow {
 		rpc.PublishDirectory(ctx, st)
 	}
 
 	// The markers that were removed above may be back: after a restore, or because the nodes took a slow client for dead.
-	mayBeMarked := (old != nil && slots.HasMarkers(old.Pager)) || st.Directory().Generations() != before.Generations()
+	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations()
 	if err == nil && slots.HasMarkers(&p) {
 		err = changeMarkers(ctx, st, name, true, st.SetReadOnly)
 	} else if err == nil && mayBeMarked {

@@ -34,11 +34,16 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	if st.Key() != nil {
 		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t, pack) })
 	}
-	if d := rpc.CurrentDirectory(ctx, st); d.Table(t.Name) != nil && len(st.WithoutDropped(ctx, *d.Table(t.Name))) == 0 {
-		if err := st.FinishDrop(ctx, d, t.Name, d.Table(t.Name).ID, d.Fence()); err != nil {
+
+	d := rpc.CurrentDirectory(ctx, st)
+	existing := d.Table(t.Name)
+	halfDropped := existing != nil && len(st.WithoutDropped(ctx, *existing)) == 0
+	if halfDropped {
+		if err := st.FinishDrop(ctx, d, t.Name, existing.ID, d.Fence()); err != nil {
 			return t, err
 		}
 	}
+
 	var id [8]byte
 	if _, err := rand.Read(id[:]); err != nil {
 		return t, err
