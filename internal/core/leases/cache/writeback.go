@@ -42,7 +42,8 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 	if h == nil || h.lease.Token > index {
 		return NotBuffered
 	}
-	if !h.absorbs() || h.maybeReplaced || co.requested(first, last) || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
+	absorbsWrites := h.absorbs() && !h.maybeReplaced && !co.requested(first, last) // CACHE9
+	if !absorbsWrites || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
 		return NotBuffered
 	}
 	if first != last { // readers must not see a partial write; see readMany

@@ -150,7 +150,8 @@ func dropped(r *owner.Replica, id string) (is bool) {
 func doubts(r *owner.Replica, id string, t *message.Table) (surplus []int, lacking int) {
 	var record *slots.Record
 	gone := false
-	if service.View(r, func(c *company.Company) { record, gone = c.Placement(id) }); gone || t.Moves == 0 {
+	service.View(r, func(c *company.Company) { record, gone = c.Placement(id) })
+	if gone || t.Moves == 0 {
 		return nil, 0
 	}
 	return slots.Doubts(record, t, r.ID)
