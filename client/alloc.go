@@ -10,9 +10,9 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company/span"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -9,7 +9,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -5,7 +5,7 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

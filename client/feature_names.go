@@ -7,7 +7,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )

@@ -8,9 +8,9 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company/span"
-	"dmalloc/internal/listing"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

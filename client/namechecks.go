@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )

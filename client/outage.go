@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/observe/health"
-	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

@@ -15,10 +15,10 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/leases"
 	"dmalloc/client/proofs"
+	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company/evicted"
-	"dmalloc/internal/listing"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"dmalloc/election"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/observe/events"
 	"dmalloc/internal/sys/coalesce"

@@ -10,8 +10,8 @@ import (
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/server/registers/quorum"
-	"dmalloc/internal/sigcache"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport/sigcache"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 )

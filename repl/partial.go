@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"strings"
 
-	"dmalloc/internal/listing"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/multistep"
 )
 
 // Partial makes a command a listing (see package listing): it does not wait for companies that are down, and its result says what

@@ -12,7 +12,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -10,7 +10,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/election"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

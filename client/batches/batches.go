@@ -8,7 +8,7 @@ import (
 	"dmalloc/client/internal/batch"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )

@@ -14,8 +14,8 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/documents/document"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -10,10 +10,10 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

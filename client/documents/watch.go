@@ -14,9 +14,9 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/watch"
-	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

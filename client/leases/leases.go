@@ -12,8 +12,8 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/company/span"
-	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 

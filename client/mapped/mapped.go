@@ -9,8 +9,8 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/programs/coherence"
-	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 

@@ -13,9 +13,9 @@ import (
 	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -5,7 +5,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"

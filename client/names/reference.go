@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

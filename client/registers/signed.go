@@ -13,7 +13,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/registers/signed"
-	"dmalloc/internal/sigcache"
+	"dmalloc/internal/transport/sigcache"
 	"dmalloc/message"
 )
 

@@ -11,11 +11,11 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/cluster/ring"
-	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 

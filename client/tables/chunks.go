@@ -16,9 +16,9 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

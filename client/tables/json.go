@@ -8,8 +8,8 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

@@ -6,8 +6,8 @@ import (
 	"iter"
 
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/listing"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

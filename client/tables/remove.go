@@ -8,8 +8,8 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

@@ -15,11 +15,11 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/tables/tablefile"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/message"
 )

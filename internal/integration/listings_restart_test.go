@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/observe/health"
-	"dmalloc/internal/listing"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

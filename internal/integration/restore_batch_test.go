@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

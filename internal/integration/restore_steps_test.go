@@ -20,8 +20,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

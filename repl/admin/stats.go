@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

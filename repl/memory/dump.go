@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"dmalloc/client"
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/hexdump"

@@ -8,7 +8,7 @@ import (
 	"sort"
 	"strings"
 
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 )

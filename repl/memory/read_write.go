@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"dmalloc/client"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/group"

@@ -10,8 +10,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/observe/health"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"

@@ -12,8 +12,8 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/proofs"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

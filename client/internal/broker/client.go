@@ -8,8 +8,8 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/documents/paging"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

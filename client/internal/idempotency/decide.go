@@ -4,7 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

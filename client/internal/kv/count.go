@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -12,10 +12,10 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/tables/slots"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

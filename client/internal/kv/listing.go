@@ -11,7 +11,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

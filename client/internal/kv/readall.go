@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -13,8 +13,8 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables/slots"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/internal/byname"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/byname"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

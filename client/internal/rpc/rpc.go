@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

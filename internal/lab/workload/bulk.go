@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 

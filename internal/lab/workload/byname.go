@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )

@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"time"
 
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
+	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/multistep"
 	saved "dmalloc/internal/core/text"
-	"dmalloc/internal/listing"
-	"dmalloc/internal/multistep"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

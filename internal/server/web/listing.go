@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

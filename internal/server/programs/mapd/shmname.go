@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"

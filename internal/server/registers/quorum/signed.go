@@ -10,7 +10,7 @@ import (
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/server/registers/quorum/disk"
-	"dmalloc/internal/sigcache"
+	"dmalloc/internal/transport/sigcache"
 	"dmalloc/message"
 )
 

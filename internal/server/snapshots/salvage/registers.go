@@ -14,7 +14,7 @@ import (
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/registers/quorum"
 	"dmalloc/internal/server/registers/quorum/disk"
-	"dmalloc/internal/sigcache"
+	"dmalloc/internal/transport/sigcache"
 	"dmalloc/message"
 )
 

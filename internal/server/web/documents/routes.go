@@ -12,8 +12,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/documents"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/documents/document"
-	"dmalloc/internal/listing"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"

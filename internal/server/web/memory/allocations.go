@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"dmalloc/client"
-	"dmalloc/internal/listing"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"

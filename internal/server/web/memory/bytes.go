@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/internal/multistep"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"dmalloc/internal/listing"
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"

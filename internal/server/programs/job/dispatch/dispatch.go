@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/byname"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/server/programs/job"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/boottime"
