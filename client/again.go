@@ -42,31 +42,39 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Repeated{}, err
 	}
-	d := h.inDoubt.Swap(nil)
-	if d == nil || !h.seqs.Keeps(d.m.Seq) {
+
+	doubt := h.inDoubt.Swap(nil)
+	if doubt == nil || !h.seqs.Keeps(doubt.m.Seq) {
 		return Repeated{}, message.Errorf(message.InvalidArgument, "nothing to retry: no request has an unknown outcome")
 	}
-	m := d.m
+
+	// Send the same message under the same sequence number. Only its age has changed.
+	m := doubt.m
 	if h.directory().Format() >= message.AttemptFormat {
-		m.Attempt = m.Attempt.After(time.Since(d.since))
+		m.Attempt = m.Attempt.After(time.Since(doubt.since))
 	}
-	got := h.resume(ctx, d.company, &m, true)
-	h.releaseSeq(d.company, &m, got.err != nil)
+	got := h.resume(ctx, doubt.company, &m, true)
+	h.releaseSeq(doubt.company, &m, got.err != nil)
 	if got.err != nil {
 		return Repeated{}, got.err
 	}
-	a := got.m
-	r := Repeated{Op: m.Op, Value: a.WordReply().Old, Swapped: a.WordReply().Changed}
+
+	reply := got.m
+	r := Repeated{Op: m.Op, Value: reply.WordReply().Old, Swapped: reply.WordReply().Changed}
 	switch {
-	case a.Status == message.Elsewhere: // another company stores the bytes, and the request was never sent there
+	case reply.Status == message.Elsewhere: // another company stores the bytes, and the request was never sent there
 		return r, message.Errorf(message.Unavailable, "the original request was not applied; run the command again")
-	case a.Status != message.Done:
-		return r, a.Err()
+	case reply.Status != message.Done:
+		return r, reply.Err()
 	case m.Op == message.MALLOC || m.Op == message.COMMIT:
-		r = Repeated{Op: message.MALLOC, Allocation: message.Allocation{Address: a.Address, Size: m.Size, State: message.Allocated, Blocks: h.withNodes(a.Blocks)}}
-		var err error
-		r.Allocation, err = names.Finish(ctx, h.NameClient, r.Allocation, string(m.Data), a)
-		return r, err
+		allocation := message.Allocation{
+			Address: reply.Address,
+			Size:    m.Size,
+			State:   message.Allocated,
+			Blocks:  h.withNodes(reply.Blocks),
+		}
+		allocation, err := names.Finish(ctx, h.NameClient, allocation, string(m.Data), reply)
+		return Repeated{Op: message.MALLOC, Allocation: allocation}, err
 	}
 	return r, nil
 }
@@ -84,12 +92,13 @@ func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message
 
 // releaseSeq releases the sequence number of m. If the outcome is unknown and Again can retry m, it keeps m as in doubt instead.
 func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown bool) {
-	if !unknown || !m.Op.Spec().InDoubt || h.seqs.Pinned {
+	retriable := unknown && m.Op.Spec().InDoubt && !h.seqs.Pinned
+	if !retriable {
 		h.seqs.End(m.Seq)
 		return
 	}
 	h.seqs.Keep(m.Seq)
-	h.inDoubt.Store(&inDoubtRequest{company, *m, time.Now()})
+	h.inDoubt.Store(&inDoubtRequest{company: company, m: *m, since: time.Now()})
 }
 
 // resolveInDoubt finishes a transaction's deciding message m, which OUTCOME has shown to be applied. Only the stored reply to m
@@ -102,11 +111,18 @@ func (h *Heap) resolveInDoubt(ctx context.Context, home message.CompanyID, m *me
 		if m.Seq == 0 { // only an earlier attempt with the same idempotency key has sent it
 			send = h.do
 		}
-		if a, err := send(ctx, home, m); err != nil || a.Status != message.Done {
+		reply, err := send(ctx, home, m)
+		if err != nil || reply.Status != message.Done {
 			return message.Errorf(message.Timeout, "the change was applied, but company %s did not return its receipt", home)
 		}
 	}
-	if d := h.inDoubt.Load(); d != nil && d.m.Seq == m.Seq && h.inDoubt.CompareAndSwap(d, nil) {
+
+	// The outcome is known now, so Again has nothing to retry.
+	doubt := h.inDoubt.Load()
+	if doubt == nil || doubt.m.Seq != m.Seq {
+		return nil
+	}
+	if h.inDoubt.CompareAndSwap(doubt, nil) {
 		h.seqs.End(m.Seq)
 	}
 	return nil

@@ -54,29 +54,36 @@ func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (me
 	return x, err
 }
 
+// allocate is allocateWith for an allocation without a name.
 func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (message.Allocation, error) {
 	return h.allocateWith(ctx, size, MallocOptions{Acks: acks})
 }
 
+// allocateWith uses the cheapest way that has the space: a block that the user's node has preallocated, one company, or several.
 func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
 	if size == 0 {
 		return message.Allocation{}, message.Errorf(message.InvalidArgument, "cannot allocate 0 bytes; the minimum size is 1 byte")
 	}
-	if o == (MallocOptions{}) && !proofs.Requested(ctx) {
+
+	plain := o == (MallocOptions{}) && !proofs.Requested(ctx)
+	if plain {
 		if a, ok := h.takePreallocated(ctx, size); ok {
 			return a, nil
 		}
 	}
+
 	if h.spreadsForHeadroom(ctx, size) {
-		if a, again, err := h.mallocSpanning(ctx, size, o); !again && message.CodeOf(err) != message.Busy {
+		a, again, err := h.mallocSpanning(ctx, size, o)
+		if !again && message.CodeOf(err) != message.Busy {
 			return a, err
 		}
 	}
+
 	ctx = fenceIfKeyed(ctx, h)
 	// Only a definite refusal moves the request to another company. One that may have been applied is retried in the same company.
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
-		var alarm error
+		var alarm error // the first refusal that a nearly full disk has caused
 		for {
 			c, ok := h.chooseCompany(size, tried)
 			if ctx.Value(unspreadKey{}) != nil { // the number of shared memory regions is limited in each company
@@ -86,6 +93,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 				break
 			}
 			tried[c] = true
+
 			a, err := h.mallocAt(ctx, c, size, o)
 			if _, final := err.(names.Refusal); final {
 				return a, err
@@ -102,16 +110,20 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			}
 			return a, err
 		}
+
 		if h.seqs.Pinned {
 			return message.Allocation{}, cmp.Or(alarm, h.keyedTooLarge(size))
 		}
+
 		// By the client's estimates, no company has the space. Refresh them before failing or spreading the allocation.
 		if err := h.refreshFreeSpace(ctx); err != nil {
 			return message.Allocation{}, err
 		}
-		if _, ok := h.chooseCompany(size, nil); ok && try < 2 {
+		_, fitsInOne := h.chooseCompany(size, nil)
+		if fitsInOne && try < 2 {
 			continue
 		}
+
 		a, again, err := h.mallocSpanning(ctx, size, o)
 		if !again || try >= 4 {
 			return a, err
@@ -127,8 +139,11 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		sum += c.Capacity
 	}
 	if size > sum {
-		return message.Errorf(message.OutOfMemory, "cannot allocate %s: the cluster's total capacity is %s; request less, or run `node add` to add a node", message.SizeText(size), message.SizeText(sum))
+		return message.Errorf(message.OutOfMemory,
+			"cannot allocate %s: the cluster's total capacity is %s; request less, or run `node add` to add a node",
+			message.SizeText(size), message.SizeText(sum))
 	}
+
 	all := h.spaces()
 	var free uint64
 	for _, s := range all {
@@ -137,6 +152,7 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 	if free < size { // the key is not the obstacle
 		return outOfMemoryError(size, all)
 	}
+
 	largest := all[0]
 	return message.Errorf(message.OutOfMemory, "cannot allocate %s: a request with an idempotency key must fit in one company, and the largest free range is about %s, in company %s (nodes %s); request less, or send the request without the key",
 		message.SizeText(size), message.SizeText(largest.Bytes), largest.ID, rpc.NodeList(largest.Nodes))
@@ -152,18 +168,27 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 		}
 	}
 	defer cancel()
+
 	h.assignSeq(m)
 	got := h.run(short, c, m)
 	_, pinned := rpc.Pinned(ctx) // the node's answer is then final
-	if code := message.CodeOf(got.err); !pinned && !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
-		h.releaseSeq(c, m, false)
-		h.avoid(c, 0)
-		return nil, rpc.Definite(got.err)
+
+	// If the request certainly was not applied, the caller may try another company.
+	code := message.CodeOf(got.err)
+	if !pinned && !got.sent {
+		companyFailed := code == message.Unavailable || (code == message.Timeout && ctx.Err() == nil)
+		if companyFailed {
+			h.releaseSeq(c, m, false)
+			h.avoid(c, 0)
+			return nil, rpc.Definite(got.err)
+		}
 	}
-	if !pinned && got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
+
+	if !pinned && got.err != nil && ctx.Err() == nil && code != message.Canceled {
 		// Only the shortened timeout has expired, so continue the same request under the same sequence number.
 		got = h.resume(ctx, c, m, got.sent)
 	}
+
 	if !pinned && message.CodeOf(got.err) == message.Unavailable { // this request cannot move, but the next one can
 		h.avoid(c, avoidAfterDoubt)
 	}
@@ -191,7 +216,9 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	if answer.Status != message.Done && answer.AllocReply().Tag != 0 {
+
+	nameRefused := answer.Status != message.Done && answer.AllocReply().Tag != 0
+	if nameRefused {
 		return message.Allocation{}, names.Refusal{Err: answer.Err()}
 	}
 	if answer.Status == message.OutOfMemory {
@@ -201,9 +228,16 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 	if err := answer.Err(); err != nil {
 		return message.Allocation{}, err
 	}
+
 	h.noteAllocated(c, size)
 	h.noteReply(ctx, c, answer, 0)
-	x := message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: o.Acks}
+	x := message.Allocation{
+		Address: answer.Address,
+		Size:    size,
+		State:   message.Allocated,
+		Blocks:  h.withNodes(answer.Blocks),
+		Acks:    o.Acks,
+	}
 	return names.Finish(ctx, h.NameClient, x, o.Name, answer)
 }
 
@@ -214,15 +248,19 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	if err != nil {
 		return a, false, err
 	}
+
 	seq, _ := h.seqs.Begin()
 	defer h.seqs.End(seq)
 	txn := message.Txn{Client: h.id, Seq: seq}
 	home := blocks[0].Company
 	generationStart := h.generationStart(home)
-	// abort has its own timeout, so a failed transaction is cleaned up even after ctx has ended.
+
+	// Reserve every block but the first. abort has its own timeout, so it cleans up even after ctx has ended.
 	for i := 1; i < len(blocks); i++ {
 		m := message.New(message.RESERVE)
-		m.Txn, m.Size, m.Value = txn, blocks[i].Size, uint64(home)
+		m.Txn = txn
+		m.Size = blocks[i].Size
+		m.Value = uint64(home)
 		m.SetAcks(o.Acks)
 		answer, err := rpc.Ask(ctx, caller{h}, blocks[i].Company, m)
 		if err != nil {
@@ -235,9 +273,14 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		}
 		blocks[i].Behind = answer.Address
 	}
+
+	// The home company allocates the first block, and thereby decides the transaction.
 	m := message.New(message.COMMIT)
-	m.Txn, m.Size, m.Value = txn, size, blocks[0].Size
-	m.Blocks, m.Index = blocks[1:], generationStart
+	m.Txn = txn
+	m.Size = size
+	m.Value = blocks[0].Size
+	m.Blocks = blocks[1:]
+	m.Index = generationStart
 	m.SetAcks(o.Acks)
 	o.setName(m, h.directory())
 	answer, err := h.do(ctx, home, m)
@@ -248,24 +291,36 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	if err == nil {
 		err = answer.Err()
 	}
+
 	var receiptErr error
 	if err != nil {
 		again = again || message.CodeOf(err) == message.Aborted // the heap was restored in the meantime
-		if answer = h.abort(ctx, txn, home, blocks[1:]); answer == nil {
+		answer = h.abort(ctx, txn, home, blocks[1:])
+		if answer == nil {
 			return a, again, err
 		}
 		// The transaction did commit; only the reply was lost.
 		receiptErr = h.resolveInDoubt(ctx, home, m)
 	}
-	a = message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: answer.Blocks, Acks: o.Acks}
+
+	a = message.Allocation{
+		Address: answer.Address,
+		Size:    size,
+		State:   message.Allocated,
+		Blocks:  answer.Blocks,
+		Acks:    o.Acks,
+	}
 	h.updateSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
+
 	// The allocation now exists. A participant whose CONFIRM is lost asks the home company for the outcome.
 	wait.Each(a.Blocks[1:], func(b message.Block) error {
 		m := message.New(message.CONFIRM)
-		m.Txn, m.Address = txn, a.Address
+		m.Txn = txn
+		m.Address = a.Address
 		_, err := h.do(ctx, b.Company, m)
 		return err
 	})
+
 	for _, b := range a.Blocks {
 		h.noteAllocated(b.Company, b.Size)
 	}
@@ -274,6 +329,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	return a, false, cmp.Or(err, receiptErr)
 }
 
+// abortTimeout limits the cleanup of a failed transaction, which runs even after the caller's context has ended.
 const abortTimeout = 2 * time.Second
 
 // abort aborts a transaction: first at its home company, so that a commit that is still in flight is refused, and then at the
@@ -282,6 +338,7 @@ const abortTimeout = 2 * time.Second
 func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyID, others []message.Block) *message.Message {
 	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), caller{h}, abortTimeout)
 	defer cancel()
+
 	m := message.New(message.OUTCOME)
 	m.Txn = txn
 	answer, err := h.do(ctx, home, m)
@@ -291,6 +348,7 @@ func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyI
 	if answer.OutcomeReply().Committed {
 		return answer
 	}
+
 	wait.Each(others, func(b message.Block) error {
 		m := message.New(message.ABORT)
 		m.Txn = txn
@@ -308,13 +366,17 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	if scope.Active(ctx) {
 		return h.freeScoped(ctx, a)
 	}
+
 	c, err := h.companyOf(ctx, a)
 	if err != nil {
 		return err
 	}
+
 	m := message.New(message.FREE)
-	m.Address, m.Epoch = a, h.directory().Epoch // this directory may have a name that the company's leader does not know yet
-	if named, ok := byname.From(ctx).At(a); ok && named.Address == a {
+	m.Address = a
+	m.Epoch = h.directory().Epoch // this directory may have a name that the company's leader does not know yet
+	named, ok := byname.From(ctx).At(a)
+	if ok && named.Address == a {
 		m.Data = []byte(named.Name)
 	} else if named.Tag != 0 {
 		m.NameChecks = []message.NameCheck{named.NameCheck} // a new allocation may start inside the old one
@@ -326,14 +388,17 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	if err != nil {
 		return err
 	}
+
 	h.forgetSpan(a)
 	if len(answer.Blocks) > 1 {
 		// After a restore, the parts may be in use again. If the allocation is still being freed, its leader finishes that.
 		ctx := multistep.Since(ctx, c, message.GenerationOf(answer.Index))
-		if err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:]); err != nil && message.CodeOf(err) != message.TooOld {
+		err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:])
+		if err != nil && message.CodeOf(err) != message.TooOld {
 			return multistep.Interrupted(err, "the allocation was freed, but not all of its space is available yet")
 		}
 	}
+
 	size := answer.Size
 	if len(answer.Blocks) > 0 {
 		size = answer.Blocks[0].Size

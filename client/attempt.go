@@ -73,7 +73,9 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	if r.started > 0 {
 		t = new(attempt)
 	}
-	t.to, t.at, t.lease = to, r.begin, r.lease
+	t.to = to
+	t.at = r.begin
+	t.lease = r.lease
 	if !r.fresh {
 		t.at = time.Now()
 	}
@@ -82,8 +84,13 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	r.tag++
 	t.tag = r.tag
 	// Modify the message in place and restore it afterwards. This is safe because the carrier does not retain it.
-	flags, source, target, final, first := m.Flags, m.Source, m.Target, m.Final, m.Attempt
-	m.Target, m.Attempt = to, r.attempt()
+	flags := m.Flags
+	source := m.Source
+	target := m.Target
+	final := m.Final
+	first := m.Attempt
+	m.Target = to
+	m.Attempt = r.attempt()
 	if m.Op != message.LEASE && m.Final == message.NoNode { // otherwise Final names the holder of a lease or of a run
 		m.Final = to
 	}
@@ -101,7 +108,11 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	if m.Op == message.COMMITPREPARED && r.started == 1 {
 		h.background.unsent.MarkSent(m.Txn, 1)
 	}
-	m.Flags, m.Source, m.Target, m.Final, m.Attempt = flags, source, target, final, first
+	m.Flags = flags
+	m.Source = source
+	m.Target = target
+	m.Final = final
+	m.Attempt = first
 	return t
 }
 
@@ -173,7 +184,9 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				}
 				timer = r.resetTimer(wait - wait/2)
 			case heard.After(start) && time.Since(heard) < wait:
-				r.alive, r.declined, r.blocked = true, refusalReason{}, refusalReason{} // only a leader keeps a request this long
+				r.alive = true
+				r.declined = refusalReason{}
+				r.blocked = refusalReason{} // only a leader keeps a request this long
 				if r.probablyLost(t, wait) && r.wanted(ctx) {
 					t = r.send(to, true)
 				}
@@ -181,7 +194,8 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 				wait = min(2*wait, max(maxRetransmitInterval, h.nodeTimeout(to)))
 				timer = r.resetTimer(wait)
 			default:
-				r.sent, r.leased = r.sent || r.m.Op.Logged(), false
+				r.sent = r.sent || r.m.Op.Logged()
+				r.leased = false
 				r.markSilent(to, rpc.ErrSilent)
 				return nil, message.NoNode
 			}

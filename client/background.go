@@ -28,6 +28,7 @@ func newBackground() *background {
 	return b
 }
 
+// run runs f with a time limit, in a new goroutine if fewer than maxBackgroundTasks are running.
 func (b *background) run(f func(ctx context.Context)) {
 	do := func() {
 		ctx, cancel := context.WithTimeout(b.ctx, rpc.CleanupTimeout)
@@ -36,7 +37,10 @@ func (b *background) run(f func(ctx context.Context)) {
 	}
 	select {
 	case b.slots <- struct{}{}:
-		b.tasks.Go(func() { do(); <-b.slots })
+		b.tasks.Go(func() {
+			do()
+			<-b.slots
+		})
 	default:
 		do()
 	}

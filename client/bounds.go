@@ -12,7 +12,8 @@ import (
 // NotAllocated that x does not contain a. action names the operation in the error text: "read" or "write".
 func Fits(x message.Allocation, action string, a message.Addr, n uint64) error {
 	if a < x.Address || uint64(a-x.Address) >= x.Size {
-		return message.Errorf(message.NotAllocated, "%s is outside the allocation of %s at %s; run `t` to list the allocations", a, message.SizeText(x.Size), x.Address)
+		return message.Errorf(message.NotAllocated, "%s is outside the allocation of %s at %s; run `t` to list the allocations",
+			a, message.SizeText(x.Size), x.Address)
 	}
 	if left := x.Size - uint64(a-x.Address); n > left {
 		return message.Errorf(message.OutOfBounds, "cannot %s %s at %s: the allocation of %s at %s has only %s left from that address",
@@ -57,12 +58,15 @@ type recentTransfers struct {
 // maxTransferGap is the longest time between the starts of two calls that count as one transfer.
 const maxTransferGap = 5 * time.Second
 
+// begin records a transfer within x whose first call ends at end. It replaces the oldest transfer.
 func (r *recentTransfers) begin(x message.Allocation, end message.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	copy(r.all[:], r.all[1:])
 	last := &r.all[len(r.all)-1]
-	last.x, last.end, last.at = x, end, time.Now()
+	last.x = x
+	last.end = end
+	last.at = time.Now()
 }
 
 // continues reports whether the n bytes at a continue a transfer within its allocation. If so, it advances that transfer.
@@ -70,8 +74,11 @@ func (r *recentTransfers) continues(a message.Addr, n uint64, now time.Time) boo
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.all {
-		if t := &r.all[i]; t.end == a && now.Sub(t.at) < maxTransferGap && Fits(t.x, "", a, n) == nil {
-			t.end, t.at = a+message.Addr(n), now
+		t := &r.all[i]
+		follows := t.end == a && now.Sub(t.at) < maxTransferGap
+		if follows && Fits(t.x, "", a, n) == nil {
+			t.end = a + message.Addr(n)
+			t.at = now
 			return true
 		}
 	}

@@ -55,21 +55,28 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 	if slices.Contains(listing.From(ctx).Outage().Nodes, to) {
 		return nil, rpc.ErrSilent
 	}
-	begin, trace := time.Now(), h.tracer()
+
+	begin := time.Now()
+	trace := h.tracer()
 	timeout := h.nodeTimeout(to)
 	interval := max(firstResendInterval, 2*timeout)
+	local := h.cfg.Runs != nil && to == h.cfg.Home // the node is this process, so no link can lose a message
 	var resend <-chan time.Time
-	if local := h.cfg.Runs != nil && to == h.cfg.Home; limit > interval && !local && m.Repeatable() {
-		m.Client, m.Seq = h.id, rand.Uint64()|1
+	if limit > interval && !local && m.Repeatable() {
+		m.Client = h.id
+		m.Seq = rand.Uint64() | 1 // never 0; the node recognizes the copies by it
 		resend = time.After(interval)
 	}
-	m.Target, m.Final = to, to
+
+	m.Target = to
+	m.Final = to
 	h.stateCaller(ctx, m)
 	if trace != nil {
 		m.Flags |= message.Traced
 		c := *m
 		trace(Event{After: 0, Message: &c})
 	}
+
 	done := make(chan callResult, 1)
 	deliver := func(a *message.Message, err error) {
 		select {
@@ -77,9 +84,11 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 		default: // another copy was answered first
 		}
 	}
-	defer h.start(to, m, deliver)()
+	forgetOriginal := h.start(to, m, deliver)
+	defer forgetOriginal()
 	forgetCopy := func() {} // only the original and the newest copy stay open
 	defer func() { forgetCopy() }()
+
 	timer := time.NewTimer(max(limit, timeout, limit+caller{h}.Slack(to))) // the sum overflows if there is no limit
 	defer timer.Stop()
 	for {
@@ -94,7 +103,13 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 			forgetCopy()
 			forgetCopy = h.start(to, m, func(a *message.Message, err error) {
 				// An older node executes every copy, so it may be busy with the original.
-				if err == nil && a.Status != message.Busy || err != nil && message.CodeOf(err) != message.Busy {
+				var status message.Code
+				if err == nil {
+					status = a.Status
+				} else {
+					status = message.CodeOf(err)
+				}
+				if status != message.Busy {
 					deliver(a, err)
 				}
 			})

@@ -29,11 +29,14 @@ func (c caller) DoNumbered(ctx context.Context, m *message.Message) (*message.Me
 func (c caller) Commit(ctx context.Context, m *message.Message) error {
 	return c.h.changeDirectory(ctx, m)
 }
+
 func (c caller) Directory() *message.Directory     { return c.h.directory() }
 func (c caller) SetDirectory(d *message.Directory) { c.h.setDirectory(d) }
+
 func (c caller) Decided(ctx context.Context) (*message.Directory, error) {
 	return c.h.readDirectory(ctx)
 }
+
 func (c caller) Refresh(ctx context.Context)                    { c.h.refresh(ctx) }
 func (c caller) Home() message.NodeID                           { return c.h.Home() }
 func (c caller) Key() *idempotency.Key                          { return c.h.key }
@@ -64,11 +67,11 @@ func (c caller) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 
 // Slack returns how long slow networks and disks may delay a reply from a node, or from any node if n is NoNode.
 func (c caller) Slack(n message.NodeID) time.Duration {
-	switch w := c.h.cfg.Carrier.(type) {
+	switch carrier := c.h.cfg.Carrier.(type) {
 	case *connCarrier:
-		return max(w.slack(n), time.Duration(c.h.latency.slack.Load()))
+		return max(carrier.slack(n), time.Duration(c.h.latency.slack.Load()))
 	case interface{ Slack() time.Duration }: // a node measures it
-		return w.Slack()
+		return carrier.Slack()
 	}
 	return 0
 }

@@ -60,11 +60,15 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	o.seeds = addresses
-	c, err := seeds.First(ctx, addresses, func(ctx context.Context, address string) (*Conn, error) { return dialOne(ctx, address, o) })
+	c, err := seeds.First(ctx, addresses, func(ctx context.Context, address string) (*Conn, error) {
+		return dialOne(ctx, address, o)
+	})
 	if err != nil {
 		return nil, err
 	}
+
 	c.carrier.seeker = newSeeker(c)
 	if c.nodeStarting {
 		c.carrier.seeker.start()
@@ -72,6 +76,7 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 	return c, nil
 }
 
+// dialOne connects to the cluster through the node at one address, over a new transport.
 func dialOne(ctx context.Context, address string, o Options) (*Conn, error) {
 	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial})
 	if err != nil {
@@ -88,13 +93,16 @@ func dialOne(ctx context.Context, address string, o Options) (*Conn, error) {
 	return c, nil
 }
 
+// dial asks the node at address for the directory and for its status, and builds a Conn from them.
 func dial(ctx context.Context, t *transport.Transport, address string, o Options) (*Conn, error) {
 	begin := time.Now()
 	identity, err := t.Enter(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	entered, home := time.Now(), identity.Node
+	entered := time.Now()
+	home := identity.Node
+
 	var d message.Directory
 	var s message.NodeStatus
 	into := map[message.Op]any{message.DIRECTORY: &d, message.STATUS: &s}
@@ -114,26 +122,32 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	if err != nil {
 		return nil, err
 	}
-	o.seeds = seeds.Prefer(o.seeds, address)
+
+	// Estimate the round trip to the farthest node from ours to this node, and from this node's to the others.
 	toHome := min(entered.Sub(begin), time.Since(entered)) // a pause may have lengthened one of them
 	o.roundTrip = toHome
 	for _, peer := range s.Detector {
 		o.roundTrip = max(o.roundTrip, toHome+time.Duration(peer.RoundTripUS)*time.Microsecond)
 	}
+
+	o.seeds = seeds.Prefer(o.seeds, address)
 	port := ""
 	if o.Dial == nil && isLocalAddress(address) { // the launcher listens only on loopback
 		port = s.Control
 	}
 	o.learned = t.Keys()
-	given := o
+	given := o // what Conn.Options returns
 	control := newControl(port, identity.Cluster, o)
 	o.Chronicle = control.Chronicle
 	c, err := connect(t, &d, home, control, control.States, control.Faults, o)
 	if err != nil {
 		return nil, err
 	}
-	c.options, c.nodeStarting = given, !s.CaughtUp
-	c.latency.slack.Store(int64(timing.Slack(time.Duration(s.ElectionMS) * time.Millisecond)))
+
+	c.options = given
+	c.nodeStarting = !s.CaughtUp
+	electionTimeout := time.Duration(s.ElectionMS) * time.Millisecond
+	c.latency.slack.Store(int64(timing.Slack(electionTimeout)))
 	control.SetNodes(c.Heap)
 	return c, nil
 }
@@ -153,7 +167,13 @@ func isLocalAddress(address string) bool {
 
 // Connect makes a client for a program that already has the cluster's directory, as the launcher does. home is the node
 // that the user is on. states and faults ask the launcher; they may be nil.
-func Connect(d *message.Directory, home message.NodeID, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
+func Connect(
+	d *message.Directory,
+	home message.NodeID,
+	states func(context.Context) ([]Node, error),
+	faults func(context.Context) ([]Fault, error),
+	o Options,
+) (*Conn, error) {
 	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0 if it is missing; this side then connects as an ordinary client
 	cfg := transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial}
 	if o.Launcher {
@@ -167,10 +187,30 @@ func Connect(d *message.Directory, home message.NodeID, states func(context.Cont
 	return connect(t, d, home, nil, states, faults, o)
 }
 
-func connect(t *transport.Transport, d *message.Directory, home message.NodeID, control *Control, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
+// connect builds a Conn on a transport, which it closes if it fails.
+func connect(
+	t *transport.Transport,
+	d *message.Directory,
+	home message.NodeID,
+	control *Control,
+	states func(context.Context) ([]Node, error),
+	faults func(context.Context) ([]Fault, error),
+	o Options,
+) (*Conn, error) {
 	t.SetSeeds(o.seeds)
 	w := &connCarrier{Transport: t, home: home, roundTrip: o.roundTrip}
-	h, err := New(Config{Carrier: w, Home: home, HomeFirst: len(d.Settings.Topology) > 0, Directory: d, States: states, Faults: faults, Chronicle: o.Chronicle, Confirm: o.Confirm, Spread: o.Spread, Uptime: o.Uptime})
+	h, err := New(Config{
+		Carrier:   w,
+		Home:      home,
+		HomeFirst: len(d.Settings.Topology) > 0,
+		Directory: d,
+		States:    states,
+		Faults:    faults,
+		Chronicle: o.Chronicle,
+		Confirm:   o.Confirm,
+		Spread:    o.Spread,
+		Uptime:    o.Uptime,
+	})
 	if err != nil {
 		_ = t.Close()
 		return nil, err
@@ -183,7 +223,8 @@ func (c *Conn) SetPeers(nodes []message.Node) {
 	d := c.directory().Clone()
 	for _, n := range nodes {
 		if have := d.Node(n.ID); have != nil && n.Address != "" {
-			have.Address, have.HTTP = n.Address, n.HTTP
+			have.Address = n.Address
+			have.HTTP = n.HTTP
 		}
 	}
 	c.setDirectory(d)
@@ -237,8 +278,8 @@ func (w *connCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sin
 	d := w.dir.Load()
 	if len(d.Settings.Topology) > 0 {
 		w.checkEntryNode(d)
-		at := w.entryMoves.Load()
-		s = &entrySink{Sink: s, w: w, moves: at, entry: w.entryNode(d, at).ID, begin: time.Now()}
+		moves := w.entryMoves.Load()
+		s = &entrySink{Sink: s, w: w, moves: moves, entry: w.entryNode(d, moves).ID, begin: time.Now()}
 	}
 	return w.Transport.Ask(to, m, s, tag)
 }
@@ -251,16 +292,26 @@ const (
 // checkEntryNode probes a silent entry node, and moves to the next if the probe times out. Errors alone are not enough: the
 // connection to a frozen node stays open, so no request would ever fail.
 func (w *connCarrier) checkEntryNode(d *message.Directory) {
-	at, now := w.entryMoves.Load(), time.Now()
-	entry := w.entryNode(d, at).ID
-	heard, asked := w.Heard(entry), w.probedAt.Load()
-	switch {
-	case now.Sub(heard) < entryProbeAfter:
-	case asked == 0 || heard.UnixNano() > asked:
-		if w.probedAt.CompareAndSwap(asked, now.UnixNano()) {
-			w.Transport.Ask(entry, message.New(message.TEST), transport.Funcs(nil, func(*message.Message, error) {}), 0)
+	moves := w.entryMoves.Load()
+	now := time.Now()
+	entry := w.entryNode(d, moves).ID
+	heard := w.Heard(entry)
+	probedAt := w.probedAt.Load()
+	if now.Sub(heard) < entryProbeAfter {
+		return
+	}
+
+	awaitingProbe := probedAt != 0 && heard.UnixNano() <= probedAt
+	if !awaitingProbe {
+		if w.probedAt.CompareAndSwap(probedAt, now.UnixNano()) { // one of the concurrent callers sends the probe
+			ignoreReply := transport.Funcs(nil, func(*message.Message, error) {})
+			w.Transport.Ask(entry, message.New(message.TEST), ignoreReply, 0)
 		}
-	case now.UnixNano()-asked > int64(entryProbeTimeout+w.slack(entry)) && w.entryMoves.CompareAndSwap(at, at+1):
+		return
+	}
+
+	timedOut := now.UnixNano()-probedAt > int64(entryProbeTimeout+w.slack(entry))
+	if timedOut && w.entryMoves.CompareAndSwap(moves, moves+1) {
 		w.probedAt.Store(0)
 		w.updatePeers()
 	}
@@ -277,7 +328,8 @@ type entrySink struct {
 
 func (e *entrySink) Done(tag uint64, a *message.Message, err error) {
 	w := e.w
-	if err != nil && !w.Heard(e.entry).After(e.begin) && w.entryMoves.CompareAndSwap(e.moves, e.moves+1) {
+	entryFailed := err != nil && !w.Heard(e.entry).After(e.begin)
+	if entryFailed && w.entryMoves.CompareAndSwap(e.moves, e.moves+1) {
 		w.updatePeers()
 	}
 	e.Sink.Done(tag, a, err)

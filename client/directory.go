@@ -9,12 +9,14 @@ import (
 
 // readDirectory returns the current directory, with a linearizable read from its company.
 func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
-	m, known := message.New(message.DIRECTORY), h.directory()
+	m := message.New(message.DIRECTORY)
+	known := h.directory()
 	m.Value = message.DirectoryLinearizable
 	a, err := rpc.Ask(ctx, caller{h}, 0, m)
 	if err != nil {
 		return nil, err
 	}
+
 	d, err := rpc.DecodeDirectory(a.Data)
 	if err == nil && d.Epoch < known.Epoch { // the cluster has been rolled back to copies of its data directories
 		for x := h; x != nil; x = x.parent {

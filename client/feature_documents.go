@@ -15,8 +15,14 @@ func (h *Heap) bindDocuments(from *Heap) {
 		h.DocumentClient = documents.Derive(&from.DocumentClient, &h.keys)
 		return
 	}
-	h.DocumentClient = documents.New(&h.keys, documents.Config{Transport: caller{h}, Leaders: caller{h}.Leaders(),
-		Pager: h.cfg.Pager, Home: h.cfg.Home, HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil})
+	h.DocumentClient = documents.New(&h.keys, documents.Config{
+		Transport: caller{h},
+		Leaders:   caller{h}.Leaders(),
+		Pager:     h.cfg.Pager,
+		Home:      h.cfg.Home,
+		HomeFirst: h.cfg.HomeFirst,
+		InNode:    h.cfg.Runs != nil,
+	})
 }
 
 // NodeTimeout completes caller as a documents.Transport.
@@ -64,7 +70,11 @@ func ParseSimulated(ns string, options []byte) (far string, delay time.Duration,
 }
 
 // Mirror changes a mirrored document and its sync note atomically. See [documents.Mirror].
-func (f ForNodes) Mirror(ctx context.Context, name string, do func(d *Document, note []byte) (next *Document, noted []byte, pending bool, err error)) error {
+func (f ForNodes) Mirror(
+	ctx context.Context,
+	name string,
+	do func(d *Document, note []byte) (next *Document, noted []byte, pending bool, err error),
+) error {
 	return documents.Mirror(ctx, &f.h.keys, name, do)
 }
 

@@ -18,11 +18,20 @@ func (c caller) Locate(ctx context.Context, a message.Addr) (span.Place, error) 
 	return c.h.find(ctx, a)
 }
 
-func (c caller) AskHolder(ctx context.Context, holder message.NodeID, company message.CompanyID, m *message.Message) (*message.Message, error) {
+func (c caller) AskHolder(
+	ctx context.Context,
+	holder message.NodeID,
+	company message.CompanyID,
+	m *message.Message,
+) (*message.Message, error) {
 	return c.h.askHolder(ctx, holder, company, m)
 }
 
-func (c caller) Access(ctx context.Context, a message.Addr, m *message.Message,
-	send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)) (*message.Message, error) {
+func (c caller) Access(
+	ctx context.Context,
+	a message.Addr,
+	m *message.Message,
+	send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error),
+) (*message.Message, error) {
 	return c.h.accessBy(ctx, a, 0, m, send)
 }

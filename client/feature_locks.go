@@ -70,11 +70,15 @@ func (l *Lock) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 // valid again, so retries would be in vain.
 func (tx *Tx) lostLock() error {
 	for i := range tx.items {
-		if name, token, ok := locks.Required(&tx.items[i].Item); ok {
-			now, err := tx.h.GetLock(tx.ctx, name)
-			if message.CodeOf(err) == message.Missing || err == nil && now.Token != token {
-				return locks.Lost(name, token)
-			}
+		name, token, ok := locks.Required(&tx.items[i].Item)
+		if !ok {
+			continue
+		}
+		current, err := tx.h.GetLock(tx.ctx, name)
+		released := message.CodeOf(err) == message.Missing
+		takenOver := err == nil && current.Token != token
+		if released || takenOver {
+			return locks.Lost(name, token)
 		}
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 // SharedPage is what the nodes have seen of one page of a shared memory.
 type SharedPage = mapped.SharedPage
 
-// MapWith is Map. With only, it refuses a name that is taken, and the name may be empty.
+// MapWith is Map with a choice. If only is set, it refuses a name that is taken, and the name may be empty.
 func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, only bool) (message.Mapped, error) {
 	return mapped.MapWith(ctx, f.h.MapClient, name, size, only)
 }

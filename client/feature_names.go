@@ -28,6 +28,7 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 	if err := cmp.Or(scope.Refuse(ctx), message.CheckName(o.Name)); err != nil {
 		return x, false, err
 	}
+
 	var previous message.Addr // the result of the last round's lookup
 	var refusal error         // why that round failed
 	for {
@@ -43,13 +44,19 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		default:
 			x, err = round.MallocWith(ctx, size, o)
 		}
+
 		code := message.CodeOf(err)
 		if err == nil || !idempotency.IsCertain(err) {
-			return x, err == nil && a == 0, err
+			created = err == nil && a == 0
+			return x, created, err
 		}
-		previous, refusal = a, err
+
+		// The round was refused. Look the name up again, because another client may have interfered.
+		previous = a
+		refusal = err
 		freed := (code == message.NotAllocated || code == message.AlreadyFree) && directory.HasTags(h.directory())
-		if freed || a == 0 && code == message.Taken {
+		createdByOther := a == 0 && code == message.Taken
+		if freed || createdByOther {
 			refusal = nil // a lost race, even if the name changes back before the next lookup
 		}
 	}
@@ -78,20 +85,25 @@ func existingBlock(ctx context.Context, h *Heap, a message.Addr, size uint64, o 
 // A request that fails in this way changes nothing.
 func WithRestoreFence(ctx context.Context) context.Context { return byname.Begin(ctx) }
 
+// allocateNamed is allocateWith for an allocation with a name.
 func allocateNamed(ctx context.Context, h *Heap, size uint64, o MallocOptions) (message.Allocation, error) {
 	if err := message.CheckName(o.Name); err != nil {
 		return message.Allocation{}, err
 	}
+
 	// The lookup reports a taken name even in a full heap. A keyed request must skip it: the name may be that of its first attempt.
 	if !h.seqs.Pinned {
-		switch a, err := h.Named(ctx, o.Name); message.CodeOf(err) {
+		a, err := h.Named(ctx, o.Name)
+		switch message.CodeOf(err) {
 		case message.Done:
-			return message.Allocation{}, message.Errorf(message.Taken, "name %s already refers to %s; choose another name, or run `name rm %s` first", o.Name, a, o.Name)
-		case message.NotAllocated:
+			return message.Allocation{}, message.Errorf(message.Taken,
+				"name %s already refers to %s; choose another name, or run `name rm %s` first", o.Name, a, o.Name)
+		case message.NotAllocated: // the name is free
 		default:
 			return message.Allocation{}, err
 		}
 	}
+
 	x, err := h.allocateWith(ctx, size, o)
 	if refusal, ok := err.(names.Refusal); ok {
 		err = refusal.Err
@@ -102,12 +114,13 @@ func allocateNamed(ctx context.Context, h *Heap, size uint64, o MallocOptions) (
 // setName adds the name, if there is one, to a MALLOC or COMMIT.
 func (o MallocOptions) setName(m *message.Message, d *message.Directory) {
 	if o.Name != "" {
-		m.Data, m.Epoch = []byte(o.Name), d.Epoch
+		m.Data = []byte(o.Name)
+		m.Epoch = d.Epoch
 	}
 }
 
-// SetName adds a name to the directory. A cluster of format 5 does not check that the allocation exists. With away, SetName
-// removes the name, provided that it has the given address or that address is 0.
+// SetName adds a name to the directory. A cluster of format 5 does not check that the allocation exists. If away is set, SetName
+// removes the name instead, provided that it has the given address or that address is 0.
 func (f ForNodes) SetName(ctx context.Context, n message.Name, away bool) error {
 	return names.Set(ctx, f.h.NameClient, n, away)
 }

@@ -13,8 +13,14 @@ func (h *Heap) bindRegisters(from *Heap) {
 		h.RegisterClient = registers.Derive(from.RegisterClient, caller{h})
 		return
 	}
-	h.RegisterClient = registers.New(caller{h}, registers.Config{Transport: h.cfg.Carrier, Home: h.cfg.Home,
-		HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil, Suspected: h.cfg.Doubt, Hedge: h.cfg.Hedge})
+	h.RegisterClient = registers.New(caller{h}, registers.Config{
+		Transport: h.cfg.Carrier,
+		Home:      h.cfg.Home,
+		HomeFirst: h.cfg.HomeFirst,
+		InNode:    h.cfg.Runs != nil,
+		Suspected: h.cfg.Doubt,
+		Hedge:     h.cfg.Hedge,
+	})
 }
 
 // The methods of caller below implement registers.Backend, which documents them.

@@ -16,10 +16,17 @@ import (
 // bindTables connects the table methods to h. A derived Heap shares the watches of from.
 func (h *Heap) bindTables(from *Heap) {
 	c := caller{h}
-	if h.keys.Host = c; from != nil {
+	h.keys.Host = c
+	if from != nil {
 		h.watches = from.watches
 	} else {
-		h.watches = keywatch.New(&h.keys, feed.Source{Caller: c, Transport: c, Leaders: h.leaders, Home: h.cfg.Home, HomeFirst: h.cfg.HomeFirst})
+		h.watches = keywatch.New(&h.keys, feed.Source{
+			Caller:    c,
+			Transport: c,
+			Leaders:   h.leaders,
+			Home:      h.cfg.Home,
+			HomeFirst: h.cfg.HomeFirst,
+		})
 	}
 	h.TableClient = tables.New(&h.keys, h.watches)
 }
@@ -83,7 +90,9 @@ func (c caller) RequestsIssued() uint64 { return c.h.seqs.Issued() }
 
 func (c caller) UniqueSeed() []byte {
 	issued, nth := c.h.seqs.Position()
-	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(slices.Clone(c.h.id[:]), issued), nth)
+	seed := slices.Clone(c.h.id[:])
+	seed = binary.LittleEndian.AppendUint64(seed, issued)
+	return binary.LittleEndian.AppendUint64(seed, nth)
 }
 
 func (c caller) Atomically(ctx context.Context, f func(context.Context) error) error {
@@ -122,8 +131,13 @@ func (c caller) AbortTx(ctx context.Context, company message.CompanyID, txn mess
 	return c.h.sendTxnOp(ctx, company, message.ABORT, txn)
 }
 
-func (c caller) ValidateReads(ctx context.Context, companies []message.CompanyID, checks map[message.CompanyID][]byte) (bool, error) {
-	return (&Tx{h: c.h, ctx: ctx}).validateReadOnly(companies, checks)
+func (c caller) ValidateReads(
+	ctx context.Context,
+	companies []message.CompanyID,
+	checks map[message.CompanyID][]byte,
+) (bool, error) {
+	tx := &Tx{h: c.h, ctx: ctx}
+	return tx.validateReadOnly(companies, checks)
 }
 
 // txLog is a transaction as a kv.TxLog.
@@ -137,5 +151,6 @@ func (l txLog) At(i int) (message.CompanyID, *message.Item) {
 }
 
 func (l txLog) Append(c message.CompanyID, x message.Item) {
-	l.tx.items, l.tx.planned = append(l.tx.items, txItem{Item: x, company: c}), cmp.Or(l.tx.planned, l.tx.h.directory())
+	l.tx.items = append(l.tx.items, txItem{Item: x, company: c})
+	l.tx.planned = cmp.Or(l.tx.planned, l.tx.h.directory())
 }

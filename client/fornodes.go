@@ -46,7 +46,8 @@ func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 		return f.h.changeDirectory(ctx, m)
 	case message.REGLAYOUT:
 		m := message.New(c.Op)
-		m.Value, m.Data = c.Epoch, message.JSON(c.Layout)
+		m.Value = c.Epoch
+		m.Data = message.JSON(c.Layout)
 		return f.h.changeDirectory(ctx, m)
 	case message.GONE:
 		return f.Gone(ctx, c.Node)
@@ -104,7 +105,12 @@ func (f ForNodes) Ask(ctx context.Context, n message.NodeID, m *message.Message)
 }
 
 // Replica returns the status that a node reports for one of its replicas, or the zero value if it does not respond.
-func (f ForNodes) Replica(ctx context.Context, node message.NodeID, company message.CompanyID, replica uint64) (status message.ReplicaStatus) {
+func (f ForNodes) Replica(
+	ctx context.Context,
+	node message.NodeID,
+	company message.CompanyID,
+	replica uint64,
+) (status message.ReplicaStatus) {
 	for _, r := range rpc.NodeStatus(ctx, caller(f), node).Replicas {
 		if r.Company == company && r.Replica == replica {
 			return r
@@ -132,6 +138,7 @@ func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica
 // Forward sends m to the leader of a company on behalf of a lease holder. m keeps its sequence number if it has one, so that a
 // client's request is applied once whichever route it takes. Forward does not go through other holders, and it returns a Leased
 // reply instead of waiting for the conflicting lease.
+//
 // The flag WriteBack marks a WRITE of dirty bytes. Nothing else can change them meanwhile, so it may be applied twice.
 // Forward resends it once after TooOld. It keeps its sequence number, so that a delayed copy cannot overwrite a later write.
 func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
@@ -139,12 +146,16 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 		f.h.assignSeq(m)
 		defer f.h.seqs.End(m.Seq)
 	}
-	if m.Op == message.WRITE && m.Flags&message.WriteBack != 0 {
+
+	isWriteBack := m.Op == message.WRITE && m.Flags&message.WriteBack != 0
+	if isWriteBack {
 		m.Flags &^= message.WriteBack
-		if a, err := f.Forward(ctx, company, m); err != nil || a.Status != message.TooOld {
-			return a, err
+		reply, err := f.Forward(ctx, company, m)
+		if err != nil || reply.Status != message.TooOld {
+			return reply, err
 		}
 	}
+
 	r := f.h.request(company, m)
 	defer r.close()
 	r.forwards = true
@@ -161,10 +172,12 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 	if err != nil {
 		return err
 	}
+
 	end := message.New(message.ABORT)
 	if answer.OutcomeReply().Committed {
 		end = message.New(message.CONFIRM)
-		if end.Address = answer.Address; end.Address == 0 { // it allocates nothing
+		end.Address = answer.Address
+		if end.Address == 0 { // it allocates nothing
 			end.Op = message.COMMITPREPARED
 		}
 	}
@@ -199,7 +212,13 @@ func (h *Heap) sendTxnOp(ctx context.Context, c message.CompanyID, op message.Op
 
 // ReleaseParts frees the parts of a freed allocation in other companies, and then its address range in its home company. Free calls
 // it, and so do owners when a Free was interrupted.
-func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a message.Addr, txn message.Txn, parts []message.Block) error {
+func (f ForNodes) ReleaseParts(
+	ctx context.Context,
+	home message.CompanyID,
+	a message.Addr,
+	txn message.Txn,
+	parts []message.Block,
+) error {
 	err := wait.Each(parts, func(b message.Block) error {
 		m := message.New(message.DROP)
 		m.Txn = txn
@@ -209,8 +228,10 @@ func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a me
 	if err != nil {
 		return err
 	}
+
 	m := message.New(message.FINISH)
-	m.Txn, m.Address = txn, a
+	m.Txn = txn
+	m.Address = a
 	_, err = rpc.Ask(ctx, caller(f), home, m)
 	return err
 }

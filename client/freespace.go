@@ -109,6 +109,7 @@ func outOfMemoryError(size uint64, all []packing.Space) error {
 			largest = s
 		}
 	}
+
 	text := "cannot allocate " + message.SizeText(size)
 	if sum == 0 {
 		text += ": every company is full"

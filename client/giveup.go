@@ -21,7 +21,8 @@ type refusalReason struct {
 
 // noteRefusal records a refusal after which the request is retried. A redirect never replaces the reason that the leader gave.
 func (r *request) noteRefusal(code message.Code, text string) {
-	if r.lastRefusal = code; code != message.NotLeader || r.declined.code == message.Done {
+	r.lastRefusal = code
+	if code != message.NotLeader || r.declined.code == message.Done {
 		text, _, _ = strings.Cut(text, "; ") // the rest is the outcome of one attempt, and advice for the client
 		r.declined = refusalReason{code, text}
 	}
@@ -94,7 +95,8 @@ func (r *request) giveUp(ctx context.Context) error {
 		}
 		return rpc.Expired(ctx, while, outcome+prefixed("; ", r.h.remedy(ctx, owners, "")))
 	case message.NotLeader:
-		if why = "has no leader"; len(silent) > 0 {
+		why = "has no leader"
+		if len(silent) > 0 {
 			why += " that is reachable (" + silenceText(silent) + ")"
 		}
 	default:

@@ -146,6 +146,7 @@ type Heap struct {
 	spans     span.Lists // the cached block lists of allocations that span companies
 	notice    func(string)
 
+	// Deduplication, and the idempotency key if there is one.
 	seqs        sequenceNumbers
 	attempt     idempotency.Attempt      // of a keyed request and all its steps
 	steps       *txSteps                 // set if this Heap serves one attempt of commitOnce
@@ -153,25 +154,35 @@ type Heap struct {
 	commitPoint *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 	progress    idempotency.Progress     // of commitOnce
-	latency     *latencies
-	leaders     *rpc.LeaderCache
-	leases      *leases.Cache
-	prealloc    *preallocCache
-	transfers   recentTransfers
-	background  *background
 
-	requests *sync.Pool
+	transfers recentTransfers
+
+	// Shared with derived Heaps.
+	latency    *latencies
+	leaders    *rpc.LeaderCache
+	leases     *leases.Cache
+	prealloc   *preallocCache
+	background *background
+	requests   *sync.Pool // of *request
 }
 
 // New returns a Heap for a Config. It sends nothing.
 func New(cfg Config) (*Heap, error) {
-	h := &Heap{cfg: cfg.WithDefaults(), latency: &latencies{}, leaders: &rpc.LeaderCache{}, requests: newRequestPool()}
+	h := &Heap{
+		cfg:      cfg.WithDefaults(),
+		latency:  &latencies{},
+		leaders:  &rpc.LeaderCache{},
+		requests: newRequestPool(),
+	}
 	if _, err := rand.Read(h.id[:]); err != nil {
 		return nil, fmt.Errorf("generate a client ID: %w", err)
 	}
+
 	h.keys.InitRoutes()
 	h.bind(nil)
-	h.leases, h.prealloc, h.background = &leases.Cache{}, &preallocCache{}, newBackground()
+	h.leases = &leases.Cache{}
+	h.prealloc = &preallocCache{}
+	h.background = newBackground()
 	h.seqs.Reset()
 	h.setDirectory(cfg.Directory)
 	return h, nil
@@ -182,8 +193,13 @@ func New(cfg Config) (*Heap, error) {
 func (h *Heap) bind(from *Heap) {
 	h.ForNodes = ForNodes{h}
 	c := caller{h}
-	h.NameClient, h.LeaseClient, h.MapClient = names.New(c), leases.New(c), mapped.New(c)
-	h.JobClient, h.ProofClient, h.BatchClient = jobs.New(c), proofs.New(c), batches.New(c)
+	h.NameClient = names.New(c)
+	h.LeaseClient = leases.New(c)
+	h.MapClient = mapped.New(c)
+	h.JobClient = jobs.New(c)
+	h.ProofClient = proofs.New(c)
+	h.BatchClient = batches.New(c)
+
 	h.bindTables(from)
 	h.bindLocks(from)
 	h.bindDocuments(from)
@@ -262,6 +278,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 		d = new(*d)
 		d.Settings.Packed = false
 	}
+
 	h.mu.Lock()
 	known := h.directory()
 	newer := known == nil || d.Epoch >= known.Epoch
@@ -270,6 +287,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 		h.freeSpace.Learn(d)
 	}
 	h.mu.Unlock()
+
 	if h.parent != nil { // so that its next request sees what this one has changed
 		h.parent.setDirectory(d)
 		return

@@ -23,10 +23,13 @@ func (h *Heap) holder() message.NodeID {
 	if h.cfg.Home != message.NoNode {
 		return h.cfg.Home
 	}
-	best, at := h.directory().Present()[0].ID, time.Time{}
+
+	best := h.directory().Present()[0].ID
+	var latest time.Time
 	for _, n := range h.directory().Present() {
-		if heard := h.cfg.Carrier.Heard(n.ID); heard.After(at) {
-			best, at = n.ID, heard
+		if heard := h.cfg.Carrier.Heard(n.ID); heard.After(latest) {
+			best = n.ID
+			latest = heard
 		}
 	}
 	return best
@@ -46,9 +49,11 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 		h.assignSeq(m)
 		defer h.seqs.End(m.Seq)
 	} else { // the holder reports lost writes to one request, so it must recognize a retry
-		m.Client, m.Seq = h.id, rand.Uint64()|1
+		m.Client = h.id
+		m.Seq = rand.Uint64() | 1 // never 0
 	}
 	addNameChecks(ctx, m)
+
 	r := h.request(c, m)
 	defer r.close()
 	r.only = holder
@@ -177,6 +182,7 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 	if l := all[0]; l.Mapped {
 		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, outcome)
 	}
+
 	const maxListed = 3
 	var words []string
 	for i, l := range all {
@@ -188,7 +194,9 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 		if l.Mode == "w" {
 			doing = "for writing"
 		}
-		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d, expires within %v)", l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, time.Duration(l.LeftMS)*time.Millisecond))
+		left := time.Duration(l.LeftMS) * time.Millisecond
+		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d, expires within %v)",
+			l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, left))
 	}
 	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", subject, strings.Join(words, ", "), outcome)
 }

@@ -36,7 +36,8 @@ type Attempt struct {
 // IdempotentAttempt is Idempotent for a caller that knows when it first sent the request, or that serves several users.
 func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
 	k := h.derive(id, true)
-	if k.key = (&idempotency.Key{ID: id}); !k.attempt.Keyed() { // otherwise it is a step of h's request
+	k.key = &idempotency.Key{ID: id}
+	if !k.attempt.Keyed() { // otherwise it is a step of h's request
 		k.attempt = idempotency.NewAttempt(id, cmp.Or(a.Caller, string(h.id[:])), a.Timed, a.Age)
 	}
 	return k
@@ -47,15 +48,29 @@ func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
 func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders,
-		notice: h.notice, latency: h.latency, leases: h.leases, prealloc: h.prealloc, background: h.background, requests: h.requests, attempt: h.attempt}
+
+	k := &Heap{
+		cfg:        h.cfg,
+		id:         id,
+		parent:     h.unkeyed(),
+		leaders:    h.leaders,
+		notice:     h.notice,
+		latency:    h.latency,
+		leases:     h.leases,
+		prealloc:   h.prealloc,
+		background: h.background,
+		requests:   h.requests,
+		attempt:    h.attempt,
+	}
 	k.keys.ShareRoutes(&h.keys)
 	k.bind(h)
+
 	d := h.directory()
 	k.dir.Store(d)
 	k.trace.Store(h.trace.Load())
 	k.seqs.Reset()
-	k.seqs.Pinned, k.freeSpace.Repeatable = repeatable, repeatable
+	k.seqs.Pinned = repeatable
+	k.freeSpace.Repeatable = repeatable
 	k.freeSpace.Learn(d)
 	return k
 }
@@ -88,14 +103,16 @@ func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Al
 	if !idempotency.CanPin(caller(f)) {
 		return f.h.unkeyed().Lookup(ctx, a)
 	}
-	return idempotency.PinLookup(ctx, caller(f), "allocation "+a.String(), func() (x message.Allocation, _ *message.Company, err error) {
+
+	lookUp := func() (x message.Allocation, _ *message.Company, err error) {
 		d, err := f.h.readDirectory(ctx)
 		if err != nil {
 			return x, nil, err
 		}
 		x, err = f.h.unkeyed().Lookup(ctx, a)
 		return x, rpc.CompanyIn(d, a), err
-	})
+	}
+	return idempotency.PinLookup(ctx, caller(f), "allocation "+a.String(), lookUp)
 }
 
 // Pin calls lookUp and returns its result. On a Heap from Idempotent it returns the first result, or final refusal, that any

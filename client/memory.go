@@ -71,25 +71,28 @@ func (h *Heap) access(ctx context.Context, a message.Addr, n uint64, m *message.
 }
 
 // accessBy is access with a custom send function. It does not recycle m.
-func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *message.Message,
-	send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)) (*message.Message, error) {
+func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *message.Message, send sendFunc) (*message.Message, error) {
 	for try := 0; ; try++ {
 		p, err := h.find(ctx, a)
 		if err != nil {
 			return nil, err
 		}
-		if p.Left > 0 && n > p.Left {
+
+		crossesBlock := p.Left > 0 && n > p.Left
+		if crossesBlock {
 			if try > 0 || !p.Last() {
 				return nil, errCrossesBlock
 			}
 			h.forgetSpan(a) // the allocation may have been replaced by a longer one, so let the company decide
 			continue
 		}
+
 		p.Address(m)
 		answer, err := send(ctx, p.Company, m)
 		if err != nil {
 			return nil, err
 		}
+
 		if answer.Status == message.Elsewhere || answer.Status == message.NotAllocated {
 			again := false
 			h.updateSpans(func(l *span.Lists) { again = l.Heard(a, p, answer) })
@@ -107,7 +110,8 @@ var errCrossesBlock = message.Errorf(message.Internal, "the range crosses the en
 // pieceSize returns the size of the next piece of a transfer: at most MaxData, and not past the end of a known block.
 func (h *Heap) pieceSize(a message.Addr, n int) int {
 	n = min(n, message.MaxData)
-	if p, err := h.locate(a); err == nil && p.Left > 0 && uint64(n) > p.Left {
+	p, err := h.locate(a)
+	if err == nil && p.Left > 0 && uint64(n) > p.Left {
 		n = int(p.Left)
 	}
 	return n
@@ -123,48 +127,72 @@ func (h *Heap) onePiece(n int, a message.Addr) bool {
 	return err != nil || p.Left == 0
 }
 
+// pieceFunc reads or writes one piece of a transfer: the bytes p at address a.
+type pieceFunc func(ctx context.Context, p []byte, a message.Addr) error
+
 // transfer runs do on each piece of p, several at once, and returns the first error by address.
-func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do func(ctx context.Context, p []byte, a message.Addr) error) error {
+func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do pieceFunc) error {
 	if err := h.checkSpanBounds(ctx, len(p), a); err != nil {
 		return err
 	}
 	if len(p) <= message.MaxData { // most are one piece, or turn out to be two
 		return h.transferPiece(ctx, p, a, do)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var (
 		wg    sync.WaitGroup
-		mu    sync.Mutex
-		first error
-		at    message.Addr
+		first firstFailure
 		slots = make(chan struct{}, h.cfg.Window)
 	)
 	for len(p) > 0 && ctx.Err() == nil {
 		n := h.pieceSize(a, len(p))
-		part, from := p[:n], a
-		p, a = p[n:], a+message.Addr(n)
+		piece, from := p[:n], a
+		p = p[n:]
+		a += message.Addr(n)
+
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if err := h.transferPiece(ctx, part, from, do); err != nil {
-				mu.Lock()
-				if canceled := message.CodeOf(err) == message.Canceled; first == nil || (!canceled && (from < at || message.CodeOf(first) == message.Canceled)) {
-					first, at = err, from
-				}
-				mu.Unlock()
+			if err := h.transferPiece(ctx, piece, from, do); err != nil {
+				first.note(from, err)
 				cancel() // stop the other pieces
 			}
 		})
 	}
 	wg.Wait()
-	if first != nil {
+
+	if first.err != nil {
 		h.transfers.reset()
+		return first.err
 	}
-	if first == nil && len(p) > 0 {
+	if len(p) > 0 {
 		return message.Errorf(message.Canceled, "canceled")
 	}
-	return first
+	return nil
+}
+
+// firstFailure keeps the error of the piece with the lowest address. One failure cancels the other pieces, so any other error takes
+// precedence over a cancellation.
+type firstFailure struct {
+	mu  sync.Mutex
+	err error
+	at  message.Addr
+}
+
+func (f *firstFailure) note(at message.Addr, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	canceled := message.CodeOf(err) == message.Canceled
+	if f.err != nil && canceled {
+		return
+	}
+	if f.err == nil || at < f.at || message.CodeOf(f.err) == message.Canceled {
+		f.err = err
+		f.at = at
+	}
 }
 
 // checkSpanBounds refuses a transfer that extends past the end of its spanning allocation, because the following bytes may belong
@@ -180,7 +208,7 @@ func (h *Heap) checkSpanBounds(ctx context.Context, n int, a message.Addr) error
 }
 
 // transferPiece transfers one piece, and splits it further if it turns out to cross block boundaries.
-func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do func(ctx context.Context, p []byte, a message.Addr) error) error {
+func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do pieceFunc) error {
 	for len(p) > 0 {
 		if err := h.checkSpanBounds(ctx, len(p), a); err != nil {
 			return err
@@ -196,7 +224,8 @@ func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do f
 		if err != nil {
 			return err
 		}
-		p, a = p[n:], a+message.Addr(n)
+		p = p[n:]
+		a += message.Addr(n)
 	}
 	return nil
 }
@@ -215,6 +244,7 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if h.readsLocally(ctx, a) && h.cfg.Local.Read(a, message.Txn{}, p) {
 		return nil
 	}
+
 	if len(p) > message.MaxData {
 		ctx = multistep.Begin(ctx)
 		if err := h.checkBoundsCached(ctx, "read", len(p), a); err != nil {
@@ -229,14 +259,16 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	return h.transfer(ctx, p, a, h.readPiece)
 }
 
+// readPiece reads p with one message, or from this process's cache. It fails with errCrossesBlock if p must be split.
 func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
 	if h.readsLocally(ctx, a) { // a known part of a spanning allocation, or one piece of a longer read, may be cached
-		if at, err := h.locate(a); err == nil && (at.Left == 0 || uint64(len(p)) <= at.Left) {
-			if h.cfg.Local.Read(at.Backing, at.Txn, p) {
-				return nil
-			}
+		place, err := h.locate(a)
+		inOneBlock := err == nil && (place.Left == 0 || uint64(len(p)) <= place.Left)
+		if inOneBlock && h.cfg.Local.Read(place.Backing, place.Txn, p) {
+			return nil
 		}
 	}
+
 	m := pooledMessage(message.READ)
 	m.Size = uint64(len(p))
 	if h.cfg.Confirm {
@@ -272,6 +304,7 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 	if scope.Active(ctx) {
 		return Written{}, h.writeScoped(ctx, p, a)
 	}
+
 	if len(p) > message.MaxData {
 		ctx = multistep.Begin(ctx)
 		if err := h.checkBoundsCached(ctx, "write", len(p), a); err != nil {
@@ -286,9 +319,11 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 	return h.writePieces(ctx, p, a)
 }
 
+// writePiece writes p with one message. It fails with errCrossesBlock if p must be split.
 func (h *Heap) writePiece(ctx context.Context, p []byte, a message.Addr) (Written, error) {
 	m := pooledMessage(message.WRITE)
-	m.Size, m.Data = uint64(len(p)), p
+	m.Size = uint64(len(p))
+	m.Data = p
 	answer, err := h.access(ctx, a, uint64(len(p)), m)
 	if err != nil {
 		return Written{}, err
@@ -296,6 +331,7 @@ func (h *Heap) writePiece(ctx context.Context, p []byte, a message.Addr) (Writte
 	return Written{Index: answer.Index, WriteBack: answer.Flags&message.WriteBack != 0}, nil
 }
 
+// writePieces writes p in several pieces, and combines their results.
 func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Written, error) {
 	var (
 		mu      sync.Mutex
@@ -307,7 +343,8 @@ func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Writt
 		refused := err == errCrossesBlock || multistep.HadNoEffect(err)
 
 		mu.Lock()
-		w.Index, w.WriteBack = max(w.Index, one.Index), w.WriteBack || one.WriteBack
+		w.Index = max(w.Index, one.Index)
+		w.WriteBack = w.WriteBack || one.WriteBack
 		started = started || !refused
 		mu.Unlock()
 		return err
@@ -379,7 +416,13 @@ func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, 
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	return message.Allocation{Address: answer.Address, Size: answer.Size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: answer.Acks()}, nil
+	return message.Allocation{
+		Address: answer.Address,
+		Size:    answer.Size,
+		State:   message.Allocated,
+		Blocks:  h.withNodes(answer.Blocks),
+		Acks:    answer.Acks(),
+	}, nil
 }
 
 // withNodes fills in the owners of each block.
@@ -420,6 +463,7 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
+
 	h.reportRuns(ctx)
 	ctx = multistep.Begin(ctx)
 	d := rpc.CurrentDirectory(ctx, caller{h})
@@ -429,11 +473,13 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 	} else if from >= message.HeapBase {
 		return nil, nil
 	}
+
 	var all []message.Allocation
 	for id := first; int(id) < len(d.Companies); id++ {
 		for from := max(from, id.Base()); len(all) < limit; {
 			page, next, err := h.tablePage(ctx, id, from, min(limit-len(all), tablePage))
-			if l := listing.From(ctx); err != nil && l.Down(id) {
+			l := listing.From(ctx)
+			if err != nil && l.Down(id) { // a partial listing skips the company
 				if h.mayMatch(ctx, id, l.Only) {
 					l.Omit(id)
 				}
@@ -457,9 +503,15 @@ const tablePage = 1000
 
 // tablePage lists allocations of one company, starting at from. It also returns where the next page starts, or 0 after the last
 // page. A page may be short without being the last.
-func (h *Heap) tablePage(ctx context.Context, id message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error) {
+func (h *Heap) tablePage(
+	ctx context.Context,
+	id message.CompanyID,
+	from message.Addr,
+	limit int,
+) ([]message.Allocation, message.Addr, error) {
 	m := message.New(message.TABLE)
-	m.Address, m.Value = from, uint64(limit)
+	m.Address = from
+	m.Value = uint64(limit)
 	answer, err := rpc.Ask(ctx, caller{h}, id, m)
 	if err != nil {
 		return nil, 0, err

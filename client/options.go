@@ -52,7 +52,13 @@ func (o Options) TLS() *transport.TLS {
 	if o.Certs == nil {
 		return nil
 	}
-	return &transport.TLS{Server: o.Certs.Server(), Client: o.Certs.Client, Whose: certs.NodeIDOf, Launches: certs.IsLauncher, Access: certs.AccessOf}
+	return &transport.TLS{
+		Server:   o.Certs.Server(),
+		Client:   o.Certs.Client,
+		Whose:    certs.NodeIDOf,
+		Launches: certs.IsLauncher,
+		Access:   certs.AccessOf,
+	}
 }
 
 // LauncherTLS returns the settings for connections to the launcher. There LauncherID means the launcher and no node.

@@ -30,9 +30,14 @@ func (r *request) runListed(ctx context.Context) result {
 // suspectOutage starts a survey if the request belongs to a listing, and its last round found no leader.
 func (r *request) suspectOutage(ctx context.Context) {
 	h, l := r.h, listing.From(ctx)
-	if l == nil || len(r.silent) == 0 && (r.leased || r.blocked.code == message.Timeout) { // a lease or a transaction is in the way
+	if l == nil {
 		return
 	}
+	onlyWaiting := len(r.silent) == 0 && (r.leased || r.blocked.code == message.Timeout) // a lease or a transaction is in the way
+	if onlyWaiting {
+		return
+	}
+
 	// An election may never end, as when disks have failed. The last fifth of the time is kept for the other companies.
 	deadline, limited := ctx.Deadline()
 	overdue := limited && time.Since(r.begin) > max(h.electionGrace(), 4*time.Until(deadline))
@@ -44,19 +49,28 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	d := h.directory()
 	h.setDirectory(d) // ends the backoff from redialing, so that a node that has just restarted counts as reachable
 	report, err := h.Status(ctx)
-	mayRun := func(n health.Node) bool { return n.State != "paused" && n.State != "dead" }
-	if err != nil || report.Cluster.Answering == 0 && slices.ContainsFunc(report.Nodes, mayRun) || h.directory().Epoch != d.Epoch {
-		return listing.Outage{} // the client may have used old addresses
+	if err != nil {
+		return listing.Outage{}
 	}
+
+	// The client may have used old addresses if no node answers although some may be running, or if the directory has changed.
+	mayRun := func(n health.Node) bool { return n.State != "paused" && n.State != "dead" }
+	unexplainedSilence := report.Cluster.Answering == 0 && slices.ContainsFunc(report.Nodes, mayRun)
+	if unexplainedSilence || h.directory().Epoch != d.Epoch {
+		return listing.Outage{}
+	}
+
 	found := listing.Outage{Companies: map[message.CompanyID]error{}}
 	for _, n := range report.Nodes {
 		if !n.Answers {
 			found.Nodes = append(found.Nodes, n.ID)
 		}
 	}
+
 	cuts := health.CutBy(report.Faults, len(d.Nodes))
 	for _, c := range report.Companies {
-		answering := slices.DeleteFunc(slices.Clone(c.Owners), func(n message.NodeID) bool { return slices.Contains(c.Missing, n) })
+		missing := func(n message.NodeID) bool { return slices.Contains(c.Missing, n) }
+		answering := slices.DeleteFunc(slices.Clone(c.Owners), missing)
 		var why string
 		switch {
 		case 2*len(answering) <= len(c.Owners):
@@ -73,8 +87,8 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	return found
 }
 
-// mayMatch reports whether an allocation that starts in the company home may have a block in a company that only selects. It does not
-// need home, because a company knows the home of each block that it stores.
+// mayMatch reports whether an allocation that starts in the company home may have a block in a company that passes the filter only.
+// It does not ask home, which is down, because a company knows the home of each block that it stores.
 func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(message.Company) bool) bool {
 	d := h.directory()
 	if c := d.Company(home); only == nil || c == nil || only(*c) {
@@ -85,7 +99,9 @@ func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(m
 			return false
 		}
 		m := message.New(message.TABLE)
-		m.Address, m.Value, m.Blocks = c.Base, 1, []message.Block{{Company: home}}
+		m.Address = c.Base
+		m.Value = 1
+		m.Blocks = []message.Block{{Company: home}}
 		a, err := rpc.Ask(ctx, caller{h}, c.ID, m)
 		return err != nil || len(a.Blocks) == 0 || a.Blocks[0].Size > 0 // an older node returns no block
 	})

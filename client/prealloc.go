@@ -127,9 +127,13 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 	if h.prealloc.shouldSkipNode() {
 		return message.Allocation{}, false
 	}
+
 	m := message.New(message.TAKE)
-	m.Size, m.Target, m.Final = size, h.cfg.Home, h.cfg.Home
-	begin, trace := time.Now(), h.tracer()
+	m.Size = size
+	m.Target = h.cfg.Home
+	m.Final = h.cfg.Home
+	begin := time.Now()
+	trace := h.tracer()
 	event := func(m *message.Message) {
 		if trace != nil {
 			c := *m
@@ -140,6 +144,7 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 		m.Flags |= message.Traced
 	}
 	event(m)
+
 	var (
 		mu        sync.Mutex
 		abandoned bool // the caller has stopped waiting
@@ -155,6 +160,7 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 			h.prealloc.addLate(h.allocationFromTake(a))
 		}
 	})
+
 	timer := time.NewTimer(h.nodeTimeout(h.cfg.Home))
 	defer timer.Stop()
 	var a *message.Message
@@ -163,12 +169,14 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+
 	mu.Lock()
 	abandoned = true
 	if a == nil && len(answer) > 0 { // it has just arrived
 		a = <-answer
 	}
 	mu.Unlock()
+
 	if a == nil {
 		h.prealloc.skipNode()
 		return message.Allocation{}, false
@@ -219,7 +227,8 @@ func (h *Heap) sendTell(ctx context.Context, a message.Addr) {
 	}
 	m := message.New(message.TELL)
 	m.Address = a
-	if _, err := h.call(ctx, h.cfg.Home, m, rpc.StatusWait); err != nil && ctx.Err() == nil {
+	_, err := h.call(ctx, h.cfg.Home, m, rpc.StatusWait)
+	if err != nil && ctx.Err() == nil {
 		h.prealloc.skipNode()
 	}
 }

@@ -16,6 +16,7 @@ import (
 // probeTimeout limits the time that a keyed allocation spends on choosing a company.
 const probeTimeout = time.Second
 
+// sendFunc sends a message to a company and returns the reply, as Heap.do does.
 type sendFunc func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)
 
 // fenceIfKeyed stops a keyed allocation at a restore. That discards the stored replies which have led it to a company, so a retry
@@ -29,37 +30,56 @@ func fenceIfKeyed(ctx context.Context, h *Heap) context.Context {
 
 // sendReferable sends m, which allocates size bytes, to company c. Under a key, another company may serve it, but OutOfMemory is
 // always the reply of c.
-func (h *Heap) sendReferable(ctx context.Context, c message.CompanyID, m *message.Message, size uint64, send sendFunc) (*message.Message, error) {
+func (h *Heap) sendReferable(
+	ctx context.Context,
+	c message.CompanyID,
+	m *message.Message,
+	size uint64,
+	send sendFunc,
+) (*message.Message, error) {
 	if !h.seqs.Pinned {
 		return send(ctx, c, m)
 	}
+
 	base := h.unkeyed() // it has the real estimates of free space
 	ask := func(c message.CompanyID, referral []message.Block) (*message.Message, error) {
 		step := *m
-		if step.Blocks = referral; m.Op == message.RESERVE {
+		step.Blocks = referral
+		if m.Op == message.RESERVE {
 			step.Value = uint64(c) // the reservation's home
 		}
-		a, err := send(ctx, c, &step)
-		if err == nil && a.Status == message.Done {
-			base.noteAllocated(c, a.Size)
-			base.noteReply(ctx, c, a, 0)
-			if m.Op == message.BATCH && a.Size < size { // a full company skips elements instead of refusing
+		reply, err := send(ctx, c, &step)
+		if err != nil {
+			return reply, err
+		}
+
+		switch {
+		case reply.Status == message.Done:
+			base.noteAllocated(c, reply.Size)
+			base.noteReply(ctx, c, reply, 0)
+			if m.Op == message.BATCH && reply.Size < size { // a full company skips elements instead of refusing
 				base.setFreeSpace(c, 0)
 			}
-		} else if err == nil && lacksSpace(a) {
-			base.setFreeSpace(c, a.AllocReply().Largest)
-		} else if err == nil && a.Status == message.TooOld && m.Op != message.BATCH && multistep.From(ctx).Check(h.directory()) != nil {
-			return nil, message.Errorf(message.Unavailable, "the heap was restored, or a company recovered, during the allocation; try again with the same key")
+		case lacksSpace(reply):
+			base.setFreeSpace(c, reply.AllocReply().Largest)
+		case reply.Status == message.TooOld && m.Op != message.BATCH:
+			if multistep.From(ctx).Check(h.directory()) != nil {
+				return nil, message.Errorf(message.Unavailable, "the heap was restored, or a company recovered, during the allocation; try again with the same key")
+			}
 		}
-		return a, err
+		return reply, nil
 	}
-	a, err := ask(c, base.referral(ctx, c, size))
-	if err != nil || a.Status != message.Elsewhere {
-		return a, err
+
+	reply, err := ask(c, base.referral(ctx, c, size))
+	if err != nil || reply.Status != message.Elsewhere {
+		return reply, err
 	}
-	to, _ := a.Address.Company()
-	if a, err = ask(to, nil); err != nil || !lacksSpace(a) {
-		return a, err
+
+	// Follow the referral that c has stored. If that company is full, ask c itself after all.
+	referred, _ := reply.Address.Company()
+	reply, err = ask(referred, nil)
+	if err != nil || !lacksSpace(reply) {
+		return reply, err
 	}
 	return ask(c, nil)
 }
@@ -76,15 +96,20 @@ func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) [
 	if to == c {
 		return nil
 	}
+
 	ctx, cancel := rpc.WithTimeout(ctx, caller{h}, probeTimeout)
 	defer cancel()
-	if !ok && c == 1 && h.refreshFreeSpace(ctx) == nil { // once is enough for a request that tries all companies
-		to, ok = h.chooseCompany(size, nil)
+	if !ok && c == 1 { // one refresh is enough for a request that tries all companies
+		if err := h.refreshFreeSpace(ctx); err == nil {
+			to, ok = h.chooseCompany(size, nil)
+		}
 	}
 	if !ok || to == c {
 		return nil
 	}
-	if _, err := rpc.Ask(ctx, caller{h}, to, message.New(message.LOOK)); err != nil { // a referral is final, even during an outage
+
+	// A referral is final, even during an outage, so check that the company is available.
+	if _, err := rpc.Ask(ctx, caller{h}, to, message.New(message.LOOK)); err != nil {
 		h.avoid(to, avoidAfterDoubt)
 		return nil
 	}

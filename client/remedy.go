@@ -12,11 +12,12 @@ import (
 // remedyTimeout bounds the requests to the launcher that remedy makes for an error text.
 const remedyTimeout = 300 * time.Millisecond
 
-// remedy returns advice about the known problems of some nodes or, if none is known, otherwise, which must therefore not assume
-// that a node is down or that there is a launcher. remedy works even after ctx has ended.
-func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise string) string {
+// remedy returns advice about the known problems of some nodes. If none is known, it returns fallback, which must therefore not
+// assume that a node is down or that there is a launcher. remedy works even after ctx has ended.
+func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, fallback string) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), remedyTimeout)
 	defer cancel()
+
 	var faults []Fault
 	if h.cfg.Faults != nil {
 		faults, _ = h.cfg.Faults(ctx)
@@ -28,5 +29,5 @@ func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise str
 			states[p.ID] = p.State
 		}
 	}
-	return cmp.Or(health.Advice(nodes, states, faults), otherwise)
+	return cmp.Or(health.Advice(nodes, states, faults), fallback)
 }

@@ -97,7 +97,8 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	h = h.sender(m.Op)
 	h.assignSeq(m)
 	r := h.run(ctx, company, m)
-	if h.releaseSeq(company, m, r.err != nil && r.sent); r.outdated {
+	h.releaseSeq(company, m, r.err != nil && r.sent)
+	if r.outdated {
 		h.seqs.Reuse(m.Seq)
 	}
 	return r.answer()
@@ -157,12 +158,20 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 // request returns a request for m from the pool. The caller must close it.
 func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
 	r := h.requests.Get().(*request)
-	r.h, r.company, r.m, r.begin, r.fresh, r.trace, r.only = h, company, m, time.Now(), true, h.tracer(), message.NoNode
+	r.h = h
+	r.company = company
+	r.m = m
+	r.begin = time.Now()
+	r.fresh = true
+	r.trace = h.tracer()
+	r.only = message.NoNode
 	r.inFlight = r.inFlightBuf[:0]
-	if r.timed = r.statesAge(); r.timed && h.parent != nil {
+	r.timed = r.statesAge()
+	if r.timed && h.parent != nil {
 		m.Attempt = h.attempt.At(r.begin)
 	}
-	if m.Company = company; m.Op == message.GATHER && h.cfg.Confirm {
+	m.Company = company
+	if m.Op == message.GATHER && h.cfg.Confirm {
 		m.Flags |= message.Confirm
 	}
 	if r.trace != nil {
@@ -335,7 +344,8 @@ func (r *request) attemptsTo(to message.NodeID) (n int, first, last *attempt) {
 		if t.to != to {
 			continue
 		}
-		if n++; n == 1 {
+		n++
+		if n == 1 {
 			first = t
 		}
 		last = t
@@ -480,7 +490,8 @@ func (h *Heap) refresh(ctx context.Context) {
 			return // it has not changed
 		}
 		if got, err := rpc.DecodeDirectory(a.Data); err == nil {
-			if h.setDirectory(got); got.Epoch < d.Epoch && h.confirming.CompareAndSwap(false, true) {
+			h.setDirectory(got)
+			if got.Epoch < d.Epoch && h.confirming.CompareAndSwap(false, true) {
 				defer h.confirming.Store(false)
 				rpc.CurrentDirectory(ctx, caller{h}) // either that node is behind, or the cluster has been rolled back
 			}

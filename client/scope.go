@@ -27,8 +27,10 @@ func (h *Heap) join(ctx context.Context) (*Tx, error) {
 
 // usable refuses a transaction that has ended. A change added to it would be lost without an error.
 func (tx *Tx) usable() error {
-	switch s := tx.session; {
-	case tx.ended || s != nil && s.ended:
+	s := tx.session
+	sessionEnded := s != nil && s.ended
+	switch {
+	case tx.ended || sessionEnded:
 		return message.Errorf(message.InvalidArgument, "the transaction has ended; start a new one")
 	case s != nil && s.inDoubt:
 		return message.Errorf(message.InvalidArgument, "cannot add to the transaction, because it may already have committed; commit again, which is safe to retry")
@@ -72,8 +74,12 @@ func (h *Heap) writeScoped(ctx context.Context, p []byte, a message.Addr) error 
 	return tx.WriteAt(p, a)
 }
 
-// updateScoped reads the word at a in the transaction of ctx, and stores what next returns unless that declines.
-func (h *Heap) updateScoped(ctx context.Context, a message.Addr, next func(old uint64) (uint64, bool)) (old uint64, stored bool, err error) {
+// updateScoped reads the word at a in the transaction of ctx, and stores the value that next returns, unless next returns false.
+func (h *Heap) updateScoped(
+	ctx context.Context,
+	a message.Addr,
+	next func(old uint64) (uint64, bool),
+) (old uint64, stored bool, err error) {
 	tx, err := h.join(ctx)
 	if err != nil {
 		return 0, false, err
@@ -81,6 +87,7 @@ func (h *Heap) updateScoped(ctx context.Context, a message.Addr, next func(old u
 	if a%8 != 0 {
 		return 0, false, message.Errorf(message.InvalidArgument, "%s is not a multiple of 8; atomic operations require an aligned address", a)
 	}
+
 	var word [8]byte
 	if err := tx.readAt(scope.Without(ctx), word[:], a); err != nil {
 		return 0, false, err
@@ -105,6 +112,7 @@ func (h *Heap) mallocScoped(ctx context.Context, size uint64, o MallocOptions) (
 	if tx.session != nil { // a reservation would expire before most sessions commit
 		return tx.session.Malloc(ctx, size, o)
 	}
+
 	a, err := tx.malloc(scope.Without(ctx), size)
 	if err != nil {
 		return message.Allocation{}, err

@@ -45,18 +45,22 @@ func (s *seeker) start() {
 		return
 	}
 	s.running = true
-	s.task.Go(func() {
-		for again := true; again && s.ctx.Err() == nil; {
-			again = s.search()
-			select {
-			case <-time.After(seekPause):
-			case <-s.ctx.Done():
-			}
+	s.task.Go(s.run)
+}
+
+// run repeats the search for as long as it finds only nodes that are still starting.
+func (s *seeker) run() {
+	for again := true; again && s.ctx.Err() == nil; {
+		again = s.search()
+		select {
+		case <-time.After(seekPause):
+		case <-s.ctx.Done():
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.running = false
-	})
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running = false
 }
 
 // search takes the directory of the first node that answers, and reports whether that node was still starting.

@@ -20,7 +20,11 @@ type sequenceNumbers struct {
 const retainFor = 512
 
 // Reset prepares s for its first request.
-func (s *sequenceNumbers) Reset() { s.next, s.low, s.pending = 1, 1, map[uint64]struct{}{} }
+func (s *sequenceNumbers) Reset() {
+	s.next = 1
+	s.low = 1
+	s.pending = map[uint64]struct{}{}
+}
 
 // Begin returns the number of a new request, and the lowest one that is not finished.
 func (s *sequenceNumbers) Begin() (seq, low uint64) {

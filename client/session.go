@@ -131,7 +131,8 @@ func (s *Session) CompareAndSwap(ctx context.Context, a message.Addr, old, new u
 	if err := s.ReadAt(ctx, word[:], a); err != nil {
 		return 0, false, err
 	}
-	if current = binary.LittleEndian.Uint64(word[:]); current != old {
+	current = binary.LittleEndian.Uint64(word[:])
+	if current != old {
 		return current, false, nil
 	}
 	return new, true, s.WriteAt(ctx, binary.LittleEndian.AppendUint64(nil, new), a)
@@ -165,7 +166,9 @@ func (s *Session) Free(ctx context.Context, a message.Addr) error {
 // hold charges n bytes against maxSessionBytes.
 func (s *Session) hold(n int) error {
 	if s.held+uint64(n) > maxSessionBytes {
-		return message.Errorf(message.InvalidArgument, "the transaction already holds %s, and %s more would exceed its limit of %s of reads and writes; access large data outside transactions", message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(maxSessionBytes))
+		return message.Errorf(message.InvalidArgument,
+			"the transaction already holds %s, and %s more would exceed its limit of %s of reads and writes; access large data outside transactions",
+			message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(maxSessionBytes))
 	}
 	s.held += uint64(n)
 	return nil
@@ -183,6 +186,7 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 	if err := Fits(x, action, a, n); err != nil || len(x.Blocks) != 1 {
 		return err
 	}
+
 	c := x.Blocks[0].Company
 	if err := s.h.keys.CheckTxSize(tx.ctx, 0, s.sent[c]+n); err != nil {
 		return err
@@ -193,8 +197,11 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 
 // checkNotFreed refuses access to memory that the transaction itself has freed.
 func (tx *Tx) checkNotFreed(a message.Addr, n uint64) error {
-	for _, i := range tx.blocksNear(a, a+message.Addr(n)) {
-		if x := &tx.items[i]; x.Kind == message.FreeBlock && x.at < a+message.Addr(n) && a < x.at+message.Addr(x.Size) {
+	end := a + message.Addr(n)
+	for _, i := range tx.blocksNear(a, end) {
+		x := &tx.items[i]
+		overlaps := x.at < end && a < x.at+message.Addr(x.Size)
+		if x.Kind == message.FreeBlock && overlaps {
 			return message.Errorf(message.AlreadyFree, "this transaction has already freed the allocation at %s", x.at)
 		}
 	}
@@ -212,29 +219,36 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	if s.ended {
 		return Committed{}, message.Errorf(message.InvalidArgument, "the transaction has ended; start a new one")
 	}
+
 	changes := 0
 	for _, x := range s.tx.items {
 		if x.Changes() {
 			changes++
 		}
 	}
+
 	if !s.inDoubt {
 		s.firstCommit = time.Now()
 	}
-	tx, err := s.h.commitOnce(ctx, s.id, idempotency.RetrySince(s.firstCommit, s.inDoubt), func(tx *Tx) error {
-		tx.items, tx.planned = slices.Clone(s.tx.items), s.tx.planned
+	attempt := idempotency.RetrySince(s.firstCommit, s.inDoubt)
+	tx, err := s.h.commitOnce(ctx, s.id, attempt, func(tx *Tx) error {
+		tx.items = slices.Clone(s.tx.items)
+		tx.planned = s.tx.planned
 		return tx.checkPlan()
 	})
+
 	if s.inDoubt && errors.As(err, new(blockedError)) { // the earlier Commit may have got further
 		err = kv.StillBlocked(err)
 	}
-	if s.inDoubt = outcomeUnknown(err); s.inDoubt {
+	s.inDoubt = outcomeUnknown(err)
+	if s.inDoubt {
 		return Committed{}, err
 	}
 	if rpc.IsDefinite(err) { // nothing was done; the next Commit must not repeat this attempt's numbers
 		s.id = idempotency.NewID()
 		return Committed{}, err
 	}
+
 	s.ended = true
 	if err == nil {
 		return Committed{Changes: changes + len(s.allocated), Companies: tx.changedCompanies()}, nil
@@ -286,8 +300,10 @@ func (tx *Tx) explain(x txItem, err error) error {
 	if x.Kind == message.CheckKey || x.Kind == message.CheckKeys {
 		return tx.h.keys.ExplainConflict(tx.ctx, x.company, x.Item, err)
 	}
+
 	now := make([]byte, len(x.Data))
-	if tx.h.ReadAt(tx.ctx, now, x.at) != nil || string(now) == string(x.Data) {
+	readErr := tx.h.ReadAt(tx.ctx, now, x.at)
+	if readErr != nil || string(now) == string(x.Data) {
 		return err
 	}
 	subject := message.SizeText(uint64(len(now))) + " at " + x.at.String()
@@ -300,7 +316,8 @@ func (tx *Tx) explain(x txItem, err error) error {
 
 // quoteIfText returns p in quotes if it is short printable text, and "" otherwise.
 func quoteIfText(p []byte) string {
-	if len(p) > message.MaxPlain || !utf8.Valid(p) || bytes.ContainsFunc(p, func(r rune) bool { return !unicode.IsPrint(r) }) {
+	unprintable := func(r rune) bool { return !unicode.IsPrint(r) }
+	if len(p) > message.MaxPlain || !utf8.Valid(p) || bytes.ContainsFunc(p, unprintable) {
 		return ""
 	}
 	return message.Quote(string(p))

@@ -19,14 +19,16 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 		return false
 	}
 	heap := h.directory().Companies[1:]
-	if len(heap) < 2 || !slices.ContainsFunc(heap, func(c message.Company) bool { return size >= c.Capacity/packing.MinHeadroom }) {
+	needsCheck := func(c message.Company) bool { return size >= c.Capacity/packing.MinHeadroom }
+	if len(heap) < 2 || !slices.ContainsFunc(heap, needsCheck) {
 		return false
 	}
+
 	companies, err := h.Companies(ctx)
 	if err != nil {
 		return false // ctx has ended, which the allocation will report
 	}
-	var led []packing.Space
+	var led []packing.Space // the companies that have a leader
 	for _, c := range companies {
 		if c.ID != 0 && c.Leader != nil {
 			h.setFreeSpace(c.ID, c.Room)
@@ -37,6 +39,7 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 	if !packing.ShouldDivide(size, led) {
 		return false
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range companies { // the others have enough space, so do not wait for a company without a leader
@@ -50,7 +53,9 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 // planBlocks divides size over at least two companies, in whole pages.
 func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
 	all := h.spaces()
-	blocks := packing.Divide(size, slices.DeleteFunc(slices.Clone(all), func(s packing.Space) bool { return s.Leaderless || s.Bytes < message.PageSize }))
+	unusable := func(s packing.Space) bool { return s.Leaderless || s.Bytes < message.PageSize }
+	usable := slices.DeleteFunc(slices.Clone(all), unusable)
+	blocks := packing.Divide(size, usable)
 	if blocks == nil {
 		return nil, outOfMemoryError(size, all)
 	}

@@ -16,9 +16,9 @@ type Applied struct {
 	Row     TableRow // of TxPut. If another client completed the commit in the key's company, Version is read back: see TxResult.
 }
 
-// ApplyTogether makes changes of the kinds TxWrite, TxFree and TxPut, without TTLs, in one transaction. It is for a caller that makes
-// them one by one if that fails, and so must know whether it may: after an error, refused reports that certainly nothing was
-// changed. Otherwise either all changes are made, or none.
+// ApplyTogether makes changes of the kinds TxWrite, TxFree and TxPut, without TTLs, in one transaction: either all of them are made,
+// or none. It is for a caller that falls back to making them one by one. That is safe only if refused is true, which means that
+// certainly nothing was changed.
 func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applied []Applied, refused bool, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, true, err
@@ -27,6 +27,7 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	if err != nil {
 		return nil, true, err
 	}
+
 	applied = make([]Applied, len(changes))
 	results := make([]TxResult, len(changes))
 	tx, err := f.h.commitOnce(ctx, idempotency.NewID(), idempotency.Attempt{}, func(tx *Tx) (err error) {
@@ -39,7 +40,8 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 				tx.add(message.Item{Kind: message.FreeBlock, Size: sizes[i]}, x.Address)
 			case x.Kind == TxPut && x.TTL == 0:
 				applied[i].Row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
-				results[i].item, tx.h.steps.awaitParts = len(tx.items), true
+				results[i].item = len(tx.items)
+				tx.h.steps.awaitParts = true
 			default:
 				err = message.Errorf(message.InvalidArgument, "change %d is not a write, a free, or a put without a TTL", i)
 			}
@@ -52,15 +54,18 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	if err != nil {
 		return nil, !tx.h.steps.maybeDecided, err
 	}
+
 	tx.fillVersions(results)
 	for i, x := range changes {
-		switch applied[i].Row.Version = results[i].Version; x.Kind {
+		applied[i].Row.Version = results[i].Version
+		switch x.Kind {
 		case TxFree: // as Free does, or the next allocation would go to another company
 			c, _ := x.Address.Company()
 			f.h.forgetSpan(x.Address)
 			f.h.noteFreed(c, sizes[i])
 		case TxWrite:
-			applied[i].Written.Index = max(tx.indexAt(x.Address), tx.indexAt(x.Address+message.Addr(len(x.Data)-1)))
+			last := x.Address + message.Addr(len(x.Data)-1)
+			applied[i].Written.Index = max(tx.indexAt(x.Address), tx.indexAt(last))
 		}
 	}
 	return applied, false, nil

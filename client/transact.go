@@ -125,6 +125,8 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	if h.key != nil {
 		id = h.key.ID
 	}
+
+	// recalled asks the directory for the result of an earlier repetition, and stores it in out.
 	recalled := func() bool {
 		if !idempotency.CanPin(caller{h}) {
 			return false
@@ -135,41 +137,61 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		out = first
 		return found && err == nil
 	}
-	attempts, spanned, epoch := 0, false, h.directory().Epoch
-	var last *txSteps
+
+	attempts := 0
+	spanned := false // an attempt has met a spanning allocation
+	epoch := h.directory().Epoch
+	var last *txSteps // of the latest attempt
 	tx, err := h.commitOnce(ctx, id, h.attempt, func(tx *Tx) (err error) {
-		spanned, last = spanned || last != nil && last.spanned, tx.h.steps
-		if attempts++; attempts == maxReplayedAttempts+1 && recalled() {
+		if last != nil && last.spanned {
+			spanned = true
+		}
+		last = tx.h.steps
+		attempts++
+		if attempts == maxReplayedAttempts+1 && recalled() {
 			return errRecalled
 		}
 		out.Results, err = tx.fill(t)
 		return err
 	})
 	spanned = spanned || last.spanned
-	switch i := tx.failedCheckIndex(); {
+
+	failed := tx.failedCheckIndex()
+	switch {
 	case err == nil:
-	case errors.Is(err, errRecalled) || spanned && recalled():
+	case errors.Is(err, errRecalled), spanned && recalled():
 		return out, nil
 	case h.key != nil && errors.As(err, new(blockedError)):
 		return transactResult{}, kv.StillBlocked(err)
-	case i >= 0 && i < len(t.If):
-		return transactResult{}, &FailedCheck{i, tx.checkFailure(ctx, t.If[i])}
-	case i >= 0 && slots.IsMarker(tx.items[i].Key):
+	case failed < 0:
+		return transactResult{}, err
+	case failed < len(t.If):
+		return transactResult{}, &FailedCheck{failed, tx.checkFailure(ctx, t.If[failed])}
+	case slots.IsMarker(tx.items[failed].Key):
 		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch { // the name may belong to a new table
 			return h.transact(ctx, t)
 		}
-		return transactResult{}, tx.explain(tx.items[i], message.Errorf(message.Missing, "a table that the transaction uses has been dropped; nothing was changed"))
-	case i >= 0 && tx.items[i].Kind == message.ExtendKey:
+		dropped := message.Errorf(message.Missing, "a table that the transaction uses has been dropped; nothing was changed")
+		return transactResult{}, tx.explain(tx.items[failed], dropped)
+	case tx.items[failed].Kind == message.ExtendKey:
 		return transactResult{}, message.Errorf(message.Missing, "cannot change the TTL of a key that does not exist; nothing was changed")
 	default:
 		return transactResult{}, err
 	}
+
 	tx.fillVersions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
-	if idempotency.CanPin(caller{h}) && (attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut || x.Kind == TxIncrement })) {
+	if !idempotency.CanPin(caller{h}) {
+		return out, nil
+	}
+
+	// Store a result that a repetition could not reproduce. If another repetition has stored one first, that one counts.
+	reportsVersion := func(x TxChange) bool { return x.Kind == TxPut || x.Kind == TxIncrement }
+	if attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, reportsVersion) {
 		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
 		defer cancel()
-		if first, err := idempotency.PinResult(soon, caller{h}, func() (transactResult, error) { return out, nil }); err == nil {
+		first, err := idempotency.PinResult(soon, caller{h}, func() (transactResult, error) { return out, nil })
+		if err == nil {
 			return first, nil
 		}
 	}
@@ -183,6 +205,7 @@ func (tx *Tx) fillVersions(results []TxResult) {
 	tx.h.steps.mu.Lock()
 	newest := maps.Clone(tx.h.steps.lastVersion)
 	tx.h.steps.mu.Unlock()
+
 	reported := map[int]uint64{} // by index in tx.items
 	for i := len(tx.items) - 1; i >= 0; i-- {
 		if x := &tx.items[i]; x.Kind == message.SetKey && newest[x.company] > 0 {
@@ -190,17 +213,21 @@ func (tx *Tx) fillVersions(results []TxResult) {
 			newest[x.company]--
 		}
 	}
+
 	for i := range results {
 		r := &results[i]
 		if r.item == 0 {
 			continue
 		}
 		x := &tx.items[r.item-1]
-		if r.Version = reported[r.item-1]; r.Version != 0 {
+		r.Version = reported[r.item-1]
+		if r.Version != 0 {
 			continue
 		}
-		if k, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key); err == nil && k.Kind == x.Value && string(k.Data) == string(x.Data) {
-			r.Version = k.Version
+		stored, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key)
+		unchanged := err == nil && stored.Kind == x.Value && string(stored.Data) == string(x.Data)
+		if unchanged {
+			r.Version = stored.Version
 		}
 	}
 }
@@ -212,6 +239,7 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 			return nil, fmt.Errorf("if[%d]: %w", i, err)
 		}
 	}
+
 	results := make([]TxResult, 0, len(t.Do))
 	for i, x := range t.Do {
 		a := x.Address
@@ -263,11 +291,13 @@ func (tx *Tx) check(c TxCheck) error {
 // change adds one change. a is its resolved address.
 func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	r.Address = &a
-	if n := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}[x.Kind]; n > 0 {
+	accessedBytes := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}
+	if n := accessedBytes[x.Kind]; n > 0 {
 		if err := tx.checkNotFreed(a, uint64(n)); err != nil {
 			return r, err
 		}
 	}
+
 	switch x.Kind {
 	case TxWrite:
 		err = tx.WriteAt(x.Data, a)
@@ -277,7 +307,10 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		a, err = tx.Malloc(x.Size)
 	case TxFree:
 		err = tx.Free(a)
-		if code := message.CodeOf(err); code == message.NotAllocated || code == message.AlreadyFree || code == message.InvalidArgument && tx.h.key != nil {
+		code := message.CodeOf(err)
+		gone := code == message.NotAllocated || code == message.AlreadyFree
+		reused := code == message.InvalidArgument && tx.h.key != nil // a is inside another allocation
+		if gone || reused {
 			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a) // an earlier repetition may have freed it, so let the company decide
 			err = nil
 		}
@@ -290,13 +323,16 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		}
 		r = TxResult{Key: row.Key}
 		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey { // otherwise the content is already stored
-			r.item, tx.h.steps.awaitParts = last, true
+			r.item = last
+			tx.h.steps.awaitParts = true
 		}
 		return r, err
 	case TxRemove, TxIncrement, TxExpire, TxPersist:
-		r, err = TxResult{Key: x.Key}, kv.WithKey(tx, &tx.h.keys, x.Table, x.Key, func(k kv.Key) error { return tx.changeKey(x, k) })
+		r = TxResult{Key: x.Key}
+		err = kv.WithKey(tx, &tx.h.keys, x.Table, x.Key, func(k kv.Key) error { return tx.changeKey(x, k) })
 		if x.Kind == TxIncrement {
-			r.item, tx.h.steps.awaitParts = len(tx.items), true
+			r.item = len(tx.items)
+			tx.h.steps.awaitParts = true
 		}
 	default:
 		err = message.Errorf(message.InvalidArgument, "unknown change type %d", x.Kind)
@@ -312,7 +348,8 @@ func (tx *Tx) changeKey(x TxChange, k kv.Key) (err error) {
 	case TxPersist:
 		return k.Expire(tx, AnyVersion, 0)
 	case TxExpire:
-		if _, err = message.TTLMillis(x.TTL); err == nil {
+		_, err = message.TTLMillis(x.TTL) // only to validate it
+		if err == nil {
 			err = k.Expire(tx, AnyVersion, x.TTL)
 		}
 	default:
@@ -337,9 +374,11 @@ func (tx *Tx) checkFailure(ctx context.Context, c TxCheck) error {
 		}
 		return message.Errorf(message.Conflict, "%s/%s %s, but version %s was expected; nothing was changed", c.Table, c.Key, is, message.IndexText(c.Version))
 	}
+
 	now := make([]byte, len(c.Data))
 	subject := fmt.Sprintf("%s at %s", message.SizeText(uint64(len(now))), c.Address)
-	if tx.h.ReadAt(ctx, now, c.Address) != nil || bytes.Equal(now, c.Data) { // it did differ at the time of the commit
+	readErr := tx.h.ReadAt(ctx, now, c.Address)
+	if readErr != nil || bytes.Equal(now, c.Data) { // it did differ at the time of the commit
 		return message.Errorf(message.Conflict, "the range of %s did not contain the expected value; nothing was changed", subject)
 	}
 	is, want := formatPair(now, c.Data)
@@ -356,7 +395,9 @@ func formatPair(a, b []byte) (string, string) {
 	case first != "" && second != "":
 		return first, second
 	case len(a) == 8:
-		return strconv.FormatUint(binary.LittleEndian.Uint64(a), 10), strconv.FormatUint(binary.LittleEndian.Uint64(b), 10)
+		x := binary.LittleEndian.Uint64(a)
+		y := binary.LittleEndian.Uint64(b)
+		return strconv.FormatUint(x, 10), strconv.FormatUint(y, 10)
 	}
 	return "", ""
 }

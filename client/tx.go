@@ -61,27 +61,32 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
+
 	for backoff := txMinBackoff; ; backoff = min(2*backoff, txMaxBackoff) {
 		tx := &Tx{h: h, ctx: ctx}
 		failed := f(tx)
 		tx.ended = true
-		if failed != nil {
+		if failed != nil { // keep only the checks
 			tx.releaseReservations()
-			tx.items, tx.index = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() }), txIndex{}
+			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
+			tx.index = txIndex{}
 		}
+
 		err := tx.commit() // validate even if f failed: its error means nothing if its reads were inconsistent
-		if err != nil {
-			tx.releaseReservations()
+		if err == nil {
+			return failed
 		}
+		tx.releaseReservations()
+
 		code := message.CodeOf(err)
-		if code == message.Aborted || code == message.Conflict && backoff == txRefreshBackoff { // Aborted: by clients that it blocked, or by a restore
-			tx.h.refresh(ctx)
-		}
-		if err == nil || code != message.Conflict && code != message.Aborted {
-			if failed != nil && err == nil {
-				return failed
-			}
+		aborted := code == message.Aborted // by clients that it blocked, or by a restore
+		conflict := code == message.Conflict
+		if !aborted && !conflict {
 			return err
+		}
+
+		if aborted || backoff == txRefreshBackoff {
+			tx.h.refresh(ctx)
 		}
 		if lost := tx.lostLock(); lost != nil {
 			return lost
@@ -102,23 +107,31 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 	if len(p) == 0 || len(p) > message.MaxData {
 		return message.Errorf(message.InvalidArgument, "a read in a transaction must be 1 to %d bytes, not %d", message.MaxData, len(p))
 	}
+
+	// Widen the range to whole words where the transaction adds to one, because a sum needs the whole word.
 	from, to := a, a+message.Addr(len(p))
 	changes := tx.writesNear(from, to)
 	for _, i := range changes {
-		if x := &tx.items[i]; x.Kind == message.AddWord && x.at < to && from < x.at+8 { // a sum needs the whole word
-			from, to = min(from, x.at), max(to, x.at+8)
+		x := &tx.items[i]
+		if x.Kind == message.AddWord && x.at < to && from < x.at+8 {
+			from = min(from, x.at)
+			to = max(to, x.at+8)
 		}
 	}
+
+	// Memory that this transaction has allocated is private and zero. Any other is read, and checked again by the commit.
 	b := make([]byte, to-from)
-	if !slices.ContainsFunc(tx.blocksNear(from, to), func(i int) bool {
+	allocatesRange := func(i int) bool {
 		x := &tx.items[i]
-		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size // this transaction allocated it, so it is private and zero
-	}) {
+		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size
+	}
+	if !slices.ContainsFunc(tx.blocksNear(from, to), allocatesRange) {
 		if err := tx.h.ReadAt(ctx, b, from); err != nil {
 			return err
 		}
 		tx.add(message.Item{Kind: message.CheckBytes, Size: uint64(len(b)), Data: slices.Clone(b)}, from)
 	}
+
 	for _, i := range changes {
 		tx.items[i].apply(b, from)
 	}
@@ -126,6 +139,7 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 	return nil
 }
 
+// add appends a check or change of the memory at the address at.
 func (tx *Tx) add(x message.Item, at message.Addr) {
 	item := txItem{Item: x, at: at}
 	if x.Kind != message.TakeBlock {
@@ -189,13 +203,15 @@ func (tx *Tx) Add(a message.Addr, delta uint64) error {
 
 // parts groups the items by company and encodes them, with backing addresses.
 func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
-	all, items := map[message.CompanyID][]byte{}, map[message.CompanyID]int{}
+	all := map[message.CompanyID][]byte{}
+	items := map[message.CompanyID]int{} // how many each company has
 	for _, x := range tx.items {
-		if x.company != 0 {
+		if x.company != 0 { // a key
 			all[x.company] = tx.h.keys.AppendRouted(all[x.company], x.company, &x.Item)
 			items[x.company]++
 			continue
 		}
+
 		if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
 			c, _ := x.at.Company()
 			y := x.Item
@@ -204,6 +220,8 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 			items[c]++
 			continue
 		}
+
+		// Bytes are split where their allocation continues in another company.
 		for n := x.Length(); n > 0; {
 			p, err := tx.h.findNamed(tx.ctx, x.at, x.named)
 			if err != nil {
@@ -213,24 +231,33 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 			if p.Left > 0 {
 				part = min(part, p.Left)
 			}
+
 			y := x.Item
-			y.Address, y.Of = p.Backing, p.Txn
+			y.Address = p.Backing
+			y.Of = p.Txn
 			switch x.Kind {
 			case message.SetBytes:
 				y.Data = x.Data[:part]
 			case message.CheckBytes:
-				if y.Size, y.Data = part, x.Data[:part]; part > message.MaxPlain {
+				y.Size = part
+				y.Data = x.Data[:part]
+				if part > message.MaxPlain { // long data is compared by its hash
 					sum := sha256.Sum256(y.Data)
 					y.Data = sum[:]
 				}
 			}
+
 			all[p.Company] = message.AppendItem(all[p.Company], &y)
 			items[p.Company]++
-			if n -= part; n > 0 {
-				x.Data, x.Size, x.at = x.Data[part:], n, x.at+message.Addr(part)
+			n -= part
+			if n > 0 {
+				x.Data = x.Data[part:]
+				x.Size = n
+				x.at = x.at + message.Addr(part)
 			}
 		}
 	}
+
 	for c, b := range all {
 		if err := tx.h.keys.CheckTxSize(tx.ctx, items[c], uint64(len(b))); err != nil {
 			return nil, err
@@ -259,7 +286,10 @@ func (tx *Tx) commit() error {
 	if message.CodeOf(err) != message.Missing {
 		return err
 	}
-	if rpc.CurrentDirectory(tx.ctx, caller{tx.h}); tx.checkPlan() == nil { // nothing else reveals a rollback
+
+	// A table is missing. Only the current directory reveals whether the cluster was rolled back since the plan was made.
+	rpc.CurrentDirectory(tx.ctx, caller{tx.h})
+	if tx.checkPlan() == nil {
 		return err
 	}
 	if tx.h.steps != nil {
@@ -268,14 +298,18 @@ func (tx *Tx) commit() error {
 	return message.Errorf(message.Aborted, "%v", err)
 }
 
+// send commits the transaction's parts, and divides it again if keys or bytes turn out to be in other companies.
 func (tx *Tx) send() error {
-	for try, trail := 0, (kv.Trail{}); ; {
+	var trail kv.Trail
+	for try := 0; ; {
 		all, err := tx.parts()
 		if err != nil || len(all) == 0 {
 			return err
 		}
+
 		// A keyed transaction is logged even if it only checks, so that its outcome is remembered.
-		changes := tx.h.steps != nil && tx.h.key != nil || slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
+		keyed := tx.h.steps != nil && tx.h.key != nil
+		changes := keyed || slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
 		err = tx.commitParts(all, changes)
 		if moved := kv.RedirectsOf(err); moved != nil {
 			if err := tx.h.keys.Reroute(txLog{tx}, &trail, all, moved); err != nil {
@@ -283,14 +317,17 @@ func (tx *Tx) send() error {
 			}
 			continue
 		}
-		if try++; message.CodeOf(err) != message.Elsewhere || try == 3 {
+
+		try++
+		if message.CodeOf(err) != message.Elsewhere || try == 3 {
 			return err
 		}
 		for _, x := range tx.items { // reading an item's last byte teaches the client where its allocation continues
 			if x.company != 0 {
 				continue
 			}
-			if err := tx.h.ReadAt(tx.ctx, make([]byte, 1), x.at+message.Addr(x.Length()-1)); err != nil {
+			lastByte := x.at + message.Addr(x.Length()-1)
+			if err := tx.h.ReadAt(tx.ctx, make([]byte, 1), lastByte); err != nil {
 				return err
 			}
 		}
@@ -315,6 +352,7 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 	}
 	slices.Sort(companies)
 	home, others := companies[0], companies[1:]
+
 	m := tx.request(message.CHANGE, home, all[home])
 	if len(others) == 0 {
 		if !changes {
@@ -323,6 +361,7 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		_, err := h.sendPart(ctx, home, m)
 		return err
 	}
+
 	if !changes {
 		if valid, err := tx.validateReadOnly(companies, all); valid || err != nil {
 			return err
@@ -331,18 +370,24 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 	if err := h.refuseRetryAfterRecovery(ctx, companies); err != nil {
 		return err
 	}
+
 	seq, _ := h.seqs.Begin()
 	defer h.seqs.End(seq)
-	m.Txn, m.Index = message.Txn{Client: h.id, Seq: seq}, h.generationStart(home)
+	m.Txn = message.Txn{Client: h.id, Seq: seq}
+	m.Index = h.generationStart(home)
 	for _, c := range others {
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
+
+	// Phase one: the other companies prepare, and then the home decides.
 	var everyOwner atomic.Bool // every owner must apply the commit before it is acknowledged
-	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || names.RemovedLate(h.directory(), all))
+	allByDefault := message.Acks(0).All(h.directory().Settings.Acks)
+	everyOwner.Store(allByDefault || names.RemovedLate(h.directory(), all))
 	errs := make([]error, len(others))
 	_ = wait.Each(others, func(c message.CompanyID) error {
 		p := tx.request(message.PREPARE, c, all[c])
-		p.Txn, p.Value = m.Txn, uint64(home)
+		p.Txn = m.Txn
+		p.Value = uint64(home)
 		a, err := h.sendPart(ctx, c, p)
 		if err == nil && a.PrepareReply().Acks == message.AcksAll {
 			everyOwner.Store(true)
@@ -355,14 +400,19 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		_, err = h.sendPart(ctx, home, m)
 	}
 	if err != nil {
-		if h.abort(ctx, m.Txn, home, m.Blocks) == nil {
+		committed := h.abort(ctx, m.Txn, home, m.Blocks) != nil
+		if !committed {
 			return err
 		}
 		err = h.resolveInDoubt(ctx, home, m) // only the reply was lost, so the second phase runs even without a receipt
 	}
-	// The transaction has committed. Until a participant learns that, its readers ask the home.
-	if everyOwner.Load() || h.steps != nil && h.steps.awaitParts || slices.ContainsFunc(others, func(c message.CompanyID) bool { return changesAllocations(all[c]) }) {
-		if lagging := h.Conclude(ctx, home, m.Txn, others); errors.As(lagging, new(laggingError)) {
+
+	// Phase two. The transaction has committed. Until a participant learns that, its readers ask the home.
+	needsVersions := h.steps != nil && h.steps.awaitParts
+	allocatesOrFrees := func(c message.CompanyID) bool { return changesAllocations(all[c]) }
+	if everyOwner.Load() || needsVersions || slices.ContainsFunc(others, allocatesOrFrees) {
+		lagging := h.Conclude(ctx, home, m.Txn, others)
+		if errors.As(lagging, new(laggingError)) {
 			return lagging
 		}
 		return err
@@ -375,7 +425,9 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 // transactions, as reads do, so such a part must be applied before the commit returns.
 func changesAllocations(part []byte) bool {
 	items, _ := message.ParseItems(part) // the client has just encoded them
-	return slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.TakeBlock || x.Kind == message.FreeBlock })
+	return slices.ContainsFunc(items, func(x message.Item) bool {
+		return x.Kind == message.TakeBlock || x.Kind == message.FreeBlock
+	})
 }
 
 // sendPart sends a company its part of a transaction. If a prepared transaction blocks it, and that one's home has already decided,
@@ -390,15 +442,18 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 			h.steps.noteValidation(c, a)
 		}
 		err = kv.RefusalOf(c, a)
-		if message.CodeOf(err) != message.Conflict || a.Txn.IsZero() || a.Txn == m.Txn || h.steps != nil {
+		blockedByOther := message.CodeOf(err) == message.Conflict && !a.Txn.IsZero() && a.Txn != m.Txn
+		if !blockedByOther || h.steps != nil { // commitOnce waits for its blockers itself
 			return a, err
 		}
+
 		look := message.New(message.LOOK)
 		look.Txn = a.Txn
 		reply, failed := h.do(ctx, a.LockConflict().Home, look)
 		if failed != nil || reply.Status != message.Done || reply.LookReply().State == message.TxnUndecided {
 			return a, err
 		}
+
 		end := message.COMMITPREPARED
 		if reply.LookReply().State == message.TxnEnded {
 			end = message.ABORT
@@ -425,12 +480,14 @@ func (tx *Tx) validateReadOnly(companies []message.CompanyID, all map[message.Co
 				a, err := tx.h.do(tx.ctx, c, tx.request(message.LOOK, c, all[c]))
 				if err == nil {
 					tx.h.steps.noteValidation(c, a)
-					now[i], err = a.Index, kv.RefusalOf(c, a)
+					now[i] = a.Index
+					err = kv.RefusalOf(c, a)
 				}
 				errs[i] = err
 			})
 		}
 		wg.Wait()
+
 		if err := kv.CommitError(errs); err != nil {
 			return false, err
 		}
@@ -490,8 +547,11 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 			return nil
 		}
 	}
+
 	final := *a
-	final.Status, final.Text, final.Data = message.Done, "", a.Data[:a.Size]
+	final.Status = message.Done
+	final.Text = ""
+	final.Data = a.Data[:a.Size]
 	return &final
 }
 
@@ -502,8 +562,9 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 	if err := tx.usable(); err != nil {
 		return 0, err
 	}
+
 	ctx = fenceIfKeyed(ctx, tx.h)
-	var alarm error
+	var alarm error // the first refusal that a nearly full disk has caused
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.chooseCompany(size, tried)
 		if !ok && !tx.h.seqs.Pinned && size <= message.WindowSize { // the estimates may be out of date, so ask the others too
@@ -515,15 +576,19 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		if !ok {
 			return 0, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
 		}
+
 		tried[c] = true
 		seq, _ := tx.h.seqs.Begin()
 		m := message.New(message.RESERVE)
-		m.Txn, m.Size, m.Value = message.Txn{Client: tx.h.id, Seq: seq}, size, uint64(c)
+		m.Txn = message.Txn{Client: tx.h.id, Seq: seq}
+		m.Size = size
+		m.Value = uint64(c)
 		a, err := tx.h.sendReferable(ctx, c, m, size, tx.h.do)
 		tx.h.seqs.End(seq)
 		if err == nil {
 			err = a.Err()
 		}
+
 		if message.CodeOf(err) == message.OutOfMemory {
 			tx.h.setFreeSpace(c, a.AllocReply().Largest)
 			alarm = cmp.Or(alarm, diskAlarm(size, err))
@@ -532,6 +597,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		tx.h.noteReply(ctx, c, a, 0)
 		tx.add(message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}, a.Address)
 		return a.Address, nil

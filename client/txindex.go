@@ -20,16 +20,19 @@ type txIndex struct {
 func (tx *Tx) indexed() *txIndex {
 	index := &tx.index
 	if index.keys == nil {
-		index.keys, index.pages = map[string][]int{}, map[message.Addr][]int{}
+		index.keys = map[string][]int{}
+		index.pages = map[message.Addr][]int{}
 	}
 	for ; index.length < len(tx.items); index.length++ {
-		switch x := &tx.items[index.length]; {
+		x := &tx.items[index.length]
+		switch {
 		case x.company != 0:
 			index.keys[string(x.Key)] = append(index.keys[string(x.Key)], index.length)
 		case x.Kind == message.TakeBlock || x.Kind == message.FreeBlock:
 			index.blocks = slices.Insert(index.blocks, tx.blocksBefore(x.at), index.length)
 		case x.Changes():
-			for page := x.at / message.PageSize; page <= (x.at+message.Addr(x.Length()-1))/message.PageSize; page++ {
+			last := x.at + message.Addr(x.Length()-1)
+			for page := x.at / message.PageSize; page <= last/message.PageSize; page++ {
 				index.pages[page] = append(index.pages[page], index.length)
 			}
 		}
@@ -45,7 +48,9 @@ func (tx *Tx) blocksBefore(a message.Addr) int {
 // blocksNear returns the indexes of the allocations and frees that may overlap [from, to).
 func (tx *Tx) blocksNear(from, to message.Addr) []int {
 	blocks := tx.indexed().blocks
-	return blocks[max(tx.blocksBefore(from)-1, 0):tx.blocksBefore(max(from, to))]
+	first := max(tx.blocksBefore(from)-1, 0) // the block before from may reach into the range
+	end := tx.blocksBefore(max(from, to))
+	return blocks[first:end]
 }
 
 // writesNear returns the indexes of the writes and additions in the pages of [from, to), in program order.

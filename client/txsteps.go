@@ -48,6 +48,7 @@ type stepKey struct {
 // stepOps are the operations that determine a transaction's outcome. Do not reorder them: sequence numbers depend on the order.
 var stepOps = [...]message.Op{message.RESERVE, message.PREPARE, message.CHANGE}
 
+// do is Heap.do for a logged message of the attempt, whose Heap is h.
 func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	kind := slices.Index(stepOps[:], m.Op)
 	if kind < 0 {
@@ -55,16 +56,20 @@ func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *messa
 		s.noteReply(c, m.Op, a)
 		return a, err
 	}
+
 	if s.inOrder {
 		s.base.assignSeq(m)
 		defer s.base.seqs.End(m.Seq)
 	} else {
 		s.mu.Lock()
 		x := stepKey{c, m.Op}
-		m.Client, m.Seq, m.Low = h.id, s.sent[x]*uint64(len(stepOps))+uint64(kind+1), 1
+		m.Client = h.id
+		m.Seq = s.sent[x]*uint64(len(stepOps)) + uint64(kind+1)
+		m.Low = 1 // the company keeps all replies
 		s.sent[x]++
 		s.mu.Unlock()
 	}
+
 	r := h.run(ctx, c, m)
 	s.noteReply(c, m.Op, r.m)
 	s.record(c, m.Op, r)
@@ -80,7 +85,9 @@ func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 		maybe = r.m.Status == message.Done || !idempotency.IsCertain(r.m.Err())
 		s.logged[c] = r.m.Index
 	}
-	s.maybeDecided = s.maybeDecided || maybe && op == message.CHANGE
+	if maybe && op == message.CHANGE {
+		s.maybeDecided = true
+	}
 }
 
 // noteReply records the key version, blocking transaction or final refusal in a reply.
@@ -90,20 +97,32 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch {
 	case a.Status == message.Done:
-		if version := a.ChangeReply().Version; version > 0 && op != message.PREPARE && op != message.LOOK {
+		version := a.ChangeReply().Version
+		if version > 0 && op != message.PREPARE && op != message.LOOK {
 			s.lastVersion[c] = version
 		}
-	case op != message.PREPARE && op != message.CHANGE && op != message.LOOK:
+	case op != message.PREPARE && op != message.CHANGE && op != message.LOOK: // other refusals do not determine the outcome
 	case a.Status == message.Elsewhere:
 		s.spanned = true
 	case a.Status == message.Conflict && !a.Txn.IsZero():
 		s.blockers[c] = a.Txn
-	case a.Status == message.Aborted || a.Status == message.Conflict && a.CheckFailure().Check == 0 || !idempotency.IsFinal(a.Err()):
+	case !isFinalRefusal(a):
 	case s.refusal == nil || c < s.refusedBy:
-		s.refusal, s.refusedBy = a, c
+		s.refusal = a
+		s.refusedBy = c
 	}
+}
+
+// isFinalRefusal reports whether a company's refusal of its part ends the transaction, and not just one attempt at it.
+func isFinalRefusal(a *message.Message) bool {
+	noFailedCheck := a.Status == message.Conflict && a.CheckFailure().Check == 0
+	if a.Status == message.Aborted || noFailedCheck {
+		return false
+	}
+	return idempotency.IsFinal(a.Err())
 }
 
 // noteValidation is noteReply for checks that were validated without a log entry. s may be nil.
@@ -122,7 +141,12 @@ func (s *txSteps) noteValidation(c message.CompanyID, a *message.Message) {
 //
 // After long contention, the replay alone would outlast every retry. So a repetition skips the attempts that this process has
 // already seen fail, once the log indexes in the first replies show that the companies have not forgotten the transaction.
-func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idempotency.Attempt, build func(tx *Tx) error) (*Tx, error) {
+func (h *Heap) commitOnce(
+	ctx context.Context,
+	id message.ClientID,
+	attempt idempotency.Attempt,
+	build func(tx *Tx) error,
+) (*Tx, error) {
 	key := h.key
 	h = h.unkeyed()   // for the messages that may be applied any number of times
 	var origin string // identifies the transaction and the history in which it began
@@ -130,11 +154,19 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idem
 		if origin != "" && try > maxReplayedAttempts {
 			try = h.progress.Advance(fmt.Sprint(origin, h.directory().Generations()), try)
 		}
+
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
 		k := h.derive(message.ClientID(sum[:len(id)]), true)
-		k.key, k.attempt = key, attempt
-		k.steps = &txSteps{base: h, sent: map[stepKey]uint64{}, lastVersion: map[message.CompanyID]uint64{}, blockers: map[message.CompanyID]message.Txn{},
-			logged: map[message.CompanyID]uint64{}}
+		k.key = key
+		k.attempt = attempt
+		k.steps = &txSteps{
+			base:        h,
+			sent:        map[stepKey]uint64{},
+			lastVersion: map[message.CompanyID]uint64{},
+			blockers:    map[message.CompanyID]message.Txn{},
+			logged:      map[message.CompanyID]uint64{},
+		}
+
 		tx := &Tx{h: k, ctx: ctx}
 		err := build(tx)
 		if err == nil {
@@ -143,6 +175,7 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idem
 		if err == nil {
 			return tx, nil
 		}
+
 		tx.releaseReservations()
 		if outcomeUnknown(err) {
 			return tx, err
@@ -154,10 +187,12 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idem
 		if code != message.Conflict && code != message.Aborted {
 			return tx, err
 		}
+
 		if origin == "" && len(k.steps.logged) > 0 {
 			period := time.Now().Truncate(message.ClientExpiry / 4) // a full replay in each period keeps the attempts from expiring
 			origin = fmt.Sprint(id, try, k.steps.logged, period)
 		}
+
 		if code == message.Aborted {
 			h.refresh(ctx)
 		}
@@ -177,11 +212,12 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 	if !h.attempt.Ageless() || !idempotency.CanPin(caller{h}) {
 		return nil
 	}
+
 	recovered := func(id message.CompanyID) bool {
 		c := h.directory().Company(id)
 		return c != nil && c.Generation > c.Restored
 	}
-	if !slices.ContainsFunc(companies, recovered) {
+	if !slices.ContainsFunc(companies, recovered) { // the transaction can do without the directory, so do not wait long for it
 		limit := resultWait + rpc.Slack(caller{h})
 		if deadline, ok := ctx.Deadline(); ok {
 			limit = min(limit, time.Until(deadline)/4)
@@ -190,6 +226,7 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
+
 	var now uint64
 	first, err := idempotency.Pin(ctx, caller{h}, "generations", func() (uint64, error) {
 		d, err := h.readDirectory(ctx)
@@ -198,6 +235,7 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 		}
 		return now, err
 	})
+
 	switch {
 	case !slices.ContainsFunc(companies, recovered):
 		return nil
@@ -232,7 +270,8 @@ func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn me
 // outcomeUnknown reports whether a transaction that failed with err may have committed.
 func outcomeUnknown(err error) bool {
 	code := message.CodeOf(err)
-	return (code == message.Timeout || code == message.Unavailable || code == message.Canceled) && !rpc.IsDefinite(err)
+	interrupted := code == message.Timeout || code == message.Unavailable || code == message.Canceled
+	return interrupted && !rpc.IsDefinite(err)
 }
 
 // failedCheckIndex returns the index in tx.items of the check that failed, or -1 if it is unknown.
@@ -241,6 +280,7 @@ func (tx *Tx) failedCheckIndex() int {
 	if refusal == nil || refusal.Status != message.Conflict {
 		return -1
 	}
+
 	all, err := tx.parts()
 	if err != nil {
 		return -1
@@ -249,10 +289,12 @@ func (tx *Tx) failedCheckIndex() int {
 	if err != nil || refusal.CheckFailure().Check > uint64(len(items)) {
 		return -1
 	}
+
 	want := message.AppendItem(nil, &items[refusal.CheckFailure().Check-1])
 	for i := range tx.items {
 		one := Tx{h: tx.h, ctx: tx.ctx, items: tx.items[i : i+1]}
-		if part, err := one.parts(); err == nil && bytes.Contains(part[c], want) {
+		part, err := one.parts()
+		if err == nil && bytes.Contains(part[c], want) {
 			return i
 		}
 	}

@@ -32,7 +32,10 @@ func (d definite) Unwrap() error { return d.error }
 func Definite(err error) error { return definite{err} }
 
 // IsDefinite reports whether err itself, not an error that it wraps, comes from [Definite].
-func IsDefinite(err error) bool { _, ok := err.(definite); return ok }
+func IsDefinite(err error) bool {
+	_, ok := err.(definite)
+	return ok
+}
 
 // NodeList formats node IDs for an error text, as in "0,1,2".
 func NodeList(nodes []message.NodeID) string {

@@ -32,7 +32,11 @@ func (l *LeaderCache) Learn(c message.CompanyID, n message.NodeID, term uint64) 
 	}
 	for {
 		old := l[c].Load()
-		if old != nil && (old.Term > term || *old == Leader{n, term}) || l[c].CompareAndSwap(old, &Leader{n, term}) {
+		upToDate := old != nil && (old.Term > term || *old == Leader{n, term})
+		if upToDate {
+			return
+		}
+		if l[c].CompareAndSwap(old, &Leader{n, term}) {
 			return
 		}
 	}
@@ -45,7 +49,10 @@ func (l *LeaderCache) Forget(c message.CompanyID, n message.NodeID) {
 	}
 	for {
 		old := l[c].Load()
-		if old == nil || old.Node != n || l[c].CompareAndSwap(old, nil) {
+		if old == nil || old.Node != n {
+			return
+		}
+		if l[c].CompareAndSwap(old, nil) {
 			return
 		}
 	}

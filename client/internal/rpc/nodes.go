@@ -13,9 +13,10 @@ const MaxResendInterval = 2 * time.Second
 // Slack returns how much longer than usual a node may take to answer c, because c is far away or the cluster is slow.
 // [Caller.Call] allows for that.
 func Slack(c Caller) time.Duration {
-	if far, ok := c.(interface {
+	type withSlack interface {
 		Slack(message.NodeID) time.Duration
-	}); ok {
+	}
+	if far, ok := c.(withSlack); ok {
 		return far.Slack(message.NoNode)
 	}
 	return 0

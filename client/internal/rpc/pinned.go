@@ -50,7 +50,8 @@ func OnlyNode(ctx context.Context, m *message.Message) (message.NodeID, error) {
 // Pins reports whether a pin applies to a request. It does not apply to the lookups of names and tables that lead to a request,
 // because the node need not lead their companies too.
 func Pins(m *message.Message) bool {
-	return m.Op.Logged() || m.Company != 0 && m.Op != message.TAGS
+	lookup := m.Company == 0 || m.Op == message.TAGS
+	return m.Op.Logged() || !lookup
 }
 
 // pinnedRetryDelay is how long AskPinned waits after a refusal that the same node can lift.
@@ -58,29 +59,40 @@ const pinnedRetryDelay = 20 * time.Millisecond
 
 // AskPinned is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error explains
 // that. sent is whether the request may have been applied.
-func AskPinned(ctx context.Context, c Caller, n message.NodeID, m *message.Message, sentBefore bool) (_ *message.Message, sent bool, _ error) {
-	outcome := map[bool]string{true: "nothing was changed", false: "nothing was read"}[m.Op.Logged()]
+func AskPinned(
+	ctx context.Context,
+	c Caller,
+	n message.NodeID,
+	m *message.Message,
+	sentBefore bool,
+) (_ *message.Message, sent bool, _ error) {
+	outcome := "nothing was read"
+	if m.Op.Logged() {
+		outcome = "nothing was changed"
+	}
 	if sentBefore {
 		outcome = "the outcome of an earlier attempt is unknown"
 	}
+
 	for {
 		a, err := c.Call(ctx, n, new(*m), 24*time.Hour)
-		var link interface{ MaybeSent() bool }
 		switch {
 		case errors.Is(err, context.Canceled):
 			return nil, true, err
-		case err != nil && m.Op.Logged() && (!errors.As(err, &link) || link.MaybeSent()):
+		case err != nil && m.Op.Logged() && MaybeSent(err):
 			return nil, true, message.Errorf(message.Unavailable, "node %s did not respond; the outcome is unknown", n)
 		case err != nil:
 			return nil, false, message.Errorf(message.Unavailable, "node %s is unreachable; %s", n, outcome)
-		case a.Status == message.Leased, a.Status == message.Busy, a.Status == message.Retry && !m.Op.Logged() && len(a.Data) > 0:
-			if !wait.Sleep(ctx, pinnedRetryDelay) { // a lease is being recalled, a queue is full, or a transaction is committing
+		case isTemporary(m, a):
+			if !wait.Sleep(ctx, pinnedRetryDelay) {
 				return nil, false, message.Errorf(message.Timeout, "node %s could not serve the request in time (%s); %s", n, a.Status, outcome)
 			}
 		case a.Status == message.Retry && m.Op.Logged():
-			return nil, true, message.Errorf(message.Unavailable, "%s", uncommittedText(raftState(ctx, c, n, m.Company), m.Company, a))
+			replica := raftState(ctx, c, n, m.Company)
+			return nil, true, message.Errorf(message.Unavailable, "%s", uncommittedText(replica, m.Company, a))
 		case a.Status == message.Retry, a.Status == message.NotLeader:
-			return nil, false, message.Errorf(message.Unavailable, "%s; %s", notLeaderText(raftState(ctx, c, n, m.Company), m.Company, a), outcome)
+			replica := raftState(ctx, c, n, m.Company)
+			return nil, false, message.Errorf(message.Unavailable, "%s; %s", notLeaderText(replica, m.Company, a), outcome)
 		case a.Status == message.Stale && a.Index == 0: // it has no replica
 			return nil, false, message.Errorf(message.Unavailable, "%s; %s", a.Text, outcome)
 		default:
@@ -89,15 +101,33 @@ func AskPinned(ctx context.Context, c Caller, n message.NodeID, m *message.Messa
 	}
 }
 
+// isTemporary reports whether the node that refused m will soon accept it: a lease is being recalled, a queue is full, or a
+// transaction is committing the data that m reads.
+func isTemporary(m, reply *message.Message) bool {
+	if reply.Status == message.Retry {
+		return !m.Op.Logged() && len(reply.Data) > 0
+	}
+	return reply.Status == message.Leased || reply.Status == message.Busy
+}
+
+// MaybeSent reports whether a message may have reached its node, although sending it ended with err. Only the transport can rule
+// that out.
+func MaybeSent(err error) bool {
+	var link interface{ MaybeSent() bool }
+	return !errors.As(err, &link) || link.MaybeSent()
+}
+
 // raftState returns the state of a node's replica. Only Node is set if the node does not report it.
 func raftState(ctx context.Context, c Caller, n message.NodeID, company message.CompanyID) raftlog.Replica {
 	r := raftlog.Replica{Node: n}
-	if a, err := c.Call(ctx, n, raftlog.Request(company, raftlog.Query{}), StatusWait); err == nil && a.Status == message.Done {
+	a, err := c.Call(ctx, n, raftlog.Request(company, raftlog.Query{}), StatusWait)
+	if err == nil && a.Status == message.Done {
 		_ = json.Unmarshal(a.Data, &r)
 	}
 	return r
 }
 
+// notLeaderText explains why the replica r has refused a request with the reply a.
 func notLeaderText(r raftlog.Replica, company message.CompanyID, a *message.Message) string {
 	switch {
 	case r.SteppedDown:
@@ -112,7 +142,8 @@ func notLeaderText(r raftlog.Replica, company message.CompanyID, a *message.Mess
 	return fmt.Sprintf("node %s refused the request: %s", r.Node, a.Text)
 }
 
-// uncommittedText names no index, because the reply has none, and other requests may have been appended since.
+// uncommittedText explains why the replica r could not commit a change. It names no index, because the reply has none, and other
+// requests may have been appended since.
 func uncommittedText(r raftlog.Replica, company message.CompanyID, a *message.Message) string {
 	if r.Last <= r.Commit {
 		return fmt.Sprintf("node %s could not finish the change: %s; the outcome is unknown", r.Node, a.Text)

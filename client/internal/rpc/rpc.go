@@ -122,7 +122,8 @@ func BroadcastMessage(ctx context.Context, c Caller, m *message.Message, f func(
 
 // NodeStatus returns a node's report on itself, or the zero value if the node does not answer.
 func NodeStatus(ctx context.Context, c Caller, n message.NodeID) (s message.NodeStatus) {
-	if a, err := c.Call(ctx, n, message.New(message.STATUS), StatusWait); err == nil && a.Status == message.Done {
+	a, err := c.Call(ctx, n, message.New(message.STATUS), StatusWait)
+	if err == nil && a.Status == message.Done {
 		_ = json.Unmarshal(a.Data, &s)
 	}
 	return s
@@ -169,7 +170,8 @@ func LearnNewestDirectory(ctx context.Context, c Caller) bool {
 		if len(a.Data) == 0 {
 			return
 		}
-		if d, err := DecodeDirectory(a.Data); err == nil && (best == nil || d.Epoch > best.Epoch) {
+		d, err := DecodeDirectory(a.Data)
+		if err == nil && (best == nil || d.Epoch > best.Epoch) {
 			best = d
 		}
 	})
@@ -187,7 +189,9 @@ func PublishDirectory(ctx context.Context, c Caller) {
 		for !n.Gone {
 			m := message.New(message.DIRECTORY)
 			m.Epoch = d.Epoch
-			if a, err := c.Call(ctx, n.ID, m, StatusWait); err != nil || a.Status != message.Done || a.Epoch >= d.Epoch || !wait.Sleep(ctx, 2*time.Millisecond) {
+			a, err := c.Call(ctx, n.ID, m, StatusWait)
+			behind := err == nil && a.Status == message.Done && a.Epoch < d.Epoch
+			if !behind || !wait.Sleep(ctx, 2*time.Millisecond) {
 				break
 			}
 		}

@@ -38,7 +38,8 @@ func (u *UnsentCommits) MarkSent(txn message.Txn, n int) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if x := u.byTxn[txn]; x != nil {
-		if x.count -= n; x.count <= 0 {
+		x.count -= n
+		if x.count <= 0 {
 			close(x.allSent)
 			delete(u.byTxn, txn)
 		}

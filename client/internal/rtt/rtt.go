@@ -29,7 +29,9 @@ func (t Estimate) Add(d time.Duration) Estimate {
 
 // Timeout returns the mean plus four deviations, clamped to the bounds. If they conflict, minimum wins.
 func (t Estimate) Timeout(minimum, maximum time.Duration) time.Duration {
-	return min(max(minimum, t.mean+4*t.deviation), max(minimum, maximum))
+	estimate := t.mean + 4*t.deviation
+	limit := max(minimum, maximum)
+	return min(max(minimum, estimate), limit)
 }
 
 // Min returns the mean minus four deviations, a likely lower bound. It is 0 while the samples vary widely.
@@ -46,9 +48,10 @@ const (
 	fieldBits = 31 // of a mean or a deviation, in nanoseconds
 	fieldMask = 1<<fieldBits - 1
 
-	_ = fieldMask - uint64(Max) // or it would not compile
+	_ = fieldMask - uint64(Max) // this does not compile unless Max fits into a field
 )
 
+// pack encodes t in one word. From the high bits to the low ones, it has the flag known, the mean and the deviation.
 func (t Estimate) pack() uint64 {
 	if !t.known {
 		return 0
@@ -57,7 +60,11 @@ func (t Estimate) pack() uint64 {
 }
 
 func unpack(w uint64) Estimate {
-	return Estimate{mean: time.Duration(w >> fieldBits & fieldMask), deviation: time.Duration(w & fieldMask), known: w != 0}
+	return Estimate{
+		mean:      time.Duration(w >> fieldBits & fieldMask),
+		deviation: time.Duration(w & fieldMask),
+		known:     w != 0,
+	}
 }
 
 // Get returns the estimate for a node.
@@ -75,7 +82,8 @@ func (t *Table) Add(n message.NodeID, d time.Duration) {
 	}
 	for {
 		old := t[n].Load()
-		if t[n].CompareAndSwap(old, unpack(old).Add(d).pack()) {
+		updated := unpack(old).Add(d).pack()
+		if t[n].CompareAndSwap(old, updated) {
 			return
 		}
 	}

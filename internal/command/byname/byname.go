@@ -74,9 +74,8 @@ func (l *Lookups) Add(r message.Reference) {
 
 	i, j := l.overlapping(r.Address, end(r))
 	for _, old := range l.references[i:j] {
-		if old.Name != r.Name {
-			l.displaced = old.Name
-		} else if old.Tag != r.Tag && old.Tag != 0 && r.Tag != 0 {
+		reallocated := old.Tag != r.Tag && old.Tag != 0 && r.Tag != 0 // 0 means that the tag is unknown
+		if old.Name != r.Name || reallocated {
 			l.displaced = old.Name
 		}
 	}

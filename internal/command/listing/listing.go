@@ -37,15 +37,22 @@ type contextKey struct{}
 func Begin(ctx context.Context) (_ context.Context, end func()) {
 	surveys, cancel := context.WithCancel(ctx)
 	s := &surveyor{ctx: surveys}
-	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: s, failed: map[message.CompanyID]bool{}}), func() {
+	end = func() {
 		cancel()
 		s.task.Wait()
 	}
+	return withListing(ctx, s), end
 }
 
 // Optional returns a context for details that the listing in ctx can do without. It shares the surveys, but has its own gaps.
 func Optional(ctx context.Context) context.Context {
-	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: From(ctx).surveyor, failed: map[message.CompanyID]bool{}})
+	return withListing(ctx, From(ctx).surveyor)
+}
+
+// withListing returns a context with a new Listing that uses the surveyor s.
+func withListing(ctx context.Context, s *surveyor) context.Context {
+	l := &Listing{surveyor: s, failed: map[message.CompanyID]bool{}}
+	return context.WithValue(ctx, contextKey{}, l)
 }
 
 // From returns the Listing of a context, or nil.
@@ -64,20 +71,28 @@ func (l *Listing) Skip(c message.CompanyID) bool {
 }
 
 // Omit adds a company to Gaps.Missing.
-func (l *Listing) Omit(c message.CompanyID) { l.update(func(g *Gaps) { insert(&g.Missing, c) }) }
+func (l *Listing) Omit(c message.CompanyID) {
+	l.update(func(g *Gaps) { insert(&g.Missing, c) })
+}
 
 // MarkStale adds a company to Gaps.Stale.
-func (l *Listing) MarkStale(c message.CompanyID) { l.update(func(g *Gaps) { insert(&g.Stale, c) }) }
+func (l *Listing) MarkStale(c message.CompanyID) {
+	l.update(func(g *Gaps) { insert(&g.Stale, c) })
+}
 
 // OmitNode adds a node to Gaps.Nodes.
-func (l *Listing) OmitNode(n message.NodeID) { l.update(func(g *Gaps) { insert(&g.Nodes, n) }) }
+func (l *Listing) OmitNode(n message.NodeID) {
+	l.update(func(g *Gaps) { insert(&g.Nodes, n) })
+}
 
 // EndAt forgets the missing companies after the last address of a full page, which the caller met only by reading ahead. It returns
 // the base of the first of them, or 0. The next page must not start later than that.
 func (l *Listing) EndAt(last message.Addr) (next message.Addr) {
 	l.update(func(g *Gaps) {
-		if i := slices.IndexFunc(g.Missing, func(c message.CompanyID) bool { return c.Base() > last }); i >= 0 {
-			next, g.Missing = g.Missing[i].Base(), g.Missing[:i]
+		i := slices.IndexFunc(g.Missing, func(c message.CompanyID) bool { return c.Base() > last })
+		if i >= 0 {
+			next = g.Missing[i].Base()
+			g.Missing = g.Missing[:i]
 		}
 	})
 	return next
@@ -89,6 +104,7 @@ func (l *Listing) Gaps() (gaps Gaps) {
 	return gaps
 }
 
+// update calls f with the mutex held. It does nothing if l is nil.
 func (l *Listing) update(f func(*Gaps)) {
 	if l != nil {
 		l.mu.Lock()
@@ -97,7 +113,7 @@ func (l *Listing) update(f func(*Gaps)) {
 	}
 }
 
-// insert copies the list, because earlier results of Gaps share it.
+// insert adds x to a sorted list, unless it is there. It copies the list, because earlier results of Gaps share it.
 func insert[T cmp.Ordered](sorted *[]T, x T) {
 	if i, found := slices.BinarySearch(*sorted, x); !found {
 		*sorted = slices.Insert(slices.Clone(*sorted), i, x)

@@ -36,12 +36,14 @@ func (l *Listing) Survey(find func(context.Context) Outage) {
 	if s.running || time.Since(s.ended) < surveyPause {
 		return
 	}
+
 	s.running = true
 	s.task.Go(func() {
 		found := find(s.ctx)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.running, s.ended = false, time.Now()
+		s.running = false
+		s.ended = time.Now()
 		if len(found.Companies) > 0 {
 			s.outage = found
 		}
@@ -65,4 +67,6 @@ func (l *Listing) Down(c message.CompanyID) (down bool) {
 }
 
 // NoteRead records whether a read found its company available. Later reads still try it, because this one may have had little time.
-func (l *Listing) NoteRead(c message.CompanyID, ok bool) { l.update(func(*Gaps) { l.failed[c] = !ok }) }
+func (l *Listing) NoteRead(c message.CompanyID, ok bool) {
+	l.update(func(*Gaps) { l.failed[c] = !ok })
+}

@@ -10,12 +10,12 @@ import (
 
 type key struct{}
 
-// Fence has the generations on which a command depends.
+// Fence records the generations on which a command depends. A restore or a recovery starts a new generation of a company.
 type Fence struct {
 	mu     sync.Mutex
-	newest *message.Directory // of those that Check has seen
-	used   map[message.CompanyID]uint64
-	err    error
+	newest *message.Directory           // of those that Check has seen
+	used   map[message.CompanyID]uint64 // the generation of each company that has replied
+	err    error                        // ErrReplaced, once one of them has ended
 }
 
 // Begin fences a command from its first reply on, so an outdated cached directory does not fail it. It keeps an enclosing fence.
@@ -33,7 +33,8 @@ func Since(ctx context.Context, c message.CompanyID, generation uint64) context.
 
 // At fences a command that has been planned with d, which must have been current.
 func At(ctx context.Context, d *message.Directory) context.Context {
-	return Since(ctx, 1, cmp.Or(d.Company(1), new(message.Company)).Generation)
+	first := cmp.Or(d.Company(1), new(message.Company))
+	return Since(ctx, 1, first.Generation)
 }
 
 // From returns the fence of ctx, or nil.
@@ -52,9 +53,13 @@ func (f *Fence) Check(d *message.Directory) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.newest != nil && d.Epoch <= f.newest.Epoch && len(f.used) > 0 { // until then, the client may find that the cluster was rolled back
+
+	// Before the first reply, even an older directory replaces f.newest: the client may find that the cluster was rolled back.
+	alreadyChecked := f.newest != nil && d.Epoch <= f.newest.Epoch
+	if alreadyChecked && len(f.used) > 0 {
 		return f.err
 	}
+
 	f.newest = d
 	for id, generation := range f.used {
 		if c := d.Company(id); c != nil && c.Generation > generation {
@@ -69,8 +74,13 @@ func (f *Fence) Check(d *message.Directory) error {
 func (f *Fence) Accept(id message.CompanyID, term uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	c := f.newest.Company(id)
-	if f.err != nil || c == nil || term != 0 && term>>message.TermBits != c.Generation { // a reply from a cache has no term
+	if f.err != nil || c == nil {
+		return false
+	}
+	hasTerm := term != 0 // a reply from a cache has none
+	if hasTerm && term>>message.TermBits != c.Generation {
 		return false
 	}
 	f.used[id] = c.Generation

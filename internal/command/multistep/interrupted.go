@@ -53,6 +53,7 @@ func InterruptedWrite(err error, state string) error {
 	return Interrupted(err, state)
 }
 
+// replaceClaims returns err with another code, and with state in place of each claim that nothing happened.
 func replaceClaims(err error, code message.Code, state string) error {
 	claims := strings.NewReplacer("nothing was changed", state, "nothing was allocated", state, "nothing was read", state)
 	return message.Errorf(code, "%s", claims.Replace(err.Error()))
