@@ -38,7 +38,8 @@ func (e Extent) String() string { return fmt.Sprintf("%s+%d", e.Addr, e.Size) }
 // Pages returns the whole pages inside the extent, or an empty extent if there are none.
 func (e Extent) Pages() Extent {
 	const mask = message.PageSize - 1
-	from, to := (e.Addr+mask)&^mask, e.End()&^mask
+	from := (e.Addr + mask) &^ mask
+	to := e.End() &^ mask
 	if to <= from {
 		return Extent{}
 	}
@@ -52,7 +53,10 @@ func (e Extent) edges() [2]Extent {
 	if p.Size == 0 {
 		return [2]Extent{e}
 	}
-	return [2]Extent{{e.Addr, uint64(p.Addr - e.Addr)}, {p.End(), uint64(e.End() - p.End())}}
+
+	before := Extent{e.Addr, uint64(p.Addr - e.Addr)}
+	after := Extent{p.End(), uint64(e.End() - p.End())}
+	return [2]Extent{before, after}
 }
 
 // Space is a best-fit allocator for a window, the address range of one company. It tracks only the free extents.
@@ -63,7 +67,7 @@ type Space struct {
 	whole       uint64 // bytes in entirely free pages
 	byAddr      set    // keyed by Extent.addrKey; the other sets use Extent.sizeKey
 	bySize      set    // only the extents that contain whole pages; the others appear in byEdges
-	byPages     set    // Extent.pages of each extent that contains whole pages
+	byPages     set    // Extent.Pages of each extent that contains whole pages
 	byEdges     set    // Extent.edges of every extent
 }
 
@@ -79,16 +83,20 @@ func New(base, limit message.Addr) *Space {
 	if base > math.MaxUint64-mask {
 		base = math.MaxUint64 &^ mask
 	}
-	base, limit = (base+mask)&^mask, limit&^mask
+	base = (base + mask) &^ mask
+	limit &^= mask
+
 	s := &Space{base: base, limit: max(base, limit), high: base}
 	s.insert(Extent{s.base, uint64(s.limit - s.base)})
 	return s
 }
 
+// insert adds a free extent to all indexes and counters. It ignores an empty extent.
 func (s *Space) insert(e Extent) {
 	if e.Size == 0 {
 		return
 	}
+
 	s.byAddr.insert(e.addrKey())
 	if p := e.Pages(); p.Size > 0 {
 		s.bySize.insert(e.sizeKey())
@@ -103,6 +111,7 @@ func (s *Space) insert(e Extent) {
 	s.free += e.Size
 }
 
+// remove is the inverse of insert.
 func (s *Space) remove(e Extent) {
 	s.byAddr.delete(e.addrKey())
 	if p := e.Pages(); p.Size > 0 {
@@ -124,15 +133,18 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 	if footprint == 0 || Footprint(footprint) != footprint {
 		return 0, false
 	}
+
 	best, ok := bestFit(&s.byPages, footprint)
 	if footprint < message.PageSize {
-		if best, ok = bestFit(&s.byEdges, footprint); !ok {
+		best, ok = bestFit(&s.byEdges, footprint)
+		if !ok {
 			best, ok = bestFit(&s.bySize, footprint)
 		}
 	}
 	if !ok {
 		return 0, false
 	}
+
 	outer, ok := s.Contains(best.Addr)
 	if !ok {
 		return 0, false // contradicts BLOCK2
@@ -148,8 +160,11 @@ func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 	if e.Size == 0 {
 		return 0, false
 	}
-	a := e.Addr + message.Addr(min(maxSkip, e.Size/8)&^(message.PageSize-1))
-	return a, s.TakeAt(Extent{a, message.PageSize}) == nil
+
+	skip := min(maxSkip, e.Size/8) &^ (message.PageSize - 1)
+	a := e.Addr + message.Addr(skip)
+	err := s.TakeAt(Extent{a, message.PageSize})
+	return a, err == nil
 }
 
 // TakeAvoiding is like Take, but if avoid returns true for the address of the best fit, it takes the last whole pages of
@@ -157,9 +172,15 @@ func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (message.Addr, bool) {
 	high := s.high
 	a, ok := s.Take(footprint)
-	if !ok || a%message.PageSize != 0 || !avoid(a) || s.Give(Extent{a, footprint}) != nil {
+	if !ok || a%message.PageSize != 0 || !avoid(a) {
 		return a, ok
 	}
+
+	// Undo the allocation, including its effect on the high-water mark, and repeat it at the other end.
+	if err := s.Give(Extent{a, footprint}); err != nil {
+		return a, ok
+	}
+
 	outer, _ := s.Contains(a)
 	if p := outer.Pages(); p.Size > 0 && outer.Addr == a {
 		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1)
@@ -229,12 +250,13 @@ func (s *Space) TakeAt(x Extent) error {
 func (s *Space) TakeAll(all []Extent) error {
 	slices.SortFunc(all, func(a, b Extent) int { return cmp.Compare(a.Addr, b.Addr) })
 	for len(all) > 0 {
-		var run Extent
-		for run.Addr = all[0].Addr; len(all) > 0 && all[0].Addr == run.End(); all = all[1:] {
+		run := Extent{Addr: all[0].Addr}
+		for len(all) > 0 && all[0].Addr == run.End() {
 			if err := s.validate(all[0]); err != nil {
 				return err
 			}
 			run.Size += all[0].Size
+			all = all[1:]
 		}
 		if err := s.TakeAt(run); err != nil {
 			return err
@@ -248,6 +270,7 @@ func (s *Space) Give(x Extent) error {
 	if err := s.validate(x); err != nil {
 		return err
 	}
+
 	before, after := s.neighbors(x.Addr)
 	if x.Addr < before.End() {
 		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, before)
@@ -255,6 +278,8 @@ func (s *Space) Give(x Extent) error {
 	if after.Size > 0 && after.Addr < x.End() {
 		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, after)
 	}
+
+	// Merge x with the free extents that touch it.
 	if before.Size > 0 && before.End() == x.Addr {
 		s.remove(before)
 		x = Extent{before.Addr, before.Size + x.Size}

@@ -7,42 +7,55 @@ func (s *Space) Check() error {
 	violation := func(format string, args ...any) error {
 		return message.Errorf(message.Internal, "block: "+format, args...)
 	}
+
+	// Visit the extents in the address index, and look for each in the other indexes.
 	var sum, whole uint64
 	var withPages, edges int
-	end, seen := s.base, false
+	end := s.base // of the previous extent
+	first := true
 	for e := range s.All() {
 		if err := s.validate(e); err != nil {
 			return violation("BLOCK1: %v", err)
 		}
-		if seen && e.Addr <= end || e.Addr < end {
+		overlaps := e.Addr < end
+		touches := !first && e.Addr == end
+		if overlaps || touches {
 			return violation("BLOCK1: extent %s touches or overlaps the previous extent, which ends at %s", e, end)
 		}
-		end, seen = e.End(), true
-		if e.Pages().Size > 0 && !s.bySize.has(e.sizeKey()) {
-			return violation("BLOCK2: extent %s is missing from the size index", e)
-		}
+		end = e.End()
+		first = false
+
 		if p := e.Pages(); p.Size > 0 {
+			if !s.bySize.has(e.sizeKey()) {
+				return violation("BLOCK2: extent %s is missing from the size index", e)
+			}
 			withPages++
 			whole += p.Size
 			if !s.byPages.has(p.sizeKey()) {
 				return violation("BLOCK2: the pages %s of extent %s are missing from the page index", p, e)
 			}
 		}
+
 		for _, x := range e.edges() {
 			if x.Size == 0 {
 				continue
 			}
-			if edges++; !s.byEdges.has(x.sizeKey()) {
+			edges++
+			if !s.byEdges.has(x.sizeKey()) {
 				return violation("BLOCK2: the edge %s of extent %s is missing from the edge index", x, e)
 			}
 		}
 		sum += e.Size
 	}
+
+	// The other indexes must have no further entries, and the counters must match the totals.
 	if s.byEdges.len != edges || whole != s.whole {
-		return violation("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d", edges, s.byEdges.len, whole, s.whole)
+		return violation("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d",
+			edges, s.byEdges.len, whole, s.whole)
 	}
 	if s.bySize.len != withPages || s.byPages.len != withPages {
-		return violation("BLOCK2: %d extents contain whole pages, but %d are in the size index and %d in the page index", withPages, s.bySize.len, s.byPages.len)
+		return violation("BLOCK2: %d extents contain whole pages, but %d are in the size index and %d in the page index",
+			withPages, s.bySize.len, s.byPages.len)
 	}
 	if sum != s.free {
 		return violation("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.free)

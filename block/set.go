@@ -6,7 +6,7 @@ import "slices"
 type pair struct{ first, second uint64 }
 
 func (p pair) less(q pair) bool {
-	return p.first < q.first || p.first == q.first && p.second < q.second
+	return p.first < q.first || (p.first == q.first && p.second < q.second)
 }
 
 const (
@@ -24,8 +24,10 @@ type set struct {
 
 // lowerBound returns the position of the first pair that is not less than p.
 func lowerBound(sorted []pair, p pair) (i int) {
-	for end := len(sorted); i < end; {
-		if middle := int(uint(i+end) / 2); sorted[middle].less(p) {
+	end := len(sorted)
+	for i < end {
+		middle := int(uint(i+end) / 2)
+		if sorted[middle].less(p) {
 			i = middle + 1
 		} else {
 			end = middle
@@ -39,9 +41,12 @@ func (s *set) locate(p pair) (segment, i int, found bool) {
 	if s.segments == nil {
 		return 0, 0, false
 	}
-	if segment = lowerBound(s.bounds, p); segment < len(s.bounds) && s.bounds[segment] == p {
+
+	segment = lowerBound(s.bounds, p)
+	if segment < len(s.bounds) && s.bounds[segment] == p {
 		segment++
 	}
+
 	all := s.segments[segment]
 	i = lowerBound(all, p)
 	return segment, i, i < len(all) && all[i] == p
@@ -58,9 +63,11 @@ func (s *set) insert(p pair) {
 	if s.segments == nil {
 		s.segments = make([][]pair, 1)
 	}
+
 	all := append(s.segments[k], p)
 	copy(all[i+1:], all[i:])
-	all[i], s.segments[k] = p, all
+	all[i] = p
+	s.segments[k] = all
 	s.len++
 	s.splitIfFull(k)
 }
@@ -80,12 +87,16 @@ func (s *set) delete(p pair) {
 	if !found {
 		return
 	}
+
 	s.segments[k] = append(s.segments[k][:i], s.segments[k][i+1:]...)
 	s.len--
+
 	if len(s.segments[k]) < minSegment && len(s.segments) > 1 {
+		// Merge the segment with the next one or, if it is the last, with the previous one.
 		k = min(k, len(s.segments)-2)
 		s.segments[k] = append(s.segments[k], s.segments[k+1]...)
-		s.segments, s.bounds = slices.Delete(s.segments, k+1, k+2), slices.Delete(s.bounds, k, k+1)
+		s.segments = slices.Delete(s.segments, k+1, k+2)
+		s.bounds = slices.Delete(s.bounds, k, k+1)
 		s.splitIfFull(k)
 	}
 }
@@ -95,6 +106,7 @@ func (s *set) around(p pair) (before, next pair) {
 	if s.len == 0 {
 		return before, next
 	}
+
 	k, i, _ := s.locate(p)
 	all := s.segments[k]
 	if i > 0 {
