@@ -7,10 +7,14 @@ import "dmalloc/message"
 func (h *History) Answer(m *message.Message) *message.Message {
 	a := m.Answer(message.Done, "")
 	a.Op = message.LEADERAGAIN
+
 	leader, term, ok := h.WhoIs(m.Company)
-	if a.Term = term; ok {
+	a.Term = term
+	if ok {
 		tenures := h.companies[m.Company].tenures
-		a.Op, a.Final, a.Value = message.LEADEROK, leader, uint64(tenures[len(tenures)-1].GapMS)
+		a.Op = message.LEADEROK
+		a.Final = leader
+		a.Value = uint64(tenures[len(tenures)-1].GapMS)
 	}
 	return a
 }

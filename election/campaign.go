@@ -20,6 +20,11 @@ const (
 	Unknown   = "unknown"   // no node that answered saw the election
 )
 
+// isAutomaticHandover reports whether a cause is a leadership transfer that no user requested.
+func isAutomaticHandover(cause string) bool {
+	return cause == Rebalance || cause == Shutdown || cause == SlowDisk
+}
+
 // The Values of an ELECTIONS request. A node of an older version ignores the value, and returns its tenures.
 const (
 	AskTenures = 0
@@ -54,45 +59,71 @@ type Record struct {
 	Campaigns []Campaign       `json:"campaigns"`
 }
 
-// Count records a ballot, and reports whether it told anything other than a later time. A node that cannot win a pre-vote repeats
+// Count records a ballot, and reports whether it began a campaign or added a vote to one. A node that cannot win a pre-vote repeats
 // it with the same term. The requests count as one campaign unless they pause for longer than pauseMS, or the candidate hears
 // a leader between them.
-func (h *History) Count(b Ballot, at, pauseMS int64) (news bool) {
+func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 	request := b.For == b.By
-	if b.Company > message.MaxCompany || !b.Yes || b.Trial && !request {
+	preVoteReply := b.Trial && !request
+	if b.Company > message.MaxCompany || !b.Yes || preVoteReply {
 		return false
 	}
+
+	// Only a request can begin a campaign.
 	w := h.company(b.Company)
 	c := w.campaign(b.Term, b.For)
-	switch {
-	case c == nil && !request:
+	if c == nil && !request {
 		return false
-	case c == nil:
+	}
+	begins := c == nil || (request && c.supersededBy(b, at, pauseMS))
+	if c == nil {
 		w.addCampaign(Campaign{})
 		c = &w.campaigns[len(w.campaigns)-1]
-		fallthrough
-	case request && len(c.Votes) == 0 && (at-c.ToMS > pauseMS || b.Own && at-b.SilentMS > c.ToMS && b.Cause == Timeout || b.Cause != Timeout && b.Cause != Start):
-		*c, news = Campaign{Company: b.Company, Term: b.Term, Candidate: b.For, Cause: b.Cause, FromMS: at, Own: b.Own}, true
+	}
+	if begins {
+		*c = Campaign{
+			Company:   b.Company,
+			Term:      b.Term,
+			Candidate: b.For,
+			Cause:     b.Cause,
+			FromMS:    at,
+			Own:       b.Own,
+		}
 		if b.Own && b.Cause == Timeout {
 			c.SilentMS = b.SilentMS
 		}
+		changed = true
 	}
+
 	if request {
 		c.ToMS = at
 	}
-	if b.Cause == Rebalance || b.Cause == Shutdown || b.Cause == SlowDisk {
+	if isAutomaticHandover(b.Cause) {
 		c.Cause = b.Cause
 	}
 	if !b.Trial && !slices.Contains(c.Votes, b.By) {
-		c.Votes, news = union(c.Votes, []message.NodeID{b.By}), true
+		c.Votes = union(c.Votes, []message.NodeID{b.By})
+		changed = true
 	}
-	return news
+	return changed
+}
+
+// supersededBy reports whether a request of the same candidate in the same term begins a new campaign, which replaces c.
+func (c *Campaign) supersededBy(request Ballot, at, pauseMS int64) bool {
+	if len(c.Votes) > 0 {
+		return false // c got past the pre-vote
+	}
+	paused := at-c.ToMS > pauseMS
+	heardLeaderSince := request.Own && request.Cause == Timeout && at-request.SilentMS > c.ToMS
+	handover := request.Cause != Timeout && request.Cause != Start
+	return paused || heardLeaderSince || handover
 }
 
 // Won records that the observing node has won a term. If it is the only voter, no ballot has shown that.
 func (h *History) Won(company message.CompanyID, term uint64, node message.NodeID, at int64) {
 	if _, ok := h.Campaign(company, term, node); !ok {
-		h.Count(Ballot{Vote: message.Vote{Company: company, Term: term, For: node, By: node, Yes: true}, Own: true, Cause: Start}, at, 0)
+		vote := message.Vote{Company: company, Term: term, For: node, By: node, Yes: true}
+		h.Count(Ballot{Vote: vote, Own: true, Cause: Start}, at, 0)
 	}
 }
 
@@ -144,7 +175,8 @@ func (h *History) Checkpoint(stopping bool) Record {
 	for i := range r.Tenures {
 		if t := &r.Tenures[i]; t.ToMS == 0 {
 			w := h.companies[t.Company]
-			t.ToMS, t.EndSeenBy = w.heard, ByNobody
+			t.ToMS = w.heard
+			t.EndSeenBy = ByNobody
 			if stopping && w.witness == ByLeader {
 				t.EndSeenBy = ByLeader
 			}
@@ -159,17 +191,21 @@ func Restore(r Record, stoppedMS int64) *History {
 	h := New()
 	for _, t := range r.Tenures {
 		if t.ToMS == 0 {
-			t.ToMS, t.EndSeenBy = max(t.FromMS, stoppedMS), ByNobody
+			t.ToMS = max(t.FromMS, stoppedMS)
+			t.EndSeenBy = ByNobody
 		}
 		if t.Company <= message.MaxCompany {
 			w := h.company(t.Company)
 			w.tenures = append(w.tenures, t)
-			w.term, w.last, w.leaderlessSince = t.Term, t.ToMS, t.ToMS
+			w.term = t.Term
+			w.last = t.ToMS
+			w.leaderlessSince = t.ToMS
 		}
 	}
 	if h.Check() != nil {
 		return New()
 	}
+
 	for _, c := range r.Campaigns {
 		if c.Company <= message.MaxCompany {
 			h.company(c.Company).addCampaign(c)
@@ -184,12 +220,23 @@ func mergeCampaigns(records []Record) (out []Campaign) {
 	for _, r := range records {
 		all = append(all, r.Campaigns...)
 	}
+
 	order := func(a, b Campaign) int {
-		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.Candidate, b.Candidate))
+		return cmp.Or(
+			cmp.Compare(a.Company, b.Company),
+			cmp.Compare(a.Term, b.Term),
+			cmp.Compare(a.Candidate, b.Candidate),
+		)
 	}
 	slices.SortFunc(all, func(a, b Campaign) int {
-		return cmp.Or(order(a, b), cmp.Compare(b.authority(), a.authority()), cmp.Compare(b.ToMS, a.ToMS))
+		return cmp.Or(
+			order(a, b),
+			cmp.Compare(b.authority(), a.authority()),
+			cmp.Compare(b.ToMS, a.ToMS),
+		)
 	})
+
+	// The first record of each campaign is now the most authoritative one. The others only add their votes.
 	for _, c := range all {
 		if n := len(out); n > 0 && order(out[n-1], c) == 0 {
 			out[n-1].Votes = union(out[n-1].Votes, c.Votes)
@@ -205,7 +252,7 @@ func mergeCampaigns(records []Record) (out []Campaign) {
 // candidate knows why it timed out.
 func (c Campaign) authority() int {
 	switch {
-	case c.Cause == Rebalance || c.Cause == Shutdown || c.Cause == SlowDisk:
+	case isAutomaticHandover(c.Cause):
 		return 4
 	case c.Own:
 		return 3

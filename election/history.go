@@ -10,7 +10,10 @@ import (
 )
 
 // The numbers of tenures and of campaigns that are kept for each company.
-const maxTenures, maxCampaigns = 256, 512
+const (
+	maxTenures   = 256
+	maxCampaigns = 512
+)
 
 // File is the name of the file in which a node saves its Record.
 const File = "elections.json"
@@ -34,7 +37,7 @@ type companyHistory struct {
 	term            uint64 // the highest term seen; at least that of the last tenure
 	last            int64  // time of the last event
 	leaderlessSince int64  // 0 while there is a leader, or while nothing is known
-	led             bool   // Raft's last report named a leader; the tenure ends nevertheless while that leader is silent
+	led             bool   // Raft's last report named a leader; even so, the tenure ends if that leader is silent
 	heard           int64  // the last sign that the leader of the last tenure led
 	witness         string // ByLeader or ByFollower: this node's part in the last tenure
 	tenures         []message.Tenure
@@ -49,13 +52,15 @@ func New() *History {
 // Observe records a company's leader in a term, as seen at the given time in Unix milliseconds. leader is NoNode if there is none.
 // It reports whether the observation changed who leads.
 func (h *History) Observe(company message.CompanyID, term uint64, leader message.NodeID, at int64) bool {
-	if company > message.MaxCompany || term == 0 && leader != message.NoNode {
-		return false // term 0 never has a leader
+	impossible := term == 0 && leader != message.NoNode // term 0 never has a leader
+	if company > message.MaxCompany || impossible {
+		return false
 	}
 	w := h.company(company)
 	if term < w.term { // ELECTION1
 		return false
 	}
+
 	at = max(at, w.last, 1) // ELECTION4
 	var changed bool
 	if leader == message.NoNode {
@@ -63,6 +68,7 @@ func (h *History) Observe(company message.CompanyID, term uint64, leader message
 	} else {
 		changed = w.observeLeader(company, term, leader, at, h.MaxSilenceMS)
 	}
+
 	if changed || term > w.term {
 		w.last = at
 	}
@@ -78,9 +84,9 @@ func (h *History) company(id message.CompanyID) *companyHistory {
 	return h.companies[id]
 }
 
-// Heard records the time of the last sign that a company's current leader leads. It ends the tenure if the leader has been silent
-// for too long, and begins another if it is back. Call it well within MaxSilenceMS: a longer pause between two calls means that this
-// node was paused. It reports whether a tenure began or ended.
+// Heard records that at was the time of the last sign of life from a company's current leader. It ends the tenure if the leader has
+// been silent for too long, and begins another if the leader is back. Call it at intervals well below MaxSilenceMS: a longer one
+// is taken to mean that this node was paused. It reports whether a tenure began or ended.
 func (h *History) Heard(company message.CompanyID, witness string, at, now int64) (changed bool) {
 	leader, term, ok := h.WhoIs(company)
 	if !ok {
@@ -88,20 +94,32 @@ func (h *History) Heard(company message.CompanyID, witness string, at, now int64
 	}
 	w := h.companies[company]
 	w.witness = witness
+
 	if n := len(w.tenures); n > 1 && w.tenures[n-2].Term == term && now < w.tenures[n-1].FromMS {
-		// The clock was ahead and has been corrected, so what looked like a pause was its step.
+		// The last tenure begins in the future, so the clock had jumped ahead and has been corrected. That jump looked like
+		// a pause, and split the term. Reopen the tenure before it.
 		w.tenures = w.tenures[:n-1]
 		t := &w.tenures[n-2]
-		t.ToMS, t.EndSeenBy = 0, ""
-		w.leaderlessSince, w.last, w.heard = 0, t.FromMS, max(at, t.FromMS)
+		t.ToMS = 0
+		t.EndSeenBy = ""
+		w.leaderlessSince = 0
+		w.last = t.FromMS
+		w.heard = max(at, t.FromMS)
 	}
+
+	// A long silence before this sign interrupts the tenure.
 	if at-w.heard > h.MaxSilenceMS {
 		h.End(company, witness)
 	}
-	if at > w.heard && (w.current() != nil || now-at <= h.MaxSilenceMS) { // an old sign does not show that it is back
+
+	// A new sign extends an open tenure. Only a recent one shows that a leader whose tenure has ended is back.
+	recent := now-at <= h.MaxSilenceMS
+	if at > w.heard && (w.current() != nil || recent) {
 		changed = h.Observe(company, term, leader, at)
 		w.heard = max(w.heard, at)
 	}
+
+	// A long silence since the last sign ends the tenure.
 	if now-w.heard > h.MaxSilenceMS && w.current() != nil {
 		h.End(company, witness)
 		changed = true
@@ -114,8 +132,10 @@ func (h *History) Heard(company message.CompanyID, witness string, at, now int64
 func (h *History) End(company message.CompanyID, seenBy string) {
 	if w := h.companies[company]; w != nil && w.current() != nil {
 		t := w.current()
-		t.ToMS, t.EndSeenBy = w.heard, seenBy
-		w.leaderlessSince, w.last = w.heard, max(w.last, w.heard)
+		t.ToMS = w.heard
+		t.EndSeenBy = seenBy
+		w.leaderlessSince = w.heard
+		w.last = max(w.last, w.heard)
 	}
 }
 
@@ -127,11 +147,13 @@ func (w *companyHistory) current() *message.Tenure {
 	return nil
 }
 
+// observeNoLeader ends the open tenure, if any, and reports whether that changed who leads.
 func (w *companyHistory) observeNoLeader(at int64) bool {
 	led := w.led
 	w.led = false
 	if t := w.current(); t != nil {
-		t.ToMS, w.leaderlessSince = at, at
+		t.ToMS = at
+		w.leaderlessSince = at
 		return true
 	}
 	if w.leaderlessSince == 0 {
@@ -141,26 +163,39 @@ func (w *companyHistory) observeNoLeader(at int64) bool {
 	return led
 }
 
-func (w *companyHistory) observeLeader(company message.CompanyID, term uint64, leader message.NodeID, at, maxSilenceMS int64) bool {
+// observeLeader reopens the last tenure or begins a new one, and reports whether it did either.
+func (w *companyHistory) observeLeader(
+	company message.CompanyID, term uint64, leader message.NodeID, at, maxSilenceMS int64,
+) bool {
 	if n := len(w.tenures); n > 0 && w.tenures[n-1].Term == term {
 		t := &w.tenures[n-1]
 		if t.Leader != leader || t.ToMS == 0 {
 			return false // ELECTION2, or nothing new
 		}
 		if at-t.ToMS <= maxSilenceMS {
-			t.ToMS, t.EndSeenBy = 0, ""
-			w.leaderlessSince, w.led, w.heard = 0, true, at
+			t.ToMS = 0
+			t.EndSeenBy = ""
+			w.leaderlessSince = 0
+			w.led = true
+			w.heard = at
 			return true
 		}
 	}
+
 	if t := w.current(); t != nil {
-		t.ToMS, w.leaderlessSince = at, at
+		t.ToMS = at
+		w.leaderlessSince = at
 	}
+
 	next := message.Tenure{Company: company, Term: term, Leader: leader, FromMS: at}
 	if w.leaderlessSince != 0 {
 		next.GapMS = at - w.leaderlessSince
 	}
-	w.leaderlessSince, w.led, w.heard, w.witness = 0, true, at, ""
+	w.leaderlessSince = 0
+	w.led = true
+	w.heard = at
+	w.witness = ""
+
 	if len(w.tenures) >= maxTenures { // ELECTION5
 		w.tenures = slices.Delete(w.tenures, 0, 1)
 	}
@@ -248,18 +283,23 @@ func checkTenures(id message.CompanyID, tenures []message.Tenure) error {
 		return violation("ELECTION5", id, "%d tenures", len(tenures))
 	}
 	for i, t := range tenures {
-		switch {
-		case t.Company != id || t.Leader == message.NoNode || t.Term == 0:
+		if t.Company != id || t.Leader == message.NoNode || t.Term == 0 {
 			return violation("ELECTION2", id, "%s", formatTenure(t))
-		case t.FromMS < 1 || t.GapMS < 0 || t.ToMS != 0 && t.ToMS < t.FromMS:
+		}
+		endsBeforeStart := t.ToMS != 0 && t.ToMS < t.FromMS
+		if t.FromMS < 1 || t.GapMS < 0 || endsBeforeStart {
 			return violation("ELECTION4", id, "%s", formatTenure(t))
 		}
 		if i == 0 {
 			continue
 		}
+
 		before := tenures[i-1]
-		ordered := before.Term < t.Term || before.Term == t.Term && before.Leader == t.Leader
-		if !ordered || before.ToMS == 0 || before.ToMS > t.FromMS || t.GapMS != t.FromMS-before.ToMS {
+		resumed := before.Term == t.Term && before.Leader == t.Leader
+		ordered := before.Term < t.Term || resumed
+		overlaps := before.ToMS == 0 || before.ToMS > t.FromMS
+		wrongGap := t.GapMS != t.FromMS-before.ToMS
+		if !ordered || overlaps || wrongGap {
 			return violation("ELECTION3", id, "%s, then %s", formatTenure(before), formatTenure(t))
 		}
 	}
@@ -267,5 +307,6 @@ func checkTenures(id message.CompanyID, tenures []message.Tenure) error {
 }
 
 func violation(invariant string, id message.CompanyID, format string, args ...any) error {
-	return &message.Error{Op: "election.Check", Code: message.Internal, Text: fmt.Sprintf("invariant %s violated in company %s: ", invariant, id) + fmt.Sprintf(format, args...)}
+	prefix := fmt.Sprintf("invariant %s violated in company %s: ", invariant, id)
+	return &message.Error{Op: "election.Check", Code: message.Internal, Text: prefix + fmt.Sprintf(format, args...)}
 }

@@ -29,8 +29,14 @@ func Merge(histories ...[]message.Tenure) []message.Tenure {
 		}
 	}
 	slices.SortFunc(all, func(a, b observation) int {
-		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.Leader, b.Leader), cmp.Compare(a.FromMS, b.FromMS))
+		return cmp.Or(
+			cmp.Compare(a.Company, b.Company),
+			cmp.Compare(a.Term, b.Term),
+			cmp.Compare(a.Leader, b.Leader),
+			cmp.Compare(a.FromMS, b.FromMS),
+		)
 	})
+
 	out := []message.Tenure{}
 	for len(all) > 0 {
 		company := all[0].Company
@@ -49,6 +55,8 @@ type observation struct {
 
 func (o observation) open() bool { return o.ToMS == 0 }
 
+func (o observation) endUnseen() bool { return o.EndSeenBy == ByNobody }
+
 // prefixLen returns the number of elements before the first one that satisfies stop.
 func prefixLen(all []observation, stop func(observation) bool) int {
 	if i := slices.IndexFunc(all, stop); i >= 0 {
@@ -59,6 +67,7 @@ func prefixLen(all []observation, stop func(observation) bool) int {
 
 // mergeCompany merges the observations of one company, which must be sorted by term, leader and beginning.
 func mergeCompany(all []observation) (out []message.Tenure) {
+	// Group the observations by term.
 	var terms, tenures [][]observation
 	var beganMS int64
 	for len(all) > 0 {
@@ -68,8 +77,12 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 			seen[i].FromMS = max(seen[i].FromMS, beganMS)
 			seen[i].Tenure = sanitize(seen[i].Tenure)
 		}
-		terms, beganMS, all = append(terms, seen), seen[0].FromMS, all[n:]
+		terms = append(terms, seen)
+		beganMS = seen[0].FromMS
+		all = all[n:]
 	}
+
+	// Divide each term into its tenures.
 	for i, seen := range terms {
 		nextTermMS := int64(math.MaxInt64)
 		if i+1 < len(terms) {
@@ -77,9 +90,12 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 		}
 		tenures = append(tenures, splitTerm(seen, nextTermMS, i == len(terms)-1)...)
 	}
+
+	// Combine the observations of each tenure. The beginning of one decides when the one before it ended.
 	for i, seen := range tenures {
 		t := seen[0].Tenure
-		t.ToMS, t.EndSeenBy = 0, ""
+		t.ToMS = 0
+		t.EndSeenBy = ""
 		for _, o := range seen {
 			t.GapMS = min(t.GapMS, o.GapMS)
 		}
@@ -99,16 +115,23 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 // splitTerm groups the observations of a term by tenure. There are several if no node heard the leader for a while.
 func splitTerm(all []observation, nextTermMS int64, lastTerm bool) (tenures [][]observation) {
 	for len(all) > 0 {
-		n, from, to := 0, all[0].FromMS, all[0].FromMS
-		for ; n < len(all) && all[n].FromMS-to < resolutionMS; n++ {
+		// The first n observations overlap or nearly touch, so they describe one tenure.
+		from := all[0].FromMS
+		to := from
+		n := 0
+		for n < len(all) && all[n].FromMS-to < resolutionMS {
 			to = max(to, cmp.Or(all[n].ToMS, math.MaxInt64))
+			n++
 		}
-		end, _ := tenureEnd(all[:n], nil, nextTermMS)
-		open := lastTerm && slices.ContainsFunc(all[:n], observation.open)
+		group := all[:n]
+
+		// Keep the term's first tenure, but a later one only if it is still open or was long enough.
+		end, _ := tenureEnd(group, nil, nextTermMS)
+		open := lastTerm && slices.ContainsFunc(group, observation.open)
 		switch {
 		case tenures == nil || open || end-from >= resolutionMS:
-			tenures = append(tenures, all[:n])
-		case from < nextTermMS && slices.ContainsFunc(all[:n], func(o observation) bool { return o.EndSeenBy == ByNobody }):
+			tenures = append(tenures, group)
+		case from < nextTermMS && slices.ContainsFunc(group, observation.endUnseen):
 			// A crash has cut the record short, so the leader may really have returned.
 			before := tenures[len(tenures)-1]
 			for i := range before {
@@ -135,6 +158,7 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 	if len(last) == 0 {
 		return nextMS, ""
 	}
+
 	latest := map[string]int64{} // keyed by EndSeenBy
 	followers := 0
 	for _, o := range last {
@@ -143,18 +167,22 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 		}
 		latest[o.EndSeenBy] = max(latest[o.EndSeenBy], o.ToMS)
 	}
+
 	var successor int64 // the end according to the node that first observed the next tenure
 	for _, n := range next {
 		if o, ok := last[n.observer]; ok && n.FromMS == next[0].FromMS {
 			successor = min(o.ToMS, cmp.Or(successor, o.ToMS))
 		}
 	}
-	switch end = max(successor, latest[ByFollower], latest[ByNobody]); {
+
+	end = max(successor, latest[ByFollower], latest[ByNobody])
+	enoughFollowers := followers > 1 && 2*followers >= len(last) // fewer may just have been isolated
+	switch {
 	case latest[ByLeader] != 0:
 		return max(successor, latest[ByLeader]), ByLeader
 	case end == 0:
 		return latest[""], ""
-	case end == latest[ByFollower] && followers > 1 && 2*followers >= len(last): // fewer may just have been isolated
+	case end == latest[ByFollower] && enoughFollowers:
 		return end, ByFollower
 	case end == latest[ByFollower], end == latest[ByNobody]:
 		return end, ByNobody
@@ -178,7 +206,8 @@ func mostReportedLeader(all []observation) []observation {
 
 // sanitize repairs invalid times in a tenure. A History never produces them, but the input comes from other nodes.
 func sanitize(t message.Tenure) message.Tenure {
-	t.FromMS, t.GapMS = max(t.FromMS, 1), max(t.GapMS, 0)
+	t.FromMS = max(t.FromMS, 1)
+	t.GapMS = max(t.GapMS, 0)
 	if t.ToMS != 0 {
 		t.ToMS = max(t.ToMS, t.FromMS)
 	}

@@ -35,11 +35,14 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 		histories[i] = records[i].Tenures
 	}
 	tenures := Merge(histories...)
+
+	// Match each campaign with the leader of its term, to tell winners from failures.
 	type key struct {
 		company message.CompanyID
 		term    uint64
 	}
-	leaders, won := map[key]message.NodeID{}, map[key]Campaign{}
+	leaders := map[key]message.NodeID{}
+	won := map[key]Campaign{}
 	for _, t := range tenures {
 		leaders[key{t.Company, t.Term}] = t.Leader
 	}
@@ -49,10 +52,13 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 		case elected && leader == c.Candidate:
 			won[key{c.Company, c.Term}] = c
 		case len(c.Votes) > 0 || c.Cause != Start: // at a start, pre-votes fail until enough nodes are up
-			c.Votes, c.Own = append([]message.NodeID{}, c.Votes...), false
+			c.Votes = append([]message.NodeID{}, c.Votes...)
+			c.Own = false
 			r.Failures = append(r.Failures, Failure{c, failureText(c)})
 		}
 	}
+
+	// Explain each tenure by the campaign that won it, and by the tenure before it.
 	for i, t := range tenures {
 		c, ok := won[key{t.Company, t.Term}]
 		if !ok {
@@ -68,16 +74,21 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS { // its followers have not noticed yet
 			t.ToMS = at
 		}
-		r.Terms = append(r.Terms, Term{t, c.Cause, append([]message.NodeID{}, c.Votes...), causeText(c, old, t, events)})
+		r.Terms = append(r.Terms, Term{
+			Tenure: t,
+			Cause:  c.Cause,
+			Votes:  append([]message.NodeID{}, c.Votes...),
+			Text:   causeText(c, old, t, events),
+		})
 	}
 	return r
 }
 
-// downSince returns when a node died or was paused, or 0 unless that is the last event of the node.
+// downSince returns when a node died or was paused, if that is the node's last event. Otherwise it returns 0.
 func downSince(events []message.LauncherEvent, node message.NodeID) (atMS int64) {
 	for _, e := range events {
 		switch {
-		case e.Node == nil || *e.Node != node:
+		case e.Node == nil || *e.Node != node: // about something else
 		case e.What == message.NodeKilled, e.What == message.NodeDied, e.What == message.NodePaused:
 			atMS = e.AtMS
 		default:
@@ -91,10 +102,12 @@ func name(n message.NodeID) string { return "n" + n.String() }
 
 // causeText says why the tenure t followed old, whose leader is NoNode if it is unknown.
 func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent) string {
-	winner, before := name(t.Leader), "the leader"
+	winner := name(t.Leader)
+	before := "the leader"
 	if old.Leader != message.NoNode && old.Leader != t.Leader {
 		before = name(old.Leader)
 	}
+
 	switch c.Cause {
 	case Start:
 		return winner + " started and found no leader"
@@ -109,9 +122,13 @@ func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent
 	case Resumed:
 		return winner + " was not heard for " + durationText(t.GapMS) + ", and then continued its term"
 	case Timeout:
-	default:
-		return "no node that answered saw the election"
+		return timeoutText(c, old, t, events, winner, before)
 	}
+	return "no node that answered saw the election"
+}
+
+// timeoutText is causeText for an election that followed a timeout. winner and before name the new and the old leader.
+func timeoutText(c Campaign, old, t message.Tenure, events []message.LauncherEvent, winner, before string) string {
 	text := winner + " heard nothing from " + before
 	switch {
 	case old.Leader == t.Leader:
@@ -127,15 +144,17 @@ func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent
 
 // faultText names what the launcher had done to a leader, or else the faults that were in effect, when a campaign began.
 func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) string {
-	fate, faults := "", []string{}
+	fate := ""
+	faults := []string{}
 	for _, e := range events {
-		switch onLeader := e.Node != nil && *e.Node == old.Leader && e.AtMS >= old.FromMS; {
-		case e.AtMS > atMS:
+		onLeader := e.Node != nil && *e.Node == old.Leader && e.AtMS >= old.FromMS
+		switch {
+		case e.AtMS > atMS: // after the campaign began
 		case e.What == message.FaultBegan:
 			faults = append(faults, e.Text)
 		case e.What == message.FaultEnded:
 			faults = slices.DeleteFunc(faults, func(f string) bool { return strings.HasPrefix(f, e.Text) })
-		case !onLeader:
+		case !onLeader: // the remaining events matter only if they hit the leader during its tenure
 		case e.What == message.NodeKilled:
 			fate = " had been killed"
 		case e.What == message.NodeDied:
@@ -146,6 +165,7 @@ func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) s
 			fate = ""
 		}
 	}
+
 	switch {
 	case fate != "":
 		return name(old.Leader) + fate
@@ -167,7 +187,8 @@ func failureText(c Campaign) string {
 	for i, n := range c.Votes {
 		voters[i] = name(n)
 	}
-	return fmt.Sprintf("%s was not elected; %s voted for it, but no majority reached it in time", name(c.Candidate), strings.Join(voters, ", "))
+	return fmt.Sprintf("%s was not elected; %s voted for it, but no majority reached it in time",
+		name(c.Candidate), strings.Join(voters, ", "))
 }
 
 func durationText(ms int64) string {
