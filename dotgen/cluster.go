@@ -22,14 +22,25 @@ func DrawCluster(s picture.State) string {
 		note(g, "note", "no information about the cluster")
 		return write(g, "nodes, companies and links")
 	}
-	title := titled(bold(count(len(s.Nodes), "node", "nodes")+plain(unhealthyText(s)))+", "+count(len(shards(s)), "company", "companies")+
-		"; "+signLead+" leader, "+signOwns+" follower, "+signAway+" unreachable", s)
+
+	nodes := bold(count(len(s.Nodes), "node", "nodes") + plain(unhealthyText(s)))
+	companies := count(len(shards(s)), "company", "companies")
+	const legend = signLead + " leader, " + signOwns + " follower, " + signAway + " unreachable"
+	title := titled(nodes+", "+companies+"; "+legend, s)
 	if len(s.Nodes) > maxDrawn {
-		return write(tableGraph("cluster", title, drawMatrix(s, true)), "nodes, companies and links")
+		matrix := drawMatrix(s, true)
+		return write(tableGraph("cluster", title, matrix), "nodes, companies and links")
 	}
+
+	// The table becomes the caption of the network.
 	caption := &table{}
 	caption.open(`BORDER="0" CELLSPACING="4"`)
-	for _, content := range []string{networkLegend(s), tagged(`FONT POINT-SIZE="13"`, title), drawMatrix(s, false).String()} {
+	rows := []string{
+		networkLegend(s),
+		tagged(`FONT POINT-SIZE="13"`, title),
+		drawMatrix(s, false).String(),
+	}
+	for _, content := range rows {
 		caption.row(func() { caption.cell("", content) })
 	}
 	caption.close()
@@ -83,7 +94,11 @@ func normalizeLinks(all []picture.Link) []picture.Link {
 		}
 	}
 	return uniqueFunc(out, func(a, b picture.Link) int {
-		return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B), strings.Compare(linkText(a), linkText(b)))
+		return cmp.Or(
+			cmp.Compare(a.A, b.A),
+			cmp.Compare(a.B, b.B),
+			strings.Compare(linkText(a), linkText(b)),
+		)
 	})
 }
 

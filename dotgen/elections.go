@@ -21,50 +21,55 @@ const (
 	// DefaultTenures is the default limit on the tenures (leader terms) shown for each company.
 	DefaultTenures = 50
 
-	maxMoments = 120  // term starts, term ends and events on the axis; earlier ones are omitted
-	maxEvents  = 24   // events that have a line; earlier ones are left out
-	axis       = 1000 // width of the time axis, in points
-	rest       = 60   // extra width for terms that have not ended
-	levels     = 7    // lines of text for events
+	maxMoments    = 120  // term starts, term ends and events on the axis; earlier ones are omitted
+	maxEvents     = 24   // events that have a line; earlier ones are left out
+	axisWidth     = 1000 // of the time axis, in points
+	openTermWidth = 60   // extra width for terms that have not ended
+	eventLevels   = 7    // lines of text for events
 )
 
 // Elections is what DrawElections draws.
 type Elections struct {
-	State   picture.State // its companies, also those of which no election is known, and its events
+	State   picture.State // supplies the events and the companies, including those with no known election
 	Tenures []message.Tenure
 	Limit   int // most recent tenures per company; 0 means DefaultTenures
 }
 
-// DrawElections draws a timeline of each company's leaders and leaderless periods. The axis stretches where much happened and shrinks where
-// nothing did, so that a gap of 0.3 s is legible next to a term of an hour.
+// DrawElections draws a timeline of each company's leaders and leaderless periods. The axis stretches where much happened and
+// shrinks where nothing did, so that a gap of 0.3 s is legible next to a term of an hour.
 func DrawElections(in Elections) string {
-	all := uniqueFunc(in.Tenures, func(a, b message.Tenure) int {
-		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.FromMS, b.FromMS), cmp.Compare(a.Leader, b.Leader),
-			cmp.Compare(a.ToMS, b.ToMS), cmp.Compare(a.GapMS, b.GapMS), cmp.Compare(a.EndSeenBy, b.EndSeenBy))
-	})
+	all := uniqueFunc(in.Tenures, compareTenures)
 	if len(all) == 0 {
 		g := newGraph("elections")
 		note(g, "note", "no elections recorded")
 		return write(g, "elections")
 	}
+
 	in.State = ordered(in.State)
-	all, hidden := lastTenures(all, cmp.Or(max(in.Limit, 0), DefaultTenures))
+	limit := cmp.Or(max(in.Limit, 0), DefaultTenures)
+	all, hidden := lastTenures(all, limit)
 	events := eventsOf(in.State, all)
-	x := newScale(all, events)
+	timeline := newScale(all, events)
+
 	g := newGraph("elections")
 	g.Attr("layout", dot.Literal("nop")) // use our own positions
 	g.Attr("labelloc", dot.Literal("t"))
+
 	lanes := lanesOf(in.State, all)
 	pitch := min(max(1300/len(lanes), 18), 26) // points from one company to the next
-	d := drawing{g: g, x: x, ids: idSet{}, bar: pitch - 7}
+	d := drawing{g: g, scale: timeline, ids: idSet{}, bar: pitch - 7}
 	for i, id := range lanes {
-		d.lane(id, -i*pitch, slices.DeleteFunc(slices.Clone(all), func(t message.Tenure) bool { return t.Company != id }), in.State)
+		tenures := slices.DeleteFunc(slices.Clone(all), func(t message.Tenure) bool { return t.Company != id })
+		d.lane(id, -i*pitch, tenures, in.State)
 	}
 	d.ticks(-len(lanes) * pitch)
 	d.events(events, (len(lanes)-1)*pitch)
-	corner(g, axis+rest+130, 0)
-	title := "leaders of each company, in seconds since " + time.UnixMilli(x.moments[0]).UTC().Format("2006-01-02 15:04:05.000") + " UTC"
-	if hidden += x.hidden; hidden > 0 {
+	corner(g, axisWidth+openTermWidth+130, 0)
+
+	start := time.UnixMilli(timeline.moments[0]).UTC().Format("2006-01-02 15:04:05.000")
+	title := "leaders of each company, in seconds since " + start + " UTC"
+	hidden += timeline.hidden
+	if hidden > 0 {
 		title += fmt.Sprintf("; %d earlier terms not shown", hidden)
 	}
 	if in.State.Partial != "" {
@@ -72,6 +77,19 @@ func DrawElections(in Elections) string {
 	}
 	g.Attr("label", quote(title))
 	return write(g, "elections")
+}
+
+// compareTenures orders tenures by company and term, and then by all other fields (DOTGEN1).
+func compareTenures(a, b message.Tenure) int {
+	return cmp.Or(
+		cmp.Compare(a.Company, b.Company),
+		cmp.Compare(a.Term, b.Term),
+		cmp.Compare(a.FromMS, b.FromMS),
+		cmp.Compare(a.Leader, b.Leader),
+		cmp.Compare(a.ToMS, b.ToMS),
+		cmp.Compare(a.GapMS, b.GapMS),
+		cmp.Compare(a.EndSeenBy, b.EndSeenBy),
+	)
 }
 
 // lastTenures keeps the last limit tenures of each company, and counts the others.
@@ -99,7 +117,8 @@ func lanesOf(s picture.State, all []message.Tenure) (ids []message.CompanyID) {
 
 // eventsOf returns the node and fault events since the first tenure, which may explain an election.
 func eventsOf(s picture.State, all []message.Tenure) (out []picture.Event) {
-	first := begin(slices.MinFunc(all, func(a, b message.Tenure) int { return cmp.Compare(begin(a), begin(b)) }))
+	earliest := slices.MinFunc(all, func(a, b message.Tenure) int { return cmp.Compare(gapStart(a), gapStart(b)) })
+	first := gapStart(earliest)
 	for _, e := range s.Events {
 		if (e.Kind == "node" || e.Kind == "fault") && e.AtMS >= first {
 			out = append(out, e)
@@ -111,8 +130,8 @@ func eventsOf(s picture.State, all []message.Tenure) (out []picture.Event) {
 	return out[max(len(out)-maxEvents, 0):]
 }
 
-// begin returns the time at which the company lost the leader that preceded a tenure.
-func begin(t message.Tenure) int64 { return t.FromMS - max(t.GapMS, 0) }
+// gapStart returns the time at which the company lost the leader that preceded a tenure.
+func gapStart(t message.Tenure) int64 { return t.FromMS - max(t.GapMS, 0) }
 
 // scale maps times to positions on the axis.
 type scale struct {
@@ -122,29 +141,33 @@ type scale struct {
 }
 
 func newScale(all []message.Tenure, events []picture.Event) scale {
-	var m []int64
+	var moments []int64
 	for _, t := range all {
-		m = append(m, begin(t), t.FromMS)
+		moments = append(moments, gapStart(t), t.FromMS)
 		if t.ToMS != 0 {
-			m = append(m, t.ToMS)
+			moments = append(moments, t.ToMS)
 		}
 	}
 	for _, e := range events {
-		m = append(m, e.AtMS)
+		moments = append(moments, e.AtMS)
 	}
-	m = unique(m)
-	m = m[max(len(m)-maxMoments, 0):]
-	s := scale{moments: m, at: make([]float64, len(m))}
-	for i := 1; i < len(m); i++ {
-		s.at[i] = s.at[i-1] + math.Log2(1+math.Abs(float64(m[i])-float64(m[i-1]))/20)
+	moments = unique(moments)
+	moments = moments[max(len(moments)-maxMoments, 0):]
+
+	// The distance between two moments grows with the logarithm of the time between them. The sum then fills the axis.
+	s := scale{moments: moments, at: make([]float64, len(moments))}
+	for i := 1; i < len(moments); i++ {
+		elapsedMS := math.Abs(float64(moments[i]) - float64(moments[i-1]))
+		s.at[i] = s.at[i-1] + math.Log2(1+elapsedMS/20)
 	}
-	if whole := s.at[len(m)-1]; whole > 0 {
+	if whole := s.at[len(moments)-1]; whole > 0 {
 		for i := range s.at {
-			s.at[i] *= axis / whole
+			s.at[i] *= axisWidth / whole
 		}
 	}
+
 	for _, t := range all {
-		if t.ToMS != 0 && t.ToMS < m[0] {
+		if t.ToMS != 0 && t.ToMS < moments[0] {
 			s.hidden++
 		}
 	}
@@ -162,18 +185,18 @@ func (s scale) since(ms int64) string { return seconds(ms - s.moments[0]) }
 
 // drawing places boxes at explicit positions.
 type drawing struct {
-	g   *dot.Graph
-	x   scale
-	ids idSet
-	bar int // height of a tenure's bar
+	g     *dot.Graph
+	scale scale
+	ids   idSet
+	bar   int // height of a tenure's bar
 }
 
 // put draws a box that spans from left to right and is centred on y. All values are in points.
-func (d *drawing) put(id, colour, label, hint string, left, right float64, y, tall int) dot.Node {
+func (d *drawing) put(id, colour, label, hint string, left, right float64, y, height int) dot.Node {
 	n := box(d.g, d.ids.id(id), colour, label)
 	n.Attr("pos", quote(fmt.Sprintf("%.1f,%d", (left+right)/2, y)))
 	n.Attr("width", quote(fmt.Sprintf("%.3f", max(right-left, 1)/72)))
-	n.Attr("height", quote(fmt.Sprintf("%.3f", float64(tall)/72)))
+	n.Attr("height", quote(fmt.Sprintf("%.3f", float64(height)/72)))
 	n.Attr("fixedsize", dot.Literal("shape")) // avoids a warning if the text is wider than expected
 	n.Attr("fontsize", dot.Literal("10"))
 	if hint != "" {
@@ -204,42 +227,61 @@ func fits(width float64, texts ...string) string {
 func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s picture.State) {
 	name := "company_" + id.String()
 	d.write(name, companyName(id), "black", -90, -6, y)
-	led := true
+	hasLeader := true
 	if i := slices.IndexFunc(s.Companies, func(c picture.Company) bool { return c.ID == id }); i >= 0 {
-		led = s.Companies[i].Leader != nil
+		hasLeader = s.Companies[i].Leader != nil
 	}
 	if len(all) == 0 {
 		d.write(name+"_unknown", "no elections recorded", inkGrey, 0, 140, y)
 	}
+
 	for i, t := range all {
-		if t.ToMS != 0 && t.ToMS < d.x.moments[0] {
-			continue
+		if t.ToMS != 0 && t.ToMS < d.scale.moments[0] {
+			continue // it ended before the axis begins
 		}
+
+		// The gap before the tenure.
 		if t.GapMS > 0 {
 			length := seconds(t.GapMS)
 			if i > 0 && all[i-1].EndSeenBy == election.ByNobody {
 				length = "≤" + length
 			}
-			d.gap(fmt.Sprintf("%s_before_%d", name, t.Term), length, d.x.x(begin(t)), d.x.x(t.FromMS), y)
+			gapID := fmt.Sprintf("%s_before_%d", name, t.Term)
+			d.gap(gapID, length, d.scale.x(gapStart(t)), d.scale.x(t.FromMS), y)
 		}
-		left, right := d.x.x(t.FromMS), float64(axis+rest)
-		hint := fmt.Sprintf("%s, term %s: %s since %s", companyName(id), message.TermText(t.Term), nodeName(t.Leader), d.x.since(t.FromMS))
-		last := i == len(all)-1
+
+		// The tenure's bar. An open one extends past the axis, unless the company has lost its leader since.
+		leaderlessNow := i == len(all)-1 && !hasLeader
+		left := d.scale.x(t.FromMS)
+		right := float64(axisWidth + openTermWidth)
 		if t.ToMS != 0 {
-			right = d.x.x(t.ToMS)
-			hint = fmt.Sprintf("%s, term %s: %s from %s to %s, for %s", companyName(id), message.TermText(t.Term), nodeName(t.Leader), d.x.since(t.FromMS), d.x.since(t.ToMS), seconds(t.ToMS-t.FromMS))
-			if t.EndSeenBy == election.ByNobody {
-				hint += " or longer"
-			}
-		} else if last && !led {
-			right = axis
+			right = d.scale.x(t.ToMS)
+		} else if leaderlessNow {
+			right = axisWidth
 		}
-		label := fits(right-left, nodeName(t.Leader)+", term "+message.TermText(t.Term), nodeName(t.Leader), t.Leader.String())
-		d.put(fmt.Sprintf("%s_term_%d", name, t.Term), hue(t.Leader), label, hint, left, right, y, d.bar)
-		if last && !led {
-			d.gap(name+"_now", "no leader", right, axis+rest, y)
+		leader := nodeName(t.Leader)
+		label := fits(right-left, leader+", term "+message.TermText(t.Term), leader, t.Leader.String())
+		d.put(fmt.Sprintf("%s_term_%d", name, t.Term), hue(t.Leader), label, d.tenureHint(t), left, right, y, d.bar)
+
+		if leaderlessNow {
+			d.gap(name+"_now", "no leader", right, axisWidth+openTermWidth, y)
 		}
 	}
+}
+
+// tenureHint returns the tooltip of a tenure's bar.
+func (d *drawing) tenureHint(t message.Tenure) string {
+	who := fmt.Sprintf("%s, term %s: %s", companyName(t.Company), message.TermText(t.Term), nodeName(t.Leader))
+	from := d.scale.since(t.FromMS)
+	if t.ToMS == 0 {
+		return who + " since " + from
+	}
+
+	hint := fmt.Sprintf("%s from %s to %s, for %s", who, from, d.scale.since(t.ToMS), seconds(t.ToMS-t.FromMS))
+	if t.EndSeenBy == election.ByNobody {
+		hint += " or longer"
+	}
+	return hint
 }
 
 // gap draws a period without a leader.
@@ -262,43 +304,49 @@ func hue(n message.NodeID) string {
 
 // ticks labels the axis in seconds, skipping labels that would overlap.
 func (d *drawing) ticks(y int) {
-	free := math.Inf(-1)
-	for i, ms := range d.x.moments {
-		if at := d.x.at[i]; at >= free {
-			text := strconv.FormatFloat(float64(ms-d.x.moments[0])/1000, 'f', 2, 64)
-			d.write("time_"+strconv.FormatInt(ms-d.x.moments[0], 10), text, inkGrey, at-30, at+30, y+4)
+	free := math.Inf(-1) // the first position at which another label fits
+	for i, ms := range d.scale.moments {
+		if at := d.scale.at[i]; at >= free {
+			elapsedMS := ms - d.scale.moments[0]
+			text := strconv.FormatFloat(float64(elapsedMS)/1000, 'f', 2, 64)
+			d.write("time_"+strconv.FormatInt(elapsedMS, 10), text, inkGrey, at-30, at+30, y+4)
 			free = at + float64(len(text))*6.5 + 8
 		}
 	}
 }
 
-// events draws a vertical line through all lanes for each event. Its label goes above the lanes, high enough that no later line crosses it.
-// Boxes are drawn in id order and these ids sort first, so a line never covers a box.
-func (d *drawing) events(all []picture.Event, tall int) {
+// events draws a vertical line through all lanes for each event. Its label goes above the lanes, high enough that no later line
+// crosses it. Boxes are drawn in id order and these ids sort first, so a line never covers a box.
+func (d *drawing) events(all []picture.Event, height int) {
 	type flag struct {
 		at    float64
 		level int
 	}
 	var later []flag
 	for _, e := range slices.Backward(all) {
-		if e.AtMS < d.x.moments[0] {
+		if e.AtMS < d.scale.moments[0] {
 			continue
 		}
-		id, text := "at_event_"+strconv.FormatUint(e.ID, 10), cut(e.Text, 34)
-		f, end := flag{at: d.x.x(e.AtMS)}, d.x.x(e.AtMS)+float64(utf8.RuneCountInString(text))*6.2
+
+		id := "at_event_" + strconv.FormatUint(e.ID, 10)
+		text := cut(e.Text, 34)
+		f := flag{at: d.scale.x(e.AtMS)}
+		end := f.at + float64(utf8.RuneCountInString(text))*6.2
 		for _, l := range later {
 			if l.at <= end+4 {
 				f.level = max(f.level, l.level+1)
 			}
 		}
-		if f.level >= levels { // no space for a label; the line's tooltip has the text
+		if f.level >= eventLevels { // no space for a label; the line's tooltip has the text
 			f.level = 0
 		} else {
 			d.write(id+"_text", text, inkRed, f.at, end, 20+f.level*13)
 			later = append(later, f)
 		}
+
 		top := 14 + f.level*13
-		line := d.put(id, red, "", d.x.since(e.AtMS)+": "+e.Text, f.at-0.5, f.at+0.5, (top-tall-12)/2, top+tall+12)
+		tooltip := d.scale.since(e.AtMS) + ": " + e.Text
+		line := d.put(id, red, "", tooltip, f.at-0.5, f.at+0.5, (top-height-12)/2, top+height+12)
 		line.Attr("color", quote(inkRed))
 		line.Attr("fillcolor", quote(inkRed))
 	}

@@ -17,7 +17,8 @@ const (
 	grey  = "grey85"
 )
 
-// newGraph starts a graph. Its nodes are plain boxes, whose labels Graphviz does not parse (DOTGEN2).
+// newGraph starts a graph. Its nodes are plain boxes, whose labels Graphviz does not parse (DOTGEN2). options are pairs of an
+// attribute's name and its value.
 func newGraph(name string, options ...string) *dot.Graph {
 	g := dot.NewGraph(dot.Directed)
 	g.ID(name)
@@ -98,9 +99,9 @@ func uniqueFunc[T any](all []T, order func(a, b T) int) []T {
 // idSet makes ids unique by adding a suffix to repeats, so that input that names a thing twice is still drawn in full.
 type idSet map[string]int
 
-func (o idSet) id(id string) string {
-	o[id]++
-	if n := o[id]; n > 1 {
+func (s idSet) id(id string) string {
+	s[id]++
+	if n := s[id]; n > 1 {
 		return id + "_" + strconv.Itoa(n)
 	}
 	return id
@@ -112,9 +113,10 @@ func seconds(ms int64) string {
 	if ms < 0 {
 		sign = "-"
 	}
-	n := max(ms, -ms) // also correct for MinInt64, once converted to unsigned
-	rest := strconv.FormatUint(uint64(n)%1000, 10)
-	return sign + strconv.FormatUint(uint64(n)/1000, 10) + "." + strings.Repeat("0", 3-len(rest)) + rest + " s"
+	n := uint64(max(ms, -ms)) // also correct for MinInt64
+	fraction := strconv.FormatUint(n%1000, 10)
+	whole := strconv.FormatUint(n/1000, 10)
+	return sign + whole + "." + strings.Repeat("0", 3-len(fraction)) + fraction + " s"
 }
 
 func nodeName(n message.NodeID) string {

@@ -22,7 +22,7 @@ type Heap struct {
 // CompanyMap is what is known about the contents of a company.
 type CompanyMap struct {
 	*heapmap.Map
-	Old        bool // the company may have changed since
+	Old        bool // the company may have changed since the map was read
 	Superseded bool // another company is known to have a later change
 }
 
@@ -45,10 +45,17 @@ type section struct {
 	ranges []heapmap.Range // those to draw
 }
 
-// changed reports whether r has the latest change. Of a key's change, only the company is known.
+// changed reports whether r has the latest change. If a key changed, its address is unknown, so r must hold all of the
+// company's tables.
 func (s *section) changed(r *heapmap.Range) bool {
-	ofKey := s.Last.Operation != "" && s.Last.Address == 0
-	return !s.Superseded && (r.Contains(s.Last.Address) || ofKey && r.ArenaBytes > 0 && r.ArenaBytes == s.Total().ArenaBytes)
+	if s.Superseded {
+		return false
+	}
+	if r.Contains(s.Last.Address) {
+		return true
+	}
+	keyChanged := s.Last.Operation != "" && s.Last.Address == 0
+	return keyChanged && r.ArenaBytes > 0 && r.ArenaBytes == s.Total().ArenaBytes
 }
 
 // top returns the free addresses after the last range, if they are known and the company has capacity for a page.
@@ -58,7 +65,8 @@ func (s *section) top() (heapmap.Range, bool) {
 	}
 	start := s.ranges[len(s.ranges)-1].End()
 	size := uint64(s.company.ID.Limit() - start)
-	return heapmap.Range{Address: start, Length: size, Contents: heapmap.Contents{HoleBytes: size}}, s.LargestFree >= message.PageSize
+	free := heapmap.Range{Address: start, Length: size, Contents: heapmap.Contents{HoleBytes: size}}
+	return free, s.LargestFree >= message.PageSize
 }
 
 // DrawHeap draws each company's blocks and free ranges in address order. The size of the drawing depends only on the number
@@ -66,23 +74,35 @@ func (s *section) top() (heapmap.Range, bool) {
 func DrawHeap(in Heap) string {
 	in.State = ordered(in.State)
 	sections := sectionsOf(in)
-	d := heapDrawing{sheet: newSheet("allocations"), ids: idSet{}, spans: spansOf(sections), nodeStates: states(in.State),
-		barHeight: barHeight, beside: len(sections) > maxStacked}
+	d := heapDrawing{
+		sheet:      newSheet("allocations"),
+		ids:        idSet{},
+		spans:      spansOf(sections),
+		nodeStates: states(in.State),
+		barHeight:  barHeight,
+		beside:     len(sections) > maxStacked,
+	}
 	if len(sections) > maxTallBars {
 		d.barHeight = thinCells.height
 	}
+
+	// The header and the bars have fixed heights, and the ranges get the remaining space.
 	fixed := headerHeight + gap + len(sections)*(d.barHeight+gap)
-	width, space := sheetWidth, max(sheetHeight-fixed, len(sections)*thinCells.height)
+	width := sheetWidth
+	space := max(sheetHeight-fixed, len(sections)*thinCells.height)
 	if d.beside {
-		width, space = 2*sheetWidth, 0
+		width = 2 * sheetWidth
+		space = 0
 	}
 	d.fit(sections, space)
+
 	d.header(heading(sections), in.State)
 	for i := range sections {
 		d.section(&sections[i])
 	}
 	d.linkSpans()
 	d.pad(width, fixed+space)
+
 	if slices.ContainsFunc(sections, func(s section) bool { return s.Map != nil && s.Restricted }) {
 		return confidentialHeader + d.g.String()
 	}
@@ -103,10 +123,12 @@ func sectionsOf(in Heap) []section {
 		}
 	}
 	slices.SortFunc(companies, func(a, b picture.Company) int { return int(a.ID) - int(b.ID) })
+
 	names := map[message.Addr]string{}
 	for _, n := range in.Names {
 		names[n.Address] = n.Name
 	}
+
 	all := make([]section, len(companies))
 	for i, c := range companies {
 		s := section{company: c, CompanyMap: in.Maps[c.ID]}
@@ -145,6 +167,7 @@ func heading(sections []section) string {
 			}
 		}
 	}
+
 	text := count(int(allocations), "allocation", "allocations") + ", " + short(bytes)
 	if allocations+hidden == 0 && unseen == 0 {
 		text = "no allocations"
@@ -166,7 +189,10 @@ func heading(sections []section) string {
 
 // header draws the title, the legend and the cluster's verdict. Its height is constant, so that a fault does not move the heap.
 func (d *heapDrawing) header(title string, s picture.State) {
-	const lineEnd, lineHeight = `<BR ALIGN="LEFT"/>`, 15
+	const (
+		lineEnd    = `<BR ALIGN="LEFT"/>`
+		lineHeight = 15
+	)
 	if len(s.Nodes) > 0 {
 		title += "; " + count(len(s.Nodes), "node", "nodes") + unhealthyText(s)
 	}
@@ -175,9 +201,11 @@ func (d *heapDrawing) header(title string, s picture.State) {
 	for _, line := range verdict(s, barLetters-2) {
 		text += bold(coloured(inkOf(s.State), plain(cut(line, barLetters)))) + lineEnd
 	}
+
 	d.addTable("allocations", headerHeight, barFont, func(t *table) {
 		row := func(height int, content string) {
-			t.row(func() { t.cell(fmt.Sprintf(`ALIGN="LEFT" WIDTH="%d" HEIGHT="%d"`, sheetWidth, height), content) })
+			attributes := fmt.Sprintf(`ALIGN="LEFT" WIDTH="%d" HEIGHT="%d"`, sheetWidth, height)
+			t.row(func() { t.cell(attributes, content) })
 		}
 		row(lineHeight, bold(plain(cut(title, barLetters))))
 		row(lineHeight, coloured(inkGrey, plain(legend)))
@@ -188,25 +216,37 @@ func (d *heapDrawing) header(title string, s picture.State) {
 // bar draws a company's state, owners and totals.
 func (d *heapDrawing) bar(t *table, s *section) {
 	id := s.company.ID.String()
-	name, fill, ink := " company "+id, fillPale, "black"
+	name := " company " + id
+	fill := fillPale
+	ink := "black"
 	switch s.company.State {
 	case health.Healthy, "":
 	case health.Unavailable:
-		name, fill, ink = name+": unavailable", inkRed, white
+		name += ": unavailable"
+		fill = inkRed
+		ink = white
 	default:
-		name, fill = name+": "+string(s.company.State), fillWarn
+		name += ": " + string(s.company.State)
+		fill = fillWarn
 	}
+
 	owners := cut("  "+ownersText(s.company, d.nodeStates), barLetters/2)
-	summary, summaryID := s.summary(), ""
+	summary := s.summary()
+	summaryID := ""
 	if len(s.ranges) == 0 {
 		summaryID = attr("id", "empty_"+id)
 	}
-	shown := cut(summary, barLetters-3-utf8.RuneCountInString(name+owners)) + " "
-	left := sheetWidth * (utf8.RuneCountInString(name+owners) + 1) / barLetters
+
+	// The left cell is as wide as its text, and the summary is cut to fit into the rest.
+	leftLetters := utf8.RuneCountInString(name + owners)
+	shown := cut(summary, barLetters-3-leftLetters) + " "
+	leftWidth := sheetWidth * (leftLetters + 1) / barLetters
 	font := fmt.Sprintf(`FONT POINT-SIZE="%d" COLOR="%s"`, barFont, ink)
 	t.nested(func() {
-		t.cell(fmt.Sprintf(`ALIGN="LEFT" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d"`, fill, left, d.barHeight), tagged(font, bold(plain(name+owners))))
-		t.cell(fmt.Sprintf(`%sALIGN="RIGHT" BGCOLOR="%s" WIDTH="%d"`, summaryID, fill, sheetWidth-left), tagged(font, plain(shown)))
+		left := fmt.Sprintf(`ALIGN="LEFT" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d"`, fill, leftWidth, d.barHeight)
+		t.cell(left, tagged(font, bold(plain(name+owners))))
+		right := fmt.Sprintf(`%sALIGN="RIGHT" BGCOLOR="%s" WIDTH="%d"`, summaryID, fill, sheetWidth-leftWidth)
+		t.cell(right, tagged(font, plain(shown)))
 	})
 }
 
@@ -216,9 +256,12 @@ func (s *section) summary() string {
 	case s.Map == nil && s.company.Unknown:
 		return "unknown: no owner is reachable"
 	case s.Map == nil:
-		return "contents not loaded; last reported: " + count(int(s.company.Allocations), "allocation", "allocations") + ", " + short(s.company.Used) + " used"
+		allocations := count(int(s.company.Allocations), "allocation", "allocations")
+		return "contents not loaded; last reported: " + allocations + ", " + short(s.company.Used) + " used"
 	}
-	facts, total := make([]string, 0, 6), s.Total()
+
+	facts := make([]string, 0, 6)
+	total := s.Total()
 	if s.Old {
 		facts = append(facts, "may be out of date")
 	}
@@ -226,6 +269,7 @@ func (s *section) summary() string {
 		listed := fmt.Sprintf("%d of %d allocations", s.Allocations, max(s.Allocations, s.company.Allocations))
 		return strings.Join(append(facts, listed, "its node is too old to report free ranges and tables"), "; ")
 	}
+
 	if len(s.Ranges) == 0 && s.TableBytes == 0 {
 		facts = append(facts, "empty")
 	}

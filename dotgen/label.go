@@ -27,7 +27,7 @@ func (l label) id() string { return l.kind + "_" + l.address.String() }
 // describe labels a range. parts are the blocks of its allocation, if that spans companies and its first block is known.
 func describe(r *heapmap.Range, company message.CompanyID, parts []message.Block) label {
 	switch {
-	case r.IsHole() && r.Holes == 0: // the capacity limits it, not its length
+	case r.IsHole() && r.Holes == 0: // after the last range; its size is omitted, because the company's capacity is the limit
 		return label{kind: "top", address: r.Address, what: "free", fill: white}
 	case r.IsHole():
 		return label{kind: "free", address: r.Address, what: "free", size: short(r.Length), fill: white}
@@ -38,22 +38,40 @@ func describe(r *heapmap.Range, company message.CompanyID, parts []message.Block
 	case !r.IsBlock():
 		return describeMerged(r)
 	}
-	l := label{kind: "block", address: r.Address, what: r.Name, size: short(r.BlockBytes), fill: shade(r.BlockBytes)}
+
+	l := label{
+		kind:    "block",
+		address: r.Address,
+		what:    r.Name,
+		size:    short(r.BlockBytes),
+		fill:    shade(r.BlockBytes),
+	}
 	if r.Home != 0 {
-		l.kind, l.part, l.fill = "part", "part", fillSpan
+		l.kind = "part"
+		l.part = "part"
+		l.fill = fillSpan
 		if i := slices.IndexFunc(parts, func(b message.Block) bool { return b.Company == company }); i >= 0 {
-			l.kind, l.address, l.part = "block", parts[i].Address, fmt.Sprintf("part %d/%d", i+1, len(parts))
+			l.kind = "block"
+			l.address = parts[i].Address
+			l.part = fmt.Sprintf("part %d/%d", i+1, len(parts))
 		}
 		l.what = strings.TrimSpace(l.part + " " + r.Name)
 	}
 	if r.State == message.Freeing {
-		l.what, l.fill = "freeing", fillGone
+		l.what = "freeing"
+		l.fill = fillGone
 	}
 	return l
 }
 
 func describeMerged(r *heapmap.Range) label {
-	l := label{kind: "block", address: r.Address, what: count(r.Blocks, "block", "blocks"), size: short(r.BlockBytes), fill: shade(r.BlockBytes)}
+	l := label{
+		kind:    "block",
+		address: r.Address,
+		what:    count(r.Blocks, "block", "blocks"),
+		size:    short(r.BlockBytes),
+		fill:    shade(r.BlockBytes),
+	}
 	if r.Holes > 0 {
 		l.size += ", " + count(r.Holes, "hole", "holes")
 	}
@@ -96,21 +114,26 @@ func (l label) details(r *heapmap.Range) []string {
 
 // preview shows the first bytes of a block of the given size: as text if they look like it, and otherwise one word in hexadecimal.
 func preview(head []byte, size uint64) string {
-	text, more := bytes.TrimRight(head, "\x00"), ""
+	text := bytes.TrimRight(head, "\x00")
+	more := ""
 	if len(text) == len(head) && uint64(len(head)) < size {
 		more = "…"
 		for n := 1; n < utf8.UTFMax && !utf8.Valid(text); n++ { // the head may end inside a character
 			text = text[:len(text)-1]
 		}
 	}
-	printable := utf8.Valid(text) && !bytes.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' })
-	if printable && (len(text) > 1 || size == 1 && len(text) == 1) { // a single byte is more likely a small number
+
+	unprintable := func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' }
+	printable := utf8.Valid(text) && !bytes.ContainsFunc(text, unprintable)
+	// A single byte in a larger block is more likely a small number.
+	longEnough := len(text) > 1 || (len(text) == 1 && size == 1)
+	if printable && longEnough {
 		return `"` + strings.ReplaceAll(string(text), "\n", "↵") + `"` + more
 	}
 	return fmt.Sprintf("% x", head[:min(len(head), 8)])
 }
 
-// shade is darker for more bytes.
+// shade returns the fill colour for a number of bytes. It is darker for more.
 func shade(bytes uint64) string {
 	switch {
 	case bytes < 1<<10:

@@ -18,16 +18,18 @@ const (
 	maxFaults  = 12 // faults that are named
 )
 
-// drawMatrix draws a row per company and a column per node, with a mark where the node owns the company. If withLinks is set, the links
-// follow as further rows.
+// drawMatrix draws a row per company and a column per node, with a mark where the node owns the company. If withLinks is set, the
+// links follow as further rows.
 func drawMatrix(s picture.State, withLinks bool) *table {
 	nodeStates := states(s)
 	t := &table{}
-	wide, padding := len(s.Nodes) > maxColumns, 3
+	wide := len(s.Nodes) > maxColumns
+	padding := 3
 	if len(s.Nodes) > 32 && !wide {
 		padding = 1
 	}
 	t.open(fmt.Sprintf(`BORDER="0" CELLBORDER="1" COLOR="%s" CELLSPACING="0" CELLPADDING="%d"`, lineGrey, padding))
+
 	t.row(func() {
 		if wide {
 			t.cell(`BORDER="0"`, "")
@@ -42,6 +44,7 @@ func drawMatrix(s picture.State, withLinks bool) *table {
 		t.cell(`BORDER="0" ALIGN="RIGHT"`, coloured(inkGrey, "used"))
 		t.cell(`BORDER="0" WIDTH="180"`, "")
 	})
+
 	for _, c := range s.Companies {
 		t.row(func() {
 			t.cell(attr("id", "company_"+c.ID.String())+`BORDER="0" ALIGN="RIGHT"`, companyName(c.ID))
@@ -55,6 +58,7 @@ func drawMatrix(s picture.State, withLinks bool) *table {
 			t.cell(`BORDER="0" ALIGN="LEFT"`, problemText(c))
 		})
 	}
+
 	if wide {
 		t.linkList(s)
 	} else if withLinks {
@@ -67,7 +71,8 @@ func drawMatrix(s picture.State, withLinks bool) *table {
 
 // head draws the header of a node's column.
 func (t *table) head(n picture.Node) {
-	fill, text := "", bold(n.ID.String())
+	fill := ""
+	text := bold(n.ID.String())
 	if n.State != alive {
 		fill = ` BGCOLOR="` + fillRed + `"`
 		if n.State != "dead" {
@@ -91,19 +96,27 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, nodeStates map[me
 			t.cell("", "")
 			continue
 		}
-		fill, text := fillWarn, votePrefix(c, o)+ownership(o, nodeStates)
+
+		fill := fillWarn
+		text := votePrefix(c, o) + ownership(o, nodeStates)
 		about := text
 		switch o.Mark {
 		case picture.Leads:
-			fill, text, about = fillLead, coloured("#ffffff", signLead), "leader"
+			fill = fillLead
+			text = coloured("#ffffff", signLead)
+			about = "leader"
 		case picture.Away:
-			fill, text = fillRed, coloured(inkRed, signAway)
+			fill = fillRed
+			text = coloured(inkRed, signAway)
 		case picture.Owns, "":
-			fill, text, about = fillOwn, signOwns, "follower"
+			fill = fillOwn
+			text = signOwns
+			about = "follower"
 		default:
 			text = small("#222222", plain(votePrefix(c, o)+sign(o.Mark)))
 		}
-		t.cell(attr("TITLE", companyName(c.ID)+" on "+nodeName(n.ID)+": "+about)+`HREF="#" BGCOLOR="`+fill+`"`, text)
+		tooltip := companyName(c.ID) + " on " + nodeName(n.ID) + ": " + about
+		t.cell(attr("TITLE", tooltip)+`HREF="#" BGCOLOR="`+fill+`"`, text)
 	}
 }
 
@@ -136,41 +149,47 @@ func problemText(c picture.Company) string {
 	if c.Why != "" {
 		return coloured(inkOf(c.State), plain(c.Why))
 	}
-	away, all := 0, 0
+	var away, voters int
 	for _, o := range c.Owners {
 		if !c.IsVoter(o) {
 			continue
 		}
-		if all++; o.Mark == picture.Away {
+		voters++
+		if o.Mark == picture.Away {
 			away++
 		}
 	}
+
 	switch {
 	case c.State == health.Unavailable:
 		return coloured(inkRed, "unavailable")
 	case c.Leader == nil:
 		return coloured(inkRed, "no leader")
 	case away > 0:
-		return coloured(inkOrange, fmt.Sprintf("%d of %d owners", all-away, all))
+		return coloured(inkOrange, fmt.Sprintf("%d of %d owners", voters-away, voters))
 	}
 	return ""
 }
 
-// links draws a row for each node that has links to show: all links of a custom topology, or the impaired links of a full mesh. It shares
-// the node columns.
+// links draws a row for each node that has links to show: all links of a custom topology, or the impaired links of a full mesh.
+// It shares the node columns.
 func (t *table) links(s picture.State) {
 	at := map[[2]message.NodeID]picture.Link{}
 	rows := map[message.NodeID]bool{}
 	for _, l := range normalizeLinks(s.Links) {
-		at[[2]message.NodeID{l.A, l.B}], at[[2]message.NodeID{l.B, l.A}] = l, l
-		rows[l.A], rows[l.B] = true, true
+		at[[2]message.NodeID{l.A, l.B}] = l
+		at[[2]message.NodeID{l.B, l.A}] = l
+		rows[l.A] = true
+		rows[l.B] = true
 	}
+
 	left := maxLinked
 	for _, from := range s.Nodes {
 		if !rows[from.ID] {
 			continue
 		}
-		if left--; left < 0 {
+		left--
+		if left < 0 {
 			t.remark(s, fmt.Sprintf("and the links of %s", count(len(rows)-maxLinked, "more node", "more nodes")))
 			return
 		}
@@ -178,21 +197,30 @@ func (t *table) links(s picture.State) {
 			t.cell(`BORDER="0" ALIGN="RIGHT"`, coloured(inkGrey, "links of "+nodeName(from.ID)))
 			for _, to := range s.Nodes {
 				l, ok := at[[2]message.NodeID{from.ID, to.ID}]
-				fill, text, about := fillPale, "", linkText(l)
+				fill := fillPale
+				text := ""
+				about := linkText(l)
 				switch {
 				case !ok:
 					t.cell("", "")
 					continue
 				case l.Cut:
-					fill, text = fillRed, coloured(inkRed, signAway)
+					fill = fillRed
+					text = coloured(inkRed, signAway)
 				case l.Loss > 0:
-					fill, text = fillWarn, small("#222222", plain(strconv.FormatFloat(l.Loss*100, 'f', 0, 64)+"%"))
+					percent := strconv.FormatFloat(l.Loss*100, 'f', 0, 64)
+					fill = fillWarn
+					text = small("#222222", plain(percent+"%"))
 				case l.SlowUS > 0:
-					fill, text = fillWarn, small("#222222", plain(strconv.FormatFloat(float64(l.SlowUS)/1000, 'f', -1, 64)+"ms"))
+					ms := strconv.FormatFloat(float64(l.SlowUS)/1000, 'f', -1, 64)
+					fill = fillWarn
+					text = small("#222222", plain(ms+"ms"))
 				default:
-					text, about = signOwns, "direct"
+					text = signOwns
+					about = "direct"
 				}
-				t.cell(attr("TITLE", fmt.Sprintf("%s to %s: %s", nodeName(from.ID), nodeName(to.ID), about))+`HREF="#" BGCOLOR="`+fill+`"`, text)
+				tooltip := fmt.Sprintf("%s to %s: %s", nodeName(from.ID), nodeName(to.ID), about)
+				t.cell(attr("TITLE", tooltip)+`HREF="#" BGCOLOR="`+fill+`"`, text)
 			}
 		})
 	}

@@ -31,11 +31,15 @@ func drawNetwork(s picture.State, caption string) string {
 	fmt.Fprintf(&b, "\tlabel=<%s>;\n", caption)
 	fmt.Fprintf(&b, "\tnode [shape=circle, style=filled, fixedsize=shape, width=%.2f, margin=0, fontname=Helvetica, fontsize=14];\n", 2*nodeRadius/72.0)
 	b.WriteString("\tedge [dir=none, fontname=Helvetica, fontsize=12];\n")
+
 	links := drawnLinks(s)
 	n := network{state: s, states: states(s), at: placeNodes(s, links)}
 	for _, x := range s.Nodes {
-		fmt.Fprintf(&b, "\tn%d [id=\"network_node_%[1]d\", label=<%s>, tooltip=%s, %s, pos=\"%s\"];\n", x.ID, nodeLabel(x), quote(describeNode(x)...), nodeStyle(x), n.at[x.ID])
+		fmt.Fprintf(&b, "\tn%d [id=\"network_node_%[1]d\", label=<%s>, tooltip=%s, %s, pos=\"%s\"];\n",
+			x.ID, nodeLabel(x), quote(describeNode(x)...), nodeStyle(x), n.at[x.ID])
 	}
+
+	// A link's style depends on how many others have the same kind of fault.
 	for _, l := range links {
 		if l.Cut {
 			n.cut++
@@ -62,53 +66,77 @@ type network struct {
 	cut, impaired int         // the numbers of cut links, and of slow or lossy ones
 }
 
+// writeLink writes the edge for a link.
 func (n *network) writeLink(b *strings.Builder, l picture.Link) {
-	large := len(n.state.Nodes) > maxSmall
-	style, text, labeled := `color="#777777"`, linkText(l), n.impaired <= maxBold
-	there, back := n.cuts[[2]message.NodeID{l.A, l.B}], n.cuts[[2]message.NodeID{l.B, l.A}]
-	oneWay := l.Cut && there != back
+	// A link that is cut in only one direction is drawn as an arrow in that direction.
+	text := linkText(l)
+	cutForward := n.cuts[[2]message.NodeID{l.A, l.B}]
+	cutBackward := n.cuts[[2]message.NodeID{l.B, l.A}]
+	oneWay := l.Cut && cutForward != cutBackward
 	if oneWay {
-		if back {
+		if cutBackward {
 			l.A, l.B = l.B, l.A
 		}
 		text = fmt.Sprintf("cut %s→%s", l.A, l.B)
 	}
-	switch {
-	case l.Cut && n.cut > maxBold:
-		style, labeled = `style=dashed, color="#f0a8a2"`, false
-	case l.Cut:
-		style, labeled = `style=dashed, penwidth=2, color="`+inkRed+`", fontcolor="`+inkRed+`"`, n.cut <= maxCutLabels
-	case text != "":
-		style = `penwidth=2.5, color="` + inkOrange + `", fontcolor="` + inkOrange + `"`
-	case n.states[l.A] == "dead" || n.states[l.B] == "dead":
-		style = `style=dotted, color="#cccccc"`
-	case large && n.state.Mesh && n.cut <= maxBold: // otherwise the working links show the sides of the partition
-		style = `color="#d8d8d8", penwidth=0.6`
-	}
+	faulty := text != ""
+
+	style, labeled := n.linkStyle(l, faulty)
 	b.WriteString("\tn" + l.A.String() + " -> n" + l.B.String() + " [")
 	b.WriteString(style)
-	if text != "" || !n.state.Mesh {
-		from, to := n.at[l.A], n.at[l.B]
-		control := from.toward(to, 0.5)
-		if large && (text != "" || from.distance(to) > 4*nodeRadius) { // a straight line could pass under the nodes between its ends
-			control = control.toward(point{}, 0.45)
-		}
-		from, to = from.toward(control, nodeRadius/from.distance(control)), to.toward(control, nodeRadius/to.distance(control))
-		arrow := ""
-		if oneWay {
-			arrow, to = "e,"+to.String()+" ", to.toward(control, 12/to.distance(control))
-			b.WriteString(", dir=forward")
-		}
-		fmt.Fprintf(b, `, pos="%s%s %s %s %s"`, arrow, from, from.toward(control, 2.0/3), to.toward(control, 2.0/3), to)
-		if text != "" {
-			fmt.Fprintf(b, `, id="link_%s_%s", tooltip=%s`, min(l.A, l.B), max(l.A, l.B), quote(text))
-		}
-		if t := 0.45; text != "" && labeled { // not in the middle, where links cross
-			fmt.Fprintf(b, `, lp="%s", label=<<TABLE BORDER="0" BGCOLOR="white" CELLPADDING="1" CELLSPACING="0"><TR><TD>%s</TD></TR></TABLE>>`,
-				from.toward(control, t).toward(control.toward(to, t), t), strings.ReplaceAll(plain(text), ", ", "<BR/>"))
-		}
+	if !faulty && n.state.Mesh {
+		b.WriteString("];\n") // Graphviz draws a straight line
+		return
+	}
+
+	// The edge is a curve with one control point. In a large network it bends toward the center, because a straight line could
+	// pass under the nodes between its ends.
+	from, to := n.at[l.A], n.at[l.B]
+	control := from.toward(to, 0.5)
+	if n.large() && (faulty || from.distance(to) > 4*nodeRadius) {
+		control = control.toward(point{}, 0.45)
+	}
+
+	// The curve begins and ends at the rims of the nodes, and leaves space for an arrowhead.
+	from = from.toward(control, nodeRadius/from.distance(control))
+	to = to.toward(control, nodeRadius/to.distance(control))
+	arrow := ""
+	if oneWay {
+		arrow = "e," + to.String() + " "
+		to = to.toward(control, 12/to.distance(control))
+		b.WriteString(", dir=forward")
+	}
+	fmt.Fprintf(b, `, pos="%s%s %s %s %s"`, arrow, from, from.toward(control, 2.0/3), to.toward(control, 2.0/3), to)
+
+	if faulty {
+		fmt.Fprintf(b, `, id="link_%s_%s", tooltip=%s`, min(l.A, l.B), max(l.A, l.B), quote(text))
+	}
+	if faulty && labeled {
+		along := 0.45 // of the curve; not the middle, where links cross
+		position := from.toward(control, along).toward(control.toward(to, along), along)
+		fmt.Fprintf(b, `, lp="%s", label=<<TABLE BORDER="0" BGCOLOR="white" CELLPADDING="1" CELLSPACING="0"><TR><TD>%s</TD></TR></TABLE>>`,
+			position, strings.ReplaceAll(plain(text), ", ", "<BR/>"))
 	}
 	b.WriteString("];\n")
+}
+
+func (n *network) large() bool { return len(n.state.Nodes) > maxSmall }
+
+// linkStyle returns the attributes of a link's edge, and whether there is space to label its fault.
+func (n *network) linkStyle(l picture.Link, faulty bool) (style string, labeled bool) {
+	switch {
+	case l.Cut && n.cut > maxBold:
+		return `style=dashed, color="#f0a8a2"`, false
+	case l.Cut:
+		return `style=dashed, penwidth=2, color="` + inkRed + `", fontcolor="` + inkRed + `"`, n.cut <= maxCutLabels
+	case faulty:
+		return `penwidth=2.5, color="` + inkOrange + `", fontcolor="` + inkOrange + `"`, n.impaired <= maxBold
+	case n.states[l.A] == "dead" || n.states[l.B] == "dead":
+		return `style=dotted, color="#cccccc"`, false
+	case n.large() && n.state.Mesh && n.cut <= maxBold: // with more cuts, the working links show the sides of the partition
+		return `color="#d8d8d8", penwidth=0.6`, false
+	}
+	return `color="#777777"`, false
 }
 
 // point is a position in points, relative to the center of the network.
@@ -120,7 +148,7 @@ func (p point) String() string {
 
 func (p point) distance(q point) float64 { return math.Hypot(q.x-p.x, q.y-p.y) }
 
-// toward returns the point that lies a share of the way from p to q.
+// toward returns the point at the given fraction of the way from p to q.
 func (p point) toward(q point, share float64) point {
 	return point{p.x + share*(q.x-p.x), p.y + share*(q.y-p.y)}
 }
@@ -133,10 +161,12 @@ func drawnLinks(s picture.State) []picture.Link {
 		_, b := known[l.B]
 		return !a || !b
 	})
+
 	var all []picture.Link
 	for i, a := range s.Nodes {
 		for _, b := range s.Nodes[i+1:] {
-			if s.Mesh && !slices.ContainsFunc(listed, func(l picture.Link) bool { return l.A == a.ID && l.B == b.ID }) {
+			joinsPair := func(l picture.Link) bool { return l.A == a.ID && l.B == b.ID }
+			if s.Mesh && !slices.ContainsFunc(listed, joinsPair) {
 				all = append(all, picture.Link{A: a.ID, B: b.ID})
 			}
 		}
@@ -148,12 +178,15 @@ func drawnLinks(s picture.State) []picture.Link {
 // of a line, a ring or a tree do not cross.
 func placeNodes(s picture.State, links []picture.Link) map[message.NodeID]point {
 	n := float64(len(s.Nodes))
-	radius, stretch := max(130, n*(2*nodeRadius+12)/(2*math.Pi)), 1.0
+	radius := max(130, n*(2*nodeRadius+12)/(2*math.Pi))
+	stretch := 1.0
 	if n > maxSmall {
-		radius, stretch = max(radius, 170), 1.6 // wide, like a screen
+		radius = max(radius, 170)
+		stretch = 1.6 // wide, like a screen
 	} else if n > 5 {
 		radius = 26 * n // leaves space for a label between neighbors
 	}
+
 	at := make(map[message.NodeID]point, len(s.Nodes))
 	var visit func(message.NodeID)
 	visit = func(id message.NodeID) {
@@ -164,7 +197,7 @@ func placeNodes(s picture.State, links []picture.Link) map[message.NodeID]point 
 		at[id] = point{radius * stretch * sin, radius * cos}
 		for _, l := range links {
 			if !s.Mesh && (l.A == id || l.B == id) {
-				visit(l.A + l.B - id)
+				visit(l.A + l.B - id) // the other end
 			}
 		}
 	}
@@ -198,7 +231,8 @@ func leadLines(leads []message.CompanyID) []string {
 	const width = 10
 	lines := []string{signLead}
 	for _, word := range strings.Fields(list(leads)) {
-		if last := &lines[len(lines)-1]; utf8.RuneCountInString(*last)+1+len(word) <= width {
+		last := &lines[len(lines)-1]
+		if utf8.RuneCountInString(*last)+1+len(word) <= width {
 			*last += " " + word
 		} else {
 			lines = append(lines, word)

@@ -12,8 +12,8 @@ import (
 // maxLine is how many characters of a line are shown; the rest is cut.
 const maxLine = 200
 
-// quote returns a DOT string that displays the lines literally. DOT's only escape is \", but labels also interpret \N, \l and the like, and
-// entities such as &lt;, so those must be escaped too.
+// quote returns a DOT string that displays the lines literally. DOT's only escape is \", but labels also interpret \N, \l and
+// the like, and entities such as &lt;, so those must be escaped too.
 func quote(lines ...string) dot.Literal {
 	var b strings.Builder
 	b.Grow(32 * len(lines))
@@ -48,7 +48,9 @@ func escaped(r rune, n int, bytes string) string {
 		return `\\`
 	case r == '&':
 		return "&amp;"
-	case r == ' ' || unicode.IsGraphic(r) && !unicode.Is(unicode.Zs, r):
+	case r == ' ':
+		return bytes
+	case unicode.IsGraphic(r) && !unicode.Is(unicode.Zs, r): // other kinds of space are escaped, so that they can be seen
 		return bytes
 	}
 	word := strconv.QuoteRune(r) // '\n', '\x1b', '\u202e'

@@ -62,21 +62,26 @@ func (d *heapDrawing) fit(sections []section, height int) {
 			blocks += int(s.Allocations)
 		}
 	}
-	needs := make([]int, len(sections))
+	needs := make([]int, len(sections)) // the lines that each section takes in the current style
 	heightWith := func(maxLines int) (sum int) {
 		for _, n := range needs {
 			sum += min(n, maxLines) * d.style.height
 		}
 		return sum
 	}
-	for _, d.style = range []cellStyle{boxes, wideCells, wideThinCells, cells, thinCells} {
+
+	for _, style := range []cellStyle{boxes, wideCells, wideThinCells, cells, thinCells} {
+		d.style = style
 		for i, s := range sections {
 			needs[i] = len(d.wrap(s.ranges))
 		}
-		if heightWith(heapmap.MaxRanges) <= height && (!d.style.detailed || blocks <= heapmap.SmallHeap) {
+		tooManyForDetails := style.detailed && blocks > heapmap.SmallHeap
+		if heightWith(heapmap.MaxRanges) <= height && !tooManyForDetails {
 			return
 		}
 	}
+
+	// Not even the smallest style fits. Find how many lines a section may have, and merge the ranges of those that have more.
 	maxLines := 1
 	for heightWith(maxLines+1) <= height {
 		maxLines++
@@ -84,12 +89,13 @@ func (d *heapDrawing) fit(sections []section, height int) {
 	for i := range sections {
 		s := &sections[i]
 		for len(d.wrap(s.ranges)) > maxLines {
-			s.ranges = heapmap.Merge(s.ranges, min(len(s.ranges)*9/10, maxLines*d.style.columns))
+			target := min(len(s.ranges)*9/10, maxLines*d.style.columns)
+			s.ranges = heapmap.Merge(s.ranges, target)
 		}
 	}
 }
 
-// columns returns how many columns a range takes.
+// columns returns how many columns a range takes, which depends on the length of its label.
 func (d *heapDrawing) columns(r *heapmap.Range) int {
 	switch {
 	case d.style.detailed:
@@ -98,7 +104,9 @@ func (d *heapDrawing) columns(r *heapmap.Range) int {
 		return 1
 	case r.IsHole() && (d.style == cells || r.Length < 1000):
 		return 1
-	case r.IsBlock() || r.IsHole() || r.IsArena() || r.IsReserved() || r.Holes == 0 && r.ArenaBytes == 0 && r.Blocks < 1000:
+	case r.IsBlock() || r.IsHole() || r.IsArena() || r.IsReserved():
+		return 2
+	case r.Holes == 0 && r.ArenaBytes == 0 && r.Blocks < 1000: // merged from blocks only
 		return 2
 	}
 	return 4
@@ -109,15 +117,19 @@ func (d *heapDrawing) wrap(ranges []heapmap.Range) [][]heapmap.Range {
 	lines := make([][]heapmap.Range, 0, len(ranges)/d.style.columns+1)
 	for len(ranges) > 0 {
 		n := 0
-		for free := d.style.columns; n < len(ranges) && d.columns(&ranges[n]) <= free; n++ {
+		free := d.style.columns
+		for n < len(ranges) && d.columns(&ranges[n]) <= free {
 			free -= d.columns(&ranges[n])
+			n++
 		}
-		lines, ranges = append(lines, ranges[:n]), ranges[n:]
+		lines = append(lines, ranges[:n])
+		ranges = ranges[n:]
 	}
 	return lines
 }
 
-// section draws a company. A box is a node. Cells share the node of their bar, because xdot is slow to load hundreds of nodes.
+// section draws a company. Each box is a graph node. Cells share the node of their bar, because xdot is slow to load hundreds
+// of nodes.
 func (d *heapDrawing) section(s *section) {
 	var cellLines, boxLines [][]heapmap.Range
 	if d.style == boxes {
@@ -125,7 +137,9 @@ func (d *heapDrawing) section(s *section) {
 	} else if !d.beside {
 		cellLines = d.wrap(s.ranges)
 	}
-	d.addTable("company_"+s.company.ID.String(), d.barHeight+len(cellLines)*d.style.height, d.style.font, func(t *table) {
+
+	height := d.barHeight + len(cellLines)*d.style.height
+	d.addTable("company_"+s.company.ID.String(), height, d.style.font, func(t *table) {
 		t.row(func() {
 			d.bar(t, s)
 			if d.beside {
@@ -136,6 +150,7 @@ func (d *heapDrawing) section(s *section) {
 			t.row(func() { d.cells(t, s, line) })
 		}
 	})
+
 	for _, line := range boxLines {
 		d.newLine(boxes.height-gap, true)
 		for i := range line {
@@ -163,14 +178,21 @@ func (d *heapDrawing) cells(t *table, s *section, line []heapmap.Range) {
 	})
 }
 
+// box draws a range as a graph node that is the given number of columns wide.
 func (d *heapDrawing) box(s *section, r *heapmap.Range, columns int) {
 	l := d.labelOf(s, r)
 	lines := append([]string{l.address.String()}, l.details(r)...)
 	for i := range lines {
 		lines[i] = cut(lines[i], boxes.letters)
 	}
-	n := fixSize(d.add(d.ids.id(l.id())), (sheetWidth+gap)/boxes.columns*columns-gap, boxes.height-gap)
-	n.Attr("label", quote(lines...)).Attr("fontsize", boxes.font).Attr("fillcolor", l.fill).Attr("style", "filled")
+
+	width := (sheetWidth+gap)/boxes.columns*columns - gap
+	n := d.add(d.ids.id(l.id()))
+	n = fixSize(n, width, boxes.height-gap)
+	n.Attr("label", quote(lines...))
+	n.Attr("fontsize", boxes.font)
+	n.Attr("fillcolor", l.fill)
+	n.Attr("style", "filled")
 	if r.Name != "" {
 		n.Attr("tooltip", quote(r.Name))
 	}
@@ -182,6 +204,7 @@ func (d *heapDrawing) box(s *section, r *heapmap.Range, columns int) {
 	}
 }
 
+// cell draws a range as a table cell that is the given number of columns wide.
 func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range, columns int) {
 	l := d.labelOf(s, r)
 	letters := columns * d.style.letters
@@ -201,6 +224,7 @@ func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range, columns int) 
 	default:
 		text = plain(cut(l.what, letters)) + "<BR/>" + plain(cut(l.size, letters))
 	}
+
 	border := `BORDER="1" COLOR="white"`
 	switch {
 	case s.changed(r):
@@ -208,8 +232,11 @@ func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range, columns int) 
 	case r.IsHole(): // not dashed: a cell with that style crashes `dot -Txdot` in Graphviz 2.43
 		border = `BORDER="1" COLOR="` + inkGrey + `"`
 	}
-	t.cell(fmt.Sprintf(`id="%s" TITLE="%s: %s" HREF="#" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d" %s`,
-		l.id(), l.address, hint(whole), l.fill, columns*sheetWidth/d.style.columns, d.style.height, border), text)
+
+	width := columns * sheetWidth / d.style.columns
+	attributes := fmt.Sprintf(`id="%s" TITLE="%s: %s" HREF="#" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d" %s`,
+		l.id(), l.address, hint(whole), l.fill, width, d.style.height, border)
+	t.cell(attributes, text)
 }
 
 // labelOf describes a range of a company.

@@ -30,9 +30,10 @@ func newSheet(name string) *sheet {
 	return &sheet{g: g}
 }
 
-// newLine starts a line, which must get at least one node. Only a line that may get several needs to be shared.
+// newLine starts a line, which must get at least one node. shared must be set if it may get several.
 func (s *sheet) newLine(height int, shared bool) {
-	s.line, s.inLine = s.g, 0
+	s.line = s.g
+	s.inLine = 0
 	s.lines++
 	s.height += height + gap
 	if shared {
@@ -69,7 +70,10 @@ func (s *sheet) addTable(id string, height, fontSize int, rows func(*table)) {
 	rows(t)
 	t.close()
 	s.newLine(height, false)
-	s.add(id).Attr("shape", dot.Literal("plain")).Attr("fontsize", fontSize).Attr("label", dot.HTML(t.String()))
+	n := s.add(id)
+	n.Attr("shape", dot.Literal("plain"))
+	n.Attr("fontsize", fontSize)
+	n.Attr("label", dot.HTML(t.String()))
 }
 
 const tightTable = `BORDER="0" CELLPADDING="0" CELLSPACING="0"`
@@ -87,7 +91,9 @@ func (t *table) nested(cells func()) {
 func (s *sheet) pad(width, height int) {
 	missing := max(height-s.height, 1)
 	s.newLine(missing, false)
-	fixSize(s.add("padding"), width, missing).Attr("label", "").Attr("style", dot.Literal("invis"))
+	n := fixSize(s.add("padding"), width, missing)
+	n.Attr("label", "")
+	n.Attr("style", dot.Literal("invis"))
 }
 
 // fixSize makes a node a box of exactly the given size in points.

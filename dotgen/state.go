@@ -16,6 +16,7 @@ func ordered(s picture.State) picture.State {
 	s.Nodes = slices.Clone(s.Nodes)
 	slices.SortStableFunc(s.Nodes, func(a, b picture.Node) int { return int(a.ID) - int(b.ID) })
 	s.Nodes = slices.CompactFunc(s.Nodes, func(a, b picture.Node) bool { return a.ID == b.ID })
+
 	s.Companies = slices.Clone(s.Companies)
 	slices.SortStableFunc(s.Companies, func(a, b picture.Company) int { return int(a.ID) - int(b.ID) })
 	s.Companies = slices.CompactFunc(s.Companies, func(a, b picture.Company) bool { return a.ID == b.ID })
@@ -24,8 +25,11 @@ func ordered(s picture.State) picture.State {
 		c.Owners = slices.Clone(c.Owners)
 		slices.SortStableFunc(c.Owners, func(a, b picture.Owner) int { return int(a.Node) - int(b.Node) })
 	}
+
 	s.Faults = slices.Clone(s.Faults)
-	slices.SortStableFunc(s.Faults, func(a, b health.Fault) int { return cmp.Or(cmp.Compare(a.ID, b.ID), strings.Compare(a.Fault, b.Fault)) })
+	slices.SortStableFunc(s.Faults, func(a, b health.Fault) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), strings.Compare(a.Fault, b.Fault))
+	})
 	return s
 }
 
@@ -49,7 +53,8 @@ func unhealthyText(s picture.State) string {
 	var order []string
 	for _, n := range s.Nodes {
 		if n.State != alive {
-			if counts[n.State]++; counts[n.State] == 1 {
+			counts[n.State]++
+			if counts[n.State] == 1 {
 				order = append(order, n.State)
 			}
 		}
@@ -75,7 +80,8 @@ func verdict(s picture.State, letters int) (lines []string) {
 		text = s.Partial + "; " + text
 	}
 	for _, word := range strings.Fields(text) {
-		if last := len(lines) - 1; last >= 0 && len(lines[last])+len(word) < letters {
+		last := len(lines) - 1
+		if last >= 0 && len(lines[last])+len(word) < letters {
 			lines[last] += " " + word
 		} else {
 			lines = append(lines, word)
@@ -88,7 +94,7 @@ func verdict(s picture.State, letters int) (lines []string) {
 	return lines
 }
 
-// ifKnown returns text, which is a number of the company, unless no owner has reported that.
+// ifKnown returns text, which is a figure about the company, or "?" if no owner has reported the company's state.
 func ifKnown(c picture.Company, text string) string {
 	if c.Unknown {
 		return "?"
@@ -117,7 +123,8 @@ func inkOf(s health.State) string {
 
 // votePrefix turns "candidate" and "voted" into the words for a pre-vote, if that is what a company is holding.
 func votePrefix(c picture.Company, o picture.Owner) string {
-	if c.Votes != nil && c.Votes.PreVote && (o.Mark == picture.Asks || o.Mark == picture.Grants) {
+	preVote := c.Votes != nil && c.Votes.PreVote
+	if preVote && (o.Mark == picture.Asks || o.Mark == picture.Grants) {
 		return "pre-"
 	}
 	return ""

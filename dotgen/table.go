@@ -34,7 +34,13 @@ type table struct{ strings.Builder }
 
 func (t *table) open(attributes string) { fmt.Fprintf(t, "<TABLE %s>", attributes) }
 func (t *table) close()                 { t.WriteString("</TABLE>") }
-func (t *table) row(f func())           { t.WriteString("<TR>"); f(); t.WriteString("</TR>") }
+
+// row adds a row whose cells are written by the given function.
+func (t *table) row(cells func()) {
+	t.WriteString("<TR>")
+	cells()
+	t.WriteString("</TR>")
+}
 
 // cell adds a cell whose content is already escaped.
 func (t *table) cell(attributes, content string) {
@@ -132,10 +138,12 @@ func count(n int, one, more string) string {
 // short formats a size with at most about four digits.
 func short(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
-		one := float64(uint64(1) << (40 - 10*i))
-		if f := float64(n) / one; f >= 9.95 {
+		unitBytes := float64(uint64(1) << (40 - 10*i))
+		f := float64(n) / unitBytes
+		if f >= 9.95 {
 			return strconv.FormatFloat(f, 'f', 0, 64) + " " + unit
-		} else if f >= 1 {
+		}
+		if f >= 1 {
 			return strings.TrimSuffix(strconv.FormatFloat(f, 'f', 1, 64), ".0") + " " + unit
 		}
 	}

@@ -28,13 +28,16 @@ func DrawTrace(t *trace.Trace) string {
 		note(g, "note", "the trace has no events")
 		return write(g, "trace")
 	}
+
 	notes := slices.Clone(t.Notes)
 	if len(lines) > maxTraceRows {
-		notes, lines = append(notes, fmt.Sprintf("%d later lines are not shown", len(lines)-maxTraceRows)), lines[:maxTraceRows]
+		notes = append(notes, fmt.Sprintf("%d later lines are not shown", len(lines)-maxTraceRows))
+		lines = lines[:maxTraceRows]
 	}
 	g.Attr("layout", dot.Literal("nop")) // use our own positions
 	g.Attr("labelloc", dot.Literal("t"))
 	g.Attr("label", quote(append([]string{"trace of `" + t.Command + "`, in milliseconds"}, notes...)...))
+
 	s := sequence{drawing: drawing{g: g, ids: idSet{}}, lines: lines}
 	for _, l := range lines {
 		s.lanes = append(s.lanes, l.Steps[0].Node)
@@ -42,13 +45,17 @@ func DrawTrace(t *trace.Trace) string {
 			s.lanes = append(s.lanes, m.From, m.To)
 		}
 	}
-	s.lanes = uniqueFunc(s.lanes, func(a, b message.NodeID) int { return int(int32(a+1) - int32(b+1)) }) // the shell comes first
+	// Adding 1 wraps NoNode around to 0, so that the shell's lane comes first.
+	s.lanes = uniqueFunc(s.lanes, func(a, b message.NodeID) int { return int(int32(a+1) - int32(b+1)) })
 	s.pitch = float64(min(max(500/len(s.lanes), 50), 110))
+
 	for _, n := range s.lanes {
 		x := s.laneX(n)
 		head := s.put("lane_"+trace.Name(n), grey, trace.Name(n), "", x-22, x+22, rowPitch+6, 20)
-		s.line(head, s.point(x, rowY(len(lines))), "grey60").Attr("dir", dot.Literal("none"))
+		foot := s.point(x, rowY(len(lines)))
+		s.line(head, foot, "grey60").Attr("dir", dot.Literal("none"))
 	}
+
 	several := len(t.Companies()) > 1
 	for i := range lines {
 		s.row(i, several)
@@ -86,30 +93,44 @@ func (s *sequence) line(from, to dot.Node, colour string) dot.Edge {
 
 // row draws one line of the trace: its time, a dot on its node's lane, its messages and its text.
 func (s *sequence) row(i int, showCompany bool) {
-	l, y, id := s.lines[i], rowY(i), "event_"+strconv.Itoa(i+1)
-	first, colour := l.Steps[0], traceColour(l.Steps[len(l.Steps)-1])
-	x, textX := s.laneX(first.Node), s.pitch*float64(len(s.lanes)-1)+30
+	l := s.lines[i]
+	y := rowY(i)
+	id := "event_" + strconv.Itoa(i+1)
+	first := l.Steps[0]
+	colour := traceColour(l.Steps[len(l.Steps)-1])
+	x := s.laneX(first.Node)
+	textX := s.pitch*float64(len(s.lanes)-1) + 30
 	text := trace.Name(first.Node) + ": " + l.Label()
 	if showCompany && first.InCompany {
 		text = "[" + first.Company.Name() + "] " + text
 	}
+
 	mark := s.put(id, colour, "", text, x-4, x+4, int(y), 8)
 	mark.Attr("shape", dot.Literal("circle"))
 	mark.Attr("color", quote(colour))
-	s.line(mark, s.point(textX, y), "grey80").Attr("dir", dot.Literal("none")).Attr("style", dot.Literal("dotted"))
+	guide := s.line(mark, s.point(textX, y), "grey80")
+	guide.Attr("dir", dot.Literal("none"))
+	guide.Attr("style", dot.Literal("dotted"))
+
 	s.write(id+"_ms", fmt.Sprintf("%9s", trace.Millis(first.US)), "grey40", -90, -20, int(y))
-	s.write(id+"_text", text, colour, textX, textX+16+charWidth*float64(min(len(text), maxLine)), int(y))
-	s.g.Node(id+"_text").Attr("label", dot.Literal(strings.TrimSuffix(string(quote(text)), `"`)+`\l"`)) // flush left
+	textEnd := textX + 16 + charWidth*float64(min(len(text), maxLine))
+	s.write(id+"_text", text, colour, textX, textEnd, int(y))
+	flushLeft := strings.TrimSuffix(string(quote(text)), `"`) + `\l"`
+	s.g.Node(id+"_text").Attr("label", dot.Literal(flushLeft))
 
 	for _, m := range l.Messages() {
 		toX := s.laneX(m.To)
 		switch {
 		case m.Way == trace.Received: // the time of sending is unknown
-			s.line(s.point(s.laneX(m.From), y+rowPitch/2), mark, colour).Attr("style", dot.Literal("dashed"))
-		case m.Lost:
-			s.line(mark, s.point(toX+(x-toX)*0.3*s.pitch/max(x-toX, toX-x, 1), y-rowPitch/2), colour).Attr("arrowhead", dot.Literal("tee"))
+			start := s.point(s.laneX(m.From), y+rowPitch/2)
+			s.line(start, mark, colour).Attr("style", dot.Literal("dashed"))
+		case m.Lost: // the arrow stops short of the receiver's lane
+			distance := max(x-toX, toX-x, 1)
+			end := s.point(toX+(x-toX)*0.3*s.pitch/distance, y-rowPitch/2)
+			s.line(mark, end, colour).Attr("arrowhead", dot.Literal("tee"))
 		case m.ArrivedUS == nil:
-			s.line(mark, s.point(toX, y-rowPitch/2), colour).Attr("style", dot.Literal("dashed"))
+			end := s.point(toX, y-rowPitch/2)
+			s.line(mark, end, colour).Attr("style", dot.Literal("dashed"))
 		default:
 			before := i + 1
 			for before < len(s.lines) && s.lines[before].Steps[0].US < *m.ArrivedUS {
@@ -122,14 +143,18 @@ func (s *sequence) row(i int, showCompany bool) {
 
 // traceColour groups the events by what they are for.
 func traceColour(s *trace.Step) string {
-	switch {
-	case s.Lost || s.Rejected || s.Ignored || s.Way == trace.Withheld || s.Status != message.Done:
+	dropped := s.Lost || s.Ignored || s.Way == trace.Withheld
+	refused := s.Rejected || s.Status != message.Done
+	if dropped || refused {
 		return "red3"
-	case s.Kind == trace.Request || s.Kind == trace.Reply || s.Kind == trace.Note:
+	}
+
+	switch s.Kind {
+	case trace.Request, trace.Reply, trace.Note:
 		return "black"
-	case s.Kind == trace.Commit || s.Kind == trace.Apply:
+	case trace.Commit, trace.Apply:
 		return "darkgreen"
-	case slices.Contains([]trace.Kind{trace.Append, trace.Ack, trace.Sync, trace.Snapshot, trace.Restore, trace.Confirm, trace.ConfirmAck}, s.Kind):
+	case trace.Append, trace.Ack, trace.Sync, trace.Snapshot, trace.Restore, trace.Confirm, trace.ConfirmAck:
 		return "blue3"
 	}
 	return "darkorange3"
