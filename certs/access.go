@@ -21,10 +21,10 @@ func MakeClient(dir string, access message.Access) (string, error) {
 		return "", withOp("certs.MakeClient", err)
 	}
 	a, err := readAuthority(dir, now)
-	if err == nil {
-		err = a.issueClient(dir, access, now)
-	}
 	if err != nil {
+		return "", withOp("certs.MakeClient", err)
+	}
+	if err := a.issueClient(dir, access, now); err != nil {
 		return "", withOp("certs.MakeClient", err)
 	}
 	return clientDir(dir, access), nil

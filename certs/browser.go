@@ -31,15 +31,18 @@ func browserAt(dir string, now time.Time) (path, password string, err error) {
 	if err != nil {
 		return "", "", err
 	}
+
 	var random [16]byte // PKCS #12 barely slows down guessing, so the password must be unguessable
 	if _, err := rand.Read(random[:]); err != nil {
 		return "", "", &message.Error{Code: message.Internal, Text: "cannot generate random bytes", Err: err}
 	}
 	password = hex.EncodeToString(random[:])
+
 	b, err := pkcs12.Modern2023.Encode(m.cert.PrivateKey, m.cert.Leaf, authorities, password)
 	if err != nil {
 		return "", "", &message.Error{Code: message.Internal, Text: "cannot encode the certificate as PKCS #12", Err: err}
 	}
+
 	path = filepath.Join(dir, browserFile)
 	if err := writeFile(path, b, 0o600); err != nil {
 		return "", "", err

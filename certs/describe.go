@@ -26,6 +26,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var out bytes.Buffer
 	w := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0)
 	pool := x509.NewCertPool()
@@ -38,6 +39,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\n", authorityCertificate, a.Subject.CommonName, remark)
 	}
+
 	for _, r := range roles(int(message.MaxNodes)) {
 		if exists(filepath.Join(dir, r.certificate())) {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", r.certificate(), holderIn(dir, r), describeRole(dir, r, pool, now))
@@ -45,8 +47,10 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 	}
 	for _, access := range issuedAccesses(dir) {
 		sub := clientDir(dir, access)
-		fmt.Fprintf(w, "%s\t%s\t%s\n", filepath.Join(access.String(), Client.certificate()), holderIn(sub, Client), describeRole(sub, Client, pool, now))
+		file := filepath.Join(access.String(), Client.certificate())
+		fmt.Fprintf(w, "%s\t%s\t%s\n", file, holderIn(sub, Client), describeRole(sub, Client, pool, now))
 	}
+
 	if err := w.Flush(); err != nil {
 		return nil, &message.Error{Code: message.Internal, Text: "cannot list the certificates", Err: err}
 	}
@@ -68,7 +72,9 @@ func describeRole(dir string, r Role, pool *x509.CertPool, now time.Time) string
 	if err != nil {
 		return "UNUSABLE: " + err.Error()
 	}
+
 	if _, err := os.Stat(filepath.Join(dir, r.key())); err != nil {
+		// Without its key, only the certificate itself can be checked.
 		if err := verifyCertificate(path, r, list, pool, now); err != nil {
 			return "UNUSABLE: " + err.Error()
 		}
@@ -77,6 +83,7 @@ func describeRole(dir string, r Role, pool *x509.CertPool, now time.Time) string
 	if _, err := loadMaterial(dir, r, now); err != nil {
 		return "UNUSABLE: " + err.Error()
 	}
+
 	c := list[0]
 	hosts := append([]string(nil), c.DNSNames...)
 	for _, ip := range c.IPAddresses {

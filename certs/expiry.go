@@ -35,7 +35,9 @@ func Expiries(dir string) ([]Expiry, error) {
 	if err != nil {
 		return nil, withOp("certs.Expiries", err)
 	}
+
 	all := []Expiry{{File: authorityCertificate, Authority: true}}
+	var earliestEnd time.Time // of the authorities that signed the certificates
 	for _, r := range roles(int(message.MaxNodes)) {
 		path := filepath.Join(dir, r.certificate())
 		if !exists(path) {
@@ -46,12 +48,16 @@ func Expiries(dir string) ([]Expiry, error) {
 			return nil, withOp("certs.Expiries", err)
 		}
 		all = append(all, Expiry{File: r.certificate(), At: chain[0].NotAfter})
-		if end := authorityEnd(chain, authorities); !end.IsZero() && (all[0].At.IsZero() || end.Before(all[0].At)) {
-			all[0].At = end
+
+		end := authorityEnd(chain, authorities)
+		if !end.IsZero() && (earliestEnd.IsZero() || end.Before(earliestEnd)) {
+			earliestEnd = end
 		}
 	}
-	if all[0].At.IsZero() {
-		all[0].At = authorities[0].NotAfter
+
+	if earliestEnd.IsZero() {
+		earliestEnd = authorities[0].NotAfter
 	}
+	all[0].At = earliestEnd
 	return all, nil
 }

@@ -43,6 +43,7 @@ func readFile(path string) ([]byte, error) {
 	case !info.Mode().IsRegular():
 		return nil, fileError(message.InvalidArgument, path, "is not a regular file; specify the directory that contains the certificates")
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, &message.Error{Code: message.Forbidden, Text: "cannot read the certificates (run dmalloc as the user who owns them)", Err: err}
@@ -90,7 +91,9 @@ func parseCertificates(path string, text []byte) (list []*x509.Certificate, err 
 func readKeyText(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err == nil && !secretfile.Private(info) {
-		return nil, fileError(message.Forbidden, path, "is a private key that other users can read (mode %04o); run chmod 600 %s, and replace the key if it may have been exposed", info.Mode().Perm(), path)
+		return nil, fileError(message.Forbidden, path,
+			"is a private key that other users can read (mode %04o); run chmod 600 %s, and replace the key if it may have been exposed",
+			info.Mode().Perm(), path)
 	}
 	return readFile(path)
 }
@@ -105,8 +108,8 @@ func readKey(path string) (crypto.Signer, error) {
 	if block == nil || block.Type != keyType {
 		return nil, fileError(message.Corrupt, path, "contains no private key; copy it again")
 	}
-	any, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	key, ok := any.(crypto.Signer)
+	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+	key, ok := parsed.(crypto.Signer)
 	if err != nil || !ok {
 		return nil, fileError(message.Corrupt, path, "contains a corrupt key; copy it again")
 	}

@@ -24,6 +24,7 @@ func parseHosts(hosts []string) (hostNames, error) {
 	if len(hosts) > maxHosts {
 		return hostNames{}, message.Errorf(message.InvalidArgument, "%d hosts were specified, but a certificate can list at most %d", len(hosts), maxHosts)
 	}
+
 	var n hostNames
 	for _, h := range append([]string{"localhost", "127.0.0.1", "::1"}, hosts...) {
 		if ip, err := netip.ParseAddr(h); err == nil && ip.Zone() == "" {
@@ -33,7 +34,8 @@ func parseHosts(hosts []string) (hostNames, error) {
 		if !isHostName(h) {
 			return hostNames{}, message.Errorf(message.InvalidArgument, "invalid host %q: expected a host name or IP address, without a port, brackets or a zone", h)
 		}
-		if h = strings.ToLower(h); !slices.Contains(n.dns, h) {
+		h = strings.ToLower(h)
+		if !slices.Contains(n.dns, h) {
 			n.dns = append(n.dns, h)
 		}
 	}
@@ -56,7 +58,9 @@ func isHostName(s string) bool {
 			return false
 		}
 		for _, r := range label {
-			if !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' || r == '_') {
+			letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+			digit := r >= '0' && r <= '9'
+			if !letter && !digit && r != '-' && r != '_' {
 				return false
 			}
 		}

@@ -61,7 +61,9 @@ func (c *Config) Role() Role { return c.role }
 // handshake uses the current files.
 func (c *Config) Server() *tls.Config {
 	s := c.current().server.Clone()
-	s.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.current().server, nil }
+	s.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return c.current().server, nil
+	}
 	return s
 }
 
@@ -71,7 +73,9 @@ func (c *Config) Client() *tls.Config {
 	m := c.current()
 	t := baseTLSConfig()
 	t.RootCAs = m.pool
-	t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.current().cert, nil }
+	t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		return &c.current().cert, nil
+	}
 	return t
 }
 
@@ -83,10 +87,11 @@ func (c *Config) Problem() error {
 	if c.problem != nil {
 		return c.problem
 	}
-	return withOp("certs.Load", checkValidity(filepath.Join(c.dir, c.role.certificate()), m.cert.Leaf, c.now()))
+	path := filepath.Join(c.dir, c.role.certificate())
+	return withOp("certs.Load", checkValidity(path, m.cert.Leaf, c.now()))
 }
 
-// Reload reads the files again even if they look unchanged, as they do after a change of their owner. It returns Problem.
+// Reload reads the files again even if they look unchanged, as they do after a chown. It returns Problem.
 func (c *Config) Reload() error {
 	c.mu.Lock()
 	c.seen = fileStamps{}
@@ -106,9 +111,11 @@ func (c *Config) current() *material {
 	if seen.same(c.seen) {
 		return c.loaded
 	}
+
 	c.seen = seen
 	m, err := loadMaterial(c.dir, c.role, c.now())
-	if c.problem = withOp("certs.Load", err); err == nil {
+	c.problem = withOp("certs.Load", err)
+	if err == nil {
 		c.loaded = m
 	}
 	return c.loaded
@@ -130,7 +137,8 @@ func (s fileStamps) same(other fileStamps) bool {
 			}
 			continue
 		}
-		if !os.SameFile(a, b) || !a.ModTime().Equal(b.ModTime()) || a.Size() != b.Size() || a.Mode() != b.Mode() {
+		sameContent := os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
+		if !sameContent || a.Mode() != b.Mode() {
 			return false
 		}
 	}
@@ -158,25 +166,34 @@ func loadMaterial(dir string, r Role, now time.Time) (*material, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := &material{pool: x509.NewCertPool(), clients: x509.NewCertPool()}
-	if m.cert, err = tls.X509KeyPair(text, secret); err != nil {
-		return nil, fileError(message.Corrupt, at(r.key()), "does not match %s (%v); copy both files from the directory where they were created", r.certificate(), err)
+	m.cert, err = tls.X509KeyPair(text, secret)
+	if err != nil {
+		return nil, fileError(message.Corrupt, at(r.key()),
+			"does not match %s (%v); copy both files from the directory where they were created", r.certificate(), err)
 	}
 	m.cert.Leaf = list[0]
+
 	for _, a := range authorities {
 		m.pool.AddCert(a)
 		m.clients.AddCert(a)
 		m.clients.AddCert(limitedIssuer(a))
 	}
-	if m.authorityEnd = authorityEnd(list, authorities); !m.authorityEnd.IsZero() && now.After(m.authorityEnd) {
-		return nil, fileError(message.Forbidden, at(authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", formatDate(m.authorityEnd))
+
+	m.authorityEnd = authorityEnd(list, authorities)
+	if !m.authorityEnd.IsZero() && now.After(m.authorityEnd) {
+		return nil, fileError(message.Forbidden, at(authorityCertificate),
+			"expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", formatDate(m.authorityEnd))
 	}
 	if err := verifyCertificate(at(r.certificate()), r, list, m.clients, now); err != nil {
 		return nil, err
 	}
+
 	m.server = baseTLSConfig()
 	m.server.Certificates = []tls.Certificate{m.cert}
-	m.server.ClientAuth, m.server.ClientCAs = tls.RequireAndVerifyClientCert, m.clients
+	m.server.ClientAuth = tls.RequireAndVerifyClientCert
+	m.server.ClientCAs = m.clients
 	return m, nil
 }
 
@@ -193,6 +210,7 @@ func verifyCertificate(path string, r Role, list []*x509.Certificate, pool *x509
 	if err := checkValidity(path, leaf, now); err != nil {
 		return err
 	}
+
 	o := x509.VerifyOptions{Roots: pool, Intermediates: x509.NewCertPool(), CurrentTime: now}
 	for _, c := range list[1:] {
 		o.Intermediates.AddCert(c)
@@ -201,10 +219,14 @@ func verifyCertificate(path string, r Role, list []*x509.Certificate, pool *x509
 	if r.serves() {
 		uses = append(uses, x509.ExtKeyUsageServerAuth)
 	}
+
+	// Verify accepts a chain that allows any one of KeyUsages, so each use needs its own call.
 	for _, use := range uses {
 		o.KeyUsages = []x509.ExtKeyUsage{use}
 		if _, err := leaf.Verify(o); err != nil {
-			return fileError(message.Forbidden, path, "is not signed for this purpose by the %s in the same directory (%v); copy both files from the directory where they were created", authorityCertificate, err)
+			return fileError(message.Forbidden, path,
+				"is not signed for this purpose by the %s in the same directory (%v); copy both files from the directory where they were created",
+				authorityCertificate, err)
 		}
 	}
 	return nil
@@ -216,7 +238,10 @@ func checkValidity(path string, c *x509.Certificate, now time.Time) error {
 		return fileError(message.Forbidden, path, "expired on %s; renew the certificates with `dmalloc certs DIR --renew`", formatDate(c.NotAfter))
 	}
 	if now.Before(c.NotBefore) {
-		return fileError(message.Forbidden, path, "is not valid until %s, but this machine's clock shows %s; check the clock", c.NotBefore.UTC().Format(time.DateTime), now.UTC().Format(time.DateTime))
+		validFrom := c.NotBefore.UTC().Format(time.DateTime)
+		clock := now.UTC().Format(time.DateTime)
+		return fileError(message.Forbidden, path,
+			"is not valid until %s, but this machine's clock shows %s; check the clock", validFrom, clock)
 	}
 	return nil
 }

@@ -56,6 +56,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	if nodes < 1 || nodes > int(message.MaxNodes) {
 		return message.Errorf(message.InvalidArgument, "cannot create certificates for %d nodes: a cluster has 1 to %d", nodes, message.MaxNodes)
 	}
+
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return writeError(dir, err)
 	}
@@ -65,14 +66,18 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 		if !exists(filepath.Join(dir, authorityCertificate)) { // CERTS1
 			advice = "delete this one if an interrupted `dmalloc certs` left it without " + authorityCertificate
 		}
-		return fileError(message.InvalidArgument, filepath.Join(dir, have), "already exists and will not be overwritten; choose an empty directory, or %s", advice)
+		return fileError(message.InvalidArgument, filepath.Join(dir, have),
+			"already exists and will not be overwritten; choose an empty directory, or %s", advice)
 	}
+
 	// Creating the key file exclusively lets only one of several concurrent calls proceed.
 	claim, err := os.OpenFile(filepath.Join(dir, authorityKey), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return writeError(filepath.Join(dir, authorityKey), err)
 	}
 	_ = claim.Close() // nothing was written to it
+
+	// After a failure, remove everything that this call has written.
 	written := []string{authorityKey}
 	defer func() {
 		if err != nil {
@@ -81,6 +86,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 			}
 		}
 	}()
+
 	a, err := newAuthority(now)
 	if err != nil {
 		return err
@@ -126,23 +132,28 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 	if err != nil {
 		return err
 	}
+
+	// Renew the requested nodes, and any further ones that have a certificate.
 	all := roles(nodes)
 	for n := nodes; n < int(message.MaxNodes); n++ {
 		if r := Node(message.NodeID(n)); exists(filepath.Join(dir, r.certificate())) {
 			all = append(all, r)
 		}
 	}
+
 	for _, r := range all {
-		named := names
+		roleNames := names
 		if len(hosts) == 0 {
-			if named, err = existingHostNames(dir, r, names); err != nil {
+			roleNames, err = existingHostNames(dir, r, names)
+			if err != nil {
 				return err
 			}
 		}
-		if err := a.issue(dir, r, accessIn(dir, r), named, now); err != nil {
+		if err := a.issue(dir, r, accessIn(dir, r), roleNames, now); err != nil {
 			return err
 		}
 	}
+
 	for _, access := range issuedAccesses(dir) {
 		if err := a.issueClient(dir, access, now); err != nil {
 			return err
@@ -187,18 +198,23 @@ func newAuthority(now time.Time) (*authority, error) {
 	if _, err := rand.Read(id[:]); err != nil {
 		return nil, &message.Error{Code: message.Internal, Text: "cannot generate random bytes", Err: err}
 	}
+
 	c := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "dmalloc authority " + hex.EncodeToString(id[:])},
-		NotBefore: now.Add(-clockSkew), NotAfter: now.AddDate(authorityYears, 0, 0),
-		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
-		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		Subject:               pkix.Name{CommonName: "dmalloc authority " + hex.EncodeToString(id[:])},
+		NotBefore:             now.Add(-clockSkew),
+		NotAfter:              now.AddDate(authorityYears, 0, 0),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		MaxPathLenZero:        true,
+		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	a := &authority{cert: c, key: key}
 	der, err := a.sign(c, key.Public())
 	if err != nil {
 		return nil, err
 	}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
+	a.cert, err = x509.ParseCertificate(der)
+	if err != nil {
 		return nil, &message.Error{Code: message.Internal, Text: "cannot parse the new CA certificate", Err: err}
 	}
 	return a, nil
@@ -215,45 +231,48 @@ func readAuthority(dir string, now time.Time) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	public, ok := key.Public().(*ecdsa.PublicKey)
 	i := slices.IndexFunc(list, func(c *x509.Certificate) bool { return ok && public.Equal(c.PublicKey) })
 	if i < 0 {
-		return nil, fileError(message.InvalidArgument, path, "is not the key of %s; copy both files from the directory where they were created", authorityCertificate)
+		return nil, fileError(message.InvalidArgument, path,
+			"is not the key of %s; copy both files from the directory where they were created", authorityCertificate)
 	}
 	if end := list[i].NotAfter; now.After(end) {
-		return nil, fileError(message.Forbidden, filepath.Join(dir, authorityCertificate), "expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", formatDate(end))
+		return nil, fileError(message.Forbidden, filepath.Join(dir, authorityCertificate),
+			"expired on %s; create a new certificate authority with `dmalloc certs NEWDIR`", formatDate(end))
 	}
 	return &authority{cert: list[i], key: key}, nil
 }
 
 // issue writes a role's certificate, and its key if there is none.
 func (a *authority) issue(dir string, r Role, access message.Access, n hostNames, now time.Time) error {
-	path := filepath.Join(dir, r.key())
-	var key crypto.Signer
-	var err error
-	if exists(path) {
-		key, err = readKey(path)
-	} else if key, err = newKey(); err == nil {
-		err = writeKey(path, key)
-	}
+	key, err := readOrCreateKey(filepath.Join(dir, r.key()))
 	if err != nil {
 		return err
 	}
-	name, text, issuer := r.String(), r.uri(), a
-	if access != message.Admin {
-		name, text, issuer = access.String()+" client", limitedURI(access), &authority{cert: limitedIssuer(a.cert), key: a.key}
+
+	name := r.String()
+	uriText := r.uri()
+	issuer := a
+	if access != message.Admin { // CERTS6
+		name = access.String() + " client"
+		uriText = limitedURI(access)
+		issuer = &authority{cert: limitedIssuer(a.cert), key: a.key}
 	}
-	uri, err := url.Parse(text)
+	uri, err := url.Parse(uriText)
 	if err != nil {
 		return &message.Error{Code: message.Internal, Text: "cannot build the URI for the role", Err: err}
 	}
+
 	end := now.AddDate(roleYears, 0, 0)
 	if end.After(a.cert.NotAfter) {
 		end = a.cert.NotAfter
 	}
 	c := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "dmalloc " + name},
-		NotBefore: now.Add(-clockSkew), NotAfter: end,
+		Subject:               pkix.Name{CommonName: "dmalloc " + name},
+		NotBefore:             now.Add(-clockSkew),
+		NotAfter:              end,
 		URIs:                  []*url.URL{uri},
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
@@ -261,8 +280,10 @@ func (a *authority) issue(dir string, r Role, access message.Access, n hostNames
 	}
 	if r.serves() {
 		c.ExtKeyUsage = append(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
-		c.DNSNames, c.IPAddresses = n.dns, n.ips
+		c.DNSNames = n.dns
+		c.IPAddresses = n.ips
 	}
+
 	der, err := issuer.sign(c, key.Public())
 	if err != nil {
 		return err
@@ -276,6 +297,18 @@ func (a *authority) sign(c *x509.Certificate, public crypto.PublicKey) ([]byte, 
 		return nil, &message.Error{Code: message.Internal, Text: "cannot create the certificate of " + c.Subject.CommonName, Err: err}
 	}
 	return der, nil
+}
+
+// readOrCreateKey returns the key in a file. If the file does not exist, it writes a new key there.
+func readOrCreateKey(path string) (crypto.Signer, error) {
+	if exists(path) {
+		return readKey(path)
+	}
+	key, err := newKey()
+	if err != nil {
+		return nil, err
+	}
+	return key, writeKey(path, key)
 }
 
 func newKey() (crypto.Signer, error) {

@@ -74,11 +74,13 @@ func RoleOf(c *x509.Certificate) (Role, error) {
 	if AccessOf(c) != message.Admin {
 		return Client, nil
 	}
+
 	text := c.URIs[0].String()
 	rest, ok := strings.CutPrefix(text, uriPrefix)
 	if digits, node := strings.CutPrefix(rest, "node/"); ok && node {
 		rest = nodePrefix + digits
 	}
+
 	// Comparing with the canonical URI rejects other spellings of the same role.
 	if r := Role(rest); ok && r.valid() && r.uri() == text {
 		return r, nil
