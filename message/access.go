@@ -38,7 +38,9 @@ func (a Access) Permit(need Access, credential, action string) error {
 	if a >= need {
 		return nil
 	}
-	return Errorf(Forbidden, "this %s has the role %s, but %s requires %s; nothing was changed; ask an administrator for a %[1]s with the role %[4]s", credential, a, action, need)
+	return Errorf(Forbidden,
+		"this %s has the role %s, but %s requires %s; nothing was changed; ask an administrator for a %[1]s with the role %[4]s",
+		credential, a, action, need)
 }
 
 // Needs returns the role that a client needs to send m. It is that of the operation's Spec, with the exceptions below.
@@ -60,7 +62,9 @@ func (m *Message) Needs() Access {
 	case REGPUT: // the write-back phase of a register read
 		return ReadOnly
 	case MONKEY:
-		if q := new(MonkeyRequest); json.Unmarshal(m.Data, q) == nil && q.Do == "" {
+		request := new(MonkeyRequest)
+		err := json.Unmarshal(m.Data, request)
+		if err == nil && request.Do == "" { // only a query of its status
 			return ReadOnly
 		}
 	case MAPD:
@@ -88,11 +92,13 @@ func (m *Message) Needs() Access {
 			return Admin
 		}
 	case TABLEADD:
-		if t := new(Table); json.Unmarshal(m.Data, t) == nil {
-			return t.Pager.Needs()
+		table := new(Table)
+		if err := json.Unmarshal(m.Data, table); err == nil {
+			return table.Pager.Needs()
 		}
 	}
-	if need == 0 {
+
+	if need == 0 { // an unknown operation
 		return Admin
 	}
 	return need

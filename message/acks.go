@@ -29,7 +29,8 @@ func (a Acks) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
 // UnmarshalText accepts the same names as ParseAcks, and empty text for AcksDefault.
 func (a *Acks) UnmarshalText(b []byte) (err error) {
-	if *a = AcksDefault; len(b) > 0 {
+	*a = AcksDefault
+	if len(b) > 0 {
 		*a, err = ParseAcks(string(b))
 	}
 	return err
@@ -47,5 +48,8 @@ func ParseAcks(word string) (Acks, error) {
 
 // All reports whether every voting owner must apply a change, given the cluster's acks setting.
 func (a Acks) All(setting string) bool {
-	return a == AcksAll || a == AcksDefault && setting == acksNames[AcksAll]
+	if a == AcksDefault {
+		return setting == acksNames[AcksAll]
+	}
+	return a == AcksAll
 }

@@ -18,6 +18,7 @@ type Attempt struct {
 
 // After returns the Attempt of a copy that is sent d later. Its Age is not 0.
 func (a Attempt) After(d time.Duration) Attempt {
-	a.Age = uint32(min(int64(a.Age)+max(d.Milliseconds(), 0)+1, math.MaxUint32))
+	elapsedMS := max(d.Milliseconds(), 0) + 1
+	a.Age = uint32(min(int64(a.Age)+elapsedMS, math.MaxUint32))
 	return a
 }

@@ -40,9 +40,11 @@ func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	case b.Format < RecordedFormat:
 		buf = append(buf, Version)
 	case b.Now == 0:
-		buf = binary.AppendUvarint(append(buf, versionWithFormat), uint64(b.Format))
+		buf = append(buf, versionWithFormat)
+		buf = binary.AppendUvarint(buf, uint64(b.Format))
 	default:
-		buf = binary.AppendUvarint(append(buf, versionWithTime), uint64(b.Format))
+		buf = append(buf, versionWithTime)
+		buf = binary.AppendUvarint(buf, uint64(b.Format))
 		buf = binary.AppendUvarint(buf, b.Now)
 	}
 	for _, v := range []uint64{b.Origin, b.Number, b.Term, wireNode(b.Node), b.Elapsed, uint64(count)} {
@@ -64,6 +66,7 @@ func AppendMessage(buf []byte, m *Message) ([]byte, error) {
 	if err != nil {
 		return buf[:at], err
 	}
+
 	n := binary.PutUvarint(length[:], uint64(len(buf)-at-prefixLen))
 	if n > prefixLen {
 		buf = append(buf, length[:n-prefixLen]...)
@@ -82,7 +85,8 @@ func (b *Batch) Append(buf []byte) ([]byte, error) {
 	buf = b.AppendHead(buf, len(b.Messages))
 	for _, m := range b.Messages {
 		var err error
-		if buf, err = AppendMessage(buf, m); err != nil {
+		buf, err = AppendMessage(buf, m)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -107,19 +111,26 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	if len(b) == 0 || b[0] < Version || b[0] > versionWithTime {
 		return nil, malformed("unsupported batch version: expected %d to %d", Version, versionWithTime)
 	}
+
 	r := reader{b: b[1:]}
 	var format, now uint64
 	if b[0] >= versionWithFormat {
-		if format = r.uvarint(); format < RecordedFormat || format > maxFormat {
+		format = r.uvarint()
+		if format < RecordedFormat || format > maxFormat {
 			r.fail("invalid batch: version %d does not allow cluster format %d", b[0], format)
 		}
 	}
 	if b[0] == versionWithTime {
-		if now = r.uvarint(); now == 0 || now > LastDeadline {
+		now = r.uvarint()
+		if now == 0 || now > LastDeadline {
 			r.fail("invalid batch: time %d is out of range", now)
 		}
 	}
-	d.batch = Batch{Format: int(format), Now: now, Origin: r.uvarint(), Number: r.uvarint(), Term: r.uvarint(), Messages: d.batch.Messages[:0]}
+
+	d.batch = Batch{Format: int(format), Now: now, Messages: d.batch.Messages[:0]}
+	d.batch.Origin = r.uvarint()
+	d.batch.Number = r.uvarint()
+	d.batch.Term = r.uvarint()
 	node := r.uvarint()
 	if node > MaxNodes {
 		r.fail("node ID %d exceeds the limit of %d", node, MaxNodes)
@@ -129,13 +140,16 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	if d.batch.Elapsed > math.MaxUint32 {
 		r.fail("elapsed time of %d ms is out of range", d.batch.Elapsed)
 	}
+
+	const minEncoded = 1 + headerSize // an empty message with its length prefix
 	count := r.uvarint()
-	if count > MaxMessages || count*7 > uint64(len(r.b)) {
+	if count > MaxMessages || count*minEncoded > uint64(len(r.b)) {
 		r.fail("invalid message count: %d messages in %d bytes", count, len(r.b))
 	}
 	if r.err != nil {
 		return nil, r.err
 	}
+
 	d.resize(int(count))
 	for i := range d.messages {
 		encoded := r.take(r.length(MaxMessage, "message"))

@@ -36,7 +36,11 @@ func Batchable(op Op, kind uint64) bool {
 	return false
 }
 
-func appendBytes(b, p []byte) []byte { return append(binary.AppendUvarint(b, uint64(len(p))), p...) }
+// appendBytes appends p with its length as a prefix.
+func appendBytes(b, p []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(p)))
+	return append(b, p...)
+}
 
 // AppendElement appends the encoding of an element of the given kind.
 func AppendElement(b []byte, kind Op, x *Element) []byte {
@@ -46,19 +50,28 @@ func AppendElement(b []byte, kind Op, x *Element) []byte {
 	case FREE:
 		return binary.AppendUvarint(b, uint64(x.Address))
 	case WRITE:
-		return appendBytes(binary.AppendUvarint(b, uint64(x.Address)), x.Data)
+		b = binary.AppendUvarint(b, uint64(x.Address))
+		return appendBytes(b, x.Data)
 	case READ:
-		return binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Address)), x.Size)
+		b = binary.AppendUvarint(b, uint64(x.Address))
+		return binary.AppendUvarint(b, x.Size)
 	case GET:
-		return appendBytes(binary.AppendUvarint(b, uint64(x.Route)), x.Key)
+		b = binary.AppendUvarint(b, uint64(x.Route))
+		return appendBytes(b, x.Key)
 	}
-	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Route)), x.Type), x.TTL)
+
+	// The remaining kind is CHANGE.
+	b = binary.AppendUvarint(b, uint64(x.Route))
+	b = binary.AppendUvarint(b, x.Type)
+	b = binary.AppendUvarint(b, x.TTL)
 	if x.Conditional {
-		b = binary.AppendUvarint(append(b, 1), x.Version)
+		b = append(b, 1)
+		b = binary.AppendUvarint(b, x.Version)
 	} else {
 		b = append(b, 0)
 	}
-	return appendBytes(appendBytes(b, x.Key), x.Data)
+	b = appendBytes(b, x.Key)
+	return appendBytes(b, x.Data)
 }
 
 // ElementReader decodes the elements of a request without allocating.
@@ -79,23 +92,32 @@ func (e *ElementReader) Next(x *Element) bool {
 	if len(r.b) == 0 || r.err != nil {
 		return false
 	}
+
 	switch e.kind {
 	case MALLOC:
 		x.Size = r.uvarint()
 	case FREE:
 		x.Address = Addr(r.uvarint())
 	case WRITE:
-		x.Address, x.Data = Addr(r.uvarint()), r.lengthPrefixed()
+		x.Address = Addr(r.uvarint())
+		x.Data = r.lengthPrefixed()
 	case READ:
-		x.Address, x.Size = Addr(r.uvarint()), r.uvarint()
+		x.Address = Addr(r.uvarint())
+		x.Size = r.uvarint()
 	case GET:
-		x.Route, x.Key = uint8(r.uvarintUpTo(MaxCompany, "route")), r.tableKey()
-	default:
-		x.Route, x.Type, x.TTL = uint8(r.uvarintUpTo(MaxCompany, "route")), r.uvarint(), r.uvarintUpTo(uint64(MaxTTL.Milliseconds()), "TTL")
-		if x.Conditional, x.Version = r.uvarintUpTo(1, "condition") == 1, 0; x.Conditional {
+		x.Route = uint8(r.uvarintUpTo(MaxCompany, "route"))
+		x.Key = r.tableKey()
+	default: // CHANGE
+		x.Route = uint8(r.uvarintUpTo(MaxCompany, "route"))
+		x.Type = r.uvarint()
+		x.TTL = r.uvarintUpTo(uint64(MaxTTL.Milliseconds()), "TTL")
+		x.Conditional = r.uvarintUpTo(1, "condition") == 1
+		x.Version = 0
+		if x.Conditional {
 			x.Version = r.uvarint()
 		}
-		x.Key, x.Data = r.tableKey(), r.lengthPrefixed()
+		x.Key = r.tableKey()
+		x.Data = r.lengthPrefixed()
 	}
 	return r.err == nil
 }
@@ -140,14 +162,22 @@ func AppendGathered(b []byte, g *Gathered) []byte {
 	if !g.Served {
 		return append(b, 0)
 	}
-	return appendBytes(binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(append(b, 1), g.Version), g.Type), g.LeftMS), g.Data)
+	b = append(b, 1)
+	b = binary.AppendUvarint(b, g.Version)
+	b = binary.AppendUvarint(b, g.Type)
+	b = binary.AppendUvarint(b, g.LeftMS)
+	return appendBytes(b, g.Data)
 }
 
 // NextGathered decodes the first result in b, and returns the rest. The result's data points into b.
 func NextGathered(b []byte) (g Gathered, rest []byte, err error) {
 	r := reader{b: b}
-	if g.Served = r.uvarintUpTo(1, "outcome") == 1; g.Served {
-		g.Version, g.Type, g.LeftMS, g.Data = r.uvarint(), r.uvarint(), r.uvarint(), r.lengthPrefixed()
+	g.Served = r.uvarintUpTo(1, "outcome") == 1
+	if g.Served {
+		g.Version = r.uvarint()
+		g.Type = r.uvarint()
+		g.LeftMS = r.uvarint()
+		g.Data = r.lengthPrefixed()
 	}
 	return g, r.b, r.err
 }

@@ -1,7 +1,7 @@
 package message
 
-// Caller says on whose behalf a request is made, as far as that decides the access to protected memory: section 21. The node that
-// accepts a request sets it from the sender's credentials, whatever a client has put there.
+// Caller identifies the user on whose behalf a request is made, to control access to protected memory: section 21. The node that
+// accepts a request sets it from the sender's credentials, and overwrites whatever a client has put there.
 type Caller uint64
 
 const (
@@ -26,5 +26,7 @@ func (m *Mapping) Admits(c Caller) bool {
 
 // FromMapd reports whether m is a request that only the mapd of a node sends.
 func (m *Message) FromMapd() bool {
-	return (m.Op == MAP && m.Value >= MapUnlink) || (m.Op == MAPS && m.Value == MapsLoad)
+	mapdStep := m.Op == MAP && m.Value >= MapUnlink
+	load := m.Op == MAPS && m.Value == MapsLoad
+	return mapdStep || load
 }

@@ -11,6 +11,9 @@ import (
 // Version is the version of the wire format.
 const Version = 1
 
+// headerSize is the length of a message's fixed header: the version, the operation and the bitmap of present fields.
+const headerSize = 6
+
 // MaxMessage is an upper bound on the encoded size of a message, with every field at its largest.
 const MaxMessage = MaxTxBytes + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 +
 	MaxNameChecks*NameCheckSize + 512
@@ -78,12 +81,14 @@ func (m *Message) Append(b []byte) ([]byte, error) {
 // from their own buffer and avoid a copy.
 func (m *Message) AppendAround(b []byte) (_ []byte, at int, err error) { return m.append(b, false) }
 
-func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
+// append encodes m, with the bytes of Data only if withData is set. at is the offset in the result at which those bytes belong.
+func (m *Message) append(b []byte, withData bool) (_ []byte, at int, err error) {
 	if !m.Op.Valid() || !m.Status.Valid() {
 		return b, 0, malformed("unknown operation %d or status %d", m.Op, m.Status)
 	}
 	if len(m.Data) > m.Op.DataLimit() || len(m.Text) > MaxText || len(m.Blocks) > MaxBlocks || len(m.Path) > MaxPath {
-		return b, 0, malformed("a field exceeds its limit (%d bytes of data, %d bytes of text, %d blocks, %d hops)", len(m.Data), len(m.Text), len(m.Blocks), len(m.Path))
+		return b, 0, malformed("a field exceeds its limit (%d bytes of data, %d bytes of text, %d blocks, %d hops)",
+			len(m.Data), len(m.Text), len(m.Blocks), len(m.Path))
 	}
 	if !utf8.ValidString(m.Text) {
 		return b, 0, malformed("text is not valid UTF-8")
@@ -94,8 +99,10 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	if !nameChecksInRange(m.NameChecks) {
 		return b, 0, malformed("a message can have %d name checks, with names of 1 to %d bytes", MaxNameChecks, MaxNameLen)
 	}
+
+	// The header's bitmap is filled in at the end, when the present fields are known.
 	b = append(b, Version, byte(m.Op), 0, 0, 0, 0)
-	head := len(b) - 4
+	bitmapAt := len(b) - 4
 	var present field
 	num := func(f field, v uint64) {
 		if v != 0 {
@@ -103,6 +110,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 			b = binary.AppendUvarint(b, v)
 		}
 	}
+
 	num(fFlags, uint64(m.Flags))
 	if m.Client != (ClientID{}) {
 		present |= fClient
@@ -116,14 +124,16 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	num(fAddress, uint64(m.Address))
 	num(fSize, m.Size)
 	num(fValue, m.Value)
+
 	if len(m.Data) > 0 {
 		present |= fData
 		b = binary.AppendUvarint(b, uint64(len(m.Data)))
 		at = len(b)
-		if data {
+		if withData {
 			b = append(b, m.Data...)
 		}
 	}
+
 	num(fCompany, uint64(m.Company))
 	num(fEpoch, m.Epoch)
 	num(fTerm, m.Term)
@@ -133,6 +143,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 		b = append(b, m.Txn.Client[:]...)
 		b = binary.AppendUvarint(b, m.Txn.Seq)
 	}
+
 	if len(m.Blocks) > 0 {
 		present |= fBlocks
 		b = binary.AppendUvarint(b, uint64(len(m.Blocks)))
@@ -144,6 +155,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 			b = binary.AppendUvarint(b, uint64(k.Behind))
 		}
 	}
+
 	num(fStatus, uint64(m.Status))
 	if len(m.Text) > 0 {
 		present |= fText
@@ -157,6 +169,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 			b = binary.AppendUvarint(b, uint64(n))
 		}
 	}
+
 	num(fToken, m.Token)
 	num(fLength, m.Length)
 	num(fKey, m.Attempt.Key)
@@ -167,14 +180,16 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 		present |= fNameChecks
 		b = appendNameChecks(b, m.NameChecks)
 	}
-	binary.LittleEndian.PutUint32(b[head:], uint32(present))
+
+	binary.LittleEndian.PutUint32(b[bitmapAt:], uint32(present))
 	return b, at, nil
 }
 
 // idsInRange reports whether Decode accepts the message's nodes and companies. An owner stops at a log entry that does
 // not decode, so none may be written.
 func (m *Message) idsInRange() bool {
-	ok := m.Company <= MaxCompany && max(wireNode(m.Source), wireNode(m.Target), wireNode(m.Final)) <= MaxNodes
+	highestNode := max(wireNode(m.Source), wireNode(m.Target), wireNode(m.Final))
+	ok := m.Company <= MaxCompany && highestNode <= MaxNodes
 	for i := range m.Blocks {
 		ok = ok && m.Blocks[i].Company <= MaxCompany
 	}
@@ -198,16 +213,17 @@ func DecodeTo(m *Message, b []byte) error { return m.decode(b) }
 
 // HasData reports whether the message encoded in b has Data, and so would alias b once it is decoded.
 func HasData(b []byte) bool {
-	return len(b) >= 6 && field(binary.LittleEndian.Uint32(b[2:]))&fData != 0
+	return len(b) >= headerSize && field(binary.LittleEndian.Uint32(b[2:]))&fData != 0
 }
 
 func (m *Message) decode(b []byte) error {
-	if len(b) < 6 {
+	if len(b) < headerSize {
 		return malformed("too short (%d bytes)", len(b))
 	}
 	if b[0] != Version {
 		return malformed("protocol version %d is not supported; this version of dmalloc uses %d", b[0], Version)
 	}
+
 	*m = Message{Op: Op(b[1]), Source: NoNode, Target: NoNode, Final: NoNode}
 	if !m.Op.Valid() {
 		return malformed("unknown operation %d", b[1])
@@ -216,7 +232,9 @@ func (m *Message) decode(b []byte) error {
 	if present >= fEnd {
 		return malformed("unknown fields %#x", uint32(present))
 	}
-	r := reader{b: b[6:]}
+
+	r := reader{b: b[headerSize:]}
+	// num reads a numeric field. It returns 0 for one that is absent.
 	num := func(f field, limit uint64, name string) uint64 {
 		if present&f == 0 {
 			return 0
@@ -230,6 +248,7 @@ func (m *Message) decode(b []byte) error {
 		}
 		return v
 	}
+
 	m.Flags = Flags(num(fFlags, math.MaxUint8, "flags"))
 	if present&fClient != 0 {
 		copy(m.Client[:], r.take(len(m.Client)))
@@ -245,6 +264,7 @@ func (m *Message) decode(b []byte) error {
 	m.Address = Addr(num(fAddress, math.MaxUint64, "address"))
 	m.Size = num(fSize, math.MaxUint64, "size")
 	m.Value = num(fValue, math.MaxUint64, "value")
+
 	if present&fData != 0 {
 		m.Data = r.take(r.length(uint64(m.Op.DataLimit()), "data"))
 	}
@@ -259,23 +279,27 @@ func (m *Message) decode(b []byte) error {
 			r.fail("field txn is present but zero")
 		}
 	}
+
 	if present&fBlocks != 0 {
 		n := r.length(MaxBlocks, "blocks")
-		if n*4 > len(r.b) {
+		if n*4 > len(r.b) { // a block has four varints
 			r.fail("%d blocks cannot fit in the remaining %d bytes", n, len(r.b))
 			n = 0
 		}
 		m.Blocks = make([]Block, n)
 		for i := range m.Blocks {
 			k := &m.Blocks[i]
-			k.Address, k.Size = Addr(r.uvarint()), r.uvarint()
+			k.Address = Addr(r.uvarint())
+			k.Size = r.uvarint()
 			company := r.uvarint()
 			if company > MaxCompany {
 				r.fail("company ID %d exceeds the limit of %d", company, MaxCompany)
 			}
-			k.Company, k.Behind = CompanyID(company), Addr(r.uvarint())
+			k.Company = CompanyID(company)
+			k.Behind = Addr(r.uvarint())
 		}
 	}
+
 	m.Status = Code(num(fStatus, uint64(codeEnd-1), "status"))
 	if present&fText != 0 {
 		text := r.take(r.length(MaxText, "text"))
@@ -284,6 +308,7 @@ func (m *Message) decode(b []byte) error {
 		}
 		m.Text = string(text)
 	}
+
 	if present&fPath != 0 {
 		n := r.length(MaxPath, "path")
 		if n > len(r.b) {
@@ -299,15 +324,19 @@ func (m *Message) decode(b []byte) error {
 			m.Path[i] = NodeID(hop)
 		}
 	}
+
 	m.Token = num(fToken, math.MaxUint64, "token")
 	m.Length = num(fLength, math.MaxUint64, "length")
-	if present >= fKey {
-		m.Attempt = Attempt{num(fKey, math.MaxUint64, "key"), uint32(num(fAttempt, math.MaxUint32, "attempt")), uint32(num(fAge, math.MaxUint32, "age"))}
+	if present >= fKey { // one comparison skips the newer fields, which most messages lack
+		m.Attempt.Key = num(fKey, math.MaxUint64, "key")
+		m.Attempt.ID = uint32(num(fAttempt, math.MaxUint32, "attempt"))
+		m.Attempt.Age = uint32(num(fAge, math.MaxUint32, "age"))
 		m.Caller = Caller(num(fCaller, math.MaxUint64, "caller"))
 	}
 	if present&fNameChecks != 0 {
 		m.NameChecks = r.nameChecks()
 	}
+
 	if r.err == nil && len(r.b) > 0 {
 		r.fail("%d unexpected bytes after the message", len(r.b))
 	}

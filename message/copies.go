@@ -9,7 +9,7 @@ type MissingCopies struct {
 	Recent    bool        `json:"recent,omitempty"`  // the items were just created, and this node's copy is not overdue
 	Error     string      `json:"error,omitempty"`   // why the node cannot fetch them; empty while it is doing so
 	Lost      bool        `json:"lost,omitempty"`    // every node has answered that it has no copy
-	Discard   string      `json:"discard,omitempty"` // the command that gives up an item, if there is one
+	Discard   string      `json:"discard,omitempty"` // the command that discards an item, if there is one
 }
 
 // Copying reports whether the copies are due and the node is fetching them, so that they are worth waiting for.

@@ -42,9 +42,10 @@
 //	FETCH  data: hashes, 32 bytes each      to a node: returns these chunks, as many as it can read quickly and fit into the
 //	                                        reply's data; value is their number. Missing: the node does not have the next one
 //	KEPT   without a token                  returns what the node stores of all snapshots (JSON), or of the one whose ID is in data.
-//	                                        Then value, unless it is 0, is the token of a snapshot that the client still waits
-//	                                        for: the node keeps its captures, and does not end its freeze as abandoned (SnapIrregular).
-//	                                        The value directory.PauseToken pauses changes to tables, slots, names and jobs for a restore
+//	                                        In that case a value other than 0 is the token of a snapshot that the client is
+//	                                        still waiting for: the node keeps its captures, and does not end its freeze as
+//	                                        abandoned (SnapIrregular). The value directory.PauseToken pauses changes to tables,
+//	                                        slots, names and jobs for a restore
 //	CHECK  data                             to a node: scrubs its chunks of the snapshot with that ID, and repairs damaged ones
 //	                                        from other nodes. The reply is a Checked (JSON)
 //	RESTORE   data                          to company 0: restarts the companies as data (Restore, JSON) describes, if the

@@ -11,13 +11,18 @@ var errDurationRange = Errorf(InvalidArgument, "invalid duration: the limit is 2
 // ParseDuration parses a duration as users write it in the shell, in flags and over HTTP: a Go duration such as 1h30m or -500ms, or
 // an unsigned one that begins with days, as in 7d or 1d12h. The caller checks the range.
 func ParseDuration(text string) (time.Duration, error) {
-	var days time.Duration // read as hours, because Go has no unit for days
 	d, err := time.ParseDuration(text)
-	if number, rest, ok := strings.Cut(text, "d"); ok && strings.Trim(number, "0123456789.") == "" {
-		if days, err = time.ParseDuration(number + "h"); err == nil {
-			d, err = time.ParseDuration("0s" + rest)
+
+	// Go has no unit for days, so their number is parsed as hours, and multiplied by 24 at the end.
+	var days time.Duration
+	number, rest, hasDays := strings.Cut(text, "d")
+	if hasDays && strings.Trim(number, "0123456789.") == "" {
+		days, err = time.ParseDuration(number + "h")
+		if err == nil {
+			d, err = time.ParseDuration("0s" + rest) // the prefix allows an empty rest, and rules out a sign
 		}
 	}
+
 	switch {
 	case err != nil:
 		return 0, Errorf(InvalidArgument, "invalid duration %s: expected a number with a unit, such as 500ms, 30s or 7d", Quote(text))

@@ -81,14 +81,20 @@ func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
 		return 0
 	}
-	for n, r := 1, (varintReader{rest: m.Data}); len(r.rest) > 0; n++ {
+
+	r := varintReader{rest: m.Data}
+	for n := 1; len(r.rest) > 0; n++ {
 		if n > MaxItems || len(m.Data) > MaxData {
 			return LargeTransactionsFormat
 		}
+
+		// The first bytes of an item decide which format it needs.
 		if len(r.rest) > 2 && r.rest[0] == itemUpdate {
-			format, r.rest = UpdateFormat, r.rest[2:]
+			format = UpdateFormat
+			r.rest = r.rest[2:]
 		}
-		flags, kind := r.rest[0]&itemFlags, ItemKind(r.rest[0]&^itemFlags)
+		flags := r.rest[0] & itemFlags
+		kind := ItemKind(r.rest[0] &^ itemFlags)
 		switch {
 		case kind == ExtendKey && flags&itemTTL == 0:
 			format = UpdateFormat
@@ -97,12 +103,16 @@ func (m *Message) ItemsFormat() (format int) {
 		case flags&^itemOf != 0 || kind == MoveKeys:
 			format = max(format, ExpiryFormat, SlotMovesFormat)
 		}
-		skip, numbers := 1, bits.OnesCount(uint(kind.fields()&(hasAddress|hasSize|hasValue)))
+
+		// Skip the item: its bytes of fixed length, then its varints, and then its byte strings. See AppendItem.
+		skip := 1
+		numbers := bits.OnesCount(uint(kind.fields() & (hasAddress | hasSize | hasValue)))
 		if flags&itemRoute != 0 {
 			skip++
 		}
 		if flags&itemOf != 0 {
-			skip, numbers = skip+len(ClientID{}), numbers+1
+			skip += len(ClientID{})
+			numbers++
 		}
 		if flags&itemTTL != 0 {
 			numbers++
@@ -114,7 +124,8 @@ func (m *Message) ItemsFormat() (format int) {
 		for range numbers {
 			r.number()
 		}
-		for range bits.OnesCount(uint(kind.fields() & (hasKey | hasLast | hasData))) {
+		byteStrings := bits.OnesCount(uint(kind.fields() & (hasKey | hasLast | hasData)))
+		for range byteStrings {
 			r.bytes()
 		}
 	}

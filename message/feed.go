@@ -26,7 +26,7 @@ func AppendFeedRow(b []byte, r *FeedRow) []byte {
 	}
 	if len(r.Edit) == 0 {
 		for range r.Cause {
-			b = append(b[:len(b)-1], 0x80, 0)
+			b = append(b[:len(b)-1], 0x80, 0) // still the varint 0, but one byte longer
 		}
 	}
 	return append(b, r.Edit...)
@@ -34,37 +34,46 @@ func AppendFeedRow(b []byte, r *FeedRow) []byte {
 
 // ParseFeedRows decodes the rows of a reply to FEED. Their slices alias b.
 func ParseFeedRows(b []byte) (all []FeedRow, err error) {
-	truncated := func() ([]FeedRow, error) { return nil, Errorf(Internal, "the list of changes is truncated") }
+	truncated := func() ([]FeedRow, error) {
+		return nil, Errorf(Internal, "the list of changes is truncated")
+	}
 	readBytes := func(limit uint64) ([]byte, bool) {
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > min(limit, uint64(len(b)-n)) {
 			return nil, false
 		}
-		p := b[n : n+int(size) : n+int(size)]
-		b = b[n+int(size):]
+		end := n + int(size)
+		p := b[n:end:end]
+		b = b[end:]
 		return p, true
 	}
+
 	for len(b) > 0 {
 		var (
 			r  FeedRow
 			ok bool
 		)
-		if r.Key, ok = readBytes(MaxKey); !ok {
+		r.Key, ok = readBytes(MaxKey)
+		if !ok {
 			return truncated()
 		}
 		for _, v := range [...]*uint64{&r.Index, &r.Version, &r.Before} {
-			n := 0
-			if *v, n = binary.Uvarint(b); n <= 0 {
+			var n int
+			*v, n = binary.Uvarint(b)
+			if n <= 0 {
 				return truncated()
 			}
 			b = b[n:]
 		}
+
 		before := len(b)
-		if r.Edit, ok = readBytes(math.MaxInt32); !ok {
+		r.Edit, ok = readBytes(math.MaxInt32)
+		if !ok {
 			return truncated()
 		}
 		if len(r.Edit) == 0 {
-			r.Edit, r.Cause = nil, Cause(before-len(b)-1)
+			r.Edit = nil
+			r.Cause = Cause(before - len(b) - 1) // the padding of the length
 		}
 		all = append(all, r)
 	}

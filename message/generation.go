@@ -29,8 +29,8 @@ func generationText(n uint64, bits int) string {
 // ParseIndex parses a log index, version or revision, either in the form of IndexText or as the single number that JSON has. Like
 // ParseNumber, it returns strconv.ErrSyntax or strconv.ErrRange.
 func ParseIndex(s string) (uint64, error) {
-	high, low, split := strings.Cut(s, ":")
-	if !split {
+	high, low, hasGeneration := strings.Cut(s, ":")
+	if !hasGeneration {
 		return ParseNumber(s)
 	}
 	generation, err := strconv.ParseUint(high, 10, 64-IndexBits)

@@ -58,8 +58,8 @@ const (
 type Item struct {
 	Kind ItemKind
 	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. In an item about one
-	// key, it is the company that had the key first, if that is another one. In a CheckKeys, a DropKeys and a change of
-	// the table's marker, it is the number of companies, including the directory, to which the client sends the same item.
+	// key, it is the key's original company, if that is another one. In a CheckKeys, a DropKeys and a change of the table's
+	// marker, it is the number of companies, including the directory, to which the client sends the same item.
 	Route uint8
 	// KeepDeadline, which needs format 7, makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
 	// is an increment, whose TTL then applies only if it creates the key.
@@ -133,8 +133,10 @@ func (i *Item) IsUpdate() bool { return i.KeepDeadline || i.Counter != 0 }
 // varints; then Key, Last and Data, each with a length prefix. Fields that the kind does not use are omitted.
 func AppendItem(b []byte, i *Item) []byte {
 	if i.IsUpdate() {
-		b = append(b, itemUpdate, byte(i.Counter)<<1|byte(oneIf(i.KeepDeadline)))
+		update := byte(i.Counter)<<1 | byte(oneIf(i.KeepDeadline))
+		b = append(b, itemUpdate, update)
 	}
+
 	kind := byte(i.Kind)
 	if !i.Of.IsZero() {
 		kind |= itemOf
@@ -150,6 +152,7 @@ func AppendItem(b []byte, i *Item) []byte {
 	} else {
 		b = append(b, kind)
 	}
+
 	if kind&itemOf != 0 {
 		b = append(b, i.Of.Client[:]...)
 		b = binary.AppendUvarint(b, i.Of.Seq)
@@ -158,16 +161,18 @@ func AppendItem(b []byte, i *Item) []byte {
 		b = binary.AppendUvarint(b, i.TTL)
 	}
 	if kind&itemMoved != 0 {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, i.Version), i.Deadline)
+		b = binary.AppendUvarint(b, i.Version)
+		b = binary.AppendUvarint(b, i.Deadline)
 	}
+
 	fields := i.Kind.fields()
 	for f, v := range [...]uint64{uint64(i.Address), i.Size, i.Value} {
-		if fields&(1<<f) != 0 {
+		if fields&(hasAddress<<f) != 0 {
 			b = binary.AppendUvarint(b, v)
 		}
 	}
 	for f, v := range [...][]byte{i.Key, i.Last, i.Data} {
-		if fields&(1<<(f+3)) != 0 {
+		if fields&(hasKey<<f) != 0 {
 			b = binary.AppendUvarint(b, uint64(len(v)))
 			b = append(b, v...)
 		}
@@ -175,6 +180,7 @@ func AppendItem(b []byte, i *Item) []byte {
 	return b
 }
 
+// The fields that a kind of item can use, in the order of their encoding: three numbers, and then three byte strings.
 const (
 	hasAddress = 1 << iota
 	hasSize
@@ -221,37 +227,49 @@ func ParseItems(b []byte) ([]Item, error) {
 
 // ParseItemsInto is like ParseItems, but overwrites buffer and allocates only if that is too small.
 func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
-	all, length := buffer[:0], len(b)
+	all := buffer[:0]
+	length := len(b)
 	invalid := func(problem string) ([]Item, error) {
 		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, problem)
 	}
+
 	for len(b) > 0 {
 		if len(all) == MaxTxItems {
 			return nil, Errorf(InvalidArgument, "the transaction has more than %d items in one company; make several of it", MaxTxItems)
 		}
+
+		// The kind byte, which itemUpdate may precede.
 		var i Item
-		if len(b) > 2 && b[0] == itemUpdate && b[1] != 0 && CounterForm(b[1]>>1) <= CounterBytes && b[2]&^(itemTTL|itemRoute) == byte(SetKey) {
-			i.Counter, i.KeepDeadline, b = CounterForm(b[1]>>1), b[1]&1 != 0, b[2:]
+		if hasUpdatePrefix(b) {
+			i.Counter = CounterForm(b[1] >> 1)
+			i.KeepDeadline = b[1]&1 != 0
+			b = b[2:]
 		}
 		kind := b[0]
-		i.Kind, b = ItemKind(kind&^itemFlags), b[1:]
+		i.Kind = ItemKind(kind &^ itemFlags)
+		b = b[1:]
 		fields := i.Kind.fields()
 		if fields == 0 || !i.Kind.allows(kind&(itemTTL|itemMoved)) {
 			return invalid("a kind that this program does not know")
 		}
+
+		// The optional fields that its flags indicate.
 		if kind&itemRoute != 0 {
 			if fields&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 {
 				return invalid("a kind that this program does not know")
 			}
-			i.Route, b = b[0], b[1:]
+			i.Route = b[0]
+			b = b[1:]
 		}
 		if kind&itemOf != 0 {
 			if fields&hasAddress == 0 || len(b) < len(i.Of.Client) {
 				return invalid("no transaction where one belongs")
 			}
-			b = b[copy(i.Of.Client[:], b):]
+			copied := copy(i.Of.Client[:], b)
+			b = b[copied:]
 			var n int
-			if i.Of.Seq, n = minimalUvarint(b); n <= 0 {
+			i.Of.Seq, n = minimalUvarint(b)
+			if n <= 0 {
 				return invalid("a number that is cut off")
 			}
 			b = b[n:]
@@ -261,38 +279,57 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 		}
 		if kind&(itemTTL|itemMoved) != 0 {
 			var ok bool
-			if b, ok = i.parseTimes(kind, b); !ok {
+			b, ok = i.parseTimes(kind, b)
+			if !ok {
 				return invalid("an invalid TTL, version or deadline")
 			}
 		}
+
+		// The fields that its kind uses.
 		for f, v := range [...]*uint64{(*uint64)(&i.Address), &i.Size, &i.Value} {
-			if fields&(1<<f) != 0 {
+			if fields&(hasAddress<<f) != 0 {
 				var n int
-				if *v, n = minimalUvarint(b); n <= 0 {
+				*v, n = minimalUvarint(b)
+				if n <= 0 {
 					return invalid("a number that is cut off")
 				}
 				b = b[n:]
 			}
 		}
 		for f, v := range [...]*[]byte{&i.Key, &i.Last, &i.Data} {
-			if fields&(1<<(f+3)) != 0 {
+			if fields&(hasKey<<f) != 0 {
 				size, n := minimalUvarint(b)
 				if n <= 0 || size > uint64(len(b)-n) {
 					return invalid("bytes that are cut off")
 				}
-				*v, b = b[n:n+int(size):n+int(size)], b[n+int(size):]
+				end := n + int(size)
+				*v = b[n:end:end]
+				b = b[end:]
 			}
 		}
-		if why := i.wrong(); why != "" {
+
+		if why := i.invalidReason(); why != "" {
 			return invalid(why)
 		}
-		if len(all) == cap(all) { // the remaining items are probably as long as those so far
-			more := min(len(b)*(len(all)+1)/(length-len(b)), MaxTxItems-len(all))
-			all = append(make([]Item, 0, len(all)+max(more, len(all)/4)+1), all...)
+		if len(all) == cap(all) {
+			// Estimate the number of remaining items, which are probably as long as those so far.
+			parsedBytes := length - len(b)
+			more := min(len(b)*(len(all)+1)/parsedBytes, MaxTxItems-len(all))
+			capacity := len(all) + max(more, len(all)/4) + 1
+			all = append(make([]Item, 0, capacity), all...)
 		}
 		all = append(all, i)
 	}
 	return all, nil
+}
+
+// hasUpdatePrefix reports whether b starts with itemUpdate, a valid byte of options, and the kind byte of a SetKey.
+func hasUpdatePrefix(b []byte) bool {
+	if len(b) <= 2 || b[0] != itemUpdate {
+		return false
+	}
+	validOptions := b[1] != 0 && CounterForm(b[1]>>1) <= CounterBytes
+	return validOptions && b[2]&^(itemTTL|itemRoute) == byte(SetKey)
 }
 
 // allows reports whether this combination of itemTTL and itemMoved is valid for the kind.
@@ -313,28 +350,49 @@ func (i *Item) parseTimes(kind byte, b []byte) (rest []byte, ok bool) {
 	var n int
 	if kind&itemTTL != 0 {
 		i.TTL, n = minimalUvarint(b)
-		return b[max(n, 0):], n > 0 && i.TTL > 0 && i.TTL <= uint64(MaxTTL.Milliseconds())
+		validTTL := i.TTL > 0 && i.TTL <= uint64(MaxTTL.Milliseconds())
+		return b[max(n, 0):], n > 0 && validTTL
 	}
-	if i.Version, n = minimalUvarint(b); n <= 0 || i.Version >= 1<<63 { // later versions must not overflow
+
+	i.Version, n = minimalUvarint(b)
+	if n <= 0 || i.Version >= 1<<63 { // later versions must not overflow
 		return nil, false
 	}
 	b = b[n:]
+
 	i.Deadline, n = minimalUvarint(b)
-	return b[max(n, 0):], n > 0 && i.Deadline <= LastDeadline && (i.Version != 0 || i.Deadline != 0 && i.Kind == SetKey)
+	moved := i.Version != 0
+	setsDeadline := i.Deadline != 0 && i.Kind == SetKey
+	return b[max(n, 0):], n > 0 && i.Deadline <= LastDeadline && (moved || setsDeadline)
 }
 
-// wrong returns the reason why the item is invalid regardless of the company's state, or "" if it is valid.
-func (i *Item) wrong() string {
+// invalidReason returns the reason why the item is invalid regardless of the company's state, or "" if it is valid. Companies
+// store these texts, so they must not change.
+func (i *Item) invalidReason() string {
+	switch i.Kind {
+	case CheckBytes:
+		if i.Size == 0 || i.Size > MaxData || len(i.Data) != int(min(i.Size, MaxPlain)) {
+			return "a check of no bytes, of more than a message holds, or with a digest of another length"
+		}
+	case TakeBlock, FreeBlock:
+		hasReservation := !i.Of.IsZero()
+		needsReservation := i.Kind == TakeBlock
+		if i.Size == 0 || hasReservation != needsReservation {
+			return "an allocation of no bytes, or no reservation of it"
+		}
+	case SetBytes:
+		if len(i.Data) == 0 {
+			return "no bytes to write"
+		}
+	case AddWord:
+		if i.Address%8 != 0 {
+			return "an address to add to that is no multiple of 8"
+		}
+	}
+
+	badKey := len(i.Key) == 0 || len(i.Key) > MaxKey || len(i.Last) > MaxKey
 	switch {
-	case i.Kind == CheckBytes && (i.Size == 0 || i.Size > MaxData || len(i.Data) != int(min(i.Size, MaxPlain))):
-		return "a check of no bytes, of more than a message holds, or with a digest of another length"
-	case (i.Kind == TakeBlock || i.Kind == FreeBlock) && (i.Size == 0 || i.Of.IsZero() == (i.Kind == TakeBlock)):
-		return "an allocation of no bytes, or no reservation of it"
-	case i.Kind == SetBytes && len(i.Data) == 0:
-		return "no bytes to write"
-	case i.Kind == AddWord && i.Address%8 != 0:
-		return "an address to add to that is no multiple of 8"
-	case i.Kind.fields()&hasKey != 0 && (len(i.Key) == 0 || len(i.Key) > MaxKey || len(i.Last) > MaxKey):
+	case i.Kind.fields()&hasKey != 0 && badKey:
 		return "no key, or one that is too long"
 	case len(i.Key)+len(i.Data) > MaxData: // replies and snapshots could not hold such a value
 		return "more than 1 MiB of data, which is too large for one change"
@@ -342,22 +400,32 @@ func (i *Item) wrong() string {
 		return "a digest of another length"
 	case i.Counter != 0 && len(i.Data) != 8:
 		return "an increment that is not 8 bytes long"
-	case i.Kind == DropKeys && (i.Value > DropQuietly || len(i.Key) <= TableID || i.Key[TableID] < TableKeys || !bytes.HasPrefix(i.Last, i.Key[:TableID])):
+	case i.Kind == DropKeys && (i.Value > DropQuietly || !i.withinOneTable()):
 		return "an unknown option, or a range to delete that is not within the keys of one table"
 	}
 	return ""
 }
 
+// withinOneTable reports whether both ends of the item's range are in the same table, and the range starts no earlier than the
+// table's user keys.
+func (i *Item) withinOneTable() bool {
+	if len(i.Key) <= TableID || i.Key[TableID] < TableKeys {
+		return false
+	}
+	return bytes.HasPrefix(i.Last, i.Key[:TableID])
+}
+
 // minimalUvarint is like binary.Uvarint, but returns n == 0 for a varint that is not minimally encoded.
 func minimalUvarint(b []byte) (v uint64, n int) {
-	if v, n = binary.Uvarint(b); n > 1 && v < 1<<(7*(n-1)) {
+	v, n = binary.Uvarint(b)
+	if n > 1 && v < 1<<(7*(n-1)) { // it would fit into fewer bytes
 		return 0, 0
 	}
 	return v, n
 }
 
-// Doubt identifies an in-doubt transaction: a prepared one that changes the data that a read returned, if its coordinator, Home,
-// has committed it.
+// Doubt identifies an in-doubt transaction: a prepared one that would change the data that a read returned. It has done so if
+// its coordinator, Home, has committed it.
 type Doubt struct {
 	Txn  Txn
 	Home CompanyID
@@ -367,7 +435,8 @@ const doubtSize = len(ClientID{}) + 8 + 4
 
 // AppendDoubt appends the encoding of d to b. In a reply, these encodings follow the data that was read.
 func AppendDoubt(b []byte, d Doubt) []byte {
-	b = binary.LittleEndian.AppendUint64(append(b, d.Txn.Client[:]...), d.Txn.Seq)
+	b = append(b, d.Txn.Client[:]...)
+	b = binary.LittleEndian.AppendUint64(b, d.Txn.Seq)
 	return binary.LittleEndian.AppendUint32(b, uint32(d.Home))
 }
 
@@ -376,7 +445,8 @@ func ParseDoubts(b []byte) (all []Doubt, err error) {
 	for ; len(b) >= doubtSize; b = b[doubtSize:] {
 		var d Doubt
 		n := copy(d.Txn.Client[:], b)
-		d.Txn.Seq, d.Home = binary.LittleEndian.Uint64(b[n:]), CompanyID(binary.LittleEndian.Uint32(b[n+8:]))
+		d.Txn.Seq = binary.LittleEndian.Uint64(b[n:])
+		d.Home = CompanyID(binary.LittleEndian.Uint32(b[n+8:]))
 		all = append(all, d)
 	}
 	if len(b) > 0 {

@@ -23,7 +23,8 @@ type JobRequest struct {
 	Addresses []JobAddress    `json:"addresses"`
 	Args      json.RawMessage `json:"args,omitempty"` // any JSON; the job interprets it
 
-	// References has the names from which addresses came, so that the job cannot reach another allocation there. RunJob sets it.
+	// References has the names that the addresses were resolved from. They keep the job from reaching another allocation that
+	// has reused an address. RunJob sets it.
 	References []Reference `json:"references,omitempty"`
 }
 
@@ -54,10 +55,12 @@ func ParseJobAddress(s string) (JobAddress, error) {
 	} else if word != "reg" && word != "heap" {
 		return JobAddress{}, Errorf(InvalidArgument, "invalid job address %s: expected a number, reg:N or heap:ADDRESS", Quote(s))
 	}
+
 	a, err := ParseAddr(rest)
 	if err != nil {
 		return JobAddress{}, err
 	}
+
 	_, inHeap := a.Company()
 	if named {
 		if word == "heap" && !inHeap {
@@ -85,7 +88,9 @@ func (a JobAddress) Register() RegisterID { return RegisterID{Address: a.Number}
 
 // MarshalJSON encodes a register as a number if that is unambiguous and exact as a float64, and anything else as a string.
 func (a JobAddress) MarshalJSON() ([]byte, error) {
-	if s := a.String(); !a.Heap && a.Number < 1<<53 && !strings.Contains(s, ":") {
+	s := a.String()
+	exact := a.Number < 1<<53
+	if !a.Heap && exact && !strings.Contains(s, ":") {
 		return []byte(s), nil
 	}
 	return json.Marshal(a.String())
@@ -108,7 +113,8 @@ func CheckJobName(name string) error {
 	ok := name != "" && len(name) <= MaxJobName
 	for i := 0; ok && i < len(name); i++ {
 		c := name[i]
-		ok = c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || i > 0 && (c == '-' || c == '_' || c == '.')
+		punctuation := c == '-' || c == '_' || c == '.'
+		ok = isLetter(c) || isDigit(c) || (i > 0 && punctuation)
 	}
 	if !ok {
 		return Errorf(InvalidArgument, "invalid job name %s: use up to %d letters, digits, -, _ and ., starting with a letter or digit", Quote(name), MaxJobName)

@@ -32,11 +32,14 @@ func AppendFeedValue(b []byte, v *FeedValue) []byte {
 func ParseFeedValue(b []byte) (v FeedValue, ok bool) {
 	for _, field := range [...]*uint64{&v.Kind, &v.Deadline, &v.Size} {
 		var n int
-		if *field, n = binary.Uvarint(b); n <= 0 {
+		*field, n = binary.Uvarint(b)
+		if n <= 0 {
 			return FeedValue{}, false
 		}
 		b = b[n:]
 	}
 	v.Data = b
-	return v, v.Size <= MaxData && v.Deadline <= LastDeadline && (len(b) == 0 || v.Complete())
+
+	inRange := v.Size <= MaxData && v.Deadline <= LastDeadline
+	return v, inRange && (len(b) == 0 || v.Complete())
 }

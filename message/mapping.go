@@ -99,17 +99,22 @@ func (m *Mapping) Pages() int { return int((m.Size + PageSize - 1) / PageSize) }
 
 // UnitPages returns the number of pages in a unit. It stays the same as a scratch mapping grows.
 func (m *Mapping) UnitPages() int {
-	return max(1, int((max(m.Size, m.Reserve)+MaxUnits*PageSize-1)/(MaxUnits*PageSize)))
+	const onePagePerUnit = MaxUnits * PageSize // the largest mapping whose units are single pages
+	largest := max(m.Size, m.Reserve)
+	return max(1, int((largest+onePagePerUnit-1)/onePagePerUnit))
 }
 
 // UnitsOf returns the range [first, end) of the units that overlap the size bytes at a.
 func (m *Mapping) UnitsOf(a Addr, size uint64) (first, end int) {
-	from, to := max(a, m.Address), min(a+Addr(size), m.Address+Addr(m.Size))
+	from := max(a, m.Address)
+	to := min(a+Addr(size), m.Address+Addr(m.Size))
 	if from >= to {
 		return 0, 0
 	}
 	unit := Addr(m.UnitPages()) * PageSize
-	return int((from - m.Address) / unit), int((to - m.Address + unit - 1) / unit)
+	first = int((from - m.Address) / unit)
+	end = int((to - m.Address + unit - 1) / unit)
+	return first, end
 }
 
 // Member returns the member on node n, or nil if there is none.
@@ -203,13 +208,13 @@ type Recall struct {
 	Free  bool `json:"free,omitempty"` // with Close: the mapping is unlinked, so its last member need not save it
 }
 
-// The values of Mapped.Kind.
+// The address range of private memory, which follows the window of the last company.
 const (
 	PrivateSize = 256 << 30
 	PrivateBase = HeapBase + MaxCompany*WindowSize
 )
 
-// The kinds of a Mapped.
+// The values of Mapped.Kind.
 const (
 	SharedMemory  = "shared"
 	PrivateMemory = "private"
@@ -265,7 +270,8 @@ type MapdReport struct {
 func (r MapdReport) Bytes() uint64 {
 	sum := r.Stashed
 	for _, m := range r.Memories {
-		if sum += m.Here; m.Kind == SharedMemory {
+		sum += m.Here
+		if m.Kind == SharedMemory {
 			sum += m.Elsewhere // for shared memory, Elsewhere means outside the home
 		}
 	}

@@ -49,12 +49,13 @@ func (u MemoryUse) InMemory() uint64 {
 
 // WithLimits returns u with the limits of a node that has the given heap and cache sizes.
 func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
-	u.HeapLimit, u.CacheLimit = heap, cache
+	u.HeapLimit = heap
+	u.CacheLimit = cache
 	if u.Spill > 0 {
 		heap = min(heap, heap/spillIndexDivisor+u.Tables+u.Tables/spillGarbageDivisor)
 	}
 	u.Limit = heap + cache + Overhead
-	if u.Limit < heap {
+	if u.Limit < heap { // overflow
 		u.Limit = 1<<64 - 1
 	}
 	return u
@@ -63,7 +64,8 @@ func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
 // WithResident returns u with the process's resident size, and with Other set to the part of it that no other field counts.
 func (u MemoryUse) WithResident(bytes uint64) MemoryUse {
 	u.Resident = bytes
-	u.Other = bytes - min(bytes, u.InMemory()+u.Cache+u.Log+u.Tables+u.Registers)
+	counted := u.InMemory() + u.Cache + u.Log + u.Tables + u.Registers
+	u.Other = bytes - min(bytes, counted)
 	return u
 }
 
@@ -78,8 +80,15 @@ func (u MemoryUse) Parts() []MemoryPart {
 	if u.Spill > 0 {
 		u.Pages, u.Snapshots = 0, 0
 	}
-	return []MemoryPart{{"pages", u.Pages}, {"snapshots", u.Snapshots}, {"cache", u.Cache}, {"log", u.Log}, {"tables", u.Tables},
-		{"registers", u.Registers}, {"other", u.Other}}
+	return []MemoryPart{
+		{"pages", u.Pages},
+		{"snapshots", u.Snapshots},
+		{"cache", u.Cache},
+		{"log", u.Log},
+		{"tables", u.Tables},
+		{"registers", u.Registers},
+		{"other", u.Other},
+	}
 }
 
 // Full reports whether the resident size exceeds the limit.

@@ -72,8 +72,17 @@ func (m *Message) Answer(c Code, text string) *Message {
 
 // AnswerTo is like Answer, but writes the reply into a.
 func (m *Message) AnswerTo(a *Message, c Code, text string) {
-	*a = Message{Op: OK, Client: m.Client, Seq: m.Seq, Source: m.Target, Target: m.Source, Final: NoNode,
-		Company: m.Company, Status: c, Text: text}
+	*a = Message{
+		Op:      OK,
+		Client:  m.Client,
+		Seq:     m.Seq,
+		Source:  m.Target,
+		Target:  m.Source,
+		Final:   NoNode,
+		Company: m.Company,
+		Status:  c,
+		Text:    text,
+	}
 }
 
 // Fail returns a reply to m that carries err.
@@ -98,28 +107,37 @@ func (m *Message) Err() error {
 
 // Equal compares two messages field by field; nil and empty slices are equal.
 func (m *Message) Equal(n *Message) bool {
-	if m.Op != n.Op || m.Flags != n.Flags || m.Client != n.Client || m.Seq != n.Seq || m.Low != n.Low ||
-		m.Source != n.Source || m.Target != n.Target || m.Final != n.Final || m.Address != n.Address ||
-		m.Size != n.Size || m.Value != n.Value || m.Company != n.Company || m.Epoch != n.Epoch ||
-		m.Term != n.Term || m.Index != n.Index || m.Txn != n.Txn || m.Status != n.Status || m.Text != n.Text || m.Token != n.Token || m.Length != n.Length || m.Attempt != n.Attempt ||
-		m.Caller != n.Caller || len(m.Blocks) != len(n.Blocks) || len(m.Path) != len(n.Path) || !bytes.Equal(m.Data, n.Data) {
-		return false
-	}
-	if !slices.Equal(m.NameChecks, n.NameChecks) {
-		return false
-	}
-	for i := range m.Blocks {
-		a, b := &m.Blocks[i], &n.Blocks[i]
-		if a.Address != b.Address || a.Size != b.Size || a.Company != b.Company || a.Behind != b.Behind {
-			return false
-		}
-	}
-	for i := range m.Path {
-		if m.Path[i] != n.Path[i] {
-			return false
-		}
-	}
-	return true
+	return m.Op == n.Op &&
+		m.Flags == n.Flags &&
+		m.Client == n.Client &&
+		m.Seq == n.Seq &&
+		m.Low == n.Low &&
+		m.Source == n.Source &&
+		m.Target == n.Target &&
+		m.Final == n.Final &&
+		m.Address == n.Address &&
+		m.Size == n.Size &&
+		m.Value == n.Value &&
+		m.Company == n.Company &&
+		m.Epoch == n.Epoch &&
+		m.Term == n.Term &&
+		m.Index == n.Index &&
+		m.Txn == n.Txn &&
+		m.Status == n.Status &&
+		m.Text == n.Text &&
+		m.Token == n.Token &&
+		m.Length == n.Length &&
+		m.Attempt == n.Attempt &&
+		m.Caller == n.Caller &&
+		bytes.Equal(m.Data, n.Data) &&
+		slices.Equal(m.NameChecks, n.NameChecks) &&
+		slices.EqualFunc(m.Blocks, n.Blocks, sameBlock) &&
+		slices.Equal(m.Path, n.Path)
+}
+
+// sameBlock compares the fields of two blocks that a Message encodes.
+func sameBlock(a, b Block) bool {
+	return a.Address == b.Address && a.Size == b.Size && a.Company == b.Company && a.Behind == b.Behind
 }
 
 // String returns a one-line form for logs: the operation, source -> target, the final target and the main arguments.
@@ -129,6 +147,7 @@ func (m *Message) String() string {
 	if m.Final != NoNode && m.Final != m.Target {
 		fmt.Fprintf(&b, " (final %s)", m.Final)
 	}
+
 	if m.Company != 0 {
 		fmt.Fprintf(&b, " company %s", m.Company)
 	}
@@ -150,6 +169,7 @@ func (m *Message) String() string {
 	if m.Token != 0 {
 		fmt.Fprintf(&b, " token %d", m.Token)
 	}
+
 	if m.Op == OK && m.Status != Done {
 		fmt.Fprintf(&b, " %s", m.Status)
 	}

@@ -89,19 +89,22 @@ func EncodeNames(all []Name) (b []byte) {
 // ParseNames is the inverse of EncodeNames.
 func ParseNames(b []byte) (all []Name, err error) {
 	for len(b) > 0 {
-		var fields [3]uint64
+		var fields [3]uint64 // the address, the tag and the length of the name
 		for i := range fields {
 			v, n := binary.Uvarint(b)
 			if n <= 0 {
 				return nil, Errorf(InvalidArgument, "invalid list of names: entry %d is truncated", len(all))
 			}
-			fields[i], b = v, b[n:]
+			fields[i] = v
+			b = b[n:]
 		}
+
 		length := fields[2]
 		if length > min(MaxNameLen, uint64(len(b))) {
 			return nil, Errorf(InvalidArgument, "invalid list of names: entry %d is truncated or too long", len(all))
 		}
-		all, b = append(all, Name{Name: string(b[:length]), Address: Addr(fields[0]), Tag: fields[1]}), b[length:]
+		all = append(all, Name{Name: string(b[:length]), Address: Addr(fields[0]), Tag: fields[1]})
+		b = b[length:]
 	}
 	return all, nil
 }
@@ -151,10 +154,15 @@ func IsName(word string) bool {
 	ok := word != "" && len(word) <= MaxNameLen
 	for i := 0; ok && i < len(word); i++ {
 		c := word[i]
-		ok = c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || i > 0 && (c >= '0' && c <= '9' || c == '-' || c == '_')
+		allowedAfterFirst := isDigit(c) || c == '-' || c == '_'
+		ok = isLetter(c) || (i > 0 && allowedAfterFirst)
 	}
 	return ok
 }
+
+func isLetter(c byte) bool { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') }
+
+func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
 // Named returns the address of a name in this copy of the directory. It can miss names if MoreNames is set.
 func (d *Directory) Named(name string) (Addr, bool) {

@@ -11,8 +11,8 @@ type NameCheck struct {
 	Name    string `json:"name"`
 	Address Addr   `json:"address"`
 	Tag     uint64 `json:"tag"`
-	// Seen is the company's log index at the lookup. A free ends every lease on its pages, so a lease that was granted by then, and
-	// still lasts, proves that the allocation has not been freed.
+	// Seen is the company's log index at the time of the lookup. Freeing an allocation ends every lease on its pages. A lease that
+	// was granted by Seen and is still valid therefore proves that the allocation has not been freed.
 	Seen uint64 `json:"seen"`
 }
 

@@ -48,7 +48,7 @@ type Node struct {
 	Gone        bool   `json:"gone,omitempty"`    // permanently removed; its ID is never reused
 	// DiskFull means that the node is short of disk space, so that its companies refuse new data.
 	DiskFull bool `json:"disk_full,omitempty"`
-	// Lost means that a recovery of the registers gave the node up, and that it has not started since.
+	// Lost means that a recovery of the registers excluded the node, and that it has not started since.
 	Lost bool `json:"lost,omitempty"`
 	// Key is a random number that a joining node chose before it sent ADMIT, so that a retry gets the same ID.
 	Key uint64 `json:"key,omitempty"`

@@ -10,11 +10,16 @@ import (
 // select hexadecimal, octal and binary, and 1_000 is 1000. The error is strconv.ErrSyntax or strconv.ErrRange, so that the caller
 // can say what it expected.
 func ParseNumber(s string) (uint64, error) {
-	if digits := strings.TrimLeft(s, "0"); digits == "" && s != "" {
-		return 0, nil
-	} else if len(digits) < len(s) && (digits[0] == '_' || digits[0] >= '0' && digits[0] <= '9') {
-		s = strings.TrimPrefix(digits, "_") // strconv would treat a leading zero as an octal prefix
+	digits := strings.TrimLeft(s, "0")
+	if len(digits) < len(s) { // s has leading zeros
+		if digits == "" {
+			return 0, nil
+		}
+		if digits[0] == '_' || isDigit(digits[0]) {
+			s = strings.TrimPrefix(digits, "_") // strconv would treat a leading zero as an octal prefix
+		}
 	}
+
 	n, err := strconv.ParseUint(s, 0, 64)
 	if err != nil {
 		return 0, err.(*strconv.NumError).Err
@@ -50,11 +55,20 @@ func hasBasePrefix(s string) bool {
 // error.
 func stripThousandsSeparators(s string) string {
 	groups := strings.FieldsFunc(s, func(r rune) bool { return strings.ContainsRune(",.'’", r) })
-	if len(groups) < 2 || len(strings.Join(groups, ","))+strings.Count(s, "’")*2 != len(s) {
+	if len(groups) < 2 {
 		return ""
 	}
+
+	// There must be exactly one separator between two groups, and none at either end. The separator ’ takes two extra bytes.
+	expectedLen := len(strings.Join(groups, ",")) + strings.Count(s, "’")*2
+	if expectedLen != len(s) {
+		return ""
+	}
+
 	for i, g := range groups {
-		if _, err := strconv.ParseUint(g, 10, 64); err != nil || i > 0 && len(g) != 3 || len(g) > 3 {
+		_, err := strconv.ParseUint(g, 10, 64)
+		validLen := len(g) == 3 || (i == 0 && len(g) < 3) // only the first group may be short
+		if err != nil || !validLen {
 			return ""
 		}
 	}

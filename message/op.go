@@ -68,17 +68,19 @@ const (
 	REGCONF
 	REGLIST
 	REGDIGEST
-	REGCHANGE // directory: set the registers' members to those in Data. Value 1: planned at directory epoch Size. Value 0: chosen by a user at register epoch Size (0: any)
-	REGDONE   // directory: the registers' reconfiguration of epoch Value is complete
-	GOSSIP    // a packet of the failure detector; it has no reply
-	JOB       // run the job described in Data on the node that stores most of its input
-	JOBRUN    // run the job on this node
-	JOBADD    // directory: add the job module described in Data
-	JOBDROP   // directory: remove the job module named in Data
-	FAULT     // launcher: inject the fault described in Data; the reply's Data has its ID
-	HEAL      // launcher: end the faults that Data selects, or all faults; the reply's Data lists them
-	FAULTS    // launcher: list the active faults
-	CORRUPT   // launcher: flip bits in the data directory of node Value, which must be down
+	// REGCHANGE goes to the directory, and sets the registers' members to those in Data. With Value 1, a node planned the change
+	// at directory epoch Size. With Value 0, a user chose it at register epoch Size (0: any).
+	REGCHANGE
+	REGDONE // directory: the registers' reconfiguration of epoch Value is complete
+	GOSSIP  // a packet of the failure detector; it has no reply
+	JOB     // run the job described in Data on the node that stores most of its input
+	JOBRUN  // run the job on this node
+	JOBADD  // directory: add the job module described in Data
+	JOBDROP // directory: remove the job module named in Data
+	FAULT   // launcher: inject the fault described in Data; the reply's Data has its ID
+	HEAL    // launcher: end the faults that Data selects, or all faults; the reply's Data lists them
+	FAULTS  // launcher: list the active faults
+	CORRUPT // launcher: flip bits in the data directory of node Value, which must be down
 
 	GOROUTINES // return this node's goroutine stacks, as at most MaxData bytes of text
 	METRICS    // return the content of /metrics, as at most MaxData bytes of text
@@ -189,7 +191,7 @@ const (
 
 	RESOURCES // directory: record the memory and the disk alarm of the node described in Data
 
-	REGRECOVER // directory: move the registers to the nodes in Data, and give up the other members; Value is the register epoch
+	REGRECOVER // directory: move the registers to the nodes in Data, and abandon the other members; Value is the register epoch
 
 	TRACE // return the events that this node has recorded after the cursor in Data, and keep recording for a few seconds
 

@@ -86,7 +86,8 @@ func (t *Table) SlotsOf(c CompanyID) (slots []int) {
 
 // SamePlacement reports whether two definitions of a table put its keys into the same companies.
 func (t *Table) SamePlacement(u *Table) bool {
-	return t.Companies == u.Companies && t.Span == u.Span && t.Moves == u.Moves && bytes.Equal(t.Slots, u.Slots) && t.Move.Equal(u.Move)
+	sameCompanies := t.Companies == u.Companies && t.Span == u.Span
+	return sameCompanies && t.Moves == u.Moves && bytes.Equal(t.Slots, u.Slots) && t.Move.Equal(u.Move)
 }
 
 // Equal reports whether two moves are the same, and in the same state. Either may be nil.
@@ -94,7 +95,8 @@ func (m *SlotMove) Equal(n *SlotMove) bool {
 	if m == nil || n == nil {
 		return m == n
 	}
-	return m.ID == n.ID && m.From == n.From && m.To == n.To && m.Cancelled == n.Cancelled && slices.Equal(m.Slots, n.Slots)
+	sameRoute := m.From == n.From && m.To == n.To
+	return m.ID == n.ID && sameRoute && m.Cancelled == n.Cancelled && slices.Equal(m.Slots, n.Slots)
 }
 
 // Has reports whether a slot takes part in a move, which may be nil.
@@ -148,10 +150,12 @@ func (t *Table) Placement() Placement {
 			p.Companies = append(p.Companies, SlotShare{c, n})
 		}
 	}
-	if m := t.Move; m != nil && m.Cancelled {
-		p.Moving = &SlotFlow{m.To, m.From, len(m.Slots)}
-	} else if m != nil {
-		p.Moving = &SlotFlow{m.From, m.To, len(m.Slots)}
+
+	if m := t.Move; m != nil {
+		p.Moving = &SlotFlow{From: m.From, To: m.To, Slots: len(m.Slots)}
+		if m.Cancelled { // the keys are moving back
+			p.Moving.From, p.Moving.To = m.To, m.From
+		}
 	}
 	return p
 }

@@ -16,33 +16,40 @@ type RefreshRow struct {
 // AppendRefreshRow appends the encoding of a row: Item and Version as varints, then 0 if Alone is set, and otherwise the length
 // of the value plus 1, followed by the value.
 func AppendRefreshRow(b []byte, r *RefreshRow) []byte {
-	b = binary.AppendUvarint(binary.AppendUvarint(b, r.Item), r.Version)
+	b = binary.AppendUvarint(b, r.Item)
+	b = binary.AppendUvarint(b, r.Version)
 	if r.Alone {
 		return append(b, 0)
 	}
-	return append(binary.AppendUvarint(b, uint64(len(r.Value))+1), r.Value...)
+	b = binary.AppendUvarint(b, uint64(len(r.Value))+1)
+	return append(b, r.Value...)
 }
 
 // ParseRefreshRows decodes the rows of a reply to a REFRESH that examined the given number of items. Their values alias b.
 func ParseRefreshRows(b []byte, items uint64) (all []RefreshRow, err error) {
-	for next := uint64(0); len(b) > 0; {
+	var next uint64 // the lowest item that the next row may be about
+	for len(b) > 0 {
 		var r RefreshRow
 		var size uint64
 		for _, v := range [...]*uint64{&r.Item, &r.Version, &size} {
-			n := 0
-			if *v, n = binary.Uvarint(b); n <= 0 {
+			var n int
+			*v, n = binary.Uvarint(b)
+			if n <= 0 {
 				return nil, Errorf(Internal, "the list of values is truncated")
 			}
 			b = b[n:]
 		}
-		if r.Alone = size == 0; !r.Alone {
+
+		r.Alone = size == 0
+		if !r.Alone {
 			size--
 		}
 		if size > uint64(len(b)) || r.Item < next || r.Item >= items {
 			return nil, Errorf(Internal, "the list of values is truncated or out of order")
 		}
 		next = r.Item + 1
-		r.Value, b = b[:size:size], b[size:]
+		r.Value = b[:size:size]
+		b = b[size:]
 		all = append(all, r)
 	}
 	return all, nil

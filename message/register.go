@@ -97,7 +97,9 @@ func (t *Tag) UnmarshalJSON(b []byte) error {
 	if err != nil || len(w) != len(t.Writer) {
 		return Errorf(InvalidArgument, "invalid writer ID %s: expected 32 hexadecimal digits", Quote(j.Writer))
 	}
-	t.TS, t.Writer, t.Op = j.TS, ClientID(w), j.Op
+	t.TS = j.TS
+	t.Writer = ClientID(w)
+	t.Op = j.Op
 	return nil
 }
 
@@ -105,7 +107,10 @@ func (t *Tag) UnmarshalJSON(b []byte) error {
 func (m *Message) Tag() Tag { return Tag{TS: m.Value, Writer: m.Txn.Client, Op: m.Txn.Seq} }
 
 // SetTag sets the fields that Tag reads.
-func (m *Message) SetTag(t Tag) { m.Value, m.Txn = t.TS, Txn{Client: t.Writer, Seq: t.Op} }
+func (m *Message) SetTag(t Tag) {
+	m.Value = t.TS
+	m.Txn = Txn{Client: t.Writer, Seq: t.Op}
+}
 
 // Register returns the register of a register message, which carries the space in Company and the number in Address.
 func (m *Message) Register() RegisterID {
@@ -114,7 +119,8 @@ func (m *Message) Register() RegisterID {
 
 // SetRegister sets the fields that Register reads.
 func (m *Message) SetRegister(r RegisterID) {
-	m.Company, m.Address = CompanyID(r.Space), Addr(r.Address)
+	m.Company = CompanyID(r.Space)
+	m.Address = Addr(r.Address)
 }
 
 // Member is a node that stores registers. After losing its disk, the node has a new incarnation and counts as a different member.
@@ -138,7 +144,7 @@ type Registers struct {
 	Replicas int      `json:"replicas"`          // per register
 	Members  []Member `json:"members"`           // sorted by node
 	Next     []Member `json:"next,omitempty"`    // sorted by node
-	// Lost lists the members that a recovery has given up. The reconfiguration in progress does not wait for them.
+	// Lost lists the members that a recovery has excluded. The reconfiguration in progress does not wait for them.
 	Lost []Member `json:"lost,omitempty"`
 	// Discarded maps each node that a recovery excluded to the epoch at which the latest such recovery ended. The node must
 	// delete the values that it stored before that epoch, because its tags may exceed those of later writes.
@@ -196,7 +202,8 @@ func (r Registers) LayoutAt(epoch uint64) RegisterLayout {
 // KnowsLayouts is the Length of a register request whose sender follows Registers.Sites and Registers.NextLayout.
 const KnowsLayouts = 1
 
-// RegistersUnused reports whether the nodes record the use of UserSpace, and none has. A node that cannot reach the directory does so late.
+// RegistersUnused reports whether the cluster's format records the first use of UserSpace, and no node has recorded one. A node
+// that cannot reach the directory records its use late.
 func (d *Directory) RegistersUnused() bool {
 	return d.Format() >= RegisterUseFormat && !d.RegistersUsed
 }
@@ -206,15 +213,20 @@ const MaxReplicas = 9
 
 // Check validates a configuration that was received from another process.
 func (r Registers) Check() error {
-	if next := r.Target().Replicas; r.Epoch == 0 || min(r.Replicas, next) < 1 || max(r.Replicas, next) > MaxReplicas || len(r.Members) == 0 {
-		return Errorf(InvalidArgument, "invalid register configuration: %d replicas on %d nodes in epoch %d", r.Replicas, len(r.Members), r.Epoch)
+	target := r.Target().Replicas
+	validReplicas := min(r.Replicas, target) >= 1 && max(r.Replicas, target) <= MaxReplicas
+	if r.Epoch == 0 || !validReplicas || len(r.Members) == 0 {
+		return Errorf(InvalidArgument, "invalid register configuration: %d replicas on %d nodes in epoch %d",
+			r.Replicas, len(r.Members), r.Epoch)
 	}
+
 	for _, list := range [][]Member{r.Members, r.Next} {
 		if len(list) > MaxNodes {
 			return Errorf(InvalidArgument, "invalid register configuration: %d members, but the limit is %d", len(list), MaxNodes)
 		}
 		for i, m := range list {
-			if m.Node >= MaxNodes || i > 0 && list[i-1].Node >= m.Node {
+			outOfOrder := i > 0 && list[i-1].Node >= m.Node
+			if m.Node >= MaxNodes || outOfOrder {
 				return Errorf(InvalidArgument, "invalid register configuration: node %s is out of order or out of range", m.Node)
 			}
 		}
@@ -226,6 +238,7 @@ func (r Registers) Check() error {
 func (r Registers) Clone() Registers {
 	r.Members = append([]Member(nil), r.Members...)
 	r.Next = append([]Member(nil), r.Next...)
-	r.Lost, r.Discarded = append([]Member(nil), r.Lost...), maps.Clone(r.Discarded)
+	r.Lost = append([]Member(nil), r.Lost...)
+	r.Discarded = maps.Clone(r.Discarded)
 	return r
 }

@@ -36,8 +36,10 @@ func ScanReply(a *Message) (mode ScanMode, more bool) {
 // NewScan returns a SCAN for up to limit keys in [from, before). budget matters only with ScanValues.
 func NewScan(mode ScanMode, from, before []byte, limit, budget uint64) *Message {
 	m := New(SCAN)
-	m.Value, m.Size = uint64(mode), budget
-	m.Data = AppendItem(nil, &Item{Kind: CheckKeys, Key: from, Last: before, Size: limit, Data: make([]byte, sha256.Size)})
+	m.Value = uint64(mode)
+	m.Size = budget
+	keys := Item{Kind: CheckKeys, Key: from, Last: before, Size: limit, Data: make([]byte, sha256.Size)}
+	m.Data = AppendItem(nil, &keys)
 	return m
 }
 
@@ -58,18 +60,20 @@ func (r *Row) Complete() bool { return uint64(len(r.Value)) == r.Size }
 
 // AppendRow encodes a key and its version. A CheckKeys has the SHA-256 of these encodings.
 func AppendRow(b, key []byte, version uint64) []byte {
-	b = binary.AppendUvarint(b, uint64(len(key)))
-	return binary.AppendUvarint(append(b, key...), version)
+	b = appendBytes(b, key)
+	return binary.AppendUvarint(b, version)
 }
 
 // AppendScanRow encodes a row of the reply to a SCAN.
 func AppendScanRow(b []byte, mode ScanMode, r *Row) []byte {
-	b = binary.AppendUvarint(binary.AppendUvarint(AppendRow(b, r.Key, r.Version), r.Kind), r.Size)
+	b = AppendRow(b, r.Key, r.Version)
+	b = binary.AppendUvarint(b, r.Kind)
+	b = binary.AppendUvarint(b, r.Size)
 	if mode != ScanPlain {
 		b = binary.AppendUvarint(b, r.Deadline)
 	}
 	if mode == ScanValues {
-		b = append(binary.AppendUvarint(b, uint64(len(r.Value))), r.Value...)
+		b = appendBytes(b, r.Value)
 	}
 	return b
 }
@@ -81,14 +85,20 @@ func ParseRows(b []byte) (all []Row, err error) { return ParseScanRows(ScanPlain
 func ParseScanRows(mode ScanMode, b []byte) (all []Row, err error) {
 	in := varintReader{rest: b}
 	for len(in.rest) > 0 {
-		r := Row{Key: in.bytes(), Version: in.number(), Kind: in.number(), Size: in.number()}
+		r := Row{
+			Key:     in.bytes(),
+			Version: in.number(),
+			Kind:    in.number(),
+			Size:    in.number(),
+		}
 		if mode != ScanPlain {
 			r.Deadline = in.number()
 		}
 		if mode == ScanValues {
 			r.Value = in.bytes()
 		}
-		if in.failed || len(r.Value) > 0 && !r.Complete() {
+		partialValue := len(r.Value) > 0 && !r.Complete()
+		if in.failed || partialValue {
 			return nil, Errorf(Internal, "the list of keys is truncated")
 		}
 		all = append(all, r)
@@ -106,10 +116,8 @@ type Tally struct {
 // AppendTally encodes a tally.
 func AppendTally(b []byte, t Tally) []byte {
 	b = binary.AppendUvarint(b, t.Count)
-	for _, v := range [...][]byte{t.Digest, t.Next} {
-		b = append(binary.AppendUvarint(b, uint64(len(v))), v...)
-	}
-	return b
+	b = appendBytes(b, t.Digest)
+	return appendBytes(b, t.Next)
 }
 
 // ParseTally decodes a tally, which shares the memory of b.
@@ -131,7 +139,8 @@ type varintReader struct {
 func (r *varintReader) number() uint64 {
 	v, n := binary.Uvarint(r.rest)
 	if n <= 0 {
-		r.rest, r.failed = nil, true
+		r.rest = nil
+		r.failed = true
 		return 0
 	}
 	r.rest = r.rest[n:]
@@ -141,7 +150,8 @@ func (r *varintReader) number() uint64 {
 func (r *varintReader) bytes() []byte {
 	n := r.number()
 	if n > uint64(len(r.rest)) {
-		r.rest, r.failed = nil, true
+		r.rest = nil
+		r.failed = true
 		return nil
 	}
 	b := r.rest[:n:n]

@@ -48,13 +48,13 @@ type Signer struct {
 }
 
 // In reports whether the signer was in Registers.Members in the given epoch.
-func (s *Signer) In(epoch uint64) (is bool) {
+func (s *Signer) In(epoch uint64) (member bool) {
 	for _, e := range s.Epochs {
 		if e <= epoch {
-			is = !is
+			member = !member // it joined or left in epoch e
 		}
 	}
-	return is
+	return member
 }
 
 // Writer is a key that writes signed registers.

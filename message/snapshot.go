@@ -19,8 +19,8 @@ const (
 	SnapRelease     = 4 // unfreeze it
 )
 
-// SnapIrregular is the bit of a hold's token which says that its client may be silent for long. Older clients always set it. A
-// client that clears it polls every node once a second throughout the hold, so the nodes notice its death sooner.
+// SnapIrregular is a bit in the token of a freeze (SnapHold). It says that the client may be silent for a long time. Older clients
+// always set it. A client that clears it polls every node once a second during the freeze, so the nodes notice its death sooner.
 const SnapIrregular = 1
 
 // Snapshot is an entry in the directory's list of snapshots. A snapshot is a point-in-time copy of the whole heap.
@@ -73,22 +73,25 @@ const LastSnapshot = "last"
 // AllSnapshots stands for every snapshot in a KEPT that has a node verify its copies. It is not a prefix of any ID.
 const AllSnapshots = "*"
 
-// FindSnapshot returns the only snapshot whose ID has the prefix begin, or the most recent one if begin is LastSnapshot.
-func FindSnapshot(all []Snapshot, begin string) (Snapshot, error) {
-	if begin == LastSnapshot {
+// FindSnapshot returns the only snapshot whose ID starts with prefix, or the most recent one if prefix is LastSnapshot.
+func FindSnapshot(all []Snapshot, prefix string) (Snapshot, error) {
+	if prefix == LastSnapshot {
 		if len(all) == 0 {
 			return Snapshot{}, Errorf(Missing, "no snapshots exist; run `snap` to take one")
 		}
 		return all[len(all)-1], nil
 	}
-	all = slices.DeleteFunc(slices.Clone(all), func(s Snapshot) bool { return !strings.HasPrefix(s.ID, strings.ToLower(begin)) })
+
+	matches := slices.DeleteFunc(slices.Clone(all), func(s Snapshot) bool {
+		return !strings.HasPrefix(s.ID, strings.ToLower(prefix))
+	})
 	switch {
-	case len(all) == 0 || begin == "":
-		return Snapshot{}, Errorf(Missing, "no snapshot ID starts with %s; run `snap ls` to list the snapshots", Quote(begin))
-	case len(all) > 1:
-		return Snapshot{}, Errorf(InvalidArgument, "%d snapshot IDs start with %s; give more digits", len(all), Quote(begin))
+	case len(matches) == 0 || prefix == "":
+		return Snapshot{}, Errorf(Missing, "no snapshot ID starts with %s; run `snap ls` to list the snapshots", Quote(prefix))
+	case len(matches) > 1:
+		return Snapshot{}, Errorf(InvalidArgument, "%d snapshot IDs start with %s; give more digits", len(matches), Quote(prefix))
 	}
-	return all[0], nil
+	return matches[0], nil
 }
 
 // Schedule configures automatic snapshots. The cluster retains the newest Keep of them.
@@ -165,7 +168,7 @@ type Checked struct {
 	Mended uint64 `json:"mended"` // damaged chunks that were repaired
 	Lost   uint64 `json:"lost"`   // damaged chunks of which no other node has an intact copy
 	Anew   bool   `json:"anew"`   // the store's metadata was damaged, so the node fetches everything again
-	// FromHeap counts those of Mended that no other node had, and that the node wrote again from the heap.
+	// FromHeap counts the repaired chunks that no other node had, and that the node therefore rebuilt from the heap.
 	FromHeap uint64 `json:"from_heap,omitempty"`
 }
 
@@ -200,7 +203,8 @@ func (r SnapshotRecord) RegisterCount() uint64 {
 // their numbers.
 func (r SnapshotRecord) LacksCompanies() bool {
 	n := len(r.Companies)
-	return r.Incomplete || n > 0 && int(r.Companies[n-1]) != n
+	hasGap := n > 0 && int(r.Companies[n-1]) != n
+	return r.Incomplete || hasGap
 }
 
 // SnapshotVersion is the version of a record without registers. One with registers has version 2.

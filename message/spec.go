@@ -111,14 +111,37 @@ var (
 
 // logged builds the row of an operation that goes through a log. Such an operation is never safe to run late. It is not
 // Repeatable either, because the log deduplicates it.
-func logged(name string, to Target, from Sender, role Access, logText string, receipt receiptRule, doubt doubtRule, f formatRule) Spec {
-	return Spec{Name: name, Target: to, From: from, Access: role, Logged: true, LogText: logText, Format: f.format, Lacks: f.lacks,
-		Receipt: bool(receipt), InDoubt: bool(doubt), NotLate: true, initialized: true}
+func logged(
+	name string, to Target, from Sender, role Access, logText string,
+	receipt receiptRule, doubt doubtRule, f formatRule,
+) Spec {
+	return Spec{
+		Name:        name,
+		Target:      to,
+		From:        from,
+		Access:      role,
+		Logged:      true,
+		LogText:     logText,
+		Format:      f.format,
+		Lacks:       f.lacks,
+		Receipt:     bool(receipt),
+		InDoubt:     bool(doubt),
+		NotLate:     true,
+		initialized: true,
+	}
 }
 
 // unlogged builds the row of a request that goes through no log.
 func unlogged(name string, to Target, from Sender, role Access, repeat repeatRule, late lateRule) Spec {
-	return Spec{Name: name, Target: to, From: from, Access: role, Repeatable: bool(repeat), NotLate: bool(late), initialized: true}
+	return Spec{
+		Name:        name,
+		Target:      to,
+		From:        from,
+		Access:      role,
+		Repeatable:  bool(repeat),
+		NotLate:     bool(late),
+		initialized: true,
+	}
 }
 
 // reply builds the row of an operation that only appears in replies.

@@ -96,7 +96,9 @@ func (d *Directory) Table(name string) *Table {
 
 // FindTable returns the index of the named table in d.Tables, or the index at which to insert it, and whether it exists.
 func (d *Directory) FindTable(name string) (int, bool) {
-	return slices.BinarySearchFunc(d.Tables, name, func(t Table, name string) int { return strings.Compare(t.Name, name) })
+	return slices.BinarySearchFunc(d.Tables, name, func(t Table, name string) int {
+		return strings.Compare(t.Name, name)
+	})
 }
 
 // TableDrop is the data of a TABLEDROP.

@@ -67,22 +67,28 @@ func ParseSize(s string) (uint64, error) {
 	bad := func(why string) (uint64, error) {
 		return 0, Errorf(InvalidArgument, "invalid size %s: %s", Quote(s), why)
 	}
-	i := len(s)
+
+	// Split s into a whole number, the digits after a decimal point, and a unit.
+	numberEnd := len(s)
 	if !hasBasePrefix(s) { // after a base prefix, letters may be digits
-		i -= len(strings.TrimLeft(s, "0123456789_"))
+		numberEnd -= len(strings.TrimLeft(s, "0123456789_"))
 	}
-	unit, fraction := strings.ToLower(s[i:]), ""
+	unit := strings.ToLower(s[numberEnd:])
+	fraction := ""
 	if strings.HasPrefix(unit, ".") && strings.HasSuffix(unit, "ib") { // 1.5k could be a file name
 		rest := strings.TrimLeft(unit[1:], "0123456789")
-		fraction, unit = unit[1:len(unit)-len(rest)], rest
+		fraction = unit[1 : len(unit)-len(rest)]
+		unit = rest
 	}
-	shift, ok := sizeUnitShifts[strings.TrimPrefix(unit, " ")]
-	ok = ok && unit != " " && (fraction != "" || !strings.Contains(s, "."))
-	n, err := ParseNumber(s[:i])
+
+	shift, knownUnit := sizeUnitShifts[strings.TrimPrefix(unit, " ")]
+	strayPoint := fraction == "" && strings.Contains(s, ".")
+	validSuffix := knownUnit && unit != " " && !strayPoint
+	n, err := ParseNumber(s[:numberEnd])
 	switch {
 	case errors.Is(err, strconv.ErrRange):
 		return bad("the number does not fit in 64 bits")
-	case err != nil || !ok:
+	case err != nil || !validSuffix:
 		if plain := stripThousandsSeparators(s); plain != "" {
 			return bad("write " + plain)
 		}
@@ -91,16 +97,17 @@ func ParseSize(s string) (uint64, error) {
 		return bad("the number does not fit in 64 bits")
 	}
 	n <<= shift
+
 	if fraction != "" {
-		scale := uint64(1)
+		scale := uint64(1) // the fraction is part/scale
 		for range fraction[:min(len(fraction), maxFractionDigits)] {
 			scale *= 10
 		}
 		part, err := strconv.ParseUint(fraction, 10, 64)
-		if err != nil || len(fraction) > maxFractionDigits || part<<shift%scale != 0 {
+		if err != nil || len(fraction) > maxFractionDigits || (part<<shift)%scale != 0 {
 			return bad("not a whole number of bytes")
 		}
-		n += part << shift / scale // less than one unit, so the sum cannot overflow
+		n += (part << shift) / scale // less than one unit, so the sum cannot overflow
 	}
 	return n, nil
 }
@@ -109,13 +116,20 @@ func ParseSize(s string) (uint64, error) {
 const maxFractionDigits = 6
 
 // sizeUnitShifts maps each unit of size to its base-2 logarithm.
-var sizeUnitShifts = map[string]uint{"": 0, "b": 0, "byte": 0, "bytes": 0, "k": 10, "kb": 10, "kib": 10, "m": 20, "mb": 20, "mib": 20,
-	"g": 30, "gb": 30, "gib": 30, "t": 40, "tb": 40, "tib": 40}
+var sizeUnitShifts = map[string]uint{
+	"": 0, "b": 0, "byte": 0, "bytes": 0,
+	"k": 10, "kb": 10, "kib": 10,
+	"m": 20, "mb": 20, "mib": 20,
+	"g": 30, "gb": 30, "gib": 30,
+	"t": 40, "tb": 40, "tib": 40,
+}
 
 // FormatSize formats a size as a command argument that ParseSize accepts, in the largest unit that is exact.
 func FormatSize(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
-		if shift := 40 - 10*i; n >= 1<<shift && n&(1<<shift-1) == 0 {
+		shift := 40 - 10*i
+		unitBytes := uint64(1) << shift
+		if n >= unitBytes && n%unitBytes == 0 {
 			return strconv.FormatUint(n>>shift, 10) + unit
 		}
 	}
@@ -126,8 +140,10 @@ func FormatSize(n uint64) string {
 // in which the size is at least 1 and a multiple of 0.5.
 func SizeText(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
-		if half := uint64(1) << (39 - 10*i); n >= 2*half && n%half == 0 {
-			return strconv.FormatUint(n/half/2, 10) + strings.Repeat(".5", int(n/half%2)) + " " + unit // a float64 would lose precision
+		half := uint64(1) << (39 - 10*i)
+		if n >= 2*half && n%half == 0 {
+			halves := n / half // a float64 would lose precision
+			return strconv.FormatUint(halves/2, 10) + strings.Repeat(".5", int(halves%2)) + " " + unit
 		}
 	}
 	if n == 1 {
@@ -235,7 +251,14 @@ const (
 	Tabled                 // stores table values
 )
 
-var stateNames = [...]string{Free: "free", Allocated: "allocated", Reserved: "reserved", Part: "part", Freeing: "freeing", Tabled: "tabled"}
+var stateNames = [...]string{
+	Free:      "free",
+	Allocated: "allocated",
+	Reserved:  "reserved",
+	Part:      "part",
+	Freeing:   "freeing",
+	Tabled:    "tabled",
+}
 
 func (s State) String() string {
 	if int(s) < len(stateNames) {
@@ -519,6 +542,7 @@ func (d *Directory) Links() []Edge {
 	if len(edges) == 0 {
 		return nil
 	}
+
 	inTopology := make([]bool, len(d.Nodes))
 	for _, e := range edges {
 		for _, n := range []NodeID{e.A, e.B} {
@@ -527,12 +551,15 @@ func (d *Directory) Links() []Edge {
 			}
 		}
 	}
+
 	for i := max(0, d.Settings.Nodes); i < len(d.Nodes); i++ {
 		if inTopology[i] || d.Nodes[i].Gone {
 			continue
 		}
 		for j := range d.Nodes {
-			if !d.Nodes[j].Gone && (j < i || inTopology[j]) && j != i {
+			// Two nodes that both joined later get their link once, when i is the later one.
+			needsLink := j != i && (j < i || inTopology[j])
+			if needsLink && !d.Nodes[j].Gone {
 				edges = append(edges, Edge{A: NodeID(j), B: NodeID(i)})
 			}
 		}

@@ -20,7 +20,10 @@ type View interface{ Operands() Operands }
 // Set replaces all four operands of m with the encoding of v. It is generic so that v is not boxed.
 func Set[V View](m *Message, v V) {
 	o := v.Operands()
-	m.Size, m.Value, m.Token, m.Length = o.Size, o.Value, o.Token, o.Length
+	m.Size = o.Size
+	m.Value = o.Value
+	m.Token = o.Token
+	m.Length = o.Length
 }
 
 func oneIf(b bool) uint64 {
@@ -59,7 +62,10 @@ func (m *Message) Leaf() (number uint64, ok bool) { return m.Low - 1, m.Low != 0
 func (m *Message) ReadCounts() (oneRound, twoRounds uint64) { return m.Seq, m.Low }
 
 // SetReadCounts is the inverse of ReadCounts.
-func (m *Message) SetReadCounts(oneRound, twoRounds uint64) { m.Seq, m.Low = oneRound, twoRounds }
+func (m *Message) SetReadCounts(oneRound, twoRounds uint64) {
+	m.Seq = oneRound
+	m.Low = twoRounds
+}
 
 // RegisterEpoch returns the epoch of the sender's configuration in a message about registers: section 6.
 func (m *Message) RegisterEpoch() uint64 { return m.Term }
@@ -68,4 +74,7 @@ func (m *Message) RegisterEpoch() uint64 { return m.Term }
 func (m *Message) Incarnation() uint64 { return m.Index }
 
 // SetReplica sets RegisterEpoch and Incarnation.
-func (m *Message) SetReplica(epoch, incarnation uint64) { m.Term, m.Index = epoch, incarnation }
+func (m *Message) SetReplica(epoch, incarnation uint64) {
+	m.Term = epoch
+	m.Index = incarnation
+}

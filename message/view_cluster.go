@@ -110,11 +110,20 @@ type LogRequest struct {
 }
 
 func (v LogRequest) Operands() Operands {
-	return Operands{Value: v.Count, Size: oneIf(v.AllCompanies), Length: oneIf(v.Details) | oneIf(v.Raft)<<1}
+	return Operands{
+		Value:  v.Count,
+		Size:   oneIf(v.AllCompanies),
+		Length: oneIf(v.Details) | oneIf(v.Raft)<<1,
+	}
 }
 
 func (m *Message) LogRequest() LogRequest {
-	return LogRequest{Count: m.Value, AllCompanies: m.Size == 1, Details: m.Length&1 != 0, Raft: m.Length&2 != 0}
+	return LogRequest{
+		Count:        m.Value,
+		AllCompanies: m.Size == 1,
+		Details:      m.Length&1 != 0,
+		Raft:         m.Length&2 != 0,
+	}
 }
 
 // PulseRequest is a PULSE: section 14.
@@ -191,5 +200,11 @@ func (v StoreRequest) Operands() Operands {
 }
 
 func (m *Message) StoreRequest() StoreRequest {
-	return StoreRequest{Step: m.Value, Token: m.Token, Sent: m.Size, HasSource: m.Length != 0, Source: NodeID(max(m.Length, 1) - 1)}
+	return StoreRequest{
+		Step:      m.Value,
+		Token:     m.Token,
+		Sent:      m.Size,
+		HasSource: m.Length != 0,
+		Source:    NodeID(max(m.Length, 1) - 1),
+	}
 }

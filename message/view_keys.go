@@ -31,9 +31,16 @@ func (v GetReply) Operands() Operands {
 }
 
 func (m *Message) GetReply() GetReply {
-	v := GetReply{Version: m.Length, Type: m.Value, Size: m.Size, LeftMS: max(m.Token, 1) - 1, Live: m.Token == 1}
+	v := GetReply{
+		Version: m.Length,
+		Type:    m.Value,
+		Size:    m.Size,
+		LeftMS:  max(m.Token, 1) - 1,
+		Live:    m.Token == 1,
+	}
 	if v.Version == 0 {
-		v.Type, v.Newest = 0, m.Value
+		v.Type = 0
+		v.Newest = m.Value
 	}
 	return v
 }
@@ -74,11 +81,20 @@ type ChangeReply struct {
 }
 
 func (v ChangeReply) Operands() Operands {
-	return Operands{Value: oneIf(v.Applied), Length: v.Version, Size: oneIf(v.HasHash)<<32 | uint64(v.Hash)}
+	return Operands{
+		Value:  oneIf(v.Applied),
+		Length: v.Version,
+		Size:   oneIf(v.HasHash)<<32 | uint64(v.Hash),
+	}
 }
 
 func (m *Message) ChangeReply() ChangeReply {
-	return ChangeReply{Applied: m.Value == 1, Version: m.Length, HasHash: m.Size&(1<<32) != 0, Hash: uint32(m.Size)}
+	return ChangeReply{
+		Applied: m.Value == 1,
+		Version: m.Length,
+		HasHash: m.Size&(1<<32) != 0,
+		Hash:    uint32(m.Size),
+	}
 }
 
 // IncrementReply is the reply to a successful CHANGE whose last item is an increment. It extends [ChangeReply].
