@@ -60,5 +60,5 @@ raced_packages() {
 	{
 		test_files '"dmalloc/internal/testing/testcluster"'
 		test_files . | grep -E '^\./(certs|client|node|repl|internal/(integration|server|testing/memnet))/|^\./(internal/(core/(company/pagestore|leases/cache)|transport|lab/drill))/[^/]+$'
-	} | packages | grep -vE '/testdata/|^\./cmd/|/repl/(hexdump|top)$|/server/(programs/mapd|company/(owner/raw|owner/tanlog|spill)|snapshots/chunkstore)$'
+	} | packages | grep -vE '/testdata/|^\./cmd/|^\./internal/e2e$|/repl/(hexdump|top)$|/server/(programs/mapd|company/(owner/raw|owner/tanlog|spill)|snapshots/chunkstore)$'
 }

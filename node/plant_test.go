@@ -16,7 +16,7 @@ func init() {
 	planted.Init(func(name string) bool { return owner.Plant(name) || client.Plant(name) || Plant(name) })
 }
 
-// The other bugs of owners, holders and clients need real processes to show; cmd/dmalloc has them.
+// The other bugs of owners, holders and clients need real processes to show; internal/e2e has them.
 func TestPlantedBugsFail(t *testing.T) {
 	ofClients := slices.DeleteFunc(client.Plants(), func(name string) bool { return slices.Contains(locks.Plants(), name) })
 	planted.Fail(t, append(ofClients, "hasty-all"), []planted.Bug{

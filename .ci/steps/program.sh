@@ -1,4 +1,6 @@
 # Runs the long tests of the built program: processes, signals, terminals, namespaces, paging and Chromium.
 install_node_modules
-names=$(long_tests cmd/dmalloc | this_part | exactly)
-tested go test -tags long -timeout 45m -run "$names" ./cmd/dmalloc
+files=$(tagged long ./cmd/dmalloc && tagged long ./internal/e2e)
+names=$(test_names <<<"$files" | this_part)
+selected=$(xargs grep -lwF "$names" <<<"$files" | packages)
+tested go test -tags long -timeout 45m -run "$(exactly <<<"$names")" $selected

@@ -13,7 +13,7 @@ import (
 	"dmalloc/node"
 )
 
-// These tests send the requests of a client that ignores sites. TestReleasedShellWithZones in cmd/dmalloc runs a real one.
+// These tests send the requests of a client that ignores sites. TestReleasedShellWithZones in internal/e2e runs a real one.
 
 // zoneOutage is a cluster of three zones that has lost the zone of nodes 0 and 3.
 type zoneOutage struct {

@@ -292,7 +292,7 @@ def test_mapping(direct, cluster, mapping_python, name):
 
 def test_mapping_without_userfaultfd_is_an_error_and_not_a_crash(direct, cluster, mapping_python, name, tmp_path):
     direct.put_array(name, [1])
-    run("cc", "-D_GNU_SOURCE", "-o", tmp_path / "confined", ROOT / "cmd/dmalloc/testdata/programs/confined.c")
+    run("cc", "-D_GNU_SOURCE", "-o", tmp_path / "confined", ROOT / "internal/e2e/testdata/programs/confined.c")
     program = f"""if True:
         import dmalloc
         try:

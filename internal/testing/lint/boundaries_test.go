@@ -45,7 +45,7 @@ func containsNode(typ ast.Expr) (found bool) {
 
 // nodeTests are the packages whose test binaries may contain package node. Linking one such binary costs as much processor time as
 // running dozens of cluster tests.
-var nodeTests = []string{"cmd/dmalloc", "internal/daemon", "internal/integration", "node"}
+var nodeTests = []string{"cmd/dmalloc", "internal/daemon", "internal/e2e", "internal/integration", "node"}
 
 // clusterTests reports each other package whose tests import node, directly or through other packages.
 func clusterTests(all []source) (complaints []string) {

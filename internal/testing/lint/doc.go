@@ -10,7 +10,7 @@
 //	LINT6   labels   The label of an invariant in a doc.go begins with the package's name, and is unique.
 //	LINT7   name     No package is called util.
 //	LINT10  node     No type but the adapter for service.Host holds a *Node.
-//	LINT11  tests    Only four test binaries contain a node: cmd/dmalloc, internal/daemon, internal/integration and node.
+//	LINT11  tests    Only five test binaries contain a node: cmd/dmalloc, node, and internal/daemon, e2e and integration.
 //	LINT12  shell    Below repl, only package features imports a package that contributes commands.
 //	LINT13  routes   Below internal/server/web, only package features imports a package that contributes routes.
 //

@@ -11,7 +11,7 @@ import (
 // sourcePath matches the path of an internal package, or of a Go file from the root of the repository.
 var sourcePath = regexp.MustCompile(`(?:^|[\s(` + "`" + `])(internal(?:/[a-z0-9_]+)+(?:\.go)?|(?:client|node|repl|message|cmd)(?:/[a-z0-9_]+)+\.go)(?:$|[\s,;:)` + "`" + `]|\.(?:\s|$))`)
 
-// Moving code must not leave comments that point at nothing. The tests of cmd/dmalloc check the paths in the docs.
+// Moving code must not leave comments that point at nothing. The tests of package manual check the paths in the docs.
 func TestPathsInCommentsExist(t *testing.T) {
 	root := os.DirFS("../../..")
 	texts := map[string]string{}

@@ -39,6 +39,7 @@ var groups = []group{
 	{"command", []string{"cmd"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node", "daemon", "lab", "shell"}},
 	{"matrix", []string{"internal/testing/matrix"}, []string{"message", "core", "tools", "client", "server", "node", "testcluster", "lab", "shell"}},
 	{"integration", []string{"internal/integration"}, nil}, // it has only tests
+	{"e2e", []string{"internal/e2e"}, nil}, // likewise
 }
 
 // pureGroups hold the pure core.

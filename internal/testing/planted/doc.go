@@ -5,7 +5,7 @@
 //
 // What a bug is and where it stands is its room's business: plant.go there, behind the build tag planted, and its
 // plant_none.go, whose constants make the compiler leave the bug out of the product. This package is imported by
-// tests alone. Bugs that need real processes to show are in cmd/dmalloc.
+// tests alone. Bugs that need real processes to show are in internal/e2e.
 package planted
 
 import (

@@ -11,7 +11,7 @@ import (
 const SampleAddress = `"0x500000001000"`
 
 // SampleBody returns an example of a body with the fields. People paste it from an error into their next request, so it has to work.
-// TestHintsWork in cmd/dmalloc sends each one.
+// TestHintsWork in internal/e2e sends each one.
 func SampleBody(fields []Field) string {
 	if len(fields) == 0 {
 		return "no body, or {}"

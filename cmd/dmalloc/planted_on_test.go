@@ -1,6 +1,0 @@
-//go:build planted
-
-package main
-
-// buildTags are the tags of the program under test. It has no bug unless DMALLOC_PLANT names one.
-const buildTags = "planted"

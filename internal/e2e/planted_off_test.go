@@ -1,0 +1,5 @@
+//go:build !planted
+
+package e2e
+
+const buildTags = ""
