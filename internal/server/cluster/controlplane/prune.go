@@ -44,6 +44,7 @@ func (s *Service) tick() {
 	if len(all) == 0 {
 		return
 	}
+
 	s.pruning.Store(true)
 	s.host.Go(func() { // it fails only when the node stops
 		defer s.pruning.Store(false)
@@ -61,6 +62,7 @@ func (s *Service) prune(nodes map[message.NodeID]string) (all bool) {
 	if err != nil && !s.cfg.Standalone && message.CodeOf(err) != message.Unsupported {
 		return false
 	}
+
 	all = true
 	for id, why := range nodes {
 		if slices.ContainsFunc(launched, func(n control.Node) bool { return n.ID == id }) {

@@ -61,7 +61,8 @@ func (s *Service) Service() service.Service {
 }
 
 func (s *Service) handle(m *message.Message, reply service.Reply) {
-	if !s.host.Go(func() { reply(s.serve(m)) }) {
+	started := s.host.Go(func() { reply(s.serve(m)) })
+	if !started {
 		reply(m.Fail(s.stopping()))
 	}
 }
@@ -70,15 +71,17 @@ func (s *Service) stopping() error {
 	return message.Errorf(message.Unavailable, "node %s is shutting down; try another node", s.host.ID())
 }
 
+// serve forwards a request to the launcher, or executes it if there is none, and returns the reply.
 func (s *Service) serve(m *message.Message) *message.Message {
 	ctx, cancel := wait.Within(s.host.Context(), launcherTimeout)
 	defer cancel()
+
 	if !s.cfg.Standalone {
-		wait := ctx
+		passCtx := ctx
 		if m.Op == message.REVIVE || m.Op == message.NODEADD || m.Op == message.DIE {
-			wait = s.host.Context() // these wait for nodes to catch up, and the launcher replies once that makes no progress
+			passCtx = s.host.Context() // these wait for nodes to catch up, and the launcher replies once that makes no progress
 		}
-		a, err := s.cfg.Launcher().Pass(wait, m) // CONTROLPLANE1
+		a, err := s.cfg.Launcher().Pass(passCtx, m) // CONTROLPLANE1
 		if err == nil {
 			return a
 		}
@@ -86,12 +89,14 @@ func (s *Service) serve(m *message.Message) *message.Message {
 			return m.Fail(err)
 		}
 	}
+
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	default:
 		return m.Fail(message.Errorf(message.Busy, "node %s is busy with %d administrative requests; try again", s.host.ID(), maxRequests))
 	}
+
 	v, err := s.execute(ctx, m)
 	a := m.Answer(message.Done, "")
 	switch {
@@ -137,7 +142,8 @@ func (s *Service) decided(ctx context.Context, action string) (*message.Director
 
 // remove begins a node's removal, unless it has begun, and reports its progress. The directory's planner does the rest.
 func (s *Service) remove(ctx context.Context, m *message.Message) (message.Removal, error) {
-	id, polls := message.NodeID(min(m.Value, message.MaxNodes)), m.Size == message.RemovePoll
+	id := message.NodeID(min(m.Value, message.MaxNodes))
+	polls := m.Size == message.RemovePoll
 	d, err := s.decided(ctx, "remove node "+id.String())
 	if err != nil && polls { // the removal goes on, so the client should go on waiting
 		return message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving, but the directory has no majority", id)}, nil
@@ -148,11 +154,13 @@ func (s *Service) remove(ctx context.Context, m *message.Message) (message.Remov
 	if n := d.Node(id); n != nil && n.Leaving && (polls || !n.Gone) { // CONTROLPLANE2
 		return ring.Removal(d, id), nil
 	}
+
 	companies, err := s.host.Heap().Companies(ctx)
 	if err != nil {
 		return message.Removal{}, err
 	}
-	needs, err := ring.CheckRemoval(d, id, func(n message.NodeID) bool { return !s.cfg.Down(n) }, admin.Usage(companies))
+	alive := func(n message.NodeID) bool { return !s.cfg.Down(n) }
+	needs, err := ring.CheckRemoval(d, id, alive, admin.Usage(companies))
 	if needs != nil {
 		err = s.host.Heap().Change(ctx, message.NEEDS, needs)
 	}

@@ -58,6 +58,7 @@ func (p Prober) ask(ctx context.Context, address string) (*founding.Report, erro
 	if err != nil {
 		return nil, err
 	}
+
 	call := func(op message.Op, into any) error {
 		a, err := t.Call(ctx, identity.Node, message.New(op), nil)
 		if err == nil {
@@ -68,11 +69,16 @@ func (p Prober) ask(ctx context.Context, address string) (*founding.Report, erro
 		}
 		return json.Unmarshal(a.Data, into)
 	}
+
 	var report founding.Report
-	if err = call(message.PEER, &report); message.CodeOf(err) == message.InvalidArgument { // an older binary
+	err = call(message.PEER, &report)
+	if message.CodeOf(err) == message.InvalidArgument { // an older binary
 		var s message.NodeStatus
 		err = call(message.STATUS, &s)
-		report = founding.Report{Cluster: fmt.Sprintf("%016x", identity.Cluster), Node: message.Node{ID: s.ID, Address: s.Address, HTTP: s.HTTP, Boot: s.Boot, Incarnation: s.Incarnation}}
+		report = founding.Report{
+			Cluster: fmt.Sprintf("%016x", identity.Cluster),
+			Node:    message.Node{ID: s.ID, Address: s.Address, HTTP: s.HTTP, Boot: s.Boot, Incarnation: s.Incarnation},
+		}
 	}
 	return &report, err
 }

@@ -78,13 +78,21 @@ func (s *Service) handle(m *message.Message, reply service.Reply) {
 	if m.Source != message.NoNode && json.Unmarshal(m.Data, &theirs) == nil { // DISCOVERY2
 		s.merge(theirs, false)
 	}
+
 	recorded := table{}
 	recorded.merge(s.host.Directory().Nodes, false)
 	a := m.Answer(message.Done, "")
-	a.Data = message.JSON(founding.Report{Cluster: s.cfg.Record.Settings.Cluster, Node: s.cfg.Self, Record: &s.cfg.Record, Known: s.current(), Recorded: recorded.list()})
+	a.Data = message.JSON(founding.Report{
+		Cluster:  s.cfg.Record.Settings.Cluster,
+		Node:     s.cfg.Self,
+		Record:   &s.cfg.Record,
+		Known:    s.current(),
+		Recorded: recorded.list(),
+	})
 	reply(a)
 }
 
+// merge adds entries to the table, and applies the table if it has changed. seen is as in table.merge.
 func (s *Service) merge(nodes []message.Node, seen bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,6 +110,7 @@ func (s *Service) current() []message.Node {
 	return s.table.list()
 }
 
+// run is the service's loop. It looks for the other nodes while one is away, or the directory has not recorded this start.
 func (s *Service) run() {
 	ctx := s.host.Context()
 	s.merge(s.cfg.Peers.Known, false)
@@ -113,13 +122,16 @@ func (s *Service) run() {
 		case <-ctx.Done():
 			return
 		}
+
 		known := s.current()
 		away := func(n message.Node) bool { return s.cfg.Away(n.ID) }
 		if !s.cfg.Admitted() || slices.ContainsFunc(s.host.Directory().Present(), away) {
 			s.round(ctx, known)
 		}
 		s.save()
-		if timer.Reset(pause); pause == longestPause {
+
+		timer.Reset(pause)
+		if pause == longestPause {
 			timer.Reset(coalesce.Until(pause))
 		}
 	}
@@ -127,7 +139,7 @@ func (s *Service) run() {
 
 // round probes the addresses at which no live member is known, and exchanges tables with the members that need it.
 func (s *Service) round(ctx context.Context, known []message.Node) {
-	unclaimed := map[string]bool{}
+	unclaimed := map[string]bool{} // the addresses to probe
 	for _, address := range s.cfg.Peers.Seeds {
 		unclaimed[address] = true
 	}
@@ -141,6 +153,7 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 			live = append(live, n)
 		}
 	}
+
 	var (
 		tasks    sync.WaitGroup
 		mu       sync.Mutex
@@ -153,6 +166,7 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 			notified = append(notified, id)
 		}
 	}
+
 	s.turn++
 	for i, n := range live {
 		if n.ID == s.cfg.Self.ID {
@@ -173,6 +187,7 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 			}
 		})
 	}
+
 	tasks.Wait()
 	for _, id := range notified {
 		s.notified[id] = true
@@ -187,7 +202,9 @@ func (s *Service) probe(ctx context.Context, address string) (id message.NodeID,
 	case r == nil:
 		s.host.Log().Debug("no reply from a peer address", "address", address, "error", answer.Failure)
 		return 0, false
-	case r.Cluster == "" || r.Cluster == s.cfg.Record.Settings.Cluster && r.Node.ID == s.cfg.Self.ID:
+	case r.Cluster == "": // it has no cluster yet
+		return 0, false
+	case r.Cluster == s.cfg.Record.Settings.Cluster && r.Node.ID == s.cfg.Self.ID:
 		return 0, false
 	case r.Cluster != s.cfg.Record.Settings.Cluster: // DISCOVERY2
 		s.mu.Lock()
@@ -198,6 +215,7 @@ func (s *Service) probe(ctx context.Context, address string) (id message.NodeID,
 		}
 		return 0, false
 	}
+
 	member := r.Node
 	member.Address = address // it is known to work from here
 	s.merge([]message.Node{member}, true)
@@ -206,7 +224,9 @@ func (s *Service) probe(ctx context.Context, address string) (id message.NodeID,
 	m := message.New(message.DIRECTORY)
 	m.Epoch = s.host.Directory().Epoch
 	var d message.Directory
-	if a := s.ask(ctx, member.ID, m); a != nil && a.Status == message.Done && json.Unmarshal(a.Data, &d) == nil && d.Epoch > m.Epoch {
+	a := s.ask(ctx, member.ID, m)
+	received := a != nil && a.Status == message.Done && json.Unmarshal(a.Data, &d) == nil
+	if received && d.Epoch > m.Epoch {
 		s.cfg.Learn(&d)
 	}
 	return member.ID, true
@@ -231,9 +251,11 @@ func (s *Service) ask(ctx context.Context, id message.NodeID, m *message.Message
 	return a
 }
 
+// save stores the table for the next start, if it has changed.
 func (s *Service) save() {
 	s.mu.Lock()
-	unsaved, nodes := s.unsaved, s.table.list()
+	unsaved := s.unsaved
+	nodes := s.table.list()
 	s.unsaved = false
 	s.mu.Unlock()
 	if !unsaved {

@@ -20,16 +20,23 @@ func Compare(a, b message.Node) int {
 // those that describe the same start, because this node has just reached them at that address.
 func (t table) merge(nodes []message.Node, seen bool) (changed bool) {
 	for _, n := range nodes {
-		if n.ID >= message.MaxNodes || n.Address == "" && n.Incarnation == 0 && !n.Gone {
+		empty := n.Address == "" && n.Incarnation == 0 && !n.Gone
+		if n.ID >= message.MaxNodes || empty {
 			continue
 		}
+
 		old, known := t[n.ID]
-		entry := message.Node{ID: n.ID, Address: n.Address, HTTP: n.HTTP, Boot: n.Boot, Incarnation: n.Incarnation, Gone: n.Gone || old.Gone}
-		if order := Compare(entry, old); known && (order < 0 || order == 0 && !seen) {
-			entry, entry.Gone = old, n.Gone || old.Gone
+		entry := message.Node{ID: n.ID, Address: n.Address, HTTP: n.HTTP, Boot: n.Boot, Incarnation: n.Incarnation}
+		order := Compare(entry, old)
+		replaces := order > 0 || (order == 0 && seen)
+		if known && !replaces {
+			entry = old
 		}
+		entry.Gone = n.Gone || old.Gone // a removal is final, whichever start reports it
+
 		if !known || entry != old {
-			t[n.ID], changed = entry, true
+			t[n.ID] = entry
+			changed = true
 		}
 	}
 	return changed

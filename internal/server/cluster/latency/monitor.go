@@ -36,14 +36,18 @@ func (m *Monitor) Step(electing bool) (distance time.Duration) {
 	if m.cfg.Directory == nil {
 		return 0
 	}
+
 	var reports map[message.NodeID]timing.Report
 	m.mu.Lock()
-	if now, d := coalesce.Now(), m.cfg.Directory(); m.tracker.Step(now, d, electing) {
+	now := coalesce.Now()
+	d := m.cfg.Directory()
+	if m.tracker.Step(now, d, electing) {
 		reports = m.tracker.Reports(now, d, m.cfg.Suspected)
 		m.slack.Store(int64(timing.Slack(m.tracker.Slowest(now))))
 	}
 	distance = m.tracker.Distance()
 	m.mu.Unlock()
+
 	for to, r := range reports {
 		_ = m.cfg.Send(to, r.Encode()) // the next report replaces a lost one
 	}
@@ -65,12 +69,16 @@ func (m *Monitor) TimeWrite(syncs bool, write func() error) error {
 	began := coalesce.Now()
 	m.tracker.Disk.Begin(began)
 	m.mu.Unlock()
+
 	err := write()
+
 	m.mu.Lock()
 	m.tracker.Disk.End(began)
 	m.mu.Unlock()
+
 	if took := coalesce.Now() - began; syncs || took >= timing.SlowSync {
-		if m.AddSync(took); m.cfg.ObserveSync != nil {
+		m.AddSync(took)
+		if m.cfg.ObserveSync != nil {
 			m.cfg.ObserveSync(took)
 		}
 	}
@@ -124,9 +132,11 @@ func (m *Monitor) Timeouts(leader message.NodeID) timing.Timeouts {
 func (m *Monitor) RoundTrip(id message.NodeID) time.Duration {
 	return query(m, m.tracker.RoundTrip, id)
 }
+
 func (m *Monitor) Far(id message.NodeID) bool      { return query(m, m.tracker.Far, id) }
 func (m *Monitor) SlowDisk(id message.NodeID) bool { return query(m, m.tracker.SlowDisk, id) }
 
+// query calls a method of the tracker under the lock, with the current time.
 func query[T any](m *Monitor, f func(now time.Duration, id message.NodeID) T, id message.NodeID) T {
 	m.mu.Lock()
 	defer m.mu.Unlock()

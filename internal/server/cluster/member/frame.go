@@ -17,7 +17,7 @@ const (
 	partHeaderSize = headerSize + 12
 )
 
-// frame is a parsed unit of what the Transport transports: a memberlist packet, or one part of a stream message.
+// frame is a parsed unit of what the Transport carries: a memberlist packet, or one part of a stream message.
 type frame struct {
 	kind        byte
 	stream      uint64
@@ -56,7 +56,9 @@ func readFrame(cluster uint32, b []byte) (f frame, ok bool) {
 	if len(b) < headerSize || b[0] != wireVersion || binary.LittleEndian.Uint32(b[2:]) != cluster {
 		return f, false
 	}
-	f.kind, f.payload = b[1], b[headerSize:]
+
+	f.kind = b[1]
+	f.payload = b[headerSize:]
 	switch f.kind {
 	case kindPacket:
 		return f, true
@@ -64,6 +66,7 @@ func readFrame(cluster uint32, b []byte) (f frame, ok bool) {
 	default:
 		return f, false
 	}
+
 	if len(b) < partHeaderSize {
 		return f, false
 	}
@@ -71,8 +74,11 @@ func readFrame(cluster uint32, b []byte) (f frame, ok bool) {
 	f.part = int(binary.LittleEndian.Uint16(b[headerSize+8:]))
 	f.parts = int(binary.LittleEndian.Uint16(b[headerSize+10:]))
 	f.payload = b[partHeaderSize:]
+
 	last := f.part == f.parts-1
-	return f, f.parts <= maxParts && f.part < f.parts && len(f.payload) <= partSize && (last || len(f.payload) == partSize)
+	validPart := f.parts <= maxParts && f.part < f.parts
+	validSize := len(f.payload) == partSize || (last && len(f.payload) < partSize)
+	return f, validPart && validSize
 }
 
 // assembly reassembles a message from parts that arrive in any order.
@@ -90,9 +96,11 @@ func (a *assembly) add(f frame) []byte {
 		return nil
 	}
 	a.parts[f.part] = append([]byte{}, f.payload...) // never nil, because nil marks a missing part
-	if a.have++; a.have < f.parts {
+	a.have++
+	if a.have < f.parts {
 		return nil
 	}
+
 	var m []byte
 	for _, p := range a.parts {
 		m = append(m, p...)

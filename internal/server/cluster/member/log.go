@@ -36,12 +36,15 @@ func (w *logWriter) admit(now time.Time) (suppressed int, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if now.Sub(w.windowStart) >= time.Second {
-		w.windowStart, w.lines = now, 0
+		w.windowStart = now
+		w.lines = 0
 	}
-	if w.lines++; w.lines > maxLogLines {
+	w.lines++
+	if w.lines > maxLogLines {
 		w.suppressed++
 		return 0, false
 	}
-	suppressed, w.suppressed = w.suppressed, 0
+	suppressed = w.suppressed
+	w.suppressed = 0
 	return suppressed, true
 }

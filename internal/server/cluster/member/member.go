@@ -67,6 +67,7 @@ func (c Config) WithDefaults() (Config, error) {
 	if c.Changed == nil {
 		c.Changed = func(Status) {}
 	}
+
 	switch {
 	case c.Carrier == nil:
 		return c, message.Errorf(message.InvalidArgument, "the failure detector of node %d requires a packet transport (Config.Carrier)", c.Self)
@@ -104,13 +105,23 @@ func New(cfg Config) (*Members, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Members{cfg: cfg, logs: &logWriter{log: cfg.Log}, refreshNow: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), done: make(chan struct{})}
+
+	m := &Members{
+		cfg:        cfg,
+		logs:       &logWriter{log: cfg.Log},
+		refreshNow: make(chan struct{}, 1),
+		rejoin:     make(chan struct{}, 1),
+		done:       make(chan struct{}),
+	}
 	m.setKnown(cfg.Nodes)
 	first, _ := newTable(nil).next(m.ids(), cfg.Self, nil, time.Now())
 	m.table.Store(first)
+
 	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.isKnown)
-	m.network.onGossip, m.network.far = m.requestRefresh, cfg.Far
+	m.network.onGossip = m.requestRefresh
+	m.network.far = cfg.Far
 	m.network.quietUntil.Store(int64(coalesce.Now() + cfg.StartupGrace))
+
 	m.running.Go(m.run)
 	return m, nil
 }
@@ -120,7 +131,8 @@ func New(cfg Config) (*Members, error) {
 func (m *Members) run() {
 	m.sleep(coalesce.Until(coalesce.Beat))
 	var err error
-	if m.list, err = memberlist.Create(m.memberlistConfig()); err != nil {
+	m.list, err = memberlist.Create(m.memberlistConfig())
+	if err != nil {
 		m.cfg.Log.Error("cannot start the failure detector", "error", err)
 		return
 	}

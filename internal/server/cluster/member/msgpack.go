@@ -20,7 +20,12 @@ func (f *fields) validNode() bool {
 	if !ok || f.port != port || !bytes.Equal(f.addr, ip(id)) || len(f.vsn) != 6 {
 		return false
 	}
-	return f.vsn[0] > 0 && f.vsn[0] <= protocolVersion && f.vsn[1] >= protocolVersion && f.vsn[2] == protocolVersion && bytes.Equal(f.vsn[3:], []byte{0, 0, 0})
+
+	// Vsn has the lowest, the highest and the current version of memberlist's protocol, and then the same for its delegate.
+	lowest, highest := f.vsn[0], f.vsn[1]
+	current := f.vsn[2]
+	supported := lowest > 0 && lowest <= protocolVersion && highest >= protocolVersion
+	return supported && current == protocolVersion && bytes.Equal(f.vsn[3:], []byte{0, 0, 0})
 }
 
 // value is a MessagePack scalar of a type that occurs in memberlist's messages.
@@ -44,21 +49,24 @@ var fieldLimits = map[string]struct {
 
 // readFields parses a map that has each of the wanted keys once, and no others. The last optional keys of want may be missing.
 func readFields(b []byte, want []string, optional int) (f fields, rest []byte, ok bool) {
-	if len(b) == 0 || b[0] < 0x80 || b[0] > 0x8f {
+	if len(b) == 0 || b[0] < 0x80 || b[0] > 0x8f { // not a map of up to 15 keys
 		return f, nil, false
 	}
 	count := int(b[0] & 0x0f)
 	if count > len(want) || count < len(want)-optional {
 		return f, nil, false
 	}
+
 	b = b[1:]
 	found := uint(0) // one bit per key in want
 	for range count {
 		var key, v value
-		if key, b, ok = readValue(b); !ok || key.kind != 's' {
+		key, b, ok = readValue(b)
+		if !ok || key.kind != 's' {
 			return f, nil, false
 		}
-		if v, b, ok = readValue(b); !ok {
+		v, b, ok = readValue(b)
+		if !ok {
 			return f, nil, false
 		}
 		i := index(want, key.s)
@@ -67,6 +75,7 @@ func readFields(b []byte, want []string, optional int) (f fields, rest []byte, o
 		}
 		found |= 1 << i
 	}
+
 	needed := uint(1)<<(len(want)-optional) - 1
 	return f, b, found&needed == needed
 }
@@ -80,6 +89,7 @@ func index(want []string, key []byte) int {
 	return -1
 }
 
+// set stores the value of a field, and reports whether its type and size are valid.
 func (f *fields) set(key string, v value) bool {
 	limit := fieldLimits[key]
 	size := v.n
@@ -89,6 +99,7 @@ func (f *fields) set(key string, v value) bool {
 	if v.kind != limit.kind || size > limit.max {
 		return false
 	}
+
 	switch key {
 	case "Node", "Name":
 		f.node = v.s
@@ -119,15 +130,16 @@ func readValue(b []byte) (v value, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return v, nil, false
 	}
+
 	c, b := b[0], b[1:]
 	switch {
-	case c <= 0x7f:
+	case c <= 0x7f: // integer in the tag itself
 		return value{kind: 'n', n: uint64(c)}, b, true
-	case c >= 0xa0 && c <= 0xbf:
+	case c >= 0xa0 && c <= 0xbf: // string with its length in the tag
 		return readBytes(b, uint64(c&0x1f))
-	case c == 0xc0:
+	case c == 0xc0: // nil
 		return value{kind: 's'}, b, true
-	case c == 0xc2 || c == 0xc3:
+	case c == 0xc2 || c == 0xc3: // false, true
 		return value{kind: 'b', n: uint64(c & 1)}, b, true
 	case c >= 0xcc && c <= 0xcf: // unsigned integer of 1, 2, 4 or 8 bytes
 		n, b, ok := readUint(b, 1<<(c-0xcc))
@@ -138,7 +150,7 @@ func readValue(b []byte) (v value, rest []byte, ok bool) {
 			return v, nil, false
 		}
 		return readBytes(b, n)
-	case c >= 0xc4 && c <= 0xc6:
+	case c >= 0xc4 && c <= 0xc6: // binary with a length of 1, 2 or 4 bytes
 		n, b, ok := readUint(b, 1<<(c-0xc4))
 		if !ok {
 			return v, nil, false

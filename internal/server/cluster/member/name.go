@@ -25,9 +25,13 @@ func hostport(id message.NodeID) string {
 
 // parseName is the inverse of name. It rejects any other spelling.
 func parseName(s []byte) (message.NodeID, bool) {
-	if len(s) < 2 || len(s) > 9 || s[0] != 'n' || s[1] == '0' && len(s) > 2 {
+	if len(s) < 2 || len(s) > 9 || s[0] != 'n' {
 		return 0, false
 	}
+	if leadingZero := s[1] == '0' && len(s) > 2; leadingZero {
+		return 0, false
+	}
+
 	n := uint64(0)
 	for _, c := range s[1:] {
 		if c < '0' || c > '9' {

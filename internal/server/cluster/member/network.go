@@ -63,9 +63,19 @@ type partialRequest struct {
 type counts struct{ sent, unsent, received, dropped, refused atomic.Uint64 }
 
 func newNetwork(self message.NodeID, cluster string, carrier Transport, known func(message.NodeID) bool) *network {
-	return &network{self: self, cluster: clusterChecksum(cluster), carrier: carrier, known: known, onGossip: func() {},
-		packets: make(chan *memberlist.Packet, maxPackets), streams: make(chan net.Conn, maxStreams), done: make(chan struct{}),
-		dialed: map[uint64]*dialed{}, arriving: map[requestKey]*partialRequest{}, serving: map[*stream]struct{}{}}
+	return &network{
+		self:     self,
+		cluster:  clusterChecksum(cluster),
+		carrier:  carrier,
+		known:    known,
+		onGossip: func() {},
+		packets:  make(chan *memberlist.Packet, maxPackets),
+		streams:  make(chan net.Conn, maxStreams),
+		done:     make(chan struct{}),
+		dialed:   map[uint64]*dialed{},
+		arriving: map[requestKey]*partialRequest{},
+		serving:  map[*stream]struct{}{},
+	}
 }
 
 // The following methods implement memberlist.NodeAwareTransport.
@@ -134,16 +144,20 @@ func (n *network) DialAddressTimeout(to memberlist.Address, _ time.Duration) (ne
 	if !ok || !n.known(peer) {
 		return nil, message.Errorf(message.NoSuchNode, "%s is not the address of any node in the directory", message.Quote(to.Addr))
 	}
+
 	// The ID is random, so that late packets for a stream from before a restart match no new stream.
 	id := rand.Uint64()
-	s := newStream(n.self, peer, func(m []byte) error {
+	send := func(m []byte) error {
 		n.sendStream(peer, kindRequest, id, m)
 		return nil
-	}, func() {
+	}
+	onClose := func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		delete(n.dialed, id)
-	})
+	}
+	s := newStream(n.self, peer, send, onClose)
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -171,6 +185,7 @@ func (n *network) Shutdown() error {
 	}
 	n.closed = true
 	close(n.done)
+
 	var open []*stream
 	for _, d := range n.dialed {
 		open = append(open, d.stream)
@@ -180,6 +195,7 @@ func (n *network) Shutdown() error {
 	}
 	clear(n.arriving)
 	n.mu.Unlock()
+
 	for _, s := range open {
 		s.Close()
 	}
@@ -193,6 +209,7 @@ func (n *network) receive(from message.NodeID, b []byte) {
 		return
 	default:
 	}
+
 	n.happensBefore.Add(1)
 	n.counts.received.Add(1)
 	f, ok := readFrame(n.cluster, b)
@@ -200,6 +217,7 @@ func (n *network) receive(from message.NodeID, b []byte) {
 		n.counts.refused.Add(1)
 		return
 	}
+
 	n.unanswered[from%message.MaxNodes].Store(0)
 	switch f.kind {
 	case kindPacket:
@@ -222,6 +240,7 @@ func (n *network) receivePacket(from message.NodeID, b []byte) {
 		n.counts.dropped.Add(1)
 		return
 	}
+
 	n.quietUntil.Store(0)
 	// memberlist retains slices of a packet until it has processed them, so it gets a copy.
 	select {
@@ -239,7 +258,8 @@ func (n *network) allowIndirects(indirects int, now time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if now.Sub(n.windowStart) >= time.Second {
-		n.windowStart, n.indirects = now, 0
+		n.windowStart = now
+		n.indirects = 0
 	}
 	n.indirects += indirects
 	return n.indirects <= maxIndirects
@@ -264,7 +284,8 @@ func (n *network) receiveRequest(from message.NodeID, f frame) {
 func (n *network) assemble(from message.NodeID, f frame) []byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	key, now := requestKey{from, f.stream}, time.Now()
+	key := requestKey{from, f.stream}
+	now := time.Now()
 	q := n.arriving[key]
 	if q == nil {
 		for k, old := range n.arriving {
@@ -279,6 +300,7 @@ func (n *network) assemble(from message.NodeID, f frame) []byte {
 		q = &partialRequest{since: now}
 		n.arriving[key] = q
 	}
+
 	m := q.add(f)
 	if m != nil {
 		delete(n.arriving, key)
@@ -295,6 +317,7 @@ func (n *network) serve(peer message.NodeID, request []byte, send func([]byte) e
 		delete(n.serving, s)
 	})
 	s.deliver(request)
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -321,6 +344,7 @@ func (n *network) receiveResponse(from message.NodeID, f frame) {
 	}
 	m := d.add(f)
 	n.mu.Unlock()
+
 	if m == nil {
 		return
 	}

@@ -15,6 +15,7 @@ func (m *Members) rejoinLoop() {
 	case <-time.After(m.cfg.StartupGrace):
 	case <-m.done:
 	}
+
 	at := rand.IntN(len(m.ids())) // nodes that start together should not all contact the same one
 	for pause := time.Duration(0); ; {
 		timer := time.NewTimer(pause)
@@ -26,9 +27,11 @@ func (m *Members) rejoinLoop() {
 			timer.Stop()
 		case <-timer.C:
 		}
+
 		if m.stalled.Swap(false) {
 			m.resync()
 		}
+
 		gone, alone := m.missing()
 		pause = rejoinInterval/2 + rand.N(rejoinInterval)
 		if alone {
@@ -64,7 +67,9 @@ func (m *Members) join(id message.NodeID) {
 			return
 		}
 		seen, ok := m.entries()
-		if e, is := seen[id]; !ok || is && e.state != Dead {
+		e, listed := seen[id]
+		joined := listed && e.state != Dead
+		if !ok || joined {
 			return
 		}
 	}
@@ -81,7 +86,9 @@ func (m *Members) resync() {
 	ids := m.ids()
 	left := resyncPeers
 	for _, i := range rand.Perm(len(ids)) {
-		if s := m.State(ids[i]); left > 0 && ids[i] != m.cfg.Self && (s == Alive || s == Suspect) {
+		s := m.State(ids[i])
+		live := s == Alive || s == Suspect
+		if left > 0 && ids[i] != m.cfg.Self && live {
 			left--
 			m.exchange(ids[i])
 		}

@@ -13,26 +13,37 @@ func (m *Members) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.Name = name(m.cfg.Self)
 	c.Transport = m.network
-	c.BindPort, c.AdvertisePort = port, port
+	c.BindPort = port
+	c.AdvertisePort = port
 	c.ProtocolVersion = protocolVersion
-	c.ProbeInterval, c.ProbeTimeout = m.cfg.ProbeInterval, m.cfg.ProbeTimeout
+
+	c.ProbeInterval = m.cfg.ProbeInterval
+	c.ProbeTimeout = m.cfg.ProbeTimeout
 	c.IndirectChecks = 3
 	// A suspect has 4·log10(n) intervals to refute, and at least 4. It has up to three times that until two others confirm.
-	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 4, 3
+	c.SuspicionMult = 4
+	c.SuspicionMaxTimeoutMult = 3
 	// A node whose probes all fail slows down to a third of its probe rate, because it may be the one that is cut off.
 	c.AwarenessMaxMultiplier = 3
-	c.GossipInterval, c.GossipNodes, c.GossipToTheDeadTime = gossipInterval, 3, gossipToDead
-	c.PushPullInterval, c.TCPTimeout = pushPullInterval, streamTimeout
+
+	c.GossipInterval = gossipInterval
+	c.GossipNodes = 3
+	c.GossipToTheDeadTime = gossipToDead
+	c.PushPullInterval = pushPullInterval
+	c.TCPTimeout = streamTimeout
 	if len(m.cfg.Nodes) >= 100 { // retransmissions per digit of the cluster size: 4·2 = 8 below 100 nodes, then 3·3 = 9
 		c.RetransmitMult = 3
 	}
+
 	c.UDPBufferSize = gossipPacketSize
 	c.DisableTcpPings = true
 	c.EnableCompression = false
 	c.HandoffQueueDepth = maxHandoff
 	c.DNSConfigPath = "" // names are never resolved
 	c.Logger = log.New(m.logs, "", 0)
-	c.Delegate, c.Events, c.Alive = loadDelegate{m}, eventDelegate{m}, aliveFilter{m}
+	c.Delegate = loadDelegate{m}
+	c.Events = eventDelegate{m}
+	c.Alive = aliveFilter{m}
 	return c
 }
 

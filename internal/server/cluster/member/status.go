@@ -54,23 +54,31 @@ func newTable(byNode map[message.NodeID]Status) *table {
 
 // next returns the table that results from merging memberlist's entries for the known nodes, and the nodes whose state changed.
 // memberlist drops only nodes that have been dead for a while, so a node that disappears from seen is dead.
-func (t *table) next(known []message.NodeID, self message.NodeID, seen map[message.NodeID]entry, now time.Time) (*table, []Status) {
+func (t *table) next(
+	known []message.NodeID,
+	self message.NodeID,
+	seen map[message.NodeID]entry,
+	now time.Time,
+) (*table, []Status) {
 	byNode := make(map[message.NodeID]Status, len(known))
 	var changed []Status
 	for _, id := range known {
 		old, had := t.byNode[id]
 		s := old
 		s.Node = id
-		e, is := seen[id]
+		e, listed := seen[id]
 		switch {
-		case is:
-			s.State, s.Load, s.Incarnation = e.state, e.load, e.incarnation
+		case listed:
+			s.State = e.state
+			s.Load = e.load
+			s.Incarnation = e.incarnation
 		case old.State == Alive || old.State == Suspect:
 			s.State = Dead
 		}
 		if id == self {
 			s.State = Alive
 		}
+
 		if !had || s.State != old.State {
 			s.Since = now
 		}

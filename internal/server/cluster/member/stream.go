@@ -41,7 +41,8 @@ func (s *stream) deliver(m []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.arrived {
-		s.in, s.arrived = m, true
+		s.in = m
+		s.arrived = true
 		s.notify()
 	}
 }
@@ -115,13 +116,14 @@ func (s *stream) Write(p []byte) (int, error) {
 // Close unregisters the stream. It does not notify the peer, which relies on its deadline.
 func (s *stream) Close() error {
 	s.mu.Lock()
-	was := s.closed
+	wasOpen := !s.closed
 	s.closed = true
-	if !was {
+	if wasOpen {
 		s.notify()
 	}
 	s.mu.Unlock()
-	if !was {
+
+	if wasOpen {
 		s.onClose()
 	}
 	return nil

@@ -22,6 +22,9 @@ const (
 	typeError    = 13
 )
 
+// crcHeaderSize is the size of the type and the checksum with which a packet may begin.
+const crcHeaderSize = 5
+
 // maxIncarnation is the largest accepted incarnation number. A node must be able to refute with a higher one without overflow.
 const maxIncarnation = 1 << 30
 
@@ -50,19 +53,24 @@ func checkPacket(b []byte) (indirects int, ok bool) {
 	if len(b) > maxPacket {
 		return 0, false
 	}
-	if len(b) > 5 && b[0] == typeCRC {
-		b = b[5:] // memberlist verifies the checksum
+	if len(b) > crcHeaderSize && b[0] == typeCRC {
+		b = b[crcHeaderSize:] // memberlist verifies the checksum
 	}
 	if len(b) == 0 || b[0] != typeCompound {
 		return checkMessage(b)
 	}
-	if b = b[1:]; len(b) == 0 {
+
+	// A compound packet has the number of its messages, two bytes with the size of each, and then the messages.
+	b = b[1:]
+	if len(b) == 0 {
 		return 0, false
 	}
 	count := int(b[0])
-	if b = b[1:]; len(b) < 2*count {
+	b = b[1:]
+	if len(b) < 2*count {
 		return 0, false
 	}
+
 	sizes, rest := b[:2*count], b[2*count:]
 	for ; len(sizes) > 0; sizes = sizes[2:] {
 		size := int(binary.BigEndian.Uint16(sizes))
@@ -73,27 +81,40 @@ func checkPacket(b []byte) (indirects int, ok bool) {
 		if !ok {
 			return 0, false
 		}
-		indirects, rest = indirects+n, rest[size:]
+		indirects += n
+		rest = rest[size:]
 	}
 	return indirects, len(rest) == 0
 }
 
 // hasGossip reports whether a packet carries a node's state. A probe or ack is compound only if gossip piggybacks on it.
 func hasGossip(b []byte) bool {
-	if len(b) > 5 && b[0] == typeCRC {
-		b = b[5:]
+	if len(b) > crcHeaderSize && b[0] == typeCRC {
+		b = b[crcHeaderSize:]
 	}
-	return len(b) > 0 && (b[0] == typeCompound || b[0] == typeSuspect || b[0] == typeAlive || b[0] == typeDead)
+	if len(b) == 0 {
+		return false
+	}
+	switch b[0] {
+	case typeCompound, typeSuspect, typeAlive, typeDead:
+		return true
+	}
+	return false
 }
 
 // isProbe reports whether a packet that this node sends is a direct probe. That comes first if gossip piggybacks on it.
 func isProbe(b []byte) bool {
 	if b[0] == typeCRC {
-		b = b[5:]
+		b = b[crcHeaderSize:]
 	}
-	return b[0] == typePing || b[0] == typeCompound && b[2+2*int(b[1])] == typePing
+	if b[0] == typeCompound {
+		count := int(b[1])
+		b = b[2+2*count:] // the first message
+	}
+	return b[0] == typePing
 }
 
+// checkMessage is checkPacket for a single message.
 func checkMessage(b []byte) (indirects int, ok bool) {
 	if len(b) == 0 {
 		return 0, false
@@ -106,6 +127,7 @@ func checkMessage(b []byte) (indirects int, ok bool) {
 	if !ok || len(rest) > 0 {
 		return 0, false
 	}
+
 	switch b[0] {
 	case typeIndirect:
 		indirects = 1
@@ -135,20 +157,30 @@ func readState(b []byte) ([]entry, bool) {
 	if !ok || head.userStateLen != 0 || head.nodes > message.MaxNodes {
 		return nil, false
 	}
+
 	list := make([]entry, 0, head.nodes)
 	for range head.nodes {
 		var f fields
-		if f, rest, ok = readFields(rest, stateEntry, 0); !ok || !f.validNode() || f.state > 2 {
+		f, rest, ok = readFields(rest, stateEntry, 0)
+		if !ok || !f.validNode() || f.state > 2 {
 			return nil, false
 		}
 		id, _ := parseName(f.node)
-		list = append(list, entry{id, Alive + State(f.state), readMeta(f.meta), uint32(f.incarnation)})
+		list = append(list, entry{
+			node:        id,
+			state:       Alive + State(f.state), // memberlist numbers alive, suspect and dead from 0
+			load:        readMeta(f.meta),
+			incarnation: uint32(f.incarnation),
+		})
 	}
 	return list, len(rest) == 0
 }
 
 // checkRequest and checkResponse report whether memberlist could have sent a stream message (MEMBER3).
-func checkRequest(b []byte) bool { _, ok := readState(b); return ok }
+func checkRequest(b []byte) bool {
+	_, ok := readState(b)
+	return ok
+}
 
 func checkResponse(b []byte) bool {
 	if len(b) > 0 && b[0] == typeError {
@@ -158,6 +190,7 @@ func checkResponse(b []byte) bool {
 	return checkRequest(b)
 }
 
+// metaVersion is the first byte of a node's metadata. Its load follows.
 const metaVersion = 1
 
 func writeMeta(load uint16) []byte { return []byte{metaVersion, byte(load), byte(load >> 8)} }

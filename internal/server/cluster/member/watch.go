@@ -17,7 +17,9 @@ func (m *Members) watch() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	throttle := loadThrottle{last: time.Now()}
-	for last, ticks := time.Now(), 0; ; {
+	last := time.Now()
+	ticks := 0
+	for {
 		select {
 		case <-m.done:
 			return
@@ -26,16 +28,20 @@ func (m *Members) watch() {
 			continue
 		case <-timer.C:
 		}
+
 		timer.Reset(coalesce.Until(watchInterval))
-		if ticks++; ticks%forcedRefreshTicks == 1 {
+		ticks++
+		if ticks%forcedRefreshTicks == 1 {
 			m.refresh()
 		}
+
 		now := time.Now()
 		if now.Sub(last) > stallThreshold {
 			m.stalled.Store(true)
 			signal(m.rejoin)
 		}
 		last = now
+
 		if throttle.due(uint16(m.advertisedLoad.Load()), m.cfg.Load(), now) {
 			// UpdateNode waits for the broadcast to go out. The short timeout avoids that wait.
 			m.list.UpdateNode(time.Millisecond)
@@ -80,9 +86,14 @@ func (m *Members) refresh() {
 // entries fetches memberlist's table over a stream from this node to itself.
 func (m *Members) entries() (map[message.NodeID]entry, bool) {
 	got := make(chan []byte, 1)
-	if !m.network.serve(m.cfg.Self, tableRequest, func(response []byte) error { got <- response; return nil }) {
+	onResponse := func(response []byte) error {
+		got <- response
+		return nil
+	}
+	if !m.network.serve(m.cfg.Self, tableRequest, onResponse) {
 		return nil, false
 	}
+
 	timeout := time.NewTimer(streamTimeout)
 	defer timeout.Stop()
 	select {
@@ -102,6 +113,7 @@ func (m *Members) entries() (map[message.NodeID]entry, bool) {
 // loadThrottle limits how often the load is advertised, because each update is gossiped to all nodes.
 type loadThrottle struct{ last time.Time }
 
+// due reports whether the load should be advertised now.
 func (s *loadThrottle) due(advertised, load uint16, now time.Time) bool {
 	if load == advertised {
 		return false

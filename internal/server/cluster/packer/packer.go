@@ -59,9 +59,15 @@ func (s *Service) applied(id message.CompanyID, a *company.Applied) {
 	if a.NoWaiter || id == 0 {
 		return
 	}
-	if r, d := s.host.Replica(id), s.host.Directory(); r != nil && d.Settings.Packed {
-		service.View(r, func(c *company.Company) { s.companies[id].free.Store(max(1, c.StatusIn(d.Format()).LargestFree)) })
+	r := s.host.Replica(id)
+	d := s.host.Directory()
+	if r == nil || !d.Settings.Packed {
+		return
 	}
+	service.View(r, func(c *company.Company) {
+		largest := c.StatusIn(d.Format()).LargestFree
+		s.companies[id].free.Store(max(1, largest)) // a client takes 0 to mean that there is no hint
+	})
 }
 
 func (s *Service) learn(d *message.Directory) {
@@ -87,12 +93,15 @@ func (s *Service) Answered(m, a *message.Message) {
 
 // tick measures the companies that this node leads, and asks for another once one of them has been limited for long enough.
 func (s *Service) tick() {
-	d, elapsed := s.host.Directory(), time.Since(s.measured)
+	d := s.host.Directory()
+	elapsed := time.Since(s.measured)
 	if !d.Settings.Packed || s.readCPU == nil || elapsed < measureEvery {
 		return
 	}
+
 	before := s.cpu
-	s.measured, s.cpu = time.Now(), cgroup.CPU{}
+	s.measured = time.Now()
+	s.cpu = cgroup.CPU{}
 	widen := false
 	for _, r := range s.host.Replicas() {
 		c := &s.companies[r.ID]
@@ -102,9 +111,11 @@ func (s *Service) tick() {
 			c.limited = 0
 		}
 		if c.limited >= packing.Sustained {
-			c.limited, widen = 0, true
+			c.limited = 0
+			widen = true
 		}
 	}
+
 	if widen {
 		s.host.Go(func() { s.widen(d) })
 	}
@@ -112,22 +123,29 @@ func (s *Service) tick() {
 
 // load returns a company's load since the last measurement, or zero if more companies could not relieve this node of it.
 func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU, elapsed time.Duration) packing.Load {
-	c, applying := &s.companies[r.ID], r.Applying()
-	l := packing.Load{Requests: float64(c.requests.Swap(0)) / elapsed.Seconds(), Applying: (applying - c.applying).Seconds() / elapsed.Seconds()}
+	c := &s.companies[r.ID]
+	applying := r.Applying()
+	l := packing.Load{
+		Requests: float64(c.requests.Swap(0)) / elapsed.Seconds(),
+		Applying: (applying - c.applying).Seconds() / elapsed.Seconds(),
+	}
 	c.applying = applying
 	if !l.Busy() || !r.Leads() || !packing.HasSpare(d, r.ID) {
 		return packing.Load{}
 	}
+
 	if s.cpu.Cores == 0 {
 		s.cpu = s.readCPU()
 	}
 	if before.Cores == 0 {
 		return packing.Load{}
 	}
+
 	l.Own, l.Idle = s.cpu.Since(before, elapsed)
 	l.Allowed = min(s.cpu.Limit(), float64(runtime.GOMAXPROCS(0)))
 	self := d.Node(s.host.ID())
-	l.Apart = self != nil && !slices.ContainsFunc(d.Company(r.ID).Owners, func(o message.Owner) bool { return o.Node != self.ID && d.Node(o.Node).Host == self.Host })
+	sharesHost := func(o message.Owner) bool { return o.Node != self.ID && d.Node(o.Node).Host == self.Host }
+	l.Apart = self != nil && !slices.ContainsFunc(d.Company(r.ID).Owners, sharesHost)
 	return l
 }
 

@@ -51,6 +51,7 @@ func (s *Service) probeLoop() {
 	if err == nil {
 		defer lock.Close()
 	}
+
 	for err == nil && ctx.Err() == nil && wait.Sleep(ctx, s.nextProbe()) {
 		began := time.Now()
 		s.probeBegan.Store(&began)
@@ -60,6 +61,7 @@ func (s *Service) probeLoop() {
 		s.probeBegan.Store(nil)
 		s.cfg.Probed(took)
 	}
+
 	id, dir := s.host.ID(), s.host.Dir()
 	if errors.Is(err, fs.ErrNotExist) {
 		s.cfg.Fail(message.Errorf(message.Unavailable, "the files of node %s in %s were deleted or moved while it was running, so it cannot store changes; put them back, or run `revive %[1]s --wipe`", id, dir))
@@ -79,8 +81,8 @@ func (s *Service) probe(ctx context.Context, lock *os.File) error {
 	if !os.SameFile(opened, current) {
 		return fs.ErrNotExist
 	}
-	for began := time.Now(); time.Since(began) < s.cfg.SyncDelay() && wait.Sleep(ctx, min(coalesce.Beat, s.cfg.SyncDelay()-time.Since(began))); {
-	}
+
+	s.awaitSyncDelay(ctx)
 	if s.cfg.AwaitDisk != nil {
 		s.cfg.AwaitDisk()
 	}
@@ -92,6 +94,17 @@ func (s *Service) probe(ctx context.Context, lock *os.File) error {
 		return nil
 	}
 	return err
+}
+
+// awaitSyncDelay sleeps for the delay of the injected fault `disk slow`. It sleeps in steps, because the fault may end meanwhile.
+func (s *Service) awaitSyncDelay(ctx context.Context) {
+	began := time.Now()
+	for time.Since(began) < s.cfg.SyncDelay() {
+		left := s.cfg.SyncDelay() - time.Since(began)
+		if !wait.Sleep(ctx, min(coalesce.Beat, left)) {
+			return
+		}
+	}
 }
 
 // DiskSpace returns the free and the total bytes of the file system that holds dir, or zeros if they are unknown.

@@ -81,16 +81,24 @@ func (s *Service) tick() {
 	if !s.cfg.Admitted() {
 		return
 	}
+
 	d := s.host.Directory()
 	recorded := d.Node(s.host.ID())
-	want := message.Node{ID: recorded.ID, Incarnation: recorded.Incarnation, Boot: recorded.Boot, Memory: cmp.Or(s.cfg.Memory, d.Memory(recorded.ID))}
+	want := message.Node{
+		ID:          recorded.ID,
+		Incarnation: recorded.Incarnation,
+		Boot:        recorded.Boot,
+		Memory:      cmp.Or(s.cfg.Memory, d.Memory(recorded.ID)),
+	}
 	unsupported := directory.CanChangeResources(d)
 	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
 	if d.Format() >= message.ZonesFormat { // BOOT did not record it if the node started before `upgrade`
 		want.Zone = cmp.Or(s.cfg.Zone, recorded.Zone)
 	}
+
+	upToDate := want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && want.DiskFull == recorded.DiskFull
 	switch {
-	case want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && want.DiskFull == recorded.DiskFull:
+	case upToDate:
 		if slices.ContainsFunc(d.Companies, s.needsLess) && s.reporting.CompareAndSwap(false, true) {
 			s.host.Go(s.updateNeeds)
 		}
@@ -119,7 +127,11 @@ func (s *Service) updateNeeds() {
 	defer s.reporting.Store(false)
 	ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 	defer cancel()
-	if used, ok := s.usage(ctx); ok && s.host.Heap().Change(ctx, message.NEEDS, used) == nil {
+	used, ok := s.usage(ctx)
+	if !ok {
+		return
+	}
+	if err := s.host.Heap().Change(ctx, message.NEEDS, used); err == nil {
 		s.cfg.Refresh()
 	}
 }
@@ -135,7 +147,8 @@ func (s *Service) diskFull(alarm bool) bool {
 
 // diskReserve returns the free space below which a disk of the given size is nearly full.
 func (s *Service) diskReserve(total uint64, alarm bool) uint64 {
-	margin, snapshot := min(diskMargin, total/marginShare), uint64(0)
+	margin := min(diskMargin, total/marginShare)
+	snapshot := uint64(0)
 	if alarm {
 		margin += margin / 2
 	}
@@ -145,15 +158,19 @@ func (s *Service) diskReserve(total uint64, alarm bool) uint64 {
 	return margin + snapshot
 }
 
+// report records this node's resources in the directory. It keeps the recorded memory unless the data fits into a smaller one.
 func (s *Service) report(d *message.Directory, want message.Node) {
 	ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 	defer cancel()
 	before := d.Node(want.ID)
+
 	if want.Memory < d.Memory(want.ID) && !s.mayShrink(ctx, d, want.Memory) {
-		if want.Memory = d.Memory(want.ID); want.DiskFull == before.DiskFull {
+		want.Memory = d.Memory(want.ID)
+		if want.DiskFull == before.DiskFull {
 			return
 		}
 	}
+
 	if s.host.Heap().Change(ctx, message.RESOURCES, want) != nil {
 		return
 	}
@@ -164,7 +181,8 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 // mayShrink reports whether the data of this node's companies is known to fit into a smaller --memory. It stops the node if the
 // data does not fit (RESOURCES1).
 func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory uint64) bool {
-	id, used := s.host.ID(), ring.Usage{}
+	id := s.host.ID()
+	used := ring.Usage{}
 	next := ring.WithMemory(d, id, memory)
 	for _, c := range d.Companies {
 		if next.Company(c.ID).Capacity >= c.Capacity {
@@ -176,9 +194,11 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 		}
 		used[c.ID] = ring.Occupied(r.Status())
 	}
+
 	if needs, why := ring.Fit(d, next, used); needs == nil && why == "" {
 		return true
 	}
+
 	all, ok := s.usage(ctx) // new shares also affect the companies of other nodes
 	if !ok {
 		return false
@@ -220,6 +240,7 @@ func (s *Service) Capacity(c *message.Company) uint64 {
 // ExplainRefusal names the full disk in a company's OutOfMemory reply, if there is one.
 func (s *Service) ExplainRefusal(a *message.Message) {
 	if node, full := s.fullOwner(a.Company); full {
-		a.Final, a.Text = node, message.DiskFullText(node)
+		a.Final = node
+		a.Text = message.DiskFullText(node)
 	}
 }
