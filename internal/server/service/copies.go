@@ -27,8 +27,10 @@ func (f Fetch) After(err error, lost bool) Fetch {
 	if err == nil {
 		return Fetch{}
 	}
+
 	f.failures++
-	if f.Lost = lost; lost || f.failures > maxQuietFailures {
+	f.Lost = lost
+	if lost || f.failures > maxQuietFailures {
 		f.Error = err.Error()
 	}
 	return f

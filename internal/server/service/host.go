@@ -69,8 +69,10 @@ func Query(h Host, m *message.Message, reply Reply, timeout time.Duration, f fun
 		if err != nil {
 			return nil, err
 		}
+
 		a := m.Answer(message.Done, "")
-		if a.Data, err = json.Marshal(v); err != nil {
+		a.Data, err = json.Marshal(v)
+		if err != nil {
 			return nil, message.Errorf(message.Internal, "%v", err)
 		}
 		if len(a.Data) > message.MaxData {

@@ -56,7 +56,8 @@ func NewSet(services ...Service) (Set, error) {
 			if other, taken := handledBy[op]; taken {
 				return Set{}, errors.Join(fmt.Errorf("services %s and %s both handle %s", other, svc.Name, op), s.Close())
 			}
-			handledBy[op], s.handlers[op] = svc.Name, h
+			handledBy[op] = svc.Name
+			s.handlers[op] = h
 		}
 		if svc.Applied != nil {
 			s.applied = append(s.applied, svc.Applied)

@@ -10,44 +10,48 @@ import (
 // freeUntagged frees named allocations in a cluster of format 5, whose companies know nothing about names. The address can be
 // reused as soon as the free is applied, so the leader removes the names first, and restores them if the free is refused. This is
 // not atomic: a leader that dies in between leaves an allocation without its name.
-func (s *Server) freeUntagged(names []message.Name, possible bool, m *message.Message, reply service.Reply, next service.Handler) {
-	setAll := func(ctx context.Context, names []message.Name, remove bool) (changed []message.Name, err error) {
-		for _, e := range names {
-			switch err := s.host.Heap().SetName(ctx, e, remove); message.CodeOf(err) {
-			case message.Done:
-				changed = append(changed, e)
-			case message.NotAllocated, message.Taken: // somebody else was faster
-			default:
-				return changed, err
-			}
-		}
-		return changed, nil
-	}
+//
+// possible is the prediction of freedNames that m will succeed.
+func (s *Server) freeUntagged(
+	names []message.Name,
+	possible bool,
+	m *message.Message,
+	reply service.Reply,
+	next service.Handler,
+) {
 	// replyAfter changes the names on a best-effort basis, because the answer stands either way.
 	replyAfter := func(a *message.Message, names []message.Name, remove bool) {
-		if len(names) == 0 || !s.spawn(m.Company, func(ctx context.Context) {
-			_, _ = setAll(ctx, names, remove)
+		if len(names) == 0 {
 			reply(a)
-		}) {
+			return
+		}
+		started := s.spawn(m.Company, func(ctx context.Context) {
+			_, _ = s.setNames(ctx, names, remove)
+			reply(a)
+		})
+		if !started {
 			reply(a)
 		}
 	}
+
 	switch {
 	case m.Op == message.PREPARE: // nothing is freed before COMMITPREPARED
 		next(m, reply)
+
 	case !possible: // a transaction whose check fails must not touch the names
 		next(m, func(a *message.Message) {
 			if a.Status != message.Done {
 				reply(a)
 				return
 			}
-			replyAfter(a, names, true) // the state changed after the prediction
+			replyAfter(a, names, removeNames) // the state changed after the prediction
 		})
+
 	default:
 		s.beforeLogging(m, reply, func(ctx context.Context) {
-			removed, err := setAll(ctx, names, true)
+			removed, err := s.setNames(ctx, names, removeNames)
 			if err != nil {
-				replyAfter(cannotEndName(m, names[0], err), names, false)
+				replyAfter(cannotEndName(m, names[0], err), names, restoreNames)
 				return
 			}
 			next(m, func(a *message.Message) {
@@ -55,10 +59,31 @@ func (s *Server) freeUntagged(names []message.Name, possible bool, m *message.Me
 					reply(a)
 					return
 				}
-				replyAfter(a, removed, false)
+				replyAfter(a, removed, restoreNames)
 			})
 		})
 	}
+}
+
+// The values of the argument remove of setNames.
+const (
+	removeNames  = true
+	restoreNames = false
+)
+
+// setNames removes names from the directory, or adds them. It returns those that it has changed.
+func (s *Server) setNames(ctx context.Context, names []message.Name, remove bool) (changed []message.Name, err error) {
+	for _, e := range names {
+		err := s.host.Heap().SetName(ctx, e, remove)
+		switch message.CodeOf(err) {
+		case message.Done:
+			changed = append(changed, e)
+		case message.NotAllocated, message.Taken: // another request has changed it first
+		default:
+			return changed, err
+		}
+	}
+	return changed, nil
 }
 
 // stillAllocated reports whether an answer proves that a request to free left the allocation in place.

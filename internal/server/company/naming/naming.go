@@ -18,7 +18,14 @@ type Cluster interface {
 
 // Complete asks the directory for the name of a pending tag, and confirms or rejects the tag accordingly. The caller has seen it
 // pending in the given generation of its company. The epoch is that of the directory if its list of names has changed, and otherwise 0.
-func Complete(ctx context.Context, c Cluster, d *message.Directory, n message.Name, adopting bool, generation uint64) (epoch uint64, err error) {
+func Complete(
+	ctx context.Context,
+	c Cluster,
+	d *message.Directory,
+	n message.Name,
+	adopting bool,
+	generation uint64,
+) (epoch uint64, err error) {
 	step := uint64(message.NameClaim)
 	if adopting {
 		step = message.NameAdopt
@@ -27,8 +34,11 @@ func Complete(ctx context.Context, c Cluster, d *message.Directory, n message.Na
 	if err != nil {
 		return 0, err
 	}
+
 	m := message.New(message.TAG)
-	m.Address, m.Status, m.Text = n.Address, decision.Status, decision.Text
+	m.Address = n.Address
+	m.Status = decision.Status
+	m.Text = decision.Text
 	message.Set(m, message.NameStep{Step: message.TagDecide, Tag: n.Tag, Generation: generation}) // NAMING1
 	return decision.Value, send(ctx, c, homeOf(n), m)
 }
@@ -45,7 +55,14 @@ func Discard(ctx context.Context, c Cluster, n message.Name, generation uint64) 
 }
 
 // claim returns the directory's decision on a name. It first purges an entry that is in the way but has ended.
-func claim(ctx context.Context, c Cluster, d *message.Directory, step uint64, n message.Name, generation uint64) (*message.Message, error) {
+func claim(
+	ctx context.Context,
+	c Cluster,
+	d *message.Directory,
+	step uint64,
+	n message.Name,
+	generation uint64,
+) (*message.Message, error) {
 	for {
 		a, err := c.Forward(ctx, 0, entryMessage(step, n, generation))
 		if err != nil {
@@ -54,23 +71,38 @@ func claim(ctx context.Context, c Cluster, d *message.Directory, step uint64, n 
 		if a.Status == message.Stale {
 			return nil, a.Err()
 		}
+
 		holders, err := message.ParseNames(a.Data)
 		if err != nil || len(holders) == 0 {
 			return a, err
 		}
+
 		if home := homeOf(holders[0]); holders[0].Tag != 0 && d.Company(home) == nil {
 			return nil, message.Errorf(message.Stale, "cannot check whether the name %s is in use: company %s is not in this node's copy of the directory yet; try again", n.Name, home)
 		}
-		if purged, err := Purge(ctx, c, d, holders); err != nil || purged == 0 {
+
+		purged, err := Purge(ctx, c, d, holders)
+		if err != nil || purged == 0 {
 			return a, err
 		}
 	}
 }
 
 // Set serves a client's request to name an existing allocation. The company deduplicates it under the client's own number.
-func Set(ctx context.Context, c Cluster, d *message.Directory, request *message.Message, n message.Name) (*message.Message, error) {
-	retry := slices.ContainsFunc(d.Names, func(e message.Name) bool { return e.Name == n.Name && e.Address == n.Address })
-	if request.Size != message.KnowsIndex && !retry && (d.MoreNames || len(d.Names) >= message.MaxListedNames) { // it could not see its name
+func Set(
+	ctx context.Context,
+	c Cluster,
+	d *message.Directory,
+	request *message.Message,
+	n message.Name,
+) (*message.Message, error) {
+	// An older client sees only the names that the directory lists, so it could not see a new one beyond that list.
+	retry := slices.ContainsFunc(d.Names, func(e message.Name) bool {
+		return e.Name == n.Name && e.Address == n.Address
+	})
+	olderClient := request.Size != message.KnowsIndex
+	listFull := d.MoreNames || len(d.Names) >= message.MaxListedNames
+	if olderClient && !retry && listFull {
 		return request.Answer(message.OutOfMemory, fmt.Sprintf("cannot create a name: the cluster has at least %d names, which is the limit for this older client; use a current version of dmalloc", message.MaxListedNames)), nil
 	}
 	return issue(ctx, c, d, numberedAs(request, message.TAG, message.TagIssue), n)
@@ -89,11 +121,14 @@ func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.
 	if err != nil || len(entries) == 0 {
 		return selected, err
 	}
+
 	n, generation := entries[0], selected.Value
 	m = numberedAs(request, message.TAG, message.TagEnd)
-	m.Address, m.Data = n.Address, []byte(n.Name)
+	m.Address = n.Address
+	m.Data = []byte(n.Name)
 	message.Set(m, message.NameStep{Step: message.TagEnd, Tag: n.Tag, Generation: generation})
 	a, err := c.Forward(ctx, homeOf(n), m)
+
 	if err == nil && a.Status == message.Done {
 		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // for older clients; after a failure, Sync does it
 	}
@@ -105,7 +140,10 @@ func numberedAs(request *message.Message, op message.Op, step uint64) *message.M
 	m := message.New(op)
 	m.Value = step
 	if request.Client != (message.ClientID{}) {
-		m.Client, m.Seq, m.Low, m.Attempt = request.Client, request.Seq, request.Low, request.Attempt
+		m.Client = request.Client
+		m.Seq = request.Seq
+		m.Low = request.Low
+		m.Attempt = request.Attempt
 	}
 	return m
 }
@@ -114,7 +152,8 @@ func numberedAs(request *message.Message, op message.Op, step uint64) *message.M
 func Purge(ctx context.Context, c Cluster, d *message.Directory, entries []message.Name) (int, error) {
 	ended, unknown := c.EndedNames(ctx, d, entries)
 	for i, n := range ended {
-		if err := send(ctx, c, 0, entryMessage(message.NamePurge, n, d.Company(homeOf(n)).Generation)); err != nil {
+		purge := entryMessage(message.NamePurge, n, d.Company(homeOf(n)).Generation)
+		if err := send(ctx, c, 0, purge); err != nil {
 			return i, err
 		}
 	}
@@ -128,7 +167,8 @@ func Sync(ctx context.Context, c Cluster, report message.NameReport, generation 
 	}
 	m := message.New(message.TAG)
 	message.Set(m, message.NameStep{Step: message.TagForget, Generation: generation})
-	m.Address, m.Data = report.Names[0].Address, message.EncodeNames(report.Names)
+	m.Address = report.Names[0].Address
+	m.Data = message.EncodeNames(report.Names)
 	return send(ctx, c, report.Company, m)
 }
 
@@ -141,6 +181,7 @@ func Load(ctx context.Context, c Cluster, report message.NameReport, generation 
 	if a.Status != message.Done {
 		return a.Err()
 	}
+
 	duplicates, err := message.ParseNames(a.Data)
 	for _, n := range duplicates {
 		m := message.New(message.TAG)
@@ -162,22 +203,33 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 	if err != nil {
 		return err
 	}
+
 	// The company may have had the tag before, if an older client took the snapshot that was restored. Then the entry still lacks it.
 	step := uint64(message.NamePurge)
 	if a.Status == message.Done {
-		step, n.Tag = message.NameAdopt, a.AllocReply().Tag
+		step = message.NameAdopt
+		n.Tag = a.AllocReply().Tag
 	} else if !slices.Contains([]message.Code{message.NotAllocated, message.InvalidArgument, message.Taken}, a.Status) {
 		return a.Err()
 	}
-	if err := send(ctx, c, 0, entryMessage(step, n, message.GenerationOf(a.Index))); message.CodeOf(err) != message.NotAllocated {
+
+	err = send(ctx, c, 0, entryMessage(step, n, message.GenerationOf(a.Index)))
+	if message.CodeOf(err) != message.NotAllocated {
 		return err
 	}
 	return nil // the name has been removed
 }
 
 // issue sends m, a TAG, to ask for a name. The answer is final: the company's leader has completed the tag.
-func issue(ctx context.Context, c Cluster, d *message.Directory, m *message.Message, n message.Name) (*message.Message, error) {
-	m.Address, m.Data = n.Address, []byte(n.Name)
+func issue(
+	ctx context.Context,
+	c Cluster,
+	d *message.Directory,
+	m *message.Message,
+	n message.Name,
+) (*message.Message, error) {
+	m.Address = n.Address
+	m.Data = []byte(n.Name)
 	home, ok := n.Address.Company()
 	if !ok || d.Company(home) == nil {
 		return m.Answer(message.NotAllocated, fmt.Sprintf("%s is not in the heap; run `t` to list the allocations", n.Address)), nil
@@ -185,11 +237,13 @@ func issue(ctx context.Context, c Cluster, d *message.Directory, m *message.Mess
 	return c.Forward(ctx, home, m)
 }
 
+// homeOf returns the company that stores the named allocation.
 func homeOf(n message.Name) message.CompanyID {
 	home, _ := n.Address.Company()
 	return home
 }
 
+// entryMessage returns the NAME that applies a step to one entry of the directory's index.
 func entryMessage(step uint64, n message.Name, generation uint64) *message.Message {
 	m := message.New(message.NAME)
 	m.Data = message.JSON(n)
@@ -197,6 +251,7 @@ func entryMessage(step uint64, n message.Name, generation uint64) *message.Messa
 	return m
 }
 
+// reportMessage returns the NAME that applies a step to all names in a company's report.
 func reportMessage(step uint64, r message.NameReport, generation uint64) *message.Message {
 	m := message.New(message.NAME)
 	m.Data = message.JSON(r)
@@ -204,6 +259,7 @@ func reportMessage(step uint64, r message.NameReport, generation uint64) *messag
 	return m
 }
 
+// send forwards m to a company's leader, and returns a refusal as an error.
 func send(ctx context.Context, c Cluster, company message.CompanyID, m *message.Message) error {
 	a, err := c.Forward(ctx, company, m)
 	if err != nil {

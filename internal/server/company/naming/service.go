@@ -79,7 +79,12 @@ func (s *Server) readTags(m *message.Message, reply service.Reply) {
 func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) bool {
 	// Tasks of companies wait for tasks of the directory, so the two kinds must not compete for slots.
 	running := &s.tasks[min(company, 1)]
-	started := running.Add(1) <= maxTasks && s.host.Go(func() {
+	if running.Add(1) > maxTasks {
+		running.Add(-1)
+		return false
+	}
+
+	started := s.host.Go(func() {
 		defer running.Add(-1)
 		ctx, cancel := wait.Within(s.host.Context(), stepTimeout)
 		defer cancel()
@@ -109,13 +114,21 @@ func (s *Server) leading(id message.CompanyID) *owner.Replica {
 // complete completes a pending tag of a company that this node leads.
 func (s *Server) complete(ctx context.Context, r *owner.Replica, n message.Name, adopting bool) error {
 	epoch, err := Complete(ctx, s.host.Heap(), s.host.Directory(), n, adopting, r.Generation)
-	for old := s.listedAt.Load(); old < epoch && !s.listedAt.CompareAndSwap(old, epoch); {
-		old = s.listedAt.Load()
-	}
+	s.raiseListedAt(epoch)
 	if message.CodeOf(err) == message.Stale {
 		_, _ = s.freshDirectory(ctx) // for the next attempt
 	}
 	return err
+}
+
+// raiseListedAt sets listedAt to epoch, unless it is already higher.
+func (s *Server) raiseListedAt(epoch uint64) {
+	for {
+		old := s.listedAt.Load()
+		if old >= epoch || s.listedAt.CompareAndSwap(old, epoch) {
+			return
+		}
+	}
 }
 
 // handleTag handles TAG.
@@ -138,19 +151,28 @@ func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 		s.host.Submit(m, reply)
 		return
 	}
+
 	complete := func(a *message.Message) {
-		pending := a.Status == message.Retry && a.AllocReply().Tag != 0 && len(a.Data) == 0 // with data, it waits for acknowledgements
-		if !pending || !s.spawn(m.Company, func(ctx context.Context) {
+		// Retry with a tag means that the tag is pending. If it also has data, the entry only waits for acknowledgements.
+		pending := a.Status == message.Retry && a.AllocReply().Tag != 0 && len(a.Data) == 0
+		if !pending {
+			reply(a)
+			return
+		}
+		started := s.spawn(m.Company, func(ctx context.Context) {
 			n := message.Name{Name: string(m.Data), Address: a.Address, Tag: a.AllocReply().Tag}
-			if s.complete(ctx, r, n, m.Op == message.TAG && m.Value == message.TagAdopt) != nil {
+			adopting := m.Op == message.TAG && m.Value == message.TagAdopt
+			if err := s.complete(ctx, r, n, adopting); err != nil {
 				reply(a)
 				return
 			}
 			s.host.Submit(m, reply) // fetches the stored answer, and waits for all owners if the request asks for that
-		}) {
+		})
+		if !started {
 			reply(a)
 		}
 	}
+
 	if d := s.host.Directory(); directory.HasTags(d) || m.Epoch <= d.Epoch {
 		s.host.Submit(m, complete)
 		return
@@ -164,22 +186,19 @@ func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 // handleName handles NAME. From format 6 on, the directory's leader passes a client's request on to the allocation's company.
 func (s *Server) handleName(m *message.Message, reply service.Reply) {
 	m.Company = 0
-	var n message.Name
-	if m.Value > message.NameRemove || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) ||
-		json.Unmarshal(m.Data, &n) != nil || message.CheckName(n.Name) != nil { // the directory refuses an invalid name
+	fromClient := m.Value <= message.NameRemove
+	if !fromClient || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) {
 		s.host.Submit(m, reply)
 		return
 	}
+	var n message.Name
+	if json.Unmarshal(m.Data, &n) != nil || message.CheckName(n.Name) != nil {
+		s.host.Submit(m, reply) // the directory refuses an invalid name
+		return
+	}
+
 	s.beforeLogging(m, reply, func(ctx context.Context) {
-		var a *message.Message
-		var err error
-		if d := s.host.Directory(); m.Value == message.NameRemove {
-			a, err = Remove(ctx, s.host.Heap(), m)
-		} else if d.Company(homeOf(n)) != nil {
-			a, err = Set(ctx, s.host.Heap(), d, m, n)
-		} else if d, err = s.freshDirectory(ctx); err == nil { // the company may be new
-			a, err = Set(ctx, s.host.Heap(), d, m, n)
-		}
+		a, err := s.setOrRemove(ctx, m, n)
 		if err != nil {
 			reply(m.Answer(message.Retry, fmt.Sprintf("the request to create or remove the name %s has not been confirmed yet (%.200v)", n.Name, err)))
 			return
@@ -188,6 +207,22 @@ func (s *Server) handleName(m *message.Message, reply service.Reply) {
 		final.Index = a.Index // tells the client that a refusal is final
 		reply(final)
 	})
+}
+
+// setOrRemove runs the steps of a client's request to create or remove the name n.
+func (s *Server) setOrRemove(ctx context.Context, m *message.Message, n message.Name) (*message.Message, error) {
+	d := s.host.Directory()
+	if m.Value == message.NameRemove {
+		return Remove(ctx, s.host.Heap(), m)
+	}
+	if d.Company(homeOf(n)) == nil { // the company may be new
+		var err error
+		d, err = s.freshDirectory(ctx)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return Set(ctx, s.host.Heap(), d, m, n)
 }
 
 // readNames handles NAMES.
@@ -204,10 +239,7 @@ func (s *Server) readNames(m *message.Message, reply service.Reply) {
 func (s *Server) releasingNames(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		d := s.host.Directory()
-		// The cached directory may lack a new name. FREE carries the epoch that its client knows, but a transaction does not.
-		behind := s.listedAt.Load() > d.Epoch
-		outdated := m.Op == message.FREE && (behind || m.Epoch > d.Epoch) || m.Op != message.FREE && (behind || !directory.HasTags(d)) && len(message.FreedBy(m.Data)) > 0
-		if !outdated || s.leading(m.Company) == nil {
+		if !s.mayLackNames(d, m) || s.leading(m.Company) == nil {
 			s.freeWithNames(d, m, reply, next)
 			return
 		}
@@ -218,6 +250,16 @@ func (s *Server) releasingNames(next service.Handler) service.Handler {
 	}
 }
 
+// mayLackNames reports whether the cached directory d may lack the name of an allocation that m frees.
+func (s *Server) mayLackNames(d *message.Directory, m *message.Message) bool {
+	behind := s.listedAt.Load() > d.Epoch
+	if m.Op == message.FREE { // it carries the epoch that its client knows, but a transaction does not
+		return behind || m.Epoch > d.Epoch
+	}
+	mayBeStale := behind || !directory.HasTags(d)
+	return mayBeStale && len(message.FreedBy(m.Data)) > 0
+}
+
 // afterAdoption wraps the handler of BATCH. A company skips the frees of named allocations, but cannot recognize names from format 5
 // until Sweep has adopted them. A batch of frees waits for that.
 func (s *Server) afterAdoption(next service.Handler) service.Handler {
@@ -226,13 +268,16 @@ func (s *Server) afterAdoption(next service.Handler) service.Handler {
 			next(m, reply)
 			return
 		}
+
 		admit := func(d *message.Directory) {
-			if slices.ContainsFunc(d.Names, func(e message.Name) bool { return e.Tag == 0 && homeOf(e) == m.Company }) {
+			untagged := func(e message.Name) bool { return e.Tag == 0 && homeOf(e) == m.Company }
+			if slices.ContainsFunc(d.Names, untagged) {
 				reply(m.Answer(message.Busy, fmt.Sprintf("cannot free a batch of allocations while company %s is converting its names from data format 5; nothing was changed; try again", m.Company)))
-			} else {
-				next(m, reply)
+				return
 			}
+			next(m, reply)
 		}
+
 		if d := s.host.Directory(); directory.HasTags(d) {
 			admit(d)
 			return
@@ -246,9 +291,10 @@ func (s *Server) afterAdoption(next service.Handler) service.Handler {
 
 // freedNames lists the entries of d for the allocations that m frees, and predicts whether m can succeed.
 func (s *Server) freedNames(d *message.Directory, m *message.Message) (names []message.Name, possible bool) {
-	if len(d.Names) == 0 || m.Op == message.FREE && d.NameOf(m.Address) == "" || (m.Op == message.CHANGE || m.Op == message.PREPARE) && len(message.FreedBy(m.Data)) == 0 {
+	if !mayFreeNames(d, m) {
 		return nil, false
 	}
+
 	var freed []message.Addr
 	if r := s.leading(m.Company); r != nil {
 		service.View(r, func(c *company.Company) { freed, possible = c.Frees(d.Format(), m) })
@@ -259,6 +305,20 @@ func (s *Server) freedNames(d *message.Directory, m *message.Message) (names []m
 		}
 	}
 	return names, possible
+}
+
+// mayFreeNames reports whether m may free an allocation that d lists. It does not look at the company's state.
+func mayFreeNames(d *message.Directory, m *message.Message) bool {
+	if len(d.Names) == 0 {
+		return false
+	}
+	switch m.Op {
+	case message.FREE:
+		return d.NameOf(m.Address) != ""
+	case message.CHANGE, message.PREPARE:
+		return len(message.FreedBy(m.Data)) > 0
+	}
+	return true
 }
 
 // freeWithNames runs next. The names end with their tags in that log entry, so the directory is only tidied afterwards.
@@ -272,24 +332,28 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 		s.freeUntagged(names, possible, m, reply, next)
 		return
 	}
+
 	// Purging the listed entries before the reply keeps cached directories, and clients that do not know tags, up to date. Sweep
 	// purges the others, and these after a failure.
 	purge := func(a *message.Message) {
-		if a.Status != message.Done || m.Op == message.PREPARE || !s.spawn(m.Company, func(ctx context.Context) {
-			if d, err := s.freshDirectory(ctx); err == nil {
-				_, _ = Purge(ctx, s.host.Heap(), d, slices.DeleteFunc(slices.Clone(d.Names), func(e message.Name) bool {
-					return !slices.ContainsFunc(names, func(freed message.Name) bool { return freed.Address == e.Address })
-				}))
-			}
+		if a.Status != message.Done || m.Op == message.PREPARE {
 			reply(a)
-		}) {
+			return
+		}
+		started := s.spawn(m.Company, func(ctx context.Context) {
+			s.purgeFreed(ctx, names)
+			reply(a)
+		})
+		if !started {
 			reply(a)
 		}
 	}
+
 	if !slices.ContainsFunc(names, func(e message.Name) bool { return e.Tag == 0 }) {
 		next(m, purge)
 		return
 	}
+
 	s.beforeLogging(m, reply, func(ctx context.Context) {
 		for _, e := range names {
 			if e.Tag != 0 {
@@ -303,6 +367,21 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 		_, _ = s.freshDirectory(ctx) // spares the next attempt the adoption
 		next(m, purge)
 	})
+}
+
+// purgeFreed removes the directory's entries for the addresses of the freed names, if their tags have ended.
+func (s *Server) purgeFreed(ctx context.Context, freed []message.Name) {
+	d, err := s.freshDirectory(ctx)
+	if err != nil {
+		return
+	}
+	var entries []message.Name
+	for _, e := range d.Names {
+		if slices.ContainsFunc(freed, func(f message.Name) bool { return f.Address == e.Address }) {
+			entries = append(entries, e)
+		}
+	}
+	_, _ = Purge(ctx, s.host.Heap(), d, entries)
 }
 
 func cannotEndName(m *message.Message, e message.Name, err error) *message.Message {

@@ -25,9 +25,13 @@ func (s *Server) Sweep(r *owner.Replica) {
 		s.sweep(r, func(context.Context) { s.load(r) })
 		return
 	}
+
 	var pending, untagged []message.Name
 	var report message.NameReport
-	service.View(r, func(c *company.Company) { pending, report = c.PendingNames(), c.EndedNames() })
+	service.View(r, func(c *company.Company) {
+		pending = c.PendingNames()
+		report = c.EndedNames()
+	})
 	for _, e := range d.Names {
 		if e.Tag == 0 && homeOf(e) == r.ID {
 			untagged = append(untagged, e)
@@ -36,23 +40,11 @@ func (s *Server) Sweep(r *owner.Replica) {
 	if len(pending)+len(untagged)+len(report.Names) == 0 {
 		return
 	}
+
 	s.sweep(r, func(ctx context.Context) {
-		for len(report.Names) > 0 && Sync(ctx, s.host.Heap(), report, r.Generation) == nil && len(report.Names) == message.MaxNameBatch {
-			service.View(r, func(c *company.Company) { report = c.EndedNames() })
-		}
-		if len(pending) > 0 { // most have been completed by their requests in the meantime
-			service.View(r, func(c *company.Company) {
-				still := c.PendingNames()
-				pending = slices.DeleteFunc(pending, func(n message.Name) bool { return !slices.Contains(still, n) })
-			})
-		}
-		// One that waits for an unreachable company uses up the sweep's time, so it must not always come first.
-		rand.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
-		for _, e := range pending {
-			adopting := false
-			service.View(r, func(c *company.Company) { adopting = c.TagState(e) == message.TagAdopting })
-			_ = s.complete(ctx, r, e, adopting)
-		}
+		s.syncEnded(ctx, r, report)
+		s.completePending(ctx, r, pending)
+
 		for _, e := range untagged {
 			_ = Adopt(ctx, s.host.Heap(), d, e)
 		}
@@ -62,15 +54,46 @@ func (s *Server) Sweep(r *owner.Replica) {
 	})
 }
 
+// syncEnded purges the entries of a company's ended tags, one batch after another. report is the first batch.
+func (s *Server) syncEnded(ctx context.Context, r *owner.Replica, report message.NameReport) {
+	for len(report.Names) > 0 {
+		err := Sync(ctx, s.host.Heap(), report, r.Generation)
+		lastBatch := len(report.Names) != message.MaxNameBatch
+		if err != nil || lastBatch {
+			return
+		}
+		service.View(r, func(c *company.Company) { report = c.EndedNames() })
+	}
+}
+
+// completePending completes those of the tags that are still pending.
+func (s *Server) completePending(ctx context.Context, r *owner.Replica, pending []message.Name) {
+	if len(pending) > 0 { // most have been completed by their requests in the meantime
+		service.View(r, func(c *company.Company) {
+			still := c.PendingNames()
+			pending = slices.DeleteFunc(pending, func(n message.Name) bool { return !slices.Contains(still, n) })
+		})
+	}
+
+	// A tag that waits for an unreachable company uses up the sweep's time, so it must not always come first.
+	rand.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
+	for _, e := range pending {
+		adopting := false
+		service.View(r, func(c *company.Company) { adopting = c.TagState(e) == message.TagAdopting })
+		_ = s.complete(ctx, r, e, adopting)
+	}
+}
+
 // sweep runs f in the background, unless the company's last sweep is still running. The next sweep repeats what fails.
 func (s *Server) sweep(r *owner.Replica, f func(context.Context)) {
 	if _, running := s.sweeping.LoadOrStore(r.ID, nil); running {
 		return
 	}
-	if !s.spawn(r.ID, func(ctx context.Context) {
+	started := s.spawn(r.ID, func(ctx context.Context) {
 		defer s.sweeping.Delete(r.ID)
 		f(ctx)
-	}) {
+	})
+	if !started {
 		s.sweeping.Delete(r.ID)
 	}
 }
@@ -82,6 +105,7 @@ func (s *Server) load(r *owner.Replica) {
 		defer cancel()
 		return r.Leads() && f(ctx) == nil
 	}
+
 	// The cached directory may be of another generation than the replica, and a new leader may not have applied its whole log.
 	if c := s.host.Directory().Company(r.ID); c.Generation != r.Generation || !step(r.CatchUp) {
 		return
@@ -93,16 +117,23 @@ func (s *Server) load(r *owner.Replica) {
 		}
 	}
 
-	for from, report := r.ID.Base(), (message.NameReport{Company: r.ID}); !report.Complete; {
+	from := r.ID.Base()
+	report := message.NameReport{Company: r.ID}
+	for !report.Complete {
 		service.View(r, func(c *company.Company) { report.Names = c.Names(from, message.MaxNameBatch) })
-		if report.Complete = len(report.Names) == 0; !report.Complete {
+		report.Complete = len(report.Names) == 0
+		if !report.Complete {
 			from = report.Names[len(report.Names)-1].Address + 1
 		}
 		if !step(func(ctx context.Context) error { return Load(ctx, s.host.Heap(), report, r.Generation) }) {
 			return
 		}
 	}
-	step(func(ctx context.Context) error { _, err := s.freshDirectory(ctx); return err })
+
+	step(func(ctx context.Context) error {
+		_, err := s.freshDirectory(ctx)
+		return err
+	})
 }
 
 // inheritedTags lists the pending tags that an earlier generation of a company has issued. A tag is at least the index of the entry

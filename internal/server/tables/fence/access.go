@@ -14,6 +14,7 @@ type access struct {
 	kind  uint16 // the type of a row that is written, or 0
 }
 
+// touches reports whether the access concerns one of the given slots of its table.
 func (x access) touches(t *message.Table, sorted []int) bool {
 	if x.whole {
 		return true
@@ -24,7 +25,8 @@ func (x access) touches(t *message.Table, sorted []int) bool {
 
 // accesses yields what a request reads and writes of tables. It leaves out markers, and the steps of moves and repairs.
 func (c *catalog) accesses(m *message.Message, yield func(access) bool) {
-	key := func(key []byte, kind uint64) bool {
+	// yieldKey reports whether to go on.
+	yieldKey := func(key []byte, kind uint64) bool {
 		if !slots.Placed(key) {
 			return true
 		}
@@ -33,29 +35,45 @@ func (c *catalog) accesses(m *message.Message, yield func(access) bool) {
 		}
 		return yield(access{key: key, kind: uint16(kind)}) // clients keep flags above the type
 	}
+
 	switch m.Op {
 	case message.GET:
-		key(m.Data, 0)
+		yieldKey(m.Data, 0)
+
 	case message.BATCH, message.GATHER:
-		var x message.Element
-		for all := m.Elements(); (m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)) && all.Next(&x) && key(x.Key, x.Type); {
+		if m.Value != uint64(message.CHANGE) && m.Value != uint64(message.GET) {
+			return // its elements are not keys
 		}
+		var x message.Element
+		for all := m.Elements(); all.Next(&x); {
+			if !yieldKey(x.Key, x.Type) {
+				return
+			}
+		}
+
 	case message.CHANGE, message.PREPARE, message.LOOK, message.SCAN, message.REFRESH, message.PIN:
 		var buffer [4]message.Item                            // enough for a change of one key
 		items, _ := message.ParseItemsInto(buffer[:], m.Data) // the company refuses invalid ones
-		if slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }) {
+		if slices.ContainsFunc(items, setsPlacementRecord) {
 			return
 		}
-		for i, more := 0, true; i < len(items) && more; i++ {
-			switch x := &items[i]; {
-			case (x.Kind == message.CheckKeys || x.Kind == message.DropKeys) && len(x.Key) >= message.TableID:
+		for i := range items {
+			x := &items[i]
+			isRange := x.Kind == message.CheckKeys || x.Kind == message.DropKeys
+			var more bool
+			switch {
+			case isRange && len(x.Key) >= message.TableID:
 				more = yield(access{key: x.Key, whole: true})
 			case x.Kind == message.SetKey:
-				more = key(x.Key, x.Value)
+				more = yieldKey(x.Key, x.Value)
 			default:
-				more = key(x.Key, 0)
+				more = yieldKey(x.Key, 0)
+			}
+			if !more {
+				return
 			}
 		}
+
 	case message.FEED, message.SNAP:
 		for id, t := range c.byID {
 			if covers(m, id, t) && !yield(access{key: []byte(id), whole: true}) {
@@ -63,6 +81,11 @@ func (c *catalog) accesses(m *message.Message, yield func(access) bool) {
 			}
 		}
 	}
+}
+
+// setsPlacementRecord reports whether an item writes a table's placement record, as only the steps of moves and repairs do.
+func setsPlacementRecord(x message.Item) bool {
+	return x.Kind == message.SetKey && slots.IsRecord(x.Key)
 }
 
 // covers reports whether a change feed or a snapshot includes a table. Document watches name no tables.

@@ -14,34 +14,42 @@ import (
 // handleDrop serves TABLEDROP.
 func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 	var q message.TableDrop
-	d, valid := g.host.Directory(), json.Unmarshal(m.Data, &q) == nil
-	if d.Format() < message.DropGenerationsFormat && // later, the directory checks this itself
-		valid && q.Generations != nil && *q.Generations < d.Generations() {
+	d := g.host.Directory()
+	valid := json.Unmarshal(m.Data, &q) == nil
+	directoryChecks := d.Format() >= message.DropGenerationsFormat
+	outdated := valid && q.Generations != nil && *q.Generations < d.Generations()
+	if outdated && !directoryChecks {
 		a := m.Answer(message.Stale, "a company was restored or recovered during the drop")
 		a.Index = d.Epoch // tells the client that the refusal is final
 		reply(a)
 		return
 	}
-	drop, received := *m, g.stalls.Now()
+
+	drop := *m
+	received := g.stalls.Now()
 	submit := func(refusal *message.Message) {
 		if refusal != nil {
 			reply(refusal)
 			return
 		}
 		g.host.Submit(&drop, func(a *message.Message) {
-			if a.Status == message.Missing { // a node was faster, which an older client would report as a failure
+			if a.Status == message.Missing { // a node has finished the drop first, which an older client would report as a failure
 				a = m.Answer(message.Done, "")
 				a.Token = m.Token
 			}
 			reply(a)
 		})
 	}
+
 	if d.Format() < message.VersionFloorFormat {
 		submit(nil)
 		return
 	}
+
+	// A released client would not supply the version floor, so the node looks it up.
 	g.host.Slow(m, submit, service.QueryTimeout, func(ctx context.Context) (_ *message.Message, err error) {
-		if drop.Length, err = g.newestVersion(ctx, &q.Table); err != nil { // a released client would not supply the version floor
+		drop.Length, err = g.newestVersion(ctx, &q.Table)
+		if err != nil {
 			return nil, message.Errorf(message.Unavailable, "cannot finish dropping %s, because its latest versions cannot be read: %v", q.Name, err)
 		}
 		return g.host.RejectLate(m, received), nil
@@ -57,6 +65,7 @@ func (g *Guard) newestVersion(ctx context.Context, table *message.Table) (_ uint
 	if err != nil || d.Table(table.Name) == nil || d.Table(table.Name).ID != table.ID {
 		return 0, err
 	}
+
 	newest := make([]uint64, d.Table(table.Name).Reach())
 	err = wait.Each(d.Companies[1:len(newest)], func(c message.Company) error {
 		m := message.New(message.REFRESH)

@@ -35,13 +35,21 @@ type Guard struct {
 }
 
 // New returns a node's Guard. freshDirectory must read the directory linearizably and update the node's copy.
-func New(host service.Host, stalls *stall.Watch, freshDirectory func(context.Context) (*message.Directory, error)) *Guard {
+func New(
+	host service.Host,
+	stalls *stall.Watch,
+	freshDirectory func(context.Context) (*message.Directory, error),
+) *Guard {
 	return &Guard{host: host, stalls: stalls, freshDirectory: freshDirectory, repairs: map[message.CompanyID]*repairs{}}
 }
 
 // Service returns the callbacks that the node must call.
 func (g *Guard) Service() service.Service {
-	return service.Service{Name: "fence", Run: g.finishAbandoned, Handlers: map[message.Op]service.Handler{message.TABLEDROP: g.handleDrop}}
+	return service.Service{
+		Name:     "fence",
+		Run:      g.finishAbandoned,
+		Handlers: map[message.Op]service.Handler{message.TABLEDROP: g.handleDrop},
+	}
 }
 
 // catalog has the tables of one directory by their binary IDs.
@@ -50,8 +58,10 @@ type catalog struct {
 	byID map[string]*message.Table
 }
 
+// tables returns the catalog of the cached directory.
 func (g *Guard) tables() *catalog {
-	d, c := g.host.Directory(), g.catalog.Load()
+	d := g.host.Directory()
+	c := g.catalog.Load()
 	if c == nil || c.Directory != d {
 		c = &catalog{d, map[string]*message.Table{}}
 		for i := range d.Tables {
@@ -69,6 +79,7 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 	if r.Generation == 0 && m.Op == message.FEED { // only FENCE3 applies
 		return true
 	}
+
 	code, why := g.check(r, m)
 	switch {
 	case code == message.Done:
@@ -78,18 +89,33 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 	case code == message.Missing: // the table may be newer than this node's directory, or its marker newer than the replica
 		received := g.stalls.Now()
 		g.host.Slow(m, reply, directoryTimeout, func(ctx context.Context) (*message.Message, error) {
-			if _, err := g.freshDirectory(ctx); err == nil && r.CatchUp(ctx) == nil {
-				if code, why := g.check(r, m); code != message.Done {
-					return m.Answer(code, why), nil
-				}
-				return cmp.Or(g.host.RejectLate(m, received), m.Answer(message.Unavailable, Refreshed)), nil
-			}
-			return m.Answer(message.Unavailable, fmt.Sprintf("node %s does not have the current definition of the table yet; nothing was changed; try again", g.host.ID())), nil
+			return g.recheck(ctx, r, m, received), nil
 		})
 	default:
 		reply(m.Answer(code, why))
 	}
 	return false
+}
+
+// recheck brings the directory and the replica up to date, and checks m again. It returns the reply to m.
+func (g *Guard) recheck(
+	ctx context.Context,
+	r *owner.Replica,
+	m *message.Message,
+	received stall.Moment,
+) *message.Message {
+	_, err := g.freshDirectory(ctx)
+	if err == nil {
+		err = r.CatchUp(ctx)
+	}
+	if err != nil {
+		return m.Answer(message.Unavailable, fmt.Sprintf("node %s does not have the current definition of the table yet; nothing was changed; try again", g.host.ID()))
+	}
+
+	if code, why := g.check(r, m); code != message.Done {
+		return m.Answer(code, why)
+	}
+	return cmp.Or(g.host.RejectLate(m, received), m.Answer(message.Unavailable, Refreshed))
 }
 
 // check returns the refusal of a request, or Done.
@@ -99,6 +125,7 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 		return message.Stale, "the heap has been restored or rolled back since the client read the directory; nothing was changed; try again, or connect again"
 	}
 	const replaced = "because the heap has been restored or rolled back; nothing was changed; try again, or connect again"
+
 	// A batch has thousands of keys of one table, which is looked up once.
 	var id []byte
 	var t *message.Table
@@ -106,12 +133,15 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 	c.accesses(m, func(x access) bool {
 		if !bytes.Equal(id, x.key[:message.TableID]) {
 			id = x.key[:message.TableID]
-			if t, surplus = c.byID[string(id)], nil; t != nil && r.Generation > 0 {
+			t = c.byID[string(id)]
+			surplus = nil
+			if t != nil && r.Generation > 0 {
 				surplus = g.surplus(r, string(id), t)
 			} else if t == nil && !reserved(string(id)) && !dropped(r, string(id)) { // FENCE2
 				code, why = message.Missing, "the table no longer exists, "+replaced
 			}
 		}
+
 		switch {
 		case t == nil:
 		case int(x.kind) > len(t.Types): // FENCE2
@@ -128,8 +158,10 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 // hasFence reports whether the Term of a request is the fence of its plan.
 func hasFence(m *message.Message) bool {
 	switch m.Op {
-	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER,
-		message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP, message.MALLOC, message.RESERVE:
+	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN,
+		message.CHANGE, message.PREPARE, message.BATCH, message.GATHER,
+		message.READ, message.WRITE, message.CAS, message.ADD,
+		message.FREE, message.DUMP, message.DROP, message.MALLOC, message.RESERVE:
 		return m.Fence() != 0
 	}
 	return false

@@ -20,10 +20,15 @@ const releaseTimeout = 5 * time.Second
 // AddKey gives an Attempt to a request of a pre-format-7 client that may have an idempotency key (FENCE5). Such a client sends each step
 // under an ID of its own, and never raises Low.
 func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
-	if m.Low == 1 && m.Attempt == (message.Attempt{}) && from.Role != transport.RoleNode && evicted.AtMostOnce(m.Op) &&
-		g.host.Directory().Format() >= message.AttemptFormat {
-		host, _, _ := net.SplitHostPort(from.Address)
-		m.Attempt = message.Attempt{Key: evicted.KeyOf(m.Client), ID: evicted.NewID(rand.Uint32(), evicted.CallerOf(host))}
+	mayBeKeyed := m.Low == 1 && m.Attempt == (message.Attempt{}) && from.Role != transport.RoleNode
+	if !mayBeKeyed || !evicted.AtMostOnce(m.Op) || g.host.Directory().Format() < message.AttemptFormat {
+		return
+	}
+
+	host, _, _ := net.SplitHostPort(from.Address)
+	m.Attempt = message.Attempt{
+		Key: evicted.KeyOf(m.Client),
+		ID:  evicted.NewID(rand.Uint32(), evicted.CallerOf(host)),
 	}
 }
 
@@ -33,10 +38,16 @@ func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply 
 		return reply
 	}
 	return func(a *message.Message) {
-		if !g.misleads(m, a) || a.Status == message.Elsewhere && !release.Old() { // to an old client, a redirect is only a worse error
+		if !g.misleads(m, a) {
 			reply(a)
 			return
 		}
+		// A redirect does no harm to an old client, which only reports a worse error. So it need not wait until the release is known.
+		if a.Status == message.Elsewhere && !release.Old() {
+			reply(a)
+			return
+		}
+
 		own := *a
 		g.host.Go(func() {
 			select {
@@ -44,6 +55,7 @@ func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply 
 			case <-time.After(releaseTimeout):
 			case <-g.host.Context().Done():
 			}
+
 			switch {
 			case isCurrent(release):
 			case !release.Old():
@@ -57,6 +69,7 @@ func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply 
 	}
 }
 
+// isCurrent reports whether the client is known to be able to follow moved keys.
 func isCurrent(r *transport.Release) bool {
 	select {
 	case <-r.Known:
@@ -76,8 +89,12 @@ func (g *Guard) misleads(m, a *message.Message) bool {
 		return false
 	case m.Op == message.FEED:
 		rows, _ := message.ParseFeedRows(a.Data)
-		return slices.ContainsFunc(rows, func(r message.FeedRow) bool { return r.Cause == message.CauseMoved && g.isNamespace(r.Key) }) ||
-			slices.ContainsFunc(g.host.Directory().Tables, func(t message.Table) bool { return t.Pager != nil && t.Moves > 0 })
+		movedDocument := func(r message.FeedRow) bool { return r.Cause == message.CauseMoved && g.isNamespace(r.Key) }
+		movedNamespace := func(t message.Table) bool { return t.Pager != nil && t.Moves > 0 }
+		if slices.ContainsFunc(rows, movedDocument) {
+			return true
+		}
+		return slices.ContainsFunc(g.host.Directory().Tables, movedNamespace)
 	case m.Op == message.FETCH && len(m.Data) == len(image.Name{}): // a manifest is fetched alone
 		pieces, _ := image.ParsePieces(a.Data)
 		return slices.ContainsFunc(pieces, func(p image.Piece) bool {
@@ -88,6 +105,7 @@ func (g *Guard) misleads(m, a *message.Message) bool {
 	return false
 }
 
+// isNamespace reports whether a key may belong to a namespace of documents. That of an unknown table may.
 func (g *Guard) isNamespace(key []byte) bool {
 	t := g.tables().byID[string(key[:min(len(key), message.TableID)])]
 	return t == nil || t.Pager != nil

@@ -28,6 +28,7 @@ func (g *Guard) sweep(ctx context.Context, r *owner.Replica) {
 	g.mu.Lock()
 	x := g.repairsOf(r)
 	g.mu.Unlock()
+
 	ctx, cancel := wait.Within(ctx, repairTimeout)
 	defer cancel()
 	for !x.swept {
@@ -43,10 +44,13 @@ func (g *Guard) sweep(ctx context.Context, r *owner.Replica) {
 		if len(keys) == 0 {
 			return
 		}
+
 		if _, err := g.freshDirectory(ctx); err != nil {
 			return
 		}
-		if c = g.tables(); !c.current(r) || c.byID[id] != nil || !deleteKeys(ctx, r, keys) {
+		c = g.tables()
+		stillOrphans := c.current(r) && c.byID[id] == nil
+		if !stillOrphans || !deleteKeys(ctx, r, keys) {
 			return
 		}
 	}
@@ -67,11 +71,15 @@ func (c *catalog) orphans(state *company.Company) (id string, keys []message.Row
 			break
 		}
 		key := next[0].Key
-		if from = string(message.KeyAfter(key)); len(key) > message.TableID {
-			id = string(key[:message.TableID])
-			if from = max(from, id+"\xff"); c.byID[id] == nil && !reserved(id) {
-				keys = state.Keys(string(slots.RecordKey(id)), id+"\xff", orphansPerEntry)
-			}
+		from = string(message.KeyAfter(key))
+		if len(key) <= message.TableID {
+			continue
+		}
+
+		id = string(key[:message.TableID])
+		from = max(from, id+"\xff") // skips the rest of this table
+		if c.byID[id] == nil && !reserved(id) {
+			keys = state.Keys(string(slots.RecordKey(id)), id+"\xff", orphansPerEntry)
 		}
 	}
 	return id, keys
@@ -79,11 +87,13 @@ func (c *catalog) orphans(state *company.Company) (id string, keys []message.Row
 
 // deleteKeys reports whether the Raft group of r has deleted the keys.
 func deleteKeys(ctx context.Context, r *owner.Replica, keys []message.Row) bool {
-	m, done := message.New(message.CHANGE), make(chan bool, 1)
+	m := message.New(message.CHANGE)
 	m.Company = r.ID
 	for _, k := range keys {
 		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: k.Key})
 	}
+
+	done := make(chan bool, 1)
 	r.Do(m, func(a *message.Message) { done <- a.Status == message.Done })
 	select {
 	case ok := <-done:

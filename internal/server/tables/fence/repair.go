@@ -22,7 +22,7 @@ type repairs struct {
 	swept         bool // it has no orphans; only finishAbandoned uses this, without the lock
 }
 
-// repairsOf needs g.mu.
+// repairsOf returns the state of a replica's tables. The caller holds g.mu.
 func (g *Guard) repairsOf(r *owner.Replica) *repairs {
 	x := g.repairs[r.ID]
 	if x == nil || x.replica.Value() != r || len(x.done) > 2*message.MaxTables { // most of those tables have been dropped
@@ -41,14 +41,18 @@ func (g *Guard) surplus(r *owner.Replica, id string, t *message.Table) []int {
 	if done {
 		return nil
 	}
+
 	var index uint64
-	if r.View(func(m owner.Machine) { index = m.Index() }); t.Moves > 0 && message.GenerationOf(index) != r.Generation { // it is still loading
+	r.View(func(m owner.Machine) { index = m.Index() })
+	stillLoading := message.GenerationOf(index) != r.Generation
+	if t.Moves > 0 && stillLoading {
 		all := make([]int, t.SlotCount())
 		for slot := range all {
 			all[slot] = slot
 		}
 		return all
 	}
+
 	surplus, _ := doubts(r, id, t)
 	if len(surplus) == 0 {
 		g.mu.Lock()
@@ -72,6 +76,7 @@ func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 	if x.running[id] {
 		return
 	}
+
 	x.running[id] = g.host.Go(func() {
 		ctx, cancel := wait.Within(g.host.Context(), repairTimeout)
 		defer cancel()
@@ -80,9 +85,11 @@ func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 			g.host.Log().Warn("failed to check which keys have moved", "company", r.ID, "table", t.Name, "error", err)
 		}
 		repaired := err == nil && r.CatchUp(ctx) == nil
+
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if delete(x.running, id); repaired {
+		delete(x.running, id)
+		if repaired {
 			x.done[id] = true
 		}
 	})

@@ -52,7 +52,8 @@ func (g *Guard) finishAbandoned() {
 			delete(running, <-ended)
 		}
 
-		c, before := g.tables(), suspected
+		c := g.tables()
+		before := suspected
 		suspected = g.search(c)
 		for work := range suspected {
 			if before[work] && !running[work] && len(running) < maxFinishing {
@@ -81,7 +82,8 @@ func (g *Guard) search(c *catalog) map[unfinished]bool {
 		}
 		for id, t := range c.byID {
 			marker := markerOf(r, id)
-			readOnly, mayHaveKeys := marker == slots.MarkerReadOnly, int(r.ID) < t.Reach()
+			readOnly := marker == slots.MarkerReadOnly
+			mayHaveKeys := int(r.ID) < t.Reach()
 			switch {
 			case marker == slots.MarkerDropped:
 				found[unfinished{kind: dropWork, table: id}] = true

@@ -45,19 +45,29 @@ type server struct {
 
 // New returns the service of a node.
 func New(host service.Host) service.Service {
-	s := &server{host: host, requests: make(chan struct{}, maxRequests), views: map[viewID]*view{}, opening: map[viewID]*message.Message{}}
+	s := &server{
+		host:     host,
+		requests: make(chan struct{}, maxRequests),
+		views:    map[viewID]*view{},
+		opening:  map[viewID]*message.Message{},
+	}
 	return service.Service{
 		Name:     "key views",
 		Handlers: map[message.Op]service.Handler{message.PIN: s.handle},
 		Tick:     func() { s.releaseOlder(time.Now().Add(-idleLimit)) },
-		Close:    func() error { s.releaseOlder(time.Now().Add(idleLimit)); return nil },
+		Close: func() error {
+			s.releaseOlder(time.Now().Add(idleLimit)) // all of them
+			return nil
+		},
 	}
 }
 
+// handle serves PIN, in a goroutine of its own.
 func (s *server) handle(m *message.Message, reply service.Reply) {
 	var r *owner.Replica
 	if m.Value == message.PinOpen {
-		if r = s.host.Route(m, reply); r == nil {
+		r = s.host.Route(m, reply)
+		if r == nil {
 			return
 		}
 		if !r.Leads() { // a follower could serve it, but the client's locks would be held while it catches up
@@ -65,21 +75,24 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 			return
 		}
 	}
+
 	select {
 	case s.requests <- struct{}{}:
 	default:
 		reply(m.Answer(message.Busy, "the node is serving too many exports; try again"))
 		return
 	}
+
 	done := s.begin(m)
-	if !s.host.Go(func() {
+	started := s.host.Go(func() {
 		defer done()
 		a, err := s.serve(r, m)
 		if err != nil {
 			a = m.Fail(err)
 		}
 		reply(a)
-	}) {
+	})
+	if !started {
 		done()
 		reply(m.Answer(message.Unavailable, "the node is shutting down; nothing was changed"))
 	}
@@ -97,12 +110,14 @@ func (s *server) begin(m *message.Message) (done func()) {
 	return func() {
 		s.openingMu.Lock()
 		defer s.openingMu.Unlock()
-		if <-s.requests; s.opening[id] == m {
+		<-s.requests
+		if s.opening[id] == m {
 			delete(s.opening, id)
 		}
 	}
 }
 
+// isLatest reports whether no later request is opening the same view (KEYVIEWS3).
 func (s *server) isLatest(m *message.Message) bool {
 	s.openingMu.Lock()
 	defer s.openingMu.Unlock()
@@ -124,11 +139,13 @@ func (s *server) serve(r *owner.Replica, m *message.Message) (*message.Message, 
 	return nil, message.Errorf(message.InvalidArgument, "PIN has no step %d", m.Value)
 }
 
+// open creates the view that m asks for, and replaces an earlier one with the same token.
 func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, error) {
 	items, err := message.ParseItems(m.Data)
 	if err != nil || m.Company == 0 || len(items) != 1 || items[0].Kind != message.CheckKeys {
 		return nil, message.Errorf(message.InvalidArgument, "PIN requires one range of keys in a company of the heap")
 	}
+
 	ctx, cancel := wait.Within(s.host.Context(), service.QueryTimeout)
 	defer cancel()
 	if err := r.CatchUp(ctx); err != nil { // KEYVIEWS1
@@ -137,6 +154,7 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	if err := r.AwaitExpiry(ctx); err != nil { // a view must not show an overdue key
 		return nil, err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.isLatest(m) {
@@ -147,6 +165,7 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	if !s.makeRoom(m.Company) {
 		return nil, message.Errorf(message.OutOfMemory, "%d other exports are reading company %s", maxViews, m.Company)
 	}
+
 	v, refused := r.ViewKeys(&items[0])
 	if refused != nil {
 		return refused.Answer(m), nil
@@ -171,6 +190,7 @@ func (s *server) makeRoom(c message.CompanyID) bool {
 	return true
 }
 
+// read returns the next rows of a view.
 func (s *server) read(m *message.Message) (*message.Message, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -194,6 +214,7 @@ func (s *server) release(id viewID) {
 	}
 }
 
+// releaseOlder ends the views that were last used before limit.
 func (s *server) releaseOlder(limit time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -22,8 +22,8 @@ const (
 	maxQueued     = 1024                   // requests for all locks; further ones are proposed at once
 	maxLocks      = message.ReservedLocks  // requests for further ones are proposed at once
 	maxBytes      = 1024                   // a larger request is not a plain operation on one lock
-	longestStreak = 32
-	pollInterval  = 4 * time.Millisecond // for all but a handover: expiry, a change of leader, the end of a delay
+	longestStreak = 32                     // handovers in a row, after which the lock is left to other clients (LOCKQUEUE3)
+	pollInterval  = 4 * time.Millisecond   // for all but a handover: expiry, a change of leader, the end of a delay
 )
 
 // Queue holds the acquisitions that this node delays.
@@ -38,13 +38,14 @@ type Queue struct {
 	queued int
 }
 
+// lock is what the queue knows about one lock.
 type lock struct {
 	key     []byte
-	waiters []request // oldest first
-	polled  bool      // its goroutine is running
-	freeing bool      // the last request that was proposed is a release
-	yielded bool      // the last release left the lock to clients outside the queue
-	streak  int
+	waiters []request         // oldest first
+	polled  bool              // its goroutine is running
+	freeing bool              // the last request that was proposed is a release
+	yielded bool              // the last release left the lock to clients outside the queue
+	streak  int               // handovers since the lock was last left to clients outside the queue
 	answers []context.Context // one for each request in flight, which ends with its reply
 
 	// Replies set these, perhaps during a call of next.
@@ -53,6 +54,7 @@ type lock struct {
 	resume   atomic.Pointer[time.Time] // when other clients have had the time to react to the last reply
 }
 
+// request is an operation on a lock, with the time of its arrival.
 type request struct {
 	m       *message.Message
 	reply   service.Reply
@@ -71,10 +73,16 @@ func (q *Queue) Service() service.Service { return service.Service{Name: "lockqu
 
 // Change is a handler for the steps of transactions.
 func (q *Queue) Change(m *message.Message, reply service.Reply) {
-	mayBeLock := m.Op == message.CHANGE && m.Company == message.LockCompany && len(m.Data) <= maxBytes && bytes.Contains(m.Data, []byte(message.LockTable))
-	if !mayBeLock || !q.serve(m, reply) {
-		q.next(m, reply)
+	if mayBeLock(m) && q.serve(m, reply) {
+		return
 	}
+	q.next(m, reply)
+}
+
+// mayBeLock is a cheap test that spares most changes the parsing in serve.
+func mayBeLock(m *message.Message) bool {
+	smallChange := m.Op == message.CHANGE && len(m.Data) <= maxBytes
+	return smallChange && m.Company == message.LockCompany && bytes.Contains(m.Data, []byte(message.LockTable))
 }
 
 // serve reports whether it has queued or proposed m.
@@ -84,12 +92,21 @@ func (q *Queue) serve(m *message.Message, reply service.Reply) bool {
 	if err != nil || len(items) == 0 || items[0].Kind != message.CheckKey {
 		return false
 	}
-	check, last, r := &items[0], &items[len(items)-1], q.host.Replica(m.Company)
+	check, last := &items[0], &items[len(items)-1]
+	r := q.host.Replica(m.Company)
 	if r == nil || !bytes.HasPrefix(check.Key, []byte(message.LockTable)) || !bytes.Equal(check.Key, last.Key) {
 		return false
 	}
-	delay := time.Duration(min(m.LockRequest().DelayMS, uint64(maxDelay.Milliseconds()))) * time.Millisecond
-	x := request{m, reply, time.Now(), q.stalls.Now(), delay}
+
+	delayMS := min(m.LockRequest().DelayMS, uint64(maxDelay.Milliseconds()))
+	x := request{
+		m:       m,
+		reply:   reply,
+		arrived: time.Now(),
+		mark:    q.stalls.Now(),
+		delay:   time.Duration(delayMS) * time.Millisecond,
+	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l := q.locks[string(check.Key)]
@@ -97,8 +114,9 @@ func (q *Queue) serve(m *message.Message, reply service.Reply) bool {
 		l = &lock{key: bytes.Clone(check.Key)}
 		q.locks[string(l.key)] = l
 	}
+
 	switch {
-	case l == nil:
+	case l == nil: // too many locks are tracked
 	case last.Kind == message.SetKey:
 		q.acquire(r, l, x)
 		return true
@@ -152,16 +170,27 @@ func (l *lock) quiet() bool {
 	return l.inFlight.Load() == 0 && (l.resume.Load() == nil || time.Now().After(*l.resume.Load()))
 }
 
+// busy reports whether a new acquisition has to wait for its turn.
+func (l *lock) busy(r *owner.Replica) bool {
+	if len(l.waiters) > 0 {
+		return true
+	}
+	if l.yielded && !l.quiet() { // LOCKQUEUE3
+		return true
+	}
+	return l.held(r)
+}
+
+// acquire queues an acquisition of a busy lock, and proposes any other at once.
 func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
-	waits := x.delay > 0 && q.queued < maxQueued && r.Leads() && (len(l.waiters) > 0 || l.yielded && !l.quiet() || l.held(r))
-	if waits {
+	mayWait := x.delay > 0 && q.queued < maxQueued && r.Leads()
+	waits := mayWait && l.busy(r)
+	if waits { // unless the company has already answered an earlier copy of the request
 		service.View(r, func(c *company.Company) { waits = !c.HasReply(x.m) })
 	}
+
 	if waits && !l.polled {
-		l.polled = q.host.Go(func() {
-			for q.poll(r, l, !wait.Sleep(q.host.Context(), pollInterval)) {
-			}
-		})
+		l.polled = q.host.Go(func() { q.pollLoop(r, l) })
 	}
 	if !waits || !l.polled {
 		q.propose(l, x, false)
@@ -171,9 +200,11 @@ func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
 	q.queued++
 }
 
+// release proposes a release, and directly after it the oldest acquisition, unless other clients should get their chance.
 func (q *Queue) release(l *lock, x request) {
 	q.propose(l, x, true)
-	if l.yielded = l.refused.Swap(false) || l.streak == longestStreak; l.yielded { // LOCKQUEUE3
+	l.yielded = l.refused.Swap(false) || l.streak == longestStreak // LOCKQUEUE3
+	if l.yielded {
 		l.streak = 0
 	} else if len(l.waiters) > 0 {
 		l.streak++
@@ -199,20 +230,25 @@ func (q *Queue) dequeue(l *lock, due func(request) bool) {
 	})
 }
 
+// propose passes a request to the next stage, and tracks it until it is answered.
 func (q *Queue) propose(l *lock, x request, release bool) {
 	if late := q.host.RejectLate(x.m, x.mark); late != nil {
 		x.reply(late)
 		return
 	}
+
 	begin := time.Now()
 	message.Set(x.m, message.LockRequest{DelayMS: uint64(begin.Sub(x.arrived).Milliseconds())})
 	if x.m.Attempt.Age != 0 {
 		x.m.Attempt = x.m.Attempt.After(begin.Sub(x.arrived))
 	}
+
 	l.freeing = release
 	l.inFlight.Add(1)
 	answer, answered := context.WithCancel(q.host.Context())
-	l.answers = append(slices.DeleteFunc(l.answers, func(c context.Context) bool { return c.Err() != nil }), answer)
+	l.answers = slices.DeleteFunc(l.answers, func(c context.Context) bool { return c.Err() != nil })
+	l.answers = append(l.answers, answer)
+
 	q.next(x.m, func(a *message.Message) {
 		if a.Status == message.Conflict {
 			l.refused.Store(true)
@@ -222,6 +258,16 @@ func (q *Queue) propose(l *lock, x request, release bool) {
 		answered()
 		x.reply(a)
 	})
+}
+
+// pollLoop polls a lock until it has no waiters.
+func (q *Queue) pollLoop(r *owner.Replica, l *lock) {
+	for {
+		stopping := !wait.Sleep(q.host.Context(), pollInterval)
+		if !q.poll(r, l, stopping) {
+			return
+		}
+	}
 }
 
 // poll proposes the acquisitions that no longer wait for a release, and reports whether others remain.
@@ -243,7 +289,11 @@ func (q *Queue) sweep() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	maps.DeleteFunc(q.locks, func(_ string, l *lock) bool {
-		active, contended := l.polled || !l.quiet(), l.streak > 0 || l.refused.Load()
-		return !active && (!contended || r == nil || !r.Leads() || l.token(r) == 0)
+		active := l.polled || !l.quiet()
+		contended := l.streak > 0 || l.refused.Load()
+		if active {
+			return false
+		}
+		return !contended || r == nil || !r.Leads() || l.token(r) == 0
 	})
 }

@@ -28,8 +28,10 @@ func (r refusals) mark(now time.Time, loads []balance.Load) {
 	for i, l := range loads {
 		x, refused := r[l.Company]
 		x.minFree = min(x.minFree, l.Free())
-		if refused && l.Free()-x.minFree <= l.Capacity/usageSteps && now.Sub(x.at) < refusalTTL {
-			r[l.Company], loads[i].Refuses = x, true
+		freedSpace := l.Free()-x.minFree > l.Capacity/usageSteps
+		if refused && !freedSpace && now.Sub(x.at) < refusalTTL {
+			r[l.Company] = x
+			loads[i].Refuses = true
 		} else {
 			delete(r, l.Company)
 		}

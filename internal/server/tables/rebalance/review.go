@@ -35,27 +35,36 @@ var (
 // if nothing changes. blocked is nil unless changes wait for space.
 func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (again bool, err error) {
 	defer func() { s.queues[r.ID].paused.Store(errors.Is(err, errPaused)) }()
+
 	d := s.host.Directory()
 	if blocked != nil { // a stale directory must not cause a refusal
 		ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 		defer cancel()
-		if d, err = s.host.Heap().Decided(ctx); err != nil {
+		d, err = s.host.Heap().Decided(ctx)
+		if err != nil {
 			return true, err
 		}
 	}
 	if err := s.repair(d, r, x); err != nil {
 		return true, err
 	}
-	if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.Move != nil && t.Move.From == r.ID }); i >= 0 {
-		if move := d.Tables[i].Move; move.Cancelled && move.To == x.target.Company { // by an attempt that timed out
+
+	// Continue an unfinished move. Only one that is stuck lets the review go on.
+	movesOut := func(t message.Table) bool { return t.Move != nil && t.Move.From == r.ID }
+	if i := slices.IndexFunc(d.Tables, movesOut); i >= 0 {
+		t := &d.Tables[i]
+		if t.Move.Cancelled && t.Move.To == x.target.Company { // by an attempt that timed out
 			x.refused.add(time.Now(), x.target)
 		}
-		if again, err = s.finish(r, x, d.Tables[i].Name, d.Tables[i].Move.To); err == nil || time.Since(x.changed) < stuckAfter {
+		again, err = s.finish(r, x, t.Name, t.Move.To)
+		if err == nil || time.Since(x.changed) < stuckAfter {
 			return again, err
 		}
-		s.host.Log().Warn("a move of keys is stuck", "table", d.Tables[i].Name, "error", err)
+		s.host.Log().Warn("a move of keys is stuck", "table", t.Name, "error", err)
 		again = true
 	}
+
+	// Decide whether a move is needed, and may begin now.
 	from, _ := usage(d, r)
 	from.Blocked = blocked != nil
 	policy := balance.PolicyOf(d)
@@ -67,42 +76,59 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	if layoutOf(d).moving > 0 && time.Since(x.changed) < stuckAfter { // REBALANCE2
 		return true, nil
 	}
+
+	// Measure the other companies, and the tables that could move.
 	others, complete, err := s.loads(s.host.Context(), d, r.ID, from.Blocked)
-	if err != nil || !complete && !urgent { // the shares of a table are computed from all companies
+	if err != nil {
 		return true, err
+	}
+	if !complete && !urgent { // the shares of a table are computed from all companies
+		return true, nil
 	}
 	x.refused.mark(time.Now(), others)
 	x.measured.keepFor(time.Now(), layoutOf(d), from)
 	demand := blocked.demand(d)
 	var parts []balance.Part
 	for i := range d.Tables {
-		if t := &d.Tables[i]; from.Blocked || balance.Relievable(from, others) || uneven(*t) {
-			if x.measured.bytes[t.ID] == nil {
-				x.measured.bytes[t.ID] = s.measure(r, t)
-			}
-			parts = append(parts, balance.Part{Table: t, Bytes: x.measured.bytes[t.ID], Waiting: demand[t.ID]})
+		t := &d.Tables[i]
+		mayMove := from.Blocked || balance.Relievable(from, others) || uneven(*t)
+		if !mayMove {
+			continue
 		}
+		if x.measured.bytes[t.ID] == nil {
+			x.measured.bytes[t.ID] = s.measure(r, t)
+		}
+		parts = append(parts, balance.Part{Table: t, Bytes: x.measured.bytes[t.ID], Waiting: demand[t.ID]})
 	}
+
+	// Plan the move.
 	m, ok := policy.Next(from, others, parts)
-	if !ok && (again || !complete) {
-		return true, errIncomplete
-	} else if !ok {
+	if !ok {
+		if again || !complete {
+			return true, errIncomplete
+		}
 		return false, nil
 	}
+
+	// Record it in the directory, unless the plan is already out of date, and run it.
 	ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 	defer cancel()
 	if err := s.checkClients(ctx); err != nil {
 		return true, err
 	}
-	if now, err := s.host.Heap().Decided(ctx); err != nil || layoutOf(now) != layoutOf(d) {
+	current, err := s.host.Heap().Decided(ctx)
+	if err != nil || layoutOf(current) != layoutOf(d) {
 		return true, err
 	}
-	if err := s.host.Heap().BeginMove(ctx, d, m.Table, m.Slots, m.To); message.CodeOf(err) == message.Stale {
+	err = s.host.Heap().BeginMove(ctx, d, m.Table, m.Slots, m.To)
+	if message.CodeOf(err) == message.Stale {
 		return true, nil // another leader was first
-	} else if err != nil {
+	}
+	if err != nil {
 		return true, err
 	}
-	x.target = others[slices.IndexFunc(others, func(l balance.Load) bool { return l.Company == m.To })]
+	target := slices.IndexFunc(others, func(l balance.Load) bool { return l.Company == m.To })
+	x.target = others[target]
 	return s.finish(r, x, m.Table.Name, m.To)
 }
 
@@ -112,6 +138,7 @@ func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) er
 	if c := d.Company(r.ID); x.repaired || c == nil || c.Generation == 0 {
 		return nil
 	}
+
 	ctx, cancel := wait.Within(s.host.Context(), moveTimeout)
 	defer cancel()
 	for _, t := range d.Tables {
@@ -142,9 +169,11 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 	q.moving.Store(true)
 	defer s.release(q, func(*waiter) bool { return true }, s.propose)
 	defer q.moving.Store(false)
+
 	ctx, cancel := wait.Within(s.host.Context(), moveTimeout)
 	defer cancel()
-	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
+	err = s.host.Heap().FinishMove(ctx, table)
+	if message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
 		x.refused.add(time.Now(), x.target)
 	} else if err == nil && s.host.Directory().Settings.Packed {
 		x.moved = time.Now()
@@ -154,16 +183,25 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 
 // loads returns how full the other companies are. It leaves out those that have no leader, and those that are changing their
 // owners unless changing is set. complete is then false.
-func (s *Service) loads(ctx context.Context, d *message.Directory, except message.CompanyID, changing bool) (others []balance.Load, complete bool, err error) {
+func (s *Service) loads(
+	ctx context.Context,
+	d *message.Directory,
+	except message.CompanyID,
+	changing bool,
+) (others []balance.Load, complete bool, err error) {
 	ctx, cancel := wait.Within(ctx, planTimeout)
 	defer cancel()
 	all, err := s.host.Heap().Companies(ctx)
 	for _, c := range all {
-		if c.ID != 0 && c.ID != except && d.Company(c.ID) != nil && c.Leader != nil && (changing || len(c.Moves) == 0) {
+		if c.ID == 0 || c.ID == except || d.Company(c.ID) == nil {
+			continue
+		}
+		if c.Leader != nil && (changing || len(c.Moves) == 0) {
 			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity, Room: c.Room})
 		}
 	}
-	return others, len(others) == len(d.Companies)-2, err
+	complete = len(others) == len(d.Companies)-2 // all but the directory and except
+	return others, complete, err
 }
 
 // measurement holds the sizes of a company's slots. In a full cluster every refused change causes a review, which must not scan
@@ -177,9 +215,13 @@ type measurement struct {
 
 // keepFor forgets the sizes, unless changes are waiting and the company has hardly changed.
 func (m *measurement) keepFor(now time.Time, l layout, from balance.Load) {
-	if change := max(m.stored, from.Stored) - min(m.stored, from.Stored); !from.Blocked || l != m.layout || change > from.Capacity/1000 || now.Sub(m.at) > fullInterval {
-		*m = measurement{now, l, from.Stored, map[string][]uint64{}}
+	change := max(m.stored, from.Stored) - min(m.stored, from.Stored)
+	hardlyChanged := l == m.layout && change <= from.Capacity/1000
+	recent := now.Sub(m.at) <= fullInterval
+	if from.Blocked && hardlyChanged && recent {
+		return
 	}
+	*m = measurement{at: now, layout: l, stored: from.Stored, bytes: map[string][]uint64{}}
 }
 
 // measure adds up the sizes of a table's keys in a local replica, by slot.
@@ -189,8 +231,10 @@ func (s *Service) measure(r *owner.Replica, t *message.Table) []uint64 {
 	if err != nil { // no client can have stored anything
 		return bytes
 	}
+
 	layout := slots.LayoutOf(t)
-	for from, end := string(id), string(id)+"\xff"; s.host.Context().Err() == nil; {
+	from, end := string(id), string(id)+"\xff"
+	for s.host.Context().Err() == nil {
 		var rows []message.Row
 		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
 		for _, row := range rows {

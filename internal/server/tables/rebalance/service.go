@@ -56,19 +56,24 @@ func New(host service.Host, stalls *stall.Watch) *Service {
 
 // Service returns the callbacks that the node must call.
 func (s *Service) Service() service.Service {
-	return service.Service{Name: "rebalance", Run: s.run, Counters: s.counters, Tick: func() {
-		if d := s.host.Directory(); len(d.Tables) > 0 && directory.CanMoveSlots(d) == nil { // REBALANCE3
-			wait.Signal(s.wake)
-		}
-	}}
+	return service.Service{Name: "rebalance", Run: s.run, Counters: s.counters, Tick: s.tick}
+}
+
+// tick wakes run, if there are slots that can move.
+func (s *Service) tick() {
+	if d := s.host.Directory(); len(d.Tables) > 0 && directory.CanMoveSlots(d) == nil { // REBALANCE3
+		wait.Signal(s.wake)
+	}
 }
 
 func (s *Service) counters() []message.Counter {
 	return []message.Counter{{Name: "slot_moves_paused", Value: s.paused.Load()}}
 }
 
+// run visits the companies that this node leads whenever it is woken.
 func (s *Service) run() {
-	for soon := false; ; {
+	soon := false // a company needs another visit before the next tick
+	for {
 		if soon && wait.Sleep(s.host.Context(), blockedInterval) {
 			wait.Signal(s.wake)
 		}
@@ -77,6 +82,7 @@ func (s *Service) run() {
 			return
 		case <-s.wake:
 		}
+
 		before := s.led
 		soon = false
 		s.led = make(schedules, len(before))
@@ -89,7 +95,9 @@ func (s *Service) run() {
 				x = &schedule{refused: refusals{}}
 			}
 			s.led[weak.Make(r)] = x
-			soon = s.visit(r, x) || soon
+			if s.visit(r, x) {
+				soon = true
+			}
 		}
 	}
 }
@@ -97,17 +105,21 @@ func (s *Service) run() {
 // visit reviews a company if that is due, or if changes wait for space. It reports whether to visit again without waiting
 // for a tick: changes may still be waiting, or a growing table may need its next move.
 func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
-	d, q, began := s.host.Directory(), &s.queues[r.ID], time.Now()
+	d := s.host.Directory()
+	q := &s.queues[r.ID]
+	began := time.Now()
 	waiters := q.current()
 	load, index := usage(d, r)
 	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
 		return time.Since(x.moved) < settleTime
 	}
+
 	again, err := s.review(r, x, waiters)
 	if waiters != nil && x.exhausted(time.Now(), again, err) {
 		s.giveUp(q, waiters, began)
 		waiters = nil
 	}
+
 	if errors.Is(err, errPaused) || errors.Is(err, errIncomplete) {
 		again, err = true, nil
 	}
@@ -126,7 +138,9 @@ func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64
 	}
 	service.View(r, func(c *company.Company) {
 		status := c.StatusIn(d.Format())
-		l.Stored, l.Room, index = c.Stored(), status.LargestFree, status.Index
+		l.Stored = c.Stored()
+		l.Room = status.LargestFree
+		index = status.Index
 	})
 	return l, index
 }
@@ -186,25 +200,34 @@ func (x *schedule) due(now time.Time, l layout, load balance.Load, index uint64)
 	grown := max(load.Stored, x.stored)-min(load.Stored, x.stored) > load.Capacity/usageSteps
 	switch {
 	case l != x.layout:
-		if x.next = now; l.companies != x.layout.companies || l.moving > 0 {
+		x.next = now
+		if l.companies != x.layout.companies || l.moving > 0 {
 			x.next = now.Add(settleTime)
 		}
-		x.layout, x.changed, x.backoff = l, now, 0
-	case !x.next.IsZero():
-	case grown, load.Full() && index != x.index && now.Sub(x.reviewed) >= fullInterval:
+		x.layout = l
+		x.changed = now
+		x.backoff = 0
+	case !x.next.IsZero(): // a review is already scheduled
+	case grown:
+		x.next = now
+	case load.Full() && index != x.index && now.Sub(x.reviewed) >= fullInterval:
 		x.next = now
 	}
+
 	if x.next.IsZero() || now.Before(x.next) {
 		return false
 	}
-	x.stored, x.index = load.Stored, index
+	x.stored = load.Stored
+	x.index = index
 	return true
 }
 
 // done ends a review. again means that it has left work.
 func (x *schedule) done(now time.Time, again bool) {
-	if x.reviewed = now; !again {
-		x.next, x.backoff = time.Time{}, 0
+	x.reviewed = now
+	if !again {
+		x.next = time.Time{}
+		x.backoff = 0
 		return
 	}
 	x.backoff = min(max(2*x.backoff, settleTime/2), maxBackoff)

@@ -18,14 +18,21 @@ const startTimeout = 3 * time.Second
 // AddTable serves TABLEADD. A packed table is created in company 1. If that is low on space, its slots move before the reply.
 func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 	var t message.Table
-	d, r := s.host.Directory(), s.host.Replica(1)
-	if json.Unmarshal(m.Data, &t) != nil || t.Companies != message.PackTable || !directory.CanPack(d) || r == nil {
+	d := s.host.Directory()
+	r := s.host.Replica(1)
+	packed := json.Unmarshal(m.Data, &t) == nil && t.Companies == message.PackTable
+	if !packed || !directory.CanPack(d) || r == nil {
 		s.host.Submit(m, reply)
 		return
 	}
+
 	first, _ := usage(d, r)
 	s.host.Submit(m, func(a *message.Message) {
-		if a.Status != message.Done || first.Roomy() || !s.host.Go(func() {
+		if a.Status != message.Done || first.Roomy() {
+			reply(a)
+			return
+		}
+		started := s.host.Go(func() {
 			ctx, cancel := wait.Within(s.host.Context(), startTimeout)
 			defer cancel()
 			err := s.startElsewhere(ctx, t, first)
@@ -36,7 +43,8 @@ func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 				s.host.Log().Warn("failed to move a new table", "table", t.Name, "error", err)
 			}
 			reply(a)
-		}) {
+		})
+		if !started {
 			reply(a)
 		}
 	})
@@ -52,6 +60,7 @@ func (s *Service) startElsewhere(ctx context.Context, created message.Table, fir
 	if t == nil || t.ID != created.ID || t.Companies != 2 || t.Moves > 1 { // with another ID, the request has changed an existing table
 		return nil
 	}
+
 	if t.Moves == 0 { // otherwise this is a duplicate of the request
 		others, _, err := s.loads(ctx, d, first.Company, false)
 		to, ok := balance.Start(first, others)

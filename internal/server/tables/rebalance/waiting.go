@@ -58,20 +58,17 @@ type queue struct {
 // that does not fit waits while slots move out of its company, and bulk writes keep pace with such a move.
 func (s *Service) Change(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
-		if !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany || m.Op == message.BATCH && m.Value != uint64(message.CHANGE) {
+		changesKeys := m.Op != message.BATCH || m.Value == uint64(message.CHANGE)
+		if !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany || !changesKeys {
 			next(m, reply)
 			return
 		}
-		switch q := &s.queues[m.Company]; {
+
+		q := &s.queues[m.Company]
+		switch {
 		case m.Op != message.COMMITPREPARED:
-			w, bulk := &waiter{m: m, reply: reply, next: next, received: s.stalls.Now()}, len(m.Data) >= bulkBytes
-			if bulk { // a bulk writer can add much before the next tick, and all of it would have to move
-				wait.Signal(s.wake)
-			}
-			if !bulk || !q.moving.Load() || isMoveStep(m) || !q.pace(w) {
-				s.propose(w)
-			}
-		case q.moving.Load():
+			s.admit(q, &waiter{m: m, reply: reply, next: next, received: s.stalls.Now()})
+		case q.moving.Load(): // it may commit a batch of the move, which lets some waiters proceed
 			next(m, func(a *message.Message) {
 				reply(a)
 				s.advance(q)
@@ -80,6 +77,20 @@ func (s *Service) Change(next service.Handler) service.Handler {
 			next(m, reply)
 		}
 	}
+}
+
+// admit proposes a change that has just arrived, unless it is a bulk write that has to wait for a move.
+func (s *Service) admit(q *queue, w *waiter) {
+	bulk := len(w.m.Data) >= bulkBytes
+	if bulk { // a bulk writer can add much before the next tick, and all of it would have to move
+		wait.Signal(s.wake)
+	}
+
+	paced := bulk && q.moving.Load() && !isMoveStep(w.m)
+	if paced && q.pace(w) {
+		return
+	}
+	s.propose(w)
 }
 
 // isMoveStep reports whether m belongs to a move, and so must not wait for one.
@@ -122,31 +133,37 @@ func (s *Service) decide(w *waiter) {
 	paused := w.deferred && s.queues[w.m.Company].paused.Load()
 	s.submit(w, func(a *message.Message) {
 		if paused && a.Status == message.OutOfMemory && a.Final == message.NoNode { // with Final, clients show the text as it is
-			a.Final, a.Text = s.host.ID(), fmt.Sprintf("company %s is full, and keys cannot move to other companies while a program with an old dmalloc client is connected; "+
+			a.Final = s.host.ID()
+			a.Text = fmt.Sprintf("company %s is full, and keys cannot move to other companies while a program with an old dmalloc client is connected; "+
 				"nothing was changed; rebuild or stop that program (`status` names its node); moves resume 10 minutes after it disconnects", w.m.Company)
 		}
 		w.reply(a)
 	})
 }
 
+// busy refuses a change that cannot wait any longer. Its client sends it again.
 func (w *waiter) busy() {
 	w.reply(w.m.Answer(message.Busy, fmt.Sprintf("company %s is low on space, and keys are moving to another company; nothing was changed; try again", w.m.Company)))
 }
 
 // enqueue makes a deferred change wait, and asks for a review of its company.
 func (s *Service) enqueue(w *waiter) {
-	q, now := &s.queues[w.m.Company], time.Now()
+	q := &s.queues[w.m.Company]
+	now := time.Now()
 	if !w.deferred && isMoveStep(w.m) {
 		s.decide(w)
 		return
 	}
+
 	q.mu.Lock()
 	if !w.deferred {
-		w.deferred, w.arrived = true, now
+		w.deferred = true
+		w.arrived = now
 	}
 	exhausted := now.Before(q.exhausted)
 	added := !exhausted && q.add(w)
 	q.mu.Unlock()
+
 	switch {
 	case exhausted:
 		s.decide(w)
@@ -169,21 +186,23 @@ func (q *queue) pace(w *waiter) bool {
 	return q.moving.Load() && q.add(w)
 }
 
-// add reports whether there was space for w. A waiter that comes back keeps its position. add needs q.mu.
+// add queues w, and reports whether there was space for it. A waiter that comes back keeps its position. The caller holds q.mu.
 func (q *queue) add(w *waiter) bool {
 	if len(q.waiters) >= maxWaiters || q.bytes+len(w.m.Data) > maxWaitingBytes {
 		return false
 	}
+
 	at := len(q.waiters)
 	for at > 0 && q.waiters[at-1].arrived.After(w.arrived) {
 		at--
 	}
-	q.waiters, q.bytes = slices.Insert(q.waiters, at, w), q.bytes+len(w.m.Data)
+	q.waiters = slices.Insert(q.waiters, at, w)
+	q.bytes = q.bytes + len(w.m.Data)
 	q.resetTimer()
 	return true
 }
 
-// resetTimer needs q.mu.
+// resetTimer sets the timer to the expiry of the oldest waiter. The caller holds q.mu.
 func (q *queue) resetTimer() {
 	if q.timer != nil {
 		q.timer.Stop()
@@ -212,6 +231,7 @@ func (s *Service) release(q *queue, pick func(*waiter) bool, f func(*waiter)) {
 	})
 	q.resetTimer()
 	q.mu.Unlock()
+
 	for _, w := range expired {
 		if w.deferred {
 			w.busy()
@@ -266,12 +286,17 @@ func (all waiterSet) demand(d *message.Directory) map[string][]uint64 {
 				continue
 			}
 			id := hex.EncodeToString(x.Key[:message.TableID])
-			if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.ID == id }); i >= 0 {
-				if demand[id] == nil {
-					demand[id] = make([]uint64, d.Tables[i].SlotCount())
-				}
-				demand[id][slots.LayoutOf(&d.Tables[i]).Slot(x.Key)] += company.StoredSize(x.Key, uint64(len(x.Data)))
+			i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.ID == id })
+			if i < 0 {
+				continue
 			}
+
+			t := &d.Tables[i]
+			if demand[id] == nil {
+				demand[id] = make([]uint64, t.SlotCount())
+			}
+			slot := slots.LayoutOf(t).Slot(x.Key)
+			demand[id][slot] += company.StoredSize(x.Key, uint64(len(x.Data)))
 		}
 	}
 	return demand
