@@ -47,18 +47,27 @@ func (n *Node) refreshAddresses() {
 // node starts with the directory of the cluster's creation, and all nodes in that one may have been removed since.
 func (n *Node) askUnlistedNodes(ctx context.Context) {
 	d := n.directory.Load()
-	unlisted := slices.DeleteFunc(n.addressOverrides(d), func(p message.Node) bool { return p.ID == n.cfg.ID || d.Node(p.ID) != nil })
+	unlisted := slices.DeleteFunc(n.addressOverrides(d), func(p message.Node) bool {
+		return p.ID == n.cfg.ID || d.Node(p.ID) != nil
+	})
+
 	ctx, cancel := context.WithTimeout(ctx, unlistedTimeout)
 	defer cancel()
 	_ = wait.Each(unlisted, func(p message.Node) error { // the next refresh asks again
-		m, got := message.New(message.DIRECTORY), new(message.Directory)
+		m := message.New(message.DIRECTORY)
 		m.Epoch = d.Epoch
 		a, err := n.transport.Call(ctx, p.ID, m, nil)
-		if err == nil && a.Status == message.Done && json.Unmarshal(a.Data, got) == nil && got.Epoch > d.Epoch {
-			n.adoptDirectory(got)
-			cancel()
+		if err != nil {
+			return err
 		}
-		return err
+
+		got := new(message.Directory)
+		received := a.Status == message.Done && json.Unmarshal(a.Data, got) == nil
+		if received && got.Epoch > d.Epoch {
+			n.adoptDirectory(got)
+			cancel() // one answer is enough
+		}
+		return nil
 	})
 }
 
@@ -84,14 +93,22 @@ func (n *Node) addressOverrides(d *message.Directory) (all []message.Node) {
 func (n *Node) overrideAddresses(d *message.Directory) {
 	for _, p := range n.addressOverrides(d) {
 		if have := d.Node(p.ID); have != nil && p.Address != "" && p.Incarnation >= have.Incarnation {
-			have.Address, have.HTTP = p.Address, p.HTTP
+			have.Address = p.Address
+			have.HTTP = p.HTTP
 		}
 	}
 }
 
 // self returns this node's directory entry for the current start.
 func (n *Node) self() message.Node {
-	me := message.Node{ID: n.cfg.ID, Host: n.cfg.Host, Zone: n.cfg.Zone, Address: n.cfg.Listener.Addr().String(), Boot: n.identity.Boot, Incarnation: n.cfg.Incarnation}
+	me := message.Node{
+		ID:          n.cfg.ID,
+		Host:        n.cfg.Host,
+		Zone:        n.cfg.Zone,
+		Address:     n.cfg.Listener.Addr().String(),
+		Boot:        n.identity.Boot,
+		Incarnation: n.cfg.Incarnation,
+	}
 	if me.Host == "" && int(n.cfg.ID) < len(n.cfg.Hosts) {
 		me.Host = n.cfg.Hosts[n.cfg.ID]
 	}
@@ -101,12 +118,16 @@ func (n *Node) self() message.Node {
 	return me
 }
 
+// newDiscovery returns the service with which a node without a launcher finds the others.
 func (n *Node) newDiscovery() *discovery.Service {
 	return discovery.New(host{n}, discovery.Config{
-		Peers:  n.cfg.Discovery,
-		Record: founding.Record{Settings: n.cfg.Settings, Hosts: n.cfg.Hosts, Founders: n.cfg.Founders},
-		Prober: discovery.Prober{TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard},
-		Self:   n.self(), Admitted: n.startRecorded, Away: n.notAlive, Learn: n.adoptDirectory,
+		Peers:    n.cfg.Discovery,
+		Record:   founding.Record{Settings: n.cfg.Settings, Hosts: n.cfg.Hosts, Founders: n.cfg.Founders},
+		Prober:   discovery.Prober{TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard},
+		Self:     n.self(),
+		Admitted: n.startRecorded,
+		Away:     n.notAlive,
+		Learn:    n.adoptDirectory,
 		Apply: func(found []message.Node) {
 			n.discoveredPeers.Store(&found)
 			n.refreshAddresses()

@@ -30,28 +30,39 @@ type replicaKey struct {
 func (n *Node) reconcileAssignments() {
 	n.assignMu.Lock()
 	defer n.assignMu.Unlock()
+
 	d := n.directory.Load()
 	me := d.Node(n.cfg.ID)
 	if me == nil || me.Incarnation != n.cfg.Incarnation {
 		return
 	}
+
 	n.saveFormat(d.Format())
 	n.dropUnassigned(d)
 	for i := range d.Companies {
 		c := &d.Companies[i]
 		n.owners.SetReplicaNodes(c.ID, c.Owners)
 		for _, o := range c.Owners {
-			id := replicaKey{c.ID, o.Replica}
-			if o.Node != n.cfg.ID || o.Replica <= n.identity.Dropped[c.ID] || time.Since(n.failedStarts[id]) < startRetryDelay {
-				continue
-			}
-			delete(n.failedStarts, id)
-			if err := n.startAssigned(c, o); err != nil {
-				n.failedStarts[id] = time.Now()
-				n.startErrors.Store(id, err)
-				n.cfg.Log.Error("failed to join a company", "company", c.ID, "replica", o.Replica, "error", err)
+			if o.Node == n.cfg.ID {
+				n.startIfDue(c, o)
 			}
 		}
+	}
+}
+
+// startIfDue starts an assigned replica, unless it has been deleted here, or has just failed to start. The caller holds assignMu.
+func (n *Node) startIfDue(c *message.Company, o message.Owner) {
+	id := replicaKey{c.ID, o.Replica}
+	dropped := o.Replica <= n.identity.Dropped[c.ID]
+	if dropped || time.Since(n.failedStarts[id]) < startRetryDelay {
+		return
+	}
+
+	delete(n.failedStarts, id)
+	if err := n.startAssigned(c, o); err != nil {
+		n.failedStarts[id] = time.Now()
+		n.startErrors.Store(id, err)
+		n.cfg.Log.Error("failed to join a company", "company", c.ID, "replica", o.Replica, "error", err)
 	}
 }
 
@@ -78,16 +89,20 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 		}
 		return nil
 	}
-	if slices.ContainsFunc(n.identity.Replicas, func(k replicaRecord) bool { return k.Company == c.ID && k.Replica != o.Replica }) {
+	olderReplica := func(k replicaRecord) bool { return k.Company == c.ID && k.Replica != o.Replica }
+	if slices.ContainsFunc(n.identity.Replicas, olderReplica) {
 		return nil // delete the old replica first: Dragonboat exits if one process has two replicas of a group
 	}
+
 	assignment := owner.Assignment{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
 	founder := n.founder(c)
 	switch {
 	case record != nil && (record.Removed || record.Started):
 		return nil
 	case founder != nil && founder.Replica == o.Replica:
-		assignment.Voting, assignment.Founders, assignment.Seeded = true, c.Founders, founder.From != 0 || c.Image != ""
+		assignment.Voting = true
+		assignment.Founders = c.Founders
+		assignment.Seeded = founder.From != 0 || c.Image != ""
 		if c.Image != "" {
 			pinned, err := n.snapshots.PinSeed(c, o.Replica)
 			if !pinned {
@@ -114,13 +129,17 @@ func (n *Node) dropUnassigned(d *message.Directory) {
 		if !k.Removed && !unlisted(d, k) {
 			continue
 		}
+
 		// An old generation has no leader that could confirm the removal.
 		c := d.Company(k.Company)
 		oldGeneration := c != nil && k.Generation < c.Generation
-		if s := (replicaKey{k.Company, k.Replica}); !k.Removed && !oldGeneration && !n.removable[s] {
-			unconfirmed = append(unconfirmed, s)
+		key := replicaKey{k.Company, k.Replica}
+		confirmed := k.Removed || oldGeneration || n.removable[key]
+		if !confirmed {
+			unconfirmed = append(unconfirmed, key)
 			continue
 		}
+
 		if !n.saveSeedIfNeeded(c, k) {
 			continue
 		}
@@ -185,9 +204,11 @@ func (n *Node) dropReplica(k replicaRecord) error {
 			return err
 		}
 	}
+
 	if k.Company != 0 {
 		n.table.Detach(k.Company)
 	}
+
 	ctx, cancel := wait.Within(n.ctx, dropTimeout)
 	defer cancel()
 	if err := n.owners.Drop(ctx, k.Company, k.Generation, k.Replica); err != nil {
@@ -197,6 +218,7 @@ func (n *Node) dropReplica(k replicaRecord) error {
 	if err := n.removeSeed(k.Company, k.Replica); err != nil {
 		return err
 	}
+
 	n.identity.markDropped(k.Company, k.Replica)
 	delete(n.removable, replicaKey{k.Company, k.Replica})
 	return n.identity.save(n.cfg.Dir)
@@ -218,6 +240,7 @@ func (n *Node) addedLater() bool { return int64(n.cfg.ID) >= int64(n.cfg.Setting
 // startRecorded reports whether the cached directory records this node's current incarnation and start.
 func (n *Node) startRecorded() bool { return n.recordsStart(n.directory.Load()) }
 
+// recordsStart reports whether d records this node's current incarnation and start.
 func (n *Node) recordsStart(d *message.Directory) bool {
 	me := d.Node(n.cfg.ID)
 	return me != nil && me.Boot == n.identity.Boot && me.Incarnation == n.cfg.Incarnation

@@ -39,54 +39,79 @@ type leaderBalancer struct {
 // membership change is in progress. Transfers run one at a time.
 func (n *Node) balanceLeaders() {
 	b := &n.balancer
-	r, d := n.owners.Replica(0), n.directory.Load()
+	r := n.owners.Replica(0)
+	d := n.directory.Load()
 	if r != nil && n.cfg.Discovery != nil {
 		n.noteRestarts(d)
 	}
-	if r == nil || !r.Leads() || n.stopping.Load() || d.Settings.Learn {
-		b.nodes, b.companies = 0, 0
+	leadsDirectory := r != nil && r.Leads()
+	if !leadsDirectory || n.stopping.Load() || d.Settings.Learn {
+		b.nodes = 0
+		b.companies = 0
 		b.due.Store(false)
 		return
 	}
-	nodes, companies := len(d.Present()), len(d.Companies)
-	changed := b.nodes > 0 && (nodes != b.nodes || companies != b.companies) || time.Since(b.restarted) < restartAge
-	b.nodes, b.companies, b.restarted = nodes, companies, time.Time{}
-	if changed || slices.ContainsFunc(d.Companies, func(c message.Company) bool { return c.Changing() }) {
+
+	// Nodes or companies that come and go, and restarts, make a rebalance due.
+	nodes := len(d.Present())
+	companies := len(d.Companies)
+	resized := b.nodes > 0 && (nodes != b.nodes || companies != b.companies)
+	restarted := time.Since(b.restarted) < restartAge
+	b.nodes = nodes
+	b.companies = companies
+	b.restarted = time.Time{}
+	changing := func(c message.Company) bool { return c.Changing() }
+	if resized || restarted || slices.ContainsFunc(d.Companies, changing) {
 		b.due.Store(true)
 		b.quietTicks = 0
 	}
+
+	// It begins once the cluster has been quiet for a while.
 	if n.changeInProgress() {
 		b.quietTicks = 0
 	}
-	if b.quietTicks++; b.quietTicks < balanceAfterTicks || !b.due.Load() || !b.running.CompareAndSwap(false, true) {
+	b.quietTicks++
+	if b.quietTicks < balanceAfterTicks || !b.due.Load() {
+		return
+	}
+
+	if !b.running.CompareAndSwap(false, true) {
 		return
 	}
 	started := n.spawn(func() {
 		defer b.running.Store(false)
-		ctx, cancel := wait.Within(n.ctx, balanceTimeout)
-		defer cancel()
-		all, ok := n.leadership(ctx, d)
-		if !ok {
-			return // an election is in progress; retry at a later tick
-		}
-		c, to, ok := ring.NextTransfer(all)
-		if !ok {
-			b.due.Store(false)
-			return
-		}
-		if !n.caughtUp(ctx, d.Company(c), to) {
-			return
-		}
-		if err := admin.Rebalance(ctx, n.heap.AdminClient, c, to); err != nil && n.ctx.Err() == nil {
-			n.cfg.Log.Warn("failed to rebalance leadership", "company", c, "to", to, "error", err)
-			select {
-			case <-time.After(balanceRetryDelay):
-			case <-n.ctx.Done():
-			}
-		}
+		n.transferNext(d)
 	})
 	if !started {
 		b.running.Store(false)
+	}
+}
+
+// transferNext makes the next transfer toward an even spread. If none is left, the rebalance is no longer due.
+func (n *Node) transferNext(d *message.Directory) {
+	ctx, cancel := wait.Within(n.ctx, balanceTimeout)
+	defer cancel()
+	all, ok := n.leadership(ctx, d)
+	if !ok {
+		return // an election is in progress; retry at a later tick
+	}
+
+	c, to, ok := ring.NextTransfer(all)
+	if !ok {
+		n.balancer.due.Store(false)
+		return
+	}
+	if !n.caughtUp(ctx, d.Company(c), to) {
+		return
+	}
+
+	err := admin.Rebalance(ctx, n.heap.AdminClient, c, to)
+	if err != nil && n.ctx.Err() == nil {
+		n.cfg.Log.Warn("failed to rebalance leadership", "company", c, "to", to, "error", err)
+		select {
+		case <-time.After(balanceRetryDelay):
+		case <-n.ctx.Done():
+		}
 	}
 }
 
@@ -98,7 +123,8 @@ func (n *Node) noteRestarts(d *message.Directory) {
 	}
 	for _, x := range d.Nodes {
 		if x.Boot > max(1, b.boots[x.ID]) && !n.notAlive(x.ID) {
-			b.boots[x.ID], b.restarted = x.Boot, time.Now()
+			b.boots[x.ID] = x.Boot
+			b.restarted = time.Now()
 		}
 	}
 }
@@ -119,7 +145,10 @@ func (n *Node) transferFromSlowDisk(r *owner.Replica) {
 	if !n.latency.SlowDisk(n.cfg.ID) || d.Settings.Learn {
 		return
 	}
-	owners := slices.DeleteFunc(n.otherVoters(d.Company(r.ID)), func(o message.Owner) bool { return n.notAlive(o.Node) || n.latency.SlowDisk(o.Node) })
+
+	owners := slices.DeleteFunc(n.otherVoters(d.Company(r.ID)), func(o message.Owner) bool {
+		return n.notAlive(o.Node) || n.latency.SlowDisk(o.Node)
+	})
 	ctx, cancel := context.WithTimeout(n.ctx, peerTimeout) // not extended, because other companies wait
 	defer cancel()
 	peers := n.candidates(ctx, d, (&message.Company{Owners: owners}).OwnerNodes())
@@ -134,13 +163,15 @@ func (n *Node) transferToServingOwner(r *owner.Replica) {
 	if n.startRecorded() || n.identity.Boot == 1 || time.Since(n.started) < recordGrace {
 		return
 	}
+
 	d := n.directory.Load()
 	for _, o := range n.otherVoters(d.Company(r.ID)) {
 		if n.notAlive(o.Node) {
 			continue
 		}
 		peers := n.candidates(n.ctx, d, []message.NodeID{o.Node})
-		if _, ready, _ := successor([]message.Owner{o}, r.Status(), peers); ready && peers[o.Node].Boot == d.Node(o.Node).Boot {
+		_, ready, _ := successor([]message.Owner{o}, r.Status(), peers)
+		if ready && peers[o.Node].Boot == d.Node(o.Node).Boot { // the directory has recorded its start
 			n.transferLeadership(r, o, election.Rebalance)
 			return
 		}
@@ -154,23 +185,34 @@ func (n *Node) leadership(ctx context.Context, d *message.Directory) (all []ring
 	if err != nil {
 		return nil, false
 	}
+
 	for _, x := range companies {
-		if x.ID == 0 || d.Company(x.ID) != nil && ownedByMaster(d, d.Company(x.ID)) {
+		c := d.Company(x.ID)
+		if x.ID == 0 || (c != nil && ownedByMaster(d, c)) {
 			continue
 		}
-		if x.Leader == nil || d.Company(x.ID) == nil {
+		if x.Leader == nil || c == nil {
 			return nil, false
 		}
+
 		led := ring.Leadership{Company: x.ID, Leader: *x.Leader}
-		for _, o := range d.Company(x.ID).Owners {
-			node := d.Node(o.Node)
-			if !o.Joining && !o.Leaving && node != nil && !node.Leaving && !n.notAlive(o.Node) && !n.latency.SlowDisk(o.Node) {
+		for _, o := range c.Owners {
+			if n.mayLead(d, o) {
 				led.Eligible = append(led.Eligible, o.Node)
 			}
 		}
 		all = append(all, led)
 	}
 	return all, true
+}
+
+// mayLead reports whether an owner is a lasting voter on a healthy node.
+func (n *Node) mayLead(d *message.Directory, o message.Owner) bool {
+	node := d.Node(o.Node)
+	if o.Joining || o.Leaving || node == nil || node.Leaving {
+		return false
+	}
+	return !n.notAlive(o.Node) && !n.latency.SlowDisk(o.Node)
 }
 
 // caughtUp reports whether a node's replica of a company is within maxLag entries of the others. A transfer to a lagging replica
@@ -191,12 +233,21 @@ func (n *Node) caughtUp(ctx context.Context, c *message.Company, node message.No
 // canTransferTo reports whether the target of a transfer has caught up with the leader, and has applied the membership change that
 // made it a voter. A replica that does not know that it is a voter ignores the transfer, and the company then accepts no requests
 // until the transfer times out.
-func (n *Node) canTransferTo(ctx context.Context, company message.CompanyID, s ring.Step, applied, configChangeID uint64) bool {
+func (n *Node) canTransferTo(
+	ctx context.Context,
+	company message.CompanyID,
+	s ring.Step,
+	applied, configChangeID uint64,
+) bool {
 	return readyToLead(n.heap.Replica(ctx, s.Node, company, s.Replica), applied, configChangeID)
 }
 
+// readyToLead is the rule of canTransferTo, given the target's status.
 func readyToLead(target message.ReplicaStatus, applied, configChangeID uint64) bool {
-	return target.Replica != 0 && target.Applied+maxLag >= applied && (target.Members >= configChangeID || target.Members == 0) // 0: an older version that does not report it
+	exists := target.Replica != 0
+	caughtUp := target.Applied+maxLag >= applied
+	knowsPromotion := target.Members >= configChangeID || target.Members == 0 // 0: an older version that does not report it
+	return exists && caughtUp && knowsPromotion
 }
 
 // maxLag is the number of entries by which a replica may trail the others and still count as caught up. Replicas are queried at

@@ -10,12 +10,15 @@ import (
 // The methods in this file make host a client.Carrier. The node's own client reaches this node without a socket, and the
 // others through the transport.
 
+// Ask sends a request to a node, and passes the reply to s. It returns an ID for Forget.
 func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
 	if to != h.n.cfg.ID {
 		return h.n.transport.Ask(to, m, h.n.recorder.Ask(to, m, s), tag)
 	}
+
 	own := *m
-	own.Source, own.Target = to, to
+	own.Source = to
+	own.Target = to
 	own.Data = append([]byte(nil), m.Data...) // the caller may reuse its buffer before the entry is proposed
 	h.n.Handle(&own, func(a *message.Message) {
 		if a.Op == message.ALIVE {

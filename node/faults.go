@@ -26,13 +26,16 @@ func (n *Node) SetFaults(v faults.View) {
 			n.transport.SetFault(id, transport.LinkFault{Cut: l.Cut, Delay: l.Delay, Drop: l.Drop})
 		}
 	}
+
 	if _, slow := n.disk.State(); slow > v.DiskSlow {
 		n.latency.ResetSyncs()
 	}
 	n.disk.Set(v.DiskFull, v.DiskSlow)
+
 	n.replyLoss.Store(math.Float64bits(v.DropReplies))
 	n.clockSkew.Store(int64(v.Clock))
-	if n.held.Store(v.Hold); n.open.Load() {
+	n.held.Store(v.Hold)
+	if n.open.Load() {
 		n.owners.Hold(v.Hold)
 	}
 	if n.keeper != nil {
@@ -54,9 +57,15 @@ func (n *Node) dropsReply() bool {
 // withReplyLoss returns reply, or a function that drops the final reply if the fault hits this request. The request is executed
 // either way.
 func (n *Node) withReplyLoss(m *message.Message, reply func(*message.Message)) func(*message.Message) {
-	if !n.dropsReply() || m.Source != message.NoNode || !m.Op.Logged() && m.Op != message.REGPUT && m.Op != message.REGSTORE {
+	if !n.dropsReply() {
 		return reply
 	}
+	fromClient := m.Source == message.NoNode
+	writes := m.Op.Logged() || m.Op == message.REGPUT || m.Op == message.REGSTORE
+	if !fromClient || !writes {
+		return reply
+	}
+
 	return func(a *message.Message) {
 		if a.Op == message.ALIVE {
 			reply(a)

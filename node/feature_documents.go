@@ -5,8 +5,17 @@ import (
 	"dmalloc/internal/server/service"
 )
 
-// newDocuments needs n.lessor and n.stalls.
+// newDocuments builds the service of live documents. n.lessor and n.stalls must be set.
 func (n *Node) newDocuments(addTable service.Handler) *documents.Service {
-	return documents.New(host{n}, documents.Config{Lessor: n.lessor, AddTable: addTable, Stalls: n.stalls, Current: n.inCurrentGeneration, Pagers: n.cfg.Pagers, Dial: n.cfg.Dial,
-		Session: n.session(), Down: n.notAlive, Thresholds: n.cfg.Settings.Thresholds})
+	return documents.New(host{n}, documents.Config{
+		Lessor:     n.lessor,
+		AddTable:   addTable,
+		Stalls:     n.stalls,
+		Current:    n.inCurrentGeneration,
+		Pagers:     n.cfg.Pagers,
+		Dial:       n.cfg.Dial,
+		Session:    n.session(),
+		Down:       n.notAlive,
+		Thresholds: n.cfg.Settings.Thresholds,
+	})
 }

@@ -13,17 +13,33 @@ import (
 func (n *Node) openLeasing() {
 	s := &n.cfg.Settings
 	n.lessor = lessor.New(host{n}, lessor.Config{Started: n.started, Stall: n.stalls, Send: host{n}.send})
-	n.holder = holder.New(host{n}, holder.Config{Session: n.session(), Budget: s.Cache, WriteBack: s.WriteBack, Stall: n.stalls, Uptime: n.cfg.Uptime, Validate: n.precheck})
+	n.holder = holder.New(host{n}, holder.Config{
+		Session:   n.session(),
+		Budget:    s.Cache,
+		WriteBack: s.WriteBack,
+		Stall:     n.stalls,
+		Uptime:    n.cfg.Uptime,
+		Validate:  n.precheck,
+	})
 	n.holder.LoadLosses()
-	n.runs = holder.NewAllocator(host{n}, holder.AllocatorConfig{Session: n.session(), Blocks: s.Runs, Started: n.started, Admitted: n.startRecorded})
+	n.runs = holder.NewAllocator(host{n}, holder.AllocatorConfig{
+		Session:  n.session(),
+		Blocks:   s.Runs,
+		Started:  n.started,
+		Admitted: n.startRecorded,
+	})
 }
 
 // session identifies this process of the node. It grows with every start.
-func (n *Node) session() uint64 { return n.cfg.Incarnation<<32 | n.identity.Boot&(1<<32-1) }
+func (n *Node) session() uint64 { return sessionOf(n.cfg.Incarnation, n.identity.Boot) }
+
+// sessionOf returns the session of one start of a node: its incarnation in the high half, and its boot number in the low half.
+func sessionOf(incarnation, boot uint64) uint64 { return incarnation<<32 | boot&(1<<32-1) }
 
 // answerMapd handles MAPD by relaying the report of this node's mapd.
 func answerMapd(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.query(m, reply, queryTimeout, func(ctx context.Context) (any, error) {
-		return ctlsock.Report(ctx, ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == message.MapdStart, m.Address)
+		socket := ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID)
+		return ctlsock.Report(ctx, socket, m.Value == message.MapdStart, m.Address)
 	})
 }

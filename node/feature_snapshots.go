@@ -12,12 +12,24 @@ import (
 // logReserve is the number of bytes of a disk that snapshots and spilled pages leave free for the Raft log.
 const logReserve = 1 << 30
 
+// newSnapshots builds the service that stores and replicates snapshots.
 func (n *Node) newSnapshots() *snapshots.Service {
 	return snapshots.New(host{n}, snapshots.Config{
-		Reserve: logReserve, FreeSpace: n.freeSpace, HeapBytes: cmp.Or(n.cfg.Memory, n.cfg.Settings.Memory),
-		Open: n.open.Load, Admitted: n.startRecorded, Started: n.started, Now: n.now, RefreshDirectory: n.refreshDirectory, FreshDirectory: n.freshDirectory,
-		Seeds: n.snapshotSeeds, SeedReady: n.wakeReconciler, Thresholds: n.cfg.Settings.Thresholds,
-		SeedFetched: func(s snapshots.Seed, err error) { n.startErrors.Store(replicaKey{s.Company, s.Replica}, err) },
+		Reserve:          logReserve,
+		FreeSpace:        n.freeSpace,
+		HeapBytes:        cmp.Or(n.cfg.Memory, n.cfg.Settings.Memory),
+		Open:             n.open.Load,
+		Admitted:         n.startRecorded,
+		Started:          n.started,
+		Now:              n.now,
+		RefreshDirectory: n.refreshDirectory,
+		FreshDirectory:   n.freshDirectory,
+		Seeds:            n.snapshotSeeds,
+		SeedReady:        n.wakeReconciler,
+		Thresholds:       n.cfg.Settings.Thresholds,
+		SeedFetched: func(s snapshots.Seed, err error) {
+			n.startErrors.Store(replicaKey{s.Company, s.Replica}, err)
+		},
 	})
 }
 
@@ -28,9 +40,14 @@ const restorePause = 2 * time.Second
 // restore depends on this: a change that gets through invalidates its plan.
 func (n *Node) rejectDuringRestore(m *message.Message, reply func(*message.Message)) bool {
 	d := n.directory.Load()
-	if !directory.YieldsToRestore(d, m.Op) || time.Since(n.snapshots.LastAwaited(directory.PauseToken(d))) >= restorePause {
+	if !directory.YieldsToRestore(d, m.Op) {
 		return false
 	}
+	lastPoll := n.snapshots.LastAwaited(directory.PauseToken(d))
+	if time.Since(lastPoll) >= restorePause {
+		return false
+	}
+
 	reply(m.Answer(message.Busy, "a snapshot restore has paused changes to tables, names and jobs; nothing was changed; try again shortly"))
 	return true
 }
@@ -49,12 +66,18 @@ func (n *Node) freeSpace() uint64 {
 func (n *Node) snapshotSeeds(d *message.Directory) (seeds snapshots.Seeds) {
 	n.assignMu.Lock()
 	defer n.assignMu.Unlock()
+
 	for _, c := range d.Companies {
 		f := n.founder(&c)
-		if f != nil && c.Image != "" && c.Owner(f.Replica) != nil && f.Replica > n.identity.Dropped[c.ID] && n.identity.find(c.ID, f.Replica) == nil {
+		if f == nil || c.Image == "" || c.Owner(f.Replica) == nil {
+			continue
+		}
+		dropped := f.Replica <= n.identity.Dropped[c.ID]
+		if !dropped && n.identity.find(c.ID, f.Replica) == nil {
 			seeds.Pending = append(seeds.Pending, snapshots.Seed{Company: c.ID, Replica: f.Replica})
 		}
 	}
+
 	for _, k := range n.identity.Replicas {
 		if k.Seeded {
 			seeds.InUse = append(seeds.InUse, snapshots.Seed{Company: k.Company, Replica: k.Replica})

@@ -15,7 +15,8 @@ const formatCheckTimeout = time.Second
 // formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
 // returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
-	switch format = m.ItemsFormat(); { // the newest format first
+	format = m.ItemsFormat()
+	switch { // the newest format first
 	case len(m.NameChecks) > 0:
 		return message.AccessByNameFormat, "checking a name with each request"
 	case format == message.LargeTransactionsFormat:
@@ -27,13 +28,15 @@ func formatFor(m *message.Message) (format int, lacks string) {
 	case format != 0:
 		return format, "keys that expire or move"
 	}
+
 	if m.Op == message.MAP && m.Value > message.MapExpire { // a leader that has not heard of the upgrade would log it under the old rules
 		return message.REAP.Spec().Format, "resizable shared memory objects"
 	}
 	if spec := m.Op.Spec(); spec.Format > message.OldestFormat {
 		return spec.Format, spec.Lacks
 	}
-	if m.Acks() != message.AcksDefault && (m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT) {
+	allocates := m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT
+	if allocates && m.Acks() != message.AcksDefault {
 		return message.AcksAndReceiptsFormat, "per-allocation acks"
 	}
 	if m.Flags&message.Receipt != 0 {
@@ -49,10 +52,12 @@ func (n *Node) checkFormat(m *message.Message, reply func(*message.Message)) boo
 	if needed == 0 || n.directory.Load().Format() >= needed {
 		return true
 	}
+
 	n.runSlow(m, reply, formatCheckTimeout, func(ctx context.Context) (*message.Message, error) {
 		if d, err := n.heap.Decided(ctx); err == nil { // the cached directory may be from before an upgrade
 			n.adoptDirectory(d)
 		}
+
 		f := n.directory.Load().Format()
 		if f >= needed {
 			return m.Answer(message.Unavailable, "the cluster has just been upgraded; nothing was changed; send the request again"), nil

@@ -45,10 +45,11 @@ func (h host) Route(m *message.Message, reply service.Reply) *owner.Replica {
 }
 
 func (h host) Admit(m *message.Message, reply service.Reply) *owner.Replica {
-	if r := h.n.servingReplica(m, reply); r != nil && h.n.precheck(m, reply) && h.n.checkFormat(m, reply) {
-		return r
+	r := h.n.servingReplica(m, reply)
+	if r == nil || !h.n.precheck(m, reply) || !h.n.checkFormat(m, reply) {
+		return nil
 	}
-	return nil
+	return r
 }
 
 func (h host) Submit(m *message.Message, reply service.Reply) { h.n.route(m, reply) }
@@ -57,7 +58,12 @@ func (h host) RejectLate(m *message.Message, since stall.Moment) *message.Messag
 	return h.n.rejectLate(m, since)
 }
 
-func (h host) Slow(m *message.Message, reply service.Reply, timeout time.Duration, f func(context.Context) (*message.Message, error)) {
+func (h host) Slow(
+	m *message.Message,
+	reply service.Reply,
+	timeout time.Duration,
+	f func(context.Context) (*message.Message, error),
+) {
 	h.n.runSlow(m, reply, timeout, f)
 }
 

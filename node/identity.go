@@ -45,6 +45,7 @@ func (id identity) encode() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", identityFile, err)
 	}
+
 	id.Sum = fmt.Sprintf("%08x", crc32.Checksum(b, castagnoli))
 	b, err = json.MarshalIndent(id, "", "  ")
 	return append(b, '\n'), err
@@ -57,6 +58,7 @@ func decodeIdentity(b []byte) (id identity, err error) {
 	if err := d.Decode(&id); err != nil {
 		return id, err
 	}
+
 	if id.Sum == "" {
 		return id, nil
 	}
@@ -89,7 +91,14 @@ func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, 
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "node %s cannot use the data directory %s: %v; choose a writable directory", cfg.ID, dir, err)
 	}
-	id := &identity{Version: cfg.Settings.Version, Cluster: cfg.Settings.Cluster, Node: cfg.ID, Incarnation: cfg.Incarnation, Replicas: replicas}
+
+	id := &identity{
+		Version:     cfg.Settings.Version,
+		Cluster:     cfg.Settings.Cluster,
+		Node:        cfg.ID,
+		Incarnation: cfg.Incarnation,
+		Replicas:    replicas,
+	}
 	b, err := os.ReadFile(filepath.Join(dir, identityFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -108,6 +117,7 @@ func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, 
 		}
 		id = &found
 	}
+
 	id.Boot++
 	return id, id.save(dir)
 }
@@ -132,11 +142,12 @@ func ReadStored(dir string) (*StoredIdentity, error) {
 	if err != nil {
 		return nil, &message.Error{Code: message.InvalidArgument, Text: "cannot read the node's identity file", Err: err}
 	}
+
 	found, err := decodeIdentity(b)
 	if err != nil {
 		return nil, message.Errorf(message.Corrupt, "%s in %s is corrupt (%v); run `revive ID --wipe`", identityFile, dir, err)
 	}
-	return &StoredIdentity{found.Node, found.Incarnation, found.Boot, found.Version}, nil
+	return &StoredIdentity{ID: found.Node, Incarnation: found.Incarnation, Boot: found.Boot, Format: found.Version}, nil
 }
 
 // matches returns an error if the files belong to another cluster, node, format or incarnation.
@@ -166,7 +177,9 @@ func (id *identity) find(c message.CompanyID, replica uint64) *replicaRecord {
 
 // forget removes the record of a company's replica.
 func (id *identity) forget(c message.CompanyID, replica uint64) {
-	id.Replicas = slices.DeleteFunc(id.Replicas, func(k replicaRecord) bool { return k.Company == c && k.Replica == replica })
+	id.Replicas = slices.DeleteFunc(id.Replicas, func(k replicaRecord) bool {
+		return k.Company == c && k.Replica == replica
+	})
 }
 
 // markDropped removes the record of a deleted replica, and prevents that replica from ever starting again.
@@ -190,6 +203,7 @@ func (id *identity) save(dir string) error {
 	return nil
 }
 
+// journal returns whether the Raft logs have a shared journal, or should get one now.
 func (id *identity) journal() owner.Journal {
 	switch {
 	case id.Journal:

@@ -26,21 +26,35 @@ type idleCollector struct {
 	scanned   uint64 // the part of live that contains pointers
 }
 
+// The indexes of idleCollector.samples.
+const (
+	heapSample = iota
+	allocatedSample
+	scannedSample
+)
+
 func newIdleCollector() *idleCollector {
-	return &idleCollector{samples: []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/scan/heap:bytes"}}}
+	return &idleCollector{samples: []metrics.Sample{
+		heapSample:      {Name: "/memory/classes/heap/objects:bytes"},
+		allocatedSample: {Name: "/gc/heap/allocs:bytes"},
+		scannedSample:   {Name: "/gc/scan/heap:bytes"},
+	}}
 }
 
 // collectIfIdle forces a collection if the Go heap has grown, but little was allocated since the last call.
 func (t *idleCollector) collectIfIdle() {
 	metrics.Read(t.samples)
-	size, allocated := t.samples[0].Value.Uint64(), t.samples[1].Value.Uint64()
+	size := t.samples[heapSample].Value.Uint64()
+	allocated := t.samples[allocatedSample].Value.Uint64()
 	idle := allocated-t.allocated < idleAllocLimit
 	t.allocated = allocated
 	t.live = min(t.live, size)
 	if !idle || size-t.live < max(idleGarbage, t.scanned/scanShare) {
 		return
 	}
+
 	debug.FreeOSMemory()
 	metrics.Read(t.samples)
-	t.live, t.scanned = t.samples[0].Value.Uint64(), t.samples[2].Value.Uint64()
+	t.live = t.samples[heapSample].Value.Uint64()
+	t.scanned = t.samples[scannedSample].Value.Uint64()
 }

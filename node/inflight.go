@@ -3,6 +3,7 @@ package node
 import (
 	"sync"
 
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -23,11 +24,12 @@ type requestID struct {
 }
 
 // handle passes m to do, unless m is a copy of a running request: then it shares that request's reply.
-func (r *inflight) handle(m *message.Message, reply func(*message.Message), do func(*message.Message, func(*message.Message))) {
+func (r *inflight) handle(m *message.Message, reply service.Reply, do service.Handler) {
 	if m.Seq == 0 || !m.Repeatable() {
 		do(m, reply)
 		return
 	}
+
 	id := requestID{m.Client, m.Seq, m.Op}
 	r.mu.Lock()
 	_, isCopy := r.copies[id]
@@ -44,6 +46,7 @@ func (r *inflight) handle(m *message.Message, reply func(*message.Message), do f
 	if isCopy {
 		return
 	}
+
 	do(m, func(a *message.Message) {
 		if a.Op != message.ALIVE {
 			if replyToCopy := r.finish(id); replyToCopy != nil {
@@ -54,6 +57,7 @@ func (r *inflight) handle(m *message.Message, reply func(*message.Message), do f
 	})
 }
 
+// finish forgets a request that has been answered, and returns the function that answers its newest copy, or nil.
 func (r *inflight) finish(id requestID) (replyToCopy func(*message.Message)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -23,24 +23,40 @@ func (n *Node) SetLauncher(w client.Way) {
 
 // newControlPlane returns the services that forward the launcher's requests, or act in its place.
 func (n *Node) newControlPlane() (commands, faults service.Service, err error) {
-	in, err := injector.New(host{n}, injector.Config{Allowed: n.cfg.Drills, Apply: n.SetFaults,
-		Client: transport.Config{Self: message.NoNode, TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard, Dial: n.cfg.Dial}})
+	in, err := injector.New(host{n}, injector.Config{
+		Allowed: n.cfg.Drills,
+		Apply:   n.SetFaults,
+		Client: transport.Config{
+			Self:  message.NoNode,
+			TLS:   client.Options{Certs: n.cfg.Certs}.TLS(),
+			Guard: n.cfg.Guard,
+			Dial:  n.cfg.Dial,
+		},
+	})
 	if err != nil {
 		return commands, faults, err
 	}
+
 	// A launcher starts all founders of its cluster, so one that runs by itself proves that there is none.
 	standalone := n.cfg.Discovery != nil && (len(n.cfg.Founders) > 0 || int(n.cfg.ID) < n.cfg.Settings.Nodes)
-	plane := controlplane.New(host{n}, controlplane.Config{Launcher: func() *control.Client { return &n.control.Client },
-		Standalone: standalone, Faults: in.Execute, Down: n.dead, Lost: n.downtimes})
+	plane := controlplane.New(host{n}, controlplane.Config{
+		Launcher:   func() *control.Client { return &n.control.Client },
+		Standalone: standalone,
+		Faults:     in.Execute,
+		Down:       n.dead,
+		Lost:       n.downtimes,
+	})
 	return plane.Service(), in.Service(), nil
 }
 
 // downtimes returns for how long each lost node has been down.
 func (n *Node) downtimes() map[message.NodeID]time.Duration {
-	lost, all := n.lostNodes(), map[message.NodeID]time.Duration{}
+	lost := n.lostNodes()
 	if len(lost) == 0 {
 		return nil
 	}
+
+	all := map[message.NodeID]time.Duration{}
 	for _, s := range n.members.View() {
 		if lost[s.Node] {
 			all[s.Node] = min(time.Since(s.Since), time.Since(n.transport.Heard(s.Node)), time.Since(n.started))

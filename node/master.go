@@ -45,11 +45,11 @@ func (t takeoverBackoff) next(now time.Time) (takeoverBackoff, bool) {
 	since := now.Sub(t.at)
 	switch {
 	case t.at.IsZero() || since >= maxTakeoverBackoff:
-		return takeoverBackoff{now, minTakeoverBackoff}, true
+		return takeoverBackoff{at: now, wait: minTakeoverBackoff}, true
 	case since < t.wait:
 		return t, false
 	}
-	return takeoverBackoff{now, min(2*t.wait, maxTakeoverBackoff)}, true
+	return takeoverBackoff{at: now, wait: min(2*t.wait, maxTakeoverBackoff)}, true
 }
 
 // yield records that a user has transferred a company's leadership away from this node, and cancels any takeover request. The
@@ -98,33 +98,42 @@ func (n *Node) claimLeadership() {
 		clear(n.master.backoffs)
 		return
 	}
+
 	now := time.Now()
 	var due []*owner.Replica
 	for _, r := range n.owners.Replicas() {
 		leader, term, known := r.Leader()
 		mine := known && leader == n.cfg.ID
-		if n.master.hasYielded(r.ID, mine, term) || mine || !known || !isStableVoter(d.Company(r.ID), n.cfg.ID, r.Replica) {
+		yielded := n.master.hasYielded(r.ID, mine, term)
+		ledByOther := known && !mine
+		if yielded || !ledByOther || !isStableVoter(d.Company(r.ID), n.cfg.ID, r.Replica) {
 			continue
 		}
-		if t, yes := n.master.backoffs[r.ID].next(now); yes && !n.master.running.Load() {
-			if n.master.backoffs == nil {
-				n.master.backoffs = map[message.CompanyID]takeoverBackoff{}
-			}
-			n.master.backoffs[r.ID] = t
-			due = append(due, r)
+
+		backoff, elapsed := n.master.backoffs[r.ID].next(now)
+		if !elapsed || n.master.running.Load() {
+			continue
 		}
+		if n.master.backoffs == nil {
+			n.master.backoffs = map[message.CompanyID]takeoverBackoff{}
+		}
+		n.master.backoffs[r.ID] = backoff
+		due = append(due, r)
 	}
+
 	if len(due) == 0 || !n.master.running.CompareAndSwap(false, true) {
 		return
 	}
-	if !n.spawn(func() { // bounded, because each company is limited to takeoverTimeout
+	started := n.spawn(func() { // bounded, because each company is limited to takeoverTimeout
 		defer n.master.running.Store(false)
 		n.takeOverAll(d, due)
-	}) {
+	})
+	if !started {
 		n.master.running.Store(false)
 	}
 }
 
+// takeOverAll requests the leadership of the given companies, a few at a time.
 func (n *Node) takeOverAll(d *message.Directory, due []*owner.Replica) {
 	slots := make(chan struct{}, maxConcurrentTakeovers)
 	var all sync.WaitGroup
@@ -132,17 +141,29 @@ func (n *Node) takeOverAll(d *message.Directory, due []*owner.Replica) {
 		slots <- struct{}{}
 		all.Go(func() {
 			defer func() { <-slots }()
-			ctx, cancel := wait.Within(n.ctx, takeoverTimeout)
-			defer cancel()
-			if leader, _, known := r.Leader(); !known || !n.master.beginRequest(r.ID, cancel) || !n.readyToTakeOver(ctx, d.Company(r.ID), leader) {
-				return // retry at a later tick
-			}
-			if err := n.heap.Lead(ctx, r.ID, n.cfg.ID); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-				n.cfg.Log.Warn("failed to take over leadership as the master", "company", r.ID, "error", err)
-			}
+			n.takeOver(d, r)
 		})
 	}
 	all.Wait()
+}
+
+// takeOver requests the leadership of one company. If the company is not ready for that, a later tick tries again.
+func (n *Node) takeOver(d *message.Directory, r *owner.Replica) {
+	ctx, cancel := wait.Within(n.ctx, takeoverTimeout)
+	defer cancel()
+	leader, _, known := r.Leader()
+	if !known {
+		return
+	}
+	allowed := n.master.beginRequest(r.ID, cancel)
+	if !allowed || !n.readyToTakeOver(ctx, d.Company(r.ID), leader) {
+		return
+	}
+
+	err := n.heap.Lead(ctx, r.ID, n.cfg.ID)
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		n.cfg.Log.Warn("failed to take over leadership as the master", "company", r.ID, "error", err)
+	}
 }
 
 // readyToTakeOver reports whether this node has caught up and gets replies from the company's leader. During a one-way partition,
@@ -160,7 +181,10 @@ func (n *Node) isMaster(d *message.Directory) bool {
 
 // isStableVoter reports whether a node's replica is an owner of c, and no membership change of c is in progress.
 func isStableVoter(c *message.Company, node message.NodeID, replica uint64) bool {
-	return c != nil && !c.Changing() && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == node && o.Replica == replica })
+	if c == nil || c.Changing() {
+		return false
+	}
+	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == node && o.Replica == replica })
 }
 
 // ownedByMaster reports whether the master is an owner of c, and therefore leads it whenever it is up.

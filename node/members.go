@@ -16,9 +16,12 @@ func (h host) sendReport(to message.NodeID, packet []byte) error {
 	return h.tell(message.TEST, to, packet)
 }
 
+// tell sends a one-way message with a packet as its data.
 func (h host) tell(op message.Op, to message.NodeID, packet []byte) error {
 	m := message.New(op)
-	m.Target, m.Final, m.Data = to, to, packet
+	m.Target = to
+	m.Final = to
+	m.Data = packet
 	return h.n.transport.Tell(to, m)
 }
 
@@ -42,15 +45,26 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 	for i := range nodes {
 		nodes[i] = d.Nodes[i].ID
 	}
-	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: host{n}, Nodes: nodes, Log: n.cfg.Log,
-		Changed: func(member.Status) { n.statusWatch.Notify() }, Started: n.announced, StartupGrace: n.startupGrace(),
-		Far: n.latency.Far, Load: func() uint16 { return uint16(n.jobs.Running()) }})
+
+	n.members, err = member.New(member.Config{
+		Self:         n.cfg.ID,
+		Cluster:      n.cfg.Settings.Cluster,
+		Carrier:      host{n},
+		Nodes:        nodes,
+		Log:          n.cfg.Log,
+		Changed:      func(member.Status) { n.statusWatch.Notify() },
+		Started:      n.announced,
+		StartupGrace: n.startupGrace(),
+		Far:          n.latency.Far,
+		Load:         func() uint16 { return uint16(n.jobs.Running()) },
+	})
 	if err != nil {
 		return fmt.Errorf("start the failure detector: %w", err)
 	}
 	return nil
 }
 
+// answerGossip handles GOSSIP, which carries a packet of the failure detector.
 func answerGossip(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(m.Answer(message.Done, ""))
 	n.members.Receive(m.Source, m.Data)
@@ -68,8 +82,13 @@ func (n *Node) detectorView() []message.PeerState {
 	var all []message.PeerState
 	for _, s := range n.members.View() {
 		if s.Node != n.cfg.ID {
-			all = append(all, message.PeerState{Node: s.Node, State: s.State.String(), ForMS: now.Sub(s.Since).Milliseconds(), Unheard: n.members.Unheard(s.Node),
-				RoundTripUS: n.latency.RoundTrip(s.Node).Microseconds()})
+			all = append(all, message.PeerState{
+				Node:        s.Node,
+				State:       s.State.String(),
+				ForMS:       now.Sub(s.Since).Milliseconds(),
+				Unheard:     n.members.Unheard(s.Node),
+				RoundTripUS: n.latency.RoundTrip(s.Node).Microseconds(),
+			})
 		}
 	}
 	return all

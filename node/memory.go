@@ -17,17 +17,27 @@ func (n *Node) openSpill() (err error) {
 	if dir == "" {
 		return nil
 	}
+
 	log := n.cfg.Log // do not capture n: the page stores' cleanups keep this callback reachable
-	n.spill, err = spill.Open(spill.Config{Dir: dir, MinFree: logReserve, MaxSize: n.cfg.MaxSpill, Full: func(err error) {
-		log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
-	}})
-	if err == nil && spill.InMemory(dir) {
-		err = message.Errorf(message.InvalidArgument, "cannot spill to %s: it is on an in-memory file system; give --spill a directory on a disk", dir)
+	n.spill, err = spill.Open(spill.Config{
+		Dir:     dir,
+		MinFree: logReserve,
+		MaxSize: n.cfg.MaxSpill,
+		Full: func(err error) {
+			log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
+		},
+	})
+	if err != nil {
+		return err
 	}
-	if err == nil && n.spill.CopyOnWrite() {
+
+	if spill.InMemory(dir) {
+		return message.Errorf(message.InvalidArgument, "cannot spill to %s: it is on an in-memory file system; give --spill a directory on a disk", dir)
+	}
+	if n.spill.CopyOnWrite() {
 		n.cfg.Log.Warn("the --spill file system uses copy-on-write, so this node will crash if the disk fills; use ext4 or xfs to avoid that", "dir", dir)
 	}
-	return err
+	return nil
 }
 
 // arena returns the storage for a company's pages. nil means the Go heap.
@@ -61,11 +71,15 @@ func (n *Node) memoryUse() message.MemoryUse {
 	u := message.MemoryUse{Tables: n.table.Bytes(), Registers: n.keeper.Memory()}
 	for _, r := range n.owners.Replicas() {
 		m := r.Memory()
-		u.Pages, u.Snapshots, u.Tables, u.Log = u.Pages+m.Pages, u.Snapshots+m.Snapshots, u.Tables+m.Tables, u.Log+m.Log
+		u.Pages += m.Pages
+		u.Snapshots += m.Snapshots
+		u.Tables += m.Tables
+		u.Log += m.Log
 	}
 	if n.memory.cached != nil {
 		u.Cache = n.memory.cached.Held()
 	}
+
 	resident, mapped := platform.Resident()
 	if n.spill != nil { // mapped pages do not count, because the kernel evicts them as needed
 		_, u.Spill = n.spill.Use()
@@ -76,12 +90,15 @@ func (n *Node) memoryUse() message.MemoryUse {
 
 // memoryLimits returns this node's memory limits for the heap and for the cache.
 func (n *Node) memoryLimits() (heap, cache uint64) {
-	return cmp.Or(n.cfg.Memory, n.directory.Load().Memory(n.cfg.ID)), cmp.Or(n.cfg.Settings.Cache, message.DefaultCache)
+	heap = cmp.Or(n.cfg.Memory, n.directory.Load().Memory(n.cfg.ID))
+	cache = cmp.Or(n.cfg.Settings.Cache, message.DefaultCache)
+	return heap, cache
 }
 
 // offHeap estimates the memory that the collector does not manage: the executable and its libraries.
 const offHeap = 24 << 20
 
+// adjustMemory sets the limits of the collector and the cache from the node's current use of memory.
 func (n *Node) adjustMemory() {
 	_, busy := n.owners.Progress()
 	n.memory.loading = busy && !n.loaded.Load()
@@ -92,14 +109,17 @@ func (n *Node) adjustMemory() {
 // often instead of letting the process grow. It does not count the bytes outside the Go heap, so they are subtracted from its
 // limit.
 func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(limit uint64, growth int)) {
-	limit, growth := u.Limit-min(u.Limit, outside), gcPercentFor(u)
+	limit := u.Limit - min(u.Limit, outside)
+	growth := gcPercentFor(u)
 	if m.loading {
 		growth = min(growth, loadingGCPercent)
 	}
 	if collect != nil && (differsByStep(limit, m.gcLimit) || growth != m.gcPercent) {
-		m.gcLimit, m.gcPercent = limit, growth
+		m.gcLimit = limit
+		m.gcPercent = growth
 		collect(limit, growth)
 	}
+
 	if budget := u.CacheBudget(); m.cached != nil && differsByStep(budget, m.budget) {
 		m.budget = budget
 		m.cached.SetBudget(budget)

@@ -225,18 +225,14 @@ func Start(cfg Config) (_ *Node, err error) {
 	if cfg.DiskSpace == nil {
 		cfg.DiskSpace = func() (free, total uint64) { return resources.DiskSpace(cfg.Dir) }
 	}
-	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
-		failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1), rounds: make(chan chan struct{})}
-	n.latency = latency.New(latency.Config{Self: cfg.ID, Directory: n.directory.Load, Send: host{n}.sendReport, ObserveSync: n.stats.LogSync.Add,
-		Suspected: func(id message.NodeID) bool { return n.members.State(id) == member.Suspect }})
-	n.ctx, n.cancel = context.WithCancel(wait.WithAllowance(context.Background(), n.latency.Allowance))
-	n.audit = audit.New(cfg.Log, n.directory.Load)
-	n.starting.Store(cfg.Discovery != nil)
+
+	n := newNode(cfg)
 	defer func() {
 		if err != nil {
 			n.Close()
 		}
 	}()
+
 	if err := n.openFiles(); err != nil {
 		return nil, err
 	}
@@ -246,6 +242,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	initial := ring.Plan(cfg.Settings, cfg.Hosts)
 	n.directory.Store(initial)
 	n.table = sqlview.New()
+
 	if err := n.openServices(); err != nil {
 		return nil, err
 	}
@@ -261,18 +258,14 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openMembers(n.directory.Load()); err != nil {
 		return nil, err
 	}
+
 	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
 	n.table.Documents = n.documents.List
 	n.memory.cached = n.holder
-	c := client.Config{Carrier: host{n}, Home: cfg.ID, HomeFirst: true, Directory: n.directory.Load(), States: n.control.States, Faults: n.control.Faults, Chronicle: n.control.Chronicle, Doubt: n.suspectOrDead, Local: n.holder, Runs: n.runs, Uptime: cfg.Uptime}
-	if n.heap, err = client.New(c); err != nil {
+	if err := n.openClients(); err != nil {
 		return nil, err
 	}
-	c.Near = true
-	if n.nearHeap, err = client.New(c); err != nil {
-		return nil, err
-	}
-	n.nearHeap.SignAs(n.heap)
+
 	// After a restart, an early reply to PEER would omit the starts that the log records (FOUNDING3).
 	n.founding.Store(n.identity.Boot == 1 && !cfg.Join && !n.addedLater())
 	registers := make(chan error, 1)
@@ -285,9 +278,11 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.open.Store(true)
+
 	if err := n.openWeb(); err != nil {
 		return nil, err
 	}
+
 	n.tasks.Go(func() { n.table.Run(n.ctx) })
 	n.tasks.Go(n.announceStart)
 	n.tasks.Go(n.reconcileLoop)
@@ -295,10 +290,72 @@ func Start(cfg Config) (_ *Node, err error) {
 	return n, nil
 }
 
+// newNode returns a node that has opened nothing yet.
+func newNode(cfg Config) *Node {
+	n := &Node{
+		cfg:               cfg,
+		stats:             stats.New(),
+		started:           time.Now(),
+		querySlots:        make(chan struct{}, maxQueries),
+		failure:           make(chan error, 1),
+		left:              make(chan struct{}),
+		announced:         make(chan struct{}),
+		preferredPending:  map[message.CompanyID]bool{},
+		removable:         map[replicaKey]bool{},
+		failedStarts:      map[replicaKey]time.Time{},
+		sealing:           map[replicaKey]bool{},
+		membershipChanges: membershipChanges{},
+		wake:              make(chan struct{}, 1),
+		rounds:            make(chan chan struct{}),
+	}
+	n.latency = latency.New(latency.Config{
+		Self:        cfg.ID,
+		Directory:   n.directory.Load,
+		Send:        host{n}.sendReport,
+		ObserveSync: n.stats.LogSync.Add,
+		Suspected:   func(id message.NodeID) bool { return n.members.State(id) == member.Suspect },
+	})
+	n.ctx, n.cancel = context.WithCancel(wait.WithAllowance(context.Background(), n.latency.Allowance))
+	n.audit = audit.New(cfg.Log, n.directory.Load)
+	n.starting.Store(cfg.Discovery != nil)
+	return n
+}
+
+// openClients creates the node's own clients.
+func (n *Node) openClients() (err error) {
+	c := client.Config{
+		Carrier:   host{n},
+		Home:      n.cfg.ID,
+		HomeFirst: true,
+		Directory: n.directory.Load(),
+		States:    n.control.States,
+		Faults:    n.control.Faults,
+		Chronicle: n.control.Chronicle,
+		Doubt:     n.suspectOrDead,
+		Local:     n.holder,
+		Runs:      n.runs,
+		Uptime:    n.cfg.Uptime,
+	}
+	n.heap, err = client.New(c)
+	if err != nil {
+		return err
+	}
+
+	c.Near = true
+	n.nearHeap, err = client.New(c)
+	if err != nil {
+		return err
+	}
+	n.nearHeap.SignAs(n.heap)
+	return nil
+}
+
+// openFiles locks the data directory, and reads or creates its identity file.
 func (n *Node) openFiles() error {
 	if err := os.MkdirAll(n.cfg.Dir, 0o700); err != nil {
 		return message.Errorf(message.InvalidArgument, "node %s cannot use the data directory %s: %v; choose a writable directory", n.cfg.ID, n.cfg.Dir, err)
 	}
+
 	n.lock = flock.New(filepath.Join(n.cfg.Dir, "lock"))
 	got, err := n.lock.TryLock()
 	if err != nil {
@@ -307,6 +364,7 @@ func (n *Node) openFiles() error {
 	if !got {
 		return message.Errorf(message.InvalidArgument, "the data directory %s is in use by another process; stop that process first", n.cfg.Dir)
 	}
+
 	var replicas []replicaRecord
 	if !n.cfg.Join {
 		for _, c := range ring.Plan(n.cfg.Settings, n.cfg.Hosts).Companies {
@@ -326,18 +384,55 @@ func (n *Node) openLog() (err error) {
 	owner.LogTo(n.cfg.Log)
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.owners, err = owner.Open(owner.Config{
-		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: host{n}, Inbox: &n.inbox, Latency: n.latency, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
-		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
-		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, AwaitDisk: n.cfg.AwaitDisk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
-		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(), Progress: n.cfg.Progress,
-		Format:  func() int { return max(stored, n.directory.Load().Format()) },
-		DiskLow: n.resources.DiskLow,
-		Held:    n.held.Load(),
+		Node:        n.cfg.ID,
+		Incarnation: n.cfg.Incarnation,
+		Settings:    n.cfg.Settings,
+
+		// Storage.
+		Dir:           n.cfg.Dir,
+		Disk:          &n.disk,
+		AwaitDisk:     n.cfg.AwaitDisk,
+		DiskLow:       n.resources.DiskLow,
+		Journal:       n.identity.journal(),
+		Leaving:       n.identity.beingDeleted(),
+		BeforeCompact: n.receipts.Sync,
+
+		// The network.
+		Carrier:      host{n},
+		Inbox:        &n.inbox,
+		Ask:          host{n}.send,
+		BatchReplies: n.transport.BatchReplies,
+
+		// Time.
+		Now:          n.now,
+		Uptime:       n.cfg.Uptime,
+		Latency:      n.latency,
+		Stalls:       n.stalls,
+		AlignTimers:  n.cfg.AlignTimers,
+		StartupGrace: n.startupGrace(),
+
+		// What the replicas ask the node.
+		Held:         n.held.Load(),
+		Format:       func() int { return max(stored, n.directory.Load().Format()) },
+		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
 		IncarnationOf: func(id message.NodeID) uint64 {
 			return cmp.Or(n.directory.Load().Node(id), &message.Node{}).Incarnation
 		},
-		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
+
+		// What the replicas tell the node.
+		Observer:         host{n},
+		Failed:           n.fail,
+		Progress:         n.cfg.Progress,
+		OnLeader:         n.onLeaderChange,
+		OnVote:           n.statusWatch.RecordVote,
+		OnBallot:         n.raftState.Count,
+		Recorder:         n.recorder,
+		ObserveReadIndex: n.stats.ReadIndex.Add,
+		ObserveStages:    n.audit.Stages,
+		ObserveEntry: func(wait, commit time.Duration) {
+			n.stats.Queue.Add(wait)
+			n.stats.Commit.Add(commit)
+		},
 	})
 	return err
 }
@@ -350,6 +445,7 @@ func (n *Node) openOwners(initial *message.Directory) error {
 			return err
 		}
 	}
+
 	for _, c := range initial.Companies {
 		n.owners.SetReplicaNodes(c.ID, c.Owners)
 	}
@@ -358,28 +454,9 @@ func (n *Node) openOwners(initial *message.Directory) error {
 			return message.Errorf(message.Corrupt, "node %s has lost the Raft log of company %s; run `revive %s --wipe`", n.cfg.ID, k.Company, n.cfg.ID)
 		}
 	}
-	var all []owner.Assignment
-	for _, k := range slices.Clone(n.identity.Replicas) {
-		if k.Removed {
-			continue // reconcileAssignments deletes it
-		}
-		c := initial.Company(k.Company)
-		hasLog := n.owners.HasLog(k.Company, k.Generation, k.Replica)
-		if !hasLog && !k.Joined && (c == nil || k.Generation > 0) {
-			n.identity.forget(k.Company, k.Replica) // it was about to found a company; only the directory has the other founders
-			continue
-		}
-		assignment := owner.Assignment{Company: k.Company, Generation: k.Generation, Replica: k.Replica, Voting: !k.Joined, Join: k.Joined && !k.Started, Seeded: k.Seeded}
-		if k.Seeded {
-			n.snapshots.AttachSeed(&assignment)
-		}
-		if !hasLog && !k.Joined {
-			for _, o := range c.Owners {
-				assignment.Founders = append(assignment.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
-			}
-		}
-		all = append(all, assignment)
-	}
+
+	all := n.storedAssignments(initial)
+
 	if err := n.owners.Prepare(all...); err != nil {
 		return err
 	}
@@ -399,31 +476,84 @@ func (n *Node) openOwners(initial *message.Directory) error {
 	return nil
 }
 
+// storedAssignments returns the replicas to start, according to the identity file.
+func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assignment) {
+	for _, k := range slices.Clone(n.identity.Replicas) {
+		if k.Removed {
+			continue // reconcileAssignments deletes it
+		}
+
+		c := initial.Company(k.Company)
+		founds := !n.owners.HasLog(k.Company, k.Generation, k.Replica) && !k.Joined
+		if founds && (c == nil || k.Generation > 0) {
+			n.identity.forget(k.Company, k.Replica) // only the directory has the other founders of such a company
+			continue
+		}
+
+		assignment := owner.Assignment{
+			Company:    k.Company,
+			Generation: k.Generation,
+			Replica:    k.Replica,
+			Voting:     !k.Joined,
+			Join:       k.Joined && !k.Started,
+			Seeded:     k.Seeded,
+		}
+		if k.Seeded {
+			n.snapshots.AttachSeed(&assignment)
+		}
+		if founds {
+			for _, o := range c.Owners {
+				assignment.Founders = append(assignment.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
+			}
+		}
+		all = append(all, assignment)
+	}
+	return all
+}
+
+// newMachine returns the state machine of a company, in the state before its first log entry.
+func (n *Node) newMachine(id message.CompanyID) owner.Machine {
+	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
+	if id == 0 {
+		// Settings that may change between starts must not be part of the replicated state.
+		initial.Settings.ReplaceAfter = 0
+		initial.Settings.Cache = 0
+		initial.Settings.WriteBack = false
+		initial.Settings.Runs = 0
+		initial.Settings.Acks = message.AcksMajority.String()
+		return owner.NewDirectory(initial)
+	}
+
+	cfg := company.Config{ID: id} // a company that was founded later gets its capacity from its log
+	if c := initial.Company(id); c != nil {
+		cfg = company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
+	}
+	cfg.Arena = n.arena()
+	cfg.Cluster = n.cfg.Settings.Cluster
+	cfg.Thresholds = &n.cfg.Settings.Thresholds
+	return owner.NewHeap(cfg)
+}
+
 // startReplica starts a replica. It records the replica in the identity file first, and marks it as started afterward.
 func (n *Node) startReplica(s owner.Assignment) error {
-	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
-	var state owner.Machine
-	if s.Company == 0 {
-		// Settings that may change between starts must not be part of the replicated state.
-		initial.Settings.ReplaceAfter, initial.Settings.Cache, initial.Settings.WriteBack, initial.Settings.Runs = 0, 0, false, 0
-		initial.Settings.Acks = message.AcksMajority.String()
-		state = owner.NewDirectory(initial)
-	} else {
-		cfg := company.Config{ID: s.Company} // a company that was founded later gets its capacity from its log
-		if c := initial.Company(s.Company); c != nil {
-			cfg = company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
-		}
-		cfg.Arena, cfg.Cluster, cfg.Thresholds = n.arena(), n.cfg.Settings.Cluster, &n.cfg.Settings.Thresholds
-		state = owner.NewHeap(cfg)
-	}
+	state := n.newMachine(s.Company)
+
 	if n.identity.find(s.Company, s.Replica) == nil {
-		n.identity.Replicas = append(n.identity.Replicas, replicaRecord{Company: s.Company, Generation: s.Generation, Replica: s.Replica, Joined: s.Join, Seeded: s.Seeded})
+		n.identity.Replicas = append(n.identity.Replicas, replicaRecord{
+			Company:    s.Company,
+			Generation: s.Generation,
+			Replica:    s.Replica,
+			Joined:     s.Join,
+			Seeded:     s.Seeded,
+		})
 		if err := n.identity.save(n.cfg.Dir); err != nil {
 			n.identity.forget(s.Company, s.Replica) // an unrecorded replica must not start
 			return err
 		}
 	}
-	if s.Seeded || s.Generation > 0 && len(s.Founders) > 0 {
+
+	foundsGeneration := s.Generation > 0 && len(s.Founders) > 0
+	if s.Seeded || foundsGeneration {
 		n.unannounced.begin(s.Company, s.Replica)
 	}
 	n.documents.ResetFeed(s.Company) // the feed may belong to an earlier replica on this node
@@ -469,6 +599,7 @@ func (n *Node) Heap() *client.Heap { return n.heap }
 // Failed returns a channel that receives the error for which the node must stop.
 func (n *Node) Failed() <-chan error { return n.failure }
 
+// fail reports a fatal error on the channel of Failed. Only the first one is kept.
 func (n *Node) fail(err error) {
 	select {
 	case n.failure <- err:
@@ -482,16 +613,10 @@ const releaseTimeout = time.Second
 // Close stops the node and waits for all its goroutines.
 func (n *Node) Close() {
 	if n.open.Load() {
-		n.documents.BeginShutdown()
-		ctx, cancel := wait.Within(n.ctx, releaseTimeout)
-		var last sync.WaitGroup
-		last.Go(func() { n.documents.Shutdown(n.ctx) }) // first, because the other owners may be about to stop too
-		last.Go(func() { n.runs.EndSession(ctx) })
-		last.Go(func() { n.awaitFlushes(ctx) })
-		n.holder.ReleaseAll(ctx)
-		last.Wait()
-		cancel()
+		n.flushAndRelease()
 	}
+
+	// End the goroutines.
 	n.taskMu.Lock()
 	n.closed = true
 	n.taskMu.Unlock()
@@ -505,6 +630,8 @@ func (n *Node) Close() {
 		cancel()
 	}
 	n.tasks.Wait()
+
+	// Close what they have used. After a failed start, some of it does not exist.
 	for _, h := range []*client.Heap{n.heap, n.nearHeap} {
 		if h != nil {
 			h.StopBackground()
@@ -535,4 +662,18 @@ func (n *Node) Close() {
 	if n.lock != nil {
 		_ = n.lock.Unlock()
 	}
+}
+
+// flushAndRelease writes back live documents, and releases leases and preallocated blocks. It needs the other nodes.
+func (n *Node) flushAndRelease() {
+	n.documents.BeginShutdown()
+	ctx, cancel := wait.Within(n.ctx, releaseTimeout)
+	defer cancel()
+
+	var last sync.WaitGroup
+	last.Go(func() { n.documents.Shutdown(n.ctx) }) // first, because the other owners may be about to stop too
+	last.Go(func() { n.runs.EndSession(ctx) })
+	last.Go(func() { n.awaitFlushes(ctx) })
+	n.holder.ReleaseAll(ctx)
+	last.Wait()
 }

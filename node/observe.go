@@ -61,34 +61,44 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 			n.learnRegisters(old) // an earlier attempt to save them may have failed
 			return
 		}
-		complete := n.open.Load()
-		next := d.Clone()
-		for i := range next.Nodes {
-			if next.Nodes[i].Address == "" && old != nil && i < len(old.Nodes) {
-				next.Nodes[i].Address, next.Nodes[i].HTTP = old.Nodes[i].Address, old.Nodes[i].HTTP
-			}
-		}
-		n.overrideAddresses(next)
-		n.overrideSettings(next)
+
+		complete := n.open.Load() // everything that depends on the directory exists
+		next := n.withOverrides(d, old)
 		n.dropOldGenerations(next) // before any other node can learn that this one has the directory
-		if n.directory.CompareAndSwap(old, next) {
-			if n.table != nil {
-				n.table.SetDirectory(next)
-			}
-			if n.keeper != nil {
-				n.learnRegisters(next)
-			}
-			n.updatePeers(false)
-			if complete {
-				n.directorySource.Store(d)
-			}
-			if old == nil || old.Epoch != next.Epoch {
-				n.services.Learn(next)
-				n.wakeReconciler()
-			}
-			return
+		if !n.directory.CompareAndSwap(old, next) {
+			continue
+		}
+
+		if n.table != nil {
+			n.table.SetDirectory(next)
+		}
+		if n.keeper != nil {
+			n.learnRegisters(next)
+		}
+		n.updatePeers(false)
+		if complete {
+			n.directorySource.Store(d)
+		}
+		if old == nil || old.Epoch != next.Epoch {
+			n.services.Learn(next)
+			n.wakeReconciler()
+		}
+		return
+	}
+}
+
+// withOverrides returns a copy of d with this process's addresses and settings. Addresses that d lacks come from old, if not nil.
+func (n *Node) withOverrides(d, old *message.Directory) *message.Directory {
+	next := d.Clone()
+	for i := range next.Nodes {
+		if next.Nodes[i].Address == "" && old != nil && i < len(old.Nodes) {
+			next.Nodes[i].Address = old.Nodes[i].Address
+			next.Nodes[i].HTTP = old.Nodes[i].HTTP
 		}
 	}
+	n.overrideAddresses(next)
+	n.overrideSettings(next)
+	return next
 }
 
 // dropOldGenerations drops this node's leases and preallocated blocks in companies that have started a new generation.
@@ -122,7 +132,11 @@ func (n *Node) encodeDirectory(d *message.Directory) []byte {
 // directory's log.
 func (n *Node) overrideSettings(d *message.Directory) {
 	s := &n.cfg.Settings
-	d.Settings.ReplaceAfter, d.Settings.Cache, d.Settings.WriteBack, d.Settings.Runs, d.Settings.Acks = s.ReplaceAfter, s.Cache, s.WriteBack, s.Runs, s.Acks
+	d.Settings.ReplaceAfter = s.ReplaceAfter
+	d.Settings.Cache = s.Cache
+	d.Settings.WriteBack = s.WriteBack
+	d.Settings.Runs = s.Runs
+	d.Settings.Acks = s.Acks
 }
 
 // onLeaderChange records a change of leadership in the election history.
@@ -156,7 +170,13 @@ func (s pageTableSource) Extents(from message.Addr, n int) (out []sqlview.Extent
 
 func (s pageTableSource) Summary() sqlview.Summary {
 	st := s.r.Status()
-	out := sqlview.Summary{Used: st.Used, Capacity: st.Capacity, Leader: message.NoNode, Term: st.Term, Applied: st.Applied}
+	out := sqlview.Summary{
+		Used:     st.Used,
+		Capacity: st.Capacity,
+		Leader:   message.NoNode,
+		Term:     st.Term,
+		Applied:  st.Applied,
+	}
 	if st.Leader != nil {
 		out.Leader = *st.Leader
 	}
@@ -171,5 +191,14 @@ func (s pageTableSource) Leases() (out []message.Lease) {
 func (s pageTableSource) view(f func(c *company.Company)) { service.View(s.r, f) }
 
 func extentRow(x company.Extent) sqlview.Extent {
-	return sqlview.Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks, Acks: x.Acks}
+	return sqlview.Extent{
+		Address:     x.Address,
+		Size:        x.Size,
+		State:       x.State,
+		Home:        x.Home,
+		HomeCompany: x.HomeCompany,
+		Txn:         x.Txn,
+		Blocks:      x.Blocks,
+		Acks:        x.Acks,
+	}
 }

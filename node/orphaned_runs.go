@@ -29,7 +29,10 @@ func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Ti
 			}
 		}
 	})
-	d, now, next := n.directory.Load(), time.Now(), map[nodeSession]time.Time{}
+
+	d := n.directory.Load()
+	now := time.Now()
+	next := map[nodeSession]time.Time{}
 	for s := range found {
 		if !sessionEnded(d, s) {
 			continue
@@ -38,11 +41,15 @@ func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Ti
 		if !ok {
 			first = now
 		}
-		if next[s] = first; now.Sub(first) < orphanedRunGrace {
+		next[s] = first
+		if now.Sub(first) < orphanedRunGrace {
 			continue
 		}
+
 		m := message.New(message.SETTLE)
-		m.Company, m.Final, m.Source = r.ID, s.node, n.cfg.ID
+		m.Company = r.ID
+		m.Final = s.node
+		m.Source = n.cfg.ID
 		message.Set(m, message.SettleAllRequest{Session: s.session})
 		n.lessor.Do(r, m, func(*message.Message) {}) // a failure is retried at the next tick
 	}
@@ -52,5 +59,5 @@ func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Ti
 // sessionEnded reports whether the directory shows that a process has exited: its node has left or restarted.
 func sessionEnded(d *message.Directory, s nodeSession) bool {
 	n := d.Node(s.node)
-	return n != nil && (n.Gone || s.session < n.Incarnation<<32|n.Boot&(1<<32-1))
+	return n != nil && (n.Gone || s.session < sessionOf(n.Incarnation, n.Boot))
 }

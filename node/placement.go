@@ -39,26 +39,35 @@ func (n *Node) planPlacement() {
 	}
 	started := n.spawn(func() {
 		defer n.planning.Store(false)
-		ctx, cancel := wait.Within(n.ctx, planTimeout)
-		defer cancel()
-		for ctx.Err() == nil && r.Leads() {
-			c := n.nextChange(directoryOf(r))
-			if c.Op == message.NONE || c.Op == message.GONE && n.stillNeeded(ctx, c.Node) {
-				return
-			}
-			if err := n.commitPlanned(c); err != nil {
-				if message.CodeOf(err) != message.Stale && n.ctx.Err() == nil {
-					n.cfg.Log.Warn("failed to plan a placement change", "change", c, "error", err)
-				}
-				return
-			}
-			if c.Op == message.MOVE {
-				n.stats.MovesPlanned.Add(1)
-			}
-		}
+		n.planChanges(r)
 	})
 	if !started {
 		n.planning.Store(false)
+	}
+}
+
+// planChanges commits one planned change after another, until none is left or the round's time is up. r is the directory's replica.
+func (n *Node) planChanges(r *owner.Replica) {
+	ctx, cancel := wait.Within(n.ctx, planTimeout)
+	defer cancel()
+	for ctx.Err() == nil && r.Leads() {
+		c := n.nextChange(directoryOf(r))
+		if c.Op == message.NONE {
+			return
+		}
+		if c.Op == message.GONE && n.stillNeeded(ctx, c.Node) {
+			return
+		}
+
+		if err := n.commitPlanned(c); err != nil {
+			if message.CodeOf(err) != message.Stale && n.ctx.Err() == nil {
+				n.cfg.Log.Warn("failed to plan a placement change", "change", c, "error", err)
+			}
+			return
+		}
+		if c.Op == message.MOVE {
+			n.stats.MovesPlanned.Add(1)
+		}
 	}
 }
 
@@ -80,7 +89,8 @@ func (n *Node) nextChange(d *message.Directory) ring.Change {
 	return ring.NextWith(d, beliefs)
 }
 
-// commitPlanned has a timeout of its own, because measuring the usage during an outage can take most of a round.
+// commitPlanned commits a change to the directory. It has a timeout of its own, because measuring the usage during an outage can
+// take most of a round.
 func (n *Node) commitPlanned(c ring.Change) error {
 	ctx, cancel := wait.Within(n.ctx, planTimeout)
 	defer cancel()
@@ -151,9 +161,12 @@ func (n *Node) lostNodes() map[message.NodeID]bool {
 	if !enabled || n.held.Load() != nil {            // a user who steps through Raft leaves nodes down on purpose
 		return nil
 	}
-	replaceAfter, lost := time.Duration(ms)*time.Millisecond, map[message.NodeID]bool{}
+
+	replaceAfter := time.Duration(ms) * time.Millisecond
+	lost := map[message.NodeID]bool{}
 	for _, s := range n.members.View() {
-		if s.Node != n.cfg.ID && (s.State == member.Dead || s.State == member.Unknown) && time.Since(s.Since) >= replaceAfter && time.Since(n.transport.Heard(s.Node)) >= replaceAfter {
+		down := s.Node != n.cfg.ID && (s.State == member.Dead || s.State == member.Unknown)
+		if down && time.Since(s.Since) >= replaceAfter && time.Since(n.transport.Heard(s.Node)) >= replaceAfter {
 			lost[s.Node] = true
 		}
 	}
@@ -176,18 +189,26 @@ func (n *Node) dead(id message.NodeID) bool { return n.members.State(id) == memb
 
 // hasSuspectOwner reports whether the failure detector is undecided about one of a company's owners. No replica is removed then.
 func (n *Node) hasSuspectOwner(c *message.Company) bool {
-	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return n.members.State(o.Node) == member.Suspect })
+	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool {
+		return n.members.State(o.Node) == member.Suspect
+	})
 }
 
 // recordMembership reports the outcome for a replica, and the company's current voters, to the directory.
 func (n *Node) recordMembership(ctx context.Context, r *owner.Replica, s ring.Step, members ring.Members) {
-	move := message.Move{Company: r.ID, Node: s.Node, Replica: s.Replica, Voters: slices.Sorted(maps.Keys(members.Voting))}
+	move := message.Move{
+		Company: r.ID,
+		Node:    s.Node,
+		Replica: s.Replica,
+		Voters:  slices.Sorted(maps.Keys(members.Voting)),
+	}
 	if s.Kind == ring.Forget {
 		move.Node = message.NoNode
 	}
 	if err := n.heap.Change(ctx, message.REPLACE, move); err != nil {
 		return
 	}
+
 	if s.Kind == ring.Record {
 		n.stats.MovesDone.Add(1)
 		n.preferredPending[r.ID] = true
@@ -203,6 +224,7 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 	if !n.preferredPending[r.ID] || c == nil || c.Changing() || n.changeInProgress() {
 		return
 	}
+
 	first := c.Owners[0]
 	switch {
 	case ownedByMaster(n.directory.Load(), c): // the master claims the leadership itself
@@ -227,8 +249,10 @@ func (n *Node) reconcileCapacity(r *owner.Replica) {
 	if r.ID == 0 || c == nil || !r.NeedsResize(n.resources.Capacity(c)) {
 		return
 	}
+
 	m := message.New(message.CAPACITY)
-	m.Company, m.Value = r.ID, n.resources.Capacity(c)
+	m.Company = r.ID
+	m.Value = n.resources.Capacity(c)
 	n.documents.Propose(r, m, func(*message.Message) {}) // a failure is retried at the next tick
 }
 
@@ -305,10 +329,15 @@ func (n *Node) updatePeers(force bool) {
 	}
 	n.peersMu.Lock()
 	defer n.peersMu.Unlock()
+
 	d := n.directory.Load()
-	peers, ids := map[message.NodeID]transport.Peer{}, []message.NodeID{}
+	peers := map[message.NodeID]transport.Peer{}
+	ids := []message.NodeID{}
 	put := func(x message.Node) {
-		if old, ok := peers[x.ID]; x.ID != n.cfg.ID && x.Address != "" && (!ok || x.Incarnation >= old.Incarnation) {
+		if x.ID == n.cfg.ID || x.Address == "" {
+			return
+		}
+		if old, ok := peers[x.ID]; !ok || x.Incarnation >= old.Incarnation {
 			peers[x.ID] = transport.Peer{Address: x.Address, Incarnation: x.Incarnation}
 		}
 	}
@@ -323,6 +352,7 @@ func (n *Node) updatePeers(force bool) {
 	for _, x := range n.addressOverrides(d) {
 		put(x)
 	}
+
 	if force || !maps.Equal(peers, n.peers) {
 		n.peers = peers
 		n.transport.SetPeers(peers)

@@ -21,7 +21,8 @@ func WatchPower(dir string, temporary bool) (fail func() error) {
 	}
 	disk := watch(dir)
 	return func() error {
-		if err := disk.Fail(powerGrace, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))); err != nil {
+		random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
+		if err := disk.Fail(powerGrace, random); err != nil {
 			return err
 		}
 		// Run files are never synced. After a real power failure the new boot id makes them unreadable; emptying them does the same.

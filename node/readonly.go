@@ -20,7 +20,9 @@ func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) 
 	case !n.open.Load():
 		n.Handle(m, reply) // which refuses it
 	case m.Op == message.REGPUT:
-		n.runSlow(m, reply, writeBackTimeout, func(ctx context.Context) (*message.Message, error) { return n.writeBack(ctx, m) })
+		n.runSlow(m, reply, writeBackTimeout, func(ctx context.Context) (*message.Message, error) {
+			return n.writeBack(ctx, m)
+		})
 	case m.Op.Logged():
 		n.confine(m, reply)
 	default:
@@ -34,16 +36,22 @@ func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) 
 func (n *Node) confine(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	unknown := func(b message.Block) bool { return d.Company(b.Company) == nil }
-	if m.Op == message.PREPARE && m.Value >= uint64(len(d.Companies)) || slices.ContainsFunc(m.Blocks, unknown) { // such a transaction could never be resolved
+	unknownHome := m.Op == message.PREPARE && m.Value >= uint64(len(d.Companies))
+	if unknownHome || slices.ContainsFunc(m.Blocks, unknown) { // such a transaction could never be resolved
 		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not know a company of the transaction; nothing was changed", n.cfg.ID)))
 		return
 	}
+
 	own := *m
-	own.Client, own.Txn.Client = alias(m.Client), alias(m.Txn.Client)
-	client, txn, aliased := m.Client, m.Txn, own.Txn
+	own.Client = alias(m.Client)
+	own.Txn.Client = alias(m.Txn.Client)
+	client := m.Client
+	txn := m.Txn
+	aliased := own.Txn
 	n.Handle(&own, func(a *message.Message) {
 		back := *a
-		if back.Client = client; back.Txn == aliased {
+		back.Client = client
+		if back.Txn == aliased {
 			back.Txn = txn
 		}
 		reply(&back)
@@ -67,15 +75,19 @@ func (n *Node) writeBack(ctx context.Context, m *message.Message) (*message.Mess
 	for _, id := range replicas {
 		get := message.New(message.REGGET)
 		get.SetRegister(m.Register())
-		get.Target, get.Final = id, id
-		defer host{n}.send(id, get, func(a *message.Message, _ error) { replies <- a })()
+		get.Target = id
+		get.Final = id
+		cancel := host{n}.send(id, get, func(a *message.Message, _ error) { replies <- a })
+		defer cancel()
 	}
+
 	for range replicas {
 		select {
 		case a := <-replies:
 			if a != nil && a.Status == message.Done && a.Tag().Compare(m.Tag()) >= 0 {
 				put := *m
-				put.Data, put.Source = a.Data, n.cfg.ID
+				put.Data = a.Data
+				put.Source = n.cfg.ID
 				put.SetTag(a.Tag())
 				return n.askOnce(ctx, n.cfg.ID, &put)
 			}

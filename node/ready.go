@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/election"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -18,33 +19,26 @@ const leaderlessTimeout = 3 * time.Second
 // Ready waits until this node has caught up in each of its companies that has a majority.
 func (n *Node) Ready(ctx context.Context) error {
 	ctx = wait.WithAllowance(ctx, n.latency.Allowance)
-	for n.addedLater() && !n.startRecorded() || n.joining() { // wait until its replicas are assigned and promoted
+
+	// Wait until its replicas are assigned and promoted.
+	for (n.addedLater() && !n.startRecorded()) || n.joining() {
 		if !wait.Sleep(ctx, busyInterval) {
 			return ctx.Err()
 		}
 	}
-	founding, patience := n.founding.Load(), leaderlessTimeout
+
+	founding := n.founding.Load()
+	patience := leaderlessTimeout
 	if founding { // all owners are starting, so the first election succeeds, however long the election timeout is
 		patience = max(patience, 5*n.cfg.Settings.ElectionTimeout())
 	}
 	for _, r := range n.owners.Replicas() {
-		for !r.Held() {
-			short, cancel := wait.Within(ctx, patience)
-			err := r.CatchUp(short)
-			cancel()
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if err == nil || n.owners.Replica(r.ID) != r { // the replica may have been replaced while the node was down
-				break
-			}
-			_, busy := n.owners.Progress() // a replica that is still loading can know no leader
-			if _, _, known := r.Leader(); !known && !busy {
-				break
-			}
+		if err := n.awaitCaughtUp(ctx, r, patience); err != nil {
+			return err
 		}
 	}
 	n.loaded.Store(true)
+
 	short, cancel := wait.Within(ctx, leaderlessTimeout)
 	defer cancel()
 	n.awaitStartRecorded(short) // the directory may have no majority
@@ -56,19 +50,44 @@ func (n *Node) Ready(ctx context.Context) error {
 	return nil
 }
 
+// awaitCaughtUp waits until a replica has caught up, or its company is found to have no leader. Each attempt lasts for patience.
+// It fails only if ctx ends.
+func (n *Node) awaitCaughtUp(ctx context.Context, r *owner.Replica, patience time.Duration) error {
+	for !r.Held() {
+		short, cancel := wait.Within(ctx, patience)
+		err := r.CatchUp(short)
+		cancel()
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err == nil || n.owners.Replica(r.ID) != r { // the replica may have been replaced while the node was down
+			return nil
+		}
+
+		_, busy := n.owners.Progress() // a replica that is still loading can know no leader
+		if _, _, known := r.Leader(); !known && !busy {
+			return nil
+		}
+	}
+	return nil
+}
+
 // Rejoin waits until another node can be stopped safely: this one votes in all its companies, has caught up in each, has its
 // copies, and is reachable for clients that had found it down. Unlike Ready, it waits for companies without a majority.
 // A node without a launcher is not ready until Rejoin has returned nil.
 func (n *Node) Rejoin(ctx context.Context) error {
-	if n.awaitStartRecorded(ctx); n.identity.Boot > 1 || n.cfg.Incarnation > 0 {
+	n.awaitStartRecorded(ctx)
+	if restarted := n.identity.Boot > 1 || n.cfg.Incarnation > 0; restarted { // clients may have found it down
 		wait.Sleep(ctx, transport.RedialWithin-time.Since(n.started))
 	}
+
 	for _, r := range n.owners.Replicas() {
 		// A replica that was replaced while the node was down never catches up, but is deleted.
 		for ctx.Err() == nil && n.owners.Replica(r.ID) == r && r.CatchUp(ctx) != nil {
 			wait.Sleep(ctx, busyInterval)
 		}
 	}
+
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -110,8 +129,12 @@ func (n *Node) stillCopying() string {
 	return ""
 }
 
+// awaitCopies waits until the node has nothing left to fetch after its start, or until ctx is done.
 func (n *Node) awaitCopies(ctx context.Context) {
-	for n.stillCopying() != "" && wait.Sleep(ctx, busyInterval) {
+	for n.stillCopying() != "" {
+		if !wait.Sleep(ctx, busyInterval) {
+			return
+		}
 	}
 }
 
@@ -129,16 +152,20 @@ func (n *Node) missingReplicas() []message.MissingCopies {
 
 // joining reports whether a node that lost its disk has yet to become a voter in all its companies and a replica of its registers.
 func (n *Node) joining() bool {
-	if !n.cfg.Join || n.addedLater() && n.cfg.Incarnation == 0 {
+	newcomer := n.addedLater() && n.cfg.Incarnation == 0
+	if !n.cfg.Join || newcomer {
 		return false
 	}
+
 	d := n.directory.Load()
 	if me := d.Node(n.cfg.ID); me == nil || me.Incarnation != n.cfg.Incarnation {
 		return true
 	}
 	for _, c := range d.Companies {
 		for _, o := range c.Owners {
-			if held := n.held.Load(); o.Node == n.cfg.ID && o.Joining && (held == nil || *held != c.ID) {
+			held := n.held.Load()
+			underHold := held != nil && *held == c.ID // it joins only when the user steps through that
+			if o.Node == n.cfg.ID && o.Joining && !underHold {
 				return true
 			}
 		}
@@ -167,11 +194,14 @@ func (n *Node) balanceInitialLeaders(ctx context.Context) {
 		var transfers sync.WaitGroup
 		for _, r := range n.owners.Replicas() {
 			c := n.directory.Load().Company(r.ID)
-			if first := c.Owners[0]; r.Leads() && !ownedByMaster(n.directory.Load(), c) && first.Node != n.cfg.ID && !first.Joining {
+			first := c.Owners[0]
+			preferredElsewhere := first.Node != n.cfg.ID && !first.Joining
+			if r.Leads() && !ownedByMaster(n.directory.Load(), c) && preferredElsewhere {
 				mine++
 				transfers.Go(func() { _ = r.HandOver(ctx, first, election.Rebalance, n.documents.Hold) }) // the next round retries a failure
 			}
 		}
+
 		transfers.Wait()
 		select {
 		case <-time.After(initialBalanceInterval):

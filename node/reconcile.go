@@ -35,6 +35,7 @@ func (n *Node) announceStart() {
 		n.fail(err)
 		return
 	}
+
 	for n.ctx.Err() == nil {
 		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
 		err := n.heap.Change(ctx, message.BOOT, me)
@@ -61,7 +62,7 @@ func (n *Node) announceStart() {
 	}
 }
 
-// checkRecord shows Config.CheckLastStart the last start of this node that the directory has recorded.
+// checkRecord passes the last start of this node that the directory has recorded to Config.CheckLastStart.
 func (n *Node) checkRecord() error {
 	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
 		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
@@ -92,11 +93,15 @@ func (n *Node) refreshUntilStartRecorded() {
 func (n *Node) reconcileLoop() {
 	timer := time.NewTimer(reconcileInterval)
 	defer timer.Stop()
-	pending := map[message.CompanyID]map[company.PendingKey]time.Time{}
-	orphaned := map[message.CompanyID]map[nodeSession]time.Time{}
-	idleGC, recorder := newIdleCollector(), events.NewRecorder(n.cfg.Log)
+	state := reconcileState{
+		pending:  map[message.CompanyID]map[company.PendingKey]time.Time{},
+		orphaned: map[message.CompanyID]map[nodeSession]time.Time{},
+		idleGC:   newIdleCollector(),
+		events:   events.NewRecorder(n.cfg.Log),
+	}
 	n.adjustMemory()
-	for tick := 1; ; tick++ {
+
+	for state.tick = 1; ; state.tick++ {
 		round := make(chan struct{})
 		select {
 		case <-n.ctx.Done():
@@ -105,58 +110,86 @@ func (n *Node) reconcileLoop() {
 		case <-n.wake:
 		case round = <-n.rounds:
 		}
-		n.loadLocalDirectory()
-		if n.directoryMayBeStale() && (tick%directoryRefreshTicks == 1 || n.changeInProgress()) {
-			n.refreshDirectory()
-		}
-		recorder.Observe(n.eventView())
-		n.adjustMemory()
-		if tick%idleGCTicks == 0 && n.cfg.SetGCLimits != nil { // without SetGCLimits, the node shares its process with other code
-			idleGC.collectIfIdle()
-		}
-		n.reconcileAssignments()
-		n.moveRegisters()
-		n.reportRegisters()
-		n.planPlacement()
-		n.balanceLeaders()
-		n.claimLeadership()
-		n.services.Tick()
-		if timer.Reset(coalesce.Until(reconcileInterval)); n.changeInProgress() {
+
+		n.reconcileNode(&state)
+		timer.Reset(coalesce.Until(reconcileInterval))
+		if n.changeInProgress() {
 			timer.Reset(busyInterval)
 		}
 		for _, r := range n.owners.Replicas() {
-			sealed := n.ensureSealed(r)
-			if n.inCurrentGeneration(r) {
-				n.announceGeneration(r) // on followers too, because they may have to take over soon
-			}
-			if !r.Leads() {
-				delete(pending, r.ID)
-				delete(orphaned, r.ID)
-				delete(n.preferredPending, r.ID)
-				continue
-			}
-			if !n.inCurrentGeneration(r) {
-				n.transferToServingOwner(r)
-				continue
-			}
-			if sealed {
-				n.reconcileMembership(r, tick%membershipAuditTicks == 0 && !r.Held())
-			}
-			if r.Held() { // the rest would wait for the user's steps, or add entries between them
-				continue
-			}
-			n.lessor.EndAbandonedHold(r, n.snapshots.LastAwaited)
-			n.transferToPreferred(r)
-			n.transferFromSlowDisk(r)
-			n.reconcileCapacity(r)
-			if r.ID != 0 {
-				pending[r.ID] = n.resolveTransactions(r, pending[r.ID])
-				orphaned[r.ID] = n.settleOrphanedRuns(r, orphaned[r.ID])
-				n.names.Sweep(r)
-				r.CompactValues()
-			}
+			n.reconcileReplica(&state, r)
 		}
 		close(round)
+	}
+}
+
+// reconcileState is what reconcileLoop keeps from one round to the next.
+type reconcileState struct {
+	tick   int // the number of the round, from 1
+	idleGC *idleCollector
+	events *events.Recorder
+
+	// These have an entry for each company that this node leads.
+	pending  map[message.CompanyID]map[company.PendingKey]time.Time // when each unfinished transaction is due
+	orphaned map[message.CompanyID]map[nodeSession]time.Time        // when each exited process with runs was first noticed
+}
+
+// reconcileNode is the first part of a round: the work that concerns the whole node.
+func (n *Node) reconcileNode(state *reconcileState) {
+	n.loadLocalDirectory()
+	if n.directoryMayBeStale() && (state.tick%directoryRefreshTicks == 1 || n.changeInProgress()) {
+		n.refreshDirectory()
+	}
+	state.events.Observe(n.eventView())
+
+	n.adjustMemory()
+	if state.tick%idleGCTicks == 0 && n.cfg.SetGCLimits != nil { // without SetGCLimits, the node shares its process with other code
+		state.idleGC.collectIfIdle()
+	}
+
+	n.reconcileAssignments()
+	n.moveRegisters()
+	n.reportRegisters()
+	n.planPlacement()
+	n.balanceLeaders()
+	n.claimLeadership()
+	n.services.Tick()
+}
+
+// reconcileReplica is the second part of a round: the work for one local replica. Most of it falls to the company's leader.
+func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
+	sealed := n.ensureSealed(r)
+	if n.inCurrentGeneration(r) {
+		n.announceGeneration(r) // on followers too, because they may have to take over soon
+	}
+	if !r.Leads() {
+		delete(state.pending, r.ID)
+		delete(state.orphaned, r.ID)
+		delete(n.preferredPending, r.ID)
+		return
+	}
+	if !n.inCurrentGeneration(r) {
+		n.transferToServingOwner(r)
+		return
+	}
+
+	if sealed {
+		audit := state.tick%membershipAuditTicks == 0 && !r.Held()
+		n.reconcileMembership(r, audit)
+	}
+	if r.Held() { // the rest would wait for the user's steps, or add entries between them
+		return
+	}
+
+	n.lessor.EndAbandonedHold(r, n.snapshots.LastAwaited)
+	n.transferToPreferred(r)
+	n.transferFromSlowDisk(r)
+	n.reconcileCapacity(r)
+	if r.ID != 0 {
+		state.pending[r.ID] = n.resolveTransactions(r, state.pending[r.ID])
+		state.orphaned[r.ID] = n.settleOrphanedRuns(r, state.orphaned[r.ID])
+		n.names.Sweep(r)
+		r.CompactValues()
 	}
 }
 
@@ -188,6 +221,7 @@ func (n *Node) changeInProgress() bool {
 	return n.cfg.Join && !n.addedLater() && len(n.owners.Replicas()) == 0
 }
 
+// refreshDirectory fetches the directory from the other nodes, and adopts it if it is newer. It waits for about a second.
 func (n *Node) refreshDirectory() {
 	ctx, cancel := wait.Within(n.ctx, time.Second)
 	defer cancel()
@@ -220,56 +254,87 @@ func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
 func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 	d := n.directory.Load()
 	c := d.Company(r.ID)
-	if c == nil || !c.Changing() && !audit || n.hasSuspectOwner(c) {
+	if c == nil || (!c.Changing() && !audit) {
 		return
 	}
-	if members, known := r.KnownMembers(d); known && !c.Changing() && ring.NextStep(c, members, r.Replica, func(uint64) bool { return false }, n.dead).Kind == ring.Settled {
+	if n.hasSuspectOwner(c) {
+		return
+	}
+	if n.knownToBeSettled(r, d, c) {
 		return // reading the membership would wake an idle company
 	}
-	ctx, cancel := wait.Within(n.ctx, 3*time.Second)
+
+	ctx, cancel := wait.Within(n.ctx, membershipTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
-		members, configChangeID, err := r.Members(ctx, d)
-		if err != nil {
-			return
-		}
-		applied := r.Status().Applied
-		step := ring.NextStep(c, members, r.Replica, func(replica uint64) bool {
-			for _, o := range c.Owners {
-				if o.Replica == replica {
-					r.SendHeartbeat(o, d.Node(o.Node).Incarnation)
-					return r.CatchUpTarget() <= n.heap.Applied(ctx, o.Node, r.ID, replica)
-				}
-			}
-			return false
-		}, n.dead)
-		switch step.Kind {
-		case ring.Settled, ring.Wait:
-			return
-		case ring.Record, ring.Forget:
-			n.recordMembership(ctx, r, step, members)
-			return
-		}
-		if step.Kind == ring.Join && !r.CompactForJoin() || step.Kind == ring.Handover && !n.canTransferTo(ctx, r.ID, step, applied, configChangeID) {
-			return // retry at a later tick
-		}
-		if step.Kind == ring.Handover { // the new leader continues the change
-			n.transferLeadership(r, message.Owner{Node: step.Node, Replica: step.Replica}, election.Rebalance)
-			return
-		}
-		if err := r.ChangeMembership(ctx, step, d.Node(step.Node).Incarnation, configChangeID); err != nil {
-			if err != owner.ErrHeld {
-				n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
-			}
+		if more := n.stepMembership(ctx, r, d, c); !more {
 			return
 		}
 	}
 }
 
+// membershipTimeout limits the membership changes of one company in one round.
+const membershipTimeout = 3 * time.Second
+
+// knownToBeSettled reports whether the membership that a replica last saw matches the directory.
+func (n *Node) knownToBeSettled(r *owner.Replica, d *message.Directory, c *message.Company) bool {
+	members, known := r.KnownMembers(d)
+	if !known || c.Changing() {
+		return false
+	}
+	noneCaughtUp := func(uint64) bool { return false }
+	return ring.NextStep(c, members, r.Replica, noneCaughtUp, n.dead).Kind == ring.Settled
+}
+
+// stepMembership takes the step that ring.NextStep chooses. It reports whether another may follow in this round.
+func (n *Node) stepMembership(ctx context.Context, r *owner.Replica, d *message.Directory, c *message.Company) bool {
+	members, configChangeID, err := r.Members(ctx, d)
+	if err != nil {
+		return false
+	}
+	applied := r.Status().Applied
+	caughtUp := func(replica uint64) bool {
+		for _, o := range c.Owners {
+			if o.Replica == replica {
+				r.SendHeartbeat(o, d.Node(o.Node).Incarnation)
+				return r.CatchUpTarget() <= n.heap.Applied(ctx, o.Node, r.ID, replica)
+			}
+		}
+		return false
+	}
+	step := ring.NextStep(c, members, r.Replica, caughtUp, n.dead)
+
+	switch step.Kind {
+	case ring.Settled, ring.Wait:
+		return false
+	case ring.Record, ring.Forget:
+		n.recordMembership(ctx, r, step, members)
+		return false
+	case ring.Handover: // the new leader continues the change
+		if n.canTransferTo(ctx, r.ID, step, applied, configChangeID) {
+			n.transferLeadership(r, message.Owner{Node: step.Node, Replica: step.Replica}, election.Rebalance)
+		}
+		return false
+	case ring.Join:
+		if !r.CompactForJoin() {
+			return false // retry at a later tick
+		}
+	}
+
+	err = r.ChangeMembership(ctx, step, d.Node(step.Node).Incarnation, configChangeID)
+	if err != nil && err != owner.ErrHeld {
+		n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
+	}
+	return err == nil
+}
+
 // resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter. due holds
 // when each is due, and the result replaces it at the next tick. They take turns, because one may use up the time of a tick: its home
 // may be down, or it may wait for another of them.
-func (n *Node) resolveTransactions(r *owner.Replica, due map[company.PendingKey]time.Time) map[company.PendingKey]time.Time {
+func (n *Node) resolveTransactions(
+	r *owner.Replica,
+	due map[company.PendingKey]time.Time,
+) map[company.PendingKey]time.Time {
 	var all []company.Pending
 	r.View(func(m owner.Machine) {
 		if h, ok := m.(*owner.Heap); ok {
@@ -279,32 +344,39 @@ func (n *Node) resolveTransactions(r *owner.Replica, due map[company.PendingKey]
 	if len(all) == 0 {
 		return nil
 	}
+
 	now := n.now()
 	next := map[company.PendingKey]time.Time{}
 	for _, p := range all {
 		next[p.Key()] = cmp.Or(due[p.Key()], now.Add(wait.Extend(n.ctx, resolveAfter)))
 	}
 	slices.SortStableFunc(all, func(a, b company.Pending) int { return next[a.Key()].Compare(next[b.Key()]) })
+
 	ctx, cancel := wait.Within(n.ctx, resolveTimeout)
 	defer cancel()
 	for _, p := range all {
 		if now.Before(next[p.Key()]) || ctx.Err() != nil {
 			break
 		}
+
 		next[p.Key()] = now
-		var err error
-		if len(p.Others) > 0 {
-			err = n.heap.Conclude(ctx, r.ID, p.Txn, p.Others)
-		} else if p.State == message.Reserved {
-			err = n.heap.Settle(ctx, r.ID, p.HomeCompany, p.Txn)
-		} else {
-			err = n.heap.ReleaseParts(multistep.Since(ctx, r.ID, r.Generation), r.ID, p.Address, p.Txn, p.Blocks[1:])
-		}
-		if err != nil {
+		if err := n.resolve(ctx, r, p); err != nil {
 			n.cfg.Log.Warn("failed to resolve a transaction", "company", r.ID, "txn", p.Txn.String(), "error", err)
 			continue
 		}
 		n.stats.Settled.Add(1)
 	}
 	return next
+}
+
+// resolve finishes one transaction of r's company, with the code that its client would have run.
+func (n *Node) resolve(ctx context.Context, r *owner.Replica, p company.Pending) error {
+	switch {
+	case len(p.Others) > 0: // this company is its home, and has the decision that the others need
+		return n.heap.Conclude(ctx, r.ID, p.Txn, p.Others)
+	case p.State == message.Reserved: // it is undecided here
+		return n.heap.Settle(ctx, r.ID, p.HomeCompany, p.Txn)
+	default: // a freed allocation still has parts in other companies
+		return n.heap.ReleaseParts(multistep.Since(ctx, r.ID, r.Generation), r.ID, p.Address, p.Txn, p.Blocks[1:])
+	}
 }

@@ -32,11 +32,17 @@ func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 		return true
 	}
 	f := n.founder(c)
-	if f == nil || f.From != k.Replica || c.Owner(f.Replica) == nil || n.identity.find(c.ID, f.Replica) != nil {
+	if f == nil || f.From != k.Replica {
 		return true
 	}
+	stillOwner := c.Owner(f.Replica) != nil
+	if !stillOwner || n.identity.find(c.ID, f.Replica) != nil {
+		return true
+	}
+
 	err := n.owners.WriteSeed(c.ID, f.Replica)
-	if n.startErrors.Store(replicaKey{c.ID, f.Replica}, err); err != nil {
+	n.startErrors.Store(replicaKey{c.ID, f.Replica}, err)
+	if err != nil {
 		n.cfg.Log.Error("failed to save a company's state for recovery", "company", c.ID, "replica", k.Replica, "error", err)
 		return false
 	}
@@ -47,12 +53,20 @@ func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 // unstarted returns the replicas with which this node has failed to found the current generations of these companies.
 func (n *Node) unstarted(companies ...message.Company) (all []message.ReplicaStatus) {
 	for _, c := range companies {
-		f, r := n.founder(&c), n.owners.Replica(c.ID)
-		if f == nil || c.Owner(f.Replica) == nil || r != nil && r.Replica >= f.Replica {
+		f := n.founder(&c)
+		r := n.owners.Replica(c.ID)
+		if f == nil || c.Owner(f.Replica) == nil {
+			continue
+		}
+		if started := r != nil && r.Replica >= f.Replica; started {
 			continue
 		}
 		if err, _ := n.startErrors.Load(replicaKey{c.ID, f.Replica}); err != nil {
-			all = append(all, message.ReplicaStatus{Company: c.ID, Replica: f.Replica, State: fmt.Sprintf("it failed to start, and keeps trying: %v", err)})
+			all = append(all, message.ReplicaStatus{
+				Company: c.ID,
+				Replica: f.Replica,
+				State:   fmt.Sprintf("it failed to start, and keeps trying: %v", err),
+			})
 		}
 	}
 	return all
@@ -67,7 +81,8 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 	s := replicaKey{r.ID, r.Replica}
 	n.assignMu.Lock()
 	k := n.identity.find(r.ID, r.Replica)
-	seeded, busy := k != nil && k.Seeded, n.sealing[s]
+	seeded := k != nil && k.Seeded
+	busy := n.sealing[s]
 	if seeded {
 		n.sealing[s] = true
 	}
@@ -75,6 +90,7 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 	if !seeded || busy {
 		return !seeded
 	}
+
 	n.spawn(func() {
 		ctx, cancel := wait.Within(n.ctx, sealTimeout)
 		defer cancel()
@@ -85,6 +101,7 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 		if err != nil && n.ctx.Err() == nil {
 			n.cfg.Log.Warn("failed to take the first Raft snapshot of a new generation", "company", r.ID, "error", err)
 		}
+
 		n.assignMu.Lock()
 		delete(n.sealing, s)
 		n.assignMu.Unlock()
@@ -162,17 +179,21 @@ func (n *Node) rejectReusedGeneration(r *owner.Replica, m *message.Message, repl
 	if m.Op != message.SNAP || m.Value != message.SnapHold || m.Length != 0 { // only the hold of a restore has no time limit
 		return false
 	}
+
 	var used uint64
 	service.View(r, func(c *company.Company) { used = c.VersionGeneration() })
 	if used < n.directory.Load().NextGeneration(r.ID) {
 		return false
 	}
+
 	host{n}.Slow(m, reply, service.QueryTimeout, func(ctx context.Context) (*message.Message, error) {
 		skip := message.New(message.RESTORE)
-		skip.Value, skip.Length = message.RestoreCancel, used+1
+		skip.Value = message.RestoreCancel
+		skip.Length = used + 1
 		if _, err := n.heap.Forward(ctx, 0, skip); err != nil {
 			return nil, err
 		}
+
 		d, err := n.freshDirectory(ctx)
 		if err != nil {
 			return nil, err

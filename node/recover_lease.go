@@ -80,6 +80,7 @@ func (n *Node) announceGeneration(r *owner.Replica) {
 	if !ok {
 		return
 	}
+
 	d := n.directory.Load()
 	ctx, cancel := wait.Within(n.ctx, announceTimeout)
 	defer cancel()
@@ -94,6 +95,7 @@ func (n *Node) announceGeneration(r *owner.Replica) {
 			}
 		}
 		asking.Wait()
+
 		if !slices.Contains(informed, false) || time.Since(since) >= maxAnnounceWait {
 			n.unannounced.end(r)
 			return

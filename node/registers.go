@@ -28,7 +28,8 @@ func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Messag
 		m   *message.Message
 		err error
 	}
-	m.Target, m.Final = to, to
+	m.Target = to
+	m.Final = to
 	done := make(chan outcome, 1)
 	cancel := host{n}.send(to, m, func(m *message.Message, err error) { done <- outcome{m, err} })
 	defer cancel()
@@ -44,15 +45,31 @@ func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Messag
 func (n *Node) openRegisters() (err error) {
 	var signing *quorum.Signing
 	if n.cfg.Settings.Signed {
-		signing = &quorum.Signing{Key: sigcache.Key{PrivateKey: signed.PrivateKey(n.receipts.Key().Private())}, Directory: n.directory.Load(), Client: n.heap}
+		signing = &quorum.Signing{
+			Key:       sigcache.Key{PrivateKey: signed.PrivateKey(n.receipts.Key().Private())},
+			Directory: n.directory.Load(),
+			Client:    n.heap,
+		}
 	}
+
 	n.keeper, err = quorum.Open(quorum.Config{
-		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
-		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), MustExist: n.identity.Registers,
-		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.refreshDirectoryContext, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
-		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing, AwaitConfirm: true, Thresholds: n.cfg.Settings.Thresholds,
-		Moved:  func(count uint64) { n.owners.ReportRegisterMove(count) }, // n.owners is not set yet
-		Outage: n.registerOutage,
+		Self:         message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
+		Cluster:      n.cfg.Settings.Cluster,
+		Dir:          filepath.Join(n.cfg.Dir, "registers"),
+		MustExist:    n.identity.Registers,
+		Registers:    n.directory.Load().Registers,
+		Ask:          askFunc(n.askOnce),
+		Refresh:      n.refreshDirectoryContext,
+		Log:          n.cfg.Log,
+		Disk:         &n.disk,
+		Synced:       n.stats.RegisterSync.Add,
+		BatchReplies: n.transport.BatchReplies,
+		Stalls:       n.stalls,
+		Signing:      signing,
+		AwaitConfirm: true,
+		Thresholds:   n.cfg.Settings.Thresholds,
+		Moved:        func(count uint64) { n.owners.ReportRegisterMove(count) }, // n.owners is not set yet
+		Outage:       n.registerOutage,
 		Coordinate: func(ctx context.Context, m *message.Message) (*message.Message, error) {
 			return registers.Coordinate(ctx, n.heap.RegisterClient, m)
 		},
@@ -60,6 +77,7 @@ func (n *Node) openRegisters() (err error) {
 	if err != nil {
 		return err
 	}
+
 	n.keeper.Lie(n.cfg.Faults.Lie)
 	if !n.identity.Registers {
 		n.identity.Registers = true
@@ -67,6 +85,7 @@ func (n *Node) openRegisters() (err error) {
 			return err
 		}
 	}
+
 	n.tasks.Go(func() {
 		select {
 		case err := <-n.keeper.Failed():
@@ -92,27 +111,33 @@ const firstWriteDelay = 200 * time.Millisecond
 // answerRegister passes a request to the register replica. It tries to record the cluster's first write beforehand, because until
 // then a snapshot may leave out unreachable registers. Registers need no leader, so the write proceeds in any case.
 func answerRegister(n *Node, m *message.Message, reply func(*message.Message)) {
-	writes := (m.Op == message.REGPUT || m.Op == message.REGPERMIT) && m.Register().Space == message.UserSpace
-	if !writes || !n.directory.Load().RegistersUnused() || n.keeper.HasUserRegisters() {
+	puts := m.Op == message.REGPUT || m.Op == message.REGPERMIT
+	userWrite := puts && m.Register().Space == message.UserSpace
+	if !userWrite || !n.directory.Load().RegistersUnused() || n.keeper.HasUserRegisters() {
 		n.keeper.Handle(m, reply)
 		return
 	}
-	n.runSlow(m, func(*message.Message) { n.keeper.Handle(m, reply) }, firstWriteDelay, func(ctx context.Context) (*message.Message, error) {
+
+	proceed := func(*message.Message) { n.keeper.Handle(m, reply) }
+	n.runSlow(m, proceed, firstWriteDelay, func(ctx context.Context) (*message.Message, error) {
 		return nil, n.heap.Change(ctx, message.REGUSE, nil)
 	})
 }
 
 // reportRegisters records the use of registers that were written without the directory, or before an upgrade.
 func (n *Node) reportRegisters() {
-	if n.directory.Load().RegistersUnused() && n.keeper.HasUserRegisters() && n.reportingRegisters.CompareAndSwap(false, true) {
-		n.spawn(func() {
-			defer n.reportingRegisters.Store(false)
-			ctx, cancel := wait.Within(n.ctx, planTimeout)
-			defer cancel()
-			_ = n.heap.Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
-			n.refreshDirectoryContext(ctx)
-		})
+	unrecorded := n.directory.Load().RegistersUnused() && n.keeper.HasUserRegisters()
+	if !unrecorded || !n.reportingRegisters.CompareAndSwap(false, true) {
+		return
 	}
+
+	n.spawn(func() {
+		defer n.reportingRegisters.Store(false)
+		ctx, cancel := wait.Within(n.ctx, planTimeout)
+		defer cancel()
+		_ = n.heap.Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
+		n.refreshDirectoryContext(ctx)
+	})
 }
 
 // registerMoveRetryDelay is the delay after a failed attempt to move registers.
@@ -123,9 +148,11 @@ const registerMoveRetryDelay = 300 * time.Millisecond
 func (n *Node) moveRegisters() {
 	r := n.owners.Replica(0)
 	config := n.directory.Load().Registers
-	if r == nil || !r.Leads() || len(config.Next) == 0 || !n.movingRegisters.CompareAndSwap(false, true) {
+	leadsDirectory := r != nil && r.Leads()
+	if !leadsDirectory || len(config.Next) == 0 || !n.movingRegisters.CompareAndSwap(false, true) {
 		return
 	}
+
 	started := n.spawn(func() {
 		defer n.movingRegisters.Store(false)
 		ctx := wait.WithStepTimeout(n.ctx, time.Minute) // the move copies every register, and each of its requests has a timeout

@@ -43,8 +43,12 @@ func byHolder(m *message.Message) bool {
 		return true
 	case message.FREE:
 		return m.FreeRequest().Session != 0
+	case message.LEASE:
+		return m.Value != 0
+	case message.RELEASE:
+		return m.Token != 0 || m.Value != 0
 	}
-	return m.Op == message.LEASE && m.Value != 0 || m.Op == message.RELEASE && (m.Token != 0 || m.Value != 0)
+	return false
 }
 
 // forbidden returns the reason why a peer in the given role may not send m, or "" if it may.

@@ -28,7 +28,8 @@ import (
 // hook or handler can meet a service that does not exist yet. The hooks run in the order of the list, and Close in the
 // reverse order. A constructor must not use the transport, the replicas or the client yet.
 func (n *Node) openServices() (err error) {
-	if n.receipts, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail); err != nil {
+	n.receipts, err = receipts.Open(host{n}, n.cfg.Settings.Cluster, n.fail)
+	if err != nil {
 		return err
 	}
 	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now) // after the last slow step, which would count as a stall
@@ -36,23 +37,46 @@ func (n *Node) openServices() (err error) {
 	n.recorder = recorder.New(n.cfg.ID, n.identity.Boot > 1 || n.cfg.Join)
 	n.openLeasing()
 	moves := rebalance.New(host{n}, n.stalls)
-	n.documents, n.snapshots = n.newDocuments(moves.AddTable), n.newSnapshots()
+	n.documents = n.newDocuments(moves.AddTable)
+	n.snapshots = n.newSnapshots()
 	locks := lockqueue.New(host{n}, n.stalls, moves.Change(n.documents.Change))
 	n.fence = fence.New(host{n}, n.stalls, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{
-		Runner: n.jobs, Near: func() *client.Heap { return n.nearHeap }, Loads: n.loads, Suspected: n.suspectOrDead,
-		RegisterNodes: n.registerNodes, AskOnce: n.askOnce, Uptime: n.cfg.Uptime,
+		Runner:        n.jobs,
+		Near:          func() *client.Heap { return n.nearHeap },
+		Loads:         n.loads,
+		Suspected:     n.suspectOrDead,
+		RegisterNodes: n.registerNodes,
+		AskOnce:       n.askOnce,
+		Uptime:        n.cfg.Uptime,
 	})
-	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.TraceVotes(on) }})
+	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{
+		Stats:       n.stats,
+		Status:      n.Status,
+		ReportVotes: func(on bool) { n.owners.TraceVotes(on) },
+	})
 	n.resources = resources.New(host{n}, resources.Config{
-		Memory: n.cfg.Memory, Zone: n.cfg.Zone, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
-		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail, AwaitDisk: n.cfg.AwaitDisk, Probed: n.latency.AddProbe,
+		Memory:    n.cfg.Memory,
+		Zone:      n.cfg.Zone,
+		DiskSpace: n.cfg.DiskSpace,
+		SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
+		Admitted:  n.startRecorded,
+		Down:      n.dead,
+		Refresh:   n.refreshDirectory,
+		Fail:      n.fail,
+		AwaitDisk: n.cfg.AwaitDisk,
+		Probed:    n.latency.AddProbe,
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
 	n.raftState = raftstate.New(host{n}, raftstate.Config{
-		Dir: n.cfg.Dir, Now: n.now, Election: n.cfg.Settings.ElectionTimeout(), Slack: n.latency.Slack, Operations: n.table.Log, Reconcile: n.awaitRound,
+		Dir:        n.cfg.Dir,
+		Now:        n.now,
+		Election:   n.cfg.Settings.ElectionTimeout(),
+		Slack:      n.latency.Slack,
+		Operations: n.table.Log,
+		Reconcile:  n.awaitRound,
 	})
 	commands, faults, err := n.newControlPlane()
 	if err != nil {
@@ -77,7 +101,11 @@ func (n *Node) openServices() (err error) {
 		pagers.New(host{n}),
 		n.statusWatch.Service(),
 		n.raftState.Service(),
-		service.Service{Name: "recorder", Handlers: map[message.Op]service.Handler{message.TRACE: n.recorder.Handle}, Tick: n.recorder.Expire},
+		service.Service{
+			Name:     "recorder",
+			Handlers: map[message.Op]service.Handler{message.TRACE: n.recorder.Handle},
+			Tick:     n.recorder.Expire,
+		},
 		n.resources.Service(),
 		n.packer.Service(),
 		n.newDiscovery().Service(),

@@ -30,6 +30,7 @@ const (
 func (n *Node) Drain(ctx context.Context) error {
 	n.stopping.Store(true)
 	ctx = wait.WithAllowance(ctx, n.latency.Allowance)
+
 	var leases sync.WaitGroup
 	defer leases.Wait()
 	leases.Go(func() { // first, because the other nodes may be about to stop too
@@ -37,6 +38,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		defer cancel()
 		n.holder.ReleaseAll(ctx)
 	})
+
 	if err := n.resign(ctx); err != nil {
 		return err // Close must write back live documents while the companies still have a majority
 	}
@@ -53,13 +55,20 @@ func (n *Node) awaitFlushes(ctx context.Context) {
 		for peer.ID != n.cfg.ID && !n.dead(peer.ID) {
 			var status message.NodeStatus
 			a, err := n.askOnce(ctx, peer.ID, message.New(message.STATUS))
-			if err != nil || json.Unmarshal(a.Data, &status) != nil || status.Cache.Dirty == 0 {
+			if err != nil {
 				return err
 			}
+			if json.Unmarshal(a.Data, &status) != nil || status.Cache.Dirty == 0 {
+				return nil
+			}
+
 			m := message.New(message.TEST)
 			message.Set(m, message.PingRequest{AskShutdown: true, Echo: n.session()})
-			if _, err := n.heap.Ask(ctx, peer.ID, m); err != nil || !wait.Sleep(ctx, drainPoll) {
+			if _, err := n.heap.Ask(ctx, peer.ID, m); err != nil {
 				return err
+			}
+			if !wait.Sleep(ctx, drainPoll) {
+				return nil
 			}
 		}
 		return nil
@@ -77,36 +86,24 @@ func (n *Node) resign(ctx context.Context) error {
 		var others []message.NodeID
 		for _, r := range n.owners.Replicas() {
 			if owners := n.otherVoters(d.Company(r.ID)); r.Leads() && len(owners) > 0 {
-				led, ids = append(led, r), append(ids, r.ID)
+				led = append(led, r)
+				ids = append(ids, r.ID)
 				for _, o := range owners {
 					others = append(others, o.Node)
 				}
 			}
 		}
+
 		if len(led) == 0 {
 			return nil
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("the leadership of companies %v was not transferred in time", ids)
 		}
+
 		slices.Sort(others)
 		peers := n.candidates(ctx, d, slices.Compact(others))
-		possible := false
-		var transfers sync.WaitGroup
-		for _, r := range led {
-			to, found, later := successor(n.otherVoters(d.Company(r.ID)), r.Status(), peers)
-			possible = possible || found || later
-			if found {
-				peers[to.Node].leads++
-				transfers.Go(func() {
-					ctx, cancel := wait.Within(ctx, peerTimeout)
-					defer cancel()
-					_ = r.HandOver(ctx, to, election.Shutdown, n.documents.Hold) // the next round tries again
-				})
-			}
-		}
-		transfers.Wait()
-		if !possible {
+		if possible := n.transferAll(ctx, d, led, peers); !possible {
 			return fmt.Errorf("the other owners of companies %v are down or stopping", ids)
 		}
 		if slices.ContainsFunc(led, (*owner.Replica).Leads) {
@@ -115,12 +112,41 @@ func (n *Node) resign(ctx context.Context) error {
 	}
 }
 
+// transferAll makes one attempt to transfer each of the companies to its successor among peers. It reports whether any of them has
+// a successor, or may soon have one.
+func (n *Node) transferAll(
+	ctx context.Context,
+	d *message.Directory,
+	led []*owner.Replica,
+	peers map[message.NodeID]*candidate,
+) (possible bool) {
+	var transfers sync.WaitGroup
+	for _, r := range led {
+		to, found, later := successor(n.otherVoters(d.Company(r.ID)), r.Status(), peers)
+		possible = possible || found || later
+		if !found {
+			continue
+		}
+
+		peers[to.Node].leads++
+		transfers.Go(func() {
+			ctx, cancel := wait.Within(ctx, peerTimeout)
+			defer cancel()
+			_ = r.HandOver(ctx, to, election.Shutdown, n.documents.Hold) // the next round tries again
+		})
+	}
+	transfers.Wait()
+	return possible
+}
+
 // otherVoters returns the voting owners of a company on other nodes.
 func (n *Node) otherVoters(c *message.Company) []message.Owner {
 	if c == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(c.Owners), func(o message.Owner) bool { return o.Node == n.cfg.ID || o.Joining })
+	return slices.DeleteFunc(slices.Clone(c.Owners), func(o message.Owner) bool {
+		return o.Node == n.cfg.ID || o.Joining
+	})
 }
 
 // candidate is a node that may take over a leadership.
@@ -131,28 +157,23 @@ type candidate struct {
 }
 
 // candidates asks the given nodes for their status. It leaves out those that are down or stopping.
-func (n *Node) candidates(ctx context.Context, d *message.Directory, nodes []message.NodeID) map[message.NodeID]*candidate {
+func (n *Node) candidates(
+	ctx context.Context,
+	d *message.Directory,
+	nodes []message.NodeID,
+) map[message.NodeID]*candidate {
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	all := map[message.NodeID]*candidate{}
 	master, hasMaster := d.ActiveMaster()
 	for _, id := range nodes {
 		asked.Go(func() {
-			ctx, cancel := wait.Within(ctx, peerTimeout)
-			defer cancel()
-			c := &candidate{master: hasMaster && id == master}
-			a, err := n.askOnce(ctx, id, message.New(message.STATUS))
-			if err == nil && a.Status == message.Done {
-				err = json.Unmarshal(a.Data, &c.NodeStatus)
-			}
-			if slow := errors.Is(err, context.DeadlineExceeded) && !n.dead(id); err != nil && !slow || c.Stopping {
+			c := n.askCandidate(ctx, id)
+			if c == nil {
 				return
 			}
-			for _, r := range c.Replicas {
-				if r.Leader != nil && *r.Leader == id {
-					c.leads++
-				}
-			}
+			c.master = hasMaster && id == master
+
 			mu.Lock()
 			defer mu.Unlock()
 			all[id] = c
@@ -162,28 +183,61 @@ func (n *Node) candidates(ctx context.Context, d *message.Directory, nodes []mes
 	return all
 }
 
+// askCandidate asks a node for its status. It returns nil if the node is down or stopping, but not if it is merely slow.
+func (n *Node) askCandidate(ctx context.Context, id message.NodeID) *candidate {
+	ctx, cancel := wait.Within(ctx, peerTimeout)
+	defer cancel()
+	c := &candidate{}
+	a, err := n.askOnce(ctx, id, message.New(message.STATUS))
+	if err == nil && a.Status == message.Done {
+		err = json.Unmarshal(a.Data, &c.NodeStatus)
+	}
+
+	slow := errors.Is(err, context.DeadlineExceeded) && !n.dead(id)
+	down := err != nil && !slow
+	if down || c.Stopping {
+		return nil
+	}
+
+	for _, r := range c.Replicas {
+		if r.Leader != nil && *r.Leader == id {
+			c.leads++
+		}
+	}
+	return c
+}
+
 // successor chooses the next leader among the owners that have caught up: one that is not leaving and has finished starting,
 // then the master, then the one that leads the fewest companies. later reports that some owner may qualify soon.
-func successor(owners []message.Owner, own message.ReplicaStatus, peers map[message.NodeID]*candidate) (to message.Owner, found, later bool) {
+func successor(
+	owners []message.Owner,
+	own message.ReplicaStatus,
+	peers map[message.NodeID]*candidate,
+) (to message.Owner, found, later bool) {
 	var best []int
 	for _, o := range owners {
 		c := peers[o.Node]
 		if c == nil {
 			continue
 		}
-		at := slices.IndexFunc(c.Replicas, func(r message.ReplicaStatus) bool { return r.Company == own.Company && r.Replica == o.Replica })
+		at := slices.IndexFunc(c.Replicas, func(r message.ReplicaStatus) bool {
+			return r.Company == own.Company && r.Replica == o.Replica
+		})
 		if at < 0 || !readyToLead(c.Replicas[at], own.Applied, 0) {
 			later = true
 			continue
 		}
 		rank := []int{lastIf(o.Leaving), lastIf(!c.CaughtUp), lastIf(!c.master), c.leads}
 		if !found || slices.Compare(rank, best) < 0 {
-			to, found, best = o, true, rank
+			to = o
+			found = true
+			best = rank
 		}
 	}
 	return to, found, later
 }
 
+// lastIf returns a rank that sorts after the others if b is true.
 func lastIf(b bool) int {
 	if b {
 		return 1
@@ -199,21 +253,30 @@ func (n *Node) finishRequests(ctx context.Context) error {
 	defer cancel()
 	watcher.Go(func() {
 		defer cancel()
-		for served := time.Now(); ctx.Err() == nil && time.Since(served) < drainLeaderlessTimeout; wait.Sleep(ctx, drainPoll) {
-			if n.checkLeaders() == nil {
-				served = time.Now()
-			}
-		}
+		n.awaitLeaderless(ctx) // the requests are then not expected to finish
 	})
+
 	if n.web != nil && n.web.Drain(ctx) != nil {
 		return errors.New("some HTTP requests did not finish in time")
 	}
 	for len(n.querySlots) > 0 || n.openJobs.Load() > 0 || n.jobs.Running() > 0 {
-		if wait.Sleep(ctx, drainPoll); ctx.Err() != nil {
+		wait.Sleep(ctx, drainPoll)
+		if ctx.Err() != nil {
 			return errors.New("some jobs or queries did not finish in time")
 		}
 	}
 	return nil
+}
+
+// awaitLeaderless returns once some local replica has had no leader for drainLeaderlessTimeout, or when ctx is done.
+func (n *Node) awaitLeaderless(ctx context.Context) {
+	served := time.Now()
+	for ctx.Err() == nil && time.Since(served) < drainLeaderlessTimeout {
+		if n.checkLeaders() == nil {
+			served = time.Now()
+		}
+		wait.Sleep(ctx, drainPoll)
+	}
 }
 
 // admitJob counts a job's request until it is answered. A stopping node sends new jobs to other nodes, and returns nil.

@@ -12,7 +12,11 @@ import (
 func (n *Node) openTransport() (err error) {
 	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
-		Self: n.cfg.ID, Cluster: parseClusterID(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener, HTTP: n.cfg.HTTP,
+		Self:        n.cfg.ID,
+		Cluster:     parseClusterID(n.cfg.Settings.Cluster),
+		Incarnation: n.cfg.Incarnation,
+		Listener:    n.cfg.Listener,
+		HTTP:        n.cfg.HTTP,
 		Handle: func(_ context.Context, from transport.Peer, m *message.Message, reply func(*message.Message)) {
 			if a := n.rejectLate(m, from.Since); a != nil {
 				reply(a)
@@ -46,6 +50,7 @@ func (n *Node) openTransport() (err error) {
 	if err != nil {
 		return err
 	}
+
 	n.tasks.Go(func() { n.stalls.Run(n.ctx, n.onStall) }) // start now: without the stall detector's heartbeats, every request counts as late
 	n.transport.SetTopology(n.topology(n.directory.Load()))
 	return nil

@@ -31,6 +31,7 @@ func checkJoinerFormat(n *Node, m *message.Message, reply func(*message.Message)
 		serveDirectoryLogged(n, m, reply)
 		return
 	}
+
 	code := message.InvalidArgument
 	if m.Op == message.BOOT {
 		code = message.Corrupt // the only refusal at which released programs exit
@@ -46,6 +47,7 @@ func (n *Node) dismissNewcomer(d *message.Directory, boot *message.Message) {
 	if json.Unmarshal(boot.Data, &sender) != nil || !neverStarted(d.Node(sender.ID)) {
 		return
 	}
+
 	n.spawn(func() {
 		ctx, cancel := wait.Within(n.ctx, planTimeout)
 		defer cancel()
@@ -83,10 +85,12 @@ func upgradeFormat(n *Node, m *message.Message, reply func(*message.Message)) {
 // checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal.
 func (n *Node) checkUpgrade(m *message.Message, reply func(*message.Message), allowed func()) {
 	r := n.owners.Replica(0)
-	if m.Company = 0; r == nil {
+	m.Company = 0
+	if r == nil {
 		n.redirect(m, reply)
 		return
 	}
+
 	decide := func(a *message.Message) {
 		if a.Status == message.Done {
 			allowed()
@@ -101,7 +105,9 @@ func (n *Node) checkUpgrade(m *message.Message, reply func(*message.Message), al
 			reply(a)
 			return
 		}
-		n.runSlow(m, decide, surveyTimeout, func(ctx context.Context) (*message.Message, error) { return n.surveyFormats(ctx, r, m), nil })
+		n.runSlow(m, decide, surveyTimeout, func(ctx context.Context) (*message.Message, error) {
+			return n.surveyFormats(ctx, r, m), nil
+		})
 	})
 }
 
@@ -114,7 +120,9 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 	)
 	r.View(func(state owner.Machine) {
 		if s, ok := state.(*owner.Directory); ok {
-			d, programs, index = s.Current(), s.Programs(), s.Index()
+			d = s.Current()
+			programs = s.Programs()
+			index = s.Index()
 		}
 	})
 	if d == nil {
@@ -123,12 +131,14 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 	if m.Value <= uint64(d.Format()) { // nothing would change
 		return m.Answer(message.Done, "")
 	}
+
 	members := d.Present()
+	format := int(min(m.Value, math.MaxInt32))
 	blockers := make([]string, len(members))
 	var wg sync.WaitGroup
 	for i, x := range members {
 		if !neverStarted(&x) { // BOOT checks those
-			wg.Go(func() { blockers[i] = n.upgradeBlocker(ctx, x.ID, programs[x.ID], int(min(m.Value, math.MaxInt32))) })
+			wg.Go(func() { blockers[i] = n.upgradeBlocker(ctx, x.ID, programs[x.ID], format) })
 		}
 	}
 	wg.Wait()
@@ -136,6 +146,7 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 	if len(blockers) == 0 {
 		return m.Answer(message.Done, "")
 	}
+
 	const maxListed = 3
 	text := strings.Join(blockers[:min(len(blockers), maxListed)], "; ")
 	if more := len(blockers) - maxListed; more > 0 {
@@ -150,7 +161,8 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 // last BOOT, or 0 if that is not known.
 func (n *Node) upgradeBlocker(ctx context.Context, id message.NodeID, announced, format int) string {
 	var supported int
-	switch a, _ := n.heap.Ask(ctx, id, message.New(message.FORMAT)); {
+	a, _ := n.heap.Ask(ctx, id, message.New(message.FORMAT))
+	switch {
 	case a != nil && a.Status == message.Done:
 		supported = int(a.Value)
 	case a != nil && a.Status == message.InvalidArgument: // its program does not know FORMAT

@@ -42,9 +42,15 @@ func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.redirect(m, reply)
 		return
 	}
-	from, q, captured := m.Index, m.VerifyRequest(), new(atomic.Uint64)
-	maxWait := min(time.Duration(min(q.WaitMS, 1<<20))*time.Millisecond, maxChecksumWait)
-	n.polled.Serve(host{n}, m, reply, tasks.Work{Timeout: checksumTimeout,
+
+	from := m.Index
+	q := m.VerifyRequest()
+	waitMS := min(q.WaitMS, 1<<20) // so that the conversion cannot overflow
+	maxWait := min(time.Duration(waitMS)*time.Millisecond, maxChecksumWait)
+	captured := new(atomic.Uint64) // the index of the state that is being hashed
+	n.polled.Serve(host{n}, m, reply, tasks.Work{
+		Timeout:  checksumTimeout,
 		Run:      func(ctx context.Context) (any, error) { return r.Checksums(ctx, from, q.Level, maxWait, captured) },
-		Progress: func() tasks.Progress { return tasks.Progress{Index: captured.Load(), Count: r.Hashed()} }})
+		Progress: func() tasks.Progress { return tasks.Progress{Index: captured.Load(), Count: r.Hashed()} },
+	})
 }
