@@ -16,22 +16,25 @@ const (
 	// MaxEncoded bounds the result of Append.
 	MaxEncoded = headSize + MaxTombstones*tombstoneSize
 
+	// lifetime is how long replies and tombstones are kept, in milliseconds.
 	lifetime = uint64(message.ClientExpiry / 1e6)
-	// transit is the time that a copy is assumed to take from its sender to the leader's queue, which its age does not include.
+	// transit is how long a retry is assumed to take from its sender to the leader's queue. Its age does not include that time.
 	transit = 1000
 	// callers is the number of queues. Callers whose hashes collide share one.
 	callers = 256
-	// several, with a caller in its low byte, is the ID of no attempt.
+	// several, with a caller in its low byte, is an ID that stands for more than one attempt. No real attempt has it.
 	several = math.MaxUint32 &^ (callers - 1)
 
-	headSize, tombstoneSize = 24, 20
+	headSize      = 24 // bytes of the three encoded horizons
+	tombstoneSize = 20 // bytes of an encoded tombstone
 )
 
 // AtMostOnce reports whether an operation relies on its stored reply. The other logged operations are safe to apply twice, because
 // a transaction, a token or an epoch identifies them.
 func AtMostOnce(op message.Op) bool {
 	switch op {
-	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD, message.CHANGE, message.BATCH, message.MAP,
+	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD,
+		message.CHANGE, message.BATCH, message.MAP,
 		message.RESERVE, message.COMMIT, message.PREPARE:
 		return true
 	}
@@ -40,13 +43,14 @@ func AtMostOnce(op message.Op) bool {
 
 // Allocates reports whether m is an allocation that any company could serve.
 func Allocates(m *message.Message) bool {
-	return m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.BATCH && m.Value == uint64(message.MALLOC)
+	batchOfMallocs := m.Op == message.BATCH && m.Value == uint64(message.MALLOC)
+	return m.Op == message.MALLOC || m.Op == message.RESERVE || batchOfMallocs
 }
 
 // KeyOf returns the Attempt.Key for an idempotency key.
 func KeyOf(id message.ClientID) uint64 {
 	sum := sha256.Sum256(id[:])
-	return binary.LittleEndian.Uint64(sum[:]) | 1
+	return binary.LittleEndian.Uint64(sum[:]) | 1 // 0 would mean no key
 }
 
 // Timed is the caller of all requests that state their age. Their tombstones only guard against a wrong age, so they are evicted
@@ -58,12 +62,14 @@ func CallerOf(name string) uint8 { return 1 + sha256.Sum256([]byte(name))[0]%(ca
 
 // NewID returns the Attempt.ID for a random number and the hash of a caller.
 func NewID(random uint32, caller uint8) uint32 {
-	return (1+random%(several/callers-1))*callers | uint32(caller)
+	number := 1 + random%(several/callers-1) // neither 0 nor the upper bits of several
+	return number*callers | uint32(caller)
 }
 
 // Join returns what a table must remember of a client under which both attempts have stored replies.
 func Join(first, next message.Attempt) message.Attempt {
-	switch next.Age = 0; {
+	next.Age = 0
+	switch {
 	case next.Key == 0:
 		return first
 	case first.Key != 0 && first.ID != next.ID:
@@ -83,13 +89,14 @@ func (h Horizon) Window(clock uint64) uint64 {
 	return min(clock-uint64(h-1), lifetime)
 }
 
+// tombstone records that the replies of an attempt with an idempotency key were evicted.
 type tombstone struct {
 	key     uint64
-	used    uint64
-	attempt uint32
+	used    uint64 // when the replies were last used
+	attempt uint32 // the attempt's ID, whose low byte is its caller
 }
 
-// tally summarizes the tombstones of a key. With a count of 1, attempts is the ID of the only attempt.
+// tally summarizes the tombstones of a key. attempts is the XOR of their IDs, so with a count of 1 it is the ID of the only attempt.
 type tally struct{ count, attempts uint32 }
 
 // Set is what is known about the evicted replies of one table. The zero value is empty.
@@ -107,45 +114,65 @@ type Set struct {
 func (s *Set) Add(a message.Attempt, used, clock uint64) {
 	s.Replies = max(s.Replies, Horizon(used+1))
 	t := s.byKey[a.Key]
-	if a.Key == 0 || a.ID == 0 || clock-used > lifetime || t.count > 1 || t == (tally{1, a.ID}) { // EVICTED2
+	needsTombstone := a.Key != 0 && a.ID != 0 && clock-used <= lifetime
+	hasTombstone := t.count > 1 || t == tally{1, a.ID} // EVICTED2
+	if !needsTombstone || hasTombstone {
 		return
 	}
-	if s.count == MaxTombstones { // EVICTED3
-		busiest := Timed
-		for i := 0; i < callers && len(s.queues[Timed]) == 0; i++ {
-			if len(s.queues[i]) > len(s.queues[busiest]) {
-				busiest = i
-			}
-		}
-		s.pop(busiest)
+
+	if s.count == MaxTombstones {
+		s.pop(s.callerToEvict())
 	}
-	s.push(tombstone{a.Key, used, a.ID})
+	s.push(tombstone{key: a.Key, used: used, attempt: a.ID})
+}
+
+// callerToEvict returns the caller that loses its oldest tombstone when the set is full: EVICTED3.
+func (s *Set) callerToEvict() int {
+	if len(s.queues[Timed]) > 0 {
+		return Timed
+	}
+
+	busiest := Timed
+	for i := range callers {
+		if len(s.queues[i]) > len(s.queues[busiest]) {
+			busiest = i
+		}
+	}
+	return busiest
 }
 
 func (s *Set) push(x tombstone) {
 	if s.byKey == nil {
-		s.queues, s.byKey = make([][]tombstone, callers), map[uint64]tally{}
+		s.queues = make([][]tombstone, callers)
+		s.byKey = map[uint64]tally{}
 	}
+
 	t := s.byKey[x.key]
 	s.byKey[x.key] = tally{t.count + 1, t.attempts ^ x.attempt}
 	s.queues[x.attempt%callers] = append(s.queues[x.attempt%callers], x)
 	s.count++
 }
 
+// pop removes the oldest tombstone of a caller.
 func (s *Set) pop(caller int) {
 	x := s.queues[caller][0]
-	if s.queues[caller] = s.queues[caller][1:]; len(s.queues[caller]) == 0 {
+	s.queues[caller] = s.queues[caller][1:]
+	if len(s.queues[caller]) == 0 {
 		s.queues[caller] = nil
 	}
+
 	if t := s.byKey[x.key]; t.count > 1 {
 		s.byKey[x.key] = tally{t.count - 1, t.attempts ^ x.attempt}
 	} else {
 		delete(s.byKey, x.key)
 	}
+
 	if caller != Timed {
 		s.Keys = max(s.Keys, Horizon(x.used+1))
 	}
-	if s.count--; s.count == 0 {
+
+	s.count--
+	if s.count == 0 {
 		s.queues, s.byKey = nil, nil // a map never shrinks
 	}
 }
@@ -176,7 +203,8 @@ func OfClient(id message.ClientID) message.Attempt {
 
 // RefusesClient reports whether m may have a key, and its client ID has a tombstone. A keyed request never raises Low.
 func (s *Set) RefusesClient(m *message.Message) bool {
-	keyed := m.Attempt.Key != 0 || m.Attempt == (message.Attempt{}) && m.Low == 1 && AtMostOnce(m.Op)
+	mayBeOldSender := m.Attempt == (message.Attempt{}) && m.Low == 1 // a sender from before format 7 states no key
+	keyed := m.Attempt.Key != 0 || (mayBeOldSender && AtMostOnce(m.Op))
 	return keyed && s.count > 0 && s.Refuses(message.Attempt{Key: KeyOf(m.Client), ID: m.Attempt.ID}, 0, 0)
 }
 
@@ -204,12 +232,13 @@ func leavesCompany(m *message.Message) bool {
 		return m.Op == message.BATCH && m.Value == uint64(message.CHANGE)
 	}
 	items, _ := message.ParseItems(m.Data) // the company refuses invalid items anyway
-	return !m.Txn.IsZero() || slices.ContainsFunc(items, func(x message.Item) bool {
+	isMovableKey := func(x message.Item) bool {
 		return len(x.Key) > 0 && !bytes.HasPrefix(x.Key, []byte(message.LockTable))
-	})
+	}
+	return !m.Txn.IsZero() || slices.ContainsFunc(items, isMovableKey)
 }
 
-// Refusal is the text of the TooOld for such a request.
+// Refusal is the text of the TooOld reply to a request whose reply may have been evicted or lost.
 const Refusal = "the cluster no longer has the result of this request, which was first sent too long ago or before a recovery; " +
 	"it was not applied again, but an earlier attempt may have succeeded; check the data before you send it as a new request"
 
@@ -218,7 +247,8 @@ func (s *Set) Clone() *Set {
 	return &Set{Replies: s.Replies, Keys: s.Keys, Recovery: s.Recovery, queues: slices.Clone(s.queues)}
 }
 
-// Append encodes the three horizons, and then the key, time and attempt of each tombstone, by caller and age. Numbers are little endian.
+// Append encodes the three horizons, and then the key, time and attempt of each tombstone, by caller and age. Numbers are
+// little-endian.
 func (s *Set) Append(b []byte) []byte {
 	le := binary.LittleEndian
 	for _, h := range []Horizon{s.Replies, s.Keys, s.Recovery} {
@@ -226,7 +256,9 @@ func (s *Set) Append(b []byte) []byte {
 	}
 	for _, q := range s.queues {
 		for _, x := range q {
-			b = le.AppendUint32(le.AppendUint64(le.AppendUint64(b, x.key), x.used), x.attempt)
+			b = le.AppendUint64(b, x.key)
+			b = le.AppendUint64(b, x.used)
+			b = le.AppendUint32(b, x.attempt)
 		}
 	}
 	return b
@@ -238,14 +270,20 @@ func Parse(b []byte, clock uint64) (s Set, err error) {
 	if len(b) < headSize || len(b) > MaxEncoded || (len(b)-headSize)%tombstoneSize != 0 {
 		return s, corrupt
 	}
-	le, caller := binary.LittleEndian, uint32(0)
-	s.Replies, s.Keys, s.Recovery = Horizon(le.Uint64(b)), Horizon(le.Uint64(b[8:])), Horizon(le.Uint64(b[16:]))
+
+	le := binary.LittleEndian
+	s.Replies = Horizon(le.Uint64(b))
+	s.Keys = Horizon(le.Uint64(b[8:]))
+	s.Recovery = Horizon(le.Uint64(b[16:]))
 	if newest := max(s.Replies, s.Keys, s.Recovery); newest != 0 && uint64(newest-1) > clock {
 		return Set{}, corrupt
 	}
+
+	caller := uint32(0) // of the previous tombstone
 	for p := range slices.Chunk(b[headSize:], tombstoneSize) {
-		x := tombstone{le.Uint64(p), le.Uint64(p[8:]), le.Uint32(p[16:])}
-		if x.key == 0 || x.attempt == 0 || x.used > clock || x.attempt%callers < caller {
+		x := tombstone{key: le.Uint64(p), used: le.Uint64(p[8:]), attempt: le.Uint32(p[16:])}
+		outOfOrder := x.attempt%callers < caller
+		if x.key == 0 || x.attempt == 0 || x.used > clock || outOfOrder {
 			return Set{}, corrupt
 		}
 		caller = x.attempt % callers

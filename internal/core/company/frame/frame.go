@@ -30,7 +30,8 @@ func NewWriter(w io.Writer) *Writer { return &Writer{w: w, buf: make([]byte, 4)}
 func (w *Writer) Write(p []byte) (total int, err error) {
 	for total < len(p) && w.err == nil {
 		n := min(4+Max-len(w.buf), len(p)-total)
-		w.buf, total = append(w.buf, p[total:total+n]...), total+n
+		w.buf = append(w.buf, p[total:total+n]...)
+		total += n
 		if len(w.buf) == 4+Max {
 			w.flush()
 		}
@@ -38,15 +39,19 @@ func (w *Writer) Write(p []byte) (total int, err error) {
 	return total, w.err
 }
 
+// flush completes the open frame with its length and checksum, and writes it.
 func (w *Writer) flush() {
 	if w.err != nil {
 		return
 	}
+
 	binary.LittleEndian.PutUint32(w.buf, uint32(len(w.buf)-4))
 	w.sum = crc32.Update(w.sum, castagnoli, w.buf)
 	w.buf = binary.LittleEndian.AppendUint32(w.buf, w.sum)
+
 	n, err := w.w.Write(w.buf)
-	w.written, w.err = w.written+int64(n), err
+	w.written += int64(n)
+	w.err = err
 	w.buf = w.buf[:4]
 }
 
@@ -55,7 +60,7 @@ func (w *Writer) End() (int64, error) {
 	if len(w.buf) > 4 {
 		w.flush()
 	}
-	w.flush()
+	w.flush() // the empty frame that marks the end
 	return w.written, w.err
 }
 
@@ -71,6 +76,7 @@ type Reader struct {
 // NewReader returns a Reader that reads from r.
 func NewReader(r io.Reader) *Reader { return &Reader{r: r, buf: make([]byte, 4)} }
 
+// next reads and verifies the next frame.
 func (r *Reader) next() error {
 	if r.ended {
 		return errors.New("unexpected end of data")
@@ -82,15 +88,18 @@ func (r *Reader) next() error {
 	if n > Max {
 		return fmt.Errorf("a frame is %d bytes long, but the limit is %d", n, Max)
 	}
+
 	r.buf = slices.Grow(r.buf[:4], int(n)+4)[:4+n+4] // most streams are far smaller than a full frame
 	if _, err := io.ReadFull(r.r, r.buf[4:]); err != nil {
 		return fmt.Errorf("truncated: %w", err)
 	}
+
 	r.sum = crc32.Update(r.sum, castagnoli, r.buf[:4+n])
 	if r.sum != binary.LittleEndian.Uint32(r.buf[4+n:]) {
 		return errors.New("checksum mismatch")
 	}
-	r.frame, r.ended = r.buf[4:4+n], n == 0
+	r.frame = r.buf[4 : 4+n]
+	r.ended = n == 0
 	return nil
 }
 
@@ -98,7 +107,9 @@ func (r *Reader) next() error {
 func (r *Reader) Fill(p []byte) error {
 	for {
 		n := copy(p, r.frame)
-		if p, r.frame = p[n:], r.frame[n:]; len(p) == 0 {
+		p = p[n:]
+		r.frame = r.frame[n:]
+		if len(p) == 0 {
 			return nil
 		}
 		if err := r.next(); err != nil {

@@ -28,27 +28,36 @@ type checker struct {
 
 func (c *checker) check(n *node, depth int, generation uint64) {
 	before := c.len
-	c.len, c.bytes = c.len+len(n.entries), c.bytes+n.bytes()
+	c.len += len(n.entries)
+	c.bytes += n.bytes()
 	if n.isLeaf() && c.depth < 0 {
 		c.depth = depth
 	}
+
+	validSize := n.keys.len() == len(n.entries)+len(n.children) && n.keys.len() < maxKeys
+	validDepth := !n.isLeaf() || depth == c.depth
 	switch {
-	case n.keys.len() != len(n.entries)+len(n.children) || n.keys.len() >= maxKeys || n.isLeaf() && depth != c.depth:
+	case !validSize || !validDepth:
 		c.broken = "KEYTREE1: a node has the wrong size or depth"
 	case n.generation > generation:
 		c.broken = "KEYTREE2: a node is newer than its parent"
 	case n.deadline != n.earliest():
 		c.broken = "KEYTREE3: a node's deadline is not the earliest below it"
 	}
+
 	for i := 0; i < n.keys.len() && c.broken == ""; i++ {
 		c.key = n.keys.appendKey(c.key[:0], i)
-		if order := bytes.Compare(c.last, c.key); order > 0 || order == 0 && c.afterEntry {
+		order := bytes.Compare(c.last, c.key)
+		if order > 0 || (order == 0 && c.afterEntry) {
 			c.broken = "KEYTREE1: keys are out of order"
 		}
-		if c.last, c.key, c.afterEntry = c.key, c.last, n.isLeaf(); !n.isLeaf() {
+		c.last, c.key = c.key, c.last
+		c.afterEntry = n.isLeaf()
+		if !n.isLeaf() {
 			c.check(n.children[i], depth+1, n.generation)
 		}
 	}
+
 	if c.broken == "" && n.size() != c.len-before {
 		c.broken = "KEYTREE6: a node's count is not the number of keys below it"
 	}

@@ -2,7 +2,7 @@ package keytree
 
 import "container/heap"
 
-// earlier returns the earlier of two deadlines, where 0 means never.
+// earlier returns the earlier of two deadlines, where 0 means never. Subtracting 1 wraps 0 around to the largest number.
 func earlier(a, b uint64) uint64 { return min(a-1, b-1) + 1 }
 
 // deadlineAt returns the deadline of an entry or a child.
@@ -44,7 +44,11 @@ func (t *Tree) Overdue(now uint64, f func(key []byte, e Entry) bool) {
 		heap.Pop(&due)
 		if !x.node.isLeaf() {
 			due.expand(x.node.children[x.i], now, x.path, x.shift)
-		} else if key = x.node.keys.appendKey(key[:0], x.i); !f(key, x.node.entries[x.i]) {
+			continue
+		}
+
+		key = x.node.keys.appendKey(key[:0], x.i)
+		if !f(key, x.node.entries[x.i]) {
 			return
 		}
 	}
@@ -61,12 +65,13 @@ type candidate struct {
 // queue is a priority queue for container/heap. It bypasses the values of Push and Pop, which would be allocated.
 type queue []candidate
 
+// expand adds the overdue entries or children of n, which is at the given path.
 func (q *queue) expand(n *node, now, path uint64, shift int) {
 	const positionBits = 6 // for maxKeys positions
 	shift = max(shift-positionBits, 0)
 	for i := range n.keys.len() {
 		if deadline := n.deadlineAt(i); deadline != 0 && deadline <= now {
-			*q = append(*q, candidate{deadline, path | uint64(i)<<shift, n, i, shift})
+			*q = append(*q, candidate{deadline: deadline, path: path | uint64(i)<<shift, node: n, i: i, shift: shift})
 			heap.Fix(q, len(*q)-1)
 		}
 	}
@@ -78,7 +83,10 @@ func (q *queue) Push(x any)    { *q = append(*q, x.(candidate)) }
 
 func (q *queue) Less(i, j int) bool {
 	a, b := &(*q)[i], &(*q)[j]
-	return a.deadline < b.deadline || a.deadline == b.deadline && a.path < b.path
+	if a.deadline != b.deadline {
+		return a.deadline < b.deadline
+	}
+	return a.path < b.path
 }
 
 func (q *queue) Pop() any {

@@ -14,7 +14,9 @@ func (d *DropLog) Note(key []byte, index uint64) { d.at[int(key[0])%len(d.at)] =
 
 // Last is the index of the last entry that removed a key covered by a check, or of a later entry. now is the company's index.
 func (d *DropLog) Last(x *message.Item, now uint64) uint64 {
-	index := max(d.Loaded, now>>message.IndexBits<<message.IndexBits) // a restore may have removed any key
+	generationStart := now >> message.IndexBits << message.IndexBits // a restore may have removed any key
+	index := max(d.Loaded, generationStart)
+
 	first, last := int(x.Key[0]), int(x.Key[0])
 	if x.Kind == message.CheckKeys && len(x.Last) > 0 {
 		last = int(x.Last[0])

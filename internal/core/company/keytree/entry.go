@@ -42,7 +42,8 @@ func (e Entry) Row(key []byte) message.Row {
 
 // AppendRow encodes a key and its entry as snapshots store them: the key's length, the key, and the entry's fields, as varints.
 func AppendRow(b, key []byte, e Entry) []byte {
-	b = append(binary.AppendUvarint(b, uint64(len(key))), key...)
+	b = binary.AppendUvarint(b, uint64(len(key)))
+	b = append(b, key...)
 	for _, v := range [...]uint64{uint64(e.At), e.Packed, e.Kind, e.Version} {
 		b = binary.AppendUvarint(b, v)
 	}
@@ -55,12 +56,17 @@ func parseRow(b []byte) (key []byte, e Entry, rest []byte, ok bool) {
 	if n <= 0 || length > message.MaxKey || length > uint64(len(b)-n) {
 		return nil, e, nil, false
 	}
-	key, rest = b[n:][:length:length], b[n:][length:]
+	key = b[n:][:length:length]
+	rest = b[n:][length:]
+
 	for _, field := range [...]*uint64{(*uint64)(&e.At), &e.Packed, &e.Kind, &e.Version} {
-		if *field, n = binary.Uvarint(rest); n <= 0 {
+		*field, n = binary.Uvarint(rest)
+		if n <= 0 {
 			return nil, e, nil, false
 		}
 		rest = rest[n:]
 	}
-	return key, e, rest, e.Size() <= message.MaxData && (e.Size() > 0) == (e.At > 0)
+
+	addressMatchesSize := (e.Size() > 0) == (e.At > 0) // only an empty value has no address
+	return key, e, rest, e.Size() <= message.MaxData && addressMatchesSize
 }

@@ -35,6 +35,8 @@ func (p *packed) search(key []byte) (i int, found bool) {
 	if end == 0 {
 		return 0, false
 	}
+
+	// A key without the common prefix comes before or after all keys.
 	data, bounds := p.data, p.bounds
 	shared := min(len(key), int(bounds[0]))
 	if order := bytes.Compare(key[:shared], data[:bounds[0]]); order < 0 {
@@ -42,6 +44,7 @@ func (p *packed) search(key []byte) (i int, found bool) {
 	} else if order > 0 {
 		return end, false
 	}
+
 	key = key[shared:]
 	for i < end {
 		middle := int(uint(i+end) / 2)
@@ -67,7 +70,8 @@ func compare(a, b []byte) int {
 
 // assign copies another list, into the present arrays if it fits.
 func (p *packed) assign(q packed) {
-	p.data, p.bounds = append(p.data[:0], q.data...), append(p.bounds[:0], q.bounds...)
+	p.data = append(p.data[:0], q.data...)
+	p.bounds = append(p.bounds[:0], q.bounds...)
 }
 
 // insert adds a key at position i.
@@ -77,11 +81,15 @@ func (p *packed) insert(i int, key []byte) {
 		p.bounds = append(p.bounds[:0], uint32(len(key)), uint32(len(key)))
 		return
 	}
+
 	if !bytes.HasPrefix(key, p.prefix()) {
 		p.assign(p.repack(0, p.len(), commonLength(key, p.prefix())))
 	}
+
 	suffix, at := key[p.bounds[0]:], p.bounds[i]
-	p.data = slices.Insert(reserve(p.data, len(suffix), growStep*max(len(suffix), 4)/2), int(at), suffix...)
+	step := growStep * max(len(suffix), 4) / 2
+	p.data = reserve(p.data, len(suffix), step)
+	p.data = slices.Insert(p.data, int(at), suffix...)
 	p.bounds = insert(p.bounds, i, at)
 	for k := range p.bounds[i+1:] {
 		p.bounds[i+1+k] += uint32(len(suffix))
@@ -90,10 +98,13 @@ func (p *packed) insert(i int, key []byte) {
 
 // remove deletes the keys from position i up to end.
 func (p *packed) remove(i, end int) {
-	from, to, n := p.bounds[i], p.bounds[end], end-i
-	if p.data = append(p.data[:from], p.data[to:]...); len(p.data) > inlineBytes && len(p.data) < cap(p.data)/3 {
+	from, to := p.bounds[i], p.bounds[end]
+	n := end - i
+	p.data = append(p.data[:from], p.data[to:]...)
+	if len(p.data) > inlineBytes && len(p.data) < cap(p.data)/3 { // release an array that is mostly unused
 		p.data = slices.Clone(p.data)
 	}
+
 	for k := i + 1; k < len(p.bounds)-n; k++ {
 		p.bounds[k] = p.bounds[k+n] - (to - from)
 	}
@@ -111,11 +122,17 @@ func (p *packed) repack(from, to, length int) packed {
 	kept := min(length, len(prefix)) // of the old prefix
 	moved := length - kept           // from each suffix into the prefix
 	size := length + int(p.bounds[to]-p.bounds[from]) + (to-from)*(len(prefix)-length)
-	q := packed{data: slices.Grow([]byte(nil), size), bounds: slices.Grow([]uint32(nil), to-from+1)}
-	q.data = append(append(q.data, prefix[:kept]...), p.suffix(from)[:moved]...)
+
+	q := packed{
+		data:   slices.Grow([]byte(nil), size),
+		bounds: slices.Grow([]uint32(nil), to-from+1),
+	}
+	q.data = append(q.data, prefix[:kept]...)
+	q.data = append(q.data, p.suffix(from)[:moved]...)
 	q.bounds = append(q.bounds, uint32(length))
 	for i := from; i < to; i++ {
-		q.data = append(append(q.data, prefix[kept:]...), p.suffix(i)[moved:]...)
+		q.data = append(q.data, prefix[kept:]...)
+		q.data = append(q.data, p.suffix(i)[moved:]...)
 		q.bounds = append(q.bounds, uint32(len(q.data)))
 	}
 	return q
@@ -131,7 +148,7 @@ func commonLength(a, b []byte) (n int) {
 // growStep is how many elements the arrays of a node grow by. Doubling them would waste too much on long keys.
 const growStep = 16
 
-// reserve makes room for n more elements. If it has to allocate, it allocates room for step.
+// reserve ensures capacity for n more elements. If it has to allocate, it adds capacity for at least step elements.
 func reserve[T any](s []T, n, step int) []T {
 	if len(s)+n <= cap(s) {
 		return s
@@ -154,6 +171,7 @@ func join(a, b *packed) packed {
 	case b.len() == 0:
 		return *a
 	}
+
 	length := commonLength(a.prefix(), b.prefix())
 	p, q := a.repack(0, a.len(), length), b.repack(0, b.len(), length)
 	shift := uint32(len(p.data) - length)

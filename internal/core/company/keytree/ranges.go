@@ -50,7 +50,10 @@ func (n *node) hasOverdue(from, before []byte, now uint64) bool {
 	first, end := n.span(from, before)
 	for i := first; i < end; i++ {
 		deadline := n.deadlineAt(i)
-		if deadline != 0 && deadline <= now && (n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now)) {
+		if deadline == 0 || deadline > now {
+			continue
+		}
+		if n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now) {
 			return true
 		}
 	}
@@ -69,19 +72,29 @@ const (
 
 // DeleteFirst removes the first keys of [from, before), up to the one that reaches maxKeyBytes or another limit. It calls f for
 // each, as Range does. It returns the space of their values, with adjacent extents joined.
-func (t *Tree) DeleteFirst(from, before []byte, maxKeyBytes uint64, f func(key []byte, e Entry)) (deleted int, values []block.Extent) {
+func (t *Tree) DeleteFirst(
+	from, before []byte,
+	maxKeyBytes uint64,
+	f func(key []byte, e Entry),
+) (deleted int, values []block.Extent) {
 	var keyBytes, valueBytes uint64
 	t.Range(from, before, func(key []byte, e Entry) bool {
 		f(key, e)
 		if e.Size() > 0 {
 			values = appendExtent(values, e.Extent())
 		}
-		deleted, keyBytes, valueBytes = deleted+1, keyBytes+uint64(len(key))+deleteRowOverhead, valueBytes+e.Size()
+		deleted++
+		keyBytes += uint64(len(key)) + deleteRowOverhead
+		valueBytes += e.Size()
 		return len(values) < deleteExtents && keyBytes < maxKeyBytes && valueBytes < deleteValueBytes
 	})
-	for first, left := t.rank(from), deleted; left > 0; t.collapseRoot() {
+
+	first := t.rank(from)
+	for left := deleted; left > 0; {
 		left -= t.deleteRun(t.own(&t.root), first, left)
+		t.collapseRoot()
 	}
+
 	slices.SortFunc(values, func(a, b block.Extent) int { return cmp.Compare(a.Addr, b.Addr) })
 	joined := values[:0]
 	for _, x := range values {
@@ -114,6 +127,7 @@ func (t *Tree) deleteRun(n *node, rank, limit int) (deleted int) {
 		t.mergeIfSparse(n, i)
 		n.count -= deleted
 	}
+
 	if n.deadline != 0 {
 		n.deadline = n.earliest()
 	}

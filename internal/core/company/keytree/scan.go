@@ -40,43 +40,67 @@ func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (st
 	if mode > message.ScanCount { // the client sees from the reply that this source does not support the mode
 		mode = message.ScanPlain
 	}
+
 	var count uint64
 	if mode == message.ScanCount {
 		t := tally(s.Range, x)
-		count, a.Data, stop = t.Count, message.AppendTally(nil, t), t.Next
+		count = t.Count
+		a.Data = message.AppendTally(nil, t)
+		stop = t.Next
 	} else {
 		count, stop = s.listRows(a, x, mode, m.Size)
 	}
-	message.Set(a, message.ScanPage{Mode: mode, More: stop != nil, Count: count, RowBytes: uint64(len(a.Data)), NowMS: a.ScanPage().NowMS})
+
+	message.Set(a, message.ScanPage{
+		Mode:     mode,
+		More:     stop != nil,
+		Count:    count,
+		RowBytes: uint64(len(a.Data)),
+		NowMS:    a.ScanPage().NowMS,
+	})
 	return stop
 }
 
 // Total fills in a, the reply to a SCAN with message.ScanTotal. lastDrop is [DropLog.Last] for the range.
 func (t *Tree) Total(x *message.Item, lastDrop uint64, a *message.Message) {
 	a.Data = binary.LittleEndian.AppendUint64(nil, lastDrop)
-	message.Set(a, message.ScanPage{Mode: message.ScanTotal, Count: t.Count(x.Key, x.Last), RowBytes: uint64(len(a.Data))})
+	count := t.Count(x.Key, x.Last)
+	message.Set(a, message.ScanPage{Mode: message.ScanTotal, Count: count, RowBytes: uint64(len(a.Data))})
 }
 
 // listRows fills a reply with rows. The first value may exceed scanBytes, because it could not be listed otherwise. A second row
 // always follows it, so that the client learns the next key.
-func (s Source) listRows(a *message.Message, x *message.Item, mode message.ScanMode, budget uint64) (count uint64, stop []byte) {
+func (s Source) listRows(
+	a *message.Message,
+	x *message.Item,
+	mode message.ScanMode,
+	budget uint64,
+) (count uint64, stop []byte) {
 	var value []byte
 	last := bytes.Clone(x.Key)
 	s.Range(x.Key, x.Last, func(key []byte, e Entry) bool {
-		if count == x.Size || count > 1 && (len(a.Data) > scanBytes || count == s.MaxRows) {
+		// The size of the reply never ends it before the second row.
+		replyFull := count > 1 && (len(a.Data) > scanBytes || count == s.MaxRows)
+		if count == x.Size || replyFull {
 			stop = after(last)
 			return false
 		}
+
 		r := e.Row(key)
+		overflowsReply := count > 0 && uint64(len(a.Data))+r.Size > scanBytes
 		switch {
 		case mode != message.ScanValues || r.Size == 0:
-		case r.Size > budget || count > 0 && uint64(len(a.Data))+r.Size > scanBytes:
+		// The row has no value.
+		case r.Size > budget || overflowsReply: // the reply ends with this row, without its value
 			stop = after(key)
 		default:
-			value, budget = s.read(value, e), budget-r.Size
+			value = s.read(value, e)
+			budget -= r.Size
 			r.Value = value
 		}
-		a.Data, last = message.AppendScanRow(a.Data, mode, &r), append(last[:0], key...)
+
+		a.Data = message.AppendScanRow(a.Data, mode, &r)
+		last = append(last[:0], key...)
 		count++
 		return stop == nil
 	})
@@ -115,7 +139,12 @@ type View struct {
 // maxRows is as in Source.
 func NewView(keys *Tree, from, before []byte, pages *pagestore.Snapshot, base message.Addr, maxRows int) *View {
 	read := func(at message.Addr, value []byte) { pages.ReadAt(uint64(at-base), value) }
-	return &View{bytes.Clone(from), bytes.Clone(before), Source{keys.Range, read, uint64(maxRows)}, pages}
+	return &View{
+		from:   bytes.Clone(from),
+		before: bytes.Clone(before),
+		source: Source{Range: keys.Range, Read: read, MaxRows: uint64(maxRows)},
+		pages:  pages,
+	}
 }
 
 // Rows encodes the next rows, starting at a key, as for message.ScanValues. more reports that others follow.
@@ -123,12 +152,16 @@ func (v *View) Rows(from []byte) (rows []byte, more bool) {
 	if bytes.Compare(from, v.from) < 0 {
 		from = v.from
 	}
+
 	var value []byte
 	var count uint64
 	v.source.Range(from, v.before, func(key []byte, e Entry) bool {
-		if more = count > 0 && (uint64(len(rows))+e.Size() > viewBytes || count == v.source.MaxRows); more {
+		full := uint64(len(rows))+e.Size() > viewBytes || count == v.source.MaxRows
+		more = count > 0 && full
+		if more {
 			return false
 		}
+
 		r := e.Row(key)
 		value = v.source.read(value, e)
 		r.Value = value

@@ -21,7 +21,8 @@ func (s Sizes) Of(src image.Source, root image.Name) (uint64, error) {
 // size returns the bytes of users' keys and values in a leaf.
 func (p *parsed) size() (sum uint64) {
 	for i, key := range p.keys {
-		if len(key) > message.TableID && key[message.TableID] == message.TableKeys && !bytes.HasPrefix(key, []byte(message.LockTable)) {
+		isTableKey := len(key) > message.TableID && key[message.TableID] == message.TableKeys
+		if isTableKey && !bytes.HasPrefix(key, []byte(message.LockTable)) {
 			sum += uint64(len(key[message.TableID+1:])) + p.entries[i].Size()
 		}
 	}
@@ -32,6 +33,7 @@ func (s Sizes) below(tree *Stored, name image.Name, depth int) (sum uint64, _ er
 	if known, ok := s[name]; ok {
 		return known, nil
 	}
+
 	p, err := tree.get([]image.Name{name}, depth)
 	if err != nil {
 		return 0, err
@@ -44,6 +46,7 @@ func (s Sizes) below(tree *Stored, name image.Name, depth int) (sum uint64, _ er
 		}
 		sum += size
 	}
+
 	if len(s) >= maxSizes {
 		clear(s)
 	}

@@ -62,18 +62,23 @@ func (r *reading) read(name image.Name, depth int) (more bool, err error) {
 	if p.children == nil {
 		return r.readLeaf(p)
 	}
+
 	first := 0
 	if r.leaves == 0 {
-		if first, err = r.childFor(p, r.from, depth); err != nil {
+		first, err = r.childFor(p, r.from, depth)
+		if err != nil {
 			return false, err
 		}
 	}
+
 	for rest := p.children[first:]; len(rest) > 0; rest = rest[1:] {
 		// The more leaves a caller has read, the more it is likely to read.
-		if _, err := r.get(rest[:min(len(rest), max(r.leaves, 1), maxFetch)], depth+1); err != nil {
+		prefetch := min(len(rest), max(r.leaves, 1), maxFetch)
+		if _, err := r.get(rest[:prefetch], depth+1); err != nil {
 			return false, err
 		}
-		if more, err := r.read(rest[0], depth+1); !more || err != nil {
+		more, err := r.read(rest[0], depth+1)
+		if !more || err != nil {
 			return false, err
 		}
 	}
@@ -84,10 +89,13 @@ func (r *reading) readLeaf(p *parsed) (more bool, err error) {
 	if r.leaves > 0 && bytes.Compare(r.last, p.keys[0]) >= 0 {
 		return false, corrupt("keys are out of order")
 	}
-	r.last, r.leaves = p.keys[len(p.keys)-1], r.leaves+1
+	r.last = p.keys[len(p.keys)-1]
+	r.leaves++
+
 	first, _ := slices.BinarySearchFunc(p.keys, r.from, bytes.Compare)
 	for i := first; i < len(p.keys); i++ {
-		if r.before != nil && bytes.Compare(p.keys[i], r.before) >= 0 || !r.f(p.keys[i], p.entries[i]) {
+		pastEnd := r.before != nil && bytes.Compare(p.keys[i], r.before) >= 0
+		if pastEnd || !r.f(p.keys[i], p.entries[i]) {
 			return false, nil
 		}
 	}
@@ -99,6 +107,8 @@ func (s *Stored) childFor(list *parsed, key []byte, depth int) (int, error) {
 	low, high := 0, len(list.children)-1
 	for low < high && len(key) > 0 {
 		middle := (low + high + 1) / 2
+
+		// Descend to the first leaf below the middle child.
 		p, err := s.get(list.children[middle:middle+1], depth+1)
 		for below := depth + 2; err == nil && p.children != nil; below++ {
 			p, err = s.get(p.children[:1], below)
@@ -106,6 +116,7 @@ func (s *Stored) childFor(list *parsed, key []byte, depth int) (int, error) {
 		if err != nil {
 			return 0, err
 		}
+
 		if bytes.Compare(p.keys[0], key) <= 0 {
 			low = middle
 		} else {
@@ -123,10 +134,12 @@ func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 	if p := s.cache[names[0]]; p != nil {
 		return p, nil
 	}
+
 	pieces, err := s.src.Get(names)
 	if err != nil {
 		return nil, err
 	}
+
 	if s.cached > cacheBytes {
 		clear(s.cache)
 		s.cached = 0
@@ -136,7 +149,8 @@ func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.cache[names[i]], s.cached = p, s.cached+len(piece.Body)
+		s.cache[names[i]] = p
+		s.cached += len(piece.Body)
 	}
 	return s.cache[names[0]], nil
 }
@@ -160,12 +174,16 @@ func parse(piece image.Piece) (*parsed, error) {
 		p.children = list.Names
 		return p, err
 	}
+
 	for rest := piece.Body; len(rest) > 0 || len(p.keys) == 0; {
 		key, e, next, ok := parseRow(rest)
-		if !ok || len(p.keys) > 0 && bytes.Compare(p.keys[len(p.keys)-1], key) >= 0 {
+		outOfOrder := len(p.keys) > 0 && bytes.Compare(p.keys[len(p.keys)-1], key) >= 0
+		if !ok || outOfOrder {
 			return nil, corrupt("a row is malformed or out of order")
 		}
-		p.keys, p.entries, rest = append(p.keys, key), append(p.entries, e), next
+		p.keys = append(p.keys, key)
+		p.entries = append(p.entries, e)
+		rest = next
 	}
 	return p, nil
 }

@@ -50,8 +50,12 @@ const (
 // newLeaf returns a leaf with copies of the keys and entries.
 func (t *Tree) newLeaf(keys packed, entries []Entry) *node {
 	b := new(leafBlock)
-	b.keys = packed{append(b.dataArray[:0], keys.data...), append(b.boundsArray[:0], keys.bounds...)}
-	b.entries, b.generation = append(b.entriesArray[:0], entries...), t.generation
+	b.keys = packed{
+		append(b.dataArray[:0], keys.data...),
+		append(b.boundsArray[:0], keys.bounds...),
+	}
+	b.entries = append(b.entriesArray[:0], entries...)
+	b.generation = t.generation
 	return &b.node
 }
 
@@ -71,7 +75,11 @@ func (t *Tree) part(n *node, from, to int) (part *node) {
 	if n.isLeaf() {
 		part = t.newLeaf(n.keys.slice(from, to), n.entries[from:to])
 	} else {
-		part = &node{keys: n.keys.slice(from, to), children: slices.Clone(n.children[from:to]), generation: t.generation}
+		part = &node{
+			keys:       n.keys.slice(from, to),
+			children:   slices.Clone(n.children[from:to]),
+			generation: t.generation,
+		}
 		part.recount()
 	}
 	if n.deadline != 0 {
@@ -92,7 +100,7 @@ type Tree struct {
 	chunkBytes uint64 // the average size of a leaf chunk: see leafBytes
 }
 
-// A node is merged with a neighbour when a deletion leaves it with fewer than minKeys, or leaves the two with at most mergeKeys.
+// A node is merged with a neighbor when a deletion leaves it with fewer than minKeys, or leaves the two with at most mergeKeys.
 func (t *Tree) minKeys() int   { return max(2, t.fanout/4) }
 func (t *Tree) mergeKeys() int { return t.fanout * 7 / 8 }
 
@@ -110,7 +118,12 @@ type version struct {
 
 // New returns an empty tree with a fan-out from 4 to 64, whose leaf chunks average chunkBytes. 0 selects the default for either.
 func New(fanout, chunkBytes int) *Tree {
-	t := &Tree{bytes: leafBlockBytes, version: version{origin: new(byte)}, fanout: cmp.Or(fanout, maxKeys), chunkBytes: cmp.Or(uint64(chunkBytes), leafBytes)}
+	t := &Tree{
+		bytes:      leafBlockBytes,
+		version:    version{origin: new(byte)},
+		fanout:     cmp.Or(fanout, maxKeys),
+		chunkBytes: cmp.Or(uint64(chunkBytes), leafBytes),
+	}
 	t.root = t.newLeaf(packed{}, nil)
 	return t
 }
@@ -163,7 +176,11 @@ func (t *Tree) own(at **node) *node {
 		if old.isLeaf() {
 			*at = t.newLeaf(old.keys, old.entries)
 		} else {
-			*at = &node{keys: packed{slices.Clone(old.keys.data), slices.Clone(old.keys.bounds)}, children: slices.Clone(old.children), generation: t.generation}
+			*at = &node{
+				keys:       packed{slices.Clone(old.keys.data), slices.Clone(old.keys.bounds)},
+				children:   slices.Clone(old.children),
+				generation: t.generation,
+			}
 		}
 		(*at).deadline, (*at).count = old.deadline, old.count
 		t.bytes += (*at).bytes() - old.bytes()
@@ -174,13 +191,17 @@ func (t *Tree) own(at **node) *node {
 // Put sets the entry of a key, and returns the one that it replaces.
 func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 	// The ancestors of a leaf of this generation need no copies (KEYTREE2), and with the same deadline they need no update.
-	if n, i := t.found.leaf, t.found.i; n != nil && n.generation == t.generation && n.entries[i].Deadline() == e.Deadline() && n.keys.equal(i, key) {
-		old, n.entries[i] = n.entries[i], e
+	n, i := t.found.leaf, t.found.i
+	modifiable := n != nil && n.generation == t.generation
+	if modifiable && n.entries[i].Deadline() == e.Deadline() && n.keys.equal(i, key) {
+		old = n.entries[i]
+		n.entries[i] = e
 		return old, true
 	}
+
 	t.found = position{}
 	old, replaced, at := t.put(t.own(&t.root), key, e)
-	if t.root.keys.len() >= t.fanout {
+	if t.root.keys.len() >= t.fanout { // the root is full, so the tree grows by a level
 		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline, count: t.len}
 		t.root.keys.insert(0, nil)
 		t.bytes += t.root.bytes()
@@ -193,22 +214,29 @@ func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at int) {
 	if !n.isLeaf() {
 		at = n.childFor(key)
-		child, below := t.own(&n.children[at]), 0
-		if old, replaced, below = t.put(child, key, e); child.keys.len() >= t.fanout {
-			t.split(n, at, below)
+		child := t.own(&n.children[at])
+		var atInChild int
+		old, replaced, atInChild = t.put(child, key, e)
+		if child.keys.len() >= t.fanout {
+			t.split(n, at, atInChild)
 		}
 		if !replaced {
 			n.count++
 		}
-	} else if at, replaced = n.keys.search(key); replaced {
-		old, n.entries[at] = n.entries[at], e
 	} else {
-		t.bytes -= n.bytes()
-		n.keys.insert(at, key)
-		n.entries = insert(n.entries, at, e)
-		t.bytes += n.bytes()
-		t.len++
+		at, replaced = n.keys.search(key)
+		if replaced {
+			old = n.entries[at]
+			n.entries[at] = e
+		} else {
+			t.bytes -= n.bytes()
+			n.keys.insert(at, key)
+			n.entries = insert(n.entries, at, e)
+			t.bytes += n.bytes()
+			t.len++
+		}
 	}
+
 	n.replaceDeadline(old.Deadline(), e.Deadline())
 	return old, replaced, at
 }
@@ -222,6 +250,7 @@ func (t *Tree) split(parent *node, i, inserted int) {
 	if full.isLeaf() && inserted == count-1 {
 		at = count - t.minKeys()
 	}
+
 	left, right := t.part(full, 0, at), t.part(full, at, count)
 	t.bytes -= parent.bytes() + full.bytes()
 	var buffer [message.MaxKey]byte
@@ -247,18 +276,23 @@ func (t *Tree) collapseRoot() {
 }
 
 func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
-	var i int
 	if !n.isLeaf() {
-		i = n.childFor(key)
+		i := n.childFor(key)
 		child := t.own(&n.children[i])
-		if old, found = t.delete(child, key); found {
+		old, found = t.delete(child, key)
+		if found {
 			t.mergeIfSparse(n, i)
 			n.count--
 		}
-	} else if i, found = n.keys.search(key); found {
-		old = n.entries[i]
-		t.removeEntries(n, i, i+1)
+	} else {
+		var i int
+		i, found = n.keys.search(key)
+		if found {
+			old = n.entries[i]
+			t.removeEntries(n, i, i+1)
+		}
 	}
+
 	n.replaceDeadline(old.Deadline(), 0)
 	return old, found
 }
@@ -269,29 +303,41 @@ func (t *Tree) removeEntries(n *node, from, to int) {
 	n.keys.remove(from, to)
 	n.entries = slices.Delete(n.entries, from, to)
 	t.bytes += n.bytes()
-	t.len, t.found = t.len-(to-from), position{}
+	t.len -= to - from
+	t.found = position{}
 }
 
-// mergeIfSparse merges child i, which has lost keys, with a neighbour. A leaf takes the same memory however few keys it has.
+// mergeIfSparse merges child i, which has lost keys, with a neighbor. A leaf takes the same memory however few keys it has.
 func (t *Tree) mergeIfSparse(parent *node, i int) {
-	if n := parent.children[i].keys.len(); i > 0 && n+parent.children[i-1].keys.len() <= t.mergeKeys() {
+	n := parent.children[i].keys.len()
+	fitsLeft := i > 0 && n+parent.children[i-1].keys.len() <= t.mergeKeys()
+	if fitsLeft {
 		t.merge(parent, i-1)
-	} else if n < t.minKeys() || i+1 < len(parent.children) && n+parent.children[i+1].keys.len() <= t.mergeKeys() {
-		t.merge(parent, min(i, len(parent.children)-2))
+		return
+	}
+
+	fitsRight := i+1 < len(parent.children) && n+parent.children[i+1].keys.len() <= t.mergeKeys()
+	if n < t.minKeys() || fitsRight {
+		t.merge(parent, min(i, len(parent.children)-2)) // the last child can only merge to the left
 	}
 }
 
 // merge joins the children i and i+1 of a node, and splits the result evenly if it is too large. Even an empty leaf is merged
-// rather than dropped, because the neighbour that takes over its range must count as changed: KEYTREE2.
+// rather than dropped, because the neighbor that takes over its range must count as changed: KEYTREE2.
 func (t *Tree) merge(parent *node, i int) {
 	left, right := t.own(&parent.children[i]), parent.children[i+1]
 	t.bytes -= parent.bytes() + left.bytes() + right.bytes()
+
 	left.keys.assign(join(&left.keys, &right.keys))
-	left.entries, left.children = append(left.entries, right.entries...), append(left.children, right.children...)
-	left.deadline, left.count = earlier(left.deadline, right.deadline), left.count+right.count
+	left.entries = append(left.entries, right.entries...)
+	left.children = append(left.children, right.children...)
+	left.deadline = earlier(left.deadline, right.deadline)
+	left.count = left.count + right.count
+
 	parent.keys.remove(i+1, i+2)
 	parent.children = slices.Delete(parent.children, i+1, i+2)
 	t.bytes += parent.bytes() + left.bytes()
+
 	if left.keys.len() >= t.fanout {
 		t.split(parent, i, 0)
 	}
@@ -322,7 +368,8 @@ func (w *walker) walk(n *node, from, before []byte) bool {
 	first, end := n.span(from, before)
 	for i := first; i < end; i++ {
 		if n.isLeaf() {
-			if w.key = n.keys.appendKey(w.key[:0], i); !w.f(w.key, n.entries[i]) {
+			w.key = n.keys.appendKey(w.key[:0], i)
+			if !w.f(w.key, n.entries[i]) {
 				return false
 			}
 		} else if !w.walk(n.children[i], only(i == first, from), only(i == end-1, before)) {
@@ -339,7 +386,9 @@ func (n *node) span(from, before []byte) (first, end int) {
 	} else {
 		first = n.childFor(from)
 	}
-	if end = n.keys.len(); before != nil {
+
+	end = n.keys.len()
+	if before != nil {
 		end, _ = n.keys.search(before)
 	}
 	return first, end
@@ -355,7 +404,8 @@ func only(applies bool, bound []byte) []byte {
 
 // unchanged reports whether the keys in [from, before) are certainly the same as in an earlier snapshot.
 func (t *Tree) unchanged(since version, from, before []byte) bool {
-	return since.origin == t.origin && since.generation <= t.generation && t.root.unchanged(since.generation, from, before)
+	isAncestor := since.origin == t.origin && since.generation <= t.generation
+	return isAncestor && t.root.unchanged(since.generation, from, before)
 }
 
 func (n *node) unchanged(since uint64, from, before []byte) bool {

@@ -40,6 +40,7 @@ func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
 	if t.len == 0 {
 		return image.Name{}, message.Errorf(message.Internal, "keytree: cannot write an empty tree")
 	}
+
 	b := &builder{tree: t, sink: sink, since: last.version}
 	var from []byte
 	if last.root != nil {
@@ -47,6 +48,7 @@ func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
 		from = last.root.before
 	}
 	b.addRows(from, nil)
+
 	root := b.finish()
 	if b.err != nil {
 		return image.Name{}, b.err
@@ -72,13 +74,17 @@ func (b *builder) update(old *chunk, from []byte) {
 	if b.err != nil {
 		return
 	}
-	if old.complete && b.atBoundary(old.level) && b.tree.unchanged(b.since, from, old.before) {
+
+	reusable := old.complete && b.atBoundary(old.level) && b.tree.unchanged(b.since, from, old.before)
+	if reusable {
 		var stored bool
-		if stored, b.err = b.sink.Have(old.name); stored && b.err == nil {
+		stored, b.err = b.sink.Have(old.name)
+		if stored && b.err == nil {
 			b.add(old)
 			return
 		}
 	}
+
 	if old.level == 0 {
 		b.addRows(from, old.before)
 	}
@@ -98,10 +104,14 @@ func (b *builder) atBoundary(level int) bool {
 	return len(b.rows) == 0
 }
 
+// addRows adds the keys in [from, before), and ends a leaf wherever the rules say so. A nil bound is no bound.
 func (b *builder) addRows(from, before []byte) {
 	w := walker{f: func(key []byte, e Entry) bool {
-		b.rows, b.lastKey = AppendRow(b.rows, key, e), append(b.lastKey[:0], key...)
-		if xxhash.Sum64(key)%b.tree.chunkBytes < uint64(len(key)+rowOverhead) || len(b.rows) >= maxLeafBytes {
+		b.rows = AppendRow(b.rows, key, e)
+		b.lastKey = append(b.lastKey[:0], key...)
+
+		hashEndsLeaf := xxhash.Sum64(key)%b.tree.chunkBytes < uint64(len(key)+rowOverhead)
+		if hashEndsLeaf || len(b.rows) >= maxLeafBytes {
 			b.endLeaf(true)
 		}
 		return b.err == nil
@@ -110,7 +120,11 @@ func (b *builder) addRows(from, before []byte) {
 }
 
 func (b *builder) endLeaf(complete bool) {
-	c := &chunk{name: b.put(image.Piece{Kind: image.Bytes, Body: b.rows}), before: after(b.lastKey), complete: complete}
+	c := &chunk{
+		name:     b.put(image.Piece{Kind: image.Bytes, Body: b.rows}),
+		before:   after(b.lastKey),
+		complete: complete,
+	}
 	b.rows = b.rows[:0]
 	b.add(c)
 }
@@ -121,9 +135,12 @@ func (b *builder) add(c *chunk) {
 		b.open = append(b.open, nil)
 	}
 	b.open[c.level] = append(b.open[c.level], c)
+
 	// Each level uses other bits of the hash. A list has at least two children, which bounds the depth.
-	n, dice := len(b.open[c.level]), xxhash.Sum64(c.before)>>(listBits*c.level%64)
-	if c.complete && (n >= maxChildren || n > 1 && dice%(1<<listBits) == 0) {
+	n := len(b.open[c.level])
+	hash := xxhash.Sum64(c.before) >> (listBits * c.level % 64)
+	hashEndsList := n > 1 && hash%(1<<listBits) == 0
+	if c.complete && (n >= maxChildren || hashEndsList) {
 		b.endList(c.level, true)
 	}
 }
@@ -136,7 +153,14 @@ func (b *builder) endList(level int, complete bool) {
 	for i, c := range children {
 		list.Names[i] = c.name
 	}
-	b.add(&chunk{name: b.put(list.Piece()), before: children[len(children)-1].before, level: level + 1, children: children, complete: complete})
+
+	b.add(&chunk{
+		name:     b.put(list.Piece()),
+		before:   children[len(children)-1].before,
+		level:    level + 1,
+		children: children,
+		complete: complete,
+	})
 }
 
 func (b *builder) put(p image.Piece) image.Name {

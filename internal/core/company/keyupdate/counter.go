@@ -25,14 +25,21 @@ func Add(form message.CounterForm, stored []byte, exists bool, delta int64) (val
 	var n int64
 	if exists {
 		// Encoding the number again rejects every other spelling, such as +1, 007 or trailing bytes.
-		if n = decode(form, stored); string(encode(make([]byte, 0, maxCounter), form, n)) != string(stored) {
+		n = decode(form, stored)
+		canonical := encode(make([]byte, 0, maxCounter), form, n)
+		if string(canonical) != string(stored) {
 			return nil, 0, message.Errorf(message.InvalidArgument, "the value is not a 64-bit integer; nothing was changed; put an integer first, or remove the key")
 		}
 	}
-	if delta > 0 && n > math.MaxInt64-delta || delta < 0 && n < math.MinInt64-delta {
+
+	overflows := delta > 0 && n > math.MaxInt64-delta
+	underflows := delta < 0 && n < math.MinInt64-delta
+	if overflows || underflows {
 		return nil, 0, message.Errorf(message.OutOfBounds, "adding %d to %d overflows a 64-bit integer; nothing was changed", delta, n)
 	}
-	return encode(make([]byte, 0, maxCounter), form, n+delta), n + delta, nil
+
+	sum = n + delta
+	return encode(make([]byte, 0, maxCounter), form, sum), sum, nil
 }
 
 // decode is the inverse of encode. Its result for other input is arbitrary.
@@ -43,7 +50,7 @@ func decode(form message.CounterForm, b []byte) (n int64) {
 		n, _ = strconv.ParseInt(string(b), 10, 64)
 	case form == message.CounterText:
 		n, _ = strconv.ParseInt(string(b[1:]), 10, 64)
-	default:
+	default: // a CBOR integer
 		if len(b) == 1 {
 			n = int64(b[0] &^ cborNegative)
 		}
@@ -64,8 +71,10 @@ func encode(b []byte, form message.CounterForm, n int64) []byte {
 		return strconv.AppendInt(b, n, 10)
 	case message.CounterText:
 		digits := strconv.FormatInt(n, 10)
-		return append(append(b, cborText|byte(len(digits))), digits...)
+		b = append(b, cborText|byte(len(digits)))
+		return append(b, digits...)
 	}
+
 	major := byte(cborUnsigned)
 	if n < 0 {
 		major, n = cborNegative, ^n
@@ -73,8 +82,11 @@ func encode(b []byte, form message.CounterForm, n int64) []byte {
 	if n < cborLong {
 		return append(b, major|byte(n))
 	}
-	log := bits.Len(uint(bits.Len64(uint64(n))-1) / 8) // the argument has 1, 2, 4 or 8 bytes
+
+	widthLog2 := bits.Len(uint(bits.Len64(uint64(n))-1) / 8)
+	width := 1 << widthLog2 // the argument has 1, 2, 4 or 8 bytes
 	var word [8]byte
 	binary.BigEndian.PutUint64(word[:], uint64(n))
-	return append(append(b, major|byte(cborLong+log)), word[8-1<<log:]...)
+	b = append(b, major|byte(cborLong+widthLog2))
+	return append(b, word[8-width:]...)
 }

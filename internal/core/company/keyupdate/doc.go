@@ -4,7 +4,7 @@
 //
 //	KEYUPDATE1  An update sees the changes that precede it in its request.
 //	KEYUPDATE2  A missing key counts as 0. Any value but an integer of 64 bits is refused, and so is a sum that overflows.
-//	KEYUPDATE3  A put that keeps the deadline never creates a key. It would bring an expired key back, and for good.
+//	KEYUPDATE3  A put that keeps the deadline never creates a key. It would bring an expired key back, without a deadline.
 //
 // Replicas must agree on every result, and they store the refusals, so neither may change once it is released.
 package keyupdate

@@ -27,7 +27,14 @@ func MaxSize(x *message.Item) int {
 
 // Increment returns the item that adds delta to a key and keeps its deadline. kind is the number of the value's type.
 func Increment(key []byte, kind uint64, form message.CounterForm, delta int64) message.Item {
-	return message.Item{Kind: message.SetKey, Key: key, Value: kind, Counter: form, KeepDeadline: true, Data: binary.LittleEndian.AppendUint64(nil, uint64(delta))}
+	return message.Item{
+		Kind:         message.SetKey,
+		Key:          key,
+		Value:        kind,
+		Counter:      form,
+		KeepDeadline: true,
+		Data:         binary.LittleEndian.AppendUint64(nil, uint64(delta)),
+	}
 }
 
 // state is a key as the items so far leave it.
@@ -39,39 +46,57 @@ type state struct {
 
 // Resolve replaces each update with a plain SetKey. The items' TTLs must have been converted into deadlines at the time now. find
 // and read give the stored keys and values. If the last item is an increment, counted is its reply without the version.
-func Resolve(items []message.Item, find func(key []byte) (keytree.Entry, bool), read func(keytree.Entry) []byte, now uint64) (counted *message.IncrementReply, err error) {
+func Resolve(
+	items []message.Item,
+	find func(key []byte) (keytree.Entry, bool),
+	read func(keytree.Entry) []byte,
+	now uint64,
+) (counted *message.IncrementReply, err error) {
 	changed := map[string]state{} // KEYUPDATE1
 	for i := range items {
 		x := &items[i]
 		if x.Kind != message.SetKey && x.Kind != message.DropKey && x.Kind != message.ExtendKey {
 			continue
 		}
+
+		isLast := i == len(items)-1
 		k, known := changed[string(x.Key)]
 		if !known {
 			stored, found := find(x.Key)
-			if k = (state{exists: found, deadline: stored.Deadline()}); found && stored.Size() <= maxCounter {
+			k = state{exists: found, deadline: stored.Deadline()}
+			if found && stored.Size() <= maxCounter {
 				k.value = read(stored)
 			}
 		}
+
 		if x.KeepDeadline && k.exists {
 			x.TTL, x.Deadline = k.ttl, k.deadline
 		} else if x.KeepDeadline && x.Counter == 0 { // KEYUPDATE3
 			return nil, message.Errorf(message.Missing, "cannot keep the TTL of a key that does not exist or has expired; nothing was changed; put it with a new TTL, or with none")
 		}
+
 		if x.Counter != 0 {
+			delta := int64(binary.LittleEndian.Uint64(x.Data))
 			var sum int64
-			if x.Data, sum, err = Add(x.Counter, k.value, k.exists, int64(binary.LittleEndian.Uint64(x.Data))); err != nil {
+			x.Data, sum, err = Add(x.Counter, k.value, k.exists, delta)
+			if err != nil {
 				return nil, err
 			}
-			if i == len(items)-1 {
-				counted = &message.IncrementReply{Sum: sum, LeftMS: uint64(message.TimeLeft(x.Deadline, now).Milliseconds())}
+			if isLast {
+				left := message.TimeLeft(x.Deadline, now)
+				counted = &message.IncrementReply{Sum: sum, LeftMS: uint64(left.Milliseconds())}
 			}
 		}
-		if x.KeepDeadline, x.Counter = false, 0; i == len(items)-1 {
+
+		x.KeepDeadline = false
+		x.Counter = 0
+		if isLast {
 			break // so that a single update never fills the map
 		}
+
 		if x.Kind != message.ExtendKey {
-			k.exists, k.value = x.Kind == message.SetKey, x.Data
+			k.exists = x.Kind == message.SetKey
+			k.value = x.Data
 		}
 		k.ttl, k.deadline = x.TTL, x.Deadline
 		changed[string(x.Key)] = k

@@ -28,6 +28,8 @@ func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 	if b == nil || n < minPrefetch {
 		return
 	}
+
+	// The pages are reported in runs that are contiguous in the arena.
 	var first *data
 	count := 0
 	flush := func() {
@@ -36,12 +38,14 @@ func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 		}
 		count = 0
 	}
+
 	for end := i + min(n, uint64(len(top))*chunkPages); i < end; i++ {
 		p := find(top, i)
 		if p == nil {
 			continue
 		}
-		if count == 0 || uintptr(unsafe.Pointer(p)) != uintptr(unsafe.Pointer(first))+uintptr(count)*size {
+		startsRun := count == 0 || uintptr(unsafe.Pointer(p)) != uintptr(unsafe.Pointer(first))+uintptr(count)*size
+		if startsRun {
 			flush()
 			first = p
 		}
@@ -153,13 +157,16 @@ func (b *tracker) reclaim() {
 	if len(b.snapshots) > 0 {
 		oldest = b.snapshots[0]
 	}
+
 	n := 0
 	for ; n < len(b.retired) && b.retired[n].gen < oldest; n++ {
 		b.arena.Give((*[size]byte)(b.retired[n].page))
 	}
-	if b.retired = b.retired[n:]; len(b.retired) == 0 {
+	b.retired = b.retired[n:]
+	if len(b.retired) == 0 {
 		b.retired = nil
 	}
+
 	if !b.storeGone || len(b.snapshots) > 0 {
 		return
 	}

@@ -18,6 +18,7 @@ const (
 	Max = message.WindowSize
 )
 
+// data is the contents of a page.
 type data [size]byte
 
 var zeros data
@@ -39,8 +40,8 @@ func (c *chunk) owns(i uint64) bool { return c.own[i/64]&(1<<(i%64)) != 0 }
 type Store struct {
 	tracker *tracker // nil without an arena
 	id      *byte    // unique to this store; nil until the first snapshot
-	gen     uint64
-	shared  bool // top is shared with a snapshot
+	gen     uint64   // the current generation; each snapshot starts a new one
+	shared  bool     // top is shared with a snapshot
 	top     []*chunk
 	count   uint64 // pages that exist
 	retired uint64 // total pages copied or dropped while a snapshot might share them
@@ -118,13 +119,18 @@ func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {
 		c, in := s.top[i/chunkPages], i%chunkPages
 		step := min(end-i, chunkPages-in)
-		switch i += step; {
+		i += step
+
+		switch {
 		case c == nil:
 		case step == chunkPages:
-			count, same = count+uint64(c.count), same && c.gen < then.gen
+			count += uint64(c.count)
+			same = same && c.gen < then.gen
 		default:
 			for k, p := range c.pages[in : in+step] {
-				if same = same && c.changed[(in+uint64(k))/groupPages] < then.gen; p != nil {
+				group := (in + uint64(k)) / groupPages
+				same = same && c.changed[group] < then.gen
+				if p != nil {
 					count++
 				}
 			}
@@ -203,6 +209,7 @@ func readAt(b *tracker, top []*chunk, off uint64, p []byte) {
 	if b != nil {
 		b.prefetch(top, off/size, uint64(len(p))/size)
 	}
+
 	for len(p) > 0 {
 		at := off % size
 		n := min(uint64(len(p)), size-at)
@@ -220,6 +227,7 @@ func (s *Store) WriteAt(off uint64, p []byte) error {
 	if off > Max || uint64(len(p)) > Max-off {
 		return message.Errorf(message.OutOfBounds, "%d bytes at offset %d do not fit in a window of %d bytes", len(p), off, uint64(Max))
 	}
+
 	for len(p) > 0 {
 		at := off % size
 		n := min(uint64(len(p)), size-at)
@@ -244,6 +252,7 @@ func (s *Store) Zero(off, n uint64) {
 	if off >= end {
 		return
 	}
+
 	n = min(n, end-off)
 	for n > 0 {
 		if s.top[off/(chunkPages*size)] == nil {
@@ -251,6 +260,7 @@ func (s *Store) Zero(off, n uint64) {
 			off, n = off+skip, n-skip
 			continue
 		}
+
 		at := off % size
 		part := min(n, size-at)
 		s.zeroPage(off/size, at, part)
@@ -261,9 +271,13 @@ func (s *Store) Zero(off, n uint64) {
 // zeroPage clears n bytes of page i, and drops the page if it becomes all zeros (PAGESTORE1).
 func (s *Store) zeroPage(i, at, n uint64) {
 	page := find(s.top, i)
-	if page == nil || n < size && isZero(page[at:at+n]) {
+	if page == nil {
 		return
 	}
+	if n < size && isZero(page[at:at+n]) { // nothing changes
+		return
+	}
+
 	if isZero(page[at+n:]) && isZero(page[:at]) { // does not read a page that is cleared entirely, which might need disk I/O
 		s.drop(i)
 		return
@@ -272,7 +286,10 @@ func (s *Store) zeroPage(i, at, n uint64) {
 }
 
 func isZero(p []byte) bool {
-	return len(p) == 0 || p[0] == 0 && bytes.Equal(p, zeros[:len(p)])
+	if len(p) == 0 {
+		return true
+	}
+	return p[0] == 0 && bytes.Equal(p, zeros[:len(p)])
 }
 
 // chunk returns the chunk of page i for modification. It creates the chunk, or copies it if it is from an older generation.
@@ -281,6 +298,7 @@ func (s *Store) chunk(i uint64) *chunk {
 	if s.shared || uint64(len(s.top)) <= k {
 		s.extend(k)
 	}
+
 	c := s.top[k]
 	switch {
 	case c == nil:
@@ -291,7 +309,8 @@ func (s *Store) chunk(i uint64) *chunk {
 	case c.gen != s.gen:
 		c = &chunk{gen: s.gen, count: c.count, pages: c.pages, changed: c.changed} // owns no page
 	}
-	s.top[k], c.changed[i%chunkPages/groupPages] = c, s.gen
+	s.top[k] = c
+	c.changed[i%chunkPages/groupPages] = s.gen
 	return c
 }
 
@@ -309,21 +328,22 @@ func (s *Store) extend(k uint64) {
 	}
 }
 
-// mutable returns page i for writing, and creates or copies it if necessary (PAGESTORE2). all means that the caller will overwrite the
-// whole page. The result is a slice because slicing an array pointer reads from it as a nil check, and reading new memory before
+// mutable returns page i for writing, and creates or copies it if necessary (PAGESTORE2). whole means that the caller will overwrite
+// the whole page. The result is a slice because slicing an array pointer reads from it as a nil check, and reading new memory before
 // writing it costs two page faults instead of one.
-func (s *Store) mutable(i uint64, all bool) []byte {
+func (s *Store) mutable(i uint64, whole bool) []byte {
 	s.markChanged(i)
 	c, in := s.chunk(i), i%chunkPages
 	old := c.pages[in]
 	if c.owns(in) && old != nil {
 		return old[:]
 	}
-	if old != nil && s.tracker != nil && s.tracker.noSnapshots() {
+	if old != nil && s.tracker != nil && s.tracker.noSnapshots() { // the snapshots that shared it have ended
 		c.own[in/64] |= 1 << (in % 64)
 		return old[:]
 	}
-	page := s.newPage(old, all)
+
+	page := s.newPage(old, whole)
 	if old == nil {
 		c.count++
 		s.count++
@@ -335,15 +355,19 @@ func (s *Store) mutable(i uint64, all bool) []byte {
 	return page
 }
 
-// newPage allocates a page that holds a copy of old, or zeros if old is nil. If all is true, its contents are undefined.
-func (s *Store) newPage(old *data, all bool) []byte {
+// newPage allocates a page that holds a copy of old, or zeros if old is nil. If whole is true, its contents are undefined.
+func (s *Store) newPage(old *data, whole bool) []byte {
 	var page []byte
 	if s.tracker == nil {
 		page = new(data)[:]
-	} else if page = s.tracker.arena.Take(); old == nil && !all {
-		clear(page)
+	} else {
+		page = s.tracker.arena.Take()
+		if old == nil && !whole {
+			clear(page)
+		}
 	}
-	if old != nil && !all {
+
+	if old != nil && !whole {
 		copy(page, old[:])
 	}
 	return page
@@ -359,6 +383,7 @@ func (s *Store) retire(p *data, own bool) {
 	}
 }
 
+// drop removes page i, which must exist, and its chunk if that becomes empty.
 func (s *Store) drop(i uint64) {
 	s.markChanged(i)
 	c, in := s.chunk(i), i%chunkPages

@@ -24,12 +24,15 @@ func (p Place) Last() bool {
 
 // Address directs m to this place.
 func (p Place) Address(m *message.Message) {
-	m.Address, m.Txn = p.Backing, p.Txn
-	if m.Flags &^= message.PartOf; !p.Txn.IsZero() {
+	m.Address = p.Backing
+	m.Txn = p.Txn
+	m.Flags &^= message.PartOf
+	if !p.Txn.IsZero() {
 		m.Flags |= message.PartOf
 	}
 }
 
+// list is the cached block list of one allocation, with the transaction that created it.
 type list struct {
 	whole message.Allocation
 	txn   message.Txn
@@ -61,11 +64,12 @@ func (l *Lists) Find(a message.Addr) (Place, bool) {
 	if i >= j {
 		return Place{}, false
 	}
+
 	x := &l.all[i]
-	for i, b := range x.whole.Blocks {
+	for k, b := range x.whole.Blocks {
 		if into := a - b.Address; a >= b.Address && uint64(into) < b.Size {
 			p := Place{Company: b.Company, Backing: b.Behind + into, Left: b.Size - uint64(into), Whole: x.whole}
-			if i > 0 {
+			if k > 0 {
 				p.Txn = x.txn
 			}
 			return p, true
@@ -79,19 +83,24 @@ func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 	if len(blocks) == 0 || txn.IsZero() {
 		return
 	}
+
 	first := blocks[0].Address
 	end := first
 	for _, b := range blocks {
-		if b.Address != end || b.Size == 0 || b.Size > uint64(^end) {
+		overflows := b.Size > uint64(^end)
+		if b.Address != end || b.Size == 0 || overflows {
 			return
 		}
 		end += message.Addr(b.Size)
 	}
+
 	i, j := l.overlapping(first, end)
 	if len(l.all)-(j-i) >= maxLists {
-		l.all, i, j = nil, 0, 0
+		l.all = nil
+		i, j = 0, 0
 	}
-	l.all = slices.Replace(l.all, i, j, list{message.Allocation{Address: first, Size: uint64(end - first), Blocks: blocks}, txn})
+	whole := message.Allocation{Address: first, Size: uint64(end - first), Blocks: blocks}
+	l.all = slices.Replace(l.all, i, j, list{whole: whole, txn: txn})
 }
 
 // Forget drops the list that covers an address.
