@@ -28,7 +28,8 @@ func RewordError(err error) error {
 		return err
 	}
 	reworded := *e
-	if reworded.Text = Reword(e.Code, e.Text); reworded.Text == e.Text {
+	reworded.Text = Reword(e.Code, e.Text)
+	if reworded.Text == e.Text {
 		return err
 	}
 	return &reworded
@@ -58,13 +59,16 @@ const arg = ""
 // parts before it.
 func reword(stored, shown string, parts ...string) rule {
 	r := rule{shown: parse(shown), literals: []string{stored}}
-	from := 0
+	from := 0 // where the search for the next verb begins
 	for _, part := range parts {
 		start, end := nextVerb(stored, from)
-		if from = end; part != arg {
-			stored, from = stored[:start]+part+stored[end:], start
-			r.literals = append(r.literals, part)
+		if part == arg {
+			from = end
+			continue
 		}
+		stored = stored[:start] + part + stored[end:]
+		from = start // the part may have verbs of its own
+		r.literals = append(r.literals, part)
 	}
 	r.stored = parse(stored)
 	return r
@@ -91,6 +95,7 @@ func nextVerb(s string, from int) (start, end int) {
 	return start, start + strings.IndexAny(s[start:], "sdv") + 1
 }
 
+// parse splits a format string at its verbs.
 func parse(s string) (f format) {
 	for index := 0; ; index++ {
 		start, end := nextVerb(s, 0)
@@ -98,10 +103,11 @@ func parse(s string) (f format) {
 			f.text = append(f.text, s)
 			return f
 		}
-		if s[start+1] == '[' {
+		if s[start+1] == '[' { // an explicit argument index of one digit, as in %[2]s
 			index = int(s[start+2] - '1')
 		}
-		f.text, f.verbs = append(f.text, s[:start]), append(f.verbs, verb{index, s[end-1] == 'd'})
+		f.text = append(f.text, s[:start])
+		f.verbs = append(f.verbs, verb{index: index, number: s[end-1] == 'd'})
 		s = s[end:]
 	}
 }
@@ -122,22 +128,29 @@ func (f format) match(s string) (args []string, ok bool) {
 	if n == 0 {
 		return nil, s == f.text[0]
 	}
-	if s, ok = strings.CutPrefix(s, f.text[0]); !ok {
+
+	s, ok = strings.CutPrefix(s, f.text[0])
+	if !ok {
 		return nil, false
 	}
-	if s, ok = strings.CutSuffix(s, f.text[n]); !ok {
+	s, ok = strings.CutSuffix(s, f.text[n])
+	if !ok {
 		return nil, false
 	}
+
 	for _, separator := range f.text[1:n] {
 		at, _ := scan(s, separator)
 		if at < 0 {
 			return nil, false
 		}
-		args, s = append(args, s[:at]), s[at+len(separator):]
+		args = append(args, s[:at])
+		s = s[at+len(separator):]
 	}
 	args = append(args, s)
+
 	for i, a := range args {
-		if _, balanced := scan(a, ""); !balanced || f.verbs[i].number && !isNumber(a) {
+		_, balanced := scan(a, "")
+		if !balanced || (f.verbs[i].number && !isNumber(a)) {
 			return nil, false
 		}
 		if i > 0 { // if the separator before a occurs again, the text could also be split there (REFUSAL2)
