@@ -71,7 +71,8 @@ func (c *Company) checkCaller(caller message.Caller, a message.Addr, n uint64) (
 		overlaps := x.Address+message.Addr(x.Size) > a
 		if overlaps && !x.Admits(caller) {
 			refused = new(refuse(message.Forbidden, "the allocation at %s is the memory of a program that runs with --threads; nothing was read or changed; "+
-				"access it as an admin or, in a cluster without tokens and certificates, as the Unix user who started the program", x.Address))
+				"access it as an admin or, in a cluster without tokens and certificates, as the Unix user who started the program",
+				x.Address))
 		}
 		return overlaps && refused == nil
 	})

@@ -31,7 +31,10 @@ type Result struct {
 // WithView returns r with the operands of v, as message.Set does for a message.
 func WithView[V message.View](r Result, v V) Result {
 	o := v.Operands()
-	r.Size, r.Value, r.Token, r.Length = o.Size, o.Value, o.Token, o.Length
+	r.Size = o.Size
+	r.Value = o.Value
+	r.Token = o.Token
+	r.Length = o.Length
 	return r
 }
 
@@ -49,12 +52,21 @@ func (r *Result) Answer(m *message.Message) *message.Message {
 
 // AnswerTo writes the reply to m into a. A refusal gets its display wording here.
 func (r *Result) AnswerTo(a, m *message.Message) {
-	if m.AnswerTo(a, r.Code, r.Text); r.Code != message.Done {
+	m.AnswerTo(a, r.Code, r.Text)
+	if r.Code != message.Done {
 		a.Text = refusal.Reword(r.Code, r.Text)
 	}
-	a.Address, a.Size, a.Value, a.Index, a.Txn = r.Address, r.Size, r.Value, r.Index, r.Txn
+
+	a.Address = r.Address
+	a.Size = r.Size
+	a.Value = r.Value
+	a.Index = r.Index
+	a.Txn = r.Txn
 	a.Blocks = append([]message.Block(nil), r.Blocks...)
-	a.Token, a.Length, a.Low, a.Data = r.Token, r.Length, r.Leaf, r.Data
+	a.Token = r.Token
+	a.Length = r.Length
+	a.Low = r.Leaf
+	a.Data = r.Data
 	if len(r.Leases) > 0 {
 		a.Data = leasesJSON(r.Leases)
 	}
@@ -89,8 +101,8 @@ type entry struct {
 	index   uint64
 	node    message.NodeID
 	message int // index in the batch of the message that is being applied
-	// format selects the rules for this entry: 6 or newer, or 0 for those of older clusters. Just after an upgrade, a new
-	// leader that has not heard of it yet can still log entries with 0.
+	// format is the cluster's data format, which selects the rules for this entry. It is 6 or higher, or 0 for any older format.
+	// Just after an upgrade, a new leader that has not learned of it yet can still log entries with 0.
 	format int
 	now    uint64 // the leader's wall clock in Unix milliseconds; 0 if the entry has no time stamp
 	*Applied
@@ -152,7 +164,14 @@ var operations = [math.MaxUint8 + 1]operation{
 
 // log adds a log line for m, which took effect.
 func (c *Company) log(e *entry, m *message.Message, a message.Addr, size uint64) {
-	e.Log = append(e.Log, message.LogLine{Company: c.cfg.ID, Index: e.index, Actor: e.node, Operation: m.Op.Spec().LogText, Address: a, Size: size})
+	e.Log = append(e.Log, message.LogLine{
+		Company:   c.cfg.ID,
+		Index:     e.index,
+		Actor:     e.node,
+		Operation: m.Op.Spec().LogText,
+		Address:   a,
+		Size:      size,
+	})
 	if a != 0 {
 		c.noteChange(m.Op, a)
 	}
@@ -177,7 +196,14 @@ func reused[T any](s []T) []T {
 
 // reset prepares a for the results of n messages, reusing the memory from the previous entry.
 func (a *Applied) reset(n int) {
-	*a = Applied{Results: slices.Grow(reused(a.Results), n)[:n], Changed: reused(a.Changed), Log: reused(a.Log), Leases: reused(a.Leases), Keys: reused(a.Keys), NoWaiter: a.NoWaiter}
+	*a = Applied{
+		Results:  slices.Grow(reused(a.Results), n)[:n],
+		Changed:  reused(a.Changed),
+		Log:      reused(a.Log),
+		Leases:   reused(a.Leases),
+		Keys:     reused(a.Keys),
+		NoWaiter: a.NoWaiter,
+	}
 	if cap(a.Log) == 0 {
 		a.Log = make([]message.LogLine, 0, n) // most messages add a line
 	}
@@ -195,6 +221,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	if plantedShort {
 		c.keepBefore()
 	}
+
 	c.index = index
 	c.pages.SetIndex(index)
 	c.clock += min(b.Elapsed, maxElapsed)
@@ -202,11 +229,14 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.clients.byClient = b.Format >= message.ClientTombstonesFormat
 	c.clients.expire(c.clock)
 	c.ended.expire(c.clock)
+
 	a.reset(len(b.Messages))
 	a.Index = index
 	if c.hold.until != 0 && c.clock >= c.hold.until { // HOLD4
-		c.hold, a.Held = hold{}, true
+		c.hold = hold{}
+		a.Held = true
 	}
+
 	e := &entry{index: index, node: b.Node, format: b.Format, now: b.Now, Applied: a}
 	for i, m := range b.Messages {
 		e.message = i
@@ -221,27 +251,37 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 		c.execute(e, m, r)
 		return
 	}
+
 	w := c.clients.touch(m.Client, c.clock)
 	c.clients.advanceLow(w, m.Low)
 	if m.Seq < w.low {
-		*r = Result{Code: message.TooOld, Index: e.index, Text: fmt.Sprintf("request %d of client %s is too old: the client has already acknowledged all replies below %d; nothing was changed; use a new sequence number",
-			m.Seq, m.Client, w.low)}
+		text := fmt.Sprintf("request %d of client %s is too old: the client has already acknowledged all replies below %d; nothing was changed; use a new sequence number",
+			m.Seq, m.Client, w.low)
+		*r = Result{Code: message.TooOld, Index: e.index, Text: text}
 		return
 	}
+
 	if i, ok := w.replies.find(m.Seq); ok && !plantedTwice {
 		*r = w.replies.stored()[i].result(c.cfg.ID)
 		c.restoreReport(m, r)
 		return
 	}
+
 	if m.Seq-w.low >= MaxWindow {
-		*r = Result{Code: message.Busy, Index: e.index, Text: fmt.Sprintf("request %d of client %s is at least %d ahead of its oldest outstanding request (%d); nothing was changed; wait for replies before sending more",
-			m.Seq, m.Client, MaxWindow, w.low)}
+		text := fmt.Sprintf("request %d of client %s is at least %d ahead of its oldest outstanding request (%d); nothing was changed; wait for replies before sending more",
+			m.Seq, m.Client, MaxWindow, w.low)
+		*r = Result{Code: message.Busy, Index: e.index, Text: text}
 		return
 	}
-	if c.clients.mayHaveEvicted(m, c.clock) || e.format >= message.LostPrepareFormat && c.clients.evicted.MayHaveLostPrepare(m, c.clock) {
+
+	// Having no stored reply does not prove that the request is new: the reply may have been evicted, or lost in a recovery.
+	mayBeDuplicate := c.clients.mayHaveEvicted(m, c.clock) ||
+		(e.format >= message.LostPrepareFormat && c.clients.evicted.MayHaveLostPrepare(m, c.clock))
+	if mayBeDuplicate {
 		*r = Result{Code: message.TooOld, Index: e.index, Text: evicted.Refusal}
 		return
 	}
+
 	c.clients.noteAttempt(m.Attempt)
 	c.execute(e, m, r)
 	if !isTransient(r.Code) {
@@ -257,18 +297,19 @@ func isTransient(code message.Code) bool {
 // Deferred is the text of the Busy reply to a message.Deferrable change that does not fit.
 const Deferred = "the company is full; nothing was changed; try again"
 
+// execute applies a message that is not a duplicate, unless one of the checks that all operations share refuses it.
 func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	if apply := operations[m.Op].apply; apply == nil {
 		*r = refuse(message.Unsupported, "company %s cannot do %s through its log; it allocates, frees and writes", c.cfg.ID, m.Op)
-	} else if wrong := c.cfg.checkArguments(m); wrong != nil {
-		*r = *wrong
+	} else if invalid := c.cfg.checkArguments(m); invalid != nil {
+		*r = *invalid
 	} else if denied := c.checkAccessOnApply(e, m); denied != nil {
 		*r = *denied
 	} else if held := c.checkHold(m); held != nil {
 		*r = *held
 	} else if renamed := c.checkNames(m); renamed != nil {
 		*r = *renamed
-	} else if c.refers(e, m) {
+	} else if c.isReferral(e, m) {
 		*r = Result{Code: message.Elsewhere, Text: referred, Address: m.Blocks[0].Address}
 	} else {
 		if e.format >= message.VersionFloorFormat && m.Epoch >= e.index { // in the log, Epoch is Directory.VersionFloor
@@ -276,19 +317,27 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		}
 		*r = apply(c, e, m)
 	}
-	if r.Code == message.OutOfMemory && m.Flags&message.Deferrable != 0 && e.format >= message.PackedTablesFormat && (m.Op == message.CHANGE || m.Op == message.PREPARE) {
+
+	if r.Code == message.OutOfMemory && isDeferrable(e, m) {
 		*r = Result{Code: message.Busy, Text: Deferred}
 	}
+
 	r.Index = e.index
 	if m.Flags&message.Receipt != 0 && r.Code == message.Done {
 		r.Leaf = c.addReceipt(e, m, r)
 	}
 }
 
+// isDeferrable reports whether m is a transaction that a full company refuses with Busy, so that it can be retried later.
+func isDeferrable(e *entry, m *message.Message) bool {
+	isTxn := m.Op == message.CHANGE || m.Op == message.PREPARE
+	return isTxn && m.Flags&message.Deferrable != 0 && e.format >= message.PackedTablesFormat
+}
+
 // term applies TERM, which records the highest term and its leader.
 func (c *Company) term(e *entry, m *message.Message) Result {
 	if m.Term > c.leader.term {
-		c.leader = leaderInfo{m.Term, m.Final, e.index}
+		c.leader = leaderInfo{term: m.Term, node: m.Final, index: e.index}
 		e.Term, e.Leader = m.Term, m.Final
 		c.log(e, m, 0, 0)
 	}

@@ -8,8 +8,9 @@ import (
 // proceed. It knows no state on purpose: an earlier attempt of the same request may be on its way through the log, and its client
 // would take a refusal for the outcome of both.
 func Precheck(m *message.Message) *message.Message {
-	if wrong := (Config{ID: m.Company}).WithDefaults().checkArguments(m); wrong != nil {
-		return wrong.Answer(m)
+	cfg := Config{ID: m.Company}.WithDefaults()
+	if invalid := cfg.checkArguments(m); invalid != nil {
+		return invalid.Answer(m)
 	}
 	return nil
 }
@@ -35,14 +36,16 @@ func (Config) checkMalloc(m *message.Message) *Result {
 
 func (f Config) checkWrite(m *message.Message) *Result {
 	if n := len(m.Data); n == 0 || n > message.MaxData || uint64(n) != m.Size {
-		return wrong("a write at %s of size %d carries %d bytes; carry as many as the size says, 1 to %d", m.Address, m.Size, n, message.MaxData)
+		return wrong("a write at %s of size %d carries %d bytes; carry as many as the size says, 1 to %d",
+			m.Address, m.Size, n, message.MaxData)
 	}
 	return f.checkAddress(m)
 }
 
 func (f Config) checkRead(m *message.Message) *Result {
 	if m.Size == 0 || m.Size > message.MaxData {
-		return wrong("cannot read %d bytes at %s: the size of one read must be between 1 and %d", m.Size, m.Address, message.MaxData)
+		return wrong("cannot read %d bytes at %s: the size of one read must be between 1 and %d",
+			m.Size, m.Address, message.MaxData)
 	}
 	return f.checkAddress(m)
 }
@@ -62,7 +65,8 @@ func (Config) checkGet(m *message.Message) *Result {
 }
 
 func (Config) checkRelease(m *message.Message) *Result {
-	if m.Token == 0 && (m.Final == message.NoNode || m.Value == 0) {
+	namesSession := m.Final != message.NoNode && m.Value != 0
+	if m.Token == 0 && !namesSession {
 		return wrong("RELEASE names no lease: say its token, or a node and its session for all of them")
 	}
 	return nil
@@ -76,7 +80,8 @@ func (Config) checkExpire(m *message.Message) *Result {
 }
 
 func (Config) checkSnap(m *message.Message) *Result {
-	if m.Token == 0 || m.Value < message.SnapHold || m.Value > message.SnapRelease || m.Length > message.MaxLease {
+	knownStep := m.Value >= message.SnapHold && m.Value <= message.SnapRelease
+	if m.Token == 0 || !knownStep || m.Length > message.MaxLease {
 		return wrong("SNAP of company %s says step %d of the hold %d, for %d ms; steps are %d to %d, a hold has a number, and lasts for %d ms at most",
 			m.Company, m.Value, m.Token, m.Length, message.SnapHold, message.SnapRelease, message.MaxLease)
 	}
@@ -85,11 +90,13 @@ func (Config) checkSnap(m *message.Message) *Result {
 
 func (Config) checkPageOut(m *message.Message) *Result {
 	if _, err := message.ParseFeedRows(m.Data); err != nil || m.PageOutRequest().Reserve > MaxAhead {
-		return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible", m.Company, m.PageOutRequest().Reserve, MaxAhead)
+		return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible",
+			m.Company, m.PageOutRequest().Reserve, MaxAhead)
 	}
 	return nil
 }
 
+// wrong returns a refusal with the code InvalidArgument. As with refuse, the text must never change.
 func wrong(format string, args ...any) *Result {
 	r := refuse(message.InvalidArgument, format, args...)
 	return &r
@@ -98,10 +105,12 @@ func wrong(format string, args ...any) *Result {
 // checkAllocation refuses an allocation that is larger than a window or has an invalid acks setting.
 func checkAllocation(m *message.Message) *Result {
 	if !m.Acks().Valid() {
-		return wrong("an allocation whose changes are acknowledged in way %d; %d is the majority, %d all owners, 0 what the cluster is set to", m.Length, message.AcksMajority, message.AcksAll)
+		return wrong("an allocation whose changes are acknowledged in way %d; %d is the majority, %d all owners, 0 what the cluster is set to",
+			m.Length, message.AcksMajority, message.AcksAll)
 	}
 	if m.Size > message.WindowSize {
-		return wrong("%s cannot be allocated; a company has addresses for %s", message.SizeText(m.Size), message.SizeText(message.WindowSize))
+		return wrong("%s cannot be allocated; a company has addresses for %s",
+			message.SizeText(m.Size), message.SizeText(message.WindowSize))
 	}
 	return nil
 }
@@ -113,7 +122,8 @@ func (f Config) checkAddress(m *message.Message) *Result {
 	if f.contains(m.Address) {
 		return nil
 	}
-	r := refuse(message.NotAllocated, "%s is in no allocation: those of company %s lie from %s to %s; list them with t", m.Address, f.ID, f.firstAddr(), f.Limit-1)
+	r := refuse(message.NotAllocated, "%s is in no allocation: those of company %s lie from %s to %s; list them with t",
+		m.Address, f.ID, f.firstAddr(), f.Limit-1)
 	return &r
 }
 
@@ -121,7 +131,8 @@ func (f Config) checkAddress(m *message.Message) *Result {
 func (f Config) checkLease(m *message.Message) *Result {
 	switch {
 	case m.Final >= message.MaxNodes || m.Value == 0:
-		return wrong("a lease at %s for node %s in session %d: only a node can hold one, in the session that it is in", m.Address, m.Final, m.Value)
+		return wrong("a lease at %s for node %s in session %d: only a node can hold one, in the session that it is in",
+			m.Address, m.Final, m.Value)
 	case m.Length > message.MaxLease:
 		return wrong("a lease of %d ms at %s; at most %d are possible", m.Length, m.Address, message.MaxLease)
 	case m.Flags&(message.Exclusive|message.WriteBack) == message.WriteBack:
@@ -130,17 +141,20 @@ func (f Config) checkLease(m *message.Message) *Result {
 	return f.checkAddress(m)
 }
 
+// checkTxnStep validates a step of a two-phase commit: of an allocation that spans companies, or of a prepared transaction.
 func (f Config) checkTxnStep(m *message.Message) *Result {
 	if m.Txn.IsZero() {
 		return wrong("%s names no transaction", m.Op)
 	}
+
 	switch m.Op {
 	case message.RESERVE:
 		if m.Size == 0 {
 			return wrong("0 bytes cannot be reserved for transaction %s; ask for at least 1", m.Txn)
 		}
 		if m.Value == 0 || m.Value > message.MaxCompany {
-			return wrong("company %d cannot be the home of what company %s reserves for transaction %s; name one of 1 to %d", m.Value, f.ID, m.Txn, message.MaxCompany)
+			return wrong("company %d cannot be the home of what company %s reserves for transaction %s; name one of 1 to %d",
+				m.Value, f.ID, m.Txn, message.MaxCompany)
 		}
 		return checkAllocation(m)
 	case message.CONFIRM:
@@ -161,21 +175,28 @@ func (f Config) checkCommit(m *message.Message) *Result {
 	if m.Value == 0 || m.Value%message.PageSize != 0 || m.Value > message.WindowSize {
 		return wrong("transaction %s has a home block of %d bytes; it takes whole pages of %d", m.Txn, m.Value, message.PageSize)
 	}
+
 	seen := map[message.CompanyID]bool{f.ID: true}
 	sum := m.Value
 	for i, b := range m.Blocks {
 		if seen[b.Company] || b.Company == 0 || b.Company > message.MaxCompany {
-			return wrong("transaction %s has block %d in company %s; each block takes a company of its own, 1 to %d", m.Txn, i+1, b.Company, message.MaxCompany)
+			return wrong("transaction %s has block %d in company %s; each block takes a company of its own, 1 to %d",
+				m.Txn, i+1, b.Company, message.MaxCompany)
 		}
 		seen[b.Company] = true
-		if b.Size == 0 || b.Size > message.WindowSize || b.Size%message.PageSize != 0 && i < len(m.Blocks)-1 {
-			return wrong("transaction %s has %d bytes in block %d; all but the last take whole pages of %d", m.Txn, b.Size, i+1, message.PageSize)
+
+		isLast := i == len(m.Blocks)-1
+		wholePages := b.Size%message.PageSize == 0
+		if b.Size == 0 || b.Size > message.WindowSize || (!wholePages && !isLast) {
+			return wrong("transaction %s has %d bytes in block %d; all but the last take whole pages of %d",
+				m.Txn, b.Size, i+1, message.PageSize)
 		}
 		if b.Behind == 0 || b.Behind%message.Alignment != 0 {
 			return wrong("transaction %s has block %d behind %s; name the address that RESERVE answered", m.Txn, i+1, b.Behind)
 		}
 		sum += b.Size
 	}
+
 	if sum != m.Size {
 		return wrong("transaction %s allocates %d bytes but its blocks hold %d", m.Txn, m.Size, sum)
 	}

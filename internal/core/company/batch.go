@@ -17,8 +17,10 @@ func (Config) checkBatch(m *message.Message) *Result {
 	if !message.Batchable(m.Op, m.Value) {
 		return wrong("%s does not support elements of kind %d", m.Op, m.Value)
 	}
+
 	var x message.Element
-	n, all := 0, m.Elements()
+	all := m.Elements()
+	n := 0
 	for all.Next(&x) {
 		n++
 	}
@@ -31,38 +33,54 @@ func (Config) checkBatch(m *message.Message) *Result {
 	return nil
 }
 
-// batch applies the elements of a BATCH in order, until the reply has no space for another run.
+// batch applies the elements of a BATCH in order. The reply lists the applied elements as ranges: consecutive elements whose results
+// (addresses or versions) are consecutive too. It stops when the reply has no space for another range. r.Value counts the elements
+// that were examined.
 func (c *Company) batch(e *entry, m *message.Message) (r Result) {
+	single := message.Message{ // the request that each element stands for
+		Op:    message.Op(m.Value),
+		Flags: m.Flags & message.PartOf,
+		Txn:   m.Txn,
+		Final: message.NoNode,
+	}
 	var (
-		x      message.Element
-		single = message.Message{Op: message.Op(m.Value), Flags: m.Flags & message.PartOf, Txn: m.Txn, Final: message.NoNode}
-		puts   putter
-		last   message.AppliedRange
-		next   uint64 // the result that would continue the last run
-		lines  = len(e.Log)
-		total  uint64
+		x     message.Element
+		puts  putter
+		last  message.AppliedRange
+		next  uint64 // the result that would continue the last range
+		total uint64 // the bytes of the applied elements
 	)
+	logLines := len(e.Log)
+
 	for all := m.Elements(); len(r.Blocks) < message.MaxBlocks && all.Next(&x); r.Value++ {
 		var one Result
 		var result, step uint64
 		switch single.Op {
 		case message.CHANGE:
 			one = puts.put(c, e, &x)
-			result, step = c.tables.newest, 1
+			result = c.tables.newest
+			step = 1
 		case message.MALLOC:
 			one = c.element(e, &single, &x)
-			result, step = uint64(one.Address), block.Footprint(one.Size)
+			result = uint64(one.Address)
+			step = block.Footprint(one.Size)
 		default:
 			one = c.element(e, &single, &x)
 		}
-		if e.Log = e.Log[:lines]; one.Code != message.Done { // one log line covers the whole batch
+		e.Log = e.Log[:logLines] // one log line covers the whole batch
+		if one.Code != message.Done {
 			continue
 		}
-		if total += one.Size; len(r.Blocks) == 0 {
+
+		total += one.Size
+		if len(r.Blocks) == 0 {
 			r.Acks = one.Acks
 		}
 		r.Acks = strongerAcks(r.Acks, one.Acks)
-		if n := len(r.Blocks); n > 0 && result == next && last.First+last.Count == r.Value {
+
+		n := len(r.Blocks)
+		continuesRange := n > 0 && result == next && last.First+last.Count == r.Value
+		if continuesRange {
 			last.Count++
 			r.Blocks[n-1] = last.Block()
 		} else {
@@ -71,6 +89,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 		}
 		next = result + step
 	}
+
 	if len(r.Blocks) > 0 {
 		c.log(e, m, 0, total)
 	}
@@ -80,14 +99,18 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 	return r
 }
 
-// skipped is the result of an element that is left to a single request.
+// skipped is the result of an element that was not applied. The client sends it again as a single request.
 var skipped = Result{Code: message.Retry}
 
 // element applies a MALLOC, FREE or WRITE. It overwrites the arguments of m.
 func (c *Company) element(e *entry, m *message.Message, x *message.Element) Result {
-	if m.Address, m.Size, m.Data = x.Address, x.Size, x.Data; m.Op == message.WRITE {
+	m.Address = x.Address
+	m.Size = x.Size
+	m.Data = x.Data
+	if m.Op == message.WRITE {
 		m.Size = uint64(len(x.Data))
 	}
+
 	switch {
 	case m.Op == message.MALLOC && c.cfg.checkMalloc(m) == nil:
 		return c.malloc(e, m)
@@ -95,7 +118,9 @@ func (c *Company) element(e *entry, m *message.Message, x *message.Element) Resu
 		return c.write(e, m)
 	case m.Op == message.FREE && c.cfg.contains(m.Address):
 		// Spanning, preallocated and named allocations are skipped: freeing them involves other companies, a run or the directory.
-		if r, ok := c.recordContaining(m.Address); ok && !r.home && r.mark == noMark && c.Tag(m.Address) == 0 {
+		r, ok := c.recordContaining(m.Address)
+		ordinary := ok && !r.home && r.mark == noMark
+		if ordinary && c.Tag(m.Address) == 0 {
 			return c.free(e, m)
 		}
 	}
@@ -117,19 +142,31 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	m := &changeRequest
 	if table := x.Key[:message.TableID]; !bytes.Equal(table, p.table) {
 		p.items[0] = message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(string(table))}
-		p.table, p.open = table, c.validateItems(e.format, m, p.items[:1]) == nil
+		p.open = c.validateItems(e.format, m, p.items[:1]) == nil
+		p.table = table
 	}
+
 	items := p.items[:0]
 	if x.Conditional {
 		items = append(items, message.Item{Kind: message.CheckKey, Key: x.Key, Route: x.Route, Value: x.Version})
 	}
-	items = append(items, message.Item{Kind: message.SetKey, Key: x.Key, Route: x.Route, Value: x.Type, Data: x.Data, TTL: x.TTL})
+	items = append(items, message.Item{
+		Kind:  message.SetKey,
+		Key:   x.Key,
+		Route: x.Route,
+		Value: x.Type,
+		Data:  x.Data,
+		TTL:   x.TTL,
+	})
+
 	if !p.open || c.redirect(m.Op, items) != nil || c.applyTime(e, m, items) != nil {
 		return skipped
 	}
-	if c.resolveExisting(e, items); c.validateItems(e.format, m, items) != nil {
+	c.resolveExisting(e, items)
+	if c.validateItems(e.format, m, items) != nil {
 		return skipped
 	}
+
 	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return skipped
@@ -168,16 +205,22 @@ func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *me
 	reply := (&Result{Index: c.index}).Answer(m)
 	single := message.Message{Op: message.Op(m.Value), Flags: m.Flags & message.PartOf, Txn: m.Txn}
 	for all := m.Elements(); all.Next(&x); reply.Value++ {
-		single.Address, single.Size, single.Data, single.Value = x.Address, x.Size, x.Key, uint64(x.Route)
+		single.Address = x.Address
+		single.Size = x.Size
+		single.Data = x.Key
+		single.Value = uint64(x.Route)
 		var g message.Gathered
 		if a := read(&single); a != nil && a.Status == message.Done {
 			g = message.Gathered{Served: true, Data: a.Data}
 			if single.Op == message.GET {
 				got := a.GetReply()
-				g.Version, g.Type, g.LeftMS = got.Version, max(got.Type, got.Newest), got.LeftMS
+				g.Version = got.Version
+				g.Type = max(got.Type, got.Newest)
+				g.LeftMS = got.LeftMS
 				g.Served = g.Version != 0 || !c.isDropped(x.Key)
 			}
 		}
+
 		if len(reply.Data)+len(g.Data)+message.ElementOverhead > message.MaxData {
 			if reply.Value > 0 {
 				break

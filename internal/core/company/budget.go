@@ -54,14 +54,19 @@ func (c *Company) chargeWork(e *entry, items []message.Item) *Result {
 
 // checkBudget returns the work of a request, or a refusal if the request or its entry would exceed the budget.
 func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) {
-	work, base := c.workOf(items), uint64(baseRequestWork)
+	work := c.workOf(items)
+
+	base := uint64(baseRequestWork)
 	if e.format >= message.LargeTransactionsFormat {
 		base = largeRequestWork
 	}
-	if limit := base + 2*(c.used+keyWork*uint64(c.tables.keys.Len())); work > limit {
+	wholeCompany := c.used + keyWork*uint64(c.tables.keys.Len()) // the work of checking all bytes and keys
+	limit := base + 2*wholeCompany
+	if work > limit {
 		return 0, wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
+
 	if c.usage().work >= cmp.Or(uint64(c.thresholds.EntryWorkBytes), maxEntryWork) {
 		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
 		return 0, &r
@@ -82,7 +87,9 @@ func (c *Company) workOf(items []message.Item) (work uint64) {
 		case message.EditKey:
 			if k, found := c.tables.keys.Find(x.Key); found {
 				// The document is rewritten once, and each change may shift the list of its entries.
-				work += k.Size() + min(uint64(len(x.Data)), 4<<10)*min(k.Size(), 16<<10)/16
+				editSize := min(uint64(len(x.Data)), 4<<10)
+				shifted := min(k.Size(), 16<<10)
+				work += k.Size() + editSize*shifted/16
 			}
 		}
 	}

@@ -29,7 +29,8 @@ const anyPage = 1 << 62
 // lockedPages returns the pages under which the lock of an item is indexed. A large block has a single entry, because it may have
 // millions of pages.
 func (c *Company) lockedPages(x *message.Item) (first, pages uint64) {
-	if (x.Kind == message.TakeBlock || x.Kind == message.FreeBlock) && x.Size > maxPreparedBlock {
+	wholeBlock := x.Kind == message.TakeBlock || x.Kind == message.FreeBlock
+	if wholeBlock && x.Size > maxPreparedBlock {
 		return anyPage, 1
 	}
 	return pagesOf(c.off(x.Address), x.Length())
@@ -52,20 +53,24 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 	if c.pageLocks.Len() == 0 {
 		return nil
 	}
+
 	first, pages := pagesOf(off, n)
 	c.visitPageLocks(first, pages, func(l pageLock) bool {
 		seen := l.page > first && c.pageLocks.Has(pageLock{l.page - 1, l.owner}) // check each transaction once, not per page
-		if l.owner.txn != m.Txn && !seen && l.owner.conflicts(off, n, change) {
-			code := message.Retry
-			if isTxnOp(m.Op) {
-				code = message.Conflict // two transactions that wait for each other would deadlock
-			}
-			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.owner.txn, l.owner.home)
-			r.Txn = l.owner.txn
-			r = WithView(r, message.LockConflict{Home: l.owner.home})
-			refused = &r
+		if l.owner.txn == m.Txn || seen || !l.owner.conflicts(off, n, change) {
+			return true
 		}
-		return refused == nil
+
+		code := message.Retry
+		if isTxnOp(m.Op) {
+			code = message.Conflict // two transactions that wait for each other would deadlock
+		}
+		r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again",
+			message.SizeText(n), c.cfg.Base+message.Addr(off), l.owner.txn, l.owner.home)
+		r.Txn = l.owner.txn
+		r = WithView(r, message.LockConflict{Home: l.owner.home})
+		refused = &r
+		return false
 	})
 	return refused
 }
@@ -84,10 +89,14 @@ func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
 		last = l.owner
 		return true
 	})
+
 	if len(doubts) == 0 {
 		return
 	}
-	a.Status, a.Text = message.Retry, fmt.Sprintf("the range of %s at %s is locked by %d prepared transactions; try again", message.SizeText(a.Size), a.Address, len(doubts))
+
+	a.Status = message.Retry
+	a.Text = fmt.Sprintf("the range of %s at %s is locked by %d prepared transactions; try again",
+		message.SizeText(a.Size), a.Address, len(doubts))
 	if len(a.Data) > message.MaxData {
 		a.Data = nil
 	}
@@ -101,5 +110,8 @@ type byteRange struct {
 
 // conflicts reports whether p locks any of n bytes at off. A change conflicts with every lock, a read only with p's changes.
 func (p *preparedTxn) conflicts(off, n uint64, change bool) bool {
-	return slices.ContainsFunc(p.ranges, func(s byteRange) bool { return (change || s.changes) && s.off < off+n && off < s.off+s.n })
+	return slices.ContainsFunc(p.ranges, func(s byteRange) bool {
+		overlaps := s.off < off+n && off < s.off+s.n
+		return overlaps && (change || s.changes)
+	})
 }

@@ -47,15 +47,16 @@ func (c *Company) largestAllocation(format int) uint64 {
 	if c.overCapacity(format) {
 		return 0
 	}
-	room := min(c.bytesLeft(), c.space.Largest())
-	left := min(c.pagesLeft(), c.leftByKeys(format)&^pageMask)
-	if left == 0 {
-		return min(room, c.space.Between()) &^ (message.Alignment - 1)
+
+	size := min(c.bytesLeft(), c.space.Largest())
+	newPages := min(c.pagesLeft(), c.leftByKeys(format)&^pageMask) // in bytes
+	if newPages == 0 {                                             // only the gaps in pages that are already in use remain
+		return min(size, c.space.Between()) &^ (message.Alignment - 1)
 	}
-	if room >= message.PageSize {
-		return min(room, left) &^ pageMask
+	if size >= message.PageSize {
+		return min(size, newPages) &^ pageMask
 	}
-	return room &^ (message.Alignment - 1)
+	return size &^ (message.Alignment - 1)
 }
 
 // ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.

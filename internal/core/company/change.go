@@ -28,7 +28,8 @@ const (
 	maxPreparedBlock = 16 << 20 // largest block that a prepared transaction allocates or frees before format 8
 )
 
-// change applies CHANGE.
+// change applies CHANGE: a transaction within this company, or the commit point of one that spans companies (then m.Txn is set, and
+// m.Blocks names the other participants). The package comment follows a put through it.
 func (c *Company) change(e *entry, m *message.Message) Result {
 	if !m.Txn.IsZero() {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
@@ -38,13 +39,17 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 			return txnEnded(m)
 		}
 		// A transaction's locks do not block its own CHANGE, which could remove a value that the prepared part is to overwrite.
-		if p, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is && slices.Contains(p.places, inPlace) {
-			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s", m.Txn, c.cfg.ID, p.home)
+		if p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn}); prepared && slices.Contains(p.places, inPlace) {
+			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s",
+				m.Txn, c.cfg.ID, p.home)
 		}
 		if c.decided.Len() >= maxPrepared {
-			return refuse(message.Busy, "company %s has reached its limit of %d committed transactions that other companies have not applied yet; nothing was changed; try again", c.cfg.ID, maxPrepared)
+			return refuse(message.Busy, "company %s has reached its limit of %d committed transactions that other companies have not applied yet; nothing was changed; try again",
+				c.cfg.ID, maxPrepared)
 		}
 	}
+
+	// Decode the items, and resolve what depends on the place and time of the entry.
 	var few [2]message.Item                            // enough for a put: a check and a change
 	items, _ := message.ParseItemsInto(few[:], m.Data) // checkItems has validated them
 	if c.staleRecord(e, m, items) {
@@ -57,6 +62,8 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		return *refused
 	}
 	c.resolveExisting(e, items)
+
+	// Evaluate the checks. An edit and the deletion of a range have their own ways to apply the change.
 	if editIndex(items) >= 0 {
 		return c.edit(e, m, items)
 	}
@@ -67,10 +74,13 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if last := &items[len(items)-1]; last.Kind == message.DropKeys {
 		return c.dropKeys(e, m, last)
 	}
+
+	// Allocate the space for the values. This is the last step that can refuse.
 	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return *refused
 	}
+
 	done := message.ChangeReply{Applied: true}
 	before := c.tables.newest
 	acks := c.applyItems(e, m, items, places)
@@ -78,18 +88,24 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if c.tables.newest != before {
 		done.Version = c.tables.newest
 	}
+
 	if len(m.Blocks) > 0 {
-		d := &decision{txn: m.Txn, clock: c.clock}
-		for _, b := range m.Blocks {
-			d.others = append(d.others, b.Company)
-		}
-		c.decided.ReplaceOrInsert(d)
+		c.recordDecision(m)
 	}
 	if counted != nil {
 		counted.Version = done.Version
 		return WithView(Result{Txn: m.Txn, Acks: acks}, *counted)
 	}
 	return WithView(Result{Txn: m.Txn, Acks: acks}, done)
+}
+
+// recordDecision records that the transaction of a CHANGE has committed, and which other companies must still commit it: CHANGE3.
+func (c *Company) recordDecision(m *message.Message) {
+	d := &decision{txn: m.Txn, clock: c.clock}
+	for _, b := range m.Blocks {
+		d.others = append(d.others, b.Company)
+	}
+	c.decided.ReplaceOrInsert(d)
 }
 
 // fromOtherGeneration reports whether the company was restored or recovered after the transaction began, at m.Index. If so, what the
@@ -118,6 +134,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 		})
 		return a
 	}
+
 	if !m.Txn.IsZero() {
 		r := Result{Txn: m.Txn, Index: c.index}
 		if c.decided.Has(&decision{txn: m.Txn}) {
@@ -127,6 +144,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 		}
 		return r.Answer(m)
 	}
+
 	items, _ := message.ParseItems(m.Data)
 	if a := c.redirectRead(m, items); a != nil {
 		return a
@@ -159,11 +177,12 @@ func (c *Company) validateItems(format int, m *message.Message, items []message.
 	var blocks []int // the items so far that allocate or free, by address; they do not overlap
 	for i := range items {
 		x := &items[i]
-		next, at := findOverlap(items, blocks, x)
+		next, overlap := findOverlap(items, blocks, x)
 		switch {
-		case at >= 0 && !writesNewBlock(&items[at], x):
-			return wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there", message.SizeText(items[at].Size), items[at].Address, i+1)
-		case at < 0:
+		case overlap >= 0 && !writesNewBlock(&items[overlap], x):
+			return wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there",
+				message.SizeText(items[overlap].Size), items[overlap].Address, i+1)
+		case overlap < 0:
 			if refused := c.validateItem(format, m, i, x); refused != nil {
 				return refused
 			}
@@ -177,8 +196,13 @@ func (c *Company) validateItems(format int, m *message.Message, items []message.
 
 // findOverlap returns the position of x among blocks, and the earliest of those items that has bytes in common with x, or -1.
 func findOverlap(items []message.Item, blocks []int, x *message.Item) (position, item int) {
-	from := sort.Search(len(blocks), func(i int) bool { return x.Address < items[blocks[i]].Address+message.Addr(items[blocks[i]].Size) })
-	to := sort.Search(len(blocks), func(i int) bool { return x.Address+message.Addr(x.Length()) <= items[blocks[i]].Address })
+	from := sort.Search(len(blocks), func(i int) bool { // the first block that ends after the start of x
+		b := &items[blocks[i]]
+		return x.Address < b.Address+message.Addr(b.Size)
+	})
+	to := sort.Search(len(blocks), func(i int) bool { // the first block that starts at or after the end of x
+		return x.Address+message.Addr(x.Length()) <= items[blocks[i]].Address
+	})
 	if from >= to {
 		return from, -1
 	}
@@ -187,73 +211,95 @@ func findOverlap(items []message.Item, blocks []int, x *message.Item) (position,
 
 // writesNewBlock reports whether x writes inside a block that b, an earlier item of the transaction, allocates.
 func writesNewBlock(b, x *message.Item) bool {
-	return b.Kind == message.TakeBlock && (x.Kind == message.SetBytes || x.Kind == message.AddWord) &&
-		b.Address <= x.Address && uint64(x.Address-b.Address)+x.Length() <= b.Size
+	writes := x.Kind == message.SetBytes || x.Kind == message.AddWord
+	if b.Kind != message.TakeBlock || !writes {
+		return false
+	}
+	return b.Address <= x.Address && uint64(x.Address-b.Address)+x.Length() <= b.Size
 }
 
+// validateItem validates x, which is item i of a transaction. An item without a length refers to keys, and any other to bytes.
 func (c *Company) validateItem(format int, m *message.Message, i int, x *message.Item) *Result {
 	n := x.Length()
 	if n == 0 {
-		return c.judgeKey(m, i, x)
+		return c.validateKeyItem(m, i, x)
 	}
 	if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
 		return c.validateBlock(format, m, x)
 	}
-	at := c.itemRequest(m, x)
-	off, _, refused := c.locate(at, n)
+
+	request := c.itemRequest(m, x)
+	off, _, refused := c.locate(request, n)
 	if refused != nil {
 		return refused
 	}
+
 	if x.Changes() {
-		refused = c.checkWritable(at, off, n)
-	} else if refused = c.checkReadable(at, off); refused == nil {
-		refused = c.checkByteLocks(at, off, n, false)
+		refused = c.checkWritable(request, off, n)
+	} else {
+		refused = c.checkReadable(request, off)
+		if refused == nil {
+			refused = c.checkByteLocks(request, off, n, false)
+		}
 	}
-	if refused != nil || x.Kind != message.CheckBytes || c.bytesMatch(off, x) {
+	if refused != nil {
 		return refused
 	}
-	r := refuse(message.Conflict, "%s at %s are not what the transaction has read; nothing was done, read them again", message.SizeText(n), x.Address)
+
+	if x.Kind != message.CheckBytes || c.bytesMatch(off, x) {
+		return nil
+	}
+	r := refuse(message.Conflict, "%s at %s are not what the transaction has read; nothing was done, read them again",
+		message.SizeText(n), x.Address)
 	r.Address = x.Address
 	return new(WithView(r, message.CheckFailure{Check: uint64(i + 1), Size: n}))
 }
 
 // itemRequest returns the request that would access only the bytes of x.
 func (c *Company) itemRequest(m *message.Message, x *message.Item) *message.Message {
-	at := message.Message{Op: m.Op, Address: x.Address, Size: x.Length(), Txn: m.Txn}
-	if !x.Of.IsZero() {
-		at.Txn, at.Flags = x.Of, message.PartOf
+	request := message.Message{Op: m.Op, Address: x.Address, Size: x.Length(), Txn: m.Txn}
+	if !x.Of.IsZero() { // the bytes are in a part of an allocation that spans companies
+		request.Txn = x.Of
+		request.Flags = message.PartOf
 	}
-	return &at
+	return &request
 }
 
-// bytesMatch reports whether the bytes at off pass the CheckBytes item x.
+// bytesMatch reports whether the bytes at off pass the CheckBytes item x. The item has a copy of a short range, or the hash of a
+// long one.
 func (c *Company) bytesMatch(off uint64, x *message.Item) bool {
 	if x.Size <= message.MaxPlain {
-		var is [message.MaxPlain]byte
-		c.pages.ReadAt(off, is[:x.Size])
-		return bytes.Equal(is[:x.Size], x.Data)
+		var stored [message.MaxPlain]byte
+		c.pages.ReadAt(off, stored[:x.Size])
+		return bytes.Equal(stored[:x.Size], x.Data)
 	}
-	h, page := sha256.New(), make([]byte, message.PageSize)
+
+	h := sha256.New()
+	page := make([]byte, message.PageSize)
 	for n := x.Size; n > 0; {
 		part := page[:min(n, message.PageSize)]
 		c.pages.ReadAt(off, part)
 		h.Write(part)
-		off, n = off+uint64(len(part)), n-uint64(len(part))
+		off += uint64(len(part))
+		n -= uint64(len(part))
 	}
 	return bytes.Equal(h.Sum(nil), x.Data)
 }
 
-// applyItems applies the changes of a validated transaction, and returns the strongest acks setting among them.
+// applyItems applies the changes of a validated transaction, and returns the strongest acks setting among them. places has an
+// address for each value that the items set.
 func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item, places []message.Addr) (acks message.Acks) {
 	if len(items) > maxReusedCap/4 { // appending one by one would allocate five times as much
-		e.Keys, e.Log = slices.Grow(e.Keys, len(items)), slices.Grow(e.Log, len(items))
+		e.Keys = slices.Grow(e.Keys, len(items))
+		e.Log = slices.Grow(e.Log, len(items))
 	}
+
 	for i := range items {
 		x := &items[i]
 		switch {
 		case !x.Changes():
 			continue
-		case x.Length() == 0:
+		case x.Length() == 0: // a change of keys
 			at := message.Addr(0)
 			if x.Kind == message.SetKey && len(x.Data) > 0 {
 				at, places = places[0], places[1:]
@@ -265,12 +311,15 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 			acks = strongerAcks(acks, c.changeBlock(e, m, x))
 			continue
 		}
+
+		// The remaining items, SetBytes and AddWord, write to an allocation.
 		off, itemAcks, refused := c.locate(c.itemRequest(m, x), x.Length())
 		if refused != nil {
 			c.noteDefect("CHANGE2: cannot apply item %d of transaction %s: %s", i+1, m.Txn, refused.Text)
 			return acks
 		}
 		acks = strongerAcks(acks, itemAcks)
+
 		p := x.Data
 		if x.Kind == message.AddWord {
 			var word [8]byte
@@ -298,29 +347,37 @@ func strongerAcks(a, b message.Acks) message.Acks {
 // is here, so that it is reclaimed if this one never commits.
 func (c *Company) validateBlock(format int, m *message.Message, x *message.Item) *Result {
 	r, ok := c.recordContaining(x.Address)
-	there := ok && c.addr(r.at) == x.Address && r.size == x.Size
-	if x.Kind == message.TakeBlock && (!there || r.state != message.Reserved || c.linkAt(r.at).txn != x.Of) {
+	exists := ok && c.addr(r.at) == x.Address && r.size == x.Size
+	if x.Kind == message.TakeBlock && (!exists || r.state != message.Reserved || c.linkAt(r.at).txn != x.Of) {
 		refused := refuse(message.Conflict, "what was reserved at %s has come back; nothing was done, allocate again", x.Address)
 		return &refused
 	}
-	freesRunBlock := x.Kind == message.FreeBlock && r.mark != noMark && r.mark != unconfirmed && format >= message.RunTransactionsFormat
-	if !there || freesRunBlock && !r.live() {
+
+	inRun := r.mark != noMark && r.mark != unconfirmed
+	freesRunBlock := x.Kind == message.FreeBlock && inRun && format >= message.RunTransactionsFormat
+	if !exists || (freesRunBlock && !r.live()) {
 		refused := c.nothingAt(m.Op, x.Address)
 		return &refused
 	}
+
 	// The transaction that allocated the block may still be prepared here. It must end first.
-	if refused := c.checkFreeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
+	request := message.Message{Op: m.Op, Txn: m.Txn}
+	if refused := c.checkFreeable(&request, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
 		return refused
 	}
+
 	if m.Op == message.PREPARE && x.Size > maxPreparedBlock && format < message.LargeTransactionsFormat {
-		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself", message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
+		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself",
+			message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
 		return &refused
 	}
 	if freesRunBlock {
 		return c.checkReportOverdue(r)
 	}
-	if x.Kind == message.FreeBlock && (r.state != message.Allocated || r.home || r.mark != noMark) {
-		refused := refuse(message.Unsupported, "the allocation at %s cannot be freed in a transaction: it spans companies, or was handed out a moment ago; free it by itself", x.Address)
+	ordinary := r.state == message.Allocated && !r.home && r.mark == noMark
+	if x.Kind == message.FreeBlock && !ordinary {
+		refused := refuse(message.Unsupported, "the allocation at %s cannot be freed in a transaction: it spans companies, or was handed out a moment ago; free it by itself",
+			x.Address)
 		return &refused
 	}
 	return nil
@@ -329,11 +386,12 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 // changeBlock applies a TakeBlock or a FreeBlock.
 func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) message.Acks {
 	r, _ := c.recordAt(c.at(x.Address))
-	if r.mark == open {
+	switch {
+	case r.mark == open:
 		c.dropOpen(e, r)
-	} else if x.Kind == message.FreeBlock {
+	case x.Kind == message.FreeBlock:
 		c.removeRecord(r)
-	} else {
+	default: // the reservation becomes an allocation, which ends the transaction that reserved it
 		t := c.linkAt(r.at)
 		c.links.Delete(t)
 		c.linksByTxn.Delete(t)
@@ -363,12 +421,14 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
 	}
-	if _, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is {
+	if _, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn}); prepared {
 		return WithView(Result{Txn: m.Txn}, message.PrepareReply{Prepared: true})
 	}
 	if c.prepared.Len() >= maxPrepared {
-		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again", c.cfg.ID, maxPrepared)
+		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again",
+			c.cfg.ID, maxPrepared)
 	}
+
 	items, _ := message.ParseItems(m.Data)
 	if refused := c.redirect(m.Op, items); refused != nil {
 		return *refused
@@ -384,7 +444,13 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	p := &preparedTxn{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(data, items), places: slices.Clone(places)}
+
+	p := &preparedTxn{
+		txn:    m.Txn,
+		home:   message.CompanyID(m.Value),
+		data:   c.stampMove(data, items),
+		places: slices.Clone(places),
+	}
 	if hasTTL(items) {
 		p.time = e.now
 	}
@@ -409,11 +475,12 @@ func (c *Company) acksOf(items []message.Item) (acks message.Acks) {
 // lock takes the page and key locks of a prepared transaction.
 func (c *Company) lock(p *preparedTxn, items []message.Item) {
 	for i := range items {
-		if items[i].Length() == 0 {
-			c.lockKey(p, &items[i])
+		x := &items[i]
+		if x.Length() == 0 {
+			c.lockKey(p, x)
 		} else {
-			p.ranges = append(p.ranges, byteRange{c.off(items[i].Address), items[i].Length(), items[i].Changes()})
-			first, pages := c.lockedPages(&items[i])
+			p.ranges = append(p.ranges, byteRange{off: c.off(x.Address), n: x.Length(), changes: x.Changes()})
+			first, pages := c.lockedPages(x)
 			for page := first; page < first+pages; page++ {
 				c.pageLocks.ReplaceOrInsert(pageLock{page, p})
 			}
@@ -423,23 +490,28 @@ func (c *Company) lock(p *preparedTxn, items []message.Item) {
 
 // commitPrepared applies COMMITPREPARED. Repeating it for an ended transaction succeeds. From format 6 on, the reply has a version.
 func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
-	p, is := c.prepared.Get(&preparedTxn{txn: m.Txn})
-	if !is {
+	p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn})
+	if !prepared {
 		if x, ended := c.ended.byTxn.Get(endedTxn{txn: m.Txn}); ended {
 			return WithView(Result{Txn: m.Txn}, message.ChangeReply{Version: x.version})
 		}
-		return refuse(message.NotAllocated, "company %s has no pledge of transaction %s; it was given up or never made", c.cfg.ID, m.Txn)
+		return refuse(message.NotAllocated, "company %s has no pledge of transaction %s; it was given up or never made",
+			c.cfg.ID, m.Txn)
 	}
+
 	items, err := message.ParseItems(p.data)
 	if err != nil {
 		c.noteDefect("CHANGE2: %v", err)
 	}
 	c.unlock(p, items)
 	setDeadlines(items, p.time)
+
 	before := c.tables.newest
 	done := message.ChangeReply{Applied: true}
 	acks := c.applyItems(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)
-	if c.ended.add(p.txn, c.clock); e.format >= message.CommitVersionFormat && c.tables.newest != before {
+
+	c.ended.add(p.txn, c.clock)
+	if e.format >= message.CommitVersionFormat && c.tables.newest != before {
 		done.Version = c.tables.newest
 	}
 	if c.clients.format7 {
@@ -469,20 +541,27 @@ func isTxnOp(op message.Op) bool {
 
 // abortPrepared aborts txn if it is prepared here.
 func (c *Company) abortPrepared(txn message.Txn) {
-	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
-		items, err := message.ParseItems(p.data)
-		if err != nil {
-			c.noteDefect("CHANGE2: %v", err)
-		}
-		c.unlock(p, items)
-		c.unplace(items, p.places)
+	p, prepared := c.prepared.Get(&preparedTxn{txn: txn})
+	if !prepared {
+		return
 	}
+
+	items, err := message.ParseItems(p.data)
+	if err != nil {
+		c.noteDefect("CHANGE2: %v", err)
+	}
+	c.unlock(p, items)
+	c.unplace(items, p.places)
 }
+
+// isChange is Item.Changes in the form that slices.ContainsFunc needs.
+func isChange(x message.Item) bool { return x.Changes() }
 
 // checkItems is the stateless check of a request that carries transaction items.
 func (f Config) checkItems(m *message.Message) *Result {
 	var few [2]message.Item
 	items, err := message.ParseItemsInto(few[:], m.Data)
+	isNotKeyCheck := func(x message.Item) bool { return x.Kind != message.CheckKey }
 	switch {
 	case err != nil:
 		return wrong("%v", err)
@@ -490,20 +569,23 @@ func (f Config) checkItems(m *message.Message) *Result {
 		return nil
 	case m.Op == message.SCAN && (len(items) != 1 || items[0].Kind != message.CheckKeys):
 		return wrong("SCAN requires exactly one item, which must be a key range")
-	case m.Op == message.REFRESH && slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind != message.CheckKey }):
+	case m.Op == message.REFRESH && slices.ContainsFunc(items, isNotKeyCheck):
 		return wrong("REFRESH accepts only checks of single keys")
 	case len(items) == 0:
 		return wrong("%s has no items; it checks or changes at least one thing", m.Op)
-	case m.Op == message.PREPARE && (m.Txn.IsZero() || m.Value == 0 || m.Value > message.MaxCompany || m.Value == uint64(f.ID)):
-		return wrong("a pledge of transaction %s in company %s for home %d; it names a transaction, and another company", m.Txn, f.ID, m.Value)
+	case m.Op == message.PREPARE && (m.Txn.IsZero() || !f.isOtherCompany(m.Value)):
+		return wrong("a pledge of transaction %s in company %s for home %d; it names a transaction, and another company",
+			m.Txn, f.ID, m.Value)
 	case m.Op == message.CHANGE && m.Txn.IsZero() != (len(m.Blocks) == 0):
 		return wrong("a transaction over several companies has a name and names them; this one has one of both")
-	case m.Op == message.LOOK && slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() }):
+	case m.Op == message.LOOK && slices.ContainsFunc(items, isChange):
 		return wrong("LOOK is read-only; use CHANGE to commit changes")
 	}
+
 	if refused := cmp.Or(checkEdit(m, items), checkMove(m, items), checkDropKeys(m, items)); refused != nil {
 		return refused
 	}
+
 	for i := range items {
 		if x := &items[i]; x.Length() > 0 && !f.contains(x.Address) {
 			return f.checkAddress(&message.Message{Address: x.Address})
@@ -512,51 +594,79 @@ func (f Config) checkItems(m *message.Message) *Result {
 	return nil
 }
 
+// isOtherCompany reports whether id is a valid company ID other than this company's.
+func (f Config) isOtherCompany(id uint64) bool {
+	return id != 0 && id <= message.MaxCompany && id != uint64(f.ID)
+}
+
+// loadChanges reads what Snapshot.writeChanges wrote.
 func (c *Company) loadChanges(r *reader) {
 	c.loadKeys(r)
 	c.tables.dropped.Loaded = c.index
+
 	for n := r.num(maxPrepared, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
-		p := &preparedTxn{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction"))}
-		p.data = make([]byte, r.num(message.MaxTxBytes, "length of a prepared transaction"))
-		r.bytes(p.data)
-		items, err := message.ParseItems(p.data)
-		if last, ok := c.prepared.Max(); r.err == nil && (err != nil || ok && !preparedLess(last, p)) {
-			r.fail("prepared transaction %s is corrupt or out of order: %v", p.txn, err)
-		}
-		for i := range items {
-			if x := &items[i]; x.Kind == message.SetKey && len(x.Data) > 0 && r.err == nil {
-				at := message.Addr(r.num(math.MaxUint64, "address of a value"))
-				if at != inPlace {
-					r.check(c.tables.space.TakeAt(block.Extent{Addr: at, Size: block.Footprint(uint64(len(x.Data)))}))
-				}
-				p.places = append(p.places, at)
-			}
-		}
-		if hasTTL(items) {
-			p.time = r.num(message.LastDeadline, "time of a prepared transaction")
-		}
-		if r.err == nil {
-			c.prepared.ReplaceOrInsert(p)
-			c.lock(p, items)
-		}
+		c.loadPrepared(r)
 	}
 	for n := r.num(maxPrepared, "number of decisions"); n > 0 && r.err == nil; n-- {
-		d := &decision{txn: r.txn(), clock: r.num(c.clock, "clock of a decision")}
-		for k := r.num(message.MaxBlocks, "number of companies"); k > 0 && r.err == nil; k-- {
-			d.others = append(d.others, message.CompanyID(r.num(message.MaxCompany, "company of a decision")))
-		}
-		if last, ok := c.decided.Max(); r.err == nil && (len(d.others) == 0 || ok && !decisionLess(last, d)) {
-			r.fail("transaction decisions are out of order")
-		}
-		c.decided.ReplaceOrInsert(d)
+		c.loadDecision(r)
 	}
+}
+
+// loadPrepared reads one prepared transaction, and takes its space and its locks again.
+func (c *Company) loadPrepared(r *reader) {
+	p := &preparedTxn{
+		txn:  r.txn(),
+		home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction")),
+	}
+	p.data = make([]byte, r.num(message.MaxTxBytes, "length of a prepared transaction"))
+	r.bytes(p.data)
+
+	items, err := message.ParseItems(p.data)
+	last, ok := c.prepared.Max()
+	outOfOrder := ok && !preparedLess(last, p)
+	if r.err == nil && (err != nil || outOfOrder) {
+		r.fail("prepared transaction %s is corrupt or out of order: %v", p.txn, err)
+	}
+
+	for i := range items {
+		if x := &items[i]; needsPlace(x) && r.err == nil {
+			at := message.Addr(r.num(math.MaxUint64, "address of a value"))
+			if at != inPlace {
+				value := block.Extent{Addr: at, Size: block.Footprint(uint64(len(x.Data)))}
+				r.check(c.tables.space.TakeAt(value))
+			}
+			p.places = append(p.places, at)
+		}
+	}
+	if hasTTL(items) {
+		p.time = r.num(message.LastDeadline, "time of a prepared transaction")
+	}
+
+	if r.err == nil {
+		c.prepared.ReplaceOrInsert(p)
+		c.lock(p, items)
+	}
+}
+
+func (c *Company) loadDecision(r *reader) {
+	d := &decision{txn: r.txn(), clock: r.num(c.clock, "clock of a decision")}
+	for n := r.num(message.MaxBlocks, "number of companies"); n > 0 && r.err == nil; n-- {
+		d.others = append(d.others, message.CompanyID(r.num(message.MaxCompany, "company of a decision")))
+	}
+
+	last, ok := c.decided.Max()
+	outOfOrder := ok && !decisionLess(last, d)
+	if r.err == nil && (len(d.others) == 0 || outOfOrder) {
+		r.fail("transaction decisions are out of order")
+	}
+	c.decided.ReplaceOrInsert(d)
 }
 
 // verifyChanges checks CHANGE2 and CHANGE3.
 func (c *Company) verifyChanges() (err error) {
 	locks := 0
 	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
-		items, wrong := message.ParseItems(p.data)
+		items, parseErr := message.ParseItems(p.data)
 		pages := map[uint64]bool{}
 		for i := range items {
 			if items[i].Length() == 0 {
@@ -566,21 +676,27 @@ func (c *Company) verifyChanges() (err error) {
 				err = defect("CHANGE2: cannot apply item %d of transaction %s: %s is not allocated", i+1, p.txn, items[i].Address)
 				return false
 			}
+
 			first, n := c.lockedPages(&items[i])
 			for page := first; page < first+n; page++ {
-				if pages[page] = true; !c.pageLocks.Has(pageLock{page, p}) {
+				pages[page] = true
+				if !c.pageLocks.Has(pageLock{page, p}) {
 					err = defect("CHANGE2: page %d is not locked for transaction %s", page, p.txn)
 				}
 			}
 		}
-		if locks += len(pages); wrong != nil || c.ended.has(p.txn) {
-			err = defect("CHANGE3: prepared transaction %s has already ended, or is corrupt: %v", p.txn, wrong)
+		locks += len(pages)
+
+		if parseErr != nil || c.ended.has(p.txn) {
+			err = defect("CHANGE3: prepared transaction %s has already ended, or is corrupt: %v", p.txn, parseErr)
 		}
 		return err == nil
 	})
+
 	if err == nil && locks != c.pageLocks.Len() {
 		err = defect("CHANGE2: %d pages are locked, but prepared transactions cover %d", c.pageLocks.Len(), locks)
 	}
+
 	ordered.Ascend(c.decided, func(d *decision) bool {
 		if c.ended.has(d.txn) && err == nil {
 			err = defect("CHANGE3: transaction %s is recorded as both decided and ended", d.txn)

@@ -28,21 +28,24 @@ type client struct {
 
 // replyWindow holds a client's stored replies. It is copied on write: one with an older gen is shared with a snapshot.
 type replyWindow struct {
-	gen     uint64
-	low     uint64
+	gen     uint64 // clients.gen when the window was created
+	low     uint64 // the client has acknowledged all replies below this sequence number
 	replies replyList
 }
 
+// covers reports whether a reply to request seq may be stored in the window: COMPANY6.
+func (w *replyWindow) covers(seq uint64) bool { return seq >= w.low && seq-w.low < MaxWindow }
+
 // clients is the deduplication table.
 type clients struct {
-	gen        uint64
+	gen        uint64                             // incremented by each snapshot
 	byID       map[message.ClientID]*list.Element // of *client
 	lru        *list.List                         // least recently used first
 	replyCount int                                // over all clients
 
 	format7  bool // an entry of format 7 was applied, so evictions are recorded
-	limit    int  // replaces MaxClients once they are
-	byClient bool // the format of the last entry has EVICTED6
+	limit    int  // replaces MaxClients from format 7 on
+	byClient bool // the last entry's format leaves tombstones for client IDs: EVICTED6
 	evicted  evicted.Set
 }
 
@@ -54,12 +57,14 @@ func newClients(limit int) clients {
 func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	e, ok := s.byID[id]
 	if !ok {
-		if len(s.byID) >= MaxClients || s.format7 && len(s.byID) >= s.limit {
+		full := len(s.byID) >= MaxClients || (s.format7 && len(s.byID) >= s.limit)
+		if full {
 			s.evict(s.lru.Front(), clock)
 		}
 		e = s.lru.PushBack(&client{id: id, w: &replyWindow{gen: s.gen}, since: s.evicted.Replies})
 		s.byID[id] = e
 	}
+
 	s.lru.MoveToBack(e)
 	c := e.Value.(*client)
 	c.lastSeen = clock
@@ -80,11 +85,14 @@ func (s *clients) advanceLow(w *replyWindow, low uint64) {
 
 // noteAttempt records an attempt that may store a reply for the client that was touched last.
 func (s *clients) noteAttempt(a message.Attempt) {
-	if c := s.lru.Back().Value.(*client); s.format7 {
-		c.attempt = evicted.Join(c.attempt, a)
-		if s.byClient && c.attempt.ID == 0 {
-			c.attempt.ID = a.ID // an ID without a key says that no tombstone is needed
-		}
+	c := s.lru.Back().Value.(*client)
+	if !s.format7 {
+		return
+	}
+
+	c.attempt = evicted.Join(c.attempt, a)
+	if s.byClient && c.attempt.ID == 0 {
+		c.attempt.ID = a.ID // an ID without a key says that no tombstone is needed
 	}
 }
 
@@ -93,6 +101,7 @@ func (s *clients) store(w *replyWindow, a storedReply) {
 	before := w.replies.len()
 	w.replies.put(a)
 	s.replyCount += w.replies.len() - before
+
 	for s.replyCount > MaxStoredReplies && s.lru.Len() > 1 {
 		s.evict(s.lru.Front(), s.lru.Back().Value.(*client).lastSeen)
 	}
@@ -100,9 +109,13 @@ func (s *clients) store(w *replyWindow, a storedReply) {
 
 // mayHaveEvicted reports whether a request that has no stored reply may have had one.
 func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
-	if refused := s.byClient && s.evicted.RefusesClient(m); refused || m.Attempt == (message.Attempt{}) {
-		return refused
+	if s.byClient && s.evicted.RefusesClient(m) {
+		return true
 	}
+	if m.Attempt == (message.Attempt{}) {
+		return false
+	}
+
 	since := s.evicted.Replies
 	if e := s.byID[m.Client]; e != nil {
 		since = e.Value.(*client).since
@@ -110,6 +123,7 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 	return s.evicted.Refuses(m.Attempt, since, clock) || s.evicted.MayHaveLost(m, clock)
 }
 
+// evict removes a client and its replies. From format 7 on, it records the eviction so that late retries can be refused.
 func (s *clients) evict(e *list.Element, clock uint64) {
 	c := s.lru.Remove(e).(*client)
 	if s.byClient && c.attempt == (message.Attempt{}) && c.w.low == 1 {
@@ -118,6 +132,7 @@ func (s *clients) evict(e *list.Element, clock uint64) {
 	if s.format7 {
 		s.evicted.Add(c.attempt, c.lastSeen, clock)
 	}
+
 	s.replyCount -= c.w.replies.len()
 	delete(s.byID, c.id)
 }

@@ -28,7 +28,8 @@ type writer struct {
 func writeFrames(out io.Writer, write func(*writer)) (int64, error) {
 	frames := frame.NewWriter(out)
 	w := &writer{out: frames}
-	if write(w); w.err != nil {
+	write(w)
+	if w.err != nil {
 		return 0, w.err
 	}
 	return frames.End()
@@ -114,14 +115,17 @@ func (r *reader) num(limit uint64, name string) uint64 {
 			r.fail("%s does not fit in 64 bits", name)
 			return 0
 		}
+
 		v |= uint64(b&0x7f) << (7 * i)
 		if b < 0x80 {
-			if i > 0 && i+1 != (bits.Len64(v)+6)/7 {
+			shortest := (bits.Len64(v) + 6) / 7 // each byte holds 7 bits
+			if i > 0 && i+1 != shortest {
 				r.fail("%s is not minimally encoded", name)
 			}
 			break
 		}
 	}
+
 	if v > limit {
 		r.fail("%s is %d, but the limit is %d", name, v, limit)
 	}

@@ -45,25 +45,32 @@ func (c *Company) NeedsCompaction() bool {
 	return c.hold.token == 0 && c.tables.space.Free() >= c.gapLimit()
 }
 
-// Compaction yields the COMPACT requests of one pass. The caller applies each before it takes the next. view lends the company for
-// a short read, and entries may be applied between two of them. If view stops calling its argument, the pass ends.
+// Compaction yields the COMPACT requests of one pass. The caller applies each before it takes the next. view calls its argument with
+// the company, for a short read; entries may be applied between two such calls. If view stops calling its argument, the pass ends.
 func Compaction(view func(func(*Company))) iter.Seq[*message.Message] {
 	return func(yield func(*message.Message) bool) {
 		var gaps int // bounds the trimming while writers keep leaving new gaps
 		var step uint32
 		view(func(c *Company) {
-			gaps, step = c.tables.space.Len(), cmp.Or(uint32(c.thresholds.CompactionBytes), stepBytes)
+			gaps = c.tables.space.Len()
+			step = cmp.Or(uint32(c.thresholds.CompactionBytes), stepBytes)
 		})
 		holds := func(condition func(*Company) bool) (ok bool) {
 			view(func(c *Company) { ok = condition(c) })
 			return ok
 		}
-		for ; gaps > 0 && holds(func(c *Company) bool { return c.tables.space.Whole() > 0 }); gaps -= trimGaps {
+
+		// First, cut the free pages out of the arenas. That moves no value.
+		hasFreePages := func(c *Company) bool { return c.tables.space.Whole() > 0 }
+		for ; gaps > 0 && holds(hasFreePages); gaps -= trimGaps {
 			if !yield(message.New(message.COMPACT)) {
 				return
 			}
 		}
-		if !holds(func(c *Company) bool { return c.tables.space.Free() >= c.gapLimit()/2 }) {
+
+		// Then, if many gaps remain, pack the small values, a step at a time.
+		stillFragmented := func(c *Company) bool { return c.tables.space.Free() >= c.gapLimit()/2 }
+		if !holds(stillFragmented) {
 			return
 		}
 		for all := listSmallValues(view); len(all) > 0; {
@@ -72,7 +79,9 @@ func Compaction(view func(func(*Company))) iter.Seq[*message.Message] {
 				m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: []byte(all[0].key)})
 				size += all[0].storedSize
 			}
-			if holds(func(c *Company) bool { return len(c.valuesToMove(m)) > 0 }) && !yield(m) {
+
+			worthMoving := holds(func(c *Company) bool { return len(c.valuesToMove(m)) > 0 })
+			if worthMoving && !yield(m) {
 				return
 			}
 		}
@@ -92,19 +101,27 @@ type listedValue struct {
 func listSmallValues(view func(func(*Company))) (all []listedValue) {
 	end := bytes.Repeat([]byte{0xff}, message.MaxKey+1)
 	for next := []byte{}; next != nil; {
-		from, left := next, scanKeys
-		all, next = slices.Grow(all, scanKeys), nil
+		from := next
+		left := scanKeys
+		all = slices.Grow(all, scanKeys)
+		next = nil
 		view(func(c *Company) {
 			c.tables.keys.Range(from, end, func(key []byte, k keytree.Entry) bool {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					next = bytes.Clone(key)
 				} else if sharesPages(k) {
-					all = append(all, listedValue{string(key), c.at(k.At), uint32(StoredSize(key, k.Size()))})
+					all = append(all, listedValue{
+						key:        string(key),
+						at:         c.at(k.At),
+						storedSize: uint32(StoredSize(key, k.Size())),
+					})
 				}
 				return next == nil
 			})
 		})
 	}
+
 	slices.SortFunc(all, func(a, b listedValue) int { return cmp.Compare(a.at, b.at) })
 	return all
 }
@@ -126,6 +143,8 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 	}
 	slices.SortFunc(all, func(a, b movedValue) int { return cmp.Compare(a.At, b.At) })
 	all = slices.CompactFunc(all, func(a, b movedValue) bool { return a.At == b.At })
+
+	// Find the whole pages that moving the values would vacate. Each value is widened by the gaps next to it.
 	var size, stored, vacated uint64
 	var run block.Extent // adjacent values and gaps, within the pages of these values
 	for _, v := range all {
@@ -136,14 +155,19 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 		if gap, ok := c.tables.space.Contains(to); ok {
 			to = min(gap.End(), (to+pageMask)&^pageMask)
 		}
+
 		if from > run.End() {
 			vacated += run.Pages().Size
 			run.Addr = from
 		}
 		run.Size = uint64(to - run.Addr)
-		size, stored = size+v.Extent().Size, stored+StoredSize(v.key, v.Size())
+		size += v.Extent().Size
+		stored += StoredSize(v.key, v.Size())
 	}
-	if vacated+run.Pages().Size <= (size+pageMask)&^pageMask+stored/minGain {
+	vacated += run.Pages().Size
+
+	newPages := (size + pageMask) &^ pageMask
+	if vacated <= newPages+stored/minGain {
 		return nil
 	}
 	return all
@@ -172,15 +196,20 @@ func (c *Company) moveValues(all []movedValue) {
 		return
 	}
 	c.checkArenas(c.tables.space.TakeAt(block.Extent{Addr: arena, Size: size}))
-	packed, at := make([]byte, size), arena
+
+	packed := make([]byte, size)
+	at := arena
 	for _, v := range all {
 		old := v.Extent()
 		c.pages.ReadAt(c.off(old.Addr), packed[at-arena:][:old.Size])
+
 		c.pages.Zero(c.off(old.Addr), old.Size)
 		c.checkArenas(c.tables.space.Give(old))
 		gap, _ := c.tables.space.Contains(old.Addr)
 		c.trimArenas(gap.Pages())
-		v.At, at = at, at+message.Addr(old.Size)
+
+		v.At = at
+		at += message.Addr(old.Size)
 		c.tables.keys.Put(v.key, v.Entry)
 	}
 	c.checkArenas(c.pages.WriteAt(c.off(arena), packed))

@@ -32,6 +32,7 @@ type Config struct {
 // WithDefaults fills in the window, and trims it to whole pages and to the largest size that a company can address.
 func (f Config) WithDefaults() Config {
 	const mask = message.PageSize - 1
+
 	if f.Base == 0 {
 		f.Base = f.ID.Base()
 	}
@@ -40,11 +41,13 @@ func (f Config) WithDefaults() Config {
 		f.Limit = f.ID.Limit()
 	}
 	f.Limit &^= mask
+
 	if f.Limit <= f.Base { // an empty window
 		f.Limit = f.Base
 	} else if f.Limit-f.Base > message.WindowSize {
 		f.Limit = f.Base + message.WindowSize
 	}
+
 	f.Capacity = min(f.Capacity, f.windowSize())
 	return f
 }
@@ -64,23 +67,23 @@ type Company struct {
 	index      uint64 // the last applied entry
 	clock      uint64 // logical clock in milliseconds: the sum of the elapsed times in the entries
 
-	space      *block.Space
+	space      *block.Space           // the free addresses of the window
 	records    ordered.Tree[record]   // by address
 	links      ordered.Tree[*txnLink] // by address
 	linksByTxn ordered.Tree[*txnLink]
-	pages      *pagestore.Store
+	pages      *pagestore.Store // the bytes of allocations and values
 	leases     *leases.Table
 	maps       ordered.Tree[*message.Mapping] // by address; the values are immutable
 	runs       ordered.Tree[*run]             // by node and number
 	settled    ordered.Tree[settledSession]   // by node
 	lastRun    uint64                         // the highest run number issued
-	clients    clients
-	ended      endedTxns
+	clients    clients                        // stored replies, for deduplication
+	ended      endedTxns                      // tombstones of transactions
 	leader     leaderInfo
-	hold       hold
-	tags       tags
-	tables     tables
-	live       liveLog
+	hold       hold                       // the write freeze for a heap snapshot
+	tags       tags                       // the names of allocations
+	tables     tables                     // keys, and the space for their values
+	live       liveLog                    // versions of live documents that may have been lost
 	prepared   ordered.Tree[*preparedTxn] // prepared here and not yet committed or aborted
 	pageLocks  ordered.Tree[pageLock]     // the pages that those transactions check or change
 	decided    ordered.Tree[*decision]    // committed here, at their home, and not yet finished
@@ -96,6 +99,7 @@ type Company struct {
 	lastOperation heapmap.Change // only for display; snapshots omit it
 }
 
+// leaderInfo is what the TERM entry with the highest term has recorded.
 type leaderInfo struct {
 	term  uint64
 	node  message.NodeID
@@ -146,8 +150,16 @@ func (c *Company) Status() Status { return c.StatusIn(message.KeyCostsFormat) }
 
 // StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
-	return Status{Used: c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()), Capacity: c.cfg.Capacity, LargestFree: c.largestAllocation(format), Count: c.count,
-		Resident: c.pages.Resident(), Held: min(c.pagesHeld(), c.pageBudget()), Index: c.index, Leases: uint64(c.leases.Len())}
+	return Status{
+		Used:        c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()),
+		Capacity:    c.cfg.Capacity,
+		LargestFree: c.largestAllocation(format),
+		Count:       c.count,
+		Resident:    c.pages.Resident(),
+		Held:        min(c.pagesHeld(), c.pageBudget()),
+		Index:       c.index,
+		Leases:      uint64(c.leases.Len()),
+	}
 }
 
 // Leader returns the highest term that a TERM entry has recorded, its leader, and the index of that entry.
@@ -176,7 +188,9 @@ func (c *Company) extent(r record) Extent {
 	}
 	if r.linked() {
 		t := c.linkAt(r.at)
-		x.Txn, x.Home, x.HomeCompany = t.txn, t.home, t.company
+		x.Txn = t.txn
+		x.Home = t.home
+		x.HomeCompany = t.company
 	}
 	if r.isAllocation() {
 		x.Blocks = append([]message.Block(nil), c.blocks(r)...)
@@ -232,8 +246,14 @@ func (c *Company) Pending() []Pending {
 	var all []Pending
 	ordered.Ascend(c.linksByTxn, func(t *txnLink) bool {
 		if r, _ := c.recordAt(t.at); r.state == message.Reserved || r.state == message.Freeing {
-			all = append(all, Pending{Txn: t.txn, State: r.state, Address: c.addr(t.at), HomeCompany: t.company, Home: t.home,
-				Blocks: append([]message.Block(nil), t.blocks...)})
+			all = append(all, Pending{
+				Txn:         t.txn,
+				State:       r.state,
+				Address:     c.addr(t.at),
+				HomeCompany: t.company,
+				Home:        t.home,
+				Blocks:      append([]message.Block(nil), t.blocks...),
+			})
 		}
 		return true
 	})

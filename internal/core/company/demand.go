@@ -29,9 +29,14 @@ func SpaceFor(m *message.Message) uint64 {
 	case message.MALLOC, message.RESERVE:
 		return m.Size + 2*message.PageSize
 	case message.RUN:
-		return min(m.RunRequest().Count, message.WindowSize/message.PageSize) * (block.Footprint(m.RunRequest().BlockSize) + 2*message.PageSize)
+		q := m.RunRequest()
+		count := min(q.Count, message.WindowSize/message.PageSize)
+		return count * (block.Footprint(q.BlockSize) + 2*message.PageSize)
 	case message.MAP:
-		return boolToUint(m.Value > message.MapExpire) * message.WindowSize
+		if m.Value > message.MapExpire { // MapCreate and MapChange allocate, and their size is not known here
+			return message.WindowSize
+		}
+		return 0
 	case message.BATCH:
 		return batchSpace(m)
 	case message.CAPACITY:

@@ -3,14 +3,43 @@
 // the same Raft entries and gets the same state and results. To stay deterministic, the package starts no goroutine, reads no clock,
 // never depends on map order, and does I/O only on the readers and writers that it is given.
 //
-//	request ──▶ Precheck ─▶ rejects invalid arguments before they cost an entry, by the same rules as checkArguments
-//	Raft entry ─▶ Apply ─▶ once ─▶ checkArguments ─▶ operation ─▶ Result, the changed addresses, log lines
-//	                        │                            │
-//	                     clients             records   links  space   pages   leases
-//	                 (stored replies)       (extents)  (txn)  (free) (bytes) (caches)
+// Raft snapshots, reads and log entries have one entry point each:
 //
-//	READ, GET, … ─────▶ Read         changes nothing; reads may run concurrently
-//	Snapshot ─▶ WriteTo … Load        the state at one instant; WriteTo may run concurrently with Apply
+//	request ────▶ Precheck            rejects invalid arguments before they cost a log entry
+//	Raft entry ─▶ Apply, ApplyTo      changes the state; returns a Result for each message, changed addresses and keys, log lines
+//	READ, GET, … ▶ Read               changes nothing; reads may run concurrently
+//	Snapshot ───▶ WriteTo … Load      the state at one instant; WriteTo may run concurrently with Apply
+//
+// # From a log entry to its result
+//
+// A log entry is a batch of messages. Every message takes the same first steps, all in apply.go:
+//
+//  1. ApplyTo advances the company's clock by the entry's elapsed time, and calls applyOnce for each message.
+//  2. applyOnce looks for a stored reply (clients.go, replies.go). If the message is a retry, that reply is its result.
+//  3. execute checks the arguments (arguments.go), the caller's access (access.go), whether the company is frozen for a snapshot
+//     (hold.go), and the names that the request relies on (namecheck.go). It then calls the function in the table operations.
+//  4. applyOnce stores the Result for retries, unless it is a transient refusal. The owner makes the reply with Result.AnswerTo.
+//
+// For a MALLOC, step 3 calls malloc (memory.go):
+//
+//  1. fits (capacity.go) checks the capacity. If it is exhausted, outOfMemory tells the client to try another company.
+//  2. takeAddresses (record.go) takes a range from the free addresses, Company.space.
+//  3. insertRecord (record.go) adds the allocation to Company.records. No page is written, because free memory is already zero.
+//  4. logChange (apply.go) reports the address in Applied, and the Result returns it to the client.
+//
+// A put into a table is a CHANGE, a transaction within one company. Its items are a SetKey and any checks. Step 3 calls change
+// (change.go):
+//
+//  1. redirect (placement.go) refuses keys that have moved to another company.
+//  2. applyTime (expiry.go) turns TTLs into deadlines, and removes the expired keys that the items refer to.
+//  3. admitUpdates (update.go) charges the entry's work budget (budget.go), and calls validateItems (change.go). That checks locks
+//     and versions, with validateKeyItem (table.go) for each key.
+//  4. placeNow (table.go) finds an address for the value. Unless it can overwrite the old one, place (keyspace.go) checks the
+//     capacity and allocates.
+//  5. applyItems (change.go) calls setKey (table.go), which issues the next version. setKeyAs writes the value to Company.pages,
+//     updates the index of keys, and reports a KeyChange in Applied. The Result returns the version to the client.
+//
+// A refusal is a Result too. Its text is stored, so it must never change; package refusal rewords it for display.
 //
 // # States of an extent
 //
@@ -37,10 +66,30 @@
 //	COMPANY6  A client's stored replies are numbered within [low, low+MaxWindow). A request with a stored reply changes nothing.
 //
 // Other files state the invariants of transactions (change.go), named allocations (tag.go), the memory of keys and full companies
-// (keyspace.go), and keys with a deadline (expiry.go). Verify checks them all. Package keytree is the index of the keys. placement.go
-// redirects requests for keys that have moved to other companies, and outbound.go hands keys over.
+// (keyspace.go), and keys with a deadline (expiry.go). Verify (verify.go) checks them all.
+//
+// # Other files
+//
+//	spanning.go                       allocations that span companies
+//	run.go                            blocks that are preallocated for a node
+//	lease.go, pagefill.go             leases, under which nodes cache pages
+//	mapping.go, file.go               memory that programs have mapped
+//	bytelock.go, rangelock.go         locks of prepared transactions (those on keys are in table.go)
+//	batch.go                          many small requests in one message
+//	read.go, keyread.go, refresh.go   reads
+//	edit.go, live.go, liveanswer.go   documents
+//	outbound.go, movebatch.go         handing keys over to another company
+//	compact.go                        compaction of the space for values
+//	receipt.go                        the Merkle tree that proves changes
+//	snapshot.go, load.go, codec.go    Raft snapshots (heapsnapshot.go has snapshots of the whole heap)
+//
+// Package keytree is the index of the keys, and package pagestore holds the bytes.
+//
+// # Concurrency
 //
 // Apply and Snapshot need exclusive access. Read, Status, Extent, Extents, Pending, Leader and String may run concurrently.
+//
+// # Further reading
 //
 // The documentation of package message specifies deduplication (section 4), allocations that span companies (5), leases (10) and runs
 // (11). Package leases has the lease table, and docs/design/leases.md has the rules LEASE1 to LEASE7.

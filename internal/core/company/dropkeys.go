@@ -11,14 +11,22 @@ import (
 const (
 	// dropKeysWork is what a DropKeys counts against the budget of its entry, which therefore applies at most four.
 	dropKeysWork = maxEntryWork / 4
-	// The keys of one step must fit into one reply of the change feed, unless they stay out of it.
-	dropKeyBytes, quietDropKeyBytes = message.MaxData / 2, 2 << 20
+	// dropKeyBytes limits the keys that one step deletes, which must fit into one reply of the change feed.
+	dropKeyBytes = message.MaxData / 2
+	// quietDropKeyBytes is the limit for keys that the change feed does not report.
+	quietDropKeyBytes = 2 << 20
 )
 
 // checkDropKeys refuses a DropKeys that is not the last item and the only change of a single-company CHANGE.
 func checkDropKeys(m *message.Message, items []message.Item) *Result {
 	at := slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.DropKeys })
-	if at >= 0 && (m.Op != message.CHANGE || !m.Txn.IsZero() || at != len(items)-1 || slices.ContainsFunc(items[:at], func(x message.Item) bool { return x.Changes() })) {
+	if at < 0 {
+		return nil
+	}
+
+	singleCompany := m.Op == message.CHANGE && m.Txn.IsZero()
+	isLast := at == len(items)-1
+	if !singleCompany || !isLast || slices.ContainsFunc(items[:at], isChange) {
 		return wrong("the deletion of a range must be the last item and the only change of a CHANGE in one company")
 	}
 	return nil
@@ -30,17 +38,21 @@ func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result
 	maxKeyBytes := uint64(quietDropKeyBytes)
 	if !quiet {
 		maxKeyBytes = dropKeyBytes
-		e.Keys = slices.Grow(e.Keys, int(min(c.tables.keys.Count(x.Key, x.Last), message.MaxItems)))
+		expected := min(c.tables.keys.Count(x.Key, x.Last), message.MaxItems)
+		e.Keys = slices.Grow(e.Keys, int(expected))
 	}
 	maxKeyBytes = cmp.Or(uint64(c.thresholds.DropKeyBytes), maxKeyBytes)
+
 	deleted, values := c.tables.keys.DeleteFirst(x.Key, x.Last, maxKeyBytes, func(key []byte, k keytree.Entry) {
-		if c.tables.keyBytes -= keyCost(key); !quiet {
+		c.tables.keyBytes -= keyCost(key)
+		if !quiet {
 			e.Keys = append(e.Keys, KeyChange{Key: string(key), Before: k.Version})
 		}
 	})
 	for _, v := range values {
 		c.freeValue(v)
 	}
+
 	if deleted > 0 {
 		c.tables.dropped.Note(x.Key, e.index)
 		c.logKey(e, m, x.Key[:message.TableID], 0)

@@ -27,8 +27,12 @@ func checkEdit(m *message.Message, items []message.Item) *Result {
 	if at < 0 {
 		return nil
 	}
+
+	singleCompany := m.Op == message.CHANGE && m.Txn.IsZero()
 	for i := range items {
-		if x := &items[i]; i != at && x.Kind != message.CheckKey && x.Kind != message.CheckKeys || m.Op != message.CHANGE || !m.Txn.IsZero() {
+		kind := items[i].Kind
+		allowed := i == at || kind == message.CheckKey || kind == message.CheckKeys
+		if !allowed || !singleCompany {
 			return wrong("an edit is the one change of its CHANGE, in one company, beside checks of keys; in a larger transaction merge it yourself, and set the key")
 		}
 	}
@@ -44,11 +48,13 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if refused := c.chargeWork(e, items); refused != nil {
 		return *refused
 	}
+
 	version, stored := c.valueOf(x.Key)
 	// A client with an idempotency key never acknowledges a reply, and may ask for it again much later, so its stored reply keeps the
 	// hash. For other clients, followers save the time of computing it.
 	keepHash := e.format >= message.DedupFormat && m.Low == 1
-	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, e.NoWaiter && !keepHash)
+	skipHash := e.NoWaiter && !keepHash
+	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, skipHash)
 	done := func(version uint64) Result {
 		reply := message.ChangeReply{Applied: true, Version: version, HasHash: keepHash}
 		if keepHash {
@@ -60,9 +66,11 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 		return done(version)
 	}
 	c.tables.mergeBuf = next
+
+	// A failed check takes precedence over a failed merge.
 	for i := range items {
 		if items[i].Kind != message.EditKey {
-			if refused := c.judgeKey(m, i, &items[i]); refused != nil {
+			if refused := c.validateKeyItem(m, i, &items[i]); refused != nil {
 				return *refused
 			}
 		}
@@ -70,8 +78,12 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if err != nil {
 		return refuse(message.CodeOf(err), "%s", err.Error())
 	}
+
+	// From here on, the edit is a put of the merged document.
 	edit := x.Data
-	x.Kind, x.Data = message.SetKey, next
+	x.Kind = message.SetKey
+	x.Data = next
+
 	// Each edit adds to the document's history, so even a removal can make the stored document larger.
 	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
 	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) { // history must not fill the arenas that locks have opened: KEYS5
@@ -81,12 +93,14 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if refused != nil {
 		return *refused
 	}
+
 	c.applyItems(e, m, items, places)
 	if cap(next) > maxScratch {
 		c.tables.readBuf, c.tables.mergeBuf = nil, nil
 	}
 	change := &e.Keys[len(e.Keys)-1]
-	change.Edit, change.Value = edit, nil // the next edit reuses the memory of the value
+	change.Edit = edit
+	change.Value = nil // the next edit reuses the memory of the value
 	return done(c.tables.newest)
 }
 
@@ -96,7 +110,8 @@ func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
 	if !found {
 		return 0, nil
 	}
-	c.tables.readBuf = slices.Grow(c.tables.readBuf[:0], int(k.Size())+1)[:k.Size()]
+	size := k.Size()
+	c.tables.readBuf = slices.Grow(c.tables.readBuf[:0], int(size)+1)[:size] // not nil, even for an empty value
 	c.pages.ReadAt(c.off(k.At), c.tables.readBuf)
 	return k.Version, c.tables.readBuf
 }
@@ -106,11 +121,13 @@ func (c *Company) restoreReport(m *message.Message, r *Result) {
 	if m.Op != message.CHANGE || r.Code != message.Done || !m.Txn.IsZero() {
 		return
 	}
+
 	items, err := message.ParseItems(m.Data)
 	at := editIndex(items)
 	if err != nil || at < 0 || c.usage().reports >= maxEntryReports { // BUDGET2
 		return
 	}
+
 	version, stored := c.valueOf(items[at].Key)
 	c.usage().reports += len(stored)
 	r.Data = RepeatedReport(r.View().ChangeReply(), stored, version, items[at].Data)

@@ -13,14 +13,16 @@ type endedTxn struct {
 	txn   message.Txn
 	clock uint64 // the company's clock when it ended
 	seq   uint64 // insertion order, because several can end at the same clock
-	// version is that of the last key that its COMMITPREPARED set here, from format 7 on. The first COMMITPREPARED may not be its client's.
+	// version is the version of the last key that its COMMITPREPARED set here, from format 7 on. It is kept because the first
+	// COMMITPREPARED may not have come from the transaction's client.
 	version uint64
 }
 
+// endedTxns is the set of tombstones.
 type endedTxns struct {
 	byTxn ordered.Tree[endedTxn]
 	byAge ordered.Tree[endedTxn]
-	next  uint64
+	next  uint64 // the next endedTxn.seq
 }
 
 func newEnded() endedTxns {
@@ -40,6 +42,7 @@ func (s *endedTxns) add(txn message.Txn, clock uint64) bool {
 	if s.byTxn.Len() >= MaxEnded {
 		s.forgetOldest()
 	}
+
 	x := endedTxn{txn: txn, clock: clock, seq: s.next}
 	s.next++
 	s.byTxn.ReplaceOrInsert(x)

@@ -43,7 +43,8 @@ func hasTTL(items []message.Item) bool {
 func setDeadlines(items []message.Item, now uint64) {
 	for i := range items {
 		if x := &items[i]; x.TTL != 0 {
-			x.Deadline = min(min(now, message.LastDeadline)+x.TTL, message.LastDeadline)
+			start := min(now, message.LastDeadline)
+			x.Deadline = min(start+x.TTL, message.LastDeadline)
 		}
 	}
 }
@@ -56,15 +57,16 @@ func (c *Company) extendKey(x *message.Item) {
 	}
 }
 
-// pinnedBy returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. The range lock of a listing does not
-// count. It relies on no key, and the listing's own reads wait for expired keys to go.
-func (c *Company) pinnedBy(key string) (p *preparedTxn) {
+// expiryBlocker returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. The range lock of a listing does not
+// count, because it relies on no key, and the listing's own reads wait until expired keys are removed.
+func (c *Company) expiryBlocker(key string) (p *preparedTxn) {
 	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(l keyLock) bool {
 		p = l.owner
 		return false
 	})
 	ordered.Ascend(c.tables.ranges, func(l keyLock) bool {
-		if p == nil && !l.readsNothing && l.from <= key && key < l.before {
+		covers := l.from <= key && key < l.before
+		if p == nil && covers && !l.readsNothing {
 			p = l.owner
 		}
 		return p == nil && l.from <= key
@@ -75,7 +77,7 @@ func (c *Company) pinnedBy(key string) (p *preparedTxn) {
 // overdueIn lists up to limit overdue keys that an item refers to. In a range, they do not count toward the item's size.
 func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []string) {
 	switch {
-	case x.Length() > 0:
+	case x.Length() > 0: // it refers to bytes
 	case x.Kind == message.CheckKeys:
 		left := x.Size
 		c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
@@ -101,40 +103,50 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 // keys that they refer to (EXPIRY2). Those stay removed even if the request is then refused.
 func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) *Result {
 	if e.now == 0 && hasTTL(items) {
-		r := refuse(message.Retry, "the leader of company %s does not support expiring keys yet; nothing was changed; try again", c.cfg.ID)
+		r := refuse(message.Retry, "the leader of company %s does not support expiring keys yet; nothing was changed; try again",
+			c.cfg.ID)
 		return &r
 	}
+
 	setDeadlines(items, e.now)
 	if !c.anyOverdue(e.now) {
 		return nil
 	}
+
 	// Finding overdue keys walks the ranges, so the budget must allow the request first. admit charges one that proceeds.
 	work, refused := c.checkBudget(e, items)
-	if refused == nil {
-		if refused = c.removeOverdue(e, items); refused != nil {
-			c.usage().work += work
-		}
+	if refused != nil {
+		return refused
+	}
+	refused = c.removeOverdue(e, items)
+	if refused != nil {
+		c.usage().work += work
 	}
 	return refused
 }
 
+// reapBatch is the most expired keys that one request removes.
 func (c *Company) reapBatch() int { return cmp.Or(c.thresholds.ReapKeys, message.ReapBatch) }
 
+// removeOverdue removes the overdue keys that items refer to. It refuses if one is locked, or if the ranges have too many.
 func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 	budget := c.reapBatch() // for ranges; single keys are bounded by the number of items
 	for i := range items {
 		due := c.overdueIn(&items[i], e.now, budget)
 		for _, key := range due {
-			if p := c.pinnedBy(key); p != nil {
+			if p := c.expiryBlocker(key); p != nil {
 				return keyConflict(p)
 			}
 			c.removeExpired(e, []byte(key))
 		}
+
 		if items[i].Kind != message.CheckKeys {
 			continue
 		}
-		if budget -= len(due); budget == 0 {
-			r := refuse(message.Busy, "company %s is removing expired keys that the transaction has read; nothing was changed; try again", c.cfg.ID)
+		budget -= len(due)
+		if budget == 0 {
+			r := refuse(message.Busy, "company %s is removing expired keys that the transaction has read; nothing was changed; try again",
+				c.cfg.ID)
 			return &r
 		}
 	}
@@ -149,8 +161,9 @@ func (c *Company) removeExpired(e *entry, key []byte) {
 // checkReap requires the items of a REAP to be removals that name a version and a deadline.
 func (Config) checkReap(m *message.Message) *Result {
 	items, err := message.ParseItems(m.Data)
-	if err != nil || len(items) == 0 || len(items) > message.ReapBatch ||
-		slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind != message.DropKey || x.Deadline == 0 }) {
+	isInvalid := func(x message.Item) bool { return x.Kind != message.DropKey || x.Deadline == 0 }
+	validCount := len(items) > 0 && len(items) <= message.ReapBatch
+	if err != nil || !validCount || slices.ContainsFunc(items, isInvalid) {
 		return wrong("REAP requires 1 to %d removals, each with a version and a deadline", message.ReapBatch)
 	}
 	return nil
@@ -162,11 +175,17 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	for i := range items {
 		x := &items[i]
 		k, found := c.tables.keys.Find(x.Key)
-		if found && (plantedBlindExpiry || k.Version == x.Version && k.Deadline() == x.Deadline) && c.pinnedBy(string(x.Key)) == nil {
+		if !found {
+			continue
+		}
+
+		unchanged := k.Version == x.Version && k.Deadline() == x.Deadline
+		if (unchanged || plantedBlindExpiry) && c.expiryBlocker(string(x.Key)) == nil {
 			c.removeExpired(e, x.Key)
 			r.Value++
 		}
 	}
+
 	if r.Value > 0 {
 		c.log(e, m, 0, 0)
 		c.noteChange(m.Op, 0)
@@ -184,16 +203,19 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 		}
 		maxKeys = 1 // it will be refused, but only entries advance the clock that ends an abandoned hold (HOLD4)
 	}
+
 	n := 0
 	c.tables.keys.Overdue(now, func(key []byte, k keytree.Entry) bool {
 		switch {
-		case c.pinnedBy(string(key)) != nil:
+		case c.expiryBlocker(string(key)) != nil:
 			return true
 		case n%c.reapBatch() == 0:
 			reaps = append(reaps, message.New(message.REAP))
 		}
+
 		m := reaps[len(reaps)-1]
-		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: key, Version: k.Version, Deadline: k.Deadline()})
+		drop := message.Item{Kind: message.DropKey, Key: key, Version: k.Version, Deadline: k.Deadline()}
+		m.Data = message.AppendItem(m.Data, &drop)
 		n++
 		return n < maxKeys
 	})
@@ -206,11 +228,13 @@ func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
 	if c.anyOverdue(now) && c.meetsOverdue(m, now) {
 		return nil
 	}
+
 	a := c.Read(m)
 	switch {
 	case m.Op == message.GET && Deadline(a) != 0:
 		got := a.GetReply()
-		got.Live, got.LeftMS = false, Deadline(a)-now
+		got.Live = false
+		got.LeftMS = Deadline(a) - now
 		message.Set(a, got)
 	case m.Op == message.SCAN && c.NextDeadline() != 0:
 		page := a.ScanPage()
@@ -232,6 +256,7 @@ func (c *Company) meetsOverdue(m *message.Message, now uint64) bool {
 	case message.SCAN, message.LOOK, message.REFRESH:
 		items, _ = message.ParseItems(m.Data) // Read refuses malformed items
 	}
+
 	if m.Op == message.SCAN && message.ScanMode(m.Value) == message.ScanTotal && len(items) == 1 {
 		return c.tables.keys.HasOverdue(items[0].Key, items[0].Last, now)
 	}

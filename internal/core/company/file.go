@@ -23,8 +23,10 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 	if m.Value == message.MapChange {
 		return c.changeFile(e, m, s)
 	}
+
 	if c.maps.Len() >= message.MaxMappings {
-		return refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some", c.cfg.ID, c.maps.Len())
+		return refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some",
+			c.cfg.ID, c.maps.Len())
 	}
 	if !c.fits(e, message.PageSize) {
 		return c.outOfMemory(e, message.PageSize)
@@ -33,6 +35,7 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 	if !ok {
 		return c.outOfMemory(e, message.PageSize)
 	}
+
 	if e.format < message.ScratchFormat {
 		s.File.Reserve = 0
 	}
@@ -40,6 +43,7 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 	return c.storeFile(e, m, coherence.Create(a, e.index, s.Member.Node, *s.File))
 }
 
+// changeFile applies MapChange, which changes the attributes of a File, and resizes its allocation in place.
 func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Result {
 	old, refused := c.mappingFor(e, m, s)
 	if refused != nil {
@@ -49,18 +53,29 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	if x == old {
 		return mappingResult(x)
 	}
-	off, from, to := c.off(x.Address), old.Attributes().Size, x.File.Size
-	before, after, kept := block.Footprint(old.Size), block.Footprint(x.Size), min(from, to)
-	switch next, _ := c.space.Contains(x.Address + message.Addr(before)); {
+
+	off := c.off(x.Address)
+	oldFileSize, newFileSize := old.Attributes().Size, x.File.Size
+	oldFootprint, newFootprint := block.Footprint(old.Size), block.Footprint(x.Size)
+	kept := min(oldFileSize, newFileSize) // the bytes that keep their contents
+
+	// The allocation can grow only into the free pages that follow it.
+	next, _ := c.space.Contains(x.Address + message.Addr(oldFootprint))
+	maxFootprint := oldFootprint + next.Size&^pageMask
+	grows := newFootprint > oldFootprint
+	switch {
 	case coherence.Exhausted(old):
-		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`", x.Address, x.Address)
-	case after > before && !c.fits(e, after-before), x.Scratch() && x.Size > x.Reserve:
+		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`",
+			x.Address, x.Address)
+	case grows && !c.fits(e, newFootprint-oldFootprint), x.Scratch() && x.Size > x.Reserve:
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s by %s: its company %s has %s free; free some memory, or start the cluster with a larger `--memory`",
-			x.Address, message.SizeText(after-before), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
-	case after > before+next.Size&^pageMask:
+			x.Address, message.SizeText(newFootprint-oldFootprint),
+			c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
+	case newFootprint > maxFootprint:
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s to %s: the next allocation limits it to %s; copy it to a new object",
-			x.Address, message.SizeText(to), message.SizeText(before+next.Size&^pageMask))
+			x.Address, message.SizeText(newFileSize), message.SizeText(maxFootprint))
 	}
+
 	last := min(kept, old.Size-1) // leases and transactions on the last page depend on the size
 	if refused := c.checkLocksAndLeases(&message.Message{Op: m.Op}, off+last, old.Size-last); refused != nil {
 		return *refused
@@ -68,14 +83,17 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	if refused := c.checkLoans(m.Op, off+recall, old.Size-recall, message.NotLent); refused != nil {
 		return *refused
 	}
-	if from != to {
-		c.pages.Zero(off+kept, before-kept)
+
+	if oldFileSize != newFileSize {
+		c.pages.Zero(off+kept, oldFootprint-kept)
 	}
 	r, _ := c.recordContaining(x.Address)
-	if !c.space.Resize(c.extentOf(r), after) {
+	if !c.space.Resize(c.extentOf(r), newFootprint) {
 		c.noteDefect("COMPANY1: cannot resize %s", c.extentOf(r))
 	}
-	r.size, c.used, c.charged = x.Size, c.used-r.size+x.Size, c.charged-before+after
+	c.used = c.used - r.size + x.Size
+	c.charged = c.charged - oldFootprint + newFootprint
+	r.size = x.Size
 	c.records.ReplaceOrInsert(r)
 	return c.storeFile(e, m, x)
 }

@@ -13,7 +13,8 @@ import (
 
 // RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys. ok is false before format 7.
 func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
-	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.format7
+	set := &c.clients.evicted
+	return set.Replies.Window(c.clock), set.Keys.Window(c.clock), c.clients.format7
 }
 
 // NoteLostReplies is called after a recovery, which may have lost any recent reply (EVICTED5).
@@ -27,11 +28,13 @@ func (s *Snapshot) writeFormat7(w *writer) {
 	for _, c := range s.clients {
 		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))
 	}
+
 	w.text(string(s.evicted.Append(nil)))
 	ordered.Ascend(s.ended, func(x endedTxn) bool {
 		w.num(x.version)
 		return w.err == nil
 	})
+
 	w.num(s.live.term, s.live.open.Before, s.live.open.Version, uint64(len(s.live.lost)))
 	for _, x := range s.live.lost {
 		w.num(x.Before, x.Version)
@@ -42,20 +45,30 @@ func (c *Company) loadFormat7(r *reader) {
 	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
 		x := e.Value.(*client)
 		x.since = evicted.Horizon(r.num(c.clock+1, "horizon of a client"))
-		x.attempt = message.Attempt{Key: r.num(math.MaxUint64, "key of a client"), ID: uint32(r.num(math.MaxUint32, "attempt of a client"))}
+		x.attempt = message.Attempt{
+			Key: r.num(math.MaxUint64, "key of a client"),
+			ID:  uint32(r.num(math.MaxUint32, "attempt of a client")),
+		}
 	}
+
 	set, err := evicted.Parse([]byte(r.text(evicted.MaxEncoded, "record of evicted replies")), c.clock)
 	r.check(err)
-	c.clients.format7, c.clients.evicted = true, set
+	c.clients.format7 = true
+	c.clients.evicted = set
+
 	ordered.Ascend(ordered.Clone(c.ended.byAge), func(x endedTxn) bool {
 		c.ended.setVersion(x.txn, r.num(math.MaxUint64, "version of an ended transaction"))
 		return r.err == nil
 	})
-	versions := func() versionGap {
-		return versionGap{r.num(math.MaxUint64, "start of a gap"), r.num(math.MaxUint64, "end of a gap")}
+
+	readGap := func() versionGap {
+		return versionGap{
+			Before:  r.num(math.MaxUint64, "start of a gap"),
+			Version: r.num(math.MaxUint64, "end of a gap"),
+		}
 	}
-	c.live = liveLog{term: r.num(math.MaxUint64, "term of a write-back"), open: versions()}
+	c.live = liveLog{term: r.num(math.MaxUint64, "term of a write-back"), open: readGap()}
 	for range r.num(maxGaps, "number of gaps") {
-		c.live.lost = append(c.live.lost, versions())
+		c.live.lost = append(c.live.lost, readGap())
 	}
 }

@@ -19,9 +19,19 @@ type MapSource struct {
 // MapSource captures the extents in bounded time. Like Snapshot, it needs exclusive access to the company.
 func (c *Company) MapSource(format int) *MapSource {
 	return &MapSource{
-		figures: heapmap.Map{Allocations: c.count, TableBytes: c.Stored(), LargestFree: c.largestAllocation(format), Last: c.lastOperation},
-		extents: &Company{cfg: c.cfg, records: ordered.Clone(c.records), links: ordered.Clone(c.links), tags: c.tags.clone()},
-		heads:   c.heads(),
+		figures: heapmap.Map{
+			Allocations: c.count,
+			TableBytes:  c.Stored(),
+			LargestFree: c.largestAllocation(format),
+			Last:        c.lastOperation,
+		},
+		extents: &Company{
+			cfg:     c.cfg,
+			records: ordered.Clone(c.records),
+			links:   ordered.Clone(c.links),
+			tags:    c.tags.clone(),
+		},
+		heads: c.heads(),
 	}
 }
 
@@ -34,11 +44,13 @@ func (c *Company) heads() map[message.Addr][]byte {
 	if c.count > heapmap.SmallHeap || c.records.Len() > maxHeadScan {
 		return nil
 	}
+
 	heads := map[message.Addr][]byte{}
 	ordered.Ascend(c.records, func(r record) bool {
 		if r.isAllocation() {
 			m := message.New(message.READ)
-			m.Address, m.Size = c.addr(r.at), min(c.backed(r), heapmap.HeadSize)
+			m.Address = c.addr(r.at)
+			m.Size = min(c.backed(r), heapmap.HeadSize)
 			if a := c.Read(m); a.Status == message.Done {
 				heads[m.Address] = a.Data
 			}
@@ -50,7 +62,10 @@ func (c *Company) heads() map[message.Addr][]byte {
 
 // Map walks all records. It may run concurrently with Apply.
 func (s *MapSource) Map() heapmap.Map {
-	c, m, b := s.extents, s.figures, heapmap.NewBuilder(heapmap.MaxRanges)
+	c := s.extents
+	m := s.figures
+	b := heapmap.NewBuilder(heapmap.MaxRanges)
+
 	end := c.cfg.firstAddr()
 	tag := c.nextName(0)
 	ordered.Ascend(c.records, func(r record) bool {
@@ -58,6 +73,7 @@ func (s *MapSource) Map() heapmap.Map {
 		if gap := uint64(x.Address - end); gap > 0 {
 			b.Add(heapmap.Range{Address: end, Length: gap, Contents: heapmap.Contents{Holes: 1, HoleBytes: gap}})
 		}
+
 		if tag.At < r.at {
 			tag = c.nextName(r.at)
 		}
@@ -67,6 +83,7 @@ func (s *MapSource) Map() heapmap.Map {
 		if r.state != message.Tabled { // what remains of Stored belongs to the tables
 			m.TableBytes = remaining(m.TableBytes, c.backed(r))
 		}
+
 		x.Head = s.heads[x.Address]
 		b.Add(x)
 		end = x.End()
@@ -86,6 +103,7 @@ func (c *Company) nextName(from uint32) nameTag {
 	return next
 }
 
+// rangeOf describes a record for the heap map.
 func (c *Company) rangeOf(r record) heapmap.Range {
 	x := heapmap.Range{Address: c.addr(r.at), Length: block.Footprint(r.size)}
 	switch {
@@ -94,7 +112,9 @@ func (c *Company) rangeOf(r record) heapmap.Range {
 	case r.state == message.Reserved || !r.live():
 		x.ReservedBytes = x.Length
 	default:
-		x.State, x.Blocks, x.BlockBytes = r.state, 1, c.backed(r)
+		x.State = r.state
+		x.Blocks = 1
+		x.BlockBytes = c.backed(r)
 		if r.linked() {
 			link := c.linkAt(r.at)
 			x.Home, x.Parts = link.home, link.blocks

@@ -31,63 +31,81 @@ type ChunkCache struct {
 	pages image.WrittenPages
 }
 
-// WriteChunks writes the company's part of a heap snapshot as a chunk tree, and returns the root. It omits what is specific to one log or to
-// running processes, such as the index, the leader and leases. Preallocated blocks that a node may have handed out become allocated,
-// and the others free. So owners at the same index write the same tree, and a restored company can start from it. WriteChunks may run
-// concurrently with Apply.
-func (s *Snapshot) WriteChunks(sink image.Sink, drawn *ChunkCache) (image.Name, SnapshotRoot, error) {
-	plain, im := s.forHeapSnapshot(), SnapshotRoot{Company: s.cfg.ID}
+// WriteChunks writes the company's part of a heap snapshot as a chunk tree, and returns the root. It omits what is specific to one
+// log or to running processes, such as the index, the leader and leases. Preallocated blocks that a node may have handed out become
+// allocated, and the others free. So owners at the same index write the same tree, and a restored company can start from it.
+// WriteChunks may run concurrently with Apply.
+func (s *Snapshot) WriteChunks(sink image.Sink, cache *ChunkCache) (image.Name, SnapshotRoot, error) {
+	plain := s.forHeapSnapshot()
+	root := SnapshotRoot{Company: s.cfg.ID}
 	ordered.Ascend(plain.records, func(r record) bool {
 		if r.isAllocation() {
-			im.Allocations++
-			im.Size += r.size
+			root.Allocations++
+			root.Size += r.size
 		}
 		return true
 	})
-	err := plain.writeStateChunks(sink, drawn, &im)
+
+	err := plain.writeStateChunks(sink, cache, &root)
 	if err == nil {
-		im.Memory, im.Pages, err = image.WritePages(sink, plain.pages, &drawn.pages)
+		root.Memory, root.Pages, err = image.WritePages(sink, plain.pages, &cache.pages)
 	}
 	if err != nil {
 		return image.Name{}, SnapshotRoot{}, err
 	}
-	name, err := image.Put(sink, im.Piece())
-	return name, im, err
+
+	name, err := image.Put(sink, root.Piece())
+	return name, root, err
 }
 
 // writeStateChunks writes everything but the pages as a stream. From format 6 on, the keys are a subtree: see SnapshotRoot.Keys.
-func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *ChunkCache, im *SnapshotRoot) error {
+func (s *Snapshot) writeStateChunks(sink image.Sink, cache *ChunkCache, root *SnapshotRoot) error {
 	stream := image.NewStream(sink)
 	w := &writer{out: stream, stream: stream}
 	var parts []image.Name
-	add := func(name image.Name, err error) { parts, w.err = append(parts, name), cmp.Or(w.err, err) }
+	add := func(name image.Name, err error) {
+		parts = append(parts, name)
+		w.err = cmp.Or(w.err, err)
+	}
+
+	// The subtree of keys interrupts the stream, so the state has three parts: before the keys, the keys, and after them.
 	if !s.oneStream && s.keys.Len() > 0 {
-		im.Keys = uint64(s.keys.Len())
+		root.Keys = uint64(s.keys.Len())
 		w.keys = func() {
 			add(stream.End())
-			add(s.keys.Write(sink, &drawn.keys))
+			add(s.keys.Write(sink, &cache.keys))
 			*stream = *image.NewStream(sink)
 		}
 	}
 	s.writeState(w)
-	if add(stream.End()); w.err == nil && len(parts) > 1 {
+	add(stream.End())
+
+	if w.err == nil && len(parts) > 1 {
 		add(image.Put(sink, image.ListPiece{Names: parts}.Piece()))
 	}
-	im.State = parts[len(parts)-1]
+	root.State = parts[len(parts)-1]
 	return w.err
 }
 
 // forHeapSnapshot returns a copy of s without the state that a heap snapshot omits.
 func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p := *s
-	p.index, p.leader, p.leases, p.hold = 0, leaderInfo{node: message.NoNode}, leases.New(), hold{}
+	p.index = 0
+	p.leader = leaderInfo{node: message.NoNode}
+	p.leases = leases.New()
+	p.hold = hold{}
 	p.omitScratch()
-	p.maps, p.evicted = newMaps(), nil
+	p.maps = newMaps()
+	p.evicted = nil
 	p.omitPendingNames()
-	p.runs, p.settled, p.lastRun = ordered.New(runLess), ordered.New(settledLess), 0
+	p.runs = ordered.New(runLess)
+	p.settled = ordered.New(settledLess)
+	p.lastRun = 0
 	if s.runs.Len() == 0 {
 		return &p
 	}
+
+	// The runs are gone, so their open blocks become ordinary allocations, and their other blocks are freed.
 	p.records = ordered.Clone(p.records)
 	ordered.Ascend(s.runs, func(x *run) bool {
 		for i, at := range x.blocks[x.next:] {
@@ -104,11 +122,12 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	return &p
 }
 
-// omitScratch removes the heaps of jobs, of which the company has only the pages that somebody has asked for.
+// omitScratch removes the heaps of jobs. The company has only those of their pages that have been requested from it.
 func (s *Snapshot) omitScratch() {
 	ordered.Ascend(s.maps, func(x *message.Mapping) bool {
 		if off := uint64(x.Address - s.cfg.Base); x.Scratch() {
-			s.records, s.tags = ordered.Clone(s.records), s.tags.clone()
+			s.records = ordered.Clone(s.records)
+			s.tags = s.tags.clone()
 			s.records.Delete(record{at: uint32(off / message.Alignment)})
 			s.tags.End(uint32(off / message.Alignment))
 			s.pages = s.pages.Without(off/message.PageSize, uint64(x.Pages()))

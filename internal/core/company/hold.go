@@ -41,6 +41,7 @@ func (c *Company) checkHold(m *message.Message) *Result {
 	if c.hold.token == 0 {
 		return nil
 	}
+
 	switch m.Op {
 	case message.SNAP, message.TERM, message.RELEASE, message.EXPIRE:
 		return nil
@@ -48,7 +49,8 @@ func (c *Company) checkHold(m *message.Message) *Result {
 		if m.Value == message.MapJoin || m.Value == message.MapExpire || m.Value == message.MapReturn {
 			return nil
 		}
-		if x := c.Mapping(m.Address); x != nil && x.Scratch() && (m.Value == message.MapLend || m.Value == message.MapSave || m.Value == message.MapChange) {
+		usesPages := m.Value == message.MapLend || m.Value == message.MapSave || m.Value == message.MapChange
+		if x := c.Mapping(m.Address); x != nil && x.Scratch() && usesPages {
 			return nil
 		}
 	case message.LEASE:
@@ -60,20 +62,23 @@ func (c *Company) checkHold(m *message.Message) *Result {
 			return nil
 		}
 	}
-	r := refuse(message.Busy, "writes to company %s are paused for a snapshot; nothing was changed; try again shortly", c.cfg.ID)
+
+	r := refuse(message.Busy, "writes to company %s are paused for a snapshot; nothing was changed; try again shortly",
+		c.cfg.ID)
 	r.Token = c.hold.token
 	return &r
 }
 
-// snap applies SNAP.
+// snap applies SNAP. Its Value is the step: begin a hold, capture the company, or release the hold.
 func (c *Company) snap(e *entry, m *message.Message) Result {
-	is := c.hold.token != 0
+	held := c.hold.token != 0
 	switch {
-	case is && c.hold.token != m.Token:
+	case held && c.hold.token != m.Token:
 		r := refuse(message.Busy, "another snapshot of company %s is in progress; nothing was changed; try again shortly", c.cfg.ID)
 		r.Token = c.hold.token
 		return r
-	case m.Value == message.SnapHold && !is:
+
+	case m.Value == message.SnapHold && !held:
 		if refused := c.checkWriteBacks(m); refused != nil {
 			return *refused
 		}
@@ -81,12 +86,18 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		if m.Length > 0 {
 			c.hold.until = c.clock + m.Length
 		}
+
 	case m.Value == message.SnapRelease:
 		c.hold = hold{}
-	case !is:
-		return refuse(message.Stale, "the hold of company %s has ended, so it may have changed since; nothing was done, hold it again", c.cfg.ID)
+
+	case !held:
+		return refuse(message.Stale, "the hold of company %s has ended, so it may have changed since; nothing was done, hold it again",
+			c.cfg.ID)
+
 	case m.Value != message.SnapHold && c.prepared.Len() > 0: // HOLD5
-		return refuse(message.Stale, "%d transactions that company %s has pledged have not ended; nothing was done, end them and hold it again", c.prepared.Len(), c.cfg.ID)
+		return refuse(message.Stale, "%d transactions that company %s has pledged have not ended; nothing was done, end them and hold it again",
+			c.prepared.Len(), c.cfg.ID)
+
 	case m.Value == message.SnapCapture || m.Value == message.SnapCaptureHeld:
 		if m.Value == message.SnapCapture {
 			c.hold = hold{}
@@ -96,6 +107,7 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		e.Cuts = append(e.Cuts, cut)
 		c.log(e, m, 0, 0)
 	}
+
 	e.Held = true
 	return WithView(Result{}, message.SnapReply{Step: m.Value, Token: m.Token, Prepared: uint64(c.prepared.Len())})
 }
@@ -108,8 +120,10 @@ func (c *Company) checkWriteBacks(m *message.Message) *Result {
 			return c.mappingConflict(m.Op, x, Closing)
 		}
 	}
-	if refused := c.checkLoans(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base), message.LentToRead); refused != nil {
+
+	window := uint64(c.cfg.Limit - c.cfg.Base)
+	if refused := c.checkLoans(m.Op, 0, window, message.LentToRead); refused != nil {
 		return refused
 	}
-	return c.checkLeases(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize, func(l leases.Lease) bool { return l.WriteBack })
+	return c.checkLeases(m.Op, 0, window/message.PageSize, func(l leases.Lease) bool { return l.WriteBack })
 }

@@ -19,15 +19,18 @@ func (c *Company) get(m *message.Message) *message.Message {
 		r.Index = c.index
 		return r.Answer(m)
 	}
+
 	var x Result
 	k, found := c.tables.keys.Find(m.Data)
 	if !found {
 		newest, index := c.absentVersion(m.Data)
 		x = WithView(Result{Index: index}, message.GetReply{Newest: newest})
 	} else {
-		x = WithView(Result{Index: c.index, Address: k.At}, message.GetReply{Version: k.Version, Type: k.Kind, Size: k.Size()})
+		reply := message.GetReply{Version: k.Version, Type: k.Kind, Size: k.Size()}
+		x = WithView(Result{Index: c.index, Address: k.At}, reply)
 		x.Token = k.Deadline() // see Deadline
 	}
+
 	a := x.Answer(m)
 	if found && k.Size() > 0 {
 		a.Data = c.copyValue(k)
@@ -44,21 +47,30 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	if a := c.redirectRead(m, items); a != nil {
 		return a
 	}
-	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
+	x := &items[0]
+	a := (&Result{Index: c.index}).Answer(m)
+
 	// Only a drop, which scans to the end of all key spaces, may see what is left of its table.
-	if len(x.Key) > message.TableID && len(x.Last) > message.TableID && x.Last[message.TableID] != 0xff && c.isDropped(x.Key) {
+	withinTable := len(x.Key) > message.TableID && len(x.Last) > message.TableID && x.Last[message.TableID] != 0xff
+	if withinTable && c.isDropped(x.Key) {
 		return m.Answer(message.Missing, "the table or namespace has been dropped; run `kv tables` to list the others")
 	}
+
 	var stop []byte
 	if message.ScanMode(m.Value) != message.ScanTotal {
-		read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }
-		stop = keytree.Scan(keytree.Source{Range: c.tables.keys.Range, Read: read, MaxRows: uint64(c.thresholds.ReplyRows)}, m, x, a)
+		source := keytree.Source{
+			Range:   c.tables.keys.Range,
+			Read:    func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) },
+			MaxRows: uint64(c.thresholds.ReplyRows),
+		}
+		stop = keytree.Scan(source, m, x, a)
 	} else if refused := c.checkKeyLocks(m, x); refused != nil && m.Size != 0 {
 		refused.Index = c.index
 		return refused.Answer(m)
 	} else {
 		c.tables.keys.Total(x, c.tables.dropped.Last(x, c.index), a)
 	}
+
 	c.markKeysInDoubt(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
 	return a
 }
@@ -75,8 +87,10 @@ func (c *Company) markKeysInDoubt(a *message.Message, from, before string) {
 	}
 	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, note)
 	c.rangeLocks(from, before, note)
+
 	if len(doubts) > 0 {
-		a.Status, a.Text = message.Retry, "the keys are locked by a prepared transaction; try again"
+		a.Status = message.Retry
+		a.Text = "the keys are locked by a prepared transaction; try again"
 	}
 }
 
@@ -101,5 +115,8 @@ func (c *Company) ViewKeys(x *message.Item) (*KeyView, *Result) {
 	if refused := c.checkKeyLocks(new(message.Message), x); refused != nil {
 		return nil, refused
 	}
-	return keytree.NewView(c.tables.keys.Snapshot(), x.Key, x.Last, c.pages.Snapshot(), c.cfg.Base, c.thresholds.ReplyRows), nil
+
+	keys := c.tables.keys.Snapshot()
+	pages := c.pages.Snapshot()
+	return keytree.NewView(keys, x.Key, x.Last, pages, c.cfg.Base, c.thresholds.ReplyRows), nil
 }

@@ -20,7 +20,7 @@ import (
 //	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve. From format 8 on, the
 //	    change that crosses it still completes.
 //	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see moveExempt.
-//	KEYS5  From format 8 on, so is a change that only coordinates. The number and size of such keys bound it: see coordinates.
+//	KEYS5  From format 8 on, so is a change that only coordinates. The number and size of such keys bound it: see onlyCoordinates.
 //
 // All figures derive from the keys, the arenas and the prepared transactions, so a replica that loads a snapshot has the same.
 
@@ -83,7 +83,9 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 			continue
 		}
 		key := string(x.Key)
-		if changes[key]++; changes[key] > 1 {
+
+		changes[key]++
+		if changes[key] > 1 {
 			continue
 		}
 		if x.Kind == message.SetKey {
@@ -101,6 +103,7 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 // place finds space for all values that items set, or for none. exempt, which may be nil, reports whether the change is to be
 // accepted although it grows the data. It is called only if the change does not fit.
 func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]message.Addr, *Result) {
+	// First, try to place the values within the capacity. Before format 6, there is no other way.
 	places, failed := c.placeValues(items, c.fitsPages, nil)
 	if e.format < message.KeyCostsFormat {
 		if failed != nil {
@@ -109,6 +112,8 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 		}
 		return places, nil
 	}
+
+	// The keys must fit too: KEYS1.
 	var keys uint64 // as if all were new, which saves looking them up while there is plenty of space
 	for i := range items {
 		if items[i].Kind == message.SetKey {
@@ -122,35 +127,48 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	if failed == nil && c.inUse()+uint64(max(g.keys, 0)) <= c.pageBudget() {
 		return places, nil
 	}
+
+	// The company is full. Start again, and decide how far the change may exceed the capacity.
 	c.unplace(items, places)
 	// The reserve bounds the pages. Without this bound, a client could keep trading edit history, which is exempt, for keys.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
-	fits := c.fitsReserve
-	if moveExempt(items) || e.format >= message.LockReserveFormat && c.coordinates(items) {
-		fits = func(uint64) bool { return true }
-	} else if (g.total() > 0 || tooManyKeys) && (exempt == nil || !exempt()) {
+	grows := g.total() > 0 || tooManyKeys
+	unlimited := func(uint64) bool { return true }
+	fits := c.fitsReserve // KEYS3
+	switch {
+	case moveExempt(items): // KEYS4
+		fits = unlimited
+	case e.format >= message.LockReserveFormat && c.onlyCoordinates(items): // KEYS5
+		fits = unlimited
+	case grows && (exempt == nil || !exempt()):
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
-	} else if e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize) {
-		fits = func(uint64) bool { return true } // with their padding, the values of one transaction can exceed the whole reserve
+	case e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize):
+		fits = unlimited // with their padding, the values of one transaction can exceed the whole reserve
 	}
-	places, failed = c.placeValues(items, fits, func(i int) bool { // KEYS2
+
+	overwrite := func(i int) bool { // KEYS2
 		return changes[string(items[i].Key)] == 1 && c.fitsInPlace(&items[i])
-	})
+	}
+	places, failed = c.placeValues(items, fits, overwrite)
 	if failed != nil {
 		return nil, c.full(e, "has to move", uint64(len(failed.Data)))
 	}
 	return places, nil
 }
 
-// coordinates reports whether the only change of items sets a lock, or the one note that a pager keeps for its namespace. The state
+// onlyCoordinates reports whether the only change of items sets a lock, or the one note that a pager keeps for its namespace. The state
 // has no counter for them, so a lock that is released or expires always makes space for another.
-func (c *Company) coordinates(items []message.Item) bool {
-	checks, x := items[:len(items)-1], &items[len(items)-1]
-	if x.Kind != message.SetKey || len(x.Key)+len(x.Data) > maxLockSize || slices.ContainsFunc(checks, func(y message.Item) bool { return y.Changes() }) {
+func (c *Company) onlyCoordinates(items []message.Item) bool {
+	earlier, x := items[:len(items)-1], &items[len(items)-1]
+	setsSmallKey := x.Kind == message.SetKey && len(x.Key)+len(x.Data) <= maxLockSize
+	if !setsSmallKey || slices.ContainsFunc(earlier, isChange) {
 		return false
 	}
-	if locks := append([]byte(message.LockTable), message.TableKeys); bytes.HasPrefix(x.Key, locks) {
-		return c.tables.keys.Count(locks, append([]byte(message.LockTable), message.TableKeys+1)) < message.ReservedLocks
+
+	locks := append([]byte(message.LockTable), message.TableKeys) // the prefix of the keys of all locks
+	if bytes.HasPrefix(x.Key, locks) {
+		afterLocks := append([]byte(message.LockTable), message.TableKeys+1)
+		return c.tables.keys.Count(locks, afterLocks) < message.ReservedLocks
 	}
 	return slots.IsPagerNote(x.Key)
 }
@@ -166,10 +184,11 @@ func (c *Company) fitsInPlace(x *message.Item) bool {
 	return found && block.Footprint(uint64(len(x.Data))) <= block.Footprint(old.Size())
 }
 
-// full refuses a change of keys. Unlike an allocation, it cannot be sent to another company.
-func (c *Company) full(e *entry, does string, size uint64) *Result {
+// full refuses a change of keys in a full company. Unlike an allocation, it cannot be sent to another company. verb is part of the
+// stored text.
+func (c *Company) full(e *entry, verb string, size uint64) *Result {
 	r := refuse(message.OutOfMemory, "the change %s %s in company %s, which is full (capacity %s); nothing was done, delete keys or free allocations in that company",
-		does, message.SizeText(size), c.cfg.ID, message.SizeText(c.cfg.Capacity))
+		verb, message.SizeText(size), c.cfg.ID, message.SizeText(c.cfg.Capacity))
 	return new(WithView(r, message.AllocReply{Largest: c.largestAllocation(e.format)}))
 }
 
@@ -186,6 +205,7 @@ func contentSize(stored []byte) int {
 // shrinks too, so that allocations can use the space.
 func (c *Company) shrinkValue(from, to block.Extent) {
 	c.freeValue(block.Extent{Addr: to.End(), Size: from.Size - to.Size})
+
 	r, ok := c.recordContaining(to.End())
 	free, isFree := c.tables.space.Contains(to.End())
 	arena := c.extentOf(r)
@@ -203,6 +223,7 @@ func (c *Company) verifyKeyCosts() (err error) {
 	for key := range c.tables.keys.All {
 		sum += keyCost(key)
 	}
+
 	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		items, _ := message.ParseItems(p.data) // verifyChanges has checked them
 		_, changes := c.growthOf(items)
@@ -222,6 +243,7 @@ func (c *Company) verifyKeyCosts() (err error) {
 		}
 		return err == nil
 	})
+
 	if err == nil && sum != c.tables.keyBytes {
 		err = defect("KEYS1: the keys use %d bytes, but the counter is %d", sum, c.tables.keyBytes)
 	}

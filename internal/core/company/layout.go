@@ -15,7 +15,11 @@ type Layout struct {
 
 // Layout captures the records in constant time. Like Snapshot, it needs exclusive access to the company.
 func (c *Company) Layout() *Layout {
-	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(message.KeyCostsFormat)), ordered.Clone(c.records)}
+	return &Layout{
+		cfg:     c.cfg,
+		left:    min(c.bytesLeft(), c.leftByKeys(message.KeyCostsFormat)),
+		records: ordered.Clone(c.records),
+	}
 }
 
 // Space summarizes the layout. It walks all records, and may run concurrently with Apply.
@@ -24,9 +28,13 @@ func (l *Layout) Space() message.Layout {
 	if last, ok := l.records.Max(); ok {
 		span = max(span, uint64(last.at)*message.Alignment+block.Footprint(last.size))
 	}
-	s := summarizeOccupancy(func(yield func(at, size uint64) bool) {
-		ordered.Ascend(l.records, func(r record) bool { return yield(uint64(r.at)*message.Alignment, block.Footprint(r.size)) })
-	}, span, uint64(l.cfg.Limit-l.cfg.Base))
+
+	extents := func(yield func(at, size uint64) bool) {
+		ordered.Ascend(l.records, func(r record) bool {
+			return yield(uint64(r.at)*message.Alignment, block.Footprint(r.size))
+		})
+	}
+	s := summarizeOccupancy(extents, span, uint64(l.cfg.Limit-l.cfg.Base))
 	s.Free = min(s.Free, l.left)
 	return s
 }

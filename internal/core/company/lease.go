@@ -11,7 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// This file implements leases (section 10 of package message; LEASE1 to LEASE7 in docs/design/leases.md) on package leases's table.
+// This file implements leases (section 10 of package message), using the table of package leases. docs/design/leases.md has the
+// rules LEASE1 to LEASE7.
 
 // LeaseEvent reports that a lease was granted or has ended.
 type LeaseEvent struct {
@@ -42,6 +43,7 @@ func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result
 	if m.Token == 0 && c.leases.Len() == 0 {
 		return nil
 	}
+
 	first, pages := pagesOf(off, n)
 	if m.Token != 0 {
 		if c.leases.MayWrite(m.Token, first, pages) {
@@ -56,9 +58,13 @@ func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result
 
 // checkReadable refuses a read if a mapping, or a lease holder other than the reader, may have newer bytes: LEASE6.
 func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
-	if refused := c.checkLoans(m.Op, off, m.Size, message.LentToRead); refused != nil || c.leases.Len() == 0 {
+	if refused := c.checkLoans(m.Op, off, m.Size, message.LentToRead); refused != nil {
 		return refused
 	}
+	if c.leases.Len() == 0 {
+		return nil
+	}
+
 	first, pages := pagesOf(off, m.Size)
 	return c.checkLeases(m.Op, first, pages, func(l leases.Lease) bool { return l.WriteBack && l.Token != m.Token })
 }
@@ -68,25 +74,30 @@ func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(l
 	var conflicts []leases.Lease
 	for l := range c.leases.Overlapping(first, pages) {
 		if forbids(l) {
-			if conflicts = append(conflicts, l); len(conflicts) == leases.MaxConflicts {
+			conflicts = append(conflicts, l)
+			if len(conflicts) == leases.MaxConflicts {
 				break
 			}
 		}
 	}
+
 	if len(conflicts) == 0 {
 		return nil
 	}
 	return c.leaseConflict(op, first, pages, conflicts)
 }
 
+// leaseConflict returns the refusal for an operation on pages that other leases cover. conflicts must not be empty.
 func (c *Company) leaseConflict(op message.Op, first, pages uint64, conflicts []leases.Lease) *Result {
-	l, more := conflicts[0], ""
+	l := conflicts[0]
+	more := ""
 	if n := len(conflicts) - 1; n > 0 {
 		more = fmt.Sprintf(", and %d more", n)
 	}
 	r := refuse(message.Leased, "%s of %s is blocked: node %s holds lease %d%s; nothing was changed; release the lease or wait for it to expire",
 		op, c.pageText(first, pages), l.Node, l.Token, more)
-	r.Address, r.Size = c.pageAddr(first), pages*message.PageSize
+	r.Address = c.pageAddr(first)
+	r.Size = pages * message.PageSize
 	for _, l := range conflicts {
 		r.Leases = append(r.Leases, c.leaseMessage(l))
 	}
@@ -131,12 +142,20 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 		r, _ := c.recordContaining(m.Address)
 		size = c.backed(r) - uint64(m.Address-c.addr(r.at))
 	}
-	want := leases.Lease{Exclusive: m.Flags&message.Exclusive != 0, WriteBack: m.Flags&message.WriteBack != 0, Node: m.Final, Session: m.Value, Length: m.Length}
+
+	want := leases.Lease{
+		Exclusive: m.Flags&message.Exclusive != 0,
+		WriteBack: m.Flags&message.WriteBack != 0,
+		Node:      m.Final,
+		Session:   m.Value,
+		Length:    m.Length,
+	}
 	want.First, want.Pages = pagesOf(off, size)
+
 	if refused := c.checkByteLocks(m, want.First*message.PageSize, want.Pages*message.PageSize, true); refused != nil {
 		return *refused
 	}
-	maxLoan := message.LentToRead
+	maxLoan := message.LentToRead // the strongest loan to a mapping that the lease tolerates
 	if want.Exclusive {
 		maxLoan = message.NotLent
 	}
@@ -146,6 +165,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	if want.Length == 0 {
 		want.Length = message.DefaultLease
 	}
+
 	out := c.leases.Grant(e.index, want)
 	for _, l := range out.Ended {
 		e.Leases = append(e.Leases, LeaseEvent{Lease: l, Ended: true, Message: e.message})
@@ -153,26 +173,36 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	if out.Code != message.Done {
 		return c.leaseRefusal(m, want, out)
 	}
+
 	e.Leases = append(e.Leases, LeaseEvent{Lease: out.Lease, Message: e.message})
-	x := Result{Address: c.pageAddr(want.First), Size: want.Pages * message.PageSize, Token: out.Lease.Token, Length: out.Lease.Length}
+	x := Result{
+		Address: c.pageAddr(want.First),
+		Size:    want.Pages * message.PageSize,
+		Token:   out.Lease.Token,
+		Length:  out.Lease.Length,
+	}
 	c.log(e, m, x.Address, x.Size)
 	return x
 }
 
+// leaseRefusal explains why the lease table did not grant the lease want.
 func (c *Company) leaseRefusal(m *message.Message, want leases.Lease, out leases.Outcome) Result {
 	at := c.pageText(want.First, want.Pages)
 	switch out.Code {
 	case message.Leased:
 		return *c.leaseConflict(m.Op, want.First, want.Pages, out.Conflicts)
 	case message.Busy:
-		return refuse(message.Busy, "company %s has reached its limit of %d leases; nothing was changed; release some leases", c.cfg.ID, c.leases.Len())
+		return refuse(message.Busy, "company %s has reached its limit of %d leases; nothing was changed; release some leases",
+			c.cfg.ID, c.leases.Len())
 	}
+
 	if len(out.Conflicts) == 0 {
 		return *wrong("a lease of %d ms for node %s on %s cannot be", want.Length, want.Node, at)
 	}
 	l := out.Conflicts[0]
 	if out.Code == message.Fenced {
-		return refuse(message.Fenced, "session %d of node %s has ended: session %d holds lease %d; nothing was changed", want.Session, want.Node, l.Session, l.Token)
+		return refuse(message.Fenced, "session %d of node %s has ended: session %d holds lease %d; nothing was changed",
+			want.Session, want.Node, l.Session, l.Token)
 	}
 	if !want.Covers(l.First, l.Pages) {
 		return *wrong("node %s has a lease already, with token %d, on %s; what was asked for, %s, meets it and does not cover it: give it back first, or ask for all of it",
@@ -191,6 +221,7 @@ func (c *Company) release(e *entry, m *message.Message) Result {
 		}
 		return c.endLease(e, m)
 	}
+
 	all := c.leases.EndAll(m.Final, m.Value)
 	for _, l := range all {
 		c.leaseEnded(e, m, l)
@@ -232,12 +263,16 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 		}
 		out = append(out, c.leaseMessage(l))
 	}
+
+	// A mapping that programs are using is listed as a lease too.
 	ordered.AscendFrom(c.maps, &message.Mapping{Address: c.pageAddr(first)}, func(x *message.Mapping) bool {
-		if x.Attended() && (x.Address > c.pageAddr(first) || x.Token >= token) {
+		afterStart := x.Address > c.pageAddr(first) || x.Token >= token
+		if x.Attended() && afterStart {
 			out = append(out, c.asLease(x))
 		}
 		return true
 	})
+
 	slices.SortFunc(out, func(a, b message.Lease) int {
 		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
 	})
@@ -259,7 +294,8 @@ func (c *Company) leaseList(m *message.Message) *message.Message {
 	all := c.Leases(m.Address, m.Token, int(n)+1)
 	x := Result{Index: c.index}
 	if uint64(len(all)) > n {
-		x.Value, x.Token = uint64(all[n].Address), all[n].Token
+		x.Value = uint64(all[n].Address)
+		x.Token = all[n].Token
 		all = all[:n]
 	}
 	x.Size = uint64(len(all))

@@ -39,12 +39,16 @@ type liveLog struct {
 // notePageOut records a PAGEOUT from the leader of term, and the versions that it reserved.
 func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved message.PageOutReply) {
 	if term != l.term {
-		if l.open.Before+1 < l.open.Version {
-			l.lost = append(slices.Clip(l.lost[max(0, len(l.lost)+1-maxGaps):]), l.open)
+		if l.open.Before+1 < l.open.Version { // the previous leader's gap is not empty
+			excess := max(0, len(l.lost)+1-maxGaps)
+			l.lost = append(slices.Clip(l.lost[excess:]), l.open) // Clip forces a copy, because snapshots share the array
 		}
-		l.term, l.open = term, versionGap{reserved.After, 0}
+		l.term = term
+		l.open = versionGap{Before: reserved.After}
 	}
-	if l.open.Before = max(l.open.Before, min(q.Written, reserved.After)); q.Reserve > 0 {
+
+	l.open.Before = max(l.open.Before, min(q.Written, reserved.After))
+	if q.Reserve > 0 {
 		l.open.Version = reserved.Last + 1
 	}
 }
@@ -66,28 +70,43 @@ func (c *Company) AppendGaps(rows []byte) []byte {
 	return rows
 }
 
-// pageOut applies PAGEOUT.
+// pageOut applies PAGEOUT. Each row writes back a document or, if its key is only a table ID, renews the versions of that table.
+// The reply has one outcome for each row, followed by the renewed keys.
 func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
 	}
+
 	rows, _ := message.ParseFeedRows(m.Data) // checkPageOut has validated them
-	outcomes, renewed := make([]byte, len(rows)), []byte(nil)
+	outcomes := make([]byte, len(rows))
+	var renewed []byte
 	for i := range rows {
-		if x := &rows[i]; len(x.Key) == message.TableID {
+		x := &rows[i]
+		if len(x.Key) == message.TableID {
 			renewed = c.renewTable(e, string(x.Key), renewed)
-		} else if answers, ok := cutAnswers(x); !ok {
+			continue
+		}
+
+		answers, ok := cutAnswers(x)
+		if !ok {
 			outcomes[i] = PageChanged
-		} else if outcomes[i] = c.writeBack(e, m, x); outcomes[i] == PagedOut {
+			continue
+		}
+		outcomes[i] = c.writeBack(e, m, x)
+		if outcomes[i] == PagedOut {
 			c.storeLiveAnswers(e, answers)
 		}
 	}
-	q, reserved := m.PageOutRequest(), message.PageOutReply{After: c.tables.newest, Last: c.tables.newest}
+
+	// Reserve the versions that the leader will issue next: PAGEOUT2.
+	q := m.PageOutRequest()
+	reserved := message.PageOutReply{After: c.tables.newest, Last: c.tables.newest}
 	if q.Reserve > 0 {
 		reserved.After = max(c.tables.newest, e.index)
 		c.tables.newest = reserved.After + q.Reserve
 		reserved.Last = c.tables.newest
 	}
+
 	if c.clients.format7 {
 		if slices.ContainsFunc(outcomes, func(outcome byte) bool { return outcome != PagedOut }) {
 			q.Written = 0
@@ -103,23 +122,30 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 		return PageChanged
 	}
 	old, _ := c.tables.keys.Find(r.Key)
-	is := old.Version
-	if is == r.Version { // already written back, although the leader does not know it
+	if old.Version == r.Version { // already written back, although the leader does not know it
 		return PagedOut
 	}
+
 	items := []message.Item{{Kind: message.SetKey, Key: r.Key, Value: 1, Data: r.Edit}}
 	if r.Version == 0 {
 		items[0] = message.Item{Kind: message.DropKey, Key: r.Key}
 	}
-	if is != r.Before || r.Version != 0 && r.Version <= is || r.Version > c.tables.newest || c.checkKeyLocks(m, &items[0]) != nil {
+
+	sameBase := old.Version == r.Before
+	advances := r.Version == 0 || r.Version > old.Version // version 0 removes the document
+	reserved := r.Version <= c.tables.newest
+	if !sameBase || !advances || !reserved || c.checkKeyLocks(m, &items[0]) != nil {
 		return PageChanged
 	}
-	// The leader has acknowledged the document already, perhaps before an upgrade made the keys count.
+
+	// The change is exempt from the capacity: the leader has acknowledged the document already, perhaps before an upgrade made the
+	// keys count.
 	places, refused := c.placeNow(e, items, func() bool { return true })
 	if refused != nil {
 		return PageNoSpace
 	}
-	c.setKeyAs(e, &items[0], append(places, 0)[0], r.Version)
+	at := append(places, 0)[0] // 0 if there is no value to place
+	c.setKeyAs(e, &items[0], at, r.Version)
 	c.logKey(e, m, r.Key, uint64(len(r.Edit)))
 	return PagedOut
 }
@@ -129,22 +155,28 @@ const maxRenewalChanges = 1 << 16
 
 // renewTable gives all keys of a table new versions. It appends a row for each to rows, up to half the size of a message.
 func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
-	from, before := []byte(id), []byte(id+strings.Repeat("\xff", message.MaxKey))
-	count, last := c.tables.keys.Count(from, before), max(c.tables.newest, e.index-1)
+	from := []byte(id)
+	before := []byte(id + strings.Repeat("\xff", message.MaxKey))
+	count := c.tables.keys.Count(from, before)
+	last := max(c.tables.newest, e.index-1)
 	if count == 0 {
 		return rows
 	}
+
 	e.MoreKeys = e.MoreKeys || uint64(len(e.Keys))+count > maxRenewalChanges
 	version := last
 	c.tables.keys.Range(from, before, func(key []byte, k keytree.Entry) bool {
-		if version++; !e.MoreKeys {
+		version++
+		if !e.MoreKeys {
 			e.Keys = append(e.Keys, KeyChange{Key: string(key), Version: version, Before: k.Version})
 		}
 		if len(rows) < message.MaxData/2 {
-			rows = message.AppendFeedRow(rows, &message.FeedRow{Key: key, Index: version, Version: version, Before: k.Version})
+			row := message.FeedRow{Key: key, Index: version, Version: version, Before: k.Version}
+			rows = message.AppendFeedRow(rows, &row)
 		}
 		return !e.MoreKeys || len(rows) < message.MaxData/2
 	})
+
 	c.tables.newest = c.tables.keys.Renumber(from, before, last)
 	return rows
 }
@@ -152,12 +184,14 @@ func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 // Version returns a key's version, or 0 if it is absent. free is true if the key belongs here and no transaction has locked it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
 	k, _ := c.tables.keys.Find(key)
-	return k.Version, c.checkKeyLocks(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.redirectTarget(key, 0) == 0
+	locked := c.checkKeyLocks(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) != nil
+	return k.Version, !locked && c.redirectTarget(key, 0) == 0
 }
 
-// PreparedItems returns the items that COMMITPREPARED of txn would apply, or none if it has ended. known is false for an unknown transaction.
+// PreparedItems returns the items that COMMITPREPARED of txn would apply, or none if it has ended. known is false for an unknown
+// transaction.
 func (c *Company) PreparedItems(txn message.Txn) (items []byte, known bool) {
-	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
+	if p, prepared := c.prepared.Get(&preparedTxn{txn: txn}); prepared {
 		return p.data, true
 	}
 	return nil, c.ended.has(txn)

@@ -25,11 +25,19 @@ func AppendWriteBack(b []byte, row message.FeedRow, answers []LiveAnswer) []byte
 		data := new(message.Batch).AppendHead(nil, len(answers))
 		for _, a := range answers {
 			m := message.New(message.OK)
-			m.Client, m.Seq, m.Low, m.Status, m.Text, m.Value, m.Length, m.Size = a.Client, a.Seq, a.Low, a.Code, a.Text, a.Value, a.Length, a.Size
+			m.Client = a.Client
+			m.Seq = a.Seq
+			m.Low = a.Low
+			m.Status = a.Code
+			m.Text = a.Text
+			m.Value = a.Value
+			m.Length = a.Length
+			m.Size = a.Size
 			m.Attempt = a.Attempt
 			data, _ = message.AppendMessage(data, m) // it cannot fail: the same fields were sent as a reply
 		}
-		row.Index, row.Edit = uint64(len(data)), append(data, row.Edit...)
+		row.Index = uint64(len(data))
+		row.Edit = append(data, row.Edit...)
 	}
 	return message.AppendFeedRow(b, &row)
 }
@@ -54,7 +62,8 @@ func cutAnswers(row *message.FeedRow) ([]*message.Message, bool) {
 func (c *Company) storeLiveAnswers(e *entry, answers []*message.Message) {
 	for _, a := range answers {
 		w := c.clients.touch(a.Client, c.clock)
-		if c.clients.advanceLow(w, a.Low); a.Seq >= w.low && a.Seq-w.low < MaxWindow {
+		c.clients.advanceLow(w, a.Low)
+		if w.covers(a.Seq) {
 			r := Result{Code: a.Status, Text: a.Text, Value: a.Value, Length: a.Length, Size: a.Size, Index: e.index}
 			c.clients.noteAttempt(a.Attempt)
 			c.clients.store(w, newStoredReply(c.cfg.ID, a.Seq, &r))
@@ -65,12 +74,16 @@ func (c *Company) storeLiveAnswers(e *entry, answers []*message.Message) {
 // Answered reports whether the deduplication table has or may have evicted a request, so that applying it would change nothing.
 func (c *Company) Answered(m *message.Message) bool {
 	known, ok := c.clients.byID[m.Client]
-	if forgot := c.clients.mayHaveEvicted(m, c.clock); forgot || !ok {
-		return forgot
+	if c.clients.mayHaveEvicted(m, c.clock) {
+		return true
 	}
+	if !ok {
+		return false
+	}
+
 	w := known.Value.(*client).w
-	_, kept := w.replies.find(m.Seq)
-	return kept || m.Seq < w.low
+	_, stored := w.replies.find(m.Seq)
+	return stored || m.Seq < w.low
 }
 
 // RepeatedReport rebuilds the report of an edit from its stored reply and the current document. If the document has

@@ -11,9 +11,13 @@ import (
 
 // Load reads a snapshot that WriteTo wrote, and verifies its structure. cfg must match the snapshot, because an owner with a
 // different configuration would compute different results than the others.
+//
+// WriteTo describes the sections. It uses the lowest version that can represent the state, so Load rejects versions 3 to 7 if the
+// section that the version introduced is empty.
 func Load(in io.Reader, cfg Config) (*Company, error) {
 	c := New(cfg)
 	r := &reader{in: frame.NewReader(in)}
+
 	version := c.loadHead(r)
 	high := message.Addr(r.num(math.MaxUint64, "high-water mark"))
 	links := c.loadLinks(r)
@@ -23,6 +27,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	}
 	c.loadClients(r, version)
 	c.loadEnded(r)
+
 	if version > beforeLeases {
 		c.loadLeases(r)
 	}
@@ -30,26 +35,26 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 		c.loadRuns(r, version)
 	}
 	if version > beforeHolds {
-		c.hold = hold{r.num(math.MaxUint64, "hold"), r.num(math.MaxUint64, "end of a hold")}
-		customAcks := r.num(1, "custom acks flag") == 1
-		if r.err == nil && (version == beforeChanges && c.hold.token == 0 && !customAcks || c.customAcks && !customAcks) {
-			r.fail("the hold and the custom acks flag are inconsistent with version %d", version)
-		}
-		c.customAcks = customAcks
+		c.loadHold(r, version)
 	}
+
 	if version > beforeChanges {
 		c.loadChanges(r)
 		c.receipts.load(r)
-		if r.err == nil && version == beforeMaps && c.prepared.Len()+c.decided.Len() == 0 && c.tables.newest == 0 && c.receipts.edge.Size() == 0 {
+		noTransactions := c.prepared.Len()+c.decided.Len() == 0
+		empty := noTransactions && c.tables.newest == 0 && c.receipts.edge.Size() == 0
+		if r.err == nil && version == beforeMaps && empty {
 			r.fail("version %d requires tables, transactions or receipts, but there are none", version)
 		}
 	}
+
 	if version > beforeMaps {
 		c.loadMaps(r)
 		if r.err == nil && version == beforeFormat6 && c.maps.Len() == 0 {
 			r.fail("version %d requires mappings, but there are none", version)
 		}
 	}
+
 	if r.err == nil && version <= beforeFormat6 && c.expires() {
 		r.fail("version %d does not allow deadlines", version)
 	}
@@ -59,9 +64,11 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 			r.fail("version %d requires tags or deadlines, but there are none", version)
 		}
 	}
+
 	if version > beforeFormat7 {
 		c.loadFormat7(r)
 	}
+
 	c.loadPages(r)
 	if err := r.end(); err != nil {
 		return nil, err
@@ -73,24 +80,51 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	return c, nil
 }
 
+// loadHold reads the hold, and the flag that says whether an allocation has ever had its own acks setting.
+func (c *Company) loadHold(r *reader, version uint64) {
+	c.hold = hold{
+		token: r.num(math.MaxUint64, "hold"),
+		until: r.num(math.MaxUint64, "end of a hold"),
+	}
+	customAcks := r.num(1, "custom acks flag") == 1
+
+	versionTooHigh := version == beforeChanges && c.hold.token == 0 && !customAcks
+	flagMissing := c.customAcks && !customAcks // a record or a reply that was loaded earlier has a setting
+	if r.err == nil && (versionTooHigh || flagMissing) {
+		r.fail("the hold and the custom acks flag are inconsistent with version %d", version)
+	}
+	c.customAcks = customAcks
+}
+
+// loadHead reads the start of a snapshot, up to the leader, and returns the snapshot's version.
 func (c *Company) loadHead(r *reader) (version uint64) {
 	begin := make([]byte, len(magic))
 	r.bytes(begin)
 	if r.err == nil && string(begin) != magic {
 		r.fail("wrong magic number %s", message.Quote(string(begin)))
 	}
-	if version = r.num(math.MaxUint64, "version"); r.err == nil && (version < beforeLeases || version > snapshotVersion) {
+
+	version = r.num(math.MaxUint64, "version")
+	if r.err == nil && (version < beforeLeases || version > snapshotVersion) {
 		r.fail("version %d is not supported: expected %d to %d", version, beforeLeases, snapshotVersion)
 	}
-	stored := Config{ID: message.CompanyID(r.num(math.MaxUint32, "company")), Base: message.Addr(r.num(math.MaxUint64, "base")),
-		Limit: message.Addr(r.num(math.MaxUint64, "limit")), Capacity: r.num(math.MaxUint64, "capacity")}
-	if r.err == nil && (stored.ID != c.cfg.ID || stored.Base != c.cfg.Base || stored.Limit != c.cfg.Limit || stored.Capacity > c.cfg.windowSize()) {
+
+	stored := Config{
+		ID:       message.CompanyID(r.num(math.MaxUint32, "company")),
+		Base:     message.Addr(r.num(math.MaxUint64, "base")),
+		Limit:    message.Addr(r.num(math.MaxUint64, "limit")),
+		Capacity: r.num(math.MaxUint64, "capacity"),
+	}
+	sameCompany := stored.ID == c.cfg.ID && stored.Base == c.cfg.Base && stored.Limit == c.cfg.Limit
+	if r.err == nil && (!sameCompany || stored.Capacity > c.cfg.windowSize()) {
 		r.fail("it belongs to company %s (%s to %s, capacity %d), but expected company %s (%s to %s, capacity at most %d)",
-			stored.ID, stored.Base, stored.Limit, stored.Capacity, c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.cfg.windowSize())
+			stored.ID, stored.Base, stored.Limit, stored.Capacity,
+			c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.cfg.windowSize())
 	}
 	if r.err == nil {
 		c.cfg.Capacity = stored.Capacity // CAPACITY may have changed the configured value
 	}
+
 	c.index = r.num(math.MaxUint64, "index")
 	c.clock = r.num(math.MaxUint64, "clock")
 	c.leader.term = r.num(math.MaxUint64, "term")
@@ -102,6 +136,7 @@ func (c *Company) loadHead(r *reader) (version uint64) {
 // maxRecords returns the number of addresses in the window at which a record can start.
 func (c *Company) maxRecords() uint64 { return uint64(c.cfg.Limit-c.cfg.Base) / message.Alignment }
 
+// loadLinks reads the transaction links, by position. loadRecords inserts each together with its record.
 func (c *Company) loadLinks(r *reader) map[uint32]*txnLink {
 	links := map[uint32]*txnLink{}
 	txns := map[message.Txn]bool{}
@@ -112,14 +147,18 @@ func (c *Company) loadLinks(r *reader) map[uint32]*txnLink {
 		t.company = message.CompanyID(r.num(message.MaxCompany, "company of a transaction link"))
 		t.home = message.Addr(r.num(math.MaxUint64, "home of a transaction link"))
 		t.blocks = loadBlocks(r)
+
 		if r.err == nil && (txns[t.txn] || at < next || at >= c.maxRecords()) {
 			r.fail("the link of transaction %s is duplicated or out of order", t.txn)
 		}
 		if r.err != nil {
 			return nil
 		}
-		t.at, next = uint32(at), at+1
-		links[t.at], txns[t.txn] = t, true
+
+		t.at = uint32(at)
+		next = at + 1
+		links[t.at] = t
+		txns[t.txn] = true
 	}
 	return links
 }
@@ -131,8 +170,12 @@ func loadBlocks(r *reader) []message.Block {
 	}
 	blocks := make([]message.Block, n)
 	for i := range blocks {
-		blocks[i] = message.Block{Address: message.Addr(r.num(math.MaxUint64, "address of a block")), Size: r.num(math.MaxUint64, "size of a block"),
-			Company: message.CompanyID(r.num(message.MaxCompany, "company of a block")), Behind: message.Addr(r.num(math.MaxUint64, "backing address of a block"))}
+		blocks[i] = message.Block{
+			Address: message.Addr(r.num(math.MaxUint64, "address of a block")),
+			Size:    r.num(math.MaxUint64, "size of a block"),
+			Company: message.CompanyID(r.num(message.MaxCompany, "company of a block")),
+			Behind:  message.Addr(r.num(math.MaxUint64, "backing address of a block")),
+		}
 	}
 	return blocks
 }
@@ -145,25 +188,34 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 		kind := r.byte()
 		if version > beforeHolds && kind&acksBit != 0 {
 			kind &^= acksBit
-			if x.acks = message.Acks(r.byte()); x.acks == message.AcksDefault || !x.acks.Valid() {
+			x.acks = message.Acks(r.byte())
+			if x.acks == message.AcksDefault || !x.acks.Valid() {
 				r.fail("a record has the invalid acks setting %d", x.acks)
 			}
 			c.customAcks = true
 		}
-		x.at, x.state, x.home, x.mark = uint32(at), message.State(kind&(1<<markShift-1)), kind&homeBit != 0, mark(kind&^homeBit>>markShift)
+
+		x.at = uint32(at)
+		x.state = message.State(kind & (1<<markShift - 1))
+		x.home = kind&homeBit != 0
+		x.mark = mark((kind &^ homeBit) >> markShift)
 		if r.err != nil {
 			return
 		}
-		if at >= c.maxRecords() || x.state == message.Free || x.state > message.Tabled || x.mark > lastMark || x.mark != noMark && (x.state != message.Allocated || x.home) || x.home && !x.isAllocation() || !x.home && x.state == message.Freeing {
+		if at >= c.maxRecords() || !x.validInSnapshot() {
 			r.fail("the record at %s has the invalid state %d", c.addr(x.at), kind)
 			return
 		}
+
 		if err := c.space.TakeAt(c.extentOf(x)); err != nil {
 			r.fail("%v", err)
 			return
 		}
+
 		t := links[x.at]
-		if x.linked() != (t != nil) || x.home != (t != nil && len(t.blocks) > 0) {
+		hasLink := t != nil
+		hasBlocks := hasLink && len(t.blocks) > 0
+		if x.linked() != hasLink || x.home != hasBlocks {
 			r.fail("the record at %s does not match its transaction link", c.addr(x.at))
 			return
 		}
@@ -174,29 +226,46 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 		c.insertRecord(x, t)
 		delete(links, x.at)
 	}
+
 	if len(links) > 0 {
 		r.fail("%d transaction links have no record", len(links))
 	}
+}
+
+// validInSnapshot reports whether a snapshot can have a record with this combination of state, mark and home flag.
+func (r record) validInSnapshot() bool {
+	switch {
+	case r.state == message.Free || r.state > message.Tabled || r.mark > lastMark:
+		return false
+	case r.mark != noMark: // a block of a run
+		return r.state == message.Allocated && !r.home
+	case r.home:
+		return r.isAllocation()
+	}
+	return r.state != message.Freeing // only a home can be freeing
 }
 
 func (c *Company) loadClients(r *reader, version uint64) {
 	for range r.num(MaxClients, "number of clients") {
 		var id message.ClientID
 		r.bytes(id[:])
-		last := r.num(c.clock, "clock of a client")
+		lastSeen := r.num(c.clock, "clock of a client")
 		low := r.num(math.MaxUint64, "oldest outstanding request of a client")
 		n := r.num(MaxWindow, "number of replies")
+
 		if r.err == nil && (c.clients.byID[id] != nil || id == message.ClientID{}) {
 			r.fail("client ID %s is duplicated or empty", id)
 		}
 		if r.err != nil {
 			return
 		}
-		w := c.clients.touch(id, last)
+
+		w := c.clients.touch(id, lastSeen)
 		w.low = low
 		for next := uint64(0); n > 0; n-- {
-			seq, answer := loadReply(r, version)
-			if r.err == nil && (seq < next || low+seq < low) {
+			seq, answer := loadReply(r, version) // seq is relative to low
+			overflows := low+seq < low
+			if r.err == nil && (seq < next || overflows) {
 				r.fail("the replies for client %s are out of order", id)
 			}
 			c.customAcks = c.customAcks || answer.Acks != message.AcksDefault
@@ -223,6 +292,7 @@ func loadReply(r *reader, version uint64) (seq uint64, a Result) {
 	r.bytes(a.Txn.Client[:])
 	a.Txn.Seq = r.num(math.MaxUint64, "transaction number")
 	a.Blocks = loadBlocks(r)
+
 	if version > beforeLeases {
 		a.Token = r.num(math.MaxUint64, "token of a reply")
 		a.Length = r.num(math.MaxUint64, "length of a reply")
@@ -241,21 +311,35 @@ func (c *Company) loadLeases(r *reader) {
 	n := r.num(leases.MaxLeases, "number of leases")
 	var all []leases.Lease
 	for ; n > 0 && r.err == nil; n-- {
-		l := leases.Lease{First: r.num(leases.MaxPage, "page of a lease"), Pages: r.num(leases.MaxPage, "pages of a lease")}
+		l := leases.Lease{
+			First: r.num(leases.MaxPage, "page of a lease"),
+			Pages: r.num(leases.MaxPage, "pages of a lease"),
+		}
 		mode := r.num(exclusiveBit|writeBackBit, "mode of a lease")
-		l.Exclusive, l.WriteBack = mode&exclusiveBit != 0, mode&writeBackBit != 0
-		l.Node, l.Session = message.NodeID(r.num(message.MaxNodes, "holder of a lease")), r.num(math.MaxUint64, "session of a lease")
-		l.Token, l.Length = r.num(math.MaxUint64, "token of a lease"), r.num(message.MaxLease, "length of a lease")
-		if k := len(all); k > 0 && (l.First < all[k-1].First || l.First == all[k-1].First && l.Token <= all[k-1].Token) {
-			r.fail("leases are out of order")
+		l.Exclusive = mode&exclusiveBit != 0
+		l.WriteBack = mode&writeBackBit != 0
+		l.Node = message.NodeID(r.num(message.MaxNodes, "holder of a lease"))
+		l.Session = r.num(math.MaxUint64, "session of a lease")
+		l.Token = r.num(math.MaxUint64, "token of a lease")
+		l.Length = r.num(message.MaxLease, "length of a lease")
+
+		if len(all) > 0 {
+			previous := &all[len(all)-1]
+			inOrder := l.First > previous.First || (l.First == previous.First && l.Token > previous.Token)
+			if !inOrder {
+				r.fail("leases are out of order")
+			}
 		}
 		all = append(all, l)
 	}
+
 	if r.err != nil {
 		return
 	}
+
 	var err error
-	if c.leases, err = leases.Restore(last, all); err != nil {
+	c.leases, err = leases.Restore(last, all)
+	if err != nil {
 		r.fail("%v", err)
 		c.leases = leases.New()
 	}
@@ -264,33 +348,54 @@ func (c *Company) loadLeases(r *reader) {
 func (c *Company) loadRuns(r *reader, version uint64) {
 	c.lastRun = r.num(math.MaxUint64, "last run number")
 	for n := r.num(c.maxRecords(), "number of runs"); n > 0 && r.err == nil; n-- {
-		x := &run{node: message.NodeID(r.num(message.MaxNodes-1, "node of a run")), number: r.num(c.lastRun, "number of a run"), session: r.num(math.MaxUint64, "session of a run"),
-			size: r.num(message.MaxRunSize, "size of a run's blocks"), lastReport: r.num(c.clock, "clock of a run"), lastClaim: r.num(math.MaxUint64, "order of a run"),
-			next: int(r.num(message.MaxRun, "claimed blocks")), end: int(r.num(message.MaxRun, "open blocks"))}
+		x := &run{
+			node:       message.NodeID(r.num(message.MaxNodes-1, "node of a run")),
+			number:     r.num(c.lastRun, "number of a run"),
+			session:    r.num(math.MaxUint64, "session of a run"),
+			size:       r.num(message.MaxRunSize, "size of a run's blocks"),
+			lastReport: r.num(c.clock, "clock of a run"),
+			lastClaim:  r.num(math.MaxUint64, "order of a run"),
+			next:       int(r.num(message.MaxRun, "claimed blocks")),
+			end:        int(r.num(message.MaxRun, "open blocks")),
+		}
+
 		x.blocks = make([]uint32, r.num(message.MaxRun, "number of a run's blocks"))
 		last := uint64(0)
 		for i := range x.blocks {
 			step := r.num(c.maxRecords(), "address of a run's block")
-			if last += step; r.err == nil && (last >= c.maxRecords() || i > 0 && step == 0) {
+			last += step
+			repeated := i > 0 && step == 0
+			if r.err == nil && (last >= c.maxRecords() || repeated) {
 				r.fail("the blocks of run %d are out of order", x.number)
 			}
 			x.blocks[i] = uint32(last)
 		}
-		if top, ok := c.runs.Max(); r.err == nil && (ok && !runLess(top, x) || x.next >= len(x.blocks)) {
+
+		previous, ok := c.runs.Max()
+		outOfOrder := ok && !runLess(previous, x)
+		if r.err == nil && (outOfOrder || x.next >= len(x.blocks)) {
 			r.fail("runs are out of order")
 		}
 		if r.err == nil {
 			c.runs.ReplaceOrInsert(x)
 		}
 	}
+
 	for n := r.num(message.MaxNodes, "number of settled nodes"); n > 0 && r.err == nil; n-- {
-		s := settledSession{message.NodeID(r.num(message.MaxNodes-1, "a settled node")), r.num(math.MaxUint64, "a settled session")}
-		if top, ok := c.settled.Max(); ok && !settledLess(top, s) || s.session == 0 {
+		s := settledSession{
+			node:    message.NodeID(r.num(message.MaxNodes-1, "a settled node")),
+			session: r.num(math.MaxUint64, "a settled session"),
+		}
+		previous, ok := c.settled.Max()
+		outOfOrder := ok && !settledLess(previous, s)
+		if outOfOrder || s.session == 0 {
 			r.fail("settled sessions are out of order")
 		}
 		c.settled.ReplaceOrInsert(s)
 	}
-	if r.err == nil && c.lastRun == 0 && c.settled.Len() == 0 && version == beforeHolds {
+
+	empty := c.lastRun == 0 && c.settled.Len() == 0
+	if r.err == nil && version == beforeHolds && empty {
 		r.fail("version %d requires preallocated runs, but there are none", version)
 	}
 }
@@ -298,9 +403,13 @@ func (c *Company) loadRuns(r *reader, version uint64) {
 func (c *Company) loadEnded(r *reader) {
 	last := uint64(0)
 	for range r.num(MaxEnded, "number of ended transactions") {
-		txn, clock := r.txn(), r.num(c.clock, "clock of an ended transaction")
-		if r.err == nil && (clock < last || !c.ended.add(txn, clock)) {
-			r.fail("ended transaction %s is duplicated or out of order", txn)
+		txn := r.txn()
+		clock := r.num(c.clock, "clock of an ended transaction")
+		if r.err == nil {
+			added := clock >= last && c.ended.add(txn, clock)
+			if !added {
+				r.fail("ended transaction %s is duplicated or out of order", txn)
+			}
 		}
 		if r.err != nil {
 			return
@@ -317,15 +426,18 @@ func (c *Company) loadPages(r *reader) {
 		if step == 0 || r.err != nil {
 			return
 		}
+
 		i := next + step - 1
 		n := r.num(message.PageSize, "length of a page")
 		r.bytes(buf[:n])
-		if r.err == nil && (i >= pages || n == 0 || buf[n-1] == 0) {
+		trimmed := n > 0 && buf[n-1] != 0 // a page is stored without its trailing zeros
+		if r.err == nil && (i >= pages || !trimmed) {
 			r.fail("page %d (%d bytes) has an invalid length or is outside the address range", i, n)
 		}
 		if r.err != nil {
 			return
 		}
+
 		if err := c.pages.WriteAt(i*message.PageSize, buf[:n]); err != nil {
 			r.fail("%v", err)
 			return

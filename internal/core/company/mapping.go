@@ -58,27 +58,45 @@ func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan)
 	if c.maps.Len() == 0 {
 		return nil
 	}
+
 	a := c.cfg.Base + message.Addr(off)
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
 		if Needs(op, x) && !coherence.RecallSatisfied(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
 			refused = c.mappingConflict(op, x, uint64(maxLoan))
-			refused.Address, refused.Size = a, n
+			refused.Address = a
+			refused.Size = n
 		}
 		return refused == nil && x.Address > a
 	})
 	return refused
 }
 
+// mappingConflict returns the refusal for an operation that must wait for the mapping x. need is the strongest Loan that the
+// operation tolerates, or Closing.
 func (c *Company) mappingConflict(op message.Op, x *message.Mapping, need uint64) *Result {
-	r := refuse(message.Leased, "%s is blocked: programs are using pages of the mapping at %s; nothing was changed; try again", op, x.Address)
-	r.Address, r.Size, r.Value, r.Leases = x.Address, x.Size, need, []message.Lease{c.asLease(x)}
+	r := refuse(message.Leased, "%s is blocked: programs are using pages of the mapping at %s; nothing was changed; try again",
+		op, x.Address)
+	r.Address = x.Address
+	r.Size = x.Size
+	r.Value = need
+	r.Leases = []message.Lease{c.asLease(x)}
 	return &r
 }
 
+// asLease describes a mapping as a write-back lease of its home node.
 func (c *Company) asLease(x *message.Mapping) message.Lease {
-	return message.Lease{Company: c.cfg.ID, Address: x.Address, Size: uint64(x.Pages()) * message.PageSize, Mode: "w", Token: x.Token,
-		Holder: x.Home, LengthMS: message.MapperLease, WriteBack: true, Mapped: true}
+	return message.Lease{
+		Company:   c.cfg.ID,
+		Address:   x.Address,
+		Size:      uint64(x.Pages()) * message.PageSize,
+		Mode:      "w",
+		Token:     x.Token,
+		Holder:    x.Home,
+		LengthMS:  message.MapperLease,
+		WriteBack: true,
+		Mapped:    true,
+	}
 }
 
 // checkFreeable is checkWritable for an allocation that is to be freed, whose lost pages do not matter (MAP3).
@@ -89,15 +107,30 @@ func (c *Company) checkFreeable(m *message.Message, off, n uint64) *Result {
 	return c.checkLocksAndLeases(m, off, n)
 }
 
-// mapStep applies MAP.
+// parseMapStep decodes the data of a MAP into s. It reports false if the data is malformed, or the step does not exist in the entry's
+// format.
+func parseMapStep(e *entry, m *message.Message, s *message.MapStep) bool {
+	switch {
+	case m.Value < message.MapOpen || m.Value > message.MapChange:
+		return false
+	case m.Value > message.MapExpire && e.format < message.FilesFormat:
+		return false
+	case m.Value == message.MapSave: // its data is the bytes to save
+		return true
+	}
+	return len(m.Data) <= maxStep && json.Unmarshal(m.Data, s) == nil
+}
+
+// mapStep applies MAP. Its Value is the step.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
-	if m.Value < message.MapOpen || m.Value > message.MapChange || m.Value > message.MapExpire && e.format < message.FilesFormat || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
+	if !parseMapStep(e, m, &s) {
 		return *wrong("MAP at %s has step %d, which there is not, or data that cannot be read", m.Address, m.Value)
 	}
-	if m.Value > message.MapExpire {
+	if m.Value > message.MapExpire { // MapCreate or MapChange
 		return c.fileStep(e, m, s)
 	}
+
 	old, refused := c.mappingFor(e, m, s)
 	if refused != nil {
 		return *refused
@@ -109,12 +142,14 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if refused := c.checkMapStep(m, old, s); refused != nil {
 		return *refused
 	}
+
 	if m.Value == message.MapSave {
 		return c.saveMapped(old, m)
 	}
 	if m.Value == message.MapAccept && e.format >= message.AcceptedFormat && len(old.Absent()) > 0 {
 		x.Accepted = e.index
 	}
+
 	e.Mapped = true
 	c.maps.ReplaceOrInsert(x)
 	if m.Value != message.MapLend && m.Value != message.MapReturn {
@@ -127,7 +162,8 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 }
 
 func mappingResult(x *message.Mapping) Result {
-	return WithView(Result{Address: x.Address}, message.MapReply{Size: x.Size, Token: x.Token, Epoch: x.Epoch, Home: x.Home})
+	reply := message.MapReply{Size: x.Size, Token: x.Token, Epoch: x.Epoch, Home: x.Home}
+	return WithView(Result{Address: x.Address}, reply)
 }
 
 // mappingFor finds the mapping that a step refers to. MapOpen, MapJoin and MapUnlink create one if necessary.
@@ -137,20 +173,26 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	if x != nil && (m.Token == 0 || m.Token == x.Token) {
 		return x, nil
 	}
-	if m.Token != 0 || m.Value != message.MapOpen && m.Value != message.MapJoin && m.Value != message.MapUnlink {
+	creates := m.Value == message.MapOpen || m.Value == message.MapJoin || m.Value == message.MapUnlink
+	if m.Token != 0 || !creates {
 		return fail(refuse(message.Missing, "%s is not mapped; maps lists what is", m.Address))
 	}
+
 	r, ok := c.recordContaining(m.Address)
 	switch {
 	case !ok || r.state != message.Allocated || !r.live():
 		return fail(c.nothingAt(m.Op, m.Address))
 	case r.size < message.PageSize || r.mark != noMark:
-		return nil, wrong("the allocation at %s has %s and no page of its own, so it cannot be mapped; allocate at least 4KiB, or use map NAME SIZE", c.addr(r.at), message.SizeText(r.size))
+		return nil, wrong("the allocation at %s has %s and no page of its own, so it cannot be mapped; allocate at least 4KiB, or use map NAME SIZE",
+			c.addr(r.at), message.SizeText(r.size))
 	case r.home:
-		return nil, wrong("the allocation at %s spans companies, so it cannot be mapped; use several smaller ones, or start the cluster with more --memory", c.addr(r.at))
+		return nil, wrong("the allocation at %s spans companies, so it cannot be mapped; use several smaller ones, or start the cluster with more --memory",
+			c.addr(r.at))
 	case c.maps.Len() >= message.MaxMappings:
-		return fail(refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some", c.cfg.ID, c.maps.Len()))
+		return fail(refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some",
+			c.cfg.ID, c.maps.Len()))
 	}
+
 	return coherence.Open(c.addr(r.at), r.size, e.index, s.Member.Node), nil
 }
 
@@ -163,13 +205,16 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 	case m.Value == message.MapJoin && !x.Attended(): // a transaction may be about to free it
 		return c.checkByteLocks(m, off, x.Size, false)
 	case coherence.Discards(x, m.Value, s):
+		return nil
 	case m.Value == message.MapClose && x.Attended():
 		return c.mappingConflict(m.Op, x, Closing)
 	case m.Value == message.MapClose:
 		return c.checkLoans(m.Op, off, x.Size, message.NotLent)
 	case m.Value == message.MapLend && s.End > s.First: // MAP2
-		unit, write := uint64(x.UnitPages())*message.PageSize, s.Unit.Loan == message.LentToWrite
-		from, to := uint64(s.First)*unit, min(uint64(s.End)*unit, x.Size)
+		unit := uint64(x.UnitPages()) * message.PageSize
+		write := s.Unit.Loan == message.LentToWrite
+		from := uint64(s.First) * unit
+		to := min(uint64(s.End)*unit, x.Size)
 		if refused := c.checkByteLocks(m, off+from, to-from, write); refused != nil {
 			return refused
 		}
@@ -185,13 +230,16 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	if offset >= x.Size {
 		return *wrong("the memory at %s has no byte %d", x.Address, offset)
 	}
-	a, data := x.Address+message.Addr(offset), m.Data[:min(uint64(len(m.Data)), x.Size-offset)]
+
+	a := x.Address + message.Addr(offset)
+	data := m.Data[:min(uint64(len(m.Data)), x.Size-offset)]
 	first, end := x.UnitsOf(a, uint64(len(data)))
 	for _, u := range x.Units[first:end] {
 		if u.Loan != message.LentToWrite {
 			return refuse(message.Fenced, "the pages at %s are not mapped for writing; nothing was changed", a)
 		}
 	}
+
 	if err := c.pages.WriteAt(c.off(a), data); err != nil {
 		return refuse(message.Internal, "%v", err) // the range is inside the allocation
 	}
@@ -202,13 +250,19 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 
 // endMapping ends a mapping without members, unless one may return, or the mapping has to remember lost pages or a File.
 func (c *Company) endMapping(e *entry, x *message.Mapping) {
-	if len(x.Awaited) > 0 || (len(coherence.Unsaved(x)) > 0 || x.File != nil) && x.Unlinked == "" {
+	if len(x.Awaited) > 0 {
 		return
 	}
+	hasState := len(coherence.Unsaved(x)) > 0 || x.File != nil
+	if hasState && x.Unlinked == "" {
+		return
+	}
+
 	if x.Unlinked == "" {
 		c.maps.Delete(x)
 	} else if c.hold.token == 0 {
-		c.free(e, &message.Message{Op: message.FREE, Address: x.Address}) // if a lease prevents this, `maps` still lists the mapping
+		// If a lease prevents this, `maps` still lists the mapping.
+		c.free(e, &message.Message{Op: message.FREE, Address: x.Address})
 	}
 }
 
@@ -218,17 +272,23 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 	switch m.Value {
 	case message.MapsTerm:
 		a.Value = c.leader.term
+
 	case message.MapsLoad:
 		x := c.Mapping(m.Address)
 		if x == nil || x.Token != m.Token || m.Size > message.MaxData {
 			return m.Answer(message.Missing, m.Address.String()+" is not mapped with this token, or the requested size exceeds the message limit")
 		}
 		a.Data = make([]byte, m.Size)
-		c.pages.ReadAt(c.off(m.Address), a.Data[:min(m.Size, x.Size-uint64(m.Address-x.Address))])
-	default:
-		all, size := []json.RawMessage{}, 0
+		inMapping := min(m.Size, x.Size-uint64(m.Address-x.Address)) // the rest of the reply stays zero
+		c.pages.ReadAt(c.off(m.Address), a.Data[:inMapping])
+
+	default: // list the mappings from Address on; the reply's Value is where to continue
+		all := []json.RawMessage{}
+		size := 0
 		ordered.AscendFrom(c.maps, &message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
-			if size > message.MaxData-maxMapping || size > 0 && m.Value == message.MapsFirst {
+			full := size > message.MaxData-maxMapping
+			hasFirst := m.Value == message.MapsFirst && size > 0
+			if full || hasFirst {
 				a.Value = uint64(x.Address)
 				return false
 			}
@@ -241,6 +301,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 	return a
 }
 
+// orphanMaps marks the pages of all mappings as lost, after a restore or a recovery.
 func (c *Company) orphanMaps(token uint64) {
 	for _, x := range c.Mappings() {
 		c.maps.ReplaceOrInsert(coherence.Orphan(x, token))
@@ -258,9 +319,13 @@ func (s *Snapshot) writeMaps(w *writer) {
 func (c *Company) loadMaps(r *reader) {
 	last := message.Addr(0)
 	for range r.num(message.MaxMappings, "number of mappings") {
-		x, text := new(message.Mapping), r.text(maxMapping, "mapping")
-		if r.err == nil && (json.Unmarshal([]byte(text), x) != nil || string(message.JSON(x)) != text || x.Address <= last) {
-			r.fail("a mapping is malformed or out of order")
+		x := new(message.Mapping)
+		text := r.text(maxMapping, "mapping")
+		if r.err == nil {
+			canonical := json.Unmarshal([]byte(text), x) == nil && string(message.JSON(x)) == text
+			if !canonical || x.Address <= last {
+				r.fail("a mapping is malformed or out of order")
+			}
 		}
 		if r.err != nil {
 			return

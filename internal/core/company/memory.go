@@ -20,9 +20,9 @@ func (c *Company) outOfMemory(e *entry, size uint64) Result {
 // referred is the text of a referral. Only a client that cannot follow it shows it.
 const referred = "a newer dmalloc client began this request; retry it with that version"
 
-// refers reports whether m is an allocation whose client has chosen another company, and asks this one only to remember the choice
-// for its retries. It is too late for that if an earlier attempt has allocated here, and still waits for its name.
-func (c *Company) refers(e *entry, m *message.Message) bool {
+// isReferral reports whether m is a referral: an allocation whose client has chosen another company, and asks this one only to remember
+// the choice for its retries. It is too late for that if an earlier attempt has allocated here, and still waits for its name.
+func (c *Company) isReferral(e *entry, m *message.Message) bool {
 	if len(m.Blocks) != 1 || !evicted.Allocates(m) || e.format < message.ReferralFormat {
 		return false
 	}
@@ -30,8 +30,10 @@ func (c *Company) refers(e *entry, m *message.Message) bool {
 	return !pending
 }
 
+// malloc applies MALLOC. If m.Data has a name for the allocation, the result is provisional: see tag.go.
 func (c *Company) malloc(e *entry, m *message.Message) Result {
-	if len(m.Data) > 0 { // in every format: after an upgrade, a new leader may log the retry before it learns of that
+	// Look for an earlier attempt in every format: a new leader may log the retry before it learns of an upgrade.
+	if len(m.Data) > 0 {
 		if p, ok := c.tags.PendingFor(m); ok {
 			return c.awaitName(p.At)
 		}
@@ -41,6 +43,7 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 			return *answer
 		}
 	}
+
 	if !c.fits(e, m.Size) {
 		return c.outOfMemory(e, m.Size)
 	}
@@ -48,6 +51,7 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 	if !ok {
 		return c.outOfMemory(e, m.Size)
 	}
+
 	r := record{at: c.at(a), state: message.Allocated, acks: c.requestedAcks(m), size: m.Size}
 	if hasName(e, m) {
 		return c.prepareNamed(e, m, r, nil)
@@ -63,9 +67,14 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 	if m.FreeRequest().Session != 0 {
 		c.claimFromFree(e, m)
 	}
-	if x, _ := c.tagAt(m.Address); len(m.Data) > 0 && e.format >= message.FreeByNameFormat && x.Name != string(m.Data) {
-		return refuse(message.NotAllocated, "name %s no longer refers to %s; nothing was freed", message.Quote(string(m.Data)), m.Address)
+
+	tag, _ := c.tagAt(m.Address)
+	byName := len(m.Data) > 0 && e.format >= message.FreeByNameFormat
+	if byName && tag.Name != string(m.Data) {
+		return refuse(message.NotAllocated, "name %s no longer refers to %s; nothing was freed",
+			message.Quote(string(m.Data)), m.Address)
 	}
+
 	r, ok := c.recordContaining(m.Address)
 	if !ok || !r.live() {
 		if m.Address < c.space.High() {
@@ -78,14 +87,17 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		return c.nothingAt(m.Op, m.Address)
 	}
 	if m.Address != start {
-		return *wrong("%s is inside the allocation of %s that starts at %s; free that address", m.Address, message.SizeText(r.size), start)
+		return *wrong("%s is inside the allocation of %s that starts at %s; free that address",
+			m.Address, message.SizeText(r.size), start)
 	}
+
 	if r.state == message.Allocated {
 		if refused := c.checkFreeable(m, c.off(start), block.Footprint(c.backed(r))); refused != nil {
 			return *refused
 		}
 	}
-	if r.mark == open {
+
+	if r.mark == open { // a block of a run that its node has not claimed
 		if refused := c.checkReportOverdue(r); refused != nil {
 			return *refused
 		}
@@ -93,11 +105,14 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		c.log(e, m, start, r.size)
 		return Result{Address: start, Size: r.size}
 	}
+
 	if !r.home {
 		c.removeRecord(r)
 		c.logChange(e, m, start, r.size)
 		return Result{Address: start, Size: r.size, Acks: r.acks}
 	}
+
+	// The allocation spans companies. The reply lists its parts, also if an earlier FREE has made it inaccessible already.
 	t := c.linkAt(r.at)
 	if r.state == message.Allocated {
 		r.state = message.Freeing
@@ -111,56 +126,70 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 
 // nothingAt returns the refusal for an address that is in no user allocation. It names the preceding allocation.
 func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
-	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved { // a transaction that allocates it may have committed at its home
+	// A transaction that allocates a reserved block may have committed at its home already.
+	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved {
 		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, false); refused != nil {
 			return *refused
 		}
 	}
-	near := "allocate first, or list the allocations with t"
+
+	hint := "allocate first, or list the allocations with t"
 	ordered.DescendFrom(c.records, record{at: c.at(a)}, func(r record) bool {
 		if r.state == message.Tabled && uint64(a-c.addr(r.at)) < r.size {
-			near = "tables keep their values there; read and change them with kv"
+			hint = "tables keep their values there; read and change them with kv"
 		}
 		if r.state == message.Allocated && r.live() {
-			near = message.Errorf(message.Done, "the allocation before it is %s at %s", message.SizeText(r.size), c.addr(r.at)).Text
+			hint = message.Errorf(message.Done, "the allocation before it is %s at %s", message.SizeText(r.size), c.addr(r.at)).Text
 		}
 		return false
 	})
-	return refuse(message.NotAllocated, "%s is in no allocation; %s", a, near)
+	return refuse(message.NotAllocated, "%s is in no allocation; %s", a, hint)
 }
 
 // locate returns the offset in the page store of n bytes at m.Address and their allocation's acks setting, or a refusal.
 func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *Result) {
 	fail := func(r Result) (uint64, message.Acks, *Result) { return 0, 0, &r }
+
 	r, ok := c.recordContaining(m.Address)
 	if !ok {
 		return fail(c.nothingAt(m.Op, m.Address))
 	}
+
 	start := c.addr(r.at)
 	into := uint64(m.Address - start)
-	part := m.Flags&message.PartOf != 0
+	part := m.Flags&message.PartOf != 0 // the request is for a part of an allocation whose home is another company
 	switch {
 	case part && (!r.linked() || r.isAllocation() || c.linkAt(r.at).txn != m.Txn):
-		return fail(refuse(message.NotAllocated, "%s is not behind a part of transaction %s; ask the home again where the bytes are", m.Address, m.Txn))
+		return fail(refuse(message.NotAllocated, "%s is not behind a part of transaction %s; ask the home again where the bytes are",
+			m.Address, m.Txn))
 	case part && r.state == message.Reserved:
-		return fail(refuse(message.Retry, "%s is reserved for transaction %s, which is not confirmed yet; try again", m.Address, m.Txn))
+		return fail(refuse(message.Retry, "%s is reserved for transaction %s, which is not confirmed yet; try again",
+			m.Address, m.Txn))
 	case !part && r.state == message.Freeing:
 		return fail(refuse(message.NotAllocated, "%s is in the allocation at %s, which has been freed", m.Address, start))
 	case !part && r.state != message.Allocated, !r.live(), into >= r.size:
 		return fail(c.nothingAt(m.Op, m.Address))
 	case n > r.size-into:
-		return fail(refuse(message.OutOfBounds, "%s at %s were asked for; the allocation has %s at %s, %s from there on", message.SizeText(n), m.Address, message.SizeText(r.size), start, message.SizeText(r.size-into)))
+		return fail(refuse(message.OutOfBounds, "%s at %s were asked for; the allocation has %s at %s, %s from there on",
+			message.SizeText(n), m.Address, message.SizeText(r.size), start, message.SizeText(r.size-into)))
 	}
+
+	// A home stores only the first block. For other bytes, it tells the client where the blocks are.
 	if r.home {
 		if t := c.linkAt(r.at); into+n > t.blocks[0].Size {
-			x := refuse(message.Elsewhere, "of the allocation at %s company %s has the first %d bytes; %d bytes at %s lie behind the other blocks", start, c.cfg.ID, t.blocks[0].Size, n, m.Address)
-			x.Address, x.Size, x.Txn, x.Blocks = start, r.size, t.txn, t.blocks
+			x := refuse(message.Elsewhere, "of the allocation at %s company %s has the first %d bytes; %d bytes at %s lie behind the other blocks",
+				start, c.cfg.ID, t.blocks[0].Size, n, m.Address)
+			x.Address = start
+			x.Size = r.size
+			x.Txn = t.txn
+			x.Blocks = t.blocks
 			return 0, 0, &x
 		}
 	}
 	return c.off(m.Address), r.acks, nil
 }
 
+// write applies WRITE.
 func (c *Company) write(e *entry, m *message.Message) Result {
 	off, acks, refused := c.locate(m, m.Size)
 	if refused != nil {
@@ -169,6 +198,7 @@ func (c *Company) write(e *entry, m *message.Message) Result {
 	if refused := c.checkWritable(m, off, m.Size); refused != nil {
 		return *refused
 	}
+
 	if err := c.pages.WriteAt(off, m.Data); err != nil {
 		return refuse(message.Internal, "%v", err) // locate has checked the range
 	}
@@ -178,9 +208,13 @@ func (c *Company) write(e *entry, m *message.Message) Result {
 
 // cas applies CAS: it replaces the 8 bytes with Value if they equal Size.
 func (c *Company) cas(e *entry, m *message.Message) Result {
-	return c.exchange(e, m, func(old uint64) (uint64, bool) { return m.CASRequest().New, old == m.CASRequest().Old })
+	return c.exchange(e, m, func(old uint64) (uint64, bool) {
+		q := m.CASRequest()
+		return q.New, old == q.Old
+	})
 }
 
+// add applies ADD: it adds Value to the 8 bytes.
 func (c *Company) add(e *entry, m *message.Message) Result {
 	return c.exchange(e, m, func(old uint64) (uint64, bool) { return old + m.Value, true })
 }
@@ -194,13 +228,15 @@ func (c *Company) exchange(e *entry, m *message.Message, f func(uint64) (uint64,
 	if refused := c.checkWritable(m, off, 8); refused != nil {
 		return *refused
 	}
+
 	var word [8]byte
 	c.pages.ReadAt(off, word[:])
 	old := binary.LittleEndian.Uint64(word[:])
-	next, yes := f(old)
-	if !yes {
+	next, store := f(old)
+	if !store {
 		return WithView(Result{Address: m.Address}, message.WordReply{Old: old})
 	}
+
 	binary.LittleEndian.PutUint64(word[:], next)
 	if err := c.pages.WriteAt(off, word[:]); err != nil {
 		return refuse(message.Internal, "%v", err) // locate has checked the range

@@ -25,9 +25,16 @@ const (
 // Memory returns the company's memory use, in time proportional to the number of links and runs.
 func (c *Company) Memory() Memory {
 	m := Memory{Pages: c.pages.Resident(), Left: c.pages.Retired()}
-	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + linkBytes*uint64(c.links.Len()) +
-		clientBytes*uint64(len(c.clients.byID)) + replyBytes*uint64(c.clients.replyCount) + endedBytes*uint64(c.ended.byAge.Len()) + leaseBytes*uint64(c.leases.Len()) + runBytes*uint64(c.runs.Len())
+	m.Tables = recordBytes*uint64(c.records.Len()) +
+		freeBytes*uint64(c.space.Len()) +
+		linkBytes*uint64(c.links.Len()) +
+		clientBytes*uint64(len(c.clients.byID)) +
+		replyBytes*uint64(c.clients.replyCount) +
+		endedBytes*uint64(c.ended.byAge.Len()) +
+		leaseBytes*uint64(c.leases.Len()) +
+		runBytes*uint64(c.runs.Len())
 	m.Tables += c.tables.keys.Bytes() + freeBytes*uint64(c.tables.space.Len())
+
 	ordered.Ascend(c.runs, func(x *run) bool {
 		m.Tables += 4 * uint64(len(x.blocks))
 		return true

@@ -29,15 +29,23 @@ func isMove(x message.Item) bool { return x.Kind == message.MoveKeys }
 // splitMove returns the record that items set and the MoveKeys after it. r is nil if the items do not have that form.
 func splitMove(items []message.Item) (r *slots.Record, ranges []message.Item) {
 	at := slices.IndexFunc(items, isMove)
-	if at < 1 || len(items)-at > maxMoveRanges || items[at-1].Kind != message.SetKey || !slots.IsRecord(items[at-1].Key) {
+	if at < 1 || len(items)-at > maxMoveRanges {
 		return nil, nil
 	}
-	id := string(items[at-1].Key[:message.TableID])
+	record := &items[at-1]
+	if record.Kind != message.SetKey || !slots.IsRecord(record.Key) {
+		return nil, nil
+	}
+
+	// All remaining items must move ranges of the record's table.
+	id := string(record.Key[:message.TableID])
 	inTable := func(key []byte) bool { return len(key) > message.TableID && string(key[:message.TableID]) == id }
-	if slices.ContainsFunc(items[at:], func(x message.Item) bool { return !isMove(x) || !inTable(x.Key) || !inTable(x.Last) }) {
+	isInvalid := func(x message.Item) bool { return !isMove(x) || !inTable(x.Key) || !inTable(x.Last) }
+	if slices.ContainsFunc(items[at:], isInvalid) {
 		return nil, nil
 	}
-	r, _ = slots.Parse(items[at-1].Data)
+
+	r, _ = slots.Parse(record.Data)
 	return r, items[at:]
 }
 
@@ -54,6 +62,8 @@ func keyLeaves(source message.CompanyID, r *slots.Record, key []byte) bool {
 func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, maxScan int) []byte {
 	items, _ := message.ParseItems(m.Data) // the company has checked them
 	r, ranges := splitMove(items)
+
+	// List the first keys of each range, and merge them in the order in which they move.
 	type keyEntry struct {
 		key string
 		keytree.Entry
@@ -63,25 +73,41 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 		n := 0
 		tree.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 			if slots.Placed(key) {
-				entries, n = append(entries, keyEntry{string(key), k}), n+1
+				entries = append(entries, keyEntry{string(key), k})
+				n++
 			}
 			return n <= maxScan+maxMoveRanges
 		})
 	}
-	slices.SortFunc(entries, func(a, b keyEntry) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
-	var keys, size uint64
+	slices.SortFunc(entries, func(a, b keyEntry) int {
+		return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key))
+	})
+
+	var keys, size uint64 // of the batch so far
 	q := m.OutboundRequest()
 	for i, k := range entries {
-		key, more := []byte(k.key), uint64(0)
+		key := []byte(k.key)
+		var cost uint64 // 0 for a key that stays
 		if keyLeaves(source, r, key) {
-			more = uint64(len(key)) + k.Size() + movedItemOverhead
+			cost = uint64(len(key)) + k.Size() + movedItemOverhead
 		}
-		full := i >= maxScan || more > 0 && keys > 0 && (keys >= q.MaxKeys || size+more > q.MaxBytes)
-		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(entries[i-1].key))) {
-			return key
+
+		overLimit := keys >= q.MaxKeys || size+cost > q.MaxBytes
+		full := i >= maxScan || (cost > 0 && keys > 0 && overLimit)
+		if full {
+			if size+cost > fetchBytes {
+				return key
+			}
+			// A document and its note stay in one batch.
+			previous := slots.PositionOf(entries[i-1].key)
+			if !slots.PositionOf(k.key).Adjoins(previous) {
+				return key
+			}
 		}
-		if more > 0 {
-			keys, size = keys+1, size+more
+
+		if cost > 0 {
+			keys++
+			size += cost
 		}
 	}
 	return nil
@@ -102,11 +128,24 @@ func (b *moveBatch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.
 		if !keyLeaves(b.Source, b.Record, key) {
 			return true
 		}
-		if fits = b.Reply.Keys < fetchKeys && uint64(len(b.Items)+len(key)+movedItemOverhead)+k.Size() <= fetchBytes; fits {
-			b.Items = message.AppendItem(b.Items, &message.Item{Kind: message.SetKey, Key: key, Value: k.Kind, Data: value(k), Version: k.Version, Deadline: k.Deadline()})
-			b.Reply.Keys, b.Reply.Bytes = b.Reply.Keys+1, b.Reply.Bytes+uint64(len(key))+k.Size()
+
+		size := uint64(len(b.Items)+len(key)+movedItemOverhead) + k.Size()
+		fits = b.Reply.Keys < fetchKeys && size <= fetchBytes
+		if !fits {
+			return false
 		}
-		return fits
+
+		b.Items = message.AppendItem(b.Items, &message.Item{
+			Kind:     message.SetKey,
+			Key:      key,
+			Value:    k.Kind,
+			Data:     value(k),
+			Version:  k.Version,
+			Deadline: k.Deadline(),
+		})
+		b.Reply.Keys++
+		b.Reply.Bytes += uint64(len(key)) + k.Size()
+		return true
 	})
 	return fits
 }
@@ -118,6 +157,10 @@ func (b *moveBatch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.
 // is at most what the target held. It cannot accumulate, since the company accepts no new data until it is within its capacity.
 func moveExempt(items []message.Item) bool {
 	at := slices.IndexFunc(items, setsRecord)
-	return at >= 0 && (items[at].Value == slots.Returning ||
-		!slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.Placed(x.Key) }))
+	if at < 0 {
+		return false
+	}
+
+	bringsKey := func(x message.Item) bool { return x.Kind == message.SetKey && slots.Placed(x.Key) }
+	return items[at].Value == slots.Returning || !slices.ContainsFunc(items, bringsKey)
 }

@@ -10,30 +10,35 @@ import (
 //
 // It only computes: layout.go captures the extents, and package owner decides when to scan them.
 
-// summarizeOccupancy divides the first span bytes of an address range into cells, and reports how full each is. The range has window bytes.
-// extents yields offsets and sizes in ascending order, all within the span.
+// summarizeOccupancy divides the first span bytes of an address range into cells, and reports how full each is. The range has window
+// bytes. extents yields offsets and sizes in ascending order, all within the span.
 func summarizeOccupancy(extents iter.Seq2[uint64, uint64], span, window uint64) message.Layout {
 	s := message.Layout{Cell: message.PageSize}
 	for (span-1)/s.Cell >= message.MaxCells {
 		s.Cell *= 2
 	}
-	var cells [message.MaxCells]uint64
-	end, widest := uint64(message.PageSize), uint64(0) // offsets from the base
-	last := -1
+
+	var cells [message.MaxCells]uint64 // the used bytes of each cell
+	end := uint64(message.PageSize)    // the offset at which the previous extent ends
+	widest := uint64(0)                // the size of the largest hole
+	last := -1                         // the last cell that is in use
 	for at, size := range extents {
 		if at > end {
 			s.Holes++
 			widest = max(widest, at-end)
 		}
+
 		end = at + size
 		for from := at; from < end; {
 			cell := from / s.Cell
 			to := min(end, (cell+1)*s.Cell)
 			cells[cell] += to - from
-			from, last = to, int(cell)
+			from = to
+			last = int(cell)
 		}
 	}
 	s.Free = max(widest, window-min(end, window))
+
 	digits := make([]byte, last+1)
 	for i := range digits {
 		switch used := cells[i]; {

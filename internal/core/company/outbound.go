@@ -39,7 +39,8 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)
 	}
-	sent, _ := message.ParseItems(data) // items have their TTLs converted
+
+	sent, _ := message.ParseItems(data) // parsed again, because the TTLs in items have been converted into deadlines
 	var stamped []byte
 	for i := range sent {
 		if isMove(sent[i]) {
@@ -57,7 +58,8 @@ func (c *Company) absentVersion(key []byte) (version, index uint64) {
 	version, index = c.tables.newest, c.index
 	c.rangeLocks(string(key), string(key)+"\x00", func(l keyLock) bool {
 		if l.changes {
-			version, index = min(version, l.newest), min(index, l.newest)
+			version = min(version, l.newest)
+			index = min(index, l.newest)
 		}
 		return !l.changes
 	})
@@ -67,7 +69,15 @@ func (c *Company) absentVersion(key []byte) (version, index uint64) {
 // rangeLocks calls f with the locks on ranges that overlap [from, before), until it returns false.
 func (c *Company) rangeLocks(from, before string, f func(keyLock) bool) {
 	if c.tables.ranges.Len() > 0 && from < before {
-		ordered.Ascend(c.tables.ranges, func(l keyLock) bool { return l.from < before && (l.before <= from || l.before <= l.from || f(l)) })
+		ordered.Ascend(c.tables.ranges, func(l keyLock) bool {
+			if l.from >= before { // this lock and all later ones start after the range
+				return false
+			}
+			if l.before <= from || l.before <= l.from { // it ends before the range, or is empty
+				return true
+			}
+			return f(l)
+		})
 	}
 }
 
@@ -87,6 +97,7 @@ func (c *Company) moveOut(e *entry, x *message.Item) {
 	}
 }
 
+// isLocked reports whether a prepared transaction has locked this single key. Locks on ranges do not count.
 func (c *Company) isLocked(key string) (locked bool) {
 	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(keyLock) bool {
 		locked = true
@@ -95,7 +106,7 @@ func (c *Company) isLocked(key string) (locked bool) {
 	return locked
 }
 
-// outbound serves OUTBOUND.
+// outbound serves OUTBOUND. Without a transaction, it plans the next batch of a move. With one, it returns that batch's keys.
 func (c *Company) outbound(m *message.Message) *message.Message {
 	var r Result
 	if m.Txn.IsZero() {
@@ -113,15 +124,22 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 	if !prepared {
 		return txnEnded(m)
 	}
+
 	items, _ := message.ParseItems(p.data)
 	r, ranges := splitMove(items)
 	if r == nil {
 		return *wrong("transaction %s does not move keys", m.Txn)
 	}
-	batch := moveBatch{Source: c.cfg.ID, Record: r, Reply: message.OutboundReply{Newest: max(c.tables.newest, c.index)}}
+
+	batch := moveBatch{
+		Source: c.cfg.ID,
+		Record: r,
+		Reply:  message.OutboundReply{Newest: max(c.tables.newest, c.index)},
+	}
 	for _, x := range ranges {
 		var blocker *preparedTxn
-		ordered.AscendRange(c.tables.locks, keyLock{from: string(x.Key)}, keyLock{from: string(x.Last)}, func(l keyLock) bool {
+		from, before := keyLock{from: string(x.Key)}, keyLock{from: string(x.Last)}
+		ordered.AscendRange(c.tables.locks, from, before, func(l keyLock) bool {
 			if keyLeaves(c.cfg.ID, r, []byte(l.from)) {
 				blocker = l.owner
 			}
@@ -130,8 +148,10 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 		if blocker != nil {
 			return *keyConflict(blocker)
 		}
+
 		if !batch.Add(c.tables.keys, &x, c.copyValue) {
-			return refuse(message.OutOfBounds, "the keys that transaction %s moves do not fit into one message; abort it, and move a shorter range", m.Txn)
+			return refuse(message.OutOfBounds, "the keys that transaction %s moves do not fit into one message; abort it, and move a shorter range",
+				m.Txn)
 		}
 	}
 	return WithView(Result{Data: batch.Items}, batch.Reply)

@@ -19,12 +19,14 @@ func (c *Company) fillPages(m *message.Message) *message.Message {
 		r.Index = c.index
 		return r.Answer(m)
 	}
+
 	x := Result{Address: m.Address, Size: m.Size, Index: c.index, Token: m.Token}
 	add := func(r record) bool {
 		a := c.addr(r.at)
 		if a >= m.Address+message.Addr(m.Size) || len(x.Blocks) == message.MaxBlocks {
 			return false
 		}
+
 		b := message.Block{Company: c.cfg.ID, Address: a, Size: c.backed(r)}
 		switch {
 		case r.state == message.Part:
@@ -32,20 +34,25 @@ func (c *Company) fillPages(m *message.Message) *message.Message {
 			if !x.Txn.IsZero() && x.Txn != txn {
 				return true
 			}
-			x.Txn, b.Behind = txn, a
+			x.Txn = txn
+			b.Behind = a
 		case r.state != message.Allocated || !r.live():
 			return true
 		}
 		x.Blocks = append(x.Blocks, b)
 		return true
 	}
+
+	// The first block may start before the pages.
 	from := m.Address
 	if r, ok := c.recordContaining(from); ok {
-		if add(r); c.addr(r.at) >= from {
+		add(r)
+		if c.addr(r.at) >= from {
 			from = c.addr(r.at) + message.Alignment
 		}
 	}
 	c.ascend(from, add)
+
 	a := x.Answer(m)
 	a.Data = make([]byte, m.Size)
 	c.pages.ReadAt(off, a.Data)

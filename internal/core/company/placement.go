@@ -33,6 +33,7 @@ func (c *Company) notePlacement(key, value []byte) {
 		delete(c.tables.placements, id)
 		return
 	}
+
 	if c.tables.placements == nil {
 		c.tables.placements = map[string]*slots.Record{}
 	}
@@ -43,7 +44,10 @@ func (c *Company) notePlacement(key, value []byte) {
 // staleRecord reports whether a CHANGE sets a record that was computed for another generation of this company. Checking the old
 // record's version is not enough: where there is none, the version is 0 both before and after a restore.
 func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item) bool {
-	return e.format >= message.SlotMovesFormat && m.Index != 0 && c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)
+	if e.format < message.SlotMovesFormat || m.Index == 0 {
+		return false
+	}
+	return c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)
 }
 
 // loadPlacements parses the records among the keys of a snapshot, once their values are loaded.
@@ -68,9 +72,11 @@ func (c *Company) copyValue(k keytree.Entry) []byte {
 // record, although a redirect led to it, has been restored or recovered, and sends the client back to the key's first company.
 func (c *Company) redirectTarget(key []byte, route uint64) message.CompanyID {
 	r := c.placementOf(key)
-	if r == nil && route == 0 || !slots.Placed(key) {
+	neverMoved := r == nil && route == 0
+	if neverMoved || !slots.Placed(key) {
 		return 0
 	}
+
 	owner := message.CompanyID(min(route, message.MaxCompany))
 	if r != nil {
 		owner = r.Owner(key)
@@ -87,10 +93,15 @@ func (c *Company) isDropped(key []byte) bool {
 	return found && marker.Kind == slots.MarkerDropped
 }
 
-// uncovered reports whether an item concerns a whole table, and its client has left out some of the table's companies (SLOTS4).
-func (c *Company) uncovered(x *message.Item) bool {
+// missesCompanies reports whether an item concerns a whole table, and its client has left out some of the table's companies (SLOTS4).
+func (c *Company) missesCompanies(x *message.Item) bool {
 	r := c.placementOf(x.Key)
-	return r != nil && (x.Kind == message.CheckKeys || x.Kind == message.DropKeys || x.Changes() && slots.IsMarker(x.Key)) && r.Span() > max(int(x.Route), r.Companies)
+	if r == nil {
+		return false
+	}
+
+	wholeTable := x.Kind == message.CheckKeys || x.Kind == message.DropKeys || (x.Changes() && slots.IsMarker(x.Key))
+	return wholeTable && r.Span() > max(int(x.Route), r.Companies)
 }
 
 // redirect refuses items that belong to other companies. Package slots describes the reply.
@@ -99,10 +110,12 @@ func (c *Company) redirect(op message.Op, items []message.Item) *Result {
 	for i := range items {
 		switch x := &items[i]; {
 		case len(c.tables.placements) == 0 && x.Route == 0:
+			// Nothing has moved.
 		case x.Kind == message.SetKey && slots.IsRecord(x.Key): // a step of a move, whose keys follow the new record
 			return nil
-		case x.Kind == message.CheckKeys && x.Size > 0 && op != message.SCAN: // judgeKey makes it a conflict, like any other phantom
-		case c.uncovered(x):
+		case x.Kind == message.CheckKeys && x.Size > 0 && op != message.SCAN:
+			// validateKeyItem makes it a conflict, like any other phantom.
+		case c.missesCompanies(x):
 			r := refuse(message.Elsewhere, "the table has keys in companies that the request did not cover; nothing was changed; try again, with a current version of dmalloc")
 			return &r
 		case !x.IsRange():
@@ -111,15 +124,19 @@ func (c *Company) redirect(op message.Op, items []message.Item) *Result {
 			}
 		}
 	}
+
 	if blocks == nil {
 		return nil
 	}
 	return movedTo(blocks)
 }
 
+// movedTo returns the refusal that carries redirects. blocks must not be empty.
 func movedTo(blocks []message.Block) *Result {
-	r := refuse(message.Elsewhere, "a key has moved to company %s; nothing was changed; try again, with a current version of dmalloc", blocks[0].Company)
-	r.Value, r.Blocks = uint64(blocks[0].Company), blocks
+	r := refuse(message.Elsewhere, "a key has moved to company %s; nothing was changed; try again, with a current version of dmalloc",
+		blocks[0].Company)
+	r.Value = uint64(blocks[0].Company)
+	r.Blocks = blocks
 	return &r
 }
 
@@ -140,9 +157,11 @@ func (c *Company) Misrouted(items []message.Item) bool { return c.redirect(messa
 func (c *Company) forgetDropped(e *entry, items []message.Item) {
 	for i := range items {
 		x := &items[i]
-		if x.Kind != message.SetKey || !slots.IsMarker(x.Key) || c.placementOf(x.Key) == nil || !c.isDropped(x.Key) {
+		setsMarker := x.Kind == message.SetKey && slots.IsMarker(x.Key)
+		if !setsMarker || c.placementOf(x.Key) == nil || !c.isDropped(x.Key) {
 			continue
 		}
+
 		drop := message.Item{Kind: message.DropKey, Key: slots.RecordKey(string(x.Key[:message.TableID]))}
 		if c.checkKeyLocks(&message.Message{}, &drop) == nil {
 			c.setKeyAs(e, &drop, 0, 0)
@@ -164,7 +183,9 @@ func (c *Company) verifyPlacement() (err error) {
 		}
 		return err == nil
 	})
-	if err == nil && !maps.EqualFunc(stored, c.tables.placements, func(a, b *slots.Record) bool { return slices.Equal(a.Append(nil), b.Append(nil)) }) {
+
+	sameRecord := func(a, b *slots.Record) bool { return slices.Equal(a.Append(nil), b.Append(nil)) }
+	if err == nil && !maps.EqualFunc(stored, c.tables.placements, sameRecord) {
 		err = defect("SLOTS1: the placement records in use differ from the stored ones")
 	}
 	return err

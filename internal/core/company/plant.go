@@ -15,8 +15,15 @@ var (
 )
 
 func plants() map[string]*bool {
-	return map[string]*bool{"double-apply": &plantedTwice, "forget-answers": &plantedForget, "freed-bytes": &plantedDirty,
-		"overlap": &plantedOverlap, "short-snapshot": &plantedShort, "revive-commit": &plantedRevive, "blind-expiry": &plantedBlindExpiry}
+	return map[string]*bool{
+		"double-apply":   &plantedTwice,
+		"forget-answers": &plantedForget,
+		"freed-bytes":    &plantedDirty,
+		"overlap":        &plantedOverlap,
+		"short-snapshot": &plantedShort,
+		"revive-commit":  &plantedRevive,
+		"blind-expiry":   &plantedBlindExpiry,
+	}
 }
 
 // Plant injects the named bug into every company of this process, and reports whether it is known. Call it before anything runs.
@@ -45,6 +52,8 @@ func (c *Company) short() *Snapshot {
 		return c.capture()
 	}
 	late := *s
-	late.index, late.clock, late.leader = c.index, c.clock, c.leader
+	late.index = c.index
+	late.clock = c.clock
+	late.leader = c.leader
 	return &late
 }

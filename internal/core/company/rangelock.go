@@ -6,5 +6,8 @@ import "dmalloc/message"
 // such a lock is granted even while other prepared transactions are about to change keys in the range. It relies on none of them,
 // and a listing that had to find a moment without any could wait forever.
 func isRangeLock(e *entry, items []message.Item) bool {
-	return e.format >= message.RangeLocksFormat && len(items) == 1 && items[0].Kind == message.CheckKeys && items[0].Size == 0
+	if e.format < message.RangeLocksFormat || len(items) != 1 {
+		return false
+	}
+	return items[0].Kind == message.CheckKeys && items[0].Size == 0
 }

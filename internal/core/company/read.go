@@ -13,8 +13,8 @@ const MaxTable = 1000
 
 // Read serves a read-only request: one whose row in operations has a read function.
 func (c *Company) Read(m *message.Message) *message.Message {
-	if wrong := c.cfg.checkArguments(m); wrong != nil {
-		return wrong.Answer(m)
+	if invalid := c.cfg.checkArguments(m); invalid != nil {
+		return invalid.Answer(m)
 	}
 	if denied := c.CheckAccess(m); denied != nil {
 		denied.Index = c.index
@@ -23,6 +23,7 @@ func (c *Company) Read(m *message.Message) *message.Message {
 	if renamed := c.checkNames(m); renamed != nil {
 		return renamed.Answer(m)
 	}
+
 	if read := operations[m.Op].read; read != nil {
 		return read(c, m)
 	}
@@ -30,10 +31,12 @@ func (c *Company) Read(m *message.Message) *message.Message {
 	return r.Answer(m)
 }
 
+// read serves READ.
 func (c *Company) read(m *message.Message) *message.Message {
 	if isPageFill(m) {
 		return c.fillPages(m)
 	}
+
 	off, _, refused := c.locate(m, m.Size)
 	if refused == nil {
 		refused = c.checkReadable(m, off)
@@ -42,6 +45,7 @@ func (c *Company) read(m *message.Message) *message.Message {
 		refused.Index = c.index
 		return refused.Answer(m)
 	}
+
 	a := (&Result{Address: m.Address, Size: m.Size, Index: c.index}).Answer(m)
 	a.Data = make([]byte, m.Size)
 	c.pages.ReadAt(off, a.Data)
@@ -55,12 +59,14 @@ func (c *Company) read(m *message.Message) *message.Message {
 func (c *Company) dump(m *message.Message) *message.Message {
 	r, ok := c.recordContaining(m.Address)
 	x := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r)}
+	allocated := ok && r.state == message.Allocated && r.live()
 	switch {
-	case !ok || r.state != message.Allocated || !r.live() || uint64(m.Address-x.Address) >= r.size:
+	case !allocated || uint64(m.Address-x.Address) >= r.size:
 		x = c.nothingAt(m.Op, m.Address)
 	case r.home:
 		x.Txn = c.linkAt(r.at).txn
 	}
+
 	x.Index = c.index
 	a := x.Answer(m)
 	if x.Code == message.Done {
@@ -85,13 +91,21 @@ func (c *Company) table(m *message.Message) *message.Message {
 		if !r.isAllocation() {
 			return true
 		}
+
 		a := c.addr(r.at)
-		row, err := json.Marshal(message.Allocation{Address: a, Size: r.size, State: r.state, Blocks: c.blocks(r), Acks: r.acks})
+		row, err := json.Marshal(message.Allocation{
+			Address: a,
+			Size:    r.size,
+			State:   r.state,
+			Blocks:  c.blocks(r),
+			Acks:    r.acks,
+		})
 		if err != nil {
 			x = refuse(message.Internal, "encode the allocation at %s: %v", a, err)
 			return false
 		}
-		if x.Size == limit || len(data)+len(row)+2 > message.MaxData {
+
+		if x.Size == limit || len(data)+len(row)+2 > message.MaxData { // 2 for the comma and the closing bracket
 			x.Value = uint64(a)
 			return false
 		}
@@ -102,10 +116,13 @@ func (c *Company) table(m *message.Message) *message.Message {
 		x.Size++
 		return true
 	})
+
 	a := x.Answer(m)
 	if x.Code == message.Done {
 		a.Data = append(data, ']')
 	}
+
+	// The request may also ask how many parts this company stores for the allocations of another home.
 	if len(m.Blocks) > 0 {
 		home := m.Blocks[0].Company
 		a.Blocks = []message.Block{{Company: home, Size: c.countParts(home)}}
@@ -113,7 +130,8 @@ func (c *Company) table(m *message.Message) *message.Message {
 	return a
 }
 
-// countParts counts the extents that belong to allocations with the given home. Reserved ones count, because the home may have committed.
+// countParts counts the extents that belong to allocations with the given home. Reserved ones count, because the home may have
+// committed.
 func (c *Company) countParts(home message.CompanyID) (n uint64) {
 	ordered.Ascend(c.links, func(t *txnLink) bool {
 		if t.company == home {

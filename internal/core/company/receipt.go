@@ -42,8 +42,21 @@ func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 			c.appendLeaf(e, (&translog.After{Origin: now, Before: before}).AppendText(nil))
 		}
 	}
-	l := translog.Leaf{Origin: now, Entry: e.index, Place: uint64(e.message), Client: m.Client, Number: m.Seq, Op: m.Op, Address: m.Address, Size: m.Size, Value: m.Value,
-		Data: sha256.Sum256(m.Data), Answer: r.Code, Result: r.Value}
+
+	l := translog.Leaf{
+		Origin:  now,
+		Entry:   e.index,
+		Place:   uint64(e.message),
+		Client:  m.Client,
+		Number:  m.Seq,
+		Op:      m.Op,
+		Address: m.Address,
+		Size:    m.Size,
+		Value:   m.Value,
+		Data:    sha256.Sum256(m.Data),
+		Answer:  r.Code,
+		Result:  r.Value,
+	}
 	if l.Address == 0 {
 		l.Address = r.Address
 	}
@@ -56,7 +69,12 @@ func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 
 func (c *Company) appendLeaf(e *entry, text []byte) {
 	n := c.receipts.edge.Size()
-	e.Leaves = append(e.Leaves, ReceiptLeaf{c.receipts.generation, n, text, c.receipts.edge.Append(translog.HashOf(text))})
+	e.Leaves = append(e.Leaves, ReceiptLeaf{
+		Generation: c.receipts.generation,
+		Number:     n,
+		Text:       text,
+		Hashes:     c.receipts.edge.Append(translog.HashOf(text)),
+	})
 }
 
 func (t *receiptTree) checkpoint(id message.CompanyID) translog.Checkpoint {
@@ -85,12 +103,14 @@ func (c *Company) SetReceiptTree(tree string) error {
 	if tree == "" {
 		return nil
 	}
+
 	cluster, rest, _ := strings.Cut(tree, "/")
 	generation, edge, _ := strings.Cut(rest, "/")
-	g, err := strconv.ParseUint(generation, 10, 64-message.IndexBits)
-	b, e := base64.StdEncoding.DecodeString(edge)
+	g, generationErr := strconv.ParseUint(generation, 10, 64-message.IndexBits)
+	b, edgeErr := base64.StdEncoding.DecodeString(edge)
 	t := receiptTree{cluster: cluster, generation: g}
-	if err = errors.Join(err, e); err == nil {
+	err := errors.Join(generationErr, edgeErr)
+	if err == nil {
 		t.edge, err = translog.ParseEdge(b)
 	}
 	if err != nil {
@@ -116,8 +136,10 @@ func (t *receiptTree) load(r *reader) {
 	if r.err != nil {
 		return
 	}
+
 	var err error
-	if t.edge, err = translog.ParseEdge(b); err != nil {
+	t.edge, err = translog.ParseEdge(b)
+	if err != nil {
 		r.fail("%v", err)
 	}
 }

@@ -42,6 +42,7 @@ func (r record) isAllocation() bool {
 // live reports whether the extent may have an owner. Preallocated, dropped and unconfirmed blocks have none.
 func (r record) live() bool { return r.mark == noMark || r.mark == open }
 
+// addr converts a record's position into an address.
 func (c *Company) addr(at uint32) message.Addr {
 	return c.cfg.Base + message.Addr(at)*message.Alignment
 }
@@ -49,6 +50,7 @@ func (c *Company) addr(at uint32) message.Addr {
 // at is the inverse of addr, for addresses inside the window.
 func (c *Company) at(a message.Addr) uint32 { return uint32((a - c.cfg.Base) / message.Alignment) }
 
+// off returns the offset of an address in the page store.
 func (c *Company) off(a message.Addr) uint64 { return uint64(a - c.cfg.Base) }
 
 func (c *Company) recordAt(at uint32) (record, bool) { return c.records.Get(record{at: at}) }
@@ -82,10 +84,12 @@ func (c *Company) ascend(from message.Addr, f func(record) bool) {
 	if from >= c.cfg.Limit {
 		return
 	}
+
 	from = max(from, c.cfg.Base)
 	at := c.at(from)
 	if c.addr(at) < from {
-		if at++; c.addr(at) >= c.cfg.Limit || at == 0 {
+		at++
+		if c.addr(at) >= c.cfg.Limit || at == 0 { // 0 after an overflow
 			return
 		}
 	}
@@ -121,6 +125,7 @@ func (c *Company) insertRecord(r record, t *txnLink) {
 		c.putLink(t)
 	}
 	c.records.ReplaceOrInsert(r)
+
 	n := c.backed(r)
 	c.used += n
 	c.charged += block.Footprint(n)
@@ -142,16 +147,19 @@ func (c *Company) removeRecord(r record) {
 		c.maps.Delete(&message.Mapping{Address: c.addr(r.at)})
 	}
 	c.tags.End(r.at)
+
 	n := c.backed(r)
 	if !plantedDirty {
 		c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(n))
 	}
+
 	c.used -= n
 	c.charged -= block.Footprint(n)
 	c.unbacked -= block.Footprint(r.size) - block.Footprint(n)
 	if r.isAllocation() {
 		c.count--
 	}
+
 	if r.linked() {
 		t := c.linkAt(r.at)
 		c.links.Delete(t)
@@ -167,11 +175,13 @@ func (c *Company) removeRecord(r record) {
 func (c *Company) takeAddresses(size uint64) (message.Addr, bool) {
 	a, ok := c.space.TakeAvoiding(block.Footprint(size), c.followsFile)
 	if plantedOverlap && ok {
-		_ = c.space.Give(block.Extent{Addr: a + message.Addr(block.Footprint(size))/2&^(message.Alignment-1), Size: block.Footprint(size) / 2 &^ (message.Alignment - 1)})
+		half := (block.Footprint(size) / 2) &^ (message.Alignment - 1)
+		_ = c.space.Give(block.Extent{Addr: a + message.Addr(half), Size: half})
 	}
 	return a, ok
 }
 
+// noteDefect records the first violation of an invariant, for Verify to report.
 func (c *Company) noteDefect(format string, args ...any) {
 	if c.defect == nil {
 		c.defect = message.Errorf(message.Internal, "company "+c.cfg.ID.String()+": "+format, args...)

@@ -13,7 +13,9 @@ const refreshRowOverhead = 32
 func (c *Company) refresh(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // checkItems has validated them
 	x := Result{Index: c.index}
-	limit := int(min(m.Size, message.MaxData))
+	limit := int(min(m.Size, message.MaxData)) // 0 asks for versions without values
+
+	// Find how many items fit into the reply. The first may exceed limit.
 	entries := make([]keytree.Entry, 0, len(items))
 	size := 0
 	for i := range items {
@@ -22,12 +24,15 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 		if limit > 0 && k.Version != items[i].Value {
 			n += int(k.Size())
 		}
-		if size += n; size > message.MaxData || limit > 0 && size > limit && i > 0 {
-			size -= n
+		total := size + n
+		overLimit := limit > 0 && total > limit && i > 0
+		if total > message.MaxData || overLimit {
 			break
 		}
+		size = total
 		entries = append(entries, k)
 	}
+
 	a := x.Answer(m)
 	a.Data = make([]byte, 0, size)
 	for i, k := range entries {

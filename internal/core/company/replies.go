@@ -32,6 +32,7 @@ type storedReply struct {
 	extra       *replyExtra // nil if all of its fields are zero
 }
 
+// replyExtra holds the fields of a stored reply that are rarely set.
 type replyExtra struct {
 	text   string
 	txn    message.Txn
@@ -41,11 +42,22 @@ type replyExtra struct {
 }
 
 func newStoredReply(here message.CompanyID, seq uint64, r *Result) storedReply {
-	a := storedReply{seq: seq, code: r.Code, acks: r.Acks, address: r.Address, size: r.Size, value: r.Value, index: r.Index, length: r.Length}
-	if r.Text == "" && r.Txn.IsZero() && len(r.Blocks) == 1 && r.Token == 0 && r.Leaf == 0 && isSingleBlock(&r.Blocks[0], here, r.Address, r.Size) {
+	a := storedReply{
+		seq:     seq,
+		code:    r.Code,
+		acks:    r.Acks,
+		address: r.Address,
+		size:    r.Size,
+		value:   r.Value,
+		index:   r.Index,
+		length:  r.Length,
+	}
+
+	needsExtra := r.Text != "" || !r.Txn.IsZero() || r.Token != 0 || r.Leaf != 0
+	if !needsExtra && len(r.Blocks) == 1 && isSingleBlock(&r.Blocks[0], here, r.Address, r.Size) {
 		a.singleBlock = true
-	} else if r.Text != "" || !r.Txn.IsZero() || len(r.Blocks) > 0 || r.Token != 0 || r.Leaf != 0 {
-		a.extra = &replyExtra{r.Text, r.Txn, r.Blocks, r.Token, r.Leaf}
+	} else if needsExtra || len(r.Blocks) > 0 {
+		a.extra = &replyExtra{text: r.Text, txn: r.Txn, blocks: r.Blocks, token: r.Token, leaf: r.Leaf}
 	}
 	return a
 }
@@ -55,17 +67,32 @@ func singleBlock(here message.CompanyID, a message.Addr, size uint64) message.Bl
 	return message.Block{Address: a, Size: size, Company: here, Behind: a}
 }
 
+// isSingleBlock reports whether b is the block that singleBlock would return.
 func isSingleBlock(b *message.Block, here message.CompanyID, a message.Addr, size uint64) bool {
-	return b.Address == a && b.Size == size && b.Company == here && b.Behind == a && b.Nodes == nil
+	sameRange := b.Address == a && b.Size == size
+	return sameRange && b.Company == here && b.Behind == a && b.Nodes == nil
 }
 
+// result is the inverse of newStoredReply.
 func (a *storedReply) result(here message.CompanyID) Result {
-	r := Result{Code: a.code, Acks: a.acks, Address: a.address, Size: a.size, Value: a.value, Index: a.index, Length: a.length}
+	r := Result{
+		Code:    a.code,
+		Acks:    a.acks,
+		Address: a.address,
+		Size:    a.size,
+		Value:   a.value,
+		Index:   a.index,
+		Length:  a.length,
+	}
 	if a.singleBlock {
 		r.Blocks = []message.Block{singleBlock(here, a.address, a.size)}
 	}
 	if b := a.extra; b != nil {
-		r.Text, r.Txn, r.Blocks, r.Token, r.Leaf = b.text, b.txn, b.blocks, b.token, b.leaf
+		r.Text = b.text
+		r.Txn = b.txn
+		r.Blocks = b.blocks
+		r.Token = b.token
+		r.Leaf = b.leaf
 	}
 	return r
 }
@@ -77,11 +104,11 @@ func (s *replyList) len() int { return len(s.buf) - s.head }
 
 // find returns the index in stored where the reply to seq is or belongs, and whether it is there.
 func (s *replyList) find(seq uint64) (int, bool) {
-	kept := s.stored()
-	if n := len(kept); n == 0 || kept[n-1].seq < seq {
+	replies := s.stored()
+	if n := len(replies); n == 0 || replies[n-1].seq < seq {
 		return n, false
 	}
-	return slices.BinarySearchFunc(kept, seq, func(a storedReply, seq uint64) int { return cmp.Compare(a.seq, seq) })
+	return slices.BinarySearchFunc(replies, seq, func(a storedReply, seq uint64) int { return cmp.Compare(a.seq, seq) })
 }
 
 // put stores a reply, replacing any earlier reply to the same request.
@@ -91,6 +118,7 @@ func (s *replyList) put(a storedReply) {
 		s.stored()[i] = a
 		return
 	}
+
 	if len(s.buf) == cap(s.buf) && s.head >= s.len() { // compacting only when half is free amortizes the copy
 		n := copy(s.buf, s.stored())
 		clear(s.buf[n:])
@@ -104,13 +132,15 @@ const maxIdleReplySlots = 1024
 
 // drop removes the replies below low, and returns their number.
 func (s *replyList) drop(low uint64) int {
-	kept := s.stored()
+	replies := s.stored()
 	n := 0
-	for n < len(kept) && kept[n].seq < low {
-		kept[n].extra = nil
+	for n < len(replies) && replies[n].seq < low {
+		replies[n].extra = nil
 		n++
 	}
-	if s.head += n; s.head == len(s.buf) {
+
+	s.head += n
+	if s.head == len(s.buf) {
 		s.buf, s.head = s.buf[:0], 0
 		if cap(s.buf) > maxIdleReplySlots {
 			s.buf = nil

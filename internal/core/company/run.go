@@ -56,6 +56,7 @@ type settledSession struct {
 
 func settledLess(a, b settledSession) bool { return a.node < b.node }
 
+// settledTo returns the latest settled session of a node, or 0.
 func (c *Company) settledTo(node message.NodeID) uint64 {
 	s, _ := c.settled.Get(settledSession{node: node})
 	return s.session
@@ -94,12 +95,14 @@ func (c *Company) runAt(at uint32) (found *run) {
 
 // setMark changes the mark of a record, and updates the allocation count.
 func (c *Company) setMark(e *entry, r record, to mark) {
-	was := r.isAllocation()
+	wasAllocation := r.isAllocation()
 	r.mark = to
 	c.records.ReplaceOrInsert(r)
-	if is := r.isAllocation(); is && !was {
+
+	isAllocation := r.isAllocation()
+	if isAllocation && !wasAllocation {
 		c.count++
-	} else if was && !is {
+	} else if wasAllocation && !isAllocation {
 		c.count--
 		c.tags.End(r.at)
 	}
@@ -108,20 +111,32 @@ func (c *Company) setMark(e *entry, r record, to mark) {
 
 // checkRun validates the arguments of RUN, CLAIM and SETTLE.
 func (Config) checkRun(m *message.Message) *Result {
-	switch run, claim := m.RunRequest(), m.ClaimRequest(); {
-	case m.Final >= message.MaxNodes || run.Session == 0:
+	run, claim := m.RunRequest(), m.ClaimRequest()
+	if m.Final >= message.MaxNodes || run.Session == 0 {
 		return wrong("%s for node %s in session %d: only a node has runs, in the session that it is in", m.Op, m.Final, run.Session)
-	case m.Op == message.RUN && (run.BlockSize == 0 || run.BlockSize > message.MaxRunSize || run.Count == 0 || run.Count > message.MaxRun):
-		return wrong("a run of %d blocks of %d bytes; 1 to %d blocks of 1 to %d bytes are possible", run.Count, run.BlockSize, message.MaxRun, message.MaxRunSize)
-	case m.Op == message.CLAIM && (claim.Run == 0 || m.Index == 0 || claim.Allocated > claim.End || claim.End > message.MaxRun):
-		return wrong("CLAIM of run %d says that %d blocks are handed out, and opens %d", claim.Run, claim.Allocated, claim.End)
+	}
+
+	switch m.Op {
+	case message.RUN:
+		validSize := run.BlockSize > 0 && run.BlockSize <= message.MaxRunSize
+		validCount := run.Count > 0 && run.Count <= message.MaxRun
+		if !validSize || !validCount {
+			return wrong("a run of %d blocks of %d bytes; 1 to %d blocks of 1 to %d bytes are possible",
+				run.Count, run.BlockSize, message.MaxRun, message.MaxRunSize)
+		}
+	case message.CLAIM:
+		validRange := claim.Allocated <= claim.End && claim.End <= message.MaxRun
+		if claim.Run == 0 || m.Index == 0 || !validRange {
+			return wrong("CLAIM of run %d says that %d blocks are handed out, and opens %d", claim.Run, claim.Allocated, claim.End)
+		}
 	}
 	return nil
 }
 
 // fencedRun returns the refusal for a session that is settled or does not have the run: RUN4.
 func (c *Company) fencedRun(m *message.Message) Result {
-	return refuse(message.Fenced, "%s from node %s in session %d arrived too late: company %s has already reclaimed its preallocated blocks; nothing was changed", m.Op, m.Final, m.Value, c.cfg.ID)
+	return refuse(message.Fenced, "%s from node %s in session %d arrived too late: company %s has already reclaimed its preallocated blocks; nothing was changed",
+		m.Op, m.Final, m.Value, c.cfg.ID)
 }
 
 // preallocate applies RUN. It takes the blocks one at a time by best fit, so they fill existing holes.
@@ -131,10 +146,14 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		return c.fencedRun(m)
 	}
 	if len(c.runsOf(m.Final)) >= message.MaxRuns {
-		return refuse(message.Busy, "node %s has reached its limit of %d preallocated runs in company %s; nothing was changed", m.Final, message.MaxRuns, c.cfg.ID)
+		return refuse(message.Busy, "node %s has reached its limit of %d preallocated runs in company %s; nothing was changed",
+			m.Final, message.MaxRuns, c.cfg.ID)
 	}
-	f := block.Footprint(q.BlockSize)
-	limit := min(q.Count, min(c.bytesLeft(), c.leftByKeys(e.format))/f/4) // RUN8
+
+	// A run takes at most a quarter of the remaining capacity: RUN8.
+	footprint := block.Footprint(q.BlockSize)
+	available := min(c.bytesLeft(), c.leftByKeys(e.format))
+	limit := min(q.Count, available/footprint/4)
 	x := &run{node: m.Final, session: q.Session, size: q.BlockSize, lastReport: c.clock}
 	for uint64(len(x.blocks)) < limit && c.fits(e, q.BlockSize) {
 		a, ok := c.takeAddresses(q.BlockSize)
@@ -145,8 +164,10 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		c.insertRecord(r, nil)
 		x.blocks = append(x.blocks, r.at)
 	}
+
+	// Give back the blocks that do not fit into the reply.
 	slices.Sort(x.blocks)
-	for n := len(x.blocks); n > 0 && len(c.runExtents(x)) > message.MaxBlocks; n-- { // drop the blocks that do not fit into the reply
+	for n := len(x.blocks); n > 0 && len(c.runExtents(x)) > message.MaxBlocks; n-- {
 		r, _ := c.recordAt(x.blocks[n-1])
 		c.removeRecord(r)
 		x.blocks = x.blocks[:n-1]
@@ -154,6 +175,8 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 	if len(x.blocks) == 0 {
 		return c.outOfMemory(e, q.BlockSize)
 	}
+
+	// Number the run, and open its first blocks.
 	c.lastRun = max(c.lastRun+1, e.index)
 	x.number = c.lastRun
 	x.end = min(len(x.blocks), message.MaxOpen)
@@ -166,9 +189,11 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		}
 	}
 	c.runs.ReplaceOrInsert(x)
+
 	c.log(e, m, c.addr(x.blocks[0]), uint64(len(x.blocks))*q.BlockSize)
 	a := c.runResult(x)
-	a.Address, a.Blocks = c.addr(x.blocks[0]), c.runExtents(x)
+	a.Address = c.addr(x.blocks[0])
+	a.Blocks = c.runExtents(x)
 	return a
 }
 
@@ -188,7 +213,12 @@ func (c *Company) runExtents(x *run) (all []message.Block) {
 
 // runResult describes a run to its node.
 func (c *Company) runResult(x *run) Result {
-	return WithView(Result{}, message.RunReply{Run: x.number, Count: uint64(len(x.blocks)), Allocated: uint64(x.next), End: uint64(x.end)})
+	return WithView(Result{}, message.RunReply{
+		Run:       x.number,
+		Count:     uint64(len(x.blocks)),
+		Allocated: uint64(x.next),
+		End:       uint64(x.end),
+	})
 }
 
 // claim applies CLAIM: the node has handed out the blocks below Allocated, and asks to open those below End, within RUN3's limit.
@@ -204,13 +234,14 @@ func (c *Company) claim(e *entry, m *message.Message) Result {
 	if q.Allocated > uint64(x.end) {
 		return *wrong("node %s claims %d blocks of run %d, of which it could hand out %d", m.Final, q.Allocated, q.Run, x.end)
 	}
-	z := *x
-	z.lastClaim = m.Index
-	y, refused := c.advanceRun(e, m, &z, int(q.Allocated), int(q.End))
+
+	claimed := *x // a copy, because runs are immutable
+	claimed.lastClaim = m.Index
+	advanced, refused := c.advanceRun(e, m, &claimed, int(q.Allocated), int(q.End))
 	if refused != nil {
 		return *refused
 	}
-	return c.runResult(y)
+	return c.runResult(advanced)
 }
 
 // advanceRun marks the blocks below n as claimed, opens those in [n, end), and closes the rest.
@@ -221,24 +252,28 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 		return nil, refused
 	}
 	c.claimBlocks(e, m, x, n)
+
+	// The blocks between the old and the new end are opened if the end moves forward, and closed if it moves back.
 	for i := max(n, min(end, x.end)); i < max(end, x.end); i++ {
 		r, _ := c.recordAt(x.blocks[i])
-		switch {
-		case i < end:
+		if i < end {
 			c.setMark(e, r, open)
-		default:
+		} else {
 			c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(r.size))
 			c.setMark(e, r, preallocated)
 		}
 	}
-	y := *x
-	y.next, y.end, y.lastReport = n, end, c.clock
-	if n == len(y.blocks) {
+
+	advanced := *x
+	advanced.next = n
+	advanced.end = end
+	advanced.lastReport = c.clock
+	if n == len(advanced.blocks) {
 		c.runs.Delete(x)
 	} else {
-		c.runs.ReplaceOrInsert(&y)
+		c.runs.ReplaceOrInsert(&advanced)
 	}
-	return &y, nil
+	return &advanced, nil
 }
 
 // checkClosable refuses to close the open blocks from end on if they are locked (CHANGE2), or written and leased (RUN6).
@@ -248,6 +283,7 @@ func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *
 			return refused
 		}
 	}
+
 	if c.leases.Len() == 0 {
 		return nil
 	}
@@ -257,7 +293,8 @@ func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *
 	for i := max(end, x.next); i < x.end; i++ {
 		off := c.off(c.addr(x.blocks[i]))
 		c.pages.ReadAt(off, p)
-		if slices.ContainsFunc(p, func(b byte) bool { return b != 0 }) {
+		written := slices.ContainsFunc(p, func(b byte) bool { return b != 0 })
+		if written {
 			if refused := c.checkWritable(&q, off, uint64(len(p))); refused != nil {
 				return refused
 			}
@@ -279,26 +316,42 @@ func (c *Company) claimBlocks(e *entry, m *message.Message, x *run, n int) {
 		bytes += r.size
 		c.setMark(e, r, noMark)
 	}
+
 	if bytes > 0 {
 		q := message.Message{Op: message.CLAIM}
 		c.log(e, &q, c.addr(x.blocks[x.next]), bytes)
 	}
 }
 
-// settle applies SETTLE.
+// clampAllocated limits a node's count of the blocks that it has handed out to what is possible: all claimed blocks, and at most the
+// open ones too.
+func (x *run) clampAllocated(reported uint64) int {
+	n := int(min(reported, message.MaxRun))
+	return min(max(n, x.next), x.end)
+}
+
+// settle applies SETTLE, which ends one run, or all runs of a node up to a session. Value is the number of bytes freed.
 func (c *Company) settle(e *entry, m *message.Message) Result {
-	if q := m.ClaimRequest(); q.Run != 0 {
-		x, ok := c.runOf(m.Final, q.Session, q.Run)
-		if !ok {
-			return c.fencedRun(m)
-		}
-		n := min(max(int(min(q.Allocated, message.MaxRun)), x.next), x.end)
-		if refused := c.checkClosable(e, m, x, n); refused != nil {
-			return *refused
-		}
-		return Result{Value: c.endRun(e, m, x, n)}
+	q := m.ClaimRequest()
+	if q.Run == 0 {
+		return c.settleSessions(e, m)
 	}
-	q, reported := m.SettleAllRequest(), map[uint64]uint64{}
+
+	x, ok := c.runOf(m.Final, q.Session, q.Run)
+	if !ok {
+		return c.fencedRun(m)
+	}
+	n := x.clampAllocated(q.Allocated)
+	if refused := c.checkClosable(e, m, x, n); refused != nil {
+		return *refused
+	}
+	return Result{Value: c.endRun(e, m, x, n)}
+}
+
+// settleSessions ends all runs of a node up to a session, or none if one cannot be closed. Those sessions get no further runs.
+func (c *Company) settleSessions(e *entry, m *message.Message) Result {
+	q := m.SettleAllRequest()
+	reported := map[uint64]uint64{} // the number of blocks handed out, by run
 	for _, b := range m.Blocks {
 		reported[b.RunCount().Run] = b.RunCount().Allocated
 	}
@@ -308,16 +361,18 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 		case !q.Counted || x.session < q.Session: // without a counter, assume that all open blocks were handed out: RUN5
 			return x.end
 		case ok:
-			return min(max(int(min(n, message.MaxRun)), x.next), x.end)
+			return x.clampAllocated(n)
 		}
 		return x.next // the node never learned of the run
 	}
+
 	all := slices.DeleteFunc(c.runsOf(m.Final), func(x *run) bool { return x.session > q.Session })
 	for _, x := range all {
 		if refused := c.checkClosable(e, m, x, allocated(x)); refused != nil {
 			return *refused
 		}
 	}
+
 	var freed uint64
 	for _, x := range all {
 		freed += c.endRun(e, m, x, allocated(x))
@@ -337,6 +392,7 @@ func (c *Company) endRun(e *entry, m *message.Message, x *run, n int) (freed uin
 		e.Changed = append(e.Changed, c.addr(at))
 		freed += r.size
 	}
+
 	c.runs.Delete(x)
 	if freed > 0 {
 		c.log(e, m, c.addr(x.blocks[max(n, x.next)]), freed)
@@ -355,7 +411,8 @@ func (c *Company) claimFromFree(e *entry, m *message.Message) {
 // checkReportOverdue refuses to free an open block while its node can be expected to report on it: RUN7.
 func (c *Company) checkReportOverdue(r record) *Result {
 	if x := c.runAt(r.at); x != nil && c.clock-x.lastReport <= runSilenceTimeout {
-		return new(refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again", x.node, c.addr(r.at)))
+		return new(refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again",
+			x.node, c.addr(r.at)))
 	}
 	return nil
 }
@@ -379,7 +436,14 @@ type Run struct {
 // Runs lists all runs by node and number.
 func (c *Company) Runs() (all []Run) {
 	ordered.Ascend(c.runs, func(x *run) bool {
-		all = append(all, Run{x.node, x.session, x.number, x.size, len(x.blocks) - x.next, x.end - x.next})
+		all = append(all, Run{
+			Node:    x.node,
+			Session: x.session,
+			Number:  x.number,
+			Size:    x.size,
+			Blocks:  len(x.blocks) - x.next,
+			Open:    x.end - x.next,
+		})
 		return true
 	})
 	return all
@@ -394,24 +458,33 @@ func (c *Company) verifyRuns() (err error) {
 		}
 		return true
 	})
+
 	ordered.Ascend(c.runs, func(x *run) bool {
-		if x.number > c.lastRun || x.lastReport > c.clock || x.session <= c.settledTo(x.node) || x.next > x.end || x.end-x.next > message.MaxOpen || x.next >= len(x.blocks) || x.end > len(x.blocks) {
-			err = defect("RUN4: run %d of node %s in session %d has %d blocks, open from %d to %d", x.number, x.node, x.session, len(x.blocks), x.next, x.end)
+		fromFuture := x.number > c.lastRun || x.lastReport > c.clock
+		validOpenRange := x.next <= x.end && x.end-x.next <= message.MaxOpen && x.end <= len(x.blocks)
+		exhausted := x.next >= len(x.blocks)
+		if fromFuture || x.session <= c.settledTo(x.node) || !validOpenRange || exhausted {
+			err = defect("RUN4: run %d of node %s in session %d has %d blocks, open from %d to %d",
+				x.number, x.node, x.session, len(x.blocks), x.next, x.end)
 			return false
 		}
+
 		if !sort.SliceIsSorted(x.blocks, func(i, j int) bool { return x.blocks[i] < x.blocks[j] }) {
 			err = defect("RUN1: the blocks of run %d are not in order", x.number)
 		}
 		for i, at := range x.blocks[x.next:] {
 			r, ok := c.recordAt(at)
+			plainBlock := r.size == x.size && r.state == message.Allocated && !r.home
 			isOpen := r.mark == open || r.mark == dropped
-			if !ok || r.size != x.size || r.state != message.Allocated || r.home || r.mark == noMark || isOpen != (i+x.next < x.end) {
+			shouldBeOpen := i+x.next < x.end
+			if !ok || !plainBlock || r.mark == noMark || isOpen != shouldBeOpen {
 				err = defect("RUN1: block %d of run %d at %s does not match its record", i+x.next, x.number, c.addr(at))
 			}
 			listed++
 		}
 		return err == nil
 	})
+
 	if err == nil && marked != listed {
 		err = defect("RUN1: %d blocks are marked as preallocated, but the runs list %d", marked, listed)
 	}

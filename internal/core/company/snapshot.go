@@ -11,8 +11,11 @@ import (
 	"dmalloc/message"
 )
 
+const magic = "dmalloc company\n"
+
+// The versions of the snapshot encoding. They are not the cluster's data formats. Each is named for the first feature that it lacks,
+// and a company writes it as long as the condition on its line and those above it hold.
 const (
-	magic           = "dmalloc company\n"
 	snapshotVersion = 8
 	beforeFormat7   = 7 // the company has applied no entry of format 7
 	beforeFormat6   = 6 // and has none of the state that format 6 added
@@ -51,7 +54,7 @@ type Snapshot struct {
 	pages      *pagestore.Snapshot
 	evicted    *evicted.Set // nil before format 7
 	live       liveLog
-	// oneStream selects the heap snapshot layout of format 5, which replicas that run its release also compute.
+	// oneStream selects the heap snapshot layout of format 5, so that replicas that still run that release compute the same tree.
 	oneStream bool
 }
 
@@ -65,10 +68,33 @@ func (c *Company) Snapshot() *Snapshot {
 }
 
 func (c *Company) capture() *Snapshot {
-	s := &Snapshot{live: c.live, cfg: c.cfg, index: c.index, clock: c.clock, leader: c.leader, highWater: c.space.High(),
-		records: ordered.Clone(c.records), links: ordered.Clone(c.links), clients: c.clients.snapshot(), ended: ordered.Clone(c.ended.byAge), leases: c.leases.Clone(),
-		maps: ordered.Clone(c.maps), runs: ordered.Clone(c.runs), settled: ordered.Clone(c.settled), lastRun: c.lastRun, hold: c.hold, tags: c.tags.clone(), customAcks: c.customAcks,
-		keys: c.tables.keys.Snapshot(), newest: c.tables.newest, expires: c.expires(), prepared: ordered.Clone(c.prepared), decided: ordered.Clone(c.decided), receipts: c.receipts, pages: c.pages.Snapshot()}
+	s := &Snapshot{
+		live:       c.live,
+		cfg:        c.cfg,
+		index:      c.index,
+		clock:      c.clock,
+		leader:     c.leader,
+		highWater:  c.space.High(),
+		records:    ordered.Clone(c.records),
+		links:      ordered.Clone(c.links),
+		clients:    c.clients.snapshot(),
+		ended:      ordered.Clone(c.ended.byAge),
+		leases:     c.leases.Clone(),
+		maps:       ordered.Clone(c.maps),
+		runs:       ordered.Clone(c.runs),
+		settled:    ordered.Clone(c.settled),
+		lastRun:    c.lastRun,
+		hold:       c.hold,
+		tags:       c.tags.clone(),
+		customAcks: c.customAcks,
+		keys:       c.tables.keys.Snapshot(),
+		newest:     c.tables.newest,
+		expires:    c.expires(),
+		prepared:   ordered.Clone(c.prepared),
+		decided:    ordered.Clone(c.decided),
+		receipts:   c.receipts,
+		pages:      c.pages.Snapshot(),
+	}
 	if c.clients.format7 {
 		s.evicted = c.clients.evicted.Clone()
 	}
@@ -112,27 +138,30 @@ func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 
 // Tree computes the snapshot's checksums. It reads every byte and may run concurrently with Apply.
 func (s *Snapshot) Tree(meter Meter) (*SumTree, error) {
-	return newSumTree(s.index, func(hash io.Writer) (int64, error) { return writeFrames(hash, s.writeState) }, s.pages.All(), meter)
+	writeState := func(hash io.Writer) (int64, error) { return writeFrames(hash, s.writeState) }
+	return newSumTree(s.index, writeState, s.pages.All(), meter)
 }
 
 // writeState writes everything but the pages.
 func (s *Snapshot) writeState(w *writer) {
 	defer w.mark()
+
 	w.bytes([]byte(magic))
-	w.num(s.version(), uint64(s.cfg.ID), uint64(s.cfg.Base), uint64(s.cfg.Limit), s.cfg.Capacity, s.index, s.clock,
-		s.leader.term, uint64(s.leader.node+1), s.leader.index, uint64(s.highWater))
+	w.num(
+		s.version(),
+		uint64(s.cfg.ID), uint64(s.cfg.Base), uint64(s.cfg.Limit), s.cfg.Capacity,
+		s.index, s.clock,
+		s.leader.term, uint64(s.leader.node+1), s.leader.index,
+		uint64(s.highWater),
+	)
 	w.mark()
+
 	s.writeLinks(w)
 	s.writeRecords(w)
 	s.writeClients(w)
-	w.num(uint64(s.ended.Len()))
-	ordered.Ascend(s.ended, func(x endedTxn) bool {
-		w.txn(x.txn)
-		w.num(x.clock)
-		w.mark()
-		return w.err == nil
-	})
+	s.writeEnded(w)
 	s.writeLeases(w)
+
 	if s.version() > beforeRuns {
 		s.writeRuns(w)
 	}
@@ -152,6 +181,16 @@ func (s *Snapshot) writeState(w *writer) {
 	if s.version() > beforeFormat7 {
 		s.writeFormat7(w)
 	}
+}
+
+func (s *Snapshot) writeEnded(w *writer) {
+	w.num(uint64(s.ended.Len()))
+	ordered.Ascend(s.ended, func(x endedTxn) bool {
+		w.txn(x.txn)
+		w.num(x.clock)
+		w.mark()
+		return w.err == nil
+	})
 }
 
 func boolToUint(b bool) uint64 {
@@ -180,8 +219,10 @@ func (s *Snapshot) version() uint64 {
 	return beforeHolds
 }
 
+// writeChanges writes the keys, the prepared transactions and the decisions.
 func (s *Snapshot) writeChanges(w *writer) {
 	s.writeKeys(w)
+
 	w.num(uint64(s.prepared.Len()))
 	ordered.Ascend(s.prepared, func(p *preparedTxn) bool {
 		w.txn(p.txn)
@@ -196,6 +237,7 @@ func (s *Snapshot) writeChanges(w *writer) {
 		w.mark()
 		return w.err == nil
 	})
+
 	w.num(uint64(s.decided.Len()))
 	ordered.Ascend(s.decided, func(d *decision) bool {
 		w.txn(d.txn)
@@ -210,7 +252,11 @@ func (s *Snapshot) writeChanges(w *writer) {
 func (s *Snapshot) writeRuns(w *writer) {
 	w.num(s.lastRun, uint64(s.runs.Len()))
 	ordered.Ascend(s.runs, func(x *run) bool {
-		w.num(uint64(x.node), x.number, x.session, x.size, x.lastReport, x.lastClaim, uint64(x.next), uint64(x.end), uint64(len(x.blocks)))
+		w.num(
+			uint64(x.node), x.number, x.session, x.size,
+			x.lastReport, x.lastClaim,
+			uint64(x.next), uint64(x.end), uint64(len(x.blocks)),
+		)
 		last := uint32(0)
 		for _, at := range x.blocks {
 			w.num(uint64(at - last))
@@ -218,6 +264,7 @@ func (s *Snapshot) writeRuns(w *writer) {
 		}
 		return w.err == nil
 	})
+
 	w.num(uint64(s.settled.Len()))
 	ordered.Ascend(s.settled, func(x settledSession) bool {
 		w.num(uint64(x.node), x.session)
@@ -278,6 +325,7 @@ func (s *Snapshot) writeRecords(w *writer) {
 		if r.home {
 			kind |= homeBit
 		}
+
 		w.num(uint64(r.at-last), r.size)
 		if r.acks == message.AcksDefault {
 			w.bytes([]byte{kind})
@@ -298,15 +346,18 @@ func (s *Snapshot) writeClients(w *writer) {
 			w.num(c.lastSeen, c.w.low, 0)
 			continue
 		}
+
 		w.num(c.lastSeen, c.w.low, uint64(c.w.replies.len()))
 		for _, a := range c.w.replies.stored() {
 			r := a.result(s.cfg.ID)
 			w.num(a.seq-c.w.low, uint64(r.Code), uint64(r.Address), r.Size, r.Value, r.Index)
 			w.text(r.Text)
+
 			w.bytes(r.Txn.Client[:])
 			w.num(r.Txn.Seq, uint64(len(r.Blocks)))
 			writeBlocks(w, r.Blocks)
 			w.num(r.Token, r.Length)
+
 			if s.version() > beforeHolds {
 				w.num(uint64(r.Acks))
 			}

@@ -9,15 +9,18 @@ import (
 // in each other company, COMMIT at the home decides, and CONFIRM or ABORT completes the parts. Each operation may arrive twice, late,
 // or after its transaction has ended, and detects that from the transaction's link and COMPANY5.
 
+// txnEnded returns the refusal for a request of a transaction that has ended.
 func txnEnded(m *message.Message) Result {
-	return refuse(message.Aborted, "transaction %s is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one", m.Txn)
+	return refuse(message.Aborted, "transaction %s is over here: it was aborted, or what it allocated was freed; nothing was done, begin a new one",
+		m.Txn)
 }
 
+// reserve applies RESERVE, which reserves Size bytes for an allocation whose home is company Value.
 func (c *Company) reserve(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
 	}
-	if t, ok := c.linkOf(m.Txn); ok {
+	if t, ok := c.linkOf(m.Txn); ok { // a repeated request
 		r, _ := c.recordAt(t.at)
 		if r.home || r.size != m.Size || uint64(t.company) != m.Value {
 			return *wrong("transaction %s has %d bytes of home %s at %s already; it cannot reserve %d of home %d, a company holds one extent of a transaction",
@@ -25,6 +28,7 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 		}
 		return Result{Address: c.addr(t.at), Size: r.size, Txn: m.Txn, Acks: r.acks}
 	}
+
 	if !c.fits(e, m.Size) {
 		return c.outOfMemory(e, m.Size)
 	}
@@ -32,6 +36,7 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 	if !ok {
 		return c.outOfMemory(e, m.Size)
 	}
+
 	at := c.at(a)
 	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: m.Size}
 	c.insertRecord(r, &txnLink{txn: m.Txn, at: at, company: message.CompanyID(m.Value)})
@@ -48,13 +53,16 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		return txnEnded(m)
 	}
 	if t, ok := c.linkOf(m.Txn); ok {
-		if r, _ := c.recordAt(t.at); r.mark == unconfirmed {
+		r, _ := c.recordAt(t.at)
+		if r.mark == unconfirmed {
 			return c.awaitName(r.at)
-		} else if r.home {
+		}
+		if r.home { // a repeated request
 			return c.commitResult(r)
 		}
 		return *wrong("company %s holds a part of transaction %s and cannot be its home", c.cfg.ID, m.Txn)
 	}
+
 	if hasName(e, m) {
 		if answer := c.admitNamed(m); answer != nil {
 			return *answer
@@ -67,6 +75,8 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 	if !ok {
 		return c.outOfMemory(e, m.Size)
 	}
+
+	// The blocks get consecutive addresses here. Behind is where each is stored in its own company.
 	blocks := make([]message.Block, 0, 1+len(m.Blocks))
 	blocks = append(blocks, message.Block{Address: a, Size: m.Value, Company: c.cfg.ID, Behind: a})
 	next := a + message.Addr(m.Value)
@@ -74,6 +84,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		blocks = append(blocks, message.Block{Address: next, Size: b.Size, Company: b.Company, Behind: b.Behind})
 		next += message.Addr(b.Size)
 	}
+
 	r := record{at: c.at(a), state: message.Allocated, home: true, acks: c.requestedAcks(m), size: m.Size}
 	t := &txnLink{txn: m.Txn, at: r.at, company: c.cfg.ID, home: a, blocks: blocks}
 	if hasName(e, m) {
@@ -93,8 +104,10 @@ func (c *Company) commitResult(r record) Result {
 func (c *Company) confirm(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
-		return refuse(message.NotAllocated, "company %s holds no reservation of transaction %s; it was given back or never made", c.cfg.ID, m.Txn)
+		return refuse(message.NotAllocated, "company %s holds no reservation of transaction %s; it was given back or never made",
+			c.cfg.ID, m.Txn)
 	}
+
 	r, _ := c.recordAt(t.at)
 	a := c.addr(t.at)
 	switch {
@@ -122,6 +135,7 @@ func (c *Company) abort(e *entry, m *message.Message) Result {
 		c.recordEnd(e, m)
 		return Result{Txn: m.Txn}
 	}
+
 	r, _ := c.recordAt(t.at)
 	if r.state != message.Reserved {
 		return *wrong("transaction %s is %s here and cannot be aborted; free the allocation at %s", m.Txn, r.state, t.home)
@@ -156,12 +170,13 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
 			return WithView(Result{Txn: m.Txn}, message.OutcomeReply{Committed: true})
 		}
-		if p, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is {
+		if p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn}); prepared {
 			return *wrong("company %s has a pledge of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, p.home)
 		}
 		c.recordEnd(e, m)
 		return Result{Txn: m.Txn}
 	}
+
 	r, _ := c.recordAt(t.at)
 	if !r.home && t.company == c.cfg.ID { // a reservation that no TakeBlock has used in time
 		return c.freeTxnExtent(e, m, r)
@@ -183,6 +198,7 @@ func (c *Company) drop(e *entry, m *message.Message) Result {
 		c.recordEnd(e, m)
 		return Result{Txn: m.Txn}
 	}
+
 	r, _ := c.recordAt(t.at)
 	if r.home {
 		return *wrong("company %s is the home of transaction %s; free the allocation at %s", c.cfg.ID, m.Txn, t.home)
@@ -194,14 +210,17 @@ func (c *Company) drop(e *entry, m *message.Message) Result {
 func (c *Company) finish(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
-		if _, decided := c.decided.Delete(&decision{txn: m.Txn}); decided {
+		_, decided := c.decided.Delete(&decision{txn: m.Txn})
+		if decided {
 			c.recordEnd(e, m)
 		}
 		return Result{Txn: m.Txn}
 	}
+
 	r, _ := c.recordAt(t.at)
 	if r.state != message.Freeing || t.home != m.Address {
-		return *wrong("transaction %s is %s here for the allocation at %s, not being freed at %s; free it first", m.Txn, r.state, t.home, m.Address)
+		return *wrong("transaction %s is %s here for the allocation at %s, not being freed at %s; free it first",
+			m.Txn, r.state, t.home, m.Address)
 	}
 	return c.freeTxnExtent(e, m, r)
 }

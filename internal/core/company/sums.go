@@ -55,30 +55,42 @@ func (w meteredHash) Write(p []byte) (int, error) {
 }
 
 // newSumTree computes the tree of the state after a log entry. writeState writes everything but the pages, which are listed by offset.
-func newSumTree(index uint64, writeState func(io.Writer) (int64, error), pages iter.Seq2[uint64, []byte], meter Meter) (*SumTree, error) {
+func newSumTree(
+	index uint64,
+	writeState func(io.Writer) (int64, error),
+	pages iter.Seq2[uint64, []byte],
+	meter Meter,
+) (*SumTree, error) {
 	t := &SumTree{index: index}
 	h := sha256.New()
 	if _, err := writeState(meteredHash{h, meter}); err != nil {
 		return nil, err
 	}
 	h.Sum(t.state[:0])
+
+	// Hash each page, and group the pages into parts.
 	var number [8]byte
 	for off, p := range pages {
 		if err := meter(len(p)); err != nil {
 			return nil, err
 		}
+
 		l := sumLeaf{number: off / message.PageSize}
 		binary.LittleEndian.PutUint64(number[:], l.number)
 		h.Reset()
 		h.Write(number[:])
 		h.Write(p)
 		h.Sum(l.sum[:0])
-		if k := l.number / partPages; len(t.parts) == 0 || t.parts[len(t.parts)-1].number != k {
+
+		k := l.number / partPages
+		if len(t.parts) == 0 || t.parts[len(t.parts)-1].number != k {
 			t.parts = append(t.parts, sumPart{number: k})
 		}
 		last := &t.parts[len(t.parts)-1]
 		last.pages = append(last.pages, l)
 	}
+
+	// Hash each part, and then the root.
 	top := sha256.New()
 	top.Write(t.state[:])
 	for i := range t.parts {
@@ -101,7 +113,12 @@ func (t *SumTree) Index() uint64 { return t.index }
 
 // Sums returns the reply to VERIFY: no parts at level 0, all parts at level 1, and the pages of part k at level 2+k.
 func (t *SumTree) Sums(id message.CompanyID, level uint64) message.Sums {
-	out := message.Sums{Company: id, Index: t.index, Root: hex.EncodeToString(t.root[:]), State: hex.EncodeToString(t.state[:])}
+	out := message.Sums{
+		Company: id,
+		Index:   t.index,
+		Root:    hex.EncodeToString(t.root[:]),
+		State:   hex.EncodeToString(t.state[:]),
+	}
 	for _, p := range t.parts {
 		switch {
 		case level == message.VerifyParts:

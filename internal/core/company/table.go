@@ -24,7 +24,7 @@ const arenaSize = 64 << 10
 // keyLock is a prepared transaction's lock on one key, or on the range [from, before).
 type keyLock struct {
 	from, before string // before is empty for a single key
-	changes      bool
+	changes      bool   // the transaction changes the keys, and does not only check them
 	owner        *preparedTxn
 	readsNothing bool   // the range only excludes writers, for a listing
 	newest       uint64 // for a range that moves: the company's newest version or index when it was locked
@@ -47,11 +47,11 @@ type tables struct {
 	space    *block.Space          // the free space in the arenas
 	locks    ordered.Tree[keyLock] // locks on single keys
 	ranges   ordered.Tree[keyLock] // locks on ranges; there are few
-	dropped  keytree.DropLog
-	readBuf  []byte         // reused by valueOf
-	mergeBuf []byte         // reused by edit
-	places   []message.Addr // reused by placeValues
-	usage    usage          // work done by the entry that is being applied
+	dropped  keytree.DropLog       // when keys were last removed
+	readBuf  []byte                // reused by valueOf
+	mergeBuf []byte                // reused by edit
+	places   []message.Addr        // reused by placeValues
+	usage    usage                 // work done by the entry that is being applied
 
 	placements map[string]*slots.Record // by table ID; nil until a table has moved
 
@@ -61,7 +61,12 @@ type tables struct {
 }
 
 func newTables(cfg Config, keys *keytree.Tree) tables {
-	t := tables{keys: keys, space: block.New(cfg.firstAddr(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
+	t := tables{
+		keys:   keys,
+		space:  block.New(cfg.firstAddr(), cfg.Limit),
+		locks:  ordered.New(keyLockLess),
+		ranges: ordered.New(keyLockLess),
+	}
 	if n := cfg.windowSize(); n > 0 {
 		_ = t.space.TakeAt(block.Extent{Addr: cfg.firstAddr(), Size: n &^ (message.Alignment - 1)}) // there are no arenas yet
 	}
@@ -77,6 +82,7 @@ func (c *Company) allocValue(n uint64, fits func(size uint64) bool) (message.Add
 	if a, ok := c.tables.space.Take(f); ok {
 		return a, true
 	}
+
 	size := roundToArena(f)
 	if !fits(size) {
 		return 0, false
@@ -108,15 +114,18 @@ func (c *Company) trimArenas(x block.Extent) {
 	c.used -= x.Size
 	c.charged -= x.Size
 	c.tables.arenaBytes -= x.Size
+
 	keep := func(from, to message.Addr) {
 		if from < to {
 			c.records.ReplaceOrInsert(record{at: c.at(from), state: message.Tabled, size: uint64(to - from)})
 		}
 	}
-	for r, ok := c.recordContaining(x.Addr); ok && c.addr(r.at) < x.End(); r, ok = c.recordContaining(c.extentOf(r).End()) {
+	r, ok := c.recordContaining(x.Addr)
+	for ok && c.addr(r.at) < x.End() { // for each arena that overlaps x
 		c.records.Delete(r)
 		keep(c.addr(r.at), x.Addr)
 		keep(x.End(), c.extentOf(r).End())
+		r, ok = c.recordContaining(c.extentOf(r).End())
 	}
 }
 
@@ -134,14 +143,20 @@ func (c *Company) freeValue(x block.Extent) {
 		c.noteDefect("TABLE2: %v", err)
 		return
 	}
+
 	free, _ := c.tables.space.Contains(x.Addr)
 	if free.Size < message.PageSize { // no arena is smaller
 		return
 	}
-	for r, ok := c.recordContaining(x.Addr); ok && c.addr(r.at) < x.End(); r, ok = c.recordContaining(c.extentOf(r).End()) {
-		if arena := c.extentOf(r); free.Addr <= arena.Addr && arena.End() <= free.End() {
+
+	r, ok := c.recordContaining(x.Addr)
+	for ok && c.addr(r.at) < x.End() { // for each arena that overlaps x
+		arena := c.extentOf(r)
+		empty := free.Addr <= arena.Addr && arena.End() <= free.End()
+		if empty {
 			c.trimArenas(arena)
 		}
+		r, ok = c.recordContaining(arena.End())
 	}
 }
 
@@ -150,7 +165,11 @@ func needsPlace(x *message.Item) bool { return x.Kind == message.SetKey && len(x
 
 // placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. overwrite, which
 // may be nil, selects the values that take the place of the present ones. The next call overwrites the result.
-func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool, overwrite func(item int) bool) (places []message.Addr, failed *message.Item) {
+func (c *Company) placeValues(
+	items []message.Item,
+	fits func(size uint64) bool,
+	overwrite func(item int) bool,
+) (places []message.Addr, failed *message.Item) {
 	places = c.tables.places[:0]
 	for i := range items {
 		x := &items[i]
@@ -174,18 +193,20 @@ func (c *Company) placeValues(items []message.Item, fits func(size uint64) bool,
 
 // placeNow is place for changes that are applied at once. If the only change keeps its value's footprint, it keeps the address.
 func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (places []message.Addr, refused *Result) {
-	var one *message.Item
+	var only *message.Item
 	for i := range items {
 		if x := &items[i]; x.Changes() {
-			if one != nil || x.Kind != message.SetKey || len(x.Data) == 0 {
+			if only != nil || !needsPlace(x) {
 				return c.place(e, items, exempt)
 			}
-			one = x
+			only = x
 		}
 	}
-	if one != nil {
-		old, found := c.tables.keys.FindForPut(one.Key)
-		if found && old.Size() > 0 && block.Footprint(old.Size()) == block.Footprint(uint64(len(one.Data))) {
+
+	if only != nil {
+		old, found := c.tables.keys.FindForPut(only.Key)
+		hasValue := found && old.Size() > 0
+		if hasValue && block.Footprint(old.Size()) == block.Footprint(uint64(len(only.Data))) {
 			c.tables.places = append(c.tables.places[:0], old.At)
 			return c.tables.places, nil
 		}
@@ -205,43 +226,50 @@ func (c *Company) unplace(items []message.Item, places []message.Addr) {
 	}
 }
 
-// judgeKey validates an item that refers to keys.
-func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
+// validateKeyItem validates x, which is item i of a transaction and refers to keys. It checks the locks, and the version or digest that the
+// item expects.
+func (c *Company) validateKeyItem(m *message.Message, i int, x *message.Item) *Result {
 	if refused := c.checkKeyLocks(m, x); refused != nil {
 		return refused
 	}
-	var is string
+
+	var reason string
 	switch x.Kind {
 	case message.CheckKey:
 		old, found := c.tables.keys.Find(x.Key)
-		if !found && x.Value == 0 || found && old.Version == x.Value {
+		switch {
+		case found && old.Version == x.Value:
 			return nil
-		}
-		if is = "is not there"; found {
-			is = "has another version"
+		case found:
+			reason = "has another version"
+		case x.Value == 0: // the item expects the key to be absent
+			return nil
+		default:
+			reason = "is not there"
 		}
 	case message.ExtendKey:
 		if _, found := c.tables.keys.Find(x.Key); found {
 			return nil
 		}
-		is = "is not there"
+		reason = "is not there"
 	case message.DropKey:
-		if x.Version == 0 {
+		if x.Version == 0 { // an unconditional removal
 			return nil
 		}
 		if old, found := c.tables.keys.Find(x.Key); found && old.Version == x.Version && old.Deadline() == x.Deadline {
 			return nil
 		}
-		is = "has another version"
+		reason = "has another version"
 	case message.CheckKeys:
-		if !c.uncovered(x) && bytes.Equal(keytree.Digest(c.tables.keys, x), x.Data) {
+		if !c.missesCompanies(x) && bytes.Equal(keytree.Digest(c.tables.keys, x), x.Data) {
 			return nil
 		}
-		is = "and those behind it are not what they were"
+		reason = "and those behind it are not what they were"
 	default:
 		return nil
 	}
-	r := refuse(message.Conflict, "a key that the transaction has read %s; nothing was done, read it again", is)
+
+	r := refuse(message.Conflict, "a key that the transaction has read %s; nothing was done, read it again", reason)
 	return new(WithView(r, message.CheckFailure{Check: uint64(i + 1)}))
 }
 
@@ -249,7 +277,9 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 // key stays as it is, and fails. Before format 6 the number had no special meaning.
 func (c *Company) resolveExisting(e *entry, items []message.Item) {
 	for i := range items {
-		if x := &items[i]; x.Kind == message.CheckKey && x.Value == message.ExistingVersion && e.format >= message.ExistingVersionFormat {
+		x := &items[i]
+		checksExistence := x.Kind == message.CheckKey && x.Value == message.ExistingVersion
+		if checksExistence && e.format >= message.ExistingVersionFormat {
 			if old, found := c.tables.keys.Find(x.Key); found {
 				x.Value = old.Version
 			}
@@ -282,7 +312,9 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 		return
 	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company
 		c.tables.newest = max(c.tables.newest, x.Version)
-		if r := c.placementOf(x.Key); c.clients.format7 && r != nil && r.Namespace != "" && slots.Placed(x.Key) {
+		r := c.placementOf(x.Key)
+		inNamespace := r != nil && r.Namespace != ""
+		if c.clients.format7 && inNamespace && slots.Placed(x.Key) {
 			c.live.noteArrival(x.Version)
 		}
 		c.setKeyAs(e, x, at, x.Version)
@@ -311,9 +343,15 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 				c.noteDefect("TABLE1: %v", err)
 			}
 		}
-		k = keytree.Entry{At: at, Packed: keytree.Pack(uint64(len(x.Data)), x.Deadline), Kind: x.Value, Version: version}
+		k = keytree.Entry{
+			At:      at,
+			Packed:  keytree.Pack(uint64(len(x.Data)), x.Deadline),
+			Kind:    x.Value,
+			Version: version,
+		}
 		old, found = c.tables.keys.Put(x.Key, k)
 	}
+
 	change := KeyChange{Key: string(x.Key), Version: k.Version, Deadline: k.Deadline(), Kind: k.Kind, Value: x.Data}
 	if x.Version != 0 {
 		change.Cause = message.CauseMoved
@@ -322,15 +360,16 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 		change.Before = old.Version
 		c.tables.keyBytes -= keyCost(x.Key)
 		switch {
-		case old.At == k.At && k.Size() < old.Size():
+		case old.At == k.At && k.Size() < old.Size(): // the new value has overwritten only the start of the old one
 			c.pages.Zero(c.off(k.At)+k.Size(), old.Size()-k.Size())
 			if k.Extent() != old.Extent() {
 				c.shrinkValue(old.Extent(), k.Extent())
 			}
-		case old.At != k.At && old.Size() > 0:
+		case old.At != k.At && old.Size() > 0: // the key is gone, or its new value is elsewhere
 			c.freeValue(old.Extent())
 		}
 	}
+
 	if slots.IsRecord(x.Key) {
 		c.notePlacement(x.Key, x.Data)
 	}
@@ -350,18 +389,31 @@ func (c *Company) logKey(e *entry, m *message.Message, key []byte, size uint64) 
 	}
 }
 
-// locksOf returns the key lock that an item of p needs, and whether it covers a range.
-func locksOf(p *preparedTxn, x *message.Item) (l keyLock, several bool) {
-	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.IsRange()
+// keyLockFor returns the key lock that an item of p needs, and whether it covers a range.
+func keyLockFor(p *preparedTxn, x *message.Item) (l keyLock, isRange bool) {
+	l = keyLock{
+		from:         string(x.Key),
+		before:       string(x.Last),
+		changes:      x.Changes(),
+		owner:        p,
+		readsNothing: x.Size == 0 && !x.Changes(),
+		newest:       x.Value,
+	}
+	return l, x.IsRange()
 }
 
 func (c *Company) lockKey(p *preparedTxn, x *message.Item) {
 	if x.Kind == message.SetKey {
 		c.tables.keyBytes += keyCost(x.Key)
 	}
-	if l, several := locksOf(p, x); several {
+
+	l, isRange := keyLockFor(p, x)
+	if isRange {
 		c.tables.ranges.ReplaceOrInsert(l)
-	} else if old, had := c.tables.locks.Get(l); !had || !old.changes {
+		return
+	}
+	// If an earlier item of p changes the key, its lock is the stronger one, and stays.
+	if old, had := c.tables.locks.Get(l); !had || !old.changes {
 		c.tables.locks.ReplaceOrInsert(l)
 	}
 }
@@ -370,7 +422,7 @@ func (c *Company) unlockKey(p *preparedTxn, x *message.Item) {
 	if x.Kind == message.SetKey {
 		c.tables.keyBytes -= keyCost(x.Key)
 	}
-	if l, several := locksOf(p, x); several {
+	if l, isRange := keyLockFor(p, x); isRange {
 		c.tables.ranges.Delete(l)
 	} else {
 		c.tables.locks.Delete(l)
@@ -390,6 +442,7 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 		}
 		return refused == nil
 	}
+
 	from, before := string(x.Key), string(x.Last)
 	if !x.IsRange() {
 		before = from + "\x00"
@@ -404,7 +457,8 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 
 // keyConflict returns the refusal for a request that conflicts with a key lock of p.
 func keyConflict(p *preparedTxn) *Result {
-	r := refuse(message.Conflict, "a key waits for transaction %s, which company %s decides; nothing was done, try again", p.txn, p.home)
+	r := refuse(message.Conflict, "a key waits for transaction %s, which company %s decides; nothing was done, try again",
+		p.txn, p.home)
 	r.Txn = p.txn
 	return new(WithView(r, message.LockConflict{Home: p.home}))
 }
@@ -424,19 +478,23 @@ func (c *Company) Renew(after uint64) {
 func (c *Company) VersionGeneration() uint64 { return message.GenerationOf(c.tables.newest) }
 
 func (s *Snapshot) writeKeys(w *writer) {
-	if w.num(s.newest, uint64(s.keys.Len())); w.keys != nil {
+	w.num(s.newest, uint64(s.keys.Len()))
+	if w.keys != nil {
 		w.keys()
 		return
 	}
+
 	for key, k := range s.keys.All {
 		w.scratch = keytree.AppendRow(w.scratch[:0], key, k)
 		w.bytes(w.scratch)
-		if w.mark(); w.err != nil {
+		w.mark()
+		if w.err != nil {
 			return
 		}
 	}
 }
 
+// loadKeys reads what writeKeys wrote. The free space in the arenas is not stored: it is what the values leave over.
 func (c *Company) loadKeys(r *reader) {
 	ordered.Ascend(c.records, func(x record) bool {
 		if x.state == message.Tabled {
@@ -445,19 +503,28 @@ func (c *Company) loadKeys(r *reader) {
 		}
 		return r.err == nil
 	})
+
 	c.tables.newest = r.num(math.MaxUint64, "version of the newest key")
 	var key, last []byte
 	var values []block.Extent
 	for n := r.num(math.MaxUint32, "number of keys"); n > 0 && r.err == nil; n-- {
 		length := r.num(message.MaxKey, "length of a key")
-		key, last = slices.Grow(last[:0], int(length))[:length], key
+		key, last = last, key // the two buffers take turns
+		key = slices.Grow(key[:0], int(length))[:length]
 		r.bytes(key)
-		k := keytree.Entry{At: message.Addr(r.num(math.MaxUint64, "address of a value")), Packed: r.num(math.MaxUint64, "length and deadline of a value"),
-			Kind: r.num(math.MaxUint64, "type of a value"), Version: r.num(math.MaxUint64, "version of a key")}
+		k := keytree.Entry{
+			At:      message.Addr(r.num(math.MaxUint64, "address of a value")),
+			Packed:  r.num(math.MaxUint64, "length and deadline of a value"),
+			Kind:    r.num(math.MaxUint64, "type of a value"),
+			Version: r.num(math.MaxUint64, "version of a key"),
+		}
+
+		outOfOrder := c.tables.keys.Len() > 0 && bytes.Compare(last, key) >= 0
+		addressMatchesSize := (k.Size() > 0) == (k.At > 0) // only an empty value has no address
 		switch {
 		case k.Size() > message.MaxData:
 			r.fail("a value of %d bytes exceeds the limit of %d", k.Size(), message.MaxData)
-		case c.tables.keys.Len() > 0 && bytes.Compare(last, key) >= 0 || (k.Size() > 0) != (k.At > 0):
+		case outOfOrder || !addressMatchesSize:
 			r.fail("keys are out of order, or a value has no address")
 		case k.Size() > 0:
 			values = append(values, k.Extent())
@@ -465,6 +532,7 @@ func (c *Company) loadKeys(r *reader) {
 		c.tables.keys.Put(key, k)
 		c.tables.keyBytes += keyCost(key)
 	}
+
 	r.check(c.tables.space.TakeAll(values))
 }
 
@@ -473,6 +541,7 @@ func (c *Company) verifyTables() (err error) {
 	if err := c.tables.keys.Check(); err != nil {
 		return err
 	}
+
 	var arenas, values uint64
 	ordered.Ascend(c.records, func(r record) bool {
 		if r.state == message.Tabled {
@@ -483,6 +552,7 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return true
 	})
+
 	c.tables.keys.All(func(_ []byte, k keytree.Entry) bool {
 		if k.Size() > 0 {
 			values += block.Footprint(k.Size())
@@ -495,6 +565,7 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return err == nil
 	})
+
 	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		items, _ := message.ParseItems(p.data)
 		places := p.places
@@ -508,14 +579,18 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return true
 	})
+
 	if err == nil && (values+c.tables.space.Free() != arenas || arenas != c.tables.arenaBytes) {
-		err = defect("TABLE2: %d bytes of values and %d free bytes do not add up to the %d bytes of table extents", values, c.tables.space.Free(), arenas)
+		err = defect("TABLE2: %d bytes of values and %d free bytes do not add up to the %d bytes of table extents",
+			values, c.tables.space.Free(), arenas)
 	}
+
 	for x := range c.tables.space.All() {
 		p := make([]byte, min(x.Size, arenaSize))
 		for at := x.Addr; at < x.End() && err == nil; at += message.Addr(len(p)) {
 			p = p[:min(uint64(len(p)), uint64(x.End()-at))]
-			if c.pages.ReadAt(c.off(at), p); bytes.Count(p, []byte{0}) != len(p) {
+			c.pages.ReadAt(c.off(at), p)
+			if bytes.Count(p, []byte{0}) != len(p) {
 				err = defect("TABLE2: the free bytes at %s are not zero", at)
 			}
 		}

@@ -89,7 +89,8 @@ func (c *Company) admitNamed(m *message.Message) *Result {
 		return &r
 	}
 	if c.tags.Full() {
-		r := refuse(message.Busy, "company %s has reached its limit of %d allocations with pending names; nothing was changed; try again", c.cfg.ID, maxPendingTags)
+		r := refuse(message.Busy, "company %s has reached its limit of %d allocations with pending names; nothing was changed; try again",
+			c.cfg.ID, maxPendingTags)
 		return &r
 	}
 	return nil
@@ -106,8 +107,11 @@ func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *txnLin
 // beginTag issues a pending tag for the name in m. Log indexes keep growing across a restore, and so do tags.
 func (c *Company) beginTag(e *entry, m *message.Message, at uint32, why tagWait) Result {
 	c.tags.last = max(c.tags.last+1, e.index)
-	c.tags.Begin(pendingTag{nameTag: nameTag{Name: string(m.Data), ID: c.tags.last, At: at, Wait: why},
-		Request: message.Txn{Client: m.Client, Seq: m.Seq}, Receipt: m.Flags&message.Receipt != 0})
+	c.tags.Begin(pendingTag{
+		nameTag: nameTag{Name: string(m.Data), ID: c.tags.last, At: at, Wait: why},
+		Request: message.Txn{Client: m.Client, Seq: m.Seq},
+		Receipt: m.Flags&message.Receipt != 0,
+	})
 	return c.awaitName(at)
 }
 
@@ -124,13 +128,15 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 	if refused := c.cfg.checkAddress(m); refused != nil {
 		return *refused
 	}
+
 	switch {
 	case m.Value == message.TagIssue:
 		return c.issueTag(e, m, waitNaming)
 	case m.Value == message.TagAdopt:
 		return c.issueTag(e, m, waitAdopting)
 	case m.NameStep().Generation != message.GenerationOf(e.index): // a restore brings back tags that had ended
-		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again", c.cfg.ID)
+		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again",
+			c.cfg.ID)
 	case m.Value == message.TagDecide && !isTransient(m.Status):
 		c.decideNamed(e, m)
 		return Result{}
@@ -151,10 +157,13 @@ func (c *Company) issueTag(e *entry, m *message.Message, why tagWait) Result {
 	if answer := c.admitNamed(m); answer != nil {
 		return *answer
 	}
+
 	r, ok := c.recordContaining(m.Address)
 	start := c.addr(r.at)
-	switch x, tagged := c.tags.At(r.at); {
-	case !ok || r.state != message.Allocated || !r.live() || uint64(m.Address-start) >= r.size:
+	x, tagged := c.tags.At(r.at)
+	allocated := ok && r.state == message.Allocated && r.live()
+	switch {
+	case !allocated || uint64(m.Address-start) >= r.size:
 		return c.nothingAt(m.Op, m.Address)
 	case m.Address != start:
 		return *wrong("%s is inside the allocation at %s; only a whole allocation can have a name", m.Address, start)
@@ -173,7 +182,8 @@ func (c *Company) issueTag(e *entry, m *message.Message, why tagWait) Result {
 func (c *Company) endTag(m *message.Message) Result {
 	switch c.TagState(message.Name{Address: m.Address, Tag: m.NameStep().Tag}) {
 	case message.TagEnded:
-		return refuse(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(string(m.Data)))
+		return refuse(message.NotAllocated, "name %s does not exist; run `name ls` to list the names",
+			message.Quote(string(m.Data)))
 	case message.TagLive:
 		c.tags.End(c.at(m.Address))
 		return Result{}
@@ -187,14 +197,18 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 	if !ok || p.ID != m.NameStep().Tag {
 		return
 	}
+
 	answer := Result{Code: m.Status, Text: m.Text}
 	if m.Status == message.Done {
 		c.tags.Confirm(p)
 	} else {
 		c.tags.End(p.At)
 	}
-	switch r, _ := c.recordAt(p.At); {
+
+	r, _ := c.recordAt(p.At)
+	switch {
 	case p.Wait != waitAllocating:
+		// The allocation existed before it was to be named, so it stays either way.
 	case m.Status == message.Done:
 		answer = c.confirmNamed(e, p, r)
 	default:
@@ -204,9 +218,12 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		c.removeRecord(r)
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
+
+	// Store the final reply to the original request.
 	answer = WithView(answer, message.AllocReply{Size: answer.Size, Tag: p.ID})
 	answer.Index = e.index
-	if w := c.clients.touch(p.Request.Client, c.clock); p.Request.Seq >= w.low && p.Request.Seq-w.low < MaxWindow {
+	w := c.clients.touch(p.Request.Client, c.clock)
+	if w.covers(p.Request.Seq) {
 		c.clients.store(w, newStoredReply(c.cfg.ID, p.Request.Seq, &answer))
 	}
 }
@@ -214,10 +231,19 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 // confirmNamed makes a pending allocation visible, and returns the reply to the request that made it.
 func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 	c.setMark(e, r, noMark)
-	request := message.Message{Op: message.MALLOC, Client: p.Request.Client, Seq: p.Request.Seq, Size: r.size, Data: []byte(p.Name)}
+
+	request := message.Message{
+		Op:     message.MALLOC,
+		Client: p.Request.Client,
+		Seq:    p.Request.Seq,
+		Size:   r.size,
+		Data:   []byte(p.Name),
+	}
 	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
 	if r.home {
-		request.Op, request.Value, answer = message.COMMIT, c.backed(r), c.commitResult(r)
+		request.Op = message.COMMIT
+		request.Value = c.backed(r)
+		answer = c.commitResult(r)
 	}
 	c.log(e, &request, answer.Address, r.size)
 	if p.Receipt {
@@ -250,16 +276,20 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 
 // TagState reports the state of an entry's tag.
 func (c *Company) TagState(n message.Name) message.TagState {
-	switch x, ok := c.tagAt(n.Address); {
-	case !ok || x.ID != n.Tag || n.Name != "" && n.Name != x.Name: // a cluster that has been rolled back issues tags again
+	x, ok := c.tagAt(n.Address)
+	otherName := n.Name != "" && n.Name != x.Name // a cluster that has been rolled back issues tags again
+	switch {
+	case !ok || x.ID != n.Tag || otherName:
 		return message.TagEnded
 	case x.Wait == waitAdopting:
 		return message.TagAdopting
 	case x.Wait != waitNone:
 		return message.TagUndecided
 	}
+
 	// A prepared transaction that frees the allocation may have committed in its home company already.
-	state, page := message.TagLive, c.off(n.Address)/message.PageSize
+	state := message.TagLive
+	page := c.off(n.Address) / message.PageSize
 	c.visitPageLocks(page, 1, func(l pageLock) bool {
 		if slices.Contains(message.FreedBy(l.owner.data), n.Address) {
 			state = message.TagUndecided
@@ -278,6 +308,7 @@ func (c *Company) Frees(format int, m *message.Message) (addresses []message.Add
 			return nil, false
 		}
 	}
+
 	switch m.Op {
 	case message.FREE:
 		return []message.Addr{m.Address}, true
@@ -286,7 +317,8 @@ func (c *Company) Frees(format int, m *message.Message) (addresses []message.Add
 			return message.FreedBy(p.data), true
 		}
 	case message.CHANGE, message.PREPARE:
-		if addresses = message.FreedBy(m.Data); len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
+		addresses = message.FreedBy(m.Data)
+		if len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
 			items, _ := message.ParseItems(m.Data) // checkArguments has validated them
 			refused := c.validateItems(format, m, items)
 			return addresses, !c.ended.has(m.Txn) && (refused == nil || isTransient(refused.Code))
@@ -299,8 +331,10 @@ func (c *Company) Frees(format int, m *message.Message) (addresses []message.Add
 func (s *Snapshot) omitPendingNames() {
 	pending := s.tags.Pending()
 	if len(pending) > 0 {
-		s.records, s.links = ordered.Clone(s.records), ordered.Clone(s.links)
+		s.records = ordered.Clone(s.records)
+		s.links = ordered.Clone(s.links)
 	}
+
 	s.tags.tagTable = s.tags.LiveOnly()
 	for _, p := range pending {
 		if p.Wait == waitAllocating {
@@ -311,72 +345,97 @@ func (s *Snapshot) omitPendingNames() {
 }
 
 func (t *tags) write(w *writer) {
-	one := func(x nameTag) bool {
+	writeTag := func(x nameTag) bool {
 		w.num(uint64(x.At), x.ID)
 		w.text(x.Name)
 		w.mark()
 		return w.err == nil
 	}
+
 	w.num(t.last, uint64(t.Len()))
-	t.Each(0, one)
-	pending, ended := t.Pending(), t.Ended(math.MaxInt)
+	t.Each(0, writeTag)
+
+	pending := t.Pending()
+	ended := t.Ended(math.MaxInt)
 	w.num(uint64(len(pending)))
 	for _, p := range pending {
 		w.txn(p.Request)
 		w.num(uint64(p.At), uint64(p.Wait), boolToUint(p.Receipt))
 	}
+
 	w.num(uint64(len(ended)))
 	for _, x := range ended {
-		one(x)
+		writeTag(x)
 	}
 }
 
+// loadTags reads what tags.write wrote: the pending and live tags, which of them are pending, and the ended tags.
 func (c *Company) loadTags(r *reader) {
 	t := &c.tags
-	one := func() nameTag {
-		return nameTag{At: uint32(r.num(min(c.maxRecords(), math.MaxUint32), "address of a tag")), ID: r.num(t.last, "tag"), Name: r.text(message.MaxNameLen, "name")}
+	readTag := func() nameTag {
+		return nameTag{
+			At:   uint32(r.num(min(c.maxRecords(), math.MaxUint32), "address of a tag")),
+			ID:   r.num(t.last, "tag"),
+			Name: r.text(message.MaxNameLen, "name"),
+		}
 	}
+
 	t.last = r.num(math.MaxUint64, "last tag")
-	for n, next := r.num(c.maxRecords(), "number of tags"), uint64(0); n > 0 && r.err == nil; n-- {
-		x := one()
+	next := uint64(0) // the lowest position that the next tag may have
+	for n := r.num(c.maxRecords(), "number of tags"); n > 0 && r.err == nil; n-- {
+		x := readTag()
 		if uint64(x.At) < next {
 			r.fail("tags are out of order")
 		}
 		t.Put(x)
 		next = uint64(x.At) + 1
 	}
-	for n, last := r.num(maxPendingTags, "number of pending names"), (message.Txn{}); n > 0 && r.err == nil; n-- {
+
+	var lastRequest message.Txn
+	for n := r.num(maxPendingTags, "number of pending names"); n > 0 && r.err == nil; n-- {
 		p := pendingTag{Request: r.txn()}
 		p.nameTag, _ = t.At(uint32(r.num(math.MaxUint32, "address of a pending name")))
 		why := tagWait(r.num(uint64(waitAdopting), "reason of a pending name"))
 		p.Receipt = r.num(1, "receipt flag of a pending name") == 1
+
 		x, ok := c.recordAt(p.At)
-		if !ok || p.ID == 0 || p.Wait != waitNone || why == waitNone || !last.Less(p.Request) || why == waitAllocating && (x.state != message.Allocated || x.mark != noMark) {
+		hasTag := p.ID != 0 && p.Wait == waitNone // it was loaded above, and is not listed as pending twice
+		ordinary := x.state == message.Allocated && x.mark == noMark
+		validReason := why != waitNone && (why != waitAllocating || ordinary)
+		if !ok || !hasTag || !validReason || !lastRequest.Less(p.Request) {
 			r.fail("the pending name %s has no allocation or is out of order", message.Quote(p.Name))
 			return
 		}
-		if p.Wait, last = why, p.Request; why == waitAllocating {
+
+		p.Wait = why
+		lastRequest = p.Request
+		if why == waitAllocating { // the record was stored without its mark
 			x.mark = unconfirmed
 			c.records.ReplaceOrInsert(x)
 			c.count--
 		}
 		t.Begin(p)
 	}
-	for n, last := r.num(math.MaxUint64, "number of ended tags"), uint64(0); n > 0 && r.err == nil; n-- {
-		x := one()
-		if x.ID <= last {
+
+	lastID := uint64(0)
+	for n := r.num(math.MaxUint64, "number of ended tags"); n > 0 && r.err == nil; n-- {
+		x := readTag()
+		if x.ID <= lastID {
 			r.fail("ended tags are out of order")
 		}
 		t.PutEnded(x)
-		last = x.ID
+		lastID = x.ID
 	}
 }
 
 // verifyTags checks TAG1 and TAG2.
 func (c *Company) verifyTags() (err error) {
 	c.tags.Each(0, func(x nameTag) bool {
-		switch r, ok := c.recordAt(x.At); {
-		case !ok || r.state != message.Allocated || !r.live() && r.mark != unconfirmed || x.ID == 0 || x.ID > c.tags.last:
+		r, ok := c.recordAt(x.At)
+		allocated := ok && r.state == message.Allocated && (r.live() || r.mark == unconfirmed)
+		issued := x.ID != 0 && x.ID <= c.tags.last
+		switch {
+		case !allocated || !issued:
 			err = defect("TAG1: tag %d at %s has no allocation, or was never issued", x.ID, c.addr(x.At))
 		case (r.mark == unconfirmed) != (x.Wait == waitAllocating):
 			err = defect("TAG2: tag %d and its allocation at %s disagree on whether it is confirmed", x.ID, c.addr(x.At))

@@ -37,7 +37,7 @@ const (
 type nameTag struct {
 	Name string
 	ID   uint64
-	At   uint32 // the company's number for the allocation's address
+	At   uint32 // the allocation's position, as in record.at
 	Wait tagWait
 }
 
@@ -45,7 +45,7 @@ type nameTag struct {
 type pendingTag struct {
 	nameTag
 	Request message.Txn // the client and sequence number that get the decision as their answer
-	Receipt bool        // the request asked for one
+	Receipt bool        // the request asked for a receipt
 }
 
 // tagTable holds the tags of a company.
@@ -100,7 +100,8 @@ func (t tagTable) PendingFor(m *message.Message) (pendingTag, bool) {
 // PendingAt returns the pending tag of an allocation.
 func (t tagTable) PendingAt(at uint32) (found pendingTag, ok bool) {
 	ordered.Ascend(t.pending, func(p pendingTag) bool {
-		if ok = p.At == at; ok {
+		ok = p.At == at
+		if ok {
 			found = p
 		}
 		return !ok
@@ -165,7 +166,7 @@ func (t tagTable) LiveOnly() tagTable {
 	return live
 }
 
-// Describe lists all tags for people. addr converts the number of an address.
+// Describe lists all tags in readable form. addr converts a position into an address.
 func (t tagTable) Describe(addr func(uint32) message.Addr) string {
 	var b []byte
 	t.Each(0, func(x nameTag) bool {

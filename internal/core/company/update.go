@@ -8,9 +8,13 @@ import (
 // admitUpdates is admit, and then turns updates into plain SetKey items, so that everything afterward treats them as puts. If the
 // last item is an increment, it returns that item's reply without the version.
 func (c *Company) admitUpdates(e *entry, m *message.Message, items []message.Item) (*message.IncrementReply, *Result) {
-	if refused := c.admit(e, m, items); refused != nil || !keyupdate.Any(items) {
+	if refused := c.admit(e, m, items); refused != nil {
 		return nil, refused
 	}
+	if !keyupdate.Any(items) {
+		return nil, nil
+	}
+
 	counted, err := keyupdate.Resolve(items, c.tables.keys.Find, c.copyValue, e.now)
 	if err != nil {
 		return nil, new(refuse(message.CodeOf(err), "%s", err.Error()))
@@ -18,18 +22,23 @@ func (c *Company) admitUpdates(e *entry, m *message.Message, items []message.Ite
 	return counted, nil
 }
 
-// admitPrepared is admitUpdates for a PREPARE. It returns the resolved items, which stay right because their keys stay locked.
+// admitPrepared is admitUpdates for a PREPARE. It returns the resolved items, which stay valid because their keys stay locked.
 func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.Item) (data []byte, refused *Result) {
 	if isRangeLock(e, items) {
 		return m.Data, nil
 	}
-	updates := keyupdate.Any(items)
-	if _, refused = c.admitUpdates(e, m, items); refused != nil || !updates {
+
+	hasUpdates := keyupdate.Any(items) // before admitUpdates replaces them
+	_, refused = c.admitUpdates(e, m, items)
+	if refused != nil || !hasUpdates {
 		return m.Data, refused
 	}
+
 	data = keyupdate.Encode(items)
-	if len(data) > message.MaxTxBytes || len(data) > message.MaxData && e.format < message.LargeTransactionsFormat {
-		return nil, wrong("the transaction is too large for company %s once its increments and deadlines are filled in; nothing was changed; split it", c.cfg.ID)
+	overOldLimit := len(data) > message.MaxData && e.format < message.LargeTransactionsFormat
+	if len(data) > message.MaxTxBytes || overOldLimit {
+		return nil, wrong("the transaction is too large for company %s once its increments and deadlines are filled in; nothing was changed; split it",
+			c.cfg.ID)
 	}
 	return data, nil
 }

@@ -32,7 +32,21 @@ func (c *Company) verifyStructure() error {
 	if err := c.pages.Check(); err != nil {
 		return err
 	}
-	for _, check := range []func() error{c.verifyRecords, c.verifyLinks, c.verifyZeros, c.verifyClients, c.verifyLeases, c.verifyRuns, c.verifyChanges, c.verifyTables, c.verifyKeyCosts, c.verifyMaps, c.verifyTags} {
+
+	checks := []func() error{
+		c.verifyRecords,
+		c.verifyLinks,
+		c.verifyZeros,
+		c.verifyClients,
+		c.verifyLeases,
+		c.verifyRuns,
+		c.verifyChanges,
+		c.verifyTables,
+		c.verifyKeyCosts,
+		c.verifyMaps,
+		c.verifyTags,
+	}
+	for _, check := range checks {
 		if err := check(); err != nil {
 			return err
 		}
@@ -55,12 +69,21 @@ func (c *Company) verifyRecords() (err error) {
 			err = defect("COMPANY1: record %s starts before %s, is empty, or is outside the address range", x, last)
 			return false
 		}
+
 		n := c.backed(r)
-		last, taken, used, charged = x.End(), taken+x.Size, used+n, charged+block.Footprint(n)
-		from, to := max(paged, x.Addr&^pageMask), (x.Addr+message.Addr(block.Footprint(n))+pageMask)&^pageMask
+		last = x.End()
+		taken += x.Size
+		used += n
+		charged += block.Footprint(n)
+
+		// Count the pages that the backed bytes touch, unless an earlier record has counted them.
+		from := max(paged, x.Addr&^pageMask)
+		to := (x.Addr + message.Addr(block.Footprint(n)) + pageMask) &^ pageMask
 		if from < to {
-			held, paged = held+uint64(to-from), to
+			held += uint64(to - from)
+			paged = to
 		}
+
 		if r.isAllocation() {
 			count++
 		}
@@ -69,17 +92,25 @@ func (c *Company) verifyRecords() (err error) {
 		}
 		return true
 	})
+
+	countersMatch := used == c.used && charged == c.charged && count == c.count
+	// Only the arenas of table values may exceed the capacity.
+	noValues := c.tables.newest == 0 && c.prepared.Len() == 0
+	overCapacity := charged > c.cfg.Capacity && (noValues || charged-arenas > c.pageBudget())
 	switch {
 	case err != nil:
 	case last > c.space.High():
 		err = defect("COMPANY1: the last record ends at %s, past the high-water mark %s", last, c.space.High())
 	case taken+c.space.Free() != c.cfg.windowSize():
-		err = defect("COMPANY1: %d used and %d free bytes do not add up to the address range of %d", taken, c.space.Free(), c.cfg.windowSize())
-	case used != c.used || charged != c.charged || count != c.count || charged > c.cfg.Capacity && (c.tables.newest == 0 && c.prepared.Len() == 0 || charged-arenas > c.pageBudget()):
-		err = defect("COMPANY2: used %d (%d), charged %d (%d) of %d, allocations %d (%d)", c.used, used, c.charged, charged, c.cfg.Capacity, c.count, count)
+		err = defect("COMPANY1: %d used and %d free bytes do not add up to the address range of %d",
+			taken, c.space.Free(), c.cfg.windowSize())
+	case !countersMatch || overCapacity:
+		err = defect("COMPANY2: used %d (%d), charged %d (%d) of %d, allocations %d (%d)",
+			c.used, used, c.charged, charged, c.cfg.Capacity, c.count, count)
 	case held != c.pagesHeld() || c.pages.Resident() > held:
 		err = defect("COMPANY2: %d bytes of pages are in use (%d), %d exist", c.pagesHeld(), held, c.pages.Resident())
 	}
+
 	for x := range c.space.All() {
 		if r, ok := c.recordContaining(x.Addr); ok && err == nil {
 			err = defect("COMPANY1: %s is free but overlaps the allocated extent %s", x, c.extentOf(r))
@@ -98,36 +129,57 @@ func (c *Company) verifyLinks() (err error) {
 		return true
 	})
 	if linked != c.links.Len() || linked != c.linksByTxn.Len() {
-		return defect("COMPANY4: %d extents need transaction links, but %d links are indexed by address and %d by transaction", linked, c.links.Len(), c.linksByTxn.Len())
+		return defect("COMPANY4: %d extents need transaction links, but %d links are indexed by address and %d by transaction",
+			linked, c.links.Len(), c.linksByTxn.Len())
 	}
+
 	ordered.Ascend(c.links, func(t *txnLink) bool {
 		r, ok := c.recordAt(t.at)
-		u, same := c.linkOf(t.txn)
+		byTxn, indexed := c.linkOf(t.txn)
 		switch {
-		case !ok || !r.linked() || !same || u != t:
+		case !ok || !r.linked() || !indexed || byTxn != t:
 			err = defect("COMPANY4: the link of transaction %s at %s has no extent", t.txn, c.addr(t.at))
 		case c.ended.has(t.txn):
 			err = defect("COMPANY5: transaction %s has ended but is still linked to %s", t.txn, c.addr(t.at))
 		case r.home:
 			err = c.verifyHome(r, t)
-		case t.blocks != nil || t.company == c.cfg.ID && r.state != message.Reserved || t.company == 0 || (t.home != 0) != (r.state == message.Part):
-			err = defect("COMPANY4: the %s extent of %s at %s has the home %s in company %s", r.state, t.txn, c.addr(t.at), t.home, t.company)
+		case !c.validPartLink(r, t):
+			err = defect("COMPANY4: the %s extent of %s at %s has the home %s in company %s",
+				r.state, t.txn, c.addr(t.at), t.home, t.company)
 		}
 		return err == nil
 	})
 	return err
 }
 
+// validPartLink reports whether t is a valid link for a reservation or a part.
+func (c *Company) validPartLink(r record, t *txnLink) bool {
+	if t.blocks != nil || t.company == 0 {
+		return false
+	}
+	if t.company == c.cfg.ID && r.state != message.Reserved { // only a reservation for a TakeBlock has its home here
+		return false
+	}
+	knowsHome := t.home != 0
+	return knowsHome == (r.state == message.Part)
+}
+
 // verifyHome checks that a valid COMMIT could have produced a home's blocks.
 func (c *Company) verifyHome(r record, t *txnLink) error {
 	a := c.addr(r.at)
 	m := message.Message{Op: message.COMMIT, Txn: t.txn, Size: r.size, Value: t.blocks[0].Size, Blocks: t.blocks[1:]}
-	if wrong := c.cfg.checkArguments(&m); wrong != nil {
-		return defect("COMPANY4: invalid home block at %s: %s", a, wrong.Text)
+	if invalid := c.cfg.checkArguments(&m); invalid != nil {
+		return defect("COMPANY4: invalid home block at %s: %s", a, invalid.Text)
 	}
-	if first := t.blocks[0]; t.home != a || t.company != c.cfg.ID || first.Behind != a || first.Company != c.cfg.ID {
-		return defect("COMPANY4: the home block at %s records home %s in company %s, with backing address %s", a, t.home, t.company, first.Behind)
+
+	first := t.blocks[0]
+	homeIsHere := t.home == a && t.company == c.cfg.ID
+	storedHere := first.Behind == a && first.Company == c.cfg.ID
+	if !homeIsHere || !storedHere {
+		return defect("COMPANY4: the home block at %s records home %s in company %s, with backing address %s",
+			a, t.home, t.company, first.Behind)
 	}
+
 	next := a
 	for _, b := range t.blocks {
 		if b.Address != next {
@@ -138,29 +190,34 @@ func (c *Company) verifyHome(r record, t *txnLink) error {
 	return nil
 }
 
-// verifyZeros checks COMPANY3.
+// verifyZeros checks COMPANY3. In a copy of each page, it clears the bytes of the live blocks. The rest must be zero already.
 func (c *Company) verifyZeros() error {
-	mine, zeros := make([]byte, message.PageSize), make([]byte, message.PageSize)
+	page := make([]byte, message.PageSize)
+	zeros := make([]byte, message.PageSize)
 	for off, p := range c.pages.All() {
-		copy(mine, p)
+		copy(page, p)
 		from := c.cfg.Base + message.Addr(off)
 		to := from + message.PageSize
-		blank := func(r record) bool {
-			if r.state != message.Allocated && r.state != message.Part && r.state != message.Tabled || !r.live() {
+		clearBlock := func(r record) bool {
+			holdsData := r.state == message.Allocated || r.state == message.Part || r.state == message.Tabled
+			if !holdsData || !r.live() {
 				return c.addr(r.at) < to
 			}
-			begin, end := c.addr(r.at), c.addr(r.at)+message.Addr(c.backed(r))
-			if begin, end = max(begin, from), min(end, to); begin < end {
-				clear(mine[begin-from : end-from])
+
+			begin := max(c.addr(r.at), from)
+			end := min(c.addr(r.at)+message.Addr(c.backed(r)), to)
+			if begin < end {
+				clear(page[begin-from : end-from])
 			}
 			return end < to
 		}
 		if r, ok := c.recordContaining(from); ok {
-			blank(r)
+			clearBlock(r)
 		}
-		c.ascend(from, blank)
-		if !bytes.Equal(mine, zeros) {
-			i := slices.IndexFunc(mine, func(b byte) bool { return b != 0 })
+		c.ascend(from, clearBlock)
+
+		if !bytes.Equal(page, zeros) {
+			i := slices.IndexFunc(page, func(b byte) bool { return b != 0 })
 			return defect("COMPANY3: the unallocated byte at %s is not zero", from+message.Addr(i))
 		}
 	}
@@ -173,20 +230,25 @@ func (c *Company) verifyClients() error {
 	for _, k := range c.clients.list() {
 		replies += k.w.replies.len()
 		if k.lastSeen < last || k.lastSeen > c.clock || c.clients.byID[k.id] == nil {
-			return defect("COMPANY6: client %s was last seen at %d, the previous client at %d, and the clock is %d", k.id, k.lastSeen, last, c.clock)
+			return defect("COMPANY6: client %s was last seen at %d, the previous client at %d, and the clock is %d",
+				k.id, k.lastSeen, last, c.clock)
 		}
 		last = k.lastSeen
+
 		for i, a := range k.w.replies.stored() {
-			if a.seq < k.w.low || a.seq-k.w.low >= MaxWindow {
-				return defect("COMPANY6: client %s has a reply to request %d, outside the window that starts at %d", k.id, a.seq, k.w.low)
+			if !k.w.covers(a.seq) {
+				return defect("COMPANY6: client %s has a reply to request %d, outside the window that starts at %d",
+					k.id, a.seq, k.w.low)
 			}
 			if i > 0 && a.seq <= k.w.replies.stored()[i-1].seq {
 				return defect("COMPANY6: the replies for client %s are out of order at request %d", k.id, a.seq)
 			}
 		}
 	}
+
 	if replies != c.clients.replyCount || len(c.clients.byID) != c.clients.lru.Len() {
-		return defect("COMPANY6: %d replies are stored and %d counted; %d clients are indexed and %d in the LRU list", replies, c.clients.replyCount, len(c.clients.byID), c.clients.lru.Len())
+		return defect("COMPANY6: %d replies are stored and %d counted; %d clients are indexed and %d in the LRU list",
+			replies, c.clients.replyCount, len(c.clients.byID), c.clients.lru.Len())
 	}
 	return nil
 }
@@ -204,13 +266,16 @@ func (c *Company) verifyLeases() error {
 // String describes the state, with only a checksum for the bytes. Equal states give equal strings.
 func (c *Company) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "company %s from %s to %s: used %d, charged %d of %d, room %d, allocations %d\n", c.cfg.ID, c.cfg.Base, c.cfg.Limit,
-		c.used, c.charged, c.cfg.Capacity, c.largestAllocation(0), c.count)
-	fmt.Fprintf(&b, "index %d, clock %d ms, node %s leads in term %d since index %d\n", c.index, c.clock, c.leader.node, c.leader.term, c.leader.index)
+	fmt.Fprintf(&b, "company %s from %s to %s: used %d, charged %d of %d, room %d, allocations %d\n",
+		c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.used, c.charged, c.cfg.Capacity, c.largestAllocation(0), c.count)
+	fmt.Fprintf(&b, "index %d, clock %d ms, node %s leads in term %d since index %d\n",
+		c.index, c.clock, c.leader.node, c.leader.term, c.leader.index)
+
 	ordered.Ascend(c.records, func(r record) bool {
 		fmt.Fprintf(&b, "  %s %s %d", c.addr(r.at), r.state, r.size)
 		if r.mark != noMark {
-			b.WriteString([...]string{preallocated: " aside", open: " open", dropped: " dropped", unconfirmed: " unconfirmed"}[r.mark])
+			markNames := [...]string{preallocated: " aside", open: " open", dropped: " dropped", unconfirmed: " unconfirmed"}
+			b.WriteString(markNames[r.mark])
 		}
 		if r.acks != message.AcksDefault {
 			b.WriteString(" acks " + r.acks.String())
@@ -225,7 +290,9 @@ func (c *Company) String() string {
 		b.WriteByte('\n')
 		return true
 	})
+
 	b.WriteString("free: " + c.space.String())
+
 	for _, k := range c.clients.list() {
 		fmt.Fprintf(&b, "client %s heard at %d, low %d:", k.id, k.lastSeen, k.w.low)
 		for _, a := range k.w.replies.stored() {
@@ -237,24 +304,29 @@ func (c *Company) String() string {
 		fmt.Fprintf(&b, "ended %s at %d\n", x.txn, x.clock)
 		return true
 	})
+
 	if c.leases.Last() > 0 {
 		fmt.Fprintf(&b, "leases %d, last token %d\n", c.leases.Len(), c.leases.Last())
 	}
 	for l := range c.leases.All() {
 		x := c.leaseMessage(l)
-		fmt.Fprintf(&b, "  %s %d %s token %d of node %s in session %d for %d ms, write-back %v\n", x.Address, x.Size, x.Mode, x.Token, x.Holder, x.Session, x.LengthMS, x.WriteBack)
+		fmt.Fprintf(&b, "  %s %d %s token %d of node %s in session %d for %d ms, write-back %v\n",
+			x.Address, x.Size, x.Mode, x.Token, x.Holder, x.Session, x.LengthMS, x.WriteBack)
 	}
 	for _, x := range c.Mappings() {
 		fmt.Fprintf(&b, "mapping %s\n", message.JSON(x))
 	}
+
 	ordered.Ascend(c.runs, func(x *run) bool {
-		fmt.Fprintf(&b, "run %d of node %s in session %d: %d blocks of %d, claimed %d, open to %d, heard at %d, claim %d\n", x.number, x.node, x.session, len(x.blocks), x.size, x.next, x.end, x.lastReport, x.lastClaim)
+		fmt.Fprintf(&b, "run %d of node %s in session %d: %d blocks of %d, claimed %d, open to %d, heard at %d, claim %d\n",
+			x.number, x.node, x.session, len(x.blocks), x.size, x.next, x.end, x.lastReport, x.lastClaim)
 		return true
 	})
 	ordered.Ascend(c.settled, func(s settledSession) bool {
 		fmt.Fprintf(&b, "node %s is settled to session %d\n", s.node, s.session)
 		return true
 	})
+
 	b.WriteString(c.describeTags())
 	if c.hold.token != 0 {
 		fmt.Fprintf(&b, "held by %d until %d\n", c.hold.token, c.hold.until)
@@ -262,6 +334,7 @@ func (c *Company) String() string {
 	if n := c.receipts.edge.Size(); n > 0 {
 		fmt.Fprintf(&b, "receipts %s", c.receipts.checkpoint(c.cfg.ID).Text())
 	}
+
 	var sum uint32
 	castagnoli := crc32.MakeTable(crc32.Castagnoli)
 	for off, p := range c.pages.All() {

@@ -24,7 +24,7 @@ type source struct {
 }
 
 var sources = []source{
-	{"../company", "refuse wrong full", "nothingAt judgeKey", "Retry Leased Fenced Busy"},
+	{"../company", "refuse wrong full", "nothingAt validateKeyItem", "Retry Leased Fenced Busy"},
 	{"../cluster/directory", "refuse lacks tooFew", "unfinished tooLong", "Retry Stale Busy"},
 	{"../../../message", "", "ParseItemsInto wrong", ""},
 	{"../snapshots/translog", "", "parsePublic wrongKey", ""},
