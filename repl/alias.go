@@ -13,17 +13,29 @@ import (
 // aliasVerbs returns the commands that manage aliases.
 func aliasVerbs() []Verb {
 	return []Verb{
-		{Name: "alias", NoAbbreviation: true, Forms: []string{"", "WORD = LINE"}, Run: (*Shell).alias, Effects: []Effect{NoChange},
-			Does: "define or list command aliases",
+		{
+			Name:           "alias",
+			NoAbbreviation: true,
+			Forms:          []string{"", "WORD = LINE"},
+			Run:            (*Shell).alias,
+			Effects:        []Effect{NoChange},
+			Does:           "define or list command aliases",
 			Each: []string{
 				"list the aliases",
 				"define WORD as an alias for LINE",
 			},
 			More:     "Arguments after an alias are appended to its LINE. The names of most commands, and their abbreviations, are reserved. That list never grows, so an alias stays valid when a later version adds a command with its name; the alias then hides the command. Aliases last until the shell exits; to make one permanent, define it in the startup file.",
-			Examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"}},
-		{Name: "unalias", NoAbbreviation: true, Forms: []string{"WORD"}, Run: (*Shell).unalias, Effects: []Effect{NoChange},
-			Does:     "remove an alias",
-			Examples: []string{"unalias big"}},
+			Examples: []string{"alias", "alias big = m 1MiB", "alias top10 = t 10"},
+		},
+		{
+			Name:           "unalias",
+			NoAbbreviation: true,
+			Forms:          []string{"WORD"},
+			Run:            (*Shell).unalias,
+			Effects:        []Effect{NoChange},
+			Does:           "remove an alias",
+			Examples:       []string{"unalias big"},
+		},
 	}
 }
 
@@ -71,32 +83,44 @@ func (s *Shell) expandAlias(c Command) (line string, ok bool) {
 	return text + c.after, true
 }
 
-// alias is `alias` and `alias WORD = LINE`.
-func (s *Shell) alias(c *Call) (Result, error) {
+// listAliases is `alias` without arguments.
+func (s *Shell) listAliases() Result {
 	type entry struct {
 		Name string `json:"name"`
 		Line string `json:"line"`
 	}
-	if len(c.Args) == 0 {
-		all := []entry{}
-		r := Result{Columns: []string{"name", "line"}, Empty: "no aliases"}
-		for _, name := range slices.Sorted(maps.Keys(s.aliases)) {
-			all = append(all, entry{name, s.aliases[name]})
-			r.Rows = append(r.Rows, []string{name, s.aliases[name]})
-		}
-		r.Fields = []Field{{"aliases", all}}
-		return r, nil
+
+	all := []entry{}
+	r := Result{Columns: []string{"name", "line"}, Empty: "no aliases"}
+	for _, name := range slices.Sorted(maps.Keys(s.aliases)) {
+		all = append(all, entry{name, s.aliases[name]})
+		r.Rows = append(r.Rows, []string{name, s.aliases[name]})
 	}
-	name, line := c.Args[0].Text, strings.Trim(c.Tail, Spaces)
+	r.Fields = []Field{{"aliases", all}}
+	return r
+}
+
+// alias is `alias` and `alias WORD = LINE`.
+func (s *Shell) alias(c *Call) (Result, error) {
+	if len(c.Args) == 0 {
+		return s.listAliases(), nil
+	}
+
+	name := c.Args[0].Text
+	line := strings.Trim(c.Tail, Spaces)
 	if err := checkAliasName(name); err != nil {
 		return Result{}, err
 	}
-	switch first, err := parseNext(line); { // aliases do not nest, so expansion always ends
-	case err != nil:
+
+	// The line must begin with a command, not with another alias. Aliases do not nest, so expansion always ends.
+	first, err := parseNext(line)
+	if err != nil {
 		return Result{}, err
-	case first.Verb == nil:
+	}
+	if first.Verb == nil {
 		return Result{}, c.Usage("alias requires a command after =")
 	}
+
 	if s.aliases == nil {
 		s.aliases = map[string]string{}
 	}

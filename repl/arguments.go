@@ -49,21 +49,26 @@ func (c *Command) read(line string) (err error) {
 		if err := checkSeparator(line, rest); err != nil {
 			return err
 		}
-		rest = strings.TrimLeft(rest, zeroWidth) // or it would count as the one space before a tail
+		rest = strings.TrimLeft(rest, zeroWidth) // otherwise it would count as the one space before a tail
 		coming := strings.TrimLeft(rest, Spaces)
 		next := peek(coming)
+
 		if c.tailBegins(next) {
 			c.HasTail = true
 			if rest != "" && rest[0] != ';' {
 				_, n := utf8.DecodeRuneInString(rest) // exactly one space separates the tail
-				c.Tail, c.rawArgs = rest[n:], line
+				c.Tail = rest[n:]
+				c.rawArgs = line
 				c.endOn()
 				return nil
 			}
 		}
-		if c.rawArgs = line[:len(line)-len(rest)]; c.ends(rest) {
+
+		c.rawArgs = line[:len(line)-len(rest)]
+		if c.ends(rest) {
 			return nil
 		}
+
 		if next.isOption() {
 			rest, err = c.readOption(coming)
 		} else {
@@ -90,13 +95,15 @@ func (w Word) isOption() bool { return !w.Quoted && strings.HasPrefix(w.Text, "-
 func (c *Command) tailBegins(next Word) (begins bool) {
 	for _, f := range c.forms {
 		t, ok := f.expects(c.Args, next)
-		switch {
-		case !ok || !f.hasTail():
-		case !t.isTail() || next.isOption() && len(f.options) > 0:
-			return false
-		default:
-			begins = true
+		if !ok || !f.hasTail() {
+			continue
 		}
+
+		mayBeOption := next.isOption() && len(f.options) > 0
+		if !t.isTail() || mayBeOption {
+			return false
+		}
+		begins = true
 	}
 	return begins
 }
@@ -106,9 +113,11 @@ func (c *Command) readArgument(s string, next Word) (rest string, err error) {
 	mayBeJSON, mayBeKey := false, false
 	for _, f := range c.forms {
 		if t, ok := f.expects(c.Args, next); ok {
-			mayBeJSON, mayBeKey = mayBeJSON || t.text == "JSON" || t.text == "TYPE", mayBeKey || t.text == "KEY"
+			mayBeJSON = mayBeJSON || t.text == "JSON" || t.text == "TYPE"
+			mayBeKey = mayBeKey || t.text == "KEY"
 		}
 	}
+
 	var w Word
 	switch {
 	case mayBeJSON && mayBeKey:
@@ -134,13 +143,20 @@ func (c *Command) readOption(s string) (rest string, err error) {
 		return "", err
 	}
 	o := option{name: normalizeDashes(s[:end])}
+
 	t, _ := findOption(c.forms, o.name)
 	rest, o.hasValue = strings.CutPrefix(s[end:], "=")
-	if value := strings.TrimLeft(rest, Spaces); !o.hasValue && t.value != "" && !endsCommand(value) && !peek(value).isOption() {
-		rest, o.hasValue = value, true
+	if takesValue := t.value != ""; takesValue && !o.hasValue {
+		// Without an equals sign, the value is the next word, unless that is another option.
+		value := strings.TrimLeft(rest, Spaces)
+		if !endsCommand(value) && !peek(value).isOption() {
+			rest = value
+			o.hasValue = true
+		}
 	}
+
 	switch {
-	case !o.hasValue || endsWord(rest):
+	case !o.hasValue || endsWord(rest): // there is no value, or it is empty
 	case t.value == "JSON":
 		o.value, rest = nextJSON(rest)
 	default:
@@ -177,6 +193,7 @@ func (c *Command) check() error {
 	}
 	c.joinSizes()
 	c.joinGroups()
+
 	matches := slices.DeleteFunc(c.candidates(), func(f form) bool { return !f.accepts(c.Args, c.HasTail) })
 	if len(matches) == 0 {
 		return c.argumentMismatch()
@@ -237,14 +254,19 @@ func (c *Command) missingOption(f form) (token, bool) {
 	return token{}, false
 }
 
-// joinSizes makes one word of a size that was copied from an answer, as in `m 4 KiB`.
+// joinSizes joins a size and its unit into one word, as in `m 4 KiB`. Users copy that spelling from the shell's output.
 func (c *Command) joinSizes() {
 	for _, f := range c.candidates() {
 		at := slices.IndexFunc(f.words, func(t token) bool { return t.text == "SIZE" })
-		if at < 0 || len(c.Args) < at+2 || !c.Args[at].IsNumber() || c.Args[at+1].Quoted {
+		if at < 0 || at+1 >= len(c.Args) {
 			continue
 		}
-		both := Word{Text: c.Args[at].Text + " " + c.Args[at+1].Text}
+		number, unit := c.Args[at], c.Args[at+1]
+		if !number.IsNumber() || unit.Quoted {
+			continue
+		}
+
+		both := Word{Text: number.Text + " " + unit.Text}
 		if _, err := message.ParseSize(both.Text); err == nil {
 			c.Args = slices.Concat(c.Args[:at], []Word{both}, c.Args[at+2:])
 		}
@@ -253,7 +275,9 @@ func (c *Command) joinSizes() {
 
 // FullName is the command's name with its subcommand, if it has one.
 func (c *Command) FullName() string {
-	if forms := c.Verb.fitting(c.Args); len(c.Args) > 0 && len(forms) > 0 && SubcommandOf(forms[0]) != "" {
+	forms := c.Verb.fitting(c.Args)
+	hasSubcommand := len(c.Args) > 0 && len(forms) > 0 && SubcommandOf(forms[0]) != ""
+	if hasSubcommand {
 		return c.Verb.Name + " " + c.Args[0].Text
 	}
 	return c.Verb.Name
@@ -270,12 +294,14 @@ func (c *Command) optionMismatch(matches []form) error {
 	if t, missing := c.missingOption(matches[0]); missing {
 		return c.Usage("%s requires %s", c.FullName(), t.source)
 	}
-	return c.Usage("%s cannot be used together", strings.Join(format.Map(c.options, func(o option) string { return o.name }), " and "))
+	names := format.Map(c.options, func(o option) string { return o.name })
+	return c.Usage("%s cannot be used together", strings.Join(names, " and "))
 }
 
 // argumentMismatch names the first argument that no form takes, or else the one that is missing.
 func (c *Command) argumentMismatch() error {
-	forms, name := c.candidates(), c.FullName()
+	forms := c.candidates()
+	name := c.FullName()
 	if len(forms) == 0 && len(c.Verb.subcommandNames()) > 2 { // the full usage would scroll the error off the screen
 		advice := cmp.Or(c.suggestSubcommand(), "; expected one of "+strings.Join(c.Verb.subcommandNames(), ", "))
 		return message.Errorf(message.InvalidArgument, "%[1]s has no subcommand %[2]s (see `h %[1]s`)%[3]s", name, message.Quote(c.Args[0].Text), advice)
@@ -283,8 +309,9 @@ func (c *Command) argumentMismatch() error {
 	if len(forms) == 0 {
 		return c.Usage("%s does not take %s%s", name, message.Quote(c.Args[0].Text), c.suggestSubcommand())
 	}
-	taken := 0
-	var missing []string
+
+	taken := 0           // the most arguments that any form takes
+	var missing []string // the next required token of each form that takes all arguments
 	for _, f := range forms {
 		n := f.takes(c.Args)
 		taken = max(taken, n)
@@ -295,6 +322,7 @@ func (c *Command) argumentMismatch() error {
 			}
 		}
 	}
+
 	switch {
 	case taken == len(c.Args) && len(missing) > 0:
 		return c.Usage("%s requires %s", name, strings.Join(missing, " or "))
@@ -303,15 +331,18 @@ func (c *Command) argumentMismatch() error {
 	case taken == 0:
 		return c.Usage("%s takes no arguments%s", name, c.optionHint(forms, c.Args[0]))
 	}
+
 	extra := c.Args[taken]
-	return c.Usage("%s does not take %s after %s%s%s", name, message.Quote(extra.Text), message.Quote(c.Args[taken-1].Text), c.SizeHint(), c.optionHint(forms, extra))
+	previous := c.Args[taken-1]
+	hints := c.SizeHint() + c.optionHint(forms, extra)
+	return c.Usage("%s does not take %s after %s%s", name, message.Quote(extra.Text), message.Quote(previous.Text), hints)
 }
 
 // optionHint suggests the option whose value a surplus argument looks like; "" if there is none.
 func (c *Command) optionHint(forms []form, extra Word) string {
 	for _, f := range forms {
 		for _, t := range f.options {
-			if looks := looksLike(t.value, extra); looks && !c.Flag(t.text) {
+			if looksLike(t.value, extra) && !c.Flag(t.text) {
 				return "; to pass it as an option, write " + t.text + " " + QuoteWord(extra.Text)
 			}
 		}

@@ -17,13 +17,14 @@ import (
 // results to standard error. Commands from a pipe cannot be scanned, so such a command fails if the shell has already printed
 // to standard output.
 
-// lookAhead goes through the commands of -c, and through a script that is a regular file, before any of them runs.
+// lookAhead scans the commands of -c, and a script that is a regular file, before any of them runs.
 func (s *Shell) lookAhead() {
 	for _, c := range s.Options.Commands {
 		for _, line := range Split(c) {
 			s.reserveOutput(line)
 		}
 	}
+
 	if s.Options.Script == "" || s.Options.Script == Stdio {
 		return
 	}
@@ -32,7 +33,9 @@ func (s *Shell) lookAhead() {
 		return // Open also rejects pipes, which must not be scanned because they can be read only once
 	}
 	defer f.Close()
-	for lines := newLines(text.NewReader(f)); ; {
+
+	lines := newLines(text.NewReader(f))
+	for {
 		line, err := lines.next()
 		if errors.Is(err, io.EOF) || errors.As(err, new(fatalReadError)) {
 			return
@@ -44,16 +47,30 @@ func (s *Shell) lookAhead() {
 
 // reserveOutput keeps text out of standard output if a command in line will write a file there.
 func (s *Shell) reserveOutput(line string) {
-	if s.Console.outIsTerminal || !slices.ContainsFunc(stdoutWords, func(w string) bool { return strings.Contains(line, w) }) {
+	if s.Console.outIsTerminal {
 		return
 	}
+	mentioned := func(subcommand string) bool { return strings.Contains(line, subcommand) }
+	if !slices.ContainsFunc(stdoutWords, mentioned) {
+		return
+	}
+
 	for c := (Command{next: line, more: true}); c.more; {
 		var err error
 		c, err = parseNext(c.next)
-		if err == nil && c.Verb != nil && slices.Contains(c.Args, Word{Text: Stdio}) && fileUses[c.Verb.Name+" "+c.Args[0].Text]&FileStdout != 0 {
+		if err == nil && c.writesFileToStdout() {
 			s.Console.reserve()
 		}
 	}
+}
+
+// writesFileToStdout reports whether the command has the file name "-", and takes that to mean standard output.
+func (c *Command) writesFileToStdout() bool {
+	if c.Verb == nil || !slices.Contains(c.Args, Word{Text: Stdio}) {
+		return false
+	}
+	use := fileUses[c.Verb.Name+" "+c.Args[0].Text]
+	return use&FileStdout != 0
 }
 
 // reserve sends all later results to standard error, unless standard output has been written to.
@@ -74,6 +91,7 @@ func (c *Console) Binary() (io.Writer, error) {
 	return binaryWriter{c}, nil
 }
 
+// binaryWriter writes to standard output even while that is reserved.
 type binaryWriter struct{ c *Console }
 
 func (w binaryWriter) Write(p []byte) (int, error) {
@@ -88,14 +106,17 @@ func CheckSnapshotOutput(stdout, stderr io.Writer) error {
 	if IsTerminal(stdout) {
 		return message.Errorf(message.InvalidArgument, "cannot write a binary snapshot to a terminal; name a file, or redirect standard output to a file or a pipe")
 	}
+
 	out, outIsFile := stdout.(*os.File)
 	diagnostics, errIsFile := stderr.(*os.File)
 	if !outIsFile || !errIsFile {
 		return nil
 	}
-	a, errA := out.Stat()
-	b, errB := diagnostics.Stat()
-	if errA == nil && errB == nil && os.SameFile(a, b) && a.Mode()&os.ModeCharDevice == 0 { // /dev/null may take both
+
+	outInfo, outErr := out.Stat()
+	errInfo, errErr := diagnostics.Stat()
+	sameFile := outErr == nil && errErr == nil && os.SameFile(outInfo, errInfo)
+	if sameFile && outInfo.Mode()&os.ModeCharDevice == 0 { // a device such as /dev/null may take both
 		return message.Errorf(message.InvalidArgument, "cannot write the snapshot: standard error is redirected to the same place, so messages would corrupt it; remove 2>&1, or name a file")
 	}
 	return nil
@@ -114,9 +135,13 @@ func (s *Shell) OpenStream(c *Call, name string, quoted bool, subject, example s
 		}
 		return f, func() { _ = f.Close() }, nil
 	}
-	if s.Options.Interactive || s.Options.Script == Stdio || s.Options.Script == "" && len(s.Options.Commands) == 0 {
+
+	noOtherSource := s.Options.Script == "" && len(s.Options.Commands) == 0
+	stdinHasCommands := s.Options.Interactive || s.Options.Script == Stdio || noOtherSource
+	if stdinHasCommands {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c '%s'", subject, example)
 	}
+
 	f, ok := s.Options.In.(*os.File)
 	if !ok {
 		return s.Options.In, func() {}, nil
@@ -139,8 +164,10 @@ func (s *Shell) WriteOutput(write func(io.Writer) error) (err error) {
 			return message.Errorf(message.InvalidArgument, "cannot export to standard output: an earlier command already wrote there; name a file, or pass the commands with -c")
 		}
 	}
+
 	err = write(out)
-	if s.Console.Flush(); err != nil {
+	s.Console.Flush()
+	if err != nil {
 		return err
 	}
 	return s.Console.Err()

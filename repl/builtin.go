@@ -12,7 +12,7 @@ import (
 // setting is a row of `set`.
 type setting struct {
 	name   string
-	values []string // empty: a duration
+	values []string // the allowed values; nil if the value is a duration
 	get    func(s *Shell) string
 	set    func(s *Shell, value string)
 }
@@ -20,67 +20,133 @@ type setting struct {
 // afterErrors are the values of the setting "errors".
 var afterErrors = []string{"go-on", "stop"}
 
+// shellVerbs returns the commands that control the shell itself, other than help and aliases.
 func shellVerbs() []Verb {
 	return []Verb{
-		{Name: "set", Forms: []string{"[NAME] [VALUE]"}, Run: (*Shell).settings, Effects: []Effect{NoChange},
-			Does:     "show or change the shell's settings",
-			More:     "output selects the format of results, and timeout limits how long a command may take. color is auto (only on a terminal), on or off. errors decides whether the shell continues (go-on) or stops after a failed command. " + "yes skips all confirmations, timing prints how long each command took, and pager shows long output in $PAGER (less by default). receipts makes later changes provable with `receipt`. An interactive shell reads its initial settings from ~/.config/dmalloc/rc.",
-			Examples: []string{"set", "set output json", "set timeout 10s", "set errors stop", "set timing on", "set pager off"}},
-		{Name: "history", Forms: []string{"[COUNT]"}, Run: (*Shell).listHistory, Effects: []Effect{NoChange},
+		{
+			Name:    "set",
+			Forms:   []string{"[NAME] [VALUE]"},
+			Run:     (*Shell).settings,
+			Effects: []Effect{NoChange},
+			Does:    "show or change the shell's settings",
+			More: "output selects the format of results, and timeout limits how long a command may take. color is auto (only on a terminal), on or off. errors decides whether the shell continues (go-on) or stops after a failed command. " +
+				"yes skips all confirmations, timing prints how long each command took, and pager shows long output in $PAGER (less by default). receipts makes later changes provable with `receipt`. An interactive shell reads its initial settings from ~/.config/dmalloc/rc.",
+			Examples: []string{"set", "set output json", "set timeout 10s", "set errors stop", "set timing on", "set pager off"},
+		},
+		{
+			Name:     "history",
+			Forms:    []string{"[COUNT]"},
+			Run:      (*Shell).listHistory,
+			Effects:  []Effect{NoChange},
 			Does:     "list the most recent command lines",
 			More:     "An interactive shell saves its history in the file named by DMALLOC_HISTORY, or in $XDG_STATE_HOME/dmalloc/history.",
-			Examples: []string{"history", "history 10"}},
+			Examples: []string{"history", "history 10"},
+		},
 		watchVerb(),
 		onVerb(),
-		{Name: "clear", NoAbbreviation: true, Forms: []string{""}, Run: (*Shell).clear, Effects: []Effect{NoChange},
-			Does:     "clear the screen",
-			Examples: []string{"clear"}},
-		{Name: "sleep", Forms: []string{"DURATION"}, Run: (*Shell).sleep, Effects: []Effect{NoChange}, Long: true,
+		{
+			Name:           "clear",
+			NoAbbreviation: true,
+			Forms:          []string{""},
+			Run:            (*Shell).clear,
+			Effects:        []Effect{NoChange},
+			Does:           "clear the screen",
+			Examples:       []string{"clear"},
+		},
+		{
+			Name:     "sleep",
+			Forms:    []string{"DURATION"},
+			Run:      (*Shell).sleep,
+			Effects:  []Effect{NoChange},
+			Long:     true,
 			Does:     "wait for up to an hour",
 			More:     "A number without a unit means seconds.",
-			Examples: []string{"sleep 100ms", "sleep 0.1"}},
-		{Name: "echo", Forms: []string{"TEXT"}, Run: (*Shell).echo, Effects: []Effect{NoChange},
+			Examples: []string{"sleep 100ms", "sleep 0.1"},
+		},
+		{
+			Name:     "echo",
+			Forms:    []string{"TEXT"},
+			Run:      (*Shell).echo,
+			Effects:  []Effect{NoChange},
 			Does:     "print TEXT",
-			Examples: []string{"echo the heap before the kill"}},
-		{Name: "exit", Aliases: []string{"quit", `\q`}, Forms: []string{""}, Run: (*Shell).exit, Effects: []Effect{NoChange},
+			Examples: []string{"echo the heap before the kill"},
+		},
+		{
+			Name:     "exit",
+			Aliases:  []string{"quit", `\q`},
+			Forms:    []string{""},
+			Run:      (*Shell).exit,
+			Effects:  []Effect{NoChange},
 			Does:     "exit the shell (or press Ctrl-D)",
-			Examples: []string{"exit"}},
+			Examples: []string{"exit"},
+		},
 	}
 }
 
+// allSettings returns the settings in the order in which `set` lists them.
 func allSettings() []setting {
-	switches := []string{"on", "off"}
 	return []setting{
-		{"output", outputs, func(s *Shell) string { return s.Output }, func(s *Shell, v string) { s.Output = v }},
-		{"timeout", nil, func(s *Shell) string { return s.Timeout.String() }, func(s *Shell, v string) {
-			s.Timeout, _ = message.ParseDuration(v)
-			s.Options.AdaptTimeout = nil
-		}},
-		{"color", colorModes, func(s *Shell) string { return s.color }, func(s *Shell, v string) { s.color = v; s.Console.setColor(v) }},
-		{"errors", afterErrors, func(s *Shell) string { return afterErrors[bit(s.stopOnError)] }, func(s *Shell, v string) { s.stopOnError = v == afterErrors[1] }},
-		{"yes", switches, func(s *Shell) string { return format.OnOff(s.Yes) }, func(s *Shell, v string) { s.Yes = v == "on" }},
-		{"timing", switches, func(s *Shell) string { return format.OnOff(s.timing) }, func(s *Shell, v string) { s.timing = v == "on" }},
-		{"pager", switches, func(s *Shell) string { return format.OnOff(s.paging) }, func(s *Shell, v string) { s.paging = v == "on" }},
-		{"receipts", switches, func(s *Shell) string { return format.OnOff(s.receiptsOn) }, func(s *Shell, v string) { s.receiptsOn = v == "on" }},
+		{
+			name:   "output",
+			values: outputs,
+			get:    func(s *Shell) string { return s.Output },
+			set:    func(s *Shell, v string) { s.Output = v },
+		},
+		{
+			name: "timeout",
+			get:  func(s *Shell) string { return s.Timeout.String() },
+			set: func(s *Shell, v string) {
+				s.Timeout, _ = message.ParseDuration(v)
+				s.Options.AdaptTimeout = nil
+			},
+		},
+		{
+			name:   "color",
+			values: colorModes,
+			get:    func(s *Shell) string { return s.color },
+			set: func(s *Shell, v string) {
+				s.color = v
+				s.Console.setColor(v)
+			},
+		},
+		{
+			name:   "errors",
+			values: afterErrors,
+			get: func(s *Shell) string {
+				if s.stopOnError {
+					return "stop"
+				}
+				return "go-on"
+			},
+			set: func(s *Shell, v string) { s.stopOnError = v == "stop" },
+		},
+		onOffSetting("yes", func(s *Shell) *bool { return &s.Yes }),
+		onOffSetting("timing", func(s *Shell) *bool { return &s.timing }),
+		onOffSetting("pager", func(s *Shell) *bool { return &s.paging }),
+		onOffSetting("receipts", func(s *Shell) *bool { return &s.receiptsOn }),
 	}
 }
 
-func bit(b bool) int {
-	if b {
-		return 1
+// onOffSetting returns a setting that is stored in a boolean field of the shell.
+func onOffSetting(name string, field func(*Shell) *bool) setting {
+	return setting{
+		name:   name,
+		values: []string{"on", "off"},
+		get:    func(s *Shell) string { return format.OnOff(*field(s)) },
+		set:    func(s *Shell, v string) { *field(s) = v == "on" },
 	}
-	return 0
 }
 
 // settingValues lists what a setting can be, for completion.
 func settingValues(name string) []string {
 	for _, x := range allSettings() {
-		if x.name == name && x.values == nil {
+		if x.name != name {
+			continue
+		}
+		if x.values == nil {
 			return []string{"5s", "10s", "1m"}
 		}
-		if x.name == name {
-			return x.values
-		}
+		return x.values
 	}
 	return nil
 }
@@ -95,9 +161,11 @@ func (s *Shell) settings(c *Call) (Result, error) {
 		}
 		return r, nil
 	}
+
 	var names []string
 	for _, x := range allSettings() {
-		if names = append(names, x.name); x.name != c.Args[0].Text {
+		names = append(names, x.name)
+		if x.name != c.Args[0].Text {
 			continue
 		}
 		if len(c.Args) > 1 {
@@ -131,6 +199,7 @@ func (s *Shell) listHistory(c *Call) (Result, error) {
 		}
 		lines = lines[max(0, len(lines)-n):]
 	}
+
 	r := Result{Fields: []Field{{"lines", format.NonNil(lines)}}, Columns: []string{"line"}, Empty: "the history is empty"}
 	for _, l := range lines {
 		r.Rows = append(r.Rows, []string{l})

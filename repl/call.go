@@ -71,8 +71,9 @@ func NoLauncher(action string) error {
 	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", action)
 }
 
-// CostOf returns what of derives from a health report, for a confirmation. It returns "" if Confirm would not ask.
-func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
+// CostOf describes what an action would cost, for a confirmation. It fetches a health report and passes that to describe. It returns
+// "" if Confirm would not ask.
+func (s *Shell) CostOf(c *Call, describe func(health.Report) string) string {
 	if !s.Asks(c) {
 		return ""
 	}
@@ -82,16 +83,23 @@ func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
 	if err != nil || r.Cluster.Answering == 0 {
 		return "a company may lose its majority (the check timed out)"
 	}
-	return of(r)
+	return describe(r)
 }
 
 // RunCaptured runs a line without aliases or confirmations, and returns all of its output. Calls may run concurrently.
 func (s *Shell) RunCaptured(ctx context.Context, line string) (output string, ok bool) {
 	var out, errs bytes.Buffer
 	inner := *s
-	inner.Console, inner.history, inner.interrupts, inner.Ask = newConsole(&out, &errs, nil, nil), &history.History{}, nil, nil
-	inner.Output, inner.failed, inner.Tracing, inner.terminalSettings = "table", false, false, defaultTerminalSettings()
-	inner.aliases = nil // the program wrote the line, so it means the command
+	inner.Console = newConsole(&out, &errs, nil, nil)
+	inner.history = &history.History{}
+	inner.interrupts = nil
+	inner.Ask = nil
+	inner.Output = "table"
+	inner.failed = false
+	inner.Tracing = false
+	inner.terminalSettings = defaultTerminalSettings()
+	inner.aliases = nil // the program wrote the line, so the user's aliases must not change its meaning
+
 	inner.runLine(ctx, line)
 	inner.Console.Flush()
 	return out.String() + errs.String(), !inner.failed
@@ -119,7 +127,8 @@ func (s *Shell) IgnoreInterrupts() func() { return s.interrupts.during(func(erro
 // InSnapshot runs f in a copy of the shell that reads from a snapshot.
 func (s *Shell) InSnapshot(snapshot Heap, f func(*Shell) (Result, error)) (Result, error) {
 	inner := *s
-	inner.Heap, inner.FromSnapshot = snapshot, true
+	inner.Heap = snapshot
+	inner.FromSnapshot = true
 	r, err := f(&inner)
 	s.references = inner.references
 	return r, err
@@ -128,9 +137,13 @@ func (s *Shell) InSnapshot(snapshot Heap, f func(*Shell) (Result, error)) (Resul
 // Delegate runs the command with the given name, which may belong to another feature. It gets args and the options of c, and
 // its usage errors call it title.
 func (s *Shell) Delegate(c *Call, name, title string, args []Word) (Result, error) {
-	inner, v := *c, *matching(name)[0]
+	inner := *c
+	v := *matching(name)[0]
 	v.Name = title
-	inner.sh, inner.Verb, inner.Args = s, &v, args
+	inner.sh = s
+	inner.Verb = &v
+	inner.Args = args
+
 	if v.subcommands != nil {
 		return s.RunSubcommand(&inner)
 	}
@@ -149,9 +162,11 @@ func (s *Shell) RunQuietly(ctx context.Context, c *Call, line string) error {
 	if err := cmd.check(); err != nil {
 		return err
 	}
+
 	cmd.options = append(cmd.options, option{name: yesOption})
-	defer c.Progress.Set("%s", c.Progress.current()) // what the line reports is stale once it has ended
-	_, err = (&Call{Command: cmd, Ctx: ctx, sh: s, Progress: c.Progress}).run()
+	defer c.Progress.Set("%s", c.Progress.current()) // restores the text: the line's own progress is stale once it has ended
+	call := &Call{Command: cmd, Ctx: ctx, sh: s, Progress: c.Progress}
+	_, err = call.run()
 	return err
 }
 
@@ -171,10 +186,12 @@ func RunAlone(ctx context.Context, o Options, f func(context.Context, *Shell) er
 		fmt.Fprintln(os.Stderr, "dmalloc: "+format.Escape(err.Error(), true))
 		return ExitUsage
 	}
+
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) // so that f can restore the terminal
 	defer stop()
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
 	defer s.closeFeatures()
+
 	err = f(ctx, s)
 	s.Console.Flush()
 	if err != nil && ctx.Err() == nil {

@@ -23,6 +23,8 @@ const (
 	cacheTTL       = 250 * time.Millisecond // how long fetched names are reused
 	lookupTimeout  = 200 * time.Millisecond // how long Tab waits for them
 	MaxCompletions = 200                    // candidates that Tab offers
+
+	maxCandidateWidth = 70 // columns; a wider candidate is not offered
 )
 
 // nameCache caches the names that completion fetches from the cluster. If a fetch fails or is slow, the previous names remain.
@@ -55,6 +57,7 @@ func (l *nameCache) get(token string, fetch Lister) []string {
 	if time.Since(l.fetched[token]) < cacheTTL {
 		return l.names[token]
 	}
+
 	ctx, cancel := context.WithTimeout(l.ctx, lookupTimeout)
 	defer cancel()
 	ctx, end := listing.Begin(ctx)
@@ -127,7 +130,7 @@ func (c *completer) Do(line []rune, pos int) ([][]rune, int) {
 	if pos > len(line) {
 		return nil, 0
 	}
-	before := current(string(line[:pos]))
+	before := lastCommand(string(line[:pos]))
 	start := wordStart(before)
 	prefix := before[start:]
 	for _, r := range prefix {
@@ -135,21 +138,23 @@ func (c *completer) Do(line []rune, pos int) ([][]rune, int) {
 			return nil, 0 // the library panics when it lays out wide characters
 		}
 	}
+
 	var out [][]rune
 	for _, candidate := range c.candidates(before[:start], prefix) {
 		rest, ok := strings.CutPrefix(candidate, prefix)
-		if !ok || runewidth.StringWidth(candidate) > 70 {
-			continue // and when a candidate is wider than the terminal
+		if !ok || runewidth.StringWidth(candidate) > maxCandidateWidth {
+			continue // the library also panics if a candidate is wider than the terminal
 		}
-		if out = append(out, []rune(rest)); len(out) == MaxCompletions {
+		out = append(out, []rune(rest))
+		if len(out) == MaxCompletions {
 			break
 		}
 	}
 	return out, utf8.RuneCountInString(prefix)
 }
 
-// current returns the last command of a line.
-func current(line string) string {
+// lastCommand returns the last command of a line.
+func lastCommand(line string) string {
 	for {
 		c, _ := parseNext(line)
 		if !c.more {
@@ -161,43 +166,48 @@ func current(line string) string {
 
 // wordStart returns the index of the last word of s, or len(s) if s ends with a space.
 func wordStart(s string) int {
-	open := -1 // where a quoted word begins
 	for i := 0; i < len(s); i++ {
-		if (s[i] == '"' || s[i] == '\'') && wordBegins(s, i) {
-			if end := closingQuote(s[i:]); end > 0 {
-				i += end
-			} else {
-				open = i
-				break
-			}
+		isQuote := s[i] == '"' || s[i] == '\''
+		if !isQuote || !wordBegins(s, i) {
+			continue
 		}
+		end := closingQuote(s[i:])
+		if end <= 0 {
+			return i // the quote is still open, so the word extends to the end of s
+		}
+		i += end
 	}
-	if open >= 0 {
-		return open
-	}
+
 	if at := strings.LastIndexAny(s, Spaces); at >= 0 {
 		return at + len(FirstRune(s[at:]))
 	}
 	return 0
 }
 
+// commandNames lists the commands and the aliases, each followed by a space.
+func (c *completer) commandNames() []string {
+	var names []string
+	all := verbs()
+	for i := range all {
+		names = append(names, all[i].Name+" ")
+	}
+
+	c.cache.mu.Lock()
+	defer c.cache.mu.Unlock()
+	for _, a := range c.cache.aliases {
+		if !slices.Contains(names, a+" ") { // an alias may have the name of a command
+			names = append(names, a+" ")
+		}
+	}
+	return names
+}
+
 // candidates lists the possible next words after before. A candidate that completes its word ends with a space.
 func (c *completer) candidates(before, prefix string) []string {
 	if strings.TrimLeft(before, Spaces) == "" {
-		var names []string
-		all := verbs()
-		for i := range all {
-			names = append(names, all[i].Name+" ")
-		}
-		c.cache.mu.Lock()
-		defer c.cache.mu.Unlock()
-		for _, a := range c.cache.aliases {
-			if !slices.Contains(names, a+" ") { // it may hide a command
-				names = append(names, a+" ")
-			}
-		}
-		return names
+		return c.commandNames()
 	}
+
 	cmd, err := parse(before)
 	if err != nil || cmd.Verb == nil || cmd.HasTail {
 		return nil
@@ -205,6 +215,7 @@ func (c *completer) candidates(before, prefix string) []string {
 	if cmd.Verb.Name == traceVerb && len(cmd.Args) == 0 {
 		return c.afterTrace(prefix)
 	}
+
 	var out []string
 	seen := map[string]bool{}
 	offer := func(names ...string) {
@@ -222,7 +233,10 @@ func (c *completer) candidates(before, prefix string) []string {
 		if t, ok := f.next(cmd.Args); ok {
 			offer(c.values(t, &cmd, prefix)...)
 		}
-		onlyOptions := len(f.words) == len(cmd.Args) && slices.ContainsFunc(tokens(f.text), func(t token) bool { return t.optionSet() != nil })
+
+		// Options are offered after a dash, or if they are all that can follow and the form does not show them one by one.
+		hasOptionSet := func(t token) bool { return t.optionSet() != nil }
+		onlyOptions := len(f.words) == len(cmd.Args) && slices.ContainsFunc(tokens(f.text), hasOptionSet)
 		for _, t := range f.options {
 			if !cmd.Flag(t.text) && (onlyOptions || strings.HasPrefix(prefix, "-")) {
 				offer(t.text + " ")
@@ -240,8 +254,10 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 		if prefix == "" { // list each node once
 			return nodes
 		}
-		return slices.Concat(nodes, format.Map(nodes, func(id string) string { return "n" + id }), []string{spaced(leaderWord)})
+		prefixed := format.Map(nodes, func(id string) string { return "n" + id })
+		return slices.Concat(nodes, prefixed, []string{spaced(leaderWord)})
 	}
+
 	switch t.text {
 	case "FILE":
 		return files(prefix)
@@ -257,19 +273,15 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 		return names
 	case "VALUE":
 		return settingValues(cmd.Args[0].Text)
-	case "ADDRESS", "LABEL": // the directory lists only the first names
-		if t.text == "LABEL" && (cmd.Verb.Name != "name" || cmd.Args[0].Text != "rm") {
-			return nil // the user is choosing a new one
+	case "ADDRESS":
+		return c.allocationNames(prefix, true)
+	case "LABEL":
+		if cmd.Verb.Name == "name" && cmd.Args[0].Text == "rm" {
+			return c.allocationNames(prefix, false)
 		}
-		ctx, cancel := context.WithTimeout(c.cache.ctx, lookupTimeout)
-		defer cancel()
-		more, _, _ := c.cache.heap.NamesFrom(ctx, prefix, MaxCompletions)
-		all := format.Map(more, func(n message.Name) string { return n.Name })
-		if t.text == "ADDRESS" {
-			all = append(all, c.cache.get(t.text, ListAddresses)...)
-		}
-		return format.Map(slices.Compact(slices.Sorted(slices.Values(all))), spaced)
+		return nil // the user is choosing a new name
 	}
+
 	if words := t.words(); words != nil {
 		return format.Map(words, spaced)
 	}
@@ -279,31 +291,53 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 	return nil
 }
 
+// allocationNames lists the names of allocations from prefix on and, if withAddresses is set, also the first addresses. It asks the
+// cluster, because the directory lists only the first names.
+func (c *completer) allocationNames(prefix string, withAddresses bool) []string {
+	ctx, cancel := context.WithTimeout(c.cache.ctx, lookupTimeout)
+	defer cancel()
+	names, _, _ := c.cache.heap.NamesFrom(ctx, prefix, MaxCompletions)
+
+	all := format.Map(names, func(n message.Name) string { return n.Name })
+	if withAddresses {
+		all = append(all, c.cache.get("ADDRESS", ListAddresses)...)
+	}
+	sorted := slices.Sorted(slices.Values(all))
+	return format.Map(slices.Compact(sorted), spaced)
+}
+
 // files lists the files that begin with prefix. It quotes them if prefix begins with a quote.
 func files(prefix string) []string {
 	quote := ""
 	if prefix != "" && (prefix[0] == '"' || prefix[0] == '\'') {
 		quote, prefix = prefix[:1], prefix[1:]
 	}
+
 	dir, base := filepath.Split(prefix)
 	from := cmp.Or(dir, ".")
 	entries, err := os.ReadDir(from)
 	if err != nil {
 		return nil
 	}
+
 	var out []string
 	for _, e := range entries {
 		name := e.Name()
-		if !strings.HasPrefix(name, base) || name[0] == '.' && base == "" || !format.Printable(name, false) || strings.ContainsAny(name, `"'\`) {
+		if !strings.HasPrefix(name, base) {
+			continue
+		}
+		hidden := name[0] == '.' && base == ""
+		needsEscaping := !format.Printable(name, false) || strings.ContainsAny(name, `"'\`)
+		if hidden || needsEscaping {
 			continue
 		}
 		if quote == "" && strings.ContainsAny(name, Spaces) {
 			continue // it would need an opening quote
 		}
-		switch {
-		case e.IsDir():
+
+		if e.IsDir() {
 			name += "/"
-		default:
+		} else {
 			name += quote + " "
 		}
 		out = append(out, quote+dir+name)
@@ -314,17 +348,22 @@ func files(prefix string) []string {
 
 // hintFor returns the arguments that can still follow line.
 func hintFor(line string) string {
-	line = current(line)
+	line = lastCommand(line)
 	if !strings.HasSuffix(line, " ") || strings.TrimSpace(line) == "" {
 		return ""
 	}
+
 	cmd, err := parse(line)
-	if err != nil || cmd.Verb == nil || cmd.HasTail && (cmd.Tail != "" || cmd.Verb.Name == "w") {
+	if err != nil || cmd.Verb == nil {
+		return ""
+	}
+	if cmd.HasTail && (cmd.Tail != "" || cmd.Verb.Name == "w") {
 		return ""
 	}
 	if _, value, ok := cmd.awaitedValue(); ok {
 		return value.text
 	}
+
 	var hints []string
 	for _, f := range cmd.candidates() {
 		if rest := cmd.remaining(f); rest != "" && !slices.Contains(hints, rest) {
@@ -339,8 +378,9 @@ func (c *Command) remaining(f form) string {
 	if _, foreign := c.foreignOption([]form{f}); foreign || f.takes(c.Args) < len(c.Args) {
 		return ""
 	}
+
 	var rest []string
-	i := 0 // of the positional argument that the token takes
+	i := 0 // index of the positional argument that the token takes
 	for _, t := range tokens(f.text) {
 		switch {
 		case t.isOption():
@@ -352,10 +392,23 @@ func (c *Command) remaining(f form) string {
 			rest = append(rest, t.source)
 		case t.many:
 			rest = append(rest, "["+t.text+"...]")
-		case t.text == "FILE" && c.Args[i].IsNumber() || t.text == "SIZE" && !c.Args[i].IsNumber() || t.text == "AT" && !looksLike(t.text, c.Args[i]):
+		case t.excludes(c.Args[i]):
 			return ""
 		}
 		i++
 	}
 	return strings.Join(rest, " ")
+}
+
+// excludes reports whether the shape of w shows that it is not meant as a value of the placeholder t.
+func (t token) excludes(w Word) bool {
+	switch t.text {
+	case "FILE":
+		return w.IsNumber()
+	case "SIZE":
+		return !w.IsNumber()
+	case "AT":
+		return !looksLike(t.text, w)
+	}
+	return false
 }

@@ -37,7 +37,12 @@ type Console struct {
 
 // newConsole prints to out and err, which may belong to a line reader. The underlying terminals determine color and width.
 func newConsole(out, err io.Writer, outTerminal, errTerminal any) *Console {
-	c := &Console{out: bufio.NewWriterSize(out, 1<<16), err: err, outIsTerminal: IsTerminal(outTerminal), errIsTerminal: IsTerminal(errTerminal) && !IsDumbTerminal()}
+	c := &Console{
+		out:           bufio.NewWriterSize(out, 1<<16),
+		err:           err,
+		outIsTerminal: IsTerminal(outTerminal),
+		errIsTerminal: IsTerminal(errTerminal) && !IsDumbTerminal(),
+	}
 	c.Width = func() int { return terminalWidth(outTerminal) }
 	c.errWidth = func() int { return terminalWidth(errTerminal) }
 	return c
@@ -65,8 +70,9 @@ func terminalSize(x any) (width, height int) {
 // setColor sets the color mode: on, off or auto. auto uses color on a terminal unless NO_COLOR is set.
 func (c *Console) setColor(mode string) {
 	allowed := os.Getenv("NO_COLOR") == "" && !IsDumbTerminal()
-	c.outColor.Store(mode == "on" || mode == "auto" && c.outIsTerminal && allowed)
-	c.errColor.Store(mode == "on" || mode == "auto" && c.errIsTerminal && allowed)
+	auto := mode == "auto" && allowed
+	c.outColor.Store(mode == "on" || (auto && c.outIsTerminal))
+	c.errColor.Store(mode == "on" || (auto && c.errIsTerminal))
 }
 
 // Colors reports whether results may contain color.
@@ -101,8 +107,8 @@ func (c *Console) Flush() {
 	c.mu.Lock()
 	if page := c.page; page != nil && page.in != nil {
 		c.mu.Unlock()
-		if page.in.Flush() != nil {
-			page.left()
+		if err := page.in.Flush(); err != nil {
+			page.onQuit()
 		}
 		return
 	}
@@ -136,7 +142,7 @@ func (c *Console) Say(colour, text string) {
 		}
 		return
 	}
-	c.release()
+	c.printBuffered()
 	c.print(colour, text)
 }
 

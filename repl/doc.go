@@ -1,6 +1,47 @@
 // Package repl is the shell (a read-eval-print loop). It parses a line into a command, runs the command against a heap, and
 // prints the result as a table, a line of JSON, or rows of CSV.
 //
+// # The basic commands
+//
+// Each command is a function that calls a method of the client, which sends an operation of package message to the cluster.
+// Files are relative to this directory.
+//
+//	command  function         file                  client method           operation
+//	h        Shell.help       help.go               none                    none
+//	t        listAllocations  memory/commands.go    Heap.Table              TABLE
+//	m        malloc           memory/commands.go    Heap.MallocWith         MALLOC
+//	f        free             memory/commands.go    Heap.Free               FREE
+//	w        write            memory/read_write.go  Heap.Write              WRITE
+//	r        read             memory/read_write.go  Heap.ReadAt             READ
+//	d        dump             memory/dump.go        Heap.Lookup and ReadAt  DUMP and READ
+//	kill     kill             admin/process.go      Launcher.Kill           DIE
+//	revive   revive           admin/process.go      Launcher.Revive         REVIVE
+//	kv put   putKey           tables/put.go         Heap.TablePut           CHANGE
+//
+// The table shows the simplest form of each command. For example, an allocation that spans several companies (shards) uses
+// two-phase commit instead of MALLOC. `kill` and `revive` go to the launcher, which owns the nodes' processes. The shell of
+// `dmalloc up` runs in the launcher's process and calls it directly.
+//
+// # From a line to its function
+//
+// These are the steps for `m 100`:
+//
+//  1. Shell.readLoop (session.go) reads the line from the terminal, and passes it to Shell.runLine (shell.go). The lines of a
+//     script get there through Shell.runLines (groups.go).
+//  2. parseNext (trace.go) calls parseOne (parse.go), which looks up the Verb named "m" and splits the rest of the line into
+//     arguments and options (arguments.go). That Verb is defined in memory/commands.go, and its field Run is malloc.
+//  3. Shell.execute (shell.go) checks the arguments against the Verb's forms, and starts the timeout. Through Shell.supervise
+//     and Call.run, it calls Verb.Run.
+//  4. malloc parses the size and calls MallocWith on Options.Heap, which is a *client.Heap. From here on, follow
+//     client/doc.go and client/alloc.go.
+//  5. malloc returns a Result with the address, and Shell.Print writes it in the current output format.
+//
+// `kv put TABLE KEY JSON` takes the same path, with one more step. The Run of `kv` (tables/commands.go) is
+// Shell.RunLabeledSubcommand, which selects putKey by the word "put". putKey calls TablePut, which client.Heap gets from its
+// embedded tables.TableClient (client/tables/json.go).
+//
+// # Structure
+//
 //	terminal (readline) ─┐                                         ┌─▶ Heap             (client.Heap)
 //	pipe, -f             ├─▶ LineReader ─▶ parse ─▶ verbs() ─▶ run ─┼─▶ client.Launcher  (starts and breaks nodes)
 //	-c                   ┘      ▲             one table            └─▶ Grapher          (DOT)
@@ -16,6 +57,8 @@
 // The shell knows nothing of Raft or SQL. It reaches the cluster through the interface Heap, and each feature declares the
 // further methods that it needs. Between `begin` and `commit`, transaction.go wraps the Heap in a transaction. groups.go uses
 // package group to send consecutive lines of a script together.
+//
+// # Invariants
 //
 //	REPL1  With JSON output, each command prints exactly one object on one line to standard output, also if it cannot
 //	    be parsed. Everything else goes to standard error.
@@ -35,7 +78,9 @@
 //	REPL10 After Ctrl-C or a declined question, nothing runs that the user entered before (question.go). Type-ahead never
 //	    answers a question.
 //
-// Goroutines: one draws the progress of a running command (progress.go), and a command may start more for its own duration.
+// # Goroutines
+//
+// One goroutine draws the progress of a running command (progress.go), and a command may start more for its own duration.
 // An interactive shell has three more: for interrupts (interrupt.go), for the terminal's other signals (terminal.go), and
 // for reporting companies without a leader (leader_watch.go). `doc watch`, `graph` and the report of replaced nodes
 // (replacement_watch.go) run between commands. Run waits for all of these. The readline library has goroutines of its own. One

@@ -7,8 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// A command that the shell cannot identify may have been meant to set any reference. The shell does not guess which. It doubts
-// them all: they still serve to read, but a change through one needs the user's consent until it is set again (REPL9).
+// A command that the shell cannot identify may have been meant to set any reference. The shell does not guess which, and marks them
+// all as in doubt. Such a reference can still be used to read. A change through it needs the user's consent until it is set again
+// (REPL9).
 
 // doubtReferences records that the shell could not identify the command in text.
 func (s *Shell) doubtReferences(text string) {
@@ -50,8 +51,8 @@ type doubtfulUse struct {
 	warning   string // the command's own question, if it has one
 }
 
-// confirmDoubtful lets a command change something through a reference. If that is in doubt, it asks, and refuses where it would
-// not ask: `--yes` was written without knowledge of the mistake.
+// confirmDoubtful decides whether a command may change something through a reference. If the reference is in doubt, it asks the user.
+// Where the shell does not ask questions, it refuses, because whoever wrote `--yes` did not know of the mistake.
 func (s *Shell) confirmDoubtful(c *Call, use doubtfulUse) error {
 	r := use.reference
 	if !s.inDoubt(r) {
@@ -73,7 +74,7 @@ func (s *Shell) confirmDoubtful(c *Call, use doubtfulUse) error {
 	if err == nil {
 		s.doubt[r] = ""
 	} else if s.claim.reference == r {
-		s.KeepReference() // it still serves to read
+		s.KeepReference() // it can still be used to read
 	}
 	return err
 }

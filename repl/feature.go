@@ -10,7 +10,7 @@ type Feature struct {
 	Verbs []Verb
 
 	// Groups lists the commands for each section of the help, by the section's name in help_topics.go. Words after the name of a
-	// command are the subcommands that the overview features.
+	// command are the subcommands that the overview shows on lines of their own.
 	Groups map[string][]string
 
 	// Values describes the placeholders, options and literal words that the feature introduces in its forms.
@@ -57,6 +57,7 @@ func Register(all ...Feature) {
 		addNew(values, f.Values)
 		addNew(completers, f.Complete)
 		addNew(fileUses, f.Files)
+
 		for name, commands := range f.Groups {
 			section := findTopic(name, groups)
 			section.commands = append(section.commands, commands...)
@@ -82,7 +83,7 @@ func addNew[V any](table, entries map[string]V) {
 	}
 }
 
-// StateOf returns the shell's map of type M, in which a feature keeps what outlives a command. It is empty at first.
+// StateOf returns the shell's map of type M, in which a feature keeps state between commands. The map is empty at first.
 func StateOf[M ~map[string]V, V any](s *Shell) M {
 	m, _ := s.state.LoadOrStore(reflect.TypeFor[M](), M{})
 	return m.(M)

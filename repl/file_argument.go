@@ -15,13 +15,15 @@ func (c *Command) checkFiles(forms []form) (err error) {
 			t, _ := f.at(i)
 			return t.text == "FILE"
 		})
-		if isFile && w.Raw == "" && !w.IsNumber() { // the command decides about what may also be JSON or a size
+		mayBeJSONOrSize := w.Raw != "" || w.IsNumber() // the command itself decides about these
+		if isFile && !mayBeJSONOrSize {
 			if c.Args[i].Text, err = c.fileName(w); err != nil {
 				return err
 			}
 			c.files = append(c.files, c.Args[i].Text)
 		}
 	}
+
 	for i, o := range c.options {
 		if t, _ := findOption(forms, o.name); t.value == "FILE" {
 			if c.options[i].value.Text, err = c.fileName(o.value); err != nil {
@@ -48,6 +50,7 @@ func (c *Command) fileName(w Word) (string, error) {
 	if w.Quoted {
 		return name, nil
 	}
+
 	var why string
 	switch {
 	case name == "-" && fileUses[c.FullName()]&(FileStdin|FileStdout) != 0:
@@ -63,7 +66,8 @@ func (c *Command) fileName(w Word) (string, error) {
 	case name[0] == '-' || name[0] == '\\':
 		why = c.FullName() + " has no such option"
 	default:
-		if why = c.otherMeaning(name); why == "" {
+		why = c.otherMeaning(name)
+		if why == "" {
 			return name, nil
 		}
 	}

@@ -24,7 +24,8 @@ func (s *Shell) confirmOverwrite(cmd Command) error {
 			continue
 		}
 		c := &Call{Command: cmd, Progress: &Progress{con: s.Console}} // no progress is shown yet
-		if err := s.Confirm(c, message.Quote(name)+" is a snapshot file, and `"+cmd.FullName()+"` would overwrite it."); err != nil {
+		question := message.Quote(name) + " is a snapshot file, and `" + cmd.FullName() + "` would overwrite it."
+		if err := s.Confirm(c, question); err != nil {
 			return err
 		}
 	}
@@ -45,19 +46,23 @@ func isKeyPattern(name string) bool {
 	if strings.Contains(name, "/") {
 		return false
 	}
-	return strings.ContainsAny(name, "*?[") || strings.Contains(name, ":") && filepath.Ext(name) == "" && !fileExists(name)
+	if strings.ContainsAny(name, "*?[") {
+		return true
+	}
+	looksLikeKey := strings.Contains(name, ":") && filepath.Ext(name) == ""
+	return looksLikeKey && !fileExists(name)
 }
 
 // otherMeaning says what a word in the place of a FILE probably stands for, or returns "" if it looks like a file name.
 func (c *Command) otherMeaning(name string) string {
-	_, isPlace := ParsePosition(name)
-	_, notLeaf := client.ParseLeafID(name)
+	_, isPosition := ParsePosition(name)
+	_, leafErr := client.ParseLeafID(name)
 	switch {
-	case isPlace && name[0] == '@':
+	case isPosition && name[0] == '@':
 		return name + " is an entry position (`doc r DOCUMENT` prints all entries)"
 	case c.Verb.Name == "receipt" && (name == "on" || name == "off"):
 		return "the setting requires `set receipts " + name + "`"
-	case c.Verb.Name == "receipt" && notLeaf == nil:
+	case c.Verb.Name == "receipt" && leafErr == nil:
 		return "it proves only the last change"
 	}
 	return ""

@@ -38,15 +38,24 @@ func splitForm(form string) (out []token) {
 	fields := strings.Fields(form)
 	for i := 0; i < len(fields); i++ {
 		source := fields[i]
-		open := strings.HasPrefix(strings.TrimPrefix(source, "["), "--") && !strings.HasSuffix(source, "]")
-		if open && i+1 < len(fields) && fields[i+1][0] != '[' && fields[i+1][0] != '-' {
+		// An option takes the next field as its value, unless its bracket is closed or that field begins another token.
+		unclosedOption := strings.HasPrefix(strings.TrimPrefix(source, "["), "--") && !strings.HasSuffix(source, "]")
+		valueFollows := i+1 < len(fields) && fields[i+1][0] != '[' && fields[i+1][0] != '-'
+		if unclosedOption && valueFollows {
 			i++
 			source += " " + fields[i]
 		}
+
 		bare := strings.Trim(source, "[]")
 		name, value, _ := strings.Cut(bare, " ")
 		text := strings.TrimSuffix(name, "...")
-		out = append(out, token{source: source, text: text, value: value, optional: bare != source, many: text != name})
+		out = append(out, token{
+			source:   source,
+			text:     text,
+			value:    value,
+			optional: bare != source,
+			many:     text != name,
+		})
 	}
 	return out
 }
@@ -66,8 +75,8 @@ func (t token) words() []string {
 	return strings.Split(t.text, "|")
 }
 
-// rejects reports whether the token is a literal and the word is another one. A choice rejects nothing, because the
-// command can say better what it allows.
+// rejects reports whether the token is a single literal word, and w differs from it. A choice such as on|off rejects nothing, because
+// the command can report a wrong value more precisely.
 func (t token) rejects(w Word) bool {
 	words := t.words()
 	return len(words) == 1 && w.Text != words[0]
@@ -78,7 +87,7 @@ func (t token) optionSet() []token {
 	return optionSets[t.text]
 }
 
-// looksLike reports whether a word has the shape of a kind of value. It is false for kinds without a telling shape.
+// looksLike reports whether a word has the shape of a kind of value. It is false for kinds that have no distinctive shape.
 func looksLike(kind string, w Word) (ok bool) {
 	switch kind {
 	case "SIZE", "COUNT", "NUMBER", "VERSION":
@@ -148,7 +157,7 @@ func (f form) takes(args []Word) int {
 	return len(f.words)
 }
 
-// next returns the token that follows args; none if they do not fit the form, or complete it.
+// next returns the token that follows args. It returns false if args do not fit the form, or already complete it.
 func (f form) next(args []Word) (token, bool) {
 	if f.takes(args) < len(args) {
 		return token{}, false
@@ -161,7 +170,8 @@ func (f form) next(args []Word) (token, bool) {
 func (f form) expects(args []Word, w Word) (token, bool) {
 	t, ok := f.next(args)
 	after, more := f.at(len(args) + 1)
-	if !ok || !t.optional || !more || after.optional {
+	skippable := ok && t.optional && more && !after.optional
+	if !skippable {
 		return t, ok
 	}
 	if !w.Quoted && (w.IsNumber() || looksLike(t.text, w)) {
@@ -186,6 +196,7 @@ func (v *Verb) fitting(args []Word) []string {
 	if len(args) == 0 {
 		return v.Forms
 	}
+
 	var named, free []string
 	for _, form := range v.Forms {
 		switch SubcommandOf(form) {
@@ -195,6 +206,7 @@ func (v *Verb) fitting(args []Word) []string {
 			named = append(named, form)
 		}
 	}
+
 	if named != nil {
 		return named
 	}
@@ -206,10 +218,12 @@ func (v *Verb) fitting(args []Word) []string {
 
 // SubcommandOf returns the literal word that a form begins with, or "" if it begins with a placeholder or a choice.
 func SubcommandOf(form string) string {
-	if ts := tokens(form); len(ts) > 0 {
-		if words := ts[0].words(); len(words) == 1 && !ts[0].isOption() {
-			return words[0]
-		}
+	ts := tokens(form)
+	if len(ts) == 0 {
+		return ""
+	}
+	if words := ts[0].words(); len(words) == 1 && !ts[0].isOption() {
+		return words[0]
 	}
 	return ""
 }
@@ -280,7 +294,8 @@ func matching(name string) (found []*Verb) {
 		if v.isNamed(name) {
 			return []*Verb{v}
 		}
-		if len(v.Name) > 1 && !v.NoAbbreviation && name != "" && strings.HasPrefix(v.Name, name) {
+		abbreviates := name != "" && strings.HasPrefix(v.Name, name)
+		if abbreviates && len(v.Name) > 1 && !v.NoAbbreviation {
 			found = append(found, v)
 		}
 	}

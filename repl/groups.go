@@ -8,12 +8,13 @@ import (
 	"dmalloc/repl/group"
 )
 
-// runLines runs lines of a script that have all arrived. Where it can, it has package group perform their requests first.
+// runLines runs script lines that have already been read. Where it can, it has package group send their requests in advance.
 // first is the number of the first line, or 0 if the lines have no numbers.
 func (s *Shell) runLines(ctx context.Context, lines []string, first int) {
 	for _, line := range lines {
 		s.stopGroupingForLog(line)
 	}
+
 	for at := 0; at < len(lines) && !s.finished(ctx); {
 		begin := func(i int) {
 			if first > 0 {
@@ -21,9 +22,11 @@ func (s *Shell) runLines(ctx context.Context, lines []string, first int) {
 			}
 		}
 		n, done := s.runGroup(ctx, lines[at:], begin)
-		for i := 0; i < n && !done && !s.finished(ctx); i++ {
-			begin(i)
-			s.runLine(ctx, lines[at+i])
+		if !done {
+			for i := 0; i < n && !s.finished(ctx); i++ {
+				begin(i)
+				s.runLine(ctx, lines[at+i])
+			}
 		}
 		at += n
 	}
@@ -31,53 +34,107 @@ func (s *Shell) runLines(ctx context.Context, lines []string, first int) {
 
 // stopGroupingForLog ends grouping if line has a `log` command, which would show transactions in place of the script's own operations.
 func (s *Shell) stopGroupingForLog(line string) {
-	for c := (Command{next: line, more: strings.Contains(line, "log")}); c.more; {
-		if c, _ = parseNext(c.next); c.Verb != nil && c.Verb.Name == "log" {
+	if !strings.Contains(line, "log") {
+		return
+	}
+	for c := (Command{next: line, more: true}); c.more; {
+		c, _ = parseNext(c.next)
+		if c.Verb != nil && c.Verb.Name == "log" {
 			s.groups = nil
 		}
 	}
 }
 
-// runGroup finds the first n lines, at least one, that belong together. It runs them if they can be performed as a group, and
-// calls begin with the index of each.
-func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (n int, done bool) {
-	// Each of these shows single requests, or depends on them.
-	if s.groups == nil || len(lines) < group.MinOps || s.Tx != nil || s.Tracing || s.receiptsOn || s.timing || s.Heap.InDoubt() != 0 || s.held.Load() != nil {
-		return 1, false
+// mayGroup reports whether the state of the shell allows it to send the requests of several lines together.
+func (s *Shell) mayGroup() bool {
+	if s.groups == nil || s.Tx != nil {
+		return false
 	}
-	start := s.Options.now()
-	var commands []Command
-	var indexes []int
-	var ops []group.Op
-	_ = CatchPanic(func() error { // the line will panic again when it runs alone
-		for ; n < len(lines) && len(ops) < group.MaxOps && checkLine(lines[n]) == nil; n++ {
-			c, err := parseNext(lines[n])
-			if err == nil && !c.more && c.Verb == nil {
+	showsEachRequest := s.Tracing || s.receiptsOn || s.timing
+	if showsEachRequest {
+		return false
+	}
+	// `again` and `raft step` depend on single requests.
+	return s.Heap.InDoubt() == 0 && s.held.Load() == nil
+}
+
+// lineGroup is a run of script lines whose requests are of one kind. Its slices have one element for each command.
+type lineGroup struct {
+	length   int // the number of lines, including empty ones and comments
+	commands []Command
+	indexes  []int // the line of each command
+	ops      []group.Op
+}
+
+// collectGroup returns the longest group at the start of lines, which may be empty.
+func (s *Shell) collectGroup(lines []string) (g lineGroup) {
+	// A panic only ends the group. The line will panic again when it runs alone, and is reported then.
+	_ = CatchPanic(func() error {
+		for ; g.length < len(lines) && len(g.ops) < group.MaxOps; g.length++ {
+			line := lines[g.length]
+			if checkLine(line) != nil {
+				break
+			}
+
+			c, err := parseNext(line)
+			if blank := err == nil && !c.more && c.Verb == nil; blank {
 				continue
 			}
 			op, ok := s.opOf(&c, err)
-			if !ok || len(ops) > 0 && op.Kind != ops[0].Kind {
+			otherKind := len(g.ops) > 0 && op.Kind != g.ops[0].Kind
+			if !ok || otherKind {
 				break
 			}
-			commands, indexes, ops = append(commands, c), append(indexes, n), append(ops, op)
+
+			g.commands = append(g.commands, c)
+			g.indexes = append(g.indexes, g.length)
+			g.ops = append(g.ops, op)
 		}
 		return nil
 	})
-	var answers []group.Answer
-	if err := CatchPanic(func() error { answers = s.groups.Do(ctx, ops, s.Timeout); return nil }); err != nil {
-		answers = group.Failed(len(ops), err) // changes may have been sent
+	return g
+}
+
+// runGroup tries to run the first lines as a group, and calls begin with the index of each line that it runs. n is the number of
+// lines that it has considered, at least one. If done is false, it has run none of them, and the caller must run them one by one.
+func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (n int, done bool) {
+	if len(lines) < group.MinOps || !s.mayGroup() {
+		return 1, false
 	}
-	heap, share := s.Heap, s.Options.now().Sub(start)/time.Duration(max(len(ops), 1))
+	start := s.Options.now()
+	g := s.collectGroup(lines)
+
+	var answers []group.Answer
+	err := CatchPanic(func() error {
+		answers = s.groups.Do(ctx, g.ops, s.Timeout)
+		return nil
+	})
+	if err != nil {
+		answers = group.Failed(len(g.ops), err) // changes may have been sent
+	}
+
+	// Run each command as usual, on a heap that replays its answer.
+	heap := s.Heap
+	timePerLine := s.Options.now().Sub(start) / time.Duration(max(len(g.ops), 1))
 	defer func() { s.Heap = heap }()
-	for i := 0; i < len(answers) && (ops[i].Kind != group.Read || !s.finished(ctx)); i++ { // every change that was sent is reported
-		begin(indexes[i])
-		s.history.Add(lines[indexes[i]])
+	for i := range answers {
+		// Only reads can be left out. Every change that was sent must be reported.
+		if g.ops[i].Kind == group.Read && s.finished(ctx) {
+			break
+		}
+
+		begin(g.indexes[i])
+		s.history.Add(lines[g.indexes[i]])
 		s.Heap = answered{&answers[i], unanswered{heap}}
-		if err := CatchPanic(func() error { s.runCommand(ctx, commands[i], s.Options.now().Add(-share)); return nil }); err != nil {
+		err := CatchPanic(func() error {
+			s.runCommand(ctx, g.commands[i], s.Options.now().Add(-timePerLine))
+			return nil
+		})
+		if err != nil {
 			s.fail("", err, 0)
 		}
 	}
-	return max(n, 1), answers != nil
+	return max(g.length, 1), answers != nil
 }
 
 // answered is the heap for one line of a group. The methods of Answer hide those of Heap, which is embedded more deeply.
@@ -86,14 +143,19 @@ type answered struct {
 	unanswered
 }
 
+// unanswered exists only to embed Heap one level deeper than Answer.
 type unanswered struct{ Heap }
 
 // opOf returns the one request that a parsed line will make, if it can be in a group. Such a line must not fail before its request.
-func (s *Shell) opOf(c *Command, parsing error) (op group.Op, ok bool) {
+func (s *Shell) opOf(c *Command, parseErr error) (op group.Op, ok bool) {
 	if _, isAlias := s.aliases[c.name]; isAlias {
 		return op, false
 	}
-	if parsing != nil || c.more || c.traced || len(c.options) > 0 || c.check() != nil || c.Verb.Batch == nil {
+	simple := !c.more && !c.traced && len(c.options) == 0
+	if parseErr != nil || !simple {
+		return op, false
+	}
+	if err := c.check(); err != nil || c.Verb.Batch == nil {
 		return op, false
 	}
 	if s.inDoubt(LastAddress) && c.usesLastAddress() {

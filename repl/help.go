@@ -16,13 +16,19 @@ const (
 )
 
 func helpVerb() Verb {
-	return Verb{Name: "h", Aliases: []string{"help", "?"}, Forms: []string{"[COMMAND] [SUBCOMMAND]", "TOPIC..."}, Run: (*Shell).help, Effects: []Effect{NoChange},
-		Does: "show help for commands, terms and error codes",
-		Each: []string{"list the commands, or explain one with examples", "explain a term, a command group or an error code"},
+	return Verb{
+		Name:    "h",
+		Aliases: []string{"help", "?"},
+		Forms:   []string{"[COMMAND] [SUBCOMMAND]", "TOPIC..."},
+		Run:     (*Shell).help,
+		Effects: []Effect{NoChange},
+		Does:    "show help for commands, terms and error codes",
+		Each:    []string{"list the commands, or explain one with examples", "explain a term, a command group or an error code"},
 		More: "In an interactive shell, `h` shows the basic commands, and `h all` shows every command. Any other word is searched for in the help. " +
 			"You can abbreviate most commands to a unique prefix. A ';' ends a command and # starts a comment, except in commands that take the rest of the line as text. " +
 			"The help for an error code explains what it means, whether anything was changed, and what to do next.",
-		Examples: []string{"h", "h w", "h kv put", "h company", "h transactions", "h topics", "h errors", "h unavailable"}}
+		Examples: []string{"h", "h w", "h kv put", "h company", "h transactions", "h topics", "h errors", "h unavailable"},
+	}
 }
 
 // help is `h`. A full command name takes precedence over an alias, an alias over a topic, and a topic over an abbreviation.
@@ -34,6 +40,7 @@ func (s *Shell) help(c *Call) (Result, error) {
 		}
 		return s.listCommands(overview), nil
 	}
+
 	subject := strings.Join(format.Map(c.Args, func(w Word) string { return w.Text }), " ")
 	if r, ok := helpErrors(subject, width); ok {
 		return r, nil
@@ -47,16 +54,23 @@ func (s *Shell) help(c *Call) (Result, error) {
 	if subject == topicsTopic {
 		return helpTopics(width), nil
 	}
+
 	if line := s.aliases[subject]; line != "" {
-		return Result{Text: subject + " is an alias: " + format.Escape(line, false) + "\n", Fields: []Field{{"name", subject}, {"line", line}}}, nil
+		return Result{
+			Text:   subject + " is an alias: " + format.Escape(line, false) + "\n",
+			Fields: []Field{{"name", subject}, {"line", line}},
+		}, nil
 	}
 	if subject == allTopic {
 		return s.listCommands(overview), nil
 	}
+
 	found := matching(c.Args[0].Text)
-	if t := findTopic(subject, allTopics()); t != nil && (len(found) != 1 || !found[0].isNamed(subject)) {
+	isCommandName := len(found) == 1 && found[0].isNamed(subject)
+	if t := findTopic(subject, allTopics()); t != nil && !isCommandName {
 		return t.help(width), nil
 	}
+
 	switch len(found) {
 	case 0:
 		return helpUnknown(subject, width)
@@ -69,7 +83,9 @@ func (s *Shell) help(c *Call) (Result, error) {
 // listCommands lays out the text of `h`. JSON and CSV always have every command.
 func (s *Shell) listCommands(layout func(width int, heading func(string) string) string) Result {
 	r := commandsResult(format.Map(verbs(), func(v Verb) *Verb { return &v }))
-	r.Text, r.Styled = layout(s.Console.Width(), func(title string) string { return s.Paint("", title) }), true
+	heading := func(title string) string { return s.Paint("", title) }
+	r.Text = layout(s.Console.Width(), heading)
+	r.Styled = true
 	return r
 }
 
@@ -85,10 +101,20 @@ func commandsResult(all []*Verb) Result {
 		Examples []string `json:"examples"`
 		Group    string   `json:"group"`
 	}
+
 	var list []command
 	r := Result{Columns: []string{"usage", "does"}}
 	for _, v := range all {
-		list = append(list, command{v.Name, format.NonNil(v.Aliases), v.usages(v.Forms), v.Does, v.Each, v.More, format.NonNil(v.Examples), v.group()})
+		list = append(list, command{
+			Name:     v.Name,
+			Aliases:  format.NonNil(v.Aliases),
+			Usage:    v.usages(v.Forms),
+			Does:     v.Does,
+			Each:     v.Each,
+			More:     v.More,
+			Examples: format.NonNil(v.Examples),
+			Group:    v.group(),
+		})
 		for i, usage := range v.usages(v.Forms) {
 			r.Rows = append(r.Rows, []string{usage, v.describe(i)})
 		}
@@ -100,17 +126,18 @@ func commandsResult(all []*Verb) Result {
 // help is `h COMMAND` and `h COMMAND SUBCOMMAND`. Other arguments are ignored, so `h` can be put before a whole command line.
 func (v *Verb) help(args []Word, width int) (Result, error) {
 	if names := v.subcommandNames(); len(args) > 0 {
-		slip := (&Command{Verb: v, Args: args}).suggestSubcommand()
+		advice := (&Command{Verb: v, Args: args}).suggestSubcommand()
 		switch {
 		case slices.Contains(names, args[0].Text):
 			v = v.only(args[0].Text)
-		case slip != "" || len(v.fitting(args)) == 0:
-			if slip == "" {
-				slip = "; expected one of " + strings.Join(names, ", ")
+		case advice != "" || len(v.fitting(args)) == 0:
+			if advice == "" {
+				advice = "; expected one of " + strings.Join(names, ", ")
 			}
-			return Result{}, message.Errorf(message.InvalidArgument, "%s has no subcommand %s%s", v.Name, message.Quote(args[0].Text), slip)
+			return Result{}, message.Errorf(message.InvalidArgument, "%s has no subcommand %s%s", v.Name, message.Quote(args[0].Text), advice)
 		}
 	}
+
 	r := commandsResult([]*Verb{v})
 	if t := findTopic(v.Name, terms); t != nil {
 		r.Fields = append(r.Fields, Field{"topic", t.summary()})
@@ -122,14 +149,20 @@ func (v *Verb) help(args []Word, width int) (Result, error) {
 // only returns a copy of the command that is reduced to the forms and examples of one subcommand.
 func (v *Verb) only(subcommand string) *Verb {
 	part := *v
-	part.Forms, part.Each, part.Examples = nil, nil, nil
+	part.Forms = nil
+	part.Each = nil
+	part.Examples = nil
+
 	for i, form := range v.Forms {
-		if SubcommandOf(form) == subcommand {
-			if part.Forms = append(part.Forms, form); v.Each != nil {
-				part.Each = append(part.Each, v.Each[i])
-			}
+		if SubcommandOf(form) != subcommand {
+			continue
+		}
+		part.Forms = append(part.Forms, form)
+		if v.Each != nil {
+			part.Each = append(part.Each, v.Each[i])
 		}
 	}
+
 	for _, e := range v.Examples {
 		if words := strings.Fields(e); len(words) > 1 && words[1] == subcommand {
 			part.Examples = append(part.Examples, e)
@@ -147,6 +180,7 @@ func (v *Verb) page() string {
 			fmt.Fprintf(&b, "  %s\n", v.Each[i])
 		}
 	}
+
 	fmt.Fprintf(&b, "\n%s\n", sentence(v.Does))
 	if t := findTopic(v.Name, terms); t != nil {
 		fmt.Fprintf(&b, "%s\n", t.text)
@@ -157,6 +191,7 @@ func (v *Verb) page() string {
 	if lines := describeValues(v.Forms); len(lines) > 0 {
 		fmt.Fprintf(&b, "\n  %s\n", strings.Join(lines, "\n  "))
 	}
+
 	b.WriteString("\n")
 	if len(v.Aliases) > 0 {
 		fmt.Fprintf(&b, "Aliases: %s\n", strings.Join(v.Aliases, ", "))
@@ -189,10 +224,12 @@ func (t *topic) summary() topicSummary {
 
 // help is `h TOPIC`: the explanation, then every form of a group's commands, or a line for each command related to a term.
 func (t *topic) help(width int) Result {
-	about, members := t.summary(), t.members()
+	about := t.summary()
+	members := t.members()
 	r := commandsResult(format.Map(members, func(m listed) *Verb { return m.Verb }))
 	r.Fields = append(r.Fields, Field{"topic", about})
 	r.Rows = slices.Insert(r.Rows, 0, []string{t.name, t.text})
+
 	var rows [][]string
 	for _, m := range members {
 		if about.Kind == "group" {
@@ -201,6 +238,7 @@ func (t *topic) help(width int) Result {
 			rows = append(rows, []string{m.Name, m.Does})
 		}
 	}
+
 	r.Text = tty.Fold(t.text, width) + "\n\n" + twoColumns(rows, width)
 	if about.Page != "" {
 		r.Text += "\nSee also: " + about.Page + "\n"
@@ -211,10 +249,15 @@ func (t *topic) help(width int) Result {
 // helpTopics is `h topics`.
 func helpTopics(width int) Result {
 	all := format.Map(allTopics(), func(t topic) topicSummary { return t.summary() })
-	return Result{Fields: []Field{{topicsTopic, all}}, Columns: []string{"name", "kind", "text"},
-		Rows: format.Map(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
-		Text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts), %s (on Raft)\n",
-			topicNames(groups), topicNames(terms), errorsTopic, keysTopic, lessonsTopic), width)}
+	rows := format.Map(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} })
+	text := fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts), %s (on Raft)\n",
+		topicNames(groups), topicNames(terms), errorsTopic, keysTopic, lessonsTopic)
+	return Result{
+		Fields:  []Field{{topicsTopic, all}},
+		Columns: []string{"name", "kind", "text"},
+		Rows:    rows,
+		Text:    tty.Fold(text, width),
+	}
 }
 
 func topicNames(topics []topic) string {
@@ -230,9 +273,10 @@ func helpSubjects() []string {
 			all = append(all, v.Name+" "+sub)
 		}
 	}
-	return slices.Concat(all, []string{allTopic, errorsTopic, keysTopic, topicsTopic},
-		format.Map(allTopics(), func(t topic) string { return t.name }),
-		format.Map(message.Explanations(), func(e message.Explanation) string { return e.Code }))
+
+	topics := format.Map(allTopics(), func(t topic) string { return t.name })
+	errorCodes := format.Map(message.Explanations(), func(e message.Explanation) string { return e.Code })
+	return slices.Concat(all, []string{allTopic, errorsTopic, keysTopic, topicsTopic}, topics, errorCodes)
 }
 
 // nextHelpWords lists the words that can follow `h` and args, for completion.
@@ -250,6 +294,7 @@ func nextHelpWords(args []Word) (next []string) {
 	return next
 }
 
+// examplesBegin is the heading of the examples on a help page.
 const examplesBegin = "\nExamples:\n"
 
 // sentence turns a one-line description into a sentence.
@@ -260,7 +305,8 @@ func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 // fold wraps a page to the terminal's width. Examples are not wrapped, so that they can be copied.
 func fold(page string, width int) string {
 	prose, examples, found := strings.Cut(page, examplesBegin)
-	if page = tty.Fold(prose, width); found {
+	page = tty.Fold(prose, width)
+	if found {
 		page += examplesBegin + examples
 	}
 	return page

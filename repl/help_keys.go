@@ -33,8 +33,12 @@ func helpKeys(word string) (Result, bool) {
 	if word != keysTopic {
 		return Result{}, false
 	}
-	r := Result{Fields: []Field{{keysTopic, shortcuts}}, Columns: []string{"keys", "does"},
-		Note: fmt.Sprintf("You can paste up to %d MiB. A paste of several lines is displayed first, and runs when you press Enter.", maxLine>>20)}
+
+	r := Result{
+		Fields:  []Field{{keysTopic, shortcuts}},
+		Columns: []string{"keys", "does"},
+		Note:    fmt.Sprintf("You can paste up to %d MiB. A paste of several lines is displayed first, and runs when you press Enter.", maxLine>>20),
+	}
 	for _, x := range shortcuts {
 		r.Rows = append(r.Rows, []string{x.Keys, x.Does})
 	}

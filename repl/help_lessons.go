@@ -23,24 +23,32 @@ func helpLessons(words []Word, width int) (_ Result, ok bool, _ error) {
 		Title  string `json:"title"`
 		Text   string `json:"text,omitempty"`
 	}
+
 	sections := strings.Split(docs.Lessons, "\n## ")
 	_, introduction, _ := strings.Cut(sections[0], "\n")
 	r := Result{Columns: []string{"number", "title"}}
 	var all []lesson
 	for i, section := range sections[1:] {
+		number := i + 1
 		heading, text, _ := strings.Cut(section, "\n")
 		_, title, _ := strings.Cut(heading, " ")
-		if len(words) == 2 && words[1].Text == strconv.Itoa(i+1) {
+		if len(words) == 2 && words[1].Text == strconv.Itoa(number) {
 			text = plainText(text, width)
-			return Result{Text: heading + "\n\n" + text, Fields: []Field{{"lesson", lesson{i + 1, title, text}}}}, true, nil
+			return Result{Text: heading + "\n\n" + text, Fields: []Field{{"lesson", lesson{number, title, text}}}}, true, nil
 		}
-		all, r.Rows = append(all, lesson{Number: i + 1, Title: title}), append(r.Rows, []string{strconv.Itoa(i + 1), title})
-		r.Text += fmt.Sprintf("  h lessons %d  %s\n", i+1, title)
+
+		all = append(all, lesson{Number: number, Title: title})
+		r.Rows = append(r.Rows, []string{strconv.Itoa(number), title})
+		r.Text += fmt.Sprintf("  h lessons %d  %s\n", number, title)
 	}
+
 	if len(words) > 1 {
-		return Result{}, true, message.Errorf(message.InvalidArgument, "there is no lesson %s: expected one number from 1 to %d; `h lessons` lists them", message.Quote(words[len(words)-1].Text), len(all))
+		typed := words[len(words)-1].Text
+		return Result{}, true, message.Errorf(message.InvalidArgument,
+			"there is no lesson %s: expected one number from 1 to %d; `h lessons` lists them", message.Quote(typed), len(all))
 	}
-	r.Text, r.Fields = r.Text+"\n"+plainText(introduction, width), []Field{{lessonsTopic, all}}
+	r.Text += "\n" + plainText(introduction, width)
+	r.Fields = []Field{{lessonsTopic, all}}
 	return r, true, nil
 }
 
@@ -51,7 +59,7 @@ var markup = regexp.MustCompile(`\[([^\]]*)\]\([^)]*\)|\*+([^*]+)\*+|<!--.*?-->`
 func plainText(markdown string, width int) string {
 	var blocks []string
 	for i, part := range strings.Split(markdown, "```") {
-		if i%2 == 1 {
+		if isCode := i%2 == 1; isCode {
 			_, code, _ := strings.Cut(part, "\n") // after the name of the language
 			blocks = append(blocks, strings.TrimSuffix(code, "\n"))
 			continue

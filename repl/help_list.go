@@ -22,16 +22,19 @@ const (
 func firstScreen(width int, heading func(string) string) string {
 	var rows [][]string
 	for _, m := range groups[0].members() {
-		if slices.Contains([]string{"w", "r", "d"}, m.Name) { // the further forms of the others are refinements
+		if slices.Contains([]string{"w", "r", "d"}, m.Name) { // for the other commands, the first form is enough
 			rows = append(rows, m.allRows()...)
 		} else {
 			rows = append(rows, m.row(0, true))
 		}
 	}
+
 	const more = "`h all` lists every command. `h WORD` explains or searches: `h kill`, `h vote`."
-	return heading("BASIC COMMANDS") + "\n" + twoColumns(rows, width) + tty.Fold("\n"+newcomer+"\n"+more+"\n\n", width) +
-		heading("TOPICS") + " (`h TOPIC`; `h topics` also lists the terms)\n" +
-		tty.Fold(topicNames(groups[1:])+", "+errorsTopic+", "+keysTopic+"\n", width)
+	commands := heading("BASIC COMMANDS") + "\n" + twoColumns(rows, width)
+	advice := tty.Fold("\n"+newcomer+"\n"+more+"\n\n", width)
+	topicsHeading := heading("TOPICS") + " (`h TOPIC`; `h topics` also lists the terms)\n"
+	topics := tty.Fold(topicNames(groups[1:])+", "+errorsTopic+", "+keysTopic+"\n", width)
+	return commands + advice + topicsHeading + topics
 }
 
 // overview is the text of `h all`, and of `h` in a script. heading styles the title of a group.
@@ -67,7 +70,8 @@ func (v *Verb) describe(i int) string {
 func (v *Verb) row(i int, optionalArguments bool) []string {
 	usage := v.Name
 	for _, t := range tokens(v.Forms[i]) {
-		if !t.optional || optionalArguments && !t.isOption() {
+		wanted := optionalArguments && !t.isOption()
+		if !t.optional || wanted {
 			usage += " " + t.source
 		}
 	}
@@ -94,12 +98,14 @@ func (m listed) mainRows() (rows [][]string) {
 		}
 		return rows
 	}
+
 	for _, name := range append([]string{""}, m.featured...) {
 		if i := slices.IndexFunc(m.Forms, func(form string) bool { return SubcommandOf(form) == name }); i >= 0 {
 			rows = append(rows, m.row(i, false))
 		}
 	}
-	others := slices.DeleteFunc(m.subcommandNames(), func(name string) bool { return slices.Contains(m.featured, name) })
+	isFeatured := func(name string) bool { return slices.Contains(m.featured, name) }
+	others := slices.DeleteFunc(m.subcommandNames(), isFeatured)
 	return append(rows, []string{m.Name + " ...", "also: " + strings.Join(others, ", ")})
 }
 
@@ -115,6 +121,7 @@ func twoColumns(rows [][]string, width int) string {
 	if width > 0 {
 		width = max(width-left-gap, narrowestText)
 	}
+
 	var b strings.Builder
 	for _, row := range rows {
 		usage := row[0]

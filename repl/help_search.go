@@ -26,6 +26,7 @@ func passages() (all []passage) {
 			all = append(all, passage{subject, strings.TrimSpace(line)})
 		}
 	}
+
 	for _, t := range slices.Concat(terms, groups) {
 		add(t.name, t.text)
 	}
@@ -42,8 +43,10 @@ func passages() (all []passage) {
 	return all
 }
 
+// searchWords splits text into lower-case words of letters and digits.
 func searchWords(text string) []string {
-	return strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+	return strings.FieldsFunc(strings.ToLower(text), isSeparator)
 }
 
 // stem removes a common English ending, so that "voting" finds "votes".
@@ -82,11 +85,14 @@ func helpUnknown(subject string, width int) (Result, error) {
 	for _, t := range allTopics() {
 		names = append(names, t.synonyms...)
 	}
+
+	// The subject may be a subcommand without its command, or a command of another shell.
 	lower := strings.ToLower(subject)
 	near := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasSuffix(name, " "+lower) })
 	if len(near) == 0 {
 		near = equivalentCommands(lower)
 	}
+
 	if len(near) == 0 {
 		if found := searchHelp(subject); len(found) > 0 {
 			return searchResult(subject, found, width), nil
@@ -98,9 +104,11 @@ func helpUnknown(subject string, width int) (Result, error) {
 			near = []string{name}
 		}
 	}
+
 	advice := "`h` lists the commands, `h topics` the topics and `h errors` the error codes"
 	if len(near) > 0 {
-		advice = "did you mean " + strings.Join(format.Map(near, func(name string) string { return "`h " + name + "`" }), " or ") + "?"
+		commands := format.Map(near, func(name string) string { return "`h " + name + "`" })
+		advice = "did you mean " + strings.Join(commands, " or ") + "?"
 	}
 	return Result{}, message.Errorf(message.InvalidArgument, "no help for %s; %s", message.Quote(subject), advice)
 }
@@ -108,11 +116,18 @@ func helpUnknown(subject string, width int) (Result, error) {
 // searchResult quotes the best matches, and only names the others, so that the text fits a screen.
 func searchResult(query string, found []passage, width int) Result {
 	const maxQuoted = 5
-	r := Result{Fields: []Field{{"matches", found}}, Columns: []string{"subject", "text"},
-		Rows: format.Map(found, func(p passage) []string { return []string{p.Subject, p.Text} })}
-	quoted := format.Map(found[:min(len(found), maxQuoted)], func(p passage) []string { return []string{"h " + p.Subject, p.Text} })
+	r := Result{
+		Fields:  []Field{{"matches", found}},
+		Columns: []string{"subject", "text"},
+		Rows:    format.Map(found, func(p passage) []string { return []string{p.Subject, p.Text} }),
+	}
+
+	best := found[:min(len(found), maxQuoted)]
+	quoted := format.Map(best, func(p passage) []string { return []string{"h " + p.Subject, p.Text} })
 	r.Text = "Help that mentions " + message.Quote(query) + ":\n" + twoColumns(quoted, width)
-	if others := format.Map(found[len(quoted):], func(p passage) string { return "h " + p.Subject }); len(others) > 0 {
+
+	others := format.Map(found[len(best):], func(p passage) string { return "h " + p.Subject })
+	if len(others) > 0 {
 		r.Text += tty.Fold("See also: "+codes(others)+"\n", width)
 	}
 	return r

@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// Held returns the company under the fault `raft hold`, as far as the shell knows. It learns of another client's hold from `raft`
-// and, at a terminal, from its polls.
+// Held returns the company that `raft hold` has suspended, as far as the shell knows. The shell learns of another client's hold from
+// the command `raft` and, at a terminal, from the polls of leaderWatch.
 func (s *Shell) Held() (_ message.CompanyID, held bool) {
 	if id := s.held.Load(); id != nil {
 		return *id, true
@@ -27,9 +27,14 @@ func (s *Shell) SetHeld(id *message.CompanyID) { s.held.Store(id) }
 // blameHold names a hold as the likely cause of an error that looks like an outage. A script may not know of the hold yet.
 func (s *Shell) blameHold(ctx context.Context, err error) error {
 	code := message.CodeOf(err)
-	if code != message.Timeout && code != message.Unavailable || s.Options.Control == nil || strings.Contains(err.Error(), " is held") {
+	looksLikeOutage := code == message.Timeout || code == message.Unavailable
+	if !looksLikeOutage || s.Options.Control == nil {
 		return err
 	}
+	if alreadyBlamed := strings.Contains(err.Error(), " is held"); alreadyBlamed {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, holdLookup)
 	defer cancel()
 	faults, _ := s.Options.Control.Faults(ctx)
@@ -44,9 +49,13 @@ const holdLookup = 250 * time.Millisecond
 
 // runner returns the function that runs a command. During a hold, a feature runs the changes that one node can serve.
 func (s *Shell) runner(c *Call) func(*Shell, *Call) (Result, error) {
-	if _, held := s.Held(); held && s.Tx == nil && c.effect() != NoChange && slices.Contains(onCommands, c.Verb.Name) {
-		if i := slices.IndexFunc(features, func(f Feature) bool { return f.HeldChange != nil }); i >= 0 {
-			return features[i].HeldChange
+	_, held := s.Held()
+	heldChange := held && s.Tx == nil && c.effect() != NoChange
+	if heldChange && slices.Contains(onCommands, c.Verb.Name) {
+		for _, f := range features {
+			if f.HeldChange != nil {
+				return f.HeldChange
+			}
 		}
 	}
 	return c.Verb.Run
@@ -69,17 +78,31 @@ const detachedTimeout = 365 * 24 * time.Hour
 // Detach starts a command in a copy of the shell that prints nothing. The command gets the values of ctx. The caller must call End.
 // The reference that the command should set is unset until then.
 func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
-	inner, call, done := *s, *c, make(chan struct{})
-	inner.Console, inner.Timeout, inner.interrupts, inner.Ask = newConsole(io.Discard, io.Discard, nil, nil), detachedTimeout, nil, nil
-	d := &Detached{Line: c.Verb.Name + " " + strings.TrimSpace(c.rawArgs), Done: done, shell: &inner, claim: s.claim}
+	inner := *s
+	call := *c
+	done := make(chan struct{})
+	inner.Console = newConsole(io.Discard, io.Discard, nil, nil)
+	inner.Timeout = detachedTimeout
+	inner.interrupts = nil
+	inner.Ask = nil
+
+	d := &Detached{
+		Line:  c.Verb.Name + " " + strings.TrimSpace(c.rawArgs),
+		Done:  done,
+		shell: &inner,
+		claim: s.claim,
+	}
 	if r := d.claim.reference; r != NoReference {
 		s.invalidate(d.claim, "is still pending")
 		s.unset[r].pending = d
 		s.claim.set = true
 	}
 
-	call.sh, call.untimed, call.Progress = &inner, nil, &Progress{con: inner.Console}
-	call.Ctx, d.cancel = context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(ctx), 0))
+	call.sh = &inner
+	call.untimed = nil
+	call.Progress = &Progress{con: inner.Console}
+	unlimited := wait.WithStepTimeout(context.WithoutCancel(ctx), 0)
+	call.Ctx, d.cancel = context.WithCancel(unlimited)
 	go func() {
 		defer close(done)
 		d.err = CatchPanic(func() (err error) {
@@ -98,7 +121,7 @@ func (d *Detached) End(s *Shell) (Result, error) {
 
 	r := d.claim.reference
 	switch {
-	case s.unset[r].pending != d:
+	case s.unset[r].pending != d: // a later command has claimed the reference
 	case d.err != nil:
 		s.invalidate(d.claim, "ended without a result")
 	case r == LastAddress:

@@ -16,13 +16,15 @@ import (
 )
 
 // input reads a file such as standard input. The end of a context, or Close, cancels a blocked read without leaking a goroutine.
+//
+// A read waits on both the file and a pipe (the self-pipe trick). A byte in the pipe means an interrupt, and its end means stop.
 type input struct {
-	file  *os.File
-	wake  *os.File // read end of a pipe; stays readable once stop has closed poke
-	poke  *os.File // write end; a byte means an interrupt
-	stop  func()
-	done  func() bool // unregisters stop from the context
-	close sync.Once
+	file       *os.File
+	wakeReader *os.File // stays readable once stop has closed wakeWriter
+	wakeWriter *os.File
+	stop       func()
+	unregister func() bool // unregisters stop from the context
+	close      sync.Once
 }
 
 // errNoInput means that a read timed out.
@@ -34,8 +36,14 @@ func newInput(ctx context.Context, f *os.File) (*input, error) {
 	if err != nil {
 		return nil, fmt.Errorf("prepare to read commands: %w", err)
 	}
-	in := &input{file: f, wake: r, poke: w, stop: sync.OnceFunc(func() { _ = w.Close() })}
-	in.done = context.AfterFunc(ctx, in.stop)
+
+	in := &input{
+		file:       f,
+		wakeReader: r,
+		wakeWriter: w,
+		stop:       sync.OnceFunc(func() { _ = w.Close() }),
+	}
+	in.unregister = context.AfterFunc(ctx, in.stop)
 	return in, nil
 }
 
@@ -43,20 +51,22 @@ func newInput(ctx context.Context, f *os.File) (*input, error) {
 func (i *input) Read(p []byte) (int, error) { return i.ReadFor(p, 0) }
 
 // ReadFor is Read with a timeout, after which it returns errNoInput. A timeout of 0 means none.
-func (i *input) ReadFor(p []byte, patience time.Duration) (int, error) {
-	if patience <= 0 {
-		patience = platform.Forever
+func (i *input) ReadFor(p []byte, timeout time.Duration) (int, error) {
+	if timeout <= 0 {
+		timeout = platform.Forever
 	}
 	for {
-		ready, err := platform.Readable(patience, int(i.wake.Fd()), int(i.file.Fd()))
+		// ready is the index of the first readable descriptor.
+		ready, err := platform.Readable(timeout, int(i.wakeReader.Fd()), int(i.file.Fd()))
 		switch {
 		case err == unix.EINTR:
+			continue
 		case err != nil:
 			return 0, fmt.Errorf("wait for input: %w", err)
 		case ready < 0:
 			return 0, errNoInput
 		case ready == 0:
-			if n, _ := i.wake.Read(make([]byte, 1)); n > 0 {
+			if n, _ := i.wakeReader.Read(make([]byte, 1)); n > 0 {
 				return 0, errInterrupted
 			}
 			return 0, io.EOF
@@ -75,7 +85,7 @@ func (i *input) Drain() (drained []byte) {
 	for len(drained) <= tty.MaxPaste {
 		n, err := i.ReadFor(buf, drainPause)
 		if err != nil || n == 0 {
-			break // the next Read meets a lasting error again
+			break // if the error persists, the next Read reports it
 		}
 		drained = append(drained, buf[:n]...)
 	}
@@ -89,12 +99,14 @@ func (i *input) Ready() bool {
 }
 
 // Interrupt cancels the blocked Read, or the next one. Any goroutine may call it.
-func (i *input) Interrupt() { _, _ = i.poke.Write([]byte{0}) } // after Stop, there is no reader
+func (i *input) Interrupt() {
+	_, _ = i.wakeWriter.Write([]byte{0}) // fails only after Stop, when there is no Read to cancel
+}
 
 // ClearInterrupt discards pending interrupts.
 func (i *input) ClearInterrupt() {
-	if ready, _ := platform.Readable(0, int(i.wake.Fd())); ready == 0 {
-		_, _ = i.wake.Read(make([]byte, 1<<10))
+	if ready, _ := platform.Readable(0, int(i.wakeReader.Fd())); ready == 0 {
+		_, _ = i.wakeReader.Read(make([]byte, 1<<10))
 	}
 }
 
@@ -104,9 +116,9 @@ func (i *input) Stop() { i.stop() }
 // Close stops the input and releases its pipe. No Read may be in progress.
 func (i *input) Close() error {
 	i.close.Do(func() {
-		i.done()
+		i.unregister()
 		i.stop()
-		_ = i.wake.Close()
+		_ = i.wakeReader.Close()
 	})
 	return nil
 }

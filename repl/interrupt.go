@@ -10,19 +10,19 @@ import (
 // interrupts makes Ctrl-C cancel the running command. Between commands the terminal is raw and Ctrl-C is a key, so a signal has no
 // effect then. A nil *interrupts does not handle signals.
 type interrupts struct {
-	signals chan os.Signal
-	also    func() // called for each signal
-	quit    chan struct{}
-	wait    sync.WaitGroup
+	signals  chan os.Signal
+	onSignal func() // called for each signal
+	quit     chan struct{}
+	wait     sync.WaitGroup
 
-	mu     sync.Mutex // guards what follows
-	cancel context.CancelCauseFunc
-	came   int
+	mu       sync.Mutex              // guards what follows
+	cancel   context.CancelCauseFunc // of the running command; nil between commands
+	received int                     // the number of signals so far
 }
 
-// catchInterrupts starts a goroutine that handles SIGINT and calls also each time. stop ends it.
-func catchInterrupts(also func()) *interrupts {
-	i := &interrupts{signals: make(chan os.Signal, 1), also: also, quit: make(chan struct{})}
+// catchInterrupts starts a goroutine that handles SIGINT and calls onSignal each time. stop ends it.
+func catchInterrupts(onSignal func()) *interrupts {
+	i := &interrupts{signals: make(chan os.Signal, 1), onSignal: onSignal, quit: make(chan struct{})}
 	signal.Notify(i.signals, os.Interrupt)
 	i.wait.Go(i.run)
 	return i
@@ -34,9 +34,9 @@ func (i *interrupts) run() {
 		case <-i.quit:
 			return
 		case <-i.signals:
-			i.also()
+			i.onSignal()
 			i.mu.Lock()
-			i.came++
+			i.received++
 			if i.cancel != nil {
 				i.cancel(errCanceled)
 			}
@@ -67,7 +67,7 @@ func (i *interrupts) since() func() bool {
 	count := func() int {
 		i.mu.Lock()
 		defer i.mu.Unlock()
-		return i.came
+		return i.received
 	}
 	before := count()
 	return func() bool { return count() != before }

@@ -18,8 +18,11 @@ func checkSeparator(line, rest string) error {
 	if len(after) == len(rest) || endsWord(after) {
 		return nil
 	}
+
+	// Find the two parts of the word, for the error.
 	before := line[:len(line)-len(rest)]
-	before = before[len(strings.TrimRightFunc(before, func(r rune) bool { return !strings.ContainsRune(Spaces, r) })):]
+	earlierWords := strings.TrimRightFunc(before, func(r rune) bool { return !strings.ContainsRune(Spaces, r) })
+	before = before[len(earlierWords):]
 	if end := strings.IndexAny(after, Spaces+";"); end >= 0 {
 		after = after[:end]
 	}

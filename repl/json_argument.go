@@ -22,6 +22,7 @@ func nextJSON(s string) (Word, string) {
 			return w, rest
 		}
 	}
+
 	all := strings.TrimRight(s, Spaces)
 	return Word{Text: all, Raw: all}, ""
 }
@@ -32,7 +33,10 @@ func nextKeyOrJSON(s string) (Word, string, error) {
 		return w, rest, nil
 	}
 	w, rest, err := nextRawWord(s)
-	if !w.Quoted && strings.ContainsAny(w.Raw, "“”„") && json.Valid([]byte(typedJSON(s))) {
+
+	// JSON whose quotes a word processor has replaced takes the rest of the line.
+	hasCurlyQuotes := !w.Quoted && strings.ContainsAny(w.Raw, "“”„")
+	if hasCurlyQuotes && json.Valid([]byte(typedJSON(s))) {
 		all := strings.TrimRight(s, Spaces)
 		return Word{Text: all, Raw: all}, "", nil
 	}
@@ -54,17 +58,20 @@ func cutJSON(s string) (w Word, rest string, ok bool) {
 	if !quoted && s[0] != '{' && s[0] != '[' {
 		return w, "", false
 	}
+
 	d := json.NewDecoder(strings.NewReader(body))
-	if d.Decode(new(json.RawMessage)) != nil {
+	if err := d.Decode(new(json.RawMessage)); err != nil {
 		return w, "", false
 	}
+
 	rest = body[d.InputOffset():]
 	if quoted {
 		rest = strings.TrimLeft(rest, Spaces)
 	}
 	w = Word{Text: body[:len(body)-len(rest)], Quoted: quoted}
 	if quoted {
-		if rest, ok = strings.CutPrefix(rest, "'"); !ok {
+		rest, ok = strings.CutPrefix(rest, "'")
+		if !ok {
 			return Word{}, "", false
 		}
 	}
@@ -84,7 +91,7 @@ func (w Word) ValidJSON(option string) (json.RawMessage, error) {
 	return b, nil
 }
 
-// typographic are the quotes that word processors make of ".
+// typographic straightens the quotes that word processors substitute for ".
 var typographic = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`)
 
 // typedJSON undoes what typing and pasting do to JSON. It drops single quotes around it, which JSON never begins with,
@@ -97,7 +104,9 @@ func typedJSON(s string) string {
 			break
 		}
 	}
-	if plain := typographic.Replace(s); plain != s && !json.Valid([]byte(s)) && json.Valid([]byte(plain)) {
+
+	plain := typographic.Replace(s)
+	if plain != s && !json.Valid([]byte(s)) && json.Valid([]byte(plain)) {
 		return plain
 	}
 	return s

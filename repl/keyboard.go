@@ -32,16 +32,16 @@ const carrier = readline.CharCtrlL
 
 const (
 	readAtOnce = 4096                 // the size of a terminal's input queue
-	flood      = 1024                 // a read this large is a paste, and more may follow
-	floodPause = 5 * time.Millisecond // how long to wait for the next part of it
+	pasteRead  = 1024                 // a read this large is a paste, and more may follow
+	pastePause = 5 * time.Millisecond // how long to wait for the next part of a paste
 
-	searches    = "\x12\x13" // keys that start or continue a search
-	erases      = "\b\x7f"   // keys that do not end a search
-	longestWord = 256        // limits the text that is pasted into a search
+	searchKeys     = "\x12\x13" // Ctrl-R and Ctrl-S, which start or continue a search
+	eraseKeys      = "\b\x7f"   // Ctrl-H and Backspace, which do not end a search
+	maxSearchPaste = 256        // limits the text that is pasted into a search
 )
 
-// known maps keys to the bytes that readline expects for them.
-var known = map[tty.Key]string{
+// readlineKeys maps keys to the bytes that readline expects for them.
+var readlineKeys = map[tty.Key]string{
 	tty.Up:         string(rune(readline.CharPrev)),
 	tty.Down:       string(rune(readline.CharNext)),
 	tty.Left:       string(rune(readline.CharBackward)),
@@ -54,9 +54,9 @@ var known = map[tty.Key]string{
 	tty.EraseWord:  string(rune(readline.CharCtrlW)),
 }
 
-// controls are the control characters that readline handles correctly. It would insert most others into the line. NUL would end its
-// input, Ctrl-Z would also stop the parent process, and Ctrl-T would lose the cursor in a line of one character.
-const controls = "\x01\x02\x03\x04\x05\x06\a\b\t\n\v\r\x0e\x10\x12\x13\x15\x17\x19\x7f"
+// safeControls are the control characters that readline handles correctly. It would insert most others into the line. NUL would end
+// its input, Ctrl-Z would also stop the parent process, and Ctrl-T would lose the cursor in a line of one character.
+const safeControls = "\x01\x02\x03\x04\x05\x06\a\b\t\n\v\r\x0e\x10\x12\x13\x15\x17\x19\x7f"
 
 // Read returns the next key for readline.
 func (k *keyboard) Read(p []byte) (int, error) {
@@ -68,19 +68,20 @@ func (k *keyboard) Read(p []byte) (int, error) {
 			k.mu.Unlock()
 			return n, nil
 		}
-		patience := k.keys.Timeout()
+		timeout := k.keys.Timeout()
 		k.mu.Unlock()
-		if err := k.more(patience); err != nil {
+
+		if err := k.fill(timeout); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// more reads the available input and whatever follows immediately, so that a long paste becomes one event.
-func (k *keyboard) more(patience time.Duration) error {
+// fill reads the available input and whatever follows immediately, so that a long paste becomes one event.
+func (k *keyboard) fill(timeout time.Duration) error {
 	buf := make([]byte, readAtOnce)
 	for total := 0; ; {
-		n, err := k.in.ReadFor(buf, patience)
+		n, err := k.in.ReadFor(buf, timeout)
 		if errors.Is(err, errNoInput) {
 			if total == 0 {
 				k.mu.Lock()
@@ -95,36 +96,44 @@ func (k *keyboard) more(patience time.Duration) error {
 		if n == 0 {
 			return io.EOF
 		}
+
 		k.mu.Lock()
 		k.keys.Feed(buf[:n])
 		k.mu.Unlock()
-		if total += n; n < flood || total > tty.MaxPaste {
+
+		total += n
+		if n < pasteRead || total > tty.MaxPaste {
 			return nil
 		}
-		patience = floodPause
+		timeout = pastePause
 	}
 }
 
 // translate returns the bytes that readline receives for an event.
 func (k *keyboard) translate(e tty.Event) string {
-	keys := known[e.Key]
+	keys := readlineKeys[e.Key]
 	switch {
-	case e.Key == tty.Text && k.typed(e.Text):
+	case e.Key == tty.Text && k.passesThrough(e.Text):
 		return string(e.Text)
-	case e.Key == tty.Control && strings.IndexByte(controls, e.Code) >= 0:
+	case e.Key == tty.Control && strings.IndexByte(safeControls, e.Code) >= 0:
 		keys = string(rune(e.Code))
 	case keys == "":
 		k.events = append(k.events, e)
 		keys = string(rune(carrier))
 	}
-	k.searching = strings.Contains(searches, keys) || k.searching && strings.Contains(erases, keys)
+
+	staysInSearch := k.searching && strings.Contains(eraseKeys, keys)
+	k.searching = staysInSearch || strings.Contains(searchKeys, keys)
 	return keys
 }
 
-// typed reports whether text goes to readline directly: a single typed character, or a search term.
-func (k *keyboard) typed(text []byte) bool {
+// passesThrough reports whether text goes to readline directly: a single typed character, or a search term.
+func (k *keyboard) passesThrough(text []byte) bool {
 	r, n := utf8.DecodeRune(text)
-	return n == len(text) && unicode.IsPrint(r) && r != utf8.RuneError || k.searching && len(text) < longestWord && format.Printable(string(text), false)
+	if oneCharacter := n == len(text) && unicode.IsPrint(r) && r != utf8.RuneError; oneCharacter {
+		return true
+	}
+	return k.searching && len(text) < maxSearchPaste && format.Printable(string(text), false)
 }
 
 // take returns the event that a carrier announced.

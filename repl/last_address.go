@@ -31,7 +31,8 @@ func (s *Shell) SetListedAddress(a message.Addr) {
 	if s.inDoubt(LastAddress) {
 		s.chosen = 0
 	}
-	s.last, s.hasLast = a, true
+	s.last = a
+	s.hasLast = true
 	s.emptyListing = ""
 	s.SetReference(LastAddress)
 }
@@ -56,7 +57,11 @@ func (s *Shell) confirmLastAddress(cmd Command) error {
 	isSet := s.hasLast && s.unset[LastAddress].why == ""
 	surprise := s.listingSurprise()
 	suspect := s.inDoubt(LastAddress) || (s.Ask != nil && surprise != "")
-	if !isSet || !suspect || !cmd.usesLastAddress() || cmd.effect() == NoChange {
+	if !isSet || !suspect {
+		return nil
+	}
+	changesThroughIt := cmd.usesLastAddress() && cmd.effect() != NoChange
+	if !changesThroughIt {
 		return nil
 	}
 
@@ -98,11 +103,16 @@ func (s *Shell) listingSurprise() string {
 // usesLastAddress reports whether `_` appears in the place of an ADDRESS. Elsewhere it is text, such as a key.
 func (c *Command) usesLastAddress() bool {
 	for i, w := range c.Args {
+		base, _, _ := strings.Cut(w.Text, "+")
+		if base != "_" || w.Quoted {
+			continue
+		}
+
 		takesAddress := func(f form) bool {
 			t, ok := f.expects(c.Args[:i], w)
 			return ok && t.text == "ADDRESS"
 		}
-		if base, _, _ := strings.Cut(w.Text, "+"); base == "_" && !w.Quoted && slices.ContainsFunc(c.candidates(), takesAddress) {
+		if slices.ContainsFunc(c.candidates(), takesAddress) {
 			return true
 		}
 	}

@@ -19,7 +19,7 @@ const (
 	Unprovable                   // it changes data outside the logs that receipts cover
 )
 
-// effect is that of the first form that fits c. Forms that begin with the same word have the same effect.
+// effect returns the effect of the first form that fits c. Forms that begin with the same word have the same effect.
 func (c *Command) effect() Effect {
 	if forms := c.Verb.fitting(c.Args); len(c.Verb.Effects) > 1 && len(forms) > 0 {
 		return c.Verb.Effects[slices.Index(c.Verb.Forms, forms[0])]
@@ -27,7 +27,7 @@ func (c *Command) effect() Effect {
 	return c.Verb.Effects[0]
 }
 
-// withReceipts requests receipts for the changes of a command if that is set. leaves returns those that were issued.
+// withReceipts requests receipts for the changes of a command, after `set receipts on`. leaves returns those that were issued.
 func (s *Shell) withReceipts(ctx context.Context) (_ context.Context, leaves func() []client.LeafID) {
 	if !s.receiptsOn {
 		return ctx, func() []client.LeafID { return nil }
@@ -39,15 +39,21 @@ func (s *Shell) withReceipts(ctx context.Context) (_ context.Context, leaves fun
 // recordChange remembers the receipts of a command that has ended, or why its change has none.
 func (s *Shell) recordChange(c *Call, leaves []client.LeafID, r Result, err error) {
 	if len(leaves) > 0 {
-		s.Receipts, s.NoReceipt = leaves, ""
+		s.Receipts = leaves
+		s.NoReceipt = ""
 		return
 	}
-	name, effect := c.FullName(), c.effect()
+
+	name := c.FullName()
+	effect := c.effect()
+	awaitsCommit := effect == Provable && s.Tx != nil && name != "commit"
 	var why string
 	switch {
-	case effect == NoChange, effect == Provable && s.Tx != nil && name != "commit": // the latter takes effect only with the commit
+	case effect == NoChange, awaitsCommit:
 		return
-	case err != nil && !outcomeUnknown(c.Ctx, err), err == nil && r.changedNothing():
+	case err == nil && r.changedNothing():
+		return
+	case err != nil && !outcomeUnknown(c.Ctx, err):
 		return
 	case err != nil:
 		why = "has no receipt, because its outcome is unknown"
@@ -56,19 +62,25 @@ func (s *Shell) recordChange(c *Call, leaves []client.LeafID, r Result, err erro
 	default:
 		why = "has no receipt: receipts cover only allocations, frees, and writes to memory, keys and documents that go through a company's log"
 	}
-	s.Receipts, s.NoReceipt = nil, "the last change, `"+name+"`, "+why
+	s.Receipts = nil
+	s.NoReceipt = "the last change, `" + name + "`, " + why
 }
 
 // outcomeUnknown reports whether a command may have changed something although it failed.
 func outcomeUnknown(ctx context.Context, err error) bool {
+	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+		return true
+	}
 	code := message.CodeOf(err)
-	return ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || code == message.Timeout || code == message.Unavailable || code == message.Internal
+	return code == message.Timeout || code == message.Unavailable || code == message.Internal
 }
 
 // changedNothing reports whether r is the result of a `cas` that did not swap or of a commit without changes.
 func (r Result) changedNothing() bool {
 	return slices.ContainsFunc(r.Fields, func(f Field) bool {
-		return f.Name == "swapped" && f.Value == false || f.Name == "changes" && f.Value == 0
+		failedSwap := f.Name == "swapped" && f.Value == false
+		emptyCommit := f.Name == "changes" && f.Value == 0
+		return failedSwap || emptyCommit
 	})
 }
 

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	watchEvery = time.Second
-	watchWait  = 3 * time.Second // timeout of one poll, which has to wait for paused nodes
+	leaderPollInterval = time.Second
+	leaderPollTimeout  = 3 * time.Second // a poll has to wait for paused nodes
 )
 
 // leaderWatch polls every second whether each company has a leader, and whether one is held. It pauses while a command runs, so that a
@@ -21,23 +21,26 @@ type leaderWatch struct {
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 
-	ownerDown func()
-	missing   bool // at the last poll, an owner did not answer
+	ownerDown    func() // called when an owner stops answering
+	ownerMissing bool   // at the last poll, an owner did not answer
 
-	mu         sync.Mutex // guards what follows
-	paused     int
+	mu         sync.Mutex         // guards what follows
+	paused     int                // calls of pause that have not been undone
 	cancelPoll context.CancelFunc // cancels the poll in progress
 }
 
-// newLeaderWatch starts the polling goroutine, which calls tell, and calls ownerDown when an owner stops answering. stop ends it.
-func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool, held *message.CompanyID), ownerDown func()) *leaderWatch {
+// leaderReport receives the result of a poll: whether any company lacks a leader, and the company that is held, if any.
+type leaderReport func(leaderless bool, held *message.CompanyID)
+
+// newLeaderWatch starts the polling goroutine, which calls report, and calls ownerDown when an owner stops answering. stop ends it.
+func newLeaderWatch(ctx context.Context, heap Heap, report leaderReport, ownerDown func()) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &leaderWatch{cancel: cancel, ownerDown: ownerDown}
 	w.wait.Go(func() {
-		tick := time.NewTicker(watchEvery)
+		tick := time.NewTicker(leaderPollInterval)
 		defer tick.Stop()
 		for {
-			w.poll(ctx, heap, tell)
+			w.poll(ctx, heap, report)
 			select {
 			case <-ctx.Done():
 				return
@@ -48,35 +51,44 @@ func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool, h
 	return w
 }
 
-// poll checks the companies once, and calls tell unless the watch is paused or got no usable reply.
-func (w *leaderWatch) poll(ctx context.Context, heap Heap, tell func(leaderless bool, held *message.CompanyID)) {
-	ctx, cancel := context.WithTimeout(ctx, watchWait)
+// poll checks the companies once, and calls report unless the watch is paused or got no usable reply.
+func (w *leaderWatch) poll(ctx context.Context, heap Heap, report leaderReport) {
+	ctx, cancel := context.WithTimeout(ctx, leaderPollTimeout)
 	defer cancel()
 	w.mu.Lock()
-	resting := w.paused > 0
+	paused := w.paused > 0
 	w.cancelPoll = cancel
 	w.mu.Unlock()
-	if resting {
+	if paused {
 		return
 	}
+
 	var companies []client.Company
-	err := CatchPanic(func() (err error) { companies, err = heap.Companies(ctx); return err })
+	err := CatchPanic(func() (err error) {
+		companies, err = heap.Companies(ctx)
+		return err
+	})
 	if ctx.Err() != nil || err != nil {
 		return
 	}
+
 	missing := slices.ContainsFunc(companies, func(c client.Company) bool { return c.Missing > 0 })
-	if missing && !w.missing {
+	if missing && !w.ownerMissing {
 		w.ownerDown()
 	}
-	w.missing = missing
+	w.ownerMissing = missing
+
 	var held *message.CompanyID
 	if i := slices.IndexFunc(companies, func(c client.Company) bool { return c.Held }); i >= 0 {
 		held = &companies[i].ID
 	}
+
+	// A command that has started in the meantime has canceled ctx. It may make this result stale.
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if ctx.Err() == nil && len(companies) > 0 { // a command that has begun meanwhile knows better
-		tell(slices.ContainsFunc(companies, func(c client.Company) bool { return c.Leader == nil && !c.Held }), held)
+	if ctx.Err() == nil && len(companies) > 0 {
+		leaderless := slices.ContainsFunc(companies, func(c client.Company) bool { return c.Leader == nil && !c.Held })
+		report(leaderless, held)
 	}
 }
 

@@ -22,7 +22,7 @@ type lineEditor interface {
 }
 
 // newLineEditor returns an editor for the terminal of o.In and o.Out, which must be files.
-func newLineEditor(ctx context.Context, o Options, live *nameCache, past []string) (lineEditor, error) {
+func newLineEditor(ctx context.Context, o Options, names *nameCache, past []string) (lineEditor, error) {
 	file, ok := o.In.(*os.File)
 	if !ok {
 		return nil, errors.New("line editing requires a terminal")
@@ -31,18 +31,19 @@ func newLineEditor(ctx context.Context, o Options, live *nameCache, past []strin
 	if err != nil {
 		return nil, err
 	}
+
 	if IsDumbTerminal() {
 		return newDumbTerminal(in, o), nil
 	}
-	t, err := newTerminal(ctx, o, file, in, live, past)
+	t, err := newTerminal(ctx, o, file, in, names, past)
 	if err != nil {
 		return nil, errors.Join(err, in.Close())
 	}
 	return t, nil
 }
 
-// systemLine is the length at which the kernel's line discipline silently truncates a line.
-const systemLine = 4095
+// maxCanonicalLine is the length at which the kernel's line discipline silently truncates a line.
+const maxCanonicalLine = 4095
 
 // IsDumbTerminal reports whether the terminal lacks escape sequences.
 func IsDumbTerminal() bool { return os.Getenv("TERM") == "dumb" }
@@ -79,9 +80,10 @@ func (p *dumbTerminal) read(prompt string) (string, error) {
 	if _, err := io.WriteString(p.out, prompt); err != nil {
 		return "", err
 	}
+
 	line, err := p.lines.next()
-	if err == nil && len(line) == systemLine {
-		fmt.Fprintf(p.err, "error: the terminal truncated the line at %d bytes, so it was not run; write large data from a file\n", systemLine)
+	if err == nil && len(line) == maxCanonicalLine {
+		fmt.Fprintf(p.err, "error: the terminal truncated the line at %d bytes, so it was not run; write large data from a file\n", maxCanonicalLine)
 		return "", nil
 	}
 	if errors.Is(err, errInterrupted) || errors.Is(err, io.EOF) {
@@ -99,8 +101,8 @@ func (p *dumbTerminal) discard() {
 	if err != nil {
 		return // the terminal is closed, which also ends the input
 	}
-	_ = m.set(m.typed())
-	defer func() { _ = m.set(m.found) }()
+	_ = m.set(m.raw())
+	defer func() { _ = m.set(m.original) }()
 
 	p.dropped = append(p.dropped, tty.Lines(p.in.Drain())...)
 }

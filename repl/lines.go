@@ -48,9 +48,11 @@ func (l *lines) next() (string, error) {
 		if !long {
 			line = append(line, part...)
 		}
-		if len(line) > maxLine+2 {
-			long, line = true, nil
+		if len(line) > maxLine+len("\r\n") {
+			long = true // skip the rest of the line
+			line = nil
 		}
+
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
 			continue

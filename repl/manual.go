@@ -15,6 +15,7 @@ func Markdown() string {
 	for _, t := range terms {
 		fmt.Fprintf(&b, "* %s\n", t.text)
 	}
+
 	b.WriteString("\n## Common arguments\n\nIn a synopsis, a word in capitals stands for a value, [brackets] mark an optional part, `a|b` is a choice, and ... " +
 		"marks an argument that can be repeated. Several commands share the following arguments. The others are described with their command.\n\n")
 	shared := sharedValues()
@@ -22,6 +23,7 @@ func Markdown() string {
 		describeValue(&b, name)
 	}
 	b.WriteString("\n")
+
 	for i := range groups {
 		fmt.Fprintf(&b, "## %s\n\n%s\n\n", capital(groups[i].name), groups[i].text)
 		for _, m := range groups[i].members() {
@@ -41,7 +43,8 @@ func sharedValues() []string {
 		}
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(uses)), func(name string) bool {
-		return uses[name] < 2 || name == strings.ToLower(name) && !strings.HasPrefix(name, "--")
+		isLiteral := name == strings.ToLower(name) && !strings.HasPrefix(name, "--")
+		return uses[name] < 2 || isLiteral
 	})
 }
 
@@ -52,6 +55,7 @@ func describeValue(b *strings.Builder, name string) {
 // section documents one command: what it does, its forms, the arguments that are not shared, and examples.
 func (v *Verb) section(b *strings.Builder, shared []string) {
 	fmt.Fprintf(b, "### %s\n\n%s\n\n```text\n", v.Name, sentence(v.Does))
+
 	usages := v.usages(v.Forms)
 	wide := 0
 	for _, u := range usages {
@@ -65,6 +69,7 @@ func (v *Verb) section(b *strings.Builder, shared []string) {
 		}
 	}
 	b.WriteString("```\n\n")
+
 	if v.More != "" {
 		fmt.Fprintf(b, "%s\n\n", strings.ReplaceAll(v.More, "\n", "\n\n"))
 	}

@@ -23,10 +23,10 @@ func TestLentTerminalsAreLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	back := (&terminal{modes: m}).lend()
-	if m.now != nil {
+	if m.current != nil {
 		t.Error("a signal would set the terminal while it is lent")
 	}
-	if back(); m.now == nil {
+	if back(); m.current == nil {
 		t.Error("after a signal the terminal would stay as another program left it")
 	}
 }

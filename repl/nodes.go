@@ -29,21 +29,24 @@ var nodeTokens = []string{"ID", "NODE", "A", "B"}
 var groupMember = regexp.MustCompile(`[^,|>]+`)
 
 var (
-	groupWord    = regexp.MustCompile(`^([nN]?\d+|` + leaderWord + `|[,|>\s])+$`) // a part of a partition, unlike a stray duration
-	groupPadding = regexp.MustCompile(`\s*([,|>])\s*`)
+	groupWord    = regexp.MustCompile(`^([nN]?\d+|` + leaderWord + `|[,|>\s])+$`) // a part of a partition, and not, say, a duration
+	groupPadding = regexp.MustCompile(`\s*([,|>])\s*`)                            // a separator with the spaces around it
 )
 
 // joinGroups makes one word of a partition that has spaces, as in `n0 | n1 n2`. A space between two nodes stands for a comma.
 func (c *Command) joinGroups() {
-	if !slices.ContainsFunc(c.candidates(), func(f form) bool { return len(f.words) == 1 && f.words[0].text == "GROUPS" }) {
+	takesGroups := func(f form) bool { return len(f.words) == 1 && f.words[0].text == "GROUPS" }
+	if !slices.ContainsFunc(c.candidates(), takesGroups) {
 		return
 	}
+
 	var parts []string
 	for len(parts) < len(c.Args) && groupWord.MatchString(c.Args[len(parts)].Text) {
 		parts = append(parts, c.Args[len(parts)].Text)
 	}
 	if len(parts) > 0 {
-		nodes := strings.Fields(groupPadding.ReplaceAllString(strings.Join(parts, " "), "$1"))
+		unpadded := groupPadding.ReplaceAllString(strings.Join(parts, " "), "$1")
+		nodes := strings.Fields(unpadded)
 		c.Args = slices.Concat([]Word{{Text: strings.Join(nodes, ",")}}, c.Args[len(parts):])
 	}
 }
@@ -55,7 +58,8 @@ func (s *Shell) resolveNodes(c *Call) (err error) {
 	if len(forms) == 0 {
 		return nil
 	}
-	var leader string
+
+	var leader string // looked up at most once
 	resolve := func(w string) string {
 		if w == leaderWord {
 			if leader == "" && err == nil {
@@ -68,10 +72,12 @@ func (s *Shell) resolveNodes(c *Call) (err error) {
 		}
 		return w
 	}
+
 	var args []Word
 	for i, w := range c.Args {
 		t, _ := forms[0].at(i)
-		switch isNode := slices.Contains(nodeTokens, t.text); {
+		isNode := slices.Contains(nodeTokens, t.text)
+		switch {
 		case isNode && t.many:
 			for text := range strings.SplitSeq(strings.TrimSuffix(w.Text, ","), ",") {
 				args = append(args, Word{Text: resolve(text)})
@@ -107,7 +113,8 @@ func (s *Shell) CheckCurrentCompany(c *Call, word, instead string) error {
 		return nil
 	}
 
-	chosen, current := cmp.Or(s.chosenCompany, defaultCompany), s.CurrentCompany()
+	chosen := cmp.Or(s.chosenCompany, defaultCompany)
+	current := s.CurrentCompany()
 	var err error
 	switch {
 	case s.inDoubt(LastAddress):
@@ -141,6 +148,7 @@ func (s *Shell) currentLeader(c *Call) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	id := s.CurrentCompany()
 	for _, x := range companies {
 		if x.ID == id && x.Leader != nil {
@@ -154,8 +162,9 @@ func (s *Shell) currentLeader(c *Call) (string, error) {
 // ParseNode parses a node number, with or without the n that the prompt shows.
 func ParseNode(w string) (message.NodeID, error) {
 	n, err := message.ParseNumber(strings.TrimPrefix(strings.ToLower(w), "n"))
+	tooLarge := errors.Is(err, strconv.ErrRange) || (err == nil && n >= message.MaxNodes)
 	switch {
-	case errors.Is(err, strconv.ErrRange) || err == nil && n >= message.MaxNodes:
+	case tooLarge:
 		return 0, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", message.Quote(w))
 	case err != nil:
 		return 0, message.Errorf(message.InvalidArgument, "invalid node number %s; run `nodes` to list the nodes", message.Quote(w))

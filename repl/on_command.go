@@ -13,11 +13,18 @@ import (
 var onCommands = []string{"m", "f", "w", "r", "d", "t", "cas", "add", "kv", "doc", "log", "leaders", "sql", "stats"}
 
 func onVerb() Verb {
-	return Verb{Name: "on", NoAbbreviation: true, Forms: []string{"NODE LINE"}, Run: (*Shell).runOn, Effects: []Effect{NoChange}, Long: true,
-		Does: "run a command through one node, without failover",
+	return Verb{
+		Name:           "on",
+		NoAbbreviation: true,
+		Forms:          []string{"NODE LINE"},
+		Run:            (*Shell).runOn,
+		Effects:        []Effect{NoChange},
+		Long:           true,
+		Does:           "run a command through one node, without failover",
 		More: "The shell follows no redirects, so a read or a change fails unless NODE leads its company, and the error says why. This shows what the minority side of a partition can do. " +
 			"A leader that is cut off steps down after an election timeout, so put `partition` and `on` on one line to reach it before that. LINE is one of " + strings.Join(onCommands, ", ") + ". Names and tables are looked up as usual.",
-		Examples: []string{"on 0 log 1", "on 0 leaders"}}
+		Examples: []string{"on 0 log 1", "on 0 leaders"},
+	}
 }
 
 // endOn makes `on` end where the command inside it ends, so that more commands can follow on the line.
@@ -25,12 +32,18 @@ func (c *Command) endOn() {
 	if c.Verb.Name != "on" {
 		return
 	}
+
 	rest := strings.TrimLeft(c.Tail, Spaces)
-	if v, err := find(peek(rest).Text); err != nil || v.Name == "on" || v.Name == traceVerb { // nesting would recurse without a bound
+	v, err := find(peek(rest).Text)
+	if err != nil || v.Name == "on" || v.Name == traceVerb { // nesting would recurse without a bound
 		return
 	}
+
 	if inner, err := parseNext(c.Tail); err == nil && inner.more {
-		c.Tail, c.next, c.more = c.Tail[:len(c.Tail)-len(inner.next)-1], inner.next, true
+		semicolon := len(c.Tail) - len(inner.next) - 1
+		c.Tail = c.Tail[:semicolon]
+		c.next = inner.next
+		c.more = true
 	}
 }
 
@@ -40,6 +53,7 @@ func (s *Shell) runOn(c *Call) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	cmd, err := parse(c.Tail)
 	switch {
 	case err != nil:
@@ -59,15 +73,19 @@ func (s *Shell) runOn(c *Call) (Result, error) {
 	if d := s.QuickDirectory(c); d != nil && (d.Node(node) == nil || d.Node(node).Gone) {
 		return Result{}, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", node)
 	}
+
 	c.Progress.Pause()
 	err = s.confirmArguments(cmd)
 	c.Progress.Resume()
 	if err != nil {
 		return Result{}, err
 	}
+
 	outer := c.Ctx
 	defer func() { c.Ctx = outer }()
-	if c.Command, c.Ctx = cmd, admin.OnNode(outer, node); !cmd.Verb.Long {
+	c.Ctx = admin.OnNode(outer, node)
+	c.Command = cmd
+	if !cmd.Verb.Long {
 		var cancel context.CancelFunc
 		c.Ctx, cancel = c.RequestContext()
 		defer cancel()

@@ -37,14 +37,14 @@ type Options struct {
 	Err io.Writer // messages; nil: standard error
 
 	Interactive bool     // edit lines on a terminal, with prompt, completion and history; In and Out must be terminals
-	Commands    []string // run these and leave; each may hold several, separated by ';' outside quotes
-	Script      string   // run this file after Commands and leave; "-" is In
+	Commands    []string // run these and exit; each may hold several, separated by ';' outside quotes
+	Script      string   // run this file after Commands and exit; "-" is In
 
 	Output  string        // table, json or csv; "" means table
 	Timeout time.Duration // how long one command may take; 0 means 5 s
 	// AdaptTimeout, if not nil, replaces Timeout before each command, until `set timeout`.
 	AdaptTimeout func() time.Duration
-	StopOnError  bool   // leave after the first command that failed
+	StopOnError  bool   // exit after the first command that fails
 	Yes          bool   // never ask for a confirmation
 	Color        string // auto, on or off; "" means auto: a terminal without NO_COLOR
 	Version      string // of this program, for sysdump
@@ -73,6 +73,7 @@ func (o Options) WithDefaults() (Options, error) {
 	if o.Heap == nil {
 		return o, message.Errorf(message.InvalidArgument, "a shell requires a heap")
 	}
+
 	if o.In == nil {
 		o.In = os.Stdin
 	}
@@ -91,6 +92,7 @@ func (o Options) WithDefaults() (Options, error) {
 	if o.now == nil {
 		o.now = time.Now
 	}
+
 	if err := OneOf("output", o.Output, outputs); err != nil {
 		return o, err
 	}

@@ -23,16 +23,16 @@ const (
 // pager receives a command's output. It buffers the output until that exceeds the screen, so that a short result starts no program.
 // The command's goroutine owns it, except for what the console's lock guards.
 type pager struct {
-	start func() (io.WriteCloser, func(), error) // starts the program; returns its input and a wait function
-	left  func()                                 // called if the user quits before the end of the output
-	width int
-	rows  int // of the screen, less one for the prompt
+	start  func() (io.WriteCloser, func(), error) // starts the program; returns its input and a wait function
+	onQuit func()                                 // called if the user quits before the end of the output
+	width  int
+	rows   int // of the screen, less one for the prompt
 
-	held []byte
-	used int // rows of held
+	buffered     []byte // the output so far, until the program runs
+	bufferedRows int    // the rows that it would take on the screen
 
-	in       *bufio.Writer // nil until the program runs
-	closing  io.Closer
+	in       *bufio.Writer // the program's input; nil until the program runs
+	closer   io.Closer     // closes that input
 	wait     func()
 	deferred []func() // messages that wait for the pager; guarded by the console's lock
 }
@@ -47,8 +47,13 @@ func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end 
 	if height <= 0 {
 		return func() {}
 	}
-	p := &pager{width: max(width, 1), rows: height - 1, left: func() { cancel(errCanceled) }}
-	p.start = func() (io.WriteCloser, func(), error) { return s.startPager(ctx, words) }
+
+	p := &pager{
+		start:  func() (io.WriteCloser, func(), error) { return s.startPager(ctx, words) },
+		onQuit: func() { cancel(errCanceled) },
+		width:  max(width, 1),
+		rows:   height - 1,
+	}
 	s.Console.mu.Lock()
 	defer s.Console.mu.Unlock()
 	s.Console.page = p
@@ -69,9 +74,11 @@ func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser,
 	if _, err := exec.LookPath(words[0]); err != nil {
 		return nil, nil, err
 	}
+
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it restores the terminal
-	cmd.Stdout, cmd.Stderr = s.Options.Out, s.Options.Err
+	cmd.Stdout = s.Options.Out
+	cmd.Stderr = s.Options.Err
 	cmd.Env = os.Environ()
 	if _, ok := os.LookupEnv("LESS"); !ok {
 		cmd.Env = append(cmd.Env, defaultLessOptions)
@@ -80,66 +87,86 @@ func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser,
 	if err != nil {
 		return nil, nil, err
 	}
+
 	back := s.lend()
 	if err := cmd.Start(); err != nil {
 		back()
 		return nil, nil, err
 	}
-	return in, func() { _ = cmd.Wait(); back() }, nil
+	wait := func() {
+		_ = cmd.Wait()
+		back()
+	}
+	return in, wait, nil
 }
 
-// write takes a part of the output.
+// write takes a part of the output. It starts the program when the output no longer fits the screen.
 func (p *pager) write(c *Console, b []byte) (int, error) {
 	if p.in != nil {
 		if _, err := p.in.Write(b); err != nil {
-			p.left()
+			p.onQuit()
 		}
 		return len(b), nil
 	}
+
 	for line := range bytes.Lines(b) {
-		p.used += max(1, (len(line)+p.width-2)/p.width)
+		columns := len(line) - len("\n")
+		p.bufferedRows += max(1, (columns+p.width-1)/p.width)
 	}
-	p.held = append(p.held, b...)
-	if p.used <= p.rows {
-		return len(b), nil
-	}
-	c.stopSpinner()
-	in, wait, err := p.start()
-	if err != nil { // the program is missing, so print directly
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.release()
-		c.page = nil
-		return len(b), nil
-	}
-	c.mu.Lock()
-	p.in, p.closing, p.wait = bufio.NewWriterSize(in, 1<<16), in, wait
-	c.mu.Unlock()
-	held := p.held
-	p.held = nil
-	if _, err := p.in.Write(held); err != nil || p.in.Flush() != nil {
-		p.left()
+	p.buffered = append(p.buffered, b...)
+	if p.bufferedRows > p.rows {
+		p.startProgram(c)
 	}
 	return len(b), nil
 }
 
-// release prints what is held back. The lock is held.
-func (c *Console) release() {
+// startProgram starts the pager program and sends it the buffered output. If the program is missing, it prints the output directly.
+func (p *pager) startProgram(c *Console) {
+	c.stopSpinner()
+	in, wait, err := p.start()
+	if err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.printBuffered()
+		c.page = nil
+		return
+	}
+
+	c.mu.Lock()
+	p.in = bufio.NewWriterSize(in, 1<<16)
+	p.closer = in
+	p.wait = wait
+	c.mu.Unlock()
+
+	buffered := p.buffered
+	p.buffered = nil
+	_, err = p.in.Write(buffered)
+	if err == nil {
+		err = p.in.Flush()
+	}
+	if err != nil {
+		p.onQuit()
+	}
+}
+
+// printBuffered prints the output that was held back for a pager. The lock is held.
+func (c *Console) printBuffered() {
 	p := c.page
-	if p == nil || len(p.held) == 0 {
+	if p == nil || len(p.buffered) == 0 {
 		return
 	}
 	c.clearSpinner()
-	_, err := c.out.Write(p.held)
+	_, err := c.out.Write(p.buffered)
 	c.recordError(err)
-	p.held, p.used = nil, 0
+	p.buffered = nil
+	p.bufferedRows = 0
 }
 
 // StopPaging prints the buffered output, and disables paging for the rest of the command.
 func (c *Console) StopPaging() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.release()
+	c.printBuffered()
 	c.page = nil
 	c.recordError(c.out.Flush())
 }
@@ -149,7 +176,12 @@ func (c *Console) takeScreen() {
 	c.StopPaging()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.page = &pager{in: bufio.NewWriterSize(flushingWriter{c.out}, 1<<16), closing: io.NopCloser(nil), wait: func() {}, left: func() {}}
+	c.page = &pager{
+		in:     bufio.NewWriterSize(flushingWriter{c.out}, 1<<16),
+		closer: io.NopCloser(nil),
+		wait:   func() {},
+		onQuit: func() {},
+	}
 }
 
 // flushingWriter flushes after every write.
@@ -166,15 +198,17 @@ func (c *Console) endPage() {
 	p := c.page
 	if p == nil || p.in == nil {
 		defer c.mu.Unlock()
-		c.release()
+		c.printBuffered()
 		c.page = nil
 		c.recordError(c.out.Flush())
 		return
 	}
 	c.mu.Unlock()
+
 	_ = p.in.Flush() // an error means that it has already exited
-	_ = p.closing.Close()
+	_ = p.closer.Close()
 	p.wait()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.page = nil

@@ -24,12 +24,16 @@ func CatchPanic(f func() error) (err error) {
 func panicSite() string {
 	const shown = 3
 	pcs := make([]uintptr, 32)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(3, pcs)]) // without Callers, panicSite and the deferred function
+	n := runtime.Callers(3, pcs) // skips Callers, panicSite and the deferred function
+	frames := runtime.CallersFrames(pcs[:n])
+
 	var sites []string
 	for more := true; more && len(sites) < shown; {
 		var f runtime.Frame
-		if f, more = frames.Next(); !strings.HasPrefix(f.Function, "runtime.") {
-			sites = append(sites, fmt.Sprintf("%s/%s:%d", path.Base(path.Dir(f.File)), path.Base(f.File), f.Line))
+		f, more = frames.Next()
+		if !strings.HasPrefix(f.Function, "runtime.") {
+			dir := path.Base(path.Dir(f.File))
+			sites = append(sites, fmt.Sprintf("%s/%s:%d", dir, path.Base(f.File), f.Line))
 		}
 	}
 	return strings.Join(sites, ", ")

@@ -50,10 +50,16 @@ func checkLine(line string) error {
 		return message.Errorf(message.InvalidArgument, "the line contains a NUL byte at position %d and was not run; write binary data from a file", strings.IndexByte(line, 0)+1)
 	case !utf8.ValidString(line):
 		return message.Errorf(message.InvalidArgument, "the line is not valid UTF-8 and was not run; save the script as UTF-8, and write binary data from a file")
-	case strings.HasPrefix(strings.TrimLeft(line, Spaces), "#") && strings.Contains(strings.TrimRight(line, Spaces), "\r"):
+	case isCommentWithCarriageReturns(line):
 		return message.Errorf(message.InvalidArgument, "the line is a comment that contains carriage returns, so nothing was run; if they are line endings, convert them to newlines")
 	}
 	return nil
+}
+
+// isCommentWithCarriageReturns detects a script whose lines end in \r alone, and whose first comment would swallow the rest.
+func isCommentWithCarriageReturns(line string) bool {
+	isComment := strings.HasPrefix(strings.TrimLeft(line, Spaces), "#")
+	return isComment && strings.Contains(strings.TrimRight(line, Spaces), "\r")
 }
 
 func tooLong() error {
@@ -63,7 +69,9 @@ func tooLong() error {
 // parse parses a line that holds one command. It reports errors in words and quotes; check validates the arguments.
 func parse(line string) (Command, error) {
 	c, err := parseNext(line)
-	if rest := strings.TrimLeft(c.next, Spaces+";"); err == nil && rest != "" && rest[0] != '#' {
+	rest := strings.TrimLeft(c.next, Spaces+";")
+	commandFollows := rest != "" && rest[0] != '#'
+	if err == nil && commandFollows {
 		return c, message.Errorf(message.InvalidArgument, "expected a single command, but %s follows it", message.Quote(rest))
 	}
 	return c, err
@@ -76,6 +84,7 @@ func parseOne(line string) (c Command, err error) {
 	if c.ends(rest) {
 		return c, nil
 	}
+
 	first, rest, err := nextWord(strings.TrimLeft(rest, Spaces))
 	if err != nil {
 		return c, err
@@ -83,17 +92,26 @@ func parseOne(line string) (c Command, err error) {
 	if err := checkSeparator(line, rest); err != nil {
 		return c, err
 	}
-	c.name, c.after = first.Text, rest
-	if c.Verb, err = find(first.Text); err != nil {
-		if c.rawArgs = rest; strings.HasPrefix(rest, ";") {
+
+	c.name = first.Text
+	c.after = rest
+	c.Verb, err = find(first.Text)
+	if err != nil {
+		// Where an unknown command ends is only certain if it has no arguments.
+		c.rawArgs = rest
+		if strings.HasPrefix(rest, ";") {
 			c.ends(rest)
 		}
 		return c, err
 	}
-	if c.traced = c.Verb.Name == traceVerb && isTracedCommand(rest); c.traced {
+
+	c.traced = c.Verb.Name == traceVerb && isTracedCommand(rest)
+	if c.traced {
 		return c, nil
 	}
-	if err = c.read(rest); err == nil {
+
+	err = c.read(rest)
+	if err == nil {
 		c.pluralForList()
 	}
 	return c, err
@@ -101,11 +119,20 @@ func parseOne(line string) (c Command, err error) {
 
 // pluralForList turns `node ls` into `nodes`, and likewise for every command whose plural is the command that lists its objects.
 func (c *Command) pluralForList() {
-	if len(c.Args) != 1 || len(c.options) > 0 || c.Args[0].Quoted || c.Args[0].Text != "ls" && c.Args[0].Text != "list" {
+	if len(c.Args) != 1 || len(c.options) > 0 {
 		return
 	}
-	if found := matching(c.Verb.Name + "s"); len(found) == 1 && found[0].Name == c.Verb.Name+"s" {
-		c.Verb, c.Args, c.forms = found[0], nil, format.Map(found[0].Forms, parseForm)
+	arg := c.Args[0]
+	asksForList := !arg.Quoted && (arg.Text == "ls" || arg.Text == "list")
+	if !asksForList {
+		return
+	}
+
+	plural := c.Verb.Name + "s"
+	if found := matching(plural); len(found) == 1 && found[0].Name == plural {
+		c.Verb = found[0]
+		c.Args = nil
+		c.forms = format.Map(c.Verb.Forms, parseForm)
 	}
 }
 
@@ -113,7 +140,8 @@ func (c *Command) pluralForList() {
 func (c *Command) ends(rest string) bool {
 	rest = strings.TrimLeft(rest, Spaces)
 	if rest != "" && rest[0] == ';' {
-		c.next, c.more = rest[1:], true
+		c.next = rest[1:]
+		c.more = true
 	} else {
 		c.Comment = rest
 	}
@@ -154,6 +182,7 @@ func nextWord(s string) (Word, string, error) {
 		}
 		return Word{Text: normalizeDashes(s[:end])}, s[end:], nil
 	}
+
 	end := closingQuote(s)
 	if closers != "" {
 		end = open + strings.IndexAny(s[open:], closers)
@@ -161,6 +190,7 @@ func nextWord(s string) (Word, string, error) {
 	if end < open {
 		return Word{}, "", message.Errorf(message.InvalidArgument, "missing closing quote for %s", message.Quote(s[open:]))
 	}
+
 	_, n := utf8.DecodeRuneInString(s[end:])
 	text, rest := s[open:end], s[end+n:]
 	if !endsWord(rest) {
@@ -178,7 +208,7 @@ func FirstRune(s string) string {
 	return s[:n]
 }
 
-// dashes are what word processors make of - and --.
+// dashes are the characters that word processors substitute for - and --.
 const dashes = "‐‑‒–—―−"
 
 // normalizeDashes replaces leading typographic dashes with - before a digit, and with -- before anything else.
@@ -238,6 +268,7 @@ func (w Word) IsNumber() bool {
 	if w.Quoted || s == "" || !strings.ContainsRune("0123456789+-.", rune(s[0])) {
 		return false
 	}
+
 	if _, err := message.ParseSize(strings.TrimLeft(s, "+-")); err == nil {
 		return true
 	}
@@ -273,7 +304,7 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 	return base + message.Addr(offset), nil
 }
 
-// ParsePosition is ParseAddress for a place that is only described, such as the start of a listing. It may be anywhere.
+// ParsePosition is ParseAddress for an address that is not accessed, such as the start of a listing. Its offset is not limited.
 func (s *Shell) ParsePosition(c *Call, w Word) (message.Addr, error) {
 	base, offset, err := s.parseBaseAndOffset(c, w)
 	return base + message.Addr(offset), err
@@ -300,7 +331,7 @@ func (s *Shell) parseBaseAndOffset(c *Call, w Word) (message.Addr, uint64, error
 	if err != nil {
 		return 0, 0, message.Errorf(message.InvalidArgument, "invalid offset %s: expected a number of bytes, such as 16, 4k or 0x10", message.Quote(offset))
 	}
-	if uint64(a)+n < n {
+	if overflows := uint64(a)+n < n; overflows {
 		return 0, 0, message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(w.Text))
 	}
 	return a, n, nil
@@ -326,7 +357,9 @@ func ParseCount(w string) (int, error) {
 
 // QuoteWord quotes s if that is necessary to type it as one word.
 func QuoteWord(s string) string {
-	if strings.ContainsAny(s, Spaces+`;"'*`) || s == "" || s[0] == '#' || strings.HasPrefix(normalizeDashes(s), "-") {
+	hasSpecial := strings.ContainsAny(s, Spaces+`;"'*`)
+	looksLikeSyntax := strings.HasPrefix(s, "#") || strings.HasPrefix(normalizeDashes(s), "-")
+	if s == "" || hasSpecial || looksLikeSyntax {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 	}
 	return s
@@ -338,7 +371,9 @@ const quotesNote = "note: the quotes were written as part of the data; omit them
 func NoteQuotes(data string, size int) string {
 	text := strings.TrimLeft(data, Spaces)
 	w, rest, err := nextWord(text)
-	if err == nil && w.Quoted && endsCommand(strings.TrimLeft(rest, Spaces)) && size > len(data)-len(text) {
+	oneQuotedWord := err == nil && w.Quoted && endsCommand(strings.TrimLeft(rest, Spaces))
+	leadingSpaces := len(data) - len(text)
+	if oneQuotedWord && size > leadingSpaces {
 		return quotesNote
 	}
 	return ""

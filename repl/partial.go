@@ -14,16 +14,19 @@ func Partial(run func(*Shell, *Call) (Result, error)) func(*Shell, *Call) (Resul
 	return func(s *Shell, c *Call) (Result, error) {
 		ctx, end := listing.Begin(multistep.Begin(c.Ctx))
 		defer end()
+
 		inner := *c
 		inner.Ctx = ctx
 		r, err := run(s, &inner)
 		if err != nil {
 			return r, err
 		}
+
 		l := listing.From(ctx)
 		gaps := l.Gaps()
 		if len(gaps.Missing) > 0 {
-			r.Failure, r.Empty = cmp.Or(r.Failure, l.Err()), "" // "no keys" would be a guess
+			r.Failure = cmp.Or(r.Failure, l.Err())
+			r.Empty = "" // "no keys" would be a guess
 			r.Fields = append(r.Fields, Field{"missing_companies", gaps.Missing})
 			s.recordFailure(c.Verb.Name, r.Failure)
 		}

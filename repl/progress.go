@@ -92,9 +92,11 @@ func (m *Progress) run() {
 		return
 	case <-time.After(progressDelay):
 	}
+
 	m.mu.Lock()
 	m.show = true
 	m.mu.Unlock()
+
 	every := sayEvery
 	if m.con.errIsTerminal {
 		every = spinEvery
@@ -118,9 +120,10 @@ func (m *Progress) draw(i int, took time.Duration) {
 	defer m.mu.Unlock()
 	text := cmp.Or(m.text, "still running")
 	switch {
-	case m.silent:
+	case m.silent: // draw nothing
 	case m.con.errIsTerminal:
-		m.con.spin(fmt.Sprintf("%c %s: %s, %v%s", `|/-\`[i%4], m.name, text, took, m.hint))
+		spinner := `|/-\`[i%4]
+		m.con.spin(fmt.Sprintf("%c %s: %s, %v%s", spinner, m.name, text, took, m.hint))
 	default:
 		m.con.Say("", fmt.Sprintf("%s: %s, %v", m.name, text, took))
 	}

@@ -69,7 +69,7 @@ func (s *Shell) claimReference(c Command) (settle func(failure error)) {
 
 	return func(failure error) {
 		switch {
-		case s.claim.kept:
+		case s.claim.kept: // leave the reference as it is
 		case failure != nil:
 			s.invalidateWrapped(c)
 			s.invalidate(claim, describeFailure(failure))
@@ -81,7 +81,7 @@ func (s *Shell) claimReference(c Command) (settle func(failure error)) {
 	}
 }
 
-// invalidate unsets the reference of a claim. outcome says what became of the command.
+// invalidate unsets the reference of a claim. outcome says how the command ended, such as "failed".
 func (s *Shell) invalidate(claim referenceClaim, outcome string) {
 	if claim.reference == NoReference {
 		return

@@ -39,28 +39,36 @@ func (w *replacementWatch) stop() {
 // WatchReplacements makes the shell report replaced nodes until the cluster is whole again. Call it when a node may be down.
 func (s *Shell) WatchReplacements() { s.replacements.arm(s.Options.Heap, s.Console) }
 
+// arm wakes the goroutine of the watch, which it starts on the first call.
 func (w *replacementWatch) arm(heap Heap, con *Console) {
 	w.start.Do(func() {
-		w.done.Go(func() {
-			for {
-				select {
-				case <-w.wake:
-					_ = CatchPanic(func() error { w.follow(heap, con); return nil }) // the reports are optional
-				case <-w.ctx.Done():
-					return
-				}
-			}
-		})
+		w.done.Go(func() { w.run(heap, con) })
 	})
 	select {
 	case w.wake <- struct{}{}:
-	default:
+	default: // a wake-up is already pending
+	}
+}
+
+func (w *replacementWatch) run(heap Heap, con *Console) {
+	for {
+		select {
+		case <-w.wake:
+			// The reports are optional, so a panic is ignored.
+			_ = CatchPanic(func() error {
+				w.follow(heap, con)
+				return nil
+			})
+		case <-w.ctx.Done():
+			return
+		}
 	}
 }
 
 // follow compares successive health reports, until no node is down and no fault could take one down.
 func (w *replacementWatch) follow(heap Heap, con *Console) {
-	for before := (health.Report{}); ; {
+	var before health.Report
+	for {
 		now, err := heap.Status(w.ctx)
 		if err != nil || now.Cluster.ReplaceAfterMS < 0 {
 			return
@@ -69,7 +77,11 @@ func (w *replacementWatch) follow(heap Heap, con *Console) {
 			con.Say(format.Yellow, "note: "+text)
 		}
 		before = now
-		if !wait.Sleep(w.ctx, replacementPoll) || len(now.Faults) == 0 && !slices.ContainsFunc(now.Nodes, isDown) {
+
+		if !wait.Sleep(w.ctx, replacementPoll) {
+			return
+		}
+		if healthy := len(now.Faults) == 0 && !slices.ContainsFunc(now.Nodes, isDown); healthy {
 			return
 		}
 	}
@@ -82,17 +94,24 @@ func isDown(n health.Node) bool { return !n.Answers || n.Detector == "dead" }
 func replacements(before, now health.Report) (lines []string) {
 	for _, n := range before.Nodes {
 		// A node that is cut off can be declared dead and replaced between two polls.
-		down := isDown(n) || slices.ContainsFunc(now.Nodes, func(x health.Node) bool { return x.ID == n.ID && x.Detector == "dead" })
+		nowDead := func(x health.Node) bool { return x.ID == n.ID && x.Detector == "dead" }
+		if !isDown(n) && !slices.ContainsFunc(now.Nodes, nowDead) {
+			continue
+		}
+
 		for _, was := range before.Companies {
 			i := slices.IndexFunc(now.Companies, func(c health.Company) bool { return c.ID == was.ID })
-			if !down || i < 0 || !slices.Contains(was.Owners, n.ID) || slices.Contains(now.Companies[i].Owners, n.ID) {
+			movedAway := i >= 0 && slices.Contains(was.Owners, n.ID) && !slices.Contains(now.Companies[i].Owners, n.ID)
+			if !movedAway {
 				continue
 			}
+
 			owners := slices.Sorted(slices.Values(now.Companies[i].Owners))
-			came := slices.DeleteFunc(slices.Clone(owners), func(id message.NodeID) bool { return slices.Contains(was.Owners, id) })
+			wasOwner := func(id message.NodeID) bool { return slices.Contains(was.Owners, id) }
+			added := slices.DeleteFunc(slices.Clone(owners), wasOwner)
 			what := fmt.Sprintf("removed node %s", n.ID)
-			if len(came) > 0 {
-				what = fmt.Sprintf("%s replaced node %s", format.NodesText(came), n.ID)
+			if len(added) > 0 {
+				what = fmt.Sprintf("%s replaced node %s", format.NodesText(added), n.ID)
 			}
 			lines = append(lines, fmt.Sprintf("%s: %s, which is down; owners: %s", was.ID.Name(), what, format.List(owners)))
 		}

@@ -95,9 +95,11 @@ func WriteJSON(w io.Writer, cmd string, r Result, took time.Duration) error {
 	if r.PrintedJSON {
 		return nil
 	}
+
 	if _, err := fmt.Fprintf(w, `{"cmd":%s,"ok":%t`, format.JSON(cmd), r.Failure == nil); err != nil {
 		return err
 	}
+
 	if r.Failure != nil {
 		r.Fields = append([]Field{{"error", failureOf(r.Failure, r.line)}}, r.Fields...)
 	}
@@ -113,6 +115,7 @@ func WriteJSON(w io.Writer, cmd string, r Result, took time.Duration) error {
 			return err
 		}
 	}
+
 	_, err := fmt.Fprintf(w, ",\"ms\":%s}\n", format.JSON(milliseconds(took)))
 	return err
 }
@@ -125,7 +128,8 @@ type failure struct {
 }
 
 func failureOf(e *message.Error, line int) failure {
-	return failure{e.Code.String(), strings.NewReplacer("\n  ", "; ", "\n", "; ").Replace(e.Error()), line}
+	oneLine := strings.NewReplacer("\n  ", "; ", "\n", "; ")
+	return failure{Code: e.Code.String(), Message: oneLine.Replace(e.Error()), Line: line}
 }
 
 // WriteErrorJSON prints the one line of a command that failed (REPL1).
@@ -150,15 +154,18 @@ func (s *Shell) writeResult(r Result) error {
 	for _, row := range l.Rows {
 		format.ShowCells(row, l.Columns, r.shownCell)
 	}
+
 	for _, step := range r.Narrow {
 		if format.Overhang(format.Widths(l.Columns, l.Rows), width) > 0 {
 			step(l)
 		}
 	}
+
 	for ; l != nil; l = l.Next {
 		if err := format.WriteTable(s.Console, l.Columns, l.Rows, l.Right, width, s.Paint); err != nil {
 			return err
 		}
+
 		below := ""
 		for _, line := range l.Footer {
 			below += format.Wrap(format.Escape(line, false), width) + "\n"
@@ -176,7 +183,7 @@ func (s *Shell) writeResult(r Result) error {
 // writeCSV prints a result as a header and rows. Without columns, its fields make one row.
 func writeCSV(out io.Writer, r Result) error {
 	columns, rows := r.Columns, r.Rows
-	var data *format.Spool
+	var data *format.Spool // the last cell of the row, if it is too large for memory
 	if len(columns) == 0 {
 		var row []string
 		for i, f := range r.Fields {
@@ -192,17 +199,21 @@ func writeCSV(out io.Writer, r Result) error {
 	if len(columns) == 0 {
 		return nil
 	}
+
 	w := format.NewCSVWriter(out)
-	err := w.Row(columns...)
-	for i := 0; err == nil && i < len(rows); i++ {
-		if data != nil {
-			err = w.SpooledRow(rows[i], data)
-		} else {
-			err = w.Row(rows[i]...)
-		}
-	}
-	if err != nil {
+	if err := w.Row(columns...); err != nil {
 		return err
+	}
+	for _, row := range rows {
+		var err error
+		if data != nil {
+			err = w.SpooledRow(row, data)
+		} else {
+			err = w.Row(row...)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return w.Flush()
 }

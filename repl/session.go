@@ -19,42 +19,56 @@ import (
 func runTerminal(ctx context.Context, o Options) int {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP) // so that the terminal is restored first
 	defer stop()
-	kept, err := history.Load(o.History)
-	live := newNameCache(ctx, o.Heap)
-	reader, rerr := newLineEditor(ctx, o, live, kept.Lines)
-	if rerr != nil {
-		fmt.Fprintln(o.Err, "dmalloc: "+format.Escape(rerr.Error(), true))
+
+	past, historyErr := history.Load(o.History)
+	names := newNameCache(ctx, o.Heap)
+	reader, err := newLineEditor(ctx, o, names, past.Lines)
+	if err != nil {
+		fmt.Fprintln(o.Err, "dmalloc: "+format.Escape(err.Error(), true))
 		return ExitUsage
 	}
 	defer reader.Close()
+
 	con := newConsole(reader.Stdout(), reader.Stderr(), o.Out, o.Err)
 	s := newShell(o, con)
 	defer s.closeFeatures()
-	s.aliasesChanged = live.setAliases
+	s.aliasesChanged = names.setAliases
 	reader.hints(con.Colors)
-	s.history, s.Ask, s.lend = kept, reader.Ask, reader.lend
+	s.history = past
+	s.Ask = reader.Ask
+	s.lend = reader.lend
 	s.discardInput = reader.discard
-	if err != nil {
-		con.Say(format.Yellow, "history will not be saved: "+err.Error())
+	if historyErr != nil {
+		con.Say(format.Yellow, "history will not be saved: "+historyErr.Error())
 	}
+
 	s.startUp(ctx, true)
 	s.interrupts = catchInterrupts(reader.interrupted)
 	defer s.interrupts.stop()
+
+	// Keep the prompt up to date in the background.
 	var leaderless atomic.Bool
-	show := func() {
+	updatePrompt := func() {
 		reader.SetPrompt(prompt(o.Heap.Home(), leaderless.Load(), s.held.Load() != nil, s.inTransaction.Load(), con))
 	}
-	w := newLeaderWatch(ctx, o.Heap, func(now bool, held *message.CompanyID) {
-		if was, wasHeld := leaderless.Swap(now), s.held.Swap(held); was != now || (wasHeld == nil) != (held == nil) {
-			show()
+	onPoll := func(nowLeaderless bool, held *message.CompanyID) {
+		wasLeaderless := leaderless.Swap(nowLeaderless)
+		wasHeld := s.held.Swap(held) != nil
+		isHeld := held != nil
+		if wasLeaderless != nowLeaderless || wasHeld != isHeld {
+			updatePrompt()
 		}
-	}, func() { s.replacements.arm(o.Heap, con) })
+	}
+	onOwnerDown := func() { s.replacements.arm(o.Heap, con) }
+	w := newLeaderWatch(ctx, o.Heap, onPoll, onOwnerDown)
 	defer w.stop()
 	s.pauseLeaderWatch = w.pause
+
 	s.readLoop(ctx, reader, func() {
 		s.skipPasted(reader.takeDiscarded())
-		show() // `set color` may have changed the prompt
+		updatePrompt() // `set color` may have changed the prompt
 	})
+
 	s.abortOpenTransaction(ctx)
 	con.Flush()
 	return ExitOK
@@ -68,6 +82,7 @@ func (s *Shell) readLoop(ctx context.Context, reader LineReader, beforePrompt fu
 			s.Console.Say(format.Gray, fmt.Sprintf("note: the shell switched from node %s to node %s", home, now))
 			home = now
 		}
+
 		beforePrompt()
 		line, err := reader.ReadLine()
 		switch {
@@ -100,8 +115,8 @@ func (s *Shell) skipPasted(lines []string) {
 	}
 }
 
-// prompt shows the node that the shell is on, marked while a company has no leader, whether a company is held, and
-// whether a transaction has begun.
+// prompt returns the text of the prompt. It names the shell's node, with a ! while a company has no leader. It also shows whether
+// a company is held, and whether a transaction has begun.
 func prompt(home message.NodeID, leaderless, held, begun bool, con *Console) string {
 	mark, colour := "", format.Green
 	if leaderless {

@@ -38,7 +38,7 @@ type Shell struct {
 	Output         string
 	Timeout        time.Duration
 	color          string
-	stopOnError    bool              // leave after the first failure
+	stopOnError    bool              // exit after the first failure
 	Yes            bool              // never ask for confirmation
 	aliases        map[string]string // lines by their names
 	aliasesChanged func([]string)    // receives the names of the aliases; nil without completion
@@ -82,22 +82,26 @@ func Run(ctx context.Context, o Options) int {
 	if o.Interactive {
 		return runTerminal(ctx, o)
 	}
+
 	in, done, err := openInput(ctx, o)
 	if err != nil {
 		fmt.Fprintln(o.Err, "dmalloc: "+format.Escape(err.Error(), true))
 		return ExitUsage
 	}
 	defer done()
+
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
 	defer s.closeFeatures()
 	s.startUp(ctx, false)
 	if c, ok := o.Heap.(group.Cluster); ok {
 		s.groups = group.NewRunner(c)
 	}
+
 	s.lookAhead()
-	s.runLines(ctx, slices.Concat(format.Map(o.Commands, Split)...), 0)
+	commands := slices.Concat(format.Map(o.Commands, Split)...)
+	s.runLines(ctx, commands, 0)
 	if in != nil {
-		s.runAll(ctx, newLines(text.NewReader(in)))
+		s.runScript(ctx, newLines(text.NewReader(in)))
 	}
 	return s.exitStatus(ctx)
 }
@@ -115,6 +119,7 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 	case o.Script == "" && len(o.Commands) > 0:
 		return nil, done, nil
 	}
+
 	f, ok := o.In.(*os.File)
 	if !ok {
 		return o.In, done, nil
@@ -152,8 +157,8 @@ func newShell(o Options, con *Console) *Shell {
 	return s
 }
 
-// runAll runs the lines of a script as they arrive.
-func (s *Shell) runAll(ctx context.Context, lines *lines) {
+// runScript runs the lines of a script as they arrive.
+func (s *Shell) runScript(ctx context.Context, lines *lines) {
 	defer func() { s.line = 0 }()
 	for !s.finished(ctx) {
 		line, err := lines.next()
@@ -177,7 +182,8 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 
 // finished reports whether the shell must not run another command.
 func (s *Shell) finished(ctx context.Context) bool {
-	return s.exiting || ctx.Err() != nil || s.Console.Err() != nil || s.failed && s.stopOnError
+	stoppedByError := s.failed && s.stopOnError
+	return s.exiting || ctx.Err() != nil || s.Console.Err() != nil || stoppedByError
 }
 
 func (s *Shell) exitStatus(ctx context.Context) int {
@@ -204,9 +210,11 @@ type Call struct {
 // run calls the command's function. A panic in it is returned as its error.
 func (c *Call) run() (r Result, err error) {
 	err = CatchPanic(func() (err error) {
-		if err = c.sh.resolveNodes(c); err == nil {
-			r, err = c.sh.runner(c)(c.sh, c)
+		if err := c.sh.resolveNodes(c); err != nil {
+			return err
 		}
+		run := c.sh.runner(c)
+		r, err = run(c.sh, c)
 		return err
 	})
 	return r, err
@@ -235,13 +243,16 @@ func (c *Call) restartTimeout() {
 	if _, limited := c.Ctx.Deadline(); !limited {
 		return
 	}
+
+	// Drop the old deadline, but still follow the cancellation of the command.
 	detached, cancel := context.WithCancelCause(context.WithoutCancel(c.Ctx))
 	timed, stop := context.WithTimeout(detached, c.sh.Timeout)
 	context.AfterFunc(c.untimed, func() {
 		cancel(context.Cause(c.untimed))
 		stop()
 	})
-	c.Ctx, c.restarted = timed, timed
+	c.Ctx = timed
+	c.restarted = timed
 }
 
 // errCanceled is the cause of a context that Ctrl-C ended.
@@ -250,11 +261,16 @@ var errCanceled = errors.New("canceled")
 // runLine runs the commands of a line, one after another. A panic outside of a command's own function, as in parsing or
 // printing, fails the rest of the line.
 func (s *Shell) runLine(ctx context.Context, line string) {
-	if err := CatchPanic(func() error { s.runCommands(ctx, line); return nil }); err != nil {
+	err := CatchPanic(func() error {
+		s.runCommands(ctx, line)
+		return nil
+	})
+	if err != nil {
 		s.fail("", err, 0)
 	}
 }
 
+// runCommands parses and runs the commands of a line. It stops early after Ctrl-C or a declined question (REPL10).
 func (s *Shell) runCommands(ctx context.Context, line string) {
 	if err := checkLine(line); err != nil {
 		s.fail("", err, 0)
@@ -263,8 +279,10 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 	}
 	s.reserveOutput(line)
 
-	behind := len(line) // aliases expand only in this many final bytes, so they do not nest
-	interrupted, declined := s.interrupts.since(), s.declinedSince()
+	// typedBytes is how many final bytes of rest the user typed. What precedes them came from an alias, and is not expanded again.
+	typedBytes := len(line)
+	interrupted := s.interrupts.since()
+	declined := s.declinedSince()
 	remembered := false
 	for c, rest := (Command{more: true}), line; c.more && !s.finished(ctx); rest = c.next {
 		if declined() && !endsCommand(strings.TrimLeft(rest, Spaces+";")) {
@@ -278,8 +296,8 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 		start := s.Options.now()
 		var err error
 		c, err = parseNext(rest)
-		if expanded, isAlias := s.expandAlias(c); isAlias && len(rest) <= behind {
-			behind = len(c.after)
+		if expanded, isAlias := s.expandAlias(c); isAlias && len(rest) <= typedBytes {
+			typedBytes = len(c.after)
 			rest = expanded
 			c, err = parseNext(rest)
 		}
@@ -302,7 +320,8 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 
 // failToParse reports a syntax error in c, which is the first command of line.
 func (s *Shell) failToParse(c Command, line string, err error, took time.Duration) {
-	s.fail(c.name, explainCarriageReturns(line, noteUnreadRest(c, line, err)), took)
+	explained := explainCarriageReturns(line, noteUnreadRest(c, line, err))
+	s.fail(c.name, explained, took)
 	s.invalidateUnrun(c, line, "had a syntax error")
 	if c.more {
 		return
@@ -334,11 +353,14 @@ func (s *Shell) warnSwallowedCommand(c Command) {
 		return
 	}
 	for _, part := range Split(c.Tail)[1:] {
-		if next, err := parse(part); err == nil && next.Verb != nil {
-			if err := next.check(); err == nil && next.Verb.isNamed(next.name) {
-				s.Console.Say(format.Gray, fmt.Sprintf("note: %s was not run, because %s takes the rest of the line as text; put it on its own line", message.Quote(strings.TrimSpace(part)), c.Verb.Name))
-				return
-			}
+		next, err := parse(part)
+		if err != nil || next.Verb == nil {
+			continue
+		}
+		if err := next.check(); err == nil && next.Verb.isNamed(next.name) {
+			skipped := message.Quote(strings.TrimSpace(part))
+			s.Console.Say(format.Gray, fmt.Sprintf("note: %s was not run, because %s takes the rest of the line as text; put it on its own line", skipped, c.Verb.Name))
+			return
 		}
 	}
 }
@@ -364,21 +386,27 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	defer s.interrupts.during(cancel)()
-	defer s.pauseLeaderWatch()()
-	defer s.paged(parent, cancel)()
+	restoreInterrupts := s.interrupts.during(cancel)
+	defer restoreInterrupts()
+	resumeLeaderWatch := s.pauseLeaderWatch()
+	defer resumeLeaderWatch()
+	endPaging := s.paged(parent, cancel)
+	defer endPaging()
+
 	if err := s.confirmArguments(cmd); err != nil { // before the timeout starts, because the user may take a while
 		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
 		return err
 	}
 
-	prepared := s.Options.now()
+	// The time that it takes to start a trace does not count as the command's.
+	beforeTrace := s.Options.now()
 	finishTrace := s.startTrace(ctx, &cmd)
-	start = start.Add(s.Options.now().Sub(prepared))
+	start = start.Add(s.Options.now().Sub(beforeTrace))
+
 	call := &Call{Command: cmd, untimed: ctx, sh: s}
-	ctx, done := s.limit(ctx, cmd.Verb)
+	ctx, done := s.withTimeout(ctx, cmd.Verb)
 	defer done()
-	before := s.Heap.InDoubt()
+	inDoubtBefore := s.Heap.InDoubt()
 	call.Ctx = client.WithRestoreFence(ctx)
 	r, err := s.supervise(call)
 	if call.restarted != nil {
@@ -386,7 +414,9 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 	}
 	took := s.Options.now().Sub(start)
 	if err != nil {
-		err = s.suggestAgain(cmd.Verb, before, s.blameHold(parent, s.Explain(ctx, err)))
+		err = s.Explain(ctx, err)
+		err = s.blameHold(parent, err)
+		err = s.suggestAgain(cmd.Verb, inDoubtBefore, err)
 	}
 
 	traceFields := finishTrace(r, err != nil)
@@ -396,6 +426,7 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 	} else {
 		err = s.report(cmd.Verb.Name, r, took)
 	}
+
 	for _, f := range r.Fields {
 		if sp, ok := f.Value.(*format.Spool); ok {
 			sp.Close()
@@ -437,8 +468,8 @@ func (s *Shell) confirmArguments(cmd Command) error {
 	return s.confirmLastAddress(cmd)
 }
 
-// limit applies the timeout to a whole command or, if it is long, to each of its steps (REPL8).
-func (s *Shell) limit(ctx context.Context, v *Verb) (context.Context, context.CancelFunc) {
+// withTimeout applies the timeout to a whole command or, if it is long, to each of its steps (REPL8).
+func (s *Shell) withTimeout(ctx context.Context, v *Verb) (context.Context, context.CancelFunc) {
 	if s.Options.AdaptTimeout != nil {
 		s.Timeout = s.Options.AdaptTimeout()
 	}
@@ -454,6 +485,7 @@ func (s *Shell) supervise(c *Call) (Result, error) {
 	defer c.Progress.stop()
 	s.Heap.SetNotice(func(text string) { s.Console.Say(format.Gray, "note: "+text) })
 	defer s.Heap.SetNotice(nil)
+
 	ctx, leaves := s.withReceipts(c.Ctx)
 	c.Ctx = ctx
 	r, err := c.run()
@@ -485,6 +517,7 @@ func (s *Shell) fail(cmd string, err error, took time.Duration, fields ...Field)
 	if !ok {
 		e = &message.Error{Code: message.CodeOf(err), Text: err.Error()}
 	}
+
 	if s.Output == "json" {
 		if err := WriteJSON(s.Console, cmd, Result{Failure: e, Fields: fields, line: s.line}, took); err != nil {
 			return
@@ -492,6 +525,7 @@ func (s *Shell) fail(cmd string, err error, took time.Duration, fields ...Field)
 		s.Console.Flush()
 		return
 	}
+
 	s.Console.Flush()
 	switch e.Code {
 	case message.AlreadyFree, message.AlreadyAlive, message.AlreadyDead:
@@ -560,18 +594,37 @@ func (s *Shell) Paint(column, cell string) string {
 	if !s.Console.Colors() {
 		return cell
 	}
-	colour := ""
-	switch {
-	case column == "":
-		colour = format.Bold
-	case column == "state" && (cell == "alive" || cell == "allocated"):
-		colour = format.Green
-	case column == "state" && (cell == "dead"), column == "detector" && cell == "dead", column == "leader" && cell == "none":
-		colour = format.Red
-	case column == "state", column == "detector" && cell == "suspect":
-		colour = format.Yellow
-	default:
+	colour := cellColor(column, cell)
+	if colour == "" {
 		return cell
 	}
 	return colour + cell + format.Reset
+}
+
+// cellColor returns the color for Paint, or "" if the cell has none.
+func cellColor(column, cell string) string {
+	switch column {
+	case "":
+		return format.Bold
+	case "state":
+		switch cell {
+		case "alive", "allocated":
+			return format.Green
+		case "dead":
+			return format.Red
+		}
+		return format.Yellow
+	case "detector":
+		switch cell {
+		case "dead":
+			return format.Red
+		case "suspect":
+			return format.Yellow
+		}
+	case "leader":
+		if cell == "none" {
+			return format.Red
+		}
+	}
+	return ""
 }

@@ -19,10 +19,12 @@ import (
 var startUpVerbs = []string{"set", "alias"}
 
 // startUpFile returns the startup file, and whether the user named it. Only an interactive shell has a default one.
-func startUpFile(interactive bool) (file string, asked bool) {
-	if file, asked = os.LookupEnv("DMALLOC_RC"); asked || !interactive {
-		return file, asked
+func startUpFile(interactive bool) (file string, explicit bool) {
+	file, explicit = os.LookupEnv("DMALLOC_RC")
+	if explicit || !interactive {
+		return file, explicit
 	}
+
 	dir := os.Getenv("XDG_CONFIG_HOME")
 	if !filepath.IsAbs(dir) {
 		home, err := os.UserHomeDir()
@@ -36,12 +38,13 @@ func startUpFile(interactive bool) (file string, asked bool) {
 
 // startUp runs the startup file. It reports an invalid line and continues.
 func (s *Shell) startUp(ctx context.Context, interactive bool) {
-	file, asked := startUpFile(interactive)
+	file, explicit := startUpFile(interactive)
 	if file == "" {
 		return
 	}
+
 	f, err := os.Open(file)
-	if errors.Is(err, fs.ErrNotExist) && !asked {
+	if errors.Is(err, fs.ErrNotExist) && !explicit {
 		return
 	}
 	if err != nil {
@@ -49,6 +52,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 		return
 	}
 	defer f.Close()
+
 	lines := newLines(text.NewReader(f))
 	for n := 1; ; n++ {
 		line, err := lines.next()
@@ -65,6 +69,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 			break
 		}
 	}
+
 	s.applyCommandLine()
 }
 
@@ -83,7 +88,9 @@ func (s *Shell) startUpLine(ctx context.Context, line string) error {
 	if err := cmd.check(); err != nil {
 		return err
 	}
-	_, err = (&Call{Command: cmd, Ctx: ctx, sh: s}).run()
+
+	call := &Call{Command: cmd, Ctx: ctx, sh: s}
+	_, err = call.run()
 	return err
 }
 
@@ -100,5 +107,6 @@ func (s *Shell) applyCommandLine() {
 	if o.Timeout != defaultTimeout && o.AdaptTimeout == nil {
 		s.Timeout = o.Timeout
 	}
-	s.stopOnError, s.Yes = s.stopOnError || o.StopOnError, s.Yes || o.Yes
+	s.stopOnError = s.stopOnError || o.StopOnError
+	s.Yes = s.Yes || o.Yes
 }

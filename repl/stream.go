@@ -19,8 +19,8 @@ type Listing[T any] struct {
 // Stream prints the items that each produces, and returns their number. It prints a table or CSV as they arrive, and collects JSON
 // in a spool (REPL6).
 func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r Result, n int, err error) {
-	var add func(T) error
-	var end func() error
+	var add func(T) error // prints one item
+	var end func() error  // completes the output
 	switch s.Output {
 	case "json":
 		sp := &format.Spool{}
@@ -42,7 +42,11 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 			_, err := sp.Write(format.JSON(x))
 			return err
 		}
-		end = func() error { _, err := io.WriteString(sp, "]"); return err }
+		end = func() error {
+			_, err := io.WriteString(sp, "]")
+			return err
+		}
+
 	case "csv":
 		w := format.NewCSVWriter(s.Console)
 		if err := w.Row(l.Columns...); err != nil {
@@ -51,12 +55,18 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 		r.Printed = true
 		add = func(x T) error { return w.Row(l.Row(x)...) }
 		end = w.Flush
+
 	default:
 		t := &streamedTable{columns: l.Columns, right: l.Right, show: l.Show, sh: s}
 		r.Printed = true
 		add = func(x T) error { return t.add(l.Row(x)) }
-		end = func() error { err := t.end(); s.Console.Flush(); return err }
+		end = func() error {
+			err := t.end()
+			s.Console.Flush()
+			return err
+		}
 	}
+
 	err = each(func(x T) error {
 		if err := add(x); err != nil {
 			return err
@@ -64,8 +74,9 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 		n++
 		return nil
 	})
-	if e := end(); err == nil {
-		err = e
+	endErr := end()
+	if err == nil {
+		err = endErr
 	}
 	if err != nil {
 		return Result{}, n, err
@@ -79,32 +90,32 @@ type streamedTable struct {
 	columns []string
 	right   []bool
 	show    func(column, cell string) string
-	rows    [][]string
-	ws      []int
+	rows    [][]string // the first page, until it is printed
+	widths  []int      // of the columns; nil until then
 }
 
 func (g *streamedTable) add(row []string) error {
 	format.ShowCells(row, g.columns, g.show)
-	if g.ws != nil {
-		return format.WriteRow(g.sh.Console, row, g.ws, g.right)
+	if g.widths != nil {
+		return format.WriteRow(g.sh.Console, row, g.widths, g.right)
 	}
 	g.rows = append(g.rows, row)
 	if len(g.rows) == PageRows {
-		return g.begin()
+		return g.printFirstPage()
 	}
 	return nil
 }
 
-func (g *streamedTable) begin() error {
-	g.ws = format.Widths(g.columns, g.rows)
+func (g *streamedTable) printFirstPage() error {
+	g.widths = format.Widths(g.columns, g.rows)
 	rows := g.rows
 	g.rows = nil
 	return format.WriteTable(g.sh.Console, g.columns, rows, g.right, g.sh.Console.Width(), g.sh.Paint)
 }
 
 func (g *streamedTable) end() error {
-	if g.ws == nil && len(g.rows) > 0 {
-		return g.begin()
+	if g.widths == nil && len(g.rows) > 0 {
+		return g.printFirstPage()
 	}
 	return nil
 }

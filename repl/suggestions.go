@@ -56,7 +56,8 @@ func suggestedCommands(word string, all []Verb) []string {
 	var names []string
 	for i := range all {
 		if !all[i].Destructive {
-			names = append(append(names, all[i].Name), all[i].Aliases...)
+			names = append(names, all[i].Name)
+			names = append(names, all[i].Aliases...)
 		}
 	}
 	return strings.Fields(Nearest(word, names))
@@ -78,7 +79,8 @@ var subcommandSynonyms = map[string]string{"del": "rm", "delete": "rm", "remove"
 
 // suggestSubcommand suggests the subcommand that the first argument may be a misspelling or a synonym of; "" if there is none.
 func (c *Command) suggestSubcommand() string {
-	typed, names := strings.ToLower(c.Args[0].Text), c.Verb.subcommandNames()
+	typed := strings.ToLower(c.Args[0].Text)
+	names := c.Verb.subcommandNames()
 	if slices.Contains(names, subcommandSynonyms[typed]) {
 		typed = subcommandSynonyms[typed]
 	}
@@ -101,10 +103,15 @@ func (s *Shell) ConfirmAbbreviation(c *Call) error {
 
 // SizeHint returns advice to append to an error of `w` if the user seems to have given text without its size, and otherwise "".
 func (c *Command) SizeHint() string {
-	const maxLength, hint = 100, "; to write text, give its size first: "
-	if c.Verb.Name != "w" || len(c.Args) < 2 || c.Args[1].IsNumber() || strings.Contains(c.Args[1].Text, "/") {
+	const maxLength = 100 // longer text is not repeated in the hint
+	const hint = "; to write text, give its size first: "
+	if c.Verb.Name != "w" || len(c.Args) < 2 {
 		return ""
 	}
+	if sizeOrPath := c.Args[1].IsNumber() || strings.Contains(c.Args[1].Text, "/"); sizeOrPath {
+		return ""
+	}
+
 	_, rest, _ := nextWord(strings.TrimLeft(c.rawArgs, Spaces))
 	text := strings.Trim(rest, Spaces)
 	if c.Args[1].Quoted && len(c.Args) == 2 {
@@ -118,12 +125,16 @@ func (c *Command) SizeHint() string {
 
 // Nearest returns the candidate of which word is most likely a typo, or "". One letter in four may be wrong.
 func Nearest(word string, candidates []string) string {
-	best, bestDistance := "", 3
-	if len(word) > 40 {
+	const maxLength, maxDistance = 40, 2
+	if len(word) > maxLength {
 		return ""
 	}
+
+	best, bestDistance := "", maxDistance+1
 	for _, c := range candidates {
-		if d := format.Distance(word, c); d < bestDistance && 4*d <= max(len(word), len(c)) {
+		d := format.Distance(word, c)
+		plausible := 4*d <= max(len(word), len(c))
+		if plausible && d < bestDistance {
 			best, bestDistance = c, d
 		}
 	}

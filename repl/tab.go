@@ -7,7 +7,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// tabHandler completes the common prefix of the candidates, and lists them if there is none.
+// tabHandler completes the common prefix of the candidates. If they have none, it lists them.
 type tabHandler struct {
 	completer completer
 	view      *view
@@ -17,20 +17,23 @@ type tabHandler struct {
 func (o *tabHandler) Do(line []rune, pos int) ([][]rune, int) {
 	var rests [][]rune
 	var typed int
-	if err := CatchPanic(func() error {
+	err := CatchPanic(func() error {
 		before := []rune(watchedLine(string(line[:pos])))
 		rests, typed = o.completer.Do(before, len(before))
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		o.view.above("completion failed: " + format.Escape(err.Error(), false) + "\n")
 		return nil, 0
 	}
+
 	if len(rests) < 2 {
 		return rests, typed
 	}
-	if same := common(rests); len(same) > 0 {
+	if same := commonPrefix(rests); len(same) > 0 {
 		return [][]rune{same}, typed
 	}
+
 	word := string(line[pos-typed : pos])
 	word = word[strings.LastIndexByte(word, '/')+1:] // list files without their directory
 	names := make([]string, len(rests))
@@ -42,8 +45,8 @@ func (o *tabHandler) Do(line []rune, pos int) ([][]rune, int) {
 	return nil, 0
 }
 
-// common returns the longest common prefix.
-func common(texts [][]rune) []rune {
+// commonPrefix returns the longest common prefix.
+func commonPrefix(texts [][]rune) []rune {
 	same := texts[0]
 	for _, t := range texts[1:] {
 		n := 0
@@ -63,6 +66,7 @@ func inColumns(names []string, width int) string {
 	}
 	columns := max(1, (width+1)/wide)
 	rows := (len(names) + columns - 1) / columns
+
 	var b strings.Builder
 	for r := range rows {
 		line := ""

@@ -27,40 +27,51 @@ import (
 //   - readline creates world-readable history files and saves the answers to questions. The shell therefore keeps the
 //     history itself, and only passes the lines on.
 type terminal struct {
-	rl      *readline.Instance
-	in      *input
-	keys    *keyboard
-	view    *view
-	modes   *modes
-	err     io.Writer // of the shell
-	over    func() bool
-	signals chan os.Signal
-	wait    sync.WaitGroup
-	quit    chan struct{}
+	rl         *readline.Instance
+	in         *input
+	keys       *keyboard
+	view       *view
+	modes      *modes
+	err        io.Writer   // of the shell
+	shellEnded func() bool // reports whether the shell's context has ended
+	signals    chan os.Signal
+	wait       sync.WaitGroup
+	quit       chan struct{}
 
 	mu      sync.Mutex // guards what follows
-	past    []string
-	waiting []string // pasted lines that have not run yet
-	dropped []string // lines that were discarded, until takeDiscarded
+	past    []string   // the history, for PageUp and PageDown
+	pasted  []string   // pasted lines that have not run yet
+	dropped []string   // lines that were discarded, until takeDiscarded
 
 	// Only readline's goroutine uses these.
-	typed []rune // the line before PageUp
-	seek  string // the text before the cursor at that time
-	found int    // the line of the history that is shown; -1: none
+	typed    []rune // the line before PageUp
+	seek     string // the text before the cursor at that time
+	recalled int    // the index in past of the line that is shown, or -1
 }
 
 // newTerminal edits lines on the terminal of o.In and o.Out, which are files.
-func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live *nameCache, past []string) (_ *terminal, err error) {
-	t := &terminal{in: in, keys: &keyboard{in: in}, view: newView(o.Out), err: o.Err, found: -1,
-		over: func() bool { return ctx.Err() != nil }, signals: make(chan os.Signal, 4), quit: make(chan struct{})}
+func newTerminal(
+	ctx context.Context, o Options, file *os.File, in *input, names *nameCache, past []string,
+) (_ *terminal, err error) {
+	t := &terminal{
+		in:         in,
+		keys:       &keyboard{in: in},
+		view:       newView(o.Out),
+		err:        o.Err,
+		recalled:   -1,
+		shellEnded: func() bool { return ctx.Err() != nil },
+		signals:    make(chan os.Signal, 4),
+		quit:       make(chan struct{}),
+	}
 	if t.modes, err = newModes(file, o.Out); err != nil {
 		return nil, fmt.Errorf("set up the terminal: %w", err)
 	}
+
 	cfg := &readline.Config{
 		HistoryLimit:           history.MaxLines,
 		DisableAutoSaveHistory: true,
 		HistorySearchFold:      true,
-		AutoComplete:           &tabHandler{completer: completer{cache: live}, view: t.view},
+		AutoComplete:           &tabHandler{completer: completer{cache: names}, view: t.view},
 		Stdin:                  t.keys,
 		Stdout:                 readlineOutput{t.view},
 		Stderr:                 readlineOutput{t.view},
@@ -68,32 +79,36 @@ func newTerminal(ctx context.Context, o Options, file *os.File, in *input, live 
 		FuncGetWidth:           func() int { return max(terminalWidth(o.Out), 20) },
 		FuncMakeRaw:            t.modes.edit,
 		FuncExitRaw:            t.modes.run,
-		FuncOnWidthChanged: func(func()) {
-			signal.Notify(t.signals, syscall.SIGWINCH, syscall.SIGQUIT, syscall.SIGTSTP, syscall.SIGCONT)
-			t.wait.Go(func() {
-				for {
-					select {
-					case <-t.quit:
-						return
-					case s := <-t.signals:
-						t.signalled(s)
-					}
-				}
-			})
-		},
+		FuncOnWidthChanged:     func(func()) { t.watchSignals() }, // replaces readline's own handler for SIGWINCH
 	}
 	cfg.SetListener(t.pressed)
 	if t.rl, err = readline.NewEx(cfg); err != nil {
 		return nil, fmt.Errorf("set up the terminal: %w", err)
 	}
+
 	for _, line := range past {
 		t.Remember(line)
 	}
 	return t, nil
 }
 
-// signalled handles a signal. It restores the terminal before the process stops or dies.
-func (t *terminal) signalled(s os.Signal) {
+// watchSignals starts the goroutine that handles the terminal's signals. Close ends it.
+func (t *terminal) watchSignals() {
+	signal.Notify(t.signals, syscall.SIGWINCH, syscall.SIGQUIT, syscall.SIGTSTP, syscall.SIGCONT)
+	t.wait.Go(func() {
+		for {
+			select {
+			case <-t.quit:
+				return
+			case s := <-t.signals:
+				t.handleSignal(s)
+			}
+		}
+	})
+}
+
+// handleSignal redraws the line after a resize or a continue, and restores the terminal before the process stops or dies.
+func (t *terminal) handleSignal(s os.Signal) {
 	switch s {
 	case syscall.SIGWINCH:
 		t.view.resize()
@@ -105,7 +120,7 @@ func (t *terminal) signalled(s os.Signal) {
 		_ = t.modes.restore()
 		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 	case syscall.SIGCONT:
-		if t.modes.again() {
+		if t.modes.reapply() {
 			t.view.draw()
 		}
 	}
@@ -122,14 +137,16 @@ func (t *terminal) ReadLine() (string, error) {
 		t.leave(line, err)
 		return line, err
 	}
+
 	t.view.erase()
 	t.mu.Lock()
 	for part := range strings.SplitSeq(line, "\n") {
 		if strings.TrimSpace(part) != "" {
-			t.waiting = append(t.waiting, part)
+			t.pasted = append(t.pasted, part)
 		}
 	}
 	t.mu.Unlock()
+
 	if line, ok := t.nextPasted(); ok {
 		t.view.echo(line)
 		return line, nil
@@ -171,7 +188,7 @@ func (t *terminal) leave(line string, why error) {
 	switch {
 	case errors.Is(why, errInterrupted):
 		end = "^C"
-	case errors.Is(why, io.EOF) && !t.over():
+	case errors.Is(why, io.EOF) && !t.shellEnded():
 		end = "exit"
 	}
 	t.view.leave(line, end)
@@ -190,7 +207,8 @@ func (t *terminal) Remember(line string) {
 	_ = t.rl.SaveHistory(line) // without a file it cannot fail
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.past = append(t.past, line); len(t.past) > 2*history.MaxLines {
+	t.past = append(t.past, line)
+	if len(t.past) > 2*history.MaxLines {
 		t.past = append([]string(nil), t.past[history.MaxLines:]...)
 	}
 }
@@ -207,18 +225,18 @@ func (t *terminal) Stderr() io.Writer {
 func (t *terminal) nextPasted() (string, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.waiting) == 0 {
+	if len(t.pasted) == 0 {
 		return "", false
 	}
-	line := t.waiting[0]
-	t.waiting = t.waiting[1:]
+	line := t.pasted[0]
+	t.pasted = t.pasted[1:]
 	return line, true
 }
 
 func (t *terminal) takeDiscarded() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.waiting) > 0 {
+	if len(t.pasted) > 0 {
 		return nil // these were entered first, so they must not set a reference after the dropped lines have unset it
 	}
 	lines := t.dropped
@@ -239,62 +257,75 @@ func (t *terminal) drain() []byte { return append(t.keys.drop(), t.in.Drain()...
 func (t *terminal) drop(typeAhead []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.dropped = slices.Concat(t.dropped, t.waiting, tty.Lines(typeAhead))
-	t.waiting = nil
+	t.dropped = slices.Concat(t.dropped, t.pasted, tty.Lines(typeAhead))
+	t.pasted = nil
 }
 
 // lend restores the terminal's original mode for another program.
 func (t *terminal) lend() (back func()) {
-	t.modes.note(nil)     // signals must not change the mode while the terminal is lent
-	_ = t.modes.restore() // a closed terminal also ends the input
+	t.modes.setCurrent(nil) // signals must not change the mode while the terminal is lent
+	_ = t.modes.restore()   // a closed terminal also ends the input
 	return func() { _ = t.modes.run() }
 }
 
 // pressed is called after readline has handled a key, and implements what readline lacks.
 func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newPos int, changed bool) {
 	old := t.view.last()
+	isBackspace := key == readline.CharBackspace || key == readline.CharCtrlH
 	switch {
 	case key == 0: // editing starts; this call is not on readline's goroutine
 		t.view.draw()
 		return nil, 0, false
 	case key == readline.CharEnter || key == readline.CharCtrlJ:
-		t.found = -1
-		return nil, 0, false // leave draws
+		t.recalled = -1
+		return nil, 0, false // leave draws the line
 	case key == carrier:
-		newLine, newPos = t.act(t.keys.take(), line, pos)
+		newLine, newPos = t.handleEvent(t.keys.take(), line, pos)
 		changed = true
-	case (key == readline.CharBackspace || key == readline.CharCtrlH) && len(line) == len(old.Text)-1:
-		newPos = tty.Before(old.Text, old.Pos) // delete the whole character, including its accents
+	case isBackspace && len(line) == len(old.Text)-1:
+		// readline has deleted one rune. Delete the whole character, including its accents.
+		newPos = tty.Before(old.Text, old.Pos)
 		newPos = max(0, min(newPos, pos))
-		newLine, changed = append(line[:newPos:newPos], line[pos:]...), newPos != pos
+		newLine = append(line[:newPos:newPos], line[pos:]...)
+		changed = newPos != pos
 	default:
 		newLine, newPos = line, pos
 	}
 	if key != carrier {
-		t.found = -1
+		t.recalled = -1
 	}
+
+	// readline moves by runes. If the cursor is now inside a character, move it on in the same direction.
 	for tty.Inside(newLine, newPos) {
 		changed = true
-		if newPos--; newPos+1 > old.Pos { // the cursor moved right
+		movedRight := newPos > old.Pos
+		newPos--
+		if movedRight {
 			newPos = tty.After(newLine, newPos)
 		}
 	}
+
 	searching := t.rl.Operation.IsSearchMode() && key != carrier
 	t.view.edited(newLine, newPos, searching, !t.keys.waiting())
 	return newLine, newPos, changed
 }
 
-// act handles an event for which readline has no key.
-func (t *terminal) act(e tty.Event, line []rune, pos int) ([]rune, int) {
+// handleEvent handles an event for which readline has no key. It returns the new line and cursor position.
+func (t *terminal) handleEvent(e tty.Event, line []rune, pos int) ([]rune, int) {
 	if e.Key != tty.PageUp && e.Key != tty.PageDown {
-		t.found = -1
+		t.recalled = -1
 	}
+
 	switch e.Key {
 	case tty.Text:
 		text := tty.Runes(e.Text)
-		text = text[:min(len(text), max(0, tty.MaxPaste+1-len(line)))] // a longer line is refused anyway
+		space := max(0, tty.MaxPaste+1-len(line)) // a longer line is refused anyway
+		text = text[:min(len(text), space)]
 		out := make([]rune, 0, len(line)+len(text))
-		return append(append(append(out, line[:pos]...), text...), line[pos:]...), pos + len(text)
+		out = append(out, line[:pos]...)
+		out = append(out, text...)
+		out = append(out, line[pos:]...)
+		return out, pos + len(text)
 	case tty.Delete:
 		if pos < len(line) {
 			return append(line[:pos:pos], line[tty.After(line, pos):]...), pos
@@ -331,19 +362,23 @@ func transpose(line []rune, pos int) ([]rune, int) {
 func (t *terminal) recall(line []rune, pos, step int) ([]rune, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.found < 0 {
-		t.typed, t.seek, t.found = append([]rune(nil), line...), tty.String(line[:pos]), len(t.past)
+	if t.recalled < 0 { // a new search
+		t.typed = append([]rune(nil), line...)
+		t.seek = tty.String(line[:pos])
+		t.recalled = len(t.past)
 	}
-	now := tty.String(line)
-	for i := t.found + step; i >= 0 && i < len(t.past); i += step {
-		if strings.HasPrefix(t.past[i], t.seek) && t.past[i] != now {
-			t.found = i
+
+	shown := tty.String(line)
+	for i := t.recalled + step; i >= 0 && i < len(t.past); i += step {
+		if strings.HasPrefix(t.past[i], t.seek) && t.past[i] != shown {
+			t.recalled = i
 			found := []rune(t.past[i])
 			return found, len(found)
 		}
 	}
-	if step > 0 && t.found < len(t.past) { // back to what was typed
-		t.found = len(t.past)
+
+	if step > 0 && t.recalled < len(t.past) { // back to what was typed
+		t.recalled = len(t.past)
 		return append([]rune(nil), t.typed...), len(t.typed)
 	}
 	return line, pos

@@ -44,11 +44,13 @@ func parseNext(line string) (c Command, err error) {
 	return c, err
 }
 
-// afterTrace lists the completions of the word after `trace`. Commands appear once the word has begun, or they would bury the switch.
+// afterTrace lists the completions of the word after `trace`. Commands appear only once the word has begun, because on and off would
+// be hard to find among them.
 func (c *completer) afterTrace(prefix string) []string {
 	words := []string{"on ", "off ", "--last "}
 	if prefix != "" {
-		words = append(words, slices.DeleteFunc(c.candidates("", prefix), func(w string) bool { return w == "on " })...)
+		commands := slices.DeleteFunc(c.candidates("", prefix), func(w string) bool { return w == "on " })
+		words = append(words, commands...)
 	}
 	return words
 }
@@ -63,22 +65,19 @@ func (s *Shell) LastTrace() *atomic.Pointer[trace.Trace] {
 // instead returns the fields for the command's result.
 func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Result, failed bool) []Field) {
 	cluster, ok := s.Options.Heap.(tracer.Cluster)
-	name := cmd.Verb.Name
-	if !ok || s.inTrace || !cmd.traced && (!s.Tracing || name == traceVerb || name == "graph" || name == "watch") { // watch traces each run instead
+	if !ok || !s.shouldTrace(cmd) {
 		return func(Result, bool) []Field { return nil }
 	}
+
 	t := tracer.Start(ctx, cluster, s.traceDialer())
 	heap := s.Heap // `begin` and `commit` replace it
 	heap.SetTrace(t.Observe)
 	s.inTrace = true
+
 	return func(r Result, failed bool) []Field {
 		var quiet time.Duration
-		switch {
-		case failed:
-		case slices.Contains(findTopic("fault injection", groups).commands, name) && name != "faults":
-			quiet = t.ElectionTimeout()
-		case cmd.FullName() == "node add" && s.Options.Interactive: // it returns before the new replicas are promoted
-			quiet = time.Second
+		if !failed {
+			quiet = s.quietPeriod(cmd, t)
 		}
 		if quiet > time.Second {
 			s.Console.Say(format.Gray, "tracing the effects until the cluster is quiet; Ctrl-C ends the trace")
@@ -86,28 +85,63 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 		result := t.Finish(ctx, quiet)
 		heap.SetTrace(nil)
 		s.inTrace = false
-		if result.Command = cmd.FullName(); len(result.Steps) > 0 {
+
+		result.Command = cmd.FullName()
+		if len(result.Steps) > 0 {
 			s.LastTrace().Store(&result)
 		}
 		if s.Output == "json" {
-			events := "events"
-			if slices.ContainsFunc(r.Fields, func(f Field) bool { return f.Name == events }) {
-				events = "trace_events"
-			}
-			fields := traceFields(events, &result)
-			if !r.PrintedJSON {
-				return fields
-			}
-			_ = WriteJSON(s.Console, traceVerb, Result{Fields: fields}, 0) // the console keeps the error
-			return nil
+			return s.reportTraceAsJSON(&result, r)
 		}
 		s.printTrace(&result, cmd.traced, r)
 		return nil
 	}
 }
 
+// shouldTrace reports whether a command gets a trace of its own, because of the prefix `trace` or after `trace on`.
+func (s *Shell) shouldTrace(cmd *Command) bool {
+	if s.inTrace {
+		return false
+	}
+	name := cmd.Verb.Name
+	exempt := name == traceVerb || name == "graph" || name == "watch" // watch traces each run instead
+	return cmd.traced || (s.Tracing && !exempt)
+}
+
+// quietPeriod returns how long the cluster may pause between two effects of a command that has succeeded.
+func (s *Shell) quietPeriod(cmd *Command, t *tracer.Tracer) time.Duration {
+	name := cmd.Verb.Name
+	changesFaults := slices.Contains(findTopic("fault injection", groups).commands, name) && name != "faults"
+	switch {
+	case changesFaults:
+		return t.ElectionTimeout()
+	case cmd.FullName() == "node add" && s.Options.Interactive: // it returns before the new replicas are promoted
+		return time.Second
+	}
+	return 0
+}
+
+// reportTraceAsJSON returns the fields that add a trace to the result r. If the command has already printed its JSON, it prints the
+// trace as a separate object instead.
+func (s *Shell) reportTraceAsJSON(t *trace.Trace, r Result) []Field {
+	events := "events"
+	if slices.ContainsFunc(r.Fields, func(f Field) bool { return f.Name == events }) {
+		events = "trace_events"
+	}
+	fields := traceFields(events, t)
+	if !r.PrintedJSON {
+		return fields
+	}
+	_ = WriteJSON(s.Console, traceVerb, Result{Fields: fields}, 0) // the console keeps the error
+	return nil
+}
+
 func traceFields(events string, t *trace.Trace) []Field {
-	return []Field{{events, format.NonNil(t.Steps)}, {"trace_missing", format.NonNil(t.Missing)}, {"trace_notes", format.NonNil(t.Notes)}}
+	return []Field{
+		{events, format.NonNil(t.Steps)},
+		{"trace_missing", format.NonNil(t.Missing)},
+		{"trace_notes", format.NonNil(t.Notes)},
+	}
 }
 
 // ShowLastTrace is `trace --last`.
@@ -116,7 +150,13 @@ func (s *Shell) ShowLastTrace() (Result, error) {
 	if t == nil {
 		return Result{}, message.Errorf(message.InvalidArgument, "there is no trace to show yet; trace a command first, as in `trace m 100`")
 	}
-	r := Result{Text: t.FullText(s.Console.Width()), Fields: traceFields("events", t), Note: strings.Join(traceNotes(t), "\n"), Columns: []string{"line"}}
+
+	r := Result{
+		Text:    t.FullText(s.Console.Width()),
+		Fields:  traceFields("events", t),
+		Note:    strings.Join(traceNotes(t), "\n"),
+		Columns: []string{"line"},
+	}
 	for line := range strings.Lines(t.FullText(0)) {
 		r.Rows = append(r.Rows, []string{strings.TrimSuffix(line, "\n")})
 	}
@@ -135,13 +175,18 @@ func (s *Shell) summarize(t *trace.Trace, r Result) (summary string, notes []str
 	if !s.Options.Interactive || height == 0 {
 		return "", traceNotes(t)
 	}
+
 	hint := fmt.Sprintf("main steps only; `trace --last` shows all %d lines", len(t.Lines()))
 	if n := len(t.Companies()); n > 1 {
 		hint += fmt.Sprintf(" of %d companies", n)
 	}
 	notes = append(traceNotes(t), hint)
-	below := tty.Fold(strings.TrimSpace(strings.Join(notes, "\n")+"\n"+r.Text+r.Note)+"\n", width)
-	if summary = t.Summary(s.CurrentCompany(), width, max(minRows, height-promptRows-strings.Count(below, "\n"))); summary == "" {
+
+	below := strings.Join(notes, "\n") + "\n" + r.Text + r.Note
+	below = tty.Fold(strings.TrimSpace(below)+"\n", width)
+	freeRows := height - promptRows - strings.Count(below, "\n")
+	summary = t.Summary(s.CurrentCompany(), width, max(minRows, freeRows))
+	if summary == "" {
 		return "", traceNotes(t)
 	}
 	return summary, notes
@@ -156,10 +201,12 @@ func (s *Shell) printTrace(t *trace.Trace, requested bool, r Result) {
 	case len(t.Steps) == 0:
 		s.Console.Say(format.Gray, "no events, apart from polling and heartbeats")
 	case requested && s.Output == "table":
-		_, _ = io.WriteString(s.Console, format.Escape(cmp.Or(summary, t.Text(s.Console.Width())), true))
+		text := cmp.Or(summary, t.Text(s.Console.Width()))
+		_, _ = io.WriteString(s.Console, format.Escape(text, true))
 		s.Console.Flush() // before the notes
 	default:
-		s.Console.Say(format.Gray, strings.TrimSuffix(cmp.Or(summary, t.Text(s.Console.errWidth())), "\n"))
+		text := cmp.Or(summary, t.Text(s.Console.errWidth()))
+		s.Console.Say(format.Gray, strings.TrimSuffix(text, "\n"))
 	}
 	for _, note := range notes {
 		s.Console.Say(format.Gray, note)

@@ -50,7 +50,9 @@ func (b *OpenTx) Do(change bool, f func(Transaction) error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	err := f(b.Transaction)
-	b.Pending = b.Pending || change && err == nil
+	if change && err == nil {
+		b.Pending = true
+	}
 	return err
 }
 
@@ -82,7 +84,8 @@ func inChunks(p []byte, a message.Addr, do func(p []byte, a message.Addr) error)
 		if err := do(p[:n], a); err != nil {
 			return err
 		}
-		p, a = p[n:], a+message.Addr(n)
+		p = p[n:]
+		a = a + message.Addr(n)
 	}
 	return nil
 }
@@ -113,7 +116,8 @@ func (s *Shell) EnterTransaction(c *Call, tx Transaction) error {
 
 // LeaveTransaction makes the following commands use the heap directly again.
 func (s *Shell) LeaveTransaction() {
-	s.Heap, s.Tx = s.Tx.Heap, nil
+	s.Heap = s.Tx.Heap
+	s.Tx = nil
 	s.inTransaction.Store(false)
 }
 
@@ -123,7 +127,7 @@ func (s *Shell) recordFailure(cmd string, err error) {
 	if b == nil || b.Sent || cmd == "commit" || cmd == "begin" {
 		return
 	}
-	b.takePending() // or the next command would be reported as pending
+	b.takePending() // otherwise the next command would be reported as pending
 	b.Crashed = b.Crashed || message.CodeOf(err) == message.Internal
 	if b.Failed == "" {
 		b.Failed = cmp.Or(cmd, "a line with a syntax error")
@@ -148,12 +152,14 @@ func (s *Shell) abortOpenTransaction(ctx context.Context) {
 	if s.Tx == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CleanupTimeout)
 	defer cancel()
 	text := "the transaction was not committed; nothing was changed"
 	if err := s.Tx.Transaction.Abort(ctx); err != nil {
 		text = err.Error()
 	}
+
 	s.LeaveTransaction()
 	s.failed = true
 	s.Console.Flush()
@@ -179,7 +185,9 @@ func (b *OpenTx) TableGet(ctx context.Context, table, key string) (row client.Ta
 	return row, err
 }
 
-func (b *OpenTx) TablePut(ctx context.Context, table, key string, value []byte, ifVersion uint64) (row client.TableRow, err error) {
+func (b *OpenTx) TablePut(
+	ctx context.Context, table, key string, value []byte, ifVersion uint64,
+) (row client.TableRow, err error) {
 	err = b.Within(ctx, true, func(ctx context.Context) error {
 		row, err = b.Heap.TablePut(ctx, table, key, value, ifVersion)
 		return err
@@ -187,7 +195,9 @@ func (b *OpenTx) TablePut(ctx context.Context, table, key string, value []byte, 
 	return row, err
 }
 
-func (b *OpenTx) TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error) {
+func (b *OpenTx) TableScan(
+	ctx context.Context, table string, q client.TableQuery,
+) (rows []client.TableRow, next string, err error) {
 	err = b.Within(ctx, false, func(ctx context.Context) error {
 		rows, next, err = b.Heap.TableScan(ctx, table, q)
 		return err
@@ -211,7 +221,9 @@ func (b *OpenTx) Document(ctx context.Context, name string) (d *client.Document,
 	return d, rev, err
 }
 
-func (b *OpenTx) Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error) {
+func (b *OpenTx) Documents(
+	ctx context.Context, ns, from string, limit int,
+) (rows []client.DocumentRow, next string, err error) {
 	err = b.Within(ctx, false, func(ctx context.Context) error {
 		rows, next, err = b.Heap.Documents(ctx, ns, from, limit)
 		return err

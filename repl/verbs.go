@@ -54,7 +54,9 @@ type Subcommand = struct {
 func (v Verb) With(all []Subcommand) Verb {
 	v.subcommands = all
 	for _, x := range all {
-		v.Forms, v.Each, v.Effects = append(v.Forms, x.Form), append(v.Each, x.Does), append(v.Effects, x.Effect)
+		v.Forms = append(v.Forms, x.Form)
+		v.Each = append(v.Each, x.Does)
+		v.Effects = append(v.Effects, x.Effect)
 	}
 	return v
 }

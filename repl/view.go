@@ -16,12 +16,12 @@ type view struct {
 	out  io.Writer
 	size func() (width, height int)
 
-	mu      sync.Mutex // guards what follows
-	screen  tty.Screen
-	line    tty.Line
-	editing bool
-	found   string // the state of readline's history search
-	hint    func() bool
+	mu          sync.Mutex // guards what follows
+	screen      tty.Screen
+	line        tty.Line
+	editing     bool
+	searchState string      // the state of readline's history search, to be shown below the line
+	hint        func() bool // reports whether hints are shown
 }
 
 func newView(out io.Writer) *view {
@@ -64,7 +64,8 @@ func (v *view) Write(p []byte) (int, error) {
 // shown returns the line with its hint. The lock is held.
 func (v *view) shown() tty.Line {
 	l := v.line
-	if v.hint() && l.Below == "" && len(l.Text) > 0 && len(l.Text) <= history.MaxLength {
+	hintable := l.Below == "" && len(l.Text) > 0 && len(l.Text) <= history.MaxLength
+	if v.hint() && hintable {
 		_ = CatchPanic(func() error { // the line can be edited without a hint
 			line := tty.String(l.Text)
 			l.Hint = hintFor(cmp.Or(watchedLine(line), line))
@@ -92,7 +93,9 @@ func (v *view) begin() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.screen.Width, v.screen.Height = v.size()
-	v.line.Text, v.line.Pos, v.line.Below = nil, 0, ""
+	v.line.Text = nil
+	v.line.Pos = 0
+	v.line.Below = ""
 	v.editing = true
 }
 
@@ -100,11 +103,12 @@ func (v *view) begin() {
 func (v *view) edited(text []rune, pos int, searching, show bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.line.Text, v.line.Pos = append([]rune(nil), text...), pos // readline reuses its buffer
-	if v.found != "" || !searching {
-		v.line.Below = v.found
+	v.line.Text = append([]rune(nil), text...) // readline reuses its buffer
+	v.line.Pos = pos
+	if v.searchState != "" || !searching {
+		v.line.Below = v.searchState
 	}
-	v.found = ""
+	v.searchState = ""
 	if show {
 		v.drawLocked()
 	}
@@ -155,7 +159,8 @@ func (v *view) prompt(prompt string) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	was := v.line.Prompt
-	if v.line.Prompt = prompt; was != prompt {
+	v.line.Prompt = prompt
+	if was != prompt {
 		v.drawLocked()
 	}
 	return was
@@ -182,17 +187,20 @@ func (v *view) resize() {
 type readlineOutput struct{ *view }
 
 func (a readlineOutput) Write(p []byte) (int, error) {
-	_, state, searching := strings.Cut(string(p), "\x1b[J")
+	// During a search, readline erases the rest of the screen, and then prints its state up to an underlined cursor.
+	_, afterErase, erased := strings.Cut(string(p), "\x1b[J")
+	state, _, underlined := strings.Cut(afterErase, "\x1b[4m")
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if state, _, found := strings.Cut(state, "\x1b[4m"); searching && found {
-		failing := strings.HasPrefix(state, "failing ")
+	switch {
+	case erased && underlined:
 		_, word, _ := strings.Cut(state, "-i-search: ")
-		a.found = "search: " + word
-		if failing {
-			a.found = "not found: " + word
+		a.searchState = "search: " + word
+		if strings.HasPrefix(state, "failing ") {
+			a.searchState = "not found: " + word
 		}
-	} else if string(p) == "\a" {
+	case string(p) == "\a":
 		return a.out.Write(p)
 	}
 	return len(p), nil

@@ -30,21 +30,30 @@ type watchRequest struct {
 }
 
 func watchVerb() Verb {
-	return Verb{Name: "watch", NoAbbreviation: true, Forms: []string{"LINE", "[DURATION] [--times COUNT] LINE"}, Run: (*Shell).runWatch, Effects: []Effect{NoChange}, Long: true,
-		Does:     "repeat a command and highlight what changed",
-		More:     "The command runs every 2 seconds, or every DURATION, until you press Ctrl-C. Scripts must pass --times. On a terminal, the output is redrawn in place with the changes highlighted. Otherwise the results are printed one after another; with -o json, each is one object.",
-		Examples: []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"}}
+	return Verb{
+		Name:           "watch",
+		NoAbbreviation: true,
+		Forms:          []string{"LINE", "[DURATION] [--times COUNT] LINE"},
+		Run:            (*Shell).runWatch,
+		Effects:        []Effect{NoChange},
+		Long:           true,
+		Does:           "repeat a command and highlight what changed",
+		More:           "The command runs every 2 seconds, or every DURATION, until you press Ctrl-C. Scripts must pass --times. On a terminal, the output is redrawn in place with the changes highlighted. Otherwise the results are printed one after another; with -o json, each is one object.",
+		Examples:       []string{"watch --times 2 nodes", "watch 500ms --times 3 companies"},
+	}
 }
 
 // parseWatch converts the arguments of `watch`.
 func parseWatch(c *Call) (w watchRequest, err error) {
 	w = watchRequest{interval: defaultWatchInterval, line: strings.TrimLeft(c.Tail, Spaces)}
 	if len(c.Args) > 0 {
-		pace, ok := parseInterval(c.Args[0].Text)
-		if !ok || pace < minWatchInterval || pace > maxTimeout {
-			return w, message.Errorf(message.InvalidArgument, "invalid watch interval %s: expected %v to %v", message.Quote(c.Args[0].Text), minWatchInterval, maxTimeout)
+		text := c.Args[0].Text
+		interval, ok := parseInterval(text)
+		if !ok || interval < minWatchInterval || interval > maxTimeout {
+			return w, message.Errorf(message.InvalidArgument,
+				"invalid watch interval %s: expected %v to %v", message.Quote(text), minWatchInterval, maxTimeout)
 		}
-		w.interval = pace
+		w.interval = interval
 	}
 	if times, ok := c.Option("--times"); ok {
 		if w.times, err = ParseCount(times.Text); err != nil {
@@ -79,7 +88,8 @@ func parseInterval(w string) (time.Duration, bool) {
 		return d, true
 	}
 	seconds, err := strconv.ParseFloat(w, 64)
-	return time.Duration(math.Round(seconds * float64(time.Second))), err == nil && math.Abs(seconds) <= math.MaxInt32
+	valid := err == nil && math.Abs(seconds) <= math.MaxInt32
+	return time.Duration(math.Round(seconds * float64(time.Second))), valid
 }
 
 // runWatch repeats a command. On a terminal it redraws the output in place and highlights changes. Otherwise it prints each result
@@ -94,16 +104,22 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	case w.times == 0 && s.interrupts == nil:
 		return Result{}, c.Usage("watch requires --times in a script, where Ctrl-C cannot stop it")
 	}
+
 	inner := *s
-	inner.history, inner.interrupts, inner.Watching, inner.failed = &history.History{}, nil, true, false
+	inner.history = &history.History{}
+	inner.interrupts = nil
+	inner.Watching = true
+	inner.failed = false
 	if s.Ask != nil {
 		inner.Ask = func(string) (string, error) { return "", nil } // decline every confirmation
 	}
+
 	round := inner.runLine
-	if s.interrupts != nil && s.Output == "table" && !IsDumbTerminal() {
+	redrawInPlace := s.interrupts != nil && s.Output == "table" && !IsDumbTerminal()
+	if redrawInPlace {
 		defer s.Console.endPage()
 		s.Console.takeScreen()
-		d := &watchScreen{sh: s, inner: &inner, rounds: w}
+		d := &watchScreen{sh: s, inner: &inner, request: w}
 		round = d.round
 	} else {
 		s.Console.StopPaging()
@@ -120,7 +136,8 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 
 	s.references = inner.references
 	s.KeepReference() // each run has settled its own
-	s.Receipts, s.NoReceipt = inner.Receipts, inner.NoReceipt
+	s.Receipts = inner.Receipts
+	s.NoReceipt = inner.NoReceipt
 	s.Retry = inner.Retry
 	s.exiting = inner.exiting
 	s.failed = s.failed || inner.failed
@@ -137,32 +154,38 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 // watchScreen draws each run of the command in the same place.
 type watchScreen struct {
 	sh, inner *Shell
-	rounds    watchRequest
-	before    string
-	begun     bool
+	request   watchRequest
+	before    string // the output of the previous run
+	begun     bool   // a run has been drawn
 }
 
+// round runs the command once into a buffer, and redraws the screen with its output.
 func (d *watchScreen) round(ctx context.Context, line string) {
 	var answer bytes.Buffer
 	con := newConsole(&answer, &answer, nil, nil)
 	con.outIsTerminal = true // so that messages follow their result
-	con.Width, con.errWidth = d.sh.Console.Width, d.sh.Console.Width
+	con.Width = d.sh.Console.Width
+	con.errWidth = d.sh.Console.Width
 	con.outColor.Store(d.sh.Console.Colors())
 	con.errColor.Store(d.sh.Console.Colors())
+
 	d.inner.Console = con
 	d.inner.runLine(ctx, line)
 	if ctx.Err() != nil {
 		return // a partial result would replace a complete one
 	}
+
 	now := answer.String()
-	title := fmt.Sprintf("%s  every %v: %s", d.sh.Options.now().Format(time.TimeOnly), d.rounds.interval, format.Escape(line, false))
+	clock := d.sh.Options.now().Format(time.TimeOnly)
+	title := fmt.Sprintf("%s  every %v: %s", clock, d.request.interval, format.Escape(line, false))
 	width, height := terminalSize(d.sh.Options.Out)
-	text := "\x1b[H"
+	text := "\x1b[H" // move the cursor to the top left
 	if !d.begun {
 		text = strings.Repeat("\n", height) + text // scroll the previous contents up
 	}
 	text += frame(title, tty.MarkChanges(d.before, now, d.begun), width, height)
-	d.before, d.begun = now, true
+	d.before = now
+	d.begun = true
 	_, _ = d.sh.Console.Write([]byte(text))
 	d.sh.Console.Flush()
 }
@@ -172,10 +195,10 @@ func frame(title string, lines []string, width, height int) string {
 	width = max(width, 1)
 	var b strings.Builder
 	b.WriteString(tty.Clip(title, width) + "\x1b[K\n")
-	room := height - 3 // the title, the count of omitted lines, and the cursor
+	freeRows := height - 3 // less the title, the count of omitted lines, and the cursor
 	for i, line := range lines {
-		room -= max(1, (tty.Width(line)+width-1)/width)
-		if room < 0 {
+		freeRows -= max(1, (tty.Width(line)+width-1)/width)
+		if freeRows < 0 {
 			fmt.Fprintf(&b, "… %s more\x1b[K\n", format.Count(len(lines)-i, "line"))
 			break
 		}
