@@ -36,20 +36,24 @@ func (w CSVWriter) SpooledRow(cells []string, last *Spool) error {
 	return w.WriteByte('\n')
 }
 
-// base64Cell marks quoted base64 as text if it begins with +.
+// base64Cell writes base64 in double quotes. If the base64 begins with +, which a spreadsheet would take for a formula, it inserts an
+// apostrophe before it.
 type base64Cell struct {
 	w       *bufio.Writer
-	written int // counted up to the first digit
+	written int // bytes so far; counted only up to 2, the opening quote and the first digit
 }
 
 func (c *base64Cell) Write(p []byte) (int, error) {
 	n := 0
-	for ; c.written < 2 && n < len(p); c.written, n = c.written+1, n+1 {
+	for c.written < 2 && n < len(p) {
 		if p[n] == '+' {
 			_ = c.w.WriteByte('\'')
 		}
 		_ = c.w.WriteByte(p[n])
+		c.written++
+		n++
 	}
+
 	rest, err := c.w.Write(p[n:])
 	return n + rest, err
 }

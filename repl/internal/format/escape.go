@@ -28,10 +28,10 @@ func Escape(s string, lines bool) string {
 	if Printable(s, lines) {
 		return s
 	}
+
 	var b strings.Builder
-	for i, w := 0, 0; i < len(s); i += w {
+	for i := 0; i < len(s); {
 		r, n := utf8.DecodeRuneInString(s[i:])
-		w = n
 		switch {
 		case r == utf8.RuneError && n == 1:
 			b.WriteString(hexEscape(s[i : i+1]))
@@ -46,6 +46,7 @@ func Escape(s string, lines bool) string {
 		default:
 			b.WriteString(hexEscape(s[i : i+n]))
 		}
+		i += n
 	}
 	return b.String()
 }
@@ -63,7 +64,8 @@ func hexEscape(s string) string {
 
 // isPrintable reports whether a rune is safe for a terminal.
 func isPrintable(r rune, lines bool) bool {
-	return unicode.IsPrint(r) || lines && (r == '\n' || r == '\t')
+	isLayout := r == '\n' || r == '\t'
+	return unicode.IsPrint(r) || (lines && isLayout)
 }
 
 // Printable reports whether Escape would leave s unchanged.
@@ -99,6 +101,7 @@ func EscapeJSON(line []byte) []byte {
 	if Printable(string(line), false) {
 		return line
 	}
+
 	var b bytes.Buffer
 	for _, r := range string(line) {
 		switch {
@@ -123,6 +126,7 @@ func escapeControls(s string) string {
 	if utf8.ValidString(s) && !strings.ContainsFunc(s, csvtext.IsControl) {
 		return s
 	}
+
 	var b strings.Builder
 	for s != "" {
 		r, n := utf8.DecodeRuneInString(s)

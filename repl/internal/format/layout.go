@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Layout is a table on its way to a terminal. A command whose table may be too wide lists steps that make it narrower
+// Layout is a table that is about to be printed. A command whose table may be too wide lists steps that make it narrower
 // without losing information. Pipes and files have no width, so scripts always get every column.
 type Layout struct {
 	Columns []string
@@ -20,7 +20,8 @@ type Layout struct {
 func (l *Layout) Remove(column string) (cells []string) {
 	j := slices.Index(l.Columns, column)
 	for i, row := range l.Rows {
-		cells, l.Rows[i] = append(cells, row[j]), slices.Concat(row[:j], row[j+1:])
+		cells = append(cells, row[j])
+		l.Rows[i] = slices.Concat(row[:j], row[j+1:])
 	}
 	l.Columns = slices.Concat(l.Columns[:j], l.Columns[j+1:])
 	if j < len(l.Right) {
@@ -64,12 +65,14 @@ func (l *Layout) GroupNodes(format string, values []string) {
 		if v == "" || slices.Index(values, v) < first {
 			continue
 		}
+
 		var ids []string
 		for i, row := range l.Rows {
 			if values[i] == v {
 				ids = append(ids, row[0])
 			}
 		}
+
 		nodes := "nodes " + strings.Join(ids, ",")
 		if len(ids) == 1 {
 			nodes = "node " + ids[0]

@@ -14,33 +14,44 @@ const spoolMemory = 8 << 20
 // Spool buffers output of unknown length, such as the JSON of all allocations, whose line must begin with the command's status.
 // Beyond spoolMemory, it uses an unlinked temporary file (REPL6).
 type Spool struct {
-	buf  bytes.Buffer
-	file *os.File
-	to   *bufio.Writer // buffers the file, because base64 arrives in writes of 1 KiB
+	buf        bytes.Buffer
+	file       *os.File
+	fileWriter *bufio.Writer // buffers the file, because base64 arrives in writes of 1 KiB
 }
 
 // Write adds to the spool.
 func (s *Spool) Write(p []byte) (int, error) {
 	if s.file == nil && s.buf.Len()+len(p) > spoolMemory {
-		f, err := os.CreateTemp("", "dmalloc-answer-*")
-		if err != nil {
+		if err := s.spill(); err != nil {
 			return 0, fmt.Errorf("buffer long output: %w", err)
 		}
-		_ = os.Remove(f.Name()) // the file exists only while it is open
-		s.file, s.to = f, bufio.NewWriterSize(f, 1<<16)
-		if _, err := s.to.Write(s.buf.Bytes()); err != nil {
-			return 0, fmt.Errorf("buffer long output: %w", err)
-		}
-		s.buf = bytes.Buffer{}
 	}
 	if s.file == nil {
 		return s.buf.Write(p)
 	}
-	n, err := s.to.Write(p)
+
+	n, err := s.fileWriter.Write(p)
 	if err != nil {
 		return n, fmt.Errorf("buffer long output: %w", err)
 	}
 	return n, nil
+}
+
+// spill moves the contents from memory to a temporary file.
+func (s *Spool) spill() error {
+	f, err := os.CreateTemp("", "dmalloc-answer-*")
+	if err != nil {
+		return err
+	}
+	_ = os.Remove(f.Name()) // the file exists only while it is open
+
+	s.file = f
+	s.fileWriter = bufio.NewWriterSize(f, 1<<16)
+	if _, err := s.fileWriter.Write(s.buf.Bytes()); err != nil {
+		return err
+	}
+	s.buf = bytes.Buffer{}
+	return nil
 }
 
 // CopyTo copies everything to w.
@@ -49,7 +60,7 @@ func (s *Spool) CopyTo(w io.Writer) error {
 		_, err := w.Write(s.buf.Bytes())
 		return err
 	}
-	if err := s.to.Flush(); err != nil {
+	if err := s.fileWriter.Flush(); err != nil {
 		return fmt.Errorf("buffer long output: %w", err)
 	}
 	if _, err := s.file.Seek(0, io.SeekStart); err != nil {

@@ -19,13 +19,16 @@ const (
 	minColumn   = 16 // a column is not narrowed below this width
 	maxUnbroken = 40 // shorter words, which may be addresses or paths, are never broken
 	indent      = 4  // of a row's continuation lines
+	columnGap   = 2  // spaces between columns
 
 	maxAligned = 256 // columns are padded to this width at most, so that one huge cell does not make every row huge
 )
 
 // WriteTable prints a header and rows, in columns two spaces apart and within width (0 means unlimited). paint may add color to a
 // cell.
-func WriteTable(w io.Writer, columns []string, rows [][]string, right []bool, width int, paint func(column, cell string) string) error {
+func WriteTable(
+	w io.Writer, columns []string, rows [][]string, right []bool, width int, paint func(column, cell string) string,
+) error {
 	safe := make([][]string, len(rows))
 	for i, row := range rows {
 		safe[i] = make([]string, len(row)) // the writer keeps the slices it is given
@@ -34,12 +37,29 @@ func WriteTable(w io.Writer, columns []string, rows [][]string, right []bool, wi
 		}
 	}
 	fit(columns, safe, width)
-	ws := Widths(columns, safe)
+	widths := Widths(columns, safe) // before color is added
+
 	header := make([]string, len(columns))
 	for i, c := range columns {
 		header[i] = paint("", Escape(c, false))
 	}
-	for _, row := range safe {
+	paintRows(columns, safe, paint)
+
+	if Overhang(widths, width) > 0 && len(columns) > 1 {
+		return writeStacked(w, header, safe, widths, right, width)
+	}
+	if hasHugeCell := slices.Max(widths) > max(maxAligned, width); hasHugeCell {
+		for j := range widths {
+			widths[j] = min(widths[j], maxAligned)
+		}
+		return writeStacked(w, header, safe, widths, right, math.MaxInt)
+	}
+	return writeAligned(w, header, safe, right)
+}
+
+// paintRows applies paint to each line of each cell, in place.
+func paintRows(columns []string, rows [][]string, paint func(column, cell string) string) {
+	for _, row := range rows {
 		for j, cell := range row {
 			lines := strings.Split(cell, "\n")
 			for k := range lines {
@@ -50,26 +70,25 @@ func WriteTable(w io.Writer, columns []string, rows [][]string, right []bool, wi
 			row[j] = strings.Join(lines, "\n")
 		}
 	}
-	if Overhang(ws, width) > 0 && len(columns) > 1 {
-		return writeStacked(w, header, safe, ws, right, width)
-	}
-	if slices.Max(ws) > max(maxAligned, width) {
-		for j := range ws {
-			ws[j] = min(ws[j], maxAligned)
-		}
-		return writeStacked(w, header, safe, ws, right, math.MaxInt)
-	}
-	align := make(tw.Alignment, len(columns))
+}
+
+// writeAligned prints a table whose columns fit side by side.
+func writeAligned(w io.Writer, header []string, rows [][]string, right []bool) error {
+	align := make(tw.Alignment, len(header))
 	for i := range align {
 		align[i] = tw.AlignLeft
 		if i < len(right) && right[i] {
 			align[i] = tw.AlignRight
 		}
 	}
+
 	var b bytes.Buffer
+	borderless := tw.Rendition{
+		Borders:  tw.BorderNone,
+		Settings: tw.Settings{Separators: tw.SeparatorsNone, Lines: tw.LinesNone},
+	}
 	t := tablewriter.NewTable(&b,
-		tablewriter.WithRenderer(renderer.NewBlueprint(tw.Rendition{Borders: tw.BorderNone,
-			Settings: tw.Settings{Separators: tw.SeparatorsNone, Lines: tw.LinesNone}})),
+		tablewriter.WithRenderer(renderer.NewBlueprint(borderless)),
 		tablewriter.WithHeaderAutoFormat(tw.Off), // it would write FROM_MS in capitals
 		tablewriter.WithHeaderAutoWrap(tw.WrapNone),
 		tablewriter.WithRowAutoWrap(tw.WrapNone), // fit has broken the lines
@@ -77,12 +96,13 @@ func WriteTable(w io.Writer, columns []string, rows [][]string, right []bool, wi
 		tablewriter.WithAlignment(align),
 		tablewriter.WithPadding(tw.Padding{Right: "  ", Overwrite: true}))
 	t.Header(header)
-	if err := t.Bulk(safe); err != nil {
+	if err := t.Bulk(rows); err != nil {
 		return err
 	}
 	if err := t.Render(); err != nil {
 		return err
 	}
+
 	for line := range strings.Lines(b.String()) {
 		// The writer resets the color once more after the padding of a colored cell, which could then wrap around.
 		line = strings.TrimSuffix(strings.TrimRight(line, " \n"), " "+Reset)
@@ -111,92 +131,123 @@ func Widths(columns []string, rows [][]string) []int {
 
 // fit breaks the cells of the widest columns into lines until all columns together are no wider than width.
 func fit(columns []string, rows [][]string, width int) {
-	floors := make([]int, len(columns))
+	// A column must stay wide enough for its longest word.
+	minWidths := make([]int, len(columns))
 	for j := range columns {
-		floors[j] = minColumn
+		minWidths[j] = minColumn
 		for _, row := range rows {
 			for word := range strings.FieldsFuncSeq(row[j], isGap) {
-				floors[j] = max(floors[j], min(runewidth.StringWidth(word)+1, maxUnbroken))
+				needed := min(runewidth.StringWidth(word)+1, maxUnbroken)
+				minWidths[j] = max(minWidths[j], needed)
 			}
 		}
 	}
+
+	// Each pass narrows the widest column that can still shrink.
 	for range columns {
-		ws := Widths(columns, rows)
-		over, widest := Overhang(ws, width), -1
-		for j, w := range ws {
-			if w > floors[j] && (widest < 0 || w > ws[widest]) {
+		widths := Widths(columns, rows)
+		over := Overhang(widths, width)
+		widest := -1
+		for j, w := range widths {
+			if w > minWidths[j] && (widest < 0 || w > widths[widest]) {
 				widest = j
 			}
 		}
 		if over <= 0 || widest < 0 {
 			return
 		}
-		room := max(floors[widest], ws[widest]-over)
+
+		narrowed := max(minWidths[widest], widths[widest]-over)
 		for _, row := range rows {
-			row[widest] = Wrap(row[widest], room)
+			row[widest] = Wrap(row[widest], narrowed)
 		}
 	}
 }
 
 // Overhang returns by how much the columns exceed width. It is at most 0 if they fit, or if width is 0.
-func Overhang(ws []int, width int) int {
+func Overhang(widths []int, width int) int {
 	if width <= 0 {
 		return 0
 	}
-	over := -2 - width
-	for _, w := range ws {
-		over += w + 2
+	total := -columnGap // there is no gap after the last column
+	for _, w := range widths {
+		total += w + columnGap
 	}
-	return over
+	return total - width
 }
 
 // isGap reports whether a line may break after r.
 func isGap(r rune) bool { return r == ' ' || r == ',' || r == ';' }
 
+// band is a range of columns, from first up to but not including end, that a stacked table prints side by side.
+type band struct{ first, end int }
+
+// indent returns the indentation of the band's lines. Only the first band of a row has none.
+func (b band) indent() int {
+	if b.first == 0 {
+		return 0
+	}
+	return indent
+}
+
+// splitIntoBands divides the columns into bands that fit width. Each has at least one column.
+func splitIntoBands(widths []int, width int) (bands []band) {
+	for first := 0; first < len(widths); {
+		b := band{first: first, end: first + 1}
+		used := widths[first] + columnGap
+		for b.end < len(widths) && used+widths[b.end] <= width-b.indent() {
+			used += widths[b.end] + columnGap
+			b.end++
+		}
+		bands = append(bands, b)
+		first = b.end
+	}
+	return bands
+}
+
+// write prints the cells of a row that belong to the band. It prints as many lines as the tallest of them has.
+func (b band) write(out *strings.Builder, row []string, widths []int, right []bool) {
+	height := 1
+	cellLines := make([][]string, b.end)
+	for j := b.first; j < b.end; j++ {
+		cellLines[j] = strings.Split(row[j], "\n")
+		height = max(height, len(cellLines[j]))
+	}
+
+	for k := range height {
+		line := strings.Repeat(" ", b.indent())
+		for j := b.first; j < b.end; j++ {
+			cell := ""
+			if k < len(cellLines[j]) {
+				cell = cellLines[j][k]
+			}
+			padding := strings.Repeat(" ", max(0, widths[j]-tty.Width(cell)))
+			if j < len(right) && right[j] {
+				cell = padding + cell
+			} else {
+				cell += padding
+			}
+			line += cell + "  "
+		}
+
+		line = strings.TrimRight(line, " ")
+		if line != "" || b.first == 0 { // empty continuation lines are omitted
+			out.WriteString(line + "\n")
+		}
+	}
+}
+
 // writeStacked prints a table whose columns do not fit side by side. Each row continues on indented lines. The cells are already
 // colored, and may have several lines.
-func writeStacked(w io.Writer, header []string, rows [][]string, ws []int, right []bool, width int) error {
-	var floors [][2]int // the range of columns on each line of a row
-	for from := 0; from < len(ws); {
-		to, used := from+1, ws[from]+2
-		for to < len(ws) && used+ws[to] <= width-min(from, 1)*indent {
-			used += ws[to] + 2
-			to++
-		}
-		floors = append(floors, [2]int{from, to})
-		from = to
-	}
-	var b strings.Builder
+func writeStacked(w io.Writer, header []string, rows [][]string, widths []int, right []bool, width int) error {
+	bands := splitIntoBands(widths, width)
+	var out strings.Builder
 	for _, row := range append([][]string{header}, rows...) {
-		for _, f := range floors {
-			height := 1
-			cells := make([][]string, f[1])
-			for j := f[0]; j < f[1]; j++ {
-				cells[j] = strings.Split(row[j], "\n")
-				height = max(height, len(cells[j]))
-			}
-			for k := range height {
-				line := strings.Repeat(" ", min(f[0], 1)*indent)
-				for j := f[0]; j < f[1]; j++ {
-					cell := ""
-					if k < len(cells[j]) {
-						cell = cells[j][k]
-					}
-					gap := strings.Repeat(" ", max(0, ws[j]-tty.Width(cell)))
-					if j < len(right) && right[j] {
-						cell = gap + cell
-					} else {
-						cell += gap
-					}
-					line += cell + "  "
-				}
-				if line = strings.TrimRight(line, " "); line != "" || f[0] == 0 {
-					b.WriteString(line + "\n")
-				}
-			}
+		for _, b := range bands {
+			b.write(&out, row, widths, right)
 		}
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err := io.WriteString(w, out.String())
 	return err
 }
 
@@ -205,24 +256,33 @@ func Wrap(s string, width int) string {
 	if width == 0 {
 		return s
 	}
+
 	var lines []string
 	for s != "" { // only the next line is measured: measuring the rest each time would be quadratic
-		cut, at, used := 0, 0, 0
+		cut := 0  // the end of the last gap that fits, in bytes
+		end := 0  // the end of the last character that fits, in bytes
+		used := 0 // columns
 		for i, r := range s {
 			used += runewidth.RuneWidth(r)
 			if used > width {
 				break
 			}
-			at = i + len(string(r))
+			end = i + len(string(r))
 			if isGap(r) {
-				cut = at
+				cut = end
 			}
 		}
-		if used <= width || len(lines) == 0 && runewidth.StringWidth(s) <= width {
+
+		if used <= width {
 			break
 		}
+		// Combined characters, such as some emoji, are narrower than the sum of their runes.
+		if len(lines) == 0 && runewidth.StringWidth(s) <= width {
+			break
+		}
+
 		if cut == 0 {
-			cut = max(at, 1)
+			cut = max(end, 1)
 		}
 		lines = append(lines, strings.TrimRight(s[:cut], " "))
 		s = s[cut:]
@@ -231,15 +291,16 @@ func Wrap(s string, width int) string {
 }
 
 // WriteRow writes one more row below a table that is already printed, in columns as wide as they were there.
-func WriteRow(w io.Writer, row []string, ws []int, right []bool) error {
+func WriteRow(w io.Writer, row []string, widths []int, right []bool) error {
 	var b strings.Builder
 	for j, cell := range row {
 		cell = Escape(cell, false)
-		gap := strings.Repeat(" ", max(0, min(ws[j], maxAligned)-runewidth.StringWidth(cell)))
+		columnWidth := min(widths[j], maxAligned)
+		padding := strings.Repeat(" ", max(0, columnWidth-runewidth.StringWidth(cell)))
 		if j < len(right) && right[j] {
-			b.WriteString(gap + cell)
+			b.WriteString(padding + cell)
 		} else {
-			b.WriteString(cell + gap)
+			b.WriteString(cell + padding)
 		}
 		b.WriteString("  ")
 	}

@@ -41,7 +41,7 @@ func List[T fmt.Stringer](xs []T) string {
 	return strings.Join(out, ",")
 }
 
-// BlocksText shows blocks as "company 1 on 0,1,2"; several with their sizes.
+// BlocksText shows a block as "company 1 on 0,1,2". If there are several, it also shows their sizes.
 func BlocksText(blocks []message.Block) string { return blocksWith(blocks, message.SizeText) }
 
 func blocksWith(blocks []message.Block, size func(uint64) string) string {
@@ -71,11 +71,11 @@ func Count(n int, thing string) string {
 	return strconv.Itoa(n) + " " + thing
 }
 
-// Map applies name to each element of list.
-func Map[T, S any](list []T, name func(T) S) []S {
+// Map applies f to each element of list.
+func Map[T, S any](list []T, f func(T) S) []S {
 	out := make([]S, len(list))
 	for i, x := range list {
-		out[i] = name(x)
+		out[i] = f(x)
 	}
 	return out
 }
@@ -116,6 +116,7 @@ func Elapsed(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds())
 func CompaniesText(all []message.CompanyID) string {
 	var parts []string
 	for i := 0; i < len(all); {
+		// Three or more consecutive numbers become a range.
 		end := i
 		for end+1 < len(all) && all[end+1] == all[end]+1 {
 			end++
@@ -128,6 +129,7 @@ func CompaniesText(all []message.CompanyID) string {
 		parts = append(parts, fmt.Sprintf("%s to %s", all[i], all[end]))
 		i = end + 1
 	}
+
 	if len(all) == 1 {
 		return "company " + parts[0]
 	}
@@ -157,6 +159,7 @@ func Sizes(text func(uint64) string, of ...string) func(column, cell string) str
 
 // Distance returns the edit distance from a to b, in insertions, deletions, replacements and swaps of adjacent letters.
 func Distance(a, b string) int {
+	// d[i][j] is the distance from a[:i] to b[:j].
 	d := make([][]int, len(a)+1)
 	for i := range d {
 		d[i] = make([]int, len(b)+1)
@@ -165,14 +168,17 @@ func Distance(a, b string) int {
 	for j := range d[0] {
 		d[0][j] = j
 	}
+
 	for i := 1; i <= len(a); i++ {
 		for j := 1; j <= len(b); j++ {
-			same := 1
+			replaceCost := 1
 			if a[i-1] == b[j-1] {
-				same = 0
+				replaceCost = 0
 			}
-			d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, d[i-1][j-1]+same)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+			d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, d[i-1][j-1]+replaceCost)
+
+			swapped := i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]
+			if swapped {
 				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
 			}
 		}

@@ -1,2 +1,2 @@
-// Package history keeps the lines that were typed at the shell, and the file in which they outlive it.
+// Package history keeps the lines that were typed at the shell, and saves them in a file for later sessions.
 package history

@@ -2,6 +2,7 @@ package history
 
 import (
 	"bufio"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,6 +29,7 @@ func Load(file string) (*History, error) {
 	if file == "" || file == os.DevNull {
 		return p, nil
 	}
+
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return p, err
 	}
@@ -39,11 +41,13 @@ func Load(file string) (*History, error) {
 		return p, err
 	}
 	defer f.Close()
-	if err := f.Chmod(0o600); err != nil { // lines hold data
+	if err := f.Chmod(0o600); err != nil { // lines may contain private data
 		return p, err
 	}
+
+	// Of a large file, read only the end.
 	if info, err := f.Stat(); err == nil && info.Size() > maxFileBytes {
-		if _, err := f.Seek(-maxFileBytes, 2); err != nil {
+		if _, err := f.Seek(-maxFileBytes, io.SeekEnd); err != nil {
 			return p, err
 		}
 	}
@@ -54,7 +58,8 @@ func Load(file string) (*History, error) {
 		total++
 		p.Add(sc.Text())
 	}
-	p.file = file
+
+	p.file = file // only now, so that Add has not appended the lines to the file again
 	if total > 2*MaxLines {
 		return p, p.rewrite()
 	}
@@ -73,16 +78,19 @@ func (p *History) rewrite() error {
 // Add appends a line, unless it repeats the previous one or is too long. It reports whether it did.
 func (p *History) Add(line string) bool {
 	line = strings.TrimSpace(line)
-	if line == "" || len(line) > MaxLength || !utf8.ValidString(line) || strings.ContainsAny(line, "\n\r\x00") {
+	savable := len(line) <= MaxLength && utf8.ValidString(line) && !strings.ContainsAny(line, "\n\r\x00")
+	if line == "" || !savable {
 		return false
 	}
 	if n := len(p.Lines); n > 0 && p.Lines[n-1] == line {
 		return false
 	}
+
 	p.Lines = append(p.Lines, line)
 	if len(p.Lines) > MaxLines {
 		p.Lines = append([]string(nil), p.Lines[len(p.Lines)-MaxLines:]...)
 	}
+
 	if p.file != "" {
 		if f, err := os.OpenFile(p.file, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600); err == nil {
 			_, _ = f.WriteString(line + "\n") // a failure to save must not stop the shell

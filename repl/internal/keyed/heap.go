@@ -18,6 +18,7 @@ type Heap interface {
 	ImportTable(ctx context.Context, name string, r io.Reader, o client.ImportOptions) (client.Imported, error)
 }
 
+// heap returns the shell's heap, wrapped in the open transaction if there is one.
 func heap(s *repl.Shell) Heap {
 	h := s.Options.Heap.(Heap)
 	if s.Tx != nil {

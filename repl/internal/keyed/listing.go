@@ -15,16 +15,24 @@ import (
 // only if some table has moved, or leaves out companies that are in use.
 func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.Table) {
 	d := s.QuickDirectory(c)
-	if !slices.ContainsFunc(tables, func(t message.Table) bool { return t.Moves > 0 || d != nil && t.Companies <= balance.PolicyOf(d).InUse }) {
+	unusual := func(t message.Table) bool {
+		if t.Moves > 0 {
+			return true
+		}
+		return d != nil && t.Companies <= balance.PolicyOf(d).InUse
+	}
+	if !slices.ContainsFunc(tables, unusual) {
 		return
 	}
+
 	r.Columns = append(r.Columns, "company:slots", "moving")
 	for i := range tables {
 		p := tables[i].Placement()
-		shares, moving := make([]string, len(p.Companies)), ""
+		shares := make([]string, len(p.Companies))
 		for j, x := range p.Companies {
 			shares[j] = fmt.Sprintf("%s:%d", x.Company, x.Slots)
 		}
+		moving := ""
 		if m := p.Moving; m != nil {
 			moving = fmt.Sprintf("%s from %s to %s", format.Count(m.Slots, "slot"), m.From, m.To)
 		}

@@ -1,10 +1,10 @@
 package keyed
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -17,8 +17,8 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// transferred returns the words for what `kv` or `doc` transfers. It refuses a name that belongs to the other command.
-func transferred(s *repl.Shell, c *repl.Call) (container, row string, err error) {
+// transferNouns returns the nouns for what `kv` or `doc` transfers. It refuses a name that belongs to the other command.
+func transferNouns(s *repl.Shell, c *repl.Call) (container, row string, err error) {
 	name := c.Args[1].Text
 	t := s.QuickTable(c, name)
 	switch {
@@ -32,11 +32,13 @@ func transferred(s *repl.Shell, c *repl.Call) (container, row string, err error)
 	return "namespace", "document", err
 }
 
+// spellOptions rewrites the names of options in a message as the shell spells them.
 func spellOptions(text string) string { return tablefile.SpellOptions(text, "the option --$1") }
 
 // transferError spells the options in an error as the shell does.
 func transferError(c *repl.Call, err error) error {
-	if name := message.Quote(c.Args[1].Text); c.Verb.Name == "doc" && strings.HasPrefix(err.Error(), "table "+name+" does not exist;") {
+	name := message.Quote(c.Args[1].Text)
+	if c.Verb.Name == "doc" && strings.HasPrefix(err.Error(), "table "+name+" does not exist;") {
 		return message.Errorf(message.Missing, "namespace %s does not exist; run `ns ls` to list the namespaces, or `ns add` to create one", name)
 	}
 	return message.Errorf(message.CodeOf(err), "%s", spellOptions(err.Error()))
@@ -62,33 +64,45 @@ func exportFormat(c *repl.Call, file string) (string, error) {
 	return "", nil
 }
 
+// withSnapshot returns a context that reads from the snapshot that w names.
+func withSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (context.Context, error) {
+	if err := s.CheckSnapshotWord(w); err != nil {
+		return nil, err
+	}
+	findCtx, cancel := c.RequestContext()
+	defer cancel()
+	snapshot, err := heap(s).FindSnapshot(findCtx, w.Text)
+	if err != nil {
+		return nil, err
+	}
+
+	reader, err := heap(s).Past(c.Ctx, snapshot.ID)
+	if err != nil {
+		return nil, err
+	}
+	return client.WithPast(c.Ctx, reader), nil
+}
+
 // ExportTable is `kv export` and `doc export`.
 func ExportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	name, file, ctx := c.Args[1].Text, c.Args[2].Text, c.Ctx
-	container, row, err := transferred(s, c)
+	name := c.Args[1].Text
+	file := c.Args[2].Text
+	container, row, err := transferNouns(s, c)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	o := client.ExportOptions{Timeout: s.Timeout, Progress: func(text string) { c.Progress.Set("%s", text) }}
 	if o.Format, err = exportFormat(c, file); err != nil {
 		return repl.Result{}, err
 	}
+	ctx := c.Ctx
 	if w, ok := c.Option("--snapshot"); ok {
-		if err := s.CheckSnapshotWord(w); err != nil {
+		if ctx, err = withSnapshot(s, c, w); err != nil {
 			return repl.Result{}, err
 		}
-		once, cancel := c.RequestContext()
-		defer cancel()
-		x, err := heap(s).FindSnapshot(once, w.Text)
-		if err != nil {
-			return repl.Result{}, err
-		}
-		past, err := heap(s).Past(ctx, x.ID)
-		if err != nil {
-			return repl.Result{}, err
-		}
-		ctx = client.WithPast(ctx, past)
 	}
+
 	var e client.Exported
 	write := func(w io.Writer) (err error) {
 		e, err = heap(s).ExportTable(ctx, name, w, o)
@@ -103,26 +117,43 @@ func ExportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, transferError(c, err)
 	}
+
 	done := fmt.Sprintf("exported %s from %s", format.Count(int(e.Keys), row), name)
 	if piped {
 		s.Console.Say("", done)
 		return repl.Result{Printed: true, PrintedJSON: true}, nil
 	}
-	return repl.Result{Text: fmt.Sprintf("%s to %s (%s)\n", done, format.Escape(file, false), message.RoughSize(e.Bytes)),
-		Fields: []repl.Field{{container, name}, {"file", file}, {"format", e.Format}, {row + "s", e.Keys}, {"bytes", e.Bytes}}}, nil
+	return repl.Result{
+		Text: fmt.Sprintf("%s to %s (%s)\n", done, format.Escape(file, false), message.RoughSize(e.Bytes)),
+		Fields: []repl.Field{
+			{container, name},
+			{"file", file},
+			{"format", e.Format},
+			{row + "s", e.Keys},
+			{"bytes", e.Bytes},
+		},
+	}, nil
 }
 
-// ImportTable is `kv import` and `doc import`.
-func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	name, file := c.Args[1].Text, c.Args[2].Text
-	container, row, err := transferred(s, c)
-	if err != nil {
-		return repl.Result{}, err
+// importOptions converts the options of `kv import` and `doc import`.
+func importOptions(s *repl.Shell, c *repl.Call) client.ImportOptions {
+	option := func(name string) string {
+		w, _ := c.Option(name)
+		return w.Text
 	}
-	option := func(name string) string { w, _ := c.Option(name); return w.Text }
-	o := client.ImportOptions{Create: c.Flag("--create"), Decimal: option("--decimal"), Encoding: option("--encoding"), Expires: option("--expires"),
-		Delimiter: option("--delimiter"), Quote: option("--quote"), Header: option("--header"), Comment: option("--comment"),
-		Timeout: s.Timeout, Progress: func(text string) { c.Progress.Set("%s", text) }}
+	o := client.ImportOptions{
+		Create:    c.Flag("--create"),
+		Decimal:   option("--decimal"),
+		Encoding:  option("--encoding"),
+		Expires:   option("--expires"),
+		Delimiter: option("--delimiter"),
+		Quote:     option("--quote"),
+		Header:    option("--header"),
+		Comment:   option("--comment"),
+		Timeout:   s.Timeout,
+		Progress:  func(text string) { c.Progress.Set("%s", text) },
+	}
+
 	if w, ok := c.Option("--key"); ok {
 		o.Key = strings.Split(w.Text, ",")
 	}
@@ -132,56 +163,95 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Ask != nil && !s.Yes {
 		o.Ask = func(q *client.ImportQuestion) (string, error) { return askAboutFile(s, c, q) }
 	}
-	from, done, err := s.OpenStream(c, file, c.Args[2].Quoted, "the rows", c.FullName()+" "+name+" -")
+	return o
+}
+
+// ImportTable is `kv import` and `doc import`.
+func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name := c.Args[1].Text
+	file := c.Args[2].Text
+	container, row, err := transferNouns(s, c)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	defer done()
-	x, err := heap(s).ImportTable(c.Ctx, name, from, o)
+	o := importOptions(s, c)
+
+	example := c.FullName() + " " + name + " -"
+	in, closeInput, err := s.OpenStream(c, file, c.Args[2].Quoted, "the rows", example)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	defer closeInput()
+	x, err := heap(s).ImportTable(c.Ctx, name, in, o)
 	if err != nil {
 		return repl.Result{}, transferError(c, err)
 	}
-	r := repl.Result{Text: fmt.Sprintf("imported %s into %s\n", format.Count(int(x.Keys), row), name),
-		Fields: []repl.Field{{container, name}, {"file", file}, {row + "s", x.Keys}, {"expired", x.Expired},
-			{"skipped", x.Skipped}, {"converted", x.Converted}}}
+
+	r := repl.Result{
+		Text: fmt.Sprintf("imported %s into %s\n", format.Count(int(x.Keys), row), name),
+		Fields: []repl.Field{
+			{container, name},
+			{"file", file},
+			{row + "s", x.Keys},
+			{"expired", x.Expired},
+			{"skipped", x.Skipped},
+			{"converted", x.Converted},
+		},
+	}
 	if t := x.Created; t != nil {
-		r.Text = format.Escape(fmt.Sprintf("created table %s with key type %s and value type %s", name, t.Key, t.Types[0]), false) + "\n" + r.Text
+		created := fmt.Sprintf("created table %s with key type %s and value type %s", name, t.Key, t.Types[0])
+		r.Text = format.Escape(created, false) + "\n" + r.Text
 		r.Fields = append(r.Fields, repl.Field{"created", t})
 	}
-	r.Fields = append(r.Fields, repl.Field{"replaced", x.Replaced}) // after the released columns of CSV
+	r.Fields = append(r.Fields, repl.Field{"replaced", x.Replaced}) // last, so that the CSV columns of earlier releases keep their places
+
+	// JSON output prints no notes, so it gets their contents as fields.
 	if s.Output == "json" && x.Reading.Format != "" {
 		r.Fields = append(r.Fields, repl.Field{"reading", x.Reading})
 	}
-	if x.Notes = format.Map(x.Notes, spellOptions); s.Output == "json" && len(x.Notes) > 0 { // which prints no notes
+	x.Notes = format.Map(x.Notes, spellOptions)
+	if s.Output == "json" && len(x.Notes) > 0 {
 		r.Fields = append(r.Fields, repl.Field{"notes", x.Notes})
 	}
-	if x.Expired > 0 {
-		x.Notes = append(x.Notes, fmt.Sprintf("skipped %s that had already expired", format.Count(int(x.Expired), "row")))
-	}
-	lines := format.Map(x.Notes, func(note string) string {
-		if strings.HasPrefix(note, "warning: ") {
-			return note
-		}
-		return "note: " + note
-	})
-	if x.Reading.Format != "" && row != "document" {
-		lines = slices.Insert(lines, 0, fmt.Sprintf("read as %s; %s skipped, %s converted", x.Reading, format.Count(int(x.Skipped), "line"), format.Count(int(x.Converted), "cell")))
-	}
-	r.Note = strings.Join(slices.Insert(lines, 0, "replaced "+format.Count(int(x.Replaced), "existing "+row)), "\n")
+	r.Note = importNote(x, row)
 	return r, nil
+}
+
+// importNote describes how a file was read and what the import did. row is the noun for what was imported.
+func importNote(x client.Imported, row string) string {
+	lines := []string{"replaced " + format.Count(int(x.Replaced), "existing "+row)}
+	if x.Reading.Format != "" && row != "document" {
+		skipped := format.Count(int(x.Skipped), "line")
+		converted := format.Count(int(x.Converted), "cell")
+		lines = append(lines, fmt.Sprintf("read as %s; %s skipped, %s converted", x.Reading, skipped, converted))
+	}
+
+	for _, note := range x.Notes {
+		if !strings.HasPrefix(note, "warning: ") {
+			note = "note: " + note
+		}
+		lines = append(lines, note)
+	}
+	if x.Expired > 0 {
+		lines = append(lines, fmt.Sprintf("note: skipped %s that had already expired", format.Count(int(x.Expired), "row")))
+	}
+	return strings.Join(lines, "\n")
 }
 
 // askAboutFile lets the user pick one of the ways to read a file.
 func askAboutFile(s *repl.Shell, c *repl.Call, q *client.ImportQuestion) (string, error) {
 	c.Progress.Pause()
 	defer c.Progress.Resume()
+
 	s.Console.Say(format.Yellow, q.Problem)
 	for i, choice := range q.Choices {
 		s.Console.Say("", fmt.Sprintf("  %d) %s (--%s %s)", i+1, choice.Meaning, q.Option, tablefile.Argument(choice.Value)))
 	}
+
 	for {
 		answer, err := s.Ask("Type a number, or press Enter to cancel: ")
-		if answer = strings.TrimSpace(answer); err != nil || answer == "" {
+		answer = strings.TrimSpace(answer)
+		if err != nil || answer == "" {
 			s.Decline()
 			return "", message.Errorf(message.Canceled, "canceled")
 		}

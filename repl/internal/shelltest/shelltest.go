@@ -21,13 +21,17 @@ type Cluster interface {
 // Run runs a shell on c, and returns its exit status, standard output and standard error.
 func Run(t *testing.T, c Cluster, o repl.Options) (status int, out, err string) {
 	t.Helper()
-	var a, b bytes.Buffer
-	o.Heap, o.Control, o.Out, o.Err = c, c, &a, &b
+	var stdout, stderr bytes.Buffer
+	o.Heap = c
+	o.Control = c
+	o.Out = &stdout
+	o.Err = &stderr
 	if o.In == nil {
 		o.In = strings.NewReader("")
 	}
+
 	status = repl.Run(t.Context(), o)
-	return status, a.String(), b.String()
+	return status, stdout.String(), stderr.String()
 }
 
 // Transcript runs a script, and returns its standard output followed by its standard error.

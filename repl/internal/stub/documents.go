@@ -22,6 +22,30 @@ func (f *Cluster) Documents(_ context.Context, ns, from string, _ int) (rows []c
 	return rows, "", nil
 }
 
+// sampleEvents returns a change feed with at least one event of each kind.
+func sampleEvents() []client.DocumentEvent {
+	milk := client.DocumentEntry{ID: "x1", Sig: "s", Body: json.RawMessage(`{"text":"milk\u001b"}`)}
+	tea := client.DocumentEntry{ID: "x3", Body: json.RawMessage(`{"text":"tea"}`)}
+	document := &client.Document{ID: "a", Entries: []client.DocumentEntry{{ID: "x2"}, {ID: "x1"}, tea}}
+	changes := []client.DocumentChange{
+		{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: "x2"}},
+		{Kind: client.DocumentModify, Entry: milk},
+		{Kind: client.DocumentMove, Entry: client.DocumentEntry{ID: "x3"}},
+		{Kind: client.DocumentInsert, Index: 2, Entry: client.DocumentEntry{ID: "x4", Body: milk.Body}},
+		{Kind: client.DocumentSetNext, Link: "b"},
+		{Kind: client.DocumentSetHead},
+	}
+
+	return []client.DocumentEvent{
+		{Kind: client.DocumentGone, Rev: 3},
+		{Kind: client.DocumentWhole, Rev: 4, Hash: "5", Fresh: true, Document: document},
+		{Kind: client.DocumentChanged, Rev: 5, From: 4, Hash: "6", Changes: changes},
+		{Kind: client.DocumentState, SinceMS: 2100},
+		{Kind: client.DocumentState, Fresh: true},
+		{Kind: client.DocumentGone, Rev: 9},
+	}
+}
+
 // WatchDocuments delivers one event of each kind, and then waits.
 func (f *Cluster) WatchDocuments(ctx context.Context, seen []client.Seen, tell func(client.DocumentEvent) error) error {
 	for _, s := range seen {
@@ -29,17 +53,11 @@ func (f *Cluster) WatchDocuments(ctx context.Context, seen []client.Seen, tell f
 			return message.Errorf(message.Missing, "there is no namespace none")
 		}
 	}
+
 	for _, s := range seen {
-		entry := client.DocumentEntry{ID: "x1", Sig: "s", Body: json.RawMessage(`{"text":"milk\u001b"}`)}
-		for _, e := range []client.DocumentEvent{
-			{Kind: client.DocumentGone, Rev: 3},
-			{Kind: client.DocumentWhole, Rev: 4, Hash: "5", Fresh: true, Document: &client.Document{ID: "a", Entries: []client.DocumentEntry{{ID: "x2"}, {ID: "x1"}, {ID: "x3", Body: json.RawMessage(`{"text":"tea"}`)}}}},
-			{Kind: client.DocumentChanged, Rev: 5, From: 4, Hash: "6", Changes: []client.DocumentChange{
-				{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: "x2"}}, {Kind: client.DocumentModify, Entry: entry}, {Kind: client.DocumentMove, Entry: client.DocumentEntry{ID: "x3"}},
-				{Kind: client.DocumentInsert, Index: 2, Entry: client.DocumentEntry{ID: "x4", Body: entry.Body}}, {Kind: client.DocumentSetNext, Link: "b"}, {Kind: client.DocumentSetHead}}},
-			{Kind: client.DocumentState, SinceMS: 2100}, {Kind: client.DocumentState, Fresh: true}, {Kind: client.DocumentGone, Rev: 9}} {
-			if e.Name = s.Name; e.Kind == client.DocumentState {
-				e.Name = ""
+		for _, e := range sampleEvents() {
+			if e.Kind != client.DocumentState {
+				e.Name = s.Name
 			}
 			if err := tell(e); err != nil {
 				return err
@@ -63,15 +81,20 @@ func (f *Cluster) Document(_ context.Context, name string) (*client.Document, ui
 	if !ok {
 		return nil, 0, message.Errorf(message.Missing, "there is no document %s", name)
 	}
-	return &client.Document{Entries: format.Map(ids, func(id string) client.DocumentEntry { return client.DocumentEntry{ID: id} })}, 1, nil
+	entries := format.Map(ids, func(id string) client.DocumentEntry { return client.DocumentEntry{ID: id} })
+	return &client.Document{Entries: entries}, 1, nil
 }
 
-func (f *Cluster) PutDocument(_ context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
+func (f *Cluster) PutDocument(
+	_ context.Context, name string, d *client.Document, ifVersion uint64,
+) (client.Edited, error) {
 	f.record(ifVersion, "put", name, string(d.AppendJSON(nil, false)))
 	return client.Edited{}, nil
 }
 
-func (f *Cluster) EditDocument(_ context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
+func (f *Cluster) EditDocument(
+	_ context.Context, name string, e *client.DocumentEdit, ifVersion uint64,
+) (client.Edited, error) {
 	for _, c := range e.Changes {
 		f.record(ifVersion, "edit", name, fmt.Sprint(c.Kind, c.Index, c.Link), c.Entry.ID, string(c.Entry.Body))
 	}

@@ -17,18 +17,52 @@ import (
 func (f *Cluster) Picture(context.Context) (client.Picture, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
+
 	one := message.NodeID(1)
-	p := client.Picture{AtMS: 1_766_145_847_500, Cluster: "c0ffee", State: "healthy", Verdict: "healthy: 3 nodes, 1 company, all replicas available", Control: true, Ops: 12, P99US: 300, Mesh: true,
-		Revive: [][]message.NodeID{}, Warnings: []string{}, Links: []picture.Link{}, Faults: []client.Fault{}, Events: []picture.Event{{ID: 1, AtMS: 1_766_145_847_000, Kind: "node", Text: "node 2 is \x1b[31mback"}}}
-	c := picture.Company{ID: 1, Base: message.HeapBase, State: "healthy", Leader: &one, Term: 3, Used: 100, Capacity: 64 << 20, Allocations: 1}
+	p := client.Picture{
+		AtMS:     1_766_145_847_500,
+		Cluster:  "c0ffee",
+		State:    "healthy",
+		Verdict:  "healthy: 3 nodes, 1 company, all replicas available",
+		Control:  true,
+		Ops:      12,
+		P99US:    300,
+		Mesh:     true,
+		Revive:   [][]message.NodeID{},
+		Warnings: []string{},
+		Links:    []picture.Link{},
+		Faults:   []client.Fault{},
+		Events:   []picture.Event{{ID: 1, AtMS: 1_766_145_847_000, Kind: "node", Text: "node 2 is \x1b[31mback"}},
+	}
+	c := picture.Company{
+		ID:          1,
+		Base:        message.HeapBase,
+		State:       "healthy",
+		Leader:      &one,
+		Term:        3,
+		Used:        100,
+		Capacity:    64 << 20,
+		Allocations: 1,
+	}
+
 	for id := range message.NodeID(3) {
-		n := picture.Node{ID: id, State: f.NodeStates[id], Leads: []message.CompanyID{}, Owns: []message.CompanyID{1}, Memory: 200 << 20}
+		n := picture.Node{
+			ID:     id,
+			State:  f.NodeStates[id],
+			Leads:  []message.CompanyID{},
+			Owns:   []message.CompanyID{1},
+			Memory: 200 << 20,
+		}
+		owner := picture.Owner{Node: id, Mark: picture.Owns}
 		if id == 1 {
-			n.Leads, n.KillCosts = []message.CompanyID{1}, "company 1 would lose its majority and be unavailable until an owner returns"
+			n.Leads = []message.CompanyID{1}
+			n.KillCosts = "company 1 would lose its majority and be unavailable until an owner returns"
+			owner.Mark = picture.Leads
 		}
 		p.Nodes = append(p.Nodes, n)
-		c.Owners = append(c.Owners, picture.Owner{Node: id, Mark: map[bool]picture.Mark{true: picture.Leads, false: picture.Owns}[id == 1]})
+		c.Owners = append(c.Owners, owner)
 	}
+
 	p.Companies = append(p.Companies, c)
 	return p, nil
 }
@@ -36,12 +70,19 @@ func (f *Cluster) Picture(context.Context) (client.Picture, error) {
 func (f *Cluster) Status(context.Context) (health.Report, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	v := health.View{Directory: &f.Metadata, Statuses: map[message.NodeID]message.NodeStatus{}, Processes: maps.Clone(f.NodeStates), Faults: f.Injected}
+
+	v := health.View{
+		Directory: &f.Metadata,
+		Statuses:  map[message.NodeID]message.NodeStatus{},
+		Processes: maps.Clone(f.NodeStates),
+		Faults:    f.Injected,
+	}
 	for id, state := range f.NodeStates {
 		if state == "alive" {
-			v.Statuses[id] = message.NodeStatus{ID: id, CaughtUp: true, Replicas: format.Map(f.Metadata.Companies, func(c message.Company) message.ReplicaStatus {
+			replicas := format.Map(f.Metadata.Companies, func(c message.Company) message.ReplicaStatus {
 				return message.ReplicaStatus{Company: c.ID, Leader: new(message.NodeID), Term: 2}
-			})}
+			})
+			v.Statuses[id] = message.NodeStatus{ID: id, CaughtUp: true, Replicas: replicas}
 		}
 	}
 	return health.Evaluate(v), nil
@@ -50,7 +91,10 @@ func (f *Cluster) Status(context.Context) (health.Report, error) {
 func (f *Cluster) Nodes(context.Context) ([]client.Node, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	return format.Map(f.Metadata.Nodes, func(n message.Node) client.Node { return client.Node{ID: n.ID, State: f.NodeStates[n.ID]} }), nil
+	nodes := format.Map(f.Metadata.Nodes, func(n message.Node) client.Node {
+		return client.Node{ID: n.ID, State: f.NodeStates[n.ID]}
+	})
+	return nodes, nil
 }
 
 // Companies have no leader while node 1 is paused.
@@ -66,11 +110,13 @@ func (f *Cluster) Companies(context.Context) ([]client.Company, error) {
 	}), nil
 }
 
-func (f *Cluster) Failover(ctx context.Context, _ message.NodeID, down func(context.Context) error) (client.Failover, error) {
+func (f *Cluster) Failover(
+	ctx context.Context, _ message.NodeID, down func(context.Context) error,
+) (client.Failover, error) {
 	return client.Failover{}, down(ctx)
 }
 
-// setState moves a node from one state to another.
+// setState puts a node into the state to. It fails with code if the node is in the state unless.
 func (f *Cluster) setState(id message.NodeID, to string, code message.Code, unless string) error {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -105,6 +151,7 @@ func (f *Cluster) Return(_ context.Context, id message.NodeID, after time.Durati
 func (f *Cluster) Fault(_ context.Context, words string, duration time.Duration) (client.Fault, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	f.Injected = append(f.Injected, client.Fault{ID: uint64(len(f.Injected) + 1), Fault: words, LeftMS: duration.Milliseconds()})
-	return f.Injected[len(f.Injected)-1], nil
+	fault := client.Fault{ID: uint64(len(f.Injected) + 1), Fault: words, LeftMS: duration.Milliseconds()}
+	f.Injected = append(f.Injected, fault)
+	return fault, nil
 }

@@ -32,7 +32,7 @@ type Cluster struct {
 	*control.Client
 	ApplyTogether struct{} // hides the method, so that the shell does not batch the lines of a script
 	Metadata      message.Directory
-	EntryIDs      map[string][]string // the IDs of their entries
+	EntryIDs      map[string][]string // the IDs of the entries of each document
 
 	Mu             sync.Mutex
 	Calls          []string        // of methods that only record their arguments
@@ -45,23 +45,36 @@ type Cluster struct {
 	Notice         func(string)
 }
 
+// New returns a stub with three nodes and three companies, and no data.
 func New() *Cluster {
-	f := &Cluster{Requests: map[string]bool{}, Allocs: map[message.Addr][]byte{}, NextAddress: message.HeapBase + message.PageSize, RegisterValues: map[uint64][]byte{},
-		NodeStates: map[message.NodeID]string{0: "alive", 1: "alive", 2: "alive"}}
+	f := &Cluster{
+		Requests:       map[string]bool{},
+		Allocs:         map[message.Addr][]byte{},
+		NextAddress:    message.HeapBase + message.PageSize,
+		RegisterValues: map[uint64][]byte{},
+		NodeStates:     map[message.NodeID]string{0: "alive", 1: "alive", 2: "alive"},
+	}
+
 	d := &f.Metadata
-	d.Settings, d.Registers.Replicas = message.Settings{Version: directory.Latest, Nodes: 3, Replicas: 3, Memory: 1 << 30}, 3
+	d.Settings = message.Settings{Version: directory.Latest, Nodes: 3, Replicas: 3, Memory: 1 << 30}
+	d.Registers.Replicas = 3
 	for i := range 3 {
 		d.Nodes = append(d.Nodes, message.Node{ID: message.NodeID(i)})
 		d.Registers.Members = append(d.Registers.Members, message.Member{Node: message.NodeID(i)})
-		d.Companies = append(d.Companies, message.Company{ID: message.CompanyID(i), Owners: []message.Owner{{Node: 0}, {Node: 1}, {Node: 2}}})
+		d.Companies = append(d.Companies, message.Company{
+			ID:     message.CompanyID(i),
+			Owners: []message.Owner{{Node: 0}, {Node: 1}, {Node: 2}},
+		})
 	}
+
 	heap, err := client.New(client.Config{Carrier: refusing{f}, Directory: d.Clone()})
 	if err != nil {
 		panic(err)
 	}
 	launcher := control.New(control.Config{})
 	launcher.SetPipe(func(_ context.Context, m *message.Message) (*message.Message, error) { return f.refuse(m), nil })
-	f.Heap, f.Client = heap, &launcher
+	f.Heap = heap
+	f.Client = &launcher
 	return f
 }
 
@@ -84,6 +97,7 @@ func (f *Cluster) refuse(m *message.Message) *message.Message {
 	return m.Answer(message.Forbidden, "the stub refuses "+m.Op.String())
 }
 
+// record appends a call to Calls, as its words joined by |.
 func (f *Cluster) record(ifVersion uint64, words ...string) {
 	if ifVersion != client.AnyVersion {
 		words = append(words, fmt.Sprintf("if %d", ifVersion))
@@ -105,12 +119,14 @@ func (f *Cluster) MallocWith(ctx context.Context, size uint64, o client.MallocOp
 	if size > 1<<30 {
 		return f.Heap.MallocWith(ctx, size, o)
 	}
+
 	f.Mu.Lock()
 	if o != (client.MallocOptions{}) {
 		f.record(client.AnyVersion, "malloc", o.Name, fmt.Sprint(o.Acks))
 	}
 	a := f.NextAddress
-	f.Allocs[a], f.NextAddress = make([]byte, size), a+message.Addr((size+15)/16*16)
+	f.Allocs[a] = make([]byte, size)
+	f.NextAddress = a + message.Addr((size+15)/16*16)
 	f.Mu.Unlock()
 	return f.Lookup(ctx, a)
 }
@@ -130,7 +146,13 @@ func (f *Cluster) Table(context.Context, message.Addr, int) (all []message.Alloc
 	defer f.Mu.Unlock()
 	for _, a := range slices.Sorted(maps.Keys(f.Allocs)) {
 		size := uint64(len(f.Allocs[a]))
-		all = append(all, message.Allocation{Address: a, Size: size, State: message.Allocated, Blocks: []message.Block{{Address: a, Size: size, Company: 1, Nodes: []message.NodeID{0, 1, 2}}}})
+		block := message.Block{Address: a, Size: size, Company: 1, Nodes: []message.NodeID{0, 1, 2}}
+		all = append(all, message.Allocation{
+			Address: a,
+			Size:    size,
+			State:   message.Allocated,
+			Blocks:  []message.Block{block},
+		})
 	}
 	return all, nil
 }
@@ -190,15 +212,19 @@ func (f *Cluster) Keys(context.Context) ([]byte, error) {
 
 // stubSnapshot returns the only snapshot of a stub. It has an allocation of 100 bytes.
 var stubSnapshot = sync.OnceValues(func() (*image.MemStore, image.Name) {
-	c, m, shelf := company.New(company.Config{ID: 1, Capacity: 1 << 20}), message.New(message.MALLOC), image.NewMemStore()
+	c := company.New(company.Config{ID: 1, Capacity: 1 << 20})
+	m := message.New(message.MALLOC)
 	m.Size = 100
 	c.Apply(1, &message.Batch{Elapsed: 1, Messages: []*message.Message{m}})
-	name, _, err := c.Snapshot().WriteChunks(shelf, new(company.ChunkCache))
-	root := core.Piece(message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1}}, []image.Name{name})
-	if err := errors.Join(err, shelf.Put(root.Name(), root)); err != nil {
+
+	store := image.NewMemStore()
+	name, _, err := c.Snapshot().WriteChunks(store, new(company.ChunkCache))
+	record := message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1}}
+	root := core.Piece(record, []image.Name{name})
+	if err := errors.Join(err, store.Put(root.Name(), root)); err != nil {
 		panic(err)
 	}
-	return shelf, root.Name()
+	return store, root.Name()
 })
 
 func (f *Cluster) FindSnapshot(_ context.Context, begin string) (message.Snapshot, error) {
@@ -211,9 +237,9 @@ func (f *Cluster) Past(context.Context, string) (*client.Past, error) {
 }
 
 func (f *Cluster) SaveSnapshot(_ context.Context, w io.Writer, _, _ string, _ func(string)) (client.SnapFile, error) {
-	shelf, name := stubSnapshot()
+	store, name := stubSnapshot()
 	file := image.NewFileWriter(w, image.Name{}, nil)
-	return client.SnapFile{}, errors.Join(image.Copy(file, shelf, name), file.End())
+	return client.SnapFile{}, errors.Join(image.Copy(file, store, name), file.End())
 }
 
 // Transaction records its writes and its commit.
@@ -240,9 +266,14 @@ func (t *Transaction) Tx(context.Context) (*client.Tx, error) {
 	return nil, message.Errorf(message.Unsupported, "this transaction has no tables")
 }
 
-func (t *Transaction) Abort(context.Context) error { t.over = true; return nil }
-func (t *Transaction) Over() bool                  { return t.over }
+func (t *Transaction) Abort(context.Context) error {
+	t.over = true
+	return nil
+}
 
+func (t *Transaction) Over() bool { return t.over }
+
+// Draw is a repl.Grapher that returns an empty graph.
 func Draw(_ context.Context, view string) (string, error) {
 	return "digraph " + view + " {\n}\n", nil
 }

@@ -15,9 +15,14 @@ import (
 
 // WithTables gives a stub the tables t (any), ints (int) and files (bytes, keyed by content). They store nothing.
 func WithTables(f *Cluster) *Cluster {
-	for _, t := range [][3]string{{"files", "content", "bytes"}, {"ints", "text", "int"}, {"t", "text", "any"}} { // sorted, as in a directory
-		f.Metadata.Tables = append(f.Metadata.Tables, message.Table{Name: t[0], Key: t[1], Types: []json.RawMessage{format.JSON(t[2])}})
+	add := func(name, keyType, valueType string) {
+		table := message.Table{Name: name, Key: keyType, Types: []json.RawMessage{format.JSON(valueType)}}
+		f.Metadata.Tables = append(f.Metadata.Tables, table)
 	}
+	// Tables are sorted by name, as in a directory.
+	add("files", "content", "bytes")
+	add("ints", "text", "int")
+	add("t", "text", "any")
 	return f
 }
 
@@ -26,7 +31,9 @@ func (f *Cluster) MakeTable(_ context.Context, t message.Table) (message.Table, 
 	return t, nil
 }
 
-func (f *Cluster) TablePut(_ context.Context, table, key string, value []byte, ifVersion uint64) (client.TableRow, error) {
+func (f *Cluster) TablePut(
+	_ context.Context, table, key string, value []byte, ifVersion uint64,
+) (client.TableRow, error) {
 	if err := text.CheckJSON(value); err != nil {
 		return client.TableRow{}, err
 	}
@@ -34,17 +41,23 @@ func (f *Cluster) TablePut(_ context.Context, table, key string, value []byte, i
 	return client.TableRow{Key: key}, nil
 }
 
-func (f *Cluster) TablePutTTL(ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration) (client.TableRow, error) {
+func (f *Cluster) TablePutTTL(
+	ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration,
+) (client.TableRow, error) {
 	defer f.record(client.AnyVersion, "ttl", ttl.String())
 	return f.TablePut(ctx, table, key, value, ifVersion)
 }
 
-func (f *Cluster) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (client.TableRow, error) {
+func (f *Cluster) TableLoadTTL(
+	ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration,
+) (client.TableRow, error) {
 	defer f.record(client.AnyVersion, "ttl", ttl.String())
 	return f.TableLoad(ctx, table, key, from, ifVersion)
 }
 
-func (f *Cluster) TableLoad(_ context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error) {
+func (f *Cluster) TableLoad(
+	_ context.Context, table, key string, from io.Reader, ifVersion uint64,
+) (client.TableRow, error) {
 	b, err := io.ReadAll(from)
 	if err == nil && table != "files" {
 		err = text.CheckJSON(b)
@@ -60,7 +73,9 @@ func (f *Cluster) TableRemove(_ context.Context, table, key string, ifVersion ui
 	return nil
 }
 
-func (f *Cluster) TableIncrement(_ context.Context, table, key string, delta int64, _ time.Duration) (client.TableCounter, error) {
+func (f *Cluster) TableIncrement(
+	_ context.Context, table, key string, delta int64, _ time.Duration,
+) (client.TableCounter, error) {
 	f.record(client.AnyVersion, "incr", table, key)
 	return client.TableCounter{Key: key, Value: delta}, nil
 }
@@ -95,16 +110,20 @@ func (f *Cluster) TableSave(_ context.Context, _, key string, _ io.Writer) (clie
 	return client.TableRow{Key: key, Type: 1}, nil
 }
 
-// WatchTable delivers one event of each kind, and then waits. The watch on the table dropped ends with an error instead.
-func (*Cluster) WatchTable(ctx context.Context, table string, _ client.WatchOptions) iter.Seq2[client.TableEvent, error] {
+// WatchTable delivers one event of each kind, and then waits. A watch on the table named "dropped" ends with an error instead.
+func (*Cluster) WatchTable(
+	ctx context.Context, table string, _ client.WatchOptions,
+) iter.Seq2[client.TableEvent, error] {
 	return func(yield func(client.TableEvent, error) bool) {
 		if table == "none" {
 			yield(client.TableEvent{}, message.Errorf(message.Missing, "table none does not exist"))
 			return
 		}
+
+		row := client.TableRow{Key: "=a\x1b", Value: json.RawMessage(`"x"`), Version: 7, Type: 1, Size: 2, LeftMS: 30_000}
 		for _, e := range []client.TableEvent{
 			{Kind: client.WatchReset},
-			{Kind: client.WatchPut, Row: client.TableRow{Key: "=a\x1b", Value: json.RawMessage(`"x"`), Version: 7, Type: 1, Size: 2, LeftMS: 30_000}},
+			{Kind: client.WatchPut, Row: row},
 			{Kind: client.WatchReady},
 			{Kind: client.WatchExpire, Row: client.TableRow{Key: "b", Version: 7}},
 			{Kind: client.WatchRemove, Row: client.TableRow{Key: "c", Version: 8}},
@@ -117,6 +136,7 @@ func (*Cluster) WatchTable(ctx context.Context, table string, _ client.WatchOpti
 				return
 			}
 		}
+
 		if table == "dropped" {
 			yield(client.TableEvent{}, message.Errorf(message.Missing, "the table was dropped"))
 			return

@@ -18,8 +18,8 @@ type follower struct {
 	answered    bool          // it has answered at least once
 	live        bool          // it answered the last request
 	interrupted bool          // it has been recording for only part of the command, and not because it restarted
-	missed      uint64
-	refusal     message.Code // why it will never answer, or Done
+	missed      uint64        // events that the node dropped before they were fetched
+	refusal     message.Code  // why it will never answer, or Done
 
 	direct      Asker // a connection that bypasses the topology; nil if there is none
 	closeDirect func()
@@ -27,23 +27,43 @@ type follower struct {
 
 // poll fetches a node's new events.
 func (t *Tracer) poll(ctx context.Context, f *follower) {
-	for more, batches := f.refusal == message.Done, 0; more && batches < maxBatches; batches++ {
+	if f.refusal != message.Done {
+		return
+	}
+
+	for range maxBatches {
 		sent := t.now()
 		b, err := t.fetch(ctx, f)
 		if err != nil {
-			if code := message.CodeOf(err); code == message.Forbidden || code == message.Unsupported || code == message.InvalidArgument {
+			code := message.CodeOf(err)
+			permanent := code == message.Forbidden || code == message.Unsupported || code == message.InvalidArgument
+			if permanent {
 				f.refusal = code
 			}
 			f.live = false
 			return
 		}
-		if b.SinceUS != f.sinceUS && t.beginUS != 0 && (len(b.Events) == 0 || b.Events[0].Kind != trace.Start) {
+
+		// If the node has begun a new recording during the command, events are missing, unless it has just started.
+		commandBegun := t.beginUS != 0
+		newRecording := b.SinceUS != f.sinceUS
+		restarted := len(b.Events) > 0 && b.Events[0].Kind == trace.Start
+		if commandBegun && newRecording && !restarted {
 			f.interrupted = true
 		}
+
 		f.clock.Observe(sent, b.NowUS, t.now())
-		f.host, f.sinceUS, f.answered, f.live, f.missed, more = b.Host, b.SinceUS, true, true, f.missed+b.Missed, b.More
-		if t.beginUS != 0 {
-			f.events = append(f.events, b.Events[:t.admit(len(b.Events))]...)
+		f.host = b.Host
+		f.sinceUS = b.SinceUS
+		f.answered = true
+		f.live = true
+		f.missed += b.Missed
+		if commandBegun {
+			admitted := t.admit(len(b.Events))
+			f.events = append(f.events, b.Events[:admitted]...)
+		}
+		if !b.More {
+			return
 		}
 	}
 }
@@ -57,15 +77,18 @@ func (t *Tracer) fetch(ctx context.Context, f *follower) (trace.Batch, error) {
 	defer cancel()
 	if f.closeDirect == nil && t.dial != nil && len(t.directory.Settings.Topology) > 0 {
 		if a, closeDirect, err := t.dial(ctx, f.node); err == nil {
-			f.direct, f.closeDirect = a, closeDirect
+			f.direct = a
+			f.closeDirect = closeDirect
 		}
 	}
+
 	var a *message.Message
 	var err error
 	if f.direct != nil {
 		a, err = f.direct.Ask(ctx, f.node, f.cursor.Request(false))
 	}
-	if f.direct == nil || err != nil && ctx.Err() == nil {
+	directFailed := err != nil && ctx.Err() == nil
+	if f.direct == nil || directFailed {
 		a, err = t.cluster.Ask(ctx, f.node, f.cursor.Request(false))
 	}
 	if err != nil {
@@ -76,9 +99,15 @@ func (t *Tracer) fetch(ctx context.Context, f *follower) (trace.Batch, error) {
 
 // lane returns the node's events since the command began, on the shell's time axis.
 func (f *follower) lane(shellHost string, beginUS int64) trace.Lane {
-	offset, uncertainty := f.clock.Offset(f.host != "" && f.host == shellHost)
-	return trace.Lane{Node: f.node, Events: shifted(f.events, offset-beginUS, -uncertainty-1), UncertaintyUS: uncertainty,
-		Live: f.live, SinceUS: f.sinceUS + offset - beginUS}
+	sameHost := f.host != "" && f.host == shellHost
+	offset, uncertainty := f.clock.Offset(sameHost)
+	return trace.Lane{
+		Node:          f.node,
+		Events:        shifted(f.events, offset-beginUS, -uncertainty-1),
+		UncertaintyUS: uncertainty,
+		Live:          f.live,
+		SinceUS:       f.sinceUS + offset - beginUS,
+	}
 }
 
 // gap says which of the node's events are missing, with %s for its name. It returns "" if none are.

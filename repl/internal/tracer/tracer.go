@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	pollInterval   = 50 * time.Millisecond // while the command runs; a node that it kills takes its unfetched events with it
+	pollInterval   = 50 * time.Millisecond // while the command runs; if it kills a node, that node's unfetched events are lost
 	requestTimeout = time.Second
 	// After the command, the slower replicas are still at work. The trace ends when it has not grown for settleInterval and nothing is
 	// pending, or after maxSettle.
@@ -58,6 +58,7 @@ type Tracer struct {
 	total   int                         // events so far
 }
 
+// requestKey matches a reply to its request.
 type requestKey struct {
 	node    message.NodeID
 	company message.CompanyID
@@ -72,6 +73,7 @@ func Start(ctx context.Context, c Cluster, dial Dialer) *Tracer {
 	t.learnNodes(ctx)
 	t.round(ctx, t.nodes)
 	t.beginUS = t.now()
+
 	ctx, cancel := context.WithCancel(ctx)
 	var polling sync.WaitGroup
 	for _, f := range t.nodes {
@@ -82,7 +84,10 @@ func Start(ctx context.Context, c Cluster, dial Dialer) *Tracer {
 			}
 		})
 	}
-	t.stop = func() { cancel(); polling.Wait() }
+	t.stop = func() {
+		cancel()
+		polling.Wait()
+	}
 	return t
 }
 
@@ -98,6 +103,7 @@ func (t *Tracer) learnNodes(ctx context.Context) {
 	} else if t.directory == nil {
 		t.directory = new(message.Directory)
 	}
+
 	for _, n := range t.directory.Present() {
 		if !slices.ContainsFunc(t.nodes, func(f *follower) bool { return f.node == n.ID }) {
 			t.nodes = append(t.nodes, &follower{node: n.ID})
@@ -118,6 +124,7 @@ func (t *Tracer) round(ctx context.Context, nodes []*follower) {
 func (t *Tracer) Observe(x client.Event) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var e trace.Event
 	switch m := x.Message; {
 	case m == nil:
@@ -130,7 +137,8 @@ func (t *Tracer) Observe(x client.Event) {
 		if len(ops) == 0 {
 			return
 		}
-		if t.pending[key] = ops[1:]; len(ops) == 1 {
+		t.pending[key] = ops[1:]
+		if len(ops) == 1 {
 			delete(t.pending, key)
 		}
 		if trace.Routine(ops[0]) {
@@ -142,15 +150,20 @@ func (t *Tracer) Observe(x client.Event) {
 		e = trace.OfRequest(trace.Sent, trace.Shell, m.Target, m)
 		routine := trace.Routine(m.Op)
 		// Replies without an ID are paired by their order, so an anonymous poll must keep its place.
-		if key := (requestKey{m.Target, m.Company, e.ID}); t.total < maxEvents && (!routine || e.ID == 0) {
+		keepsPlace := !routine || e.ID == 0
+		if keepsPlace && t.total < maxEvents {
+			key := requestKey{m.Target, m.Company, e.ID}
 			t.pending[key] = append(t.pending[key], m.Op)
 		}
 		if routine {
 			return
 		}
 	}
-	if t.total++; t.total <= maxEvents {
-		e.Node, e.US = trace.Shell, t.now()
+
+	t.total++
+	if t.total <= maxEvents {
+		e.Node = trace.Shell
+		e.US = t.now()
 		t.shell = append(t.shell, e)
 	}
 }
@@ -159,8 +172,9 @@ func (t *Tracer) Observe(x client.Event) {
 func (t *Tracer) admit(n int) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	space := maxEvents - t.total
 	t.total += n
-	return max(0, min(n, maxEvents-(t.total-n)))
+	return max(0, min(n, space))
 }
 
 // ElectionTimeout returns the shortest time after which a follower of this cluster suspects its leader.
@@ -169,13 +183,21 @@ func (t *Tracer) ElectionTimeout() time.Duration { return t.directory.Settings.E
 // settle polls until the command's effects have ended, or ctx does. The effects of a fault begin only when a timer fires: a heartbeat,
 // or an election timeout, which is randomized up to twice its minimum.
 func (t *Tracer) settle(ctx context.Context, quiet time.Duration) trace.Trace {
-	result, begin := t.build(), time.Now()
-	for calm := begin.Add(3 * quiet); time.Since(begin) < maxSettle+3*quiet && wait.Sleep(ctx, settleInterval); {
-		t.round(context.WithoutCancel(ctx), slices.DeleteFunc(slices.Clone(t.nodes), func(f *follower) bool { return !f.live }))
-		steps := len(result.Steps)
-		if result = t.build(); len(result.Steps) != steps {
-			calm = time.Now().Add(2 * quiet)
-		} else if !result.Pending && !time.Now().Before(calm) {
+	result := t.build()
+	begin := time.Now()
+	earliestEnd := begin.Add(3 * quiet)
+	for time.Since(begin) < maxSettle+3*quiet {
+		if !wait.Sleep(ctx, settleInterval) {
+			break
+		}
+		live := slices.DeleteFunc(slices.Clone(t.nodes), func(f *follower) bool { return !f.live })
+		t.round(context.WithoutCancel(ctx), live)
+
+		stepsBefore := len(result.Steps)
+		result = t.build()
+		if len(result.Steps) != stepsBefore {
+			earliestEnd = time.Now().Add(2 * quiet)
+		} else if !result.Pending && !time.Now().Before(earliestEnd) {
 			break
 		}
 	}
@@ -190,24 +212,28 @@ func (t *Tracer) Finish(ctx context.Context, quiet time.Duration) trace.Trace {
 	t.learnNodes(context.WithoutCancel(ctx))
 	t.round(context.WithoutCancel(ctx), t.nodes)
 	result := t.settle(ctx, quiet)
-	gaps := map[string][]string{}
+
+	gaps := map[string][]string{} // names of nodes, by the reason why their events are missing
 	for _, f := range t.nodes {
 		if f.closeDirect != nil {
 			f.closeDirect()
 		}
 		if why := f.gap(); why != "" {
-			result.Missing, gaps[why] = append(result.Missing, f.node), append(gaps[why], trace.Name(f.node))
+			result.Missing = append(result.Missing, f.node)
+			gaps[why] = append(gaps[why], trace.Name(f.node))
 		}
 	}
+
 	for _, why := range slices.Sorted(maps.Keys(gaps)) {
 		result.Notes = append(result.Notes, fmt.Sprintf(why, strings.Join(gaps[why], ", ")))
 	}
-	if t.admit(1) == 0 {
+	if full := t.admit(1) == 0; full {
 		result.Notes = append(result.Notes, fmt.Sprintf("the trace ends early, at its limit of %d events; trace a shorter command, or a less busy cluster", maxEvents))
 	}
 	return result
 }
 
+// build merges the events collected so far into a trace.
 func (t *Tracer) build() trace.Trace {
 	t.mu.Lock()
 	lanes := []trace.Lane{{Node: trace.Shell, Events: shifted(t.shell, -t.beginUS, 0)}}
@@ -221,7 +247,8 @@ func (t *Tracer) build() trace.Trace {
 // shifted returns a copy of events with offset added to their times, without those that are then earlier than from.
 func shifted(events []trace.Event, offset, from int64) (out []trace.Event) {
 	for _, e := range events {
-		if e.US += offset; e.US >= from {
+		e.US += offset
+		if e.US >= from {
 			out = append(out, e)
 		}
 	}

@@ -46,12 +46,15 @@ func Read(name, subject string, maxSize int64) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	data, err := io.ReadAll(io.LimitReader(f, maxSize+1)) // the file may be growing
 	if err != nil {
 		return nil, Error("read", name, err)
 	}
 	if int64(len(data)) > maxSize {
-		return nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the limit for %s; nothing was changed", message.Quote(name), message.SizeText(uint64(maxSize)), subject)
+		limit := message.SizeText(uint64(maxSize))
+		return nil, message.Errorf(message.InvalidArgument,
+			"%s is larger than %s, the limit for %s; nothing was changed", message.Quote(name), limit, subject)
 	}
 	return data, nil
 }
@@ -82,7 +85,7 @@ func checkRegular(doing, name string, info os.FileInfo) error {
 // ReplaceWithMode replaces a file atomically (REPL5), by writing a temporary file in the same directory and renaming it. It follows
 // symbolic links. An existing file keeps its permissions, unless mode is privateMode.
 func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) error {
-	keep := false
+	keepMode := false
 	if info, err := os.Stat(name); err == nil {
 		if err := checkRegular("write", name, info); err != nil {
 			return err
@@ -90,17 +93,21 @@ func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) 
 		if real, err := filepath.EvalSymlinks(name); err == nil {
 			name = real
 		}
-		if keep = mode != privateMode; keep {
+		keepMode = mode != privateMode
+		if keepMode {
 			mode = info.Mode().Perm()
 		}
 	}
+
 	f, err := createBeside(name, mode)
 	if err != nil {
 		return Error("write", name, err)
 	}
+
 	var writeErr error // already worded for the user
-	err = atomicfile.Replace(name, f.Name(), f, atomicfile.Options{Remove: os.Remove, NoSync: true}, func(io.Writer) error {
-		if keep {
+	options := atomicfile.Options{Remove: os.Remove, NoSync: true}
+	err = atomicfile.Replace(name, f.Name(), f, options, func(io.Writer) error {
+		if keepMode { // undo the umask
 			if err := f.Chmod(mode); err != nil {
 				return err
 			}
@@ -145,10 +152,12 @@ func ReplacePrivate(name string, write func(io.Writer) error) error {
 
 // createBeside creates a temporary file in the directory of name. The umask applies to mode.
 func createBeside(name string, mode os.FileMode) (*os.File, error) {
+	const maxRetries = 100
 	for i := 0; ; i++ {
-		beside := filepath.Join(filepath.Dir(name), fmt.Sprintf(".%.100s.%d-%d.tmp", filepath.Base(name), os.Getpid(), i))
+		base := fmt.Sprintf(".%.100s.%d-%d.tmp", filepath.Base(name), os.Getpid(), i)
+		beside := filepath.Join(filepath.Dir(name), base)
 		f, err := os.OpenFile(beside, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-		if !errors.Is(err, os.ErrExist) || i == 100 {
+		if !errors.Is(err, os.ErrExist) || i == maxRetries {
 			return f, err
 		}
 	}
@@ -161,7 +170,9 @@ func ReplaceSynced(name string, write func(io.Writer) error) error {
 		if err == nil {
 			err = f.Sync()
 		}
-		if path := new(os.PathError); errors.As(err, &path) && path.Path == f.Name() {
+
+		// An error about the temporary file is reported under the name that the user gave.
+		if pathErr, ok := errors.AsType[*os.PathError](err); ok && pathErr.Path == f.Name() {
 			return Error("write", name, err)
 		}
 		return err
