@@ -11,54 +11,103 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// faultVerbs returns the commands that inject and heal faults. Package faults parses their arguments later, where the number of nodes
-// is known.
+// faultVerbs returns the commands that inject and heal faults. Package internal/core/faults parses their arguments later, where the
+// number of nodes is known.
 func faultVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "partition", Forms: []string{"GROUPS [--for DURATION] [--yes]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
+		{
+			Name:     "partition",
+			Forms:    []string{"GROUPS [--for DURATION] [--yes]"},
+			Run:      injectFault,
+			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "cut the network between groups of nodes",
 			More:     "All messages between different groups are dropped. A single group is cut off from all other nodes. With several groups, nodes that are not listed keep all their links. A>B is a one-way partition, which drops only the messages from A to B. " + confirmationHelp + networkFaultHelp,
-			Examples: []string{"partition 0", "partition 0,1|2", "partition 0>1", "partition 0|1|2 --for 5s"}},
-		{Name: "slow", Forms: []string{"A B DURATION [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
+			Examples: []string{"partition 0", "partition 0,1|2", "partition 0>1", "partition 0|1|2 --for 5s"},
+		},
+		{
+			Name:     "slow",
+			Forms:    []string{"A B DURATION [--for DURATION]"},
+			Run:      injectFault,
+			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "delay messages between two nodes, both ways",
 			More:     networkFaultHelp,
-			Examples: []string{"slow 0 1 50ms", "slow 0 1 50ms --for 5s"}},
-		{Name: "drop", Forms: []string{"A B PERCENT [--for DURATION] [--yes]", "replies ID SHARE [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
-			Does: "drop messages between nodes, or replies to clients",
+			Examples: []string{"slow 0 1 50ms", "slow 0 1 50ms --for 5s"},
+		},
+		{
+			Name:    "drop",
+			Forms:   []string{"A B PERCENT [--for DURATION] [--yes]", "replies ID SHARE [--for DURATION]"},
+			Run:     injectFault,
+			Effects: []repl.Effect{repl.NoChange},
+			Does:    "drop messages between nodes, or replies to clients",
 			Each: []string{
 				"drop a percentage of messages between two nodes",
 				"drop a percentage of a node's replies to clients",
 			},
 			More:     "Messages between two nodes are dropped in both directions. " + confirmationHelp + networkFaultHelp + " `drop replies` affects clients instead: the node applies each requested change, but does not send the reply (over HTTP, it closes the connection). Reads, and commands that inject or heal faults, still get replies.",
-			Examples: []string{"drop 0 1 10%", "drop 0 1 100% --for 5s", "drop replies 2 30% --for 5s"}},
-		{Name: "disk", Destructive: true, Forms: []string{"full ID [--for DURATION]", "slow ID DURATION [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
-			Does: "simulate a full or slow disk on a node",
+			Examples: []string{"drop 0 1 10%", "drop 0 1 100% --for 5s", "drop replies 2 30% --for 5s"},
+		},
+		{
+			Name:        "disk",
+			Destructive: true,
+			Forms:       []string{"full ID [--for DURATION]", "slow ID DURATION [--for DURATION]"},
+			Run:         injectFault,
+			Effects:     []repl.Effect{repl.NoChange},
+			Does:        "simulate a full or slow disk on a node",
 			Each: []string{
 				"simulate a full disk, which stops the node",
 				"delay every fsync on a node",
 			},
 			More:     "A node exits when its disk is full, and cannot be restarted until you run `heal`. " + onlyWithDrills,
-			Examples: []string{"disk full 2", "disk slow 2 100ms", "disk slow 2 100ms --for 5s"}},
-		{Name: "clock", Forms: []string{"ID OFFSET [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
+			Examples: []string{"disk full 2", "disk slow 2 100ms", "disk slow 2 100ms --for 5s"},
+		},
+		{
+			Name:     "clock",
+			Forms:    []string{"ID OFFSET [--for DURATION]"},
+			Run:      injectFault,
+			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "skew a node's clock",
 			More:     "The offset does not affect timeouts or elections. It affects the election times shown by `leaders`, the age of unfinished transactions, and the clocks of the companies that the node leads. A company uses its clock to expire its records of old clients and old frees.",
-			Examples: []string{"clock 2 +2s", "clock 2 -500ms --for 5s"}},
-		{Name: "lie", Forms: []string{"ID LIE [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange}, NoAbbreviation: true,
-			Does:     "make a node return false register values",
-			More:     "This is a Byzantine fault with four modes. old: the node acknowledges writes, but returns the previous value. other: it returns a value that was never written. silent: it does not reply. split: it alternates between a false value, an old value and the correct value. Signed registers (`up --registers signed`) tolerate the fault, and `status` identifies the faulty node. Plain registers accept the false value, and keep it after `heal`. The node's companies are not affected. " + onlyWithDrills,
-			Examples: []string{"lie 2 silent --for 1s"}},
-		{Name: "corrupt", Destructive: true, Forms: []string{"ID [--seed NUMBER] [--yes]"}, Run: corrupt, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does:     "flip bits in the files of a dead node",
-			More:     "The command lists the bits that it flipped. The node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same files. An interactive shell asks for confirmation. " + onlyWithDrills,
-			Examples: []string{"corrupt 2", "corrupt 2 --seed 7"}},
-		{Name: "faults", Forms: []string{""}, Run: listFaults, Effects: []repl.Effect{repl.NoChange},
+			Examples: []string{"clock 2 +2s", "clock 2 -500ms --for 5s"},
+		},
+		{
+			Name:           "lie",
+			Forms:          []string{"ID LIE [--for DURATION]"},
+			Run:            injectFault,
+			Effects:        []repl.Effect{repl.NoChange},
+			NoAbbreviation: true,
+			Does:           "make a node return false register values",
+			More:           "This is a Byzantine fault with four modes. old: the node acknowledges writes, but returns the previous value. other: it returns a value that was never written. silent: it does not reply. split: it alternates between a false value, an old value and the correct value. Signed registers (`up --registers signed`) tolerate the fault, and `status` identifies the faulty node. Plain registers accept the false value, and keep it after `heal`. The node's companies are not affected. " + onlyWithDrills,
+			Examples:       []string{"lie 2 silent --for 1s"},
+		},
+		{
+			Name:        "corrupt",
+			Destructive: true,
+			Forms:       []string{"ID [--seed NUMBER] [--yes]"},
+			Run:         corrupt,
+			Effects:     []repl.Effect{repl.NoChange},
+			Long:        true,
+			Does:        "flip bits in the files of a dead node",
+			More:        "The command lists the bits that it flipped. The node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same files. An interactive shell asks for confirmation. " + onlyWithDrills,
+			Examples:    []string{"corrupt 2", "corrupt 2 --seed 7"},
+		},
+		{
+			Name:     "faults",
+			Forms:    []string{""},
+			Run:      listFaults,
+			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "list active faults and their remaining time",
 			More:     "Killed and paused nodes are also listed, but have no fault number. Use `revive` or `resume` to bring them back.",
-			Examples: []string{"faults"}},
-		{Name: "heal", Forms: []string{"[FAULT]", "disk [" + diskKinds + "]"}, Run: heal, Effects: []repl.Effect{repl.NoChange},
+			Examples: []string{"faults"},
+		},
+		{
+			Name:     "heal",
+			Forms:    []string{"[FAULT]", "disk [" + diskKinds + "]"},
+			Run:      heal,
+			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "remove all faults, or select by number or kind",
 			More:     "`heal` does not restart killed nodes (use `revive`), resume paused nodes (use `resume`) or repair corrupted files.",
-			Examples: []string{"heal", "heal 3", "heal partition", "heal disk full"}},
+			Examples: []string{"heal", "heal 3", "heal partition", "heal disk full"},
+		},
 	}
 }
 
@@ -81,23 +130,31 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := s.ConfirmAbbreviation(c); err != nil {
 		return repl.Result{}, err
 	}
+
 	fault := c.Verb.Name + " " + strings.Join(words, " ")
 	if c.Verb.Name == "partition" || c.Verb.Name == "drop" {
 		// CutCosts names the companies that would lose their majority with this fault.
-		if lost := s.CostOf(c, func(r health.Report) string { return r.CutCosts(fault) }); lost != "" {
+		lost := s.CostOf(c, func(r health.Report) string { return r.CutCosts(fault) })
+		if lost != "" {
 			if err := s.Confirm(c, "With this fault, "+lost+"."); err != nil {
 				return repl.Result{}, err
 			}
 		}
 	}
+
 	f, err := s.Options.Control.Fault(c.Ctx, fault, duration)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if c.Verb.Name != "slow" && c.Verb.Name != "lie" && c.Verb.Name != "clock" { // the others can take a node down
+	keepsNodesUp := c.Verb.Name == "slow" || c.Verb.Name == "lie" || c.Verb.Name == "clock"
+	if !keepsNodesUp {
 		s.WatchReplacements()
 	}
-	r := repl.Result{Text: fmt.Sprintf("fault %d: %s%s\n", f.ID, f.Fault, format.TimeLeft(f)), Fields: []repl.Field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}}}
+
+	r := repl.Result{
+		Text:   fmt.Sprintf("fault %d: %s%s\n", f.ID, f.Fault, format.TimeLeft(f)),
+		Fields: []repl.Field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}},
+	}
 	if f.LeftMS > 0 {
 		r.Fields = append(r.Fields, repl.Field{"left_ms", f.LeftMS})
 	}
@@ -109,6 +166,7 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
+// listFaults is `faults`.
 func listFaults(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Options.Control == nil {
 		return repl.Result{}, repl.NoLauncher("list or heal the faults of")
@@ -122,6 +180,7 @@ func listFaults(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
+// heal removes the faults that the arguments select, or all of them.
 func heal(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Options.Control == nil {
 		return repl.Result{}, repl.NoLauncher("heal")
@@ -134,12 +193,13 @@ func heal(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	r := faultTable("healed", ended)
 	r.Empty = "nothing to heal"
 	for _, f := range ended {
 		r.Text += fmt.Sprintf("ended fault %d: %s\n", f.ID, f.Fault)
 	}
-	if len(words) == 0 || words[0] == "all" {
+	if healedAll := len(words) == 0 || words[0] == "all"; healedAll {
 		if left, err := s.Options.Control.Faults(c.Ctx); err == nil && len(left) > 0 { // the note is optional
 			r.Note = "still active: " + health.DescribeFaults(left, nil)
 		}
@@ -149,7 +209,11 @@ func heal(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // faultTable lists faults. name is their JSON field.
 func faultTable(name string, all []client.Fault) repl.Result {
-	r := repl.Result{Fields: []repl.Field{{name, format.NonNil(all)}}, Columns: []string{"id", "fault", "left_ms"}, Right: []bool{true, false, true}}
+	r := repl.Result{
+		Fields:  []repl.Field{{name, format.NonNil(all)}},
+		Columns: []string{"id", "fault", "left_ms"},
+		Right:   []bool{true, false, true},
+	}
 	for _, f := range all {
 		left := ""
 		if f.LeftMS > 0 {
@@ -181,6 +245,7 @@ func checkDown(s *repl.Shell, c *repl.Call, id message.NodeID) error {
 	return nil
 }
 
+// corrupt has the launcher flip bits in the files of a dead node.
 func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	id, err := repl.ParseNode(c.Args[0].Text)
 	if err != nil {
@@ -188,10 +253,12 @@ func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	seed := uint64(0)
 	if w, ok := c.Option("--seed"); ok {
-		if seed, err = message.ParseNumber(w.Text); err != nil || seed == 0 {
+		seed, err = message.ParseNumber(w.Text)
+		if err != nil || seed == 0 {
 			return repl.Result{}, message.Errorf(message.InvalidArgument, "invalid seed %s: expected a positive integer", message.Quote(w.Text))
 		}
 	}
+
 	if s.Options.Control == nil {
 		return repl.Result{}, repl.NoLauncher("corrupt the files of")
 	}
@@ -201,14 +268,20 @@ func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := s.Confirm(c, "This will corrupt the files of node "+id.String()+"."); err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	d, err := s.Options.Control.Corrupt(ctx, id, seed)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Fields: []repl.Field{{"node", id}, {"seed", d.Seed}, {"flips", format.NonNil(d.Flips)}}, Columns: []string{"file", "offset", "bit"}, Right: []bool{false, true, true},
-		Note: fmt.Sprintf("flipped %s in the files of node %s (seed %d)", format.Count(len(d.Flips), "bit"), id, d.Seed)}
+
+	r := repl.Result{
+		Fields:  []repl.Field{{"node", id}, {"seed", d.Seed}, {"flips", format.NonNil(d.Flips)}},
+		Columns: []string{"file", "offset", "bit"},
+		Right:   []bool{false, true, true},
+		Note:    fmt.Sprintf("flipped %s in the files of node %s (seed %d)", format.Count(len(d.Flips), "bit"), id, d.Seed),
+	}
 	for _, f := range d.Flips {
 		r.Rows = append(r.Rows, []string{f.File, format.Plain(f.Offset), format.Plain(f.Bit)})
 	}

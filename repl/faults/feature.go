@@ -11,9 +11,13 @@ import (
 // Feature describes the commands of this package to the shell.
 func Feature() repl.Feature {
 	return repl.Feature{
-		Verbs:    faultVerbs(),
-		Groups:   map[string][]string{"fault injection": {"partition", "slow", "drop", "disk", "clock", "lie", "corrupt", "faults", "heal"}},
-		Complete: map[string]func(repl.Completion) []string{"LIE": func(repl.Completion) []string { return faults.Lies() }},
+		Verbs: faultVerbs(),
+		Groups: map[string][]string{
+			"fault injection": {"partition", "slow", "drop", "disk", "clock", "lie", "corrupt", "faults", "heal"},
+		},
+		Complete: map[string]func(repl.Completion) []string{
+			"LIE": func(repl.Completion) []string { return faults.Lies() },
+		},
 		Values: map[string]string{
 			"--seed":  "the random seed, to reproduce an earlier run",
 			"GROUPS":  "groups of node numbers, as in 0,1|2,3,4, or a one-way partition, as in 0,1>2",

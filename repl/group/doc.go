@@ -11,6 +11,6 @@
 //	GROUP3  Memory is not accessed in a group while a write lease exists. A transaction would revoke the lease, whereas a single
 //	    request goes to its holder.
 //
-// Allocations are never in a group. A batch has no order and returns other addresses than single requests do, and in a
+// Allocations are never in a group. A batch has no order and returns different addresses than single requests do, and in a
 // transaction each allocation takes a log entry anyway.
 package group

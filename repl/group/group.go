@@ -21,10 +21,10 @@ const (
 	// MinTimeout is the shortest timeout under which lines are grouped. A group must not time out where its lines would not.
 	MinTimeout = time.Second
 
-	maxValues = 8 << 20     // bytes that the gets of a group may return
-	leasePart = 10          // the list of leases needs every company, and gets only this fraction of the timeout
-	grace     = time.Second // for a transaction to finish after an interrupt, so that its outcome is known
-	pauseBy   = 20          // backoff: after a slow failure, no group is tried for this multiple of its duration
+	maxValues           = 8 << 20     // bytes that the gets of a group may return
+	leaseTimeoutDivisor = 10          // listing the leases needs every company, so it gets only a tenth of the timeout
+	grace               = time.Second // for a transaction to finish after an interrupt, so that its outcome is known
+	backoffFactor       = 20          // after a slow failure, no group is tried for this multiple of its duration
 )
 
 // Cluster is what a Runner needs of a heap.
@@ -88,7 +88,7 @@ func (a *Answer) TableGet(context.Context, string, string) (client.TableRow, err
 // Runner performs the groups of one script. One goroutine uses it.
 type Runner struct {
 	cluster Cluster
-	resume  time.Time // no group is tried before
+	resume  time.Time // the end of the backoff; no group is tried before then
 }
 
 // NewRunner returns a Runner for a cluster.
@@ -101,25 +101,37 @@ func (r *Runner) Do(ctx context.Context, ops []Op, timeout time.Duration) []Answ
 	if len(ops) < MinOps || timeout < MinTimeout || start.Before(r.resume) {
 		return nil
 	}
+
 	answers, err := r.do(ctx, ops, timeout)
-	if took := time.Since(start); err != nil && took >= timeout/leasePart {
-		r.resume = time.Now().Add(pauseBy * took)
+	took := time.Since(start)
+	slow := took >= timeout/leaseTimeoutDivisor
+	if err != nil && slow {
+		r.resume = time.Now().Add(backoffFactor * took)
 	}
 	return answers
 }
 
+// do is Do without the backoff. It returns neither answers nor an error if the ops cannot be grouped.
 func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Answer, error) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	d, err := r.cluster.Directory(limited)
-	if err != nil || directory.CanBatch(d) != nil || slices.ContainsFunc(ops, func(op Op) bool { return !op.fits(d) }) {
+	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(ops, func(op Op) bool { return op.Table == "" }) {
-		if leased, err := r.hasWriteLease(ctx, timeout/leasePart); leased || err != nil {
+	unfit := func(op Op) bool { return !op.fits(d) }
+	if directory.CanBatch(d) != nil || slices.ContainsFunc(ops, unfit) {
+		return nil, nil
+	}
+
+	accessesMemory := slices.ContainsFunc(ops, func(op Op) bool { return op.Table == "" })
+	if accessesMemory {
+		leased, err := r.hasWriteLease(ctx, timeout/leaseTimeoutDivisor)
+		if leased || err != nil {
 			return nil, err
 		}
 	}
+
 	answers := make([]Answer, len(ops))
 	for i := range answers {
 		answers[i].directory = d
@@ -141,11 +153,14 @@ func (op Op) fits(d *message.Directory) bool {
 	if op.Kind == Free {
 		return d.Settings.Runs == 0
 	}
+	if op.Table == "" {
+		return true
+	}
 	t := d.Table(op.Table)
-	return op.Table == "" || t != nil && t.Key != "content" && t.Pager == nil
+	return t != nil && t.Key != "content" && t.Pager == nil
 }
 
-// hasWriteLease serves GROUP3.
+// hasWriteLease reports whether any node holds a write lease (GROUP3).
 func (r *Runner) hasWriteLease(ctx context.Context, wait time.Duration) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -153,24 +168,34 @@ func (r *Runner) hasWriteLease(ctx context.Context, wait time.Duration) (bool, e
 	return slices.ContainsFunc(leases, func(l message.Lease) bool { return l.Mode == "w" }), err
 }
 
-// change implements GROUP1. It returns an error only if nothing was changed.
+// change applies ops as one transaction (GROUP1). It returns an error only if nothing was changed.
 func (r *Runner) change(ctx context.Context, ops []Op, answers []Answer, timeout time.Duration) error {
 	changes := make([]client.TxChange, len(ops))
 	for i, op := range ops {
-		changes[i] = client.TxChange{Kind: client.TxWrite, Address: op.Address, Table: op.Table, Key: op.Key, Data: op.Data}
+		changes[i] = client.TxChange{
+			Kind:    client.TxWrite,
+			Address: op.Address,
+			Table:   op.Table,
+			Key:     op.Key,
+			Data:    op.Data,
+		}
 		if op.Table != "" {
 			changes[i].Kind = client.TxPut
 		} else if op.Kind == Free {
 			changes[i].Kind = client.TxFree
 		}
 	}
+
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	lasting, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+
+	// Once it has been sent, the transaction outlasts ctx by the grace period.
+	txCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })()
-	applied, refused, err := r.cluster.ApplyTogether(lasting, changes)
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
+	defer stop()
+	applied, refused, err := r.cluster.ApplyTogether(txCtx, changes)
 	if refused {
 		return err
 	}
@@ -192,13 +217,14 @@ func Failed(n int, err error) []Answer {
 	return answers
 }
 
-// read implements GROUP2.
+// read reads ops in batches, and then checks that all results held at one instant (GROUP2).
 func (r *Runner) read(ctx context.Context, ops []Op, answers []Answer) error {
 	var ranges []client.Range
 	gets := map[string][]int{} // indexes of ops, by table
 	for i, op := range ops {
 		if op.Table == "" {
-			ranges, answers[i].data = append(ranges, client.Range{Address: op.Address, Data: op.Data}), op.Data
+			ranges = append(ranges, client.Range{Address: op.Address, Data: op.Data})
+			answers[i].data = op.Data
 		} else {
 			gets[op.Table] = append(gets[op.Table], i)
 		}
@@ -206,30 +232,50 @@ func (r *Runner) read(ctx context.Context, ops []Op, answers []Answer) error {
 	if len(gets) > len(ops)/4 { // each table takes a round trip
 		return message.Errorf(message.InvalidArgument, "the lines read too many tables")
 	}
+
 	if err := r.cluster.ReadBatch(ctx, ranges); err != nil {
 		return err
 	}
 	for table, indexes := range gets {
-		keys := make([]string, len(indexes))
-		for n, i := range indexes {
-			keys[n] = ops[i].Key
-		}
-		rows, failed := r.cluster.TableGetBatchUpTo(ctx, table, keys, maxValues/len(gets))
-		for n, i := range indexes {
-			switch err := client.ErrorAt(failed, n); {
-			case err == nil:
-				answers[i].applied.Row = rows[n]
-			case message.CodeOf(err) == message.Missing:
-				answers[i].err = err
-			default:
-				return err
-			}
+		if err := r.getKeys(ctx, table, indexes, ops, answers, maxValues/len(gets)); err != nil {
+			return err
 		}
 	}
+
 	checks := make([]client.TxCheck, len(ops))
 	for i, op := range ops { // a missing key has version 0, which checks that it is absent
-		checks[i] = client.TxCheck{Address: op.Address, Data: op.Data, Table: op.Table, Key: op.Key, Version: answers[i].applied.Row.Version}
+		checks[i] = client.TxCheck{
+			Address: op.Address,
+			Data:    op.Data,
+			Table:   op.Table,
+			Key:     op.Key,
+			Version: answers[i].applied.Row.Version,
+		}
 	}
 	_, _, err := r.cluster.Transact(ctx, client.Transaction{If: checks})
 	return err
+}
+
+// getKeys gets the keys of the ops at indexes, which are all in one table, and fills in their answers. limit bounds the bytes of
+// the values. A missing key is the error of its own answer only.
+func (r *Runner) getKeys(
+	ctx context.Context, table string, indexes []int, ops []Op, answers []Answer, limit int,
+) error {
+	keys := make([]string, len(indexes))
+	for n, i := range indexes {
+		keys[n] = ops[i].Key
+	}
+
+	rows, batchErr := r.cluster.TableGetBatchUpTo(ctx, table, keys, limit)
+	for n, i := range indexes {
+		switch err := client.ErrorAt(batchErr, n); {
+		case err == nil:
+			answers[i].applied.Row = rows[n]
+		case message.CodeOf(err) == message.Missing:
+			answers[i].err = err
+		default:
+			return err
+		}
+	}
+	return nil
 }

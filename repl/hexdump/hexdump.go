@@ -17,15 +17,15 @@ const dumpBuffer = 64 << 10
 // Writer formats bytes as `hexdump -C` does, with heap addresses or offsets. Each line has hexadecimal and then text. A run of repeated
 // lines becomes a single *, and the last line is the end address. Write flushes all complete lines before it returns.
 type Writer struct {
-	w       io.Writer
-	at      message.Addr
-	offsets bool // at is an offset into the data, not an address
-	perLine int
-	pending []byte // the bytes of an incomplete line
-	before  []byte // the previous line, whether printed or suppressed
-	starred bool
-	out     []byte // buffered output, to avoid one system call per line
-	err     error
+	w        io.Writer
+	at       message.Addr
+	offsets  bool // at is an offset into the data, not an address
+	perLine  int
+	pending  []byte // the bytes of an incomplete line
+	previous []byte // the previous line, whether printed or suppressed
+	starred  bool   // the * for the current run of repeated lines has been printed
+	out      []byte // buffered output, to avoid one system call per line
+	err      error
 }
 
 // New returns a Writer for bytes that start at a heap address.
@@ -39,7 +39,7 @@ func NewOffsets(w io.Writer) *Writer { return &Writer{w: w, offsets: true, perLi
 func (h *Writer) Fit(width int) *Writer {
 	for width > 0 && h.perLine > 1 {
 		sample := Writer{at: h.at, offsets: h.offsets, perLine: h.perLine}
-		sample.show(make([]byte, h.perLine))
+		sample.appendLine(make([]byte, h.perLine))
 		if len(sample.out)-len("\n") <= width {
 			break
 		}
@@ -48,12 +48,14 @@ func (h *Writer) Fit(width int) *Writer {
 	return h
 }
 
-// where starts a line with its offset, or with its address in the format of message.Addr.
-func (h *Writer) where() {
+// appendPosition starts a line with its offset, or with its address in the format of message.Addr.
+func (h *Writer) appendPosition() {
 	if !h.offsets {
 		h.out = strconv.AppendUint(append(h.out, "0x"...), uint64(h.at), 16)
 		return
 	}
+
+	// Pad the offset with zeros to eight digits.
 	for threshold := uint64(1) << 28; threshold > max(uint64(h.at), 1); threshold >>= 4 {
 		h.out = append(h.out, '0')
 	}
@@ -70,11 +72,12 @@ func (h *Writer) Write(p []byte) (int, error) {
 		if len(h.pending) < h.perLine {
 			return n, h.err
 		}
-		h.line(h.pending)
+		h.addLine(h.pending)
 		h.pending = h.pending[:0]
 	}
+
 	for ; len(p) >= h.perLine; p = p[h.perLine:] {
-		h.line(p[:h.perLine])
+		h.addLine(p[:h.perLine])
 	}
 	h.pending = append(h.pending, p...)
 	h.flush()
@@ -84,21 +87,22 @@ func (h *Writer) Write(p []byte) (int, error) {
 // End prints the last partial line and the end address.
 func (h *Writer) End() error {
 	if len(h.pending) > 0 {
-		h.show(h.pending)
+		h.appendLine(h.pending)
 		h.at += message.Addr(len(h.pending))
 		h.pending = nil
 	}
-	h.where()
+	h.appendPosition()
 	h.out = append(h.out, '\n')
 	h.flush()
 	return h.err
 }
 
-func (h *Writer) line(p []byte) {
+// addLine prints a complete line, unless it repeats the previous one, and advances the position.
+func (h *Writer) addLine(p []byte) {
 	switch {
-	case !bytes.Equal(p, h.before):
-		h.show(p)
-		h.before = append(h.before[:0], p...)
+	case !bytes.Equal(p, h.previous):
+		h.appendLine(p)
+		h.previous = append(h.previous[:0], p...)
 		h.starred = false
 	case !h.starred:
 		h.out = append(h.out, "*\n"...)
@@ -107,9 +111,11 @@ func (h *Writer) line(p []byte) {
 	h.at += message.Addr(h.perLine)
 }
 
-func (h *Writer) show(p []byte) {
+// appendLine formats one line: the position, the bytes in hexadecimal, and the bytes as text.
+func (h *Writer) appendLine(p []byte) {
 	const digits = "0123456789abcdef"
-	h.where()
+	h.appendPosition()
+
 	b := append(h.out, ' ')
 	for i := range h.perLine {
 		if i%8 == 0 {
@@ -121,6 +127,7 @@ func (h *Writer) show(p []byte) {
 			b = append(b, "   "...)
 		}
 	}
+
 	b = append(b, " |"...)
 	for _, c := range p {
 		if c < ' ' || c > '~' {

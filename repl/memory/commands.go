@@ -14,40 +14,80 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// heapVerbs returns the commands that allocate and access memory.
 func heapVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "t", Aliases: []string{"table"}, Forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, Run: repl.Partial(listAllocations), Sets: repl.Always(repl.LastAddress), Effects: []repl.Effect{repl.NoChange}, Long: true,
+		{
+			Name:     "t",
+			Aliases:  []string{"table"},
+			Forms:    []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"},
+			Run:      repl.Partial(listAllocations),
+			Sets:     repl.Always(repl.LastAddress),
+			Effects:  []repl.Effect{repl.NoChange},
+			Long:     true,
 			Does:     "list allocations with their sizes and blocks",
 			Each:     []string{"list allocations with their sizes and blocks", "list the allocations stored in one company", "list the allocations stored on one node"},
 			More:     "Each block is shown with its company and the nodes that store it, and leased allocations with their holders. The list starts at ADDRESS and has at most COUNT rows. A single number that is too small to be an address is read as COUNT. Long lists are printed as they arrive.",
-			Examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"}},
-		{Name: "m", Aliases: []string{"malloc"}, Forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--if-missing] [--acks majority|all]"}, Run: malloc, Sets: repl.Always(repl.LastAddress), Effects: []repl.Effect{repl.Provable},
+			Examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"},
+		},
+		{
+			Name:     "m",
+			Aliases:  []string{"malloc"},
+			Forms:    []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--if-missing] [--acks majority|all]"},
+			Run:      malloc,
+			Sets:     repl.Always(repl.LastAddress),
+			Effects:  []repl.Effect{repl.Provable},
 			Does:     "allocate SIZE bytes and print the address",
 			Each:     []string{"allocate SIZE bytes and print the address", "allocate SIZE bytes and name the allocation"},
 			More:     "New memory is filled with zeros. _ then stands for its address; if the allocation fails, _ is unset. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
-			Examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"}},
-		{Name: "f", Destructive: true, Aliases: []string{"free"}, Forms: []string{"ADDRESS"}, Run: free, Batch: batchMemory, Effects: []repl.Effect{repl.Provable},
-			Does:     "free the allocation that starts at ADDRESS",
-			More:     "If the allocation is already free, the command prints a warning, changes nothing and counts as failed.",
-			Examples: []string{"f 0x500000001000", "f _"}},
+			Examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"},
+		},
+		{
+			Name:        "f",
+			Destructive: true,
+			Aliases:     []string{"free"},
+			Forms:       []string{"ADDRESS"},
+			Run:         free,
+			Batch:       batchMemory,
+			Effects:     []repl.Effect{repl.Provable},
+			Does:        "free the allocation that starts at ADDRESS",
+			More:        "If the allocation is already free, the command prints a warning, changes nothing and counts as failed.",
+			Examples:    []string{"f 0x500000001000", "f _"},
+		},
 		writeVerb(),
 		readVerb(),
 		dumpVerb(),
-		{Name: "cas", Forms: []string{"ADDRESS OLD NEW"}, Run: compareAndSwap, Effects: []repl.Effect{repl.Provable},
+		{
+			Name:     "cas",
+			Forms:    []string{"ADDRESS OLD NEW"},
+			Run:      compareAndSwap,
+			Effects:  []repl.Effect{repl.Provable},
 			Does:     "compare and swap 8 bytes atomically",
 			More:     "The 8 bytes at ADDRESS are read as a little-endian integer. If it equals OLD, it is set to NEW. Otherwise nothing changes, and the command prints the current value. ADDRESS must be a multiple of 8.",
-			Examples: []string{"cas 0x500000001000 0 1", "cas _ 1 0xff"}},
-		{Name: "add", Forms: []string{"ADDRESS DELTA"}, Run: fetchAdd, Effects: []repl.Effect{repl.Provable},
+			Examples: []string{"cas 0x500000001000 0 1", "cas _ 1 0xff"},
+		},
+		{
+			Name:     "add",
+			Forms:    []string{"ADDRESS DELTA"},
+			Run:      fetchAdd,
+			Effects:  []repl.Effect{repl.Provable},
 			Does:     "add to 8 bytes atomically and print the old value",
 			More:     "The 8 bytes at ADDRESS are read as a little-endian integer, which wraps around on overflow. ADDRESS must be a multiple of 8.",
-			Examples: []string{"add 0x500000001000 1", "add _+8 -5"}},
-		{Name: "who", Forms: []string{"ADDRESS"}, Run: repl.Partial(who), Effects: []repl.Effect{repl.NoChange},
+			Examples: []string{"add 0x500000001000 1", "add _+8 -5"},
+		},
+		{
+			Name:     "who",
+			Forms:    []string{"ADDRESS"},
+			Run:      repl.Partial(who),
+			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "show the company, owners and leader of an address",
 			More:     "The output includes the allocation that contains the address, with its size and state.",
-			Examples: []string{"who 0x500000001000", "who _"}},
+			Examples: []string{"who 0x500000001000", "who _"},
+		},
 	}
 }
 
+// malloc is `m`.
 func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	size, err := repl.ParseSize(c.Args[0].Text, "an allocation")
 	if err != nil {
@@ -57,7 +97,9 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	a, created := message.Allocation{}, true
+
+	var a message.Allocation
+	created := true
 	if c.Flag("--if-missing") {
 		a, created, err = heap(s).MakeBlock(c.Ctx, size, o)
 	} else {
@@ -66,8 +108,12 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	s.SetLastAddress(a.Address)
-	r := repl.Result{Text: a.Address.String() + "\n", Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}}}
+	r := repl.Result{
+		Text:   a.Address.String() + "\n",
+		Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}},
+	}
 	if o.Name != "" {
 		r.Fields = append(r.Fields, repl.Field{"name", o.Name})
 	}
@@ -104,6 +150,7 @@ func stateText(state string, acks message.Acks) string {
 	return state + ", acks " + acks.String()
 }
 
+// free is `f`.
 func free(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
@@ -115,23 +162,32 @@ func free(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: "freed " + a.String() + "\n", Fields: []repl.Field{{"address", a}}}, nil
 }
 
+// compareAndSwap is `cas`.
 func compareAndSwap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
 		return repl.Result{}, err
 	}
-	var words [2]uint64
-	for i := range words {
-		if words[i], err = parseWord64(c.Args[i+1].Text); err != nil {
-			return repl.Result{}, err
-		}
-	}
-	current, swapped, err := heap(s).CompareAndSwap(c.Ctx, a, words[0], words[1])
+
+	expected, err := parseWord64(c.Args[1].Text)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Fields: []repl.Field{{"address", a}, {"swapped", swapped}, {"current", current}, repl.ExactField("current_text", current)},
-		Columns: []string{"address", "swapped", "current"}, Rows: [][]string{{format.Plain(a), format.Plain(swapped), format.Plain(current)}}}
+	replacement, err := parseWord64(c.Args[2].Text)
+	if err != nil {
+		return repl.Result{}, err
+	}
+
+	current, swapped, err := heap(s).CompareAndSwap(c.Ctx, a, expected, replacement)
+	if err != nil {
+		return repl.Result{}, err
+	}
+
+	r := repl.Result{
+		Fields:  []repl.Field{{"address", a}, {"swapped", swapped}, {"current", current}, repl.ExactField("current_text", current)},
+		Columns: []string{"address", "swapped", "current"},
+		Rows:    [][]string{{format.Plain(a), format.Plain(swapped), format.Plain(current)}},
+	}
 	r.Text = fmt.Sprintf("not swapped: the current value is %d\n", current)
 	if swapped {
 		r.Text = "swapped\n"
@@ -139,6 +195,7 @@ func compareAndSwap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
+// fetchAdd is `add`.
 func fetchAdd(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
@@ -151,13 +208,17 @@ func fetchAdd(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Tx != nil {
 		return addInTransaction(s, c, a, delta)
 	}
+
 	old, err := heap(s).FetchAdd(c.Ctx, a, delta)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: strconv.FormatUint(old, 10) + "\n",
+	return repl.Result{
+		Text:    strconv.FormatUint(old, 10) + "\n",
 		Fields:  []repl.Field{{"address", a}, {"old", old}, {"new", old + delta}, repl.ExactField("old_text", old), repl.ExactField("new_text", old+delta)},
-		Columns: []string{"address", "old", "new"}, Rows: [][]string{{format.Plain(a), format.Plain(old), format.Plain(old + delta)}}}, nil
+		Columns: []string{"address", "old", "new"},
+		Rows:    [][]string{{format.Plain(a), format.Plain(old), format.Plain(old + delta)}},
+	}, nil
 }
 
 // who shows the allocation and the company of an address. A free address has only a company.
@@ -166,23 +227,30 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	id, inside := a.Company()
 	found, err := s.Heap.Lookup(c.Ctx, a)
-	var allocation, size any
+	code := message.CodeOf(err)
+	isFree := code == message.NotAllocated || code == message.AlreadyFree
+	var allocation, size any // nil, and so null in JSON, unless the address is allocated
 	state := "free"
-	switch code := message.CodeOf(err); {
+	switch {
 	case err == nil:
-		allocation, size, state = found.Address, found.Size, "allocated"
+		allocation = found.Address
+		size = found.Size
+		state = "allocated"
 		for _, b := range found.Blocks {
 			if a >= b.Address && uint64(a-b.Address) < b.Size {
-				id, inside = b.Company, true
+				id = b.Company
+				inside = true
 			}
 		}
-	case inside && listing.From(c.Ctx).Skip(id):
+	case inside && listing.From(c.Ctx).Skip(id): // the company is unavailable
 		state = "unknown"
-	case !inside || code != message.NotAllocated && code != message.AlreadyFree:
+	case !inside || !isFree:
 		return repl.Result{}, err
 	}
+
 	companies, err := s.Heap.Companies(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
@@ -191,12 +259,32 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if !inside || i < 0 {
 		return repl.Result{}, message.Errorf(message.NotAllocated, "%s is outside the heap; run `companies` to list the address ranges", a)
 	}
+
 	x := companies[i]
 	r := repl.Result{
-		Fields: []repl.Field{{"address", a}, {"allocation", allocation}, {"size", size}, {"state", state}, {"company", x.ID},
-			{"owners", format.NonNil(x.Owners)}, {"leader", x.Leader}, {"term", x.Term}},
-		Narrow: narrowWho, Show: s.SizeColumn(), Columns: []string{"address", "allocation", "size", "state", "company", "owners", "leader", "term"},
-		Rows: [][]string{{a.String(), format.Plain(allocation), format.Plain(size), stateText(state, found.Acks), x.ID.String(), format.List(x.Owners), format.Leader(x.Leader), format.Plain(x.Term)}},
+		Fields: []repl.Field{
+			{"address", a},
+			{"allocation", allocation},
+			{"size", size},
+			{"state", state},
+			{"company", x.ID},
+			{"owners", format.NonNil(x.Owners)},
+			{"leader", x.Leader},
+			{"term", x.Term},
+		},
+		Narrow:  narrowWho,
+		Show:    s.SizeColumn(),
+		Columns: []string{"address", "allocation", "size", "state", "company", "owners", "leader", "term"},
+		Rows: [][]string{{
+			a.String(),
+			format.Plain(allocation),
+			format.Plain(size),
+			stateText(state, found.Acks),
+			x.ID.String(),
+			format.List(x.Owners),
+			format.Leader(x.Leader),
+			format.Plain(x.Term),
+		}},
 	}
 	if found.Acks != message.AcksDefault {
 		r.Fields = append(r.Fields, repl.Field{"acks", found.Acks})
@@ -213,15 +301,19 @@ type filter struct {
 	onPage  func([]message.Allocation) // sees each page before its allocations are filtered; may be nil
 }
 
+// parseFilter parses the arguments of `t`.
 func parseFilter(s *repl.Shell, c *repl.Call) (f filter, err error) {
 	args := c.Args
-	if len(args) > 1 && args[0].Text == "company" {
+	switch {
+	case len(args) > 1 && args[0].Text == "company":
 		id, err := repl.ParseCompany(args[1].Text)
 		if err != nil {
 			return f, err
 		}
-		f.company, args = &id, args[2:]
-	} else if len(args) > 1 && args[0].Text == "node" {
+		f.company = &id
+		args = args[2:]
+
+	case len(args) > 1 && args[0].Text == "node":
 		id, err := repl.ParseNode(args[1].Text)
 		if err != nil {
 			return f, err
@@ -229,22 +321,29 @@ func parseFilter(s *repl.Shell, c *repl.Call) (f filter, err error) {
 		if d, err := s.Heap.Directory(c.Ctx); err == nil && d.Node(id) == nil {
 			return f, message.Errorf(message.NoSuchNode, "node %s does not exist; the nodes are 0 to %d", id, len(d.Nodes)-1)
 		}
-		f.node, args = &id, args[2:]
-	} else if len(args) > 0 {
-		n, err := message.ParseNumber(args[0].Text)
-		if len(args) == 2 || err != nil || n >= message.HeapBase || strings.HasPrefix(strings.ToLower(args[0].Text), "0x") {
-			if f.from, err = s.ParsePosition(c, args[0]); err != nil {
-				return f, err
-			}
-			args = args[1:]
+		f.node = &id
+		args = args[2:]
+
+	case len(args) == 2, len(args) > 0 && !looksLikeCount(args[0].Text):
+		if f.from, err = s.ParsePosition(c, args[0]); err != nil {
+			return f, err
 		}
+		args = args[1:]
 	}
+
 	if len(args) > 0 {
 		f.limit, err = repl.ParseCount(args[0].Text)
 	}
 	return f, err
 }
 
+// looksLikeCount reports whether a word is a number that is too small to be an address, and is not written like one.
+func looksLikeCount(w string) bool {
+	n, err := message.ParseNumber(w)
+	return err == nil && n < message.HeapBase && !strings.HasPrefix(strings.ToLower(w), "0x")
+}
+
+// wants reports whether any block of the allocation passes the filter.
 func (f filter) wants(a message.Allocation) bool {
 	if f.company == nil && f.node == nil {
 		return true
@@ -252,19 +351,23 @@ func (f filter) wants(a message.Allocation) bool {
 	return slices.ContainsFunc(a.Blocks, func(b message.Block) bool { return f.selects(b.Company, b.Nodes) })
 }
 
+// selects reports whether the blocks of a company with these owners pass the filter.
 func (f filter) selects(company message.CompanyID, owners []message.NodeID) bool {
-	return (f.company == nil || company == *f.company) && (f.node == nil || slices.Contains(owners, *f.node))
+	inCompany := f.company == nil || company == *f.company
+	onNode := f.node == nil || slices.Contains(owners, *f.node)
+	return inCompany && onNode
 }
 
 // eachAllocation calls do for every allocation that matches f. Each request has its own timeout, because a page may need many companies.
 func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Allocation) error) error {
 	l := listing.From(c.Ctx)
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
-	given := 0
+
+	listed := 0
 	for from := f.from; ; {
 		limit := repl.PageRows
 		if f.limit > 0 && f.company == nil && f.node == nil {
-			limit = min(limit, f.limit-given)
+			limit = min(limit, f.limit-listed)
 		}
 		page, err := s.Heap.Table(c.Ctx, from, limit)
 		if err != nil {
@@ -273,6 +376,7 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 		if f.onPage != nil {
 			f.onPage(page)
 		}
+
 		for _, a := range page {
 			if !f.wants(a) {
 				continue
@@ -280,16 +384,18 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 			if err := do(a); err != nil {
 				return err
 			}
-			if given++; given == f.limit {
+			listed++
+			if listed == f.limit {
 				l.EndAt(a.Address)
 				return nil
 			}
 		}
+
 		if len(page) < limit {
 			return nil
 		}
 		from = page[len(page)-1].Address + 1
-		c.Progress.Set("%s", format.Count(given, "allocation"))
+		c.Progress.Set("%s", format.Count(listed, "allocation"))
 	}
 }
 
@@ -302,43 +408,59 @@ func tableRow(s *repl.Shell, a message.Allocation) []string {
 	if s.Output == "csv" {
 		return []string{a.Address.String(), format.Plain(a.Size), format.Plain(a.Blocks), a.State.String()}
 	}
-	return []string{a.Address.String(), format.Plain(a.Size), format.BlocksText(a.Blocks), stateText(a.State.String(), a.Acks)}
+	state := stateText(a.State.String(), a.Acks)
+	return []string{a.Address.String(), format.Plain(a.Size), format.BlocksText(a.Blocks), state}
 }
 
-// listAllocations prints allocations, with the leases on them where there are any.
+// listAllocations is `t`. It prints allocations, with columns for their leases and names if there are any.
 func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	f, err := parseFilter(s, c)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	var bytes uint64
-	found, why := fetchLeases(s, c)
-	l := repl.Listing[allocationRow]{Name: "allocation", Columns: tableColumns, Right: tableRight, Show: s.SizeColumn(),
-		Row: func(a allocationRow) []string { return tableRow(s, a.Allocation) }}
-	if len(found.all) > 0 {
+
+	leases, leasesErr := fetchLeases(s, c)
+	l := repl.Listing[allocationRow]{
+		Name:    "allocation",
+		Columns: tableColumns,
+		Right:   tableRight,
+		Show:    s.SizeColumn(),
+		Row:     func(a allocationRow) []string { return tableRow(s, a.Allocation) },
+	}
+	if len(leases.all) > 0 {
 		l.Columns = append(slices.Clone(tableColumns), "leases")
 		l.Row = func(a allocationRow) []string { return append(tableRow(s, a.Allocation), leaseSummary(a.Leases)) }
 	}
+
+	// Names are fetched for one page of allocations at a time.
 	var names map[message.Addr]string
 	var namesErr error
 	if hasNames(s, c) {
 		f.onPage = func(page []message.Allocation) { names, namesErr = namesOf(s, c, page) }
-		rest := l.Row
+		otherCells := l.Row
 		l.Columns = append(slices.Clone(l.Columns), "name")
-		l.Row = func(a allocationRow) []string { return append(rest(a), a.nameText()) }
+		l.Row = func(a allocationRow) []string { return append(otherCells(a), a.nameText()) }
 	}
+
+	var bytes uint64
 	r, n, err := repl.Stream(s, l, func(do func(allocationRow) error) error {
 		return eachAllocation(s, c, f, func(a message.Allocation) error {
 			s.SetListedAddress(a.Address)
 			bytes += a.Size
 			a.Blocks = format.Blocks(a)
-			why = cmp.Or(why, found.check(a))
+			leasesErr = cmp.Or(leasesErr, leases.check(a))
 			name := names[a.Address]
-			return do(allocationRow{a, name, name == "" && namesErr != nil, found.overlapping(a)})
+			return do(allocationRow{
+				Allocation:  a,
+				Name:        name,
+				NameUnknown: name == "" && namesErr != nil,
+				Leases:      leases.overlapping(a),
+			})
 		})
 	})
+
 	if err == nil && s.Output == "table" {
-		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(why)
+		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)
 	}
 	return r, err
 }
@@ -357,7 +479,10 @@ func addInTransaction(s *repl.Shell, c *repl.Call, a message.Addr, delta uint64)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("added %s to %s\n", c.Args[1].Text, a), Fields: []repl.Field{{"address", a}, {"delta", c.Args[1].Text}}}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("added %s to %s\n", c.Args[1].Text, a),
+		Fields: []repl.Field{{"address", a}, {"delta", c.Args[1].Text}},
+	}, nil
 }
 
 // parseWord64 reads an operand of cas and add: decimal, with a sign or not, or hexadecimal with 0x.
@@ -370,11 +495,15 @@ func parseWord64(w string) (uint64, error) {
 }
 
 // narrowWho are the steps that narrow the table of `who`, in the order in which they are tried.
-var narrowWho = []func(*format.Layout){func(l *format.Layout) {
-	if start, size := l.Remove("allocation")[0], l.Remove("size")[0]; start != "" {
+var narrowWho = []func(*format.Layout){moveAllocationToFooter}
+
+func moveAllocationToFooter(l *format.Layout) {
+	start := l.Remove("allocation")[0]
+	size := l.Remove("size")[0]
+	if start != "" {
 		l.Footer = append(l.Footer, fmt.Sprintf("in the allocation of %s at %s", size, start))
 	}
-}}
+}
 
 // acksWords are the choices of --acks.
 const acksWords = "majority|all"

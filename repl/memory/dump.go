@@ -19,14 +19,22 @@ import (
 )
 
 func dumpVerb() repl.Verb {
-	return repl.Verb{Name: "d", Aliases: []string{"dump"}, Forms: []string{"ADDRESS [FILE]", "net"}, Run: dump, Sets: repl.Always(repl.LastAddress), Effects: []repl.Effect{repl.NoChange}, Long: true,
-		Does: "dump allocations in hex and text",
+	return repl.Verb{
+		Name:    "d",
+		Aliases: []string{"dump"},
+		Forms:   []string{"ADDRESS [FILE]", "net"},
+		Run:     dump,
+		Sets:    repl.Always(repl.LastAddress),
+		Effects: []repl.Effect{repl.NoChange},
+		Long:    true,
+		Does:    "dump allocations in hex and text",
 		Each: []string{
 			"dump the allocation that contains ADDRESS",
 			"dump all allocations",
 		},
 		More:     "Repeated lines are shown as a single *. With FILE, the dump is written to that file.",
-		Examples: []string{"d 0x500000001000", "d _ dump.txt", "d net"}}
+		Examples: []string{"d 0x500000001000", "d _ dump.txt", "d net"},
+	}
 }
 
 // dump is `d ADDRESS [FILE]` and `d net`.
@@ -48,17 +56,11 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	x := dumped{Allocation: found}
 	s.SetLastAddress(x.Address)
+
 	if len(c.Args) > 1 {
-		name, err := c.FileArg(1)
-		if err != nil {
-			return repl.Result{}, err
-		}
-		if err := userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error { return dumpText(s, c, f, 0, x) }); err != nil {
-			return repl.Result{}, err
-		}
-		return repl.Result{Text: fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, format.Escape(name, false)),
-			Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"file", name}}}, nil
+		return dumpToFile(s, c, x)
 	}
+
 	switch s.Output {
 	case "table":
 		return repl.Result{Printed: true}, dumpText(s, c, s.Console, s.Console.Width(), x)
@@ -68,12 +70,34 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return repl.Result{Printed: true}, dumpCSV(s, c, x)
 	}
+
 	sp := &format.Spool{}
 	if err := dumpData(s, c, sp, x); err != nil {
 		sp.Close()
 		return repl.Result{}, err
 	}
-	return repl.Result{Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"blocks", format.Blocks(x.Allocation)}, {"data", sp}}}, nil
+	return repl.Result{Fields: []repl.Field{
+		{"address", x.Address},
+		{"size", x.Size},
+		{"blocks", format.Blocks(x.Allocation)},
+		{"data", sp},
+	}}, nil
+}
+
+// dumpToFile is `d ADDRESS FILE`.
+func dumpToFile(s *repl.Shell, c *repl.Call, x dumped) (repl.Result, error) {
+	name, err := c.FileArg(1)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	write := func(f *os.File) error { return dumpText(s, c, f, 0, x) }
+	if err := userfile.ReplaceWithMode(name, 0o666, write); err != nil {
+		return repl.Result{}, err
+	}
+	return repl.Result{
+		Text:   fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, format.Escape(name, false)),
+		Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"file", name}},
+	}, nil
 }
 
 // dumpAll dumps every allocation in the order of addresses.
@@ -85,21 +109,13 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
+
 	err := eachDumped(s, c, func(x dumped) error {
 		n++
 		s.SetListedAddress(x.Address)
 		switch s.Output {
 		case "json":
-			lead := byte(',')
-			if n == 1 {
-				lead = '['
-			}
-			_, _ = fmt.Fprintf(sp, `%c{"address":%s,"size":%d,"blocks":%s,"data":`, lead, format.JSON(x.Address), x.Size, format.JSON(format.Blocks(x.Allocation)))
-			if err := dumpData(s, c, sp, x); err != nil {
-				return err
-			}
-			_, err := io.WriteString(sp, "}")
-			return err
+			return dumpArrayElement(s, c, sp, x, n == 1)
 		case "csv":
 			return dumpCSV(s, c, x)
 		}
@@ -112,6 +128,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		sp.Close()
 		return repl.Result{}, err
 	}
+
 	if s.Output == "json" {
 		if n == 0 {
 			_, _ = io.WriteString(sp, "[")
@@ -120,6 +137,23 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{Fields: []repl.Field{{"allocations", sp}}}, err
 	}
 	return repl.Result{Printed: true, Note: format.Count(n, "allocation") + totalScope(c)}, nil
+}
+
+// dumpArrayElement appends an allocation to a JSON array. The first element also opens the array.
+func dumpArrayElement(s *repl.Shell, c *repl.Call, w io.Writer, x dumped, first bool) error {
+	lead := byte(',')
+	if first {
+		lead = '['
+	}
+	address := format.JSON(x.Address)
+	blocks := format.JSON(format.Blocks(x.Allocation))
+	_, _ = fmt.Fprintf(w, `%c{"address":%s,"size":%d,"blocks":%s,"data":`, lead, address, x.Size, blocks)
+
+	if err := dumpData(s, c, w, x); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, "}")
+	return err
 }
 
 // dumped is an allocation to dump.
@@ -147,24 +181,27 @@ const maxBatchedSize = 16 << 10
 // eachDumped calls do for every allocation. It reads the small allocations of each page in one batch.
 func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 	var (
-		f      filter
-		reads  []client.Range
-		failed error
-		next   int // in reads
+		f        filter
+		reads    []client.Range // the batch of the current page, in the order of the page
+		batchErr error
+		next     int // index in reads
 	)
 	if h, ok := s.Heap.(batchReader); ok {
 		f.onPage = func(page []message.Allocation) {
-			reads, next = nil, 0
+			reads = nil
+			next = 0
 			for _, x := range page {
 				if x.Size <= maxBatchedSize && len(x.Blocks) <= 1 {
 					reads = append(reads, client.Range{Address: x.Address, Data: make([]byte, x.Size)})
 				}
 			}
-			if failed = h.ReadBatch(c.Ctx, reads); message.CodeOf(failed) == message.Unsupported { // an older data format
+			batchErr = h.ReadBatch(c.Ctx, reads)
+			if message.CodeOf(batchErr) == message.Unsupported { // the cluster has an older data format
 				reads = nil
 			}
 		}
 	}
+
 	return eachAllocation(s, c, f, func(x message.Allocation) error {
 		for _, b := range x.Blocks {
 			if len(x.Blocks) > 1 && listing.From(c.Ctx).Skip(b.Company) {
@@ -172,14 +209,17 @@ func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 				return nil
 			}
 		}
-		if next == len(reads) || reads[next].Address != x.Address {
+
+		inBatch := next != len(reads) && reads[next].Address == x.Address
+		if !inBatch {
 			return do(dumped{Allocation: x})
 		}
-		if err := client.ErrorAt(failed, next); err != nil {
+		if err := client.ErrorAt(batchErr, next); err != nil {
 			return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 		}
+		data := reads[next].Data
 		next++
-		return do(dumped{x, reads[next-1].Data})
+		return do(dumped{Allocation: x, data: data})
 	})
 }
 
@@ -189,7 +229,7 @@ func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, width int, x dumped) err
 		return err
 	}
 	h := hexdump.New(w, x.Address).Fit(width)
-	if err := x.read(s, c, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
+	if err := x.read(s, c, writeTo(h)); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 	}
 	return h.End()
@@ -199,7 +239,7 @@ func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, width int, x dumped) err
 func dumpData(s *repl.Shell, c *repl.Call, w io.Writer, x dumped) error {
 	_, _ = io.WriteString(w, `"`)
 	enc := base64.NewEncoder(base64.StdEncoding, w)
-	if err := x.read(s, c, func(p []byte) error { _, err := enc.Write(p); return err }); err != nil {
+	if err := x.read(s, c, writeTo(enc)); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 	}
 	if err := enc.Close(); err != nil {
@@ -220,10 +260,14 @@ func dumpCSV(s *repl.Shell, c *repl.Call, x dumped) error {
 		for len(p) > 0 {
 			part := p[:min(hexdump.PerLine, len(p))]
 			p = p[len(part):]
-			row[2], row[3], row[4] = strconv.Itoa(offset), hex.EncodeToString(part), ""
-			if text := string(part); format.Printable(text, false) {
-				row[4] = text
+
+			text := string(part)
+			if !format.Printable(text, false) {
+				text = ""
 			}
+			row[2] = strconv.Itoa(offset)
+			row[3] = hex.EncodeToString(part)
+			row[4] = text
 			if err := w.Row(row...); err != nil {
 				return err
 			}
@@ -231,8 +275,10 @@ func dumpCSV(s *repl.Shell, c *repl.Call, x dumped) error {
 		}
 		return nil
 	})
-	if flushed := w.Flush(); err == nil {
-		err = flushed
+
+	flushErr := w.Flush()
+	if err == nil {
+		err = flushErr
 	}
 	return err
 }

@@ -44,6 +44,7 @@ type Heap interface {
 	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
 }
 
+// heap returns the shell's heap, wrapped in the open transaction if there is one.
 func heap(s *repl.Shell) Heap {
 	h := s.Options.Heap.(Heap)
 	if s.Tx != nil {
@@ -58,7 +59,9 @@ type inTransaction struct {
 	tx *repl.OpenTx
 }
 
-func (b inTransaction) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error) {
+func (b inTransaction) CompareAndSwap(
+	ctx context.Context, a message.Addr, old, new uint64,
+) (current uint64, swapped bool, err error) {
 	err = b.tx.Do(false, func(tx repl.Transaction) error {
 		current, swapped, err = tx.CompareAndSwap(ctx, a, old, new)
 		b.tx.Pending = swapped
@@ -67,7 +70,9 @@ func (b inTransaction) CompareAndSwap(ctx context.Context, a message.Addr, old, 
 	return current, swapped, err
 }
 
-func (b inTransaction) MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (x message.Allocation, err error) {
+func (b inTransaction) MallocWith(
+	ctx context.Context, size uint64, o client.MallocOptions,
+) (x message.Allocation, err error) {
 	err = b.tx.Do(false, func(tx repl.Transaction) error {
 		x, err = tx.Malloc(ctx, size, o)
 		return err

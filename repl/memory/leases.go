@@ -18,7 +18,7 @@ import (
 type leaseIndex struct {
 	all     []message.Lease
 	maxSize uint64              // size of the largest
-	missing []message.CompanyID // their leases are unknown
+	missing []message.CompanyID // the companies whose leases are unknown
 }
 
 // fetchLeases requests all leases once. If some do not arrive in time, why explains that.
@@ -55,13 +55,15 @@ func newLeaseIndex(all []message.Lease) leaseIndex {
 // overlapping lists the leases that touch an allocation.
 func (l leaseIndex) overlapping(a message.Allocation) (out []message.Lease) {
 	for i, b := range a.Blocks {
-		from := b.Behind
+		from := b.Behind // leases refer to the block's backing address
 		if from == 0 && i == 0 {
 			from = b.Address
 		}
 		if from == 0 {
 			continue // the block's address within its company is unknown
 		}
+
+		// No lease before first is long enough to reach the block.
 		end := from + message.Addr(b.Size)
 		first := sort.Search(len(l.all), func(i int) bool { return l.all[i].Address+message.Addr(l.maxSize) > from })
 		for _, x := range l.all[first:] {
@@ -86,7 +88,8 @@ func leaseSummary(all []message.Lease) string {
 				nodes = append(nodes, l.Holder)
 			}
 		}
-		if slices.Sort(nodes); len(nodes) > 0 {
+		slices.Sort(nodes)
+		if len(nodes) > 0 {
 			words = append(words, mode+" by "+format.List(slices.Compact(nodes)))
 		}
 	}

@@ -10,23 +10,34 @@ import (
 )
 
 func nameVerb() repl.Verb {
-	return repl.Verb{Name: "name", Forms: []string{"ADDRESS LABEL", "ls", "rm LABEL"}, Run: runName, Effects: []repl.Effect{repl.Unprovable, repl.NoChange, repl.Unprovable}, NoAbbreviation: true, Long: true,
-		Does: "manage the cluster-wide names of allocations",
+	return repl.Verb{
+		Name:           "name",
+		Forms:          []string{"ADDRESS LABEL", "ls", "rm LABEL"},
+		Run:            runName,
+		Effects:        []repl.Effect{repl.Unprovable, repl.NoChange, repl.Unprovable},
+		NoAbbreviation: true,
+		Long:           true,
+		Does:           "manage the cluster-wide names of allocations",
 		Each: []string{
 			"name the allocation that starts at ADDRESS",
 			"list the names",
 			"remove a name without freeing its allocation",
 		},
 		More:     "Every shell and program accepts a name in place of an ADDRESS, as in `r config 5` or `w config+16 5 hello`. Freeing an allocation removes its name. `m 100 as config` allocates and names in one step.",
-		Examples: []string{"name _ config", "name 0x500000001000 start", "name ls", "name rm config"}}
+		Examples: []string{"name _ config", "name 0x500000001000 start", "name ls", "name rm config"},
+	}
 }
 
 // hasNames reports whether a listing needs a column for names. It falls back on the cached directory if the cluster is slow to answer.
 func hasNames(s *repl.Shell, c *repl.Call) bool {
 	d := s.QuickDirectory(c)
-	if d != nil && d.MoreNames || s.FromSnapshot {
-		return d != nil && (d.MoreNames || len(d.Names) > 0)
+	if d != nil && d.MoreNames {
+		return true
 	}
+	if s.FromSnapshot {
+		return d != nil && len(d.Names) > 0
+	}
+
 	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), s.QuickTimeout())
 	defer cancel()
 	const probe = 64 // the first entries may be those of freed allocations
@@ -50,18 +61,29 @@ func namesOf(s *repl.Shell, c *repl.Call, all []message.Allocation) (map[message
 
 // listNames is `name ls`. It prints the names as they arrive.
 func listNames(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	l := repl.Listing[message.Name]{Name: "name", Columns: []string{"name", "address"}, Row: func(n message.Name) []string { return []string{n.Name, n.Address.String()} }}
+	l := repl.Listing[message.Name]{
+		Name:    "name",
+		Columns: []string{"name", "address"},
+		Row:     func(n message.Name) []string { return []string{n.Name, n.Address.String()} },
+	}
 	r, n, err := repl.Stream(s, l, func(do func(message.Name) error) error {
 		for from := ""; ; {
 			ctx, cancel := c.RequestContext()
 			page, next, err := s.Heap.NamesFrom(ctx, from, message.MaxNameBatch)
 			cancel()
-			for i := 0; i < len(page) && err == nil; i++ {
-				err = do(page[i])
-			}
-			if from = next; err != nil || next == "" {
+			if err != nil {
 				return err
 			}
+
+			for _, name := range page {
+				if err := do(name); err != nil {
+					return err
+				}
+			}
+			if next == "" {
+				return nil
+			}
+			from = next
 		}
 	})
 	if err == nil && n == 0 && s.Output == "table" {
@@ -70,10 +92,12 @@ func listNames(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, err
 }
 
+// runName is `name`.
 func runName(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	if len(c.Args) == 1 { // the form without a further word
+	if len(c.Args) == 1 { // `name ls` is the only form with one argument
 		return repl.Partial(listNames)(s, c)
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if word := c.Args[0]; word.Text == "rm" && !word.Quoted {
@@ -82,6 +106,7 @@ func runName(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return repl.Result{Text: "removed the name " + c.Args[1].Text + "\n", Fields: []repl.Field{{"name", c.Args[1].Text}}}, nil
 	}
+
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
 		return repl.Result{}, err
@@ -90,5 +115,8 @@ func runName(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := heap(s).Name(ctx, label, a); err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("%s is now named %s\n", a, label), Fields: []repl.Field{{"name", label}, {"address", a}}}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("%s is now named %s\n", a, label),
+		Fields: []repl.Field{{"name", label}, {"address", a}},
+	}, nil
 }

@@ -14,41 +14,48 @@ const parallelParts = 2
 // It returns the error of the failed part with the lowest offset; all earlier parts have been transferred.
 func inParallel(size uint64, do func(at uint64, p []byte) error) error {
 	var (
-		mu     sync.Mutex // guards what follows
-		next   uint64
-		failed error
-		from   uint64 // the offset of the failed part
+		mu       sync.Mutex // guards what follows
+		next     uint64     // the offset of the first part that has not been claimed
+		failed   error
+		failedAt uint64 // the offset of the failed part
 	)
-	begin := func() (at, n uint64) {
+
+	// claim returns the next part. n is 0 if there is none, or if a part has failed.
+	claim := func() (at, n uint64) {
 		mu.Lock()
 		defer mu.Unlock()
 		if failed != nil {
 			return size, 0
 		}
-		at, n = next, min(size-next, partSize)
+		at = next
+		n = min(size-next, partSize)
 		next += n
 		return at, n
 	}
-	end := func(at uint64, err error) {
+	record := func(at uint64, err error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if err != nil && (failed == nil || at < from) {
-			failed, from = err, at
+		if err != nil && (failed == nil || at < failedAt) {
+			failed = err
+			failedAt = at
 		}
 	}
-	var movers sync.WaitGroup
-	for range min(parallelParts, (size+partSize-1)/partSize) {
-		movers.Go(func() {
+
+	var workers sync.WaitGroup
+	parts := (size + partSize - 1) / partSize
+	for range min(parallelParts, parts) {
+		workers.Go(func() {
 			p := make([]byte, min(size, partSize))
 			for {
-				at, n := begin()
+				at, n := claim()
 				if n == 0 {
 					return
 				}
-				end(at, repl.CatchPanic(func() error { return do(at, p[:n]) }))
+				err := repl.CatchPanic(func() error { return do(at, p[:n]) })
+				record(at, err)
 			}
 		})
 	}
-	movers.Wait()
+	workers.Wait()
 	return failed
 }

@@ -16,6 +16,8 @@ func pipeline(size uint64, fill, drain func(at uint64, p []byte) error) error {
 		}
 		return drain(0, p)
 	}
+
+	// Two buffers circulate: from free through fill to full, and through drain back to free.
 	type part struct {
 		at uint64
 		p  []byte
@@ -25,7 +27,8 @@ func pipeline(size uint64, fill, drain func(at uint64, p []byte) error) error {
 	free <- make([]byte, partSize)
 	full := make(chan part, 1)
 	quit := make(chan struct{})
-	var failed error // of fill; read when full is closed
+
+	var failed error // of fill; read only after full is closed
 	go func() {
 		defer close(full)
 		for at := uint64(0); at < size; {
@@ -36,13 +39,15 @@ func pipeline(size uint64, fill, drain func(at uint64, p []byte) error) error {
 				return
 			}
 			p = p[:min(size-at, partSize)]
-			if failed = repl.CatchPanic(func() error { return fill(at, p) }); failed != nil {
+			failed = repl.CatchPanic(func() error { return fill(at, p) })
+			if failed != nil {
 				return
 			}
 			full <- part{at, p}
 			at += uint64(len(p))
 		}
 	}()
+
 	for x := range full {
 		if err := repl.CatchPanic(func() error { return drain(x.at, x.p) }); err != nil {
 			close(quit)

@@ -22,25 +22,41 @@ import (
 )
 
 func writeVerb() repl.Verb {
-	return repl.Verb{Name: "w", Aliases: []string{"write"}, Forms: []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"}, Run: write, Batch: batchMemory, Effects: []repl.Effect{repl.Provable}, Long: true,
-		Does: "write text or a file to the heap",
+	return repl.Verb{
+		Name:    "w",
+		Aliases: []string{"write"},
+		Forms:   []string{"ADDRESS SIZE DATA", "ADDRESS FILE [SIZE]"},
+		Run:     write,
+		Batch:   batchMemory,
+		Effects: []repl.Effect{repl.Provable},
+		Long:    true,
+		Does:    "write text or a file to the heap",
 		Each: []string{
 			"write the first SIZE bytes of DATA",
 			"write a file, or its first SIZE bytes",
 		},
 		More:     "Nothing is written if the data does not fit in the allocation, or is shorter than SIZE. A number after ADDRESS is always a size, so write ./123 for a file named 123. With -c, an unquoted ';' ends DATA. If the result says \"(write-back)\", the data is only in the lease holder's cache until `sync` flushes it.",
-		Examples: []string{"w 0x500000001000 5 hello", "w _+16 11 hello world", "w _ ./photo.png", `w _ "a name with spaces" 4k`}}
+		Examples: []string{"w 0x500000001000 5 hello", "w _+16 11 hello world", "w _ ./photo.png", `w _ "a name with spaces" 4k`},
+	}
 }
 
 func readVerb() repl.Verb {
-	return repl.Verb{Name: "r", Aliases: []string{"read"}, Forms: []string{"ADDRESS [SIZE]", "ADDRESS FILE [SIZE]"}, Run: read, Batch: batchMemory, Effects: []repl.Effect{repl.NoChange}, Long: true,
-		Does: "read from the heap to the screen or a file",
+	return repl.Verb{
+		Name:    "r",
+		Aliases: []string{"read"},
+		Forms:   []string{"ADDRESS [SIZE]", "ADDRESS FILE [SIZE]"},
+		Run:     read,
+		Batch:   batchMemory,
+		Effects: []repl.Effect{repl.NoChange},
+		Long:    true,
+		Does:    "read from the heap to the screen or a file",
 		Each: []string{
 			"print SIZE bytes, as text or as a hex dump",
 			"read into a file (default: to the end)",
 		},
 		More:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, the read continues to the end of the allocation, and text is printed without the zero bytes that follow it. An existing file is replaced only after all the data has been read.",
-		Examples: []string{"r 0x500000001000 5", "r _", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"}}
+		Examples: []string{"r 0x500000001000 5", "r _", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"},
+	}
 }
 
 // write is `w ADDRESS SIZE DATA` and `w ADDRESS FILE [SIZE]`.
@@ -52,13 +68,17 @@ func write(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if !c.HasTail {
 		return writeFile(s, c, a)
 	}
+
 	size, err := repl.ParseSize(c.Args[1].Text, "a write")
 	if err != nil {
 		return repl.Result{}, err
 	}
 	if uint64(len(c.Tail)) < size {
-		return repl.Result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but DATA has only %s; nothing was changed", message.SizeText(size), message.SizeText(uint64(len(c.Tail))))
+		wanted := message.SizeText(size)
+		given := message.SizeText(uint64(len(c.Tail)))
+		return repl.Result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but DATA has only %s; nothing was changed", wanted, given)
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	w, err := s.Heap.Write(ctx, []byte(c.Tail[:size]), a)
@@ -72,7 +92,10 @@ func write(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // writeResult reports a write, and whether some of it is only in a lease holder's cache.
 func writeResult(a message.Addr, size uint64, w client.Written) repl.Result {
-	r := repl.Result{Text: fmt.Sprintf("wrote %s at %s\n", message.SizeText(size), a), Fields: []repl.Field{{"address", a}, {"size", size}, {"index", w.Index}}}
+	r := repl.Result{
+		Text:   fmt.Sprintf("wrote %s at %s\n", message.SizeText(size), a),
+		Fields: []repl.Field{{"address", a}, {"size", size}, {"index", w.Index}},
+	}
 	if w.WriteBack {
 		r.Text = fmt.Sprintf("wrote %s at %s (write-back)\n", message.SizeText(size), a)
 		r.Fields = append(r.Fields, repl.Field{"write_back", true})
@@ -84,13 +107,15 @@ func writeResult(a message.Addr, size uint64, w client.Written) repl.Result {
 func writeFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) {
 	name := c.Args[1].Text
 	f, err := userfile.Open(name)
-	if _, missing := os.Stat(name); errors.Is(missing, fs.ErrNotExist) && c.SizeHint() != "" {
+	_, statErr := os.Stat(name)
+	if errors.Is(statErr, fs.ErrNotExist) && c.SizeHint() != "" { // the name was probably meant as text
 		return repl.Result{}, fmt.Errorf("%w%s", err, c.SizeHint())
 	}
 	if err != nil {
 		return repl.Result{}, err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return repl.Result{}, userfile.Error("read", name, err)
@@ -99,16 +124,19 @@ func writeFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error)
 	if size == 0 {
 		return repl.Result{}, message.Errorf(message.InvalidArgument, "nothing to write: %s is empty", message.Quote(name))
 	}
+
 	if len(c.Args) > 2 {
 		want, err := repl.ParseSize(c.Args[2].Text, "a write")
 		if err != nil {
 			return repl.Result{}, err
 		}
 		if want > size {
-			return repl.Result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but %s has only %s; nothing was changed", message.SizeText(want), message.Quote(name), message.SizeText(size))
+			return repl.Result{}, message.Errorf(message.InvalidArgument, "SIZE is %s, but %s has only %s; nothing was changed",
+				message.SizeText(want), message.Quote(name), message.SizeText(size))
 		}
 		size = want
 	}
+
 	if err := fits(s, c, a, size, "write"); err != nil {
 		return repl.Result{}, err
 	}
@@ -128,6 +156,7 @@ func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, action strin
 	return client.Fits(x, action, a, size)
 }
 
+// lookup returns the allocation that contains a.
 func lookup(s *repl.Shell, c *repl.Call, a message.Addr) (message.Allocation, error) {
 	c.Ctx = multistep.Begin(c.Ctx) // a restore invalidates the result for the rest of the command
 	ctx, cancel := c.RequestContext()
@@ -140,15 +169,19 @@ func copyIn(s *repl.Shell, c *repl.Call, f *os.File, a message.Addr, size uint64
 	var mu sync.Mutex // guards all
 	moved := progressCounter(c, size)
 	err = inParallel(size, func(at uint64, p []byte) error {
-		if _, err := io.ReadFull(io.NewSectionReader(f, int64(at), int64(len(p))), p); err != nil {
+		section := io.NewSectionReader(f, int64(at), int64(len(p)))
+		if _, err := io.ReadFull(section, p); err != nil {
 			return message.Errorf(message.InvalidArgument, "cannot read the file beyond byte %d of %d (the bytes before that were written): %v", at, size, err)
 		}
+
 		ctx, cancel := c.TransferContext(size)
 		defer cancel()
 		w, err := s.Heap.Write(ctx, p, a+message.Addr(at))
 		mu.Lock()
-		all.Index, all.WriteBack = max(all.Index, w.Index), all.WriteBack || w.WriteBack
+		all.Index = max(all.Index, w.Index)
+		all.WriteBack = all.WriteBack || w.WriteBack
 		mu.Unlock()
+
 		switch {
 		case err == nil:
 			moved(len(p))
@@ -183,23 +216,34 @@ func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, f *os.File, name strin
 func progressCounter(c *repl.Call, size uint64) func(n int) {
 	var moved atomic.Uint64
 	return func(n int) {
-		c.Progress.Set("%s of %s", message.RoughSize(moved.Add(uint64(n))), message.RoughSize(size))
+		total := moved.Add(uint64(n))
+		c.Progress.Set("%s of %s", message.RoughSize(total), message.RoughSize(size))
 	}
 }
 
 // readParts reads a range in parts and passes each to do, which must not retain it.
 func readParts(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, do func([]byte) error) error {
-	return pipeline(size, func(done uint64, p []byte) error {
+	fill := func(at uint64, p []byte) error {
 		ctx, cancel := c.TransferContext(size)
 		defer cancel()
-		return s.Heap.ReadAt(ctx, p, a+message.Addr(done))
-	}, func(done uint64, p []byte) error {
+		return s.Heap.ReadAt(ctx, p, a+message.Addr(at))
+	}
+	drain := func(at uint64, p []byte) error {
 		if err := do(p); err != nil {
 			return err
 		}
-		c.Progress.Set("%s of %s", message.RoughSize(done+uint64(len(p))), message.RoughSize(size))
+		c.Progress.Set("%s of %s", message.RoughSize(at+uint64(len(p))), message.RoughSize(size))
 		return nil
-	})
+	}
+	return pipeline(size, fill, drain)
+}
+
+// writeTo returns a function for readParts that writes each part to w.
+func writeTo(w io.Writer) func([]byte) error {
+	return func(p []byte) error {
+		_, err := w.Write(p)
+		return err
+	}
 }
 
 // read is `r ADDRESS [SIZE]` and `r ADDRESS FILE [SIZE]`.
@@ -214,6 +258,7 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) > 2 {
 		return repl.Result{}, c.Usage("unexpected argument after the size %s; write ./%s if it is a file name", message.Quote(c.Args[1].Text), c.Args[1].Text)
 	}
+
 	size, err := readSize(s, c, a)
 	if err != nil {
 		return repl.Result{}, err
@@ -223,27 +268,46 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
+
 	switch {
 	case s.Output != "table":
 		return readEncoded(s, c, a, size)
 	case size > repl.ChunkSize:
-		h := hexdump.New(s.Console, a).Fit(s.Console.Width())
-		err := readParts(s, c, a, size, func(p []byte) error { _, err := h.Write(p); return err })
-		if err == nil {
-			err = h.End()
-		}
-		return repl.Result{Printed: true}, err
+		return readLarge(s, c, a, size)
 	}
+	return readSmall(s, c, a, size)
+}
+
+// readLarge prints a hex dump as the parts arrive.
+func readLarge(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.Result, error) {
+	h := hexdump.New(s.Console, a).Fit(s.Console.Width())
+	err := readParts(s, c, a, size, writeTo(h))
+	if err == nil {
+		err = h.End()
+	}
+	return repl.Result{Printed: true}, err
+}
+
+// readSmall reads with one call. It prints the bytes as text if they are printable, and otherwise as a hex dump.
+func readSmall(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.Result, error) {
+
 	p := make([]byte, size)
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if err := s.Heap.ReadAt(ctx, p, a); err != nil {
 		return repl.Result{}, err
 	}
-	text, note := string(p), ""
-	if trimmed := strings.TrimRight(text, "\x00"); len(c.Args) == 1 && trimmed != "" && trimmed != text {
-		text, note = trimmed, "note: "+format.Count(len(text)-len(trimmed), "zero byte")+" after the text, not shown"
+
+	// Without SIZE, the read extends to the end of the allocation. The zeros that follow the text are left out.
+	text := string(p)
+	note := ""
+	trimmed := strings.TrimRight(text, "\x00")
+	zeros := len(text) - len(trimmed)
+	if len(c.Args) == 1 && trimmed != "" && zeros > 0 {
+		text = trimmed
+		note = "note: " + format.Count(zeros, "zero byte") + " after the text, not shown"
 	}
+
 	if format.Printable(text, true) {
 		if text[len(text)-1] != '\n' {
 			text += "\n"
@@ -269,7 +333,7 @@ func readEncoded(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl
 	sp := &format.Spool{}
 	_, _ = io.WriteString(sp, `"`)
 	enc := base64.NewEncoder(base64.StdEncoding, sp)
-	err := readParts(s, c, a, size, func(p []byte) error { _, err := enc.Write(p); return err })
+	err := readParts(s, c, a, size, writeTo(enc))
 	if err == nil {
 		err = enc.Close()
 	}
@@ -293,6 +357,7 @@ func readFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) 
 			return repl.Result{}, err
 		}
 	}
+
 	x, err := lookup(s, c, a)
 	if err != nil {
 		return repl.Result{}, err
@@ -303,24 +368,33 @@ func readFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) 
 	if err := client.Fits(x, "read", a, size); err != nil {
 		return repl.Result{}, fmt.Errorf("%w; the file was not changed", err)
 	}
+
 	err = userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error {
 		return copyOut(s, c, a, f, name, size)
 	})
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("read %s into %s\n", message.SizeText(size), format.Escape(name, false)), Fields: []repl.Field{{"address", a}, {"size", size}, {"file", name}}}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("read %s into %s\n", message.SizeText(size), format.Escape(name, false)),
+		Fields: []repl.Field{{"address", a}, {"size", size}, {"file", name}},
+	}, nil
 }
 
 // batchMemory returns the request of an `f`, or of a small `w` or `r` that involves no file.
 func batchMemory(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
-	switch name := c.Verb.Name; {
-	case name == "w" && c.HasTail, name == "r" && len(c.Args) == 2 && c.Args[1].IsNumber():
+	name := c.Verb.Name
+	writesText := name == "w" && c.HasTail
+	readsSize := name == "r" && len(c.Args) == 2 && c.Args[1].IsNumber()
+	switch {
+	case writesText, readsSize:
 		size, err := repl.ParseSize(c.Args[1].Text, "")
-		if err != nil || size > group.MaxBytes || c.HasTail && size > uint64(len(c.Tail)) {
+		dataTooShort := c.HasTail && size > uint64(len(c.Tail))
+		if err != nil || size > group.MaxBytes || dataTooShort {
 			return op, false
 		}
-		if op.Data = make([]byte, size); c.HasTail {
+		op.Data = make([]byte, size)
+		if c.HasTail {
 			op.Kind = group.Store
 			copy(op.Data, c.Tail)
 		}
@@ -329,7 +403,9 @@ func batchMemory(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
 	default:
 		return op, false
 	}
-	if base, _, _ := strings.Cut(c.Args[0].Text, "+"); message.IsName(base) { // it may be given to another allocation meanwhile
+
+	// A name is not resolved in advance, because it may be given to another allocation in the meantime.
+	if base, _, _ := strings.Cut(c.Args[0].Text, "+"); message.IsName(base) {
 		return op, false
 	}
 	var err error

@@ -11,13 +11,21 @@ import (
 
 func againVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: repl.AgainVerb, Forms: []string{""}, NoAbbreviation: true, Run: again, Sets: againSets, Effects: []repl.Effect{repl.Provable},
-			Does:     "retry the last change whose outcome is unknown",
-			More:     "If m, add, cas or a document change fails with an unknown outcome, typing the command a second time could apply it twice. `again` resends the request with its original id. If the first attempt succeeded, you get its result; otherwise the change is applied now.",
-			Examples: []string{"again"}},
+		{
+			Name:           repl.AgainVerb,
+			Forms:          []string{""},
+			NoAbbreviation: true,
+			Run:            again,
+			Sets:           againSets,
+			Effects:        []repl.Effect{repl.Provable},
+			Does:           "retry the last change whose outcome is unknown",
+			More:           "If m, add, cas or a document change fails with an unknown outcome, typing the command a second time could apply it twice. `again` resends the request with its original id. If the first attempt succeeded, you get its result; otherwise the change is applied now.",
+			Examples:       []string{"again"},
+		},
 	}
 }
 
+// againSets reports that `again` should set `_` if the change that it retries is an allocation.
 func againSets(s *repl.Shell, _ *repl.Command) repl.Reference {
 	if s.AgainAllocates() {
 		return repl.LastAddress
@@ -31,10 +39,12 @@ func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		s.Retry = nil
 		return retry(c.Ctx, s)
 	}
+
 	x, err := heap(s).Again(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	switch x.Op {
 	case message.ADD:
 		return repl.Result{Text: strconv.FormatUint(x.Value, 10) + "\n", Fields: []repl.Field{{"old", x.Value}}}, nil
@@ -45,7 +55,12 @@ func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return r, nil
 	}
+
+	// Any other request was an allocation.
 	a := x.Allocation
 	s.SetLastAddress(a.Address)
-	return repl.Result{Text: a.Address.String() + "\n", Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}}}, nil
+	return repl.Result{
+		Text:   a.Address.String() + "\n",
+		Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}},
+	}, nil
 }

@@ -1,2 +1,2 @@
-// Package retry has the shell commands that retry a change whose outcome is unknown: again.
+// Package retry has the shell command `again`, which retries a change whose outcome is unknown.
 package retry
