@@ -20,7 +20,8 @@ import (
 	"dmalloc/message"
 )
 
-// Handle serves a request from this node's own client, or one from the network that handleRemote has authorized.
+// Handle serves a request from this node's own client, or one from the network that handleRemote has authorized. It calls
+// the operation's handler (see paths.go), and completes and counts the reply.
 func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 	begin := time.Since(n.started) // reads one clock; Now would read two
 	answer := func(a *message.Message) {
@@ -94,13 +95,6 @@ func (n *Node) servesWhileOpening(op message.Op) bool {
 	return false
 }
 
-// serveLogged serves an operation that goes through the Raft log of a heap company.
-func serveLogged(n *Node, m *message.Message, reply func(*message.Message)) {
-	if r := (host{n}).Admit(m, reply); r != nil {
-		n.documents.Propose(r, m, reply)
-	}
-}
-
 // precheck refuses a request that is invalid in every state, before it costs a log entry or reaches a leased copy. It reports
 // whether the request may proceed.
 func (n *Node) precheck(m *message.Message, reply func(*message.Message)) bool {
@@ -111,29 +105,6 @@ func (n *Node) precheck(m *message.Message, reply func(*message.Message)) bool {
 	n.stats.Refused.Add(1)
 	reply(refusal)
 	return false
-}
-
-// serveDirectoryLogged serves an operation that goes through the Raft log of the directory.
-func serveDirectoryLogged(n *Node, m *message.Message, reply func(*message.Message)) {
-	m.Company = 0
-	r := n.owners.Replica(0)
-	if r == nil {
-		n.redirect(m, reply)
-		return
-	}
-	if n.rejectDuringRestore(m, reply) {
-		return
-	}
-	if n.checkFormat(m, reply) {
-		r.Do(m, reply)
-	}
-}
-
-// serveRead serves an operation that reads the state of a heap company.
-func serveRead(n *Node, m *message.Message, reply func(*message.Message)) {
-	if r := n.servingReplica(m, reply); r != nil {
-		n.lessor.Do(r, m, reply)
-	}
 }
 
 // redirect replies Stale to a request for a company that this node does not own, so that the client refreshes its directory.

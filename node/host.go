@@ -45,11 +45,7 @@ func (h host) Route(m *message.Message, reply service.Reply) *owner.Replica {
 }
 
 func (h host) Admit(m *message.Message, reply service.Reply) *owner.Replica {
-	r := h.n.servingReplica(m, reply)
-	if r == nil || !h.n.precheck(m, reply) || !h.n.checkFormat(m, reply) {
-		return nil
-	}
-	return r
+	return h.n.admit(m, reply)
 }
 
 func (h host) Submit(m *message.Message, reply service.Reply) { h.n.route(m, reply) }

@@ -74,7 +74,7 @@ func changeRegisters(n *Node, m *message.Message, reply func(*message.Message)) 
 		request.Epoch = quorum.TrueEpoch(request.Epoch)
 		message.Set(m, request)
 	}
-	serveDirectoryLogged(n, m, reply)
+	n.serveDirectoryLogged(m, reply)
 }
 
 // recoverRegisters serves REGRECOVER. Only a client that ignores sites plans a recovery although every shard has enough replicas
@@ -86,7 +86,7 @@ func recoverRegisters(n *Node, m *message.Message, reply func(*message.Message))
 		reply(m.Fail(quorum.UpgradeClient("the registers have not lost their quorum, and need no recovery; nothing was changed")))
 		return
 	}
-	serveDirectoryLogged(n, m, reply)
+	n.serveDirectoryLogged(m, reply)
 }
 
 // needsRecovery reports whether some shard has too few replicas on the nodes in the Data of a REGRECOVER. The directory refuses

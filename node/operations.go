@@ -1,14 +1,12 @@
 package node
 
 import (
-	"fmt"
-
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
-// coreService lists the operations that the node handles itself. An operation that no service handles is routed by its
-// message.Spec (see route), so a plain logged operation or a plain read needs no entry here.
+// coreService lists the operations that the node handles itself. Those for the heap and for tables are in paths.go. An operation
+// that no service handles is routed by its message.Spec, so a plain logged operation or a plain read needs no entry anywhere.
 func (n *Node) coreService() service.Service {
 	handlers := map[message.Op]service.Handler{}
 	for op, h := range map[message.Op]func(*Node, *message.Message, service.Reply){
@@ -54,21 +52,5 @@ func (n *Node) coreService() service.Service {
 	} {
 		handlers[op] = func(m *message.Message, reply service.Reply) { h(n, m, reply) }
 	}
-	handlers[message.GATHER] = n.documents.Batch
 	return service.Service{Name: "core", Handlers: handlers, Missing: n.missingReplicas, Tick: func() { n.stillCopying() }}
-}
-
-// route serves a request by the target in its operation's Spec. It refuses every operation that needs a handler, or is
-// not a request.
-func (n *Node) route(m *message.Message, reply service.Reply) {
-	switch spec := m.Op.Spec(); {
-	case spec.Target == message.ToCompany && spec.Logged:
-		serveLogged(n, m, reply)
-	case spec.Target == message.ToCompany:
-		serveRead(n, m, reply)
-	case spec.Target == message.ToDirectory:
-		serveDirectoryLogged(n, m, reply)
-	default:
-		reply(m.Answer(message.Unsupported, fmt.Sprintf("node %s does not support %s", n.cfg.ID, m.Op)))
-	}
 }

@@ -148,30 +148,6 @@ func (n *Node) inCurrentGeneration(r *owner.Replica) bool {
 	return n.startRecorded() && c != nil && c.Generation <= r.Generation
 }
 
-// servingReplica returns the local replica that may serve m. If there is none, it takes over replying to m and returns nil.
-func (n *Node) servingReplica(m *message.Message, reply func(*message.Message)) *owner.Replica {
-	r := n.owners.Replica(m.Company)
-	if r == nil || m.Company == 0 {
-		n.redirect(m, reply)
-		return nil
-	}
-	if !n.inCurrentGeneration(r) {
-		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started, and is waiting for the directory to confirm that it is still an owner of company %s; this requires a majority of the directory's owners", n.cfg.ID, m.Company)))
-		return nil
-	}
-	if n.awaitsCapacity(r) {
-		n.wakeReconciler()
-		a := r.NotLeader(m)
-		a.Text = fmt.Sprintf("company %s has just been founded and is not ready yet; nothing was changed; try again", r.ID)
-		reply(a)
-		return nil
-	}
-	if n.rejectUnannounced(r, m, reply) || n.rejectReusedGeneration(r, m, reply) || !n.fence.Admits(r, m, reply) {
-		return nil
-	}
-	return r
-}
-
 // rejectReusedGeneration refuses the hold of a restore, and returns true, if r has already issued versions from the generation that
 // the restore would start. An older client or format leaves a company in that state when it restores another cluster's snapshot.
 // The node first makes the directory skip that generation, so the client's next attempt succeeds.

@@ -39,7 +39,7 @@ func (n *Node) openServices() (err error) {
 	moves := rebalance.New(host{n}, n.stalls)
 	n.documents = n.newDocuments(moves.AddTable)
 	n.snapshots = n.newSnapshots()
-	locks := lockqueue.New(host{n}, n.stalls, moves.Change(n.documents.Change))
+	locks := lockqueue.New(host{n}, n.stalls)
 	n.fence = fence.New(host{n}, n.stalls, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
@@ -92,7 +92,7 @@ func (n *Node) openServices() (err error) {
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-		n.names.Service(locks.Change, moves.Change(n.documents.Batch)),
+		n.names.Service(),
 		moves.Service(),
 		locks.Service(),
 		n.fence.Service(),
@@ -111,6 +111,7 @@ func (n *Node) openServices() (err error) {
 		n.newDiscovery().Service(),
 		commands,
 		faults,
+		n.requestPaths(locks, moves),
 		n.coreService(),
 	)
 	return err

@@ -1,38 +1,20 @@
 package node
 
 import (
-	"context"
-
 	"dmalloc/client"
 	"dmalloc/internal/transport"
-	"dmalloc/message"
 )
 
 // openTransport starts listening. Requests that arrive before the replicas are open get Unavailable and have no effect.
 func (n *Node) openTransport() (err error) {
 	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
-		Self:        n.cfg.ID,
-		Cluster:     parseClusterID(n.cfg.Settings.Cluster),
-		Incarnation: n.cfg.Incarnation,
-		Listener:    n.cfg.Listener,
-		HTTP:        n.cfg.HTTP,
-		Handle: func(_ context.Context, from transport.Peer, m *message.Message, reply func(*message.Message)) {
-			if a := n.rejectLate(m, from.Since); a != nil {
-				reply(a)
-				return
-			}
-			m.Caller = from.Caller
-			n.fence.AddKey(from, m)
-
-			// A reply passes these in reverse order.
-			reply = n.withReplyLoss(m, reply)
-			reply = n.recorder.Serve(m, reply)
-			reply = n.audit.Watch(from, m, reply)
-			reply = n.fence.ForClient(from.Release, m, reply)
-			reply = n.withDetourConfig(from, m, reply)
-			n.handleRemote(from.Role, m, reply)
-		},
+		Self:             n.cfg.ID,
+		Cluster:          parseClusterID(n.cfg.Settings.Cluster),
+		Incarnation:      n.cfg.Incarnation,
+		Listener:         n.cfg.Listener,
+		HTTP:             n.cfg.HTTP,
+		Handle:           n.receive,
 		Raft:             n.inbox.Batch,
 		RaftDisconnected: n.inbox.ConnectionLost,
 		Chunk:            n.inbox.Chunk,

@@ -28,7 +28,7 @@ func checkJoinerFormat(n *Node, m *message.Message, reply func(*message.Message)
 	d := n.directory.Load()
 	supported := directory.Announced(m)
 	if supported >= d.Format() {
-		serveDirectoryLogged(n, m, reply)
+		n.serveDirectoryLogged(m, reply)
 		return
 	}
 
@@ -79,7 +79,7 @@ func answerFormat(n *Node, m *message.Message, reply func(*message.Message)) {
 
 // upgradeFormat handles UPGRADE.
 func upgradeFormat(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.checkUpgrade(m, reply, func() { serveDirectoryLogged(n, m, reply) })
+	n.checkUpgrade(m, reply, func() { n.serveDirectoryLogged(m, reply) })
 }
 
 // checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal.

@@ -39,17 +39,17 @@ func TestLockWithdrawalFollowsAcquisitions(t *testing.T) {
 		acquire(t, n.Heap(), "awaits the election")
 		for last := range 2 {
 			proposed := make(chan func(), 4)
-			q := lockqueue.New(lockQueueHost{t: t, owners: testcluster.Private[*owner.Host](n)}, testcluster.Private[*stall.Watch](n),
-				func(m *message.Message, reply service.Reply) {
-					proposed <- func() { reply(m.Answer(message.Done, "")) }
-				})
+			q := lockqueue.New(lockQueueHost{t: t, owners: testcluster.Private[*owner.Host](n)}, testcluster.Private[*stall.Watch](n))
+			change := q.AwaitTurn(func(m *message.Message, reply service.Reply) {
+				proposed <- func() { reply(m.Answer(message.Done, "")) }
+			})
 			key := []byte(message.LockTable + "x")
 			send := func(item message.Item) {
 				m := message.New(message.CHANGE)
 				message.Set(m, message.LockRequest{DelayMS: 500})
 				m.Company, item.Key = message.LockCompany, key
 				m.Data = message.AppendItem(message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: key}), &item)
-				q.Change(m, func(*message.Message) {})
+				change(m, func(*message.Message) {})
 			}
 			send(message.Item{Kind: message.SetKey}) // in flight
 			send(message.Item{Kind: message.SetKey}) // queued

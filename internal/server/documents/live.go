@@ -212,8 +212,8 @@ func isDocument(key []byte) bool {
 	return len(key) > message.TableID && key[message.TableID] == message.TableKeys
 }
 
-// handleRead serves GET, LOOK, REFRESH and SCAN.
-func (s *Service) handleRead(m *message.Message, reply service.Reply) {
+// ServeRead serves GET, LOOK, REFRESH and SCAN.
+func (s *Service) ServeRead(m *message.Message, reply service.Reply) {
 	if s.idle() {
 		s.host.Submit(m, reply)
 		return

@@ -73,15 +73,12 @@ func New(host service.Host, cfg Config) *Service {
 		demand: map[message.CompanyID]uint64{}, stopped: map[message.NodeID]uint64{}}
 }
 
-// Service returns the handlers and callbacks that the node must call.
+// Service returns the handlers and callbacks that the node must call. The node also passes reads of keys to ServeRead, and
+// changes to Change and Batch.
 func (s *Service) Service() service.Service {
 	return service.Service{
 		Name: "documents",
 		Handlers: map[message.Op]service.Handler{
-			message.GET:      s.handleRead,
-			message.LOOK:     s.handleRead,
-			message.SCAN:     s.handleRead,
-			message.REFRESH:  s.handleRead,
 			message.FEED:     s.handleFeed,
 			message.SEEK:     s.handleSeek,
 			message.SNAP:     s.handleSnap,

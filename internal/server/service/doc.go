@@ -9,6 +9,9 @@
 // There is no registration at init time: node/services.go lists the services, and that order is the order of every hook.
 // What only one feature needs is an argument of its constructor, not a method of Host.
 //
+// A feature lists an operation in its Handlers only if no other feature handles it first. Where several features take turns, as
+// for MALLOC or a table put, each exports a [Stage], and node/paths.go connects the stages with [Chain].
+//
 //	SERVICE1  An operation has at most one handler. NewSet fails otherwise, so the node does not start.
 //	SERVICE2  Hooks run in the order of the list, and Close in the reverse order.
 //	SERVICE3  A Set never changes after NewSet. Looking up a handler or calling a hook takes no lock and allocates nothing.

@@ -15,6 +15,10 @@
 //	NAMING3  Each step names the company's generation, so it has no effect after a restore.
 //	NAMING4  Once the directory has loaded a recovered company's names, only a request to the new generation adds one.
 //
+// MALLOC, FREE and transactions pass through this package only because they may create or end a name: see [Server.CompleteName]
+// and [Server.ReleaseNames]. It does not allocate or free anything, and passes a request without names on unchanged.
+// node/paths.go lists all stages of these requests.
+//
 // Every step may be repeated, and may run on several nodes at once. naming.go has the steps, which keep no state. [Server] runs
 // them around the requests that create or end names, in a bounded number of goroutines, and its Sweep finishes what
 // earlier leaders left. docs/design/names.md explains the design. Next: package directory, which stores the index.

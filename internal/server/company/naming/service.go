@@ -17,7 +17,7 @@ import (
 	"dmalloc/message"
 )
 
-// The handlers in this file run the steps around the requests that create or end names.
+// The handlers and stages in this file run the steps around the requests that create or end names.
 
 const (
 	stepTimeout = 2 * time.Second  // for one step; the client's next attempt or the next sweep continues after a timeout
@@ -28,6 +28,7 @@ const (
 // Server is the names service of one node. It acts for the companies that the node leads, and for the directory.
 type Server struct {
 	host           service.Host
+	submit         service.Handler // host.Submit, bound once
 	freshDirectory func(context.Context) (*message.Directory, error)
 
 	tasks    [2]atomic.Int32 // running tasks: for the directory, and for all other companies
@@ -39,25 +40,17 @@ type Server struct {
 // New returns a node's names service. freshDirectory must read the directory linearizably and update the node's copy. If it
 // fails, it must return the cached directory with the error.
 func New(host service.Host, freshDirectory func(context.Context) (*message.Directory, error)) *Server {
-	return &Server{host: host, freshDirectory: freshDirectory}
+	return &Server{host: host, submit: host.Submit, freshDirectory: freshDirectory}
 }
 
-// Service returns the handlers of all operations that create or end names. A transaction can free allocations too, so the
-// service takes CHANGE, PREPARE and COMMITPREPARED, and passes them on to change. It passes BATCH on to batch.
-func (s *Server) Service(change, batch service.Handler) service.Service {
-	change = s.releasingNames(change)
+// Service returns the handlers of the operations on names. The operations that allocate and free are not among them. The node
+// passes those through the stages CompleteName, ReleaseNames and AwaitAdoption.
+func (s *Server) Service() service.Service {
 	return service.Service{Name: "names", Handlers: map[message.Op]service.Handler{
-		message.MALLOC:         s.handleAllocate,
-		message.COMMIT:         s.handleAllocate,
-		message.TAG:            s.handleTag,
-		message.NAME:           s.handleName,
-		message.NAMES:          s.readNames,
-		message.TAGS:           s.readTags,
-		message.FREE:           s.releasingNames(s.host.Submit),
-		message.BATCH:          s.afterAdoption(batch),
-		message.CHANGE:         change,
-		message.PREPARE:        change,
-		message.COMMITPREPARED: change,
+		message.TAG:   s.handleTag,
+		message.NAME:  s.handleName,
+		message.NAMES: s.readNames,
+		message.TAGS:  s.readTags,
 	}}
 }
 
@@ -134,21 +127,26 @@ func (s *Server) raiseListedAt(epoch uint64) {
 // handleTag handles TAG.
 func (s *Server) handleTag(m *message.Message, reply service.Reply) {
 	if m.Value == message.TagIssue || m.Value == message.TagAdopt {
-		s.handleAllocate(m, reply)
+		s.submitWithName(m, reply, s.submit)
 		return
 	}
 	s.host.Submit(m, reply)
 }
 
-// handleAllocate handles MALLOC, COMMIT, and a TAG that asks for a name. For a request with a name, it completes the pending tag
-// before it replies.
-func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
+// CompleteName is the stage of MALLOC and COMMIT. It only passes on a request without a name. For one with a name, the company
+// issues a pending tag, which this stage completes before it replies.
+func (s *Server) CompleteName(next service.Handler) service.Handler {
+	return func(m *message.Message, reply service.Reply) { s.submitWithName(m, reply, next) }
+}
+
+// submitWithName passes a request that may ask for a name to next, and completes the pending tag in its reply.
+func (s *Server) submitWithName(m *message.Message, reply service.Reply, next service.Handler) {
 	var r *owner.Replica
 	if len(m.Data) > 0 {
 		r = s.leading(m.Company)
 	}
 	if r == nil {
-		s.host.Submit(m, reply)
+		next(m, reply)
 		return
 	}
 
@@ -166,7 +164,7 @@ func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 				reply(a)
 				return
 			}
-			s.host.Submit(m, reply) // fetches the stored answer, and waits for all owners if the request asks for that
+			next(m, reply) // fetches the stored answer, and waits for all owners if the request asks for that
 		})
 		if !started {
 			reply(a)
@@ -174,12 +172,12 @@ func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 	}
 
 	if d := s.host.Directory(); directory.HasTags(d) || m.Epoch <= d.Epoch {
-		s.host.Submit(m, complete)
+		next(m, complete)
 		return
 	}
 	s.beforeLogging(m, reply, func(ctx context.Context) { // the client may know of an upgrade
 		_, _ = s.freshDirectory(ctx) // in the old format, the client names the allocation afterwards
-		s.host.Submit(m, complete)
+		next(m, complete)
 	})
 }
 
@@ -235,8 +233,9 @@ func (s *Server) readNames(m *message.Message, reply service.Reply) {
 	s.host.Redirect(m, reply)
 }
 
-// releasingNames wraps the handler of an operation that can free allocations.
-func (s *Server) releasingNames(next service.Handler) service.Handler {
+// ReleaseNames is a stage of FREE and of the steps of transactions, which can free allocations too. It removes the names of the freed
+// allocations from the directory. It only passes on a request that frees no named allocation.
+func (s *Server) ReleaseNames(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		d := s.host.Directory()
 		if !s.mayLackNames(d, m) || s.leading(m.Company) == nil {
@@ -260,9 +259,9 @@ func (s *Server) mayLackNames(d *message.Directory, m *message.Message) bool {
 	return mayBeStale && len(message.FreedBy(m.Data)) > 0
 }
 
-// afterAdoption wraps the handler of BATCH. A company skips the frees of named allocations, but cannot recognize names from format 5
+// AwaitAdoption is a stage of BATCH. A company skips the frees of named allocations, but cannot recognize names from format 5
 // until Sweep has adopted them. A batch of frees waits for that.
-func (s *Server) afterAdoption(next service.Handler) service.Handler {
+func (s *Server) AwaitAdoption(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		if m.Value != uint64(message.FREE) || s.leading(m.Company) == nil {
 			next(m, reply)

@@ -9,9 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// handleRead serves a READ from the cache, and first fetches the pages if a lease allows caching them. Other reads take
+// ServeRead serves a READ from the cache, and first fetches the pages if a lease allows caching them. Other reads take
 // the usual path through Host.Submit.
-func (h *Holder) handleRead(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
 		m.Flags &^= message.WriteBack
 		h.host.Submit(m, reply)
@@ -127,9 +127,9 @@ func (h *Holder) readUncached(m *message.Message, reply func(*message.Message)) 
 	h.host.Submit(m, reply)
 }
 
-// handleWrite serves WRITE, CAS and ADD under an exclusive lease. It absorbs the write in the cache if write-back allows
+// ServeWrite serves WRITE, CAS and ADD under an exclusive lease. It absorbs the write in the cache if write-back allows
 // that, and otherwise writes through. Other writes take the usual path through Host.Submit.
-func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
+func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 	size := uint64(8)
 	if m.Op == message.WRITE {
 		size = uint64(len(m.Data))

@@ -8,14 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// Service returns the service for leased pages: the handlers of reads, writes and lease operations, and the write-back
-// loop.
+// Service returns the service for leased pages: the handlers of lease operations, and the write-back loop. The node passes
+// reads and writes to ServeRead and ServeWrite.
 func (h *Holder) Service() service.Service {
 	return service.Service{Name: "holder", Run: h.run, Counters: h.counters, Gauges: h.gauges, Handlers: map[message.Op]service.Handler{
-		message.READ:    h.handleRead,
-		message.WRITE:   h.handleWrite,
-		message.CAS:     h.handleWrite,
-		message.ADD:     h.handleWrite,
 		message.LEASE:   h.handleLease,
 		message.RELEASE: h.handleRelease,
 		message.REVOKE:  h.handleRevoke,

@@ -6,6 +6,8 @@
 //	waiter ── acquire ──▶ queue ──┐
 //	holder ── release ────────────┴──▶ one entry: release, acquire ──▶ both replies
 //
+// [Queue.AwaitTurn] is the stage that does this. Every change of a table passes it, but it looks only at those of locks.
+//
 // A request whose time is up is proposed anyway. The company refuses it, and its client turns to the feed. A long wait therefore
 // costs nothing, and a client that has been dead for longer than maxDelay cannot get a lock.
 //

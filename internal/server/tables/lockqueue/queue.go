@@ -30,10 +30,9 @@ const (
 type Queue struct {
 	host   service.Host
 	stalls *stall.Watch
-	next   service.Handler
 	checks atomic.Int64 // that wait in followAnswers
 
-	mu     sync.Mutex // guards what follows; held during calls of next, which keeps them in order
+	mu     sync.Mutex // guards what follows; held during calls of the next stage, which keeps them in order
 	locks  map[string]*lock
 	queued int
 }
@@ -48,7 +47,7 @@ type lock struct {
 	streak  int               // handovers since the lock was last left to clients outside the queue
 	answers []context.Context // one for each request in flight, which ends with its reply
 
-	// Replies set these, perhaps during a call of next.
+	// Replies set these, perhaps during a call of the next stage.
 	inFlight atomic.Int64
 	refused  atomic.Bool
 	resume   atomic.Pointer[time.Time] // when other clients have had the time to react to the last reply
@@ -58,25 +57,29 @@ type lock struct {
 type request struct {
 	m       *message.Message
 	reply   service.Reply
+	next    service.Handler
 	arrived time.Time
 	mark    stall.Moment
 	delay   time.Duration // the longest that it allows
 }
 
-// New returns a queue that passes all requests to next.
-func New(host service.Host, stalls *stall.Watch, next service.Handler) *Queue {
-	return &Queue{host: host, stalls: stalls, next: next, locks: map[string]*lock{}}
+// New returns an empty queue.
+func New(host service.Host, stalls *stall.Watch) *Queue {
+	return &Queue{host: host, stalls: stalls, locks: map[string]*lock{}}
 }
 
 // Service returns the hooks.
 func (q *Queue) Service() service.Service { return service.Service{Name: "lockqueue", Tick: q.sweep} }
 
-// Change is a handler for the steps of transactions.
-func (q *Queue) Change(m *message.Message, reply service.Reply) {
-	if mayBeLock(m) && q.serve(m, reply) {
-		return
+// AwaitTurn is a stage of the steps of transactions. It delays the acquisition of a busy lock until the lock is released, and passes
+// on all other requests at once.
+func (q *Queue) AwaitTurn(next service.Handler) service.Handler {
+	return func(m *message.Message, reply service.Reply) {
+		if mayBeLock(m) && q.serve(m, reply, next) {
+			return
+		}
+		next(m, reply)
 	}
-	q.next(m, reply)
 }
 
 // mayBeLock is a cheap test that spares most changes the parsing in serve.
@@ -86,7 +89,7 @@ func mayBeLock(m *message.Message) bool {
 }
 
 // serve reports whether it has queued or proposed m.
-func (q *Queue) serve(m *message.Message, reply service.Reply) bool {
+func (q *Queue) serve(m *message.Message, reply service.Reply, next service.Handler) bool {
 	var few [2]message.Item
 	items, err := message.ParseItemsInto(few[:], m.Data)
 	if err != nil || len(items) == 0 || items[0].Kind != message.CheckKey {
@@ -102,6 +105,7 @@ func (q *Queue) serve(m *message.Message, reply service.Reply) bool {
 	x := request{
 		m:       m,
 		reply:   reply,
+		next:    next,
 		arrived: time.Now(),
 		mark:    q.stalls.Now(),
 		delay:   time.Duration(delayMS) * time.Millisecond,
@@ -143,7 +147,7 @@ func (q *Queue) followAnswers(l *lock, x request) bool {
 		for _, answer := range earlier {
 			<-answer.Done()
 		}
-		q.next(x.m, x.reply)
+		x.next(x.m, x.reply)
 	})
 }
 
@@ -249,7 +253,7 @@ func (q *Queue) propose(l *lock, x request, release bool) {
 	l.answers = slices.DeleteFunc(l.answers, func(c context.Context) bool { return c.Err() != nil })
 	l.answers = append(l.answers, answer)
 
-	q.next(x.m, func(a *message.Message) {
+	x.next(x.m, func(a *message.Message) {
 		if a.Status == message.Conflict {
 			l.refused.Store(true)
 		}

@@ -4,6 +4,9 @@
 // for a plan, records the move in the directory and runs it. The directory and the companies hold all state, so after a crash or an
 // election the next leader finds the move and continues it.
 //
+// Every change of a table passes the stage [Service.AwaitSpace]. In a packed cluster, it marks the change as deferrable. If the
+// company then replies that the change does not fit, the stage queues it, and proposes it again as the move frees space.
+//
 //	REBALANCE1  A leader reviews its company only when the placement, the capacities or its own usage have changed, or when it
 //	            has work left. An idle cluster therefore sends no message for this service.
 //	REBALANCE2  A move begins only while no other is in progress, unless that one has made the others wait for a minute.

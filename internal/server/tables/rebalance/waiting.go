@@ -54,9 +54,9 @@ type queue struct {
 	exhausted time.Time
 }
 
-// Change returns a handler for CHANGE, PREPARE, COMMITPREPARED and BATCH that passes them to next. In a packed cluster, a change
-// that does not fit waits while slots move out of its company, and bulk writes keep pace with such a move.
-func (s *Service) Change(next service.Handler) service.Handler {
+// AwaitSpace is a stage of CHANGE, PREPARE, COMMITPREPARED and BATCH. In a packed cluster, a change that does not fit waits while
+// slots move out of its company, and bulk writes keep pace with such a move. In other clusters, the stage only passes requests on.
+func (s *Service) AwaitSpace(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		changesKeys := m.Op != message.BATCH || m.Value == uint64(message.CHANGE)
 		if !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany || !changesKeys {

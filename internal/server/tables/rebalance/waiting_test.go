@@ -31,7 +31,7 @@ func (packedHost) Directory() *message.Directory {
 func TestBulkWritesKeepPaceWithAMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, proposed := New(packedHost{}, nil), make(chan struct{}, 16)
-		handle := s.Change(func(m *message.Message, reply service.Reply) {
+		handle := s.AwaitSpace(func(m *message.Message, reply service.Reply) {
 			if m.Op != message.COMMITPREPARED {
 				proposed <- struct{}{}
 			}
@@ -65,7 +65,7 @@ func TestBulkWritesKeepPaceWithAMove(t *testing.T) {
 func TestDeferredChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, replies := New(packedHost{}, nil), make(chan message.Code, 2)
-		handle := s.Change(func(m *message.Message, reply service.Reply) {
+		handle := s.AwaitSpace(func(m *message.Message, reply service.Reply) {
 			if m.Flags&message.Deferrable != 0 {
 				reply(m.Answer(message.Busy, company.Deferred))
 			} else {
@@ -108,7 +108,7 @@ func TestChangeThatWaitedThroughAStallIsRefused(t *testing.T) {
 	stalls := stall.New(func() time.Duration { return now })
 	s, status := New(packedHost{stalls: stalls}, stalls), message.Done
 	s.queues[1].moving.Store(true)
-	handle := s.Change(func(*message.Message, service.Reply) { t.Error("the change was proposed") })
+	handle := s.AwaitSpace(func(*message.Message, service.Reply) { t.Error("the change was proposed") })
 	handle(&message.Message{Op: message.CHANGE, Company: 1, Data: make([]byte, bulkBytes)}, func(a *message.Message) { status = a.Status })
 	now += maxWait / 2
 	if s.advance(&s.queues[1]); status != message.Unavailable {
