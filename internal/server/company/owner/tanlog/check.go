@@ -21,8 +21,8 @@ type Report struct {
 	Records map[ReplicaID][]Record
 }
 
-// Preallocated identifies a log file that has only preallocated space after End, possibly with the remains of a torn write in it. The
-// caller must truncate the file at End before Dragonboat reads it.
+// Preallocated identifies a log file that has only preallocated space after End, possibly with the remains of a torn write in it.
+// The caller must truncate the file at End before Dragonboat reads it.
 type Preallocated struct {
 	File string
 	End  int64
@@ -48,6 +48,7 @@ func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...Repli
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return c.report, nil
 	}
+
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return fileError(path, err)
@@ -60,6 +61,7 @@ func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...Repli
 	if err == nil {
 		err = c.checkReplicas()
 	}
+
 	c.report.Records = map[ReplicaID][]Record{}
 	for k, r := range c.replicas {
 		slices.Reverse(r.records)
@@ -68,13 +70,14 @@ func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...Repli
 	return c.report, err
 }
 
+// checker holds the state of one Check.
 type checker struct {
 	report   Report
 	replicas map[replicaKey]*replica
 	order    []replicaKey // the keys of replicas, in order of discovery
 	leaving  []ReplicaID
 	progress func(bytes uint64) // may be nil
-	read     uint64
+	read     uint64             // bytes, so far
 }
 
 // countedReader reports what is read from a file as the progress of a check.
@@ -85,7 +88,8 @@ type countedReader struct {
 
 func (r countedReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
-	if r.c.read += uint64(n); r.c.progress != nil {
+	r.c.read += uint64(n)
+	if r.c.progress != nil {
 		r.c.progress(r.c.read)
 	}
 	return n, err
@@ -112,6 +116,7 @@ type replica struct {
 	records        []Record // newest first
 }
 
+// replica returns what is known of a replica, and adds it if it is new.
 func (c *checker) replica(host string, shard, id uint64) *replica {
 	k := replicaKey{host, shard, id}
 	r := c.replicas[k]
@@ -122,6 +127,9 @@ func (c *checker) replica(host string, shard, id uint64) *replica {
 	}
 	return r
 }
+
+// hostOf returns the HOST/DEPLOYMENT directory that a directory of logs, snapshots or bootstrap records belongs to.
+func hostOf(dir string) string { return filepath.Dir(filepath.Dir(dir)) }
 
 // checkDirectory checks the files in dir, which it recognizes by name.
 func (c *checker) checkDirectory(dir string) error {
@@ -135,21 +143,24 @@ func (c *checker) checkDirectory(dir string) error {
 			names = append(names, e.Name())
 		}
 	}
+
 	for _, name := range names {
 		path := filepath.Join(dir, name)
-		switch shard, id, bootstrap := parsePair("BOOTSTRAP-", name); {
+		shard, id, bootstrap := parsePair("BOOTSTRAP-", name)
+		switch {
 		case name == "NODEHOST.ID" || name == "dragonboat.ds":
 			err = c.checkFlagFile(path)
 		case bootstrap:
-			c.replica(filepath.Dir(filepath.Dir(dir)), shard, id).hasBootstrap = true
+			c.replica(hostOf(dir), shard, id).hasBootstrap = true
 			_, err = c.readSingleRecord(path)
 		}
 		if err != nil {
 			return err
 		}
 	}
+
 	if shard, id, ok := parsePair("snapshot-", filepath.Base(dir)); ok {
-		return c.checkSnapshots(dir, c.replica(filepath.Dir(filepath.Dir(dir)), shard, id))
+		return c.checkSnapshots(dir, c.replica(hostOf(dir), shard, id))
 	}
 	if files := listDatabase(names); files.any() {
 		return c.checkDatabase(dir, files)
@@ -164,6 +175,7 @@ func (c *checker) checkReplicas() error {
 		if r.deleted || slices.Contains(c.leaving, ReplicaID{k.shard, k.replicaID}) {
 			continue
 		}
+
 		name := fmt.Sprintf("%d-%d", k.shard, k.replicaID)
 		switch {
 		case r.hasSnapshotDir && r.hasRecords && !r.hasBootstrap:
@@ -194,6 +206,7 @@ func (c *checker) open(path string) (*os.File, int64, error) {
 		_ = f.Close() // opened for reading only
 		return nil, 0, err
 	}
+
 	c.report.Files++
 	c.report.Bytes += st.Size()
 	return f, st.Size(), nil
@@ -206,9 +219,11 @@ func (c *checker) scanFile(path string, keepData bool, each func(begin, end int6
 		return tail{}, fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
+
 	s := &scanner{r: countedReader{f, c}, keepData: keepData, each: each}
 	if filepath.Ext(path) == ".log" {
-		s.file, s.size = f, size
+		s.file = f
+		s.size = size
 	}
 	t, err := s.scan()
 	return t, fileError(path, err)
@@ -228,7 +243,8 @@ func (c *checker) readSingleRecord(path string) ([]byte, error) {
 	var content []byte
 	count := 0
 	err := c.scanFinishedFile(path, true, func(begin, _ int64, data []byte) error {
-		if count++; count > 1 {
+		count++
+		if count > 1 {
 			return corruptionf(begin, "unexpected second record")
 		}
 		content = append(content, data...)

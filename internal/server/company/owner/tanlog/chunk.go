@@ -11,7 +11,8 @@ import (
 
 const (
 	blockSize  = 32 << 10
-	headerSize = 7  // checksum 4, length 2, type 1
+	headerSize = 7  // of a chunk: checksum 4, length 2, type 1
+	typeOffset = 6  // in a chunk; the checksum covers the bytes from here on
 	slackSize  = 10 // tan's reader treats up to this many zeros at the end of a block or file as padding
 
 	maxRecordSize = 256 << 20 // limit for a record that is held in memory; tan's index of a full log is below 50 MiB
@@ -24,6 +25,21 @@ const (
 	middleChunk = 3
 	lastChunk   = 4
 )
+
+// chunkLength returns the length of a chunk's data, according to its header.
+func chunkLength(chunk []byte) int { return int(binary.LittleEndian.Uint16(chunk[4:typeOffset])) }
+
+// validChunkType reports whether kind is one of the four chunk types.
+func validChunkType(kind byte) bool { return fullChunk <= kind && kind <= lastChunk }
+
+// beginsRecord and endsRecord report whether a chunk of that type is the first or the last of its record.
+func beginsRecord(kind byte) bool { return kind == fullChunk || kind == firstChunk }
+func endsRecord(kind byte) bool   { return kind == fullChunk || kind == lastChunk }
+
+// checksumMatches reports whether a chunk, which must fill the slice, has the checksum that its header states.
+func checksumMatches(chunk []byte) bool {
+	return checksum(chunk[typeOffset:]) == binary.LittleEndian.Uint32(chunk)
+}
 
 var zeros [blockSize]byte
 
@@ -49,14 +65,14 @@ type scanner struct {
 	// preallocated space.
 	file io.ReaderAt
 	size int64
-	own  Recognizer
+	own  Recognizer // may be nil
 
 	eachFailed bool // each returned an error
 	block      [blockSize]byte
-	base       int64 // offset of the block in the file
-	end        int64 // the end of the last complete record
-	inRecord   bool  // between a record's first chunk and its last
-	data       []byte
+	base       int64  // offset of the block in the file
+	end        int64  // the end of the last complete record
+	inRecord   bool   // between a record's first chunk and its last
+	data       []byte // of the current record, if keepData is set
 }
 
 // scan reads the whole file. A *corruption error means damage; other errors come from reading or from each.
@@ -66,9 +82,11 @@ func (s *scanner) scan() (tail, error) {
 		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			return tail{}, err
 		}
+
 		torn, err := s.scanBlock(n)
 		var bad *corruption
-		if s.file != nil && (torn != "" || errors.As(err, &bad) && !s.eachFailed) {
+		looksDamaged := errors.As(err, &bad) && !s.eachFailed
+		if s.file != nil && (torn != "" || looksDamaged) { // the scan may just have run into preallocated space
 			if t, ok, err := checkPreallocatedTail(s.file, s.size, s.end, s.own); ok || err != nil {
 				return t, err
 			}
@@ -79,11 +97,13 @@ func (s *scanner) scan() (tail, error) {
 		if torn != "" {
 			return tail{torn: true, end: s.end, why: torn}, nil
 		}
+
 		s.base += int64(n)
 		if n < blockSize {
 			break
 		}
 	}
+
 	if s.inRecord {
 		return tail{torn: true, end: s.end, why: "the last record is incomplete"}, nil
 	}
@@ -107,7 +127,8 @@ func (s *scanner) scanBlock(n int) (torn string, err error) {
 		if allZero(rest[:headerSize]) {
 			return s.checkZeroTail(rest, at)
 		}
-		size := headerSize + int(binary.LittleEndian.Uint16(rest[4:6]))
+
+		size := headerSize + chunkLength(rest)
 		if size > len(rest) {
 			return s.checkTruncatedChunk(rest, at, p+size)
 		}
@@ -121,29 +142,31 @@ func (s *scanner) scanBlock(n int) (torn string, err error) {
 
 // scanChunk verifies a complete chunk at offset at, and calls s.each if the chunk ends a record.
 func (s *scanner) scanChunk(c []byte, at int64, atBlockEnd bool) error {
-	kind := c[6]
+	kind := c[typeOffset]
 	switch {
-	case kind < fullChunk || kind > lastChunk:
+	case !validChunkType(kind):
 		return corruptionf(at, "invalid record fragment type %d", kind)
-	case checksum(c[6:]) != binary.LittleEndian.Uint32(c):
+	case !checksumMatches(c):
 		return corruptionf(at, "record checksum mismatch")
-	case !s.inRecord && kind != fullChunk && kind != firstChunk:
+	case !s.inRecord && !beginsRecord(kind):
 		return corruptionf(at, "the first fragment of a record is missing")
-	case s.inRecord && kind != middleChunk && kind != lastChunk:
+	case s.inRecord && beginsRecord(kind):
 		return corruptionf(at, "the last fragment of the previous record is missing")
-	case (kind == firstChunk || kind == middleChunk) && !atBlockEnd:
+	case !endsRecord(kind) && !atBlockEnd:
 		return corruptionf(at, "a record fragment ends before the end of its block")
 	}
+
 	if s.keepData {
 		if len(s.data)+len(c) > maxRecordSize {
 			return corruptionf(at, "the record exceeds the maximum length")
 		}
 		s.data = append(s.data, c[headerSize:]...)
 	}
-	s.inRecord = kind == firstChunk || kind == middleChunk
+	s.inRecord = !endsRecord(kind)
 	if s.inRecord {
 		return nil
 	}
+
 	begin := s.end
 	s.end = at + int64(len(c))
 	if s.each == nil {
@@ -181,7 +204,7 @@ func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, e
 	if end > blockSize {
 		return "", corruptionf(at, "a record fragment is longer than its block")
 	}
-	if kind := rest[6]; kind < fullChunk || kind > lastChunk {
+	if kind := rest[typeOffset]; !validChunkType(kind) {
 		return "", corruptionf(at, "invalid record fragment type %d", kind)
 	}
 	if lengthAltered(rest) {
@@ -198,10 +221,11 @@ func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, e
 // of the available data and the lengths that differ in one byte. It tries no others, because each attempt could match by
 // accident.
 func lengthAltered(c []byte) bool {
-	want, has := binary.LittleEndian.Uint32(c), int(binary.LittleEndian.Uint16(c[4:6]))
+	stated := chunkLength(c)
 	for n := range len(c) - headerSize + 1 {
-		near := n>>8 == has>>8 || n&0xff == has&0xff || headerSize+n == len(c)
-		if near && checksum(c[6:headerSize+n]) == want {
+		oneByteDiffers := n>>8 == stated>>8 || n&0xff == stated&0xff
+		usesAllData := headerSize+n == len(c)
+		if (oneByteDiffers || usesAllData) && checksumMatches(c[:headerSize+n]) {
 			return true
 		}
 	}
@@ -216,11 +240,18 @@ type Recognizer func(record []byte) bool
 // own, only a chunk that begins one of the file's own records counts.
 func findChunk(b []byte, own Recognizer) (int, bool) {
 	for p := 0; p+headerSize <= len(b); p++ {
-		kind := b[p+6]
-		end := p + headerSize + int(binary.LittleEndian.Uint16(b[p+4:p+6]))
-		if kind >= fullChunk && kind <= lastChunk && end <= len(b) &&
-			checksum(b[p+6:end]) == binary.LittleEndian.Uint32(b[p:]) &&
-			(own == nil || kind == firstChunk && end == len(b) || kind == fullChunk && own(b[p+headerSize:end])) {
+		kind := b[p+typeOffset]
+		end := p + headerSize + chunkLength(b[p:])
+		if !validChunkType(kind) || end > len(b) || !checksumMatches(b[p:end]) {
+			continue
+		}
+
+		switch {
+		case own == nil:
+			return p, true
+		case kind == firstChunk && end == len(b): // own cannot judge a record that continues in the next block
+			return p, true
+		case kind == fullChunk && own(b[p+headerSize:end]):
 			return p, true
 		}
 	}

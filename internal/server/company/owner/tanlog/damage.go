@@ -60,6 +60,10 @@ func fileError(file string, err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return damagef(file, 0, "the file is missing")
 	}
-	return &message.Error{Op: "tanlog.Check", Code: message.Unavailable,
-		Text: fmt.Sprintf("cannot read data file %s (make it readable and restart the node)", file), Err: err}
+	return &message.Error{
+		Op:   "tanlog.Check",
+		Code: message.Unavailable,
+		Text: fmt.Sprintf("cannot read data file %s (make it readable and restart the node)", file),
+		Err:  err,
+	}
 }

@@ -12,7 +12,7 @@ import (
 
 // databaseFiles are the files that make up one replica's log.
 type databaseFiles struct {
-	current   bool
+	current   bool // the file CURRENT exists
 	manifests []uint64
 	logs      []uint64
 	indexes   []uint64
@@ -63,6 +63,7 @@ func parsePair(prefix, name string) (shard, id uint64, ok bool) {
 	if !ok {
 		return 0, 0, false
 	}
+
 	shard, err1 := strconv.ParseUint(a, 10, 64)
 	id, err2 := strconv.ParseUint(b, 10, 64)
 	return shard, id, err1 == nil && err2 == nil && fmt.Sprintf("%d-%d", shard, id) == s
@@ -73,9 +74,10 @@ func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 	c.report.Logs++
 	r := &replica{}
 	if shard, id, ok := parsePair("node-", filepath.Base(dir)); ok {
-		r = c.replica(filepath.Dir(filepath.Dir(dir)), shard, id)
+		r = c.replica(hostOf(dir), shard, id)
 	}
 	r.hasLog = true
+
 	if !files.current {
 		// tan creates its first manifest and then CURRENT before any other file, so only that manifest can exist without CURRENT.
 		if len(files.logs)+len(files.indexes) > 0 || !slices.Equal(files.manifests, []uint64{1}) {
@@ -83,6 +85,7 @@ func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 		}
 		return nil
 	}
+
 	m, err := c.readManifest(dir)
 	if err != nil {
 		return err
@@ -100,6 +103,7 @@ func checkUnlistedLogs(dir string, files databaseFiles, m *manifest) error {
 		if m.live[n] || m.dropped[n] || n < m.number {
 			continue
 		}
+
 		path := filepath.Join(dir, logName(n))
 		st, err := os.Stat(path)
 		if err != nil {
@@ -127,19 +131,28 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 		if !indexed && !last {
 			return damagef(filepath.Join(dir, indexName(n)), 0, "the file is missing, though a newer log file exists")
 		}
+
 		if indexed {
 			// Only the last log file's index is final. A later file may hold a newer state and snapshot than this index refers
 			// to.
-			index := &indexReader{log: n, manifest: m, refs: refs, final: last, file: filepath.Join(dir, logName(n))}
+			index := &indexReader{
+				log:      n,
+				manifest: m,
+				refs:     refs,
+				final:    last,
+				file:     filepath.Join(dir, logName(n)),
+			}
 			snapshot, err := c.readIndex(dir, index)
 			if err != nil {
 				return err
 			}
 			r.records = addRecords(r.records, index.entries)
 			if newest {
-				r.neededSnapshot, newest = snapshot, false
+				r.neededSnapshot = snapshot
+				newest = false
 			}
 		}
+
 		records, err := c.checkLogFile(dir, n, !indexed, refs.take(n))
 		if err != nil {
 			return err
@@ -153,6 +166,7 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 func (c *checker) checkLogFile(dir string, n uint64, mayBeTorn bool, refs []recordRef) (bool, error) {
 	path := filepath.Join(dir, logName(n))
 	slices.SortFunc(refs, func(a, b recordRef) int { return cmp.Compare(a.offset, b.offset) })
+
 	records := false
 	t, err := c.scanFile(path, false, func(begin, _ int64, _ []byte) error {
 		records = true
@@ -160,17 +174,20 @@ func (c *checker) checkLogFile(dir string, n uint64, mayBeTorn bool, refs []reco
 			refs = refs[1:]
 		}
 		if len(refs) > 0 && refs[0].offset < begin {
-			return corruptionf(begin, "%s refers to offset %d, which is not the start of a record", indexName(refs[0].index), refs[0].offset)
+			return corruptionf(begin, "%s refers to offset %d, which is not the start of a record",
+				indexName(refs[0].index), refs[0].offset)
 		}
 		return nil
 	})
+
 	switch {
 	case err != nil:
 		return false, err
 	case t.torn && !mayBeTorn:
 		return false, damagef(path, t.end, "%s, although the file was completely written", t.why)
 	case len(refs) > 0:
-		return false, damagef(path, t.end, "the file ends, but %s refers to a record at offset %d", indexName(refs[0].index), refs[0].offset)
+		return false, damagef(path, t.end, "the file ends, but %s refers to a record at offset %d",
+			indexName(refs[0].index), refs[0].offset)
 	case t.torn:
 		c.report.Torn = append(c.report.Torn, Torn{path, t.end, t.why})
 	}

@@ -45,8 +45,8 @@ type indexReader struct {
 	refs     *recordRefs
 	final    bool // no later log file exists, so every file that the index refers to must be live
 
-	replicas uint64
-	records  uint64
+	replicas uint64 // as the first record states
+	records  uint64 // read so far
 	snapshot uint64 // Raft index of the latest snapshot
 	file     string // the path of the log file
 	entries  []Record
@@ -59,6 +59,8 @@ func (c *checker) readIndex(dir string, r *indexReader) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+
+	// The first record is followed by partCount records for each replica.
 	if r.records == 0 || (r.records-1)%partCount != 0 || (r.records-1)/partCount != r.replicas {
 		return 0, damagef(path, 0, "the index has %d records for %d replicas", r.records, r.replicas)
 	}
@@ -85,20 +87,25 @@ func (r *indexReader) readRecord(begin int64, data []byte) error {
 	return nil
 }
 
+// readEntries reads a record that lists index entries. Only the entriesPart may have more than one.
 func (r *indexReader) readEntries(begin int64, part uint64, d decoder) error {
 	count, ok := d.uvarint()
-	if !ok || part != entriesPart && count > 1 {
+	tooMany := part != entriesPart && count > 1
+	if !ok || tooMany {
 		return corruptionf(begin, "cannot decode index record %d", r.records)
 	}
+
 	for ; count > 0 && ok; count-- {
 		var e indexEntry
-		if e, ok = d.entry(); !ok {
+		e, ok = d.entry()
+		if !ok {
 			break
 		}
 		if err := r.addEntry(begin, part, e); err != nil {
 			return err
 		}
 	}
+
 	if ok {
 		_, ok = d.uvarint() // the Raft index up to which the log was compacted
 	}
@@ -113,22 +120,27 @@ func (r *indexReader) addEntry(begin int64, part uint64, e indexEntry) error {
 	if part != entriesPart && e.log == 0 {
 		return nil // no snapshot or state yet
 	}
-	valid := e.log == r.log && e.start <= e.end && e.end < snapshotEnd
+
+	var valid bool
 	switch part {
 	case snapshotPart:
 		valid = e.log <= r.log && e.end == snapshotEnd
 	case statePart:
 		valid = e.log <= r.log && e.end == stateEnd
+	default:
+		valid = e.log == r.log && e.start <= e.end && e.end < snapshotEnd
 	}
 	if !valid || e.offset > math.MaxInt64 {
 		return corruptionf(begin, "the index refers to an invalid range, entries %d to %d in log file %d", e.start, e.end, e.log)
 	}
+
 	if part == snapshotPart {
 		r.snapshot = max(r.snapshot, e.start)
 	}
 	if part == entriesPart {
-		r.entries = append(r.entries, Record{r.file, int64(e.offset), e.start, e.end})
+		r.entries = append(r.entries, Record{File: r.file, Offset: int64(e.offset), First: e.start, Last: e.end})
 	}
+
 	if !r.manifest.live[e.log] {
 		if r.final {
 			return corruptionf(begin, "the index refers to log file %d, which %s does not list", e.log, r.manifest.name())
@@ -147,5 +159,5 @@ func (d *decoder) entry() (indexEntry, bool) {
 			return indexEntry{}, false
 		}
 	}
-	return indexEntry{n[0], n[1], n[2], n[3], n[4]}, true
+	return indexEntry{start: n[0], end: n[1], log: n[2], offset: n[3], length: n[4]}, true
 }

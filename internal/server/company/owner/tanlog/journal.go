@@ -11,9 +11,12 @@ import (
 func AppendRecord(b []byte, at int64, record []byte) []byte {
 	for first := true; ; first = false {
 		left := int(blockSize - at%blockSize)
-		if left < headerSize {
-			b, at, left = append(b, zeros[:left]...), at+int64(left), blockSize
+		if left < headerSize { // no header fits, so pad the block
+			b = append(b, zeros[:left]...)
+			at += int64(left)
+			left = blockSize
 		}
+
 		n := min(len(record), left-headerSize)
 		last := n == len(record)
 		kind := byte(middleChunk)
@@ -25,13 +28,16 @@ func AppendRecord(b []byte, at int64, record []byte) []byte {
 		case last:
 			kind = lastChunk
 		}
+
 		begin := len(b)
-		b = append(append(b, 0, 0, 0, 0, byte(n), byte(n>>8), kind), record[:n]...)
-		binary.LittleEndian.PutUint32(b[begin:], checksum(b[begin+6:]))
+		b = append(b, 0, 0, 0, 0, byte(n), byte(n>>8), kind) // the header, still without its checksum
+		b = append(b, record[:n]...)
+		binary.LittleEndian.PutUint32(b[begin:], checksum(b[begin+typeOffset:]))
 		if last {
 			return b
 		}
-		record, at = record[n:], at+int64(headerSize+n)
+		record = record[n:]
+		at += int64(headerSize + n)
 	}
 }
 
@@ -43,11 +49,22 @@ func ReadRecords(path string, own Recognizer, each func(record []byte) error) er
 		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	if _, err := (&scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, own: own}).scan(); err != nil {
+
+	verifier := &scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, own: own}
+	if _, err := verifier.scan(); err != nil {
 		return fileError(path, err)
 	}
-	s := &scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, own: own, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
-	if _, err = s.scan(); s.eachFailed {
+
+	s := &scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, own: own}
+	return s.eachRecord(path, each)
+}
+
+// eachRecord scans the file at path, and calls each with the data of every record. An error from each is returned as it is.
+func (s *scanner) eachRecord(path string, each func(record []byte) error) error {
+	s.keepData = true
+	s.each = func(_, _ int64, record []byte) error { return each(record) }
+	_, err := s.scan()
+	if s.eachFailed {
 		return err
 	}
 	return fileError(path, err)

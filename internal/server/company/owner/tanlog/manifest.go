@@ -45,11 +45,12 @@ func (c *checker) readManifest(dir string) (*manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	name, _ := strings.CutSuffix(string(content), "\n")
+	name, hasNewline := strings.CutSuffix(string(content), "\n")
 	number, ok := parseNumbered(name, "MANIFEST-", "")
-	if !ok || name == string(content) {
+	if !ok || !hasNewline {
 		return nil, damagef(current, headerSize, "the file does not name a manifest")
 	}
+
 	m := &manifest{number: number, live: map[uint64]bool{}, dropped: map[uint64]bool{}}
 	path := filepath.Join(dir, name)
 	t, err := c.scanFile(path, true, func(begin, _ int64, data []byte) error { return m.apply(begin, data) })
@@ -57,9 +58,14 @@ func (c *checker) readManifest(dir string) (*manifest, error) {
 		return nil, err
 	}
 	m.end = t.end
+
 	// The first manifest starts with one record. CURRENT points to a later manifest only after that has a second record: the edit
 	// for which it was created.
-	if m.records < 1 || m.number > 1 && m.records < 2 {
+	minRecords := 1
+	if m.number > 1 {
+		minRecords = 2
+	}
+	if m.records < minRecords {
 		return nil, damagef(path, t.end, "the manifest is incomplete: it ends after %d records", m.records)
 	}
 	if t.torn {
@@ -90,6 +96,7 @@ func (m *manifest) apply(begin int64, data []byte) error {
 			return corruptionf(begin, "unknown manifest change type %d", tag)
 		}
 	}
+
 	for _, n := range added {
 		if m.dropped[n] {
 			return corruptionf(begin, "the manifest adds log file %d, which it already removed", n)

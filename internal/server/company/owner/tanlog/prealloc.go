@@ -1,7 +1,6 @@
 package tanlog
 
 import (
-	"encoding/binary"
 	"io"
 )
 
@@ -13,6 +12,16 @@ const fillPattern = "room for the log"
 func FillPattern() []byte { return []byte(fillPattern) }
 
 const diskSector = 512 // the unit that a disk writes atomically
+
+// blockStart and blockEnd return the boundaries of the block that contains a file offset.
+func blockStart(at int64) int64 { return at / blockSize * blockSize }
+func blockEnd(at int64) int64   { return blockStart(at) + blockSize }
+
+// sectorEnd returns the end of the sector that contains a file offset.
+func sectorEnd(at int64) int64 { return at/diskSector*diskSector + diskSector }
+
+// fillByte returns the byte that preallocated space has at a file offset.
+func fillByte(at int64) byte { return fillPattern[at%int64(len(fillPattern))] }
 
 // maxCommitRecordBytes is how many bytes of unsynced records may precede an entry in the same write. Such a record only advances
 // the commit index, and has about 35 bytes.
@@ -29,6 +38,7 @@ func checkPreallocatedTail(file io.ReaderAt, size, end int64, own Recognizer) (t
 	if stop == end && stop < size {
 		return tail{end: end, preallocated: true}, true, nil
 	}
+
 	ok, err = isTornWrite(file, size, end, stop, own)
 	return tail{end: end, torn: true, preallocated: true, why: "sectors of the last record were not written"}, ok, err
 }
@@ -37,13 +47,13 @@ func checkPreallocatedTail(file io.ReaderAt, size, end int64, own Recognizer) (t
 func endOfWrittenData(file io.ReaderAt, size, end int64) (int64, error) {
 	block := make([]byte, blockSize)
 	for to := size; to > end; {
-		from := max(end, (to-1)/blockSize*blockSize)
+		from := max(end, blockStart(to-1))
 		b := block[:to-from]
 		if err := readAt(file, b, from); err != nil {
 			return 0, err
 		}
 		for i := len(b) - 1; i >= 0; i-- {
-			if b[i] != fillPattern[(from+int64(i))%int64(len(fillPattern))] {
+			if b[i] != fillByte(from+int64(i)) {
 				return from + int64(i) + 1, nil
 			}
 		}
@@ -64,17 +74,22 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 	if left := blockSize - end%blockSize; left < headerSize {
 		begin += left // skip the padding at the end of a block
 	}
+
+	var (
+		written   int     // bytes that differ from the fill pattern
+		missing   int     // sectors that still hold the fill pattern
+		lastBegin = begin // the last offset at which a record may begin
+	)
 	block := make([]byte, blockSize)
-	written, missing, lastBegin := 0, 0, begin
 	for at := end; at < stop; {
-		from := at / blockSize * blockSize
-		to := min(from+blockSize, stop)
-		b := block[:min(from+blockSize, size)-at] // read past stop, because a record's last bytes may match the fill pattern
+		to := min(blockEnd(at), stop)
+		b := block[:min(blockEnd(at), size)-at] // read past stop, because a record's last bytes may match the fill pattern
 		if err := readAt(file, b, at); err != nil {
 			return false, err
 		}
-		for p := at; p < to; p = p/diskSector*diskSector + diskSector {
-			part := b[p-at : min(to, p/diskSector*diskSector+diskSector)-at]
+
+		for p := at; p < to; p = sectorEnd(p) {
+			part := b[p-at : min(to, sectorEnd(p))-at]
 			fill := countFillBytes(part, p)
 			switch {
 			case fill == len(part):
@@ -87,22 +102,18 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 			}
 			written += len(part) - fill
 		}
-		rest := b[min(int64(len(b)), max(0, lastBegin+1-at)):]
-		for {
-			p, found := findChunk(rest, own)
-			if !found {
-				break
-			}
-			if kind := rest[p+6]; kind == fullChunk || kind == firstChunk {
-				return false, nil
-			}
-			rest = rest[p+headerSize:]
+
+		skip := min(int64(len(b)), max(0, lastBegin+1-at))
+		if containsRecordStart(b[skip:], own) {
+			return false, nil
 		}
 		at = to
 	}
+
 	if written < headerSize { // too little to parse; a write leaves that only where a sector boundary cuts off its beginning or end
 		toBoundary := diskSector - end%diskSector
-		return missing > 0 || toBoundary < headerSize && stop <= end+toBoundary, nil
+		startOnly := toBoundary < headerSize && stop <= end+toBoundary
+		return missing > 0 || startOnly, nil
 	}
 	if missing > 0 || stop == size {
 		return missing > 0, nil
@@ -110,43 +121,61 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 	return continuesInUnwrittenSectors(file, size, begin, stop)
 }
 
+// containsRecordStart reports whether b, which ends with a block or with the file, contains the valid first chunk of a record.
+func containsRecordStart(b []byte, own Recognizer) bool {
+	for {
+		p, found := findChunk(b, own)
+		if !found {
+			return false
+		}
+		if beginsRecord(b[p+typeOffset]) {
+			return true
+		}
+		b = b[p+headerSize:]
+	}
+}
+
 // continuesInUnwrittenSectors reports whether the record that begins at p extends into the sectors after stop, which hold only
 // the fill pattern.
 func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
-	sectors := (stop + diskSector - 1) / diskSector * diskSector
+	unwritten := (stop + diskSector - 1) / diskSector * diskSector // where those sectors begin
 	block := make([]byte, blockSize)
 	for p+headerSize <= stop {
-		rest := block[:min(fileSize, p/blockSize*blockSize+blockSize)-p] // a record's last bytes may match the fill pattern
+		rest := block[:min(fileSize, blockEnd(p))-p] // a record's last bytes may match the fill pattern
 		if err := readAt(file, rest, p); err != nil {
 			return false, err
 		}
+
 		b := rest[:min(int64(len(rest)), stop-p)]
-		kind, size := b[6], headerSize+int(binary.LittleEndian.Uint16(b[4:6]))
+		kind := b[typeOffset]
+		size := headerSize + chunkLength(b)
 		end := p + int64(size)
-		inBlock := end <= p/blockSize*blockSize+blockSize
 		switch {
-		case !inBlock || kind < fullChunk || kind > lastChunk:
+		case end > blockEnd(p) || !validChunkType(kind):
 			return false, nil
-		case end > sectors:
+		case end > unwritten:
 			return !lengthAltered(b) && !lengthAltered(rest), nil
-		case size > len(b) || checksum(b[6:size]) != binary.LittleEndian.Uint32(b) || kind == fullChunk || kind == lastChunk:
+		case size > len(b) || !checksumMatches(b[:size]): // the chunk was written completely, and is damaged
+			return false, nil
+		case endsRecord(kind):
 			return false, nil
 		}
 		p = end
 	}
-	return p+headerSize > sectors, nil
+	return p+headerSize > unwritten, nil
 }
 
 // countFillBytes returns how many bytes of b, which was read at file offset at, match the fill pattern.
 func countFillBytes(b []byte, at int64) (n int) {
 	for i, c := range b {
-		if c == fillPattern[(at+int64(i))%int64(len(fillPattern))] {
+		if c == fillByte(at+int64(i)) {
 			n++
 		}
 	}
 	return n
 }
 
+// readAt fills b from the file. Unlike ReadAt, it never returns io.EOF for a complete read.
 func readAt(file io.ReaderAt, b []byte, at int64) error {
 	n, err := file.ReadAt(b, at)
 	if n == len(b) {

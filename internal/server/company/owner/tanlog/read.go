@@ -29,12 +29,15 @@ type SnapshotFile struct {
 
 // List finds the replicas that have a log or a snapshot under dir. It skips directories that it cannot read.
 func List(dir string) (all []*Files) {
+	// find returns the replica that a directory is named after, and adds it if it is new. For an invalid name, it returns a value
+	// that is not listed.
 	find := func(deployment, name, prefix string) *Files {
 		shard, id, ok := parsePair(prefix, name)
 		number, err := strconv.ParseUint(filepath.Base(deployment), 10, 64)
 		if !ok || err != nil {
 			return new(Files)
 		}
+
 		log := filepath.Join(dir, deployment, "tandb", Dir(shard, id))
 		if i := slices.IndexFunc(all, func(f *Files) bool { return f.log == log }); i >= 0 {
 			return all[i]
@@ -42,18 +45,22 @@ func List(dir string) (all []*Files) {
 		all = append(all, &Files{ReplicaID: ReplicaID{shard, id}, Deployment: number, log: log})
 		return all[len(all)-1]
 	}
+
 	logs, _ := fs.Glob(os.DirFS(dir), "*/*/tandb/node-*") // the patterns are valid
 	for _, path := range logs {
-		p := strings.Split(path, "/")
-		find(filepath.Join(p[:2]...), p[3], "node-")
+		parts := strings.Split(path, "/")
+		find(filepath.Join(parts[:2]...), parts[3], "node-")
 	}
+
 	snapshots, _ := fs.Glob(os.DirFS(dir), "*/*/snapshot-part-*/snapshot-*/snapshot-*/*.gbsnap")
 	for _, path := range slices.Backward(snapshots) {
-		p := strings.Split(path, "/")
-		if index, err := strconv.ParseUint(strings.TrimPrefix(p[4], "snapshot-"), 16, 64); err == nil { // otherwise it is incomplete
-			f := find(filepath.Join(p[:2]...), p[3], "snapshot-")
-			f.Snapshots = append(f.Snapshots, SnapshotFile{filepath.Join(dir, path), index})
+		parts := strings.Split(path, "/")
+		index, err := strconv.ParseUint(strings.TrimPrefix(parts[4], "snapshot-"), 16, 64)
+		if err != nil {
+			continue // the snapshot is incomplete
 		}
+		f := find(filepath.Join(parts[:2]...), parts[3], "snapshot-")
+		f.Snapshots = append(f.Snapshots, SnapshotFile{filepath.Join(dir, path), index})
 	}
 	return all
 }
@@ -68,9 +75,12 @@ func (s SnapshotFile) Read(load func(io.Reader) error) error {
 		return fileError(s.Path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
+
 	var blocks []io.Reader
-	for at, end := int64(snapshotHeaderSize), size-snapshotTrailerSize; at < end; at += snapshotBlockSize + checksumSize {
-		blocks = append(blocks, io.NewSectionReader(f, at, min(snapshotBlockSize, end-at-checksumSize)))
+	end := size - snapshotTrailerSize
+	for at := int64(snapshotHeaderSize); at < end; at += snapshotBlockSize + checksumSize {
+		length := min(snapshotBlockSize, end-at-checksumSize)
+		blocks = append(blocks, io.NewSectionReader(f, at, length))
 	}
 	return load(io.MultiReader(blocks...))
 }
@@ -81,13 +91,16 @@ type Patch struct {
 	Bytes []byte
 }
 
+// end returns the offset after the last byte of the write.
+func (p Patch) end() int64 { return p.At + int64(len(p.Bytes)) }
+
 // Patches holds the writes of a journal, by the path of the log file.
 type Patches map[string][]Patch
 
 // Add appends a write. It copies data.
 func (all Patches) Add(path string, at int64, data []byte) {
 	p := all[path]
-	if n := len(p) - 1; n >= 0 && p[n].At+int64(len(p[n].Bytes)) == at {
+	if n := len(p) - 1; n >= 0 && p[n].end() == at {
 		p[n].Bytes = append(p[n].Bytes, data...)
 		return
 	}
@@ -106,8 +119,11 @@ func (f patchedFile) ReadAt(b []byte, at int64) (int, error) {
 		return n, err
 	}
 	clear(b[n:])
+
 	for _, p := range f.patches {
-		if from := max(at, p.At); from < min(at+int64(len(b)), p.At+int64(len(p.Bytes))) {
+		from := max(at, p.At)
+		to := min(at+int64(len(b)), p.end())
+		if from < to {
 			copy(b[from-at:], p.Bytes[from-p.At:])
 		}
 	}
@@ -122,15 +138,13 @@ func ReadIntact(path string, patches []Patch, own Recognizer, each func(record [
 		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
+
 	for _, p := range patches {
-		size = max(size, p.At+int64(len(p.Bytes)))
+		size = max(size, p.end())
 	}
 	file := io.NewSectionReader(patchedFile{f, patches}, 0, size)
-	s := &scanner{r: file, file: file, size: size, own: own, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
-	if _, err = s.scan(); s.eachFailed {
-		return err
-	}
-	return fileError(path, err)
+	s := &scanner{r: file, file: file, size: size, own: own}
+	return s.eachRecord(path, each)
 }
 
 // Logs returns the paths of the replica's log files, oldest first. It relies on no manifest, so the first ones may be obsolete. The
@@ -141,16 +155,21 @@ func (f *Files) Logs(patches Patches) (paths []string, damage error) {
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
-	files, patched := listDatabase(names), false
+
+	files := listDatabase(names)
 	slices.Sort(files.logs)
+	patched := false
 	for _, n := range files.logs {
-		paths = append(paths, filepath.Join(f.log, logName(n)))
-		patched = patched || len(patches[paths[len(paths)-1]]) > 0
+		path := filepath.Join(f.log, logName(n))
+		paths = append(paths, path)
+		patched = patched || len(patches[path]) > 0
 	}
+
 	c := &checker{replicas: map[replicaKey]*replica{}}
 	if !patched {
 		return paths, cmp.Or(fileError(f.log, err), c.checkDatabase(f.log, files))
 	}
+
 	m, err := c.readManifest(f.log) // without the journal's writes, the log files may look damaged
 	if err != nil {
 		return paths, err

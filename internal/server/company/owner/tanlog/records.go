@@ -44,22 +44,34 @@ func (q *SequenceReader) Read(records []Record, each func(r Record, data []byte)
 		return err
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	base := first.Offset - first.Offset%blockSize
-	s := &scanner{r: io.NewSectionReader(f, base, 1<<62), keepData: true, base: base, end: first.Offset, data: q.buffer[:0]}
+
+	base := blockStart(first.Offset)
+	s := &scanner{
+		r:        io.NewSectionReader(f, base, 1<<62), // up to the end of the file
+		keepData: true,
+		base:     base,
+		end:      first.Offset,
+		data:     q.buffer[:0],
+	}
 	defer func() { q.buffer = s.data }()
 	s.each = func(begin, _ int64, data []byte) error {
 		if begin != records[0].Offset {
 			return nil // a record without entries, or with overwritten ones
 		}
 		r := records[0]
-		if records = records[1:]; !each(r, data) || len(records) == 0 {
+		records = records[1:]
+		more := each(r, data)
+		if !more || len(records) == 0 {
 			return errEnough
 		}
 		return nil
 	}
-	if _, err = s.scan(); errors.Is(err, errEnough) {
+
+	_, err = s.scan()
+	if errors.Is(err, errEnough) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return fileError(first.File, err)
 	}
 	return damagef(first.File, records[0].Offset, "no record begins at this offset")

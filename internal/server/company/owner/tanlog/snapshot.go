@@ -35,17 +35,21 @@ func (c *checker) checkSnapshots(dir string, r *replica) error {
 	if err != nil {
 		return fileError(dir, err)
 	}
+
 	r.hasSnapshotDir = true
 	for _, e := range entries {
 		if e.Name() == "DELETED.dragonboat" {
 			r.deleted = true
 		}
 	}
+
 	for _, e := range entries {
 		index, err := strconv.ParseUint(strings.TrimPrefix(e.Name(), "snapshot-"), 16, 64)
-		if r.deleted || !e.IsDir() || err != nil || snapshotDir(index) != e.Name() {
+		completed := e.IsDir() && err == nil && snapshotDir(index) == e.Name()
+		if r.deleted || !completed {
 			continue
 		}
+
 		file := filepath.Join(dir, e.Name(), e.Name()+".gbsnap")
 		if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
 			continue // a crash interrupted its removal; checkReplicas reports it if the log needs it
@@ -58,6 +62,7 @@ func (c *checker) checkSnapshots(dir string, r *replica) error {
 	return nil
 }
 
+// checkSnapshotFiles checks the snapshot at path, and the flag files next to it.
 func (c *checker) checkSnapshotFiles(path string) error {
 	for _, name := range []string{"snapshot.metadata", "dragonboat.snapshot.message"} {
 		path := filepath.Join(filepath.Dir(path), name)
@@ -86,6 +91,7 @@ func checkSnapshot(r io.Reader, size int64) error {
 	if blocks < 0 {
 		return corruptionf(size, "the file is too short for a snapshot header and trailer")
 	}
+
 	head := make([]byte, snapshotHeaderSize)
 	if _, err := io.ReadFull(r, head); err != nil {
 		return err
@@ -94,6 +100,7 @@ func checkSnapshot(r io.Reader, size int64) error {
 	if err != nil {
 		return err
 	}
+
 	sum, err := checkSnapshotBlocks(r, blocks)
 	if err != nil {
 		return err
@@ -101,12 +108,14 @@ func checkSnapshot(r io.Reader, size int64) error {
 	if !bytes.Equal(sum, want) {
 		return corruptionf(0, "the checksum of the blocks does not match the header")
 	}
+
 	end := make([]byte, snapshotTrailerSize)
 	if _, err := io.ReadFull(r, end); err != nil {
 		return err
 	}
 	if binary.LittleEndian.Uint64(end) != uint64(blocks) || !bytes.Equal(end[8:], snapshotMagic) {
-		return corruptionf(size-snapshotTrailerSize, "the last %d bytes are not a valid trailer for a snapshot of this size", snapshotTrailerSize)
+		return corruptionf(size-snapshotTrailerSize,
+			"the last %d bytes are not a valid trailer for a snapshot of this size", snapshotTrailerSize)
 	}
 	return nil
 }
@@ -121,6 +130,7 @@ func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 		if n <= checksumSize {
 			return nil, corruptionf(at, "the last block is truncated")
 		}
+
 		one.Reset()
 		if _, err := io.CopyBuffer(one, io.LimitReader(r, n-checksumSize), buf); err != nil {
 			return nil, err
@@ -132,6 +142,7 @@ func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 		if binary.BigEndian.Uint32(sum[:]) != one.Sum32() {
 			return nil, corruptionf(at, "block checksum mismatch")
 		}
+
 		_, _ = all.Write(sum[:]) // a hash never fails
 		at += n
 		left -= n
@@ -139,18 +150,25 @@ func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 	return all.Sum(nil), nil
 }
 
+// Protocol buffer wire types, which are the lowest bits of a tag.
+const (
+	wireTypeMask = 7
+	wireVarint   = 0
+	wireBytes    = 2
+)
+
 // Protocol buffer tags (field number and wire type) of the snapshot header's fields.
 const (
-	headerChecksumTag = 5<<3 | 2
-	blocksChecksumTag = 6<<3 | 2
-	checksumKindTag   = 7 << 3
-	formatTag         = 8 << 3
+	headerChecksumTag = 5<<3 | wireBytes
+	blocksChecksumTag = 6<<3 | wireBytes
+	checksumKindTag   = 7<<3 | wireVarint
+	formatTag         = 8<<3 | wireVarint
 )
 
 // checkSnapshotHeader verifies the header, and returns the expected checksum of the blocks' checksums. Dragonboat computes the
 // header's own checksum before it adds that field, so the field is excluded here.
 func checkSnapshotHeader(head []byte) ([]byte, error) {
-	size := binary.LittleEndian.Uint64(head)
+	size := binary.LittleEndian.Uint64(head) // of the body, which follows these 8 bytes
 	if size > snapshotHeaderSize-8-checksumSize {
 		return nil, corruptionf(0, "the header exceeds its maximum size")
 	}
@@ -158,25 +176,22 @@ func checkSnapshotHeader(head []byte) ([]byte, error) {
 	if !allZero(head[8+size:]) {
 		return nil, corruptionf(int64(8+size), "the padding after the header is not zero")
 	}
+
 	var own, blocks []byte
 	var format, kind uint64
 	ownStart, ownEnd := 0, 0 // the range of the header's own checksum field
 	d := decoder{body}
 	for !d.done() {
 		from := len(body) - len(d.b)
-		tag, n, ok := d.pair()
-		var field []byte
-		if ok && tag&7 == 2 {
-			if ok = n <= uint64(len(d.b)); ok {
-				field, d.b = d.b[:n], d.b[n:]
-			}
-		}
-		if !ok || tag&7 != 2 && tag&7 != 0 {
+		tag, n, field, ok := d.protobufField()
+		if !ok {
 			return nil, corruptionf(int64(8+from), "cannot decode the header")
 		}
+
 		switch tag {
 		case headerChecksumTag:
-			own, ownStart, ownEnd = field, from, len(body)-len(d.b)
+			own = field
+			ownStart, ownEnd = from, len(body)-len(d.b)
 		case blocksChecksumTag:
 			blocks = field
 		case checksumKindTag:
@@ -185,6 +200,7 @@ func checkSnapshotHeader(head []byte) ([]byte, error) {
 			format = n
 		}
 	}
+
 	sum := crc32.Update(crc32.ChecksumIEEE(body[:ownStart]), crc32.IEEETable, body[ownEnd:])
 	if len(own) != checksumSize || binary.BigEndian.Uint32(own) != sum {
 		return nil, corruptionf(0, "header checksum mismatch")
@@ -195,6 +211,25 @@ func checkSnapshotHeader(head []byte) ([]byte, error) {
 	return blocks, nil
 }
 
+// protobufField reads one field of a protocol buffer. n is the value of a varint, or else the length of content. ok is false for
+// other wire types.
+func (d *decoder) protobufField() (tag, n uint64, content []byte, ok bool) {
+	tag, n, ok = d.pair()
+	if !ok {
+		return 0, 0, nil, false
+	}
+
+	wireType := tag & wireTypeMask
+	switch {
+	case wireType == wireVarint:
+		return tag, n, nil, true
+	case wireType == wireBytes && n <= uint64(len(d.b)):
+		content, d.b = d.b[:n], d.b[n:]
+		return tag, n, content, true
+	}
+	return 0, 0, nil, false
+}
+
 // checkFlagFile verifies a file that begins with a digest of its remaining content.
 func (c *checker) checkFlagFile(path string) error {
 	f, _, err := c.open(path)
@@ -202,6 +237,7 @@ func (c *checker) checkFlagFile(path string) error {
 		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
+
 	b, err := io.ReadAll(io.LimitReader(f, maxFlagFile+1))
 	switch {
 	case err != nil:
@@ -211,6 +247,7 @@ func (c *checker) checkFlagFile(path string) error {
 	case len(b) < digestSize:
 		return damagef(path, 0, "the file ends in the middle of its digest")
 	}
+
 	sum := md5.Sum(b[digestSize:])
 	if !bytes.Equal(sum[md5.Size-digestSize:], b[:digestSize]) {
 		return damagef(path, 0, "digest mismatch")
