@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// windowBytes is how much a replica accepts before it must have applied what it had earlier. It then holds at most two windows,
-	// which is below Dragonboat's limit for unapplied entries.
+	// windowBytes is how many bytes of entries a replica accepts before it must have applied the earlier ones. It then holds at most
+	// two windows, which is below Dragonboat's limit for unapplied entries.
 	windowBytes = 16 << 20
 	// stallTime is how long a replica may apply nothing before it gets a new window. It may be waiting for an entry that the state
 	// machine never sees, or that the leader has yet to overwrite.
@@ -54,7 +54,7 @@ func (b *Backlog) Saved(u *pb.Update) {
 // Left returns the number of entries that the replica must apply to catch up.
 func (b *Backlog) Left(applied uint64) uint64 { return max(b.target.Load(), applied) - applied }
 
-// Admit removes the entries from a leader's message if the replica has no room for them. The rest is a valid message, and the
+// Admit removes the entries from a leader's message if the replica's window is full. The rest is a valid message, and the
 // leader sends the entries again after its next heartbeat.
 func (b *Backlog) Admit(m *pb.Message, applied uint64) {
 	if len(m.Entries) == 0 {
@@ -66,15 +66,22 @@ func (b *Backlog) Admit(m *pb.Message, applied uint64) {
 	if b.Left(applied) == 0 {
 		return
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
 	if applied != b.applied || b.Loading.Load() {
-		b.applied, b.moved = applied, now
+		b.applied = applied
+		b.moved = now
 	}
-	if applied >= b.mark || now.Sub(b.moved) >= stallTime {
-		b.bytes, b.mark, b.moved = 0, min(b.saved.Load(), m.Commit), now
+	windowApplied := applied >= b.mark
+	stalled := now.Sub(b.moved) >= stallTime
+	if windowApplied || stalled { // begin a new window
+		b.bytes = 0
+		b.mark = min(b.saved.Load(), m.Commit)
+		b.moved = now
 	}
+
 	if b.bytes >= windowBytes {
 		m.Entries = nil
 	}

@@ -19,6 +19,7 @@ type follower struct {
 	moved time.Time // its last progress
 }
 
+// advance records that a follower has made progress, and has the entries up to last. f.mu is held.
 func (f *Followers) advance(replica, last uint64) {
 	if f.byReplica == nil {
 		f.byReplica = map[uint64]follower{}
@@ -37,10 +38,11 @@ func (f *Followers) Sending(chunk *pb.Chunk) {
 func (f *Followers) Responded(m *pb.Message, applied uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch x, known := f.byReplica[m.From]; {
+	x, known := f.byReplica[m.From]
+	switch {
 	case m.Reject && !known:
 		f.advance(m.From, m.Hint)
-	case m.Reject || !known:
+	case m.Reject || !known: // no progress, or a follower that keeps up
 	case m.LogIndex >= applied:
 		delete(f.byReplica, m.From)
 	case m.LogIndex > x.last:

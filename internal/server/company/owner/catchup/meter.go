@@ -34,7 +34,7 @@ type Meter struct {
 	advanced time.Time // the last call of Advance
 	reported time.Time // the last report, or else the start of the work
 	text     string    // of that report
-	held     int
+	held     int       // calls of Hold that have not been released
 }
 
 // Advance records progress. amount is the number of entries left for Applying, of items done for Moving and Syncing, and
@@ -46,13 +46,14 @@ func (m *Meter) Advance(stage Stage, company message.CompanyID, amount uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	if !m.busy(now) {
-		m.reported, m.text = now, ""
-	}
-	if m.advanced = now; now.Sub(m.reported) < reportInterval {
+	m.beginIfIdle(now)
+	m.advanced = now
+	if now.Sub(m.reported) < reportInterval {
 		return
 	}
-	switch m.reported = now; stage {
+
+	m.reported = now
+	switch stage {
 	case Checking:
 		m.text = fmt.Sprintf("%s (%s)", stage, message.RoughSize(amount))
 	case Applying:
@@ -74,14 +75,21 @@ func (m *Meter) Hold() (release func()) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if now := time.Now(); !m.busy(now) {
-		m.reported, m.text = now, ""
-	}
+	m.beginIfIdle(time.Now())
 	m.held++
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.held, m.advanced = m.held-1, time.Now()
+		m.held--
+		m.advanced = time.Now()
+	}
+}
+
+// beginIfIdle records the start of new work, unless work is in progress. m.mu is held.
+func (m *Meter) beginIfIdle(now time.Time) {
+	if !m.busy(now) {
+		m.reported = now
+		m.text = ""
 	}
 }
 
@@ -100,7 +108,7 @@ func (m *Meter) State() (text string, busy bool) {
 	return m.text, true
 }
 
-// quietBytes is the part of a stream that is not progress. A company with little data saves snapshots all the time.
+// quietBytes is how many bytes of a stream pass before it reports progress. A company with little data saves snapshots all the time.
 const quietBytes = 8 << 20
 
 // Stream counts the bytes of a snapshot that is read from R or written to W, and reports them as progress.
@@ -124,8 +132,10 @@ func (s *Stream) transfer(f func([]byte) (int, error), p []byte) (int, error) {
 		return 0, s.Stopped
 	default:
 	}
+
 	n, err := f(p)
-	if s.Bytes += uint64(n); s.Bytes > quietBytes {
+	s.Bytes += uint64(n)
+	if s.Bytes > quietBytes {
 		s.Meter.Advance(s.Stage, s.Company, s.Bytes)
 	}
 	return n, err

@@ -46,20 +46,32 @@ func (p *boundedLog) SaveRaftState(updates []pb.Update, worker uint64) error {
 
 // IterateEntries appends entries to ents. A size above maxSize tells Dragonboat that more entries follow. Dragonboat then
 // discards the last returned entry, unless it is the only one.
-func (p *boundedLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+func (p *boundedLog) IterateEntries(
+	ents []pb.Entry,
+	size, shard, replica, low, high, maxSize uint64,
+) ([]pb.Entry, uint64, error) {
 	if maxSize == 0 { // one entry
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
-	count, bytes, begin, busyUntil := uint64(MaxEntries), uint64(MaxBytes), coalesce.Now(), &p.busyUntil[byte(shard)]
+
+	begin := coalesce.Now()
+	busyUntil := &p.busyUntil[byte(shard)]
+	count, bytes := uint64(MaxEntries), uint64(MaxBytes)
 	if int64(begin) < busyUntil.Load() {
 		count, bytes = maxBusyReadEntries, maxBusyReadBytes
 	}
-	limit, end := min(maxSize, bytes), min(high, low+count)
+	limit := min(maxSize, bytes)
+	end := min(high, low+count)
+
 	had := uint64(len(ents))
 	ents, size, err := p.ILogDB.IterateEntries(ents, size, shard, replica, low, end, limit)
 	now := coalesce.Now()
-	busyUntil.Store(max(busyUntil.Load(), int64(now+2*(now-begin))))
-	if err == nil && (size > limit || end < high && uint64(len(ents))-had == end-low) {
+	took := now - begin
+	busyUntil.Store(max(busyUntil.Load(), int64(now+2*took)))
+
+	hitByteLimit := size > limit
+	hitEntryLimit := end < high && uint64(len(ents))-had == end-low
+	if err == nil && (hitByteLimit || hitEntryLimit) {
 		size = max(size, maxSize+1)
 	}
 	return ents, size, err

@@ -55,22 +55,31 @@ func newReadCache(db raftio.ILogDB, election time.Duration) *readCache {
 
 // IterateEntries answers from the cache where it can. Dragonboat passes a maxSize of 0 only to look up a term, and may
 // then get an entry that has only its index and term. A size above maxSize tells it that more entries follow.
-func (c *readCache) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
-	key, had := replicaKey{shard, replica}, len(ents)
+func (c *readCache) IterateEntries(
+	ents []pb.Entry,
+	size, shard, replica, low, high, maxSize uint64,
+) ([]pb.Entry, uint64, error) {
+	key := replicaKey{shard, replica}
+	had := len(ents)
 	termOnly := maxSize == 0 && high == low+1
+
 	c.mu.Lock()
 	r := c.replicas[key]
 	if r == nil {
 		r = &cachedReads{}
 		c.replicas[key] = r
 	}
-	writes, cached := r.writes, r.find(low, high, termOnly)
+	writes := r.writes
+	cached := r.find(low, high, termOnly)
 	for _, e := range cached {
-		if ents, size = append(ents, e), size+uint64(e.SizeUpperLimit()); size > maxSize {
+		ents = append(ents, e)
+		size += uint64(e.SizeUpperLimit())
+		if size > maxSize {
 			break
 		}
 	}
 	c.mu.Unlock()
+
 	if len(cached) > 0 {
 		if uint64(len(ents)-had) < high-low {
 			size = max(size, maxSize+1)
@@ -85,7 +94,7 @@ func (c *readCache) IterateEntries(ents []pb.Entry, size, shard, replica, low, h
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case err != nil || len(ents) == had || r.writes != writes:
+	case err != nil || len(ents) == had || r.writes != writes: // nothing to cache, or possibly out of date
 	case termOnly:
 		r.addTerm(&ents[had])
 	case slow:
@@ -100,7 +109,8 @@ func (r *cachedReads) find(low, high uint64, termOnly bool) []pb.Entry {
 		return []pb.Entry{{Index: low, Term: r.terms[i].term}}
 	}
 	for _, run := range r.runs {
-		if first, n := run[0].Index, uint64(len(run)); first <= low && low < first+n {
+		first, n := run[0].Index, uint64(len(run))
+		if first <= low && low < first+n {
 			return run[low-first : min(n, high-first)]
 		}
 	}
@@ -130,10 +140,14 @@ func (c *readCache) addSlowRead(r *cachedReads, run []pb.Entry) {
 			r.dropEntries()
 		})
 	}
+
 	r.runs = append(r.runs, slices.Clone(run))
+
+	// Drop the oldest runs that exceed cachedBytes.
 	var bytes uint64
 	for i, run := range slices.Backward(r.runs) {
-		if bytes += pb.GetEntrySliceSize(run); bytes > cachedBytes {
+		bytes += pb.GetEntrySliceSize(run)
+		if bytes > cachedBytes {
 			r.runs = slices.Delete(r.runs, 0, i+1)
 			break
 		}
@@ -144,14 +158,17 @@ func (r *cachedReads) dropEntries() {
 	if r.expiry != nil {
 		r.expiry.Stop()
 	}
-	r.lastSlow, r.expiry, r.runs = 0, nil, nil
+	r.lastSlow = 0
+	r.expiry = nil
+	r.runs = nil
 }
 
 // SaveRaftState forgets the entries that the updates replace.
 func (c *readCache) SaveRaftState(updates []pb.Update, worker uint64) error {
 	err := c.ILogDB.SaveRaftState(updates, worker)
 	for i := range updates {
-		switch u := &updates[i]; {
+		u := &updates[i]
+		switch {
 		case !pb.IsEmptySnapshot(u.Snapshot): // it replaces the whole log
 			c.forget(replicaKey{u.ShardID, u.ReplicaID}, 0)
 		case len(u.EntriesToSave) > 0:

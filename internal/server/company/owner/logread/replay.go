@@ -43,7 +43,7 @@ func newReplayLog(db raftio.ILogDB, records map[tanlog.ReplicaID][]tanlog.Record
 			l.replays[replicaKey{id.Shard, id.Replica}] = &replay{records: all}
 		}
 	}
-	clear(records) // Dragonboat's configuration refers to the map for good
+	clear(records) // Dragonboat's configuration refers to the map forever
 	return l
 }
 
@@ -55,6 +55,7 @@ func (l *replayLog) with(key replicaKey, f func(*replay) (more bool)) {
 	if r == nil {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !f(r) {
@@ -72,9 +73,11 @@ func (l *replayLog) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftS
 		if err != nil || r.last != 0 {
 			return false
 		}
-		if r.last = min(state.State.Commit, r.records[len(r.records)-1].Last); r.last <= snapshot {
+		r.last = min(state.State.Commit, r.records[len(r.records)-1].Last)
+		if r.last <= snapshot {
 			return false
 		}
+
 		ours := (&replay{records: r.records}).read(r.last)
 		theirs, _, err := l.ILogDB.IterateEntries(nil, 0, shard, replica, r.last, r.last+1, 0)
 		return err == nil && len(ours) > 0 && len(theirs) > 0 && ours[0].Term == theirs[0].Term
@@ -83,7 +86,10 @@ func (l *replayLog) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftS
 }
 
 // IterateEntries appends entries to ents. A size above maxSize tells Dragonboat that more entries follow.
-func (l *replayLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+func (l *replayLog) IterateEntries(
+	ents []pb.Entry,
+	size, shard, replica, low, high, maxSize uint64,
+) ([]pb.Entry, uint64, error) {
 	had := len(ents)
 	if maxSize > 0 { // otherwise it looks up a term
 		l.with(replicaKey{shard, replica}, func(r *replay) bool {
@@ -91,13 +97,17 @@ func (l *replayLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, h
 				return false
 			}
 			for _, e := range r.read(low) {
-				if ents, size, low = append(ents, e), size+uint64(e.SizeUpperLimit()), low+1; size > maxSize || low == high || low > r.last {
+				ents = append(ents, e)
+				size += uint64(e.SizeUpperLimit())
+				low++
+				if size > maxSize || low == high || low > r.last {
 					break
 				}
 			}
 			return low <= r.last
 		})
 	}
+
 	if len(ents) == had {
 		return l.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
@@ -109,17 +119,26 @@ func (l *replayLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, h
 
 // read returns some consecutive entries from low on, or none if it cannot.
 func (r *replay) read(low uint64) []pb.Entry {
-	if len(r.decoded) > 0 && low >= r.decoded[0].Index && low-r.decoded[0].Index < uint64(len(r.decoded)) {
-		return r.decoded[low-r.decoded[0].Index:]
+	if len(r.decoded) > 0 {
+		first := r.decoded[0].Index
+		if low >= first && low-first < uint64(len(r.decoded)) {
+			return r.decoded[low-first:]
+		}
 	}
-	r.records = r.records[sort.Search(len(r.records), func(i int) bool { return r.records[i].Last >= low }):]
-	if r.decoded = nil; len(r.records) == 0 || r.records[0].First > low {
+
+	skipped := sort.Search(len(r.records), func(i int) bool { return r.records[i].Last >= low })
+	r.records = r.records[skipped:]
+	r.decoded = nil
+	if len(r.records) == 0 || r.records[0].First > low {
 		return nil
 	}
+
+	// One read stays within one file.
 	batch := r.records[:min(len(r.records), MaxEntries)]
 	if end := slices.IndexFunc(batch, func(x tanlog.Record) bool { return x.File != batch[0].File }); end > 0 {
 		batch = batch[:end]
 	}
+
 	bytes := 0
 	_ = r.reader.Read(batch, func(at tanlog.Record, data []byte) bool { // the entries before an error are valid
 		var u pb.Update
@@ -127,7 +146,9 @@ func (r *replay) read(low uint64) []pb.Entry {
 			return false
 		}
 		for _, e := range u.EntriesToSave {
-			if e.Index == low+uint64(len(r.decoded)) && at.First <= e.Index && e.Index <= at.Last {
+			isNext := e.Index == low+uint64(len(r.decoded))
+			overwritten := e.Index < at.First || e.Index > at.Last
+			if isNext && !overwritten {
 				r.decoded = append(r.decoded, e)
 			}
 		}

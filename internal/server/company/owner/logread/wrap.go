@@ -13,5 +13,7 @@ type replicaKey struct{ shard, replica uint64 }
 // Wrap returns db with bounded and cached reads. election is the election timeout, and records is what the check of the files
 // has found.
 func Wrap(db raftio.ILogDB, election time.Duration, records map[tanlog.ReplicaID][]tanlog.Record) raftio.ILogDB {
-	return newReadCache(&boundedLog{ILogDB: newReplayLog(db, records)}, election)
+	replaying := newReplayLog(db, records)
+	bounded := &boundedLog{ILogDB: replaying}
+	return newReadCache(bounded, election)
 }

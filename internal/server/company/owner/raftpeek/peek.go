@@ -11,7 +11,14 @@ import (
 )
 
 // roles has the names of Dragonboat's states, in the order of their values. dmalloc has no witnesses.
-var roles = []string{raftlog.Follower, raftlog.Candidate, raftlog.PreCandidate, raftlog.Leader, raftlog.Learner, raftlog.Unknown}
+var roles = []string{
+	raftlog.Follower,
+	raftlog.Candidate,
+	raftlog.PreCandidate,
+	raftlog.Leader,
+	raftlog.Learner,
+	raftlog.Unknown,
+}
 
 // State is a replica's Raft state in memory, which may be ahead of its disk. Vote and Leader are replica IDs, or 0.
 type State struct {
@@ -38,29 +45,42 @@ func Read(nh *dragonboat.NodeHost, shard uint64) (s State, ok bool) {
 		return s, false
 	}
 	s.Applied = machineOf(node).GetLastApplied()
+
 	defer lock(node.FieldByName("raftMu"))()
 	peer := node.FieldByName("p")
 	raft := peer.FieldByName("raft").Elem()
 	number := func(name string) uint64 { return raft.FieldByName(name).Uint() }
-	s.Role, s.Term, s.Vote, s.Leader = roles[number("state")], number("term"), number("vote"), number("leaderID")
-	s.Commit, s.Changing = raft.FieldByName("log").Elem().FieldByName("committed").Uint(), raft.FieldByName("pendingConfigChange").Bool()
+	s.Role = roles[number("state")]
+	s.Term = number("term")
+	s.Vote = number("vote")
+	s.Leader = number("leaderID")
+	s.Commit = raft.FieldByName("log").Elem().FieldByName("committed").Uint()
+	s.Changing = raft.FieldByName("pendingConfigChange").Bool()
 	for _, granted := range raft.FieldByName("votes").Seq2() {
 		if granted.Bool() {
 			s.Grants++
 		}
 	}
+
 	s.Members = map[uint64]Progress{}
 	for name, votes := range map[string]bool{"remotes": true, "nonVotings": false} {
-		for id, p := range raft.FieldByName(name).Seq2() {
-			s.Members[id.Uint()] = Progress{p.Elem().FieldByName("next").Uint(), p.Elem().FieldByName("match").Uint(), votes}
+		for id, pointer := range raft.FieldByName(name).Seq2() {
+			remote := pointer.Elem()
+			s.Members[id.Uint()] = Progress{
+				Next:  remote.FieldByName("next").Uint(),
+				Match: remote.FieldByName("match").Uint(),
+				Votes: votes,
+			}
 		}
 	}
+
 	elapsed, timeout := number("electionTick"), number("randomizedElectionTimeout")
 	if s.Role == raftlog.Leader {
 		elapsed, timeout = number("heartbeatTick"), number("heartbeatTimeout")
 	}
 	s.Ticks = timeout - min(elapsed, timeout-1)
-	s.Busy = hasInput(node) || s.Applied < s.Commit || address(peer).(interface{ HasUpdate(apply bool) bool }).HasUpdate(true)
+
+	s.Busy = hasInput(node) || s.Applied < s.Commit || hasOutput(peer)
 	return s, true
 }
 
@@ -75,20 +95,36 @@ func Membership(nh *dragonboat.NodeHost, shard uint64) *dragonboat.Membership {
 	for id := range m.Removed {
 		removed[id] = struct{}{}
 	}
-	return &dragonboat.Membership{ConfigChangeID: m.ConfigChangeId, Nodes: m.Addresses, NonVotings: m.NonVotings, Removed: removed}
+	return &dragonboat.Membership{
+		ConfigChangeID: m.ConfigChangeId,
+		Nodes:          m.Addresses,
+		NonVotings:     m.NonVotings,
+		Removed:        removed,
+	}
 }
 
 // hasInput reports whether messages or proposals are queued. Raft takes them while it holds raftMu, as the caller does.
 func hasInput(node reflect.Value) bool {
-	messages, proposals := node.FieldByName("mq").Elem(), node.FieldByName("incomingProposals").Elem()
+	messages := node.FieldByName("mq").Elem()
+	proposals := node.FieldByName("incomingProposals").Elem()
 	defer lock(messages.FieldByName("mu"))()
 	defer lock(proposals.FieldByName("mu"))()
-	return messages.FieldByName("idx").Uint() > 0 || messages.FieldByName("nodrop").Len() > 0 ||
-		proposals.FieldByName("idx").Uint() > 0 || node.FieldByName("configChangeC").Len() > 0
+
+	hasMessages := messages.FieldByName("idx").Uint() > 0 || messages.FieldByName("nodrop").Len() > 0
+	hasProposals := proposals.FieldByName("idx").Uint() > 0 || node.FieldByName("configChangeC").Len() > 0
+	return hasMessages || hasProposals
 }
 
+// hasOutput reports whether Raft has something to save, send or apply. The caller holds raftMu.
+func hasOutput(peer reflect.Value) bool {
+	type updater interface{ HasUpdate(apply bool) bool }
+	return address(peer).(updater).HasUpdate(true)
+}
+
+// nodeOf returns Dragonboat's node, which is its term for a running replica.
 func nodeOf(nh *dragonboat.NodeHost, shard uint64) (reflect.Value, bool) {
-	node, ok := address(reflect.ValueOf(nh).Elem().FieldByName("mu").FieldByName("shards")).(*sync.Map).Load(shard)
+	shards := reflect.ValueOf(nh).Elem().FieldByName("mu").FieldByName("shards")
+	node, ok := address(shards).(*sync.Map).Load(shard)
 	return reflect.Indirect(reflect.ValueOf(node)), ok
 }
 
@@ -105,6 +141,7 @@ func address(field reflect.Value) any {
 	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Interface()
 }
 
+// lock locks a private sync.Mutex.
 func lock(field reflect.Value) (unlock func()) {
 	mu := address(field).(*sync.Mutex)
 	mu.Lock()

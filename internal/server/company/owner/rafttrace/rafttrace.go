@@ -37,7 +37,9 @@ type Tracer struct {
 	LastIndex func(shard uint64) uint64        // of the replica's log on disk
 	TermAt    func(shard, index uint64) uint64 // likewise; 0 if it lacks the entry
 
-	votes sync.Map // shard -> the replica that has this node's vote, or 0; current while recording, because Saving precedes a reply
+	// votes maps a shard to the replica that has this node's vote, or to 0. It is current while the recorder is on, because Raft
+	// saves a vote before it sends the reply.
+	votes sync.Map
 }
 
 // Messages records Raft messages between this node and a peer.
@@ -55,13 +57,19 @@ func (t *Tracer) Messages(way trace.Way, peer message.NodeID, batch []pb.Message
 // Between records Raft messages between any two nodes.
 func (t *Tracer) Between(way trace.Way, from, to message.NodeID, batch []pb.Message) {
 	for i := range batch {
-		if e := t.Describe(&batch[i]); e.Kind != "" {
-			e.Way, e.From, e.To = way, from, to
-			if m := &batch[i]; e.Kind == trace.Ack && e.Rejected && from == t.Self {
-				e.LogTerm = t.Group(m.ShardID).term(t.TermAt(m.ShardID, m.LogIndex))
-			}
-			t.Record(e)
+		m := &batch[i]
+		e := t.Describe(m)
+		if e.Kind == "" {
+			continue
 		}
+
+		e.Way = way
+		e.From, e.To = from, to
+		if e.Kind == trace.Ack && e.Rejected && from == t.Self { // add the term that this node has at the rejected index
+			g := t.Group(m.ShardID)
+			e.LogTerm = g.term(t.TermAt(m.ShardID, m.LogIndex))
+		}
+		t.Record(e)
 	}
 }
 
@@ -69,32 +77,49 @@ func (t *Tracer) Between(way trace.Way, from, to message.NodeID, batch []pb.Mess
 func (t *Tracer) Describe(m *pb.Message) trace.Event {
 	g := t.Group(m.ShardID)
 	e := trace.Event{Company: g.Company, Term: g.term(m.Term), Rejected: m.Reject}
+
 	switch m.Type {
 	case pb.Replicate:
-		e.Kind, e.Count, e.Commit = trace.Append, uint64(len(m.Entries)), g.index(m.Commit)
-		e.Index, e.LogTerm = g.index(m.LogIndex+e.Count), g.term(m.LogTerm)
+		e.Kind = trace.Append
+		e.Count = uint64(len(m.Entries))
+		e.Commit = g.index(m.Commit)
+		e.Index = g.index(m.LogIndex + e.Count)
+		e.LogTerm = g.term(m.LogTerm)
 		if e.Count > 0 {
-			e.FirstTerm, e.LastTerm = g.term(m.Entries[0].Term), g.term(m.Entries[e.Count-1].Term)
+			e.FirstTerm = g.term(m.Entries[0].Term)
+			e.LastTerm = g.term(m.Entries[e.Count-1].Term)
 			e.Detail = entryDetail(&m.Entries[e.Count-1])
 			t.describeChange(&e, g, m)
 		}
 	case pb.ReplicateResp:
-		e.Kind, e.Index, e.Last = trace.Ack, g.index(m.LogIndex), g.index(m.Hint)
+		e.Kind = trace.Ack
+		e.Index = g.index(m.LogIndex)
+		e.Last = g.index(m.Hint)
 	case pb.Heartbeat:
-		if e.Kind, e.Commit = trace.Heartbeat, g.index(m.Commit); m.Hint != 0 {
-			e.Kind, e.ID = trace.Confirm, uint32(m.Hint)
+		e.Kind = trace.Heartbeat
+		e.Commit = g.index(m.Commit)
+		if m.Hint != 0 { // it confirms a read
+			e.Kind = trace.Confirm
+			e.ID = uint32(m.Hint)
 		}
 	case pb.HeartbeatResp:
-		if e.Kind = trace.HeartbeatAck; m.Hint != 0 {
-			e.Kind, e.ID = trace.ConfirmAck, uint32(m.Hint)
+		e.Kind = trace.HeartbeatAck
+		if m.Hint != 0 {
+			e.Kind = trace.ConfirmAck
+			e.ID = uint32(m.Hint)
 		}
 	case pb.Quiesce: // an idle heartbeat, whose reply has no term
-		if e.Kind, e.Commit = trace.Heartbeat, g.index(m.Commit); m.Term == 0 {
+		e.Kind = trace.Heartbeat
+		e.Commit = g.index(m.Commit)
+		if m.Term == 0 {
 			e.Kind = trace.HeartbeatAck
 		}
 	case pb.RequestPreVote, pb.RequestVote:
-		e.Index, e.LogTerm, e.Other = g.index(m.LogIndex), g.term(m.LogTerm), g.Leader
-		if e.Kind = trace.Vote; m.Type == pb.RequestPreVote {
+		e.Index = g.index(m.LogIndex)
+		e.LogTerm = g.term(m.LogTerm)
+		e.Other = g.Leader
+		e.Kind = trace.Vote
+		if m.Type == pb.RequestPreVote {
 			e.Kind = trace.PreVote
 		}
 	case pb.RequestPreVoteResp:
@@ -107,21 +132,28 @@ func (t *Tracer) Describe(m *pb.Message) trace.Event {
 	case pb.TimeoutNow:
 		e.Kind = trace.Transfer
 	case pb.InstallSnapshot: // only a hold sees it as a message
-		e.Kind, e.Index = trace.Snapshot, g.index(m.Snapshot.Index)
+		e.Kind = trace.Snapshot
+		e.Index = g.index(m.Snapshot.Index)
 	case pb.NoOP:
 		e.Kind = trace.NewerTerm
 	}
 	return e
 }
 
-var changes = map[pb.ConfigChangeType]string{pb.AddNonVoting: trace.Joins, pb.AddNode: trace.Promoted, pb.RemoveNode: trace.Leaves}
+var changes = map[pb.ConfigChangeType]string{
+	pb.AddNonVoting: trace.Joins,
+	pb.AddNode:      trace.Promoted,
+	pb.RemoveNode:   trace.Leaves,
+}
 
 // describeChange adds to e the uncommitted change of membership in m. Raft allows at most one.
 func (t *Tracer) describeChange(e *trace.Event, g Group, m *pb.Message) {
 	for _, entry := range m.Entries {
 		var c pb.ConfigChange
 		if entry.Type == pb.ConfigChangeEntry && entry.Index > m.Commit && c.Unmarshal(entry.Cmd) == nil {
-			e.Change, e.Other, e.Last = changes[c.Type], t.node(g, c.ReplicaID), g.index(entry.Index)
+			e.Change = changes[c.Type]
+			e.Other = t.node(g, c.ReplicaID)
+			e.Last = g.index(entry.Index)
 		}
 	}
 }
@@ -146,10 +178,25 @@ func (t *Tracer) node(g Group, replica uint64) *message.NodeID {
 
 // Chunk records a snapshot when its first chunk is sent, and when its last chunk arrives.
 func (t *Tracer) Chunk(way trace.Way, from, to message.NodeID, c *pb.Chunk) {
-	if t.On() && (way == trace.Sent && c.ChunkId == 0 || way == trace.Received && c.IsLastChunk()) {
-		g := t.Group(c.ShardID)
-		t.Record(trace.Event{Kind: trace.Snapshot, Way: way, From: from, To: to, Company: g.Company, Index: g.index(c.Index), Size: c.FileSize})
+	if !t.On() {
+		return
 	}
+	begins := way == trace.Sent && c.ChunkId == 0
+	ends := way == trace.Received && c.IsLastChunk()
+	if !begins && !ends {
+		return
+	}
+
+	g := t.Group(c.ShardID)
+	t.Record(trace.Event{
+		Kind:    trace.Snapshot,
+		Way:     way,
+		From:    from,
+		To:      to,
+		Company: g.Company,
+		Index:   g.index(c.Index),
+		Size:    c.FileSize,
+	})
 }
 
 // Saving records what Raft has decided in an update that is about to be saved. before is the state that was saved last, or
@@ -158,6 +205,7 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 	if t == nil || !t.On() {
 		return synced
 	}
+
 	g := t.Group(u.ShardID)
 	t.votes.Store(u.ShardID, u.Vote)
 	for i := range u.Messages {
@@ -166,21 +214,44 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 			break
 		}
 	}
-	first, overwrites := pb.IsEmptyState(before), false // the first update of a process repeats what is on disk
+
+	first := pb.IsEmptyState(before) // the first update of a process repeats what is on disk
 	if !first && (u.Term != before.Term || u.Vote != before.Vote) {
-		synced = append(synced, trace.Event{Kind: trace.SyncVote, Company: g.Company, Term: g.term(u.Term), Other: t.node(g, u.Vote)})
+		synced = append(synced, trace.Event{
+			Kind:    trace.SyncVote,
+			Company: g.Company,
+			Term:    g.term(u.Term),
+			Other:   t.node(g, u.Vote),
+		})
 	}
+
+	overwrites := false
 	if n := len(u.EntriesToSave); n > 0 {
 		last := &u.EntriesToSave[n-1]
-		e := trace.Event{Kind: trace.Sync, Company: g.Company, Term: g.term(last.Term), Index: g.index(last.Index), Count: uint64(n),
-			FirstTerm: g.term(u.EntriesToSave[0].Term), LastTerm: g.term(last.Term)}
+		e := trace.Event{
+			Kind:      trace.Sync,
+			Company:   g.Company,
+			Term:      g.term(last.Term),
+			Index:     g.index(last.Index),
+			Count:     uint64(n),
+			FirstTerm: g.term(u.EntriesToSave[0].Term),
+			LastTerm:  g.term(last.Term),
+		}
 		if old := t.LastIndex(u.ShardID); old >= u.EntriesToSave[0].Index {
-			e.Last, overwrites = g.index(old), true
+			e.Last = g.index(old)
+			overwrites = true
 		}
 		synced = append(synced, e)
 	}
+
 	if !first && u.Commit > before.Commit {
-		e := trace.Event{Kind: trace.Commit, Company: g.Company, Term: g.term(u.Term), Index: g.index(u.Commit), Count: u.Commit - before.Commit}
+		e := trace.Event{
+			Kind:    trace.Commit,
+			Company: g.Company,
+			Term:    g.term(u.Term),
+			Index:   g.index(u.Commit),
+			Count:   u.Commit - before.Commit,
+		}
 		if overwrites { // before the sync, the commit would seem to be that of the replaced entries
 			return append(synced, e)
 		}
@@ -198,7 +269,14 @@ func (t *Tracer) Applying(id message.CompanyID, index uint64, i, n int, b *messa
 	switch {
 	case t == nil || !t.On():
 	case n <= maxSingleApplies && len(b.Messages) > 0:
-		t.Record(trace.Event{Kind: trace.Apply, Company: id, Term: b.Term, Index: index, Count: 1, Op: b.Messages[0].Op})
+		t.Record(trace.Event{
+			Kind:    trace.Apply,
+			Company: id,
+			Term:    b.Term,
+			Index:   index,
+			Count:   1,
+			Op:      b.Messages[0].Op,
+		})
 	case i == 0:
 		t.Record(trace.Event{Kind: trace.Apply, Company: id, Index: index + uint64(n-1), Count: uint64(n)})
 	}
@@ -207,7 +285,15 @@ func (t *Tracer) Applying(id message.CompanyID, index uint64, i, n int, b *messa
 // Read records that a leader has read its state for m. how is trace.UnderLease or trace.Confirmed.
 func (t *Tracer) Read(id message.CompanyID, term uint64, m *message.Message, how string) {
 	if t.On() && !trace.Routine(m.Op) {
-		t.Record(trace.Event{Kind: trace.Read, Company: id, Term: term, From: m.Source, ID: trace.RequestID(m), Op: m.Op, Detail: how})
+		t.Record(trace.Event{
+			Kind:    trace.Read,
+			Company: id,
+			Term:    term,
+			From:    m.Source,
+			ID:      trace.RequestID(m),
+			Op:      m.Op,
+			Detail:  how,
+		})
 	}
 }
 

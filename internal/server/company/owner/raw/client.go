@@ -23,21 +23,27 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	peers := map[message.NodeID]transport.Peer{}
 	for i, a := range addresses {
 		peers[message.NodeID(i)] = transport.Peer{Address: a}
 	}
 	t.SetPeers(peers)
+
 	c := &Client{transport: t}
 	for i := 0; ; i++ {
 		g := len(c.leaders)
 		a, err := c.call(ctx, message.NodeID(i%len(addresses)), g, message.WHOISLEADER, nil)
-		if err == nil && a.Value < uint64(len(addresses)) && (groups == 1 || a.Value == uint64(g%len(addresses))) {
-			if c.leaders = append(c.leaders, message.NodeID(a.Value)); len(c.leaders) == groups {
+		hasLeader := err == nil && a.Value < uint64(len(addresses))
+		expected := uint64(g % len(addresses))
+		if hasLeader && (groups == 1 || a.Value == expected) {
+			c.leaders = append(c.leaders, message.NodeID(a.Value))
+			if len(c.leaders) == groups {
 				return c, nil
 			}
 			continue
 		}
+
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
@@ -47,9 +53,16 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 	}
 }
 
-func (c *Client) call(ctx context.Context, to message.NodeID, group int, op message.Op, p []byte) (*message.Message, error) {
+func (c *Client) call(
+	ctx context.Context,
+	to message.NodeID,
+	group int,
+	op message.Op,
+	p []byte,
+) (*message.Message, error) {
 	m := message.New(op)
-	m.Company, m.Data = message.CompanyID(group), p
+	m.Company = message.CompanyID(group)
+	m.Data = p
 	a, err := c.transport.Call(ctx, to, m, nil)
 	if err != nil {
 		return nil, err

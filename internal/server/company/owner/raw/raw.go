@@ -93,6 +93,7 @@ func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 			g.Close()
 		}
 	}()
+
 	addresses, err := FreeAddresses(cfg.replicas())
 	if err != nil {
 		return nil, err
@@ -104,6 +105,7 @@ func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 		}
 		g.hosts = append(g.hosts, nh)
 	}
+
 	for {
 		if id, _, ok, err := g.hosts[0].GetLeaderID(firstShard); err == nil && ok {
 			g.leader = int(id - 1)
@@ -123,21 +125,40 @@ func startReplica(dir string, i int, addresses []string, cfg Config) (*dragonboa
 	for j, a := range addresses {
 		members[uint64(j+1)] = a
 	}
+
 	logdb := config.GetTinyMemLogDBConfig()
 	logdb.Shards = 1
 	nh, err := dragonboat.NewNodeHost(config.NodeHostConfig{
-		NodeHostDir: dir, RTTMillisecond: uint64(cfg.Tick), RaftAddress: addresses[i],
-		Expert: config.ExpertConfig{LogDBFactory: tan.Factory, LogDB: logdb,
-			Engine: config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 1, CloseShards: 1}},
+		NodeHostDir:    dir,
+		RTTMillisecond: uint64(cfg.Tick),
+		RaftAddress:    addresses[i],
+		Expert: config.ExpertConfig{
+			LogDBFactory: tan.Factory,
+			LogDB:        logdb,
+			Engine: config.EngineConfig{
+				ExecShards:     1,
+				CommitShards:   1,
+				ApplyShards:    1,
+				SnapshotShards: 1,
+				CloseShards:    1,
+			},
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start raw Dragonboat: %w", err)
 	}
+
+	newCounter := func(_, _ uint64) sm.IConcurrentStateMachine { return &counter{} }
 	for g := range cfg.groups() {
-		if err := nh.StartConcurrentReplica(members, false, func(_, _ uint64) sm.IConcurrentStateMachine { return &counter{} }, config.Config{
-			ReplicaID: uint64(i + 1), ShardID: uint64(firstShard + g), CheckQuorum: true, PreVote: true,
-			ElectionRTT: uint64(cfg.Election), HeartbeatRTT: uint64(cfg.Heartbeat),
-		}); err != nil {
+		raftConfig := config.Config{
+			ReplicaID:    uint64(i + 1),
+			ShardID:      uint64(firstShard + g),
+			CheckQuorum:  true,
+			PreVote:      true,
+			ElectionRTT:  uint64(cfg.Election),
+			HeartbeatRTT: uint64(cfg.Heartbeat),
+		}
+		if err := nh.StartConcurrentReplica(members, false, newCounter, raftConfig); err != nil {
 			nh.Close()
 			return nil, fmt.Errorf("start raw Dragonboat's shard: %w", err)
 		}
@@ -203,15 +224,24 @@ func (g *Group) Propose(ctx context.Context, clients, size int, warmup, length t
 
 // Read is like Propose, but the clients perform linearizable reads.
 func (g *Group) Read(ctx context.Context, clients int, warmup, length time.Duration) []time.Duration {
-	return g.run(ctx, clients, warmup, length, func(ctx context.Context, nh *dragonboat.NodeHost) error { return linearizableRead(ctx, nh, 0) })
+	return g.run(ctx, clients, warmup, length, func(ctx context.Context, nh *dragonboat.NodeHost) error {
+		return linearizableRead(ctx, nh, 0)
+	})
 }
 
-func (g *Group) run(ctx context.Context, clients int, warmup, length time.Duration, op func(context.Context, *dragonboat.NodeHost) error) []time.Duration {
+// run lets concurrent clients repeat op at the leader, and returns the latencies of the successful calls after the warmup.
+func (g *Group) run(
+	ctx context.Context,
+	clients int,
+	warmup, length time.Duration,
+	op func(context.Context, *dragonboat.NodeHost) error,
+) []time.Duration {
 	nh := g.hosts[g.leader]
 	measureFrom := time.Now().Add(warmup)
 	end := measureFrom.Add(length)
 	ctx, cancel := context.WithDeadline(ctx, end.Add(5*time.Second))
 	defer cancel()
+
 	var (
 		wg  sync.WaitGroup
 		mu  sync.Mutex
@@ -221,7 +251,8 @@ func (g *Group) run(ctx context.Context, clients int, warmup, length time.Durati
 		wg.Go(func() {
 			var took []time.Duration
 			for begin := time.Now(); begin.Before(end) && ctx.Err() == nil; begin = time.Now() {
-				if op(ctx, nh) == nil && begin.After(measureFrom) {
+				err := op(ctx, nh)
+				if err == nil && begin.After(measureFrom) {
 					took = append(took, time.Since(begin))
 				}
 			}

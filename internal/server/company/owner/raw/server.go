@@ -30,8 +30,10 @@ type ServerConfig struct {
 // there are several groups, each replica acquires the leadership of its share of them once, at startup.
 func Serve(ctx context.Context, cfg ServerConfig) error {
 	if cfg.Index < 0 || cfg.Index >= len(cfg.Raft) {
-		return message.Errorf(message.InvalidArgument, "replica %d does not exist: there are %d, numbered from 0", cfg.Index, len(cfg.Raft))
+		return message.Errorf(message.InvalidArgument,
+			"replica %d does not exist: there are %d, numbered from 0", cfg.Index, len(cfg.Raft))
 	}
+
 	l, err := net.Listen("tcp", cfg.Listen)
 	if err != nil {
 		return fmt.Errorf("listen for clients of raw Dragonboat: %w", err)
@@ -41,18 +43,27 @@ func Serve(ctx context.Context, cfg ServerConfig) error {
 		_ = l.Close()
 		return err
 	}
+
 	s := &server{host: nh, groups: cfg.groups(), slots: make(chan struct{}, maxInFlight)}
-	t, err := transport.New(transport.Config{Self: message.NodeID(cfg.Index), Cluster: 1, Incarnation: 1, Listener: l, Handle: s.handle})
+	t, err := transport.New(transport.Config{
+		Self:        message.NodeID(cfg.Index),
+		Cluster:     1,
+		Incarnation: 1,
+		Listener:    l,
+		Handle:      s.handle,
+	})
 	if err != nil {
 		_ = l.Close()
 		nh.Close()
 		return err
 	}
+
 	if cfg.groups() > 1 { // a single group keeps its elected leader, which clients may have found already
 		for g := cfg.Index; g < cfg.groups(); g += len(cfg.Raft) {
 			s.acquireLeadership(ctx, g, uint64(cfg.Index+1))
 		}
 	}
+
 	<-ctx.Done()
 	err = t.Close()
 	s.running.Wait()
@@ -63,7 +74,7 @@ func Serve(ctx context.Context, cfg ServerConfig) error {
 type server struct {
 	host    *dragonboat.NodeHost
 	groups  int
-	slots   chan struct{}
+	slots   chan struct{} // a semaphore for the operations in progress
 	running sync.WaitGroup
 }
 
@@ -88,12 +99,13 @@ func (s *server) acquireLeadership(ctx context.Context, group int, replica uint6
 }
 
 func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
-	var do func(context.Context) error
 	group := int(m.Company)
 	if group >= s.groups {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("no such group: there are %d, numbered from 0", s.groups)))
 		return
 	}
+
+	var do func(context.Context) error
 	switch m.Op {
 	case message.WHOISLEADER:
 		reply(s.leaderReply(m, group))
@@ -107,12 +119,14 @@ func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Messag
 		reply(m.Answer(message.Unsupported, m.Op.String()+" is not supported by raw Dragonboat"))
 		return
 	}
+
 	select {
 	case s.slots <- struct{}{}:
 	default:
 		reply(m.Answer(message.Busy, "too many operations are in progress"))
 		return
 	}
+
 	s.running.Go(func() {
 		defer func() { <-s.slots }()
 		ctx, cancel := context.WithTimeout(ctx, opTimeout)
