@@ -18,8 +18,8 @@ import (
 // it too. It keeps at most one APPLIED query pending with each of them, which means "reply when you have applied entry N". The
 // reply carries the owner's applied index, and so covers every pending change up to that index.
 //
-//	propose ─▶ add ─▶ send ──APPLIED──▶ owner: applyWaiters ─▶ handleReply ─▶ acknowledge ─▶ the client
-//	            └─ after ackWaitTimeout ─▶ Retry, naming the lagging nodes; the retried request resumes waiting
+//	replyToBatch ─▶ add ─▶ send ──APPLIED──▶ owner: applyWaiters ─▶ handleReply ─▶ acknowledge ─▶ the client
+//	                 └─ after ackWaitTimeout ─▶ Retry, naming the lagging nodes; the retried request resumes waiting
 //
 //	ACKS1  A change that is reported as successful has been applied by every voting owner that this leader knows of.
 //	ACKS2  The leader does not wait for an owner that has left, or for one that does not vote yet.
@@ -42,7 +42,7 @@ type pendingAck struct {
 	deadline time.Time                // when the callers get Retry or, if there are none, when the change is dropped
 }
 
-func (o *pendingAck) id() requestID { return requestID{o.answer.Client, o.answer.Seq} }
+func (ack *pendingAck) id() requestID { return requestID{ack.answer.Client, ack.answer.Seq} }
 
 // peer is another voting owner.
 type peer struct {
@@ -51,7 +51,14 @@ type peer struct {
 	applied   uint64    // the highest applied index that it has reported
 	queryID   uint64    // of the pending query; 0 if there is none
 	nextQuery time.Time // the earliest time for the next query
-	cancel    func()
+	cancel    func()    // cancels the pending query; may be nil
+}
+
+// clearQuery forgets the pending query, and allows another from the given time on.
+func (p *peer) clearQuery(next time.Time) {
+	p.queryID = 0
+	p.cancel = nil
+	p.nextQuery = next
 }
 
 // ackTracker delays a leader's replies until every voting owner has applied the changes.
@@ -69,14 +76,16 @@ type ackTracker struct {
 	closed         bool
 }
 
-// needsAllAcks reports whether every owner must apply a change before it is acknowledged. A WRITE or an OUTCOME can opt out by setting
-// Length to AcksMajority.
+// needsAllAcks reports whether every owner must apply a change before it is acknowledged. A WRITE or an OUTCOME can opt out by
+// setting Length to AcksMajority.
 func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 	if x.Code != message.Done || r.ID == 0 || !x.Acks.All(r.host.cfg.Settings.Acks) {
 		return false
 	}
+
 	switch m.Op {
-	case message.MALLOC, message.FREE, message.RESERVE, message.COMMIT, message.ADD, message.CHANGE, message.COMMITPREPARED:
+	case message.MALLOC, message.FREE, message.RESERVE, message.COMMIT,
+		message.ADD, message.CHANGE, message.COMMITPREPARED:
 		return true
 	case message.WRITE:
 		return m.Acks() != message.AcksMajority
@@ -96,35 +105,43 @@ func (a *ackTracker) add(all []*pendingAck) {
 	if len(all) == 0 {
 		return
 	}
+
 	now := time.Now()
 	a.mu.Lock()
 	a.refreshPeers(false)
 	applied := a.minApplied()
 	var done []*pendingAck
 	var full []overdueAck
-	for _, o := range all {
+	for _, ack := range all {
 		switch {
-		case o.index <= applied:
-			done = append(done, o)
+		case ack.index <= applied:
+			done = append(done, ack)
 		case a.closed || len(a.waiting) >= maxPendingAcks:
-			full = append(full, overdueAck{o, a.laggingNodes(o)})
+			full = append(full, overdueAck{ack, a.laggingNodes(ack)})
 		default:
-			o.deadline = now.Add(ackWaitTimeout)
-			at, _ := slices.BinarySearchFunc(a.waiting, o.index, func(x *pendingAck, index uint64) int {
-				if x.index <= index {
-					return -1
-				}
-				return 1
-			})
-			a.waiting = slices.Insert(a.waiting, at, o)
+			ack.deadline = now.Add(ackWaitTimeout)
+			a.waiting = slices.Insert(a.waiting, a.firstAfter(ack.index), ack)
 		}
 	}
+
 	queries := a.dueQueries(now)
 	a.scheduleCheck()
 	a.mu.Unlock()
+
 	a.send(queries)
 	a.acknowledge(done)
 	a.replyOverdue(full)
+}
+
+// firstAfter returns the position in a.waiting of the first change with a higher index than the given one. a.mu is held.
+func (a *ackTracker) firstAfter(index uint64) int {
+	at, _ := slices.BinarySearchFunc(a.waiting, index, func(ack *pendingAck, index uint64) int {
+		if ack.index <= index {
+			return -1
+		}
+		return 1
+	})
+	return at
 }
 
 // rejoin attaches a retried request to its pending change, and reports whether it did.
@@ -132,16 +149,17 @@ func (a *ackTracker) rejoin(m *message.Message, reply func(*message.Message)) bo
 	if a.numRetryable.Load() == 0 {
 		return false
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	o := a.retryable[requestID{m.Client, m.Seq}]
-	if o == nil || len(o.replies) >= maxDuplicates {
+	ack := a.retryable[requestID{m.Client, m.Seq}]
+	if ack == nil || len(ack.replies) >= maxDuplicates {
 		return false
 	}
-	if len(o.replies) == 0 {
-		o.deadline = time.Now().Add(ackWaitTimeout)
+	if len(ack.replies) == 0 {
+		ack.deadline = time.Now().Add(ackWaitTimeout)
 	}
-	o.replies = append(o.replies, reply)
+	ack.replies = append(ack.replies, reply)
 	return true
 }
 
@@ -156,6 +174,7 @@ func (a *ackTracker) refreshPeers(force bool) {
 	if voters == nil {
 		return
 	}
+
 	next := make([]*peer, 0, len(voters))
 	for replica, address := range voters {
 		if replica == a.r.Replica {
@@ -168,8 +187,10 @@ func (a *ackTracker) refreshPeers(force bool) {
 		node, _, _ := parseTarget(a.r.host.cfg.Settings.Cluster, address)
 		next = append(next, &peer{replica: replica, node: node})
 	}
+
 	slices.SortFunc(next, func(p, q *peer) int { return int(p.node) - int(q.node) })
-	a.peers, a.configVersion = next, version
+	a.peers = next
+	a.configVersion = version
 }
 
 // voters returns the addresses of a shard's voting replicas, according to the log that this node has applied. It returns nil if
@@ -200,9 +221,9 @@ func (a *ackTracker) minApplied() uint64 {
 }
 
 // laggingNodes returns the nodes whose owners have not reported applying a change. a.mu is held.
-func (a *ackTracker) laggingNodes(o *pendingAck) (all []message.NodeID) {
+func (a *ackTracker) laggingNodes(ack *pendingAck) (all []message.NodeID) {
 	for _, p := range a.peers {
-		if p.applied < o.index {
+		if p.applied < ack.index {
 			all = append(all, p.node)
 		}
 	}
@@ -222,26 +243,28 @@ func (a *ackTracker) dueQueries(now time.Time) (all []appliedQuery) {
 	if a.closed {
 		return nil
 	}
+
 	for _, p := range a.peers {
 		if now.Before(p.nextQuery) {
 			continue
 		}
-		at, _ := slices.BinarySearchFunc(a.waiting, p.applied, func(o *pendingAck, applied uint64) int {
-			if o.index <= applied {
-				return -1
-			}
-			return 1
-		})
+		at := a.firstAfter(p.applied)
 		if at == len(a.waiting) {
 			continue
 		}
+
 		if p.cancel != nil {
 			p.cancel()
 		}
 		a.lastQueryID++
-		p.queryID, p.nextQuery, p.cancel = a.lastQueryID, now.Add(queryResendInterval), nil
+		p.queryID = a.lastQueryID
+		p.nextQuery = now.Add(queryResendInterval)
+		p.cancel = nil
+
 		m := message.New(message.APPLIED)
-		m.Company, m.Value, m.Index = a.r.ID, p.replica, a.waiting[at].index
+		m.Company = a.r.ID
+		m.Value = p.replica
+		m.Index = a.waiting[at].index
 		all = append(all, appliedQuery{p, p.queryID, m})
 	}
 	return all
@@ -251,13 +274,15 @@ func (a *ackTracker) dueQueries(now time.Time) (all []appliedQuery) {
 func (a *ackTracker) send(all []appliedQuery) {
 	for _, q := range all {
 		cancel := a.r.host.cfg.Ask(q.to.node, q.m, func(m *message.Message, err error) { a.handleReply(q, m, err) })
+
+		// The query may have been answered or replaced while the lock was not held.
 		a.mu.Lock()
-		open := q.to.queryID == q.id && !a.closed
-		if open {
+		pending := q.to.queryID == q.id && !a.closed
+		if pending {
 			q.to.cancel = cancel
 		}
 		a.mu.Unlock()
-		if !open {
+		if !pending {
 			cancel()
 		}
 	}
@@ -265,11 +290,13 @@ func (a *ackTracker) send(all []appliedQuery) {
 
 // handleReply processes the reply to a query. After a failure or a reply without progress, a later check repeats the query.
 func (a *ackTracker) handleReply(q appliedQuery, m *message.Message, err error) {
-	now, p := time.Now(), q.to
+	now := time.Now()
+	p := q.to
+
 	a.mu.Lock()
 	progress := err == nil && m.Status == message.Done && m.Index > p.applied
 	if p.queryID == q.id {
-		p.queryID, p.cancel, p.nextQuery = 0, nil, now
+		p.clearQuery(now)
 		if !progress {
 			p.nextQuery = now.Add(queryRetryDelay)
 		}
@@ -278,17 +305,20 @@ func (a *ackTracker) handleReply(q appliedQuery, m *message.Message, err error) 
 		a.mu.Unlock()
 		return
 	}
+
 	p.applied = m.Index
 	done := a.takeReplicated()
 	queries := a.dueQueries(now)
 	a.mu.Unlock()
+
 	a.acknowledge(done)
 	a.send(queries)
 }
 
 // takeReplicated removes and returns the changes that every owner has applied. a.mu is held.
 func (a *ackTracker) takeReplicated() (done []*pendingAck) {
-	applied, n := a.minApplied(), 0
+	applied := a.minApplied()
+	n := 0
 	for n < len(a.waiting) && a.waiting[n].index <= applied {
 		a.unmarkRetryable(a.waiting[n])
 		n++
@@ -311,59 +341,74 @@ func (a *ackTracker) check() {
 	if !a.r.Leads() {
 		a.abortAll()
 	}
+
 	now := time.Now()
 	a.mu.Lock()
-	if a.checkScheduled = false; a.closed {
+	a.checkScheduled = false
+	if a.closed {
 		a.mu.Unlock()
 		return
 	}
+
 	a.refreshPeers(true)
 	done := a.takeReplicated()
-	var overdue []overdueAck
-	a.waiting = slices.DeleteFunc(a.waiting, func(o *pendingAck) bool {
-		if now.Before(o.deadline) {
-			return false
-		}
-		if len(o.replies) > 0 {
-			overdue = append(overdue, overdueAck{&pendingAck{o.index, o.answer, o.replies, o.deadline}, a.laggingNodes(o)})
-			if a.markRetryable(o) {
-				o.replies, o.deadline = nil, now.Add(ackRetention)
-				return false
-			}
-		}
-		a.unmarkRetryable(o)
-		return true
-	})
+	overdue := a.takeOverdue(now)
 	queries := a.dueQueries(now)
 	a.scheduleCheck()
 	a.mu.Unlock()
+
 	a.send(queries)
 	a.acknowledge(done)
 	a.replyOverdue(overdue)
 }
 
+// takeOverdue returns the changes whose callers have waited until their deadline. It keeps each for its client's retry if it can,
+// and drops the changes whose clients have not retried in time. a.mu is held.
+func (a *ackTracker) takeOverdue(now time.Time) (overdue []overdueAck) {
+	a.waiting = slices.DeleteFunc(a.waiting, func(ack *pendingAck) bool {
+		if now.Before(ack.deadline) {
+			return false
+		}
+
+		if len(ack.replies) > 0 {
+			timedOut := *ack // a copy, because it is used without the lock
+			overdue = append(overdue, overdueAck{&timedOut, a.laggingNodes(ack)})
+			if a.markRetryable(ack) {
+				ack.replies = nil
+				ack.deadline = now.Add(ackRetention)
+				return false
+			}
+		}
+		a.unmarkRetryable(ack)
+		return true
+	})
+	return overdue
+}
+
 // markRetryable registers a change so that the client's retry can find it, and reports whether it is registered. A request
 // without a client ID cannot be recognized, and is executed again. If two duplicates went through the log, only one is
 // registered. a.mu is held.
-func (a *ackTracker) markRetryable(o *pendingAck) bool {
-	id := o.id()
-	if id.client == (message.ClientID{}) || a.retryable[id] != nil && a.retryable[id] != o {
+func (a *ackTracker) markRetryable(ack *pendingAck) bool {
+	id := ack.id()
+	if id.client == (message.ClientID{}) {
 		return false
 	}
-	if a.retryable[id] == nil {
-		if a.retryable == nil {
-			a.retryable = map[requestID]*pendingAck{}
-		}
-		a.retryable[id] = o
-		a.numRetryable.Add(1)
+	if registered := a.retryable[id]; registered != nil {
+		return registered == ack
 	}
+
+	if a.retryable == nil {
+		a.retryable = map[requestID]*pendingAck{}
+	}
+	a.retryable[id] = ack
+	a.numRetryable.Add(1)
 	return true
 }
 
 // unmarkRetryable undoes markRetryable. A later retry goes through the log, and gets the reply that the company has stored. a.mu
 // is held.
-func (a *ackTracker) unmarkRetryable(o *pendingAck) {
-	if id := o.id(); a.retryable[id] == o {
+func (a *ackTracker) unmarkRetryable(ack *pendingAck) {
+	if id := ack.id(); a.retryable[id] == ack {
 		delete(a.retryable, id)
 		a.numRetryable.Add(-1)
 	}
@@ -373,18 +418,20 @@ func (a *ackTracker) unmarkRetryable(o *pendingAck) {
 func (a *ackTracker) abortAll() {
 	a.mu.Lock()
 	left := a.waiting
-	a.waiting, a.retryable = nil, nil
+	a.waiting = nil
+	a.retryable = nil
 	a.numRetryable.Store(0)
 	for _, p := range a.peers {
 		if p.cancel != nil {
 			p.cancel()
 		}
-		p.queryID, p.cancel, p.nextQuery = 0, nil, time.Time{}
+		p.clearQuery(time.Time{})
 	}
 	a.mu.Unlock()
-	for _, o := range left {
-		for _, reply := range o.replies {
-			reply(o.retryReply(fmt.Sprintf("company %s lost its leader while the request was in progress", a.r.ID)))
+
+	for _, ack := range left {
+		for _, reply := range ack.replies {
+			reply(ack.retryReply(fmt.Sprintf("company %s lost its leader while the request was in progress", a.r.ID)))
 		}
 	}
 }
@@ -397,9 +444,13 @@ func (a *ackTracker) close() {
 }
 
 // retryReply returns a reply that tells the client to send the request again.
-func (o *pendingAck) retryReply(text string) *message.Message {
-	m := *o.answer
-	m.Status, m.Text, m.Data, m.Blocks, m.Index = message.Retry, text, nil, nil, 0
+func (ack *pendingAck) retryReply(text string) *message.Message {
+	m := *ack.answer
+	m.Status = message.Retry
+	m.Text = text
+	m.Data = nil
+	m.Blocks = nil
+	m.Index = 0
 	return &m
 }
 
@@ -409,12 +460,12 @@ func (a *ackTracker) acknowledge(all []*pendingAck) {
 		return
 	}
 	a.r.host.cfg.BatchReplies(func() {
-		for _, o := range all {
-			for i, reply := range o.replies {
-				m := o.answer
-				if i < len(o.replies)-1 { // a caller modifies its reply, so only the last one may have the original
+		for _, ack := range all {
+			for i, reply := range ack.replies {
+				m := ack.answer
+				if i < len(ack.replies)-1 { // a caller modifies its reply, so only the last one may have the original
 					m = new(message.Message)
-					*m = *o.answer
+					*m = *ack.answer
 				}
 				reply(m)
 			}
@@ -430,10 +481,13 @@ type overdueAck struct {
 
 // replyOverdue replies Retry, and tells the clients which nodes lag.
 func (a *ackTracker) replyOverdue(all []overdueAck) {
-	for _, o := range all {
-		for _, reply := range o.replies {
-			m := o.retryReply(fmt.Sprintf("company %s has committed the change, but the owners on nodes %v have not applied it yet; send the request again to wait for them", a.r.ID, o.lagging))
-			m.Index, m.Data = o.index, message.JSON(o.lagging)
+	for _, ack := range all {
+		for _, reply := range ack.replies {
+			text := fmt.Sprintf("company %s has committed the change, but the owners on nodes %v have not applied it yet; "+
+				"send the request again to wait for them", a.r.ID, ack.lagging)
+			m := ack.retryReply(text)
+			m.Index = ack.index
+			m.Data = message.JSON(ack.lagging)
 			reply(m)
 		}
 	}

@@ -18,6 +18,7 @@ type applyWaiters struct {
 	closed bool
 }
 
+// applyWaiter is an APPLIED query that waits for the entry with the given Raft index.
 type applyWaiter struct {
 	index uint64
 	m     *message.Message
@@ -27,38 +28,48 @@ type applyWaiter struct {
 // Applied replies to an APPLIED query once this replica has applied the entry that the query names. It does not block.
 func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 	if m.Value != r.Replica {
-		reply(m.Answer(message.Stale, fmt.Sprintf("node %s has replica %d of company %s, not %d", r.host.cfg.Node, r.Replica, r.ID, m.Value)))
+		text := fmt.Sprintf("node %s has replica %d of company %s, not %d", r.host.cfg.Node, r.Replica, r.ID, m.Value)
+		reply(m.Answer(message.Stale, text))
 		return
 	}
-	if m.Text != "" {
+	if m.Text != "" { // the query comes from HandOver, and names the cause of the transfer
 		r.observed.ExpectTransfer(m.Text)
 	}
-	c, index := r.machine, raftIndex(r.Generation, m.Index)
-	x := &c.applyWaiters
-	if c.applied.Load() < index {
-		x.mu.Lock()
-		previous, replaced := x.byNode[m.Source]
-		closed := x.closed
-		if !closed {
-			if x.byNode == nil {
-				x.byNode = map[message.NodeID]applyWaiter{}
-			}
-			x.byNode[m.Source] = applyWaiter{index, m, reply}
-			x.updateMinIndex()
-		}
-		x.mu.Unlock()
-		switch {
-		case closed:
-			reply(m.Answer(message.Unavailable, "the node is stopping"))
-		case replaced:
-			c.replyApplied(previous)
-		}
-		if c.applied.Load() >= index { // the entry was applied while the query was being registered
-			c.notifyApplied()
-		}
+
+	c := r.machine
+	query := applyWaiter{raftIndex(r.Generation, m.Index), m, reply}
+	if c.applied.Load() >= query.index {
+		c.replyApplied(query)
 		return
 	}
-	c.replyApplied(applyWaiter{index, m, reply})
+
+	previous, replaced, closed := c.applyWaiters.add(query)
+	switch {
+	case closed:
+		reply(m.Answer(message.Unavailable, "the node is stopping"))
+	case replaced:
+		c.replyApplied(previous)
+	}
+	if c.applied.Load() >= query.index { // the entry was applied while the query was being registered
+		c.notifyApplied()
+	}
+}
+
+// add registers a query, unless x is closed. If the query replaces an earlier one from the same node, add returns that one.
+func (x *applyWaiters) add(q applyWaiter) (previous applyWaiter, replaced, closed bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	previous, replaced = x.byNode[q.m.Source]
+	if x.closed {
+		return previous, replaced, true
+	}
+
+	if x.byNode == nil {
+		x.byNode = map[message.NodeID]applyWaiter{}
+	}
+	x.byNode[q.m.Source] = q
+	x.updateMinIndex()
+	return previous, replaced, false
 }
 
 // updateMinIndex recomputes minIndex. x.mu is held.
@@ -81,10 +92,12 @@ func (c *machine) replyApplied(q applyWaiter) {
 
 // notifyApplied replies to the queries whose entries have been applied.
 func (c *machine) notifyApplied() {
-	x, applied := &c.applyWaiters, c.applied.Load()
+	x := &c.applyWaiters
+	applied := c.applied.Load()
 	if next := x.minIndex.Load(); next == 0 || applied < next {
 		return
 	}
+
 	x.mu.Lock()
 	var done []applyWaiter
 	for from, q := range x.byNode {
@@ -95,6 +108,7 @@ func (c *machine) notifyApplied() {
 	}
 	x.updateMinIndex()
 	x.mu.Unlock()
+
 	for _, q := range done {
 		c.replyApplied(q)
 	}
@@ -104,9 +118,11 @@ func (c *machine) notifyApplied() {
 func (x *applyWaiters) close() {
 	x.mu.Lock()
 	open := x.byNode
-	x.byNode, x.closed = nil, true
+	x.byNode = nil
+	x.closed = true
 	x.minIndex.Store(0)
 	x.mu.Unlock()
+
 	for _, q := range open {
 		q.reply(q.m.Answer(message.Unavailable, "the node is stopping"))
 	}

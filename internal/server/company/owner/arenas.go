@@ -9,10 +9,11 @@ import (
 )
 
 // planningPause is the pause after a pass of compaction, as a multiple of the time that planning it took. It bounds the cost of
-// passes that writers or prepared transactions keep from gaining much.
+// passes that gain little because writers or prepared transactions interfere.
 const planningPause = 4
 
-// maxStepPause limits the pause after a step, which is as long as the step took, so that writers have the log half of the time.
+// maxStepPause limits the pause after a step. The pause lasts as long as the step did, so that writers have the log half of the
+// time.
 const maxStepPause = 50 * time.Millisecond
 
 // CompactValues begins a pass over the company's arenas in the background, if one is due. The leader calls it periodically.
@@ -43,20 +44,26 @@ func (r *Replica) compactValuesLoop() {
 		case <-r.stopped:
 			return
 		}
-		begin, waited := time.Now(), time.Duration(0)
+
+		begin := time.Now()
 		if begin.Before(next) || !r.valuesNeedCompaction() {
 			continue
 		}
+
+		var waited time.Duration // the part of the pass that was not spent planning
 		for m := range company.Compaction(r.viewAsLeader) {
 			sent := time.Now()
 			m.Company = r.ID
 			r.enqueue(r.writes, m, func(a *message.Message) { replies <- a })
 			a := <-replies // a replica that stops answers all its requests
+
 			time.Sleep(min(time.Since(sent), maxStepPause))
-			if waited += time.Since(sent); a.Status != message.Done {
+			waited += time.Since(sent)
+			if a.Status != message.Done {
 				break
 			}
 		}
-		next = time.Now().Add(planningPause * (time.Since(begin) - waited))
+		planning := time.Since(begin) - waited
+		next = time.Now().Add(planningPause * planning)
 	}
 }

@@ -10,12 +10,13 @@ const (
 	largeBatchBytes = 256 << 10 // a batch this large is not delayed: its data costs more than the entry's overhead
 	largeBatch      = 100       // nor is one with this many requests, for the same reason
 
+	// Pipelining, which is used when the majority is far away:
 	minDistance      = 5 * time.Millisecond // the round trip to a majority from which entries are pipelined and leases are kept
-	freeEntries      = 16                   // in a pipeline, before further ones are spaced
-	spacedEntries    = 64                   // that may start in one round trip
-	nearFor          = 2 * time.Second
+	freeEntries      = 16                   // entries that may be in flight before further ones are spaced out
+	spacedEntries    = 64                   // spaced entries that may start in one round trip
+	nearFor          = 2 * time.Second      // see batchPolicy.near
 	minSpacing       = time.Millisecond
-	maxPipelineBytes = 8 << 20
+	maxPipelineBytes = 8 << 20                     // with this many bytes in flight, the pipeline is not extended
 	maxEntries       = freeEntries + spacedEntries // in flight
 )
 
@@ -42,30 +43,35 @@ const (
 type batchPolicy struct {
 	clients int           // estimated number of outstanding requests, queued or in flight
 	latency time.Duration // moving average of the time that an entry takes
-	// near is how much longer, in the time of entries, a quick one proves that the majority is near. On busy processors, the measured
-	// round trip alone could suggest otherwise, and more entries would make them busier.
+	// near prevents pipelining while it is positive. A quick entry proves that the majority is near, and sets it to nearFor. Each
+	// slower entry reduces it by the time that it took. The measured round trip alone is not enough: busy processors inflate it,
+	// and more entries would make them busier.
 	near time.Duration
 }
 
 // manyClients reports whether there are enough clients to make a delay worthwhile.
-func (g *batchPolicy) manyClients() bool { return g.clients > maxFewClients }
+func (p *batchPolicy) manyClients() bool { return p.clients > maxFewClients }
 
 // due reports whether a worker should take the queued requests. waiting and bytes are their number and size. delayElapsed means
 // that nothing has been in flight for the time that delay returns.
-func (g *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool {
+func (p *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool {
 	switch {
 	case waiting == 0:
 		return false
-	case !g.manyClients() || bytes >= largeBatchBytes || waiting >= largeBatch:
+	case !p.manyClients() || bytes >= largeBatchBytes || waiting >= largeBatch:
 		return waiting >= inFlight
 	}
-	return 4*waiting >= 3*g.clients || inFlight == 0 && delayElapsed
+
+	mostClientsWait := 4*waiting >= 3*p.clients
+	waitedEnough := inFlight == 0 && delayElapsed
+	return mostClientsWait || waitedEnough
 }
 
 // spacing returns the time between the start of the last entry and the next, given the entries in flight. pipelined is false if the
 // round trip to a majority is not what makes entries slow.
-func (g *batchPolicy) spacing(roundTrip time.Duration, entries int) (_ time.Duration, pipelined bool) {
-	pipelined = roundTrip >= minDistance && g.latency < 2*roundTrip && g.near == 0
+func (p *batchPolicy) spacing(roundTrip time.Duration, entries int) (_ time.Duration, pipelined bool) {
+	networkBound := roundTrip >= minDistance && p.latency < 2*roundTrip
+	pipelined = networkBound && p.near == 0
 	if entries < freeEntries {
 		return 0, pipelined
 	}
@@ -73,28 +79,32 @@ func (g *batchPolicy) spacing(roundTrip time.Duration, entries int) (_ time.Dura
 }
 
 // noteEnqueue updates the estimate after a request was queued.
-func (g *batchPolicy) noteEnqueue(waiting, inFlight int) {
-	g.clients = max(g.clients, waiting+inFlight)
+func (p *batchPolicy) noteEnqueue(waiting, inFlight int) {
+	p.clients = max(p.clients, waiting+inFlight)
 }
 
 // noteTake decays the estimate when a worker takes a batch. It stays high only if further requests confirm it.
-func (g *batchPolicy) noteTake(waiting, inFlight int) {
-	g.clients = max(g.clients-(g.clients+7)/8, waiting+inFlight)
+func (p *batchPolicy) noteTake(waiting, inFlight int) {
+	decayed := p.clients - (p.clients+7)/8
+	p.clients = max(decayed, waiting+inFlight)
 }
 
 // noteLatency records how long an entry took.
-func (g *batchPolicy) noteLatency(took time.Duration) {
-	if g.latency == 0 {
-		g.latency = took
+func (p *batchPolicy) noteLatency(took time.Duration) {
+	if p.latency == 0 {
+		p.latency = took
 	}
-	g.latency += (took - g.latency) / 8
-	if g.near = max(0, g.near-took); took < minDistance {
-		g.near = nearFor
+	p.latency += (took - p.latency) / 8
+
+	p.near = max(0, p.near-took)
+	if took < minDistance {
+		p.near = nearFor
 	}
 }
 
 // delay returns how long to wait for the clients that were just answered. It never exceeds the latency of an entry, so a useless
 // wait at most doubles the latency of a request.
-func (g *batchPolicy) delay() time.Duration {
-	return min(g.latency, max(baseDelay, time.Duration(g.clients)*delayPerClient), maxDelay)
+func (p *batchPolicy) delay() time.Duration {
+	forClients := max(baseDelay, time.Duration(p.clients)*delayPerClient)
+	return min(p.latency, forClients, maxDelay)
 }

@@ -20,7 +20,8 @@ import (
 // Sender sends Raft's traffic to other nodes. Package transport implements it. It may drop a batch that it cannot deliver,
 // because Raft retransmits. It must return an error for a snapshot chunk that it cannot deliver.
 type Sender interface {
-	SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error // the parts form one payload, and are never modified afterward
+	// SendRaft sends one payload, which consists of the parts. They are never modified afterward.
+	SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error
 	SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error
 }
 
@@ -55,6 +56,7 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		return
 	}
 	defer t.gate.RUnlock()
+
 	batch, err := decodeBatch(payload)
 	if err == nil {
 		err = t.validate(from, incarnation, batch)
@@ -63,30 +65,39 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		in.Refused.Add(1)
 		return
 	}
-	if t.pacer.h.diverged(batch.Requests) {
+
+	h := t.pacer.h
+	if h.diverged(batch.Requests) {
 		return
 	}
 	t.observe(trace.Received, from, batch.Requests)
-	t.pacer.h.detectNewLeaders(batch.Requests)
+	h.detectNewLeaders(batch.Requests)
+
+	// A hold counts the messages that arrive. It needs a copy, because the filters below modify the batch.
 	var arrived []pb.Message
-	if t.pacer.h.held.Load() != nil {
-		arrived = slices.DeleteFunc(slices.Clone(batch.Requests), func(m pb.Message) bool { return m.Type == pb.Quiesce })
+	if h.held.Load() != nil {
+		arrived = withoutIdleHeartbeats(slices.Clone(batch.Requests))
 	}
-	batch.Requests = filterMessages(batch.Requests, t.pacer.h.admit)
-	if batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
+
+	batch.Requests = filterMessages(batch.Requests, h.admit)
+	batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests)
+	if len(batch.Requests) > 0 {
 		t.messages(*batch)
 	}
-	t.pacer.h.noteArrivals(from, arrived)
+	h.noteArrivals(from, arrived)
 }
 
 // admit reports whether Raft gets an incoming message. It keeps a follower that is catching up from delaying the company's writes.
 func (h *Host) admit(m *pb.Message) bool {
 	r := h.findReplica(m.ShardID, m.To)
-	if r != nil && r.aged.Load() {
+	if r == nil {
+		return true
+	}
+	if r.aged.Load() {
 		r.admitAged(m)
 	}
+
 	switch {
-	case r == nil:
 	case m.Type == pb.Quiesce && r.Held():
 		return false
 	case confirmsRead(m):
@@ -111,14 +122,18 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 		return false
 	}
 	defer t.gate.RUnlock()
+
 	chunk, err := decodeChunk(payload)
 	if err != nil || chunk.DeploymentId != t.cfg.GetDeploymentID() || !validShard(chunk.ShardID) {
 		in.Refused.Add(1)
 		return false
 	}
+
 	t.pacer.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
-	if id, _ := splitShard(chunk.ShardID); chunk.ChunkId > 0 {
-		t.pacer.h.meter.Advance(catchup.Receiving, id, chunk.FileSize/max(1, chunk.ChunkCount)*(chunk.ChunkId+1))
+	if chunk.ChunkId > 0 {
+		id, _ := splitShard(chunk.ShardID)
+		bytesPerChunk := chunk.FileSize / max(1, chunk.ChunkCount)
+		t.pacer.h.meter.Advance(catchup.Receiving, id, bytesPerChunk*(chunk.ChunkId+1))
 	}
 	if chunk.IsLastChunk() {
 		defer t.pacer.h.noteArrivals(from, []pb.Message{{ShardID: chunk.ShardID}})
@@ -133,7 +148,7 @@ func (t *raftTransport) observe(way trace.Way, peer message.NodeID, batch []pb.M
 	t.pacer.h.tracer.Messages(way, peer, batch)
 }
 
-// decodeBatch turns the generated decoder's panics on hostile bytes into errors.
+// decodeBatch decodes a batch. The generated decoder may panic on malformed input, which decodeBatch turns into an error.
 func decodeBatch(payload []byte) (b *pb.MessageBatch, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -145,6 +160,7 @@ func decodeBatch(payload []byte) (b *pb.MessageBatch, err error) {
 	return b, err
 }
 
+// decodeChunk is like decodeBatch, for a chunk of a snapshot.
 func decodeChunk(payload []byte) (c *pb.Chunk, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -159,9 +175,22 @@ func decodeChunk(payload []byte) (c *pb.Chunk, err error) {
 // transportFactory creates the transport that Dragonboat uses.
 type transportFactory struct{ h *Host }
 
-func (f *transportFactory) Create(nh config.NodeHostConfig, messages raftio.MessageHandler, chunks raftio.ChunkHandler) raftio.ITransport {
+func (f *transportFactory) Create(
+	nh config.NodeHostConfig,
+	messages raftio.MessageHandler,
+	chunks raftio.ChunkHandler,
+) raftio.ITransport {
 	h := f.h
-	return &raftTransport{owner: h.cfg, guard: h.guard, traffic: h.traffic, votes: h.votes, pacer: h.pacer, cfg: nh, messages: messages, chunks: chunks}
+	return &raftTransport{
+		owner:    h.cfg,
+		guard:    h.guard,
+		traffic:  h.traffic,
+		votes:    h.votes,
+		pacer:    h.pacer,
+		cfg:      nh,
+		messages: messages,
+		chunks:   chunks,
+	}
 }
 
 // Validate accepts the logical addresses of this cluster's nodes.
@@ -178,8 +207,8 @@ type raftTransport struct {
 	votes    *voteTracer
 	pacer    *pacer
 	cfg      config.NodeHostConfig
-	messages raftio.MessageHandler
-	chunks   raftio.ChunkHandler
+	messages raftio.MessageHandler // passes a batch to Dragonboat
+	chunks   raftio.ChunkHandler   // passes a chunk of a snapshot to Dragonboat
 
 	// gate is held for reading during a delivery. Dragonboat tears itself down once Close returns, so no delivery may still be
 	// running then.
@@ -219,15 +248,17 @@ func (t *raftTransport) validate(from message.NodeID, incarnation uint64, b *pb.
 		return errMisdirected
 	}
 	var buf [64]byte
-	if b.SourceAddress != string(appendTarget(buf[:0], t.owner.Settings.Cluster, from, incarnation)) {
+	peerAddress := appendTarget(buf[:0], t.owner.Settings.Cluster, from, incarnation)
+	if b.SourceAddress != string(peerAddress) {
 		return errMisdirected
 	}
+
 	for i := range b.Requests {
 		m := &b.Requests[i]
 		if !validShard(m.ShardID) || m.From == 0 || m.To == 0 || isLocal(m.Type) {
 			return errMisdirected
 		}
-		if m.Type == pb.RequestVote && m.Hint == m.From {
+		if m.Type == pb.RequestVote && isFromTransferTarget(m) {
 			t.guard.noteTransfer(m.ShardID, m.Term)
 		}
 	}
@@ -279,13 +310,14 @@ func (t *raftTransport) GetSnapshotConnection(ctx context.Context, address strin
 }
 
 func (t *raftTransport) connect(ctx context.Context, address string) (*connection, error) {
-	n, i, ok := parseTarget(t.owner.Settings.Cluster, address)
+	node, incarnation, ok := parseTarget(t.owner.Settings.Cluster, address)
 	if !ok {
 		return nil, message.Errorf(message.Internal, "invalid Raft address %s", address)
 	}
-	return &connection{ctx, t, sentIndexes{}, nodeAddr{n, i}}, nil
+	return &connection{ctx: ctx, t: t, lastSent: sentIndexes{}, to: nodeAddr{node, incarnation}}, nil
 }
 
+// connection sends Dragonboat's messages and snapshots to one node.
 type connection struct {
 	ctx      context.Context
 	t        *raftTransport
@@ -300,14 +332,17 @@ func (c *connection) Close() {}
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	b.Requests = c.t.pacer.h.withoutHeld(b.Requests)
 	c.t.pacer.observeOutgoing(c.to, b.Requests)
-	b.Requests = c.t.pacer.h.deferNotices(c.to, filterMessages(b.Requests, c.allow))
+	b.Requests = filterMessages(b.Requests, c.allow)
+	b.Requests = c.t.pacer.h.deferNotices(c.to, b.Requests)
 	if len(b.Requests) == 0 {
 		return nil
 	}
+
 	parts, err := encodeParts(&b)
 	if err != nil {
 		return fmt.Errorf("encode a Raft batch: %w", err)
 	}
+
 	size := 0
 	for _, p := range parts {
 		size += len(p)
@@ -332,6 +367,7 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 	if err != nil {
 		return fmt.Errorf("encode a snapshot chunk: %w", err)
 	}
+
 	if r := c.t.pacer.h.findReplica(chunk.ShardID, chunk.From); r != nil {
 		if err := r.awaitSnapshotStep(c.ctx, chunk.ReplicaID); err != nil {
 			return err
@@ -339,6 +375,7 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 		r.machine.lagging.sent.Store(true)
 		r.machine.lagging.Sending(&chunk)
 	}
+
 	c.t.traffic.snapshot.Add(uint64(len(payload)))
 	c.t.pacer.h.tracer.Chunk(trace.Sent, c.t.owner.Node, c.to.node, &chunk)
 	return c.t.owner.Carrier.SendChunk(c.ctx, c.to.node, c.to.incarnation, payload)

@@ -27,6 +27,7 @@ type checksums struct {
 	last   *company.SumTree             // guarded by mu
 }
 
+// stateRequest asks for the state after the first entry whose index is at least from.
 type stateRequest struct {
 	from   uint64
 	result chan stateAt // capacity 1
@@ -40,7 +41,11 @@ type stateAt struct {
 
 // applied is called after each entry, and passes a snapshot to the request that waits for it. The machine's lock is held.
 func (s *checksums) applied(index uint64, state Machine) {
-	if w := s.want.Load(); w != nil && index >= w.from && s.want.CompareAndSwap(w, nil) {
+	w := s.want.Load()
+	if w == nil || index < w.from {
+		return
+	}
+	if s.want.CompareAndSwap(w, nil) { // otherwise the request has just timed out
 		w.result <- stateAt{index, state.Snapshot()}
 	}
 }
@@ -48,7 +53,12 @@ func (s *checksums) applied(index uint64, state Machine) {
 // Checksums returns checksums of the state. With level 0, it returns the root for the state after the first entry whose index is at
 // least from, or for the current state if no such entry is applied within timeout. Higher levels return details of the last tree
 // that was computed, whose index must be from. It stores the index of the state in captured, before it hashes that state.
-func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout time.Duration, captured *atomic.Uint64) (message.Sums, error) {
+func (r *Replica) Checksums(
+	ctx context.Context,
+	from, level uint64,
+	timeout time.Duration,
+	captured *atomic.Uint64,
+) (message.Sums, error) {
 	k := &r.machine.checksums
 	for !k.mu.TryLock() {
 		select {
@@ -58,20 +68,29 @@ func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout tim
 		}
 	}
 	defer k.mu.Unlock()
+
 	if level != message.VerifyRoot {
 		if k.last == nil || k.last.Index() != from {
-			return message.Sums{}, message.Errorf(message.Stale, "the checksums of company %s at index %d are no longer available; request the root again", r.ID, from)
+			return message.Sums{}, message.Errorf(message.Stale,
+				"the checksums of company %s at index %d are no longer available; request the root again", r.ID, from)
 		}
 		return k.last.Sums(r.ID, level), nil
 	}
+
 	at := r.machine.stateAfter(ctx, from, timeout)
 	defer releaseSnapshot(at.state)
 	k.hashed.Store(0)
 	captured.Store(at.index)
+
 	switch s := at.state.(type) {
 	case *company.Snapshot:
+		countHashed := func(n int) error {
+			k.hashed.Add(uint64(n))
+			return ctx.Err()
+		}
 		var err error
-		if k.last, err = s.Tree(func(n int) error { k.hashed.Add(uint64(n)); return ctx.Err() }); err != nil {
+		k.last, err = s.Tree(countHashed)
+		if err != nil {
 			return message.Sums{}, err
 		}
 		return k.last.Sums(r.ID, 0), nil
@@ -100,6 +119,7 @@ func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Dura
 	}
 	c.checksums.want.Store(w)
 	c.mu.Unlock()
+
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -108,6 +128,7 @@ func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Dura
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+
 	if !c.checksums.want.CompareAndSwap(w, nil) {
 		return <-w.result // the entry has just been applied
 	}

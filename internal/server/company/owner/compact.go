@@ -17,7 +17,8 @@ import (
 // company depends on. A snapshot contains only the state, and is sent in the background. So if the log is much larger than the
 // state, the leader takes a snapshot and compacts the log before a replica joins.
 //
-//	CompactForJoin ──▶ snapshotRequests ──▶ Host.snapshotLoop: save, concurrently with Apply ──▶ compact ──▶ CompactForJoin is true ──▶ Join
+//	CompactForJoin ─▶ snapshotRequests ─▶ Host.snapshotLoop: save, concurrently with Apply ─▶ compact
+//	               ─▶ CompactForJoin is true ─▶ Join
 
 const (
 	maxKeptEntries = 256     // entries that a snapshot may leave in the log, so that a slightly lagging follower needs no snapshot
@@ -42,8 +43,11 @@ func (r *recentSizes) add(size uint64) {
 
 // countWithin returns how many of the latest entries fit in limit bytes.
 func (r *recentSizes) countWithin(limit uint64) (n uint64) {
-	for sum := uint64(0); n < maxKeptEntries; n++ {
-		if sum += r.sizes[(r.next+maxKeptEntries-1-int(n))%maxKeptEntries]; sum > limit {
+	var sum uint64
+	for ; n < maxKeptEntries; n++ {
+		position := (r.next + maxKeptEntries - 1 - int(n)) % maxKeptEntries
+		sum += r.sizes[position]
+		if sum > limit {
 			break
 		}
 	}
@@ -59,7 +63,8 @@ func (c *machine) slack() uint64 { return max(minSlackBytes, c.state.Bytes()/sla
 func (c *machine) entriesToKeep() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if time.Since(c.log.applied) >= c.snapshotGap && c.log.size(c.state.Bytes()) < tanFileSize {
+	idle := time.Since(c.log.applied) >= c.snapshotGap
+	if idle && c.log.size(c.state.Bytes()) < tanFileSize {
 		return 0
 	}
 	return min(c.recent.countWithin(c.slack()), (c.log.entries+1)/2)
@@ -72,20 +77,26 @@ func (c *machine) requestSnapshot() {
 	}
 }
 
-// CompactForJoin reports whether a replica that joins now would receive little more than the state. If not, it starts compacting the log
-// in the background, and the caller should try again later. If the compaction fails, CompactForJoin returns true after that one attempt,
-// because a join also works with a long log.
+// CompactForJoin reports whether a replica that joins now would receive little more than the state. If not, it starts compacting
+// the log in the background, and the caller should try again later. If the compaction fails, CompactForJoin returns true after
+// that one attempt, because a join also works with a long log.
 func (r *Replica) CompactForJoin() bool {
 	c := r.machine
 	if c.snapshotPending.Load() {
 		return false // the cost is reset when a snapshot begins, but until it is complete an older one would be sent
 	}
+
 	c.mu.RLock()
 	short := c.log.cost() <= c.slack()
 	c.mu.RUnlock()
-	if short || time.Now().UnixNano()-c.lastSnapshotEnd.Load() < int64(joinSnapshotMaxAge) {
+	if short {
 		return true
 	}
+	sinceSnapshot := time.Duration(time.Now().UnixNano() - c.lastSnapshotEnd.Load())
+	if sinceSnapshot < joinSnapshotMaxAge {
+		return true
+	}
+
 	c.requestSnapshot()
 	return false
 }
@@ -107,11 +118,14 @@ func (r *Replica) compactForFollower(last uint64) bool {
 	if c.snapshotPending.Load() {
 		return last >= c.lagging.waiting.Load()
 	}
+
 	applied := c.applied.Load()
 	c.mu.RLock()
-	missed := min(applied-min(applied, last), c.log.entries) * (c.log.bytes / max(1, c.log.entries))
-	far := missed > max(busyLog, c.slack())
+	missedEntries := min(applied-min(applied, last), c.log.entries)
+	averageSize := c.log.bytes / max(1, c.log.entries)
+	far := missedEntries*averageSize > max(busyLog, c.slack())
 	c.mu.RUnlock()
+
 	if !far || c.lagging.sent.Load() || r.CompactForJoin() {
 		return true
 	}
@@ -133,6 +147,7 @@ func (h *Host) snapshotLoop() {
 	}
 }
 
+// snapshot takes a snapshot of a replica and compacts its log, unless followers that are catching up still need most of it.
 func (h *Host) snapshot(r *Replica) {
 	c := r.machine
 	c.mu.RLock()
@@ -140,10 +155,13 @@ func (h *Host) snapshot(r *Replica) {
 	c.mu.RUnlock()
 	ctx, cancel := wait.Within(h.ctx, timeout)
 	defer cancel()
+
 	// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
-	kept, applied := c.entriesToKeep(), c.applied.Load()
+	kept := c.entriesToKeep()
+	applied := c.applied.Load()
 	lag, postpone := r.neededByFollowers(applied)
-	if kept = max(kept, lag); postpone {
+	kept = max(kept, lag)
+	if postpone {
 		c.lagging.postponed.Store(new(time.Now()))
 	} else {
 		cut := dragonboat.SnapshotOption{CompactionOverhead: kept}
@@ -153,6 +171,7 @@ func (h *Host) snapshot(r *Replica) {
 		c.lagging.sent.Store(false)
 		r.snapshot(ctx, cut)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kept == 0 && c.log.entries == 0 {
@@ -185,10 +204,14 @@ func (h *Host) initSnapshotTrigger(m *machine, id message.CompanyID) {
 			m.snapshotPending.Store(false)
 		}
 	}
-	m.snapshotGap, m.log.began = h.snapshotGap, time.Now()
-	t := &h.cfg.Settings.Thresholds
-	m.log.maxEntries, m.log.whenIdle = uint64(t.RaftSnapshotEntries), t.RaftIdleMS > 0
-	m.reloadEntries = t.ReloadEntries
+
+	thresholds := &h.cfg.Settings.Thresholds
+	m.snapshotGap = h.snapshotGap
+	m.log.began = time.Now()
+	m.log.maxEntries = uint64(thresholds.RaftSnapshotEntries)
+	m.log.whenIdle = thresholds.RaftIdleMS > 0
+	m.reloadEntries = thresholds.ReloadEntries
+
 	m.idleTimer = time.AfterFunc(m.snapshotGap, m.compactIfIdle)
 	m.idleTimer.Stop()
 }

@@ -1,8 +1,6 @@
 package owner
 
 import (
-	"time"
-
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/observe/trace"
@@ -18,7 +16,8 @@ import (
 // gets the messages.
 func (h *Host) detectNewLeaders(incoming []pb.Message) {
 	for i := range incoming {
-		switch m := &incoming[i]; m.Type {
+		m := &incoming[i]
+		switch m.Type {
 		case pb.Heartbeat, pb.Replicate, pb.ReadIndexResp:
 			if r := h.findReplica(m.ShardID, m.To); r != nil {
 				r.stepDown(m.Term)
@@ -35,8 +34,9 @@ func (r *Replica) stepDown(term uint64) {
 		if !old.mine || raftTerm(old.term) >= term {
 			return
 		}
+
 		// Compare and swap, so that a report that arrives at this moment is not overwritten.
-		if r.lead.CompareAndSwap(old, &leadership{node: message.NoNode, term: old.term, over: make(chan struct{}), since: time.Now()}) {
+		if r.lead.CompareAndSwap(old, noLeader(old.term)) {
 			close(old.over)
 			r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
 			r.acks.abortAll()

@@ -32,25 +32,33 @@ import (
 type diskGuard struct {
 	node   message.NodeID
 	dir    string
-	report func(error) // if nil, failures are returned to Dragonboat
-	armed  atomic.Bool // failed calls block; false during Open, which handles the errors itself
-	failed chan struct{}
+	report func(error)   // if nil, failures are returned to Dragonboat
+	armed  atomic.Bool   // failed calls block; false during Open, which handles the errors itself
+	failed chan struct{} // closed at the first failure
 
-	inner   vfs.FS // the underlying file system, whose failures are not reported
-	fs      vfs.FS
-	disk    faultfs.Disk
+	inner   vfs.FS           // the underlying file system, whose failures are not reported
+	fs      vfs.FS           // inner with the layers that wrap adds
+	disk    faultfs.Disk     // injects faults; may be nil
 	journal *logfile.Journal // may be nil
 
 	meter    *catchup.Meter
-	counting atomic.Pointer[time.Time] // since when syncs count as progress, or nil
-	syncs    atomic.Uint64             // that have counted
+	counting atomic.Pointer[time.Time] // the time from which syncs count as progress, or nil: see countSyncs
+	syncs    atomic.Uint64             // the number of syncs that have counted
 
 	mu  sync.Mutex
 	err error // the first failure
 }
 
 func newDiskGuard(cfg Config) *diskGuard {
-	s := &diskGuard{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk, meter: &catchup.Meter{Report: cfg.Progress}}
+	s := &diskGuard{
+		node:   cfg.Node,
+		dir:    cfg.Dir,
+		report: cfg.Failed,
+		failed: make(chan struct{}),
+		inner:  cfg.Files,
+		disk:   cfg.Disk,
+		meter:  &catchup.Meter{Report: cfg.Progress},
+	}
 	if s.inner == nil {
 		s.inner = powerfs.FS
 	}
@@ -58,20 +66,27 @@ func newDiskGuard(cfg Config) *diskGuard {
 	return s
 }
 
-// wrap builds the file system that Dragonboat uses.
+// wrap builds the file system that Dragonboat uses. A call passes through faultfs, which injects faults and reports failures to
+// onFailure, then through logfile, which speeds up the logs, and reaches s.inner.
 func (s *diskGuard) wrap() {
-	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Bulk: isSnapshot, FillPattern: tanlog.FillPattern(), Journal: s.journal})
+	files := logfile.Wrap(s.inner, logfile.Options{
+		Log:         isLog,
+		Bulk:        isSnapshot,
+		FillPattern: tanlog.FillPattern(),
+		Journal:     s.journal,
+	})
 	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure, Gone: s.gone, Synced: s.synced})
 }
 
-// countSyncs makes syncs count as progress until stop is called. A node or a replica needs dozens to start, one after another, which
-// on a slow disk takes longer than a launcher or systemd waits in silence.
+// countSyncs makes syncs count as progress until stop is called. A node or a replica needs dozens of consecutive syncs to start.
+// On a slow disk, that takes longer than a launcher or systemd waits without a sign of progress.
 func (s *diskGuard) countSyncs() (stop func()) {
 	began := new(time.Now())
 	s.counting.Store(began)
 	return func() { s.counting.CompareAndSwap(began, nil) }
 }
 
+// synced is called after each sync.
 func (s *diskGuard) synced() {
 	if began := s.counting.Load(); began != nil && time.Since(*began) >= time.Second {
 		s.meter.Advance(catchup.Syncing, 0, s.syncs.Add(1))
@@ -107,6 +122,7 @@ func (s *diskGuard) halt(reason error) {
 		}
 		close(s.failed)
 	}
+
 	s.mu.Unlock()
 	if block {
 		select {} // see diskGuard
@@ -121,25 +137,51 @@ func (s *diskGuard) failure() error {
 
 // remedies maps the causes of a failure to a description and advice. The last row matches any cause.
 var remedies = []struct {
-	causes []error
-	is, do string
+	causes        []error
+	state, advice string // advice is a format for the node's ID
 }{
-	{[]error{syscall.ENOSPC, syscall.EDQUOT}, "is full", "free some space and run `revive %s`; no acknowledged data was lost"},
-	{[]error{syscall.EROFS, syscall.EACCES, syscall.EPERM}, "is not writable", "make it writable and run `revive %s`; no acknowledged data was lost"},
-	{[]error{syscall.EMFILE, syscall.ENFILE}, "cannot be used, because too many files are open", "raise the open file limit and run `revive %s`"},
-	{[]error{fs.ErrNotExist}, "has lost its files, which were deleted or moved while the node was running", "put them back, or run `revive %s --wipe`"},
-	{[]error{nil}, "failed", "check the disk and run `revive %s`, adding --wipe if the data is damaged"},
+	{
+		causes: []error{syscall.ENOSPC, syscall.EDQUOT},
+		state:  "is full",
+		advice: "free some space and run `revive %s`; no acknowledged data was lost",
+	},
+	{
+		causes: []error{syscall.EROFS, syscall.EACCES, syscall.EPERM},
+		state:  "is not writable",
+		advice: "make it writable and run `revive %s`; no acknowledged data was lost",
+	},
+	{
+		causes: []error{syscall.EMFILE, syscall.ENFILE},
+		state:  "cannot be used, because too many files are open",
+		advice: "raise the open file limit and run `revive %s`",
+	},
+	{
+		causes: []error{fs.ErrNotExist},
+		state:  "has lost its files, which were deleted or moved while the node was running",
+		advice: "put them back, or run `revive %s --wipe`",
+	},
+	{
+		causes: []error{nil},
+		state:  "failed",
+		advice: "check the disk and run `revive %s`, adding --wipe if the data is damaged",
+	},
 }
 
+// explain returns the error that tells the user about a disk failure, with its remedy.
 func (s *diskGuard) explain(op, path string, cause error) error {
 	if rel, err := filepath.Rel(s.dir, path); err == nil {
 		path = rel
 	}
+
 	for _, r := range remedies {
 		for _, c := range r.causes {
 			if c == nil || errors.Is(cause, c) {
-				return &message.Error{Code: message.Unavailable, Err: rootCause(cause), Text: fmt.Sprintf(
-					"the disk of node %s (directory %s) %s; "+r.do+"; failed to %s %s", s.node, s.dir, r.is, s.node, op, path)}
+				format := "the disk of node %s (directory %s) %s; " + r.advice + "; failed to %s %s"
+				return &message.Error{
+					Code: message.Unavailable,
+					Err:  rootCause(cause),
+					Text: fmt.Sprintf(format, s.node, s.dir, r.state, s.node, op, path),
+				}
 			}
 		}
 	}
@@ -156,7 +198,10 @@ func rootCause(err error) error {
 		case interface{ Unwrap() error }:
 			next = e.Unwrap()
 		}
-		if next == nil || errors.Is(err, faultfs.ErrFull) && !errors.Is(next, faultfs.ErrFull) {
+		if next == nil {
+			return err
+		}
+		if errors.Is(err, faultfs.ErrFull) && !errors.Is(next, faultfs.ErrFull) { // keep the sign that the fault was injected
 			return err
 		}
 		err = next
@@ -195,12 +240,10 @@ func (s *diskGuard) hasReplica(dir string) (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
+
 	for _, name := range names {
-		for _, trace := range []string{"bootstrap/BOOTSTRAP-", "tandb/node-", "/snapshot-part-"} { // below HOST/DEPLOYMENT
-			in, prefix, _ := strings.Cut(trace, "/")
-			if strings.HasPrefix(name, prefix) && (in == "" || in == filepath.Base(dir)) {
-				return true, nil
-			}
+		if belongsToReplica(dir, name) {
+			return true, nil
 		}
 		path := filepath.Join(dir, name)
 		if info, err := s.fs.Stat(path); err == nil && info.IsDir() {
@@ -212,16 +255,30 @@ func (s *diskGuard) hasReplica(dir string) (bool, error) {
 	return false, err
 }
 
+// belongsToReplica reports whether an entry of dir is a bootstrap record, or a directory of logs or snapshots. All of these are
+// stored below HOST/DEPLOYMENT.
+func belongsToReplica(dir, name string) bool {
+	switch {
+	case strings.HasPrefix(name, "BOOTSTRAP-"):
+		return filepath.Base(dir) == "bootstrap"
+	case strings.HasPrefix(name, "node-"):
+		return filepath.Base(dir) == "tandb"
+	}
+	return strings.HasPrefix(name, "snapshot-part-")
+}
+
 // probe writes, syncs and removes a file, to detect an unwritable directory before anything depends on it.
 func (s *diskGuard) probe() error {
 	path := filepath.Join(s.dir, "probe")
 	if err := s.fs.MkdirAll(s.dir, 0o700); err != nil {
 		return err
 	}
+
 	f, err := s.fs.Create(path)
 	if err != nil {
 		return err
 	}
+
 	_, err = f.Write([]byte("can this directory be written?\n"))
 	if err == nil {
 		err = f.Sync()
@@ -237,7 +294,8 @@ func (s *diskGuard) syncTree(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	err = errors.Join(err, syncEach(names, func(name string) error { return s.syncEntry(filepath.Join(dir, name)) }))
+	syncChild := func(name string) error { return s.syncEntry(filepath.Join(dir, name)) }
+	err = errors.Join(err, syncEach(names, syncChild))
 	return errors.Join(err, s.sync(dir))
 }
 
@@ -252,6 +310,7 @@ func syncEach[T any](all []T, f func(T) error) (err error) {
 	return err
 }
 
+// syncEntry syncs a file, or a directory with all that it contains.
 func (s *diskGuard) syncEntry(path string) error {
 	info, err := s.fs.Stat(path)
 	switch {
@@ -278,14 +337,14 @@ func (s *diskGuard) releaseReserved(path string, size int64) {
 // truncateLogs removes the preallocated space that a killed process has left in its logs, along with any write into that space
 // that a power failure has torn. Dragonboat knows of neither, and would read both as records. The truncation is durable before
 // Dragonboat indexes the log.
-func (s *diskGuard) truncateLogs(rooms []tanlog.Preallocated) error {
-	for _, r := range rooms {
-		err := os.Truncate(r.File, r.End)
+func (s *diskGuard) truncateLogs(logs []tanlog.Preallocated) error {
+	for _, log := range logs {
+		err := os.Truncate(log.File, log.End)
 		if err == nil {
-			err = s.sync(r.File)
+			err = s.sync(log.File)
 		}
 		if err != nil {
-			return s.explain("shorten", r.File, err)
+			return s.explain("shorten", log.File, err)
 		}
 	}
 	return nil
@@ -308,7 +367,10 @@ func (s *diskGuard) syncAncestors() {
 	temporary := powerfs.IsTemporary(s.dir)
 	for dir := s.dir; !temporary || powerfs.IsTemporary(dir); dir = filepath.Dir(dir) {
 		if d, err := s.inner.OpenDir(dir); err == nil {
-			syncs.Go(func() { _, _ = d.Sync(), d.Close() })
+			syncs.Go(func() {
+				_ = d.Sync()
+				_ = d.Close()
+			})
 		}
 		if dir == filepath.Dir(dir) {
 			return
@@ -332,7 +394,9 @@ func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.
 		}
 		s.armed.Store(err == nil)
 	}()
-	if cfg.Expert.FS, cfg.NodeHostDir, err = s.virtualize(format, cfg.DeploymentID); err != nil {
+
+	cfg.Expert.FS, cfg.NodeHostDir, err = s.virtualize(format, cfg.DeploymentID)
+	if err != nil {
 		return nil, err
 	}
 	return dragonboat.NewNodeHost(cfg)
@@ -346,6 +410,7 @@ func (s *diskGuard) run(f func() error) error {
 	if err := s.failure(); err != nil {
 		return err
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	select {

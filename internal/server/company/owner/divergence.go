@@ -24,7 +24,8 @@ type lastCommitted struct {
 func (c *lastCommitted) note(raftTerm, index, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.raftTerm = max(c.raftTerm, raftTerm); index > c.index {
+	c.raftTerm = max(c.raftTerm, raftTerm)
+	if index > c.index {
 		c.index, c.term = index, term
 	}
 }
@@ -37,21 +38,27 @@ func (c *lastCommitted) contradictedBy(m *pb.Message) uint64 {
 	if c.index == 0 || m.Term < c.raftTerm { // a deposed leader's uncommitted entries may differ
 		return 0
 	}
-	conflicts := func(index, term uint64) bool {
-		return index <= c.index && term > c.term || index >= c.index && term < c.term
-	}
-	if conflicts(m.LogIndex, m.LogTerm) {
+
+	if c.conflictsWith(m.LogIndex, m.LogTerm) {
 		return m.LogIndex
 	}
 	for i := range m.Entries {
-		if e := &m.Entries[i]; conflicts(e.Index, e.Term) {
+		if e := &m.Entries[i]; c.conflictsWith(e.Index, e.Term) {
 			return e.Index
 		}
 	}
 	return 0
 }
 
-// commitObserver keeps each replica's lastCommitted up to date, and passes the messages of saved updates to a hold.
+// conflictsWith reports whether a log with both the given entry and the committed one would have a decreasing term. c.mu is held.
+func (c *lastCommitted) conflictsWith(index, term uint64) bool {
+	tooNew := index <= c.index && term > c.term
+	tooOld := index >= c.index && term < c.term
+	return tooNew || tooOld
+}
+
+// commitObserver is a layer of the log (see logFactory.wrap). It keeps each replica's lastCommitted up to date, and passes the
+// messages of saved updates to a hold.
 type commitObserver struct {
 	raftio.ILogDB
 	replica func(shard, replica uint64) *Replica
@@ -74,7 +81,8 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 		u := &updates[i]
 		index, term := u.Snapshot.Index, u.Snapshot.Term
 		if n := len(u.CommittedEntries); n > 0 {
-			index, term = u.CommittedEntries[n-1].Index, u.CommittedEntries[n-1].Term
+			last := &u.CommittedEntries[n-1]
+			index, term = last.Index, last.Term
 		}
 		if r := l.replica(u.ShardID, u.ReplicaID); r != nil {
 			r.observed.Saved(u.State)
@@ -82,9 +90,11 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 			r.committed.note(u.State.Term, index, term)
 		}
 	}
+
 	if err := l.ILogDB.SaveRaftState(updates, worker); err != nil {
 		return err
 	}
+
 	for i := range updates {
 		if r := l.replica(updates[i].ShardID, updates[i].ReplicaID); r != nil {
 			r.capture(updates[i].Messages)
@@ -102,10 +112,24 @@ func (h *Host) diverged(incoming []pb.Message) bool {
 		if r == nil || m.Type != pb.Replicate {
 			continue
 		}
-		if index := r.committed.contradictedBy(m); index != 0 && !h.contradicted.Swap(true) && h.cfg.Failed != nil {
-			h.cfg.Failed(message.Errorf(message.Corrupt, "the log of company %s on node %s contradicts the leader's at entry %d, probably because another node was restored from a copy of its files; "+
-				"the cluster has lost the writes that only this node has; keep a copy of its data directory if you need them, and run `revive %[2]s --wipe`", r.ID, h.cfg.Node, index))
+
+		index := r.committed.contradictedBy(m)
+		if index == 0 {
+			continue
+		}
+		alreadyReported := h.contradicted.Swap(true)
+		if !alreadyReported && h.cfg.Failed != nil {
+			h.cfg.Failed(divergenceError(r.ID, h.cfg.Node, index))
 		}
 	}
 	return h.contradicted.Load()
+}
+
+func divergenceError(id message.CompanyID, node message.NodeID, index uint64) error {
+	return message.Errorf(message.Corrupt,
+		"the log of company %s on node %s contradicts the leader's at entry %d, "+
+			"probably because another node was restored from a copy of its files; "+
+			"the cluster has lost the writes that only this node has; "+
+			"keep a copy of its data directory if you need them, and run `revive %[2]s --wipe`",
+		id, node, index)
 }

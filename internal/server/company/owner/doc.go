@@ -1,9 +1,40 @@
 // Package owner runs this node's owners (replicas) of companies (Raft groups). It is the only package that uses Dragonboat, the
 // Raft library. It proposes the requests that change a company, serves reads, takes snapshots and reports which replica leads.
 //
-//	 Do(WRITE) ─▶ queue ─▶ worker ─▶ Raft entry ─▶ majority ─▶ Update ─▶ company.Apply ─▶ reply
-//	                        │ several workers: while one waits for its entry, requests queue up for the next
-//	Read(READ) ─▶ leader lease, or queue ─▶ worker ─▶ ReadIndex (one for all queued reads) ─▶ company.Read ─▶ reply
+// A Host runs the replicas of one node (host.go). A Replica is one of them (replica.go), and its machine applies the committed
+// entries to the company's state (machine.go).
+//
+// # The path of a write
+//
+// Steps 1 to 3 and 8 run only on the leader. Every owner runs steps 4 to 7.
+//
+//  1. Replica.Do (replica.go) puts the request and its reply function in the write queue with queue.put (queue.go), and
+//     returns. A retry may instead wait for the reply to its original (duplicates.go, acks.go).
+//  2. A proposal worker, Replica.runWorker, gets the queued requests as one batch from queue.take, at a time that batchPolicy
+//     chooses (batching.go). There are several workers: while one waits for its entry, requests queue up for the next.
+//  3. Replica.propose (replica.go) numbers the batch, and encodes it as one Raft entry with encodeEntry (encode.go). It
+//     registers that number with machine.await, passes the entry to Dragonboat's Propose, and waits.
+//  4. Dragonboat replicates the entry. Its messages leave a node through connection.SendMessageBatch, and arrive through
+//     Inbox.Batch (carrier.go).
+//  5. Dragonboat saves the entry by calling SaveRaftState on the log. logFactory.wrap (logdb.go) lists the layers that this
+//     call passes through. The entry is committed once a majority has synced it.
+//  6. Dragonboat calls machine.Update (machine.go) with the committed entries, by way of machineHandle (handle.go).
+//  7. machine.applyEntry decodes each batch, and executes it with Machine.ApplyTo, which package company or package directory
+//     implements. If this process proposed the batch, machine.deliver sends the results to the worker of step 3.
+//  8. That worker turns the results into replies in Replica.replyToBatch (replica.go), and calls the reply functions. With
+//     `--acks all`, ackTracker (acks.go) first waits until the other owners have applied the entry.
+//
+// # The path of a read
+//
+// A read adds nothing to the log, but the leader must know that it still leads. The functions after Read are in lease.go.
+//
+//  1. Replica.Read (replica.go) calls tryInlineRead, which serves a small read at once if the leader holds a lease.
+//  2. Any other read goes into the read queue, and the read worker passes the queued reads to readBatch.
+//  3. readBatch serves them under the lease if it can. Otherwise confirmLeadership first runs one ReadIndex for all of them.
+//
+// In each case, the reply comes from the company's state. A read that meets an expired key waits for its removal (expiry.go).
+//
+// # Invariants
 //
 //	OWNER1  Do reports success only after this replica has applied the entry, and therefore after a majority has synced it.
 //	OWNER2  Only a replica that believes it is the leader proposes or reads. The others reply NotLeader and name the leader.
@@ -16,12 +47,14 @@
 //	    only in the page cache.
 //	OWNER7  An owner never skips an entry or a snapshot that it cannot apply. The node exits with one line that says why.
 //
-// leaseguard.go states OWNER11 to OWNER16, and longlease.go OWNER20 to OWNER22, which make leader leases safe.
-// acks.go states ACKS1 to ACKS3, which cover `--acks all`.
-//
 //	OWNER17 A write that was queued while this process was stalled is refused and has no effect, because it may be outdated.
 //	OWNER18 A leader steps down before Raft sees a message from a newer leader, however late Dragonboat reports the change.
 //	OWNER19 A node exits with one line that says why if its leader's log contradicts an entry that it knows to be committed.
+//
+// leaseguard.go states OWNER11 to OWNER16, and longlease.go OWNER20 to OWNER22, which make leader leases safe.
+// acks.go states ACKS1 to ACKS3, which cover `--acks all`.
+//
+// # Other parts
 //
 // Dragonboat accesses its files through disk.go, which works around three of its behaviors:
 //   - When a write fails, it panics in one of its own goroutines, where no caller can recover, and so ends the process.
@@ -41,10 +74,12 @@
 // Raft's ticks come from pacer.go, not from Dragonboat, and idle replicas get none. Every request to Dragonboat must therefore
 // run between beginRequest and endRequest, and take its timeout from ticks.go.
 //
-// Goroutines: each Replica has its proposal and read workers, and one each for lease renewal, key expiry and compacting values.
+// # Goroutines
+//
+// Each Replica has its proposal and read workers, and one goroutine each for lease renewal, key expiry and compacting values.
 // Replica.stop ends them. The Host has one goroutine that ticks, one that requests snapshots, one for OWNER21 and one that waits
-// for a disk failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running, because goroutines that
-// are blocked in it end only with the process.
+// for a disk failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running, because
+// goroutines that are blocked in it end only with the process.
 //
 // Next: package node, which starts the owners of one process.
 package owner

@@ -16,9 +16,10 @@ const (
 // that the leader is overloaded. If the duplicate also went through the log, every owner would do the work twice.
 type duplicates struct {
 	mu      sync.Mutex
-	waiting map[requestID][]func(*message.Message)
+	waiting map[requestID][]func(*message.Message) // by request in flight: the reply functions of its duplicates
 }
 
+// requestID identifies a request and its retries.
 type requestID struct {
 	client message.ClientID
 	seq    uint64
@@ -31,6 +32,7 @@ func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func
 	if m.Client == (message.ClientID{}) || m.Seq == 0 {
 		return reply
 	}
+
 	key := requestID{m.Client, m.Seq}
 	c.mu.Lock()
 	waiting, inFlight := c.waiting[key]
@@ -39,7 +41,8 @@ func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func
 		oldest := waiting[0]
 		c.waiting[key] = append(waiting[1:], reply)
 		c.mu.Unlock()
-		oldest(m.Answer(message.Busy, fmt.Sprintf("%d later retries of this request are pending; wait for their response", len(waiting))))
+		text := fmt.Sprintf("%d later retries of this request are pending; wait for their response", len(waiting))
+		oldest(m.Answer(message.Busy, text))
 		return nil
 	case inFlight:
 		c.waiting[key] = append(waiting, reply)
@@ -50,11 +53,13 @@ func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func
 	}
 	c.waiting[key] = nil
 	c.mu.Unlock()
+
 	return func(a *message.Message) {
 		c.mu.Lock()
 		waiting := c.waiting[key]
 		delete(c.waiting, key)
 		c.mu.Unlock()
+
 		all := make([]message.Message, len(waiting)) // each caller writes the destination into its reply
 		for i := range all {
 			all[i] = *a

@@ -33,29 +33,36 @@ func releaseEntryBuffer(entry []byte) {
 
 // encodeEntry encodes requests as the command of a Raft entry. It omits the fields and flags that matter only in transit.
 func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte, error) {
-	size := 64
+	size := 64 // an estimate, which only sizes the buffer
 	for _, q := range batch {
 		size += 96 + len(q.m.Data) + len(q.m.Blocks)*40 + len(q.m.NameChecks)*message.NameCheckSize
 	}
+
 	buf := b.AppendHead(newEntryBuffer(size), len(batch))
 	for _, q := range batch {
 		m := *q.m
-		m.Source, m.Target, m.Epoch, m.Path = message.NoNode, message.NoNode, 0, nil
+		m.Source = message.NoNode
+		m.Target = message.NoNode
+		m.Epoch = 0
+		m.Path = nil
 		m.Flags &= message.PartOf | message.Exclusive | message.WriteBack | message.Receipt
+
 		if b.Format < message.CallerFormat { // an owner that runs an older program could not decode it
 			m.Caller = message.AnyCaller
 		}
-		if m.Op == message.LEASE { // the lease is granted by this leader, in its current term
+		switch m.Op {
+		case message.LEASE: // the lease is granted by this leader, in its current term
 			m.Term = b.Term
-		}
-		if m.Op == message.CHANGE || m.Op == message.PREPARE || m.Op == message.BATCH || m.Op == message.PAGEOUT {
+		case message.CHANGE, message.PREPARE, message.BATCH, message.PAGEOUT:
 			m.Epoch = versionFloor // a node that admits a table's keys (FENCE2) knows of all drops before its creation
 		}
 		if m.Attempt.Age != 0 {
 			m.Attempt = m.Attempt.After(time.Since(q.at))
 		}
+
 		var err error
-		if buf, err = message.AppendMessage(buf, &m); err != nil {
+		buf, err = message.AppendMessage(buf, &m)
+		if err != nil {
 			return nil, err
 		}
 	}

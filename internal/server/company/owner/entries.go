@@ -17,6 +17,7 @@ var entrySliceLinked = entrySliceSize > 0 && minEntrySliceSize > 0
 
 func init() {
 	if entrySliceLinked {
-		entrySliceSize, minEntrySliceSize = 8, 2
+		entrySliceSize = 8
+		minEntrySliceSize = 2
 	}
 }

@@ -21,7 +21,8 @@ const (
 	// forward is noticed. Waking up sends nothing, and the company stays idle.
 	clockRecheck = 5 * time.Second
 	// While overdue keys cannot be removed, the leader tries again with exponential backoff between these bounds.
-	minReapBackoff, maxReapBackoff = 2 * time.Millisecond, 200 * time.Millisecond
+	minReapBackoff = 2 * time.Millisecond
+	maxReapBackoff = 200 * time.Millisecond
 	// maxDelayedReads is how many reads of a company may wait for removals. Further ones get Busy.
 	maxDelayedReads = 4096
 	// delayedReadTimeout is how long a read waits before it gets Busy, and the client sends it again.
@@ -49,19 +50,21 @@ type delayedRead struct {
 
 // WallClock returns the node's time in Unix milliseconds.
 func (r *Replica) WallClock() uint64 {
-	return uint64(min(max(r.host.cfg.Now().UnixMilli(), 1), message.LastDeadline))
+	now := r.host.cfg.Now().UnixMilli()
+	return uint64(min(max(now, 1), message.LastDeadline))
 }
 
 // stamp returns the time for an entry, or 0 if applying it cannot depend on the time.
 func (r *Replica) stamp(l *leadership, batch []request) uint64 {
-	if slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.BATCH && q.m.Value == uint64(message.CHANGE) }) {
+	if slices.ContainsFunc(batch, request.isBatchOfChanges) {
 		return r.WallClock() // cheaper than looking for a TTL in every element
 	}
-	if !slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE }) {
+	if !slices.ContainsFunc(batch, request.changesKeys) {
 		return 0
 	}
+
 	// Until its first entry is applied, a new leader may not know all deadlines.
-	if !l.begun.Load() || slices.ContainsFunc(batch, func(q request) bool { return q.m.NeedsFormat6() }) {
+	if !l.begun.Load() || slices.ContainsFunc(batch, request.needsFormat6) {
 		return r.WallClock()
 	}
 	if next := r.machine.deadline.Load(); next != 0 {
@@ -72,17 +75,30 @@ func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 	return 0
 }
 
+func (q request) isBatchOfChanges() bool {
+	return q.m.Op == message.BATCH && q.m.Value == uint64(message.CHANGE)
+}
+
+func (q request) changesKeys() bool { return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE }
+
+func (q request) needsFormat6() bool { return q.m.NeedsFormat6() }
+
 // noteDeadline publishes the earliest deadline, and wakes the timer if it has become earlier. The caller holds c.mu.
 func (c *machine) noteDeadline() {
 	h, ok := c.state.(*Heap)
 	if !ok {
 		return
 	}
-	if next, old := h.NextDeadline(), c.deadline.Load(); next != old {
-		c.deadline.Store(next)
-		if next != 0 && (old == 0 || next < old) {
-			wait.Signal(c.expiry.wake)
-		}
+
+	next := h.NextDeadline()
+	old := c.deadline.Load()
+	if next == old {
+		return
+	}
+	c.deadline.Store(next)
+	earlier := next != 0 && (old == 0 || next < old)
+	if earlier {
+		wait.Signal(c.expiry.wake)
 	}
 }
 
@@ -94,7 +110,9 @@ func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 	if c.deadline.Load() == 0 {
 		return c.state.Read(m), 0
 	}
-	if now = r.WallClock(); m.Op == message.GATHER {
+
+	now = r.WallClock()
+	if m.Op == message.GATHER {
 		return c.state.(*Heap).GatherAt(m, now), now
 	}
 	return c.state.(*Heap).ReadAt(m, now), now
@@ -103,7 +121,7 @@ func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 // answerRead sends the result of readNow, or delays the read if there is none.
 func (r *Replica) answerRead(l *leadership, q request, a *message.Message, now uint64) {
 	if a == nil {
-		r.delay(delayedRead{q, l, now, time.Now()})
+		r.delay(delayedRead{request: q, leader: l, now: now, since: time.Now()})
 		wait.Signal(r.machine.expiry.wake)
 		return
 	}
@@ -120,6 +138,7 @@ func (r *Replica) delay(d delayedRead) {
 		x.delayed = append(x.delayed, d)
 	}
 	x.mu.Unlock()
+
 	if !accepted {
 		d.reply(r.stillExpiring(d.m))
 	}
@@ -129,12 +148,13 @@ func (r *Replica) stillExpiring(m *message.Message) *message.Message {
 	return m.Answer(message.Busy, fmt.Sprintf("company %s has not removed an expired key yet; try again", r.ID))
 }
 
-// takeDelayed empties the queue of delayed reads. After last, it stays empty.
+// takeDelayed empties the queue of delayed reads. If last is true, the queue accepts no more reads.
 func (x *expiry) takeDelayed(last bool) []delayedRead {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	all := x.delayed
-	x.delayed, x.closed = nil, last
+	x.delayed = nil
+	x.closed = last
 	return all
 }
 
@@ -144,11 +164,14 @@ func (r *Replica) retryReads() (remain bool) {
 	if len(all) == 0 {
 		return false
 	}
+
 	r.host.cfg.BatchReplies(func() {
 		for _, d := range all {
 			var a *message.Message
 			r.View(func(m Machine) { a = m.(*Heap).ReadAt(d.m, d.now) })
-			switch l := r.lead.Load(); {
+
+			l := r.lead.Load()
+			switch {
 			case a != nil:
 				r.answerRead(d.leader, d.request, a, d.now)
 			case !l.mine:
@@ -166,7 +189,8 @@ func (r *Replica) retryReads() (remain bool) {
 
 // AwaitExpiry waits until the keys that are overdue now have been removed. It is for readers that bypass Read.
 func (r *Replica) AwaitExpiry(ctx context.Context) error {
-	for now, first := r.WallClock(), true; ; first = false {
+	now := r.WallClock()
+	for first := true; ; first = false {
 		if next := r.machine.deadline.Load(); next == 0 || next > now {
 			return nil
 		}
@@ -183,16 +207,19 @@ func (r *Replica) AwaitExpiry(ctx context.Context) error {
 func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
 	var reaps []*message.Message
 	r.View(func(m Machine) { reaps = m.(*Heap).Reaps(now, reapsAtOnce) })
+
 	replies := make(chan *message.Message, len(reaps))
 	for _, m := range reaps {
 		m.Company = r.ID
 		r.enqueue(r.writes, m, func(a *message.Message) { replies <- a })
 	}
 	for range reaps {
-		if a := <-replies; a.Status == message.Done { // a replica that stops answers all its requests
+		a := <-replies // a replica that stops answers all its requests
+		if a.Status == message.Done {
 			removed += a.Value
 		}
 	}
+
 	next := r.machine.deadline.Load()
 	return removed, next != 0 && next <= now
 }
@@ -205,11 +232,14 @@ func (r *Replica) expiryLoop() {
 			d.reply(d.m.Answer(message.Retry, "the node is stopping"))
 		}
 	}()
+
 	timer := time.NewTimer(clockRecheck)
 	defer timer.Stop()
-	for backoff := minReapBackoff; ; {
+	backoff := minReapBackoff
+	for {
 		timer.Stop()
 		l := r.lead.Load()
+
 		var removed uint64
 		var blocked bool
 		if next := r.machine.deadline.Load(); l.mine && next != 0 {
@@ -217,17 +247,24 @@ func (r *Replica) expiryLoop() {
 				removed, blocked = r.reap(now)
 			}
 		}
-		blocked = r.retryReads() || blocked
-		switch next := r.machine.deadline.Load(); {
+		if r.retryReads() {
+			blocked = true
+		}
+
+		next := r.machine.deadline.Load()
+		switch {
 		case blocked && removed == 0: // by a prepared transaction, a snapshot's hold, or a log that takes no entries
 			timer.Reset(backoff)
 			backoff = min(2*backoff, maxReapBackoff)
 		case l.mine && next != 0:
-			timer.Reset(time.Duration(min(int64(next)-int64(r.WallClock()), clockRecheck.Milliseconds())) * time.Millisecond)
-			fallthrough
-		default:
+			untilNext := int64(next) - int64(r.WallClock())
+			sleepMS := min(untilNext, clockRecheck.Milliseconds())
+			timer.Reset(time.Duration(sleepMS) * time.Millisecond)
+			backoff = minReapBackoff
+		default: // no timer is needed until a deadline or the leader changes
 			backoff = minReapBackoff
 		}
+
 		select {
 		case <-timer.C:
 		case <-x.wake:

@@ -20,6 +20,7 @@ const (
 	indexBits      = message.IndexBits
 )
 
+// shardOf returns the ID of the Raft group of one generation of a company.
 func shardOf(id message.CompanyID, generation uint64) uint64 {
 	return uint64(id) | generation<<generationBits
 }
@@ -48,7 +49,8 @@ func globalIndex(generation, index uint64) uint64 {
 	return index + generation<<indexBits
 }
 
-// FirstIndex returns a global index that is above every index and token of earlier generations, and above none of the given one.
+// FirstIndex returns the global index at which a generation begins. It is above every index and token of earlier generations, and
+// not above any of this one.
 func FirstIndex(generation uint64) uint64 { return generation << indexBits }
 
 // raftIndex is the inverse of globalIndex. It returns 0 for an index of an earlier generation, which names no entry of this one.

@@ -28,8 +28,11 @@ func entryName(index uint64) string { return fmt.Sprintf("log entry %d", index) 
 
 // cannotApply explains why this owner cannot follow its company past an entry or a snapshot.
 func (c *machine) cannotApply(action string, cause error) error {
-	return message.Errorf(message.Unsupported, "this node cannot apply %s of company %s: %v; skipping it would serve incorrect data. "+
-		"Start the node with the same dmalloc version as the others; if it already has that version, run `revive ID --wipe`", action, c.id, cause)
+	return message.Errorf(message.Unsupported,
+		"this node cannot apply %s of company %s: %v; skipping it would serve incorrect data. "+
+			"Start the node with the same dmalloc version as the others; "+
+			"if it already has that version, run `revive ID --wipe`",
+		action, c.id, cause)
 }
 
 // stop ends the node (OWNER7). It does not return if the Host has a Failed callback, because Dragonboat would either

@@ -11,7 +11,7 @@ import (
 // Dragonboat ignores a leadership transfer to a follower that has committed entries left to apply, which is the normal
 // state under load. The leader then drops all proposals for an election timeout. HandOver avoids that:
 //
-//	successor catches up ─▶ hold ─▶ pause the write queue ─▶ entries in flight finish ─▶ successor applies the last one
+//	successor catches up ─▶ flush ─▶ pause the write queue ─▶ entries in flight finish ─▶ successor applies the last one
 //	                     ─▶ transfer ─▶ the new leader is known ─▶ resume: the queued requests are redirected to it
 
 // handOverPoll is how often HandOver checks a condition while writes are paused.
@@ -24,7 +24,7 @@ type FlushFunc func(ctx context.Context, id message.CompanyID) (release func(), 
 // HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
 // this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
 // than two election timeouts. cause is for the election history.
-func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, hold FlushFunc) error {
+func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, flush FlushFunc) error {
 	if r.Held() {
 		return ErrHeld
 	}
@@ -36,15 +36,17 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 	if !l.mine {
 		return nil
 	}
+
 	r.observed.ExpectTransfer(cause)
 	if err := r.awaitApplied(ctx, to, cause); err != nil {
 		return err
 	}
-	release, err := hold(ctx, r.ID)
+	release, err := flush(ctx, r.ID)
 	defer release()
 	if err != nil {
 		return err
 	}
+
 	r.writes.pause(true)
 	defer r.writes.pause(false)
 	election := r.host.ElectionTimeout()
@@ -58,12 +60,16 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 	if r.lead.Load() != l {
 		return nil
 	}
+
 	if err := r.Transfer(to.Replica); err != nil {
 		return err
 	}
 	vote, cancel := context.WithTimeout(context.WithoutCancel(ctx), election) // a transfer cannot be called off
 	defer cancel()
-	poll(vote, func() bool { now := r.lead.Load(); return now != l && now.known })
+	poll(vote, func() bool {
+		now := r.lead.Load()
+		return now != l && now.known
+	})
 	if r.Leads() {
 		return message.Errorf(message.Timeout, "node %s did not take over the leadership of company %s", to.Node, r.ID)
 	}
@@ -76,15 +82,21 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause strin
 	index := globalIndex(r.Generation, r.machine.applied.Load())
 	for {
 		m := message.New(message.APPLIED)
-		m.Company, m.Value, m.Index, m.Text = r.ID, o.Replica, index, cause
+		m.Company = r.ID
+		m.Value = o.Replica
+		m.Index = index
+		m.Text = cause
+
 		var reached uint64
 		done := make(chan error, 1)
 		forget := r.host.cfg.Ask(o.Node, m, func(a *message.Message, err error) {
 			if err == nil {
-				reached, err = a.Index, a.Err()
+				reached = a.Index
+				err = a.Err()
 			}
 			done <- err
 		})
+
 		select {
 		case err := <-done:
 			if err != nil || reached >= index {
@@ -104,7 +116,8 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause strin
 // poll reports whether the condition became true before ctx ended.
 func poll(ctx context.Context, condition func() bool) bool {
 	for !condition() {
-		if wait.Sleep(ctx, handOverPoll); ctx.Err() != nil {
+		wait.Sleep(ctx, handOverPoll)
+		if ctx.Err() != nil {
 			return false
 		}
 	}

@@ -17,23 +17,26 @@ import (
 )
 
 // hold is the state of a replica under the injected fault `raft hold`; package stepping has the overview. The replica gets no ticks.
-// Its messages are queued when the log has saved the update that contains them, because that is in a fixed order. The copies that
-// Dragonboat passes to the transport are discarded.
+// Its messages are queued when the log has saved the update that contains them, because updates are saved in a fixed order. The
+// copies that Dragonboat passes to the transport are discarded.
 //
-// The lease guard sees each message before it is queued, so the queue is only a part of the network (STEPPING1).
+// The lease guard sees each message before it is queued, so the queue acts only as a part of the network (STEPPING1).
 type hold struct {
 	mu       sync.Mutex // guards the fields below
 	released bool
 	pending  []*heldMessage // oldest first
 	bytes    int            // of their entries
-	nextID   uint64
+	nextID   uint64         // the number that the user will see for the next message
 	// beats lets heartbeats and their replies into the queue, during a step that causes them. Any others were under way when the
 	// hold began, or confirm a read.
 	beats     bool
-	arrived   map[message.NodeID]uint64 // messages, by sender
+	arrived   map[message.NodeID]uint64 // the number of messages received, by sender
 	snapshots map[uint64]chan bool      // by replica ID: whether Dragonboat may send the snapshot that it has begun
 
-	overflow, withheld, cut uint64 // messages that were lost: to a full queue, to the lease guard, and to an injected fault
+	// The numbers of lost messages:
+	overflow uint64 // the queue was full
+	withheld uint64 // the lease guard dropped them
+	cut      uint64 // an injected network fault dropped them
 }
 
 // heldMessage is a message in the queue of a hold.
@@ -41,7 +44,7 @@ type heldMessage struct {
 	raftlog.Message
 	m        pb.Message
 	to       nodeAddr
-	size     int
+	size     int       // bytes of its entries
 	sent     int       // attempts to transmit it
 	snapshot chan bool // capacity 1; nil unless m is a snapshot, which Dragonboat sends by itself
 }
@@ -69,21 +72,37 @@ func (r *Replica) Held() bool { return r.hold.Load() != nil }
 // setHeld begins or ends a hold. The hold counts as a request, so that the replica stays awake and gets no missed ticks afterward.
 func (r *Replica) setHeld(on bool) {
 	if on {
-		if r.hold.CompareAndSwap(nil, &hold{arrived: map[message.NodeID]uint64{}, snapshots: map[uint64]chan bool{}}) {
-			close(*r.holdBegins.Swap(new(make(chan struct{}))))
-			r.writes.setHeld(true)
-			r.beginRequest()
-		}
+		r.beginHold()
+	} else {
+		r.endHold()
+	}
+}
+
+func (r *Replica) beginHold() {
+	x := &hold{arrived: map[message.NodeID]uint64{}, snapshots: map[uint64]chan bool{}}
+	if !r.hold.CompareAndSwap(nil, x) {
 		return
 	}
+
+	begun := r.holdBegins.Swap(new(make(chan struct{})))
+	close(*begun)
+	r.writes.setHeld(true)
+	r.beginRequest()
+}
+
+// endHold ends the hold, if there is one, and sends the messages that are still queued.
+func (r *Replica) endHold() {
 	x := r.hold.Swap(nil)
 	if x == nil {
 		return
 	}
+
 	x.mu.Lock()
 	pending := x.pending
-	x.pending, x.released = nil, true
+	x.pending = nil
+	x.released = true
 	x.mu.Unlock()
+
 	for _, p := range pending {
 		_ = r.transmit(p) // like any Raft message, it may be lost
 	}
@@ -101,25 +120,21 @@ func (h *Host) withoutHeld(all []pb.Message) []pb.Message {
 
 // capture queues the messages of an update that has been saved, if the replica is held.
 func (r *Replica) capture(all []pb.Message) {
-	x, h := r.hold.Load(), r.host
+	x := r.hold.Load()
+	h := r.host
 	if x == nil {
 		return
 	}
+
 	var fresh []*heldMessage
 	for _, m := range all {
-		node, known := h.nodeOf(r.ID, m.To)
-		if e := h.tracer.Describe(&m); known && e.Kind != "" {
-			e.From, e.To = h.cfg.Node, node
-			e.Kind = cmp.Or(map[trace.Kind]trace.Kind{trace.Confirm: trace.Heartbeat, trace.ConfirmAck: trace.HeartbeatAck}[e.Kind], e.Kind)
-			m.Entries = slices.Clone(m.Entries) // Dragonboat reuses the slice, but not the commands
-			p := &heldMessage{Message: stepping.MessageOf(e), m: m, to: nodeAddr{node, h.cfg.IncarnationOf(node)}}
-			for _, entry := range m.Entries {
-				p.size += len(entry.Cmd)
-			}
+		if p := r.newHeldMessage(m); p != nil {
 			fresh = append(fresh, p)
 		}
 	}
-	slices.SortStableFunc(fresh, func(a, b *heldMessage) int { return cmp.Compare(a.To, b.To) }) // Raft broadcasts in the order of a map
+	// Raft broadcasts in the order of a map, which is random.
+	slices.SortStableFunc(fresh, func(a, b *heldMessage) int { return cmp.Compare(a.To, b.To) })
+
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, p := range fresh {
@@ -127,30 +142,72 @@ func (r *Replica) capture(all []pb.Message) {
 			p.snapshot = make(chan bool, 1)
 			x.snapshots[p.m.To] = p.snapshot
 		}
+
+		isHeartbeat := p.m.Type == pb.Heartbeat || p.m.Type == pb.HeartbeatResp
 		switch {
-		case x.released, !x.beats && (p.m.Type == pb.Heartbeat || p.m.Type == pb.HeartbeatResp):
+		case x.released, isHeartbeat && !x.beats: // ignored
 		case !h.guard.allow(&p.m):
 			x.withheld++
 			h.tracer.Messages(trace.Withheld, p.To, []pb.Message{p.m})
-		case len(x.pending) >= stepping.MaxPending || x.bytes > 0 && x.bytes+p.size > stepping.MaxPendingBytes:
+		case x.isFullFor(p):
 			x.overflow++
 			r.discard(p)
 		default:
-			x.pending, x.bytes = append(x.pending, p), x.bytes+p.size
+			x.pending = append(x.pending, p)
+			x.bytes += p.size
 		}
 	}
+}
+
+// newHeldMessage prepares a message for the queue. It returns nil if the recipient's node is unknown, or if traces omit such
+// messages.
+func (r *Replica) newHeldMessage(m pb.Message) *heldMessage {
+	h := r.host
+	node, known := h.nodeOf(r.ID, m.To)
+	event := h.tracer.Describe(&m)
+	if !known || event.Kind == "" {
+		return nil
+	}
+
+	event.From, event.To = h.cfg.Node, node
+	switch event.Kind { // a heartbeat that confirms a read is shown like any other
+	case trace.Confirm:
+		event.Kind = trace.Heartbeat
+	case trace.ConfirmAck:
+		event.Kind = trace.HeartbeatAck
+	}
+
+	m.Entries = slices.Clone(m.Entries) // Dragonboat reuses the slice, but not the commands
+	p := &heldMessage{
+		Message: stepping.MessageOf(event),
+		m:       m,
+		to:      nodeAddr{node, h.cfg.IncarnationOf(node)},
+	}
+	for _, entry := range m.Entries {
+		p.size += len(entry.Cmd)
+	}
+	return p
+}
+
+// isFullFor reports whether the queue has no space for p. A single message may exceed the limit for bytes. x.mu is held.
+func (x *hold) isFullFor(p *heldMessage) bool {
+	tooMany := len(x.pending) >= stepping.MaxPending
+	tooLarge := x.bytes > 0 && x.bytes+p.size > stepping.MaxPendingBytes
+	return tooMany || tooLarge
 }
 
 // take removes a message from the queue. It returns nil if there is no such message.
 func (x *hold) take(id uint64) *heldMessage {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+
 	i := slices.IndexFunc(x.pending, func(p *heldMessage) bool { return p.ID == id })
 	if i < 0 {
 		return nil
 	}
 	p := x.pending[i]
-	x.pending, x.bytes = slices.Delete(x.pending, i, i+1), x.bytes-p.size
+	x.pending = slices.Delete(x.pending, i, i+1)
+	x.bytes -= p.size
 	return p
 }
 
@@ -161,13 +218,16 @@ func (r *Replica) transmit(p *heldMessage) error {
 		p.snapshot <- true
 		return nil
 	}
+
 	b := t.newBatch([]pb.Message{p.m})
 	b.SourceAddress = t.cfg.RaftAddress
 	parts, err := encodeParts(&b)
 	if err != nil {
 		return err
 	}
-	if p.sent++; p.sent == 1 {
+
+	p.sent++
+	if p.sent == 1 {
 		t.pacer.observeOutgoing(p.to, b.Requests)
 		t.observe(trace.Sent, p.To, b.Requests)
 	}
@@ -197,6 +257,7 @@ func (r *Replica) awaitSnapshotStep(ctx context.Context, to uint64) error {
 	if decision == nil {
 		return nil
 	}
+
 	select {
 	case send := <-decision:
 		if send {
@@ -217,16 +278,17 @@ func (r *Replica) withHold(f func(*hold)) {
 	}
 }
 
-// admitAged handles a message for a replica for which `raft timeout` has let an election timeout pass. That outlasts the hold, until the
-// replica hears from a leader.
+// admitAged handles a message for an aged replica: one that, by `raft timeout`, acts as if an election timeout had passed. A replica
+// stays aged, even after the hold, until it hears from a leader.
 //
 // Raft ignores a request for a vote until it has had an election timeout of ticks without a leader. Ticks could also start its own
 // election, so an aged replica gets none. Instead, the request is marked like that of a leadership transfer, which lifts only that
 // rule. The lease guard has seen the unmarked request, and keeps its promise by the real clock.
 func (r *Replica) admitAged(m *pb.Message) {
 	s, _ := raftpeek.Read(r.host.nh, r.shard())
+	fromLeader := (m.Type == pb.Heartbeat || m.Type == pb.Replicate) && m.Term >= s.Term
 	switch {
-	case s.Role == raftlog.Leader, (m.Type == pb.Heartbeat || m.Type == pb.Replicate) && m.Term >= s.Term:
+	case s.Role == raftlog.Leader, fromLeader:
 		r.aged.Store(false)
 	case m.Type == pb.RequestPreVote, m.Type == pb.RequestVote:
 		m.Hint = m.From

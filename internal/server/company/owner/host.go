@@ -53,7 +53,7 @@ type Config struct {
 	// OnVote, if not nil, is called for each vote that is sent or received while TraceVotes is on. It must not block.
 	OnVote   func(message.Vote)
 	Recorder *recorder.Recorder // may be nil
-	// ObserveEntry receives the time that a request was queued and the time that its entry took. ObserveReadIndex receives the time that a
+	// ObserveEntry receives how long a request was queued, and how long its entry took. ObserveReadIndex receives how long a
 	// ReadIndex took.
 	ObserveEntry     func(wait, commit time.Duration)
 	ObserveReadIndex func(took time.Duration)
@@ -110,7 +110,7 @@ type Host struct {
 	nh     *dragonboat.NodeHost
 	log    *rotatingLog
 	disk   *diskGuard
-	origin uint64
+	origin uint64 // a random number that marks the batches of this process; never 0
 
 	clock   boottime.Clock
 	lease   time.Duration // the configured duration of a leader lease, counted from when its ReadIndex was requested
@@ -152,9 +152,8 @@ const (
 	maxRaftQueue = 128 << 20 // bytes of Dragonboat's queues to and from a peer
 )
 
-// Open checks the node's files and opens them. It returns a *tanlog.DamageError if they are corrupt, and a *message.Error with
-// the code Unavailable if the disk cannot be written.
-func Open(cfg Config) (_ *Host, err error) {
+// setDefaults fills in the optional fields that the Host uses without checking for nil.
+func (cfg *Config) setDefaults() {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
@@ -170,7 +169,12 @@ func Open(cfg Config) (_ *Host, err error) {
 	if cfg.BatchReplies == nil {
 		cfg.BatchReplies = func(answer func()) { answer() }
 	}
-	dir := filepath.Join(cfg.Dir, raftDir)
+}
+
+// Open checks the node's files and opens them. It returns a *tanlog.DamageError if they are corrupt, and a *message.Error with
+// the code Unavailable if the disk cannot be written.
+func Open(cfg Config) (_ *Host, err error) {
+	cfg.setDefaults()
 	disk := newDiskGuard(cfg)
 	defer disk.countSyncs()()
 	defer func() {
@@ -178,30 +182,82 @@ func Open(cfg Config) (_ *Host, err error) {
 			disk.closeJournal()
 		}
 	}()
-	if err := disk.prepare(dir); err != nil {
+
+	checked, err := recoverFiles(cfg, disk)
+	if err != nil {
 		return nil, err
 	}
-	meter := disk.meter
-	var checked tanlog.Report
-	if cfg.Files == nil {
-		if err := disk.replayJournal(cfg.Journal, cfg.Settings.Thresholds.JournalBytes); err != nil {
-			return nil, err
-		}
-		checked, err = tanlog.CheckWithProgress(dir, func(bytes uint64) { meter.Advance(catchup.Checking, 0, bytes) }, tanlogPairs(cfg.Leaving)...)
-		if err == nil {
-			err = disk.truncateLogs(checked.Preallocated)
-		}
-		if err != nil {
-			return nil, err
+	h, err := newHost(cfg, disk)
+	if err != nil {
+		return nil, err
+	}
+
+	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument,
+			"invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
+	}
+	h.nh, err = h.disk.open(cfg.Format(), h.nodeHostConfig(cluster, checked))
+	if err != nil {
+		h.cancel()
+		return nil, err
+	}
+
+	// Each replica that has a log may have made a promise before this process started (OWNER13).
+	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
+		for _, n := range info.LogInfo {
+			h.guard.noteRestart(n.ShardID, h.madeLongPromises())
 		}
 	}
+
+	h.tasks.Go(h.pacer.tickLoop)
+	h.tasks.Go(h.longPromisesLoop)
+	h.tasks.Go(h.snapshotLoop)
+	h.tasks.Go(h.resignOnFailure)
+	return h, nil
+}
+
+// recoverFiles makes the files of the previous process safe for Dragonboat to open. It syncs them, replays the journal, checks
+// them for damage, and removes the preallocated space of the logs.
+func recoverFiles(cfg Config, disk *diskGuard) (tanlog.Report, error) {
+	dir := filepath.Join(cfg.Dir, raftDir)
+	if err := disk.prepare(dir); err != nil {
+		return tanlog.Report{}, err
+	}
+	if cfg.Files != nil { // the remaining steps work only on the OS file system
+		return tanlog.Report{}, nil
+	}
+
+	if err := disk.replayJournal(cfg.Journal, cfg.Settings.Thresholds.JournalBytes); err != nil {
+		return tanlog.Report{}, err
+	}
+	progress := func(bytes uint64) { disk.meter.Advance(catchup.Checking, 0, bytes) }
+	checked, err := tanlog.CheckWithProgress(dir, progress, tanlogIDs(cfg.Leaving)...)
+	if err != nil {
+		return tanlog.Report{}, err
+	}
+	return checked, disk.truncateLogs(checked.Preallocated)
+}
+
+// newHost returns a Host that has not started Dragonboat or any goroutine yet.
+func newHost(cfg Config, disk *diskGuard) (*Host, error) {
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
 		return nil, fmt.Errorf("generate a run id: %w", err)
 	}
-	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
-		nodes: map[[2]uint64]message.NodeID{}, unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{}, snapshotRequests: make(chan message.CompanyID, message.MaxCompany+1),
-		disk: disk, meter: meter, traffic: &traffic{}, snapshotGap: cmp.Or(time.Duration(cfg.Settings.Thresholds.RaftIdleMS)*time.Millisecond, snapshotGap)}
+
+	configuredGap := time.Duration(cfg.Settings.Thresholds.RaftIdleMS) * time.Millisecond
+	h := &Host{
+		cfg:               cfg,
+		origin:            binary.LittleEndian.Uint64(random[:]) | 1,
+		nodes:             map[[2]uint64]message.NodeID{},
+		unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{},
+		snapshotRequests:  make(chan message.CompanyID, message.MaxCompany+1),
+		disk:              disk,
+		meter:             disk.meter,
+		traffic:           &traffic{},
+		snapshotGap:       cmp.Or(configuredGap, snapshotGap),
+	}
 	h.clock.Source = cfg.Uptime
 	h.held.Store(cfg.Held)
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
@@ -210,17 +266,20 @@ func Open(cfg Config) (_ *Host, err error) {
 	h.ctx, h.cancel = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Latency.Allowance))
 	h.lease = leaseDuration(cfg.Settings.ElectionTimeout())
 	h.guard = newLeaseGuard(h.clock.Now, promiseFor(h.lease), h.revokeLease, h.wantedLease)
-	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
-	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
-	}
+	return h, nil
+}
+
+// nodeHostConfig returns the configuration that connects Dragonboat to this Host's log, transport and listeners.
+func (h *Host) nodeHostConfig(cluster uint64, checked tanlog.Report) config.NodeHostConfig {
+	settings := &h.cfg.Settings
 	logdb := config.GetTinyMemLogDBConfig()
-	logdb.Shards = uint64(cfg.Settings.LogShards)
-	shards := uint64(cfg.Settings.Executors)
-	h.nh, err = h.disk.open(cfg.Format(), config.NodeHostConfig{
+	logdb.Shards = uint64(settings.LogShards)
+	executors := uint64(settings.Executors)
+
+	return config.NodeHostConfig{
 		DeploymentID:        cluster,
 		RTTMillisecond:      uint64(h.pacer.ownTick.Milliseconds()),
-		RaftAddress:         target(cfg.Settings.Cluster, cfg.Node, cfg.Incarnation),
+		RaftAddress:         target(settings.Cluster, h.cfg.Node, h.cfg.Incarnation),
 		MaxSendQueueSize:    maxRaftQueue,
 		MaxReceiveQueueSize: maxRaftQueue,
 		RaftEventListener:   leaderListener{h},
@@ -229,29 +288,21 @@ func Open(cfg Config) (_ *Host, err error) {
 			LogDBFactory:     logFactory{h, checked.Records},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
-			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
-				SnapshotShards: 1, CloseShards: 1},
+			Engine: config.EngineConfig{
+				ExecShards:     executors,
+				CommitShards:   executors,
+				ApplyShards:    executors,
+				SnapshotShards: 1,
+				CloseShards:    1,
+			},
 		},
-	})
-	if err != nil {
-		h.cancel()
-		return nil, err
 	}
-	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
-		for _, n := range info.LogInfo {
-			h.guard.noteRestart(n.ShardID, h.madeLongPromises())
-		}
-	}
-	h.tasks.Go(h.pacer.tickLoop)
-	h.tasks.Go(h.longPromisesLoop)
-	h.tasks.Go(h.snapshotLoop)
-	h.tasks.Go(h.resignOnFailure)
-	return h, nil
 }
 
-func tanlogPairs(seats []Assignment) (all []tanlog.ReplicaID) {
-	for _, s := range seats {
-		all = append(all, tanlog.ReplicaID{Shard: shardOf(s.Company, s.Generation), Replica: s.Replica})
+// tanlogIDs returns the IDs by which package tanlog knows the assigned replicas.
+func tanlogIDs(assignments []Assignment) (all []tanlog.ReplicaID) {
+	for _, a := range assignments {
+		all = append(all, tanlog.ReplicaID{Shard: shardOf(a.Company, a.Generation), Replica: a.Replica})
 	}
 	return all
 }
@@ -259,16 +310,19 @@ func tanlogPairs(seats []Assignment) (all []tanlog.ReplicaID) {
 // Close stops the replicas and closes the log.
 func (h *Host) Close() {
 	h.cancel()
+
 	h.mu.Lock()
 	all := h.Replicas()
 	for _, r := range all {
 		h.replicas[r.ID].Store(nil)
 	}
 	h.mu.Unlock()
+
 	for _, r := range all {
 		r.stop()
 	}
-	_ = h.disk.run(func() error { // what failed has been reported
+
+	_ = h.disk.run(func() error { // a disk failure has already been reported
 		h.closeMu.Lock()
 		h.closed = true
 		h.closeMu.Unlock()
@@ -295,7 +349,7 @@ func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
 	return h.nh.GetNodeHostInfo(o)
 }
 
-// Assignment is a replica assignment: it describes a replica that this node is to run.
+// Assignment describes a replica that this node is to run.
 type Assignment struct {
 	Company    message.CompanyID
 	Generation uint64 // of the company
@@ -311,73 +365,69 @@ type Assignment struct {
 }
 
 // founders returns the addresses of a company's initial members, by replica.
-func (h *Host) founders(seat Assignment) map[uint64]dragonboat.Target {
+func (h *Host) founders(assignment Assignment) map[uint64]dragonboat.Target {
 	members := map[uint64]dragonboat.Target{}
-	for _, o := range seat.Founders {
+	for _, o := range assignment.Founders {
 		members[o.Replica] = target(h.cfg.Settings.Cluster, o.Node, o.Incarnation)
 	}
 	return members
 }
 
 // Prepare creates or opens the logs of replicas concurrently, so that Start has few syncs left to do.
-func (h *Host) Prepare(seats ...Assignment) error {
+func (h *Host) Prepare(assignments ...Assignment) error {
 	defer h.disk.countSyncs()()
 	return h.disk.run(func() error {
-		return syncEach(seats, func(s Assignment) error {
+		return syncEach(assignments, func(s Assignment) error {
 			return h.log.prepareStart(shardOf(s.Company, s.Generation), s.Replica, s.Join, h.founders(s))
 		})
 	})
 }
 
 // Start starts a replica of a company. state must be empty.
-func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
-	members := h.founders(seat)
-	known := []message.Owner{{Node: h.cfg.Node, Replica: seat.Replica}}
-	for _, o := range seat.Founders {
+func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
+	members := h.founders(assignment)
+	known := []message.Owner{{Node: h.cfg.Node, Replica: assignment.Replica}}
+	for _, o := range assignment.Founders {
 		known = append(known, message.Owner{Node: o.Node, Replica: o.Replica})
 	}
-	h.SetReplicaNodes(seat.Company, known)
-	if seat.Seeded {
-		if err := h.loadSeed(seat, state); err != nil {
+	h.SetReplicaNodes(assignment.Company, known)
+
+	if assignment.Seeded {
+		if err := h.loadSeed(assignment, state); err != nil {
 			return nil, err
 		}
 	}
-	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.BeforeCompact, awaitDisk: h.cfg.AwaitDisk, halt: h.disk.halt,
-		tracer: &h.tracer, meter: h.meter, state: state, waiting: map[uint64]chan []company.Result{}}
-	h.initSnapshotTrigger(m, seat.Company)
-	r := newReplica(h, seat, m)
+
+	m := h.newMachine(assignment, state)
+	r := newReplica(h, assignment, m)
 	h.mu.Lock()
-	h.replicas[seat.Company].Store(r)
+	h.replicas[assignment.Company].Store(r)
 	h.mu.Unlock()
 	h.holdMu.Lock()
 	r.setHeld(h.holds(r.shard()))
 	h.holdMu.Unlock()
 	r.start()
+
 	handle := m.handle()
 	defer h.disk.countSyncs()()
+	create := func(_, _ uint64) sm.IConcurrentStateMachine { return handle }
 	start := func() error {
-		return h.nh.StartConcurrentReplica(members, seat.Join, func(_, _ uint64) sm.IConcurrentStateMachine { return handle }, config.Config{
-			ReplicaID: seat.Replica, ShardID: r.shard(),
-			CheckQuorum: true, PreVote: true, OrderedConfigChange: true,
-			ElectionRTT: uint64(h.cfg.Settings.Election), HeartbeatRTT: uint64(h.cfg.Settings.Heartbeat),
-			MaxInMemLogSize:    maxInMemLog,
-			CompactionOverhead: maxKeptEntries,
-			IsNonVoting:        !seat.Voting,
-		})
+		return h.nh.StartConcurrentReplica(members, assignment.Join, create, h.raftConfig(assignment))
 	}
 	err := h.disk.run(func() error {
-		if err := h.log.prepareStart(r.shard(), seat.Replica, seat.Join, members); err != nil {
+		if err := h.log.prepareStart(r.shard(), assignment.Replica, assignment.Join, members); err != nil {
 			return err
 		}
 		return h.blockingRaft(start)
 	})
 	if err != nil {
 		h.mu.Lock()
-		h.replicas[seat.Company].Store(nil)
+		h.replicas[assignment.Company].Store(nil)
 		h.mu.Unlock()
 		r.stop()
-		return nil, fmt.Errorf("start replica %d of company %s: %w", seat.Replica, seat.Company, err)
+		return nil, fmt.Errorf("start replica %d of company %s: %w", assignment.Replica, assignment.Company, err)
 	}
+
 	if log, err := h.nh.GetLogReader(r.shard()); err == nil {
 		r.logReader.Store(&log)
 	}
@@ -385,22 +435,61 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 	return r, nil
 }
 
+// newMachine returns the machine that applies a replica's entries to state.
+func (h *Host) newMachine(assignment Assignment, state Machine) *machine {
+	m := &machine{
+		id:            assignment.Company,
+		generation:    assignment.Generation,
+		origin:        h.origin,
+		observer:      h.cfg.Observer,
+		beforeCompact: h.cfg.BeforeCompact,
+		awaitDisk:     h.cfg.AwaitDisk,
+		halt:          h.disk.halt,
+		tracer:        &h.tracer,
+		meter:         h.meter,
+		state:         state,
+		waiting:       map[uint64]chan []company.Result{},
+	}
+	h.initSnapshotTrigger(m, assignment.Company)
+	return m
+}
+
+// raftConfig returns Dragonboat's configuration for a replica.
+func (h *Host) raftConfig(assignment Assignment) config.Config {
+	return config.Config{
+		ReplicaID:           assignment.Replica,
+		ShardID:             shardOf(assignment.Company, assignment.Generation),
+		CheckQuorum:         true,
+		PreVote:             true,
+		OrderedConfigChange: true,
+		ElectionRTT:         uint64(h.cfg.Settings.Election),
+		HeartbeatRTT:        uint64(h.cfg.Settings.Heartbeat),
+		MaxInMemLogSize:     maxInMemLog,
+		CompactionOverhead:  maxKeptEntries,
+		IsNonVoting:         !assignment.Voting,
+	}
+}
+
 // Drop stops a replica that its company has removed, and deletes its files. If it is interrupted, another call completes it.
 func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, replica uint64) error {
 	defer h.disk.countSyncs()()
 	shard := shardOf(id, generation)
+
 	h.mu.Lock()
 	r := h.Replica(id)
-	if r != nil && r.Replica == replica {
+	running := r != nil && r.Replica == replica
+	if running {
 		r.revokeLease(math.MaxUint64) // Host.revokeLease cannot find the replica after this
 		h.replicas[id].Store(nil)
 	}
 	h.mu.Unlock()
-	if r != nil && r.Replica == replica {
+	if running {
 		r.stop()
 	}
+
 	err := h.disk.run(func() error {
-		if err := h.nh.StopReplica(shard, replica); err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
+		err := h.nh.StopReplica(shard, replica)
+		if err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
 			return err
 		}
 		if err := h.log.prepareRemoval(shard, replica); err != nil {
@@ -445,19 +534,21 @@ func (h *Host) SetReplicaNodes(id message.CompanyID, owners []message.Owner) {
 	for _, o := range owners {
 		h.nodes[[2]uint64{uint64(id), o.Replica}] = o.Node
 	}
-	info, waiting := h.unresolvedLeaders[id]
-	if waiting {
-		_, waiting = h.nodes[[2]uint64{uint64(id), info.LeaderID}]
+	info, resolved := h.unresolvedLeaders[id]
+	if resolved {
+		_, resolved = h.nodes[[2]uint64{uint64(id), info.LeaderID}]
 	}
-	if waiting {
+	if resolved {
 		delete(h.unresolvedLeaders, id)
 	}
 	h.mu.Unlock()
-	if waiting {
+
+	if resolved {
 		h.reportLeader(info)
 	}
 }
 
+// nodeOf returns the node that a company's replica is on, if that is known.
 func (h *Host) nodeOf(id message.CompanyID, replica uint64) (message.NodeID, bool) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -477,17 +568,17 @@ func (h *Host) HasLog(id message.CompanyID, generation, replica uint64) bool {
 	return false
 }
 
-// StoredReplicas returns the ID of the replica that has a log on this node, for each company. While an old replica is being deleted, a
-// company can have two. StoredReplicas then returns the newer one.
+// StoredReplicas returns the ID of the replica that has a log on this node, for each company. While an old replica is being
+// deleted, a company can have two. StoredReplicas then returns the newer one.
 func (h *Host) StoredReplicas() map[message.CompanyID]uint64 {
-	kept := map[message.CompanyID]uint64{}
+	stored := map[message.CompanyID]uint64{}
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			id, _ := splitShard(n.ShardID)
-			kept[id] = max(kept[id], n.ReplicaID) // what remains of an older replica is about to be deleted
+			stored[id] = max(stored[id], n.ReplicaID)
 		}
 	}
-	return kept
+	return stored
 }
 
 func (h *Host) observeEntry(queued, begin, end time.Time) {
@@ -517,11 +608,14 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	h.mu.Lock()
 	delete(h.unresolvedLeaders, id)
 	h.mu.Unlock()
-	if !h.reportLeader(info) {
+
+	nodeUnknown := h.reportLeader(info)
+	if !nodeUnknown {
 		return
 	}
-	// SetReplicaNodes may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat does not report
-	// the same leader twice.
+
+	// SetReplicaNodes may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat
+	// does not report the same leader twice.
 	h.mu.Lock()
 	h.unresolvedLeaders[id] = info
 	h.mu.Unlock()
@@ -533,6 +627,7 @@ func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
 	if h.disk.failure() != nil {
 		return false
 	}
+
 	id, generation := splitShard(info.ShardID)
 	term := globalTerm(generation, info.Term)
 	node := message.NoNode
@@ -541,8 +636,10 @@ func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
 			node = n
 		}
 	}
+
 	if r := h.Replica(id); r != nil && r.Replica == info.ReplicaID {
-		r.setLeader(node, term, info.LeaderID == info.ReplicaID && node != message.NoNode)
+		mine := info.LeaderID == info.ReplicaID && node != message.NoNode
+		r.setLeader(node, term, mine)
 	}
 	if h.cfg.OnLeader != nil {
 		h.cfg.OnLeader(id, term, node)
@@ -557,8 +654,11 @@ func target(cluster string, n message.NodeID, incarnation uint64) string {
 
 // appendTarget appends a target to b. It avoids an allocation for each incoming batch, whose source is compared with a target.
 func appendTarget(b []byte, cluster string, n message.NodeID, incarnation uint64) []byte {
-	b = append(append(append(b, 'c'), cluster...), "-n"...)
-	b = append(strconv.AppendUint(b, uint64(n), 10), "-i"...)
+	b = append(b, 'c')
+	b = append(b, cluster...)
+	b = append(b, "-n"...)
+	b = strconv.AppendUint(b, uint64(n), 10)
+	b = append(b, "-i"...)
 	return strconv.AppendUint(b, incarnation, 10)
 }
 
@@ -572,10 +672,14 @@ func parseTarget(cluster, s string) (message.NodeID, uint64, bool) {
 	if !ok {
 		return 0, 0, false
 	}
-	n, err1 := strconv.ParseUint(id, 10, 32)
-	i, err2 := strconv.ParseUint(inc, 10, 64)
-	if err1 != nil || err2 != nil || n >= message.MaxNodes || target(cluster, message.NodeID(n), i) != s {
+
+	node, nodeErr := strconv.ParseUint(id, 10, 32)
+	incarnation, incarnationErr := strconv.ParseUint(inc, 10, 64)
+	if nodeErr != nil || incarnationErr != nil || node >= message.MaxNodes {
 		return 0, 0, false
 	}
-	return message.NodeID(n), i, true
+	if target(cluster, message.NodeID(node), incarnation) != s { // for example, a number has leading zeros
+		return 0, 0, false
+	}
+	return message.NodeID(node), incarnation, true
 }

@@ -45,45 +45,80 @@ func (r *Replica) Inspect(q raftlog.Query, d *message.Directory) raftlog.Replica
 func (r *Replica) addObserved(x *raftlog.Replica) {
 	now := coalesce.Now()
 	index := func(i uint64) uint64 { return globalIndex(r.Generation, i) }
-	x.Applied, x.SilentMS = index(r.machine.applied.Load()), time.Since(r.lead.Load().since).Milliseconds()
+	x.Applied = index(r.machine.applied.Load())
+	x.SilentMS = time.Since(r.lead.Load().since).Milliseconds()
 	x.LeaseMS = max(0, r.leaseRemaining(r.lease.Load()).Milliseconds())
+
 	saved, heard, peers := r.observed.Get()
-	if x.Commit = index(saved.Commit); heard != 0 {
+	x.Commit = index(saved.Commit)
+	if heard != 0 {
 		x.SilentMS = (now - heard).Milliseconds()
 	}
-	roles := map[bool]string{true: raftlog.Leader, false: raftlog.Follower}
+
 	for _, p := range peers {
-		if n, ok := r.host.nodeOf(r.ID, p.Replica); ok {
-			x.Peers = append(x.Peers, raftlog.Replica{Node: n, Role: roles[p.Leads], Term: globalTerm(r.Generation, p.Term),
-				Last: index(p.Last), Commit: index(p.Commit), AgeMS: (now - p.At).Milliseconds()})
+		node, known := r.host.nodeOf(r.ID, p.Replica)
+		if !known {
+			continue
 		}
+		role := raftlog.Follower
+		if p.Leads {
+			role = raftlog.Leader
+		}
+		x.Peers = append(x.Peers, raftlog.Replica{
+			Node:   node,
+			Role:   role,
+			Term:   globalTerm(r.Generation, p.Term),
+			Last:   index(p.Last),
+			Commit: index(p.Commit),
+			AgeMS:  (now - p.At).Milliseconds(),
+		})
 	}
 }
 
+// addEntries adds the range of the log, and describes the entries that q selects.
 func (r *Replica) addEntries(x *raftlog.Replica, log logReader, q raftlog.Query, d *message.Directory) {
 	first, last := log.GetRange()
-	x.First, x.Last = globalIndex(r.Generation, first), globalIndex(r.Generation, last)
+	x.First = globalIndex(r.Generation, first)
+	x.Last = globalIndex(r.Generation, last)
+
 	wanted := slices.Clone(q.Indexes)
 	for back := range min(uint64(q.Tail), last) {
 		wanted = append(wanted, x.Last-back)
 	}
 	slices.Sort(wanted)
+
+	// Read the newest entries first, so that the limit omits the oldest.
 	var entries []pb.Entry
-	read := 0
-	for _, i := range slices.Backward(slices.Compact(wanted)) {
-		if i = raftIndex(r.Generation, i); i < first || i > last || read > maxInspectedBytes {
+	bytesRead := 0
+	for _, global := range slices.Backward(slices.Compact(wanted)) {
+		i := raftIndex(r.Generation, global)
+		if i < first || i > last || bytesRead > maxInspectedBytes {
 			continue
 		}
 		if e, err := log.Entries(i, i+1, 1); err == nil && len(e) == 1 { // it may have been compacted or overwritten since
-			read, entries = read+len(e[0].Cmd), append(entries, e[0])
+			bytesRead += len(e[0].Cmd)
+			entries = append(entries, e[0])
 		}
 	}
+
 	seen := raftlog.Requests{}
 	for _, e := range slices.Backward(entries) {
-		x.Entries = append(x.Entries, raftlog.Entry{Index: globalIndex(r.Generation, e.Index), Term: globalTerm(r.Generation, e.Term), Text: r.describe(e, d, seen)})
+		x.Entries = append(x.Entries, raftlog.Entry{
+			Index: globalIndex(r.Generation, e.Index),
+			Term:  globalTerm(r.Generation, e.Term),
+			Text:  r.describe(e, d, seen),
+		})
 	}
 }
 
+// membershipChanges says what each kind of membership change does to a replica.
+var membershipChanges = map[pb.ConfigChangeType]string{
+	pb.AddNode:      " becomes a voter",
+	pb.AddNonVoting: " joins as a learner",
+	pb.RemoveNode:   " leaves",
+}
+
+// describe returns the text that `raft` shows for an entry.
 func (r *Replica) describe(e pb.Entry, d *message.Directory, seen raftlog.Requests) string {
 	var change pb.ConfigChange
 	if e.Type == pb.ConfigChangeEntry && change.Unmarshal(e.Cmd) == nil {
@@ -91,8 +126,9 @@ func (r *Replica) describe(e pb.Entry, d *message.Directory, seen raftlog.Reques
 		if n, ok := r.host.nodeOf(r.ID, change.ReplicaID); ok {
 			who = "node " + n.String()
 		}
-		return "membership: " + who + map[pb.ConfigChangeType]string{pb.AddNode: " becomes a voter", pb.AddNonVoting: " joins as a learner", pb.RemoveNode: " leaves"}[change.Type]
+		return "membership: " + who + membershipChanges[change.Type]
 	}
+
 	if len(command(e)) == 0 {
 		return "no-op of the new leader"
 	}

@@ -24,6 +24,7 @@ const journalFile = "journal"
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
+// isJournalRecord is the journal's tanlog.Recognizer.
 func isJournalRecord(record []byte) bool {
 	pieces, err := logfile.Pieces(record)
 	return err == nil && len(pieces) > 0 && isLog(pieces[0].Name)
@@ -33,30 +34,16 @@ func isJournalRecord(record []byte) bool {
 // logs are checked.
 func (s *diskGuard) replayJournal(want Journal, maxBytes int) error {
 	path := filepath.Join(s.dir, journalFile)
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == RequireJournal {
-		into := logfile.Replay{Dir: s.dir, Log: isLog}
-		err := logfile.CheckLength(path)
-		if err == nil {
-			err = tanlog.ReadRecords(path, isJournalRecord, into.Record)
-		}
-		if closed := into.Close(); err == nil {
-			err = closed
-		}
-		var ours *message.Error
-		var short *logfile.LengthError
-		switch {
-		case errors.As(err, &short):
-			return &tanlog.DamageError{File: short.File, Offset: short.Offset, Why: short.Why}
-		case errors.Is(err, logfile.ErrMismatch):
-			return &tanlog.DamageError{File: path, Why: err.Error()}
-		case errors.As(err, &ours):
+	_, err := os.Stat(path)
+	exists := !errors.Is(err, fs.ErrNotExist)
+	if exists || want == RequireJournal {
+		if err := s.copyJournalToLogs(path); err != nil {
 			return err
-		case err != nil:
-			return s.explain("replay", path, err)
 		}
 	} else if want == NoJournal {
 		return nil
 	}
+
 	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.FillPattern(), maxBytes)
 	if err != nil {
 		return s.explain("create", path, err)
@@ -69,16 +56,46 @@ func (s *diskGuard) replayJournal(want Journal, maxBytes int) error {
 	return nil
 }
 
+// copyJournalToLogs writes the records of the journal at path into the logs. If the journal is damaged or missing, it returns a
+// *tanlog.DamageError.
+func (s *diskGuard) copyJournalToLogs(path string) error {
+	replay := logfile.Replay{Dir: s.dir, Log: isLog}
+	err := logfile.CheckLength(path)
+	if err == nil {
+		err = tanlog.ReadRecords(path, isJournalRecord, replay.Record)
+	}
+	closeErr := replay.Close()
+	if err == nil {
+		err = closeErr
+	}
+
+	var explained *message.Error
+	var truncated *logfile.LengthError
+	switch {
+	case errors.As(err, &truncated):
+		return &tanlog.DamageError{File: truncated.File, Offset: truncated.Offset, Why: truncated.Why}
+	case errors.Is(err, logfile.ErrMismatch):
+		return &tanlog.DamageError{File: path, Why: err.Error()}
+	case errors.As(err, &explained):
+		return err
+	case err != nil:
+		return s.explain("replay", path, err)
+	}
+	return nil
+}
+
 // commit completes the syncs that Dragonboat has requested for the logs in dirs, or for all logs if dirs is empty.
 func (s *diskGuard) commit(dirs ...string) error {
 	if s.journal == nil {
 		return nil
 	}
+
 	err := s.journal.Commit(dirs...)
 	if err != nil {
 		path := filepath.Join(s.dir, journalFile)
-		if of := (*fs.PathError)(nil); errors.As(err, &of) {
-			path = of.Path
+		var pathErr *fs.PathError
+		if errors.As(err, &pathErr) {
+			path = pathErr.Path
 		}
 		s.onFailure("sync", path, err)
 	}
@@ -98,5 +115,9 @@ func (h *Host) Syncs() []message.Counter {
 	if j := h.disk.journal; j != nil {
 		c = j.Commits()
 	}
-	return []message.Counter{{Name: "log_syncs", Value: c.Own}, {Name: "journal_syncs", Value: c.Writes}, {Name: "journal_syncs_shared", Value: c.Shared}}
+	return []message.Counter{
+		{Name: "log_syncs", Value: c.Own},
+		{Name: "journal_syncs", Value: c.Writes},
+		{Name: "journal_syncs_shared", Value: c.Shared},
+	}
 }

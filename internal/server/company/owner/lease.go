@@ -15,8 +15,8 @@ import (
 // leaderLease allows a leader to serve reads without contacting a majority. leaseguard.go explains why that is safe.
 type leaderLease struct {
 	leadership    *leadership
-	memberChanges uint64 // as in Replica, when the ReadIndex began
-	until         time.Duration
+	memberChanges uint64        // as in Replica, when the ReadIndex began
+	until         time.Duration // when it expires, by Host.clock
 	length        time.Duration
 	used          atomic.Bool // a read has relied on it
 }
@@ -34,12 +34,15 @@ func (r *Replica) hasLease() bool { return r.leaseRemaining(r.lease.Load()) > 0 
 
 // leaseRemaining returns the time until a lease expires. The result is not positive if the lease is nil, expired or revoked, or
 // belongs to an earlier leadership or membership.
-func (r *Replica) leaseRemaining(h *leaderLease) time.Duration {
-	if h == nil || h.leadership != r.lead.Load() || !h.leadership.mine || raftTerm(h.leadership.term) <= r.revokedTerm.Load() ||
-		h.memberChanges != r.memberChanges.Load() {
+func (r *Replica) leaseRemaining(lease *leaderLease) time.Duration {
+	if lease == nil || lease.leadership != r.lead.Load() || !lease.leadership.mine {
 		return 0
 	}
-	return h.until - r.host.clock.Now()
+	revoked := raftTerm(lease.leadership.term) <= r.revokedTerm.Load()
+	if revoked || lease.memberChanges != r.memberChanges.Load() {
+		return 0
+	}
+	return lease.until - r.host.clock.Now()
 }
 
 // AwaitFresh waits until this owner has applied every change that was acknowledged before the call. A leader that holds a lease
@@ -55,7 +58,10 @@ func (r *Replica) AwaitFresh(ctx context.Context) error {
 func (r *Replica) extendLease(next *leaderLease) {
 	for {
 		old := r.lease.Load()
-		if r.leaseRemaining(old) > 0 && old.until >= next.until || r.lease.CompareAndSwap(old, next) {
+		if r.leaseRemaining(old) > 0 && old.until >= next.until {
+			return
+		}
+		if r.lease.CompareAndSwap(old, next) {
 			return
 		}
 	}
@@ -65,7 +71,10 @@ func (r *Replica) extendLease(next *leaderLease) {
 func (r *Replica) revokeLease(term uint64) {
 	for {
 		old := r.revokedTerm.Load()
-		if old >= term || r.revokedTerm.CompareAndSwap(old, term) {
+		if old >= term {
+			return
+		}
+		if r.revokedTerm.CompareAndSwap(old, term) {
 			return
 		}
 	}
@@ -73,8 +82,7 @@ func (r *Replica) revokeLease(term uint64) {
 
 // revokeLease calls Replica.revokeLease on this node's replica of a shard.
 func (h *Host) revokeLease(shard, term uint64) {
-	id, _ := splitShard(shard)
-	if r := h.Replica(id); r != nil && r.shard() == shard {
+	if r := h.replicaOfShard(shard); r != nil {
 		r.revokeLease(term)
 	}
 }
@@ -94,40 +102,50 @@ func isSmallRead(m *message.Message) bool {
 
 // tryInlineRead serves a read under the lease, without blocking. It returns nil if the read has to be queued.
 func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
-	h := r.lease.Load()
-	if h == nil || !isSmallRead(m) || needsConfirmation(m) {
+	lease := r.lease.Load()
+	if lease == nil || !isSmallRead(m) || needsConfirmation(m) {
 		return nil
 	}
+
 	a := r.machine.tryRead(m)
-	if a == nil || m.Op == message.GET && company.Deadline(a) != 0 { // a key with a deadline may be overdue, which readNow checks
+	if a == nil {
 		return nil
 	}
-	left := r.leaseRemaining(h) // the lease existed before the read, so one look at the clock after it is enough
+	if m.Op == message.GET && company.Deadline(a) != 0 { // a key with a deadline may be overdue, which readNow checks
+		return nil
+	}
+
+	left := r.leaseRemaining(lease) // the lease existed before the read, so one look at the clock after it is enough
 	if left <= 0 {
 		return nil
 	}
 	r.renewIfDue(left)
-	a.Term = h.leadership.term
+	a.Term = lease.leadership.term
 	r.host.tracer.Read(r.ID, a.Term, m, trace.UnderLease)
 	return a
 }
 
-// renewIfDue records a read, and starts a renewal in the background if less than half of the lease is left.
+// renewIfDue records a read, and starts a renewal in the background if less than half of the lease is left. If the majority is far
+// away, it also tells renewLoop about the first read under each lease.
 func (r *Replica) renewIfDue(left time.Duration) {
-	if h := r.lease.Load(); left < h.length/2 || !h.used.Load() && r.host.pacer.roundTrip() >= minDistance {
-		h.used.Store(true)
+	lease := r.lease.Load()
+	expiresSoon := left < lease.length/2
+	if expiresSoon || (!lease.used.Load() && r.host.pacer.majorityIsFar()) {
+		lease.used.Store(true)
 		wait.Signal(r.renewal) // does nothing if a signal is already pending
 	}
 }
 
-// renewLoop renews the lease when half of it is left, until the replica stops. Where a round trip is cheap, only a read causes that.
+// renewLoop renews the lease when half of it is left, until the replica stops. If the majority is near, it does so only when a read
+// asks for it. Otherwise it keeps renewing for keepLeaseFor after the last read.
 func (r *Replica) renewLoop() {
 	var lastRead time.Time
 	var due <-chan time.Time
 	untilDue := func() time.Duration {
-		h := r.lease.Load()
-		return r.leaseRemaining(h) - h.length/2
+		lease := r.lease.Load()
+		return r.leaseRemaining(lease) - lease.length/2
 	}
+
 	for {
 		select {
 		case <-r.renewal:
@@ -136,9 +154,13 @@ func (r *Replica) renewLoop() {
 		case <-r.stopped:
 			return
 		}
+
 		due = nil
-		held := untilDue() > 0 || r.confirmLeadership(r.lead.Load())
-		if held && r.host.pacer.roundTrip() >= minDistance && time.Since(lastRead) < keepLeaseFor {
+		leased := untilDue() > 0
+		if !leased {
+			leased = r.confirmLeadership(r.lead.Load())
+		}
+		if leased && r.host.pacer.majorityIsFar() && time.Since(lastRead) < keepLeaseFor {
 			due = time.After(max(untilDue(), minDistance))
 		}
 	}
@@ -154,22 +176,31 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 	if r.Held() {
 		return r.confirmHeld(r.host.ctx, l)
 	}
-	begin, memberChanges := r.host.clock.Now(), r.memberChanges.Load()
-	offered := r.offers.collect(r.host.guard.wanted(r.shard()))
-	defer offered()
+
+	begin := r.host.clock.Now()
+	memberChanges := r.memberChanges.Load()
+	stopOffers := r.offers.collect(r.host.guard.wanted(r.shard()))
+	defer stopOffers()
+
 	r.beginRequest()
 	defer r.endRequest(false)
 	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(entryTimeout))
 	if err != nil {
 		return false
 	}
+
 	select {
 	case res := <-state.ResultC():
 		ok := res.Completed()
 		state.Release()
 		if ok {
-			length := max(r.host.lease, offered())
-			r.extendLease(&leaderLease{leadership: l, memberChanges: memberChanges, until: begin + length, length: length})
+			length := max(r.host.lease, stopOffers())
+			r.extendLease(&leaderLease{
+				leadership:    l,
+				memberChanges: memberChanges,
+				until:         begin + length,
+				length:        length,
+			})
 			r.host.observeReadIndex(r.host.clock.Now() - begin)
 		}
 		return ok
@@ -187,48 +218,63 @@ func needsConfirmation(m *message.Message) bool { return m.Flags&message.Confirm
 // share one ReadIndex.
 func (r *Replica) readBatch(batch []request) {
 	l := r.lead.Load()
-	if !slices.ContainsFunc(batch, func(q request) bool { return needsConfirmation(q.m) }) && r.hasLease() {
-		answers := make([]struct {
-			reply *message.Message
-			now   uint64
-		}, len(batch))
-		for i, q := range batch {
-			answers[i].reply, answers[i].now = r.readNow(q.m)
-		}
-		if r.hasLease() { // the lease outlasted the reads, so no other leader can have changed the data
-			r.host.cfg.BatchReplies(func() {
-				for i, q := range batch {
-					r.host.tracer.Read(r.ID, l.term, q.m, trace.UnderLease)
-					r.answerRead(l, q, answers[i].reply, answers[i].now)
-				}
-			})
-			r.renewIfDue(r.leaseRemaining(r.lease.Load()))
-			return
-		}
+	if r.readUnderLease(l, batch) {
+		return
 	}
+
 	begin := time.Now()
-	ok := plantedStale || r.confirmLeadership(l)
+	confirmed := plantedStale || r.confirmLeadership(l)
 	end := time.Now()
-	if r.lease.Load() != nil && r.host.pacer.roundTrip() >= minDistance {
+	if r.lease.Load() != nil && r.host.pacer.majorityIsFar() {
 		wait.Signal(r.renewal)
 	}
+
 	r.host.cfg.BatchReplies(func() {
 		for _, q := range batch {
 			r.host.observeStages(q, begin, end)
 			switch {
-			case ok:
+			case confirmed:
 				a, now := r.readNow(q.m)
 				r.host.tracer.Read(r.ID, l.term, q.m, trace.Confirmed)
 				r.answerRead(l, q, a, now)
 			case !l.mine:
 				q.reply(r.notLeader(q.m, l))
 			case r.Held() && !l.begun.Load():
-				q.reply(q.m.Answer(message.Retry, "the new leader of company "+r.ID.String()+" cannot read until it has committed its first entries"))
+				text := "the new leader of company " + r.ID.String() + " cannot read until it has committed its first entries"
+				q.reply(q.m.Answer(message.Retry, text))
 			default:
 				q.reply(q.m.Answer(message.Retry, "company "+r.ID.String()+" could not confirm its leader"))
 			}
 		}
 	})
+}
+
+// readUnderLease serves a batch of reads without a ReadIndex, and reports whether it did. If not, it has sent no reply.
+func (r *Replica) readUnderLease(l *leadership, batch []request) bool {
+	mustConfirm := slices.ContainsFunc(batch, func(q request) bool { return needsConfirmation(q.m) })
+	if mustConfirm || !r.hasLease() {
+		return false
+	}
+
+	answers := make([]struct {
+		reply *message.Message
+		now   uint64
+	}, len(batch))
+	for i, q := range batch {
+		answers[i].reply, answers[i].now = r.readNow(q.m)
+	}
+	if !r.hasLease() { // the lease ended during the reads, so another leader may have changed the data
+		return false
+	}
+
+	r.host.cfg.BatchReplies(func() {
+		for i, q := range batch {
+			r.host.tracer.Read(r.ID, l.term, q.m, trace.UnderLease)
+			r.answerRead(l, q, answers[i].reply, answers[i].now)
+		}
+	})
+	r.renewIfDue(r.leaseRemaining(r.lease.Load()))
+	return true
 }
 
 // HoldsLease reports whether this replica holds a leader lease, and renews the lease when that is due. It gives other readers the

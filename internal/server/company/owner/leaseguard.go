@@ -39,7 +39,7 @@ import (
 // Source: section 6.4.1 of Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
 type leaseGuard struct {
 	now        func() time.Duration
-	duration   time.Duration
+	duration   time.Duration                    // of a promise
 	revoke     func(shard, term uint64)         // revokes the leases of this and earlier terms; called before the message is sent
 	wanted     func(shard uint64) time.Duration // the lease that a shard needs, which may require a longer promise (OWNER20)
 	longWanted chan struct{}                    // capacity 1; asks for allowLong
@@ -62,100 +62,124 @@ type promise struct {
 func leaseDuration(election time.Duration) time.Duration { return election / 2 }
 func promiseFor(lease time.Duration) time.Duration       { return lease * 5 / 4 }
 
-func newLeaseGuard(now func() time.Duration, duration time.Duration, revoke func(shard, term uint64), wanted func(shard uint64) time.Duration) *leaseGuard {
-	return &leaseGuard{now: now, duration: duration, revoke: revoke, wanted: wanted, longWanted: make(chan struct{}, 1), promises: map[uint64]*promise{}}
-}
-
-func (b *leaseGuard) allowLong(on bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.long = on
-}
-
-// promiseOf returns a shard's promise, and creates it if necessary. b.mu is held.
-func (b *leaseGuard) promiseOf(shard uint64) *promise {
-	x := b.promises[shard]
-	if x == nil {
-		x = &promise{}
-		b.promises[shard] = x
+func newLeaseGuard(
+	now func() time.Duration,
+	duration time.Duration,
+	revoke func(shard, term uint64),
+	wanted func(shard uint64) time.Duration,
+) *leaseGuard {
+	return &leaseGuard{
+		now:        now,
+		duration:   duration,
+		revoke:     revoke,
+		wanted:     wanted,
+		longWanted: make(chan struct{}, 1),
+		promises:   map[uint64]*promise{},
 	}
-	return x
+}
+
+// allowLong allows or forbids longer promises (OWNER21).
+func (g *leaseGuard) allowLong(on bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.long = on
+}
+
+// promiseOf returns a shard's promise, and creates it if necessary. g.mu is held.
+func (g *leaseGuard) promiseOf(shard uint64) *promise {
+	p := g.promises[shard]
+	if p == nil {
+		p = &promise{}
+		g.promises[shard] = p
+	}
+	return p
 }
 
 // noteRestart starts a promise for a replica that existed before this process started (OWNER13).
-func (b *leaseGuard) noteRestart(shard uint64, long bool) {
-	duration := b.duration
+func (g *leaseGuard) noteRestart(shard uint64, long bool) {
+	duration := g.duration
 	if long {
 		duration = max(duration, promiseFor(maxLease))
-		wait.Signal(b.longWanted) // so that the file is eventually removed
+		wait.Signal(g.longWanted) // so that the file is eventually removed
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.promiseOf(shard).until = b.now() + duration
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.promiseOf(shard).until = g.now() + duration
 }
 
 // allowAck reports whether an acknowledgment of a leader may be sent. If that leader is the latest one, it renews the promise.
-func (b *leaseGuard) allowAck(m *pb.Message) bool {
+func (g *leaseGuard) allowAck(m *pb.Message) bool {
 	var lease time.Duration
 	if confirmsRead(m) {
-		lease = b.wanted(m.ShardID)
+		lease = g.wanted(m.ShardID)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	x, duration := b.promiseOf(m.ShardID), b.duration
-	if x.votedTerm > m.Term {
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p := g.promiseOf(m.ShardID)
+	if p.votedTerm > m.Term { // OWNER12
 		return false
 	}
-	if m.Term < x.ackedTerm {
+	if m.Term < p.ackedTerm {
 		return true
 	}
+
+	duration := g.duration
 	if promiseFor(lease) > duration {
-		if wait.Signal(b.longWanted); b.long {
-			duration, m.LogTerm = promiseFor(lease), uint64(lease.Milliseconds())
+		wait.Signal(g.longWanted)
+		if g.long {
+			duration = promiseFor(lease)
+			m.LogTerm = uint64(lease.Milliseconds()) // OWNER20
 		}
 	}
-	x.until, x.ackedTerm = max(x.until, b.now()+duration), m.Term
+	p.until = max(p.until, g.now()+duration)
+	p.ackedTerm = m.Term
 	return true
 }
 
 // confirmsRead reports whether a message counts toward a ReadIndex.
 func confirmsRead(m *pb.Message) bool { return m.Type == pb.HeartbeatResp && m.Hint != 0 }
 
+// isFromTransferTarget reports whether a vote request has Raft's mark for the target of a leadership transfer.
+func isFromTransferTarget(m *pb.Message) bool { return m.Hint == m.From }
+
 // remaining returns the time until a replica's promise expires.
-func (b *leaseGuard) remaining(shard uint64) time.Duration {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return max(0, b.promiseOf(shard).until-b.now())
+func (g *leaseGuard) remaining(shard uint64) time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return max(0, g.promiseOf(shard).until-g.now())
 }
 
 // allowVote reports whether a vote may be sent. If so, it revokes the replica's own leases of earlier terms.
-func (b *leaseGuard) allowVote(shard, term uint64) bool {
-	if !b.recordVote(shard, term) {
+func (g *leaseGuard) allowVote(shard, term uint64) bool {
+	if !g.recordVote(shard, term) {
 		return false
 	}
 	if term > 0 {
-		b.revoke(shard, term-1)
+		g.revoke(shard, term-1)
 	}
 	return true
 }
 
-func (b *leaseGuard) recordVote(shard, term uint64) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	x := b.promiseOf(shard)
-	if term > x.transferTerm && term > x.ackedTerm && b.now() < x.until {
+// recordVote records a vote, unless it would break the replica's promise (OWNER11), and reports whether it did.
+func (g *leaseGuard) recordVote(shard, term uint64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p := g.promiseOf(shard)
+	promiseApplies := term > p.transferTerm && term > p.ackedTerm
+	if promiseApplies && g.now() < p.until {
 		return false
 	}
-	x.votedTerm = max(x.votedTerm, term)
+	p.votedTerm = max(p.votedTerm, term)
 	return true
 }
 
 // noteTransfer records that the candidate of the given term is the target of a leadership transfer (OWNER15).
-func (b *leaseGuard) noteTransfer(shard, term uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	x := b.promiseOf(shard)
-	x.transferTerm = max(x.transferTerm, term)
+func (g *leaseGuard) noteTransfer(shard, term uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p := g.promiseOf(shard)
+	p.transferTerm = max(p.transferTerm, term)
 }
 
 // filterMessages calls allow once for each message, and returns those that it accepts. The slice belongs to Dragonboat, so it is
@@ -177,17 +201,20 @@ func filterMessages(all []pb.Message, allow func(*pb.Message) bool) []pb.Message
 }
 
 // allow reports whether a message may be sent.
-func (b *leaseGuard) allow(m *pb.Message) bool {
+func (g *leaseGuard) allow(m *pb.Message) bool {
 	switch m.Type {
 	case pb.HeartbeatResp, pb.ReplicateResp:
-		return b.allowAck(m)
-	case pb.RequestVote: // an implicit vote for the sender; Hint == From marks a leadership transfer
-		return m.Hint == m.From || b.remaining(m.ShardID) == 0 && b.allowVote(m.ShardID, m.Term)
+		return g.allowAck(m)
+	case pb.RequestVote: // an implicit vote for the sender
+		if isFromTransferTarget(m) { // OWNER15
+			return true
+		}
+		return g.remaining(m.ShardID) == 0 && g.allowVote(m.ShardID, m.Term)
 	case pb.RequestVoteResp:
-		return m.Reject || b.allowVote(m.ShardID, m.Term)
-	case pb.TimeoutNow:
-		b.revoke(m.ShardID, m.Term)
-	case pb.Propose:
+		return m.Reject || g.allowVote(m.ShardID, m.Term)
+	case pb.TimeoutNow: // OWNER14
+		g.revoke(m.ShardID, m.Term)
+	case pb.Propose: // OWNER16
 		return !slices.ContainsFunc(m.Entries, func(e pb.Entry) bool { return e.Type != pb.ConfigChangeEntry })
 	}
 	return true

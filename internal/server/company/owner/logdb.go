@@ -19,33 +19,61 @@ import (
 	"dmalloc/internal/sys/coalesce"
 )
 
-// logFactory creates the Raft log store. That is tan, Dragonboat's log engine, inside these wrappers, from the outermost:
-// those of package logread, stateLog, commitObserver, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
+// logFactory creates the Raft log store: tan, which is Dragonboat's log engine, inside the layers that wrap lists. The factory has
+// tan's name, because the files record it.
 type logFactory struct {
 	h       *Host
-	records map[tanlog.ReplicaID][]tanlog.Record
+	records map[tanlog.ReplicaID][]tanlog.Record // where the check of the files has found the entries
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
 
-func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallback, dirs, low []string) (raftio.ILogDB, error) {
+func (f logFactory) Create(
+	cfg config.NodeHostConfig,
+	callback config.LogDBCallback,
+	dirs, low []string,
+) (raftio.ILogDB, error) {
 	db, err := newRotatingLog(cfg, callback, dirs, low)
 	if err != nil {
 		return nil, err
 	}
+
 	h := f.h
 	h.log = db
-	db.costly = func() bool { return h.slowDisk() && (h.cfg.DiskLow == nil || !h.cfg.DiskLow()) }
+	db.costly = func() bool { return h.slowDisk() && !h.diskLow() }
 	if h.cfg.AlignTimers { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	observed := commitObserver{journaledLog{db, h.disk.commit, h.cfg.AwaitDisk, h.cfg.Latency}, h.findReplica}
-	return logread.Wrap(&stateLog{ILogDB: observed, tracer: &h.tracer, states: map[replicaKey]raftpb.State{}}, h.cfg.Settings.ElectionTimeout(), f.records), nil
+	return f.wrap(db), nil
 }
+
+// wrap assembles the layers of the Raft log. A call from Dragonboat passes through them from top to bottom:
+//
+//	readCache       logread/cache.go    caches terms, and slow reads that repeat
+//	boundedLog      logread/bounded.go  limits the size of each read
+//	replayLog       logread/replay.go   reads the files sequentially after a start
+//	stateLog        logdb.go            fills in the Raft state of each update, to avoid needless syncs
+//	commitObserver  divergence.go       tells a replica what it has saved and what is committed
+//	journaledLog    logdb.go            completes the syncs that tan requests, with one write for several logs
+//	rotatingLog     rotate.go           runs one tan instance for each replica, and starts a new file at each snapshot
+//
+// tan then reaches the disk through virtualFS (paths.go) and the file system of diskGuard.wrap (disk.go).
+func (f logFactory) wrap(bottom *rotatingLog) raftio.ILogDB {
+	h := f.h
+	var db raftio.ILogDB = bottom
+	db = journaledLog{ILogDB: db, commit: h.disk.commit, await: h.cfg.AwaitDisk, latency: h.cfg.Latency}
+	db = commitObserver{ILogDB: db, replica: h.findReplica}
+	db = &stateLog{ILogDB: db, tracer: &h.tracer, states: map[replicaKey]raftpb.State{}}
+	return logread.Wrap(db, h.cfg.Settings.ElectionTimeout(), f.records) // replayLog, boundedLog and readCache
+}
+
+// diskLow reports whether the disk has no space to keep more of the logs than necessary.
+func (h *Host) diskLow() bool { return h.cfg.DiskLow != nil && h.cfg.DiskLow() }
 
 func (h *Host) slowDisk() bool { return h.cfg.Latency.Sync() >= timing.SlowSync }
 
-// blockingRaft runs a call in which Dragonboat syncs files while it blocks all replicas. On a slow disk, that must not cause elections.
+// blockingRaft runs a call in which Dragonboat syncs files while it blocks all replicas. On a slow disk, it times the call like a
+// write, so that the delay does not cause elections.
 func (h *Host) blockingRaft(call func() error) error {
 	if h.slowDisk() {
 		return h.cfg.Latency.TimeWrite(false, call)
@@ -53,6 +81,7 @@ func (h *Host) blockingRaft(call func() error) error {
 	return call()
 }
 
+// replicaKey identifies a replica by Dragonboat's IDs.
 type replicaKey struct{ shard, replica uint64 }
 
 // stateLog fills in a replica's Raft state in every update that lacks it, to avoid needless syncs.
@@ -74,6 +103,7 @@ type stateLog struct {
 func (l *stateLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	updates = slices.Clone(updates) // Dragonboat keeps using its slice
 	var synced []trace.Event
+
 	l.mu.Lock()
 	for i := range updates {
 		u := &updates[i]
@@ -87,6 +117,7 @@ func (l *stateLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 		synced = l.tracer.Saving(synced, u, before)
 	}
 	l.mu.Unlock()
+
 	if err := l.ILogDB.SaveRaftState(updates, worker); err != nil {
 		return err
 	}
@@ -116,11 +147,12 @@ func (l *stateLog) forget(shard, replica uint64) {
 // log, and the journal combines them into one.
 type journaledLog struct {
 	raftio.ILogDB
-	commit  func(dirs ...string) error
-	await   func()
+	commit  func(dirs ...string) error // diskGuard.commit
+	await   func()                     // Config.AwaitDisk; may be nil
 	latency *latency.Monitor
 }
 
+// commitAfter completes the syncs of all logs, unless err, the result of the call that requested them, is not nil.
 func (c journaledLog) commitAfter(err error) error {
 	if err != nil {
 		return err
@@ -132,7 +164,8 @@ func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) erro
 	if len(updates) == 0 {
 		return nil
 	}
-	return c.latency.TimeWrite(slices.ContainsFunc(updates, hasEntries), func() error { return c.save(updates, worker) })
+	withEntries := slices.ContainsFunc(updates, hasEntries)
+	return c.latency.TimeWrite(withEntries, func() error { return c.save(updates, worker) })
 }
 
 func (c journaledLog) save(updates []raftpb.Update, worker uint64) error {
@@ -142,6 +175,7 @@ func (c journaledLog) save(updates []raftpb.Update, worker uint64) error {
 	if c.await != nil && slices.ContainsFunc(updates, hasEntries) {
 		c.await()
 	}
+
 	dirs := make([]string, len(updates))
 	for i := range updates {
 		dirs[i] = tanlog.Dir(updates[i].ShardID, updates[i].ReplicaID)
@@ -153,12 +187,15 @@ func (c journaledLog) save(updates []raftpb.Update, worker uint64) error {
 // return to the old membership, whose majority may be gone for good. An update without a state causes a sync; see stateLog.
 func syncMembership(updates []raftpb.Update) []raftpb.Update {
 	for i := range updates {
-		if u := &updates[i]; !hasEntries(*u) && slices.ContainsFunc(u.CommittedEntries, func(e raftpb.Entry) bool { return e.Type == raftpb.ConfigChangeEntry }) {
+		u := &updates[i]
+		if !hasEntries(*u) && slices.ContainsFunc(u.CommittedEntries, isConfigChange) {
 			updates = append(slices.Clip(updates), raftpb.Update{ShardID: u.ShardID, ReplicaID: u.ReplicaID})
 		}
 	}
 	return updates
 }
+
+func isConfigChange(e raftpb.Entry) bool { return e.Type == raftpb.ConfigChangeEntry }
 
 func (c journaledLog) SaveSnapshots(updates []raftpb.Update) error {
 	return c.commitAfter(c.ILogDB.SaveSnapshots(updates))

@@ -34,7 +34,8 @@ func (b *slogAdapter) Errorf(format string, args ...any) { b.l.Error(fmt.Sprintf
 func (b *slogAdapter) Panicf(format string, args ...any) {
 	s := fmt.Sprintf(format, args...)
 	if strings.HasPrefix(s, "invalid commitTo index") {
-		s += ": this node's log lacks entries that it has acknowledged, as when its data directory was restored from a copy; start it with an empty data directory"
+		s += ": this node's log lacks entries that it has acknowledged, as when its data directory was restored from a copy; " +
+			"start it with an empty data directory"
 	}
 	b.l.Error(s)
 	panic(s)

@@ -15,8 +15,8 @@ import (
 // A leader lease must outlast two round trips to be of use, so it grows with the election timeout. Nodes need not agree on that
 // timeout:
 //
-//	OWNER20  A follower that confirms a ReadIndex states, in the unused field LogTerm, for a lease of how many milliseconds it
-//	     has promised. 0 means the configured duration. The leader takes the shortest that it received during the ReadIndex.
+//	OWNER20  A follower that confirms a ReadIndex puts the duration of the lease that its promise covers, in milliseconds, in the
+//	     unused field LogTerm. 0 means the configured duration. The leader takes the shortest that it received during the ReadIndex.
 //	OWNER21  A node makes longer promises only while longPromisesFile exists. If it finds that file when it starts, OWNER13
 //	     applies for the longest promise.
 //	OWNER22  A lease ends before a membership change is proposed. After two changes, a majority could consist of replicas that
@@ -25,7 +25,7 @@ import (
 const (
 	maxLease         = 2 * time.Second // unless the configured one is longer; it delays the first election after a restart
 	longPromisesFile = "long-promises"
-	longPromisesIdle = 30 * time.Second // without such a promise, before the file is removed
+	longPromisesIdle = 30 * time.Second // the file is removed after this long without a longer promise
 )
 
 // wantedLease returns the duration of a lease that suits the measured latency of a shard.
@@ -35,7 +35,9 @@ func (h *Host) wantedLease(shard uint64) time.Duration {
 	if r == nil || h.cfg.Format() < message.LongLeasesFormat {
 		return 0
 	}
-	return min(leaseDuration(h.cfg.Latency.Timeouts(r.lead.Load().node).Usual), maxLease).Truncate(time.Millisecond)
+
+	electionTimeout := h.cfg.Latency.Timeouts(r.lead.Load().node).Usual
+	return min(leaseDuration(electionTimeout), maxLease).Truncate(time.Millisecond)
 }
 
 // madeLongPromises reports whether the previous process may have made long promises.
@@ -54,10 +56,14 @@ func (h *Host) longPromisesLoop() {
 		case <-h.ctx.Done():
 			return
 		}
-		h.guard.allowLong(h.disk.touch(path) == nil)
+
+		created := h.disk.touch(path) == nil
+		h.guard.allowLong(created)
 		for wait.Sleep(h.ctx, longPromisesIdle) && len(h.guard.longWanted) > 0 {
 			<-h.guard.longWanted
 		}
+
+		// The file must stay until the last longer promise has expired.
 		h.guard.allowLong(false)
 		if wait.Sleep(h.ctx, promiseFor(maxLease)) {
 			_ = h.disk.inner.Remove(path) // a leftover only delays an election
@@ -74,6 +80,7 @@ func (s *diskGuard) touch(path string) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}
+
 	dir, err := s.inner.OpenDir(s.dir)
 	if err != nil {
 		return err

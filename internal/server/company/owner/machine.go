@@ -142,7 +142,7 @@ type machine struct {
 	output  company.Applied     // likewise
 
 	waitMu  sync.Mutex
-	waiting map[uint64]chan []company.Result // by batch number
+	waiting map[uint64]chan []company.Result // the proposal workers that wait for results, by batch number; under waitMu
 }
 
 // await returns a channel that receives the results of this process's batch with the given number.
@@ -154,12 +154,14 @@ func (c *machine) await(number uint64) chan []company.Result {
 	return ch
 }
 
+// forget undoes await.
 func (c *machine) forget(number uint64) {
 	c.waitMu.Lock()
 	delete(c.waiting, number)
 	c.waitMu.Unlock()
 }
 
+// deliver sends the results of a batch to the worker that proposed it, if that still waits.
 func (c *machine) deliver(number uint64, results []company.Result) {
 	c.waitMu.Lock()
 	ch := c.waiting[number]
@@ -197,51 +199,12 @@ const maxPooledResults = 1024 // the largest capacity that is pooled
 func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	now := time.Now()
 	for i := range entries {
-		e := &entries[i]
-		e.Result = sm.Result{Value: e.Index}
-		if e.Index != c.applied.Load()+1 {
-			c.configVersion.Add(1)
-		}
-		b, err := readEntry(&c.batches, e.Cmd)
-		if err != nil {
-			return nil, c.stop(entryName(e.Index), err)
-		}
-		c.mu.Lock()
-		if c.retired {
-			c.mu.Unlock()
-			continue
-		}
-		index := globalIndex(c.generation, e.Index)
-		c.tracer.Applying(c.id, index, i, len(entries), b)
-		mine := b.Origin == c.origin
-		if mine {
-			c.acquireResults()
-		}
-		c.output.NoWaiter = !mine
-		c.state.ApplyTo(&c.output, index, b)
-		c.noteDeadline()
-		c.checksums.applied(index, c.state)
-		size := uint64(len(e.Cmd)) + entryOverhead
-		c.recent.add(size)
-		c.log.add(size, now)
-		c.log.observe(c.state.Bytes())
-		c.progress.add(index, now)
-		c.changes.Add(uint64(len(b.Messages)))
-		c.mu.Unlock()
-		c.applied.Store(e.Index)
-		if c.observer != nil {
-			c.observer.Applied(c.id, &c.output)
-		}
-		if mine {
-			c.deliver(b.Number, c.output.Results)
-			c.output.Results = nil
-		} else if c.reloadEntries > 0 && rand.N(c.reloadEntries) == 0 {
-			if err := c.reload(); err != nil {
-				return nil, err
-			}
+		if err := c.applyEntry(entries, i, now); err != nil {
+			return nil, err
 		}
 	}
 	c.batches.Done()
+
 	if left := c.backlog.Left(c.applied.Load()); left > 0 {
 		c.meter.Advance(catchup.Applying, c.id, left)
 	}
@@ -249,6 +212,59 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	c.compactIfDue()
 	c.applying.Add(int64(time.Since(now)))
 	return entries, nil
+}
+
+// applyEntry applies entries[i] to the state. If this process proposed the entry, it passes the results to the proposal worker.
+func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
+	e := &entries[i]
+	e.Result = sm.Result{Value: e.Index}
+	if e.Index != c.applied.Load()+1 {
+		c.configVersion.Add(1)
+	}
+	b, err := readEntry(&c.batches, e.Cmd)
+	if err != nil {
+		return c.stop(entryName(e.Index), err)
+	}
+
+	c.mu.Lock()
+	if c.retired {
+		c.mu.Unlock()
+		return nil
+	}
+	index := globalIndex(c.generation, e.Index)
+	c.tracer.Applying(c.id, index, i, len(entries), b)
+	mine := b.Origin == c.origin
+	if mine {
+		c.acquireResults()
+	}
+	c.output.NoWaiter = !mine
+	c.state.ApplyTo(&c.output, index, b)
+	c.noteApplied(index, uint64(len(e.Cmd))+entryOverhead, now)
+	c.changes.Add(uint64(len(b.Messages)))
+	c.mu.Unlock()
+
+	c.applied.Store(e.Index)
+	if c.observer != nil {
+		c.observer.Applied(c.id, &c.output)
+	}
+	if mine {
+		c.deliver(b.Number, c.output.Results)
+		c.output.Results = nil
+	} else if c.reloadEntries > 0 && rand.N(c.reloadEntries) == 0 {
+		return c.reload()
+	}
+	return nil
+}
+
+// noteApplied tells key expiry, checksums, log retention and progress about an entry that has just been applied. index is its
+// global index, and size is its size in the log. c.mu is held.
+func (c *machine) noteApplied(index, size uint64, now time.Time) {
+	c.noteDeadline()
+	c.checksums.applied(index, c.state)
+	c.recent.add(size)
+	c.log.add(size, now)
+	c.log.observe(c.state.Bytes())
+	c.progress.add(index, now)
 }
 
 const entryOverhead = 64 // bytes of log an entry costs besides its command
@@ -262,6 +278,7 @@ func (c *machine) tryRead(m *message.Message) *message.Message {
 	return c.state.Read(m)
 }
 
+// PrepareSnapshot captures the state between two entries, for SaveSnapshot.
 func (c *machine) PrepareSnapshot() (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -270,6 +287,7 @@ func (c *machine) PrepareSnapshot() (any, error) {
 	return c.state.Snapshot(), nil
 }
 
+// SaveSnapshot writes what PrepareSnapshot has captured, while further entries are applied.
 func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection, done <-chan struct{}) error {
 	c.mu.Lock()
 	c.saving.count++
@@ -280,13 +298,24 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 		c.mu.Unlock()
 		releaseSnapshot(s)
 	}()
+
 	if c.awaitDisk != nil {
 		c.awaitDisk()
 	}
-	if c.beforeCompact != nil && c.beforeCompact(c.id) != nil {
-		return sm.ErrSnapshotStopped
+	if c.beforeCompact != nil {
+		if err := c.beforeCompact(c.id); err != nil {
+			return sm.ErrSnapshotStopped
+		}
 	}
-	counted := &catchup.Stream{W: w, Meter: c.meter, Stage: catchup.Saving, Company: c.id, Stop: done, Stopped: sm.ErrSnapshotStopped}
+
+	counted := &catchup.Stream{
+		W:       w,
+		Meter:   c.meter,
+		Stage:   catchup.Saving,
+		Company: c.id,
+		Stop:    done,
+		Stopped: sm.ErrSnapshotStopped,
+	}
 	_, err := s.(io.WriterTo).WriteTo(counted)
 	if err == nil {
 		c.mu.Lock()
@@ -296,11 +325,20 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	return err
 }
 
+// RecoverFromSnapshot replaces the state with a snapshot: the replica's own after a start, or one from the leader.
 func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-chan struct{}) error {
 	defer c.meter.Hold()()
 	c.backlog.Loading.Store(true)
 	defer c.backlog.Loading.Store(false)
-	counted := &catchup.Stream{R: r, Meter: c.meter, Stage: catchup.Loading, Company: c.id, Stop: done, Stopped: sm.ErrSnapshotStopped}
+
+	counted := &catchup.Stream{
+		R:       r,
+		Meter:   c.meter,
+		Stage:   catchup.Loading,
+		Company: c.id,
+		Stop:    done,
+		Stopped: sm.ErrSnapshotStopped,
+	}
 	install, err := c.state.Load(counted) // without the lock, so that status requests are served; no entry is applied meanwhile
 	if err != nil {
 		select {
@@ -310,6 +348,7 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-c
 			return c.stop("a snapshot", err)
 		}
 	}
+
 	c.mu.Lock()
 	install()
 	c.log.estimated = c.state.Bytes()
@@ -318,6 +357,7 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-c
 	c.applied.Store(raftIndex(c.generation, c.state.Index()))
 	c.progress.add(globalIndex(c.generation, c.applied.Load()), time.Now())
 	c.mu.Unlock()
+
 	c.tracer.Local(trace.Restore, c.id, 0, globalIndex(c.generation, c.applied.Load()), message.NoNode)
 	c.notifyApplied()
 	if c.observer != nil {
@@ -333,6 +373,7 @@ func (c *machine) reload() error {
 	s := c.state.Snapshot()
 	c.mu.Unlock()
 	defer releaseSnapshot(s)
+
 	var saved bytes.Buffer
 	if _, err := s.WriteTo(&saved); err != nil {
 		return c.stop("a snapshot", err)

@@ -30,6 +30,7 @@ func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership
 		}
 		return m, err
 	}
+
 	err = r.syncRequest(ctx, func(ctx context.Context) error {
 		m, err = r.host.nh.SyncGetShardMembership(ctx, r.shard())
 		return err
@@ -37,6 +38,7 @@ func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership
 	return m, err
 }
 
+// membership reads the membership, and tries again after each timeout until ctx ends.
 func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error) {
 	for {
 		short, cancel := wait.Within(ctx, membershipTimeout)
@@ -63,15 +65,25 @@ func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Membe
 // if it is not the latest one that this replica has applied.
 func (r *Replica) KnownMembers(d *message.Directory) (_ ring.Members, known bool) {
 	m := r.lastMembership.Load()
-	if m == nil || r.host.configChangeIndexes()[replicaKey{r.shard(), r.Replica}] != m.ConfigChangeID {
+	if m == nil {
+		return ring.Members{}, false
+	}
+	latest := r.host.configChangeIndexes()[replicaKey{r.shard(), r.Replica}]
+	if latest != m.ConfigChangeID {
 		return ring.Members{}, false
 	}
 	return r.classifyMembers(m, d), true
 }
 
+// classifyMembers converts Dragonboat's membership. A voter is lost if d has a later incarnation of its node.
 func (r *Replica) classifyMembers(m *dragonboat.Membership, d *message.Directory) ring.Members {
 	cluster := r.host.cfg.Settings.Cluster
-	out := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}, Lost: map[uint64]bool{}}
+	out := ring.Members{
+		Voting:  map[uint64]message.NodeID{},
+		Joining: map[uint64]message.NodeID{},
+		Gone:    map[uint64]bool{},
+		Lost:    map[uint64]bool{},
+	}
 	for replica, address := range m.Nodes {
 		node, incarnation, _ := parseTarget(cluster, address)
 		out.Voting[replica] = node
@@ -101,10 +113,13 @@ func (h *Host) configChangeIndexes() map[replicaKey]uint64 {
 
 // Status returns the status of all replicas on this node, ordered by company.
 func (h *Host) Status() []message.ReplicaStatus {
+	// Dragonboat is locked while it creates or removes a replica's files. Waiting for it would make this node seem dead, so the
+	// previous indexes are reported meanwhile.
 	var members map[replicaKey]uint64
-	if h.disk.counting.Load() == nil { // Dragonboat is locked while it creates or removes a replica's files, and this node must not seem dead
+	if h.disk.counting.Load() == nil {
 		members = h.configChangeIndexes()
 	}
+
 	var all []message.ReplicaStatus
 	for _, r := range h.Replicas() {
 		s := r.Status()
@@ -132,7 +147,8 @@ func (r *Replica) IsMember(ctx context.Context, replica uint64) (bool, error) {
 // ErrHeld is the result of a membership change that waits for the steps of a hold.
 var ErrHeld = errors.New("the company is held")
 
-// ChangeMembership executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was planned for.
+// ChangeMembership executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was
+// planned for.
 func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, order uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	if r.Held() {
@@ -140,16 +156,19 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 			return ErrHeld
 		}
 	}
+
 	r.memberChanges.Add(1)
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
 	r.beginRequest()
 	defer r.endRequest(false)
+
 	deadline, _ := ctx.Deadline()
+	timeout := r.host.pacer.timeout(max(0, time.Until(deadline)))
 	var (
 		state *dragonboat.RequestState
 		err   error
 	)
-	switch timeout := r.host.pacer.timeout(max(0, time.Until(deadline))); s.Kind {
+	switch s.Kind {
 	case ring.Join:
 		state, err = nh.RequestAddNonVoting(shard, s.Replica, address, order, timeout)
 	case ring.Remove:
@@ -157,6 +176,7 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 	default:
 		state, err = nh.RequestAddReplica(shard, s.Replica, address, order, timeout)
 	}
+
 	if r.Held() {
 		return ErrHeld
 	}
@@ -176,12 +196,22 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 	return nil
 }
 
-// SendHeartbeat sends a leader's heartbeat to a learner, whose reply makes Raft resume its replication. Dragonboat sends learners none
-// while a ReadIndex is pending, and one stays pending for good if the last other voter was removed before it answered.
+// SendHeartbeat sends a leader's heartbeat to a learner, whose reply makes Raft resume its replication. Dragonboat sends no
+// heartbeats to learners while a ReadIndex is pending, and a ReadIndex stays pending forever if the last other voter was removed
+// before it answered.
 func (r *Replica) SendHeartbeat(to message.Owner, incarnation uint64) {
-	if l := r.lead.Load(); l.mine {
-		r.host.pacer.send(nodeAddr{to.Node, incarnation}, []pb.Message{{Type: pb.Heartbeat, ShardID: r.shard(), From: r.Replica, To: to.Replica, Term: raftTerm(l.term)}})
+	l := r.lead.Load()
+	if !l.mine {
+		return
 	}
+	heartbeat := pb.Message{
+		Type:    pb.Heartbeat,
+		ShardID: r.shard(),
+		From:    r.Replica,
+		To:      to.Replica,
+		Term:    raftTerm(l.term),
+	}
+	r.host.pacer.send(nodeAddr{to.Node, incarnation}, []pb.Message{heartbeat})
 }
 
 // HasCapacity reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
@@ -197,11 +227,11 @@ func (r *Replica) HasCapacity() bool {
 }
 
 // NeedsResize reports whether a CAPACITY request for the given target would change the company's capacity.
-func (r *Replica) NeedsResize(to uint64) (can bool) {
+func (r *Replica) NeedsResize(to uint64) (needed bool) {
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {
-			can = h.Company.ClampCapacity(to, r.host.cfg.Format()) != h.Company.Status().Capacity
+			needed = h.Company.ClampCapacity(to, r.host.cfg.Format()) != h.Company.Status().Capacity
 		}
 	})
-	return can
+	return needed
 }

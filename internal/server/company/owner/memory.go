@@ -14,6 +14,7 @@ type Memory struct {
 // report.
 func (r *Replica) Memory() Memory {
 	m := Memory{Log: r.writes.memoryUse() + r.reads.memoryUse() + uint64(max(0, r.inFlightBytes.Load()))}
+
 	r.machine.mu.RLock()
 	defer r.machine.mu.RUnlock()
 	h, ok := r.machine.state.(*Heap)
@@ -22,7 +23,9 @@ func (r *Replica) Memory() Memory {
 		return m
 	}
 	c := h.Company.Memory()
-	m.Pages, m.Tables, m.Snapshots = c.Pages, c.Tables, r.machine.saving.pinnedBytes(c)
+	m.Pages = c.Pages
+	m.Tables = c.Tables
+	m.Snapshots = r.machine.saving.pinnedBytes(c)
 	return m
 }
 

@@ -39,13 +39,15 @@ type commitNotice struct {
 func (n *commitNotices) inStreak(now time.Time, batch []request) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.streak++; now.Sub(n.lastEntry) >= maxNoticeDelay || slices.ContainsFunc(batch, concernsFollowers) {
+	n.streak++
+	if now.Sub(n.lastEntry) >= maxNoticeDelay || slices.ContainsFunc(batch, concernsFollowers) {
 		n.streak = 0
 	}
 	n.lastEntry = now
 	return n.streak >= minStreak
 }
 
+// concernsFollowers reports whether followers may have to act when they apply a request.
 func concernsFollowers(q request) bool {
 	switch q.m.Op {
 	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD:
@@ -72,19 +74,23 @@ func (r *Replica) deferNotice(to nodeAddr, m *pb.Message) bool {
 	n := &r.notices
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for i := range n.deferred {
 		if n.deferred[i].m.To == m.To {
 			n.deferred = append(n.deferred[:i], n.deferred[i+1:]...)
 			break
 		}
 	}
+
 	if !n.deferring || n.closed || len(m.Entries) > 0 {
 		if len(n.deferred) == 0 && n.timer != nil {
 			n.timer.Stop()
 		}
 		return false
 	}
-	if n.deferred = append(n.deferred, commitNotice{to, *m}); n.timer == nil {
+
+	n.deferred = append(n.deferred, commitNotice{to, *m})
+	if n.timer == nil {
 		n.timer = time.AfterFunc(maxNoticeDelay, r.flushNotices)
 	} else if len(n.deferred) == 1 {
 		n.timer.Reset(maxNoticeDelay)
@@ -107,7 +113,9 @@ func (r *Replica) flushNotices() {
 func (n *commitNotices) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.closed, n.deferred = true, nil; n.timer != nil {
+	n.closed = true
+	n.deferred = nil
+	if n.timer != nil {
 		n.timer.Stop()
 	}
 }

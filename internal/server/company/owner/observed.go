@@ -31,7 +31,8 @@ type observedPeer struct {
 	At                 time.Duration // of its last message, by coalesce.Now
 	Term, Last, Commit uint64
 	Leads              bool
-	// The term before Term, and its last message. Dragonboat reports the end of a term after the first messages of the next.
+	// The term before Term, and the time of its last message. Dragonboat reports the end of a term only after the first messages
+	// of the next.
 	earlierTerm uint64
 	earlierAt   time.Duration
 }
@@ -54,10 +55,17 @@ func (s *observedState) ExpectTransfer(cause string) {
 
 // Received notes a message between a leader and a follower, and ignores others.
 func (s *observedState) Received(m *pb.Message) {
-	leads := m.Type == pb.Replicate || m.Type == pb.Heartbeat || m.Type == pb.Quiesce && m.Term != 0
-	if !leads && m.Type != pb.ReplicateResp && m.Type != pb.HeartbeatResp && m.Type != pb.Quiesce {
+	var leads bool
+	switch m.Type {
+	case pb.Replicate, pb.Heartbeat:
+		leads = true
+	case pb.Quiesce: // an idle heartbeat, whose reply has no term
+		leads = m.Term != 0
+	case pb.ReplicateResp, pb.HeartbeatResp:
+	default:
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.peers[m.From]
@@ -69,11 +77,15 @@ func (s *observedState) Received(m *pb.Message) {
 		if p != nil {
 			next.earlierTerm, next.earlierAt = p.Term, p.At
 		}
-		p, s.peers[m.From] = next, next
+		s.peers[m.From] = next
+		p = next
 	}
+
 	s.heard = coalesce.Now()
-	if p.At = s.heard; m.Term == p.Term && !m.Reject {
-		p.Last, p.Commit = max(p.Last, m.LogIndex+uint64(len(m.Entries))), max(p.Commit, m.Commit)
+	p.At = s.heard
+	if m.Term == p.Term && !m.Reject {
+		p.Last = max(p.Last, m.LogIndex+uint64(len(m.Entries)))
+		p.Commit = max(p.Commit, m.Commit)
 	}
 }
 
@@ -110,18 +122,24 @@ func (s *observedState) Ballot(vote message.Vote, m *pb.Message, sent, handingOv
 	b := election.Ballot{Vote: vote}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if vote.For != vote.By {
+	if vote.For != vote.By { // a reply, not a request
 		return b
 	}
-	switch b.Own = sent; {
-	case m.Type == pb.RequestVote && m.Hint == m.From: // marks the target of a transfer
-		if b.Cause = election.Transfer; s.transferCause != "" && (sent || handingOver) {
-			b.Cause, s.transferCause = s.transferCause, ""
+
+	b.Own = sent
+	switch {
+	case m.Type == pb.RequestVote && isFromTransferTarget(m):
+		b.Cause = election.Transfer
+		involved := sent || handingOver
+		if involved && s.transferCause != "" {
+			b.Cause = s.transferCause
+			s.transferCause = ""
 		}
 	case s.heard == 0:
 		b.Cause = election.Start
 	default:
-		b.Cause, b.SilentMS = election.Timeout, (coalesce.Now() - s.heard).Milliseconds()
+		b.Cause = election.Timeout
+		b.SilentMS = (coalesce.Now() - s.heard).Milliseconds()
 	}
 	return b
 }

@@ -22,8 +22,7 @@ import (
 // considers active. Dragonboat's own ticker cannot be paused, so it is set to fire once a day (ticks.go), and the pacer injects
 // its ticks through the transport.
 //
-// The leader of an idle (quiescent) group sends idle heartbeats. They are messages of type
-// Quiesce, and never reach Dragonboat:
+// The leader of an idle (quiescent) group sends idle heartbeats. They are messages of type Quiesce, and never reach Dragonboat:
 //
 //	leader to follower  Term and Commit are set; Hint 1 requests a reply
 //	follower to leader  Term is 0; Reject is set if the follower refuses to become idle
@@ -37,11 +36,11 @@ type pacer struct {
 	electing bool         // a replica had no leader at the last step; used only by step
 	distance atomic.Int64 // the round trip to a majority, as a time.Duration
 
-	mu       sync.Mutex    // guards the fields below, and Replica.paced of every replica
-	clock    time.Duration // the time at the last step, by the clock that package quiesce sees
-	lastStep time.Duration // the time of the last step, by coalesce.Now
-	allIdle  bool          // all replicas are idle, so the timer fires less often
-	statuses []snapshotStatus
+	mu       sync.Mutex       // guards the fields below, and Replica.paced of every replica
+	clock    time.Duration    // the time at the last step, by the clock that package quiesce sees
+	lastStep time.Duration    // the time of the last step, by coalesce.Now
+	allIdle  bool             // all replicas are idle, so the timer fires less often
+	statuses []snapshotStatus // results of sent snapshots that Raft has yet to receive
 }
 
 // paceState is the pacer's state for one replica.
@@ -60,9 +59,20 @@ type nodeAddr struct {
 func newPacer(h *Host) *pacer {
 	s := h.cfg.Settings
 	tick := time.Duration(s.Tick) * time.Millisecond
-	return &pacer{h: h, wake: make(chan struct{}, 1), lastStep: coalesce.Now(),
-		ownTick: cmp.Or(time.Duration(s.Thresholds.DragonboatTickMS)*time.Millisecond, dragonboatTick),
-		times:   quiesce.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick), Textbook: s.Learn}}
+	configuredOwnTick := time.Duration(s.Thresholds.DragonboatTickMS) * time.Millisecond
+	return &pacer{
+		h:        h,
+		wake:     make(chan struct{}, 1),
+		lastStep: coalesce.Now(),
+		ownTick:  cmp.Or(configuredOwnTick, dragonboatTick),
+		times: quiesce.Times{
+			Tick:      tick,
+			Election:  s.Election,
+			Heartbeat: s.Heartbeat,
+			Phase:     rand.N(tick),
+			Textbook:  s.Learn,
+		},
+	}
 }
 
 // now converts a time from coalesce.Now to the clock of package quiesce. That clock skips the time by which a step is far overdue,
@@ -97,26 +107,35 @@ func (p *pacer) step() time.Duration {
 	idleBeats := map[nodeAddr][]pb.Message{}
 	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing)))
 	p.electing = false
+
 	at := coalesce.Now()
 	p.mu.Lock()
-	now, passed := p.now(at), p.times.Between(p.lastStep, at)
-	p.clock, p.lastStep, p.allIdle = now, at, true
+	now := p.now(at)
+	passed := p.times.Between(p.lastStep, at)
+	p.clock = now
+	p.lastStep = at
+	p.allIdle = true
 	for id := range p.h.replicas {
 		r := p.h.replicas[id].Load()
 		if r == nil || r.Held() {
 			continue
 		}
+
 		l := r.lead.Load()
-		timeout := p.h.cfg.Latency.Timeouts(l.node).Current
-		if now < p.h.cfg.StartupGrace && l.known && !l.mine {
-			timeout = max(timeout, 4*p.h.cfg.Settings.ElectionTimeout())
-		}
-		r.paced.SetTimeout(timeout)
+		r.paced.SetTimeout(p.electionTimeout(l, now))
 		p.electing = p.electing || !l.known
+
 		due := r.paced.Step(now, passed, l.mine)
 		ticks = r.appendTicks(ticks, due.Ticks)
 		for _, f := range due.IdleHeartbeats {
-			m := pb.Message{Type: pb.Quiesce, ShardID: r.shard(), From: r.Replica, To: f.Replica, Term: f.Beat.Term, Commit: f.Beat.Commit}
+			m := pb.Message{
+				Type:    pb.Quiesce,
+				ShardID: r.shard(),
+				From:    r.Replica,
+				To:      f.Replica,
+				Term:    f.Beat.Term,
+				Commit:  f.Beat.Commit,
+			}
 			if due.Ask {
 				m.Hint = 1
 			}
@@ -128,6 +147,7 @@ func (p *pacer) step() time.Duration {
 	ticks = p.appendStatuses(ticks, now)
 	allIdle := p.allIdle
 	p.mu.Unlock()
+
 	p.deliverLocal(ticks)
 	for to, all := range idleBeats {
 		p.send(to, all)
@@ -138,19 +158,36 @@ func (p *pacer) step() time.Duration {
 	return p.untilTick()
 }
 
-// appendTicks appends messages for the last n ticks that package quiesce has granted the replica. Dragonboat measures timeouts by
-// the tick number in Hint. The pacer's mu is held.
+// electionTimeout returns the election timeout of a replica whose leader is l. A follower's is longer during Config.StartupGrace.
+func (p *pacer) electionTimeout(l *leadership, now time.Duration) time.Duration {
+	timeout := p.h.cfg.Latency.Timeouts(l.node).Current
+	follows := l.known && !l.mine
+	if follows && now < p.h.cfg.StartupGrace {
+		return max(timeout, 4*p.h.cfg.Settings.ElectionTimeout())
+	}
+	return timeout
+}
+
+// appendTicks appends messages for the last n ticks that package quiesce has granted the replica. The pacer's mu is held.
 func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
 	for i := n - 1; i >= 0 && !r.Held(); i-- {
-		to = append(to, pb.Message{Type: pb.LocalTick, ShardID: r.shard(), From: r.Replica, To: r.Replica, Hint: r.paced.Ticks() - uint64(i)})
+		to = append(to, r.tickMessage(r.paced.Ticks()-uint64(i)))
 	}
 	return to
+}
+
+// tickMessage returns a tick for the replica. Dragonboat measures timeouts by the tick's number.
+func (r *Replica) tickMessage(number uint64) pb.Message {
+	return pb.Message{Type: pb.LocalTick, ShardID: r.shard(), From: r.Replica, To: r.Replica, Hint: number}
 }
 
 // deliverLocal passes messages that originate on this node to Dragonboat.
 func (p *pacer) deliverLocal(msgs []pb.Message) {
 	t := p.transport.Load()
-	if len(msgs) == 0 || t == nil || !t.enter() {
+	if len(msgs) == 0 || t == nil {
+		return
+	}
+	if !t.enter() {
 		return
 	}
 	defer t.gate.RUnlock()
@@ -160,9 +197,11 @@ func (p *pacer) deliverLocal(msgs []pb.Message) {
 // send sends messages directly to another node, bypassing Dragonboat.
 func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
 	t := p.transport.Load()
-	if msgs = p.h.withoutHeld(msgs); len(msgs) == 0 || t == nil || p.h.disk.failure() != nil {
+	msgs = p.h.withoutHeld(msgs)
+	if len(msgs) == 0 || t == nil || p.h.disk.failure() != nil {
 		return
 	}
+
 	b := t.newBatch(msgs)
 	b.SourceAddress = t.cfg.RaftAddress
 	if payload, err := b.Marshal(); err == nil {
@@ -218,10 +257,18 @@ func (r *Replica) keepActive() {
 	r.endRequest(false)
 }
 
+// replicaOfShard returns this node's replica of a shard, or nil if there is none.
+func (h *Host) replicaOfShard(shard uint64) *Replica {
+	id, _ := splitShard(shard)
+	if r := h.Replica(id); r != nil && r.shard() == shard {
+		return r
+	}
+	return nil
+}
+
 // findReplica returns the replica with the given shard and replica ID, or nil if it does not run on this node.
 func (h *Host) findReplica(shard, replica uint64) *Replica {
-	id, _ := splitShard(shard)
-	if r := h.Replica(id); r != nil && r.shard() == shard && r.Replica == replica {
+	if r := h.replicaOfShard(shard); r != nil && r.Replica == replica {
 		return r
 	}
 	return nil
@@ -229,7 +276,18 @@ func (h *Host) findReplica(shard, replica uint64) *Replica {
 
 // isRoutine reports whether Raft sends such a message even when the group has no work.
 func isRoutine(m *pb.Message) bool {
-	return m.Type == pb.RateLimit || (m.Type == pb.Heartbeat || m.Type == pb.HeartbeatResp) && m.Hint == 0
+	switch m.Type {
+	case pb.RateLimit:
+		return true
+	case pb.Heartbeat, pb.HeartbeatResp:
+		return m.Hint == 0 // otherwise it confirms a read
+	}
+	return false
+}
+
+// beatOf returns what package quiesce needs to know of a heartbeat.
+func beatOf(m *pb.Message) quiesce.Beat {
+	return quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit}
 }
 
 // observeOutgoing reports the messages that Dragonboat sends to package quiesce.
@@ -243,7 +301,7 @@ func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
 			}
 			if m.Type == pb.Heartbeat {
 				r.paced.followers[m.To] = to
-				r.paced.Sent(m.To, quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit})
+				r.paced.Sent(m.To, beatOf(m))
 			}
 			if m.Type == pb.RequestVote {
 				r.paced.Election(m.Term)
@@ -264,20 +322,22 @@ func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 		for i := range batch {
 			m := &batch[i]
 			r := p.h.findReplica(m.ShardID, m.To)
-			switch {
-			case r == nil:
+			if r == nil {
 				continue
+			}
+
+			switch {
 			case m.Type == pb.Quiesce && m.Term != 0:
 				answers = r.handleIdleHeartbeat(now, m, answers)
 			case m.Type == pb.Quiesce && !m.Reject:
 				r.paced.Answered(m.From)
 			case m.Type == pb.Heartbeat:
-				r.paced.Heartbeat(quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit})
+				r.paced.Heartbeat(beatOf(m))
 			case m.Type == pb.Replicate || m.Type == pb.InstallSnapshot:
 				r.paced.Heard()
 			case m.Type == pb.RequestVote:
 				r.paced.Election(m.Term)
-				fallthrough
+				ticks = p.activate(r, now, ticks)
 			case !isRoutine(m):
 				ticks = p.activate(r, now, ticks)
 			}
@@ -285,7 +345,13 @@ func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 		}
 		return ticks
 	})
+
 	p.send(from, answers)
+	return withoutIdleHeartbeats(batch)
+}
+
+// withoutIdleHeartbeats removes the idle heartbeats and their replies from a batch, in place.
+func withoutIdleHeartbeats(batch []pb.Message) []pb.Message {
 	return slices.DeleteFunc(batch, func(m pb.Message) bool { return m.Type == pb.Quiesce })
 }
 
@@ -294,11 +360,15 @@ func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 // follower's log matches its own. The pacer's mu is held.
 func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers []pb.Message) []pb.Message {
 	l := r.lead.Load()
-	beat, reject := r.paced.IdleHeartbeat(now, quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit}, l.known && !l.mine && raftTerm(l.term) == m.Term)
-	if reject || m.Hint != 0 {
-		answers = append(answers, pb.Message{Type: pb.Quiesce, ShardID: m.ShardID, From: m.To, To: m.From, Reject: reject})
+	fromOwnLeader := l.known && !l.mine && raftTerm(l.term) == m.Term
+	passToRaft, reject := r.paced.IdleHeartbeat(now, beatOf(m), fromOwnLeader)
+
+	replyRequested := m.Hint != 0
+	if reject || replyRequested {
+		answer := pb.Message{Type: pb.Quiesce, ShardID: m.ShardID, From: m.To, To: m.From, Reject: reject}
+		answers = append(answers, answer)
 	}
-	if beat {
+	if passToRaft {
 		*m = pb.Message{Type: pb.Heartbeat, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
 	}
 	return answers
@@ -309,11 +379,13 @@ func (p *pacer) connectionLost(node message.NodeID) {
 	p.h.cfg.Latency.Disconnected(node)
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for _, r := range p.h.Replicas() {
-			switch l := r.lead.Load(); {
+			l := r.lead.Load()
+			switch {
 			case l.mine:
 				ticks = p.activate(r, now, ticks) // it may have lost its majority
 			case l.known && l.node == node:
-				ticks = r.appendTicks(ticks, r.paced.LeaderDisconnected(now, p.h.guard.remaining(r.shard())))
+				promiseLeft := p.h.guard.remaining(r.shard())
+				ticks = r.appendTicks(ticks, r.paced.LeaderDisconnected(now, promiseLeft))
 				p.wakeIfActive(r)
 			}
 		}
@@ -328,6 +400,9 @@ func (h *Host) ElectionTimeout() time.Duration {
 
 // roundTrip returns the time in which the network carries an entry to a majority and back.
 func (p *pacer) roundTrip() time.Duration { return time.Duration(p.distance.Load()) }
+
+// majorityIsFar reports whether a round trip is so slow that a leader should keep its lease between reads.
+func (p *pacer) majorityIsFar() bool { return p.roundTrip() >= minDistance }
 
 // IdleReplicas returns the number of idle (quiescent) replicas.
 func (h *Host) IdleReplicas() (n int) {

@@ -20,14 +20,15 @@ const (
 // encodeParts encodes a batch in the format of its Marshal method, as a list of slices. Each large command is a slice of its own
 // that aliases the entry. Every entry goes to every follower, and those copies would be most of the cost of sending.
 func encodeParts(b *pb.MessageBatch) ([][]byte, error) {
-	long := false
+	anyLarge := false
 	for i := range b.Requests {
-		long = long || hasLargeCommand(&b.Requests[i])
+		anyLarge = anyLarge || hasLargeCommand(&b.Requests[i])
 	}
-	if !long {
+	if !anyLarge {
 		payload, err := b.Marshal()
 		return [][]byte{payload}, err
 	}
+
 	w := partsWriter{}
 	for i := range b.Requests {
 		if err := w.message(&b.Requests[i]); err != nil {
@@ -57,10 +58,14 @@ type partsWriter struct {
 	b     []byte
 }
 
-func (w *partsWriter) marshal(m interface {
+// marshaler is the part of Raft's generated types that partsWriter uses.
+type marshaler interface {
 	Size() int
 	MarshalTo([]byte) (int, error)
-}) error {
+}
+
+// marshal appends the encoding of m to the current slice.
+func (w *partsWriter) marshal(m marshaler) error {
 	n := m.Size()
 	at := len(w.b)
 	w.b = append(w.b, make([]byte, n)...)
@@ -69,8 +74,10 @@ func (w *partsWriter) marshal(m interface {
 	return err
 }
 
+// head appends the tag and the length of a field.
 func (w *partsWriter) head(key byte, size int) {
-	w.b = binary.AppendUvarint(append(w.b, key), uint64(size))
+	w.b = append(w.b, key)
+	w.b = binary.AppendUvarint(w.b, uint64(size))
 }
 
 // message encodes m with its entries after the other fields. The decoder accepts fields in any order.
@@ -81,6 +88,7 @@ func (w *partsWriter) message(m *pb.Message) error {
 	if err := w.marshal(&rest); err != nil {
 		return err
 	}
+
 	for i := range m.Entries {
 		e := &m.Entries[i]
 		w.head(entriesKey, e.Size())
@@ -90,6 +98,7 @@ func (w *partsWriter) message(m *pb.Message) error {
 			}
 			continue
 		}
+
 		without := *e
 		without.Cmd = nil
 		if err := w.marshal(&without); err != nil {

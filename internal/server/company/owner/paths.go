@@ -48,12 +48,18 @@ type virtualFS struct {
 
 // virtualize returns the file system that Dragonboat gets, and the path of its directory there.
 func (s *diskGuard) virtualize(format int, deployment uint64) (_ vfs.FS, nodeHostDir string, err error) {
-	v := &virtualFS{FS: s.fs, root: virtualDir, dir: s.dir, snapshots: fmt.Sprintf("/%020d/snapshot-part-", deployment)}
+	v := &virtualFS{
+		FS:        s.fs,
+		root:      virtualDir,
+		dir:       s.dir,
+		snapshots: fmt.Sprintf("/%020d/snapshot-part-", deployment),
+	}
 	if format < virtualFrom {
 		if v.root, err = filepath.Abs(s.dir); err != nil {
 			return nil, "", err
 		}
 	}
+
 	host, err := os.Hostname()
 	if err != nil {
 		return nil, "", fmt.Errorf("get the host name: %w", err)
@@ -73,6 +79,7 @@ func (s *diskGuard) hostDir(host string) (string, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
+
 	var found []string
 	for _, name := range names {
 		path := filepath.Join(dir, name)
@@ -88,14 +95,17 @@ func (s *diskGuard) hostDir(host string) (string, error) {
 			found = append(found, path)
 		}
 	}
+
 	switch len(found) {
 	case 0:
 		return filepath.Join(dir, host), nil
 	case 1:
 		return found[0], nil
 	}
-	return "", message.Errorf(message.Corrupt, "node %s has Raft logs in more than one directory (%s), so files from different nodes or backups were mixed; "+
-		"move the directories that do not belong to it elsewhere, or run `revive %s --wipe`", s.node, strings.Join(found, ", "), s.node)
+	return "", message.Errorf(message.Corrupt,
+		"node %s has Raft logs in more than one directory (%s), so files from different nodes or backups were mixed; "+
+			"move the directories that do not belong to it elsewhere, or run `revive %s --wipe`",
+		s.node, strings.Join(found, ", "), s.node)
 }
 
 // real translates one of Dragonboat's paths.
@@ -125,6 +135,7 @@ func (v *virtualFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) 
 	if err != nil || filepath.Base(path) != hostFlagFile {
 		return f, err
 	}
+
 	content, err := io.ReadAll(f)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, err
@@ -135,8 +146,16 @@ func (v *virtualFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) 
 // withoutHostName returns the content of hostFlagFile with an empty host name. It leaves damaged content as it is, for
 // Dragonboat to refuse.
 func withoutHostName(content []byte) []byte {
+	if len(content) < flagDigestSize {
+		return content
+	}
+	data := content[flagDigestSize:]
+	if digestMatches := string(flagFile(data)) == string(content); !digestMatches {
+		return content
+	}
+
 	var status pb.RaftDataStatus
-	if len(content) < flagDigestSize || string(flagFile(content[flagDigestSize:])) != string(content) || status.Unmarshal(content[flagDigestSize:]) != nil {
+	if err := status.Unmarshal(data); err != nil {
 		return content
 	}
 	status.Hostname = ""

@@ -12,7 +12,12 @@ var (
 // Plant enables the named bug in every owner of this process, and reports whether the name is known. It must be called before any
 // Host is opened.
 func Plant(name string) bool {
-	bug := map[string]*bool{"early-ack": &plantedEarly, "stale-read": &plantedStale, "hasty-all": &plantedHasty}[name]
+	bugs := map[string]*bool{
+		"early-ack":  &plantedEarly,
+		"stale-read": &plantedStale,
+		"hasty-all":  &plantedHasty,
+	}
+	bug := bugs[name]
 	if bug == nil {
 		return false
 	}

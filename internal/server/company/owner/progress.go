@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// progress remembers enough of a replica's history to name an entry that it applied at least message.HealthyLag ago, and at most about
-// twice as long ago. Comparing that entry with the other replicas' applied indexes measures their lag in time.
+// progress remembers enough of a replica's history to name an entry that it applied at least message.HealthyLag ago, and at most
+// about twice as long ago. Comparing that entry with the other replicas' applied indexes measures their lag in time.
 type progress [3]struct { // the newest first
 	index uint64
 	at    time.Time
@@ -42,7 +42,10 @@ type catchUpRound struct {
 func (r *Replica) CatchUpTarget() uint64 {
 	round := r.machine.lagging.round.Load()
 	if now := time.Now(); round == nil || now.After(round.end) {
-		round = &catchUpRound{globalIndex(r.Generation, r.machine.applied.Load()), now.Add(message.HealthyLag / 2)}
+		round = &catchUpRound{
+			index: globalIndex(r.Generation, r.machine.applied.Load()),
+			end:   now.Add(message.HealthyLag / 2),
+		}
 		r.machine.lagging.round.Store(round)
 	}
 	return round.index

@@ -20,7 +20,7 @@ const (
 type request struct {
 	m         *message.Message
 	reply     func(*message.Message)
-	at        time.Time
+	at        time.Time    // when it was queued
 	stallMark stall.Moment // when it was queued, by the clock of Config.Stalls; 0 for a read
 }
 
@@ -29,9 +29,9 @@ type request struct {
 // batchPolicy decides when a worker may do so, but requests that fill an entry are never delayed.
 type queue struct {
 	mu           sync.Mutex
-	ready        sync.Cond
+	ready        sync.Cond // wakes a worker that waits in take
 	items        []request
-	bytes        int
+	bytes        int         // of the data in items
 	inFlight     int         // requests that workers have taken and not yet finished
 	urgent       bool        // holds a request from putFirst, or a SNAP, which writers of all companies wait for
 	policy       batchPolicy // its estimate of clients stays 0 if delayTimer is nil
@@ -47,9 +47,9 @@ type queue struct {
 	roundTrip     func() time.Duration // to a majority
 	addWorker     func()               // starts a worker in addition to the first proposalWorkers
 	addedWorkers  int
-	inFlightBytes *atomic.Int64
-	entries       int // batches in flight
-	lastTake      time.Time
+	inFlightBytes *atomic.Int64 // Replica.inFlightBytes
+	entries       int           // batches in flight
+	lastTake      time.Time     // when the last pipelined batch was taken
 }
 
 func newQueue(nodeBytes *atomic.Int64) *queue {
@@ -82,10 +82,13 @@ func (q *queue) put(r request) bool {
 	if q.closed || len(q.items) >= maxQueued || q.bytes+len(r.m.Data) > maxQueuedBytes {
 		return false
 	}
-	if q.nodeBytes.Add(int64(len(r.m.Data))) > maxQueuedAll {
-		q.nodeBytes.Add(-int64(len(r.m.Data)))
+	size := int64(len(r.m.Data))
+	total := q.nodeBytes.Add(size)
+	if total > maxQueuedAll {
+		q.nodeBytes.Add(-size)
 		return false
 	}
+
 	q.items = append(q.items, r)
 	q.bytes += len(r.m.Data)
 	q.urgent = q.urgent || r.m.Op == message.SNAP
@@ -104,13 +107,16 @@ func (q *queue) due() bool {
 	if q.held {
 		return true
 	}
-	if spacing, ok := q.spacing(); ok {
+
+	if spacing, pipelined := q.spacing(); pipelined {
 		return time.Since(q.lastTake) >= spacing
 	}
-	if q.addedWorkers > 0 && q.entries >= proposalWorkers { // those are only for a pipeline
+	if q.addedWorkers > 0 && q.entries >= proposalWorkers { // the added workers are only for a pipeline
 		return false
 	}
-	if q.urgent || q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages {
+
+	fillsEntry := q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages
+	if q.urgent || fillsEntry {
 		return true
 	}
 	return q.policy.due(len(q.items), q.bytes, q.inFlight, q.delayElapsed)
@@ -138,7 +144,9 @@ func (q *queue) done(n int, took time.Duration) {
 	q.inFlight -= n
 	q.entries--
 	q.policy.noteLatency(took)
-	if q.delayTimer != nil && q.inFlight == 0 && q.policy.manyClients() && !q.closed {
+
+	mayDelay := q.delayTimer != nil && !q.closed
+	if mayDelay && q.inFlight == 0 && q.policy.manyClients() {
 		q.delayElapsed = false
 		q.delayTimer.Reset(q.policy.delay())
 	}
@@ -150,21 +158,25 @@ func (q *queue) pause(on bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.paused = on
-	q.urgent = q.urgent || !on && len(q.items) > 0 // they have waited long enough
+	if !on && len(q.items) > 0 {
+		q.urgent = true // they have waited long enough
+	}
 	q.signalIfDue()
 }
 
+// setHeld records whether the replica is held. Entries do not finish during a hold, so the next one needs a free worker.
 func (q *queue) setHeld(on bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.held = on; on && !q.closed && q.entries > 0 {
+	q.held = on
+	if on && !q.closed && q.entries > 0 {
 		q.extendPipeline(0)
 	}
 	q.signalIfDue()
 }
 
-// restsWith reports whether that many batches are in flight, and no worker is about to take another.
-func (q *queue) restsWith(entries int) bool {
+// isSettledWith reports whether that many batches are in flight, and no worker is about to take another.
+func (q *queue) isSettledWith(entries int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.entries == entries && (!q.due() || entries >= maxEntries)
@@ -177,6 +189,7 @@ func (r *Replica) Together(f func()) {
 	f()
 }
 
+// gather adds delta to the number of calls of Together that are running.
 func (q *queue) gather(delta int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -211,28 +224,23 @@ func (q *queue) take(buf []request) []request {
 	for !q.due() && !q.closed {
 		q.ready.Wait()
 	}
+
 	if q.delayTimer != nil {
 		q.delayTimer.Stop()
 		q.policy.noteTake(len(q.items), q.inFlight)
 	}
 	q.urgent = false
-	n, size := 0, 0
-	for n < len(q.items) && n < message.MaxMessages {
-		m := q.items[n].m
-		more := messageOverhead + len(m.Data) + len(m.Blocks)*40 + len(m.NameChecks)*message.NameCheckSize
-		if n > 0 && size+more > message.MaxBatch {
-			break
-		}
-		size += more
-		q.bytes -= len(m.Data)
-		q.nodeBytes.Add(-int64(len(m.Data)))
-		n++
-	}
+
+	n, bytes := q.nextBatch()
+	q.bytes -= bytes
+	q.nodeBytes.Add(-int64(bytes))
 	q.inFlight += n
 	q.entries++
-	if spacing, ok := q.spacing(); (ok || q.held) && !q.closed {
+	spacing, pipelined := q.spacing()
+	if (pipelined || q.held) && !q.closed {
 		q.extendPipeline(spacing)
 	}
+
 	buf = append(buf[:0], q.items[:n]...)
 	rest := copy(q.items, q.items[n:])
 	clear(q.items[rest:])
@@ -241,12 +249,30 @@ func (q *queue) take(buf []request) []request {
 	return buf
 }
 
+// nextBatch returns how many of the queued requests fit in one Raft entry, and the bytes of their data. The first request always
+// fits. q.mu is held.
+func (q *queue) nextBatch() (n, bytes int) {
+	entrySize := 0
+	for n < len(q.items) && n < message.MaxMessages {
+		m := q.items[n].m
+		entrySize += messageOverhead + len(m.Data) + len(m.Blocks)*40 + len(m.NameChecks)*message.NameCheckSize
+		if n > 0 && entrySize > message.MaxBatch {
+			break
+		}
+		bytes += len(m.Data)
+		n++
+	}
+	return n, bytes
+}
+
 // extendPipeline provides a worker for the next entry, and wakes it after the spacing. q.mu is held.
 func (q *queue) extendPipeline(spacing time.Duration) {
-	if q.lastTake = time.Now(); spacing > 0 {
+	q.lastTake = time.Now()
+	if spacing > 0 {
 		q.delayTimer.Reset(spacing)
 	}
-	if q.entries == proposalWorkers+q.addedWorkers && q.entries < maxEntries {
+	allBusy := q.entries == proposalWorkers+q.addedWorkers
+	if allBusy && q.entries < maxEntries {
 		q.addedWorkers++
 		q.addWorker()
 	}
@@ -260,6 +286,7 @@ func (q *queue) close() []request {
 	if q.delayTimer != nil {
 		q.delayTimer.Stop()
 	}
+
 	left := q.items
 	q.items = nil
 	q.nodeBytes.Add(-int64(q.bytes))

@@ -39,41 +39,55 @@ type leadership struct {
 	begun atomic.Bool // this replica leads, and has applied the first entry of its term
 }
 
+// noLeader returns the leadership of a company that has no known leader in the given term.
+func noLeader(term uint64) *leadership {
+	return &leadership{node: message.NoNode, term: term, over: make(chan struct{}), since: time.Now()}
+}
+
 // Replica is one owner of a company on this node.
 type Replica struct {
 	ID         message.CompanyID
 	Generation uint64 // of the company
-	Replica    uint64
+	Replica    uint64 // Raft's ID for this replica
 
-	host            *Host
+	host       *Host
+	machine    *machine
+	lead       atomic.Pointer[leadership] // never nil
+	workers    sync.WaitGroup
+	stopped    chan struct{} // closed by stop
+	fragmented chan struct{} // capacity 1; wakes compactValuesLoop
+	paced      paceState
+
+	// Requests:
 	session         *client.Session // a no-op session: the company deduplicates requests itself
-	machine         *machine
-	lead            atomic.Pointer[leadership]
 	writes          *queue
 	reads           *queue
 	lastBatchNumber atomic.Uint64
+	inFlightBytes   atomic.Int64 // bytes of proposed entries that have no outcome yet
 	duplicates      duplicates
 	acks            ackTracker
-	inFlightBytes   atomic.Int64 // bytes of proposed entries that have no outcome yet
-	paced           paceState
+	lastNeededAll   atomic.Bool // the last entry had changes that every owner must apply
 	notices         commitNotices
-	committed       lastCommitted
-	observed        observedState
-	lastNeededAll   atomic.Bool                                  // the last entry had changes that every owner must apply
-	lastMembership  atomic.Pointer[dragonboat.Membership]        // what Members last read
-	logReader       atomic.Pointer[dragonboat.ReadonlyLogReader] // set by Start, because GetLogReader takes a lock that Raft's workers must not wait for
-	reportedMembers atomic.Uint64                                // ReplicaStatus.Members, as last read
-	handingOver     atomic.Bool                                  // HandOver is running
-	sized           atomic.Bool                                  // caches HasCapacity
-	workers         sync.WaitGroup
-	stopped         chan struct{} // closed by stop
-	fragmented      chan struct{} // capacity 1; wakes compactValuesLoop
 
+	// What the replica knows of Raft's state:
+	committed lastCommitted
+	observed  observedState
+	// logReader is set by Start, because GetLogReader takes a lock that Raft's workers must not wait for.
+	logReader atomic.Pointer[dragonboat.ReadonlyLogReader]
+
+	// Membership:
+	lastMembership  atomic.Pointer[dragonboat.Membership] // what Members last read
+	reportedMembers atomic.Uint64                         // ReplicaStatus.Members, as last read
+	handingOver     atomic.Bool                           // HandOver is running
+	sized           atomic.Bool                           // caches HasCapacity
+
+	// The fault `raft hold`:
 	hold       atomic.Pointer[hold]          // nil unless it is held
 	holdBegins atomic.Pointer[chan struct{}] // closed and replaced when a hold begins
 	aged       atomic.Bool                   // see admitAged
 	proposed   atomic.Int32                  // entries that Raft has accepted, and that have no outcome yet
 
+	// The leader lease:
 	lease         atomic.Pointer[leaderLease]
 	revokedTerm   atomic.Uint64 // no lease is valid in this Raft term or an earlier one
 	memberChanges atomic.Uint64 // membership changes that were proposed here (OWNER22)
@@ -84,28 +98,49 @@ type Replica struct {
 	lastBatch time.Time // when this leader last proposed
 }
 
-func newReplica(h *Host, seat Assignment, m *machine) *Replica {
-	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
+func newReplica(h *Host, assignment Assignment, m *machine) *Replica {
+	r := &Replica{
+		ID:         assignment.Company,
+		Generation: assignment.Generation,
+		Replica:    assignment.Replica,
+		host:       h,
+		machine:    m,
+		writes:     newBatchingQueue(&h.queued),
+		reads:      newQueue(&h.queued),
+		stopped:    make(chan struct{}),
+		renewal:    make(chan struct{}, 1),
+		fragmented: make(chan struct{}, 1),
+	}
 	m.noteDeadline() // a state from a seed serves reads before it has applied an entry
-	r.writes.roundTrip, r.writes.addWorker, r.writes.inFlightBytes = h.pacer.roundTrip, r.startProposer, &r.inFlightBytes
+
+	r.writes.roundTrip = h.pacer.roundTrip
+	r.writes.addWorker = r.startProposer
+	r.writes.inFlightBytes = &r.inFlightBytes
+
 	r.holdBegins.Store(new(make(chan struct{})))
-	r.acks.r, r.fragmented = r, make(chan struct{}, 1)
-	r.paced = paceState{quiesce.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
-	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
+	r.acks.r = r
+	r.paced = paceState{
+		Replica:          quiesce.New(h.pacer.times),
+		followers:        map[uint64]nodeAddr{},
+		snapshotFailures: map[uint64]int{},
+	}
+	r.lead.Store(noLeader(0))
 	return r
 }
 
 // shard returns the ID of the replica's Raft group.
 func (r *Replica) shard() uint64 { return shardOf(r.ID, r.Generation) }
 
+// start starts the replica's goroutines.
 func (r *Replica) start() {
 	r.session = r.host.nh.GetNoOPSession(r.shard())
 	r.machine.expiry.wake = make(chan struct{}, 1)
+
 	for range proposalWorkers {
 		r.startProposer()
 	}
 	r.workers.Go(r.renewLoop)
-	if r.ID != 0 {
+	if r.ID != 0 { // the directory has neither keys nor arenas
 		r.workers.Go(r.expiryLoop)
 		r.workers.Go(r.compactValuesLoop)
 	}
@@ -114,14 +149,18 @@ func (r *Replica) start() {
 	}
 }
 
-func (r *Replica) startProposer() { r.workers.Go(func() { r.runWorker(r.writes, r.propose) }) }
+func (r *Replica) startProposer() {
+	r.workers.Go(func() { r.runWorker(r.writes, r.propose) })
+}
 
+// stop replies to all pending requests, and waits for the replica's goroutines to end.
 func (r *Replica) stop() {
 	close(r.stopped)
 	left := append(r.writes.close(), r.reads.close()...)
 	for _, q := range left {
 		q.reply(q.m.Answer(message.Retry, "the node is stopping"))
 	}
+
 	r.setLeader(message.NoNode, 0, false)
 	r.acks.close()
 	r.notices.close()
@@ -129,6 +168,7 @@ func (r *Replica) stop() {
 	r.workers.Wait()
 }
 
+// runWorker calls work for one batch of requests after another, until the queue is closed.
 func (r *Replica) runWorker(q *queue, work func([]request)) {
 	var batch []request
 	for {
@@ -143,17 +183,18 @@ func (r *Replica) runWorker(q *queue, work func([]request)) {
 	}
 }
 
-// Do executes a request through the Raft log, and calls reply exactly once. It does not block.
+// Do executes a request through the Raft log, and calls reply exactly once. It does not block. doc.go describes the steps.
 func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
-	if r.acks.rejoin(m, reply) {
+	if r.acks.rejoin(m, reply) { // a retry of a change that is committed, and waits for the other owners
 		return
 	}
 	if len(m.Data) >= minDedupBytes || r.Held() { // during a hold, every client retries
 		reply = r.duplicates.join(m, reply)
 	}
-	if reply != nil {
-		r.enqueue(r.writes, m, reply)
+	if reply == nil { // a duplicate, which gets the reply to its original
+		return
 	}
+	r.enqueue(r.writes, m, reply)
 }
 
 // Read executes a linearizable read, and calls reply exactly once. It does not block.
@@ -165,22 +206,29 @@ func (r *Replica) Read(m *message.Message, reply func(*message.Message)) {
 	r.enqueue(r.reads, m, reply)
 }
 
+// enqueue puts a request in one of the replica's queues, or replies NotLeader (OWNER2) or Busy (OWNER4).
 func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Message)) {
-	if l := r.lead.Load(); !l.mine && !(plantedStale && q == r.reads) {
+	l := r.lead.Load()
+	servesAsFollower := plantedStale && q == r.reads
+	if !l.mine && !servesAsFollower {
 		reply(r.notLeader(m, l))
 		return
 	}
-	since := stall.Moment(0)
+
+	var stallMark stall.Moment
 	if q == r.writes {
-		since = r.host.cfg.Stalls.Now()
+		stallMark = r.host.cfg.Stalls.Now()
 	}
-	if !q.put(request{m, reply, coalesce.Time(), since}) {
-		full := fmt.Sprintf("the queue of company %s is full", r.ID)
-		if q.nodeBytes.Load()+int64(len(m.Data)) > maxQueuedAll {
-			full = "the queues of all companies on this node are full"
-		}
-		reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
+	queued := q.put(request{m: m, reply: reply, at: coalesce.Time(), stallMark: stallMark})
+	if queued {
+		return
 	}
+
+	full := fmt.Sprintf("the queue of company %s is full", r.ID)
+	if q.nodeBytes.Load()+int64(len(m.Data)) > maxQueuedAll {
+		full = "the queues of all companies on this node are full"
+	}
+	reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
 }
 
 // NotLeader returns a NotLeader reply to m, which names the leader if it is known.
@@ -193,7 +241,8 @@ func (r *Replica) notLeader(m *message.Message, l *leadership) *message.Message 
 	a := m.Answer(message.NotLeader, fmt.Sprintf("company %s has no leader", r.ID))
 	a.Term = l.term
 	if l.known && !l.mine {
-		a.Final, a.Text = l.node, fmt.Sprintf("company %s is led by node %s", r.ID, l.node)
+		a.Final = l.node
+		a.Text = fmt.Sprintf("company %s is led by node %s", r.ID, l.node)
 	}
 	return a
 }
@@ -207,38 +256,46 @@ func (r *Replica) propose(batch []request) {
 		}
 		return
 	}
+
 	begin := time.Now()
-	b := message.Batch{Origin: r.host.origin, Number: r.lastBatchNumber.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(begin),
-		Format: r.host.cfg.Format(), Now: r.stamp(l, batch)}
+	b := message.Batch{
+		Origin:  r.host.origin,
+		Number:  r.lastBatchNumber.Add(1),
+		Term:    l.term,
+		Node:    r.host.cfg.Node,
+		Elapsed: r.elapsed(begin),
+		Format:  r.host.cfg.Format(),
+		Now:     r.stamp(l, batch),
+	}
 	entry, err := encodeEntry(&b, batch, r.host.cfg.VersionFloor())
 	if err != nil { // cannot happen for messages that were decoded from the network
-		for _, q := range batch {
-			q.reply(q.m.Answer(message.Internal, err.Error()))
-		}
+		replyAll(batch, message.Internal, err.Error())
 		return
 	}
 	if plantedEarly {
 		acknowledgeEarly(batch)
 	}
+
 	r.inFlightBytes.Add(int64(len(entry)))
 	defer r.inFlightBytes.Add(-int64(len(entry)))
-	done := r.machine.await(b.Number)
+	done := r.machine.await(b.Number) // before the proposal, so that the results cannot be missed
 	defer r.machine.forget(b.Number)
 	if r.refuseIfStalled(batch) {
 		return
 	}
-	more := r.notices.inStreak(begin, batch) && !r.host.cfg.Settings.Learn || r.writes.manyClients()
-	r.setDeferNotices(r.ID != 0 && more && !r.lastNeededAll.Load())
+
+	r.setDeferNotices(r.mayDeferNotices(begin, batch))
 	r.beginRequest()
 	state, err := r.host.nh.Propose(r.session, entry, r.host.pacer.timeout(entryTimeout))
 	defer r.endRequest(err != nil || len(entry) >= largeBatchBytes)
 	releaseEntryBuffer(entry) // Dragonboat has copied it
 	if err != nil {
-		for _, q := range batch {
-			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("company %s cannot accept a proposal right now (%v); nothing was changed", r.ID, err)))
-		}
+		text := fmt.Sprintf("company %s cannot accept a proposal right now (%v); nothing was changed", r.ID, err)
+		replyAll(batch, message.Busy, text)
 		return
 	}
+
+	// Wait for the outcome. results stays nil if it is unknown, because the entry timed out or the leadership ended.
 	var results []company.Result
 	r.proposed.Add(1)
 	select {
@@ -262,37 +319,64 @@ func (r *Replica) propose(batch []request) {
 	}
 	r.proposed.Add(-1)
 	end := time.Now()
-	r.host.cfg.BatchReplies(func() {
-		var answers []message.Message // allocated, and not used yet
-		var due []*pendingAck
-		defer func() {
-			if r.lastNeededAll.Store(len(due) > 0); len(due) > 0 {
-				r.setDeferNotices(false)
-			}
-			r.acks.add(due)
-		}()
-		for i, q := range batch {
-			r.host.observeStages(q, begin, end)
-			if results == nil {
-				q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s lost its leader while the request was in progress", r.ID)))
-				continue
-			}
-			if len(answers) == 0 {
-				answers = make([]message.Message, min(repliesPerAlloc, len(batch)-i))
-			}
-			a := &answers[0]
-			answers = answers[1:]
-			results[i].AnswerTo(a, q.m)
-			a.Term = l.term
-			r.host.observeEntry(q.at, begin, end)
-			if r.needsAllAcks(q.m, &results[i]) {
-				due = append(due, &pendingAck{index: results[i].Index, answer: a, replies: []func(*message.Message){q.reply}})
-				continue
-			}
-			q.reply(a)
-		}
-	})
+
+	r.host.cfg.BatchReplies(func() { r.replyToBatch(l, batch, results, begin, end) })
 	releaseResults(results)
+}
+
+// replyAll gives all requests of a batch the same status and text.
+func replyAll(batch []request, status message.Code, text string) {
+	for _, q := range batch {
+		q.reply(q.m.Answer(status, text))
+	}
+}
+
+// replyToBatch replies to the requests of an entry that was proposed at begin and had its outcome at end. results has one element
+// for each request, or is nil if the outcome is unknown (OWNER3). The replies that must wait for all owners go to r.acks.
+func (r *Replica) replyToBatch(l *leadership, batch []request, results []company.Result, begin, end time.Time) {
+	var spare []message.Message // replies that are allocated, and not used yet
+	var delayed []*pendingAck
+	for i, q := range batch {
+		r.host.observeStages(q, begin, end)
+		if results == nil {
+			q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s lost its leader while the request was in progress", r.ID)))
+			continue
+		}
+
+		if len(spare) == 0 {
+			spare = make([]message.Message, min(repliesPerAlloc, len(batch)-i))
+		}
+		a := &spare[0]
+		spare = spare[1:]
+		results[i].AnswerTo(a, q.m)
+		a.Term = l.term
+		r.host.observeEntry(q.at, begin, end)
+
+		if r.needsAllAcks(q.m, &results[i]) {
+			delayed = append(delayed, &pendingAck{
+				index:   results[i].Index,
+				answer:  a,
+				replies: []func(*message.Message){q.reply},
+			})
+			continue
+		}
+		q.reply(a)
+	}
+
+	needsAll := len(delayed) > 0
+	r.lastNeededAll.Store(needsAll)
+	if needsAll { // the followers cannot apply the entry until they learn that it is committed
+		r.setDeferNotices(false)
+	}
+	r.acks.add(delayed)
+}
+
+// mayDeferNotices records an entry that is about to be proposed, and reports whether its commit notices may wait for the next
+// entry (see commitNotices).
+func (r *Replica) mayDeferNotices(now time.Time, batch []request) bool {
+	inStreak := r.notices.inStreak(now, batch)
+	expectMore := (inStreak && !r.host.cfg.Settings.Learn) || r.writes.manyClients()
+	return r.ID != 0 && expectMore && !r.lastNeededAll.Load()
 }
 
 // repliesPerAlloc is how many replies share one allocation. A caller that retains one of them retains all, which is 4 KiB.
@@ -303,21 +387,26 @@ func acknowledgeEarly(batch []request) {
 	for i, q := range batch {
 		if q.m.Op == message.WRITE {
 			a := q.m.Answer(message.Done, "")
-			a.Address, a.Size = q.m.Address, q.m.Size
+			a.Address = q.m.Address
+			a.Size = q.m.Size
 			q.reply(a)
 			batch[i].reply = func(*message.Message) {}
 		}
 	}
 }
 
-// elapsed returns the milliseconds by which the company's clock advances. now must be a monotonic reading: stored replies expire by
-// that clock, and a step of the wall clock must not end them.
+// maxElapsedMS limits how far one entry advances the company's clock.
+const maxElapsedMS = 60_000
+
+// elapsed returns the milliseconds by which the company's clock advances. now must be a monotonic reading: stored replies expire
+// by that clock, and a step of the wall clock must not end them.
 func (r *Replica) elapsed(now time.Time) uint64 {
 	r.elapsedMu.Lock()
 	defer r.elapsedMu.Unlock()
 	var ms uint64
 	if !r.lastBatch.IsZero() {
-		ms = uint64(max(0, min(now.Sub(r.lastBatch).Milliseconds(), 60_000)))
+		sinceLast := now.Sub(r.lastBatch).Milliseconds()
+		ms = uint64(max(0, min(sinceLast, maxElapsedMS)))
 	}
 	// lastBatch stays unchanged while ms is 0, so that intervals below a millisecond still add up.
 	if ms > 0 || r.lastBatch.IsZero() {
@@ -333,13 +422,15 @@ const firstCatchUpTimeout = 300 * time.Millisecond
 
 // CatchUp waits until this owner has applied every entry that was committed before the call.
 func (r *Replica) CatchUp(ctx context.Context) error {
-	for try := firstCatchUpTimeout; ; {
+	timeout := firstCatchUpTimeout
+	for {
 		if r.lead.Load().known {
-			if r.tryReadIndex(ctx, try) {
+			if r.tryReadIndex(ctx, timeout) {
 				return nil
 			}
-			try = min(2*try, entryTimeout)
+			timeout = min(2*timeout, entryTimeout)
 		}
+
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-r.stopped:
@@ -356,12 +447,14 @@ func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool 
 	if r.Held() {
 		return r.confirmHeld(ctx, r.lead.Load())
 	}
+
 	r.beginRequest()
 	defer r.endRequest(false)
 	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(timeout))
 	if err != nil {
 		return false
 	}
+
 	select {
 	case res := <-state.ResultC():
 		state.Release()
@@ -382,8 +475,17 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	if term != 0 && term < old.term { // a stale report, which was delayed until its node was known
 		return
 	}
-	l := &leadership{node: node, term: term, known: node != message.NoNode, mine: mine, over: make(chan struct{}), since: time.Now()}
-	close(r.lead.Swap(l).over) // each value is swapped out, and so closed, once
+
+	l := &leadership{
+		node:  node,
+		term:  term,
+		known: node != message.NoNode,
+		mine:  mine,
+		over:  make(chan struct{}),
+		since: time.Now(),
+	}
+	replaced := r.lead.Swap(l) // not always old; each value is swapped out, and so closed, exactly once
+	close(replaced.over)
 	if old.mine && !mine {
 		r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
 		r.acks.abortAll()
@@ -391,6 +493,7 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	if l.known {
 		r.host.tracer.Local(trace.Leader, r.ID, term, 0, node)
 	}
+
 	select {
 	case <-r.stopped: // a report that raced with stop; Raft gets no more ticks, so a proposal would never time out
 		r.setLeader(message.NoNode, 0, false)
@@ -412,8 +515,11 @@ const termRetryDelay = 50 * time.Millisecond
 // retries. Client leases depend on the entry: without it, this leader would never expire one.
 func (r *Replica) beginTerm(l *leadership) {
 	m := message.New(message.TERM)
-	m.Term, m.Final, m.Company = l.term, l.node, r.ID
-	r.writes.putFirst(request{m, func(a *message.Message) {
+	m.Term = l.term
+	m.Final = l.node
+	m.Company = r.ID
+
+	onReply := func(a *message.Message) {
 		if a.Status == message.Done {
 			l.begun.Store(true)
 		} else if r.lead.Load() == l {
@@ -423,7 +529,8 @@ func (r *Replica) beginTerm(l *leadership) {
 				}
 			})
 		}
-	}, time.Now(), r.host.cfg.Stalls.Now()})
+	}
+	r.writes.putFirst(request{m: m, reply: onReply, at: time.Now(), stallMark: r.host.cfg.Stalls.Now()})
 }
 
 // refuseIfStalled refuses a whole batch if this process has stalled since any of its requests arrived, and reports whether it
@@ -433,12 +540,14 @@ func (r *Replica) refuseIfStalled(batch []request) bool {
 	for _, q := range batch {
 		oldest = min(oldest, q.stallMark)
 	}
+
 	if !r.host.cfg.Stalls.StalledSince(oldest) {
 		return false
 	}
-	for _, q := range batch {
-		q.reply(q.m.Answer(message.Unavailable, fmt.Sprintf("node %s stalled while the request was waiting for company %s; nothing was changed; try again", r.host.cfg.Node, r.ID)))
-	}
+
+	text := fmt.Sprintf("node %s stalled while the request was waiting for company %s; nothing was changed; try again",
+		r.host.cfg.Node, r.ID)
+	replyAll(batch, message.Unavailable, text)
 	return true
 }
 
@@ -457,18 +566,31 @@ func (r *Replica) Applying() time.Duration { return time.Duration(r.machine.appl
 // Status returns this owner's view of its company.
 func (r *Replica) Status() message.ReplicaStatus {
 	l := r.lead.Load()
-	s := message.ReplicaStatus{Company: r.ID, Replica: r.Replica, Term: l.term, Applied: globalIndex(r.Generation, r.machine.applied.Load()),
-		SinceMS: time.Since(l.since).Milliseconds(), Changes: r.machine.changes.Load(), Held: r.Held()}
+	s := message.ReplicaStatus{
+		Company: r.ID,
+		Replica: r.Replica,
+		Term:    l.term,
+		Applied: globalIndex(r.Generation, r.machine.applied.Load()),
+		SinceMS: time.Since(l.since).Milliseconds(),
+		Changes: r.machine.changes.Load(),
+		Held:    r.Held(),
+	}
 	if l.known {
 		node := l.node
 		s.Leader = &node
 	}
+
 	r.View(func(m Machine) {
 		s.Earlier = new(r.machine.progress.earlier(time.Now()))
 		if h, ok := m.(*Heap); ok {
 			c := h.Company.StatusIn(r.host.cfg.Format())
-			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.LargestFree, c.Count, c.Resident
-			s.Stored, s.InTables = h.Company.Stored(), h.Company.InTables()
+			s.Used = c.Used
+			s.Capacity = c.Capacity
+			s.Room = c.LargestFree
+			s.Count = c.Count
+			s.Bytes = c.Resident
+			s.Stored = h.Company.Stored()
+			s.InTables = h.Company.InTables()
 		}
 	})
 	return s
@@ -484,7 +606,8 @@ func (r *Replica) View(f func(Machine)) {
 // Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver.
 func (r *Replica) Transfer(to uint64) error {
 	r.keepActive()
-	if err := r.host.nh.RequestLeaderTransfer(r.shard(), to); err != nil && err != dragonboat.ErrSystemBusy {
+	err := r.host.nh.RequestLeaderTransfer(r.shard(), to)
+	if err != nil && err != dragonboat.ErrSystemBusy {
 		return message.Errorf(message.Unavailable, "company %s cannot transfer its leadership right now: %v", r.ID, err)
 	}
 	return nil

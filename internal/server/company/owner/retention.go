@@ -8,7 +8,7 @@ const (
 	logMultiple     = 2        // a log's cost may reach this multiple of the state's size; bounds write amplification
 	minLog          = 4 << 20  // cost that any log may reach
 	busyLog         = 64 << 20 // cost that any log may reach within snapshotGap
-	smallState      = 64 << 20 // size below which a snapshot is too brief to disturb clients
+	smallState      = 64 << 20 // below this size, a snapshot is too brief to disturb clients
 	calmShare       = 16       // a load has ended when snapshotGap adds less than this fraction to the log
 
 	// snapshotGap spreads the fixed cost of a snapshot, about twenty syncs, over many writes. A replica that has applied
@@ -29,14 +29,14 @@ const (
 type retention struct {
 	bytes, entries uint64    // applied since the last snapshot began
 	applied        time.Time // when the last of them was applied
-	began          time.Time // when the last snapshot began, or else the replica
+	began          time.Time // when the last snapshot began or, before the first, when the replica started
 
 	period   time.Time // when the current period of at least snapshotGap began
 	inPeriod uint64    // bytes applied in it
 	calm     bool      // the previous period added little to the log
 
-	peak   uint64    // the largest estimate since shrank
-	shrank time.Time // when the state had last lost more than minLog
+	peak   uint64    // the largest estimate since the time in shrank
+	shrank time.Time // when the state last fell more than minLog below its peak
 
 	previous  uint64 // bytes in the older log file that the last snapshot could not delete
 	estimated uint64 // the estimate when the last snapshot began
@@ -55,16 +55,24 @@ func (r *retention) cost() uint64 { return r.bytes + entryLookupCost*r.entries }
 // add records an applied entry.
 func (r *retention) add(size uint64, now time.Time) {
 	if now.Sub(r.period) >= snapshotGap {
-		r.calm, r.period, r.inPeriod = r.inPeriod < r.bytes/calmShare, now, 0
+		r.calm = r.inPeriod < r.bytes/calmShare
+		r.period = now
+		r.inPeriod = 0
 	}
-	r.bytes, r.entries, r.applied, r.inPeriod = r.bytes+size, r.entries+1, now, r.inPeriod+size
+
+	r.bytes += size
+	r.entries++
+	r.applied = now
+	r.inPeriod += size
 	r.calm = r.calm && r.inPeriod < r.bytes/calmShare
 }
 
 // observe records the size of the state after an entry.
 func (r *retention) observe(estimate uint64) {
-	if r.peak = max(r.peak, estimate); r.peak-estimate > minLog {
-		r.peak, r.shrank = estimate, r.applied
+	r.peak = max(r.peak, estimate)
+	if r.peak-estimate > minLog {
+		r.peak = estimate
+		r.shrank = r.applied
 	}
 }
 
@@ -76,20 +84,27 @@ func (r *retention) size(estimate uint64) uint64 { return estimate + r.uncounted
 func (r *retention) excessive(estimate uint64) bool {
 	size := r.size(estimate)
 	limit := max(minLog, logMultiple*size)
-	return r.entries > 0 && (r.cost() > limit || r.bytes+r.previous+r.stored > 2*limit+size)
+	outgrown := r.cost() > limit
+	onDisk := r.bytes + r.previous + r.stored
+	leftOver := onDisk > 2*limit+size
+	return r.entries > 0 && (outgrown || leftOver)
 }
 
 // grown reports whether a large state has grown by half since the last snapshot. A bulk load never makes the log excessive, but a
 // restart would have to replay all of it. The sizes of these snapshots form a geometric series, so their sum is linear.
 func (r *retention) grown(estimate uint64) bool {
-	return r.size(estimate) >= smallState && estimate > r.estimated+r.estimated/2 && r.cost() > r.size(estimate)/4
+	size := r.size(estimate)
+	grewByHalf := estimate > r.estimated+r.estimated/2
+	return size >= smallState && grewByHalf && r.cost() > size/4
 }
 
 // dueWhenIdle reports whether a replica that applies nothing more should take a snapshot. Replaying many small changes takes longer
 // than loading their result, so a small state is saved early.
 func (r *retention) dueWhenIdle(estimate uint64) bool {
 	size := r.size(estimate)
-	return r.excessive(estimate) || r.grown(estimate) || size < smallState && r.cost() > max(minLog, size/2) || r.whenIdle && r.entries > 0
+	replayIsSlower := size < smallState && r.cost() > max(minLog, size/2)
+	forced := r.whenIdle && r.entries > 0
+	return r.excessive(estimate) || r.grown(estimate) || replayIsSlower || forced
 }
 
 // due reports whether the last entry should cause a snapshot. A snapshot for growth waits for the end of the load, which it would
@@ -98,18 +113,30 @@ func (r *retention) due(estimate uint64, gap time.Duration) bool {
 	if r.maxEntries > 0 && r.entries >= r.maxEntries {
 		return true
 	}
-	return r.excessive(estimate) && (r.cost() > busyLog || min(r.applied.Sub(r.began), r.applied.Sub(r.shrank)) >= gap) || r.calm && r.grown(estimate)
+
+	if r.excessive(estimate) {
+		sinceSnapshot := r.applied.Sub(r.began)
+		sinceShrinking := r.applied.Sub(r.shrank)
+		if r.cost() > busyLog || min(sinceSnapshot, sinceShrinking) >= gap {
+			return true
+		}
+	}
+	return r.calm && r.grown(estimate)
 }
 
 // begin records the start of a snapshot.
 func (r *retention) begin(estimate uint64, now time.Time) {
-	r.previous, r.estimated = min(r.bytes, tanFileSize), estimate
-	r.bytes, r.entries, r.began = 0, 0, now
+	r.previous = min(r.bytes, tanFileSize)
+	r.estimated = estimate
+	r.bytes = 0
+	r.entries = 0
+	r.began = now
 }
 
 // complete records the actual size of the snapshot. Estimates leave out parts of the state, such as the directory's contents.
 func (r *retention) complete(size uint64) {
-	r.stored, r.uncounted = size, size-min(size, r.estimated)
+	r.stored = size
+	r.uncounted = size - min(size, r.estimated)
 }
 
 // neededByFollowers returns how many of the entries up to applied a snapshot must keep for followers that are catching up. Without
@@ -118,11 +145,17 @@ func (r *retention) complete(size uint64) {
 func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bool) {
 	c := r.machine
 	c.mu.RLock()
-	size, log := c.log.size(c.state.Bytes()), c.log
+	size := c.log.size(c.state.Bytes())
+	log := c.log
 	c.mu.RUnlock()
-	entries = c.lagging.Lag(applied, catchUpPatience+time.Duration(size/slowestSave)*time.Second)
-	tooLong := log.bytes > max(catchUpLog, catchUpMultiple*size) || log.entries > catchUpEntries+logMultiple*size/entryLookupCost
-	if diskLow := r.host.cfg.DiskLow; entries == 0 || tooLong || !r.Leads() || diskLow != nil && diskLow() {
+
+	loadTime := time.Duration(size/slowestSave) * time.Second
+	entries = c.lagging.Lag(applied, catchUpPatience+loadTime)
+
+	tooManyBytes := log.bytes > max(catchUpLog, catchUpMultiple*size)
+	tooManyEntries := log.entries > catchUpEntries+logMultiple*size/entryLookupCost
+	tooLong := tooManyBytes || tooManyEntries
+	if entries == 0 || tooLong || !r.Leads() || r.host.diskLow() {
 		return 0, false
 	}
 	return entries, entries > log.entries/2
@@ -131,14 +164,22 @@ func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bo
 // compactIfDue is called after entries were applied. It requests a snapshot if one is due.
 func (c *machine) compactIfDue() {
 	c.mu.RLock()
-	estimate, log := c.state.Bytes(), c.log
+	estimate := c.state.Bytes()
+	log := c.log
 	c.mu.RUnlock()
-	if at := c.lagging.postponed.Load(); log.due(estimate, c.snapshotGap) && (at == nil || time.Since(*at) >= catchUpRecheck) {
+
+	if log.due(estimate, c.snapshotGap) && !c.lagging.justPostponed() {
 		c.requestSnapshot()
 	}
 	if c.idleTimer != nil && log.dueWhenIdle(estimate) {
 		c.idleTimer.Reset(c.snapshotGap)
 	}
+}
+
+// justPostponed reports whether a snapshot was postponed for followers so recently that another request would be pointless.
+func (l *lagging) justPostponed() bool {
+	at := l.postponed.Load()
+	return at != nil && time.Since(*at) < catchUpRecheck
 }
 
 // compactIfIdle is called by idleTimer. It requests a snapshot if one is due for an idle replica, which has no next entry to

@@ -58,18 +58,28 @@ type replicaLog struct {
 	lastIsSpare bool
 }
 
-func newRotatingLog(cfg config.NodeHostConfig, callback config.LogDBCallback, dirs, low []string) (*rotatingLog, error) {
+func newRotatingLog(
+	cfg config.NodeHostConfig,
+	callback config.LogDBCallback,
+	dirs, low []string,
+) (*rotatingLog, error) {
 	cfg.Expert.LogDB.KVWriteBufferSize = recordBuffer
 	db, err := tan.Factory.Create(cfg, callback, dirs, low)
 	if err != nil {
 		return nil, err
 	}
+
 	create := func(fs vfs.FS) (raftio.ILogDB, error) {
 		own := cfg
 		own.Expert.FS = fs
 		return tan.Factory.Create(own, callback, dirs, low)
 	}
-	return &rotatingLog{ILogDB: db, create: create, fs: cfg.Expert.FS, replicas: map[replicaKey]*replicaLog{}}, nil
+	return &rotatingLog{
+		ILogDB:   db,
+		create:   create,
+		fs:       cfg.Expert.FS,
+		replicas: map[replicaKey]*replicaLog{},
+	}, nil
 }
 
 // replicaFS is the file system of one replica's tan instance.
@@ -108,6 +118,7 @@ func (l *rotatingLog) with(shard, replica uint64, f func(*replicaLog) error) err
 		l.replicas[key] = r
 	}
 	l.mu.Unlock()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := l.open(r); err != nil {
@@ -116,6 +127,7 @@ func (l *rotatingLog) with(shard, replica uint64, f func(*replicaLog) error) err
 	return f(r)
 }
 
+// open creates a replica's tan instance, unless it has one. r.mu is held.
 func (l *rotatingLog) open(r *replicaLog) (err error) {
 	switch {
 	case r.closed:
@@ -138,8 +150,11 @@ func (l *rotatingLog) rotate(r *replicaLog) error {
 	if err := r.file.Sync(); err != nil { // tan does not, although the file's index may refer to an unsynced Raft state
 		return err
 	}
+
 	db := r.db
-	r.db, r.first, r.lastIsSpare = nil, 0, r.first < r.last
+	r.lastIsSpare = r.first < r.last
+	r.db = nil
+	r.first = 0
 	if err := db.Close(); err != nil {
 		r.closed = true // the file may lack records, so nothing may follow it
 		return err
@@ -147,10 +162,12 @@ func (l *rotatingLog) rotate(r *replicaLog) error {
 	return l.open(r)
 }
 
+// save saves one update, and notes which entries the newest file then holds.
 func (r *replicaLog) save(update []pb.Update) error {
 	if err := r.db.SaveRaftState(update, firstWorker); err != nil {
 		return err
 	}
+
 	u := &update[0]
 	if !pb.IsEmptyState(u.State) {
 		r.state = u.State
@@ -159,7 +176,8 @@ func (r *replicaLog) save(update []pb.Update) error {
 		if first := u.EntriesToSave[0].Index; r.first == 0 || first < r.first {
 			r.first = first
 		}
-		r.last, r.lastIsSpare = u.EntriesToSave[n-1].Index, false
+		r.last = u.EntriesToSave[n-1].Index
+		r.lastIsSpare = false
 	}
 	return nil
 }
@@ -169,11 +187,13 @@ func (l *rotatingLog) SaveRaftState(updates []pb.Update, _ uint64) error {
 	if len(updates) == 1 {
 		return l.with(updates[0].ShardID, updates[0].ReplicaID, func(r *replicaLog) error { return r.save(updates) })
 	}
+
 	errs := make([]error, len(updates))
 	var saves sync.WaitGroup
 	for i := range updates {
 		save := func() { errs[i] = l.SaveRaftState(updates[i:i+1], firstWorker) }
-		if len(updates[i].EntriesToSave) > 0 && slices.ContainsFunc(updates[i+1:], hasEntries) {
+		overlapsLater := hasEntries(updates[i]) && slices.ContainsFunc(updates[i+1:], hasEntries)
+		if overlapsLater {
 			saves.Go(save)
 		} else {
 			save()
@@ -190,7 +210,8 @@ func hasEntries(u pb.Update) bool { return len(u.EntriesToSave) > 0 }
 func (l *rotatingLog) SaveSnapshots(updates []pb.Update) error {
 	for i, u := range updates {
 		err := l.with(u.ShardID, u.ReplicaID, func(r *replicaLog) error {
-			if u.Snapshot.FileSize < tanFileSize && (l.costly == nil || !l.costly()) {
+			smallState := u.Snapshot.FileSize < tanFileSize
+			if smallState && !l.rotationIsCostly() {
 				if err := l.rotate(r); err != nil {
 					return err
 				}
@@ -203,6 +224,8 @@ func (l *rotatingLog) SaveSnapshots(updates []pb.Update) error {
 	}
 	return nil
 }
+
+func (l *rotatingLog) rotationIsCostly() bool { return l.costly != nil && l.costly() }
 
 // RemoveEntriesTo compacts the log. tan never deletes the file with the last entry or the latest Raft state. So if the whole
 // log is compacted, both are first saved again, unchanged, in the new file.
@@ -239,7 +262,10 @@ func (l *rotatingLog) ImportSnapshot(s pb.Snapshot, replica uint64) error {
 	})
 }
 
-func (l *rotatingLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+func (l *rotatingLog) IterateEntries(
+	ents []pb.Entry,
+	size, shard, replica, low, high, maxSize uint64,
+) ([]pb.Entry, uint64, error) {
 	err := l.with(shard, replica, func(r *replicaLog) (err error) {
 		ents, size, err = r.db.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 		return err
@@ -272,7 +298,8 @@ func (l *rotatingLog) Close() (err error) {
 		if r.db != nil {
 			err = errors.Join(err, r.db.Close())
 		}
-		r.db, r.closed = nil, true
+		r.db = nil
+		r.closed = true
 		r.mu.Unlock()
 	}
 	return errors.Join(err, l.ILogDB.Close())
@@ -284,7 +311,8 @@ func (l *rotatingLog) Close() (err error) {
 // prepareStart saves a new replica's bootstrap record as Dragonboat would, and opens its log.
 func (l *rotatingLog) prepareStart(shard, replica uint64, join bool, members map[uint64]string) error {
 	_, err := l.GetBootstrapInfo(shard, replica)
-	if errors.Is(err, raftio.ErrNoBootstrapInfo) && (join || len(members) > 0) {
+	isNew := errors.Is(err, raftio.ErrNoBootstrapInfo)
+	if isNew && (join || len(members) > 0) {
 		err = l.SaveBootstrapInfo(shard, replica, pb.NewBootstrapInfo(join, pb.ConcurrentStateMachine, members))
 	}
 	if err == nil {

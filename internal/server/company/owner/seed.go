@@ -75,30 +75,35 @@ func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 		return message.Errorf(message.Internal, "this node has no replica of company %s to start a new generation from", id)
 	}
 	return h.disk.run(func() error {
-		image, err := r.machine.retire(r.unappliedEntries)
+		state, err := r.machine.retire(r.unappliedEntries)
 		if err != nil {
 			return err
 		}
-		defer releaseSnapshot(image)
+		defer releaseSnapshot(state)
 		defer h.meter.Hold()()
-		return h.saveSeed(id, h.seedPath(id, replica), image)
+		return h.saveSeed(id, h.seedPath(id, replica), state)
 	})
 }
 
+const seedBufferSize = 1 << 20
+
 // saveSeed writes a file atomically and durably.
-func (h *Host) saveSeed(id message.CompanyID, path string, image io.WriterTo) error {
+func (h *Host) saveSeed(id message.CompanyID, path string, state io.WriterTo) error {
 	f, err := h.disk.fs.Create(path + ".tmp")
 	if err != nil {
 		return fmt.Errorf("write the seed file: %w", err)
 	}
-	err = atomicfile.Replace(path, path+".tmp", f, atomicfile.Options{Rename: h.disk.fs.Rename, SyncDir: h.syncDir}, func(w io.Writer) error {
-		out := bufio.NewWriterSize(&catchup.Stream{W: w, Meter: h.meter, Stage: catchup.Saving, Company: id}, 1<<20)
-		if _, err := image.WriteTo(out); err != nil {
+
+	write := func(w io.Writer) error {
+		counted := &catchup.Stream{W: w, Meter: h.meter, Stage: catchup.Saving, Company: id}
+		out := bufio.NewWriterSize(counted, seedBufferSize)
+		if _, err := state.WriteTo(out); err != nil {
 			return err
 		}
 		return out.Flush()
-	})
-	if err != nil {
+	}
+	options := atomicfile.Options{Rename: h.disk.fs.Rename, SyncDir: h.syncDir}
+	if err := atomicfile.Replace(path, path+".tmp", f, options, write); err != nil {
 		return fmt.Errorf("write the seed file: %w", err)
 	}
 	return nil
@@ -113,31 +118,40 @@ func (h *Host) syncDir(dir string) error {
 }
 
 // loadSeed loads a replica's seed into state.
-func (h *Host) loadSeed(seat Assignment, state Machine) error {
-	path, advice := h.seedPath(seat.Company, seat.Replica), "restore the file from a backup, because no other node has it"
-	from := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
-	if seat.Seed != nil {
-		path, from, advice = "a snapshot", seat.Seed, "if the other owners fail too, stop the applications and restore another snapshot, such as the undo snapshot in `snap ls`"
+func (h *Host) loadSeed(assignment Assignment, state Machine) error {
+	path := h.seedPath(assignment.Company, assignment.Replica)
+	open := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
+	source := path
+	advice := "restore the file from a backup, because no other node has it"
+	restoring := assignment.Seed != nil
+	if restoring {
+		open = assignment.Seed
+		source = "a snapshot"
+		advice = "if the other owners fail too, stop the applications and restore another snapshot, " +
+			"such as the undo snapshot in `snap ls`"
 	}
+
 	return h.disk.run(func() error {
 		defer h.meter.Hold()()
 		var install func()
-		f, err := from()
+		f, err := open()
 		if err == nil {
-			install, err = state.Load(bufio.NewReaderSize(&catchup.Stream{R: f, Meter: h.meter, Stage: catchup.Loading, Company: seat.Company}, 1<<20))
+			counted := &catchup.Stream{R: f, Meter: h.meter, Stage: catchup.Loading, Company: assignment.Company}
+			install, err = state.Load(bufio.NewReaderSize(counted, seedBufferSize))
 			err = errors.Join(err, f.Close())
 		}
 		if err != nil {
-			return &message.Error{Code: message.Corrupt, Text: fmt.Sprintf(
-				"company %s must start from %s, which cannot be read: %v; %s", seat.Company, path, err, advice)}
+			text := fmt.Sprintf("company %s must start from %s, which cannot be read: %v; %s", assignment.Company, source, err, advice)
+			return &message.Error{Code: message.Corrupt, Text: text}
 		}
 		install()
-		if h, ok := state.(*Heap); ok {
-			h.Renew(FirstIndex(seat.Generation))
-			if seat.Seed != nil {
-				return h.SetReceiptTree(seat.Tree)
+
+		if heap, ok := state.(*Heap); ok {
+			heap.Renew(FirstIndex(assignment.Generation))
+			if restoring {
+				return heap.SetReceiptTree(assignment.Tree)
 			}
-			h.NoteLostReplies() // a restore does not need this, because it rolls back every company
+			heap.NoteLostReplies() // a restore does not need this, because it rolls back every company
 		}
 		return nil
 	})
@@ -161,19 +175,27 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 	if !ok {
 		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
 	}
+
 	applied := max(c.applied.Load(), c.snapshotted)
 	first, entries := tail(applied)
 	if first > applied+1 {
-		return nil, message.Errorf(message.Busy, "company %s is loading a Raft snapshot (its state is at entry %d, and its log starts at %d); try again", c.id, applied, first)
+		return nil, message.Errorf(message.Busy,
+			"company %s is loading a Raft snapshot (its state is at entry %d, and its log starts at %d); try again",
+			c.id, applied, first)
 	}
-	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool { return c.retired || e.Index <= applied || len(command(e)) == 0 })
+
+	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool {
+		return c.retired || e.Index <= applied || len(command(e)) == 0
+	})
 	batches := make([]*message.Batch, len(entries))
 	for i, e := range entries { // decode all first, so that a refusal leaves the state unchanged
 		var err error
-		if batches[i], err = readEntry(new(message.BatchReader), command(e)); err != nil {
+		batches[i], err = readEntry(new(message.BatchReader), command(e))
+		if err != nil {
 			return nil, c.cannotApply(entryName(e.Index), err)
 		}
 	}
+
 	for i, b := range batches {
 		c.state.ApplyTo(new(company.Applied), globalIndex(c.generation, entries[i].Index), b)
 	}
@@ -202,6 +224,7 @@ func (r *Replica) unappliedEntries(applied uint64) (first uint64, all []pb.Entry
 	if err != nil {
 		return 0, nil
 	}
+
 	first, last := log.GetRange()
 	for next := max(first, applied+1); next <= last; next = all[len(all)-1].Index + 1 {
 		some, err := log.Entries(next, last+1, tailReadBytes)
@@ -224,6 +247,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 		if first, _ := log.GetRange(); first > 1 && log.Snapshot().Index > 0 {
 			return nil
 		}
+
 		// Raft may refuse because nothing new was applied or another snapshot is in progress. The loop tries again.
 		r.snapshot(ctx, dragonboat.SnapshotOption{})
 		select {

@@ -28,6 +28,7 @@ func (r *Replica) Space() (message.Layout, error) {
 	if begin.Before(k.next) {
 		return k.last, nil
 	}
+
 	l, err := captureHeap(r, (*Heap).Layout)
 	if err != nil {
 		return message.Layout{}, err

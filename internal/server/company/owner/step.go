@@ -19,17 +19,22 @@ import (
 const (
 	stepWait    = 4 * time.Second // for a message to arrive, or for a replica to finish its work
 	stepPoll    = time.Millisecond
-	redialPause = 50 * time.Millisecond
-	wakePause   = 200 * time.Millisecond
-	steppedTail = 32 // the entries whose terms a step reports
+	redialPause = 50 * time.Millisecond  // between attempts to transmit a message
+	wakePause   = 200 * time.Millisecond // between the messages with which settle wakes a replica
+	steppedTail = 32                     // the entries whose terms a step reports
 )
 
-// Step executes a request of package stepping, and returns the replica's state once it has no work left (STEPPING2). A leader calls
-// lead in between, for the proposals that the node makes by itself.
-func (r *Replica) Step(ctx context.Context, q stepping.Request, lead func(context.Context)) (_ stepping.Replica, err error) {
+// Step executes a request of package stepping, and returns the replica's state once it has no work left (STEPPING2). If the replica
+// then leads, Step first calls lead, which makes the proposals that a node makes by itself.
+func (r *Replica) Step(
+	ctx context.Context,
+	q stepping.Request,
+	lead func(context.Context),
+) (_ stepping.Replica, err error) {
 	if !r.Held() {
 		return stepping.Replica{}, message.Errorf(message.InvalidArgument, "company %s is not held; run `raft hold %[1]s` first", r.ID)
 	}
+
 	var (
 		lost  string
 		found raftlog.Entry
@@ -53,20 +58,25 @@ func (r *Replica) Step(ctx context.Context, q stepping.Request, lead func(contex
 			return arrived
 		})
 	case stepping.Find:
-		pollStep(ctx, func() bool { found = r.find(uint32(q.Count)); return found.Index != 0 })
+		pollStep(ctx, func() bool {
+			found = r.find(uint32(q.Count))
+			return found.Index != 0
+		})
 	default:
 		err = message.Errorf(message.InvalidArgument, "unknown step %s", message.Quote(q.Do))
 	}
 	if err != nil {
 		return stepping.Replica{}, err
 	}
+
 	s := r.settle(ctx)
 	if s.Role == raftlog.Leader && q.Epoch != 0 {
 		lead(ctx)
 		s = r.settle(ctx)
 	}
 	x := r.report(s, q)
-	x.Lost, x.Found = lost, found
+	x.Lost = lost
+	x.Found = found
 	return x, nil
 }
 
@@ -82,14 +92,19 @@ func pollStep(ctx context.Context, condition func() bool) bool {
 	return true
 }
 
-func (r *Replica) allowBeats(on bool) { r.withHold(func(x *hold) { x.beats = on }) }
+// allowBeats sets hold.beats.
+func (r *Replica) allowBeats(on bool) {
+	r.withHold(func(x *hold) { x.beats = on })
+}
 
-// endTimer gives Raft the ticks that its timer lacks. They all have the same number, so that no request times out.
+// endTimer gives Raft the ticks that make its election or heartbeat timer expire. They all have the same number, so that no request
+// times out.
 func (r *Replica) endTimer(ctx context.Context) {
 	s := r.settle(ctx)
 	r.allowBeats(true)
 	r.host.pacer.update(func(time.Duration) []pb.Message {
-		return slices.Repeat([]pb.Message{{Type: pb.LocalTick, ShardID: r.shard(), From: r.Replica, To: r.Replica, Hint: r.paced.Ticks()}}, int(s.Ticks))
+		tick := r.tickMessage(r.paced.Ticks())
+		return slices.Repeat([]pb.Message{tick}, int(s.Ticks))
 	})
 }
 
@@ -97,14 +112,20 @@ func (r *Replica) endTimer(ctx context.Context) {
 // (OWNER11). The lease guard would withhold the vote otherwise.
 func (r *Replica) expect(ctx context.Context, kind trace.Kind) {
 	r.allowBeats(kind == trace.Heartbeat)
-	for kind == trace.Vote || kind == trace.PreVoteReply {
-		if left := r.host.guard.remaining(r.shard()); left == 0 || !wait.Sleep(ctx, left) {
+	mayVote := kind == trace.Vote || kind == trace.PreVoteReply
+	if !mayVote {
+		return
+	}
+
+	for {
+		left := r.host.guard.remaining(r.shard())
+		if left == 0 || !wait.Sleep(ctx, left) {
 			return
 		}
 	}
 }
 
-// dispose sends or drops a queued message. lost says why one that was to be sent cannot arrive.
+// dispose sends or drops a queued message. If it was to be sent but cannot arrive, lost says why.
 func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string, err error) {
 	var p *heldMessage
 	if x := r.hold.Load(); x != nil {
@@ -117,13 +138,15 @@ func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string,
 		r.discard(p)
 		return "", nil
 	}
-	var cut uint64
-	r.withHold(func(x *hold) { cut = x.cut })
+
+	var cutBefore uint64
+	r.withHold(func(x *hold) { cutBefore = x.cut })
 	sent := pollStep(ctx, func() bool { // the link to a node that has just restarted may still be down
 		return r.transmit(p) == nil || !wait.Sleep(ctx, redialPause)
 	})
+
 	r.withHold(func(x *hold) {
-		if x.cut > cut {
+		if x.cut > cutBefore {
 			lost = "an injected network fault has dropped the message"
 		} else if !sent {
 			lost = "the sender has no connection to it"
@@ -140,13 +163,19 @@ func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 			r.host.pacer.deliverLocal([]pb.Message{{Type: pb.NoOP, ShardID: r.shard(), From: r.Replica, To: r.Replica}})
 			woken = time.Now()
 		}
-		l, proposed := r.lead.Load(), r.hasProposedAll()
+
+		l := r.lead.Load()
+		proposed := r.hasProposedAll()
 		s, running = raftpeek.Read(r.host.nh, r.shard())
 		leads := s.Role == raftlog.Leader
 		if !running || s.Busy || l.mine != leads {
 			return false
 		}
-		return !leads || raftTerm(l.term) == s.Term && r.hasTermEntry(l) && proposed && r.hasProposedAll()
+		if !leads {
+			return true
+		}
+		// The proposal workers must be done both before and after Raft's state was read.
+		return raftTerm(l.term) == s.Term && r.hasTermEntry(l) && proposed && r.hasProposedAll()
 	})
 	return s
 }
@@ -156,7 +185,7 @@ func (r *Replica) hasProposedAll() bool {
 	r.machine.waitMu.Lock()
 	waiting := len(r.machine.waiting)
 	r.machine.waitMu.Unlock()
-	return r.writes.restsWith(waiting) && int(r.proposed.Load()) == waiting
+	return r.writes.isSettledWith(waiting) && int(r.proposed.Load()) == waiting
 }
 
 // hasTermEntry reports whether a leader has appended its TERM entry, which follows its no-op.
@@ -171,19 +200,29 @@ func (r *Replica) hasTermEntry(l *leadership) (has bool) {
 
 // find returns the last entry in the log's tail that has the request with the given trace.RequestID, or the zero Entry.
 func (r *Replica) find(request uint32) (found raftlog.Entry) {
+	isWanted := func(m *message.Message) bool { return trace.RequestID(m) == request }
 	r.readLog(func(log logReader) {
 		first, last := log.GetRange()
-		for i := last; i >= first && i > 0 && last-i < steppedTail && found.Index == 0; i-- {
+		oldest := max(first, tailStart(last))
+		for i := last; i >= oldest && found.Index == 0; i-- {
 			entries, _ := log.Entries(i, i+1, 1)
 			for _, e := range entries {
 				b, err := message.DecodeBatch(command(e))
-				if err == nil && slices.ContainsFunc(b.Messages, func(m *message.Message) bool { return trace.RequestID(m) == request }) {
-					found = raftlog.Entry{Index: globalIndex(r.Generation, i), Term: globalTerm(r.Generation, e.Term)}
+				if err == nil && slices.ContainsFunc(b.Messages, isWanted) {
+					found = r.globalEntry(i, e.Term)
 				}
 			}
 		}
 	})
 	return found
+}
+
+// tailStart returns the index of the first of the steppedTail entries that end at last. It is at least 1.
+func tailStart(last uint64) uint64 { return last - min(last, steppedTail) + 1 }
+
+// globalEntry identifies an entry by its global index and term.
+func (r *Replica) globalEntry(index, term uint64) raftlog.Entry {
+	return raftlog.Entry{Index: globalIndex(r.Generation, index), Term: globalTerm(r.Generation, term)}
 }
 
 // report returns the reply to a request, and numbers the new messages if the request asks for that.
@@ -195,15 +234,20 @@ func (r *Replica) report(s raftpeek.State, q stepping.Request) stepping.Replica 
 			x.Voters++
 		}
 	}
+
 	r.readLog(func(log logReader) {
 		_, last := log.GetRange()
 		x.Last = globalIndex(r.Generation, last)
-		for i := last - min(last, steppedTail) + 1; i <= last && q.Do != stepping.Look; i++ {
+		if q.Do == stepping.Look {
+			return
+		}
+		for i := tailStart(last); i <= last; i++ {
 			if term, err := log.Term(i); err == nil {
-				x.Entries = append(x.Entries, raftlog.Entry{Index: globalIndex(r.Generation, i), Term: globalTerm(r.Generation, term)})
+				x.Entries = append(x.Entries, r.globalEntry(i, term))
 			}
 		}
 	})
+
 	r.withHold(func(h *hold) {
 		h.nextID = max(h.nextID, q.Next, 1)
 		for _, p := range h.pending {
@@ -213,7 +257,10 @@ func (r *Replica) report(s raftpeek.State, q stepping.Request) stepping.Replica 
 			}
 			x.Pending = append(x.Pending, p.Message)
 		}
-		x.NextID, x.Arrived, x.Overflow, x.Withheld = h.nextID, h.arrived[q.About.From], h.overflow, h.withheld
+		x.NextID = h.nextID
+		x.Arrived = h.arrived[q.About.From]
+		x.Overflow = h.overflow
+		x.Withheld = h.withheld
 	})
 	return x
 }
@@ -228,12 +275,16 @@ func (r *Replica) SavedTerm() uint64 {
 // call has begun, a majority reports that it has not gone beyond this leader's term. It grants no lease.
 func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 	s, running := raftpeek.Read(r.host.nh, r.shard())
-	if !running || !l.mine || !l.begun.Load() || s.Role != raftlog.Leader || s.Term != raftTerm(l.term) {
+	begun := l.mine && l.begun.Load()
+	raftAgrees := running && s.Role == raftlog.Leader && s.Term == raftTerm(l.term)
+	if !begun || !raftAgrees {
 		return false
 	}
+
 	ctx, cancel := wait.Within(ctx, membershipTimeout)
 	defer cancel()
-	answers, voters := make(chan bool, len(s.Members)), 0
+	answers := make(chan bool, len(s.Members))
+	voters := 0
 	for replica, p := range s.Members {
 		if !p.Votes {
 			continue
@@ -244,10 +295,15 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 			answers <- known
 			continue
 		}
-		defer r.host.cfg.Ask(node, stepping.Request{Do: stepping.Term, Count: replica}.Message(r.ID), func(a *message.Message, err error) {
-			answers <- err == nil && a.Status == message.Done && a.Term >= globalTerm(r.Generation, 1) && a.Term <= l.term
-		})()
+		query := stepping.Request{Do: stepping.Term, Count: replica}.Message(r.ID)
+		forget := r.host.cfg.Ask(node, query, func(a *message.Message, err error) {
+			answered := err == nil && a.Status == message.Done
+			answers <- answered && a.Term >= globalTerm(r.Generation, 1) && a.Term <= l.term
+		})
+		defer forget()
 	}
+
+	// Wait for a majority.
 	for yes, left := 0, voters; 2*yes <= voters; left-- {
 		if left == 0 {
 			return false
@@ -261,7 +317,11 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 			return false
 		}
 	}
-	return pollStep(ctx, func() bool { now, _ := raftpeek.Read(r.host.nh, r.shard()); return now.Applied >= s.Commit })
+
+	return pollStep(ctx, func() bool {
+		now, _ := raftpeek.Read(r.host.nh, r.shard())
+		return now.Applied >= s.Commit
+	})
 }
 
 // describeState converts Raft's state in memory.
@@ -272,10 +332,26 @@ func (r *Replica) describeState(s raftpeek.State) raftlog.Replica {
 		}
 		return nil
 	}
-	x := raftlog.Replica{Node: r.host.cfg.Node, Role: cmp.Or(s.Role, raftlog.Unknown), Term: globalTerm(r.Generation, s.Term), Vote: node(s.Vote), Leader: node(s.Leader), Held: r.Held()}
+
+	x := raftlog.Replica{
+		Node:   r.host.cfg.Node,
+		Role:   cmp.Or(s.Role, raftlog.Unknown),
+		Term:   globalTerm(r.Generation, s.Term),
+		Vote:   node(s.Vote),
+		Leader: node(s.Leader),
+		Held:   r.Held(),
+	}
+
 	for replica, p := range s.Members {
-		if n := node(replica); s.Role == raftlog.Leader && replica != r.Replica && n != nil {
-			x.Followers = append(x.Followers, raftlog.Progress{Node: *n, Next: globalIndex(r.Generation, p.Next), Match: globalIndex(r.Generation, p.Match), Learner: !p.Votes})
+		n := node(replica)
+		isFollower := s.Role == raftlog.Leader && replica != r.Replica
+		if isFollower && n != nil {
+			x.Followers = append(x.Followers, raftlog.Progress{
+				Node:    *n,
+				Next:    globalIndex(r.Generation, p.Next),
+				Match:   globalIndex(r.Generation, p.Match),
+				Learner: !p.Votes,
+			})
 		}
 	}
 	slices.SortFunc(x.Followers, func(a, b raftlog.Progress) int { return cmp.Compare(a.Node, b.Node) })

@@ -48,6 +48,7 @@ func ReadStored(dir string, hasJournal bool) (all []*Stored) {
 	for _, f := range tanlog.List(filepath.Join(dir, raftDir)) {
 		s := &Stored{Cluster: fmt.Sprintf("%016x", f.Deployment), Replica: f.Replica, patches: patches}
 		s.Company, s.Generation = splitShard(f.Shard)
+
 		var snapshotDamage, logDamage error
 		for _, file := range f.Snapshots {
 			err := file.Check()
@@ -57,6 +58,7 @@ func ReadStored(dir string, hasJournal bool) (all []*Stored) {
 			}
 			snapshotDamage = cmp.Or(snapshotDamage, err)
 		}
+
 		s.logs, logDamage = f.Logs(patches)
 		s.Damage = cmp.Or(snapshotDamage, s.scan(), logDamage, journalDamage)
 		all = append(all, s)
@@ -64,11 +66,14 @@ func ReadStored(dir string, hasJournal bool) (all []*Stored) {
 	return all
 }
 
+// readJournal returns the writes in a directory's journal, up to any damage.
 func readJournal(dir string, required bool) (tanlog.Patches, error) {
-	path, patches := filepath.Join(dir, journalFile), tanlog.Patches{}
+	path := filepath.Join(dir, journalFile)
+	patches := tanlog.Patches{}
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) && !required {
 		return patches, nil
 	}
+
 	err := tanlog.ReadIntact(path, nil, isJournalRecord, func(record []byte) error {
 		pieces, err := logfile.Pieces(record)
 		for _, p := range pieces {
@@ -94,44 +99,70 @@ func (s *Stored) readLog(log int, each func(record int, u *pb.Update) error) err
 
 // scan finds the entries that follow the snapshot without a gap.
 func (s *Stored) scan() (damage error) {
-	base := s.snapshot.Index
-	s.Index = base
-	var reached uint64 // the end of the log, with or without gaps
-	var baseTerm uint64
+	s.Index = s.snapshot.Index
+	scan := logScan{Stored: s, base: s.snapshot.Index}
 	for log := range s.logs {
 		err := s.readLog(log, func(record int, u *pb.Update) error {
-			if reached = max(reached, u.Snapshot.Index); base > 0 && u.Snapshot.Index == base {
-				if s.Index == base || baseTerm != 0 && baseTerm != u.Snapshot.Term { // a leader's snapshot replaces a conflicting log
-					s.truncate(base)
-					s.Term, reached = u.Snapshot.Term, base
-				}
-				baseTerm = u.Snapshot.Term
-			}
-			if len(u.EntriesToSave) == 0 {
-				return nil
-			}
-			first, last := u.EntriesToSave[0], u.EntriesToSave[len(u.EntriesToSave)-1]
-			if reached = max(last.Index, base); first.Index > s.Index+1 {
-				return nil
-			}
-			s.truncate(max(first.Index-1, base))
-			if first.Index <= base && base <= last.Index {
-				baseTerm = u.EntriesToSave[base-first.Index].Term
-			}
-			if s.Term = baseTerm; last.Index > base {
-				s.spans = append(s.spans, span{log, record, s.Index + 1, last.Index})
-				s.Term, s.Index = last.Term, last.Index
-			}
+			scan.addSnapshot(&u.Snapshot)
+			scan.addEntries(log, record, u.EntriesToSave)
 			return nil
 		})
-		if damage = cmp.Or(damage, err); err != nil && s.Index > base {
+		damage = cmp.Or(damage, err)
+		if err != nil && s.Index > scan.base {
 			break // the lost records may have overwritten entries, so later files need not continue these
 		}
 	}
-	if damage == nil && reached > s.Index {
-		return fmt.Errorf("the log continues up to entry %d, but entry %d is missing", reached, s.Index+1)
+
+	if damage == nil && scan.reached > s.Index {
+		return fmt.Errorf("the log continues up to entry %d, but entry %d is missing", scan.reached, s.Index+1)
 	}
 	return damage
+}
+
+// logScan is the state of Stored.scan, which updates the spans, Term and Index for one record after another.
+type logScan struct {
+	*Stored
+	base     uint64 // the index of the snapshot
+	baseTerm uint64 // the term of that entry; 0 until a record shows it
+	reached  uint64 // the end of the log, with or without gaps
+}
+
+// addSnapshot processes the snapshot in a record, which is empty for most records.
+func (s *logScan) addSnapshot(snapshot *pb.Snapshot) {
+	s.reached = max(s.reached, snapshot.Index)
+	if s.base == 0 || snapshot.Index != s.base {
+		return
+	}
+
+	conflicts := s.baseTerm != 0 && s.baseTerm != snapshot.Term // a leader's snapshot replaces a conflicting log
+	if s.Index == s.base || conflicts {
+		s.truncate(s.base)
+		s.Term = snapshot.Term
+		s.reached = s.base
+	}
+	s.baseTerm = snapshot.Term
+}
+
+// addEntries processes the entries in a record. They overwrite all earlier entries from their first index on.
+func (s *logScan) addEntries(log, record int, entries []pb.Entry) {
+	if len(entries) == 0 {
+		return
+	}
+	first, last := entries[0], entries[len(entries)-1]
+	s.reached = max(last.Index, s.base)
+	if first.Index > s.Index+1 { // a gap
+		return
+	}
+
+	s.truncate(max(first.Index-1, s.base))
+	if first.Index <= s.base && s.base <= last.Index {
+		s.baseTerm = entries[s.base-first.Index].Term
+	}
+	s.Term = s.baseTerm
+	if last.Index > s.base {
+		s.spans = append(s.spans, span{log: log, record: record, first: s.Index + 1, last: last.Index})
+		s.Term, s.Index = last.Term, last.Index
+	}
 }
 
 // truncate removes the entries after index.
@@ -155,19 +186,11 @@ const sessionsSize = 16
 // may not be committed: see Replica.unappliedEntries.
 func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Applied)) error {
 	if s.HasSnapshot() {
-		err := s.snapshot.Read(func(r io.Reader) error {
-			in := bufio.NewReaderSize(r, 1<<20)
-			_, _ = in.Discard(sessionsSize) // Load fails if the file is too short
-			install, err := state.Load(in)
-			if err == nil {
-				install()
-			}
-			return err
-		})
-		if err != nil {
+		if err := s.loadSnapshot(state); err != nil {
 			return fmt.Errorf("load %s: %w", s.snapshot.Path, err)
 		}
 	}
+
 	var batches message.BatchReader
 	var out company.Applied
 	done := errors.New("the file has no more entries to apply")
@@ -181,9 +204,12 @@ func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Appli
 				if e.Index < spans[0].first || e.Index > spans[0].last || len(command(e)) == 0 {
 					continue
 				}
+
 				b, err := readEntry(&batches, command(e))
 				if err != nil {
-					return message.Errorf(message.Unsupported, "cannot apply %s in %s: %v; use the version of dmalloc that the cluster ran", entryName(e.Index), s.logs[log], err)
+					return message.Errorf(message.Unsupported,
+						"cannot apply %s in %s: %v; use the version of dmalloc that the cluster ran",
+						entryName(e.Index), s.logs[log], err)
 				}
 				state.ApplyTo(&out, globalIndex(s.Generation, e.Index), b)
 				for _, cut := range out.Cuts {
@@ -191,7 +217,9 @@ func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Appli
 				}
 				applied(b, &out)
 			}
-			if spans = spans[1:]; len(spans) == 0 || spans[0].log != log {
+
+			spans = spans[1:]
+			if len(spans) == 0 || spans[0].log != log {
 				return done
 			}
 			return nil
@@ -201,4 +229,16 @@ func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Appli
 		}
 	}
 	return nil
+}
+
+func (s *Stored) loadSnapshot(state Machine) error {
+	return s.snapshot.Read(func(r io.Reader) error {
+		in := bufio.NewReaderSize(r, 1<<20)
+		_, _ = in.Discard(sessionsSize) // Load fails if the file is too short
+		install, err := state.Load(in)
+		if err == nil {
+			install()
+		}
+		return err
+	})
 }

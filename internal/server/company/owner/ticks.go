@@ -20,7 +20,9 @@ const dragonboatTick = 24 * time.Hour
 
 // timeout returns the timeout to pass to Dragonboat so that a request times out after d, or later if the ticks are stretched.
 func (p *pacer) timeout(d time.Duration) time.Duration {
-	return min(d/p.times.Tick+1, math.MaxInt64/p.ownTick/2) * p.ownTick
+	ticks := d/p.times.Tick + 1
+	maxTicks := math.MaxInt64 / p.ownTick / 2 // so that the result does not overflow
+	return min(ticks, maxTicks) * p.ownTick
 }
 
 // scaleDeadline returns a context that ends with ctx, but whose Deadline is scaled for Dragonboat as in timeout.
@@ -50,11 +52,11 @@ const maxBackoffDoublings = 5
 // snapshotSent schedules the result of sending a snapshot for delivery to Raft, which sends that follower nothing until then. The
 // delay is at least one election timeout, so that the follower can load the snapshot, or the cause of a failure can go away.
 func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
-	id, _ := splitShard(info.ShardID)
-	r := p.h.Replica(id)
-	if r == nil || r.shard() != info.ShardID {
+	r := p.h.replicaOfShard(info.ShardID)
+	if r == nil {
 		return
 	}
+
 	p.update(func(now time.Duration) []pb.Message {
 		pause := p.h.ElectionTimeout()
 		if failed {
@@ -63,7 +65,15 @@ func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 		} else {
 			delete(r.paced.snapshotFailures, info.ReplicaID)
 		}
-		p.statuses = append(p.statuses, snapshotStatus{now + pause, pb.Message{Type: pb.SnapshotStatus, ShardID: info.ShardID, To: r.Replica, From: info.ReplicaID, Reject: failed}})
+
+		status := pb.Message{
+			Type:    pb.SnapshotStatus,
+			ShardID: info.ShardID,
+			To:      r.Replica,
+			From:    info.ReplicaID,
+			Reject:  failed,
+		}
+		p.statuses = append(p.statuses, snapshotStatus{due: now + pause, m: status})
 		return p.activate(r, now, nil)
 	})
 }
@@ -92,6 +102,7 @@ func (e systemListener) SnapshotRecovered(info raftio.SnapshotInfo) {
 func (e systemListener) SendSnapshotCompleted(info raftio.SnapshotInfo) {
 	e.h.pacer.snapshotSent(info, false)
 }
+
 func (e systemListener) SendSnapshotAborted(info raftio.SnapshotInfo) {
 	e.h.pacer.snapshotSent(info, true)
 }

@@ -33,7 +33,8 @@ func (v *voteTracer) trace(batch []pb.Message) {
 
 // vote returns the vote in a message. ok is false if there is none, or if its nodes are not known yet.
 func (v *voteTracer) vote(m *pb.Message) (_ message.Vote, ok bool) {
-	candidate, voter, yes := m.From, m.From, true
+	voter := m.From
+	candidate, yes := m.From, true // a request is the candidate's vote for itself
 	switch m.Type {
 	case pb.RequestVote, pb.RequestPreVote:
 	case pb.RequestVoteResp, pb.RequestPreVoteResp:
@@ -41,11 +42,19 @@ func (v *voteTracer) vote(m *pb.Message) (_ message.Vote, ok bool) {
 	default:
 		return message.Vote{}, false
 	}
+
 	id, generation := splitShard(m.ShardID)
 	candidateNode, candidateKnown := v.node(id, candidate)
 	voterNode, voterKnown := v.node(id, voter)
-	return message.Vote{Company: id, Term: globalTerm(generation, m.Term), For: candidateNode, By: voterNode, Yes: yes,
-		Trial: m.Type == pb.RequestPreVote || m.Type == pb.RequestPreVoteResp}, candidateKnown && voterKnown
+	vote := message.Vote{
+		Company: id,
+		Term:    globalTerm(generation, m.Term),
+		For:     candidateNode,
+		By:      voterNode,
+		Yes:     yes,
+		Trial:   m.Type == pb.RequestPreVote || m.Type == pb.RequestPreVoteResp,
+	}
+	return vote, candidateKnown && voterKnown
 }
 
 // record keeps what Inspect and the election history need of the messages that this node sends or receives.
@@ -60,6 +69,7 @@ func (h *Host) record(batch []pb.Message, sent bool) {
 		if r == nil {
 			continue
 		}
+
 		if vote, ok := h.votes.vote(m); ok && h.cfg.OnBallot != nil {
 			h.cfg.OnBallot(r.observed.Ballot(vote, m, sent, r.handingOver.Load()))
 		} else if !sent {
