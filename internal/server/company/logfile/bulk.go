@@ -31,7 +31,9 @@ func (f *filesystem) wrapBulk(path string, file vfs.File, err error) (vfs.File, 
 func (b *bulkFile) Write(p []byte) (int, error) {
 	n, err := b.File.Write(p)
 	before := b.size
-	if b.size += int64(n); err == nil && b.size/bulkStep > before/bulkStep {
+	b.size += int64(n)
+	passedStep := b.size/bulkStep > before/bulkStep
+	if err == nil && passedStep {
 		err = b.Sync()
 	}
 	return n, err

@@ -44,13 +44,15 @@ func (d diskFile) SetDirect(on bool) error {
 }
 
 func (d diskFile) WriteDirect(p, more []byte, at int64, sync bool) error {
-	t, n := powerfs.TrackerOf(d.systemFile), len(p)+len(more)
+	t := powerfs.TrackerOf(d.systemFile)
+	n := len(p) + len(more)
 	if sync {
 		return t.WriteSync(at, n, func() error { return d.pwritev(p, more, at, true) })
 	}
 	return t.WriteAt(at, n, func() error { return d.pwritev(p, more, at, false) })
 }
 
+// pwritev repeats a direct write until all of p and more is written.
 func (d diskFile) pwritev(p, more []byte, at int64, sync bool) error {
 	for len(p)+len(more) > 0 {
 		parts := [][]byte{p, more}
@@ -68,6 +70,7 @@ func (d diskFile) pwritev(p, more []byte, at int64, sync bool) error {
 		if err != nil {
 			return &os.PathError{Op: "write", Path: d.Name(), Err: err}
 		}
+
 		at += int64(n)
 		p, more = remainingAfter(p, more, n)
 	}
@@ -96,7 +99,8 @@ func (d diskFile) fdatasync() error {
 // aligned allocates n bytes at an address that is a multiple of sector.
 func aligned(n int) []byte {
 	b := make([]byte, n+sector)
-	skip := int(-uintptr(unsafe.Pointer(&b[0])) & (sector - 1))
+	address := uintptr(unsafe.Pointer(&b[0]))
+	skip := int(-address & (sector - 1)) // the distance to the next multiple of sector
 	return b[skip : skip+n : skip+n]
 }
 

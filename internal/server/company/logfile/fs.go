@@ -32,7 +32,8 @@ func Wrap(inner vfs.FS, o Options) vfs.FS {
 	if o.Bulk == nil {
 		o.Bulk = func(string) bool { return false }
 	}
-	return &filesystem{FS: inner, o: o, filler: sync.OnceValue(func() []byte { return newFiller(o.FillPattern) })}
+	filler := sync.OnceValue(func() []byte { return newFiller(o.FillPattern) })
+	return &filesystem{FS: inner, o: o, filler: filler}
 }
 
 type filesystem struct {
@@ -51,12 +52,13 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	if plantedUnsynced && f.o.Log(path) {
 		return unsynced(inner), nil
 	}
-	real, ok := inner.(systemFile)
-	if !ok || !f.o.Log(path) {
+	file, isSystemFile := inner.(systemFile)
+	if !isSystemFile || !f.o.Log(path) {
 		inner, _ = f.wrapBulk(path, inner, nil)
 		return f.wrapSibling(path, inner, nil)
 	}
-	l := newLogFile(diskFile{real}, f.filler())
+
+	l := newLogFile(diskFile{file}, f.filler())
 	remove := func() {}
 	if j := f.o.Journal; j != nil {
 		name, err := filepath.Rel(filepath.Dir(j.path), path)
@@ -65,7 +67,10 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 		}
 		remove = j.add(l, name)
 	}
-	l.onClose = func() { f.logs.CompareAndDelete(path, l); remove() }
+	l.onClose = func() {
+		f.logs.CompareAndDelete(path, l)
+		remove()
+	}
 	f.logs.Store(path, l)
 	return l, nil
 }

@@ -28,8 +28,8 @@ import (
 type Journal struct {
 	path    string
 	frame   Framer
-	filler  []byte
-	open    func(systemFile) logDisk
+	filler  []byte                   // as in logFile
+	open    func(systemFile) logDisk // replaced in tests
 	maxSize int64
 
 	writes, shared, own atomic.Uint64 // as in Commits
@@ -40,9 +40,9 @@ type Journal struct {
 	mu         sync.Mutex // guards what follows
 	file       *logFile
 	dependents map[*logFile]bool // logs that have data in the journal
-	record     []byte
-	framed     []byte
-	failed     error
+	record     []byte            // the current record; its buffer is reused
+	framed     []byte            // the current record as it is written; likewise
+	failed     error             // the first failure (LOGFILE3)
 
 	recorded int64 // the length of file that recordLength last wrote
 }
@@ -66,8 +66,15 @@ const (
 // NewJournal replaces the journal at path, which must have been replayed, with an empty one. Its logs must be under the journal's
 // directory. pattern is the same as Options.FillPattern. A size above maxBytes triggers a checkpoint; 0 means 8 MiB.
 func NewJournal(path string, frame Framer, pattern []byte, maxBytes int) (*Journal, error) {
-	j := &Journal{path: path, frame: frame, filler: newFiller(pattern), open: func(f systemFile) logDisk { return diskFile{f} },
-		maxSize: cmp.Or(int64(maxBytes), maxJournalSize), logs: map[string][]*logFile{}, dependents: map[*logFile]bool{}}
+	j := &Journal{
+		path:       path,
+		frame:      frame,
+		filler:     newFiller(pattern),
+		open:       func(f systemFile) logDisk { return diskFile{f} },
+		maxSize:    cmp.Or(int64(maxBytes), maxJournalSize),
+		logs:       map[string][]*logFile{},
+		dependents: map[*logFile]bool{},
+	}
 	return j, j.reset()
 }
 
@@ -81,9 +88,12 @@ func (j *Journal) reset() error {
 	if err := atomicfile.Replace(j.path, f.Name(), f, o, func(io.Writer) error { return nil }); err != nil {
 		return err
 	}
+
 	old := j.file
 	j.file = newLogFile(j.open(f), j.filler)
-	j.file.unsynced, j.file.alwaysPreallocate, j.recorded = false, true, 0
+	j.file.unsynced = false
+	j.file.alwaysPreallocate = true
+	j.recorded = 0
 	if old != nil {
 		return old.Close()
 	}
@@ -92,15 +102,18 @@ func (j *Journal) reset() error {
 
 // add registers a log with the journal, and returns a function that unregisters it.
 func (j *Journal) add(f *logFile, name string) (remove func()) {
-	f.journal, f.name = j, name
+	f.journal = j
+	f.name = name
 	dir := filepath.Base(filepath.Dir(name))
+
 	j.logsMu.Lock()
 	defer j.logsMu.Unlock()
 	j.logs[dir] = append(j.logs[dir], f)
 	return func() {
 		j.logsMu.Lock()
 		defer j.logsMu.Unlock()
-		if j.logs[dir] = slices.DeleteFunc(j.logs[dir], func(g *logFile) bool { return g == f }); len(j.logs[dir]) == 0 {
+		j.logs[dir] = slices.DeleteFunc(j.logs[dir], func(g *logFile) bool { return g == f })
+		if len(j.logs[dir]) == 0 {
 			delete(j.logs, dir)
 		}
 	}
@@ -123,18 +136,21 @@ func (j *Journal) logsIn(dirs []string) (logs []*logFile) {
 // Commit completes the pending Syncs of the logs in the directories with the given base names, or of all logs. Commits of
 // disjoint logs block each other only while both write to the journal.
 func (j *Journal) Commit(dirs ...string) error {
-	own := slices.DeleteFunc(j.logsIn(dirs), func(f *logFile) bool { return !f.needsCommit() })
-	if len(own) < 2 {
-		j.own.Add(uint64(len(own)))
-		return syncAll(own)
+	pending := slices.DeleteFunc(j.logsIn(dirs), func(f *logFile) bool { return !f.needsCommit() })
+	if len(pending) < 2 { // there is no sync to share
+		j.own.Add(uint64(len(pending)))
+		return syncAll(pending)
 	}
+
 	j.mu.Lock()
-	shared, own := j.buildRecord(own)
+	shared, own := j.buildRecord(pending)
 	j.own.Add(uint64(len(own)))
 	if len(shared) == 0 {
 		j.mu.Unlock()
 		return syncAll(own)
 	}
+
+	// The other logs sync themselves while the journal is written.
 	var others sync.WaitGroup
 	var ownErr error
 	if len(own) > 0 {
@@ -186,12 +202,15 @@ func (j *Journal) write(shared []journaledLog) error {
 	if err := j.recordLength(); err != nil {
 		return err
 	}
+
 	for _, s := range shared {
 		j.dependents[s.logFile] = true
 		s.mu.Lock()
-		s.journaled, s.syncRequested = s.end, s.syncRequested && s.requestedEnd > s.end
+		s.journaled = s.end
+		s.syncRequested = s.syncRequested && s.requestedEnd > s.end // a Sync may have followed the record
 		s.mu.Unlock()
 	}
+
 	if j.file.end() > j.maxSize {
 		return j.checkpoint()
 	}
@@ -211,10 +230,14 @@ func (j *Journal) addPiece(f *logFile) (end int64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	from := max(f.journaled, f.written)
-	if f.plain || f.unsynced || f.failed != nil || len(f.buffer) > maxBuffered || f.end()-from > maxPiece {
+	mustSyncItself := f.plain || f.unsynced || f.failed != nil
+	tooLarge := len(f.buffer) > maxBuffered || f.end()-from > maxPiece
+	if mustSyncItself || tooLarge {
 		return 0, false
 	}
-	j.record = Piece{f.name, from, f.buffer[from-f.base:]}.append(j.record)
+
+	piece := Piece{Name: f.name, At: from, Bytes: f.buffer[from-f.base:]}
+	j.record = piece.append(j.record)
 	return f.end(), true
 }
 
@@ -248,7 +271,7 @@ func (j *Journal) checkpoint() error {
 
 // Commits returns the statistics so far.
 func (j *Journal) Commits() Commits {
-	return Commits{j.writes.Load(), j.shared.Load(), j.own.Load()}
+	return Commits{Writes: j.writes.Load(), Shared: j.shared.Load(), Own: j.own.Load()}
 }
 
 // Close leaves an empty journal. After a failure it keeps the journal's contents, which the next start may need.
@@ -259,6 +282,7 @@ func (j *Journal) Close() error {
 	if err == nil && len(j.dependents) > 0 {
 		err = j.checkpoint()
 	}
+
 	j.failed = os.ErrClosed
 	if err != nil {
 		return errors.Join(err, j.file.disk.Close()) // keeps the preallocated space, which the recorded length includes
@@ -278,7 +302,9 @@ type Piece struct {
 }
 
 func (p Piece) append(b []byte) []byte {
-	b = append(binary.AppendUvarint(b, uint64(len(p.Name))), p.Name...)
+	b = binary.AppendUvarint(b, uint64(len(p.Name)))
+	b = append(b, p.Name...)
 	b = binary.AppendUvarint(b, uint64(p.At))
-	return append(binary.AppendUvarint(b, uint64(len(p.Bytes))), p.Bytes...)
+	b = binary.AppendUvarint(b, uint64(len(p.Bytes)))
+	return append(b, p.Bytes...)
 }

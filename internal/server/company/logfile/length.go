@@ -41,7 +41,7 @@ func lengthRecord(length int64) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 }
 
-// parseLength reads a length record. An empty or zeroed one is what a crash leaves of its first write, and means 0.
+// parseLength reads a length record. A crash during its first write can leave it empty or zeroed, which means 0.
 func parseLength(b []byte) (length int64, ok bool) {
 	if len(b) == 0 || string(b) == string(make([]byte, lengthRecordSize)) {
 		return 0, true
@@ -59,14 +59,17 @@ func (j *Journal) recordLength() error {
 	if length == j.recorded {
 		return nil
 	}
+
 	f, err := powerfs.OpenFile(j.path+nextSuffix, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteAt(lengthRecord(length), 0); err == nil { // within one sector, so it cannot be torn
+	_, err = f.WriteAt(lengthRecord(length), 0) // within one sector, so it cannot be torn
+	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err == nil && j.recorded == 0 {
+	err = errors.Join(err, f.Close())
+	if err == nil && j.recorded == 0 { // the file is new
 		err = powerfs.Sync(filepath.Dir(j.path))
 	}
 	if err == nil {
@@ -84,6 +87,7 @@ func CheckLength(path string) error {
 	if err != nil {
 		return err
 	}
+
 	want, ok := parseLength(record)
 	if !ok {
 		return &LengthError{path + nextSuffix, 0, "the recorded length of the journal is damaged"}

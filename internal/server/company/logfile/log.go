@@ -42,8 +42,8 @@ const (
 )
 
 var (
-	mediumBuffers = sync.Pool{New: func() any { b := aligned(mediumBuffer); return &b }}
-	largeBuffers  = sync.Pool{New: func() any { b := aligned(largeBuffer); return &b }}
+	mediumBuffers = sync.Pool{New: func() any { return new(aligned(mediumBuffer)) }}
+	largeBuffers  = sync.Pool{New: func() any { return new(aligned(largeBuffer)) }}
 )
 
 // logFile is an open log. One goroutine appends, while others may sync or read it.
@@ -59,9 +59,9 @@ type logFile struct {
 	alwaysPreallocate bool
 
 	mu            sync.Mutex
-	base          int64  // file offset of buffer: written, rounded down to a sector
-	buffer        []byte // the log's data from base on; aligned, with a capacity of whole sectors
-	own           []byte
+	base          int64   // file offset of buffer: written, rounded down to a sector
+	buffer        []byte  // the log's data from base on; aligned, with a capacity of whole sectors
+	own           []byte  // the log's small buffer
 	pooled        *[]byte // backs buffer, unless own does
 	written       int64   // end of the data that is in the file; the log ends at base+len(buffer)
 	preallocated  int64   // length of the file including preallocated space; 0 if there is none
@@ -78,11 +78,18 @@ type logFile struct {
 
 func newLogFile(disk logDisk, filler []byte) *logFile {
 	own := aligned(smallBuffer)
-	return &logFile{disk: disk, filler: filler, own: own, buffer: own[:0], onClose: func() {},
+	return &logFile{
+		disk:     disk,
+		filler:   filler,
+		own:      own,
+		buffer:   own[:0],
+		onClose:  func() {},
 		unsynced: true, // the file's creation is not durable yet
-		cached:   disk.SetDirect(true) != nil}
+		cached:   disk.SetDirect(true) != nil,
+	}
 }
 
+// end returns the length of the log, including the buffered data.
 func (f *logFile) end() int64 { return f.base + int64(len(f.buffer)) }
 
 // Write appends p to the buffer. The data reaches the file at the next sync, or when the largest buffer is full.
@@ -95,11 +102,10 @@ func (f *logFile) Write(p []byte) (int, error) {
 	if f.failed != nil {
 		return 0, f.failed
 	}
+
 	for n := 0; n < len(p); {
-		if free := cap(f.buffer) - len(f.buffer); free < len(p)-n && !f.growBuffer(len(f.buffer)+len(p)-n) && free == 0 {
-			if err := f.flush(false); err != nil {
-				return n, err
-			}
+		if err := f.makeSpace(len(p) - n); err != nil {
+			return n, err
 		}
 		m := min(len(p)-n, cap(f.buffer)-len(f.buffer))
 		f.buffer = append(f.buffer, p[n:n+m]...)
@@ -108,15 +114,30 @@ func (f *logFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// makeSpace makes space in the buffer for n more bytes if it can, and for at least one. It flushes only when the buffer is full and
+// cannot grow. f.mu is held.
+func (f *logFile) makeSpace(n int) error {
+	free := cap(f.buffer) - len(f.buffer)
+	if free >= n {
+		return nil
+	}
+	grew := f.growBuffer(len(f.buffer) + n)
+	if grew || free > 0 {
+		return nil
+	}
+	return f.flush(false)
+}
+
 // growBuffer switches to a larger pooled buffer, of at least n bytes if possible. It reports whether the buffer grew.
 func (f *logFile) growBuffer(n int) bool {
-	from, pool := cap(f.buffer), &largeBuffers
+	pool, size := &largeBuffers, largeBuffer
 	if n <= mediumBuffer {
-		pool = &mediumBuffers
+		pool, size = &mediumBuffers, mediumBuffer
 	}
-	if from == largeBuffer || from == mediumBuffer && pool == &mediumBuffers {
+	if cap(f.buffer) >= size {
 		return false
 	}
+
 	pooled := pool.Get().(*[]byte)
 	f.buffer = append((*pooled)[:0], f.buffer...)
 	f.releaseBuffer()
@@ -158,11 +179,14 @@ func (f *logFile) flush(sync bool) error {
 		}
 		f.keepTail()
 	}
+
 	if sync && f.unsynced {
 		f.failed = f.disk.Datasync()
 		f.unsynced = f.failed != nil
 	}
-	f.syncRequested = f.syncRequested && (!sync || f.failed != nil)
+	if sync && f.failed == nil {
+		f.syncRequested = false
+	}
 	return f.failed
 }
 
@@ -170,37 +194,47 @@ func (f *logFile) flush(sync bool) error {
 func (f *logFile) flushDirect(sync bool) error {
 	n := len(f.buffer)
 	whole := f.buffer[:(n+sector-1)/sector*sector]
-	copy(whole[n:], f.filler[n%sector:])
+	copy(whole[n:], f.filler[n%sector:]) // pad the last sector
 	to := f.base + int64(len(whole))
+
 	if to > max(f.reserved, reserveFrom) {
 		f.reserved = to + min(to/reserveDivisor, maxReserve)
 		f.disk.Reserve(f.base, f.reserved-f.base)
 	}
-	var more []byte
-	if to > f.preallocated && (len(whole) <= maxPreallocatingWrite || f.alwaysPreallocate) {
-		more = f.filler[:min(max(to, minPrealloc), maxPrealloc)]
+
+	var more []byte // the space to preallocate
+	mayPreallocate := len(whole) <= maxPreallocatingWrite || f.alwaysPreallocate
+	if to > f.preallocated && mayPreallocate {
+		more = f.filler[:preallocSize(to)]
 	}
 	err := f.disk.WriteDirect(whole, more, f.base, sync)
-	if len(more) > 0 && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) { // the data alone may still fit
+	diskFull := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	if diskFull && len(more) > 0 { // the data alone may still fit
 		more = nil
 		err = f.disk.WriteDirect(whole, nil, f.base, sync)
 	}
+
 	switch {
 	case errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported): // unsupported alignment or system
 		return f.switchToCached()
 	case err != nil:
 		return err
 	}
+
 	f.preallocated = max(f.preallocated, to+int64(len(more)))
 	f.unsynced = f.unsynced || !sync
 	return nil
 }
 
+// preallocSize returns how many bytes a log of the given length preallocates.
+func preallocSize(length int64) int64 { return min(max(length, minPrealloc), maxPrealloc) }
+
 // preallocateCached writes the fill pattern after the log's end, through the page cache. It ignores errors such as a full disk,
 // because the append itself has succeeded.
 func (f *logFile) preallocateCached() {
 	end := f.end()
-	n, _ := f.disk.WriteAt(f.filler[end%sector:min(max(end/sector*sector, minPrealloc), maxPrealloc)], end)
+	fill := f.filler[end%sector : preallocSize(end/sector*sector)]
+	n, _ := f.disk.WriteAt(fill, end)
 	f.preallocated = end + int64(n)
 }
 
@@ -213,7 +247,8 @@ func (f *logFile) length() int64 {
 
 // switchToCached turns direct I/O off for good, and truncates the preallocated space.
 func (f *logFile) switchToCached() error {
-	f.cached, f.unsynced = true, true
+	f.cached = true
+	f.unsynced = true
 	err := f.disk.SetDirect(false)
 	if err == nil && f.preallocated > 0 {
 		err = f.disk.Truncate(f.written)
@@ -240,7 +275,8 @@ func (f *logFile) Sync() error {
 		return f.disk.Sync()
 	}
 	if f.journal != nil && f.failed == nil {
-		f.syncRequested, f.requestedEnd = true, f.end()
+		f.syncRequested = true
+		f.requestedEnd = f.end()
 		return nil
 	}
 	return f.flush(true)
@@ -268,11 +304,13 @@ func (f *logFile) makePlain() error {
 	if err := f.flush(true); err != nil {
 		return err
 	}
+
 	err := f.switchToCached()
 	if err == nil {
 		_, err = f.disk.Seek(f.written, io.SeekStart)
 	}
-	f.failed, f.plain = err, err == nil
+	f.failed = err
+	f.plain = err == nil
 	return err
 }
 
@@ -283,7 +321,8 @@ func (f *logFile) Close() error {
 	defer f.mu.Unlock()
 	var err error
 	if !f.plain {
-		if err = f.flush(f.journal != nil); err == nil && max(f.preallocated, f.reserved) > f.written { // the journal cannot sync a closed log
+		err = f.flush(f.journal != nil) // the journal cannot sync a closed log
+		if err == nil && max(f.preallocated, f.reserved) > f.written {
 			err = f.disk.Truncate(f.written)
 		}
 		f.releaseBuffer() // still held after a failure
@@ -353,6 +392,7 @@ func (f *logFile) Seek(offset int64, whence int) (int64, error) {
 	return f.disk.Seek(offset, whence)
 }
 
+// tell returns the log's end. isLog is false if it has become an ordinary file.
 func (f *logFile) tell() (end int64, isLog bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

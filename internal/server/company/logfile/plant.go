@@ -8,7 +8,7 @@ import (
 	"github.com/lni/vfs"
 )
 
-// plantedUnsynced is a planted bug: a log is written, but no longer synced. Only a power failure shows it.
+// plantedUnsynced is an injected bug: a log is written, but no longer synced. Only a power failure shows it.
 var plantedUnsynced bool
 
 // Plant gives every log of this process the named bug, and reports whether the name is known. It is called before anything runs.

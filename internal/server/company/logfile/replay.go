@@ -23,6 +23,7 @@ type Replay struct {
 	files map[string]*replayed // a nil value means that the log has been deleted
 }
 
+// replayed is a log that a Replay has opened.
 type replayed struct {
 	*powerfs.File
 	size int64
@@ -61,6 +62,7 @@ func (r *Replay) file(name string) (*replayed, error) {
 	if !filepath.IsLocal(name) || !r.Log(path) {
 		return nil, fmt.Errorf("%w: %q is not a log file", ErrMismatch, name)
 	}
+
 	if r.files == nil {
 		r.files = map[string]*replayed{}
 	}
@@ -72,6 +74,7 @@ func (r *Replay) file(name string) (*replayed, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	info, err := f.Stat()
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -99,28 +102,48 @@ func Pieces(record []byte) ([]Piece, error) {
 	return pieces, nil
 }
 
-func parsePieces(b []byte) (all []Piece, ok bool) {
-	ok = true
-	number := func(limit uint64) uint64 {
-		x, n := binary.Uvarint(b)
-		if n <= 0 || x > limit {
-			ok, b = false, nil
-			return 0
-		}
-		b = b[n:]
-		return x
+func parsePieces(record []byte) (all []Piece, ok bool) {
+	d := pieceDecoder{rest: record}
+	for len(d.rest) > 0 {
+		var p Piece
+		p.Name = string(d.bytes())
+		p.At = int64(d.number(math.MaxInt64 / 2))
+		p.Bytes = d.bytes()
+		all = append(all, p)
 	}
-	bytes := func() (some []byte) {
-		if n := number(math.MaxInt32); n <= uint64(len(b)) {
-			some, b = b[:n], b[n:]
-		} else {
-			ok, b = false, nil
-		}
-		return some
+	return all, !d.malformed
+}
+
+// pieceDecoder reads the fields of a journal record. After a malformed field, it discards the rest and returns zero values.
+type pieceDecoder struct {
+	rest      []byte
+	malformed bool
+}
+
+func (d *pieceDecoder) fail() {
+	d.rest = nil
+	d.malformed = true
+}
+
+// number reads a varint that must not exceed limit.
+func (d *pieceDecoder) number(limit uint64) uint64 {
+	x, n := binary.Uvarint(d.rest)
+	if n <= 0 || x > limit {
+		d.fail()
+		return 0
 	}
-	for len(b) > 0 {
-		name, at := string(bytes()), int64(number(math.MaxInt64/2))
-		all = append(all, Piece{name, at, bytes()})
+	d.rest = d.rest[n:]
+	return x
+}
+
+// bytes reads a length, and then that many bytes.
+func (d *pieceDecoder) bytes() []byte {
+	n := d.number(math.MaxInt32)
+	if n > uint64(len(d.rest)) {
+		d.fail()
+		return nil
 	}
-	return all, ok
+	field := d.rest[:n]
+	d.rest = d.rest[n:]
+	return field
 }
