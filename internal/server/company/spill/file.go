@@ -20,13 +20,13 @@ const (
 	pageSize   = message.PageSize
 	blockPages = 512
 	blockSize  = blockPages * pageSize
-	words      = blockPages / 64
+	words      = blockPages / 64 // in a block's bitmap of free pages
 
 	maxMapping = 1 << 42 // the largest size of the file, if that much address space is available
 	minMapping = 1 << 30 // a smaller address range is useless
 
 	growBlocks     = 16 // blocks added to the file at a time
-	spare          = 32 // entirely free blocks that stay preallocated
+	maxSpare       = 32 // entirely free blocks that stay preallocated
 	minFreeToReuse = 64 // free pages that a block needs before it is allocated from again
 )
 
@@ -46,37 +46,41 @@ type Config struct {
 type File struct {
 	cfg    Config
 	file   *os.File
-	memory []byte // the mapping, which extends far past the end of the file
-	base   uintptr
+	memory []byte  // the mapping, which extends far past the end of the file
+	base   uintptr // the address of memory
 
 	copyOnWrite bool // copy-on-write could not be turned off
 
 	mu        sync.Mutex // guards what follows
 	blocks    []block    // all blocks of the file
 	listed    []int      // a stack of blocks that may have free pages
-	holes     []int
-	empty     int // preallocated blocks that are entirely free
-	allocated int // pages in use
-	full      bool
-	spares    []int // blocks that were entirely free, and may still be
+	holes     []int      // blocks that use no disk space
+	empty     int        // preallocated blocks that are entirely free
+	allocated int        // pages in use
+	full      bool       // the last attempt to get a block failed, and Config.Full has been called
+	spares    []int      // blocks that were entirely free, and may still be
 
 	shrinking bool           // shrink is running
 	tasks     sync.WaitGroup // the goroutine of shrink, which ends by itself
 }
 
+// block records which of blockPages consecutive pages are free.
 type block struct {
 	free      [words]uint64 // a bit for each page
 	untouched [words]bool   // no page of that word has been allocated since the block was a hole
 	freeCount int           // the number of bits set in free
-	listed    bool
-	spare     bool // it is in spares
+	listed    bool          // it is in File.listed
+	spare     bool          // it is in spares
 }
 
 // Open creates a scratch file in cfg.Dir, and creates that directory if necessary.
 func Open(cfg Config) (*File, error) {
 	refuse := func(action string, err error) (*File, error) {
-		return nil, message.Errorf(message.InvalidArgument, "cannot store heap pages in %s: %s: %v; choose another directory for --spill", cfg.Dir, action, platform.ExplainSandbox(cfg.Dir, err))
+		return nil, message.Errorf(message.InvalidArgument,
+			"cannot store heap pages in %s: %s: %v; choose another directory for --spill",
+			cfg.Dir, action, platform.ExplainSandbox(cfg.Dir, err))
 	}
+
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return refuse("create directory", err)
 	}
@@ -84,13 +88,15 @@ func Open(cfg Config) (*File, error) {
 	if err != nil {
 		return refuse("create scratch file", err)
 	}
+
 	// With copy-on-write, a reservation covers only the first write of a page, so SPILL1 would not hold.
 	f := &File{cfg: cfg, file: file, copyOnWrite: !platform.OverwriteInPlace(file.Fd())}
 	if err := os.Remove(file.Name()); err != nil {
 		return refuse("unlink scratch file", errors.Join(err, file.Close()))
 	}
-	size := cmp.Or(cfg.MaxSize, maxMapping)
-	for ; ; size /= 2 {
+
+	// Map as much address space as the system allows.
+	for size := cmp.Or(cfg.MaxSize, maxMapping); ; size /= 2 {
 		f.memory, err = unix.Mmap(int(file.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 		if err == nil {
 			break
@@ -102,6 +108,7 @@ func Open(cfg Config) (*File, error) {
 	_ = unix.Madvise(f.memory, unix.MADV_RANDOM) // otherwise each fault reads 31 more pages; Ahead prefetches those that are needed
 	runtime.AddCleanup(f, func(memory []byte) { _ = unix.Munmap(memory) }, f.memory)
 	f.base = uintptr(unsafe.Pointer(unsafe.SliceData(f.memory)))
+
 	if err := f.grow(); err != nil {
 		return refuse("preallocate space", err)
 	}
@@ -147,8 +154,10 @@ func (a *Arena) take() (p, around []byte) {
 			f.full = true
 			return make([]byte, pageSize), nil
 		}
-		a.at, f.full = at, false
+		a.at = at
+		f.full = false
 	}
+
 	b := &f.blocks[a.at]
 	if b.freeCount == blockPages {
 		f.empty--
@@ -157,10 +166,11 @@ func (a *Arena) take() (p, around []byte) {
 	f.allocated++
 	for i, word := range b.free {
 		if word != 0 {
-			b.free[i] = word & (word - 1)
+			b.free[i] = word & (word - 1) // clears the lowest bit that is set
 			first := a.at*blockSize + 64*i*pageSize
 			if b.untouched[i] {
-				b.untouched[i], around = false, f.memory[first:first+64*pageSize]
+				b.untouched[i] = false
+				around = f.memory[first : first+64*pageSize]
 			}
 			from := first + bits.TrailingZeros64(word)*pageSize
 			return f.memory[from : from+pageSize : from+pageSize], around
@@ -184,23 +194,27 @@ func (a *Arena) Give(p *[pageSize]byte) {
 	if at >= uintptr(len(f.memory)) {
 		return // the page is from the Go heap
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	k, i := int(at/blockSize), at%blockSize/pageSize
+	k := int(at / blockSize)
+	page := at % blockSize / pageSize
+	word, bit := page/64, uint64(1)<<(page%64)
 	b := &f.blocks[k]
-	if b.free[i/64]&(1<<(i%64)) != 0 {
+	if b.free[word]&bit != 0 {
 		panic("spill: SPILL2: a page was freed twice")
 	}
-	b.free[i/64] |= 1 << (i % 64)
+	b.free[word] |= bit
 	b.freeCount++
 	f.allocated--
+
 	if b.freeCount == blockPages {
 		f.empty++
 		if !b.spare {
 			b.spare = true
 			f.spares = append(f.spares, k)
 		}
-		if f.empty > spare && !f.shrinking {
+		if f.empty > maxSpare && !f.shrinking {
 			f.shrinking = true
 			f.tasks.Go(f.shrink) // in the background, so that freeing a large allocation does not wait
 		}
@@ -225,7 +239,8 @@ func (f *File) next() (int, error) {
 			k := f.listed[n-1]
 			f.listed = f.listed[:n-1]
 			b := &f.blocks[k]
-			if b.listed = false; b.freeCount > 0 {
+			b.listed = false
+			if b.freeCount > 0 {
 				return k, nil
 			}
 		}
@@ -246,9 +261,11 @@ func (f *File) grow() error {
 		f.open(k)
 		return nil
 	}
+
 	first := len(f.blocks)
 	if (first+growBlocks)*blockSize > len(f.memory) {
-		return fmt.Errorf("the scratch file has reached %s, the limit of its address range", message.RoughSize(uint64(first)*blockSize))
+		return fmt.Errorf("the scratch file has reached %s, the limit of its address range",
+			message.RoughSize(uint64(first)*blockSize))
 	}
 	if err := f.reserve(first, growBlocks); err != nil {
 		return err
@@ -265,7 +282,8 @@ func (f *File) open(k int) {
 	b := &f.blocks[k]
 	b.freeCount = blockPages
 	for i := range b.free {
-		b.free[i], b.untouched[i] = 1<<64-1, true
+		b.free[i] = 1<<64 - 1
+		b.untouched[i] = true
 	}
 	f.empty++
 	f.list(k)
@@ -277,9 +295,11 @@ func (f *File) reserve(k, n int) error {
 	var s unix.Statfs_t
 	if unix.Fstatfs(int(f.file.Fd()), &s) == nil {
 		if free, _ := platform.DiskSpace(&s); free < f.cfg.MinFree+size {
-			return fmt.Errorf("only %s is free, and %s must remain free for other uses", message.RoughSize(free), message.RoughSize(f.cfg.MinFree))
+			return fmt.Errorf("only %s is free, and %s must remain free for other uses",
+				message.RoughSize(free), message.RoughSize(f.cfg.MinFree))
 		}
 	}
+
 	err := platform.Allocate(f.file.Fd(), int64(k)*blockSize, int64(size))
 	if err == unix.EOPNOTSUPP {
 		return errors.New("the file system does not support preallocation (ext4, xfs and btrfs do)")
@@ -292,14 +312,17 @@ func (f *File) reserve(k, n int) error {
 func (f *File) shrink() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for n := len(f.spares); f.empty > spare && n > 0; n = len(f.spares) {
+	for n := len(f.spares); f.empty > maxSpare && n > 0; n = len(f.spares) {
 		k := f.spares[n-1]
 		f.spares = f.spares[:n-1]
 		b := &f.blocks[k]
-		if b.spare = false; b.freeCount < blockPages {
+		b.spare = false
+		if b.freeCount < blockPages {
 			continue
 		}
-		b.freeCount, b.free = 0, [words]uint64{}
+
+		b.freeCount = 0
+		b.free = [words]uint64{}
 		f.empty--
 		f.mu.Unlock()
 		err := platform.PunchHole(f.file.Fd(), int64(k)*blockSize, blockSize)

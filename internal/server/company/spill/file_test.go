@@ -104,7 +104,7 @@ func TestPagesKeepTheirContents(t *testing.T) {
 		}
 	})
 	f.tasks.Wait()
-	if _, disk := f.Use(); f.diskUsage(t)-disk > blockSize || disk > (spare+growBlocks)*blockSize { // the file system adds a little overhead
+	if _, disk := f.Use(); f.diskUsage(t)-disk > blockSize || disk > (maxSpare+growBlocks)*blockSize { // the file system adds a little overhead
 		t.Errorf("%d bytes are reserved for nothing, and the file takes %d", disk, f.diskUsage(t))
 	}
 }
@@ -131,7 +131,7 @@ func TestShrinks(t *testing.T) {
 	for _, p := range all {
 		a.Give((*[pageSize]byte)(p))
 	}
-	if n := f.diskUsage(t); n > (spare+1)*blockSize {
+	if n := f.diskUsage(t); n > (maxSpare+1)*blockSize {
 		t.Errorf("the file takes %d bytes for nothing", n)
 	}
 	for range blocks * blockPages { // reuses the holes too

@@ -24,7 +24,12 @@ type archivedRecord struct {
 
 // newArchive copies s. It returns nil if ctx ends first.
 func newArchive(ctx context.Context, id message.CompanyID, s Source) *archive {
-	a := &archive{id: id, special: map[message.Addr]Extent{}, leases: s.Leases(), summary: s.Summary()}
+	a := &archive{
+		id:      id,
+		special: map[message.Addr]Extent{},
+		leases:  s.Leases(),
+		summary: s.Summary(),
+	}
 	for from := message.Addr(0); ctx.Err() == nil; {
 		page := s.Extents(from, recordsPerPage)
 		for _, e := range page {
@@ -42,11 +47,19 @@ func newArchive(ctx context.Context, id message.CompanyID, s Source) *archive {
 }
 
 func (a *archive) Extents(from message.Addr, n int) (out []Extent) {
-	i, _ := slices.BinarySearchFunc(a.records, from, func(r archivedRecord, from message.Addr) int { return cmp.Compare(r.address, from) })
+	i, _ := slices.BinarySearchFunc(a.records, from, func(r archivedRecord, from message.Addr) int {
+		return cmp.Compare(r.address, from)
+	})
 	for _, r := range a.records[i:min(i+n, len(a.records))] {
 		e, ok := a.special[r.address]
 		if !ok {
-			e = Extent{Address: r.address, Size: r.size, State: message.Allocated, Home: r.address, HomeCompany: a.id}
+			e = Extent{
+				Address:     r.address,
+				Size:        r.size,
+				State:       message.Allocated,
+				Home:        r.address,
+				HomeCompany: a.id,
+			}
 		}
 		out = append(out, e)
 	}
@@ -65,9 +78,12 @@ func (t *Table) archiveDetached(ctx context.Context) {
 		if _, archived := c.source.(*archive); archived || c.attached {
 			continue
 		}
+
 		a := newArchive(ctx, c.id, c.source)
 		t.mu.Lock()
-		if now := t.companies[c.id]; a != nil && now.attaches == c.attaches {
+		now := t.companies[c.id]
+		reattached := now.attaches != c.attaches
+		if a != nil && !reattached {
 			now.source = a
 		}
 		t.mu.Unlock()

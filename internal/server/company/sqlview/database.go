@@ -57,11 +57,13 @@ func openDatabase() (d *database, err error) {
 			_ = d.Close()
 		}
 	}()
+
 	ctx := context.Background()
 	if d.writer, err = d.writes.Conn(ctx); err != nil {
 		return d, err
 	}
-	if _, err = d.writer.ExecContext(ctx, schema+fmt.Sprintf("PRAGMA hard_heap_limit = %d;", heapLimit)); err != nil {
+	setup := schema + fmt.Sprintf("PRAGMA hard_heap_limit = %d;", heapLimit)
+	if _, err = d.writer.ExecContext(ctx, setup); err != nil {
 		return d, err
 	}
 	return d, d.reads.Ping()
@@ -73,14 +75,14 @@ func collate(c *sqlite3.SQLiteConn) error { return c.RegisterCollation("address"
 // compareAddresses orders strings by their numeric value, and puts non-numeric strings last. SQLite converts a number to text
 // before comparing it with a text column, so address = 0x500000001000 finds the same rows as address = '0x500000001000'.
 func compareAddresses(a, b string) int {
-	m, notA := message.ParseNumber(a)
-	n, notB := message.ParseNumber(b)
+	m, errA := message.ParseNumber(a)
+	n, errB := message.ParseNumber(b)
 	switch {
-	case notA == nil && notB == nil:
+	case errA == nil && errB == nil:
 		return cmp.Compare(m, n)
-	case notA == nil:
+	case errA == nil:
 		return -1
-	case notB == nil:
+	case errB == nil:
 		return 1
 	}
 	return strings.Compare(a, b)
@@ -105,19 +107,22 @@ func (d *database) Close() error {
 	if d.writer != nil {
 		errs = append(errs, d.writer.Close())
 	}
-	return errors.Join(append(errs, d.writes.Close())...)
+	errs = append(errs, d.writes.Close())
+	return errors.Join(errs...)
 }
 
 // size returns the size of the database in bytes, or 0 on error. It excludes the temporary memory of queries.
 func (d *database) size() uint64 {
-	var pages, each int64
-	row := func(pragma string, n *int64) error {
+	var pages, pageSize int64
+	read := func(pragma string, n *int64) error {
 		return d.writer.QueryRowContext(context.Background(), pragma).Scan(n)
 	}
-	if errors.Join(row("PRAGMA page_count", &pages), row("PRAGMA page_size", &each)) != nil {
+	countErr := read("PRAGMA page_count", &pages)
+	sizeErr := read("PRAGMA page_size", &pageSize)
+	if countErr != nil || sizeErr != nil {
 		return 0
 	}
-	return uint64(pages * each)
+	return uint64(pages * pageSize)
 }
 
 // batch is a transaction that keeps its first error, so that callers need not check each statement. Statements run without the
@@ -130,11 +135,14 @@ type batch struct {
 // update runs f in a transaction, unless ctx has ended.
 func (d *database) update(ctx context.Context, f func(*batch)) error {
 	b := &batch{d: d, err: ctx.Err()}
-	if b.exec("BEGIN"); b.err != nil {
+	b.exec("BEGIN")
+	if b.err != nil {
 		return b.err
 	}
+
 	f(b)
-	if b.exec("COMMIT"); b.err != nil {
+	b.exec("COMMIT")
+	if b.err != nil {
 		_, _ = d.writer.ExecContext(context.Background(), "ROLLBACK") // SQLite may already have rolled back
 	}
 	return b.err
@@ -147,7 +155,8 @@ func (b *batch) prepare(statement string) *sql.Stmt {
 	}
 	s := b.d.stmts[statement]
 	if s == nil {
-		if s, b.err = b.d.writer.PrepareContext(context.Background(), statement); b.err == nil {
+		s, b.err = b.d.writer.PrepareContext(context.Background(), statement)
+		if b.err == nil {
 			b.d.stmts[statement] = s
 		}
 	}

@@ -33,6 +33,7 @@ func (t *Table) loadExtents(ctx context.Context, db *database, round uint64) (do
 		db.stale = t.takeDirty()
 		t.roundRows.Store(0)
 	}
+
 	err = db.update(ctx, func(b *batch) {
 		for i := 0; i < pagesPerStep && len(db.stale) > 0 && b.err == nil; i++ {
 			r := &db.stale[0]
@@ -43,8 +44,11 @@ func (t *Table) loadExtents(ctx context.Context, db *database, round uint64) (do
 			}
 		}
 	})
-	if t.steps.Add(1); err == nil && len(db.stale) == 0 {
-		db.stale, db.loaded = nil, t.rounds.Load()
+	t.steps.Add(1)
+
+	if err == nil && len(db.stale) == 0 {
+		db.stale = nil
+		db.loaded = t.rounds.Load()
 	}
 	return db.loaded >= round, err
 }
@@ -56,17 +60,21 @@ func (t *Table) takeDirty() (all []staleRange) {
 	t.rounds.Add(1)
 	for id, c := range t.companies {
 		if c.source != nil {
-			taken[id], c.dirty = c.dirty, dirtySet{tracking: true}
+			taken[id] = c.dirty
+			c.dirty = dirtySet{tracking: true}
 		}
 	}
 	t.mu.Unlock()
+
 	for _, id := range slices.Sorted(maps.Keys(taken)) {
 		d := taken[id]
 		if !d.tracking {
-			all = append(all, staleRange{id, 0, math.MaxInt64, recordsPerPage})
+			all = append(all, staleRange{company: id, first: 0, last: math.MaxInt64, page: recordsPerPage})
 		}
 		for _, n := range slices.Sorted(maps.Keys(d.ranges)) {
-			all = append(all, staleRange{id, n << d.shift, (n+1)<<d.shift - 1, firstPage})
+			first := n << d.shift
+			last := (n+1)<<d.shift - 1
+			all = append(all, staleRange{company: id, first: first, last: last, page: firstPage})
 		}
 	}
 	return all
@@ -74,7 +82,11 @@ func (t *Table) takeDirty() (all []staleRange) {
 
 // reload replaces the rows at the start of r, and advances r. It reads, deletes and inserts at most one page of records.
 func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
-	id, first, last := int64(r.company), sqlInt(uint64(r.first)), r.last
+	id := int64(r.company)
+	first := sqlInt(uint64(r.first))
+
+	// Choose the last address so that neither the new records nor the stored rows exceed one page.
+	last := r.last
 	page := s.Extents(r.first, r.page)
 	if len(page) == r.page {
 		last = min(last, max(r.first, page[len(page)-1].Address)) // max guarantees an end even if s is out of order
@@ -84,13 +96,17 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 			last = min(last, message.Addr(stored))
 		}
 	}
+
 	b.exec(sqlDropExtents, id, first, sqlInt(uint64(last)))
 	b.exec(sqlDropSpans, id, first, sqlInt(uint64(last)))
+
 	var plain []byte // a JSON object from address to size, because one statement is much faster than one for each row
 	for ; rows < len(page) && page[rows].Address <= last; rows++ {
 		if e := &page[rows]; e.isPlain(r.company) {
-			plain = strconv.AppendUint(append(plain, `,"`...), uint64(e.Address), 10)
-			plain = strconv.AppendInt(append(plain, `":`...), sqlInt(e.Size), 10)
+			plain = append(plain, `,"`...)
+			plain = strconv.AppendUint(plain, uint64(e.Address), 10)
+			plain = append(plain, `":`...)
+			plain = strconv.AppendInt(plain, sqlInt(e.Size), 10)
 		} else {
 			b.extent(r.company, e)
 		}
@@ -98,20 +114,25 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 	if len(plain) > 0 {
 		b.exec(sqlPutPlain, id, "{"+string(plain[1:])+"}")
 	}
-	r.first, r.page = last+1, min(2*r.page, recordsPerPage)
+
+	r.first = last + 1
+	r.page = min(2*r.page, recordsPerPage)
 	return rows, last < r.last
 }
 
 // isPlain reports whether e is an ordinary allocation of one block, which its address and size describe completely.
 func (e *Extent) isPlain(id message.CompanyID) bool {
-	return e.State == message.Allocated && e.Home == e.Address && e.HomeCompany == id && e.Txn.IsZero() && len(e.Blocks) < 2 &&
-		e.Acks == message.AcksDefault
+	oneBlock := e.Home == e.Address && e.HomeCompany == id && len(e.Blocks) < 2
+	settled := e.State == message.Allocated && e.Txn.IsZero()
+	return oneBlock && settled && e.Acks == message.AcksDefault
 }
 
+// extent writes the row of an extent that is not plain, and the rows of its blocks if it has several.
 func (b *batch) extent(id message.CompanyID, e *Extent) {
 	if e.State == message.Free {
 		return
 	}
+
 	var home, homeCompany, txn, acks any // nil is stored as NULL
 	if e.Home != 0 {
 		home = sqlAddress(e.Home)
@@ -125,12 +146,22 @@ func (b *batch) extent(id message.CompanyID, e *Extent) {
 	if e.Acks != message.AcksDefault {
 		acks = e.Acks.String()
 	}
+
 	at := sqlInt(uint64(e.Address))
 	b.exec(sqlPutExtent, int64(id), at, sqlInt(e.Size), e.State.String(), home, homeCompany, txn, acks)
 	if len(e.Blocks) < 2 {
 		return
 	}
 	for n, k := range e.Blocks {
-		b.exec(sqlPutSpan, int64(id), at, int64(n), sqlInt(uint64(k.Address)), sqlInt(k.Size), int64(k.Company), sqlInt(uint64(k.Behind)))
+		b.exec(
+			sqlPutSpan,
+			int64(id),
+			at,
+			int64(n),
+			sqlInt(uint64(k.Address)),
+			sqlInt(k.Size),
+			int64(k.Company),
+			sqlInt(uint64(k.Behind)),
+		)
 	}
 }

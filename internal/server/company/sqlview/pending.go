@@ -22,7 +22,7 @@ type pending struct {
 
 // dirtySet holds the ranges of addresses that have changed since they were last loaded. Its zero value means all addresses.
 type dirtySet struct {
-	tracking bool
+	tracking bool                      // if false, all addresses count as dirty
 	shift    uint                      // a range has 1<<shift addresses
 	ranges   map[message.Addr]struct{} // by address>>shift
 }
@@ -39,7 +39,8 @@ func (d *dirtySet) mark(a message.Addr, limit int) {
 		for n := range d.ranges {
 			wider[n>>widen] = struct{}{}
 		}
-		d.shift, d.ranges = d.shift+widen, wider
+		d.shift += widen
+		d.ranges = wider
 	}
 }
 
@@ -72,18 +73,23 @@ func (r *ring) add(company message.CompanyID, l *message.LogLine, seq uint64, li
 		n = r.last.n + 1
 	}
 	r.last = linePosition{seq, l.Index, n}
+
 	at := r.next
 	if len(r.lines) < limit {
 		at = len(r.lines)
 		r.lines = append(r.lines, line{})
 	} else {
-		if r.next++; r.next == len(r.lines) {
+		r.next++
+		if r.next == len(r.lines) {
 			r.next = 0
 		}
 		r.dropped++
 	}
+
 	x := &r.lines[at]
-	x.LogLine, x.seq, x.n = *l, seq, n
+	x.LogLine = *l
+	x.seq = seq
+	x.n = n
 	x.Company = company
 }
 
@@ -93,6 +99,7 @@ func (r *ring) after(s uint64, count int) []line {
 	if r.last.seq <= s || count <= 0 {
 		return nil
 	}
+
 	at := func(back int) *line { // the newest is back == 1
 		return &r.lines[(r.next+2*len(r.lines)-back)%len(r.lines)]
 	}

@@ -32,6 +32,7 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 	if err != nil {
 		return message.Rows{}, err
 	}
+
 	round := t.rounds.Load() + 1
 	for {
 		if rows, done, err := t.step(ctx, query, limit, round); done || err != nil {
@@ -41,13 +42,19 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 }
 
 // step acquires the database and loads some of the extents that the query needs. If none are left, it runs the query.
-func (t *Table) step(ctx context.Context, query string, limit int, round uint64) (rows message.Rows, done bool, err error) {
+func (t *Table) step(
+	ctx context.Context,
+	query string,
+	limit int,
+	round uint64,
+) (rows message.Rows, done bool, err error) {
 	ctx, release, err := t.acquire(ctx)
 	if err != nil {
 		return rows, false, err
 	}
 	defer release()
 	defer wait.Signal(t.used)
+
 	if t.db == nil {
 		db, err := openDatabase()
 		if err != nil {
@@ -55,9 +62,11 @@ func (t *Table) step(ctx context.Context, query string, limit int, round uint64)
 		}
 		t.db = db
 	}
+
 	lower := strings.ToLower(query)
 	extents := mentions(lower, "extents", "spans", "allocations", "blocks")
-	if done = !extents; !done {
+	done = true
+	if extents {
 		done, err = t.loadExtents(ctx, t.db, round)
 	}
 	if done && err == nil {
@@ -66,16 +75,20 @@ func (t *Table) step(ctx context.Context, query string, limit int, round uint64)
 	if err != nil {
 		return rows, false, t.refreshError(ctx, err)
 	}
-	if t.bytes.Store(t.db.size()); !done {
+	t.bytes.Store(t.db.size())
+	if !done {
 		return rows, false, nil
 	}
+
 	s := &statement{begin: time.Now()}
 	if extents || mentions(lower, "documents") {
 		s.allowance = time.Duration(t.bytes.Load()) * timePerByte
 	}
 	t.running.Store(s)
 	defer t.running.Store(nil)
-	if rows, err = t.db.query(ctx, query, limit); err == nil {
+
+	rows, err = t.db.query(ctx, query, limit)
+	if err == nil {
 		return rows, true, nil
 	}
 	if ctx.Err() != nil {
@@ -91,8 +104,10 @@ func (t *Table) refreshError(ctx context.Context, err error) error {
 	}
 	_ = t.freeDatabase()
 	if outOfMemory(err) {
-		return message.Errorf(message.OutOfMemory, "the rows that this query needs do not fit in the page table's %s; use `t` to list allocations, "+
-			"or `doc ls` to list documents", message.SizeText(heapLimit))
+		return message.Errorf(message.OutOfMemory,
+			"the rows that this query needs do not fit in the page table's %s; use `t` to list allocations, "+
+				"or `doc ls` to list documents",
+			message.SizeText(heapLimit))
 	}
 	return &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "cannot refresh the page table", Err: err}
 }
@@ -129,6 +144,7 @@ func queryError(err error, query string) error {
 	if forbidden(err) {
 		text += ": the page table is read-only, so only SELECT is allowed; use `m`, `f` and `w` to change the heap"
 	}
+
 	if i := strings.IndexAny(query, "“”„‘’‚«»\u00a0\u2007\u202f–—−"); i >= 0 {
 		r, _ := utf8.DecodeRuneInString(query[i:])
 		text += fmt.Sprintf("; the query contains %q, which only looks like SQL punctuation; retype it", r)
@@ -136,6 +152,7 @@ func queryError(err error, query string) error {
 	return message.Errorf(message.InvalidArgument, "invalid query: %s", strings.ToValidUTF8(text, "�"))
 }
 
+// query runs a statement on the read-only connection, and returns at most limit rows.
 func (d *database) query(ctx context.Context, query string, limit int) (message.Rows, error) {
 	out := message.Rows{Columns: []string{}, Rows: [][]any{}}
 	rows, err := d.reads.QueryContext(ctx, query)
@@ -143,6 +160,7 @@ func (d *database) query(ctx context.Context, query string, limit int) (message.
 		return out, err
 	}
 	defer rows.Close()
+
 	columns, err := rows.Columns()
 	if err != nil {
 		return out, err
@@ -150,6 +168,7 @@ func (d *database) query(ctx context.Context, query string, limit int) (message.
 	for _, c := range columns {
 		out.Columns = append(out.Columns, strings.ToValidUTF8(c, "�"))
 	}
+
 	size := 0
 	for rows.Next() {
 		if len(out.Rows) >= limit || size > maxBytes {
@@ -166,14 +185,17 @@ func (d *database) query(ctx context.Context, query string, limit int) (message.
 	return out, rows.Err()
 }
 
+// scan reads the current row, which has n columns. It also returns the row's approximate size in bytes.
 func scan(rows *sql.Rows, n int) ([]any, int, error) {
-	row, to := make([]any, n), make([]any, n)
+	row := make([]any, n)
+	to := make([]any, n)
 	for i := range row {
 		to[i] = &row[i]
 	}
 	if err := rows.Scan(to...); err != nil {
 		return nil, 0, err
 	}
+
 	size := 0
 	for i := range row {
 		row[i] = jsonValue(row[i])

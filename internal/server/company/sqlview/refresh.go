@@ -28,7 +28,9 @@ func (t *Table) refresh(ctx context.Context, db *database, query string) error {
 	t.mu.Lock()
 	d := cmp.Or(t.directory, &message.Directory{})
 	t.mu.Unlock()
-	companies, logged := t.sources(), db.logged
+
+	companies := t.sources()
+	logged := db.logged
 	err := db.update(ctx, func(b *batch) {
 		if mentions(query, "nodes") {
 			b.nodes(d)
@@ -55,6 +57,7 @@ func (t *Table) refresh(ctx context.Context, db *database, query string) error {
 	return err
 }
 
+// nodes rewrites the table nodes.
 func (b *batch) nodes(d *message.Directory) {
 	b.exec(sqlClearNodes)
 	for i := range d.Nodes {
@@ -74,37 +77,75 @@ func (b *batch) companies(d *message.Directory, all []companyState) {
 				b.exec(sqlPutOwner, int64(c.id), int64(o.Node), sqlInt(o.Replica), sqlBool(o.Joining))
 			}
 		}
+
 		s := c.source.Summary()
-		b.exec(sqlPutCompany, int64(c.id), sqlAddress(base), sqlAddress(limit), sqlInt(s.Capacity), sqlInt(s.Used), sqlNode(s.Leader), sqlInt(s.Term),
-			sqlInt(s.Applied), sqlInt(d.Epoch), sqlBool(c.attached), sqlInt(c.dropped))
+		b.exec(
+			sqlPutCompany,
+			int64(c.id),
+			sqlAddress(base),
+			sqlAddress(limit),
+			sqlInt(s.Capacity),
+			sqlInt(s.Used),
+			sqlNode(s.Leader),
+			sqlInt(s.Term),
+			sqlInt(s.Applied),
+			sqlInt(d.Epoch),
+			sqlBool(c.attached),
+			sqlInt(c.dropped),
+		)
 	}
 }
 
+// leases rewrites the table leases.
 func (b *batch) leases(all []companyState) {
 	b.exec(sqlClearLeases)
 	for _, c := range all {
 		for _, l := range c.source.Leases() {
-			b.exec(sqlPutLease, int64(c.id), sqlInt(uint64(l.Address)), sqlInt(l.Size), l.Mode, sqlInt(l.Token), sqlNode(l.Holder), sqlInt(l.Session),
-				sqlInt(l.LengthMS), sqlBool(l.WriteBack), sqlBool(l.Mapped))
+			b.exec(
+				sqlPutLease,
+				int64(c.id),
+				sqlInt(uint64(l.Address)),
+				sqlInt(l.Size),
+				l.Mode,
+				sqlInt(l.Token),
+				sqlNode(l.Holder),
+				sqlInt(l.Session),
+				sqlInt(l.LengthMS),
+				sqlBool(l.WriteBack),
+				sqlBool(l.Mapped),
+			)
 		}
 	}
 }
 
-// writeLog adds the lines that follow the one numbered after, and removes those that were dropped. It returns the newest number.
+// writeLog adds the log lines whose seq is greater than after, and removes those that were dropped. It returns the newest seq.
 func (t *Table) writeLog(b *batch, after uint64) (newest uint64) {
 	var ids []message.CompanyID
 	t.mu.Lock()
 	ids = slices.AppendSeq(ids, maps.Keys(t.companies))
 	newest = t.seq
 	t.mu.Unlock()
+
 	for _, id := range ids {
 		t.mu.Lock() // for one company at a time, because Changed waits
 		log := &t.companies[id].log
-		lines, oldest := log.after(after, t.maxLog), log.oldest()
+		lines := log.after(after, t.maxLog)
+		oldest := log.oldest()
 		t.mu.Unlock()
+
 		for i := range lines {
 			l := &lines[i]
-			b.exec(sqlPutLine, sqlInt(l.seq), int64(id), sqlInt(l.Index), int64(l.n), sqlNode(l.Actor), l.Operation, sqlInt(uint64(l.Address)), sqlInt(l.Size))
+			b.exec(
+				sqlPutLine,
+				sqlInt(l.seq),
+				int64(id),
+				sqlInt(l.Index),
+				int64(l.n),
+				sqlNode(l.Actor),
+				l.Operation,
+				sqlInt(uint64(l.Address)),
+				sqlInt(l.Size),
+			)
 		}
 		b.exec(sqlTrimLog, int64(id), sqlInt(oldest))
 		t.steps.Add(1)
@@ -112,21 +153,26 @@ func (t *Table) writeLog(b *batch, after uint64) (newest uint64) {
 	return newest
 }
 
+// watches rewrites the table watches.
 func (b *batch) watches(all []message.Watched) {
 	b.exec(sqlClearWatches)
 	for _, w := range all {
-		b.exec(sqlPutWatch, strings.ToValidUTF8(w.Name, "�"), int64(w.Company), int64(w.Watchers), sqlInt(w.Rev), sqlBool(w.Fresh))
+		name := strings.ToValidUTF8(w.Name, "�")
+		b.exec(sqlPutWatch, name, int64(w.Company), int64(w.Watchers), sqlInt(w.Rev), sqlBool(w.Fresh))
 	}
 }
 
+// writeDocuments rewrites the table documents. It fails the batch if ctx ends first.
 func (t *Table) writeDocuments(ctx context.Context, b *batch) {
 	b.exec(sqlClearDocs)
 	t.roundRows.Store(0)
 	for d := range t.Documents {
-		if b.err = cmp.Or(b.err, ctx.Err()); b.err != nil {
+		b.err = cmp.Or(b.err, ctx.Err())
+		if b.err != nil {
 			return
 		}
-		b.exec(sqlPutDoc, strings.ToValidUTF8(d.Name, "�"), int64(d.Company), sqlInt(d.Rev), sqlInt(d.Size), sqlBool(d.Dirty))
+		name := strings.ToValidUTF8(d.Name, "�")
+		b.exec(sqlPutDoc, name, int64(d.Company), sqlInt(d.Rev), sqlInt(d.Size), sqlBool(d.Dirty))
 		t.steps.Add(1)
 		t.roundRows.Add(1)
 	}

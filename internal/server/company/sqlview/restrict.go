@@ -6,7 +6,7 @@ import "github.com/mattn/go-sqlite3"
 
 // restrict makes a connection read-only, and limits the size of its statements and values.
 func restrict(c *sqlite3.SQLiteConn) error {
-	for limit, value := range map[int]int{
+	limits := map[int]int{
 		sqlite3.SQLITE_LIMIT_LENGTH:              maxValue,
 		sqlite3.SQLITE_LIMIT_SQL_LENGTH:          maxValue,
 		sqlite3.SQLITE_LIMIT_COLUMN:              500,
@@ -14,7 +14,8 @@ func restrict(c *sqlite3.SQLiteConn) error {
 		sqlite3.SQLITE_LIMIT_COMPOUND_SELECT:     100,
 		sqlite3.SQLITE_LIMIT_ATTACHED:            0,
 		sqlite3.SQLITE_LIMIT_LIKE_PATTERN_LENGTH: 1000,
-	} {
+	}
+	for limit, value := range limits {
 		c.SetLimit(limit, value)
 	}
 	c.RegisterAuthorizer(authorize)
@@ -52,5 +53,9 @@ func forbidden(err error) bool {
 // outOfMemory reports whether SQLite has reached heapLimit.
 func outOfMemory(err error) bool {
 	e, ok := err.(sqlite3.Error)
-	return ok && (e.Code == sqlite3.ErrNomem || e.Code == sqlite3.ErrFull || e.ExtendedCode == sqlite3.ErrIoErr.Extend(12)) // SQLITE_IOERR_NOMEM
+	if !ok {
+		return false
+	}
+	ioNoMemory := sqlite3.ErrIoErr.Extend(12) // SQLITE_IOERR_NOMEM, which the driver does not name
+	return e.Code == sqlite3.ErrNomem || e.Code == sqlite3.ErrFull || e.ExtendedCode == ioNoMemory
 }

@@ -15,7 +15,9 @@ func singleStatement(query string) (string, error) {
 	if i := strings.IndexByte(query, 0); i >= 0 {
 		return "", message.Errorf(message.InvalidArgument, "the query contains a NUL byte at offset %d; remove it", i)
 	}
-	begin, end, closed := -1, -1, false
+
+	begin, end := -1, -1 // the range of the statement, once it has begun
+	closed := false      // a semicolon has followed it
 	for i := 0; i < len(query); {
 		n := spaceLen(query[i:])
 		switch {
@@ -25,7 +27,8 @@ func singleStatement(query string) (string, error) {
 			closed = begin >= 0
 			i++
 		case closed:
-			return "", message.Errorf(message.InvalidArgument, "only one statement is allowed, but %s follows the first", message.Quote(query[i:]))
+			return "", message.Errorf(message.InvalidArgument,
+				"only one statement is allowed, but %s follows the first", message.Quote(query[i:]))
 		default:
 			if begin < 0 {
 				begin = i
@@ -34,6 +37,7 @@ func singleStatement(query string) (string, error) {
 			end = i
 		}
 	}
+
 	if begin < 0 {
 		return "", message.Errorf(message.InvalidArgument, "the query is empty; try: SELECT * FROM extents LIMIT 10")
 	}

@@ -45,14 +45,14 @@ const idleTime = 5 * time.Minute
 
 // Table is one node's view. It is safe for concurrent use.
 type Table struct {
-	busy     chan struct{} // semaphore that guards db
-	db       *database     // nil while unused
-	closing  context.Context
+	busy     chan struct{}   // semaphore that guards db
+	db       *database       // nil while unused
+	closing  context.Context // canceled by Close
 	close    context.CancelFunc
 	used     chan struct{} // tells Run that a query has used the database
 	detached chan struct{} // tells Run that a company has left
-	maxDirty int
-	maxLog   int
+	maxDirty int           // the constant, except in tests
+	maxLog   int           // likewise
 
 	bytes     atomic.Uint64 // size of the database
 	rounds    atomic.Uint64 // rounds of loadExtents that have begun
@@ -73,8 +73,14 @@ type Table struct {
 
 // New returns an empty Table.
 func New() *Table {
-	t := &Table{busy: make(chan struct{}, 1), used: make(chan struct{}, 1), detached: make(chan struct{}, 1),
-		maxDirty: maxDirty, maxLog: maxLog, companies: map[message.CompanyID]*pending{}}
+	t := &Table{
+		busy:      make(chan struct{}, 1),
+		used:      make(chan struct{}, 1),
+		detached:  make(chan struct{}, 1),
+		maxDirty:  maxDirty,
+		maxLog:    maxLog,
+		companies: map[message.CompanyID]*pending{},
+	}
 	t.closing, t.close = context.WithCancel(context.Background())
 	return t
 }
@@ -97,6 +103,7 @@ func (t *Table) freeDatabase() error {
 		c.dirty = dirtySet{}
 	}
 	t.mu.Unlock()
+
 	err := t.db.Close()
 	t.db = nil
 	t.bytes.Store(0)
@@ -127,9 +134,15 @@ func (t *Table) acquire(ctx context.Context) (context.Context, func(), error) {
 		<-t.busy
 		return nil, nil, closedError()
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(t.closing, cancel)
-	return ctx, func() { stop(); cancel(); <-t.busy }, nil
+	release := func() {
+		stop()
+		cancel()
+		<-t.busy
+	}
+	return ctx, release, nil
 }
 
 func closedError() error {
@@ -166,12 +179,19 @@ type companyState struct {
 	dropped  uint64 // log lines
 }
 
+// sources returns the companies that this node owns or has owned.
 func (t *Table) sources() (all []companyState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, c := range t.companies {
 		if c.source != nil {
-			all = append(all, companyState{id, c.source, c.attached, c.attaches, c.log.dropped})
+			all = append(all, companyState{
+				id:       id,
+				source:   c.source,
+				attached: c.attached,
+				attaches: c.attaches,
+				dropped:  c.log.dropped,
+			})
 		}
 	}
 	return all
@@ -188,7 +208,9 @@ func (t *Table) Attach(company message.CompanyID, s Source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c := t.pendingFor(company); c != nil && s != nil {
-		c.source, c.attached, c.dirty = s, true, dirtySet{}
+		c.source = s
+		c.attached = true
+		c.dirty = dirtySet{}
 		c.attaches++
 	}
 }
@@ -208,6 +230,7 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 	if len(addrs) == 0 && len(log) == 0 {
 		return
 	}
+
 	now := coalesce.Time().UnixMicro()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -215,6 +238,7 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 	if c == nil {
 		return
 	}
+
 	if c.dirty.tracking {
 		for _, a := range addrs {
 			c.dirty.mark(a, t.maxDirty)
@@ -242,12 +266,14 @@ func (t *Table) Log(company message.CompanyID, all bool, count int) []message.Lo
 	if count < 1 {
 		count = t.maxLog * (message.MaxCompany + 1)
 	}
+
 	var lines []line
 	for id, c := range t.companies {
 		if all || id == company {
 			lines = append(lines, c.log.after(0, count)...)
 		}
 	}
+
 	slices.SortFunc(lines, func(a, b line) int { return cmp.Compare(a.seq, b.seq) })
 	lines = lines[max(0, len(lines)-count):]
 	out := make([]message.LogLine, len(lines))

@@ -15,7 +15,8 @@ const (
 	pollWait     = 250 * time.Millisecond
 	abandonAfter = 10 * time.Second
 	maxTasks     = 32 // running, or finished and not yet polled; further ones get Busy
-	// MaxRunning is the number of query slots that tasks may hold. They have no time limit, so the node needs others for the rest.
+	// MaxRunning is the number of query slots that tasks may hold. Tasks have no time limit, so the node must keep some slots for
+	// other queries.
 	MaxRunning = 8
 )
 
@@ -40,6 +41,7 @@ type Set struct {
 	running atomic.Int32
 }
 
+// taskID identifies a task by its operation and by the token that its client chose.
 type taskID struct {
 	op    message.Op
 	token uint64
@@ -50,21 +52,23 @@ type task struct {
 	result    chan *message.Message // capacity 1
 	polling   chan struct{}         // semaphore of the one poll that may wait
 	cancel    context.CancelFunc
-	abandoned *time.Timer
+	abandoned *time.Timer // ends the task if its client stops polling
 }
 
 // Serve handles a request that starts, polls or cancels a task. It uses w only to start one.
 func (s *Set) Serve(h service.Host, m *message.Message, reply service.Reply, w Work) {
-	id, a := taskID{m.Op, m.Token}, m.Answer(message.Done, "")
+	id := taskID{m.Op, m.Token}
+	a := m.Answer(message.Done, "")
 	switch {
-	case m.Token == 0:
+	case m.Token == 0: // the client does not poll
 		service.Query(h, m, reply, w.Timeout, w.Run)
 		return
-	case m.Length != 0:
+	case m.Length != 0: // the client cancels the task
 		s.end(id, nil)
 		reply(a)
 		return
 	}
+
 	t := s.findOrStart(h, id, w)
 	if t == nil {
 		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has too many unfinished queries; try again", h.ID())))
@@ -72,17 +76,20 @@ func (s *Set) Serve(h service.Host, m *message.Message, reply service.Reply, w W
 	}
 	select {
 	case t.polling <- struct{}{}:
-	default:
+	default: // another poll is already waiting
 		reply(t.report(a))
 		return
 	}
+
 	started := h.Go(func() {
 		timer := time.NewTimer(pollWait)
 		defer timer.Stop()
 		select {
 		case r := <-t.result:
 			s.end(id, t)
-			a.Status, a.Text, a.Data = r.Status, r.Text, r.Data
+			a.Status = r.Status
+			a.Text = r.Text
+			a.Data = r.Data
 		case <-timer.C:
 			t.report(a)
 		}
@@ -98,7 +105,9 @@ func (s *Set) Serve(h service.Host, m *message.Message, reply service.Reply, w W
 // report adds the task's progress to a reply.
 func (t *task) report(a *message.Message) *message.Message {
 	p := t.progress()
-	a.Value, a.Index, a.Text = p.Count, p.Index, p.Text
+	a.Value = p.Count
+	a.Index = p.Index
+	a.Text = p.Text
 	return a
 }
 
@@ -113,14 +122,21 @@ func (s *Set) findOrStart(h service.Host, id taskID, w Work) *task {
 	if len(s.tasks) >= maxTasks || s.running.Load() >= MaxRunning {
 		return nil
 	}
+
 	ctx, cancel := context.WithCancel(h.Context())
-	t := &task{progress: w.Progress, result: make(chan *message.Message, 1), polling: make(chan struct{}, 1), cancel: cancel}
+	t := &task{
+		progress: w.Progress,
+		result:   make(chan *message.Message, 1),
+		polling:  make(chan struct{}, 1),
+		cancel:   cancel,
+	}
 	t.abandoned = time.AfterFunc(abandonAfter, func() { s.end(id, t) })
 	if s.tasks == nil {
 		s.tasks = map[taskID]*task{}
 	}
 	s.tasks[id] = t
 	s.running.Add(1)
+
 	finish := func(a *message.Message) {
 		s.running.Add(-1)
 		t.result <- a
