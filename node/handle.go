@@ -25,7 +25,7 @@ import (
 func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 	begin := time.Since(n.started) // reads one clock; Now would read two
 	answer := func(a *message.Message) {
-		if a.Text == fence.Refreshed { // spares the client a backoff
+		if fence.MayServeAgain(a) { // spares the client a backoff
 			n.Handle(m, reply)
 			return
 		}

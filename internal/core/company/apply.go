@@ -297,6 +297,9 @@ func isTransient(code message.Code) bool {
 // Deferred is the text of the Busy reply to a message.Deferrable change that does not fit.
 const Deferred = "the company is full; nothing was changed; try again"
 
+// IsDeferred reports whether a reply says that the company has deferred a change. The change may be proposed again.
+func IsDeferred(a *message.Message) bool { return a.Status == message.Busy && a.Text == Deferred }
+
 // execute applies a message that is not a duplicate, unless one of the checks that all operations share refuses it.
 func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	if apply := operations[m.Op].apply; apply == nil {

@@ -2,7 +2,8 @@
 // checks run on the node, before the log, so they apply in every cluster format and to every client.
 //
 // The node calls [Guard.Admits] for every request to a heap company, just before it reads or proposes. If the request uses a table
-// that the node does not know, the guard fetches the directory first, and the node then serves the request again from the start.
+// that the node does not know, the guard fetches the directory first, and the node then serves the request again from the start
+// ([MayServeAgain]).
 //
 //	FENCE1  A request that was planned before the last restore, or after one that a rollback has undone, is refused with Stale.
 //	FENCE2  A key whose table or type does not exist is refused with Missing.

@@ -20,8 +20,12 @@ import (
 
 const directoryTimeout = 2 * time.Second
 
-// Refreshed is the text of a refusal whose cause is gone, so that the node can serve the request again at once.
-const Refreshed = "the node has only now received the definition of the table; nothing was changed; try again"
+// refreshedText is the text of a refusal whose cause is gone.
+const refreshedText = "the node has only now received the definition of the table; nothing was changed; try again"
+
+// MayServeAgain reports whether a reply is the refusal that Admits gives after it has fetched a missing table. The request would
+// now be admitted, so the node can serve it again at once.
+func MayServeAgain(a *message.Message) bool { return a.Text == refreshedText }
 
 // Guard checks the requests of one node.
 type Guard struct {
@@ -115,7 +119,7 @@ func (g *Guard) recheck(
 	if code, why := g.check(r, m); code != message.Done {
 		return m.Answer(code, why)
 	}
-	return cmp.Or(g.host.RejectLate(m, received), m.Answer(message.Unavailable, Refreshed))
+	return cmp.Or(g.host.RejectLate(m, received), m.Answer(message.Unavailable, refreshedText))
 }
 
 // check returns the refusal of a request, or Done.

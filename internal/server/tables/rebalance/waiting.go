@@ -119,7 +119,7 @@ func (s *Service) propose(w *waiter) {
 	}
 	w.m.Flags |= message.Deferrable
 	s.submit(w, func(a *message.Message) {
-		if a.Status == message.Busy && a.Text == company.Deferred {
+		if company.IsDeferred(a) {
 			s.enqueue(w)
 		} else {
 			w.reply(a)
