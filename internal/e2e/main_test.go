@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	_ "dmalloc/internal/sys/sysmon" // the clients in this process are scheduled like those in the program
 )
 
 // binary is the program under test, which is built once for each run of the tests.

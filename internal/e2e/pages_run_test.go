@@ -16,6 +16,7 @@ import (
 
 	"dmalloc/internal/testing/manual"
 	"dmalloc/repl"
+	_ "dmalloc/repl/features" // registers the commands whose examples repl.Examples returns
 )
 
 // session runs lines on a cluster of its own and returns what was said.

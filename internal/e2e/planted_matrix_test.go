@@ -10,10 +10,18 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/daemon"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/matrix"
 	"dmalloc/internal/testing/planted"
 )
+
+// The matrix runs its nodes inside the test binary, so that must enable the bug itself.
+func init() {
+	if err := daemon.Plant(os.Getenv(planted.Variable)); err != nil {
+		panic(err)
+	}
+}
 
 // matrixPlant is a bug of the planted build, the cell of the matrix in which it shows, and the check that must report it.
 type matrixPlant struct{ bug, operation, workload, check string }
