@@ -79,14 +79,17 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	return r, nil
 }
 
-// resume sends a message that already has a sequence number. sent is whether an earlier attempt may have been applied.
-func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message.Message, sent bool) result {
-	x := proofs.Request(ctx, m)
-	r := h.request(company, m)
+// resume sends a message that already has a sequence number. mayBeApplied is what is known about the earlier attempts.
+func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message.Message, mayBeApplied bool) result {
+	receipts := proofs.Request(ctx, m)
+	r := h.request(ctx, company, m)
 	defer r.close()
-	r.sent = sent
+	if mayBeApplied {
+		r.outcome.record(endUnfinished)
+	}
+
 	end := r.run(ctx)
-	proofs.Collect(x, company, end.m)
+	proofs.Collect(receipts, company, end.m)
 	return end
 }
 

@@ -175,7 +175,7 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 
 	// If the request certainly was not applied, the caller may try another company.
 	code := message.CodeOf(got.err)
-	if !pinned && !got.sent {
+	if !pinned && !got.mayBeApplied {
 		companyFailed := code == message.Unavailable || (code == message.Timeout && ctx.Err() == nil)
 		if companyFailed {
 			h.releaseSeq(c, m, false)
@@ -186,13 +186,13 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 
 	if !pinned && got.err != nil && ctx.Err() == nil && code != message.Canceled {
 		// Only the shortened timeout has expired, so continue the same request under the same sequence number.
-		got = h.resume(ctx, c, m, got.sent)
+		got = h.resume(ctx, c, m, got.mayBeApplied)
 	}
 
 	if !pinned && message.CodeOf(got.err) == message.Unavailable { // this request cannot move, but the next one can
 		h.avoid(c, avoidAfterDoubt)
 	}
-	h.releaseSeq(c, m, got.err != nil && got.sent)
+	h.releaseSeq(c, m, got.inDoubt())
 	return got.answer()
 }
 

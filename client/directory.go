@@ -34,3 +34,79 @@ func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 func (f ForNodes) Decided(ctx context.Context) (*message.Directory, error) {
 	return f.h.readDirectory(ctx)
 }
+
+// refresh fetches the directory from the first node that responds. If none does, it starts a search for the cluster.
+func (h *Heap) refresh(ctx context.Context) {
+	known := h.directory()
+	for _, n := range h.refreshOrder(known) {
+		m := message.New(message.DIRECTORY)
+		m.Epoch = known.Epoch
+		reply, err := h.call(ctx, n, m, 0)
+		if err != nil || reply.Status != message.Done {
+			continue
+		}
+		if len(reply.Data) == 0 {
+			return // it has not changed
+		}
+		got, err := rpc.DecodeDirectory(reply.Data)
+		if err != nil {
+			continue
+		}
+
+		h.setDirectory(got)
+		if got.Epoch < known.Epoch && h.confirming.CompareAndSwap(false, true) {
+			defer h.confirming.Store(false)
+			rpc.CurrentDirectory(ctx, caller{h}) // either that node is behind, or the cluster has been rolled back
+		}
+		return
+	}
+
+	if w, ok := h.cfg.Carrier.(*connCarrier); ok {
+		w.seeker.start()
+	}
+}
+
+// largeClusterNodes is the cluster size from which nodes spread their directory requests over the directory's owners.
+const largeClusterNodes = 32
+
+// refreshOrder lists the nodes that refresh asks: the directory's owners first, and then the others. The home node comes last,
+// because it may be this process, which knows no more than this client.
+func (h *Heap) refreshOrder(d *message.Directory) []message.NodeID {
+	var order []message.NodeID
+	listed := map[message.NodeID]bool{}
+	add := func(n message.NodeID) {
+		if !listed[n] {
+			listed[n] = true
+			order = append(order, n)
+		}
+	}
+
+	owners := d.Companies[0].Owners
+	first := 0
+	if h.cfg.HomeFirst && len(d.Nodes) >= largeClusterNodes {
+		first = int(h.cfg.Home)
+	}
+	for i := range owners {
+		if o := owners[(first+i)%len(owners)]; o.Node != h.cfg.Home {
+			add(o.Node)
+		}
+	}
+
+	for _, n := range d.From(h.startNode()) {
+		if n.ID != h.cfg.Home {
+			add(n.ID)
+		}
+	}
+	if h.cfg.Home != message.NoNode {
+		add(h.cfg.Home)
+	}
+	return order
+}
+
+// startNode returns the node to ask first for a request that any node can serve.
+func (h *Heap) startNode() message.NodeID {
+	if h.cfg.Home == message.NoNode {
+		return 0
+	}
+	return h.cfg.Home
+}

@@ -156,9 +156,9 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 		}
 	}
 
-	r := f.h.request(company, m)
+	r := f.h.request(ctx, company, m)
 	defer r.close()
-	r.forwards = true
+	r.intent.forwarded = true
 	return r.run(ctx).answer()
 }
 

@@ -4,111 +4,127 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
-	"strings"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
-// refusalReason is why an owner did not serve a request. The zero value means that there was no refusal.
-type refusalReason struct {
-	code message.Code
-	text string
-}
-
-// noteRefusal records a refusal after which the request is retried. A redirect never replaces the reason that the leader gave.
-func (r *request) noteRefusal(code message.Code, text string) {
-	r.lastRefusal = code
-	if code != message.NotLeader || r.declined.code == message.Done {
-		text, _, _ = strings.Cut(text, "; ") // the rest is the outcome of one attempt, and advice for the client
-		r.declined = refusalReason{code, text}
-	}
-}
-
-// endRound records that all owners were asked and none served the request.
-func (r *request) endRound() {
-	if r.declined.code != message.Done {
-		r.blocked, r.declined = r.declined, refusalReason{}
-	}
-}
-
-// giveUp returns the error of a request whose context has ended: whether it may have happened, and why it did not finish. It
-// blames the cluster only with evidence: silent owners, or a whole round in which no owner took the request.
+// giveUp returns the error of a request that has no final reply: whether it may have happened, and why it did not finish.
 func (r *request) giveUp(ctx context.Context) error {
-	r.gaveUp, r.m.Attempt = true, r.attempt() // for Again
+	r.gaveUp = true
+	r.m.Attempt = r.currentAge() // for Again
+
+	o := &r.outcome
 	if errors.Is(ctx.Err(), context.Canceled) {
-		text := "canceled"
-		switch {
-		case len(r.lagging) > 0:
-			text = "canceled; " + r.committedText()
-		case r.sent:
-			text = "canceled; the outcome is unknown"
-		}
-		return message.Errorf(message.Canceled, "%s", text)
+		return r.giveUpCanceled()
 	}
-	outcome := "nothing was changed"
-	switch {
-	case r.m.Op == message.SYNC:
-		outcome = "writes may still be cached on the node, or lost if it has crashed"
-	case r.m.Op == message.READ:
-		outcome = "nothing was read"
-	case r.m.Op == message.RESERVE: // only a commit turns a reservation into an allocation
-		outcome = "nothing was allocated"
-	case !r.m.Op.Logged(): // no "nothing was read" here: a lookup may be the first step of a write
-	case r.sent:
-		outcome = "the outcome is unknown"
-	}
-	if len(r.lagging) > 0 {
+	if len(o.lagging) > 0 {
 		return r.giveUpLagging(ctx)
 	}
-	silent := r.silentList()
+
+	state := r.stateText()
+	silent := r.route.silentNodes()
+	var linkErr error
+	if len(silent) > 0 {
+		linkErr = r.route.silent[silent[0]]
+	}
+
 	switch {
 	case r.clusterReplaced():
-		return message.Errorf(message.Unavailable, "this client is connected to cluster %s, but another cluster now answers at the addresses of %s; %s; "+
-			"restart the original nodes with their data directories, or connect again to use the new cluster", r.h.directory().Settings.Cluster, rpc.Nodes(slices.Sorted(slices.Values(r.candidates()))), outcome)
-	case len(silent) > 0 && errors.Is(r.silent[silent[0]], &message.Error{Code: message.Forbidden}):
-		return message.Errorf(message.Unavailable, "node %s refuses this client's connection (%v); %s; connect again with valid credentials", silent[0], r.silent[silent[0]], outcome)
-	case r.leased && r.sent:
-		return message.Errorf(message.Timeout, "%s", leasedText(r.company, r.m, r.blockingLeases, outcome))
-	case r.leased: // this code promises that nothing was changed
-		return message.Errorf(message.Leased, "%s", leasedText(r.company, r.m, r.blockingLeases, outcome))
-	case r.only != message.NoNode:
-		return r.giveUpHolder(ctx, outcome)
+		d := r.h.directory()
+		nodes := slices.Sorted(slices.Values(r.route.candidates(d)))
+		return message.Errorf(message.Unavailable,
+			"this client is connected to cluster %s, but another cluster now answers at the addresses of %s; %s; "+
+				"restart the original nodes with their data directories, or connect again to use the new cluster",
+			d.Settings.Cluster, rpc.Nodes(nodes), state)
+	case errors.Is(linkErr, &message.Error{Code: message.Forbidden}):
+		return message.Errorf(message.Unavailable,
+			"node %s refuses this client's connection (%v); %s; connect again with valid credentials", silent[0], linkErr, state)
+	case o.leased && o.uncertain:
+		return message.Errorf(message.Timeout, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
+	case o.leased: // this code promises that nothing was changed
+		return message.Errorf(message.Leased, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
+	case r.route.hasOnlyNode():
+		return r.giveUpHolder(ctx, state)
 	}
+	return r.giveUpCompany(ctx, silent, state)
+}
+
+// giveUpCanceled is giveUp for a request that its caller has canceled.
+func (r *request) giveUpCanceled() error {
+	text := "canceled"
+	switch {
+	case len(r.outcome.lagging) > 0:
+		text = "canceled; " + r.committedText()
+	case r.outcome.uncertain:
+		text = "canceled; the outcome is unknown"
+	}
+	return message.Errorf(message.Canceled, "%s", text)
+}
+
+// stateText tells the user what a request without a final reply has done.
+func (r *request) stateText() string {
+	switch r.m.Op {
+	case message.SYNC:
+		return "writes may still be cached on the node, or lost if it has crashed"
+	case message.READ: // other reads do not say this, because a lookup may be the first step of a write
+		return "nothing was read"
+	case message.RESERVE: // only a commit turns a reservation into an allocation
+		return "nothing was allocated"
+	}
+	if r.outcome.logged && r.outcome.uncertain {
+		return "the outcome is unknown"
+	}
+	return "nothing was changed"
+}
+
+// giveUpCompany is giveUp for a request that any leader of the company could have served. It blames the cluster only with evidence:
+// silent owners, or a whole round in which no owner took the request.
+func (r *request) giveUpCompany(ctx context.Context, silent []message.NodeID, state string) error {
+	company := r.route.company
 	var owners []message.NodeID
-	if c := r.h.directory().Company(r.company); c != nil {
+	if c := r.h.directory().Company(company); c != nil {
 		owners = c.OwnerNodes()
 	}
-	if len(owners) > 0 && 2*len(silent) >= len(owners) {
+
+	noMajority := len(owners) > 0 && 2*len(silent) >= len(owners)
+	if noMajority {
+		advice := r.h.remedy(ctx, owners, rpc.CheckNodes(silent))
 		return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
-			r.company, rpc.NoMajority(owners, silent), outcome, r.h.remedy(ctx, owners, rpc.CheckNodes(silent)))
+			company, rpc.NoMajority(owners, silent), state, advice)
 	}
+
 	var why string
-	switch r.blocked.code {
-	case message.Done, message.Timeout:
-		while := "waiting for company " + r.company.String()
-		if reason := cmp.Or(r.blocked.text, silenceText(silent)); reason != "" {
+	switch blocked := r.outcome.blocked; blocked.code {
+	case message.Done, message.Timeout: // no evidence, so the request may only have needed more time
+		while := "waiting for company " + company.String()
+		if reason := cmp.Or(blocked.text, silenceText(silent)); reason != "" {
 			while += " (" + reason + ")"
 		}
-		return rpc.Expired(ctx, while, outcome+prefixed("; ", r.h.remedy(ctx, owners, "")))
+		advice := r.h.remedy(ctx, owners, "")
+		return rpc.Expired(ctx, while, state+prefixed("; ", advice))
 	case message.NotLeader:
 		why = "has no leader"
 		if len(silent) > 0 {
 			why += " that is reachable (" + silenceText(silent) + ")"
 		}
 	default:
-		why = "could not serve the request (" + r.blocked.text + ")"
+		why = "could not serve the request (" + blocked.text + ")"
 	}
-	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", r.company, why, outcome, r.h.remedy(ctx, owners, "try again, or run `status`"))
+	advice := r.h.remedy(ctx, owners, "try again, or run `status`")
+	return message.Errorf(message.Unavailable, "company %s %s; %s; %s", company, why, state, advice)
 }
 
 // clusterReplaced reports whether another cluster answers in place of every node that could serve the request.
 func (r *request) clusterReplaced() bool {
-	possible := func(n message.NodeID) bool { return !errors.Is(r.silent[n], transport.ErrOtherCluster) }
-	return len(r.silent) > 0 && len(r.candidates()) > 0 && !slices.ContainsFunc(r.candidates(), possible)
+	if len(r.route.silent) == 0 {
+		return false
+	}
+	candidates := r.route.candidates(r.h.directory())
+	mayBeOurs := func(n message.NodeID) bool { return !errors.Is(r.route.silent[n], transport.ErrOtherCluster) }
+	return len(candidates) > 0 && !slices.ContainsFunc(candidates, mayBeOurs)
 }
 
 func silenceText(nodes []message.NodeID) string {
@@ -125,5 +141,3 @@ func prefixed(separator, text string) string {
 	}
 	return separator + text
 }
-
-func (r *request) silentList() []message.NodeID { return slices.Sorted(maps.Keys(r.silent)) }

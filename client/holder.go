@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/client/leases"
 	"dmalloc/message"
 )
@@ -52,16 +51,43 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 		m.Client = h.id
 		m.Seq = rand.Uint64() | 1 // never 0
 	}
-	addNameChecks(ctx, m)
 
-	r := h.request(c, m)
+	r := h.request(ctx, c, m)
 	defer r.close()
-	r.only = holder
+	addNameChecks(r.intent.lookups, m)
+	r.route.only = holder
 	a, err := r.run(ctx).answer()
 	if err != nil && ctx.Err() == nil && replacesHolder(h, holder) {
 		return h.askHolder(ctx, h.holder(), c, m)
 	}
 	return a, err
+}
+
+// runAtHolder asks a lease holder first, if one of the client's leases covers the bytes of the request. It reports whether the
+// request has ended.
+func (r *request) runAtHolder(ctx context.Context) (end result, over bool) {
+	n, write, ok := accessedBytes(r.m)
+	if !ok || r.m.Token != 0 {
+		return result{}, false
+	}
+	l, covered := r.h.leases.Covering(r.m.Address, n, write, r.begin)
+	if !covered {
+		return result{}, false
+	}
+	if err := r.fence(ctx); err != nil {
+		return result{}, false // request.run reports it
+	}
+
+	reply, err := r.tryHolder(ctx, l)
+	switch {
+	case reply != nil:
+		return answered(reply), true
+	case err != nil:
+		return result{err: err, mayBeApplied: true}, true
+	case ctx.Err() != nil:
+		return r.unanswered(ctx), true
+	}
+	return result{}, false
 }
 
 // tryHolder sends the request to the holder of a lease that covers its bytes. If it returns nil, nil, the caller must send the
@@ -73,114 +99,131 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 // The holder may absorb (cache without logging) a WRITE with the flag WriteBack, and then sets the flag in its reply. A READ under
 // such a lease has the flag too, because the holder shows absorbed writes only to reads that have it.
 func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Message, error) {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := r.intent.scopeErr; err != nil {
 		return nil, err
 	}
-	// Only the holder knows the sequence number of an absorbed write. A retry at another node could apply it twice, even after the
-	// lease has expired, because the holder may have written it back. So once the holder may have the write, only its reply counts.
+
 	// A keyed write may be retried at any node, and a write with a receipt must be provable, so both go through the log.
-	absorb := l.WriteBack && r.m.Op == message.WRITE && !r.h.seqs.Pinned && r.m.Flags&message.Receipt == 0
+	needsLog := r.h.seqs.Pinned || r.m.Flags&message.Receipt != 0
+	absorb := l.WriteBack && r.m.Op == message.WRITE && !needsLog
 	if absorb {
 		value := r.m.Value
-		r.m.Flags, r.m.Value = r.m.Flags|message.WriteBack, l.Session
-		defer func() { r.m.Flags, r.m.Value = r.m.Flags&^message.WriteBack, value }()
+		r.m.Flags |= message.WriteBack
+		r.m.Value = l.Session
+		defer func() {
+			r.m.Flags &^= message.WriteBack
+			r.m.Value = value
+		}()
 	} else if l.WriteBack && r.m.Op == message.READ { // without the flag, the read would not see absorbed writes
 		r.m.Flags |= message.WriteBack
 		defer func() { r.m.Flags &^= message.WriteBack }()
 	}
-	r.lease, r.redirected = &l, false
+
+	r.route.lease = &l
 	defer r.leaveHolder(l)
 	for round := 0; ; round++ {
-		if a, _ := r.ask(ctx, l.Node); a != nil {
-			return a, nil
+		if reply, _ := r.ask(ctx, l.Node); reply != nil {
+			return reply, nil
 		}
-		maybeCached := absorb && (r.sent || r.hasInFlight()) // only the holder can tell
-		if r.redirected || ctx.Err() != nil || message.CodeOf(r.lastErr) == message.Busy && !maybeCached {
+		if r.route.holderRefused || ctx.Err() != nil {
 			return nil, nil
 		}
-		if r.silent[l.Node] != nil {
+
+		maybeAbsorbed := absorb && r.mayBeApplied()
+		queueFull := message.CodeOf(r.outcome.lastErr) == message.Busy // in this client, so the holder is not at fault
+		if queueFull && !maybeAbsorbed {
+			return nil, nil
+		}
+		if r.route.isSilent(l.Node) { // the next requests need not wait for it
 			r.h.leases.Skip(l, time.Now().Add(4*r.h.cfg.Attempt))
 		}
-		switch {
-		case !maybeCached:
+
+		switch r.afterHolderAttempt(l, maybeAbsorbed) {
+		case holderAskLeader:
 			return nil, nil
-		case r.sessionChanged || !time.Now().Before(l.Until):
-			return nil, message.Errorf(message.Timeout, "the write at %s may still be cached on node %s, which held a lease on it and is now unreachable; the outcome is unknown; read the data, and write it again if it is missing", r.m.Address, l.Node)
-		}
-		if a, over := r.backoff(ctx, round); a != nil || over || r.redirected {
-			return a, nil
+		case holderGiveUp:
+			return nil, message.Errorf(message.Timeout,
+				"the write at %s may still be cached on node %s, which held a lease on it and is now unreachable; the outcome is unknown; read the data, and write it again if it is missing",
+				r.m.Address, l.Node)
+		case holderAskAgain:
+			reply, outOfTime := r.backoff(ctx, round)
+			if reply != nil || outOfTime || r.route.holderRefused {
+				return reply, nil
+			}
 		}
 	}
 }
 
 // leaveHolder redirects the request from the holder to the leader. It discards the holder's later replies, because the client could
-// no longer tell whether the leader has applied the request too.
+// no longer tell whether the leader has applied the request too. Unlike abandon, it leaves the outcome as it is.
 func (r *request) leaveHolder(l leases.Held) {
-	r.lease = nil
-	r.inFlight = slices.DeleteFunc(r.inFlight, func(t *attempt) bool {
+	r.route.lease = nil
+	r.attempts.inFlight = slices.DeleteFunc(r.attempts.inFlight, func(t *attempt) bool {
 		if t.to == l.Node {
 			r.h.cfg.Carrier.Forget(t.id)
 		}
 		return t.to == l.Node
 	})
-	delete(r.silent, l.Node)
+	r.route.clearSilent(l.Node)
 }
 
-// handleHolderReply returns a lease holder's reply if it is final. Otherwise the request is redirected to the leader or retried. A
-// refusal to absorb a write is conclusive if it names the lease's session, which knows the write by its sequence number. Any other
-// refusal covers only one attempt: an older session may have absorbed an earlier one.
-func (r *request) handleHolderReply(l leases.Held, a *message.Message) *message.Message {
-	redirect := func() {
-		if r.m.Flags&message.WriteBack == 0 || !r.sent && !r.hasInFlight() || a.Value == l.Session {
-			r.redirected = true
-		} else {
-			r.sessionChanged = a.Status == message.Fenced
-		}
+// handleHolderReply returns a lease holder's reply if it is final. Otherwise it records what tryHolder needs for its next step.
+func (r *request) handleHolderReply(l leases.Held, reply *message.Message) *message.Message {
+	step := r.afterHolderReply(l, reply)
+	if step == holderFinish {
+		return reply
 	}
-	switch a.Status {
+	if reply.Status == message.Retry {
+		r.outcome.record(endUnfinished)
+		return nil
+	}
+	r.outcome.record(endRefused)
+
+	switch reply.Status {
 	case message.NotLeader, message.Stale, message.Fenced: // it does not hold this lease, or no longer does
 		r.h.leases.Remove(l)
-		if a.Status == message.NotLeader && a.Final != message.NoNode {
-			r.h.leaders.Learn(r.company, a.Final, a.Term)
-		}
-		redirect()
-	case message.Busy, message.Unavailable, message.Unsupported, message.Leased:
-		redirect()
-	case message.Retry:
-		r.sent = true
-	default:
-		return a
+	}
+	if reply.Status == message.NotLeader && reply.Final != message.NoNode {
+		r.route.learnLeader(reply.Final, reply.Term)
+	}
+
+	if step == holderAskLeader {
+		r.route.holderRefused = true
+	} else {
+		r.route.sessionChanged = reply.Status == message.Fenced
 	}
 	return nil
 }
 
 // giveUpHolder is giveUp for a request that only one node could serve.
-func (r *request) giveUpHolder(ctx context.Context, outcome string) error {
+func (r *request) giveUpHolder(ctx context.Context, state string) error {
+	holder := r.route.only
 	switch {
-	case len(r.silent) > 0:
-		return message.Errorf(message.Unavailable, "node %s, the lease holder for this request, is unreachable; %s; %s", r.only, outcome,
-			r.h.remedy(ctx, []message.NodeID{r.only}, "run `status`, or connect to another node"))
-	case r.lastRefusal == message.Done:
-		return rpc.Expired(ctx, "waiting for node "+r.only.String(), outcome)
+	case len(r.route.silent) > 0:
+		advice := r.h.remedy(ctx, []message.NodeID{holder}, "run `status`, or connect to another node")
+		return message.Errorf(message.Unavailable, "node %s, the lease holder for this request, is unreachable; %s; %s", holder, state, advice)
+	case r.outcome.lastRefusal == message.Done:
+		return rpc.Expired(ctx, "waiting for node "+holder.String(), state)
 	}
+
 	why := "it was busy"
-	if r.lastErr != nil {
-		why = r.lastErr.Error()
+	if r.outcome.lastErr != nil {
+		why = r.outcome.lastErr.Error()
 	}
-	return message.Errorf(message.Unavailable, "node %s refused the request: %s; %s; try again", r.only, why, outcome)
+	return message.Errorf(message.Unavailable, "node %s refused the request: %s; %s; try again", holder, why, state)
 }
 
 // leasedText is the error text for a request that timed out waiting for leases. It lists their holders and expiry times.
-func leasedText(company message.CompanyID, m *message.Message, all []message.Lease, outcome string) string {
+func leasedText(company message.CompanyID, m *message.Message, all []message.Lease, state string) string {
 	subject := fmt.Sprintf("company %s", company)
 	if m.Address != 0 {
 		subject = m.Address.String()
 	}
 	if len(all) == 0 {
-		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", subject, outcome)
+		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", subject, state)
 	}
 	if l := all[0]; l.Mapped {
-		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, outcome)
+		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, state)
 	}
 
 	const maxListed = 3
@@ -198,7 +241,7 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d, expires within %v)",
 			l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, left))
 	}
-	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", subject, strings.Join(words, ", "), outcome)
+	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", subject, strings.Join(words, ", "), state)
 }
 
 // accessedBytes returns how many bytes at m.Address an operation accesses, and whether it changes them. ok is false for operations

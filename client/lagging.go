@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"dmalloc/client/internal/rpc"
@@ -12,19 +11,11 @@ import (
 // Some changes are acknowledged only when every owner of their company has them (message.AcksAll). While an owner is down, the
 // leader replies that the change is committed and lists the lagging owners, and the client keeps retrying.
 
-// noteLagging records the lagging owners, if the reply lists any.
-func (r *request) noteLagging(a *message.Message) {
-	var nodes []message.NodeID
-	if a.Index != 0 && json.Unmarshal(a.Data, &nodes) == nil && len(nodes) > 0 {
-		r.lagging = nodes
-	}
-}
-
 // committedText describes the state of a change that is committed but that some owners lack.
 func (r *request) committedText() string {
 	switch r.m.Op {
 	case message.RESERVE: // the allocation that it was for will not be made
-		return fmt.Sprintf("nothing was allocated: space in company %s was reserved", r.company)
+		return fmt.Sprintf("nothing was allocated: space in company %s was reserved", r.route.company)
 	case message.MALLOC, message.COMMIT:
 		return "the allocation is committed"
 	case message.FREE:
@@ -39,12 +30,15 @@ func (r *request) committedText() string {
 
 // giveUpLagging is giveUp for a change that is committed but that some owners lack.
 func (r *request) giveUpLagging(ctx context.Context) error {
-	subject := rpc.Nodes(r.lagging) + " has"
-	if len(r.lagging) > 1 {
-		subject = rpc.Nodes(r.lagging) + " have"
+	lagging := r.outcome.lagging
+	subject := rpc.Nodes(lagging) + " has"
+	if len(lagging) > 1 {
+		subject = rpc.Nodes(lagging) + " have"
 	}
-	return laggingError{message.Errorf(message.Timeout, "%s, but %s not replicated it yet, and it is acknowledged only when all owners of company %s have; %s",
-		r.committedText(), subject, r.company, r.h.remedy(ctx, r.lagging, rpc.CheckNodes(r.lagging)))}
+	advice := r.h.remedy(ctx, lagging, rpc.CheckNodes(lagging))
+	return laggingError{message.Errorf(message.Timeout,
+		"%s, but %s not replicated it yet, and it is acknowledged only when all owners of company %s have; %s",
+		r.committedText(), subject, r.route.company, advice)}
 }
 
 // laggingError is the error for a change that is committed but that some owners lack.

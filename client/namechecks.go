@@ -16,12 +16,12 @@ import (
 //   - This node's own cache knows neither, so reads by name bypass Config.Local. The lease holder decides whether it can serve them.
 
 // addNameChecks gives m the checks for the addresses that it accesses. A transaction has its own: see Tx.nameChecks.
-func addNameChecks(ctx context.Context, m *message.Message) {
+func addNameChecks(lookups *byname.Lookups, m *message.Message) {
 	switch m.Op {
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.DUMP, message.LEASE, message.MAP:
-		m.NameChecks = checksOfAddress(byname.From(ctx), m)
+		m.NameChecks = checksOfAddress(lookups, m)
 	case message.BATCH, message.GATHER:
-		m.NameChecks = checksOfElements(byname.From(ctx), m)
+		m.NameChecks = checksOfElements(lookups, m)
 	}
 }
 

@@ -12,14 +12,23 @@ import (
 	"dmalloc/message"
 )
 
-// runListed runs a read of a listing. It gives up on an unavailable company while the other companies can still be asked.
+// runListed runs a read of a listing, and tells the listing whether the company was available. A survey can miss an outage.
 func (r *request) runListed(ctx context.Context) result {
+	end := r.runWithTimeToSpare(ctx)
+	unavailable := message.CodeOf(end.err) == message.Unavailable && !r.clusterReplaced()
+	r.intent.listing.NoteRead(r.route.company, !unavailable)
+	return end
+}
+
+// runWithTimeToSpare is run, but gives up on an unavailable company while the other companies can still be asked.
+func (r *request) runWithTimeToSpare(ctx context.Context) result {
 	ctx, cancel := wait.Step(ctx)
 	defer cancel()
 	if deadline, limited := ctx.Deadline(); limited {
 		early, cancel := context.WithTimeout(ctx, time.Until(deadline)/10*9)
 		defer cancel()
-		if end := r.run(early); message.CodeOf(end.err) != message.Timeout {
+		end := r.run(early)
+		if message.CodeOf(end.err) != message.Timeout {
 			return end
 		}
 		r.gaveUp = false // the company may only be slow
@@ -27,14 +36,22 @@ func (r *request) runListed(ctx context.Context) result {
 	return r.run(ctx)
 }
 
+// knownOutage returns an error if the request is a read of a listing, and a survey has found that its company cannot serve.
+func (r *request) knownOutage() error {
+	if r.outcome.logged {
+		return nil
+	}
+	return r.intent.listing.Outage().Companies[r.route.company]
+}
+
 // suspectOutage starts a survey if the request belongs to a listing, and its last round found no leader.
 func (r *request) suspectOutage(ctx context.Context) {
-	h, l := r.h, listing.From(ctx)
+	h, l := r.h, r.intent.listing
 	if l == nil {
 		return
 	}
-	onlyWaiting := len(r.silent) == 0 && (r.leased || r.blocked.code == message.Timeout) // a lease or a transaction is in the way
-	if onlyWaiting {
+	locked := r.outcome.leased || r.outcome.blocked.code == message.Timeout // a lease or a transaction is in the way
+	if locked && len(r.route.silent) == 0 {
 		return
 	}
 

@@ -110,7 +110,7 @@ func TestRequestReuseConditions(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r := h.request(1, message.New(message.READ))
+			r := h.request(t.Context(), 1, message.New(message.READ))
 			r.send(0, c.asked)
 			r.send(1, false)
 			for _, s := range f.sent[:c.ends] {
@@ -120,7 +120,7 @@ func TestRequestReuseConditions(t *testing.T) {
 			r.drainEvents(t.Context())
 			r.close()
 			if again := r.h == nil; again != c.again {
-				t.Errorf("reused: %v", again)
+				t.Errorf("the request was reused: %v, want %v", again, c.again)
 			}
 		})
 	}
@@ -139,7 +139,7 @@ func TestCopiesNameTheirNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := message.New(message.READ)
-	r := h.request(1, m)
+	r := h.request(t.Context(), 1, m)
 	defer r.close()
 	was := *m
 	for to := range message.NodeID(3) {

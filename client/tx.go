@@ -508,53 +508,6 @@ func (h *Heap) generationStart(home message.CompanyID) uint64 {
 	return 0
 }
 
-// resolveRead handles the reply to a read that overlaps prepared transactions, by asking their home companies. If all are
-// undecided, the bytes in the reply are correct, and it returns them. If one has committed, it commits it in this company and reads
-// again. A nil result makes the caller retry. That also happens once for a transaction that has ended at its home: if it is still
-// prepared in the next read, it was aborted.
-func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.Message {
-	if uint64(len(a.Data)) < a.Size {
-		return nil
-	}
-	doubts, err := message.ParseDoubts(a.Data[a.Size:])
-	if err != nil {
-		return nil
-	}
-	for _, d := range doubts {
-		if slices.Contains(r.endedTxns, d.Txn) {
-			continue
-		}
-		m := message.New(message.LOOK)
-		m.Txn = d.Txn
-		reply, err := r.h.do(ctx, d.Home, m)
-		if message.CodeOf(err) == message.Unavailable {
-			r.declined = refusalReason{message.Unavailable, "the data is locked by a transaction whose coordinator, company " + d.Home.String() + ", is unavailable"}
-			r.endRound()
-		}
-		if err != nil || reply.Status != message.Done {
-			return nil
-		}
-		switch reply.LookReply().State {
-		case message.TxnCommitted:
-			if r.h.sendTxnOp(ctx, r.company, message.COMMITPREPARED, d.Txn) != nil { // its home will complete it
-				return nil
-			}
-			m := *r.m
-			again, _ := r.h.doNumbered(ctx, r.company, &m)
-			return again
-		case message.TxnEnded:
-			r.endedTxns = append(r.endedTxns, d.Txn)
-			return nil
-		}
-	}
-
-	final := *a
-	final.Status = message.Done
-	final.Text = ""
-	final.Data = a.Data[:a.Size]
-	return &final
-}
-
 // Malloc allocates size bytes, all zero, in one company. They are freed if the transaction does not commit.
 func (tx *Tx) Malloc(size uint64) (message.Addr, error) { return tx.malloc(tx.ctx, size) }
 

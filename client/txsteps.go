@@ -80,7 +80,7 @@ func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *messa
 func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maybe := r.sent || errors.As(r.err, new(laggingError))
+	maybe := r.mayBeApplied || errors.As(r.err, new(laggingError))
 	if r.err == nil {
 		maybe = r.m.Status == message.Done || !idempotency.IsCertain(r.m.Err())
 		s.logged[c] = r.m.Index

@@ -35,14 +35,28 @@ func Steer(ctx context.Context, choose Chooser) context.Context {
 	return context.WithValue(ctx, steerKey{}, choose)
 }
 
-// OnlyNode returns the node to which [Pin] or [Steer] confines a request, or NoNode.
-func OnlyNode(ctx context.Context, m *message.Message) (message.NodeID, error) {
-	n, pinned := Pinned(ctx)
-	if !pinned || !Pins(m) {
-		n = message.NoNode
+// Confinement has what [Pin] and [Steer] have put into a context. The zero value confines no request.
+type Confinement struct {
+	pinned bool
+	node   message.NodeID // if pinned
+	choose Chooser        // may be nil
+}
+
+// ConfinementOf returns the confinement of the requests that are sent with ctx.
+func ConfinementOf(ctx context.Context) (c Confinement) {
+	c.node, c.pinned = Pinned(ctx)
+	c.choose, _ = ctx.Value(steerKey{}).(Chooser)
+	return c
+}
+
+// OnlyNode returns the node to which a request is confined, or NoNode.
+func (c Confinement) OnlyNode(m *message.Message) (message.NodeID, error) {
+	n := message.NoNode
+	if c.pinned && Pins(m) {
+		n = c.node
 	}
-	if choose, ok := ctx.Value(steerKey{}).(Chooser); ok && m.Op.Logged() {
-		return choose(m, n)
+	if c.choose != nil && m.Op.Logged() {
+		return c.choose(m, n)
 	}
 	return n, nil
 }

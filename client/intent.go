@@ -1,0 +1,44 @@
+package client
+
+import (
+	"context"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/byname"
+	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/multistep"
+	"dmalloc/message"
+)
+
+// intent is what the caller has asked for, apart from the message itself. Most of it comes from the values of the caller's context.
+//
+//	INTENT1  An intent is complete before the first attempt, and does not change afterwards.
+//
+// The context remains the source of what can change: the deadline, cancellation, and whether a remote caller still waits. Two of its
+// values only mark the message, and do not affect the retries: the wish for a receipt, and the user for whom a node sends it.
+type intent struct {
+	scopeErr    error            // not nil if the context carries a transaction or a snapshot; nothing is sent then (SCOPE1)
+	lookups     *byname.Lookups  // the names from which the request's addresses may have come; may be nil
+	command     *multistep.Fence // nil unless the request is a step of a longer command, which a restore must stop
+	listing     *listing.Listing // nil unless the request belongs to a listing, which skips unavailable companies
+	confinement rpc.Confinement  // the node that the user has chosen for the request, if any
+	trace       func(Event)      // nil unless the Heap is traced
+
+	// forwarded is set if a lease holder sends the request (ForNodes.Forward). The holder handles a Leased reply itself.
+	forwarded bool
+}
+
+// read fills in the empty intent of a request that sends m with ctx. m.Company must be set.
+func (in *intent) read(ctx context.Context, h *Heap, m *message.Message) {
+	in.scopeErr = scope.Refuse(ctx)
+	in.lookups = byname.From(ctx)
+	in.listing = listing.From(ctx)
+	in.confinement = rpc.ConfinementOf(ctx)
+	in.trace = h.tracer()
+
+	// A command depends only on the companies that store the heap. Once it has stopped, it must still release its locks.
+	if m.Company != 0 && m.Op != message.ABORT {
+		in.command = multistep.From(ctx)
+	}
+}

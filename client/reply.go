@@ -1,0 +1,223 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/cluster/timing"
+	"dmalloc/message"
+)
+
+// This file handles what comes back for an attempt. It updates the request's route and outcome as the rules in retry.go demand.
+
+// drainEvents handles the queued events without waiting. It returns the final reply, if there is one.
+func (r *request) drainEvents(ctx context.Context) *message.Message {
+	for {
+		select {
+		case event := <-r.attempts.events:
+			reply, _ := r.handleEvent(ctx, r.attempts.find(event.tag), event)
+			if reply != nil {
+				return reply
+			}
+		default:
+			return nil
+		}
+	}
+}
+
+// handleEvent handles an event of the attempt t. It returns a final reply, or else the node that a redirect names, or NoNode. It
+// ignores an event without an attempt: that attempt was abandoned, or belonged to an earlier use of this request.
+func (r *request) handleEvent(ctx context.Context, t *attempt, event attemptEvent) (*message.Message, message.NodeID) {
+	if t == nil {
+		return nil, message.NoNode
+	}
+	if !event.alive {
+		r.attempts.ended++
+		r.attempts.remove(t)
+	}
+	if t.lease != r.route.lease {
+		return nil, message.NoNode // from a lease holder that the request has left (ROUTE2)
+	}
+
+	took := event.at.Sub(t.at)
+	if event.alive {
+		r.handleAlive(t, took)
+		return nil, message.NoNode
+	}
+	if event.err != nil {
+		// The leases remain the reason for the delay only if the attempt has failed because the caller's time is up.
+		r.outcome.leased = r.outcome.leased && ctx.Err() != nil
+		r.afterFailure(t.to, event.err)
+		return nil, message.NoNode
+	}
+
+	r.attempts.lastDuration = took
+	r.traceMessage(event.m)
+	reply, redirect := r.handleReply(ctx, t, event.m)
+	if reply == nil {
+		if event.m.Status == message.NotLeader && !t.alive { // a redirect is sent immediately, so it measures the round trip
+			r.h.latency.liveness.Add(t.to, took)
+		}
+		return nil, redirect
+	}
+	if !r.afterFinalReply(ctx, event.m) {
+		return nil, message.NoNode
+	}
+	r.measureReply(t.to, reply, took)
+	return reply, message.NoNode
+}
+
+// handleAlive handles a node's confirmation that it has the attempt t.
+func (r *request) handleAlive(t *attempt, took time.Duration) {
+	if !t.alive {
+		r.h.latency.liveness.Add(t.to, took)
+	}
+	t.alive = true
+	r.route.clearSilent(t.to)
+	r.traceMessage(&message.Message{Op: message.ALIVE, Source: t.to, Target: message.NoNode, Final: message.NoNode})
+}
+
+// measureReply updates the latency estimates with the time that a final reply took.
+func (r *request) measureReply(from message.NodeID, reply *message.Message, took time.Duration) {
+	l := r.h.latency
+	l.reply.Add(from, took)
+
+	committedAtOnce := r.outcome.logged && reply.Index != 0 && r.attempts.started == 1
+	if committedAtOnce && took < timing.SlowSync && l.slack.Load() != 0 { // the cluster is fast again
+		l.slack.Store(0)
+	}
+	if took < l.liveness.Get(from).Mean() { // the round trip cannot have taken longer
+		l.liveness.Add(from, took)
+	}
+}
+
+// handleReply takes the step that follows the reply to the attempt t. It returns a final reply, or the node to ask after a redirect,
+// or neither if the request is retried.
+func (r *request) handleReply(ctx context.Context, t *attempt, reply *message.Message) (*message.Message, message.NodeID) {
+	r.route.clearSilent(t.to)
+	if t.lease != nil {
+		return r.handleHolderReply(*t.lease, reply), message.NoNode
+	}
+	r.outcome.leased = reply.Status == message.Leased
+
+	switch r.afterReply(reply) {
+	case thenFinish:
+		if r.route.seeksLeader() {
+			r.route.learnLeader(t.to, reply.Term)
+		}
+		return reply, message.NoNode
+
+	case thenFinishRefused:
+		return reply, message.NoNode
+
+	case thenFollowRedirect:
+		r.noteRetry(reply)
+		r.route.learnLeader(reply.Final, reply.Term)
+		return nil, reply.Final
+
+	case thenAskNextOwner:
+		r.noteRetry(reply)
+
+	case thenRefreshDirectory:
+		r.noteRetry(reply)
+		r.h.refresh(ctx)
+
+	case thenAwaitLeases: // askOwners ends the round when it sees outcome.leased
+		r.outcome.noteBlockingLeases(reply)
+		if !r.route.hasOnlyNode() {
+			r.route.learnLeader(t.to, reply.Term)
+		}
+
+	case thenResolveRead:
+		r.outcome.noteRefusal(message.Timeout, "a transaction is committing the same data") // a normal wait, not a failure
+		return r.resolveRead(ctx, reply), message.NoNode
+	}
+	return nil, message.NoNode
+}
+
+// noteRetry records a reply after which another owner is asked.
+func (r *request) noteRetry(reply *message.Message) {
+	o := &r.outcome
+	switch reply.Status {
+	case message.Retry:
+		o.record(endUnfinished)
+		o.noteRefusal(reply.Status, reply.Text)
+		o.noteLagging(reply)
+
+	case message.NotLeader:
+		o.record(endRefused)
+		n, first, _ := r.attempts.inFlightTo(reply.Final)
+		leaderHasRequest := n > 0 && first.alive // then the leader is only slow
+		if !leaderHasRequest {
+			o.noteRefusal(reply.Status, reply.Text)
+		}
+
+	default:
+		o.record(endRefused)
+		o.lastErr = reply.Err()
+		o.noteRefusal(reply.Status, reply.Text)
+	}
+
+	// A company refuses a request that is too far ahead of the client's oldest unfinished one. That one may have ended since.
+	if base := r.h.unkeyed(); reply.Status == message.Busy && r.m.Client == base.id {
+		r.m.Low = min(base.seqs.Low(), r.m.Seq)
+	}
+}
+
+// noteSilence records that a node gave no sign of life.
+func (r *request) noteSilence(n message.NodeID, err error) {
+	r.outcome.lastErr = err
+	r.route.markSilent(n, err)
+	r.traceNote("node %s: %v", n, err)
+}
+
+// resolveRead handles the reply to a read that overlaps prepared transactions, by asking their home companies. If all are
+// undecided, the bytes in the reply are correct, and it returns them. If one has committed, it commits it in this company and reads
+// again. A nil result makes the caller retry. That also happens once for a transaction that has ended at its home: if it is still
+// prepared in the next read, it was aborted.
+func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.Message {
+	if uint64(len(a.Data)) < a.Size {
+		return nil
+	}
+	doubts, err := message.ParseDoubts(a.Data[a.Size:])
+	if err != nil {
+		return nil
+	}
+
+	for _, d := range doubts {
+		if slices.Contains(r.endedTxns, d.Txn) {
+			continue
+		}
+		m := message.New(message.LOOK)
+		m.Txn = d.Txn
+		reply, err := r.h.do(ctx, d.Home, m)
+		if message.CodeOf(err) == message.Unavailable {
+			why := "the data is locked by a transaction whose coordinator, company " + d.Home.String() + ", is unavailable"
+			r.outcome.declined = refusalReason{message.Unavailable, why}
+			r.outcome.endRound()
+		}
+		if err != nil || reply.Status != message.Done {
+			return nil
+		}
+
+		switch reply.LookReply().State {
+		case message.TxnCommitted:
+			if r.h.sendTxnOp(ctx, r.route.company, message.COMMITPREPARED, d.Txn) != nil { // its home will complete it
+				return nil
+			}
+			m := *r.m
+			again, _ := r.h.doNumbered(ctx, r.route.company, &m)
+			return again
+		case message.TxnEnded:
+			r.endedTxns = append(r.endedTxns, d.Txn)
+			return nil
+		}
+	}
+
+	final := *a
+	final.Status = message.Done
+	final.Text = ""
+	final.Data = a.Data[:a.Size]
+	return &final
+}

@@ -1,0 +1,300 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/rtt"
+	"dmalloc/client/leases"
+	"dmalloc/message"
+)
+
+// This file has the retry rules: whether, where and when a request is sent again. The table summarizes the functions that follow it.
+//
+//	what happened                     sent again to    when                                        may it have been applied?
+//
+//	afterReply
+//	  NotLeader, names the leader     that node        at once, up to maxRedirects times           no
+//	  NotLeader otherwise             the next owner   at once                                     no
+//	  Busy, Unavailable               the next owner   at once                                     no
+//	  Unsupported by this node        the next owner   at once                                     no
+//	  Fenced, for the node's lease    the next owner   at once                                     no
+//	  Stale, not from the log         the next owner   after reading the directory                 no
+//	  Leased                          the leader       after the backoff                           no
+//	  Retry, for a blocked read       the next owner   unless resolveRead can finish it            no
+//	  Retry otherwise                 the next owner   at once                                     yes
+//	  any other reply                 (final)
+//	afterFinalReply
+//	  from another generation         the next owner   after reading the directory                 yes
+//	afterFailure
+//	  this client's queue is full     the next owner   at once                                     no
+//	  the link failed                 the next owner   at once                                     unless no byte was sent
+//	afterTimer
+//	  no sign of life                 the next owner   after nodeTimeout                           yes
+//	  signs of life, but no reply     the same node    once probablyLost; the timeout doubles      yes
+//	afterHolderReply, afterHolderAttempt
+//	  the holder may have cached it   the holder       after the backoff, while the lease lasts    yes
+//	  any other refusal or failure    the leader       at once                                     as above
+//
+// After the last owner, the next one is the first of a new round, which begins after the backoff (backoffDelay). An owner is skipped
+// while a recent attempt to it is in flight (tooSoonToResend). The rounds go on until the context ends, or until isHopeless.
+//
+// Every attempt has the same sequence number, so the company applies at most one. Three kinds of retries are elsewhere. A request
+// that the user has confined to one node follows rpc.AskPinned, and a message about a node itself follows Heap.call. After a final
+// refusal such as Elsewhere, OutOfMemory or Conflict, the caller may send a new request, with a new sequence number.
+
+const (
+	maxRedirects          = 3           // that are followed in a row
+	maxAttemptsPerNode    = 4           // in flight; a further attempt replaces the oldest
+	maxRetransmitInterval = time.Second // between two attempts at a node that does not reply
+)
+
+// nextStep is what a request does after a reply from an owner. handleReply carries it out.
+type nextStep uint8
+
+const (
+	thenFinish           nextStep = iota // the reply is final
+	thenFinishRefused                    // the same, but the reply does not show that its node leads
+	thenFollowRedirect                   // ask the node that the reply names
+	thenAskNextOwner                     // continue the round
+	thenRefreshDirectory                 // read the directory, and continue the round
+	thenAwaitLeases                      // end the round: the leader is recalling the leases that are in the way
+	thenResolveRead                      // ask for the outcome of the transactions that block a read
+)
+
+// afterReply returns the step that follows a reply from an owner. It changes nothing.
+func (r *request) afterReply(reply *message.Message) nextStep {
+	// A refusal with a log index is final: a change planned for another directory never becomes valid, and no other owner
+	// supports what the cluster's format lacks.
+	fromLog := reply.Index != 0
+
+	switch reply.Status {
+	case message.NotLeader:
+		if r.route.canFollow(reply.Final) {
+			return thenFollowRedirect
+		}
+		return thenAskNextOwner
+
+	case message.Busy, message.Unavailable:
+		return thenAskNextOwner
+
+	case message.Unsupported:
+		// Another owner may support it. That is worth trying if the reply names a node, or comes from an owner of the directory.
+		anotherMayServe := reply.Final != message.NoNode || (r.route.company == 0 && !r.route.hasOnlyNode())
+		if anotherMayServe && !fromLog {
+			return thenAskNextOwner
+		}
+		return thenFinishRefused
+
+	case message.Fenced:
+		// A write without a token was executed under a lease of the node's own, which had expired. Nothing was changed.
+		_, write, _ := accessedBytes(r.m)
+		if write && r.m.Token == 0 {
+			return thenAskNextOwner
+		}
+		return thenFinishRefused
+
+	case message.Stale:
+		if fromLog {
+			return thenFinishRefused
+		}
+		return thenRefreshDirectory
+
+	case message.Leased:
+		if r.intent.forwarded {
+			return thenFinishRefused
+		}
+		return thenAwaitLeases
+
+	case message.Retry:
+		isRead := r.m.Op == message.READ || r.m.Op == message.GET || r.m.Op == message.SCAN
+		if isRead && len(reply.Data) > 0 { // the data lists prepared transactions
+			return thenResolveRead
+		}
+		return thenAskNextOwner
+	}
+	return thenFinish
+}
+
+// afterFinalReply reports whether the request may end with a final reply. It may not if it is a step of a longer command, and the
+// reply is from another generation of the company (MULTISTEP1). The round then continues with a fresh directory.
+func (r *request) afterFinalReply(ctx context.Context, reply *message.Message) (accepted bool) {
+	command := r.intent.command
+	if command == nil || command.Accept(r.route.company, reply.Term) {
+		return true
+	}
+	r.outcome.record(endUnanswered)
+	r.h.refresh(ctx)
+	return false
+}
+
+// afterFailure handles the transport error that has ended an attempt at a node. The round then continues.
+func (r *request) afterFailure(to message.NodeID, err error) {
+	if rpc.MaybeSent(err) {
+		r.outcome.record(endUnanswered)
+	} else {
+		r.outcome.record(endNotSent)
+	}
+
+	if message.CodeOf(err) == message.Busy { // this client's own queue is full; the node is not at fault
+		r.outcome.lastErr = err
+		r.outcome.noteRefusal(message.Busy, err.Error())
+		return
+	}
+	r.noteSilence(to, err)
+}
+
+// nodeWait is the state of ask while it waits for one node. The request's timer runs for timeout, or for one half of it.
+//
+//	sent ──▶ silent for half of nodeTimeout: probe the node (TEST)
+//	     ──▶ a sign of life: keep waiting, and retransmit if the request or its reply was probably lost
+//	     ──▶ silent for all of nodeTimeout: try the next node, but still accept a reply from this one
+type nodeWait struct {
+	attempt   *attempt      // the newest one to the node
+	since     time.Time     // only a later sign of life counts
+	timeout   time.Duration // how long the node may be silent
+	firstHalf bool          // the timer runs for the first half of timeout
+}
+
+// beginWait starts to wait for the node of a new attempt. It returns how long the timer should run.
+func (r *request) beginWait(w *nodeWait, t *attempt) time.Duration {
+	w.attempt = t
+	w.since = t.at
+	w.timeout = r.h.nodeTimeout(t.to)
+	w.firstHalf = true
+	return w.timeout / 2
+}
+
+// afterAlive extends the wait for a node that has confirmed that it has the request. It returns how long the timer should run.
+func (r *request) afterAlive(w *nodeWait) time.Duration {
+	w.firstHalf = false
+	w.timeout = r.h.nodeTimeout(w.attempt.to) + 3*r.h.cfg.Attempt
+	return w.timeout
+}
+
+// afterTimer handles the expiry of the timer. It returns how long the timer should run next, or false if the node is silent and the
+// round continues.
+func (r *request) afterTimer(ctx context.Context, w *nodeWait) (_ time.Duration, keepWaiting bool) {
+	to := w.attempt.to
+	heard := r.h.cfg.Carrier.Heard(to)
+	heardSince := heard.After(w.since)
+	if w.attempt.alive && len(r.attempts.probes) == 0 { // the node takes long, so find out whether the cluster is slow
+		r.probe(to)
+	}
+
+	switch {
+	case w.firstHalf:
+		w.firstHalf = false
+		if !heardSince && !w.attempt.askedAlive {
+			r.probe(to)
+		}
+		return w.timeout - w.timeout/2, true
+
+	case heardSince && time.Since(heard) < w.timeout:
+		r.outcome.forgetRefusals() // only a leader keeps a request this long
+		if r.probablyLost(w.attempt, w.timeout) && r.wanted(ctx) {
+			w.attempt = r.send(to, true)
+		}
+		w.since = heard
+		w.timeout = min(2*w.timeout, max(maxRetransmitInterval, r.h.nodeTimeout(to)))
+		return w.timeout, true
+	}
+
+	r.outcome.record(endUnanswered)
+	r.outcome.leased = false
+	r.noteSilence(to, rpc.ErrSilent)
+	return 0, false
+}
+
+// probablyLost reports whether the network has probably lost an attempt or its reply, given that the node is alive.
+func (r *request) probablyLost(t *attempt, waited time.Duration) bool {
+	if waited >= maxRetransmitInterval {
+		return true
+	}
+	if t.alive { // the attempt has arrived
+		return false
+	}
+	replyTimeout := r.h.latency.reply.Get(t.to).Timeout(r.h.nodeTimeout(t.to), rtt.Max)
+	return time.Since(t.at) >= replyTimeout
+}
+
+// tooSoonToResend reports whether the last attempt in flight to a node is too recent for another. The interval doubles each time.
+func (r *request) tooSoonToResend(to message.NodeID) bool {
+	n, _, last := r.attempts.inFlightTo(to)
+	if n == 0 {
+		return false
+	}
+	interval := min(r.h.nodeTimeout(to)<<n, maxRetransmitInterval)
+	return time.Since(last.at) < interval
+}
+
+// holderStep is what a request does after an attempt at a lease holder. holder.go carries it out.
+type holderStep uint8
+
+const (
+	holderFinish       holderStep = iota // the reply is final
+	holderInconclusive                   // the reply settles nothing, so afterHolderAttempt decides
+	holderAskLeader                      // leave the holder, and ask the company
+	holderAskAgain                       // ask the holder again after the backoff
+	holderGiveUp                         // fail with an unknown outcome
+)
+
+// afterHolderReply returns the step that follows a reply from the holder of the lease l. It changes nothing.
+func (r *request) afterHolderReply(l leases.Held, reply *message.Message) holderStep {
+	switch reply.Status {
+	case message.NotLeader, message.Stale, message.Fenced, message.Busy, message.Unavailable, message.Unsupported, message.Leased:
+		// A refusal to absorb a write is conclusive if it names the lease's session, which knows the write by its sequence number.
+		// Any other refusal covers only one attempt: an older session may have absorbed an earlier one.
+		writeBack := r.m.Flags&message.WriteBack != 0
+		otherAttempts := r.outcome.uncertain || r.attempts.anyInFlight()
+		if writeBack && otherAttempts && reply.Value != l.Session {
+			return holderInconclusive
+		}
+		return holderAskLeader
+
+	case message.Retry:
+		return holderInconclusive
+	}
+	return holderFinish
+}
+
+// afterHolderAttempt returns the step that follows an attempt which the holder of l has neither served nor conclusively refused.
+//
+// Only the holder knows the sequence number of an absorbed write. A retry at another node could apply it twice, even after the lease
+// has expired, because the holder may have written it back. So once the holder may have the write, only its reply counts.
+func (r *request) afterHolderAttempt(l leases.Held, maybeAbsorbed bool) holderStep {
+	switch {
+	case !maybeAbsorbed:
+		return holderAskLeader
+	case r.route.sessionChanged || !time.Now().Before(l.Until):
+		return holderGiveUp
+	}
+	return holderAskAgain
+}
+
+// refreshesAfter reports whether the request reads the directory after a failed round, because the owners may have changed. Rounds
+// count from 0.
+func (r *request) refreshesAfter(round int) bool { return round%8 == 3 && !r.outcome.leased }
+
+// backoffDelay returns how long to wait after a failed round: an exponential backoff with jitter, from 5-10 ms up to 50-100 ms.
+func backoffDelay(round int) time.Duration {
+	pause := min(5<<min(round, 4), 50)
+	return time.Duration(pause+rand.IntN(pause)) * time.Millisecond
+}
+
+// tooLateToRetry reports whether a request that waits for leases should end instead of waiting for delay. The deadline would
+// interrupt the next attempt, and so turn a definite refusal into an unknown outcome.
+func (r *request) tooLateToRetry(ctx context.Context, delay time.Duration) bool {
+	deadline, limited := ctx.Deadline()
+	return limited && r.outcome.leased && time.Until(deadline) < delay+2*r.attempts.lastDuration
+}
+
+// isHopeless reports whether the request should end before its deadline, because no further round can succeed.
+func (r *request) isHopeless() bool {
+	if replacesHolder(r.h, r.route.only) { // its only node has been removed
+		return true
+	}
+	return r.clusterReplaced() && time.Since(r.begin) > r.h.electionGrace() // the seeker has had time to find new addresses
+}
