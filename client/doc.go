@@ -145,22 +145,67 @@
 //
 // # Reading the source
 //
-// A request goes to the cached leader of its company (a shard, replicated by one Raft group). The client follows redirects, and
-// tries the next owner (replica) if one does not respond within [Config].Attempt. If nodes allocate small blocks themselves
-// (docs/design/preallocation.md), Malloc first asks the user's node once; a block that arrives too late is kept for the next Malloc.
+// The heap is divided into companies. A company is a shard, replicated by one Raft group, and its owners are its replicas. The
+// directory lists the companies, their owners and the tables; each Heap caches a copy. A public method chooses a company, builds a
+// message.Message, and passes both to Heap.do. From there on, all operations take the same path.
 //
-//	heap.go                      Heap, and the numbering of requests for deduplication
-//	request.go, attempt.go       retries with backoff; one transmission and its reply
-//	holder.go                    routing through the holder of a lease
-//	memory.go, alloc.go          reads, writes and atomic operations; allocation
+// The shell's `m 100` calls [Heap.MallocWith], as [Heap.Malloc] does:
+//
+//  1. Heap.allocateWith (alloc.go) looks for a place. If nodes allocate small blocks themselves, it first asks the user's node once
+//     (Heap.takePreallocated, prealloc.go). Otherwise Heap.chooseCompany (freespace.go) picks a company that seems to have the space.
+//  2. Heap.mallocAt builds a MALLOC. Heap.sendReferable (referral.go) only passes it on, unless it has an idempotency key.
+//  3. Heap.sendAllocation is Heap.do with a shorter deadline, so that time remains for another company. See "The path of a request".
+//  4. Heap.mallocAt updates the estimate of free space, and returns the address from the reply. After OutOfMemory, Heap.allocateWith
+//     tries the next company. If none has the space, Heap.mallocSpanning divides the allocation among several.
+//
+// A table put begins in package tables, and continues in internal/kv, the key-value layer below tables and documents:
+//
+//  1. TableClient.TablePut (tables/json.go) gets the table's schema from Store.WithTable (internal/kv/store.go), which reads the
+//     cached directory. It encodes the value, and putValue encodes the key.
+//  2. Key.Set (internal/kv/keychange.go) makes a SetKey item for Store.PutItem (internal/kv/view.go). A transaction would
+//     only buffer it. Otherwise Schema.CompanyOf hashes the key to a slot, and looks up the slot's company.
+//  3. Store.ChangeKey (internal/kv/change.go) puts checks before the item: that the table still exists and, if the caller asks for
+//     it, that the key has a certain version.
+//  4. Store.ChangeKeys (internal/kv/keys.go) encodes the items as one CHANGE, and sends it through caller.Do (caller.go) to Heap.do.
+//     See "The path of a request". If the reply says that the slot has moved, it sends a new CHANGE to that company.
+//  5. Store.ChangeKey takes the key's new version from the reply, and TablePut returns it in a [TableRow].
+//
+// # The path of a request
+//
+//  1. Heap.do (request.go) gives a change the client's ID and a sequence number (sequence.go), by which the company deduplicates it.
+//  2. Heap.run makes a request, which has the state of all attempts at the message. If a lease covers the bytes, it asks the lease
+//     holder first (request.runAtHolder, holder.go).
+//  3. request.run works in rounds. In each, request.askOwners tries the cached leader and then the other owners, and request.try
+//     follows their redirects. request.backoff waits between the rounds.
+//  4. request.ask (attempt.go) makes one attempt at one node, and waits for as long as that node shows signs of life. request.send
+//     hands the message to the [Carrier].
+//  5. The Carrier of a Conn is connCarrier (dial.go). It calls Transport.Ask (dmalloc/internal/transport), which encodes the message
+//     and queues it for the node's TCP connection. The node's part of the path is described in node/doc.go.
+//  6. The connection's reader passes the reply to eventQueue.Done (attempt.go), which wakes request.ask.
+//  7. request.handleEvent and request.handleReply (reply.go) apply the rules in retry.go. Unless the reply is final, the
+//     round continues. If time runs out, request.giveUp (giveup.go) builds the error.
+//  8. Heap.do returns the final reply, and releases the sequence number. After an unknown outcome it may keep it for [Heap.Again].
+//
+// A request has these parts:
+//
+//	intent.go     what the caller asked for: the values of its context
+//	route.go      where the next attempt goes
+//	attempt.go    the attempts in flight
+//	outcome.go    what is known about the outcome, and above all whether the request may have been applied
+//	retry.go      the rules: for each kind of reply or failure, whether, where and when the request is sent again
+//
+// # Other files
+//
+//	heap.go, dial.go             Heap and its Config; Conn and its connections
+//	directory.go, latency.go     the cached directory; the estimates from which timeouts are derived
+//	call.go                      a message to one particular node, instead of a company's leader
+//	memory.go                    reads, writes and atomic operations
 //	tx.go, txsteps.go            optimistic transactions and two-phase commit; their retries under an idempotency key
 //	session.go, transact.go      interactive transactions; transactions as lists
-//	idempotent.go                Idempotent, on top of internal/idempotency
+//	again.go, idempotent.go      Again; Idempotent, on top of internal/idempotency
 //	caller.go, feature_*.go      the adapter that the feature packages use, and their aliases
 //
 // A feature package never imports this one. It gets an interface that extends internal/rpc.Caller, which the type caller
 // implements. To add a method to a feature, declare it on the feature's client type and list it above. To add a feature, embed
 // its client in Heap and set it in Heap.bind.
-//
-// Package internal/server/company/owner is at the other end of a request.
 package client
