@@ -1,8 +1,6 @@
 package node
 
-import (
-	"dmalloc/message"
-)
+import "dmalloc/message"
 
 // answerApplied handles APPLIED, with which a company's leader asks this node's replica to reply once it has applied an entry.
 func answerApplied(n *Node, m *message.Message, reply func(*message.Message)) {

@@ -17,7 +17,7 @@ func TestLauncherAddressesOverrideLog(t *testing.T) {
 	if got := n.directory.Load().Nodes[0].Address; got != "old:0" {
 		t.Fatal("without a launcher, want the address from the log, got:", got)
 	}
-	n.launcherPeers.Store(&[]message.Node{{ID: 0, Address: "new:0"}, {ID: 1, Address: "new:1", Incarnation: 1}, {ID: 2}, {ID: 9, Address: "new:9"}})
+	n.peers.fromLauncher.Store(&[]message.Node{{ID: 0, Address: "new:0"}, {ID: 1, Address: "new:1", Incarnation: 1}, {ID: 2}, {ID: 9, Address: "new:9"}})
 	n.adoptDirectory(d)
 	for i, want := range []string{"new:0", "old:1", "old:2"} {
 		if got := n.directory.Load().Nodes[i].Address; got != want {

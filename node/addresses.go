@@ -3,18 +3,32 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
 // The Raft log may contain stale addresses from an earlier start. In each directory that it receives, a node therefore
 // overrides them with the addresses from the launcher and from discovery.
+
+// peerAddresses is what the node knows about where the other nodes are.
+type peerAddresses struct {
+	fromLauncher atomic.Pointer[[]message.Node]
+	discovered   atomic.Pointer[[]message.Node] // by package discovery
+
+	mu      sync.Mutex                        // serializes updatePeers, and guards what follows
+	current map[message.NodeID]transport.Peer // the addresses that the transport last got
+	ids     []message.NodeID                  // the members that the transport and the failure detector last got
+}
 
 // SetPeers records the other nodes' addresses and the dead nodes, as reported by the launcher.
 func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
@@ -26,7 +40,7 @@ func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
 	if len(peers) == 0 {
 		return
 	}
-	n.launcherPeers.Store(&peers)
+	n.peers.fromLauncher.Store(&peers)
 	n.refreshAddresses()
 }
 
@@ -76,14 +90,14 @@ const unlistedTimeout = 300 * time.Millisecond
 
 // addressOverrides returns the addresses that take precedence over those in d. A later element wins.
 func (n *Node) addressOverrides(d *message.Directory) (all []message.Node) {
-	if found := n.discoveredPeers.Load(); found != nil {
+	if found := n.peers.discovered.Load(); found != nil {
 		for _, p := range *found {
 			if have := d.Node(p.ID); have == nil || discovery.Compare(p, *have) >= 0 {
 				all = append(all, p)
 			}
 		}
 	}
-	if fromLauncher := n.launcherPeers.Load(); fromLauncher != nil {
+	if fromLauncher := n.peers.fromLauncher.Load(); fromLauncher != nil {
 		all = append(all, *fromLauncher...)
 	}
 	return all
@@ -129,8 +143,65 @@ func (n *Node) newDiscovery() *discovery.Service {
 		Away:     n.notAlive,
 		Learn:    n.adoptDirectory,
 		Apply: func(found []message.Node) {
-			n.discoveredPeers.Store(&found)
+			n.peers.discovered.Store(&found)
 			n.refreshAddresses()
 		},
 	})
+}
+
+// topology returns the number of nodes and the direct links between them. If this node is not in d yet, it gets a link to every
+// node, because it could not fetch a newer directory otherwise.
+func (n *Node) topology(d *message.Directory) (int, []message.Edge) {
+	if int64(n.cfg.ID) >= int64(len(d.Nodes)) {
+		d = d.Clone()
+		for id := len(d.Nodes); id <= int(n.cfg.ID); id++ {
+			d.Nodes = append(d.Nodes, message.Node{ID: message.NodeID(id)})
+		}
+	}
+	return len(d.Nodes), d.Links()
+}
+
+// updatePeers passes changes of the node list and of addresses to the transport and the failure detector. With force, it sets the
+// addresses even if they are unchanged, so that a report from the launcher makes the transport redial unreachable nodes at once.
+func (n *Node) updatePeers(force bool) {
+	if n.transport == nil {
+		return
+	}
+	n.peers.mu.Lock()
+	defer n.peers.mu.Unlock()
+
+	d := n.directory.Load()
+	peers := map[message.NodeID]transport.Peer{}
+	ids := []message.NodeID{}
+	put := func(x message.Node) {
+		if x.ID == n.cfg.ID || x.Address == "" {
+			return
+		}
+		if old, ok := peers[x.ID]; !ok || x.Incarnation >= old.Incarnation {
+			peers[x.ID] = transport.Peer{Address: x.Address, Incarnation: x.Incarnation}
+		}
+	}
+	for _, x := range d.Nodes {
+		put(x) // including a removed node, which may still ask whether it was removed
+		if !x.Gone {
+			ids = append(ids, x.ID)
+		} else if x.ID == n.cfg.ID {
+			n.leftOnce.Do(func() { close(n.left) })
+		}
+	}
+	for _, x := range n.addressOverrides(d) {
+		put(x)
+	}
+
+	if force || !maps.Equal(peers, n.peers.current) {
+		n.peers.current = peers
+		n.transport.SetPeers(peers)
+	}
+	if !slices.Equal(ids, n.peers.ids) {
+		n.peers.ids = ids
+		n.transport.SetTopology(n.topology(d))
+		if n.members != nil {
+			n.members.SetNodes(ids)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/server/company/owner"
@@ -16,7 +17,7 @@ const dropTimeout = 3 * time.Second
 // startRetryDelay is the delay before a replica that failed to start is tried again.
 const startRetryDelay = time.Second
 
-// memberTimeout limits a query about a company's membership or leadership.
+// memberTimeout limits a query about a company's membership.
 const memberTimeout = 2 * time.Second
 
 // replicaKey identifies a replica.
@@ -25,11 +26,21 @@ type replicaKey struct {
 	replica uint64
 }
 
+// assignmentState is what the node remembers, besides its identity file, while it starts and deletes replicas.
+type assignmentState struct {
+	mu           wait.Mutex               // serializes changes to the node's replicas; guards the maps, and the identity's records
+	removable    map[replicaKey]bool      // local replicas that their companies have confirmed to be non-members
+	failedStarts map[replicaKey]time.Time // when a replica last failed to start
+	sealing      map[replicaKey]bool      // seeded replicas whose first Raft snapshot is being taken
+
+	checkingMembership atomic.Bool // the task of checkMembership is running
+}
+
 // reconcileAssignments starts the replicas that the directory assigns to this incarnation of the node, and deletes those that it
 // no longer lists.
 func (n *Node) reconcileAssignments() {
-	n.assignMu.Lock()
-	defer n.assignMu.Unlock()
+	n.assign.mu.Lock()
+	defer n.assign.mu.Unlock()
 
 	d := n.directory.Load()
 	me := d.Node(n.cfg.ID)
@@ -50,18 +61,18 @@ func (n *Node) reconcileAssignments() {
 	}
 }
 
-// startIfDue starts an assigned replica, unless it has been deleted here, or has just failed to start. The caller holds assignMu.
+// startIfDue starts an assigned replica, unless it has been deleted here, or has just failed to start. The caller holds n.assign.mu.
 func (n *Node) startIfDue(c *message.Company, o message.Owner) {
 	id := replicaKey{c.ID, o.Replica}
 	dropped := o.Replica <= n.identity.Dropped[c.ID]
-	if dropped || time.Since(n.failedStarts[id]) < startRetryDelay {
+	if dropped || time.Since(n.assign.failedStarts[id]) < startRetryDelay {
 		return
 	}
 
-	delete(n.failedStarts, id)
+	delete(n.assign.failedStarts, id)
 	if err := n.startAssigned(c, o); err != nil {
-		n.failedStarts[id] = time.Now()
-		n.startErrors.Store(id, err)
+		n.assign.failedStarts[id] = time.Now()
+		n.recovery.SetStartError(c.ID, o.Replica, err)
 		n.cfg.Log.Error("failed to join a company", "company", c.ID, "replica", o.Replica, "error", err)
 	}
 }
@@ -95,7 +106,7 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	}
 
 	assignment := owner.Assignment{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
-	founder := n.founder(c)
+	founder := n.recovery.Founder(c)
 	switch {
 	case record != nil && (record.Removed || record.Started):
 		return nil
@@ -112,7 +123,7 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 		} else if assignment.Seeded && !n.owners.HasSeed(c.ID, o.Replica) { // the company must not start empty
 			return message.Errorf(message.Corrupt, "the initial state of company %s is missing; restore %s from a backup", c.ID, owner.SeedPath(n.cfg.Dir, c.ID, o.Replica))
 		}
-		n.preferredPending[c.ID] = true
+		n.transfers.SchedulePreferred(c.ID)
 		return n.startReplica(assignment)
 	case o.Joining:
 		assignment.Join = true
@@ -134,7 +145,7 @@ func (n *Node) dropUnassigned(d *message.Directory) {
 		c := d.Company(k.Company)
 		oldGeneration := c != nil && k.Generation < c.Generation
 		key := replicaKey{k.Company, k.Replica}
-		confirmed := k.Removed || oldGeneration || n.removable[key]
+		confirmed := k.Removed || oldGeneration || n.assign.removable[key]
 		if !confirmed {
 			unconfirmed = append(unconfirmed, key)
 			continue
@@ -161,24 +172,24 @@ func unlisted(d *message.Directory, k replicaRecord) bool {
 // removable. The directory alone is not trusted, because deleting a voter could cost a company its majority or acknowledged
 // writes. A company without a leader does not answer, so the replicas that it may need are kept.
 func (n *Node) checkMembership(replicas []replicaKey) {
-	if len(replicas) == 0 || !n.checkingMembership.CompareAndSwap(false, true) {
+	if len(replicas) == 0 || !n.assign.checkingMembership.CompareAndSwap(false, true) {
 		return
 	}
 	started := n.spawn(func() {
-		defer n.checkingMembership.Store(false)
+		defer n.assign.checkingMembership.Store(false)
 		for _, s := range replicas {
 			ctx, cancel := wait.Within(n.ctx, memberTimeout)
 			member, err := n.heap.Member(ctx, s.company, s.replica)
 			cancel()
 			if err == nil && !member {
-				n.assignMu.Lock()
-				n.removable[s] = true
-				n.assignMu.Unlock()
+				n.assign.mu.Lock()
+				n.assign.removable[s] = true
+				n.assign.mu.Unlock()
 			}
 		}
 	})
 	if !started {
-		n.checkingMembership.Store(false)
+		n.assign.checkingMembership.Store(false)
 	}
 }
 
@@ -189,7 +200,7 @@ func answerMember(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.redirect(m, reply)
 		return
 	}
-	if !r.Leads() || !n.inCurrentGeneration(r) {
+	if !r.Leads() || !n.recovery.InCurrentGeneration(r) {
 		reply(r.NotLeader(m))
 		return
 	}
@@ -220,7 +231,7 @@ func (n *Node) dropReplica(k replicaRecord) error {
 	}
 
 	n.identity.markDropped(k.Company, k.Replica)
-	delete(n.removable, replicaKey{k.Company, k.Replica})
+	delete(n.assign.removable, replicaKey{k.Company, k.Replica})
 	return n.identity.save(n.cfg.Dir)
 }
 
@@ -236,15 +247,6 @@ func (id *identity) beingDeleted() (all []owner.Assignment) {
 
 // addedLater reports whether this node was added after the cluster was created.
 func (n *Node) addedLater() bool { return int64(n.cfg.ID) >= int64(n.cfg.Settings.Nodes) }
-
-// startRecorded reports whether the cached directory records this node's current incarnation and start.
-func (n *Node) startRecorded() bool { return n.recordsStart(n.directory.Load()) }
-
-// recordsStart reports whether d records this node's current incarnation and start.
-func (n *Node) recordsStart(d *message.Directory) bool {
-	me := d.Node(n.cfg.ID)
-	return me != nil && me.Boot == n.identity.Boot && me.Incarnation == n.cfg.Incarnation
-}
 
 // Left returns a channel that is closed when this node has left the cluster permanently. It then holds no data and may exit.
 func (n *Node) Left() <-chan struct{} { return n.left }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"time"
 
 	"dmalloc/internal/transport"
@@ -48,8 +49,27 @@ func (h host) Heard(to message.NodeID) time.Time {
 	return h.n.transport.LastReply(to)
 }
 
-// SetDirectory adopts a directory that the node's client has fetched, unless the cached one is newer.
+// SetDirectory adopts a directory that the node's client or a service has fetched, unless the cached one is newer.
 func (h host) SetDirectory(d *message.Directory) { h.n.adoptDirectory(d) }
 
 // Slack returns how much longer a write may take than in a fast cluster.
 func (h host) Slack() time.Duration { return h.n.latency.Slack() }
+
+// askOnce sends a request to a node, which may be this one, and waits for the reply. It never resends.
+func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	type outcome struct {
+		m   *message.Message
+		err error
+	}
+	m.Target = to
+	m.Final = to
+	done := make(chan outcome, 1)
+	cancel := host{n}.send(to, m, func(m *message.Message, err error) { done <- outcome{m, err} })
+	defer cancel()
+	select {
+	case o := <-done:
+		return o.m, o.err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}

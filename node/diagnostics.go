@@ -5,6 +5,7 @@ import (
 	"context"
 	"runtime"
 
+	"dmalloc/internal/server/company/tasks"
 	"dmalloc/internal/server/web/exposition"
 	"dmalloc/message"
 )
@@ -45,4 +46,17 @@ func (n *Node) replyText(m *message.Message, reply func(*message.Message), f fun
 		reply(a)
 	}
 	n.query(m, answer, queryTimeout, func(context.Context) (any, error) { return nil, nil })
+}
+
+// answerSQL handles SQL, a query of the page table.
+func answerSQL(n *Node, m *message.Message, reply func(*message.Message)) {
+	text := string(m.Data)
+	n.polled.Serve(host{n}, m, reply, tasks.Work{
+		Timeout: queryTimeout,
+		Run:     func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) },
+		Progress: func() (p tasks.Progress) {
+			p.Count, p.Text = n.table.Progress()
+			return p
+		},
+	})
 }

@@ -24,15 +24,19 @@
 //
 // # Files
 //
-//	start and stop      node.go, transport.go, identity.go, ready.go, stop.go
+//	start and stop      node.go, config.go, transport.go, replicas.go, identity.go, boot.go, ready.go, reliable.go, stop.go
+//	request paths       paths.go, handle.go; the checks in senders.go, readonly.go, stall.go and inflight.go
 //	services            services.go (the list), host.go and carrier.go (the adapter), feature_*.go (constructor arguments)
-//	dispatch            handle.go, operations.go; the checks in senders.go, format.go, stall.go and inflight.go
-//	applied entries     observe.go, which also adopts new directories
-//	reconcile loop      reconcile.go; assignments.go (local replicas), placement.go (rebalancing), recover*.go, orphaned_runs.go
-//	upgrades            upgrade.go
-//	leader placement    balance.go, master.go
+//	own operations      operations.go (the list), status.go, diagnostics.go, verify.go, acks.go
+//	directory           directory.go (the cached copy), addresses.go
+//	applied entries     observe.go
+//	reconcile loop      reconcile.go; assignments.go and seeds.go (local replicas), transactions.go, orphaned_runs.go
 //	failure detector    members.go
-//	diagnostics         http.go (metrics), diagnostics.go, verify.go
+//	HTTP                http.go, metrics.go
+//
+// The work of running the cluster is in services below internal/server: package placement moves replicas, package leadership moves
+// leaders, package upgrade guards the data format, package recovery admits recovered and restored companies, and package keeper
+// holds the registers.
 //
 // # Start and stop
 //
@@ -53,8 +57,6 @@
 //	page table          Start          a detach, or idleness    1; releases the memory of package sqlview
 //	announceStart       Start          the directory's company  1
 //	reconcileLoop       Start          a tick of half a second  1; runs Tick hooks, repairs replica sets, resolves transactions
-//	balanceLeaders      reconcileLoop  one leader transfer      1, on the directory's leader
-//	transferLeadership  LEADER         the successor            1 for each company; further ones end at once
 //	Service.Run         Start          see the service          1 for each service that has one
 //	Host.Go             a service      see the service          set by the service
 //	Host.Slow, queries  Handle         SQLite, the disk         maxQueries; further requests get Busy

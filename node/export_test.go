@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/server/cluster/leadership"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/leases/holder"
 	"dmalloc/internal/server/observe/stats"
@@ -53,35 +54,38 @@ func (n *Node) SetOpening(opening bool) { n.open.Store(!opening) }
 func (n *Node) CachedDirectory() *message.Directory     { return n.directory.Load() }
 func (n *Node) SetCachedDirectory(d *message.Directory) { n.directory.Store(d) }
 func (n *Node) CheckFormat(m *message.Message, reply service.Reply) bool {
-	return n.checkFormat(m, reply)
+	return n.upgrade.Allows(m, reply)
 }
-func (n *Node) RegisterNodes(id message.RegisterID) []message.NodeID { return n.registerNodes(id) }
+func (n *Node) RegisterNodes(id message.RegisterID) []message.NodeID { return n.registers.Nodes(id) }
 func (n *Node) UnderReplicated() []web.UnderReplicated               { return n.underReplicated() }
 
 // Replica assignments. AssignMu guards Identity, FindRecord, MarkDropped, ForgetFailedStarts and StartAssigned.
 
-func (n *Node) AssignMu() sync.Locker { return &n.assignMu }
+func (n *Node) AssignMu() sync.Locker { return &n.assign.mu }
 func (n *Node) Identity() *identity   { return n.identity }
 func (n *Node) FindRecord(id message.CompanyID, replica uint64) *ReplicaRecord {
 	return n.identity.find(id, replica)
 }
 func (n *Node) MarkDropped(id message.CompanyID, replica uint64) { n.identity.markDropped(id, replica) }
-func (n *Node) ForgetFailedStarts()                              { clear(n.failedStarts) }
+func (n *Node) ForgetFailedStarts()                              { clear(n.assign.failedStarts) }
 func (n *Node) ReconcileAssignments()                            { n.reconcileAssignments() }
-func (n *Node) CheckingMembership() bool                         { return n.checkingMembership.Load() }
+func (n *Node) CheckingMembership() bool                         { return n.assign.checkingMembership.Load() }
 
 func (n *Node) StartAssigned(c *message.Company, o message.Owner) error { return n.startAssigned(c, o) }
 
 // Leadership.
 
-func (n *Node) IsMaster() bool                       { return n.isMaster(n.directory.Load()) }
-func (n *Node) HasYielded(id message.CompanyID) bool { return n.master.hasYielded(id, false, 0) }
-func (n *Node) ForgetLeader(id message.CompanyID)    { n.forgetLeader(id) }
+func (n *Node) IsMaster() bool {
+	id, ok := n.directory.Load().ActiveMaster()
+	return ok && id == n.cfg.ID
+}
+
+func (n *Node) ForgetLeader(id message.CompanyID) { n.forgetLeader(id) }
 
 func (n *Node) ReadyToTakeOver(ctx context.Context, c *message.Company, leader message.NodeID) bool {
-	return n.readyToTakeOver(ctx, c, leader)
+	return leadership.NewMaster(host{n}).ReadyToTakeOver(ctx, c, leader)
 }
 
 func (n *Node) Leadership(ctx context.Context, d *message.Directory) ([]ring.Leadership, bool) {
-	return n.leadership(ctx, d)
+	return leadership.NewBalancer(host{n}, false).Leaders(ctx, d)
 }

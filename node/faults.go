@@ -3,12 +3,22 @@ package node
 import (
 	"math"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/server/faults/faultfs"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
+
+// injectedFaults holds the faults that the node applies itself. Those of the links are in the transport.
+type injectedFaults struct {
+	disk      faultfs.Switch                    // under the log and the registers
+	clockSkew atomic.Int64                      // in nanoseconds
+	held      atomic.Pointer[message.CompanyID] // the company under the fault `raft hold`
+	replyLoss atomic.Uint64                     // the probability of `drop replies`, as the bits of a float64
+}
 
 // SetFaults replaces the injected faults of this node's links, disk, clock and replicas. Faults that v does not contain are cleared. Link
 // faults apply only between nodes; the only fault that affects a client's connection is the loss of replies.
@@ -27,30 +37,30 @@ func (n *Node) SetFaults(v faults.View) {
 		}
 	}
 
-	if _, slow := n.disk.State(); slow > v.DiskSlow {
+	if _, slow := n.faults.disk.State(); slow > v.DiskSlow {
 		n.latency.ResetSyncs()
 	}
-	n.disk.Set(v.DiskFull, v.DiskSlow)
+	n.faults.disk.Set(v.DiskFull, v.DiskSlow)
 
-	n.replyLoss.Store(math.Float64bits(v.DropReplies))
-	n.clockSkew.Store(int64(v.Clock))
-	n.held.Store(v.Hold)
+	n.faults.replyLoss.Store(math.Float64bits(v.DropReplies))
+	n.faults.clockSkew.Store(int64(v.Clock))
+	n.faults.held.Store(v.Hold)
 	if n.open.Load() {
 		n.owners.Hold(v.Hold)
 	}
-	if n.keeper != nil {
-		n.keeper.Lie(v.Lie)
+	if n.registers.IsOpen() {
+		n.registers.Replica().Lie(v.Lie)
 	}
 }
 
 // now returns the node's clock, including any injected skew. It is used for times that other nodes can observe: how far a leader
 // advances its companies' clocks, the time of an election, and the age of an unfinished transaction. Timeouts do not use it. Like
 // Raft's ticks, they measure elapsed time, which setting a clock does not affect.
-func (n *Node) now() time.Time { return time.Now().Add(time.Duration(n.clockSkew.Load())) }
+func (n *Node) now() time.Time { return time.Now().Add(time.Duration(n.faults.clockSkew.Load())) }
 
 // dropsReply decides at random whether the injected fault `drop replies` discards the reply to a write.
 func (n *Node) dropsReply() bool {
-	probability := n.replyLoss.Load()
+	probability := n.faults.replyLoss.Load()
 	return probability != 0 && rand.Float64() < math.Float64frombits(probability)
 }
 
@@ -73,4 +83,10 @@ func (n *Node) withReplyLoss(m *message.Message, reply func(*message.Message)) f
 			n.recorder.Dropped(n.cfg.ID, message.NoNode, a)
 		}
 	}
+}
+
+// syncDelay returns the delay of the injected fault `disk slow`.
+func (n *Node) syncDelay() time.Duration {
+	_, slow := n.faults.disk.State()
+	return slow
 }

@@ -24,7 +24,7 @@ func TestSetFaults(t *testing.T) {
 	n := &Node{latency: latency.New(latency.Config{}), cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, statusWatch: statuswatch.New(nil, statuswatch.Config{})}
 	n.raftState = raftstate.New(host{n}, raftstate.Config{Dir: t.TempDir(), Now: n.now, Slack: n.latency.Slack})
 	n.SetFaults(faults.View{DiskFull: true, DiskSlow: time.Second, Clock: time.Hour, Links: map[message.NodeID]faults.Link{0: {Cut: true}, 2: {Delay: time.Second, Drop: 0.5}}})
-	if full, slow := n.disk.State(); !full || slow != time.Second {
+	if full, slow := n.faults.disk.State(); !full || slow != time.Second {
 		t.Errorf("the disk is %v, %v", full, slow)
 	}
 	if a, b := link.Fault(0), link.Fault(2); a != (transport.LinkFault{Cut: true}) || b != (transport.LinkFault{Delay: time.Second, Drop: 0.5}) {
@@ -38,7 +38,7 @@ func TestSetFaults(t *testing.T) {
 		t.Errorf("with a clock an hour fast: %+v, and it is %v", all, begin)
 	}
 	n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{2: {Delay: time.Second}}})
-	if full, slow := n.disk.State(); full || slow != 0 {
+	if full, slow := n.faults.disk.State(); full || slow != 0 {
 		t.Errorf("healed, the disk is %v, %v", full, slow)
 	}
 	if a, b := link.Fault(0), link.Fault(2); a != (transport.LinkFault{}) || b != (transport.LinkFault{Delay: time.Second}) {

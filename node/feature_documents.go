@@ -11,7 +11,7 @@ func (n *Node) newDocuments(addTable service.Handler) *documents.Service {
 		Lessor:     n.lessor,
 		AddTable:   addTable,
 		Stalls:     n.stalls,
-		Current:    n.inCurrentGeneration,
+		Current:    n.recovery.InCurrentGeneration,
 		Pagers:     n.cfg.Pagers,
 		Dial:       n.cfg.Dial,
 		Session:    n.session(),

@@ -28,7 +28,7 @@ func (n *Node) newSnapshots() *snapshots.Service {
 		SeedReady:        n.wakeReconciler,
 		Thresholds:       n.cfg.Settings.Thresholds,
 		SeedFetched: func(s snapshots.Seed, err error) {
-			n.startErrors.Store(replicaKey{s.Company, s.Replica}, err)
+			n.recovery.SetStartError(s.Company, s.Replica, err)
 		},
 	})
 }
@@ -54,7 +54,7 @@ func (n *Node) rejectDuringRestore(m *message.Message, reply func(*message.Messa
 
 // freeSpace returns the free bytes of the node's disk, or 0 under the injected fault of a full disk.
 func (n *Node) freeSpace() uint64 {
-	if full, _ := n.disk.State(); full {
+	if full, _ := n.faults.disk.State(); full {
 		return 0
 	}
 	free, _ := n.cfg.DiskSpace()
@@ -64,11 +64,11 @@ func (n *Node) freeSpace() uint64 {
 // snapshotSeeds returns the local replicas that need a seed. It builds both lists under one lock, so a replica that is
 // starting appears in one of them and its seed is not collected.
 func (n *Node) snapshotSeeds(d *message.Directory) (seeds snapshots.Seeds) {
-	n.assignMu.Lock()
-	defer n.assignMu.Unlock()
+	n.assign.mu.Lock()
+	defer n.assign.mu.Unlock()
 
 	for _, c := range d.Companies {
-		f := n.founder(&c)
+		f := n.recovery.Founder(&c)
 		if f == nil || c.Image == "" || c.Owner(f.Replica) == nil {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/server/cluster/member"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
@@ -74,4 +75,32 @@ func (h host) SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) e
 
 func (h host) SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error {
 	return h.n.transport.SendChunk(ctx, to, incarnation, payload)
+}
+
+// The packages leadership, placement, upgrade, recovery and keeper each declare a Host with some of the following methods, and
+// document them there.
+
+func (h host) PeerState(id message.NodeID) member.State { return h.n.members.State(id) }
+func (h host) NotAlive(id message.NodeID) bool          { return h.n.notAlive(id) }
+func (h host) Suspect(id message.NodeID) bool           { return h.PeerState(id) == member.Suspect }
+func (h host) Dead(id message.NodeID) bool              { return h.n.dead(id) }
+func (h host) DeadOrUnknown(id message.NodeID) bool     { return h.n.deadOrUnknown(id) }
+func (h host) LostNodes() map[message.NodeID]bool       { return h.n.lostNodes() }
+func (h host) Exited(id message.NodeID) bool            { return h.n.transport.Down(id) }
+func (h host) SlowDisk(id message.NodeID) bool          { return h.n.latency.SlowDisk(id) }
+
+func (h host) Serving() bool                          { return h.n.open.Load() }
+func (h host) Stopping() bool                         { return h.n.stopping.Load() }
+func (h host) StartRecorded() bool                    { return h.n.startRecorded() }
+func (h host) RecordsStart(d *message.Directory) bool { return h.n.recordsStart(d) }
+func (h host) ChangeInProgress() bool                 { return h.n.changeInProgress() }
+
+func (h host) RefreshDirectory(ctx context.Context) { h.n.refreshDirectoryContext(ctx) }
+
+func (h host) FreshDirectory(ctx context.Context) (*message.Directory, error) {
+	return h.n.freshDirectory(ctx)
+}
+
+func (h host) AskOnce(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	return h.n.askOnce(ctx, to, m)
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/server/cluster/leadership"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -32,16 +33,17 @@ func TestMasterRegainsLeadership(t *testing.T) {
 		}
 		h.Wait("the master's lead", func() bool { return len(leads(2)) == all })
 
-		master := h.Nodes[2]
+		master := *testcluster.Field[*leadership.Master](h.Nodes[2], "transfers", "master")
+		hasYielded := func(c message.CompanyID) bool { return master.HasYielded(c, false, 0) }
 		give := func(c message.CompanyID) { // retries if an election interferes
 			h.Wait("the user's transfer", func() bool {
-				return n.Heap().Lead(t.Context(), c, 2) == nil && n.Heap().Lead(t.Context(), c, 0) == nil && master.HasYielded(c)
+				return n.Heap().Lead(t.Context(), c, 2) == nil && n.Heap().Lead(t.Context(), c, 0) == nil && hasYielded(c)
 			})
 		}
 		give(1)
 		give(2)
-		h.Wait("company 2 given back", func() bool { return n.Heap().Lead(t.Context(), 2, 2) == nil && !master.HasYielded(2) })
-		if !master.HasYielded(1) {
+		h.Wait("company 2 given back", func() bool { return n.Heap().Lead(t.Context(), 2, 2) == nil && !hasYielded(2) })
+		if !hasYielded(1) {
 			t.Error("the master asks for a company that a user has given to another node")
 		}
 

@@ -102,3 +102,40 @@ func (n *Node) loads() map[message.NodeID]int {
 	}
 	return loads
 }
+
+// lostNodes returns the nodes that have been dead long enough to be replaced. For that whole time, the failure detector must have
+// considered them dead or unknown, and the transport must have received nothing from them.
+func (n *Node) lostNodes() map[message.NodeID]bool {
+	ms, enabled := n.cfg.Settings.ReplacementDelay() // from the process, because settings that may change between starts are not in the log
+	if !enabled || n.faults.held.Load() != nil {     // a user who steps through Raft leaves nodes down on purpose
+		return nil
+	}
+
+	replaceAfter := time.Duration(ms) * time.Millisecond
+	lost := map[message.NodeID]bool{}
+	for _, s := range n.members.View() {
+		down := s.Node != n.cfg.ID && (s.State == member.Dead || s.State == member.Unknown)
+		if down && time.Since(s.Since) >= replaceAfter && time.Since(n.transport.Heard(s.Node)) >= replaceAfter {
+			lost[s.Node] = true
+		}
+	}
+	return lost
+}
+
+// notAlive reports whether the failure detector has another node in any state other than alive.
+func (n *Node) notAlive(id message.NodeID) bool {
+	return id != n.cfg.ID && n.members.State(id) != member.Alive
+}
+
+// deadOrUnknown reports whether a node is believed dead, or has not been heard from since this node started.
+func (n *Node) deadOrUnknown(id message.NodeID) bool {
+	s := n.members.State(id)
+	return id != n.cfg.ID && (s == member.Dead || s == member.Unknown)
+}
+
+// dead reports whether the failure detector considers a node dead.
+func (n *Node) dead(id message.NodeID) bool { return n.members.State(id) == member.Dead }
+
+// notDead reports whether a node is this one or is not considered dead. It needs no grace period, because the failure detector has
+// already waited before it declares a node dead.
+func (n *Node) notDead(id message.NodeID) bool { return id == n.cfg.ID || !n.dead(id) }

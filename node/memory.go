@@ -68,7 +68,7 @@ type memoryTuner struct {
 
 // memoryUse returns this node's memory use by purpose.
 func (n *Node) memoryUse() message.MemoryUse {
-	u := message.MemoryUse{Tables: n.table.Bytes(), Registers: n.keeper.Memory()}
+	u := message.MemoryUse{Tables: n.table.Bytes(), Registers: n.registers.Replica().Memory()}
 	for _, r := range n.owners.Replicas() {
 		m := r.Memory()
 		u.Pages += m.Pages

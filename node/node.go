@@ -3,146 +3,97 @@ package node
 import (
 	"cmp"
 	"context"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/server/documents"
-	"dmalloc/internal/server/leases/holder"
-	"dmalloc/internal/server/leases/lessor"
-	"dmalloc/internal/server/snapshots"
-
 	"github.com/gofrs/flock"
 
-	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/core/cluster/ring"
-	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/faults"
-	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/server/cluster/latency"
+	"dmalloc/internal/server/cluster/leadership"
 	"dmalloc/internal/server/cluster/member"
 	"dmalloc/internal/server/cluster/packer"
+	"dmalloc/internal/server/cluster/placement"
 	"dmalloc/internal/server/cluster/resources"
+	"dmalloc/internal/server/cluster/upgrade"
 	"dmalloc/internal/server/company/naming"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/company/recovery"
 	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/server/company/sqlview"
 	"dmalloc/internal/server/company/tasks"
-	"dmalloc/internal/server/faults/faultfs"
+	"dmalloc/internal/server/documents"
+	"dmalloc/internal/server/leases/holder"
+	"dmalloc/internal/server/leases/lessor"
 	"dmalloc/internal/server/observe/audit"
 	"dmalloc/internal/server/observe/raftstate"
 	"dmalloc/internal/server/observe/recorder"
 	"dmalloc/internal/server/observe/stats"
 	"dmalloc/internal/server/observe/statuswatch"
 	"dmalloc/internal/server/programs/job"
-	"dmalloc/internal/server/registers/quorum"
+	"dmalloc/internal/server/registers/keeper"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/snapshots"
 	"dmalloc/internal/server/snapshots/receipts"
 	"dmalloc/internal/server/tables/fence"
 	"dmalloc/internal/server/web"
-	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
-	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
-// Config configures a node.
-type Config struct {
-	ID          message.NodeID
-	Settings    message.Settings
-	Hosts       []string // the hosts of the cluster's initial nodes, by ID
-	Host        string   // this node's host, if it was added later or may have moved
-	Zone        string   // this node's zone; "" keeps the recorded one
-	Dir         string   // the data directory, which persists across restarts
-	Listener    net.Listener
-	HTTP        net.Listener
-	Incarnation uint64
-	Join        bool // the node was added later or lost its disk: start the replicas that the directory assigns to this incarnation
-	// JoinDirectory is the directory of the cluster that a node joins by itself. It is then the node's only source of addresses. If it is
-	// nil, the launcher supplies them.
-	JoinDirectory *message.Directory
-	// Discovery makes the node find the others itself. If it is nil, addresses come from the launcher or the directory.
-	Discovery *discovery.Peers
-	Founders  []founding.Founder // of a cluster that was created without a launcher
-	Drills    bool               // a node without a launcher accepts injected faults
-	// CheckLastStart is called with the directory's entry for this node, before the node records its start there. An error stops
-	// the node. It may be nil.
-	CheckLastStart func(recorded message.Node) error
-
-	Control     string // where the launcher listens; empty if there is none
-	Peers       []message.Node
-	Faults      faults.View // the faults to inject from the start
-	Log         *slog.Logger
-	Journal     func() []byte // returns the last lines of Log, for JOURNAL; may be nil
-	AlignTimers bool          // align timers, so that an idle node wakes less often; may delay the start by 100 ms
-	Debug       bool          // serve profiles over HTTP
-	// Progress is as in owner.Config.
-	Progress func(text string)
-	// SetGCLimits sets the garbage collector's memory limit in bytes, and the percentage by which the Go heap may grow. It may be nil.
-	SetGCLimits func(limit uint64, growth int)
-	Memory      uint64 // the --memory of this start; 0 keeps the node's last one
-	// Spill is a directory for the heap's pages, so that they need not fit into memory. If it is empty, they stay in memory.
-	Spill   string
-	Certs   *certs.Config       // for all listeners and connections; nil disables TLS
-	Tokens  [][]byte            // from web.ReadTokens; if there are any, an HTTP request must present one
-	Guard   *auth.Guard         // authenticates connections to Listener if there are no certificates; nil accepts all
-	Origins []string            // sites whose pages may use documents
-	Pagers  []message.PagerHost // the hosts that namespaces with a remote pager may call
-	Version string
-
-	PublicURLs []string // addresses at which a reverse proxy serves the cluster
-
-	// Dial connects to other nodes, and Uptime is the clock of leases. nil means TCP and the machine's uptime. Tests replace both
-	// to run a cluster in virtual time.
-	Dial   func(ctx context.Context, address string) (net.Conn, error)
-	Uptime func() time.Duration
-	// MaxSpill is spill.Config.MaxSize. A test that runs many nodes in one process would run out of address space.
-	MaxSpill int
-	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
-	DiskSpace func() (free, total uint64)
-	// AwaitDisk, if not nil, is called before new Raft entries are synced, a Raft snapshot is written or the disk is probed.
-	// Tests sleep in it. An injected slow disk sleeps under locks, which would stop virtual time.
-	AwaitDisk func()
-	// ReadCPU reads the times of the processors. With nil, load never puts more companies to use.
-	ReadCPU func() cgroup.CPU
-}
-
-// Node is one running node.
+// Node is one running node. It holds what startup, dispatch and the reconcile loop need. Each feature keeps its state in its service.
 type Node struct {
-	cfg        Config
-	lock       *flock.Flock
-	identity   *identity
-	transport  *transport.Transport
-	owners     *owner.Host
-	inbox      owner.Inbox
-	table      *sqlview.Table
-	heap       *client.Heap
-	web        *web.Server
-	memory     memoryTuner
-	spill      *spill.File // holds the companies' pages; nil if they are in memory
-	stats      *stats.Stats
-	audit      *audit.Log
-	started    time.Time
-	querySlots chan struct{} // semaphore for runSlow
-	polled     tasks.Set     // the queries that have no time limit
-	control    *client.Control
-	keeper     *quorum.Server
-	latency    *latency.Monitor
-	members    *member.Members
-	stalls     *stall.Watch
-	nearHeap   *client.Heap // prefers this node's own replicas, for jobs
+	cfg     Config
+	started time.Time
 
-	// services has the handlers and hooks of all features. The fields below it are those that the node also calls by name.
-	services    service.Set
+	// The data directory, and the replicas in it.
+	lock     *flock.Flock // keeps other processes out
+	identity *identity    // whose files it holds, and which replicas
+	owners   *owner.Host  // the Raft replicas
+	assign   assignmentState
+	spill    *spill.File    // holds the companies' pages; nil if they are in memory
+	table    *sqlview.Table // the page table, for SQL
+
+	// The network, and the node's own clients.
+	transport *transport.Transport
+	inbox     owner.Inbox // passes Raft's messages from the transport to the replicas
+	peers     peerAddresses
+	web       *web.Server // nil without an HTTP listener
+	heap      *client.Heap
+	nearHeap  *client.Heap    // prefers this node's own replicas, for jobs
+	control   *client.Control // reaches the launcher
+
+	// What the node observes of itself and of the others.
+	members *member.Members // the failure detector
+	latency *latency.Monitor
+	stalls  *stall.Watch
+	stats   *stats.Stats
+	audit   *audit.Log
+
+	// The cached directory (directory.go).
+	directory       atomic.Pointer[message.Directory]
+	directorySource atomic.Pointer[message.Directory] // the value from which directory was derived
+	directoryJSON   atomic.Pointer[encodedDirectory]
+	refreshing      atomic.Bool // a task is fetching the directory, because a caller had a newer one
+
+	// services has the handlers and hooks of all services (services.go). The next two groups are those that the node also calls by name.
+	services service.Set
+
+	// Services that run the cluster.
+	placement *placement.Service
+	transfers *leadership.Transfers
+	upgrade   *upgrade.Service
+	recovery  *recovery.Service
+	resources *resources.Service
+	packer    *packer.Service
+
+	// Services of features.
 	lessor      *lessor.Lessor
 	holder      *holder.Holder
 	runs        *holder.Allocator
@@ -151,68 +102,44 @@ type Node struct {
 	snapshots   *snapshots.Service
 	names       *naming.Server
 	fence       *fence.Guard
+	registers   *keeper.Service
 	jobs        *job.Runner
 	statusWatch *statuswatch.Server
 	recorder    *recorder.Recorder
-	resources   *resources.Service
-	packer      *packer.Service
 	raftState   *raftstate.Server
 
-	directory       atomic.Pointer[message.Directory]
-	directorySource atomic.Pointer[message.Directory] // the value from which directory was derived
-	directoryJSON   atomic.Pointer[encodedDirectory]
-	launcherPeers   atomic.Pointer[[]message.Node] // addresses from the launcher
-	discoveredPeers atomic.Pointer[[]message.Node] // addresses from package discovery
+	// Requests in progress.
+	inflight   inflight      // repeatable requests that are not answered yet
+	querySlots chan struct{} // semaphore for runSlow
+	polled     tasks.Set     // the queries that have no time limit
+	openJobs   atomic.Int64  // requests for jobs that are not answered yet
 
-	unannounced unannouncedGenerations
-	startErrors sync.Map // by replicaKey: the last error in saving, fetching or loading its state, or nil
-	inflight    inflight // repeatable requests that are not answered yet
-	readiness   readiness
+	// The reconcile loop (reconcile.go).
+	wake   chan struct{}      // wakes it; capacity 1
+	rounds chan chan struct{} // it closes each at the end of its next round
+	memory memoryTuner
 
-	assignMu     wait.Mutex               // serializes changes to this node's replica assignments
-	removable    map[replicaKey]bool      // local replicas that their companies have confirmed to be non-members
-	failedStarts map[replicaKey]time.Time // when a replica last failed to start
-	sealing      map[replicaKey]bool      // seeded replicas whose first Raft snapshot is being taken
+	faults injectedFaults
 
-	disk      faultfs.Switch // injects disk faults under the log and the registers
-	clockSkew atomic.Int64   // injected skew, in nanoseconds
+	// How far the node has come, from its start to its stop.
+	founding  atomic.Bool   // this is a founder's first start, and it can answer PEER
+	open      atomic.Bool   // the replicas are open, so requests can be served
+	announced chan struct{} // closed when the directory has recorded this start
+	loaded    atomic.Bool   // Ready has waited for the replicas
+	starting  atomic.Bool   // a node without a launcher has not caught up yet: see Rejoin
+	copied    atomic.Bool   // since its start, the node has once had every copy that it can get
+	readiness readiness     // the result of the last check for /readyz
+	stopping  atomic.Bool   // Drain has begun
+	left      chan struct{} // closed when the directory says that this node has left
+	leftOnce  sync.Once
+	failure   chan error // the first fatal error; capacity 1
 
-	held      atomic.Pointer[message.CompanyID] // the company under the fault `raft hold`
-	rounds    chan chan struct{}                // reconcileLoop closes each at the end of its next round
-	replyLoss atomic.Uint64                     // the probability of the injected fault `drop replies`, as the bits of a float64
-
-	open               atomic.Bool       // the replicas are open, so requests can be served
-	founding           atomic.Bool       // this is a founder's first start, and it can answer PEER
-	starting           atomic.Bool       // a node without a launcher has not caught up yet: see Rejoin
-	loaded             atomic.Bool       // Ready has waited for the replicas
-	copied             atomic.Bool       // since its start, the node has once had every copy that it can get
-	stopping           atomic.Bool       // Drain has begun
-	openJobs           atomic.Int64      // requests for jobs that are not answered yet
-	reportingRegisters atomic.Bool       // the task of reportRegisters is running
-	movingRegisters    atomic.Bool       // the task of moveRegisters is running
-	planning           atomic.Bool       // the task of planPlacement is running
-	membershipChanges  membershipChanges // used only by that task
-	checkingMembership atomic.Bool       // the task of checkMembership is running
-	refreshing         atomic.Bool       // a task is fetching the directory, because a caller had a newer one
-	announced          chan struct{}     // closed when the directory has recorded this start
-	left               chan struct{}     // closed when the directory says that this node has left
-	leftOnce           sync.Once
-
-	wake             chan struct{} // wakes reconcileLoop; capacity 1
-	peersMu          sync.Mutex    // serializes updatePeers, and guards peers and nodeIDs
-	peers            map[message.NodeID]transport.Peer
-	nodeIDs          []message.NodeID
-	master           master                     // used if a user has made this node the master
-	balancer         leaderBalancer             // used only by reconcileLoop, except for its atomic flags
-	preferredPending map[message.CompanyID]bool // companies to transfer to their preferred owner; used only by reconcileLoop
-
+	// Goroutines. Close cancels ctx, and waits for tasks.
+	ctx    context.Context
+	cancel context.CancelFunc
+	tasks  sync.WaitGroup
 	taskMu sync.Mutex // guards closed, so that no task starts after Close has begun waiting
 	closed bool
-
-	failure chan error // the first fatal error; capacity 1
-	ctx     context.Context
-	cancel  context.CancelFunc
-	tasks   sync.WaitGroup
 }
 
 const maxQueries = 8 + tasks.MaxRunning // concurrent slow requests, such as SQL and LOG; further ones get Busy
@@ -293,20 +220,20 @@ func Start(cfg Config) (_ *Node, err error) {
 // newNode returns a node that has opened nothing yet.
 func newNode(cfg Config) *Node {
 	n := &Node{
-		cfg:               cfg,
-		stats:             stats.New(),
-		started:           time.Now(),
-		querySlots:        make(chan struct{}, maxQueries),
-		failure:           make(chan error, 1),
-		left:              make(chan struct{}),
-		announced:         make(chan struct{}),
-		preferredPending:  map[message.CompanyID]bool{},
-		removable:         map[replicaKey]bool{},
-		failedStarts:      map[replicaKey]time.Time{},
-		sealing:           map[replicaKey]bool{},
-		membershipChanges: membershipChanges{},
-		wake:              make(chan struct{}, 1),
-		rounds:            make(chan chan struct{}),
+		cfg:        cfg,
+		stats:      stats.New(),
+		started:    time.Now(),
+		querySlots: make(chan struct{}, maxQueries),
+		failure:    make(chan error, 1),
+		left:       make(chan struct{}),
+		announced:  make(chan struct{}),
+		wake:       make(chan struct{}, 1),
+		rounds:     make(chan chan struct{}),
+		assign: assignmentState{
+			removable:    map[replicaKey]bool{},
+			failedStarts: map[replicaKey]time.Time{},
+			sealing:      map[replicaKey]bool{},
+		},
 	}
 	n.latency = latency.New(latency.Config{
 		Self:        cfg.ID,
@@ -379,209 +306,6 @@ func (n *Node) openFiles() error {
 	return err
 }
 
-// openLog opens the Raft log.
-func (n *Node) openLog() (err error) {
-	owner.LogTo(n.cfg.Log)
-	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
-	n.owners, err = owner.Open(owner.Config{
-		Node:        n.cfg.ID,
-		Incarnation: n.cfg.Incarnation,
-		Settings:    n.cfg.Settings,
-
-		// Storage.
-		Dir:           n.cfg.Dir,
-		Disk:          &n.disk,
-		AwaitDisk:     n.cfg.AwaitDisk,
-		DiskLow:       n.resources.DiskLow,
-		Journal:       n.identity.journal(),
-		Leaving:       n.identity.beingDeleted(),
-		BeforeCompact: n.receipts.Sync,
-
-		// The network.
-		Carrier:      host{n},
-		Inbox:        &n.inbox,
-		Ask:          host{n}.send,
-		BatchReplies: n.transport.BatchReplies,
-
-		// Time.
-		Now:          n.now,
-		Uptime:       n.cfg.Uptime,
-		Latency:      n.latency,
-		Stalls:       n.stalls,
-		AlignTimers:  n.cfg.AlignTimers,
-		StartupGrace: n.startupGrace(),
-
-		// What the replicas ask the node.
-		Held:         n.held.Load(),
-		Format:       func() int { return max(stored, n.directory.Load().Format()) },
-		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
-		IncarnationOf: func(id message.NodeID) uint64 {
-			return cmp.Or(n.directory.Load().Node(id), &message.Node{}).Incarnation
-		},
-
-		// What the replicas tell the node.
-		Observer:         host{n},
-		Failed:           n.fail,
-		Progress:         n.cfg.Progress,
-		OnLeader:         n.onLeaderChange,
-		OnVote:           n.statusWatch.RecordVote,
-		OnBallot:         n.raftState.Count,
-		Recorder:         n.recorder,
-		ObserveReadIndex: n.stats.ReadIndex.Add,
-		ObserveStages:    n.audit.Stages,
-		ObserveEntry: func(wait, commit time.Duration) {
-			n.stats.Queue.Add(wait)
-			n.stats.Commit.Add(commit)
-		},
-	})
-	return err
-}
-
-// openOwners starts the replicas in the Raft log. On a new node, it starts the initial replicas.
-func (n *Node) openOwners(initial *message.Directory) error {
-	if n.identity.journal() == owner.NewJournal { // record the journal before anything is written to it
-		n.identity.Journal = true
-		if err := n.identity.save(n.cfg.Dir); err != nil {
-			return err
-		}
-	}
-
-	for _, c := range initial.Companies {
-		n.owners.SetReplicaNodes(c.ID, c.Owners)
-	}
-	for _, k := range n.identity.Replicas {
-		if k.Started && !k.Removed && !n.owners.HasLog(k.Company, k.Generation, k.Replica) {
-			return message.Errorf(message.Corrupt, "node %s has lost the Raft log of company %s; run `revive %s --wipe`", n.cfg.ID, k.Company, n.cfg.ID)
-		}
-	}
-
-	all := n.storedAssignments(initial)
-
-	if err := n.owners.Prepare(all...); err != nil {
-		return err
-	}
-	if n.founding.Load() { // one save instead of one in each markStarted
-		for _, s := range all {
-			n.identity.find(s.Company, s.Replica).Started = true
-		}
-		if err := n.identity.save(n.cfg.Dir); err != nil {
-			return err
-		}
-	}
-	for _, s := range all {
-		if err := n.startReplica(s); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// storedAssignments returns the replicas to start, according to the identity file.
-func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assignment) {
-	for _, k := range slices.Clone(n.identity.Replicas) {
-		if k.Removed {
-			continue // reconcileAssignments deletes it
-		}
-
-		c := initial.Company(k.Company)
-		founds := !n.owners.HasLog(k.Company, k.Generation, k.Replica) && !k.Joined
-		if founds && (c == nil || k.Generation > 0) {
-			n.identity.forget(k.Company, k.Replica) // only the directory has the other founders of such a company
-			continue
-		}
-
-		assignment := owner.Assignment{
-			Company:    k.Company,
-			Generation: k.Generation,
-			Replica:    k.Replica,
-			Voting:     !k.Joined,
-			Join:       k.Joined && !k.Started,
-			Seeded:     k.Seeded,
-		}
-		if k.Seeded {
-			n.snapshots.AttachSeed(&assignment)
-		}
-		if founds {
-			for _, o := range c.Owners {
-				assignment.Founders = append(assignment.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
-			}
-		}
-		all = append(all, assignment)
-	}
-	return all
-}
-
-// newMachine returns the state machine of a company, in the state before its first log entry.
-func (n *Node) newMachine(id message.CompanyID) owner.Machine {
-	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
-	if id == 0 {
-		// Settings that may change between starts must not be part of the replicated state.
-		initial.Settings.ReplaceAfter = 0
-		initial.Settings.Cache = 0
-		initial.Settings.WriteBack = false
-		initial.Settings.Runs = 0
-		initial.Settings.Acks = message.AcksMajority.String()
-		return owner.NewDirectory(initial)
-	}
-
-	cfg := company.Config{ID: id} // a company that was founded later gets its capacity from its log
-	if c := initial.Company(id); c != nil {
-		cfg = company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
-	}
-	cfg.Arena = n.arena()
-	cfg.Cluster = n.cfg.Settings.Cluster
-	cfg.Thresholds = &n.cfg.Settings.Thresholds
-	return owner.NewHeap(cfg)
-}
-
-// startReplica starts a replica. It records the replica in the identity file first, and marks it as started afterward.
-func (n *Node) startReplica(s owner.Assignment) error {
-	state := n.newMachine(s.Company)
-
-	if n.identity.find(s.Company, s.Replica) == nil {
-		n.identity.Replicas = append(n.identity.Replicas, replicaRecord{
-			Company:    s.Company,
-			Generation: s.Generation,
-			Replica:    s.Replica,
-			Joined:     s.Join,
-			Seeded:     s.Seeded,
-		})
-		if err := n.identity.save(n.cfg.Dir); err != nil {
-			n.identity.forget(s.Company, s.Replica) // an unrecorded replica must not start
-			return err
-		}
-	}
-
-	foundsGeneration := s.Generation > 0 && len(s.Founders) > 0
-	if s.Seeded || foundsGeneration {
-		n.unannounced.begin(s.Company, s.Replica)
-	}
-	n.documents.ResetFeed(s.Company) // the feed may belong to an earlier replica on this node
-	r, err := n.owners.Start(s, state)
-	if err != nil {
-		return err
-	}
-	if s.Company != 0 {
-		n.table.Attach(s.Company, pageTableSource{r})
-		n.receipts.Adopt(r) // from a seed
-	}
-	return n.markStarted(s.Company, s.Replica)
-}
-
-// markStarted records that a replica has a log. From then on, the node refuses to start if that log is missing.
-func (n *Node) markStarted(id message.CompanyID, replica uint64) error {
-	k := n.identity.find(id, replica)
-	if k.Started {
-		return nil
-	}
-	k.Started = true
-	err := n.identity.save(n.cfg.Dir)
-	if err != nil {
-		k.Started = false // retry at the next tick
-	}
-	return err
-}
-
 // spawn starts a goroutine that Close waits for. It returns false once Close has begun.
 func (n *Node) spawn(f func()) bool {
 	n.taskMu.Lock()
@@ -646,8 +370,8 @@ func (n *Node) Close() {
 	if n.owners != nil {
 		n.owners.Close()
 	}
-	if n.keeper != nil {
-		_ = n.keeper.Close()
+	if n.registers.IsOpen() {
+		_ = n.registers.Replica().Close()
 	}
 	_ = n.services.Close()
 	if n.transport != nil {

@@ -10,27 +10,10 @@ import (
 func (n *Node) coreService() service.Service {
 	handlers := map[message.Op]service.Handler{}
 	for op, h := range map[message.Op]func(*Node, *message.Message, service.Reply){
-		// Registers.
-		message.REGTAG:    answerRegister,
-		message.REGGET:    answerRegister,
-		message.REGPUT:    answerRegister,
-		message.REGCONF:   answerRegister,
-		message.REGLIST:   answerRegister,
-		message.REGDIGEST: answerRegister,
-		message.REGSHOW:   answerRegister,
-		message.REGPERMIT: answerRegister,
-		message.REGSTORE:  answerRegister,
-		message.REGLIARS:  answerRegister,
-
-		// Changes of the registers' members.
-		message.REGCHANGE:  changeRegisters,
-		message.REGRECOVER: recoverRegisters,
-
 		// Status and diagnostics.
 		message.NONE:       answerTest,
 		message.TEST:       answerTest,
 		message.DIRECTORY:  answerDirectory,
-		message.FORMAT:     answerFormat,
 		message.STATUS:     answerStatus,
 		message.STATS:      answerStats,
 		message.SQL:        answerSQL,
@@ -41,14 +24,10 @@ func (n *Node) coreService() service.Service {
 		message.JOURNAL:    answerJournal,
 		message.MAPD:       answerMapd,
 
-		// Membership, leadership and upgrades.
+		// Membership and replication.
 		message.GOSSIP:  answerGossip,
 		message.MEMBER:  answerMember,
 		message.APPLIED: answerApplied,
-		message.LEADER:  answerLeader,
-		message.UPGRADE: upgradeFormat,
-		message.ADMIT:   checkJoinerFormat,
-		message.BOOT:    checkJoinerFormat,
 	} {
 		handlers[op] = func(m *message.Message, reply service.Reply) { h(n, m, reply) }
 	}

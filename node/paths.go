@@ -30,11 +30,11 @@ func (n *Node) receive(_ context.Context, from transport.Peer, m *message.Messag
 	n.fence.AddKey(from, m) // an older client does not mark its idempotency keys
 
 	// A reply passes these from the last to the first.
-	reply = n.withReplyLoss(m, reply)                 // drops it under the injected fault `drop replies`
-	reply = n.recorder.Serve(m, reply)                // records it for `trace`
-	reply = n.audit.Watch(from, m, reply)             // logs the outcome of an administrative request
-	reply = n.fence.ForClient(from.Release, m, reply) // refuses it if an old client would misread it
-	reply = n.withDetourConfig(from, m, reply)        // lets an old client reach the registers during an outage
+	reply = n.withReplyLoss(m, reply)                    // drops it under the injected fault `drop replies`
+	reply = n.recorder.Serve(m, reply)                   // records it for `trace`
+	reply = n.audit.Watch(from, m, reply)                // logs the outcome of an administrative request
+	reply = n.fence.ForClient(from.Release, m, reply)    // refuses it if an old client would misread it
+	reply = n.registers.WithDetourConfig(from, m, reply) // lets an old client reach the registers during an outage
 
 	n.handleRemote(from.Role, m, reply) // checks the sender, merges copies of a running request, and calls Handle
 }
@@ -145,7 +145,7 @@ func (n *Node) serveDirectoryLogged(m *message.Message, reply service.Reply) {
 	if n.rejectDuringRestore(m, reply) {
 		return
 	}
-	if n.checkFormat(m, reply) {
+	if n.upgrade.Allows(m, reply) {
 		r.Do(m, reply)
 	}
 }
@@ -159,7 +159,7 @@ func (n *Node) admit(m *message.Message, reply service.Reply) *owner.Replica {
 	if !n.precheck(m, reply) { // its arguments are invalid
 		return nil
 	}
-	if !n.checkFormat(m, reply) { // an older program in the cluster could not apply it
+	if !n.upgrade.Allows(m, reply) { // an older program in the cluster could not apply it
 		return nil
 	}
 	return r
@@ -174,23 +174,23 @@ func (n *Node) servingReplica(m *message.Message, reply service.Reply) *owner.Re
 	}
 
 	// The replica must be ready to act for its company.
-	if !n.inCurrentGeneration(r) {
+	if !n.recovery.InCurrentGeneration(r) {
 		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started, and is waiting for the directory to confirm that it is still an owner of company %s; this requires a majority of the directory's owners", n.cfg.ID, m.Company)))
 		return nil
 	}
-	if n.awaitsCapacity(r) {
+	if n.placement.AwaitsCapacity(r) {
 		n.wakeReconciler()
 		a := r.NotLeader(m)
 		a.Text = fmt.Sprintf("company %s has just been founded and is not ready yet; nothing was changed; try again", r.ID)
 		reply(a)
 		return nil
 	}
-	if n.rejectUnannounced(r, m, reply) { // after a recovery or a restore, some node may still use an old lease
+	if n.recovery.RejectUnannounced(r, m, reply) { // after a recovery or a restore, some node may still use an old lease
 		return nil
 	}
 
 	// The request must not be out of date.
-	if n.rejectReusedGeneration(r, m, reply) { // a restore would issue versions a second time
+	if n.recovery.RejectReusedGeneration(r, m, reply) { // a restore would issue versions a second time
 		return nil
 	}
 	if !n.fence.Admits(r, m, reply) { // it was planned before a restore, or its table no longer exists

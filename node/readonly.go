@@ -70,7 +70,7 @@ func alias(id message.ClientID) message.ClientID {
 // writeBack serves the REGPUT of a read-only client. It ignores the client's value, and stores that of a replica whose tag is
 // at least as new.
 func (n *Node) writeBack(ctx context.Context, m *message.Message) (*message.Message, error) {
-	replicas := n.registerNodes(m.Register())
+	replicas := n.registers.Nodes(m.Register())
 	replies := make(chan *message.Message, len(replicas))
 	for _, id := range replicas {
 		get := message.New(message.REGGET)

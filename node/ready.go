@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"sync"
 	"time"
 
-	"dmalloc/election"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
@@ -45,7 +43,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	n.resources.AwaitMemory(short)
 	n.awaitCopies(short) // a long transfer must not delay the start of a cluster
 	if founding {
-		n.balanceInitialLeaders(ctx)
+		n.transfers.BalanceInitial(ctx)
 	}
 	return nil
 }
@@ -163,7 +161,7 @@ func (n *Node) joining() bool {
 	}
 	for _, c := range d.Companies {
 		for _, o := range c.Owners {
-			held := n.held.Load()
+			held := n.faults.held.Load()
 			underHold := held != nil && *held == c.ID // it joins only when the user steps through that
 			if o.Node == n.cfg.ID && o.Joining && !underHold {
 				return true
@@ -176,42 +174,6 @@ func (n *Node) joining() bool {
 		}
 	}
 	return false
-}
-
-const (
-	initialBalanceTimeout  = 500 * time.Millisecond // the time that a first start may spend on balancing leadership
-	initialBalanceInterval = 25 * time.Millisecond
-)
-
-// balanceInitialLeaders transfers the companies that this node leads to their preferred owners, the first ones in the directory.
-// Elections have random winners, and leaders do more work than followers. It runs only once, in a new cluster. Afterward, `lead`,
-// failures and membership changes move the leadership.
-func (n *Node) balanceInitialLeaders(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, max(initialBalanceTimeout, n.cfg.Settings.ElectionTimeout()))
-	defer cancel()
-	for {
-		mine := 0
-		var transfers sync.WaitGroup
-		for _, r := range n.owners.Replicas() {
-			c := n.directory.Load().Company(r.ID)
-			first := c.Owners[0]
-			preferredElsewhere := first.Node != n.cfg.ID && !first.Joining
-			if r.Leads() && !ownedByMaster(n.directory.Load(), c) && preferredElsewhere {
-				mine++
-				transfers.Go(func() { _ = r.HandOver(ctx, first, election.Rebalance, n.documents.Hold) }) // the next round retries a failure
-			}
-		}
-
-		transfers.Wait()
-		select {
-		case <-time.After(initialBalanceInterval):
-		case <-ctx.Done():
-			return
-		}
-		if mine == 0 {
-			return
-		}
-	}
 }
 
 // checkLeaders returns an error that lists the local replicas' companies without a known leader, or nil if there are none.

@@ -17,6 +17,7 @@ import (
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
+	"dmalloc/node"
 )
 
 // Q4: a restore under concurrent writes brings back the whole heap, and every write that it undoes is in its undo snapshot.
@@ -94,7 +95,7 @@ func TestRestore(t *testing.T) {
 		// Every replica, including the followers, soon replaces its seed with a Raft snapshot, from which it can restart.
 		h.Wait("all seeds to be covered by Raft snapshots", func() bool {
 			for _, n := range h.Nodes {
-				if !n.SeedsSettled() {
+				if !seedsSettled(n) {
 					return false
 				}
 			}
@@ -163,4 +164,16 @@ func undoUnloadable(t *testing.T, nodes int) {
 			t.Errorf("after the undo: read %q, and its undo snapshot is %+v", got, back.Undo)
 		}
 	})
+}
+
+// seedsSettled reports whether no local replica still depends on its seed, or waits to announce its generation. Until then, a replica
+// that had to lead next could not do so at once.
+func seedsSettled(n *node.Node) bool {
+	if n.HasSeededReplica() {
+		return false
+	}
+	mu := testcluster.Field[sync.Mutex](n, "recovery", "unannounced", "mu")
+	mu.Lock()
+	defer mu.Unlock()
+	return testcluster.FieldValue(n, "recovery", "unannounced", "since").Len() == 0
 }

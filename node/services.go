@@ -1,18 +1,21 @@
 package node
 
 import (
-	"time"
-
 	"dmalloc/client"
+	"dmalloc/internal/server/cluster/leadership"
 	"dmalloc/internal/server/cluster/packer"
+	"dmalloc/internal/server/cluster/placement"
 	"dmalloc/internal/server/cluster/resources"
+	"dmalloc/internal/server/cluster/upgrade"
 	"dmalloc/internal/server/company/naming"
+	"dmalloc/internal/server/company/recovery"
 	"dmalloc/internal/server/documents/pagers"
 	"dmalloc/internal/server/observe/raftstate"
 	"dmalloc/internal/server/observe/recorder"
 	"dmalloc/internal/server/observe/statuswatch"
 	"dmalloc/internal/server/programs/job"
 	"dmalloc/internal/server/programs/job/dispatch"
+	"dmalloc/internal/server/registers/keeper"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/snapshots/receipts"
 	"dmalloc/internal/server/tables/fence"
@@ -34,6 +37,9 @@ func (n *Node) openServices() (err error) {
 	}
 	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now) // after the last slow step, which would count as a stall
 
+	n.recovery = recovery.New(host{n}, n.cfg.Incarnation)
+	n.upgrade = upgrade.New(host{n})
+	n.registers = keeper.New(host{n})
 	n.recorder = recorder.New(n.cfg.ID, n.identity.Boot > 1 || n.cfg.Join)
 	n.openLeasing()
 	moves := rebalance.New(host{n}, n.stalls)
@@ -42,26 +48,29 @@ func (n *Node) openServices() (err error) {
 	locks := lockqueue.New(host{n}, n.stalls)
 	n.fence = fence.New(host{n}, n.stalls, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)
+
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{
 		Runner:        n.jobs,
 		Near:          func() *client.Heap { return n.nearHeap },
 		Loads:         n.loads,
 		Suspected:     n.suspectOrDead,
-		RegisterNodes: n.registerNodes,
+		RegisterNodes: n.registers.Nodes,
 		AskOnce:       n.askOnce,
 		Uptime:        n.cfg.Uptime,
 	})
+
 	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{
 		Stats:       n.stats,
 		Status:      n.Status,
 		ReportVotes: func(on bool) { n.owners.TraceVotes(on) },
 	})
+
 	n.resources = resources.New(host{n}, resources.Config{
 		Memory:    n.cfg.Memory,
 		Zone:      n.cfg.Zone,
 		DiskSpace: n.cfg.DiskSpace,
-		SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
+		SyncDelay: n.syncDelay,
 		Admitted:  n.startRecorded,
 		Down:      n.dead,
 		Refresh:   n.refreshDirectory,
@@ -70,6 +79,7 @@ func (n *Node) openServices() (err error) {
 		Probed:    n.latency.AddProbe,
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
+
 	n.raftState = raftstate.New(host{n}, raftstate.Config{
 		Dir:        n.cfg.Dir,
 		Now:        n.now,
@@ -78,12 +88,38 @@ func (n *Node) openServices() (err error) {
 		Operations: n.table.Log,
 		Reconcile:  n.awaitRound,
 	})
+
+	master := leadership.NewMaster(host{n})
+	balancer := leadership.NewBalancer(host{n}, n.cfg.Discovery != nil)
+	n.transfers = leadership.NewTransfers(host{n}, master, leadership.Config{
+		Started:         n.started,
+		FirstStart:      n.identity.Boot == 1,
+		Learn:           n.cfg.Settings.Learn,
+		ElectionTimeout: n.cfg.Settings.ElectionTimeout(),
+		Hold:            n.documents.Hold,
+	})
+	n.placement = placement.New(host{n}, placement.Config{
+		Resources: n.resources,
+		Transfers: n.transfers,
+		Stats:     n.stats,
+		Refresh:   n.refreshDirectory,
+		Propose:   n.documents.Propose,
+	})
+
 	commands, faults, err := n.newControlPlane()
 	if err != nil {
 		return err
 	}
 
 	n.services, err = service.NewSet(
+		// Each round of the reconcile loop first lets these change the cluster.
+		n.registers.Service(),
+		n.placement.Service(),
+		balancer.Service(),
+		master.Service(),
+		n.transfers.Service(),
+		n.upgrade.Service(),
+
 		n.receipts.Service(),
 		n.lessor.Service(),
 		n.lessor.MappingService(),
@@ -111,6 +147,8 @@ func (n *Node) openServices() (err error) {
 		n.newDiscovery().Service(),
 		commands,
 		faults,
+
+		// The node's own handlers: paths.go and operations.go.
 		n.requestPaths(locks, moves),
 		n.coreService(),
 	)

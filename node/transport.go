@@ -1,6 +1,8 @@
 package node
 
 import (
+	"strconv"
+
 	"dmalloc/client"
 	"dmalloc/internal/transport"
 )
@@ -36,4 +38,9 @@ func (n *Node) openTransport() (err error) {
 	n.tasks.Go(func() { n.stalls.Run(n.ctx, n.onStall) }) // start now: without the stall detector's heartbeats, every request counts as late
 	n.transport.SetTopology(n.topology(n.directory.Load()))
 	return nil
+}
+
+func parseClusterID(hex string) uint64 {
+	n, _ := strconv.ParseUint(hex, 16, 64) // owner.Open rejects an invalid ID
+	return n
 }

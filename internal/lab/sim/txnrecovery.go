@@ -15,7 +15,7 @@ type pendingTxn struct {
 	busy bool
 }
 
-// recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/reconcile.go does.
+// recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/transactions.go does.
 func (o *owner) recoverTxns() {
 	now, before := o.g.w.now, o.pendingTxns
 	o.pendingTxns = map[company.PendingKey]*pendingTxn{}

@@ -1,4 +1,4 @@
-package node
+package leadership
 
 import (
 	"context"
@@ -19,7 +19,7 @@ func TestMasterTakeoverBackoff(t *testing.T) {
 		now = now.Add(time.Second / 2)
 	}
 	if asked < 4 || asked > 8 {
-		t.Errorf("asked %d times in a minute", asked)
+		t.Errorf("asked %d times in a minute, want 4 to 8", asked)
 	}
 	if _, yes := x.next(now.Add(time.Hour)); !yes {
 		t.Error("it never asks again")
@@ -28,7 +28,7 @@ func TestMasterTakeoverBackoff(t *testing.T) {
 
 // The master's own request must not undo a user's transfer, whichever of them comes first.
 func TestTransferStopsTheMastersRequest(t *testing.T) {
-	var m master
+	var m Master
 	pending, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	other, cancelOther := context.WithCancel(t.Context())
@@ -46,7 +46,7 @@ func TestTransferStopsTheMastersRequest(t *testing.T) {
 	if m.beginRequest(1, cancel) {
 		t.Error("a request was allowed after the transfer")
 	}
-	if m.hasYielded(1, true, 8) || !m.beginRequest(1, cancel) {
+	if m.HasYielded(1, true, 8) || !m.beginRequest(1, cancel) {
 		t.Error("requests are still refused after the master has led again")
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package placement
 
 import (
 	"testing"
@@ -15,7 +15,7 @@ func TestStuckChanges(t *testing.T) {
 		t.Helper()
 		now = now.Add(after)
 		if is := s.stuck(d, now); is(1) != want || is(0) {
-			t.Errorf("company 1 is stuck: %v, company 0: %v", is(1), is(0))
+			t.Errorf("company 1 is stuck: %v, company 0: %v; want %v and false", is(1), is(0), want)
 		}
 	}
 	check(0, false)

@@ -1,4 +1,4 @@
-package node
+package upgrade
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -45,20 +46,20 @@ func formatFor(m *message.Message) (format int, lacks string) {
 	return 0, ""
 }
 
-// checkFormat reports whether the cluster's data format supports m. If not, it refuses the request, because the cluster may still
+// Allows reports whether the cluster's data format supports m. If not, it refuses the request, because the cluster may still
 // contain older programs that could not apply it.
-func (n *Node) checkFormat(m *message.Message, reply func(*message.Message)) bool {
+func (s *Service) Allows(m *message.Message, reply service.Reply) bool {
 	needed, lacks := formatFor(m)
-	if needed == 0 || n.directory.Load().Format() >= needed {
+	if needed == 0 || s.host.Directory().Format() >= needed {
 		return true
 	}
 
-	n.runSlow(m, reply, formatCheckTimeout, func(ctx context.Context) (*message.Message, error) {
-		if d, err := n.heap.Decided(ctx); err == nil { // the cached directory may be from before an upgrade
-			n.adoptDirectory(d)
+	s.host.Slow(m, reply, formatCheckTimeout, func(ctx context.Context) (*message.Message, error) {
+		if d, err := s.host.Heap().Decided(ctx); err == nil { // the cached directory may be from before an upgrade
+			s.host.SetDirectory(d)
 		}
 
-		f := n.directory.Load().Format()
+		f := s.host.Directory().Format()
 		if f >= needed {
 			return m.Answer(message.Unavailable, "the cluster has just been upgraded; nothing was changed; send the request again"), nil
 		}

@@ -1,4 +1,4 @@
-package node
+package upgrade
 
 import (
 	"cmp"
@@ -13,50 +13,75 @@ import (
 
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// Every member must run a program that supports the cluster's format. These checks run before the log, not when an entry
-// is applied, because released programs apply the same log and must reach the same state.
-
 // surveyTimeout is how long members get to say which formats they support.
 const surveyTimeout = 2 * time.Second
 
-// checkJoinerFormat handles ADMIT and BOOT. It refuses a node whose program does not support the cluster's format.
-func checkJoinerFormat(n *Node, m *message.Message, reply func(*message.Message)) {
-	d := n.directory.Load()
+// dismissTimeout limits the removal of a node whose program is too old.
+const dismissTimeout = 5 * time.Second
+
+// Host is what this package needs of its node.
+type Host interface {
+	service.Host
+
+	// SetDirectory makes d the node's cached directory, unless d is older.
+	SetDirectory(d *message.Directory)
+}
+
+// Service makes the checks of one node. The data format is in the directory, so the service has no state of its own.
+type Service struct{ host Host }
+
+// New returns the service.
+func New(host Host) *Service { return &Service{host: host} }
+
+// Service returns the handlers. The node also calls Allows for every request that it logs.
+func (s *Service) Service() service.Service {
+	return service.Service{Name: "upgrade", Handlers: map[message.Op]service.Handler{
+		message.FORMAT:  s.handleFormat,
+		message.UPGRADE: s.handleUpgrade,
+		message.ADMIT:   s.handleJoiner,
+		message.BOOT:    s.handleJoiner,
+	}}
+}
+
+// handleJoiner handles ADMIT and BOOT. It refuses a node whose program does not support the cluster's format.
+func (s *Service) handleJoiner(m *message.Message, reply service.Reply) {
+	d := s.host.Directory()
 	supported := directory.Announced(m)
 	if supported >= d.Format() {
-		n.serveDirectoryLogged(m, reply)
+		s.host.Submit(m, reply)
 		return
 	}
 
 	code := message.InvalidArgument
 	if m.Op == message.BOOT {
 		code = message.Corrupt // the only refusal at which released programs exit
-		n.dismissNewcomer(d, m)
+		s.dismissNewcomer(d, m)
 	}
 	reply(m.Answer(code, fmt.Sprintf("the cluster uses data format %d, but this node's version of dmalloc supports formats up to %d; install the version that the other nodes run, and restart the node", d.Format(), supported)))
 }
 
 // dismissNewcomer removes the sender of a refused BOOT if it has never started. It was admitted because its ADMIT did not
 // show how old its program is, and would otherwise stay a dead member.
-func (n *Node) dismissNewcomer(d *message.Directory, boot *message.Message) {
+func (s *Service) dismissNewcomer(d *message.Directory, boot *message.Message) {
 	var sender message.Node
 	if json.Unmarshal(boot.Data, &sender) != nil || !neverStarted(d.Node(sender.ID)) {
 		return
 	}
 
-	n.spawn(func() {
-		ctx, cancel := wait.Within(n.ctx, planTimeout)
+	s.host.Go(func() {
+		ctx, cancel := wait.Within(s.host.Context(), dismissTimeout)
 		defer cancel()
-		current, err := n.heap.Decided(ctx) // d may be older than the node's first start
+		current, err := s.host.Heap().Decided(ctx) // d may be older than the node's first start
 		if err == nil && neverStarted(current.Node(sender.ID)) {
-			err = n.heap.Dismiss(ctx, sender.ID)
+			err = s.host.Heap().Dismiss(ctx, sender.ID)
 		}
-		if err != nil && n.ctx.Err() == nil {
-			n.cfg.Log.Warn("failed to remove a node whose version is too old", "node", sender.ID, "error", err)
+		if err != nil && s.host.Context().Err() == nil {
+			s.host.Log().Warn("failed to remove a node whose version is too old", "node", sender.ID, "error", err)
 		}
 	})
 }
@@ -66,28 +91,28 @@ func neverStarted(x *message.Node) bool {
 	return x != nil && x.Key != 0 && x.Boot == 0 && x.Incarnation == 0
 }
 
-// answerFormat handles FORMAT.
-func answerFormat(n *Node, m *message.Message, reply func(*message.Message)) {
+// handleFormat handles FORMAT.
+func (s *Service) handleFormat(m *message.Message, reply service.Reply) {
 	a := m.Answer(message.Done, "")
 	a.Value = directory.Latest
 	if m.Value != 0 {
-		n.checkUpgrade(m, reply, func() { reply(a) })
+		s.checkUpgrade(m, reply, func() { reply(a) })
 		return
 	}
 	reply(a)
 }
 
-// upgradeFormat handles UPGRADE.
-func upgradeFormat(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.checkUpgrade(m, reply, func() { n.serveDirectoryLogged(m, reply) })
+// handleUpgrade handles UPGRADE.
+func (s *Service) handleUpgrade(m *message.Message, reply service.Reply) {
+	s.checkUpgrade(m, reply, func() { s.host.Submit(m, reply) })
 }
 
 // checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal.
-func (n *Node) checkUpgrade(m *message.Message, reply func(*message.Message), allowed func()) {
-	r := n.owners.Replica(0)
+func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed func()) {
+	r := s.host.Replica(0)
 	m.Company = 0
 	if r == nil {
-		n.redirect(m, reply)
+		s.host.Redirect(m, reply)
 		return
 	}
 
@@ -105,28 +130,28 @@ func (n *Node) checkUpgrade(m *message.Message, reply func(*message.Message), al
 			reply(a)
 			return
 		}
-		n.runSlow(m, decide, surveyTimeout, func(ctx context.Context) (*message.Message, error) {
-			return n.surveyFormats(ctx, r, m), nil
+		s.host.Slow(m, decide, surveyTimeout, func(ctx context.Context) (*message.Message, error) {
+			return s.surveyFormats(ctx, r, m), nil
 		})
 	})
 }
 
 // surveyFormats asks all members for their formats, and returns the verdict on an upgrade to m.Value.
-func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.Message) *message.Message {
+func (s *Service) surveyFormats(ctx context.Context, r *owner.Replica, m *message.Message) *message.Message {
 	var (
 		d        *message.Directory
 		programs directory.Programs
 		index    uint64
 	)
 	r.View(func(state owner.Machine) {
-		if s, ok := state.(*owner.Directory); ok {
-			d = s.Current()
-			programs = s.Programs()
-			index = s.Index()
+		if machine, ok := state.(*owner.Directory); ok {
+			d = machine.Current()
+			programs = machine.Programs()
+			index = machine.Index()
 		}
 	})
 	if d == nil {
-		return m.Answer(message.Unavailable, fmt.Sprintf("node %s is no longer an owner of the directory; try again", n.cfg.ID))
+		return m.Answer(message.Unavailable, fmt.Sprintf("node %s is no longer an owner of the directory; try again", s.host.ID()))
 	}
 	if m.Value <= uint64(d.Format()) { // nothing would change
 		return m.Answer(message.Done, "")
@@ -138,11 +163,11 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 	var wg sync.WaitGroup
 	for i, x := range members {
 		if !neverStarted(&x) { // BOOT checks those
-			wg.Go(func() { blockers[i] = n.upgradeBlocker(ctx, x.ID, programs[x.ID], format) })
+			wg.Go(func() { blockers[i] = s.upgradeBlocker(ctx, x.ID, programs[x.ID], format) })
 		}
 	}
 	wg.Wait()
-	blockers = slices.DeleteFunc(blockers, func(s string) bool { return s == "" })
+	blockers = slices.DeleteFunc(blockers, func(why string) bool { return why == "" })
 	if len(blockers) == 0 {
 		return m.Answer(message.Done, "")
 	}
@@ -159,9 +184,9 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 
 // upgradeBlocker says why a member prevents an upgrade to a format, or returns "". announced is the format from the member's
 // last BOOT, or 0 if that is not known.
-func (n *Node) upgradeBlocker(ctx context.Context, id message.NodeID, announced, format int) string {
+func (s *Service) upgradeBlocker(ctx context.Context, id message.NodeID, announced, format int) string {
 	var supported int
-	a, _ := n.heap.Ask(ctx, id, message.New(message.FORMAT))
+	a, _ := s.host.Heap().Ask(ctx, id, message.New(message.FORMAT))
 	switch {
 	case a != nil && a.Status == message.Done:
 		supported = int(a.Value)

@@ -1,4 +1,4 @@
-package node
+package recovery
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/internal/server/cluster/member"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -23,19 +24,22 @@ const maxAnnounceWait = message.MaxLease * time.Millisecond * 102 / 100
 // announceTimeout is how long one tick spends on announcing a generation.
 const announceTimeout = time.Second
 
+// announceInterval is the pause before the nodes that do not know the generation yet are asked again.
+const announceInterval = 50 * time.Millisecond
+
 // unknownNodeGrace is how long a founder waits for a node that the failure detector has not heard from since this node started.
 const unknownNodeGrace = 3 * time.Second
 
 // presumedDead reports whether a founder need not wait for a node, because the launcher reports that its process has exited, or
 // the failure detector considers it dead or has never heard from it.
-func (n *Node) presumedDead(id message.NodeID, since time.Time) bool {
-	switch n.members.State(id) {
+func (s *Service) presumedDead(id message.NodeID, since time.Time) bool {
+	switch s.host.PeerState(id) {
 	case member.Dead:
 		return true
 	case member.Unknown:
-		return n.transport.Down(id) || time.Since(since) >= unknownNodeGrace
+		return s.host.Exited(id) || time.Since(since) >= unknownNodeGrace
 	}
-	return n.transport.Down(id)
+	return s.host.Exited(id)
 }
 
 // unannouncedGenerations holds the local founders of generations that not every node knows yet, with their start times.
@@ -74,48 +78,58 @@ func (u *unannouncedGenerations) overdue(founder replicaKey) bool {
 	return ok && time.Since(since) > announceTimeout
 }
 
-// announceGeneration asks all live nodes whether they know the generation that r has founded. Once they all do, r may serve.
-func (n *Node) announceGeneration(r *owner.Replica) {
-	since, ok := n.unannounced.startedAt(r)
+// BeginGeneration records that a local replica is about to found a generation. It serves nothing until Announce has succeeded.
+func (s *Service) BeginGeneration(id message.CompanyID, replica uint64) {
+	s.unannounced.begin(id, replica)
+}
+
+// AnnouncementOverdue reports whether a founder has been waiting for the other nodes for longer than a connected cluster needs.
+func (s *Service) AnnouncementOverdue(id message.CompanyID, replica uint64) bool {
+	return s.unannounced.overdue(replicaKey{id, replica})
+}
+
+// Announce asks all live nodes whether they know the generation that r has founded. Once they all do, r may serve.
+func (s *Service) Announce(r *owner.Replica) {
+	since, ok := s.unannounced.startedAt(r)
 	if !ok {
 		return
 	}
 
-	d := n.directory.Load()
-	ctx, cancel := wait.Within(n.ctx, announceTimeout)
+	d := s.host.Directory()
+	ctx, cancel := wait.Within(s.host.Context(), announceTimeout)
 	defer cancel()
 	informed := make([]bool, len(d.Nodes))
 	for {
 		var asking sync.WaitGroup
 		for i, x := range d.Nodes {
-			if x.Gone || x.ID == n.cfg.ID || n.presumedDead(x.ID, since) {
+			if x.Gone || x.ID == s.host.ID() || s.presumedDead(x.ID, since) {
 				informed[i] = true
 			} else if !informed[i] {
-				asking.Go(func() { informed[i] = n.heap.Knows(ctx, x.ID, d) })
+				asking.Go(func() { informed[i] = s.host.Heap().Knows(ctx, x.ID, d) })
 			}
 		}
 		asking.Wait()
 
 		if !slices.Contains(informed, false) || time.Since(since) >= maxAnnounceWait {
-			n.unannounced.end(r)
+			s.unannounced.end(r)
 			return
 		}
 		select {
-		case <-time.After(busyInterval): // being asked has made those nodes fetch the directory
+		case <-time.After(announceInterval): // being asked has made those nodes fetch the directory
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// rejectUnannounced refuses m and returns true if not every node knows r's generation yet.
-func (n *Node) rejectUnannounced(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
+// RejectUnannounced refuses m and returns true if not every node knows r's generation yet.
+func (s *Service) RejectUnannounced(r *owner.Replica, m *message.Message, reply service.Reply) bool {
 	if r.Generation == 0 {
 		return false
 	}
-	if _, ok := n.unannounced.startedAt(r); !ok {
+	if _, ok := s.unannounced.startedAt(r); !ok {
 		return false
 	}
-	reply(m.Answer(message.NotLeader, fmt.Sprintf("company %s was restored or recovered on node %s, and is waiting for all nodes to drop their old leases; try again", m.Company, n.cfg.ID)))
+	reply(m.Answer(message.NotLeader, fmt.Sprintf("company %s was restored or recovered on node %s, and is waiting for all nodes to drop their old leases; try again", m.Company, s.host.ID())))
 	return true
 }

@@ -1,4 +1,4 @@
-package node
+package keeper
 
 import (
 	"encoding/json"
@@ -22,14 +22,14 @@ import (
 // a client gives up on a node.
 const layoutProbeTimeout = 500 * time.Millisecond
 
-func (n *Node) registerOutage() quorum.Outage {
-	return quorum.NewOutage(n.directory.Load(), n.deadOrUnknown)
+func (s *Service) outage() quorum.Outage {
+	return quorum.NewOutage(s.host.Directory(), s.host.DeadOrUnknown)
 }
 
-// withDetourConfig wraps the reply to a DIRECTORY. While an outage strands the clients that ignore sites, their directory has a detour
+// WithDetourConfig wraps the reply to a DIRECTORY. While an outage strands the clients that ignore sites, their directory has a detour
 // configuration. They can then reach every register, and do not report a quorum as lost.
-func (n *Node) withDetourConfig(from transport.Peer, m *message.Message, reply service.Reply) service.Reply {
-	if m.Op != message.DIRECTORY || from.Layouts == nil || !n.open.Load() || !n.registerOutage().MayStrandOldClients() {
+func (s *Service) WithDetourConfig(from transport.Peer, m *message.Message, reply service.Reply) service.Reply {
+	if m.Op != message.DIRECTORY || from.Layouts == nil || !s.host.Serving() || !s.outage().MayStrandOldClients() {
 		return reply
 	}
 
@@ -40,11 +40,11 @@ func (n *Node) withDetourConfig(from transport.Peer, m *message.Message, reply s
 		}
 
 		own := *a
-		started := n.spawn(func() {
-			ctx, cancel := wait.Within(n.ctx, layoutProbeTimeout)
+		started := s.host.Go(func() {
+			ctx, cancel := wait.Within(s.host.Context(), layoutProbeTimeout)
 			defer cancel()
 			if from.Layouts.Predates(ctx) {
-				n.insertDetourConfig(&own)
+				s.insertDetourConfig(&own)
 			}
 			reply(&own)
 		})
@@ -55,9 +55,9 @@ func (n *Node) withDetourConfig(from transport.Peer, m *message.Message, reply s
 }
 
 // insertDetourConfig changes the reply to a DIRECTORY, even if the client already has the directory's epoch.
-func (n *Node) insertDetourConfig(a *message.Message) {
-	d := *n.directory.Load() // at least as new as the one in the reply
-	outage := quorum.NewOutage(&d, n.deadOrUnknown)
+func (s *Service) insertDetourConfig(a *message.Message) {
+	d := *s.host.Directory() // at least as new as the one in the reply
+	outage := quorum.NewOutage(&d, s.host.DeadOrUnknown)
 	if !outage.StrandsOldClients() {
 		return
 	}
@@ -67,26 +67,26 @@ func (n *Node) insertDetourConfig(a *message.Message) {
 	a.Data = message.JSON(&d)
 }
 
-// changeRegisters serves REGCHANGE, which a client may have planned in a detour configuration.
-func changeRegisters(n *Node, m *message.Message, reply func(*message.Message)) {
+// handleChange serves REGCHANGE, which a client may have planned in a detour configuration.
+func (s *Service) handleChange(m *message.Message, reply service.Reply) {
 	request := m.RegChangeRequest()
 	if !request.Planned {
 		request.Epoch = quorum.TrueEpoch(request.Epoch)
 		message.Set(m, request)
 	}
-	n.serveDirectoryLogged(m, reply)
+	s.host.Submit(m, reply)
 }
 
-// recoverRegisters serves REGRECOVER. Only a client that ignores sites plans a recovery although every shard has enough replicas
+// handleRecover serves REGRECOVER. Only a client that ignores sites plans a recovery although every shard has enough replicas
 // left. It would make the missing nodes delete their registers for nothing.
-func recoverRegisters(n *Node, m *message.Message, reply func(*message.Message)) {
-	d := n.directory.Load()
+func (s *Service) handleRecover(m *message.Message, reply service.Reply) {
+	d := s.host.Directory()
 	plannedHere := m.Value == d.Registers.Epoch // otherwise the directory decides
 	if plannedHere && len(d.Registers.Sites) > 0 && !needsRecovery(d, m.Data) {
 		reply(m.Fail(quorum.UpgradeClient("the registers have not lost their quorum, and need no recovery; nothing was changed")))
 		return
 	}
-	n.serveDirectoryLogged(m, reply)
+	s.host.Submit(m, reply)
 }
 
 // needsRecovery reports whether some shard has too few replicas on the nodes in the Data of a REGRECOVER. The directory refuses

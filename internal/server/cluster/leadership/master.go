@@ -1,4 +1,4 @@
-package node
+package leadership
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -20,18 +21,26 @@ const (
 	maxConcurrentTakeovers = 4
 )
 
-// master is the state of the master: the node that a user has chosen to lead all companies that it owns. The master requests the
+// Master acts if this node is the master: the node that a user has chosen to lead all companies that it owns. The master requests the
 // transfers itself, because it is the first to know that it has restarted and caught up.
-type master struct {
-	running  atomic.Bool
-	backoffs map[message.CompanyID]takeoverBackoff // used only by reconcileLoop
+type Master struct {
+	host Host
 
-	mu      sync.Mutex
+	running  atomic.Bool                           // the task of takeOverAll is running
+	backoffs map[message.CompanyID]takeoverBackoff // used only by tick
+
+	mu      sync.Mutex                   // guards what follows
 	yielded map[message.CompanyID]uint64 // companies that a user has transferred away, with the term in which this node led them
 	// requests cancels the latest takeover request for each company. A request is repeated until this node leads, so it could undo
 	// a user's transfer.
 	requests map[message.CompanyID]context.CancelFunc
 }
+
+// NewMaster returns the Master of a node.
+func NewMaster(host Host) *Master { return &Master{host: host} }
+
+// Service returns the hook.
+func (m *Master) Service() service.Service { return service.Service{Name: "master", Tick: m.tick} }
 
 // takeoverBackoff holds the time of the last takeover request for a company, and the delay before the next one.
 type takeoverBackoff struct {
@@ -54,7 +63,7 @@ func (t takeoverBackoff) next(now time.Time) (takeoverBackoff, bool) {
 
 // yield records that a user has transferred a company's leadership away from this node, and cancels any takeover request. The
 // master then leaves the company alone until it restarts or leads the company again.
-func (m *master) yield(company message.CompanyID, term uint64) {
+func (m *Master) yield(company message.CompanyID, term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.yielded == nil {
@@ -67,7 +76,7 @@ func (m *master) yield(company message.CompanyID, term uint64) {
 }
 
 // beginRequest registers a takeover request for a company. It returns false if a user has transferred the company away.
-func (m *master) beginRequest(company message.CompanyID, cancel context.CancelFunc) bool {
+func (m *Master) beginRequest(company message.CompanyID, cancel context.CancelFunc) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.requests == nil {
@@ -78,9 +87,9 @@ func (m *master) beginRequest(company message.CompanyID, cancel context.CancelFu
 	return !yielded
 }
 
-// hasYielded reports whether a user has transferred a company away. It clears that record if this node leads again in a later
+// HasYielded reports whether a user has transferred a company away. It clears that record if this node leads again in a later
 // term.
-func (m *master) hasYielded(company message.CompanyID, leads bool, term uint64) bool {
+func (m *Master) HasYielded(company message.CompanyID, leads bool, term uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	yieldedIn, yielded := m.yielded[company]
@@ -91,92 +100,95 @@ func (m *master) hasYielded(company message.CompanyID, leads bool, term uint64) 
 	return yielded
 }
 
-// claimLeadership runs on the master. It requests the leadership of each company in which this node votes and another node leads.
-func (n *Node) claimLeadership() {
-	d := n.directory.Load()
-	if !n.isMaster(d) || !n.startRecorded() || n.stopping.Load() || n.latency.SlowDisk(n.cfg.ID) {
-		clear(n.master.backoffs)
+// tick runs on the master. It requests the leadership of each company in which this node votes and another node leads.
+func (m *Master) tick() {
+	d := m.host.Directory()
+	if !m.isMaster(d) || !m.host.StartRecorded() || m.host.Stopping() || m.host.SlowDisk(m.host.ID()) {
+		clear(m.backoffs)
 		return
 	}
 
 	now := time.Now()
 	var due []*owner.Replica
-	for _, r := range n.owners.Replicas() {
+	for _, r := range m.host.Replicas() {
 		leader, term, known := r.Leader()
-		mine := known && leader == n.cfg.ID
-		yielded := n.master.hasYielded(r.ID, mine, term)
+		mine := known && leader == m.host.ID()
+		yielded := m.HasYielded(r.ID, mine, term)
 		ledByOther := known && !mine
-		if yielded || !ledByOther || !isStableVoter(d.Company(r.ID), n.cfg.ID, r.Replica) {
+		if yielded || !ledByOther || !isStableVoter(d.Company(r.ID), m.host.ID(), r.Replica) {
 			continue
 		}
 
-		backoff, elapsed := n.master.backoffs[r.ID].next(now)
-		if !elapsed || n.master.running.Load() {
+		backoff, elapsed := m.backoffs[r.ID].next(now)
+		if !elapsed || m.running.Load() {
 			continue
 		}
-		if n.master.backoffs == nil {
-			n.master.backoffs = map[message.CompanyID]takeoverBackoff{}
+		if m.backoffs == nil {
+			m.backoffs = map[message.CompanyID]takeoverBackoff{}
 		}
-		n.master.backoffs[r.ID] = backoff
+		m.backoffs[r.ID] = backoff
 		due = append(due, r)
 	}
 
-	if len(due) == 0 || !n.master.running.CompareAndSwap(false, true) {
+	if len(due) == 0 || !m.running.CompareAndSwap(false, true) {
 		return
 	}
-	started := n.spawn(func() { // bounded, because each company is limited to takeoverTimeout
-		defer n.master.running.Store(false)
-		n.takeOverAll(d, due)
+	started := m.host.Go(func() { // bounded, because each company is limited to takeoverTimeout
+		defer m.running.Store(false)
+		m.takeOverAll(d, due)
 	})
 	if !started {
-		n.master.running.Store(false)
+		m.running.Store(false)
 	}
 }
 
 // takeOverAll requests the leadership of the given companies, a few at a time.
-func (n *Node) takeOverAll(d *message.Directory, due []*owner.Replica) {
+func (m *Master) takeOverAll(d *message.Directory, due []*owner.Replica) {
 	slots := make(chan struct{}, maxConcurrentTakeovers)
 	var all sync.WaitGroup
 	for _, r := range due {
 		slots <- struct{}{}
 		all.Go(func() {
 			defer func() { <-slots }()
-			n.takeOver(d, r)
+			m.takeOver(d, r)
 		})
 	}
 	all.Wait()
 }
 
 // takeOver requests the leadership of one company. If the company is not ready for that, a later tick tries again.
-func (n *Node) takeOver(d *message.Directory, r *owner.Replica) {
-	ctx, cancel := wait.Within(n.ctx, takeoverTimeout)
+func (m *Master) takeOver(d *message.Directory, r *owner.Replica) {
+	ctx, cancel := wait.Within(m.host.Context(), takeoverTimeout)
 	defer cancel()
 	leader, _, known := r.Leader()
 	if !known {
 		return
 	}
-	allowed := n.master.beginRequest(r.ID, cancel)
-	if !allowed || !n.readyToTakeOver(ctx, d.Company(r.ID), leader) {
+	allowed := m.beginRequest(r.ID, cancel)
+	if !allowed || !m.ReadyToTakeOver(ctx, d.Company(r.ID), leader) {
 		return
 	}
 
-	err := n.heap.Lead(ctx, r.ID, n.cfg.ID)
+	err := m.host.Heap().Lead(ctx, r.ID, m.host.ID())
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
-		n.cfg.Log.Warn("failed to take over leadership as the master", "company", r.ID, "error", err)
+		m.host.Log().Warn("failed to take over leadership as the master", "company", r.ID, "error", err)
 	}
 }
 
-// readyToTakeOver reports whether this node has caught up and gets replies from the company's leader. During a one-way partition,
+// ReadyToTakeOver reports whether this node has caught up and gets replies from the company's leader. During a one-way partition,
 // the leader would receive the request for a transfer, and then accept no writes until the transfer timed out.
-func (n *Node) readyToTakeOver(ctx context.Context, c *message.Company, leader message.NodeID) bool {
+func (m *Master) ReadyToTakeOver(ctx context.Context, c *message.Company, leader message.NodeID) bool {
 	at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Node == leader })
-	return at >= 0 && n.caughtUp(ctx, c, n.cfg.ID) && n.heap.Applied(ctx, leader, c.ID, c.Owners[at].Replica) > 0
+	if at < 0 || !caughtUp(ctx, m.host.Heap(), c, m.host.ID()) {
+		return false
+	}
+	return m.host.Heap().Applied(ctx, leader, c.ID, c.Owners[at].Replica) > 0
 }
 
 // isMaster reports whether this node is the master.
-func (n *Node) isMaster(d *message.Directory) bool {
+func (m *Master) isMaster(d *message.Directory) bool {
 	id, ok := d.ActiveMaster()
-	return ok && id == n.cfg.ID
+	return ok && id == m.host.ID()
 }
 
 // isStableVoter reports whether a node's replica is an owner of c, and no membership change of c is in progress.

@@ -1,0 +1,186 @@
+package keeper
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client/registers"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/server/registers/quorum"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Host is what this package needs of its node.
+type Host interface {
+	service.Host
+
+	// Serving reports whether the node has opened its replicas.
+	Serving() bool
+	// RecordsStart reports whether d records this start of the node.
+	RecordsStart(d *message.Directory) bool
+	// RefreshDirectory fetches the directory from the other nodes.
+	RefreshDirectory(context.Context)
+	// DeadOrUnknown reports whether another node is dead, or has not been heard from since this one started.
+	DeadOrUnknown(message.NodeID) bool
+	// AskOnce sends a request to a node, and waits for the reply. It never resends.
+	AskOnce(context.Context, message.NodeID, *message.Message) (*message.Message, error)
+}
+
+// Service keeps the registers of one node.
+type Service struct {
+	host    Host
+	replica *quorum.Server // nil until Open
+
+	reporting atomic.Bool // the task of reportUse is running
+	moving    atomic.Bool // the task of move is running
+}
+
+// New returns the service. The node must call Open before it serves requests.
+func New(host Host) *Service { return &Service{host: host} }
+
+// Service returns the handlers and the hook.
+func (s *Service) Service() service.Service {
+	return service.Service{Name: "registers", Tick: s.tick, Handlers: map[message.Op]service.Handler{
+		message.REGTAG:    s.handle,
+		message.REGGET:    s.handle,
+		message.REGPUT:    s.handle,
+		message.REGCONF:   s.handle,
+		message.REGLIST:   s.handle,
+		message.REGDIGEST: s.handle,
+		message.REGSHOW:   s.handle,
+		message.REGPERMIT: s.handle,
+		message.REGSTORE:  s.handle,
+		message.REGLIARS:  s.handle,
+
+		// These change the registers' members.
+		message.REGCHANGE:  s.handleChange,
+		message.REGRECOVER: s.handleRecover,
+	}}
+}
+
+// Open opens the node's replica of the registers. cfg describes the node and its files. Open fills in the fields with which the
+// replica reaches the cluster.
+func (s *Service) Open(cfg quorum.Config) (err error) {
+	cfg.Ask = askFunc(s.host.AskOnce)
+	cfg.Refresh = s.host.RefreshDirectory
+	cfg.Outage = s.outage
+	cfg.Coordinate = func(ctx context.Context, m *message.Message) (*message.Message, error) {
+		return registers.Coordinate(ctx, s.host.Heap().RegisterClient, m)
+	}
+	s.replica, err = quorum.Open(cfg)
+	return err
+}
+
+// askFunc adapts a function to quorum.Transport.
+type askFunc func(context.Context, message.NodeID, *message.Message) (*message.Message, error)
+
+func (f askFunc) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	return f(ctx, to, m)
+}
+
+// IsOpen reports whether Open has succeeded. s may be nil.
+func (s *Service) IsOpen() bool { return s != nil && s.replica != nil }
+
+// Replica returns the replica that Open has opened. The node reads its statistics, injects faults into it, and closes it.
+func (s *Service) Replica() *quorum.Server { return s.replica }
+
+func (s *Service) tick() {
+	s.move()
+	s.reportUse()
+}
+
+// Learn passes a directory to the register replica.
+func (s *Service) Learn(d *message.Directory) {
+	s.replica.LearnKeys(d)
+	s.replica.Learn(d.Registers)
+	if s.host.RecordsStart(d) {
+		s.replica.Confirm()
+	}
+}
+
+// firstWriteDelay is how long the first register write waits for the directory to record it.
+const firstWriteDelay = 200 * time.Millisecond
+
+// handle passes a request to the register replica. It tries to record the cluster's first write beforehand, because until
+// then a snapshot may leave out unreachable registers. Registers need no leader, so the write proceeds in any case.
+func (s *Service) handle(m *message.Message, reply service.Reply) {
+	puts := m.Op == message.REGPUT || m.Op == message.REGPERMIT
+	userWrite := puts && m.Register().Space == message.UserSpace
+	if !userWrite || !s.host.Directory().RegistersUnused() || s.replica.HasUserRegisters() {
+		s.replica.Handle(m, reply)
+		return
+	}
+
+	proceed := func(*message.Message) { s.replica.Handle(m, reply) }
+	s.host.Slow(m, proceed, firstWriteDelay, func(ctx context.Context) (*message.Message, error) {
+		return nil, s.host.Heap().Change(ctx, message.REGUSE, nil)
+	})
+}
+
+// reportTimeout limits one attempt of reportUse.
+const reportTimeout = 5 * time.Second
+
+// reportUse records the use of registers that were written without the directory, or before an upgrade.
+func (s *Service) reportUse() {
+	unrecorded := s.host.Directory().RegistersUnused() && s.replica.HasUserRegisters()
+	if !unrecorded || !s.reporting.CompareAndSwap(false, true) {
+		return
+	}
+
+	s.host.Go(func() {
+		defer s.reporting.Store(false)
+		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
+		defer cancel()
+		_ = s.host.Heap().Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
+		s.host.RefreshDirectory(ctx)
+	})
+}
+
+// moveRetryDelay is the delay after a failed attempt to move registers.
+const moveRetryDelay = 300 * time.Millisecond
+
+// move runs on the directory's leader. If the registers' membership is changing, it migrates them in the background,
+// unless a migration is already running.
+func (s *Service) move() {
+	r := s.host.Replica(0)
+	config := s.host.Directory().Registers
+	leadsDirectory := r != nil && r.Leads()
+	if !leadsDirectory || len(config.Next) == 0 || !s.moving.CompareAndSwap(false, true) {
+		return
+	}
+
+	started := s.host.Go(func() {
+		defer s.moving.Store(false)
+		ctx := wait.WithStepTimeout(s.host.Context(), time.Minute) // the move copies every register, and each of its requests has a timeout
+		err := s.replica.Move(ctx, config)
+		if err == nil {
+			err = s.host.Heap().RegistersMoved(ctx, config.Epoch)
+		}
+		if err != nil && s.host.Context().Err() == nil {
+			s.host.Log().Warn("failed to move registers", "epoch", config.Epoch, "error", err)
+			select {
+			case <-time.After(moveRetryDelay):
+			case <-s.host.Context().Done():
+			}
+		}
+	})
+	if !started {
+		s.moving.Store(false)
+	}
+}
+
+// Nodes returns the nodes that store a register. During a membership change, its future replicas come last.
+func (s *Service) Nodes(id message.RegisterID) (nodes []message.NodeID) {
+	for _, g := range ring.Groups(s.replica.Registers(), ring.Shard(id)) {
+		for _, m := range g {
+			if !slices.Contains(nodes, m.Node) {
+				nodes = append(nodes, m.Node)
+			}
+		}
+	}
+	return nodes
+}

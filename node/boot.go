@@ -1,0 +1,93 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Each start of a node is recorded in the directory, with BOOT. Until the node has seen that record, it does not act for its
+// companies, because its copy of the directory may lack decisions from the time when it was down.
+
+// announceStart records this start of the node in the directory. It fails the node if its files are an old copy (NODE1).
+func (n *Node) announceStart() {
+	me := n.self()
+	me.Signs = n.receipts.Key().Public()
+	if err := n.checkRecord(); err != nil {
+		n.fail(err)
+		return
+	}
+
+	for n.ctx.Err() == nil {
+		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
+		err := n.heap.Change(ctx, message.BOOT, me)
+		cancel()
+		switch message.CodeOf(err) {
+		case message.Done:
+			n.refreshUntilStartRecorded()
+			if me.Zone != "" && n.directory.Load().Format() < message.ZonesFormat {
+				n.cfg.Log.Warn("the zone has no effect until you run `upgrade`", "zone", me.Zone)
+			}
+			close(n.announced)
+			_ = n.heap.ListKey(n.ctx) // otherwise the first write of a signed register does this, and needs the directory's leader
+			return
+		case message.Corrupt:
+			n.fail(err)
+			return
+		case message.NoSuchNode:
+			n.refreshDirectory() // it may show that this node has been removed
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-n.ctx.Done():
+		}
+	}
+}
+
+// checkRecord passes the last start of this node that the directory has recorded to Config.CheckLastStart.
+func (n *Node) checkRecord() error {
+	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
+		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
+		d, err := n.heap.Decided(ctx)
+		cancel()
+		if err == nil {
+			return n.cfg.CheckLastStart(*cmp.Or(d.Node(n.cfg.ID), &message.Node{ID: n.cfg.ID}))
+		}
+		wait.Sleep(n.ctx, 20*time.Millisecond)
+	}
+	return nil
+}
+
+// refreshUntilStartRecorded fetches the directory until it records this start. Until then, the node does not act for its
+// companies.
+func (n *Node) refreshUntilStartRecorded() {
+	for !n.startRecorded() && n.ctx.Err() == nil {
+		n.refreshDirectory()
+		ctx, cancel := context.WithTimeout(n.ctx, busyInterval)
+		n.awaitStartRecorded(ctx)
+		cancel()
+	}
+}
+
+// awaitStartRecorded waits until the cached directory records this start of the node, or until ctx is done.
+func (n *Node) awaitStartRecorded(ctx context.Context) {
+	for !n.startRecorded() {
+		select {
+		case <-time.After(busyInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// startRecorded reports whether the cached directory records this node's current incarnation and start.
+func (n *Node) startRecorded() bool { return n.recordsStart(n.directory.Load()) }
+
+// recordsStart reports whether d records this node's current incarnation and start.
+func (n *Node) recordsStart(d *message.Directory) bool {
+	me := d.Node(n.cfg.ID)
+	return me != nil && me.Boot == n.identity.Boot && me.Incarnation == n.cfg.Incarnation
+}

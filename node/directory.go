@@ -1,0 +1,203 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// The node caches the newest directory that it knows. It gets one from its own replica of company 0, or from other nodes.
+
+// loadLocalDirectory adopts the directory from this node's own replica of company 0, if it has one.
+func (n *Node) loadLocalDirectory() {
+	if n.owners == nil {
+		return
+	}
+	r := n.owners.Replica(0)
+	if r == nil {
+		return
+	}
+	r.View(func(m owner.Machine) {
+		if d, ok := m.(*owner.Directory); ok {
+			n.adoptDirectory(d.Current())
+		}
+	})
+}
+
+// adoptDirectory makes d the cached directory, unless d is older. It applies the local overrides to a copy, and notifies the
+// components that depend on the directory.
+func (n *Node) adoptDirectory(d *message.Directory) {
+	for {
+		old := n.directory.Load()
+		if old != nil && d.Epoch < old.Epoch {
+			return
+		}
+		if n.directorySource.Load() == d && old.Epoch == d.Epoch { // unchanged, as at every tick of an idle node
+			n.dropOldGenerations(old)
+			n.registers.Learn(old) // an earlier attempt to save them may have failed
+			return
+		}
+
+		complete := n.open.Load() // everything that depends on the directory exists
+		next := n.withOverrides(d, old)
+		n.dropOldGenerations(next) // before any other node can learn that this one has the directory
+		if !n.directory.CompareAndSwap(old, next) {
+			continue
+		}
+
+		if n.table != nil {
+			n.table.SetDirectory(next)
+		}
+		if n.registers.IsOpen() {
+			n.registers.Learn(next)
+		}
+		n.updatePeers(false)
+		if complete {
+			n.directorySource.Store(d)
+		}
+		if old == nil || old.Epoch != next.Epoch {
+			n.services.Learn(next)
+			n.wakeReconciler()
+		}
+		return
+	}
+}
+
+// withOverrides returns a copy of d with this process's addresses and settings. Addresses that d lacks come from old, if not nil.
+func (n *Node) withOverrides(d, old *message.Directory) *message.Directory {
+	next := d.Clone()
+	for i := range next.Nodes {
+		if next.Nodes[i].Address == "" && old != nil && i < len(old.Nodes) {
+			next.Nodes[i].Address = old.Nodes[i].Address
+			next.Nodes[i].HTTP = old.Nodes[i].HTTP
+		}
+	}
+	n.overrideAddresses(next)
+	n.overrideSettings(next)
+	return next
+}
+
+// overrideSettings copies into d the settings that may change between starts. They belong to the process, and are not in the
+// directory's log.
+func (n *Node) overrideSettings(d *message.Directory) {
+	s := &n.cfg.Settings
+	d.Settings.ReplaceAfter = s.ReplaceAfter
+	d.Settings.Cache = s.Cache
+	d.Settings.WriteBack = s.WriteBack
+	d.Settings.Runs = s.Runs
+	d.Settings.Acks = s.Acks
+}
+
+// dropOldGenerations drops this node's leases and preallocated blocks in companies that have started a new generation.
+func (n *Node) dropOldGenerations(d *message.Directory) {
+	if n.holder != nil {
+		n.holder.DropStale(d)
+	}
+	if n.runs != nil {
+		n.runs.DropStale(d)
+	}
+}
+
+// directoryMayBeStale reports whether this node must fetch the directory from others instead of trusting its own replica. That is
+// so if it has no replica, or if its replica has no leader because the node is partitioned or was replaced while it was down. It
+// is also so while the directory's membership changes, because Raft stops sending to a removed replica without notifying it.
+func (n *Node) directoryMayBeStale() bool {
+	r := n.owners.Replica(0)
+	if r == nil || n.directory.Load().Companies[0].Changing() {
+		return true
+	}
+	_, _, known := r.Leader()
+	return !known
+}
+
+// refreshDirectory fetches the directory from the other nodes, and adopts it if it is newer. It waits for about a second.
+func (n *Node) refreshDirectory() {
+	ctx, cancel := wait.Within(n.ctx, time.Second)
+	defer cancel()
+	n.refreshDirectoryContext(ctx)
+}
+
+func (n *Node) refreshDirectoryContext(ctx context.Context) {
+	n.askUnlistedNodes(ctx)
+	if d, err := n.heap.Directory(ctx); err == nil {
+		n.adoptDirectory(d)
+	}
+}
+
+// freshDirectory fetches the current directory. If that fails, it returns the cached one with the error.
+func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
+	if r := n.owners.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil { // saves encoding and decoding the directory
+		n.loadLocalDirectory()
+		return n.directory.Load(), nil
+	}
+	d, err := n.heap.Decided(ctx)
+	if err == nil {
+		n.adoptDirectory(d)
+	}
+	return n.directory.Load(), err
+}
+
+// answerDirectory handles DIRECTORY. It replies with the cached directory, or performs a linearizable read on request.
+func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) {
+	if m.Value == message.DirectoryLinearizable {
+		n.readDirectory(m, reply)
+		return
+	}
+
+	d := n.directory.Load()
+	a := m.Answer(message.Done, "")
+	a.Epoch = d.Epoch
+	if m.Epoch > d.Epoch && n.refreshing.CompareAndSwap(false, true) { // the caller knows a newer directory
+		started := n.spawn(func() {
+			defer n.refreshing.Store(false)
+			n.refreshDirectory()
+		})
+		if !started {
+			n.refreshing.Store(false)
+		}
+	}
+	if m.Epoch != d.Epoch || m.Epoch == 0 {
+		a.Data = n.encodeDirectory(d)
+	}
+	reply(a)
+}
+
+// readDirectory performs a linearizable read of the directory on the local replica.
+func (n *Node) readDirectory(m *message.Message, reply func(*message.Message)) {
+	m.Company = 0
+	r := n.owners.Replica(0)
+	if r == nil {
+		n.redirect(m, reply)
+		return
+	}
+
+	r.Read(m, func(a *message.Message) {
+		if a.Status == message.Done { // the replica's state lacks the current addresses and the per-process settings
+			n.loadLocalDirectory()
+			d := n.directory.Load()
+			a.Epoch = d.Epoch
+			a.Data = n.encodeDirectory(d)
+		}
+		reply(a)
+	})
+}
+
+// encodedDirectory caches the JSON encoding of a directory.
+type encodedDirectory struct {
+	directory *message.Directory
+	json      []byte
+}
+
+// encodeDirectory returns d as JSON. It caches the result, because all nodes fetch the directory when it changes. The caller must
+// not modify the result.
+func (n *Node) encodeDirectory(d *message.Directory) []byte {
+	e := n.directoryJSON.Load()
+	if e == nil || e.directory != d {
+		e = &encodedDirectory{d, message.JSON(d)}
+		n.directoryJSON.Store(e)
+	}
+	return e.json
+}

@@ -1,0 +1,215 @@
+package node
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/message"
+)
+
+// openLog opens the Raft log.
+func (n *Node) openLog() (err error) {
+	owner.LogTo(n.cfg.Log)
+	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
+	n.owners, err = owner.Open(owner.Config{
+		Node:        n.cfg.ID,
+		Incarnation: n.cfg.Incarnation,
+		Settings:    n.cfg.Settings,
+
+		// Storage.
+		Dir:           n.cfg.Dir,
+		Disk:          &n.faults.disk,
+		AwaitDisk:     n.cfg.AwaitDisk,
+		DiskLow:       n.resources.DiskLow,
+		Journal:       n.identity.journal(),
+		Leaving:       n.identity.beingDeleted(),
+		BeforeCompact: n.receipts.Sync,
+
+		// The network.
+		Carrier:      host{n},
+		Inbox:        &n.inbox,
+		Ask:          host{n}.send,
+		BatchReplies: n.transport.BatchReplies,
+
+		// Time.
+		Now:          n.now,
+		Uptime:       n.cfg.Uptime,
+		Latency:      n.latency,
+		Stalls:       n.stalls,
+		AlignTimers:  n.cfg.AlignTimers,
+		StartupGrace: n.startupGrace(),
+
+		// What the replicas ask the node.
+		Held:         n.faults.held.Load(),
+		Format:       func() int { return max(stored, n.directory.Load().Format()) },
+		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
+		IncarnationOf: func(id message.NodeID) uint64 {
+			return cmp.Or(n.directory.Load().Node(id), &message.Node{}).Incarnation
+		},
+
+		// What the replicas tell the node.
+		Observer:         host{n},
+		Failed:           n.fail,
+		Progress:         n.cfg.Progress,
+		OnLeader:         n.onLeaderChange,
+		OnVote:           n.statusWatch.RecordVote,
+		OnBallot:         n.raftState.Count,
+		Recorder:         n.recorder,
+		ObserveReadIndex: n.stats.ReadIndex.Add,
+		ObserveStages:    n.audit.Stages,
+		ObserveEntry: func(wait, commit time.Duration) {
+			n.stats.Queue.Add(wait)
+			n.stats.Commit.Add(commit)
+		},
+	})
+	return err
+}
+
+// openOwners starts the replicas in the Raft log. On a new node, it starts the initial replicas.
+func (n *Node) openOwners(initial *message.Directory) error {
+	if n.identity.journal() == owner.NewJournal { // record the journal before anything is written to it
+		n.identity.Journal = true
+		if err := n.identity.save(n.cfg.Dir); err != nil {
+			return err
+		}
+	}
+
+	for _, c := range initial.Companies {
+		n.owners.SetReplicaNodes(c.ID, c.Owners)
+	}
+	for _, k := range n.identity.Replicas {
+		if k.Started && !k.Removed && !n.owners.HasLog(k.Company, k.Generation, k.Replica) {
+			return message.Errorf(message.Corrupt, "node %s has lost the Raft log of company %s; run `revive %s --wipe`", n.cfg.ID, k.Company, n.cfg.ID)
+		}
+	}
+
+	all := n.storedAssignments(initial)
+
+	if err := n.owners.Prepare(all...); err != nil {
+		return err
+	}
+	if n.founding.Load() { // one save instead of one in each markStarted
+		for _, s := range all {
+			n.identity.find(s.Company, s.Replica).Started = true
+		}
+		if err := n.identity.save(n.cfg.Dir); err != nil {
+			return err
+		}
+	}
+	for _, s := range all {
+		if err := n.startReplica(s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storedAssignments returns the replicas to start, according to the identity file.
+func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assignment) {
+	for _, k := range slices.Clone(n.identity.Replicas) {
+		if k.Removed {
+			continue // reconcileAssignments deletes it
+		}
+
+		c := initial.Company(k.Company)
+		founds := !n.owners.HasLog(k.Company, k.Generation, k.Replica) && !k.Joined
+		if founds && (c == nil || k.Generation > 0) {
+			n.identity.forget(k.Company, k.Replica) // only the directory has the other founders of such a company
+			continue
+		}
+
+		assignment := owner.Assignment{
+			Company:    k.Company,
+			Generation: k.Generation,
+			Replica:    k.Replica,
+			Voting:     !k.Joined,
+			Join:       k.Joined && !k.Started,
+			Seeded:     k.Seeded,
+		}
+		if k.Seeded {
+			n.snapshots.AttachSeed(&assignment)
+		}
+		if founds {
+			for _, o := range c.Owners {
+				assignment.Founders = append(assignment.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
+			}
+		}
+		all = append(all, assignment)
+	}
+	return all
+}
+
+// newMachine returns the state machine of a company, in the state before its first log entry.
+func (n *Node) newMachine(id message.CompanyID) owner.Machine {
+	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
+	if id == 0 {
+		// Settings that may change between starts must not be part of the replicated state.
+		initial.Settings.ReplaceAfter = 0
+		initial.Settings.Cache = 0
+		initial.Settings.WriteBack = false
+		initial.Settings.Runs = 0
+		initial.Settings.Acks = message.AcksMajority.String()
+		return owner.NewDirectory(initial)
+	}
+
+	cfg := company.Config{ID: id} // a company that was founded later gets its capacity from its log
+	if c := initial.Company(id); c != nil {
+		cfg = company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
+	}
+	cfg.Arena = n.arena()
+	cfg.Cluster = n.cfg.Settings.Cluster
+	cfg.Thresholds = &n.cfg.Settings.Thresholds
+	return owner.NewHeap(cfg)
+}
+
+// startReplica starts a replica. It records the replica in the identity file first, and marks it as started afterward.
+func (n *Node) startReplica(s owner.Assignment) error {
+	state := n.newMachine(s.Company)
+
+	if n.identity.find(s.Company, s.Replica) == nil {
+		n.identity.Replicas = append(n.identity.Replicas, replicaRecord{
+			Company:    s.Company,
+			Generation: s.Generation,
+			Replica:    s.Replica,
+			Joined:     s.Join,
+			Seeded:     s.Seeded,
+		})
+		if err := n.identity.save(n.cfg.Dir); err != nil {
+			n.identity.forget(s.Company, s.Replica) // an unrecorded replica must not start
+			return err
+		}
+	}
+
+	foundsGeneration := s.Generation > 0 && len(s.Founders) > 0
+	if s.Seeded || foundsGeneration {
+		n.recovery.BeginGeneration(s.Company, s.Replica)
+	}
+	n.documents.ResetFeed(s.Company) // the feed may belong to an earlier replica on this node
+	r, err := n.owners.Start(s, state)
+	if err != nil {
+		return err
+	}
+	if s.Company != 0 {
+		n.table.Attach(s.Company, pageTableSource{r})
+		n.receipts.Adopt(r) // from a seed
+	}
+	return n.markStarted(s.Company, s.Replica)
+}
+
+// markStarted records that a replica has a log. From then on, the node refuses to start if that log is missing.
+func (n *Node) markStarted(id message.CompanyID, replica uint64) error {
+	k := n.identity.find(id, replica)
+	if k.Started {
+		return nil
+	}
+	k.Started = true
+	err := n.identity.save(n.cfg.Dir)
+	if err != nil {
+		k.Started = false // retry at the next tick
+	}
+	return err
+}

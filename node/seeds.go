@@ -1,0 +1,100 @@
+package node
+
+import (
+	"time"
+
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// A seed holds the initial state of a replica that founds a new generation of its company: see package recovery. The identity
+// file records which replicas depend on a seed, until a Raft snapshot has replaced it.
+
+// saveSeedIfNeeded reports whether a replica may be deleted now. If the company's new generation starts from that replica, it
+// first saves the replica's state as a seed. If the deletion has already begun, the seed was saved earlier.
+func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
+	if c == nil || k.Removed {
+		return true
+	}
+	f := n.recovery.Founder(c)
+	if f == nil || f.From != k.Replica {
+		return true
+	}
+	stillOwner := c.Owner(f.Replica) != nil
+	if !stillOwner || n.identity.find(c.ID, f.Replica) != nil {
+		return true
+	}
+
+	err := n.owners.WriteSeed(c.ID, f.Replica)
+	n.recovery.SetStartError(c.ID, f.Replica, err)
+	if err != nil {
+		n.cfg.Log.Error("failed to save a company's state for recovery", "company", c.ID, "replica", k.Replica, "error", err)
+		return false
+	}
+	n.cfg.Log.Info("restarting company in a new generation", "company", c.ID, "generation", c.Generation, "replica", f.Replica, "from", k.Replica)
+	return true
+}
+
+// sealTimeout limits one attempt to write a company's whole state to a Raft snapshot.
+const sealTimeout = 10 * time.Minute
+
+// ensureSealed reports whether r is independent of its seed, so that other replicas may join from it. If not, it starts taking the
+// Raft snapshot that replaces the seed.
+func (n *Node) ensureSealed(r *owner.Replica) bool {
+	s := replicaKey{r.ID, r.Replica}
+	n.assign.mu.Lock()
+	k := n.identity.find(r.ID, r.Replica)
+	seeded := k != nil && k.Seeded
+	busy := n.assign.sealing[s]
+	if seeded {
+		n.assign.sealing[s] = true
+	}
+	n.assign.mu.Unlock()
+	if !seeded || busy {
+		return !seeded
+	}
+
+	n.spawn(func() {
+		ctx, cancel := wait.Within(n.ctx, sealTimeout)
+		defer cancel()
+		err := r.Seal(ctx)
+		if err == nil {
+			err = n.releaseSeed(r)
+		}
+		if err != nil && n.ctx.Err() == nil {
+			n.cfg.Log.Warn("failed to take the first Raft snapshot of a new generation", "company", r.ID, "error", err)
+		}
+
+		n.assign.mu.Lock()
+		delete(n.assign.sealing, s)
+		n.assign.mu.Unlock()
+		n.wakeReconciler()
+	})
+	return false
+}
+
+// releaseSeed deletes a seed once a Raft snapshot contains it. It updates the identity file first, because a restart would
+// otherwise look for the seed.
+func (n *Node) releaseSeed(r *owner.Replica) error {
+	n.assign.mu.Lock()
+	defer n.assign.mu.Unlock()
+	k := n.identity.find(r.ID, r.Replica)
+	if k == nil {
+		return nil
+	}
+	k.Seeded = false
+	if err := n.identity.save(n.cfg.Dir); err != nil {
+		k.Seeded = true
+		return err
+	}
+	return n.removeSeed(r.ID, r.Replica)
+}
+
+// removeSeed deletes a replica's seed, whether it is a file or a pinned snapshot of the heap.
+func (n *Node) removeSeed(id message.CompanyID, replica uint64) error {
+	if err := n.snapshots.UnpinSeed(id, replica); err != nil {
+		return err
+	}
+	return n.owners.RemoveSeed(id, replica)
+}

@@ -1,0 +1,102 @@
+package node
+
+import (
+	"os"
+	"time"
+
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/message"
+)
+
+// Status returns this node's own status.
+func (n *Node) Status() message.NodeStatus {
+	s := message.NodeStatus{
+		ID:          n.cfg.ID,
+		Pid:         os.Getpid(),
+		Address:     n.cfg.Listener.Addr().String(),
+		Version:     n.cfg.Version,
+		Boot:        n.identity.Boot,
+		Incarnation: n.cfg.Incarnation,
+		UptimeMS:    time.Since(n.started).Milliseconds(),
+		Control:     n.cfg.Control,
+	}
+
+	use := n.memoryUse()
+	s.Memory = use.Resident
+	s.MemoryUse = &use
+	if n.cfg.HTTP != nil {
+		s.HTTP = n.cfg.HTTP.Addr().String()
+	}
+	s.CaughtUp = n.checkLeaders() == nil && !n.starting.Load()
+	s.Stopping = n.stopping.Load()
+	s.Cache = n.holder.Status()
+	s.Work, _ = n.owners.Progress()
+	s.TimeMS = time.Now().UnixMilli()
+	s.DiskFree, s.DiskTotal = n.cfg.DiskSpace()
+	s.DiskStalledMS = n.resources.DiskStalled().Milliseconds()
+	s.SyncUS = n.latency.Sync().Microseconds()
+	if timeout := n.owners.ElectionTimeout(); timeout > n.cfg.Settings.ElectionTimeout() {
+		s.ElectionMS = timeout.Milliseconds()
+	}
+	s.Detector = n.detectorView()
+	s.Jobs = n.jobs.Running()
+	for _, other := range n.directory.Load().Nodes {
+		if d := n.transport.Delay(other.ID); d > 0 {
+			s.Delays = append(s.Delays, message.Delay{Node: other.ID, US: d.Microseconds()})
+		}
+	}
+
+	if c := n.cfg.Certs; c != nil {
+		s.Certificates = &message.CertificateStatus{
+			ExpiresMS:          c.Expires().UnixMilli(),
+			AuthorityExpiresMS: c.AuthorityExpires().UnixMilli(),
+		}
+	}
+
+	s.Backup = n.snapshots.Backup()
+	s.Paging = ctlsock.Paging(n.cfg.Settings.Cluster, n.cfg.ID)
+	s.Replicas = n.owners.Status()
+	s.OldClient = n.transport.ServesOldClient()
+	for i := range s.Replicas {
+		x := &s.Replicas[i]
+		x.Paused = n.lessor.Paused(x.Company)
+		if x.Leader == nil {
+			x.Lacking = n.fence.Lacking(x.Company)
+		} else if *x.Leader == n.cfg.ID {
+			x.Unheard = n.raftState.Unheard(x, n.notAlive)
+			x.Announcing = n.recovery.AnnouncementOverdue(x.Company, x.Replica)
+		}
+	}
+
+	s.Unstarted = n.recovery.Unstarted(n.directory.Load().Companies...)
+	s.Missing = n.services.Missing() // after the replicas, so that it covers each of them
+	return s
+}
+
+func answerStatus(n *Node, m *message.Message, reply func(*message.Message)) {
+	a := m.Answer(message.Done, "")
+	a.Data = message.JSON(n.Status())
+	reply(a)
+}
+
+func answerStats(n *Node, m *message.Message, reply func(*message.Message)) {
+	n.registers.Replica().RecordReads(m.ReadCounts())
+	a := m.Answer(message.Done, "")
+	a.Data = message.JSON(n.stats.Report(n.cfg.ID, n.counters()))
+	reply(a)
+}
+
+// answerTest handles TEST, the ping. Nodes also use it to exchange reports of latencies, and to announce a shutdown.
+func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
+	a := m.Answer(message.Done, "")
+	a.Data = m.Data
+	a.Index = uint64(n.latency.Slack().Milliseconds())
+	n.latency.Receive(m.Source, m.Data)
+	q := m.PingRequest()
+	if q.AskShutdown { // only a node that is shutting down asks
+		n.documents.NoteShutdown(m.Source, q.Echo)
+		n.holder.FlushAll()
+	}
+	message.Set(a, message.PingReply{Echo: q.Echo, ShuttingDown: q.AskShutdown && n.documents.ShuttingDown()})
+	reply(a)
+}

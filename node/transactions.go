@@ -1,0 +1,72 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/internal/command/multistep"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	resolveAfter   = 2 * time.Second // how long a transaction may stay unfinished before the leader resolves it
+	resolveTimeout = time.Second     // for all transactions of one company in one tick, because other companies wait
+)
+
+// resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter. due holds
+// when each is due, and the result replaces it at the next tick. They take turns, because one may use up the time of a tick: its home
+// may be down, or it may wait for another of them.
+func (n *Node) resolveTransactions(
+	r *owner.Replica,
+	due map[company.PendingKey]time.Time,
+) map[company.PendingKey]time.Time {
+	var all []company.Pending
+	r.View(func(m owner.Machine) {
+		if h, ok := m.(*owner.Heap); ok {
+			all = h.Pending()
+		}
+	})
+	if len(all) == 0 {
+		return nil
+	}
+
+	now := n.now()
+	next := map[company.PendingKey]time.Time{}
+	for _, p := range all {
+		next[p.Key()] = cmp.Or(due[p.Key()], now.Add(wait.Extend(n.ctx, resolveAfter)))
+	}
+	slices.SortStableFunc(all, func(a, b company.Pending) int { return next[a.Key()].Compare(next[b.Key()]) })
+
+	ctx, cancel := wait.Within(n.ctx, resolveTimeout)
+	defer cancel()
+	for _, p := range all {
+		if now.Before(next[p.Key()]) || ctx.Err() != nil {
+			break
+		}
+
+		next[p.Key()] = now
+		if err := n.resolve(ctx, r, p); err != nil {
+			n.cfg.Log.Warn("failed to resolve a transaction", "company", r.ID, "txn", p.Txn.String(), "error", err)
+			continue
+		}
+		n.stats.Settled.Add(1)
+	}
+	return next
+}
+
+// resolve finishes one transaction of r's company, with the code that its client would have run.
+func (n *Node) resolve(ctx context.Context, r *owner.Replica, p company.Pending) error {
+	switch {
+	case len(p.Others) > 0: // this company is its home, and has the decision that the others need
+		return n.heap.Conclude(ctx, r.ID, p.Txn, p.Others)
+	case p.State == message.Reserved: // it is undecided here
+		return n.heap.Settle(ctx, r.ID, p.HomeCompany, p.Txn)
+	default: // a freed allocation still has parts in other companies
+		return n.heap.ReleaseParts(multistep.Since(ctx, r.ID, r.Generation), r.ID, p.Address, p.Txn, p.Blocks[1:])
+	}
+}
