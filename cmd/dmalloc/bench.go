@@ -16,6 +16,7 @@ import (
 	"dmalloc/internal/lab/bench/rig"
 )
 
+// benchFlags are the flags of `dmalloc bench`.
 type benchFlags struct {
 	up       upFlags
 	address  string
@@ -32,7 +33,7 @@ type benchFlags struct {
 	transfer size
 	profile  string
 
-	sizeGiven bool
+	sizeGiven bool // --size was set explicitly
 }
 
 // benchCommand benchmarks a running cluster, or one that it starts itself.
@@ -58,52 +59,10 @@ func benchCommand() *cobra.Command {
   scale        throughput and latency as clients, companies, nodes, allocations and replicas increase;
                see "dmalloc bench scale --help"`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			workload := "mix"
-			if len(args) == 1 {
-				workload = args[0]
-			}
-			f.up.given(cmd)
-			mix, err := bench.ParseMix(f.mix)
-			if err != nil {
-				return exit{exitUsage, err}
-			}
-			if f.output != "table" && f.output != "json" {
-				return usage("invalid output format %s: expected table or json", f.output)
-			}
-			f.sizeGiven = cmd.Flags().Changed("size")
-			if !slices.Contains(rig.Names(), workload) {
-				return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth, compare or scale", workload)
-			}
-			if workload == "leases" && f.up.nodes == 0 {
-				f.up.nodes = 1 + rig.Readers
-			}
-			if workload == "growth" && f.up.nodes == 0 {
-				f.up.nodes = 5
-			}
-			if f.profile != "" {
-				file, err := os.Create(f.profile)
-				if err != nil {
-					return exit{exitUsage, err}
-				}
-				defer file.Close()
-				if err := pprof.StartCPUProfile(file); err != nil {
-					return exit{exitFailed, err}
-				}
-				defer pprof.StopCPUProfile()
-			}
-			s, err := f.open(cmd.Context(), mix)
-			if err != nil {
-				return startExit(err)
-			}
-			defer s.Close()
-			if err := s.Measure(cmd.Context(), workload); err != nil {
-				return exit{exitFailed, err}
-			}
-			return nil
-		},
+		RunE: f.run,
 	}
 	cmd.AddCommand(benchCompareCommand(), benchScaleCommand(), benchClientCommand(), rawNodeCommand(), tidyCommand())
+
 	f.up.add(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&f.address, "connect", "", "address of a node in a running cluster to measure, instead of starting a cluster")
@@ -123,26 +82,96 @@ func benchCommand() *cobra.Command {
 	return cmd
 }
 
+// run runs the benchmark that args names.
+func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
+	workload := "mix"
+	if len(args) == 1 {
+		workload = args[0]
+	}
+
+	f.up.given(cmd)
+	mix, err := bench.ParseMix(f.mix)
+	if err != nil {
+		return exit{exitUsage, err}
+	}
+	if f.output != "table" && f.output != "json" {
+		return usage("invalid output format %s: expected table or json", f.output)
+	}
+	f.sizeGiven = cmd.Flags().Changed("size")
+	if !slices.Contains(rig.Names(), workload) {
+		return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth, compare or scale", workload)
+	}
+
+	// Two benchmarks need more nodes than the default.
+	if workload == "leases" && f.up.nodes == 0 {
+		f.up.nodes = 1 + rig.Readers
+	}
+	if workload == "growth" && f.up.nodes == 0 {
+		f.up.nodes = 5
+	}
+
+	if f.profile != "" {
+		file, err := os.Create(f.profile)
+		if err != nil {
+			return exit{exitUsage, err}
+		}
+		defer file.Close()
+		if err := pprof.StartCPUProfile(file); err != nil {
+			return exit{exitFailed, err}
+		}
+		defer pprof.StopCPUProfile()
+	}
+
+	session, err := f.open(cmd.Context(), mix)
+	if err != nil {
+		return startExit(err)
+	}
+	defer session.Close()
+	if err := session.Measure(cmd.Context(), workload); err != nil {
+		return exit{exitFailed, err}
+	}
+	return nil
+}
+
 // open connects to the cluster to be measured. Without --connect, it starts one first.
 func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, error) {
-	own, err := clientOptions(f.up.certs, certs.Client)
+	opts, err := clientOptions(f.up.certs, certs.Client)
 	if err != nil {
 		return nil, err
 	}
 	if f.address != "" {
-		c, at, err := find(ctx, f.address, own)
+		c, at, err := connectAny(ctx, f.address, opts)
 		if err != nil {
 			return nil, connectExit(err, f.up.certs)
 		}
-		f.address, own = at, c.Options()
+		f.address = at
+		opts = c.Options()
 		_ = c.Close()
 	}
-	cfg := rig.Config{Mix: mix, Size: uint64(f.size), Sizes: []uint64{16, 4096}, Clients: f.clients, Conns: f.conns, Warmup: f.warmup, Length: f.length,
-		NoRaw: f.noRaw, Rounds: f.rounds, Total: f.total, Transfer: uint64(f.transfer), Address: f.address, Options: own, Inside: startEmbeddedNode,
-		JSON: f.output == "json", Out: os.Stdout, Err: os.Stderr}
+
+	cfg := rig.Config{
+		Mix:      mix,
+		Size:     uint64(f.size),
+		Sizes:    []uint64{16, 4096},
+		Clients:  f.clients,
+		Conns:    f.conns,
+		Warmup:   f.warmup,
+		Length:   f.length,
+		NoRaw:    f.noRaw,
+		Rounds:   f.rounds,
+		Total:    f.total,
+		Transfer: uint64(f.transfer),
+		Address:  f.address,
+		Options:  opts,
+		Inside:   startEmbeddedNode,
+		JSON:     f.output == "json",
+		Out:      os.Stdout,
+		Err:      os.Stderr,
+	}
 	if f.sizeGiven {
 		cfg.Sizes = []uint64{cfg.Size}
 	}
+
 	var started rig.Cluster
 	if f.address == "" {
 		f.up.nodes = cmp.Or(f.up.nodes, 3)
@@ -154,8 +183,10 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		if err != nil {
 			return nil, err
 		}
-		started, cfg.Options.Token = benchCluster{r.launcher, r}, c.Token
+		started = benchCluster{r.launcher, r}
+		cfg.Options.Token = c.Token
 	}
+
 	s, err := rig.Open(ctx, cfg, started)
 	if err != nil {
 		return nil, connectExit(err, f.up.certs)

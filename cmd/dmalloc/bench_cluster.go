@@ -12,12 +12,21 @@ import (
 // benchCluster adapts a launcher, and the client that startCluster connected to it, to rig.Cluster.
 type benchCluster struct {
 	*launcher.Launcher
-	running *running
+	running *runningCluster
 }
 
 // startBenchCluster starts a cluster for a benchmark, without startup messages.
 func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
-	cfg := launcher.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill, Data: s.Data}
+	cfg := launcher.Config{
+		Nodes:            s.Nodes,
+		Companies:        s.Companies,
+		Replicas:         s.Replicas,
+		RegisterReplicas: s.RegisterReplicas,
+		Signed:           &s.Signed,
+		Runs:             &s.Runs,
+		Spill:            s.Spill,
+		Data:             s.Data,
+	}
 	if s.Memory > 0 {
 		cfg.Memory = max(launcher.DefaultMemory, s.Memory)
 	}
@@ -31,6 +40,7 @@ func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
 func (m benchCluster) Heap() *client.Heap { return m.running.heap }
 func (m benchCluster) Close()             { m.running.Close() }
 
+// Processes returns the process ID of each node.
 func (m benchCluster) Processes() map[message.NodeID]int {
 	all := map[message.NodeID]int{}
 	for _, n := range m.States() {

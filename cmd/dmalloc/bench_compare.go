@@ -45,8 +45,12 @@ type compareFlags struct {
 
 // benchCompareCommand compares dmalloc with other systems.
 func benchCompareCommand() *cobra.Command {
-	f := compareFlags{size: 1 << 30, snapSize: 256 << 20,
-		roundTrips: []time.Duration{time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond}, sync: 2 * time.Millisecond}
+	f := compareFlags{
+		size:       1 << 30,
+		snapSize:   256 << 20,
+		roundTrips: []time.Duration{time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond},
+		sync:       2 * time.Millisecond,
+	}
 	cmd := &cobra.Command{
 		Use:   "compare",
 		Short: "compare dmalloc with etcd, Redis, Dragonboat, restic, borg, disk and network",
@@ -67,12 +71,15 @@ The rows of "--peers network" compare table puts and gets with etcd's, with TLS 
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 			defer stop()
 			_ = os.Unsetenv(variableOf("certs")) // its child processes connect to clusters without certificates
-			if f.peers == nil && (cmd.Flags().Changed("round-trip") || cmd.Flags().Changed("sync")) {
+
+			changed := cmd.Flags().Changed
+			if f.peers == nil && (changed("round-trip") || changed("sync")) {
 				f.peers = []string{compare.Network}
 			}
 			return f.run(ctx, os.Stdout)
 		},
 	}
+
 	fl := cmd.Flags()
 	fl.IntVar(&f.rounds, "rounds", 5, "number of times to measure each row")
 	fl.DurationVar(&f.length, "for", 2*time.Second, "duration of each measurement")
@@ -85,7 +92,8 @@ The rows of "--peers network" compare table puts and gets with etcd's, with TLS 
 	fl.DurationVar(&f.sync, "sync", f.sync, "time added to every disk sync in the network rows")
 	fl.Var(&f.size, "size", "size of the data in the file transfer and paging rows")
 	fl.Var(&f.snapSize, "snap-size", "size of the heap in the snapshot rows")
-	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file, and a chart beside it; for docs/reference/performance.md, micro-benchmarks go to "+compare.DetailsFile)
+	pathVar(fl, &f.write, "write", "",
+		"also write the report as Markdown to this file, and a chart beside it; for docs/reference/performance.md, micro-benchmarks go to "+compare.DetailsFile)
 	fl.BoolVar(&f.plan, "plan", false, "list the rows and their targets without measuring; --write also describes the method")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	return cmd
@@ -141,9 +149,12 @@ func (f *compareFlags) check() ([]compare.Row, error) {
 	case f.output != "table" && f.output != "csv" && f.output != "json":
 		return nil, usage("invalid output format %s: expected table, csv or json", f.output)
 	}
-	if s, err := os.Stat(filepath.Dir(f.write)); f.write != "" && (err != nil || !s.IsDir()) {
+	parent, err := os.Stat(filepath.Dir(f.write))
+	parentExists := err == nil && parent.IsDir()
+	if f.write != "" && !parentExists {
 		return nil, usage("invalid --write %s: expected a file in an existing directory", f.write)
 	}
+
 	rows, err := compare.Select(f.allRows(), f.rows, f.peers)
 	if err != nil {
 		return nil, exit{exitUsage, err}
@@ -151,13 +162,23 @@ func (f *compareFlags) check() ([]compare.Row, error) {
 	return rows, nil
 }
 
+// run measures the selected rows, and prints the report.
 func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	rows, err := f.check()
 	if err != nil {
 		return err
 	}
-	r := compare.Report{Date: time.Now(), Version: version(), Replicas: f.replicas, Rounds: f.rounds, Length: f.length, Warmup: f.warmup}
-	if r.Machine, err = compare.Look(os.TempDir()); err != nil {
+
+	r := compare.Report{
+		Date:     time.Now(),
+		Version:  version(),
+		Replicas: f.replicas,
+		Rounds:   f.rounds,
+		Length:   f.length,
+		Warmup:   f.warmup,
+	}
+	r.Machine, err = compare.Look(os.TempDir())
+	if err != nil {
 		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
 	if f.plan {
@@ -167,17 +188,32 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	if busy := r.Machine.Busy(); busy != "" && !f.quiet {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
-	c, err := rig.Compare(rig.ComparisonConfig{Replicas: f.replicas, Size: uint64(f.size), Held: uint64(f.snapSize), Warmup: f.warmup, Length: f.length, Version: version(),
-		Raft: peer.Raft{Tick: launcher.DefaultTick, Election: launcher.DefaultElection, Heartbeat: launcher.DefaultHeartbeat}, Start: startBenchCluster})
+
+	c, err := rig.Compare(rig.ComparisonConfig{
+		Replicas: f.replicas,
+		Size:     uint64(f.size),
+		Held:     uint64(f.snapSize),
+		Warmup:   f.warmup,
+		Length:   f.length,
+		Version:  version(),
+		Raft: peer.Raft{
+			Tick:      launcher.DefaultTick,
+			Election:  launcher.DefaultElection,
+			Heartbeat: launcher.DefaultHeartbeat,
+		},
+		Start: startBenchCluster,
+	})
 	if err != nil {
 		return startExit(err)
 	}
 	defer c.End()
+
 	r.Outcomes, err = compare.Run(ctx, c, rows, f.rounds, f.printProgress)
 	if err != nil {
 		f.write = "" // only a complete run may replace the page
 		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}
 	}
+
 	if err := f.print(&r, out); err != nil {
 		return err
 	}
@@ -197,23 +233,39 @@ func writePages(file string, r *compare.Report) error {
 	stem, markdown := strings.CutSuffix(file, ".md")
 	if svg := r.Chart(); markdown && svg != nil {
 		chart = filepath.Base(stem + "-summary.svg")
-		chartErr = repl.ReplaceFile(filepath.Join(filepath.Dir(file), chart), func(w io.Writer) error { _, err := w.Write(svg); return err })
+		chartErr = replaceWithBytes(filepath.Join(filepath.Dir(file), chart), svg)
 	}
+
 	page := func(w io.Writer) error { return r.Page(w, chart) }
 	details := filepath.Join(filepath.Dir(file), compare.DetailsFile)
-	if _, err := os.Stat(details); err == nil && filepath.Base(file) == "performance.md" {
-		return errors.Join(chartErr, repl.ReplaceFile(file, page), repl.ReplaceFile(details, r.Details))
+	_, err := os.Stat(details)
+	inManual := err == nil && filepath.Base(file) == "performance.md"
+	if inManual {
+		pageErr := repl.ReplaceFile(file, page)
+		detailsErr := repl.ReplaceFile(details, r.Details)
+		return errors.Join(chartErr, pageErr, detailsErr)
 	}
-	return errors.Join(chartErr, repl.ReplaceFile(file, func(w io.Writer) error {
+
+	both := func(w io.Writer) error {
 		pageErr := page(w)
 		_, err := io.WriteString(w, "\n")
 		return errors.Join(pageErr, err, r.Details(w))
-	}))
+	}
+	return errors.Join(chartErr, repl.ReplaceFile(file, both))
+}
+
+// replaceWithBytes replaces the contents of a file atomically.
+func replaceWithBytes(file string, contents []byte) error {
+	return repl.ReplaceFile(file, func(w io.Writer) error {
+		_, err := w.Write(contents)
+		return err
+	})
 }
 
 // print prints the report, and also writes it as Markdown if --write was given.
 func (f *compareFlags) print(r *compare.Report, out io.Writer) error {
-	if err := map[string]func(io.Writer) error{"table": r.Table, "csv": r.CSV, "json": r.JSON}[f.output](out); err != nil {
+	formats := map[string]func(io.Writer) error{"table": r.Table, "csv": r.CSV, "json": r.JSON}
+	if err := formats[f.output](out); err != nil {
 		return exit{exitFailed, err}
 	}
 	if f.write != "" {
@@ -233,6 +285,9 @@ func (f *compareFlags) printProgress(o *compare.Outcome, round int) {
 		fmt.Fprintf(os.Stderr, "round %d  %-22s  %s\n", round+1, o.Name, o.Verdict())
 		return
 	}
-	us, them := o.Us[len(o.Us)-1], o.Them[len(o.Them)-1]
-	fmt.Fprintf(os.Stderr, "round %d  %-22s  dmalloc %.6g, peer %.6g %s: %.3g\n", round+1, o.Name, us.Value, them.Value, o.Unit, us.Value/them.Value)
+
+	us := o.Us[len(o.Us)-1]
+	them := o.Them[len(o.Them)-1]
+	fmt.Fprintf(os.Stderr, "round %d  %-22s  dmalloc %.6g, peer %.6g %s: %.3g\n",
+		round+1, o.Name, us.Value, them.Value, o.Unit, us.Value/them.Value)
 }

@@ -14,9 +14,10 @@ import (
 	"dmalloc/node"
 )
 
-// startEmbeddedNode starts a one-node cluster in this process. It stores its files under the directory in, and end deletes them.
-func startEmbeddedNode(ctx context.Context, in string) (_ *client.Heap, end func(), err error) {
-	dir, err := os.MkdirTemp(in, "dmalloc-bench-")
+// startEmbeddedNode starts a one-node cluster in this process. It stores its files under the directory parent. The function end
+// stops the node and deletes them.
+func startEmbeddedNode(ctx context.Context, parent string) (_ *client.Heap, end func(), err error) {
+	dir, err := os.MkdirTemp(parent, "dmalloc-bench-")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -32,21 +33,44 @@ func startEmbeddedNode(ctx context.Context, in string) (_ *client.Heap, end func
 			stop()
 		}
 	}()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, nil, err
 	}
-	pages, err := net.Listen("tcp", "127.0.0.1:0")
+	httpListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		_ = listener.Close()
 		return nil, nil, err
 	}
-	s := message.Settings{Version: launcher.DataVersion, Nodes: 1, Replicas: 1, RegisterReplicas: 1, Memory: launcher.DefaultMemory, Acks: launcher.DefaultAcks,
-		Tick: launcher.DefaultTick, Election: launcher.DefaultElection, Heartbeat: launcher.DefaultHeartbeat, LogShards: launcher.DefaultLogShards,
-		Executors: launcher.DefaultExecutors, Cluster: "00000000000000b1", Packed: true}
+
+	s := message.Settings{
+		Version:          launcher.DataVersion,
+		Nodes:            1,
+		Replicas:         1,
+		RegisterReplicas: 1,
+		Memory:           launcher.DefaultMemory,
+		Acks:             launcher.DefaultAcks,
+		Tick:             launcher.DefaultTick,
+		Election:         launcher.DefaultElection,
+		Heartbeat:        launcher.DefaultHeartbeat,
+		LogShards:        launcher.DefaultLogShards,
+		Executors:        launcher.DefaultExecutors,
+		Cluster:          "00000000000000b1",
+		Packed:           true,
+	}
 	s.Companies = ring.Companies(s.Nodes, s.Memory)
-	if started, err = node.Start(node.Config{Settings: s, Hosts: []string{"localhost"}, Dir: filepath.Join(dir, "0"), Listener: listener, HTTP: pages,
-		Version: version(), Log: slog.New(slog.DiscardHandler)}); err != nil {
+
+	started, err = node.Start(node.Config{
+		Settings: s,
+		Hosts:    []string{"localhost"},
+		Dir:      filepath.Join(dir, "0"),
+		Listener: listener,
+		HTTP:     httpListener,
+		Version:  version(),
+		Log:      slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
 		return nil, nil, err
 	}
 	if err := started.Ready(ctx); err != nil {

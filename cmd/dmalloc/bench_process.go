@@ -23,7 +23,10 @@ import (
 // benchClientCommand runs one measurement.
 func benchClientCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "client", Short: "run one measurement (started by bench compare)", Hidden: true, Args: cobra.NoArgs,
+		Use:    "client",
+		Short:  "run one measurement (started by bench compare)",
+		Hidden: true,
+		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var o peer.Order
 			if err := json.NewDecoder(os.Stdin).Decode(&o); err != nil {
@@ -39,16 +42,24 @@ func benchClientCommand() *cobra.Command {
 
 func probeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "probe", Short: "run a shared-memory workload (started by drill or bench compare)", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return probe.Serve(os.Stdin, os.Stdout) },
+		Use:    "probe",
+		Short:  "run a shared-memory workload (started by drill or bench compare)",
+		Hidden: true,
+		Args:   cobra.NoArgs,
+		RunE:   func(*cobra.Command, []string) error { return probe.Serve(os.Stdin, os.Stdout) },
 	}
 }
 
 func lockProbeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "lock-probe NAME LOCK ID", Short: "compete for a POSIX lock (started by drill)", Hidden: true, Args: cobra.ExactArgs(3),
+		Use:    "lock-probe NAME LOCK ID",
+		Short:  "compete for a POSIX lock (started by drill)",
+		Hidden: true,
+		Args:   cobra.ExactArgs(3),
 		Run: func(_ *cobra.Command, args []string) {
-			name, lock, id := args[0], args[1], args[2]
+			name := args[0]
+			lock := args[1]
+			id := args[2]
 			lockdrill.Serve(posix.Object{}, name, lock, id)
 		},
 	}
@@ -57,7 +68,10 @@ func lockProbeCommand() *cobra.Command {
 // rawNodeCommand runs a replica of raw Dragonboat.
 func rawNodeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "raw-node CONFIG", Short: "run a raw Dragonboat replica (started by bench compare)", Hidden: true, Args: cobra.ExactArgs(1),
+		Use:    "raw-node CONFIG",
+		Short:  "run a raw Dragonboat replica (started by bench compare)",
+		Hidden: true,
+		Args:   cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var cfg raw.ServerConfig
 			if err := json.Unmarshal([]byte(args[0]), &cfg); err != nil {
@@ -76,7 +90,10 @@ func rawNodeCommand() *cobra.Command {
 // tidyCommand deletes a comparison's temporary files after the comparison has exited.
 func tidyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "tidy DIR", Short: "delete the temporary files of a finished comparison", Hidden: true, Args: cobra.ExactArgs(1),
+		Use:    "tidy DIR",
+		Short:  "delete the temporary files of a finished comparison",
+		Hidden: true,
+		Args:   cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if !strings.HasPrefix(filepath.Base(args[0]), rig.ComparePrefix) {
 				return usage("%s is not a temporary directory of a comparison", args[0])

@@ -68,6 +68,7 @@ A heap needs about 6 times its size in memory and 16 times on disk, in $TMPDIR.`
 			return f.run(ctx, os.Stdout)
 		},
 	}
+
 	fl := cmd.Flags()
 	fl.StringSliceVar(&f.rows, "rows", nil, "measure only these rows: "+strings.Join(scale.Names(), ", "))
 	fl.IntVar(&f.maxNodes, "most", math.MaxInt, "skip points whose value is greater than this")
@@ -77,7 +78,8 @@ A heap needs about 6 times its size in memory and 16 times on disk, in $TMPDIR.`
 	fl.DurationVar(&f.length, "for", time.Second, "duration of each measurement")
 	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up time before each measurement, excluded from the results")
 	fl.DurationVar(&f.limit, "limit", 30*time.Minute, "do not start another point after this much time")
-	pathVar(fl, &f.write, "write", "", "also write "+scale.PageFile+" and its plots, or "+scale.SizePageFile+", to this directory")
+	pathVar(fl, &f.write, "write", "",
+		"also write "+scale.PageFile+" and its plots, or "+scale.SizePageFile+", to this directory")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, or json (one line per row)")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	fl.Lookup("most").DefValue = "0" // hides the default in the help
@@ -113,6 +115,7 @@ func (f *scaleFlags) check() ([]scale.Sweep, error) {
 			return nil, usage("invalid --write %s: expected an existing directory for the page and its plots", f.write)
 		}
 	}
+
 	sweeps, err := scale.Select(scale.Sweeps(), f.rows, f.maxNodes)
 	if err != nil {
 		return nil, exit{exitUsage, err}
@@ -120,6 +123,12 @@ func (f *scaleFlags) check() ([]scale.Sweep, error) {
 	return sweeps, nil
 }
 
+// commandLine returns the command line of this process, for a report.
+func commandLine() string {
+	return strings.Join(append([]string{"dmalloc"}, os.Args[1:]...), " ")
+}
+
+// run measures the selected sweeps, and prints the report.
 func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	sweeps, err := f.check()
 	if err != nil {
@@ -128,30 +137,44 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	if f.keys > 0 || f.heap > 0 {
 		return f.runSizes(ctx, out)
 	}
+
 	begin := time.Now()
-	r := scale.Report{Date: begin, Version: version(), Command: strings.Join(append([]string{"dmalloc"}, os.Args[1:]...), " "), Rounds: f.rounds, Length: f.length, Warmup: f.warmup}
-	if r.Machine, err = compare.Look(os.TempDir()); err != nil {
+	r := scale.Report{
+		Date:    begin,
+		Version: version(),
+		Command: commandLine(),
+		Rounds:  f.rounds,
+		Length:  f.length,
+		Warmup:  f.warmup,
+	}
+	r.Machine, err = compare.Look(os.TempDir())
+	if err != nil {
 		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
 	if busy := r.Machine.Busy(); busy != "" && !f.quiet {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
+
 	s := &rig.Scaling{Warmup: f.warmup, Length: f.length, Start: startBenchCluster}
-	if s.Program, err = rig.This(); err != nil {
+	s.Program, err = rig.This()
+	if err != nil {
 		return exit{exitFailed, err}
 	}
 	defer s.Close()
-	r.Results, err = scale.Run(ctx, s, sweeps, scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Progress: f.printProgress})
+	plan := scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Progress: f.printProgress}
+	r.Results, err = scale.Run(ctx, s, sweeps, plan)
 	r.Took = time.Since(begin)
 	if err != nil {
 		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}
 	}
+
 	if err := f.print(&r, out); err != nil {
 		return exit{exitFailed, err}
 	}
 	if err := f.writePage(&r); err != nil {
 		return exit{exitFailed, err}
 	}
+
 	var failed []string
 	for i := range r.Results {
 		failed = append(failed, r.Results[i].Failures()...)
@@ -174,9 +197,10 @@ func (f *scaleFlags) writePage(r *scale.Report) error {
 	if f.write == "" {
 		return nil
 	}
-	if err := r.Pictures(func(name string, svg []byte) error {
-		return repl.ReplaceFile(filepath.Join(f.write, name), func(w io.Writer) error { _, err := w.Write(svg); return err })
-	}); err != nil {
+	writePlot := func(name string, svg []byte) error {
+		return replaceWithBytes(filepath.Join(f.write, name), svg)
+	}
+	if err := r.Pictures(writePlot); err != nil {
 		return err
 	}
 	return repl.ReplaceFile(filepath.Join(f.write, scale.PageFile), r.Page)

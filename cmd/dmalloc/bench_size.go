@@ -26,10 +26,12 @@ func (f *scaleFlags) datasets() (all []scale.Dataset, err error) {
 	case f.heap != 0 && f.heap < scale.MinHeap:
 		return nil, usage("invalid --heap %s: expected at least %s", message.SizeText(f.heap), message.SizeText(scale.MinHeap))
 	}
-	for _, d := range []scale.Dataset{{Keys: f.keys}, {Heap: f.heap}} {
-		if d != (scale.Dataset{}) {
-			all = append(all, d)
-		}
+
+	if f.keys != 0 {
+		all = append(all, scale.Dataset{Keys: f.keys})
+	}
+	if f.heap != 0 {
+		all = append(all, scale.Dataset{Heap: f.heap})
 	}
 	return all, nil
 }
@@ -40,30 +42,38 @@ func (f *scaleFlags) runSizes(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	r := scale.SizeReport{Date: time.Now(), Version: version(), Command: strings.Join(append([]string{"dmalloc"}, os.Args[1:]...), " ")}
-	if r.Machine, err = compare.Look(os.TempDir()); err != nil {
+
+	r := scale.SizeReport{Date: time.Now(), Version: version(), Command: commandLine()}
+	r.Machine, err = compare.Look(os.TempDir())
+	if err != nil {
 		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
-	s := rig.Sizing{Start: startBenchCluster, Quiet: f.length, Progress: func(d scale.Dataset, c scale.Cost) {
+
+	printProgress := func(d scale.Dataset, c scale.Cost) {
 		if !f.quiet {
 			fmt.Fprintf(os.Stderr, "%s: %s took %.1f s\n", d, c.Step, c.Seconds)
 		}
-	}}
-	if s.Program, err = rig.This(); err != nil {
+	}
+	s := rig.Sizing{Start: startBenchCluster, Quiet: f.length, Progress: printProgress}
+	s.Program, err = rig.This()
+	if err != nil {
 		return exit{exitFailed, err}
 	}
+
 	var failed []string
 	for _, d := range datasets {
-		x, err := s.Measure(ctx, d)
+		result, err := s.Measure(ctx, d)
 		if err != nil {
 			failed = append(failed, "benchmark aborted: "+err.Error())
 		}
-		r.Results, failed = append(r.Results, x), append(failed, x.Failures()...)
+		r.Results = append(r.Results, result) // even a partial result is reported
+		failed = append(failed, result.Failures()...)
 		if err != nil {
 			break
 		}
 	}
 	r.Took = time.Since(r.Date)
+
 	if f.output == "json" {
 		err = r.JSON(out)
 	} else {

@@ -14,12 +14,19 @@ import (
 	"dmalloc/message"
 )
 
+// certsFlags are the flags of `dmalloc certs`.
+type certsFlags struct {
+	hosts   []string
+	nodes   int
+	role    string
+	renew   bool
+	show    bool
+	browser bool
+}
+
 // certsCommand creates, renews and lists the certificates of a cluster.
 func certsCommand() *cobra.Command {
-	var hosts []string
-	var nodes int
-	var role string
-	var renew, show, browser bool
+	var f certsFlags
 	cmd := &cobra.Command{
 		Use:   "certs DIR",
 		Short: "create and renew the TLS certificates of a cluster",
@@ -37,57 +44,61 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
   dmalloc certs DIR --show                  list the certificates and their expiry dates
   dmalloc certs DIR --browser               write browser.p12, which a browser needs to open the web page`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			given := cmd.Flags().Changed
-			if given("role") {
-				if show || browser || renew || given("hosts") || given("nodes") {
-					return usage("--role cannot be combined with other options: it only issues a client certificate from the existing CA")
-				}
-				return forRole(args[0], role)
-			}
-			if show && (renew || given("hosts") || given("nodes")) {
-				return usage("--show cannot be combined with --renew, --hosts or --nodes")
-			}
-			if browser && (show || renew || given("hosts") || given("nodes")) {
-				return usage("--browser cannot be combined with other options: it only exports the existing client certificate to browser.p12")
-			}
-			if given("nodes") && nodes < 1 {
-				return usage("invalid --nodes %d: a cluster needs at least one node", nodes)
-			}
-			if browser {
-				return forBrowser(args[0])
-			}
-			err := error(nil)
-			switch {
-			case show:
-			case renew:
-				err = certs.Renew(args[0], hosts, nodes) // 0 keeps the current number
-			default:
-				nodes = cmp.Or(nodes, launcher.DefaultNodes)
-				err = certs.Make(args[0], hosts, nodes)
-			}
-			var lines []string
-			if err == nil {
-				lines, err = certs.Describe(args[0])
-			}
-			for _, line := range lines {
-				fmt.Println(line)
-			}
-			return certsExit(err)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
+
 	fl := cmd.Flags()
-	fl.StringSliceVar(&hosts, "hosts", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
-	fl.IntVar(&nodes, "nodes", 0, fmt.Sprintf("number of node certificates (default %d; with --renew, the current number)", launcher.DefaultNodes))
-	fl.StringVar(&role, "role", "", "issue a client certificate with this role into DIR/ROLE: read-only, read-write or admin")
-	fl.BoolVar(&renew, "renew", false, "renew the certificates for one year, and create any that are missing")
-	fl.BoolVar(&show, "show", false, "list the certificates and their expiry dates")
-	fl.BoolVar(&browser, "browser", false, "export the client certificate and key to browser.p12, for use in a browser")
+	fl.StringSliceVar(&f.hosts, "hosts", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
+	fl.IntVar(&f.nodes, "nodes", 0,
+		fmt.Sprintf("number of node certificates (default %d; with --renew, the current number)", launcher.DefaultNodes))
+	fl.StringVar(&f.role, "role", "", "issue a client certificate with this role into DIR/ROLE: read-only, read-write or admin")
+	fl.BoolVar(&f.renew, "renew", false, "renew the certificates for one year, and create any that are missing")
+	fl.BoolVar(&f.show, "show", false, "list the certificates and their expiry dates")
+	fl.BoolVar(&f.browser, "browser", false, "export the client certificate and key to browser.p12, for use in a browser")
 	return cmd
 }
 
-// forRole issues a client certificate with a role, and prints how to use it.
-func forRole(dir, role string) error {
+// run does what the flags select with the certificates in dir.
+func (f *certsFlags) run(cmd *cobra.Command, dir string) error {
+	given := cmd.Flags().Changed
+	changesCertificates := f.renew || given("hosts") || given("nodes")
+	switch {
+	case given("role"):
+		if f.show || f.browser || changesCertificates {
+			return usage("--role cannot be combined with other options: it only issues a client certificate from the existing CA")
+		}
+		return issueRoleCertificate(dir, f.role)
+	case f.show && changesCertificates:
+		return usage("--show cannot be combined with --renew, --hosts or --nodes")
+	case f.browser && (f.show || changesCertificates):
+		return usage("--browser cannot be combined with other options: it only exports the existing client certificate to browser.p12")
+	case given("nodes") && f.nodes < 1:
+		return usage("invalid --nodes %d: a cluster needs at least one node", f.nodes)
+	case f.browser:
+		return exportForBrowser(dir)
+	}
+
+	var err error
+	switch {
+	case f.show:
+	case f.renew:
+		err = certs.Renew(dir, f.hosts, f.nodes) // 0 keeps the current number
+	default:
+		err = certs.Make(dir, f.hosts, cmp.Or(f.nodes, launcher.DefaultNodes))
+	}
+	if err != nil {
+		return certsExit(err)
+	}
+
+	lines, err := certs.Describe(dir)
+	for _, line := range lines {
+		fmt.Println(line)
+	}
+	return certsExit(err)
+}
+
+// issueRoleCertificate issues a client certificate with a role, and prints how to use it.
+func issueRoleCertificate(dir, role string) error {
 	access, err := message.ParseAccess(role)
 	if err != nil {
 		return usage("--role: %v", err)
@@ -96,12 +107,13 @@ func forRole(dir, role string) error {
 	if err != nil {
 		return certsExit(err)
 	}
-	fmt.Printf("Wrote a client certificate with the role %s to %s. Copy that directory to the client, and pass it to --certs.\n", access, path)
+	fmt.Printf("Wrote a client certificate with the role %s to %s. Copy that directory to the client, and pass it to --certs.\n",
+		access, path)
 	return nil
 }
 
-// forBrowser exports the client certificate for a browser, and prints how to import it.
-func forBrowser(dir string) error {
+// exportForBrowser exports the client certificate for a browser, and prints how to import it.
+func exportForBrowser(dir string) error {
 	path, password, err := certs.Browser(dir)
 	if err != nil {
 		return certsExit(err)
@@ -111,6 +123,7 @@ func forBrowser(dir string) error {
 	return nil
 }
 
+// certsExit maps an error of package certs to an exit status.
 func certsExit(err error) error {
 	switch {
 	case err == nil:
@@ -129,6 +142,7 @@ func clientOptions(dir string, role certs.Role) (client.Options, error) {
 	if dir == "" {
 		return client.Options{Token: environmentToken()}, nil
 	}
+
 	c, err := certs.Load(dir, role)
 	if err != nil {
 		source := "--certs"

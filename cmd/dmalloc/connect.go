@@ -20,34 +20,36 @@ import (
 
 const (
 	lookupTimeout = 2 * time.Second // time limit for asking a node over HTTP for its message address
-	maxAnswer     = 4 << 20         // bytes in that reply
+	maxLookupSize = 4 << 20         // limit of the reply, in bytes
 )
 
 // connect connects to a cluster through any of its nodes.
-func connect(ctx context.Context, address string, own client.Options) (*client.Conn, error) {
-	c, _, err := find(ctx, address, own)
+func connect(ctx context.Context, address string, opts client.Options) (*client.Conn, error) {
+	c, _, err := connectAny(ctx, address, opts)
 	return c, err
 }
 
-// find connects to the first node in a list that answers, and returns that node's message address.
-func find(ctx context.Context, list string, own client.Options) (c *client.Conn, at string, err error) {
+// connectAny connects to the first node in a list that answers, and returns that node's message address.
+func connectAny(ctx context.Context, list string, opts client.Options) (c *client.Conn, at string, err error) {
 	addresses, err := seeds.Split(list)
 	if err != nil {
 		return nil, "", err
 	}
+
 	type found struct {
 		io.Closer
 		conn *client.Conn
 		at   string
 	}
 	first, err := seeds.First(ctx, addresses, func(ctx context.Context, address string) (f found, err error) {
-		f.conn, f.at, err = findOne(ctx, address, own)
+		f.conn, f.at, err = connectOne(ctx, address, opts)
 		f.Closer = f.conn
 		return f, err
 	})
 	if err != nil || len(addresses) == 1 {
 		return first.conn, first.at, err
 	}
+
 	// Dial again with the whole list, so that the client can fall back on it later.
 	all := []string{first.at}
 	for _, address := range addresses {
@@ -55,7 +57,8 @@ func find(ctx context.Context, list string, own client.Options) (c *client.Conn,
 			all = append(all, withDefaultPort(address))
 		}
 	}
-	if c, err = client.DialWith(ctx, strings.Join(all, ","), own); err != nil { // a distant caller may have run out of time
+	c, err = client.DialWith(ctx, strings.Join(all, ","), opts)
+	if err != nil { // on a slow network, the time may have run out; the first connection still works
 		return first.conn, first.at, nil
 	}
 	_ = first.Close()
@@ -70,37 +73,54 @@ func withDefaultPort(address string) string {
 	return address
 }
 
-// findOne connects to one node. It also accepts the node's HTTP address, and then asks the node for its message address.
-func findOne(ctx context.Context, address string, own client.Options) (c *client.Conn, at string, err error) {
+// connectOne connects to one node. It also accepts the node's HTTP address, and then asks the node for its message address.
+func connectOne(ctx context.Context, address string, opts client.Options) (c *client.Conn, at string, err error) {
 	if strings.Contains(address, "://") {
-		u, err := url.Parse(address)
-		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), launcher.DefaultPort)
-		}
-		if at, err = messageAddressOf(ctx, u.Scheme, u.Host, own); err == nil {
-			c, err = dialAdvertised(ctx, u.Scheme, u.Host, at, own)
-		}
-		return c, at, err
+		return connectByURL(ctx, address, opts)
 	}
+
 	address = withDefaultPort(address)
-	if c, err = client.DialWith(ctx, address, own); err == nil || needsToken(err) {
-		return c, address, err
+	c, dialErr := client.DialWith(ctx, address, opts)
+	if dialErr == nil || needsToken(dialErr) {
+		return c, address, dialErr
 	}
+
+	// The address may be that of the node's HTTP server.
 	scheme := "http"
-	if own.Certs != nil {
+	if opts.Certs != nil {
 		scheme = "https"
 	}
-	at, bad := messageAddressOf(ctx, scheme, address, own)
+	at, err = messageAddressOf(ctx, scheme, address, opts)
 	switch {
-	case message.CodeOf(bad) == message.InvalidArgument:
-		if port, ok := transport.MessagePortIn(err); ok {
-			bad = message.Errorf(message.InvalidArgument, "%v; this node's message port is %s", bad, port)
+	case message.CodeOf(err) == message.InvalidArgument:
+		// It is an HTTP server, but did not reveal a message address.
+		if port, ok := transport.MessagePortIn(dialErr); ok {
+			err = message.Errorf(message.InvalidArgument, "%v; this node's message port is %s", err, port)
 		}
-		return nil, "", bad // it is an HTTP server, but did not reveal a message address
-	case bad != nil:
 		return nil, "", err
+	case err != nil:
+		return nil, "", dialErr
 	}
-	c, err = dialAdvertised(ctx, scheme, address, at, own)
+
+	c, err = dialAdvertised(ctx, scheme, address, at, opts)
+	return c, at, err
+}
+
+// connectByURL connects to the node whose HTTP server has this URL, and returns the node's message address.
+func connectByURL(ctx context.Context, address string, opts client.Options) (c *client.Conn, at string, err error) {
+	u, err := url.Parse(address)
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Host == "" {
+		return nil, "", message.Errorf(message.InvalidArgument,
+			"invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses",
+			message.Quote(address), launcher.DefaultPort)
+	}
+
+	at, err = messageAddressOf(ctx, u.Scheme, u.Host, opts)
+	if err != nil {
+		return nil, at, err
+	}
+	c, err = dialAdvertised(ctx, u.Scheme, u.Host, at, opts)
 	return c, at, err
 }
 
@@ -109,79 +129,98 @@ const forwardHint = "behind a port forward or a load balancer, forward a node's 
 
 // dialAdvertised connects to the message address at, which the HTTP server at host has named. Behind a port forward, that address
 // may lead nowhere, or to a cluster on the caller's own machine.
-func dialAdvertised(ctx context.Context, scheme, host, at string, own client.Options) (*client.Conn, error) {
+func dialAdvertised(ctx context.Context, scheme, host, at string, opts client.Options) (*client.Conn, error) {
+	// Ask the HTTP server for the ID of its cluster, while connecting.
 	var wanted struct{ Cluster string }
-	looked := make(chan error, 1)
-	go func() { looked <- lookUp(ctx, scheme, host, "/v1/origins", own, &wanted) }()
-	c, err := client.DialWith(ctx, at, own)
-	if bad := <-looked; bad != nil && err == nil {
+	lookedUp := make(chan error, 1)
+	go func() { lookedUp <- lookUp(ctx, scheme, host, "/v1/origins", opts, &wanted) }()
+	c, err := client.DialWith(ctx, at, opts)
+	lookupErr := <-lookedUp
+
+	if lookupErr != nil && err == nil {
 		_ = c.Close()
-		return nil, bad
+		return nil, lookupErr
 	}
 	if message.CodeOf(err) == message.Unavailable {
-		return nil, message.Errorf(message.Unavailable, "%s is an HTTP address, and the message address that it names does not work from here (%v); %s", host, err, forwardHint)
+		return nil, message.Errorf(message.Unavailable,
+			"%s is an HTTP address, and the message address that it names does not work from here (%v); %s",
+			host, err, forwardHint)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if d, _ := c.Directory(ctx); wanted.Cluster != "" && d.Settings.Cluster != wanted.Cluster { // on failure, d is the one from connecting
+
+	d, _ := c.Directory(ctx) // on failure, d is the one from connecting
+	if wanted.Cluster != "" && d.Settings.Cluster != wanted.Cluster {
 		_ = c.Close()
-		return nil, message.Errorf(message.Unavailable, "%s is an HTTP address, and the message address that it names, %s, leads to another cluster from here; %s", host, at, forwardHint)
+		return nil, message.Errorf(message.Unavailable,
+			"%s is an HTTP address, and the message address that it names, %s, leads to another cluster from here; %s",
+			host, at, forwardHint)
 	}
 	return c, nil
 }
 
 // messageAddressOf asks a node over HTTP for its message address, or for that of a live node with the same HTTP port.
-func messageAddressOf(ctx context.Context, scheme, host string, own client.Options) (at string, err error) {
+func messageAddressOf(ctx context.Context, scheme, host string, opts client.Options) (at string, err error) {
 	var reply struct{ Nodes []client.Node }
-	if err := lookUp(ctx, scheme, host, "/v1/nodes", own, &reply); err != nil {
+	if err := lookUp(ctx, scheme, host, "/v1/nodes", opts, &reply); err != nil {
 		return "", err
 	}
+
 	_, port, _ := net.SplitHostPort(host)
 	for _, n := range reply.Nodes {
-		switch _, its, err := net.SplitHostPort(n.HTTP); {
-		case err != nil || its != port || n.Address == "":
-		case n.HTTP == host:
+		_, nodePort, err := net.SplitHostPort(n.HTTP)
+		if err != nil || nodePort != port || n.Address == "" {
+			continue
+		}
+		if n.HTTP == host {
 			return n.Address, nil
-		case at == "" || n.State == "alive":
+		}
+		if at == "" || n.State == "alive" {
 			at = n.Address
 		}
 	}
 	if at == "" {
-		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses); %s", host, launcher.DefaultPort, forwardHint)
+		return "", message.Errorf(message.InvalidArgument,
+			"%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses); %s",
+			host, launcher.DefaultPort, forwardHint)
 	}
 	return at, nil
 }
 
 // lookUp decodes a node's response to a GET request. It leaves reply empty if the server has no such route.
-func lookUp(ctx context.Context, scheme, host, path string, own client.Options, reply any) error {
+func lookUp(ctx context.Context, scheme, host, path string, opts client.Options, reply any) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	web := &http.Transport{}
 	defer web.CloseIdleConnections()
-	if own.Certs != nil {
-		web.TLSClientConfig = own.Certs.Client()
+	if opts.Certs != nil {
+		web.TLSClientConfig = opts.Certs.Client()
 	}
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+host+path, nil)
 	if err != nil {
 		return message.Errorf(message.Unavailable, "%v", err)
 	}
-	if own.Token != "" {
-		r.Header.Set("Authorization", "Bearer "+own.Token)
+	if opts.Token != "" {
+		r.Header.Set("Authorization", "Bearer "+opts.Token)
 	}
-	a, err := web.RoundTrip(r) // do not follow redirects: contact only the given address
+	resp, err := web.RoundTrip(r) // do not follow redirects: contact only the given address
 	if err != nil {
 		return message.Errorf(message.Unavailable, "cannot reach a node at %s://%s: %v", scheme, host, err)
 	}
-	defer a.Body.Close()
-	if a.StatusCode == http.StatusMisdirectedRequest {
+	defer resp.Body.Close()
+
+	tokenTooWeak := resp.StatusCode == http.StatusForbidden && opts.Token != ""
+	switch {
+	case resp.StatusCode == http.StatusMisdirectedRequest:
 		return message.Errorf(message.Unavailable, "%s is a node's message address; write it without %s://", host, scheme)
-	}
-	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
-		return message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, launcher.DefaultPort)
-	}
-	if a.StatusCode == http.StatusOK {
-		_ = json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(reply) // the server need not be a node
+	case resp.StatusCode == http.StatusUnauthorized || tokenTooWeak:
+		return message.Errorf(message.InvalidArgument,
+			"%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)",
+			host, tokenVariable, launcher.DefaultPort)
+	case resp.StatusCode == http.StatusOK:
+		_ = json.NewDecoder(io.LimitReader(resp.Body, maxLookupSize)).Decode(reply) // the server need not be a node
 	}
 	return nil
 }

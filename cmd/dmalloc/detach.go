@@ -27,7 +27,8 @@ func (f *upFlags) checkDetach(cmd *cobra.Command) error {
 	}
 	for _, name := range []string{"command", "file", "graph"} {
 		if cmd.Flags().Changed(name) {
-			return usage("--detach opens no shell, so it cannot be combined with --%s; pass that option to `dmalloc shell --data %s`", name, f.data)
+			return usage("--detach opens no shell, so it cannot be combined with --%s; pass that option to `dmalloc shell --data %s`",
+				name, f.data)
 		}
 	}
 	return nil
@@ -55,11 +56,13 @@ type presence struct {
 	log   *slog.Logger      // nil in the foreground
 }
 
-// open is launcher.Config.Opened.
+// open claims the data directory once the launcher has opened it (launcher.Config.Opened). In the background, it also opens the log.
 func (p *presence) open(ctx context.Context, dir string) (err error) {
-	if p.claim, err = background.NewClaim(ctx, dir); err != nil || p.child == nil {
+	p.claim, err = background.NewClaim(ctx, dir)
+	if err != nil || p.child == nil {
 		return err
 	}
+
 	file, err := p.claim.OpenLog()
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot open the log in %s: %v", dir, err)
@@ -85,11 +88,16 @@ func (p *presence) close(err error) {
 }
 
 // publish keeps the addresses in the data directory current, until withdraw is called.
-func (p *presence) publish(c *running, certs, tokenFile string) (withdraw func()) {
+func (p *presence) publish(c *runningCluster, certs, tokenFile string) (withdraw func()) {
 	if p.claim == nil {
 		return func() {}
 	}
-	common := background.Record{Cluster: c.launcher.Settings().Cluster, Certs: lastingPath(certs), TokenFile: lastingPath(tokenFile)}
+
+	common := background.Record{
+		Cluster:   c.launcher.Settings().Cluster,
+		Certs:     reusablePath(certs),
+		TokenFile: reusablePath(tokenFile),
+	}
 	c.launcher.OnPeers(func(nodes []message.Node) {
 		c.conn.SetPeers(nodes)
 		r := common
@@ -105,37 +113,62 @@ func (p *presence) publish(c *running, certs, tokenFile string) (withdraw func()
 	return p.claim.Withdraw
 }
 
-// lastingPath returns an absolute path that another process can read later, or "" for a pipe or no path.
-func lastingPath(path string) string {
+// reusablePath returns an absolute path that another process can read later, or "" for a pipe or no path.
+func reusablePath(path string) string {
 	info, err := os.Stat(path)
-	if err != nil || !info.IsDir() && !info.Mode().IsRegular() || strings.HasPrefix(path, "/dev/fd/") || path == "/dev/stdin" {
+	if err != nil {
 		return ""
 	}
+	onDisk := info.IsDir() || info.Mode().IsRegular()
+	isDescriptor := strings.HasPrefix(path, "/dev/fd/") || path == "/dev/stdin"
+	if !onDisk || isDescriptor {
+		return ""
+	}
+
 	path, _ = filepath.Abs(path) // "" on failure
 	return path
 }
 
 // serve lets the caller of --detach return, and logs the cluster's events until ctx ends.
-func (p *presence) serve(ctx context.Context, c *running, f *upFlags) error {
-	entry, logPath := entryNode(c.launcher.Directory()), background.LogPath(f.data)
+func (p *presence) serve(ctx context.Context, c *runningCluster, f *upFlags) error {
+	entry := entryNode(c.launcher.Directory())
+	logPath := background.LogPath(f.data)
 	if !f.quiet {
 		tell("running in the background as process %d; the log is %s", os.Getpid(), logPath)
 		tell("to open a shell: %s shell --data %s", programName(), shellWord(f.data))
 		tell("to stop the cluster: %s down --data %s", programName(), shellWord(f.data))
 	}
+
 	p.log.Info("ready", "cluster", c.launcher.Settings().Cluster, "address", entry.Address, "http", entry.HTTP)
-	report := map[string]any{"cmd": "up", "ok": true, "pid": os.Getpid(), "address": entry.Address, "http": entry.HTTP, "log": lastingPath(logPath)}
+	report := map[string]any{
+		"cmd":     "up",
+		"ok":      true,
+		"pid":     os.Getpid(),
+		"address": entry.Address,
+		"http":    entry.HTTP,
+		"log":     reusablePath(logPath),
+	}
 	if err := p.child.Ready(message.JSON(report)); err != nil {
 		return exit{exitNoCluster, fmt.Errorf("cannot detach: %w", err)}
 	}
-	for last := uint64(0); ; {
-		news, err := c.launcher.Chronicle(ctx, last, eventsWait)
+
+	p.logEvents(ctx, c)
+	return nil
+}
+
+// logEvents copies the cluster's events to the launcher's log, until ctx ends.
+func (p *presence) logEvents(ctx context.Context, c *runningCluster) {
+	var last uint64
+	for {
+		events, err := c.launcher.Chronicle(ctx, last, eventsWait)
 		if err != nil { // only because ctx has ended
 			p.log.Info("stopping", "reason", context.Cause(ctx))
-			return nil
+			return
 		}
-		for _, h := range news {
-			if last = h.Number; h.What == message.ClusterUp || h.What == message.NodeDied {
+
+		for _, h := range events {
+			last = h.Number
+			if h.What == message.ClusterUp || h.What == message.NodeDied {
 				continue // logged already
 			}
 			details := []any{"what", h.What}
@@ -163,16 +196,20 @@ func (f *upFlags) applyListen(cfg *launcher.Config) error {
 	if f.listen == "" {
 		return nil
 	}
+
 	host, digits, err := net.SplitHostPort(f.listen)
-	if err != nil {
-		host, digits = strings.Trim(f.listen, "[]"), ""
+	hasPort := err == nil
+	if !hasPort {
+		host = strings.Trim(f.listen, "[]")
 	}
-	if cfg.Listen = host; host == "" {
+	cfg.Listen = host
+	if host == "" {
 		cfg.Listen = "0.0.0.0"
 	}
-	if err != nil {
+	if !hasPort {
 		return nil
 	}
+
 	port, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil {
 		return usage("invalid --listen %s: expected HOST or HOST:PORT, such as 192.0.2.1:7000", message.Quote(f.listen))

@@ -26,12 +26,14 @@ func docCommand() *cobra.Command {
 	return cmd
 }
 
+// docToolCommand runs one of document.Tools.
 func docToolCommand() *cobra.Command {
 	var output string
 	about := "Each FILE contains a document as JSON, or the -o json output of this command or the shell. Use - for standard input.\n"
 	for _, t := range document.Tools() {
 		about += fmt.Sprintf("\n  %-27s%s", t.Form(), t.Does)
 	}
+
 	cmd := &cobra.Command{
 		Use:   "tool TOOL FILE...",
 		Short: "run a diff, merge or hash operation on document files",
@@ -43,17 +45,18 @@ func docToolCommand() *cobra.Command {
 			if output != "table" && output != "json" {
 				return usage("invalid output format %s: expected table or json", output)
 			}
+
 			err := documents.Tool(os.Stdout, args, readDocument, output == "json")
-			var e exit
-			if err != nil && !errors.As(err, &e) {
-				if output == "json" {
-					err = nil // already printed as JSON
-				}
-				return exit{exitFailed, err}
+			if _, hasStatus := errors.AsType[exit](err); err == nil || hasStatus {
+				return err
 			}
-			return err
+			if output == "json" {
+				return exit{status: exitFailed} // already printed as JSON
+			}
+			return exit{exitFailed, err}
 		},
 	}
+
 	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table or json")
 	return cmd
 }
@@ -63,14 +66,17 @@ func readDocument(name string) ([]byte, error) {
 	f := os.Stdin
 	if name != "-" {
 		var err error
-		if f, err = os.Open(name); err != nil {
+		f, err = os.Open(name)
+		if err != nil {
 			return nil, exit{exitUsage, err}
 		}
 		defer f.Close()
 	}
+
 	b, err := io.ReadAll(io.LimitReader(f, documents.MaxDocumentText+1))
 	if err == nil && len(b) > documents.MaxDocumentText {
-		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file", name, message.SizeText(documents.MaxDocumentText))
+		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file",
+			name, message.SizeText(documents.MaxDocumentText))
 	}
 	return b, err
 }

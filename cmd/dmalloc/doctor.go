@@ -27,8 +27,8 @@ const (
 	hostTimeout      = 5 * time.Second  // time limit for reaching a host
 	maxParallelHosts = 8                // hosts tested concurrently
 	inspectTimeout   = 10 * time.Second // for reading the snapshots in the data directory
-	// firstPort is checked if the user names no port. Any port will do, because `up` finds free ones itself.
-	firstPort = "127.0.0.1:0"
+	// anyPort is checked if the user names no port. Any port will do, because `up` finds free ones itself.
+	anyPort = "127.0.0.1:0"
 )
 
 // doctorFlags select what to check.
@@ -76,6 +76,7 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 			return nil
 		},
 	}
+
 	fl := cmd.Flags()
 	fl.IntVarP(&f.nodes, "nodes", "n", launcher.DefaultNodes, "number of nodes that will run on this machine")
 	pathVar(fl, &f.data, "data", "", "data directory to check")
@@ -90,8 +91,9 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 	return cmd
 }
 
-// facts takes the requested measurements. It returns an error only for invalid flags.
-func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts, err error) {
+// facts takes the requested measurements. nodesGiven says that -n was set; otherwise the number of nodes is derived from the other
+// flags. It returns an error only for invalid flags.
+func (f *doctorFlags) facts(ctx context.Context, nodesGiven bool) (facts doctor.Facts, err error) {
 	switch {
 	case f.output != "table" && f.output != "json":
 		return facts, usage("invalid -o %s: expected table or json", f.output)
@@ -102,30 +104,38 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	case len(strings.Fields(f.agent)) == 0:
 		return facts, usage("--agent is empty; specify a remote shell, such as ssh")
 	}
+
 	if f.hostfile != "" {
 		all, err := launcher.ReadHostfile(f.hostfile)
 		if err != nil {
 			facts.HostErr = err.Error()
 		}
-		if here := slotsHere(all); !given && here > 0 {
+		if here := slotsHere(all); !nodesGiven && here > 0 {
 			f.nodes = min(here, f.nodes)
 		}
-		facts.Hosts = reach(ctx, f.agent, all)
+		facts.Hosts = checkHosts(ctx, f.agent, all)
 	}
-	facts.Nodes, facts.Memory = f.nodes, uint64(f.memory)
+
+	facts.Nodes = f.nodes
+	facts.Memory = uint64(f.memory)
 	if f.connect != "" {
 		facts.Cluster = askCluster(ctx, f.connect, f.certs)
-		if !given && f.hostfile == "" {
+		if !nodesGiven && f.hostfile == "" {
 			facts.Nodes = max(facts.Cluster.NodesHere, 1)
 		}
 	}
-	if kept, ok, err := launcher.StoredSettings(f.data); f.data != "" && err == nil && ok && !given {
-		facts.Nodes = kept.Nodes
+	stored, found, err := launcher.StoredSettings(f.data)
+	hasCluster := f.data != "" && err == nil && found
+	if hasCluster && !nodesGiven {
+		facts.Nodes = stored.Nodes
 	}
+
 	facts.Ports = f.ports(facts.Nodes)
 	facts.Clock = doctor.MeasureClock(func() { facts.Disk = doctor.MeasureDisk(f.data) })
 	facts.SnapshotStores = inspectSnapshotStores(ctx, f.data)
-	facts.Limits, facts.Paging, facts.Tools = doctor.MeasureLimits(), doctor.MeasurePaging(), doctor.MeasureTools(ctx)
+	facts.Limits = doctor.MeasureLimits()
+	facts.Paging = doctor.MeasurePaging()
+	facts.Tools = doctor.MeasureTools(ctx)
 	if f.certs != "" {
 		facts.Certificates = doctor.MeasureCertificates(f.certs)
 	}
@@ -139,12 +149,13 @@ func inspectSnapshotStores(ctx context.Context, dir string) (all []doctor.Snapsh
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	for _, a := range snapshots.Inspect(ctx, dir) {
-		all = append(all, doctor.SnapshotStore(a))
+	for _, store := range snapshots.Inspect(ctx, dir) {
+		all = append(all, doctor.SnapshotStore(store))
 	}
 	return all
 }
 
+// ports checks whether the ports for this many nodes are free.
 func (f *doctorFlags) ports(nodes int) (all []doctor.Port) {
 	if f.port > 0 {
 		all = append(all, doctor.MeasurePorts(fmt.Sprintf("127.0.0.1:%d", f.port), nodes)...)
@@ -153,7 +164,7 @@ func (f *doctorFlags) ports(nodes int) (all []doctor.Port) {
 		all = append(all, doctor.MeasurePorts(f.http, nodes)...)
 	}
 	if len(all) == 0 {
-		all = doctor.MeasurePorts(firstPort, 1)
+		all = doctor.MeasurePorts(anyPort, 1)
 	}
 	return all
 }
@@ -168,8 +179,8 @@ func slotsHere(hosts []launcher.Host) (slots int) {
 	return slots
 }
 
-// reach tests each remote host by running `true` on it through the remote shell.
-func reach(ctx context.Context, agent string, hosts []launcher.Host) []doctor.Host {
+// checkHosts tests each remote host by running `true` on it through the remote shell.
+func checkHosts(ctx context.Context, agent string, hosts []launcher.Host) []doctor.Host {
 	out := make([]doctor.Host, len(hosts))
 	slots := make(chan struct{}, maxParallelHosts)
 	var tasks sync.WaitGroup
@@ -190,6 +201,7 @@ func reach(ctx context.Context, agent string, hosts []launcher.Host) []doctor.Ho
 	return out
 }
 
+// runAgent runs `true` on a host through the remote shell.
 func runAgent(ctx context.Context, agent, host string) error {
 	ctx, cancel := context.WithTimeout(ctx, hostTimeout)
 	defer cancel()
@@ -199,10 +211,12 @@ func runAgent(ctx context.Context, agent, host string) error {
 	cmd.WaitDelay = time.Second
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
+
 	err := cmd.Run()
 	if err == nil {
 		return nil
 	}
+
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s did not respond within %v", words[0], hostTimeout)
 	}
@@ -216,38 +230,54 @@ func runAgent(ctx context.Context, agent, host string) error {
 func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	connecting, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	out := &doctor.Cluster{Own: version(), Versions: map[message.NodeID]string{}, Clocks: map[message.NodeID]doctor.Offset{}}
-	own, err := clientOptions(dir, certs.Client)
+
+	out := &doctor.Cluster{
+		Own:      version(),
+		Versions: map[message.NodeID]string{},
+		Clocks:   map[message.NodeID]doctor.Offset{},
+	}
+	opts, err := clientOptions(dir, certs.Client)
 	if err != nil {
-		out.Err, out.Denied = err.Error(), true
+		out.Err = err.Error()
+		out.Denied = true
 		return out
 	}
-	c, err := connect(connecting, address, own)
+	c, err := connect(connecting, address, opts)
 	if err != nil {
-		out.Err, out.Denied = err.Error(), message.CodeOf(err) == message.Forbidden
+		out.Err = err.Error()
+		out.Denied = message.CodeOf(err) == message.Forbidden
 		return out
 	}
 	defer c.Close()
+
 	report, err := c.Status(ctx)
 	if err != nil {
 		out.Err = err.Error()
 		return out
 	}
+
 	for _, n := range currentDirectory(ctx, c.Heap).Present() {
-		if host, _, err := net.SplitHostPort(n.Address); err == nil && (launcher.Host{Name: host}).Local() {
+		host, _, err := net.SplitHostPort(n.Address)
+		if err == nil && (launcher.Host{Name: host}).Local() {
 			out.NodesHere++
 		}
 	}
-	out.Verdict, out.State, out.Certificates = report.Verdict, string(report.State), report.Certificates
+	out.Verdict = report.Verdict
+	out.State = string(report.State)
+	out.Certificates = report.Certificates
 	for _, n := range report.Nodes {
 		if n.Answers {
 			out.Versions[n.ID] = n.Version
 		}
 		if n.Clock != nil {
-			out.Clocks[n.ID] = doctor.Offset{Ahead: time.Duration(n.Clock.AheadMS) * time.Millisecond, Within: time.Duration(n.Clock.WithinMS) * time.Millisecond}
+			out.Clocks[n.ID] = doctor.Offset{
+				Ahead:  time.Duration(n.Clock.AheadMS) * time.Millisecond,
+				Within: time.Duration(n.Clock.WithinMS) * time.Millisecond,
+			}
 		}
 		if n.DiskFree > 0 && n.DiskFree < doctor.LittleDisk {
-			out.Warnings = append(out.Warnings, fmt.Sprintf("node %s has only %s of free disk space", n.ID, message.RoughSize(n.DiskFree)))
+			warning := fmt.Sprintf("node %s has only %s of free disk space", n.ID, message.RoughSize(n.DiskFree))
+			out.Warnings = append(out.Warnings, warning)
 		}
 	}
 	return out

@@ -31,20 +31,12 @@ and the next ` + "`dmalloc up`" + ` continues with it. The command also succeeds
 			if timeout < time.Millisecond {
 				return usage("--timeout %v is too short; use at least 1ms, for example 1m", timeout)
 			}
+
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
-			outcome := "stopped the cluster in " + dir
-			switch err := background.Stop(ctx, dir); {
-			case errors.Is(err, background.ErrNotRunning):
-				if _, _, standalone := daemon.StoredCluster(dir); standalone {
-					return usage("%s belongs to a standalone node, which has no launcher; stop it with SIGTERM or through its service manager", dir)
-				}
-				if err := checkStopped(dir); err != nil {
-					return err
-				}
-				outcome = "the cluster in " + dir + " is not running"
-			case err != nil:
-				return exit{exitFailed, err}
+			outcome, err := stopCluster(ctx, dir)
+			if err != nil {
+				return err
 			}
 			if !quiet {
 				tell("%s", outcome)
@@ -52,10 +44,30 @@ and the next ` + "`dmalloc up`" + ` continues with it. The command also succeeds
 			return nil
 		},
 	}
+
 	pathVar(cmd.Flags(), &dir, "data", "", "data directory of the cluster")
 	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "how long to wait for the cluster to stop")
 	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only errors")
 	return cmd
+}
+
+// stopCluster stops the launcher of a data directory, and returns a message for the user.
+func stopCluster(ctx context.Context, dir string) (outcome string, err error) {
+	err = background.Stop(ctx, dir)
+	if err == nil {
+		return "stopped the cluster in " + dir, nil
+	}
+	if !errors.Is(err, background.ErrNotRunning) {
+		return "", exit{exitFailed, err}
+	}
+
+	if _, _, standalone := daemon.StoredCluster(dir); standalone {
+		return "", usage("%s belongs to a standalone node, which has no launcher; stop it with SIGTERM or through its service manager", dir)
+	}
+	if err := checkStopped(dir); err != nil {
+		return "", err
+	}
+	return "the cluster in " + dir + " is not running", nil
 }
 
 // checkStopped returns an error unless a directory without a launcher's claim holds a stopped cluster.

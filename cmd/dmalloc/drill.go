@@ -21,8 +21,8 @@ import (
 )
 
 // dialer returns a function that creates more clients of heap's cluster, each with its own connections.
-func dialer(heap *client.Heap, own client.Options) repl.Dialer {
-	own.Spread = true // a drill must cross companies
+func dialer(heap *client.Heap, opts client.Options) repl.Dialer {
+	opts.Spread = true // a drill must cross companies
 	return func(ctx context.Context, node message.NodeID) (drill.Heap, func(), error) {
 		d, err := heap.Directory(ctx)
 		if err != nil {
@@ -32,27 +32,33 @@ func dialer(heap *client.Heap, own client.Options) repl.Dialer {
 		if err != nil {
 			return nil, nil, err
 		}
+
 		if node == message.NoNode {
 			node = heap.Home()
 		}
-		c, err := client.Connect(d, node, nil, nil, own)
+		c, err := client.Connect(d, node, nil, nil, opts)
 		if err != nil {
 			return nil, nil, err
 		}
-		at := make([]message.Node, len(nodes))
+		peers := make([]message.Node, len(nodes))
 		for i, n := range nodes {
-			at[i] = message.Node{ID: n.ID, Address: n.Address, HTTP: n.HTTP}
+			peers[i] = message.Node{ID: n.ID, Address: n.Address, HTTP: n.HTTP}
 		}
-		c.SetPeers(at)
+		c.SetPeers(peers)
 		return c.Heap, func() { _ = c.Close() }, nil
 	}
 }
 
+// drillFlags are the flags of `dmalloc drill`.
+type drillFlags struct {
+	up      upFlags
+	output  string
+	options map[string]*string // the options of the shell's drill command, by name
+}
+
 // drillCommand starts a cluster, runs a drill on it and stops it.
 func drillCommand() *cobra.Command {
-	var up upFlags
-	var output string
-	values := map[string]*string{}
+	f := drillFlags{options: map[string]*string{}}
 	cmd := &cobra.Command{
 		Use:   "drill [DOTFILE] [-- COMMAND [ARG...]]",
 		Short: "start a cluster, inject faults under load and check the results",
@@ -71,64 +77,93 @@ later.`,
 			args, _ = splitAtDash(cmd, args)
 			return suggestDash(cmd, args, cobra.MaximumNArgs(1)(cmd, args))
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			s := sessionFlags{output: output, timeout: 5 * time.Second, color: "auto", yes: true, tokenFile: up.tokens}
-			args, s.drillCommand = splitAtDash(cmd, args)
-			if cmd.ArgsLenAtDash() >= 0 {
-				if err := checkProgram(s.drillCommand); err != nil {
-					return err
-				}
-			}
-			if err := s.check(); err != nil {
-				return err
-			}
-			line := []string{"drill"}
-			for _, o := range drills.DrillOptions() {
-				if v := *values[o.Name]; v != "" {
-					line = append(line, "--"+o.Name, quoted(v))
-				}
-			}
-			s.commands = []string{strings.Join(line, " ")}
-			if err := drills.CheckDrill(s.commands[0]); err != nil {
-				return exit{exitUsage, err}
-			}
-			up.given(cmd)
-			if !up.nodesGiven && up.data == "" && up.hostfile == "" {
-				up.nodes = drillNodes
-			}
-			if up.replaceAfter == 0 && up.data == "" && includesFault(*values["faults"], drill.Replace) {
-				up.replaceAfter = drillReplaceAfter
-			}
-			if up.registers == "" && up.data == "" && includesFault(*values["faults"], drill.Lie) {
-				up.registers = "signed"
-			}
-			cfg, err := up.config(strings.Join(args, ""))
-			if errors.As(err, new(topologyError)) {
-				return exit{exitUsage, suggestDash(cmd, args, err)}
-			}
-			if err != nil {
-				return err
-			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-			defer stop()
-			c, err := startCluster(ctx, cfg, up.quiet)
-			if err != nil {
-				return exit{exitNoCluster, err}
-			}
-			defer c.Close()
-			s.own = c.own
-			return s.run(ctx, c.heap, c.launcher)
-		},
+		RunE: f.run,
 	}
-	up.add(cmd)
+
+	f.up.add(cmd)
 	for _, o := range drills.DrillOptions() {
 		placeholder, does, _ := strings.Cut(o.Does, ": ")
-		values[o.Name] = cmd.Flags().String(o.Name, "", does)
-		f := cmd.Flags().Lookup(o.Name)
-		f.Value = namedValue{f.Value, placeholder}
+		f.options[o.Name] = cmd.Flags().String(o.Name, "", does)
+		flag := cmd.Flags().Lookup(o.Name)
+		flag.Value = namedValue{flag.Value, placeholder}
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table, json or csv")
+	cmd.Flags().StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
 	return cmd
+}
+
+// run starts a cluster, and runs a shell on it whose only command is the drill.
+func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
+	s := sessionFlags{
+		output:    f.output,
+		timeout:   5 * time.Second,
+		color:     "auto",
+		yes:       true,
+		tokenFile: f.up.tokens,
+	}
+	args, s.drillCommand = splitAtDash(cmd, args)
+	if cmd.ArgsLenAtDash() >= 0 {
+		if err := checkProgram(s.drillCommand); err != nil {
+			return err
+		}
+	}
+	if err := s.check(); err != nil {
+		return err
+	}
+	line := f.shellLine()
+	if err := drills.CheckDrill(line); err != nil {
+		return exit{exitUsage, err}
+	}
+	s.commands = []string{line}
+
+	f.up.given(cmd)
+	f.setClusterDefaults()
+	cfg, err := f.up.config(strings.Join(args, ""))
+	if errors.As(err, new(topologyError)) {
+		return exit{exitUsage, suggestDash(cmd, args, err)}
+	}
+	if err != nil {
+		return err
+	}
+
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	c, err := startCluster(ctx, cfg, f.up.quiet)
+	if err != nil {
+		return exit{exitNoCluster, err}
+	}
+	defer c.Close()
+	s.opts = c.opts
+	return s.run(ctx, c.heap, c.launcher)
+}
+
+// shellLine returns the shell command that runs the drill.
+func (f *drillFlags) shellLine() string {
+	words := []string{"drill"}
+	for _, o := range drills.DrillOptions() {
+		if v := *f.options[o.Name]; v != "" {
+			words = append(words, "--"+o.Name, quoted(v))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// setClusterDefaults chooses the settings that suit the drill, where the user has chosen none. A persistent cluster keeps its own.
+func (f *drillFlags) setClusterDefaults() {
+	up := &f.up
+	if up.data != "" {
+		return
+	}
+
+	faults := *f.options["faults"]
+	if !up.nodesGiven && up.hostfile == "" {
+		up.nodes = drillNodes
+	}
+	if up.replaceAfter == 0 && includesFault(faults, drill.Replace) {
+		up.replaceAfter = drillReplaceAfter
+	}
+	if up.registers == "" && includesFault(faults, drill.Lie) {
+		up.registers = "signed"
+	}
 }
 
 // namedValue is a flag whose help shows a placeholder, such as FILE, instead of its Go type.
@@ -149,7 +184,10 @@ func includesFault(list string, k drill.Kind) bool {
 }
 
 // quoted quotes a value as one word of a dmalloc shell command.
-func quoted(s string) string { return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"` }
+func quoted(s string) string {
+	escaper := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+	return `"` + escaper.Replace(s) + `"`
+}
 
 // drillNodes is a drill's default number of nodes. It is large enough that no company or register has a replica on every node.
 const drillNodes = 5

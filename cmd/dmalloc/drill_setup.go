@@ -23,9 +23,11 @@ import (
 
 // drillSetup gives the shell's drills access to HTTP, and the user's program.
 func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
-	access, scheme := &drill.HTTPAccess{}, "http"
-	if f.own.Certs != nil {
-		access.TLS, scheme = f.own.Certs.Client(), "https"
+	access := &drill.HTTPAccess{}
+	scheme := "http"
+	if f.opts.Certs != nil {
+		access.TLS = f.opts.Certs.Client()
+		scheme = "https"
 	}
 	if f.tokenFile != "" {
 		access.Token, _ = web.UnscopedToken(f.tokenFile) // without one, the drill reports that it could not use HTTP
@@ -39,6 +41,7 @@ func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
 		nodes, err := heap.Nodes(ctx)
 		return httpNodes(nodes, scheme), err
 	}
+
 	setup := repl.DrillSetup{HTTP: access}
 	if len(f.drillCommand) > 0 {
 		setup.Command = func(ctx context.Context) (drill.UserProcess, error) {
@@ -46,7 +49,8 @@ func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
 			if err != nil {
 				return nil, err
 			}
-			p, err := supervisor.Start(f.drillCommand, append(os.Environ(), clusterVariables(nodes, scheme)...), os.Stderr)
+			env := append(os.Environ(), clusterVariables(nodes, scheme)...)
+			p, err := supervisor.Start(f.drillCommand, env, os.Stderr)
 			if err != nil {
 				return nil, message.Errorf(message.InvalidArgument, "cannot start the command: %v", err)
 			}
@@ -64,12 +68,14 @@ func httpNodes(nodes []client.Node, scheme string) (out []drill.HTTPNode) {
 		if err != nil {
 			continue
 		}
+
 		nodeHost, _, _ := net.SplitHostPort(n.Address)
 		ip, _ := netip.ParseAddr(host)
+		loopback := ip.IsLoopback() || host == "localhost"
 		switch {
 		case host == "" || ip.IsUnspecified():
 			host = nodeHost
-		case (ip.IsLoopback() || host == "localhost") && !isThisMachine(nodeHost):
+		case loopback && !isThisMachine(nodeHost):
 			continue
 		}
 		out = append(out, drill.HTTPNode{ID: n.ID, URL: scheme + "://" + net.JoinHostPort(host, port)})
@@ -93,11 +99,15 @@ func clusterVariables(nodes []client.Node, scheme string) []string {
 	for _, n := range httpNodes(nodes, scheme) {
 		urls = append(urls, n.URL)
 	}
-	return []string{"DMALLOC_CONNECT=" + addresses[0], "DMALLOC_NODES=" + strings.Join(addresses, ","), "DMALLOC_HTTP=" + strings.Join(urls, ",")}
+	return []string{
+		"DMALLOC_CONNECT=" + addresses[0],
+		"DMALLOC_NODES=" + strings.Join(addresses, ","),
+		"DMALLOC_HTTP=" + strings.Join(urls, ","),
+	}
 }
 
 // splitAtDash separates a command's own arguments from those after --.
-func splitAtDash(cmd *cobra.Command, args []string) (own, rest []string) {
+func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
 	if at := cmd.ArgsLenAtDash(); at >= 0 {
 		return args[:at], args[at:]
 	}
@@ -109,7 +119,8 @@ func suggestDash(cmd *cobra.Command, args []string, err error) error {
 	if err == nil || cmd.ArgsLenAtDash() >= 0 {
 		return err
 	}
-	return fmt.Errorf("%v. To run a command during the drill, put -- before it: dmalloc drill [flags] -- %s", err, strings.Join(args, " "))
+	return fmt.Errorf("%v. To run a command during the drill, put -- before it: dmalloc drill [flags] -- %s",
+		err, strings.Join(args, " "))
 }
 
 // checkProgram refuses a program that cannot be found, before a cluster is started for it.
@@ -125,7 +136,10 @@ func checkProgram(argv []string) error {
 
 func superviseCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: supervisor.Verb, Short: "run a program and clean up its processes (started by drill)", Hidden: true, Args: cobra.MinimumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error { return supervisor.Serve(args) },
+		Use:    supervisor.Verb,
+		Short:  "run a program and clean up its processes (started by drill)",
+		Hidden: true,
+		Args:   cobra.MinimumNArgs(1),
+		RunE:   func(_ *cobra.Command, args []string) error { return supervisor.Serve(args) },
 	}
 }

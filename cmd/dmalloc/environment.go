@@ -15,8 +15,10 @@ const ignoresEnvironment = "ignores-environment"
 // not count as changed. DMALLOC_TOKEN has no flag; clientOptions reads it.
 func applyEnvironment(cmd *cobra.Command, _ []string) error {
 	for _, name := range []string{"connect", "certs"} {
-		f, value := cmd.Flags().Lookup(name), strings.TrimSpace(os.Getenv(variableOf(name)))
-		if f == nil || f.Changed || value == "" || f.Annotations[ignoresEnvironment] != nil {
+		f := cmd.Flags().Lookup(name)
+		value := strings.TrimSpace(os.Getenv(variableOf(name)))
+		takesDefault := f != nil && !f.Changed && f.Annotations[ignoresEnvironment] == nil
+		if !takesDefault || value == "" {
 			continue
 		}
 		if err := f.Value.Set(value); err != nil {
@@ -26,6 +28,7 @@ func applyEnvironment(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
+// ignoreEnvironment keeps applyEnvironment from setting a flag.
 func ignoreEnvironment(fl *pflag.FlagSet, name string) {
 	fl.Lookup(name).Annotations = map[string][]string{ignoresEnvironment: {}}
 }

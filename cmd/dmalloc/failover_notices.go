@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	maxFailoversShown = 4 // companies that a notice names
-	eventsWait        = 10 * time.Second
+	maxFailoversShown = 4                // companies that a notice names
+	eventsWait        = 10 * time.Second // how long one request for the launcher's events waits for a new one
 	eventsRetryDelay  = time.Second
 )
 
@@ -23,7 +23,7 @@ const (
 func reportFailovers(ctx context.Context, launcher *launcher.Launcher, heap *client.Heap, say func(string)) {
 	last := uint64(0)
 	for ctx.Err() == nil {
-		news, err := launcher.Chronicle(ctx, last, eventsWait)
+		events, err := launcher.Chronicle(ctx, last, eventsWait)
 		if err != nil {
 			select {
 			case <-time.After(eventsRetryDelay):
@@ -31,13 +31,19 @@ func reportFailovers(ctx context.Context, launcher *launcher.Launcher, heap *cli
 			}
 			continue
 		}
-		for _, h := range news {
-			if last = h.Number; h.What == message.NodeDied && h.Node != nil {
-				short, cancel := context.WithTimeout(ctx, commandTimeout(heap))
-				text := describeFailover(heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS)))
-				if cancel(); text != "" && ctx.Err() == nil {
-					say(text)
-				}
+
+		for _, h := range events {
+			last = h.Number
+			if h.What != message.NodeDied || h.Node == nil {
+				continue
+			}
+
+			short, cancel := context.WithTimeout(ctx, commandTimeout(heap))
+			failover := heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS))
+			text := describeFailover(failover)
+			cancel()
+			if text != "" && ctx.Err() == nil {
+				say(text)
 			}
 		}
 	}

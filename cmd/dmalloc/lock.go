@@ -31,6 +31,7 @@ const (
 	lockUsage = "expected a lock name, then --, then a command; for example: dmalloc lock backup -- ./backup.sh"
 )
 
+// lockFlags are the flags of `dmalloc lock`.
 type lockFlags struct {
 	client.LockOptions
 	where   target
@@ -38,6 +39,7 @@ type lockFlags struct {
 	timeout time.Duration
 }
 
+// lockCommand runs a command while it holds a lock.
 func lockCommand() *cobra.Command {
 	var f lockFlags
 	cmd := &cobra.Command{
@@ -71,6 +73,7 @@ not acquired, 2 for a usage error, 3 if the cluster is unreachable, 4 if the com
 			return f.run(cmd.Context(), args[0], args[1:])
 		},
 	}
+
 	fl := cmd.Flags()
 	fl.DurationVar(&f.TTL, "ttl", client.DefaultLockTTL, "how long the lock outlives a holder that has died")
 	fl.DurationVarP(&f.Wait, "wait", "w", 0, "give up after waiting this long for the lock (default: no limit)")
@@ -88,6 +91,7 @@ not acquired, 2 for a usage error, 3 if the cluster is unreachable, 4 if the com
 	return cmd
 }
 
+// check validates the flags and the arguments, and sets Wait for --no-wait.
 func (f *lockFlags) check(cmd *cobra.Command, args []string) error {
 	limited := cmd.Flags().Changed("wait")
 	switch {
@@ -101,27 +105,34 @@ func (f *lockFlags) check(cmd *cobra.Command, args []string) error {
 		return usage("--timeout %v is too short; use at least 1ms, for example 5s", f.timeout)
 	case limited && f.noWait:
 		return usage("--wait cannot be combined with --no-wait; use one of them")
-	case f.noWait || limited && f.Wait == 0:
+	}
+	if f.noWait || (limited && f.Wait == 0) {
 		f.Wait = client.NoWait
 	}
+
 	if err := f.Check(args[0]); err != nil {
 		return exit{exitUsage, err}
 	}
 	return f.where.check(cmd, defaultAddress)
 }
 
+// run acquires the lock, runs the command, and releases the lock.
 func (f *lockFlags) run(ctx context.Context, name string, argv []string) error {
-	switch _, err := exec.LookPath(argv[0]); { // before the wait, which may be long
-	case errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist):
+	// Look for the command before the wait, which may be long.
+	_, err := exec.LookPath(argv[0])
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		return exit{exitNotFound, fmt.Errorf("command %s not found; give its path, or install it", message.Quote(argv[0]))}
-	case err != nil:
+	}
+	if err != nil {
 		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(argv[0]), errors.Unwrap(err))}
 	}
+
 	c, _, _, err := f.where.attach(ctx, f.timeout)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, watchdog.Signals()...)
 	defer signal.Stop(signals)
@@ -130,17 +141,27 @@ func (f *lockFlags) run(ctx context.Context, name string, argv []string) error {
 		return err
 	}
 	err = f.supervise(lock, argv, signals)
+
 	release, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
-	var e exit
-	if failed := lock.Unlock(release); failed != nil && (!errors.As(err, &e) || e.err == nil) {
-		tell("dmalloc: warning: cannot release lock %s: %v", message.Quote(name), failed)
+	if unlockErr := lock.Unlock(release); unlockErr != nil {
+		// If the command's exit has a message, such as that the lock was lost, a warning would add nothing.
+		e, ok := errors.AsType[exit](err)
+		hasMessage := ok && e.err != nil
+		if !hasMessage {
+			tell("dmalloc: warning: cannot release lock %s: %v", message.Quote(name), unlockErr)
+		}
 	}
 	return err
 }
 
 // acquire waits for the lock, until a signal arrives.
-func (f *lockFlags) acquire(ctx context.Context, heap *client.Heap, name string, signals <-chan os.Signal) (lock *client.Lock, err error) {
+func (f *lockFlags) acquire(
+	ctx context.Context,
+	heap *client.Heap,
+	name string,
+	signals <-chan os.Signal,
+) (lock *client.Lock, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if f.Wait != 0 {
@@ -148,10 +169,12 @@ func (f *lockFlags) acquire(ctx context.Context, heap *client.Heap, name string,
 		ctx, stop = context.WithTimeout(ctx, max(f.Wait, 0)+f.timeout)
 		defer stop()
 	}
+
 	o := f.LockOptions
 	if term.IsTerminal(int(os.Stderr.Fd())) { // cron would mail the note
 		o.Waiting = func(held client.LockInfo) { tell("dmalloc: %v; waiting", &client.LockHeldError{Info: held}) }
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -164,6 +187,7 @@ func (f *lockFlags) acquire(ctx context.Context, heap *client.Heap, name string,
 		return nil, exit{status: exitSignal + int(s.(syscall.Signal))}
 	case <-done:
 	}
+
 	switch message.CodeOf(err) {
 	case message.Done:
 		return lock, nil
@@ -178,16 +202,22 @@ func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan o
 	deadline := func() watchdog.Deadline {
 		now := boottime.Exact() // first, so that a pause between the two readings shortens the deadline
 		expiry := now + lock.Left()
-		return watchdog.Deadline{Term: expiry - f.TTL*3/10, Kill: expiry - f.TTL/10}
+		return watchdog.Deadline{
+			Term: expiry - f.TTL*3/10, // when 30% of the TTL is left
+			Kill: expiry - f.TTL/10,   // when 10% is left
+		}
 	}
+
 	env := append(os.Environ(), "DMALLOC_LOCK="+lock.Name(), "DMALLOC_LOCK_TOKEN="+strconv.FormatUint(lock.Token(), 10))
 	p, err := watchdog.Start(argv, env, deadline())
 	if err != nil {
 		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(argv[0]), err)}
 	}
+
 	tick := time.NewTicker(min(f.TTL/20, time.Second))
 	defer tick.Stop()
-	for lost := lock.Context().Done(); ; {
+	lost := lock.Context().Done()
+	for {
 		select {
 		case s := <-signals:
 			p.Forward(s.(syscall.Signal))
@@ -199,7 +229,8 @@ func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan o
 			p.SetDeadline(watchdog.Deadline{Term: now, Kill: now + min(f.TTL/5, time.Second)})
 			lost = nil
 		case <-p.Lingering():
-			tell("dmalloc: %s has ended; holding lock %s until the processes that it started have ended too", message.Quote(argv[0]), message.Quote(lock.Name()))
+			tell("dmalloc: %s has ended; holding lock %s until the processes that it started have ended too",
+				message.Quote(argv[0]), message.Quote(lock.Name()))
 		case <-p.Done():
 			return commandExit(p, lock, argv[0])
 		}
@@ -208,7 +239,8 @@ func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan o
 
 // commandExit returns the exit of `dmalloc lock` for a command that has ended.
 func commandExit(p *watchdog.Process, lock *client.Lock, command string) error {
-	switch out, err := p.Wait(); {
+	out, err := p.Wait()
+	switch {
 	case err != nil:
 		return exit{exitLockLost, fmt.Errorf("killed %s: %w", message.Quote(command), err)}
 	case out.StartError != "":
@@ -226,7 +258,9 @@ func commandExit(p *watchdog.Process, lock *client.Lock, command string) error {
 
 func watchdogCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: watchdog.Verb, Short: "stop a command at a deadline (started by lock)", Hidden: true,
-		RunE: func(_ *cobra.Command, args []string) error { return watchdog.Serve(args) },
+		Use:    watchdog.Verb,
+		Short:  "stop a command at a deadline (started by lock)",
+		Hidden: true,
+		RunE:   func(_ *cobra.Command, args []string) error { return watchdog.Serve(args) },
 	}
 }

@@ -42,6 +42,7 @@ func (e exit) Error() string {
 
 func (e exit) Unwrap() error { return e.err }
 
+// root returns the command dmalloc, with all its subcommands.
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dmalloc",
@@ -59,6 +60,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 
 		PersistentPreRunE: applyEnvironment,
 	}
+
 	for _, g := range groups() {
 		cmd.AddGroup(&cobra.Group{ID: g.title, Title: g.title + ":"})
 		for _, c := range g.commands {
@@ -66,12 +68,23 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 			cmd.AddCommand(c)
 		}
 	}
-	cmd.AddCommand(hostAgentCommand(), mapdCommand(), probeCommand(), lockProbeCommand(), superviseCommand(), watchdogCommand()) // hidden
-	cmd.SetHelpCommandGroupID(manuals)
-	cmd.SetCompletionCommandGroupID(manuals)
+
+	// Only dmalloc itself runs these, so they are hidden.
+	cmd.AddCommand(
+		hostAgentCommand(),
+		mapdCommand(),
+		probeCommand(),
+		lockProbeCommand(),
+		superviseCommand(),
+		watchdogCommand(),
+	)
+
+	// Cobra has two built-in commands. Describe them in the style of the others.
+	cmd.SetHelpCommandGroupID(docsGroup)
+	cmd.SetCompletionCommandGroupID(docsGroup)
 	cmd.InitDefaultHelpCmd()
 	cmd.InitDefaultCompletionCmd()
-	for _, c := range cmd.Commands() { // cobra's own two
+	for _, c := range cmd.Commands() {
 		switch c.Name() {
 		case "help":
 			c.Short = "show help for a command"
@@ -79,10 +92,11 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 			c.Short = "generate a completion script for bash, zsh, fish or PowerShell"
 		}
 	}
+
 	cmd.Flags().BoolP("help", "h", false, "show this help")
 	cmd.Flags().BoolP("version", "v", false, "print the version")
 	cmd.SetFlagErrorFunc(suggestFlag)
-	readNumbers(cmd)
+	wrapNumberFlags(cmd)
 	return cmd
 }
 
@@ -92,8 +106,8 @@ type group struct {
 	commands []*cobra.Command
 }
 
-// manuals is the title of the group that also holds cobra's built-in commands.
-const manuals = "Documentation"
+// docsGroup is the title of the group that also holds cobra's built-in commands.
+const docsGroup = "Documentation"
 
 func groups() []group {
 	docs := docsCommand()
@@ -104,7 +118,7 @@ func groups() []group {
 		{"Back up and verify data", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
 		{"Monitor and troubleshoot", []*cobra.Command{statusCommand(), topCommand(), doctorCommand(), sysdumpCommand()}},
 		{"Test and benchmark", []*cobra.Command{drillCommand(), simCommand(), benchCommand()}},
-		{manuals, []*cobra.Command{docs}},
+		{docsGroup, []*cobra.Command{docs}},
 	}
 }
 
@@ -117,19 +131,22 @@ func main() { os.Exit(run(os.Args[1:])) }
 func run(args []string) int {
 	cmd := root()
 	cmd.SetArgs(args)
-	asked, err := cmd.ExecuteC()
+	executed, err := cmd.ExecuteC()
 	if err == nil {
 		return exitOK
 	}
+
 	if e, ok := errors.AsType[exit](err); ok {
 		if e.err != nil {
 			tell("dmalloc: %v", e.err)
 		}
 		return e.status
 	}
+
 	// Any other error comes from cobra, and is a usage error.
 	text := strings.ReplaceAll(err.Error(), "\n\nDid you mean this?", "; did you mean")
-	fmt.Fprintf(os.Stderr, "dmalloc: %s; see %s --help\n", strings.Join(strings.Fields(text), " "), asked.CommandPath())
+	oneLine := strings.Join(strings.Fields(text), " ")
+	fmt.Fprintf(os.Stderr, "dmalloc: %s; see %s --help\n", oneLine, executed.CommandPath())
 	return exitUsage
 }
 
@@ -169,7 +186,8 @@ func (p *replaceAfter) Set(text string) error {
 	}
 	d, err := message.ParseDuration(text)
 	if err != nil || d < minReplaceAfter || d > maxReplaceAfter {
-		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never; include a unit, such as 5s", message.Quote(text), minReplaceAfter, maxReplaceAfter)
+		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never; include a unit, such as 5s",
+			message.Quote(text), minReplaceAfter, maxReplaceAfter)
 	}
 	*p = replaceAfter(d.Milliseconds())
 	return nil

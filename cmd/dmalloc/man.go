@@ -19,7 +19,10 @@ import (
 // examples in a description and prints each boolean flag as --name[=false].
 func manCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "write the man pages to a directory", Hidden: true, Args: cobra.ExactArgs(1),
+		Use:    "man DIR",
+		Short:  "write the man pages to a directory",
+		Hidden: true,
+		Args:   cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			date, err := pageDate()
 			if err != nil {
@@ -61,11 +64,12 @@ func pageDate() (string, error) {
 // roff is the text of a man page.
 type roff struct{ strings.Builder }
 
-// plain escapes text so that roff does not interpret it.
-var plain = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "\n.", "\n\\&.")
+// roffEscaper escapes text so that roff does not interpret it.
+var roffEscaper = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "\n.", "\n\\&.")
 
 func (r *roff) title(name string, section int, date string) {
-	fmt.Fprintf(r, ".TH %s %d %s \"dmalloc %s\" \"dmalloc\"\n", strings.ToUpper(plain.Replace(name)), section, date, plain.Replace(version()))
+	fmt.Fprintf(r, ".TH %s %d %s \"dmalloc %s\" \"dmalloc\"\n",
+		strings.ToUpper(roffEscaper.Replace(name)), section, date, roffEscaper.Replace(version()))
 }
 
 func (r *roff) section(name string) { fmt.Fprintf(r, ".SH %s\n", name) }
@@ -74,11 +78,12 @@ func (r *roff) section(name string) { fmt.Fprintf(r, ".SH %s\n", name) }
 func (r *roff) line(text string) {
 	parts := strings.Split(strings.TrimSpace(text), "`")
 	for i, part := range parts {
-		part = plain.Replace(part)
+		part = roffEscaper.Replace(part)
 		if i == 0 && strings.HasPrefix(part, ".") {
 			part = `\&` + part
 		}
-		if i%2 == 1 && i < len(parts)-1 {
+		inBackticks := i%2 == 1 && i < len(parts)-1
+		if inBackticks {
 			part = `\fB` + part + `\fR`
 		}
 		r.WriteString(part)
@@ -87,13 +92,13 @@ func (r *roff) line(text string) {
 }
 
 // term starts a list entry. The text written next is its description.
-func (r *roff) term(text string) { fmt.Fprintf(r, ".TP\n\\fB%s\\fR\n", plain.Replace(text)) }
+func (r *roff) term(text string) { fmt.Fprintf(r, ".TP\n\\fB%s\\fR\n", roffEscaper.Replace(text)) }
 
 // example writes preformatted lines.
 func (r *roff) example(lines []string) {
 	r.WriteString(".PP\n.RS 4\n.nf\n")
 	for _, line := range lines {
-		r.WriteString(`\&` + plain.Replace(line) + "\n")
+		r.WriteString(`\&` + roffEscaper.Replace(line) + "\n")
 	}
 	r.WriteString(".fi\n.RE\n")
 }
@@ -132,24 +137,28 @@ func commandManuals(cmd *cobra.Command, date string) map[string]string {
 
 func pageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
+// commandManual returns the man page of one command.
 func commandManual(cmd *cobra.Command, date string) string {
 	var r roff
 	r.title(pageName(cmd), 1, date)
 	r.section("NAME")
-	fmt.Fprintf(&r, "%s \\- %s\n", plain.Replace(pageName(cmd)), plain.Replace(cmd.Short))
+	fmt.Fprintf(&r, "%s \\- %s\n", roffEscaper.Replace(pageName(cmd)), roffEscaper.Replace(cmd.Short))
+
 	r.section("SYNOPSIS")
 	if cmd.Runnable() {
 		r.line("`" + strings.TrimSuffix(cmd.UseLine(), " [flags]") + "` [OPTION...]")
 	} else {
 		r.line("`" + cmd.CommandPath() + "` COMMAND")
 	}
+
 	r.section("DESCRIPTION")
 	if cmd.Long != "" {
 		r.text(cmd.Long)
 	} else {
 		r.line(cmd.Short)
 	}
-	also := []string{}
+
+	seeAlso := []string{}
 	if cmd.HasAvailableSubCommands() {
 		r.section("COMMANDS")
 		for _, c := range cmd.Commands() {
@@ -157,11 +166,12 @@ func commandManual(cmd *cobra.Command, date string) string {
 				r.term(c.Name())
 				r.line(c.Short)
 				if c.Name() != "completion" {
-					also = append(also, pageName(c)+"(1)")
+					seeAlso = append(seeAlso, pageName(c)+"(1)")
 				}
 			}
 		}
 	}
+
 	cmd.InitDefaultHelpFlag()
 	r.section("OPTIONS")
 	if cmd.Name() == "up" {
@@ -172,25 +182,34 @@ func commandManual(cmd *cobra.Command, date string) string {
 	} else {
 		cmd.LocalFlags().VisitAll(r.option)
 	}
+
 	if cmd.HasParent() {
-		also = append([]string{pageName(cmd.Parent()) + "(1)"}, also...)
+		seeAlso = append([]string{pageName(cmd.Parent()) + "(1)"}, seeAlso...)
 	} else {
-		r.section("EXIT STATUS")
-		for _, s := range []struct{ status, means string }{
-			{strconv.Itoa(exitOK), "All commands succeeded."},
-			{strconv.Itoa(exitFailed), "A shell command failed. The remaining commands still ran, unless -e was given."},
-			{strconv.Itoa(exitUsage), "The command line was invalid."},
-			{strconv.Itoa(exitNoCluster), "The cluster could not be started or reached."},
-		} {
-			r.term(s.status)
-			r.line(s.means)
-		}
+		r.exitStatuses()
 	}
+
 	r.section("SEE ALSO")
-	r.line(strings.Join(append(also, shellPage+"(7)"), ", "))
+	r.line(strings.Join(append(seeAlso, shellPage+"(7)"), ", "))
 	return r.String()
 }
 
+// exitStatuses writes the section about the exit status.
+func (r *roff) exitStatuses() {
+	r.section("EXIT STATUS")
+	statuses := []struct{ status, means string }{
+		{strconv.Itoa(exitOK), "All commands succeeded."},
+		{strconv.Itoa(exitFailed), "A shell command failed. The remaining commands still ran, unless -e was given."},
+		{strconv.Itoa(exitUsage), "The command line was invalid."},
+		{strconv.Itoa(exitNoCluster), "The cluster could not be started or reached."},
+	}
+	for _, s := range statuses {
+		r.term(s.status)
+		r.line(s.means)
+	}
+}
+
+// option writes the list entry of a flag.
 func (r *roff) option(f *pflag.Flag) {
 	if f.Hidden {
 		return
@@ -213,7 +232,9 @@ func (r *roff) option(f *pflag.Flag) {
 		name += " " + value
 	}
 	r.term(name)
-	if f.Value.Type() != "bool" && f.DefValue != "" && f.DefValue != "0" && f.DefValue != "[]" {
+
+	zeroDefault := f.DefValue == "" || f.DefValue == "0" || f.DefValue == "[]"
+	if f.Value.Type() != "bool" && !zeroDefault {
 		does += " (default " + f.DefValue + ")"
 	}
 	r.line(does)
@@ -224,7 +245,7 @@ func shellManual(date, markdown string) string {
 	var r roff
 	r.title(shellPage, 7, date)
 	r.section("NAME")
-	fmt.Fprintf(&r, "%s \\- commands of the dmalloc shell\n", plain.Replace(shellPage))
+	fmt.Fprintf(&r, "%s \\- commands of the dmalloc shell\n", roffEscaper.Replace(shellPage))
 	r.section("DESCRIPTION")
 	r.line("These commands are available in the shell that `dmalloc up` and `dmalloc shell` open. In the shell, `h all` lists them and `h COMMAND` describes one.")
 	r.markdown(markdown)
@@ -236,8 +257,9 @@ func shellManual(date, markdown string) string {
 // markdown writes headings, paragraphs, lists of up to two levels, and blocks of code.
 func (r *roff) markdown(text string) {
 	for i, part := range strings.Split(text, "```") {
-		if i%2 == 1 {
-			r.example(strings.Split(strings.Trim(strings.TrimPrefix(part, "text\n"), "\n"), "\n"))
+		if inCode := i%2 == 1; inCode {
+			code := strings.Trim(strings.TrimPrefix(part, "text\n"), "\n")
+			r.example(strings.Split(code, "\n"))
 			continue
 		}
 		for _, line := range strings.Split(part, "\n") {
@@ -245,9 +267,9 @@ func (r *roff) markdown(text string) {
 				continue
 			}
 			if title, ok := strings.CutPrefix(line, "## "); ok {
-				r.section(strings.ToUpper(plain.Replace(title)))
+				r.section(strings.ToUpper(roffEscaper.Replace(title)))
 			} else if title, ok := strings.CutPrefix(line, "### "); ok {
-				fmt.Fprintf(r, ".SS %s\n", plain.Replace(title))
+				fmt.Fprintf(r, ".SS %s\n", roffEscaper.Replace(title))
 			} else if item, ok := strings.CutPrefix(line, "* "); ok {
 				r.WriteString(".IP \\(bu 2\n")
 				r.line(item)

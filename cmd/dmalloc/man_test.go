@@ -44,7 +44,7 @@ func TestManPages(t *testing.T) {
 	walk(root())
 	shell := page(shellPage + ".7")
 	for _, example := range repl.Examples() {
-		if !strings.Contains(shell, `\fB`+plain.Replace(example)+`\fR`) {
+		if !strings.Contains(shell, `\fB`+roffEscaper.Replace(example)+`\fR`) {
 			t.Errorf("%s does not show %q", shellPage, example)
 		}
 	}

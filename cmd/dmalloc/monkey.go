@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	monkeyRound   = 40                     // length of one plan, in mean intervals between faults
-	monkeyShort   = 500 * time.Millisecond // minimum duration of a fault
-	monkeyLongest = 10 * time.Second
+	monkeyRound    = 40                     // length of one plan, in mean intervals between faults
+	minMonkeyFault = 500 * time.Millisecond // minimum duration of a fault
+	maxMonkeyFault = 10 * time.Second       // maximum duration of a fault
 )
 
 // monkeyDefaults returns the faults that the monkey injects unless the user chooses others.
@@ -30,46 +30,80 @@ func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow
 // planMonkeyFaults plans the monkey's faults with the drill's planner, so the same seed gives the same faults. They last half as long as in
 // a drill, because the cluster is in use.
 func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]launcher.PlannedFault, error) {
-	kinds := monkeyDefaults()
-	if q.Faults != "" {
-		if err := checkFaultKinds(q.Faults); err != nil {
-			return nil, err
-		}
-		var err error
-		if kinds, err = drill.ParseKinds(q.Faults); err != nil {
-			return nil, err
-		}
+	kinds, err := parseMonkeyKinds(q.Faults)
+	if err != nil {
+		return nil, err
 	}
-	for _, k := range kinds {
-		if !slices.Contains(monkeyKinds(), k) {
-			return nil, message.Errorf(message.InvalidArgument, "the monkey does not inject %s, because it runs while the cluster is in use; choose from %s, or run a drill", k, monkeyList())
-		}
-	}
+
 	every := time.Duration(q.EveryMS) * time.Millisecond
-	plan := drill.Plan{Seed: q.Seed + uint64(round)<<32, Length: monkeyRound * every, Nodes: len(r.Nodes), Replicas: r.Cluster.Replicas, Companies: len(r.Companies) - 1, Kinds: kinds, Pace: every}
+	plan := drill.Plan{
+		Seed:      q.Seed + uint64(round)<<32,
+		Length:    monkeyRound * every,
+		Nodes:     len(r.Nodes),
+		Replicas:  r.Cluster.Replicas,
+		Companies: len(r.Companies) - 1, // without the directory
+		Kinds:     kinds,
+		Pace:      every,
+	}
 	plan.Replicas, plan.Liars = drill.Tolerance(plan.Replicas, r.Cluster.RegisterReplicas, r.Cluster.Signed)
-	if plan.Minority() == 0 && slices.ContainsFunc(kinds, func(k drill.Kind) bool { return k != drill.Slow && k != drill.Drop && k != drill.DiskSlow }) {
-		return nil, message.Errorf(message.InvalidArgument, "the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); use --faults slow,drop, or start a cluster of at least 3 nodes", plan.Nodes, plan.Replicas)
+	if plan.Minority() == 0 && slices.ContainsFunc(kinds, takesNodeAway) {
+		return nil, message.Errorf(message.InvalidArgument,
+			"the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); use --faults slow,drop, or start a cluster of at least 3 nodes",
+			plan.Nodes, plan.Replicas)
 	}
 	steps, err := plan.Steps()
 	if err != nil {
 		return nil, err
 	}
+
+	// A drill has separate steps that end faults. The monkey gives each fault a duration instead.
 	var all []launcher.PlannedFault
-	var at, last time.Duration
+	var at, previousFault time.Duration // since the start of the plan
 	for i, s := range steps {
 		at += s.After
 		if s.Command.Kind() == "" {
-			continue
+			continue // not a fault
 		}
+
 		p := plannedFault(s.Command, q.At, plan.Companies)
-		p.After, last = at-last, at
-		p.Duration = min(max(faultDuration(steps[i:])/2, monkeyShort), monkeyLongest)
+		p.After = at - previousFault
+		previousFault = at
+		half := faultDuration(steps[i:]) / 2
+		p.Duration = min(max(half, minMonkeyFault), maxMonkeyFault)
 		all = append(all, p)
 	}
 	return all, nil
 }
 
+// parseMonkeyKinds parses a list of fault kinds, and checks that the monkey supports them. An empty list selects the defaults.
+func parseMonkeyKinds(list string) ([]drill.Kind, error) {
+	if list == "" {
+		return monkeyDefaults(), nil
+	}
+	if err := checkFaultKinds(list); err != nil {
+		return nil, err
+	}
+	kinds, err := drill.ParseKinds(list)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, k := range kinds {
+		if !slices.Contains(monkeyKinds(), k) {
+			return nil, message.Errorf(message.InvalidArgument,
+				"the monkey does not inject %s, because it runs while the cluster is in use; choose from %s, or run a drill",
+				k, monkeyList())
+		}
+	}
+	return kinds, nil
+}
+
+// takesNodeAway reports whether a fault of the monkey makes a node unreachable, and not merely slow.
+func takesNodeAway(k drill.Kind) bool {
+	return k != drill.Slow && k != drill.Drop && k != drill.DiskSlow
+}
+
+// monkeyList returns monkeyKinds, separated by commas.
 func monkeyList() string {
 	var words []string
 	for _, k := range monkeyKinds() {
@@ -89,7 +123,8 @@ func checkFaultKinds(list string) error {
 		if near := repl.Nearest(strings.ToLower(name), strings.Split(monkeyList(), ",")); near != "" {
 			hint = "did you mean " + near + "? "
 		}
-		return message.Errorf(message.InvalidArgument, "unknown fault kind %s; %schoose from %s", message.Quote(name), hint, monkeyList())
+		return message.Errorf(message.InvalidArgument, "unknown fault kind %s; %schoose from %s",
+			message.Quote(name), hint, monkeyList())
 	}
 	return nil
 }
@@ -102,6 +137,7 @@ func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFau
 	} else {
 		target = c.Nodes[0]
 	}
+
 	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
 	switch target.Role {
 	case drill.Leader:
@@ -115,6 +151,7 @@ func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFau
 	if p.Company == 0 && companies > 0 {
 		p.Company = message.CompanyID(1 + target.Victim%companies)
 	}
+
 	switch c.Kind() {
 	case drill.Drop:
 		p.Amount = fmt.Sprintf("%d%%", c.Lose)
@@ -130,9 +167,11 @@ func faultDuration(steps []drill.Step) (d time.Duration) {
 	if c.For > 0 {
 		return c.For
 	}
+
 	for _, s := range steps[1:] {
 		d += s.After
-		if len(s.Command.Nodes) == 1 && s.Command.Kind() == "" && s.Command.Nodes[0].Victim == c.Nodes[0].Victim {
+		endsFault := len(s.Command.Nodes) == 1 && s.Command.Kind() == ""
+		if endsFault && s.Command.Nodes[0].Victim == c.Nodes[0].Victim {
 			break
 		}
 	}

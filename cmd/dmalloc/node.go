@@ -37,7 +37,7 @@ type nodeFlags struct {
 	logLevel, logFormat           choice
 
 	sources *nodeConfig
-	stderr  io.Writer // the real one; see process
+	stderr  io.Writer // the original standard error, before process captures it for a JSON log
 }
 
 // choice is a flag that takes one of a few words, in any case.
@@ -49,7 +49,8 @@ type choice struct {
 func (c *choice) String() string { return c.value }
 func (c *choice) Type() string   { return "string" }
 func (c *choice) Set(text string) error {
-	if text = strings.ToLower(text); !slices.Contains(c.words, text) {
+	text = strings.ToLower(text)
+	if !slices.Contains(c.words, text) {
 		last := len(c.words) - 1
 		return fmt.Errorf("expected %s or %s", strings.Join(c.words[:last], ", "), c.words[last])
 	}
@@ -79,7 +80,8 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 	fl.BoolVar(&f.insecure, "insecure", false, insecureUsage)
 	fl.BoolVar(&f.drills, "drills", false, "allow injected faults on this node")
 	fl.BoolVar(&f.debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/")
-	f.logLevel.words, f.logFormat.words = []string{"debug", "info", "warn", "error"}, []string{"text", "json"}
+	f.logLevel.words = []string{"debug", "info", "warn", "error"}
+	f.logFormat.words = []string{"text", "json"}
 	fl.Var(&f.logLevel, "log-level", "lowest level that is logged: debug, info, warn or error (default info)")
 	fl.Var(&f.logFormat, "log-format", "format of the log on standard error: text or json (default text)")
 }
@@ -120,6 +122,7 @@ addresses change. It prints {"event":"listening",…}, {"event":"ready"} and {"e
 	return cmd
 }
 
+// run completes the flags, and runs the node on its own or for a launcher.
 func (f *nodeFlags) run(cmd *cobra.Command) error {
 	syscall.Umask(0o077) // Dragonboat would create files that others can read, and --data may be open to them
 	f.sources = newNodeConfig(cmd.Flags(), os.Environ())
@@ -130,6 +133,7 @@ func (f *nodeFlags) run(cmd *cobra.Command) error {
 	if f.peers != "" || f.join != "" {
 		return f.runStandalone(cmd.Context())
 	}
+
 	for _, name := range []string{"join", "peers"} {
 		if cmd.Flags().Changed(name) {
 			return usage("--%s is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)", name)
@@ -182,7 +186,8 @@ func (f *nodeFlags) refuse(cmd *cobra.Command, err error) error {
 		return nil
 	}
 	f.sources = newNodeConfig(cmd.Flags(), os.Environ())
-	if _ = f.sources.load(); f.logFormat.value != "json" { // only the format matters here
+	_ = f.sources.load() // only the log format matters here
+	if f.logFormat.value != "json" {
 		return err
 	}
 	return f.report(usage("%v; see %s --help", err, cmd.CommandPath()))
@@ -216,17 +221,33 @@ func (f *nodeFlags) apply(cfg *launcher.NodeConfig) (token string, err error) {
 	if err != nil {
 		return "", err
 	}
-	cfg.Origins, cfg.PublicURLs, cfg.Pagers = append(cfg.Origins, origins...), append(cfg.PublicURLs, public...), append(cfg.Pagers, pagers...)
-	cfg.Debug, cfg.Insecure, cfg.Certs = cfg.Debug || f.debug, cfg.Insecure || f.insecure, cmp.Or(f.certs, cfg.Certs)
+
+	cfg.Origins = append(cfg.Origins, origins...)
+	cfg.PublicURLs = append(cfg.PublicURLs, public...)
+	cfg.Pagers = append(cfg.Pagers, pagers...)
+	cfg.Debug = cfg.Debug || f.debug
+	cfg.Insecure = cfg.Insecure || f.insecure
+	cfg.Certs = cmp.Or(f.certs, cfg.Certs)
 	if f.tokens != "" {
 		cfg.Tokens, token, err = readTokens(f.tokens)
 	}
 	return cmp.Or(token, f.sources.token()), err
 }
 
+// runStandalone runs a node that has no launcher: one with --peers or --join.
 func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
-	cfg := daemon.Config{Join: seeds.Fields(f.join), Listen: f.listen, Advertise: f.advertise, HTTP: f.http, Host: f.host, Drills: f.drills,
-		Node: launcher.NodeConfig{Dir: f.data, Spill: f.spill, Zone: f.zone}, Connect: find, Out: os.Stdout}
+	cfg := daemon.Config{
+		Join:      seeds.Fields(f.join),
+		Listen:    f.listen,
+		Advertise: f.advertise,
+		HTTP:      f.http,
+		Host:      f.host,
+		Drills:    f.drills,
+		Node:      launcher.NodeConfig{Dir: f.data, Spill: f.spill, Zone: f.zone},
+		Connect:   connectAny,
+		Out:       os.Stdout,
+	}
+
 	switch {
 	case f.peers != "" && f.join != "":
 		return usage("--peers cannot be combined with --join; use --peers for every node of a cluster that has no launcher")
@@ -235,7 +256,8 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	case f.peers != "" && f.data == "":
 		return usage("--peers requires --data DIR, because a node stores its identity there")
 	case f.peers != "":
-		if cfg.Peers, err = daemon.ParsePeers(f.peers); err != nil {
+		cfg.Peers, err = daemon.ParsePeers(f.peers)
+		if err != nil {
 			return usage("--peers: %v", err)
 		}
 		cfg.Out = io.Discard // the log has the same facts
@@ -245,15 +267,18 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	if err := launcher.CheckZone(f.zone); f.zone != "" && err != nil {
 		return usage("--zone: %v", err)
 	}
+
 	if err := f.settingsFlags.apply(&cfg.Settings); err != nil {
 		return err
 	}
-	if cfg.Token, err = f.apply(&cfg.Node); err != nil {
+	cfg.Token, err = f.apply(&cfg.Node)
+	if err != nil {
 		return err
 	}
 	if f.tokens != "" {
 		cfg.ReadTokens = func() ([][]byte, error) { return web.ReadTokens(f.tokens) }
 	}
+
 	reload := make(chan os.Signal, 1)
 	signal.Notify(reload, syscall.SIGHUP) // for the rest of the process's life, so that it cannot interrupt a shutdown either
 	cfg.Reload = reload
@@ -262,13 +287,17 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	if f.logFormat.value == "json" {
 		cfg.Out = io.Discard // supervisors merge the two streams
 	}
+
 	p := f.process(slog.LevelInfo)
 	f.sources.warn(p.Log)
 	manager := daemon.NewNotifier(os.Getenv("NOTIFY_SOCKET"), p.Log)
 	cfg.Status = manager.Status
 	defer manager.Stopping()
-	defer context.AfterFunc(ctx, manager.Stopping)()
-	if err = p.Standalone(ctx, cfg); err == nil {
+	cancelNotice := context.AfterFunc(ctx, manager.Stopping)
+	defer cancelNotice()
+
+	err = p.Standalone(ctx, cfg)
+	if err == nil {
 		reason := "it was removed from the cluster"
 		if ctx.Err() != nil {
 			reason = context.Cause(ctx).Error()
@@ -281,20 +310,25 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	return nodeExit(err, f.certs)
 }
 
+// runLaunched runs a node that a launcher has started and configures.
 func (f *nodeFlags) runLaunched(ctx context.Context) error {
 	var cfg launcher.NodeConfig
 	if _, err := f.apply(&cfg); err != nil { // before it waits for standard input
 		return err
 	}
+
 	lines := bufio.NewReaderSize(os.Stdin, 1<<20)
-	first, from := f.sources.json, f.config
+	first := f.sources.json
+	from := f.config
 	if first == nil {
 		var err error
 		from = "standard input"
-		if first, err = lines.ReadBytes('\n'); err != nil && len(first) == 0 {
+		first, err = lines.ReadBytes('\n')
+		if err != nil && len(first) == 0 {
 			return usage("read node configuration: %v; to run a node without a launcher, set --peers or --join", err)
 		}
 	}
+
 	cfg = launcher.NodeConfig{}
 	if err := text.UnmarshalJSON(first, &cfg); err != nil {
 		return usage("invalid node configuration in %s: %v", from, err)
@@ -302,22 +336,25 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 	if _, err := f.apply(&cfg); err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	signal.Ignore(syscall.SIGINT) // Ctrl-C on the terminal is meant for the shell
-	return nodeExit(f.process(slog.LevelWarn).Launched(ctx, cfg, lines, os.Stdout), f.certs)
+	p := f.process(slog.LevelWarn)
+	err := p.Launched(ctx, cfg, lines, os.Stdout)
+	return nodeExit(err, f.certs)
 }
 
 // nodeExit maps a node's error to its exit status.
 func nodeExit(err error, certs string) error {
 	_, failed := errors.AsType[daemon.Failure](err)
-	_, open := errors.AsType[*launcher.ExposureError](err)
+	_, exposed := errors.AsType[*launcher.ExposureError](err)
 	switch {
 	case err == nil:
 		return nil
 	case failed || message.CodeOf(err) == message.Corrupt:
 		return exit{exitFailed, err}
-	case open:
+	case exposed:
 		return exit{exitUsage, err}
 	}
 	return connectExit(err, certs)

@@ -48,12 +48,19 @@ type nodeConfig struct {
 }
 
 func newNodeConfig(flags *pflag.FlagSet, environ []string) *nodeConfig {
-	c := &nodeConfig{flags: flags, named: map[string]*pflag.Flag{}, env: map[string]string{}, values: map[string]string{}, origins: map[string]string{}}
+	c := &nodeConfig{
+		flags:   flags,
+		named:   map[string]*pflag.Flag{},
+		env:     map[string]string{},
+		values:  map[string]string{},
+		origins: map[string]string{},
+	}
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Name != "help" {
 			c.named[variableOf(f.Name)] = f
 		}
 	})
+
 	for _, pair := range environ {
 		name, value, _ := strings.Cut(pair, "=")
 		c.env[name] = strings.TrimSpace(value)
@@ -71,44 +78,60 @@ func (c *nodeConfig) load() (err error) {
 	if !config.Changed {
 		err = config.Value.Set(c.env[configVariable])
 	}
-	switch c.file = config.Value.String(); c.file {
+	c.file = config.Value.String()
+	switch c.file {
 	case "-":
 		c.launched = true
 	case "":
-		c.launched = !c.flags.Changed("peers") && !c.flags.Changed("join") && c.env[variableOf("peers")] == "" && c.env[variableOf("join")] == ""
+		c.launched = !c.isSet("peers") && !c.isSet("join")
 	default:
 		err = c.readFile()
 	}
 	if c.launched {
 		return err
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(c.named)) {
 		// If both agree, the file is the origin: the systemd unit also loads it into the environment.
 		if value := c.env[name]; value != "" && value != c.values[name] {
-			c.values[name], c.origins[name] = value, "the environment"
+			c.values[name] = value
+			c.origins[name] = "the environment"
 		}
-		f, value := c.named[name], c.values[name]
+
+		f := c.named[name]
+		value := c.values[name]
 		if f.Changed || value == "" {
 			delete(c.origins, name)
-		} else if bad := c.set(f, value); bad != nil && err == nil {
-			err = usage("%s: invalid value %s for %s: %v", c.origins[name], message.Quote(value), name, bad)
+			continue
+		}
+		setErr := c.set(f, value)
+		if setErr != nil && err == nil {
+			err = usage("%s: invalid value %s for %s: %v", c.origins[name], message.Quote(value), name, setErr)
 		}
 	}
 	return err
 }
 
+// isSet reports whether a flag is set on the command line or in the environment.
+func (c *nodeConfig) isSet(flag string) bool {
+	return c.flags.Changed(flag) || c.env[variableOf(flag)] != ""
+}
+
+// set gives a flag a value, as if it had been on the command line. The items of a list are separated by commas.
 func (c *nodeConfig) set(f *pflag.Flag, value string) (err error) {
 	f.Changed = true
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		var items []string
 		for item := range strings.SplitSeq(value, ",") {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				items = append(items, item)
 			}
 		}
 		return list.Replace(items)
 	}
-	if err = f.Value.Set(value); err != nil && f.Value.Type() == "bool" {
+	err = f.Value.Set(value)
+	if err != nil && f.Value.Type() == "bool" {
 		return errors.New("expected true or false")
 	}
 	return err
@@ -120,16 +143,22 @@ func (c *nodeConfig) readFile() error {
 	if err != nil {
 		return usage("cannot read the configuration file %s: %v", c.file, err)
 	}
-	if plain, err := text.Decode(b); err == nil && bytes.HasPrefix(bytes.TrimSpace(plain), []byte("{")) {
-		c.launched, c.json = true, b
+
+	decoded, err := text.Decode(b)
+	isJSON := err == nil && bytes.HasPrefix(bytes.TrimSpace(decoded), []byte("{"))
+	if isJSON {
+		c.launched = true
+		c.json = b
 		return nil
 	}
+
 	entries, err := envfile.Parse(b)
 	if syntax, ok := errors.AsType[*envfile.Error](err); ok {
 		err = usage("%s:%d: %s", c.file, syntax.Line, syntax.Reason)
 	} else if err != nil {
 		err = usage("%s: %v", c.file, err)
 	}
+
 	var first error
 	for _, e := range entries {
 		first = cmp.Or(first, c.take(e))
@@ -137,6 +166,7 @@ func (c *nodeConfig) readFile() error {
 	return cmp.Or(first, err)
 }
 
+// readAtMost reads a file, and fails if it has more than limit bytes. Its errors do not name the file.
 func readAtMost(path string, limit int64) (b []byte, err error) {
 	f, err := os.Open(path)
 	if err == nil {
@@ -154,7 +184,8 @@ func readAtMost(path string, limit int64) (b []byte, err error) {
 
 // take records one line of the file.
 func (c *nodeConfig) take(e envfile.Entry) error {
-	name, at := e.Name, fmt.Sprintf("%s:%d", c.file, e.Line)
+	name := e.Name
+	at := fmt.Sprintf("%s:%d", c.file, e.Line)
 	_, inherited := c.env[name]
 	switch {
 	case name == "JOIN": // the node.conf of earlier packages, in which the last line wins
@@ -176,14 +207,18 @@ func (c *nodeConfig) take(e envfile.Entry) error {
 	default:
 		return usage("%s: unknown setting %s; `dmalloc node --help` lists the options, and --log-level is written DMALLOC_LOG_LEVEL", at, message.Quote(name))
 	}
-	c.values[name], c.origins[name] = strings.TrimSpace(e.Value), at
+	c.values[name] = strings.TrimSpace(e.Value)
+	c.origins[name] = at
 	return nil
 }
 
 // suggest returns the setting that an unknown name probably stands for, or "".
 func (c *nodeConfig) suggest(name string) string {
 	bare := func(name string) string {
-		return strings.TrimPrefix(strings.TrimPrefix(variableOf(strings.TrimLeft(name, "-")), variablePrefix), variablePrefix)
+		// variableOf adds one prefix, and the name may already have had one.
+		variable := variableOf(strings.TrimLeft(name, "-"))
+		variable = strings.TrimPrefix(variable, variablePrefix)
+		return strings.TrimPrefix(variable, variablePrefix)
 	}
 	known := []string{bare(tokenVariable)}
 	for _, name := range slices.Sorted(maps.Keys(c.named)) {
@@ -218,7 +253,9 @@ func (c *nodeConfig) locate(err error) error {
 	var notes []string
 	for _, flag := range flagPattern.FindAllString(err.Error(), -1) {
 		name := variableOf(flag[2:])
-		if note := fmt.Sprintf("%s is %s in %s", flag, name, c.origins[name]); c.origins[name] != "" && !slices.Contains(notes, note) {
+		origin := c.origins[name]
+		note := fmt.Sprintf("%s is %s in %s", flag, name, origin)
+		if origin != "" && !slices.Contains(notes, note) {
 			notes = append(notes, note)
 		}
 	}

@@ -18,7 +18,7 @@ func configure(t *testing.T, file string, environ []string, args ...string) (*no
 	t.Helper()
 	f, cmd := new(nodeFlags), new(cobra.Command)
 	f.add(cmd)
-	readNumbers(cmd)
+	wrapNumberFlags(cmd)
 	if file != "" {
 		path := filepath.Join(t.TempDir(), "node.conf")
 		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {

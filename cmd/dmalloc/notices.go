@@ -47,4 +47,5 @@ func columns(f *os.File) int {
 	return width
 }
 
+// redirect sends all later messages to say.
 func (n *notices) redirect(say func(string)) { n.say.Store(&say) }

@@ -21,11 +21,15 @@ func (n number) Set(text string) error {
 	if errors.Is(err, strconv.ErrSyntax) {
 		return errors.New("expected an integer, such as 5")
 	}
-	plain := strconv.FormatUint(value, 10)
+
+	decimal := strconv.FormatUint(value, 10)
 	if negative {
-		plain = "-" + plain
+		decimal = "-" + decimal
 	}
-	if err != nil || n.Value.Set(plain) != nil {
+	if err == nil {
+		err = n.Value.Set(decimal)
+	}
+	if err != nil {
 		return errors.New("the number is out of range")
 	}
 	return nil
@@ -56,22 +60,29 @@ func (l *nodeList) Set(text string) error {
 type duration struct{ pflag.Value }
 
 func (d duration) Set(text string) error {
-	if v, err := message.ParseDuration(text); err != nil || d.Value.Set(v.String()) != nil {
+	v, err := message.ParseDuration(text)
+	if err == nil {
+		err = d.Value.Set(v.String())
+	}
+	if err != nil {
 		return errors.New("expected a number with a unit, such as 5s, 500ms or 2m")
 	}
 	return nil
 }
 
-// readNumbers wraps the integer and duration flags of a command and its subcommands.
-func readNumbers(cmd *cobra.Command) {
+// wrapNumberFlags wraps the integer and duration flags of a command and its subcommands.
+func wrapNumberFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if t := f.Value.Type(); t == "int" || t == "uint64" {
+		switch f.Value.Type() {
+		case "int", "uint64":
 			f.Value = number{f.Value}
-		} else if _, own := f.Value.(*replaceAfter); t == "duration" && !own {
-			f.Value = duration{f.Value}
+		case "duration":
+			if _, hasParser := f.Value.(*replaceAfter); !hasParser {
+				f.Value = duration{f.Value}
+			}
 		}
 	})
 	for _, c := range cmd.Commands() {
-		readNumbers(c)
+		wrapNumberFlags(c)
 	}
 }

@@ -20,6 +20,7 @@ func readPagerHosts(given []string) (all []message.PagerHost, err error) {
 		if err != nil {
 			return nil, usage("--pager-hosts: %v", err)
 		}
+
 		if hasToken {
 			b, err := os.ReadFile(file)
 			if err == nil {
@@ -29,7 +30,8 @@ func readPagerHosts(given []string) (all []message.PagerHost, err error) {
 				return nil, usage("--pager-hosts: read the token for %s: %v", address, err)
 			}
 			line, _, _ := bytes.Cut(b, []byte("\n"))
-			if h.Token = strings.TrimSpace(string(line)); h.Token == "" || strings.ContainsAny(h.Token, " \t") {
+			h.Token = strings.TrimSpace(string(line))
+			if h.Token == "" || strings.ContainsAny(h.Token, " \t") {
 				return nil, usage("--pager-hosts: invalid token in %s: the first line must be a single word", file)
 			}
 		}

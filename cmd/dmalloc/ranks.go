@@ -31,9 +31,21 @@ func (f runFlags) runRanks(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	failure := ranks.Run(ctx, ranks.Job{
-		Spec:  ranks.Spec{Args: args, Cluster: id, Keep: uint64(f.keep), Shm: f.shm, Threads: f.threads},
-		Ranks: f.ranks, Nodes: nodes, Chosen: len(f.nodes) > 0, SupervisorArgs: []string{"run", "--" + superviseFlag}, RemoteShell: f.agent, RemoteBinary: f.binary,
+		Spec: ranks.Spec{
+			Args:    args,
+			Cluster: id,
+			Keep:    uint64(f.keep),
+			Shm:     f.shm,
+			Threads: f.threads,
+		},
+		Ranks:          f.ranks,
+		Nodes:          nodes,
+		Chosen:         len(f.nodes) > 0,
+		SupervisorArgs: []string{"run", "--" + superviseFlag},
+		RemoteShell:    f.agent,
+		RemoteBinary:   f.binary,
 	})
 	switch {
 	case failure == nil:
@@ -48,16 +60,18 @@ func (f runFlags) runRanks(ctx context.Context, args []string) error {
 func (f runFlags) liveNodes(ctx context.Context) (id string, nodes []client.Node, err error) {
 	address := f.connect
 	if address == "" {
-		if address, err = localCluster(ctx); err != nil {
+		address, err = localCluster(ctx)
+		if err != nil {
 			return "", nil, exit{exitNoCluster, err}
 		}
 	}
-	c, _, _, err := attach(ctx, address, f.certs, runTime)
+	c, _, _, err := attach(ctx, address, f.certs, attachTimeout)
 	if err != nil {
 		return "", nil, err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, runTime)
+
+	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
 	d, err := c.Directory(ctx)
 	if err == nil {
@@ -66,7 +80,11 @@ func (f runFlags) liveNodes(ctx context.Context) (id string, nodes []client.Node
 	if err != nil {
 		return "", nil, exit{exitNoCluster, fmt.Errorf("list the cluster's nodes: %w", err)}
 	}
-	if nodes = slices.DeleteFunc(nodes, func(n client.Node) bool { return n.State != "alive" || n.Leaving || n.Detector == "dead" }); len(nodes) == 0 {
+
+	nodes = slices.DeleteFunc(nodes, func(n client.Node) bool {
+		return n.State != "alive" || n.Leaving || n.Detector == "dead"
+	})
+	if len(nodes) == 0 {
 		return "", nil, exit{exitNoCluster, errors.New("no node is alive to run a rank; run `dmalloc status` to see why")}
 	}
 	nodes, err = f.chosen(nodes)
@@ -94,7 +112,8 @@ func localCluster(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, runTime)
+
+	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
 	r, err := ctlsock.Report(ctx, socket, true, 0)
 	if err == nil && len(r.Nodes) == 0 {
@@ -103,28 +122,42 @@ func localCluster(ctx context.Context) (string, error) {
 	return strings.Join(r.Nodes, ","), err
 }
 
-// superviseRank attaches a rank to its node exactly as `dmalloc run --node` would.
+// superviseRank runs the supervisor of one rank.
 func superviseRank(ctx context.Context) error {
-	err := ranks.Supervise(ctx, func(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failure) {
-		if s.Threads && s.Rank > 0 { // the library replaces this program with that of rank 0
-			const script = ": runs the threads of rank %d; echo 'dmalloc: /bin/sh did not load the library for --threads' >&2; exit 126"
-			s.Args = append([]string{"/bin/sh", "-c", fmt.Sprintf(script, s.Rank)}, s.Args...) // for ps
-		}
-		p, err := runFlags{cluster: s.Cluster, node: int(reachableNode(s)), keep: size(s.Keep), shm: s.Shm, threads: s.Threads}.resolve(ctx, s.Args)
-		if code := message.CodeOf(err); code == message.NoSuchNode || code == message.Unavailable {
-			err = fmt.Errorf("%w; or list the nodes for the ranks with --node", err)
-		}
-		if err == nil {
-			return p, nil
-		}
-		e := exit{status: exitFailed}
-		errors.As(err, &e)
-		return p, &ranks.Failure{Status: e.status, Text: err.Error()}
-	})
+	err := ranks.Supervise(ctx, resolveRank)
 	if err != nil {
 		return exit{exitFailed, err}
 	}
 	return nil
+}
+
+// resolveRank attaches a rank to its node exactly as `dmalloc run --node` would.
+func resolveRank(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failure) {
+	if s.Threads && s.Rank > 0 { // the library replaces this program with that of rank 0
+		const script = ": runs the threads of rank %d; echo 'dmalloc: /bin/sh did not load the library for --threads' >&2; exit 126"
+		s.Args = append([]string{"/bin/sh", "-c", fmt.Sprintf(script, s.Rank)}, s.Args...) // for ps
+	}
+
+	f := runFlags{
+		cluster: s.Cluster,
+		node:    int(reachableNode(s)),
+		keep:    size(s.Keep),
+		shm:     s.Shm,
+		threads: s.Threads,
+	}
+	p, err := f.resolve(ctx, s.Args)
+	if code := message.CodeOf(err); code == message.NoSuchNode || code == message.Unavailable {
+		err = fmt.Errorf("%w; or list the nodes for the ranks with --node", err)
+	}
+	if err == nil {
+		return p, nil
+	}
+
+	status := exitFailed
+	if e, ok := errors.AsType[exit](err); ok {
+		status = e.status
+	}
+	return p, &ranks.Failure{Status: status, Text: err.Error()}
 }
 
 // reachableNode returns a rank's node, or another on the same host if programs cannot reach it, as with the packaged service.

@@ -31,10 +31,11 @@ const (
 )
 
 const (
-	minKeep = 1 << 20
-	runTime = 10 * time.Second // to reach the node and start its mapd
+	minKeep       = 1 << 20          // the smallest value of --keep
+	attachTimeout = 10 * time.Second // to reach the node and start its mapd
 )
 
+// runFlags are the flags of `dmalloc run`.
 type runFlags struct {
 	connect, certs string
 	nodes          nodeList
@@ -49,6 +50,7 @@ type runFlags struct {
 	supervise     bool
 }
 
+// runCommand runs a program whose heap is in cluster memory.
 func runCommand() *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
@@ -77,7 +79,8 @@ The shell command maps lists the running programs. Only memory from malloc is co
 program's own allocator stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
 Semaphores and pthread mutexes in shared memory work between nodes. See docs/programs.md and docs/parallel.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch changed := cmd.Flags().Changed; {
+			changed := cmd.Flags().Changed
+			switch {
 			case f.supervise:
 				return superviseRank(cmd.Context())
 			case len(args) == 0:
@@ -95,10 +98,15 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 			case changed("agent") || changed("remote-binary"):
 				return usage("--agent and --remote-binary apply only to ranks on other hosts; add -n N, or omit them")
 			}
-			f.node = append(f.nodes, -1)[0]
+
+			f.node = -1
+			if len(f.nodes) > 0 {
+				f.node = f.nodes[0]
+			}
 			return f.run(cmd.Context(), args)
 		},
 	}
+
 	fl := cmd.Flags()
 	fl.SetInterspersed(false)
 	fl.Var(&f.keep, "keep", "the most memory that each process's heap may use on this machine (at least 1MiB); the rest moves to other nodes")
@@ -115,12 +123,14 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 	return cmd
 }
 
+// run replaces this process with the program. It returns only on failure.
 func (f runFlags) run(ctx context.Context, args []string) error {
 	p, err := f.resolve(ctx, args)
 	if err != nil {
 		return err
 	}
-	if err = syscall.Exec(p.Path, args, p.Env); err == syscall.ENOEXEC { // a script without #!
+	err = syscall.Exec(p.Path, args, p.Env)
+	if err == syscall.ENOEXEC { // a script without #!
 		err = syscall.Exec("/bin/sh", append([]string{"sh", p.Path}, args[1:]...), p.Env)
 	}
 	return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), err)}
@@ -138,11 +148,15 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 	if err != nil {
 		return p, exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), errors.Unwrap(err))}
 	}
+
 	options := f.options()
 	ignores := preload.Ignores(program)
-	if ignores != nil && (ignores != preload.ErrGo || options != "" || f.threads) {
+	// A Go program ignores the preloaded library, but can use package mem if no option needs the library.
+	needsLibrary := options != "" || f.threads
+	if ignores != nil && (ignores != preload.ErrGo || needsLibrary) {
 		return p, usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), ignores)
 	}
+
 	socket, err := f.socket(ctx)
 	if err != nil {
 		return p, err
@@ -150,6 +164,7 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 	if err := f.checkMapd(ctx, socket); err != nil {
 		return p, exit{exitNoCluster, err}
 	}
+
 	set := map[string]string{ctlsock.SocketEnv: socket, "DMALLOC": options}
 	if f.threads {
 		if err := addThreadsVariables(ctx, set); err != nil {
@@ -160,26 +175,42 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 		if err != nil {
 			return p, exit{exitNoCluster, err}
 		}
-		set["LD_PRELOAD"] = strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
+		set["LD_PRELOAD"] = preloadList(library)
 	}
+
 	env := os.Environ()
 	if f.threads { // the environment is part of the memory that moves into the cluster
 		env = withoutCredentials(env)
 	}
 	for name, value := range set {
 		if value != "" {
-			env = append(slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, name+"=") }), name+"="+value)
+			env = setVariable(env, name, value)
 		}
 	}
 	return ranks.Program{Path: program, Args: args, Env: env, Node: message.NodeID(f.node), Socket: socket}, nil
 }
 
+// setVariable replaces or adds a variable in an environment.
+func setVariable(env []string, name, value string) []string {
+	env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, name+"=") })
+	return append(env, name+"="+value)
+}
+
+// preloadList returns a value for LD_PRELOAD that has library before the user's own libraries.
+func preloadList(library string) string {
+	return strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
+}
+
+// addThreadsVariables adds the environment variables that --threads needs to set.
 func addThreadsVariables(ctx context.Context, set map[string]string) error {
 	library, err := preload.ThreadsLibrary(ctx)
-	set["LD_PRELOAD"] = strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
+	set["LD_PRELOAD"] = preloadList(library)
 	set["LD_USE_LOAD_BIAS"] = "1" // before glibc 2.36, the loader would ignore the library's fixed address
+
 	// With rseq, the kernel would write to shared pages at each context switch. A stack that is not cached must be cleared for reuse.
-	set["GLIBC_TUNABLES"] = strings.TrimPrefix(os.Getenv("GLIBC_TUNABLES")+":glibc.pthread.rseq=0:glibc.pthread.stack_cache_size=0x8000000", ":")
+	const tunables = ":glibc.pthread.rseq=0:glibc.pthread.stack_cache_size=0x8000000"
+	set["GLIBC_TUNABLES"] = strings.TrimPrefix(os.Getenv("GLIBC_TUNABLES")+tunables, ":")
+
 	set["OMP_WAIT_POLICY"] = cmp.Or(os.Getenv("OMP_WAIT_POLICY"), "passive") // a thread that spins keeps a page from its writer
 	return err
 }
@@ -199,7 +230,7 @@ func (f runFlags) options() string {
 // socket returns the control socket of the node that will serve the program.
 func (f runFlags) socket(ctx context.Context) (string, error) {
 	if f.connect != "" {
-		c, _, _, err := attach(ctx, f.connect, f.certs, runTime)
+		c, _, _, err := attach(ctx, f.connect, f.certs, attachTimeout)
 		if err != nil {
 			return "", err
 		}
@@ -213,6 +244,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 			return path, nil
 		}
 	}
+
 	node := message.NoNode
 	if f.node >= 0 {
 		node = message.NodeID(f.node)
@@ -227,11 +259,12 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 // checkMapd starts the node's mapd, and rejects options that this machine does not support. Falling back to local memory would let one name refer
 // to two different shared memory regions.
 func (f runFlags) checkMapd(ctx context.Context, socket string) error {
-	ctx, cancel := context.WithTimeout(ctx, runTime)
+	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
 	if _, err := ctlsock.Report(ctx, socket, true, 0); err != nil {
 		return fmt.Errorf("start the node's mapd: %w", err)
 	}
+
 	if f.options() == "" && !f.threads {
 		return nil
 	}
@@ -246,6 +279,7 @@ func (f runFlags) checkMapd(ctx context.Context, socket string) error {
 	return nil
 }
 
+// preloadCommand prints the path of the C library, or its header.
 func preloadCommand() *cobra.Command {
 	var header bool
 	cmd := &cobra.Command{
@@ -277,6 +311,7 @@ func preloadCommand() *cobra.Command {
 	return cmd
 }
 
+// mapdCommand runs mapd, the daemon that serves the page faults of a node's programs.
 func mapdCommand() *cobra.Command {
 	var worker bool
 	cmd := &cobra.Command{

@@ -14,6 +14,7 @@ import (
 	"dmalloc/message"
 )
 
+// snapSalvageCommand builds a snapshot file from the data directories of a stopped cluster.
 func snapSalvageCommand() *cobra.Command {
 	var dirs []string
 	cmd := &cobra.Command{
@@ -38,6 +39,7 @@ written to standard output.`,
 					return usage("cannot write %s: it is inside the data directory %s; choose another place", file, dir)
 				}
 			}
+
 			var report *salvage.Report
 			err := writeSnapshotFile(file, func(w io.Writer) (err error) {
 				report, err = salvage.Write(w, dirs, time.Now())
@@ -58,19 +60,29 @@ func isBelow(inner, outer string) bool {
 	want, err := os.Stat(outer)
 	inner, _ = filepath.Abs(inner) // writing the file reports a directory that cannot be found
 	inner, _ = filepath.EvalSymlinks(inner)
-	for last := ""; err == nil && inner != last; inner, last = filepath.Dir(inner), inner {
+	if err != nil {
+		return false
+	}
+
+	// Walk up to the root, which is its own parent.
+	for previous := ""; inner != previous; {
 		if info, err := os.Stat(inner); err == nil && os.SameFile(info, want) {
 			return true
 		}
+		previous = inner
+		inner = filepath.Dir(inner)
 	}
 	return false
 }
 
+// printSalvage prints which parts of the data a salvage has saved.
 func printSalvage(r *salvage.Report, file string) error {
 	out := os.Stdout
 	if file == "-" {
-		out, file = os.Stderr, "standard output"
+		out = os.Stderr
+		file = "standard output"
 	}
+
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, p := range r.Parts {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", p.Name, p.State, p.Detail)
@@ -78,10 +90,12 @@ func printSalvage(r *salvage.Report, file string) error {
 	for _, text := range r.Warnings {
 		fmt.Fprintln(w, "warning:", text)
 	}
-	fmt.Fprintf(w, "saved %.8s to %s: %s; %s\n", r.ID, file, message.RoughSize(r.Bytes), [...]string{
+
+	verdicts := [...]string{
 		salvage.Complete: "it has every replicated write that was acknowledged",
 		salvage.Stale:    "it lacks any writes that reached only the other nodes",
 		salvage.Missing:  "the missing parts are empty; if you have more data directories, add them with --data",
-	}[r.Worst()])
+	}
+	fmt.Fprintf(w, "saved %.8s to %s: %s; %s\n", r.ID, file, message.RoughSize(r.Bytes), verdicts[r.Worst()])
 	return w.Flush()
 }

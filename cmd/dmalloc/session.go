@@ -33,7 +33,7 @@ type sessionFlags struct {
 	graphs   graphFiles
 
 	timeoutFlag  *pflag.Flag    // nil in a command that has none
-	own          client.Options // for additional clients
+	opts         client.Options // for additional clients
 	tokenFile    string         // of the cluster, if this process started it with one
 	drillCommand []string       // the user's program, which a drill runs
 }
@@ -73,7 +73,10 @@ func (f *sessionFlags) check() error {
 
 // interactive reports whether the shell runs on a terminal, with no commands or script given.
 func (f *sessionFlags) interactive() bool {
-	return len(f.commands) == 0 && f.script == "" && term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stdout.Fd()))
+	if len(f.commands) > 0 || f.script != "" {
+		return false
+	}
+	return term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stdout.Fd()))
 }
 
 // eofPending reports whether an end-of-file is pending on a terminal. The kernel discards a Ctrl-D typed during startup when the shell switches
@@ -91,29 +94,48 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	if f.interactive() && eofPending(os.Stdin) {
 		return nil
 	}
+
+	// Without --timeout, the time limit follows the speed of the cluster.
 	var adapted func() time.Duration
 	if f.timeoutFlag != nil && !f.timeoutFlag.Changed {
 		adapted = func() time.Duration { return commandTimeout(heap) }
 		f.timeout = adapted()
 	}
+
+	reportError := func(err error) { launcherNotices.print(err.Error()) }
 	for _, g := range f.graphs {
 		draw := heap.Graph
 		if f.output != "json" {
 			draw = admin.WithLayoutCheck(draw, launcherNotices.print)
 		}
 		first, cancel := context.WithTimeout(ctx, f.timeout)
-		stop, err := admin.KeepCurrent(first, draw, heap.WatchGraph, g.file, g.view, func(err error) { launcherNotices.print(err.Error()) })
+		stop, err := admin.KeepCurrent(first, draw, heap.WatchGraph, g.file, g.view, reportError)
 		cancel()
 		if err != nil {
 			return exit{exitFailed, fmt.Errorf("--graph: %w", err)}
 		}
 		defer stop()
 	}
+
 	status := repl.Run(ctx, repl.Options{
-		Heap: heap, Control: control, Grapher: heap.Graph, Watcher: heap.WatchGraph, Dialer: dialer(heap, f.own), Interactive: f.interactive(), Commands: f.commands, Script: f.script,
-		Drill:  f.drillSetup(heap),
-		Begin:  func(ctx context.Context) (repl.Transaction, error) { return heap.Begin(ctx) },
-		Output: f.output, Timeout: f.timeout, AdaptTimeout: adapted, StopOnError: f.stop, Yes: f.yes, Color: f.color, Version: version(), Notices: launcherNotices.redirect,
+		Heap:         heap,
+		Control:      control,
+		Grapher:      heap.Graph,
+		Watcher:      heap.WatchGraph,
+		Dialer:       dialer(heap, f.opts),
+		Interactive:  f.interactive(),
+		Commands:     f.commands,
+		Script:       f.script,
+		Drill:        f.drillSetup(heap),
+		Begin:        func(ctx context.Context) (repl.Transaction, error) { return heap.Begin(ctx) },
+		Output:       f.output,
+		Timeout:      f.timeout,
+		AdaptTimeout: adapted,
+		StopOnError:  f.stop,
+		Yes:          f.yes,
+		Color:        f.color,
+		Version:      version(),
+		Notices:      launcherNotices.redirect,
 	})
 	if status != exitOK {
 		return exit{status: status}

@@ -42,17 +42,28 @@ func (f *settingsFlags) add(fl *pflag.FlagSet) {
 // given notes which of the flags were set.
 func (f *settingsFlags) given(cmd *cobra.Command) {
 	changed := cmd.Flags().Changed
-	f.writeBackGiven, f.cacheGiven, f.runsGiven = changed("write-back"), changed("cache"), changed("runs")
-	f.replicasGiven, f.companiesGiven, f.registerReplicasGiven, f.memoryGiven = changed("replicas"), changed("companies"), changed("register-replicas"), changed("memory")
+	f.writeBackGiven = changed("write-back")
+	f.cacheGiven = changed("cache")
+	f.runsGiven = changed("runs")
+	f.replicasGiven = changed("replicas")
+	f.companiesGiven = changed("companies")
+	f.registerReplicasGiven = changed("register-replicas")
+	f.memoryGiven = changed("memory")
 }
 
 // apply validates the flags and puts them into cfg.
 func (f *settingsFlags) apply(cfg *launcher.Config) error {
-	cfg.Replicas, cfg.Companies, cfg.RegisterReplicas, cfg.Memory = f.replicas, f.companies, f.registerReplicas, uint64(f.memory)
-	cfg.ReplaceAfter, cfg.Cache, cfg.Acks = int(f.replaceAfter), uint64(f.cache), f.acks
+	cfg.Replicas = f.replicas
+	cfg.Companies = f.companies
+	cfg.RegisterReplicas = f.registerReplicas
+	cfg.Memory = uint64(f.memory)
+	cfg.ReplaceAfter = int(f.replaceAfter)
+	cfg.Cache = uint64(f.cache)
+	cfg.Acks = f.acks
 	if f.writeBackGiven {
 		cfg.WriteBack = &f.writeBack
 	}
+
 	switch f.registers {
 	case "":
 	case "plain", "signed":
@@ -60,12 +71,14 @@ func (f *settingsFlags) apply(cfg *launcher.Config) error {
 	default:
 		return usage("invalid --registers %s: expected plain or signed", message.Quote(f.registers))
 	}
+
 	if f.runsGiven {
 		cfg.Runs = &f.runs
 	}
 	if f.runs < 0 || f.runs > message.MaxRun {
 		return usage("invalid --runs %d: expected 1 to %d blocks, or 0 to disable preallocation", f.runs, message.MaxRun)
 	}
+
 	if f.acks != "" {
 		if _, err := message.ParseAcks(f.acks); err != nil {
 			return usage("invalid --acks %s: expected majority or all", f.acks)
@@ -74,6 +87,7 @@ func (f *settingsFlags) apply(cfg *launcher.Config) error {
 			return usage("--acks all cannot be combined with --runs %d: a node allocates preallocated blocks without waiting for the other owners", f.runs)
 		}
 	}
+
 	if f.cacheGiven && f.cache == 0 {
 		return usage("invalid --cache 0: leases require a cache; omit the option, or specify a size such as 4MiB")
 	}

@@ -27,6 +27,7 @@ With --data, the shell uses the addresses, certificates and token file of the la
 			if err := f.check(); err != nil {
 				return err
 			}
+
 			fallback := ""
 			if f.interactive() {
 				fallback = defaultAddress
@@ -36,12 +37,14 @@ With --data, the shell uses the addresses, certificates and token file of the la
 			if err := where.check(cmd, fallback); err != nil {
 				return err
 			}
-			c, control, own, err := where.attach(cmd.Context(), f.timeout)
+
+			c, control, opts, err := where.attach(cmd.Context(), f.timeout)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			f.own, f.tokenFile = own, where.tokenFile
+			f.opts = opts
+			f.tokenFile = where.tokenFile
 			return f.run(cmd.Context(), c.Heap, control)
 		},
 	}
@@ -51,23 +54,33 @@ With --data, the shell uses the addresses, certificates and token file of the la
 }
 
 // attach connects a command to a cluster, using the certificates in dir if it is set. The launcher is nil if the cluster has none.
-func attach(ctx context.Context, address, dir string, patience time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
-	own, err := clientOptions(dir, certs.Client)
+func attach(
+	ctx context.Context,
+	address, dir string,
+	timeout time.Duration,
+) (*client.Conn, client.Launcher, client.Options, error) {
+	opts, err := clientOptions(dir, certs.Client)
 	if err != nil {
-		return nil, nil, own, err
+		return nil, nil, opts, err
 	}
-	return attachAs(ctx, address, dir, own, patience)
+	return attachAs(ctx, address, dir, opts, timeout)
 }
 
 // attachAs is attach with the credentials already loaded.
-func attachAs(ctx context.Context, address, dir string, own client.Options, patience time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(patience, time.Second))
+func attachAs(
+	ctx context.Context,
+	address, dir string,
+	opts client.Options,
+	timeout time.Duration,
+) (*client.Conn, client.Launcher, client.Options, error) {
+	ctx, cancel := context.WithTimeout(ctx, max(timeout, time.Second))
 	defer cancel()
-	c, err := connect(ctx, address, own)
+
+	c, err := connect(ctx, address, opts)
 	if err != nil {
-		return nil, nil, own, connectExit(err, dir)
+		return nil, nil, opts, connectExit(err, dir)
 	}
-	if c.Control == nil {
+	if c.Control == nil { // a nil pointer would make an interface that is not nil
 		return c, nil, c.Options(), nil
 	}
 	return c, c.Control, c.Options(), nil
@@ -75,7 +88,8 @@ func attachAs(ctx context.Context, address, dir string, own client.Options, pati
 
 // connectExit maps a connection error to an exit status, and adds a hint if the cluster requires certificates.
 func connectExit(err error, dir string) error {
-	if dir == "" && message.CodeOf(err) == message.Forbidden && !needsToken(err) {
+	needsCertificates := dir == "" && message.CodeOf(err) == message.Forbidden && !needsToken(err)
+	if needsCertificates {
 		err = fmt.Errorf("%w; pass the certificates with --certs DIR", err)
 	}
 	if message.CodeOf(err) == message.InvalidArgument {

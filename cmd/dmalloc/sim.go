@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -16,10 +17,15 @@ import (
 // replayCommand returns the command line that replays one history and prints its events.
 func replayCommand(c sim.Config) string {
 	s := fmt.Sprintf("dmalloc sim --story --seed %d", c.Seed)
-	for _, o := range []struct {
+	options := []struct {
 		flag  string
 		value uint64
-	}{{"salt", c.Salt}, {"clients", uint64(c.Clients)}, {"ops", uint64(c.Ops)}} {
+	}{
+		{"salt", c.Salt},
+		{"clients", uint64(c.Clients)},
+		{"ops", uint64(c.Ops)},
+	}
+	for _, o := range options {
 		if o.value != 0 {
 			s += fmt.Sprintf(" --%s %d", o.flag, o.value)
 		}
@@ -39,19 +45,23 @@ func warnIgnored(cmd *cobra.Command, mode string, flags ...string) {
 	}
 }
 
+// simFlags are the flags of `dmalloc sim`.
+type simFlags struct {
+	from    uint64 // the first seed
+	count   uint64
+	workers int
+	without string
+	clients int
+	ops     int
+	salt    uint64
+	story   bool
+	liars   bool
+	output  string
+}
+
 // simCommand runs deterministic simulations of the cluster's pure core, in this process and without a network.
 func simCommand() *cobra.Command {
-	var (
-		count, from uint64
-		workers     int
-		without     string
-		clients     int
-		ops         int
-		salt        uint64
-		story       bool
-		lying       bool
-		output      string
-	)
+	var f simFlags
 	cmd := &cobra.Command{
 		Use:   "sim",
 		Short: "run deterministic simulations of a cluster and check the results",
@@ -66,80 +76,116 @@ print it.
 With --liars, sim tests signed registers instead: f of the 3f+1 replicas and one client are Byzantine. --without then
 disables one rule of the protocol, and the printed history shows how they exploit its absence.`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if output != "table" && output != "json" {
-				return usage("invalid output format %s: expected table or json", output)
-			}
-			if story {
-				warnIgnored(cmd, "--story, which simulates one history", "count", "workers")
-				if output == "json" {
-					warnIgnored(cmd, "--story, which prints text", "output")
-				}
-			}
-			if lying {
-				warnIgnored(cmd, "--liars, where the seed alone selects a history", "clients", "ops", "salt")
-				return simLiars(cmd.Context(), from, count, workers, without, story, output == "json")
-			}
-			faults, err := sim.ParseFaults(without)
-			if err != nil {
-				return exit{exitUsage, err}
-			}
-			if clients < 0 || ops < 0 {
-				return usage("--clients and --ops cannot be negative; omit them to let the seed choose")
-			}
-			cfg := sim.Config{Seed: from, Salt: salt, Clients: clients, Ops: ops, Without: faults, Tell: story}
-			debug.SetGCPercent(800) // a history's memory is short-lived; collecting it costs a third of the time
-			if story {
-				r := sim.Run(cfg)
-				for _, line := range r.Story {
-					fmt.Println(line)
-				}
-				fmt.Println(r)
-				if r.Failed() {
-					return exit{exitFailed, r.Err}
-				}
-				return nil
-			}
-			begin := time.Now()
-			show := newProgress(os.Stderr, output == "json")
-			total, err := sim.Many(cmd.Context(), cfg, count, workers, func(t sim.Totals) {
-				show.say(fmt.Sprintf("%d of %d histories, %d operations", t.Histories, count, t.Operations))
-			})
-			show.done()
-			verdict := "pass"
-			if total.Failed != nil {
-				verdict = "fail"
-			}
-			if output == "json" {
-				b, _ := json.Marshal(map[string]any{"cmd": "sim", "ok": verdict == "pass", "verdict": verdict, "from": from, "histories": total.Histories, "operations": total.Operations,
-					"unknown": total.Unknown, "events": total.Events, "hash": fmt.Sprintf("%016x", total.Hash), "seconds": time.Since(begin).Seconds()})
-				fmt.Println(string(b))
-			} else {
-				fmt.Printf("%s: %d histories from seed %d, %d operations (%d with unknown outcome), %d events in %.1f s; trace %016x\n",
-					verdict, total.Histories, from, total.Operations, total.Unknown, total.Events, time.Since(begin).Seconds(), total.Hash)
-			}
-			if f := total.Failed; f != nil {
-				for _, line := range f.Story {
-					fmt.Fprintln(os.Stderr, line)
-				}
-				return exit{exitFailed, fmt.Errorf("seed %d failed: %v; to reproduce it, run: %s", f.Config.Seed, f.Err, replayCommand(f.Config))}
-			}
-			if err != nil {
-				return exit{exitFailed, err}
-			}
-			return nil
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
+
 	fl := cmd.Flags()
-	fl.Uint64Var(&from, "seed", 0, "first seed to simulate")
-	fl.Uint64Var(&count, "count", 2000, "number of histories to simulate")
-	fl.IntVar(&workers, "workers", runtime.NumCPU(), "number of histories to simulate in parallel")
-	fl.BoolVar(&story, "story", false, "simulate only the history of --seed and print its events")
-	fl.BoolVar(&lying, "liars", false, "simulate signed registers with Byzantine replicas and a Byzantine client")
-	fl.StringVar(&without, "without", "", "faults to disable, separated by commas; with --liars, the protocol rule to disable")
-	fl.IntVar(&clients, "clients", 0, "number of clients (0: chosen by the seed)")
-	fl.IntVar(&ops, "ops", 0, "operations per client (0: chosen by the seed)")
-	fl.Uint64Var(&salt, "salt", 0, "identifier of a minimized history; copy it from the command that sim prints")
-	fl.StringVarP(&output, "output", "o", "table", "output format: table or json")
+	fl.Uint64Var(&f.from, "seed", 0, "first seed to simulate")
+	fl.Uint64Var(&f.count, "count", 2000, "number of histories to simulate")
+	fl.IntVar(&f.workers, "workers", runtime.NumCPU(), "number of histories to simulate in parallel")
+	fl.BoolVar(&f.story, "story", false, "simulate only the history of --seed and print its events")
+	fl.BoolVar(&f.liars, "liars", false, "simulate signed registers with Byzantine replicas and a Byzantine client")
+	fl.StringVar(&f.without, "without", "", "faults to disable, separated by commas; with --liars, the protocol rule to disable")
+	fl.IntVar(&f.clients, "clients", 0, "number of clients (0: chosen by the seed)")
+	fl.IntVar(&f.ops, "ops", 0, "operations per client (0: chosen by the seed)")
+	fl.Uint64Var(&f.salt, "salt", 0, "identifier of a minimized history; copy it from the command that sim prints")
+	fl.StringVarP(&f.output, "output", "o", "table", "output format: table or json")
 	return cmd
+}
+
+// run validates the flags, and runs the kind of simulation that they select.
+func (f *simFlags) run(cmd *cobra.Command) error {
+	if f.output != "table" && f.output != "json" {
+		return usage("invalid output format %s: expected table or json", f.output)
+	}
+	if f.story {
+		warnIgnored(cmd, "--story, which simulates one history", "count", "workers")
+		if f.output == "json" {
+			warnIgnored(cmd, "--story, which prints text", "output")
+		}
+	}
+	if f.liars {
+		warnIgnored(cmd, "--liars, where the seed alone selects a history", "clients", "ops", "salt")
+		return f.runLiars(cmd.Context())
+	}
+
+	faults, err := sim.ParseFaults(f.without)
+	if err != nil {
+		return exit{exitUsage, err}
+	}
+	if f.clients < 0 || f.ops < 0 {
+		return usage("--clients and --ops cannot be negative; omit them to let the seed choose")
+	}
+	cfg := sim.Config{
+		Seed:    f.from,
+		Salt:    f.salt,
+		Clients: f.clients,
+		Ops:     f.ops,
+		Without: faults,
+		Tell:    f.story,
+	}
+
+	debug.SetGCPercent(800) // a history's memory is short-lived; collecting it costs a third of the time
+	if f.story {
+		return printStory(cfg)
+	}
+	return f.runMany(cmd.Context(), cfg)
+}
+
+// printStory simulates one history, and prints its events.
+func printStory(cfg sim.Config) error {
+	r := sim.Run(cfg)
+	for _, line := range r.Story {
+		fmt.Println(line)
+	}
+	fmt.Println(r)
+	if r.Failed() {
+		return exit{exitFailed, r.Err}
+	}
+	return nil
+}
+
+// runMany simulates --count histories, and prints a summary. If one fails, it also prints that one's events.
+func (f *simFlags) runMany(ctx context.Context, cfg sim.Config) error {
+	begin := time.Now()
+	show := newProgress(os.Stderr, f.output == "json")
+	total, err := sim.Many(ctx, cfg, f.count, f.workers, func(t sim.Totals) {
+		show.say(fmt.Sprintf("%d of %d histories, %d operations", t.Histories, f.count, t.Operations))
+	})
+	show.done()
+
+	verdict := "pass"
+	if total.Failed != nil {
+		verdict = "fail"
+	}
+	seconds := time.Since(begin).Seconds()
+	if f.output == "json" {
+		b, _ := json.Marshal(map[string]any{
+			"cmd":        "sim",
+			"ok":         total.Failed == nil,
+			"verdict":    verdict,
+			"from":       f.from,
+			"histories":  total.Histories,
+			"operations": total.Operations,
+			"unknown":    total.Unknown,
+			"events":     total.Events,
+			"hash":       fmt.Sprintf("%016x", total.Hash),
+			"seconds":    seconds,
+		})
+		fmt.Println(string(b))
+	} else {
+		fmt.Printf("%s: %d histories from seed %d, %d operations (%d with unknown outcome), %d events in %.1f s; trace %016x\n",
+			verdict, total.Histories, f.from, total.Operations, total.Unknown, total.Events, seconds, total.Hash)
+	}
+
+	if failed := total.Failed; failed != nil {
+		for _, line := range failed.Story {
+			fmt.Fprintln(os.Stderr, line)
+		}
+		err = fmt.Errorf("seed %d failed: %v; to reproduce it, run: %s", failed.Config.Seed, failed.Err, replayCommand(failed.Config))
+	}
+	if err != nil {
+		return exit{exitFailed, err}
+	}
+	return nil
 }

@@ -17,7 +17,12 @@ import (
 )
 
 // startupWarnings returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and unused hosts.
-func startupWarnings(ctx context.Context, heap *client.Heap, d *message.Directory, hosts []launcher.Host) (all []string) {
+func startupWarnings(
+	ctx context.Context,
+	heap *client.Heap,
+	d *message.Directory,
+	hosts []launcher.Host,
+) (all []string) {
 	if r, err := heap.Status(ctx); err == nil {
 		if r.State != health.Healthy && r.Cluster.Answering < r.Cluster.Nodes {
 			all = append(all, r.Verdict)
@@ -38,9 +43,12 @@ func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 		}
 		return "host " + host
 	}
+
 	nodes := d.Present()
 	first := machine(nodes[0].Host)
-	othersListed := slices.ContainsFunc(hosts, func(h launcher.Host) bool { return machine(h.Name) != machine(hosts[0].Name) })
+	othersListed := slices.ContainsFunc(hosts, func(h launcher.Host) bool {
+		return machine(h.Name) != machine(hosts[0].Name)
+	})
 	othersUsed := slices.ContainsFunc(nodes, func(n message.Node) bool { return machine(n.Host) != first })
 	if !othersListed || othersUsed || ring.CompanyFactor(d) < 2 {
 		return ""
@@ -51,7 +59,9 @@ func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 // pageAddress returns the URL of the web page for a browser on this machine, with a hint if the browser needs a certificate.
 func pageAddress(http string, cfg launcher.Config) string {
 	if host, port, err := net.SplitHostPort(http); err == nil {
-		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+		ip := net.ParseIP(host)
+		allInterfaces := host == "" || (ip != nil && ip.IsUnspecified())
+		if allInterfaces {
 			http = net.JoinHostPort("localhost", port)
 		}
 	}
@@ -63,21 +73,23 @@ func pageAddress(http string, cfg launcher.Config) string {
 
 // programName returns the command name or path that runs this program in the user's shell.
 func programName() string {
-	program := "dmalloc"
-	if own, err := os.Executable(); err == nil {
-		if found, err := exec.LookPath(program); err != nil || !sameFile(found, own) {
-			program = own
-		}
+	const name = "dmalloc"
+	executable, err := os.Executable()
+	if err != nil {
+		return name
 	}
-	return program
+	if found, err := exec.LookPath(name); err == nil && sameFile(found, executable) {
+		return name
+	}
+	return executable
 }
 
 // shellCommandLine returns the command line that opens a second shell on a cluster.
 func shellCommandLine(address, dir string) string {
 	line := programName() + " shell --connect " + address
 	if dir != "" {
-		if whole, err := filepath.Abs(dir); err == nil { // the other shell may be elsewhere
-			dir = whole
+		if absolute, err := filepath.Abs(dir); err == nil { // the other shell may be in another directory
+			dir = absolute
 		}
 		line += " --certs " + dir
 	}
@@ -85,7 +97,7 @@ func shellCommandLine(address, dir string) string {
 }
 
 func sameFile(a, b string) bool {
-	one, err := os.Stat(a)
-	two, bad := os.Stat(b)
-	return err == nil && bad == nil && os.SameFile(one, two)
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }

@@ -50,28 +50,10 @@ Warnings, such as a certificate that expires soon, do not change the exit status
 			if err := where.check(cmd, defaultAddress); err != nil {
 				return err
 			}
-			ctx := cmd.Context()
-			for end := time.Now().Add(wait); ; time.Sleep(statusPause) {
-				final := func() bool { return !time.Now().Before(end) }
-				c, report, err := examine(ctx, &where, f.timeout)
-				switch {
-				case err != nil && (final() || message.CodeOf(err) != message.Unavailable):
-					if f.output == "json" {
-						fmt.Printf("%s\n", message.JSON(map[string]any{"cmd": "status", "ok": false,
-							"error": map[string]string{"code": message.CodeOf(err).String(), "message": err.Error()}}))
-					}
-					return err
-				case err != nil:
-				case statusOf(report, wait > 0) == exitOK || final():
-					defer c.Close()
-					printed := repl.Run(ctx, repl.Options{Heap: examined{c.Heap, report}, Commands: []string{"status"}, Output: f.output, Version: version()})
-					return exit{status: cmp.Or(statusOf(report, wait > 0), printed)}
-				default:
-					_ = c.Close()
-				}
-			}
+			return reportStatus(cmd.Context(), &where, &f, wait)
 		},
 	}
+
 	fl := cmd.Flags()
 	where.add(fl, "$DMALLOC_CONNECT, or "+defaultAddress)
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
@@ -80,18 +62,61 @@ Warnings, such as a certificate that expires soon, do not change the exit status
 	return cmd
 }
 
+// reportStatus checks the cluster until it is healthy or waitLimit has passed, and prints the last report. It checks at least once.
+func reportStatus(ctx context.Context, where *target, f *sessionFlags, waitLimit time.Duration) error {
+	end := time.Now().Add(waitLimit)
+	timeIsUp := func() bool { return !time.Now().Before(end) }
+	for ; ; time.Sleep(statusPause) {
+		c, report, err := examine(ctx, where, f.timeout)
+		if err != nil {
+			if !timeIsUp() && message.CodeOf(err) == message.Unavailable {
+				continue
+			}
+			if f.output == "json" {
+				printStatusError(err)
+			}
+			return err
+		}
+
+		status := statusOf(report, waitLimit > 0)
+		if status != exitOK && !timeIsUp() {
+			_ = c.Close()
+			continue
+		}
+
+		defer c.Close()
+		shellStatus := repl.Run(ctx, repl.Options{
+			Heap:     examined{c.Heap, report},
+			Commands: []string{"status"},
+			Output:   f.output,
+			Version:  version(),
+		})
+		return exit{status: cmp.Or(status, shellStatus)}
+	}
+}
+
+// printStatusError prints an error as JSON, in the form that the shell uses.
+func printStatusError(err error) {
+	fmt.Printf("%s\n", message.JSON(map[string]any{
+		"cmd":   "status",
+		"ok":    false,
+		"error": map[string]string{"code": message.CodeOf(err).String(), "message": err.Error()},
+	}))
+}
+
 // examine connects to the cluster and collects its health report. The caller closes the connection.
 func examine(ctx context.Context, where *target, timeout time.Duration) (*client.Conn, health.Report, error) {
-	c, _, own, err := where.attach(ctx, timeout)
+	c, _, opts, err := where.attach(ctx, timeout)
 	if err != nil {
 		return nil, health.Report{}, err
 	}
 	if addresses, _ := seeds.Split(where.address); where.data == "" && len(addresses) > 1 {
-		if err := requireOneCluster(ctx, addresses, own); err != nil {
+		if err := requireOneCluster(ctx, addresses, opts); err != nil {
 			_ = c.Close()
 			return nil, health.Report{}, err
 		}
 	}
+
 	report, err := c.Status(ctx)
 	if err != nil {
 		_ = c.Close()
@@ -101,12 +126,12 @@ func examine(ctx context.Context, where *target, timeout time.Duration) (*client
 }
 
 // requireOneCluster refuses a list of addresses at which different clusters answer. A report would describe only one of them.
-func requireOneCluster(ctx context.Context, addresses []string, own client.Options) error {
+func requireOneCluster(ctx context.Context, addresses []string, opts client.Options) error {
 	ctx, cancel := context.WithTimeout(ctx, identifyTime)
 	defer cancel()
 	clusters := make([]string, len(addresses))
 	_ = wait.Each(addresses, func(address string) error { // the report covers nodes that do not answer
-		c, _, err := findOne(ctx, address, own)
+		c, _, err := connectOne(ctx, address, opts)
 		if err != nil {
 			return err
 		}
@@ -115,6 +140,7 @@ func requireOneCluster(ctx context.Context, addresses []string, own client.Optio
 		}
 		return c.Close()
 	})
+
 	first := slices.IndexFunc(clusters, func(id string) bool { return id != "" })
 	for i, id := range clusters {
 		if id != "" && id != clusters[first] {
@@ -136,10 +162,13 @@ func (e examined) Status(context.Context) (health.Report, error) { return e.repo
 // statusOf returns the exit status for a report. With settled, a node that is catching up counts as degraded, because a
 // rolling restart must not stop the next node yet.
 func statusOf(r health.Report, settled bool) int {
+	catchingUp := func(n health.Node) bool { return n.CatchingUp }
 	switch {
 	case r.State == health.Unavailable:
 		return exitUnavailable
-	case r.State == health.Degraded, settled && slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.CatchingUp }):
+	case r.State == health.Degraded:
+		return exitDegraded
+	case settled && slices.ContainsFunc(r.Nodes, catchingUp):
 		return exitDegraded
 	}
 	return exitOK

@@ -32,25 +32,29 @@ problems.txt in the archive lists the nodes that did not respond.
 			if args[0] == "-" {
 				return usage("sysdump cannot write to standard output; specify a file, such as sysdump.tar.gz")
 			}
-			own, err := clientOptions(dir, certs.Client)
+
+			opts, err := clientOptions(dir, certs.Client)
 			if err != nil {
 				return exit{exitUsage, err}
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Second)
-			c, err := connect(ctx, address, own)
+			c, err := connect(ctx, address, opts)
 			cancel()
 			if err != nil {
 				return exit{exitNoCluster, err}
 			}
 			defer c.Close()
+
 			var sum sysdump.Summary
 			err = repl.ReplacePrivateFile(args[0], func(w io.Writer) (err error) {
-				sum, err = sysdump.Write(cmd.Context(), c, w, sysdump.Options{Now: time.Now(), Version: version(), Timeout: commandTimeout(c.Heap)})
+				options := sysdump.Options{Now: time.Now(), Version: version(), Timeout: commandTimeout(c.Heap)}
+				sum, err = sysdump.Write(cmd.Context(), c, w, options)
 				return err
 			})
 			if err != nil {
 				return exit{exitFailed, err}
 			}
+
 			fmt.Printf("wrote %d files from %d nodes to %s\n", sum.Files, sum.Nodes, args[0])
 			for _, p := range sum.Problems {
 				fmt.Fprintf(os.Stderr, "dmalloc: not collected: %s\n", p)
@@ -58,6 +62,7 @@ problems.txt in the archive lists the nodes that did not respond.
 			return nil
 		},
 	}
+
 	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
 	cmd.Flags().StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT)")
 	return cmd

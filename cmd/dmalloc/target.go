@@ -45,7 +45,8 @@ func (t *target) add(fl *pflag.FlagSet, fallback string) {
 // check validates the flags. It uses the address fallback if they select no cluster.
 func (t *target) check(cmd *cobra.Command, fallback string) error {
 	t.ownCerts = cmd.Flags().Changed("certs")
-	switch t.address = cmp.Or(t.address, fallback); {
+	t.address = cmp.Or(t.address, fallback)
+	switch {
 	case t.data != "" && cmd.Flags().Changed("connect"):
 		return usage("--data cannot be combined with --connect; use one of them")
 	case t.data == "" && t.address == "":
@@ -58,21 +59,26 @@ func (t *target) check(cmd *cobra.Command, fallback string) error {
 // anybody's cluster may have it, and a script asks for no confirmation.
 func (t *target) discover(cmd *cobra.Command) error {
 	// An empty value, as from --connect "$UNSET", was meant to name a particular cluster.
-	if _, set := os.LookupEnv(variableOf("connect")); set || cmd.Flags().Changed("connect") || cmd.Flags().Changed("data") {
+	_, inEnvironment := os.LookupEnv(variableOf("connect"))
+	if inEnvironment || cmd.Flags().Changed("connect") || cmd.Flags().Changed("data") {
 		return nil
 	}
+
 	clusters := ctlsock.Clusters()
 	var choices []string
 	for _, id := range slices.Sorted(maps.Keys(clusters)) {
-		t.discovered, t.address = id, strings.Join(clusters[id], ",")
+		t.discovered = id
+		t.address = strings.Join(clusters[id], ",")
 		first, _, _ := strings.Cut(t.address, ",")
 		choices = append(choices, id+" at "+cmp.Or(first, "an unknown address"))
 	}
+
 	switch {
 	case len(choices) == 0:
 		return usage("no cluster address, and no cluster of yours was found on this machine: start one with `dmalloc up`, use --connect HOST:PORT or --data DIR, or set DMALLOC_CONNECT")
 	case len(choices) > 1:
-		return usage("no cluster address, and you have %d clusters on this machine (%s): choose one with --connect HOST:PORT or --data DIR", len(choices), strings.Join(choices, ", "))
+		return usage("no cluster address, and you have %d clusters on this machine (%s): choose one with --connect HOST:PORT or --data DIR",
+			len(choices), strings.Join(choices, ", "))
 	case t.address != "":
 		tell("dmalloc: using your local cluster %s", choices[0])
 	}
@@ -82,41 +88,48 @@ func (t *target) discover(cmd *cobra.Command) error {
 // attach connects to the cluster. With --data, it uses the credentials that the launcher was given.
 func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
 	if t.data == "" {
-		c, control, own, err := attach(ctx, t.address, t.certs, timeout)
+		c, control, opts, err := attach(ctx, t.address, t.certs, timeout)
 		if err == nil && t.discovered != "" {
 			err = expectCluster(ctx, c, t.discovered, "cluster "+t.discovered, timeout)
 		}
-		return c, control, own, err
+		return c, control, opts, err
 	}
+
 	r, standalone, err := lookUpCluster(t.data)
 	if err != nil {
 		return nil, nil, client.Options{}, err
 	}
+
 	dir := r.Certs // the launcher knows better than DMALLOC_CERTS, which may be meant for another cluster
 	if t.ownCerts || standalone {
 		dir = cmp.Or(t.certs, dir)
 	}
-	own, err := clientOptions(dir, certs.Client)
+	opts, err := clientOptions(dir, certs.Client)
 	if err != nil {
-		return nil, nil, own, err
+		return nil, nil, opts, err
 	}
 	if _, token, err := readTokens(r.TokenFile); err == nil { // without one, a local node still admits its own Unix user
-		own.Token, t.tokenFile = cmp.Or(own.Token, token), r.TokenFile
+		opts.Token = cmp.Or(opts.Token, token)
+		t.tokenFile = r.TokenFile
 	}
-	c, control, own, err := attachAs(ctx, strings.Join(r.Addresses, ","), dir, own, timeout)
+
+	c, control, opts, err := attachAs(ctx, strings.Join(r.Addresses, ","), dir, opts, timeout)
 	if err == nil {
 		err = expectCluster(ctx, c, r.Cluster, "the cluster in "+t.data, timeout)
 	}
-	return c, control, own, err
+	return c, control, opts, err
 }
 
 // expectCluster closes c unless it leads to the cluster with this ID. Another cluster may have taken the address of a node that is down.
 func expectCluster(ctx context.Context, c *client.Conn, id, name string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if d, _ := c.Directory(ctx); d.Settings.Cluster != id { // on failure, d is the one from connecting
+	d, _ := c.Directory(ctx) // on failure, d is the one from connecting
+	if d.Settings.Cluster != id {
 		_ = c.Close()
-		return exit{exitNoCluster, message.Errorf(message.Unavailable, "an address of %s now belongs to cluster %s; use --connect with the address of a running node", name, d.Settings.Cluster)}
+		return exit{exitNoCluster, message.Errorf(message.Unavailable,
+			"an address of %s now belongs to cluster %s; use --connect with the address of a running node",
+			name, d.Settings.Cluster)}
 	}
 	return nil
 }
@@ -125,14 +138,13 @@ func expectCluster(ctx context.Context, c *client.Conn, id, name string, timeout
 func lookUpCluster(dir string) (r background.Record, standalone bool, err error) {
 	r, err = background.Find(dir)
 	if errors.Is(err, background.ErrNotRunning) {
-		if r.Cluster, r.Addresses, standalone = daemon.StoredCluster(dir); standalone {
-			err = nil
-		} else if err = checkStopped(dir); err != nil {
-			return r, false, exit{exitNoCluster, message.Errorf(message.Unavailable, "%v", err)}
-		} else {
-			err = message.Errorf(message.Unavailable, "the cluster in %s is not running; start it with `dmalloc up --detach --data %s`", dir, shellWord(dir))
+		r.Cluster, r.Addresses, standalone = daemon.StoredCluster(dir)
+		if !standalone {
+			return r, false, exit{exitNoCluster, explainNotRunning(dir)}
 		}
+		err = nil
 	}
+
 	if err == nil && len(r.Addresses) == 0 {
 		err = message.Errorf(message.Unavailable, "%s records no node addresses; use --connect HOST:PORT", dir)
 	}
@@ -140,4 +152,13 @@ func lookUpCluster(dir string) (r background.Record, standalone bool, err error)
 		return r, false, exit{exitNoCluster, err}
 	}
 	return r, standalone, nil
+}
+
+// explainNotRunning returns the error for a data directory in which neither a launcher nor a standalone node was found.
+func explainNotRunning(dir string) error {
+	if err := checkStopped(dir); err != nil {
+		return message.Errorf(message.Unavailable, "%v", err)
+	}
+	return message.Errorf(message.Unavailable,
+		"the cluster in %s is not running; start it with `dmalloc up --detach --data %s`", dir, shellWord(dir))
 }

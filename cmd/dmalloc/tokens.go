@@ -38,7 +38,8 @@ func needsToken(err error) bool {
 
 // readTokens reads the file of --token-file. full is its first token with full access, or "" if it has none.
 func readTokens(path string) (tokens [][]byte, full string, err error) {
-	if tokens, err = web.ReadTokens(path); err == nil {
+	tokens, err = web.ReadTokens(path)
+	if err == nil {
 		full, err = web.UnscopedToken(path)
 	}
 	if err != nil {

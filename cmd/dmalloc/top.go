@@ -39,13 +39,23 @@ lists the keys: press ? for help and q to quit. One reachable node is enough; no
 				return err
 			}
 			defer c.Close()
-			status := admin.Top(cmd.Context(), repl.Options{Heap: c.Heap, Control: control, Output: f.output, Timeout: f.timeout, Color: f.color, Version: version()}, once)
+
+			options := repl.Options{
+				Heap:    c.Heap,
+				Control: control,
+				Output:  f.output,
+				Timeout: f.timeout,
+				Color:   f.color,
+				Version: version(),
+			}
+			status := admin.Top(cmd.Context(), options, once)
 			if status != exitOK {
 				return exit{status: status}
 			}
 			return nil
 		},
 	}
+
 	fl := cmd.Flags()
 	fl.BoolVar(&once, "once", false, "print a single frame and exit (the default when the output is not a terminal)")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format of a single frame: table, json or csv")

@@ -113,12 +113,15 @@ By default every node has a direct link to every other. DOTFILE defines a differ
 				return err
 			}
 			f.given(cmd)
+
 			var p presence
 			if f.detach {
 				if err := f.checkDetach(cmd); err != nil {
 					return err
 				}
-				if p.child = background.Started(); p.child == nil {
+				// The command runs twice: in the user's process, and again in the background process that the first one starts.
+				p.child = background.Started()
+				if p.child == nil {
 					return detach(&s)
 				}
 			}
@@ -127,6 +130,7 @@ By default every node has a direct link to every other. DOTFILE defines a differ
 			return err
 		},
 	}
+
 	f.add(cmd)
 	cmd.Flags().BoolVarP(&f.detach, "detach", "d", false, "run the cluster in the background instead of opening a shell, and restart nodes that crash; requires --data")
 	cmd.Flags().BoolVar(&f.learn, "learn", false, "start a cluster for watching Raft: one company on all nodes (5 by default), an election timeout of 3 to 6 s, constant heartbeats, and no automatic replacement of nodes or rebalancing of leaders")
@@ -142,14 +146,17 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	if err != nil {
 		return err
 	}
-	cfg.Opened, cfg.Restart, cfg.Restoring = p.open, f.detach, f.restore != ""
+	cfg.Opened = p.open
+	cfg.Restart = f.detach
+	cfg.Restoring = f.restore != ""
 	cfg.DefaultPorts = s.interactive() // scripts may run concurrently
 	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
 	if f.detach {
-		cfg.DefaultPorts = p.child.Note == "true"
+		cfg.DefaultPorts = p.child.Note == "true" // whether the caller of --detach is interactive
 		signals = append(signals, syscall.SIGINT)
 		s.commands = []string{""} // standard input carries no commands, so --restore may use it
 	}
+
 	snapshot, err := f.openRestore(s)
 	if err != nil {
 		return err
@@ -161,6 +168,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 		return startExit(err)
 	}
 	defer c.Close()
+
 	if err := c.restore(ctx, snapshot, f.quiet); err != nil {
 		return err
 	}
@@ -169,27 +177,52 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 			return startExit(err)
 		}
 	}
-	defer p.publish(c, f.certs, f.tokens)()
+
+	withdraw := p.publish(c, f.certs, f.tokens)
+	defer withdraw()
 	if f.detach {
 		return p.serve(ctx, c, f)
 	}
-	s.own, s.tokenFile = c.own, f.tokens
-	if !f.quiet && s.interactive() {
-		fmt.Fprintf(os.Stderr, "web page and HTTP API: %s\n", pageAddress(pageNode(c.launcher.Directory()).HTTP, cfg))
-	}
-	if !f.quiet && len(s.commands) == 0 && s.script == "" {
-		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", shellCommandLine(entryNode(c.launcher.Directory()).Address, cfg.Certs))
-	}
-	if !f.quiet && s.interactive() {
-		fmt.Fprintln(os.Stderr, "type `h` for help")
+	s.opts = c.opts
+	s.tokenFile = f.tokens
+	if !f.quiet {
+		printBanner(c, cfg, s)
 	}
 	return s.run(ctx, c.heap, c.launcher)
 }
 
+// printBanner tells the user of a new shell how else to reach the cluster.
+func printBanner(c *runningCluster, cfg launcher.Config, s *sessionFlags) {
+	if s.interactive() {
+		n := pageNode(c.launcher.Directory())
+		fmt.Fprintf(os.Stderr, "web page and HTTP API: %s\n", pageAddress(n.HTTP, cfg))
+	}
+	if len(s.commands) == 0 && s.script == "" {
+		n := entryNode(c.launcher.Directory())
+		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", shellCommandLine(n.Address, cfg.Certs))
+	}
+	if s.interactive() {
+		fmt.Fprintln(os.Stderr, "type `h` for help")
+	}
+}
+
 // config validates the flags and builds the launcher's configuration. An error means that the command line is invalid.
 func (f *upFlags) config(dot string) (launcher.Config, error) {
-	cfg := launcher.Config{Nodes: f.nodes, Data: f.data, Port: f.port, HTTP: f.http,
-		RemoteShell: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill, Learn: f.learn}
+	cfg := launcher.Config{
+		Nodes:        f.nodes,
+		Data:         f.data,
+		Port:         f.port,
+		HTTP:         f.http,
+		RemoteShell:  f.agent,
+		RemoteBinary: f.binary,
+		Debug:        f.debug,
+		Certs:        f.certs,
+		Insecure:     f.insecure,
+		Drills:       f.drills,
+		Spill:        f.spill,
+		Learn:        f.learn,
+	}
+
 	if err := f.settingsFlags.apply(&cfg); err != nil {
 		return cfg, err
 	}
@@ -203,47 +236,38 @@ func (f *upFlags) config(dot string) (launcher.Config, error) {
 	if err != nil {
 		return cfg, err
 	}
-	if cfg.Origins, err = readOrigins("allow-origin", f.origins); err != nil {
+
+	cfg.Origins, err = readOrigins("allow-origin", f.origins)
+	if err != nil {
 		return cfg, err
 	}
-	if cfg.PublicURLs, err = readOrigins("public-url", f.public); err != nil {
+	cfg.PublicURLs, err = readOrigins("public-url", f.public)
+	if err != nil {
 		return cfg, err
 	}
-	if cfg.Pagers, err = readPagerHosts(f.pagers); err != nil {
+	cfg.Pagers, err = readPagerHosts(f.pagers)
+	if err != nil {
 		return cfg, err
 	}
 	for _, warning := range exposedTokens(pagerTokenFiles(f.pagers)) {
 		tell("dmalloc: warning: %s", warning)
 	}
 	if f.tokens != "" {
-		if cfg.Tokens, cfg.Token, err = readTokens(f.tokens); err != nil {
+		cfg.Tokens, cfg.Token, err = readTokens(f.tokens)
+		if err != nil {
 			return cfg, err
 		}
 		ensureFullToken(&cfg)
 	}
+
 	if dot != "" {
 		if err := f.readTopology(&cfg, dot); err != nil {
 			return cfg, exit{exitUsage, topologyError{err}}
 		}
 	}
 	if f.hostfile != "" {
-		var err error
-		if cfg.Hosts, err = launcher.ReadHostfile(f.hostfile); err != nil {
+		if err := f.readHosts(&cfg); err != nil {
 			return cfg, exit{exitUsage, err}
-		}
-		if f.data == "" {
-			slots := 0
-			for _, h := range cfg.Hosts {
-				slots += h.Slots
-			}
-			if cfg.Nodes == 0 { // one per slot, up to the default number
-				if cfg.Nodes = min(slots, launcher.DefaultNodes); f.learn {
-					cfg.Nodes = min(slots, launcher.LearnNodes)
-				}
-			}
-			if _, err := launcher.Assign(cfg.Hosts, cfg.Nodes); err != nil {
-				return cfg, exit{exitUsage, err}
-			}
 		}
 	}
 	if f.http != "" {
@@ -252,6 +276,27 @@ func (f *upFlags) config(dot string) (launcher.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+// readHosts reads --hostfile. For a temporary cluster, it also chooses the number of nodes, and checks that they fit on the hosts.
+func (f *upFlags) readHosts(cfg *launcher.Config) (err error) {
+	cfg.Hosts, err = launcher.ReadHostfile(f.hostfile)
+	if err != nil || f.data != "" {
+		return err
+	}
+
+	if cfg.Nodes == 0 { // one per slot, up to the default number
+		slots := 0
+		for _, h := range cfg.Hosts {
+			slots += h.Slots
+		}
+		cfg.Nodes = min(slots, launcher.DefaultNodes)
+		if f.learn {
+			cfg.Nodes = min(slots, launcher.LearnNodes)
+		}
+	}
+	_, err = launcher.Assign(cfg.Hosts, cfg.Nodes)
+	return err
 }
 
 // topologyError marks an error in reading DOTFILE.
@@ -263,22 +308,25 @@ func (e topologyError) Unwrap() error { return e.error }
 func (f *upFlags) readTopology(cfg *launcher.Config, dot string) error {
 	if count, err := strconv.ParseUint(dot, 10, 64); err == nil {
 		if _, err := os.Stat(dot); errors.Is(err, os.ErrNotExist) {
-			return message.Errorf(message.InvalidArgument, "topology file %s does not exist; to set the number of nodes, use `-n %d`", message.Quote(dot), count)
+			return message.Errorf(message.InvalidArgument,
+				"topology file %s does not exist; to set the number of nodes, use `-n %d`", message.Quote(dot), count)
 		}
 	}
+
 	n := f.nodes
 	if n == 0 && f.data != "" {
-		if kept, ok, err := launcher.StoredSettings(f.data); err == nil && ok {
-			n = kept.Nodes
+		if stored, ok, err := launcher.StoredSettings(f.data); err == nil && ok {
+			n = stored.Nodes
 		}
 	}
-	edges, doubts, err := launcher.ReadTopology(dot, n)
-	for _, doubt := range doubts {
-		tell("dmalloc: warning: %s", doubt)
+	edges, warnings, err := launcher.ReadTopology(dot, n)
+	for _, warning := range warnings {
+		tell("dmalloc: warning: %s", warning)
 	}
 	if err != nil {
 		return err
 	}
+
 	if n == 0 {
 		cfg.Nodes = 1
 		for _, e := range edges {
@@ -302,7 +350,8 @@ func readOrigins(flag string, given []string) ([]string, error) {
 	out := make([]string, len(given))
 	for i, s := range given {
 		var err error
-		if out[i], err = web.ParseOrigin(s); err != nil {
+		out[i], err = web.ParseOrigin(s)
+		if err != nil {
 			return nil, usage("--%s: %v", flag, err)
 		}
 	}
@@ -312,156 +361,214 @@ func readOrigins(flag string, given []string) ([]string, error) {
 // startExit maps a failure to start a cluster to an exit status. A configuration that would expose the cluster is a usage error.
 func startExit(err error) error {
 	var e exit
-	var open *launcher.ExposureError
+	var exposed *launcher.ExposureError
 	switch {
 	case errors.As(err, &e):
 		return e
-	case errors.As(err, &open):
+	case errors.As(err, &exposed):
 		return exit{exitUsage, err}
 	}
 	return exit{exitNoCluster, err}
 }
 
-// running is a cluster that this process started, and a client connected to it.
-type running struct {
-	own      client.Options
-	launcher *launcher.Launcher
-	conn     *client.Conn
-	heap     *client.Heap
-	registry atomic.Pointer[client.Heap] // the same, for the launcher's own goroutines
-	control  *launcher.Port
-	once     sync.Once
-	listen   context.CancelFunc // stops the goroutine that reports failovers; nil before it starts
-	listens  sync.WaitGroup
+// runningCluster is a cluster that this process started, and a client connected to it.
+type runningCluster struct {
+	opts       client.Options // for additional clients
+	launcher   *launcher.Launcher
+	conn       *client.Conn
+	heap       *client.Heap
+	sharedHeap atomic.Pointer[client.Heap] // the same heap, for the launcher's goroutines, which start before it exists
+	control    *launcher.Port              // where nodes and clients send their requests to the launcher
+	closeOnce  sync.Once
+
+	stopReporter context.CancelFunc // stops the goroutine that reports failovers; nil before it starts
+	reporter     sync.WaitGroup
 }
 
 // startCluster starts the nodes, shows progress, and returns when every company has a leader or cannot elect one.
-func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *running, err error) {
+func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runningCluster, err error) {
 	begin := time.Now()
-	_, old, _ := launcher.StoredSettings(cfg.Data) // the launcher reports any error
+	_, existed, _ := launcher.StoredSettings(cfg.Data) // the launcher reports any error
 	show := newProgress(os.Stderr, quiet)
 	defer show.done()
-	c := &running{}
+	c := &runningCluster{}
 	defer func() {
 		if err != nil {
 			c.Close()
 		}
 	}()
+
 	cfg.Progress = func(p launcher.Progress) { show.say(p.String()) }
 	cfg.Notice = launcherNotices.print
-	own, err := clientOptions(cfg.Certs, certs.Launcher)
-	if err != nil {
+	if err := c.launch(ctx, &cfg); err != nil {
 		return nil, err
 	}
-	own.Token = cfg.Token
-	scheme := "http"
-	if own.Certs != nil {
-		scheme = "https"
-		if until := own.Certs.Expires(); time.Until(until) < health.RenewalTime {
-			advice := fmt.Sprintf("run `dmalloc certs %s --renew` to renew the certificates", cfg.Certs)
-			if !until.Before(own.Certs.AuthorityExpires()) {
-				advice = health.ReplaceAdvice
-			}
-			cfg.Notice(fmt.Sprintf("the launcher's certificate expires on %s; %s", until.UTC().Format(time.DateOnly), advice))
-		}
-	}
-	if c.control, err = launcher.Listen(own, cfg.Tokens); err != nil {
-		return nil, err
-	}
-	c.own = own
-	cfg.Control = c.control.Address()
-	cfg.Retire = func(ctx context.Context, id message.NodeID, incarnation uint64) error {
-		return c.heap.Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: incarnation})
-	}
-	cfg.LeaderlessOwners = c.leaderlessOwners
-	cfg.Registry = func() launcher.Registry {
-		if h := c.registry.Load(); h != nil {
-			return h
-		}
-		return nil
-	}
-	cfg.FaultPlanner = planMonkeyFaults
-	cfg.Witness = func() launcher.Observer {
-		if h := c.registry.Load(); h != nil {
-			return h
-		}
-		return nil
-	}
-	if c.launcher, err = launcher.Start(ctx, cfg); err != nil {
-		return nil, err
-	}
-	c.control.Serve(c.launcher)
-	asLauncher := own
-	asLauncher.Launcher, asLauncher.Chronicle = true, c.launcher.Chronicle
-	if c.conn, err = client.Connect(c.launcher.Directory(), entryNode(c.launcher.Directory()).ID, c.launcher.Nodes, c.launcher.Faults, asLauncher); err != nil {
-		return nil, err
-	}
-	c.heap = c.conn.Heap
-	c.registry.Store(c.heap)
-	c.launcher.OnPeers(c.conn.SetPeers)
+
 	leaderless, err := waitForLeaders(ctx, c.heap, c.launcher, show)
 	if err != nil {
 		return nil, err
 	}
-	if !old && leaderless == "" {
+	if !existed && leaderless == "" {
 		waitForDirectoryOwners(ctx, c.heap, c.launcher.Directory(), show)
 	}
 	show.done()
 	if leaderless != "" {
-		if !old { // a new cluster has nothing to repair
+		if !existed { // a new cluster has nothing to repair
 			return nil, fmt.Errorf("timed out after one minute: %s", leaderless)
 		}
-		cfg.Notice(leaderless + "; " + repairAdvice(c.leaderlessOwners(ctx) != nil, cfg.Data))
+		directoryDown := c.leaderlessOwners(ctx) != nil
+		cfg.Notice(leaderless + "; " + repairAdvice(directoryDown, cfg.Data))
 	}
-	listening, stop := context.WithCancel(context.Background())
-	c.listen = stop
-	c.listens.Go(func() { reportFailovers(listening, c.launcher, c.heap, cfg.Notice) }) // ends in Close
+
+	reporting, stop := context.WithCancel(context.Background())
+	c.stopReporter = stop
+	c.reporter.Go(func() { reportFailovers(reporting, c.launcher, c.heap, cfg.Notice) }) // ends in Close
+
 	if cfg.Replicas != 0 || cfg.RegisterReplicas != 0 {
 		if text := cfg.IgnoredReplicas(currentDirectory(ctx, c.heap)); text != "" {
 			cfg.Notice(text)
 		}
 	}
 	if !quiet {
-		d := c.launcher.Directory()
-		for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
-			cfg.Notice(text)
-		}
-		if text := daemon.MemoryWarning(os.DirFS("/"), d.Memory(d.Present()[0].ID), cfg.Spill); text != "" && len(cfg.Hosts) == 0 {
-			cfg.Notice(text)
-		}
-		companies, each := currentDirectory(ctx, c.heap).Companies[1:], "" // d has the companies with which the cluster was created
-		if len(companies) > 1 {
-			each = " each"
-		}
-		http := fmt.Sprintf("HTTP at %s://%s; ", scheme, entryNode(d).HTTP)
-		if interactive := cfg.DefaultPorts && !cfg.Restart; interactive { // the shell's banner has the URL on a line of its own
-			http = ""
-		}
-		tell("%s, %s of %s with %s%s, up in %.1f s; %s%s",
-			count(len(d.Present()), "node", "nodes"), count(len(companies), "company", "companies"), describeCapacities(companies),
-			count(len(companies[0].Owners), "owner", "owners"), each,
-			time.Since(begin).Seconds(), http, describeStorage(cfg, old))
-		if s := d.Settings; s.Learn {
-			tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v", time.Duration(s.Heartbeat*s.Tick)*time.Millisecond, s.ElectionTimeout(), 2*s.ElectionTimeout())
-			tell("type `h lessons` for guided lessons on Raft")
-		}
-		if r := currentDirectory(ctx, c.heap).Registers.Replicas; cfg.RegisterReplicas != 0 && r < launcher.DefaultRegisters {
-			tell("%s", fewReplicas(r))
-		} else if d.Settings.Signed {
-			tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", r, signed.MaxFaulty(r))
-		}
+		c.announce(ctx, cfg, existed, begin)
 	}
 	return c, nil
+}
+
+// launch opens the control port, starts the nodes, and connects a client to them. After an error, the caller must close c.
+func (c *runningCluster) launch(ctx context.Context, cfg *launcher.Config) error {
+	opts, err := clientOptions(cfg.Certs, certs.Launcher)
+	if err != nil {
+		return err
+	}
+	opts.Token = cfg.Token
+	if opts.Certs != nil {
+		warnOfExpiry(opts, cfg)
+	}
+
+	c.control, err = launcher.Listen(opts, cfg.Tokens)
+	if err != nil {
+		return err
+	}
+	c.opts = opts
+	cfg.Control = c.control.Address()
+	c.setCallbacks(cfg)
+
+	c.launcher, err = launcher.Start(ctx, *cfg)
+	if err != nil {
+		return err
+	}
+	c.control.Serve(c.launcher)
+
+	asLauncher := opts
+	asLauncher.Launcher = true
+	asLauncher.Chronicle = c.launcher.Chronicle
+	d := c.launcher.Directory()
+	home := entryNode(c.launcher.Directory()).ID
+	c.conn, err = client.Connect(d, home, c.launcher.Nodes, c.launcher.Faults, asLauncher)
+	if err != nil {
+		return err
+	}
+	c.heap = c.conn.Heap
+	c.sharedHeap.Store(c.heap)
+	c.launcher.OnPeers(c.conn.SetPeers)
+	return nil
+}
+
+// warnOfExpiry prints a notice if the launcher's certificate expires soon.
+func warnOfExpiry(opts client.Options, cfg *launcher.Config) {
+	until := opts.Certs.Expires()
+	if time.Until(until) >= health.RenewalTime {
+		return
+	}
+
+	advice := fmt.Sprintf("run `dmalloc certs %s --renew` to renew the certificates", cfg.Certs)
+	if !until.Before(opts.Certs.AuthorityExpires()) { // a renewed certificate would last no longer
+		advice = health.ReplaceAdvice
+	}
+	cfg.Notice(fmt.Sprintf("the launcher's certificate expires on %s; %s", until.UTC().Format(time.DateOnly), advice))
+}
+
+// setCallbacks gives the launcher the functions through which it uses the cluster. It may call some before the client exists.
+func (c *runningCluster) setCallbacks(cfg *launcher.Config) {
+	cfg.Retire = func(ctx context.Context, id message.NodeID, incarnation uint64) error {
+		return c.heap.Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: incarnation})
+	}
+	cfg.LeaderlessOwners = c.leaderlessOwners
+	cfg.FaultPlanner = planMonkeyFaults
+
+	// These two must not return a nil pointer, which would make an interface that is not nil.
+	cfg.Registry = func() launcher.Registry {
+		if h := c.sharedHeap.Load(); h != nil {
+			return h
+		}
+		return nil
+	}
+	cfg.Witness = func() launcher.Observer {
+		if h := c.sharedHeap.Load(); h != nil {
+			return h
+		}
+		return nil
+	}
+}
+
+// announce prints the warnings and the summary of a cluster whose start began at begin. existed is false for a new cluster.
+func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, existed bool, begin time.Time) {
+	d := c.launcher.Directory()
+	for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
+		cfg.Notice(text)
+	}
+	memory := d.Memory(d.Present()[0].ID)
+	memoryWarning := daemon.MemoryWarning(os.DirFS("/"), memory, cfg.Spill)
+	if memoryWarning != "" && len(cfg.Hosts) == 0 { // it describes only this machine
+		cfg.Notice(memoryWarning)
+	}
+
+	// d has only the companies with which the cluster was created. The first company is the directory.
+	companies := currentDirectory(ctx, c.heap).Companies[1:]
+	each := ""
+	if len(companies) > 1 {
+		each = " each"
+	}
+	scheme := "http"
+	if c.opts.Certs != nil {
+		scheme = "https"
+	}
+	http := fmt.Sprintf("HTTP at %s://%s; ", scheme, entryNode(d).HTTP)
+	if interactive := cfg.DefaultPorts && !cfg.Restart; interactive { // the shell's banner has the URL on a line of its own
+		http = ""
+	}
+	tell("%s, %s of %s with %s%s, up in %.1f s; %s%s",
+		count(len(d.Present()), "node", "nodes"),
+		count(len(companies), "company", "companies"),
+		describeCapacities(companies),
+		count(len(companies[0].Owners), "owner", "owners"), each,
+		time.Since(begin).Seconds(), http, describeStorage(cfg, existed))
+
+	if s := d.Settings; s.Learn {
+		heartbeat := time.Duration(s.Heartbeat*s.Tick) * time.Millisecond
+		tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v",
+			heartbeat, s.ElectionTimeout(), 2*s.ElectionTimeout())
+		tell("type `h lessons` for guided lessons on Raft")
+	}
+
+	replicas := currentDirectory(ctx, c.heap).Registers.Replicas
+	if cfg.RegisterReplicas != 0 && replicas < launcher.DefaultRegisters {
+		tell("%s", fewReplicas(replicas))
+	} else if d.Settings.Signed {
+		tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", replicas, signed.MaxFaulty(replicas))
+	}
 }
 
 // entryNode returns the first node that has started. A node that lost its files has no address.
 func entryNode(d *message.Directory) message.Node {
 	nodes := d.Present()
-	return nodes[max(slices.IndexFunc(nodes, func(n message.Node) bool { return n.Address != "" }), 0)]
+	started := slices.IndexFunc(nodes, func(n message.Node) bool { return n.Address != "" })
+	return nodes[max(started, 0)]
 }
 
-// pageNode returns the node whose web page the launcher announces. A page has to reload when its node fails, and a learner
-// kills the first leader, node 0.
+// pageNode returns the node whose web page the launcher announces. A page has to reload when its node fails, and with --learn the
+// user is likely to kill the first leader, node 0.
 func pageNode(d *message.Directory) message.Node {
 	if nodes := d.Present(); d.Settings.Learn && nodes[len(nodes)-1].HTTP != "" {
 		return nodes[len(nodes)-1]
@@ -477,6 +584,7 @@ func fewReplicas(r int) string {
 	return "each register has 2 replicas: it is unavailable while either node is down; use 3 replicas to tolerate one failure"
 }
 
+// count returns a number with the singular or the plural of a noun.
 func count(n int, one, more string) string {
 	if n == 1 {
 		return "1 " + one
@@ -485,22 +593,22 @@ func count(n int, one, more string) string {
 }
 
 // describeStorage describes where the data is stored. It points out a new cluster, in case the user misspelled an existing directory.
-func describeStorage(cfg launcher.Config, old bool) string {
+func describeStorage(cfg launcher.Config, existed bool) string {
 	switch {
 	case cfg.Data == "":
 		return "data is deleted on exit (use --data DIR to keep it)"
-	case old:
+	case existed:
 		return "data is stored in " + cfg.Data
 	}
 	return "data is stored in " + cfg.Data + " (new cluster)"
 }
 
 // Close stops the cluster and releases all its resources.
-func (c *running) Close() {
-	c.once.Do(func() {
-		if c.listen != nil {
-			c.listen()
-			c.listens.Wait()
+func (c *runningCluster) Close() {
+	c.closeOnce.Do(func() {
+		if c.stopReporter != nil {
+			c.stopReporter()
+			c.reporter.Wait()
 		}
 		if c.conn != nil {
 			_ = c.conn.Close()
@@ -520,8 +628,8 @@ type progress struct {
 	tty   bool
 	width int
 	mu    sync.Mutex
-	last  string
-	over  bool
+	last  string // the line that is on the screen
+	over  bool   // done has been called
 }
 
 func newProgress(f *os.File, quiet bool) *progress {
@@ -529,6 +637,7 @@ func newProgress(f *os.File, quiet bool) *progress {
 	return &progress{w: f, tty: !quiet && width > 0, width: width}
 }
 
+// say replaces the status line.
 func (p *progress) say(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -538,6 +647,7 @@ func (p *progress) say(text string) {
 	}
 }
 
+// done erases the status line, and ignores all later ones.
 func (p *progress) done() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -549,9 +659,11 @@ func (p *progress) done() {
 
 // describeCapacities returns the capacity of the companies, or its range if they differ.
 func describeCapacities(companies []message.Company) string {
-	least, most := companies[0].Capacity, companies[0].Capacity
+	least := companies[0].Capacity
+	most := companies[0].Capacity
 	for _, c := range companies {
-		least, most = min(least, c.Capacity), max(most, c.Capacity)
+		least = min(least, c.Capacity)
+		most = max(most, c.Capacity)
 	}
 	if least == most {
 		return message.RoughSize(most)

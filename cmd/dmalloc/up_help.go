@@ -40,7 +40,8 @@ func (g flagGroup) flags(cmd *cobra.Command) *pflag.FlagSet {
 // upHelp prints the common flags, then the description, and then the other groups.
 func upHelp(cmd *cobra.Command, _ []string) {
 	const pipedHelpWidth = 80 // the reader is probably a pager
-	out, width := cmd.OutOrStdout(), cmp.Or(columns(os.Stdout), pipedHelpWidth)
+	out := cmd.OutOrStdout()
+	width := cmp.Or(columns(os.Stdout), pipedHelpWidth)
 	fmt.Fprintf(out, "Usage:\n  %s\n  %s\n", cmd.UseLine(), cmd.Short)
 	for i, g := range upFlagGroups {
 		fmt.Fprintf(out, "\n%s:\n%s", g.title, g.flags(cmd).FlagUsagesWrapped(width))

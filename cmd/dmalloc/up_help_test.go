@@ -22,7 +22,7 @@ func TestEveryFlagOfUpHasOneGroup(t *testing.T) {
 		if n := len(regexp.MustCompile(`(?m)^  (-., |    )--`+f.Name+" ").FindAllString(help.String(), -1)); n != 1 {
 			t.Errorf("the help lists --%s %d times; put it in one of upFlagGroups", f.Name, n)
 		}
-		if !strings.Contains(man, plain.Replace("--"+f.Name)) {
+		if !strings.Contains(man, roffEscaper.Replace("--"+f.Name)) {
 			t.Errorf("the man page lacks --%s", f.Name)
 		}
 	})

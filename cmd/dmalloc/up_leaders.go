@@ -20,23 +20,30 @@ const leadersWait = time.Minute
 // waitForLeaders waits until every company has a leader, except those that cannot elect one because too many of their
 // owners are dead. It returns a description of the companies without a leader, or "" if there are none.
 func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.Launcher, show *progress) (string, error) {
-	wait, cancel := context.WithTimeout(ctx, leadersWait)
+	limited, cancel := context.WithTimeout(ctx, leadersWait)
 	defer cancel()
+
 	leaderless := "no node has reported a leader"
 	for {
 		asked := time.Now()
-		if companies, err := heap.Companies(wait); err == nil {
-			nodes, _ := launcher.Nodes(wait) // without them, no node counts as dead
-			without := slices.DeleteFunc(slices.Clone(companies), func(c client.Company) bool { return c.Leader != nil })
+		if companies, err := heap.Companies(limited); err == nil {
+			nodes, _ := launcher.Nodes(limited) // without them, no node counts as dead
+			hasLeader := func(c client.Company) bool { return c.Leader != nil }
+			without := slices.DeleteFunc(slices.Clone(companies), hasLeader)
 			leaderless = describeLeaderless(without)
-			if !slices.ContainsFunc(without, func(c client.Company) bool { return mayElect(c.Owners, nodes) }) {
+
+			worthWaiting := func(c client.Company) bool { return mayElect(c.Owners, nodes) }
+			if !slices.ContainsFunc(without, worthWaiting) {
 				return leaderless, nil
 			}
 			show.say(fmt.Sprintf("%d of %d companies have a leader", len(companies)-len(without), len(companies)))
 		}
+
+		// Slow answers mean busy nodes, which each query delays further.
+		pause := max(20*time.Millisecond, 2*time.Since(asked))
 		select {
-		case <-time.After(max(20*time.Millisecond, 2*time.Since(asked))): // slow answers mean busy nodes, which each query delays further
-		case <-wait.Done():
+		case <-time.After(pause):
+		case <-limited.Done():
 			if ctx.Err() != nil {
 				return "", errors.New("canceled")
 			}
@@ -50,7 +57,12 @@ func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.L
 func waitForDirectoryOwners(ctx context.Context, heap *client.Heap, d *message.Directory, show *progress) {
 	ctx, cancel := context.WithTimeout(ctx, leadersWait)
 	defer cancel()
-	for client.Lacking(d, 0, func(message.NodeID) bool { return true }) > 0 && wait.Sleep(ctx, 20*time.Millisecond) {
+
+	everyNode := func(message.NodeID) bool { return true }
+	for client.Lacking(d, 0, everyNode) > 0 {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
+			return
+		}
 		show.say("adding the remaining nodes to the directory")
 		d = currentDirectory(ctx, heap)
 	}
@@ -93,8 +105,8 @@ func describeLeaderless(companies []client.Company) string {
 const statusWait = 5 * time.Second
 
 // leaderlessOwners returns the directory's owners while it has no leader, and nil if it has one or if that is unknown.
-func (c *running) leaderlessOwners(ctx context.Context) []message.NodeID {
-	heap := c.registry.Load()
+func (c *runningCluster) leaderlessOwners(ctx context.Context) []message.NodeID {
+	heap := c.sharedHeap.Load()
 	if heap == nil {
 		return nil
 	}

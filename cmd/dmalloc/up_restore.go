@@ -23,17 +23,20 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 		return nil, nil
 	}
 	if f.data != "" {
-		if _, old, err := launcher.StoredSettings(f.data); err == nil && old {
+		if _, existed, err := launcher.StoredSettings(f.data); err == nil && existed {
 			return nil, usage("--restore: %s already contains a heap; to replace it, start without --restore, and run `snap restore %s`", f.data, f.restore)
 		}
 	}
-	if f.restore == "-" && (s.script == "-" || s.script == "" && len(s.commands) == 0) {
+	commandsOnStdin := s.script == "-" || (s.script == "" && len(s.commands) == 0)
+	if f.restore == "-" && commandsOnStdin {
 		return nil, usage("--restore -: cannot read a snapshot from standard input, which is in use for commands; pass the commands with -c or -f")
 	}
+
 	file, err := openSnapshotFile(f.restore)
 	if err != nil || f.restore == "-" {
 		return file, err
 	}
+
 	_, err = image.NewFileReader(file)
 	if err == nil {
 		_, err = file.Seek(0, io.SeekStart)
@@ -46,17 +49,19 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 }
 
 // restore loads a snapshot file into a new cluster and restores the heap from it.
-func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error {
+func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool) error {
 	if file == nil {
 		return nil
 	}
 	defer file.Close()
-	begin, show := time.Now(), newProgress(os.Stderr, quiet)
+
+	begin := time.Now()
+	show := newProgress(os.Stderr, quiet)
 	defer show.done()
-	x, err := c.heap.LoadSnapshot(ctx, file, func(text string) { show.say("restoring: " + text) })
+	loaded, err := c.heap.LoadSnapshot(ctx, file, func(text string) { show.say("restoring: " + text) })
 	if err == nil {
 		report := func(format string, args ...any) { show.say("restoring: " + fmt.Sprintf(format, args...)) }
-		err = c.restoreInitial(wait.WithProgress(ctx, report), x.ID)
+		err = c.restoreInitial(wait.WithProgress(ctx, report), loaded.ID)
 	}
 	if err == nil {
 		err = c.launcher.Restored()
@@ -67,28 +72,36 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 		}
 		return exit{exitNoCluster, fmt.Errorf("--restore: %w", err)}
 	}
+
 	show.done()
 	if !quiet {
-		size := cmp.Or(snapshots.TotalSize(ctx, c.heap.KeptSnapshots, x.Snapshot, x.TableCount), &x.Size)
-		tell("restored snapshot %.8s (taken %s, %s%s, %s) in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
-			count(int(x.Allocations), "allocation", "allocations"), andTables(x.TableCount)+andRegisters(x.Registers), message.RoughSize(*size), time.Since(begin).Seconds())
+		size := cmp.Or(snapshots.TotalSize(ctx, c.heap.KeptSnapshots, loaded.Snapshot, loaded.TableCount), &loaded.Size)
+		taken := time.UnixMilli(loaded.TakenMS).Format(time.DateTime)
+		allocations := count(int(loaded.Allocations), "allocation", "allocations")
+		others := andTables(loaded.TableCount) + andRegisters(loaded.Registers)
+		tell("restored snapshot %.8s (taken %s, %s%s, %s) in %.1f s",
+			loaded.ID, taken, allocations, others, message.RoughSize(*size), time.Since(begin).Seconds())
 	}
-	tell("%s", snapcmd.SnapshotExcludes(x.Registers)) // also with --quiet: this is not progress
+	tell("%s", snapcmd.SnapshotExcludes(loaded.Registers)) // also with --quiet: this is not progress
 	return nil
 }
 
 // restoreInitial restores a snapshot into a new cluster. It removes the undo snapshot of the empty heap, so that `last`
 // is the restored snapshot. It keeps the undo snapshot if a client has already stored something.
-func (c *running) restoreInitial(ctx context.Context, id string) error {
+func (c *runningCluster) restoreInitial(ctx context.Context, id string) error {
 	r, err := c.heap.Restore(ctx, id)
 	if err != nil {
 		return err
 	}
+
 	before, err := c.heap.Past(ctx, r.Undo.ID)
-	if err == nil && r.Undo.Allocations == 0 && r.Undo.Registers == 0 && len(before.Record.Tables) == 0 {
-		err = c.dropFromDisks(ctx, r.Undo.ID)
-	} else if err == nil {
-		tell("dmalloc: warning: clients wrote to the cluster before the restore had finished; snapshot %.8s has their data", r.Undo.ID)
+	if err == nil {
+		wasEmpty := r.Undo.Allocations == 0 && r.Undo.Registers == 0 && len(before.Record.Tables) == 0
+		if wasEmpty {
+			err = c.dropFromDisks(ctx, r.Undo.ID)
+		} else {
+			tell("dmalloc: warning: clients wrote to the cluster before the restore had finished; snapshot %.8s has their data", r.Undo.ID)
+		}
 	}
 	if err != nil { // the restore itself has succeeded
 		tell("dmalloc: warning: `last` is the empty heap from before the restore; remove it with `snap rm %.8s`: %v", r.Undo.ID, err)
@@ -103,7 +116,7 @@ const (
 
 // dropFromDisks removes a snapshot and waits up to dropWait until no node has it. Nodes delete it in the background, and
 // `dmalloc snap save last --data DIR` would still find it if the cluster stopped at once.
-func (c *running) dropFromDisks(ctx context.Context, id string) error {
+func (c *runningCluster) dropFromDisks(ctx context.Context, id string) error {
 	if err := c.heap.DropSnapshot(ctx, id); err != nil {
 		return err
 	}

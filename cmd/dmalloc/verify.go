@@ -50,9 +50,14 @@ type tableSummary struct {
 	Type json.RawMessage `json:"type,omitempty"`
 }
 
+// jsonError is an error in a JSON result.
 type jsonError struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
+}
+
+func newJSONError(err error) *jsonError {
+	return &jsonError{Code: message.CodeOf(err).String(), Message: err.Error()}
 }
 
 // verifyCommand verifies a snapshot file, a receipt or evidence, without a cluster.
@@ -82,6 +87,7 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 			if output != "table" && output != "json" {
 				return usage("invalid -o %s: expected table or json", output)
 			}
+
 			f, err := openSnapshotFile(args[0])
 			if err != nil {
 				return err
@@ -91,7 +97,8 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 			if name == "-" {
 				name = "standard input"
 			}
-			result, text, err := check(f, name, keys, data)
+
+			result, text, err := verifyFile(f, name, keys, data)
 			var e exit
 			switch {
 			case errors.As(err, &e):
@@ -109,37 +116,40 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 			return nil
 		},
 	}
+
 	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table or json")
 	pathVar(cmd.Flags(), &keys, "keys", "", "for a receipt or evidence: file with the cluster's public keys")
 	pathVar(cmd.Flags(), &data, "data", "", "for a receipt: file with the data that the operation should have written")
 	return cmd
 }
 
-// check detects the type of a file and verifies it. It returns the result as a JSON value and as text. An error of type exit is a usage
-// error.
-func check(f io.Reader, name, keys, data string) (result any, text string, err error) {
+// verifyFile detects the type of a file and verifies it. It returns the result as a JSON value and as text. An error of type exit
+// is a usage error.
+func verifyFile(f io.Reader, name, keys, data string) (result any, text string, err error) {
 	r := bufio.NewReader(f)
 	begin, _ := r.Peek(128)
 	if isReceipt(begin) {
 		p, shown, err := verifyReceipt(r, name, keys, data)
 		if err != nil {
-			p.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
+			p.Error = newJSONError(err)
 			return p, "", err
 		}
 		return p, p.text(shown), nil
 	}
+
 	if isEvidence(r) && data == "" {
 		c, err := verifyEvidence(r, name, keys)
 		if err != nil {
-			c.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
+			c.Error = newJSONError(err)
 			return c, "", err
 		}
 		return c, c.text(), nil
 	}
+
 	if keys != "" || data != "" {
 		return nil, "", usage("%s is not a receipt, so --keys and --data do not apply; a receipt starts with %s", name, translog.Title)
 	}
-	v, err := verify(r, name)
+	v, err := verifySnapshot(r, name)
 	if err != nil {
 		return v, "", err
 	}
@@ -165,21 +175,29 @@ func openSnapshotFile(name string) (*os.File, error) {
 	return f, nil
 }
 
-func verify(r io.Reader, name string) (snapshotResult, error) {
+// verifySnapshot reads a whole snapshot file, which checks every chunk, and summarizes it.
+func verifySnapshot(r io.Reader, name string) (snapshotResult, error) {
 	v := snapshotResult{File: name}
 	var census past.Census
 	f, err := past.ReadFile(r, nil, census.Take)
 	if err != nil {
-		v.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
+		v.Error = newJSONError(err)
 		return v, err
 	}
-	v.OK, v.ID, v.Note, v.Cluster, v.Pieces, v.Bytes = true, f.ID.String(), f.Record.Note, f.Record.Cluster, f.Pieces, f.Bytes
+
+	v.OK = true
+	v.ID = f.ID.String()
+	v.Note = f.Record.Note
+	v.Cluster = f.Record.Cluster
+	v.Pieces = f.Pieces
+	v.Bytes = f.Bytes
 	v.Taken = time.UnixMilli(f.Record.TakenMS).UTC().Format(time.RFC3339)
 	v.Allocations, v.Size, v.Companies = f.Sum()
 	v.Registers = f.Record.RegisterCount()
 	if f.Base != nil {
 		v.Since = f.Base.String()
 	}
+
 	keys, values := census.Keys(f)
 	if f.Record.Registers != nil {
 		values += f.Record.Registers.Size
@@ -187,6 +205,7 @@ func verify(r io.Reader, name string) (snapshotResult, error) {
 	if keys != nil {
 		v.TotalSize = new(v.Size + values)
 	}
+
 	for _, t := range f.Record.Tables {
 		if slices.Contains(census.Dropped, t.ID) {
 			continue
@@ -196,7 +215,8 @@ func verify(r io.Reader, name string) (snapshotResult, error) {
 			s.Count = new(keys[t.ID])
 		}
 		if t.Pager == nil {
-			if s.Key = t.Key; len(t.Types) > 0 {
+			s.Key = t.Key
+			if len(t.Types) > 0 {
 				s.Type = t.Types[len(t.Types)-1]
 			}
 			v.Tables = append(v.Tables, s)
@@ -210,7 +230,8 @@ func verify(r io.Reader, name string) (snapshotResult, error) {
 // tableLines returns a line for each table, or for each namespace.
 func tableLines(all []tableSummary, kind, item string) (text string) {
 	for _, t := range all {
-		if text += kind + " " + repl.Escape(t.Name); t.Count != nil {
+		text += kind + " " + repl.Escape(t.Name)
+		if t.Count != nil {
 			text += ": " + count(int(*t.Count), item, item+"s")
 		}
 		if t.Key != "" {
@@ -246,11 +267,18 @@ func (v snapshotResult) text() string {
 	if v.Note != "" {
 		s += ", " + message.Quote(v.Note)
 	}
-	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(*cmp.Or(v.TotalSize, &v.Size)) + " in " + count(v.Companies, "company", "companies") +
-		andTables(message.TableCount{Tables: len(v.Tables), Namespaces: len(v.Namespaces)}) + andRegisters(v.Registers)
+
+	companies := count(v.Companies, "company", "companies")
+	fileSize := message.RoughSize(v.Bytes)
 	tables := tableLines(v.Tables, "table", "key") + tableLines(v.Namespaces, "namespace", "document")
-	if v.Since == "" {
-		return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, summary, message.RoughSize(v.Bytes)) + tables
+	if v.Since != "" {
+		return fmt.Sprintf("%s\nincremental: contains only the changes since snapshot %.8s, which must be loaded first; %s; file size: %s\n",
+			s, v.Since, companies, fileSize) + tables
 	}
-	return fmt.Sprintf("%s\nincremental: contains only the changes since snapshot %.8s, which must be loaded first; %s; file size: %s\n", s, v.Since, count(v.Companies, "company", "companies"), message.RoughSize(v.Bytes)) + tables
+
+	size := cmp.Or(v.TotalSize, &v.Size)
+	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(*size) + " in " + companies
+	summary += andTables(message.TableCount{Tables: len(v.Tables), Namespaces: len(v.Namespaces)})
+	summary += andRegisters(v.Registers)
+	return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, summary, fileSize) + tables
 }

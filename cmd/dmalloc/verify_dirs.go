@@ -62,15 +62,16 @@ func openSnapshotStores(dirs []string) (*snapshots.Offline, error) {
 	if err := expandDataDirs(dirs); err != nil {
 		return nil, err
 	}
-	a, err := snapshots.OpenOffline(dirs, func(err error) { tell("dmalloc: warning: %v", err) })
+	stores, err := snapshots.OpenOffline(dirs, func(err error) { tell("dmalloc: warning: %v", err) })
 	if err != nil {
 		return nil, exit{exitFailed, err}
 	}
-	return a, nil
+	return stores, nil
 }
 
 const dataDirsUsage = "data directory of a stopped cluster; repeatable"
 
+// snapListCommand lists the snapshots of a stopped cluster.
 func snapListCommand() *cobra.Command {
 	var dirs []string
 	cmd := &cobra.Command{
@@ -78,17 +79,20 @@ func snapListCommand() *cobra.Command {
 		Short: "list the snapshots in a stopped cluster's data directory",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			a, err := openSnapshotStores(dirs)
+			stores, err := openSnapshotStores(dirs)
 			if err != nil {
 				return err
 			}
-			defer a.Close()
+			defer stores.Close()
+
 			w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 			fmt.Fprintln(w, "snapshot\ttaken\tcompanies\tregisters\tnote")
-			for _, n := range a.Snapshots() {
-				r := a.Record(n)
-				note := strings.TrimPrefix(printableNote(r.Note)+andTables(message.CountTables(r.Tables)), ", ")
-				fmt.Fprintf(w, "%.8s\t%s\t%d\t%d\t%s\n", n, time.UnixMilli(r.TakenMS).Format(time.DateTime), len(r.Companies), r.RegisterCount(), note)
+			for _, name := range stores.Snapshots() {
+				r := stores.Record(name)
+				note := printableNote(r.Note) + andTables(message.CountTables(r.Tables))
+				note = strings.TrimPrefix(note, ", ")
+				taken := time.UnixMilli(r.TakenMS).Format(time.DateTime)
+				fmt.Fprintf(w, "%.8s\t%s\t%d\t%d\t%s\n", name, taken, len(r.Companies), r.RegisterCount(), note)
 			}
 			return w.Flush()
 		},
@@ -105,6 +109,7 @@ func printableNote(note string) string {
 	return note
 }
 
+// snapSaveCommand writes one snapshot of a stopped cluster to a file.
 func snapSaveCommand() *cobra.Command {
 	var dirs []string
 	var since string
@@ -115,62 +120,72 @@ func snapSaveCommand() *cobra.Command {
 		Example: "  dmalloc snap save 3f9a heap.snap --data /srv/heap\n  dmalloc snap save 3f9a - --data /srv/heap | zstd > heap.snap.zst",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
-			a, err := openSnapshotStores(dirs)
+			stores, err := openSnapshotStores(dirs)
 			if err != nil {
 				return err
 			}
-			defer a.Close()
-			n, err := a.Find(args[0])
+			defer stores.Close()
+
+			name, err := stores.Find(args[0])
 			if err == nil {
-				err = exportSnapshot(a, n, since, args[1])
+				err = exportSnapshot(stores, name, since, args[1])
 			}
 			if err != nil {
 				return exit{exitFailed, err}
 			}
-			tell("%s", snapcmd.SnapshotExcludes(a.Record(n).RegisterCount()))
+			tell("%s", snapcmd.SnapshotExcludes(stores.Record(name).RegisterCount()))
 			return nil
 		},
 	}
+
 	cmd.Flags().StringArrayVar(&dirs, "data", nil, dataDirsUsage)
 	cmd.Flags().StringVar(&since, "since", "", "write only the changes since this snapshot, which must be present wherever the file is loaded")
 	return cmd
 }
 
 // exportSnapshot exports a snapshot to a file, or to standard output for -.
-func exportSnapshot(a *snapshots.Offline, n image.Name, since, file string) (err error) {
+func exportSnapshot(stores *snapshots.Offline, name image.Name, since, file string) (err error) {
+	// An incremental file leaves out the chunks of its base.
 	var base image.Name
 	var known image.Names
 	if since != "" {
-		if base, err = a.Find(since); err != nil {
-			return err
-		}
-		if base == n {
-			return message.Errorf(message.InvalidArgument, "--since %s is the snapshot being saved; specify an earlier one", since)
-		}
-		if known, err = image.AllNames(a, base); err != nil {
-			return err
-		}
-	}
-	var size uint64
-	write := func(w io.Writer) error {
-		out := image.NewFileWriter(w, base, known)
-		h, err := past.Open(a, n)
+		base, err = stores.Find(since)
 		if err != nil {
 			return err
 		}
-		for company, part := range h.Parts() {
-			if err := image.Copy(out, a, part); err != nil {
+		if base == name {
+			return message.Errorf(message.InvalidArgument, "--since %s is the snapshot being saved; specify an earlier one", since)
+		}
+		known, err = image.AllNames(stores, base)
+		if err != nil {
+			return err
+		}
+	}
+
+	var size uint64
+	write := func(w io.Writer) error {
+		out := image.NewFileWriter(w, base, known)
+		heap, err := past.Open(stores, name)
+		if err != nil {
+			return err
+		}
+		for company, part := range heap.Parts() {
+			if err := image.Copy(out, stores, part); err != nil {
 				return fmt.Errorf("%s: %w", past.PartName(company), err)
 			}
 		}
-		if err = image.Copy(out, a, n); err == nil {
+
+		err = image.Copy(out, stores, name)
+		if err == nil {
 			err = out.End()
 		}
 		size = out.Bytes()
 		return err
 	}
-	if err = writeSnapshotFile(file, write); err == nil && file != "-" {
-		fmt.Printf("saved %.8s to %s: %s\n", n, file, message.RoughSize(size))
+
+	err = writeSnapshotFile(file, write)
+	if err == nil && file != "-" {
+		fmt.Printf("saved %.8s to %s: %s\n", name, file, message.RoughSize(size))
 	}
 	return err
 }

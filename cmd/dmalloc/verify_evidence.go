@@ -31,8 +31,8 @@ const maxEvidenceSize = 64 << 10
 // isEvidence reports whether a file starts like evidence, in any supported text encoding.
 func isEvidence(r *bufio.Reader) bool {
 	begin, _ := r.Peek(r.Size())
-	plain, err := text.Decode(begin[:len(begin)&^1]) // UTF-16 needs an even length
-	return err == nil && signed.IsEvidence(plain)
+	decoded, err := text.Decode(begin[:len(begin)&^1]) // UTF-16 needs an even length
+	return err == nil && signed.IsEvidence(decoded)
 }
 
 // verifyEvidence verifies a proof that a replica of signed registers has misbehaved.
@@ -50,27 +50,34 @@ func verifyEvidence(r io.Reader, name, keyFile string) (c evidenceResult, err er
 		c.Description, err = e.Proves(signed.Verify)
 	}
 	if err == nil && keyFile != "" {
-		err = isKeyOf(&e, keyFile)
+		err = checkSignerKey(&e, keyFile)
 	}
 	if err != nil {
 		return evidenceResult{File: name}, err
 	}
-	c.OK, c.Node, c.Cluster, c.Key, c.Known = true, &e.Member.Node, e.Cluster, e.Answer.By.String(), keyFile != ""
+
+	c.OK = true
+	c.Node = &e.Member.Node
+	c.Cluster = e.Cluster
+	c.Key = e.Answer.By.String()
+	c.Known = keyFile != ""
 	return c, nil
 }
 
-// isKeyOf returns an error unless the key file lists the key that signed the evidence as the accused node's key.
-func isKeyOf(e *signed.Evidence, file string) error {
+// checkSignerKey returns an error unless the key file lists the key that signed the evidence as the accused node's key.
+func checkSignerKey(e *signed.Evidence, file string) error {
 	keys, err := readKeys(file)
 	if err != nil {
 		return err
 	}
 	name := translog.NodeName(e.Cluster, e.Member.Node) + "+"
-	if !slices.ContainsFunc(keys.Public, func(line string) bool {
+	isSigner := func(line string) bool {
 		key, err := translog.PublicOf(line)
 		return err == nil && key == e.Answer.By && strings.HasPrefix(line, name)
-	}) {
-		return message.Errorf(message.Broken, "the evidence proves a lie, but %s does not list the signer's key for node %s of cluster %s; if the node was wiped, use a key file from before the wipe",
+	}
+	if !slices.ContainsFunc(keys.Public, isSigner) {
+		return message.Errorf(message.Broken,
+			"the evidence proves a lie, but %s does not list the signer's key for node %s of cluster %s; if the node was wiped, use a key file from before the wipe",
 			file, e.Member.Node, message.Quote(e.Cluster))
 	}
 	return nil

@@ -45,7 +45,7 @@ type receiptResult struct {
 
 // isReceipt distinguishes a receipt, in any supported text encoding, from a snapshot by its first bytes.
 func isReceipt(begin []byte) bool {
-	line, err := text.Decode(begin[:len(begin)&^1])
+	line, err := text.Decode(begin[:len(begin)&^1]) // UTF-16 needs an even length
 	return err == nil && strings.HasPrefix(strings.TrimSpace(string(line)), "c2sp.org/")
 }
 
@@ -62,6 +62,7 @@ func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult
 	if err != nil {
 		return p, nil, err
 	}
+
 	b, err := io.ReadAll(io.LimitReader(r, maxReceiptSize))
 	if err != nil {
 		return p, nil, err
@@ -74,8 +75,10 @@ func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult
 	if err != nil {
 		return p, nil, err
 	}
+
 	if dataFile != "" {
-		if p.Data, p.Unproved, err = matchWrittenData(shown, dataFile); err != nil {
+		p.Data, p.Unproved, err = matchWrittenData(shown, dataFile)
+		if err != nil {
 			return p, nil, err
 		}
 	}
@@ -83,6 +86,7 @@ func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult
 	return p, shown, nil
 }
 
+// readKeys reads a cluster's key file. Its errors are usage errors.
 func readKeys(file string) (*translog.Keys, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -95,13 +99,31 @@ func readKeys(file string) (*translog.Keys, error) {
 	return keys, nil
 }
 
+// fill copies what a verified receipt says into the result.
 func (p *receiptResult) fill(r *translog.Receipt) {
-	p.OK, p.Description = true, r.String()
-	p.Leaf, p.Tree, p.Root, p.Origin, p.Cluster = r.Index, r.Size, r.Root.String(), r.Origin.String(), r.Origin.Cluster
-	p.Company, p.Nodes, p.Needed, p.Listed, p.Seen = uint32(r.Origin.Company), r.Nodes, r.Needed, r.Listed, r.Seen
+	p.OK = true
+	p.Description = r.String()
+	p.Leaf = r.Index
+	p.Tree = r.Size
+	p.Root = r.Root.String()
+	p.Origin = r.Origin.String()
+	p.Cluster = r.Origin.Cluster
+	p.Company = uint32(r.Origin.Company)
+	p.Nodes = r.Nodes
+	p.Needed = r.Needed
+	p.Listed = r.Listed
+	p.Seen = r.Seen
+
 	if l := r.Leaf; l != nil {
-		p.Operation, p.Address, p.Size, p.SHA256 = l.Op.String(), l.Address.String(), l.Size, hex.EncodeToString(l.Data[:])
-		p.Answer, p.Result, p.Client, p.Number, p.Entry = l.Answer.String(), l.Result, l.Client.String(), l.Number, l.Entry
+		p.Operation = l.Op.String()
+		p.Address = l.Address.String()
+		p.Size = l.Size
+		p.SHA256 = hex.EncodeToString(l.Data[:])
+		p.Answer = l.Answer.String()
+		p.Result = l.Result
+		p.Client = l.Client.String()
+		p.Number = l.Number
+		p.Entry = l.Entry
 	}
 }
 
@@ -116,10 +138,12 @@ func matchWrittenData(r *translog.Receipt, file string) (part string, unproved i
 		return "", 0, exit{exitUsage, err}
 	}
 	defer f.Close()
+
 	piece := make([]byte, min(r.Leaf.Size, message.MaxData))
 	for at := int64(0); ; at += message.MaxData {
 		n, err := io.ReadFull(io.NewSectionReader(f, at, message.MaxData), piece)
-		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		atEnd := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+		if err != nil && !atEnd {
 			return "", 0, exit{exitUsage, err}
 		}
 		if sha256.Sum256(piece[:n]) == r.Leaf.Data {
@@ -129,8 +153,10 @@ func matchWrittenData(r *translog.Receipt, file string) (part string, unproved i
 			}
 			return file, 0, err
 		}
-		if err != nil || n == 0 {
-			return "", 0, message.Errorf(message.Broken, "the receipt is valid, but its data does not match %s: the write was %s with SHA-256 %x", file, message.SizeText(r.Leaf.Size), r.Leaf.Data[:])
+		if atEnd || n == 0 {
+			return "", 0, message.Errorf(message.Broken,
+				"the receipt is valid, but its data does not match %s: the write was %s with SHA-256 %x",
+				file, message.SizeText(r.Leaf.Size), r.Leaf.Data[:])
 		}
 	}
 }
@@ -146,9 +172,11 @@ func (p receiptResult) text(r *translog.Receipt) string {
 		}
 		fmt.Fprintln(&b)
 		if p.Unproved > 0 {
-			fmt.Fprintf(&b, "warning: the receipt covers only that part of the file, and proves nothing about the other %s\n", count(int(p.Unproved), "byte", "bytes"))
+			fmt.Fprintf(&b, "warning: the receipt covers only that part of the file, and proves nothing about the other %s\n",
+				count(int(p.Unproved), "byte", "bytes"))
 		}
 	}
+
 	fmt.Fprintf(&b, "cluster %s; the key file lists %s, and any %d of them can sign a valid receipt, even if they do not own the company\n",
 		p.Cluster, count(p.Listed, "node", "nodes"), p.Needed)
 	for _, s := range p.Seen {

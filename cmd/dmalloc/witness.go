@@ -48,6 +48,7 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 			if address == "" {
 				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(launcher.DefaultPort))
 			}
+
 			unlock, err := w.open(keys)
 			if err != nil {
 				return err
@@ -62,19 +63,28 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 			if err := w.begin(cmd.Context(), name); err != nil {
 				return err
 			}
+
 			good := w.round(cmd.Context())
 			for _, file := range compare {
-				good = w.compare(cmd.Context(), file) && good
+				if !w.compare(cmd.Context(), file) {
+					good = false
+				}
 			}
-			for !once && w.forks == 0 && wait.Sleep(cmd.Context(), every) {
+
+			// Without --once, only a fork ends the witness. A company that could not be checked is checked again later.
+			for !once && w.forks == 0 {
+				if !wait.Sleep(cmd.Context(), every) {
+					break
+				}
 				w.round(cmd.Context())
 			}
-			if w.forks > 0 || once && !good {
+			if w.forks > 0 || (once && !good) {
 				return exit{status: exitFailed}
 			}
 			return nil
 		},
 	}
+
 	fl := cmd.Flags()
 	fl.StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
 	pathVar(fl, &w.file, "state", "", "file that stores the witness's key and the checkpoints it has seen")

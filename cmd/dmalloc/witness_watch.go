@@ -23,11 +23,16 @@ type receiptLogs interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Keys(ctx context.Context) ([]byte, error)
 	Checkpoint(ctx context.Context, c message.CompanyID) ([]byte, error)
-	Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error)
+	Leaf(
+		ctx context.Context,
+		c message.CompanyID,
+		generation uint64,
+		size, index int64,
+	) ([]byte, tlog.RecordProof, error)
 	Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error)
 }
 
-// chainSource adapts ledgers to the interface that package translog queries.
+// chainSource adapts receiptLogs to the interface that package translog queries.
 type chainSource struct {
 	ctx  context.Context
 	heap receiptLogs
@@ -53,23 +58,28 @@ type witnessRunner struct {
 	heap    receiptLogs
 	keys    *translog.Keys    // from --keys; nil if not given
 	witness *translog.Witness // nil until begin, if there is no state file yet
-	forks   int
+	forks   int               // how many forks of a history were found
 }
 
 // open locks the state file against other witnesses, and loads it if it exists.
 func (w *witnessRunner) open(keys string) (unlock func(), err error) {
 	if keys != "" {
-		if w.keys, err = readKeys(keys); err != nil {
+		w.keys, err = readKeys(keys)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	lock := flock.New(w.file + ".lock")
-	if ok, err := lock.TryLock(); err != nil {
+	locked, err := lock.TryLock()
+	if err != nil {
 		return nil, exit{exitUsage, err}
-	} else if !ok {
+	}
+	if !locked {
 		return nil, usage("%s is in use by another witness; each witness needs its own state file", w.file)
 	}
 	unlock = func() { _ = lock.Close() }
+
 	b, err := os.ReadFile(w.file)
 	if err == nil {
 		w.witness, err = translog.ParseWitness(b)
@@ -82,7 +92,8 @@ func (w *witnessRunner) open(keys string) (unlock func(), err error) {
 		return nil, exit{exitFailed, fmt.Errorf("%s: %w; a witness started with a new state file cannot detect earlier tampering", w.file, err)}
 	case w.keys != nil && w.keys.Cluster != w.witness.Keys.Cluster:
 		unlock()
-		return nil, usage("%s contains the keys of cluster %s, but %s belongs to cluster %s; each cluster needs its own state file", keys, w.keys.Cluster, w.file, w.witness.Keys.Cluster)
+		return nil, usage("%s contains the keys of cluster %s, but %s belongs to cluster %s; each cluster needs its own state file",
+			keys, w.keys.Cluster, w.file, w.witness.Keys.Cluster)
 	case w.keys != nil:
 		w.witness.Keys = w.keys
 	}
@@ -106,6 +117,7 @@ func (w *witnessRunner) begin(ctx context.Context, name string) error {
 		}
 		tell("dmalloc: warning: trusting the keys that cluster %s reports; pass --keys FILE to use known keys instead", w.keys.Cluster)
 	}
+
 	if name == "" {
 		host, _ := os.Hostname()
 		name = "witness/" + strings.Join(strings.Fields(host), "-")
@@ -113,7 +125,8 @@ func (w *witnessRunner) begin(ctx context.Context, name string) error {
 	seed := make([]byte, translog.SeedSize)
 	rand.Read(seed)
 	var err error
-	if w.witness, err = translog.NewWitness(name, seed, w.keys); err != nil {
+	w.witness, err = translog.NewWitness(name, seed, w.keys)
+	if err != nil {
 		return exit{exitUsage, err}
 	}
 	tell("dmalloc: created a new witness; its public key, for use in key files: %s", w.witness.Public())
@@ -135,11 +148,14 @@ func (w *witnessRunner) round(ctx context.Context) bool {
 	}
 	good := true
 	for i := range d.Companies {
-		good = w.checkCompany(ctx, d.Companies[i].ID) && good
+		if !w.checkCompany(ctx, d.Companies[i].ID) {
+			good = false
+		}
 	}
 	return good
 }
 
+// checkCompany cosigns a company's latest checkpoint if that extends the last one, and reports whether the check succeeded.
 func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) bool {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
@@ -148,6 +164,7 @@ func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) b
 	if last != nil {
 		result.Before = last.Size
 	}
+
 	signed, err := w.witness.Look(c, chainSource{ctx, w.heap}, time.Now())
 	if message.CodeOf(err) == message.Missing && last == nil {
 		return true // it has no receipts
@@ -158,11 +175,16 @@ func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) b
 	if last != nil && *last == signed.Checkpoint {
 		return true
 	}
+
 	if err := w.save(); err != nil { // before anybody sees the signature
 		return w.reportFailure(result, err)
 	}
 	now, text := w.witness.Last(c)
-	result.OK, result.Origin, result.Size, result.Root, result.Signed = true, now.Origin.String(), now.Size, now.Root.String(), string(text)
+	result.OK = true
+	result.Origin = now.Origin.String()
+	result.Size = now.Size
+	result.Root = now.Root.String()
+	result.Signed = string(text)
 	w.print(result)
 	return true
 }
@@ -180,9 +202,13 @@ func (w *witnessRunner) compare(ctx context.Context, file string) bool {
 	if err != nil {
 		return w.reportFailure(result, err)
 	}
+
 	s, err := w.witness.Compare(signed, chainSource{ctx, w.heap})
 	if s != nil {
-		result.Company, result.Origin, result.Size, result.Root = s.Origin.Company, s.Origin.String(), s.Size, s.Root.String()
+		result.Company = s.Origin.Company
+		result.Origin = s.Origin.String()
+		result.Size = s.Size
+		result.Root = s.Root.String()
 	}
 	if err != nil {
 		return w.reportFailure(result, err)
@@ -203,16 +229,18 @@ func (w *witnessRunner) print(s checkpointResult) {
 // reportFailure reports why a checkpoint was not signed. For a fork, it prints both signed checkpoints and saves them in a file, as evidence
 // that cannot be repudiated.
 func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
-	s.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
+	s.Error = newJSONError(err)
 	var f *translog.Fork
 	if errors.As(err, &f) {
 		w.forks++
-		s.Seen, s.Shown = string(f.Seen), string(f.Shown)
+		s.Seen = string(f.Seen)
+		s.Shown = string(f.Shown)
 	}
 	if w.output == "json" {
 		w.print(s)
 		return false
 	}
+
 	about := "company " + s.Company.String()
 	if s.File != "" {
 		about = s.File
@@ -221,9 +249,9 @@ func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
 	if f != nil {
 		evidence := w.file + ".company-" + s.Company.String() + ".fork"
 		text := fmt.Sprintf("Checkpoint that the witness signed:\n\n%s\nConflicting checkpoint:\n\n%s", f.Seen, f.Shown)
-		if _, exists := os.Stat(evidence); errors.Is(exists, fs.ErrNotExist) {
-			if bad := launcher.ReplaceFile(evidence, []byte(err.Error()+"\n\n"+text)); bad != nil {
-				tell("dmalloc: %v", bad)
+		if _, statErr := os.Stat(evidence); errors.Is(statErr, fs.ErrNotExist) { // keep the first evidence
+			if saveErr := launcher.ReplaceFile(evidence, []byte(err.Error()+"\n\n"+text)); saveErr != nil {
+				tell("dmalloc: %v", saveErr)
 			}
 		}
 		fmt.Fprintf(os.Stderr, "\n%s\nBoth checkpoints are saved in %s. Keep that file as evidence.\n", text, evidence)
