@@ -1,19 +1,78 @@
 // Package node is the server process of a cluster. It opens the files, the transport and the Raft replicas, dispatches
 // requests, and reconciles its replicas with the directory. Each feature is a service in a package of its own under
-// internal/server, and reaches the node only through service.Host.
+// internal/server, and reaches the node only through service.Host, or a small extension of it.
 //
 // A company is a shard of the heap, replicated by one Raft group, and its owners are its replicas. Company 0 holds the
 // directory, the cluster's metadata, which assigns replicas to nodes. A node's incarnation increases when it loses its disk.
 //
-//	handleRemote ────────▶ Handle ──┬─▶ a service's handler ──▶ Host.Submit ─┐
-//	                         ▲      └─▶ route, by message.Spec ◀─────────────┘
-//	web, jobs ──▶ own client ┘            ├─▶ documents ──▶ lessor ──▶ replica   a logged operation
-//	                                      ├─▶ lessor ──▶ replica                 a read
-//	                                      └─▶ the directory's replica
+// # The basic commands
+//
+// The shell turns a command into an operation of package message (see repl/doc.go). On the node, requestPaths in paths.go lists the
+// stages of each operation. The last column is the function that does the work.
+//
+//	command  operation   stages before route               does the work
+//	h        none        the shell answers it
+//	t        TABLE       none                              table in internal/core/company/read.go
+//	m        MALLOC      naming.CompleteName               malloc in internal/core/company/memory.go
+//	f        FREE        naming.ReleaseNames               free in internal/core/company/memory.go
+//	w        WRITE       holder.ServeWrite                 write in internal/core/company/memory.go
+//	r        READ        holder.ServeRead                  read in internal/core/company/read.go
+//	d        DUMP, READ  none for DUMP                     dump in internal/core/company/read.go
+//	kill     DIE         a node only forwards it           Kill in internal/launcher/command.go
+//	revive   REVIVE      a node only forwards it           Revive in internal/launcher/command.go
+//	kv put   CHANGE      four: see "A table put" below     change in internal/core/company/change.go
+//
+// `kill` and `revive` are for the launcher, which owns the nodes' processes. Package controlplane forwards them.
+//
+// # The path of a request
+//
+//	socket ──▶ receive ──▶ handleRemote ──▶ Handle ──▶ stages ──▶ route ─┬─▶ serveLogged ──▶ documents ──▶ lessor ──▶ Replica.Do
+//	                                          ▲                          ├─▶ serveRead ──────────────────▶ lessor ──▶ Replica.Read
+//	web, jobs ──▶ the node's own client ──────┘                          └─▶ serveDirectoryLogged ──────────────────▶ Replica.Do
+//
+// Every step gets the request and a function for the reply, and returns without waiting. Services call route as Host.Submit.
+// These are the steps for `m 100`, which the client sends as a MALLOC to the leader of a company:
+//
+//  1. Package transport reads the frame, decodes the message, and calls Node.receive (paths.go). That wraps the reply function for
+//     tracing, auditing, injected faults and older clients.
+//  2. handleRemote (senders.go) checks that the sender's role may send the operation.
+//  3. Handle (handle.go) looks up the operation's handler, which is the chain allocate of requestPaths (paths.go).
+//  4. The only stage of that chain, CompleteName of package naming, passes the request on, because it asks for no name.
+//  5. route (paths.go) sees in the operation's message.Spec that it is logged by a company, and calls serveLogged.
+//  6. admit (paths.go) finds the local replica, or redirects the client. It refuses a request that is out of date (package fence),
+//     has invalid arguments (company.Precheck), or needs a newer data format (package upgrade).
+//  7. Propose of package documents passes it on, unless it could take space that cached documents need.
+//  8. Lessor.Do of package lessor calls Replica.Do. If a lease or a snapshot blocks the request, it waits here and is submitted again.
+//  9. Replica.Do puts the request into a Raft entry, or replies NotLeader. See "The path of a write" in package owner.
+//  10. Once a majority has synced the entry, each owner applies it. See "From a log entry to its result" in package company.
+//  11. The leader's replica calls the reply function with the address. The reply returns through the same steps in
+//     reverse. Handle adds how much space the company has left (package packer), and counts the request. The transport sends the
+//     reply on the connection that carried the request.
+//
+// # A table put
+//
+// A put is a CHANGE, which the client sends to the leader of the company that has the key's slot. It takes the same steps, but in
+// step 4 it passes the four stages of the chain change. With steps 6 to 8, it meets six services, each a package below
+// internal/server. A put that fits into its company passes all of them without waiting.
+//
+//	service           function      acts if
+//	company/naming    ReleaseNames  the change frees a named allocation: removes the name from the directory
+//	tables/lockqueue  AwaitTurn     it acquires a busy lock: waits for the release
+//	tables/rebalance  AwaitSpace    the company is full: waits while slots move to another company
+//	documents         Change        the key is a live document: merges the change in memory, and replies
+//	  (route, serveLogged and admit)
+//	tables/fence      Admits        the table was dropped, or the heap was restored: refuses the change
+//	documents         Propose       cached documents need the space: waits for their write-back
+//	leases/lessor     Do            a lease, a mapping or a snapshot blocks the change: waits, and submits it again
+//
+// The reply, which has the key's new version, returns through the same stages in reverse. A BATCH of puts takes the chain batch.
+//
+// # Adding an operation
 //
 // A plain logged operation or a plain read needs no edit in this package: its message.Spec says where it goes and who may
 // send it. Any other operation needs a handler in a service. A new service needs an entry in services.go.
-// The handlers of package controlplane forward requests for the launcher.
+//
+// # Invariants
 //
 //	NODE1  A node serves no company whose files were altered. It checks the files before it opens them, and it tells the
 //	    directory how many times it has started. If the directory has seen more starts, the files are an old copy, and
@@ -66,12 +125,12 @@
 //
 // # Injected faults
 //
-// The launcher sends the faults to inject, and SetFaults (faults.go) passes them on: link faults to the transport, disk
-// faults to one switch under the log and the registers, a hold to the replicas, and clock skew to now.
-// Skew shifts what other nodes see: the clocks
-// of the companies that this node leads, which decide when clients and freed addresses are forgotten (by at most one
-// minute for each change, however large); the times of elections; and the moment at which an abandoned transaction is
-// resolved. It does not shift timeouts, election timers or the failure detector.
+// The launcher sends the faults to inject, and SetFaults (faults.go) passes them on: link faults to the transport, disk faults to one
+// switch under the log and the registers, a hold to the replicas, and clock skew to Node.now.
+//
+// Skew shifts what other nodes see: the times of elections, the moment at which an abandoned transaction is resolved, and the clocks
+// of the companies that this node leads. Those clocks decide when clients and freed addresses are forgotten, and move by at most one
+// minute for each change of the skew, however large. Skew does not shift timeouts, election timers or the failure detector.
 //
 // # Memory
 //

@@ -17,5 +17,5 @@
 //	SERVICE3  A Set never changes after NewSet. Looking up a handler or calling a hook takes no lock and allocates nothing.
 //	SERVICE4  A service that stores the cluster's data has a Missing hook. Health, readiness, removals and wipes rely on it.
 //
-// There is no goroutine here. Next: package receipts, a small service.
+// There is no goroutine here. Next: package receipts, a small service, and "The path of a request" in package node.
 package service
