@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// conflictBackoff is the longest pause before a change is sent again that met the lock of a prepared transaction.
+// conflictBackoff is the longest pause before a change is retried after it has met the lock of a prepared transaction.
 const conflictBackoff = 10 * time.Millisecond
 
 // Meets reports whether a key satisfies the condition of a change.
@@ -34,39 +34,64 @@ var (
 
 // changeExisting changes a key if it exists. From format 6 on the company checks that, so concurrent writers do not conflict.
 // Older formats can only compare versions, and need a compare-and-swap loop.
-func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Schema, change message.Item) (version uint64, report []byte, err error) {
+func (st *Store) changeExisting(
+	ctx context.Context,
+	c message.CompanyID,
+	s *Schema,
+	change message.Item,
+) (version uint64, report []byte, err error) {
 	for {
 		k := Value{Version: ExistingVersion}
 		if st.Directory().Format() < message.ExistingVersionFormat {
-			if k, err = st.ReadKey(ctx, c, change.Key); err != nil {
+			k, err = st.ReadKey(ctx, c, change.Key)
+			if err != nil {
 				return 0, nil, err
 			}
 		}
-		if version, report, err = st.SwapExisting(ctx, c, s, k.Version, change); !errors.Is(err, ErrConcurrentChange) {
+
+		version, report, err = st.SwapExisting(ctx, c, s, k.Version, change)
+		if !errors.Is(err, ErrConcurrentChange) {
 			return version, report, err
 		}
 	}
 }
 
+// A refused CHANGE reports the position of the check that failed, counting from 1. These are the positions in a change of one key.
+const (
+	markerCheckFailed    = 1 // the table is being dropped, or is read-only
+	versionCheckFailed   = 2 // the key has another version
+	existenceCheckFailed = 3 // the key does not exist
+)
+
 // SwapExisting changes a key if it exists and still has the version that was read, which may be ExistingVersion. It fails with
-// ErrConcurrentChange or ErrAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
-// the remembered refusal, takes the same path as the first attempt.
-func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schema, read uint64, change message.Item) (version uint64, report []byte, err error) {
+// ErrConcurrentChange or ErrAbsent. Only the position of the failed check decides which. A retry under an idempotency key gets the
+// stored refusal, and therefore takes the same path as the first attempt.
+func (st *Store) SwapExisting(
+	ctx context.Context,
+	c message.CompanyID,
+	s *Schema,
+	read uint64,
+	change message.Item,
+) (version uint64, report []byte, err error) {
 	marker := s.MarkerCheck()
-	items := []message.Item{marker, {Kind: message.CheckKey, Key: change.Key, Value: read}}
+	versionCheck := message.Item{Kind: message.CheckKey, Key: change.Key, Value: read}
+	items := []message.Item{marker, versionCheck}
 	switch read {
 	case NoVersion:
+		// The key was absent when it was read. If it still is, this third check fails.
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: impossibleVersion})
 	case ExistingVersion:
-		items = []message.Item{marker, marker, items[1]} // absence is always check 3, also across an upgrade
+		// The second marker is padding. Absence must fail the third check here too, because a retry may span an upgrade.
+		items = []message.Item{marker, marker, versionCheck}
 	}
+
 	a, failed, err := st.ChangeChecked(ctx, c, s, append(items, change))
 	switch {
 	case err == nil:
 		return a.ChangeReply().Version, a.Data, nil
-	case failed == 2:
+	case failed == versionCheckFailed:
 		return 0, nil, ErrConcurrentChange
-	case failed == 3:
+	case failed == existenceCheckFailed:
 		return 0, nil, ErrAbsent
 	}
 	return 0, nil, st.ExplainOutOfMemory(s, err, a, change.Key)
@@ -74,11 +99,20 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 
 // ChangeKey applies one change to a key that meets the condition ifVersion. It returns the new version, and the company's report if
 // the change is a document edit. With Conflict it returns the version that it found.
-func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, ifVersion uint64, change message.Item) (version uint64, report []byte, err error) {
+func (st *Store) ChangeKey(
+	ctx context.Context,
+	c message.CompanyID,
+	s *Schema,
+	ifVersion uint64,
+	change message.Item,
+) (version uint64, report []byte, err error) {
 	if ifVersion == ExistingVersion {
 		return st.changeExisting(ctx, c, s, change)
 	}
-	items := append(make([]message.Item, 0, 3), s.MarkerCheck())
+
+	// The request has up to two checks, and then the change.
+	items := make([]message.Item, 0, 3)
+	items = append(items, s.MarkerCheck())
 	if ifVersion != AnyVersion {
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: ifVersion})
 	}
@@ -86,6 +120,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 	if st.MayRepeat(ctx) {
 		return st.changeKeyIdempotent(ctx, c, s, ifVersion, items)
 	}
+
 	ctx, cancel := wait.Step(ctx)
 	defer cancel()
 	for {
@@ -96,32 +131,44 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 		if message.CodeOf(err) != message.Conflict {
 			return 0, nil, st.ExplainOutOfMemory(s, err, a, change.Key)
 		}
+
+		// The refusal names no version, so read the checked keys to find out which one differs.
 		c = a.Company
-		for _, x := range items[:len(items)-1] {
-			k, readErr := st.ReadKey(ctx, c, x.Key)
+		checks := items[:len(items)-1]
+		for _, check := range checks {
+			k, readErr := st.ReadKey(ctx, c, check.Key)
 			switch {
 			case readErr != nil:
 				return 0, nil, readErr
-			case k.Version != x.Value && string(x.Key) == string(change.Key):
+			case k.Version == check.Value:
+				continue
+			case string(check.Key) == string(change.Key):
 				return k.Version, nil, VersionConflict(k, ifVersion)
-			case k.Version != x.Value && k.Kind == markerReadOnly:
+			case k.Kind == markerReadOnly:
 				return 0, nil, s.readOnlyError()
-			case k.Version != x.Value:
+			default:
 				return 0, nil, s.DroppedError()
 			}
 		}
-		if !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a prepared transaction locks the key, and will end soon
+
+		// All checks hold, so a prepared transaction locks the key. It will end soon.
+		if !wait.Sleep(ctx, rand.N(conflictBackoff)) {
 			return 0, nil, err
 		}
 	}
 }
 
-// ExplainOutOfMemory rewords a refusal for lack of space, because a change cannot choose another company. Other errors pass unchanged.
+// ExplainOutOfMemory rewords a refusal for lack of space, because a change cannot choose another company. Other errors pass
+// unchanged.
 func (st *Store) ExplainOutOfMemory(s *Schema, err error, a *message.Message, key []byte) error {
-	if message.CodeOf(err) != message.OutOfMemory || a == nil || a.Final != message.NoNode { // with Final, the node has explained that its disk is full
+	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
-	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or %s, and keys will move to them",
+	if a.Final != message.NoNode { // that node's disk is full, which err already explains
+		return err
+	}
+	return message.Errorf(message.OutOfMemory,
+		"%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or %s, and keys will move to them",
 		s.DescribeKey(key), a.Company, message.SizeText(a.AllocReply().Largest), a.Company, st.GrowthAdvice())
 }
 

@@ -19,6 +19,7 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 	if r.Empty() {
 		return 0, nil
 	}
+
 	if !scope.Active(ctx) {
 		err = st.Covering(ctx, s, func(s *Schema) (err error) {
 			n, err = st.total(ctx, s, r)
@@ -28,6 +29,7 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 			return n, err
 		}
 	}
+
 	return st.countInParts(multistep.Begin(ctx), s, r)
 }
 
@@ -37,54 +39,62 @@ type companyTotal struct {
 	lastDrop string
 }
 
-// total adds up the counts that the companies keep in their indexes. They are from one instant if a second round finds them unchanged.
-// Otherwise it locks the range for a third round.
+// total adds up the counts that the companies keep in their indexes. They are from one instant if a second round finds them
+// unchanged. Otherwise it locks the range for a third round.
 func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
 	companies := s.CompanyIDs()
 	q := scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()}
-	if len(companies) > 1 { // asking for the outcomes of all transactions in a large, busy range might never end, but the lock does
+	if len(companies) > 1 {
+		// Do not ask for the outcomes of all transactions in the range: in a large, busy range that might never end. Locking it does.
 		q.budget = 1
 	}
+
 	totals := make([]companyTotal, len(companies))
 	read := func() (rangeChecks, error) {
 		return nil, each(ctx, companies, func(c message.CompanyID) error {
 			a, err := st.sendScan(ctx, c, q)
 			if err == nil {
-				totals[slices.Index(companies, c)] = companyTotal{a.ScanPage().Count, string(a.Data)}
+				totals[slices.Index(companies, c)] = companyTotal{keys: a.ScanPage().Count, lastDrop: string(a.Data)}
 			}
 			return err
 		})
 	}
+
 	_, err = read()
-	ok := len(companies) == 1 // one reply is atomic
-	if first := slices.Clone(totals); err == nil && !ok {
+	consistent := len(companies) == 1 // one reply is atomic
+	firstRound := slices.Clone(totals)
+	if err == nil && !consistent {
 		_, err = read()
-		ok = err == nil && slices.Equal(first, totals)
+		consistent = err == nil && slices.Equal(firstRound, totals)
 	}
-	for !ok && (err == nil || message.CodeOf(err) == message.Conflict) {
-		ok, err = st.readLocked(ctx, s, r, read)
+	for !consistent && (err == nil || message.CodeOf(err) == message.Conflict) {
+		consistent, err = st.readLocked(ctx, s, r, read)
 	}
 	if err != nil {
 		return 0, err
 	}
+
 	for _, t := range totals {
 		n += t.keys
 	}
 	return n, nil
 }
 
-// countInParts counts in a transaction or a snapshot, or with leaders that predate message.ScanTotal. With those, only each part is
-// from one instant, so the result includes, once, every key that exists during the whole call.
+// countInParts counts a range piece by piece. It is used in a transaction or a snapshot, and with leaders that predate
+// message.ScanTotal. With such leaders the pieces are from different instants, but every key that exists during the whole call is
+// counted exactly once.
 func (st *Store) countInParts(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
 	for r.From != nil && err == nil {
 		if st.InTx(ctx) { // only a listing knows which of the transaction's own changes add or remove a key
 			var page Page
 			page, err = st.ListRange(ctx, s, r, ListOptions{Limit: st.PageKeys(MaxPage)})
-			n, r.From = n+uint64(len(page.Rows)), page.Next
+			n += uint64(len(page.Rows))
+			r.From = page.Next
 		} else {
 			var t Tally
 			t, err = st.TallyFirst(ctx, s, r, st.PageKeys(countBatch))
-			n, r.From = n+t.Count, t.Next
+			n += t.Count
+			r.From = t.Next
 		}
 		wait.Report(ctx, "%d keys counted", n)
 	}
@@ -102,11 +112,13 @@ type Tally struct {
 	Checks map[message.CompanyID]message.Item
 }
 
-// TallyFirst returns the Tally of a range up to where one company has limit keys. ctx must not carry a transaction.
+// TallyFirst returns the Tally of the start of a range, in which no company has more than limit keys. ctx must not carry a
+// transaction.
 func (st *Store) TallyFirst(ctx context.Context, s *Schema, r Range, limit int) (t Tally, err error) {
 	if r.Empty() {
 		return t, nil
 	}
+
 	err = st.Covering(ctx, s, func(s *Schema) error {
 		read := func() (checks rangeChecks, err error) {
 			t, checks, err = st.tally(ctx, s, r, limit)
@@ -126,6 +138,8 @@ func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum 
 	companies := s.CompanyIDs()
 	tallies := make([]message.Tally, len(companies))
 	ends := make([][]byte, len(companies)) // where each tally ends
+
+	// Each company stops at its own limit. Cut the range at the earliest stop, and ask the others again until all agree.
 	for {
 		var pending []int
 		for i := range companies {
@@ -136,12 +150,15 @@ func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum 
 		if len(pending) == 0 {
 			break
 		}
+
 		err := each(ctx, pending, func(i int) error {
-			a, err := st.sendScan(ctx, companies[i], scanRequest{Range: r, mode: message.ScanCount, limit: limit, coverage: s.Coverage()})
+			q := scanRequest{Range: r, mode: message.ScanCount, limit: limit, coverage: s.Coverage()}
+			a, err := st.sendScan(ctx, companies[i], q)
 			if err == nil {
 				tallies[i], err = message.ParseTally(a.Data)
 			}
-			if ends[i] = tallies[i].Next; len(ends[i]) == 0 {
+			ends[i] = tallies[i].Next
+			if len(ends[i]) == 0 {
 				ends[i] = r.Before
 			}
 			return err
@@ -149,15 +166,22 @@ func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum 
 		if err != nil {
 			return Tally{}, nil, err
 		}
-		if end := slices.MinFunc(ends, bytes.Compare); !bytes.Equal(end, r.Before) {
-			r.Before, sum.Next = end, end
+
+		earliest := slices.MinFunc(ends, bytes.Compare)
+		if !bytes.Equal(earliest, r.Before) {
+			r.Before = earliest
+			sum.Next = earliest
 		}
 	}
-	checks, sum.Checks = rangeChecks{}, map[message.CompanyID]message.Item{}
+
+	checks = rangeChecks{}
+	sum.Checks = map[message.CompanyID]message.Item{}
 	for i, t := range tallies {
-		x := r.check(s, t.Digest, int(t.Count)+1)
-		if checks.add(companies[i], x); t.Count > 0 {
-			sum.Count, sum.Checks[companies[i]] = sum.Count+t.Count, x
+		check := r.check(s, t.Digest, int(t.Count)+1)
+		checks.add(companies[i], check)
+		if t.Count > 0 {
+			sum.Count += t.Count
+			sum.Checks[companies[i]] = check
 		}
 	}
 	return sum, checks, nil

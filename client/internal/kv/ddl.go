@@ -20,6 +20,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file creates and drops tables. A drop has three steps: set the table's marker in each company, delete its keys there, and
+// remove its definition from the directory.
+
 // MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable. pack lets a
 // packed cluster start the table in the companies that are in use.
 func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (message.Table, error) {
@@ -49,20 +52,26 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 		return t, err
 	}
 	t.ID = hex.EncodeToString(id[:])
+
 	req := t
-	if req.Companies = 0; pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) { // a table that cannot move would be limited to one company
+	req.Companies = 0
+	// An old client stops tables from moving, so a packed table would be limited to one company.
+	if pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) {
 		req.Companies = message.PackTable
 	}
 	if err := rpc.Change(ctx, st, message.TABLEADD, req); err != nil {
 		return t, err
 	}
+
 	d, err := st.Decided(ctx)
 	if err != nil || d.Table(t.Name) == nil { // another client may have dropped it already
 		return t, multistep.Interrupted(err, t.Name+" was created all the same")
 	}
+
 	soon, cancel := rpc.WithTimeout(ctx, st, rpc.StatusWait)
 	defer cancel()
 	rpc.PublishDirectory(soon, st) // a leader that does not know the definition needs the directory to serve it
+
 	s, err := st.findSchema(d, t.Name)
 	if err != nil {
 		return t, err
@@ -79,9 +88,9 @@ func (st *Store) ServesOldClient(ctx context.Context) (old bool) {
 	return old
 }
 
-// Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. If it fails
-// after it has set a marker, the nodes finish it.
-func (st *Store) Drop(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error)) error {
+// Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. If Drop fails
+// after it has set a marker, the nodes finish the drop.
+func (st *Store) Drop(ctx context.Context, name string, find schemaFinder) error {
 	if st.InTx(ctx) {
 		return message.Errorf(message.InvalidArgument, "cannot drop a table inside a transaction")
 	}
@@ -89,6 +98,7 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	if err != nil {
 		return err
 	}
+
 	// Another client may finish an interrupted drop and create the table again. A retry must not drop that one.
 	id, err := idempotency.Pin(ctx, st, "table to drop", func() (string, error) {
 		s, err := find(d, name)
@@ -104,9 +114,12 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	if err != nil {
 		return err
 	}
+
 	err = idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
-		if t := d.Table(name); t == nil || t.ID != id { // it is gone, or a concurrent attempt has pinned a table that is newer than d
-			if d, err = st.Decided(ctx); err != nil {
+		if t := d.Table(name); t == nil || t.ID != id {
+			// The table is gone, or a concurrent attempt has pinned a table that is newer than d.
+			d, err = st.Decided(ctx)
+			if err != nil {
 				return err
 			}
 		}
@@ -118,7 +131,8 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	return err
 }
 
-// FinishDrop drops the table with a name and an ID, unless a restore has ended fence. It succeeds if somebody else is faster.
+// FinishDrop drops the table that has a name and an ID. fence is the directory's fence when the drop began: if a restore has
+// changed it, FinishDrop fails. It succeeds if another client finishes the drop first.
 func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id string, fence uint64) error {
 	const state = "some of the data may be gone, so repeat the request"
 	for d.Fence() == fence {
@@ -126,14 +140,19 @@ func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id 
 		if err == nil && s.ID == id {
 			err = st.dropOnce(multistep.At(ctx, d), s, d.Generations())
 		}
-		switch code := message.CodeOf(err); {
-		case err == nil, code == message.Missing:
+
+		code := message.CodeOf(err)
+		if err == nil || code == message.Missing {
 			return nil
-		case code != message.Stale && st.Directory().Generations() == d.Generations():
+		}
+		retryable := code == message.Stale || st.Directory().Generations() != d.Generations()
+		if !retryable {
 			return multistep.Interrupted(err, state)
 		}
+
 		wait.Sleep(ctx, loopBackoff) // the directory refuses until a recovery has finished
-		if d, err = st.Decided(ctx); err != nil {
+		d, err = st.Decided(ctx)
+		if err != nil {
 			return multistep.Interrupted(err, state)
 		}
 	}
@@ -146,7 +165,8 @@ func (st *Store) Catalog(ctx context.Context) (*message.Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	d = new(*d)
+
+	d = new(*d) // a copy, because the original is shared
 	if p := SnapshotOf(ctx); p != nil {
 		d.Tables = p.Tables()
 	} else {
@@ -160,13 +180,16 @@ func (st *Store) Catalog(ctx context.Context) (*message.Directory, error) {
 func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []message.Table {
 	ctx, cancel := rpc.WithTimeout(ctx, st, rpc.StatusWait)
 	defer cancel()
+
 	var checks []byte
 	var widest Schema
 	for _, t := range all {
 		checks = message.AppendItem(checks, &message.Item{Kind: message.CheckKey, Key: slots.MarkerOf(&t)})
 		widest.Span = max(widest.Span, t.Reach())
 	}
-	var dropped sync.Map
+
+	// One REFRESH checks the markers of all tables in a company. Only the markers that exist are then read.
+	var dropped sync.Map // a set of table IDs
 	_ = wait.Each(widest.CompanyIDs(), func(c message.CompanyID) error {
 		m := message.New(message.REFRESH)
 		m.Data = checks
@@ -176,13 +199,19 @@ func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []mes
 		}
 		marked, err := message.ParseRefreshRows(a.Data, uint64(len(all)))
 		for _, x := range marked {
-			if k, _ := st.ReadKey(ctx, c, slots.MarkerOf(&all[x.Item])); k.Version != 0 && k.Kind == markerDropped {
-				dropped.Store(all[x.Item].ID, true)
+			t := &all[x.Item]
+			marker, _ := st.ReadKey(ctx, c, slots.MarkerOf(t))
+			if marker.Version != 0 && marker.Kind == markerDropped {
+				dropped.Store(t.ID, true)
 			}
 		}
 		return err
 	})
-	return slices.DeleteFunc(slices.Clone(all), func(t message.Table) bool { _, is := dropped.Load(t.ID); return is })
+
+	return slices.DeleteFunc(slices.Clone(all), func(t message.Table) bool {
+		_, isDropped := dropped.Load(t.ID)
+		return isDropped
+	})
 }
 
 // dropOnce is one attempt at Drop. It fails if a move has begun since s was read, or if a restore or a recovery
@@ -190,7 +219,9 @@ func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []mes
 func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) error {
 	err := st.Covering(ctx, s, func(s *Schema) error {
 		progress := new(dropProgress)
-		return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s, progress) })
+		return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
+			return st.deleteAllKeys(ctx, c, s, progress)
+		})
 	})
 	if err == nil && s.Pager != nil && s.Moves > 0 {
 		err = st.restoreVersionOrder(ctx, s)
@@ -198,14 +229,18 @@ func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) er
 	if err != nil {
 		return err
 	}
+
 	if st.Directory().Generations() > generations { // before format 7, the directory does not check this
 		return message.Errorf(message.Stale, "a company was restored or recovered while %s was being dropped; try again", s.Name)
 	}
 	return rpc.Change(ctx, st, message.TABLEDROP, message.TableDrop{Table: s.Table, Generations: &generations})
 }
 
-// dropProgress adds up the keys of all companies that have been deleted, and those that there were at first.
-type dropProgress struct{ deleted, total atomic.Uint64 }
+// dropProgress counts the keys of a table that is being dropped, across all companies.
+type dropProgress struct {
+	deleted atomic.Uint64
+	total   atomic.Uint64 // before the drop began
+}
 
 // deleteAllKeys sets a table's marker in one company, so that no key can be added, and then deletes its keys there.
 func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Schema, p *dropProgress) error {
@@ -213,15 +248,20 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 	if err := st.changeWithRetry(ctx, c, marker); err != nil {
 		return err
 	}
-	from, before := append([]byte(s.Prefix), SpaceKeys), append([]byte(s.Prefix), math.MaxUint8)
+
+	allKeys := Range{From: append([]byte(s.Prefix), SpaceKeys), Before: append([]byte(s.Prefix), math.MaxUint8)}
 	if st.Directory().Format() >= message.DropKeysFormat {
-		return st.deleteRange(ctx, c, s, Range{from, before}, p)
+		return st.deleteRange(ctx, c, s, allKeys, p)
 	}
-	for { // a scan fills at most half a message, so the deletion of its rows fits into one
-		rows, _, err := st.scanStored(ctx, c, scanRequest{Range: Range{from, before}, mode: message.ScanKeys, limit: message.MaxItems, coverage: s.Coverage()})
+
+	// Older formats need one item for each key. A scan fills at most half a message, so the deletion of its rows fits into one.
+	for {
+		q := scanRequest{Range: allKeys, mode: message.ScanKeys, limit: message.MaxItems, coverage: s.Coverage()}
+		rows, _, err := st.scanStored(ctx, c, q)
 		if err != nil || len(rows) == 0 {
 			return err
 		}
+
 		items := make([]message.Item, len(rows))
 		for i, r := range rows {
 			items[i] = message.Item{Kind: message.DropKey, Key: r.Key}
@@ -240,19 +280,25 @@ func (st *Store) deleteRange(ctx context.Context, c message.CompanyID, s *Schema
 	if s.Pager == nil { // the watchers of documents learn of the removal one document at a time
 		step.Value = message.DropQuietly
 	}
+
 	a, err := st.sendScan(ctx, c, scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()})
 	if err != nil {
 		return err
 	}
 	left := a.ScanPage().Count
-	for p.total.Add(left); left > 0; left = a.DropKeysReply().Left {
-		if err := awaitPrepared(ctx, func() (err error) {
+	p.total.Add(left)
+
+	for left > 0 {
+		err := awaitPrepared(ctx, func() (err error) {
 			a, err = st.ChangeKeys(ctx, c, step)
 			return err
-		}); err != nil {
+		})
+		if err != nil {
 			return err
 		}
-		wait.Report(ctx, "%d of %d keys deleted", p.deleted.Add(a.DropKeysReply().Deleted), p.total.Load())
+		deleted := p.deleted.Add(a.DropKeysReply().Deleted)
+		wait.Report(ctx, "%d of %d keys deleted", deleted, p.total.Load())
+		left = a.DropKeysReply().Left
 	}
 	return nil
 }
@@ -267,7 +313,8 @@ func (st *Store) changeWithRetry(ctx context.Context, c message.CompanyID, items
 
 // DefineOnce is [idempotency.Decide] for a change that creates or redefines a table or a namespace.
 func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table, error)) (message.Table, error) {
-	return idempotency.Decide(ctx, st, message.TABLEADD, run, func(st *Store, data []byte) (t message.Table, err error) {
+	// resume finishes a definition that another attempt has committed.
+	resume := func(st *Store, data []byte) (t message.Table, err error) {
 		if err := json.Unmarshal(data, &t); err != nil {
 			return t, err
 		}
@@ -275,6 +322,7 @@ func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table
 		if err != nil || d.Table(t.Name) == nil { // it may have been removed since
 			return t, err
 		}
+
 		s, err := st.findSchema(d, t.Name)
 		if err != nil {
 			return t, err
@@ -283,5 +331,6 @@ func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table
 			err = st.SetReadOnly(ctx, s)
 		}
 		return s.Table, err
-	})
+	}
+	return idempotency.Decide(ctx, st, message.TABLEADD, run, resume)
 }

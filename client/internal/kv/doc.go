@@ -1,9 +1,28 @@
 // Package kv is the client of a hash-sharded key-value store with versioned keys and optimistic concurrency control. Packages
 // tables and documents are built on it.
 //
-// The directory holds each table's definition, which a [Schema] is the parsed form of. A stored key is the table's ID, a key
-// space and the encoded key. Its hash selects a slot, and the slot the company (a shard, replicated by one Raft group) that stores
-// it. A [Store] sends the requests of one client.
+// The directory holds each table's definition, and a [Schema] is its parsed form. A stored key consists of the table's ID, a key
+// space and the encoded key. The key's hash selects a slot, and each slot belongs to a company (a shard, replicated by one Raft
+// group). A [Store] sends the requests of one client.
+//
+// Each table has a marker: a special key that is normally absent. Dropping the table, or making a namespace read-only, sets the
+// marker in each of the table's companies.
+//
+// # Following a put
+//
+// TablePut, in package client/tables, encodes the key and the value. It then takes this path:
+//
+//	store.go      Store.WithTable   finds the table's Schema in the cached directory, and runs the steps below with it
+//	keychange.go  Key.Set           builds a SetKey item, and adds its TTL
+//	view.go       Store.PutItem     picks the view; heapView.put asks Schema.CompanyOf for the key's company
+//	change.go     Store.ChangeKey   adds the checks of the marker and of the key's version, and explains a refusal
+//	keys.go       Store.ChangeKeys  encodes the items in a CHANGE message, and follows redirects if the key has moved
+//	store.go      Host.Do           hands the message to package client
+//
+// Package client finds the company's leader, sends the message and retries it. Continue at "Reading the source" in client/doc.go.
+// A get takes a shorter path: Store.Get and heapView.get in view.go, then Store.LocateKey in keys.go and Store.DoKey in route.go.
+//
+// # Views
 //
 // The context of a call selects one of three views, which all offer get, put and scan:
 //
@@ -11,10 +30,10 @@
 //	transaction      Tx                   reads are recorded and changes buffered; package client commits them
 //	snapshot         a saved state        read-only
 //
-// The package keeps these invariants:
+// # Invariants
 //
-//   - Every change of a row also checks the table's marker in the same company, in the same log entry. Dropping a table or making
-//     a namespace read-only sets the marker first, so a client with a stale directory cannot write.
+//   - Every change of a row also checks the table's marker in the same company, in the same log entry. A client with a stale
+//     directory therefore cannot write to a dropped table or a read-only namespace.
 //   - A stale schema costs a retry, not an error: [Store.WithTable] reads the directory again before it reports a failure that
 //     a new definition could explain.
 //   - Slots move between companies. A request for one key follows redirects, and work on a whole table is refused unless it covers
@@ -22,5 +41,15 @@
 //   - A page of a listing shows one instant across all companies (listing.go).
 //   - Under an idempotency key, a retry sends the same numbered messages as the first attempt (idempotent.go).
 //
-// It does not interpret values, and it does not commit transactions.
+// # Other files
+//
+//	schema.go, range.go                  stored keys and ranges of them
+//	scan.go, listing.go                  scans of companies; pages as of one instant
+//	count.go, readall.go                 counting keys; reading a whole table
+//	removerange.go, remove.go            removing a range outside a transaction, and inside one
+//	tx.go, txscan.go, reroute.go         the transaction view; redirects during a commit
+//	ddl.go, readonly.go, guarded.go      creating and dropping tables; read-only markers
+//	relocate.go, move.go                 moving slots between companies
+//
+// This package does not interpret values, and it does not commit transactions.
 package kv

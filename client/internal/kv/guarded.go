@@ -18,12 +18,18 @@ func (st *Store) ExpectMarker(ctx context.Context, s *Schema, c message.CompanyI
 	return message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: marker.Version}, err
 }
 
-// ChangeGuarded sends a CHANGE of one key. failed is the number, from 1, of a check that does not hold, which is not an error.
-func (st *Store) ChangeGuarded(ctx context.Context, s *Schema, key []byte, items ...message.Item) (a *message.Message, failed uint64, err error) {
+// ChangeGuarded sends a CHANGE of one key. A check that does not hold is not an error: failed is its position, counting from 1.
+func (st *Store) ChangeGuarded(
+	ctx context.Context,
+	s *Schema,
+	key []byte,
+	items ...message.Item,
+) (a *message.Message, failed uint64, err error) {
 	if st.MayRepeat(ctx) {
 		s = s.withoutHints()
 	}
-	if a, failed, err = st.changeUnblocked(ctx, s.CompanyOf(key), items); failed != 0 {
+	a, failed, err = st.changeUnblocked(ctx, s.CompanyOf(key), items)
+	if failed != 0 {
 		return a, failed, nil
 	}
 	return a, 0, st.ExplainOutOfMemory(s, err, a, key)

@@ -23,6 +23,7 @@ func (st *Store) pinnedSchema(ctx context.Context, name string) (*Schema, error)
 	if d, ok := st.Key().Tables.Load(name); ok {
 		return st.findSchema(d.(*message.Directory), name)
 	}
+
 	d := new(message.Directory)
 	if message.IsName(name) {
 		a, err := idempotency.Record(scope.Without(ctx), st, "table "+name, message.RecordTable, []byte(name), nil)
@@ -37,6 +38,7 @@ func (st *Store) pinnedSchema(ctx context.Context, name string) (*Schema, error)
 			return nil, err
 		}
 	}
+
 	st.Key().Tables.Store(name, d)
 	return st.findSchema(d, name)
 }
@@ -52,38 +54,51 @@ type droppingError struct{ error }
 func (e droppingError) Unwrap() error { return e.error }
 
 // withSchemaIdempotent is withSchema for a keyed request whose table is not pinned. A namespace needs no pin, because a
-// document's first company follows from its name, and every attempt starts there. Each message that f sends has a number, so f
-// runs again only for reasons that a retry shares.
-func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
-	d, fresh, refusals := st.Directory(), false, 0
+// document's first company follows from its name, and every attempt starts there.
+//
+// Each message that f sends uses up a request number, and a retry must use the same numbers. So f runs again only if it has sent
+// nothing, or after a refusal that the company has stored and will repeat.
+func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find schemaFinder, f func(s *Schema) error) error {
+	d := st.Directory()
+	fresh := false // d was read during this call
+	markerRefusals := 0
 	for {
-		before := st.RequestsIssued()
+		issued := st.RequestsIssued()
 		s, err := find(d, name)
 		if err == nil {
 			err = f(s.withoutHints())
 		}
-		if dropped := st.droppedNamespace(d, name, errors.As(err, new(droppingError))); fresh && dropped != nil && st.RequestsIssued() == before {
-			if failed := f(dropped); message.CodeOf(failed) != message.Missing || errors.As(failed, new(markerError)) {
-				err = failed
+
+		// The namespace may have been removed since the first attempt. Its former company still has that attempt's reply.
+		dropping := errors.As(err, new(droppingError))
+		dropped := st.droppedNamespace(d, name, dropping)
+		if fresh && dropped != nil && st.RequestsIssued() == issued {
+			replayErr := f(dropped)
+			if message.CodeOf(replayErr) != message.Missing || errors.As(replayErr, new(markerError)) {
+				err = replayErr
 			}
 		}
-		switch code := message.CodeOf(err); {
-		case errors.As(err, new(markerError)):
-			if refusals++; refusals > 1 {
+
+		code := message.CodeOf(err)
+		if errors.As(err, new(markerError)) {
+			markerRefusals++
+			if markerRefusals > 1 {
 				return err
 			}
-		case fresh || st.RequestsIssued() != before || code != message.InvalidArgument && code != message.Missing && code != message.Forbidden:
+		} else if fresh || st.RequestsIssued() != issued || !suggestsStaleSchema(code) {
 			return err
 		}
-		if d, err = st.Decided(ctx); err != nil {
+
+		d, err = st.Decided(ctx)
+		if err != nil {
 			return err
 		}
 		fresh = true
 	}
 }
 
-// droppedNamespace returns a stand-in for a namespace that was or is being removed, or nil. It leads a repetition to the company
-// that remembers the first attempt. That company refuses every new change of it.
+// droppedNamespace returns a placeholder schema for a namespace that was or is being removed, or nil. The placeholder routes a
+// retry to the company that has the reply to the first attempt. Its marker check always fails, so it cannot make a new change.
 func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bool) *Schema {
 	former := d.Former
 	if t := d.Table(name); t != nil && t.Pager != nil && dropping {
@@ -91,12 +106,20 @@ func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bo
 	} else if t != nil {
 		return nil
 	}
+
 	for _, x := range former {
 		if x.Name != name {
 			continue
 		}
-		s, err := st.findSchema(&message.Directory{Tables: []message.Table{{Name: name, ID: strings.Repeat("0", 16), Key: "text", Companies: x.Companies,
-			Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &message.Pager{Kind: message.PagerKinds()[0]}}}}, name)
+		t := message.Table{
+			Name:      name,
+			ID:        strings.Repeat("0", 16),
+			Key:       "text",
+			Companies: x.Companies,
+			Types:     []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)},
+			Pager:     &message.Pager{Kind: message.PagerKinds()[0]},
+		}
+		s, err := st.findSchema(&message.Directory{Tables: []message.Table{t}}, name)
 		if err == nil {
 			placeholder := *s
 			placeholder.markerVersion = impossibleVersion
@@ -106,37 +129,57 @@ func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bo
 	return nil
 }
 
-// ChangeChecked sends a CHANGE whose first item checks the table's marker, and waits for transactions that lock its keys. failed
-// is the number, from 1, of another check that does not hold, or 0.
-func (st *Store) ChangeChecked(ctx context.Context, c message.CompanyID, s *Schema, items []message.Item) (a *message.Message, failed uint64, err error) {
-	if a, failed, err = st.changeUnblocked(ctx, c, items); failed != 1 {
+// ChangeChecked sends a CHANGE whose first item checks the table's marker, and waits for transactions that lock its keys. If
+// another check does not hold, failed is its position, counting from 1. Otherwise failed is 0.
+func (st *Store) ChangeChecked(
+	ctx context.Context,
+	c message.CompanyID,
+	s *Schema,
+	items []message.Item,
+) (a *message.Message, failed uint64, err error) {
+	a, failed, err = st.changeUnblocked(ctx, c, items)
+	if failed != markerCheckFailed {
 		return a, failed, err
 	}
-	if k, readErr := st.ReadKey(ctx, a.Company, s.MarkerKey()); readErr == nil && k.Version != 0 && k.Kind == markerReadOnly {
+
+	marker, readErr := st.ReadKey(ctx, a.Company, s.MarkerKey())
+	if readErr == nil && marker.Version != 0 && marker.Kind == markerReadOnly {
 		return a, 0, markerError{s.readOnlyError()}
 	}
 	return a, 0, markerError{s.DroppedError()}
 }
 
 // changeUnblocked is ChangeChecked without a special meaning for the first check.
-func (st *Store) changeUnblocked(ctx context.Context, c message.CompanyID, items []message.Item) (a *message.Message, failed uint64, err error) {
+func (st *Store) changeUnblocked(
+	ctx context.Context,
+	c message.CompanyID,
+	items []message.Item,
+) (a *message.Message, failed uint64, err error) {
 	for {
-		if a, err = st.ChangeKeys(ctx, c, items...); a != nil {
+		a, err = st.ChangeKeys(ctx, c, items...)
+		if a != nil {
 			c = a.Company
 		}
-		switch {
-		case message.CodeOf(err) != message.Conflict:
+		if message.CodeOf(err) != message.Conflict {
 			return a, 0, err
-		case a.Txn.IsZero():
+		}
+		if a.Txn.IsZero() { // no transaction is in the way, so a check has failed
 			return a, a.CheckFailure().Check, err
-		case !st.AwaitTx(ctx, c, a.Txn):
+		}
+		if !st.AwaitTx(ctx, c, a.Txn) {
 			return a, 0, StillBlocked(err)
 		}
 	}
 }
 
 // changeKeyIdempotent is ChangeKey for a keyed request.
-func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s *Schema, ifVersion uint64, items []message.Item) (version uint64, report []byte, err error) {
+func (st *Store) changeKeyIdempotent(
+	ctx context.Context,
+	c message.CompanyID,
+	s *Schema,
+	ifVersion uint64,
+	items []message.Item,
+) (version uint64, report []byte, err error) {
 	key := items[len(items)-1].Key
 	a, failed, err := st.ChangeChecked(ctx, c, s, items)
 	switch {
@@ -145,6 +188,7 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	case failed == 0:
 		return 0, nil, st.ExplainOutOfMemory(s, err, a, key)
 	}
+
 	k, err := st.ReadKey(ctx, c, key)
 	switch {
 	case err != nil:
@@ -157,33 +201,45 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 
 var errFirstAttemptConflict = message.Errorf(message.Conflict, "the key did not have the expected version when this request was first received; nothing was changed; to try again, use a new idempotency key")
 
-// RemoveIdempotent removes a key for a keyed request, if it has the version ifVersion. It returns what it last read of the key, and
-// absent if the key did not exist.
-func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte, ifVersion uint64, absent error) (Value, error) {
+// RemoveIdempotent removes a key for a keyed request, if it has the version ifVersion. It returns what it last read of the key. If
+// the key did not exist, it returns the error absent.
+func (st *Store) RemoveIdempotent(
+	ctx context.Context,
+	s *Schema,
+	stored []byte,
+	ifVersion uint64,
+	absent error,
+) (Value, error) {
 	c := s.CompanyOf(stored)
 	for {
 		k, err := st.ReadKey(ctx, c, stored)
 		if err != nil {
 			return k, err
 		}
+
 		items := []message.Item{s.MarkerCheck(), {Kind: message.CheckKey, Key: stored, Value: k.Version}}
 		switch {
-		case k.Version == 0: // perhaps removed by the first attempt; otherwise check 3 fails, and the company remembers that
+		case k.Version == 0:
+			// The first attempt may have removed the key. If not, this third check fails, and the company stores that refusal.
 			items = append(items, message.Item{Kind: message.CheckKey, Key: stored, Value: impossibleVersion})
 		case ifVersion != AnyVersion:
 			items[1].Value = ifVersion
 		}
-		_, failed, err := st.ChangeChecked(ctx, c, s, append(items, message.Item{Kind: message.DropKey, Key: stored}))
+
+		items = append(items, message.Item{Kind: message.DropKey, Key: stored})
+
+		_, failed, err := st.ChangeChecked(ctx, c, s, items)
 		switch {
 		case failed == 0:
 			return k, err
-		case failed == 3:
+		case failed == existenceCheckFailed:
 			return k, absent
 		case ifVersion == k.Version:
 			return k, errFirstAttemptConflict
 		case ifVersion != AnyVersion:
 			return k, VersionConflict(k, ifVersion)
 		}
+		// The key has changed since it was read, and any version will do: try again.
 	}
 }
 

@@ -14,11 +14,11 @@ import (
 	"dmalloc/message"
 )
 
-// This file makes the changes of a table's key that involve its deadline or its present value: puts with a TTL, renewals
-// and increments. Package tables and Heap.Transact share it.
+// This file has the changes of one table key that involve its deadline or its present value: puts with an optional TTL, renewals
+// and increments. Package tables and Heap.Transact share them.
 //
-// It builds the item and checks that the table and the cluster's format support it. The Store sends the item, or buffers it in the
-// transaction of the context. The company computes the result: see internal/core/company/keyupdate.
+// Each method builds an item, and checks that the table and the cluster's format support it. The Store sends the item, or buffers
+// it in the transaction of the context. The company computes the result: see internal/core/company/keyupdate.
 
 // Key is a key of a table. In its methods, a ttl of 0 means none.
 type Key struct {
@@ -30,15 +30,15 @@ type Key struct {
 // WithKey calls f with a key that is given as text, like [kv.Store.WithTable]. It refuses a namespace.
 func WithKey(ctx context.Context, st *Store, table, key string, f func(Key) error) error {
 	return st.WithTable(ctx, table, func(s *Schema) error {
-		b, err := s.KeyCodec.Parse(key)
-		if err = cmp.Or(s.RefuseNamespace(), err); err != nil {
+		encoded, parseErr := s.KeyCodec.Parse(key)
+		if err := cmp.Or(s.RefuseNamespace(), parseErr); err != nil {
 			return err
 		}
-		stored, err := s.StoredKey(SpaceKeys, b)
+		stored, err := s.StoredKey(SpaceKeys, encoded)
 		if err != nil {
 			return err
 		}
-		return f(Key{st, s, stored})
+		return f(Key{Store: st, Schema: s, Stored: stored})
 	})
 }
 
@@ -54,12 +54,15 @@ func CheckExpirable(s *Schema, ttl time.Duration) error {
 // complete gives an item its TTL, and checks that the cluster can apply it.
 func (k Key) complete(ctx context.Context, x *message.Item, ttl time.Duration) (err error) {
 	if ttl != 0 {
-		if x.TTL, err = message.TTLMillis(ttl); err != nil {
+		x.TTL, err = message.TTLMillis(ttl)
+		if err != nil {
 			return err
 		}
 	}
+
+	removesDeadline := x.Kind == message.ExtendKey && ttl == 0
 	switch {
-	case x.IsUpdate() || x.Kind == message.ExtendKey && ttl == 0:
+	case x.IsUpdate() || removesDeadline:
 		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanUpdateKeys)
 	case ttl != 0:
 		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanExpire)
@@ -67,6 +70,7 @@ func (k Key) complete(ctx context.Context, x *message.Item, ttl time.Duration) (
 	return nil
 }
 
+// change completes an item, and applies it in the view of ctx.
 func (k Key) change(ctx context.Context, x message.Item, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
 	if err := k.complete(ctx, &x, ttl); err != nil {
 		return 0, err
@@ -81,27 +85,34 @@ func (k Key) Set(ctx context.Context, value []byte, kind, ifVersion uint64, ttl 
 	}
 	x := message.Item{Kind: message.SetKey, Key: k.Stored, Value: kind, Data: value}
 	if ttl == message.KeepTTL {
-		x.KeepDeadline, ttl = true, 0
+		x.KeepDeadline = true
+		ttl = 0
 	}
 	return k.change(ctx, x, ifVersion, ttl)
 }
 
 // Expire replaces the key's deadline. Outside a transaction, ifVersion must be a condition that only an existing key meets.
 func (k Key) Expire(ctx context.Context, ifVersion uint64, ttl time.Duration) error {
-	err := CheckExpirable(k.Schema, ttl)
-	if err == nil {
-		_, err = k.change(ctx, message.Item{Kind: message.ExtendKey, Key: k.Stored}, ifVersion, ttl)
+	if err := CheckExpirable(k.Schema, ttl); err != nil {
+		return err
 	}
+	_, err := k.change(ctx, message.Item{Kind: message.ExtendKey, Key: k.Stored}, ifVersion, ttl)
 	return err
 }
 
 // counterForms has the value types that can hold a counter.
-var counterForms = map[string]message.CounterForm{"int": message.CounterInt, "any": message.CounterInt, "text": message.CounterText, "bytes": message.CounterBytes}
+var counterForms = map[string]message.CounterForm{
+	"int":   message.CounterInt,
+	"any":   message.CounterInt,
+	"text":  message.CounterText,
+	"bytes": message.CounterBytes,
+}
 
 // increment returns the item that adds delta to the key.
 func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x message.Item, err error) {
 	s := k.Schema
-	valueType := strings.Trim(string(s.Types[len(s.Types)-1]), `"?`)
+	newestType := s.Types[len(s.Types)-1]
+	valueType := strings.Trim(string(newestType), `"?`) // without the JSON quotes and the ? of an optional type
 	form := counterForms[valueType]
 	switch {
 	case s.KeyCodec.Content:
@@ -109,6 +120,7 @@ func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x m
 	case form == 0:
 		return x, message.Errorf(message.InvalidArgument, "cannot increment a key of table %s: its values have the type %s; use a table of the type int, any, text or bytes, or a transaction", s.Name, valueType)
 	}
+
 	x = keyupdate.Increment(k.Stored, uint64(len(s.Types)), form, delta)
 	err = k.complete(ctx, &x, ttl)
 	return x, err
@@ -117,9 +129,10 @@ func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x m
 // BufferIncrement adds an increment to the transaction in ctx without reading the key. The transaction must not read it afterward.
 func (k Key) BufferIncrement(ctx context.Context, delta int64, ttl time.Duration) error {
 	x, err := k.increment(ctx, delta, ttl)
-	if err == nil {
-		_, err = k.Store.PutItem(ctx, k.Schema, x, AnyVersion)
+	if err != nil {
+		return err
 	}
+	_, err = k.Store.PutItem(ctx, k.Schema, x, AnyVersion)
 	return err
 }
 
@@ -129,6 +142,7 @@ func (k Key) Increment(ctx context.Context, delta int64, ttl time.Duration) (r m
 	if SnapshotOf(ctx) != nil {
 		return r, ErrSnapshot
 	}
+
 	x, err := k.increment(ctx, delta, ttl)
 	if err != nil {
 		return r, err
@@ -136,7 +150,9 @@ func (k Key) Increment(ctx context.Context, delta int64, ttl time.Duration) (r m
 	if st.InTx(ctx) {
 		return k.incrementInTx(ctx, x, delta)
 	}
-	a, _, err := st.ChangeChecked(ctx, s.CompanyOf(k.Stored), s, []message.Item{s.MarkerCheck(), x})
+
+	items := []message.Item{s.MarkerCheck(), x}
+	a, _, err := st.ChangeChecked(ctx, s.CompanyOf(k.Stored), s, items)
 	if err != nil {
 		return r, k.explain(st.ExplainOutOfMemory(s, err, a, k.Stored))
 	}
@@ -149,18 +165,26 @@ func (k Key) incrementInTx(ctx context.Context, x message.Item, delta int64) (r 
 	if err != nil {
 		return r, err
 	}
+
 	exists := old.Meets(ExistingVersion)
-	if x.Data, r.Sum, err = keyupdate.Add(x.Counter, old.Data, exists, delta); err != nil {
+	x.Data, r.Sum, err = keyupdate.Add(x.Counter, old.Data, exists, delta)
+	if err != nil {
 		return r, k.explain(err)
 	}
-	if x.Counter, x.KeepDeadline, r.LeftMS = 0, exists, x.TTL; exists {
-		x.TTL, r.LeftMS = 0, uint64(old.TTL.Milliseconds())
+
+	// Turn the increment into a plain put. An existing key keeps its deadline.
+	x.Counter = 0
+	x.KeepDeadline = exists
+	r.LeftMS = x.TTL
+	if exists {
+		x.TTL = 0
+		r.LeftMS = uint64(old.TTL.Milliseconds())
 	}
 	_, err = k.Store.PutItem(ctx, k.Schema, x, AnyVersion)
 	return r, err
 }
 
-// explain names the key in the refusal of its value.
+// explain adds the key's name to an error that says that its value cannot be incremented.
 func (k Key) explain(err error) error {
 	if code := message.CodeOf(err); code == message.InvalidArgument || code == message.OutOfBounds {
 		return fmt.Errorf("cannot increment %s: %w", k.Schema.DescribeKey(k.Stored), err)

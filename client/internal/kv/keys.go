@@ -39,8 +39,15 @@ func (st *Store) LocateKey(ctx context.Context, c message.CompanyID, key []byte)
 	if err != nil {
 		return Value{}, c, err
 	}
+
 	got := a.GetReply()
-	k := Value{Data: a.Data, Kind: got.Type, Version: got.Version, TTL: time.Duration(got.LeftMS) * time.Millisecond, Index: a.Index}
+	k := Value{
+		Data:    a.Data,
+		Kind:    got.Type,
+		Version: got.Version,
+		TTL:     time.Duration(got.LeftMS) * time.Millisecond,
+		Index:   a.Index,
+	}
 	if got.Version == 0 {
 		k.Kind = got.Newest
 	}
@@ -50,30 +57,29 @@ func (st *Store) LocateKey(ctx context.Context, c message.CompanyID, key []byte)
 // usualItemOverhead is about what encoding adds to the key and the data of an item.
 const usualItemOverhead = 12
 
-// ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's Length is the new version, and
-// its Company is the one that answered. Elsewhere means that the keys belong to several companies: see [Regroup].
+// ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's ChangeReply has the new
+// version, and its Company is the one that answered. Elsewhere means that the keys belong to several companies: see [Regroup].
 func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...message.Item) (*message.Message, error) {
-	for trail := (Trail{}); ; {
-		m, size := message.New(message.CHANGE), 0
-		for i := range items {
-			size += len(items[i].Key) + len(items[i].Data) + usualItemOverhead
-		}
-		m.Data = make([]byte, 0, size)
-		for i := range items {
-			m.Data = st.AppendRouted(m.Data, c, &items[i])
-		}
+	var trail Trail
+	for {
+		m := message.New(message.CHANGE)
+		m.Data = st.encodeItems(c, items)
 		a, err := st.Do(ctx, c, m)
 		if err != nil {
 			return nil, err
 		}
-		if a.Company = c; !slots.IsRedirect(a) {
+		a.Company = c
+		if !slots.IsRedirect(a) {
 			return a, a.Err()
 		}
+
+		// Keys have moved. The change can follow them only if they are all in one company now.
 		parts := Regroup(a, items)
 		if len(parts) == 0 {
 			return a, a.Err()
 		}
-		if err := st.follow(ctx, &trail, c, items[slices.IndexFunc(items, func(x message.Item) bool { return slots.Placed(x.Key) })].Key); err != nil {
+		first := slices.IndexFunc(items, func(x message.Item) bool { return slots.Placed(x.Key) })
+		if err := st.follow(ctx, &trail, c, items[first].Key); err != nil {
 			return nil, err
 		}
 		if len(parts) > 1 {
@@ -81,4 +87,17 @@ func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...m
 		}
 		c = parts[0].Company
 	}
+}
+
+// encodeItems encodes the items of a request to company c.
+func (st *Store) encodeItems(c message.CompanyID, items []message.Item) []byte {
+	size := 0
+	for i := range items {
+		size += len(items[i].Key) + len(items[i].Data) + usualItemOverhead
+	}
+	data := make([]byte, 0, size)
+	for i := range items {
+		data = st.AppendRouted(data, c, &items[i])
+	}
+	return data
 }

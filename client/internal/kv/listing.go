@@ -35,7 +35,9 @@ const (
 func (st *Store) Thresholds() *message.Thresholds { return &st.Directory().Settings.Thresholds }
 
 // PageKeys returns the number of keys for one step through a range: usual, unless a test has lowered it.
-func (st *Store) PageKeys(usual int) int { return min(usual, cmp.Or(st.Thresholds().PageKeys, usual)) }
+func (st *Store) PageKeys(usual int) int {
+	return min(usual, cmp.Or(st.Thresholds().PageKeys, usual))
+}
 
 // ListOptions selects the size and the contents of a page.
 type ListOptions struct {
@@ -56,7 +58,8 @@ func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOption
 	err = st.Covering(ctx, s, func(s *Schema) (err error) {
 		page, err = st.listCovered(ctx, s, r, o)
 		if o.Partial && message.CodeOf(err) == message.Unavailable && !scope.Active(ctx) {
-			if up := slices.DeleteFunc(s.CompanyIDs(), listing.From(ctx).Skip); len(up) < len(s.CompanyIDs()) {
+			up := slices.DeleteFunc(s.CompanyIDs(), listing.From(ctx).Skip)
+			if len(up) < len(s.CompanyIDs()) {
 				page, _, err = st.merge(ctx, s, up, r, o)
 			}
 		}
@@ -76,6 +79,7 @@ func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOpti
 	case len(s.CompanyIDs()) == 1:
 		return st.listOneCompany(ctx, s, r, o)
 	}
+
 	err = st.readAtomically(ctx, s, r, func() (checks rangeChecks, err error) {
 		var cursors []*cursor
 		page, cursors, err = st.merge(ctx, s, s.CompanyIDs(), r, o)
@@ -84,23 +88,28 @@ func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOpti
 	return page, err
 }
 
-// listOneCompany is ListRange for a table in a single company. It cannot lock, because a lock needs a second company as its home.
-// But one reply is atomic, so a busy page that exceeds one reply is shortened.
+// listOneCompany is ListRange for a table in a single company. It cannot lock the range, because a lock is a prepared transaction,
+// which needs a second company as its home (coordinator). But one reply is atomic, so a page that needs several replies and changes
+// meanwhile is shortened to one reply.
 func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListOptions) (Page, error) {
 	page, cursors, err := st.merge(ctx, s, s.CompanyIDs(), r, o)
 	if err != nil || cursors[0].replies == 1 {
 		return page, err
 	}
-	if ok, err := st.validate(ctx, s, page.checks(s, r, cursors)); ok || err != nil {
+	valid, err := st.validate(ctx, s, page.checks(s, r, cursors))
+	if valid || err != nil {
 		return page, err
 	}
+
 	cur := &cursor{company: cursors[0].company, resume: r.From}
 	if err := st.advance(ctx, s, cur, o.request(r, 1)); err != nil {
 		return Page{}, err
 	}
-	if page = firstPage([]*cursor{cur}, o); page.Next == nil && cur.resume != nil { // a reply that stops early has two rows or more
+	page = firstPage([]*cursor{cur}, o)
+	if page.Next == nil && cur.resume != nil {
+		// The reply stopped early, so it has at least two rows. The last one becomes the start of the next page.
 		last := len(page.Rows) - 1
-		page = Page{page.Rows[:last], page.Rows[last].Key}
+		page = Page{Rows: page.Rows[:last], Next: page.Rows[last].Key}
 	}
 	return page, nil
 }
@@ -117,10 +126,12 @@ func (p Page) checks(s *Schema, r Range, cursors []*cursor) rangeChecks {
 	if p.Next != nil {
 		r.Before = p.Next
 	}
+
 	all := rangeChecks{}
 	for _, cur := range cursors {
-		n := sort.Search(len(cur.rows), func(i int) bool { return !r.Contains(cur.rows[i].Key) })
-		all.add(cur.company, r.check(s, digest(cur.rows[:n]), n+1))
+		onPage := sort.Search(len(cur.rows), func(i int) bool { return !r.Contains(cur.rows[i].Key) })
+		check := r.check(s, digest(cur.rows[:onPage]), onPage+1)
+		all.add(cur.company, check)
 	}
 	return all
 }
@@ -153,31 +164,39 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	st = idempotency.Unkeyed(st)
 	ctx = proofs.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
 	companies := s.CompanyIDs()
-	locks, homes := map[message.CompanyID]message.Txn{}, map[message.CompanyID]message.CompanyID{}
+	locks := map[message.CompanyID]message.Txn{}
+	homes := map[message.CompanyID]message.CompanyID{}
 	for i, c := range companies {
-		// Each lock is a transaction of its own, because a company cannot be the home of a transaction that it has prepared.
-		locks[c], homes[c] = st.NewTxn(), companies[(i+1)%len(companies)]
+		// Each lock is a transaction of its own, because a company cannot be the home (coordinator) of one that it has prepared.
+		locks[c] = st.NewTxn()
+		homes[c] = companies[(i+1)%len(companies)]
 	}
-	nothing := r.check(s, digest(nil), 0)
+
+	// A check of zero keys always holds, but preparing it locks the whole range.
+	emptyCheck := r.check(s, digest(nil), 0)
 	err = wait.Each(companies, func(c message.CompanyID) error {
 		return awaitPrepared(ctx, func() error {
 			lock := message.New(message.PREPARE)
-			lock.Txn, lock.Value, lock.Data = locks[c], uint64(homes[c]), message.AppendItem(nil, &nothing)
+			lock.Txn = locks[c]
+			lock.Value = uint64(homes[c])
+			lock.Data = message.AppendItem(nil, &emptyCheck)
 			_, err := st.SendTxPart(ctx, c, lock)
 			return err
 		})
 	})
+
 	if err == nil {
 		// Transactions that were prepared before the locks can still commit. A check of no keys passes once none is left.
 		err = wait.Each(companies, func(c message.CompanyID) error {
 			return awaitPrepared(ctx, func() error {
 				look := message.New(message.LOOK)
-				look.Data = message.AppendItem(nil, &nothing)
+				look.Data = message.AppendItem(nil, &emptyCheck)
 				_, err := st.SendTxPart(ctx, c, look)
 				return err
 			})
 		})
 	}
+
 	if err == nil {
 		// From now on only expiry changes the range. Validating the rows would never succeed while keys keep expiring.
 		_, err = read()
@@ -185,21 +204,34 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	if err == nil {
 		err = wait.Each(companies, func(c message.CompanyID) error { return st.ReleaseLock(ctx, c, locks[c]) })
 	}
+
 	if err == nil {
 		return true, nil
 	}
+
+	// Release the locks even if ctx has ended. Those that cannot be released expire.
 	cleanup, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), st, rpc.CleanupTimeout)
 	defer cancel()
-	_ = wait.Each(companies, func(c message.CompanyID) error { return st.AbortTx(cleanup, c, locks[c]) }) // the rest expires
-	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
+	_ = wait.Each(companies, func(c message.CompanyID) error { return st.AbortTx(cleanup, c, locks[c]) })
+	if isLockLost(err) {
 		err = nil
 	}
 	return false, err
 }
 
+// isLockLost reports whether an error of ReleaseLock means that the lock was already gone.
+func isLockLost(err error) bool {
+	code := message.CodeOf(err)
+	return code == message.Aborted || code == message.NotAllocated
+}
+
 // awaitPrepared calls try until it does not conflict with a prepared transaction.
 func awaitPrepared(ctx context.Context, try func() error) (err error) {
-	if !wait.Retry(ctx, LockBackoff, func() bool { err = try(); return message.CodeOf(err) == message.Conflict }) {
+	finished := wait.Retry(ctx, LockBackoff, func() (again bool) {
+		err = try()
+		return message.CodeOf(err) == message.Conflict
+	})
+	if !finished {
 		return rpc.Expired(ctx, "waiting for transactions on the keys to finish", "nothing was changed")
 	}
 	return err

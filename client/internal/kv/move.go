@@ -40,10 +40,14 @@ func (st *Store) RepairIn(ctx context.Context, t *message.Table, c message.Compa
 }
 
 func (st *Store) mover(ctx context.Context, t *message.Table) *slots.Mover {
-	return &slots.Mover{Cluster: moverClient{st, proofs.WithoutReceipts(ctx)}, Table: t, BatchKeys: uint64(st.Thresholds().MoveKeys)}
+	return &slots.Mover{
+		Cluster:   moverClient{st, proofs.WithoutReceipts(ctx)},
+		Table:     t,
+		BatchKeys: uint64(st.Thresholds().MoveKeys),
+	}
 }
 
-// moverClient is a Store as a slots.Cluster.
+// moverClient adapts a Store to the interface slots.Cluster.
 type moverClient struct {
 	st  *Store
 	ctx context.Context //nolint:containedctx // it lives for one call of the mover
@@ -52,6 +56,7 @@ type moverClient struct {
 func (mc moverClient) Decided() (*message.Directory, error) { return mc.st.Decided(mc.ctx) }
 func (mc moverClient) NewTxn() message.Txn                  { return mc.st.NewTxn() }
 
+// Send returns a refusal as a reply, not as an error.
 func (mc moverClient) Send(c message.CompanyID, m *message.Message) (*message.Message, error) {
 	a, err := mc.st.SendTxPart(mc.ctx, c, m)
 	if a != nil {
@@ -60,6 +65,7 @@ func (mc moverClient) Send(c message.CompanyID, m *message.Message) (*message.Me
 	return nil, err
 }
 
+// Resolve completes a transaction of the mover in company c, as its home has decided. It does its best, and ignores errors.
 func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
 	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(mc.ctx), mc.st, rpc.CleanupTimeout)
 	defer cancel()
@@ -68,19 +74,24 @@ func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
 		m.Txn = txn
 		return rpc.Ask(ctx, mc.st, c, m)
 	}
-	switch a, err := step(home, message.OUTCOME); {
-	case err != nil:
-	case !a.OutcomeReply().Committed:
+
+	a, err := step(home, message.OUTCOME)
+	if err != nil {
+		return
+	}
+	if !a.OutcomeReply().Committed {
 		_, _ = step(c, message.ABORT)
-	default:
-		if _, err := step(c, message.COMMITPREPARED); err == nil {
-			_, _ = step(home, message.FINISH)
-		}
+		return
+	}
+	if _, err := step(c, message.COMMITPREPARED); err == nil {
+		_, _ = step(home, message.FINISH)
 	}
 }
 
+// Pause sleeps before retry n, with exponential backoff and jitter.
 func (mc moverClient) Pause(n int) error {
-	if wait.Sleep(mc.ctx, time.Millisecond/2+rand.N(time.Millisecond<<min(n, 4))) {
+	jitter := rand.N(time.Millisecond << min(n, 4))
+	if wait.Sleep(mc.ctx, time.Millisecond/2+jitter) {
 		return nil
 	}
 	return rpc.Expired(mc.ctx, "waiting for transactions on the moving keys to finish", "the move can be continued")
@@ -102,8 +113,15 @@ func (st *Store) restoreVersionOrder(ctx context.Context, s *Schema) error {
 		}
 		floor = max(floor, a.Index, a.RefreshReply().Newest)
 	}
-	for _, c := range s.CompanyIDs()[:s.Companies-1] {
-		marker := message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerDropped, Version: floor + versionMargin}
+
+	firstCompanies := s.CompanyIDs()[:s.Companies-1]
+	for _, c := range firstCompanies {
+		marker := message.Item{
+			Kind:    message.SetKey,
+			Key:     s.MarkerKey(),
+			Value:   markerDropped,
+			Version: floor + versionMargin,
+		}
 		if err := st.changeWithRetry(ctx, c, marker); err != nil {
 			return err
 		}

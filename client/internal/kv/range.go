@@ -31,12 +31,13 @@ func (r Range) StartingAt(key []byte) Range {
 
 // EndingAt returns the part of the range that is less than a stored key.
 func (r Range) EndingAt(key []byte) Range {
-	return Range{r.From, slices.MinFunc([][]byte{r.Before, key}, bytes.Compare)}
+	before := slices.MinFunc([][]byte{r.Before, key}, bytes.Compare)
+	return Range{From: r.From, Before: before}
 }
 
 // SpaceRange returns all keys in one key space of the table.
 func (s *Schema) SpaceRange(space byte) Range {
-	return Range{append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1)}
+	return Range{From: append([]byte(s.Prefix), space), Before: append([]byte(s.Prefix), space+1)}
 }
 
 // PrefixRange returns the rows whose keys begin with a prefix: see [tables.Key.Prefix]. The empty prefix selects all rows.
@@ -51,7 +52,8 @@ func (s *Schema) PrefixRange(prefix string) (Range, error) {
 // SpanRange returns the rows whose encoded keys are in a span.
 func (s *Schema) SpanRange(span tables.Span) (r Range, err error) {
 	r = s.SpaceRange(SpaceKeys)
-	if r.From, err = s.StoredKey(SpaceKeys, span.From); err == nil && span.Before != nil {
+	r.From, err = s.StoredKey(SpaceKeys, span.From)
+	if err == nil && span.Before != nil {
 		r.Before, err = s.StoredKey(SpaceKeys, span.Before)
 	}
 	return r, err
@@ -64,7 +66,14 @@ func (s *Schema) KeyText(stored []byte) (string, error) {
 
 // check returns the item that holds while the first limit keys of the range have this digest.
 func (r Range) check(s *Schema, digest []byte, limit int) message.Item {
-	return message.Item{Kind: message.CheckKeys, Route: s.Coverage(), Key: r.From, Last: r.Before, Size: uint64(limit), Data: digest}
+	return message.Item{
+		Kind:  message.CheckKeys,
+		Route: s.Coverage(),
+		Key:   r.From,
+		Last:  r.Before,
+		Size:  uint64(limit),
+		Data:  digest,
+	}
 }
 
 // CheckExists fails with Missing if the table has been dropped. The range of a dropped table is just empty, so without this check a
@@ -74,7 +83,7 @@ func (st *Store) CheckExists(ctx context.Context, s *Schema) error {
 		return nil
 	}
 	marker, err := st.ReadKey(ctx, s.CompanyIDs()[0], s.MarkerKey())
-	if err == nil && marker.Version != 0 && marker.Kind != markerReadOnly {
+	if err == nil && marker.marksDrop() {
 		return s.DroppedError()
 	}
 	return err

@@ -61,10 +61,13 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 			err = v.read(ctx, patience, sink)
 		}
 		v.close(ctx)
+
 		if message.CodeOf(err) == message.Missing && restarts < maxRestarts { // a restore may have replaced the table with another
 			d := rpc.CurrentDirectory(ctx, st)
-			if now, gone := st.FindAny(d, s.Name); gone == nil && (now.ID != s.ID || d.Fence() != fence) {
-				s = now
+			current, findErr := st.FindAny(d, s.Name)
+			replaced := findErr == nil && (current.ID != s.ID || d.Fence() != fence)
+			if replaced {
+				s = current
 				continue
 			}
 		}
@@ -74,6 +77,7 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 	}
 }
 
+// readSnapshot is ReadAll for the snapshot in ctx.
 func (st *Store) readSnapshot(ctx context.Context, s *Schema, sink RowSink) error {
 	sink.Reset()
 	for r := s.SpaceRange(SpaceKeys); r.From != nil; {
@@ -89,7 +93,7 @@ func (st *Store) readSnapshot(ctx context.Context, s *Schema, sink RowSink) erro
 	return nil
 }
 
-// lostView is the failure of a node that has a view.
+// lostView is the error of a read from a node that has failed, or no longer has its view.
 type lostView struct{ error }
 
 func (e lostView) Unwrap() error { return e.error }
@@ -98,49 +102,60 @@ func (e lostView) Unwrap() error { return e.error }
 type pinnedViews struct {
 	st     *Store
 	schema *Schema
-	token  uint64
+	token  uint64 // identifies the views of one attempt
 
 	mu    sync.Mutex
-	nodes map[message.CompanyID]message.NodeID
+	nodes map[message.CompanyID]message.NodeID // the node that has each company's view
 }
 
+// request returns a PIN message for one step.
 func (v *pinnedViews) request(c message.CompanyID, step uint64, data []byte) *message.Message {
 	m := message.New(message.PIN)
-	m.Company, m.Token, m.Value, m.Data = c, v.token, step, data
+	m.Company = c
+	m.Token = v.token
+	m.Value = step
+	m.Data = data
 	return m
 }
 
-// open tries until all views belong to one instant.
+// open opens the views, and retries until all of them show the same instant.
 func (v *pinnedViews) open(caller context.Context, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(caller, patience)
 	defer cancel()
 	for limit := firstLockLimit + 3*rpc.Slack(v.st); ; limit = min(2*limit, patience) {
 		// These scans find an unavailable company before anything is locked, and make leaders write live documents to the log.
 		r := v.schema.SpaceRange(SpaceKeys)
-		if err := wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
+		err := wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
 			_, err := v.st.ScanCompany(ctx, v.schema, c, r.From, r.Before, 1)
 			return err
-		}); err != nil {
+		})
+		if err != nil {
 			return err
 		}
+
 		v.token = rand.Uint64() // a delayed request of an earlier attempt must not replace a view of this one
 		ok, err := v.pinAll(ctx, r, limit)
 		if ok {
-			if ok, err = v.confirm(ctx); ok || err != nil {
+			ok, err = v.confirm(ctx)
+			if ok || err != nil {
 				return err
 			}
 		}
+
 		switch message.CodeOf(err) {
 		case message.Done, message.Timeout, message.Unavailable:
+			// Try again.
 		case message.Elsewhere: // the table has grown, and confirm reads its new schema
 			if _, err = v.confirm(ctx); err != nil {
 				return err
 			}
 		case message.OutOfMemory:
-			err, limit = message.Errorf(message.Busy, "%v; try again when one of them has finished", err), firstLockLimit/2
+			err = message.Errorf(message.Busy, "%v; try again when one of them has finished", err)
+			limit = firstLockLimit / 2 // the loop doubles it, so the next attempt has the first limit
 		default:
 			return err
 		}
+
 		v.close(ctx)
 		if !wait.Sleep(ctx, rand.N(2*pinBackoff)) {
 			if err == nil || caller.Err() != nil {
@@ -155,11 +170,13 @@ func (v *pinnedViews) open(caller context.Context, patience time.Duration) error
 func (v *pinnedViews) pinAll(ctx context.Context, r Range, limit time.Duration) (ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	companies, whole := v.schema.CompanyIDs(), r.check(v.schema, digest(nil), 0)
+	companies := v.schema.CompanyIDs()
+	whole := r.check(v.schema, digest(nil), 0)
 	checks := rangeChecks{}
 	for _, c := range companies {
 		checks.add(c, whole)
 	}
+
 	pin := func() (rangeChecks, error) {
 		return checks, wait.Each(companies, func(c message.CompanyID) error {
 			return awaitPrepared(ctx, func() error {
@@ -173,6 +190,7 @@ func (v *pinnedViews) pinAll(ctx context.Context, r Range, limit time.Duration) 
 			})
 		})
 	}
+
 	if len(companies) == 1 { // one view is atomic
 		_, err = pin()
 		return err == nil, err
@@ -193,6 +211,7 @@ func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	d, err := v.st.Decided(ctx)
 	if err == nil { // a restored definition may not describe the views
 		err = multistep.From(ctx).Check(d)
@@ -200,6 +219,7 @@ func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	now, err := v.st.FindAny(d, s.Name)
 	if err != nil {
 		return false, err
@@ -212,18 +232,21 @@ func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
 func (v *pinnedViews) read(ctx context.Context, patience time.Duration, sink RowSink) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	turns := make(chan struct{}, parallelReads)
-	var first error
+
+	turns := make(chan struct{}, parallelReads) // a semaphore
+	var firstErr error                          // guarded by v.mu
 	_ = wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
 		for from := []byte{}; from != nil; {
 			turns <- struct{}{}
 			rows, next, err := v.page(ctx, c, from, patience)
+			from = next
+
 			v.mu.Lock()
-			if err == nil && first == nil {
+			if err == nil && firstErr == nil {
 				err = sink.Add(rows)
 			}
-			if from = next; err != nil && first == nil {
-				first = err
+			if err != nil && firstErr == nil {
+				firstErr = err
 				cancel(err)
 			}
 			v.mu.Unlock()
@@ -231,24 +254,32 @@ func (v *pinnedViews) read(ctx context.Context, patience time.Duration, sink Row
 		}
 		return nil
 	})
-	return first
+	return firstErr
 }
 
 // page returns the rows that begin at from. next is nil at the end, and with an error.
-func (v *pinnedViews) page(caller context.Context, c message.CompanyID, from []byte, patience time.Duration) (rows []message.Row, next []byte, err error) {
+func (v *pinnedViews) page(
+	caller context.Context,
+	c message.CompanyID,
+	from []byte,
+	patience time.Duration,
+) (rows []message.Row, next []byte, err error) {
 	ctx, cancel := context.WithTimeout(caller, patience)
 	defer cancel()
+
 	a, err := rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))
 	for message.CodeOf(err) == message.Busy && wait.Sleep(ctx, rand.N(conflictBackoff)) {
 		a, err = rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))
 	}
+
 	switch {
 	case caller.Err() != nil:
 		return nil, nil, rpc.Expired(caller, "reading the table", "nothing was changed")
 	case err != nil:
 		return nil, nil, lostView{message.Errorf(message.Unavailable, "cannot read the keys of company %s: %v; run `status` to check the cluster, then try again", c, err)}
 	}
-	if rows, err = message.ParseScanRows(message.ScanValues, a.Data); a.PinReadReply().More && len(rows) > 0 {
+	rows, err = message.ParseScanRows(message.ScanValues, a.Data)
+	if a.PinReadReply().More && len(rows) > 0 {
 		next = message.KeyAfter(rows[len(rows)-1].Key)
 	}
 	return rows, next, err
@@ -258,6 +289,7 @@ func (v *pinnedViews) page(caller context.Context, c message.CompanyID, from []b
 func (v *pinnedViews) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	for c, node := range v.nodes {
 		wg.Go(func() {

@@ -84,7 +84,11 @@ func (st *Store) FinishSwitchIn(ctx context.Context, d *message.Directory, name 
 
 // inRounds calls update for each company of a namespace. A move copies the marker to its target, so the work is done only when a
 // whole round has changed nothing.
-func (st *Store) inRounds(ctx context.Context, s *Schema, update func(*Schema, message.CompanyID) (changed bool, err error)) error {
+func (st *Store) inRounds(
+	ctx context.Context,
+	s *Schema,
+	update func(*Schema, message.CompanyID) (changed bool, err error),
+) error {
 	return st.Covering(ctx, s, func(s *Schema) error {
 		for {
 			var again atomic.Bool
@@ -103,7 +107,12 @@ func (st *Store) inRounds(ctx context.Context, s *Schema, update func(*Schema, m
 }
 
 // updateMarker sets or removes the marker in one company. With rewrite, it sets the marker even if it exists.
-func (st *Store) updateMarker(ctx context.Context, s *Schema, c message.CompanyID, marked, rewrite bool) (changed bool, err error) {
+func (st *Store) updateMarker(
+	ctx context.Context,
+	s *Schema,
+	c message.CompanyID,
+	marked, rewrite bool,
+) (changed bool, err error) {
 	for {
 		version, err := st.readOnlyVersion(ctx, s, c)
 		if err != nil {
@@ -143,8 +152,10 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 		if t == nil || t.ID != s.ID {
 			return changed, nil
 		}
-		marked, exists := slots.HasMarkers(t.Pager), version != NoVersion
-		if exists == marked || (changed && written == marked) {
+		marked := slots.HasMarkers(t.Pager)
+		exists := version != NoVersion
+		alreadyWritten := changed && written == marked
+		if exists == marked || alreadyWritten {
 			return changed, nil
 		}
 
@@ -153,26 +164,37 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 			return changed, err
 		}
 		if swapped {
-			changed, written = true, marked
+			changed = true
+			written = marked
 		}
-		if version, err = st.readOnlyVersion(ctx, s, c); err != nil {
+		version, err = st.readOnlyVersion(ctx, s, c)
+		if err != nil {
 			return changed, err
 		}
 	}
 }
 
-// readOnlyVersion returns the version of the read-only marker in a company, or NoVersion. It fails if the namespace is being removed.
+// readOnlyVersion returns the version of the read-only marker in a company, or NoVersion. It fails if the namespace is being
+// removed.
 func (st *Store) readOnlyVersion(ctx context.Context, s *Schema, c message.CompanyID) (uint64, error) {
 	check, err := st.ExpectMarker(ctx, s, c)
 	return check.Value, err
 }
 
-// swapMarker sets or removes the marker in one company, if it still has the given version. Otherwise it returns false after a backoff.
-func (st *Store) swapMarker(ctx context.Context, s *Schema, c message.CompanyID, version uint64, marked bool) (swapped bool, err error) {
+// swapMarker sets or removes the marker in one company, if it still has the given version. Otherwise it returns false after a
+// backoff.
+func (st *Store) swapMarker(
+	ctx context.Context,
+	s *Schema,
+	c message.CompanyID,
+	version uint64,
+	marked bool,
+) (swapped bool, err error) {
 	check := message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: version}
 	change := message.Item{Kind: message.DropKey, Key: check.Key, Route: s.Coverage()}
 	if marked {
-		change.Kind, change.Value = message.SetKey, markerReadOnly
+		change.Kind = message.SetKey
+		change.Value = markerReadOnly
 	}
 
 	_, err = st.ChangeKeys(ctx, c, check, change)

@@ -26,8 +26,9 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 	}
 	st = idempotency.Unkeyed(st) // the steps are idempotent, and their number varies
 	slots = slices.Compact(slices.Sorted(slices.Values(slots)))
-	var begun message.Table // as it was when the slots in moving began their move
-	var moving []int
+
+	var begun message.Table // the table when this call last began a move
+	var moving []int        // the slots of that move
 	for {
 		if err := FinishMove(ctx, st, name); err != nil {
 			return err
@@ -44,16 +45,24 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 		case s.Move != nil:
 			continue
 		}
-		if s.ID == begun.ID && s.Moves > begun.Moves+1 { // a node may be moving them back, and the two would take turns forever
+
+		// If other moves have followed ours, a node may be moving our slots back. Leave those, or the two would alternate forever.
+		if s.ID == begun.ID && s.Moves > begun.Moves+1 {
 			slots = slices.DeleteFunc(slots, func(slot int) bool { return slices.Contains(moving, slot) })
 		}
 		first := slices.IndexFunc(slots, func(slot int) bool { return s.SlotOwner(slot) != to })
 		if first < 0 {
 			return nil
 		}
-		batch := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return s.SlotOwner(slot) != s.SlotOwner(slots[first]) })
-		if err := BeginMove(ctx, st, d, &s.Table, batch, to); err == nil {
-			begun, moving = s.Table, batch
+
+		// One move takes slots from only one company.
+		batch := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool {
+			return s.SlotOwner(slot) != s.SlotOwner(slots[first])
+		})
+		err = BeginMove(ctx, st, d, &s.Table, batch, to)
+		if err == nil {
+			begun = s.Table
+			moving = batch
 		} else if message.CodeOf(err) != message.Stale {
 			return err
 		}
@@ -62,7 +71,14 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 
 // BeginMove records a move of slots, which must be ascending and in one company. It fails with Stale if any table has begun
 // a move since d, the directory that t is from.
-func BeginMove(ctx context.Context, st *Store, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
+func BeginMove(
+	ctx context.Context,
+	st *Store,
+	d *message.Directory,
+	t *message.Table,
+	slots []int,
+	to message.CompanyID,
+) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
@@ -70,7 +86,8 @@ func BeginMove(ctx context.Context, st *Store, d *message.Directory, t *message.
 	for _, slot := range slots {
 		move.Slots = append(move.Slots, uint16(slot))
 	}
-	return logMoveStep(ctx, st, message.MoveBegin, message.TableMove{Name: t.Name, ID: t.ID, Move: move, After: new(d.MovesBegun())})
+	tableMove := message.TableMove{Name: t.Name, ID: t.ID, Move: move, After: new(d.MovesBegun())}
+	return logMoveStep(ctx, st, message.MoveBegin, tableMove)
 }
 
 // FinishMove completes the move that a table has in progress, if any. If the target has no space, it moves the keys back and
@@ -79,7 +96,8 @@ func FinishMove(ctx context.Context, st *Store, name string) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	var full error
+
+	var full error // why the move was cancelled, if it was
 	for {
 		d, err := st.Decided(ctx)
 		if err != nil {
@@ -92,8 +110,11 @@ func FinishMove(ctx context.Context, st *Store, name string) error {
 		if s.Move == nil {
 			return full
 		}
-		tableMove := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation}
-		switch err = st.MoveSlots(ctx, s, nil); {
+
+		generations := d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation
+		tableMove := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: generations}
+		err = st.MoveSlots(ctx, s, nil)
+		switch {
 		case err == nil:
 			err = logMoveStep(ctx, st, message.MoveEnd, tableMove)
 		case message.CodeOf(err) == message.OutOfMemory && !s.Move.Cancelled:
@@ -109,9 +130,11 @@ func FinishMove(ctx context.Context, st *Store, name string) error {
 	}
 }
 
-func logMoveStep(ctx context.Context, st *Store, which uint64, tableMove message.TableMove) error {
+// logMoveStep records the beginning, the end or the cancellation of a move in the directory.
+func logMoveStep(ctx context.Context, st *Store, step uint64, tableMove message.TableMove) error {
 	m := message.New(message.TABLEMOVE)
-	m.Value, m.Data = which, message.JSON(tableMove)
+	m.Value = step
+	m.Data = message.JSON(tableMove)
 	return st.Commit(ctx, m)
 }
 

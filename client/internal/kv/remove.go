@@ -11,12 +11,14 @@ import (
 // transaction has no new changes.
 func (tx *Tx) RemoveRange(ctx context.Context, s *Schema, r Range, check func(message.Row) error) (uint64, error) {
 	var keys [][]byte
-	items, counted := map[message.CompanyID]int{}, 0
+	items := map[message.CompanyID]int{} // the size of the transaction in each company, including the removals
+	counted := 0                         // the log's items that are included in items
 	for r.From != nil {
 		page, err := tx.store.ListRange(ctx, s, r, ListOptions{Limit: tx.store.PageKeys(MaxPage)})
 		if err != nil {
 			return 0, err
 		}
+
 		for ; counted < tx.log.Len(); counted++ { // each page adds checks
 			c, _ := tx.log.At(counted)
 			items[c]++
@@ -34,6 +36,7 @@ func (tx *Tx) RemoveRange(ctx context.Context, s *Schema, r Range, check func(me
 		}
 		r.From = page.Next
 	}
+
 	for _, key := range keys {
 		tx.DropKey(s.CompanyOf(key), key)
 	}

@@ -21,13 +21,14 @@ import (
 
 // This file removes a range of a table's keys outside a transaction.
 //
-// It works in parts, so the removal is not atomic, but it removes every key that existed when it began. For each part, the companies
-// return a digest of their keys and versions, and then delete the part by themselves if that digest still holds. If it does not, or
-// if the cluster's format lacks that operation, the client lists the part and sends each company its keys in batches.
+// It works in parts, so the removal is not atomic, but it removes every key that existed when it began. For each part, the
+// companies return a digest of their keys and versions, and then delete the part by themselves if that digest still holds. If it
+// does not, or if the cluster's format lacks that operation, the client lists the part and sends each company its keys in
+// batches.
 //
-// Under an idempotency key the directory stores the result, and an attempt that finds one stops. An attempt that was delayed must not
-// remove what the caller wrote after another attempt had answered. So it reads a part, then looks for the result, and then removes
-// only the versions that it read.
+// Under an idempotency key the directory stores the result, and an attempt that finds one stops. An attempt that was delayed must
+// not remove what the caller wrote after another attempt had answered. So it reads a part, then looks for the result, and then
+// removes only the versions that it read.
 
 // RemovalHook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
 // a failure. Its Store has no idempotency key. A removal with a hook has to list all keys.
@@ -43,11 +44,11 @@ type removal struct {
 	schema  *Schema
 	hook    RemovalHook // may be nil
 	removed atomic.Uint64
-	recall  sync.Mutex // the companies' goroutines share one request number to look for the result
+	recall  sync.Mutex // serializes checkAnswered, whose messages all have the same request number
 }
 
-// RemoveRange removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not carry a
-// transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
+// RemoveRange removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not
+// carry a transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
 func RemoveRange(ctx context.Context, st *Store, s *Schema, r Range, hook RemovalHook) (uint64, error) {
 	x := &removal{st: idempotency.Unkeyed(st), schema: s, hook: hook}
 	if idempotency.CanPin(st) {
@@ -65,11 +66,14 @@ func RemoveRange(ctx context.Context, st *Store, s *Schema, r Range, hook Remova
 	})
 }
 
+// run removes the range part by part.
 func (x *removal) run(ctx context.Context, r Range) error {
-	// A receipt proves the removal of a key only if the request names the key.
-	if x.hook != nil || proofs.Requested(ctx) || x.st.Directory().Format() < message.DropKeysFormat {
+	// A hook needs the keys, and a receipt proves the removal of a key only if the request names the key.
+	needsKeys := x.hook != nil || proofs.Requested(ctx)
+	if needsKeys || x.st.Directory().Format() < message.DropKeysFormat {
 		return x.removeListed(ctx, r)
 	}
+
 	for r.From != nil {
 		t, err := x.st.TallyFirst(ctx, x.schema, r, x.st.PageKeys(message.MaxItems))
 		if err != nil {
@@ -81,6 +85,7 @@ func (x *removal) run(ctx context.Context, r Range) error {
 		if err := x.checkAnswered(ctx); err != nil {
 			return err
 		}
+
 		changed, left, err := x.removeTallied(ctx, t)
 		if err == nil && changed {
 			part := r
@@ -92,7 +97,7 @@ func (x *removal) run(ctx context.Context, r Range) error {
 		if err != nil {
 			return err
 		}
-		if changed || !left {
+		if changed || !left { // otherwise the next round removes the rest of the same part
 			r.From = t.Next
 		}
 	}
@@ -105,14 +110,16 @@ func (x *removal) removeTallied(ctx context.Context, t Tally) (changed, left boo
 	var anyChanged, anyLeft atomic.Bool
 	err = wait.Each(slices.Collect(maps.Keys(t.Checks)), func(c message.CompanyID) error {
 		check := t.Checks[c]
-		a, err := x.st.ChangeKeys(ctx, c, x.schema.MarkerCheck(), check, message.Item{Kind: message.DropKeys, Route: check.Route, Key: check.Key, Last: check.Last})
+		drop := message.Item{Kind: message.DropKeys, Route: check.Route, Key: check.Key, Last: check.Last}
+		a, err := x.st.ChangeKeys(ctx, c, x.schema.MarkerCheck(), check, drop)
 		switch code := message.CodeOf(err); {
 		case code == message.Conflict || code == message.Elsewhere:
 			anyChanged.Store(true)
 		case err != nil:
 			return err
 		default:
-			if x.count(ctx, a.DropKeysReply().Deleted); a.DropKeysReply().Left > 0 {
+			x.count(ctx, a.DropKeysReply().Deleted)
+			if a.DropKeysReply().Left > 0 {
 				anyLeft.Store(true)
 			}
 		}
@@ -139,9 +146,11 @@ func (x *removal) removeListed(ctx context.Context, r Range) error {
 		if err := x.checkAnswered(ctx); err != nil {
 			return err
 		}
+
 		after := func() error { return nil }
 		if x.hook != nil {
-			if after, err = x.hook(x.st, page.Rows); err != nil {
+			after, err = x.hook(x.st, page.Rows)
+			if err != nil {
 				return err
 			}
 		}
@@ -149,10 +158,13 @@ func (x *removal) removeListed(ctx context.Context, r Range) error {
 		if err = cmp.Or(err, after()); err != nil {
 			return err
 		}
+
 		if complete {
-			r.From, limit = page.Next, min(2*limit, x.st.PageKeys(MaxPage))
+			r.From = page.Next
+			limit = min(2*limit, x.st.PageKeys(MaxPage))
 		} else { // a smaller page is less likely to change before it is removed
-			r.From, limit = page.Rows[0].Key, max(limit/2, 1)
+			r.From = page.Rows[0].Key
+			limit = max(limit/2, 1)
 		}
 	}
 	return nil
@@ -179,6 +191,7 @@ func (x *removal) removePage(ctx context.Context, rows []message.Row) (complete 
 		c := x.schema.CompanyOf(r.Key)
 		parts[c] = append(parts[c], r)
 	}
+
 	var left atomic.Bool
 	err = wait.Each(slices.Collect(maps.Keys(parts)), func(c message.CompanyID) error {
 		for batch := range slices.Chunk(parts[c], cmp.Or(x.st.Thresholds().BatchKeys, keysPerRemoval)) {
@@ -198,32 +211,37 @@ const keysPerRemoval = 500
 
 // dropItems returns the items that remove keys unless they have changed since they were read.
 func (x *removal) dropItems(rows ...message.Row) []message.Item {
-	anyVersion := x.keyed == nil && x.st.Directory().Format() >= message.ExistingVersionFormat // the check then only keeps the count exact
+	// Without an idempotency key any version may be removed. The check of existence then only keeps the count exact.
+	anyVersion := x.keyed == nil && x.st.Directory().Format() >= message.ExistingVersionFormat
 	items := []message.Item{{Kind: message.CheckKey, Key: x.schema.MarkerKey()}}
 	for _, r := range rows {
 		if anyVersion {
 			r.Version = ExistingVersion
 		}
-		items = append(items, message.Item{Kind: message.CheckKey, Key: r.Key, Value: r.Version}, message.Item{Kind: message.DropKey, Key: r.Key})
+		check := message.Item{Kind: message.CheckKey, Key: r.Key, Value: r.Version}
+		drop := message.Item{Kind: message.DropKey, Key: r.Key}
+		items = append(items, check, drop)
 	}
 	return items
 }
 
-// removeBatch sends the result of dropItems to a company, or to several if keys have moved. If a key has changed, it removes only that
-// one, which ensures progress, and complete is false.
+// removeBatch sends the result of dropItems to a company, or to several if keys have moved. If a key has changed, it removes only
+// that one, which ensures progress, and complete is false.
 func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []message.Item) (complete bool, err error) {
 	a, failed, err := x.st.ChangeChecked(ctx, c, x.schema, items)
 	switch {
 	case err == nil:
-		x.count(ctx, uint64(len(items)/2))
+		x.count(ctx, uint64(len(items)/2)) // two items for each key
 		return true, nil
 	case failed > 0 && failed <= uint64(len(items)):
 		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key)
 	case a == nil || !slots.IsRedirect(a):
 		return false, err
 	}
+
 	for _, part := range Regroup(a, items) {
-		if complete, err = x.removeBatch(ctx, part.Company, part.Items); err != nil || !complete {
+		complete, err = x.removeBatch(ctx, part.Company, part.Items)
+		if err != nil || !complete {
 			break
 		}
 	}
@@ -239,13 +257,16 @@ func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byt
 		if err != nil || k.Version == 0 {
 			return err
 		}
+
 		c = owner
 		var removed bool
-		if others := slices.DeleteFunc(x.schema.CompanyIDs(), func(d message.CompanyID) bool { return d == c }); len(others) > 0 {
+		others := slices.DeleteFunc(x.schema.CompanyIDs(), func(d message.CompanyID) bool { return d == c })
+		if len(others) > 0 {
 			removed, err = x.removeLocked(ctx, c, others[0], key)
 		} else { // a lock needs a second company as its home
 			removed, err = x.removeVersion(ctx, c, key, k.Version)
 		}
+
 		if removed {
 			x.count(ctx, 1)
 		}
@@ -259,7 +280,12 @@ func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byt
 }
 
 // removeVersion removes a key by compare-and-swap.
-func (x *removal) removeVersion(ctx context.Context, c message.CompanyID, key []byte, version uint64) (removed bool, err error) {
+func (x *removal) removeVersion(
+	ctx context.Context,
+	c message.CompanyID,
+	key []byte,
+	version uint64,
+) (removed bool, err error) {
 	if err := x.checkAnswered(ctx); err != nil {
 		return false, err
 	}
@@ -270,33 +296,37 @@ func (x *removal) removeVersion(ctx context.Context, c message.CompanyID, key []
 	return err == nil, err
 }
 
-// removeLocked prepares the removal of a key, which holds off its writers while the attempt looks for a stored result, and then
-// commits it. A compare-and-swap could lose against them forever. Only one company takes part, so the home needs no decision.
+// removeLocked prepares the removal of a key, looks for a stored result, and then commits. The prepared transaction blocks the
+// key's writers, against which a compare-and-swap could lose forever. Only one company takes part, so the home needs no decision.
 func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, key []byte) (removed bool, err error) {
 	ctx = proofs.WithoutReceipts(ctx)
 	m := message.New(message.PREPARE)
 	txn := x.st.NewTxn()
-	m.Txn, m.Value = txn, uint64(home)
+	m.Txn = txn
+	m.Value = uint64(home)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: x.schema.MarkerKey()})
 	m.Data = x.st.AppendRouted(m.Data, c, &message.Item{Kind: message.DropKey, Key: key})
+
 	a, err := x.st.SendTxPart(ctx, c, m)
 	switch code := message.CodeOf(err); {
-	case code == message.Conflict && a != nil && a.Txn.IsZero():
+	case code == message.Conflict && a != nil && a.Txn.IsZero(): // no transaction is in the way, so the marker check has failed
 		return false, x.schema.DroppedError()
 	case code == message.Conflict || code == message.Elsewhere:
 		return false, nil
 	case err == nil:
-		if err = x.checkAnswered(ctx); err == nil {
+		err = x.checkAnswered(ctx)
+		if err == nil {
 			err = x.st.ReleaseLock(ctx, c, txn)
 		}
 	}
 	if err == nil {
 		return true, nil
 	}
+
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 	defer cancel()
 	_ = x.st.AbortTx(cleanup, c, txn) // otherwise it expires
-	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
+	if isLockLost(err) {
 		err = nil
 	}
 	return false, err

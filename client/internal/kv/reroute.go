@@ -33,8 +33,9 @@ func RedirectsOf(err error) Redirects {
 	return r
 }
 
-// CommitError combines the errors of the companies of a transaction, given in ascending order of those. Redirects count only if
-// nothing else failed. The result does not depend on which reply came first, so a retry under an idempotency key takes the same path.
+// CommitError combines the errors of a transaction's companies, which are in ascending order of company. It returns redirects
+// only if nothing else failed. The result does not depend on which reply came first, so a retry under an idempotency key takes
+// the same path.
 func CommitError(errs []error) error {
 	var all Redirects
 	for _, err := range errs {
@@ -50,7 +51,8 @@ func CommitError(errs []error) error {
 	return all
 }
 
-// Reroute assigns the keys of a transaction to the companies that redirects name. sent has the parts that they refused.
+// Reroute assigns the keys of a transaction to the companies that the redirects name. sent has the encoded items that each
+// company got.
 func (st *Store) Reroute(log TxLog, trail *Trail, sent map[message.CompanyID][]byte, replies Redirects) error {
 	for _, a := range replies {
 		items, _ := message.ParseItems(sent[a.Company]) // the client has just encoded them
@@ -67,44 +69,53 @@ func (st *Store) Reroute(log TxLog, trail *Trail, sent map[message.CompanyID][]b
 	return nil
 }
 
-// tablePart is the items of one table in one company.
+// tablePart identifies the items of one table in one company.
 type tablePart struct {
 	company message.CompanyID
 	table   string
 }
 
-// reassign takes keys out of company from. The check that their table's marker is absent goes with them.
+// reassign moves a transaction's items from one company to the new owners of their keys. The check that their table's marker is
+// absent goes with them.
 func (st *Store) reassign(log TxLog, from message.CompanyID, owners map[string]message.CompanyID) {
-	var arrivals []tablePart
-	markers, used := map[tablePart]int{}, map[tablePart]bool{}
+	var arrivals []tablePart       // the parts that have received items
+	markers := map[tablePart]int{} // the index of each part's marker check
+	used := map[tablePart]bool{}   // the parts that have items besides that check
 	for i := range log.Len() {
 		c, x := log.At(i)
 		if c == 0 || len(x.Key) < message.TableID {
 			continue
 		}
-		p := tablePart{c, string(x.Key[:message.TableID])}
-		switch owner := owners[string(x.Key)]; {
-		case slots.IsMarker(x.Key) && x.Kind == message.CheckKey && x.Value == 0:
+		p := tablePart{company: c, table: string(x.Key[:message.TableID])}
+		owner := owners[string(x.Key)]
+		if slots.IsMarker(x.Key) && x.Kind == message.CheckKey && x.Value == 0 {
 			markers[p] = i
 			continue
-		case c == from && owner != 0 && x.Kind != message.CheckKeys:
-			if log.Assign(i, owner); !slices.Contains(arrivals, tablePart{owner, p.table}) {
-				arrivals = append(arrivals, tablePart{owner, p.table})
-			}
+		}
+		if c == from && owner != 0 && x.Kind != message.CheckKeys {
+			log.Assign(i, owner)
 			p.company = owner
+			if !slices.Contains(arrivals, p) {
+				arrivals = append(arrivals, p)
+			}
 		}
 		used[p] = true
 	}
+
 	for _, p := range arrivals {
 		if t := tableOf(st.Directory(), []byte(p.table)); t != nil {
 			st.noteMoved(p.table, t)
 		}
-		source := tablePart{from, p.table}
-		at, checked := markers[source]
-		if _, has := markers[p]; checked && !used[source] { // the transaction may no longer need that company
+
+		source := tablePart{company: from, table: p.table}
+		at, sourceChecked := markers[source]
+		_, targetChecked := markers[p]
+		switch {
+		case sourceChecked && !used[source]:
+			// Only the marker check is left there. Move it too, so that the commit may not need that company at all.
 			log.Assign(at, p.company)
 			used[source] = true
-		} else if checked && !has {
+		case sourceChecked && !targetChecked:
 			log.Append(p.company, message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(p.table)})
 		}
 	}

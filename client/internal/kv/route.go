@@ -33,9 +33,9 @@ const (
 type routes struct {
 	layouts atomic.Pointer[map[string]slots.Layout] // by table ID; replaced, never changed
 
-	mu        sync.Mutex // serializes the writers of layouts
-	repairing sync.Mutex // held by the one request that repairs a table
-	refreshed atomic.Pointer[time.Time]
+	mu        sync.Mutex                // serializes the writers of layouts
+	repairing sync.Mutex                // held by the one request that repairs a table
+	refreshed atomic.Pointer[time.Time] // when a redirect last caused a read of the directory
 }
 
 // InitRoutes prepares the Store of a long-lived client for tables that move.
@@ -44,6 +44,7 @@ func (st *Store) InitRoutes() { st.routes = new(routes) }
 // ShareRoutes is InitRoutes for a client that is derived from the one of origin.
 func (st *Store) ShareRoutes(origin *Store) { st.routes = origin.routes }
 
+// layout returns the layout of a key's table, if that table is known to have moved.
 func (r *routes) layout(key []byte) (l slots.Layout, known bool) {
 	if r == nil || !slots.Placed(key) {
 		return l, false
@@ -61,6 +62,7 @@ func (st *Store) noteMoved(prefix string, t *message.Table) {
 	if r == nil {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := map[string]slots.Layout{}
@@ -70,6 +72,7 @@ func (st *Store) noteMoved(prefix string, t *message.Table) {
 		}
 		all = maps.Clone(*old)
 	}
+
 	if len(all) >= 2*message.MaxTables {
 		d := st.Directory()
 		maps.DeleteFunc(all, func(prefix string, _ slots.Layout) bool { return tableOf(d, []byte(prefix)) == nil })
@@ -125,18 +128,23 @@ func (st *Store) follow(ctx context.Context, t *Trail, from message.CompanyID, k
 	if table != nil {
 		st.noteMoved(string(key[:message.TableID]), table)
 	}
-	if step := (departure{from, string(key)}); !t.left[step] {
+
+	step := departure{company: from, key: string(key)}
+	if !t.left[step] {
 		if t.left == nil {
 			t.left = map[departure]bool{}
 		}
 		t.left[step] = true
 		return nil
 	}
+
+	// The same company has redirected this key before, so the redirects form a circle.
 	clear(t.left)
 	if table != nil && st.routes != nil && st.routes.repairing.TryLock() {
 		_ = idempotency.Unkeyed(st).mover(ctx, table).Repair() // if it fails, a node does it
 		st.routes.repairing.Unlock()
 	}
+
 	if wait.Sleep(ctx, loopBackoff) {
 		return nil
 	}
@@ -152,23 +160,28 @@ func (st *Store) refreshSoon(ctx context.Context) {
 	if st.routes == nil {
 		return
 	}
-	last, now := st.routes.refreshed.Load(), time.Now()
-	if (last == nil || now.Sub(*last) > refreshInterval) && st.routes.refreshed.CompareAndSwap(last, &now) {
+	last := st.routes.refreshed.Load()
+	now := time.Now()
+	due := last == nil || now.Sub(*last) > refreshInterval
+	if due && st.routes.refreshed.CompareAndSwap(last, &now) {
 		st.Refresh(ctx)
 	}
 }
 
 // DoKey sends m, a GET of key, to company c and follows redirects. The reply's Company is the one that answered.
 func (st *Store) DoKey(ctx context.Context, c message.CompanyID, key []byte, m *message.Message) (*message.Message, error) {
-	for trail := (Trail{}); ; {
+	var trail Trail
+	for {
 		m.Value = uint64(st.RouteOf(c, key))
 		a, err := st.Do(ctx, c, m)
 		if err != nil {
 			return nil, err
 		}
-		if a.Company = c; !slots.IsRedirect(a) {
+		a.Company = c
+		if !slots.IsRedirect(a) {
 			return a, nil
 		}
+
 		if err := st.follow(ctx, &trail, c, key); err != nil {
 			return nil, err
 		}
@@ -193,24 +206,29 @@ func newOwners(a *message.Message, items []message.Item) map[string]message.Comp
 	return owners
 }
 
-// Regroup divides the items of a request that was refused with Elsewhere by the companies to ask next, in ascending order of
-// those. Items keep their order, all items of a key stay together, and each part has the checks of the marker.
+// Regroup divides the items of a request that was refused with Elsewhere by the companies to ask next. The parts are in ascending
+// order of company. Items keep their order, all items of a key stay together, and each part has the checks of the marker.
 func Regroup(a *message.Message, items []message.Item) (parts []Part) {
-	owners, companies := newOwners(a, items), []message.CompanyID(nil)
+	owners := newOwners(a, items)
 	companyOf := func(x message.Item) message.CompanyID {
 		if c, moved := owners[string(x.Key)]; moved {
 			return c
 		}
 		return a.Company
 	}
+
+	var companies []message.CompanyID
 	for _, x := range items {
 		if c := companyOf(x); slots.Placed(x.Key) && !slices.Contains(companies, c) {
 			companies = append(companies, c)
 		}
 	}
 	slices.Sort(companies)
+
 	for _, c := range companies {
-		parts = append(parts, Part{c, slices.DeleteFunc(slices.Clone(items), func(x message.Item) bool { return slots.Placed(x.Key) && companyOf(x) != c })})
+		belongsElsewhere := func(x message.Item) bool { return slots.Placed(x.Key) && companyOf(x) != c }
+		own := slices.DeleteFunc(slices.Clone(items), belongsElsewhere)
+		parts = append(parts, Part{Company: c, Items: own})
 	}
 	return parts
 }
@@ -223,6 +241,7 @@ func (st *Store) Covering(ctx context.Context, s *Schema, f func(s *Schema) erro
 		if message.CodeOf(err) != message.Elsewhere || SnapshotOf(ctx) != nil {
 			return err
 		}
+
 		d, refreshErr := st.Decided(scope.Without(ctx))
 		if refreshErr != nil || len(d.Companies) <= s.Reach() {
 			return cmp.Or(refreshErr, err)
@@ -241,7 +260,7 @@ func (s *Schema) Coverage() uint8 {
 	return uint8(s.Reach())
 }
 
-// withoutHints returns a schema that asks for each key in the company that had it first, which never changes.
+// withoutHints returns a schema that ignores the slot map. It routes each key to its original company, which never changes.
 func (s *Schema) withoutHints() *Schema {
 	if s.Slots == nil {
 		return s

@@ -34,6 +34,7 @@ func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanReques
 			m.Data = message.AppendItem(nil, &x)
 		}
 	}
+
 	if p := SnapshotOf(ctx); p != nil {
 		return p.Scan(c, m)
 	}
@@ -44,20 +45,27 @@ func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanReques
 	if err != nil {
 		return nil, err
 	}
-	if a.ScanPage().Mode != q.mode && q.mode != message.ScanKeys { // an older node has no deadlines, so its plain rows will do
+	// An older node ignores the mode. That is harmless for ScanKeys: its rows lack only deadlines, and it has none.
+	if a.ScanPage().Mode != q.mode && q.mode != message.ScanKeys {
 		return nil, message.Errorf(message.Unsupported, "the leader of company %s runs an older version of dmalloc, which cannot list values or count keys; restart all nodes with this version", c)
 	}
 	return a, err
 }
 
-// scanStored returns the first rows of a range. resume is where the part of the range begins that they do not cover, or nil.
-func (st *Store) scanStored(ctx context.Context, c message.CompanyID, q scanRequest) (rows []message.Row, resume []byte, err error) {
+// scanStored returns the first rows of a range. resume is where the rest of the range begins, or nil if the rows cover all of it.
+func (st *Store) scanStored(
+	ctx context.Context,
+	c message.CompanyID,
+	q scanRequest,
+) (rows []message.Row, resume []byte, err error) {
 	a, err := st.sendScan(ctx, c, q)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	page := a.ScanPage()
-	if rows, err = message.ParseScanRows(page.Mode, a.Data); err != nil {
+	rows, err = message.ParseScanRows(page.Mode, a.Data)
+	if err != nil {
 		return nil, nil, err
 	}
 	now := cmp.Or(page.NowMS, uint64(time.Now().UnixMilli())) // the leader's clock; a snapshot has none
@@ -76,16 +84,19 @@ type cursor struct {
 	rows    []message.Row // only the last can lack a value that was asked for
 	resume  []byte        // where the scan continues; nil at the end of the range
 	lacking bool          // the last row lacks its value, and resume is its key
-	replies int
+	replies int           // the number of replies so far
 }
 
 // advance reads the next rows in the view of ctx. q.From is ignored.
 func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequest) (err error) {
-	q.From, q.coverage = cur.resume, s.Coverage()
-	if cur.lacking {
+	q.From = cur.resume
+	q.coverage = s.Coverage()
+	if cur.lacking { // read the last row again, with a budget that its value fits into
 		last := len(cur.rows) - 1
-		q.budget, cur.rows = max(q.budget, cur.rows[last].Size), cur.rows[:last]
+		q.budget = max(q.budget, cur.rows[last].Size)
+		cur.rows = cur.rows[:last]
 	}
+
 	var rows []message.Row
 	if tx := st.Tx(ctx); tx != nil {
 		rows, cur.resume, err = tx.scanRows(s, cur.company, q)
@@ -96,7 +107,9 @@ func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequ
 		cur.resume = q.From
 		return err
 	}
-	if cur.lacking = q.mode == message.ScanValues && len(rows) > 0 && !rows[len(rows)-1].Complete(); cur.lacking {
+
+	cur.lacking = q.mode == message.ScanValues && len(rows) > 0 && !rows[len(rows)-1].Complete()
+	if cur.lacking {
 		cur.resume = rows[len(rows)-1].Key
 	}
 	cur.rows = append(cur.rows, rows...)
@@ -117,34 +130,48 @@ func each[T any](ctx context.Context, all []T, f func(T) error) error {
 	return nil
 }
 
-// request returns the first request for a page to one of n companies. Hashing spreads keys evenly, so it asks for a little more than
-// the company's share.
+// request returns the first request for a page to one of n companies. Hashing spreads keys evenly, so it asks for a little more
+// than the company's share.
 func (o ListOptions) request(r Range, n int) scanRequest {
 	share := o.Limit / n
-	q := scanRequest{Range: r, mode: message.ScanKeys, limit: min(share+share/4+16, o.Limit+1)}
+	limit := min(share+share/4+16, o.Limit+1) // one row beyond the page tells where the next page begins
+	q := scanRequest{Range: r, mode: message.ScanKeys, limit: limit}
 	if o.Values {
-		q.mode, q.budget = message.ScanValues, uint64(MaxPageBytes/n)
+		q.mode = message.ScanValues
+		q.budget = uint64(MaxPageBytes / n)
 	}
 	return q
 }
 
 // merge reads one page from the companies. After the first round, it continues in those that may have more keys before the end of
 // the page.
-func (st *Store) merge(ctx context.Context, s *Schema, companies []message.CompanyID, r Range, o ListOptions) (page Page, cursors []*cursor, err error) {
+func (st *Store) merge(
+	ctx context.Context,
+	s *Schema,
+	companies []message.CompanyID,
+	r Range,
+	o ListOptions,
+) (page Page, cursors []*cursor, err error) {
 	for _, c := range companies {
 		cursors = append(cursors, &cursor{company: c, resume: r.From})
 	}
 	q := o.request(r, max(1, len(cursors)))
-	for behind := cursors; len(behind) > 0; q.limit = min(2*q.limit, o.Limit+1) {
-		if err := each(ctx, behind, func(cur *cursor) error { return st.advance(ctx, s, cur, q) }); err != nil {
+
+	behind := cursors // those that may have more keys for this page
+	for len(behind) > 0 {
+		err := each(ctx, behind, func(cur *cursor) error { return st.advance(ctx, s, cur, q) })
+		if err != nil {
 			return Page{}, nil, err
 		}
-		page, behind = firstPage(cursors, o), nil
+
+		page = firstPage(cursors, o)
+		behind = nil
 		for _, cur := range cursors {
 			if cur.resume != nil && (page.Next == nil || bytes.Compare(cur.resume, page.Next) < 0) {
 				behind = append(behind, cur)
 			}
 		}
+		q.limit = min(2*q.limit, o.Limit+1)
 	}
 	return page, cursors, nil
 }
@@ -158,16 +185,19 @@ func firstPage(cursors []*cursor, o ListOptions) Page {
 	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
 	// A key that moves between the replies of two companies is in both. The page then fails validation, but a transaction sees it first.
 	all = slices.CompactFunc(all, func(a, b message.Row) bool { return bytes.Equal(a.Key, b.Key) })
+
 	var size uint64
 	for i := range all {
-		if size += all[i].Size; i == o.Limit || o.Values && size > MaxPageBytes {
-			return Page{all[:i], all[i].Key}
+		size += all[i].Size
+		tooLarge := o.Values && size > MaxPageBytes
+		if i == o.Limit || tooLarge {
+			return Page{Rows: all[:i], Next: all[i].Key}
 		}
 	}
 	return Page{Rows: all}
 }
 
-// digest sums up keys and their versions, for a CheckKeys.
+// digest hashes keys and their versions, for a CheckKeys.
 func digest(rows []message.Row) []byte {
 	var row []byte
 	sum := sha256.New()
@@ -179,12 +209,20 @@ func digest(rows []message.Row) []byte {
 }
 
 // ScanCompany returns up to limit keys in [from, before) that one company has, in the view of ctx.
-func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID, from, before []byte, limit int) ([]message.Row, error) {
+func (st *Store) ScanCompany(
+	ctx context.Context,
+	s *Schema,
+	c message.CompanyID,
+	from, before []byte,
+	limit int,
+) ([]message.Row, error) {
 	cur := &cursor{company: c, resume: from}
 	for cur.resume != nil && len(cur.rows) < limit {
-		if err := st.Covering(ctx, s, func(s *Schema) error {
-			return st.advance(ctx, s, cur, scanRequest{Range: Range{Before: before}, mode: message.ScanKeys, limit: limit - len(cur.rows)})
-		}); err != nil {
+		err := st.Covering(ctx, s, func(s *Schema) error {
+			q := scanRequest{Range: Range{Before: before}, mode: message.ScanKeys, limit: limit - len(cur.rows)}
+			return st.advance(ctx, s, cur, q)
+		})
+		if err != nil {
 			return nil, err
 		}
 	}

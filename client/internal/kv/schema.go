@@ -39,6 +39,9 @@ const (
 	markerReadOnly = slots.MarkerReadOnly // the namespace is read-only
 )
 
+// marksDrop reports whether k, the state of a table's marker, says that the table is being dropped.
+func (k Value) marksDrop() bool { return k.Version != 0 && k.Kind != markerReadOnly }
+
 // DroppedError reports that the table has been dropped. It may have been created again with another ID.
 func (s *Schema) DroppedError() error {
 	if s.markerVersion != 0 {
@@ -57,7 +60,10 @@ func (s *Schema) NewestType() (*tables.Type, uint64) {
 
 // StoredKey prefixes an encoded key with the table's ID and a key space.
 func (s *Schema) StoredKey(space byte, key []byte) ([]byte, error) {
-	b := append(append(append(make([]byte, 0, len(s.Prefix)+1+len(key)), s.Prefix...), space), key...)
+	b := make([]byte, 0, len(s.Prefix)+1+len(key))
+	b = append(b, s.Prefix...)
+	b = append(b, space)
+	b = append(b, key...)
 	if len(b) > message.MaxKey {
 		return nil, message.Errorf(message.InvalidArgument, "the key is %d bytes long, but the limit is %d", len(key), message.MaxKey-len(s.Prefix)-1)
 	}
@@ -78,7 +84,8 @@ func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
 	if s.Slots == nil {
 		return slots.LayoutOf(&s.Table).Base(stored)
 	}
-	return s.SlotOwner(slots.LayoutOf(&s.Table).Slot(stored))
+	slot := slots.LayoutOf(&s.Table).Slot(stored)
+	return s.SlotOwner(slot)
 }
 
 // CompanyIDs returns the companies that may have keys of the table. See [Store.Covering].
@@ -92,7 +99,9 @@ func (s *Schema) CompanyIDs() []message.CompanyID {
 
 // MarkerKey returns the stored key of the table's marker, which is the same in every company.
 func (s *Schema) MarkerKey() []byte {
-	return append(append(make([]byte, 0, len(s.Prefix)+1), s.Prefix...), spaceMarker)
+	b := make([]byte, 0, len(s.Prefix)+1)
+	b = append(b, s.Prefix...)
+	return append(b, spaceMarker)
 }
 
 // DescribeKey formats a stored key as TABLE/KEY for an error message.

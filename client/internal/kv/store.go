@@ -64,7 +64,7 @@ type Store struct {
 	routes  *routes
 }
 
-// Slack is for [rpc.Slack].
+// Slack returns the extra time that timeouts should allow for slow links: see [rpc.Slack].
 func (st *Store) Slack(message.NodeID) time.Duration { return rpc.Slack(st.Host) }
 
 // WithoutKey returns the Store of the long-lived client. It and the next two methods make package idempotency hand out Stores.
@@ -87,26 +87,32 @@ type noTableError struct{ error }
 
 func (e noTableError) Unwrap() []error { return []error{e.error, ErrNoTable} }
 
+// A schemaFinder looks up the schema of a table or a namespace in a directory, as [Store.FindTable] does.
+type schemaFinder = func(d *message.Directory, name string) (*Schema, error)
+
 // findSchema returns the schema of a table or a namespace in d. It returns the same pointer while the definition is unchanged.
 func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) {
 	t := d.Table(name)
 	if t == nil {
 		return nil, noTableError{message.Errorf(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(name))}
 	}
-	if old, ok := st.schemas.Load(name); ok {
-		if s := old.(*Schema); s.ID == t.ID && s.SamePlacement(t) && samePager(s.Pager, t.Pager) && slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
+	if cached, ok := st.schemas.Load(name); ok {
+		if s := cached.(*Schema); s.describes(t) {
 			return s, nil
 		}
 	}
+
 	s := &Schema{Table: *t}
 	id, err := hex.DecodeString(t.ID)
 	if err != nil {
 		return nil, message.Errorf(message.Corrupt, "table %s has the invalid ID %s", name, message.Quote(t.ID))
 	}
-	if s.Prefix = string(id); t.Moves > 0 {
+	s.Prefix = string(id)
+	if t.Moves > 0 {
 		st.noteMoved(s.Prefix, t)
 	}
-	if s.KeyCodec, err = tables.ParseKey(t.Key); err != nil {
+	s.KeyCodec, err = tables.ParseKey(t.Key)
+	if err != nil {
 		return nil, err
 	}
 	for _, text := range t.Types {
@@ -116,19 +122,31 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 		}
 		s.types = append(s.types, x)
 	}
+
 	st.schemas.Store(name, s)
 	return s, nil
+}
+
+// describes reports whether s is still the parsed form of the definition t.
+func (s *Schema) describes(t *message.Table) bool {
+	if s.ID != t.ID || !s.SamePlacement(t) || !samePager(s.Pager, t.Pager) {
+		return false
+	}
+	return slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) })
 }
 
 // WithTable calls f with the schema of a table. It starts with the cached directory. If f fails in a way that a stale schema
 // would explain, and the current directory has another definition, it calls f again. Under an idempotency key it uses the schema
 // that the first attempt saw.
 func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
-	if pinned, err := idempotency.ConfirmCanPin(ctx, st); err != nil {
+	canPin, err := idempotency.ConfirmCanPin(ctx, st)
+	if err != nil {
 		return err
-	} else if !pinned || SnapshotOf(ctx) != nil {
+	}
+	if !canPin || SnapshotOf(ctx) != nil {
 		return st.withSchema(ctx, name, st.findSchema, f)
 	}
+
 	if st.InTx(ctx) {
 		if err := st.JoinTx(ctx); err != nil {
 			return err
@@ -141,8 +159,8 @@ func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) e
 	return f(s)
 }
 
-// withSchema is WithTable without pinning. find looks up the schema in a directory.
-func (st *Store) withSchema(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
+// withSchema is WithTable without pinning.
+func (st *Store) withSchema(ctx context.Context, name string, find schemaFinder, f func(s *Schema) error) error {
 	if st.InTx(ctx) {
 		if err := st.JoinTx(ctx); err != nil {
 			return err
@@ -154,22 +172,30 @@ func (st *Store) withSchema(ctx context.Context, name string, find func(*message
 	if st.MayRepeat(ctx) {
 		return st.withSchemaIdempotent(ctx, name, find, f)
 	}
+
 	s, err := find(st.Directory(), name)
 	if err == nil {
 		err = f(s)
 	}
-	if c := message.CodeOf(err); c != message.InvalidArgument && c != message.Missing && c != message.Forbidden {
+	if !suggestsStaleSchema(message.CodeOf(err)) {
 		return err
 	}
+
+	// Try once more if the current directory has another definition.
 	d, refreshErr := st.Decided(scope.Without(ctx))
 	if refreshErr != nil {
 		return cmp.Or(refreshErr, err)
 	}
-	now, findErr := find(d, name)
-	if findErr != nil || now == s {
+	current, findErr := find(d, name)
+	if findErr != nil || current == s {
 		return cmp.Or(findErr, err)
 	}
-	return f(now)
+	return f(current)
+}
+
+// suggestsStaleSchema reports whether an outdated definition of a table could cause an error with this code.
+func suggestsStaleSchema(code message.Code) bool {
+	return code == message.InvalidArgument || code == message.Missing || code == message.Forbidden
 }
 
 // FindTable returns the schema of a table in d. It refuses a namespace.
@@ -182,7 +208,7 @@ func (st *Store) FindTable(d *message.Directory, name string) (*Schema, error) {
 }
 
 // withSnapshotSchema calls f with the schema that a table had in a snapshot.
-func withSnapshotSchema(p *past.Heap, name string, find func(*message.Directory, string) (*Schema, error), f func(s *Schema) error) error {
+func withSnapshotSchema(p *past.Heap, name string, find schemaFinder, f func(s *Schema) error) error {
 	s, err := find(&message.Directory{Tables: p.Record.Tables}, name)
 	if message.CodeOf(err) == message.Missing {
 		return message.Errorf(message.Missing, "table %s does not exist in the snapshot", message.Quote(name))
@@ -206,7 +232,13 @@ func (st *Store) FindNamespace(d *message.Directory, name string) (*Schema, erro
 
 // samePager reports whether two pager definitions are equal.
 func samePager(a, b *message.Pager) bool {
-	return a == b || a != nil && b != nil && a.Kind == b.Kind && bytes.Equal(a.Options, b.Options)
+	if a == b {
+		return true
+	}
+	if a == nil || b == nil {
+		return false
+	}
+	return a.Kind == b.Kind && bytes.Equal(a.Options, b.Options)
 }
 
 // WithNamespace is WithTable for a namespace of documents.

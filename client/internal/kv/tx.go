@@ -39,7 +39,7 @@ type Tx struct {
 // Tx returns the transaction that ctx carries, or nil.
 func (st *Store) Tx(ctx context.Context) *Tx {
 	if log := st.TxLog(ctx); log != nil {
-		return &Tx{st, log}
+		return &Tx{store: st, log: log}
 	}
 	return nil
 }
@@ -47,8 +47,8 @@ func (st *Store) Tx(ctx context.Context) *Tx {
 // InTx reports whether ctx carries a transaction.
 func (st *Store) InTx(ctx context.Context) bool { return st.TxLog(ctx) != nil }
 
-// CheckTxSize refuses a transaction whose part in one company has too many items or bytes. Only parts are limited, because released
-// programs may commit more in total. The error states the size that fits in every placement.
+// CheckTxSize refuses a transaction whose part in one company has too many items or bytes. The total is not limited, because
+// existing programs may rely on that. The error states the size that fits however the keys are placed.
 func (st *Store) CheckTxSize(ctx context.Context, items int, size uint64) error {
 	switch {
 	case items > message.MaxTxItems || size > message.MaxTxBytes:
@@ -70,6 +70,7 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64
 	if err := s.CheckDirectWrite(); err != nil {
 		return 0, err
 	}
+
 	c := s.CompanyOf(x.Key)
 	tx.checkMarker(c, s)
 	if ifVersion != AnyVersion {
@@ -81,8 +82,12 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64
 			return k.Version, VersionConflict(k, ifVersion)
 		}
 	}
-	if last := tx.lastWrite(c, x.Key); x.Kind == message.ExtendKey && last != nil && last.Kind == message.SetKey {
-		last.TTL, last.KeepDeadline = x.TTL, false // an ExtendKey needs a key that existed before the transaction
+
+	last := tx.lastWrite(c, x.Key)
+	if x.Kind == message.ExtendKey && last != nil && last.Kind == message.SetKey {
+		// An ExtendKey needs a key that existed before the transaction, so give the TTL to the buffered put instead.
+		last.TTL = x.TTL
+		last.KeepDeadline = false
 	} else {
 		tx.add(c, x)
 	}
@@ -98,7 +103,9 @@ func sameKey(c message.CompanyID, key []byte, d message.CompanyID, other []byte)
 // lastWrite returns the transaction's last put or removal of a key, or nil.
 func (tx *Tx) lastWrite(c message.CompanyID, key []byte) *message.Item {
 	for _, i := range slices.Backward(tx.log.ItemsOf(key)) {
-		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && sameKey(company, x.Key, c, key) {
+		company, x := tx.log.At(i)
+		isWrite := x.Kind == message.SetKey || x.Kind == message.DropKey
+		if isWrite && sameKey(company, x.Key, c, key) {
 			return x
 		}
 	}
@@ -107,17 +114,24 @@ func (tx *Tx) lastWrite(c message.CompanyID, key []byte) *message.Item {
 
 // ReadKey reads a stored key. It sees the transaction's own changes; any other read is validated at commit.
 func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (k Value, err error) {
+	// The stored state matters unless the transaction has replaced all of it.
 	if last := tx.lastWrite(c, key); last == nil || last.KeepDeadline {
-		if k, err = tx.store.ReadKey(tx.log.Context(), c, key); err != nil {
+		k, err = tx.store.ReadKey(tx.log.Context(), c, key)
+		if err != nil {
 			return k, err
 		}
 		tx.CheckKey(c, key, k.Version)
 	}
+
+	// Apply the transaction's own changes, in order.
 	for _, i := range tx.log.ItemsOf(key) {
-		if company, x := tx.log.At(i); x.Changes() && sameKey(company, x.Key, c, key) {
-			if k.TTL = ttlAfter(x, k.Meets(ExistingVersion), k.TTL); x.Kind != message.ExtendKey {
-				k = Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey, TTL: k.TTL}
-			}
+		company, x := tx.log.At(i)
+		if !x.Changes() || !sameKey(company, x.Key, c, key) {
+			continue
+		}
+		k.TTL = ttlAfter(x, k.Meets(ExistingVersion), k.TTL)
+		if x.Kind != message.ExtendKey {
+			k = Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey, TTL: k.TTL}
 		}
 	}
 	return k, nil
@@ -146,30 +160,38 @@ func (tx *Tx) DropKey(c message.CompanyID, key []byte) {
 	tx.add(c, message.Item{Kind: message.DropKey, Key: key})
 }
 
+// add appends a copy of an item to the log, so that the caller may reuse its buffers.
 func (tx *Tx) add(c message.CompanyID, x message.Item) {
-	x.Key, x.Data = slices.Clone(x.Key), slices.Clone(x.Data)
+	x.Key = slices.Clone(x.Key)
+	x.Data = slices.Clone(x.Data)
 	tx.log.Append(c, x)
 }
 
 // checkMarker makes the commit fail if a table that the transaction uses is dropped or becomes read-only.
 func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 	marker := s.MarkerKey()
-	switch {
-	case tx.touches(c, marker):
-	case !slots.HasMarkers(s.Pager):
-		tx.CheckKey(c, marker, 0)
-	default:
-		if k, err := tx.ReadKey(c, marker); err != nil || k.Version != 0 && k.Kind == markerDropped {
-			tx.CheckKey(c, marker, 0)
-		}
+	if tx.touches(c, marker) {
+		return
+	}
+	if !slots.HasMarkers(s.Pager) {
+		tx.CheckKey(c, marker, NoVersion)
+		return
+	}
+
+	// This namespace normally has a marker. Reading it records a check of its version.
+	k, err := tx.ReadKey(c, marker)
+	dropped := k.Version != 0 && k.Kind == markerDropped
+	if err != nil || dropped {
+		tx.CheckKey(c, marker, NoVersion) // fails at the commit if there is a marker
 	}
 }
 
 // ReadVersion returns the version that a key had when the transaction first read it, or 0.
 func (tx *Tx) ReadVersion(c message.CompanyID, key []byte) uint64 {
 	for _, i := range tx.log.ItemsOf(key) {
-		if company, y := tx.log.At(i); y.Kind == message.CheckKey && sameKey(company, y.Key, c, key) {
-			return y.Value
+		company, x := tx.log.At(i)
+		if x.Kind == message.CheckKey && sameKey(company, x.Key, c, key) {
+			return x.Value
 		}
 	}
 	return 0
@@ -189,21 +211,25 @@ func (tx *Tx) touches(c message.CompanyID, key []byte) bool {
 func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x message.Item, err error) error {
 	d := st.Directory()
 	for _, t := range d.Tables {
-		s, failed := st.findSchema(d, t.Name)
-		if failed != nil || !strings.HasPrefix(string(x.Key), s.Prefix) {
+		s, findErr := st.findSchema(d, t.Name)
+		if findErr != nil || !strings.HasPrefix(string(x.Key), s.Prefix) {
 			continue
 		}
+
 		if string(x.Key) == string(s.MarkerKey()) {
-			if k, failed := st.ReadKey(ctx, c, x.Key); failed == nil && k.Kind == markerReadOnly {
-				if now, failed := st.findSchema(rpc.CurrentDirectory(ctx, st), t.Name); failed == nil { // it knows the marker's reason
-					s = now
-				}
-				return s.readOnlyError()
+			marker, readErr := st.ReadKey(ctx, c, x.Key)
+			if readErr != nil || marker.Kind != markerReadOnly {
+				return message.Errorf(message.CodeOf(err), "table %s is being dropped; nothing was changed", t.Name)
 			}
-			return message.Errorf(message.CodeOf(err), "table %s is being dropped; nothing was changed", t.Name)
+			// The current definition has the pager that caused the marker.
+			if current, findErr := st.findSchema(rpc.CurrentDirectory(ctx, st), t.Name); findErr == nil {
+				s = current
+			}
+			return s.readOnlyError()
 		}
-		key, failed := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
-		if x.Kind == message.CheckKeys || failed != nil {
+
+		key, textErr := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
+		if x.Kind == message.CheckKeys || textErr != nil {
 			return message.Errorf(message.Conflict, "table %s was modified after the transaction read it; nothing was changed", t.Name)
 		}
 		return message.Errorf(message.Conflict, "%s/%s was modified after the transaction read it; nothing was changed", t.Name, key)

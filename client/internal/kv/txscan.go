@@ -12,33 +12,42 @@ import (
 // range is validated at commit, which prevents phantoms.
 func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []message.Row, resume []byte, err error) {
 	tx.checkMarker(c, s)
-	if rows, resume, err = tx.store.scanStored(tx.log.Context(), c, q); err != nil {
+	rows, resume, err = tx.store.scanStored(tx.log.Context(), c, q)
+	if err != nil {
 		return nil, nil, err
 	}
-	covered := Range{q.From, slices.Clone(q.Before)}
+
+	covered := Range{From: q.From, Before: slices.Clone(q.Before)}
 	if resume != nil {
 		covered.Before = resume
 	}
 	tx.add(c, covered.check(s, digest(rows), len(rows)+1))
+
 	for i := range tx.log.Len() {
 		company, x := tx.log.At(i)
 		if !x.Changes() || !covered.Contains(x.Key) {
 			continue
 		}
-		at, found := slices.BinarySearchFunc(rows, x.Key, func(r message.Row, key []byte) int { return bytes.Compare(r.Key, key) })
+		at, found := slices.BinarySearchFunc(rows, x.Key, func(r message.Row, key []byte) int {
+			return bytes.Compare(r.Key, key)
+		})
+
 		// The key may have moved, so every company hides its stored row, and the one that the change is assigned to shows the new one.
-		switch hidden := x.Kind == message.DropKey || company != c; {
+		hidden := x.Kind == message.DropKey || company != c
+		switch {
 		case x.Kind == message.ExtendKey && found:
 			rows[at].TTL = ttlAfter(x, true, rows[at].TTL)
 		case hidden && found:
 			rows = slices.Delete(rows, at, at+1)
 		case hidden, x.Kind == message.ExtendKey:
+			// There is no row to remove or to renew.
 		case found:
 			rows[at] = pendingRow(x, q.mode, ttlAfter(x, true, rows[at].TTL))
 		default:
 			own := Value{TTL: ttlAfter(x, false, 0)}
 			if x.KeepDeadline { // the row whose deadline it keeps may be in another company
-				if own, err = tx.ReadKey(c, x.Key); err != nil {
+				own, err = tx.ReadKey(c, x.Key)
+				if err != nil {
 					return nil, nil, err
 				}
 			}

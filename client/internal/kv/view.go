@@ -55,9 +55,12 @@ func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	if err != nil || k.Version != 0 {
 		return k, err
 	}
+
+	// The key is absent. The marker tells whether that is because the table is being dropped.
 	marker, err := v.st.ReadKey(ctx, c, s.MarkerKey())
-	if err == nil && marker.Version != 0 && marker.Kind != markerReadOnly {
-		if err = s.DroppedError(); v.st.MayRepeat(ctx) {
+	if err == nil && marker.marksDrop() {
+		err = s.DroppedError()
+		if v.st.MayRepeat(ctx) {
 			err = droppingError{err}
 		}
 	}
@@ -84,13 +87,15 @@ type snapshotView struct{ snapshot *past.Heap }
 func (v snapshotView) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 	c := s.CompanyOf(key)
 	data, kind, version, err := v.snapshot.Get(c, key)
-	if err == nil && version == 0 && s.Move != nil && s.Move.Has(slots.LayoutOf(&s.Table).Slot(key)) { // it may have moved already
+	absent := err == nil && version == 0
+	if absent && s.Move != nil && s.Move.Has(slots.LayoutOf(&s.Table).Slot(key)) { // the key may have moved already
 		c = s.Move.To
 		data, kind, version, err = v.snapshot.Get(c, key)
 	}
 	if err != nil {
 		return Value{}, err
 	}
+
 	ttl, err := v.snapshot.TimeLeft(c, key)
 	return Value{Data: data, Kind: kind, Version: version, TTL: ttl}, err
 }
