@@ -59,7 +59,8 @@ func Begin[C idempotency.Caller](ctx context.Context, c C, n int) (C, error) {
 	case c.Key() != nil && n > MaxKeyed:
 		return c, message.Errorf(message.InvalidArgument, "the batch has %d elements, but the limit with an idempotency key is %d; nothing was changed; split it, and use a new key for each part", n, MaxKeyed)
 	case !oneByOne(ctx):
-		if err := rpc.Supports(ctx, c, directory.CanBatch); err != nil { // first, because Subkey copies the directory that this may refresh
+		// Check before Subkey, which copies the directory that this may refresh.
+		if err := rpc.Supports(ctx, c, directory.CanBatch); err != nil {
 			return c, err
 		}
 	}
@@ -75,26 +76,32 @@ func oneByOne(ctx context.Context) bool { return scope.Active(ctx) || proofs.Req
 func (p *Plan[C]) Run(ctx context.Context, c C, rounds func() [][]int) error {
 	return p.RunWith(ctx, c, func(ctx context.Context) {
 		if rounds == nil {
-			p.Finish(ctx, c, p.Send(ctx, c, All(len(p.Errors))))
+			skipped := p.Send(ctx, c, All(len(p.Errors)))
+			p.Finish(ctx, c, skipped)
 			return
 		}
+
 		all := rounds()
 		for n, round := range all {
-			p.Finish(ctx, c, p.Send(ctx, c, round))
-			if later := all[n+1:]; len(later) > 0 && p.postpone(c, round, later) {
+			skipped := p.Send(ctx, c, round)
+			p.Finish(ctx, c, skipped)
+
+			later := all[n+1:]
+			if len(later) > 0 && p.postpone(c, round, later) {
 				return
 			}
 		}
 	})
 }
 
-// postpone fails the later rounds if an element of this round has an unknown outcome. That element may still be applied, by a delayed
-// message or by a retry, and would then overtake them.
+// postpone fails the later rounds if an element of this round has an unknown outcome, and reports whether it did. That element may
+// still be applied, by a delayed message or by a retry, and would then overwrite the later ones.
 func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
 	at := slices.IndexFunc(round, func(i int) bool { return !idempotency.IsCertain(p.Errors[i]) })
 	if at < 0 {
 		return false
 	}
+
 	code := message.CodeOf(p.Errors[round[at]])
 	err := message.Errorf(code, "this element was not sent, because an element that must be applied before it failed with %s; %s", code, outcomeOfUnsent(c))
 	for _, round := range later {
@@ -105,7 +112,7 @@ func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
 	return true
 }
 
-// RunWith is Run for a caller whose function send calls Send and Finish itself.
+// RunWith is Run for a caller that schedules the elements itself: its function send calls Send and Finish.
 func (p *Plan[C]) RunWith(ctx context.Context, c C, send func(context.Context)) error {
 	if !scope.Active(ctx) {
 		ctx = multistep.Begin(ctx)
@@ -114,23 +121,49 @@ func (p *Plan[C]) RunWith(ctx context.Context, c C, send func(context.Context)) 
 		send(ctx)
 		return cmp.Or(multistep.From(ctx).Check(c.Directory()), Join(p.Errors)) // a restore also voids the elements that succeeded
 	}
+
 	all := All(len(p.Errors))
 	for i := range all {
 		if scope.Active(ctx) {
 			p.Errors[i] = p.Single(ctx, c, i)
-		} else if p.Finish(ctx, c, all[i:i+1]); p.postpone(c, all[i:i+1], [][]int{all[i+1:]}) {
+			continue
+		}
+		single := all[i : i+1]
+		p.Finish(ctx, c, single)
+		if p.postpone(c, single, [][]int{all[i+1:]}) {
 			break
 		}
 	}
 	return cmp.Or(multistep.From(ctx).Check(c.Directory()), Join(p.Errors))
 }
 
-// request is the elements that go to a target together.
+// request is a group of elements that are sent to one target in one message.
 type request struct {
 	to       Target
-	elements []int
-	data     []byte
-	reply    int // the expected size of the reply
+	elements []int  // their indexes in the batch
+	data     []byte // their encoding
+	reply    int    // the expected size of the reply
+}
+
+// usualElementOverhead is about what encoding adds to the key and the data of an element. message.ElementOverhead is the most.
+const usualElementOverhead = 12
+
+// newRequest returns an empty request with capacity for about count elements of the given size.
+func newRequest(to Target, count, size int) *request {
+	encoded := size - message.ElementOverhead + usualElementOverhead
+	return &request{
+		to:       to,
+		elements: make([]int, 0, count),
+		data:     make([]byte, 0, min(count*encoded, message.MaxData/4)),
+	}
+}
+
+// fits reports whether one more element, of the given size and reply size, stays within the limits of a message.
+func (r *request) fits(size, reply int) bool {
+	if len(r.elements) == message.MaxElements {
+		return false
+	}
+	return len(r.data)+size <= message.MaxData && r.reply+reply <= message.MaxData
 }
 
 // Send sends elements that do not conflict. It returns those that have neither succeeded nor failed, in ascending order.
@@ -146,13 +179,17 @@ func (p *Plan[C]) Send(ctx context.Context, c C, elements []int) (skipped []int)
 		defer mu.Unlock()
 		skipped = append(skipped, more...)
 	}
+
 	for n, i := range elements {
 		x = message.Element{}
 		to, err := p.Element(i, &x)
-		if p.Errors[i] = err; err != nil {
+		p.Errors[i] = err
+		if err != nil {
 			continue
 		}
-		size, reply := len(x.Key)+len(x.Data)+message.ElementOverhead, 0
+
+		size := len(x.Key) + len(x.Data) + message.ElementOverhead
+		reply := 0
 		if p.Kind == message.READ {
 			reply = int(min(x.Size, message.MaxData)) + message.ElementOverhead
 		}
@@ -160,20 +197,27 @@ func (p *Plan[C]) Send(ctx context.Context, c C, elements []int) (skipped []int)
 			skip(i)
 			continue
 		}
+
+		// Find the target's open request. If that is full, send it and open another.
 		at := slices.IndexFunc(open, func(r *request) bool { return r.to == to })
 		if at < 0 {
-			at, open = len(open), append(open, nil)
-		} else if r := open[at]; len(r.elements) == message.MaxElements || len(r.data)+size > message.MaxData || r.reply+reply > message.MaxData {
+			at = len(open)
+			open = append(open, nil)
+		} else if r := open[at]; !r.fits(size, reply) {
 			inFlight.start(func() { skip(p.send(ctx, c, r)...) })
 			open[at] = nil
 		}
 		if open[at] == nil {
-			expected := min((len(elements)-n)/len(open)+1, message.MaxElements)
-			open[at] = &request{to: to, elements: make([]int, 0, expected), data: make([]byte, 0, min(expected*(size-message.ElementOverhead+12), message.MaxData/4))}
+			share := (len(elements)-n)/len(open) + 1 // if the remaining elements spread evenly
+			open[at] = newRequest(to, min(share, message.MaxElements), size)
 		}
+
 		r := open[at]
-		r.elements, r.data, r.reply = append(r.elements, i), message.AppendElement(r.data, p.Kind, &x), r.reply+reply
+		r.elements = append(r.elements, i)
+		r.data = message.AppendElement(r.data, p.Kind, &x)
+		r.reply += reply
 	}
+
 	for n, r := range open {
 		if n == len(open)-1 { // the usual small batch needs no goroutine
 			skip(p.send(ctx, c, r)...)
@@ -189,13 +233,20 @@ func (p *Plan[C]) Send(ctx context.Context, c C, elements []int) (skipped []int)
 // send sends one request, and then the elements that its reply had no space for.
 func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 	for len(r.elements) > 0 {
-		m, sender := message.New(message.GATHER), idempotency.Unkeyed(c)
-		if m.Value, m.Data, m.Txn = uint64(p.Kind), r.data, r.to.Txn; !m.Txn.IsZero() {
+		// Reads are a GATHER, and need no deduplication. Changes are a BATCH, under the idempotency key if there is one.
+		m := message.New(message.GATHER)
+		sender := idempotency.Unkeyed(c)
+		m.Value = uint64(p.Kind)
+		m.Data = r.data
+		m.Txn = r.to.Txn
+		if !m.Txn.IsZero() {
 			m.Flags |= message.PartOf
 		}
 		if message.Batchable(message.BATCH, m.Value) {
-			m.Op, sender = message.BATCH, idempotency.Branch(c, "request", int(r.to.Company), r.elements[0])
+			m.Op = message.BATCH
+			sender = idempotency.Branch(c, "request", int(r.to.Company), r.elements[0])
 		}
+
 		a, err := p.do(ctx, sender, r.to.Company, m)
 		tableReplaced := message.CodeOf(err) == message.Missing  // by a restore; single requests look it up again
 		nameEnded := message.CodeOf(err) == message.NotAllocated // single requests find the elements that depend on it
@@ -203,6 +254,7 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 			skipped = append(skipped, r.elements...)
 			break
 		}
+
 		if err == nil {
 			skipped, err = p.take(a, m.Op, r.elements, skipped)
 		}
@@ -212,7 +264,10 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 			}
 			break
 		}
-		if r.elements = r.elements[a.Value:]; len(r.elements) > 0 {
+
+		// The reply covers the first a.Value elements. Cut them off, and send the rest.
+		r.elements = r.elements[a.Value:]
+		if len(r.elements) > 0 {
 			var x message.Element
 			considered := m.Elements()
 			for range a.Value {
@@ -224,6 +279,7 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 	return slices.DeleteFunc(skipped, func(i int) bool { return p.Errors[i] != nil })
 }
 
+// do sends one message, unless ctx has ended. It returns a refusal as an error.
 func (p *Plan[C]) do(ctx context.Context, c C, company message.CompanyID, m *message.Message) (a *message.Message, err error) {
 	switch {
 	case ctx.Err() != nil:
@@ -244,6 +300,7 @@ func notSent(ctx context.Context, c idempotency.Caller) error {
 	return rpc.Expired(ctx, "sending earlier elements of the batch", outcomeOfUnsent(c))
 }
 
+// outcomeOfUnsent says what is known about an element that this attempt did not send.
 func outcomeOfUnsent(c idempotency.Caller) string {
 	if c.Key() != nil { // an earlier attempt may have got further
 		return "the outcome is unknown"
@@ -257,12 +314,14 @@ func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []in
 		return skipped, invalidReply(fmt.Errorf("it has results for %d elements, but the request had %d", a.Value, len(elements)))
 	}
 	elements = elements[:a.Value]
+
 	if op == message.GATHER {
 		var g message.Gathered
 		rest := a.Data
 		for _, i := range elements {
 			var err error
-			if g, rest, err = message.NextGathered(rest); err != nil {
+			g, rest, err = message.NextGathered(rest)
+			if err != nil {
 				return skipped, invalidReply(err)
 			}
 			if !g.Served || !p.Gathered(i, &g) {
@@ -271,13 +330,17 @@ func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []in
 		}
 		return skipped, nil
 	}
+
+	// The reply to a BATCH lists the runs of elements that were applied. Those between the runs were skipped.
 	next := uint64(0)
 	for _, b := range a.Blocks {
 		run := b.AppliedRange()
-		if run.First < next || run.First > a.Value || run.Count > a.Value-run.First {
+		inBounds := run.First <= a.Value && run.Count <= a.Value-run.First
+		if run.First < next || !inBounds {
 			return skipped, invalidReply(errors.New("its ranges of applied elements are out of order or out of bounds"))
 		}
-		skipped, next = append(skipped, elements[next:run.First]...), run.First+run.Count
+		skipped = append(skipped, elements[next:run.First]...)
+		next = run.First + run.Count
 		if p.Applied != nil {
 			p.Applied(elements[run.First:next], run.Result)
 		}
@@ -307,7 +370,7 @@ func (p *Plan[C]) Finish(ctx context.Context, c C, elements []int) {
 // group runs a limited number of functions at a time. One goroutine starts them.
 type group struct {
 	limit   int
-	running chan struct{}
+	running chan struct{} // a semaphore; nil until the first start
 }
 
 func (g *group) start(f func()) {
@@ -321,7 +384,7 @@ func (g *group) start(f func()) {
 	}()
 }
 
-// wait returns when all functions have. The group cannot be used afterwards.
+// wait returns when all functions have returned, by taking every slot. The group cannot be used afterwards.
 func (g *group) wait() {
 	for range cap(g.running) {
 		g.running <- struct{}{}

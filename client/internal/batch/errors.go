@@ -12,13 +12,15 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	first, failed := e.first(), 0
+	first := e.first()
+	failed := 0
 	for _, err := range e.Errors {
 		if err != nil {
 			failed++
 		}
 	}
-	return fmt.Sprintf("%d of %d elements of the batch failed, and %d succeeded; element %d failed first: %v", failed, len(e.Errors), len(e.Errors)-failed, first, e.Unwrap())
+	return fmt.Sprintf("%d of %d elements of the batch failed, and %d succeeded; element %d failed first: %v",
+		failed, len(e.Errors), len(e.Errors)-failed, first, e.Unwrap())
 }
 
 // Unwrap returns the error of the first element that failed.
@@ -29,6 +31,7 @@ func (e *Error) Unwrap() error {
 	return nil
 }
 
+// first returns the index of the first element that failed, or -1.
 func (e *Error) first() int {
 	return slices.IndexFunc(e.Errors, func(err error) bool { return err != nil })
 }

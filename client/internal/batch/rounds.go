@@ -39,37 +39,50 @@ func ByRange(n int, bounds func(i int) (message.Addr, int)) [][]int {
 	}
 	at := func(i int) interval {
 		a, size := bounds(i)
-		return interval{a, a + min(message.Addr(size), math.MaxUint64-a), i}
+		length := min(message.Addr(size), math.MaxUint64-a) // so that the end does not overflow
+		return interval{from: a, to: a + length, index: i}
 	}
-	ascending, end := true, message.Addr(0)
+
+	// In the usual case the ranges are ascending and disjoint, and need no sorting.
+	ascending := true
+	end := message.Addr(0)
 	for i := 0; i < n && ascending; i++ {
 		x := at(i)
-		ascending, end = x.from >= end, x.to
+		ascending = x.from >= end
+		end = x.to
 	}
 	if ascending {
 		return [][]int{All(n)}
 	}
+
 	sorted := make([]interval, n)
 	for i := range sorted {
 		sorted[i] = at(i)
 	}
 	slices.SortFunc(sorted, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
-	// Ranges that are connected by overlaps form a cluster, whose elements take turns.
-	cluster, clusters := make([]int, n), 0
+
+	// Ranges that are connected by overlaps form a cluster. Each element of a cluster goes into a different round.
+	clusterOf := make([]int, n)
+	clusters := 0
 	for i, x := range sorted {
 		if i == 0 || x.from >= end {
-			clusters, end = clusters+1, 0
+			clusters++
+			end = 0
 		}
-		cluster[x.index], end = clusters-1, max(end, x.to)
+		clusterOf[x.index] = clusters - 1
+		end = max(end, x.to)
 	}
-	taken := make([]int, clusters)
+
+	nextRound := make([]int, clusters)
 	return byGroup(n, func(i int) int {
-		taken[cluster[i]]++
-		return taken[cluster[i]] - 1
+		round := nextRound[clusterOf[i]]
+		nextRound[clusterOf[i]]++
+		return round
 	})
 }
 
-// byGroup calls round for each element in order. It must return at most one more than the greatest number so far.
+// byGroup puts each element, in order, into the round that the function round names. That must be an existing round, or the next
+// one.
 func byGroup(n int, round func(i int) int) [][]int {
 	rounds := [][]int{make([]int, 0, n)}
 	for i := range n {
