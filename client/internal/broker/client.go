@@ -30,60 +30,81 @@ type Client struct {
 // Ask sends a request until it has an outcome or ctx ends. Every step is safe to repeat. Stale means that the namespace does not
 // have a custom pager. The reply is never nil.
 func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging.Reply, error) {
-	write, holder := step == message.PagerWrite, ""
-	sent, lost := false, false // a broker may have the request; an earlier one may have completed it
+	write := step == message.PagerWrite
+	holder := ""  // the pager instance that the request is waiting for, if known
+	sent := false // some broker may have received the request
+	lost := false // an earlier broker may have completed it, but its reply did not arrive
+
 	if write || step == message.PagerRead {
 		from := caller.From(ctx)
 		if _, err := from.AdmitWaiter(); err != nil {
 			return new(paging.Reply), err
 		}
-		q.Account, q.Parent = from.Account(), from.PagerCall()
+		q.Account = from.Account()
+		q.Parent = from.PagerCall()
 	}
+
 	for ctx.Err() == nil {
 		leader, err := c.locate(ctx)
 		if err != nil {
-			return new(paging.Reply), doubt(fmt.Errorf("cannot reach the pager of namespace %s: %w", q.Namespace, err), write && sent)
+			err = fmt.Errorf("cannot reach the pager of namespace %s: %w", q.Namespace, err)
+			return new(paging.Reply), withUnknownOutcome(err, write && sent)
 		}
-		// Do is of no use here: it takes a leader that holds a request for a second for a failed one.
+
+		// Use Call, not Do. The broker may hold a request for a second, and Do would conclude that it has failed.
 		m := message.New(message.PAGER)
-		m.Company, m.Value, m.Data = message.LockCompany, step, paging.Encode(&q)
+		m.Company = message.LockCompany
+		m.Value = step
+		m.Data = paging.Encode(&q)
 		a, err := c.Caller.Call(ctx, leader, m, replyTimeout)
-		sent, q.First = true, false
+		sent = true
+		q.First = false
+
 		switch {
 		case err == nil && a.Status == message.Done:
 			r := new(paging.Reply)
 			if err := paging.Decode(a.Data, r); err != nil {
 				return r, err
 			}
-			if write && r.Code == message.Stale && (lost || q.Continue) {
+			mayHaveBegun := lost || q.Continue
+			if write && r.Code == message.Stale && mayHaveBegun {
 				return r, paging.Replaced(q.Namespace)
 			}
 			if !r.Pending {
-				return r, doubt(r.Err(), write && lost && !idempotency.IsFinal(r.Err()))
+				unknown := write && lost && !idempotency.IsFinal(r.Err())
+				return r, withUnknownOutcome(r.Err(), unknown)
 			}
-			q.Continue, holder = true, r.Holder
+			q.Continue = true
+			holder = r.Holder
 		case err == nil && (a.Status == message.Forbidden || a.Status == message.InvalidArgument):
 			return new(paging.Reply), a.Err()
-		case ctx.Err() == nil:
-			lost = lost || err != nil || a.Status == message.Retry || q.Continue
+		case ctx.Err() == nil: // the broker has failed or moved
+			if err != nil || a.Status == message.Retry || q.Continue {
+				lost = true
+			}
 			c.Leaders.Forget(message.LockCompany, leader)
 			wait.Sleep(ctx, backoff)
 		}
 	}
-	return new(paging.Reply), doubt(rpc.Expired(ctx, "waiting for "+paging.Describe(q.Namespace, holder), unchanged+"; check that the pager is working"), write && sent)
+
+	err := rpc.Expired(ctx, "waiting for "+paging.Describe(q.Namespace, holder), unchanged+"; check that the pager is working")
+	return new(paging.Reply), withUnknownOutcome(err, write && sent)
 }
 
 const unchanged = "nothing was changed"
 
-// doubt corrects an error that speaks only for the last attempt, if an earlier one may have been applied.
-func doubt(err error, unknown bool) error {
+// withUnknownOutcome makes err say that the outcome is unknown, if unknown is set. An error describes only the last attempt, and an
+// earlier one may have been applied.
+func withUnknownOutcome(err error, unknown bool) error {
 	if err == nil || !unknown {
 		return err
 	}
 	err = multistep.Interrupted(err, multistep.OutcomeUnknown)
-	return message.Errorf(message.CodeOf(err), "%s", strings.Replace(err.Error(), unchanged, multistep.OutcomeUnknown, 1))
+	text := strings.Replace(err.Error(), unchanged, multistep.OutcomeUnknown, 1)
+	return message.Errorf(message.CodeOf(err), "%s", text)
 }
 
+// locate returns the node on which the broker runs.
 func (c Client) locate(ctx context.Context) (message.NodeID, error) {
 	if l, ok := c.Leaders.Get(message.LockCompany); ok {
 		return l.Node, nil

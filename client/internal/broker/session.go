@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// updateTimeout is how long watchers wait for a broker that is unreachable before they learn of that.
+	// updateTimeout is how long the broker may be unreachable before the watchers are told.
 	updateTimeout = 2 * replyTimeout
 	updateBackoff = 250 * time.Millisecond
 )
@@ -35,12 +35,20 @@ type Session struct {
 // NewSession returns a session without documents. The caller holds mu when it calls Set or Len. Run holds it when it calls
 // answered with the documents that the pager has supplied (true) or cannot supply (false).
 func NewSession(c Client, namespace string, mu sync.Locker, answered func(fresh map[string]bool)) *Session {
-	return &Session{client: c, namespace: namespace, answered: answered, mu: mu, watched: map[string]bool{}, dirty: map[string]bool{}}
+	return &Session{
+		client:    c,
+		namespace: namespace,
+		answered:  answered,
+		mu:        mu,
+		watched:   map[string]bool{},
+		dirty:     map[string]bool{},
+	}
 }
 
 // Set records that a document has got its first watcher, or has lost its last one.
 func (s *Session) Set(id string, watched bool) {
-	if s.dirty[id] = true; watched {
+	s.dirty[id] = true
+	if watched {
 		s.watched[id] = true
 	} else {
 		delete(s.watched, id)
@@ -56,26 +64,33 @@ func (s *Session) Len() int { return len(s.watched) }
 // Run keeps the broker informed until ctx ends, and then withdraws the registration.
 func (s *Session) Run(ctx context.Context) {
 	q := paging.Request{Namespace: s.namespace, Session: rand.Uint64() | 1}
-	for epoch := uint64(0); ctx.Err() == nil; {
+	epoch := uint64(0) // the broker's epoch in its last reply; it changes when the broker has lost the registration
+	for ctx.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, updateTimeout)
 		s.prepare(&q, cancel)
 		r, err := s.client.Ask(attempt, message.PagerWatch, q)
 		cancel()
+
 		switch {
 		case err == nil:
 			q.Ack = slices.Collect(maps.Keys(r.Fresh))
-			s.received(r.Fresh, epoch != 0 && r.Epoch != epoch)
+			forgotten := epoch != 0 && r.Epoch != epoch
+			s.received(r.Fresh, forgotten)
 			epoch = r.Epoch
 		case message.CodeOf(err) != message.Canceled:
 			// What the broker has applied is unknown, so a new session replaces this one, which expires.
-			q.Session, q.Ack, epoch = rand.Uint64()|1, nil, 0
+			q.Session = rand.Uint64() | 1
+			q.Ack = nil
+			epoch = 0
 			s.failed()
 			wait.Sleep(ctx, updateBackoff)
 		}
 	}
+
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), paging.MaxHold)
 	defer cancel()
-	_, _ = s.client.Ask(end, message.PagerWatch, paging.Request{Namespace: s.namespace, Session: q.Session, Seq: q.Seq + 1, End: true}) // otherwise it expires
+	withdraw := paging.Request{Namespace: s.namespace, Session: q.Session, Seq: q.Seq + 1, End: true}
+	_, _ = s.client.Ask(end, message.PagerWatch, withdraw) // on failure, the registration expires
 }
 
 // prepare moves changes into the next request. Only a request without any is a long poll, which Set may interrupt.
@@ -83,12 +98,16 @@ func (s *Session) prepare(q *paging.Request, cancel func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q.Seq++
-	q.Add, q.Remove, s.interrupt = nil, nil, nil
+	q.Add = nil
+	q.Remove = nil
+	s.interrupt = nil
+
 	for id := range s.dirty {
 		if q.IDs() == paging.MaxIDs {
 			break
 		}
-		if delete(s.dirty, id); s.watched[id] {
+		delete(s.dirty, id)
+		if s.watched[id] {
 			q.Add = append(q.Add, id)
 		} else {
 			q.Remove = append(q.Remove, id)
@@ -99,16 +118,19 @@ func (s *Session) prepare(q *paging.Request, cancel func()) {
 	}
 }
 
+// received passes on the broker's answers. If the broker has forgotten the registration, all documents are registered again.
 func (s *Session) received(fresh map[string]bool, forgotten bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(fresh, func(id string, _ bool) bool { return s.dirty[id] || !s.watched[id] }) // they concern earlier watchers
+	// Drop the answers that concern earlier watchers.
+	maps.DeleteFunc(fresh, func(id string, _ bool) bool { return s.dirty[id] || !s.watched[id] })
 	s.answered(fresh)
 	if forgotten {
 		maps.Copy(s.dirty, s.watched)
 	}
 }
 
+// failed reports that the pager cannot supply any watched document, and marks all of them for registration with the next session.
 func (s *Session) failed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
