@@ -69,10 +69,13 @@ var errInterrupted = errors.New("the poll was interrupted")
 
 // Follow polls for changes until ctx ends. After a failure it tries the next owner.
 func (s *Source) Follow(ctx context.Context, stream Stream) {
-	working, preferred := message.NoNode, message.NoNode // at the last successful poll: who answered, and who was first in Owners
+	working := message.NoNode   // the owner that answered the last successful poll
+	preferred := message.NoNode // the owner that was first in Owners at that time
+	failed := 0                 // consecutive failures
 	standbys := standbys{}
 	defer standbys.cancel()
-	for failed := 0; ctx.Err() == nil; {
+
+	for ctx.Err() == nil {
 		q := stream.Next()
 		owners := s.Owners(q)
 		if len(owners) == 0 {
@@ -80,26 +83,33 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			wait.Sleep(ctx, PollWait)
 			continue
 		}
-		// Going back to a dead owner after each reply would be a busy loop. For keys, stay even if the leader has changed: another
-		// owner may not have buffered the changes, and watchers would read all keys again.
+
+		// Stay with the owner that works: going back to a dead one after each reply would be a busy loop. For keys, stay even if the
+		// leader has changed, because another owner may not have buffered the changes, and watchers would read all keys again.
 		first := owners[0]
 		if first == preferred || q.Kind == message.KeyFeed {
 			moveToFront(owners, working)
 		}
-		to, delay := owners[failed%len(owners)], PollWait
+		to := owners[failed%len(owners)]
+		delay := PollWait
 		if failed > 0 { // find out quickly whether this owner works
 			delay = 0
 		}
+
 		a, err := s.poll(ctx, to, q, delay, stream.Interrupt)
-		if err == nil && a.FeedReply().Gap && q.Kind == message.KeyFeed && to != working {
+		gapAfterFailover := err == nil && a.FeedReply().Gap && to != working
+		if gapAfterFailover && q.Kind == message.KeyFeed {
 			to, a = s.findBuffer(ctx, q, to, a, working)
 		}
 		if err == nil {
 			err = stream.Handle(to, a)
 		}
+
 		switch code := message.CodeOf(err); {
 		case err == nil:
-			failed, working, preferred = 0, to, first
+			failed = 0
+			working = to
+			preferred = first
 			if a.Epoch > s.Caller.Directory().Epoch {
 				s.Caller.SetDirectory(rpc.FetchDirectory(ctx, s.Caller, to))
 			}
@@ -108,16 +118,20 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 				standbys.renew(s, q, to)
 			}
 		case errors.Is(err, errInterrupted):
+			// Poll again at once, with the new request.
 		case code == message.NotLeader && a != nil && a.Final != message.NoNode:
 			s.Leaders.Learn(q.Company, a.Final, a.Term)
-			failed, preferred = 0, message.NoNode
+			failed = 0
+			preferred = message.NoNode
 			wait.Sleep(ctx, MinBackoff/5) // two nodes may briefly redirect to each other
 		default:
-			if code == message.Stale || failed%4 == 3 {
+			if code == message.Stale || failed%4 == 3 { // the owners may have changed
 				s.Caller.Refresh(ctx)
 			}
-			if failed++; failed >= len(owners) { // every owner has been tried
-				wait.Sleep(ctx, min(MinBackoff<<min(failed/len(owners), 4), PollWait))
+			failed++
+			if failed >= len(owners) { // every owner has been tried
+				passes := failed / len(owners)
+				wait.Sleep(ctx, min(MinBackoff<<min(passes, 4), PollWait))
 			}
 		}
 	}
@@ -131,22 +145,33 @@ func (s *Source) Fetch(ctx context.Context, from message.NodeID, q Request) (*me
 // message returns the FEED that asks one owner, which may wait for a change for up to delay.
 func (q Request) message(to message.NodeID, delay time.Duration) *message.Message {
 	m := message.New(message.FEED)
-	m.Company, m.Data, m.Target, m.Final = q.Company, q.Tables, to, to
+	m.Company = q.Company
+	m.Data = q.Tables
+	m.Target = to
+	m.Final = to
 	message.Set(m, message.FeedRequest{Kind: q.Kind, Cursor: q.Cursor, WaitMS: uint64(delay.Milliseconds())})
 	return m
 }
 
 // poll sends one long poll. It pings an owner that is silent, so that it can give up long before the reply is due.
-func (s *Source) poll(ctx context.Context, to message.NodeID, q Request, delay time.Duration, interrupt <-chan struct{}) (*message.Message, error) {
+func (s *Source) poll(
+	ctx context.Context,
+	to message.NodeID,
+	q Request,
+	delay time.Duration,
+	interrupt <-chan struct{},
+) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
 		err error
 	}
 	done := make(chan outcome, 1)
 	begin := time.Now()
-	defer s.Transport.Start(to, q.message(to, delay), func(a *message.Message, err error) { done <- outcome{a, err} })()
+	cancel := s.Transport.Start(to, q.message(to, delay), func(a *message.Message, err error) { done <- outcome{a, err} })
+	defer cancel()
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
+
 	for {
 		select {
 		case o := <-done:
@@ -159,13 +184,20 @@ func (s *Source) poll(ctx context.Context, to message.NodeID, q Request, delay t
 			if heard.Before(begin) {
 				heard = begin
 			}
-			switch quiet := time.Since(heard); {
-			case quiet > silenceTimeout+s.Transport.NodeTimeout(to), time.Since(begin) > PollWait+pollGrace+s.Transport.NodeTimeout(to):
+			silence := time.Since(heard)
+			if silence > silenceTimeout+s.Transport.NodeTimeout(to) {
 				return nil, rpc.ErrSilent
-			case quiet > pingInterval:
+			}
+			if time.Since(begin) > PollWait+pollGrace+s.Transport.NodeTimeout(to) { // the node is alive, but its reply is overdue
+				return nil, rpc.ErrSilent
+			}
+			if silence > pingInterval {
+				// The reply is ignored. It only advances LastHeard.
 				alive := message.New(message.TEST)
-				alive.Target, alive.Final = to, to
-				defer s.Transport.Start(to, alive, func(*message.Message, error) {})()
+				alive.Target = to
+				alive.Final = to
+				cancelPing := s.Transport.Start(to, alive, ignoreReply)
+				defer cancelPing()
 			}
 		case <-interrupt:
 			return nil, errInterrupted
@@ -174,6 +206,8 @@ func (s *Source) poll(ctx context.Context, to message.NodeID, q Request, delay t
 		}
 	}
 }
+
+func ignoreReply(*message.Message, error) {}
 
 // Owners returns the nodes that can serve a request, in the order in which to try them: the home node if that is preferred and
 // the feed is not live, then the leader, then the others. It omits replicas that are still joining.
@@ -194,6 +228,7 @@ func (s *Source) Owners(q Request) (all []message.NodeID) {
 	return all
 }
 
+// moveToFront makes n the first of all, if it is among them. The others keep their order.
 func moveToFront(all []message.NodeID, n message.NodeID) {
 	if i := slices.Index(all, n); i > 0 {
 		copy(all[1:i+1], all[:i])

@@ -28,10 +28,14 @@ func (all standbys) renew(s *Source, q Request, polled message.NodeID) {
 			delete(all, n)
 		}
 	}
+
 	q.Cursor = 0 // the owner replies at once, and without changes
 	for _, n := range s.Owners(q) {
 		if _, ok := all[n]; !ok && n != polled {
-			all[n] = standby{time.Now(), s.Transport.Start(n, q.message(n, 0), func(*message.Message, error) {})}
+			all[n] = standby{
+				sent:   time.Now(),
+				cancel: s.Transport.Start(n, q.message(n, 0), ignoreReply),
+			}
 		}
 	}
 }
@@ -42,14 +46,22 @@ func (all standbys) cancel() {
 	}
 }
 
-// findBuffer continues a failover from the owner failed, after the owner asked has replied with gap that it lacks the changes. It
-// returns the first other owner that has them, and its reply. If there is none, it returns asked and gap.
-func (s *Source) findBuffer(ctx context.Context, q Request, asked message.NodeID, gap *message.Message, failed message.NodeID) (message.NodeID, *message.Message) {
+// findBuffer looks for an owner that has buffered the changes, after a failover. failed is the owner that stopped working, and
+// asked is its replacement, whose reply gap says that it lacks the changes. findBuffer returns the first other owner that has
+// them, and that owner's reply. If there is none, it returns asked and gap.
+func (s *Source) findBuffer(
+	ctx context.Context,
+	q Request,
+	asked message.NodeID,
+	gap *message.Message,
+	failed message.NodeID,
+) (message.NodeID, *message.Message) {
 	for _, n := range s.Owners(q) {
 		if n == asked || n == failed {
 			continue
 		}
-		if a, err := s.Fetch(ctx, n, q); err == nil && !a.FeedReply().Gap {
+		a, err := s.Fetch(ctx, n, q)
+		if err == nil && !a.FeedReply().Gap {
 			return n, a
 		}
 	}
