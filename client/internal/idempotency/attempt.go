@@ -8,9 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// Attempt is what all messages of one attempt at a request say about it. The zero value says nothing.
+// Attempt is the metadata that every message of one attempt at a request carries. With it, a node can tell that it may have evicted
+// the stored reply to a late retry. The zero value has no metadata.
 type Attempt struct {
-	first message.Attempt
+	first message.Attempt // as of began
 	began time.Time
 }
 
@@ -20,26 +21,33 @@ func NewAttempt(key message.ClientID, caller string, timed bool, age time.Durati
 	if !timed {
 		hash = evicted.CallerOf(caller)
 	}
-	a := Attempt{message.Attempt{Key: evicted.KeyOf(key), ID: evicted.NewID(rand.Uint32(), hash)}, time.Now()}
+	a := Attempt{
+		first: message.Attempt{Key: evicted.KeyOf(key), ID: evicted.NewID(rand.Uint32(), hash)},
+		began: time.Now(),
+	}
 	if timed && age > 0 {
 		a.first = a.first.After(age)
 	}
 	return a
 }
 
-// RetrySince describes an attempt without a key. It returns the zero value unless the attempt is a retry.
+// RetrySince describes an attempt without a key, at a request that was first sent at the time first. It returns the zero value
+// unless the attempt is a retry.
 func RetrySince(first time.Time, retry bool) Attempt {
 	if !retry {
 		return Attempt{}
 	}
-	return Attempt{message.Attempt{Age: 1}, first}
+	return Attempt{first: message.Attempt{Age: 1}, began: first}
 }
 
 // Keyed reports whether the request has an idempotency key.
 func (a Attempt) Keyed() bool { return a.first.Key != 0 }
 
 // Ageless reports whether the request has an idempotency key, but its retries do not state their age.
-func (a Attempt) Ageless() bool { return a.Keyed() && uint8(a.first.ID) != evicted.Timed }
+func (a Attempt) Ageless() bool {
+	callerHash := uint8(a.first.ID)
+	return a.Keyed() && callerHash != evicted.Timed
+}
 
 // At returns the Attempt of a message that is first sent at the given time.
 func (a Attempt) At(now time.Time) message.Attempt {

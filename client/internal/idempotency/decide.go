@@ -23,12 +23,19 @@ type CommitPoint struct {
 
 // Matches reports whether m commits the change. A RestoreCancel only cancels earlier plans. p may be nil.
 func (p *CommitPoint) Matches(m *message.Message) bool {
-	return p != nil && m.Op == p.op && (m.Op != message.RESTORE || m.Value == message.RestoreApply)
+	if p == nil || m.Op != p.op {
+		return false
+	}
+	return m.Op != message.RESTORE || m.Value == message.RestoreApply
 }
 
 // Send sends m under the key. It fails if a concurrent attempt has committed, so that this attempt releases what it has prepared.
 func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) error {
-	m.Client, m.Seq, m.Low, m.Token = p.client, 1, 1, p.attempt
+	m.Client = p.client
+	m.Seq = 1
+	m.Low = 1
+	m.Token = p.attempt
+
 	a, err := c.DoNumbered(ctx, m)
 	switch {
 	case err != nil:
@@ -40,44 +47,65 @@ func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) er
 }
 
 // Decide runs a change whose commit point is one directory message of op, sent with Caller.Commit. Under a key, all
-// attempts have one outcome: if run refuses the change, the refusal is stored under the commit's request ID, and the first one wins.
+// attempts have one outcome: if run refuses the change, the refusal is stored under the commit's request ID, and the first one
+// wins.
 //
 // If another attempt has committed but has not stored its result, resume finishes the change. It gets the data of the
 // message that was applied.
-func Decide[C Caller, T any](ctx context.Context, c C, op message.Op, run func(C) (T, error), resume func(C, []byte) (T, error)) (v T, err error) {
-	if keyed, err := ConfirmCanPin(ctx, c); err != nil {
+func Decide[C Caller, T any](
+	ctx context.Context,
+	c C,
+	op message.Op,
+	run func(C) (T, error),
+	resume func(C, []byte) (T, error),
+) (v T, err error) {
+	keyed, err := ConfirmCanPin(ctx, c)
+	if err != nil {
 		return v, err
-	} else if !keyed {
+	}
+	if !keyed {
 		return run(Unkeyed(c)) // this also clears the commit point of any enclosing change
 	}
+
+	// An earlier attempt may have finished the whole change.
 	c = Subkey(c, "change")
-	if v, found, err := Recall[T](ctx, c, ResultLabel); found || err != nil {
-		return v, err
+	result, found, err := Recall[T](ctx, c, ResultLabel)
+	if found || err != nil {
+		return result, err
 	}
+
 	return PinResult(ctx, c, func() (v T, err error) {
-		first, err := Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
+		// decision is the stored reply to the commit, or nil if no attempt has committed or been refused.
+		decision, err := Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
 		if err != nil {
 			return v, err
 		}
-		if first == nil {
-			attempt := c.WithCommitPoint(&CommitPoint{op, c.Key().stepID(commitLabel), rand.Uint64() | 1}).(C)
-			if v, err = run(attempt); err == nil || ctx.Err() != nil && !IsFinal(err) {
+
+		if decision == nil {
+			commit := &CommitPoint{op: op, client: c.Key().stepID(commitLabel), attempt: rand.Uint64() | 1}
+			v, err = run(c.WithCommitPoint(commit).(C))
+			if err == nil {
+				return v, nil
+			}
+			if ctx.Err() != nil && !IsFinal(err) {
 				return v, err
 			}
-			failed := err
-			if IsFinal(failed) {
-				first, err = Record(ctx, c, commitLabel, message.RecordRefusal, nil, failed)
+
+			runErr := err
+			if IsFinal(runErr) {
+				decision, err = Record(ctx, c, commitLabel, message.RecordRefusal, nil, runErr)
 			} else { // a concurrent attempt may be the cause: its restore, for example, replaces the companies
-				first, _ = Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
+				decision, _ = Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
 			}
-			if first == nil {
+			if decision == nil {
 				return v, err
 			}
 		}
-		if err := first.Err(); err != nil {
+
+		if err := decision.Err(); err != nil {
 			return v, err
 		}
-		v, err = resume(Unkeyed(c), first.Data)
+		v, err = resume(Unkeyed(c), decision.Data)
 		return v, multistep.Interrupted(err, multistep.OutcomeUnknown)
 	})
 }

@@ -41,7 +41,9 @@ type Key struct {
 
 // stepID derives the client ID for one step of the request.
 func (k *Key) stepID(label string) message.ClientID {
-	sum := sha256.Sum256(append(binary.LittleEndian.AppendUint64(k.ID[:], k.stage.Load()), label...))
+	input := binary.LittleEndian.AppendUint64(k.ID[:], k.stage.Load())
+	input = append(input, label...)
+	sum := sha256.Sum256(input)
 	return message.ClientID(sum[:len(k.ID)])
 }
 
@@ -74,6 +76,7 @@ func Branch[C Caller](c C, label string, numbers ...int) C {
 	if k == nil {
 		return c
 	}
+
 	for _, n := range numbers {
 		label += " " + strconv.Itoa(n)
 	}
@@ -85,7 +88,9 @@ func Branch[C Caller](c C, label string, numbers ...int) C {
 }
 
 // CanPin reports whether the request has a key, and the cluster's format lets the directory store its lookups.
-func CanPin(c Caller) bool { return c.Key() != nil && directory.CanDeduplicate(c.Directory()) == nil }
+func CanPin(c Caller) bool {
+	return c.Key() != nil && directory.CanDeduplicate(c.Directory()) == nil
+}
 
 // ConfirmCanPin is CanPin for a change that relies on the answer, so it does not trust a cached directory of an older format: the
 // cluster may have been upgraded. It reads the directory at most once for each request.
@@ -93,6 +98,7 @@ func ConfirmCanPin(ctx context.Context, c Caller) (bool, error) {
 	if c.Key() == nil || CanPin(c) || c.Key().confirmed.Load() {
 		return CanPin(c), nil
 	}
+
 	_, err := c.Decided(scope.Without(ctx))
 	c.Key().confirmed.Store(err == nil)
 	return CanPin(c), err
@@ -101,13 +107,14 @@ func ConfirmCanPin(ctx context.Context, c Caller) (bool, error) {
 // IsFinal reports whether err is nil or a final refusal. After other errors the same request may still succeed.
 func IsFinal(err error) bool {
 	switch message.CodeOf(err) {
-	case message.Timeout, message.Unavailable, message.Canceled, message.Busy, message.Stale, message.Retry, message.NotLeader,
-		message.Leased, message.Fenced, message.Internal, message.Corrupt, message.PagerUnavailable:
+	case message.Timeout, message.Unavailable, message.Canceled, message.Busy,
+		message.Stale, message.Retry, message.NotLeader, message.Leased, message.Fenced,
+		message.Internal, message.Corrupt, message.PagerUnavailable:
 		return false
 	}
 	return true
 }
 
-// IsCertain is IsFinal for a caller that acts on the outcome. TooOld ends a request, but leaves its outcome unknown, and a new request
-// may succeed.
+// IsCertain is IsFinal for a caller that acts on the outcome. TooOld ends a request, but leaves its outcome unknown, and a new
+// request may succeed.
 func IsCertain(err error) bool { return IsFinal(err) && message.CodeOf(err) != message.TooOld }

@@ -8,30 +8,46 @@ import (
 	"dmalloc/message"
 )
 
+// newRecord returns a RECORD for the step that has this label. It is the only request of that step's client ID.
 func newRecord(c Caller, label string, q message.RecordRequest, data []byte) *message.Message {
 	m := message.New(message.RECORD)
-	m.Client, m.Seq, m.Low, m.Data = c.Key().stepID(label), 1, 1, data
+	m.Client = c.Key().stepID(label)
+	m.Seq = 1
+	m.Low = 1
+	m.Data = data
 	message.Set(m, q)
 	return m
 }
 
 // Record sends a RECORD for one step of the request. It returns the stored answer, which may be a refusal, or nil if a query
 // found none.
-func Record(ctx context.Context, c Caller, label string, step uint64, data []byte, refusal error) (*message.Message, error) {
+func Record(
+	ctx context.Context,
+	c Caller,
+	label string,
+	step uint64,
+	data []byte,
+	refusal error,
+) (*message.Message, error) {
 	m := newRecord(c, label, message.RecordRequest{Step: step}, data)
 	if refusal != nil {
 		a := m.Fail(refusal)
-		m = newRecord(c, label, message.RecordRequest{Step: message.RecordRefusal, Subject: uint64(a.Status)}, []byte(a.Text))
+		q := message.RecordRequest{Step: message.RecordRefusal, Subject: uint64(a.Status)}
+		m = newRecord(c, label, q, []byte(a.Text))
 	}
+
 	a, err := c.DoNumbered(ctx, m)
-	if err != nil || a.Status == message.Done && a.RecordReply().Absent {
+	if err != nil {
 		return nil, err
+	}
+	if a.Status == message.Done && a.RecordReply().Absent {
+		return nil, nil
 	}
 	return a, nil
 }
 
-// Recall returns the result that was pinned under a label, if there is one. found is false with every error, because a pinned
-// refusal looks the same as a refusal of the query, such as TooOld, which does not show that any attempt has finished.
+// Recall returns the result that was pinned under a label, if there is one. found is false with every error. A pinned refusal
+// cannot be told from a refusal of the query itself, such as TooOld, and the latter does not show that any attempt has finished.
 func Recall[T any](ctx context.Context, c Caller, label string) (v T, found bool, err error) {
 	a, err := Record(ctx, c, label, message.RecordQuery, nil, nil)
 	if a == nil {
@@ -41,10 +57,12 @@ func Recall[T any](ctx context.Context, c Caller, label string) (v T, found bool
 	return v, err == nil, err
 }
 
+// decodePinned returns the result or the refusal in a reply to a RECORD.
 func decodePinned[T any](a *message.Message) (v T, err error) {
-	if err = a.Err(); err == nil {
-		err = json.Unmarshal(a.Data, &v)
+	if err := a.Err(); err != nil {
+		return v, err
 	}
+	err = json.Unmarshal(a.Data, &v)
 	return v, err
 }
 
@@ -55,6 +73,7 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 	if !CanPin(c) || !IsFinal(err) {
 		return v, err
 	}
+
 	data := message.JSON(v)
 	if len(data) > message.MaxData {
 		return v, message.Errorf(message.InvalidArgument, "the result (%s) is too large to store for an idempotency key", message.SizeText(uint64(len(data))))
@@ -66,8 +85,8 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 	return decodePinned[T](a)
 }
 
-// PinResult is [Pin] for the change that a request makes. If its outcome cannot be stored, the change has been made all the same, so
-// the error must not say that nothing was changed.
+// PinResult is [Pin] for the change that a request makes. If its outcome cannot be stored, the change has been made all the same,
+// so the error must not say that nothing was changed.
 func PinResult[T any](ctx context.Context, c Caller, change func() (T, error)) (T, error) {
 	v, changeErr := change()
 	if !IsFinal(changeErr) {
@@ -85,6 +104,7 @@ func PinLookup[T any](ctx context.Context, c Caller, label string, f func() (T, 
 	if err != nil || company == nil || !CanPin(c) {
 		return Pin(ctx, c, label, func() (T, error) { return v, err })
 	}
+
 	q := message.RecordRequest{Step: message.RecordLookup, Subject: uint64(company.ID), Generation: company.Generation}
 	a, err := c.DoNumbered(ctx, newRecord(c, label, q, message.JSON(v)))
 	if err != nil {

@@ -8,7 +8,7 @@ const maxProgress = 4096
 // Progress remembers how far requests of many steps have come, so that a retry need not replay them all. The zero value is empty.
 type Progress struct {
 	mu    sync.Mutex
-	steps map[string]uint64
+	steps map[string]uint64 // the furthest step of each request; emptied when it is full
 }
 
 // Advance notes that a request has reached a step, and returns the furthest step that it has reached.
