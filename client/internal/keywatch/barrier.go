@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/feed"
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -17,7 +18,7 @@ const (
 	catchUpPause = 5 * time.Millisecond
 )
 
-// barrier brings the feeds of a table's companies up to the present. All callers that arrive before it begins share it.
+// A barrier brings the feeds of a table's companies up to the present. All callers that arrive before it begins share it.
 type barrier struct{ done chan struct{} }
 
 // awaitBarrier returns when the Board has heard all changes of a table that were made before the call.
@@ -29,6 +30,7 @@ func (h *Hub) awaitBarrier(ctx context.Context, t *table) error {
 	b := t.nextBarrier
 	h.startBarriers(t)
 	h.mu.Unlock()
+
 	select {
 	case <-b.done:
 		return nil
@@ -49,19 +51,25 @@ func (h *Hub) startBarriers(t *table) {
 func (h *Hub) runBarriers(t *table) {
 	for {
 		h.mu.Lock()
-		b := t.nextBarrier
-		if t.nextBarrier = nil; t.ctx.Err() != nil || b == nil && !h.board.Moving(t.id) {
+		b := t.nextBarrier // nil if no caller waits
+		t.nextBarrier = nil
+		finished := t.ctx.Err() != nil || (b == nil && !h.board.Moving(t.id))
+		if finished {
 			t.inBarrier = false
 			h.mu.Unlock()
 			return
 		}
 		end := h.board.BeginBarrier(t.id)
 		h.mu.Unlock()
-		for pause := feed.MinBackoff; h.drainFeeds(t) != nil; pause = min(2*pause, feed.PollWait) {
+
+		pause := feed.MinBackoff
+		for h.drainFeeds(t) != nil {
 			if !wait.Sleep(t.ctx, pause) {
 				return
 			}
+			pause = min(2*pause, feed.PollWait)
 		}
+
 		h.mu.Lock()
 		end()
 		h.mu.Unlock()
@@ -73,11 +81,12 @@ func (h *Hub) runBarriers(t *table) {
 	}
 }
 
-// drainFeeds is one attempt of a barrier. It reads the table's marker in each company, because the reply has the company's log
-// index, and also shows whether the table is being dropped.
+// drainFeeds is one attempt of a barrier. After a fatal error it ends the table's watches and returns nil, because a retry would
+// not help.
 func (h *Hub) drainFeeds(t *table) error {
 	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
 	defer cancel()
+
 	s, err := h.schema(rpc.CurrentDirectory(ctx, h.store), t)
 	h.mu.Lock()
 	h.reconcile()
@@ -90,6 +99,8 @@ func (h *Hub) drainFeeds(t *table) error {
 		}
 	}
 	h.mu.Unlock()
+
+	// Wait until each feed has a cursor.
 	for _, p := range pollers {
 		select {
 		case <-p.begun:
@@ -99,22 +110,9 @@ func (h *Hub) drainFeeds(t *table) error {
 			return ctx.Err()
 		}
 	}
+
 	if err == nil {
-		err = wait.Each(pollers, func(p *poller) error {
-			if err := h.applyCommitted(ctx, p.company); err != nil {
-				return err
-			}
-			m := message.New(message.GET)
-			m.Data = s.MarkerKey()
-			a, err := rpc.Ask(ctx, h.store, p.company, m)
-			switch {
-			case err != nil:
-				return err
-			case a.GetReply().Version != 0:
-				return t.droppedError()
-			}
-			return p.catchUp(ctx, a.Index)
-		})
+		err = wait.Each(pollers, func(p *poller) error { return h.drainFeed(ctx, t, s, p) })
 	}
 	if isFatal(err) {
 		h.mu.Lock()
@@ -123,6 +121,25 @@ func (h *Hub) drainFeeds(t *table) error {
 		return nil
 	}
 	return err
+}
+
+// drainFeed brings the feed of one company up to the present. It reads the table's marker, because the reply has the company's log
+// index, and also shows whether the table is being dropped.
+func (h *Hub) drainFeed(ctx context.Context, t *table, s *kv.Schema, p *poller) error {
+	if err := h.applyCommitted(ctx, p.company); err != nil {
+		return err
+	}
+
+	m := message.New(message.GET)
+	m.Data = s.MarkerKey()
+	a, err := rpc.Ask(ctx, h.store, p.company, m)
+	if err != nil {
+		return err
+	}
+	if a.GetReply().Version != 0 {
+		return t.droppedError()
+	}
+	return p.catchUp(ctx, a.Index)
 }
 
 // applyCommitted returns when a company has applied its parts of all transactions that committed before the call. A commit is
@@ -136,13 +153,20 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 	if err != nil {
 		return err
 	}
+
 	return wait.Each(prepared, func(d message.Doubt) error {
-		look, commit := message.New(message.LOOK), message.New(message.COMMITPREPARED)
-		look.Txn, commit.Txn = d.Txn, d.Txn
-		if a, err := rpc.Ask(ctx, h.store, d.Home, look); err != nil || a.LookReply().State != message.TxnCommitted {
+		look := message.New(message.LOOK)
+		look.Txn = d.Txn
+		outcome, err := rpc.Ask(ctx, h.store, d.Home, look)
+		if err != nil || outcome.LookReply().State != message.TxnCommitted {
 			return err
 		}
-		if _, err := rpc.Ask(ctx, h.store, c, commit); err != nil && !h.store.AwaitTx(ctx, c, d.Txn) { // a read-only client waits for the home to do it
+
+		// A read-only client may not commit, so it waits for the home to do that.
+		commit := message.New(message.COMMITPREPARED)
+		commit.Txn = d.Txn
+		_, err = rpc.Ask(ctx, h.store, c, commit)
+		if err != nil && !h.store.AwaitTx(ctx, c, d.Txn) {
 			return rpc.Expired(ctx, "waiting for a transaction in company "+c.String(), "nothing was read")
 		}
 		return nil
@@ -155,7 +179,8 @@ func (p *poller) catchUp(ctx context.Context, index uint64) error {
 	h := p.hub
 	for last := uint64(0); p.ctx.Err() == nil; {
 		h.mu.Lock()
-		q, owner := p.nextPoll(), p.owner
+		q := p.nextPoll()
+		owner := p.owner
 		h.mu.Unlock()
 		if q.Cursor >= index {
 			return nil
@@ -164,6 +189,7 @@ func (p *poller) catchUp(ctx context.Context, index uint64) error {
 			return ctx.Err()
 		}
 		last = q.Cursor
+
 		a, err := h.source.Fetch(ctx, owner, q.Request)
 		if err == nil && !a.FeedReply().Gap { // the poller handles a lost cursor
 			err = p.take(q, owner, a)

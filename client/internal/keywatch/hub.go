@@ -30,15 +30,15 @@ type Hub struct {
 	store  *kv.Store
 	source feed.Source
 
-	mu      sync.Mutex // guards the fields below, and the mutable fields of pollers, tables, watches and notifiers
-	reads   chan struct{}
-	board   fanout.Board
-	tables  map[string]*table // by binary ID
-	filter  []byte            // the IDs in tables
-	filters int               // grows when a table is added: replies to earlier polls lack its changes
-	pollers map[message.CompanyID]*poller
-	checked *message.Directory // the last directory that reconcile has seen
-	watches int
+	mu            sync.Mutex    // guards the fields below, and the mutable fields of pollers, tables, watches and notifiers
+	reads         chan struct{} // a semaphore for maxReads
+	board         fanout.Board
+	tables        map[string]*table // by binary ID
+	filter        []byte            // the IDs in tables
+	filterVersion int               // grows when a table is added: replies to earlier polls lack its changes
+	pollers       map[message.CompanyID]*poller
+	checked       *message.Directory // the last directory that reconcile has seen
+	watches       int                // the number of open watches
 }
 
 // table is a table that has subscribers, or had some until a moment ago.
@@ -65,18 +65,26 @@ func (h *Hub) retain(s *kv.Schema) *table {
 	t := h.tables[s.Prefix]
 	if t == nil {
 		if h.tables == nil {
-			h.tables, h.pollers, h.reads = map[string]*table{}, map[message.CompanyID]*poller{}, make(chan struct{}, maxReads)
+			h.tables = map[string]*table{}
+			h.pollers = map[message.CompanyID]*poller{}
+			h.reads = make(chan struct{}, maxReads)
 			h.board.Limit = h.store.Thresholds().WatchBytes
 		}
-		t = &table{id: s.Prefix, name: s.Name, watches: map[*Watch]bool{}, notifiers: map[string]map[*Notifier]bool{}}
+		t = &table{
+			id:        s.Prefix,
+			name:      s.Name,
+			watches:   map[*Watch]bool{},
+			notifiers: map[string]map[*Notifier]bool{},
+		}
 		t.ctx, t.cancel = context.WithCancel(context.Background())
 		h.tables[t.id] = t
-		h.filters++
+		h.filterVersion++
 		for _, p := range h.pollers {
 			wait.Signal(p.interrupt)
 		}
 		h.tablesChanged()
 	}
+
 	if t.idle != nil {
 		t.idle.Stop()
 		t.idle = nil
@@ -93,7 +101,7 @@ func (h *Hub) release(t *table) {
 	idle = time.AfterFunc(linger, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if t.idle == idle {
+		if t.idle == idle { // otherwise the table has been retained again
 			t.cancel()
 			delete(h.tables, t.id)
 			h.tablesChanged()
@@ -102,8 +110,10 @@ func (h *Hub) release(t *table) {
 	t.idle = idle
 }
 
+// tablesChanged rebuilds the filter of the polls after a table was added or removed. h.mu must be held.
 func (h *Hub) tablesChanged() {
-	h.filter = []byte(strings.Join(slices.Sorted(maps.Keys(h.tables)), ""))
+	ids := slices.Sorted(maps.Keys(h.tables))
+	h.filter = []byte(strings.Join(ids, ""))
 	if len(h.tables) > message.MaxTables { // some have been dropped; a poll cannot name them all, so it asks for everything
 		h.filter = nil
 	}
@@ -119,6 +129,7 @@ func (h *Hub) reconcile() {
 		return
 	}
 	h.checked = d
+
 	for id, p := range h.pollers {
 		if len(h.tables) == 0 || d.Company(id) == nil {
 			h.stopPoller(p)
@@ -129,6 +140,7 @@ func (h *Hub) reconcile() {
 			h.startPoller(c.ID)
 		}
 	}
+
 	for _, t := range h.tables {
 		if s, err := h.schema(d, t); err != nil {
 			t.fail(err)
@@ -164,10 +176,15 @@ func (h *Hub) checkReach() {
 	for _, t := range h.tables {
 		var since time.Time
 		for _, c := range t.companies {
-			if p := h.pollers[c]; p != nil && p.unreachable && (since.IsZero() || p.lastReply.Before(since)) {
+			p := h.pollers[c]
+			if p == nil || !p.unreachable {
+				continue
+			}
+			if since.IsZero() || p.lastReply.Before(since) {
 				since = p.lastReply
 			}
 		}
+
 		if since.IsZero() != t.unreachableSince.IsZero() {
 			for w := range t.watches {
 				wait.Signal(w.wake)

@@ -16,8 +16,8 @@ type Notifier struct {
 	table *table // nil after Close
 	key   string
 	wake  chan struct{}
-	order uint64 // of the newest change heard
-	held  bool
+	order uint64 // fanout.Change.Order of the newest change that was heard
+	held  bool   // see Held
 }
 
 // Notify starts a Notifier for a stored key. No change that follows the call goes unsignalled, so the caller reads or tries to
@@ -25,6 +25,7 @@ type Notifier struct {
 func (h *Hub) Notify(s *kv.Schema, key []byte) *Notifier {
 	n := &Notifier{hub: h, key: string(key), wake: make(chan struct{}, 1)}
 	n.C = n.wake
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n.table = h.retain(s)
@@ -47,20 +48,25 @@ func (n *Notifier) Held() bool {
 func (n *Notifier) Close() {
 	n.hub.mu.Lock()
 	defer n.hub.mu.Unlock()
-	if t := n.table; t != nil {
-		if delete(t.notifiers[n.key], n); len(t.notifiers[n.key]) == 0 {
-			delete(t.notifiers, n.key)
-		}
-		n.table = nil
-		n.hub.release(t)
+	t := n.table
+	if t == nil {
+		return
 	}
+
+	delete(t.notifiers[n.key], n)
+	if len(t.notifiers[n.key]) == 0 {
+		delete(t.notifiers, n.key)
+	}
+	n.table = nil
+	n.hub.release(t)
 }
 
 // notify signals a change to the notifiers of its key. h.mu must be held.
 func (t *table) notify(c *fanout.Change) {
 	for n := range t.notifiers[c.Key] {
 		if c.Order() > n.order { // after a move, the old company's feed may lag
-			n.order, n.held = c.Order(), c.Version != 0
+			n.order = c.Order()
+			n.held = c.Version != 0
 		}
 		wait.Signal(n.wake)
 	}

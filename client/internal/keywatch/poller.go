@@ -19,7 +19,7 @@ type poller struct {
 	company   message.CompanyID
 	ctx       context.Context
 	cancel    context.CancelFunc
-	interrupt chan struct{}
+	interrupt chan struct{} // abandons the current poll, because a table was added
 	begun     chan struct{} // closed when the feed has its first cursor
 	silence   *time.Timer   // fires when no owner has replied for feed.UnreachableTimeout
 
@@ -32,12 +32,19 @@ type poller struct {
 // poll is a request, with what is needed to tell whether its reply still applies.
 type poll struct {
 	feed.Request
-	filters, restarts int
+	filterVersion int // Hub.filterVersion when the request was made
+	restarts      int // poller.restarts at that time
 }
 
 // startPoller starts to follow a company. h.mu must be held.
 func (h *Hub) startPoller(c message.CompanyID) {
-	p := &poller{hub: h, company: c, interrupt: make(chan struct{}, 1), begun: make(chan struct{}), lastReply: time.Now()}
+	p := &poller{
+		hub:       h,
+		company:   c,
+		interrupt: make(chan struct{}, 1),
+		begun:     make(chan struct{}),
+		lastReply: time.Now(),
+	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.silence = time.AfterFunc(feed.UnreachableTimeout+rpc.Slack(p.hub.store), func() {
 		h.mu.Lock()
@@ -57,9 +64,10 @@ func (h *Hub) stopPoller(p *poller) {
 	h.board.Advance(p.company, 0)
 }
 
+// run follows the feed until the poller is stopped.
 func (p *poller) run() {
 	h := p.hub
-	var q poll
+	var q poll // the poll in progress
 	h.source.Follow(p.ctx, feed.Stream{
 		Interrupt: p.interrupt,
 		Next: func() feed.Request {
@@ -95,13 +103,16 @@ func (p *poller) run() {
 // nextPoll returns the request for the changes after the cursor. h.mu must be held.
 func (p *poller) nextPoll() poll {
 	h := p.hub
-	return poll{feed.Request{Company: p.company, Kind: message.KeyFeed, Cursor: h.board.Cursor(p.company), Tables: h.filter}, h.filters, p.restarts}
+	request := feed.Request{Company: p.company, Kind: message.KeyFeed, Cursor: h.board.Cursor(p.company), Tables: h.filter}
+	return poll{Request: request, filterVersion: h.filterVersion, restarts: p.restarts}
 }
 
 // replied records a sign of life. h.mu must be held.
 func (p *poller) replied(from message.NodeID) {
-	p.owner, p.lastReply = from, time.Now()
-	if p.silence.Reset(feed.UnreachableTimeout + rpc.Slack(p.hub.store)); p.unreachable {
+	p.owner = from
+	p.lastReply = time.Now()
+	p.silence.Reset(feed.UnreachableTimeout + rpc.Slack(p.hub.store))
+	if p.unreachable {
 		p.unreachable = false
 		p.hub.checkReach()
 	}
@@ -117,13 +128,15 @@ func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
 	if p.ctx.Err() != nil || h.board.Cursor(p.company) != q.Cursor { // a barrier has fetched the changes meanwhile
 		return
 	}
+
 	p.replied(from)
 	p.restarts++
 	h.board.Advance(p.company, cursor)
 	for _, t := range h.tables {
 		t.notifyAll()
 		if d != nil {
-			if s, err := h.schema(d, t); err == nil && !slices.Contains(s.CompanyIDs(), p.company) {
+			s, err := h.schema(d, t)
+			if err == nil && !slices.Contains(s.CompanyIDs(), p.company) { // the table has no keys in this company
 				continue
 			}
 		}
@@ -137,12 +150,16 @@ func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
 // directoryAfterGap returns the current directory if that can spare a watched table from being read again, and otherwise nil. The
 // directory lists a company for a table before the first key moves there.
 func (p *poller) directoryAfterGap() *message.Directory {
-	h, useful := p.hub, false
+	h := p.hub
+	useful := false
 	h.mu.Lock()
 	for _, t := range h.tables {
-		useful = useful || len(t.watches) > 0 && !slices.Contains(t.companies, p.company)
+		if !useful && len(t.watches) > 0 {
+			useful = !slices.Contains(t.companies, p.company)
+		}
 	}
 	h.mu.Unlock()
+
 	if !useful {
 		return nil
 	}
@@ -161,12 +178,15 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 	if err != nil {
 		return err
 	}
-	h, now := p.hub, time.Now()
+	h := p.hub
+	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.ctx.Err() != nil || q.filters != h.filters || q.restarts != p.restarts {
+	outdated := q.filterVersion != h.filterVersion || q.restarts != p.restarts
+	if p.ctx.Err() != nil || outdated {
 		return nil
 	}
+
 	p.replied(from)
 	cursor := h.board.Cursor(p.company)
 	for i := range rows {
@@ -177,12 +197,14 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 		t := h.tables[string(r.Key[:message.TableID])]
 		switch space := r.Key[message.TableID]; {
 		case t == nil:
+			// Nobody watches this table.
 		case space == kv.SpaceKeys:
 			if c := changeOf(r, a, now); c != nil {
 				t.notify(c)
 				h.board.Heard(t.id, c)
 			}
 		case space == kv.SpaceChunks:
+			// The chunks of large values are not keys of the table.
 		case len(r.Key) == message.TableID+1: // the marker, which only a drop sets in a table
 			t.notifyAll()
 			t.fail(t.droppedError())
@@ -202,16 +224,21 @@ func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Cha
 	}
 	c := &fanout.Change{Key: string(r.Key), Version: r.Version}
 	if r.Version == 0 {
-		c.Before, c.Expired = r.Before, r.Cause == message.CauseExpired
+		c.Before = r.Before
+		c.Expired = r.Cause == message.CauseExpired
 		return c
 	}
+
 	v, ok := message.ParseFeedValue(r.Edit)
 	if !ok || a.FeedReply().NowMS == 0 { // the owner had not been asked for values yet, or is of a release that has none
 		c.Partial = true
 		return c
 	}
-	c.Kind, c.Size, c.Partial = v.Kind, int(v.Size), !v.Complete()
-	c.Value, c.Expires = bytes.Clone(v.Data), expires(now, message.TimeLeft(v.Deadline, a.FeedReply().NowMS)) // a queue must not pin the reply
+	c.Kind = v.Kind
+	c.Size = int(v.Size)
+	c.Partial = !v.Complete()
+	c.Value = bytes.Clone(v.Data) // so that a queued change does not keep the whole reply in memory
+	c.Expires = expires(now, message.TimeLeft(v.Deadline, a.FeedReply().NowMS))
 	return c
 }
 

@@ -53,13 +53,14 @@ func (w *Watch) run(ctx context.Context, t *fanout.Task) error {
 	return w.replay(ctx, t)
 }
 
+// locked calls do with h.mu held.
 func (h *Hub) locked(do func(*fanout.Board)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	do(&h.board)
 }
 
-// limited calls read as one of at most maxReads.
+// limited calls read as soon as fewer than maxReads other reads are running.
 func (h *Hub) limited(ctx context.Context, read func() error) error {
 	select {
 	case h.reads <- struct{}{}:
@@ -80,6 +81,7 @@ func (w *Watch) withSchema(ctx context.Context, f func(*kv.Schema) error) error 
 	})
 }
 
+// sync runs a Sync task, which waits until the feeds have reached the present.
 func (w *Watch) sync(ctx context.Context, t *fanout.Task) error {
 	err := w.hub.awaitBarrier(ctx, w.table)
 	if err == nil {
@@ -88,12 +90,14 @@ func (w *Watch) sync(ctx context.Context, t *fanout.Task) error {
 	return err
 }
 
+// readPage runs a Page task. It reads the next keys of the range, and passes them to the Board after a barrier.
 func (w *Watch) readPage(ctx context.Context, t *fanout.Task) (err error) {
 	var rows []*fanout.Change
 	end := t.Range.Before
 	if t.Range.Single() {
 		var c *fanout.Change
-		if c, err = w.readKey(ctx, t.Range.From); c != nil {
+		c, err = w.readKey(ctx, t.Range.From)
+		if c != nil {
 			rows = append(rows, c)
 		}
 	} else {
@@ -102,46 +106,61 @@ func (w *Watch) readPage(ctx context.Context, t *fanout.Task) (err error) {
 			return err
 		})
 	}
-	if err == nil {
-		err = w.hub.awaitBarrier(ctx, w.table)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		w.hub.locked(func(b *fanout.Board) { b.Paged(t, rows, end) })
+
+	if err := w.hub.awaitBarrier(ctx, w.table); err != nil {
+		return err
 	}
-	return err
+	w.hub.locked(func(b *fanout.Board) { b.Paged(t, rows, end) })
+	return nil
 }
 
-// listRange reads the keys of r that precede end. It sizes the page so that the pages of all watches together take a quarter of the
-// Board's memory.
+// listRange reads the first page of r. end is the key before which the page ends. The page is sized so that the pages of all
+// watches together take a quarter of the Board's memory.
 func (w *Watch) listRange(ctx context.Context, r fanout.Range) (rows []*fanout.Change, end string, err error) {
 	h := w.hub
 	var page kv.Page
 	err = w.withSchema(ctx, func(s *kv.Schema) (err error) {
-		page, err = h.store.ListRange(ctx, s, kv.Range{From: []byte(r.From), Before: []byte(r.Before)}, kv.ListOptions{Limit: h.store.PageKeys(w.rowsPerPage), Values: true})
+		keys := kv.Range{From: []byte(r.From), Before: []byte(r.Before)}
+		page, err = h.store.ListRange(ctx, s, keys, kv.ListOptions{Limit: h.store.PageKeys(w.rowsPerPage), Values: true})
 		return err
 	})
 	if err != nil {
 		return nil, "", err
 	}
-	if end = r.Before; page.Next != nil {
+	end = r.Before
+	if page.Next != nil {
 		end = string(page.Next)
 	}
-	var budget int
+
+	var budget int // in bytes
 	h.locked(func(b *fanout.Board) {
-		all := cmp.Or(b.Limit, fanout.DefaultLimit) / 4
-		budget = min(max(all/max(h.watches, 1), minPageBytes), maxPageBytes, all)
+		total := cmp.Or(b.Limit, fanout.DefaultLimit) / 4
+		share := total / max(h.watches, 1)
+		budget = min(max(share, minPageBytes), maxPageBytes, total)
 	})
-	size, now := 0, time.Now()
+
+	size := 0
+	now := time.Now()
 	for _, row := range page.Rows {
 		if size >= budget {
 			end = string(row.Key)
 			break
 		}
 		size += rowOverhead + len(row.Key) + len(row.Value)
-		rows = append(rows, &fanout.Change{Key: string(row.Key), Version: row.Version, Kind: row.Kind, Value: bytes.Clone(row.Value),
-			Size: len(row.Value), Expires: expires(now, row.TTL)})
+		rows = append(rows, &fanout.Change{
+			Key:     string(row.Key),
+			Version: row.Version,
+			Kind:    row.Kind,
+			Value:   bytes.Clone(row.Value),
+			Size:    len(row.Value),
+			Expires: expires(now, row.TTL),
+		})
 	}
-	if size > 0 {
+
+	if size > 0 { // next time, ask for as many rows of this average size as fit the budget
 		w.rowsPerPage = min(max(budget*len(rows)/size, 1), kv.MaxPage)
 	}
 	return rows, end, nil
@@ -152,7 +171,14 @@ func (w *Watch) readKey(ctx context.Context, key string) (c *fanout.Change, err 
 	err = w.withSchema(ctx, func(s *kv.Schema) error {
 		v, err := w.hub.store.Get(ctx, s, []byte(key))
 		if err == nil && v.Version != 0 {
-			c = &fanout.Change{Key: key, Version: v.Version, Kind: v.Kind, Value: v.Data, Size: len(v.Data), Expires: expires(time.Now(), v.TTL)}
+			c = &fanout.Change{
+				Key:     key,
+				Version: v.Version,
+				Kind:    v.Kind,
+				Value:   v.Data,
+				Size:    len(v.Data),
+				Expires: expires(time.Now(), v.TTL),
+			}
 		}
 		return err
 	})
@@ -170,23 +196,27 @@ func (w *Watch) load(ctx context.Context, t *fanout.Task) error {
 			h.mu.Unlock()
 			return nil
 		}
-		other := s.loading
-		if other == nil {
+		otherLoad := s.loading
+		if otherLoad == nil {
 			s.loading = make(chan struct{})
 		}
 		h.mu.Unlock()
-		if other != nil {
+
+		if otherLoad != nil {
 			select {
-			case <-other:
+			case <-otherLoad:
 				continue
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		}
+
 		c, err := w.readKey(ctx, t.Change.Key)
 		h.mu.Lock()
 		close(s.loading)
-		s.loading, s.loaded, s.state = nil, err == nil, c
+		s.loading = nil
+		s.loaded = err == nil
+		s.state = c
 		h.mu.Unlock()
 		if err != nil {
 			return err
@@ -202,10 +232,12 @@ func (w *Watch) replay(ctx context.Context, t *fanout.Task) error {
 	err := h.limited(ctx, func() error {
 		return wait.Each(companies, func(c message.CompanyID) error { return w.replayCompany(ctx, t, c) })
 	})
+	// A failure is not retried. The Board is told, and has the range read again instead.
 	h.locked(func(b *fanout.Board) { b.Resumed(t, err == nil) })
 	return nil
 }
 
+// errForgotten ends a replay that cannot be completed.
 var errForgotten = message.Errorf(message.Stale, "no owner has the changes since the position")
 
 // replayCompany tries each owner in turn, because only those that have been polled lately buffer changes.
@@ -215,6 +247,7 @@ func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.Com
 	if q.Cursor == 0 || q.Cursor > t.To[c] {
 		return errForgotten
 	}
+
 	for _, owner := range h.source.Owners(q) {
 		for q.Cursor < t.To[c] {
 			a, err := h.source.Fetch(ctx, owner, q)
@@ -225,10 +258,13 @@ func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.Com
 			if err != nil {
 				break
 			}
-			now, void := time.Now(), false
+
+			now := time.Now()
+			void := false // the Board no longer wants this replay
 			h.locked(func(b *fanout.Board) {
 				for i := range rows {
-					if change := changeOf(&rows[i], a, now); change != nil && rows[i].Index <= t.To[c] {
+					change := changeOf(&rows[i], a, now)
+					if change != nil && rows[i].Index <= t.To[c] {
 						b.Replayed(t, change)
 					}
 				}

@@ -70,15 +70,22 @@ type Watch struct {
 
 // Open starts to watch the range that keys selects in a table. If position is not empty, the watch tries to continue after the
 // event that had it. ctx limits only the call itself. The caller must call Close.
-func (h *Hub) Open(ctx context.Context, name string, keys func(*kv.Schema) (kv.Range, error), position string) (*Watch, *kv.Schema, error) {
+func (h *Hub) Open(
+	ctx context.Context,
+	name string,
+	keys func(*kv.Schema) (kv.Range, error),
+	position string,
+) (*Watch, *kv.Schema, error) {
 	if scope.Active(ctx) {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot watch keys in a transaction or a snapshot, which shows a single instant; start the watch outside it")
 	}
+
 	var s *kv.Schema
 	var r kv.Range
 	rpc.CurrentDirectory(ctx, h.store) // the cached one may have a dropped table of this name
 	err := h.store.WithTable(ctx, name, func(found *kv.Schema) (err error) {
-		if s = found; s.Pager != nil {
+		s = found
+		if s.Pager != nil {
 			return message.Errorf(message.InvalidArgument, "%s is a document namespace, not a table; use `doc watch` to watch its documents", name)
 		}
 		r, err = keys(s)
@@ -87,9 +94,15 @@ func (h *Hub) Open(ctx context.Context, name string, keys func(*kv.Schema) (kv.R
 	if err != nil {
 		return nil, nil, err
 	}
+
 	w := &Watch{hub: h, wake: make(chan struct{}, 1), rowsPerPage: firstPageRows}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
-	w.watcher = fanout.Watcher{Table: s.Prefix, Range: fanout.Range{From: string(r.From), Before: string(r.Before)}, Wake: func() { wait.Signal(w.wake) }}
+	w.watcher = fanout.Watcher{
+		Table: s.Prefix,
+		Range: fanout.Range{From: string(r.From), Before: string(r.Before)},
+		Wake:  func() { wait.Signal(w.wake) },
+	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	w.table = h.retain(s)
@@ -110,20 +123,26 @@ func (w *Watch) Next() (Event, bool, error) {
 	if w.err != nil {
 		return Event{}, false, w.err
 	}
-	if since := w.table.unreachableSince; since.IsZero() == w.unreachable {
+
+	since := w.table.unreachableSince
+	unreachable := !since.IsZero()
+	if unreachable != w.unreachable {
+		w.unreachable = unreachable
 		e := Event{Kind: Reach}
-		if w.unreachable = !w.unreachable; w.unreachable {
+		if unreachable {
 			e.Silence = time.Since(since)
 		}
 		return e, true, nil
 	}
+
 	next, ok := h.board.Next(&w.watcher)
-	if task, ok := h.board.Task(&w.watcher); ok {
+	if task, due := h.board.Task(&w.watcher); due {
 		w.start(task)
 	}
 	if !ok {
 		return Event{}, false, nil
 	}
+
 	e := Event{Kind: Kind(next.Kind), Change: next.Change, Position: h.board.Position(&w.watcher)}
 	if e.Change != nil {
 		e.Shared = sharedOf(e.Change)
@@ -153,7 +172,8 @@ func (w *Watch) fail(err error) {
 func (w *Watch) Close() {
 	h := w.hub
 	h.mu.Lock()
-	if w.fail(message.Errorf(message.Canceled, "the watch is closed")); w.table.watches[w] {
+	w.fail(message.Errorf(message.Canceled, "the watch is closed"))
+	if w.table.watches[w] {
 		delete(w.table.watches, w)
 		h.watches--
 		h.release(w.table)
