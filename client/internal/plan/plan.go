@@ -13,7 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// NoteName records a lookup that home has confirmed. d is the client's directory afterwards, and home is nil if nothing was found.
+// NoteName records in ctx the fence under which a name was looked up. home is the company that confirmed the lookup, or nil if
+// nothing was found. d is the client's directory after the lookup.
 func NoteName(ctx context.Context, d *message.Directory, home *message.Company) {
 	if home == nil {
 		return
@@ -28,7 +29,8 @@ func NoteName(ctx context.Context, d *message.Directory, home *message.Company) 
 // Fenced reports whether a restore can change the meaning of a request.
 func Fenced(ctx context.Context, m *message.Message) bool {
 	switch m.Op {
-	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
+	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN,
+		message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
 		return len(m.Data) > 0
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
 		return byname.From(ctx).Fence() != 0 || multistep.From(ctx) != nil
@@ -46,13 +48,19 @@ func CheckNames(ctx context.Context, d *message.Directory) error {
 	return nil
 }
 
-// CheckTables fails with Missing if data may have a key of a table that a restore has removed, or has given other types, between the
-// directories planned and now. planned and key may be nil. It skips the tables that key has pinned: the directory has checked those
-// against restores, and a retry must reach its stored reply even if the table has been dropped since.
+// CheckTables fails with Missing if a request's data may contain a key of a table that a restore has removed, or has given other
+// types. planned is the directory that the request was encoded with, and now is the current one. planned and key may be nil.
+//
+// It skips the tables that key has pinned. The directory has checked those against restores, and a retry must reach its stored
+// reply even if the table has been dropped since.
 func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.Directory, data []byte) error {
-	if planned == nil || planned.Fence() == now.Fence() && planned.Epoch <= now.Epoch { // a rollback lowers the epoch
+	if planned == nil {
 		return nil
 	}
+	if planned.Fence() == now.Fence() && planned.Epoch <= now.Epoch { // no restore, and no rollback, which lowers the epoch
+		return nil
+	}
+
 	for i := range planned.Tables {
 		t := &planned.Tables[i]
 		if key != nil {
@@ -60,7 +68,11 @@ func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.
 				continue
 			}
 		}
-		if id, err := hex.DecodeString(t.ID); err == nil && !extends(now.Table(t.Name), t) && bytes.Contains(data, id) {
+		id, err := hex.DecodeString(t.ID)
+		if err != nil || extends(now.Table(t.Name), t) {
+			continue
+		}
+		if bytes.Contains(data, id) {
 			return message.Errorf(message.Missing, "a restore has replaced table %s since the request was prepared; nothing was changed; try again", t.Name)
 		}
 	}
@@ -69,6 +81,9 @@ func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.
 
 // extends reports whether t, which may be nil, is the table old with the same or more types.
 func extends(t, old *message.Table) bool {
-	return t != nil && t.ID == old.ID && len(t.Types) >= len(old.Types) &&
-		slices.EqualFunc(t.Types[:len(old.Types)], old.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) })
+	if t == nil || t.ID != old.ID || len(t.Types) < len(old.Types) {
+		return false
+	}
+	sameType := func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }
+	return slices.EqualFunc(t.Types[:len(old.Types)], old.Types, sameType)
 }
