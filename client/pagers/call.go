@@ -57,9 +57,10 @@ func (c *Call) Changes() []document.Change {
 // to Put or Edit.
 var ErrNoDocument = errors.New("the document does not exist")
 
+// rejection is the error that Reject returns.
 type rejection string
 
 func (r rejection) Error() string { return string(r) }
 
-// Reject returns the error with which a pager refuses a request for good. The client gets the code Rejected and this text.
+// Reject returns the error with which a pager permanently refuses a request. The client gets the code Rejected and this text.
 func Reject(format string, args ...any) error { return rejection(fmt.Sprintf(format, args...)) }

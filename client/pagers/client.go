@@ -33,10 +33,11 @@ type PagerClient struct {
 
 // New returns the PagerClient of a Heap. It is for package client.
 func New(store *kv.Store, leaders *rpc.LeaderCache, lc locks.LockClient) PagerClient {
-	return PagerClient{store, leaders, lc}
+	return PagerClient{store: store, leaders: leaders, locks: lc}
 }
 
-// checkNamespace also brings the cached directory up to date if it does not have the namespace.
+// checkNamespace fails unless a namespace has a custom pager. It reads the current directory if the cached one says that it has
+// none.
 func (pc PagerClient) checkNamespace(ctx context.Context, namespace string) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -49,25 +50,26 @@ func (pc PagerClient) checkNamespace(ctx context.Context, namespace string) erro
 		return err
 	}
 	if t := d.Table(namespace); t == nil || !t.Pager.IsCustom() {
-		return final(paging.NotCustom(namespace))
+		return userError(paging.NotCustom(namespace))
 	}
 	return nil
 }
 
-// final turns paging.NotCustom, after which other clients take another path, into an error for the user.
-func final(err error) error {
+// userError turns paging.NotCustom into Missing. Its code Stale tells other clients to take another path, but a pager has none.
+func userError(err error) error {
 	if message.CodeOf(err) == message.Stale {
 		return message.Errorf(message.Missing, "%v", err)
 	}
 	return err
 }
 
+// ask sends one step of the protocol to the broker.
 func (pc PagerClient) ask(ctx context.Context, step uint64, q paging.Request) (*paging.Reply, error) {
 	if err := pc.checkNamespace(ctx, q.Namespace); err != nil {
 		return nil, err
 	}
 	r, err := broker.Client{Caller: pc.store, Leaders: pc.leaders}.Ask(ctx, step, q)
-	return r, final(err)
+	return r, userError(err)
 }
 
 // Poll is a request for calls.
@@ -92,15 +94,22 @@ type Batch struct {
 // PollPager returns the open calls after a cursor. It removes none, so a poll can be repeated after a lost reply.
 func (pc PagerClient) PollPager(ctx context.Context, namespace string, token uint64, p Poll) (Batch, error) {
 	q := paging.Request{Namespace: namespace, Token: token, Cursor: p.Cursor, Add: p.Watched}
-	for end := time.Now().Add(p.Wait); ; q.Add = nil {
-		q.Wait = time.Until(end)
+	deadline := time.Now().Add(p.Wait)
+	for {
+		q.Wait = time.Until(deadline)
 		r, err := pc.ask(ctx, message.PagerPoll, q)
 		if err != nil {
 			return Batch{}, err
 		}
-		if q.Cursor = r.Cursor; len(r.Calls) == 0 && !r.Reset && q.Wait > paging.MaxHold {
+
+		// The broker holds one poll for at most MaxHold, so a longer wait takes several.
+		q.Cursor = r.Cursor
+		empty := len(r.Calls) == 0 && !r.Reset
+		if empty && q.Wait > paging.MaxHold {
+			q.Add = nil // the broker has them now
 			continue
 		}
+
 		b := Batch{Cursor: r.Cursor, Options: json.RawMessage(cmp.Or(r.Options, "{}")), Reset: r.Reset}
 		for _, c := range r.Calls {
 			call, err := pc.complete(ctx, namespace, token, c)
@@ -118,8 +127,19 @@ func (pc PagerClient) PollPager(ctx context.Context, namespace string, token uin
 }
 
 // complete decodes a call, and fetches what did not fit into the poll's reply.
-func (pc PagerClient) complete(ctx context.Context, namespace string, token uint64, c paging.Call) (call *Call, err error) {
-	call = &Call{ID: c.ID, Handle: c.Handle, Kind: c.Kind, Document: c.Document, Deadline: time.Now().Add(c.Left)}
+func (pc PagerClient) complete(
+	ctx context.Context,
+	namespace string,
+	token uint64,
+	c paging.Call,
+) (call *Call, err error) {
+	call = &Call{
+		ID:       c.ID,
+		Handle:   c.Handle,
+		Kind:     c.Kind,
+		Document: c.Document,
+		Deadline: time.Now().Add(c.Left),
+	}
 	if c.Partial {
 		r, err := pc.ask(ctx, message.PagerCached, paging.Request{Namespace: namespace, Token: token, Handle: c.Handle})
 		if err != nil {
@@ -127,26 +147,39 @@ func (pc PagerClient) complete(ctx context.Context, namespace string, token uint
 		}
 		c.Cached = r.Body
 	}
-	if call.Cached, err = paging.Parse(c.Cached); err == nil {
-		call.Proposed, err = paging.Parse(c.Proposed)
+
+	call.Cached, err = paging.Parse(c.Cached)
+	if err != nil {
+		return call, err
 	}
+	call.Proposed, err = paging.Parse(c.Proposed)
 	return call, err
 }
 
 // AnswerPager answers a call with the results of a [Handler]. It may be repeated, and the first answer counts. TooOld means that
 // the call ended without an answer. After InvalidArgument, the call is still open.
-func (pc PagerClient) AnswerPager(ctx context.Context, namespace string, token uint64, handle string, d *document.Document, refusal error) (err error) {
+func (pc PagerClient) AnswerPager(
+	ctx context.Context,
+	namespace string,
+	token uint64,
+	handle string,
+	d *document.Document,
+	refusal error,
+) (err error) {
 	q := paging.Request{Namespace: namespace, Token: token, Handle: handle}
 	switch {
 	case errors.Is(refusal, ErrNoDocument):
 		q.Verdict = paging.Remove
 	case errors.As(refusal, new(rejection)):
-		q.Verdict, q.Reason = paging.Reject, clip(refusal.Error())
+		q.Verdict = paging.Reject
+		q.Reason = clip(refusal.Error())
 	case refusal != nil:
-		q.Verdict, q.Reason = paging.Fail, clip(refusal.Error())
+		q.Verdict = paging.Fail
+		q.Reason = clip(refusal.Error())
 	case d != nil:
 		q.Verdict = paging.Store
-		if q.Body, err = paging.Supply(d); err != nil {
+		q.Body, err = paging.Supply(d)
+		if err != nil {
 			return err
 		}
 	}
@@ -159,12 +192,18 @@ func clip(reason string) string {
 	if len(reason) > paging.MaxReason {
 		reason = reason[:paging.MaxReason] + "…"
 	}
-	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(reason, ""), unicode.IsControl), " ")
+	lines := strings.FieldsFunc(strings.ToValidUTF8(reason, ""), unicode.IsControl)
+	return strings.Join(lines, " ")
 }
 
 // PushDocument stores a pager's version of the document NAMESPACE/ID, or removes it from the cache if d is nil. It causes no call.
 // If the content is what the cluster has, the version stays the same and watchers get no event.
-func (pc PagerClient) PushDocument(ctx context.Context, name string, token uint64, d *document.Document) (documents.Edited, error) {
+func (pc PagerClient) PushDocument(
+	ctx context.Context,
+	name string,
+	token uint64,
+	d *document.Document,
+) (documents.Edited, error) {
 	namespace, id, err := document.SplitName(name)
 	err = cmp.Or(scope.Refuse(ctx), err)
 	var body []byte
@@ -177,16 +216,21 @@ func (pc PagerClient) PushDocument(ctx context.Context, name string, token uint6
 	if err != nil {
 		return documents.Edited{}, err
 	}
+
 	// The stored outcome answers a retry that comes after the lock has been lost.
-	if pc.store = idempotency.Subkey(pc.store, "push"); pc.store.Key() != nil {
-		if first, found, err := idempotency.Recall[documents.Edited](ctx, pc.store, idempotency.ResultLabel); found || err != nil {
+	pc.store = idempotency.Subkey(pc.store, "push")
+	if pc.store.Key() != nil {
+		first, found, err := idempotency.Recall[documents.Edited](ctx, pc.store, idempotency.ResultLabel)
+		if found || err != nil {
 			return first, err
 		}
 	}
+
 	return idempotency.PinResult(ctx, pc.store, func() (documents.Edited, error) {
 		done, err := pc.push(ctx, namespace, id, token, body)
 		if message.CodeOf(err) == message.Missing { // the namespace may have been removed and created again
-			if _, err = pc.store.Decided(ctx); err == nil {
+			_, err = pc.store.Decided(ctx)
+			if err == nil {
 				done, err = pc.push(ctx, namespace, id, token, body)
 			}
 		}
@@ -194,24 +238,39 @@ func (pc PagerClient) PushDocument(ctx context.Context, name string, token uint6
 	})
 }
 
-func (pc PagerClient) push(ctx context.Context, namespace, id string, token uint64, body []byte) (documents.Edited, error) {
+// push replaces the cached document with body, or removes it if body is nil, in a compare-and-swap loop.
+func (pc PagerClient) push(
+	ctx context.Context,
+	namespace, id string,
+	token uint64,
+	body []byte,
+) (documents.Edited, error) {
 	target, err := documents.OpenCached(pc.store, pc.store.Directory(), namespace, id)
 	if err != nil {
-		return documents.Edited{}, final(err)
+		return documents.Edited{}, userError(err)
 	}
+
 	for {
-		was, err := target.Read(ctx)
-		if err == nil { // between the read and the swap, so that the swap fails if a successor has written the document
-			_, err = pc.ask(ctx, message.PagerVerify, paging.Request{Namespace: namespace, Document: id, Token: token})
-		}
-		var next []byte
-		if err == nil && body != nil {
-			next, err = paging.Replace(body, id, was.Data, nil)
-		}
+		old, err := target.Read(ctx)
 		if err != nil {
 			return documents.Edited{}, err
 		}
-		if rev, swapped, err := target.Swap(ctx, was, next); swapped || err != nil {
+
+		// Verify the token between the read and the swap, so that the swap fails if a successor has written the document.
+		_, err = pc.ask(ctx, message.PagerVerify, paging.Request{Namespace: namespace, Document: id, Token: token})
+		if err != nil {
+			return documents.Edited{}, err
+		}
+
+		var next []byte
+		if body != nil {
+			next, err = paging.Replace(body, id, old.Data, nil)
+			if err != nil {
+				return documents.Edited{}, err
+			}
+		}
+		rev, swapped, err := target.Swap(ctx, old, next)
+		if swapped || err != nil {
 			return documents.Edited{Rev: rev, Hash: paging.Hash(next)}, err
 		}
 	}

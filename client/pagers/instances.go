@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// standbyInfix follows the name of a pager's lock in the names of the locks by which its standbys show themselves. Like any lock,
-// these outlast a failover, and expire after a crash. They grant nothing.
+// A standby makes itself visible by holding a lock of its own, whose name is that of the pager's lock, standbyInfix and a random
+// ID. Like any lock, it outlasts a failover and expires after a crash. It grants nothing.
 const standbyInfix = "/standby/"
 
 // Instances are the running instances of a namespace's pager, by the names of Config.Holder.
@@ -23,12 +23,14 @@ type Instances struct {
 
 // PagerInstances returns the instances of all custom pagers, by namespace. One that has crashed is listed until its TTL has passed.
 func (pc PagerClient) PagerInstances(ctx context.Context) (map[string]Instances, error) {
-	all, prefix := map[string]Instances{}, message.PagerLock("")
+	all := map[string]Instances{}
+	prefix := message.PagerLock("")
 	for from := prefix; strings.HasPrefix(from, prefix); {
 		page, next, err := pc.locks.Locks(ctx, from, 100)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, l := range page {
 			name, ok := strings.CutPrefix(l.Name, prefix)
 			if !ok {
@@ -52,13 +54,18 @@ func (pc PagerClient) PagerInstances(ctx context.Context) (map[string]Instances,
 // announceStandby lists this instance as a standby until ctx ends. A failure affects only the listing.
 func (p *Pager) announceStandby(ctx context.Context) {
 	name := message.PagerLock(p.namespace) + standbyInfix + documents.NewDocumentID()
-	for ok := true; ok; ok = wait.Sleep(ctx, p.cfg.TTL/3) {
-		if lock, err := locks.Hold(ctx, p.client.locks, name, locks.Options{TTL: p.cfg.TTL, Holder: p.cfg.Holder, Wait: locks.NoWait}); err == nil {
+	for {
+		options := locks.Options{TTL: p.cfg.TTL, Holder: p.cfg.Holder, Wait: locks.NoWait}
+		lock, err := locks.Hold(ctx, p.client.locks, name, options)
+		if err == nil {
 			select {
 			case <-ctx.Done():
 			case <-lock.Context().Done():
 			}
-			_ = lock.Unlock(lock.Context()) // otherwise it expires
+			_ = lock.Unlock(lock.Context()) // on failure, it expires
+		}
+		if !wait.Sleep(ctx, p.cfg.TTL/3) {
+			return
 		}
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"dmalloc/message"
 )
 
+// retryDelay is the pause after a failure of the cluster.
 const retryDelay = 250 * time.Millisecond
 
 // defaultTTL lets a standby take over and answer within the 5 s that a request has by default. Only the lock's expiry starts a
@@ -38,11 +39,11 @@ const defaultTTL = 3 * time.Second
 //	nil, nil             accept the write, or keep what is cached
 //	a document, nil      store this document instead; its entries need no IDs or sigs
 //	nil, ErrNoDocument   the document does not exist, so remove it from the cache
-//	nil, Reject(…)       refuse for good
+//	nil, Reject(…)       refuse permanently
 //	nil, another error   fail for now; the client gets PagerUnavailable and the error's text, and may retry
 //
-// A handler that reads or changes other documents must pass ctx on. That lets the cluster serve these requests ahead of the ones that
-// wait for the handler, and refuse a cycle.
+// A handler that reads or changes other documents must pass ctx on. That lets the cluster serve these requests ahead of the ones
+// that wait for the handler, and refuse a cycle.
 type Handler func(ctx context.Context, c *Call) (*document.Document, error)
 
 // Config is what a pager does. Every field is optional.
@@ -112,7 +113,7 @@ func (p *Pager) Serve(ctx context.Context) error {
 	}
 }
 
-// term is the time for which an instance holds the lock.
+// term is one period in which an instance holds the lock, and is therefore the active one.
 type term struct {
 	*Pager
 	lock     *locks.Handle
@@ -121,34 +122,49 @@ type term struct {
 	running  sync.Map      // for each document whose handler runs, a channel that is closed afterwards
 
 	// Only the polling goroutine uses these.
-	options    json.RawMessage
-	stopActive func()
-	watched    map[string]bool
+	options    json.RawMessage // those that Config.Active was last started with
+	stopActive func()          // stops Config.Active, and waits for it
+	watched    map[string]bool // the documents that have had a Watch call and no Unwatch call
 }
 
+// serveTerm waits as a standby until it gets the lock, and then serves until it loses the lock or ctx ends.
 func (p *Pager) serveTerm(ctx context.Context) error {
 	if err := p.client.checkNamespace(ctx, p.namespace); err != nil {
 		return err
 	}
+
 	var announcer sync.WaitGroup
 	defer announcer.Wait()
 	standby, endStandby := context.WithCancel(ctx)
-	lock, err := locks.Hold(ctx, p.client.locks, message.PagerLock(p.namespace), locks.Options{TTL: p.cfg.TTL, Holder: p.cfg.Holder,
+	options := locks.Options{
+		TTL:    p.cfg.TTL,
+		Holder: p.cfg.Holder,
 		Waiting: func(held locks.Info) {
 			p.cfg.Log.Info("pager is on standby", "active", held.Holder)
 			announcer.Go(func() { p.announceStandby(standby) })
-		}})
+		},
+	}
+	lock, err := locks.Hold(ctx, p.client.locks, message.PagerLock(p.namespace), options)
 	endStandby()
 	if err != nil {
 		return err
 	}
+
 	p.cfg.Log.Info("pager is active")
 	p.token.Store(lock.Token())
-	t := &term{Pager: p, lock: lock, slots: make(chan struct{}, paging.MaxOpenCalls+paging.MaxCalls), stopActive: func() {}, watched: map[string]bool{}}
+	t := &term{
+		Pager:      p,
+		lock:       lock,
+		slots:      make(chan struct{}, paging.MaxOpenCalls+paging.MaxCalls),
+		stopActive: func() {},
+		watched:    map[string]bool{},
+	}
 	defer t.end(context.WithoutCancel(ctx))
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(lock.Context(), cancel)()
+	stopWatchingLock := context.AfterFunc(lock.Context(), cancel)
+	defer stopWatchingLock()
 	err = t.poll(ctx)
 	return cmp.Or(context.Cause(lock.Context()), err)
 }
@@ -158,19 +174,22 @@ func (t *term) end(ctx context.Context) {
 	t.stopActive()
 	t.handlers.Wait()
 	t.token.Store(0)
+
 	release, cancel := context.WithTimeout(ctx, rpc.CleanupTimeout)
 	defer cancel()
 	_ = t.lock.Unlock(release) // otherwise it expires
+
 	deadline := time.Now().Add(paging.CallTimeout)
 	for id := range t.watched {
-		_, _ = t.handle(ctx, &Call{ID: documents.NewDocumentID(), Kind: Unwatch, Document: id, Options: t.options, Deadline: deadline})
+		c := &Call{ID: documents.NewDocumentID(), Kind: Unwatch, Document: id, Options: t.options, Deadline: deadline}
+		_, _ = t.handle(ctx, c)
 	}
 }
 
 // poll starts a handler for each call until ctx ends or the cluster refuses.
 func (t *term) poll(ctx context.Context) error {
 	var next Poll
-	var unreported []string
+	var unreported []string // watched documents that the cluster must be told about after a Reset
 	for ctx.Err() == nil {
 		next.Watched = unreported[:min(len(unreported), paging.MaxIDs)]
 		b, err := t.client.PollPager(ctx, t.namespace, t.lock.Token(), next)
@@ -181,10 +200,14 @@ func (t *term) poll(ctx context.Context) error {
 			wait.Sleep(ctx, retryDelay)
 			continue
 		}
-		if unreported = unreported[len(next.Watched):]; b.Reset {
+
+		unreported = unreported[len(next.Watched):]
+		if b.Reset {
 			unreported = slices.Collect(maps.Keys(t.watched))
 		}
-		next.Cursor, next.Wait = b.Cursor, paging.MaxHold
+		next.Cursor = b.Cursor
+		next.Wait = paging.MaxHold
+
 		if !bytes.Equal(b.Options, t.options) {
 			t.options = b.Options
 			t.restartActive(ctx, b.Options)
@@ -196,6 +219,7 @@ func (t *term) poll(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// restartActive stops Config.Active if it is running, and starts it with new options.
 func (t *term) restartActive(ctx context.Context, options json.RawMessage) {
 	if t.cfg.Active == nil {
 		return
@@ -210,18 +234,21 @@ func (t *term) restartActive(ctx context.Context, options json.RawMessage) {
 	}
 }
 
+// start runs the handler of a call in the background, and sends its answer. It waits if too many handlers are running.
 func (t *term) start(ctx context.Context, c *Call) {
 	select {
 	case t.slots <- struct{}{}:
 	case <-ctx.Done():
 		return
 	}
+
 	switch c.Kind {
 	case Watch:
 		t.watched[c.Document] = true
 	case Unwatch:
 		delete(t.watched, c.Document)
 	}
+
 	t.handlers.Go(func() {
 		defer func() { <-t.slots }()
 		release, ok := t.claim(ctx, c)
@@ -236,12 +263,14 @@ func (t *term) start(ctx context.Context, c *Call) {
 	})
 }
 
-// claim waits until the document's previous handler has returned. The cluster makes the next call without waiting for that after
-// a timeout or a failover.
+// claim waits until the document's previous handler has returned. That is needed after a timeout or a failover, when the cluster
+// sends the next call without an answer to the previous one. ok is false if the call's deadline passes first.
 func (t *term) claim(ctx context.Context, c *Call) (release func(), ok bool) {
 	ctx, cancel := context.WithDeadline(ctx, c.Deadline)
 	defer cancel()
-	for done := make(chan struct{}); ; {
+
+	done := make(chan struct{})
+	for {
 		previous, busy := t.running.LoadOrStore(c.Document, done)
 		if !busy {
 			return func() {
@@ -264,19 +293,23 @@ func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err e
 	case c.Kind == Unwatch:
 		h = t.cfg.Unwatch
 	case c.Kind.IsWrite():
-		if h = t.cfg.Write; h == nil {
+		h = t.cfg.Write
+		if h == nil {
 			return nil, Reject("these documents cannot be changed")
 		}
 	}
 	if h == nil {
 		return nil, nil
 	}
+
 	defer func() {
 		if v := recover(); v != nil {
-			t.cfg.Log.Error("pager's handler panicked", "call", c.Kind, "document", c.Document, "panic", v, "stack", string(debug.Stack()))
+			t.cfg.Log.Error("pager's handler panicked",
+				"call", c.Kind, "document", c.Document, "panic", v, "stack", string(debug.Stack()))
 			d, err = nil, errors.New("its handler panicked")
 		}
 	}()
+
 	ctx, cancel := context.WithDeadline(ctx, c.Deadline)
 	defer cancel()
 	if err := ctx.Err(); err != nil && c.Kind != Unwatch {
@@ -285,6 +318,7 @@ func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err e
 	return h(caller.With(ctx, caller.Handler(c.Handle)), c)
 }
 
+// answer sends a handler's results to the cluster, and logs failures. If the document is invalid, it fails the call instead.
 func (t *term) answer(ctx context.Context, c *Call, d *document.Document, refusal error) {
 	ctx, cancel := context.WithDeadline(ctx, c.Deadline.Add(paging.MaxHold))
 	defer cancel()
@@ -293,10 +327,12 @@ func (t *term) answer(ctx context.Context, c *Call, d *document.Document, refusa
 		refusal = fmt.Errorf("its answer is invalid: %w", err)
 		err = t.client.AnswerPager(ctx, t.namespace, t.lock.Token(), c.Handle, nil, refusal)
 	}
+
 	if errors.Is(refusal, ErrNoDocument) || errors.As(refusal, new(rejection)) {
-		refusal = nil
+		refusal = nil // these are regular answers
 	}
-	if err = cmp.Or(refusal, err); err != nil {
+	err = cmp.Or(refusal, err)
+	if err != nil {
 		t.cfg.Log.Warn("pager call failed", "call", c.Kind, "document", c.Document, "id", c.ID, "error", clip(err.Error()))
 	}
 }

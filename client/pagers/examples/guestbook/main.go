@@ -42,6 +42,8 @@ func main() {
 func run() error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
+	// Create the namespace. Its options reach the pager with every call.
 	setup, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	heap, err := client.Dial(setup, *connect)
@@ -49,28 +51,35 @@ func run() error {
 		return err
 	}
 	defer heap.Close()
-	if _, err := heap.MakeNamespace(setup, "guestbook", message.Pager{Kind: message.PagerCustom, Options: message.JSON(rules{MaxLength: 80})}); err != nil {
+	definition := message.Pager{Kind: message.PagerCustom, Options: message.JSON(rules{MaxLength: 80})}
+	if _, err := heap.MakeNamespace(setup, "guestbook", definition); err != nil {
 		return err
 	}
 
+	// Serve the web page.
 	listener, err := net.Listen("tcp", *listen)
 	if err != nil {
 		return err
 	}
 	page := template.Must(template.New("index").Parse(index))
-	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	servePage := func(w http.ResponseWriter, _ *http.Request) {
 		_ = page.Execute(w, *node) // it fails only if the browser has gone
-	})}
+	}
+	server := &http.Server{Handler: http.HandlerFunc(servePage), ReadHeaderTimeout: 10 * time.Second}
 	defer server.Close()
 	go server.Serve(listener)
 	fmt.Printf("open http://%s\n", listener.Addr())
 
-	return heap.NewPager("guestbook", client.PagerConfig{Write: func(ctx context.Context, c *client.PagerCall) (*client.Document, error) {
-		select {
-		case <-time.After(*delay):
-			return validate(c, time.Now())
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}}).Serve(ctx)
+	pager := heap.NewPager("guestbook", client.PagerConfig{Write: write})
+	return pager.Serve(ctx)
+}
+
+// write is the pager's handler. It validates a write after the delay.
+func write(ctx context.Context, c *client.PagerCall) (*client.Document, error) {
+	select {
+	case <-time.After(*delay):
+		return validate(c, time.Now())
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }

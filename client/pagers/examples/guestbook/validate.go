@@ -15,6 +15,7 @@ type rules struct {
 	MaxLength int `json:"max_length"`
 }
 
+// note is one message in the guestbook.
 type note struct {
 	Text string `json:"text"`
 	Time string `json:"time"`
@@ -29,10 +30,12 @@ func validate(c *client.PagerCall, now time.Time) (*client.Document, error) {
 	if c.Kind != client.PagerEdit {
 		return nil, client.Reject("a guestbook cannot be replaced or deleted")
 	}
+
 	d := c.Proposed
 	for _, change := range c.Changes() {
 		var n note
-		switch err := json.Unmarshal(change.Entry.Body, &n); {
+		err := json.Unmarshal(change.Entry.Body, &n)
+		switch {
 		case change.Kind != client.DocumentInsert:
 			return nil, client.Reject("messages cannot be changed")
 		case err != nil || strings.TrimSpace(n.Text) == "":
@@ -42,6 +45,7 @@ func validate(c *client.PagerCall, now time.Time) (*client.Document, error) {
 		case strings.Contains(n.Text, "://"):
 			return nil, client.Reject("links are not allowed")
 		}
+
 		stamped := note{Text: strings.TrimSpace(n.Text), Time: now.UTC().Format(time.RFC3339)}
 		d = d.Edit(client.DocumentEntry{ID: change.Entry.ID, Body: message.JSON(stamped)})
 	}

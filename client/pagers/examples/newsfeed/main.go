@@ -33,6 +33,8 @@ func main() {
 func run(connect, listen string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
+	// Start the news API.
 	listener, err := net.Listen("tcp", listen)
 	if err != nil {
 		return err
@@ -42,6 +44,7 @@ func run(connect, listen string) error {
 	go server.Serve(listener)
 	url := "http://" + listener.Addr().String()
 
+	// Create the namespace. Its options tell the pager where the API is.
 	setup, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	heap, err := client.Dial(setup, connect)
@@ -49,9 +52,11 @@ func run(connect, listen string) error {
 		return err
 	}
 	defer heap.Close()
-	if _, err := heap.MakeNamespace(setup, "news", message.Pager{Kind: message.PagerCustom, Options: message.JSON(options{URL: url})}); err != nil {
+	definition := message.Pager{Kind: message.PagerCustom, Options: message.JSON(options{URL: url})}
+	if _, err := heap.MakeNamespace(setup, "news", definition); err != nil {
 		return err
 	}
+
 	fmt.Printf("publish a story with: curl -d 'Rain on Monday' %s/stories\n", url)
 	return newFeed(heap.Heap, "news").Serve(ctx)
 }

@@ -40,10 +40,12 @@ func newOrigin() http.Handler {
 	return mux
 }
 
+// list serves the page that begins at a cursor, newest story first.
 func (o *origin) list(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	titles := o.titles
 	o.mu.Unlock()
+
 	id, _ := strconv.Atoi(r.PathValue("cursor"))
 	if r.PathValue("cursor") == "latest" {
 		id = len(titles)
@@ -52,17 +54,20 @@ func (o *origin) list(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+
 	var p page
 	for ; id > 0 && len(p.Stories) < pageSize; id-- {
-		p.Stories = append(p.Stories, story{id, titles[id-1]})
+		p.Stories = append(p.Stories, story{ID: id, Title: titles[id-1]})
 	}
 	if id > 0 {
 		p.Next = strconv.Itoa(id)
 	}
+
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p) // it fails only if the client has gone
 }
 
+// publish adds a story, whose title is the request's body.
 func (o *origin) publish(w http.ResponseWriter, r *http.Request) {
 	title, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 200))
 	if err != nil {

@@ -33,6 +33,7 @@ func newFeed(heap *client.Heap, namespace string) *feed {
 	return f
 }
 
+// load answers a read, or the first watcher of a page, with the API's current version.
 func (f *feed) load(ctx context.Context, c *client.PagerCall) (*client.Document, error) {
 	if c.Kind == client.PagerWatch {
 		f.watched.Store(c.Document, true)
@@ -48,7 +49,8 @@ func (f *feed) unwatch(_ context.Context, c *client.PagerCall) (*client.Document
 
 // refresh pushes the watched pages once a second. It need not compare them: a push that changes nothing causes no event.
 func (f *feed) refresh(ctx context.Context, settings json.RawMessage) {
-	for tick := time.Tick(time.Second); ; {
+	tick := time.Tick(time.Second)
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -62,6 +64,7 @@ func (f *feed) refresh(ctx context.Context, settings json.RawMessage) {
 	}
 }
 
+// refreshPage pushes the API's current version of a page. If the page is gone, it pushes nil, which removes it from the cache.
 func (f *feed) refreshPage(ctx context.Context, settings json.RawMessage, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -78,6 +81,7 @@ func fetch(ctx context.Context, settings json.RawMessage, id string) (*client.Do
 	if err := json.Unmarshal(settings, &o); err != nil {
 		return nil, err
 	}
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, o.URL+"/stories/"+url.PathEscape(id), nil)
 	if err != nil {
 		return nil, err
@@ -87,6 +91,7 @@ func fetch(ctx context.Context, settings json.RawMessage, id string) (*client.Do
 		return nil, err
 	}
 	defer response.Body.Close()
+
 	switch response.StatusCode {
 	case http.StatusOK:
 	case http.StatusNotFound:
@@ -94,13 +99,15 @@ func fetch(ctx context.Context, settings json.RawMessage, id string) (*client.Do
 	default:
 		return nil, fmt.Errorf("the news API returned %s", response.Status)
 	}
+
 	var p page
 	if err := json.NewDecoder(response.Body).Decode(&p); err != nil {
 		return nil, err
 	}
 	d := &client.Document{Next: p.Next}
 	for _, s := range p.Stories {
-		d.Entries = append(d.Entries, client.DocumentEntry{ID: strconv.Itoa(s.ID), Body: message.JSON(map[string]string{"title": s.Title})})
+		body := message.JSON(map[string]string{"title": s.Title})
+		d.Entries = append(d.Entries, client.DocumentEntry{ID: strconv.Itoa(s.ID), Body: body})
 	}
 	return d, nil
 }
