@@ -39,8 +39,10 @@ func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 	return k.Text(), ctx.Err()
 }
 
+// clusterKeys returns the nodes' public keys, and the number of signatures that each company's checkpoints need.
 func clusterKeys(d *message.Directory) (*translog.Keys, error) {
-	k := &translog.Keys{Cluster: d.Settings.Cluster, Majority: cmp.Or(d.Replicas, d.Settings.Replicas)/2 + 1, Of: map[message.CompanyID]int{}}
+	replicas := cmp.Or(d.Replicas, d.Settings.Replicas)
+	k := &translog.Keys{Cluster: d.Settings.Cluster, Majority: replicas/2 + 1, Of: map[message.CompanyID]int{}}
 	for i := range d.Nodes {
 		if s := d.Nodes[i].Signs; s != "" {
 			k.Public = append(k.Public, s)
@@ -49,9 +51,13 @@ func clusterKeys(d *message.Directory) (*translog.Keys, error) {
 	if len(k.Public) == 0 {
 		return nil, message.Errorf(message.Unsupported, "the nodes of this cluster have no receipt signing keys yet; run `upgrade`, and each node creates its key at its next start")
 	}
+
+	// List the companies whose majority differs from the usual one.
 	for i := range d.Companies {
-		if n := len(voters(&d.Companies[i]))/2 + 1; n != k.Majority {
-			k.Of[d.Companies[i].ID] = n
+		c := &d.Companies[i]
+		majority := len(voters(c))/2 + 1
+		if majority != k.Majority {
+			k.Of[c.ID] = majority
 		}
 	}
 	return k, nil
@@ -80,7 +86,11 @@ func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]by
 }
 
 // checkpoint returns a signed tree head that covers the company's log up to entry index. It retries while too few owners answer.
-func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, index uint64) ([]byte, *translog.Signed, error) {
+func (pc ProofClient) checkpoint(
+	ctx context.Context,
+	id message.CompanyID,
+	index uint64,
+) ([]byte, *translog.Signed, error) {
 	for {
 		pc.caller.Refresh(ctx)
 		d := pc.caller.Directory()
@@ -95,8 +105,9 @@ func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, inde
 		if err != nil {
 			return nil, nil, err
 		}
+
 		signed, s, err := pc.cosignCheckpoint(ctx, c, keys, index)
-		if err == nil || message.CodeOf(err) != message.Unavailable || !wait.Sleep(ctx, retryInterval) {
+		if message.CodeOf(err) != message.Unavailable || !wait.Sleep(ctx, retryInterval) {
 			return signed, s, err
 		}
 	}
@@ -104,14 +115,21 @@ func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, inde
 
 // cosignCheckpoint collects signatures in two rounds. Each owner first signs the tree that it has. Those that lag are then
 // asked to sign the newest of these trees.
-func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, keys *translog.Keys, index uint64) ([]byte, *translog.Signed, error) {
+func (pc ProofClient) cosignCheckpoint(
+	ctx context.Context,
+	c *message.Company,
+	keys *translog.Keys,
+	index uint64,
+) ([]byte, *translog.Signed, error) {
 	need := keys.Needs(c.ID)
 	m := message.New(message.SIGN)
-	m.Company, m.Index = c.ID, index
+	m.Company = c.ID
+	m.Index = index
 	all, err := pc.collectSignatures(ctx, voters(c), m, keys, need)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	newest := slices.MaxFunc(all, func(a, b signature) int {
 		return cmp.Or(cmp.Compare(a.Origin.Generation, b.Origin.Generation), cmp.Compare(a.Size, b.Size))
 	})
@@ -119,9 +137,11 @@ func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, 
 	lagging := slices.DeleteFunc(voters(c), func(n message.NodeID) bool {
 		return slices.ContainsFunc(all, func(s signature) bool { return s.node == n })
 	})
+
 	if len(lagging) > 0 {
 		m = message.New(message.SIGN)
-		m.Company, m.Index = c.ID, newest.index
+		m.Company = c.ID
+		m.Index = newest.index
 		message.Set(m, message.TreeRequest{Generation: newest.Origin.Generation, Size: uint64(newest.Size)})
 		more, err := pc.collectSignatures(ctx, lagging, m, keys, need-len(all))
 		if err != nil {
@@ -129,11 +149,8 @@ func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, 
 		}
 		all = append(all, more...)
 	}
-	texts := make([][]byte, len(all))
-	for i, s := range all {
-		texts[i] = s.text
-	}
-	signed, err := translog.Gather(texts...)
+
+	signed, err := combineSignatures(all)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -149,16 +166,35 @@ type signature struct {
 	index uint64
 }
 
+// combineSignatures joins signatures of the same checkpoint into one signed note.
+func combineSignatures(all []signature) ([]byte, error) {
+	texts := make([][]byte, len(all))
+	for i, s := range all {
+		texts[i] = s.text
+	}
+	return translog.Gather(texts...)
+}
+
 // collectSignatures asks the owners in parallel. It waits for need valid signatures, and then briefly for the remaining ones.
-func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.NodeID, m *message.Message, keys *translog.Keys, need int) (all []signature, err error) {
+func (pc ProofClient) collectSignatures(
+	ctx context.Context,
+	owners []message.NodeID,
+	m *message.Message,
+	keys *translog.Keys,
+	need int,
+) (all []signature, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	type answer struct {
 		signature
 		err error
 	}
+
+	// Each reply has only its own signature, so it is checked against a majority of one.
 	single := *keys
-	single.Majority, single.Of = 1, nil
+	single.Majority = 1
+	single.Of = nil
 	answers := make(chan answer, len(owners)) // buffered, so that late replies do not block
 	for _, n := range owners {
 		go func() {
@@ -176,11 +212,12 @@ func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.No
 				answers <- answer{err: message.Errorf(message.Unavailable, "node %s: %v", n, err)}
 				return
 			}
-			answers <- answer{signature: signature{s.Checkpoint, n, a.Data, a.Index}}
+			answers <- answer{signature: signature{Checkpoint: s.Checkpoint, node: n, text: a.Data, index: a.Index}}
 		}()
 	}
-	var grace <-chan time.Time
-	var missing int
+
+	var grace <-chan time.Time // nil until there are enough signatures
+	var missing int            // the owners that have no receipts
 	for range owners {
 		if len(all) >= need && grace == nil {
 			grace = time.After(signGrace)
@@ -189,7 +226,10 @@ func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.No
 		case a := <-answers:
 			if a.err == nil {
 				all = append(all, a.signature)
-			} else if err = a.err; message.CodeOf(err) == message.Missing {
+				continue
+			}
+			err = a.err
+			if message.CodeOf(err) == message.Missing {
 				missing++
 			}
 		case <-grace:
@@ -198,6 +238,7 @@ func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.No
 			return nil, ctx.Err()
 		}
 	}
+
 	switch {
 	case len(all) >= need:
 		return all, nil

@@ -12,7 +12,12 @@ import (
 )
 
 // Leaf returns the text of a leaf and its inclusion proof in the tree of a company's first size receipts.
-func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
+func (pc ProofClient) Leaf(
+	ctx context.Context,
+	c message.CompanyID,
+	generation uint64,
+	size, index int64,
+) ([]byte, tlog.RecordProof, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -23,8 +28,14 @@ func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation 
 	return text, path, err
 }
 
-// Continues returns the consistency proof that the tree of a company's first size receipts extends that of the first old ones.
-func (pc ProofClient) Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error) {
+// Continues returns the consistency proof that the tree of a company's first size receipts extends the tree of its first old
+// receipts.
+func (pc ProofClient) Continues(
+	ctx context.Context,
+	c message.CompanyID,
+	generation uint64,
+	size, old int64,
+) (tlog.TreeProof, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
@@ -43,11 +54,13 @@ func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path 
 		if c == nil {
 			return nil, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; run `companies` to list the companies", m.Company)
 		}
-		missing := 0
+
+		missing := 0 // the owners that do not have the leaves
 		for _, n := range voters(c) {
 			request := *m
 			var a *message.Message
-			if a, err = pc.caller.Call(ctx, n, &request, proveTimeout); err == nil {
+			a, err = pc.caller.Call(ctx, n, &request, proveTimeout)
+			if err == nil {
 				err = a.Err()
 			}
 			if err == nil {
@@ -66,7 +79,8 @@ func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path 
 // decodeProof splits a reply to PROVE into the proof's hashes and the leaf that follows them.
 func decodeProof(a *message.Message) (path []tlog.Hash, text []byte, err error) {
 	if a.Size > uint64(len(a.Data)) || a.Size%tlog.HashSize != 0 {
-		return nil, nil, message.Errorf(message.Corrupt, "malformed proof from company %s: it declares %d bytes of hashes, and its total size is %d", a.Company, a.Size, len(a.Data))
+		return nil, nil, message.Errorf(message.Corrupt,
+			"malformed proof from company %s: it declares %d bytes of hashes, and its total size is %d", a.Company, a.Size, len(a.Data))
 	}
 	for h := range slices.Chunk(a.Data[:a.Size], tlog.HashSize) {
 		path = append(path, tlog.Hash(h))

@@ -58,7 +58,9 @@ func (l *LeafID) UnmarshalText(b []byte) (err error) {
 
 // ParseLeafID parses the result of [LeafID.String].
 func ParseLeafID(s string) (l LeafID, err error) {
-	if _, err := fmt.Sscanf(s, "%d-%d-%d", &l.Company, &l.Generation, &l.Number); err != nil || l.String() != s || l.Number >= 1<<62 {
+	_, scanErr := fmt.Sscanf(s, "%d-%d-%d", &l.Company, &l.Generation, &l.Number)
+	canonical := scanErr == nil && l.String() == s // Sscanf accepts leading zeros and trailing text
+	if !canonical || l.Number >= 1<<62 {
 		return LeafID{}, message.Errorf(message.InvalidArgument, "invalid receipt ID %s: expected COMPANY-GENERATION-NUMBER, such as 1-0-17", message.Quote(s))
 	}
 	return l, nil
@@ -88,11 +90,12 @@ func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
 	if leaf, ok := a.Leaf(); ok {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.leaves = append(r.leaves, LeafID{company, message.GenerationOf(a.Index), leaf})
+		r.leaves = append(r.leaves, LeafID{Company: company, Generation: message.GenerationOf(a.Index), Number: leaf})
 	}
 }
 
-// Adopt adds the changes that a node has made on the caller's behalf, as LeafID.String writes them, to the Receipts of ctx.
+// Adopt adds the changes that a node has made on the caller's behalf to the Receipts of ctx. leaves has the format of
+// LeafID.String.
 func Adopt(ctx context.Context, leaves []string) {
 	r, _ := ctx.Value(receiptsKey{}).(*Receipts)
 	if r == nil {
@@ -123,6 +126,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Receipt{}, err
 	}
+
 	pc.caller.Refresh(ctx)
 	d := pc.caller.Directory()
 	c := d.Company(of.Company)
@@ -133,6 +137,8 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
+
+	// Have the owners sign the smallest tree that includes the leaf.
 	m := message.New(message.SIGN)
 	m.Company = of.Company
 	message.Set(m, message.TreeRequest{Generation: of.Generation, Size: of.Number + 1})
@@ -140,24 +146,25 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	// Right after a change, followers may not know yet that it is committed, so the first retries come quickly.
 	for delay := time.Millisecond; ; delay = min(2*delay, retryInterval) {
 		var all []signature
-		if all, err = pc.collectSignatures(ctx, voters(c), m, keys, keys.Needs(c.ID)); err == nil {
-			texts := make([][]byte, len(all))
-			for i, s := range all {
-				texts[i] = s.text
-			}
-			signed, err = translog.Gather(texts...)
+		all, err = pc.collectSignatures(ctx, voters(c), m, keys, keys.Needs(c.ID))
+		if err == nil {
+			signed, err = combineSignatures(all)
 			break
 		}
 		if !wait.Sleep(ctx, delay) {
 			break
 		}
-		if delay == retryInterval && !slices.Equal(voters(rpc.CurrentDirectory(ctx, pc.caller).Company(c.ID)), voters(c)) {
-			return pc.Receipt(ctx, of) // former owners will never sign
+		if delay == retryInterval {
+			current := rpc.CurrentDirectory(ctx, pc.caller).Company(c.ID)
+			if !slices.Equal(voters(current), voters(c)) {
+				return pc.Receipt(ctx, of) // start again, because former owners will never sign
+			}
 		}
 	}
 	if err != nil {
 		return Receipt{}, err
 	}
+
 	text, path, err := pc.Leaf(ctx, of.Company, of.Generation, int64(of.Number+1), int64(of.Number))
 	if err != nil {
 		return Receipt{}, err
@@ -167,7 +174,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
-	return Receipt{of, shown.String(), shown.Nodes, p.Text()}, nil
+	return Receipt{ID: of, Says: shown.String(), By: shown.Nodes, File: p.Text()}, nil
 }
 
 // WithoutReceipts returns a context whose changes get no receipts, even if those of ctx do.
