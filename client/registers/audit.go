@@ -33,28 +33,37 @@ func (rc RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
 		return nil, errUnsigned
 	}
 	rc.backend.Refresh(ctx)
-	return rc.collectLiars(ctx, rc.shared.signer.lastUsed.Load()), ctx.Err()
+	lastUsed := rc.shared.signer.lastUsed.Load()
+	return rc.collectLiars(ctx, lastUsed), ctx.Err()
 }
 
 // collectLiars gathers and verifies the evidence of all nodes. If id is not nil, it also audits that register.
 func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterID) (all []health.Liar) {
-	var found []signed.Evidence
+	var found []signed.Evidence // by the audit
 	var wg sync.WaitGroup
 	if id != nil {
 		wg.Go(func() { found = rc.audit(ctx, *id) })
 	}
-	var stored []signed.Evidence
+
+	var stored []signed.Evidence // by the nodes
 	rpc.Broadcast(ctx, rc.backend, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
 		var some []signed.Evidence
-		if json.Unmarshal(a.Data, &some) == nil && len(some) <= len(rc.backend.Directory().Nodes)*2 {
+		if err := json.Unmarshal(a.Data, &some); err != nil {
+			return
+		}
+		if len(some) <= len(rc.backend.Directory().Nodes)*2 { // a liar must not flood the client with evidence to verify
 			stored = append(stored, some...)
 		}
 	})
 	wg.Wait()
+
 	t := rc.trust()
 	for _, e := range append(stored, found...) {
-		if slices.ContainsFunc(all, func(l health.Liar) bool { return l.Node == e.Member.Node }) ||
-			!slices.Contains(t.Registers.Members, e.Member) && !slices.Contains(t.Registers.Next, e.Member) {
+		if slices.ContainsFunc(all, func(l health.Liar) bool { return l.Node == e.Member.Node }) {
+			continue // already convicted
+		}
+		isMember := slices.Contains(t.Registers.Members, e.Member) || slices.Contains(t.Registers.Next, e.Member)
+		if !isMember {
 			continue
 		}
 		if offense, err := t.Convicts(&e); err == nil {
@@ -68,12 +77,15 @@ func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterI
 // AuditRegister tests the replicas of a signed register, and sends the evidence that it finds to the other replicas.
 func AuditRegister(ctx context.Context, rc RegisterClient, id message.RegisterID) { rc.audit(ctx, id) }
 
+// audit reads a register, and then tests each replica with the value. It reports and returns the evidence that it finds.
 func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
 	limited, cancel := rpc.WithTimeout(ctx, rc.backend, auditTimeout)
 	defer cancel()
+
 	read := signed.NewRead(rc.trust(), id, newNonce())
 	_ = rc.runSigned(limited, read, false) // without a value there is nothing to test
 	found = read.Evidence()
+
 	if r, _ := read.Result(); !r.Tag.IsZero() {
 		var mu sync.Mutex // guards found
 		t := rc.trust()
@@ -92,6 +104,7 @@ func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (foun
 			return nil
 		})
 	}
+
 	rc.accuse(ctx, rc.shared.signer.throttleAccusations(found))
 	return found
 }
@@ -102,7 +115,8 @@ func (s *signer) throttleAccusations(all []signed.Evidence) (due []signed.Eviden
 	defer s.mu.Unlock()
 	for _, e := range all {
 		if time.Since(s.accused[e.Member]) >= accuseInterval {
-			s.accused[e.Member], due = time.Now(), append(due, e)
+			s.accused[e.Member] = time.Now()
+			due = append(due, e)
 		}
 	}
 	return due
@@ -116,7 +130,9 @@ func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 	for _, e := range all {
 		for _, to := range rc.trust().Groups(e.Answer.Register).Members() {
 			m := message.New(message.REGLIARS)
-			if m.Value, m.Data = message.LiarsAccuse, message.JSON(e); to != e.Member {
+			m.Value = message.LiarsAccuse
+			m.Data = message.JSON(e)
+			if to != e.Member {
 				wg.Go(func() { _, _ = rc.backend.Call(ctx, to.Node, m, auditTimeout) }) // a replica that keeps lying is accused again
 			}
 		}
@@ -137,11 +153,13 @@ func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (miss
 	if d.Node(node) == nil {
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", node, len(d.Nodes)-1)
 	}
+
 	var mu sync.Mutex // guards missing
 	_ = wait.Each(d.Present(), func(n message.Node) error {
 		m := message.New(message.REGLIARS)
 		message.Set(m, message.LiarsRequest{Step: message.LiarsForgive, Node: uint64(node)})
-		if a, err := rc.backend.Call(ctx, n.ID, m, diskQueryTimeout); err != nil || a.Status != message.Done {
+		a, err := rc.backend.Call(ctx, n.ID, m, diskQueryTimeout)
+		if err != nil || a.Status != message.Done {
 			mu.Lock()
 			defer mu.Unlock()
 			missing = append(missing, n.ID)

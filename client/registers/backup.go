@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	listPage        = 4096            // registers in one reply to REGLIST, which is the most that a node sends
-	listTimeout     = 5 * time.Second // for one page
-	maxListAttempts = 8
-	listRetry       = 50 * time.Millisecond
+	listPage        = 4096                  // registers in one reply to REGLIST, which is the most that a node sends
+	listTimeout     = 5 * time.Second       // for one page
+	maxListAttempts = 8                     // while the configuration keeps changing
+	listRetry       = 50 * time.Millisecond // the first pause between those attempts
 )
 
 // Addresses returns, in order, the address of every user register of which a write completed before the call. It may also
@@ -38,7 +38,8 @@ func (rc RegisterClient) addresses(ctx context.Context, from uint64, limit int) 
 			return nil, err
 		}
 		all, err := rc.listQuorums(ctx, d, from, limit)
-		if message.CodeOf(err) != message.Stale || try == maxListAttempts || !wait.Sleep(ctx, time.Duration(try)*listRetry) {
+		retry := message.CodeOf(err) == message.Stale && try != maxListAttempts
+		if !retry || !wait.Sleep(ctx, time.Duration(try)*listRetry) {
 			return all[:min(len(all), limit)], err
 		}
 	}
@@ -49,57 +50,74 @@ func (rc RegisterClient) addresses(ctx context.Context, from uint64, limit int) 
 func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, from uint64, limit int) ([]uint64, error) {
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	type list struct {
 		member    message.Member
 		addresses []uint64
 		err       error
 	}
-	config, need := d.Registers, registers.IntersectionSize
+	config := d.Registers
+	need := registers.IntersectionSize
 	if d.Settings.Signed {
 		need = signed.Quorum // includes an honest replica of every write
 	}
+
 	lists := make(chan list, len(config.Members))
 	for _, m := range config.Members {
 		go func() { // ends with asking; lists has space for every result
 			addresses, err := rc.listMember(asking, m, config.Epoch, from, limit)
-			lists <- list{m, addresses, err}
+			lists <- list{member: m, addresses: addresses, err: err}
 		}()
 	}
+
 	var all []uint64
-	var short []message.Member
+	var shard []message.Member // the replicas of a shard that lacks a quorum so far
 	listed := map[message.Member]bool{}
+	hasListed := func(m message.Member) bool { return listed[m] }
 	for range config.Members {
 		l := <-lists
 		if message.CodeOf(l.err) == message.Stale && !d.Settings.Signed { // a Byzantine replica could reply Stale forever
 			return nil, l.err
 		}
-		if listed[l.member] = l.err == nil; l.err == nil {
+		listed[l.member] = l.err == nil
+		if l.err == nil {
 			all = append(all, l.addresses...)
 		}
-		var few bool
-		if short, few = ring.ShardWithoutQuorum(config, need, func(m message.Member) bool { return listed[m] }); !few {
+
+		var lacksQuorum bool
+		shard, lacksQuorum = ring.ShardWithoutQuorum(config, need, hasListed)
+		if !lacksQuorum {
 			slices.Sort(all)
 			return slices.Compact(all), nil
 		}
 	}
+
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	if rpc.CurrentDirectory(ctx, rc.backend).Registers.Epoch > config.Epoch {
 		return nil, errMoved
 	}
+	unreachable := slices.DeleteFunc(slices.Clone(shard), hasListed)
 	return all, message.Errorf(message.Unavailable, "the registers on nodes %s have no quorum (unreachable: %s)",
-		memberList(short), memberList(slices.DeleteFunc(slices.Clone(short), func(m message.Member) bool { return listed[m] })))
+		memberList(shard), memberList(unreachable))
 }
 
 var errMoved = message.Errorf(message.Stale, "the registers moved to other nodes while they were being listed; try again")
 
-// listMember returns the addresses that one member stores. After a later epoch, it may have deleted some.
-func (rc RegisterClient) listMember(ctx context.Context, member message.Member, epoch, from uint64, limit int) (all []uint64, err error) {
-	for ; ; from = all[len(all)-1] + 1 {
+// listMember returns the addresses that one member stores. It fails if the member is in a later epoch, because it may then have
+// deleted some.
+func (rc RegisterClient) listMember(
+	ctx context.Context,
+	member message.Member,
+	epoch, from uint64,
+	limit int,
+) (all []uint64, err error) {
+	for {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
-		m.Value, m.Length = listPage, message.KnowsLayouts
+		m.Value = listPage
+		m.Length = message.KnowsLayouts
 		a, err := rc.backend.Call(ctx, member.Node, m, listTimeout)
 		if err == nil {
 			err = a.Err()
@@ -112,6 +130,7 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 		case a.Index != member.Incarnation:
 			return nil, message.Errorf(message.Unavailable, "node %s has lost its registers", member.Node)
 		}
+
 		var rows []struct {
 			Space   message.Space `json:"space"`
 			Address uint64        `json:"addr"`
@@ -128,9 +147,11 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 			}
 			all = append(all, r.Address)
 		}
+
 		if len(rows) < listPage || len(all) >= limit || all[len(all)-1] == math.MaxUint64 {
 			return all, nil
 		}
+		from = all[len(all)-1] + 1
 	}
 }
 
@@ -143,14 +164,17 @@ func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID) 
 	if rc.backend.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
 	}
+
 	run := rc.newCoordinator(id)
 	defer run.close()
 	run.writeAll = false
 	c := run.call()
-	c.Values, c.Inline = run.order.nearest(nil), inlineBytes
+	c.Values = run.order.nearest(nil)
+	c.Inline = inlineBytes
 	if err := run.run(ctx, registers.NewRead(c)); err != nil {
 		return Register{}, err
 	}
+
 	got := run.op.Result()
 	return rc.finishRead(id, Register{Address: id.Address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds})
 }
@@ -167,6 +191,7 @@ func (rc RegisterClient) overwrite(ctx context.Context, id message.RegisterID, t
 		_, err := rc.writeSigned(ctx, id, value)
 		return err
 	}
+
 	run := rc.newCoordinator(id)
 	defer run.close()
 	run.writeAll = false

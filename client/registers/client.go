@@ -55,7 +55,13 @@ type RegisterClient struct {
 
 // New returns a client with a new writer ID. Call [Learn] before its first operation.
 func New(b Backend, cfg Config) RegisterClient {
-	return RegisterClient{b, &sharedState{cfg: cfg, writer: idempotency.NewID(), nodes: map[message.NodeID]replicaStats{}, signer: newSigner()}}
+	shared := &sharedState{
+		cfg:    cfg,
+		writer: idempotency.NewID(),
+		nodes:  map[message.NodeID]replicaStats{},
+		signer: newSigner(),
+	}
+	return RegisterClient{backend: b, shared: shared}
 }
 
 // Derive returns a client that uses b, and shares the writer ID, signing key and replica statistics of rc.
@@ -69,7 +75,7 @@ func KnownLiars(ctx context.Context, rc RegisterClient) []health.Liar {
 	return rc.collectLiars(ctx, rc.shared.signer.lastUsed.Load())
 }
 
-// TakeReadCounts returns and resets the counts of the reads that no node has been told of.
+// TakeReadCounts returns and resets the counts of the reads that have not been reported to a node yet.
 func TakeReadCounts(rc RegisterClient) (oneRound, twoRounds uint64) {
 	return rc.shared.oneRoundReads.Swap(0), rc.shared.twoRoundReads.Swap(0)
 }

@@ -50,19 +50,26 @@ type coordinator struct {
 	resendAt   time.Time // when unanswered requests are sent again
 
 	// These are rarely needed, and nil until they are.
-	busy         map[message.Member]int // consecutive Busy replies per replica; see backOff
-	configSent   map[message.NodeID]bool
-	failed       map[message.NodeID]error
-	permanentErr error // a refusal that retrying cannot fix
+	busy         map[message.Member]int   // consecutive Busy replies per replica; see backOff
+	configSent   map[message.NodeID]bool  // nodes that were sent this client's configuration since the last resend
+	failed       map[message.NodeID]error // nodes that have failed since the last resend
+	permanentErr error                    // a refusal that retrying cannot fix
 }
 
+// newCoordinator returns a coordinator for one operation, from the pool if possible. The caller must call close.
 func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 	r, _ := rc.shared.coordinators.Get().(*coordinator)
 	if r == nil {
 		r = &coordinator{timer: time.NewTimer(time.Hour)}
 		r.mailbox.wake = make(chan struct{}, 1)
 	}
-	r.rc, r.id, r.number, r.place, r.begin, r.trace = rc, id, rc.shared.opCounter.Add(1), rc.placement(), time.Now(), rc.backend.Tracer()
+
+	r.rc = rc
+	r.id = id
+	r.number = rc.shared.opCounter.Add(1)
+	r.place = rc.placement()
+	r.begin = time.Now()
+	r.trace = rc.backend.Tracer()
 	r.writeAll = rc.backend.Directory().Settings.Acks == "all"
 	r.rank(r.begin)
 	return r
@@ -70,8 +77,13 @@ func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 
 // call describes the operation in the newest configuration.
 func (r *coordinator) call() registers.Call {
-	return registers.Call{ID: registers.OpID{Client: r.rc.shared.writer, Seq: r.number}, Register: r.id, Epoch: r.place.Epoch,
-		Groups: r.groups(), WriteAll: r.writeAll}
+	return registers.Call{
+		ID:       registers.OpID{Client: r.rc.shared.writer, Seq: r.number},
+		Register: r.id,
+		Epoch:    r.place.Epoch,
+		Groups:   r.groups(),
+		WriteAll: r.writeAll,
+	}
 }
 
 func (r *coordinator) groups() registers.Groups { return r.place.Groups(ring.Shard(r.id)) }
@@ -82,26 +94,34 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
+
 	interval := max(minResendInterval, r.order.quorumRTT)
-	r.roundStart, r.resendAt = r.begin, r.begin.Add(interval)
+	r.roundStart = r.begin
+	r.resendAt = r.begin.Add(interval)
 	r.scheduleHedge(r.begin)
 	r.send(op.Start(), r.begin)
+
 	for !op.Done() {
 		if !stall.CallerWaiting(ctx) {
 			return r.contextError(ctx)
 		}
 		if got, ok := r.nextReply(); ok {
-			if got.err == nil && (got.a.Status == message.Forbidden || got.a.Status == message.Conflict) {
-				return got.a.Err() // resending cannot help; see Read for Conflict
+			if got.err == nil {
+				final := got.a.Status == message.Forbidden || got.a.Status == message.Conflict // see Read for Conflict
+				if final {
+					return got.a.Err() // resending cannot help
+				}
 			}
 			r.handleReply(got)
 			continue
 		}
+
 		select {
 		case <-r.wake:
 		case <-r.timer.C:
 			now := time.Now()
-			if !r.hedgeAt.IsZero() && !now.Before(r.hedgeAt) {
+			hedgeDue := !r.hedgeAt.IsZero() && !now.Before(r.hedgeAt)
+			if hedgeDue {
 				r.hedgeAt = time.Time{}
 				r.suspectSilent()
 				r.sendDeferred(now)
@@ -111,7 +131,8 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 				r.resendAt = now.Add(interval)
 				clear(r.failed)
 				clear(r.configSent)
-				r.send(r.followConfig(ctx, interval >= maxResendInterval), now)
+				longWait := interval >= maxResendInterval
+				r.send(r.followConfig(ctx, longWait), now)
 				r.resend(now)
 			}
 			r.resetTimer(now)
@@ -124,7 +145,8 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 
 // scheduleHedge sets the hedge time for a round that begins now.
 func (r *coordinator) scheduleHedge(now time.Time) {
-	r.hedgeAt = now.Add(max(r.rc.shared.hedgeDelay(r.rc.shared.cfg.Hedge), r.order.quorumRTT))
+	delay := r.rc.shared.hedgeDelay(r.rc.shared.cfg.Hedge)
+	r.hedgeAt = now.Add(max(delay, r.order.quorumRTT))
 	r.resetTimer(now)
 }
 
@@ -161,19 +183,21 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 	node := q.To.Node
 	if errors.Is(got.err, errRetry) {
 		if refusals, ok := r.busy[q.To]; ok {
-			r.busy[q.To] = -refusals
+			r.busy[q.To] = -refusals // its backoff timer no longer runs
 		}
-		if id, _ := r.op.Phase(); q.ID == id {
+		if round, _ := r.op.Phase(); q.ID == round {
 			r.sendRequest(q, got.at)
 		}
 		return nil, false
 	}
+
 	if got.err != nil {
 		r.fail(node, got.err)
 		r.rc.shared.suspect(node)
 		r.traceNote("node %s: %v", node, got.err)
 		return nil, false
 	}
+
 	r.traceMessage(got.a)
 	switch got.a.Status {
 	case message.Done:
@@ -190,13 +214,23 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 		}
 		return nil, false
 	}
+
 	before, _ := r.op.Phase()
-	next = r.op.Step(registers.Reply{From: q.To, ID: q.ID, Epoch: q.Epoch, Register: r.id, Tag: got.a.Tag(), Size: got.a.Size,
-		Value: got.a.Data, HasValue: q.Kind == registers.Get && got.a.Size == uint64(len(got.a.Data))})
+	next = r.op.Step(registers.Reply{
+		From:     q.To,
+		ID:       q.ID,
+		Epoch:    q.Epoch,
+		Register: r.id,
+		Tag:      got.a.Tag(),
+		Size:     got.a.Size,
+		Value:    got.a.Data,
+		HasValue: q.Kind == registers.Get && got.a.Size == uint64(len(got.a.Data)),
+	})
 	after, _ := r.op.Phase()
 	return next, before != after
 }
 
+// fail records that a node cannot contribute to the quorum for now.
 func (r *coordinator) fail(node message.NodeID, err error) {
 	if r.failed == nil {
 		r.failed = map[message.NodeID]error{}
@@ -207,7 +241,7 @@ func (r *coordinator) fail(node message.NodeID, err error) {
 // handleStale handles an epoch mismatch. It adopts the replica's configuration if that is newer, and otherwise sends the
 // replica this client's.
 func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound bool) {
-	if len(got.a.Data) > 0 {
+	if len(got.a.Data) > 0 { // the replica has sent its newer configuration
 		var c message.Registers
 		if err := json.Unmarshal(got.a.Data, &c); err != nil {
 			r.fail(got.q.To.Node, err)
@@ -220,10 +254,12 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 		}
 		return next, len(next) > 0
 	}
+
 	if got.q.Epoch != r.op.Epoch() || r.configSent[got.q.To.Node] {
 		r.fail(got.q.To.Node, got.a.Err())
 		return nil, false
 	}
+
 	if r.configSent == nil {
 		r.configSent = map[message.NodeID]bool{}
 	}
@@ -232,9 +268,9 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 	r.rc.shared.mu.Lock()
 	m.Data = message.JSON(r.rc.shared.config)
 	r.rc.shared.mu.Unlock()
-	a := r.allocRequest(got.q)
-	a.sendsConfig = true
-	r.transmit(a, m, time.Now())
+	req := r.allocRequest(got.q)
+	req.sendsConfig = true
+	r.transmit(req, m, time.Now())
 	return nil, false
 }
 
@@ -249,31 +285,34 @@ func (r *coordinator) followConfig(ctx context.Context, refresh bool) []register
 	if place.Epoch <= r.op.Epoch() {
 		return nil
 	}
-	r.place, r.deferred = place, nil
+	r.place = place
+	r.deferred = nil
 	r.rank(time.Now())
 	return r.op.Restart(place.Epoch, r.groups())
 }
 
 // backOff schedules a retry of a request that was refused as Busy, with exponential backoff and jitter. Each replica has at
-// most one such timer. r.busy counts the refusals, and is negated while no timer runs.
+// most one such timer. The magnitude of its entry in r.busy counts its refusals, and the entry is positive while the timer runs.
 func (r *coordinator) backOff(q registers.Request) {
-	refusals := r.busy[q.To]
-	if refusals > 0 {
+	timerRuns := r.busy[q.To] > 0
+	if timerRuns {
 		return
 	}
-	refusals = 1 - refusals
+	refusals := -r.busy[q.To] + 1
+
 	if r.busy == nil {
 		r.busy = map[message.Member]int{}
 	}
 	r.busy[q.To] = refusals
 	interval := busyBackoff << min(refusals, 7)
-	a := r.allocRequest(q)
-	a.backoff = time.AfterFunc(interval/2+rand.N(interval), func() { a.Done(0, nil, errRetry) })
+	req := r.allocRequest(q)
+	req.backoff = time.AfterFunc(interval/2+rand.N(interval), func() { req.Done(0, nil, errRetry) })
 }
 
 // busyBackoff is half of the first backoff after a Busy reply.
 const busyBackoff = time.Millisecond
 
+// errRetry takes the place of a reply, and makes the coordinator send the request again.
 var errRetry = errors.New("retry the request")
 
 // send sends all puts, and as many queries as the quorums need. It defers the other queries.
@@ -327,19 +366,22 @@ func (r *coordinator) suspectSilent() {
 // contextError returns the error of an operation whose context has ended: why it did not finish, and what is known of its
 // outcome.
 func (r *coordinator) contextError(ctx context.Context) error {
-	known := "nothing was read"
-	if _, kind := r.op.Phase(); r.op.Chosen() {
-		known = "the outcome is unknown: the write may still take effect"
+	outcome := "nothing was read"
+	_, kind := r.op.Phase()
+	if r.op.Chosen() {
+		outcome = "the outcome is unknown: the write may still take effect"
 	} else if kind == registers.GetTag {
-		known = "nothing was changed"
+		outcome = "nothing was changed"
 	}
+
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return message.Errorf(message.Canceled, "canceled; %s", known)
+		return message.Errorf(message.Canceled, "canceled; %s", outcome)
 	}
 	if r.permanentErr != nil {
-		return message.Errorf(message.CodeOf(r.permanentErr), "%s: %v; %s", registerName(r.id), r.permanentErr, known)
+		return message.Errorf(message.CodeOf(r.permanentErr), "%s: %v; %s", registerName(r.id), r.permanentErr, outcome)
 	}
-	var silent, all []message.NodeID
+
+	var silent []message.NodeID
 	waiting := r.op.Waiting()
 	for _, m := range waiting {
 		if r.failed[m.Node] != nil || time.Since(r.roundStart) > r.rc.backend.NodeTimeout(m.Node) {
@@ -347,8 +389,10 @@ func (r *coordinator) contextError(ctx context.Context) error {
 		}
 	}
 	if len(silent) == 0 || len(waiting)-len(silent) >= r.op.Missing() { // the others could still have made a quorum
-		return rpc.Expired(ctx, "waiting for the replicas of "+registerName(r.id), known)
+		return rpc.Expired(ctx, "waiting for the replicas of "+registerName(r.id), outcome)
 	}
+
+	var all []message.NodeID
 	for _, g := range r.groups() {
 		for _, m := range g {
 			if !slices.Contains(all, m.Node) {
@@ -356,8 +400,9 @@ func (r *coordinator) contextError(ctx context.Context) error {
 			}
 		}
 	}
+	advice := r.rc.backend.Remedy(ctx, all, rpc.CheckNodes(silent))
 	return message.Errorf(message.Unavailable, "%s has no quorum: its replicas are on nodes %s (unreachable: %s); %s; %s",
-		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), known, r.rc.backend.Remedy(ctx, all, rpc.CheckNodes(silent)))
+		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), outcome, advice)
 }
 
 // registerName names a register in an error. The registers that store job modules mean nothing to users.

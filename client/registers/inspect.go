@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"time"
@@ -35,11 +36,13 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 	for len(all) < limit {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
-		m.Value, m.Length = uint64(min(limit-len(all), 1000)), message.KnowsLayouts
+		m.Value = uint64(min(limit-len(all), 1000))
+		m.Length = message.KnowsLayouts
 		a, err := rc.askNode(ctx, node, m)
 		if err != nil {
 			return nil, err
 		}
+
 		var rows []struct {
 			Space message.Space `json:"space"`
 			Entry
@@ -52,10 +55,15 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 				all = append(all, r.Entry)
 			}
 		}
-		if len(rows) < int(m.Value) || rows[len(rows)-1].Space != message.UserSpace || rows[len(rows)-1].Address == 1<<64-1 {
+
+		if len(rows) < int(m.Value) {
 			break
 		}
-		from = rows[len(rows)-1].Address + 1
+		last := rows[len(rows)-1]
+		if last.Space != message.UserSpace || last.Address == math.MaxUint64 {
+			break
+		}
+		from = last.Address + 1
 	}
 	return all, nil
 }
@@ -69,6 +77,7 @@ func (rc RegisterClient) askNode(ctx context.Context, node message.NodeID, m *me
 	if d.Node(node) == nil {
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", node, len(d.Nodes)-1)
 	}
+
 	a, err := rc.backend.Call(ctx, node, m, 5*time.Second)
 	switch {
 	case ctx.Err() != nil || errors.Is(err, rpc.ErrSilent):
@@ -85,6 +94,7 @@ func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Pla
 	if err := scope.Refuse(ctx); err != nil {
 		return Placement{}, err
 	}
+
 	rc.backend.Refresh(ctx)
 	place := rc.placement()
 	shard := ring.Shard(message.RegisterID{Address: address})
@@ -101,8 +111,11 @@ func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Pla
 			out.Next = nodes
 		}
 	}
-	if out.Signed = rc.backend.Directory().Settings.Signed; out.Signed {
-		out.Liars = slices.DeleteFunc(rc.collectLiars(ctx, &message.RegisterID{Address: address}), func(l health.Liar) bool {
+
+	out.Signed = rc.backend.Directory().Settings.Signed
+	if out.Signed {
+		liars := rc.collectLiars(ctx, &message.RegisterID{Address: address})
+		out.Liars = slices.DeleteFunc(liars, func(l health.Liar) bool {
 			return !slices.Contains(out.Nodes, l.Node) && !slices.Contains(out.Next, l.Node)
 		})
 	}

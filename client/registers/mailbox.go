@@ -64,9 +64,10 @@ func (*request) Alive(uint64) {}
 func (req *request) Done(_ uint64, a *message.Message, err error) {
 	box := &req.r.mailbox
 	box.mu.Lock()
-	box.queue = append(box.queue, delivery{req, a, err, time.Now()})
+	box.queue = append(box.queue, delivery{request: req, a: a, err: err, at: time.Now()})
 	box.want--
-	wake := box.want <= 0 || err != nil || a.Status != message.Done || req.sendsConfig
+	needsAttention := err != nil || a.Status != message.Done || req.sendsConfig
+	wake := box.want <= 0 || needsAttention
 	box.mu.Unlock()
 	if wake {
 		wait.Signal(box.wake) // does not block
@@ -79,7 +80,8 @@ func (r *coordinator) nextReply() (reply, bool) {
 	r.mu.Lock()
 	if r.read == len(r.queue) {
 		clear(r.queue)
-		r.queue, r.read = r.queue[:0], 0
+		r.queue = r.queue[:0]
+		r.read = 0
 		r.want = r.op.Missing()
 		if r.trace != nil {
 			r.want = 1 // so that the trace shows when each reply arrived
@@ -94,8 +96,9 @@ func (r *coordinator) nextReply() (reply, bool) {
 	req := got.request
 	out := reply{q: req.q, a: got.a, err: got.err, at: got.at}
 	if got.err == nil {
-		r.rc.shared.observeReply(req.q.To.Node, got.at.Sub(req.begin), got.at, got.a.Status == message.Done)
-		if req.sendsConfig && got.a.Status == message.Done {
+		ok := got.a.Status == message.Done
+		r.rc.shared.observeReply(req.q.To.Node, got.at.Sub(req.begin), got.at, ok)
+		if req.sendsConfig && ok {
 			out.err = errRetry // the replica now has the configuration
 		}
 	}
@@ -110,26 +113,32 @@ const maxInFlight = 4
 // allocRequest returns an unused request for q.
 func (r *coordinator) allocRequest(q registers.Request) *request {
 	var free, oldest *request
-	n := 0
+	inFlight := 0 // to the same replica
 	for _, req := range r.requests {
 		switch {
 		case !req.inUse:
 			free = req
 		case !req.abandoned && req.backoff == nil && req.q.To == q.To:
-			if n++; oldest == nil || req.begin.Before(oldest.begin) {
+			inFlight++
+			if oldest == nil || req.begin.Before(oldest.begin) {
 				oldest = req
 			}
 		}
 	}
-	if n >= maxInFlight {
+	if inFlight >= maxInFlight {
 		oldest.cancel()
 		oldest.abandoned = true
 	}
+
 	if free == nil {
 		free = &request{r: r}
 		r.requests = append(r.requests, free)
 	}
-	free.q, free.sendsConfig, free.inUse, free.abandoned, free.backoff = q, false, true, false, nil
+	free.q = q
+	free.sendsConfig = false
+	free.inUse = true
+	free.abandoned = false
+	free.backoff = nil
 	return free
 }
 
@@ -147,15 +156,18 @@ func (r *coordinator) sendRequest(q registers.Request, now time.Time) {
 		m.Data = q.Value
 	default:
 		m.Size = min(q.MaxValueSize, message.MaxData)
-		m.SetReadCounts(r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0)) // for the node's statistics
+		oneRound, twoRounds := TakeReadCounts(r.rc) // for the node's statistics
+		m.SetReadCounts(oneRound, twoRounds)
 	}
 	m.SetRegister(q.Register)
 	r.transmit(r.allocRequest(q), m, now)
 }
 
+// transmit sends m to the replica of req. The reply arrives in req.Done.
 func (r *coordinator) transmit(req *request, m *message.Message, now time.Time) {
 	to := req.q.To.Node
-	m.Target, m.Final = to, to
+	m.Target = to
+	m.Final = to
 	if r.trace != nil {
 		m.Flags |= message.Traced
 		r.traceMessage(m)
@@ -167,8 +179,14 @@ func (r *coordinator) transmit(req *request, m *message.Message, now time.Time) 
 // close cancels the outstanding requests. If there were none, it returns the coordinator to the pool.
 func (r *coordinator) close() {
 	r.timer.Stop()
-	for _, ok := r.nextReply(); ok; _, ok = r.nextReply() { // late replies still update the replica statistics
+
+	// Late replies still update the replica statistics.
+	for {
+		if _, ok := r.nextReply(); !ok {
+			break
+		}
 	}
+
 	inFlight := false
 	for _, req := range r.requests {
 		if req.inUse {
@@ -180,12 +198,22 @@ func (r *coordinator) close() {
 	if inFlight {
 		return // a reply may be arriving
 	}
+
+	// Leave no pending wake-up and no references for the next operation.
 	select {
 	case <-r.wake:
 	default:
 	}
 	pool := &r.rc.shared.coordinators
-	r.rc, r.op, r.place, r.trace, r.m = RegisterClient{}, nil, nil, nil, message.Message{}
-	r.deferred, r.busy, r.configSent, r.failed, r.permanentErr = nil, nil, nil, nil, nil
+	r.rc = RegisterClient{}
+	r.op = nil
+	r.place = nil
+	r.trace = nil
+	r.m = message.Message{}
+	r.deferred = nil
+	r.busy = nil
+	r.configSent = nil
+	r.failed = nil
+	r.permanentErr = nil
 	pool.Put(r)
 }

@@ -6,8 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// A note is a small value of the cluster's own, for a fact that the directory cannot record in an older data format. It is written
-// once and erased once. Notes are stored in the lowest addresses of message.JobSpace, which users cannot see and snapshots omit.
+// A note is a small value that the cluster keeps for itself, when the directory's data format is too old to record it. It is
+// written once and erased once. Notes are stored in the lowest addresses of message.JobSpace, which users cannot see and
+// snapshots omit.
 
 // firstAfterNotes is the lowest address of message.JobSpace that is not a note.
 const firstAfterNotes = 1 << 32
@@ -27,6 +28,7 @@ func ReadNote(ctx context.Context, rc RegisterClient, number uint32) ([]byte, er
 
 // WriteNote stores a note on a quorum. An empty value erases it.
 func WriteNote(ctx context.Context, rc RegisterClient, number uint32, value []byte) error {
+	// The tags are fixed, so a delayed write can never undo the erasure.
 	tag := message.Tag{TS: 1, Writer: message.ClientID{1}, Op: 1}
 	if len(value) == 0 {
 		tag.TS++

@@ -10,7 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// maxPiecePages bounds the listing of one replica, which may lie. An emptied piece stays in the list, so this allows for a million.
+// maxPiecePages bounds the listing of one replica, which may lie. Emptied pieces stay in the list, so the bound is generous: about
+// a million pieces.
 const maxPiecePages = 256
 
 // StoredPieces returns the registers in which some reachable replica has a piece of a job module. It is only a hint: a replica may
@@ -36,7 +37,8 @@ func (rc RegisterClient) listPieces(ctx context.Context, node message.NodeID) (p
 	for range maxPiecePages {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Space: message.JobSpace, Address: from})
-		m.Value, m.Length = listPage, message.KnowsLayouts
+		m.Value = listPage
+		m.Length = message.KnowsLayouts
 		a, err := rc.backend.Call(ctx, node, m, listTimeout)
 		if err == nil {
 			err = a.Err()

@@ -14,10 +14,11 @@ import (
 type ranking struct {
 	groups    [][]message.Member // each replica group, in that order
 	ranks     []rank             // scratch space for the group that is being sorted
-	timeouts  []time.Duration
-	quorumRTT time.Duration // the expected time of a round: the timeout of the slowest replica in the fastest quorum
+	timeouts  []time.Duration    // likewise
+	quorumRTT time.Duration      // the expected time of a round: the timeout of the slowest replica in the fastest quorum
 }
 
+// rank classifies a replica. Lower ranks are asked first.
 type rank uint8
 
 const (
@@ -36,57 +37,70 @@ const farThreshold = 5 * time.Millisecond
 // are far compared with the nearest, and suspected ones. Replicas of equal rank rotate from one operation to the next, to
 // spread the load.
 func (r *coordinator) rank(now time.Time) {
-	o, s := &r.order, r.rc.shared
+	order := &r.order
 	groups := r.groups()
-	for len(o.groups) < len(groups) {
-		o.groups = append(o.groups, nil)
+	for len(order.groups) < len(groups) {
+		order.groups = append(order.groups, nil)
 	}
-	o.groups, o.quorumRTT = o.groups[:len(groups)], 0
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	order.groups = order.groups[:len(groups)]
+	order.quorumRTT = 0
+
+	shared := r.rc.shared
+	shared.mu.Lock()
+	defer shared.mu.Unlock()
 	for i, g := range groups {
-		o.ranks, o.timeouts = o.ranks[:0], o.timeouts[:0]
-		near := rtt.Max
+		// Classify each replica, relative to the nearest one.
+		order.ranks = order.ranks[:0]
+		order.timeouts = order.timeouts[:0]
+		nearest := rtt.Max
 		for _, m := range g {
-			t := s.nodes[m.Node].rtt.Timeout(0, rtt.Max)
-			o.timeouts = append(o.timeouts, t)
-			near = min(near, t)
+			timeout := shared.nodes[m.Node].rtt.Timeout(0, rtt.Max)
+			order.timeouts = append(order.timeouts, timeout)
+			nearest = min(nearest, timeout)
 		}
 		for _, m := range g {
-			o.ranks = append(o.ranks, r.rankOf(m.Node, now, 2*near+farThreshold))
+			order.ranks = append(order.ranks, r.rankOf(m.Node, now, 2*nearest+farThreshold))
 		}
+
+		// Collect the replicas rank by rank, each time starting at this operation's offset.
 		rotation := int(r.number % uint64(max(len(g), 1)))
-		sorted := o.groups[i][:0]
+		sorted := order.groups[i][:0]
 		for want := range rankCount {
 			for j := range g {
-				if at := (j + rotation) % len(g); o.ranks[at] == want {
+				at := (j + rotation) % len(g)
+				if order.ranks[at] == want {
 					sorted = append(sorted, g[at])
 				}
 			}
 		}
-		o.groups[i] = sorted
-		slices.Sort(o.timeouts)
+		order.groups[i] = sorted
+
+		slices.Sort(order.timeouts)
 		if n := len(g); n > 0 {
-			o.quorumRTT = max(o.quorumRTT, o.timeouts[registers.Quorum(n)-1])
+			order.quorumRTT = max(order.quorumRTT, order.timeouts[registers.Quorum(n)-1])
 		}
 	}
 }
 
-// rankOf classifies one node. The caller holds sharedState.mu.
-func (r *coordinator) rankOf(n message.NodeID, now time.Time, near time.Duration) rank {
+// rankOf classifies one node. It is far if its round-trip time exceeds farLimit. The caller holds sharedState.mu.
+func (r *coordinator) rankOf(n message.NodeID, now time.Time, farLimit time.Duration) rank {
+	cfg := &r.rc.shared.cfg
 	stats := r.rc.shared.nodes[n]
 	switch {
-	case stats.suspectUntil.After(now) || r.rc.shared.cfg.Suspected != nil && r.rc.shared.cfg.Suspected(n):
+	case stats.suspectUntil.After(now):
 		return rankSuspected
-	case n == r.rc.shared.cfg.Home && r.rc.shared.cfg.HomeFirst:
+	case cfg.Suspected != nil && cfg.Suspected(n):
+		return rankSuspected
+	case n == cfg.Home && cfg.HomeFirst:
 		return rankHome
-	case stats.rtt.Min() > near && now.Sub(stats.lastReply) < suspicionPeriod: // an old estimate is measured again
+	case stats.rtt.Min() > farLimit && now.Sub(stats.lastReply) < suspicionPeriod: // an old estimate is measured again
 		return rankFar
 	}
 	return rankHealthy
 }
 
-// inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups.
+// inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups. With all, a
+// quorum is the whole group.
 func (o *ranking) inFirstQuorum(m message.Member, all bool) bool {
 	for _, g := range o.groups {
 		need := registers.Quorum(len(g))
@@ -123,7 +137,8 @@ func (s *sharedState) observeReply(n message.NodeID, took time.Duration, at time
 	defer s.mu.Unlock()
 	stats := s.nodes[n]
 	if took <= rtt.Max {
-		stats.rtt, stats.lastReply = stats.rtt.Add(took), at
+		stats.rtt = stats.rtt.Add(took)
+		stats.lastReply = at
 	}
 	if ok {
 		stats.suspectUntil = time.Time{}

@@ -61,11 +61,15 @@ func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Contex
 		for !finished && wait.Sleep(step, reconfigurationPoll) {
 			finished = done(step)
 		}
-		if cancel(); finished {
+		cancel()
+		if finished {
 			return nil
 		}
+
 		d, err := rc.backend.Decided(ctx)
-		for _, members := range [][]message.Member{rc.backend.Directory().Registers.Members, rc.backend.Directory().Registers.Next} {
+		current := rc.backend.Directory().Registers.Members
+		next := rc.backend.Directory().Registers.Next
+		for _, members := range [][]message.Member{current, next} {
 			if err == nil && len(members) > 0 {
 				err = rc.checkNewMembers(ctx, d, nodesOf(members))
 			}
@@ -86,11 +90,13 @@ func nodesOf(members []message.Member) (nodes []message.NodeID) {
 	return nodes
 }
 
+// reconfigure commits a change of the membership, and waits until the registers have moved.
 func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
 	d, err := rc.backend.Decided(ctx)
 	if err != nil {
 		return err
 	}
+
 	wanted := slices.Clone(nodes)
 	slices.Sort(wanted)
 	wanted = slices.Compact(wanted)
@@ -102,13 +108,15 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 			return err
 		}
 	}
+
 	m := message.New(message.REGCHANGE)
 	m.Data = message.JSON(nodes)
 	message.Set(m, message.RegChangeRequest{Epoch: d.Registers.Epoch})
 	if err := rc.backend.Commit(ctx, m); err != nil {
 		return err
 	}
-	reported := ""
+
+	reported := "" // the last status line
 	return rc.awaitMove(ctx, func(ctx context.Context) bool {
 		d, err := rc.refreshDirectory(ctx)
 		if err != nil {
@@ -118,7 +126,8 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 		if len(r.Next) == 0 && isWanted(r.Members) {
 			return true // a stale directory would still list the old members
 		}
-		if text := fmt.Sprintf("moving registers from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted)); progress != nil && text != reported {
+		text := fmt.Sprintf("moving registers from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted))
+		if progress != nil && text != reported {
 			progress(text)
 			reported = text
 		}
@@ -136,6 +145,7 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 			next.Members = append(next.Members, message.Member{Node: id, Incarnation: n.Incarnation})
 		}
 	}
+
 	var (
 		wg        sync.WaitGroup
 		mu        sync.Mutex // guards reachable
@@ -152,18 +162,20 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 		})
 	}
 	wg.Wait()
-	short, few := ring.ShardWithoutQuorum(next, quorumFunc(d), func(m message.Member) bool { return reachable[m] })
-	if err := ctx.Err(); err != nil || !few {
+
+	shard, lacksQuorum := ring.ShardWithoutQuorum(next, quorumFunc(d), func(m message.Member) bool { return reachable[m] })
+	if err := ctx.Err(); err != nil || !lacksQuorum {
 		return err
 	}
+
 	var silent []message.Member
-	for _, m := range short {
+	for _, m := range shard {
 		if !reachable[m] {
 			silent = append(silent, m)
 		}
 	}
 	return message.Errorf(message.Unavailable, "cannot move the registers to nodes %s: the replicas on nodes %s would have no quorum (unreachable or wiped: %s); nothing was changed; revive those nodes, or choose others",
-		rpc.NodeList(nodes), memberList(short), memberList(silent))
+		rpc.NodeList(nodes), memberList(shard), memberList(silent))
 }
 
 // quorumFunc returns the function that gives the cluster's quorum size for n replicas.

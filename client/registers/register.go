@@ -30,18 +30,20 @@ const (
 
 // sharedState is the state that a client shares with those derived from it.
 type sharedState struct {
-	cfg           Config
-	writer        message.ClientID // the writer ID in tags; independent of the client ID of requests to companies
-	mu            sync.Mutex       // guards config, place and nodes
-	config        message.Registers
-	place         *ring.Placement // of config; nil until it is needed
-	nodes         map[message.NodeID]replicaStats
+	cfg    Config
+	writer message.ClientID // the writer ID in tags; independent of the client ID of requests to companies
+
+	mu     sync.Mutex // guards config, place and nodes
+	config message.Registers
+	place  *ring.Placement // of config; nil until it is needed
+	nodes  map[message.NodeID]replicaStats
+
 	opCounter     atomic.Uint64 // numbers the operations, and rotates the replica order
 	oneRoundReads atomic.Uint64 // reads that took one round, not yet reported to a node
-	twoRoundReads atomic.Uint64
-	meanRound     atomic.Int64 // moving average of the duration of a round, in nanoseconds
-	signer        *signer      // used only if registers are signed
-	coordinators  sync.Pool    // those that finished with no request in flight, so nothing else refers to them
+	twoRoundReads atomic.Uint64 // likewise, for two rounds
+	meanRound     atomic.Int64  // moving average of the duration of a round, in nanoseconds
+	signer        *signer       // used only if registers are signed
+	coordinators  sync.Pool     // those that finished with no request in flight, so nothing else refers to them
 }
 
 // observeRound adds the duration of a round to the moving average that determines the hedge delay.
@@ -53,7 +55,8 @@ func (s *sharedState) observeRound(d time.Duration) {
 // hedgeDelay returns how long a round may take before the remaining replicas are asked: four average rounds, within bounds.
 // Under load all rounds are slow, and more requests would make them slower.
 func (s *sharedState) hedgeDelay(floor time.Duration) time.Duration {
-	return max(floor, min(4*time.Duration(s.meanRound.Load()), maxHedge))
+	mean := time.Duration(s.meanRound.Load())
+	return max(floor, min(4*mean, maxHedge))
 }
 
 // Learn adopts c if it is newer than the configuration that the client knows.
@@ -61,7 +64,8 @@ func Learn(rc RegisterClient, c message.Registers) {
 	rc.shared.mu.Lock()
 	defer rc.shared.mu.Unlock()
 	if rc.shared.config.Epoch == 0 || c.Epoch > rc.shared.config.Epoch {
-		rc.shared.config, rc.shared.place = c.Clone(), nil
+		rc.shared.config = c.Clone()
+		rc.shared.place = nil
 	}
 }
 
@@ -89,8 +93,10 @@ func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Regist
 		return rc.readSigned(ctx, id)
 	}
 	for {
-		// Conflict: a read-only client has seen an unfinished write whose replica has failed since, so it cannot be written back.
-		if got, err := rc.readOnce(ctx, id); message.CodeOf(err) != message.Conflict {
+		// Conflict means that a read-only client has seen an unfinished write, and that the replica which had it has failed since.
+		// The value cannot be written back, so the read starts again.
+		got, err := rc.readOnce(ctx, id)
+		if message.CodeOf(err) != message.Conflict {
 			return got, err
 		}
 	}
@@ -99,12 +105,15 @@ func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Regist
 func (rc RegisterClient) readOnce(ctx context.Context, id message.RegisterID) (Register, error) {
 	run := rc.newCoordinator(id)
 	defer run.close()
+
 	c := run.call()
 	run.values = run.order.nearest(run.values[:0])
-	c.Values, c.Inline = run.values, inlineBytes
+	c.Values = run.values
+	c.Inline = inlineBytes
 	if err := run.run(ctx, registers.NewRead(c)); err != nil {
 		return Register{}, err
 	}
+
 	got := run.op.Result()
 	return rc.finishRead(id, Register{Address: id.Address, Value: got.Value, Tag: got.Tag, Rounds: got.Rounds})
 }
@@ -129,10 +138,10 @@ func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Regist
 // The text of any other error says whether the write may still take effect.
 func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}
-	if rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed { // a signed tag is certified for one writer
-		if rpc.Supports(ctx, rc.backend, directory.CanDeduplicate) == nil {
-			return rc.writeIdempotent(ctx, id, value)
-		}
+	// A signed tag is certified for one writer, so a retry by another process could not reuse it.
+	idempotent := rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed
+	if idempotent && rpc.Supports(ctx, rc.backend, directory.CanDeduplicate) == nil {
+		return rc.writeIdempotent(ctx, id, value)
 	}
 	return Write(ctx, rc, id, value)
 }
@@ -141,7 +150,8 @@ func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, valu
 // Storing the same tag again has no effect, however late it arrives.
 func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
 	rc.backend = idempotency.Subkey(rc.backend, "register")
-	tag, err := idempotency.Pin(ctx, rc.backend, fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value)), func() (message.Tag, error) {
+	label := fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value))
+	tag, err := idempotency.Pin(ctx, rc.backend, label, func() (message.Tag, error) {
 		old, err := Read(ctx, rc, id)
 		switch {
 		case err != nil && message.CodeOf(err) != message.NotWritten:
@@ -154,6 +164,7 @@ func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.Registe
 	if err != nil {
 		return message.Tag{}, err
 	}
+
 	run := rc.newCoordinator(id)
 	defer run.close()
 	return tag, run.run(ctx, registers.NewWriteWithTag(run.call(), tag, value))
@@ -165,8 +176,10 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 		return rc.writeSigned(ctx, id, value)
 	}
 	if len(value) > message.MaxData {
-		return message.Tag{}, message.Errorf(message.InvalidArgument, "the value for %s is %s, but the limit is %s", id, message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))
+		return message.Tag{}, message.Errorf(message.InvalidArgument, "the value for %s is %s, but the limit is %s",
+			id, message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))
 	}
+
 	run := rc.newCoordinator(id)
 	defer run.close()
 	err := run.run(ctx, registers.NewWrite(run.call(), rc.shared.writer, run.number, value))
@@ -186,18 +199,21 @@ func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*me
 		a.Data = message.JSON(rows)
 		return a, err
 	}
+
 	if m.Op == message.REGPUT {
 		run := rc.newCoordinator(m.Register())
 		defer run.close()
 		a.SetTag(m.Tag())
 		return a, run.run(ctx, registers.NewWriteWithTag(run.call(), m.Tag(), m.Data))
 	}
+
 	got, err := Read(ctx, rc, m.Register())
 	if err != nil && message.CodeOf(err) != message.NotWritten {
 		return nil, err
 	}
 	a.SetTag(got.Tag)
-	if a.Size = uint64(len(got.Value)); m.Op == message.REGGET && a.Size <= m.Size {
+	a.Size = uint64(len(got.Value))
+	if m.Op == message.REGGET && a.Size <= m.Size {
 		a.Data = got.Value
 	}
 	return a, nil

@@ -31,23 +31,27 @@ type signer struct {
 
 	mu         sync.Mutex // guards what follows
 	locks      map[message.RegisterID]*writeLock
-	unfinished map[message.RegisterID]*signed.Operation
-	accused    map[message.Member]time.Time
+	unfinished map[message.RegisterID]*signed.Operation // writes that were abandoned after they chose their tag
+	accused    map[message.Member]time.Time             // when this client last accused each member
 }
 
 // writeLock serializes a client's writes to one register, because replicas permit each key one open write (SIGNED6).
 type writeLock struct {
 	held  chan struct{} // semaphore
-	users int
+	users int           // the writes that hold the lock or wait for it
 }
 
 func newSigner() *signer {
-	return &signer{listing: make(chan struct{}, 1), locks: map[message.RegisterID]*writeLock{}, unfinished: map[message.RegisterID]*signed.Operation{},
-		accused: map[message.Member]time.Time{},
+	return &signer{
 		key: sync.OnceValue(func() signed.Key {
 			seed := newNonce()
 			return sigcache.Key{PrivateKey: signed.NewKey(seed[:ed25519.SeedSize])}
-		})}
+		}),
+		listing:    make(chan struct{}, 1),
+		locks:      map[message.RegisterID]*writeLock{},
+		unfinished: map[message.RegisterID]*signed.Operation{},
+		accused:    map[message.Member]time.Time{},
+	}
 }
 
 func newNonce() (n signed.Nonce) {
@@ -57,7 +61,9 @@ func newNonce() (n signed.Nonce) {
 
 // trust returns the members and keys of the newest known directory.
 func (rc RegisterClient) trust() *signed.Trust {
-	for s, d := rc.shared.signer, rc.backend.Directory(); ; {
+	s := rc.shared.signer
+	d := rc.backend.Directory()
+	for {
 		old := s.trust.Load()
 		if old != nil && old.Directory >= d.Epoch {
 			return old
@@ -76,32 +82,37 @@ func (rc RegisterClient) readSigned(ctx context.Context, id message.RegisterID) 
 	return rc.finishRead(id, Register{Address: id.Address, Value: r.Value, Tag: r.Tag, Rounds: op.Rounds()})
 }
 
+// writeSigned writes a signed register. Its error says whether the write may still take effect.
 func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
 	if len(value) > message.MaxSigned {
 		return message.Tag{}, signed.TooLong(id, len(value))
 	}
 	s := rc.shared.signer
 	s.lastUsed.Store(&id)
+
 	err := ListKey(ctx, rc)
-	if other, many := s.tooManyUnfinished(); many && err == nil {
-		err = rc.withWriteLock(ctx, other, func() {})
+	other, tooMany := s.tooManyUnfinished()
+	if tooMany && err == nil {
+		err = rc.withWriteLock(ctx, other, func() {}) // taking the lock finishes the abandoned write
 	}
-	var op *signed.Operation
+
+	var op *signed.Operation // nil if the write has not begun
 	var r signed.Record
-	var failed error
+	var writeErr error
 	if err == nil {
 		err = rc.withWriteLock(ctx, id, func() {
 			op = signed.NewWrite(rc.trust(), id, newNonce(), s.key(), slices.Clone(value)) // op may outlive this call
-			r, failed = rc.runSignedWrite(ctx, id, op)
+			r, writeErr = rc.runSignedWrite(ctx, id, op)
 		})
 	}
+
 	switch {
-	case err == nil && failed == nil:
+	case err == nil && writeErr == nil:
 		return r.Tag, nil
 	case op != nil && op.Chosen():
-		return message.Tag{}, withOutcome(failed, "the outcome is unknown: the write may still take effect")
+		return message.Tag{}, withOutcome(writeErr, "the outcome is unknown: the write may still take effect")
 	case op != nil:
-		err = failed
+		err = writeErr
 	}
 	return message.Tag{}, withOutcome(err, "nothing was changed")
 }
@@ -110,15 +121,18 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 // is recorded, and the next write finishes it.
 func (rc RegisterClient) runSignedWrite(ctx context.Context, id message.RegisterID, op *signed.Operation) (signed.Record, error) {
 	r, err := rc.runAndAccuse(ctx, op, true)
+
 	s := rc.shared.signer
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.unfinished, id); op.Chosen() && !op.Done() {
+	delete(s.unfinished, id)
+	if op.Chosen() && !op.Done() {
 		s.unfinished[id] = op
 	}
 	return r, err
 }
 
+// tooManyUnfinished reports whether more than maxUnfinished writes are abandoned, and returns the register of any one of them.
 func (s *signer) tooManyUnfinished() (id message.RegisterID, many bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,16 +157,19 @@ func (rc RegisterClient) withWriteLock(ctx context.Context, id message.RegisterI
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if lock.users--; lock.users == 0 {
+		lock.users--
+		if lock.users == 0 {
 			delete(s.locks, id)
 		}
 	}()
+
 	select {
 	case lock.held <- struct{}{}:
 		defer func() { <-lock.held }()
 	case <-ctx.Done():
 		return rpc.Expired(ctx, "waiting for this client's earlier writes to "+registerName(id), "nothing was changed")
 	}
+
 	s.mu.Lock()
 	unfinished := s.unfinished[id]
 	s.mu.Unlock()
@@ -191,6 +208,7 @@ func CopyRegister(ctx context.Context, rc RegisterClient, id message.RegisterID,
 	if t.Registers.Epoch != epoch {
 		return message.Tag{}, message.Errorf(message.Stale, "%s was not copied: the register epoch is %d, not %d", id, t.Registers.Epoch, epoch)
 	}
+
 	r, err := rc.runAndAccuse(ctx, signed.NewCopy(t, id, newNonce()), false)
 	return r.Tag, err
 }

@@ -22,13 +22,13 @@ const refusalBackoff = 5 * time.Millisecond
 type signedCoordinator struct {
 	rc         RegisterClient
 	op         *signed.Operation
-	writes     bool
+	writes     bool // op needs this client's key to be listed in the directory
 	begin      time.Time
 	roundStart time.Time // when the current round began
 	trace      func(rpc.Event)
 
 	replies    chan signedReply // a reply that does not fit is dropped, and its request resent
-	cancels    []func()
+	cancels    []func()         // of the requests that have been sent, oldest first
 	timer      *time.Timer
 	backoff    time.Duration                       // wait before the round is resent
 	earlyRetry bool                                // a refusal has shortened the wait
@@ -54,18 +54,33 @@ func (rc RegisterClient) runAndAccuse(ctx context.Context, op *signed.Operation,
 	return op.Result()
 }
 
+// runSigned runs op until it is done or ctx ends.
 func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, writes bool) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	r := &signedCoordinator{rc: rc, op: op, writes: writes, begin: time.Now(), trace: rc.backend.Tracer(), replies: make(chan signedReply, 4*signed.MaxReplicas),
-		timer: time.NewTimer(minResendInterval), refused: map[message.NodeID]message.Code{}, refusals: map[message.NodeID]*message.Message{}}
+
+	r := &signedCoordinator{
+		rc:       rc,
+		op:       op,
+		writes:   writes,
+		begin:    time.Now(),
+		trace:    rc.backend.Tracer(),
+		replies:  make(chan signedReply, 4*signed.MaxReplicas),
+		timer:    time.NewTimer(minResendInterval),
+		refused:  map[message.NodeID]message.Code{},
+		refusals: map[message.NodeID]*message.Message{},
+	}
 	defer r.cancelOldest(0)
 	defer r.timer.Stop()
-	if t := rc.trust(); slices.ContainsFunc(op.Waiting(), func(m message.Member) bool { return !t.Knows(m) }) {
+
+	// Replies can be verified only with the keys of their replicas.
+	t := rc.trust()
+	if slices.ContainsFunc(op.Waiting(), func(m message.Member) bool { return !t.Knows(m) }) {
 		rc.backend.Refresh(ctx)
 	}
 	op.Follow(rc.trust())
+
 	r.newRound()
 	for !op.Done() && stall.CallerWaiting(ctx) {
 		select {
@@ -87,13 +102,15 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 
 // cancelOldest cancels all requests except for the newest keep.
 func (r *signedCoordinator) cancelOldest(keep int) {
-	for ; len(r.cancels) > keep; r.cancels = r.cancels[1:] {
+	for len(r.cancels) > keep {
 		r.cancels[0]()
+		r.cancels = r.cancels[1:]
 	}
 }
 
 func (r *signedCoordinator) newRound() {
-	r.backoff, r.roundStart = refusalBackoff, time.Now()
+	r.backoff = refusalBackoff
+	r.roundStart = time.Now()
 	clear(r.refusals)
 	r.send()
 }
@@ -104,58 +121,77 @@ func (r *signedCoordinator) send() {
 	if len(waiting) == 0 {
 		return
 	}
+
 	clear(r.refused)
 	r.earlyRetry = false
 	r.timer.Reset(max(r.backoff, minResendInterval))
 	r.cancelOldest(maxInFlight * signed.MaxReplicas)
-	template, round := r.op.Request().Message(), r.op.Rounds()
+
+	template := r.op.Request().Message()
+	round := r.op.Rounds()
 	template.Epoch = r.rc.trust().Directory
 	for _, to := range waiting {
 		m := *template
-		if m.Target, m.Final = to.Node, to.Node; m.Op == message.REGSHOW {
-			m.SetReadCounts(r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0)) // for the node's statistics
+		m.Target = to.Node
+		m.Final = to.Node
+		if m.Op == message.REGSHOW {
+			oneRound, twoRounds := TakeReadCounts(r.rc) // for the node's statistics
+			m.SetReadCounts(oneRound, twoRounds)
 		}
 		if r.trace != nil {
 			m.Flags |= message.Traced
 			r.traceMessage(&m)
 		}
-		r.cancels = append(r.cancels, r.rc.backend.Start(to.Node, &m, func(a *message.Message, err error) {
+
+		cancel := r.rc.backend.Start(to.Node, &m, func(a *message.Message, err error) {
 			if err != nil {
 				return // the request is resent
 			}
 			select {
-			case r.replies <- signedReply{to.Node, round, a}:
+			case r.replies <- signedReply{from: to.Node, round: round, a: a}:
 			default:
 			}
-		}))
+		})
+		r.cancels = append(r.cancels, cancel)
 	}
 }
 
 func (r *signedCoordinator) handleReply(got signedReply) {
 	r.traceMessage(got.a)
-	switch {
-	case got.round != r.op.Rounds():
-	case got.a.Status != message.Done:
-		if r.refused[got.from], r.refusals[got.from] = got.a.Status, got.a; !r.earlyRetry {
+	if got.round != r.op.Rounds() {
+		return // a late reply
+	}
+
+	if got.a.Status != message.Done {
+		r.refused[got.from] = got.a.Status
+		r.refusals[got.from] = got.a
+		if !r.earlyRetry {
 			r.earlyRetry = true
 			r.timer.Reset(r.backoff)
 		}
-	default:
-		if a, err := signed.ParseReply(got.a.Data); err == nil && r.op.Step(a) {
-			r.newRound()
-		}
+		return
+	}
+
+	a, err := signed.ParseReply(got.a.Data)
+	if err != nil {
+		return
+	}
+	if roundEnded := r.op.Step(a); roundEnded {
+		r.newRound()
 	}
 }
 
 // resend repeats the round. It first refreshes the directory if more replicas have refused than can be liars, or after a
 // long wait.
 func (r *signedCoordinator) resend(ctx context.Context) error {
-	rc, rejections := r.rc, 0
+	rc := r.rc
+	rejections := 0
 	for _, code := range r.refused {
 		if code != message.Busy {
 			rejections++
 		}
 	}
+
 	if !r.earlyRetry {
 		r.backoff = max(r.backoff, minResendInterval)
 	}
@@ -165,11 +201,13 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 		rc.backend.Refresh(ctx)
 	}
 	r.backoff = min(2*r.backoff, maxResendInterval)
+
 	if r.writes && r.op.Request().Op == message.REGPERMIT {
 		if err := ListKey(ctx, rc); err != nil {
 			return err
 		}
 	}
+
 	if r.op.Follow(rc.trust()) {
 		r.newRound()
 	} else if len(r.replies) == 0 {
@@ -187,7 +225,9 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 	for _, m := range r.rc.trust().Groups(q.Register).Members() {
 		all = append(all, m.Node)
 	}
-	why, overdue := "", false
+
+	why := "" // the first refusal of a replica that is lacking
+	overdue := false
 	for _, m := range r.op.Waiting() {
 		overdue = overdue || time.Since(r.roundStart) > r.rc.backend.NodeTimeout(m.Node)
 		silent = append(silent, m.Node)
@@ -196,14 +236,18 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 			why = " (node " + m.Node.String() + " reports " + message.Quote(cause) + ")"
 		}
 	}
-	if why == "" && !overdue && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
+	onlySlow := why == "" && !overdue
+	if onlySlow && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
 		return message.Errorf(message.Timeout, "timed out while waiting for the replicas of %s; %s", registerName(q.Register), rpc.AllowMoreTime)
 	}
+
 	all = slices.Compact(slices.Sorted(slices.Values(all)))
 	slices.Sort(silent)
+	silent = slices.Compact(silent)
+	quorum := signed.Quorum(r.rc.trust().Registers.Replicas)
+	advice := r.rc.backend.Remedy(ctx, all, "run `status` to check those nodes")
 	return canceledOrUnavailable(ctx, "%s has no quorum: it needs %d of its replicas on nodes %s (unreachable or lying: %s)%s; %s",
-		registerName(q.Register), signed.Quorum(r.rc.trust().Registers.Replicas), rpc.NodeList(all), rpc.NodeList(slices.Compact(silent)), why,
-		r.rc.backend.Remedy(ctx, all, "run `status` to check those nodes"))
+		registerName(q.Register), quorum, rpc.NodeList(all), rpc.NodeList(silent), why, advice)
 }
 
 func (r *signedCoordinator) traceMessage(m *message.Message) {

@@ -36,6 +36,8 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	if rc.trust().MayWrite(rc.Writer()) == nil {
 		return nil
 	}
+
+	// Only one write at a time lists the key. The others then find it listed.
 	select {
 	case s.listing <- struct{}{}:
 		defer func() { <-s.listing }()
@@ -45,6 +47,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	if rc.trust().MayWrite(rc.Writer()) == nil {
 		return nil
 	}
+
 	w := message.Writer{Key: rc.Writer(), Name: fmt.Sprintf("%.12s (%d)", filepath.Base(os.Args[0]), os.Getpid())}
 	if rc.shared.cfg.InNode {
 		w.Node = &rc.shared.cfg.Home
@@ -62,7 +65,8 @@ func (rc RegisterClient) changeWriter(ctx context.Context, step uint64, w messag
 		return err
 	}
 	m := message.New(message.REGKEY)
-	m.Value, m.Data = step, message.JSON(w)
+	m.Value = step
+	m.Data = message.JSON(w)
 	err := rc.backend.Commit(ctx, m)
 	if err == nil && step != message.KeyUnregister {
 		_, err = rc.backend.Decided(ctx)
@@ -79,7 +83,7 @@ func Close(rc RegisterClient) {
 	}
 }
 
-// Writers lists the keys that may write signed registers, and those that are shut out. Unsupported means that the registers
+// Writers lists the keys that may write signed registers, and those that are banned. Unsupported means that the registers
 // are not signed.
 func (rc RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) {
 	if err := scope.Refuse(ctx); err != nil {
@@ -100,9 +104,12 @@ func (rc RegisterClient) BanWriter(ctx context.Context, key message.PublicKey) e
 	if err := rc.changeWriter(ctx, message.KeyBan, message.Writer{Key: key}); err != nil {
 		return err
 	}
-	for config := rc.backend.Directory().Registers; ; config = rc.backend.Directory().Registers {
+
+	for {
+		config := rc.backend.Directory().Registers
 		acked := rc.fence(ctx, config)
-		if _, few := ring.ShardWithoutQuorum(config, signed.Quorum, func(m message.Member) bool { return acked[m] }); !few {
+		_, lacksQuorum := ring.ShardWithoutQuorum(config, signed.Quorum, func(m message.Member) bool { return acked[m] })
+		if !lacksQuorum {
 			return nil
 		}
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
@@ -112,7 +119,7 @@ func (rc RegisterClient) BanWriter(ctx context.Context, key message.PublicKey) e
 	}
 }
 
-// AdmitWriter lets a key that was shut out write again.
+// AdmitWriter lets a banned key write again.
 func (rc RegisterClient) AdmitWriter(ctx context.Context, key message.PublicKey) error {
 	return rc.changeWriter(ctx, message.KeyUnban, message.Writer{Key: key})
 }
@@ -124,9 +131,12 @@ func (rc RegisterClient) fence(ctx context.Context, config message.Registers) ma
 		m := message.New(message.REGCONF)
 		m.Data = message.JSON(config)
 		a, err := rc.backend.Call(ctx, to.Node, m, rpc.StatusRetry)
-		has[slices.Index(config.Members, to)] = err == nil && a.Status == message.Done && a.Incarnation() == to.Incarnation && a.RegisterEpoch() >= config.Epoch
+		replied := err == nil && a.Status == message.Done
+		stored := replied && a.Incarnation() == to.Incarnation && a.RegisterEpoch() >= config.Epoch
+		has[slices.Index(config.Members, to)] = stored
 		return nil
 	})
+
 	acked := map[message.Member]bool{}
 	for i, m := range config.Members {
 		acked[m] = has[i]
