@@ -41,8 +41,10 @@ func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change an
 	defer done()
 	limited, cancel := rpc.WithTimeout(ctx, sc.backend, listTimeout)
 	defer cancel()
+
 	err := rpc.Change(limited, sc.backend, op, change)
-	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+	hitFixedLimit := err != nil && limited.Err() != nil && ctx.Err() == nil
+	if hitFixedLimit {
 		return message.Errorf(message.Timeout, "the directory did not confirm the snapshot within the fixed limit of %.0f s; "+
 			"run `status` to check the cluster, and `snap ls` to see whether the snapshot exists", listTimeout.Seconds())
 	}
@@ -65,6 +67,7 @@ func (sc SnapshotClient) Past(ctx context.Context, id string) (*past.Heap, error
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return nil, err
 	}
+
 	d := sc.backend.Directory()
 	var nodes []message.NodeID
 	for _, n := range d.Present() {

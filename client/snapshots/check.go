@@ -62,55 +62,30 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 	if err != nil {
 		return c, err
 	}
-	var mu sync.Mutex // guards c and failed
-	var failed error
-	var wg sync.WaitGroup
-	mon := sc.monitor(ctx, d.Present(), task{doing: "checking the copies", id: noSnapshot})
-	for _, n := range d.Present() {
-		wg.Go(func() {
-			m := message.New(message.CHECK)
-			m.Data = []byte(id)
-			a, err := mon.call(ctx, n.ID, m)
-			var x message.Checked
-			if err == nil {
-				err = json.Unmarshal(a.Data, &x)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			switch code := message.CodeOf(err); {
-			case err == nil:
-				c.Nodes = append(c.Nodes, x)
-			case code == message.Corrupt || code == message.Busy || code == message.Forbidden:
-				failed = err
-			default:
-				c.Silent = append(c.Silent, n.ID)
-			}
-		})
+	c.Nodes, c.Silent, err = sc.checkCopies(ctx, d, id)
+	if err != nil {
+		return c, err
 	}
-	wg.Wait()
-	mon.stop()
-	slices.SortFunc(c.Nodes, func(a, b message.Checked) int { return int(a.Node) - int(b.Node) })
-	slices.Sort(c.Silent)
-	if ctx.Err() != nil {
-		return c, ctx.Err()
-	}
-	if failed != nil {
-		return c, failed
-	}
+
 	p, err := sc.Past(ctx, id)
 	if err != nil {
 		return c, err
 	}
-	if c.Bytes, err = p.Verify(); err == nil || message.CodeOf(err) != message.Missing && message.CodeOf(err) != message.Corrupt {
+	c.Bytes, err = p.Verify()
+	code := message.CodeOf(err)
+	if code != message.Missing && code != message.Corrupt {
 		return c, err
 	}
-	loss, e := p.Lost()
-	if _, err := sc.FindSnapshot(ctx, id); err != nil { // the nodes delete a removed snapshot one after another
+
+	// Some data is unreadable. That is no loss if the snapshot has been removed, which the nodes do one after another.
+	loss, lossErr := p.Lost()
+	if _, err := sc.FindSnapshot(ctx, id); err != nil {
 		return c, err
 	}
-	if e != nil {
-		return c, e
+	if lossErr != nil {
+		return c, lossErr
 	}
+
 	c.Loss = loss
 	switch k := len(loss.Allocations); {
 	case len(loss.Companies) > 0:
@@ -123,6 +98,50 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 		return c, message.Errorf(message.Corrupt, "no reachable node has an intact copy of the registers")
 	}
 	return c, err
+}
+
+// checkCopies has every node verify and repair its copy of a snapshot. It returns their reports and the nodes that gave none, even
+// with an error.
+func (sc SnapshotClient) checkCopies(
+	ctx context.Context,
+	d *message.Directory,
+	id string,
+) (reports []message.Checked, silent []message.NodeID, err error) {
+	var mu sync.Mutex // guards reports, silent and failed
+	var failed error
+	var wg sync.WaitGroup
+	mon := sc.monitor(ctx, d.Present(), task{doing: "checking the copies", id: noSnapshot})
+	for _, n := range d.Present() {
+		wg.Go(func() {
+			m := message.New(message.CHECK)
+			m.Data = []byte(id)
+			a, err := mon.call(ctx, n.ID, m)
+			var report message.Checked
+			if err == nil {
+				err = json.Unmarshal(a.Data, &report)
+			}
+
+			mu.Lock()
+			defer mu.Unlock()
+			switch code := message.CodeOf(err); {
+			case err == nil:
+				reports = append(reports, report)
+			case code == message.Corrupt || code == message.Busy || code == message.Forbidden:
+				failed = err
+			default:
+				silent = append(silent, n.ID)
+			}
+		})
+	}
+	wg.Wait()
+	mon.stop()
+
+	slices.SortFunc(reports, func(a, b message.Checked) int { return int(a.Node) - int(b.Node) })
+	slices.Sort(silent)
+	if ctx.Err() != nil {
+		return reports, silent, ctx.Err()
+	}
+	return reports, silent, failed
 }
 
 // Deprecated: Use [CheckResult.Repaired].

@@ -33,7 +33,8 @@ type ChunkReader struct {
 	ctx   context.Context //nolint:containedctx // image.Source takes no context, and a reader lives for one call
 	nodes []message.NodeID
 
-	// source is the index of the node to ask first. Otherwise every request would wait for the same unresponsive node.
+	// source is the index of the node that supplied the last chunk. It is asked first, so that not every request waits for the
+	// same unresponsive node.
 	source atomic.Int64
 	bytes  atomic.Uint64 // fetched so far
 }
@@ -47,7 +48,8 @@ func NewChunkReader(ctx context.Context, sc SnapshotClient, nodes []message.Node
 func (r *ChunkReader) Get(names []image.Name) ([]image.Piece, error) {
 	all := make([]image.Piece, 0, len(names))
 	for len(all) < len(names) {
-		batch, err := r.fetchPrefix(names[len(all):min(len(names), len(all)+fetchBatchSize)])
+		end := min(len(names), len(all)+fetchBatchSize)
+		batch, err := r.fetchPrefix(names[len(all):end])
 		if err != nil {
 			return nil, err
 		}
@@ -74,10 +76,13 @@ func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, err
 
 // fetchPrefix returns the chunks for a non-empty prefix of names.
 func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
-	last := message.Errorf(message.Missing, "snapshot chunk %s was not found on any reachable node; "+
+	notFound := message.Errorf(message.Missing, "snapshot chunk %s was not found on any reachable node; "+
 		"start any node that is down, or load a backup of the snapshot with `snap load FILE`", names[0])
+
 	first := r.source.Load()
-	queue, silent, busy := slices.Concat(r.nodes[first:], r.nodes[:first]), map[message.NodeID]int{}, map[message.NodeID]int{}
+	queue := slices.Concat(r.nodes[first:], r.nodes[:first]) // a node that deserves another attempt is appended
+	silent := map[message.NodeID]int{}                       // how often each node has not answered
+	busy := map[message.NodeID]int{}                         // and how often it was busy
 	for i := 0; i < len(queue); i++ {
 		n := queue[i]
 		if busy[n] > 0 {
@@ -89,19 +94,23 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 		if r.ctx.Err() != nil {
 			return nil, r.ctx.Err()
 		}
+
 		if errors.Is(err, rpc.ErrSilent) {
-			if silent[n]++; silent[n] < maxFetchAttempts { // it may have the only copy, and be only briefly partitioned
+			silent[n]++
+			if silent[n] < maxFetchAttempts { // it may have the only copy, and be only briefly partitioned
 				queue = append(queue, n)
 			}
 		}
 		if err == nil && a.Status == message.Busy {
-			if busy[n]++; busy[n] < maxBusyAttempts {
+			busy[n]++
+			if busy[n] < maxBusyAttempts {
 				queue = append(queue, n)
 			}
 		}
 		if err != nil || a.Status != message.Done {
 			continue
 		}
+
 		got, err := image.ParsePieces(a.Data)
 		if err != nil || len(got) > len(names) {
 			continue
@@ -112,12 +121,17 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 		}
 		if intact > 0 {
 			r.source.Store(int64(slices.Index(r.nodes, n)))
-			size := uint64(len(a.Data))
-			if total := r.bytes.Add(size); total/progressBytes > (total-size)/progressBytes {
-				wait.Report(r.ctx, "reading the snapshot, %s so far", message.RoughSize(total))
-			}
+			r.reportProgress(uint64(len(a.Data)))
 			return got[:intact], nil
 		}
 	}
-	return nil, last
+	return nil, notFound
+}
+
+// reportProgress counts fetched bytes, and reports the total whenever it passes a multiple of progressBytes.
+func (r *ChunkReader) reportProgress(size uint64) {
+	total := r.bytes.Add(size)
+	if total/progressBytes > (total-size)/progressBytes {
+		wait.Report(r.ctx, "reading the snapshot, %s so far", message.RoughSize(total))
+	}
 }

@@ -56,40 +56,53 @@ func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without .
 	if len(note) > message.MaxNote {
 		return CreateResult{}, message.Errorf(message.InvalidArgument, "the note is %d bytes long, but the limit is %d", len(note), message.MaxNote)
 	}
-	row := message.Snapshot{Note: note, Incomplete: slices.ContainsFunc(without, func(id message.CompanyID) bool { return id != Registers })}
-	return idempotency.Decide(ctx, sc.backend, message.KEEP,
-		func(b Backend) (CreateResult, error) { return New(b).create(ctx, row, without...) },
-		func(_ Backend, data []byte) (s CreateResult, err error) {
-			err = json.Unmarshal(data, &s.Snapshot)
-			return s, err
-		})
+
+	omitsCompanies := slices.ContainsFunc(without, func(id message.CompanyID) bool { return id != Registers })
+	row := message.Snapshot{Note: note, Incomplete: omitsCompanies}
+	run := func(b Backend) (CreateResult, error) { return New(b).create(ctx, row, without...) }
+	resume := func(_ Backend, data []byte) (s CreateResult, err error) {
+		err = json.Unmarshal(data, &s.Snapshot)
+		return s, err
+	}
+	return idempotency.Decide(ctx, sc.backend, message.KEEP, run, resume)
 }
 
+// create takes a snapshot, in the steps that the package comment lists. row is the start of its entry in the directory's list.
 func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (CreateResult, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return CreateResult{}, err
 	}
+
+	// Read the registers first, because the nodes keep a cut only for a short time.
 	var registers capturedRegisters
-	var unread error
+	var registersErr error
 	if len(without) == 0 {
-		registers, unread = sc.captureRegisters(ctx) // first, because the nodes keep a cut only for a short time
+		registers, registersErr = sc.captureRegisters(ctx)
 		defer registers.close()
 	}
-	if note := strings.TrimSpace(row.Note + " " + UnusedRegisters); registers.unused && len(note) <= message.MaxNote {
-		row.Note, unread = note, nil
+	note := strings.TrimSpace(row.Note + " " + UnusedRegisters)
+	if registers.unused && len(note) <= message.MaxNote {
+		row.Note = note
+		registersErr = nil
 	}
-	if unread != nil && (ctx.Err() != nil || !errors.As(unread, new(unreadableRegisters))) {
-		return CreateResult{}, fmt.Errorf("take snapshot: %w", unread)
+	if registersErr != nil {
+		onlyUnavailable := ctx.Err() == nil && errors.As(registersErr, new(unreadableRegisters))
+		if !onlyUnavailable {
+			return CreateResult{}, fmt.Errorf("take snapshot: %w", registersErr)
+		}
 	}
+
 	// The cut is tried even if the registers are unavailable, so that the error names all that has to be left out.
-	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular, slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })...)
+	omitted := slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })
+	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular, omitted...)
 	s.registers = registers
 	if len(s.unreachable) > 0 {
 		err = fmt.Errorf("%w; to leave out the unavailable companies, run `snap --without %s`", err, strings.Join(s.unreachable, ","))
 	}
-	if err == nil && unread != nil {
-		err = fmt.Errorf("%w; to leave them out, run `snap --without registers`", unread)
+	if err == nil && registersErr != nil {
+		err = fmt.Errorf("%w; to leave them out, run `snap --without registers`", registersErr)
 	}
+
 	if err == nil {
 		row, err = sc.persist(ctx, &s, row)
 	}
@@ -99,17 +112,21 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	if err != nil {
 		return CreateResult{}, fmt.Errorf("take snapshot: %w", err)
 	}
-	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds(), TableCount: message.CountTables(s.tables)}, nil
+	return CreateResult{
+		Snapshot:   row,
+		WaitedUS:   s.waited.Microseconds(),
+		TableCount: message.CountTables(s.tables),
+	}, nil
 }
 
 // consistentCut identifies the state of all companies at one instant, except for those that the caller omitted.
 type consistentCut struct {
 	dir          *message.Directory
 	companies    []message.Company
-	names        []message.Name // those that the directory lists; the companies store all of them
-	token        uint64
-	at           time.Time
-	waited       time.Duration
+	names        []message.Name               // those that the directory lists; the companies store all of them
+	token        uint64                       // identifies the cut in all requests about it
+	at           time.Time                    // the instant
+	waited       time.Duration                // how long writes may have been blocked
 	unreachable  []string                     // companies that did not answer
 	inDoubt      []message.CompanyID          // companies with prepared transactions
 	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut; set by persist
@@ -119,27 +136,51 @@ type consistentCut struct {
 }
 
 // cut holds (blocks writes in) all companies and, once all are held, has each capture its state. The states belong to one
-// instant only if every hold lasted until then; otherwise cut retries. irregular is message.SnapIrregular or 0.
-func (sc SnapshotClient) cut(ctx context.Context, cutStep, irregular uint64, without ...message.CompanyID) (s consistentCut, err error) {
+// instant only if every hold lasted until then; otherwise cut retries.
+//
+// cutStep is message.SnapCapture, which ends the holds, or message.SnapCaptureHeld, which keeps them for a restore. irregular is
+// message.SnapIrregular or 0.
+func (sc SnapshotClient) cut(
+	ctx context.Context,
+	cutStep, irregular uint64,
+	without ...message.CompanyID,
+) (s consistentCut, err error) {
 	for try := 1; ; try++ {
-		if s, err = sc.tryCut(ctx, cutStep, irregular, without); err == nil {
+		s, err = sc.tryCut(ctx, cutStep, irregular, without)
+		if err == nil {
 			return s, nil
 		}
-		if try == 1 && (len(s.unreachable) > 0 || message.CodeOf(err) == message.Leased) && sc.backend.SaveMapped(ctx, s.companies) {
+
+		// Dirty pages of mapped allocations may be what prevents the hold.
+		code := message.CodeOf(err)
+		holdRefused := len(s.unreachable) > 0 || code == message.Leased
+		if try == 1 && holdRefused && sc.backend.SaveMapped(ctx, s.companies) {
 			continue
 		}
-		if c := message.CodeOf(err); try == maxCutAttempts || ctx.Err() != nil || c != message.Stale && c != message.Busy && c != message.Leased {
+		if try == maxCutAttempts || ctx.Err() != nil || !isRetryable(code) {
 			return s, err
 		}
 		wait.Sleep(ctx, time.Duration(try)*retryBackoff)
 	}
 }
 
-func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, without []message.CompanyID) (s consistentCut, err error) {
+// isRetryable reports whether a cut that failed with this code may succeed in another attempt.
+func isRetryable(code message.Code) bool {
+	return code == message.Stale || code == message.Busy || code == message.Leased
+}
+
+// tryCut is one attempt of cut. After a failure it releases the holds.
+func (sc SnapshotClient) tryCut(
+	ctx context.Context,
+	cutStep, irregular uint64,
+	without []message.CompanyID,
+) (s consistentCut, err error) {
 	hold, cancel := sc.holdContext(ctx)
 	defer cancel()
 	defer func() { err = explainHoldTimeout(ctx, err, sc.holdSlack()) }()
-	if s.dir, err = sc.backend.Decided(hold); err != nil {
+
+	s.dir, err = sc.backend.Decided(hold)
+	if err != nil {
 		return s, err
 	}
 	for _, id := range without {
@@ -147,20 +188,29 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, 
 			return s, message.Errorf(message.InvalidArgument, "cannot leave out company %s: the heap has companies 1 to %d", id, len(s.dir.Companies)-1)
 		}
 	}
-	s.companies = slices.DeleteFunc(slices.Clone(s.dir.Companies[1:]), func(c message.Company) bool { return slices.Contains(without, c.ID) })
+	s.companies = slices.DeleteFunc(slices.Clone(s.dir.Companies[1:]), func(c message.Company) bool {
+		return slices.Contains(without, c.ID)
+	})
+
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
 		return s, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	s.receiptTrees = map[message.CompanyID]string{}
-	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular // never 0
+	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular // never 0; the lowest bit is irregular
 	s.stopPolls = func() {}
+
 	begin := time.Now()
-	limit := uint64(min(maxHoldMS+sc.holdSlack().Milliseconds(), message.MaxLease))
+	holdMS := uint64(min(maxHoldMS+sc.holdSlack().Milliseconds(), message.MaxLease))
 	if cutStep == message.SnapCaptureHeld {
-		limit, s.stopPolls = holdUntilReleased, sc.monitor(ctx, s.dir.Present(), task{id: noSnapshot, token: s.token}).stop
+		// This hold does not expire. The polls tell the nodes that its client is still alive.
+		holdMS = holdUntilReleased
+		mon := sc.monitor(ctx, s.dir.Present(), task{id: noSnapshot, token: s.token})
+		s.stopPolls = mon.stop
 	}
-	if err = sc.broadcastStep(hold, &s, message.SnapHold, limit); err == nil {
+
+	err = sc.broadcastStep(hold, &s, message.SnapHold, holdMS)
+	if err == nil {
 		err = sc.settlePrepared(hold, s)
 	}
 	if err == nil {
@@ -170,6 +220,7 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, 
 	if err == nil {
 		err = sc.broadcastStep(hold, &s, cutStep, 0)
 	}
+
 	s.waited = time.Since(begin)
 	if err != nil {
 		s.stopPolls()
@@ -185,7 +236,10 @@ func (sc SnapshotClient) holdSlack() time.Duration { return 4 * rpc.Slack(sc.bac
 func (sc SnapshotClient) holdContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	step, endStep := wait.Step(ctx)
 	hold, cancel := context.WithTimeout(step, holdTimeout+sc.holdSlack())
-	return hold, func() { cancel(); endStep() }
+	return hold, func() {
+		cancel()
+		endStep()
+	}
 }
 
 // explainHoldTimeout rewords a timeout that occurred while the caller's context still had time. It comes from holdContext,
@@ -206,7 +260,8 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 	if err != nil {
 		return err
 	}
-	if !slices.EqualFunc(d.Companies, s.dir.Companies, func(a, b message.Company) bool { return a.Generation == b.Generation }) {
+	sameGeneration := func(a, b message.Company) bool { return a.Generation == b.Generation }
+	if !slices.EqualFunc(d.Companies, s.dir.Companies, sameGeneration) {
 		return message.Errorf(message.Stale, "a company was added, restored or recovered while the snapshot was starting; try again")
 	}
 	s.dir = d
@@ -221,23 +276,29 @@ func (sc SnapshotClient) releaseHold(ctx context.Context, s consistentCut) {
 	_ = sc.broadcastStep(ctx, &s, message.SnapRelease, 0) // on failure, the cluster ends the hold
 }
 
-// broadcastStep sends one step of SNAP to all companies in parallel.
+// broadcastStep sends one step of SNAP to all companies in parallel, and updates s.inDoubt and s.unreachable. length is the
+// duration of a hold, in milliseconds.
 func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, step, length uint64) error {
 	companies := s.companies
-	errs, prepared := make([]error, len(companies)), make([]uint64, len(companies))
+	errs := make([]error, len(companies))
+	prepared := make([]uint64, len(companies))
 	var wg sync.WaitGroup
 	for i := range companies {
 		wg.Go(func() {
 			m := message.New(message.SNAP)
-			m.Value, m.Token, m.Length = step, s.token, length
+			m.Value = step
+			m.Token = s.token
+			m.Length = length
 			a, err := sc.backend.Do(ctx, companies[i].ID, m)
 			if err == nil {
-				prepared[i], err = a.SnapReply().Prepared, a.Err()
+				prepared[i] = a.SnapReply().Prepared
+				err = a.Err()
 			}
 			errs[i] = err
 		})
 	}
 	wg.Wait()
+
 	s.inDoubt = nil
 	for i, n := range prepared {
 		if n > 0 {
@@ -245,12 +306,16 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 		}
 	}
 	for i, err := range errs {
-		if c := message.CodeOf(err); step == message.SnapHold && (c == message.Unavailable || c == message.Timeout) {
+		code := message.CodeOf(err)
+		noReply := code == message.Unavailable || code == message.Timeout
+		if step == message.SnapHold && noReply {
 			s.unreachable = append(s.unreachable, companies[i].ID.String())
 		}
 	}
-	for _, err := range errs { // report a permanent error in preference to a retryable one
-		if c := message.CodeOf(err); err != nil && c != message.Stale && c != message.Busy && c != message.Leased {
+
+	// Report a permanent error in preference to a retryable one.
+	for _, err := range errs {
+		if err != nil && !isRetryable(message.CodeOf(err)) {
 			return err
 		}
 	}
@@ -273,9 +338,11 @@ func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) er
 		if err != nil {
 			return err
 		}
+
 		doubts, err := message.ParseDoubts(a.Data)
+		settle := func(d message.Doubt) error { return sc.backend.Settle(ctx, c, d.Home, d.Txn) }
 		for batch := range slices.Chunk(doubts, settleBatchSize) {
-			err = cmp.Or(err, wait.Each(batch, func(d message.Doubt) error { return sc.backend.Settle(ctx, c, d.Home, d.Txn) }))
+			err = cmp.Or(err, wait.Each(batch, settle))
 		}
 		return err
 	})
@@ -293,9 +360,10 @@ type companyImage struct {
 
 // awaitImages waits for the image of every company of a cut. doing describes the wait to the user.
 func (sc SnapshotClient) awaitImages(ctx context.Context, s consistentCut, doing string) ([]companyImage, error) {
-	mon := sc.monitor(ctx, s.dir.Present(), task{doing, noSnapshot, s.token})
+	mon := sc.monitor(ctx, s.dir.Present(), task{doing: doing, id: noSnapshot, token: s.token})
 	defer mon.stop()
-	images, errs := make([]companyImage, len(s.companies)), make([]error, len(s.companies))
+	images := make([]companyImage, len(s.companies))
+	errs := make([]error, len(s.companies))
 	var wg sync.WaitGroup
 	for i, c := range s.companies {
 		wg.Go(func() { images[i], errs[i] = awaitImage(ctx, mon, s, c) })
@@ -311,6 +379,7 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 		node message.NodeID
 		err  error
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	replies := make(chan reply, len(c.Owners))
@@ -323,14 +392,17 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 		go func() { // ends with ctx; replies has space for every reply
 			x := reply{node: o.Node}
 			m := message.New(message.KEPT)
-			m.Company, m.Token = c.ID, s.token
+			m.Company = c.ID
+			m.Token = s.token
 			var a *message.Message
-			if a, x.err = mon.call(ctx, o.Node, m); x.err == nil {
+			a, x.err = mon.call(ctx, o.Node, m)
+			if x.err == nil {
 				x.err = json.Unmarshal(a.Data, &x.kept)
 			}
 			replies <- x
 		}()
 	}
+
 	byImage := map[string]*companyImage{}
 	var failed error
 	for received := 0; received < voters; received++ {
@@ -344,18 +416,21 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 			failed = fmt.Errorf("node %s: %w", x.node, x.err)
 			continue
 		}
-		d := byImage[x.kept.Image]
-		if d == nil {
-			d = &companyImage{Kept: x.kept}
-			if err := d.name.UnmarshalText([]byte(x.kept.Image)); err != nil {
+
+		reported := byImage[x.kept.Image]
+		if reported == nil {
+			reported = &companyImage{Kept: x.kept}
+			if err := reported.name.UnmarshalText([]byte(x.kept.Image)); err != nil {
 				return majority, err
 			}
-			byImage[x.kept.Image] = d
+			byImage[x.kept.Image] = reported
 		}
-		if d.nodes = append(d.nodes, x.node); 2*len(d.nodes) > voters {
-			return *d, nil
+		reported.nodes = append(reported.nodes, x.node)
+		if 2*len(reported.nodes) > voters {
+			return *reported, nil
 		}
 	}
+
 	if len(byImage) > 1 {
 		return majority, message.Errorf(message.Broken, "the owners of company %s produced different snapshots at the same log entry; run `verify %s` to find the replica that has diverged", c.ID, c.ID)
 	}
@@ -367,16 +442,31 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 
 // persist waits for the images of a cut and stores their manifest on the nodes. It returns the completed entry for the
 // directory's list of snapshots.
-func (sc SnapshotClient) persist(ctx context.Context, s *consistentCut, row message.Snapshot) (message.Snapshot, error) {
-	row.TakenMS, row.Companies = s.at.UnixMilli(), len(s.companies)
-	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.dir.Settings.Cluster, TakenMS: row.TakenMS, Note: row.Note, Names: s.names}
+func (sc SnapshotClient) persist(
+	ctx context.Context,
+	s *consistentCut,
+	row message.Snapshot,
+) (message.Snapshot, error) {
+	row.TakenMS = s.at.UnixMilli()
+	row.Companies = len(s.companies)
+	record := message.SnapshotRecord{
+		Version: message.SnapshotVersion,
+		Cluster: s.dir.Settings.Cluster,
+		TakenMS: row.TakenMS,
+		Note:    row.Note,
+		Names:   s.names,
+	}
 	if directory.HasTags(s.dir) {
-		record.Format, record.Incomplete = s.dir.Format(), row.Incomplete
+		record.Format = s.dir.Format()
+		record.Incomplete = row.Incomplete
 		record.MoreNames = s.dir.MoreNames || s.dir.Reindexing()
 	}
-	if record.Registers = s.registers.set; record.Registers != nil {
-		row.Registers, row.Added = record.Registers.Count, s.registers.upload.added
+	record.Registers = s.registers.set
+	if record.Registers != nil {
+		row.Registers = record.Registers.Count
+		row.Added = s.registers.upload.added
 	}
+
 	doing := "writing the snapshot"
 	if row.Undoes != "" {
 		doing = "saving the last changes"
@@ -385,18 +475,22 @@ func (sc SnapshotClient) persist(ctx context.Context, s *consistentCut, row mess
 	if err != nil {
 		return row, err
 	}
+
 	names := make([]image.Name, len(images))
 	for i, d := range images {
 		record.Companies = append(record.Companies, s.companies[i].ID)
-		names[i], s.receiptTrees[s.companies[i].ID] = d.name, d.Tree
-		row.Allocations, row.Size, row.Added = row.Allocations+d.Allocations, row.Size+d.Size, row.Added+d.Added
+		names[i] = d.name
+		s.receiptTrees[s.companies[i].ID] = d.Tree
+		row.Allocations += d.Allocations
+		row.Size += d.Size
+		row.Added += d.Added
 	}
 	s.tables = sc.wholeTables(ctx, s.dir, record.Companies, names)
 	record.Tables = s.tables
 
-	p := past.Piece(record, names)
-	row.ID = p.Name().String()
-	return row, sc.storeManifest(ctx, *s, p)
+	manifest := past.Piece(record, names)
+	row.ID = manifest.Name().String()
+	return row, sc.storeManifest(ctx, *s, manifest)
 }
 
 // storeManifest stores a snapshot's manifest on the nodes. It succeeds if a majority of each company's owners has it, and
@@ -407,7 +501,8 @@ func (sc SnapshotClient) storeManifest(ctx context.Context, s consistentCut, p i
 			return fmt.Errorf("node %s did not store the registers: %w", s.registers.upload.node, err)
 		}
 	}
-	if underReplicated := sc.broadcastManifest(ctx, s, p.Body); len(underReplicated) > 0 {
+	underReplicated := sc.broadcastManifest(ctx, s, p.Body)
+	if len(underReplicated) > 0 {
 		return message.Errorf(message.Unavailable, "too few owners stored the snapshot of companies %s, so it was discarded", strings.Join(underReplicated, ", "))
 	}
 	return nil

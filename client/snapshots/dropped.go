@@ -17,7 +17,12 @@ type tableBackend interface {
 
 // wholeTables returns the tables of d, except those whose drop had begun when the images were captured. The manifest omits them, so
 // that whatever reads only the manifest does not count them. After a restore, the leaders delete the keys that they have left.
-func (sc SnapshotClient) wholeTables(ctx context.Context, d *message.Directory, companies []message.CompanyID, images []image.Name) []message.Table {
+func (sc SnapshotClient) wholeTables(
+	ctx context.Context,
+	d *message.Directory,
+	companies []message.CompanyID,
+	images []image.Name,
+) []message.Table {
 	live, ok := sc.backend.(tableBackend)
 	if !ok || len(d.Tables) == 0 {
 		return d.Tables
@@ -30,7 +35,8 @@ func (sc SnapshotClient) wholeTables(ctx context.Context, d *message.Directory, 
 	for _, n := range d.Present() {
 		nodes = append(nodes, n.ID)
 	}
-	captured := past.OpenImages(NewChunkReader(ctx, sc, nodes), message.SnapshotRecord{Companies: companies, Tables: suspects}, images)
+	record := message.SnapshotRecord{Companies: companies, Tables: suspects}
+	captured := past.OpenImages(NewChunkReader(ctx, sc, nodes), record, images)
 	whole = append(whole, captured.Tables()...)
 	return slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return !hasTable(whole, t) })
 }

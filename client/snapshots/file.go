@@ -35,54 +35,77 @@ type File struct {
 }
 
 const (
-	keepAliveInterval = 30 * time.Second // how often the node is told that the upload continues
-	replicationPoll   = 100 * time.Millisecond
+	keepAliveInterval = 30 * time.Second       // how often the node is told that the upload continues
+	replicationPoll   = 100 * time.Millisecond // how often an import checks which nodes have the snapshot
 )
 
 // SaveSnapshot exports a snapshot to w. LoadSnapshot imports it into this cluster or another one. If since is not empty, the
 // file is incremental: it omits the chunks of that snapshot, and cannot be imported without it. Both IDs may be prefixes.
 // progress may be nil. After an error, the output is unusable.
-func (sc SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (f File, err error) {
-	if f.Snapshot, err = sc.FindSnapshot(ctx, id); err != nil {
+func (sc SnapshotClient) SaveSnapshot(
+	ctx context.Context,
+	w io.Writer,
+	id, since string,
+	progress func(string),
+) (f File, err error) {
+	f.Snapshot, err = sc.FindSnapshot(ctx, id)
+	if err != nil {
 		return f, err
 	}
 	name, err := parseID(f.ID)
 	if err != nil {
 		return f, err
 	}
+
 	ctx = wait.WithProgress(ctx, func(string, ...any) {}) // the bytes written say more than those that each reader has fetched
 	d := sc.backend.Directory()
 	var base image.Name
-	var known image.Names
+	var known image.Names // the chunks of base, which the file omits
 	if since != "" {
-		if base, known, err = sc.chunkNames(ctx, d, since); err != nil {
+		base, known, err = sc.chunkNames(ctx, d, since)
+		if err != nil {
 			return f, err
 		}
-		if f.Since = base.String(); base == name {
+		f.Since = base.String()
+		if base == name {
 			return f, message.Errorf(message.InvalidArgument, "an incremental file of snapshot %.8s since %.8s would be empty; choose an earlier snapshot as the base", f.ID, f.Since)
 		}
 	}
+
 	out := image.NewFileWriter(&progressCounter{Writer: w, report: progress}, base, known)
 	p, err := past.Open(NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), name)
 	if err != nil {
 		return f, fmt.Errorf("read snapshot %.8s: %w", f.ID, err)
 	}
 	for company, part := range p.Parts() {
-		if err := image.Copy(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, company)), part); err != nil {
+		chunks := NewChunkReader(ctx, sc, sc.sourceNodes(d, company))
+		if err := image.Copy(out, chunks, part); err != nil {
 			return f, fmt.Errorf("save %s of snapshot %.8s: %w", past.PartName(company), f.ID, err)
 		}
 	}
-	if err = image.Copy(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), name); err == nil {
+
+	// Last comes the manifest itself.
+	err = image.Copy(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), name)
+	if err == nil {
 		err = out.End()
 	}
-	f.Bytes, f.Pieces = out.Bytes(), out.Pieces()
+	f.Bytes = out.Bytes()
+	f.Pieces = out.Pieces()
 	return f, err
 }
 
-func parseID(id string) (n image.Name, err error) { return n, n.UnmarshalText([]byte(id)) }
+// parseID converts a snapshot's ID to the name of its manifest.
+func parseID(id string) (n image.Name, err error) {
+	err = n.UnmarshalText([]byte(id))
+	return n, err
+}
 
 // chunkNames returns the name of a snapshot and the names of all its chunks.
-func (sc SnapshotClient) chunkNames(ctx context.Context, d *message.Directory, id string) (n image.Name, all image.Names, err error) {
+func (sc SnapshotClient) chunkNames(
+	ctx context.Context,
+	d *message.Directory,
+	id string,
+) (n image.Name, all image.Names, err error) {
 	s, err := sc.FindSnapshot(ctx, id)
 	if err == nil {
 		n, err = parseID(s.ID)
@@ -90,7 +113,8 @@ func (sc SnapshotClient) chunkNames(ctx context.Context, d *message.Directory, i
 	if err != nil {
 		return n, nil, err
 	}
-	if all, err = image.AllNames(NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), n); err != nil {
+	all, err = image.AllNames(NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), n)
+	if err != nil {
 		return n, nil, fmt.Errorf("read snapshot %.8s: %w", s.ID, err)
 	}
 	return n, all, nil
@@ -116,10 +140,12 @@ type progressCounter struct {
 	reported uint64
 }
 
+// progressBytes is the number of bytes between two progress reports.
 const progressBytes = 4 << 20
 
 func (r *progressCounter) count(n int) {
-	if r.total += uint64(n); r.report != nil && r.total-r.reported >= progressBytes {
+	r.total += uint64(n)
+	if r.report != nil && r.total-r.reported >= progressBytes {
 		r.reported = r.total
 		r.report(message.RoughSize(r.total))
 	}
@@ -151,6 +177,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil { // a retry may find its own snapshot on the full list
 		return f, message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots; remove one with `snap rm ID`", len(d.Snapshots))
 	}
+
 	var nodes []message.NodeID
 	for _, n := range d.From(sc.backend.Home()) {
 		nodes = append(nodes, n.ID)
@@ -160,12 +187,14 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		return f, err
 	}
 	defer u.close()
-	file, err := past.ReadFile(&progressCounter{Reader: r, report: progress}, func(base *image.Name) error {
-		if base == nil || slices.ContainsFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == base.String() }) {
+
+	checkBase := func(base *image.Name) error {
+		if base == nil || isListed(d.Snapshots, base.String()) {
 			return nil
 		}
 		return message.Errorf(message.Missing, "the file is incremental and requires snapshot %.8s, which this cluster does not have; load that snapshot first", base)
-	}, u.put)
+	}
+	file, err := past.ReadFile(&progressCounter{Reader: r, report: progress}, checkBase, u.put)
 	if err == nil {
 		err = u.flush()
 	}
@@ -175,46 +204,67 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if err != nil {
 		return f, err
 	}
-	f.ID, f.Bytes, f.Pieces = file.ID.String(), file.Bytes, file.Pieces
+
+	f.ID = file.ID.String()
+	f.Bytes = file.Bytes
+	f.Pieces = file.Pieces
 	f.TableCount = message.CountTables(file.Record.Tables)
 	if file.Base != nil {
 		f.Since = file.Base.String()
 	}
-	// The caller has not read the file, so its key cannot tell two files apart.
-	return idempotency.Decide(ctx, idempotency.Subkey(sc.backend, f.ID), message.KEEP,
-		func(b Backend) (File, error) { return New(b).commitImport(ctx, u, file, f, progress) },
-		func(b Backend, data []byte) (File, error) {
-			sc := New(b)
-			if err := json.Unmarshal(data, &f.Snapshot); err != nil {
-				return f, err
-			}
-			if _, err := sc.FindSnapshot(ctx, f.ID); message.CodeOf(err) == message.Missing { // removed since
-				return f, nil
-			}
-			return f, sc.awaitReplication(ctx, file, progress)
-		})
+
+	run := func(b Backend) (File, error) { return New(b).commitImport(ctx, u, file, f, progress) }
+	resume := func(b Backend, data []byte) (File, error) {
+		sc := New(b)
+		if err := json.Unmarshal(data, &f.Snapshot); err != nil {
+			return f, err
+		}
+		if _, err := sc.FindSnapshot(ctx, f.ID); message.CodeOf(err) == message.Missing { // removed since
+			return f, nil
+		}
+		return f, sc.awaitReplication(ctx, file, progress)
+	}
+	// The caller has not read the file, so its key cannot tell two files apart. The snapshot's ID is added to the key.
+	return idempotency.Decide(ctx, idempotency.Subkey(sc.backend, f.ID), message.KEEP, run, resume)
+}
+
+// isListed reports whether one of the snapshots has this ID.
+func isListed(all []message.Snapshot, id string) bool {
+	return slices.ContainsFunc(all, func(s message.Snapshot) bool { return s.ID == id })
 }
 
 // commitImport makes a snapshot the last in the directory's list, after u has uploaded its chunks. It also stores a snapshot that
 // is already listed, because that one may have lost its copies, or be removed meanwhile.
-func (sc SnapshotClient) commitImport(ctx context.Context, u *uploader, file past.File, f File, progress func(string)) (File, error) {
+func (sc SnapshotClient) commitImport(
+	ctx context.Context,
+	u *uploader,
+	file past.File,
+	f File,
+	progress func(string),
+) (File, error) {
 	d, err := sc.backend.Decided(ctx) // the upload may have taken long
 	if err != nil {
 		return f, err
 	}
-	listed, missing := message.FindSnapshot(d.Snapshots, f.ID)
+	listed, findErr := message.FindSnapshot(d.Snapshots, f.ID)
 	if d.Format() < message.RelistFormat {
 		file = copyForEnd(d.Snapshots, file)
 		f.ID = file.ID.String()
 	}
+
 	if err := u.storeManifest(past.Piece(file.Record, file.Images)); err != nil {
 		return f, err
 	}
-	f.TakenMS, f.Note, f.Companies, f.Added = file.Record.TakenMS, file.Record.Note, len(file.Images), u.added
-	f.Incomplete, f.Registers = file.Record.LacksCompanies(), file.Record.RegisterCount()
+
+	f.TakenMS = file.Record.TakenMS
+	f.Note = file.Record.Note
+	f.Companies = len(file.Images)
+	f.Added = u.added
+	f.Incomplete = file.Record.LacksCompanies()
+	f.Registers = file.Record.RegisterCount()
 	for _, n := range file.Images {
-		im, is := file.Parts[n]
-		if !is { // the file omits it
+		im, inFile := file.Parts[n]
+		if !inFile {
 			got, err := NewChunkReader(ctx, sc, []message.NodeID{u.node}).Get([]image.Name{n})
 			if err == nil {
 				im, err = company.ParseSnapshotRoot(got[0])
@@ -223,13 +273,16 @@ func (sc SnapshotClient) commitImport(ctx context.Context, u *uploader, file pas
 				return f, err
 			}
 		}
-		f.Allocations, f.Size = f.Allocations+im.Allocations, f.Size+im.Size
+		f.Allocations += im.Allocations
+		f.Size += im.Size
 	}
+
 	if err := sc.addToList(ctx, message.KEEP, f.Snapshot); err != nil {
 		return f, fmt.Errorf("register the snapshot in the directory: %w", err)
 	}
-	if missing == nil {
-		f.Snapshot, f.Known = listed, true
+	if findErr == nil { // it was listed before
+		f.Snapshot = listed
+		f.Known = true
 	}
 	return f, sc.awaitReplication(ctx, file, progress)
 }
@@ -237,8 +290,9 @@ func (sc SnapshotClient) commitImport(ctx context.Context, u *uploader, file pas
 // copyForEnd is for a directory that cannot reorder its list. If the snapshot is listed before the end, it returns a copy with
 // another note, and so another ID, which shares all data. Removing the snapshot and adding it again could lose it.
 func copyForEnd(all []message.Snapshot, file past.File) past.File {
-	original, earlier := file.ID, all[:max(len(all)-1, 0)]
-	for n := 1; slices.ContainsFunc(earlier, func(s message.Snapshot) bool { return s.ID == file.ID.String() }); n++ {
+	original := file.ID
+	earlier := all[:max(len(all)-1, 0)]
+	for n := 1; isListed(earlier, file.ID.String()); n++ {
 		file.Record.Note = fmt.Sprintf("copy %d of %.8s", n, original)
 		file.ID = past.Piece(file.Record, file.Images).Name()
 	}
@@ -254,13 +308,13 @@ type uploader struct {
 	token uint64
 	mon   *monitor // a request may take long, because the node fetches the chunks that the file omits
 
-	batch    []byte // encoded chunks that have not been sent
-	batched  uint64 // number of chunks in batch
-	sent     uint64 // number of chunks sent before batch
-	added    uint64
+	batch    []byte     // encoded chunks that have not been sent
+	batched  uint64     // number of chunks in batch
+	sent     uint64     // number of chunks sent before batch
+	added    uint64     // bytes that the upload has added to the node's store, as of its last reply
 	inFlight chan error // receives the outcome of the message in flight; nil if there is none
 
-	quit chan struct{}
+	quit chan struct{}  // stops keepAlive
 	wg   sync.WaitGroup // waits for keepAlive
 }
 
@@ -270,7 +324,9 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 	if _, err := rand.Read(random[:]); err != nil {
 		return nil, fmt.Errorf("generate snapshot token: %w", err)
 	}
-	u := &uploader{sc: sc, ctx: ctx, token: binary.LittleEndian.Uint64(random[:]) | 1, quit: make(chan struct{})}
+	token := binary.LittleEndian.Uint64(random[:]) | 1 // never 0
+	u := &uploader{sc: sc, ctx: ctx, token: token, quit: make(chan struct{})}
+
 	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
 	for _, u.node = range nodes {
 		_, err := sc.backend.Call(ctx, u.node, message.New(message.TEST), rpc.StatusTimeout)
@@ -282,7 +338,8 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 			u.wg.Go(u.keepAlive)
 			return u, nil
 		}
-		if last = err; ctx.Err() != nil {
+		last = err
+		if ctx.Err() != nil {
 			break
 		}
 	}
@@ -305,7 +362,7 @@ func (u *uploader) keepAlive() {
 	}
 }
 
-// request returns one STORE of the upload.
+// request returns one STORE of the upload. before is the number of chunks that were sent before it.
 func (u *uploader) request(step uint64, data []byte, before uint64) *message.Message {
 	m := message.New(message.STORE)
 	m.Data = data
@@ -322,6 +379,7 @@ func (u *uploader) notify(ctx context.Context, step, before uint64, limit time.D
 	return a.Err()
 }
 
+// put adds a chunk to the batch. If the batch is full, it sends that first.
 func (u *uploader) put(_ image.Name, p image.Piece) error {
 	if len(u.batch)+image.Encoded(p) > message.MaxData {
 		if err := u.send(); err != nil {
@@ -341,7 +399,9 @@ func (u *uploader) send() error {
 	if err := u.wait(); err != nil || u.batched == 0 {
 		return err
 	}
-	data, before := u.batch, u.sent
+
+	data := u.batch
+	before := u.sent
 	result := make(chan error, 1)
 	go func() { // ends with ctx
 		a, err := u.mon.call(u.ctx, u.node, u.request(message.StoreChunks, data, before))
@@ -350,7 +410,11 @@ func (u *uploader) send() error {
 		}
 		result <- err
 	}()
-	u.batch, u.batched, u.sent, u.inFlight = nil, 0, before+u.batched, result
+
+	u.inFlight = result
+	u.sent = before + u.batched
+	u.batch = nil
+	u.batched = 0
 	return nil
 }
 
@@ -367,6 +431,7 @@ func (u *uploader) wait() error {
 	return err
 }
 
+// flush sends the last batch, and waits for its reply.
 func (u *uploader) flush() error {
 	if err := u.send(); err != nil {
 		return err
@@ -395,17 +460,21 @@ func (u *uploader) close() {
 // few of those nodes have answered.
 func pendingPart(d *message.Directory, parts []message.CompanyID, copies []*message.Copy) (text string, blocked bool) {
 	for _, c := range parts {
-		all, answered, have := ring.SnapshotNodes(d, c), 0, 0
+		all := ring.SnapshotNodes(d, c)
+		answered := 0
+		have := 0
 		for _, n := range all {
 			if copies[n] == nil {
 				continue
 			}
-			if answered++; slices.Contains(copies[n].Companies, c) {
+			answered++
+			if slices.Contains(copies[n].Companies, c) {
 				have++
 			}
 		}
 		if 2*have <= len(all) {
-			return fmt.Sprintf("copying %s to nodes %s, %d done", past.PartName(c), rpc.NodeList(all), have), 2*answered <= len(all)
+			text = fmt.Sprintf("copying %s to nodes %s, %d done", past.PartName(c), rpc.NodeList(all), have)
+			return text, 2*answered <= len(all)
 		}
 	}
 	return "", false
@@ -419,8 +488,11 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 	defer mon.stop()
 	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode)
 	defer cancel()
+
+	// The step timeout limits only the time in which too few owners answer, so it restarts whenever enough of them do.
 	step, endStep := wait.Step(ctx)
 	defer func() { endStep() }()
+
 	for {
 		d := sc.backend.Directory()
 		pending, blocked := pendingPart(d, parts, sc.copiesOf(ctx, d, id))
@@ -434,8 +506,10 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 			endStep()
 			step, endStep = wait.Step(ctx)
 		}
+
 		outcome := fmt.Sprintf("snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending)
-		switch stalled := !wait.Sleep(advancing, replicationPoll); {
+		stalled := !wait.Sleep(advancing, replicationPoll)
+		switch {
 		case ctx.Err() != nil:
 			return rpc.Expired(ctx, "waiting for copies", outcome)
 		case stalled:

@@ -21,7 +21,13 @@ func (sc SnapshotClient) copiesOf(ctx context.Context, d *message.Directory, id 
 }
 
 // askKept sends KEPT to every node. The result is indexed by node, and nil for nodes that do not answer within timeout.
-func askKept[T []message.Copy | *message.Copy](ctx context.Context, b Backend, d *message.Directory, id []byte, timeout time.Duration) []T {
+func askKept[T []message.Copy | *message.Copy](
+	ctx context.Context,
+	b Backend,
+	d *message.Directory,
+	id []byte,
+	timeout time.Duration,
+) []T {
 	replies := make([]T, len(d.Nodes))
 	var wg sync.WaitGroup
 	for _, n := range d.Present() {
@@ -29,7 +35,10 @@ func askKept[T []message.Copy | *message.Copy](ctx context.Context, b Backend, d
 			m := message.New(message.KEPT)
 			m.Data = id
 			a, err := b.Call(ctx, n.ID, m, timeout)
-			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &replies[n.ID]) != nil {
+			if err != nil || a.Status != message.Done {
+				return
+			}
+			if err := json.Unmarshal(a.Data, &replies[n.ID]); err != nil {
 				replies[n.ID] = nil
 			}
 		})

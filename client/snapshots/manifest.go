@@ -14,23 +14,33 @@ import (
 // STORE fetches the snapshot when it finds it in the directory.
 const storeGrace = time.Second
 
-// broadcastManifest sends a snapshot's manifest to all nodes. It returns the companies that fewer than a majority of their
-// owners have stored.
-func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut, record []byte) (underReplicated []string) {
+// broadcastManifest sends a snapshot's manifest to all nodes. It returns the companies in which no majority of the owners has
+// stored it.
+func (sc SnapshotClient) broadcastManifest(
+	ctx context.Context,
+	s consistentCut,
+	record []byte,
+) (underReplicated []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type reply struct {
 		node message.NodeID
 		copy message.Copy
 	}
-	nodes, parts := s.dir.Present(), s.companies
-	mon := sc.monitor(ctx, nodes, task{"storing the snapshot", image.Piece{Kind: image.List, Body: record}.Name().String(), s.token})
+
+	nodes := s.dir.Present()
+	id := image.Piece{Kind: image.List, Body: record}.Name().String()
+	mon := sc.monitor(ctx, nodes, task{doing: "storing the snapshot", id: id, token: s.token})
 	defer mon.stop()
+
+	parts := s.companies
 	q := message.StoreRequest{Step: message.StoreManifest, Token: s.token}
 	if s.registers.set != nil { // the directory's owners fetch them before they reply
 		parts = append([]message.Company{*s.dir.Company(message.RegisterPart)}, parts...)
-		q.HasSource, q.Source = true, s.registers.upload.node
+		q.HasSource = true
+		q.Source = s.registers.upload.node
 	}
+
 	replies := make(chan reply, len(nodes))
 	for _, n := range nodes {
 		go func() { // ends with ctx
@@ -44,12 +54,14 @@ func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut,
 			replies <- r
 		}()
 	}
+
 	copies := make([]message.Copy, len(s.dir.Nodes))
 	var grace *time.Timer
 	for range nodes {
 		r := <-replies
 		copies[r.node] = r.copy
-		if underReplicated = withoutMajority(parts, copies); len(underReplicated) == 0 && grace == nil {
+		underReplicated = withoutMajority(parts, copies)
+		if len(underReplicated) == 0 && grace == nil {
 			grace = time.AfterFunc(storeGrace, cancel)
 			defer grace.Stop()
 		}
@@ -65,7 +77,8 @@ func withoutMajority(companies []message.Company, copies []message.Copy) (underR
 			if o.Joining {
 				continue
 			}
-			if voters++; slices.Contains(copies[o.Node].Companies, c.ID) {
+			voters++
+			if slices.Contains(copies[o.Node].Companies, c.ID) {
 				have++
 			}
 		}

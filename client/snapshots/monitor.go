@@ -15,7 +15,7 @@ const (
 	// stallTimeout is how long a node may go without progress, for example in one sync on a busy disk.
 	stallTimeout = 30 * time.Second
 	monitorPoll  = time.Second
-	// olderNodeTimeout is how long an older program, which does not report its progress, is assumed to make some.
+	// olderNodeTimeout is how long a node of an older release, which does not report its progress, is assumed to make some.
 	olderNodeTimeout = 30 * time.Minute
 
 	// noSnapshot is the ID in polls about a snapshot that has none yet. An empty ID would list all snapshots.
@@ -43,9 +43,11 @@ type task struct {
 	token uint64 // of its cut, upload or pause, or 0
 }
 
+// request returns the message that polls a node about the task.
 func (t task) request() *message.Message {
 	q := message.New(message.KEPT)
-	q.Data, q.Value = []byte(t.id), t.token
+	q.Data = []byte(t.id)
+	q.Value = t.token
 	return q
 }
 
@@ -67,19 +69,26 @@ func (m *monitor) stop() {
 	m.wg.Wait()
 }
 
+// poll asks one node for its work counter until ctx ends, and calls advance whenever that has grown.
 func (m *monitor) poll(ctx context.Context, node message.NodeID, t task) {
-	var first, last *uint64
-	for begin := time.Now(); wait.Sleep(ctx, monitorPoll); {
-		var c message.Copy
-		if a, err := m.backend.Call(ctx, node, t.request(), stallTimeout/4); err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &c) != nil {
+	var first, last *uint64 // the counter in the first and in the latest reply
+	begin := time.Now()
+	for wait.Sleep(ctx, monitorPoll) {
+		a, err := m.backend.Call(ctx, node, t.request(), stallTimeout/4)
+		if err != nil || a.Status != message.Done {
 			continue
 		}
+		var c message.Copy
+		if err := json.Unmarshal(a.Data, &c); err != nil {
+			continue
+		}
+
 		switch {
 		case c.Work == nil:
 			if time.Since(begin) < olderNodeTimeout {
 				m.advance(ctx, node, t, 0)
 			}
-		case last == nil || *c.Work < *last: // it may have restarted
+		case last == nil || *c.Work < *last: // the first reply, or the node has restarted
 			first = c.Work
 		case *c.Work > *last:
 			m.advance(ctx, node, t, *c.Work-*first)
@@ -98,6 +107,7 @@ func (m *monitor) advance(ctx context.Context, node message.NodeID, t task, work
 	}
 	m.most = max(m.most, work)
 	m.mu.Unlock()
+
 	if t.doing != "" {
 		wait.Report(ctx, "%s%s", t.doing, m.soFar())
 	}
@@ -118,6 +128,7 @@ func (m *monitor) soFar() string {
 func (m *monitor) whileAdvancing(ctx context.Context, node message.NodeID) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(stallTimeout, cancel)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.waiting[timer] = node

@@ -59,19 +59,23 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 	if err != nil || directory.CanSnapRegisters(d) != nil {
 		return c, explainHoldTimeout(ctx, err, sc.holdSlack())
 	}
+
 	addresses, err := sc.backend.RegisterAddresses(ctx)
 	if err != nil || len(addresses) == 0 {
 		c.unused = message.CodeOf(err) == message.Unavailable && len(addresses) == 0 && d.RegistersUnused()
 		return c, unreadable(err)
 	}
+
 	nodes := ring.SnapshotNodes(d, message.RegisterPart)
-	if i := slices.Index(nodes, sc.backend.Home()); i > 0 {
+	if i := slices.Index(nodes, sc.backend.Home()); i > 0 { // prefer the user's node
 		nodes[0], nodes[i] = nodes[i], nodes[0]
 	}
+
 	for try := 1; ; try++ {
 		busy := false
 		for _, n := range nodes { // one may be down, or have a full disk
-			if c, err = sc.uploadRegisters(ctx, n, addresses); err == nil || ctx.Err() != nil {
+			c, err = sc.uploadRegisters(ctx, n, addresses)
+			if err == nil || ctx.Err() != nil {
 				return c, err
 			}
 			if message.CodeOf(err) == message.Forbidden || errors.As(err, new(unreadableRegisters)) { // another node would not help
@@ -90,6 +94,7 @@ type unreadableRegisters struct{ error }
 
 func (e unreadableRegisters) Unwrap() error { return e.error }
 
+// unreadable wraps err, unless it is nil, in an unreadableRegisters.
 func unreadable(err error) error {
 	if err == nil {
 		return nil
@@ -98,7 +103,11 @@ func unreadable(err error) error {
 }
 
 // uploadRegisters is one attempt of captureRegisters, with one node.
-func (sc SnapshotClient) uploadRegisters(ctx context.Context, node message.NodeID, addresses []uint64) (c capturedRegisters, err error) {
+func (sc SnapshotClient) uploadRegisters(
+	ctx context.Context,
+	node message.NodeID,
+	addresses []uint64,
+) (c capturedRegisters, err error) {
 	u, err := sc.newUploader(ctx, []message.NodeID{node})
 	if err != nil {
 		return c, err
@@ -109,12 +118,15 @@ func (sc SnapshotClient) uploadRegisters(ctx context.Context, node message.NodeI
 			c = capturedRegisters{}
 		}
 	}()
+
 	c.upload = u
 	out := past.NewRegisterWriter(u)
 	for batch := range slices.Chunk(addresses, registersInFlight) {
-		values, tags := make([][]byte, len(batch)), make([]message.Tag, len(batch))
+		values := make([][]byte, len(batch))
+		tags := make([]message.Tag, len(batch))
 		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) (err error) {
-			if values[i], tags[i], err = sc.backend.ReadQuorum(ctx, batch[i]); message.CodeOf(err) == message.NotWritten {
+			values[i], tags[i], err = sc.backend.ReadQuorum(ctx, batch[i])
+			if message.CodeOf(err) == message.NotWritten {
 				return nil // its first write has not reached a quorum
 			}
 			return err
@@ -132,7 +144,9 @@ func (sc SnapshotClient) uploadRegisters(ctx context.Context, node message.NodeI
 			}
 		}
 	}
-	if c.set, err = out.End(); err != nil {
+
+	c.set, err = out.End()
+	if err != nil {
 		return c, err
 	}
 	return c, u.flush()
@@ -162,10 +176,15 @@ func (u *uploader) Have(image.Name) (bool, error)         { return false, nil }
 
 // prepareRegisters does what must succeed before a restore of a snapshot with registers changes anything. It checks that they
 // are intact and fit, and captures the current ones for the undo snapshot. The caller must close the result.
-func (sc SnapshotClient) prepareRegisters(ctx context.Context, d *message.Directory, heap *past.Heap) (c capturedRegisters, err error) {
+func (sc SnapshotClient) prepareRegisters(
+	ctx context.Context,
+	d *message.Directory,
+	heap *past.Heap,
+) (c capturedRegisters, err error) {
 	if heap.Record.Registers == nil {
 		return c, nil
 	}
+
 	for r, err := range heap.Registers() {
 		if err != nil {
 			return c, err
@@ -175,7 +194,9 @@ func (sc SnapshotClient) prepareRegisters(ctx context.Context, d *message.Direct
 				r.Address, message.SizeText(uint64(len(r.Value))), message.SizeText(message.MaxSigned))
 		}
 	}
-	if c, err = sc.captureRegisters(ctx); err != nil {
+
+	c, err = sc.captureRegisters(ctx)
+	if err != nil {
 		return c, fmt.Errorf("%w; the restore has changed nothing", err)
 	}
 	if d.Restoring != nil { // the writes of that restore may still arrive
@@ -194,12 +215,14 @@ func RestoreRegisters(ctx context.Context, sc SnapshotClient, plan message.Resto
 	if plan.RegisterTS == 0 {
 		return nil
 	}
-	d, err := sc.backend.Directory(), sc.writeRegisters(ctx, plan)
+	d := sc.backend.Directory()
+	err := sc.writeRegisters(ctx, plan)
 	if err == nil {
 		err = sc.recordEnd(ctx, plan)
 	}
 	if err != nil {
-		return fmt.Errorf("the heap was restored, but perhaps not all of the registers: %w; %s; to undo, run `snap restore %.8s`", err, finishAdvice(d, plan.Undo.Undoes), plan.Undo.ID)
+		return fmt.Errorf("the heap was restored, but perhaps not all of the registers: %w; %s; to undo, run `snap restore %.8s`",
+			err, finishAdvice(d, plan.Undo.Undoes), plan.Undo.ID)
 	}
 	return nil
 }
@@ -212,6 +235,7 @@ func finishAdvice(d *message.Directory, id string) string {
 	return fmt.Sprintf("run `snap restore %.8s` again to restore the registers", id)
 }
 
+// writeRegisters writes the registers of the restored snapshot in batches.
 func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restore) error {
 	undo, err := parseID(plan.Undo.ID)
 	if err != nil {
@@ -221,6 +245,7 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 	if err != nil {
 		return err
 	}
+
 	writer := message.ClientID(undo[:len(message.ClientID{})]) // unique to this restore
 	var batch []past.Register
 	written := uint64(0)
@@ -232,14 +257,17 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 			tag := message.Tag{TS: plan.RegisterTS, Writer: writer, Op: written + uint64(i) + 1}
 			return sc.backend.Overwrite(ctx, batch[i].Address, tag, batch[i].Value)
 		})
-		written, batch = written+uint64(len(batch)), batch[:0]
+		written += uint64(len(batch))
+		batch = batch[:0]
 		return err
 	}
+
 	for r, err := range heap.Registers() {
 		if err != nil {
 			return err
 		}
-		if batch = append(batch, r); len(batch) == registersInFlight {
+		batch = append(batch, r)
+		if len(batch) == registersInFlight {
 			if err := flush(); err != nil {
 				return err
 			}
@@ -248,7 +276,8 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 	return cmp.Or(flush(), sc.checkLatest(ctx, plan))
 }
 
-// checkLatest fails if another restore has followed one of signed registers, whose writes would win over that restore's.
+// checkLatest fails if the registers are signed and another restore has followed this one. Signed writes cannot choose their tags,
+// so those of this restore would overwrite the later one's.
 func (sc SnapshotClient) checkLatest(ctx context.Context, plan message.Restore) error {
 	if !sc.backend.Directory().Settings.Signed {
 		return nil
@@ -258,7 +287,8 @@ func (sc SnapshotClient) checkLatest(ctx context.Context, plan message.Restore) 
 		return err
 	}
 	own := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == plan.Undo.ID })
-	if own >= 0 && slices.ContainsFunc(d.Snapshots[own+1:], func(s message.Snapshot) bool { return s.Undoes != "" }) {
+	isUndo := func(s message.Snapshot) bool { return s.Undoes != "" }
+	if own >= 0 && slices.ContainsFunc(d.Snapshots[own+1:], isUndo) {
 		return message.Errorf(message.TooOld, "another restore has followed, and the registers may have values from both")
 	}
 	return nil

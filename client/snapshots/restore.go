@@ -73,19 +73,24 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 	for try := 1; ; try++ {
 		var plan message.Restore
 		r, err := sc.tryRestore(ctx, id, try, &plan)
-		if c := message.CodeOf(err); c != message.Stale || try == maxRestoreAttempts || ctx.Err() != nil {
-			if err == nil {
-				err = multistep.Interrupted(sc.finishRestore(ctx, plan), "the heap was restored, but perhaps not its registers")
-			} else if try > regularAttempts && (c == message.Stale || c == message.Timeout) {
-				err = fmt.Errorf("%w; %s", err, contentionAdvice(sc.backend.Directory(), try))
-			}
-			if err != nil {
-				err = fmt.Errorf("restore snapshot %.8s: %w", id, err)
-			}
-			return r, err
+		code := message.CodeOf(err)
+		retry := code == message.Stale && try != maxRestoreAttempts && ctx.Err() == nil
+		if retry {
+			// Rebalancing changes the directory with every move, and each attempt holds the moves up, so the pauses let them finish.
+			wait.Sleep(ctx, min(retryBackoff<<(try-1), maxRestoreBackoff))
+			continue
 		}
-		// Rebalancing changes the directory with every move, and each attempt holds the moves up, so the pauses let them finish.
-		wait.Sleep(ctx, min(retryBackoff<<(try-1), maxRestoreBackoff))
+
+		contended := try > regularAttempts && (code == message.Stale || code == message.Timeout)
+		if err == nil {
+			err = multistep.Interrupted(sc.finishRestore(ctx, plan), "the heap was restored, but perhaps not its registers")
+		} else if contended {
+			err = fmt.Errorf("%w; %s", err, contentionAdvice(sc.backend.Directory(), try))
+		}
+		if err != nil {
+			err = fmt.Errorf("restore snapshot %.8s: %w", id, err)
+		}
+		return r, err
 	}
 }
 
@@ -105,8 +110,10 @@ func (sc SnapshotClient) pauseDirectory(ctx context.Context, d *message.Director
 	return sc.monitor(ctx, d.Present(), t)
 }
 
-// tryRestore restores all but the registers, and leaves what it has committed in plan.
+// tryRestore is one attempt at a restore, except for the registers. It leaves what it has committed in plan. After Stale, the
+// caller plans the restore again.
 func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, plan *message.Restore) (r RestoreResult, err error) {
+	// Check everything that can be checked while applications still run.
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return r, err
@@ -126,19 +133,27 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, err
 	}
 	defer registers.close()
+
 	fence := d.Fence()
-	if *plan, err = sc.planRestore(ctx, d, heap); err != nil {
+	*plan, err = sc.planRestore(ctx, d, heap)
+	if err != nil {
 		return r, err
 	}
-	failed, _ := failedToStart(d, sc.nodeStatuses(ctx, d)) // they cannot be held, and have no writes to save
+
+	// Companies that fail to start cannot be held, and have no writes to save.
+	failed, _ := failedToStart(d, sc.nodeStatuses(ctx, d))
 	if err := sc.preflush(ctx, failed); err != nil {
 		return r, err
 	}
+
 	// Any change of the directory invalidates the plan, so applications must make none from here to the commit.
-	defer sc.pauseDirectory(ctx, d).stop()
+	pause := sc.pauseDirectory(ctx, d)
+	defer pause.stop()
 	wait.Sleep(ctx, time.Duration(try-1)*retryBackoff) // a change from just before the pause may be slow to commit
-	if d, err = sc.backend.Decided(ctx); err == nil && d.Epoch != plan.Epoch {
-		if err = checkRestorable(d, id); err == nil {
+	d, err = sc.backend.Decided(ctx)
+	if err == nil && d.Epoch != plan.Epoch {
+		err = checkRestorable(d, id)
+		if err == nil {
 			*plan, err = sc.planRestore(ctx, d, heap)
 		}
 	}
@@ -148,9 +163,12 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if d.Fence() != fence { // the captured registers and their timestamps are outdated
 		return r, message.Errorf(message.Stale, "another restore committed while this one was being planned")
 	}
+
 	if heap.Record.Registers != nil {
 		plan.RegisterTS = registers.maxTS + restoreLead + fence - 1 // above that of an earlier restore that has written nothing yet
 	}
+
+	// Block all writes.
 	begin := time.Now()
 	var irregular uint64
 	if try > regularAttempts {
@@ -165,10 +183,14 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		sc.releaseHold(ctx, s)
 		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
 	}
+
+	// Save the held state as the undo snapshot.
 	s.registers = registers
-	r.Undo, err = sc.persist(ctx, &s, message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0})
+	undo := message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0}
+	r.Undo, err = sc.persist(ctx, &s, undo)
 	if err == nil && len(failed) > 0 {
-		if still, _ := failedToStart(d, sc.nodeStatuses(ctx, d)); !slices.Equal(still, failed) {
+		stillFailed, _ := failedToStart(d, sc.nodeStatuses(ctx, d))
+		if !slices.Equal(stillFailed, failed) {
 			err = message.Errorf(message.Stale, "a failed company has started since this restore was planned; nothing was changed; try again")
 		}
 	}
@@ -183,13 +205,16 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		sc.releaseHold(ctx, s)
 		return r, err
 	}
+
+	// Commit, and wait until the new generation serves.
 	for i := range plan.Companies {
 		plan.Companies[i].Tree = s.receiptTrees[plan.Companies[i].Company]
 	}
 	if err := sc.commitRestore(ctx, s, *plan); err != nil {
 		return r, err
 	}
-	if err = sc.awaitServing(ctx, s.dir); err != nil && errors.Is(ctx.Err(), context.Canceled) {
+	err = sc.awaitServing(ctx, s.dir)
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		err = message.Errorf(message.Canceled, "canceled the wait, but the heap has been rolled back (snapshot %.8s undoes that); run `status` to see when the nodes have loaded it", r.Undo.ID)
 	}
 	if err != nil && plan.RegisterTS != 0 {
@@ -249,18 +274,20 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 	if err == nil {
 		return nil
 	}
+
 	var d *message.Directory
-	unknown := sc.fenceRestores(ctx, "") // the request may still be in flight
-	if unknown == nil {
-		d, unknown = sc.backend.Decided(ctx)
+	fenceErr := sc.fenceRestores(ctx, "") // the request may still be in flight
+	if fenceErr == nil {
+		d, fenceErr = sc.backend.Decided(ctx)
 	}
-	if unknown != nil && plan.RegisterTS != 0 && !directory.FinishesRestores(s.dir) {
+	if fenceErr != nil && plan.RegisterTS != 0 && !directory.FinishesRestores(s.dir) {
 		return fmt.Errorf("%w; the outcome is unknown, and writes are blocked until the directory responds; then repeat the restore, because the registers have not been restored", err)
 	}
-	if unknown != nil {
+	if fenceErr != nil {
 		return fmt.Errorf("%w; the outcome is unknown, and writes are blocked until the directory responds; if `snap ls` then lists %.8s, the restore succeeded", err, plan.Undo.ID)
 	}
-	if slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == plan.Undo.ID }) {
+
+	if isListed(d.Snapshots, plan.Undo.ID) {
 		return nil // it committed, but the reply was lost
 	}
 	sc.releaseHold(ctx, s)
@@ -268,14 +295,18 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 }
 
 // awaitServing waits until every company has a leader in the new generation and no majority of the old generation is left.
-// Every later read sees the restored data. Loading it may take any time, but waiting for a majority of the owners is one step.
-// The same holds for the directory, which can lose its leader during a large load.
+// Every later read sees the restored data.
+//
+// Loading the data may take any time. The caller's step timeout limits only the time in which too few owners of a company answer.
+// The directory, which can lose its leader during a large load, is also awaited for as long as a majority of its owners answers.
 func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
 	step, cancel := wait.Step(ctx)
 	defer func() { cancel() }()
 	begin := time.Now()
-	cause, lastHealthy := "", begin // why a company fails to start, and when none did
-	for d := before; ; {
+	cause := ""          // why a company fails to start
+	lastHealthy := begin // when no company failed to start
+	d := before
+	for {
 		decided, err := sc.backend.Decided(ctx)
 		if err == nil {
 			d = decided
@@ -288,6 +319,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		if cause == "" {
 			lastHealthy = time.Now()
 		}
+
 		switch {
 		case cause != "" && (ctx.Err() != nil || time.Since(lastHealthy) >= startFailureGrace):
 			return message.Errorf(message.Unavailable, "the snapshot was restored, but %s", cause)
@@ -300,6 +332,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		case len(pending) == 0:
 			return nil
 		}
+
 		wait.Report(ctx, "loading the data, %d of %d companies ready", len(d.Companies)-1-len(pending), len(d.Companies)-1)
 		wait.Sleep(ctx, min(servingPoll+time.Since(begin)/50, foundersPoll))
 		if !blocked {
@@ -323,15 +356,21 @@ func (sc SnapshotClient) nodeStatuses(ctx context.Context, d *message.Directory)
 	return statuses
 }
 
-// failedToStart lists the restored companies that have never had a majority, because their founders fail to start. why describes one.
+// failedToStart lists the restored companies that have never had a majority, because their founders fail to start. why describes
+// one.
 func failedToStart(d *message.Directory, statuses []message.NodeStatus) (failed []message.CompanyID, why string) {
-	founders := map[message.CompanyID]int{}
+	founders := map[message.CompanyID]int{} // how many founders of each company fail to start
 	for n, s := range statuses {
 		for _, r := range s.Unstarted {
-			if c := d.Company(r.Company); c != nil && c.Image != "" && c.Owner(r.Replica) != nil {
-				if founders[c.ID]++; founders[c.ID] == (len(c.Founders)+1)/2 {
-					failed, why = append(failed, c.ID), fmt.Sprintf("company %s is not serving on node %d: %s", c.ID, n, r.State)
-				}
+			c := d.Company(r.Company)
+			isFounder := c != nil && c.Image != "" && c.Owner(r.Replica) != nil
+			if !isFounder {
+				continue
+			}
+			founders[c.ID]++
+			if founders[c.ID] == (len(c.Founders)+1)/2 { // the others are now too few for a majority
+				failed = append(failed, c.ID)
+				why = fmt.Sprintf("company %s is not serving on node %d: %s", c.ID, n, r.State)
 			}
 		}
 	}
@@ -342,20 +381,27 @@ func failedToStart(d *message.Directory, statuses []message.NodeStatus) (failed 
 // its owners have answered.
 func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pending []string, blocked bool) {
 	for _, c := range d.Companies[1:] {
-		hasLeader, old := false, 0
+		hasLeader := false
+		oldReplicas := 0 // those of the previous generation that still run
 		previous := before.Company(c.ID)
 		for n, s := range statuses {
 			for _, r := range s.Replicas {
 				if r.Company != c.ID {
 					continue
 				}
-				hasLeader = hasLeader || r.Leader != nil && *r.Leader == message.NodeID(n) && c.Owner(r.Replica) != nil
-				if previous != nil && previous.Generation < c.Generation && previous.Owner(r.Replica) != nil {
-					old++
+				if !hasLeader {
+					leads := r.Leader != nil && *r.Leader == message.NodeID(n)
+					hasLeader = leads && c.Owner(r.Replica) != nil
+				}
+				replaced := previous != nil && previous.Generation < c.Generation
+				if replaced && previous.Owner(r.Replica) != nil {
+					oldReplicas++
 				}
 			}
 		}
-		if !hasLeader || previous != nil && 2*old > len(previous.Owners) {
+
+		oldMajority := previous != nil && 2*oldReplicas > len(previous.Owners)
+		if !hasLeader || oldMajority {
 			pending = append(pending, c.ID.String())
 			blocked = blocked || !majorityAnswered(&c, statuses)
 		}
@@ -363,6 +409,7 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 	return pending, blocked
 }
 
+// majorityAnswered reports whether most owners of a company have sent their status.
 func majorityAnswered(c *message.Company, statuses []message.NodeStatus) bool {
 	answered := slices.DeleteFunc(c.OwnerNodes(), func(n message.NodeID) bool { return statuses[n].TimeMS == 0 })
 	return 2*len(answered) > len(c.OwnerNodes())
@@ -370,16 +417,27 @@ func majorityAnswered(c *message.Company, statuses []message.NodeStatus) bool {
 
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably
 // its current owners. A node lists a part only after it has read it (SNAPSHOTS8).
-func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, heap *past.Heap) (r message.Restore, err error) {
-	r = message.Restore{Epoch: d.Epoch, Names: heap.Record.Names, MoreNames: heap.Record.MoreNames, Tables: slices.Clone(heap.Record.Tables)}
+func (sc SnapshotClient) planRestore(
+	ctx context.Context,
+	d *message.Directory,
+	heap *past.Heap,
+) (r message.Restore, err error) {
+	r = message.Restore{
+		Epoch:     d.Epoch,
+		Names:     heap.Record.Names,
+		MoreNames: heap.Record.MoreNames,
+		Tables:    slices.Clone(heap.Record.Tables),
+	}
 	if directory.CanMoveSlots(d) == nil && heap.Record.Format < message.TABLEMOVE.Spec().Format {
 		for i := range r.Tables { // as if they had been upgraded in place
 			r.Tables[i].Legacy = true
 		}
 	}
+
 	wait.Report(ctx, "planning the restore")
-	work := map[message.NodeID]uint64{}
-	for advanced := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
+	work := map[message.NodeID]uint64{} // the latest work counter of each awaited node
+	advanced := time.Now()              // when one of them last changed
+	for {
 		inventory := sc.copiesOf(ctx, d, heap.ID.String())
 		if ctx.Err() != nil {
 			return r, ctx.Err()
@@ -394,13 +452,15 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 		if err == nil && len(awaited) == 0 {
 			break
 		}
+
 		stillTrying := func(n message.NodeID) bool { return !inventory[n].Lost }
 		if err != nil && len(awaited) > 0 && !slices.ContainsFunc(awaited, stillTrying) {
 			return r, err // otherwise the work of other snapshots could prolong the wait indefinitely
 		}
 		for _, n := range awaited {
 			if now := inventory[n].Work; now != nil && *now != work[n] {
-				work[n], advanced = *now, time.Now()
+				work[n] = *now
+				advanced = time.Now()
 				wait.Report(ctx, "waiting for node %s to fetch or verify the snapshot", n)
 			}
 		}
@@ -410,7 +470,9 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 			}
 			break // start without these owners; they join later
 		}
+		wait.Sleep(ctx, foundersPoll)
 	}
+
 	generation, err := heap.Generation()
 	if err != nil {
 		return r, err
@@ -421,17 +483,26 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 
 // chooseFounders chooses the initial replicas of each company. awaited lists the reachable owners that are left out only because
 // they have yet to fetch their part. Another node in their place would have less memory for each of its companies.
-func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.Copy) (all []message.Restored, awaited []message.NodeID, err error) {
-	images, last := map[message.CompanyID]image.Name{}, message.CompanyID(len(d.Companies)-1)
+func chooseFounders(
+	d *message.Directory,
+	heap *past.Heap,
+	inventory []*message.Copy,
+) (all []message.Restored, awaited []message.NodeID, err error) {
+	images := map[message.CompanyID]image.Name{}
+	last := message.CompanyID(len(d.Companies) - 1)
 	for id, name := range heap.Images() {
-		images[id], last = name, max(last, id)
+		images[id] = name
+		last = max(last, id)
 	}
+
 	for id := message.CompanyID(1); id <= last; id++ {
 		x := message.Restored{Company: id}
 		name, inSnapshot := images[id]
 		if inSnapshot {
 			x.Image = name.String()
 		}
+
+		// The candidates are the current owners, and then all other nodes.
 		var candidates []message.NodeID
 		if c := d.Company(id); c != nil {
 			candidates = c.OwnerNodes()
@@ -441,17 +512,25 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.
 				candidates = append(candidates, n.ID)
 			}
 		}
+
 		for _, n := range candidates {
-			switch {
-			case inventory[n] == nil || d.Node(n).Leaving || d.Company(id) != nil && len(x.Founders) == ring.Wanted(d, id):
-			case inSnapshot && !slices.Contains(inventory[n].Companies, id):
-				if c := d.Company(id); c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == n && !o.Joining }) {
-					awaited = append(awaited, n) // only owners fetch a missing part
+			if inventory[n] == nil || d.Node(n).Leaving {
+				continue
+			}
+			if d.Company(id) != nil && len(x.Founders) == ring.Wanted(d, id) { // an existing company has enough founders
+				continue
+			}
+
+			lacksPart := inSnapshot && !slices.Contains(inventory[n].Companies, id)
+			if lacksPart {
+				if isVoter(d.Company(id), n) { // only owners fetch a missing part
+					awaited = append(awaited, n)
 				}
-			case !slices.Contains(x.Founders, n):
+			} else if !slices.Contains(x.Founders, n) {
 				x.Founders = append(x.Founders, n)
 			}
 		}
+
 		if len(x.Founders) == 0 {
 			return nil, awaited, message.Errorf(message.Missing, "no reachable node has an intact copy of company %s of the snapshot; nothing was changed; "+
 				"revive a node that has one, or load the snapshot's file again; `snap check` lists what is lost", id)
@@ -462,8 +541,18 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.
 	return all, awaited, nil
 }
 
-// planCapacity refuses a plan whose founders have too little memory. If equal shares of it do not suffice, it adds the needs to all.
+// isVoter reports whether a node is a voting owner of c, which may be nil.
+func isVoter(c *message.Company, n message.NodeID) bool {
+	if c == nil {
+		return false
+	}
+	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == n && !o.Joining })
+}
+
+// planCapacity refuses a plan whose founders have too little memory. If equal shares of their memory do not suffice, it sets the
+// Need of each company in all, so that the directory gives them unequal shares.
 func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored) (err error) {
+	// Build the directory as it would be after the restore.
 	next := d.Clone()
 	next.Companies = next.Companies[:1]
 	for _, x := range all {
@@ -474,15 +563,17 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 		next.Companies = append(next.Companies, c)
 	}
 	ring.SetCapacities(next)
+
 	needs := ring.Usage{}
 	exceeds := func(x message.Restored) bool { return needs[x.Company] > next.Company(x.Company).Capacity }
-	// The former capacities are upper bounds, and much faster to read.
+	// Try the former capacities first. They are upper bounds of the needs, and much faster to read.
 	for _, measure := range []func(message.CompanyID) (uint64, error){heap.Capacity, heap.Need} {
 		for _, x := range all {
 			if x.Image == "" {
 				continue
 			}
-			if needs[x.Company], err = measure(x.Company); err != nil {
+			needs[x.Company], err = measure(x.Company)
+			if err != nil {
 				return err
 			}
 		}
@@ -490,6 +581,7 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 			return nil
 		}
 	}
+
 	advice := "run `upgrade`, so that companies can get unequal shares, or give the nodes a larger --memory"
 	if d.Format() >= message.NeedsFormat {
 		for i, x := range all {
@@ -501,8 +593,10 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 	}
 	if i := slices.IndexFunc(all, exceeds); i >= 0 {
 		x := all[i]
+		need := message.SizeText(needs[x.Company])
+		capacity := message.SizeText(next.Company(x.Company).Capacity)
 		return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; %s",
-			x.Company, message.SizeText(needs[x.Company]), rpc.NodeList(x.Founders), message.SizeText(next.Company(x.Company).Capacity), advice)
+			x.Company, need, rpc.NodeList(x.Founders), capacity, advice)
 	}
 	return nil
 }
@@ -520,8 +614,10 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 	if c := d.Company(company); c == nil || c.Generation != generation {
 		return nil
 	}
+
 	m := message.New(message.SNAP)
-	m.Value, m.Token = message.SnapRelease, token
+	m.Value = message.SnapRelease
+	m.Token = token
 	a, err := sc.backend.Do(ctx, company, m)
 	if err == nil {
 		err = a.Err()
@@ -533,6 +629,7 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 // snapshot of a restore whose registers have all been written.
 func (sc SnapshotClient) fenceRestores(ctx context.Context, finished string) error {
 	m := message.New(message.RESTORE)
-	m.Value, m.Data = message.RestoreCancel, []byte(finished)
+	m.Value = message.RestoreCancel
+	m.Data = []byte(finished)
 	return sc.backend.Commit(ctx, m)
 }

@@ -27,7 +27,9 @@ func (sc SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error
 			return err
 		}
 	}
-	return idempotency.Once(ctx, sc.backend, message.SCHEDULE, func(b Backend) error { return rpc.Change(ctx, b, message.SCHEDULE, s) })
+	return idempotency.Once(ctx, sc.backend, message.SCHEDULE, func(b Backend) error {
+		return rpc.Change(ctx, b, message.SCHEDULE, s)
+	})
 }
 
 // TakeScheduled takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
@@ -36,6 +38,7 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 	if err != nil {
 		return err
 	}
+
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return err
@@ -46,10 +49,11 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 	}
 	for _, id := range beyondRetention(d.Snapshots, s.Keep) {
 		if restoring != nil && restoring.Undo.Undoes == id {
-			continue
+			continue // the restore still needs its registers
 		}
-		if e := sc.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // Missing: another client removed it first
-			err = errors.Join(err, fmt.Errorf("remove snapshot %.8s: %w", id, e))
+		dropErr := sc.DropSnapshot(ctx, id)
+		if dropErr != nil && message.CodeOf(dropErr) != message.Missing { // Missing: another client removed it first
+			err = errors.Join(err, fmt.Errorf("remove snapshot %.8s: %w", id, dropErr))
 		}
 	}
 	return err

@@ -52,10 +52,16 @@ func (sc SnapshotClient) KeptSnapshots(ctx context.Context) ([]Status, error) {
 
 // TotalSize is for the shell. It returns [Status.TotalSize] for a new snapshot that holds more than allocations,
 // and otherwise nil. list is KeptSnapshots.
-func TotalSize(ctx context.Context, list func(context.Context) ([]Status, error), s message.Snapshot, t message.TableCount) *uint64 {
+func TotalSize(
+	ctx context.Context,
+	list func(context.Context) ([]Status, error),
+	s message.Snapshot,
+	t message.TableCount,
+) *uint64 {
 	if t == (message.TableCount{}) && s.Registers == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 	all, _ := list(ctx) // the size is optional
@@ -73,12 +79,14 @@ func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID)
 // listWithCopies does not count the copies of a node that does not answer within timeout.
 func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.NodeID, timeout time.Duration) ([]Status, error) {
 	d, err := sc.backend.Decided(ctx)
-	if err != nil && listing.From(ctx).Skip(0) { // a copy of the directory may lack the latest snapshots
-		d, err = sc.backend.Directory(), nil
+	if err != nil && listing.From(ctx).Skip(0) { // fall back to the cached directory, which may lack the latest snapshots
+		d = sc.backend.Directory()
+		err = nil
 	}
 	if err != nil || len(d.Snapshots) == 0 {
 		return []Status{}, err
 	}
+
 	limited, cancel := rpc.WithTimeout(ctx, sc.backend, max(timeout, inventoryTimeout))
 	defer cancel()
 	inventory := sc.inventory(limited, d, timeout)
@@ -91,44 +99,66 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 // summarizeCopies computes the status of each snapshot from the nodes' inventory.
 func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status {
 	all := make([]Status, len(d.Snapshots))
-	silent := len(slices.DeleteFunc(d.Present(), func(n message.Node) bool { return inventory[n.ID] != nil }))
+	silent := slices.DeleteFunc(d.Present(), func(n message.Node) bool { return inventory[n.ID] != nil })
 	for i, s := range d.Snapshots {
-		k := Status{Snapshot: s, Taken: time.UnixMilli(s.TakenMS).UTC().Format(time.RFC3339), Wanted: min(ring.CompanyFactor(d), len(d.Present()))}
-		has, measuring := map[message.CompanyID]int{}, false
-		values := map[message.CompanyID]uint64{}
-		for _, copies := range inventory {
-			at := slices.IndexFunc(copies, func(c message.Copy) bool { return c.ID == s.ID })
-			if at < 0 {
-				continue
-			}
-			k.Alone, measuring = max(k.Alone, copies[at].Alone), measuring || copies[at].AloneUnknown
-			k.TableCount = cmp.Or(k.TableCount, copies[at].TableCount) // older nodes do not report it
-			maps.Copy(values, copies[at].ValueSizes)
-			for _, c := range copies[at].Companies {
-				has[c]++
-			}
-		}
-		parts := s.Companies + int(min(s.Registers, 1))
-		onlyAllocations := len(has) > 0 && d.Format() >= tableCountFormat && k.TableCount == message.TableCount{} && s.Registers == 0
-		if len(values) >= parts || onlyAllocations {
-			k.TotalSize = new(s.Size)
-			for _, size := range values {
-				*k.TotalSize += size
-			}
-		}
-		if len(has) >= parts {
-			k.Copies = len(d.Nodes)
-			for _, n := range has {
-				k.Copies = min(k.Copies, n)
-			}
-		}
-		if k.Unanswered = silent; silent > 0 && k.Copies == 0 {
-			k.Copies = UnknownCopies
-		}
-		if measuring || k.Copies == UnknownCopies {
-			k.Alone, k.AloneUnknown = s.Added, true
-		}
-		all[i] = k
+		all[i] = summarize(d, s, inventory, len(silent))
 	}
 	return all
+}
+
+// summarize computes the status of one snapshot. silent is the number of nodes that are missing from the inventory.
+func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.Copy, silent int) Status {
+	status := Status{
+		Snapshot:   s,
+		Taken:      time.UnixMilli(s.TakenMS).UTC().Format(time.RFC3339),
+		Wanted:     min(ring.CompanyFactor(d), len(d.Present())),
+		Unanswered: silent,
+	}
+
+	// A part is one company of the snapshot, or its registers.
+	copiesOfPart := map[message.CompanyID]int{}
+	valueSizes := map[message.CompanyID]uint64{}
+	measuring := false // some node is still computing Alone
+	for _, copies := range inventory {
+		at := slices.IndexFunc(copies, func(c message.Copy) bool { return c.ID == s.ID })
+		if at < 0 {
+			continue
+		}
+		c := &copies[at]
+		status.Alone = max(status.Alone, c.Alone)
+		measuring = measuring || c.AloneUnknown
+		status.TableCount = cmp.Or(status.TableCount, c.TableCount) // older nodes do not report it
+		maps.Copy(valueSizes, c.ValueSizes)
+		for _, part := range c.Companies {
+			copiesOfPart[part]++
+		}
+	}
+	parts := s.Companies
+	if s.Registers > 0 {
+		parts++
+	}
+
+	tablesCounted := len(copiesOfPart) > 0 && d.Format() >= tableCountFormat
+	onlyAllocations := tablesCounted && status.TableCount == message.TableCount{} && s.Registers == 0
+	if len(valueSizes) >= parts || onlyAllocations {
+		status.TotalSize = new(s.Size)
+		for _, size := range valueSizes {
+			*status.TotalSize += size
+		}
+	}
+
+	if len(copiesOfPart) >= parts {
+		status.Copies = len(d.Nodes)
+		for _, n := range copiesOfPart {
+			status.Copies = min(status.Copies, n)
+		}
+	}
+	if silent > 0 && status.Copies == 0 {
+		status.Copies = UnknownCopies
+	}
+	if measuring || status.Copies == UnknownCopies {
+		status.Alone = s.Added
+		status.AloneUnknown = true
+	}
+	return status
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // A restore commits in the directory, and writes the registers afterwards. From message.RestoringFormat on, the directory records
-// that they are still to be written. In older formats, the client leaves the same record in a note before it commits. The note counts
-// only while the directory lists the undo snapshot, which is so if and only if the restore has committed.
+// that they are still to be written. In older formats, the client stores the same record in a note (a hidden register) before it
+// commits. The note counts only while the directory lists the undo snapshot, which shows that the restore has committed.
 
 // noteBackend is a Backend that stores notes, as the functions of package registers with the same names do.
 type noteBackend interface {
@@ -44,7 +44,7 @@ func UnfinishedRestore(ctx context.Context, sc SnapshotClient, d *message.Direct
 	}
 
 	latest := &noted[len(noted)-1]
-	if !slices.ContainsFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == latest.Undo.Undoes }) {
+	if !isListed(d.Snapshots, latest.Undo.Undoes) {
 		return nil, nil // its snapshot was removed, so nobody can finish it
 	}
 	return latest, nil
@@ -57,7 +57,8 @@ func notedRestores(ctx context.Context, notes noteBackend, listed []message.Snap
 	err := eachRegister(ctx, len(undos), func(ctx context.Context, i int) error {
 		note, err := notes.ReadNote(ctx, noteNumber(undos[i].ID))
 		var r message.Restore
-		if json.Unmarshal(note, &r) == nil && r.Undo != nil && r.Undo.ID == undos[i].ID {
+		decodeErr := json.Unmarshal(note, &r)
+		if decodeErr == nil && r.Undo != nil && r.Undo.ID == undos[i].ID { // another restore's note may have the same number
 			found[i] = r
 		}
 		return err

@@ -10,8 +10,9 @@ import (
 	"dmalloc/message"
 )
 
-// VerifyCopies has the reachable nodes read their copies of a snapshot, or of message.AllSnapshots, and waits until they have. Their
-// listings and their status then count only intact copies. If ctx ends first, the nodes continue, and a later call has less to wait.
+// VerifyCopies has the reachable nodes read their copies of a snapshot, or of message.AllSnapshots, and waits until they have.
+// Their listings and their status then count only intact copies. If ctx ends first, the nodes continue, so a later call finishes
+// sooner.
 func VerifyCopies(ctx context.Context, sc SnapshotClient, id string) error {
 	d := sc.backend.Directory()
 	if len(d.Snapshots) == 0 {
@@ -29,7 +30,7 @@ func VerifyCopies(ctx context.Context, sc SnapshotClient, id string) error {
 				verifying[message.NodeID(n)] = c.Verifying
 			}
 		}
-		maps.DeleteFunc(verifying, func(_ message.NodeID, is bool) bool { return !is })
+		maps.DeleteFunc(verifying, func(_ message.NodeID, active bool) bool { return !active })
 		if len(verifying) == 0 || ctx.Err() != nil {
 			return ctx.Err()
 		}
