@@ -74,7 +74,7 @@ func (r *request) runAtHolder(ctx context.Context) (end result, over bool) {
 	if !covered {
 		return result{}, false
 	}
-	if err := r.fence(ctx); err != nil {
+	if err := r.fence(); err != nil {
 		return result{}, false // request.run reports it
 	}
 

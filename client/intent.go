@@ -29,16 +29,21 @@ type intent struct {
 	forwarded bool
 }
 
-// read fills in the empty intent of a request that sends m with ctx. m.Company must be set.
-func (in *intent) read(ctx context.Context, h *Heap, m *message.Message) {
+// read fills in the empty intent of a request that h sends with ctx.
+func (in *intent) read(ctx context.Context, h *Heap) {
 	in.scopeErr = scope.Refuse(ctx)
 	in.lookups = byname.From(ctx)
+	in.command = multistep.From(ctx)
 	in.listing = listing.From(ctx)
 	in.confinement = rpc.ConfinementOf(ctx)
 	in.trace = h.tracer()
+}
 
-	// A command depends only on the companies that store the heap. Once it has stopped, it must still release its locks.
-	if m.Company != 0 && m.Op != message.ABORT {
-		in.command = multistep.From(ctx)
+// commandFence returns the fence of the caller's command if it applies to the request, and otherwise nil. A command depends only on
+// the companies that store the heap, not on the directory. Once it has stopped, it must still release its locks.
+func (r *request) commandFence() *multistep.Fence {
+	if r.route.company == 0 || r.m.Op == message.ABORT {
+		return nil
 	}
+	return r.intent.command
 }

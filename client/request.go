@@ -118,18 +118,17 @@ func newRequestPool() *sync.Pool {
 
 // request returns a request for m from the pool. The caller runs it with ctx or a context derived from it, and must close it.
 func (h *Heap) request(ctx context.Context, company message.CompanyID, m *message.Message) *request {
-	m.Company = company
-
 	r := h.requests.Get().(*request)
 	r.h = h
 	r.m = m
 	r.begin = time.Now()
-	r.intent.read(ctx, h, m)
+	r.intent.read(ctx, h)
 	r.route.init(company, h.leaders)
 	r.attempts.inFlight = r.attempts.inFlightBuf[:0]
 	r.outcome.logged = m.Op.Logged()
 	r.timed = r.needsAge()
 
+	m.Company = company
 	if r.timed && h.parent != nil { // the caller may have made earlier attempts under the same idempotency key
 		m.Attempt = h.attempt.At(r.begin)
 	}
@@ -179,7 +178,7 @@ func (r *request) run(ctx context.Context) result {
 	defer cancel()
 
 	for round := 0; ; round++ {
-		if err := r.fence(ctx); err != nil {
+		if err := r.fence(); err != nil {
 			return r.fenced(err)
 		}
 		if end, over := r.runConfined(ctx); over {
@@ -206,14 +205,14 @@ func (r *request) run(ctx context.Context) result {
 }
 
 // fence tells the company for which restore of the heap the request was planned. It fails if a later one has invalidated the plan.
-func (r *request) fence(ctx context.Context) error {
+func (r *request) fence() error {
 	d := r.h.directory()
-	commandErr := r.intent.command.Check(d)
-	if d == r.planned || !plan.Fenced(ctx, r.m) {
+	commandErr := r.commandFence().Check(d)
+	if d == r.planned || !plan.Fenced(r.m, r.intent.lookups, r.intent.command) {
 		return commandErr
 	}
 
-	namesErr := plan.CheckNames(ctx, d)
+	namesErr := plan.CheckNames(r.intent.lookups, d)
 	tablesErr := plan.CheckTables(r.planned, r.h.key, d, r.m.Data)
 	if err := cmp.Or(commandErr, namesErr, tablesErr); err != nil {
 		return err

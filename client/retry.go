@@ -121,7 +121,7 @@ func (r *request) afterReply(reply *message.Message) nextStep {
 // afterFinalReply reports whether the request may end with a final reply. It may not if it is a step of a longer command, and the
 // reply is from another generation of the company (MULTISTEP1). The round then continues with a fresh directory.
 func (r *request) afterFinalReply(ctx context.Context, reply *message.Message) (accepted bool) {
-	command := r.intent.command
+	command := r.commandFence()
 	if command == nil || command.Accept(r.route.company, reply.Term) {
 		return true
 	}

@@ -26,23 +26,24 @@ func NoteName(ctx context.Context, d *message.Directory, home *message.Company) 
 	byname.From(ctx).NoteFence(fence)
 }
 
-// Fenced reports whether a restore can change the meaning of a request.
-func Fenced(ctx context.Context, m *message.Message) bool {
+// Fenced reports whether a restore can change the meaning of a request. lookups and command are those of its context, and may
+// be nil.
+func Fenced(m *message.Message, lookups *byname.Lookups, command *multistep.Fence) bool {
 	switch m.Op {
 	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN,
 		message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
 		return len(m.Data) > 0
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
-		return byname.From(ctx).Fence() != 0 || multistep.From(ctx) != nil
+		return lookups.Fence() != 0 || command != nil
 	case message.MALLOC, message.RESERVE:
-		return multistep.From(ctx) != nil
+		return command != nil
 	}
 	return false
 }
 
-// CheckNames fails if a name was looked up with ctx before a restore that d knows of.
-func CheckNames(ctx context.Context, d *message.Directory) error {
-	if fence := byname.From(ctx).Fence(); fence != 0 && fence < d.Fence() {
+// CheckNames fails if one of the lookups was made before a restore that d knows of.
+func CheckNames(lookups *byname.Lookups, d *message.Directory) error {
+	if fence := lookups.Fence(); fence != 0 && fence < d.Fence() {
 		return message.Errorf(message.Unavailable, "the heap was restored after the request had looked up a name, so the address may belong to another allocation now; nothing was changed; try again")
 	}
 	return nil
