@@ -156,7 +156,10 @@ func (r *request) close() {
 	}
 
 	if s.settled() {
-		events, lastTag, timer := s.events, s.lastTag, s.timer
+		// Clear everything but what the next use needs.
+		events := s.events
+		lastTag := s.lastTag
+		timer := s.timer
 		*r = request{}
 		s.events = events
 		s.lastTag = lastTag

@@ -244,7 +244,8 @@ const (
 // afterHolderReply returns the step that follows a reply from the holder of the lease l. It changes nothing.
 func (r *request) afterHolderReply(l leases.Held, reply *message.Message) holderStep {
 	switch reply.Status {
-	case message.NotLeader, message.Stale, message.Fenced, message.Busy, message.Unavailable, message.Unsupported, message.Leased:
+	case message.NotLeader, message.Stale, message.Fenced,
+		message.Busy, message.Unavailable, message.Unsupported, message.Leased:
 		// A refusal to absorb a write is conclusive if it names the lease's session, which knows the write by its sequence number.
 		// Any other refusal covers only one attempt: an older session may have absorbed an earlier one.
 		writeBack := r.m.Flags&message.WriteBack != 0
