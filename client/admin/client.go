@@ -42,7 +42,9 @@ type Backend interface {
 
 	// ListAllocations returns one page of at most limit allocations of a company, starting at from, and the start of the next
 	// page, which is 0 after the last.
-	ListAllocations(ctx context.Context, c message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error)
+	ListAllocations(
+		ctx context.Context, c message.CompanyID, from message.Addr, limit int,
+	) ([]message.Allocation, message.Addr, error)
 	// NamesOf is the method of client.Heap.
 	NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error)
 	// ReportRuns has the home node report the small blocks that it has allocated locally, so that listings include them.

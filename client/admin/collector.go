@@ -26,7 +26,7 @@ const (
 //	                           └─ needElections ─┘
 type collector struct {
 	admin         AdminClient
-	story         picture.Timeline // used only by annotate
+	timeline      picture.Timeline // used only by annotate
 	needElections chan struct{}    // signals that the election history is out of date
 	wake          func()
 	stop          context.CancelFunc
@@ -45,13 +45,22 @@ type collector struct {
 // new. wake must not block.
 func (ac AdminClient) startCollector(ctx context.Context, wake func()) *collector {
 	ctx, stop := context.WithCancel(ctx)
-	col := &collector{admin: ac, needElections: make(chan struct{}, 1), wake: wake, stop: stop, firstPicture: make(chan struct{}), occupancy: map[message.CompanyID]picture.Space{}}
+	col := &collector{
+		admin:         ac,
+		needElections: make(chan struct{}, 1),
+		wake:          wake,
+		stop:          stop,
+		firstPicture:  make(chan struct{}),
+		occupancy:     map[message.CompanyID]picture.Space{},
+	}
+
 	if ac.backend.Launcher().Chronicle != nil {
 		col.tasks.Go(func() { col.pollChronicle(ctx) })
 	}
 	col.needElections <- struct{}{} // fetch the initial history
 	col.tasks.Go(func() { col.pollElections(ctx) })
 	col.tasks.Go(func() { col.pollOccupancy(ctx) })
+
 	return col
 }
 
@@ -73,10 +82,11 @@ func (col *collector) pollChronicle(ctx context.Context) {
 			continue
 		}
 		last = news[len(news)-1].Number
+
 		col.mu.Lock()
 		col.chronicle = append(col.chronicle, news...)
-		if more := len(col.chronicle) - maxPendingEvents; more > 0 {
-			col.chronicle = col.chronicle[more:]
+		if excess := len(col.chronicle) - maxPendingEvents; excess > 0 {
+			col.chronicle = col.chronicle[excess:]
 		}
 		col.mu.Unlock()
 		col.wake()
@@ -94,7 +104,9 @@ func (col *collector) pollElections(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if all, err := col.admin.Elections(ctx); err == nil && len(all) > 0 {
+
+		all, err := col.admin.Elections(ctx)
+		if err == nil && len(all) > 0 {
 			col.mu.Lock()
 			col.elections = all
 			col.mu.Unlock()
@@ -107,8 +119,8 @@ func (col *collector) pollElections(ctx context.Context) {
 // setOccupancy adds the occupancy of each company's address range to s.
 func setOccupancy(s *picture.State, spaces map[message.CompanyID]picture.Space) {
 	for i := range s.Companies {
-		if x, ok := spaces[s.Companies[i].ID]; ok {
-			s.Companies[i].Space = &x
+		if space, ok := spaces[s.Companies[i].ID]; ok {
+			s.Companies[i].Space = &space
 		}
 	}
 }
@@ -124,33 +136,37 @@ func (col *collector) annotate(s *picture.State) {
 	}
 	col.leaders = leadersIn(s)
 	col.mu.Unlock()
-	col.story.Tell(s, chronicle, elections)
-	if col.story.Behind(s) {
+
+	col.timeline.Tell(s, chronicle, elections)
+	if col.timeline.Behind(s) {
 		wait.Signal(col.needElections)
 	}
 }
 
 // collectOnce starts to fetch the events in the background. The function that it returns waits for them, and adds them and
 // the occupancy to a picture.
-func (ac AdminClient) collectOnce(all context.Context) (annotate func(*picture.State)) {
-	ctx, cancel := rpc.WithTimeout(all, ac.backend, rpc.StatusTimeout)
+func (ac AdminClient) collectOnce(parent context.Context) (annotate func(*picture.State)) {
+	ctx, cancel := rpc.WithTimeout(parent, ac.backend, rpc.StatusTimeout)
 	var (
 		chronicle []message.LauncherEvent
 		elections []message.Tenure
-		wait      sync.WaitGroup
+		wg        sync.WaitGroup
 	)
 	if ac.backend.Launcher().Chronicle != nil {
-		wait.Go(func() { chronicle, _ = ac.backend.Launcher().Chronicle(ctx, 0, 0) }) // on failure, the elections are still shown
+		wg.Go(func() { chronicle, _ = ac.backend.Launcher().Chronicle(ctx, 0, 0) }) // on failure, the elections are still shown
 	}
-	wait.Go(func() { elections, _ = ac.Elections(ctx) })
+	wg.Go(func() { elections, _ = ac.Elections(ctx) })
+
 	return func(s *picture.State) {
-		wait.Wait()
+		wg.Wait()
 		cancel()
-		some, _ := nextBatch(leadersIn(s), 0)
-		ctx, cancel := rpc.WithTimeout(all, ac.backend, occupancyOnceTimeout)
-		setOccupancy(s, ac.queryOccupancy(ctx, some))
+
+		leaders, _ := nextBatch(leadersIn(s), 0)
+		ctx, cancel := rpc.WithTimeout(parent, ac.backend, occupancyOnceTimeout)
+		setOccupancy(s, ac.queryOccupancy(ctx, leaders))
 		cancel()
-		var y picture.Timeline
-		y.Tell(s, chronicle, elections)
+
+		var timeline picture.Timeline
+		timeline.Tell(s, chronicle, elections)
 	}
 }

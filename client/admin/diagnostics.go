@@ -23,33 +23,39 @@ func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout 
 	if n, ok := rpc.Pinned(ctx); ok {
 		return rpc.AskNode(ctx, ac.backend, n, m)
 	}
+
 	d := ac.backend.Directory()
-	var last error
-	around := d.From(ac.backend.FirstNode())
-	for i := range around {
-		n := around[i].ID
-		if i+1 < len(around) && time.Since(ac.backend.LastHeard(n)) > time.Second {
-			if a, err := ac.backend.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
-				last = err
+	var lastErr error
+	nodes := d.From(ac.backend.FirstNode())
+	for i := range nodes {
+		n := nodes[i].ID
+		hasFallback := i+1 < len(nodes)
+		if hasFallback && time.Since(ac.backend.LastHeard(n)) > time.Second {
+			probe, err := ac.backend.Call(ctx, n, message.New(message.TEST), rpc.StatusWait)
+			if err != nil || probe.Status != message.Done {
+				lastErr = err
 				continue
 			}
 		}
-		a, err := ac.backend.Call(ctx, n, m, timeout)
+
+		reply, err := ac.backend.Call(ctx, n, m, timeout)
 		if err == nil {
 			if i > 0 {
 				ac.backend.Notify(fmt.Sprintf("node %s is unreachable; showing the result from node %s", ac.backend.ConnectedNode(), n))
 			}
-			return a, a.Err()
+			return reply, reply.Err()
 		}
-		last = err
+		lastErr = err
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	if errors.Is(last, context.DeadlineExceeded) {
-		return nil, message.Errorf(message.Timeout, "node %s did not respond in time; request less data, or allow more time with `set timeout`", ac.backend.ConnectedNode())
+
+	if errors.Is(lastErr, context.DeadlineExceeded) {
+		return nil, message.Errorf(message.Timeout,
+			"node %s did not respond in time; request less data, or allow more time with `set timeout`", ac.backend.ConnectedNode())
 	}
-	return nil, message.Errorf(message.Unavailable, "no node is reachable: %v", last)
+	return nil, message.Errorf(message.Unavailable, "no node is reachable: %v", lastErr)
 }
 
 // SQL runs a read-only query on the page table of the user's node, which records what is or was stored on that node. Numbers
@@ -58,14 +64,15 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Rows{}, err
 	}
+
 	var rows message.Rows
 	m := newTask(message.SQL)
 	m.Data = []byte(query)
-	first, cancel := wait.Step(ctx)
-	a, err := ac.callHome(first, m, 10*time.Second)
+	step, cancel := wait.Step(ctx)
+	reply, err := ac.callHome(step, m, 10*time.Second)
 	cancel()
-	a, err = ac.finishTask(ctx, m, a, err, func(p *message.Message) error {
-		wait.Report(ctx, "%s", p.Text)
+	reply, err = ac.finishTask(ctx, m, reply, err, func(progress *message.Message) error {
+		wait.Report(ctx, "%s", progress.Text)
 		return nil
 	})
 	switch {
@@ -77,6 +84,8 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 	if err != nil {
 		return rows, err
 	}
+
+	// The node's copy of a company that has no leader may be out of date.
 	if l := listing.From(ctx); l != nil {
 		for _, r := range rpc.NodeStatus(ctx, ac.backend, m.Target).Replicas {
 			if r.Leader == nil {
@@ -84,7 +93,8 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 			}
 		}
 	}
-	decoder := json.NewDecoder(bytes.NewReader(a.Data))
+
+	decoder := json.NewDecoder(bytes.NewReader(reply.Data))
 	decoder.UseNumber() // SQLite's integers have 64 bits, a float64 keeps 53
 	err = decoder.Decode(&rows)
 	return rows, err
@@ -95,24 +105,32 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	var all []message.NodeStats
-	if one, two := ac.backend.TakeReadCounts(); one+two > 0 { // report this client's reads, which no node has counted yet
+
+	// Report this client's register reads first, because no node has counted them yet.
+	oneRound, twoRounds := ac.backend.TakeReadCounts()
+	if oneRound+twoRounds > 0 {
 		m := message.New(message.STATS)
-		m.SetReadCounts(one, two)
-		_, _ = ac.backend.Call(ctx, ac.backend.Directory().From(ac.backend.FirstNode())[0].ID, m, rpc.StatusWait)
+		m.SetReadCounts(oneRound, twoRounds)
+		nodes := ac.backend.Directory().From(ac.backend.FirstNode())
+		_, _ = ac.backend.Call(ctx, nodes[0].ID, m, rpc.StatusWait)
 	}
-	rpc.Broadcast(ctx, ac.backend, message.STATS, func(_ message.NodeID, a *message.Message) {
+
+	var all []message.NodeStats
+	rpc.Broadcast(ctx, ac.backend, message.STATS, func(_ message.NodeID, reply *message.Message) {
 		var s message.NodeStats
-		if json.Unmarshal(a.Data, &s) == nil {
+		if json.Unmarshal(reply.Data, &s) == nil {
 			all = append(all, s)
 		}
 	})
+
 	_, pinned := rpc.Pinned(ctx)
 	for _, n := range ac.backend.Directory().Present() {
-		if !pinned && !slices.ContainsFunc(all, func(s message.NodeStats) bool { return s.Node == n.ID }) {
+		answered := slices.ContainsFunc(all, func(s message.NodeStats) bool { return s.Node == n.ID })
+		if !pinned && !answered {
 			listing.From(ctx).OmitNode(n.ID)
 		}
 	}
+
 	sort.Slice(all, func(i, j int) bool { return all[i].Node < all[j].Node })
 	if len(all) == 0 {
 		return nil, message.Errorf(message.Unavailable, "no node is reachable")

@@ -23,5 +23,5 @@ func NewSuccessor(c message.CompanyID, n message.NodeID, gapMS int64, term uint6
 }
 
 func (ac AdminClient) NewLiveRenderer() (*renderer, error) {
-	return ac.newRenderer("", liveGraphPatience)
+	return ac.newRenderer("", liveGraphTimeout)
 }

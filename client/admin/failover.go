@@ -44,44 +44,50 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	if ac.backend.InNode() && node == ac.backend.ConnectedNode() {
 		return f, down(ctx)
 	}
+
 	led := ac.ledTerms(ctx, node)
 	if err := down(ctx); err != nil {
 		return f, err
 	}
+
 	var faults []health.Fault
 	if ac.backend.Launcher().Faults != nil {
 		faults, _ = ac.backend.Launcher().Faults(ctx)
 	}
 	candidatesOf := ac.candidates(ctx, node, faults)
+
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
 	)
 	for _, c := range ac.backend.Directory().Companies {
 		owners := candidatesOf(c)
-		term, was := led[c.ID]
-		if len(owners) > 0 && !was {
-			continue
+		term, wasLeader := led[c.ID]
+		if len(owners) > 0 && !wasLeader {
+			continue // it keeps its leader
 		}
 		if id, held := health.HeldBy(faults); held && id == c.ID {
 			owners = nil
 		}
+
 		wg.Go(func() {
 			if len(owners) > 0 {
 				owners = append(owners, node) // it may be back before another owner is elected
 			}
-			s, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
+			successor, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
+
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
 			case !ok:
 				f.WithoutLeader = append(f.WithoutLeader, c.ID)
-			case s.Node != node || s.term > term: // otherwise it never lost the leadership
-				f.TookOver = append(f.TookOver, s)
+			case successor.Node != node || successor.term > term: // otherwise it never lost the leadership
+				f.TookOver = append(f.TookOver, successor)
 			}
 		})
 	}
 	wg.Wait()
+
 	slices.SortFunc(f.TookOver, func(a, b Successor) int { return int(a.Company) - int(b.Company) })
 	slices.Sort(f.WithoutLeader)
 	return f, nil
@@ -99,6 +105,7 @@ func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[mes
 	if len(s.Replicas) > 0 {
 		return led
 	}
+
 	for _, c := range ac.backend.Directory().Companies {
 		if l, known := ac.backend.Leaders().Get(c.ID); known && l.Node == node {
 			led[c.ID] = l.Term
@@ -108,37 +115,46 @@ func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[mes
 }
 
 // candidates returns a function that lists the owners that can be elected leader of a company once a node is down. The list
-// is empty if the remaining owners are no majority or cannot reach each other.
-func (ac AdminClient) candidates(ctx context.Context, down message.NodeID, faults []health.Fault) func(message.Company) []message.NodeID {
+// is empty if the remaining owners are not a majority or cannot reach each other.
+func (ac AdminClient) candidates(
+	ctx context.Context, down message.NodeID, faults []health.Fault,
+) func(message.Company) []message.NodeID {
 	dead := map[message.NodeID]bool{down: true}
 	if ac.backend.Launcher().States != nil {
 		processes, _ := ac.backend.Launcher().States(ctx) // the launcher does not list nodes that joined by themselves
 		for _, p := range processes {
-			dead[p.ID] = dead[p.ID] || p.State == "dead" || p.State == "paused"
+			stopped := p.State == "dead" || p.State == "paused"
+			dead[p.ID] = dead[p.ID] || stopped
 		}
 	}
+
 	ac.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
 	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes))
+
 	return func(c message.Company) []message.NodeID {
-		var all []message.NodeID
+		var alive []message.NodeID
 		voters := 0
 		for _, o := range c.Owners {
-			if !o.Joining {
-				voters++
-				if !dead[o.Node] {
-					all = append(all, o.Node)
-				}
+			if o.Joining {
+				continue
+			}
+			voters++
+			if !dead[o.Node] {
+				alive = append(alive, o.Node)
 			}
 		}
-		return health.MayLead(all, voters, cut)
+		return health.MayLead(alive, voters, cut)
 	}
 }
 
 // awaitSuccessor waits until one of the owners reports that it leads the company in a later term. The last of the owners is
 // the previous leader, for which the same term is enough.
-func (ac AdminClient) awaitSuccessor(ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID) (s Successor, ok bool) {
+func (ac AdminClient) awaitSuccessor(
+	ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID,
+) (s Successor, ok bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	found := make(chan Successor, len(owners))
 	var wg sync.WaitGroup
 	for i, n := range owners {
@@ -150,9 +166,10 @@ func (ac AdminClient) awaitSuccessor(ctx context.Context, c message.CompanyID, t
 			for ctx.Err() == nil {
 				m := message.New(message.WHOISLEADER)
 				m.Company = c
-				if a, err := ac.backend.Call(ctx, n, m, rpc.StatusWait); err == nil && a.Op == message.LEADEROK && a.Final == n && a.Term >= minTerm {
-					ac.backend.Leaders().Learn(c, n, a.Term)
-					found <- Successor{Company: c, Node: n, GapMS: int64(a.Value), term: a.Term}
+				reply, err := ac.backend.Call(ctx, n, m, rpc.StatusWait)
+				if err == nil && claimsLeadership(reply, n, minTerm) {
+					ac.backend.Leaders().Learn(c, n, reply.Term)
+					found <- Successor{Company: c, Node: n, GapMS: int64(reply.Value), term: reply.Term}
 					cancel()
 					return
 				}
@@ -163,6 +180,7 @@ func (ac AdminClient) awaitSuccessor(ctx context.Context, c message.CompanyID, t
 			}
 		})
 	}
+
 	wg.Wait()
 	select {
 	case s = <-found:
@@ -170,4 +188,9 @@ func (ac AdminClient) awaitSuccessor(ctx context.Context, c message.CompanyID, t
 	default:
 		return s, false
 	}
+}
+
+// claimsLeadership reports whether a reply to WHOISLEADER says that node leads the company, in minTerm or a later term.
+func claimsLeadership(reply *message.Message, node message.NodeID, minTerm uint64) bool {
+	return reply.Op == message.LEADEROK && reply.Final == node && reply.Term >= minTerm
 }

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// liveGraphPatience is how long a live graph waits for reads before it is drawn without them, so that an unreachable node
-	// cannot delay the news of its own failure.
-	liveGraphPatience = 250 * time.Millisecond
+	// liveGraphTimeout is how long a live graph waits for reads before it is drawn without them, so that an unreachable node
+	// cannot delay the report of its own failure.
+	liveGraphTimeout = 250 * time.Millisecond
 	// electionSettleTime is how long after an election the history is still refetched.
 	electionSettleTime = 5 * time.Second
 )
@@ -33,6 +33,7 @@ func (ac AdminClient) Graph(ctx context.Context, view string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	defer r.maps.tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -45,21 +46,23 @@ func (ac AdminClient) WatchGraph(ctx context.Context, view string, show func(dot
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	r, err := ac.newRenderer(view, liveGraphPatience)
+	r, err := ac.newRenderer(view, liveGraphTimeout)
 	if err != nil {
 		return err
 	}
 	defer r.maps.tasks.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	last := ""
 	err = ac.WatchPicture(ctx, func(s picture.State) {
 		dot, err := r.render(ctx, s)
-		if err == nil && dot != last {
-			last, err = dot, show(dot)
-			if err != nil {
-				cancel(err)
-			}
+		if err != nil || dot == last {
+			return
+		}
+		last = dot
+		if err := show(dot); err != nil {
+			cancel(err)
 		}
 	})
 	if cause := context.Cause(ctx); cause != nil {
@@ -71,24 +74,32 @@ func (ac AdminClient) WatchGraph(ctx context.Context, view string, show func(dot
 // renderer renders one kind of graph repeatedly, and caches what it has read.
 type renderer struct {
 	admin AdminClient
-	kind  string
+	kind  string // "allocations", "cluster" or "elections"
 
-	maps *mapReader
+	maps *mapReader // for the allocations graph
 
+	// For the elections graph.
 	tenures      []message.Tenure
 	terms        map[message.CompanyID]uint64 // the last term seen of each company; 0 while it has no leader
 	lastElection time.Time                    // when a term last changed
 }
 
-func (ac AdminClient) newRenderer(view string, patience time.Duration) (*renderer, error) {
+// newRenderer returns a renderer of the given view, which waits up to readWait for the companies' maps each time it renders.
+func (ac AdminClient) newRenderer(view string, readWait time.Duration) (*renderer, error) {
 	switch view {
 	case "":
 		view = "allocations"
 	case "allocations", "cluster", "elections":
 	default:
-		return nil, message.Errorf(message.InvalidArgument, "unknown graph %s: expected allocations, cluster or elections", message.Quote(view))
+		return nil, message.Errorf(message.InvalidArgument,
+			"unknown graph %s: expected allocations, cluster or elections", message.Quote(view))
 	}
-	return &renderer{admin: ac, kind: view, maps: newMapReader(ac, patience), terms: map[message.CompanyID]uint64{}}, nil
+	return &renderer{
+		admin: ac,
+		kind:  view,
+		maps:  newMapReader(ac, readWait),
+		terms: map[message.CompanyID]uint64{},
+	}, nil
 }
 
 // render returns the graph of s.
@@ -100,6 +111,7 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 		err := r.refreshElections(ctx, s)
 		return dotgen.DrawElections(dotgen.Elections{State: s, Tenures: r.tenures}), err
 	}
+
 	heap := dotgen.Heap{State: s, Maps: r.maps.refresh(ctx, s)}
 	for _, n := range r.admin.backend.Directory().Names {
 		if n.Tag == 0 {
@@ -117,7 +129,8 @@ func (r *renderer) refreshElections(ctx context.Context, s picture.State) (err e
 			c.Term = 0
 		}
 		if term, seen := r.terms[c.ID]; !seen || term != c.Term {
-			r.terms[c.ID], r.lastElection = c.Term, time.Now()
+			r.terms[c.ID] = c.Term
+			r.lastElection = time.Now()
 		}
 	}
 	if time.Since(r.lastElection) < electionSettleTime {

@@ -18,8 +18,8 @@ import (
 const (
 	// mapTimeout limits the reading of one company's map.
 	mapTimeout = 3 * time.Second
-	// blocksPerIdleMS limits the load of a large heap: a node is left alone for a millisecond for each so many blocks that it has
-	// scanned, which is about ten times as long as the scan takes. A measured time would include the delays of faults.
+	// blocksPerIdleMS limits the load that a large heap causes. After a read, a node is left alone for one millisecond per this many
+	// blocks scanned, which is about ten times as long as the scan takes. A measured time would include the delays of injected faults.
 	blocksPerIdleMS = 1000
 	// mapMaxLag is how long a map may lag behind its company before it is marked as old.
 	mapMaxLag = 1500 * time.Millisecond
@@ -28,16 +28,16 @@ const (
 // mapReader keeps the maps of all companies current. It reads in the background, with at most one goroutine for each node.
 type mapReader struct {
 	admin    AdminClient
-	patience time.Duration  // how long refresh waits for the reads that it starts
+	readWait time.Duration  // how long refresh waits for the reads that it starts
 	tasks    sync.WaitGroup // they end with the context of refresh
 
 	mu         sync.Mutex // guards the fields below
 	companies  map[message.CompanyID]*cachedMap
-	busy       map[message.NodeID]bool
-	nextRead   map[message.NodeID]time.Time
-	round      uint64 // counts the calls of refresh
-	lastChange uint64 // the greatest changedIn
-	reporting  bool   // a call of ReportRuns is in progress
+	busy       map[message.NodeID]bool      // the nodes that are being read
+	nextRead   map[message.NodeID]time.Time // when each node may be read again
+	round      uint64                       // counts the calls of refresh
+	lastChange uint64                       // the greatest changedIn
+	reporting  bool                         // a call of ReportRuns is in progress
 }
 
 // mapVersion identifies the state of a company on one node.
@@ -48,21 +48,28 @@ type mapVersion struct {
 	applied uint64
 }
 
+// cachedMap is the last map that was read of a company, and how current it is.
 type cachedMap struct {
 	*heapmap.Map            // nil until a read succeeds
-	have, want   mapVersion // of Map, and of the latest picture
+	have         mapVersion // the version of Map
+	want         mapVersion // the version in the latest picture
 	behindSince  time.Time  // when have and want were first seen to differ after a read
 	changedIn    uint64     // the round in which Map.Last was seen to change; companies share no clock that could order their changes
 }
 
-func newMapReader(ac AdminClient, patience time.Duration) *mapReader {
-	return &mapReader{admin: ac, patience: patience, companies: map[message.CompanyID]*cachedMap{},
-		busy: map[message.NodeID]bool{}, nextRead: map[message.NodeID]time.Time{}}
+func newMapReader(ac AdminClient, readWait time.Duration) *mapReader {
+	return &mapReader{
+		admin:     ac,
+		readWait:  readWait,
+		companies: map[message.CompanyID]*cachedMap{},
+		busy:      map[message.NodeID]bool{},
+		nextRead:  map[message.NodeID]time.Time{},
+	}
 }
 
-// refresh rereads the companies that have changed, and returns what is known when that is done or the patience has run out.
+// refresh rereads the companies that have changed, and returns what is known when that is done or readWait has passed.
 func (r *mapReader) refresh(ctx context.Context, s picture.State) map[message.CompanyID]dotgen.CompanyMap {
-	soon, cancel := context.WithTimeout(ctx, r.patience)
+	soon, cancel := context.WithTimeout(ctx, r.readWait)
 	defer cancel()
 	await := func(done <-chan struct{}) {
 		select {
@@ -74,14 +81,17 @@ func (r *mapReader) refresh(ctx context.Context, s picture.State) map[message.Co
 	for _, done := range r.startReads(ctx, s) {
 		await(done)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := map[message.CompanyID]dotgen.CompanyMap{}
 	for id, c := range r.companies {
-		if c.Map != nil {
-			lags := !c.behindSince.IsZero() && time.Since(c.behindSince) > mapMaxLag
-			all[id] = dotgen.CompanyMap{Map: c.Map, Old: lags || !c.have.leads || !c.want.leads, Superseded: c.changedIn < r.lastChange}
+		if c.Map == nil {
+			continue
 		}
+		lags := !c.behindSince.IsZero() && time.Since(c.behindSince) > mapMaxLag
+		fromLeader := c.have.leads && c.want.leads
+		all[id] = dotgen.CompanyMap{Map: c.Map, Old: lags || !fromLeader, Superseded: c.changedIn < r.lastChange}
 	}
 	return all
 }
@@ -95,6 +105,7 @@ func (r *mapReader) startReport(ctx context.Context) <-chan struct{} {
 		close(done)
 		return done
 	}
+
 	r.reporting = true
 	r.tasks.Go(func() {
 		defer close(done)
@@ -122,6 +133,7 @@ func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []
 			r.companies[company.ID] = c
 		}
 		c.want = sourceOf(company)
+
 		if c.have == c.want {
 			c.behindSince = time.Time{}
 			continue
@@ -129,12 +141,14 @@ func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []
 		if c.behindSince.IsZero() {
 			c.behindSince = time.Now()
 		}
+
 		// A follower's copy may be older than the last map of a leader.
 		useful := c.want.leads || c.Map == nil
-		if n := c.want.node; useful && n != message.NoNode && !r.busy[n] && !time.Now().Before(r.nextRead[n]) {
+		if n := c.want.node; useful && r.mayRead(n) {
 			byNode[n] = append(byNode[n], c.want)
 		}
 	}
+
 	for n, versions := range byNode {
 		done := make(chan struct{})
 		started = append(started, done)
@@ -144,15 +158,28 @@ func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []
 	return started
 }
 
+// mayRead reports whether a read from node n may start now. The caller holds r.mu.
+func (r *mapReader) mayRead(n message.NodeID) bool {
+	if n == message.NoNode || r.busy[n] {
+		return false
+	}
+	return !time.Now().Before(r.nextRead[n])
+}
+
 // sourceOf chooses the replica to read: the leader or, without one, any owner that answers.
 func sourceOf(c picture.Company) mapVersion {
 	v := mapVersion{company: c.ID, node: message.NoNode, applied: c.Applied}
 	if c.Leader != nil && c.State != health.Unavailable {
-		v.node, v.leads = *c.Leader, true
+		v.node = *c.Leader
+		v.leads = true
 		return v
 	}
+
 	for _, o := range c.Owners {
-		if o.Mark != picture.Away && c.IsVoter(o) && (v.node == message.NoNode || o.Mark != picture.Behind) {
+		if o.Mark == picture.Away || !c.IsVoter(o) {
+			continue
+		}
+		if v.node == message.NoNode || o.Mark != picture.Behind { // prefer an owner that is not behind
 			v.node = o.Node
 		}
 	}
@@ -169,15 +196,20 @@ func (r *mapReader) readNode(ctx context.Context, n message.NodeID, versions []m
 			continue // the next picture tries again
 		}
 		blocks += m.Allocations
+
 		r.mu.Lock()
 		if c := r.companies[v.company]; c.want.node == n { // otherwise a new leader may have answered first
 			if c.Map != nil && m.Last.Index > c.Last.Index {
-				c.changedIn, r.lastChange = r.round, r.round
+				c.changedIn = r.round
+				r.lastChange = r.round
 			}
-			c.Map, c.have, c.behindSince = m, v, time.Time{}
+			c.Map = m
+			c.have = v
+			c.behindSince = time.Time{}
 		}
 		r.mu.Unlock()
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.busy, n)
@@ -189,11 +221,13 @@ func (ac AdminClient) readMap(ctx context.Context, id message.CompanyID, n messa
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, mapTimeout)
 	defer cancel()
 	q := message.New(message.SPACE)
-	q.Company, q.Value = id, message.SpaceRanges
+	q.Company = id
+	q.Value = message.SpaceRanges
 	a, err := rpc.AskNode(ctx, ac.backend, n, q)
 	if err != nil {
 		return nil, err
 	}
+
 	m := new(heapmap.Map)
 	if err := json.Unmarshal(a.Data, m); err != nil {
 		return nil, err
@@ -210,6 +244,7 @@ func (ac AdminClient) listBlocks(ctx context.Context, id message.CompanyID) (*he
 	if err != nil {
 		return nil, err
 	}
+
 	addresses := make([]message.Addr, len(page))
 	for i, a := range page {
 		addresses[i] = a.Address
@@ -217,8 +252,13 @@ func (ac AdminClient) listBlocks(ctx context.Context, id message.CompanyID) (*he
 	names, err := ac.backend.NamesOf(ctx, addresses)
 	m := &heapmap.Map{Allocations: uint64(len(page)), BlocksOnly: true}
 	for _, a := range page {
-		m.Ranges = append(m.Ranges, heapmap.Range{Address: a.Address, Length: block.Footprint(a.Size), State: a.State, Name: names[a.Address],
-			Contents: heapmap.Contents{Blocks: 1, BlockBytes: a.Size}})
+		m.Ranges = append(m.Ranges, heapmap.Range{
+			Address:  a.Address,
+			Length:   block.Footprint(a.Size),
+			State:    a.State,
+			Name:     names[a.Address],
+			Contents: heapmap.Contents{Blocks: 1, BlockBytes: a.Size},
+		})
 	}
 	return m, err
 }

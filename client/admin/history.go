@@ -45,28 +45,36 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 	if err := scope.Refuse(ctx); err != nil {
 		return election.Report{}, err
 	}
+
 	var records []election.Record
 	var silent []message.NodeID
 	for _, n := range ac.backend.Directory().Present() {
 		silent = append(silent, n.ID)
 	}
+
 	m := message.New(message.ELECTIONS)
 	m.Value = election.AskRecord
-	rpc.BroadcastMessage(ctx, ac.backend, m, func(n message.NodeID, a *message.Message) {
+	rpc.BroadcastMessage(ctx, ac.backend, m, func(n message.NodeID, reply *message.Message) {
 		silent = slices.DeleteFunc(silent, func(x message.NodeID) bool { return x == n })
 		var r election.Record
-		if json.Unmarshal(a.Data, &r) == nil || json.Unmarshal(a.Data, &r.Tenures) == nil { // the latter from an older version
+		err := json.Unmarshal(reply.Data, &r)
+		if err != nil {
+			err = json.Unmarshal(reply.Data, &r.Tenures) // an older version sends only the tenures
+		}
+		if err == nil {
 			records = append(records, r)
 		}
 	})
 	if len(records) == 0 && ctx.Err() == nil {
 		return election.Report{}, message.Errorf(message.Unavailable, "cannot list the elections: no node answered; run `status`")
 	}
+
 	if only, pinned := rpc.Pinned(ctx); pinned {
 		ac.backend.Notify(fmt.Sprintf("showing only what node %s has seen", only))
 	} else if len(silent) > 0 {
 		ac.backend.Notify(rpc.Nodes(silent) + " did not answer, so some elections or votes may be missing")
 	}
+
 	soon, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
 	events, _ := ac.Chronicle(soon, 0, 0) // without them, the report does not say what happened to a leader
@@ -78,14 +86,14 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 func failoverFromHistory(elections []message.Tenure, node message.NodeID, atMS int64) (f Failover) {
 	f = Failover{TookOver: []Successor{}, WithoutLeader: []message.CompanyID{}}
 	for i, t := range elections {
-		last := i+1 == len(elections) || elections[i+1].Company != t.Company
-		switch {
-		case t.Leader != node || t.FromMS > atMS:
-		case last:
+		if t.Leader != node || t.FromMS > atMS {
+			continue
+		}
+		isLatest := i+1 == len(elections) || elections[i+1].Company != t.Company
+		if isLatest {
 			f.WithoutLeader = append(f.WithoutLeader, t.Company)
-		case elections[i+1].FromMS >= atMS:
-			n := elections[i+1]
-			f.TookOver = append(f.TookOver, Successor{n.Company, n.Leader, n.GapMS, n.Term})
+		} else if next := elections[i+1]; next.FromMS >= atMS {
+			f.TookOver = append(f.TookOver, Successor{Company: next.Company, Node: next.Leader, GapMS: next.GapMS, term: next.Term})
 		}
 	}
 	return f
@@ -100,7 +108,8 @@ func (ac AdminClient) TookOver(ctx context.Context, node message.NodeID, died ti
 	for {
 		all, _ := ac.Elections(ctx)
 		f := failoverFromHistory(all, node, died.UnixMilli())
-		if ctx.Err() != nil || len(f.WithoutLeader) == 0 && len(all) > 0 {
+		allHaveLeaders := len(all) > 0 && len(f.WithoutLeader) == 0
+		if ctx.Err() != nil || allHaveLeaders {
 			return f
 		}
 		wait.Sleep(ctx, electionPollInterval)

@@ -83,8 +83,11 @@ func (ac AdminClient) nodeStatuses(ctx context.Context) map[message.NodeID]messa
 		}
 	})
 	ac.backend.ChooseHome(func(n message.NodeID) bool {
-		_, answers := all[n]
-		return answers || n == ac.backend.Home() && time.Since(ac.backend.LastHeard(n)) < homeTimeout
+		if _, answers := all[n]; answers {
+			return true
+		}
+		// The current home node may miss one reply without being replaced.
+		return n == ac.backend.Home() && time.Since(ac.backend.LastHeard(n)) < homeTimeout
 	})
 	return all
 }
@@ -94,6 +97,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
+
 	var processes []control.Node
 	if ac.backend.Launcher().States != nil {
 		processes, _ = ac.backend.Launcher().States(ctx) // on failure, the nodes' own reports are enough
@@ -101,70 +105,111 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 	ac.refreshQuickly(ctx) // the membership may have changed
 	statuses := ac.nodeStatuses(ctx)
 	d := ac.backend.Directory()
+
 	present := d.Present()
 	nodes := make([]control.Node, len(present))
-	defer func() {
-		for i := range nodes {
-			nodes[i].Detector, nodes[i].DetectorMS = detectorVerdict(nodes[i].ID, statuses)
-		}
-	}()
 	for i, n := range present {
-		out := control.Node{ID: n.ID, State: "dead", Address: n.Address, HTTP: n.HTTP, Host: n.Host, Zone: n.Zone, Boot: n.Boot, Leaving: n.Leaving, Leads: []message.CompanyID{}, Owns: []message.CompanyID{}}
-		// The launcher does not list nodes that joined by themselves.
-		if !slices.ContainsFunc(processes, func(p control.Node) bool { return p.ID == n.ID }) {
-			out.State = "unknown"
+		out := control.Node{
+			ID:      n.ID,
+			State:   "unknown", // the launcher does not list nodes that joined by themselves
+			Address: n.Address,
+			HTTP:    n.HTTP,
+			Host:    n.Host,
+			Zone:    n.Zone,
+			Boot:    n.Boot,
+			Leaving: n.Leaving,
+			Leads:   []message.CompanyID{},
+			Owns:    ownedCompanies(d, n.ID),
 		}
-		for _, p := range processes {
-			if p.ID == n.ID {
-				out.State, out.Pid, out.Work = p.State, p.Pid, p.Work
-				if p.Address != "" {
-					out.Address, out.HTTP = p.Address, p.HTTP
-				}
-			}
-		}
+		addLauncherReport(&out, processes)
+
 		// The launcher's state wins: a reply may have been in flight when the process stopped.
-		if s, ok := statuses[n.ID]; ok && out.State != "paused" && out.State != "dead" {
-			if out.State == "unknown" {
-				out.State = "alive"
-			}
-			out.Pid, out.Address, out.HTTP, out.Memory, out.Boot, out.Cache = s.Pid, s.Address, s.HTTP, s.Memory, s.Boot, s.Cache.Bytes
-			out.MemoryUse, out.Work = s.MemoryUse, s.Work
-			for _, r := range s.Replicas {
-				if r.Company != 0 && r.Leader != nil && *r.Leader == n.ID {
-					out.Leads = append(out.Leads, r.Company)
-				}
-			}
+		stopped := out.State == "paused" || out.State == "dead"
+		if status, ok := statuses[n.ID]; ok && !stopped {
+			addOwnReport(&out, status)
 		}
-		for _, c := range d.Companies[1:] { // skip the directory
-			for _, o := range c.Owners {
-				if o.Node == n.ID && !o.Joining {
-					out.Owns = append(out.Owns, c.ID)
-				}
-			}
-		}
+
+		out.Detector, out.DetectorMS = detectorVerdict(n.ID, statuses)
 		nodes[i] = out
 	}
 	return nodes, ctx.Err()
 }
 
+// ownedCompanies returns the companies in which a node has a replica that has finished joining. It leaves out the directory.
+func ownedCompanies(d *message.Directory, node message.NodeID) []message.CompanyID {
+	owned := []message.CompanyID{}
+	for _, c := range d.Companies[1:] {
+		for _, o := range c.Owners {
+			if o.Node == node && !o.Joining {
+				owned = append(owned, c.ID)
+			}
+		}
+	}
+	return owned
+}
+
+// addLauncherReport adds to n what the launcher knows about its process, if processes lists it.
+func addLauncherReport(n *control.Node, processes []control.Node) {
+	for _, p := range processes {
+		if p.ID != n.ID {
+			continue
+		}
+		n.State = p.State
+		n.Pid = p.Pid
+		n.Work = p.Work
+		if p.Address != "" {
+			n.Address = p.Address
+			n.HTTP = p.HTTP
+		}
+	}
+}
+
+// addOwnReport adds to n the status that the node itself has reported.
+func addOwnReport(n *control.Node, s message.NodeStatus) {
+	if n.State == "unknown" {
+		n.State = "alive"
+	}
+	n.Pid = s.Pid
+	n.Address = s.Address
+	n.HTTP = s.HTTP
+	n.Memory = s.Memory
+	n.Boot = s.Boot
+	n.Cache = s.Cache.Bytes
+	n.MemoryUse = s.MemoryUse
+	n.Work = s.Work
+
+	for _, r := range s.Replicas {
+		leads := r.Leader != nil && *r.Leader == n.ID
+		if leads && r.Company != 0 {
+			n.Leads = append(n.Leads, r.Company)
+		}
+	}
+}
+
 // detectorVerdict returns the state that most failure detectors report for a node, and the longest time for which one has
 // reported it.
 func detectorVerdict(id message.NodeID, statuses map[message.NodeID]message.NodeStatus) (state string, forMS int64) {
-	votes, longest := map[string]int{}, map[string]int64{}
+	votes := map[string]int{}
+	longest := map[string]int64{}
 	for from, s := range statuses {
-		for _, b := range s.Detector {
-			if b.Node == id && (from != id || len(statuses) == 1) {
-				votes[b.State]++
-				longest[b.State] = max(longest[b.State], b.ForMS)
+		if from == id && len(statuses) > 1 {
+			continue // a node's view of itself counts only if no other node answers
+		}
+		for _, view := range s.Detector {
+			if view.Node == id {
+				votes[view.State]++
+				longest[view.State] = max(longest[view.State], view.ForMS)
 			}
 		}
 	}
 	if _, answers := statuses[id]; answers && len(votes) > 0 {
 		votes["alive"]++ // its own vote, so that the majority side of a partition is not outvoted
 	}
-	for s, n := range votes {
-		if n > votes[state] || n == votes[state] && s > state {
-			state = s
+
+	for candidate, n := range votes {
+		winsTie := n == votes[state] && candidate > state // so that the result does not depend on the map's order
+		if n > votes[state] || winsTie {
+			state = candidate
 		}
 	}
 	return state, longest[state]
@@ -178,55 +223,77 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 	ac.refreshQuickly(ctx) // a stale directory would have the old IDs of replaced replicas
 	statuses := ac.nodeStatuses(ctx)
 	d := ac.backend.Directory()
+
 	out := make([]Company, len(d.Companies))
 	for i, c := range d.Companies {
-		x := Company{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
-		applied, following := uint64(0), 0
-		for _, o := range c.Owners {
-			if !o.Joining {
-				x.Owners = append(x.Owners, o.Node)
-			}
-			if o.Joining || o.Leaving {
-				x.Moves = append(x.Moves, Moving{Node: o.Node, Replica: o.Replica, Instead: o.Instead, Leaving: o.Leaving})
-			}
-			s, ok := statuses[o.Node]
-			if !ok {
-				continue
-			}
-			for _, r := range s.Replicas {
-				if r.Company != c.ID || r.Replica != o.Replica {
-					continue
-				}
-				if o.Joining { // a learner: it has no vote, and its state lags
-					x.Moves[len(x.Moves)-1].Applied = r.Applied
-					continue
-				}
-				x.Held = x.Held || r.Held
-				if x.Alive++; !health.Stranded(r) {
-					following++
-				}
-				if r.Applied >= applied {
-					applied, x.Used, x.Stored, x.InTables, x.Room, x.Allocations = r.Applied, r.Used, r.Stored, r.InTables, r.Room, r.Count
-					x.Occupied = ring.Occupied(r)
-					x.Loading = s.Work != ""
-				}
-				// Trust only the leader's own claim: a follower may not have noticed its death yet.
-				if r.Leader != nil && *r.Leader == o.Node && r.Term >= x.Term {
-					node := o.Node
-					x.Leader, x.Term = &node, r.Term
-				}
-			}
-		}
-		if following*2 <= len(x.Owners) {
-			x.Leader = nil // without a majority it cannot serve, even if it claims to lead
-		}
-		for j := range x.Moves {
-			x.Moves[j].Of = applied
-		}
-		x.Missing = max(0, ring.Wanted(d, c.ID)-x.Alive)
-		out[i] = x
+		out[i] = describeCompany(d, c, statuses)
 	}
 	return out, ctx.Err()
+}
+
+// describeCompany combines the directory's entry for c with the reports of its owners.
+func describeCompany(d *message.Directory, c message.Company, statuses map[message.NodeID]message.NodeStatus) Company {
+	out := Company{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
+	var applied uint64 // the highest index that a voter has applied
+	following := 0     // the voters that answer and are not stranded
+	for _, o := range c.Owners {
+		if !o.Joining {
+			out.Owners = append(out.Owners, o.Node)
+		}
+		if o.Joining || o.Leaving {
+			move := Moving{Node: o.Node, Replica: o.Replica, Instead: o.Instead, Leaving: o.Leaving}
+			out.Moves = append(out.Moves, move)
+		}
+
+		status, ok := statuses[o.Node]
+		if !ok {
+			continue
+		}
+		for _, r := range status.Replicas {
+			if r.Company != c.ID || r.Replica != o.Replica {
+				continue
+			}
+			if o.Joining { // a learner: it has no vote, and its state lags
+				out.Moves[len(out.Moves)-1].Applied = r.Applied
+				continue
+			}
+
+			out.Held = out.Held || r.Held
+			out.Alive++
+			if !health.Stranded(r) {
+				following++
+			}
+
+			// The usage comes from the most up-to-date replica.
+			if r.Applied >= applied {
+				applied = r.Applied
+				out.Used = r.Used
+				out.Stored = r.Stored
+				out.InTables = r.InTables
+				out.Room = r.Room
+				out.Allocations = r.Count
+				out.Occupied = ring.Occupied(r)
+				out.Loading = status.Work != ""
+			}
+
+			// Trust only the leader's own claim: a follower may not have noticed its death yet.
+			claimsToLead := r.Leader != nil && *r.Leader == o.Node
+			if claimsToLead && r.Term >= out.Term {
+				leader := o.Node
+				out.Leader = &leader
+				out.Term = r.Term
+			}
+		}
+	}
+
+	if following*2 <= len(out.Owners) {
+		out.Leader = nil // without a majority it cannot serve, even if it claims to lead
+	}
+	for j := range out.Moves {
+		out.Moves[j].Of = applied
+	}
+	out.Missing = max(0, ring.Wanted(d, c.ID)-out.Alive)
+	return out
 }
 
 // Lacking returns how many live owners a company is short of [ring.Wanted]. An owner does not count if another replica is joining

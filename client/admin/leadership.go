@@ -29,53 +29,75 @@ func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node 
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
+
 	d := ac.backend.Directory()
 	c := d.Company(company)
 	if c == nil {
-		return message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
+		return noSuchCompany(d, company)
 	}
 	if d.Node(node) == nil {
 		return message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", node, len(d.Nodes)-1)
 	}
-	owner := false
-	for _, o := range c.Owners {
-		owner = owner || (o.Node == node && !o.Joining)
+	isOwner := slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == node && !o.Joining })
+	if !isOwner {
+		return message.Errorf(message.InvalidArgument,
+			"node %s is not an owner of company %s, which is stored on %s", node, company, rpc.Nodes(c.OwnerNodes()))
 	}
-	if !owner {
-		return message.Errorf(message.InvalidArgument, "node %s is not an owner of company %s, which is stored on %s", node, company, rpc.Nodes(c.OwnerNodes()))
-	}
+
+	// A transfer may fail without an error, so request it again until the node confirms that it leads.
 	for {
 		m := message.New(message.LEADER)
-		if m.Value = uint64(node); rebalance {
+		m.Value = uint64(node)
+		if rebalance {
 			m.Text = election.Rebalance
 		}
-		a, err := ac.backend.Do(ctx, company, m)
+		reply, err := ac.backend.Do(ctx, company, m)
 		if err == nil {
-			err = a.Err()
+			err = reply.Err()
 		}
 		if err != nil {
 			return err
 		}
-		minTerm := uint64(0) // the node may still claim an earlier term in which it led
-		if l, known := ac.backend.Leaders().Get(company); known {
-			if minTerm = l.Term; l.Node != node {
-				minTerm++
-			}
-		}
-		for range 10 {
-			ask := message.New(message.WHOISLEADER)
-			ask.Company = company
-			if a, err := ac.backend.Call(ctx, node, ask, rpc.StatusWait); err == nil && a.Op == message.LEADEROK && a.Final == node && a.Term >= minTerm {
-				ac.backend.Leaders().Learn(company, node, a.Term)
-				return nil
-			}
-			select {
-			case <-time.After(20 * time.Millisecond):
-			case <-ctx.Done():
-				return message.Errorf(message.Timeout, "node %s has not become the leader of company %s yet, but the transfer may still complete; run `leaders` to check", node, company)
-			}
+
+		leads, err := ac.confirmTransfer(ctx, company, node)
+		if leads || err != nil {
+			return err
 		}
 	}
+}
+
+// After it has requested a transfer, Lead asks the node this many times, at this interval, whether it leads.
+const (
+	transferPolls        = 10
+	transferPollInterval = 20 * time.Millisecond
+)
+
+// confirmTransfer polls a node for a short time, and reports whether it has become the leader of a company. It fails only if ctx ends.
+func (ac AdminClient) confirmTransfer(ctx context.Context, company message.CompanyID, node message.NodeID) (bool, error) {
+	minTerm := uint64(0) // the node may still claim an earlier term in which it led
+	if leader, known := ac.backend.Leaders().Get(company); known {
+		minTerm = leader.Term
+		if leader.Node != node {
+			minTerm++
+		}
+	}
+
+	for range transferPolls {
+		m := message.New(message.WHOISLEADER)
+		m.Company = company
+		reply, err := ac.backend.Call(ctx, node, m, rpc.StatusWait)
+		if err == nil && claimsLeadership(reply, node, minTerm) {
+			ac.backend.Leaders().Learn(company, node, reply.Term)
+			return true, nil
+		}
+		select {
+		case <-time.After(transferPollInterval):
+		case <-ctx.Done():
+			return false, message.Errorf(message.Timeout,
+				"node %s has not become the leader of company %s yet, but the transfer may still complete; run `leaders` to check", node, company)
+		}
+	}
+	return false, nil
 }
 
 // Mastery is the result of choosing a master, the preferred leader of all companies.
@@ -90,18 +112,25 @@ type Mastery struct {
 // themselves.
 const transferTimeout = 3 * time.Second
 
+// maxParallelTransfers is how many leadership transfers LeadAll runs at once.
+const maxParallelTransfers = 4
+
 // LeadAll makes a node the master (the preferred leader). The master leads all companies that it owns, including the
 // directory, and takes them back after an outage. LeadAll returns when the node leads them, or after a few seconds. The
 // choice lasts until the next LeadAll or ClearMaster.
 func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
-	return idempotency.Decide(ctx, ac.backend, message.MASTER, func(b Backend) (Mastery, error) {
+	choose := func(b Backend) (Mastery, error) {
 		choice := message.New(message.MASTER)
 		message.Set(choice, message.MasterRequest{Node: uint64(node)})
 		if err := b.Commit(ctx, choice); err != nil {
 			return Mastery{Node: node}, err
 		}
 		return New(b).transferAll(ctx, node)
-	}, func(b Backend, _ []byte) (Mastery, error) { return New(b).transferAll(ctx, node) })
+	}
+	resume := func(b Backend, _ []byte) (Mastery, error) { // an earlier attempt has committed the choice
+		return New(b).transferAll(ctx, node)
+	}
+	return idempotency.Decide(ctx, ac.backend, message.MASTER, choose, resume)
 }
 
 // transferAll transfers to a node the leadership of its companies, if it is still the master.
@@ -111,15 +140,18 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 	if err != nil {
 		return m, multistep.Interrupted(err, "the master was chosen all the same")
 	}
-	short, cancel := rpc.WithTimeout(ctx, ac.backend, transferTimeout)
+
+	transferCtx, cancel := rpc.WithTimeout(ctx, ac.backend, transferTimeout)
 	defer cancel()
-	a, err := ac.backend.Call(short, node, message.New(message.TEST), rpc.StatusWait)
-	ready := err == nil && a.Status == message.Done && d.Master != nil && *d.Master == node
+	reply, err := ac.backend.Call(transferCtx, node, message.New(message.TEST), rpc.StatusWait)
+	reachable := err == nil && reply.Status == message.Done
+	stillMaster := d.Master != nil && *d.Master == node
+
 	var (
 		mu sync.Mutex // guards m
 		wg sync.WaitGroup
 	)
-	slots := make(chan struct{}, 4)
+	slots := make(chan struct{}, maxParallelTransfers)
 	for i := range d.Companies {
 		c := &d.Companies[i]
 		at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Node == node })
@@ -127,10 +159,15 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 			m.Other = append(m.Other, c.ID)
 			continue
 		}
-		wg.Go(func() { // ends with short
+		wg.Go(func() { // ends with transferCtx
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			leads := ready && !c.Owners[at].Joining && ac.Lead(short, c.ID, node) == nil
+
+			leads := false
+			if reachable && stillMaster && !c.Owners[at].Joining {
+				leads = ac.Lead(transferCtx, c.ID, node) == nil
+			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			if leads {
@@ -141,6 +178,7 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 		})
 	}
 	wg.Wait()
+
 	slices.Sort(m.Leads)
 	slices.Sort(m.Later)
 	return m, ctx.Err()
@@ -150,7 +188,8 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 func (ac AdminClient) ClearMaster(ctx context.Context) error {
 	reset := message.New(message.MASTER)
 	message.Set(reset, message.MasterRequest{Clear: true})
-	if err := idempotency.Once(ctx, ac.backend, message.MASTER, func(b Backend) error { return b.Commit(ctx, reset) }); err != nil {
+	commit := func(b Backend) error { return b.Commit(ctx, reset) }
+	if err := idempotency.Once(ctx, ac.backend, message.MASTER, commit); err != nil {
 		return err
 	}
 	_, err := ac.backend.Decided(ctx)

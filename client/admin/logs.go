@@ -43,18 +43,22 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 	if c == nil {
 		return raftlog.View{}, noSuchCompany(d, company)
 	}
+
+	// ask queries the selected replicas in parallel, and assembles a view from the latest answers of all replicas.
 	all := unreachableOwners(c)
-	ask := func(q raftlog.Query, which func(*raftlog.Replica) bool) raftlog.View {
-		var asking sync.WaitGroup
+	ask := func(q raftlog.Query, selected func(*raftlog.Replica) bool) raftlog.View {
+		var wg sync.WaitGroup
 		for i := range all {
-			if r := &all[i]; which(r) {
-				asking.Go(func() { ac.askReplica(ctx, company, q, r) })
+			if r := &all[i]; selected(r) {
+				wg.Go(func() { ac.askReplica(ctx, company, q, r) })
 			}
 		}
-		asking.Wait()
-		return raftlog.Assemble(company, all, before, time.Now().UnixMilli(), d.Settings.ElectionTimeout().Milliseconds())
+		wg.Wait()
+		nowMS := time.Now().UnixMilli()
+		return raftlog.Assemble(company, all, before, nowMS, d.Settings.ElectionTimeout().Milliseconds())
 	}
 	v := ask(raftlog.Query{Tail: raftTail}, func(*raftlog.Replica) bool { return true })
+
 	var pending []raftlog.Message
 	if v.Held() {
 		var held []message.NodeID
@@ -63,12 +67,17 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 				held = append(held, r.Node)
 			}
 		}
-		if s, err := ac.newStepper(ctx, company, held); err == nil { // it waits until the replicas have no work left
-			pending, v = s.pending(), ask(raftlog.Query{Tail: raftTail}, func(r *raftlog.Replica) bool { return r.Held })
+		// newStepper waits until the replicas have no work left, so their state must be read again.
+		if s, err := ac.newStepper(ctx, company, held); err == nil {
+			pending = s.pending()
+			v = ask(raftlog.Query{Tail: raftTail}, func(r *raftlog.Replica) bool { return r.Held })
 		}
 	}
-	indexes := v.Indexes(raftTail) // if a log lags, the others must report their entries at its end too
+
+	// If one replica's log lags, the others must also report their entries at the indexes where it ends.
+	indexes := v.Indexes(raftTail)
 	v = ask(raftlog.Query{Tail: raftTail, Indexes: indexes}, func(r *raftlog.Replica) bool { return r.Lacks(indexes) })
+
 	ac.addProcessStates(ctx, v.Replicas)
 	ac.markPartitioned(ctx, d, c, v)
 	v.Pending = pending
@@ -86,13 +95,14 @@ func unreachableOwners(c *message.Company) (all []raftlog.Replica) {
 // markPartitioned marks the voters that an injected fault separates from the leader or, if no leader reaches a majority, from a
 // majority. Package health has the same rule. Their own state shows it only after a timeout.
 func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory, c *message.Company, v raftlog.View) {
-	list := ac.backend.Launcher().Faults
-	if list == nil {
+	listFaults := ac.backend.Launcher().Faults
+	if listFaults == nil {
 		return
 	}
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
-	faults, _ := list(ctx)
+	faults, _ := listFaults(ctx)
+
 	var voters []message.NodeID
 	for _, o := range c.Owners {
 		if !o.Joining {
@@ -100,17 +110,21 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 		}
 	}
 	cuts := health.CutBy(faults, len(d.Nodes))
-	able := health.MayLead(voters, len(voters), cuts)
+	electable := health.MayLead(voters, len(voters), cuts)
+
 	for i := range v.Replicas {
 		r := &v.Replicas[i]
-		leader, cut := r.Leader, !slices.Contains(able, r.Node)
+		leader := r.Leader
 		if l := v.Leader(); l != nil {
 			leader = &l.Node
 		}
-		if leader != nil && slices.Contains(able, *leader) {
-			cut = cuts[[2]message.NodeID{r.Node, *leader}] || cuts[[2]message.NodeID{*leader, r.Node}]
+		cutOff := !slices.Contains(electable, r.Node)
+		if leader != nil && slices.Contains(electable, *leader) {
+			toLeader := [2]message.NodeID{r.Node, *leader}
+			fromLeader := [2]message.NodeID{*leader, r.Node}
+			cutOff = cuts[toLeader] || cuts[fromLeader]
 		}
-		if cut && r.Answered() && slices.Contains(voters, r.Node) {
+		if cutOff && r.Answered() && slices.Contains(voters, r.Node) {
 			r.State = raftlog.CutOff
 		}
 	}
@@ -119,15 +133,20 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 // addProcessStates replaces "unreachable" with the state of the node's process, if the launcher knows that it does not run.
 func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replica) {
 	states := ac.backend.Launcher().States
-	if states == nil || !slices.ContainsFunc(all, func(r raftlog.Replica) bool { return r.State == raftlog.Unreachable }) {
+	unreachable := func(r raftlog.Replica) bool { return r.State == raftlog.Unreachable }
+	if states == nil || !slices.ContainsFunc(all, unreachable) {
 		return
 	}
+
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
 	nodes, _ := states(ctx)
 	for _, n := range nodes {
+		if n.State != "dead" && n.State != "paused" {
+			continue
+		}
 		for i := range all {
-			if r := &all[i]; r.Node == n.ID && r.State == raftlog.Unreachable && (n.State == "dead" || n.State == "paused") {
+			if r := &all[i]; r.Node == n.ID && r.State == raftlog.Unreachable {
 				r.State = n.State
 			}
 		}
@@ -136,12 +155,18 @@ func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replic
 
 // askReplica replaces r with its node's answer, if there is one.
 func (ac AdminClient) askReplica(ctx context.Context, company message.CompanyID, q raftlog.Query, r *raftlog.Replica) {
-	var answer raftlog.Replica
-	switch a, err := ac.backend.Call(ctx, r.Node, raftlog.Request(company, q), rpc.StatusTimeout); {
-	case err != nil || a.Status != message.Done:
-	case !bytes.HasPrefix(a.Data, []byte("{")):
+	reply, err := ac.backend.Call(ctx, r.Node, raftlog.Request(company, q), rpc.StatusTimeout)
+	if err != nil || reply.Status != message.Done {
+		return
+	}
+	if !bytes.HasPrefix(reply.Data, []byte("{")) {
 		r.State = raftlog.OldVersion
-	case json.Unmarshal(a.Data, &answer) == nil && answer.Node == r.Node:
+		return
+	}
+
+	var answer raftlog.Replica
+	err = json.Unmarshal(reply.Data, &answer)
+	if err == nil && answer.Node == r.Node {
 		*r = answer
 	}
 }
@@ -165,15 +190,22 @@ func (ac AdminClient) logSources(ctx context.Context, d *message.Directory) map[
 			}
 		}
 	})
+
+	byTerm := func(a, b logSource) int { return cmp.Compare(a.status.Term, b.status.Term) }
+	byProgress := func(a, b logSource) int { // the lowest node wins a tie
+		return cmp.Or(cmp.Compare(a.status.Applied, b.status.Applied), cmp.Compare(b.node, a.node))
+	}
 	chosen := map[message.CompanyID]logSource{}
 	for id, all := range replicas {
-		term := slices.MaxFunc(all, func(a, b logSource) int { return cmp.Compare(a.status.Term, b.status.Term) }).status.Term
-		best := slices.MaxFunc(all, func(a, b logSource) int {
-			return cmp.Or(cmp.Compare(a.status.Applied, b.status.Applied), cmp.Compare(b.node, a.node))
-		})
-		i := slices.IndexFunc(all, func(s logSource) bool { return s.leads() && s.status.Term == term })
-		if c := d.Company(id); i >= 0 && c != nil && 2*len(all) >= len(c.Owners) { // the others are too few to have elected a successor
-			best = all[i]
+		term := slices.MaxFunc(all, byTerm).status.Term
+		best := slices.MaxFunc(all, byProgress)
+		leader := slices.IndexFunc(all, func(s logSource) bool { return s.leads() && s.status.Term == term })
+
+		// If at least half of the owners have answered, the others are too few to have elected a successor.
+		c := d.Company(id)
+		halfAnswered := c != nil && 2*len(all) >= len(c.Owners)
+		if leader >= 0 && halfAnswered {
+			best = all[leader]
 		} else {
 			best.status.Leader = nil
 		}
@@ -193,43 +225,21 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	if !all && d.Company(company) == nil {
 		return nil, noSuchCompany(d, company)
 	}
-	only, pinned := rpc.Pinned(ctx)
-	sources := ac.logSources(ctx, d)
-	byNode := map[message.NodeID][]message.CompanyID{}
-	var notes []string
-	for _, c := range d.Companies {
-		s, ok := sources[c.ID]
-		switch {
-		case !all && c.ID != company, !ok && all && pinned:
-			continue
-		case !ok && pinned:
-			return nil, message.Errorf(message.Unavailable, "node %s is unreachable, or has no replica of company %s", only, c.ID)
-		case !ok && !all:
-			return nil, message.Errorf(message.Unavailable, "all owners of company %s (%s) are unreachable; restart one of them", c.ID, rpc.Nodes(c.OwnerNodes()))
-		case !ok:
-			notes = append(notes, fmt.Sprintf("company %s is missing, because all its owners are unreachable", c.ID))
-			continue
-		case !s.leads() && !pinned:
-			notes = append(notes, fmt.Sprintf("company %s has no reachable leader; showing the copy of node %s, which may be behind", c.ID, s.node))
-		}
-		byNode[s.node] = append(byNode[s.node], c.ID)
+
+	byNode, err := ac.assignLogSources(ctx, d, company, all)
+	if err != nil {
+		return nil, err
 	}
-	switch {
-	case len(byNode) == 0:
-		return nil, cmp.Or(ctx.Err(), error(message.Errorf(message.Unavailable, "no node is reachable")))
-	case pinned:
-		notes = []string{fmt.Sprintf("showing the copy of node %s, which may be behind", only)}
-	}
-	if len(notes) > 0 {
-		ac.backend.Notify(strings.Join(notes, "; "))
-	}
+
 	nodes := slices.Sorted(maps.Keys(byNode))
-	parts, errs := make([][]message.LogLine, len(nodes)), make([]error, len(nodes))
-	var asking sync.WaitGroup
+	parts := make([][]message.LogLine, len(nodes))
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
 	for i, n := range nodes {
-		asking.Go(func() { parts[i], errs[i] = ac.operations(ctx, n, byNode[n], count) })
+		wg.Go(func() { parts[i], errs[i] = ac.operations(ctx, n, byNode[n], count) })
 	}
-	asking.Wait()
+	wg.Wait()
+
 	lines := slices.Concat(parts...)
 	slices.SortStableFunc(lines, func(a, b message.LogLine) int {
 		return cmp.Or(cmp.Compare(a.AppliedUS, b.AppliedUS), cmp.Compare(a.Company, b.Company))
@@ -243,12 +253,62 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	return lines, cmp.Or(errs...)
 }
 
+// assignLogSources returns, for each node, the companies whose operations Log reads from it. It notifies the user of companies
+// that are missing or may be out of date.
+func (ac AdminClient) assignLogSources(
+	ctx context.Context, d *message.Directory, company message.CompanyID, all bool,
+) (map[message.NodeID][]message.CompanyID, error) {
+	pinnedNode, pinned := rpc.Pinned(ctx)
+	sources := ac.logSources(ctx, d)
+
+	byNode := map[message.NodeID][]message.CompanyID{}
+	var notes []string
+	for _, c := range d.Companies {
+		if !all && c.ID != company {
+			continue
+		}
+		source, found := sources[c.ID]
+		if found {
+			if !source.leads() && !pinned {
+				notes = append(notes, fmt.Sprintf(
+					"company %s has no reachable leader; showing the copy of node %s, which may be behind", c.ID, source.node))
+			}
+			byNode[source.node] = append(byNode[source.node], c.ID)
+			continue
+		}
+
+		switch {
+		case all && pinned: // one node need not have every company
+		case all:
+			notes = append(notes, fmt.Sprintf("company %s is missing, because all its owners are unreachable", c.ID))
+		case pinned:
+			return nil, message.Errorf(message.Unavailable, "node %s is unreachable, or has no replica of company %s", pinnedNode, c.ID)
+		default:
+			return nil, message.Errorf(message.Unavailable,
+				"all owners of company %s (%s) are unreachable; restart one of them", c.ID, rpc.Nodes(c.OwnerNodes()))
+		}
+	}
+	if len(byNode) == 0 {
+		return nil, cmp.Or(ctx.Err(), error(message.Errorf(message.Unavailable, "no node is reachable")))
+	}
+
+	if pinned {
+		notes = []string{fmt.Sprintf("showing the copy of node %s, which may be behind", pinnedNode)}
+	}
+	if len(notes) > 0 {
+		ac.backend.Notify(strings.Join(notes, "; "))
+	}
+	return byNode, nil
+}
+
 // logTimeout limits the wait for one company's operations.
 const logTimeout = 5 * time.Second
 
 // operations returns the last count operations of each of a node's companies. It asks for one at a time, because a node runs only a
 // few queries at once.
-func (ac AdminClient) operations(ctx context.Context, n message.NodeID, companies []message.CompanyID, count int) (all []message.LogLine, err error) {
+func (ac AdminClient) operations(
+	ctx context.Context, n message.NodeID, companies []message.CompanyID, count int,
+) (all []message.LogLine, err error) {
 	for _, id := range companies {
 		m := message.New(message.LOG)
 		m.Company = id
@@ -256,6 +316,7 @@ func (ac AdminClient) operations(ctx context.Context, n message.NodeID, companie
 		soon, cancel := rpc.WithTimeout(ctx, ac.backend, logTimeout)
 		a, err := rpc.AskNode(soon, ac.backend, n, m)
 		cancel()
+
 		var lines []message.LogLine
 		if err == nil {
 			err = json.Unmarshal(a.Data, &lines)

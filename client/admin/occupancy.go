@@ -26,24 +26,28 @@ const (
 func (ac AdminClient) queryOccupancy(ctx context.Context, leaders []companyLeader) map[message.CompanyID]picture.Space {
 	all := map[message.CompanyID]picture.Space{}
 	var (
-		wait sync.WaitGroup
-		mu   sync.Mutex // guards all
+		wg sync.WaitGroup
+		mu sync.Mutex // guards all
 	)
 	for _, l := range leaders {
-		wait.Go(func() {
+		wg.Go(func() {
 			m := message.New(message.SPACE)
 			m.Company = l.company
-			a, err := ac.backend.Call(ctx, l.node, m, occupancyTimeout)
-			var s picture.Space
-			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &s) != nil {
+			reply, err := ac.backend.Call(ctx, l.node, m, occupancyTimeout)
+			if err != nil || reply.Status != message.Done {
 				return
 			}
+			var s picture.Space
+			if err := json.Unmarshal(reply.Data, &s); err != nil {
+				return
+			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			all[l.company] = s
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	return all
 }
 
@@ -66,14 +70,16 @@ func leadersIn(s *picture.State) []companyLeader {
 
 // nextBatch returns up to occupancyBatch companies in round-robin order, starting with the one that follows after. last is
 // the value of after for the next call.
-func nextBatch(all []companyLeader, after message.CompanyID) (some []companyLeader, last message.CompanyID) {
-	i, _ := slices.BinarySearchFunc(all, after+1, func(l companyLeader, c message.CompanyID) int { return cmp.Compare(l.company, c) })
-	some = slices.Concat(all[i:], all[:i])
-	some = some[:min(len(some), occupancyBatch)]
-	if len(some) > 0 {
-		last = some[len(some)-1].company
+func nextBatch(all []companyLeader, after message.CompanyID) (batch []companyLeader, last message.CompanyID) {
+	start, _ := slices.BinarySearchFunc(all, after+1, func(l companyLeader, c message.CompanyID) int {
+		return cmp.Compare(l.company, c)
+	})
+	batch = slices.Concat(all[start:], all[:start])
+	batch = batch[:min(len(batch), occupancyBatch)]
+	if len(batch) > 0 {
+		last = batch[len(batch)-1].company
 	}
-	return some, last
+	return batch, last
 }
 
 // pollOccupancy refreshes the occupancy periodically. It starts after the first picture, which says who the leaders are.
@@ -82,15 +88,20 @@ func (col *collector) pollOccupancy(ctx context.Context) {
 	case <-col.firstPicture:
 	case <-ctx.Done():
 	}
-	for last := message.CompanyID(0); ctx.Err() == nil; wait.Sleep(ctx, occupancyInterval) {
+
+	var last message.CompanyID
+	for ctx.Err() == nil {
 		col.mu.Lock()
-		now := col.leaders
+		leaders := col.leaders
 		col.mu.Unlock()
-		var some []companyLeader
-		some, last = nextBatch(now, last)
-		all := col.admin.queryOccupancy(ctx, some)
+
+		var batch []companyLeader
+		batch, last = nextBatch(leaders, last)
+		spaces := col.admin.queryOccupancy(ctx, batch)
+
 		col.mu.Lock()
-		maps.Copy(col.occupancy, all)
+		maps.Copy(col.occupancy, spaces)
 		col.mu.Unlock()
+		wait.Sleep(ctx, occupancyInterval)
 	}
 }

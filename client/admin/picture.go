@@ -30,6 +30,7 @@ func (ac AdminClient) Picture(ctx context.Context) (picture.State, error) {
 func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
+
 	p := newPoller(ctx, ac)
 	p.tasks.Go(func() { p.queryLauncher() })
 	for _, n := range ac.backend.Directory().Present() {
@@ -38,6 +39,7 @@ func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 			if err != nil { // a message may have been lost with its connection
 				pulse, version, err = p.pulse(n.ID, 0, 0)
 			}
+			// If the node is not measuring its rates yet, ask again after it has had time to do so.
 			if err == nil && pulse.Work == nil && version > 0 {
 				_, _, _ = p.pulse(n.ID, version, rateWindow) // on failure, the first reply is used
 			}
@@ -57,10 +59,12 @@ func (ac AdminClient) WatchPicture(ctx context.Context, show func(picture.State)
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
+
 	tasks, cancel := context.WithCancel(ctx)
 	p := newPoller(tasks, ac)
 	defer p.tasks.Wait()
 	defer cancel()
+
 	events := ac.startCollector(tasks, func() {
 		wait.Signal(p.needLauncher)
 		wait.Signal(p.changed)
@@ -69,12 +73,14 @@ func (ac AdminClient) WatchPicture(ctx context.Context, show func(picture.State)
 	p.tasks.Go(p.pollLauncher)
 	p.startPolling()
 	p.awaitFirstRound()
+
 	ticker := time.NewTicker(p.interval)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
 		now := p.picture()
 		events.annotate(&now)
 		show(now)
+
 		wait.Sleep(tasks, minPollDelay)
 		p.startPolling()
 		select {

@@ -30,7 +30,7 @@ const (
 type poller struct {
 	admin        AdminClient
 	ctx          context.Context
-	interval     time.Duration
+	interval     time.Duration // between two pictures if nothing changes, and between two queries to the launcher
 	hold         time.Duration // how long a node may hold a poll; a paused node is noticed pulseGrace later
 	tasks        sync.WaitGroup
 	changed      chan struct{} // signals a state change, as opposed to new metrics
@@ -39,15 +39,27 @@ type poller struct {
 
 	mu            sync.Mutex // guards what follows
 	reports       picture.Collector
-	tried         map[message.NodeID]bool
-	polling       map[message.NodeID]bool
-	launcherTried bool // the launcher has been queried, or there is none
+	tried         map[message.NodeID]bool // the nodes that have answered or proved unreachable
+	polling       map[message.NodeID]bool // the nodes for which pollNode is running
+	launcherTried bool                    // the launcher has been queried, or there is none
 }
 
 func newPoller(ctx context.Context, ac AdminClient) *poller {
-	p := &poller{admin: ac, ctx: ctx, changed: make(chan struct{}, 1), responded: make(chan struct{}, 1), needLauncher: make(chan struct{}, 1),
-		tried: map[message.NodeID]bool{}, polling: map[message.NodeID]bool{}, launcherTried: ac.backend.Launcher().States == nil && ac.backend.Launcher().Faults == nil}
-	p.hold = max(pulseInterval/2, time.Duration(len(ac.backend.Directory().Present()))*pulseInterval/100)
+	noLauncher := ac.backend.Launcher().States == nil && ac.backend.Launcher().Faults == nil
+	p := &poller{
+		admin:         ac,
+		ctx:           ctx,
+		changed:       make(chan struct{}, 1),
+		responded:     make(chan struct{}, 1),
+		needLauncher:  make(chan struct{}, 1),
+		tried:         map[message.NodeID]bool{},
+		polling:       map[message.NodeID]bool{},
+		launcherTried: noLauncher,
+	}
+
+	// In a large cluster, each node is polled less often, so that a viewer gets about 100 replies per pulseInterval.
+	nodes := len(ac.backend.Directory().Present())
+	p.hold = max(pulseInterval/2, time.Duration(nodes)*pulseInterval/100)
 	p.interval = max(pulseInterval, p.hold)
 	p.reports.Fresh = (p.hold + pulseGrace + rpc.Slack(ac.backend)).Milliseconds()
 	return p
@@ -74,8 +86,9 @@ func (p *poller) pollNode(n message.NodeID) {
 		p.reports.Silent(n)
 		delete(p.polling, n) // it may come back
 	}()
-	var seen uint64
-	failed := 0
+
+	var seen uint64 // the version of the node's state in the last reply
+	failures := 0   // consecutive failed polls
 	for {
 		if d := p.admin.backend.Directory().Node(n); d == nil || d.Gone {
 			return
@@ -84,28 +97,37 @@ func (p *poller) pollNode(n message.NodeID) {
 		if p.ctx.Err() != nil {
 			return
 		}
+
 		delay := minPollDelay
 		if err == nil {
-			failed = 0
+			failures = 0
 			if version != seen {
 				wait.Signal(p.changed)
 			}
-			if version == 0 { // an older program
+			if version == 0 { // the node has answered STATUS, which is not a long poll
 				delay = p.interval
 			}
-		} else if failed++; failed > 1 {
+		} else {
+			failures++
+		}
+		seen = version
+
+		unreachable := failures > 1
+		if unreachable {
 			delay = pulseRetryDelay
 		}
-		if seen = version; failed != 1 {
+		if err == nil || unreachable {
 			p.mu.Lock()
-			if failed > 1 {
+			if unreachable {
 				p.reports.Silent(n)
 			}
 			p.tried[n] = true
 			p.mu.Unlock()
 			wait.Signal(p.responded)
 		}
-		if failed == 1 || failed == 2 {
+
+		// The node has just fallen silent, and the launcher may know why.
+		if failures == 1 || failures == 2 {
 			wait.Signal(p.needLauncher)
 			wait.Signal(p.changed)
 		}
@@ -124,25 +146,32 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 	if seen == 0 {
 		wait = 0
 	}
+
 	begin := time.Now()
 	a, err := p.admin.backend.Call(p.ctx, n, m, wait+pulseGrace)
 	if err == nil {
 		err = a.Err()
 	}
+
 	var clock health.Clock
 	switch message.CodeOf(err) {
 	case message.Done:
 		if err = json.Unmarshal(a.Data, &pulse); err == nil {
 			version = a.Value
-			half := (time.Since(begin) - time.Duration(pulse.HeldMS)*time.Millisecond) / 2
-			clock = health.Clock{AheadMS: pulse.TimeMS - time.Now().Add(-half).UnixMilli(), WithinMS: half.Milliseconds() + 1}
+			// The node read its clock about half a round trip ago. The time for which it held the poll is not part of the trip.
+			held := time.Duration(pulse.HeldMS) * time.Millisecond
+			halfTrip := (time.Since(begin) - held) / 2
+			localMS := time.Now().Add(-halfTrip).UnixMilli()
+			clock = health.Clock{AheadMS: pulse.TimeMS - localMS, WithinMS: halfTrip.Milliseconds() + 1}
 		}
 	case message.InvalidArgument, message.Unsupported, message.Busy:
 		pulse.NodeStatus, clock, err = p.admin.probeNode(p.ctx, n)
 	}
+
 	if err == nil && pulse.Epoch > p.admin.backend.Directory().Epoch {
 		p.admin.backend.SetDirectory(rpc.FetchDirectory(p.ctx, p.admin.backend, n))
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
@@ -181,14 +210,16 @@ func (p *poller) queryLauncher() bool {
 	var (
 		processes map[message.NodeID]string
 		faults    []health.Fault
-		both      sync.WaitGroup
+		wg        sync.WaitGroup
 
 		statesErr, faultsErr error
 	)
+
 	if p.admin.backend.Launcher().States != nil {
-		both.Go(func() {
+		wg.Go(func() {
 			var nodes []control.Node
-			if nodes, statesErr = p.admin.backend.Launcher().States(ctx); statesErr != nil {
+			nodes, statesErr = p.admin.backend.Launcher().States(ctx)
+			if statesErr != nil {
 				return // the nodes' own reports are enough
 			}
 			processes = map[message.NodeID]string{}
@@ -198,15 +229,17 @@ func (p *poller) queryLauncher() bool {
 		})
 	}
 	if p.admin.backend.Launcher().Faults != nil {
-		both.Go(func() { faults, faultsErr = p.admin.backend.Launcher().Faults(ctx) })
+		wg.Go(func() { faults, faultsErr = p.admin.backend.Launcher().Faults(ctx) })
 	}
-	both.Wait()
+	wg.Wait()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.launcherTried = true
 	wait.Signal(p.responded)
 	refused := message.CodeOf(statesErr) == message.Unsupported && message.CodeOf(faultsErr) == message.Unsupported
-	return p.reports.Launched(p.admin.backend.Launcher().States != nil && !refused, processes, faults)
+	hasLauncher := p.admin.backend.Launcher().States != nil && !refused
+	return p.reports.Launched(hasLauncher, processes, faults)
 }
 
 // awaitFirstRound waits for firstRoundDone, but no longer than Status would.

@@ -28,11 +28,11 @@ type RegisterRecovery struct {
 	// Refused says why the registers are not recovered along with the company. It is empty if they are.
 	Refused string `json:"refused,omitempty"`
 
-	epoch uint64
-	nodes []message.NodeID // that will store the registers
+	epoch uint64           // of the register configuration on which the plan is based
+	nodes []message.NodeID // the nodes that will store the registers
 }
 
-// extent says which registers lose what.
+// extent tells the user how many shards may be stale, and how many are lost.
 func (r *RegisterRecovery) extent() string {
 	text := fmt.Sprintf("%d of the %d register shards may lack their latest writes", r.Stale, ring.Shards)
 	if r.Lost > 0 {
@@ -46,7 +46,8 @@ func (r *RegisterRecovery) loses() string {
 		return fmt.Sprintf("Registers have lost their quorum too, but will not be recovered: %s.", r.Refused)
 	}
 	return fmt.Sprintf("Registers have no quorum without %s. After a recovery, %s; job modules are stored in registers too. "+
-		"Make sure that those nodes are stopped, because writes that they accept meanwhile are lost. They will delete their registers when they return.", rpc.Nodes(r.Missing), r.extent())
+		"Make sure that those nodes are stopped, because writes that they accept meanwhile are lost. "+
+		"They will delete their registers when they return.", rpc.Nodes(r.Missing), r.extent())
 }
 
 // Outcome describes the result of the recovery to the user.
@@ -64,7 +65,8 @@ func (ac AdminClient) surveyOnlyRegisters(ctx context.Context) (Recovery, error)
 	case err != nil:
 		return Recovery{}, err
 	case r == nil:
-		return Recovery{}, message.Errorf(message.InvalidArgument, "the registers need no recovery: every shard has enough reachable replicas; nothing was changed")
+		return Recovery{}, message.Errorf(message.InvalidArgument,
+			"the registers need no recovery: every shard has enough reachable replicas; nothing was changed")
 	case r.Refused != "":
 		return Recovery{}, message.Errorf(message.Unsupported, "cannot recover the registers: %s", r.Refused)
 	}
@@ -78,34 +80,44 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 	if err != nil {
 		return nil, err
 	}
-	config, reachable := d.Registers, ac.reachableMembers(ctx, d)
-	r, need := &RegisterRecovery{epoch: config.Epoch}, registers.IntersectionSize
+	config := d.Registers
+	reachable := ac.reachableMembers(ctx, d)
+	unreachable := func(m message.Member) bool { return !reachable[m] }
+
+	// Count the shards that have too few replicas left.
+	r := &RegisterRecovery{epoch: config.Epoch}
+	needed := registers.IntersectionSize
 	if d.Settings.Signed {
-		need = signed.Quorum
+		needed = signed.Quorum
 	}
 	for shard := range ring.Shards {
 		replicas := ring.Replicas(shard, config.Members, config.Layout())
-		all := len(replicas)
-		if left := len(slices.DeleteFunc(replicas, func(m message.Member) bool { return !reachable[m] })); left == 0 {
+		total := len(replicas)
+		left := len(slices.DeleteFunc(replicas, unreachable))
+		if left == 0 {
 			r.Lost++
-		} else if left < need(all) {
+		} else if left < needed(total) {
 			r.Stale++
 		}
 	}
 	if r.Stale+r.Lost == 0 || ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+
+	// Choose the nodes that will store the registers: the reachable members and, if those are too few, the other reachable nodes.
 	var spare []message.NodeID
 	for _, n := range d.Present() {
-		members := slices.DeleteFunc(slices.Concat(config.Members, config.Next), func(m message.Member) bool { return m.Node != n.ID })
-		if slices.ContainsFunc(members, func(m message.Member) bool { return !reachable[m] }) {
+		members := slices.Concat(config.Members, config.Next)
+		members = slices.DeleteFunc(members, func(m message.Member) bool { return m.Node != n.ID })
+		if slices.ContainsFunc(members, unreachable) {
 			r.Missing = append(r.Missing, n.ID)
 		}
-		switch {
-		case !reachable[message.Member{Node: n.ID, Incarnation: n.Incarnation}]:
-		case len(members) > 0:
+		if unreachable(message.Member{Node: n.ID, Incarnation: n.Incarnation}) {
+			continue
+		}
+		if len(members) > 0 {
 			r.nodes = append(r.nodes, n.ID)
-		case !n.Leaving:
+		} else if !n.Leaving {
 			spare = append(spare, n.ID)
 		}
 	}
@@ -113,13 +125,18 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 	if len(r.nodes) < wanted {
 		r.nodes = append(r.nodes, spare...)
 	}
+
+	notGivenUp := func(n message.NodeID) bool { return !slices.Contains(lost, n) }
 	switch {
 	case directory.CanRecoverRegisters(d) != nil:
-		r.Refused = fmt.Sprintf("the cluster uses data format %d, which does not support that; stop all nodes, run `dmalloc snap salvage FILE --data DIR`, and restore that file in a new cluster", d.Format())
+		r.Refused = fmt.Sprintf("the cluster uses data format %d, which does not support that; "+
+			"stop all nodes, run `dmalloc snap salvage FILE --data DIR`, and restore that file in a new cluster", d.Format())
 	case d.Settings.Signed && len(r.nodes) < wanted:
-		r.Refused = fmt.Sprintf("signed registers need %d nodes, but only %d are reachable; add nodes, then run `recover registers`", wanted, len(r.nodes))
-	case lost != nil && slices.ContainsFunc(r.Missing, func(n message.NodeID) bool { return !slices.Contains(lost, n) }):
-		r.Refused = fmt.Sprintf("they lack other nodes than the company does (%s); restart those, or run `recover registers`", rpc.Nodes(r.Missing))
+		r.Refused = fmt.Sprintf("signed registers need %d nodes, but only %d are reachable; add nodes, then run `recover registers`",
+			wanted, len(r.nodes))
+	case lost != nil && slices.ContainsFunc(r.Missing, notGivenUp):
+		r.Refused = fmt.Sprintf("they lack other nodes than the company does (%s); restart those, or run `recover registers`",
+			rpc.Nodes(r.Missing))
 	}
 	return r, nil
 }
@@ -136,11 +153,13 @@ func (ac AdminClient) reachableMembers(ctx context.Context, d *message.Directory
 	reachable := map[message.Member]bool{}
 	for _, n := range d.Present() {
 		wg.Go(func() {
-			if a, err := ac.backend.Call(ctx, n.ID, message.New(message.REGCONF), memberTimeout); err == nil && a.Status == message.Done {
-				mu.Lock()
-				defer mu.Unlock()
-				reachable[message.Member{Node: n.ID, Incarnation: a.Incarnation()}] = true
+			reply, err := ac.backend.Call(ctx, n.ID, message.New(message.REGCONF), memberTimeout)
+			if err != nil || reply.Status != message.Done {
+				return
 			}
+			mu.Lock()
+			defer mu.Unlock()
+			reachable[message.Member{Node: n.ID, Incarnation: reply.Incarnation()}] = true
 		})
 	}
 	wg.Wait()
@@ -152,11 +171,15 @@ func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery)
 	ac.backend.Notify("recovering the registers on " + rpc.Nodes(r.nodes))
 	for try := 1; ; try++ {
 		m := message.New(message.REGRECOVER)
-		m.Value, m.Data = r.epoch, message.JSON(r.nodes)
+		m.Value = r.epoch
+		m.Data = message.JSON(r.nodes)
 		err := ac.backend.Commit(ctx, m)
-		if message.CodeOf(err) == message.Stale && try < maxRecoverAttempts { // the planner is moving them, or a reply was lost
+
+		// Stale means that the planner is moving the registers, or that a reply was lost. Plan again.
+		if message.CodeOf(err) == message.Stale && try < maxRecoverAttempts {
 			var again *RegisterRecovery
-			if again, err = ac.surveyRegisters(ctx, r.Missing); again != nil && again.Refused != "" {
+			again, err = ac.surveyRegisters(ctx, r.Missing)
+			if again != nil && again.Refused != "" {
 				err = message.Errorf(message.Unavailable, "more nodes have become unreachable (%s)", rpc.Nodes(again.Missing))
 			} else if again != nil {
 				*r = *again
@@ -177,12 +200,22 @@ func (ac AdminClient) awaitRegisters(ctx context.Context) error {
 		"the registers are still being recovered; that continues in the background, and `reg members` shows when it is complete"))
 }
 
+// pollRegisters reports whether the recovery of the registers is complete and, if not, whether a surviving owner of the directory
+// is busy with long work.
 func (ac AdminClient) pollRegisters(ctx context.Context) (done, working bool) {
 	d, err := ac.backend.Decided(ctx)
-	if err != nil || len(d.Registers.Lost) == 0 {
-		return err == nil, false
+	if err != nil {
+		return false, false
 	}
-	return false, slices.ContainsFunc(d.Company(0).OwnerNodes(), func(n message.NodeID) bool {
-		return !slices.ContainsFunc(d.Registers.Lost, func(m message.Member) bool { return m.Node == n }) && rpc.NodeStatus(ctx, ac.backend, n).Work != ""
-	})
+	if len(d.Registers.Lost) == 0 {
+		return true, false
+	}
+
+	for _, n := range d.Company(0).OwnerNodes() {
+		lost := slices.ContainsFunc(d.Registers.Lost, func(m message.Member) bool { return m.Node == n })
+		if !lost && rpc.NodeStatus(ctx, ac.backend, n).Work != "" {
+			return false, true
+		}
+	}
+	return false, false
 }

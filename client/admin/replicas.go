@@ -37,11 +37,13 @@ func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
 	return err
 }
 
+// planReplicas checks that the cluster can hold n replicas of each company, and returns the request that makes the change.
 func (ac AdminClient) planReplicas(ctx context.Context, n int) (*message.Message, error) {
 	d, err := ac.backend.Decided(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, c := range d.Companies[1:] { // a read waits until the leader has applied its log, and so knows its usage
 		if _, err := rpc.Ask(ctx, ac.backend, c.ID, message.New(message.LOOK)); err != nil {
 			return nil, err
@@ -51,23 +53,28 @@ func (ac AdminClient) planReplicas(ctx context.Context, n int) (*message.Message
 	if err != nil {
 		return nil, err
 	}
+
 	reachable := ac.reachableMembers(ctx, d)
 	running := func(id message.NodeID) bool {
 		return reachable[message.Member{Node: id, Incarnation: d.Node(id).Incarnation}]
 	}
 	needs, err := ring.CheckReplicas(d, n, running, Usage(companies))
+
 	m := message.New(message.REPLICAS)
-	m.Value, m.Size, m.Data = uint64(n), uint64(registerReplicas(d, n)), message.JSON(needs)
+	m.Value = uint64(n)
+	m.Size = uint64(registerReplicas(d, n))
+	m.Data = message.JSON(needs)
 	return m, cmp.Or(ctx.Err(), err)
 }
 
-// registerReplicas returns the number of replicas with which registers tolerate as many failures as a company of n owners, as far as
-// signed ones can. Registers that were created with more replicas than the companies keep them.
+// registerReplicas returns the number of replicas with which registers tolerate as many failures as a company of n owners. Signed
+// registers come as close to that as they can. Registers that were created with more replicas than the companies keep that number.
 func registerReplicas(d *message.Directory, n int) int {
 	s := d.Settings
 	staying := slices.DeleteFunc(d.Present(), func(x message.Node) bool { return x.Leaving })
+	tolerated := (n - 1) / 2 // the failures that a company of n owners survives
 	switch {
-	case s.Signed && (n-1)/2 > signed.MaxFaulty(signed.MinReplicas) && len(staying) >= signed.MaxReplicas:
+	case s.Signed && tolerated > signed.MaxFaulty(signed.MinReplicas) && len(staying) >= signed.MaxReplicas:
 		return signed.MaxReplicas
 	case s.Signed:
 		return s.RegisterReplicas

@@ -26,12 +26,17 @@ func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	ask, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
-	v := health.View{Statuses: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
+	v := health.View{
+		Statuses:  map[message.NodeID]message.NodeStatus{},
+		Processes: map[message.NodeID]string{},
+		Clocks:    map[message.NodeID]health.Clock{},
+	}
 	var (
 		mu sync.Mutex // guards v and newest
 		wg sync.WaitGroup
 	)
 	newest := ac.backend.Directory()
+
 	if ac.backend.Launcher().States != nil {
 		wg.Go(func() {
 			processes, _ := ac.backend.Launcher().States(ask) // on failure, the nodes' own reports are enough
@@ -58,12 +63,14 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 			v.Liars = liars
 		})
 	}
+
 	probe := func(n message.NodeID) {
 		s, clock, err := ac.probeNode(ask, n)
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
-			v.Statuses[n], v.Clocks[n] = s, clock
+			v.Statuses[n] = s
+			v.Clocks[n] = clock
 		} else if v.Processes[n] == "" && strings.Contains(err.Error(), health.Opening) {
 			v.Processes[n] = "starting"
 		}
@@ -76,6 +83,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 			defer mu.Unlock()
 			if d != nil && d.Epoch > newest.Epoch {
 				ac.backend.SetDirectory(d)
+				// Also probe the nodes that only the newer directory lists.
 				for _, added := range d.Nodes[min(len(newest.Nodes), len(d.Nodes)):] {
 					wg.Go(func() { probe(added.ID) })
 				}
@@ -84,6 +92,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 		})
 	}
 	wg.Wait()
+
 	ac.backend.SetDirectory(newest)
 	v.Directory = ac.withUnfinishedRestore(ctx, newest)
 	return v
@@ -97,13 +106,14 @@ func (ac AdminClient) withUnfinishedRestore(ctx context.Context, d *message.Dire
 	if !ok {
 		return d
 	}
+
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
 	restoring, _ := finder.UnfinishedRestore(ctx, d) // it fails if the registers have no quorum, which the report says anyway
 	if restoring == d.Restoring {
 		return d
 	}
-	d = new(*d)
+	d = new(*d) // a copy, because the cached directory is shared
 	d.Restoring = restoring
 	return d
 }
@@ -120,16 +130,23 @@ func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s messag
 		return s, c, err
 	}
 	err = json.Unmarshal(a.Data, &s)
+
 	half := time.Since(begin) / 2
-	c = health.Clock{AheadMS: s.TimeMS - begin.Add(half).UnixMilli(), WithinMS: half.Milliseconds() + 1, Unmeasured: s.TimeMS == 0}
+	c = health.Clock{
+		AheadMS:    s.TimeMS - begin.Add(half).UnixMilli(),
+		WithinMS:   half.Milliseconds() + 1,
+		Unmeasured: s.TimeMS == 0,
+	}
 	return s, c, err
 }
 
-// Timeout returns a time limit that suits one command in this cluster: 5 seconds, or more if its elections are slow, or its network or
-// disks are. It is long enough for an election with one split vote.
+// Timeout returns a time limit that suits one command in this cluster: 5 seconds, or more if its elections, network or disks are
+// slow. It is long enough for an election with one split vote.
 func Timeout(ac AdminClient) time.Duration {
 	if c, ok := ac.backend.(interface{ RefreshSlack() }); ok {
 		c.RefreshSlack()
 	}
-	return max(5*time.Second, 5*ac.backend.Directory().Settings.ElectionTimeout(), (6 * rpc.Slack(ac.backend)).Round(time.Second))
+	forElections := 5 * ac.backend.Directory().Settings.ElectionTimeout()
+	forLatency := (6 * rpc.Slack(ac.backend)).Round(time.Second)
+	return max(5*time.Second, forElections, forLatency)
 }

@@ -20,20 +20,25 @@ import (
 // lookTimeout is how long a stepper waits for a replica's state before it does without that replica.
 const lookTimeout = 8 * time.Second
 
-// StepRaft delivers or drops pending messages of a company that is under the fault `raft hold`, or ends the timer of one of its
-// replicas. It returns the steps that it has taken, also with an error. RaftLogs lists the pending messages.
-func (ac AdminClient) StepRaft(ctx context.Context, company message.CompanyID, a stepping.Action) (steps []stepping.Step, err error) {
+// StepRaft delivers or drops pending messages of a company that is under the fault `raft hold`, or expires the timer of one of its
+// replicas. It returns the steps that it has taken, even if it fails. RaftLogs lists the pending messages.
+func (ac AdminClient) StepRaft(
+	ctx context.Context, company message.CompanyID, a stepping.Action,
+) (steps []stepping.Step, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
 	if len(a.IDs) > stepping.MaxIDs {
-		return nil, message.Errorf(message.InvalidArgument, "%d messages were given, but the limit is %d; nothing was changed", len(a.IDs), stepping.MaxIDs)
+		return nil, message.Errorf(message.InvalidArgument,
+			"%d messages were given, but the limit is %d; nothing was changed", len(a.IDs), stepping.MaxIDs)
 	}
+
 	ac.refreshQuickly(ctx)
 	s, err := ac.newStepper(ctx, company, nil)
 	if err != nil {
 		return nil, err
 	}
+
 	if a.Do == stepping.Timeout {
 		step, err := s.timeout(ctx, a.Node)
 		if err != nil {
@@ -41,7 +46,10 @@ func (ac AdminClient) StepRaft(ctx context.Context, company message.CompanyID, a
 		}
 		return []stepping.Step{step}, nil
 	}
-	if pending := s.pending(); len(a.IDs) == 0 && a.Do == stepping.Deliver {
+
+	// Without IDs, the oldest message is delivered.
+	if len(a.IDs) == 0 && a.Do == stepping.Deliver {
+		pending := s.pending()
 		if len(pending) == 0 {
 			return nil, message.Errorf(message.Missing, "no message is pending; write something, or run `raft timeout NODE`")
 		}
@@ -58,17 +66,22 @@ func (ac AdminClient) StepRaft(ctx context.Context, company message.CompanyID, a
 }
 
 // FindProposal waits briefly until a held leader's log has the request with the given trace ID. It returns the zero Entry otherwise.
-func (ac AdminClient) FindProposal(ctx context.Context, company message.CompanyID, leader message.NodeID, request uint32) (raftlog.Entry, error) {
+func (ac AdminClient) FindProposal(
+	ctx context.Context, company message.CompanyID, leader message.NodeID, request uint32,
+) (raftlog.Entry, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return raftlog.Entry{}, err
 	}
-	r, err := (&stepper{ac: ac, company: company}).call(ctx, leader, stepping.Request{Do: stepping.Find, Count: uint64(request)})
+	s := &stepper{ac: ac, company: company}
+	r, err := s.call(ctx, leader, stepping.Request{Do: stepping.Find, Count: uint64(request)})
 	return r.Found, err
 }
 
 // Steered returns a context in which a Heap calls choose before it sends a change to a company. If choose returns a node, the
 // change goes only there, and is sent only once.
-func Steered(ctx context.Context, choose func(m *message.Message, pinned message.NodeID) (message.NodeID, error)) context.Context {
+func Steered(
+	ctx context.Context, choose func(m *message.Message, pinned message.NodeID) (message.NodeID, error),
+) context.Context {
 	return rpc.Steer(ctx, choose)
 }
 
@@ -76,8 +89,8 @@ func Steered(ctx context.Context, choose func(m *message.Message, pinned message
 type stepper struct {
 	ac       AdminClient
 	company  message.CompanyID
-	epoch    uint64
-	next     uint64                              // the lowest unused number
+	epoch    uint64                              // the directory's epoch if the company's membership is changing, and otherwise 0
+	next     uint64                              // the lowest unused message ID
 	replicas map[message.NodeID]stepping.Replica // those that have answered
 }
 
@@ -88,6 +101,7 @@ func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID,
 	if c == nil {
 		return nil, noSuchCompany(d, company)
 	}
+
 	s := &stepper{ac: ac, company: company, replicas: map[message.NodeID]stepping.Replica{}}
 	if c.Changing() {
 		s.epoch = d.Epoch
@@ -101,8 +115,13 @@ func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID,
 			}
 		}
 	}
-	if err := s.askAll(ctx, nodes, stepping.Look); len(s.replicas) == 0 {
-		return nil, cmp.Or(err, error(message.Errorf(message.Unavailable, "no owner of company %s is running; run `revive all`", company)))
+
+	err := s.askAll(ctx, nodes, stepping.Look)
+	if len(s.replicas) == 0 {
+		if err != nil {
+			return nil, err
+		}
+		return nil, message.Errorf(message.Unavailable, "no owner of company %s is running; run `revive all`", company)
 	}
 	s.number(ctx)
 	return s, ctx.Err()
@@ -110,7 +129,8 @@ func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID,
 
 // call sends one request, and does not record the reply.
 func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request) (r stepping.Replica, err error) {
-	q.Next, q.Epoch = s.next, s.epoch
+	q.Next = s.next
+	q.Epoch = s.epoch
 	a, err := rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
 	for a != nil && a.Status == message.Busy && wait.Sleep(ctx, leaderPollInterval) { // the node has not executed it
 		a, err = rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
@@ -121,8 +141,8 @@ func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request
 	return r, err
 }
 
-// ask sends a request to one replica, which also numbers its new messages. A sender does not, because it may be a leader that
-// is already reacting to the receiver's progress.
+// ask sends a request to one replica and records the reply. The replica also assigns IDs to its new messages, unless the request is
+// Send: a sender may be a leader that is already reacting to the receiver's progress.
 func (s *stepper) ask(ctx context.Context, n message.NodeID, q stepping.Request) (stepping.Replica, error) {
 	q.Number = q.Do != stepping.Send
 	r, err := s.call(ctx, n, q)
@@ -130,34 +150,48 @@ func (s *stepper) ask(ctx context.Context, n message.NodeID, q stepping.Request)
 	return r, err
 }
 
+// record stores the state that node n has reported, or forgets the node if the request has failed.
 func (s *stepper) record(n message.NodeID, r stepping.Replica, err error) {
-	if s.replicas[n], s.next = r, max(s.next, r.NextID); err != nil {
+	s.replicas[n] = r
+	s.next = max(s.next, r.NextID)
+	if err != nil {
 		delete(s.replicas, n)
 	}
 }
 
-// askAll sends a request to several replicas at once. It returns the most telling error.
+// askAll sends a request to several replicas at once. It returns the first error, preferring one that is not Unavailable.
 func (s *stepper) askAll(ctx context.Context, nodes []message.NodeID, do string) (err error) {
 	ctx, cancel := rpc.WithTimeout(ctx, s.ac.backend, lookTimeout)
 	defer cancel()
-	replies, errs := make([]stepping.Replica, len(nodes)), make([]error, len(nodes))
+	replies := make([]stepping.Replica, len(nodes))
+	errs := make([]error, len(nodes))
 	var asking sync.WaitGroup
 	for i, n := range nodes {
 		asking.Go(func() { replies[i], errs[i] = s.call(ctx, n, stepping.Request{Do: do}) })
 	}
 	asking.Wait()
+
 	for i, n := range nodes {
-		if s.record(n, replies[i], errs[i]); errs[i] != nil && (err == nil || message.CodeOf(err) == message.Unavailable) {
+		s.record(n, replies[i], errs[i])
+		replaceable := err == nil || message.CodeOf(err) == message.Unavailable
+		if errs[i] != nil && replaceable {
 			err = errs[i]
 		}
 	}
 	return err
 }
 
+// isRunning reports whether the replica on node n has answered its last request.
+func (s *stepper) isRunning(n message.NodeID) bool {
+	_, ok := s.replicas[n]
+	return ok
+}
+
+// nodes returns the nodes whose replicas have answered, in ascending order.
 func (s *stepper) nodes() []message.NodeID { return slices.Sorted(maps.Keys(s.replicas)) }
 
-// number has one replica after another number its new messages (STEPPING2). It then tells all of them the next number, so that a
-// number is not used again when its replica dies.
+// number asks each replica in turn to assign IDs to its new messages (STEPPING2). It then tells all of them the next unused ID, so
+// that an ID is not reused when its replica dies.
 func (s *stepper) number(ctx context.Context) {
 	used := map[uint64]bool{}
 	for _, n := range s.nodes() {
@@ -172,7 +206,9 @@ func (s *stepper) number(ctx context.Context) {
 			_, _ = s.ask(ctx, n, stepping.Request{Do: stepping.Look, Again: again}) // a replica that fails is left out
 		}
 	}
-	_ = s.askAll(ctx, slices.DeleteFunc(s.nodes(), func(n message.NodeID) bool { return s.replicas[n].NextID == s.next }), stepping.Look)
+
+	upToDate := func(n message.NodeID) bool { return s.replicas[n].NextID == s.next }
+	_ = s.askAll(ctx, slices.DeleteFunc(s.nodes(), upToDate), stepping.Look)
 }
 
 // pending returns the numbered messages, oldest first.
@@ -185,15 +221,17 @@ func (s *stepper) pending() []raftlog.Message {
 	return slices.DeleteFunc(all, func(m raftlog.Message) bool { return m.ID == 0 })
 }
 
-// timeout lets an election timeout pass for all replicas, and ends the timer of one.
+// timeout lets an election timeout pass for all replicas, and expires the timer of the replica on node n.
 func (s *stepper) timeout(ctx context.Context, n message.NodeID) (stepping.Step, error) {
 	before, ok := s.replicas[n]
 	if !ok {
-		return stepping.Step{}, message.Errorf(message.InvalidArgument, "node %s has no replica of company %s that answers; run `raft %[2]s` to list the replicas", n, s.company)
+		return stepping.Step{}, message.Errorf(message.InvalidArgument,
+			"node %s has no replica of company %s that answers; run `raft %[2]s` to list the replicas", n, s.company)
 	}
 	if before.Role != raftlog.Leader && before.Role != raftlog.Learner {
 		_ = s.askAll(ctx, s.nodes(), stepping.Age)
 	}
+
 	after, err := s.ask(ctx, n, stepping.Request{Do: stepping.Timeout})
 	s.number(ctx)
 	return stepping.ExplainTimeout(before, after), err
@@ -206,29 +244,39 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 	if i < 0 {
 		return step, message.Errorf(message.Missing, "message %d is not pending; run `raft` to list the messages", id)
 	}
+
 	m := pending[i]
 	lost := func(why string) stepping.Step {
 		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "misses it, because " + why, Sent: []uint64{}}
 	}
+
 	var before stepping.Replica
-	if _, running := s.replicas[m.To]; running && do == stepping.Deliver {
-		before, _ = s.ask(ctx, m.To, stepping.Request{Do: stepping.Expect, About: m})
+	if s.isRunning(m.To) && do == stepping.Deliver {
+		before, _ = s.ask(ctx, m.To, stepping.Request{Do: stepping.Expect, About: m}) // on failure, it no longer counts as running
 	}
-	if _, running := s.replicas[m.To]; ctx.Err() != nil || !running || do == stepping.Drop {
+	if ctx.Err() != nil || !s.isRunning(m.To) || do == stepping.Drop {
 		_, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Drop, About: m})
-		return lost(map[bool]string{true: "the message was dropped", false: "it is dead, paused or unreachable"}[do == stepping.Drop]), err
+		if do == stepping.Drop {
+			return lost("the message was dropped"), err
+		}
+		return lost("it is dead, paused or unreachable"), err
 	}
+
 	sender, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Send, About: m})
 	if err != nil || sender.Lost != "" {
 		return lost(sender.Lost), err
 	}
+
 	after, err := s.ask(ctx, m.To, stepping.Request{Do: stepping.Await, About: m, Count: before.Arrived})
 	if s.epoch != 0 { // the leader may react to the progress of a learner
 		_ = s.askAll(ctx, s.nodes(), stepping.Look)
 	}
 	s.number(ctx)
-	if step = stepping.Explain(m, before, after); after.Arrived == before.Arrived {
-		step.Lost, step.Text = true, "has not got it in time; the network has lost or delayed it"
+
+	step = stepping.Explain(m, before, after)
+	if after.Arrived == before.Arrived {
+		step.Lost = true
+		step.Text = "has not got it in time; the network has lost or delayed it"
 	}
 	return step, err
 }

@@ -21,21 +21,28 @@ var errStalled = message.Errorf(message.Timeout, "the request has stopped making
 // finished. An older node sends only the result.
 func newTask(op message.Op) *message.Message {
 	m := message.New(op)
-	m.Token = rand.Uint64() | 1
+	m.Token = rand.Uint64() | 1 // identifies the task; never 0
 	return m
 }
 
-// finishTask polls for the result of the task m, which was sent to m.Target and has got the reply a, or the error err. It passes
-// each report of progress to observe, whose error ends the task. The step timeout of ctx limits the time without progress.
-func (ac AdminClient) finishTask(ctx context.Context, m, a *message.Message, err error, observe func(*message.Message) error) (*message.Message, error) {
-	unfinished := func() bool { return err == nil && a.Status == message.Done && len(a.Data) == 0 }
-	running := unfinished() || err != nil && ctx.Err() != nil
+// finishTask polls for the result of the task m, which was sent to m.Target. reply and err are the outcome of that first request. It
+// passes each report of progress to observe, whose error ends the task. The step timeout of ctx limits the time without progress.
+func (ac AdminClient) finishTask(
+	ctx context.Context, m, reply *message.Message, err error, observe func(*message.Message) error,
+) (*message.Message, error) {
+	// A successful reply without data is a report of progress.
+	unfinished := func() bool { return err == nil && reply.Status == message.Done && len(reply.Data) == 0 }
+	interrupted := err != nil && ctx.Err() != nil
+	mayBeRunning := unfinished() || interrupted
+
 	for unfinished() {
-		count := a.Value
+		// A new step, with a new timeout, begins whenever the progress counter changes.
+		progress := reply.Value
 		step, cancel := stallContext(ctx)
-		for unfinished() && a.Value == count {
-			if err = observe(a); err == nil {
-				a, err = ac.backend.Call(step, m.Target, new(*m), stallTimeout)
+		for unfinished() && reply.Value == progress {
+			err = observe(reply)
+			if err == nil {
+				reply, err = ac.backend.Call(step, m.Target, new(*m), stallTimeout)
 			}
 		}
 		cancel()
@@ -44,16 +51,21 @@ func (ac AdminClient) finishTask(ctx context.Context, m, a *message.Message, err
 		}
 	}
 	if err == nil {
-		return a, a.Err()
+		return reply, reply.Err()
 	}
-	if running && !errors.Is(err, rpc.ErrSilent) { // otherwise the node would continue until it misses the polls
+
+	// Stop the task. Otherwise the node would continue until it notices that the polls have ended.
+	if mayBeRunning && !errors.Is(err, rpc.ErrSilent) {
 		stop := message.New(m.Op)
-		stop.Company, stop.Token, stop.Length = m.Company, m.Token, 1
+		stop.Company = m.Company
+		stop.Token = m.Token
+		stop.Length = 1 // marks the request as a cancellation
 		_, _ = ac.backend.Call(context.WithoutCancel(ctx), m.Target, stop, rpc.StatusWait)
 	}
 	return nil, err
 }
 
+// stallContext returns the context for one step of a task. Its limit is stallTimeout if the caller has set none.
 func stallContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	step, cancel := wait.Step(ctx)
 	if _, ok := step.Deadline(); ok {

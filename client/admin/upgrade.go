@@ -13,14 +13,18 @@ import (
 func CheckUpgrade(ctx context.Context, c rpc.Caller) error {
 	m := message.New(message.FORMAT)
 	m.Value = directory.Latest
-	a, err := c.Do(ctx, 0, m)
+	reply, err := c.Do(ctx, 0, m)
 	if err != nil {
 		return err
 	}
+
 	// An older leader does not know FORMAT, or approves any format above its own. It would log an UPGRADE that only newer owners apply.
-	if a.Status == message.InvalidArgument || a.Status == message.Done && a.Value < m.Value {
-		return message.Errorf(message.Unsupported, "cannot upgrade to format %d: node %s runs an older version of dmalloc; nothing was changed; restart it with the new version, or remove it with `node remove`",
-			m.Value, a.Source)
+	unknownRequest := reply.Status == message.InvalidArgument
+	olderFormat := reply.Status == message.Done && reply.Value < m.Value
+	if unknownRequest || olderFormat {
+		return message.Errorf(message.Unsupported,
+			"cannot upgrade to format %d: node %s runs an older version of dmalloc; nothing was changed; "+
+				"restart it with the new version, or remove it with `node remove`", m.Value, reply.Source)
 	}
-	return a.Err()
+	return reply.Err()
 }

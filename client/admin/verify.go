@@ -42,8 +42,9 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 	}
 	d := rpc.CurrentDirectory(ctx, ac.backend)
 	if !all && d.Company(company) == nil {
-		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
+		return nil, noSuchCompany(d, company)
 	}
+
 	var out []Verified
 	for i := range d.Companies {
 		if all || d.Companies[i].ID == company {
@@ -52,7 +53,8 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 		}
 		if err := ctx.Err(); err != nil {
 			if len(out) > 0 && out[len(out)-1].Missing != "" {
-				err = fmt.Errorf("company %s: %s: %w", out[len(out)-1].Company, out[len(out)-1].Missing, err)
+				last := out[len(out)-1]
+				err = fmt.Errorf("company %s: %s: %w", last.Company, last.Missing, err)
 			}
 			return nil, err
 		}
@@ -71,8 +73,8 @@ type checksums struct {
 // compares them.
 func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Verified {
 	var (
-		from  uint64
-		ahead = uint64(8)
+		from  uint64      // the index that is requested; at first 0, for whichever index each owner is at
+		ahead = uint64(8) // how far that is ahead of the newest applied index
 	)
 	for try := 1; ; try++ {
 		last := try == maxVerifyAttempts
@@ -80,17 +82,19 @@ func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Ver
 		if len(got.indexes) < 2 || last || ctx.Err() != nil {
 			return ac.compareChecksums(ctx, c, got)
 		}
+
 		// Under load the owners are at different indexes, so request one that none has reached yet, but all will reach soon.
 		slices.Sort(got.indexes)
 		n := len(got.indexes)
+		highest, secondHighest := got.indexes[n-1], got.indexes[n-2]
 		switch {
-		case from == 0:
-		case got.indexes[n-2] >= from: // an owner had already passed it
+		case from == 0: // the first attempt says nothing about the distance
+		case secondHighest >= from: // an owner had already passed it
 			ahead *= 4
-		case got.indexes[n-1] < from: // none reached it
+		case highest < from: // none reached it
 			ahead = max(1, ahead/4)
 		}
-		from = max(got.indexes[n-1], ac.newestApplied(ctx, c, got)) + ahead
+		from = max(highest, ac.newestApplied(ctx, c, got)) + ahead
 	}
 }
 
@@ -120,7 +124,7 @@ var errIndexesDiffer = errors.New("the owners are at different indexes")
 // that they read all data only once.
 func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, from uint64, finish bool) checksums {
 	var (
-		mu sync.Mutex
+		mu sync.Mutex // guards got and hashed
 		wg sync.WaitGroup
 	)
 	got := checksums{sums: map[message.NodeID]message.Sums{}, missing: map[message.NodeID]string{}}
@@ -129,29 +133,35 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 			got.indexes = append(got.indexes, index)
 		}
 	}
-	hashed := map[message.NodeID]uint64{}
+	hashed := map[message.NodeID]uint64{} // the bytes that each unfinished owner has read so far
+
 	for _, o := range c.Owners {
 		if o.Joining {
 			continue
 		}
 		wg.Go(func() {
-			x, err := ac.fetchChecksums(ctx, o.Node, c.ID, from, message.VerifyRoot, func(p *message.Message) error {
+			observe := func(progress *message.Message) error {
 				mu.Lock()
 				defer mu.Unlock()
-				if captured(p.Index); len(got.indexes) > 1 && p.Index != 0 && !finish {
+				captured(progress.Index)
+				indexesDiffer := len(got.indexes) > 1 && progress.Index != 0
+				if indexesDiffer && !finish {
 					return errIndexesDiffer
 				}
-				hashed[o.Node] = p.Value
-				wait.Report(ctx, "company %s: %s checked", c.ID, message.RoughSize(slices.Min(slices.Collect(maps.Values(hashed)))))
+				hashed[o.Node] = progress.Value
+				slowest := slices.Min(slices.Collect(maps.Values(hashed)))
+				wait.Report(ctx, "company %s: %s checked", c.ID, message.RoughSize(slowest))
 				return nil
-			})
+			}
+			sums, err := ac.fetchChecksums(ctx, o.Node, c.ID, from, message.VerifyRoot, observe)
+
 			mu.Lock()
 			defer mu.Unlock()
 			delete(hashed, o.Node)
 			switch {
 			case err == nil:
-				got.sums[o.Node] = x
-				captured(x.Index)
+				got.sums[o.Node] = sums
+				captured(sums.Index)
 			case !errors.Is(err, errIndexesDiffer):
 				got.missing[o.Node] = err.Error()
 			}
@@ -161,55 +171,69 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 	return got
 }
 
-func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64,
-	observe func(*message.Message) error) (x message.Sums, err error) {
+// fetchChecksums returns one level of a replica's checksum tree at a log index. observe receives the reports of progress.
+func (ac AdminClient) fetchChecksums(
+	ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64, observe func(*message.Message) error,
+) (sums message.Sums, err error) {
 	if level == message.VerifyRoot { // probe first, so that a dead or paused node does not use up the timeout
-		if a, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
-			return x, message.Errorf(message.Unavailable, "node %s is unreachable", node)
+		probe, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait)
+		if err != nil || probe.Status != message.Done {
+			return sums, message.Errorf(message.Unavailable, "node %s is unreachable", node)
 		}
 	}
+
 	m := newTask(message.VERIFY)
-	m.Company, m.Index = c, index
+	m.Company = c
+	m.Index = index
 	message.Set(m, message.VerifyRequest{Level: level, WaitMS: applyWaitMS})
-	a, err := ac.backend.Call(ctx, node, m, stallTimeout) // not a step, because an older node reports no progress
-	if a, err = ac.finishTask(ctx, m, a, err, observe); err == nil {
-		err = json.Unmarshal(a.Data, &x)
+	reply, err := ac.backend.Call(ctx, node, m, stallTimeout) // not a step, because an older node reports no progress
+	reply, err = ac.finishTask(ctx, m, reply, err, observe)
+	if err == nil {
+		err = json.Unmarshal(reply.Data, &sums)
 	}
 	if err != nil {
-		return x, fmt.Errorf("node %s: %w", node, err)
+		return sums, fmt.Errorf("node %s: %w", node, err)
 	}
-	return x, nil
+	return sums, nil
 }
 
 // compareChecksums compares the owners that are at the most common log index.
 func (ac AdminClient) compareChecksums(ctx context.Context, c *message.Company, got checksums) Verified {
 	v := Verified{Company: c.ID, Owners: []message.NodeID{}}
-	at := map[uint64]int{}
-	for _, x := range got.sums {
-		at[x.Index]++
+	ownersAt := map[uint64]int{}
+	for _, sums := range got.sums {
+		ownersAt[sums.Index]++
 	}
-	for i, n := range at {
-		if n > at[v.Index] || n == at[v.Index] && i > v.Index {
-			v.Index = i
+	for index, n := range ownersAt {
+		winsTie := n == ownersAt[v.Index] && index > v.Index
+		if n > ownersAt[v.Index] || winsTie {
+			v.Index = index
 		}
 	}
+
+	// Group the owners at that index by their root checksum.
 	roots := map[string][]message.NodeID{}
 	var missing []string
 	for _, n := range c.OwnerNodes() {
-		x, ok := got.sums[n]
+		sums, ok := got.sums[n]
 		switch {
-		case ok && x.Index == v.Index:
-			roots[x.Root] = append(roots[x.Root], n)
+		case ok && sums.Index == v.Index:
+			roots[sums.Root] = append(roots[sums.Root], n)
 		case ok:
-			missing = append(missing, fmt.Sprintf("node %s is at index %s, not %s", n, message.IndexText(x.Index), message.IndexText(v.Index)))
+			missing = append(missing, fmt.Sprintf("node %s is at index %s, not %s",
+				n, message.IndexText(sums.Index), message.IndexText(v.Index)))
 		case got.missing[n] != "":
 			missing = append(missing, got.missing[n])
 		}
 	}
 	v.Missing = strings.Join(missing, "; ")
+
+	// The largest group is the reference, and all other owners differ.
 	for root, nodes := range roots {
-		if len(nodes) > len(v.Owners) || len(nodes) == len(v.Owners) && root < v.Root {
-			v.Root, v.Owners = root, nodes
+		winsTie := len(nodes) == len(v.Owners) && root < v.Root
+		if len(nodes) > len(v.Owners) || winsTie {
+			v.Root = root
+			v.Owners = nodes
 		}
 	}
 	for root, nodes := range roots {
@@ -235,15 +259,20 @@ func (ac AdminClient) describeDivergence(ctx context.Context, c *message.Company
 		v.Page = &page
 		where = "the first difference is in the page at " + page.String()
 	}
+
 	if 2*len(v.Owners) > len(c.OwnerNodes()) {
-		v.Wrong = fmt.Sprintf("company %s has diverged on %s at index %s, compared with the majority (%s): %s", c.ID, rpc.Nodes(v.Differ), message.IndexText(v.Index), rpc.Nodes(v.Owners), where)
+		v.Wrong = fmt.Sprintf("company %s has diverged on %s at index %s, compared with the majority (%s): %s",
+			c.ID, rpc.Nodes(v.Differ), message.IndexText(v.Index), rpc.Nodes(v.Owners), where)
 		return
 	}
-	v.Wrong = fmt.Sprintf("company %s has diverged at index %s, and neither side is a majority (%s versus %s): %s", c.ID, message.IndexText(v.Index), rpc.Nodes(v.Owners), rpc.Nodes(v.Differ), where)
+	v.Wrong = fmt.Sprintf("company %s has diverged at index %s, and neither side is a majority (%s versus %s): %s",
+		c.ID, message.IndexText(v.Index), rpc.Nodes(v.Owners), rpc.Nodes(v.Differ), where)
 }
 
 // firstDivergentPage descends the checksum trees of two owners to the first page that differs.
-func (ac AdminClient) firstDivergentPage(ctx context.Context, c *message.Company, index uint64, a, b message.NodeID) (message.Addr, bool) {
+func (ac AdminClient) firstDivergentPage(
+	ctx context.Context, c *message.Company, index uint64, a, b message.NodeID,
+) (message.Addr, bool) {
 	part, ok := ac.firstDivergentPart(ctx, c, index, message.VerifyParts, a, b)
 	if !ok {
 		return 0, false
@@ -252,7 +281,10 @@ func (ac AdminClient) firstDivergentPage(ctx context.Context, c *message.Company
 	return c.Base + message.Addr(page*message.PageSize), ok
 }
 
-func (ac AdminClient) firstDivergentPart(ctx context.Context, c *message.Company, index, level uint64, a, b message.NodeID) (uint64, bool) {
+// firstDivergentPart returns the number of the first checksum, at one level of the tree, in which owners a and b differ.
+func (ac AdminClient) firstDivergentPart(
+	ctx context.Context, c *message.Company, index, level uint64, a, b message.NodeID,
+) (uint64, bool) {
 	ignore := func(*message.Message) error { return nil }
 	x, err := ac.fetchChecksums(ctx, a, c.ID, index, level, ignore)
 	if err != nil {
