@@ -46,7 +46,7 @@ type Error = batch.Error
 // ErrorAt returns the error of element i of a batch that returned err, or nil if that element succeeded.
 func ErrorAt(err error, i int) error { return batch.ErrorAt(err, i) }
 
-// Range is bytes at an address: those to write, or the buffer to read into.
+// Range is a run of bytes at an address. Data holds the bytes to write, or is the buffer to read into.
 type Range struct {
 	Address message.Addr
 	Data    []byte
@@ -63,12 +63,16 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 	if err != nil {
 		return nil, err
 	}
+
 	addresses := make([]message.Addr, len(sizes))
-	var company message.CompanyID
-	p := plan{Kind: message.MALLOC, Errors: make([]error, len(sizes)),
+	var company message.CompanyID // where the pending elements are sent next
+	p := plan{
+		Kind:   message.MALLOC,
+		Errors: make([]error, len(sizes)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
-			if x.Size = sizes[i]; x.Size == 0 || x.Size > maxBatchedSize {
-				return batch.Target{}, nil
+			x.Size = sizes[i]
+			if x.Size == 0 || x.Size > maxBatchedSize {
+				return batch.Target{}, nil // left to Single
 			}
 			return batch.Target{Company: company}, nil
 		},
@@ -86,14 +90,19 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 			return err
 		},
 	}
+
 	return addresses, p.RunWith(ctx, b, func(ctx context.Context) {
 		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) {
-			for tried := map[message.CompanyID]bool{}; len(pending) > 0; tried[company] = true {
+			// Offer the elements to one company after another, until all are allocated or no company is left.
+			tried := map[message.CompanyID]bool{}
+			for len(pending) > 0 {
 				var size uint64
 				for _, i := range pending {
 					size += min(sizes[i], maxBatchedSize)
 				}
-				if company, err = nextCompany(ctx, b, size, tried); err != nil {
+
+				company, err = nextCompany(ctx, b, size, tried)
+				if err != nil {
 					for _, i := range pending {
 						p.Errors[i] = err
 					}
@@ -102,6 +111,7 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 					break
 				}
 				pending = p.Send(ctx, b, pending)
+				tried[company] = true
 			}
 			p.Finish(ctx, b, pending)
 		}
@@ -111,17 +121,20 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 // nextCompany returns the company in which to allocate size bytes, or 0 if all have been tried. Every attempt of a keyed batch tries
 // the same companies in the same order, even if the cluster has grown meanwhile.
 func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.CompanyID]bool) (message.CompanyID, error) {
-	switch {
-	case b.Key() == nil:
+	if b.Key() == nil {
 		company, ok := b.Roomiest(size, tried)
-		if !ok { // each company takes what it can
+		if !ok { // no company has space for everything, so each takes what it can
 			company, _ = b.Roomiest(1, tried)
 		}
 		return company, nil
-	case len(tried) == 0:
+	}
+
+	if len(tried) == 0 {
 		return 1, nil
 	}
-	count, err := idempotency.Pin(ctx, b, "companies", func() (int, error) { return len(b.Directory().Companies), nil })
+	count, err := idempotency.Pin(ctx, b, "companies", func() (int, error) {
+		return len(b.Directory().Companies), nil
+	})
 	if next := len(tried) + 1; err == nil && next < count {
 		return message.CompanyID(next), nil
 	}
@@ -131,17 +144,23 @@ func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.
 // allocate sends a BATCH of allocations. If the company is unavailable and cannot have received it, all its elements count as
 // skipped, and go to the next company. A keyed request must stay: an earlier attempt may have been applied there.
 func allocate(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	a, err := b.Allocate(ctx, company, m)
-	switch {
-	case err == nil:
-		b.Took(company, a.Size)
-	case rpc.IsDefinite(err) && ctx.Err() == nil && b.Key() == nil:
-		a, err = m.Answer(message.Done, ""), nil
-		for all := m.Elements(); all.Next(new(message.Element)); {
-			a.Value++
-		}
+	reply, err := b.Allocate(ctx, company, m)
+	if err == nil {
+		b.Took(company, reply.Size)
+		return reply, nil
 	}
-	return a, err
+	mayGoElsewhere := rpc.IsDefinite(err) && ctx.Err() == nil && b.Key() == nil
+	if !mayGoElsewhere {
+		return reply, err
+	}
+
+	// Make up a reply whose Value says that every element was skipped.
+	reply = m.Answer(message.Done, "")
+	elements := m.Elements()
+	for elements.Next(new(message.Element)) {
+		reply.Value++
+	}
+	return reply, nil
 }
 
 // FreeBatch frees the allocations that start at the given addresses.
@@ -150,7 +169,10 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 	if err != nil {
 		return err
 	}
-	p := plan{Kind: message.FREE, Errors: make([]error, len(addresses)),
+
+	p := plan{
+		Kind:   message.FREE,
+		Errors: make([]error, len(addresses)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			if _, err := b.PlaceOf(addresses[i]); err != nil {
 				return batch.Target{}, err
@@ -160,11 +182,11 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 			return batch.Target{Company: company}, nil
 		},
 		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
-			a, err := b.Do(ctx, company, m)
+			reply, err := b.Do(ctx, company, m)
 			if err == nil {
-				b.Gave(company, a.Size)
+				b.Gave(company, reply.Size)
 			}
-			return a, err
+			return reply, err
 		},
 		Single: func(ctx context.Context, b Backend, i int) error { return b.Free(ctx, addresses[i]) },
 	}
@@ -179,7 +201,10 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 	if err != nil {
 		return err
 	}
-	p := plan{Kind: message.WRITE, Errors: make([]error, len(writes)),
+
+	p := plan{
+		Kind:   message.WRITE,
+		Errors: make([]error, len(writes)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			x.Data = writes[i].Data
 			return place(ctx, b, writes[i], x)
@@ -189,7 +214,9 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 		},
 	}
 	return p.Run(ctx, b, func() [][]int {
-		return batch.ByRange(len(writes), func(i int) (message.Addr, int) { return writes[i].Address, len(writes[i].Data) })
+		return batch.ByRange(len(writes), func(i int) (message.Addr, int) {
+			return writes[i].Address, len(writes[i].Data)
+		})
 	})
 }
 
@@ -199,12 +226,18 @@ func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
 	if err != nil {
 		return err
 	}
-	p := plan{Kind: message.READ, Errors: make([]error, len(reads)),
+
+	p := plan{
+		Kind:   message.READ,
+		Errors: make([]error, len(reads)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			x.Size = uint64(len(reads[i].Data))
 			return place(ctx, b, reads[i], x)
 		},
-		Gathered: func(i int, g *message.Gathered) bool { return copy(reads[i].Data, g.Data) == len(reads[i].Data) },
+		Gathered: func(i int, g *message.Gathered) bool {
+			n := copy(reads[i].Data, g.Data)
+			return n == len(reads[i].Data)
+		},
 		Single: func(ctx context.Context, b Backend, i int) error {
 			return b.ReadAt(ctx, reads[i].Data, reads[i].Address)
 		},
@@ -227,12 +260,18 @@ func begin(ctx context.Context, b Backend, n int, address func(i int) message.Ad
 // place sets the address of x, and returns the company that stores the range. A range that crosses companies has none.
 func place(ctx context.Context, b Backend, r Range, x *message.Element) (batch.Target, error) {
 	at, err := b.PlaceOf(r.Address)
-	if err != nil || at.Left > 0 && uint64(len(r.Data)) > at.Left {
+	if err != nil {
 		return batch.Target{}, err
 	}
+	crossesCompanies := at.Left > 0 && uint64(len(r.Data)) > at.Left
+	if crossesCompanies {
+		return batch.Target{}, nil
+	}
+
 	if !at.Txn.IsZero() {
 		named, ok := byname.From(ctx).Checkable(r.Address)
-		if ok && named.Txn != at.Txn { // the cached block list is another allocation's, which a single request corrects
+		if ok && named.Txn != at.Txn {
+			// The cached block list belongs to another allocation. A single request corrects the cache.
 			return batch.Target{}, nil
 		}
 	}
