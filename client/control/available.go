@@ -14,23 +14,29 @@ import (
 // availabilityInterval is how often WhileAvailable checks the cluster.
 const availabilityInterval = time.Second
 
-// WhileAvailable is for the shell and the HTTP server. It runs a change of membership, which may take any time to copy data, but stops
-// waiting once the directory or a company of the node has been unavailable for the step timeout of ctx, or the node's
-// removal has been stuck for that long. node may be NoNode.
-func WhileAvailable(ctx context.Context, status func(context.Context) (health.Report, error), node message.NodeID, change func(context.Context) error) error {
+// WhileAvailable runs a change of membership, which may take any time to copy data. It stops waiting once the directory or a company
+// of the node has been unavailable for the step timeout of ctx, or the node's removal has been stuck for that long. node may be
+// NoNode. The shell and the HTTP server use it.
+func WhileAvailable(
+	ctx context.Context,
+	status func(context.Context) (health.Report, error),
+	node message.NodeID,
+	change func(context.Context) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var blocked error
-	var looking sync.WaitGroup
-	looking.Go(func() {
+	var monitor sync.WaitGroup
+	monitor.Go(func() {
 		for blocked == nil && wait.Sleep(ctx, availabilityInterval) {
 			blocked = staysUnavailable(ctx, status, node)
 		}
 		cancel()
 	})
 	defer cancel()
+
 	err := change(ctx)
 	cancel()
-	looking.Wait()
+	monitor.Wait()
 	if err == nil || blocked == nil {
 		return err
 	}
@@ -43,15 +49,7 @@ func staysUnavailable(ctx context.Context, status func(context.Context) (health.
 	defer cancel()
 	for {
 		r, _ := status(ctx) // without a report, keep waiting
-		blocked := health.CheckRemoval(r, node)
-		if i := slices.IndexFunc(r.Companies, func(c health.Company) bool {
-			return c.State == health.Unavailable && (c.ID == 0 || slices.Contains(c.Owners, node))
-		}); i >= 0 && r.Companies[i].Why == health.Held {
-			blocked = message.Errorf(message.Unavailable, "stopped waiting, because company %s is held; the change continues with `raft step` or `raft release`", r.Companies[i].ID)
-		} else if i >= 0 {
-			blocked = message.Errorf(message.Unavailable, "stopped waiting, because company %s has no majority; the change may continue once it has one; "+
-				"run `status` for advice, and `nodes` to see the node's state", r.Companies[i].ID)
-		}
+		blocked := whyBlocked(r, node)
 		if blocked == nil || ctx.Err() != nil {
 			return nil
 		}
@@ -62,19 +60,47 @@ func staysUnavailable(ctx context.Context, status func(context.Context) (health.
 	}
 }
 
+// whyBlocked returns the reason why a change of node's membership cannot proceed according to r, or nil if it can.
+func whyBlocked(r health.Report, node message.NodeID) error {
+	stuck := health.CheckRemoval(r, node)
+	i := slices.IndexFunc(r.Companies, func(c health.Company) bool {
+		return c.State == health.Unavailable && (c.ID == 0 || slices.Contains(c.Owners, node))
+	})
+	if i < 0 {
+		return stuck
+	}
+
+	company := r.Companies[i]
+	if company.Why == health.Held {
+		return message.Errorf(message.Unavailable,
+			"stopped waiting, because company %s is held; the change continues with `raft step` or `raft release`", company.ID)
+	}
+	return message.Errorf(message.Unavailable,
+		"stopped waiting, because company %s has no majority; the change may continue once it has one; "+
+			"run `status` for advice, and `nodes` to see the node's state", company.ID)
+}
+
 // A node that has just started may still be reconnecting or electing a leader, so ConfirmCaughtUp checks repeatedly.
 const (
 	confirmTimeout  = 3 * time.Second
 	confirmInterval = 100 * time.Millisecond
 )
 
-// ConfirmCaughtUp is for the shell and the HTTP server. The launcher also reports a restarted node as ready if it finds no leader
-// to catch up with. ConfirmCaughtUp returns the companies in which such nodes are still behind, and the cluster's verdict.
-func ConfirmCaughtUp(ctx context.Context, status func(context.Context) (health.Report, error), restarted func(message.NodeID) bool) (behind []message.CompanyID, verdict string) {
-	for begin := time.Now(); ; {
+// ConfirmCaughtUp returns the companies in which restarted nodes are still behind, and the cluster's verdict. The shell and the
+// HTTP server use it, because the launcher also reports a node as ready if the node finds no leader to catch up with.
+func ConfirmCaughtUp(
+	ctx context.Context,
+	status func(context.Context) (health.Report, error),
+	restarted func(message.NodeID) bool,
+) (behind []message.CompanyID, verdict string) {
+	begin := time.Now()
+	for {
 		r, _ := status(ctx) // if ctx ends, the nodes that have not answered count as behind
 		behind = r.Behind(restarted)
-		if len(behind) == 0 || time.Since(begin) >= confirmTimeout || !wait.Sleep(ctx, confirmInterval) {
+		if len(behind) == 0 || time.Since(begin) >= confirmTimeout {
+			return behind, r.Verdict
+		}
+		if !wait.Sleep(ctx, confirmInterval) {
 			return behind, r.Verdict
 		}
 	}

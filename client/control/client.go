@@ -48,9 +48,9 @@ type Client struct {
 	cfg   Config
 	id    message.ClientID
 	seq   atomic.Uint64
-	slots chan struct{} // semaphore for the direct route; a request that finds it full fails with Busy
-	pipe  atomic.Pointer[Way]
-	relay atomic.Pointer[relay]
+	slots chan struct{}         // semaphore for the direct route; a request that finds it full fails with Busy
+	pipe  atomic.Pointer[Way]   // see SetPipe
+	relay atomic.Pointer[relay] // see SetNodes
 
 	mu   sync.Mutex
 	link *transport.Transport // created at the first call
@@ -92,17 +92,23 @@ func (c *Client) Call(ctx context.Context, m *message.Message) (*message.Message
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	own := *m
-	if own.Client == (message.ClientID{}) {
-		own.Client, own.Seq = c.id, c.seq.Add(1)
+
+	request := *m
+	if request.Client == (message.ClientID{}) {
+		request.Client = c.id
+		request.Seq = c.seq.Add(1)
 	}
-	own.Token = c.cfg.Cluster
-	nodes := c.relay.Load()
-	a, err := c.Pass(ctx, &own)
-	if nodes == nil || ctx.Err() != nil || err == nil && a.Value == message.FromLauncher {
-		return a, err
+	request.Token = c.cfg.Cluster
+
+	relay := c.relay.Load()
+	reply, err := c.Pass(ctx, &request)
+	if relay == nil || ctx.Err() != nil {
+		return reply, err
 	}
-	return nodes.call(ctx, &own)
+	if err == nil && reply.Value == message.FromLauncher {
+		return reply, nil
+	}
+	return relay.call(ctx, &request)
 }
 
 // Pass is like Call, but uses only the direct route. Nodes use it to relay the requests of others, so that no request can
@@ -115,12 +121,14 @@ func (c *Client) Pass(ctx context.Context, m *message.Message) (*message.Message
 	if pipe == nil && c.cfg.Address == "" {
 		return nil, NoLauncher(m)
 	}
+
 	select {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
 	default:
 		return nil, message.Errorf(message.Busy, "too many requests to the launcher are in progress (%d); try again", maxInFlight)
 	}
+
 	if pipe != nil {
 		return (*pipe)(ctx, m)
 	}
@@ -132,7 +140,12 @@ func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Mes
 	c.mu.Lock()
 	if c.link == nil {
 		tls, keys := c.cfg.Credentials()
-		link, err := transport.New(transport.Config{Self: message.NoNode, TLS: tls, Keys: keys, Realm: transport.LauncherRealm})
+		link, err := transport.New(transport.Config{
+			Self:  message.NoNode,
+			TLS:   tls,
+			Keys:  keys,
+			Realm: transport.LauncherRealm,
+		})
 		if err != nil {
 			c.mu.Unlock()
 			return nil, err
@@ -142,36 +155,37 @@ func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Mes
 	}
 	link := c.link
 	c.mu.Unlock()
-	own := *m
-	a, err := link.Call(ctx, LauncherID, &own, nil)
+
+	request := *m
+	reply, err := link.Call(ctx, LauncherID, &request, nil)
 	if err != nil && ctx.Err() != nil {
 		return nil, expiredError(ctx, m, nil)
 	}
 	if err != nil && !errors.Is(err, &message.Error{Code: message.Canceled}) {
 		err = message.Errorf(message.CodeOf(err), "cannot reach the launcher at %s: %v", c.cfg.Address, err)
 	}
-	return a, err
+	return reply, err
 }
 
 // send makes a request whose reply is only a status.
 func (c *Client) send(ctx context.Context, m *message.Message) error {
-	a, err := c.Call(ctx, m)
+	reply, err := c.Call(ctx, m)
 	if err == nil {
-		err = a.Err()
+		err = reply.Err()
 	}
 	return err
 }
 
 // query makes a request and decodes its JSON reply into to.
 func (c *Client) query(ctx context.Context, m *message.Message, to any) error {
-	a, err := c.Call(ctx, m)
+	reply, err := c.Call(ctx, m)
 	if err == nil {
-		err = a.Err()
+		err = reply.Err()
 	}
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(a.Data, to); err != nil {
+	if err := json.Unmarshal(reply.Data, to); err != nil {
 		return fmt.Errorf("decode the launcher's reply to %s: %w", m.Op, err)
 	}
 	return nil

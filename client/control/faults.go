@@ -46,11 +46,11 @@ func (c *Client) Faults(ctx context.Context) (all []health.Fault, err error) {
 
 // Monkey starts, stops or queries the launcher's chaos monkey, which breaks nodes and links while the cluster is in use. The
 // result says what the monkey has done.
-func (c *Client) Monkey(ctx context.Context, q message.MonkeyRequest) (is message.Monkey, err error) {
+func (c *Client) Monkey(ctx context.Context, q message.MonkeyRequest) (state message.Monkey, err error) {
 	m := message.New(message.MONKEY)
 	m.Data = message.JSON(q)
-	err = c.query(ctx, m, &is)
-	return is, err
+	err = c.query(ctx, m, &state)
+	return state, err
 }
 
 // Corrupt flips bits in the data files of a node that is down. If seed is 0, the launcher chooses a random one.

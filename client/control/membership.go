@@ -27,32 +27,39 @@ const drainPollInterval = 100 * time.Millisecond
 // progress, if not nil, receives lines for the user. If ctx ends first, the drain continues, and the error says so. It
 // works without a launcher, and for a node that is down.
 func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
-	var r message.Removal
+	var last message.Removal // the previous report
 	for {
+		started := last.Text != ""
 		m := message.New(message.NODEREMOVE)
 		m.Value = uint64(id)
-		if r.Text != "" {
+		if started {
 			m.Size = message.RemovePoll
 		}
-		var now message.Removal
-		err := c.query(ctx, m, &now)
-		if ctx.Err() != nil && r.Node == id && r.Text != "" {
-			return r, StillLeaving(ctx, r)
+
+		var report message.Removal
+		err := c.query(ctx, m, &report)
+		if ctx.Err() != nil && started && last.Node == id {
+			return last, StillLeaving(ctx, last)
 		}
-		if err != nil && r.Text != "" && c.hasLeft(id) { // the caller runs in that node, which is now stopping
-			now, err = ring.Left(id), nil
+		if err != nil && started && c.hasLeft(id) { // the caller runs in that node, which is now stopping
+			report, err = ring.Left(id), nil
 		}
-		now.Of, now.Note = max(now.Of, r.Of), cmp.Or(now.Note, r.Note) // only a launcher remembers how the removal began
-		if err != nil || now.Done {
-			return now, err
+
+		// Only a launcher remembers how the removal began, so keep that from earlier reports.
+		report.Of = max(report.Of, last.Of)
+		report.Note = cmp.Or(report.Note, last.Note)
+		if err != nil || report.Done {
+			return report, err
 		}
-		if r = now; progress != nil {
-			progress(r.Text)
+
+		last = report
+		if progress != nil {
+			progress(last.Text)
 		}
 		select {
 		case <-time.After(drainPollInterval):
 		case <-ctx.Done():
-			return r, StillLeaving(ctx, r)
+			return last, StillLeaving(ctx, last)
 		}
 	}
 }
@@ -73,5 +80,6 @@ func StillLeaving(ctx context.Context, r message.Removal) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		code = message.Canceled
 	}
-	return &message.Error{Code: code, Err: ctx.Err(), Text: fmt.Sprintf("%s; the removal continues in the background; run `node remove %s` to wait for it again", r.Text, r.Node)}
+	text := fmt.Sprintf("%s; the removal continues in the background; run `node remove %s` to wait for it again", r.Text, r.Node)
+	return &message.Error{Code: code, Err: ctx.Err(), Text: text}
 }

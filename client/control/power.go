@@ -12,7 +12,8 @@ import (
 // set, its mapd is killed too. FailPower returns when the process has exited.
 func (c *Client) FailPower(ctx context.Context, id message.NodeID, machine bool) error {
 	m := message.New(message.DIE)
-	m.Value, m.Size = uint64(id), message.DiePower
+	m.Value = uint64(id)
+	m.Size = message.DiePower
 	if machine {
 		m.Size |= message.DieMachine
 	}
@@ -23,15 +24,23 @@ func (c *Client) FailPower(ctx context.Context, id message.NodeID, machine bool)
 // when they have caught up.
 func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 	m := message.New(message.DIE)
-	m.Value, m.Size, m.Data = message.AllNodes, message.DiePower, message.JSON(message.ReturnRequest{AfterMS: ceilMillis(off)})
-	m.Client, m.Seq = c.id, c.seq.Add(1)
+	m.Value = message.AllNodes
+	m.Size = message.DiePower
+	m.Data = message.JSON(message.ReturnRequest{AfterMS: ceilMillis(off)})
+	m.Client = c.id
+	m.Seq = c.seq.Add(1)
+
 	// The relaying node dies too, so retry until one is back. The launcher deduplicates by request number.
-	for giveUp := time.Now().Add(off + restartTimeout); ; {
-		a, err := c.Call(ctx, m)
+	deadline := time.Now().Add(off + restartTimeout)
+	for {
+		reply, err := c.Call(ctx, m)
 		if err == nil {
-			return a.Err()
+			return reply.Err()
 		}
-		if message.CodeOf(err) != message.Unavailable || time.Now().After(giveUp) && !c.anyNodeOpening(ctx) {
+		if message.CodeOf(err) != message.Unavailable {
+			return err
+		}
+		if time.Now().After(deadline) && !c.anyNodeOpening(ctx) {
 			return err
 		}
 		select {
@@ -46,9 +55,12 @@ func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 // its data.
 func (c *Client) anyNodeOpening(ctx context.Context) bool {
 	r := c.relay.Load()
-	return r != nil && slices.ContainsFunc(r.nodes.Directory().Present(), func(n message.Node) bool {
-		a, err := r.nodes.Call(ctx, n.ID, message.New(message.TEST), probeInterval)
-		return err == nil && a.Status == message.Unavailable
+	if r == nil {
+		return false
+	}
+	return slices.ContainsFunc(r.nodes.Directory().Present(), func(n message.Node) bool {
+		reply, err := r.nodes.Call(ctx, n.ID, message.New(message.TEST), probeInterval)
+		return err == nil && reply.Status == message.Unavailable
 	})
 }
 

@@ -23,7 +23,8 @@ func (c *Client) States(ctx context.Context) ([]Node, error) {
 // processRequest has the launcher apply op to a node's process. variant is 0, or one of the Sizes that op defines.
 func (c *Client) processRequest(ctx context.Context, op message.Op, id message.NodeID, variant uint64) error {
 	m := message.New(op)
-	m.Value, m.Size = uint64(id), variant
+	m.Value = uint64(id)
+	m.Size = variant
 	return c.send(ctx, m)
 }
 

@@ -42,18 +42,21 @@ const (
 
 // call delivers m to the launcher or, if there is none, to a node that can act in its place.
 func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message, error) {
-	absent := time.Since(time.Unix(0, r.noLauncherAt.Load())) < noLauncherTTL
+	lastFoundAbsent := time.Unix(0, r.noLauncherAt.Load())
+	absent := time.Since(lastFoundAbsent) < noLauncherTTL
 	if absent && (m.Op == message.STATUS || m.Op == message.CHRONICLE) {
 		return nil, NoLauncher(m)
 	}
-	own := *m
+
+	request := *m
 	switch {
 	case m.Op == message.STATUS: // a node would answer STATUS itself instead of relaying it
-		own.Op, own.Size = message.FAULTS, message.AllProcesses
+		request.Op = message.FAULTS
+		request.Size = message.AllProcesses
 	case m.Op == message.FAULTS && absent:
-		own.Length = message.WithoutLauncher
+		request.Length = message.WithoutLauncher
 	}
-	return r.tryNodes(ctx, &own)
+	return r.tryNodes(ctx, &request)
 }
 
 // changesDirectory reports whether a node may execute m even if an unreachable node may have a launcher. The launcher
@@ -64,59 +67,88 @@ func changesDirectory(m *message.Message) bool {
 
 // concernsFaults reports whether nodes execute m once it is certain that there is no launcher.
 func concernsFaults(m *message.Message) bool {
-	return m.Op == message.FAULT || m.Op == message.HEAL || m.Op == message.FAULTS && m.Size != message.AllProcesses
+	listsFaults := m.Op == message.FAULTS && m.Size != message.AllProcesses
+	return m.Op == message.FAULT || m.Op == message.HEAL || listsFaults
 }
 
 // tryNodes tries the nodes until one has returned a final reply. It may modify m.
 func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Message, error) {
-	var last, unanswered error // the latter is from an attempt that may have arrived
+	var (
+		lastErr    error
+		unanswered error // from the last attempt that got no reply, but may have arrived
+	)
 	for round := range relayRounds {
-		silent := false
+		noLauncher := true // until a node fails with anything but Unsupported
 		for _, n := range r.candidates(m) {
-			a, err := r.callThrough(ctx, n, m, round)
-			if err == nil && (a.Value == message.FromLauncher || a.Status == message.Forbidden) { // every node would refuse this caller's role
+			reply, err := r.callThrough(ctx, n, m, round)
+			if err == nil && isFinal(reply) {
 				r.preferred.Store(uint32(n) + 1)
-				return a, nil
+				return reply, nil
 			}
 			if ctx.Err() != nil {
-				return nil, expiredError(ctx, m, last)
+				return nil, expiredError(ctx, m, lastErr)
 			}
+
 			if err == nil {
-				err = a.Err()
-			} else if link, ok := errors.AsType[*transport.LinkError](err); !ok || link.Sent {
+				err = reply.Err()
+			} else if mayHaveArrived(err) {
 				unanswered = err
 			}
 			if message.CodeOf(err) != message.Unsupported {
-				silent, last = true, fmt.Errorf("node %s: %w", n, err)
+				noLauncher = false
+				lastErr = fmt.Errorf("node %s: %w", n, err)
 			}
 		}
-		if !silent {
+		if noLauncher {
 			r.noLauncherAt.Store(time.Now().UnixNano())
 		}
-		if m.Length != message.WithoutLauncher && (changesDirectory(m) || !silent && concernsFaults(m)) {
+
+		// No node has reached a launcher. Start again if a node may execute the request in its place.
+		nodeMayExecute := changesDirectory(m) || (noLauncher && concernsFaults(m))
+		if nodeMayExecute && m.Length != message.WithoutLauncher {
 			m.Length = message.WithoutLauncher
 			return r.tryNodes(ctx, m)
 		}
-		if !silent {
+		if noLauncher {
 			return nil, NoLauncher(m)
 		}
+
 		select {
 		case <-time.After(relayBackoff << round):
 		case <-ctx.Done():
-			return nil, expiredError(ctx, m, last)
+			return nil, expiredError(ctx, m, lastErr)
 		}
 	}
-	if unanswered != nil && m.Op != message.FAULTS && m.Op != message.CHRONICLE { // these change nothing
-		return nil, message.Errorf(message.Unavailable, "the request to %s got no reply, so the outcome is unknown (%v); run `nodes` or `faults` to check, "+
-			"through another node if you use a port forward", describe(m), unanswered)
+
+	readOnly := m.Op == message.FAULTS || m.Op == message.CHRONICLE
+	if unanswered != nil && !readOnly {
+		return nil, message.Errorf(message.Unavailable,
+			"the request to %s got no reply, so the outcome is unknown (%v); run `nodes` or `faults` to check, "+
+				"through another node if you use a port forward", describe(m), unanswered)
 	}
-	return nil, message.Errorf(message.Unavailable, "no node could execute or forward the request to %s (%v); run `nodes` to see which nodes are up, and try again", describe(m), last)
+	return nil, message.Errorf(message.Unavailable,
+		"no node could execute or forward the request to %s (%v); run `nodes` to see which nodes are up, and try again",
+		describe(m), lastErr)
+}
+
+// isFinal reports whether trying another node is pointless: the reply is the launcher's, or refuses the caller's role, as every
+// node would.
+func isFinal(reply *message.Message) bool {
+	return reply.Value == message.FromLauncher || reply.Status == message.Forbidden
+}
+
+// mayHaveArrived reports whether a request that failed with err may have reached its node.
+func mayHaveArrived(err error) bool {
+	link, ok := errors.AsType[*transport.LinkError](err)
+	return !ok || link.Sent
 }
 
 // NoLauncher returns the error for a request m in a cluster that has no launcher.
 func NoLauncher(m *message.Message) error {
 	if changesDirectory(m) { // a node with this version would have executed it
-		return message.Errorf(message.Unsupported, "cannot %s: this cluster has no launcher, and its nodes run an older version of dmalloc that needs one; restart a node with the new version", describe(m))
+		return message.Errorf(message.Unsupported,
+			"cannot %s: this cluster has no launcher, and its nodes run an older version of dmalloc that needs one; "+
+				"restart a node with the new version", describe(m))
 	}
 	return message.Errorf(message.Unsupported, "this cluster has no launcher, and only a launcher can %s%s", describe(m), alternative(m))
 }
@@ -208,6 +240,7 @@ func (r *relay) candidates(m *message.Message) []message.NodeID {
 	for _, n := range r.nodes.Directory().From(first) {
 		all = append(all, n.ID)
 	}
+
 	if m.Op == message.DIE || m.Op == message.PAUSE || m.Op == message.NODEREMOVE {
 		if i := slices.Index(all, message.NodeID(m.Value)); i >= 0 {
 			all = append(slices.Delete(all, i, i+1), message.NodeID(m.Value))
@@ -219,28 +252,34 @@ func (r *relay) candidates(m *message.Message) []message.NodeID {
 // callThrough relays m through one node. The launcher may take long, so it waits for as long as the node answers probes.
 func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.Message, round int) (*message.Message, error) {
 	type outcome struct {
-		m   *message.Message
-		err error
+		reply *message.Message
+		err   error
 	}
-	own := *m
-	own.Flags |= message.NeedCallback
-	alive, done := make(chan struct{}, 1), make(chan outcome, 1)
-	sink := transport.Funcs(func() {
-		wait.Signal(alive)
-	}, func(a *message.Message, err error) {
+	request := *m
+	request.Flags |= message.NeedCallback
+
+	alive := make(chan struct{}, 1)
+	done := make(chan outcome, 1)
+	onAlive := func() { wait.Signal(alive) }
+	onReply := func(reply *message.Message, err error) {
 		select {
-		case done <- outcome{a, err}:
+		case done <- outcome{reply, err}:
 		default: // another copy was answered first
 		}
-	})
-	defer r.nodes.Send(to, &own, sink)()
-	begin, resendAfter := time.Now(), rpc.MaxResendInterval
+	}
+	sink := transport.Funcs(onAlive, onReply)
+	cancel := r.nodes.Send(to, &request, sink)
+	defer cancel()
+
+	begin := time.Now()
+	resendAfter := rpc.MaxResendInterval
 	timer := time.NewTimer(r.nodes.NodeTimeout(to) << round)
 	defer timer.Stop()
-	for accepted := false; ; {
+	accepted := false // the node has given a sign of life
+	for {
 		select {
 		case o := <-done:
-			return o.m, o.err
+			return o.reply, o.err
 		case <-alive:
 			accepted = true
 			timer.Reset(probeInterval)
@@ -253,7 +292,8 @@ func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.M
 			}
 			if time.Since(begin) >= resendAfter { // the reply may be lost; the launcher deduplicates the copies
 				resendAfter *= 2
-				defer r.nodes.Send(to, &own, sink)()
+				cancelCopy := r.nodes.Send(to, &request, sink)
+				defer cancelCopy()
 			}
 			timer.Reset(probeInterval)
 		case <-ctx.Done():
