@@ -10,10 +10,13 @@ import (
 	"dmalloc/internal/core/documents/offline"
 )
 
-// confirm checks, by listing versions, whether all documents of the copy are current. If so (same), the open stream counts as a new
+// pendingListing is the name in stream.pending that stands for the listing that confirm waits for. No document has that name.
+const pendingListing = ""
+
+// confirm checks, by listing versions, whether all documents of the copy are current. If they are, the open stream counts as a new
 // one that has caught up, and need not be replaced. The check is only attempted if the stream has caught up and covers all
 // documents, and all of them are in watched namespaces.
-func (c *Copy) confirm(ctx context.Context) (attempted, same bool) {
+func (c *Copy) confirm(ctx context.Context) (attempted, current bool) {
 	if !c.beginConfirm() {
 		return false, false
 	}
@@ -21,44 +24,59 @@ func (c *Copy) confirm(ctx context.Context) (attempted, same bool) {
 	defer cancel()
 	timeout := time.NewTimer(catchUpTimeout)
 	defer timeout.Stop()
-	if !c.waitUntil(ctx, timeout, func() bool { return c.unsettled == 0 }) { // an edit that is being sent gets a version that the listing lacks
+
+	// An edit that is being sent would get a version that the listing lacks, so wait for the edits first.
+	allSettled := func() bool { return c.unsettled == 0 }
+	if !c.waitUntil(ctx, timeout, allSettled) {
 		return true, false
 	}
-	l, more, err := c.list(ctx)
-	if err != nil || more {
+	l, foundNew, err := c.list(ctx)
+	if err != nil || foundNew {
 		return true, false
 	}
+
+	// The stream is about to report the documents that have changed.
 	c.mu.Lock()
 	remaining := slices.Collect(maps.Keys(c.docs))
 	c.mu.Unlock()
-	timeout.Reset(catchUpTimeout)
-	if !c.waitUntil(ctx, timeout, func() bool { // the stream is about to report those that have changed
-		remaining = slices.DeleteFunc(remaining, func(name string) bool { return c.docs[name] == nil || isUpToDate(c.docs[name], l.revs[name]) })
+	allUpToDate := func() bool {
+		remaining = slices.DeleteFunc(remaining, func(name string) bool {
+			return c.docs[name] == nil || isUpToDate(c.docs[name], l.revs[name])
+		})
 		return len(remaining) == 0
-	}) {
+	}
+	timeout.Reset(catchUpTimeout)
+	if !c.waitUntil(ctx, timeout, allUpToDate) {
 		return true, false
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.stream.pending, "")
+	delete(c.stream.pending, pendingListing)
 	c.checkCaughtUp()
 	return true, true
 }
 
-// beginConfirm gives the open stream a new number, and makes it wait for the listing, which has the name "" in pending.
+// beginConfirm gives the open stream a new number, and makes it wait for the listing. It returns false if a listing cannot confirm
+// the stream.
 func (c *Copy) beginConfirm() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s := &c.stream; len(c.docs) == 0 || s.caughtUp != s.number || len(s.names) != len(c.docs) {
+	s := &c.stream
+	caughtUp := s.caughtUp == s.number
+	if len(c.docs) == 0 || !caughtUp || len(s.names) != len(c.docs) {
 		return false
 	}
 	for name := range c.docs {
-		if !c.stream.names[name] || !c.spaces[name[:strings.Index(name, "/")]] {
+		ns, _, _ := strings.Cut(name, "/")
+		if !s.names[name] || !c.spaces[ns] {
 			return false
 		}
 	}
-	c.stream.number++
-	c.stream.pending[""], c.stream.caughtUpCh = true, make(chan struct{})
+
+	s.number++
+	s.pending[pendingListing] = true
+	s.caughtUpCh = make(chan struct{})
 	return true
 }
 
@@ -66,13 +84,14 @@ func (c *Copy) beginConfirm() bool {
 func (c *Copy) waitUntil(ctx context.Context, timeout *time.Timer, cond func() bool) bool {
 	for {
 		c.mu.Lock()
-		moved, ok := c.stateChanged, cond()
+		changed := c.stateChanged
+		ok := cond()
 		c.mu.Unlock()
 		if ok {
 			return true
 		}
 		select {
-		case <-moved:
+		case <-changed:
 		case <-timeout.C:
 			return false
 		case <-ctx.Done():
@@ -83,5 +102,11 @@ func (c *Copy) waitUntil(ctx context.Context, timeout *time.Timer, cond func() b
 
 // isUpToDate reports whether x is at least as new as the listed version rev. 0 means that the document was not listed.
 func isUpToDate(x *offline.Copy, rev uint64) bool {
-	return x.Asked && !x.Stale && (x.Rev >= rev && rev != 0 || rev == 0 && (x.Rev == 0 || x.Gone))
+	if !x.Asked || x.Stale {
+		return false
+	}
+	if rev == 0 {
+		return x.Rev == 0 || x.Gone
+	}
+	return x.Rev >= rev
 }

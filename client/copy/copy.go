@@ -85,19 +85,19 @@ type Copy struct {
 	renew chan struct{} // requests a new stream, which covers new and stale documents
 
 	mu           sync.Mutex               // guards what follows
-	docs         map[string]*offline.Copy // outlines, if they are in a file and have not been needed yet: see load
+	docs         map[string]*offline.Copy // by name; a document in a file is only an outline until it is needed: see load
 	unsettled    int                      // the number of docs that are not in sync with the cluster
-	spaces       map[string]bool
-	cluster      string
+	spaces       map[string]bool          // namespaces that are watched as a whole
+	cluster      string                   // the cluster that the documents belong to
 	stream       stream
 	inbox        map[string][]streamEvent // stream events that have not been applied yet, by document
 	sending      map[string]bool          // documents whose edits are being sent
 	changed      map[string]bool          // documents with a pending Changed event
 	withLosses   map[string]bool          // documents with pending Lost events
-	events       []Event
-	stateChanged chan struct{} // closed by the next change
-	acked        ackedEdits
-	rollbacks    map[string]*rollback // documents whose versions the cluster has lost, until they are received again
+	events       []Event                  // the other pending events
+	stateChanged chan struct{}            // closed by the next change
+	acked        ackedEdits               // recent edits, in case the cluster loses them
+	rollbacks    map[string]*rollback     // documents whose versions the cluster has lost, until they are received again
 }
 
 // Open opens or creates a copy. It needs no connection. Busy means that another process has the file open, and Corrupt that it is
@@ -117,9 +117,24 @@ func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, erro
 // and Sync says why.
 func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Copy {
 	o.Yield = cmp.Or(o.Yield, 24*time.Hour)
-	c := &Copy{up: up, keeper: k, o: o, docs: has.Documents, spaces: has.Spaces, cluster: has.Cluster, sendSlots: make(chan struct{}, 16),
-		wake: make(chan struct{}, 1), eventSlots: make(chan struct{}, 64), renew: make(chan struct{}, 1), inbox: map[string][]streamEvent{},
-		sending: map[string]bool{}, changed: map[string]bool{}, withLosses: map[string]bool{}, stateChanged: make(chan struct{}), rollbacks: map[string]*rollback{}}
+	c := &Copy{
+		up:           up,
+		keeper:       k,
+		o:            o,
+		sendSlots:    make(chan struct{}, 16),
+		wake:         make(chan struct{}, 1),
+		eventSlots:   make(chan struct{}, 64),
+		renew:        make(chan struct{}, 1),
+		docs:         has.Documents,
+		spaces:       has.Spaces,
+		cluster:      has.Cluster,
+		inbox:        map[string][]streamEvent{},
+		sending:      map[string]bool{},
+		changed:      map[string]bool{},
+		withLosses:   map[string]bool{},
+		stateChanged: make(chan struct{}),
+		rollbacks:    map[string]*rollback{},
+	}
 	for i := range c.docLocks {
 		c.docLocks[i] = make(chan struct{}, 1)
 	}
@@ -127,6 +142,7 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 	if scope.Active(ctx) {
 		c.cancel()
 	}
+
 	for name, x := range c.docs {
 		if !x.Settled() {
 			c.unsettled++
@@ -135,6 +151,7 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 			c.withLosses[name] = true
 		}
 	}
+
 	c.tasks.Go(c.follow)
 	c.tasks.Go(c.deliverEvents)
 	return c
@@ -149,7 +166,7 @@ func (c *Copy) Close() error {
 	return c.keeper.Close()
 }
 
-// load is find for a caller that needs the content of the document.
+// load is like find, but returns the whole document: it reads the content from the file if the copy has only an outline.
 func (c *Copy) load(name string) (*offline.Copy, error) {
 	outline := c.find(name)
 	if outline == nil || outline.Document != nil {
@@ -159,6 +176,7 @@ func (c *Copy) load(name string) (*offline.Copy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x != nil && c.docs[name] == outline { // then no step has begun, because a step loads its document first
@@ -177,9 +195,10 @@ func (c *Copy) find(name string) *offline.Copy {
 // lockDocument serializes a document's steps. A step may wait for the network, so the lock is a channel: under testing/synctest,
 // waiting for a mutex would stop the clock.
 func (c *Copy) lockDocument(name string) (unlock func()) {
-	turn := c.docLocks[crc32.ChecksumIEEE([]byte(name))%uint32(len(c.docLocks))]
-	turn <- struct{}{}
-	return func() { <-turn }
+	stripe := crc32.ChecksumIEEE([]byte(name)) % uint32(len(c.docLocks))
+	lock := c.docLocks[stripe]
+	lock <- struct{}{}
+	return func() { <-lock }
 }
 
 // MaxDocuments is the maximum number of documents in a copy.
@@ -204,36 +223,41 @@ func (c *Copy) Watch(names ...string) error {
 			return err
 		}
 	}
-	more, err := c.watch(names)
-	if more {
+	added, err := c.watch(names)
+	if added {
 		wait.Signal(c.renew)
 	}
 	return err
 }
 
 // watch adds the names, and reports whether any of them is new.
-func (c *Copy) watch(names []string) (more bool, err error) {
+func (c *Copy) watch(names []string) (anyNew bool, err error) {
 	for _, name := range names {
-		some, err := c.watchOne(name)
-		if more = more || some; err != nil {
-			return more, err
+		isNew, err := c.watchOne(name)
+		anyNew = anyNew || isNew
+		if err != nil {
+			return anyNew, err
 		}
 	}
-	return more, nil
+	return anyNew, nil
 }
 
-func (c *Copy) watchOne(name string) (more bool, err error) {
+// watchOne adds a document or NAMESPACE/, and reports whether it is new.
+func (c *Copy) watchOne(name string) (isNew bool, err error) {
 	defer c.lockDocument(name)()
 	if c.watches(name) {
 		return false, nil
 	}
+
 	c.mu.Lock()
 	n := len(c.docs)
 	c.mu.Unlock()
 	ns, id, _ := strings.Cut(name, "/")
 	if id != "" && n >= MaxDocuments {
-		return false, message.Errorf(message.InvalidArgument, "a copy holds at most %d documents, so %s cannot be added; open another copy for it", MaxDocuments, message.Quote(name))
+		return false, message.Errorf(message.InvalidArgument,
+			"a copy holds at most %d documents, so %s cannot be added; open another copy for it", MaxDocuments, message.Quote(name))
 	}
+
 	if id == "" {
 		if err := c.keeper.Follow(ns); err != nil {
 			return false, err
@@ -243,6 +267,7 @@ func (c *Copy) watchOne(name string) (more bool, err error) {
 		c.spaces[ns] = true
 		return true, nil
 	}
+
 	x, err := c.keeper.Do(name, offline.New(id), &offline.Step{Kind: offline.Kept, Whole: offline.New(id)}, false)
 	if err != nil {
 		return false, err
@@ -277,11 +302,13 @@ func (c *Copy) forget(name string) error {
 		return nil
 	}
 	if x := c.find(name); x != nil && x.Unsent() > 0 {
-		return message.Errorf(message.Conflict, "%s has %d unsaved changes; call Sync to save them, or Discard to drop them", message.Quote(name), x.Unsent())
+		return message.Errorf(message.Conflict,
+			"%s has %d unsaved changes; call Sync to save them, or Discard to drop them", message.Quote(name), x.Unsent())
 	}
 	if err := c.keeper.Forget(name); err != nil {
 		return err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x := c.docs[name]; x != nil && !x.Settled() {
@@ -297,7 +324,11 @@ func (c *Copy) forget(name string) error {
 func (c *Copy) watches(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.docs[name] != nil || c.spaces[strings.TrimSuffix(name, "/")] && strings.HasSuffix(name, "/")
+	if c.docs[name] != nil {
+		return true
+	}
+	ns, isNamespace := strings.CutSuffix(name, "/")
+	return isNamespace && c.spaces[ns]
 }
 
 // Names lists the documents in the copy.
@@ -349,6 +380,7 @@ func (c *Copy) Drop(name string) error {
 	})
 }
 
+// change implements Edit and Put, which kind tells apart.
 func (c *Copy) change(name string, kind offline.Kind, f func(d *client.Document) *client.Document) error {
 	if _, _, err := document.SplitName(name); err != nil {
 		return err
@@ -359,39 +391,52 @@ func (c *Copy) change(name string, kind offline.Kind, f func(d *client.Document)
 	return c.do(name, !c.o.Lazy, func(x *offline.Copy) (*offline.Step, error) {
 		shown := x.Shown()
 		d := f(shown)
-		if d == nil || d == shown && kind == offline.Edited {
+		unchanged := d == shown && kind == offline.Edited
+		if d == nil || unchanged {
 			return nil, nil
 		}
-		next := d.Copy()
-		if next.ID == "" {
-			next.ID = shown.ID
-		}
-		switch {
-		case next.ID != shown.ID:
-			return nil, message.Errorf(message.InvalidArgument, "cannot change the id of document %s to %s", message.Quote(name), message.Quote(next.ID))
-		case next.Keyed != shown.Keyed && x.There() && !x.Gone:
-			return nil, message.Errorf(message.InvalidArgument, "cannot change the type of the existing document %s", message.Quote(name))
-		}
-		next = document.Sign(next, shown, client.NewDocumentID)
-		if err := next.Check(); err != nil {
-			return nil, err
-		}
-		s := &offline.Step{Kind: kind, When: now()}
-		if next.Keyed != shown.Keyed {
-			s.Kind = offline.Put
-		}
-		if s.Kind == offline.Put {
-			s.Document = next
-		} else if s.Changes = offline.Changes(shown, next); len(s.Changes) == 0 {
-			return nil, nil
-		}
-		return s, nil
+		return changeStep(name, kind, x, shown, d)
 	})
+}
+
+// changeStep validates d as the new content of the document x, and returns the step that makes the change, or nil if an edit
+// changes nothing. shown is the current content.
+func changeStep(name string, kind offline.Kind, x *offline.Copy, shown, d *client.Document) (*offline.Step, error) {
+	next := d.Copy()
+	if next.ID == "" {
+		next.ID = shown.ID
+	}
+	if next.ID != shown.ID {
+		return nil, message.Errorf(message.InvalidArgument,
+			"cannot change the id of document %s to %s", message.Quote(name), message.Quote(next.ID))
+	}
+	changesType := next.Keyed != shown.Keyed
+	if changesType && x.There() && !x.Gone {
+		return nil, message.Errorf(message.InvalidArgument, "cannot change the type of the existing document %s", message.Quote(name))
+	}
+	next = document.Sign(next, shown, client.NewDocumentID)
+	if err := next.Check(); err != nil {
+		return nil, err
+	}
+
+	s := &offline.Step{Kind: kind, When: now()}
+	if changesType { // a list of changes cannot express that
+		s.Kind = offline.Put
+	}
+	if s.Kind == offline.Put {
+		s.Document = next
+		return s, nil
+	}
+	s.Changes = offline.Changes(shown, next)
+	if len(s.Changes) == 0 {
+		return nil, nil
+	}
+	return s, nil
 }
 
 // Discard drops the unsaved edits of a document.
 func (c *Copy) Discard(name string) error {
-	return c.do(name, !c.o.Lazy, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Discarded}, nil })
+	return c.do(name, !c.o.Lazy, always(&offline.Step{Kind: offline.Discarded}))
 }
 
 // Pending is a document with edits that, as far as the copy knows, no majority has saved yet.
@@ -426,54 +471,69 @@ func (c *Copy) Sync(ctx context.Context) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
+
 	for _, p := range c.Pending() {
-		if p.Err != nil {
-			if err := c.do(p.Name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Again}, nil }); err != nil {
-				return err
-			}
+		if p.Err == nil {
+			continue
+		}
+		if err := c.do(p.Name, false, always(&offline.Step{Kind: offline.Again})); err != nil {
+			return err
 		}
 	}
+
+	// Only a stream that starts after this point proves that the documents are as new as they are now.
 	c.mu.Lock()
 	next := c.stream.number + 1
 	c.mu.Unlock()
 	wait.Signal(c.renew)
 	for {
 		c.mu.Lock()
-		moved, lost, waiting := c.stateChanged, c.stream.offlineErr, c.unsettled
-		done := waiting == 0 && c.stream.caughtUp >= next
+		changed := c.stateChanged
+		offlineErr := c.stream.offlineErr
+		unsettled := c.unsettled
+		done := unsettled == 0 && c.stream.caughtUp >= next
 		c.mu.Unlock()
 		if done {
 			break
 		}
 		select {
-		case <-moved:
+		case <-changed:
 		case <-ctx.Done():
-			return syncError(waiting, lost, ctx.Err())
+			return syncError(unsettled, offlineErr, ctx.Err())
 		case <-c.ctx.Done():
 			return cmp.Or[error](scope.Refuse(c.ctx), message.Errorf(message.Canceled, "the copy was closed"))
 		}
 	}
+
 	for _, p := range c.Pending() {
 		if p.Gone {
-			return message.Errorf(message.Missing, "document %s was deleted by another client, and this copy has %d unsaved changes to it; call Put to create it again, or Discard to drop the changes", message.Quote(p.Name), p.Changes)
+			return message.Errorf(message.Missing,
+				"document %s was deleted by another client, and this copy has %d unsaved changes to it; "+
+					"call Put to create it again, or Discard to drop the changes", message.Quote(p.Name), p.Changes)
 		}
 		if p.Err != nil {
-			return &message.Error{Code: message.CodeOf(p.Err), Text: fmt.Sprintf("%d changes to %s were rejected", p.Changes, message.Quote(p.Name)), Err: p.Err}
+			return &message.Error{
+				Code: message.CodeOf(p.Err),
+				Text: fmt.Sprintf("%d changes to %s were rejected", p.Changes, message.Quote(p.Name)),
+				Err:  p.Err,
+			}
 		}
 	}
 	return nil
 }
 
 // syncError returns the error of a Sync whose context has ended.
-func syncError(waiting int, lost, why error) error {
+func syncError(unsettled int, offlineErr, ctxErr error) error {
 	code := message.Timeout
-	if errors.Is(why, context.Canceled) {
+	if errors.Is(ctxErr, context.Canceled) {
 		code = message.Canceled
 	}
-	if lost != nil {
-		return &message.Error{Code: code, Text: fmt.Sprintf("the cluster is unreachable, so %d documents are not up to date; edits are stored locally and will be sent after reconnecting", waiting), Err: lost}
+	if offlineErr != nil {
+		text := fmt.Sprintf("the cluster is unreachable, so %d documents are not up to date; "+
+			"edits are stored locally and will be sent after reconnecting", unsettled)
+		return &message.Error{Code: code, Text: text, Err: offlineErr}
 	}
-	return message.Errorf(code, "%d documents are not up to date yet; edits are stored locally and will still be sent", waiting)
+	return message.Errorf(code, "%d documents are not up to date yet; edits are stored locally and will still be sent", unsettled)
 }
 
 func now() int64 { return time.Now().UnixMilli() }

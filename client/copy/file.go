@@ -41,6 +41,19 @@ const (
 	compactionSlack = 4 << 20  // obsolete bytes that are tolerated, in addition to as many as are live
 )
 
+const (
+	// Offsets in a record's header.
+	lengthOffset = 4
+	sumOffset    = 8
+
+	// Offsets in a record's payload.
+	nameLengthOffset = 8
+	nameOffset       = 9
+
+	// endOfFile is an offset beyond the end of any file.
+	endOfFile = 1 << 62
+)
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // file is the Keeper that stores steps in a log file.
@@ -57,20 +70,28 @@ type file struct {
 	used           int   // the live bytes of all documents
 	nextCompaction int64 // after a failed compaction, the file size at which to try again
 	f              *os.File
-	size           int64
-	synced         int64
+	size           int64 // the offset at which the next record is written
+	synced         int64 // the offset up to which the file is durable
 	broken         error // a sync has failed, so the content on disk is unknown
 	closed         bool
 }
 
 // openFile opens or creates a file, and reads it.
 func openFile(path string, repair bool) (*file, error) {
-	j := &file{path: path, lock: flock.New(path + ".lock"), docs: map[string]*entry{}, spaces: map[string]bool{}}
-	if ok, err := j.lock.TryLock(); err != nil {
+	j := &file{
+		path:   path,
+		lock:   flock.New(path + ".lock"),
+		docs:   map[string]*entry{},
+		spaces: map[string]bool{},
+	}
+	locked, err := j.lock.TryLock()
+	if err != nil {
 		return nil, err
-	} else if !ok {
+	}
+	if !locked {
 		return nil, message.Errorf(message.Busy, "copy %s is open in another process; close it there, or use another file", path)
 	}
+
 	if err := j.open(repair); err != nil {
 		j.lock.Unlock()
 		if j.f != nil {
@@ -83,31 +104,43 @@ func openFile(path string, repair bool) (*file, error) {
 
 // kept returns the file's content, which the caller then owns. Documents may be outlines: see load.
 func (j *file) kept() Kept {
-	has := Kept{Documents: make(map[string]*offline.Copy, len(j.docs)), Spaces: maps.Clone(j.spaces), Cluster: j.cluster}
+	has := Kept{
+		Documents: make(map[string]*offline.Copy, len(j.docs)),
+		Spaces:    maps.Clone(j.spaces),
+		Cluster:   j.cluster,
+	}
 	for name, e := range j.docs {
 		has.Documents[name] = e.doc
 	}
 	return has
 }
 
+// open checks the file's version line and reads its records. The caller has locked the file.
 func (j *file) open(repair bool) (err error) {
-	if j.f, err = os.OpenFile(j.path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	j.f, err = os.OpenFile(j.path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
 		return err
 	}
-	head := make([]byte, len(version1))
-	switch n, err := io.ReadFull(j.f, head); {
-	case err != nil && err != io.EOF && err != io.ErrUnexpectedEOF:
+
+	buf := make([]byte, len(version1))
+	n, err := io.ReadFull(j.f, buf)
+	if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
 		return err
-	case strings.HasPrefix(version1, string(head[:n])): // a partial version line means that its creation was interrupted
-		if n < len(head) {
-			return j.rewrite()
-		}
-	case strings.HasPrefix(string(head[:n]), version1[:len(version1)-3]):
-		return message.Errorf(message.Unsupported, "copy %s was written by a newer version of dmalloc: its header is %s", j.path, message.Quote(string(head[:n])))
+	}
+	head := string(buf[:n])
+	switch {
+	case head == version1:
+	case strings.HasPrefix(version1, head): // the file is new, or its creation was interrupted
+		return j.rewrite()
+	case strings.HasPrefix(head, strings.TrimSuffix(version1, " 1\n")):
+		return message.Errorf(message.Unsupported,
+			"copy %s was written by a newer version of dmalloc: its header is %s", j.path, message.Quote(head))
 	default:
 		return message.Errorf(message.InvalidArgument, "%s is not a document copy file and was not modified; choose another file", j.path)
 	}
-	if j.size = int64(len(version1)); j.index() != nil {
+
+	j.size = int64(len(version1))
+	if err := j.index(); err != nil {
 		return j.replayAll(repair)
 	}
 	return j.adopt()
@@ -123,8 +156,11 @@ func (j *file) adopt() error {
 func (j *file) replayAll(repair bool) error {
 	clear(j.docs)
 	clear(j.spaces)
-	j.size, j.used, j.cluster = int64(len(version1)), 0, ""
-	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, 1<<62), 1<<20)
+	j.size = int64(len(version1))
+	j.used = 0
+	j.cluster = ""
+
+	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, endOfFile), 1<<20)
 	for {
 		payload, err := readRecord(r)
 		if err == io.EOF {
@@ -133,11 +169,11 @@ func (j *file) replayAll(repair bool) error {
 		if err == nil {
 			err = j.replay(payload)
 		}
-		if err != nil && message.CodeOf(err) != message.Corrupt {
-			return err
+		if message.CodeOf(err) == message.Corrupt {
+			return j.handleDamage(repair)
 		}
 		if err != nil {
-			return j.handleDamage(repair)
+			return err
 		}
 		j.size += headerSize + int64(len(payload))
 	}
@@ -149,19 +185,24 @@ var errDamaged = message.Errorf(message.Corrupt, "corrupt record")
 // readRecord reads the next record. It returns io.EOF only at a record boundary.
 func readRecord(r io.Reader) ([]byte, error) {
 	var head [headerSize]byte
-	if _, err := io.ReadFull(r, head[:]); err == io.ErrUnexpectedEOF {
+	_, err := io.ReadFull(r, head[:])
+	if err == io.ErrUnexpectedEOF {
 		return nil, errDamaged
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
-	size := binary.LittleEndian.Uint32(head[4:])
-	if string(head[:4]) != recordMagic || size > maxRecordSize {
+	size := binary.LittleEndian.Uint32(head[lengthOffset:])
+	if string(head[:len(recordMagic)]) != recordMagic || size > maxRecordSize {
 		return nil, errDamaged
 	}
+
 	payload := make([]byte, size)
-	if _, err := io.ReadFull(r, payload); err == io.EOF || err == io.ErrUnexpectedEOF {
+	_, err = io.ReadFull(r, payload)
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
 		return nil, errDamaged
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	return payload, verify(head[:], payload)
@@ -169,8 +210,12 @@ func readRecord(r io.Reader) ([]byte, error) {
 
 // verify checks a record's payload against its header.
 func verify(head, payload []byte) error {
-	if string(head[:4]) != recordMagic || len(payload) < 9 || binary.LittleEndian.Uint32(head[4:]) != uint32(len(payload)) ||
-		binary.LittleEndian.Uint32(head[8:]) != crc32.Checksum(payload, castagnoli) {
+	if string(head[:len(recordMagic)]) != recordMagic || len(payload) < nameOffset {
+		return errDamaged
+	}
+	length := binary.LittleEndian.Uint32(head[lengthOffset:])
+	sum := binary.LittleEndian.Uint32(head[sumOffset:])
+	if length != uint32(len(payload)) || sum != crc32.Checksum(payload, castagnoli) {
 		return errDamaged
 	}
 	return nil
@@ -178,11 +223,11 @@ func verify(head, payload []byte) error {
 
 // split returns the name and the rest of a verified record.
 func split(payload []byte) (name, rest []byte, err error) {
-	n := 9 + int(payload[8])
-	if n > len(payload) {
+	nameEnd := nameOffset + int(payload[nameLengthOffset])
+	if nameEnd > len(payload) {
 		return nil, nil, errDamaged
 	}
-	return payload[9:n], payload[n:], nil
+	return payload[nameOffset:nameEnd], payload[nameEnd:], nil
 }
 
 // replay applies a record. If it is a step, its document must not be an outline.
@@ -214,7 +259,11 @@ func (j *file) replay(payload []byte) error {
 	return nil
 }
 
-func newDocument(name string) *offline.Copy { return offline.New(name[strings.Index(name, "/")+1:]) }
+// newDocument returns the initial state of the document NAMESPACE/ID.
+func newDocument(name string) *offline.Copy {
+	id := name[strings.Index(name, "/")+1:]
+	return offline.New(id)
+}
 
 // record notes that the file has a step of size bytes, whose result is the document x.
 func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
@@ -223,15 +272,22 @@ func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 		e = &entry{}
 		j.docs[name] = e
 	}
-	skimmable := s.Kind == offline.Kept || s.Kind == offline.Heard && x.Document == s.Document && !e.replays
-	e.doc, e.replays = x, !skimmable || !offline.AtRest(x)
+
+	// The next Open can skim a step instead of replaying it if the step contains the whole resulting document.
+	heardWhole := s.Kind == offline.Heard && x.Document == s.Document && !e.replays
+	skimmable := s.Kind == offline.Kept || heardWhole
+	e.doc = x
+	e.replays = !skimmable || !offline.AtRest(x)
 	if s.Document != nil || s.Whole != nil {
 		j.use(e, size)
 	}
 }
 
 // use sets the number of live bytes of a document.
-func (j *file) use(e *entry, size int) { j.used, e.needed = j.used+size-e.needed, size }
+func (j *file) use(e *entry, size int) {
+	j.used += size - e.needed
+	e.needed = size
+}
 
 // remove forgets a document, or NAMESPACE/.
 func (j *file) remove(name string) {
@@ -244,61 +300,75 @@ func (j *file) remove(name string) {
 
 // handleDamage handles an unreadable record at j.size. It truncates a torn write, and otherwise fails or, with repair, skips it.
 func (j *file) handleDamage(repair bool) error {
-	rest, err := io.ReadAll(io.NewSectionReader(j.f, j.size, 1<<62))
+	rest, err := io.ReadAll(io.NewSectionReader(j.f, j.size, endOfFile))
 	if err != nil {
 		return err
 	}
-	good, lost := [][]byte{}, int64(0) // the later readable records, and the highest synced offset in them
-	for at := 1; at < len(rest); {
-		next := bytes.Index(rest[at:], []byte(recordMagic))
-		if next < 0 {
-			break
-		}
-		at += next
-		payload, err := readRecord(bytes.NewReader(rest[at:]))
-		if err != nil {
-			at++
-			continue
-		}
-		good = append(good, payload)
-		lost = max(lost, int64(binary.LittleEndian.Uint64(payload)))
-		at += headerSize + len(payload)
-	}
-	if lost <= j.size { // it was never synced
+	readable, synced := recordsAfterDamage(rest)
+	if synced <= j.size { // the damaged record was never synced, so it is a torn write
 		if err := j.f.Truncate(j.size); err != nil {
 			return err
 		}
 		return j.adopt()
 	}
 	if !repair {
-		return message.Errorf(message.Corrupt, "copy %s is corrupt at byte %d, but %d later records are readable; set Options.Repair to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(good))
+		return message.Errorf(message.Corrupt, "copy %s is corrupt at byte %d, but %d later records are readable; "+
+			"set Options.Repair to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(readable))
 	}
-	for _, payload := range good {
-		if err := j.replay(payload); err != nil && message.CodeOf(err) != message.Corrupt {
+
+	for _, payload := range readable {
+		err := j.replay(payload)
+		if err != nil && message.CodeOf(err) != message.Corrupt {
 			return err
 		}
 	}
-	for _, e := range j.docs { // a change may be missing
+	for _, e := range j.docs { // any document may have lost a change
 		e.doc = e.doc.Do(&offline.Step{Kind: offline.Reset})
 	}
+
 	if err := os.Rename(j.path, j.path+".damaged"); err != nil {
 		return err
 	}
 	return j.rewrite()
 }
 
-// encode appends a record to b.
+// recordsAfterDamage searches data, which starts with a damaged record, for intact ones. It returns their payloads, and the highest
+// offset up to which any of them says that the file was synced.
+func recordsAfterDamage(data []byte) (payloads [][]byte, synced int64) {
+	for at := 1; at < len(data); {
+		next := bytes.Index(data[at:], []byte(recordMagic))
+		if next < 0 {
+			break
+		}
+		at += next
+		payload, err := readRecord(bytes.NewReader(data[at:]))
+		if err != nil {
+			at++
+			continue
+		}
+		payloads = append(payloads, payload)
+		synced = max(synced, int64(binary.LittleEndian.Uint64(payload)))
+		at += headerSize + len(payload)
+	}
+	return payloads, synced
+}
+
+// encode appends a record to b. rest, if not nil, appends the part of the payload that follows the name.
 func encode(b []byte, synced int64, name string, rest func(b []byte) []byte) []byte {
 	from := len(b)
-	b = append(append(b, recordMagic...), make([]byte, headerSize-len(recordMagic))...)
+	b = append(b, recordMagic...)
+	b = append(b, make([]byte, headerSize-len(recordMagic))...) // the length and the sum are filled in below
+
 	b = binary.LittleEndian.AppendUint64(b, uint64(synced))
-	b = append(append(b, byte(len(name))), name...)
+	b = append(b, byte(len(name)))
+	b = append(b, name...)
 	if rest != nil {
 		b = rest(b)
 	}
+
 	payload := b[from+headerSize:]
-	binary.LittleEndian.PutUint32(b[from+4:], uint32(len(payload)))
-	binary.LittleEndian.PutUint32(b[from+8:], crc32.Checksum(payload, castagnoli))
+	binary.LittleEndian.PutUint32(b[from+lengthOffset:], uint32(len(payload)))
+	binary.LittleEndian.PutUint32(b[from+sumOffset:], crc32.Checksum(payload, castagnoli))
 	return b
 }
 
@@ -309,8 +379,8 @@ func (j *file) append(name string, rest func(b []byte) []byte) (end int64, err e
 	}
 	b := encode(nil, j.synced, name, rest)
 	if _, err := j.f.WriteAt(b, j.size); err != nil {
-		if cut := j.f.Truncate(j.size); cut != nil {
-			j.broken = errors.Join(err, cut)
+		if truncateErr := j.f.Truncate(j.size); truncateErr != nil {
+			j.broken = errors.Join(err, truncateErr)
 		}
 		return 0, err
 	}
@@ -331,11 +401,13 @@ func (j *file) Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (
 	return x, err
 }
 
+// appendStep appends the step s, whose result is x. wasteful reports whether the file now needs compaction.
 func (j *file) appendStep(name string, x *offline.Copy, s *offline.Step) (end int64, wasteful bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	from := j.size
-	if end, err = j.append(name, s.Append); err != nil {
+	end, err = j.append(name, s.Append)
+	if err != nil {
 		return 0, false, err
 	}
 	j.record(name, x, s, int(end-from))
@@ -374,13 +446,18 @@ func (j *file) Belong(cluster string) error {
 func (j *file) sync(end int64) error {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
+
 	j.mu.Lock()
-	f, size, done, err := j.f, j.size, j.synced >= end, j.broken
+	f, size := j.f, j.size
+	alreadySynced := j.synced >= end
+	err := j.broken
 	j.mu.Unlock()
-	if done || err != nil {
+	if alreadySynced || err != nil {
 		return err
 	}
-	err = f.Sync()
+
+	err = f.Sync() // without j.mu, so that others can append meanwhile
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err != nil {
@@ -402,7 +479,10 @@ func (j *file) compact() {
 	defer j.syncing.Unlock()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.broken == nil && j.needsCompaction() && j.rewrite() != nil {
+	if j.broken != nil || !j.needsCompaction() {
+		return
+	}
+	if err := j.rewrite(); err != nil {
 		j.nextCompaction = 2 * j.size
 	}
 }
@@ -414,24 +494,29 @@ func (j *file) rewrite() error {
 		return err
 	}
 	var size int64
-	err = atomicfile.Replace(j.path, f.Name(), f, atomicfile.Options{Remove: os.Remove, KeepOpen: true}, func(w io.Writer) (err error) {
+	write := func(w io.Writer) (err error) {
 		size, err = j.writeLiveRecords(w)
 		return err
-	})
+	}
+	err = atomicfile.Replace(j.path, f.Name(), f, atomicfile.Options{Remove: os.Remove, KeepOpen: true}, write)
 	if err != nil {
 		return err
 	}
 	_ = atomicfile.SyncDir(filepath.Dir(j.path)) // some systems do not support this, and do not need it
+
 	if j.f != nil {
 		j.f.Close()
 	}
-	j.f, j.size, j.synced = f, size, size
+	j.f = f
+	j.size = size
+	j.synced = size
 	return nil
 }
 
 // writeLiveRecords writes the contents of a compacted file, and returns their size.
 func (j *file) writeLiveRecords(f io.Writer) (int64, error) {
-	w, size := bufio.NewWriterSize(f, 1<<20), int64(len(version1))
+	w := bufio.NewWriterSize(f, 1<<20)
+	size := int64(len(version1))
 	w.WriteString(version1) // Flush returns its error
 	var b []byte
 	write := func(name string, rest func(b []byte) []byte) {
@@ -439,6 +524,7 @@ func (j *file) writeLiveRecords(f io.Writer) (int64, error) {
 		w.Write(b)
 		size += int64(len(b))
 	}
+
 	for ns := range j.spaces {
 		write(ns+"/", appendNamespaceMarker)
 	}
@@ -465,13 +551,15 @@ func (j *file) Close() error {
 	j.mu.Lock()
 	j.checkpoint()
 	j.mu.Unlock()
-	err := j.sync(1 << 62)
+	err := j.sync(endOfFile)
+
 	j.mu.Lock()
-	end, failed := j.append("", j.appendCluster)
+	end, appendErr := j.append("", j.appendCluster)
 	j.mu.Unlock()
-	if failed == nil {
+	if appendErr == nil {
 		err = errors.Join(err, j.sync(end))
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	err = errors.Join(err, j.f.Close(), j.lock.Unlock())

@@ -56,20 +56,22 @@ func (c *Copy) pause(d time.Duration, early <-chan struct{}) bool {
 
 // follow keeps a stream open, and reconnects with exponential backoff.
 func (c *Copy) follow() {
-	for wait := minBackoff; c.ctx.Err() == nil; {
+	backoff := minBackoff
+	for c.ctx.Err() == nil {
 		began := time.Now()
 		err := c.connect()
 		if err == nil { // a new stream was requested
 			continue
 		}
 		c.setConnectivity(err)
-		if time.Since(began) > maxBackoff {
-			wait = minBackoff
+
+		if time.Since(began) > maxBackoff { // the stream has worked for a while
+			backoff = minBackoff
 		}
-		if !c.pause(wait, c.renew) {
+		if !c.pause(backoff, c.renew) {
 			return
 		}
-		wait = min(2*wait, maxBackoff)
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
@@ -81,7 +83,8 @@ func (c *Copy) setConnectivity(err error) {
 	if err != nil {
 		kind = Offline
 	}
-	if c.stream.offlineErr = err; kind == c.stream.state || c.ctx.Err() != nil {
+	c.stream.offlineErr = err
+	if kind == c.stream.state || c.ctx.Err() != nil {
 		return
 	}
 	c.stream.state = kind
@@ -96,6 +99,7 @@ func (c *Copy) connect() error {
 	if err := c.identify(ctx); err != nil {
 		return err
 	}
+
 	// The stream gets its number as late as possible, so that it also serves a Sync that follows Open at once.
 	select {
 	case <-c.renew: // this stream satisfies the request
@@ -105,51 +109,26 @@ func (c *Copy) connect() error {
 	c.stream.number++
 	c.stream.cancel = cancel
 	c.mu.Unlock()
+
 	l, _, err := c.list(ctx)
 	if err != nil {
 		return err
 	}
 	seen := c.beginStream(l)
-	c.tasks.Go(func() {
-		list := time.NewTicker(listInterval)
-		defer list.Stop()
-		for {
-			select {
-			case <-list.C:
-				if _, more, _ := c.list(ctx); more { // after an error, the next tick tries again
-					wait.Signal(c.renew)
-				}
-				continue
-			case <-ctx.Done():
-				return
-			case <-c.renew:
-				switch able, same := c.confirm(ctx); {
-				case same:
-					continue
-				case able:
-					cancel(errRenewed)
-					return
-				}
-			}
-			break
-		}
-		late := time.NewTimer(catchUpTimeout)
-		defer late.Stop()
-		select {
-		case <-c.caughtUpSignal():
-		case <-late.C:
-		case <-ctx.Done():
-		}
-		cancel(errRenewed)
-	})
+	c.tasks.Go(func() { c.renewWhenRequested(ctx, cancel) })
 	c.setConnectivity(nil)
 	c.sendAll()
 	defer c.endStream()
+
 	if len(seen) == 0 {
 		<-ctx.Done()
-	} else if err = c.up.WatchDocuments(ctx, seen, c.receive); err == nil {
-		err = message.Errorf(message.Unavailable, "the stream ended")
+	} else {
+		err = c.up.WatchDocuments(ctx, seen, c.receive)
+		if err == nil {
+			err = message.Errorf(message.Unavailable, "the stream ended")
+		}
 	}
+
 	switch cause := context.Cause(ctx); cause {
 	case nil:
 		return err
@@ -157,6 +136,45 @@ func (c *Copy) connect() error {
 		return nil
 	default:
 		return cause
+	}
+}
+
+// renewWhenRequested runs alongside a stream, whose context is ctx. It looks for new documents periodically, and cancels the stream
+// with errRenewed when a new one is requested, unless confirm shows that the open one is as good.
+func (c *Copy) renewWhenRequested(ctx context.Context, cancel context.CancelCauseFunc) {
+	ticker := time.NewTicker(listInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			_, foundNew, _ := c.list(ctx) // after an error, the next tick tries again
+			if foundNew {
+				wait.Signal(c.renew)
+			}
+		case <-c.renew:
+			attempted, current := c.confirm(ctx)
+			if current {
+				continue
+			}
+			if !attempted {
+				c.awaitCaughtUp(ctx)
+			}
+			cancel(errRenewed)
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// awaitCaughtUp gives the open stream up to catchUpTimeout to report all its documents.
+func (c *Copy) awaitCaughtUp(ctx context.Context) {
+	timeout := time.NewTimer(catchUpTimeout)
+	defer timeout.Stop()
+	select {
+	case <-c.caughtUpSignal():
+	case <-timeout.C:
+	case <-ctx.Done():
 	}
 }
 
@@ -181,13 +199,15 @@ func (c *Copy) setCluster(cluster string) error {
 	if cluster == old {
 		return nil
 	}
+
 	if old != "" {
 		for _, name := range c.Names() {
-			if err := c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Reset}, nil }); err != nil {
+			if err := c.step(name, false, always(&offline.Step{Kind: offline.Reset})); err != nil {
 				return err
 			}
 		}
 	}
+
 	c.mu.Lock()
 	c.cluster = cluster
 	c.mu.Unlock()
@@ -200,16 +220,21 @@ func (c *Copy) beginStream(l listing) []client.Seen {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := make([]client.Seen, 0, len(c.docs))
-	c.stream.pending, c.stream.caughtUpCh, c.stream.up = map[string]bool{}, make(chan struct{}), true
+	c.stream.pending = map[string]bool{}
+	c.stream.caughtUpCh = make(chan struct{})
+	c.stream.up = true
 	c.stream.names = make(map[string]bool, len(c.docs))
+
 	for name, x := range c.docs {
 		s := client.Seen{Name: name}
 		if x.Asked && !x.Stale && x.Rev != 0 {
-			s.Rev, s.Hash = x.Rev, offline.Hash(x)
+			s.Rev = x.Rev
+			s.Hash = offline.Hash(x)
 		}
 		seen = append(seen, s)
 		c.stream.names[name] = true
 		if !l.agrees(name, x) {
+			// Move it to the end of the pending documents, which are at the front of seen.
 			first, last := len(c.stream.pending), len(seen)-1
 			seen[first], seen[last] = seen[last], seen[first]
 			c.stream.pending[name] = true
@@ -242,22 +267,25 @@ func (c *Copy) checkCaughtUp() {
 
 // receive queues an event of the stream. Each document's events are applied in order, and different documents concurrently.
 func (c *Copy) receive(e client.DocumentEvent) error {
-	if e.Kind == "state" {
+	if e.Kind == client.DocumentState {
 		if e.Fresh {
 			c.setConnectivity(nil)
 		} else {
-			c.setConnectivity(message.Errorf(message.Unavailable, "no majority of owners has responded for %s", time.Duration(e.SinceMS)*time.Millisecond))
+			silence := time.Duration(e.SinceMS) * time.Millisecond
+			c.setConnectivity(message.Errorf(message.Unavailable, "no majority of owners has responded for %s", silence))
 		}
 		return nil
 	}
-	if e.Kind == "current" && c.skipIfCurrent(e) {
+	if e.Kind == client.DocumentCurrent && c.skipIfCurrent(e) {
 		return nil
 	}
+
 	select {
 	case c.eventSlots <- struct{}{}:
 	case <-c.ctx.Done():
 		return c.ctx.Err()
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	waiting, busy := c.inbox[e.Name]
@@ -274,9 +302,14 @@ func (c *Copy) skipIfCurrent(e client.DocumentEvent) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x := c.docs[e.Name]
-	if _, busy := c.inbox[e.Name]; busy || x == nil || !x.Asked || x.Rev != e.Rev || !offline.AtRest(x) {
+	if _, busy := c.inbox[e.Name]; busy || x == nil {
 		return false
 	}
+	sameVersion := x.Asked && x.Rev == e.Rev
+	if !sameVersion || !offline.AtRest(x) {
+		return false
+	}
+
 	delete(c.stream.pending, e.Name)
 	c.checkCaughtUp()
 	return true
@@ -299,25 +332,23 @@ func (c *Copy) drainInbox(name string) {
 	}
 }
 
+// applyEvent applies one event of the stream to its document, and then starts sending the document's edits.
 func (c *Copy) applyEvent(e streamEvent) {
-	s := &offline.Step{Kind: offline.Heard, Rev: e.Rev, From: e.From, Hash: e.Hash, Edits: e.Edits, Changes: e.Changes, Document: e.Document}
-	switch e.Kind {
-	case "gone":
-		s.Kind = offline.Removed
-	case "fell_back":
-		s = &offline.Step{Kind: offline.Reset}
-	}
+	s := eventStep(&e.DocumentEvent)
 	err := c.step(e.Name, false, func(x *offline.Copy) (*offline.Step, error) {
-		if e.Kind == "fell_back" {
+		if e.Kind == client.DocumentRolledBack {
 			if x.Rev >= e.Rev { // an earlier stream has reported the same loss, and the copy has recovered from it
 				return nil, nil
 			}
 			c.noteRollback(e.Name, x, e.From, e.Rev)
-		} else if e.Document != nil && !e.Fresh && c.hasRollback(e.Name) { // it may still contain the lost versions
+			return s, nil
+		}
+		unconfirmed := e.Document != nil && !e.Fresh
+		if unconfirmed && c.hasRollback(e.Name) { // it may still contain the lost versions
 			return nil, nil
 		}
-		if s.Kind == offline.Heard && s.Rev == x.Rev && x.Asked && !x.Stale && x.Sent == nil && !x.Gone || s.Kind == offline.Removed && x.Asked && !x.There() {
-			return nil, nil // nothing new
+		if alreadyKnown(x, s) {
+			return nil, nil
 		}
 		return s, nil
 	})
@@ -327,15 +358,53 @@ func (c *Copy) applyEvent(e streamEvent) {
 	if x := c.find(e.Name); x != nil && x.Stale {
 		wait.Signal(c.renew)
 	}
+
 	c.mu.Lock()
+	confirmed := e.Fresh || e.Kind != client.DocumentWhole
 	if err != nil {
 		c.stream.cancel(err) // the next stream reports it again
-	} else if e.stream == c.stream.number && (e.Fresh || e.Kind != "document") {
+	} else if confirmed && e.stream == c.stream.number {
 		delete(c.stream.pending, e.Name)
 		c.checkCaughtUp()
 	}
 	c.mu.Unlock()
+
 	c.send(e.Name)
+}
+
+// eventStep converts an event of the stream to a step of its document.
+func eventStep(e *client.DocumentEvent) *offline.Step {
+	if e.Kind == client.DocumentRolledBack {
+		return &offline.Step{Kind: offline.Reset}
+	}
+	s := &offline.Step{
+		Kind:     offline.Heard,
+		Rev:      e.Rev,
+		From:     e.From,
+		Hash:     e.Hash,
+		Edits:    e.Edits,
+		Changes:  e.Changes,
+		Document: e.Document,
+	}
+	if e.Kind == client.DocumentGone {
+		s.Kind = offline.Removed
+	}
+	return s
+}
+
+// alreadyKnown reports whether a step from the stream tells the document x nothing new.
+func alreadyKnown(x *offline.Copy, s *offline.Step) bool {
+	if !x.Asked {
+		return false
+	}
+	switch s.Kind {
+	case offline.Heard:
+		sameVersion := s.Rev == x.Rev && !x.Stale && !x.Gone
+		return sameVersion && x.Sent == nil
+	case offline.Removed:
+		return !x.There()
+	}
+	return false
 }
 
 // sendAll starts sending the edits of every document that has any.
@@ -347,6 +416,7 @@ func (c *Copy) sendAll() {
 			names = append(names, name)
 		}
 	}
+
 	c.mu.Unlock()
 	for _, name := range names {
 		c.send(name)
@@ -357,9 +427,15 @@ func (c *Copy) sendAll() {
 func (c *Copy) send(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if x := c.docs[name]; x == nil || !x.Ready() || c.sending[name] || !c.stream.up || c.ctx.Err() != nil {
+	x := c.docs[name]
+	hasEdits := x != nil && x.Ready()
+	if !hasEdits || c.sending[name] {
 		return
 	}
+	if !c.stream.up || c.ctx.Err() != nil {
+		return
+	}
+
 	c.sending[name] = true
 	c.tasks.Go(func() {
 		select {
@@ -368,7 +444,7 @@ func (c *Copy) send(name string) {
 		case <-c.ctx.Done():
 			return
 		}
-		err := c.sendOne(name)
+		err := c.sendEdits(name)
 		c.mu.Lock()
 		delete(c.sending, name)
 		c.mu.Unlock()
@@ -378,10 +454,12 @@ func (c *Copy) send(name string) {
 	})
 }
 
-// sendOne sends a document's edits, one set after another, until none is left or the stream is down. It returns only errors of the
+// sendEdits sends a document's edits, one set after another, until none is left or the stream is down. It returns only errors of the
 // Keeper.
-func (c *Copy) sendOne(name string) error {
-	for wait := minBackoff; c.ctx.Err() == nil; {
+func (c *Copy) sendEdits(name string) error {
+	backoff := minBackoff
+	for c.ctx.Err() == nil {
+		// Take the next set of edits, unless one is in flight. Its ID is durable before it is sent, so a retry has the same one.
 		err := c.step(name, true, func(x *offline.Copy) (*offline.Step, error) {
 			if !x.Ready() || x.Sent != nil {
 				return nil, nil
@@ -389,19 +467,25 @@ func (c *Copy) sendOne(name string) error {
 			return &offline.Step{Kind: offline.Taken, ID: client.NewDocumentID()}, nil
 		})
 		c.mu.Lock()
-		x, up := c.docs[name], c.stream.up
+		x := c.docs[name]
+		streamUp := c.stream.up
 		c.mu.Unlock()
-		if err != nil || x == nil || !x.Ready() || x.Sent == nil || !up {
+		if err != nil {
 			return err
 		}
-		s, err := c.sendEdit(name, x)
+		inFlight := x != nil && x.Ready() && x.Sent != nil
+		if !inFlight || !streamUp {
+			return nil
+		}
+
+		result, err := c.sendEdit(name, x)
 		if err != nil {
-			c.pause(wait, nil)
-			wait = min(2*wait, maxBackoff)
+			c.pause(backoff, nil)
+			backoff = min(2*backoff, maxBackoff)
 			continue
 		}
-		wait = minBackoff
-		if err := c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return s, nil }); err != nil {
+		backoff = minBackoff
+		if err := c.step(name, false, always(result)); err != nil {
 			return err
 		}
 	}
@@ -412,37 +496,66 @@ func (c *Copy) sendOne(name string) error {
 func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
+
 	if x.Sent.Removal {
-		if err := c.up.DropDocument(ctx, name, x.Sent.Rev); err != nil && message.CodeOf(err) != message.Missing {
+		err := c.up.DropDocument(ctx, name, x.Sent.Rev)
+		if err != nil && message.CodeOf(err) != message.Missing {
 			return refusalStep(x, err)
 		}
 		return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID}, nil
 	}
-	if x.Document.Keyed && x.Sent.Rev == 0 { // an edit would create an ordered document
+
+	// An edit would create an ordered document, so a keyed one has to be created first.
+	if x.Document.Keyed && x.Sent.Rev == 0 {
 		empty := &client.Document{ID: x.Document.ID, Keyed: true}
-		if _, err := c.up.PutDocument(ctx, name, empty, client.NoVersion); err != nil && message.CodeOf(err) != message.Conflict {
+		_, err := c.up.PutDocument(ctx, name, empty, client.NoVersion)
+		if err != nil && message.CodeOf(err) != message.Conflict {
 			return refusalStep(x, err)
 		}
 	}
-	e, err := c.up.EditDocument(ctx, name, x.Sent.Edit(now()-c.o.Yield.Milliseconds()), client.AnyVersion)
+
+	yieldBefore := now() - c.o.Yield.Milliseconds()
+	edited, err := c.up.EditDocument(ctx, name, x.Sent.Edit(yieldBefore), client.AnyVersion)
 	if err != nil {
 		return refusalStep(x, err)
 	}
 	c.mu.Lock()
-	c.acked.add(name, x.Sent, e.Rev)
+	c.acked.add(name, x.Sent, edited.Rev)
 	c.mu.Unlock()
-	return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID, Rev: e.Rev, Hash: e.Hash, Met: e.Met, Dropped: e.Dropped}, nil
+	return &offline.Step{
+		Kind:    offline.Answered,
+		ID:      x.Sent.ID,
+		Rev:     edited.Rev,
+		Hash:    edited.Hash,
+		Met:     edited.Met,
+		Dropped: edited.Dropped,
+	}, nil
 }
+
+// statusCanceled is the HTTP status of a request that its client has given up. Higher statuses are failures of the server.
+const statusCanceled = 499
 
 // refusalStep returns the step for a permanent refusal. It returns err itself if a retry may have another result.
 func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
-	var refusal *message.Error
 	status := message.CodeOf(err).HTTPStatus()
 	if x.Sent.Removal && status == http.StatusPreconditionFailed {
 		return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: message.Conflict}, nil
 	}
-	if !errors.As(err, &refusal) || status >= 499 && refusal.Code != message.OutOfMemory && refusal.Code != message.Unsupported || status == http.StatusConflict || status == http.StatusPreconditionFailed {
+
+	var refusal *message.Error
+	if !errors.As(err, &refusal) {
 		return nil, err
 	}
-	return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: refusal.Code, Text: strings.TrimSpace(err.Error())}, nil
+	permanent := refusal.Code == message.OutOfMemory || refusal.Code == message.Unsupported
+	temporaryFailure := status >= statusCanceled && !permanent
+	conflict := status == http.StatusConflict || status == http.StatusPreconditionFailed
+	if temporaryFailure || conflict {
+		return nil, err
+	}
+	return &offline.Step{
+		Kind: offline.Refused,
+		ID:   x.Sent.ID,
+		Code: refusal.Code,
+		Text: strings.TrimSpace(err.Error()),
+	}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -38,14 +39,15 @@ type Web struct {
 
 	token string
 
-	mu     sync.Mutex // guards what follows
-	nodes  []string   // the first one is in use
-	leftAt map[string]time.Time
+	mu     sync.Mutex           // guards what follows
+	nodes  []string             // the first one is in use
+	leftAt map[string]time.Time // when leaveIsolated last switched away from each node
 }
 
 // HTTP returns an Upstream for the URLs of one or more nodes, such as http://127.0.0.1:8000. token may be empty.
 func HTTP(nodes []string, token string) *Web {
-	w := &Web{token: token, Client: &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	w := &Web{token: token, Client: &http.Client{CheckRedirect: noRedirects}}
 	for _, node := range nodes {
 		w.nodes = append(w.nodes, strings.TrimRight(node, "/"))
 	}
@@ -59,6 +61,7 @@ func watchNewConnection(c httptrace.GotConnInfo) {
 	}
 }
 
+// node returns the URL of the node that is in use.
 func (w *Web) node() (string, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +76,8 @@ func (w *Web) skip(node string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.nodes[0] == node {
-		w.nodes = append(w.nodes[1:len(w.nodes):len(w.nodes)], node)
+		others := slices.Clip(w.nodes[1:])
+		w.nodes = append(others, node)
 	}
 }
 
@@ -103,6 +107,7 @@ func (w *Web) request(ctx context.Context, method, path string, head http.Header
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, node+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "invalid node URL %s: %s", message.Quote(node), err)
@@ -114,41 +119,51 @@ func (w *Web) request(ctx context.Context, method, path string, head http.Header
 	if len(body) > 0 {
 		r.Header.Set("Content-Type", "application/json")
 	}
-	a, err := w.Client.Do(r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: watchNewConnection})))
+	traced := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: watchNewConnection})
+
+	resp, err := w.Client.Do(r.WithContext(traced))
 	if err != nil {
 		w.skip(node)
 		return nil, err
 	}
-	if a.StatusCode/100 == 2 {
-		return a, nil
+	if resp.StatusCode/100 == 2 {
+		return resp, nil
 	}
-	defer a.Body.Close()
+	defer resp.Body.Close()
+	return nil, w.responseError(node, resp)
+}
+
+// responseError returns the error that a failed response describes. If the node is at fault, the next request goes to another one.
+func (w *Web) responseError(node string, resp *http.Response) error {
 	var decoded struct {
 		Error struct{ Code, Message string }
 	}
-	text, _ := io.ReadAll(io.LimitReader(a.Body, maxErrorSize))
-	code, known := message.Code(0), false
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorSize))
+	var code message.Code
+	known := false
 	if json.Unmarshal(text, &decoded) == nil {
 		code, known = message.ParseCode(decoded.Error.Code)
 	}
+
 	if !known || code == message.Done {
 		w.skip(node)
-		return nil, message.Errorf(message.Unavailable, "%s returned status %s, and the response is not from a dmalloc node", node, a.Status)
+		return message.Errorf(message.Unavailable, "%s returned status %s, and the response is not from a dmalloc node", node, resp.Status)
 	}
 	if code.HTTPStatus() >= 500 {
 		w.skip(node)
 	}
-	return nil, message.Errorf(code, "%s", decoded.Error.Message)
+	return message.Errorf(code, "%s", decoded.Error.Message)
 }
 
-// get sends a request and decodes its JSON response.
-func (w *Web) get(ctx context.Context, method, path string, head http.Header, body []byte, answer any) error {
-	a, err := w.request(ctx, method, path, head, body)
+// requestJSON sends a request and decodes its JSON response into answer.
+func (w *Web) requestJSON(ctx context.Context, method, path string, head http.Header, body []byte, answer any) error {
+	resp, err := w.request(ctx, method, path, head, body)
 	if err != nil {
 		return err
 	}
-	defer a.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(a.Body, maxEventSize))
+	defer resp.Body.Close()
+
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxEventSize))
 	if err != nil {
 		return err
 	}
@@ -160,14 +175,14 @@ func (w *Web) get(ctx context.Context, method, path string, head http.Header, bo
 
 // Directory returns a directory in which only Settings.Cluster is set.
 func (w *Web) Directory(ctx context.Context) (*message.Directory, error) {
-	var a struct {
+	var answer struct {
 		Cluster string
 	}
-	if err := w.get(ctx, http.MethodGet, "/v1/origins", nil, nil, &a); err != nil {
+	if err := w.requestJSON(ctx, http.MethodGet, "/v1/origins", nil, nil, &answer); err != nil {
 		return nil, err
 	}
 	d := &message.Directory{}
-	d.Settings.Cluster = a.Cluster
+	d.Settings.Cluster = answer.Cluster
 	return d, nil
 }
 
@@ -177,15 +192,24 @@ func pathOf(name string) string {
 }
 
 // EditDocument is Heap.EditDocument with the condition client.AnyVersion.
-func (w *Web) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (done client.Edited, err error) {
+func (w *Web) EditDocument(
+	ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64,
+) (done client.Edited, err error) {
 	if ifVersion != client.AnyVersion {
 		return done, message.Errorf(message.Unsupported, "this HTTP client does not support conditional edits")
 	}
+
 	id, _ := json.Marshal(e.ID)
-	body := append(append([]byte(`{"changes_id":`), id...), `,"rev":"`...)
-	body = append(strconv.AppendUint(body, e.Rev, 10), `","changes":`...)
-	body = append(document.AppendChanges(body, e.Changes), '}')
-	return done, w.get(ctx, http.MethodPatch, pathOf(name), nil, body, &done)
+	body := []byte(`{"changes_id":`)
+	body = append(body, id...)
+	body = append(body, `,"rev":"`...)
+	body = strconv.AppendUint(body, e.Rev, 10)
+	body = append(body, `","changes":`...)
+	body = document.AppendChanges(body, e.Changes)
+	body = append(body, '}')
+
+	err = w.requestJSON(ctx, http.MethodPatch, pathOf(name), nil, body, &done)
+	return done, err
 }
 
 // PutDocument is Heap.PutDocument with the condition client.AnyVersion or client.NoVersion.
@@ -196,40 +220,45 @@ func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, 
 	case client.NoVersion:
 		head.Set("If-None-Match", "*")
 	default:
-		return done, message.Errorf(message.Unsupported, "this HTTP client cannot put a document at a specific version; use AnyVersion or NoVersion")
+		return done, message.Errorf(message.Unsupported,
+			"this HTTP client cannot put a document at a specific version; use AnyVersion or NoVersion")
 	}
-	return done, w.get(ctx, http.MethodPut, pathOf(name), head, d.AppendJSON(nil, false), &done)
+	err = w.requestJSON(ctx, http.MethodPut, pathOf(name), head, d.AppendJSON(nil, false), &done)
+	return done, err
 }
 
 // DropDocument is Heap.DropDocument.
 func (w *Web) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
 	head := http.Header{}
 	if ifVersion != client.AnyVersion {
-		a, err := w.request(ctx, http.MethodGet, pathOf(name), nil, nil)
+		// A conditional request needs the version's ETag, so read that first.
+		resp, err := w.request(ctx, http.MethodGet, pathOf(name), nil, nil)
 		if err != nil {
 			return err
 		}
-		a.Body.Close()
-		if rev := a.Header.Get("Rev"); rev != strconv.FormatUint(ifVersion, 10) {
-			return message.Errorf(message.Conflict, "document %s is at version %s, not %d; nothing was changed", message.Quote(name), message.Quote(rev), ifVersion)
+		resp.Body.Close()
+		if rev := resp.Header.Get("Rev"); rev != strconv.FormatUint(ifVersion, 10) {
+			return message.Errorf(message.Conflict,
+				"document %s is at version %s, not %d; nothing was changed", message.Quote(name), message.Quote(rev), ifVersion)
 		}
-		head.Set("If-Match", a.Header.Get("ETag"))
+		head.Set("If-Match", resp.Header.Get("ETag"))
 	}
-	a, err := w.request(ctx, http.MethodDelete, pathOf(name), head, nil)
+
+	resp, err := w.request(ctx, http.MethodDelete, pathOf(name), head, nil)
 	if err != nil {
 		return err
 	}
-	return a.Body.Close()
+	return resp.Body.Close()
 }
 
 // Documents is Heap.Documents.
 func (w *Web) Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error) {
-	var a struct {
+	var page struct {
 		Documents []client.DocumentRow
 		Next      string
 	}
-	err = w.get(ctx, http.MethodGet, pagePath(ns, from, limit), nil, nil, &a)
-	return a.Documents, a.Next, err
+	err = w.requestJSON(ctx, http.MethodGet, pagePath(ns, from, limit), nil, nil, &page)
+	return page.Documents, page.Next, err
 }
 
 func pagePath(ns, from string, limit int) string {
@@ -243,45 +272,54 @@ func pagePath(ns, from string, limit int) string {
 // SameDocuments is Heap.SameDocuments for up to 1000 documents. It compares the ETag of a page, so the result is false unless before
 // is the ID of the next document, or empty if there is none. It is always false if the node is too old to send that ETag.
 func (w *Web) SameDocuments(ctx context.Context, ns, from, before string, rows []client.DocumentRow) (bool, error) {
-	a, err := w.request(ctx, http.MethodHead, pagePath(ns, from, max(len(rows), 1)), nil, nil)
+	resp, err := w.request(ctx, http.MethodHead, pagePath(ns, from, max(len(rows), 1)), nil, nil)
 	if err != nil {
 		return false, err
 	}
-	tag := strings.TrimPrefix(a.Header.Get("ETag"), "W/") // a proxy that compresses makes it weak
-	return tag == documents.PageETag(rows, before), a.Body.Close()
+	tag := strings.TrimPrefix(resp.Header.Get("ETag"), "W/") // a proxy that compresses makes it weak
+	same := tag == documents.PageETag(rows, before)
+	return same, resp.Body.Close()
 }
 
 // WatchDocuments is Heap.WatchDocuments.
 func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
 	list := make([][]string, len(seen))
 	for i, s := range seen {
-		if list[i] = []string{s.Name}; s.Rev != 0 {
+		list[i] = []string{s.Name}
+		if s.Rev != 0 {
 			list[i] = append(list[i], s.Hash, strconv.FormatUint(s.Rev, 10))
 		}
 	}
-	ask, err := json.Marshal(map[string]any{"documents": list})
+	body, err := json.Marshal(map[string]any{"documents": list})
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	quiet := time.AfterFunc(streamIdleTimeout, func() { cancel(errSilent) })
-	defer quiet.Stop()
+	idle := time.AfterFunc(streamIdleTimeout, func() { cancel(errSilent) })
+	defer idle.Stop()
+
 	node, err := w.node()
 	if err != nil {
 		return err
 	}
-	a, err := w.request(ctx, http.MethodPost, "/v1/watch", nil, ask)
+	resp, err := w.request(ctx, http.MethodPost, "/v1/watch", nil, body)
 	if err != nil {
 		return silenceOr(ctx, err)
 	}
-	defer a.Body.Close()
-	if err := readEvents(a.Body, func() { quiet.Reset(streamIdleTimeout) }, func(e client.DocumentEvent) error {
-		if e.Kind == client.DocumentState && !e.Fresh && w.leaveIsolated(node) {
-			return message.Errorf(message.Unavailable, "node %s cannot reach the other nodes", node)
+	defer resp.Body.Close()
+
+	alive := func() { idle.Reset(streamIdleTimeout) }
+	handle := func(e client.DocumentEvent) error {
+		if e.Kind == client.DocumentState && !e.Fresh {
+			if left := w.leaveIsolated(node); left {
+				return message.Errorf(message.Unavailable, "node %s cannot reach the other nodes", node)
+			}
 		}
 		return f(e)
-	}); err != nil {
+	}
+	if err := readEvents(resp.Body, alive, handle); err != nil {
 		return silenceOr(ctx, err)
 	}
 	return message.Errorf(message.Unavailable, "the node closed the stream")
@@ -300,22 +338,27 @@ func silenceOr(ctx context.Context, err error) error {
 // readEvents reads server-sent events until the stream ends. It calls alive for every line.
 func readEvents(r io.Reader, alive func(), f func(client.DocumentEvent) error) error {
 	lines := lineReader{r: bufio.NewReaderSize(r, 64<<10)}
-	kind, data := "", []byte(nil)
+	var (
+		kind string // of the event that is being read
+		data []byte
+	)
 	for first := true; ; first = false {
 		line, err := lines.next()
 		if err == io.EOF {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		alive()
 		if first {
-			line = bytes.TrimPrefix(line, []byte("\ufeff"))
+			line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark
 		}
+
 		field, value, _ := bytes.Cut(line, []byte(":"))
 		value = bytes.TrimPrefix(value, []byte(" "))
 		switch {
-		case len(line) == 0:
+		case len(line) == 0: // an empty line ends the event
 			if kind != "" && len(data) > 0 {
 				e, err := parseEvent(kind, data)
 				if err == nil {
@@ -332,7 +375,8 @@ func readEvents(r io.Reader, alive func(), f func(client.DocumentEvent) error) e
 			if data == nil {
 				data = value
 			} else { // a continuation line
-				data = append(append(data, '\n'), value...)
+				data = append(data, '\n')
+				data = append(data, value...)
 			}
 			if len(data) > maxEventSize {
 				return message.Errorf(message.Unavailable, "an event in the stream exceeds %d bytes", maxEventSize)
@@ -354,18 +398,23 @@ func (l *lineReader) next() (line []byte, err error) {
 			return nil, err
 		}
 		part, _ := l.r.Peek(l.r.Buffered())
-		skip := l.afterCR && part[0] == '\n'
-		if l.afterCR = false; skip {
+		endsCRLF := l.afterCR && part[0] == '\n'
+		l.afterCR = false
+		if endsCRLF {
 			_, _ = l.r.Discard(1)
 			continue
 		}
+
 		end := bytes.IndexAny(part, "\r\n")
 		if end >= 0 {
-			l.afterCR, part = part[end] == '\r', part[:end]
+			l.afterCR = part[end] == '\r'
+			part = part[:end]
 		}
-		if line = append(line, part...); len(line) > maxEventSize {
+		line = append(line, part...)
+		if len(line) > maxEventSize {
 			return nil, message.Errorf(message.Unavailable, "a line in the stream exceeds %d bytes", maxEventSize)
 		}
+
 		if end >= 0 {
 			_, _ = l.r.Discard(end + 1)
 			return line, nil
@@ -393,6 +442,7 @@ func (d *parsedDocument) UnmarshalJSON(b []byte) error {
 	return err
 }
 
+// parseEvent decodes the JSON data of a server-sent event.
 func parseEvent(kind string, data []byte) (client.DocumentEvent, error) {
 	var x struct {
 		Name, Hash string
@@ -406,5 +456,16 @@ func parseEvent(kind string, data []byte) (client.DocumentEvent, error) {
 	if err := json.Unmarshal(data, &x); err != nil {
 		return client.DocumentEvent{}, message.Errorf(message.Unavailable, "cannot decode an event in the stream: %s", err)
 	}
-	return client.DocumentEvent{Name: x.Name, Kind: kind, Rev: x.Rev, From: x.From, Hash: x.Hash, Edits: x.Edits, Changes: x.Changes, Document: (*client.Document)(x.Document), Fresh: x.Fresh, SinceMS: x.SinceMS}, nil
+	return client.DocumentEvent{
+		Name:     x.Name,
+		Kind:     kind,
+		Rev:      x.Rev,
+		From:     x.From,
+		Hash:     x.Hash,
+		Edits:    x.Edits,
+		Changes:  x.Changes,
+		Document: (*client.Document)(x.Document),
+		Fresh:    x.Fresh,
+		SinceMS:  x.SinceMS,
+	}, nil
 }

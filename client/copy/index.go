@@ -32,42 +32,50 @@ type extent struct {
 
 // index reads an intact file. After any error, the caller has to start again with replayAll, which diagnoses and repairs damage.
 func (j *file) index() error {
-	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, 1<<62), scanBuffer)
-	unskimmed := map[*entry][]extent{}
+	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, endOfFile), scanBuffer)
+	unskimmed := map[*entry][]extent{} // the records that follow each document's outline, and have to be replayed
 	for {
 		payload, sum, err := peek(r)
 		if err == io.EOF {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
-		here := extent{j.size, headerSize + len(payload), sum}
+		here := extent{at: j.size, size: headerSize + len(payload), sum: sum}
 		j.size += int64(here.size)
+
 		name, step, err := split(payload)
 		if err != nil {
 			return err
 		}
-		if len(name) == 0 || len(step) == 0 || name[len(name)-1] == '/' { // not a step
+		isStep := len(name) > 0 && name[len(name)-1] != '/' && len(step) > 0
+		if !isStep {
 			if err := j.replay(payload); err != nil {
 				return err
 			}
 			continue
 		}
+
 		e := j.docs[string(name)]
 		if e == nil {
 			e = &entry{doc: &offline.Copy{}}
 			j.docs[string(name)] = e
 		}
-		if !offline.Skim(e.doc, !e.replays, step) {
-			e.replays, unskimmed[e] = true, append(unskimmed[e], here)
+		skimmed := offline.Skim(e.doc, !e.replays, step)
+		if !skimmed {
+			e.replays = true
+			unskimmed[e] = append(unskimmed[e], here)
 			continue
 		}
 		if e.replays {
 			delete(unskimmed, e)
 		}
-		e.content, e.replays = here, false
+		e.content = here
+		e.replays = false
 		j.use(e, len(payload))
 	}
+
 	if len(unskimmed) == 0 {
 		return nil
 	}
@@ -89,6 +97,7 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 	} else if _, err := j.complete(name, e); err != nil {
 		return err
 	}
+
 	for _, x := range records {
 		payload, err := readRecord(io.NewSectionReader(j.f, x.at, int64(x.size)))
 		if err == nil {
@@ -104,8 +113,9 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 // peek is readRecord without copying, unless the record exceeds the buffer. The payload is valid until r is used again.
 func peek(r *bufio.Reader) (payload []byte, sum uint32, err error) {
 	if head, err := r.Peek(headerSize); err == nil {
-		sum = binary.LittleEndian.Uint32(head[8:])
-		if record, err := r.Peek(headerSize + int(min(binary.LittleEndian.Uint32(head[4:]), scanBuffer))); err == nil {
+		sum = binary.LittleEndian.Uint32(head[sumOffset:])
+		length := min(binary.LittleEndian.Uint32(head[lengthOffset:]), scanBuffer)
+		if record, err := r.Peek(headerSize + int(length)); err == nil {
 			_, _ = r.Discard(len(record)) // it is buffered
 			return record[headerSize:], sum, verify(record[:headerSize], record[headerSize:])
 		}
@@ -139,9 +149,12 @@ func (j *file) complete(name string, e *entry) (*offline.Copy, error) {
 		e.doc = whole
 		return whole, nil
 	case j.closed:
-		return nil, message.Errorf(message.Canceled, "cannot read document %s: copy %s was closed and has changed since; open it again", message.Quote(name), j.path)
+		return nil, message.Errorf(message.Canceled,
+			"cannot read document %s: copy %s was closed and has changed since; open it again", message.Quote(name), j.path)
 	case message.CodeOf(err) == message.Corrupt:
-		return nil, message.Errorf(message.Corrupt, "cannot read document %s: copy %s is corrupt at byte %d; close it, and open it with Options.Repair", message.Quote(name), j.path, e.content.at)
+		return nil, message.Errorf(message.Corrupt,
+			"cannot read document %s: copy %s is corrupt at byte %d; close it, and open it with Options.Repair",
+			message.Quote(name), j.path, e.content.at)
 	}
 	return nil, err
 }
@@ -151,25 +164,34 @@ func (j *file) reread(name string, x extent) ([]byte, error) {
 	f := j.f
 	if j.closed {
 		var err error
-		if f, err = os.Open(j.path); err != nil {
+		f, err = os.Open(j.path)
+		if err != nil {
 			return nil, err
 		}
 		defer f.Close()
 	}
+
 	record := make([]byte, x.size)
-	if _, err := f.ReadAt(record, x.at); err == io.EOF {
+	_, err := f.ReadAt(record, x.at)
+	if err == io.EOF {
 		return nil, errDamaged
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
+
 	if err := verify(record[:headerSize], record[headerSize:]); err != nil {
 		return nil, err
 	}
-	has, step, err := split(record[headerSize:])
-	if err == nil && (string(has) != name || binary.LittleEndian.Uint32(record[8:]) != x.sum) {
-		err = errDamaged
+	recordName, step, err := split(record[headerSize:])
+	if err != nil {
+		return step, err
 	}
-	return step, err
+	sameRecord := string(recordName) == name && binary.LittleEndian.Uint32(record[sumOffset:]) == x.sum
+	if !sameRecord {
+		return step, errDamaged
+	}
+	return step, nil
 }
 
 // checkpoint appends the state of each document that is at rest but needs a replay, so that the next Open can skip its records.

@@ -36,20 +36,25 @@ func (l listing) agrees(name string, x *offline.Copy) bool {
 	if !x.Asked || x.Stale {
 		return false
 	}
+	if x.Rev != l.revs[name] {
+		return false
+	}
+	// A document is only known to be absent if its namespace was listed.
 	ns, _, _ := strings.Cut(name, "/")
-	return x.Rev == l.revs[name] && (x.Rev != 0 || l.spaces[ns])
+	return x.Rev != 0 || l.spaces[ns]
 }
 
 // list lists the watched namespaces, watches their new documents, and reports whether there are any. It transfers only the spans in
 // which the cluster differs from the copy.
-func (c *Copy) list(ctx context.Context) (l listing, more bool, err error) {
+func (c *Copy) list(ctx context.Context) (l listing, foundNew bool, err error) {
 	c.mu.Lock()
-	l = listing{maps.Clone(c.spaces), make(map[string]uint64, len(c.docs))}
+	l = listing{spaces: maps.Clone(c.spaces), revs: make(map[string]uint64, len(c.docs))}
 	c.mu.Unlock()
+
 	for ns := range l.spaces {
 		for _, s := range c.compare(ctx, ns) {
 			if s.err != nil {
-				return listing{}, more, s.err
+				return listing{}, foundNew, s.err
 			}
 			if s.same {
 				for _, r := range s.rows {
@@ -57,16 +62,18 @@ func (c *Copy) list(ctx context.Context) (l listing, more bool, err error) {
 				}
 				continue
 			}
-			some, err := c.listSpan(ctx, ns, &s, l.revs)
-			if more = more || some; err != nil {
-				return listing{}, more, err
+			added, err := c.listSpan(ctx, ns, &s, l.revs)
+			foundNew = foundNew || added
+			if err != nil {
+				return listing{}, foundNew, err
 			}
 		}
 	}
-	return l, more, nil
+	return l, foundNew, nil
 }
 
-// compare divides a namespace into spans, and finds out which of them are unchanged.
+// compare divides a namespace into spans, and finds out which of them are unchanged. If there is nothing to compare, it returns
+// one span that covers the whole namespace.
 func (c *Copy) compare(ctx context.Context, ns string) []span {
 	up, ok := c.up.(comparer)
 	if !ok {
@@ -76,26 +83,30 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 	if len(known) == 0 {
 		return []span{{}}
 	}
+
 	var spans []span
 	for rows := range slices.Chunk(known, listPageSize) {
 		spans = append(spans, span{rows: rows})
 		if i := len(spans) - 1; i > 0 {
-			spans[i-1].before, spans[i].from = rows[0].ID, rows[0].ID
+			spans[i-1].before = rows[0].ID
+			spans[i].from = rows[0].ID
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var all sync.WaitGroup // at most MaxDocuments/listPageSize goroutines
+	var wg sync.WaitGroup // at most MaxDocuments/listPageSize goroutines
 	for i := range spans {
 		s := &spans[i]
-		all.Go(func() {
+		wg.Go(func() {
 			same, err := up.SameDocuments(ctx, ns, s.from, s.before, s.rows)
-			if s.same = same && err == nil; ctx.Err() != nil { // other errors recur in the listing, which handles them
+			s.same = same && err == nil
+			if ctx.Err() != nil { // other errors recur in the listing, which handles them
 				s.err = err
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	return spans
 }
 
@@ -105,7 +116,13 @@ func (c *Copy) known(ns string) []client.DocumentRow {
 	c.mu.Lock()
 	rows := make([]client.DocumentRow, 0, len(c.docs))
 	for name, x := range c.docs {
-		if id, ok := strings.CutPrefix(name, prefix); ok && x.Asked && !x.Stale && !x.Gone && x.Rev != 0 {
+		id, inNamespace := strings.CutPrefix(name, prefix)
+		if !inNamespace {
+			continue
+		}
+		current := x.Asked && !x.Stale
+		exists := !x.Gone && x.Rev != 0
+		if current && exists {
 			rows = append(rows, client.DocumentRow{ID: id, Rev: x.Rev})
 		}
 	}
@@ -115,24 +132,33 @@ func (c *Copy) known(ns string) []client.DocumentRow {
 }
 
 // listSpan adds the versions of a span's documents to revs, watches those that are new, and reports whether there are any.
-func (c *Copy) listSpan(ctx context.Context, ns string, s *span, revs map[string]uint64) (more bool, err error) {
-	for from := s.from; ; {
-		brief, cancel := context.WithTimeout(ctx, requestTimeout)
-		rows, next, err := c.up.Documents(brief, ns, from, listPageSize)
+func (c *Copy) listSpan(ctx context.Context, ns string, s *span, revs map[string]uint64) (foundNew bool, err error) {
+	from := s.from
+	for {
+		pageCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		rows, next, err := c.up.Documents(pageCtx, ns, from, listPageSize)
 		cancel()
 		if message.CodeOf(err) == message.Missing { // the namespace may be created later
-			return more, nil
-		} else if err != nil {
-			return more, err
+			return foundNew, nil
 		}
+		if err != nil {
+			return foundNew, err
+		}
+
 		names := make([]string, len(rows))
 		for i, r := range rows {
 			names[i] = ns + "/" + r.ID
 			revs[names[i]] = r.Rev
 		}
-		some, err := c.watch(names)
-		if more = more || some; err != nil || next == "" || s.before != "" && next >= s.before {
-			return more, err
+		added, err := c.watch(names)
+		foundNew = foundNew || added
+		if err != nil {
+			return foundNew, err
+		}
+
+		pastSpan := s.before != "" && next >= s.before
+		if next == "" || pastSpan {
+			return foundNew, nil
 		}
 		from = next
 	}

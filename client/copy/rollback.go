@@ -10,8 +10,8 @@ import (
 
 const (
 	ackedRetention = 2 * time.Minute // the cluster reports lost versions for one minute
-	maxAckedEdits  = 4096            // edits
-	maxAckedBytes  = 16 << 20        // of all remembered edits
+	maxAckedEdits  = 4096
+	maxAckedBytes  = 16 << 20 // of all remembered edits
 )
 
 // ackedEdits are the edits that the cluster has acknowledged recently, oldest first. When the leader of a live document dies, some
@@ -29,17 +29,27 @@ type ackedEdit struct {
 	size    int
 }
 
+// add remembers an edit that has created version rev, and forgets the oldest ones as necessary.
 func (d *ackedEdits) add(name string, s *offline.Sent, rev uint64) {
 	e := ackedEdit{name: name, sent: s, rev: rev, ackedAt: time.Now()}
 	for i := range s.Changes {
 		e.size += len(s.Changes[i].Entry.Body) + 2*document.MaxID
 	}
-	d.all, d.bytes = append(d.all, e), d.bytes+e.size
-	for len(d.all) > maxAckedEdits || len(d.all) > 1 && d.bytes > maxAckedBytes || time.Since(d.all[0].ackedAt) > ackedRetention {
+	d.all = append(d.all, e)
+	d.bytes += e.size
+
+	for d.mustDropOldest() {
 		d.bytes -= d.all[0].size
 		d.all[0] = ackedEdit{}
 		d.all = d.all[1:]
 	}
+}
+
+// mustDropOldest reports whether the oldest edit exceeds a limit. A single edit is kept whatever its size.
+func (d *ackedEdits) mustDropOldest() bool {
+	tooMany := len(d.all) > maxAckedEdits
+	tooLarge := len(d.all) > 1 && d.bytes > maxAckedBytes
+	return tooMany || tooLarge || time.Since(d.all[0].ackedAt) > ackedRetention
 }
 
 // rollback records that the cluster has lost versions of a document.
@@ -48,18 +58,19 @@ type rollback struct {
 	from, rev uint64             // the versions between them are lost
 }
 
-func (f *rollback) lost(e *ackedEdit) bool { return f.from < e.rev && e.rev < f.rev }
+// lost reports whether the version that e has created is among the lost ones.
+func (r *rollback) lost(e *ackedEdit) bool { return r.from < e.rev && e.rev < r.rev }
 
 // noteRollback records that the cluster has lost versions of a document, if they include edits of this copy. x still shows them.
 func (c *Copy) noteRollback(name string, x *offline.Copy, from, rev uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := rollback{x.Shown(), from, rev}
-	if old := c.rollbacks[name]; old != nil { // twice in a row
-		f = rollback{old.was, min(old.from, from), max(old.rev, rev)}
+	r := rollback{was: x.Shown(), from: from, rev: rev}
+	if old := c.rollbacks[name]; old != nil { // a second rollback before the first was handled
+		r = rollback{was: old.was, from: min(old.from, from), rev: max(old.rev, rev)}
 	}
-	if slices.ContainsFunc(c.acked.all, func(e ackedEdit) bool { return e.name == name && f.lost(&e) }) {
-		c.rollbacks[name] = &f
+	if slices.ContainsFunc(c.acked.all, func(e ackedEdit) bool { return e.name == name && r.lost(&e) }) {
+		c.rollbacks[name] = &r
 	}
 }
 
@@ -73,28 +84,32 @@ func (c *Copy) hasRollback(name string) bool {
 // redo reapplies the edits that the cluster has lost. edits are the IDs of those that survive in the document just received.
 func (c *Copy) redo(name string, edits []string) error {
 	c.mu.Lock()
-	f, x := c.rollbacks[name], c.docs[name]
-	if f == nil || x == nil || x.Stale {
+	r := c.rollbacks[name]
+	x := c.docs[name]
+	if r == nil || x == nil || x.Stale {
 		c.mu.Unlock()
 		return nil
 	}
 	delete(c.rollbacks, name)
+
+	// Collect the lost edits and forget them, because a reapplied edit gets a new ID.
 	var lost []document.Change
-	c.acked.all = slices.DeleteFunc(c.acked.all, func(e ackedEdit) bool { // a reapplied edit gets a new ID
-		is := e.name == name && f.lost(&e) && !slices.Contains(edits, e.sent.ID)
-		if is {
+	c.acked.all = slices.DeleteFunc(c.acked.all, func(e ackedEdit) bool {
+		isLost := e.name == name && r.lost(&e) && !slices.Contains(edits, e.sent.ID)
+		if isLost {
 			lost = append(lost, e.sent.Changes...)
 			c.acked.bytes -= e.size
 		}
-		return is
+		return isLost
 	})
 	c.mu.Unlock()
 	if len(lost) == 0 {
 		return nil
 	}
+
 	var loss Loss
 	err := c.step(name, false, func(x *offline.Copy) (*offline.Step, error) {
-		next, l := offline.Redo(lost, f.was, x.Shown())
+		next, l := offline.Redo(lost, r.was, x.Shown())
 		loss = l
 		changes := offline.Changes(x.Shown(), next)
 		if len(changes) == 0 {
@@ -102,6 +117,7 @@ func (c *Copy) redo(name string, edits []string) error {
 		}
 		return &offline.Step{Kind: offline.Edited, When: now(), Changes: changes}, nil
 	})
+
 	if len(loss.Met)+len(loss.Dropped) > 0 {
 		c.mu.Lock()
 		c.events = append(c.events, Event{Kind: Lost, Name: name, Loss: loss})

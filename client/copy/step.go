@@ -36,14 +36,24 @@ type (
 // Loss lists what conflicting edits have overwritten or skipped, with the old entries, so that a program can offer to restore them.
 type Loss = offline.Loss
 
-// do applies the step that f returns, if any, to a document, and then starts sending the document's edits.
-func (c *Copy) do(name string, lasting bool, f func(x *offline.Copy) (*offline.Step, error)) error {
+// stepFunc chooses the next step of the document x. It returns nil if there is nothing to do.
+type stepFunc func(x *offline.Copy) (*offline.Step, error)
+
+// always returns a stepFunc that chooses s, whatever the state of the document.
+func always(s *offline.Step) stepFunc {
+	return func(*offline.Copy) (*offline.Step, error) { return s, nil }
+}
+
+// do calls step, and then starts sending the document's edits.
+func (c *Copy) do(name string, lasting bool, f stepFunc) error {
 	err := c.step(name, lasting, f)
 	c.send(name)
 	return err
 }
 
-func (c *Copy) step(name string, lasting bool, f func(x *offline.Copy) (*offline.Step, error)) error {
+// step applies the step that f chooses to a document, and stores it. If lasting is set, the step is durable on return. step does
+// nothing if the copy does not have the document.
+func (c *Copy) step(name string, lasting bool, f stepFunc) error {
 	defer c.lockDocument(name)()
 	x, err := c.load(name)
 	if x == nil {
@@ -53,11 +63,22 @@ func (c *Copy) step(name string, lasting bool, f func(x *offline.Copy) (*offline
 	if s == nil || err != nil {
 		return err
 	}
-	if x, err = c.keeper.Do(name, x, s, lasting); err != nil {
+
+	x, err = c.keeper.Do(name, x, s, lasting)
+	if err != nil {
 		return err
 	}
-	c.put(name, x, s.Kind == offline.Edited || s.Kind == offline.Put || s.Kind == offline.Dropped || s.Kind == offline.Discarded)
+	c.put(name, x, isLocalChange(s))
 	return nil
+}
+
+// isLocalChange reports whether a step comes from the program, rather than from syncing.
+func isLocalChange(s *offline.Step) bool {
+	switch s.Kind {
+	case offline.Edited, offline.Put, offline.Dropped, offline.Discarded:
+		return true
+	}
+	return false
 }
 
 // Look reloads a document from a Keeper whose content can change independently of the copy.
@@ -65,7 +86,8 @@ func (c *Copy) Look(name string) error {
 	if err := c.Watch(name); err != nil {
 		return err
 	}
-	return c.do(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.LossSeen}, nil })
+	// LossSeen without a count changes nothing, but the Keeper returns the document as it is stored now.
+	return c.do(name, false, always(&offline.Step{Kind: offline.LossSeen}))
 }
 
 // put installs the new state of a document, and queues the resulting events. own means that the program made the change.
@@ -80,8 +102,9 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 	if !x.Settled() {
 		c.unsettled++
 	}
+
 	if old != nil {
-		if !own && (old.There() != x.There() || old.Shown() != x.Shown() && !document.Equal(old.Shown(), x.Shown())) {
+		if !own && looksDifferent(old, x) {
 			c.changed[name] = true
 		}
 		if !own && old.Unsent() > 0 && x.Unsent() == 0 {
@@ -97,6 +120,14 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 	c.broadcast()
 }
 
+// looksDifferent reports whether Document returns different results for two states of a document.
+func looksDifferent(a, b *offline.Copy) bool {
+	if a.There() != b.There() {
+		return true
+	}
+	return a.Shown() != b.Shown() && !document.Equal(a.Shown(), b.Shown())
+}
+
 // broadcast wakes all goroutines that wait for a change of state. c.mu is held.
 func (c *Copy) broadcast() {
 	close(c.stateChanged)
@@ -108,18 +139,24 @@ func (c *Copy) broadcast() {
 func (c *Copy) deliverEvents() {
 	for {
 		c.mu.Lock()
-		due, changed, losing := c.events, c.changed, c.withLosses
-		c.events, c.changed, c.withLosses = nil, map[string]bool{}, map[string]bool{}
+		events := c.events
+		changed := c.changed
+		withLosses := c.withLosses
+		c.events = nil
+		c.changed = map[string]bool{}
+		c.withLosses = map[string]bool{}
 		c.mu.Unlock()
+
 		for name := range changed {
 			c.event(Event{Kind: Changed, Name: name})
 		}
-		for name := range losing {
+		for name := range withLosses {
 			c.reportLosses(name)
 		}
-		for _, e := range due {
+		for _, e := range events {
 			c.event(e)
 		}
+
 		select {
 		case <-c.wake:
 		case <-c.ctx.Done():
@@ -141,10 +178,12 @@ func (c *Copy) reportLosses(name string) {
 		return
 	}
 	for _, l := range x.Lost {
-		if c.event(Event{Kind: Lost, Name: name, Loss: l}); c.ctx.Err() != nil {
+		c.event(Event{Kind: Lost, Name: name, Loss: l})
+		if c.ctx.Err() != nil {
 			return
 		}
-		if c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.LossSeen, Rev: 1}, nil }) != nil {
+		removeOne := &offline.Step{Kind: offline.LossSeen, Rev: 1}
+		if err := c.step(name, false, always(removeOne)); err != nil {
 			return // it is reported again after the next Open
 		}
 	}
