@@ -29,7 +29,7 @@ func OpenCached(st *kv.Store, d *message.Directory, namespace, id string) (*Cach
 		return nil, paging.NotCustom(namespace)
 	}
 	x, err := locate(s, namespace+"/"+id, id)
-	return &CachedDocument{st, x}, err
+	return &CachedDocument{store: st, at: x}, err
 }
 
 // Read returns the document as it is stored.
@@ -41,12 +41,13 @@ func (d *CachedDocument) Read(ctx context.Context) (paging.Cached, error) {
 	return paging.Cached{Data: k.Data, Rev: k.Version}, err
 }
 
-// Check returns the error of a write whose condition a state does not meet, or nil.
+// Check returns the error that a write of the given kind gets if the state c does not meet its condition, and otherwise nil.
 func (d *CachedDocument) Check(c paging.Cached, kind paging.Kind, ifVersion uint64) error {
-	switch {
-	case kind == paging.Delete && c.Rev == 0:
+	if kind == paging.Delete && c.Rev == 0 {
 		return d.at.missingError()
-	case !kv.Value{Version: c.Rev}.Meets(ifVersion):
+	}
+	stored := kv.Value{Version: c.Rev}
+	if !stored.Meets(ifVersion) {
 		return d.at.conflictError(c.Rev, ifVersion)
 	}
 	return nil
@@ -57,14 +58,16 @@ func (d *CachedDocument) Check(c paging.Cached, kind paging.Kind, ifVersion uint
 func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byte) (rev uint64, swapped bool, err error) {
 	var change []message.Item
 	switch {
-	case bytes.Equal(was.Data, next):
+	case bytes.Equal(was.Data, next): // only the checks are needed
 	case next == nil:
 		change = []message.Item{{Kind: message.DropKey, Key: d.at.key}}
 	default:
 		change = []message.Item{{Kind: message.SetKey, Key: d.at.key, Value: 1, Data: next}}
 	}
-	for c := d.at.company; ; {
-		marker, err := d.store.ExpectMarker(ctx, d.at.Schema, c)
+
+	company := d.at.company
+	for {
+		marker, err := d.store.ExpectMarker(ctx, d.at.Schema, company)
 		if err != nil {
 			return 0, false, err
 		}
@@ -72,20 +75,27 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 			now, err := d.Read(ctx)
 			return was.Rev, err == nil && now.Rev == was.Rev, err
 		}
-		a, failed, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, append([]message.Item{marker, d.hasRev(was.Rev)}, change...)...)
-		switch {
-		case err != nil, failed == 0 && next == nil:
-			return 0, err == nil, err
-		case failed == 0:
-			return cmp.Or(a.ChangeReply().Version, was.Rev), true, nil
-		case failed == checkAbandoned:
+
+		items := append([]message.Item{marker, d.hasRev(was.Rev)}, change...)
+		reply, failedCheck, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, items...)
+		if err != nil {
+			return 0, false, err
+		}
+		switch failedCheck {
+		case 0:
+			if next == nil {
+				return 0, true, nil
+			}
+			return cmp.Or(reply.ChangeReply().Version, was.Rev), true, nil
+		case checkAbandoned:
 			return 0, false, ErrAbandoned
-		case failed == checkRev: // the reply may be the stored one of an earlier attempt
-			if now, err := d.Read(ctx); err != nil || now.Rev != was.Rev {
+		case checkRev: // the reply may be the stored one of an earlier attempt
+			now, err := d.Read(ctx)
+			if err != nil || now.Rev != was.Rev {
 				return 0, false, err
 			}
 		}
-		c = a.Company // each company's marker has its own version
+		company = reply.Company // each company's marker has its own version
 	}
 }
 
@@ -125,12 +135,15 @@ func (d *CachedDocument) Abandon(ctx context.Context) (rev uint64, applied bool,
 		if err != nil {
 			return 0, false, err
 		}
-		a, failed, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, d.hasRev(now.Rev), d.hasRev(now.Rev), d.hasRev(now.Rev+1))
+
+		// The first two checks hold if the document is unchanged. The third, checkAbandoned, then fails, and that reply is stored.
+		holds, fails := d.hasRev(now.Rev), d.hasRev(now.Rev+1)
+		reply, failedCheck, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, holds, holds, fails)
 		switch {
-		case err != nil || failed == checkAbandoned:
+		case err != nil || failedCheck == checkAbandoned:
 			return 0, false, err
-		case failed == 0:
-			return a.ChangeReply().Version, true, nil
+		case failedCheck == 0: // the stored reply to an earlier Swap
+			return reply.ChangeReply().Version, true, nil
 		}
 	}
 }
@@ -142,8 +155,10 @@ const (
 )
 
 // ErrAbandoned is the error of a Swap after an Abandon under the same idempotency key.
-var ErrAbandoned = message.Errorf(message.Conflict, "this write was refused when it was first received; nothing was changed; to try again, use a new idempotency key")
+var ErrAbandoned = message.Errorf(message.Conflict,
+	"this write was refused when it was first received; nothing was changed; to try again, use a new idempotency key")
 
+// hasRev returns the check that the document is at version rev.
 func (d *CachedDocument) hasRev(rev uint64) message.Item {
 	return message.Item{Kind: message.CheckKey, Key: d.at.key, Value: rev}
 }

@@ -16,21 +16,27 @@ import (
 //
 // False does not prove a difference: it is also the result while documents in the range are moving to another company, or are locked
 // by a transaction. It cannot be called in a transaction or a snapshot.
-func (dc *DocumentClient) SameDocuments(ctx context.Context, ns, from, before string, rows []DocumentRow) (same bool, err error) {
+func (dc *DocumentClient) SameDocuments(
+	ctx context.Context, ns, from, before string, rows []DocumentRow,
+) (same bool, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return false, err
 	}
 	if len(rows) > kv.MaxPage {
-		return false, message.Errorf(message.InvalidArgument, "cannot compare %d documents at once: the limit is %d; split the range and compare each part", len(rows), kv.MaxPage)
+		return false, message.Errorf(message.InvalidArgument,
+			"cannot compare %d documents at once: the limit is %d; split the range and compare each part", len(rows), kv.MaxPage)
 	}
+
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) (err error) {
 		r := s.SpaceRange(kv.SpaceKeys)
-		if r.From, err = s.StoredBound(from); err == nil && before != "" {
+		r.From, err = s.StoredBound(from)
+		if err == nil && before != "" {
 			r.Before, err = s.StoredBound(before)
 		}
 		if err != nil {
 			return err
 		}
+
 		if r.Empty() {
 			same = len(rows) == 0
 			return nil
@@ -46,7 +52,8 @@ func (dc *DocumentClient) SameDocuments(ctx context.Context, ns, from, before st
 // matches has each company check its share of rows. If s has an outdated placement, the shares are wrong and the result is false.
 func (dc *DocumentClient) matches(ctx context.Context, s *kv.Schema, r kv.Range, rows []DocumentRow) (bool, error) {
 	companies := s.CompanyIDs()
-	shares, counts := make([][]byte, s.Reach()), make([]uint64, s.Reach()) // by company
+	shares := make([][]byte, s.Reach()) // the encoded rows, by company
+	counts := make([]uint64, s.Reach()) // their number, by company
 	for _, row := range rows {
 		key, err := storedKey(s, row.ID)
 		if err != nil {
@@ -59,12 +66,21 @@ func (dc *DocumentClient) matches(ctx context.Context, s *kv.Schema, r kv.Range,
 		shares[c] = message.AppendRow(shares[c], key, row.Rev)
 		counts[c]++
 	}
+
 	checks := map[message.CompanyID][]byte{}
 	for _, c := range companies {
 		digest := sha256.Sum256(shares[c])
-		// The check covers one more key than expected, so that it notices a new document after the last one.
-		checks[c] = message.AppendItem(nil, &message.Item{Kind: message.CheckKeys, Route: s.Coverage(), Key: r.From, Last: r.Before, Size: counts[c] + 1, Data: digest[:]})
+		check := message.Item{
+			Kind:  message.CheckKeys,
+			Route: s.Coverage(),
+			Key:   r.From,
+			Last:  r.Before,
+			Size:  counts[c] + 1, // one more key than expected, so that a new document after the last one is noticed
+			Data:  digest[:],
+		}
+		checks[c] = message.AppendItem(nil, &check)
 	}
+
 	same, err := dc.store.ValidateReads(ctx, companies, checks)
 	if message.CodeOf(err) == message.Conflict {
 		return false, nil

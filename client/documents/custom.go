@@ -22,29 +22,37 @@ func (cf *changeFeed) broker() broker.Client {
 	return broker.Client{Caller: cf.store, Leaders: cf.cfg.Leaders}
 }
 
-// loadThrough is load, but asks a custom pager for a document that is not cached.
+// loadThrough is like load, but asks a custom pager for a document that is not cached.
 func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Value, *document.Stored, error) {
 	plain := scope.Without(ctx) // a transaction must not record the miss, or the pager's answer would conflict with it
-	// The pager can evict the document between its answer and the next read.
-	for exists := x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil; exists; {
-		k, s, err := load(plain, dc.store, x)
-		if err != nil || s != nil && !dc.store.InTx(ctx) {
-			return k, s, err
+
+	// This is a loop because the pager can evict the document between its answer and the next read.
+	pagerMayHaveIt := x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil
+	for pagerMayHaveIt {
+		value, stored, err := load(plain, dc.store, x)
+		if err != nil {
+			return value, stored, err
 		}
-		if s != nil {
-			break
+		if stored != nil {
+			if dc.store.InTx(ctx) {
+				break // read it again below, so that the transaction records the read
+			}
+			return value, stored, nil
 		}
-		r, err := dc.feed.broker().Ask(plain, message.PagerRead, paging.Request{Namespace: x.Name, Document: x.id})
+
+		reply, err := dc.feed.broker().Ask(plain, message.PagerRead, paging.Request{Namespace: x.Name, Document: x.id})
 		if err != nil && message.CodeOf(err) != message.Stale {
-			return k, nil, err
+			return value, nil, err
 		}
-		exists = r.Exists
+		pagerMayHaveIt = reply.Exists
 	}
 	return load(ctx, dc.store, x)
 }
 
 // write changes a document with direct or, if its namespace has a custom pager, with paged.
-func (dc *DocumentClient) write(ctx context.Context, name string, direct, paged func(*location) (Edited, error)) (e Edited, err error) {
+func (dc *DocumentClient) write(
+	ctx context.Context, name string, direct, paged func(*location) (Edited, error),
+) (e Edited, err error) {
 	for {
 		var custom *location
 		err = withDocument(ctx, dc.store, name, func(x *location) error {
@@ -64,15 +72,20 @@ func (dc *DocumentClient) write(ctx context.Context, name string, direct, paged 
 		if custom == nil {
 			return e, err
 		}
-		if e, err = paged(custom); message.CodeOf(err) != message.Stale {
+
+		e, err = paged(custom)
+		if message.CodeOf(err) != message.Stale {
 			return e, err
 		}
+
+		// The namespace has changed. Fetch the current directory, and start again.
 		if _, err := dc.store.Decided(ctx); err != nil {
 			return Edited{}, err
 		}
 	}
 }
 
+// putPaged is PutDocument for a namespace with a custom pager.
 func (dc *DocumentClient) putPaged(ctx context.Context, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
 	next, err := signed(ctx, dc.store, x, d, nil)
 	if err != nil {
@@ -86,6 +99,7 @@ func (dc *DocumentClient) putPaged(ctx context.Context, x *location, d *document
 	return out.Edited, err
 }
 
+// editPaged is EditDocument for a namespace with a custom pager.
 func (dc *DocumentClient) editPaged(ctx context.Context, x *location, asked *document.Edit, ifVersion uint64) (Edited, error) {
 	e, err := dc.signedEdit(ctx, x, asked)
 	if err != nil {
@@ -95,8 +109,11 @@ func (dc *DocumentClient) editPaged(ctx context.Context, x *location, asked *doc
 	if err != nil || out.Report == nil {
 		return out.Edited, err
 	}
+
 	done, err := parseEditReport(out.Rev, out.Report, e)
-	done.Hash, done.Repeated = out.Hash, out.Repeated // the report describes the edit before the pager changed it
+	// The report describes the edit before the pager changed it.
+	done.Hash = out.Hash
+	done.Repeated = out.Repeated
 	return done, err
 }
 
@@ -109,25 +126,44 @@ type submitted struct {
 
 // submit has the broker call the pager and store the result. The document's company makes sure that all attempts change the
 // document only once. The directory's copy of the outcome also spares the pager a repeated call, and outlasts the pager.
-func (dc *DocumentClient) submit(ctx context.Context, x *location, kind paging.Kind, body []byte, ifVersion uint64) (out submitted, err error) {
-	q := paging.Request{Namespace: x.Name, Document: x.id, ID: idempotency.NewID(), Kind: kind, IfVersion: ifVersion, Receipt: proofs.Requested(ctx), Body: body}
-	st, found := idempotency.Subkey(dc.store, "pager"), false
-	if q.First = st.Key() == nil; !q.First {
+func (dc *DocumentClient) submit(
+	ctx context.Context, x *location, kind paging.Kind, body []byte, ifVersion uint64,
+) (out submitted, err error) {
+	q := paging.Request{
+		Namespace: x.Name,
+		Document:  x.id,
+		ID:        idempotency.NewID(),
+		Kind:      kind,
+		IfVersion: ifVersion,
+		Receipt:   proofs.Requested(ctx),
+		Body:      body,
+	}
+
+	// Under an idempotency key, an earlier attempt may have stored the outcome.
+	st := idempotency.Subkey(dc.store, "pager")
+	keyed := st.Key() != nil
+	q.First = !keyed
+	found := false
+	if keyed {
 		q.ID = st.Key().ID
 		out, found, err = idempotency.Recall[submitted](ctx, st, idempotency.ResultLabel)
 		out.Repeated = found && err == nil
 	}
+
 	if !found && err == nil {
-		var r *paging.Reply
+		var reply *paging.Reply
 		out, err = idempotency.PinResult(ctx, st, func() (pinned submitted, err error) {
-			r, err = dc.feed.broker().Ask(ctx, message.PagerWrite, q)
-			pinned = submitted{Edited: Edited{Rev: r.Rev, Hash: r.Hash, Repeated: r.Repeated}, Receipts: r.Receipts}
-			if len(r.Body) <= maxPinnedReport {
-				pinned.Report = r.Body
+			reply, err = dc.feed.broker().Ask(ctx, message.PagerWrite, q)
+			pinned = submitted{
+				Edited:   Edited{Rev: reply.Rev, Hash: reply.Hash, Repeated: reply.Repeated},
+				Receipts: reply.Receipts,
+			}
+			if len(reply.Body) <= maxPinnedReport {
+				pinned.Report = reply.Body
 			}
 			return pinned, err
 		})
-		out.Report = r.Body
+		out.Report = reply.Body
 	}
 	proofs.Adopt(ctx, out.Receipts)
 	return out, err

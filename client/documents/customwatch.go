@@ -15,13 +15,15 @@ type customWatches struct {
 	sessions map[string]*customSession // by namespace
 }
 
+// customSession is the session with the broker for the watched documents of one namespace.
 type customSession struct {
 	*broker.Session
 	schema *kv.Schema
 	cancel context.CancelFunc
-	ended  context.Context
+	ended  context.Context // done when the session's goroutine has returned
 }
 
+// key returns the stored key of a document, by which the Board knows it.
 func (s *customSession) key(id string) string {
 	x, err := locate(s.schema, "", id)
 	if err != nil { // cannot happen: the watch has located the document
@@ -46,27 +48,34 @@ func (w *customWatches) Watch(name string, _ Seen) {
 
 func (w *customWatches) Unwatch(name string) {
 	ns, id, _ := strings.Cut(name, "/")
-	if s := w.sessions[ns]; s != nil {
-		if s.Set(id, false); s.Len() == 0 {
-			w.stop(s)
-		}
+	s := w.sessions[ns]
+	if s == nil {
+		return
+	}
+	s.Set(id, false)
+	if s.Len() == 0 {
+		w.stop(s)
 	}
 }
 
 func (w *customWatches) start(schema *kv.Schema) *customSession {
-	cf, s := w.feed, &customSession{schema: schema}
+	cf := w.feed
+	s := &customSession{schema: schema}
 	s.Session = broker.NewSession(cf.broker(), schema.Name, &cf.mu, func(fresh map[string]bool) {
 		if w.sessions[schema.Name] != s {
-			return
+			return // the session has been stopped
 		}
 		for id, ok := range fresh {
 			cf.board.PagerAnswered(s.key(id), ok)
 		}
 		cf.dispatch()
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	ended, end := context.WithCancel(context.Background())
-	s.cancel, s.ended, w.sessions[schema.Name] = cancel, ended, s
+	s.cancel = cancel
+	s.ended = ended
+	w.sessions[schema.Name] = s
 	go func() {
 		defer end()
 		s.Run(ctx)
@@ -86,6 +95,7 @@ func (w *customWatches) rebind(ns string) {
 	if old != nil {
 		w.stop(old)
 	}
+
 	for name := range w.feed.pagers.watchers {
 		if id, ok := strings.CutPrefix(name, ns+"/"); ok {
 			if old != nil {

@@ -29,13 +29,16 @@ type DocumentRow struct {
 	Size uint64 `json:"size"` // stored size in bytes
 }
 
+// documentType is the type number of a stored document. A namespace is a table with this one value type.
+const documentType = 1
+
 // location says where a document is stored, or would be.
 type location struct {
-	*kv.Schema
-	id      string
-	key     []byte // the stored key
-	company message.CompanyID
-	name    string
+	*kv.Schema // of the namespace
+	id         string
+	key        []byte // the stored key
+	company    message.CompanyID
+	name       string // NAMESPACE/ID
 }
 
 // withDocument calls f with the location of a document, which need not exist. f may run again: see kv.Store.WithTable.
@@ -59,7 +62,7 @@ func locate(s *kv.Schema, name, id string) (*location, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &location{s, id, key, s.CompanyOf(key), name}, nil
+	return &location{Schema: s, id: id, key: key, company: s.CompanyOf(key), name: name}, nil
 }
 
 func storedKey(s *kv.Schema, id string) ([]byte, error) {
@@ -77,64 +80,81 @@ func storedKey(s *kv.Schema, id string) ([]byte, error) {
 // snapshot if ctx comes from client.WithPast.
 func (dc *DocumentClient) Document(ctx context.Context, name string) (d *document.Document, rev uint64, err error) {
 	err = withDocument(ctx, dc.store, name, func(x *location) error {
-		k, s, err := dc.loadThrough(ctx, x)
+		value, stored, err := dc.loadThrough(ctx, x)
 		if err != nil {
 			return err
 		}
-		if s == nil {
+		if stored == nil {
 			return x.missingError()
 		}
-		d, rev = &s.Document, k.Version
+		d, rev = &stored.Document, value.Version
 		return nil
 	})
 	return d, rev, err
 }
 
-// load reads a document together with its history of recent edits. s is nil if the document does not exist.
-func load(ctx context.Context, st *kv.Store, x *location) (k kv.Value, s *document.Stored, err error) {
-	k, err = st.Get(ctx, x.Schema, x.key)
-	if err == nil && (k.Version != 0 || k.Pending) {
-		s, err = document.ParseStored(k.Data)
+// load reads a document together with its history of recent edits. stored is nil if the document does not exist.
+func load(ctx context.Context, st *kv.Store, x *location) (value kv.Value, stored *document.Stored, err error) {
+	value, err = st.Get(ctx, x.Schema, x.key)
+	if err == nil && exists(value) {
+		stored, err = document.ParseStored(value.Data)
 	}
-	return k, s, err
+	return value, stored, err
+}
+
+// exists reports whether a key has a value. One that the current transaction has written is pending, and has no version yet.
+func exists(v kv.Value) bool {
+	return v.Version != 0 || v.Pending
 }
 
 func (x *location) missingError() error {
 	if x.Pager.IsCustom() {
-		return message.Errorf(message.Missing, "document %s does not exist: it is not cached, and the namespace's pager has not supplied it; check the id", message.Quote(x.name))
+		return message.Errorf(message.Missing,
+			"document %s does not exist: it is not cached, and the namespace's pager has not supplied it; check the id",
+			message.Quote(x.name))
 	}
-	return message.Errorf(message.Missing, "document %s does not exist; run `doc ls %s` to list the documents", message.Quote(x.name), x.Name)
+	return message.Errorf(message.Missing,
+		"document %s does not exist; run `doc ls %s` to list the documents", message.Quote(x.name), x.Name)
 }
 
 // conflictError describes a failed version condition.
 func (x *location) conflictError(actual, ifVersion uint64) error {
+	name := message.Quote(x.name)
 	switch {
 	case ifVersion == kv.ExistingVersion:
-		return message.Errorf(message.Conflict, "document %s does not exist, but the change requires an existing document; nothing was changed", message.Quote(x.name))
+		return message.Errorf(message.Conflict,
+			"document %s does not exist, but the change requires an existing document; nothing was changed", name)
 	case actual == kv.NoVersion:
-		return message.Errorf(message.Conflict, "document %s does not exist, but version %s was expected; nothing was changed", message.Quote(x.name), message.IndexText(ifVersion))
+		return message.Errorf(message.Conflict,
+			"document %s does not exist, but version %s was expected; nothing was changed", name, message.IndexText(ifVersion))
 	case ifVersion == kv.NoVersion:
-		return message.Errorf(message.Conflict, "document %s already exists, at version %s; nothing was changed; edit it or choose another id", message.Quote(x.name), message.IndexText(actual))
+		return message.Errorf(message.Conflict,
+			"document %s already exists, at version %s; nothing was changed; edit it or choose another id", name, message.IndexText(actual))
 	}
-	return message.Errorf(message.Conflict, "document %s is at version %s, not %s; nothing was changed; read it again", message.Quote(x.name), message.IndexText(actual), message.IndexText(ifVersion))
+	return message.Errorf(message.Conflict, "document %s is at version %s, not %s; nothing was changed; read it again",
+		name, message.IndexText(actual), message.IndexText(ifVersion))
 }
 
 // PutDocument creates or replaces a document if it meets the condition ifVersion: client.AnyVersion, client.NoVersion,
 // client.ExistingVersion, or a version that was read. Entries that lack an ID or a sig get one, and an entry whose body has
 // changed gets a new sig. A put that changes nothing keeps the document's version.
 func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, ifVersion uint64) (Edited, error) {
-	if _, id, err := document.SplitName(name); err == nil && d.ID != "" && d.ID != id {
-		return Edited{}, message.Errorf(message.InvalidArgument, "the document's _id %s does not match the name %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(name))
+	_, id, err := document.SplitName(name) // write reports an invalid name
+	if err == nil && d.ID != "" && d.ID != id {
+		return Edited{}, message.Errorf(message.InvalidArgument,
+			"the document's _id %s does not match the name %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(name))
 	}
 	return dc.write(ctx, name,
 		func(x *location) (Edited, error) { return dc.put(ctx, x, d, ifVersion) },
 		func(x *location) (Edited, error) { return dc.putPaged(ctx, x, d, ifVersion) })
 }
 
+// put calls replace until no other writer has come between its read and its write.
 func (dc *DocumentClient) put(ctx context.Context, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
 	for {
 		e, err := replace(ctx, dc.store, x, d, ifVersion)
-		retry := ifVersion == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrConcurrentChange)
+		lostRace := ifVersion == kv.AnyVersion && message.CodeOf(err) == message.Conflict
+		retry := lostRace || errors.Is(err, kv.ErrConcurrentChange)
 		if !retry || dc.store.InTx(ctx) {
 			return e, err
 		}
@@ -156,53 +176,68 @@ func signed(ctx context.Context, st *kv.Store, x *location, d, old *document.Doc
 	return next, next.Check()
 }
 
+// replace makes one attempt to put a document: it reads the current version, and replaces it by compare-and-swap.
 func replace(ctx context.Context, st *kv.Store, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
-	k, was, err := load(ctx, st, x)
+	current, stored, err := load(ctx, st, x)
 	if err != nil {
 		return Edited{}, err
 	}
+	// A request that may be a retry is always sent, because an earlier attempt may have produced the current version.
 	mayRepeat := st.MayRepeat(ctx)
-	if !k.Meets(ifVersion) && !mayRepeat {
-		return Edited{Rev: k.Version}, x.conflictError(k.Version, ifVersion)
+	if !current.Meets(ifVersion) && !mayRepeat {
+		return Edited{Rev: current.Version}, x.conflictError(current.Version, ifVersion)
 	}
+
+	// Encode the new value.
+	existed := stored != nil
 	var old *document.Document
-	if was != nil {
-		old = &was.Document
+	if existed {
+		old = &stored.Document
 	} else {
-		k.Data = nil
+		current.Data = nil
 	}
 	next, err := signed(ctx, st, x, d, old)
 	if err != nil {
 		return Edited{}, err
 	}
-	value, err := document.Put(k.Data, next)
+	value, err := document.Put(current.Data, next)
 	if err != nil {
 		return Edited{}, err
 	}
-	e := Edited{Rev: k.Version, Hash: document.Hash(next)}
-	if was != nil && bytes.Equal(value, k.Data) && !mayRepeat {
+	e := Edited{Rev: current.Version, Hash: document.Hash(next)}
+	unchanged := existed && bytes.Equal(value, current.Data)
+	if unchanged && !mayRepeat {
 		return e, nil
 	}
+
+	// Write it, if the document is still at the version that was read.
 	switch {
-	case st.InTx(ctx): // the transaction already checks the version that was read
+	case st.InTx(ctx): // the transaction already checks that
 		ifVersion = kv.AnyVersion
 	case ifVersion == kv.AnyVersion:
-		ifVersion = k.Version
+		ifVersion = current.Version
 	}
 	if ifVersion == kv.ExistingVersion { // value keeps the edit history of the version that was read
-		e.Rev, _, err = st.SwapExisting(ctx, x.company, x.Schema, k.Version, message.Item{Kind: message.SetKey, Key: x.key, Value: 1, Data: value})
+		set := message.Item{Kind: message.SetKey, Key: x.key, Value: documentType, Data: value}
+		e.Rev, _, err = st.SwapExisting(ctx, x.company, x.Schema, current.Version, set)
 	} else {
-		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, 1, ifVersion)
+		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, documentType, ifVersion)
 	}
 	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrConcurrentChange) {
 		err = x.conflictError(e.Rev, ifVersion)
 	}
-	if err == nil && was != nil && mayRepeat && e.Rev <= k.Version { // an earlier attempt was applied before the read
-		if e.Repeated = true; e.Rev == k.Version {
+	if err != nil {
+		return e, err
+	}
+
+	// A version that is not newer than the one that was read belongs to an earlier attempt.
+	if mayRepeat && existed && e.Rev <= current.Version {
+		e.Repeated = true
+		if e.Rev == current.Version {
 			e.Hash = document.Hash(old)
 		}
 	}
-	return e, err
+	return e, nil
 }
 
 // EditDocument merges changes into a document if it meets the condition ifVersion. It creates the document if that does not exist and
@@ -210,10 +245,13 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 //
 // A retry of an edit with an ID is deduplicated while the edit is among the document's last 64. Under an idempotency key
 // (client.Heap.Idempotent), it is deduplicated however many edits came in between.
-func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *document.Edit, ifVersion uint64) (done Edited, err error) {
+func (dc *DocumentClient) EditDocument(
+	ctx context.Context, name string, e *document.Edit, ifVersion uint64,
+) (done Edited, err error) {
 	if e.ID == "" {
 		named := *e
-		named.ID, named.Fresh = NewDocumentID(), true
+		named.ID = NewDocumentID()
+		named.Fresh = true
 		if dc.store.MayRepeat(ctx) { // a retry finds the first attempt's report under this ID
 			named.ID = idsForKeyedRequest(dc.store)()
 		}
@@ -242,22 +280,27 @@ func (dc *DocumentClient) signedEdit(ctx context.Context, x *location, asked *do
 	return &e, e.Check()
 }
 
+// applyEdit has the document's company merge an edit or, in a transaction, merges it on the client.
 func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *document.Edit, ifVersion uint64) (Edited, error) {
 	e, err := dc.signedEdit(ctx, x, asked)
 	if err != nil {
 		return Edited{}, err
 	}
-	st, edit := dc.store, document.AppendEdit(nil, e)
+	st := dc.store
+	edit := document.AppendEdit(nil, e)
 	if tx := st.Tx(ctx); tx != nil {
 		return editInTx(ctx, st, tx, x, e, edit, ifVersion)
 	}
-	version, report, err := st.ChangeKey(ctx, x.company, x.Schema, ifVersion, message.Item{Kind: message.EditKey, Key: x.key, Value: 1, Data: edit})
+
+	item := message.Item{Kind: message.EditKey, Key: x.key, Value: documentType, Data: edit}
+	version, report, err := st.ChangeKey(ctx, x.company, x.Schema, ifVersion, item)
 	if message.CodeOf(err) == message.Conflict && ifVersion != kv.AnyVersion && version != ifVersion {
 		err = x.conflictError(version, ifVersion)
 	}
 	if err != nil {
 		return Edited{Rev: version}, err
 	}
+
 	if len(report) == 0 { // this is a retry, and the document no longer remembers the edit's report
 		d, rev, err := dc.Document(ctx, x.name)
 		if message.CodeOf(err) == message.Missing { // it was removed since, which does not undo the edit's success
@@ -268,6 +311,7 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *doc
 		}
 		return Edited{Rev: rev, Hash: document.Hash(d), Repeated: true}, nil
 	}
+
 	if isLiveNamespace(x.Schema) {
 		dc.feed.recordAck(x, version)
 	}
@@ -291,23 +335,26 @@ func mayHaveStaleSigs(changes []document.Change) bool {
 }
 
 // editInTx merges an edit on the client, and buffers the result in the transaction.
-func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *document.Edit, edit []byte, ifVersion uint64) (Edited, error) {
-	k, err := st.Get(ctx, x.Schema, x.key)
+func editInTx(
+	ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *document.Edit, edit []byte, ifVersion uint64,
+) (Edited, error) {
+	current, err := st.Get(ctx, x.Schema, x.key)
 	if err != nil {
 		return Edited{}, err
 	}
-	if !k.Meets(ifVersion) {
-		return Edited{Rev: k.Version}, x.conflictError(k.Version, ifVersion)
+	if !current.Meets(ifVersion) {
+		return Edited{Rev: current.Version}, x.conflictError(current.Version, ifVersion)
 	}
-	if k.Version == 0 && !k.Pending {
-		k.Data = nil
+	if !exists(current) {
+		current.Data = nil
 	}
-	next, report, err := document.Merge(k.Data, tx.ReadVersion(x.company, x.key), edit)
+
+	next, report, err := document.Merge(current.Data, tx.ReadVersion(x.company, x.key), edit)
 	if err != nil {
 		return Edited{}, err
 	}
 	if next != nil {
-		tx.SetKey(x.company, x.key, next, 1)
+		tx.SetKey(x.company, x.key, next, documentType)
 	}
 	return parseEditReport(0, report, e)
 }
@@ -326,30 +373,36 @@ func (dc *DocumentClient) DropDocument(ctx context.Context, name string, ifVersi
 	return err
 }
 
+// drop deletes a document by compare-and-swap. Without a condition, it retries if another writer comes in between.
 func (dc *DocumentClient) drop(ctx context.Context, x *location, ifVersion uint64) error {
 	if dc.store.MayRepeat(ctx) {
 		_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, ifVersion, x.missingError())
 		return err
 	}
+
+	conditional := ifVersion != kv.AnyVersion
 	for {
-		k, err := dc.store.Get(ctx, x.Schema, x.key)
-		gone, expected := k.Version == 0 && !k.Pending, k.Version
-		switch {
-		case err != nil:
+		current, err := dc.store.Get(ctx, x.Schema, x.key)
+		if err != nil {
 			return err
-		case gone:
+		}
+		if !exists(current) {
 			return x.missingError()
-		case ifVersion != kv.AnyVersion && (k.Version != ifVersion || k.Pending):
-			return x.conflictError(k.Version, ifVersion)
-		case k.Pending:
+		}
+		if conditional && (current.Version != ifVersion || current.Pending) {
+			return x.conflictError(current.Version, ifVersion)
+		}
+
+		expected := current.Version
+		if current.Pending {
 			expected = kv.AnyVersion
 		}
 		_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, expected)
-		switch {
-		case message.CodeOf(err) != message.Conflict || ctx.Err() != nil:
+		if message.CodeOf(err) != message.Conflict || ctx.Err() != nil {
 			return err
-		case ifVersion != kv.AnyVersion:
-			return x.conflictError(k.Version, ifVersion)
+		}
+		if conditional {
+			return x.conflictError(current.Version, ifVersion)
 		}
 	}
 }
@@ -358,18 +411,22 @@ func (dc *DocumentClient) drop(ctx context.Context, x *location, ifVersion uint6
 // the ID that follows the page, or empty at the end. Each page shows the namespace as it was at one instant.
 func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit int) (rows []DocumentRow, next string, err error) {
 	if limit < 1 || limit > kv.MaxPage {
-		return nil, "", message.Errorf(message.InvalidArgument, "the number of documents to list must be from 1 to %d, not %d", kv.MaxPage, limit)
+		return nil, "", message.Errorf(message.InvalidArgument,
+			"the number of documents to list must be from 1 to %d, not %d", kv.MaxPage, limit)
 	}
+
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		begin, err := s.StoredBound(from)
 		if err != nil {
 			return err
 		}
-		page, err := dc.store.ListRange(ctx, s, s.SpaceRange(kv.SpaceKeys).StartingAt(begin), kv.ListOptions{Limit: limit, Partial: true})
+		keys := s.SpaceRange(kv.SpaceKeys).StartingAt(begin)
+		page, err := dc.store.ListRange(ctx, s, keys, kv.ListOptions{Limit: limit, Partial: true})
 		if err != nil {
 			return err
 		}
-		rows, next = make([]DocumentRow, len(page.Rows)), ""
+		rows = make([]DocumentRow, len(page.Rows))
+		next = ""
 		for i, r := range page.Rows {
 			id, err := s.KeyCodec.Text(r.Key[len(s.Prefix)+1:])
 			if err != nil {

@@ -50,44 +50,61 @@ type changeFeed struct {
 // poller long-polls the feed of one company that has watched documents.
 type poller struct {
 	feed             *changeFeed
-	id               message.CompanyID
+	id               message.CompanyID // with liveFeedFlag for the feed of live documents
 	ctx              context.Context
 	cancel           context.CancelFunc
 	tasks            sync.WaitGroup
 	term             atomic.Uint64 // for a live feed, the term of the leader that last reported changes
 	unreachableTimer *time.Timer   // fires when no owner has replied for feed.UnreachableTimeout
 	readsInFlight    int           // guarded by changeFeed.mu, like the fields below
-	checking         bool
-	seekKeys         [][]byte // keys of mirrored documents that the leader should fetch
+	checking         bool          // a revalidation is in flight
+	seekKeys         [][]byte      // keys of mirrored documents that the leader should fetch
 	lastReply        time.Time
 }
 
 func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
-	cf := &changeFeed{store: st, cfg: cfg, watchers: map[*watch.Watcher]bool{}, namespaces: map[string]string{}, pollers: map[message.CompanyID]*poller{}}
-	cf.source = feed.Source{Caller: st, Transport: cfg.Transport, Leaders: cfg.Leaders, Home: cfg.Home, HomeFirst: cfg.HomeFirst}
-	cf.custom = customWatches{cf, map[string]*customSession{}}
-	cf.pagers = pagerNotifier{[]DocumentPager{mirrorPager{cf}, &cf.custom}, map[string]int{}}
+	cf := &changeFeed{
+		store:      st,
+		cfg:        cfg,
+		watchers:   map[*watch.Watcher]bool{},
+		namespaces: map[string]string{},
+		pollers:    map[message.CompanyID]*poller{},
+	}
+	cf.source = feed.Source{
+		Caller:    st,
+		Transport: cfg.Transport,
+		Leaders:   cfg.Leaders,
+		Home:      cfg.Home,
+		HomeFirst: cfg.HomeFirst,
+	}
+	cf.custom = customWatches{feed: cf, sessions: map[string]*customSession{}}
+	cf.pagers = pagerNotifier{
+		pagers:   []DocumentPager{mirrorPager{cf}, &cf.custom},
+		watchers: map[string]int{},
+	}
 	if cfg.Pager != nil {
 		cf.pagers.pagers = append(cf.pagers.pagers, cfg.Pager)
 	}
 	return cf
 }
 
+// subscribe adds a watcher of the documents in seen. namespaces has the fingerprints of their namespaces, by name.
 func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces map[string]string) {
 	cf.mu.Lock()
 	defer cf.mu.Unlock()
 	if len(cf.watchers) == 0 {
 		clear(cf.namespaces)
 	}
-	for name, id := range namespaces {
+	for name, fingerprint := range namespaces {
 		was, known := cf.namespaces[name]
 		if !known {
-			cf.namespaces[name] = id
+			cf.namespaces[name] = fingerprint
 		}
-		if was != id { // this watcher or the existing ones may have an outdated fingerprint
+		if was != fingerprint { // this watcher or the existing ones may have an outdated fingerprint
 			cf.checkedDirectory = nil
 		}
 	}
+
 	cf.watchers[&w.watcher] = true
 	cf.board.Limit = cf.store.Thresholds().WatchBytes
 	cf.board.Join(&w.watcher, seen)
@@ -109,6 +126,7 @@ func (cf *changeFeed) recordAck(x *location, rev uint64) {
 	}
 }
 
+// unsubscribe removes a watcher, and waits for the goroutines of the pollers and sessions that have been stopped.
 func (cf *changeFeed) unsubscribe(w *DocumentWatch) {
 	cf.mu.Lock()
 	delete(cf.watchers, &w.watcher)
@@ -121,6 +139,7 @@ func (cf *changeFeed) unsubscribe(w *DocumentWatch) {
 	stopping := cf.stopping
 	cf.stopping = nil
 	cf.mu.Unlock()
+
 	for _, ended := range stopping {
 		<-ended.Done()
 	}
@@ -152,6 +171,7 @@ func (cf *changeFeed) stopIdlePollers() {
 		delete(cf.pollers, id)
 		cf.board.SetUnreachable(id, false, 0)
 		cf.board.End(id)
+
 		ended, end := context.WithCancel(context.Background())
 		go func() {
 			p.tasks.Wait()
@@ -163,8 +183,9 @@ func (cf *changeFeed) stopIdlePollers() {
 
 // awaitLater makes the next call of unsubscribe wait for ended. cf.mu must be held.
 func (cf *changeFeed) awaitLater(ended context.Context) {
-	// Moves stop pollers for as long as a watch lasts, so the list must not only grow.
-	cf.stopping = append(slices.DeleteFunc(cf.stopping, func(c context.Context) bool { return c.Err() != nil }), ended)
+	// Pollers also stop during a watch, when documents move. Remove those that have ended, so that the list does not keep growing.
+	cf.stopping = slices.DeleteFunc(cf.stopping, func(c context.Context) bool { return c.Err() != nil })
+	cf.stopping = append(cf.stopping, ended)
 }
 
 // dispatch starts the reads and revalidations that the Board asks for, and wakes the watchers that have events. cf.mu must be
@@ -182,17 +203,18 @@ func (cf *changeFeed) startRequests() {
 			p.tasks.Go(func() { p.seek(keys) })
 		}
 		for p.readsInFlight < maxReadsInFlight {
-			all := cf.board.Reads(id, maxReadBatch)
-			if len(all) == 0 {
+			batch := cf.board.Reads(id, maxReadBatch)
+			if len(batch) == 0 {
 				break
 			}
 			p.readsInFlight++
-			p.tasks.Go(func() { p.read(all) })
+			p.tasks.Go(func() { p.read(batch) })
 		}
 		if !p.checking {
-			if all := cf.board.Checks(id, maxCheckBatch); len(all) > 0 {
+			checks := cf.board.Checks(id, maxCheckBatch)
+			if len(checks) > 0 {
 				p.checking = true
-				p.tasks.Go(func() { p.revalidate(all) })
+				p.tasks.Go(func() { p.revalidate(checks) })
 			}
 		}
 	}
@@ -240,6 +262,7 @@ func (p *poller) run() {
 	if p.live() {
 		q.Kind = message.LiveFeed
 	}
+
 	handle := func(_ message.NodeID, a *message.Message) error {
 		rows, err := message.ParseFeedRows(a.Data)
 		if err != nil {
@@ -248,7 +271,8 @@ func (p *poller) run() {
 		p.unreachableTimer.Reset(feed.UnreachableTimeout + rpc.Slack(p.feed.store))
 		p.updateBoard(func(b *watch.Board) {
 			p.lastReply = time.Now()
-			if b.SetUnreachable(p.id, false, 0); q.Cursor == 0 || a.FeedReply().Gap {
+			b.SetUnreachable(p.id, false, 0)
+			if q.Cursor == 0 || a.FeedReply().Gap { // the first reply, or changes were missed
 				b.Begin(p.id, a.FeedReply().Cursor)
 				b.Renewed(p.id, rows)
 			} else {
@@ -259,13 +283,18 @@ func (p *poller) run() {
 		q.Cursor = a.FeedReply().Cursor
 		return nil
 	}
-	p.feed.source.Follow(p.ctx, feed.Stream{Next: func() feed.Request { return q }, Handle: handle, Polled: p.feed.rebindNamespaces})
+	p.feed.source.Follow(p.ctx, feed.Stream{
+		Next:   func() feed.Request { return q },
+		Handle: handle,
+		Polled: p.feed.rebindNamespaces,
+	})
 }
 
 // liveFeedFlag is set in a company ID to name the feed of that company's live documents. Only the leader serves that feed, with
 // separate cursors, so package watch treats it as another company.
 const liveFeedFlag message.CompanyID = 1 << 31
 
+// companyOf returns the company of a feed's ID.
 func companyOf(id message.CompanyID) message.CompanyID { return id &^ liveFeedFlag }
 
 func (p *poller) live() bool { return p.id != companyOf(p.id) }
@@ -274,7 +303,10 @@ func (p *poller) live() bool { return p.id != companyOf(p.id) }
 // predecessor reported. Only the feed announces that loss, so reads from the new leader must wait for it.
 func (p *poller) matchesFeed(a *message.Message) bool {
 	live := a.GetReply().Live // a RefreshReply has the same flag
-	return live == p.live() && (!p.live() || a.Term == p.term.Load())
+	if live != p.live() {
+		return false
+	}
+	return !live || a.Term == p.term.Load()
 }
 
 // errStaleFeed means that the leader and this client disagree about the namespace's pager, or that the leader has changed. Both
@@ -302,7 +334,8 @@ func namespaceFingerprint(s *kv.Schema) string {
 
 // read fetches documents and passes them to the Board.
 func (p *poller) read(all []*watch.Copy) {
-	got, index := make([]*watch.State, len(all)), make([]uint64, len(all))
+	got := make([]*watch.State, len(all)) // nil for a document that was not read
+	index := make([]uint64, len(all))     // the log index at which each was read
 	var individually []*watch.Copy
 	var err error
 	needed := p.neededIndex(all)
@@ -311,17 +344,21 @@ func (p *poller) read(all []*watch.Copy) {
 	} else {
 		individually, err = p.readBatch(all, got, index)
 	}
+
+	// Back off after a failure or an outdated reply. A document that has moved is read from its new company at once.
 	var moved movedError
-	if !errors.As(err, &moved) && (err != nil || slices.Max(index) < needed) {
+	hasMoved := errors.As(err, &moved)
+	if !hasMoved && (err != nil || slices.Max(index) < needed) {
 		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
+
 	p.updateBoard(func(b *watch.Board) {
 		p.readsInFlight--
 		for i, c := range all {
 			switch {
 			case c.Company != p.id: // the document has moved to another feed
 			case moved.to != 0:
-				b.Moved(c, moved.to|p.id&liveFeedFlag)
+				b.Moved(c, moved.to|(p.id&liveFeedFlag))
 				p.feed.startPollers()
 				p.feed.stopIdlePollers()
 			case got[i] != nil:
@@ -352,6 +389,7 @@ type movedError struct{ to message.CompanyID }
 
 func (e movedError) Error() string { return "the document has moved to company " + e.to.String() }
 
+// readOne reads one document, and returns its state and the log index at which it was read.
 func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
 	st := p.feed.store
 	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
@@ -359,6 +397,7 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
 	a, err := st.DoKey(ctx, companyOf(p.id), m.Data, m)
+
 	if err == nil {
 		err = a.Err()
 	}
@@ -378,7 +417,9 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 
 // readBatch reads as many documents as fit into one reply. The others stay nil in got, and are requested again. It returns the
 // documents that have moved or that a transaction is about to change: reading those may block, so each needs its own request.
-func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64) (individually []*watch.Copy, err error) {
+func (p *poller) readBatch(
+	all []*watch.Copy, got []*watch.State, index []uint64,
+) (individually []*watch.Copy, err error) {
 	items := make([]message.Item, len(all))
 	for i, c := range all {
 		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(c.Key), Value: message.AnyOther}
@@ -387,9 +428,11 @@ func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64
 	if err != nil {
 		return nil, err
 	}
+
 	for _, r := range rows {
 		i := r.Item
-		switch index[i] = a.Index; {
+		index[i] = a.Index
+		switch {
 		case r.Alone:
 			individually = append(individually, all[i])
 		case r.Version == 0:
@@ -404,17 +447,19 @@ func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64
 	return individually, nil
 }
 
-// refresh asks which keys no longer have the versions in items.
+// refresh asks which keys no longer have the versions in items. The reply includes up to size bytes of their values.
 func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message, rows []message.RefreshRow, err error) {
 	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
 	defer cancel()
 	m := message.New(message.REFRESH)
 	m.Size = size
 	for i := range items {
-		if m.Data = p.feed.store.AppendRouted(m.Data, companyOf(p.id), &items[i]); len(m.Data) > message.MaxData-2*message.MaxKey { // the rest goes into a later request
+		m.Data = p.feed.store.AppendRouted(m.Data, companyOf(p.id), &items[i])
+		if len(m.Data) > message.MaxData-2*message.MaxKey { // the rest goes into a later request
 			break
 		}
 	}
+
 	a, err = p.feed.store.Do(ctx, companyOf(p.id), m)
 	if err == nil {
 		err = a.Err()
@@ -431,29 +476,37 @@ func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message,
 
 // revalidate checks which cached documents have changed, without reading them.
 func (p *poller) revalidate(all []watch.Check) {
-	items, copies := make([]message.Item, len(all)), make([]*watch.Copy, len(all))
+	items := make([]message.Item, len(all))
+	copies := make([]*watch.Copy, len(all))
 	for i, k := range all {
-		items[i], copies[i] = message.Item{Kind: message.CheckKey, Key: []byte(k.Copy.Key), Value: k.Rev}, k.Copy
+		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(k.Copy.Key), Value: k.Rev}
+		copies[i] = k.Copy
 	}
+
 	needed := p.neededIndex(copies)
 	a, rows, err := p.refresh(items, 0)
 	if err != nil || a.Index < needed {
 		wait.Sleep(p.ctx, feed.MinBackoff)
 	}
+
 	p.updateBoard(func(b *watch.Board) {
 		p.checking = false
 		for i, k := range all {
-			if err != nil || uint64(i) >= a.RefreshReply().Examined {
-				if k.Copy.Company == p.id {
+			stillOurs := k.Copy.Company == p.id // otherwise the document has moved to another feed
+			examined := err == nil && uint64(i) < a.RefreshReply().Examined
+			if !examined {
+				if stillOurs {
 					b.Unchecked(k)
 				}
 				continue
 			}
+
+			// rows lists the changed documents in the order of the request.
 			changed := len(rows) > 0 && rows[0].Item == uint64(i)
 			if changed {
 				rows = rows[1:]
 			}
-			if k.Copy.Company == p.id {
+			if stillOurs {
 				b.Checked(k, a.Index, !changed)
 			}
 		}
@@ -469,30 +522,25 @@ func (cf *changeFeed) rebindNamespaces() {
 		return
 	}
 	cf.checkedDirectory = d
+
 	var changed []string
-	for name, id := range cf.namespaces {
-		if now, err := cf.store.FindNamespace(d, name); err == nil && namespaceFingerprint(now) != id {
-			changed, cf.namespaces[name] = append(changed, name), namespaceFingerprint(now)
-		} else if err != nil && cf.custom.sessions[name] != nil {
-			changed, cf.namespaces[name] = append(changed, name), "" // a restore may bring the same fingerprint back
+	for name, fingerprint := range cf.namespaces {
+		schema, err := cf.store.FindNamespace(d, name)
+		switch {
+		case err == nil && namespaceFingerprint(schema) != fingerprint:
+			changed = append(changed, name)
+			cf.namespaces[name] = namespaceFingerprint(schema)
+		case err != nil && cf.custom.sessions[name] != nil: // a namespace with a custom pager was removed
+			changed = append(changed, name)
+			cf.namespaces[name] = "" // a restore may bring the same fingerprint back
 		}
 	}
 	if len(changed) == 0 {
 		return
 	}
+
 	for w := range cf.watchers {
-		cf.board.Rename(w, func(name string) (message.CompanyID, string) {
-			ns, id, _ := strings.Cut(name, "/")
-			s, err := cf.store.FindNamespace(d, ns)
-			if err != nil {
-				return 0, ""
-			}
-			x, err := locate(s, name, id)
-			if err != nil {
-				return 0, ""
-			}
-			return x.feedID(), string(x.key)
-		})
+		cf.board.Rename(w, func(name string) (message.CompanyID, string) { return cf.feedAndKey(d, name) })
 	}
 	for _, name := range changed {
 		cf.custom.rebind(name)
@@ -500,4 +548,18 @@ func (cf *changeFeed) rebindNamespaces() {
 	cf.startPollers()
 	cf.stopIdlePollers()
 	cf.dispatch()
+}
+
+// feedAndKey returns the feed and the stored key of a document according to d, or zero values if it cannot be located.
+func (cf *changeFeed) feedAndKey(d *message.Directory, name string) (message.CompanyID, string) {
+	ns, id, _ := strings.Cut(name, "/")
+	s, err := cf.store.FindNamespace(d, ns)
+	if err != nil {
+		return 0, ""
+	}
+	x, err := locate(s, name, id)
+	if err != nil {
+		return 0, ""
+	}
+	return x.feedID(), string(x.key)
 }

@@ -9,12 +9,13 @@ import (
 	"dmalloc/internal/core/documents/document"
 )
 
-// encodeID encodes the low 60 bits of n.
+// encodeID encodes the low 60 bits of n as 12 base-32 digits.
 func encodeID(n uint64) string {
 	const letters = "abcdefghijklmnopqrstuvwxyz234567"
 	var b [12]byte
 	for i := range b {
-		b[i], n = letters[n&31], n>>5
+		b[i] = letters[n&31]
+		n >>= 5
 	}
 	return string(b[:])
 }
@@ -39,8 +40,8 @@ func idsForEdit(e *document.Edit) func() string {
 	return derivedIDs(func() []byte { return document.AppendEdit(nil, e) })
 }
 
-// idsForKeyedRequest generates the ids for the next change of a keyed request. They differ from those of its other changes, and a repetition
-// of the same calls gets the same ones.
+// idsForKeyedRequest generates the ids for the next change of a keyed request. They differ from those of its other changes, and a
+// repetition of the same calls gets the same ones.
 func idsForKeyedRequest(st *kv.Store) func() string {
 	seed := st.UniqueSeed()
 	return derivedIDs(func() []byte { return seed })

@@ -34,49 +34,63 @@ const (
 // Mirror updates a mirrored document and its sync note in one transaction. do gets nil for a document or note that does not
 // exist, and returns nil to delete one. pending means that some edits have not reached the other service. do may run several
 // times.
-func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.Document, note []byte) (next *document.Document, nextNote []byte, pending bool, err error)) error {
+func Mirror(
+	ctx context.Context,
+	st *kv.Store,
+	name string,
+	do func(d *document.Document, note []byte) (next *document.Document, nextNote []byte, pending bool, err error),
+) error {
 	return st.Atomically(ctx, func(ctx context.Context) error {
 		tx := st.Tx(ctx)
 		return withDocument(ctx, st, name, func(x *location) error {
 			if err := x.CheckDirectWrite(); err != nil { // the pager has changed, and the mirror is about to stop
 				return err
 			}
-			k, s, err := load(ctx, st, x)
+
+			// Read the document and its note.
+			current, stored, err := load(ctx, st, x)
 			if err != nil {
 				return err
 			}
 			var d *document.Document
-			if s != nil {
-				d = &s.Document
+			if stored != nil {
+				d = &stored.Document
 			} else {
-				k.Data = nil
+				current.Data = nil
 			}
 			key := noteKey(x)
 			note, err := tx.ReadKey(x.company, key)
 			if err != nil {
 				return err
 			}
+
 			next, nextNote, pending, err := do(d, note.Data)
 			if err != nil {
 				return err
 			}
+
+			// Write the document, if it has changed.
 			switch {
 			case next == nil && d != nil:
 				tx.DropKey(x.company, x.key)
 			case next != nil && next != d:
-				value, err := document.Put(k.Data, next)
+				value, err := document.Put(current.Data, next)
 				if err != nil {
 					return err
 				}
-				tx.SetKey(x.company, x.key, value, 1)
+				tx.SetKey(x.company, x.key, value, documentType)
 			}
+
+			// Write the note, if it has changed.
 			kind := uint64(noteSynced)
 			if pending {
 				kind = notePending
 			}
-			if nextNote == nil && note.Version != 0 {
-				tx.DropKey(x.company, key)
-			} else if nextNote != nil && (kind != note.Kind || !bytes.Equal(nextNote, note.Data)) {
+			if nextNote == nil {
+				if note.Version != 0 {
+					tx.DropKey(x.company, key)
+				}
+			} else if kind != note.Kind || !bytes.Equal(nextNote, note.Data) {
 				tx.SetKey(x.company, key, nextNote, kind)
 			}
 			return nil
@@ -84,6 +98,7 @@ func Mirror(ctx context.Context, st *kv.Store, name string, do func(d *document.
 	})
 }
 
+// noteKey returns the stored key of a document's sync note. It differs from the document's key only in the byte for the key space.
 func noteKey(x *location) []byte {
 	key := bytes.Clone(x.key)
 	key[len(x.Schema.Prefix)] = kv.SpaceNotes
@@ -98,9 +113,11 @@ func Mirrored(ctx context.Context, st *kv.Store, ns string, c message.CompanyID)
 	}
 	err = st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		notes = map[string][]byte{}
-		var keys [][]byte
+		var noteKeys [][]byte
 		for _, space := range []byte{kv.SpaceKeys, kv.SpaceNotes} {
-			rows, err := st.ScanCompany(ctx, s, c, append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1), math.MaxInt32)
+			from := append([]byte(s.Prefix), space)
+			before := append([]byte(s.Prefix), space+1)
+			rows, err := st.ScanCompany(ctx, s, c, from, before, math.MaxInt32)
 			if err != nil {
 				return err
 			}
@@ -109,23 +126,30 @@ func Mirrored(ctx context.Context, st *kv.Store, ns string, c message.CompanyID)
 				if err != nil {
 					return err
 				}
-				if notes[id] = nil; space == kv.SpaceNotes {
-					keys = append(keys, r.Key)
+				notes[id] = nil
+				if space == kv.SpaceNotes {
+					noteKeys = append(noteKeys, r.Key)
 				}
 			}
 		}
-		return readNotes(ctx, st, s, c, keys, notes)
+		return readNotes(ctx, st, s, c, noteKeys, notes)
 	})
 	return notes, err
 }
 
-// readNotes reads sync notes concurrently.
-func readNotes(ctx context.Context, st *kv.Store, s *kv.Schema, c message.CompanyID, keys [][]byte, notes map[string][]byte) error {
+// noteReaders is how many sync notes readNotes reads at once.
+const noteReaders = 32
+
+// readNotes reads the sync notes with the given keys concurrently, and adds them to notes.
+func readNotes(
+	ctx context.Context, st *kv.Store, s *kv.Schema, c message.CompanyID, keys [][]byte, notes map[string][]byte,
+) error {
 	var mu sync.Mutex // guards notes
-	parts := make([][][]byte, 32)
+	parts := make([][][]byte, noteReaders)
 	for i, key := range keys {
 		parts[i%len(parts)] = append(parts[i%len(parts)], key)
 	}
+
 	return wait.Each(parts, func(keys [][]byte) error {
 		for _, key := range keys {
 			k, err := st.ReadKey(ctx, c, key)
@@ -164,7 +188,13 @@ func MirrorPlace(ctx context.Context, st *kv.Store, name string) (c message.Comp
 // MirrorName returns the name of the document of ns that has a stored key, or "" if the key is not a document's.
 func MirrorName(st *kv.Store, ns string, key []byte) string {
 	s, err := st.FindNamespace(st.Directory(), ns)
-	if err != nil || len(key) < len(s.Prefix)+2 || string(key[:len(s.Prefix)]) != s.Prefix || key[len(s.Prefix)] != kv.SpaceKeys {
+	if err != nil {
+		return ""
+	}
+
+	// A document's key consists of the namespace's prefix, the byte SpaceKeys, and the ID.
+	n := len(s.Prefix)
+	if len(key) < n+2 || string(key[:n]) != s.Prefix || key[n] != kv.SpaceKeys {
 		return ""
 	}
 	id, err := idOfKey(s, key)
@@ -180,8 +210,10 @@ func NoteMirror(ctx context.Context, st *kv.Store, ns string, c message.CompanyI
 		return err
 	}
 	return st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
-		_, err := st.ChangeKeys(ctx, c, message.Item{Kind: message.CheckKey, Key: s.MarkerKey()},
-			message.Item{Kind: message.SetKey, Key: append([]byte(s.Prefix), kv.SpaceNotes), Value: noteSynced, Data: note})
+		check := message.Item{Kind: message.CheckKey, Key: s.MarkerKey()}
+		key := append([]byte(s.Prefix), kv.SpaceNotes)
+		set := message.Item{Kind: message.SetKey, Key: key, Value: noteSynced, Data: note}
+		_, err := st.ChangeKeys(ctx, c, check, set)
 		return err
 	})
 }
@@ -199,19 +231,34 @@ func ParseRemote(options []byte) (r Remote, nodes []*url.URL, err error) {
 	d := json.NewDecoder(bytes.NewReader(options))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&r); err != nil || r.URL == "" {
-		return r, nil, message.Errorf(message.InvalidArgument, `the remote pager requires the URL of another cluster in its options, such as {"url":"http://hq.example:8000"}, and optionally a "namespace"; got %s`, message.Quote(string(options)))
+		return r, nil, message.Errorf(message.InvalidArgument,
+			`the remote pager requires the URL of another cluster in its options, such as {"url":"http://hq.example:8000"}, `+
+				`and optionally a "namespace"; got %s`, message.Quote(string(options)))
 	}
 	if r.Namespace != "" && !message.IsName(r.Namespace) {
 		return r, nil, message.Errorf(message.InvalidArgument, "invalid namespace name %s", message.Quote(r.Namespace))
 	}
+
 	for node := range strings.SplitSeq(r.URL, ",") {
 		u, err := url.Parse(strings.TrimSpace(node))
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
-			return r, nil, message.Errorf(message.InvalidArgument, "invalid node URL %s: expected http:// or https:// followed by a host and port, such as http://hq.example:8000", message.Quote(node))
+		if err != nil || !isNodeURL(u) {
+			return r, nil, message.Errorf(message.InvalidArgument,
+				"invalid node URL %s: expected http:// or https:// followed by a host and port, such as http://hq.example:8000",
+				message.Quote(node))
 		}
 		nodes = append(nodes, u)
 	}
 	return r, nodes, nil
+}
+
+// isNodeURL reports whether u consists of http or https, a host and perhaps a port, and nothing else.
+func isNodeURL(u *url.URL) bool {
+	if u.Scheme != "http" && u.Scheme != "https" {
+		return false
+	}
+	hasPath := strings.Trim(u.Path, "/") != ""
+	hasExtras := u.User != nil || hasPath || u.RawQuery != "" || u.Fragment != ""
+	return u.Hostname() != "" && !hasExtras
 }
 
 // Simulated holds the options of the pager sim: the peer namespace, and the faults of the link to it.
@@ -234,23 +281,34 @@ func ParseSimulated(ns string, options []byte) (peer string, delay time.Duration
 		d := json.NewDecoder(bytes.NewReader(options))
 		d.DisallowUnknownFields()
 		if err := d.Decode(&s); err != nil {
-			return "", 0, 0, message.Errorf(message.InvalidArgument, `the sim pager accepts options such as {"delay":"200ms","loss":"10%%"}, and optionally a "namespace"; got %s`, message.Quote(string(options)))
+			return "", 0, 0, message.Errorf(message.InvalidArgument,
+				`the sim pager accepts options such as {"delay":"200ms","loss":"10%%"}, and optionally a "namespace"; got %s`,
+				message.Quote(string(options)))
 		}
 	}
+
 	peer = cmp.Or(s.Namespace, ns+"-far")
 	if !message.IsName(peer) || peer == ns {
-		return "", 0, 0, message.Errorf(message.InvalidArgument, `%s cannot be the simulated remote namespace of %s; specify another namespace in the options, such as {"namespace":"far"}`, message.Quote(peer), ns)
+		return "", 0, 0, message.Errorf(message.InvalidArgument,
+			`%s cannot be the simulated remote namespace of %s; specify another namespace in the options, such as {"namespace":"far"}`,
+			message.Quote(peer), ns)
 	}
+
 	if s.Delay != "" {
-		if delay, err = time.ParseDuration(s.Delay); err != nil || delay < 0 || delay > maxSimDelay {
-			return "", 0, 0, message.Errorf(message.InvalidArgument, "invalid delay %s: expected a duration of up to %s, such as 200ms", message.Quote(s.Delay), maxSimDelay)
+		delay, err = time.ParseDuration(s.Delay)
+		if err != nil || delay < 0 || delay > maxSimDelay {
+			return "", 0, 0, message.Errorf(message.InvalidArgument,
+				"invalid delay %s: expected a duration of up to %s, such as 200ms", message.Quote(s.Delay), maxSimDelay)
 		}
 	}
+
 	if s.Loss != "" {
-		number, ok := strings.CutSuffix(s.Loss, "%")
+		number, isPercentage := strings.CutSuffix(s.Loss, "%")
 		loss, err = strconv.ParseFloat(number, 64)
-		if !ok || err != nil || !(loss >= 0 && loss <= 100) {
-			return "", 0, 0, message.Errorf(message.InvalidArgument, "invalid loss rate %s: expected a percentage, such as 10%%", message.Quote(s.Loss))
+		inRange := loss >= 0 && loss <= 100 // false for NaN
+		if !isPercentage || err != nil || !inRange {
+			return "", 0, 0, message.Errorf(message.InvalidArgument,
+				"invalid loss rate %s: expected a percentage, such as 10%%", message.Quote(s.Loss))
 		}
 	}
 	return peer, delay, loss / 100, nil
@@ -266,7 +324,8 @@ func ensureSimPeer(ctx context.Context, st *kv.Store, ns string, p *message.Page
 	if err != nil {
 		return err
 	}
-	if _, err = st.FindNamespace(d, peer); message.CodeOf(err) == message.Missing {
+	_, err = st.FindNamespace(d, peer)
+	if message.CodeOf(err) == message.Missing {
 		_, err = defineNamespace(ctx, st, peer, message.Pager{})
 	}
 	return err
@@ -281,7 +340,9 @@ func (dc *DocumentClient) Unsent(ctx context.Context, ns string) (documents int,
 		if !s.Pager.Mirrors() {
 			return nil
 		}
-		for notes := s.SpaceRange(kv.SpaceNotes); notes.From != nil; {
+
+		notes := s.SpaceRange(kv.SpaceNotes)
+		for notes.From != nil {
 			page, err := dc.store.ListRange(ctx, s, notes, kv.ListOptions{Limit: dc.store.PageKeys(kv.MaxPage)})
 			if err != nil {
 				return err

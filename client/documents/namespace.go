@@ -24,13 +24,20 @@ func (dc *DocumentClient) MakeNamespace(ctx context.Context, name string, p mess
 	return defineNamespace(ctx, dc.store, name, p)
 }
 
+// defineNamespace calls makeNamespace at most once for each idempotency key.
 func defineNamespace(ctx context.Context, st *kv.Store, name string, p message.Pager) (message.Table, error) {
-	return st.DefineOnce(ctx, func(st *kv.Store) (message.Table, error) { return makeNamespace(ctx, st, name, p) })
+	return st.DefineOnce(ctx, func(st *kv.Store) (message.Table, error) {
+		return makeNamespace(ctx, st, name, p)
+	})
 }
 
+// makeNamespace defines the namespace in the directory, and updates its markers. A marker is a key in each company that makes the
+// company refuse direct writes; slots.HasMarkers says which pagers have them.
 func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pager) (message.Table, error) {
 	if !message.IsName(name) {
-		return message.Table{}, message.Errorf(message.InvalidArgument, "invalid namespace name %s: use up to %d ASCII letters, digits, - and _, starting with a letter", message.Quote(name), message.MaxNameLen)
+		return message.Table{}, message.Errorf(message.InvalidArgument,
+			"invalid namespace name %s: use up to %d ASCII letters, digits, - and _, starting with a letter",
+			message.Quote(name), message.MaxNameLen)
 	}
 	if len(p.Options) > 0 {
 		if err := text.CheckJSON(p.Options); err != nil {
@@ -40,31 +47,29 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	if p.Kind == "" {
 		p.Kind = message.PagerKinds()[0]
 	}
-	switch p.Kind {
-	case pagerRemote:
-		if _, _, err := ParseRemote(p.Options); err != nil {
-			return message.Table{}, err
-		}
-	case message.PagerCustom:
-		if err := rpc.Supports(scope.Without(ctx), st, directory.CanUseCustomPagers); err != nil {
-			return message.Table{}, err
-		}
-	case pagerSim:
-		if err := ensureSimPeer(ctx, st, name, &p); err != nil {
-			return message.Table{}, err
-		}
+	if err := preparePager(ctx, st, name, &p); err != nil {
+		return message.Table{}, err
 	}
+
+	// Remove the markers before the directory changes, so that the request can be repeated after a failure.
 	before := st.Directory()
-	if !slots.HasMarkers(&p) && !st.InTx(ctx) { // before the directory changes, so that the request can be repeated after a failure
+	if !slots.HasMarkers(&p) && !st.InTx(ctx) {
 		if err := changeMarkers(ctx, st, name, true, st.ClearReadOnly); err != nil {
 			return message.Table{}, err
 		}
 	}
+
 	old := st.Directory().Table(name)
-	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p}, st.Directory().Settings.Packed)
+	table := message.Table{
+		Name:  name,
+		Key:   "text",
+		Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)},
+		Pager: &p,
+	}
+	t, err := st.MakeTable(ctx, table, st.Directory().Settings.Packed)
 	refused := err != nil && idempotency.IsFinal(err)
 	wasMarked := old != nil && slots.HasMarkers(old.Pager)
-	if refused && wasMarked && !st.InTx(ctx) { // it keeps that pager
+	if refused && wasMarked && !st.InTx(ctx) { // the namespace keeps its old pager, so put the markers back
 		return t, cmp.Or(changeMarkers(ctx, st, name, true, st.SetReadOnly), err)
 	}
 	defined := err == nil
@@ -77,7 +82,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		rpc.PublishDirectory(ctx, st)
 	}
 
-	// The markers that were removed above may be back: after a restore, or because the nodes took a slow client for dead.
+	// The markers that were removed above may be back: after a restore, or because the nodes assumed that a slow client had died.
 	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations()
 	if err == nil && slots.HasMarkers(&p) {
 		err = changeMarkers(ctx, st, name, true, st.SetReadOnly)
@@ -90,8 +95,24 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	return t, err
 }
 
+// preparePager checks the options and requirements of a pager. For sim, it also creates the peer namespace.
+func preparePager(ctx context.Context, st *kv.Store, name string, p *message.Pager) error {
+	switch p.Kind {
+	case pagerRemote:
+		_, _, err := ParseRemote(p.Options)
+		return err
+	case message.PagerCustom:
+		return rpc.Supports(scope.Without(ctx), st, directory.CanUseCustomPagers)
+	case pagerSim:
+		return ensureSimPeer(ctx, st, name, p)
+	}
+	return nil
+}
+
 // changeMarkers calls change if the namespace exists, and slots.HasMarkers of its current pager equals marked.
-func changeMarkers(ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error) error {
+func changeMarkers(
+	ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error,
+) error {
 	d, err := st.Decided(ctx)
 	if err != nil {
 		return err

@@ -25,7 +25,8 @@ type pagerNotifier struct {
 }
 
 func (p *pagerNotifier) addWatcher(s Seen) {
-	if p.watchers[s.Name]++; p.watchers[s.Name] == 1 {
+	p.watchers[s.Name]++
+	if p.watchers[s.Name] == 1 {
 		for _, x := range p.pagers {
 			x.Watch(s.Name, s)
 		}
@@ -33,7 +34,8 @@ func (p *pagerNotifier) addWatcher(s Seen) {
 }
 
 func (p *pagerNotifier) removeWatcher(name string) {
-	if p.watchers[name]--; p.watchers[name] == 0 {
+	p.watchers[name]--
+	if p.watchers[name] == 0 {
 		delete(p.watchers, name)
 		for _, x := range p.pagers {
 			x.Unwatch(name)
@@ -48,14 +50,16 @@ type mirrorPager struct{ feed *changeFeed }
 func (s mirrorPager) Watch(name string, _ Seen) {
 	st := s.feed.store
 	ns, id, _ := strings.Cut(name, "/")
-	in, err := st.FindNamespace(st.Directory(), ns)
-	if err != nil || !in.Pager.Mirrors() {
+	schema, err := st.FindNamespace(st.Directory(), ns)
+	if err != nil || !schema.Pager.Mirrors() {
 		return
 	}
-	if x, err := locate(in, name, id); err == nil {
-		if p := s.feed.pollers[x.feedID()]; p != nil {
-			p.seekKeys = append(p.seekKeys, x.key)
-		}
+	x, err := locate(schema, name, id)
+	if err != nil {
+		return
+	}
+	if p := s.feed.pollers[x.feedID()]; p != nil {
+		p.seekKeys = append(p.seekKeys, x.key)
 	}
 }
 
@@ -65,9 +69,9 @@ func (s mirrorPager) Unwatch(string) {} // the leader itself forgets documents t
 func (p *poller) seek(keys [][]byte) {
 	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
 	defer cancel()
-	for some := range slices.Chunk(keys, maxReadBatch) {
+	for batch := range slices.Chunk(keys, maxReadBatch) {
 		m := message.New(message.SEEK)
-		for _, key := range some {
+		for _, key := range batch {
 			m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: key})
 		}
 		if _, err := p.feed.store.Do(ctx, companyOf(p.id), m); err != nil {

@@ -35,12 +35,19 @@ type Seen struct {
 
 // The kinds of a DocumentEvent.
 const (
-	DocumentWhole      = "document"  // Document holds the whole document
-	DocumentChanged    = "changes"   // applying Changes to the version From gives the document
-	DocumentCurrent    = "current"   // the watcher's version is current
-	DocumentGone       = "gone"      // the document does not exist; Rev is at least its last rev, and less than any future one
-	DocumentRolledBack = "fell_back" // a live document's leader died, and the versions between From and Rev are lost; the next event has the surviving state, if that differs
-	DocumentState      = "state"     // for the whole watch: Fresh says whether the owners are reachable, and SinceMS for how long they have not been
+	// DocumentWhole means that Document holds the whole document.
+	DocumentWhole = "document"
+	// DocumentChanged means that applying Changes to the version From gives the document.
+	DocumentChanged = "changes"
+	// DocumentCurrent means that the watcher's version is current.
+	DocumentCurrent = "current"
+	// DocumentGone means that the document does not exist. Rev is at least its last rev, and less than any future one.
+	DocumentGone = "gone"
+	// DocumentRolledBack means that a live document's leader died, and the versions between From and Rev are lost. The next event
+	// has the surviving state, if that differs.
+	DocumentRolledBack = "fell_back"
+	// DocumentState concerns the whole watch. Fresh says whether the owners are reachable, and SinceMS for how long they have not been.
+	DocumentState = "state"
 )
 
 // DocumentEvent reports the state of a watched document. All watchers share what it points to, so that must not be modified.
@@ -106,9 +113,11 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 	if len(seen) == 0 || len(seen) > MaxWatched {
 		return nil, message.Errorf(message.InvalidArgument, "a watch must have 1 to %d documents, not %d", MaxWatched, len(seen))
 	}
+
 	w := &DocumentWatch{feed: dc.feed, seen: make([]Seen, 0, len(seen)), wake: make(chan struct{}, 1)}
 	locations := make([]watch.Seen, 0, len(seen))
-	names, namespaces := make(map[string]bool, len(seen)), map[string]string{}
+	names := make(map[string]bool, len(seen))
+	namespaces := map[string]string{}
 	for _, s := range seen {
 		if names[s.Name] { // a duplicate name is watched once
 			continue
@@ -119,13 +128,21 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 			namespaces[x.Name] = namespaceFingerprint(x.Schema)
 			// A cached version of a live document may have been lost with its leader, so it is not reported until it is confirmed.
 			confirm := s.Sync || isLiveNamespace(x.Schema)
-			locations = append(locations, watch.Seen{Company: x.feedID(), Key: string(x.key), Name: s.Name, Rev: s.Rev, Hash: s.Hash, Sync: confirm})
+			locations = append(locations, watch.Seen{
+				Company: x.feedID(),
+				Key:     string(x.key),
+				Name:    s.Name,
+				Rev:     s.Rev,
+				Hash:    s.Hash,
+				Sync:    confirm,
+			})
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	w.watcher.Wake = w
 	w.feed.subscribe(w, locations, namespaces)
 	return w, nil
@@ -142,12 +159,15 @@ func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 	if !w.pending.Load() { // fast path: avoid feed.mu, which all watchers share, when there is no event
 		return DocumentEvent{}, false
 	}
+
 	cf := w.feed
 	cf.mu.Lock()
 	e, ok := cf.board.Next(&w.watcher)
 	if cf.board.SuspendIfIdle(&w.watcher) {
 		w.pending.Store(false)
 	}
+
+	// All watchers of one state share an eventCache, which the Board keeps with that state.
 	memo, _ := e.Memo.(*eventCache)
 	if ok && e.State != nil && memo == nil {
 		memo = &eventCache{}
@@ -157,6 +177,7 @@ func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 		cf.dispatch()
 	}
 	cf.mu.Unlock()
+
 	if !ok {
 		return DocumentEvent{}, false
 	}
@@ -173,6 +194,7 @@ type eventCache struct {
 	events map[eventKey]*sharedEvent
 }
 
+// eventKey holds what can differ between the events that are built from one state.
 type eventKey struct {
 	kind          watch.Kind
 	from          uint64
@@ -189,6 +211,7 @@ type sharedEvent struct {
 	encoded    []byte
 }
 
+// event converts an event of the Board. s may be nil if the event has no state.
 func (s *eventCache) event(e *watch.Event) DocumentEvent {
 	if e.Kind == watch.Reachability {
 		x := DocumentEvent{Kind: DocumentState, Fresh: e.Fresh, shared: &sharedEvent{}}
@@ -198,12 +221,19 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 		return x
 	}
 	if e.Kind == watch.RolledBack {
-		return DocumentEvent{Kind: DocumentRolledBack, Name: e.Name, From: e.Before, Rev: e.After, shared: &sharedEvent{}}
+		return DocumentEvent{
+			Kind:   DocumentRolledBack,
+			Name:   e.Name,
+			From:   e.Before,
+			Rev:    e.After,
+			shared: &sharedEvent{},
+		}
 	}
-	t := s.find(eventKey{e.Kind, e.FromRev, e.Name, e.Fresh, e.Cached})
-	t.buildOnce.Do(func() { t.event = buildEvent(e) })
-	x := t.event
-	x.shared = t
+
+	shared := s.find(eventKey{kind: e.Kind, from: e.FromRev, name: e.Name, fresh: e.Fresh, cached: e.Cached})
+	shared.buildOnce.Do(func() { shared.event = buildEvent(e) })
+	x := shared.event
+	x.shared = shared
 	return x
 }
 
@@ -213,9 +243,11 @@ func (s *eventCache) find(key eventKey) *sharedEvent {
 	if t != nil && t.key == key {
 		return t
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if t = s.events[key]; t == nil {
+	t = s.events[key]
+	if t == nil {
 		t = &sharedEvent{key: key}
 		if s.events == nil {
 			s.events = map[eventKey]*sharedEvent{}
@@ -237,26 +269,35 @@ func buildEvent(e *watch.Event) DocumentEvent {
 		x.Kind = DocumentGone
 		return x
 	}
+
 	to, err := document.ParseStored(e.State.Stored)
 	if err != nil { // cannot happen: the Board has parsed it before
 		return x
 	}
 	x.Edits = to.Edits()
-	x.Kind, x.Document = DocumentWhole, &to.Document
+	x.Kind = DocumentWhole
+	x.Document = &to.Document
 	if e.Kind != watch.Changes {
 		return x
 	}
+
 	from, err := document.ParseStored(e.From.Stored)
 	if err != nil {
 		return x
 	}
 	changes := document.Diff(&from.Document, &to.Document)
-	if !document.Equal(document.Replay(&from.Document, changes), &to.Document) { // a diff cannot express a change of the document's type or of its link to the previous document, so send it whole
+	replayed := document.Replay(&from.Document, changes)
+	if !document.Equal(replayed, &to.Document) {
+		// A diff cannot express a change of the document's type, or of its link to the previous document.
 		return x
 	}
+
 	known := from.Edits()
 	x.Edits = slices.DeleteFunc(x.Edits, func(id string) bool { return slices.Contains(known, id) })
-	x.Kind, x.Document, x.From, x.Changes = DocumentChanged, nil, e.FromRev, changes
+	x.Kind = DocumentChanged
+	x.Document = nil
+	x.From = e.FromRev
+	x.Changes = changes
 	return x
 }
 
@@ -283,36 +324,60 @@ func escapeSeparators(b []byte) []byte {
 
 func (e *DocumentEvent) appendJSON(b []byte) []byte {
 	if e.Kind == DocumentState {
-		b = strconv.AppendBool(append(b, `{"fresh":`...), e.Fresh)
+		b = append(b, `{"fresh":`...)
+		b = strconv.AppendBool(b, e.Fresh)
 		if !e.Fresh {
-			b = strconv.AppendInt(append(b, `,"since_ms":`...), e.SinceMS, 10)
+			b = append(b, `,"since_ms":`...)
+			b = strconv.AppendInt(b, e.SinceMS, 10)
 		}
 		return append(b, '}')
 	}
-	b = append(append(b, `{"name":`...), message.JSON(e.Name)...)
+
+	b = append(b, `{"name":`...)
+	b = append(b, message.JSON(e.Name)...)
 	if e.Kind == DocumentRolledBack {
-		b = append(strconv.AppendUint(append(b, `,"from":"`...), e.From, 10), '"')
-		return append(append(strconv.AppendUint(append(b, `,"rev":"`...), e.Rev, 10), '"'), '}')
+		b = appendVersion(b, "from", e.From)
+		b = appendVersion(b, "rev", e.Rev)
+		return append(b, '}')
 	}
-	b = append(strconv.AppendUint(append(b, `,"rev":"`...), e.Rev, 10), '"')
+
+	b = appendVersion(b, "rev", e.Rev)
 	if e.Kind != DocumentGone {
-		b = append(append(append(b, `,"hash":"`...), e.Hash...), '"')
+		b = append(b, `,"hash":"`...)
+		b = append(b, e.Hash...)
+		b = append(b, '"')
 	}
+
 	switch e.Kind {
 	case DocumentWhole:
-		b = strconv.AppendBool(append(b, `,"fresh":`...), e.Fresh)
-		b = e.Document.AppendJSON(append(b, `,"document":`...), false)
+		b = append(b, `,"fresh":`...)
+		b = strconv.AppendBool(b, e.Fresh)
+		b = append(b, `,"document":`...)
+		b = e.Document.AppendJSON(b, false)
 	case DocumentChanged:
-		b = append(strconv.AppendUint(append(b, `,"from":"`...), e.From, 10), '"')
-		b = document.AppendChanges(append(b, `,"changes":`...), e.Changes)
+		b = appendVersion(b, "from", e.From)
+		b = append(b, `,"changes":`...)
+		b = document.AppendChanges(b, e.Changes)
 	}
+
 	if e.Cached && e.Kind != DocumentWhole {
 		b = append(b, `,"fresh":false`...)
 	}
 	if len(e.Edits) > 0 {
-		b = append(append(b, `,"edits":`...), message.JSON(e.Edits)...)
+		b = append(b, `,"edits":`...)
+		b = append(b, message.JSON(e.Edits)...)
 	}
 	return append(b, '}')
+}
+
+// appendVersion appends a comma and a JSON member whose value is a version. The version is a string, because a JavaScript number
+// cannot hold 64 bits.
+func appendVersion(b []byte, name string, version uint64) []byte {
+	b = append(b, `,"`...)
+	b = append(b, name...)
+	b = append(b, `":"`...)
+	b = strconv.AppendUint(b, version, 10)
+	return append(b, '"')
 }
 
 // Watched lists the documents that are watched through this client, sorted by name.
@@ -323,7 +388,13 @@ func (dc *DocumentClient) Watched() []message.Watched {
 	cf.mu.Unlock()
 	all := make([]message.Watched, len(rows))
 	for i, r := range rows {
-		all[i] = message.Watched{Name: r.Name, Company: companyOf(r.Company), Watchers: r.Watchers, Rev: r.Rev, Fresh: r.Fresh}
+		all[i] = message.Watched{
+			Name:     r.Name,
+			Company:  companyOf(r.Company),
+			Watchers: r.Watchers,
+			Rev:      r.Rev,
+			Fresh:    r.Fresh,
+		}
 	}
 	slices.SortFunc(all, func(a, b message.Watched) int { return strings.Compare(a.Name, b.Name) })
 	return all
@@ -346,33 +417,42 @@ func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []
 	if err := withDocument(ctx, dc.store, name, func(*location) error { return nil }); err != nil {
 		return nil, err
 	}
+
 	query := fmt.Sprintf("SELECT watchers, ifnull(rev, 0), fresh FROM watches WHERE name = CAST(x'%x' AS TEXT)", name)
 	var wg sync.WaitGroup
-	var mu sync.Mutex
+	var mu sync.Mutex // guards all
 	for _, n := range dc.store.Directory().Present() {
 		wg.Go(func() {
 			m := message.New(message.SQL)
 			m.Data = []byte(query)
-			a, err := dc.store.Call(ctx, n.ID, m, time.Second)
+			reply, err := dc.store.Call(ctx, n.ID, m, time.Second)
 			if err != nil {
 				listing.From(ctx).OmitNode(n.ID)
-			}
-			var rows struct{ Rows [][]uint64 }
-			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &rows) != nil || len(rows.Rows) != 1 || len(rows.Rows[0]) != 3 {
 				return
 			}
-			r := rows.Rows[0]
+			if reply.Status != message.Done {
+				return
+			}
+
+			var result struct{ Rows [][]uint64 }
+			err = json.Unmarshal(reply.Data, &result)
+			if err != nil || len(result.Rows) != 1 || len(result.Rows[0]) != 3 {
+				return
+			}
+			row := result.Rows[0]
+
 			mu.Lock()
 			defer mu.Unlock()
-			all = append(all, DocumentWatchers{&n.ID, int(r[0]), r[1], r[2] == 1})
+			all = append(all, DocumentWatchers{Node: &n.ID, Watchers: int(row[0]), Rev: row[1], Fresh: row[2] == 1})
 		})
 	}
 	wg.Wait()
+
 	slices.SortFunc(all, func(a, b DocumentWatchers) int { return int(*a.Node) - int(*b.Node) })
 	if !dc.feed.cfg.InNode { // a node's own client was counted above
 		for _, w := range dc.Watched() {
 			if w.Name == name {
-				all = append(all, DocumentWatchers{nil, w.Watchers, w.Rev, w.Fresh})
+				all = append(all, DocumentWatchers{Watchers: w.Watchers, Rev: w.Rev, Fresh: w.Fresh})
 			}
 		}
 	}
