@@ -54,25 +54,36 @@ func (jc JobClient) AddJob(ctx context.Context, name string, module []byte) (mes
 		return message.Job{}, err
 	}
 	if len(module) == 0 || len(module) > message.MaxJobModule {
-		return message.Job{}, message.Errorf(message.InvalidArgument, "the module is %s, but its size must be between 1 byte and %s", message.SizeText(uint64(len(module))), message.SizeText(message.MaxJobModule))
+		return message.Job{}, message.Errorf(message.InvalidArgument, "the module is %s, but its size must be between 1 byte and %s",
+			message.SizeText(uint64(len(module))), message.SizeText(message.MaxJobModule))
 	}
-	return idempotency.Decide(ctx, jc.b, message.JOBADD,
-		func(b Backend) (message.Job, error) { return New(b).addJob(ctx, name, module) },
-		func(_ Backend, data []byte) (job message.Job, err error) {
-			err = json.Unmarshal(data, &job)
-			return job, err
-		})
+
+	add := func(b Backend) (message.Job, error) {
+		return New(b).addJob(ctx, name, module)
+	}
+	resume := func(_ Backend, data []byte) (job message.Job, err error) { // an earlier attempt has committed the entry in data
+		err = json.Unmarshal(data, &job)
+		return job, err
+	}
+	return idempotency.Decide(ctx, jc.b, message.JOBADD, add, resume)
 }
 
+// addJob writes the module's pieces, commits its entry to the directory, and then deletes the pieces of the module that it replaces.
 func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (message.Job, error) {
 	sum := sha256.Sum256(module)
-	job := message.Job{Name: name, Size: uint64(len(module)), SHA256: hex.EncodeToString(sum[:]), Generation: rand.Uint64()}
+	job := message.Job{
+		Name:       name,
+		Size:       uint64(len(module)),
+		SHA256:     hex.EncodeToString(sum[:]),
+		Generation: rand.Uint64(),
+	}
 	for i := range pieceCount(job.Size) {
 		piece := module[i*pieceSize : min((i+1)*pieceSize, len(module))]
 		if err := jc.b.WriteModulePiece(ctx, pieceRegister(sum, job.Generation, i), piece); err != nil {
 			return message.Job{}, fmt.Errorf("add job %s: %w", name, err)
 		}
 	}
+
 	rpc.CurrentDirectory(ctx, jc.b)
 	old := jc.cachedJob(name)
 	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
@@ -80,10 +91,12 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 		case message.Aborted: // another attempt with the same key has stored its own copy
 			jc.deletePieces(ctx, job)
 		case message.NoSuchJob:
-			err = message.Errorf(message.NoSuchJob, "cannot add job %s: the nodes have removed part of the module, as they do if an upload pauses for minutes; nothing was changed; add it again", name)
+			err = message.Errorf(message.NoSuchJob, "cannot add job %s: the nodes have removed part of the module, "+
+				"as they do if an upload pauses for minutes; nothing was changed; add it again", name)
 		}
 		return message.Job{}, err
 	}
+
 	jc.b.Refresh(ctx)
 	if old != nil {
 		jc.deletePieces(ctx, *old)
@@ -99,11 +112,13 @@ func (jc JobClient) DropJob(ctx context.Context, name string) error {
 func (jc JobClient) dropJob(ctx context.Context, name string) error {
 	rpc.CurrentDirectory(ctx, jc.b)
 	old := jc.cachedJob(name)
+
 	m := message.New(message.JOBDROP)
 	m.Data = []byte(name)
 	if err := jc.b.Commit(ctx, m); err != nil {
 		return err
 	}
+
 	jc.b.Refresh(ctx)
 	if old != nil {
 		jc.deletePieces(ctx, *old)
@@ -152,9 +167,11 @@ func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 	if ctx.Err() != nil { // the cached directory may lack a new module
 		return message.Job{}, rpc.Expired(ctx, "looking up job "+message.Quote(name), "nothing was changed")
 	}
-	return message.Job{}, message.Errorf(message.NoSuchJob, "job %s does not exist; run `job ls` to list the jobs, or `job add` to add one", message.Quote(name))
+	return message.Job{}, message.Errorf(message.NoSuchJob,
+		"job %s does not exist; run `job ls` to list the jobs, or `job add` to add one", message.Quote(name))
 }
 
+// cachedJob returns the entry for a module in the cached directory, or nil.
 func (jc JobClient) cachedJob(name string) *message.Job {
 	jobs := jc.b.Directory().Jobs
 	for i := range jobs {
@@ -165,6 +182,7 @@ func (jc JobClient) cachedJob(name string) *message.Job {
 	return nil
 }
 
+// moduleDigest validates the directory's entry for a module, and returns its SHA-256.
 func moduleDigest(job message.Job) (sum [sha256.Size]byte, err error) {
 	b, err := hex.DecodeString(job.SHA256)
 	if err != nil || len(b) != len(sum) || job.Size > message.MaxJobModule {
@@ -182,6 +200,7 @@ func Module(ctx context.Context, jc JobClient, job message.Job) ([]byte, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	module := make([]byte, 0, job.Size)
 	for i := range pieceCount(job.Size) {
 		piece, err := jc.b.ReadModulePiece(ctx, pieceRegister(sum, job.Generation, i))

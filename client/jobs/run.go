@@ -15,7 +15,7 @@ import (
 
 const runTimeout = 40 * time.Second // longer than any job may run
 
-// referencesOf returns the lookups of ctx from which the inputs of a job came.
+// referencesOf returns the name lookups, recorded in ctx, that produced the input addresses of a job.
 func referencesOf(ctx context.Context, inputs []message.JobAddress) (all []message.Reference) {
 	for _, a := range inputs {
 		r, ok := byname.From(ctx).Checkable(message.Addr(a.Number))
@@ -37,65 +37,88 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 	}
 	var out message.JobResult
 	if len(q.Addresses) > message.MaxJobAddresses {
-		return out, message.Errorf(message.InvalidArgument, "a job accepts at most %d addresses, but got %d", message.MaxJobAddresses, len(q.Addresses))
+		return out, message.Errorf(message.InvalidArgument,
+			"a job accepts at most %d addresses, but got %d", message.MaxJobAddresses, len(q.Addresses))
 	}
 	if len(q.Args) > message.MaxJobArgs {
-		return out, message.Errorf(message.InvalidArgument, "a job accepts at most %d bytes of arguments, but got %d", message.MaxJobArgs, len(q.Args))
+		return out, message.Errorf(message.InvalidArgument,
+			"a job accepts at most %d bytes of arguments, but got %d", message.MaxJobArgs, len(q.Args))
 	}
 	q.References = referencesOf(ctx, q.Addresses)
+
+	// Try one node after another, for as long as the job cannot have written anything.
 	d := jc.b.Directory()
-	var last error
-	lost, order := 0, d.From(jc.b.FirstNode())
-	nodes := len(order)
+	order := d.From(jc.b.FirstNode()) // grows by the nodes that get a second try
+	firstTries := len(order)
+	lost := 0 // the nodes that stopped responding after they may have received the job
+	var lastErr error
 	for i := 0; i < len(order); i++ {
 		n := order[i].ID
 		if time.Since(jc.b.LastHeard(n)) > time.Second { // probe first: a dead node would use up the job's whole timeout
 			if _, err := jc.b.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil {
-				last = err
+				lastErr = err
 				continue
 			}
 		}
-		m := message.New(message.JOB)
-		m.Flags, m.Data = message.AskFirst, message.JSON(q)
-		if deadline, ok := ctx.Deadline(); ok {
-			m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
-		}
-		a, err := jc.callWithGrace(ctx, n, m)
-		writes := err == nil && a.Status == message.Done && a.Flags&message.AskFirst != 0
+
+		reply, err := jc.callWithGrace(ctx, n, startMessage(ctx, q))
+		writes := err == nil && reply.Status == message.Done && reply.Flags&message.AskFirst != 0
 		if writes { // the job has stopped before its first write, and waits for permission
-			n, m = a.Final, message.New(message.JOB)
-			m.Token = a.Token
-			a, err = jc.callWithGrace(ctx, n, m)
+			n = reply.Final
+			permission := message.New(message.JOB)
+			permission.Token = reply.Token
+			reply, err = jc.callWithGrace(ctx, n, permission)
 		}
-		var link interface{ MaybeSent() bool }
-		sent := !errors.As(err, &link) || link.MaybeSent()
-		switch {
-		case err == nil && a.Status != message.Done && a.Value == message.JobAbandoned:
-			if last = a.Err(); i < nodes {
+
+		if err == nil {
+			if reply.Status == message.Done {
+				err = json.Unmarshal(reply.Data, &out)
+				return out, err
+			}
+			if reply.Value != message.JobAbandoned {
+				return out, reply.Err()
+			}
+			lastErr = reply.Err()
+			if i < firstTries {
 				order = append(order, order[i]) // the node may only have stalled, so try it once more after all others
 			}
 			continue
-		case err == nil && a.Status != message.Done:
-			return out, a.Err()
-		case err == nil:
-			err = json.Unmarshal(a.Data, &out)
-			return out, err
+		}
+
+		var link interface{ MaybeSent() bool }
+		maybeSent := !errors.As(err, &link) || link.MaybeSent()
+		switch {
 		case ctx.Err() != nil && writes:
-			return out, message.Errorf(message.Timeout, "job %s timed out; some of its writes may have been applied, or may be applied later; %s", q.Job, rpc.AllowMoreTime)
+			return out, message.Errorf(message.Timeout,
+				"job %s timed out; some of its writes may have been applied, or may be applied later; %s", q.Job, rpc.AllowMoreTime)
 		case ctx.Err() != nil:
 			return out, message.Errorf(message.Timeout, "job %s timed out; nothing was changed; %s", q.Job, rpc.AllowMoreTime)
-		case writes && sent:
-			return out, message.Errorf(message.Unavailable, "node %s stopped responding while job %s was writing (%v); some of its writes may have been applied", n, q.Job, err)
+		case writes && maybeSent:
+			return out, message.Errorf(message.Unavailable,
+				"node %s stopped responding while job %s was writing (%v); some of its writes may have been applied", n, q.Job, err)
 		}
-		last = err
-		if sent {
+
+		lastErr = err
+		if maybeSent {
 			lost++
 		}
 		if lost == message.MaxJobLost {
-			return out, message.Errorf(message.Unavailable, "%d nodes stopped responding while running job %s (%v); nothing was changed", lost, q.Job, err)
+			return out, message.Errorf(message.Unavailable,
+				"%d nodes stopped responding while running job %s (%v); nothing was changed", lost, q.Job, err)
 		}
 	}
-	return out, message.Errorf(message.Unavailable, "no node is reachable: %v", last)
+	return out, message.Errorf(message.Unavailable, "no node is reachable: %v", lastErr)
+}
+
+// startMessage returns the request that starts a job. The job must ask before its first write, and ends at the deadline of ctx.
+func startMessage(ctx context.Context, q message.JobRequest) *message.Message {
+	m := message.New(message.JOB)
+	m.Flags = message.AskFirst
+	m.Data = message.JSON(q)
+	if deadline, ok := ctx.Deadline(); ok {
+		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
+	}
+	return m
 }
 
 // deadlineGrace is how long callWithGrace waits for a reply after its caller's deadline.
@@ -108,17 +131,21 @@ func (jc JobClient) callWithGrace(ctx context.Context, to message.NodeID, m *mes
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+
+	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() {
+	stop := context.AfterFunc(ctx, func() {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			wait.Sleep(longer, deadlineGrace)
+			wait.Sleep(extended, deadlineGrace)
 		}
 		cancel()
-	})()
-	a, err := jc.b.Call(longer, to, m, runTimeout)
-	if ctx.Err() != nil && (err != nil || a.Status != message.Unavailable) {
+	})
+	defer stop()
+
+	reply, err := jc.b.Call(extended, to, m, runTimeout)
+	dataUnavailable := err == nil && reply.Status == message.Unavailable
+	if ctx.Err() != nil && !dataUnavailable {
 		return nil, ctx.Err()
 	}
-	return a, err
+	return reply, err
 }
