@@ -20,6 +20,8 @@ type Held struct {
 
 func (l Held) end() message.Addr { return l.Address + message.Addr(l.Size) }
 
+func (l Held) expired(now time.Time) bool { return !now.Before(l.Until) }
+
 // maxCached limits the size of a Cache. When it is full, the lease that expires first is evicted.
 const maxCached = 1024
 
@@ -45,9 +47,15 @@ func (l *Cache) Covering(a message.Addr, n uint64, write bool, now time.Time) (H
 	if i < 0 {
 		return Held{}, false
 	}
+
 	x := all[i]
-	into := uint64(a - x.Address)
-	if into >= x.Size || n > x.Size-into || write && x.Mode != "w" || !now.Before(x.Until) || now.Before(x.SkipUntil) {
+	offset := uint64(a - x.Address)
+	inside := offset < x.Size && n <= x.Size-offset
+	permitted := !write || x.Mode == "w"
+	if !inside || !permitted {
+		return Held{}, false
+	}
+	if x.expired(now) || now.Before(x.SkipUntil) {
 		return Held{}, false
 	}
 	return x, true
@@ -65,17 +73,20 @@ func (l *Cache) Update(f func([]Held) []Held) {
 func (l *Cache) Add(x Held, now time.Time) {
 	l.Update(func(all []Held) []Held {
 		all = slices.DeleteFunc(all, func(y Held) bool {
-			return !now.Before(y.Until) || y.Address < x.end() && x.Address < y.end()
+			overlaps := y.Address < x.end() && x.Address < y.end()
+			return overlaps || y.expired(now)
 		})
+
 		if len(all) >= maxCached {
-			first := 0
+			soonest := 0 // the lease that expires first
 			for i := range all {
-				if all[i].Until.Before(all[first].Until) {
-					first = i
+				if all[i].Until.Before(all[soonest].Until) {
+					soonest = i
 				}
 			}
-			all = slices.Delete(all, first, first+1)
+			all = slices.Delete(all, soonest, soonest+1)
 		}
+
 		i := sort.Search(len(all), func(i int) bool { return all[i].Address > x.Address })
 		return slices.Insert(all, i, x)
 	})

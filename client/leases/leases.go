@@ -26,8 +26,13 @@ type Backend interface {
 	Holder() message.NodeID
 	// AskHolder is Do for a message that only the holder may answer.
 	AskHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error)
-	// Access addresses m to the block that holds a and calls send, again if the reply says that the block is elsewhere.
-	Access(ctx context.Context, a message.Addr, m *message.Message, send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)) (*message.Message, error)
+	// Access addresses m to the block that holds a, and calls send. It calls send again if the reply says that the block is elsewhere.
+	Access(
+		ctx context.Context,
+		a message.Addr,
+		m *message.Message,
+		send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error),
+	) (*message.Message, error)
 	// Locate returns where a is stored, according to the cached block lists.
 	Locate(ctx context.Context, a message.Addr) (span.Place, error)
 	// ForgetBlocks drops the cached block list that contains a.
@@ -61,34 +66,41 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 		return message.Lease{}, err
 	}
 	length = cmp.Or(length, message.DefaultLease*time.Millisecond)
-	var begin time.Time
+
 	m := message.New(message.LEASE)
 	m.Length = uint64(length.Milliseconds())
 	if mode == "w" {
 		m.Flags |= message.Exclusive
 	}
-	answer, err := lc.b.Access(ctx, a, m, func(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
-		begin = time.Now()
+	var sentAt time.Time // of the last attempt
+	send := func(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
+		sentAt = time.Now()
 		return lc.b.AskHolder(ctx, lc.b.Holder(), c, m)
-	})
+	}
+	answer, err := lc.b.Access(ctx, a, m, send)
 	if err != nil {
 		return message.Lease{}, err
 	}
+
 	l, err := decodeLease(answer.Data)
 	if err != nil {
 		return l, err
 	}
-	lc.b.LeaseCache().Add(Held{Lease: l, Node: l.Holder, Until: begin.Add(time.Duration(l.LengthMS) * time.Millisecond)}, time.Now())
+	until := sentAt.Add(time.Duration(l.LengthMS) * time.Millisecond)
+	lc.b.LeaseCache().Add(Held{Lease: l, Node: l.Holder, Until: until}, time.Now())
 	return l, nil
 }
 
 // checkLease rejects arguments that every node would refuse.
 func checkLease(mode string, length time.Duration) error {
 	if mode != "r" && mode != "w" {
-		return message.Errorf(message.InvalidArgument, "invalid lease mode %s: expected r (read) or w (read and write)", message.Quote(mode))
+		return message.Errorf(message.InvalidArgument,
+			"invalid lease mode %s: expected r (read) or w (read and write)", message.Quote(mode))
 	}
-	if length < 0 || length > 0 && length < time.Millisecond || length > message.MaxLease*time.Millisecond {
-		return message.Errorf(message.InvalidArgument, "invalid lease duration %v: expected 1ms to %v; renew the lease to hold it longer", length, message.MaxLease*time.Millisecond)
+	inRange := length >= time.Millisecond && length <= message.MaxLease*time.Millisecond
+	if length != 0 && !inRange {
+		return message.Errorf(message.InvalidArgument,
+			"invalid lease duration %v: expected 1ms to %v; renew the lease to hold it longer", length, message.MaxLease*time.Millisecond)
 	}
 	return nil
 }
@@ -101,12 +113,14 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Lease{}, err
 	}
+
 	holder := lc.b.Holder()
 	lc.b.ForgetBlocks(a) // a holder cannot detect a stale block list
 	p, err := lc.b.Locate(ctx, a)
 	if err != nil {
 		return message.Lease{}, err
 	}
+
 	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
 		// If a is in a block that another company stores, the lease is in that company.
@@ -122,13 +136,15 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	case answer.Status != message.Done && answer.Status != message.Fenced:
 		return message.Lease{}, answer.Err()
 	}
+
 	l, err := decodeLease(answer.Data)
 	if err != nil {
 		return l, err
 	}
 	lc.b.LeaseCache().Remove(Held{Lease: l})
 	if answer.Status == message.Fenced {
-		return l, message.Errorf(message.Fenced, "the lease was released, but cached writes in these ranges may have been lost, because a lease ended or the node crashed: %s", lostRanges(answer))
+		return l, message.Errorf(message.Fenced, "the lease was released, but cached writes in these ranges may have been lost, "+
+			"because a lease ended or the node crashed: %s", lostRanges(answer))
 	}
 	return l, nil
 }
@@ -158,6 +174,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 	if err := scope.Refuse(ctx); err != nil {
 		return 0, err
 	}
+
 	m := message.New(message.SYNC)
 	var company message.CompanyID
 	if a != 0 {
@@ -167,7 +184,9 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 			return 0, err
 		}
 		if l, ok := lc.b.LeaseCache().Covering(p.Backing, 1, true, time.Now()); ok {
-			company, m.Address, m.Size = l.Company, l.Address, l.Size
+			company = l.Company
+			m.Address = l.Address
+			m.Size = l.Size
 		} else {
 			x, err := lc.b.Lookup(ctx, a)
 			if err != nil {
@@ -176,13 +195,15 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 			company, m.Address, m.Size = blockOf(x, a)
 		}
 	}
+
 	holder := lc.b.Holder()
 	answer, err := lc.b.AskHolder(ctx, holder, company, m)
 	if err != nil {
 		return 0, err
 	}
 	if answer.Status == message.Fenced {
-		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but cached writes in these ranges may have been lost, because a lease ended or the node crashed: %s", message.SizeText(answer.Value), lostRanges(answer))
+		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but cached writes in these ranges may have been lost, "+
+			"because a lease ended or the node crashed: %s", message.SizeText(answer.Value), lostRanges(answer))
 	}
 	return answer.Value, answer.Err()
 }
@@ -206,17 +227,23 @@ func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Pla
 		return span.Place{}, false
 	}
 	for _, b := range x.Blocks {
-		if a >= b.Address && uint64(a-b.Address) < b.Size && b.Behind != 0 {
+		if storesElsewhere(b, a) {
 			return span.Place{Company: b.Company, Backing: b.Behind + (a - b.Address)}, true
 		}
 	}
 	return span.Place{}, false
 }
 
+// storesElsewhere reports whether the block b contains a, and its bytes are stored at another address, b.Behind.
+func storesElsewhere(b message.Block, a message.Addr) bool {
+	contains := a >= b.Address && uint64(a-b.Address) < b.Size
+	return contains && b.Behind != 0
+}
+
 // blockOf returns the company, the address in that company, and the size of the block of x that contains a.
 func blockOf(x message.Allocation, a message.Addr) (message.CompanyID, message.Addr, uint64) {
 	for _, b := range x.Blocks {
-		if a >= b.Address && uint64(a-b.Address) < b.Size && b.Behind != 0 {
+		if storesElsewhere(b, a) {
 			return b.Company, b.Behind, b.Size
 		}
 	}
@@ -233,55 +260,55 @@ func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
+
 	d := rpc.CurrentDirectory(ctx, lc.b)
 	var (
-		wg    sync.WaitGroup
-		mu    sync.Mutex // guards what follows
-		all   []message.Lease
-		first error
-		slots = make(chan struct{}, lc.b.TransferWindow())
+		wg       sync.WaitGroup
+		mu       sync.Mutex // guards all and firstErr
+		all      []message.Lease
+		firstErr error
+		slots    = make(chan struct{}, lc.b.TransferWindow())
 	)
 	for _, c := range d.Companies[1:] {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			some, err := lc.listCompany(ctx, c.ID)
+			leases, err := lc.listCompany(ctx, c.ID)
+
 			mu.Lock()
 			defer mu.Unlock()
-			all = append(all, some...)
+			all = append(all, leases...)
 			if l := listing.From(ctx); l != nil && message.CodeOf(err) == message.Unavailable {
 				l.Omit(c.ID)
-			} else if first == nil {
-				first = err
+			} else if firstErr == nil {
+				firstErr = err
 			}
 		})
 	}
 	wg.Wait()
+
 	slices.SortFunc(all, compareLeases)
-	return all, first
+	return all, firstErr
 }
 
 func compareLeases(a, b message.Lease) int {
-	switch {
-	case a.Address < b.Address || a.Address == b.Address && a.Token < b.Token:
-		return -1
-	case a.Address == b.Address && a.Token == b.Token:
-		return 0
-	}
-	return 1
+	return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
 }
 
 // listCompany lists one company's leases page by page. Several shared leases can start at the address where a page ends, so
 // consecutive pages may overlap.
 func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all []message.Lease, err error) {
-	seen := map[uint64]bool{}
-	for from := c.Base(); ; {
+	seen := map[uint64]bool{} // by token
+	from := c.Base()
+	for {
 		m := message.New(message.LEASES)
-		m.Address, m.Value = from, listPageSize
+		m.Address = from
+		m.Value = listPageSize
 		answer, err := rpc.Ask(ctx, lc.b, c, m)
 		if err != nil {
 			return all, err
 		}
+
 		var page []message.Lease
 		if len(answer.Data) > 0 {
 			if err := json.Unmarshal(answer.Data, &page); err != nil {
@@ -294,6 +321,7 @@ func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all
 				all = append(all, l)
 			}
 		}
+
 		next := message.Addr(answer.Value)
 		if next <= from {
 			return all, nil
@@ -311,7 +339,10 @@ func decodeLease(data []byte) (l message.Lease, err error) {
 
 // DecodeList returns the leases that the data of a refusal lists, or nil if it lists none.
 func DecodeList(data []byte) (all []message.Lease) {
-	if len(data) > 0 && json.Unmarshal(data, &all) != nil {
+	if len(data) == 0 {
+		return nil
+	}
+	if err := json.Unmarshal(data, &all); err != nil {
 		return nil
 	}
 	return all
