@@ -35,13 +35,23 @@ func (lc LockClient) AcquireLock(ctx context.Context, name string, o Options) (I
 	if err := lc.supported(ctx); err != nil {
 		return Info{}, err
 	}
+
 	ctx, leave, err := lc.shared.enter(ctx)
 	if err != nil {
 		return Info{}, err
 	}
 	defer leave()
-	o.TTL, o.Holder = cmp.Or(o.TTL, DefaultTTL), cmp.Or(o.Holder, defaultHolder())
-	a := &acquisition{Options: o, shared: lc.shared, store: lc.store, name: name, request: rand.Uint64(), begin: begin}
+
+	o.TTL = cmp.Or(o.TTL, DefaultTTL)
+	o.Holder = cmp.Or(o.Holder, defaultHolder())
+	a := &acquisition{
+		Options: o,
+		shared:  lc.shared,
+		store:   lc.store,
+		name:    name,
+		request: rand.Uint64(),
+		begin:   begin,
+	}
 	if lc.store.Key() != nil {
 		return a.runKeyed(ctx)
 	}
@@ -54,7 +64,7 @@ type acquisition struct {
 	shared  *shared
 	store   *kv.Store
 	name    string
-	request uint64
+	request uint64        // stored with the lock, so that the acquisition can recognize its own lock if the reply is lost
 	keyed   bool          // other attempts at the same request may run, on any node
 	begin   time.Duration // on the clock of package boottime
 	since   uint64        // the log index of its first read; a reply from a later entry is not that of an earlier attempt
@@ -62,9 +72,11 @@ type acquisition struct {
 	sawFree bool          // the feed has reported a release, so it goes ahead of the leader's queue (LOCKQUEUE3)
 }
 
+// run waits for the lock, unless the options say NoWait. If the wait is over, it makes a last attempt, whose error names the holder.
 func (a *acquisition) run(ctx context.Context) (Info, error) {
 	if a.Wait >= 0 {
-		if got, err := a.wait(ctx); !errors.Is(err, errWaitOver) {
+		got, err := a.wait(ctx)
+		if !errors.Is(err, errWaitOver) {
 			return got, err
 		}
 	}
@@ -80,26 +92,32 @@ type outcome struct {
 // runKeyed gives all attempts one outcome. The company's stored replies cannot do that alone, because the number of requests that an
 // attempt sends depends on when the lock is released.
 func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
-	a.store, a.keyed = idempotency.Subkey(a.store, "lock"), true
+	a.store = idempotency.Subkey(a.store, "lock")
+	a.keyed = true
 	a.request = binary.LittleEndian.Uint64(a.store.Key().ID[:])
+
 	first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
 	if !found && err == nil {
-		var won uint64
+		var won uint64 // the token that this attempt has got, if any
 		first, err = idempotency.PinResult(ctx, a.store, func() (outcome, error) {
 			got, err := a.run(ctx)
 			if message.CodeOf(err) == message.Taken {
 				got, err = a.withdraw(ctx)
 			}
 			if errors.Is(err, errWithdrawn) {
-				return outcome{cmp.Or(a.heldBy, Info{Name: a.name}), true}, nil
+				return outcome{Info: cmp.Or(a.heldBy, Info{Name: a.name}), Refused: true}, nil
 			}
 			won = got.Token
 			return outcome{Info: got}, err
 		})
-		if won != 0 && idempotency.IsCertain(err) && (first.Refused || first.Token != won) { // another attempt has answered otherwise
+
+		// If another attempt has stored a different outcome first, no caller knows of this attempt's lock, so release it.
+		overruled := first.Refused || first.Token != won
+		if won != 0 && idempotency.IsCertain(err) && overruled {
 			a.abandon(true)
 		}
 	}
+
 	switch {
 	case err != nil:
 		return Info{}, err
@@ -115,11 +133,14 @@ var errWithdrawn = errors.New("the request was withdrawn")
 // withdraw keeps the other attempts from taking the lock after this one was refused. All attempts share their request numbers, so it
 // spends the next unused one on a change that always fails, and they get that reply. It returns errWithdrawn unless one has won.
 func (a *acquisition) withdraw(ctx context.Context) (Info, error) {
-	for absent := keyOf(""); ; {
-		switch reply, ok, err := change(ctx, a.store, absent, 0, message.Item{Kind: message.CheckKey, Key: absent, Value: 1}); {
+	absent := keyOf("") // no lock has the empty name
+	alwaysFails := message.Item{Kind: message.CheckKey, Key: absent, Value: 1}
+	for {
+		reply, ok, err := change(ctx, a.store, absent, 0, alwaysFails)
+		switch {
 		case err != nil:
 			return Info{}, err
-		case ok:
+		case ok: // the stored reply to another attempt, which has won
 			return a.won(reply.ChangeReply().Version, a.begin), nil
 		case reply.CheckFailure().Check == withdrawalCheck:
 			return Info{}, errWithdrawn
@@ -127,42 +148,40 @@ func (a *acquisition) withdraw(ctx context.Context) (Info, error) {
 	}
 }
 
-// try acquires the lock or returns a *HeldError. refused, which may be nil, is called before it reads who holds the lock.
-func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
+// try acquires the lock or returns a *HeldError. onRefusal, which may be nil, is called before it reads who holds the lock.
+func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 	key := keyOf(a.name)
-	set := message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: encode(a.request, a.Holder), TTL: millis(a.TTL)}
+	set := message.Item{
+		Kind:  message.SetKey,
+		Key:   key,
+		Value: 1,
+		Data:  encode(a.request, a.Holder),
+		TTL:   millis(a.TTL),
+	}
 	for {
 		sent := a.shared.uptime.Exact()
 		delay := a.allowedDelay(ctx, sent)
 		a.sawFree = false
 		reply, ok, err := changeWithin(ctx, a.store, delay, key, 0, set)
-		switch {
-		case ok:
+		if ok {
 			return a.won(reply.ChangeReply().Version, sent), nil
-		case message.CodeOf(err) == message.OutOfMemory:
-			return Info{}, a.noSpace(ctx, err)
-		case message.CodeOf(err) == message.TooOld: // the reply is gone, but the lock shows whether this request holds it
-			if r, failed := read(ctx, a.store, a.name); failed == nil && r.Token != 0 && r.request == a.request {
-				return a.won(r.Token, a.begin), nil
-			}
-			return Info{}, err
-		case err != nil:
-			if reply == nil && (!a.keyed || delay > 0) {
-				a.abandon(!a.keyed && !plantedKept)
-			}
-			if !a.keyed && errors.Is(ctx.Err(), context.Canceled) {
-				err = a.expired(ctx)
-			}
-			return Info{}, err
-		case reply.CheckFailure().Check == withdrawalCheck:
-			return Info{}, errWithdrawn
-		case refused != nil:
-			refused()
 		}
-		switch r, err := read(ctx, a.store, a.name); {
+		if err != nil {
+			return a.handleFailure(ctx, reply, err, delay)
+		}
+		if reply.CheckFailure().Check == withdrawalCheck {
+			return Info{}, errWithdrawn
+		}
+
+		// The lock was held. Find out by whom.
+		if onRefusal != nil {
+			onRefusal()
+		}
+		r, err := read(ctx, a.store, a.name)
+		switch {
 		case err != nil:
 			return Info{}, err
-		case r.Token == 0: // it was released meanwhile
+		case r.Token == 0: // it was released meanwhile, so try again
 		case r.request == a.request:
 			return a.won(r.Token, a.begin), nil
 		case a.mayBeReplay(reply, r.index): // the earlier attempt may have gone on and won, so the next step must be sent too
@@ -173,6 +192,38 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 	}
 }
 
+// handleFailure returns the result of try after its request has failed with err. reply is nil if the outcome is unknown. delay is how
+// long the leader was allowed to queue the request.
+func (a *acquisition) handleFailure(ctx context.Context, reply *message.Message, err error, delay time.Duration) (Info, error) {
+	switch message.CodeOf(err) {
+	case message.OutOfMemory:
+		return Info{}, a.noSpace(ctx, err)
+	case message.TooOld: // the reply is gone, but the lock shows whether this request holds it
+		r, readErr := read(ctx, a.store, a.name)
+		if readErr == nil && a.holds(r) {
+			return a.won(r.Token, a.begin), nil
+		}
+		return Info{}, err
+	}
+
+	// A keyed request leaves the lock for its retry, so it only has to be removed from the leader's queue.
+	outcomeUnknown := reply == nil
+	mayBeQueued := delay > 0
+	if outcomeUnknown && (!a.keyed || mayBeQueued) {
+		release := !a.keyed && !plantedKept
+		a.abandon(release)
+	}
+	if !a.keyed && errors.Is(ctx.Err(), context.Canceled) {
+		err = a.expired(ctx)
+	}
+	return Info{}, err
+}
+
+// holds reports whether the stored lock r is held by this request.
+func (a *acquisition) holds(r record) bool {
+	return r.Token != 0 && r.request == a.request
+}
+
 // allowedDelay returns how long the leader may queue a request. The caller counts the TTL from when the request was sent, and needs
 // time to receive a refusal.
 func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.Duration {
@@ -181,7 +232,8 @@ func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.
 	}
 	delay := a.TTL / marginShare
 	if a.Wait != 0 {
-		delay = min(delay, (a.Wait-(now-a.begin))/2)
+		waitLeft := a.Wait - (now - a.begin)
+		delay = min(delay, waitLeft/2)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		delay = min(delay, time.Until(deadline)/2)
@@ -189,6 +241,7 @@ func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.
 	return max(delay, 0)
 }
 
+// expired returns the error for an acquisition whose context has ended.
 func (a *acquisition) expired(ctx context.Context) error {
 	if errors.Is(context.Cause(ctx), errClosed) {
 		return errClosed
@@ -199,11 +252,13 @@ func (a *acquisition) expired(ctx context.Context) error {
 // noSpace explains why the company has refused a lock for lack of space.
 func (a *acquisition) noSpace(ctx context.Context, refusal error) error {
 	reserve := fmt.Sprintf("the reserve of %d locks is exhausted until some are released", message.ReservedLocks)
-	if rpc.LearnNewestDirectory(ctx, a.store); a.store.Directory().Format() < message.LockReserveFormat {
+	rpc.LearnNewestDirectory(ctx, a.store)
+	if a.store.Directory().Format() < message.LockReserveFormat {
 		reserve = "locks have no reserve until you run `upgrade`"
 	}
 	if !message.IsDiskFull(refusal) {
-		refusal = fmt.Errorf("company %s, which stores the locks, is full; nothing was changed; free some space in that company (`companies` shows its usage)", message.LockCompany)
+		refusal = fmt.Errorf("company %s, which stores the locks, is full; nothing was changed; "+
+			"free some space in that company (`companies` shows its usage)", message.LockCompany)
 	}
 	return message.Errorf(message.OutOfMemory, "cannot acquire lock %s: %s, and %v", message.Quote(a.name), reserve, refusal)
 }
@@ -233,18 +288,30 @@ func (a *acquisition) abandon(release bool) {
 		return
 	}
 	s.cleanups++
+
 	s.workers.Go(func() {
 		ctx, cancel := s.within(s.ctx, min(a.TTL, cleanupTimeout))
 		defer cancel()
-		// A read could overtake the abandoned request. A logged check is ordered after it.
-		key := keyOf(a.name)
-		if _, free, err := change(ctx, s.store, key, 0); err == nil && !free && release {
-			if r, err := read(ctx, s.store, a.name); err == nil && r.Token != 0 && r.request == a.request {
-				_, _, _ = change(ctx, s.store, key, r.Token, message.Item{Kind: message.DropKey, Key: key}) // otherwise it expires
-			}
-		}
+		a.undo(ctx, release)
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.cleanups--
 	})
+}
+
+// undo does the work of abandon. It ignores errors, because a lock that is not released expires.
+func (a *acquisition) undo(ctx context.Context, release bool) {
+	store := a.shared.store
+	key := keyOf(a.name)
+
+	// A read could overtake the abandoned request. A logged check is ordered after it.
+	_, free, err := change(ctx, store, key, 0)
+	if err != nil || free || !release {
+		return
+	}
+	r, err := read(ctx, store, a.name)
+	if err == nil && a.holds(r) {
+		_, _, _ = change(ctx, store, key, r.Token, message.Item{Kind: message.DropKey, Key: key})
+	}
 }

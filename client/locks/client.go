@@ -37,7 +37,13 @@ func New(c Config) LockClient {
 	if c.From != nil {
 		return LockClient{c.Store, c.From.shared}
 	}
-	s := &shared{store: c.Store, watches: c.Watches, uptime: c.Uptime, queues: map[string]*queue{}, handles: map[*Handle]struct{}{}}
+	s := &shared{
+		store:   c.Store,
+		watches: c.Watches,
+		uptime:  c.Uptime,
+		queues:  map[string]*queue{},
+		handles: map[*Handle]struct{}{},
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.open, s.interrupt = context.WithCancel(s.ctx)
 	return LockClient{c.Store, s}
@@ -54,12 +60,12 @@ type shared struct {
 	interrupt context.CancelFunc
 	workers   sync.WaitGroup
 
-	mu       sync.Mutex // guards what follows
-	queues   map[string]*queue
-	waiters  int
-	handles  map[*Handle]struct{}
+	mu       sync.Mutex           // guards what follows
+	queues   map[string]*queue    // by the lock's name
+	waiters  int                  // in all queues
+	handles  map[*Handle]struct{} // the locks that are being renewed
 	suspend  suspendDetector
-	cleanups int
+	cleanups int // abandoned acquisitions that are being undone
 }
 
 var errClosed = message.Errorf(message.Canceled, "the connection was closed")
@@ -71,6 +77,7 @@ func (s *shared) enter(ctx context.Context) (_ context.Context, leave func(), _ 
 	if s.open.Err() != nil {
 		return nil, nil, errClosed
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(s.open, func() { cancel(errClosed) })
 	s.workers.Add(1)
@@ -81,7 +88,7 @@ func (s *shared) enter(ctx context.Context) (_ context.Context, leave func(), _ 
 	}, nil
 }
 
-// within limits a cleanup, allowing for the distance to the cluster.
+// within returns the context for a cleanup, with a time limit that is extended by the latency to the cluster.
 func (s *shared) within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	return rpc.WithTimeout(ctx, s.store.Host, limit)
 }
@@ -91,10 +98,14 @@ func (s *shared) limitClose() {
 	defer s.cancel()
 	ctx, cancel := s.within(s.ctx, cleanupTimeout)
 	defer cancel()
-	for err := error(nil); err == nil && wait.Sleep(ctx, maxRetryDelay); {
+
+	for wait.Sleep(ctx, maxRetryDelay) {
 		probe, stop := s.within(ctx, 2*rpc.CleanupTimeout) // a read may wait for several syncs
-		_, err = read(probe, s.store, "")
+		_, err := read(probe, s.store, "")
 		stop()
+		if err != nil {
+			return
+		}
 	}
 }
 
@@ -106,10 +117,12 @@ func Close(lc LockClient) {
 	s.interrupt()
 	held := slices.Collect(maps.Keys(s.handles))
 	s.mu.Unlock()
+
 	var limiter sync.WaitGroup
 	limiter.Go(s.limitClose)
 	defer limiter.Wait()
 	defer s.cancel()
+
 	_ = wait.Each(held, func(h *Handle) error { // a lock that cannot be released expires
 		if !h.unlocking.TryLock() { // an Unlock is under way, perhaps without a deadline
 			return nil
@@ -127,12 +140,16 @@ func (lc LockClient) supported(ctx context.Context) error {
 
 // change sends a CHANGE of one lock. ok is false if the lock's version is not the expected one, where 0 means that it is free. If
 // there is no reply, the outcome is unknown.
-func change(ctx context.Context, st *kv.Store, key []byte, expected uint64, do ...message.Item) (reply *message.Message, ok bool, err error) {
+func change(
+	ctx context.Context, st *kv.Store, key []byte, expected uint64, do ...message.Item,
+) (reply *message.Message, ok bool, err error) {
 	return changeWithin(ctx, st, 0, key, expected, do...)
 }
 
 // changeWithin is change for a request that the leader may delay while the lock is held.
-func changeWithin(ctx context.Context, st *kv.Store, delay time.Duration, key []byte, expected uint64, do ...message.Item) (reply *message.Message, ok bool, err error) {
+func changeWithin(
+	ctx context.Context, st *kv.Store, delay time.Duration, key []byte, expected uint64, do ...message.Item,
+) (reply *message.Message, ok bool, err error) {
 	for {
 		m := message.New(message.CHANGE)
 		message.Set(m, message.LockRequest{DelayMS: uint64(delay.Milliseconds())})
@@ -140,16 +157,21 @@ func changeWithin(ctx context.Context, st *kv.Store, delay time.Duration, key []
 		for i := range do {
 			m.Data = message.AppendItem(m.Data, &do[i])
 		}
-		if reply, err = st.Do(ctx, message.LockCompany, m); err != nil {
+		reply, err = st.Do(ctx, message.LockCompany, m)
+		if err != nil {
 			return nil, false, err
 		}
+
 		err = reply.Err()
-		switch {
-		case message.CodeOf(err) != message.Conflict:
+		if message.CodeOf(err) != message.Conflict {
 			return reply, err == nil, err
-		case reply.Txn.IsZero():
+		}
+		if reply.Txn.IsZero() { // the version is not the expected one
 			return reply, false, nil
-		case !st.AwaitTx(ctx, message.LockCompany, reply.Txn): // this package prepares none there, but the protocol allows it
+		}
+
+		// A prepared transaction blocks the key. This package prepares none in that company, but the protocol allows it.
+		if !st.AwaitTx(ctx, message.LockCompany, reply.Txn) {
 			return reply, false, kv.StillBlocked(err)
 		}
 	}
@@ -178,6 +200,7 @@ func (lc LockClient) ReleaseLock(ctx context.Context, name string, token uint64)
 	return lc.changeHeld(ctx, name, token, message.Item{Kind: message.DropKey})
 }
 
+// changeHeld applies x to a lock if the token holds it.
 func (lc LockClient) changeHeld(ctx context.Context, name string, token uint64, x message.Item) error {
 	if err := lc.checkToken(ctx, name, token); err != nil {
 		return err
@@ -212,17 +235,20 @@ func (lc LockClient) Locks(ctx context.Context, from string, limit int) (all []I
 		return nil, "", err
 	}
 	if limit < 0 || limit > MaxList || len(from) > MaxName {
-		return nil, "", message.Errorf(message.InvalidArgument, "cannot list locks: a page has at most %d of them, and starts at a name of at most %d bytes", MaxList, MaxName)
+		return nil, "", message.Errorf(message.InvalidArgument,
+			"cannot list locks: a page has at most %d of them, and starts at a name of at most %d bytes", MaxList, MaxName)
 	}
 	if err := lc.supported(ctx); err != nil {
 		return nil, "", err
 	}
+
 	r := schema.SpaceRange(kv.SpaceKeys)
 	r.From = keyOf(from)
 	page, err := lc.store.ListRange(ctx, schema, r, kv.ListOptions{Limit: cmp.Or(limit, MaxList), Values: true})
 	if err != nil {
 		return nil, "", err
 	}
+
 	for _, e := range page.Rows {
 		all = append(all, decode(nameOf(e.Key), e.Value, e.Version, e.TTL).Info)
 	}

@@ -19,5 +19,6 @@
 // request briefly, to grant it together with the release (package lockqueue). After that, the change feed says when to try again.
 // A [Handle] renews a lock and knows for how long it is safe to use (handle.go).
 //
-// Goroutines: one for each renewal in progress, and one for each acquisition that was given up with an unknown outcome. [Close] waits for them.
+// The package runs one goroutine for each renewal in progress, and one for each acquisition that was given up with an unknown
+// outcome. [Close] waits for them.
 package locks

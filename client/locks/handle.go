@@ -33,7 +33,7 @@ type Handle struct {
 	renew  func(context.Context) error
 
 	mu       sync.Mutex    // guards what follows; taken after shared.mu
-	expiry   time.Duration // the TTL after the last successful request was sent; the cluster's deadline is no earlier
+	expiry   time.Duration // the uptime at which the last successful request was sent, plus the TTL; the cluster's deadline is no earlier
 	timer    *time.Timer   // starts the next renewal, or ends ctx in time while that hangs
 	renewing bool
 
@@ -48,14 +48,19 @@ func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, 
 		return nil, err
 	}
 	defer leave()
+
 	lc.store = lc.shared.store // a stored reply would say nothing about the time that is left
 	sent := lc.shared.uptime.Exact()
 	got, err := lc.AcquireLock(ctx, name, o)
 	if err != nil {
 		return nil, err
 	}
+
 	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left}
-	if sent += got.Waited; h.now()-sent > h.ttl/renewalsPerTTL { // the reply was slow, as during an election
+
+	// If the reply was slow, as during an election, much of the TTL has passed. Renew the lock before it is used.
+	sent += got.Waited
+	if h.now()-sent > h.ttl/renewalsPerTTL {
 		sent = h.now()
 		err = lc.RenewLock(ctx, name, h.token, h.ttl)
 	}
@@ -79,11 +84,15 @@ func (h *Handle) start(sent time.Duration, renew func(context.Context) error) er
 	if s.open.Err() != nil {
 		return errClosed
 	}
+
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
 	s.add(h)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.renew, h.expiry, h.timer = renew, sent+h.ttl, time.AfterFunc(h.ttl, h.wake)
+	h.renew = renew
+	h.expiry = sent + h.ttl
+	h.timer = time.AfterFunc(h.ttl, h.wake)
+
 	s.workers.Add(1) // until ctx ends, so that Close cannot miss a renewal that is about to start
 	context.AfterFunc(h.ctx, func() {
 		defer s.workers.Done()
@@ -105,7 +114,8 @@ func (h *Handle) safeFor() time.Duration { return h.expiry - h.ttl/marginShare -
 // checkLocked ends the context if its time is up, and reports whether it still lasts. The caller holds h.mu.
 func (h *Handle) checkLocked() bool {
 	if h.ctx.Err() == nil && h.safeFor() <= 0 {
-		h.cancel(lostError(fmt.Sprintf("lock %s was not renewed within its TTL of %v: the cluster was unreachable, or this process was paused; acquire the lock again", message.Quote(h.name), h.ttl)))
+		h.cancel(lostError(fmt.Sprintf("lock %s was not renewed within its TTL of %v: "+
+			"the cluster was unreachable, or this process was paused; acquire the lock again", message.Quote(h.name), h.ttl)))
 	}
 	return h.ctx.Err() == nil
 }
@@ -127,24 +137,31 @@ func (h *Handle) schedule() {
 	if !h.checkLocked() {
 		return
 	}
-	if due := h.expiry - h.ttl + h.ttl/renewalsPerTTL - h.now(); due > 0 {
-		h.timer.Reset(due)
+	lastRenewal := h.expiry - h.ttl
+	untilDue := lastRenewal + h.ttl/renewalsPerTTL - h.now()
+	if untilDue > 0 {
+		h.timer.Reset(untilDue)
 		return
 	}
-	if h.timer.Reset(h.safeFor()); !h.renewing {
+
+	h.timer.Reset(h.safeFor()) // ends the context in time if the renewal hangs
+	if !h.renewing {
 		h.renewing = true
 		h.client.shared.workers.Go(h.renewOnce)
 	}
 }
 
+// renewOnce makes one attempt to renew the lock, and schedules the next.
 func (h *Handle) renewOnce() {
 	sent := h.now()
 	err := h.renew(h.ctx)
 	if errors.Is(err, ErrLost) {
-		h.cancel(lostError(fmt.Sprintf("lock %s was lost: it has expired, another client released it, or the heap was restored; acquire the lock again", message.Quote(h.name))))
+		h.cancel(lostError(fmt.Sprintf("lock %s was lost: "+
+			"it has expired, another client released it, or the heap was restored; acquire the lock again", message.Quote(h.name))))
 	} else if err != nil {
 		wait.Sleep(h.ctx, min(h.ttl/20, maxRetryDelay))
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err == nil && h.checkLocked() {
@@ -171,18 +188,27 @@ func (h *Handle) Left() time.Duration {
 // [context.Cause] then matches [ErrLost]. Its Err and Done read the clock, so they are right even just after a pause of the process.
 func (h *Handle) Context() context.Context { return lockContext{h.ctx, h} }
 
+// lockContext is a Handle's context. It checks the clock whenever it is asked, instead of relying on the timer.
 type lockContext struct {
 	context.Context //nolint:containedctx // it is a context
 	h               *Handle
 }
 
-func (c lockContext) Done() <-chan struct{} { c.h.check(); return c.Context.Done() }
-func (c lockContext) Err() error            { c.h.check(); return c.Context.Err() }
+func (c lockContext) Done() <-chan struct{} {
+	c.h.check()
+	return c.Context.Done()
+}
+
+func (c lockContext) Err() error {
+	c.h.check()
+	return c.Context.Err()
+}
 
 // Unlock ends the lock's context and releases the lock. It fails with [ErrLost] if the lock had been lost. If it fails otherwise, it
 // may be called again, and the lock expires anyway. Further calls do nothing.
 //
-// ctx may be derived from the lock's context. If ctx has ended or ends with the lock, the release still gets 2 seconds, or more far from the cluster.
+// ctx may be derived from the lock's context. If ctx has ended or ends with the lock, the release still gets 2 seconds, or more if
+// the cluster is far away.
 func (h *Handle) Unlock(ctx context.Context) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err

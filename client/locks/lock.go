@@ -72,7 +72,8 @@ func (e *HeldError) Error() string {
 	if e.Holder == "" { // only another attempt at the request saw the holder
 		return fmt.Sprintf("lock %s was held by someone else", message.Quote(e.Name))
 	}
-	return fmt.Sprintf("lock %s is held by %s, and expires in %v unless it is renewed", message.Quote(e.Name), message.Quote(e.Holder), e.Left.Round(time.Millisecond))
+	return fmt.Sprintf("lock %s is held by %s, and expires in %v unless it is renewed",
+		message.Quote(e.Name), message.Quote(e.Holder), e.Left.Round(time.Millisecond))
 }
 
 // Unwrap is for message.CodeOf.
@@ -89,32 +90,38 @@ func (e lostError) Unwrap() error { return ErrLost }
 
 // Lost returns the error for a token that does not hold its lock.
 func Lost(name string, token uint64) error {
-	return lostError(fmt.Sprintf("token %d does not hold lock %s: the token is wrong, the lock has expired or was released, or the heap was restored; nothing was changed; acquire the lock again", token, message.Quote(name)))
+	return lostError(fmt.Sprintf("token %d does not hold lock %s: the token is wrong, the lock has expired or was released, "+
+		"or the heap was restored; nothing was changed; acquire the lock again", token, message.Quote(name)))
 }
 
 func checkName(name string) error { return checkText("lock name", name) }
 
 func checkText(field, s string) error {
 	if s == "" || len(s) > MaxName || !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
-		return message.Errorf(message.InvalidArgument, "invalid %s %s: expected 1 to %d bytes of UTF-8 text without control characters", field, message.Quote(s), MaxName)
+		return message.Errorf(message.InvalidArgument,
+			"invalid %s %s: expected 1 to %d bytes of UTF-8 text without control characters", field, message.Quote(s), MaxName)
 	}
 	return nil
 }
 
-// checkTTL also applies the default.
+// checkTTL validates a TTL, and returns it, or DefaultTTL for 0.
 func checkTTL(ttl time.Duration) (time.Duration, error) {
-	if ttl = cmp.Or(ttl, DefaultTTL); ttl < MinTTL || ttl > MaxTTL {
-		return 0, message.Errorf(message.InvalidArgument, "invalid lock TTL %v: expected %v to 24h; to hold a lock for longer, renew it", ttl, MinTTL)
+	ttl = cmp.Or(ttl, DefaultTTL)
+	if ttl < MinTTL || ttl > MaxTTL {
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid lock TTL %v: expected %v to 24h; to hold a lock for longer, renew it", ttl, MinTTL)
 	}
 	return ttl, nil
 }
 
+// checkToken validates a lock's name and token, and checks that the cluster supports locks.
 func (lc LockClient) checkToken(ctx context.Context, name string, token uint64) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
 	if token == 0 || token >= maxToken {
-		return message.Errorf(message.InvalidArgument, "invalid lock token %d: use the token that you received when you acquired the lock", token)
+		return message.Errorf(message.InvalidArgument,
+			"invalid lock token %d: use the token that you received when you acquired the lock", token)
 	}
 	return lc.supported(ctx)
 }
@@ -128,7 +135,10 @@ var defaultHolder = sync.OnceValue(func() string {
 })
 
 // schema is the system table. A table with two companies stores all its keys in company 1.
-var schema = &kv.Schema{Table: message.Table{Name: "locks", ID: hex.EncodeToString([]byte(message.LockTable)), Companies: 2}, Prefix: message.LockTable}
+var schema = &kv.Schema{
+	Table:  message.Table{Name: "locks", ID: hex.EncodeToString([]byte(message.LockTable)), Companies: 2},
+	Prefix: message.LockTable,
+}
 
 const keyPrefix = message.LockTable + string(rune(kv.SpaceKeys))
 
@@ -142,14 +152,17 @@ type record struct {
 	index   uint64 // the log index at which it was read
 }
 
+// encode returns a lock's stored value: the request in 8 bytes, followed by the holder.
 func encode(request uint64, holder string) []byte {
 	return append(binary.LittleEndian.AppendUint64(nil, request), holder...)
 }
 
+// decode is the inverse of encode. version and left are the key's version and remaining TTL.
 func decode(name string, value []byte, version uint64, left time.Duration) record {
 	r := record{Info: Info{Name: name, Token: version, Left: left}}
 	if len(value) >= 8 {
-		r.request, r.Holder = binary.LittleEndian.Uint64(value), string(value[8:])
+		r.request = binary.LittleEndian.Uint64(value)
+		r.Holder = string(value[8:])
 	}
 	return r
 }

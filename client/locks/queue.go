@@ -31,9 +31,10 @@ type queue struct {
 	// Only the first waiter uses these, and passes them on.
 	changes *keywatch.Notifier // nil until the lock has been found held, so that an uncontended lock starts no feed
 	blocked bool               // the lock was held, and changes will report its release
-	streak  int
+	streak  int                // attempts since the lock was last found held, or since this client last let the others go first
 }
 
+// waiter is an acquisition in a queue.
 type waiter struct {
 	request uint64
 	place   *list.Element
@@ -48,12 +49,15 @@ func (a *acquisition) join(ctx context.Context) (*queue, *waiter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	s := a.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.waiters >= MaxWaiters && !admitted {
-		return nil, nil, message.Errorf(message.Busy, "cannot wait for lock %s: %d requests are already waiting for locks through this client; nothing was changed; try again later", message.Quote(a.name), MaxWaiters)
+		return nil, nil, message.Errorf(message.Busy, "cannot wait for lock %s: %d requests are already waiting for locks "+
+			"through this client; nothing was changed; try again later", message.Quote(a.name), MaxWaiters)
 	}
+
 	q := s.queues[a.name]
 	w := &waiter{request: a.request, first: make(chan struct{})}
 	if q == nil {
@@ -70,6 +74,7 @@ func (a *acquisition) join(ctx context.Context) (*queue, *waiter, error) {
 	return q, w, nil
 }
 
+// leave removes a waiter from its queue, and passes the turn to the next one.
 func (a *acquisition) leave(ctx context.Context, q *queue, w *waiter) {
 	s := a.shared
 	s.mu.Lock()
@@ -80,13 +85,15 @@ func (a *acquisition) leave(ctx context.Context, q *queue, w *waiter) {
 	if a.keyed {
 		q.keyed--
 	}
-	switch next := q.waiters.Front(); {
+
+	next := q.waiters.Front()
+	switch {
 	case next == nil:
 		delete(s.queues, a.name)
 		if q.changes != nil {
 			q.changes.Close()
 		}
-	case plantedStuck && ctx.Err() != nil:
+	case plantedStuck && ctx.Err() != nil: // an injected bug: see plant.go
 	case wasFirst:
 		close(next.Value.(*waiter).first)
 	}
@@ -99,40 +106,50 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 		return Info{}, err
 	}
 	defer a.leave(ctx, q, w)
-	var over <-chan time.Time
+
+	var waitOver <-chan time.Time
 	if a.Wait > 0 {
 		t := time.NewTimer(a.Wait)
 		defer t.Stop()
-		over = t.C
+		waitOver = t.C
 	}
-	turn := w.first
-	var changed <-chan struct{}
-	for looked := false; ; { // whether the present holder has been compared with the keyed waiters
+
+	turn := w.first             // nil once this waiter is the first
+	var changed <-chan struct{} // nil until then
+	holderChecked := false      // whether the present holder has been compared with the keyed waiters
+	for {
 		if turn != nil && isClosed(turn) {
 			turn = nil
 		}
-		if turn == nil && !q.blocked {
+		isFirst := turn == nil
+
+		// Only the first waiter sends requests, and only while the lock may be free.
+		if isFirst && !q.blocked {
 			got, err := a.compete(ctx, q)
-			held, ok := errors.AsType[*HeldError](err)
-			if !ok {
+			held, isHeld := errors.AsType[*HeldError](err)
+			if !isHeld {
 				return got, err
 			}
 			a.announce(held.Info)
-			looked = false
+			holderChecked = false
 		}
-		if !looked && (a.Waiting != nil || a.shared.hasKeyed(q)) {
-			a.look(ctx, q)
+		if !holderChecked && (a.Waiting != nil || a.shared.hasKeyed(q)) {
+			a.checkHolder(ctx, q)
 		}
-		if looked = true; turn == nil {
+		holderChecked = true
+
+		if isFirst {
 			changed = q.changes.C
 		}
 		select {
 		case <-turn:
-		case <-changed: // a busy lock may never look free from afar, so a new holder is a reason to queue at the leader again
-			a.sawFree, q.blocked = !q.changes.Held(), false
+		case <-changed:
+			// A busy lock may never look free to a distant client, so a new holder is also a reason to queue at the leader again.
+			a.sawFree = !q.changes.Held()
+			q.blocked = false
 		case token := <-w.granted:
 			return a.won(token, a.begin), nil
-		case <-over:
+		case <-waitOver:
 			return Info{}, errWaitOver
 		case <-ctx.Done():
 			return Info{}, a.expired(ctx)
@@ -151,15 +168,19 @@ func isClosed(c <-chan struct{}) bool {
 
 // compete is one attempt of the first waiter.
 func (a *acquisition) compete(ctx context.Context, q *queue) (Info, error) {
-	if q.streak++; q.streak > longestStreak {
+	q.streak++
+	if q.streak > longestStreak {
 		q.streak = 0
 		wait.Sleep(ctx, yieldTime)
 	}
-	got, err := a.try(ctx, func() {
-		if q.streak = 0; q.changes == nil {
+
+	onRefusal := func() {
+		q.streak = 0
+		if q.changes == nil {
 			q.changes = a.shared.watches.Notify(schema, keyOf(a.name))
 		}
-	})
+	}
+	got, err := a.try(ctx, onRefusal)
 	q.blocked = message.CodeOf(err) == message.Taken // after a success, the next waiter queues at the leader
 	return got, err
 }
@@ -178,9 +199,9 @@ func (s *shared) hasKeyed(q *queue) bool {
 	return q.keyed > 0
 }
 
-// look reads who holds the lock, and wakes the waiters that are retries of the request that got it. They would otherwise wait for
-// their own lock to expire.
-func (a *acquisition) look(ctx context.Context, q *queue) {
+// checkHolder reads who holds the lock, and wakes the waiters that are retries of the request that got it. They would otherwise
+// wait for their own lock to expire.
+func (a *acquisition) checkHolder(ctx context.Context, q *queue) {
 	r, err := read(ctx, a.store, a.name)
 	if err != nil || r.Token == 0 { // an error shows again in the next attempt
 		return
@@ -188,6 +209,7 @@ func (a *acquisition) look(ctx context.Context, q *queue) {
 	if r.request != a.request {
 		a.announce(r.Info)
 	}
+
 	a.shared.mu.Lock()
 	defer a.shared.mu.Unlock()
 	for e := q.waiters.Front(); e != nil && q.keyed > 0; e = e.Next() {

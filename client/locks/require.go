@@ -8,9 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// RequireLock makes the transaction in ctx commit only if the token holds the lock at that instant. It sends nothing. Otherwise the
-// commit fails with [ErrLost], and Atomically does not retry. This guards everything in the transaction: changes of memory, keys and
-// documents, and reads too.
+// RequireLock makes the transaction in ctx commit only if the token holds the lock at that instant. If it does not, the commit fails
+// with [ErrLost], and Atomically does not retry. This guards everything in the transaction: changes of memory, keys and documents,
+// and reads too. RequireLock itself sends nothing.
 func (lc LockClient) RequireLock(ctx context.Context, name string, token uint64) error {
 	tx := lc.store.Tx(ctx)
 	if tx == nil {
@@ -19,6 +19,7 @@ func (lc LockClient) RequireLock(ctx context.Context, name string, token uint64)
 		}
 		return message.Errorf(message.InvalidArgument, "RequireLock needs a transaction: pass the *client.Tx as its context")
 	}
+
 	if err := lc.store.JoinTx(ctx); err != nil {
 		return err
 	}

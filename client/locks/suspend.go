@@ -19,20 +19,25 @@ type suspendDetector struct {
 
 // add registers a handle, before it sets its timer. The caller holds s.mu.
 func (s *shared) add(h *Handle) {
-	if s.handles[h] = struct{}{}; len(s.handles) > 1 {
-		return
+	s.handles[h] = struct{}{}
+	if len(s.handles) > 1 {
+		return // the detector is already running
 	}
-	s.suspend.was, s.suspend.since = s.uptime.Exact(), time.Now()
+
+	s.suspend.was = s.uptime.Exact()
+	s.suspend.since = time.Now()
 	if s.suspend.timer == nil {
 		s.suspend.timer = time.AfterFunc(clockCheck, s.checkSuspend)
 	}
 	s.suspend.timer.Reset(clockCheck)
 }
 
+// remove unregisters a handle, and stops the detector after the last one.
 func (s *shared) remove(h *Handle) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.handles, h); len(s.handles) == 0 {
+	delete(s.handles, h)
+	if len(s.handles) == 0 {
 		s.suspend.timer.Stop()
 	}
 }
@@ -42,13 +47,20 @@ func (s *shared) checkSuspend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := &s.suspend
+
 	// The uptime is read first, so that a pause between the two readings does not hide a later suspend.
-	if uptime, now := s.uptime.Exact(), time.Now(); uptime-d.was-now.Sub(d.since) > maxLag {
-		d.was, d.since = uptime, now
+	uptime := s.uptime.Exact()
+	now := time.Now()
+	elapsed := uptime - d.was
+	elapsedForTimers := now.Sub(d.since)
+	if elapsed-elapsedForTimers > maxLag {
+		d.was = uptime
+		d.since = now
 		for h := range s.handles {
 			h.wake()
 		}
 	}
+
 	if len(s.handles) > 0 {
 		d.timer.Reset(clockCheck)
 	}
