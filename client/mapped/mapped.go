@@ -52,33 +52,51 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclus
 	if size == 0 {
 		return m, message.Errorf(message.InvalidArgument, "cannot create a shared memory region of 0 bytes; the minimum size is 1 byte")
 	}
-	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, name == "" && exclusive) // an allocation that spans companies cannot be mapped
+
+	// An allocation that spans companies cannot be mapped.
+	anonymous := name == "" && exclusive
+	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, anonymous)
 	created := err == nil
 	if message.CodeOf(err) == message.Taken && !exclusive {
-		if x.Address, err = mc.b.Named(ctx, name); err == nil {
-			x, err = mc.b.Lookup(ctx, x.Address)
-		}
-		if err == nil && x.Size < size {
-			err = message.Errorf(message.Taken, "%s already exists with a size of %s, which is less than the requested %s; choose another name, or free it first", name, message.SizeText(x.Size), message.SizeText(size))
-		}
+		x, err = mc.findExisting(ctx, name, size)
 	}
 	if err != nil {
 		return m, err
 	}
+
 	m, err = mc.MapAt(ctx, x.Address)
-	if c := message.CodeOf(err); created && (c == message.InvalidArgument || c == message.Unsupported || c == message.OutOfMemory) {
+	code := message.CodeOf(err)
+	refused := code == message.InvalidArgument || code == message.Unsupported || code == message.OutOfMemory
+	if created && refused {
 		_ = mc.b.Free(ctx, x.Address) // the refusal matters more to the caller than this error
 	}
 	return m, err
 }
 
+// findExisting returns the allocation that has a name. It fails with Taken if that is smaller than size.
+func (mc MapClient) findExisting(ctx context.Context, name string, size uint64) (message.Allocation, error) {
+	address, err := mc.b.Named(ctx, name)
+	if err != nil {
+		return message.Allocation{}, err
+	}
+	x, err := mc.b.Lookup(ctx, address)
+	if err == nil && x.Size < size {
+		err = message.Errorf(message.Taken,
+			"%s already exists with a size of %s, which is less than the requested %s; choose another name, or free it first",
+			name, message.SizeText(x.Size), message.SizeText(size))
+	}
+	return x, err
+}
+
 // MapAt maps the allocation that contains an address.
 func (mc MapClient) MapAt(ctx context.Context, a message.Addr) (message.Mapped, error) {
-	x, err := MapStep(ctx, mc, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: message.Mapper{Node: mc.b.Holder()}})
+	open := message.MapStep{Member: message.Mapper{Node: mc.b.Holder()}}
+	x, err := MapStep(ctx, mc, &message.Mapping{Address: a}, message.MapOpen, open)
 	if err != nil {
 		return message.Mapped{}, err
 	}
-	return describeMapping(x, mc.namesOf(ctx, x)[x.Address]), nil
+	names := mc.namesOf(ctx, x)
+	return describeMapping(x, names[x.Address]), nil
 }
 
 // namesOf returns the names of mappings by address, for display. It omits those that it cannot read.
@@ -92,8 +110,15 @@ func (mc MapClient) namesOf(ctx context.Context, all ...*message.Mapping) map[me
 }
 
 func describeMapping(x *message.Mapping, name string) message.Mapped {
-	return message.Mapped{Name: name, Kind: message.SharedMemory, Address: x.Address, Size: x.Size, Home: x.Home,
-		Unlinked: x.Unlinked, Programs: []message.Program{}}
+	return message.Mapped{
+		Name:     name,
+		Kind:     message.SharedMemory,
+		Address:  x.Address,
+		Size:     x.Size,
+		Home:     x.Home,
+		Unlinked: x.Unlinked,
+		Programs: []message.Program{},
+	}
 }
 
 // Unmap writes the pages that programs have changed to the log, and ends the mapping. The allocation remains. InUse means that
@@ -124,38 +149,55 @@ func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step ui
 	if _, err := mc.b.Lookup(ctx, a); err != nil {
 		return err
 	}
-	if _, err := MapStep(ctx, mc, &message.Mapping{Address: a}, step, message.MapStep{}); message.CodeOf(err) != message.Missing {
-		return err
+	_, err := MapStep(ctx, mc, &message.Mapping{Address: a}, step, message.MapStep{})
+	if message.CodeOf(err) == message.Missing {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units. Closing and resizing first
 // save the modified pages, which may take many step timeouts of ctx, so MapStep continues while their number decreases.
 func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
-	for before := message.MaxUnits + 1; ; {
+	savesPages := step == message.MapClose || step == message.MapChange
+	unsavedBefore := message.MaxUnits + 1
+	for {
 		next, err := mc.tryMapStep(ctx, x, step, s)
-		if _, limited := ctx.Deadline(); limited || message.CodeOf(err) != message.Leased || step != message.MapClose && step != message.MapChange {
+		_, hasDeadline := ctx.Deadline()
+		stillSaving := savesPages && message.CodeOf(err) == message.Leased
+		if hasDeadline || !stillSaving {
 			return next, err
 		}
-		left, ok := mc.unsavedUnits(ctx, x.Address)
-		if !ok || left >= before {
+
+		unsaved, ok := mc.unsavedUnits(ctx, x.Address)
+		if !ok || unsaved >= unsavedBefore {
 			return nil, err
 		}
-		before = left
+		unsavedBefore = unsaved
 	}
 }
 
-func (mc MapClient) tryMapStep(ctx context.Context, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
+// tryMapStep makes one attempt at MapStep.
+func (mc MapClient) tryMapStep(
+	ctx context.Context, x *message.Mapping, step uint64, s message.MapStep,
+) (*message.Mapping, error) {
 	m := message.New(message.MAP)
-	m.Address, m.Data = x.Address, message.JSON(s)
+	m.Address = x.Address
+	m.Data = message.JSON(s)
 	message.Set(m, message.MapRequest{Step: step, Token: x.Token, Epoch: x.Epoch})
-	a, err := AtAddress(ctx, mc, m)
+	reply, err := AtAddress(ctx, mc, m)
 	if err != nil {
 		return nil, err
 	}
-	now := a.MapReply()
-	return &message.Mapping{Address: a.Address, Size: now.Size, Token: now.Token, Epoch: now.Epoch, Home: now.Home}, nil
+
+	state := reply.MapReply()
+	return &message.Mapping{
+		Address: reply.Address,
+		Size:    state.Size,
+		Token:   state.Token,
+		Epoch:   state.Epoch,
+		Home:    state.Home,
+	}, nil
 }
 
 // AtAddress sends m to the leader of the company whose window contains m.Address. It returns a refusal as an error.
@@ -167,11 +209,11 @@ func AtAddress(ctx context.Context, mc MapClient, m *message.Message) (*message.
 	if err != nil {
 		return nil, err
 	}
-	a, err := mc.b.Do(ctx, c, m)
+	reply, err := mc.b.Do(ctx, c, m)
 	if err != nil {
 		return nil, err
 	}
-	return a, a.Err()
+	return reply, reply.Err()
 }
 
 // listMappings returns all mappings of a company.
@@ -179,15 +221,16 @@ func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all 
 	for from := c.Base(); from != 0; {
 		m := message.New(message.MAPS)
 		m.Address = from
-		var some []*message.Mapping
-		a, err := AtAddress(ctx, mc, m)
+		var page []*message.Mapping
+		reply, err := AtAddress(ctx, mc, m)
 		if err == nil {
-			err = json.Unmarshal(a.Data, &some)
+			err = json.Unmarshal(reply.Data, &page)
 		}
 		if err != nil {
 			return nil, err
 		}
-		all, from = append(all, some...), message.Addr(a.Value)
+		all = append(all, page...)
+		from = message.Addr(reply.Value) // 0 after the last page
 	}
 	return all, nil
 }
@@ -196,16 +239,16 @@ func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all 
 // snapshot may wait. Save reports whether there were mappings and all of them were saved.
 func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
-		list, cancel := rpc.WithTimeout(ctx, mc.b, time.Second)
-		all, err := mc.listMappings(list, c.ID)
-		if cancel(); err != nil {
+		listCtx, cancel := rpc.WithTimeout(ctx, mc.b, time.Second)
+		all, err := mc.listMappings(listCtx, c.ID)
+		cancel()
+		if err != nil {
 			return false
 		}
+
 		for _, x := range slices.DeleteFunc(all, (*message.Mapping).Scratch) {
-			for _, unit := range coherence.Unsaved(x) { // a read recalls the unit from its holder
-				read, cancel := rpc.WithTimeout(ctx, mc.b, 5*time.Second)
-				err := mc.b.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
-				if cancel(); err != nil {
+			for _, unit := range coherence.Unsaved(x) {
+				if err := mc.saveUnit(ctx, x, unit); err != nil {
 					return false
 				}
 			}
@@ -215,16 +258,25 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 	return saved
 }
 
+// saveUnit saves one unit of a mapping by reading its first byte, because a read recalls the unit from its holder.
+func (mc MapClient) saveUnit(ctx context.Context, x *message.Mapping, unit int) error {
+	ctx, cancel := rpc.WithTimeout(ctx, mc.b, 5*time.Second)
+	defer cancel()
+	offset := message.Addr(unit*x.UnitPages()) * message.PageSize
+	return mc.b.ReadAt(ctx, make([]byte, 1), x.Address+offset)
+}
+
 // Mapd returns the report of a node's mapd daemon, which covers the page at an address or, for 0, the busiest pages. With
 // start, the node starts the daemon if it is not running.
 func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page message.Addr) (r message.MapdReport, err error) {
 	m := message.New(message.MAPD)
-	if m.Address = page; start {
+	m.Address = page
+	if start {
 		m.Value = message.MapdStart
 	}
-	a, err := rpc.AskNode(ctx, mc.b, n, m)
+	reply, err := rpc.AskNode(ctx, mc.b, n, m)
 	if err == nil {
-		err = json.Unmarshal(a.Data, &r)
+		err = json.Unmarshal(reply.Data, &r)
 	}
 	return r, err
 }
@@ -233,18 +285,21 @@ func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page 
 func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []message.MapdReport {
 	ctx, cancel := rpc.WithTimeout(ctx, mc.b, 2*time.Second)
 	defer cancel()
+
 	nodes := mc.b.Directory().Nodes
 	all := make([]message.MapdReport, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
-		if !n.Gone {
-			wg.Go(func() {
-				var err error
-				if all[i], err = Mapd(ctx, mc, n.ID, false, page); err != nil && message.CodeOf(err) != message.Unsupported {
-					listing.From(ctx).OmitNode(n.ID)
-				}
-			})
+		if n.Gone {
+			continue
 		}
+		wg.Go(func() {
+			var err error
+			all[i], err = Mapd(ctx, mc, n.ID, false, page)
+			if err != nil && message.CodeOf(err) != message.Unsupported {
+				listing.From(ctx).OmitNode(n.ID)
+			}
+		})
 	}
 	wg.Wait()
 	return all
@@ -263,28 +318,36 @@ func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdRep
 
 // Maps lists the shared memories by address, followed by the private heaps. It omits the programs on unreachable nodes.
 func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
-	all, at := []message.Mapped{}, map[message.Addr]int{}
+	all := []message.Mapped{}
+	indexOf := map[message.Addr]int{} // in all
 	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] {
-		some, err := mc.listMappings(ctx, c.ID)
+		mappings, err := mc.listMappings(ctx, c.ID)
 		if err != nil && !listing.From(ctx).Skip(c.ID) {
 			return nil, err
 		}
-		names := mc.namesOf(ctx, some...)
-		for _, x := range some {
+		names := mc.namesOf(ctx, mappings...)
+		for _, x := range mappings {
 			m := describeMapping(x, names[x.Address])
 			if !x.Attended() {
-				m.Lost = uint64(min(len(coherence.Unsaved(x))*x.UnitPages(), x.Pages())) * message.PageSize
+				lostPages := min(len(coherence.Unsaved(x))*x.UnitPages(), x.Pages())
+				m.Lost = uint64(lostPages) * message.PageSize
 			}
-			at[x.Address], all = len(all), append(all, m)
+			indexOf[x.Address] = len(all)
+			all = append(all, m)
 		}
 	}
+
+	// Add what the daemons know. Only they know the private heaps.
 	for _, r := range mc.queryDaemons(ctx, 0) {
 		for _, x := range r.Memories {
-			if i, known := at[x.Address]; x.Kind == message.PrivateMemory {
+			if x.Kind == message.PrivateMemory {
 				all = append(all, x)
-			} else if known {
+			} else if i, known := indexOf[x.Address]; known {
 				m := &all[i]
-				m.Here, m.Elsewhere, m.Lost, m.Programs = m.Here+x.Here, m.Elsewhere+x.Elsewhere, max(m.Lost, x.Lost), append(m.Programs, x.Programs...)
+				m.Here += x.Here
+				m.Elsewhere += x.Elsewhere
+				m.Lost = max(m.Lost, x.Lost)
+				m.Programs = append(m.Programs, x.Programs...)
 			}
 		}
 	}

@@ -25,23 +25,40 @@ type SharedPage struct {
 	Uses    []message.PageUse `json:"nodes"`
 }
 
+// describePage combines the nodes' reports on the page at a, which belongs to the mapping x.
 func describePage(x *message.Mapping, name string, uses []message.PageUse, a message.Addr) SharedPage {
-	p := SharedPage{Address: a, Memory: name, Home: x.Home, State: "logged", Holders: []message.NodeID{}, Uses: append([]message.PageUse{}, uses...)}
-	if unit, _ := x.UnitsOf(a, 1); x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
+	p := SharedPage{
+		Address: a,
+		Memory:  name,
+		Home:    x.Home,
+		State:   "logged",
+		Holders: []message.NodeID{},
+		Uses:    append([]message.PageUse{}, uses...),
+	}
+	unit, _ := x.UnitsOf(a, 1)
+	if x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
 		p.State = "lost"
 	}
+
 	for _, u := range uses {
-		p.Faults, p.Rate, p.WaitUS = p.Faults+u.Faults, p.Rate+u.Rate, max(p.WaitUS, u.WaitUS)
-		switch { // the reports are from different moments, so they may conflict
+		p.Faults += u.Faults
+		p.Rate += u.Rate
+		p.WaitUS = max(p.WaitUS, u.WaitUS)
+
+		// The reports are from different moments, so they may conflict. The one with the newest version wins.
+		newest := len(p.Holders) == 0 || u.Version > p.Version
+		switch {
 		case u.State == "lost":
 			p.State = u.State
 		case u.State == "shared" && p.State == "shared":
 			p.Holders = append(p.Holders, u.Node)
-		case u.State != "absent" && (len(p.Holders) == 0 || u.Version > p.Version):
-			p.State, p.Holders = u.State, []message.NodeID{u.Node}
+		case u.State != "absent" && newest:
+			p.State = u.State
+			p.Holders = []message.NodeID{u.Node}
 		}
 		p.Version = max(p.Version, u.Version)
 	}
+
 	if p.State == "logged" && p.Rate > 1 {
 		p.State = "moving"
 	}
@@ -50,25 +67,31 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 
 // describePages combines the nodes' reports on each page in uses. It omits pages that are not mapped.
 func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
-	all, known := []SharedPage{}, map[message.CompanyID][]*message.Mapping{}
+	all := []SharedPage{}
+	mappings := map[message.CompanyID][]*message.Mapping{}
 	names := map[message.CompanyID]map[message.Addr]string{}
-	rpc.CurrentDirectory(ctx, mc.b) // for the names of format 5
+	rpc.CurrentDirectory(ctx, mc.b) // in format 5, names come from the cached directory
+
 	for a, u := range uses {
 		c, err := mc.b.CompanyOf(ctx, a)
-		if err == nil && known[c] == nil {
-			known[c], err = mc.listMappings(ctx, c)
-			names[c] = mc.namesOf(ctx, known[c]...)
+		if err == nil && mappings[c] == nil {
+			mappings[c], err = mc.listMappings(ctx, c)
+			names[c] = mc.namesOf(ctx, mappings[c]...)
 		}
 		if err != nil && !listing.From(ctx).Skip(c) {
 			return nil, err
 		}
-		if i := slices.IndexFunc(known[c], func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }); i >= 0 {
-			all = append(all, describePage(known[c][i], names[c][known[c][i].Address], u, a))
+
+		containsPage := func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }
+		if i := slices.IndexFunc(mappings[c], containsPage); i >= 0 {
+			x := mappings[c][i]
+			all = append(all, describePage(x, names[c][x.Address], u, a))
 		}
 	}
 	return all, nil
 }
 
+// pageUses returns the nodes' reports by page. They cover the given page or, for 0, the busiest pages.
 func (mc MapClient) pageUses(ctx context.Context, page message.Addr) map[message.Addr][]message.PageUse {
 	uses := map[message.Addr][]message.PageUse{}
 	for _, r := range mc.queryDaemons(ctx, page) {
@@ -84,10 +107,15 @@ func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error
 	if err := scope.Refuse(ctx); err != nil {
 		return SharedPage{}, err
 	}
+
 	page := a &^ (message.PageSize - 1)
-	all, err := mc.describePages(ctx, map[message.Addr][]message.PageUse{page: mc.pageUses(ctx, page)[page]})
-	if err != nil || len(all) == 0 {
-		return SharedPage{}, cmp.Or(err, error(message.Errorf(message.Missing, "%s is not in a shared memory region; run `maps` to list the regions", a)))
+	uses := mc.pageUses(ctx, page)[page]
+	all, err := mc.describePages(ctx, map[message.Addr][]message.PageUse{page: uses})
+	if err != nil {
+		return SharedPage{}, err
+	}
+	if len(all) == 0 {
+		return SharedPage{}, message.Errorf(message.Missing, "%s is not in a shared memory region; run `maps` to list the regions", a)
 	}
 	return all[0], nil
 }
