@@ -6,6 +6,7 @@ import (
 	"dmalloc/internal/preload/ctlsock"
 )
 
+// attach always fails, because shared memory needs Linux.
 func (r *Region) attach(context.Context, uint64) error { return ctlsock.ErrPlatform }
 
 func populate([]byte, Mode) bool { return false }

@@ -19,10 +19,12 @@ type Ptr[T any] struct{ address message.Addr }
 func At[T any](r *Region, offset uint64) (Ptr[T], error) {
 	t := reflect.TypeFor[T]()
 	if bad := findPointer(t); bad != nil {
-		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v cannot be stored in shared memory, because %v contains a process-local pointer; use numbers, arrays and mem.Ptr", t, bad)
+		return Ptr[T]{}, message.Errorf(message.InvalidArgument,
+			"%v cannot be stored in shared memory, because %v contains a process-local pointer; use numbers, arrays and mem.Ptr", t, bad)
 	}
 	if offset%uint64(t.Align()) != 0 {
-		return Ptr[T]{}, message.Errorf(message.InvalidArgument, "%v is not aligned at offset %d; use a multiple of %d", t, offset, t.Align())
+		return Ptr[T]{}, message.Errorf(message.InvalidArgument,
+			"%v is not aligned at offset %d; use a multiple of %d", t, offset, t.Align())
 	}
 	if err := r.checkBounds(offset, uint64(t.Size())); err != nil {
 		return Ptr[T]{}, err
@@ -41,7 +43,7 @@ func findPointer(t reflect.Type) reflect.Type {
 				return bad
 			}
 		}
-	case k > reflect.Complex128:
+	case k > reflect.Complex128: // the kinds up to this one are booleans and numbers
 		return t
 	}
 	return nil
@@ -53,10 +55,12 @@ func (p Ptr[T]) Address() message.Addr { return p.address }
 // Get returns p as a Go pointer.
 func (p Ptr[T]) Get() *T { return (*T)(pointer(p.address)) }
 
+// in calls f with the open region that contains the T, and the T's offset and size.
 func (p Ptr[T]) in(ctx context.Context, f func(r *Region, offset, size uint64) error) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
+
 	regions.RLock()
 	r := regionAt(p.address)
 	regions.RUnlock()

@@ -29,14 +29,15 @@ const (
 
 // Region is shared memory that is mapped into this process. It is safe for concurrent use.
 type Region struct {
-	socket       string
-	address      message.Addr
-	token, claim uint64
-	bytes        []byte
-	file         int
-	faults       uffd.FD // stays open: once its last descriptor is closed, missing pages would read as zeros
-	explicit     error
-	opens        int // guarded by regions
+	socket   string // the path of the local control socket
+	address  message.Addr
+	token    uint64 // identifies the mapping, because an address can be reused
+	claim    uint64 // from the reply to Open; each later request carries it
+	bytes    []byte
+	file     int     // the descriptor of the memory that backs the region
+	faults   uffd.FD // stays open: once its last descriptor is closed, missing pages would read as zeros
+	explicit error   // see Explicit
+	opens    int     // the calls of Open that have not been closed; guarded by regions
 
 	acquireSlot chan struct{} // allows one Acquire at a time (MEM2)
 	held        chan hold     // passes that Acquire's range to Release
@@ -49,14 +50,18 @@ type hold struct {
 	mode         Mode
 }
 
+// regions holds the regions that this process has open.
 var regions struct {
 	sync.RWMutex
 	all []*Region
 }
 
+// regionAt returns the open region that contains a, or nil. The caller holds the lock of regions.
 func regionAt(a message.Addr) *Region {
-	if i := slices.IndexFunc(regions.all, func(r *Region) bool { return uint64(a-r.address) < uint64(len(r.bytes)) }); i >= 0 {
-		return regions.all[i]
+	for _, r := range regions.all {
+		if uint64(a-r.address) < uint64(len(r.bytes)) {
+			return r
+		}
 	}
 	return nil
 }
@@ -71,27 +76,40 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// The arguments of ctlsock.Open are an address, a token, a size and flags.
 	q := ctlsock.Message{Op: ctlsock.Open, Data: []byte(name)}
 	if size > 0 {
-		q.Args[2], q.Args[3] = size, ctlsock.Create
+		q.Args[2] = size
+		q.Args[3] = ctlsock.Create
 	}
-	a, err := ctlsock.Call(ctx, socket, q)
-	if err == nil && len(a.FDs) == 0 {
+	reply, err := ctlsock.Call(ctx, socket, q)
+	if err == nil && len(reply.FDs) == 0 { // the kernel drops a descriptor that this process has no room for
 		err = unix.EMFILE
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open shared memory %s: %w", message.Quote(name), err)
 	}
-	r := &Region{socket: socket, address: message.Addr(a.Args[0]), token: a.Args[1], claim: a.Args[3], file: a.FDs[0], opens: 1,
-		acquireSlot: make(chan struct{}, 1), held: make(chan hold, 1)}
+	r := &Region{
+		socket:      socket,
+		address:     message.Addr(reply.Args[0]),
+		token:       reply.Args[1],
+		claim:       reply.Args[3],
+		file:        reply.FDs[0],
+		opens:       1,
+		acquireSlot: make(chan struct{}, 1),
+		held:        make(chan hold, 1),
+	}
+	actualSize := reply.Args[2]
+
 	regions.Lock()
 	defer regions.Unlock()
-	if has := regionAt(r.address); has != nil && has.token == r.token {
-		a.Close()
-		has.opens++
-		return has, nil
+	if existing := regionAt(r.address); existing != nil && existing.token == r.token {
+		reply.Close()
+		existing.opens++
+		return existing, nil
 	}
-	if err := r.attach(ctx, a.Args[2]); err != nil {
+	if err := r.attach(ctx, actualSize); err != nil {
 		r.detach()
 		return nil, fmt.Errorf("map shared memory %s at %s: %w", message.Quote(name), r.address, err)
 	}
@@ -117,7 +135,8 @@ func (r *Region) Close() error {
 	if r.opens == 0 {
 		return message.Errorf(message.InvalidArgument, "the shared memory region at %s is already closed", r.address)
 	}
-	if r.opens--; r.opens == 0 {
+	r.opens--
+	if r.opens == 0 {
 		regions.all = slices.DeleteFunc(regions.all, func(x *Region) bool { return x == r })
 		r.detach()
 	}
@@ -133,7 +152,8 @@ func (r *Region) Bytes() []byte { return r.bytes }
 // Explicit returns the reason why the region needs Acquire and Release on this machine, or nil if it does not.
 func (r *Region) Explicit() error { return r.explicit }
 
-func (r *Region) letter(op uint32, offset, size, value uint64) ctlsock.Message {
+// request returns a request of the control socket about size bytes at an offset. The meaning of value depends on op.
+func (r *Region) request(op uint32, offset, size, value uint64) ctlsock.Message {
 	return ctlsock.Message{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
 }
 
@@ -146,12 +166,15 @@ func (r *Region) call(ctx context.Context, q ctlsock.Message) error {
 }
 
 func (r *Region) checkBounds(offset, size uint64) error {
-	if n := uint64(len(r.bytes)); size == 0 || offset >= n || size > n-offset {
-		return message.Errorf(message.OutOfBounds, "cannot access %d bytes at offset %d: the region at %s has %d bytes", size, offset, r.address, n)
+	n := uint64(len(r.bytes))
+	if size == 0 || offset >= n || size > n-offset {
+		return message.Errorf(message.OutOfBounds,
+			"cannot access %d bytes at offset %d: the region at %s has %d bytes", size, offset, r.address, n)
 	}
 	return nil
 }
 
+// pages returns size bytes at an offset, extended backwards to the start of their first page.
 func (r *Region) pages(offset, size uint64) []byte {
 	return r.bytes[offset&^(message.PageSize-1) : offset+size]
 }
@@ -164,24 +187,34 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 	if err := r.checkBounds(offset, size); err != nil {
 		return err
 	}
-	if mode &= Write; r.explicit != nil {
+
+	mode &= Write
+	if r.explicit != nil {
 		return r.copyIn(ctx, hold{offset: offset, size: size, mode: mode})
 	}
-	if ctx.Done() == nil && size <= message.PageSize && populate(r.pages(offset, size), mode) { // nothing can interrupt this
-		return nil
+
+	// Fast path: fault the pages in directly. That cannot be interrupted, so ctx must be one that never ends.
+	if ctx.Done() == nil && size <= message.PageSize {
+		if ok := populate(r.pages(offset, size), mode); ok {
+			return nil
+		}
 	}
-	return r.call(ctx, r.letter(ctlsock.Get, offset, size, uint64(mode)))
+	return r.call(ctx, r.request(ctlsock.Get, offset, size, uint64(mode)))
 }
 
+// copyIn is Acquire for a region without page faults (MEM2). It copies the range into this process and makes it accessible.
 func (r *Region) copyIn(ctx context.Context, h hold) error {
 	select {
 	case r.acquireSlot <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	conn, a, err := ctlsock.Begin(ctx, r.socket, r.letter(ctlsock.Hold, h.offset, h.size, uint64(h.mode)|ctlsock.Copy))
+
+	q := r.request(ctlsock.Hold, h.offset, h.size, uint64(h.mode)|ctlsock.Copy)
+	conn, reply, err := ctlsock.Begin(ctx, r.socket, q)
 	if err == nil {
-		if err = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ|unix.PROT_WRITE); err != nil {
+		err = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ|unix.PROT_WRITE)
+		if err != nil {
 			_ = conn.Close()
 		}
 	}
@@ -189,8 +222,10 @@ func (r *Region) copyIn(ctx context.Context, h hold) error {
 		<-r.acquireSlot
 		return err
 	}
-	if copy(r.bytes[h.offset:], a.Data); h.mode == Read {
-		_ = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ) // the same pages as a moment ago
+
+	copy(r.bytes[h.offset:], reply.Data)
+	if h.mode == Read {
+		_ = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ) // it has just succeeded for the same pages
 	}
 	h.conn = conn
 	r.held <- h
@@ -205,46 +240,58 @@ func (r *Region) Release(ctx context.Context) error {
 	if r.explicit == nil {
 		return nil
 	}
+
 	var h hold
 	select {
 	case h = <-r.held:
 	default:
 		return message.Errorf(message.InvalidArgument, "no part of the region at %s has been acquired", r.address)
 	}
-	defer func() { _ = h.conn.Close(); <-r.acquireSlot }()
-	q, pages := ctlsock.Message{Op: ctlsock.Put}, r.pages(h.offset, h.size)
+	defer func() {
+		_ = h.conn.Close()
+		<-r.acquireSlot
+	}()
+
+	q := ctlsock.Message{Op: ctlsock.Put}
+	pages := r.pages(h.offset, h.size)
 	if h.mode == Write {
 		q.Data = r.bytes[h.offset:][:h.size]
 	}
 	_, err := h.conn.Ask(ctx, q)
 	if err == ctlsock.ErrBroken {
-		err = message.Errorf(message.Unavailable, "mapd restarted while storing the bytes at %s; the outcome is unknown; acquire them again to check", r.address+message.Addr(h.offset))
+		err = message.Errorf(message.Unavailable,
+			"mapd restarted while storing the bytes at %s; the outcome is unknown; acquire them again to check",
+			r.address+message.Addr(h.offset))
 	}
-	return errors.Join(err, unix.Mprotect(pages, unix.PROT_NONE), unix.Madvise(pages, unix.MADV_DONTNEED))
+
+	// Make the local copy inaccessible, and discard it.
+	protectErr := unix.Mprotect(pages, unix.PROT_NONE)
+	discardErr := unix.Madvise(pages, unix.MADV_DONTNEED)
+	return errors.Join(err, protectErr, discardErr)
 }
 
 // Sync waits until a majority has the size bytes at an offset on disk.
 func (r *Region) Sync(ctx context.Context, offset, size uint64) error {
-	return r.call(ctx, r.letter(ctlsock.Sync, offset, size, 0))
+	return r.call(ctx, r.request(ctlsock.Sync, offset, size, 0))
 }
 
 // Fence returns nil if no other node has taken over the pages that this machine holds. Call it before you make your writes known
 // outside the cluster.
 func (r *Region) Fence(ctx context.Context) error {
-	return r.call(ctx, r.letter(ctlsock.Fence, 0, 1, 0))
+	return r.call(ctx, r.request(ctlsock.Fence, 0, 1, 0))
 }
 
 // Accept makes lost pages accessible again, with the older content that remains of them.
 func (r *Region) Accept(ctx context.Context) error {
-	return r.call(ctx, r.letter(ctlsock.Accept, 0, 1, 0))
+	return r.call(ctx, r.request(ctlsock.Accept, 0, 1, 0))
 }
 
 // Wait blocks if the 4 bytes at an offset equal value, until Wake is called on any node. Like a futex, it may return early.
 func (r *Region) Wait(ctx context.Context, offset uint64, value uint32) error {
-	return r.call(ctx, r.letter(ctlsock.Wait, offset, 4, uint64(value)))
+	return r.call(ctx, r.request(ctlsock.Wait, offset, 4, uint64(value)))
 }
 
 // Wake wakes up to n waiters at an offset on each node.
 func (r *Region) Wake(ctx context.Context, offset uint64, n int) error {
-	return r.call(ctx, r.letter(ctlsock.Wake, offset, 4, uint64(n)))
+	return r.call(ctx, r.request(ctlsock.Wake, offset, 4, uint64(n)))
 }
