@@ -21,17 +21,24 @@ func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, n
 	setName := func() error {
 		return Set(ctx, New(idempotency.Unkeyed(nc.b)), message.Name{Name: name, Address: x.Address}, false)
 	}
+
 	var refusal error
-	if !nc.b.Repeatable() {
+	if nc.b.Repeatable() {
+		code, err := nc.firstOutcome(ctx, x.Blocks[0].Company, setName)
+		if err != nil {
+			return message.Allocation{}, err // the allocation stays for the next attempt with this key
+		}
+		if code != message.Done {
+			refusal = message.Errorf(code,
+				"the allocation could not be named %s (%s), and was freed; run `name ls` to list the names in use", name, code)
+		}
+	} else {
 		refusal = setName()
-	} else if code, err := nc.firstOutcome(ctx, x.Blocks[0].Company, setName); err != nil {
-		return message.Allocation{}, err // the allocation stays for the next attempt with this key
-	} else if code != message.Done {
-		refusal = message.Errorf(code, "the allocation could not be named %s (%s), and was freed; run `name ls` to list the names in use", name, code)
 	}
 	if refusal == nil {
 		return x, nil
 	}
+
 	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), nc.b, rollbackTimeout)
 	defer cancel()
 	if err := nc.b.Free(ctx, x.Address); err != nil { // with a key, this is deduplicated like the MALLOC
@@ -47,23 +54,32 @@ func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, n
 // the first free slot to announce itself and the next one for the outcome. All attempts stop at the first slot with an outcome, so
 // their later messages have equal numbers.
 func (nc NameClient) firstOutcome(ctx context.Context, c message.CompanyID, f func() error) (message.Code, error) {
-	const announcement = 1 // in the ID's number; an outcome has 2 plus its code
+	// The number of the transaction ID says what a slot holds.
+	const (
+		announcement = 1
+		firstCode    = 2 // an outcome is stored as firstCode plus its code
+	)
 	mine := message.Txn{Client: idempotency.NewID(), Seq: announcement}
 	for {
 		m := message.New(message.FINISH)
 		m.Txn = mine
-		a, err := rpc.Ask(ctx, nc.b, c, m)
-		switch {
-		case err != nil:
+		reply, err := rpc.Ask(ctx, nc.b, c, m)
+		if err != nil {
 			return 0, err
-		case a.Txn.Seq > announcement:
-			return message.Code(a.Txn.Seq - announcement - 1), nil
-		case a.Txn == mine:
-			if err = f(); !idempotency.IsFinal(err) {
-				return 0, err
-			}
-			mine.Seq = announcement + 1 + uint64(message.CodeOf(err))
 		}
+		slot := reply.Txn
+		if slot.Seq >= firstCode {
+			return message.Code(slot.Seq - firstCode), nil
+		}
+		if slot != mine {
+			continue // another attempt's announcement
+		}
+
+		err = f()
+		if !idempotency.IsFinal(err) {
+			return 0, err
+		}
+		mine.Seq = firstCode + uint64(message.CodeOf(err))
 	}
 }
 

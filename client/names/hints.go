@@ -22,7 +22,7 @@ type hint struct {
 	generation uint64
 }
 
-// hints saves a lookup the read of the directory. A hint is never trusted: its company confirms it for each lookup.
+// hints lets a lookup skip the read of the directory. A hint is never trusted: its company confirms it for each lookup.
 type hints struct {
 	mu     sync.RWMutex
 	byName map[string]hint

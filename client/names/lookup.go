@@ -34,7 +34,8 @@ func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, erro
 		}
 		plan.NoteName(ctx, nc.b.Directory(), found.home)
 		if found.Address == 0 {
-			return pinned{}, nil, message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
+			return pinned{}, nil, message.Errorf(message.NotAllocated,
+				"name %s does not exist; run `name ls` to list the names", message.Quote(name))
 		}
 		untagged = !found.tagged
 		return pinned(found.Reference), found.home, nil
@@ -67,10 +68,18 @@ func (nc NameClient) lookup(ctx context.Context, name string) (lookupResult, err
 
 	for {
 		found, err := nc.lookUpInIndex(ctx, name)
-		if message.CodeOf(err) != message.Stale || !wait.Sleep(ctx, maxPollInterval) {
+		if !shouldRetry(ctx, err) {
 			return found, explainWait(err)
 		}
 	}
+}
+
+// shouldRetry reports whether a lookup that failed with err must be repeated. If so, it waits for maxPollInterval first.
+func shouldRetry(ctx context.Context, err error) bool {
+	if message.CodeOf(err) != message.Stale {
+		return false
+	}
+	return wait.Sleep(ctx, maxPollInterval)
 }
 
 // lookUpInIndex reads the entry of a name, and has its company confirm it. Stale means that it must be called again.
@@ -103,7 +112,8 @@ func (nc NameClient) lookUpInIndex(ctx context.Context, name string) (lookupResu
 }
 
 // errReindexing is Stale, so that the caller reads again.
-var errReindexing = message.Errorf(message.Stale, "the directory is still loading the names after a restore or recovery; run `companies` to check that all companies have a leader, then try again")
+var errReindexing = message.Errorf(message.Stale, "the directory is still loading the names after a restore or recovery; "+
+	"run `companies` to check that all companies have a leader, then try again")
 
 // explainWait turns the error of a lookup that ran out of time while it was polling into a timeout.
 func explainWait(err error) error {
@@ -120,68 +130,86 @@ type indexPage struct {
 	reindexing bool               // entries may be missing
 }
 
-// readIndex reads at most limit entries from a name on, linearizably. Stale means that it must be called again.
+// readIndex reads at most limit entries, starting at the name from, linearizably. Stale means that it must be called again.
 func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (page indexPage, err error) {
-	if page.dir = nc.b.Directory(); !directory.HasTags(page.dir) {
-		if page.dir, err = nc.b.Decided(ctx); err != nil {
+	page.dir = nc.b.Directory()
+	if !directory.HasTags(page.dir) {
+		page.dir, err = nc.b.Decided(ctx)
+		if err != nil {
 			return page, err
 		}
 	}
-	if !directory.HasTags(page.dir) {
+	if !directory.HasTags(page.dir) { // in format 5, the current directory contains all names
 		page.entries = pageOf(page.dir.Names, from, limit)
 		return page, nil
 	}
+
 	m := message.New(message.NAMES)
-	m.Data, m.Value = []byte(from[:min(len(from), message.MaxNameLen+1)]), uint64(limit)
-	a, err := rpc.Ask(ctx, nc.b, 0, m)
-	if err == nil {
-		page.reindexing = a.NamesReply().Reindexing
-		page.entries, err = message.ParseNames(a.Data)
-	}
+	m.Data = []byte(from[:min(len(from), message.MaxNameLen+1)])
+	m.Value = uint64(limit)
+	reply, err := rpc.Ask(ctx, nc.b, 0, m)
 	if err != nil {
 		return page, err
 	}
+	page.reindexing = reply.NamesReply().Reindexing
+	page.entries, err = message.ParseNames(reply.Data)
+	if err != nil {
+		return page, err
+	}
+
+	// page.dir must have the entries' companies, in the generations to which the entries belong. Otherwise, fetch the current one.
+	generations := reply.NamesReply().Generations
 	unknownCompany := func(n message.Name) bool { return n.Tag != 0 && rpc.CompanyIn(page.dir, n.Address) == nil }
-	if a.NamesReply().Generations != page.dir.Generations() || slices.ContainsFunc(page.entries, unknownCompany) {
-		if page.dir, err = nc.b.Decided(ctx); err == nil && a.NamesReply().Generations != page.dir.Generations() {
-			err = message.Errorf(message.Stale, "a company was restored or recovered during a name lookup; try again")
-		}
+	if generations == page.dir.Generations() && !slices.ContainsFunc(page.entries, unknownCompany) {
+		return page, nil
+	}
+	page.dir, err = nc.b.Decided(ctx)
+	if err == nil && generations != page.dir.Generations() {
+		err = message.Errorf(message.Stale, "a company was restored or recovered during a name lookup; try again")
 	}
 	return page, err
 }
 
-// pageOf returns a copy of at most limit of the sorted names, from a name on.
+// pageOf returns a copy of at most limit of the sorted names, starting at the name from.
 func pageOf(all []message.Name, from string, limit int) []message.Name {
-	i, _ := slices.BinarySearchFunc(all, from, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
+	i, _ := slices.BinarySearchFunc(all, from, func(n message.Name, name string) int {
+		return strings.Compare(n.Name, name)
+	})
 	return slices.Clone(all[i:min(len(all), i+limit)])
 }
 
 // Names lists all names in alphabetical order. It reads them in pages, as [NameClient.NamesFrom] does.
 func (nc NameClient) Names(ctx context.Context) ([]message.Name, error) {
-	ctx, all := multistep.Begin(ctx), []message.Name{}
-	for from := ""; ; {
+	ctx = multistep.Begin(ctx)
+	all := []message.Name{}
+	from := ""
+	for {
 		page, next, err := nc.NamesFrom(ctx, from, message.MaxNameBatch)
 		if err != nil {
 			return nil, err
 		}
-		if all, from = append(all, page...), next; next == "" {
+		all = append(all, page...)
+		if next == "" {
 			return all, nil
 		}
+		from = next
 	}
 }
 
 // listTimeout is how long NamesFrom waits for a company.
 const listTimeout = 2 * time.Second
 
-// NamesFrom lists at most limit names in alphabetical order, starting at from. The limit must be 1 to message.MaxNameBatch. next is where
-// the following page starts, or empty after the last one. A page may be short, or even empty, although another follows.
+// NamesFrom lists at most limit names in alphabetical order, starting at from. The limit must be 1 to message.MaxNameBatch. next is
+// where the following page starts, or empty after the last one. A page may be short, or even empty, although another follows.
 //
 // A name that exists throughout a listing appears exactly once. For a company that does not answer, NamesFrom lists the names that
 // the directory has.
 func (nc NameClient) NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error) {
 	if limit < 1 || limit > message.MaxNameBatch {
-		return nil, "", message.Errorf(message.InvalidArgument, "cannot list %d names at once; the limit must be 1 to %d", limit, message.MaxNameBatch)
+		return nil, "", message.Errorf(message.InvalidArgument,
+			"cannot list %d names at once; the limit must be 1 to %d", limit, message.MaxNameBatch)
 	}
+
 	var ended []message.Name
 	if p := nc.b.Snapshot(ctx); p != nil {
 		err = p.LoadNames()
@@ -193,8 +221,9 @@ func (nc NameClient) NamesFrom(ctx context.Context, from string, limit int) (nam
 		return nil, "", err
 	}
 	if len(names) == limit {
-		next = names[limit-1].Name + "-" // the least character of a name
+		next = names[limit-1].Name + "-" // the first possible name after the last one, because "-" is the lowest character of a name
 	}
+
 	omit := make(map[message.Name]bool, len(ended))
 	for _, n := range ended {
 		omit[n] = true
@@ -221,7 +250,7 @@ func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (e
 				return page.entries, ended, multistep.From(ctx).Check(page.dir)
 			}
 		}
-		if message.CodeOf(err) != message.Stale || !wait.Sleep(ctx, maxPollInterval) {
+		if !shouldRetry(ctx, err) {
 			return nil, nil, explainWait(err)
 		}
 	}
@@ -236,21 +265,27 @@ func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d, found, asked := nc.b.Directory(), map[message.Addr]string{}, make([]message.Name, len(addresses))
-	untagged := map[message.Addr]string{}
+
+	d := nc.b.Directory()
+	untagged := map[message.Addr]string{} // the names from format 5
 	for _, n := range d.Names {
 		if n.Tag == 0 {
 			untagged[n.Address] = n.Name
 		}
 	}
+	found := map[message.Addr]string{}
+	asked := make([]message.Name, len(addresses))
 	for i, a := range addresses {
-		if asked[i].Address = a; untagged[a] != "" {
-			found[a] = untagged[a]
+		asked[i].Address = a
+		if name := untagged[a]; name != "" {
+			found[a] = name
 		}
 	}
 	if !directory.HasTags(d) {
 		return found, nil
 	}
+
+	// Each company stores the other names of its allocations.
 	groups := byCompany(d, asked)
 	var mu sync.Mutex // guards found
 	err := wait.Each(slices.Collect(maps.Keys(groups)), func(c message.CompanyID) error {
@@ -262,6 +297,7 @@ func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map
 			if err != nil {
 				return err
 			}
+
 			mu.Lock()
 			for _, n := range batch {
 				found[n.Address] = n.Name

@@ -49,7 +49,13 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 	if named, ok := byname.From(ctx).Checkable(a); ok {
 		return rename(named, name, a)
 	}
-	if !directory.HasTags(nc.b.Directory()) && !directory.HasTags(rpc.CurrentDirectory(ctx, nc.b)) { // otherwise the company checks this when it issues the tag
+
+	// In a format with tags, the company checks the address when it issues the tag. Without them, the client has to.
+	hasTags := directory.HasTags(nc.b.Directory())
+	if !hasTags {
+		hasTags = directory.HasTags(rpc.CurrentDirectory(ctx, nc.b))
+	}
+	if !hasTags {
 		x, err := nc.b.Lookup(ctx, a)
 		if err != nil {
 			return err
@@ -61,8 +67,8 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 	return Set(ctx, nc, message.Name{Name: name, Address: a}, false)
 }
 
-// rename answers a request to name an address that came from another name. The allocation already had a name at the lookup, so the
-// answer is known, and a request could only reach its successor.
+// rename answers a request to name an address that was found by looking up a name. The allocation already had a name at that lookup,
+// so the answer is known. Sending the request could only name another allocation that has reused the address since.
 func rename(named message.Reference, name string, a message.Addr) error {
 	switch {
 	case a != named.Address:
@@ -86,7 +92,8 @@ func (nc NameClient) Unname(ctx context.Context, name string) error {
 // the name instead, provided that it refers to n.Address or n.Address is 0.
 func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error {
 	m := message.New(message.NAME)
-	m.Data, m.Size = message.JSON(n), message.KnowsIndex
+	m.Data = message.JSON(n)
+	m.Size = message.KnowsIndex
 	if remove {
 		m.Value = message.NameRemove
 		byname.From(ctx).ForgetName(n.Name)
@@ -94,6 +101,7 @@ func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error 
 	if err := nc.b.Commit(ctx, m); err != nil {
 		return err
 	}
+
 	// In format 5, a FREE carries the cached epoch, and so tells the company's leader of the name.
 	if !directory.HasTags(nc.b.Directory()) {
 		rpc.CurrentDirectory(ctx, idempotency.Unkeyed(nc.b))
@@ -111,7 +119,9 @@ func (r Refusal) Unwrap() error { return r.Err }
 
 // Finish completes the naming of a new allocation, given the reply that created it. The reply has a tag if the company has
 // already registered the name. An empty name needs nothing.
-func Finish(ctx context.Context, nc NameClient, x message.Allocation, name string, answer *message.Message) (message.Allocation, error) {
+func Finish(
+	ctx context.Context, nc NameClient, x message.Allocation, name string, answer *message.Message,
+) (message.Allocation, error) {
 	if name == "" || answer.AllocReply().Tag != 0 {
 		return x, nil
 	}

@@ -18,27 +18,29 @@ func uncheckable(n message.Name) message.Reference {
 }
 
 // askTag asks an entry's company about its tag. The reference is valid if the tag is live.
-func (nc NameClient) askTag(ctx context.Context, d *message.Directory, home message.CompanyID, n message.Name) (message.Reference, message.TagState, error) {
-	a, err := nc.askTags(ctx, d, home, message.TagsState, n)
+func (nc NameClient) askTag(
+	ctx context.Context, d *message.Directory, home message.CompanyID, n message.Name,
+) (message.Reference, message.TagState, error) {
+	reply, err := nc.askTags(ctx, d, home, message.TagsState, n)
 	if err != nil {
 		return message.Reference{}, message.TagEnded, err
 	}
 
 	r := uncheckable(n)
-	if a.Size != 0 { // from message.AccessByNameFormat on
+	if reply.Size != 0 { // only from message.AccessByNameFormat on
 		r.Tag = n.Tag
-		r.Seen = a.Index
-		r.Size = a.Size
-		r.Txn = a.Txn
+		r.Seen = reply.Index
+		r.Size = reply.Size
+		r.Txn = reply.Txn
 	}
-	return r, message.TagState(a.Data[0]), nil
+	return r, message.TagState(reply.Data[0]), nil
 }
 
 // confirm returns the reference to an entry of the index, or false if its tag has ended. It waits while the tag is undecided.
 // Stale means that the company was restored or recovered after d was read.
 func (nc NameClient) confirm(ctx context.Context, d *message.Directory, n message.Name) (message.Reference, bool, error) {
 	home := rpc.CompanyIn(d, n.Address)
-	if n.Tag == 0 || home == nil { // an entry from format 5 counts as it is
+	if n.Tag == 0 || home == nil { // an entry from format 5 has no tag, and is valid without a check
 		return uncheckable(n), true, nil
 	}
 

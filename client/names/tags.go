@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// An entry of the directory counts only while its company has the entry's tag: see section 23 of package message.
+// An entry of the directory is valid only while its company has the entry's tag: see section 23 of package message.
 
 // maxPollInterval is the longest interval at which an undecided tag is polled.
 const maxPollInterval = 50 * time.Millisecond
@@ -26,18 +26,23 @@ func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []mes
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
+
 	for delay := time.Millisecond; ; delay = min(2*delay, maxPollInterval) {
 		var undecided []message.Name
-		for batch := range slices.Chunk(names, message.MaxNameBatch) {
-			err = cmp.Or(err, nc.tagStates(ctx, d, batch, func(n message.Name, s message.TagState) {
-				if s == message.TagEnded {
-					ended = append(ended, n)
-				} else if s != message.TagLive {
-					undecided = append(undecided, n)
-				}
-			}))
+		classify := func(n message.Name, s message.TagState) {
+			if s == message.TagEnded {
+				ended = append(ended, n)
+			} else if s != message.TagLive {
+				undecided = append(undecided, n)
+			}
 		}
-		if names = undecided; err != nil || len(names) == 0 {
+		for batch := range slices.Chunk(names, message.MaxNameBatch) {
+			batchErr := nc.tagStates(ctx, d, batch, classify)
+			err = cmp.Or(err, batchErr)
+		}
+
+		names = undecided
+		if err != nil || len(names) == 0 {
 			return ended, err
 		}
 		if !wait.Sleep(ctx, delay) {
@@ -61,30 +66,40 @@ func byCompany(d *message.Directory, names []message.Name) map[message.CompanyID
 	return groups
 }
 
-// askTags sends one TAGS, and returns the reply. Stale means that the company has another generation than in d.
-func (nc NameClient) askTags(ctx context.Context, d *message.Directory, c message.CompanyID, question uint64, names ...message.Name) (*message.Message, error) {
+// askTags sends one TAGS, and returns the reply. Stale means that the company's generation differs from the one in d.
+func (nc NameClient) askTags(
+	ctx context.Context, d *message.Directory, c message.CompanyID, question uint64, names ...message.Name,
+) (*message.Message, error) {
 	m := message.New(message.TAGS)
-	m.Value, m.Data = question, make([]byte, 0, 16*len(names))
+	m.Value = question
+	m.Data = make([]byte, 0, 16*len(names))
 	for _, n := range names {
 		m.Data = message.AppendName(m.Data, n)
 	}
-	a, err := rpc.Ask(ctx, nc.b, c, m)
-	switch {
-	case err != nil:
+	reply, err := rpc.Ask(ctx, nc.b, c, m)
+	if err != nil {
 		return nil, err
-	case question != message.TagsState:
-	case message.GenerationOf(a.Index) != d.Company(c).Generation:
-		return nil, message.Errorf(message.Stale, "company %s was restored or recovered during a name lookup; try again", c)
-	case len(a.Data) != len(names):
-		return nil, message.Errorf(message.Internal, "company %s was queried for %d names, but returned %d results", c, len(names), len(a.Data))
 	}
-	return a, nil
+	if question != message.TagsState {
+		return reply, nil
+	}
+
+	if message.GenerationOf(reply.Index) != d.Company(c).Generation {
+		return nil, message.Errorf(message.Stale, "company %s was restored or recovered during a name lookup; try again", c)
+	}
+	if len(reply.Data) != len(names) { // one byte for each name
+		return nil, message.Errorf(message.Internal,
+			"company %s was queried for %d names, but returned %d results", c, len(names), len(reply.Data))
+	}
+	return reply, nil
 }
 
-// tagStates asks each company once about the tags of at most message.MaxNameBatch names, and calls f for each reply. Calls of f do not
-// overlap. Entries from format 5 have no tag, and count as they are.
-func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names []message.Name, f func(message.Name, message.TagState)) error {
-	var mu sync.Mutex
+// tagStates asks each company once about the tags of at most message.MaxNameBatch names, and calls f with the state of each. Calls
+// of f do not overlap. It skips entries from format 5, which have no tag.
+func (nc NameClient) tagStates(
+	ctx context.Context, d *message.Directory, names []message.Name, f func(message.Name, message.TagState),
+) error {
+	var mu sync.Mutex // serializes the calls of f
 	ask := func(c message.CompanyID, names []message.Name) error {
 		reply, err := nc.askTags(ctx, d, c, message.TagsState, names...)
 		if err != nil {
@@ -93,6 +108,7 @@ func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names 
 			}
 			return err
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		for i, state := range reply.Data {
@@ -100,24 +116,31 @@ func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names 
 		}
 		return nil
 	}
-	groups := byCompany(d, slices.DeleteFunc(slices.Clone(names), func(n message.Name) bool { return n.Tag == 0 }))
-	return wait.Each(slices.Collect(maps.Keys(groups)), func(c message.CompanyID) error { return ask(c, groups[c]) })
+
+	tagged := slices.DeleteFunc(slices.Clone(names), func(n message.Name) bool { return n.Tag == 0 })
+	groups := byCompany(d, tagged)
+	companies := slices.Collect(maps.Keys(groups))
+	return wait.Each(companies, func(c message.CompanyID) error { return ask(c, groups[c]) })
 }
 
-// InSnapshot returns the names that a snapshot's manifest lists, while its companies are held: those in d that are live. Nothing that
-// is undecided can be decided during the hold, and the snapshot omits such tags.
-func InSnapshot(ctx context.Context, nc NameClient, d *message.Directory, companies []message.Company) (all []message.Name, err error) {
+// InSnapshot returns the names that a snapshot's manifest lists: those in d that are live. The caller holds the snapshot's companies.
+// An undecided tag cannot be decided during that hold, and the snapshot omits such tags.
+func InSnapshot(
+	ctx context.Context, nc NameClient, d *message.Directory, companies []message.Company,
+) (all []message.Name, err error) {
 	held := slices.DeleteFunc(slices.Clone(d.Names), func(n message.Name) bool {
 		id, _ := n.Address.Company()
 		return !slices.ContainsFunc(companies, func(c message.Company) bool { return c.ID == id })
 	})
 	states := map[message.Name]message.TagState{}
 	err = nc.tagStates(ctx, d, held, func(n message.Name, s message.TagState) { states[n] = s })
+
 	for _, n := range d.Names {
-		switch s, asked := states[n]; {
-		case !asked || s == message.TagLive:
+		state, asked := states[n]
+		switch {
+		case !asked || state == message.TagLive:
 			all = append(all, n)
-		case s == message.TagAdopting: // after a restore, it is adopted again
+		case state == message.TagAdopting: // listed without its tag, so that it is adopted again after a restore
 			all = append(all, message.Name{Name: n.Name, Address: n.Address})
 		}
 	}
