@@ -20,7 +20,10 @@ func Feature() repl.Feature {
 			"fault injection": {"pause", "resume"},
 			"administration":  {"node", "replicas", "lead", "verify", "recover", "upgrade"}, // verify is in package drills
 		},
-		Close: func(s *repl.Shell) { unfollow(s); closeViewers(s) },
+		Close: func(s *repl.Shell) {
+			unfollow(s)
+			closeViewers(s)
+		},
 		Values: map[string]string{
 			"HOST":      "a host name or IP address, as in the hostfile",
 			"ZONE":      "the name of an availability zone or rack",
@@ -68,4 +71,5 @@ type Heap interface {
 	Mapds(ctx context.Context) map[message.NodeID]message.MapdReport
 }
 
+// heap returns the shell's cluster, with the methods that this package needs.
 func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }

@@ -22,21 +22,40 @@ import (
 const maxFollowed = 16
 
 func graphVerb() repl.Verb {
-	return repl.Verb{Name: "graph", Forms: []string{"[" + graphKinds + "]", "FILE [" + graphKinds + "] [--follow]"}, Run: graph, Effects: []repl.Effect{repl.NoChange},
-		Does:     "draw the heap, the cluster, its elections or a trace",
-		Each:     []string{"open xdot on a graph that follows the cluster", "write the graph to a DOT file"},
-		More:     "The xdot window closes when the shell exits. The graph of a trace is a sequence diagram of the last command that was traced. To write a file that is named like a graph, write ./cluster. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. The allocations graph shows the blocks of each company in address order, the free ranges (holes) between them, and the space of tables and documents. With up to 30 allocations, it also shows their first bytes. Each block has an ID such as block_0x500000001000.",
-		Examples: []string{"graph", "graph cluster", "graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}
+	return repl.Verb{
+		Name:    "graph",
+		Forms:   []string{"[" + graphKinds + "]", "FILE [" + graphKinds + "] [--follow]"},
+		Run:     graph,
+		Effects: []repl.Effect{repl.NoChange},
+		Does:    "draw the heap, the cluster, its elections or a trace",
+		Each:    []string{"open xdot on a graph that follows the cluster", "write the graph to a DOT file"},
+		More: "The xdot window closes when the shell exits. The graph of a trace is a sequence diagram of the last " +
+			"command that was traced. To write a file that is named like a graph, write ./cluster. With --follow, the " +
+			"shell rewrites the file in the background after every change, until the shell exits or you run `graph` on " +
+			"the same FILE without --follow. The allocations graph shows the blocks of each company in address order, " +
+			"the free ranges (holes) between them, and the space of tables and documents. With up to 30 allocations, " +
+			"it also shows their first bytes. Each block has an ID such as block_0x500000001000.",
+		Examples: []string{
+			"graph",
+			"graph cluster",
+			"graph heap.dot",
+			"graph cluster.dot cluster --follow",
+			"graph elections.dot elections",
+		},
+	}
 }
 
+// graph is the command `graph`. It opens a graph in xdot, writes it to a file once, or keeps a file up to date.
 func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name, view := graphArguments(c.Args)
 	if err := repl.OneOf("the graph", view, strings.Split(graphKinds, "|")); err != nil {
 		return repl.Result{}, err
 	}
+
 	draw, watch := graphSource(s, view)
 	if draw == nil {
-		return repl.Result{}, message.Errorf(message.Unsupported, "this shell cannot write graphs; use the shell that `dmalloc up` opens")
+		return repl.Result{}, message.Errorf(message.Unsupported,
+			"this shell cannot write graphs; use the shell that `dmalloc up` opens")
 	}
 	if s.Output != "json" {
 		draw = WithLayoutCheck(draw, func(warning string) { s.Console.Say(format.Yellow, warning) })
@@ -44,10 +63,13 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if name == "" {
 		return openXdot(s, c, draw, watch, view)
 	}
+
+	// A new graph ends the updates of an earlier `graph --follow` on the same file.
 	if stop := repl.StateOf[followed](s)[name]; stop != nil {
 		stop()
 		delete(repl.StateOf[followed](s), name)
 	}
+
 	fields := []repl.Field{{"file", name}, {"what", view}}
 	if !c.Flag("--follow") {
 		dot, err := draw(c.Ctx, view)
@@ -57,17 +79,28 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err := writeGraph(name, dot); err != nil {
 			return repl.Result{}, err
 		}
-		return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s\n", view, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"size", len(dot)})}, nil
+		return repl.Result{
+			Text:   fmt.Sprintf("wrote the %s graph to %s\n", view, format.Escape(name, false)),
+			Note:   renderHint(name),
+			Fields: append(fields, repl.Field{"size", len(dot)}),
+		}, nil
 	}
+
 	if len(repl.StateOf[followed](s)) == maxFollowed {
-		return repl.Result{}, message.Errorf(message.Busy, "this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow", maxFollowed)
+		return repl.Result{}, message.Errorf(message.Busy,
+			"this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow",
+			maxFollowed)
 	}
 	stop, err := KeepCurrent(c.Ctx, draw, watch, name, view, func(err error) { s.Console.Say("", err.Error()) })
 	if err != nil {
 		return repl.Result{}, err
 	}
 	repl.StateOf[followed](s)[name] = stop
-	return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", view, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"follow", true})}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", view, format.Escape(name, false)),
+		Note:   renderHint(name),
+		Fields: append(fields, repl.Field{"follow", true}),
+	}, nil
 }
 
 // writeGraph replaces a file with a graph.
@@ -96,7 +129,8 @@ func graphArguments(args []repl.Word) (file, view string) {
 func renderHint(name string) string {
 	switch format := strings.ToLower(strings.TrimPrefix(filepath.Ext(name), ".")); format {
 	case "png", "svg", "jpg", "jpeg", "gif", "webp", "bmp", "pdf":
-		return fmt.Sprintf("note: the file contains DOT text, not an image; to render it, run Graphviz: dot -T%s -O %s", format, repl.QuoteWord(name))
+		return fmt.Sprintf("note: the file contains DOT text, not an image; to render it, run Graphviz: dot -T%s -O %s",
+			format, repl.QuoteWord(name))
 	}
 	return ""
 }
@@ -111,7 +145,8 @@ func WithLayoutCheck(draw repl.Grapher, warn func(string)) repl.Grapher {
 			return "", err
 		}
 		first.Do(func() {
-			if problem := graphviz.Try(ctx, graphviz.LayoutOf(dot)); problem != nil && ctx.Err() == nil {
+			problem := graphviz.Try(ctx, graphviz.LayoutOf(dot))
+			if problem != nil && ctx.Err() == nil {
 				warn(fmt.Sprintf("warning: xdot and dot cannot show the %s graph on this machine: %s", view, problem))
 			}
 		})
@@ -120,16 +155,20 @@ func WithLayoutCheck(draw repl.Grapher, warn func(string)) repl.Grapher {
 }
 
 // KeepCurrent writes a graph to a file, and replaces the file atomically after every change until stop is called. stop waits for
-// that, and writes the final state. If a later update fails, KeepCurrent calls lost and gives up. ctx applies only to the first
-// graph.
-func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher, file, view string, lost func(error)) (stop func(), err error) {
+// the updates to end, and then writes the final state. If an update fails, KeepCurrent calls lost and makes no more updates. ctx
+// applies only to the first graph.
+func KeepCurrent(
+	ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher, file, view string, lost func(error),
+) (stop func(), err error) {
 	if draw == nil || watch == nil {
-		return nil, message.Errorf(message.Unsupported, "this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
+		return nil, message.Errorf(message.Unsupported,
+			"this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
 	}
 	last, err := draw(ctx, view)
 	if err != nil {
 		return nil, err
 	}
+
 	write := func(dot string) error {
 		if dot == last {
 			return nil
@@ -140,15 +179,18 @@ func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher
 	if err := writeGraph(file, last); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
 	go func() { // the only writer until done is closed
 		defer close(done)
-		if err := repl.CatchPanic(func() error { return watch(ctx, view, write) }); err != nil && ctx.Err() == nil {
+		err := repl.CatchPanic(func() error { return watch(ctx, view, write) })
+		if err != nil && ctx.Err() == nil {
 			cancel()
 			lost(fmt.Errorf("stopped updating %s: %w", file, err))
 		}
 	}()
+
 	return func() {
 		failed := ctx.Err() != nil
 		cancel()
@@ -156,6 +198,7 @@ func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher
 		if failed {
 			return
 		}
+
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		if dot, err := draw(ctx, view); err == nil { // if the cluster does not reply, the file stays as it is

@@ -13,29 +13,38 @@ import (
 // traceCheckInterval is how often a graph that follows the shell's traces looks for a new one.
 const traceCheckInterval = 200 * time.Millisecond
 
-// graphSource returns the functions that draw and follow a kind of graph. The shell has the traces, and the cluster all else.
+// graphSource returns the functions that draw and follow a kind of graph. Traces come from the shell, and all other graphs from
+// the cluster.
 func graphSource(s *repl.Shell, view string) (repl.Grapher, repl.GraphWatcher) {
 	if view != "trace" {
 		return s.Options.Grapher, s.Options.Watcher
 	}
+
 	last := s.LastTrace()
 	draw := func(context.Context, string) (string, error) {
 		t := last.Load()
 		if t == nil {
-			return "", message.Errorf(message.InvalidArgument, "there is no trace to draw yet; trace a command first, as in `trace m 100`")
+			return "", message.Errorf(message.InvalidArgument,
+				"there is no trace to draw yet; trace a command first, as in `trace m 100`")
 		}
 		return dotgen.DrawTrace(t), nil
 	}
-	return draw, func(ctx context.Context, _ string, show func(string) error) error {
-		for shown := last.Load(); ; {
-			if err := show(dotgen.DrawTrace(shown)); err != nil {
+	watch := func(ctx context.Context, _ string, show func(string) error) error {
+		current := last.Load()
+		for {
+			if err := show(dotgen.DrawTrace(current)); err != nil {
 				return err
 			}
-			for old := shown; shown == old; shown = last.Load() {
+
+			// Poll until the shell has a newer trace.
+			shown := current
+			for current == shown {
 				if !wait.Sleep(ctx, traceCheckInterval) {
 					return ctx.Err()
 				}
+				current = last.Load()
 			}
 		}
 	}
+	return draw, watch
 }

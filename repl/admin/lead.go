@@ -14,21 +14,31 @@ import (
 const nobody = "-"
 
 func leadVerb() repl.Verb {
-	return repl.Verb{Name: "lead", Forms: []string{"COMPANY NODE", "all NODE", "all " + nobody}, Run: lead, Effects: []repl.Effect{repl.NoChange},
-		Does: "transfer the leadership of one or all companies",
+	return repl.Verb{
+		Name:    "lead",
+		Forms:   []string{"COMPANY NODE", "all NODE", "all " + nobody},
+		Run:     lead,
+		Effects: []repl.Effect{repl.NoChange},
+		Does:    "transfer the leadership of one or all companies",
 		Each: []string{
 			"transfer a company's leadership to one of its owners",
 			"make a node the master (the preferred leader)",
 			"clear the master and keep the current leaders",
 		},
-		More:     "A node can lead only the companies that it owns. The master leads all of its companies, and takes them back whenever it returns after a failure. In a cluster of up to three nodes that was started with --companies 1, the master therefore leads everything. While a master is set, the effect of `lead COMPANY NODE` lasts until the master restarts.",
-		Examples: []string{"lead 1 2", "lead all 2", "lead all -"}}
+		More: "A node can lead only the companies that it owns. The master leads all of its companies, and takes them " +
+			"back whenever it returns after a failure. In a cluster of up to three nodes that was started with " +
+			"--companies 1, the master therefore leads everything. While a master is set, the effect of `lead COMPANY " +
+			"NODE` lasts until the master restarts.",
+		Examples: []string{"lead 1 2", "lead all 2", "lead all -"},
+	}
 }
 
+// lead is the command `lead`.
 func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[0].Text == "all" {
 		return leadAll(s, c)
 	}
+
 	company, err := repl.ParseCompany(c.Args[0].Text)
 	if err != nil {
 		return repl.Result{}, err
@@ -37,28 +47,41 @@ func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	if err := heap(s).Lead(c.Ctx, company, node); err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: fmt.Sprintf("node %s leads company %s\n", node, company), Fields: []repl.Field{{"company", company}, {"node", node}}}
+	r := repl.Result{
+		Text:   fmt.Sprintf("node %s leads company %s\n", node, company),
+		Fields: []repl.Field{{"company", company}, {"node", node}},
+	}
+
+	// The transfer has succeeded. If the directory is at hand, also say whether the master will undo it.
 	d := s.QuickDirectory(c)
 	if d == nil || d.Company(company) == nil {
-		return r, nil // the transfer succeeded, and the rest is optional
+		return r, nil
 	}
-	if master, some := d.ActiveMaster(); some && master != node && slices.Contains(d.Company(company).OwnerNodes(), master) {
+	master, hasMaster := d.ActiveMaster()
+	otherIsMaster := hasMaster && master != node
+	if otherIsMaster && slices.Contains(d.Company(company).OwnerNodes(), master) {
 		r.Text = fmt.Sprintf("node %s leads company %s until the master, node %s, restarts\n", node, company, master)
 		r.Fields = append(r.Fields, repl.Field{"master", master})
 	}
 	return r, nil
 }
 
+// leadAll is `lead all`, which sets or clears the master.
 func leadAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[1].Text == nobody {
 		if err := heap(s).ClearMaster(c.Ctx); err != nil {
 			return repl.Result{}, err
 		}
-		return repl.Result{Text: "no master is set; the current leaders remain until the next election\n", Fields: []repl.Field{{"master", nil}}}, nil
+		return repl.Result{
+			Text:   "no master is set; the current leaders remain until the next election\n",
+			Fields: []repl.Field{{"master", nil}},
+		}, nil
 	}
+
 	node, err := repl.ParseNode(c.Args[1].Text)
 	if err != nil {
 		return repl.Result{}, err
@@ -67,7 +90,15 @@ func leadAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: masterText(m), Fields: []repl.Field{{"master", m.Node}, {"leads", format.NonNil(m.Leads)}, {"later", format.NonNil(m.Later)}, {"other", format.NonNil(m.Other)}}}, nil
+	return repl.Result{
+		Text: masterText(m),
+		Fields: []repl.Field{
+			{"master", m.Node},
+			{"leads", format.NonNil(m.Leads)},
+			{"later", format.NonNil(m.Later)},
+			{"other", format.NonNil(m.Other)},
+		},
+	}, nil
 }
 
 // masterText describes the companies that the master leads, will lead, and cannot lead.

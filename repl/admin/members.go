@@ -19,14 +19,25 @@ import (
 // memberVerbs returns the commands that change the cluster's membership or format.
 func memberVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "node", Destructive: true, Forms: []string{"add [HOST] [--zone ZONE]", "remove ID"}, Run: member, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does: "add or remove a node",
+		{
+			Name:        "node",
+			Destructive: true,
+			Forms:       []string{"add [HOST] [--zone ZONE]", "remove ID"},
+			Run:         member,
+			Effects:     []repl.Effect{repl.NoChange},
+			Long:        true,
+			Does:        "add or remove a node",
 			Each: []string{
 				"start a new node and wait until it has joined",
 				"move a node's data to other nodes, then stop it",
 			},
-			More:     "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it automatically, two at a time; `companies` shows the progress. A node can be removed while it is down, and its number is never reused. A launcher deletes the node's files. Ctrl-C stops waiting but does not cancel the removal; run `node remove ID` again to keep waiting. `node add` needs a launcher; without one, start `dmalloc node` on the new host.",
-			Examples: []string{"node add", "node remove 3"}},
+			More: "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it " +
+				"automatically, two at a time; `companies` shows the progress. A node can be removed while it is down, and " +
+				"its number is never reused. A launcher deletes the node's files. Ctrl-C stops waiting but does not cancel " +
+				"the removal; run `node remove ID` again to keep waiting. `node add` needs a launcher; without one, start " +
+				"`dmalloc node` on the new host.",
+			Examples: []string{"node add", "node remove 3"},
+		},
 		replicasVerb(),
 		recoverVerb(),
 		upgradeVerb(),
@@ -35,18 +46,28 @@ func memberVerbs() []repl.Verb {
 
 // member runs a subcommand of `node`.
 func member(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	do := map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addNode, "remove": removeNode}[c.Args[0].Text]
-	if do == nil {
+	var run func(*repl.Shell, *repl.Call) (repl.Result, error)
+	switch c.Args[0].Text {
+	case "add":
+		run = addNode
+	case "remove":
+		run = removeNode
+	default:
 		return repl.Result{}, c.Usage("unknown subcommand %s: expected add or remove", message.Quote(c.Args[0].Text))
 	}
 	if s.Options.Control == nil {
-		return repl.Result{}, message.Errorf(message.Unsupported, "cannot %s a node: this shell has no launcher; use the shell of `dmalloc up`, or run `dmalloc node --join HOST:PORT` on the new node's machine", c.Args[0].Text)
+		return repl.Result{}, message.Errorf(message.Unsupported,
+			"cannot %s a node: this shell has no launcher; "+
+				"use the shell of `dmalloc up`, or run `dmalloc node --join HOST:PORT` on the new node's machine",
+			c.Args[0].Text)
 	}
-	r, err := do(s, c)
+
+	r, err := run(s, c)
 	r.Fields = append([]repl.Field{{"action", c.Args[0].Text}}, r.Fields...)
 	return r, err
 }
 
+// addNode is `node add`.
 func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	host := ""
 	if len(c.Args) > 1 {
@@ -55,6 +76,7 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if zone, ok := c.Option("--zone"); ok {
 		host += " zone=" + zone.Text
 	}
+
 	begin := s.Now()
 	c.Progress.Set("starting a node")
 	var n client.Node
@@ -66,43 +88,59 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	took := format.Elapsed(s.Now().Sub(begin))
+
 	awaitHeldJoin(s, c, n.ID)
-	return repl.Result{Text: fmt.Sprintf("node %s joined at %s in %v%s\n", n.ID, format.Escape(n.Address, false), took, afterJoin(s.QuickDirectory(c), n.ID)),
-		Fields: []repl.Field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
+	return repl.Result{
+		Text: fmt.Sprintf("node %s joined at %s in %v%s\n",
+			n.ID, format.Escape(n.Address, false), took, afterJoin(s.QuickDirectory(c), n.ID)),
+		Fields: []repl.Field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}},
+	}, nil
 }
 
+// directoryPoll is how often a command rereads the directory while it waits for a membership change.
 const directoryPoll = 20 * time.Millisecond
 
-// awaitHeldJoin waits until the directory has given a new node its replica of the held company, if that grows onto every node. The
-// next step then finds the leader's proposal, however quickly it follows.
+// awaitHeldJoin applies while the shell holds a company, so that its Raft group advances only step by step. If that company grows
+// onto every node, awaitHeldJoin waits until the directory lists the new node as an owner. The user's next step then finds the
+// leader's proposal to add the node, however quickly that step follows.
 func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 	company, held := s.Held()
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	for held && wait.Sleep(ctx, directoryPoll) {
 		d, err := s.Heap.Directory(ctx)
-		if err != nil || d.Node(id) != nil && (ring.CompanyFactor(d) < len(d.Present()) || slices.Contains(d.Company(company).OwnerNodes(), id)) {
+		if err != nil {
+			return
+		}
+		if d.Node(id) == nil {
+			continue // this copy of the directory does not have the node yet
+		}
+		staysSpare := ring.CompanyFactor(d) < len(d.Present())
+		if staysSpare || slices.Contains(d.Company(company).OwnerNodes(), id) {
 			return
 		}
 	}
 }
 
+// removeNode is `node remove`.
 func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	id, err := repl.ParseNode(c.Args[1].Text)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	begin := s.Now()
 	defer showWork(s, c, "removing node "+id.String())()
-	last := ""
+	lastStep := ""
+	reportNewStep := func(text string) {
+		if text != lastStep {
+			c.Progress.Step(text)
+		}
+		lastStep = text
+	}
 	var r client.Removal
 	err = whileAvailable(s, c, id, func(ctx context.Context) (err error) {
-		r, err = s.Options.Control.RemoveNode(ctx, id, func(text string) {
-			if text != last {
-				c.Progress.Step(text)
-			}
-			last = text
-		})
+		r, err = s.Options.Control.RemoveNode(ctx, id, reportNewStep)
 		return err
 	})
 	if err != nil && c.Ctx.Err() != nil { // only the wait was canceled, not the removal
@@ -111,22 +149,40 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	took := format.Elapsed(s.Now().Sub(begin))
-	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v%s\n", id, took, afterRemoval(directoryWithout(s, c, id), id, r.Of)),
-		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
+	consequence := afterRemoval(directoryWithout(s, c, id), id, r.Of)
+	return repl.Result{
+		Text:   fmt.Sprintf("node %s left the cluster in %v%s\n", id, took, consequence),
+		Fields: []repl.Field{{"node", id}, {"moved", r.Of}},
+		Note:   r.Note,
+	}, nil
 }
 
-// directoryWithout returns the directory after a removal. In a cluster for learning, whose new size is reported, it waits briefly
-// until the shell's node knows of the removal's end.
+// directoryWithout returns the directory after a node's removal. For a learning cluster, `node remove` reports the company's new
+// size, so it waits briefly until the shell's node knows that the removal has finished.
 func directoryWithout(s *repl.Shell, c *repl.Call, id message.NodeID) *message.Directory {
 	ctx, cancel := context.WithTimeout(c.Ctx, s.QuickTimeout())
 	defer cancel()
 	for {
 		d := s.QuickDirectory(c)
-		if d == nil || !d.Settings.Learn || len(d.Companies) != 2 || !ring.Holds(d, id) && !d.Companies[1].Changing() || !wait.Sleep(ctx, directoryPoll) {
+		if !isLearningCluster(d) || removalFinished(d, id) {
+			return d
+		}
+		if !wait.Sleep(ctx, directoryPoll) {
 			return d
 		}
 	}
+}
+
+// isLearningCluster reports whether d describes a cluster for learning Raft that has only the directory and company 1. d may be nil.
+func isLearningCluster(d *message.Directory) bool {
+	return d != nil && d.Settings.Learn && len(d.Companies) == 2
+}
+
+// removalFinished reports whether a node of a learning cluster has no replicas left, and company 1 has settled on its new owners.
+func removalFinished(d *message.Directory, id message.NodeID) bool {
+	return !ring.Holds(d, id) && !d.Companies[1].Changing()
 }
 
 // afterJoin returns the end of the message of `node add`: what the node will own. d may be nil or out of date.
@@ -137,6 +193,7 @@ func afterJoin(d *message.Directory, id message.NodeID) string {
 	if d == nil || d.Node(id) == nil || len(d.Companies) != 2 {
 		return "; run `companies` to see what it owns"
 	}
+
 	owners := ring.Wanted(d, 1)
 	if ring.CompanyFactor(d) >= len(d.Present()) {
 		return fmt.Sprintf("\ncompany 1 is growing to %s; run `raft` to watch", groupSize(owners))
@@ -145,12 +202,13 @@ func afterJoin(d *message.Directory, id message.NodeID) string {
 	if owners == message.MaxReplicas {
 		limit = "the most that a company can have"
 	}
-	return fmt.Sprintf("\ncompany 1 stays at %s, %s\nnode %s is a spare: it can replace an owner that you remove", format.Count(owners, "owner"), limit, id)
+	return fmt.Sprintf("\ncompany 1 stays at %s, %s\nnode %s is a spare: it can replace an owner that you remove",
+		format.Count(owners, "owner"), limit, id)
 }
 
 // afterRemoval returns the end of the message of `node remove`. d may be nil or out of date.
 func afterRemoval(d *message.Directory, id message.NodeID, owned int) string {
-	if d == nil || !d.Settings.Learn || len(d.Companies) != 2 || ring.Holds(d, id) || d.Companies[1].Changing() {
+	if !isLearningCluster(d) || !removalFinished(d, id) {
 		return "; it owned " + companyCount(owned)
 	}
 	return "\ncompany 1 has " + groupSize(len(d.Companies[1].Owners))
@@ -163,24 +221,30 @@ func groupSize(owners int) string {
 
 // whileAvailable waits for a change of a node's membership for as long as the change can advance.
 func whileAvailable(s *repl.Shell, c *repl.Call, id message.NodeID, change func(context.Context) error) error {
-	return control.WhileAvailable(c.Ctx, func(ctx context.Context) (health.Report, error) { return backgroundStatus(ctx, s) }, id, change)
+	status := func(ctx context.Context) (health.Report, error) { return backgroundStatus(ctx, s) }
+	return control.WhileAvailable(c.Ctx, status, id, change)
 }
 
-// wipeNode revives a node with an empty disk. It does not give up before the launcher has refused the wipe or begun it, so that a
-// wipe never follows the report of its failure.
+// wipeNode revives a node with an empty disk. It keeps waiting until the launcher has either refused the wipe or begun it, so that
+// a disk is never wiped after the command has reported a failure.
 func wipeNode(s *repl.Shell, c *repl.Call, id message.NodeID) error {
-	var answer error
-	err := control.WhileAvailable(c.Ctx, func(ctx context.Context) (health.Report, error) {
+	hasRestarted := func(n health.Node) bool {
+		return n.ID == id && (n.State == "starting" || n.Answers)
+	}
+	status := func(ctx context.Context) (health.Report, error) {
 		r, err := backgroundStatus(ctx, s)
-		if !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ID == id && (n.State == "starting" || n.Answers) }) {
-			return health.Report{}, err
+		if !slices.ContainsFunc(r.Nodes, hasRestarted) {
+			return health.Report{}, err // an empty report gives no reason to stop waiting
 		}
 		return r, err
-	}, id, func(ctx context.Context) error {
-		answer = s.Options.Control.Revive(ctx, id, true, c.Progress.Step)
-		return answer
+	}
+
+	var reviveErr error
+	err := control.WhileAvailable(c.Ctx, status, id, func(ctx context.Context) error {
+		reviveErr = s.Options.Control.Revive(ctx, id, true, c.Progress.Step)
+		return reviveErr
 	})
-	if err != answer {
+	if err != reviveErr {
 		return fmt.Errorf("node %s was wiped, but has not caught up: %w", id, err)
 	}
 	return err
@@ -188,7 +252,10 @@ func wipeNode(s *repl.Shell, c *repl.Call, id message.NodeID) error {
 
 // backgroundStatus returns the cluster's status on a goroutine other than the command's, where a panic would end the shell.
 func backgroundStatus(ctx context.Context, s *repl.Shell) (r health.Report, err error) {
-	err = repl.CatchPanic(func() (err error) { r, err = s.Heap.Status(ctx); return err })
+	err = repl.CatchPanic(func() (err error) {
+		r, err = s.Heap.Status(ctx)
+		return err
+	})
 	return r, err
 }
 

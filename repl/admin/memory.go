@@ -11,10 +11,20 @@ import (
 )
 
 func memoryVerb() repl.Verb {
-	return repl.Verb{Name: "memory", Forms: []string{""}, Run: repl.Partial(memory), Effects: []repl.Effect{repl.NoChange},
-		Does:     "show a breakdown of each node's memory use",
-		More:     "The column \"resident\" is the resident set size of the node's process, which should stay below \"limit\". The column \"pages\" counts heap pages, up to \"heap_limit\", and \"cache\" counts pages cached under leases, up to \"cache_limit\". The column \"other\" covers the executable, buffers and uncollected garbage. While programs run on cluster memory, \"mapped\" shows the memory that their pages use on the node's machine, outside the node's process. In a narrow terminal the limits appear below the table.",
-		Examples: []string{"memory"}}
+	return repl.Verb{
+		Name:    "memory",
+		Forms:   []string{""},
+		Run:     repl.Partial(memory),
+		Effects: []repl.Effect{repl.NoChange},
+		Does:    "show a breakdown of each node's memory use",
+		More: "The column \"resident\" is the resident set size of the node's process, which should stay below " +
+			"\"limit\". The column \"pages\" counts heap pages, up to \"heap_limit\", and \"cache\" counts pages " +
+			"cached under leases, up to \"cache_limit\". The column \"other\" covers the executable, buffers and " +
+			"uncollected garbage. While programs run on cluster memory, \"mapped\" shows the memory that their pages " +
+			"use on the node's machine, outside the node's process. In a narrow terminal the limits appear below the " +
+			"table.",
+		Examples: []string{"memory"},
+	}
 }
 
 // memory prints a row for each node that reports its memory use.
@@ -23,20 +33,28 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	type row struct {
 		Node message.NodeID `json:"node"`
 		message.MemoryUse
 		Mapped uint64 `json:"mapped,omitempty"`
 	}
 	all := []row{}
-	r := repl.Result{Columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"}, Narrow: narrowMemory}
-	rest := func(name string) bool { return name != "pages" && name != "cache" }
+
+	// Choose the columns. The last two appear only if some node has a value for them.
+	r := repl.Result{
+		Columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"},
+		Narrow:  narrowMemory,
+	}
+	needsColumn := func(part string) bool { return part != "pages" && part != "cache" }
 	for _, p := range (message.MemoryUse{}).Parts() {
-		if rest(p.Name) {
+		if needsColumn(p.Name) {
 			r.Columns = append(r.Columns, p.Name)
 		}
 	}
-	spills := slices.ContainsFunc(nodes, func(n client.Node) bool { return n.MemoryUse != nil && n.MemoryUse.Spill > 0 })
+	spills := slices.ContainsFunc(nodes, func(n client.Node) bool {
+		return n.MemoryUse != nil && n.MemoryUse.Spill > 0
+	})
 	if spills {
 		r.Columns = append(r.Columns, "spill")
 	}
@@ -49,6 +67,7 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for range r.Columns {
 		r.Right = append(r.Right, true)
 	}
+
 	for _, n := range nodes {
 		u := n.MemoryUse
 		if u == nil {
@@ -56,9 +75,18 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			continue
 		}
 		all = append(all, row{n.ID, *u, mapds[n.ID].Bytes()})
-		cells := []string{n.ID.String(), format.Plain(u.Resident), format.Plain(u.Limit), format.Plain(u.Pages), format.Plain(u.HeapLimit), format.Plain(u.Cache), format.Plain(u.CacheLimit)}
+
+		cells := []string{
+			n.ID.String(),
+			format.Plain(u.Resident),
+			format.Plain(u.Limit),
+			format.Plain(u.Pages),
+			format.Plain(u.HeapLimit),
+			format.Plain(u.Cache),
+			format.Plain(u.CacheLimit),
+		}
 		for _, p := range u.Parts() {
-			if rest(p.Name) {
+			if needsColumn(p.Name) {
 				cells = append(cells, format.Plain(p.Bytes))
 			}
 		}
@@ -69,12 +97,13 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			cells = append(cells, format.Plain(mapds[n.ID].Bytes()))
 		}
 		r.Rows = append(r.Rows, cells)
+
 		if u.Full() {
 			r.Note += "node " + n.ID.String() + " uses more memory than its limit; "
 		}
 	}
 	if r.Note != "" {
-		r.Note = r.Note[:len(r.Note)-2]
+		r.Note = r.Note[:len(r.Note)-len("; ")]
 	}
 	r.Fields = []repl.Field{{"memory", all}}
 	return r, nil

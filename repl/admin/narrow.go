@@ -11,6 +11,7 @@ import (
 
 // narrowNodes are the steps that narrow the table of `nodes`, in the order in which they are tried.
 var narrowNodes = []func(*format.Layout){
+	// Move the failure detectors' reports below the table, and also the cache if it is the same on all nodes.
 	func(l *format.Layout) {
 		reports := l.Remove("detector")
 		for i, cell := range l.Remove("for") {
@@ -23,11 +24,14 @@ var narrowNodes = []func(*format.Layout){
 			l.ToFooter(" ", "cache")
 		}
 	},
+	// Show only the port of an HTTP address that is on the same host as the node's address.
 	func(l *format.Layout) {
 		address := slices.Index(l.Columns, "address")
 		l.Edit("http", "http", func(i int, cell string) string {
-			if port := strings.LastIndexByte(cell, ':'); port > 0 && strings.HasPrefix(l.Rows[i][address], cell[:port+1]) {
-				return cell[port:] // on the same host as address
+			colon := strings.LastIndexByte(cell, ':')
+			sameHost := colon > 0 && strings.HasPrefix(l.Rows[i][address], cell[:colon+1])
+			if sameHost {
+				return cell[colon:]
 			}
 			return cell
 		})
@@ -55,20 +59,26 @@ var narrowMemory = []func(*format.Layout){
 	func(l *format.Layout) { l.ToFooter(", ", "limit", "heap_limit", "cache_limit") },
 	(*format.Layout).Shorten,
 	func(l *format.Layout) {
-		l.ToFooter(", ", slices.DeleteFunc(slices.Clone(l.Columns[2:]), func(c string) bool { return !l.Uniform(c) })...)
+		varies := func(column string) bool { return !l.Uniform(column) }
+		uniform := slices.DeleteFunc(slices.Clone(l.Columns[2:]), varies)
+		l.ToFooter(", ", uniform...)
 	},
 }
 
 // narrowStats are the steps that narrow the table of `stats`, in the order in which they are tried.
 // Counters have the longest names and no latencies, so they get a table of their own.
 var narrowStats = []func(*format.Layout){func(l *format.Layout) {
+	const node, name, count, p50 = 0, 2, 3, 4 // columns of the wide table
+
 	counters := &format.Layout{Columns: []string{"node", "counter", "value"}, Right: []bool{true, false, true}}
 	l.Rows = slices.DeleteFunc(l.Rows, func(row []string) bool {
-		if row[4] == "" {
-			counters.Rows = append(counters.Rows, []string{row[0], row[2], row[3]})
+		isCounter := row[p50] == ""
+		if isCounter {
+			counters.Rows = append(counters.Rows, []string{row[node], row[name], row[count]})
 		}
-		return row[4] == ""
+		return isCounter
 	})
+
 	if len(l.Rows) == 0 {
 		*l = *counters
 	} else if len(counters.Rows) > 0 {

@@ -18,7 +18,9 @@ type powerSwitch interface {
 }
 
 // failPower is `kill ID --power`.
-func failPower(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.NodeID, duration time.Duration) (repl.Result, error) {
+func failPower(
+	ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.NodeID, duration time.Duration,
+) (repl.Result, error) {
 	p, ok := s.Options.Control.(powerSwitch)
 	if !ok {
 		return repl.Result{}, repl.NoLauncher("cut the power of")
@@ -38,9 +40,12 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if !ok {
 		return repl.Result{}, repl.NoLauncher("cut the power of")
 	}
-	if err := s.Confirm(c, "This will cut the power to all running nodes, restart them and wait for them to catch up. Nodes that are already dead are not restarted."); err != nil {
+	const warning = "This will cut the power to all running nodes, restart them and wait for them to catch up. " +
+		"Nodes that are already dead are not restarted."
+	if err := s.Confirm(c, warning); err != nil {
 		return repl.Result{}, err
 	}
+
 	begin := s.Now()
 	defer showWork(s, c, "waiting for the nodes to restart and catch up")()
 	stopReporting := reportWaiting(s, c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
@@ -50,6 +55,7 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	took := s.Now().Sub(begin)
+
 	dead := deadNodes(s, c)
 	text, fields := restarted(s, c, took, func(id message.NodeID) bool { return !slices.Contains(dead, id) })
 	if len(dead) == 0 {
@@ -81,8 +87,11 @@ type machines interface {
 	PauseMachine(ctx context.Context, id message.NodeID) error
 }
 
-// stopFunc returns node, or with --machine the corresponding function for the node's machine.
-func stopFunc(s *repl.Shell, c *repl.Call, node nodeAction, machine func(machines, context.Context, message.NodeID) error) nodeAction {
+// stopFunc returns the action that kills or pauses a node: node, which affects only its process, or machine if the command has
+// the flag --machine.
+func stopFunc(
+	s *repl.Shell, c *repl.Call, node nodeAction, machine func(machines, context.Context, message.NodeID) error,
+) nodeAction {
 	if !c.Flag("--machine") {
 		return node
 	}

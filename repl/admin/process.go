@@ -21,35 +21,73 @@ import (
 // processVerbs returns the commands that stop and start the nodes' processes.
 func processVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "kill", Destructive: true, Forms: []string{"ID... [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, Run: kill, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does: "kill a node's process with SIGKILL",
+		{
+			Name:        "kill",
+			Destructive: true,
+			Forms:       []string{"ID... [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"},
+			Run:         kill,
+			Effects:     []repl.Effect{repl.NoChange},
+			Long:        true,
+			Does:        "kill a node's process with SIGKILL",
 			Each: []string{
 				"kill a node's process with SIGKILL",
 				"simulate a power failure of the whole cluster",
 			},
-			More:     "The command waits until the companies that the node led have elected new leaders, and reports how long that took. It also says when the node's replicas will move to other nodes (--replace-after), and the shell reports it when they do. An interactive shell asks for confirmation if a company would lose its majority. With --for, the launcher revives the node after DURATION. --power simulates a power failure: writes that the node has not synced to disk are dropped or torn. `kill all --power` restarts the nodes after DURATION (default 1s) and waits until they have caught up. To shut the cluster down, use `exit`.",
-			Examples: []string{"kill 2", "kill leader", "kill 1 2 --yes", "kill 2 --for 5s", "kill 2 --power", "kill all --power --yes"}},
-		{Name: "revive", Forms: []string{"ID... [--wipe] [--yes]", "all"}, Run: revive, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does:     "restart a dead node and wait until it catches up",
-			Each:     []string{"restart a dead node and wait until it catches up", "restart all dead nodes"},
-			More:     "A node cannot catch up in a company that has no majority; the command names such companies. --wipe moves the node's files aside, to node-ID.lost-N, which you can delete; the cluster never uses them again. It is refused while the directory has no majority. An interactive shell asks for confirmation first.",
-			Examples: []string{"revive 2", "revive all", "revive 2 --wipe --yes"}},
-		{Name: "pause", Forms: []string{"ID... [--for DURATION] [--machine] [--yes]", "all [--for DURATION] [--machine] [--yes]"}, Run: pause, Effects: []repl.Effect{repl.NoChange},
-			Does:     "pause a node's process with SIGSTOP",
-			Each:     []string{"pause a node's process with SIGSTOP", "pause all running nodes"},
-			More:     "An interactive shell asks for confirmation if a company would lose its majority. While all nodes are paused, only a shell that is already open on the launcher's host can resume them.",
-			Examples: []string{"pause 1", "pause 1 --for 5s"}},
-		{Name: "resume", Forms: []string{"ID...", "all"}, Run: resume, Effects: []repl.Effect{repl.NoChange},
+			More: "The command waits until the companies that the node led have elected new leaders, and reports how long " +
+				"that took. It also says when the node's replicas will move to other nodes (--replace-after), and the " +
+				"shell reports it when they do. An interactive shell asks for confirmation if a company would lose its " +
+				"majority. With --for, the launcher revives the node after DURATION. --power simulates a power failure: " +
+				"writes that the node has not synced to disk are dropped or torn. `kill all --power` restarts the nodes " +
+				"after DURATION (default 1s) and waits until they have caught up. To shut the cluster down, use `exit`.",
+			Examples: []string{
+				"kill 2",
+				"kill leader",
+				"kill 1 2 --yes",
+				"kill 2 --for 5s",
+				"kill 2 --power",
+				"kill all --power --yes",
+			},
+		},
+		{
+			Name:    "revive",
+			Forms:   []string{"ID... [--wipe] [--yes]", "all"},
+			Run:     revive,
+			Effects: []repl.Effect{repl.NoChange},
+			Long:    true,
+			Does:    "restart a dead node and wait until it catches up",
+			Each:    []string{"restart a dead node and wait until it catches up", "restart all dead nodes"},
+			More: "A node cannot catch up in a company that has no majority; the command names such companies. --wipe moves " +
+				"the node's files aside, to node-ID.lost-N, which you can delete; the cluster never uses them again. It is " +
+				"refused while the directory has no majority. An interactive shell asks for confirmation first.",
+			Examples: []string{"revive 2", "revive all", "revive 2 --wipe --yes"},
+		},
+		{
+			Name:    "pause",
+			Forms:   []string{"ID... [--for DURATION] [--machine] [--yes]", "all [--for DURATION] [--machine] [--yes]"},
+			Run:     pause,
+			Effects: []repl.Effect{repl.NoChange},
+			Does:    "pause a node's process with SIGSTOP",
+			Each:    []string{"pause a node's process with SIGSTOP", "pause all running nodes"},
+			More: "An interactive shell asks for confirmation if a company would lose its majority. While all nodes are " +
+				"paused, only a shell that is already open on the launcher's host can resume them.",
+			Examples: []string{"pause 1", "pause 1 --for 5s"},
+		},
+		{
+			Name:     "resume",
+			Forms:    []string{"ID...", "all"},
+			Run:      resume,
+			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "resume a paused node with SIGCONT",
 			Each:     []string{"resume a paused node with SIGCONT", "resume all paused nodes"},
-			Examples: []string{"resume 1", "resume all"}},
+			Examples: []string{"resume 1", "resume all"},
+		},
 	}
 }
 
 // nodeAction does something to one node's process.
 type nodeAction = func(context.Context, message.NodeID) error
 
-// nodeArguments returns the nodes that a command acts on. `all` selects those in the given state, if there is one.
+// nodeArguments returns the nodes that a command acts on. Unless state is empty, the argument `all` selects the nodes in that state.
 func nodeArguments(s *repl.Shell, c *repl.Call, state string) (ids []message.NodeID, err error) {
 	all := state != "" && c.Args[0].Text == "all"
 	if !all {
@@ -61,15 +99,17 @@ func nodeArguments(s *repl.Shell, c *repl.Call, state string) (ids []message.Nod
 	if err != nil || len(ids) == 1 {
 		return ids, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	nodes, err := heap(s).Nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range ids { // so that a typo changes nothing
+	for _, id := range ids { // check all nodes first, so that a typo changes nothing
 		if !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.ID == id }) {
-			return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; nothing was changed; run `nodes` to list the nodes", id)
+			return nil, message.Errorf(message.NoSuchNode,
+				"node %s does not exist; nothing was changed; run `nodes` to list the nodes", id)
 		}
 	}
 	for _, n := range nodes {
@@ -92,12 +132,15 @@ func onEach(ctx context.Context, ids []message.NodeID, together bool, do nodeAct
 	var running sync.WaitGroup
 	for i, id := range ids {
 		if together {
-			running.Go(func() { errs[i] = repl.CatchPanic(func() error { return do(ctx, id) }) })
+			running.Go(func() {
+				errs[i] = repl.CatchPanic(func() error { return do(ctx, id) })
+			})
 		} else {
 			errs[i] = do(ctx, id)
 		}
 	}
 	running.Wait()
+
 	for i, err := range errs {
 		if err == nil {
 			o.done = append(o.done, ids[i])
@@ -133,6 +176,7 @@ func noneToChange(state string) repl.Result {
 	return repl.Result{Text: "no node is " + state + "\n", Fields: []repl.Field{{"nodes", []message.NodeID{}}}}
 }
 
+// kill is the command `kill`.
 func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[0].Text == "all" {
 		return failAllPower(s, c)
@@ -145,6 +189,7 @@ func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	if lost := killCost(s, c, ids); lost != "" {
 		if err := s.Confirm(c, "Without "+format.NodesText(ids)+", "+lost+"."); err != nil {
 			return repl.Result{}, err
@@ -152,14 +197,17 @@ func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	} else if err := s.ConfirmAbbreviation(c); err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if c.Flag("--power") {
 		return failPower(ctx, s, c, ids, duration)
 	}
-	return takeDown(ctx, s, c, ids, "killed", duration, stopFunc(s, c, s.Options.Control.Kill, machines.KillMachine))
+	killNode := stopFunc(s, c, s.Options.Control.Kill, machines.KillMachine)
+	return takeDown(ctx, s, c, ids, "killed", duration, killNode)
 }
 
+// pause is the command `pause`.
 func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	duration, err := c.ForDuration()
 	if err != nil {
@@ -172,6 +220,7 @@ func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(ids) == 0 {
 		return noneToChange("running"), nil
 	}
+
 	if lost := killCost(s, c, ids); lost != "" {
 		verb := " is"
 		if len(ids) > 1 {
@@ -181,38 +230,48 @@ func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
-	return takeDown(c.Ctx, s, c, ids, "paused", duration, stopFunc(s, c, s.Options.Control.Pause, machines.PauseMachine))
+
+	pauseNode := stopFunc(s, c, s.Options.Control.Pause, machines.PauseMachine)
+	return takeDown(c.Ctx, s, c, ids, "paused", duration, pauseNode)
 }
 
 // takeDown kills or pauses nodes, schedules their return if duration is positive, and reports the new leaders of their companies.
-func takeDown(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.NodeID, action string, duration time.Duration, down nodeAction) (repl.Result, error) {
+func takeDown(
+	ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.NodeID, action string, duration time.Duration, down nodeAction,
+) (repl.Result, error) {
 	d := knownDirectory(ctx, s)
+	stopOne := func(ctx context.Context, id message.NodeID) error {
+		if err := down(ctx, id); err != nil || duration == 0 {
+			return err
+		}
+		if err := s.Options.Control.Return(ctx, id, duration); err != nil {
+			return fmt.Errorf("node %s %s, but scheduling its return failed: %w", id, action, err)
+		}
+		return nil
+	}
 	var o outcome
 	f, err := failover(ctx, s, ids, func(ctx context.Context) error {
-		o = onEach(ctx, ids, false, func(ctx context.Context, id message.NodeID) error {
-			if err := down(ctx, id); err != nil || duration == 0 {
-				return err
-			}
-			if err := s.Options.Control.Return(ctx, id, duration); err != nil {
-				return fmt.Errorf("node %s %s, but scheduling its return failed: %w", id, action, err)
-			}
-			return nil
-		})
+		o = onEach(ctx, ids, false, stopOne)
 		return o.err()
 	})
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	if duration > 0 {
 		action = action + " for " + format.Duration(duration)
 	}
 	r := o.result(c, action)
-	r.Fields = append(r.Fields, repl.Field{"took_over", format.NonNil(f.TookOver)}, repl.Field{"without_leader", format.NonNil(f.WithoutLeader)})
+	r.Fields = append(r.Fields,
+		repl.Field{"took_over", format.NonNil(f.TookOver)},
+		repl.Field{"without_leader", format.NonNil(f.WithoutLeader)})
 	if duration > 0 {
 		r.Fields = append(r.Fields, repl.Field{"left_ms", duration.Milliseconds()})
 	}
+
 	for _, x := range f.TookOver {
-		r.Text += fmt.Sprintf("%s: node %s took over as leader after %s\n", companyName(x.Company), x.Node, format.Elapsed(time.Duration(x.GapMS)*time.Millisecond))
+		gap := time.Duration(x.GapMS) * time.Millisecond
+		r.Text += fmt.Sprintf("%s: node %s took over as leader after %s\n", companyName(x.Company), x.Node, format.Elapsed(gap))
 	}
 	id, held := s.Held()
 	if held && slices.Equal(f.WithoutLeader, []message.CompanyID{id}) {
@@ -220,27 +279,38 @@ func takeDown(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.No
 	} else if len(f.WithoutLeader) > 0 {
 		r.Text += noLeader(f.WithoutLeader) + "; run `status` to see what to repair\n"
 	}
-	if after := replacedAfter(ctx, s, d, o.done, f.WithoutLeader); after > 0 && !held && (duration == 0 || duration > after) {
+
+	// Warn if the nodes will be down for so long that their replicas move.
+	after := replacedAfter(ctx, s, d, o.done, f.WithoutLeader)
+	canMove := after > 0 && !held
+	returnsInTime := duration != 0 && duration <= after
+	if canMove && !returnsInTime {
 		r.Fields = append(r.Fields, repl.Field{"replace_after_ms", after.Milliseconds()})
-		r.Note = fmt.Sprintf("note: the replicas of %s will move to other nodes after %s of downtime, if they fit", format.NodesText(o.done), format.Duration(after))
+		r.Note = fmt.Sprintf("note: the replicas of %s will move to other nodes after %s of downtime, if they fit",
+			format.NodesText(o.done), format.Duration(after))
 	}
 	s.WatchReplacements()
 	return r, nil
 }
 
 // failover calls down once to stop all the nodes, and waits until the companies that any of them led have new leaders.
-func failover(ctx context.Context, s *repl.Shell, ids []message.NodeID, down func(context.Context) error) (client.Failover, error) {
+func failover(
+	ctx context.Context, s *repl.Shell, ids []message.NodeID, down func(context.Context) error,
+) (client.Failover, error) {
 	if len(ids) == 1 {
 		return heap(s).Failover(ctx, ids[0], down)
 	}
+
 	var others client.Failover
 	f, err := heap(s).Failover(ctx, ids[0], func(ctx context.Context) (err error) {
 		others, err = failover(ctx, s, ids[1:], down)
 		return err
 	})
+
 	f.TookOver = append(f.TookOver, others.TookOver...)
 	slices.SortFunc(f.TookOver, func(a, b client.Successor) int { return int(a.Company) - int(b.Company) })
-	f.WithoutLeader = slices.Compact(slices.Sorted(slices.Values(append(f.WithoutLeader, others.WithoutLeader...))))
+	leaderless := append(f.WithoutLeader, others.WithoutLeader...)
+	f.WithoutLeader = slices.Compact(slices.Sorted(slices.Values(leaderless)))
 	return f, err
 }
 
@@ -254,7 +324,9 @@ func knownDirectory(ctx context.Context, s *repl.Shell) *message.Directory {
 
 // replacedAfter returns how long nodes may be down before their replicas move. It returns 0 if none can move: a move needs the
 // majorities of the directory and the company, and a running node that is not an owner yet.
-func replacedAfter(ctx context.Context, s *repl.Shell, d *message.Directory, ids []message.NodeID, leaderless []message.CompanyID) time.Duration {
+func replacedAfter(
+	ctx context.Context, s *repl.Shell, d *message.Directory, ids []message.NodeID, leaderless []message.CompanyID,
+) time.Duration {
 	if d == nil || slices.Contains(leaderless, 0) {
 		return 0
 	}
@@ -262,15 +334,25 @@ func replacedAfter(ctx context.Context, s *repl.Shell, d *message.Directory, ids
 	if !enabled {
 		return 0
 	}
+
 	faults, _ := s.Options.Control.Faults(ctx) // without them, the other nodes count as running
 	isTarget := func(id message.NodeID) bool { return slices.Contains(ids, id) }
+	isStopped := func(id message.NodeID) bool {
+		// A fault that stops a node has no ID, and reads like "kill 2".
+		return slices.ContainsFunc(faults, func(f client.Fault) bool {
+			return f.ID == 0 && f.Fault == f.Kind+" "+id.String()
+		})
+	}
 	for _, company := range d.Companies {
 		owners := company.OwnerNodes()
 		isSpare := func(n message.Node) bool {
-			return !slices.Contains(owners, n.ID) && !isTarget(n.ID) &&
-				!slices.ContainsFunc(faults, func(f client.Fault) bool { return f.ID == 0 && f.Fault == f.Kind+" "+n.ID.String() })
+			return !slices.Contains(owners, n.ID) && !isTarget(n.ID) && !isStopped(n.ID)
 		}
-		if slices.ContainsFunc(owners, isTarget) && !slices.Contains(leaderless, company.ID) && slices.ContainsFunc(d.Present(), isSpare) {
+		losesOwner := slices.ContainsFunc(owners, isTarget)
+		if !losesOwner || slices.Contains(leaderless, company.ID) {
+			continue
+		}
+		if slices.ContainsFunc(d.Present(), isSpare) {
 			return time.Duration(ms) * time.Millisecond
 		}
 	}
@@ -282,6 +364,7 @@ func killCost(s *repl.Shell, c *repl.Call, ids []message.NodeID) string {
 	return s.CostOf(c, func(r health.Report) string { return health.KillCosts(r, ids) })
 }
 
+// revive is the command `revive`.
 func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ids, err := nodeArguments(s, c, "dead")
 	if err != nil {
@@ -290,18 +373,22 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(ids) == 0 {
 		return noneToChange("dead"), nil
 	}
+
 	who, wipe := format.NodesText(ids), c.Flag("--wipe")
 	if wipe {
 		if err := s.Confirm(c, "This discards all data on the disk of "+who+"."); err != nil {
 			return repl.Result{}, err
 		}
 	}
-	begin, waits := s.Now(), " waits"
+
+	begin := s.Now()
+	waits := " waits"
 	if len(ids) > 1 {
 		waits = " wait"
 	}
 	defer showWork(s, c, "waiting for "+who)()
 	stopReporting := reportWaiting(s, c, who+waits, 0, func(n health.Node) bool { return slices.Contains(ids, n.ID) })
+
 	// Nodes start together, because one may need another for a majority. Wiped nodes take turns, so that the launcher can check
 	// before each that enough copies remain.
 	o := onEach(c.Ctx, ids, !wipe, func(ctx context.Context, id message.NodeID) error {
@@ -314,6 +401,7 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := o.err(); err != nil {
 		return repl.Result{}, err
 	}
+
 	took := s.Now().Sub(begin)
 	refreshNodes(s, c)
 	text, fields := restarted(s, c, took, func(id message.NodeID) bool { return slices.Contains(o.done, id) })
@@ -322,7 +410,7 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// restarted describes nodes that the launcher reports as ready.
+// restarted describes nodes that the launcher reports as ready, and says whether they have caught up. started selects the nodes.
 func restarted(s *repl.Shell, c *repl.Call, took time.Duration, started func(message.NodeID) bool) (string, []repl.Field) {
 	behind, verdict := control.ConfirmCaughtUp(c.Ctx, s.Heap.Status, started)
 	if id, held := s.Held(); held && len(behind) == 0 {
@@ -331,10 +419,12 @@ func restarted(s *repl.Shell, c *repl.Call, took time.Duration, started func(mes
 	if len(behind) == 0 {
 		return "restarted and caught up in " + format.Elapsed(took), nil
 	}
-	text := fmt.Sprintf("restarted in %s, but cannot catch up yet in %s\n%s", format.Elapsed(took), format.CompaniesText(behind), tty.Fold(verdict, s.Console.Width()))
+	text := fmt.Sprintf("restarted in %s, but cannot catch up yet in %s\n%s",
+		format.Elapsed(took), format.CompaniesText(behind), tty.Fold(verdict, s.Console.Width()))
 	return text, []repl.Field{{"not_caught_up", behind}, {"why", verdict}}
 }
 
+// resume is the command `resume`.
 func resume(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ids, err := nodeArguments(s, c, "paused")
 	if err != nil {
@@ -372,29 +462,40 @@ const waitCheckInterval = 2 * time.Second
 
 // reportWaiting tells the user what keeps the nodes that are starting from catching up. It begins to check after delay, and ends
 // when stop is called.
-func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Duration, starting func(health.Node) bool) (stop func()) {
+func reportWaiting(
+	s *repl.Shell, c *repl.Call, subject string, delay time.Duration, starting func(health.Node) bool,
+) (stop func()) {
 	ctx, cancel := context.WithCancel(c.Ctx)
-	var looking sync.WaitGroup
-	looking.Go(func() {
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
 		tick := time.NewTimer(delay + waitCheckInterval)
 		defer tick.Stop()
-		for lastText := ""; ; tick.Reset(waitCheckInterval) {
+		lastText := ""
+		for {
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
 				return
 			}
+
 			r, err := backgroundStatus(ctx, s)
-			if what, text := obstacle(r, starting); err == nil && text != "" && text != lastText {
+			what, text := obstacle(r, starting)
+			isNews := text != "" && text != lastText
+			if err == nil && isNews {
 				lastText = text
 				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for %s: %s", c.Verb.Name, subject, what, text))
 			}
+			tick.Reset(waitCheckInterval)
 		}
 	})
-	return func() { cancel(); looking.Wait() }
+	return func() {
+		cancel()
+		reporter.Wait()
+	}
 }
 
-// obstacle returns what the starting nodes wait for. why is the verdict if they need others for a majority, or else their injected faults.
+// obstacle returns what the starting nodes wait for, and why. If they need other nodes for a majority, why is the report's verdict.
+// Otherwise it is advice about the injected faults that affect them.
 func obstacle(r health.Report, starting func(health.Node) bool) (what, why string) {
 	var ids []message.NodeID
 	for _, n := range r.Nodes {
@@ -402,12 +503,17 @@ func obstacle(r health.Report, starting func(health.Node) bool) (what, why strin
 			ids = append(ids, n.ID)
 		}
 	}
+
+	// r.Revive lists the sets of nodes that would restore all majorities. One of them must be starting in full.
+	notStarting := func(id message.NodeID) bool { return !slices.Contains(ids, id) }
 	enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
-		return !slices.ContainsFunc(set, func(n message.NodeID) bool { return !slices.Contains(ids, n) })
+		return !slices.ContainsFunc(set, notStarting)
 	})
+
 	if len(r.Revive) > 0 && !enough {
 		return "other nodes", r.Verdict
 	}
+
 	isKill := func(f health.Fault) bool { return f.Kind == "kill" } // the command is about to end those
 	why = health.Advice(ids, nil, slices.DeleteFunc(slices.Clone(r.Faults), isKill))
 	disks := slices.DeleteFunc(r.Faults, func(f health.Fault) bool { return !strings.HasPrefix(f.Kind, "disk") })

@@ -15,10 +15,17 @@ import (
 )
 
 func statusVerb() repl.Verb {
-	return repl.Verb{Name: "status", Forms: []string{""}, Run: clusterStatus, Effects: []repl.Effect{repl.NoChange},
-		Does:     "report cluster health and which nodes to revive",
-		More:     "The first line summarizes the cluster's health. The settings follow, and then every node and company that has a problem. The shell queries each node directly, so the command works without a majority and takes at most one second.",
-		Examples: []string{"status"}}
+	return repl.Verb{
+		Name:    "status",
+		Forms:   []string{""},
+		Run:     clusterStatus,
+		Effects: []repl.Effect{repl.NoChange},
+		Does:    "report cluster health and which nodes to revive",
+		More: "The first line summarizes the cluster's health. The settings follow, and then every node and company that " +
+			"has a problem. The shell queries each node directly, so the command works without a majority and takes at " +
+			"most one second.",
+		Examples: []string{"status"},
+	}
 }
 
 // clusterStatus is `status`. It succeeds whatever the health of the cluster is.
@@ -27,9 +34,24 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	result := repl.Result{Text: tty.Fold(statusText(r), s.Console.Width()), Columns: []string{"what", "id", "state", "missing", "revive", "why"}, Rows: statusRows(r),
-		Fields: []repl.Field{{"verdict", r.Verdict}, {"state", r.State}, {"revive", format.NonNil(r.Revive)}, {"exact", r.Exact}, {"cluster", r.Cluster}, {"nodes", format.NonNil(r.Nodes)},
-			{"companies", format.NonNil(r.Companies)}, {"registers", r.Registers}, {"warnings", format.NonNil(r.Warnings)}, {"faults", format.NonNil(r.Faults)}, {"backup", r.Backup}}}
+	result := repl.Result{
+		Text:    tty.Fold(statusText(r), s.Console.Width()),
+		Columns: []string{"what", "id", "state", "missing", "revive", "why"},
+		Rows:    statusRows(r),
+		Fields: []repl.Field{
+			{"verdict", r.Verdict},
+			{"state", r.State},
+			{"revive", format.NonNil(r.Revive)},
+			{"exact", r.Exact},
+			{"cluster", r.Cluster},
+			{"nodes", format.NonNil(r.Nodes)},
+			{"companies", format.NonNil(r.Companies)},
+			{"registers", r.Registers},
+			{"warnings", format.NonNil(r.Warnings)},
+			{"faults", format.NonNil(r.Faults)},
+			{"backup", r.Backup},
+		},
+	}
 	if r.Partial != "" {
 		result.Fields = append(result.Fields, repl.Field{"partial", r.Partial})
 	}
@@ -39,49 +61,13 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // statusText formats a report: the verdict, the settings, and then the problems.
 func statusText(r health.Report) string {
 	var b strings.Builder
-	c := r.Cluster
 	if r.Partial != "" {
 		fmt.Fprintln(&b, format.Escape(r.Partial, false))
 	}
 	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
-	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company%s, acks %s\n%s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
-		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(cmp.Or(strings.Join(c.Versions, ", "), "unknown"), false), format.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false),
-		format.Escape(c.ToleranceText(), false), memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack)+preallocationText(c.Runs), replacedText(c.ReplaceAfterMS))
-	if c.Master != nil {
-		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
-	}
-	if c.Snapshots > 0 {
-		fmt.Fprintf(&b, "%s of the heap; the latest was taken at %s\n", format.Count(c.Snapshots, "snapshot"), time.UnixMilli(c.SnapshotMS).Format(time.DateTime))
-	}
-	b.WriteString(r.Backup.Text())
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	well := 0
-	for _, n := range r.Nodes {
-		problems := nodeProblems(n)
-		if problems == "" {
-			well++
-			continue
-		}
-		fmt.Fprintf(w, "node %s\t%s\t%s\n", n.ID, n.State, problems)
-	}
-	fine := 0
-	for _, x := range r.Companies {
-		if x.State == health.Healthy {
-			fine++
-			continue
-		}
-		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
-	}
-	if g := r.Registers; g.NoneSeen && g.Unavailable > 0 {
-		fmt.Fprintf(w, "registers\tunknown\tthe reachable nodes store none; any that were written have no quorum\n")
-	} else if g.State != health.Healthy && !g.NoneSeen {
-		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n", g.State, format.Count(g.Shards, "shard"), g.Unavailable, g.Degraded, format.List(g.Down))
-	}
-	if r.Registers.Moving && !r.Registers.Unused() {
-		fmt.Fprintf(w, "registers\tmoving\tto other nodes (epoch %d)\n", r.Registers.Epoch)
-	}
-	_ = w.Flush() // into memory
-	fmt.Fprintf(&b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n", well, format.Count(len(r.Nodes), "node"), fine, len(r.Companies))
+	writeSettings(&b, r)
+	writeUnhealthy(&b, r)
+
 	for _, text := range r.Warnings {
 		fmt.Fprintf(&b, "warning: %s\n", format.Escape(text, false))
 	}
@@ -89,6 +75,68 @@ func statusText(r health.Report) string {
 		fmt.Fprintf(&b, "injected fault: %s%s; run `%s` to end it\n", format.Escape(f.Fault, false), format.TimeLeft(f), f.Ends())
 	}
 	return b.String()
+}
+
+// writeSettings writes the cluster's identity and settings, and the state of its snapshots and backups.
+func writeSettings(b *strings.Builder, r health.Report) {
+	c := r.Cluster
+	versions := cmp.Or(strings.Join(c.Versions, ", "), "unknown")
+	fmt.Fprintf(b, "cluster %s: %d of %s reachable, version %s\n",
+		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(versions, false))
+	fmt.Fprintf(b, "replication: %s per company%s, acks %s\n",
+		format.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false))
+	fmt.Fprintf(b, "%s\n", format.Escape(c.ToleranceText(), false))
+	fmt.Fprintf(b, "memory per node: %s of heap, up to %s of cache%s%s\n",
+		memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack), preallocationText(c.Runs))
+	fmt.Fprintf(b, "dead nodes are %s\n", replacedText(c.ReplaceAfterMS))
+
+	if c.Master != nil {
+		fmt.Fprintf(b, "node %s is the master: it leads every company that it owns\n", *c.Master)
+	}
+	if c.Snapshots > 0 {
+		latest := time.UnixMilli(c.SnapshotMS).Format(time.DateTime)
+		fmt.Fprintf(b, "%s of the heap; the latest was taken at %s\n", format.Count(c.Snapshots, "snapshot"), latest)
+	}
+	b.WriteString(r.Backup.Text())
+}
+
+// writeUnhealthy writes a table of the nodes, companies and registers that have problems, and then counts the healthy ones.
+func writeUnhealthy(b *strings.Builder, r health.Report) {
+	w := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
+	healthyNodes := 0
+	for _, n := range r.Nodes {
+		problems := nodeProblems(n)
+		if problems == "" {
+			healthyNodes++
+			continue
+		}
+		fmt.Fprintf(w, "node %s\t%s\t%s\n", n.ID, n.State, problems)
+	}
+
+	healthyCompanies := 0
+	for _, x := range r.Companies {
+		if x.State == health.Healthy {
+			healthyCompanies++
+			continue
+		}
+		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
+	}
+
+	registers := r.Registers
+	if registers.NoneSeen && registers.Unavailable > 0 {
+		fmt.Fprintf(w, "registers\tunknown\tthe reachable nodes store none; any that were written have no quorum\n")
+	} else if registers.State != health.Healthy && !registers.NoneSeen {
+		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n",
+			registers.State, format.Count(registers.Shards, "shard"), registers.Unavailable, registers.Degraded,
+			format.List(registers.Down))
+	}
+	if registers.Moving && !registers.Unused() {
+		fmt.Fprintf(w, "registers\tmoving\tto other nodes (epoch %d)\n", registers.Epoch)
+	}
+	_ = w.Flush() // a strings.Builder cannot fail
+
+	fmt.Fprintf(b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n",
+		healthyNodes, format.Count(len(r.Nodes), "node"), healthyCompanies, len(r.Companies))
 }
 
 // nodeProblems describes the problems of a node, or returns "" if it is healthy.
@@ -103,12 +151,13 @@ func nodeProblems(n health.Node) string {
 	default:
 		problems = append(problems, "unreachable")
 	}
-	switch {
-	case n.Detector != "suspect" && n.Detector != "dead":
-	case n.Answers:
-		problems = append(problems, "reported as "+n.Detector+" by "+format.NodesText(n.DetectedBy))
-	default:
-		problems = append(problems, "the failure detector reports it as "+n.Detector)
+
+	if n.Detector == "suspect" || n.Detector == "dead" {
+		if n.Answers {
+			problems = append(problems, "reported as "+n.Detector+" by "+format.NodesText(n.DetectedBy))
+		} else {
+			problems = append(problems, "the failure detector reports it as "+n.Detector)
+		}
 	}
 	if n.CatchingUp {
 		problems = append(problems, "catching up, or waiting for a leader")
@@ -116,15 +165,31 @@ func nodeProblems(n health.Node) string {
 	return strings.Join(problems, "; ")
 }
 
+// statusRows returns a report as rows, for CSV output.
 func statusRows(r health.Report) (rows [][]string) {
 	rows = append(rows, []string{"cluster", r.Cluster.ID, string(r.State), "", alternativesText(r.Revive), r.Verdict})
 	for _, n := range r.Nodes {
 		rows = append(rows, []string{"node", n.ID.String(), n.State, "", "", nodeProblems(n)})
 	}
 	for _, x := range r.Companies {
-		rows = append(rows, []string{"company", x.ID.String(), string(x.State), format.List(x.Missing), alternativesText(x.Revive), x.Why})
+		rows = append(rows, []string{
+			"company",
+			x.ID.String(),
+			string(x.State),
+			format.List(x.Missing),
+			alternativesText(x.Revive),
+			x.Why,
+		})
 	}
-	rows = append(rows, []string{"registers", "", string(r.Registers.State), format.List(r.Registers.Down), alternativesText(r.Registers.Revive), ""})
+	rows = append(rows, []string{
+		"registers",
+		"",
+		string(r.Registers.State),
+		format.List(r.Registers.Down),
+		alternativesText(r.Registers.Revive),
+		"",
+	})
+
 	if r.Partial != "" {
 		rows = append(rows, []string{"warning", "", "", "", "", r.Partial})
 	}
@@ -141,7 +206,7 @@ func statusRows(r health.Report) (rows [][]string) {
 	return rows
 }
 
-// alternativesText shows alternatives: 0,1|0,2 is 0 and 1, or 0 and 2.
+// alternativesText formats alternative sets of nodes. For example, "0,1|0,2" means nodes 0 and 1, or nodes 0 and 2.
 func alternativesText(all [][]message.NodeID) string {
 	words := make([]string, len(all))
 	for i, set := range all {

@@ -13,19 +13,33 @@ import (
 )
 
 func sysdumpVerb() repl.Verb {
-	return repl.Verb{Name: "sysdump", Forms: []string{"FILE"}, Run: writeSysdump, Effects: []repl.Effect{repl.NoChange}, Long: true,
-		Does:     "collect diagnostics from all nodes in an archive",
-		More:     "FILE is written as a .tar.gz archive. The command works without a quorum. It queries all nodes concurrently and waits up to 5 s for each, or longer on a slow network. The file problems.txt in the archive lists anything that could not be collected. " + strings.ReplaceAll(sysdump.Contents, "\n", " "),
-		Examples: []string{"sysdump cluster.tar.gz"}}
+	return repl.Verb{
+		Name:    "sysdump",
+		Forms:   []string{"FILE"},
+		Run:     writeSysdump,
+		Effects: []repl.Effect{repl.NoChange},
+		Long:    true,
+		Does:    "collect diagnostics from all nodes in an archive",
+		More: "FILE is written as a .tar.gz archive. The command works without a quorum. It queries all nodes " +
+			"concurrently and waits up to 5 s for each, or longer on a slow network. The file problems.txt in the " +
+			"archive lists anything that could not be collected. " +
+			strings.ReplaceAll(sysdump.Contents, "\n", " "),
+		Examples: []string{"sysdump cluster.tar.gz"},
+	}
 }
 
 // writeSysdump collects diagnostics in an archive.
 func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
-	o := sysdump.Options{Now: s.Now(), Version: s.Options.Version, Progress: func(text string) { c.Progress.Set("%s", text) }}
+	o := sysdump.Options{
+		Now:      s.Now(),
+		Version:  s.Options.Version,
+		Progress: func(text string) { c.Progress.Set("%s", text) },
+	}
 	if s.Options.AdaptTimeout != nil {
 		o.Timeout = s.Timeout
 	}
+
 	var sum sysdump.Summary
 	err := userfile.ReplacePrivate(name, func(w io.Writer) (err error) {
 		sum, err = sysdump.Write(c.Ctx, heap(s), w, o)
@@ -39,13 +53,24 @@ func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // sysdumpResult summarizes the archive.
 func sysdumpResult(name string, sum sysdump.Summary) repl.Result {
-	r := repl.Result{Fields: []repl.Field{{"file", name}, {"files", sum.Files}, {"size", sum.Bytes}, {"nodes", sum.Nodes}, {"silent", sum.Silent}, {"problems", format.NonNil(sum.Problems)}},
-		Text: fmt.Sprintf("%s from %s in %s\n", format.Count(sum.Files, "file"), format.Count(sum.Nodes, "node"), format.Escape(name, false))}
+	r := repl.Result{
+		Fields: []repl.Field{
+			{"file", name},
+			{"files", sum.Files},
+			{"size", sum.Bytes},
+			{"nodes", sum.Nodes},
+			{"silent", sum.Silent},
+			{"problems", format.NonNil(sum.Problems)},
+		},
+		Text: fmt.Sprintf("%s from %s in %s\n",
+			format.Count(sum.Files, "file"), format.Count(sum.Nodes, "node"), format.Escape(name, false)),
+	}
 	switch {
 	case sum.Nodes == 0:
 		r.Note = "no node responded; the archive contains only this shell's information"
 	case len(sum.Problems) > 0:
-		r.Note = fmt.Sprintf("%s could not be collected (see problems.txt in the archive): %s", format.Count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
+		r.Note = fmt.Sprintf("%s could not be collected (see problems.txt in the archive): %s",
+			format.Count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
 	}
 	return r
 }

@@ -35,7 +35,10 @@ type viewers map[string]viewer
 
 // openXdot is `graph` without a file. The window lasts until the user closes it or the shell exits.
 func openXdot(s *repl.Shell, c *repl.Call, draw repl.Grapher, watch repl.GraphWatcher, view string) (repl.Result, error) {
-	r := repl.Result{Text: "opened the " + view + " graph in xdot; it follows the cluster until you close it\n", Fields: []repl.Field{{"what", view}, {"viewer", "xdot"}}}
+	r := repl.Result{
+		Text:   "opened the " + view + " graph in xdot; it follows the cluster until you close it\n",
+		Fields: []repl.Field{{"what", view}, {"viewer", "xdot"}},
+	}
 	if old, ok := repl.StateOf[viewers](s)[view]; ok {
 		select {
 		case <-old.done:
@@ -44,11 +47,14 @@ func openXdot(s *repl.Shell, c *repl.Call, draw repl.Grapher, watch repl.GraphWa
 			return r, nil
 		}
 	}
+
 	orFile := fmt.Sprintf("to write a file instead, run `graph %s.dot %[1]s`", view)
 	program, err := exec.LookPath("xdot")
 	if err != nil {
-		return repl.Result{}, message.Errorf(message.Unsupported, "cannot show the graph: xdot is not installed; install it with %s; %s", installXdot(), orFile)
+		return repl.Result{}, message.Errorf(message.Unsupported,
+			"cannot show the graph: xdot is not installed; install it with %s; %s", installXdot(), orFile)
 	}
+
 	dir, err := os.MkdirTemp("", "dmalloc-graph-")
 	if err != nil {
 		return repl.Result{}, fmt.Errorf("create a file for xdot: %w", err)
@@ -59,10 +65,13 @@ func openXdot(s *repl.Shell, c *repl.Call, draw repl.Grapher, watch repl.GraphWa
 		_ = os.RemoveAll(dir)
 		return repl.Result{}, err
 	}
+
+	// Run xdot in the background. If it fails before this command returns, that is the command's error; later, it is a warning.
 	ctx, cancel := context.WithCancel(context.Background())
-	v := viewer{cancel, make(chan struct{})}
+	v := viewer{close: cancel, done: make(chan struct{})}
 	repl.StateOf[viewers](s)[view] = v
-	failed, returned := make(chan error), make(chan struct{})
+	failed := make(chan error)
+	returned := make(chan struct{})
 	defer close(returned)
 	go func() { // closeViewers waits for it
 		defer close(v.done)
@@ -77,6 +86,7 @@ func openXdot(s *repl.Shell, c *repl.Call, draw repl.Grapher, watch repl.GraphWa
 			}
 		}
 	}()
+
 	grace := xdotGrace
 	if !hasDisplay() {
 		grace = xdotGraceWithoutDisplay
@@ -96,22 +106,26 @@ func openXdot(s *repl.Shell, c *repl.Call, draw repl.Grapher, watch repl.GraphWa
 func runXdot(ctx context.Context, program, file string) string {
 	runtime.LockOSThread() // the kernel kills xdot when this thread ends
 	defer runtime.UnlockOSThread()
-	var said lastLine
+
+	var stderr lastLine
 	cmd := exec.CommandContext(ctx, program, file, "--geometry", "1200x800") // in the default window, labels are too small to read
-	cmd.SysProcAttr, cmd.Stderr, cmd.WaitDelay = platform.ChildAttr(), &said, xdotGrace
+	cmd.SysProcAttr = platform.ChildAttr()
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = xdotGrace
+
 	err := cmd.Run()
 	switch {
 	case err == nil || ctx.Err() != nil:
 		return ""
 	case !hasDisplay():
 		return "there is no graphical display (DISPLAY is not set; over ssh, use `ssh -X`)"
-	case said.String() != "":
-		return said.String()
+	case stderr.String() != "":
+		return stderr.String()
 	}
 	return err.Error()
 }
 
-// lastLine keeps the end of what is written to it.
+// lastLine is a writer that remembers the end of its input. String returns the last line of that.
 type lastLine struct{ tail []byte }
 
 func (l *lastLine) Write(p []byte) (int, error) {
@@ -130,6 +144,7 @@ func hasDisplay() bool {
 	return runtime.GOOS == "darwin" || os.Getenv("DISPLAY") != "" || os.Getenv("WAYLAND_DISPLAY") != ""
 }
 
+// installXdot returns the commands that install xdot on this operating system.
 func installXdot() string {
 	if runtime.GOOS == "darwin" {
 		return "`brew install xdot`"
