@@ -31,8 +31,18 @@ func documentForms() []repl.Subcommand {
 		{"w DOCUMENT JSON", "create or replace a document", repl.Provable, writeDocument},
 		{"load DOCUMENT FILE", "create or replace a document from a file", repl.Provable, loadDocument},
 		{"ls [NAMESPACE] [FROM] [COUNT]", "list documents (100 by default)", repl.NoChange, repl.Partial(listDocuments)},
-		{"export NAMESPACE FILE [--snapshot SNAPSHOT]", "write all documents to a JSON Lines file", repl.NoChange, keyed.ExportTable},
-		{"import NAMESPACE FILE [--encoding ENCODING]", "create or replace documents from JSON Lines", repl.Unprovable, keyed.ImportTable},
+		{
+			"export NAMESPACE FILE [--snapshot SNAPSHOT]",
+			"write all documents to a JSON Lines file",
+			repl.NoChange,
+			keyed.ExportTable,
+		},
+		{
+			"import NAMESPACE FILE [--encoding ENCODING]",
+			"create or replace documents from JSON Lines",
+			repl.Unprovable,
+			keyed.ImportTable,
+		},
 		{"link DOCUMENT next|head TARGET", "link to the next or first document of a list", repl.Provable, linkDocument},
 		{"watch DOCUMENT... [--for DURATION]", "print changes in the background, or for DURATION", repl.NoChange, watchDocuments},
 		{"unwatch [DOCUMENT...]", "stop watching documents", repl.NoChange, unwatchDocuments},
@@ -43,16 +53,42 @@ func documentForms() []repl.Subcommand {
 }
 
 func documentVerbs() []repl.Verb {
-	v := repl.Verb{Name: "doc", Run: (*repl.Shell).RunSubcommand, NoAbbreviation: true, Long: true,
-		Does: "edit and watch shared JSON documents",
-		More: "A document is a list of JSON objects, called entries, that several clients can edit concurrently. Create a namespace with `ns add`; the first `doc add` then creates the document. Edits are ordered by the log of the document's company, so all clients see the same result. If two clients change the same entry, the later change wins, and its author is shown the value that it replaced. `doc r` shows each entry's position and id, and you can use either as ENTRY. `doc edit` opens the document in $VISUAL or $EDITOR and merges your changes. " +
+	v := repl.Verb{
+		Name:           "doc",
+		Run:            (*repl.Shell).RunSubcommand,
+		NoAbbreviation: true,
+		Long:           true,
+		Does:           "edit and watch shared JSON documents",
+		More: "A document is a list of JSON objects, called entries, that several clients can edit concurrently. Create " +
+			"a namespace with `ns add`; the first `doc add` then creates the document. Edits are ordered by the log of " +
+			"the document's company, so all clients see the same result. If two clients change the same entry, the " +
+			"later change wins, and its author is shown the value that it replaced. `doc r` shows each entry's " +
+			"position and id, and you can use either as ENTRY. `doc edit` opens the document in $VISUAL or $EDITOR and " +
+			"merges your changes. " +
 			"Use `begin` to apply several changes atomically.",
 		Examples: []string{ // they work in this order after ./run.sh 5
-			`doc add todo/groceries {"text":"milk"}`, `doc add todo/groceries 0 {"text":"eggs","count":6}`, "doc r todo/groceries", "doc r todo/groceries groceries.json",
-			`doc set todo/groceries @1 {"text":"oat milk"}`, "doc mv todo/groceries @1 0", "doc rm todo/groceries @0", "doc edit todo/groceries",
-			`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`, "doc load todo/groceries groceries.json", "doc ls", "doc ls todo h 10",
-			"doc link todo/groceries next hardware", "doc watch todo/groceries --for 1s", "doc unwatch", "doc who todo/groceries", "doc walk todo/groceries", "doc rm todo/groceries",
-			"doc tool hash groceries.json", "doc tool index groceries.json"}}
+			`doc add todo/groceries {"text":"milk"}`,
+			`doc add todo/groceries 0 {"text":"eggs","count":6}`,
+			"doc r todo/groceries",
+			"doc r todo/groceries groceries.json",
+			`doc set todo/groceries @1 {"text":"oat milk"}`,
+			"doc mv todo/groceries @1 0",
+			"doc rm todo/groceries @0",
+			"doc edit todo/groceries",
+			`doc w todo/hardware {"entries":[{"text":"nails"},{"text":"glue"}]}`,
+			"doc load todo/groceries groceries.json",
+			"doc ls",
+			"doc ls todo h 10",
+			"doc link todo/groceries next hardware",
+			"doc watch todo/groceries --for 1s",
+			"doc unwatch",
+			"doc who todo/groceries",
+			"doc walk todo/groceries",
+			"doc rm todo/groceries",
+			"doc tool hash groceries.json",
+			"doc tool index groceries.json",
+		},
+	}
 	return []repl.Verb{namespaceVerb(), v.With(documentForms())}
 }
 
@@ -62,12 +98,15 @@ func entry(c *repl.Call, text string) (e client.DocumentEntry, err error) {
 		return e, c.Usage("the entry is missing")
 	}
 	if text[0] != '{' {
-		return e, message.Errorf(message.InvalidArgument, `an entry must be a JSON object, not %s; did you mean {"text":%s}?`, message.Quote(text), format.JSON(strings.Trim(text, `"`)))
+		return e, message.Errorf(message.InvalidArgument,
+			`an entry must be a JSON object, not %s; did you mean {"text":%s}?`,
+			message.Quote(text), format.JSON(strings.Trim(text, `"`)))
 	}
 	err = e.UnmarshalJSON([]byte(text))
 	return e, err
 }
 
+// entries formats a number of entries.
 func entries(n int) string {
 	if n == 1 {
 		return "1 entry"
@@ -77,7 +116,8 @@ func entries(n int) string {
 
 // applyChange applies one change and returns the result. rev is the revision on which the change is based, or 0 for none.
 func applyChange(ctx context.Context, s *repl.Shell, name string, rev uint64, x client.DocumentChange) (repl.Result, error) {
-	return sendEdit(ctx, s, editRequest{name, client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}})
+	edit := client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}
+	return sendEdit(ctx, s, editRequest{name: name, edit: edit})
 }
 
 // editRequest is an edit that can be retried if its outcome is unknown. Its ID ensures that it is applied once.
@@ -87,33 +127,50 @@ type editRequest struct {
 }
 
 // sendEdit sends an edit, for the first time or as a retry.
-func sendEdit(ctx context.Context, s *repl.Shell, u editRequest) (repl.Result, error) {
-	name, x := u.name, u.edit.Changes[0]
-	done, err := heap(s).EditDocument(ctx, name, &u.edit, client.AnyVersion)
+func sendEdit(ctx context.Context, s *repl.Shell, req editRequest) (repl.Result, error) {
+	name := req.name
+	x := req.edit.Changes[0]
+	done, err := heap(s).EditDocument(ctx, name, &req.edit, client.AnyVersion)
+
 	code := message.CodeOf(err)
+	outcomeUnknown := code == message.Unavailable || code == message.Timeout
 	switch {
-	case (code == message.Unavailable || code == message.Timeout) && s.Tx == nil:
-		s.Retry = func(ctx context.Context, s *repl.Shell) (repl.Result, error) { return sendEdit(ctx, s, u) }
-		return repl.Result{}, &message.Error{Code: code, Text: err.Error() + "; run `again` to retry the change without applying it twice"}
+	case outcomeUnknown && s.Tx == nil:
+		s.Retry = func(ctx context.Context, s *repl.Shell) (repl.Result, error) { return sendEdit(ctx, s, req) }
+		return repl.Result{}, &message.Error{
+			Code: code,
+			Text: err.Error() + "; run `again` to retry the change without applying it twice",
+		}
 	case err != nil:
 		return repl.Result{}, err
 	case len(done.Dropped) > 0 && x.Kind == client.DocumentInsert:
-		return repl.Result{}, message.Errorf(message.Taken, "%s already has an entry with the _id %s; use `doc set` to change it", name, message.Quote(x.Entry.ID))
+		return repl.Result{}, message.Errorf(message.Taken,
+			"%s already has an entry with the _id %s; use `doc set` to change it", name, message.Quote(x.Entry.ID))
 	case len(done.Dropped) > 0:
-		return repl.Result{}, message.Errorf(message.Missing, "entry %s was removed from %s by another client; nothing was changed", message.Quote(x.Entry.ID), name)
+		return repl.Result{}, message.Errorf(message.Missing,
+			"entry %s was removed from %s by another client; nothing was changed", message.Quote(x.Entry.ID), name)
 	}
 	return editResult(ctx, s, name, done), nil
 }
 
 // editResult reports an edit with the current document, which may include later changes by other clients.
 func editResult(ctx context.Context, s *repl.Shell, name string, done client.Edited) repl.Result {
-	rev, hash, size := done.Rev, done.Hash, ""
-	d, now, err := s.Heap.Document(ctx, name)
+	rev := done.Rev
+	hash := done.Hash
+	size := ""
+	d, currentRev, err := s.Heap.Document(ctx, name)
 	if err == nil {
-		rev, hash, size = now, client.DocumentHash(d), entries(len(d.Entries))+", "
+		rev = currentRev
+		hash = client.DocumentHash(d)
+		size = entries(len(d.Entries)) + ", "
 	}
-	r := repl.Result{Text: fmt.Sprintf("%s: %shash %s\n", format.Escape(name, false), size, hash), Fields: documentFields(name, rev, hash),
-		Columns: []string{"document", "rev", "hash"}, Rows: [][]string{{name, format.Plain(rev), hash}}}
+
+	r := repl.Result{
+		Text:    fmt.Sprintf("%s: %shash %s\n", format.Escape(name, false), size, hash),
+		Fields:  documentFields(name, rev, hash),
+		Columns: []string{"document", "rev", "hash"},
+		Rows:    [][]string{{name, format.Plain(rev), hash}},
+	}
 	if err == nil {
 		r.Fields = append(r.Fields, repl.Field{"document", d})
 	}
@@ -130,11 +187,14 @@ func documentFields(name string, rev uint64, hash string) []repl.Field {
 
 // describeConflict describes a concurrent change by another client, and which change won.
 func describeConflict(m client.DocumentMet) string {
-	subject, was := "entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
+	subject := "entry " + message.Quote(m.Change.Entry.ID)
+	was := string(m.Entry.Body)
 	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
-		subject, was = "the link", message.Quote(m.Link)
+		subject = "the link"
+		was = message.Quote(m.Link)
 	}
 	was = cmp.Or(was, "{}")
+
 	done := "your change replaced it"
 	switch {
 	case m.Refused:
@@ -145,6 +205,7 @@ func describeConflict(m client.DocumentMet) string {
 	return fmt.Sprintf("another client had changed %s to %s; %s", subject, was, done)
 }
 
+// addEntry is `doc add`. Without a position, it appends the entry.
 func addEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	x := client.DocumentChange{Kind: client.DocumentInsert, Index: math.MaxInt32}
 	text := c.Args[len(c.Args)-1].JSON()
@@ -153,21 +214,25 @@ func addEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if !ok {
 			return repl.Result{}, c.Usage("invalid position %s", message.Quote(c.Args[2].Text))
 		}
-		if x.Index = at; at == 0 {
-			x.After = new(string)
+		x.Index = at
+		if at == 0 {
+			x.After = new(string) // after no entry, which means at the start
 		}
 	}
 	var err error
 	if x.Entry, err = entry(c, text); err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	return applyChange(ctx, s, c.Args[1].Text, 0, x)
 }
 
-// onEntry changes the entry that the third argument names.
-func onEntry(s *repl.Shell, c *repl.Call, f func(d *client.Document, at int) (client.DocumentChange, error)) (repl.Result, error) {
+// onEntry changes the entry that the third argument names. makeChange returns the change, given the document and the entry's position.
+func onEntry(
+	s *repl.Shell, c *repl.Call, makeChange func(d *client.Document, at int) (client.DocumentChange, error),
+) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -175,19 +240,22 @@ func onEntry(s *repl.Shell, c *repl.Call, f func(d *client.Document, at int) (cl
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	at, note, err := findEntry(name, d, c.Args[2])
 	if err != nil {
 		return repl.Result{}, err
 	}
-	x, err := f(d, at)
+	x, err := makeChange(d, at)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	r, err := applyChange(ctx, s, name, rev, x)
 	r.Note = strings.TrimSpace(note + "\n" + r.Note)
 	return r, err
 }
 
+// setEntry is `doc set`.
 func setEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	e, err := entry(c, c.Args[3].JSON())
 	if err != nil {
@@ -196,12 +264,19 @@ func setEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return onEntry(s, c, func(d *client.Document, at int) (client.DocumentChange, error) {
 		was := d.Entries[at]
 		if e.ID != "" && e.ID != was.ID {
-			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "the entry's _id is %s, but the JSON has %s; an _id cannot be changed, so omit it", message.Quote(was.ID), message.Quote(e.ID))
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument,
+				"the entry's _id is %s, but the JSON has %s; an _id cannot be changed, so omit it",
+				message.Quote(was.ID), message.Quote(e.ID))
 		}
-		return client.DocumentChange{Kind: client.DocumentModify, Was: was.Sig, Entry: client.DocumentEntry{ID: was.ID, Body: e.Body}}, nil
+		return client.DocumentChange{
+			Kind:  client.DocumentModify,
+			Was:   was.Sig,
+			Entry: client.DocumentEntry{ID: was.ID, Body: e.Body},
+		}, nil
 	})
 }
 
+// moveEntry is `doc mv`.
 func moveEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	to, ok := repl.ParsePosition(c.Args[3].Text)
 	if !ok {
@@ -209,34 +284,52 @@ func moveEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	return onEntry(s, c, func(d *client.Document, at int) (client.DocumentChange, error) {
 		if d.Keyed {
-			return client.DocumentChange{}, message.Errorf(message.InvalidArgument, "cannot move an entry: %s is unordered, because its _type is hash; nothing was changed", c.Args[1].Text)
+			return client.DocumentChange{}, message.Errorf(message.InvalidArgument,
+				"cannot move an entry: %s is unordered, because its _type is hash; nothing was changed", c.Args[1].Text)
 		}
-		x := client.DocumentChange{Kind: client.DocumentMove, Index: to, Entry: client.DocumentEntry{ID: d.Entries[at].ID}}
-		if rest := slices.Delete(slices.Clone(d.Entries), at, at+1); to == 0 || len(rest) == 0 {
+		x := client.DocumentChange{
+			Kind:  client.DocumentMove,
+			Index: to,
+			Entry: client.DocumentEntry{ID: d.Entries[at].ID},
+		}
+
+		// Name the entry that will precede the moved one. An empty ID means the start of the document.
+		others := slices.Delete(slices.Clone(d.Entries), at, at+1)
+		if to == 0 || len(others) == 0 {
 			x.After = new(string)
 		} else {
-			x.After = &rest[min(to, len(rest))-1].ID
+			x.After = &others[min(to, len(others))-1].ID
 		}
 		return x, nil
 	})
 }
 
+// removeEntry is `doc rm`. Without an entry, it removes the whole document.
 func removeEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) > 2 {
 		return onEntry(s, c, func(d *client.Document, at int) (client.DocumentChange, error) {
 			e := d.Entries[at]
-			return client.DocumentChange{Kind: client.DocumentRemove, Was: e.Sig, Entry: client.DocumentEntry{ID: e.ID}}, nil
+			return client.DocumentChange{
+				Kind:  client.DocumentRemove,
+				Was:   e.Sig,
+				Entry: client.DocumentEntry{ID: e.ID},
+			}, nil
 		})
 	}
+
 	name := c.Args[1].Text
 	if positionComment.MatchString(c.Comment) {
-		return repl.Result{}, message.Errorf(message.InvalidArgument, "# starts a comment, so this command would remove all of %s; nothing was changed; use @%s to remove one entry", name, c.Comment[1:])
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"# starts a comment, so this command would remove all of %s; nothing was changed; use @%s to remove one entry",
+			name, c.Comment[1:])
 	}
 	for {
 		r, err := dropDocument(s, c, name)
-		if message.CodeOf(err) != message.Conflict || c.Ctx.Err() != nil || s.Tx != nil {
+		// A conflict means that another client has just changed the document.
+		retry := message.CodeOf(err) == message.Conflict && c.Ctx.Err() == nil && s.Tx == nil
+		if !retry {
 			return r, err
-		} // another client has just changed it, so retry
+		}
 	}
 }
 
@@ -248,12 +341,15 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	size, back := entries(len(d.Entries)), "doc w "+repl.QuoteWord(name)+" "+string(format.EscapeJSON(d.AppendJSON(nil, false)))
-	if len(back) > maxUndoLine {
+
+	size := entries(len(d.Entries))
+	undo := "doc w " + repl.QuoteWord(name) + " " + string(format.EscapeJSON(d.AppendJSON(nil, false)))
+	if len(undo) > maxUndoLine {
 		if err := s.Confirm(c, "This will remove "+name+" ("+size+")."); err != nil {
 			return repl.Result{}, err
 		}
 	}
+
 	ifVersion := rev
 	if rev == 0 { // the open transaction has changed it
 		ifVersion = client.AnyVersion
@@ -263,9 +359,13 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 	if err := heap(s).DropDocument(ctx, name, ifVersion); err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: fmt.Sprintf("removed %s (%s)\n", format.Escape(name, false), size), Fields: append(documentFields(name, rev, client.DocumentHash(d)), repl.Field{"document", d})}
-	if len(d.Entries) > 0 && len(back) <= maxUndoLine && s.Tx == nil { // in a transaction, `abort` restores it
-		r.Text += "to undo, run: " + back + "\n"
+
+	r := repl.Result{
+		Text:   fmt.Sprintf("removed %s (%s)\n", format.Escape(name, false), size),
+		Fields: append(documentFields(name, rev, client.DocumentHash(d)), repl.Field{"document", d}),
+	}
+	if len(d.Entries) > 0 && len(undo) <= maxUndoLine && s.Tx == nil { // in a transaction, `abort` restores it
+		r.Text += "to undo, run: " + undo + "\n"
 	}
 	return r, nil
 }
@@ -276,6 +376,7 @@ var positionComment = regexp.MustCompile(`^#[0-9]+$`)
 // maxUndoLine limits the bytes of the command that restores a removed document. For a larger one, the shell asks first.
 const maxUndoLine = 2000
 
+// writeDocument is `doc w`.
 func writeDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return putDocument(s, c, []byte(c.Args[2].JSON()))
 }
@@ -283,6 +384,7 @@ func writeDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // maxDocumentFile exceeds the size of any document as indented JSON.
 const maxDocumentFile = 8 << 20
 
+// loadDocument is `doc load`.
 func loadDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	file, err := c.FileArg(2)
 	if err != nil {
@@ -296,12 +398,14 @@ func loadDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, userfile.InFile(file, err)
 }
 
+// putDocument creates or replaces the command's document with the JSON in b.
 func putDocument(s *repl.Shell, c *repl.Call, b []byte) (repl.Result, error) {
 	name := c.Args[1].Text
 	d, err := client.ParseDocument(b)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // a document may be saved under a different name
@@ -314,6 +418,7 @@ func putDocument(s *repl.Shell, c *repl.Call, b []byte) (repl.Result, error) {
 	return editResult(ctx, s, name, done), nil
 }
 
+// readDocument is `doc r`. It prints the document, or saves it to a file.
 func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
@@ -322,6 +427,7 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	hash := client.DocumentHash(d)
 	fields := documentFields(name, rev, hash)
 	if len(c.Args) > 2 {
@@ -329,17 +435,31 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		if d.Index(file) >= 0 || slices.Contains(shortIDs(d), file) {
-			if err := c.NotAFile(c.Args[2], message.Quote(file)+" is the id of an entry (omit it to print all entries)"); err != nil {
+		namesEntry := d.Index(file) >= 0 || slices.Contains(shortIDs(d), file)
+		if namesEntry {
+			reason := message.Quote(file) + " is the id of an entry (omit it to print all entries)"
+			if err := c.NotAFile(c.Args[2], reason); err != nil {
 				return repl.Result{}, err
 			}
 		}
-		if err := userfile.Replace(file, func(w io.Writer) error { _, err := w.Write(documentFile(d)); return err }); err != nil {
+
+		err = userfile.Replace(file, func(w io.Writer) error {
+			_, err := w.Write(documentFile(d))
+			return err
+		})
+		if err != nil {
 			return repl.Result{}, err
 		}
-		return repl.Result{Text: fmt.Sprintf("saved %s to %s\n", format.Escape(name, false), format.Escape(file, false)), Fields: append(fields, repl.Field{"file", file})}, nil
+		return repl.Result{
+			Text:   fmt.Sprintf("saved %s to %s\n", format.Escape(name, false), format.Escape(file, false)),
+			Fields: append(fields, repl.Field{"file", file}),
+		}, nil
 	}
-	r := repl.Result{Fields: append(fields, repl.Field{"document", d}), Note: fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d))}
+
+	r := repl.Result{
+		Fields: append(fields, repl.Field{"document", d}),
+		Note:   fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d)),
+	}
 	r.Columns, r.Rows = documentRows(d)
 	r.Styled = true
 	r.Text, err = showDocument(s, d)
@@ -348,14 +468,16 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // documentFile formats a document as JSON for editing, with one line for each entry.
 func documentFile(d *client.Document) []byte {
+	// Keep the JSON up to the list of entries. The marker cannot occur inside a string, where quotes are escaped.
 	const list = `"entries":[`
-	b, _, _ := bytes.Cut(d.Copy().AppendJSON(nil, false), []byte(list)) // cannot occur in a string, where quotes are escaped
+	b, _, _ := bytes.Cut(d.Copy().AppendJSON(nil, false), []byte(list))
 	b = append(b, list...)
 	for i, e := range d.Entries {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = append(append(b, '\n', ' '), format.JSON(e)...)
+		b = append(b, '\n', ' ')
+		b = append(b, format.JSON(e)...)
 	}
 	return append(b, "\n]}\n"...)
 }
@@ -380,35 +502,44 @@ func links(name string, d *client.Document) (text string) {
 	return text
 }
 
+// listDocuments is `doc ls`. It lists one namespace, or all of them.
 func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	from, limit, err := keyed.FromAndCount(c)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	var in []string
+	var namespaces []string
 	if len(c.Args) > 1 {
-		in = []string{strings.TrimSuffix(c.Args[1].Text, "/")}
+		namespaces = []string{strings.TrimSuffix(c.Args[1].Text, "/")}
 	} else {
 		all, err := heap(s).Namespaces(ctx)
 		if err != nil {
 			return repl.Result{}, err
 		}
-		in = format.Map(all, func(t message.Table) string { return t.Name })
+		namespaces = format.Map(all, func(t message.Table) string { return t.Name })
 	}
+
 	type row struct {
 		Name string `json:"name"`
 		Rev  string `json:"rev"`
 		Size uint64 `json:"size"`
 	}
 	var all []row
-	r := repl.Result{Columns: []string{"document", "rev", "size"}, Right: []bool{false, true, true}, Show: s.SizeColumn(), Empty: "no documents; create one with `doc add NAMESPACE/ID JSON`"}
-	if len(in) == 0 {
+	r := repl.Result{
+		Columns: []string{"document", "rev", "size"},
+		Right:   []bool{false, true, true},
+		Show:    s.SizeColumn(),
+		Empty:   "no documents; create one with `doc add NAMESPACE/ID JSON`",
+	}
+	if len(namespaces) == 0 {
 		r.Empty = "no namespaces; create one with `ns add LABEL`"
 	}
-	next := ""
-	for _, ns := range in {
+
+	next := "" // where a further listing would begin, as NAMESPACE/ID
+	for _, ns := range namespaces {
 		if len(all) >= limit {
 			next = ns + "/"
 			break
@@ -426,6 +557,7 @@ func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			break
 		}
 	}
+
 	r.Fields = []repl.Field{{"documents", format.NonNil(all)}, {"next", next}}
 	if next != "" {
 		ns, id, _ := strings.Cut(next, "/")
@@ -441,21 +573,24 @@ func quotedID(id string) string {
 	return repl.QuoteWord(id)
 }
 
-// target returns the ID of the document that w names in the namespace of name, or "" for -.
-func target(name, w string) (string, error) {
+// target returns the ID of the document that word names, which must be in the same namespace as the document called name. For
+// the word "-", it returns "".
+func target(name, word string) (string, error) {
 	ns, _, _ := strings.Cut(name, "/")
-	other, id, there := strings.Cut(w, "/")
+	targetNS, id, qualified := strings.Cut(word, "/")
 	switch {
-	case w == "-":
+	case word == "-":
 		return "", nil
-	case !there:
-		return w, nil
-	case other != ns:
-		return "", message.Errorf(message.InvalidArgument, "cannot link to %s from %s: linked documents must be in the same namespace", message.Quote(w), name)
+	case !qualified:
+		return word, nil
+	case targetNS != ns:
+		return "", message.Errorf(message.InvalidArgument,
+			"cannot link to %s from %s: linked documents must be in the same namespace", message.Quote(word), name)
 	}
 	return id, nil
 }
 
+// linkDocument is `doc link`.
 func linkDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name, which := c.Args[1].Text, c.Args[2].Text
 	x := client.DocumentChange{Kind: client.DocumentSetNext}
@@ -466,17 +601,20 @@ func linkDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	default:
 		return repl.Result{}, c.Usage("the link must be next or head, not %s", message.Quote(which))
 	}
+
 	var err error
 	if x.Link, err = target(name, c.Args[3].Text); err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	d, rev, err := s.Heap.Document(ctx, name)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if x.Was = d.Next; x.Kind == client.DocumentSetHead {
+	x.Was = d.Next
+	if x.Kind == client.DocumentSetHead {
 		x.Was = d.Head
 	}
 	return applyChange(ctx, s, name, rev, x)

@@ -21,7 +21,8 @@ func listNamespaceNames(ctx context.Context, h repl.Heap) ([]string, error) {
 
 // completeDocument offers namespaces until the slash has been typed, and then documents.
 func completeDocument(c repl.Completion) []string {
-	if ns, _, within := strings.Cut(c.Prefix, "/"); within && message.IsName(ns) {
+	ns, _, hasSlash := strings.Cut(c.Prefix, "/")
+	if hasSlash && message.IsName(ns) {
 		return asWords(documentsFrom(c, c.Prefix))
 	}
 	return format.Map(c.Cached("NAMESPACE", listNamespaceNames), func(n string) string { return n + "/" })
@@ -30,7 +31,8 @@ func completeDocument(c repl.Completion) []string {
 // completeTarget offers the documents in the namespace of the command's document, and -.
 func completeTarget(c repl.Completion) []string {
 	ns, _, _ := strings.Cut(c.Command.Args[1].Text, "/")
-	return asWords(slices.Concat(documentsFrom(c, ns+"/"+strings.TrimPrefix(c.Prefix, ns+"/")), []string{"-"}))
+	prefix := ns + "/" + strings.TrimPrefix(c.Prefix, ns+"/")
+	return asWords(slices.Concat(documentsFrom(c, prefix), []string{"-"}))
 }
 
 // completeEntry offers the entry IDs of the command's document.
@@ -54,6 +56,7 @@ func documentsFrom(c repl.Completion, name string) []string {
 	})
 }
 
+// asWords quotes names for the command line, and ends each with a space.
 func asWords(names []string) []string {
 	return format.Map(names, func(n string) string { return repl.QuoteWord(n) + " " })
 }

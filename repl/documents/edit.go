@@ -29,23 +29,31 @@ func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	original, rev, err := s.Heap.Document(ctx, name)
 	cancel()
 	if message.CodeOf(err) == message.Missing && strings.Contains(name, "/") {
+		// The document does not exist yet, so start with an empty one.
 		_, id, _ := strings.Cut(name, "/")
-		original, rev, err = &client.Document{ID: id}, 0, nil
+		original = &client.Document{ID: id}
+		rev = 0
+		err = nil
 	}
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	f, err := os.CreateTemp("", "document-*.json") // which only this user can read
 	if err != nil {
 		return repl.Result{}, userfile.Error("write", os.TempDir(), err)
 	}
-	file, text := f.Name(), documentFile(original)
+	file := f.Name()
+	text := documentFile(original)
 	_, err = f.Write(text)
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return repl.Result{}, userfile.Error("write", file, err)
 	}
+
 	r, err := mergeEdited(s, c, name, file, text, original, rev)
-	if b, readErr := os.ReadFile(file); err != nil && readErr == nil && !bytes.Equal(b, text) {
+	saved, readErr := os.ReadFile(file)
+	if err != nil && readErr == nil && !bytes.Equal(saved, text) {
 		return repl.Result{}, fmt.Errorf("%w; your edits are saved in %s", err, file)
 	}
 	_ = os.Remove(file)
@@ -53,7 +61,9 @@ func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 // mergeEdited lets the user edit the file, and applies the differences from original to the document.
-func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, original *client.Document, rev uint64) (repl.Result, error) {
+func mergeEdited(
+	s *repl.Shell, c *repl.Call, name, file string, text []byte, original *client.Document, rev uint64,
+) (repl.Result, error) {
 	updated, err := editUntilValid(s, c, file, text, original)
 	if err != nil {
 		return repl.Result{}, err
@@ -62,20 +72,23 @@ func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, or
 	if len(changes) == 0 {
 		return editResult(c.Ctx, s, name, client.Edited{Rev: rev, Hash: client.DocumentHash(original)}), nil
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	done, err := heap(s).EditDocument(ctx, name, &client.DocumentEdit{Rev: rev, Changes: changes}, client.AnyVersion)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	r := editResult(ctx, s, name, done)
 	for _, x := range done.Dropped {
-		r.Note = strings.TrimPrefix(r.Note+"\nanother client had removed entry "+message.Quote(x.Entry.ID)+"; your change to it was not applied", "\n")
+		note := "another client had removed entry " + message.Quote(x.Entry.ID) + "; your change to it was not applied"
+		r.Note = strings.TrimPrefix(r.Note+"\n"+note, "\n")
 	}
 	return r, nil
 }
 
-// editUntilValid runs the editor until the file is a valid document or the user gives up.
+// editUntilValid runs the editor until the file is a valid document or the user gives up. text is the file's initial content.
 func editUntilValid(s *repl.Shell, c *repl.Call, file string, text []byte, original *client.Document) (*client.Document, error) {
 	for {
 		if err := runEditor(s, c, file); err != nil {
@@ -85,9 +98,11 @@ func editUntilValid(s *repl.Shell, c *repl.Call, file string, text []byte, origi
 		if err != nil || bytes.Equal(b, text) {
 			return original, err
 		}
+
 		updated, err := client.ParseDocument(b)
-		if err == nil && (updated.ID != original.ID && updated.ID != "" || updated.Keyed != original.Keyed) {
-			err = message.Errorf(message.InvalidArgument, "an edit cannot change the document's _id or _type, only its entries and links; use `doc w` to replace the whole document")
+		if err == nil && changesIdentity(original, updated) {
+			err = message.Errorf(message.InvalidArgument,
+				"an edit cannot change the document's _id or _type, only its entries and links; use `doc w` to replace the whole document")
 		}
 		if err == nil {
 			updated.ID = original.ID
@@ -97,10 +112,20 @@ func editUntilValid(s *repl.Shell, c *repl.Call, file string, text []byte, origi
 		if err == nil {
 			return updated, nil
 		}
-		if s.Ask == nil || s.Confirm(c, err.Error()+"\nGo back to the editor?") != nil {
+
+		if s.Ask == nil {
+			return nil, err
+		}
+		if declined := s.Confirm(c, err.Error()+"\nGo back to the editor?"); declined != nil {
 			return nil, err
 		}
 	}
+}
+
+// changesIdentity reports whether an edit has changed a document's _id or _type. Omitting the _id does not change it.
+func changesIdentity(original, updated *client.Document) bool {
+	renamed := updated.ID != original.ID && updated.ID != ""
+	return renamed || updated.Keyed != original.Keyed
 }
 
 // runEditor runs the editor on the shell's terminal. Ctrl-C goes to the editor.
@@ -108,17 +133,23 @@ func runEditor(s *repl.Shell, c *repl.Call, file string) error {
 	words := strings.Fields(cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR")))
 	if len(words) == 0 {
 		if !s.Interactive() {
-			return message.Errorf(message.Unsupported, "`doc edit` requires a terminal or the EDITOR variable; alternatively, save the document with `doc r` and load it with `doc load`")
+			return message.Errorf(message.Unsupported,
+				"`doc edit` requires a terminal or the EDITOR variable; "+
+					"alternatively, save the document with `doc r` and load it with `doc load`")
 		}
 		words = []string{defaultEditor}
 	}
+
 	if _, err := exec.LookPath(words[0]); err != nil {
-		return message.Errorf(message.InvalidArgument, "cannot run the editor %s: %v; set EDITOR to another program", message.Quote(words[0]), err)
+		return message.Errorf(message.InvalidArgument,
+			"cannot run the editor %s: %v; set EDITOR to another program", message.Quote(words[0]), err)
 	}
 	cmd := exec.CommandContext(c.Ctx, words[0], append(words[1:], file)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it restores the terminal
 	if s.Interactive() {
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = s.Options.In, s.Options.Out, s.Options.Err
+		cmd.Stdin = s.Options.In
+		cmd.Stdout = s.Options.Out
+		cmd.Stderr = s.Options.Err
 		c.Progress.Pause()
 		defer c.Progress.Resume()
 		defer s.LendTerminal()()

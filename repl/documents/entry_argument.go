@@ -9,50 +9,66 @@ import (
 	"dmalloc/repl"
 )
 
-// findEntry returns the place of the entry that a word names: by its id, the first characters of its id, or @ and its
-// place. If the user may have meant another entry, it either refuses, or returns a note that says which one it chose.
+// findEntry returns the position of the entry that a word names. The word is an id, a prefix of an id, or @ and a position. If the
+// user may have meant another entry, findEntry either fails, or returns a note that says which one it chose.
 func findEntry(name string, d *client.Document, w repl.Word) (at int, note string, err error) {
-	place, numeric := repl.ParsePosition(w.Text)
-	marked := numeric && w.Text[0] == '@'
-	isPlace := numeric && place < len(d.Entries)
-	switch at = d.Index(w.Text); {
+	position, numeric := repl.ParsePosition(w.Text)
+	hasAtSign := numeric && w.Text[0] == '@'
+	isPosition := numeric && position < len(d.Entries)
+	at = d.Index(w.Text)
+	isID := at >= 0
+
+	switch {
 	case w.Text == "":
 		return 0, "", message.Errorf(message.InvalidArgument, "the entry id is empty; run `doc r %s` to see the ids", name)
-	case at >= 0 && (w.Quoted || !isPlace || place == at):
+	case isID && (w.Quoted || !isPosition || position == at):
 		return at, "", nil
-	case at >= 0 && marked:
-		return 0, "", message.Errorf(message.InvalidArgument, `%s is ambiguous in %s: it is the id of one entry and the position of another; write "%[1]s" in quotes for the first, or %[3]s for the second`, w.Text, name, repl.QuoteWord(d.Entries[place].ID))
-	case at >= 0:
+	case isID && hasAtSign:
+		return 0, "", message.Errorf(message.InvalidArgument,
+			`%s is ambiguous in %s: it is the id of one entry and the position of another; `+
+				`write "%[1]s" in quotes for the first, or %[3]s for the second`,
+			w.Text, name, repl.QuoteWord(d.Entries[position].ID))
+	case isID:
 		return at, fmt.Sprintf("note: %s was interpreted as the id of the entry at @%d; for a position, write @%[1]s", w.Text, at), nil
-	case marked && isPlace:
-		return place, "", nil
-	case marked:
-		return 0, "", message.Errorf(message.Missing, "entry %s does not exist in %s, which has %s; positions start at @0", w.Text, name, entries(len(d.Entries)))
-	case numeric && (place <= len(d.Entries) || len(w.Text) < minIDLength):
-		// `doc r` never abbreviates an id this far, or the number could be a place, counted from 0 or from 1.
-		return 0, "", message.Errorf(message.Missing, "no entry in %s has the id %s; write @%[2]s for the entry at that position (positions start at @0), or type more of the id", name, w.Text)
+	case hasAtSign && isPosition:
+		return position, "", nil
+	case hasAtSign:
+		return 0, "", message.Errorf(message.Missing,
+			"entry %s does not exist in %s, which has %s; positions start at @0", w.Text, name, entries(len(d.Entries)))
+	case numeric && (position <= len(d.Entries) || len(w.Text) < minIDLength):
+		// The number is probably not a prefix. It could be a position, counted from 0 or from 1, or it is shorter than any
+		// abbreviation that `doc r` shows.
+		return 0, "", message.Errorf(message.Missing,
+			"no entry in %s has the id %s; write @%[2]s for the entry at that position (positions start at @0), or type more of the id",
+			name, w.Text)
 	}
-	if at, err = findByPrefix(name, d, w.Text); err == nil && shortIDs(d)[at] == d.Entries[at].ID {
-		// Ids that users choose, unlike random ones, are often prefixes of each other, and the shorter one may just be gone.
+
+	at, err = findByPrefix(name, d, w.Text)
+	if err == nil && shortIDs(d)[at] == d.Entries[at].ID {
+		// `doc r` shows this id in full, so a user chose it. Such ids are often prefixes of each other, and the user may have
+		// meant a shorter one that was just removed.
 		note = fmt.Sprintf("note: %s was interpreted as a prefix of the id %s", message.Quote(w.Text), message.Quote(d.Entries[at].ID))
 	}
 	return at, note, err
 }
 
-// findByPrefix returns the place of the only entry whose id begins with prefix.
+// findByPrefix returns the position of the only entry whose id begins with prefix.
 func findByPrefix(name string, d *client.Document, prefix string) (int, error) {
 	found := -1
 	for i, e := range d.Entries {
-		switch {
-		case !strings.HasPrefix(e.ID, prefix):
-		case found >= 0:
-			return 0, message.Errorf(message.InvalidArgument, "several entry ids in %s start with %s, such as %s and %s; type more of the id, or @%d", name, message.Quote(prefix), message.Quote(d.Entries[found].ID), message.Quote(e.ID), found)
-		default:
-			found = i
+		if !strings.HasPrefix(e.ID, prefix) {
+			continue
 		}
+		if found >= 0 {
+			return 0, message.Errorf(message.InvalidArgument,
+				"several entry ids in %s start with %s, such as %s and %s; type more of the id, or @%d",
+				name, message.Quote(prefix), message.Quote(d.Entries[found].ID), message.Quote(e.ID), found)
+		}
+		found = i
 	}
 	if found < 0 {
-		return 0, message.Errorf(message.Missing, "no entry id in %s starts with %s; run `doc r %s` to see the ids", name, message.Quote(prefix), name)
+		return 0, message.Errorf(message.Missing,
+			"no entry id in %s starts with %s; run `doc r %s` to see the ids", name, message.Quote(prefix), name)
 	}
 	return found, nil
 }

@@ -27,10 +27,20 @@ func namespaceForms() []repl.Subcommand {
 }
 
 func namespaceVerb() repl.Verb {
-	return repl.Verb{Name: "ns", Run: (*repl.Shell).RunSubcommand, NoAbbreviation: true, Long: true,
-		Does:     "manage document namespaces",
-		More:     "A namespace is a group of documents. Its PAGER (storage mode) determines how changes are handled. With `cluster`, the default, a change is acknowledged once a majority of the owners has it on disk. With `live`, it is acknowledged from memory and written to disk within a second, which suits cursors, presence and sensor data. With `readonly`, changes are rejected. With `remote`, they are also sent to another cluster whenever it is reachable. With `custom`, your own program supplies documents and approves changes, and `ns ls` shows which instance of it is active. Use `doc` to work with the documents.",
-		Examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"}}.With(namespaceForms())
+	return repl.Verb{
+		Name:           "ns",
+		Run:            (*repl.Shell).RunSubcommand,
+		NoAbbreviation: true,
+		Long:           true,
+		Does:           "manage document namespaces",
+		More: "A namespace is a group of documents. Its PAGER (storage mode) determines how changes are handled. With " +
+			"`cluster`, the default, a change is acknowledged once a majority of the owners has it on disk. With " +
+			"`live`, it is acknowledged from memory and written to disk within a second, which suits cursors, presence " +
+			"and sensor data. With `readonly`, changes are rejected. With `remote`, they are also sent to another " +
+			"cluster whenever it is reachable. With `custom`, your own program supplies documents and approves " +
+			"changes, and `ns ls` shows which instance of it is active. Use `doc` to work with the documents.",
+		Examples: []string{"ns add todo", "ns ls", "ns add drafts cluster", "ns add cursors live", "ns rm drafts --yes"},
+	}.With(namespaceForms())
 }
 
 // namespace is a namespace in a result.
@@ -38,14 +48,18 @@ type namespace struct {
 	Name     string          `json:"name"`
 	Pager    string          `json:"pager"`
 	Options  json.RawMessage `json:"options,omitempty"`
-	Unsent   *int            `json:"unsent,omitempty"`    // documents with edits that the mirrored cluster does not have; nil: it mirrors none
+	Unsent   *int            `json:"unsent,omitempty"`    // documents with edits that the mirrored cluster lacks; nil if not a mirror
 	ServedBy *string         `json:"served_by,omitempty"` // the active instance of a custom pager, or "" if there is none
 	Standbys []string        `json:"standbys,omitzero"`   // its other instances
 
 	Placement *message.Placement `json:"placement,omitempty"` // only in listings
 }
 
-func (n *namespace) mirrors() bool { return (&message.Pager{Kind: n.Pager}).Mirrors() }
+// mirrors reports whether the namespace's pager mirrors another namespace.
+func (n *namespace) mirrors() bool {
+	pager := message.Pager{Kind: n.Pager}
+	return pager.Mirrors()
+}
 
 func namespaceOf(t message.Table) namespace {
 	n := namespace{Name: t.Name}
@@ -55,6 +69,7 @@ func namespaceOf(t message.Table) namespace {
 	return n
 }
 
+// makeNamespace is `ns add`.
 func makeNamespace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	p := message.Pager{}
 	if len(c.Args) > 2 {
@@ -69,6 +84,7 @@ func makeNamespace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	t, err := heap(s).MakeNamespace(ctx, c.Args[1].Text, p)
@@ -76,10 +92,15 @@ func makeNamespace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	n := namespaceOf(t)
-	return repl.Result{Text: fmt.Sprintf("namespace %s is ready and uses the %s pager\n", n.Name, n.Pager), Fields: []repl.Field{{"namespace", n}}, Columns: []string{"namespace", "pager", "options"},
-		Rows: [][]string{{n.Name, n.Pager, string(n.Options)}}}, nil
+	return repl.Result{
+		Text:    fmt.Sprintf("namespace %s is ready and uses the %s pager\n", n.Name, n.Pager),
+		Fields:  []repl.Field{{"namespace", n}},
+		Columns: []string{"namespace", "pager", "options"},
+		Rows:    [][]string{{n.Name, n.Pager, string(n.Options)}},
+	}, nil
 }
 
+// listNamespaces is `ns ls`.
 func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -87,18 +108,25 @@ func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	all := format.Map(tables, namespaceOf)
-	r := repl.Result{Fields: []repl.Field{{"namespaces", all}}, Columns: []string{"namespace", "pager", "options"}, Empty: "no namespaces; create one with `ns add LABEL`"}
+	r := repl.Result{
+		Fields:  []repl.Field{{"namespaces", all}},
+		Columns: []string{"namespace", "pager", "options"},
+		Empty:   "no namespaces; create one with `ns add LABEL`",
+	}
 	mirrors := slices.ContainsFunc(all, func(n namespace) bool { return n.mirrors() })
 	if mirrors {
 		r.Columns = append(r.Columns, "unsent")
 	}
+
 	for i := range all {
 		n := &all[i]
 		n.Placement = new(tables[i].Placement())
 		row := []string{n.Name, n.Pager, string(n.Options)}
 		if n.mirrors() {
-			switch unsent, err := heap(s).Unsent(ctx, n.Name); message.CodeOf(err) {
+			unsent, err := heap(s).Unsent(ctx, n.Name)
+			switch message.CodeOf(err) {
 			case message.Done:
 				n.Unsent = &unsent
 				row = append(row, strconv.Itoa(unsent))
@@ -113,6 +141,7 @@ func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		r.Rows = append(r.Rows, row)
 	}
+
 	keyed.AddPlacement(s, c, &r, tables)
 	addInstances(ctx, s, &r, all)
 	return r, nil
@@ -126,22 +155,29 @@ func addInstances(ctx context.Context, s *repl.Shell, r *repl.Result, all []name
 	if !ok || !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
 		return
 	}
+
 	instances, err := service.PagerInstances(ctx)
 	r.Columns = append(r.Columns, "served_by", "standbys")
 	for i := range all {
 		var active, standbys string
-		switch n, x := &all[i], instances[all[i].Name]; {
+		n := &all[i]
+		x := instances[n.Name]
+		switch {
 		case n.Pager != message.PagerCustom:
-		case err != nil: // the listing does not otherwise depend on company 1
+		// Both cells stay empty.
+		case err != nil: // not fatal, because the rest of the listing does not depend on company 1
 			active, standbys = "(unknown)", "(unknown)"
 		default:
-			n.ServedBy, n.Standbys = &x.Active, append([]string{}, x.Standbys...)
-			active, standbys = cmp.Or(x.Active, "(not running)"), cmp.Or(strings.Join(x.Standbys, ", "), "(none)")
+			n.ServedBy = &x.Active
+			n.Standbys = append([]string{}, x.Standbys...)
+			active = cmp.Or(x.Active, "(not running)")
+			standbys = cmp.Or(strings.Join(x.Standbys, ", "), "(none)")
 		}
 		r.Rows[i] = append(r.Rows[i], active, standbys)
 	}
 }
 
+// dropNamespace is `ns rm`.
 func dropNamespace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	if err := s.Confirm(c, "This will remove namespace "+name+" and all its documents."); err != nil {

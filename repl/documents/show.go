@@ -14,10 +14,12 @@ import (
 )
 
 const (
-	randomIDLength = 12 // length of a generated ID
-	minIDLength    = 4  // its shortest abbreviation
-	maxColumns     = 8  // limits the fields that are shown as columns
-	maxWalked      = 256
+	randomIDLength = 12  // length of a generated ID
+	minIDLength    = 4   // its shortest abbreviation
+	maxColumns     = 8   // limits the fields that are shown as columns
+	maxWalked      = 256 // limits the documents that one `doc walk` prints
+
+	randomIDAlphabet = "abcdefghijklmnopqrstuvwxyz234567"
 )
 
 // shortIDs returns the entry IDs for display. It abbreviates generated IDs to a unique prefix.
@@ -27,9 +29,12 @@ func shortIDs(d *client.Document) []string {
 	short := make(map[string]string, len(all))
 	for i, id := range sorted {
 		short[id] = id
-		if len(id) != randomIDLength || strings.Trim(id, "abcdefghijklmnopqrstuvwxyz234567") != "" {
+		generated := len(id) == randomIDLength && strings.Trim(id, randomIDAlphabet) == ""
+		if !generated {
 			continue
 		}
+
+		// In sorted order, the IDs that share the longest prefix with this one are its neighbors.
 		n := minIDLength
 		for _, j := range []int{i - 1, i + 1} {
 			if j >= 0 && j < len(sorted) {
@@ -38,6 +43,7 @@ func shortIDs(d *client.Document) []string {
 		}
 		short[id] = id[:min(n, len(id))]
 	}
+
 	for i, id := range all {
 		all[i] = short[id]
 	}
@@ -55,6 +61,7 @@ func commonPrefixLength(a, b string) (n int) {
 // member is a field of an entry, formatted for display: a string without quotes, and any other value as JSON.
 type member struct{ name, value string }
 
+// membersOf returns the fields of an entry in their stored order, or nil if it has no valid body.
 func membersOf(e client.DocumentEntry) (all []member) {
 	d := json.NewDecoder(bytes.NewReader(e.Body))
 	if _, err := d.Token(); err != nil {
@@ -62,10 +69,14 @@ func membersOf(e client.DocumentEntry) (all []member) {
 	}
 	for d.More() {
 		name, err := d.Token()
-		var value json.RawMessage
-		if err != nil || d.Decode(&value) != nil {
+		if err != nil {
 			return nil
 		}
+		var value json.RawMessage
+		if err := d.Decode(&value); err != nil {
+			return nil
+		}
+
 		text := string(value)
 		if value[0] == '"' {
 			_ = json.Unmarshal(value, &text)
@@ -81,14 +92,18 @@ func commonFields(d *client.Document) (names []string) {
 	for _, e := range d.Entries {
 		for _, m := range membersOf(e) {
 			cells++
-			if !slices.Contains(names, m.name) {
-				if names = append(names, m.name); len(names) > maxColumns {
-					return nil
-				}
+			if slices.Contains(names, m.name) {
+				continue
+			}
+			names = append(names, m.name)
+			if len(names) > maxColumns {
+				return nil
 			}
 		}
 	}
-	if 2*cells < len(names)*len(d.Entries) {
+
+	mostlyEmpty := 2*cells < len(names)*len(d.Entries)
+	if mostlyEmpty {
 		return nil
 	}
 	return names
@@ -99,31 +114,40 @@ func showDocument(s *repl.Shell, d *client.Document) (string, error) {
 	if len(d.Entries) == 0 || s.Output != "table" {
 		return "", nil
 	}
-	names, ids := commonFields(d), shortIDs(d)
-	columns, rows := append([]string{"at", "id"}, names...), make([][]string, len(d.Entries))
+
+	// The columns are the position, the ID, and then either the common fields or the whole entry.
+	const firstField = 2
+	names := commonFields(d)
+	ids := shortIDs(d)
+	columns := append([]string{"at", "id"}, names...)
 	if names == nil {
 		columns = append(columns, "entry")
 	}
+
+	rows := make([][]string, len(d.Entries))
 	for i, e := range d.Entries {
 		row := make([]string, len(columns))
-		row[0], row[1] = fmt.Sprintf("@%d", i), ids[i]
+		row[0] = fmt.Sprintf("@%d", i)
+		row[1] = ids[i]
 		for _, m := range membersOf(e) {
 			if at := slices.Index(names, m.name); at >= 0 {
-				row[at+2] = m.value
+				row[firstField+at] = m.value
 			}
 		}
 		if names == nil {
-			if row[2] = string(e.Body); row[2] == "" {
-				row[2] = "{}"
+			row[firstField] = string(e.Body)
+			if row[firstField] == "" {
+				row[firstField] = "{}"
 			}
 		}
 		rows[i] = row
 	}
+
 	var b strings.Builder
 	err := format.WriteTable(&b, columns, rows, []bool{true}, s.Console.Width(), func(column, cell string) string {
 		switch {
 		case !s.Console.Colors():
-		case column == "":
+		case column == "": // the header
 			return format.Bold + cell + format.Reset
 		case column == "at" || column == "id":
 			return format.Gray + cell + format.Reset
@@ -157,6 +181,7 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		name = c.Args[1].Text
 	)
 	ns, _, _ := strings.Cut(name, "/")
+
 	for name != "" {
 		ctx, cancel := c.RequestContext()
 		d, rev, err := s.Heap.Document(ctx, name)
@@ -168,6 +193,7 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
+
 		all = append(all, page{name, format.Plain(rev), client.DocumentHash(d), d})
 		seen[name] = true
 		_, rows := documentRows(d)
@@ -179,10 +205,12 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 		fmt.Fprintf(&text, "%s: %s\n%s", s.Paint("", format.Escape(name, false)), entries(len(d.Entries)), table)
+
 		if d.Next == "" {
 			break
 		}
-		if name = ns + "/" + d.Next; seen[name] {
+		name = ns + "/" + d.Next
+		if seen[name] {
 			r.Note = fmt.Sprintf("the list has a cycle: %s links back to %s", all[len(all)-1].Name, name)
 			break
 		}
@@ -191,6 +219,9 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			break
 		}
 	}
-	r.Text, r.Styled, r.Fields = text.String(), true, []repl.Field{{"documents", all}}
+
+	r.Text = text.String()
+	r.Styled = true
+	r.Fields = []repl.Field{{"documents", all}}
 	return r, nil
 }

@@ -27,7 +27,10 @@ func runDocumentTool(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for i := range words {
 		words[i] = c.Args[i+1].Text
 	}
-	return documentTool(c.Ctx, words, func(name string) ([]byte, error) { return userfile.Read(name, "a document file", MaxDocumentText) })
+	read := func(name string) ([]byte, error) {
+		return userfile.Read(name, "a document file", MaxDocumentText)
+	}
+	return documentTool(c.Ctx, words, read)
 }
 
 // toolForms lists the tools and their arguments.
@@ -60,7 +63,8 @@ func findTool(name string) (*document.Tool, error) {
 		for i := range all {
 			names[i] = all[i].Name
 		}
-		return nil, message.Errorf(message.InvalidArgument, "unknown document tool %s; valid tools: %s", message.Quote(name), strings.Join(names, ", "))
+		return nil, message.Errorf(message.InvalidArgument,
+			"unknown document tool %s; valid tools: %s", message.Quote(name), strings.Join(names, ", "))
 	}
 	return &all[i], nil
 }
@@ -69,10 +73,13 @@ func findTool(name string) (*document.Tool, error) {
 func runTool(ctx context.Context, t *document.Tool, words []string, read func(name string) ([]byte, error)) ([]byte, error) {
 	in := map[string]document.Input{}
 	for i, name := range t.Takes {
-		id, isID := strings.CutPrefix(name, "id")
+		suffix, isID := strings.CutPrefix(name, "id")
+		optional := isID && suffix == "?"
+		missing := i >= len(words)
 		switch {
-		case isID && i >= len(words) && id == "?":
-		case i >= len(words):
+		case missing && optional:
+		// The tool runs without it.
+		case missing:
 			return nil, message.Errorf(message.InvalidArgument, "%s is missing; usage: doc tool %s", strings.ToUpper(name), t.Form())
 		case isID:
 			in["id"] = document.Input{Text: []byte(words[i])}
@@ -85,9 +92,12 @@ func runTool(ctx context.Context, t *document.Tool, words []string, read func(na
 		}
 	}
 	if len(words) > len(t.Takes) {
-		return nil, message.Errorf(message.InvalidArgument, "unexpected argument %s; usage: doc tool %s", message.Quote(words[len(t.Takes)]), t.Form())
+		return nil, message.Errorf(message.InvalidArgument,
+			"unexpected argument %s; usage: doc tool %s", message.Quote(words[len(t.Takes)]), t.Form())
 	}
-	return t.RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
+
+	newID := func() string { return strings.ToLower(rand.Text()[:16]) }
+	return t.RunUntil(in, newID, ctx.Err)
 }
 
 // toolText formats a tool's output with one line for each entry or change. Except for a hash, it remains valid JSON.
@@ -98,15 +108,20 @@ func toolText(t *document.Tool, b []byte) string {
 	return string(jsonLines(format.EscapeJSON(b))) + "\n"
 }
 
-// jsonLines breaks JSON into lines: one for each member of the outermost value, and for each element of the lists that an object has.
+// jsonLines breaks compact, valid JSON into lines. Each member of the outermost value gets a line. If that value is an object, so
+// does each element of its lists.
 func jsonLines(b []byte) []byte {
+	const toClosing = 2 // in ASCII, ] and } come two places after [ and {
+
 	var out bytes.Buffer
 	var open []byte // the enclosing brackets
-	breaks := func() bool { return len(open) == 1 || string(open) == "{[" }
-	line := func() { out.WriteString("\n" + strings.Repeat("  ", len(open))) }
+	breaksLines := func() bool { return len(open) == 1 || string(open) == "{[" }
+	newLine := func() { out.WriteString("\n" + strings.Repeat("  ", len(open))) }
+
 	for i := 0; i < len(b); i++ {
 		switch c := b[i]; c {
 		case '"':
+			// Copy the whole string, in which brackets and commas have no meaning.
 			from := i
 			for i++; b[i] != '"'; i++ {
 				if b[i] == '\\' {
@@ -116,18 +131,21 @@ func jsonLines(b []byte) []byte {
 			out.Write(b[from : i+1])
 		case '{', '[':
 			out.WriteByte(c)
-			if open = append(open, c); breaks() && b[i+1] != c+2 { // ] and } are two code points after [ and {
-				line()
+			open = append(open, c)
+			if breaksLines() && b[i+1] != c+toClosing { // an empty list or object stays on one line
+				newLine()
 			}
 		case '}', ']':
-			broken := breaks() && b[i-1] != c-2
-			if open = open[:len(open)-1]; broken {
-				line()
+			multiline := breaksLines() && b[i-1] != c-toClosing
+			open = open[:len(open)-1]
+			if multiline {
+				newLine()
 			}
 			out.WriteByte(c)
 		case ',':
-			if out.WriteByte(c); breaks() {
-				line()
+			out.WriteByte(c)
+			if breaksLines() {
+				newLine()
 			}
 		default:
 			out.WriteByte(c)

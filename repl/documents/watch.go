@@ -23,6 +23,7 @@ func watchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	var names []string
 	for _, w := range c.Args[1:] {
 		if w.IsPattern() {
@@ -32,28 +33,39 @@ func watchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			names = append(names, w.Text)
 		}
 	}
+
 	if length > 0 {
 		return watchFor(s, c, names, length)
 	}
 	if !s.Interactive() {
 		return repl.Result{}, c.Usage("`doc watch` requires --for in a script, as in `doc watch %s --for 5s`", names[0])
 	}
-	if len(repl.StateOf[watches](s))+len(names) > repl.MaxWatched {
-		return repl.Result{}, message.Errorf(message.Busy, "this shell is already watching %d documents, and the limit is %d; run `doc unwatch` to stop watching some", len(repl.StateOf[watches](s)), repl.MaxWatched)
+
+	// Start a background watch for each document that has none yet.
+	active := repl.StateOf[watches](s)
+	if len(active)+len(names) > repl.MaxWatched {
+		return repl.Result{}, message.Errorf(message.Busy,
+			"this shell is already watching %d documents, and the limit is %d; run `doc unwatch` to stop watching some",
+			len(active), repl.MaxWatched)
 	}
 	for _, name := range names {
-		if repl.StateOf[watches](s)[name] != nil {
+		if active[name] != nil {
 			continue
 		}
 		stop, err := watchInBackground(s, c, name)
 		if err != nil {
 			return repl.Result{}, err
 		}
-		repl.StateOf[watches](s)[name] = stop
+		active[name] = stop
 	}
-	return repl.Result{Text: fmt.Sprintf("watching %s; run `doc unwatch` to stop\n", watchedNames(names)), Fields: []repl.Field{{"watching", slices.Sorted(maps.Keys(repl.StateOf[watches](s)))}}}, nil
+
+	return repl.Result{
+		Text:   fmt.Sprintf("watching %s; run `doc unwatch` to stop\n", watchedNames(names)),
+		Fields: []repl.Field{{"watching", slices.Sorted(maps.Keys(active))}},
+	}, nil
 }
 
+// watchedNames names a single document, or counts several.
 func watchedNames(names []string) string {
 	if len(names) == 1 {
 		return format.Escape(names[0], false)
@@ -63,12 +75,15 @@ func watchedNames(names []string) string {
 
 // watchInBackground prints the events of a document between prompts. It returns after the first event or the shell's timeout.
 func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), err error) {
-	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0)) // it outlasts outages
-	first, done := make(chan struct{}), make(chan error, 1)
-	v := &eventPrinter{}
+	// The watch outlives the command, and has no timeout, so that it survives outages.
+	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0))
+	first := make(chan struct{}) // closed after the first event
+	done := make(chan error, 1)
+	printer := &eventPrinter{}
 	begun := false
-	tell := func(e client.DocumentEvent) error {
-		if text := v.describe(&e); s.Output == "json" {
+	printEvent := func(e client.DocumentEvent) error {
+		text := printer.describe(&e)
+		if s.Output == "json" {
 			s.Console.Say("", string(documentLine(&e)))
 		} else if text != "" {
 			s.Console.Say(format.Gray, text)
@@ -79,8 +94,11 @@ func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), e
 		}
 		return nil
 	}
+
 	go func() {
-		err := repl.CatchPanic(func() error { return heap(s).WatchDocuments(ctx, []client.Seen{{Name: name}}, tell) })
+		err := repl.CatchPanic(func() error {
+			return heap(s).WatchDocuments(ctx, []client.Seen{{Name: name}}, printEvent)
+		})
 		if begun && ctx.Err() == nil && err != nil { // the command has returned, so nobody else reports it
 			s.Console.Say(format.Red, fmt.Sprintf("error: the watch on %s ended: %v", name, err))
 		}
@@ -90,14 +108,15 @@ func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), e
 		cancel()
 		<-done
 	}
-	once, end := c.RequestContext()
-	defer end()
+
+	request, cancelRequest := c.RequestContext()
+	defer cancelRequest()
 	select {
 	case <-first:
 	case err := <-done: // there is no such namespace
 		cancel()
 		return nil, err
-	case <-once.Done():
+	case <-request.Done():
 		if c.Ctx.Err() != nil {
 			stop()
 			return nil, c.Ctx.Err()
@@ -115,12 +134,13 @@ func watchFor(s *repl.Shell, c *repl.Call, names []string, length time.Duration)
 	for i, name := range names {
 		seen[i] = client.Seen{Name: name}
 	}
+
 	s.Console.StopPaging()
 	c.Progress.Pause() // the events are the output, and silence between them is normal
 	defer c.Progress.Resume()
-	v := &eventPrinter{}
+	printer := &eventPrinter{}
 	err := heap(s).WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
-		text := v.describe(&e)
+		text := printer.describe(&e)
 		if s.Output == "json" {
 			text = string(documentLine(&e))
 		} else if s.Output == "csv" {
@@ -132,8 +152,11 @@ func watchFor(s *repl.Shell, c *repl.Call, names []string, length time.Duration)
 		}
 		return s.Console.Err()
 	})
-	if err != nil && !(errors.Is(err, context.DeadlineExceeded) && c.Ctx.Err() == nil) {
-		return repl.Result{}, err
+	if err != nil {
+		timeIsUp := errors.Is(err, context.DeadlineExceeded) && c.Ctx.Err() == nil
+		if !timeIsUp {
+			return repl.Result{}, err
+		}
 	}
 	return repl.Result{Printed: true, PrintedJSON: true}, nil
 }
@@ -145,7 +168,9 @@ func documentLine(e *client.DocumentEvent) []byte {
 		return nil
 	}
 	line := append([]byte(`{"cmd":"doc","ok":true,"event":`), format.JSON(e.Kind)...)
-	return format.EscapeJSON(append(append(line, ','), data[1:]...))
+	line = append(line, ',')
+	line = append(line, data[1:]...) // the event's members, without its opening brace
+	return format.EscapeJSON(line)
 }
 
 // eventPrinter describes events. It tracks the last known state of each document, which is nil if it does not exist.
@@ -154,36 +179,43 @@ type eventPrinter struct {
 	cached map[string]bool // the last event was one that a custom pager had not confirmed
 }
 
+// describe records an event and returns its text, or "" if the event is not worth printing.
 func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 	if v.known == nil {
-		v.known, v.cached = map[string]*client.Document{}, map[string]bool{}
+		v.known = map[string]*client.Document{}
+		v.cached = map[string]bool{}
 	}
-	d, again := v.known[e.Name]
-	cached := v.cached[e.Name]
+
+	d, seenBefore := v.known[e.Name]
+	wasCached := v.cached[e.Name]
 	v.cached[e.Name] = e.Cached
 	name := format.Escape(e.Name, false)
+
 	switch e.Kind {
 	case client.DocumentState:
 		if e.Fresh {
 			return "the owners of the watched documents are reachable again"
 		}
-		return fmt.Sprintf("no owner of a watched document has responded for %.1f s; the state shown may be stale", float64(e.SinceMS)/1000)
+		return fmt.Sprintf("no owner of a watched document has responded for %.1f s; the state shown may be stale",
+			float64(e.SinceMS)/1000)
 	case client.DocumentCurrent:
-		if cached {
+		if wasCached {
 			return name + " is up to date"
 		}
 	case client.DocumentGone:
 		if e.Cached {
 			return name + " is not cached; waiting for its pager"
 		}
-		if v.known[e.Name] = nil; again {
+		v.known[e.Name] = nil
+		if seenBefore {
 			return name + " was removed"
 		}
 		return name + " does not exist yet"
 	case client.DocumentRolledBack:
 		return "the latest changes to " + name + " were lost: its company's leader failed before writing them to disk"
 	case client.DocumentWhole:
-		if v.known[e.Name] = e.Document; e.Cached {
+		v.known[e.Name] = e.Document
+		if e.Cached {
 			return fmt.Sprintf("%s has %s in the cache; waiting for its pager", name, entries(len(e.Document.Entries)))
 		}
 		return fmt.Sprintf("%s has %s", name, entries(len(e.Document.Entries)))
@@ -201,7 +233,8 @@ func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 
 // describeChange says what a change does to a document.
 func describeChange(c *client.DocumentChange, d *client.Document) string {
-	e, at := c.Entry, d.Index(c.Entry.ID)
+	e := c.Entry
+	at := d.Index(c.Entry.ID)
 	if at >= 0 && (c.Kind == client.DocumentRemove || c.Kind == client.DocumentMove) {
 		e = d.Entries[at]
 	}
@@ -209,6 +242,7 @@ func describeChange(c *client.DocumentChange, d *client.Document) string {
 	if len(e.Body) > 0 {
 		body = format.Escape(string(e.Body), false)
 	}
+
 	switch c.Kind {
 	case client.DocumentInsert:
 		return fmt.Sprintf("added at @%d: %s", c.Index, body)
@@ -219,6 +253,7 @@ func describeChange(c *client.DocumentChange, d *client.Document) string {
 	case client.DocumentMove:
 		return fmt.Sprintf("moved from @%d to @%d: %s", at, c.Index, body)
 	}
+
 	link := "next"
 	if c.Kind == client.DocumentSetHead {
 		link = "head"
@@ -229,15 +264,17 @@ func describeChange(c *client.DocumentChange, d *client.Document) string {
 	return fmt.Sprintf("the %s link is now %s", link, format.Escape(c.Link, false))
 }
 
-// unwatchDocuments is `doc unwatch`. Without names it ends all.
+// unwatchDocuments is `doc unwatch`. Without names, it stops all watches.
 func unwatchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var names []string
 	for _, w := range c.Args[1:] {
 		if repl.StateOf[watches](s)[w.Text] == nil {
-			return repl.Result{}, message.Errorf(message.Missing, "this shell is not watching %s; run `doc unwatch` without arguments to stop all watches", message.Quote(w.Text))
+			return repl.Result{}, message.Errorf(message.Missing,
+				"this shell is not watching %s; run `doc unwatch` without arguments to stop all watches", message.Quote(w.Text))
 		}
 		names = append(names, w.Text)
 	}
+
 	if len(names) == 0 {
 		names = slices.Sorted(maps.Keys(repl.StateOf[watches](s)))
 	}
@@ -247,6 +284,7 @@ func unwatchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			delete(repl.StateOf[watches](s), name)
 		}
 	}
+
 	text := "no documents were being watched\n"
 	if len(names) > 0 {
 		text = fmt.Sprintf("stopped watching %s\n", watchedNames(names))
@@ -261,10 +299,17 @@ func whoWatches(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Columns: []string{"node", "watchers", "rev", "newest"}, Right: []bool{true, true, true, false}, Empty: "no one is watching " + format.Escape(name, false),
-		Fields: []repl.Field{{"name", name}, {"watchers", append([]client.DocumentWatchers{}, all...)}}}
+
+	r := repl.Result{
+		Columns: []string{"node", "watchers", "rev", "newest"},
+		Right:   []bool{true, true, true, false},
+		Empty:   "no one is watching " + format.Escape(name, false),
+		Fields:  []repl.Field{{"name", name}, {"watchers", append([]client.DocumentWatchers{}, all...)}},
+	}
 	for _, w := range all {
-		node, rev, newest := "this shell", "", "unknown"
+		node := "this shell"
+		rev := ""
+		newest := "unknown"
 		if w.Node != nil {
 			node = w.Node.String()
 		}
