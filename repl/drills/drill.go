@@ -44,7 +44,7 @@ type DrillOption struct {
 	Does string
 }
 
-// DrillOptions lists what drill takes.
+// DrillOptions lists the options of `drill`.
 func DrillOptions() []DrillOption {
 	var out []DrillOption
 	for _, o := range allDrillOptions() {
@@ -68,18 +68,40 @@ func CheckDrill(line string) error {
 
 func drillVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "drill", Forms: []string{"[OPTION...]"}, Run: runDrill, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does:     "inject faults under load and check the results",
-			More:     "A drill injects faults on a schedule generated from a seed. Meanwhile, clients use the Go and HTTP APIs, and retry requests on other nodes with the same idempotency key. The drill then heals all faults and reports PASS or FAIL, depending on whether the cluster kept its guarantees. The fault kinds are " + drillKinds() + "; the default is the kinds that every cluster must tolerate. The drill prints its faults as a script, which you can run again with `drill --replay FILE` or `dmalloc up -f FILE`. No other program may use the heap during a drill. Ctrl-C stops the drill early, heals the cluster and checks the operations recorded so far; an interrupted drill never passes.",
-			Examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"}},
+		{
+			Name:    "drill",
+			Forms:   []string{"[OPTION...]"},
+			Run:     runDrill,
+			Effects: []repl.Effect{repl.NoChange},
+			Long:    true,
+			Does:    "inject faults under load and check the results",
+			More: "A drill injects faults on a schedule generated from a seed. Meanwhile, clients use the Go and HTTP APIs, " +
+				"and retry requests on other nodes with the same idempotency key. The drill then heals all faults and " +
+				"reports PASS or FAIL, depending on whether the cluster kept its guarantees. The fault kinds are " +
+				drillKinds() +
+				"; the default is the kinds that every cluster must tolerate. The drill prints its faults as a script, " +
+				"which you can run again with `drill --replay FILE` or `dmalloc up -f FILE`. No other program may use the " +
+				"heap during a drill. Ctrl-C stops the drill early, heals the cluster and checks the operations recorded " +
+				"so far; an interrupted drill never passes.",
+			Examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"},
+		},
 		monkeyVerb(),
-		{Name: "verify", Forms: []string{"[COMPANY]"}, Run: verify, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does:     "check that a company's owners hold the same data",
-			More:     "The owners (replicas) are compared page by page, at the same index of the company's log. Owners that are down or lag too far behind are listed, but not compared. The command fails if owners differ, or if the missing ones leave a company with nothing to compare.",
-			Examples: []string{"verify", "verify 1"}},
+		{
+			Name:    "verify",
+			Forms:   []string{"[COMPANY]"},
+			Run:     verify,
+			Effects: []repl.Effect{repl.NoChange},
+			Long:    true,
+			Does:    "check that a company's owners hold the same data",
+			More: "The owners (replicas) are compared page by page, at the same index of the company's log. Owners that are " +
+				"down or lag too far behind are listed, but not compared. The command fails if owners differ, or if the " +
+				"missing ones leave a company with nothing to compare.",
+			Examples: []string{"verify", "verify 1"},
+		},
 	}
 }
 
+// drillKinds lists the kinds of faults, for the help text.
 func drillKinds() string {
 	var words []string
 	for _, k := range drill.Kinds() {
@@ -90,79 +112,168 @@ func drillKinds() string {
 
 // drillRequest holds the arguments of `drill`.
 type drillRequest struct {
-	cfg                  drill.Config
-	replay, script, html string
+	cfg    drill.Config
+	replay string // the file of --replay
+	script string // the file of --script
+	html   string // the file of --html
 }
 
 // drillOption is an option of `drill`.
 type drillOption struct {
-	name, value, does string
-	set               func(q *drillRequest, value string) error
+	name  string
+	value string // the placeholder for its value in the help text
+	does  string
+	set   func(q *drillRequest, value string) error // parses the value and stores it in q
 }
 
 func allDrillOptions() []drillOption {
 	return []drillOption{
-		{"--seed", "N", "random seed for the fault schedule (default: chosen at random)", func(q *drillRequest, v string) (err error) {
-			if q.cfg.Seed, err = message.ParseNumber(v); err != nil {
-				return message.Errorf(message.InvalidArgument, "invalid seed %s: expected a non-negative integer", message.Quote(v))
-			}
-			return nil
-		}},
-		{"--for", "TIME", "how long to inject faults (default 30s)", func(q *drillRequest, v string) (err error) {
-			if q.cfg.Length, err = message.ParseDuration(v); err != nil || q.cfg.Length < time.Second || q.cfg.Length > maxDrill {
-				return message.Errorf(message.InvalidArgument, "invalid drill duration %s: expected 1s to %v, such as 30s or 30m", message.Quote(v), maxDrill)
-			}
-			return nil
-		}},
-		{"--pace", "TIME", "mean interval between faults (default about 850ms); a longer interval also makes each fault last longer", func(q *drillRequest, v string) (err error) {
-			if q.cfg.Pace, err = message.ParseDuration(v); err != nil || q.cfg.Pace <= 0 {
-				return message.Errorf(message.InvalidArgument, "invalid pace %s: expected a duration such as 500ms or 5s", message.Quote(v))
-			}
-			return nil
-		}},
-		{"--rate", "N", "maximum calls per second for each client (default 200)", func(q *drillRequest, v string) error {
-			return setCount(&q.cfg.Rate, "--rate", v)
-		}},
-		{"--faults", "LIST", "comma-separated fault kinds; a weight such as kill:3 makes that kind three times as frequent", func(q *drillRequest, v string) (err error) {
-			q.cfg.Kinds, err = drill.ParseKinds(v)
-			return err
-		}},
-		{"--clients", "K", "number of clients (default 4)", func(q *drillRequest, v string) error {
-			return setCount(&q.cfg.Clients, "--clients", v)
-		}},
-		{"--mapped", "K", "number of programs that use shared memory while clients access the same words (default 0)", func(q *drillRequest, v string) error {
-			n, err := message.ParseNumber(v)
-			if err != nil || n > drill.MaxPrograms {
-				return message.Errorf(message.InvalidArgument, "--mapped must be between 0 and %d, not %s", drill.MaxPrograms, message.Quote(v))
-			}
-			q.cfg.Mapped = int(n)
-			return nil
-		}},
-		{"--leases", "on|off", "whether clients also acquire leases (default on)", func(q *drillRequest, v string) error {
-			which := map[string]drill.Leasing{"on": drill.AnyLease, "off": drill.NoLeases}
-			l, ok := which[v]
-			if !ok {
-				return message.Errorf(message.InvalidArgument, "--leases must be on or off, not %s", message.Quote(v))
-			}
-			q.cfg.Leases = l
-			return nil
-		}},
-		{"--heap", "normal|full", "with full, keep the heap full or nearly full while faults are injected (default normal)", func(q *drillRequest, v string) error {
-			q.cfg.FullHeap = v == "full"
-			return repl.OneOf("--heap", v, heapStates)
-		}},
-		{"--stuck", "TIME", "time limit for all companies and registers to recover after healing (default 10s); during the faults, a company with a connected majority may stall for up to TIME plus 4s", func(q *drillRequest, v string) (err error) {
-			if q.cfg.RecoveryTimeout, err = message.ParseDuration(v); err != nil || q.cfg.RecoveryTimeout <= 0 {
-				return message.Errorf(message.InvalidArgument, "--stuck must be a duration such as 5s, not %s", message.Quote(v))
-			}
-			return nil
-		}},
-		{"--replay", "FILE", "inject the faults in this script instead of generating them", func(q *drillRequest, v string) error { q.replay = v; return nil }},
-		{"--script", "FILE", "save the injected faults as a script", func(q *drillRequest, v string) error { q.script = v; return nil }},
-		{"--html", "FILE", "save a visualization of the counterexample as an HTML page", func(q *drillRequest, v string) error { q.html = v; return nil }},
+		{
+			name:  "--seed",
+			value: "N",
+			does:  "random seed for the fault schedule (default: chosen at random)",
+			set: func(q *drillRequest, v string) (err error) {
+				if q.cfg.Seed, err = message.ParseNumber(v); err != nil {
+					return message.Errorf(message.InvalidArgument,
+						"invalid seed %s: expected a non-negative integer", message.Quote(v))
+				}
+				return nil
+			},
+		},
+		{
+			name:  "--for",
+			value: "TIME",
+			does:  "how long to inject faults (default 30s)",
+			set: func(q *drillRequest, v string) (err error) {
+				q.cfg.Length, err = message.ParseDuration(v)
+				if err != nil || q.cfg.Length < time.Second || q.cfg.Length > maxDrill {
+					return message.Errorf(message.InvalidArgument,
+						"invalid drill duration %s: expected 1s to %v, such as 30s or 30m", message.Quote(v), maxDrill)
+				}
+				return nil
+			},
+		},
+		{
+			name:  "--pace",
+			value: "TIME",
+			does:  "mean interval between faults (default about 850ms); a longer interval also makes each fault last longer",
+			set: func(q *drillRequest, v string) (err error) {
+				q.cfg.Pace, err = message.ParseDuration(v)
+				if err != nil || q.cfg.Pace <= 0 {
+					return message.Errorf(message.InvalidArgument,
+						"invalid pace %s: expected a duration such as 500ms or 5s", message.Quote(v))
+				}
+				return nil
+			},
+		},
+		{
+			name:  "--rate",
+			value: "N",
+			does:  "maximum calls per second for each client (default 200)",
+			set: func(q *drillRequest, v string) error {
+				return setCount(&q.cfg.Rate, "--rate", v)
+			},
+		},
+		{
+			name:  "--faults",
+			value: "LIST",
+			does:  "comma-separated fault kinds; a weight such as kill:3 makes that kind three times as frequent",
+			set: func(q *drillRequest, v string) (err error) {
+				q.cfg.Kinds, err = drill.ParseKinds(v)
+				return err
+			},
+		},
+		{
+			name:  "--clients",
+			value: "K",
+			does:  "number of clients (default 4)",
+			set: func(q *drillRequest, v string) error {
+				return setCount(&q.cfg.Clients, "--clients", v)
+			},
+		},
+		{
+			name:  "--mapped",
+			value: "K",
+			does:  "number of programs that use shared memory while clients access the same words (default 0)",
+			set: func(q *drillRequest, v string) error {
+				n, err := message.ParseNumber(v)
+				if err != nil || n > drill.MaxPrograms {
+					return message.Errorf(message.InvalidArgument,
+						"--mapped must be between 0 and %d, not %s", drill.MaxPrograms, message.Quote(v))
+				}
+				q.cfg.Mapped = int(n)
+				return nil
+			},
+		},
+		{
+			name:  "--leases",
+			value: "on|off",
+			does:  "whether clients also acquire leases (default on)",
+			set: func(q *drillRequest, v string) error {
+				switch v {
+				case "on":
+					q.cfg.Leases = drill.AnyLease
+				case "off":
+					q.cfg.Leases = drill.NoLeases
+				default:
+					return message.Errorf(message.InvalidArgument, "--leases must be on or off, not %s", message.Quote(v))
+				}
+				return nil
+			},
+		},
+		{
+			name:  "--heap",
+			value: "normal|full",
+			does:  "with full, keep the heap full or nearly full while faults are injected (default normal)",
+			set: func(q *drillRequest, v string) error {
+				q.cfg.FullHeap = v == "full"
+				return repl.OneOf("--heap", v, heapStates)
+			},
+		},
+		{
+			name:  "--stuck",
+			value: "TIME",
+			does: "time limit for all companies and registers to recover after healing (default 10s); " +
+				"during the faults, a company with a connected majority may stall for up to TIME plus 4s",
+			set: func(q *drillRequest, v string) (err error) {
+				q.cfg.RecoveryTimeout, err = message.ParseDuration(v)
+				if err != nil || q.cfg.RecoveryTimeout <= 0 {
+					return message.Errorf(message.InvalidArgument, "--stuck must be a duration such as 5s, not %s", message.Quote(v))
+				}
+				return nil
+			},
+		},
+		{
+			name:  "--replay",
+			value: "FILE",
+			does:  "inject the faults in this script instead of generating them",
+			set: func(q *drillRequest, v string) error {
+				q.replay = v
+				return nil
+			},
+		},
+		{
+			name:  "--script",
+			value: "FILE",
+			does:  "save the injected faults as a script",
+			set: func(q *drillRequest, v string) error {
+				q.script = v
+				return nil
+			},
+		},
+		{
+			name:  "--html",
+			value: "FILE",
+			does:  "save a visualization of the counterexample as an HTML page",
+			set: func(q *drillRequest, v string) error {
+				q.html = v
+				return nil
+			},
+		},
 	}
 }
 
+// setCount parses the value of an option into n.
 func setCount(n *int, option, value string) (err error) {
 	if *n, err = repl.ParseCount(value); err != nil {
 		return fmt.Errorf("%s: %w", option, err)
@@ -170,6 +281,7 @@ func setCount(n *int, option, value string) (err error) {
 	return nil
 }
 
+// heapStates are the values of --heap.
 var heapStates = []string{"normal", "full"}
 
 // drillKindLists completes the last kind in a value of --faults.
@@ -177,8 +289,8 @@ func drillKindLists(c repl.Completion) []string {
 	if c.Command.Verb.Name != "drill" { // the monkey has other kinds
 		return nil
 	}
-	done := c.Prefix[:strings.LastIndexByte(c.Prefix, ',')+1]
-	return format.Map(drill.Kinds(), func(k drill.Kind) string { return done + string(k) })
+	earlierKinds := c.Prefix[:strings.LastIndexByte(c.Prefix, ',')+1]
+	return format.Map(drill.Kinds(), func(k drill.Kind) string { return earlierKinds + string(k) })
 }
 
 // parseDrill converts the options of `drill` into a request.
@@ -191,6 +303,7 @@ func parseDrill(c *repl.Call) (drillRequest, error) {
 			}
 		}
 	}
+
 	if q.replay != "" && (c.Flag("--faults") || c.Flag("--for") || c.Flag("--pace")) {
 		return q, c.Usage("--replay cannot be combined with --faults, --for or --pace, because the script defines the faults and their timing")
 	}
@@ -200,10 +313,12 @@ func parseDrill(c *repl.Call) (drillRequest, error) {
 // prepareFiles reads the script of --replay, and checks that the directories of the other files exist.
 func (q *drillRequest) prepareFiles() error {
 	for _, name := range []string{q.script, q.html} {
-		if _, err := os.Stat(filepath.Dir(name)); err != nil && name != "" {
+		_, err := os.Stat(filepath.Dir(name))
+		if err != nil && name != "" {
 			return userfile.Error("write", name, err)
 		}
 	}
+
 	if q.replay == "" {
 		return nil
 	}
@@ -224,11 +339,13 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	if s.Options.Control == nil || s.Options.Dialer == nil {
-		return repl.Result{}, message.Errorf(message.Unsupported, "cannot run a drill: this shell has no launcher to kill and revive nodes; use `dmalloc drill`, or the shell of `dmalloc up`")
+		return repl.Result{}, message.Errorf(message.Unsupported,
+			"cannot run a drill: this shell has no launcher to kill and revive nodes; use `dmalloc drill`, or the shell of `dmalloc up`")
 	}
 	if err := q.prepareFiles(); err != nil {
 		return repl.Result{}, err
 	}
+
 	snapshots, err := describeCluster(s, c, &q.cfg)
 	if err == nil {
 		err = canDrill(s, c, q.cfg)
@@ -236,28 +353,21 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	c.Progress.Set("seed %d", q.cfg.Seed)
 	announce(c.Ctx, s, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
-	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.Heap, Dial: drill.Dial(s.Options.Dialer), Snapshots: snapshots,
-		Verify: func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
-		Losses: func(ctx context.Context, n message.NodeID) (drill.LossReport, error) { return holding(ctx, s, n) },
-		HTTP:   s.Options.Drill.HTTP, Command: s.Options.Drill.Command,
-		Announce: func(line string) { announce(c.Ctx, s, "drill: "+line) }}
-	if snapshots != nil { // the format that added snapshots also added shared memory
-		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
-			return startProbe(ctx, s, n, a)
-		}
-		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)}
-	}
+
+	cluster := drillCluster(s, c, snapshots)
 	if q.cfg.Liars > 0 {
 		cluster.Evidence = heap(s)
 	}
+
 	// A drill causes outages and restores, so it inherits neither the command's step timeout nor its restore fence.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer context.AfterFunc(c.Ctx, cancel)()
-	res, err := drill.Run(ctx, cluster, q.cfg,
-		func(line string) { c.Progress.Set("seed %d: %s", q.cfg.Seed, line) })
+	showProgress := func(line string) { c.Progress.Set("seed %d: %s", q.cfg.Seed, line) }
+	res, err := drill.Run(ctx, cluster, q.cfg, showProgress)
 	if err != nil {
 		announce(context.WithoutCancel(c.Ctx), s, "drill: ended without a verdict")
 		return repl.Result{}, err
@@ -266,22 +376,49 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return drillResult(&q, res, s.Console.Width())
 }
 
-// canDrill refuses a drill whose faults a cluster without a launcher would refuse, before any load is generated.
+// drillCluster returns the operations through which a drill uses the shell's cluster. snapshots is nil if the cluster's data format
+// has none.
+func drillCluster(s *repl.Shell, c *repl.Call, snapshots drill.SnapshotStore) drill.Cluster {
+	cluster := drill.Cluster{
+		Faults:    drillFaults{s, c},
+		View:      s.Heap,
+		Dial:      drill.Dial(s.Options.Dialer),
+		Snapshots: snapshots,
+		Verify:    func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
+		Losses:    func(ctx context.Context, n message.NodeID) (drill.LossReport, error) { return lossReport(ctx, s, n) },
+		HTTP:      s.Options.Drill.HTTP,
+		Command:   s.Options.Drill.Command,
+		Announce:  func(line string) { announce(c.Ctx, s, "drill: "+line) },
+	}
+	if snapshots != nil { // the format that added snapshots also added shared memory
+		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
+			return startProbe(ctx, s, n, a)
+		}
+		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)}
+	}
+	return cluster
+}
+
+// canDrill checks, before any load is generated, that a cluster without a launcher will accept the drill's faults.
 func canDrill(s *repl.Shell, c *repl.Call, cfg drill.Config) error {
 	remote, ok := s.Options.Control.(*client.Control)
 	if !ok {
 		return nil
 	}
-	if _, err := remote.States(c.Ctx); message.CodeOf(err) != message.Unsupported {
+	if _, err := remote.States(c.Ctx); message.CodeOf(err) != message.Unsupported { // only a launcher supports States
 		return nil
 	}
 	if verb := cfg.NeedsLauncher(); verb != "" {
-		return message.Errorf(message.Unsupported, "cannot run the drill: it uses `%s`, and this cluster has no launcher; choose faults such as --faults partition,slow,clock, or use `dmalloc drill`", verb)
+		return message.Errorf(message.Unsupported,
+			"cannot run the drill: it uses `%s`, and this cluster has no launcher; "+
+				"choose faults such as --faults partition,slow,clock, or use `dmalloc drill`",
+			verb)
 	}
 	_, err := remote.Faults(c.Ctx)
 	return err
 }
 
+// startProbe starts a test program that maps the shared memory at an address through the given node.
 func startProbe(ctx context.Context, s *repl.Shell, node message.NodeID, memory message.Addr) (drill.Program, error) {
 	d, err := s.Heap.Directory(ctx)
 	if err != nil {
@@ -293,13 +430,16 @@ func startProbe(ctx context.Context, s *repl.Shell, node message.NodeID, memory 
 // announceWait limits how long an announcement can delay a drill.
 const announceWait = time.Second
 
+// announcer is a launcher that can pass a text on to the cluster's observers.
+type announcer interface {
+	Announce(ctx context.Context, text string) error
+}
+
 // announce asks the launcher to report a drill's progress to the cluster's observers. Failures do not affect the drill.
 func announce(ctx context.Context, s *repl.Shell, text string) {
 	ctx, cancel := context.WithTimeout(ctx, announceWait)
 	defer cancel()
-	if a, ok := s.Options.Control.(interface {
-		Announce(ctx context.Context, text string) error
-	}); ok {
+	if a, ok := s.Options.Control.(announcer); ok {
 		_ = a.Announce(ctx, text[:min(len(text), message.MaxAnnounced)])
 	}
 }
@@ -312,17 +452,23 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots 
 	if err != nil {
 		return nil, err
 	}
+
 	for _, n := range d.Present() {
 		cfg.IDs = append(cfg.IDs, n.ID)
 	}
 	cfg.Next = message.NodeID(len(d.Nodes))
-	if ms, ever := d.Settings.ReplacementDelay(); ever {
+	if ms, enabled := d.Settings.ReplacementDelay(); enabled {
 		cfg.ReplaceAfter = time.Duration(ms) * time.Millisecond
 	}
-	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), ring.CompanyFactor(d)
-	cfg.WriteBack, cfg.Format = d.Settings.WriteBack, d.Format()
-	cfg.AcksAll, cfg.Relayed = d.Settings.Acks == "all", len(d.Settings.Topology) > 0
+	cfg.Nodes = len(cfg.IDs)
+	cfg.Companies = max(0, len(d.Companies)-1) // without the directory
+	cfg.Replicas = ring.CompanyFactor(d)
+	cfg.WriteBack = d.Settings.WriteBack
+	cfg.Format = d.Format()
+	cfg.AcksAll = d.Settings.Acks == "all"
+	cfg.Relayed = len(d.Settings.Topology) > 0
 	cfg.Replicas, cfg.Liars = drill.Tolerance(cfg.Replicas, ring.RegisterFactor(d), d.Settings.Signed)
+
 	active, _ := s.Options.Control.Faults(ctx) // canDrill reports a cluster that cannot inject faults
 	for _, f := range active {
 		cfg.Active = append(cfg.Active, f.Fault)
@@ -344,17 +490,17 @@ func (f drillFaults) Do(ctx context.Context, line string) error {
 	return f.s.RunQuietly(ctx, f.c, line)
 }
 
-// holding returns a node's session as a lease holder, and its count of lost cached writes.
-func holding(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.LossReport, error) {
-	a, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
+// lossReport returns a node's session as a lease holder, and its count of lost cached writes.
+func lossReport(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.LossReport, error) {
+	reply, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
 	if err != nil {
 		return drill.LossReport{}, err
 	}
-	var is message.NodeStatus
-	if err := json.Unmarshal(a.Data, &is); err != nil {
+	var status message.NodeStatus
+	if err := json.Unmarshal(reply.Data, &status); err != nil {
 		return drill.LossReport{}, fmt.Errorf("read the status of node %s: %w", n, err)
 	}
-	return drill.LossReport{Session: is.Incarnation<<32 | is.Boot, Lost: is.Cache.Lost}, nil
+	return drill.LossReport{Session: status.Incarnation<<32 | status.Boot, Lost: status.Cache.Lost}, nil
 }
 
 // awaitEqualReplicas verifies the replicas after healing. It retries until all of them are available, and fails if they differ.
@@ -368,6 +514,7 @@ func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 			}
 			missing = cmp.Or(missing, v.Missing)
 		}
+
 		if err == nil && missing == "" {
 			return nil
 		}
@@ -382,9 +529,23 @@ func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 
 // drillResult formats the outcome of a drill, and saves the requested files.
 func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, error) {
-	r := repl.Result{Columns: []string{"verdict", "seed", "operations", "unknown", "faults", "longest_unavailable_ms"},
-		Fields: []repl.Field{{"verdict", res.Verdict}, {"seed", res.Seed}, {"operations", res.Operations}, {"unknown", res.Unknown},
-			{"faults", res.Faults}, {"longest_unavailable_ms", res.LongestMS}, {"unavailable", res.Where}, {"leases", res.Leases}, {"planned", res.Planned}, {"back_ms", res.BackMS}, {"findings", format.NonNil(res.Findings)}}}
+	r := repl.Result{
+		Columns: []string{"verdict", "seed", "operations", "unknown", "faults", "longest_unavailable_ms"},
+		Fields: []repl.Field{
+			{"verdict", res.Verdict},
+			{"seed", res.Seed},
+			{"operations", res.Operations},
+			{"unknown", res.Unknown},
+			{"faults", res.Faults},
+			{"longest_unavailable_ms", res.LongestMS},
+			{"unavailable", res.Where},
+			{"leases", res.Leases},
+			{"planned", res.Planned},
+			{"back_ms", res.BackMS},
+			{"findings", format.NonNil(res.Findings)},
+		},
+	}
+
 	if res.Absorbed != nil {
 		r.Fields = append(r.Fields, repl.Field{"absorbed", res.Absorbed})
 	}
@@ -409,12 +570,21 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 	if res.Command != nil {
 		r.Fields = append(r.Fields, repl.Field{"command", res.Command})
 	}
+
 	var faults []string
 	for k, n := range res.Faults {
 		faults = append(faults, fmt.Sprintf("%s:%d", k, n))
 	}
 	slices.Sort(faults)
-	r.Rows = [][]string{{res.Verdict, format.Plain(res.Seed), format.Plain(res.Operations), format.Plain(res.Unknown), strings.Join(faults, " "), format.Plain(res.LongestMS)}}
+	r.Rows = [][]string{{
+		res.Verdict,
+		format.Plain(res.Seed),
+		format.Plain(res.Operations),
+		format.Plain(res.Unknown),
+		strings.Join(faults, " "),
+		format.Plain(res.LongestMS),
+	}}
+
 	r.Text = tty.Fold(res.Story(), width)
 	if example := res.Example(); example != nil {
 		lines := []string{}
@@ -423,6 +593,7 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 		}
 		r.Fields = append(r.Fields, repl.Field{"example", lines})
 	}
+
 	if err := saveDrill(q, res, &r); err != nil {
 		return r, fmt.Errorf("%w; the verdict for seed %d was %s", err, res.Seed, res.Verdict)
 	}
@@ -441,9 +612,11 @@ func saveDrill(q *drillRequest, res *drill.Result, r *repl.Result) error {
 		r.Fields = append(r.Fields, repl.Field{"script", q.script})
 		r.Text += "saved the fault script to " + format.Escape(q.script, false) + "\n"
 	} else {
-		r.Fields = append(r.Fields, repl.Field{"lines", strings.Split(strings.TrimSuffix(res.Script(), "\n"), "\n")})
+		lines := strings.Split(strings.TrimSuffix(res.Script(), "\n"), "\n")
+		r.Fields = append(r.Fields, repl.Field{"lines", lines})
 		r.Text += "fault script (run it again with `drill --replay`):\n" + res.Script()
 	}
+
 	if q.html == "" {
 		return nil
 	}

@@ -39,6 +39,7 @@ type Heap interface {
 	Verify(ctx context.Context, company message.CompanyID, all bool) ([]client.Verified, error)
 }
 
+// heap returns the shell's cluster, as seen from the open transaction if there is one.
 func heap(s *repl.Shell) Heap {
 	h := s.Options.Heap.(Heap)
 	if s.Tx != nil {
