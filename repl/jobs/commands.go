@@ -23,17 +23,23 @@ type builtIn struct {
 }
 
 func jobVerb() repl.Verb {
-	return repl.Verb{Name: "job", Run: runJobCommand, Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange}, Long: true, // `receipt` ignores what a job writes
-		Forms: []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
-		Does:  "run a program on the node that stores its data",
+	return repl.Verb{
+		Name:    "job",
+		Run:     runJobCommand,
+		Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange}, // `receipt` ignores what a job writes
+		Long:    true,
+		Forms:   []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
+		Does:    "run a program on the node that stores its data",
 		Each: []string{
 			"run a job on the node with most of its inputs",
 			"add a WebAssembly module as a job",
 			"remove a module",
 			"list the built-in jobs and the modules",
 		},
-		More:     "A job must finish within the command timeout (`set timeout`). A module cannot be named add, rm or ls. To add a module named words, run: job add words words.wasm",
-		Examples: []string{"job sum 1 2", "job count 7", "job sha256 7 8", `job grep 7 --args {"pattern":"l+"}`, "job ls"}}
+		More: "A job must finish within the command timeout (`set timeout`). A module cannot be named add, rm or ls. To " +
+			"add a module named words, run: job add words words.wasm",
+		Examples: []string{"job sum 1 2", "job count 7", "job sha256 7 8", `job grep 7 --args {"pattern":"l+"}`, "job ls"},
+	}
 }
 
 func builtIns() []builtIn {
@@ -45,37 +51,56 @@ func builtIns() []builtIn {
 	}
 }
 
+// commandFunc runs a command or a subcommand.
+type commandFunc = func(*repl.Shell, *repl.Call) (repl.Result, error)
+
 // jobWords returns the subcommands of `job`.
-func jobWords() map[string]func(*repl.Shell, *repl.Call) (repl.Result, error) {
-	return map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addJob, "rm": dropJob, "ls": repl.Partial(listJobs)}
+func jobWords() map[string]commandFunc {
+	return map[string]commandFunc{
+		"add": addJob,
+		"rm":  dropJob,
+		"ls":  repl.Partial(listJobs),
+	}
 }
 
 // runJobCommand runs a subcommand of `job`, or the named job.
 func runJobCommand(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	word, do := c.Args[0].Text, jobWords()[c.Args[0].Text]
-	if do == nil {
-		word, do = "run", runJob
+	action := c.Args[0].Text
+	run := jobWords()[action]
+	if run == nil {
+		action = "run"
+		run = runJob
 	}
-	r, err := do(s, c)
-	r.Fields = append([]repl.Field{{"do", word}}, r.Fields...)
+
+	r, err := run(s, c)
+	r.Fields = append([]repl.Field{{"do", action}}, r.Fields...)
 	return r, err
 }
 
 // parseInput parses a job's input. A number is a register or an address, and any other word is an address as in other commands.
 func parseInput(s *repl.Shell, c *repl.Call, w repl.Word) (message.JobAddress, error) {
 	a, err := message.ParseJobAddress(w.Text)
-	place := strings.TrimPrefix(w.Text, "heap:")
-	if _, other := message.ParseAddr(place); err == nil || other == nil || strings.Contains(place, ":") {
+	if err == nil {
+		return a, nil
+	}
+
+	// A number, or a word with a prefix other than "heap:", is simply invalid. Anything else may be a name or a reference.
+	address := strings.TrimPrefix(w.Text, "heap:")
+	_, numberErr := message.ParseAddr(address)
+	if numberErr == nil || strings.Contains(address, ":") {
 		return a, err
 	}
-	at, err := s.ParseAddress(c, repl.Word{Text: place, Quoted: w.Quoted})
+
+	at, err := s.ParseAddress(c, repl.Word{Text: address, Quoted: w.Quoted})
 	return message.JobAddress{Heap: true, Number: uint64(at)}, err
 }
 
 // parseJobArgs parses the value of --args.
 func parseJobArgs(w repl.Word) (json.RawMessage, error) {
 	if size := len(w.JSON()); size > message.MaxJobArgs {
-		return nil, message.Errorf(message.InvalidArgument, "the JSON after --args is %s, but the limit is %s", message.SizeText(uint64(size)), message.SizeText(message.MaxJobArgs))
+		return nil, message.Errorf(message.InvalidArgument,
+			"the JSON after --args is %s, but the limit is %s",
+			message.SizeText(uint64(size)), message.SizeText(message.MaxJobArgs))
 	}
 	return w.ValidJSON("--args")
 }
@@ -86,9 +111,11 @@ func runJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := message.CheckJobName(q.Job); err != nil {
 		return repl.Result{}, err
 	}
+
 	inputs := c.Args[1:]
 	if len(inputs) > message.MaxJobAddresses {
-		return repl.Result{}, message.Errorf(message.InvalidArgument, "the job has %d inputs, but the limit is %d", len(inputs), message.MaxJobAddresses)
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"the job has %d inputs, but the limit is %d", len(inputs), message.MaxJobAddresses)
 	}
 	for _, w := range inputs {
 		a, err := parseInput(s, c, w)
@@ -103,6 +130,7 @@ func runJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	x, err := heap(s).RunJob(ctx, q)
@@ -121,12 +149,29 @@ func jobDone(x message.JobResult) repl.Result {
 	case !json.Valid(x.Result): // possibly from a node of another version
 		value = string(x.Result)
 	}
-	return repl.Result{Text: answerText(format.JSON(value)),
-		Fields: []repl.Field{{"job", x.Job}, {"node", x.Node}, {"result", value}, {"local_bytes", x.LocalBytes}, {"remote_bytes", x.RemoteBytes},
-			{"holds", x.Holds}, {"job_ms", x.Millis}},
+	return repl.Result{
+		Text: answerText(format.JSON(value)),
+		Fields: []repl.Field{
+			{"job", x.Job},
+			{"node", x.Node},
+			{"result", value},
+			{"local_bytes", x.LocalBytes},
+			{"remote_bytes", x.RemoteBytes},
+			{"holds", x.Holds},
+			{"job_ms", x.Millis},
+		},
 		Columns: []string{"job", "node", "result", "local_bytes", "remote_bytes", "job_ms"},
-		Rows:    [][]string{{x.Job, x.Node.String(), string(format.JSON(value)), format.Plain(x.LocalBytes), format.Plain(x.RemoteBytes), format.Plain(x.Millis)}},
-		Note:    fmt.Sprintf("ran on node %s in %s ms; read %s locally and %s from other nodes", x.Node, format.Plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes))}
+		Rows: [][]string{{
+			x.Job,
+			x.Node.String(),
+			string(format.JSON(value)),
+			format.Plain(x.LocalBytes),
+			format.Plain(x.RemoteBytes),
+			format.Plain(x.Millis),
+		}},
+		Note: fmt.Sprintf("ran on node %s in %s ms; read %s locally and %s from other nodes",
+			x.Node, format.Plain(x.Millis), message.SizeText(x.LocalBytes), message.SizeText(x.RemoteBytes)),
+	}
 }
 
 // answerLine is the longest result that is printed on one line.
@@ -135,7 +180,8 @@ const answerLine = 100
 // answerText formats JSON for display. It unquotes a string, and indents a long value.
 func answerText(answer []byte) string {
 	var text string
-	if json.Unmarshal(answer, &text) == nil && bytes.HasPrefix(answer, []byte(`"`)) {
+	err := json.Unmarshal(answer, &text)
+	if err == nil && bytes.HasPrefix(answer, []byte(`"`)) { // null also decodes into a string
 		return format.Escape(strings.TrimSuffix(text, "\n"), true) + "\n"
 	}
 	if len(answer) <= answerLine {
@@ -155,8 +201,10 @@ func addJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	if jobWords()[name] != nil {
-		return repl.Result{}, message.Errorf(message.InvalidArgument, "a job cannot be named %s, because `job %s` is a command; choose another name", name, name)
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"a job cannot be named %s, because `job %s` is a command; choose another name", name, name)
 	}
+
 	file, err := c.FileArg(2)
 	if err != nil {
 		return repl.Result{}, err
@@ -166,8 +214,10 @@ func addJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	if len(module) == 0 {
-		return repl.Result{}, message.Errorf(message.InvalidArgument, "%s is empty; expected a WebAssembly module", message.Quote(file))
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"%s is empty; expected a WebAssembly module", message.Quote(file))
 	}
+
 	c.Progress.Set("uploading the module (%s)", message.RoughSize(uint64(len(module))))
 	pieces := time.Duration(1 + len(module)/message.MaxData)
 	ctx, cancel := context.WithTimeout(c.Ctx, pieces*s.Timeout)
@@ -176,9 +226,12 @@ func addJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("added job %s (%s)\n", j.Name, message.SizeText(j.Size)),
+	return repl.Result{
+		Text:    fmt.Sprintf("added job %s (%s)\n", j.Name, message.SizeText(j.Size)),
 		Fields:  []repl.Field{{"name", j.Name}, {"size", j.Size}, {"sha256", j.SHA256}},
-		Columns: []string{"name", "size", "sha256"}, Rows: [][]string{{j.Name, format.Plain(j.Size), j.SHA256}}}, nil
+		Columns: []string{"name", "size", "sha256"},
+		Rows:    [][]string{{j.Name, format.Plain(j.Size), j.SHA256}},
+	}, nil
 }
 
 // dropJob is `job rm MODULE`.
@@ -192,7 +245,12 @@ func dropJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := heap(s).DropJob(ctx, name); err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: "removed job " + name + "\n", Fields: []repl.Field{{"name", name}}, Columns: []string{"name"}, Rows: [][]string{{name}}}, nil
+	return repl.Result{
+		Text:    "removed job " + name + "\n",
+		Fields:  []repl.Field{{"name", name}},
+		Columns: []string{"name"},
+		Rows:    [][]string{{name}},
+	}, nil
 }
 
 // listJobs is `job ls`.
@@ -203,8 +261,11 @@ func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	size := s.SizeColumn()
-	r := repl.Result{Columns: []string{"job", "kind", "size", "sha256", "does"}, Right: []bool{false, false, true},
+	r := repl.Result{
+		Columns: []string{"job", "kind", "size", "sha256", "does"},
+		Right:   []bool{false, false, true},
 		Show: func(column, cell string) string {
 			if column == "sha256" {
 				return cell[:min(12, len(cell))]
@@ -213,7 +274,9 @@ func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 				return size(column, cell)
 			}
 			return cell
-		}}
+		},
+	}
+
 	names := []string{}
 	for _, b := range builtIns() {
 		names = append(names, b.name)
@@ -229,9 +292,11 @@ func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // inputNames lists registers and allocations for completion.
 func inputNames(ctx context.Context, h repl.Heap) ([]string, error) {
 	registers, err := h.(Heap).ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions)
-	names := format.Map(registers, func(e client.RegisterEntry) string { return message.JobAddress{Number: e.Address}.String() })
-	more, failed := repl.ListAddresses(ctx, h)
-	return append(names, more...), cmp.Or(err, failed)
+	names := format.Map(registers, func(e client.RegisterEntry) string {
+		return message.JobAddress{Number: e.Address}.String()
+	})
+	addresses, addressesErr := repl.ListAddresses(ctx, h)
+	return append(names, addresses...), cmp.Or(err, addressesErr)
 }
 
 // moduleNames lists the modules for completion.
@@ -243,5 +308,6 @@ func moduleNames(ctx context.Context, h repl.Heap) ([]string, error) {
 // jobNames lists the built-in jobs and the modules for completion.
 func jobNames(ctx context.Context, h repl.Heap) ([]string, error) {
 	modules, err := moduleNames(ctx, h)
-	return append(format.Map(builtIns(), func(b builtIn) string { return b.name }), modules...), err
+	names := format.Map(builtIns(), func(b builtIn) string { return b.name })
+	return append(names, modules...), err
 }

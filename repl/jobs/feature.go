@@ -11,10 +11,14 @@ import (
 // Feature describes the commands of this package to the shell.
 func Feature() repl.Feature {
 	return repl.Feature{
-		Verbs:    []repl.Verb{jobVerb()},
-		Groups:   map[string][]string{"jobs": {"job"}},
-		Complete: map[string]func(repl.Completion) []string{"JOB": repl.Offer(jobNames), "MODULE": repl.Offer(moduleNames), "INPUT": repl.Offer(inputNames)},
-		Files:    map[string]repl.FileUse{"job add": repl.FileSafe},
+		Verbs:  []repl.Verb{jobVerb()},
+		Groups: map[string][]string{"jobs": {"job"}},
+		Complete: map[string]func(repl.Completion) []string{
+			"JOB":    repl.Offer(jobNames),
+			"MODULE": repl.Offer(moduleNames),
+			"INPUT":  repl.Offer(inputNames),
+		},
+		Files: map[string]repl.FileUse{"job add": repl.FileSafe},
 		Values: map[string]string{
 			"JOB":    "sum, count, grep, sha256 or a module that you added, as listed by `job ls`",
 			"MODULE": "a job name of up to 64 characters (letters, digits, -, _ and .) that starts with a letter or digit",
@@ -26,7 +30,7 @@ func Feature() repl.Feature {
 
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
-	// ListRegisters lists by address. Fewer than limit means that there are no more.
+	// ListRegisters lists a node's registers in address order. If it returns fewer than limit, there are no more.
 	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
 	RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error)
 	AddJob(ctx context.Context, name string, module []byte) (message.Job, error)
@@ -35,6 +39,7 @@ type Heap interface {
 	Jobs(ctx context.Context) ([]message.Job, error)
 }
 
+// heap returns the shell's cluster, as seen from the open transaction if there is one.
 func heap(s *repl.Shell) Heap {
 	h := s.Options.Heap.(Heap)
 	if s.Tx != nil {
