@@ -30,4 +30,5 @@ type Heap interface {
 	Sync(ctx context.Context, a message.Addr) (bytes uint64, err error)
 }
 
+// heap returns the shell's cluster, with the methods that this package needs.
 func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }
