@@ -28,18 +28,42 @@ type Locks interface {
 
 func lockVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "lock", NoAbbreviation: true, Long: true, Forms: []string{"LOCK [--ttl TTL] [--wait DURATION] [--holder HOLDER]"}, Run: lock, Effects: []repl.Effect{repl.NoChange},
-			Does: "acquire a lock, and hold it until `unlock`",
-			More: "The shell renews the lock, and releases it on exit. If the shell dies, the lock expires after its TTL (default 10s). Without --wait, the command fails if the lock is held. " +
-				"Every transaction that the shell begins while it has a lock commits only if the lock is still held. Changes outside transactions are not checked. `lock ls` lists the locks; to acquire a lock named ls, quote the name.",
-			Examples: []string{"lock migration", "lock deploy --wait 1m --ttl 30s --holder alice"}},
-		{Name: "unlock", NoAbbreviation: true, Forms: []string{"LOCK [--token TOKEN]"}, Run: unlock, Effects: []repl.Effect{repl.NoChange},
-			Does:     "release a lock",
-			More:     "To release a lock that another client holds, give the token that `locks` shows. That client finds out at its next renewal or transaction.",
-			Examples: []string{"unlock migration", "unlock deploy --token 812"}},
-		{Name: "locks", NoAbbreviation: true, Long: true, Forms: []string{"[LOCK]"}, Run: repl.Partial(listLocks), Effects: []repl.Effect{repl.NoChange},
-			Does:     "list the held locks, their holders and time left",
-			Examples: []string{"locks", "locks deploy"}},
+		{
+			Name:           "lock",
+			NoAbbreviation: true,
+			Long:           true,
+			Forms:          []string{"LOCK [--ttl TTL] [--wait DURATION] [--holder HOLDER]"},
+			Run:            lock,
+			Effects:        []repl.Effect{repl.NoChange},
+			Does:           "acquire a lock, and hold it until `unlock`",
+			More: "The shell renews the lock, and releases it on exit. If the shell dies, the lock expires after its TTL " +
+				"(default 10s). Without --wait, the command fails if the lock is held. " +
+				"Every transaction that the shell begins while it has a lock commits only if the lock is still held. " +
+				"Changes outside transactions are not checked. `lock ls` lists the locks; to acquire a lock named ls, " +
+				"quote the name.",
+			Examples: []string{"lock migration", "lock deploy --wait 1m --ttl 30s --holder alice"},
+		},
+		{
+			Name:           "unlock",
+			NoAbbreviation: true,
+			Forms:          []string{"LOCK [--token TOKEN]"},
+			Run:            unlock,
+			Effects:        []repl.Effect{repl.NoChange},
+			Does:           "release a lock",
+			More: "To release a lock that another client holds, give the token that `locks` shows. That client finds out at " +
+				"its next renewal or transaction.",
+			Examples: []string{"unlock migration", "unlock deploy --token 812"},
+		},
+		{
+			Name:           "locks",
+			NoAbbreviation: true,
+			Long:           true,
+			Forms:          []string{"[LOCK]"},
+			Run:            repl.Partial(listLocks),
+			Effects:        []repl.Effect{repl.NoChange},
+			Does:           "list the held locks, their holders and time left",
+			Examples:       []string{"locks", "locks deploy"},
+		},
 	}
 }
 
@@ -52,6 +76,7 @@ type heldLock struct {
 // ownLocks are the locks of a shell, by name.
 type ownLocks map[string]*heldLock
 
+// lockService returns the locks of the shell's cluster, or an error if it has none.
 func lockService(s *repl.Shell) (Locks, error) {
 	if l, ok := s.Options.Heap.(Locks); ok {
 		return l, nil
@@ -63,19 +88,30 @@ func lockService(s *repl.Shell) (Locks, error) {
 func lockOptions(c *repl.Call) (o client.LockOptions, err error) {
 	holder, _ := c.Option("--holder")
 	o.Holder = holder.Text
-	for _, x := range []struct {
-		name    string
-		to      *time.Duration
-		minimum time.Duration
-	}{{"--ttl", &o.TTL, client.MinLockTTL}, {"--wait", &o.Wait, 0}} {
-		if w, given := c.Option(x.name); given {
-			if *x.to, err = message.ParseDuration(w.Text); err != nil || *x.to < x.minimum || *x.to > client.MaxLockTTL {
-				return o, message.Errorf(message.InvalidArgument, "invalid %s %s: expected a duration from %v to %v, such as 30s", x.name, message.Quote(w.Text), x.minimum, client.MaxLockTTL)
-			}
+
+	if w, given := c.Option("--ttl"); given {
+		if o.TTL, err = parseLockDuration("--ttl", w.Text, client.MinLockTTL); err != nil {
+			return o, err
+		}
+	}
+	if w, given := c.Option("--wait"); given {
+		if o.Wait, err = parseLockDuration("--wait", w.Text, 0); err != nil {
+			return o, err
 		}
 	}
 	o.Wait = cmp.Or(o.Wait, client.NoWait)
 	return o, nil
+}
+
+// parseLockDuration parses the value of an option, which must be between minimum and client.MaxLockTTL.
+func parseLockDuration(option, value string, minimum time.Duration) (time.Duration, error) {
+	d, err := message.ParseDuration(value)
+	if err != nil || d < minimum || d > client.MaxLockTTL {
+		return d, message.Errorf(message.InvalidArgument,
+			"invalid %s %s: expected a duration from %v to %v, such as 30s",
+			option, message.Quote(value), minimum, client.MaxLockTTL)
+	}
+	return d, nil
 }
 
 // tokenOption returns the value of --token, or 0 without one.
@@ -83,29 +119,35 @@ func tokenOption(c *repl.Call) (uint64, error) {
 	w, given := c.Option("--token")
 	token, err := strconv.ParseUint(w.Text, 10, 64)
 	if given && (err != nil || token == 0) {
-		return 0, message.Errorf(message.InvalidArgument, "invalid token %s: expected the number that `lock` or `locks` printed", message.Quote(w.Text))
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid token %s: expected the number that `lock` or `locks` printed", message.Quote(w.Text))
 	}
 	return token, nil
 }
 
+// lock is the command `lock`.
 func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
 	service, unsupported := lockService(s)
 	o, err := lockOptions(c)
-	switch old := repl.StateOf[ownLocks](s)[name]; {
+	old := repl.StateOf[ownLocks](s)[name]
+	switch {
 	case err != nil || unsupported != nil:
 		return repl.Result{}, cmp.Or(err, unsupported)
 	case s.Tx != nil:
 		return repl.Result{}, repl.NotInTransaction("acquire a lock")
 	case s.Watching:
-		return repl.Result{}, message.Errorf(message.InvalidArgument, "`watch` cannot acquire a lock; use `lock --wait` to wait for one")
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"`watch` cannot acquire a lock; use `lock --wait` to wait for one")
 	case old != nil && old.Context().Err() == nil:
-		return repl.Result{}, message.Errorf(message.Taken, "this shell already holds lock %s, with token %d", message.Quote(name), old.Token())
-	case old != nil: // it was given up for lost, but may not have expired yet
+		return repl.Result{}, message.Errorf(message.Taken,
+			"this shell already holds lock %s, with token %d", message.Quote(name), old.Token())
+	case old != nil: // the client considers it lost, but it may not have expired yet
 		ctx, cancel := c.RequestContext()
 		_ = old.Unlock(ctx)
 		cancel()
 	}
+
 	defer c.Progress.Resume()
 	o.Waiting = func(held client.LockInfo) {
 		c.Progress.Pause() // the note explains the wait
@@ -120,16 +162,24 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	repl.StateOf[ownLocks](s)[name] = &heldLock{l, context.AfterFunc(l.Context(), func() { s.Console.Say(format.Yellow, "warning: "+context.Cause(l.Context()).Error()) })}
-	return repl.Result{Text: fmt.Sprintf("locked %s with token %d\n", name, l.Token()),
-		Fields: []repl.Field{{"name", name}, {"token", format.Plain(l.Token())}, {"ms_left", l.Left().Milliseconds()}}}, nil
+
+	stopWarning := context.AfterFunc(l.Context(), func() {
+		s.Console.Say(format.Yellow, "warning: "+context.Cause(l.Context()).Error())
+	})
+	repl.StateOf[ownLocks](s)[name] = &heldLock{Lock: l, stopWarning: stopWarning}
+	return repl.Result{
+		Text:   fmt.Sprintf("locked %s with token %d\n", name, l.Token()),
+		Fields: []repl.Field{{"name", name}, {"token", format.Plain(l.Token())}, {"ms_left", l.Left().Milliseconds()}},
+	}, nil
 }
 
+// unlock is the command `unlock`. It releases a lock of this shell, or another client's lock if it is given that lock's token.
 func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
 	service, unsupported := lockService(s)
 	token, err := tokenOption(c)
-	switch own := repl.StateOf[ownLocks](s)[name]; {
+	own := repl.StateOf[ownLocks](s)[name]
+	switch {
 	case err != nil || unsupported != nil:
 		return repl.Result{}, cmp.Or(err, unsupported)
 	case s.Tx != nil:
@@ -137,21 +187,27 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	case own != nil && (token == 0 || token == own.Token()):
 		own.stopWarning()
 		delete(repl.StateOf[ownLocks](s), name)
-		token, err = own.Token(), own.Unlock(c.Ctx)
+		token = own.Token()
+		err = own.Unlock(c.Ctx)
 	case token != 0:
 		err = service.ReleaseLock(c.Ctx, name, token)
-	default:
+	default: // find out who holds it, for the error
 		var held client.LockInfo
-		if held, err = service.GetLock(c.Ctx, name); err == nil {
-			err = message.Errorf(message.Taken, "lock %s is held by %s, not by this shell; to release it anyway, add --token %d", message.Quote(name), message.Quote(held.Holder), held.Token)
+		held, err = service.GetLock(c.Ctx, name)
+		if err == nil {
+			err = message.Errorf(message.Taken,
+				"lock %s is held by %s, not by this shell; to release it anyway, add --token %d",
+				message.Quote(name), message.Quote(held.Holder), held.Token)
 		}
 	}
+
 	return repl.Result{Text: "unlocked " + name + "\n", Fields: []repl.Field{{"name", name}, {"token", format.Plain(token)}}}, err
 }
 
 // maxLocksListed bounds the memory of `locks` (REPL6).
 const maxLocksListed = 100 * client.MaxLockList
 
+// listLocks is the command `locks`.
 func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	type row struct {
 		Name   string `json:"name"`
@@ -159,13 +215,20 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Holder string `json:"holder"`
 		LeftMS int64  `json:"ms_left"`
 	}
+
 	service, err := lockService(s)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	all := []row{}
-	r := repl.Result{Columns: []string{"name", "token", "holder", "ms_left"}, Right: []bool{false, true, false, true}, Empty: "no locks are held"}
-	for from, more := "", true; more; more = from != "" && len(all) < maxLocksListed {
+	r := repl.Result{
+		Columns: []string{"name", "token", "holder", "ms_left"},
+		Right:   []bool{false, true, false, true},
+		Empty:   "no locks are held",
+	}
+	from := "" // the name at which the next page begins
+	for {
 		ctx, cancel := c.RequestContext()
 		page := make([]client.LockInfo, 1)
 		if len(c.Args) > 0 {
@@ -173,22 +236,31 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		} else {
 			page, from, err = service.Locks(ctx, from, 0)
 		}
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return repl.Result{}, err
 		}
+
 		for _, l := range page {
-			all = append(all, row{l.Name, l.Token, l.Holder, l.Left.Milliseconds()})
-			r.Rows = append(r.Rows, []string{l.Name, format.Plain(l.Token), l.Holder, format.Plain(uint64(l.Left.Milliseconds()))})
+			leftMS := l.Left.Milliseconds()
+			all = append(all, row{l.Name, l.Token, l.Holder, leftMS})
+			r.Rows = append(r.Rows, []string{l.Name, format.Plain(l.Token), l.Holder, format.Plain(uint64(leftMS))})
 		}
-		if r.Failure = nil; from != "" {
-			r.Failure = message.Errorf(message.OutOfBounds, "only the first %d locks are shown; GET /v1/locks lists all of them", len(all))
+		if from == "" {
+			break
+		}
+		if len(all) >= maxLocksListed {
+			r.Failure = message.Errorf(message.OutOfBounds,
+				"only the first %d locks are shown; GET /v1/locks lists all of them", len(all))
+			break
 		}
 	}
+
 	r.Fields = []repl.Field{{"locks", all}}
 	return r, nil
 }
 
-// lockNames lists names for completion.
+// lockNames lists names for completion. It omits those that would need quotes or escapes.
 func lockNames(ctx context.Context, h repl.Heap) ([]string, error) {
 	service, ok := h.(Locks)
 	if !ok {
@@ -202,7 +274,7 @@ func lockNames(ctx context.Context, h repl.Heap) ([]string, error) {
 }
 
 // requireLocks makes the transaction that `begin` has opened depend on the shell's locks, and on the one in its options. If that
-// fails, the transaction stays open and cannot commit. Otherwise a script's next commands would run without the lock.
+// fails, the transaction stays open but cannot commit, so that a script's next commands do not run without the lock.
 func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 	name, named := c.Option("--lock")
 	if !named && len(repl.StateOf[ownLocks](s)) == 0 && !c.Flag("--token") {
@@ -210,21 +282,29 @@ func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			s.Tx.Failed, s.Tx.Crashed = "begin", true
+			s.Tx.Failed = "begin"
+			s.Tx.Crashed = true
 			err = fmt.Errorf("%w; the transaction is open but cannot commit, so run `abort`", err)
 		}
 	}()
+
 	service, unsupported := lockService(s)
 	token, err := tokenOption(c)
 	tx, ended := s.Tx.Transaction.Tx(c.Ctx)
-	switch err = cmp.Or(err, unsupported, ended); {
-	case err != nil:
+	err = cmp.Or(err, unsupported, ended)
+	if err != nil {
+		return err
+	}
+
+	// Require the lock that the options name, and then the shell's own locks.
+	switch {
 	case token != 0 && !named:
 		err = message.Errorf(message.InvalidArgument, "--token requires --lock")
 	case token != 0:
 		err = service.RequireLock(tx, name.Text, token)
 	case named && repl.StateOf[ownLocks](s)[name.Text] == nil:
-		err = message.Errorf(message.InvalidArgument, "this shell does not hold lock %s, and no --token was given", message.Quote(name.Text))
+		err = message.Errorf(message.InvalidArgument,
+			"this shell does not hold lock %s, and no --token was given", message.Quote(name.Text))
 	}
 	for _, own := range slices.Sorted(maps.Keys(repl.StateOf[ownLocks](s))) {
 		if err == nil {
@@ -238,14 +318,16 @@ func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 func unlockAll(s *repl.Shell) {
 	ctx, cancel := context.WithTimeout(context.Background(), repl.CleanupTimeout)
 	defer cancel()
-	err := wait.Each(slices.Collect(maps.Values(repl.StateOf[ownLocks](s))), func(l *heldLock) error {
+	held := slices.Collect(maps.Values(repl.StateOf[ownLocks](s)))
+	err := wait.Each(held, func(l *heldLock) error {
 		l.stopWarning()
 		if err := l.Unlock(ctx); !errors.Is(err, client.ErrLockLost) {
 			return err
 		}
 		return nil
 	})
-	if clear(repl.StateOf[ownLocks](s)); err != nil {
+	clear(repl.StateOf[ownLocks](s))
+	if err != nil {
 		s.Console.Say(format.Yellow, "warning: cannot release a lock, which will expire instead: "+err.Error())
 	}
 }
