@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	maxColumns   = 10 // of log indexes; a narrow terminal gets fewer
-	minDescribed = 4  // the last entries, which are described even if all replicas agree on them
+	maxColumns   = 10 // how many log indexes the table shows; a narrow terminal gets fewer
+	minDescribed = 4  // how many of the last entries are described even if all replicas agree on them
 )
 
 // lastViews holds the last view of each company, for the replicas that stop answering.
 type lastViews map[string]raftlog.View
 
+// showLogs is `raft [COMPANY]`. It shows the logs of a company's replicas side by side.
 func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	id, err := companyIn(s, c.Args)
 	if err != nil {
@@ -31,33 +32,46 @@ func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	pending := v.Pending
 	if d != nil && len(d.Settings.Topology) > 0 && s.Options.Dialer != nil {
 		v = addOtherSides(s, c, v, d.Settings.ElectionTimeout())
 	}
-	repl.StateOf[lastViews](s)[id.String()], v.Pending = v, pending
-	r := repl.Result{Fields: []repl.Field{{"company", id}, {"replicas", v.Replicas}, {"pending", format.NonNil(pending)}}, Literal: true}
+	repl.StateOf[lastViews](s)[id.String()] = v
+	v.Pending = pending
+
+	// Show as many log indexes as fit the terminal.
+	r := repl.Result{
+		Fields:  []repl.Field{{"company", id}, {"replicas", v.Replicas}, {"pending", format.NonNil(pending)}},
+		Literal: true,
+	}
 	var indexes []uint64
 	for columns := maxColumns; columns > 0; columns-- {
 		indexes = v.Indexes(columns)
 		r.Columns, r.Rows = grid(v, indexes)
-		if s.Output != "table" || format.Overhang(format.Widths(r.Columns, r.Rows), s.Console.Width()) <= 0 {
+		if s.Output != "table" {
+			break
+		}
+		fits := format.Overhang(format.Widths(r.Columns, r.Rows), s.Console.Width()) <= 0
+		if fits {
 			break
 		}
 	}
+
 	r.Footer = slices.Concat(describeEntries(v, indexes), describeSilent(v), legend(v, r.Rows))
 	if v.Held() {
 		s.SetHeld(&id)
 		r.Footer = append(r.Footer, pendingLines(v)...)
 	}
-	if len(c.Args) == 0 && s.Options.Interactive && d != nil && len(d.Companies) > 2 {
+	othersExist := d != nil && len(d.Companies) > 2 // besides the directory and this company
+	if len(c.Args) == 0 && s.Options.Interactive && othersExist {
 		r.Note = "this is " + id.Name() + "; `raft COMPANY` shows another"
 	}
 	return r, nil
 }
 
-// addOtherSides connects to the owners that v lacks. With a topology, the shell's requests are relayed by its node, so a partition
-// hides the other side.
+// addOtherSides connects directly to the owners that are unreachable in v, and adds what they report. With a topology, the shell's
+// node relays its requests, so a partition hides the replicas on the other side.
 func addOtherSides(s *repl.Shell, c *repl.Call, v raftlog.View, election time.Duration) raftlog.View {
 	all := slices.Clone(v.Replicas)
 	for i := range all {
@@ -68,7 +82,8 @@ func addOtherSides(s *repl.Shell, c *repl.Call, v raftlog.View, election time.Du
 		if h, disconnect, err := s.Options.Dialer(ctx, all[i].Node); err == nil {
 			side, _ := h.(Heap).RaftLogs(ctx, v.Company, raftlog.View{})
 			for _, r := range side.Replicas {
-				if at := slices.IndexFunc(all, func(x raftlog.Replica) bool { return x.Node == r.Node }); at >= 0 && r.Answered() {
+				at := slices.IndexFunc(all, func(x raftlog.Replica) bool { return x.Node == r.Node })
+				if at >= 0 && r.Answered() {
 					all[at] = r
 				}
 			}
@@ -82,7 +97,7 @@ func addOtherSides(s *repl.Shell, c *repl.Call, v raftlog.View, election time.Du
 // grid returns the table of the replicas, with a column for each index.
 func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) {
 	columns = []string{"node", "role", "term", "vote", "commit"}
-	known := func(n uint64, text func(uint64) string) string {
+	orDash := func(n uint64, text func(uint64) string) string {
 		if n == 0 {
 			return "-"
 		}
@@ -93,8 +108,11 @@ func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) 
 		if r.Vote != nil {
 			vote = name(*r.Vote)
 		}
-		rows = append(rows, []string{name(r.Node), r.Role, known(r.Term, message.TermText), vote, known(r.Commit, message.IndexText)})
+		term := orDash(r.Term, message.TermText)
+		commit := orDash(r.Commit, message.IndexText)
+		rows = append(rows, []string{name(r.Node), r.Role, term, vote, commit})
 	}
+
 	add := func(header string, cell func(*raftlog.Replica) string) {
 		columns = append(columns, header)
 		for i := range rows {
@@ -104,7 +122,7 @@ func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) 
 	if leader := newestLeader(v); leader != nil && v.Held() {
 		add("next", func(r *raftlog.Replica) string {
 			p, _ := leader.Follower(r.Node)
-			return known(p.Next, message.IndexText)
+			return orDash(p.Next, message.IndexText)
 		})
 		add("match", func(r *raftlog.Replica) string {
 			if p, follows := leader.Follower(r.Node); follows {
@@ -125,53 +143,62 @@ func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) 
 	return columns, rows
 }
 
+// cell returns the term of a replica's entry at an index, or the symbol for an entry whose term is not available.
 func cell(r *raftlog.Replica, index uint64) string {
 	e, ok := r.Entry(index)
 	switch {
-	case ok && index > r.Commit && r.Commit != 0:
+	case ok && index > r.Commit && r.Commit != 0: // not known to be committed
 		return message.TermText(e.Term) + "?"
 	case ok:
 		return message.TermText(e.Term)
-	case index > r.Last:
+	case index > r.Last: // beyond the end of the log
 		return ""
-	case index < r.First:
+	case index < r.First: // replaced by a snapshot
 		return "s"
 	}
-	return "."
+	return "." // unknown
 }
 
 // describeEntries returns a line for each of the last entries, and for each entry that is not in all logs.
 func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 	for i, index := range indexes {
-		var entries []raftlog.Entry
-		holders, have := map[uint64][]string{}, 0 // by term
+		var entries []raftlog.Entry      // the distinct entries at this index
+		holders := map[uint64][]string{} // the replicas that have each entry, by its term
+		mayHave := 0                     // how many replicas are not known to lack this index
 		for _, r := range v.Replicas {
 			e, ok := r.Entry(index)
-			if ok && holders[e.Term] == nil {
-				entries = append(entries, e)
-			}
 			if ok {
+				if holders[e.Term] == nil {
+					entries = append(entries, e)
+				}
 				holders[e.Term] = append(holders[e.Term], name(r.Node))
 			}
 			if ok || index <= r.Last || r.Last == 0 {
-				have++
+				mayHave++
 			}
 		}
-		everywhere := len(entries) == 1 && have == len(v.Replicas)
-		if everywhere && (v.Held() || i < len(indexes)-minDescribed) { // a hold needs the room for its messages
+
+		// Skip an entry on which all replicas agree, unless it is recent. During a hold, the pending messages need the space.
+		everywhere := len(entries) == 1 && mayHave == len(v.Replicas)
+		recent := i >= len(indexes)-minDescribed
+		if everywhere && (v.Held() || !recent) {
 			continue
 		}
+
 		slices.SortFunc(entries, func(a, b raftlog.Entry) int { return cmp.Compare(a.Term, b.Term) })
 		for _, e := range entries {
 			where := ""
-			if on := holders[e.Term]; !everywhere && 2*len(on) <= len(v.Replicas) {
+			on := holders[e.Term]
+			onMajority := 2*len(on) > len(v.Replicas)
+			if !everywhere && !onMajority {
 				where = ", only on " + strings.Join(on, ", ")
 			}
 			if lines == nil {
 				lines = []string{""}
 			}
 			width := len(message.IndexText(indexes[len(indexes)-1])) + 2
-			lines = append(lines, fmt.Sprintf("%*s  term %s%s: %s", width, message.IndexText(index), message.TermText(e.Term), where, e.Text))
+			lines = append(lines, fmt.Sprintf("%*s  term %s%s: %s",
+				width, message.IndexText(index), message.TermText(e.Term), where, e.Text))
 		}
 	}
 	return lines
@@ -179,9 +206,11 @@ func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 
 // legend explains the notations in the table that are rare.
 func legend(v raftlog.View, rows [][]string) (lines []string) {
-	if slices.ContainsFunc(rows, func(row []string) bool { return slices.Contains(row, ".") }) {
+	hasDot := func(row []string) bool { return slices.Contains(row, ".") }
+	if slices.ContainsFunc(rows, hasDot) {
 		lines = append(lines, "a dot marks an entry whose term is unknown")
 	}
+
 	var term uint64
 	for _, r := range v.Replicas {
 		term = max(term, r.Term)

@@ -12,13 +12,20 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// run is consecutive messages with the same text that share their sender or their receiver. They are shown on one line, with the
-// numbers in the order of the other nodes.
+// run is a sequence of consecutive messages that have the same text, and either the same sender or the same receiver. It is shown
+// on one line, on which the message numbers are in the same order as the nodes that differ.
 type run []raftlog.Message
 
+// accepts reports whether m can be appended to the run.
 func (r run) accepts(m raftlog.Message) bool {
-	fits := func(same, other func(raftlog.Message) message.NodeID) bool {
-		return !slices.ContainsFunc(r, func(x raftlog.Message) bool { return same(x) != same(m) || other(x) == other(m) })
+	// fits reports whether m shares one end with all messages of the run, and its other end with none.
+	fits := func(shared, distinct func(raftlog.Message) message.NodeID) bool {
+		for _, x := range r {
+			if shared(x) != shared(m) || distinct(x) == distinct(m) {
+				return false
+			}
+		}
+		return true
 	}
 	return r[0].Text == m.Text && (fits(sender, receiver) || fits(receiver, sender))
 }
@@ -26,8 +33,10 @@ func (r run) accepts(m raftlog.Message) bool {
 func sender(m raftlog.Message) message.NodeID   { return m.From }
 func receiver(m raftlog.Message) message.NodeID { return m.To }
 
-func (r run) names(of func(raftlog.Message) message.NodeID) string {
-	return strings.Join(format.Map(slices.Compact(format.Map(r, of)), name), ",")
+// names lists the run's senders or its receivers, such as "n1,n2".
+func (r run) names(end func(raftlog.Message) message.NodeID) string {
+	nodes := slices.Compact(format.Map(r, end))
+	return strings.Join(format.Map(nodes, name), ",")
 }
 
 func (r run) ids() string {
@@ -40,14 +49,16 @@ func (r run) route() string { return r.names(sender) + " -> " + r.names(receiver
 func ranges(ids []uint64) string {
 	var parts []string
 	for len(ids) > 0 {
-		n := 1
+		n := 1 // the length of the leading run of consecutive numbers
 		for n < len(ids) && ids[n] == ids[n-1]+1 {
 			n++
 		}
 		if n < 3 {
-			parts, ids = append(parts, format.Plain(ids[0])), ids[1:]
+			parts = append(parts, format.Plain(ids[0]))
+			ids = ids[1:]
 		} else {
-			parts, ids = append(parts, fmt.Sprintf("%d-%d", ids[0], ids[n-1])), ids[n:]
+			parts = append(parts, fmt.Sprintf("%d-%d", ids[0], ids[n-1]))
+			ids = ids[n:]
 		}
 	}
 	return strings.Join(parts, ",")
@@ -61,6 +72,7 @@ func pendingLines(v raftlog.View) []string {
 	case len(v.Pending) == 0:
 		return []string{"no message is pending"}
 	}
+
 	var runs []run
 	for _, m := range v.Pending {
 		if n := len(runs); n > 0 && runs[n-1].accepts(m) {
@@ -69,6 +81,7 @@ func pendingLines(v raftlog.View) []string {
 			runs = append(runs, run{m})
 		}
 	}
+
 	lines := []string{"pending:"}
 	for _, r := range runs {
 		lines = append(lines, fmt.Sprintf("  %s  %s  %s", r.ids(), r.route(), r[0].Text))
@@ -80,12 +93,17 @@ func pendingLines(v raftlog.View) []string {
 func stepsText(steps []stepping.Step, width int) string {
 	var b strings.Builder
 	for len(steps) > 0 {
-		first, who := steps[0], name(steps[0].Node)
-		sent, indent, n := slices.Clone(first.Sent), "", 1
+		first := steps[0]
+		who := name(first.Node)
+		sent := slices.Clone(first.Sent)
+		indent := ""
+		n := 1 // how many steps are shown together
 		if first.Message != nil {
 			r := run{*first.Message}
-			for ; n < len(steps) && steps[n].Text == first.Text && r.accepts(*steps[n].Message); n++ {
-				r, sent = append(r, *steps[n].Message), append(sent, steps[n].Sent...)
+			for n < len(steps) && steps[n].Text == first.Text && r.accepts(*steps[n].Message) {
+				r = append(r, *steps[n].Message)
+				sent = append(sent, steps[n].Sent...)
+				n++
 			}
 			if r.names(receiver) != who {
 				who = "each of " + r.names(receiver)
@@ -93,11 +111,13 @@ func stepsText(steps []stepping.Step, width int) string {
 			fmt.Fprintf(&b, "%s  %s  %s\n", r.ids(), r.route(), r[0].Text)
 			indent = "  "
 		}
+
 		text := who + " " + first.Text
 		if len(sent) > 0 {
 			text += "; sends " + ranges(sent)
 		}
-		for line := range strings.Lines(tty.Fold(text+"\n", max(0, width-len(indent)))) {
+		folded := tty.Fold(text+"\n", max(0, width-len(indent)))
+		for line := range strings.Lines(folded) {
 			b.WriteString(indent + strings.TrimLeft(line, " "))
 		}
 		steps = steps[n:]

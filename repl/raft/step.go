@@ -17,9 +17,12 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// This file has the commands that step through Raft by hand. While a company is held, its timers are stopped and its messages are
+// queued, and the user decides which of them are delivered or dropped.
+
 const (
-	quietWait = 2 * time.Second // for a company to finish what it is doing before a hold
-	viewPoll  = 20 * time.Millisecond
+	quietWait = 2 * time.Second       // how long a hold waits for the company's replication to settle
+	viewPoll  = 20 * time.Millisecond // how often awaitView rereads the logs
 )
 
 // runRaft runs any form of `raft`.
@@ -37,9 +40,13 @@ func runRaft(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		case "release":
 			return release(s, c)
 		}
-		if word := c.Args[0].Text; word != "" && unicode.IsLetter(rune(word[0])) {
+
+		// Anything else is a company. If it looks like a word, it was probably meant as a subcommand.
+		word := c.Args[0].Text
+		if word != "" && unicode.IsLetter(rune(word[0])) {
 			if _, err := repl.ParseCompany(word); err != nil {
-				return repl.Result{}, c.Usage("invalid argument %s: expected a company, or one of hold, step, drop, timeout and release", message.Quote(word))
+				return repl.Result{}, c.Usage("invalid argument %s: expected a company, or one of hold, step, drop, timeout and release",
+					message.Quote(word))
 			}
 		}
 	}
@@ -87,25 +94,38 @@ func view(s *repl.Shell, c *repl.Call, id message.CompanyID) (raftlog.View, erro
 }
 
 // awaitView returns the first view that satisfies a condition, or the last one within the limit.
-func awaitView(s *repl.Shell, c *repl.Call, id message.CompanyID, limit time.Duration, ok func(raftlog.View) bool) (raftlog.View, error) {
+func awaitView(
+	s *repl.Shell, c *repl.Call, id message.CompanyID, limit time.Duration, ok func(raftlog.View) bool,
+) (raftlog.View, error) {
 	ctx, cancel := context.WithTimeout(c.Ctx, limit)
 	defer cancel()
 	for {
-		if v, err := view(s, c, id); err != nil || ok(v) || !wait.Sleep(ctx, viewPoll) {
+		v, err := view(s, c, id)
+		if err != nil || ok(v) {
 			return v, err
+		}
+		if !wait.Sleep(ctx, viewPoll) {
+			return v, nil
 		}
 	}
 }
 
 // isQuiet reports whether a leader has nothing more to tell its reachable followers, so that a hold begins without messages.
 func isQuiet(v raftlog.View) bool {
-	l := v.Leader()
-	return l == nil || !slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool {
-		p, follows := l.Follower(r.Node)
-		return r.State == "" && (r.Commit < l.Last || follows && p.Match < l.Last)
+	leader := v.Leader()
+	if leader == nil {
+		return true
+	}
+	return !slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool {
+		progress, follows := leader.Follower(r.Node)
+		reachable := r.State == ""
+		lacksCommit := r.Commit < leader.Last
+		lacksEntries := follows && progress.Match < leader.Last
+		return reachable && (lacksCommit || lacksEntries)
 	})
 }
 
+// hold is `raft hold`.
 func hold(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if _, held := s.Held(); !held && len(c.Args) == 1 {
 		if err := s.CheckCurrentCompany(c, "raft hold", "a company number"); err != nil {
@@ -120,10 +140,13 @@ func hold(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Options.Control == nil {
 		return repl.Result{}, repl.NoLauncher("hold")
 	}
-	s.QuickDirectory(c)
-	if _, err := awaitView(s, c, id, quietWait, func(v raftlog.View) bool { return v.Held() || isQuiet(v) }); err != nil {
+
+	s.QuickDirectory(c) // this tells the client if the owners have changed
+	ready := func(v raftlog.View) bool { return v.Held() || isQuiet(v) }
+	if _, err := awaitView(s, c, id, quietWait, ready); err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	f, err := s.Options.Control.Fault(ctx, "raft hold "+id.String(), 0)
@@ -132,9 +155,13 @@ func hold(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	s.SetHeld(&id)
 	text := fmt.Sprintf("%s is held until `raft release`\n", id.Name())
-	return withPending(s, c, id, repl.Result{Text: text, Fields: []repl.Field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}}})
+	return withPending(s, c, id, repl.Result{
+		Text:   text,
+		Fields: []repl.Field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}},
+	})
 }
 
+// step is `raft step`, `raft drop` and `raft timeout`. do is the action that the subcommand stands for.
 func step(s *repl.Shell, c *repl.Call, do string) (repl.Result, error) {
 	a, err := parseAction(c, do)
 	if err != nil {
@@ -147,6 +174,7 @@ func step(s *repl.Shell, c *repl.Call, do string) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	steps, failure := heap(s).StepRaft(c.Ctx, id, a)
 	if len(steps) == 0 {
 		return repl.Result{}, failure
@@ -160,12 +188,15 @@ func step(s *repl.Shell, c *repl.Call, do string) (repl.Result, error) {
 
 // parseAction reads the arguments of `raft step`, `raft drop` and `raft timeout`.
 func parseAction(c *repl.Call, do string) (a stepping.Action, err error) {
-	if a.Do = do; do == stepping.Timeout {
+	a.Do = do
+	if do == stepping.Timeout {
 		a.Node, err = repl.ParseNode(c.Args[1].Text)
 		return a, err
 	}
+
 	for _, w := range c.Args[1:] {
-		for part := range strings.FieldsFuncSeq(w.Text, func(r rune) bool { return r == ',' }) {
+		isComma := func(r rune) bool { return r == ',' }
+		for part := range strings.FieldsFuncSeq(w.Text, isComma) {
 			from, to, isRange := strings.Cut(part, "-")
 			first, err := message.ParseNumber(from)
 			last := first
@@ -173,7 +204,8 @@ func parseAction(c *repl.Call, do string) (a stepping.Action, err error) {
 				last, err = message.ParseNumber(to)
 			}
 			if err != nil || first == 0 || last < first {
-				return a, message.Errorf(message.InvalidArgument, "invalid message number %s: expected a number from `raft`, or a range such as 5-8", message.Quote(part))
+				return a, message.Errorf(message.InvalidArgument,
+					"invalid message number %s: expected a number from `raft`, or a range such as 5-8", message.Quote(part))
 			}
 			if last-first >= uint64(stepping.MaxIDs-len(a.IDs)) {
 				return a, message.Errorf(message.InvalidArgument, "too many messages: the limit is %d in one command", stepping.MaxIDs)
@@ -189,18 +221,22 @@ func parseAction(c *repl.Call, do string) (a stepping.Action, err error) {
 	return a, nil
 }
 
+// release is `raft release`. It ends the hold, and waits for the outcomes of the pending writes.
 func release(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	id, held, err := heldCompany(s, c)
 	if err != nil || !held {
 		return repl.Result{Text: "no company is held\n", Fields: []repl.Field{{"pending", []raftlog.Message{}}}}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if _, err := s.Options.Control.Heal(ctx, "hold"); err != nil {
 		return repl.Result{}, err
 	}
 	s.SetHeld(nil)
-	if _, err := awaitView(s, c, id, s.Timeout, func(v raftlog.View) bool { return !hasUndecided(s, v) }); err != nil {
+
+	allDecided := func(v raftlog.View) bool { return !hasUndecided(s, v) }
+	if _, err := awaitView(s, c, id, s.Timeout, allDecided); err != nil {
 		return repl.Result{}, err
 	}
 	return withPending(s, c, id, repl.Result{Text: id.Name() + " runs again\n"})
@@ -212,6 +248,7 @@ func withPending(s *repl.Shell, c *repl.Call, id message.CompanyID, r repl.Resul
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	decided := takeDecided(c.Ctx, s, v)
 	for _, o := range decided {
 		r.Text += o.text(s.Console.Width())
@@ -219,7 +256,11 @@ func withPending(s *repl.Shell, c *repl.Call, id message.CompanyID, r repl.Resul
 	if v.Held() {
 		r.Text += strings.Join(pendingLines(v), "\n") + "\n"
 	}
-	r.Fields = append(r.Fields, repl.Field{"company", id}, repl.Field{"decided", format.NonNil(decided)}, repl.Field{"pending", format.NonNil(v.Pending)})
+
+	r.Fields = append(r.Fields,
+		repl.Field{"company", id},
+		repl.Field{"decided", format.NonNil(decided)},
+		repl.Field{"pending", format.NonNil(v.Pending)})
 	r.Columns = []string{"id", "from", "to", "kind", "text"}
 	for _, m := range v.Pending {
 		r.Rows = append(r.Rows, []string{format.Plain(m.ID), m.From.String(), m.To.String(), m.Kind, m.Text})

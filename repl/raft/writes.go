@@ -48,16 +48,22 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
+	// Run the command in the background. Send its requests for the held company only to the current leader, and note each of them.
 	writes := repl.StateOf[pendingWrites](s)
-	w, full := &pendingWrite{company: id, requests: make(chan proposal, 1)}, len(writes) >= maxPendingWrites
-	w.Detached = s.Detach(admin.Steered(c.Ctx, func(m *message.Message, only message.NodeID) (message.NodeID, error) {
-		switch leader := newestLeader(v); {
+	full := len(writes) >= maxPendingWrites
+	w := &pendingWrite{company: id, requests: make(chan proposal, 1)}
+	steer := func(m *message.Message, only message.NodeID) (message.NodeID, error) {
+		leader := newestLeader(v)
+		switch {
 		case m.Company != id:
 			return only, nil
 		case full:
-			return 0, message.Errorf(message.Busy, "%d writes are already pending; nothing was changed; run `raft step` or `raft release`", maxPendingWrites)
+			return 0, message.Errorf(message.Busy,
+				"%d writes are already pending; nothing was changed; run `raft step` or `raft release`", maxPendingWrites)
 		case only == message.NoNode && leader == nil:
-			return 0, message.Errorf(message.Unavailable, "%s is held, and has no leader; nothing was changed; start an election with `raft timeout NODE`", id.Name())
+			return 0, message.Errorf(message.Unavailable,
+				"%s is held, and has no leader; nothing was changed; start an election with `raft timeout NODE`", id.Name())
 		case only == message.NoNode:
 			only = leader.Node
 		}
@@ -66,7 +72,10 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		default: // one of several concurrent requests stands for the command
 		}
 		return only, nil
-	}), c)
+	}
+	w.Detached = s.Detach(admin.Steered(c.Ctx, steer), c)
+
+	// If no proposal appears in the leader's log, the command has ended by itself or timed out.
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if !w.awaitProposal(ctx, s) {
@@ -76,15 +85,23 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return r, err
 	}
-	writes[fmt.Sprintf("%020d %020d", w.entry.Index, w.entry.Term)] = w
-	text := fmt.Sprintf("proposed as entry %s (term %s); its outcome is pending\n", message.IndexText(w.entry.Index), message.TermText(w.entry.Term))
-	return withPending(s, c, id, repl.Result{Text: text, Fields: []repl.Field{{"proposed", true}, {"index", w.entry.Index}, {"term", w.entry.Term}}})
+
+	key := fmt.Sprintf("%020d %020d", w.entry.Index, w.entry.Term) // padded, so that the keys sort in log order
+	writes[key] = w
+	text := fmt.Sprintf("proposed as entry %s (term %s); its outcome is pending\n",
+		message.IndexText(w.entry.Index), message.TermText(w.entry.Term))
+	return withPending(s, c, id, repl.Result{
+		Text:   text,
+		Fields: []repl.Field{{"proposed", true}, {"index", w.entry.Index}, {"term", w.entry.Term}},
+	})
 }
 
 // newestLeader returns the running replica that leads in the highest term, even if another has a later term. It may return nil.
 func newestLeader(v raftlog.View) (leader *raftlog.Replica) {
 	for i := range v.Replicas {
-		if r := &v.Replicas[i]; r.Answered() && r.Role == raftlog.Leader && (leader == nil || r.Term > leader.Term) {
+		r := &v.Replicas[i]
+		leads := r.Answered() && r.Role == raftlog.Leader
+		if leads && (leader == nil || r.Term > leader.Term) {
 			leader = r
 		}
 	}
@@ -102,14 +119,18 @@ func (w *pendingWrite) awaitProposal(ctx context.Context, s *repl.Shell) bool {
 		case <-ctx.Done():
 		}
 	}()
+
 	for {
 		select {
 		case p := <-w.requests:
+			// Look for the request in the leader's log, until the command makes a newer one.
 			for ctx.Err() == nil && len(w.requests) == 0 {
-				if e, err := heap(s).FindProposal(ctx, w.company, p.leader, p.id); e.Index != 0 {
+				e, err := heap(s).FindProposal(ctx, w.company, p.leader, p.id)
+				if e.Index != 0 {
 					w.entry = e
 					return true
-				} else if err != nil { // the hold may have ended
+				}
+				if err != nil { // the hold may have ended
 					break
 				}
 			}
@@ -134,14 +155,18 @@ func (o outcome) text(width int) string {
 
 // hasUndecided reports whether a write of v's company still has no outcome.
 func hasUndecided(s *repl.Shell, v raftlog.View) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(repl.StateOf[pendingWrites](s))), func(w *pendingWrite) bool {
+	writes := slices.Collect(maps.Values(repl.StateOf[pendingWrites](s)))
+	return slices.ContainsFunc(writes, func(w *pendingWrite) bool {
 		return w.company == v.Company && !w.isDecided(v)
 	})
 }
 
 // isDecided reports whether a replica has committed the write's entry, or one that excludes it.
 func (w *pendingWrite) isDecided(v raftlog.View) bool {
-	return stepping.FateOf(w.entry, v) != stepping.Undecided || slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool { return r.Commit >= w.entry.Index })
+	if stepping.FateOf(w.entry, v) != stepping.Undecided {
+		return true
+	}
+	return slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool { return r.Commit >= w.entry.Index })
 }
 
 // takeDecided ends the writes that v shows to be decided, and returns their outcomes.
@@ -154,23 +179,34 @@ func takeDecided(ctx context.Context, s *repl.Shell, v raftlog.View) (all []outc
 		if w.company != v.Company || !w.isDecided(v) {
 			continue
 		}
+
 		fate := stepping.FateOf(w.entry, v)
-		proposer := newestLeader(v)
-		// Only the leader that proposed the entry replies, and the command may then make a further request.
-		if fate != stepping.Discarded && proposer != nil && proposer.Term == w.entry.Term && w.awaitProposal(ctx, s) {
-			continue
+		leader := newestLeader(v)
+		proposerLeads := leader != nil && leader.Term == w.entry.Term
+		if fate != stepping.Discarded && proposerLeads {
+			// Only the leader that proposed the entry replies. The command may then make a further request, and stay pending.
+			if w.awaitProposal(ctx, s) {
+				continue
+			}
 		}
+
 		delete(writes, key)
 		r, err := w.End(s)
-		o := outcome{Line: w.Line, Index: w.entry.Index, Term: w.entry.Term, Committed: err == nil || fate == stepping.Committed}
-		switch index := message.IndexText(w.entry.Index); {
+		o := outcome{
+			Line:      w.Line,
+			Index:     w.entry.Index,
+			Term:      w.entry.Term,
+			Committed: err == nil || fate == stepping.Committed,
+		}
+		index := message.IndexText(w.entry.Index)
+		switch {
 		case err == nil:
 			o.Result = strings.TrimSpace(r.Text)
 		case fate == stepping.Discarded:
 			o.Result = "failed, because a later leader has replaced entry " + index
 		case fate == stepping.Undecided:
 			o.Result = "its outcome is unknown, because entry " + index + " is no longer at the end of the log"
-		case proposer != nil && proposer.Term == w.entry.Term && message.CodeOf(err) != message.Canceled:
+		case proposerLeads && message.CodeOf(err) != message.Canceled:
 			o.Result = fmt.Sprintf("entry %s is committed, with the reply: %v", index, err)
 		default:
 			o.Result = "a later leader has committed entry " + index + "; the reply is lost"
@@ -186,14 +222,18 @@ func reportDecided(s *repl.Shell, c *repl.Call) {
 	for _, w := range repl.StateOf[pendingWrites](s) {
 		companies[w.company] = true
 	}
+
+	// If `heal` has just ended the hold, wait for the outcomes. Otherwise, only look once.
 	var limit time.Duration
-	if _, held := s.Held(); held && c.Verb.Name == "heal" {
-		if _, held, _ = heldCompany(s, c); !held {
+	if _, wasHeld := s.Held(); wasHeld && c.Verb.Name == "heal" {
+		if _, stillHeld, _ := heldCompany(s, c); !stillHeld {
 			limit = s.Timeout
 		}
 	}
+
+	allDecided := func(v raftlog.View) bool { return !hasUndecided(s, v) }
 	for id := range companies {
-		v, _ := awaitView(s, c, id, limit, func(v raftlog.View) bool { return !hasUndecided(s, v) })
+		v, _ := awaitView(s, c, id, limit, allDecided)
 		for _, o := range takeDecided(c.Ctx, s, v) {
 			s.Console.Say("", strings.TrimSpace(o.text(s.Console.Width())))
 		}
