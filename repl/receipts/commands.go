@@ -13,14 +13,33 @@ import (
 
 func receiptVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "receipt", Forms: []string{"[FILE]"}, NoAbbreviation: true, Long: true, Run: receipt, Effects: []repl.Effect{repl.NoChange},
-			Does:     "get a signed proof of the last change",
-			More:     "Run `set receipts on` first: only later changes have receipts. If the last change has no receipt (register writes never do), `receipt` fails and explains why. With FILE, the proof is written to that file, and `dmalloc verify FILE --keys KEYS` checks it offline. Create the key file once, in advance, with `keys KEYS`, and store it outside the cluster. A write larger than 1 MiB has one receipt per part; the second is written to FILE.2, and so on. The cluster's operators cannot deny, alter or reorder an operation that has a receipt without detection. They can refuse service, and they can show different histories to clients that never compare them; `dmalloc witness` makes that comparison.",
-			Examples: []string{"receipt", "receipt hello.tlog-proof"}},
-		{Name: repl.KeysVerb, Forms: []string{"[FILE]"}, NoAbbreviation: true, Run: publicKeys, Effects: []repl.Effect{repl.NoChange},
-			Does:     "print the public keys for verifying receipts",
-			More:     "With FILE, the keys are written to that file. `dmalloc verify` and `dmalloc witness` read it with --keys.",
-			Examples: []string{repl.KeysVerb, "keys keys.txt"}},
+		{
+			Name:           "receipt",
+			Forms:          []string{"[FILE]"},
+			NoAbbreviation: true,
+			Long:           true,
+			Run:            receipt,
+			Effects:        []repl.Effect{repl.NoChange},
+			Does:           "get a signed proof of the last change",
+			More: "Run `set receipts on` first: only later changes have receipts. If the last change has no receipt " +
+				"(register writes never do), `receipt` fails and explains why. With FILE, the proof is written to that " +
+				"file, and `dmalloc verify FILE --keys KEYS` checks it offline. Create the key file once, in advance, with " +
+				"`keys KEYS`, and store it outside the cluster. A write larger than 1 MiB has one receipt per part; the " +
+				"second is written to FILE.2, and so on. The cluster's operators cannot deny, alter or reorder an " +
+				"operation that has a receipt without detection. They can refuse service, and they can show different " +
+				"histories to clients that never compare them; `dmalloc witness` makes that comparison.",
+			Examples: []string{"receipt", "receipt hello.tlog-proof"},
+		},
+		{
+			Name:           repl.KeysVerb,
+			Forms:          []string{"[FILE]"},
+			NoAbbreviation: true,
+			Run:            publicKeys,
+			Effects:        []repl.Effect{repl.NoChange},
+			Does:           "print the public keys for verifying receipts",
+			More:           "With FILE, the keys are written to that file. `dmalloc verify` and `dmalloc witness` read it with --keys.",
+			Examples:       []string{repl.KeysVerb, "keys keys.txt"},
+		},
 	}
 }
 
@@ -35,8 +54,10 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, message.Errorf(message.Missing, "%s", s.NoReceipt)
 	}
 	if len(s.Receipts) == 0 {
-		return repl.Result{}, message.Errorf(message.Missing, "no change in this session has a receipt; run `set receipts on` before making the change")
+		return repl.Result{}, message.Errorf(message.Missing,
+			"no change in this session has a receipt; run `set receipts on` before making the change")
 	}
+
 	type proof struct {
 		client.Receipt
 		Name string `json:"name,omitempty"` // of the file that it was written to
@@ -46,15 +67,17 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{}
 	for i, id := range s.Receipts {
 		c.Progress.Set("%d of %d", i, len(s.Receipts))
-		ctx, done := c.RequestContext()
+		ctx, cancel := c.RequestContext()
 		x, err := heap(s).Receipt(ctx, id)
-		done()
+		cancel()
 		if err != nil {
 			return repl.Result{}, err
 		}
+
 		p := proof{Receipt: x, Text: string(x.File)}
 		if len(c.Args) > 0 {
-			if p.Name = c.Args[0].Text; i > 0 {
+			p.Name = c.Args[0].Text
+			if i > 0 {
 				p.Name = fmt.Sprintf("%s.%d", p.Name, i+1)
 			}
 			if err := userfile.WriteSynced(p.Name, x.File); err != nil {
@@ -64,6 +87,7 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		all = append(all, p)
 		r.Text += x.Says + "\n"
 	}
+
 	if len(c.Args) == 0 {
 		r.Note = "`receipt FILE` writes the proof to a file, and `dmalloc verify FILE --keys KEYS` checks it"
 	}
@@ -80,17 +104,23 @@ func publicKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) == 0 {
 		return repl.Result{Text: string(keys), Fields: []repl.Field{{repl.KeysVerb, string(keys)}}}, nil
 	}
+
 	name, err := c.FileArg(0)
 	if err != nil {
 		return repl.Result{}, err
 	}
+	// The user may have meant to list the keys of a table.
 	if !strings.Contains(name, "/") && s.QuickTable(c, name) != nil {
 		if err := c.NotAFile(c.Args[0], "`kv ls "+name+"` lists the keys of that table"); err != nil {
 			return repl.Result{}, err
 		}
 	}
+
 	if err := userfile.WriteSynced(name, keys); err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: "wrote the keys to " + format.Escape(name, false) + "; keep a copy where the cluster's operators cannot modify it\n", Fields: []repl.Field{{repl.KeysVerb, string(keys)}, {"name", name}}}, nil
+	return repl.Result{
+		Text:   "wrote the keys to " + format.Escape(name, false) + "; keep a copy where the cluster's operators cannot modify it\n",
+		Fields: []repl.Field{{repl.KeysVerb, string(keys)}, {"name", name}},
+	}, nil
 }

@@ -22,4 +22,5 @@ type Heap interface {
 	Keys(ctx context.Context) ([]byte, error)
 }
 
+// heap returns the shell's cluster, with the methods that this package needs.
 func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }
