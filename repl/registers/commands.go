@@ -24,10 +24,26 @@ func registerForms() []repl.Subcommand {
 		{"load REGISTER FILE", "write a file's contents to a register", repl.Unprovable, loadRegister},
 		{"ls [NODE]", "list the registers stored on this node, or on NODE", repl.NoChange, listRegisters},
 		{"at NODE REGISTER", "print one node's copy of a register, which may be stale", repl.NoChange, registerAt},
-		{"who REGISTER", "show a register's shard, epoch and replicas, its next replicas during a move and, if it is signed, the replicas caught lying", repl.NoChange, registerPlace},
+		{
+			"who REGISTER",
+			"show a register's shard, epoch and replicas, its next replicas during a move " +
+				"and, if it is signed, the replicas caught lying",
+			repl.NoChange,
+			registerPlace,
+		},
 		{"members", "list the nodes that store registers", repl.NoChange, registerMembers},
-		{"spread NODE...", "move all registers to exactly these nodes and wait for the move to finish", repl.NoChange, spreadRegisters},
-		{"evidence NODE FILE", "save the proof that a node lied about a signed register; `dmalloc verify FILE` checks it", repl.NoChange, evidence},
+		{
+			"spread NODE...",
+			"move all registers to exactly these nodes and wait for the move to finish",
+			repl.NoChange,
+			spreadRegisters,
+		},
+		{
+			"evidence NODE FILE",
+			"save the proof that a node lied about a signed register; `dmalloc verify FILE` checks it",
+			repl.NoChange,
+			evidence,
+		},
 		{"forgive NODE", "delete the evidence against a node", repl.NoChange, forgive},
 		{"keys", "list the writer keys of signed registers", repl.NoChange, writers},
 		{"shut WRITER", "block a key from writing signed registers", repl.NoChange, shutOut},
@@ -35,12 +51,33 @@ func registerForms() []repl.Subcommand {
 	}
 }
 
-// registerVerb is Long, because each of its requests has its own timeout, and `reg spread` has no overall one.
+// registerVerb returns the command `reg`. It is marked Long because each of its requests has its own timeout, and `reg spread` has
+// no overall one.
 func registerVerb() repl.Verb {
-	return repl.Verb{Name: "reg", Run: (*repl.Shell).RunLabeledSubcommand, Long: true,
-		Does:     "read and write registers (leaderless values)",
-		More:     "A register is a numbered value that is read and written through a quorum of its replicas. It holds up to 1 MiB (1023 KiB if signed). Text is printed as text, and other data as a hex dump. TEXT starts after one space and may contain spaces; with -c, an unquoted ';' ends it. Use a file for an empty or binary value. A tag is a value's version: a timestamp, the first digits of the writer's ID, and the writer's operation number. JSON and CSV show the full tag.",
-		Examples: []string{"reg w 7 hello", "reg r 7", "reg w 1 20", "reg w 2 22", "reg load 8 photo.png", "reg r 8 copy.bin", "reg ls", "reg ls 1", "reg who 7", "reg members", "reg spread 0 1 2"}}.With(registerForms())
+	return repl.Verb{
+		Name: "reg",
+		Run:  (*repl.Shell).RunLabeledSubcommand,
+		Long: true,
+		Does: "read and write registers (leaderless values)",
+		More: "A register is a numbered value that is read and written through a quorum of its replicas. It holds up to " +
+			"1 MiB (1023 KiB if signed). Text is printed as text, and other data as a hex dump. TEXT starts after one " +
+			"space and may contain spaces; with -c, an unquoted ';' ends it. Use a file for an empty or binary value. " +
+			"A tag is a value's version: a timestamp, the first digits of the writer's ID, and the writer's operation " +
+			"number. JSON and CSV show the full tag.",
+		Examples: []string{
+			"reg w 7 hello",
+			"reg r 7",
+			"reg w 1 20",
+			"reg w 2 22",
+			"reg load 8 photo.png",
+			"reg r 8 copy.bin",
+			"reg ls",
+			"reg ls 1",
+			"reg who 7",
+			"reg members",
+			"reg spread 0 1 2",
+		},
+	}.With(registerForms())
 }
 
 // registerRow is a row of `reg ls`. Text repeats the register's number as a string; see repl.ExactField.
@@ -52,7 +89,9 @@ type registerRow struct {
 func parseRegister(w repl.Word) (uint64, error) {
 	a, err := message.ParseAddr(w.Text)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "invalid register number %s: expected an unsigned 64-bit number, in decimal or in hexadecimal with 0x", message.Quote(w.Text))
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid register number %s: expected an unsigned 64-bit number, in decimal or in hexadecimal with 0x",
+			message.Quote(w.Text))
 	}
 	return uint64(a), nil
 }
@@ -69,22 +108,40 @@ func readRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	x, err := heap(s).ReadRegister(ctx, number)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	if name == "" {
 		return showRegister(s, number, x, repl.Field{"rounds", x.Rounds})
 	}
 	if err := userfile.Write(name, x.Value); err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("read %s of register %d into %s\n", message.SizeText(uint64(len(x.Value))), number, format.Escape(name, false)),
-		Fields:  []repl.Field{{"addr", number}, {"size", len(x.Value)}, {"file", name}, {"tag", x.Tag}, {"rounds", x.Rounds}, repl.ExactField("address", number)},
+	return repl.Result{
+		Text: fmt.Sprintf("read %s of register %d into %s\n",
+			message.SizeText(uint64(len(x.Value))), number, format.Escape(name, false)),
+		Fields: []repl.Field{
+			{"addr", number},
+			{"size", len(x.Value)},
+			{"file", name},
+			{"tag", x.Tag},
+			{"rounds", x.Rounds},
+			repl.ExactField("address", number),
+		},
 		Columns: []string{"addr", "size", "file", "tag", "rounds"},
-		Rows:    [][]string{{format.Plain(number), format.Plain(len(x.Value)), name, fullTag(x.Tag), format.Plain(x.Rounds)}}}, nil
+		Rows: [][]string{{
+			format.Plain(number),
+			format.Plain(len(x.Value)),
+			name,
+			fullTag(x.Tag),
+			format.Plain(x.Rounds),
+		}},
+	}, nil
 }
 
 // registerAt is `reg at NODE REGISTER`.
@@ -97,6 +154,7 @@ func registerAt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	x, err := heap(s).RegisterAt(ctx, node, number)
@@ -106,27 +164,35 @@ func registerAt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return showRegister(s, number, x, repl.Field{"node", node})
 }
 
-// showRegister prints a value. JSON uses base64 for invalid UTF-8, and CSV also for control characters (REPL4).
-func showRegister(s *repl.Shell, number uint64, x client.Register, more repl.Field) (repl.Result, error) {
+// showRegister prints a value, with one extra field. JSON output uses base64 for invalid UTF-8, and CSV output also uses it for
+// control characters (REPL4).
+func showRegister(s *repl.Shell, number uint64, x client.Register, extra repl.Field) (repl.Result, error) {
 	text := string(x.Value)
-	value, data := repl.Field{"value", text}, ""
+	value := repl.Field{"value", text}
 	if !utf8.ValidString(text) {
 		value = repl.Field{"data", x.Value}
 	}
-	cell := text
-	if !format.Printable(text, true) {
-		cell, data = "", format.Plain(string(format.JSON(x.Value)))
-		data = strings.Trim(data, `"`) // base64 needs none
+
+	var textCell, base64Cell string
+	if format.Printable(text, true) {
+		textCell = text
+	} else {
+		quoted := format.Plain(string(format.JSON(x.Value)))
+		base64Cell = strings.Trim(quoted, `"`)
 	}
-	r := repl.Result{Fields: []repl.Field{{"addr", number}, value, {"tag", x.Tag}, more, repl.ExactField("address", number)},
-		Columns: []string{"addr", "value", "data", "tag", more.Name},
-		Rows:    [][]string{{format.Plain(number), cell, data, fullTag(x.Tag), format.Plain(more.Value)}}}
+
+	r := repl.Result{
+		Fields:  []repl.Field{{"addr", number}, value, {"tag", x.Tag}, extra, repl.ExactField("address", number)},
+		Columns: []string{"addr", "value", "data", "tag", extra.Name},
+		Rows:    [][]string{{format.Plain(number), textCell, base64Cell, fullTag(x.Tag), format.Plain(extra.Value)}},
+	}
 	switch {
 	case s.Output != "table":
 		return r, nil
 	case text == "":
-		r.Text, r.Note = "\n", fmt.Sprintf("the value of register %d is empty", number)
-	case data == "":
+		r.Text = "\n"
+		r.Note = fmt.Sprintf("the value of register %d is empty", number)
+	case base64Cell == "":
 		r.Text = strings.TrimSuffix(text, "\n") + "\n"
 	default:
 		h := hexdump.NewOffsets(s.Console).Fit(s.Console.Width())
@@ -137,7 +203,7 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, more repl.Fie
 	return r, nil
 }
 
-// fullTag formats a tag without abbreviating the writer, as Tag.String does.
+// fullTag formats a tag with the writer's whole ID, which Tag.String abbreviates.
 func fullTag(t message.Tag) string { return fmt.Sprintf("%d.%s.%d", t.TS, t.Writer, t.Op) }
 
 // writeRegister is `reg w REGISTER TEXT`.
@@ -150,8 +216,11 @@ func writeRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, c.Usage("TEXT is missing; to write an empty value, use `reg load` with an empty file")
 	}
 	if len(c.Tail) > message.MaxData {
-		return repl.Result{}, message.Errorf(message.InvalidArgument, "the value is %s, but the limit for register %d is %s; nothing was changed", message.SizeText(uint64(len(c.Tail))), number, message.SizeText(message.MaxData))
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"the value is %s, but the limit for register %d is %s; nothing was changed",
+			message.SizeText(uint64(len(c.Tail))), number, message.SizeText(message.MaxData))
 	}
+
 	r, err := putRegister(s, c, number, []byte(c.Tail))
 	r.Note = strings.TrimSpace(r.Note + "\n" + repl.NoteQuotes(c.Tail, len(c.Tail)))
 	return r, err
@@ -174,6 +243,7 @@ func loadRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return putRegister(s, c, number, value)
 }
 
+// putRegister writes a value to a register and reports its new tag.
 func putRegister(s *repl.Shell, c *repl.Call, number uint64, value []byte) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -181,10 +251,12 @@ func putRegister(s *repl.Shell, c *repl.Call, number uint64, value []byte) (repl
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("wrote %s to register %d\n", message.SizeText(uint64(len(value))), number),
+	return repl.Result{
+		Text:    fmt.Sprintf("wrote %s to register %d\n", message.SizeText(uint64(len(value))), number),
 		Fields:  []repl.Field{{"addr", number}, {"size", len(value)}, {"tag", tag}, repl.ExactField("address", number)},
 		Columns: []string{"addr", "size", "tag"},
-		Rows:    [][]string{{format.Plain(number), format.Plain(len(value)), fullTag(tag)}}}, nil
+		Rows:    [][]string{{format.Plain(number), format.Plain(len(value)), fullTag(tag)}},
+	}, nil
 }
 
 // listRegisters is `reg ls [NODE]`.
@@ -196,14 +268,21 @@ func listRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
+
 	tag := message.Tag.String
 	if s.Output == "csv" {
 		tag = fullTag
 	}
-	l := repl.Listing[registerRow]{Name: "register", Columns: []string{"addr", "size", "tag"}, Right: []bool{true, true}, Show: s.SizeColumn(),
+	l := repl.Listing[registerRow]{
+		Name:    "register",
+		Columns: []string{"addr", "size", "tag"},
+		Right:   []bool{true, true},
+		Show:    s.SizeColumn(),
 		Row: func(e registerRow) []string {
 			return []string{format.Plain(e.Address), format.Plain(e.Size), tag(e.Tag)}
-		}}
+		},
+	}
+
 	var bytes uint64
 	r, n, err := repl.Stream(s, l, func(do func(registerRow) error) error {
 		return eachRegister(s, c, node, func(e client.RegisterEntry) error {
@@ -220,31 +299,37 @@ func listRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // eachRegister calls do for every register that a node stores. Each page has its own timeout.
 func eachRegister(s *repl.Shell, c *repl.Call, node message.NodeID, do func(client.RegisterEntry) error) error {
-	given := 0
-	for from := uint64(0); ; {
+	listed := 0
+	from := uint64(0)
+	for {
 		page, err := registerPage(s, c, node, from)
 		if err != nil {
 			return err
 		}
+
 		last := from
 		for i, e := range page {
-			if e.Address < last || i > 0 && e.Address == last {
-				return message.Errorf(message.Internal, "node %s listed its registers out of order: %d after %d", node, e.Address, last)
+			duplicate := i > 0 && e.Address == last
+			if e.Address < last || duplicate {
+				return message.Errorf(message.Internal,
+					"node %s listed its registers out of order: %d after %d", node, e.Address, last)
 			}
 			last = e.Address
 			if err := do(e); err != nil {
 				return err
 			}
 		}
+
 		if len(page) < repl.PageRows || last == math.MaxUint64 {
 			return nil
 		}
 		from = last + 1
-		given += len(page)
-		c.Progress.Set("%s", format.Count(given, "register"))
+		listed += len(page)
+		c.Progress.Set("%s", format.Count(listed, "register"))
 	}
 }
 
+// registerPage lists one page of a node's registers, starting at the number from.
 func registerPage(s *repl.Shell, c *repl.Call, node message.NodeID, from uint64) ([]client.RegisterEntry, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -263,10 +348,19 @@ func registerPlace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Fields: []repl.Field{{"addr", number}, {"shard", p.Shard}, {"epoch", p.Epoch}, {"nodes", format.NonNil(p.Nodes)}},
+
+	r := repl.Result{
+		Fields:  []repl.Field{{"addr", number}, {"shard", p.Shard}, {"epoch", p.Epoch}, {"nodes", format.NonNil(p.Nodes)}},
 		Columns: []string{"addr", "shard", "epoch", "nodes", "next"},
 		Right:   []bool{true, true, true},
-		Rows:    [][]string{{format.Plain(number), format.Plain(p.Shard), format.Plain(p.Epoch), format.List(p.Nodes), format.List(p.Next)}}}
+		Rows: [][]string{{
+			format.Plain(number),
+			format.Plain(p.Shard),
+			format.Plain(p.Epoch),
+			format.List(p.Nodes),
+			format.List(p.Next),
+		}},
+	}
 	if len(p.Next) > 0 {
 		r.Fields = append(r.Fields, repl.Field{"next", p.Next})
 	}
@@ -285,10 +379,13 @@ func registerMembers(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Fields: []repl.Field{{"epoch", m.Epoch}, {"replicas", m.Replicas}, {"members", format.NonNil(m.Members)}},
+
+	r := repl.Result{
+		Fields:  []repl.Field{{"epoch", m.Epoch}, {"replicas", m.Replicas}, {"members", format.NonNil(m.Members)}},
 		Columns: []string{"epoch", "replicas", "members", "next"},
 		Right:   []bool{true, true},
-		Rows:    [][]string{{format.Plain(m.Epoch), strconv.Itoa(m.Replicas), format.List(m.Members), format.List(m.Next)}}}
+		Rows:    [][]string{{format.Plain(m.Epoch), strconv.Itoa(m.Replicas), format.List(m.Members), format.List(m.Next)}},
+	}
 	if len(m.Next) > 0 {
 		r.Fields = append(r.Fields, repl.Field{"next", m.Next})
 	}
@@ -307,24 +404,30 @@ func spreadRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := move(s, c, nodes); err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: "registers are stored on nodes " + format.List(nodes) + "\n", Fields: []repl.Field{{"nodes", nodes}},
-		Columns: []string{"nodes"}, Rows: [][]string{{format.List(nodes)}}}, nil
+	return repl.Result{
+		Text:    "registers are stored on nodes " + format.List(nodes) + "\n",
+		Fields:  []repl.Field{{"nodes", nodes}},
+		Columns: []string{"nodes"},
+		Rows:    [][]string{{format.List(nodes)}},
+	}, nil
 }
 
-// move changes the members. It may take any time, but must start within the command timeout, because the directory may have no
-// majority.
+// move moves the registers to the given nodes. The move may take any time, but it must start within the command timeout, because
+// the directory may have no majority.
 func move(s *repl.Shell, c *repl.Call, nodes []message.NodeID) error {
 	ctx, cancel := context.WithCancelCause(c.Ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(s.Timeout, func() { cancel(context.DeadlineExceeded) })
-	defer late.Stop()
+	startTimer := time.AfterFunc(s.Timeout, func() { cancel(context.DeadlineExceeded) })
+	defer startTimer.Stop()
+
 	c.Progress.Set("contacting the directory")
 	err := heap(s).SpreadRegisters(ctx, nodes, func(text string) {
-		late.Stop()
+		startTimer.Stop()
 		c.Progress.Step(text)
 	})
-	if err != nil && c.Ctx.Err() == nil && ctx.Err() != nil {
-		return message.Errorf(message.Timeout, "the move did not start within %v, but may still start; run `reg members` to check", s.Timeout)
+	if err != nil && c.Ctx.Err() == nil && ctx.Err() != nil { // the timer, not the user, canceled it
+		return message.Errorf(message.Timeout,
+			"the move did not start within %v, but may still start; run `reg members` to check", s.Timeout)
 	}
 	return err
 }

@@ -11,10 +11,13 @@ import (
 // Feature describes the commands of this package to the shell.
 func Feature() repl.Feature {
 	return repl.Feature{
-		Verbs:    []repl.Verb{registerVerb()},
-		Groups:   map[string][]string{"registers": {"reg r w ls"}},
-		Complete: map[string]func(repl.Completion) []string{"REGISTER": repl.Offer(registerNumbers), "WRITER": repl.Offer(writerNames)},
-		Files:    map[string]repl.FileUse{"reg load": repl.FileSafe},
+		Verbs:  []repl.Verb{registerVerb()},
+		Groups: map[string][]string{"registers": {"reg r w ls"}},
+		Complete: map[string]func(repl.Completion) []string{
+			"REGISTER": repl.Offer(registerNumbers),
+			"WRITER":   repl.Offer(writerNames),
+		},
+		Files: map[string]repl.FileUse{"reg load": repl.FileSafe},
 		Values: map[string]string{
 			"REGISTER": "a 64-bit register number, in decimal or hexadecimal (0x…)",
 			"WRITER":   "a writer's key, or its first digits as shown in tags and by `reg keys`",
@@ -30,7 +33,7 @@ type Heap interface {
 	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
 	// RegisterAt returns the copy on one node. It also fails with NotWritten if that node is not a replica.
 	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
-	// ListRegisters lists by address. Fewer than limit means that there are no more.
+	// ListRegisters lists a node's registers in address order. If it returns fewer than limit, there are no more.
 	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
 	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
 	RegisterMembers(ctx context.Context) (message.Registers, error)
@@ -44,6 +47,7 @@ type Heap interface {
 	AdmitWriter(ctx context.Context, key message.PublicKey) error
 }
 
+// heap returns the shell's cluster, as seen from the open transaction if there is one.
 func heap(s *repl.Shell) Heap {
 	h := s.Options.Heap.(Heap)
 	if s.Tx != nil {

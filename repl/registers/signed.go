@@ -23,8 +23,11 @@ func withLiars(r repl.Result, liars []client.Liar) repl.Result {
 		nodes = append(nodes, l.Node)
 		notes = append(notes, fmt.Sprintf("node %s lied: %s; run `reg evidence %s FILE` to save the proof", l.Node, l.What, l.Node))
 	}
+
 	r.Fields = append(r.Fields, repl.Field{"signed", true}, repl.Field{"liars", format.NonNil(liars)})
-	r.Columns, r.Rows[0], r.Note = append(r.Columns, "liars"), append(r.Rows[0], format.List(nodes)), strings.Join(notes, "; ")
+	r.Columns = append(r.Columns, "liars")
+	r.Rows[0] = append(r.Rows[0], format.List(nodes))
+	r.Note = strings.Join(notes, "; ")
 	return r
 }
 
@@ -41,6 +44,7 @@ func evidence(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	all, err := heap(s).Liars(ctx)
@@ -49,18 +53,25 @@ func evidence(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	at := slices.IndexFunc(all, func(l client.Liar) bool { return l.Node == node })
 	if at < 0 {
-		return repl.Result{}, message.Errorf(message.Missing, "there is no evidence against node %s; run `reg who REGISTER` to audit a register's replicas (a node that only stays silent leaves no evidence)", node)
+		return repl.Result{}, message.Errorf(message.Missing,
+			"there is no evidence against node %s; "+
+				"run `reg who REGISTER` to audit a register's replicas (a node that only stays silent leaves no evidence)",
+			node)
 	}
+
 	var file bytes.Buffer
-	if err = json.Indent(&file, all[at].Evidence, "", "  "); err == nil {
+	err = json.Indent(&file, all[at].Evidence, "", "  ")
+	if err == nil {
 		err = userfile.Write(name, append(file.Bytes(), '\n'))
 	}
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("%s proves that node %s lied: %s\n", format.Escape(name, false), node, all[at].What),
+	return repl.Result{
+		Text:   fmt.Sprintf("%s proves that node %s lied: %s\n", format.Escape(name, false), node, all[at].What),
 		Note:   fmt.Sprintf("run `dmalloc verify %s` to check it offline", name),
-		Fields: []repl.Field{{"node", node}, {"file", name}, {"what", all[at].What}}}, nil
+		Fields: []repl.Field{{"node", node}, {"file", name}, {"what", all[at].What}},
+	}, nil
 }
 
 // forgive is `reg forgive NODE`.
@@ -75,17 +86,21 @@ func forgive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: fmt.Sprintf("deleted the evidence against node %s\n", node), Fields: []repl.Field{{"node", node}, {"missing", format.NonNil(missing)}}}
+	r := repl.Result{
+		Text:   fmt.Sprintf("deleted the evidence against node %s\n", node),
+		Fields: []repl.Field{{"node", node}, {"missing", format.NonNil(missing)}},
+	}
 	if len(missing) > 0 {
-		r.Note = fmt.Sprintf("unreachable nodes still have their copies: %s; repeat the command when they are back", format.List(missing))
+		r.Note = fmt.Sprintf("unreachable nodes still have their copies: %s; repeat the command when they are back",
+			format.List(missing))
 	}
 	return r, nil
 }
 
-// writerName is a key as tags show it.
+// writerName abbreviates a writer's key as tags do.
 func writerName(key message.PublicKey) string { return fmt.Sprintf("%.8s", key.Writer()) }
 
-// writerRow is what `reg keys` prints of a key.
+// writerRow is a row of `reg keys`.
 type writerRow struct {
 	InTags string `json:"writer"`
 	message.Writer
@@ -99,17 +114,20 @@ func writers(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	r := repl.Result{Columns: []string{"writer", "whose", "state"}, Empty: "no writer keys are registered yet"}
 	var rows []writerRow
 	for _, w := range all {
-		whose, state := w.Name, "may write"
+		whose := w.Name
+		state := "may write"
 		if w.Node != nil {
 			whose = "node " + w.Node.String()
 		}
 		if w.ShutOut {
 			state = "shut out"
 		}
-		rows, r.Rows = append(rows, writerRow{w.Key.Writer().String(), w}), append(r.Rows, []string{writerName(w.Key), whose, state})
+		rows = append(rows, writerRow{w.Key.Writer().String(), w})
+		r.Rows = append(r.Rows, []string{writerName(w.Key), whose, state})
 	}
 	r.Fields = []repl.Field{{"writers", format.NonNil(rows)}}
 	return r, nil
@@ -125,13 +143,17 @@ func admit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return withWriter(s, c, heap(s).AdmitWriter, "writer %s may write again\n")
 }
 
-func withWriter(s *repl.Shell, c *repl.Call, do func(context.Context, message.PublicKey) error, format string) (repl.Result, error) {
+// withWriter applies do to the key of the writer that the command names. template is the text of the result, with %s for the writer.
+func withWriter(
+	s *repl.Shell, c *repl.Call, do func(context.Context, message.PublicKey) error, template string,
+) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	all, err := heap(s).Writers(ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	key, err := findWriter(all, c.Args[1].Text)
 	if err == nil {
 		err = do(ctx, key)
@@ -139,27 +161,34 @@ func withWriter(s *repl.Shell, c *repl.Call, do func(context.Context, message.Pu
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf(format, writerName(key)), Fields: []repl.Field{{"writer", key.Writer().String()}, {"key", key}}}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf(template, writerName(key)),
+		Fields: []repl.Field{{"writer", key.Writer().String()}, {"key", key}},
+	}, nil
 }
 
 // minWriterDigits is the shortest prefix that names a writer. A shorter one could be meant as a node number.
 const minWriterDigits = 4
 
-// findWriter takes a whole key, or the first digits of one listed writer.
+// findWriter returns the key that word names. word is a whole key, or the first digits of exactly one of the writers in all.
 func findWriter(all []message.Writer, word string) (key message.PublicKey, err error) {
-	if key.UnmarshalText([]byte(word)) == nil {
+	if err := key.UnmarshalText([]byte(word)); err == nil {
 		return key, nil
 	}
+
 	all = slices.DeleteFunc(all, func(w message.Writer) bool {
 		return !strings.HasPrefix(w.Key.Writer().String(), strings.ToLower(word))
 	})
 	switch {
 	case len(word) < minWriterDigits:
-		return key, message.Errorf(message.InvalidArgument, "invalid writer %s: expected at least %d digits of an ID from `reg keys`", message.Quote(word), minWriterDigits)
+		return key, message.Errorf(message.InvalidArgument,
+			"invalid writer %s: expected at least %d digits of an ID from `reg keys`", message.Quote(word), minWriterDigits)
 	case len(all) == 0:
-		return key, message.Errorf(message.Missing, "no writer ID starts with %s; run `reg keys` to list the writers", message.Quote(word))
+		return key, message.Errorf(message.Missing,
+			"no writer ID starts with %s; run `reg keys` to list the writers", message.Quote(word))
 	case len(all) > 1:
-		return key, message.Errorf(message.InvalidArgument, "%d writer IDs start with %s; give more digits", len(all), message.Quote(word))
+		return key, message.Errorf(message.InvalidArgument,
+			"%d writer IDs start with %s; give more digits", len(all), message.Quote(word))
 	}
 	return all[0].Key, nil
 }
