@@ -27,4 +27,5 @@ type Heap interface {
 	Hot(ctx context.Context) ([]client.SharedPage, error)
 }
 
+// heap returns the shell's cluster, with the methods that this package needs.
 func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }
