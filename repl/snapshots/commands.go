@@ -23,33 +23,93 @@ func snapForms() []repl.Subcommand {
 		{"[NOTE...]", "take a snapshot of the heap, with an optional note", repl.NoChange, takeSnapshot},
 		{"ls", "list the snapshots, in the order taken or loaded", repl.NoChange, repl.Partial(listSnapshots)},
 		{"as TEXT", "take a snapshot with any text as its note", repl.NoChange, takeSnapshot},
-		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies or registers", repl.NoChange, takeSnapshot},
+		{
+			"--without COMPANIES [NOTE...]",
+			"take a snapshot without unavailable companies or registers",
+			repl.NoChange,
+			takeSnapshot,
+		},
 		{"r SNAPSHOT ADDRESS [SIZE]", "read memory from a snapshot", repl.NoChange, readSnapshot},
 		{"r SNAPSHOT ADDRESS FILE [SIZE]", "read memory from a snapshot into a file", repl.NoChange, readSnapshot},
 		{"t SNAPSHOT [ADDRESS] [COUNT]", "list the allocations in a snapshot", repl.NoChange, tableSnapshot},
 		{"kv SNAPSHOT TABLE KEY [FILE]", "print a key's value from a snapshot or save it to a file", repl.NoChange, keysSnapshot},
-		{"kv SNAPSHOT TABLE [--from FROM] [--end END] [--limit COUNT] [--prefix PREFIX] [--values]", "list the keys of a table in a snapshot", repl.NoChange, keysSnapshot},
-		{"doc SNAPSHOT DOCUMENT [FILE]", "print a document from a snapshot or save it to a file", repl.NoChange, documentSnapshot},
+		{
+			"kv SNAPSHOT TABLE [--from FROM] [--end END] [--limit COUNT] [--prefix PREFIX] [--values]",
+			"list the keys of a table in a snapshot",
+			repl.NoChange,
+			keysSnapshot,
+		},
+		{
+			"doc SNAPSHOT DOCUMENT [FILE]",
+			"print a document from a snapshot or save it to a file",
+			repl.NoChange,
+			documentSnapshot,
+		},
 		{"diff SNAPSHOT [SNAPSHOT]", "compare a snapshot with another or with the heap", repl.NoChange, diffSnapshots},
 		{"restore SNAPSHOT [--yes]", "roll the heap back to a snapshot (can be undone)", repl.Unprovable, restoreSnapshot},
 		{"restore FILE [--yes]", "load a snapshot file and restore it (- for standard input)", repl.Unprovable, restoreSnapshot},
-		{"every DURATION [--keep COUNT] [--to DIR]", "take snapshots on a schedule and keep the newest COUNT (default 24), also as files in DIR", repl.NoChange, scheduleSnapshots},
+		{
+			"every DURATION [--keep COUNT] [--to DIR]",
+			"take snapshots on a schedule and keep the newest COUNT (default 24), also as files in DIR",
+			repl.NoChange,
+			scheduleSnapshots,
+		},
 		{"every off", "stop taking scheduled snapshots", repl.NoChange, scheduleSnapshots},
 		{"check [SNAPSHOT]", "verify and repair every copy of a snapshot, or of all snapshots", repl.NoChange, checkSnapshots},
 		{"rm SNAPSHOT...", "remove snapshots", repl.NoChange, dropSnapshots},
-		{"save SNAPSHOT FILE [--since SNAPSHOT]", "export a snapshot to a file (- for standard output)", repl.NoChange, saveSnapshot},
+		{
+			"save SNAPSHOT FILE [--since SNAPSHOT]",
+			"export a snapshot to a file (- for standard output)",
+			repl.NoChange,
+			saveSnapshot,
+		},
 		{"load FILE", "import a snapshot file (- for standard input)", repl.NoChange, loadSnapshot},
 	}
 }
 
 func snapVerb() repl.Verb {
-	return repl.Verb{Name: "snap", Run: snap, Sets: snapSets, NoAbbreviation: true, Long: true,
-		Does: "take, compare and restore snapshots of the heap",
-		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause for a few disk syncs and round trips; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
-			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"size\" counts allocations, keys, values, documents and registers (? if unknown; in CSV, only allocations), \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
-			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot, so a second `snap restore last` undoes the first. It changes nothing if the snapshot is damaged beyond repair. An interactive shell asks for confirmation. `snap restore` and `snap load` accept files from any cluster. After a failed `snap`, `snap load` or `snap restore`, `last` is unset until one of them succeeds. Write ./NAME to restore a file whose name is `last` or has only hexadecimal digits. " +
-			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and removes the oldest files; `status` reports failures.",
-		Examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap restore heap.snap --yes", "snap rm last"}}.With(snapForms())
+	return repl.Verb{
+		Name:           "snap",
+		Run:            snap,
+		Sets:           snapSets,
+		NoAbbreviation: true,
+		Long:           true,
+		Does:           "take, compare and restore snapshots of the heap",
+		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes " +
+			"pause for a few disk syncs and round trips; reads continue. Only data that changed since the previous " +
+			"snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; " +
+			"without --data they are deleted when the cluster stops. " +
+			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` " +
+			"compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"size\" " +
+			"counts allocations, keys, values, documents and registers (? if unknown; in CSV, only allocations), " +
+			"\"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap " +
+			"rm` would free on a node. " +
+			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the " +
+			"snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new " +
+			"snapshot, so a second `snap restore last` undoes the first. It changes nothing if the snapshot is damaged " +
+			"beyond repair. An interactive shell asks for confirmation. `snap restore` and `snap load` accept files " +
+			"from any cluster. After a failed `snap`, `snap load` or `snap restore`, `last` is unset until one of them " +
+			"succeeds. Write ./NAME to restore a file whose name is `last` or has only hexadecimal digits. " +
+			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and " +
+			"removes the oldest files; `status` reports failures.",
+		Examples: []string{
+			"snap",
+			"snap before the upgrade",
+			"snap ls",
+			"snap t last",
+			"snap r last 0x500000001000 5",
+			"snap r last 0x500000001000 copy.bin",
+			"snap diff last",
+			"snap restore last --yes",
+			"snap every 1h --keep 48",
+			"snap every off",
+			"snap check",
+			"snap save last heap.snap",
+			"snap load heap.snap",
+			"snap restore heap.snap --yes",
+			"snap rm last",
+		},
+	}.With(snapForms())
 }
 
 // snap runs a subcommand of `snap`, or takes a snapshot.
@@ -95,17 +155,9 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.HasTail && note == "" {
 		return repl.Result{}, c.Usage("`snap as` requires TEXT")
 	}
-	var without []message.CompanyID
-	if ids, ok := c.Option("--without"); ok {
-		for word := range strings.SplitSeq(ids.Text, ",") {
-			id, err := repl.ParseCompany(word)
-			if word == "registers" {
-				id = snapshots.Registers
-			} else if err != nil {
-				return repl.Result{}, err
-			}
-			without = append(without, id)
-		}
+	without, err := parseWithout(c)
+	if err != nil {
+		return repl.Result{}, err
 	}
 	if !c.HasTail {
 		if err := checkNote(s, c, c.Args); err != nil {
@@ -117,6 +169,7 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		note = strings.Join(words, " ")
 	}
+
 	x, err := heap(s).SnapWithout(c.Ctx, note, without...)
 	if err != nil {
 		return repl.Result{}, err
@@ -124,9 +177,20 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	s.SetReference(repl.LastSnapshot)
 
 	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, x.Snapshot, x.TableCount)
-	waited := (x.WaitedUS + 999) / 1000
-	r := repl.Result{Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot, x.TableCount, total), message.RoughSize(x.Added), waited),
-		Fields: []repl.Field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}}}
+	waited := roundUpToMS(x.WaitedUS)
+	r := repl.Result{
+		Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n",
+			shortID(x.ID), contents(x.Snapshot, x.TableCount, total), message.RoughSize(x.Added), waited),
+		Fields: []repl.Field{
+			{"id", x.ID},
+			{"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)},
+			{"allocations", x.Allocations},
+			{"size", x.Size},
+			{"new", x.Added},
+			{"companies", x.Companies},
+			{"waited_ms", waited},
+		},
+	}
 	if x.Note != "" {
 		r.Fields = append(r.Fields, repl.Field{"note", x.Note})
 	}
@@ -140,6 +204,29 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
+// parseWithout returns the companies that the option --without lists. The registers count as a company.
+func parseWithout(c *repl.Call) ([]message.CompanyID, error) {
+	ids, ok := c.Option("--without")
+	if !ok {
+		return nil, nil
+	}
+
+	var without []message.CompanyID
+	for word := range strings.SplitSeq(ids.Text, ",") {
+		id, err := repl.ParseCompany(word)
+		if word == "registers" {
+			id = snapshots.Registers
+		} else if err != nil {
+			return nil, err
+		}
+		without = append(without, id)
+	}
+	return without, nil
+}
+
+// roundUpToMS converts microseconds to milliseconds, rounding up.
+func roundUpToMS(us int64) int64 { return (us + 999) / 1000 }
+
 // contents says what a snapshot contains. total is the result of snapshots.TotalSize.
 func contents(x message.Snapshot, t message.TableCount, total *uint64) string {
 	parts := otherContents(x, t)
@@ -148,7 +235,8 @@ func contents(x message.Snapshot, t message.TableCount, total *uint64) string {
 	} else if len(parts) == 0 {
 		parts = append(parts, message.RoughSize(x.Size))
 	}
-	return fmt.Sprintf("%s, %s in %s", format.Count(int(x.Allocations), "allocation"), strings.Join(parts, ", "), companies(x.Companies))
+	return fmt.Sprintf("%s, %s in %s",
+		format.Count(int(x.Allocations), "allocation"), strings.Join(parts, ", "), companies(x.Companies))
 }
 
 // otherContents lists what a snapshot contains besides allocations.
@@ -165,6 +253,7 @@ func otherContents(x message.Snapshot, t message.TableCount) (all []string) {
 	return all
 }
 
+// companies formats a number of companies.
 func companies(n int) string {
 	if n == 1 {
 		return "1 company"
@@ -172,6 +261,7 @@ func companies(n int) string {
 	return fmt.Sprintf("%d companies", n)
 }
 
+// listSnapshots is `snap ls`.
 func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -183,9 +273,24 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if d, err := s.Heap.Directory(ctx); err == nil { // it is as recent as the list
 		planned = d.Schedule
 	}
-	r := repl.Result{Fields: []repl.Field{{"snapshots", format.NonNil(all)}, {"schedule", planned}}, Empty: "no snapshots; run `snap` to take one",
-		Columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"}, Right: []bool{false, false, true, true, true},
-		Narrow: narrowSnapshots, Show: s.OnTerminal(format.Sizes(message.RoughSize, "size", "alone"))}
+
+	r := repl.Result{
+		Fields:  []repl.Field{{"snapshots", format.NonNil(all)}, {"schedule", planned}},
+		Empty:   "no snapshots; run `snap` to take one",
+		Columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"},
+		Right:   []bool{false, false, true, true, true},
+		Narrow:  narrowSnapshots,
+		Show:    s.OnTerminal(format.Sizes(message.RoughSize, "size", "alone")),
+	}
+	r.Note = listFootnotes(all, planned)
+	for _, x := range all {
+		r.Rows = append(r.Rows, listRow(s, x))
+	}
+	return r, nil
+}
+
+// listFootnotes returns the lines below the table of `snap ls`. planned is the schedule, or nil if there is none.
+func listFootnotes(all []client.KeptSnapshot, planned *message.Schedule) string {
 	var notes []string
 	if planned != nil {
 		notes = append(notes, snapshots.DescribeSchedule(*planned))
@@ -193,34 +298,53 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(all) > 0 && all[0].Unanswered > 0 {
 		notes = append(notes, format.Count(all[0].Unanswered, "node")+" did not answer, so there may be more copies; see `nodes`")
 	}
-	if slices.ContainsFunc(all, func(x client.KeptSnapshot) bool { return x.AloneUnknown && x.Copies != snapshots.UnknownCopies }) {
+
+	stillComputing := func(x client.KeptSnapshot) bool {
+		return x.AloneUnknown && x.Copies != snapshots.UnknownCopies
+	}
+	if slices.ContainsFunc(all, stillComputing) {
 		notes = append(notes, `the nodes are still computing "alone"; run `+"`snap ls` again shortly")
 	}
 	if slices.ContainsFunc(all, func(x client.KeptSnapshot) bool { return x.Copies == 0 }) {
 		notes = append(notes, "to repair a snapshot with 0 copies, "+health.LostSnapshotAdvice)
 	}
-	r.Note = strings.Join(notes, "\n")
-	for _, x := range all {
-		id, taken := shortID(x.ID), time.UnixMilli(x.TakenMS).Format(time.DateTime)
-		size := "?"
-		if x.TotalSize != nil {
-			size = format.Plain(*x.TotalSize)
-		}
-		if s.Output == "csv" { // its columns mean the same as the JSON fields
-			id, taken, size = x.ID, x.Taken, format.Plain(x.Size)
-		} else {
-			x.Copies = min(x.Copies, x.Wanted) // former owners keep spare copies
-		}
-		alone, copies := format.Plain(x.Alone), fmt.Sprint(x.Copies)
-		if x.AloneUnknown {
-			alone = "?"
-		}
-		if x.Copies == snapshots.UnknownCopies {
-			copies = "?"
-		}
-		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), size, alone, fmt.Sprintf("%s of %d", copies, x.Wanted), listNote(x.Snapshot, x.TableCount)})
+	return strings.Join(notes, "\n")
+}
+
+// listRow returns the cells of a snapshot in `snap ls`.
+func listRow(s *repl.Shell, x client.KeptSnapshot) []string {
+	id := shortID(x.ID)
+	taken := time.UnixMilli(x.TakenMS).Format(time.DateTime)
+	size := "?"
+	if x.TotalSize != nil {
+		size = format.Plain(*x.TotalSize)
 	}
-	return r, nil
+	if s.Output == "csv" { // its columns mean the same as the JSON fields
+		id = x.ID
+		taken = x.Taken
+		size = format.Plain(x.Size)
+	} else {
+		x.Copies = min(x.Copies, x.Wanted) // former owners keep spare copies
+	}
+
+	alone := format.Plain(x.Alone)
+	if x.AloneUnknown {
+		alone = "?"
+	}
+	copies := fmt.Sprint(x.Copies)
+	if x.Copies == snapshots.UnknownCopies {
+		copies = "?"
+	}
+
+	return []string{
+		id,
+		taken,
+		format.Plain(x.Allocations),
+		size,
+		alone,
+		fmt.Sprintf("%s of %d", copies, x.Wanted),
+		listNote(x.Snapshot, x.TableCount),
+	}
 }
 
 // listNote returns the last column of `snap ls`: the snapshot's note or origin, and what it includes.
@@ -243,6 +367,7 @@ func listNote(x message.Snapshot, t message.TableCount) string {
 	return strings.Join(words, "; ")
 }
 
+// dropSnapshots is `snap rm`.
 func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var gone []string
 	for _, w := range c.Args[1:] { // resolve all of them before removing any
@@ -257,6 +382,7 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			gone = append(gone, x.ID)
 		}
 	}
+
 	r := repl.Result{}
 	for i, id := range gone {
 		ctx, cancel := c.RequestContext()
@@ -274,13 +400,14 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// checked is what `snap check` found of a snapshot.
+// checked is the result of `snap check` for one snapshot.
 type checked struct {
 	ID string `json:"id"`
 	client.SnapshotCheck
 	Wrong string `json:"wrong,omitempty"`
 }
 
+// checkSnapshots is `snap check`.
 func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var all []message.Snapshot
 	if len(c.Args) > 1 {
@@ -300,7 +427,13 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			all = append(all, k.Snapshot)
 		}
 	}
-	r := repl.Result{Columns: []string{"snapshot", "read", "finding"}, Right: []bool{false, true}, Show: s.OnTerminal(format.Sizes(message.RoughSize, "read")), Empty: "no snapshots"}
+
+	r := repl.Result{
+		Columns: []string{"snapshot", "read", "finding"},
+		Right:   []bool{false, true},
+		Show:    s.OnTerminal(format.Sizes(message.RoughSize, "read")),
+		Empty:   "no snapshots",
+	}
 	list := []checked{}
 	for i, x := range all {
 		ctx := wait.WithProgress(c.Ctx, func(text string, args ...any) {
@@ -313,10 +446,13 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, c.Ctx.Err()
 		}
 		if message.CodeOf(err) == message.Missing && len(c.Args) == 1 {
-			if _, err := findSnapshot(s, c, repl.Word{Text: x.ID}); message.CodeOf(err) == message.Missing { // the schedule has removed it meanwhile
+			// If the snapshot is no longer listed, the schedule has removed it in the meantime.
+			_, findErr := findSnapshot(s, c, repl.Word{Text: x.ID})
+			if message.CodeOf(findErr) == message.Missing {
 				continue
 			}
 		}
+
 		finding := k.Finding()
 		if err != nil {
 			k.Wrong = err.Error()
@@ -337,14 +473,18 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Tx != nil { // refuse before asking for confirmation
 		return repl.Result{}, repl.NotInTransaction("restore a snapshot")
 	}
+
+	word := c.Args[1].Text
+	looksLikeID := word == message.LastSnapshot || strings.Trim(word, "0123456789abcdefABCDEF") == ""
 	choose := confirmFile
-	if w := c.Args[1].Text; w == message.LastSnapshot || strings.Trim(w, "0123456789abcdefABCDEF") == "" {
+	if looksLikeID {
 		choose = confirmListed
 	}
 	x, err := choose(s, c, c.Args[1])
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	begin := s.Now()
 	c.Progress.Set("restoring snapshot %s", shortID(x.ID))
 	r, err := heap(s).Restore(c.Ctx, x.ID)
@@ -356,10 +496,15 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	s.SetReference(repl.LastSnapshot)
 
-	result := repl.Result{Text: fmt.Sprintf("restored snapshot %s in %s; to undo, run `snap restore %s`\n", shortID(x.ID), format.Elapsed(s.Now().Sub(begin)), shortID(r.Undo.ID)),
-		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}
+	took := format.Elapsed(s.Now().Sub(begin))
+	result := repl.Result{
+		Text:   fmt.Sprintf("restored snapshot %s in %s; to undo, run `snap restore %s`\n", shortID(x.ID), took, shortID(r.Undo.ID)),
+		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", roundUpToMS(r.WaitedUS)}},
+	}
 	if r.Undo.Incomplete {
-		result.Text = fmt.Sprintf("restored snapshot %s; this cannot be undone, because snapshot %s lacks the companies that had failed to start\n", shortID(x.ID), shortID(r.Undo.ID))
+		result.Text = fmt.Sprintf("restored snapshot %s; this cannot be undone, "+
+			"because snapshot %s lacks the companies that had failed to start\n",
+			shortID(x.ID), shortID(r.Undo.ID))
 	}
 	if x.Undoes != "" {
 		result.Note = fmt.Sprintf("note: this undid the restore of %.8s, so the heap is as it was before that", x.Undoes)
@@ -394,7 +539,8 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 		return x, err
 	}
 
-	taken, action := time.UnixMilli(x.TakenMS), "rolls back every change made to the heap"
+	taken := time.UnixMilli(x.TakenMS)
+	action := "rolls back every change made to the heap"
 	if x.Registers > 0 {
 		action += " and to " + format.Count(int(x.Registers), "register")
 	}
@@ -402,7 +548,9 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 		action = "undoes the restore of " + shortID(x.Undoes) + ", and " + action
 	}
 
-	warning := fmt.Sprintf("This %s since %s (%s ago). Keys whose old deadline has passed will expire; `snap diff` lists them. The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken)))
+	warning := fmt.Sprintf("This %s since %s (%s ago). Keys whose old deadline has passed will expire; `snap diff` lists them. "+
+		"The current heap is saved as a snapshot first.",
+		action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken)))
 	err = s.ConfirmSnapshotWord(c, w, x.ID, warning)
 	if err != nil && w.Text == message.LastSnapshot {
 		s.KeepReference() // the question advises `snap diff`, and `last` is still the snapshot that the user meant
@@ -413,14 +561,20 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 // confirmFile loads the file to restore. It asks first, because a load takes long and changes the meaning of `last`.
 func confirmFile(s *repl.Shell, c *repl.Call, w repl.Word) (x message.Snapshot, err error) {
 	if _, err := os.Stat(w.Text); os.IsNotExist(err) && w.Text != repl.Stdio {
-		return x, message.Errorf(message.Missing, "%s is neither a snapshot ID nor a file; run `snap ls` to list the snapshots", message.Quote(w.Text))
+		return x, message.Errorf(message.Missing,
+			"%s is neither a snapshot ID nor a file; run `snap ls` to list the snapshots", message.Quote(w.Text))
 	}
+
 	from, done, err := s.OpenStream(c, w.Text, w.Quoted, "a snapshot", "snap restore -")
 	if err != nil {
 		return x, err
 	}
 	defer done()
-	if err := s.Confirm(c, "This replaces the whole heap with the snapshot in "+message.Quote(w.Text)+", and overwrites the registers that it contains. Keys whose deadline has passed will expire. The current heap is saved as a snapshot first."); err != nil {
+
+	warning := "This replaces the whole heap with the snapshot in " + message.Quote(w.Text) +
+		", and overwrites the registers that it contains. " +
+		"Keys whose deadline has passed will expire. The current heap is saved as a snapshot first."
+	if err := s.Confirm(c, warning); err != nil {
 		return x, err
 	}
 	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
@@ -440,7 +594,7 @@ const scheduledKeep = 24
 
 // scheduleSnapshots is `snap every`.
 func scheduleSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	var x message.Schedule
+	var x message.Schedule // the zero value turns the schedule off
 	every := c.Args[1].Text
 	if every != "off" {
 		d, err := snapshots.ParseInterval(every)
@@ -449,6 +603,7 @@ func scheduleSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		x = message.Schedule{EveryMS: d.Milliseconds(), Keep: scheduledKeep}
 	}
+
 	if keep, ok := c.Option("--keep"); ok {
 		n, err := repl.ParseCount(keep.Text)
 		if err != nil {
@@ -460,16 +615,21 @@ func scheduleSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		x.Keep = n
 	}
 	if to, ok := c.Option("--to"); ok {
-		if x.To = to.Text; x.EveryMS == 0 || x.To == "" {
+		x.To = to.Text
+		if x.EveryMS == 0 || x.To == "" {
 			return repl.Result{}, c.Usage("--to requires an interval and a directory")
 		}
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if err := heap(s).Schedule(ctx, x); err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: "scheduled snapshots are off\n", Fields: []repl.Field{{"every_ms", x.EveryMS}, {"keep", x.Keep}, {"to", x.To}}}
+	r := repl.Result{
+		Text:   "scheduled snapshots are off\n",
+		Fields: []repl.Field{{"every_ms", x.EveryMS}, {"keep", x.Keep}, {"to", x.To}},
+	}
 	if x.EveryMS > 0 {
 		r.Text = snapshots.DescribeSchedule(x) + "\n"
 	}
@@ -484,16 +644,20 @@ var narrowSnapshots = []func(*format.Layout){
 			l.Edit(column, column, func(_ int, cell string) string { return format.ShortUnits.Replace(cell) })
 		}
 	},
+	// If all snapshots were taken on one day, move the date below the table.
 	func(l *format.Layout) {
-		day, _, _ := strings.Cut(l.Rows[0][1], " ")
-		if !slices.ContainsFunc(l.Rows, func(row []string) bool { return !strings.HasPrefix(row[1], day) }) {
+		const taken = 1 // the column
+		day, _, _ := strings.Cut(l.Rows[0][taken], " ")
+		onOtherDay := func(row []string) bool { return !strings.HasPrefix(row[taken], day) }
+		if !slices.ContainsFunc(l.Rows, onOtherDay) {
 			l.Edit("taken", "taken", func(_ int, cell string) string { return cell[len(day)+1:] })
 			l.Footer = append(l.Footer, "each snapshot was taken on "+day)
 		}
 	},
 	func(l *format.Layout) {
 		if l.Uniform("copies") {
-			l.Footer = append(l.Footer, "each snapshot has "+l.Remove("copies")[0]+" copies")
+			copies := l.Remove("copies")[0]
+			l.Footer = append(l.Footer, "each snapshot has "+copies+" copies")
 		}
 	},
 }
@@ -503,5 +667,6 @@ func snapshotIDs(d *message.Directory) []string {
 	if len(d.Snapshots) == 0 {
 		return nil
 	}
-	return append(format.Map(d.Snapshots, func(x message.Snapshot) string { return shortID(x.ID) }), message.LastSnapshot)
+	ids := format.Map(d.Snapshots, func(x message.Snapshot) string { return shortID(x.ID) })
+	return append(ids, message.LastSnapshot)
 }

@@ -22,6 +22,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	var to message.Snapshot
 	var toID any // null in JSON for the temporary snapshot
 	if len(c.Args) > 2 {
@@ -31,7 +32,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		toID = to.ID
 	} else {
 		var without []message.CompanyID
-		if from.Registers == 0 { // then none are compared
+		if from.Registers == 0 { // the first snapshot has no registers to compare with
 			without = append(without, snapshots.Registers)
 		}
 		now, err := heap(s).SnapWithout(c.Ctx, "taken to compare "+shortID(from.ID)+" with now", without...)
@@ -41,6 +42,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		to = now.Snapshot
 		defer dropTemporary(s, c, to.ID)
 	}
+
 	before, err := heap(s).Past(c.Ctx, from.ID)
 	if err != nil {
 		return repl.Result{}, err
@@ -51,9 +53,11 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	for _, x := range []message.Snapshot{from, to} {
 		if x.Incomplete {
-			s.Console.Say(format.Yellow, "warning: snapshot "+shortID(x.ID)+" was taken without some companies, so their contents appear as added or removed")
+			s.Console.Say(format.Yellow,
+				"warning: snapshot "+shortID(x.ID)+" was taken without some companies, so their contents appear as added or removed")
 		}
 	}
+
 	r, err := printDiff(s, c, before, after)
 	r.Fields = append([]repl.Field{{"from", from.ID}, {"to", toID}}, r.Fields...)
 	return r, err
@@ -68,19 +72,30 @@ func dropTemporary(s *repl.Shell, c *repl.Call, id string) {
 	}
 }
 
+// printDiff streams the changes between two snapshots.
 func printDiff(s *repl.Shell, c *repl.Call, before, after *client.Past) (repl.Result, error) {
-	l := repl.Listing[client.PastChange]{Name: "change", Row: diffRecord,
-		Columns: []string{"kind", "address", "size", "pages", "differ", "name", "key", "added", "removed", "changed", "detail"}}
-	if s.Output == "table" {
-		l.Columns, l.Right, l.Show, l.Row = []string{"  what", "size", "change"}, []bool{false, true}, s.SizeColumn(), diffRow
+	l := repl.Listing[client.PastChange]{
+		Name:    "change",
+		Row:     diffRecord,
+		Columns: []string{"kind", "address", "size", "pages", "differ", "name", "key", "added", "removed", "changed", "detail"},
 	}
-	keys, omitted := 0, 0
+	if s.Output == "table" {
+		l.Columns = []string{"  what", "size", "change"}
+		l.Right = []bool{false, true}
+		l.Show = s.SizeColumn()
+		l.Row = diffRow
+	}
+
+	keys := 0 // changed keys or documents so far in the current table or namespace
+	omitted := 0
 	r, n, err := repl.Stream(s, l, func(do func(client.PastChange) error) error {
 		for x, err := range before.Diff(after) {
-			if err = cmp.Or(err, c.Ctx.Err()); err != nil {
+			if err := cmp.Or(err, c.Ctx.Err()); err != nil {
 				return err
 			}
-			if keys++; !strings.HasPrefix(x.Kind, "key_") && !strings.HasPrefix(x.Kind, "document_") {
+			if strings.HasPrefix(x.Kind, "key_") || strings.HasPrefix(x.Kind, "document_") {
+				keys++
+			} else {
 				keys = 0
 			}
 			if s.Output == "table" && keys > diffKeysShown {
@@ -91,36 +106,46 @@ func printDiff(s *repl.Shell, c *repl.Call, before, after *client.Past) (repl.Re
 		}
 		return nil
 	})
+
 	switch {
 	case s.Output == "table" && n == 0:
 		r.Note = "nothing has changed (ignoring versions, locks, leases and new registers)"
 	case omitted > 0:
-		r.Note = fmt.Sprintf("only the first %d changes of each table or namespace are shown, and %d are omitted; run `set output csv` to list all of them", diffKeysShown, omitted)
+		r.Note = fmt.Sprintf("only the first %d changes of each table or namespace are shown, and %d are omitted; "+
+			"run `set output csv` to list all of them",
+			diffKeysShown, omitted)
 	}
 	return r, err
 }
 
-// diffRecord is a change in CSV.
+// diffRecord returns the cells of a change in CSV output.
 func diffRecord(x client.PastChange) []string {
 	var address, size, pages, differ, added, removed, changed string
 	if x.Address != 0 {
 		address = x.Address.String()
 	}
 	if x.Size > 0 {
-		size, pages, differ = format.Plain(x.Size), format.Plain(x.Pages), format.Plain(x.Differ)
+		size = format.Plain(x.Size)
+		pages = format.Plain(x.Pages)
+		differ = format.Plain(x.Differ)
 	}
 	if strings.HasPrefix(x.Kind, "table_") || strings.HasPrefix(x.Kind, "namespace_") {
-		added, removed, changed = format.Plain(x.Added), format.Plain(x.Removed), format.Plain(x.Changed)
+		added = format.Plain(x.Added)
+		removed = format.Plain(x.Removed)
+		changed = format.Plain(x.Changed)
 	}
 	return []string{x.Kind, address, size, pages, differ, x.Name, x.Key, added, removed, changed, x.Detail}
 }
 
-// diffRow is a change in the table format.
+// diffRow returns the cells of a change in table output.
 func diffRow(x client.PastChange) []string {
+	// A kind reads like "key_added", except that the kinds of an allocation name only the action.
 	thing, action, found := strings.Cut(x.Kind, "_")
 	if !found {
-		thing, action = "allocation", x.Kind
+		thing = "allocation"
+		action = x.Kind
 	}
+
 	mark := "~ "
 	switch action {
 	case "added", "allocated":
@@ -128,6 +153,7 @@ func diffRow(x client.PastChange) []string {
 	case "removed", "freed":
 		mark = "- "
 	}
+
 	var facts []string
 	if action != "changed" {
 		facts = append(facts, action)
@@ -137,10 +163,12 @@ func diffRow(x client.PastChange) []string {
 	} else if x.Detail != "" {
 		facts = append(facts, x.Detail+" changed")
 	}
+
 	subject, size := thing+" "+x.Name, ""
 	switch thing {
 	case "allocation":
-		subject, size = x.Address.String(), format.Plain(x.Size)
+		subject = x.Address.String()
+		size = format.Plain(x.Size)
 		if x.Differ == 1 {
 			facts = append(facts, "1 of "+format.Count(int(x.Pages), "page")+" differs")
 		} else if x.Differ > 1 {
@@ -149,21 +177,33 @@ func diffRow(x client.PastChange) []string {
 	case "name":
 		facts = []string{fmt.Sprintf("%s (%s)", action, x.Address)}
 	case "register":
-		subject, facts = "register "+x.Key, []string{action}
+		subject = "register " + x.Key
+		facts = []string{action}
 	case "table":
 		facts = append(facts, diffCounts(x, "key")...)
 	case "namespace":
 		facts = append(facts, diffCounts(x, "document")...)
-	default: // indented below its table or namespace
-		subject, facts = "  "+thing+" "+message.Quote(x.Key), []string{cmp.Or(strings.Join(facts, ", "), action)}
+	default: // a key or a document, which is indented below its table or namespace
+		subject = "  " + thing + " " + message.Quote(x.Key)
+		facts = []string{cmp.Or(strings.Join(facts, ", "), action)}
 	}
 	return []string{mark + subject, size, strings.Join(facts, ", ")}
 }
 
+// diffCounts says how many keys of a table, or documents of a namespace, have changed in each way. thing is their noun.
 func diffCounts(x client.PastChange, thing string) (facts []string) {
-	for i, n := range []uint64{x.Added, x.Removed, x.Changed, x.Expired} {
-		if n > 0 {
-			facts = append(facts, format.Count(int(n), thing)+" "+[]string{"added", "removed", "changed", "would expire"}[i])
+	counts := []struct {
+		n      uint64
+		action string
+	}{
+		{x.Added, "added"},
+		{x.Removed, "removed"},
+		{x.Changed, "changed"},
+		{x.Expired, "would expire"},
+	}
+	for _, count := range counts {
+		if count.n > 0 {
+			facts = append(facts, format.Count(int(count.n), thing)+" "+count.action)
 		}
 	}
 	return facts

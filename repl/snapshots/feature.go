@@ -15,10 +15,15 @@ func Feature() repl.Feature {
 		Verbs:    []repl.Verb{snapVerb()},
 		Groups:   map[string][]string{"snapshots": {"snap ls restore save load"}},
 		Complete: map[string]func(repl.Completion) []string{"SNAPSHOT": repl.OfferFromDirectory(snapshotIDs)},
-		Files:    map[string]repl.FileUse{"snap save": repl.FileSafe | repl.FileStdout, "snap load": repl.FileSafe | repl.FileStdin, "snap restore": repl.FileSafe | repl.FileStdin},
+		Files: map[string]repl.FileUse{
+			"snap save":    repl.FileSafe | repl.FileStdout,
+			"snap load":    repl.FileSafe | repl.FileStdin,
+			"snap restore": repl.FileSafe | repl.FileStdin,
+		},
 		Values: map[string]string{
-			"SNAPSHOT":  "a snapshot id as listed by `snap ls`, a prefix of one, or `last` for the one most recently taken or loaded",
-			"--since":   "save incrementally, omitting the data in this base snapshot. The file can be loaded only into a cluster that has the base",
+			"SNAPSHOT": "a snapshot id as listed by `snap ls`, a prefix of one, or `last` for the one most recently taken or loaded",
+			"--since": "save incrementally, omitting the data in this base snapshot. The file can be loaded only into a cluster " +
+				"that has the base",
 			"NOTE":      "a description of the snapshot",
 			"--keep":    "the number of scheduled snapshots to retain",
 			"--from":    "only the keys from FROM on",
@@ -38,6 +43,7 @@ type Heap interface {
 	SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.CreatedSnapshot, error)
 	// KeptSnapshots lists the snapshots, in the order taken or loaded.
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
+	// FindSnapshot returns the snapshot whose ID starts with begin, which may also be "last".
 	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)
 	DropSnapshot(ctx context.Context, id string) error
 	// Past opens a snapshot, which can be read until ctx ends.
@@ -50,4 +56,5 @@ type Heap interface {
 	LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (client.SnapFile, error)
 }
 
+// heap returns the shell's cluster, with the methods that this package needs.
 func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }

@@ -15,12 +15,15 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// excluded lists what a snapshot with that many registers lacks.
+// excluded lists what is missing from a snapshot that contains the given number of registers.
 func excluded(registers uint64) []string {
-	return []string{"registers", "job modules"}[min(registers, 1):]
+	if registers > 0 {
+		return []string{"job modules"}
+	}
+	return []string{"registers", "job modules"}
 }
 
-// SnapshotExcludes tells somebody who saves a backup, or starts a cluster from one, what the backup lacks.
+// SnapshotExcludes returns a note on what a backup lacks, for a user who saves one or starts a cluster from one.
 func SnapshotExcludes(registers uint64) string {
 	return "note: this snapshot does not include " + strings.Join(excluded(registers), " or ")
 }
@@ -39,11 +42,13 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		since = base.ID
 	}
+
 	name := c.Args[2].Text
 	say := func(text string) { c.Progress.Set("%s written", text) }
 	if name == repl.Stdio && !c.Args[2].Quoted {
 		return pipeSnapshot(s, c, x.ID, since, say)
 	}
+
 	var f client.SnapFile
 	err = userfile.ReplacePrivate(name, func(file io.Writer) (err error) {
 		f, err = heap(s).SaveSnapshot(c.Ctx, file, x.ID, since, say)
@@ -52,13 +57,17 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), format.Escape(name, false), message.RoughSize(f.Bytes)),
-		Note: SnapshotExcludes(x.Registers), Fields: []repl.Field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}}}
+
+	r := repl.Result{
+		Text:   fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), format.Escape(name, false), message.RoughSize(f.Bytes)),
+		Note:   SnapshotExcludes(x.Registers),
+		Fields: []repl.Field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}},
+	}
 	if since != "" {
 		r.Fields = append(r.Fields, repl.Field{"since", since})
 		r.Note += "\nnote: the file holds only the changes since " + shortID(since) + ", so a cluster needs that snapshot to load it"
 	}
-	if s.Output == "json" { // which prints no notes
+	if s.Output == "json" { // JSON output has no notes, so it needs a field
 		r.Fields = append(r.Fields, repl.Field{"excludes", excluded(x.Registers)})
 	}
 	return r, nil
@@ -73,6 +82,7 @@ func pipeSnapshot(s *repl.Shell, c *repl.Call, id, since string, say func(string
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	f, err := heap(s).SaveSnapshot(c.Ctx, out, id, since, say)
 	s.Console.Flush()
 	if err == nil {
@@ -93,6 +103,7 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	defer done()
+
 	before, _ := heap(s).KeptSnapshots(c.Ctx) // only the wording of the result depends on it
 	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
 	if err != nil {
@@ -101,9 +112,22 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	s.SetReference(repl.LastSnapshot)
 
 	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, f.Snapshot, f.TableCount)
-	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount, total), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
-		Note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
-		Fields: []repl.Field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}, {"registers", f.Registers}}}
+	taken := time.UnixMilli(f.TakenMS).Format(time.DateTime)
+	r := repl.Result{
+		Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount, total), taken),
+		Note: "to restore it, run `snap restore " + shortID(f.ID) + "`",
+		Fields: []repl.Field{
+			{"loaded", f.ID},
+			{"file", name},
+			{"bytes", f.Bytes},
+			{"allocations", f.Allocations},
+			{"size", f.Size},
+			{"companies", f.Companies},
+			{"known", f.Known},
+			{"registers", f.Registers},
+		},
+	}
+
 	wasLost := slices.ContainsFunc(before, func(x snapshots.Status) bool { return x.ID == f.ID && x.Copies == 0 })
 	switch {
 	case wasLost:

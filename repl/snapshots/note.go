@@ -10,11 +10,11 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// `snap WORDS` takes a snapshot with a note, so a wrong subcommand would succeed and do something else than was asked.
-// This file tells the two apart.
+// `snap WORDS` takes a snapshot with WORDS as its note, so a mistyped subcommand would succeed without doing what the user asked.
+// This file distinguishes notes from such mistakes.
 
-// snapSynonyms lists, for a subcommand of `snap`, what other tools call it. Words that mean "take a snapshot" are absent,
-// because as notes they do what was asked.
+// snapSynonyms lists, for a subcommand of `snap` (own), what other tools call it (words). Words that mean "take a snapshot" are
+// absent, because treating them as notes does what the user asked.
 var snapSynonyms = []struct{ own, words string }{
 	{"restore", "rollback roll-back revert undo checkout"},
 	{"rm", "delete del remove destroy drop forget prune purge erase"},
@@ -35,6 +35,11 @@ const (
 	neverNotes = 2
 	// maxSnapWords is the usual length of a subcommand with its arguments. More words are a sentence.
 	maxSnapWords = 3
+
+	// A synonym or subcommand needs this many letters before a near miss counts as its typo, or a prefix as its abbreviation.
+	minTypoSubcommand = 4
+	minTypoSynonym    = 6
+	minAbbreviation   = 3
 )
 
 // ordinaryWords are not typos, although each is one letter away from a subcommand or a synonym.
@@ -51,6 +56,7 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 	if words[0].Quoted {
 		return checkNoFileName(words)
 	}
+
 	first := strings.ToLower(words[0].Text)
 	short := len(words) <= maxSnapWords
 	namesSnapshot := len(words) > 1 && isSnapshotID(s, c, words[1])
@@ -58,6 +64,7 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 	if short && len(words) > 1 && own == "" && isSnapshotID(s, c, words[0]) { // snap last restore
 		own, _ = meantSubcommand(strings.ToLower(words[1].Text))
 	}
+
 	advice := "`h snap` lists the subcommands."
 	switch {
 	case own != "" && (certain || short || namesSnapshot):
@@ -68,14 +75,22 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 		}
 	case len(words) == 1 && isSnapshotID(s, c, words[0]):
 		advice = "did you mean `snap ls`?"
-	case short && (first == "help" || first == "h" || first == "?" || len(first) == 2 && first[0] == '-'):
+	case short && asksForHelp(first):
+		// The default advice applies.
 	default:
 		return checkNoFileName(words)
 	}
 
 	s.UnknownSubcommand(c)
-	return message.Errorf(message.InvalidArgument, "%s is not a subcommand of `snap`; %s No snapshot was taken; to take one with this note, use `snap as TEXT`",
+	return message.Errorf(message.InvalidArgument,
+		"%s is not a subcommand of `snap`; %s No snapshot was taken; to take one with this note, use `snap as TEXT`",
 		message.Quote(words[0].Text), advice)
+}
+
+// asksForHelp reports whether a word is a request for help, or a one-letter option such as -h.
+func asksForHelp(word string) bool {
+	isOption := len(word) == 2 && word[0] == '-'
+	return word == "help" || word == "h" || word == "?" || isOption
 }
 
 var (
@@ -93,13 +108,27 @@ func checkNoFileName(words []repl.Word) error {
 		if len(words) == 1 && strings.ContainsAny(w.Text, repl.Spaces) { // a whole note in quotes
 			break
 		}
-		isDestination := len(words) == 1 || i > 0 && len(words) <= maxSnapWords && slices.Contains(destinationWords, strings.ToLower(words[i-1].Text))
-		if snapshotFileName.MatchString(w.Text) || isDestination && backupFileName.MatchString(w.Text) {
-			return message.Errorf(message.InvalidArgument, "%s looks like a file name, but the words after `snap` are only a note; to write a file, run `snap` and then `snap save last FILE`. "+
-				"No snapshot was taken; to take one with this note, use `snap as TEXT`", message.Quote(w.Text))
+		namesBackup := isDestination(words, i) && backupFileName.MatchString(w.Text)
+		if namesBackup || snapshotFileName.MatchString(w.Text) {
+			return message.Errorf(message.InvalidArgument,
+				"%s looks like a file name, but the words after `snap` are only a note; "+
+					"to write a file, run `snap` and then `snap save last FILE`. "+
+					"No snapshot was taken; to take one with this note, use `snap as TEXT`",
+				message.Quote(w.Text))
 		}
 	}
 	return nil
+}
+
+// isDestination reports whether words[i] is placed like the destination of a backup: alone, or after a word such as "to".
+func isDestination(words []repl.Word, i int) bool {
+	if len(words) == 1 {
+		return true
+	}
+	if i == 0 || len(words) > maxSnapWords {
+		return false
+	}
+	return slices.Contains(destinationWords, strings.ToLower(words[i-1].Text))
 }
 
 // meantSubcommand returns the subcommand of which w is a synonym, an abbreviation or a typo, or "" if there is none.
@@ -114,13 +143,18 @@ func meantSubcommand(w string) (own string, certain bool) {
 			return row.own, i < neverNotes
 		}
 	}
+
 	for _, own := range subcommands {
-		if len(own) >= 4 && isTypo(w, own) || len(w) >= 3 && strings.HasPrefix(own, w) {
+		mistyped := len(own) >= minTypoSubcommand && isTypo(w, own)
+		abbreviated := len(w) >= minAbbreviation && strings.HasPrefix(own, w)
+		if mistyped || abbreviated {
 			return own, false
 		}
 	}
+
+	isTypoOf := func(synonym string) bool { return len(synonym) >= minTypoSynonym && isTypo(w, synonym) }
 	for _, row := range snapSynonyms {
-		if slices.ContainsFunc(strings.Fields(row.words), func(synonym string) bool { return len(synonym) >= 6 && isTypo(w, synonym) }) {
+		if slices.ContainsFunc(strings.Fields(row.words), isTypoOf) {
 			return row.own, false
 		}
 	}
@@ -142,13 +176,17 @@ func nearestOf(w string, candidates []string, maxDistance int) (best string) {
 		if len(w) > len(c)+maxDistance {
 			continue
 		}
-		if d := format.Distance(w, c); d <= maxDistance && d < max(len(w), len(c)) {
-			best, maxDistance = c, d-1
+		d := format.Distance(w, c)
+		replacesWholeWord := d >= max(len(w), len(c))
+		if d <= maxDistance && !replacesWholeWord {
+			best = c
+			maxDistance = d - 1 // a later candidate must be nearer
 		}
 	}
 	return best
 }
 
+// snapSubcommands returns the first word of each form of `snap` that has a subcommand.
 func snapSubcommands() (all []string) {
 	for _, f := range snapForms() {
 		if own := repl.SubcommandOf(f.Form); own != "" {
@@ -165,7 +203,10 @@ func isSnapshotID(s *repl.Shell, c *repl.Call, w repl.Word) bool {
 	if id == message.LastSnapshot {
 		return true
 	}
-	if len(id) < 4 || strings.Trim(id, "0123456789abcdef") != "" || len(id) < 8 && strings.Trim(id, "0123456789") == "" {
+
+	isHex := strings.Trim(id, "0123456789abcdef") == ""
+	isShortNumber := len(id) < 8 && strings.Trim(id, "0123456789") == ""
+	if len(id) < 4 || !isHex || isShortNumber {
 		return false
 	}
 	_, err := findSnapshot(s, c, w)

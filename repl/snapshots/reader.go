@@ -23,6 +23,7 @@ type snapshotHeap struct {
 	past *client.Past
 }
 
+// wrap adds the snapshot's ID to an error. It returns nil for nil.
 func (t *snapshotHeap) wrap(err error) error {
 	if err == nil {
 		return nil
@@ -49,6 +50,7 @@ func (t *snapshotHeap) Table(ctx context.Context, from message.Addr, limit int) 
 	if err != nil {
 		return nil, err
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for x, err := range t.past.Table(from) {
@@ -61,13 +63,15 @@ func (t *snapshotHeap) Table(ctx context.Context, from message.Addr, limit int) 
 				x.Blocks[i].Nodes = c.OwnerNodes()
 			}
 		}
-		if all = append(all, x); len(all) == limit {
+		all = append(all, x)
+		if len(all) == limit {
 			break
 		}
 	}
 	return all, nil
 }
 
+// Leases returns none, because a snapshot has no leases.
 func (t *snapshotHeap) Leases(context.Context) ([]message.Lease, error) { return nil, nil }
 
 // Directory returns the current directory with the snapshot's names and tables.
@@ -77,7 +81,9 @@ func (t *snapshotHeap) Directory(ctx context.Context) (*message.Directory, error
 		return nil, err
 	}
 	d = d.Clone()
-	d.Names, d.MoreNames, d.Tables = t.past.Record.Names, t.past.Record.MoreNames, t.past.Record.Tables
+	d.Names = t.past.Record.Names
+	d.MoreNames = t.past.Record.MoreNames
+	d.Tables = t.past.Record.Tables
 	return d, nil
 }
 
@@ -132,8 +138,11 @@ func (t *snapshotHeap) Documents(ctx context.Context, ns, from string, limit int
 	return rows, next, t.wrap(err)
 }
 
-// runInSnapshot runs another feature's command on a snapshot. arguments makes its arguments of the words after the snapshot's ID.
-func runInSnapshot(s *repl.Shell, c *repl.Call, verb string, arguments func(*repl.Shell, []repl.Word) ([]repl.Word, error)) (repl.Result, error) {
+// runInSnapshot runs another feature's command, verb, on a snapshot. The function arguments converts the words after the
+// snapshot's ID into the arguments of that command.
+func runInSnapshot(
+	s *repl.Shell, c *repl.Call, verb string, arguments func(*repl.Shell, []repl.Word) ([]repl.Word, error),
+) (repl.Result, error) {
 	x, err := findSnapshot(s, c, c.Args[1])
 	if err != nil {
 		return repl.Result{}, err
@@ -142,6 +151,7 @@ func runInSnapshot(s *repl.Shell, c *repl.Call, verb string, arguments func(*rep
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	return s.InSnapshot(&snapshotHeap{Heap: s.Heap, id: x.ID, past: past}, func(s *repl.Shell) (repl.Result, error) {
 		args, err := arguments(s, c.Args[2:])
 		if err != nil {
@@ -151,11 +161,14 @@ func runInSnapshot(s *repl.Shell, c *repl.Call, verb string, arguments func(*rep
 	})
 }
 
+// tableSnapshot is `snap t`.
 func tableSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	return runInSnapshot(s, c, "t", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) { return args, nil })
+	return runInSnapshot(s, c, "t", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) {
+		return args, nil
+	})
 }
 
-// readSnapshot is `r`. Without a size or a file, it reads to the end of the allocation.
+// readSnapshot is `snap r`. Without a size or a file, it reads to the end of the allocation.
 func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return runInSnapshot(s, c, "r", func(s *repl.Shell, args []repl.Word) ([]repl.Word, error) {
 		if err := checkOffset(s, c, args[0]); err != nil {
@@ -164,6 +177,7 @@ func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if len(args) > 1 {
 			return args, nil
 		}
+
 		a, err := s.ParseAddress(c, args[0])
 		if err != nil {
 			return nil, err
@@ -171,11 +185,13 @@ func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		ctx, cancel := c.RequestContext()
 		defer cancel()
 		x, err := s.Heap.Lookup(ctx, a)
-		return []repl.Word{args[0], {Text: format.Plain(x.Size - uint64(a-x.Address))}}, err
+		remaining := x.Size - uint64(a-x.Address)
+		return []repl.Word{args[0], {Text: format.Plain(remaining)}}, err
 	})
 }
 
-// checkOffset refuses NAME+N if it is beyond the allocation that NAME had in the snapshot, where another one may be.
+// checkOffset refuses NAME+N if it is beyond the end of the allocation that NAME had in the snapshot, because that address may
+// belong to another allocation.
 func checkOffset(s *repl.Shell, c *repl.Call, w repl.Word) error {
 	name, _, hasOffset := strings.Cut(w.Text, "+")
 	if !hasOffset || !message.IsName(name) {
@@ -206,7 +222,7 @@ func checkOffset(s *repl.Shell, c *repl.Call, w repl.Word) error {
 		name, offset, message.SizeText(named.Size), named.Size)
 }
 
-// keysSnapshot is `kv ls`, or `kv get` if a key is named.
+// keysSnapshot is `snap kv`. It runs `kv get` if a key is named, and otherwise `kv ls`.
 func keysSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return runInSnapshot(s, c, "kv", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) {
 		if len(args) > 1 {
@@ -221,13 +237,13 @@ func keysSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	})
 }
 
-// documentSnapshot is `doc r`, or `doc ls` of a namespace.
+// documentSnapshot is `snap doc`. It runs `doc r` for a document, and `doc ls` for a namespace.
 func documentSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return runInSnapshot(s, c, "doc", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) {
-		own := "ls"
+		subcommand := "ls"
 		if strings.Contains(args[0].Text, "/") {
-			own = "r"
+			subcommand = "r"
 		}
-		return append([]repl.Word{{Text: own}}, args...), nil
+		return append([]repl.Word{{Text: subcommand}}, args...), nil
 	})
 }
