@@ -29,7 +29,12 @@ func kvForms() []repl.Subcommand {
 		{"put TABLE JSON", "store a value or file under its hash", repl.Provable, putKey},
 		{"table LABEL KEYS TYPE", "create a table, or update its value type", repl.Unprovable, makeTable},
 		{"get TABLE KEY FILE", "save the value of a key to a file", repl.NoChange, getKey},
-		{"ls TABLE [FROM] [COUNT] [--end END] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", repl.NoChange, repl.Partial(listKeys)},
+		{
+			"ls TABLE [FROM] [COUNT] [--end END] [--prefix PREFIX] [--values]",
+			"list keys in order, 100 by default",
+			repl.NoChange,
+			repl.Partial(listKeys),
+		},
 		{"ls", "list the tables", repl.NoChange, repl.Partial(listKeys)},
 		{"count TABLE [--prefix PREFIX]", "count the keys", repl.NoChange, repl.Partial(countKeys)},
 		{"rm TABLE KEY [--if VERSION]", "delete a key", repl.Provable, removeKey},
@@ -39,8 +44,18 @@ func kvForms() []repl.Subcommand {
 		{"persist TABLE KEY [--if VERSION]", "remove the TTL of a key", repl.Provable, expireKey},
 		{"watch TABLE [KEY] [--prefix PREFIX] [--for DURATION]", "print keys and their changes", repl.NoChange, watchKeys},
 		{"unwatch [TABLE]", "stop watching keys", repl.NoChange, unwatchKeys},
-		{"export TABLE FILE [--format csv|jsonl] [--snapshot SNAPSHOT]", "write a table to a CSV or JSON Lines file", repl.NoChange, keyed.ExportTable},
-		{"import TABLE FILE [--create] [--key COLUMNS] [--expires COLUMN] [--encoding ENCODING] [CSV...]", "set keys from a CSV or JSON Lines file", repl.Unprovable, keyed.ImportTable},
+		{
+			"export TABLE FILE [--format csv|jsonl] [--snapshot SNAPSHOT]",
+			"write a table to a CSV or JSON Lines file",
+			repl.NoChange,
+			keyed.ExportTable,
+		},
+		{
+			"import TABLE FILE [--create] [--key COLUMNS] [--expires COLUMN] [--encoding ENCODING] [CSV...]",
+			"set keys from a CSV or JSON Lines file",
+			repl.Unprovable,
+			keyed.ImportTable,
+		},
 		{"inspect TABLE KEY", "show a key's type, version, size and owners", repl.NoChange, inspectKey},
 		{"drop TABLE [--yes]", "delete a table and all its keys", repl.Unprovable, dropTable},
 		{"gc TABLE", "delete the leftovers of failed uploads", repl.Unprovable, collectGarbage},
@@ -48,54 +63,120 @@ func kvForms() []repl.Subcommand {
 }
 
 func kvVerb() repl.Verb {
-	return repl.Verb{Name: "kv", Run: (*repl.Shell).RunLabeledSubcommand, Batch: batchKey, NoAbbreviation: true, Long: true,
-		Does: "store and read values in key-value tables",
-		More: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. With --ttl the key expires; a later put without --ttl clears the deadline, and one with --ttl keep keeps it. " +
-			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of up to 31,249,000,000 bytes.\n" +
-			"`kv incr` is atomic. It counts a missing key as 0, and applies --ttl only to a new key. `kv expire` and `kv persist` keep the key's value and version.\n" +
-			"`kv watch` prints the current keys, and then each put, removal and expiry. It runs in the background until `kv unwatch`, or in the foreground with --for, which scripts must use.\n" +
-			"`kv export` writes the table as of one instant. `kv import` checks the whole file before it writes, replaces the keys that the file has, and keeps the others. For both, the FILE - is a pipe.\n" +
-			"A value in double quotes is normally stored as a JSON string. If it names an existing file, the file is stored instead in two cases: when the name contains spaces, and when the table's values cannot be strings. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
-		Examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
-			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv ls accounts a --end c", "kv expire accounts guest 1h", "kv persist accounts guest", "kv table visits text int", "kv incr visits alice --ttl 1m", "kv ls accounts --prefix a --values", "kv count accounts", "kv watch accounts --prefix a --for 200ms", "kv unwatch", "kv export accounts accounts.csv", "kv import accounts accounts.csv", "kv inspect accounts alice", "kv rm accounts bob", "kv rm accounts --prefix gu --yes", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.With(kvForms())
+	return repl.Verb{
+		Name:           "kv",
+		Run:            (*repl.Shell).RunLabeledSubcommand,
+		Batch:          batchKey,
+		NoAbbreviation: true,
+		Long:           true,
+		Does:           "store and read values in key-value tables",
+		More: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's " +
+			"type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional " +
+			"on it. With --ttl the key expires; a later put without --ttl clears the deadline, and one with --ttl keep " +
+			"keeps it. " +
+			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files " +
+			"of up to 31,249,000,000 bytes.\n" +
+			"`kv incr` is atomic. It counts a missing key as 0, and applies --ttl only to a new key. `kv expire` and " +
+			"`kv persist` keep the key's value and version.\n" +
+			"`kv watch` prints the current keys, and then each put, removal and expiry. It runs in the background " +
+			"until `kv unwatch`, or in the foreground with --for, which scripts must use.\n" +
+			"`kv export` writes the table as of one instant. `kv import` checks the whole file before it writes, " +
+			"replaces the keys that the file has, and keeps the others. For both, the FILE - is a pipe.\n" +
+			"A value in double quotes is normally stored as a JSON string. If it names an existing file, the file is " +
+			"stored instead in two cases: when the name contains spaces, and when the table's values cannot be " +
+			"strings. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
+		Examples: []string{
+			`kv table accounts text {"owner":"text","balance":"int"}`,
+			`kv put accounts alice {"owner":"Alice","balance":100}`,
+			`kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
+			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`,
+			"kv get accounts alice",
+			"kv ls accounts",
+			"kv ls accounts b 10",
+			"kv ls accounts a --end c",
+			"kv expire accounts guest 1h",
+			"kv persist accounts guest",
+			"kv table visits text int",
+			"kv incr visits alice --ttl 1m",
+			"kv ls accounts --prefix a --values",
+			"kv count accounts",
+			"kv watch accounts --prefix a --for 200ms",
+			"kv unwatch",
+			"kv export accounts accounts.csv",
+			"kv import accounts accounts.csv",
+			"kv inspect accounts alice",
+			"kv rm accounts bob",
+			"kv rm accounts --prefix gu --yes",
+			"kv table photos content bytes",
+			"kv tables",
+			"kv gc photos",
+			"kv drop photos --yes",
+		},
+	}.With(kvForms())
 }
 
+// makeTable is `kv table`.
 func makeTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	typed := c.Args[3].JSON()
-	if !strings.ContainsAny(repl.FirstRune(typed), `{["`) && !json.Valid([]byte(typed)) { // a plain type such as int needs no quotes
-		typed = string(format.JSON(typed))
+
+	// A plain type such as int may be given without the quotes that JSON needs.
+	valueType := c.Args[3].JSON()
+	startsLikeJSON := strings.ContainsAny(repl.FirstRune(valueType), `{["`)
+	if !startsLikeJSON && !json.Valid([]byte(valueType)) {
+		valueType = string(format.JSON(valueType))
 	}
-	if err := text.CheckJSON([]byte(typed)); err != nil {
+	if err := text.CheckJSON([]byte(valueType)); err != nil {
 		return repl.Result{}, fmt.Errorf("invalid type: %w", err)
 	}
-	t, err := heap(s).MakeTable(ctx, message.Table{Name: c.Args[1].Text, Key: c.Args[2].Text, Types: []json.RawMessage{json.RawMessage(typed)}})
+
+	t, err := heap(s).MakeTable(ctx, message.Table{
+		Name:  c.Args[1].Text,
+		Key:   c.Args[2].Text,
+		Types: []json.RawMessage{json.RawMessage(valueType)},
+	})
 	if err != nil {
 		return repl.Result{}, err
 	}
-	last, version := t.Types[len(t.Types)-1], ""
+
+	last := t.Types[len(t.Types)-1]
+	version := ""
 	if len(t.Types) > 1 {
 		version = fmt.Sprintf(" (type version %d)", len(t.Types))
 	}
-	return repl.Result{Text: fmt.Sprintf("table %s is ready, with key type %s and value type %s%s\n", t.Name, t.Key, last, version),
-		Fields: []repl.Field{{"table", t}}, Columns: []string{"table", "keys", "type"}, Rows: [][]string{{t.Name, t.Key, string(last)}}}, nil
+	return repl.Result{
+		Text:    fmt.Sprintf("table %s is ready, with key type %s and value type %s%s\n", t.Name, t.Key, last, version),
+		Fields:  []repl.Field{{"table", t}},
+		Columns: []string{"table", "keys", "type"},
+		Rows:    [][]string{{t.Name, t.Key, string(last)}},
+	}, nil
 }
+
+// contentKeyLength is the length of a whole content key, which is a SHA-256 hash in hexadecimal.
+const contentKeyLength = 64
 
 // resolveKey returns the key that the third argument names. A content key may be abbreviated.
 func resolveKey(ctx context.Context, s *repl.Shell, c *repl.Call) (string, error) {
-	name, key := c.Args[1].Text, c.Args[2].Text
-	if t := s.QuickTable(c, name); t == nil || t.Key != "content" || len(key) >= 64 || key == "" {
+	name := c.Args[1].Text
+	key := c.Args[2].Text
+	t := s.QuickTable(c, name)
+	hasContentKeys := t != nil && t.Key == "content"
+	abbreviated := key != "" && len(key) < contentKeyLength
+	if !hasContentKeys || !abbreviated {
 		return key, nil
 	}
+
+	// The first two keys from the prefix on show whether it is unique.
 	rows, _, err := s.Heap.TableScan(ctx, name, client.TableQuery{From: key, Limit: 2})
 	switch {
 	case err != nil:
 		return "", err
 	case len(rows) == 0 || !strings.HasPrefix(rows[0].Key, strings.ToLower(key)):
-		return "", message.Errorf(message.Missing, "no key in table %s starts with %s; run `kv ls %s` to list the keys", name, message.Quote(key), name)
+		return "", message.Errorf(message.Missing,
+			"no key in table %s starts with %s; run `kv ls %s` to list the keys", name, message.Quote(key), name)
 	case len(rows) == 2 && strings.HasPrefix(rows[1].Key, strings.ToLower(key)):
-		return "", message.Errorf(message.InvalidArgument, "several keys in table %s start with %s; type more digits", name, message.Quote(key))
+		return "", message.Errorf(message.InvalidArgument,
+			"several keys in table %s start with %s; type more digits", name, message.Quote(key))
 	}
 	return rows[0].Key, nil
 }
@@ -113,7 +194,7 @@ func version(c *repl.Call) (uint64, error) {
 	return ifVersion, nil
 }
 
-// inKey says which key a conflict is about.
+// inKey adds the names of the table and the key to a conflict error. It returns other errors unchanged.
 func inKey(err error, name, key string) error {
 	if message.CodeOf(err) == message.Conflict {
 		return fmt.Errorf("%s/%s: %w", name, key, err)
@@ -121,6 +202,7 @@ func inKey(err error, name, key string) error {
 	return err
 }
 
+// rowFields returns the JSON fields that describe a key, without its value.
 func rowFields(name string, row client.TableRow) []repl.Field {
 	fields := []repl.Field{{"table", name}, {"key", row.Key}, {"version", row.Version}, {"type", row.Type}, {"size", row.Size}}
 	if row.LeftMS != 0 {
@@ -143,6 +225,7 @@ func expiresIn(prefix string, row client.TableRow) string {
 	return prefix + "expires in " + format.Duration(left)
 }
 
+// getKey is `kv get`.
 func getKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
@@ -154,14 +237,21 @@ func getKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) > 3 {
 		return saveKey(s, c, name, key)
 	}
+
 	row, err := s.Heap.TableGet(ctx, name, key)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Fields: append(rowFields(name, row), repl.Field{"value", row.Value}), Columns: []string{"key", "value", "version"},
-		Rows: [][]string{{row.Key, string(row.Value), format.Plain(row.Version)}}, Note: expiresIn("", row)}
+
+	r := repl.Result{
+		Fields:  append(rowFields(name, row), repl.Field{"value", row.Value}),
+		Columns: []string{"key", "value", "version"},
+		Rows:    [][]string{{row.Key, string(row.Value), format.Plain(row.Version)}},
+		Note:    expiresIn("", row),
+	}
 	switch {
 	case s.Output != "table":
+	// The fields and rows are the whole output.
 	case row.Bytes == nil:
 		r.Text = format.Escape(string(row.Value), false) + "\n"
 	case format.Printable(string(row.Bytes), true):
@@ -181,6 +271,7 @@ func saveKey(s *repl.Shell, c *repl.Call, name, key string) (repl.Result, error)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	var row client.TableRow
 	err = userfile.Replace(file, func(w io.Writer) error {
 		row, err = s.Heap.TableSave(c.Ctx, name, key, w)
@@ -189,10 +280,14 @@ func saveKey(s *repl.Shell, c *repl.Call, name, key string) (repl.Result, error)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("read %s/%s into %s\n", name, format.Escape(key, false), format.Escape(file, false)), Note: expiresIn("", row),
-		Fields: append(rowFields(name, row), repl.Field{"file", file})}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("read %s/%s into %s\n", name, format.Escape(key, false), format.Escape(file, false)),
+		Note:   expiresIn("", row),
+		Fields: append(rowFields(name, row), repl.Field{"file", file}),
+	}, nil
 }
 
+// removeKey is `kv rm`.
 func removeKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Flag("--prefix") {
 		return removePrefix(s, c)
@@ -202,6 +297,7 @@ func removeKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	key, err := resolveKey(ctx, s, c)
@@ -211,9 +307,13 @@ func removeKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := heap(s).TableRemove(ctx, name, key, ifVersion); err != nil {
 		return repl.Result{}, inKey(err, name, key)
 	}
-	return repl.Result{Text: fmt.Sprintf("removed %s/%s\n", name, format.Escape(key, false)), Fields: []repl.Field{{"table", name}, {"key", key}}}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("removed %s/%s\n", name, format.Escape(key, false)),
+		Fields: []repl.Field{{"table", name}, {"key", key}},
+	}, nil
 }
 
+// inspectKey is `kv inspect`.
 func inspectKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
@@ -222,11 +322,12 @@ func inspectKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	row, err := s.Heap.TableSave(ctx, name, key, io.Discard)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	at, err := heap(s).TablePlace(ctx, name, key)
+	company, err := heap(s).TablePlace(ctx, name, key)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -234,21 +335,30 @@ func inspectKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	t, owners := d.Table(name), []message.NodeID{}
-	if x := d.Company(at); x != nil {
+
+	t := d.Table(name)
+	owners := []message.NodeID{}
+	if x := d.Company(company); x != nil {
 		owners = x.OwnerNodes()
 	}
 	if t == nil || row.Type == 0 || int(row.Type) > len(t.Types) {
 		return repl.Result{}, message.Errorf(message.Missing, "table %s was changed concurrently; try again", name)
 	}
+
 	ids := make([]string, len(owners))
 	for i, n := range owners {
 		ids[i] = n.String()
 	}
-	return repl.Result{Text: fmt.Sprintf("table %s %s, key %s, type %d %s; version %s, %s, company %s, owners %s%s\n", name, t.ID, t.Key, row.Type, t.Types[row.Type-1], message.IndexText(row.Version), message.SizeText(row.Size), at, strings.Join(ids, ","), expiresIn("; ", row)),
-		Fields: append(rowFields(name, row), repl.Field{"company", at}, repl.Field{"owners", owners})}, nil
+	valueType := t.Types[row.Type-1] // type versions count from 1
+	return repl.Result{
+		Text: fmt.Sprintf("table %s %s, key %s, type %d %s; version %s, %s, company %s, owners %s%s\n",
+			name, t.ID, t.Key, row.Type, valueType,
+			message.IndexText(row.Version), message.SizeText(row.Size), company, strings.Join(ids, ","), expiresIn("; ", row)),
+		Fields: append(rowFields(name, row), repl.Field{"company", company}, repl.Field{"owners", owners}),
+	}, nil
 }
 
+// listTables is `kv tables`.
 func listTables(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -256,7 +366,12 @@ func listTables(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Fields: []repl.Field{{"tables", message.Placed(all)}}, Columns: []string{"table", "keys", "type"}, Empty: "no tables; create one with `kv table LABEL KEYS TYPE`"}
+
+	r := repl.Result{
+		Fields:  []repl.Field{{"tables", message.Placed(all)}},
+		Columns: []string{"table", "keys", "type"},
+		Empty:   "no tables; create one with `kv table LABEL KEYS TYPE`",
+	}
 	for _, t := range all {
 		r.Rows = append(r.Rows, []string{t.Name, t.Key, string(t.Types[len(t.Types)-1])})
 	}
@@ -264,6 +379,7 @@ func listTables(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
+// dropTable is `kv drop`.
 func dropTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	if err := s.Confirm(c, "This deletes table "+name+" and all its keys."); err != nil {
@@ -275,26 +391,36 @@ func dropTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: "removed table " + name + "\n", Fields: []repl.Field{{"table", name}}}, nil
 }
 
+// collectGarbage is `kv gc`.
 func collectGarbage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	n, err := heap(s).TableTidy(c.Ctx, c.Args[1].Text)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("removed %s\n", format.Count(n, "chunk")), Fields: []repl.Field{{"table", c.Args[1].Text}, {"pieces", n}}}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("removed %s\n", format.Count(n, "chunk")),
+		Fields: []repl.Field{{"table", c.Args[1].Text}, {"pieces", n}},
+	}, nil
 }
 
-// batchKey returns the request of a `kv get` or a `kv put` that involves no file.
+// batchKey converts a `kv get` or a `kv put` into a request that can be batched with others. It returns false for any other
+// command, and for one that involves a file.
 func batchKey(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
-	switch name := c.FullName(); {
+	name := c.FullName()
+	switch {
 	case name == "kv get" && len(c.Args) == 3:
-		return group.Op{Table: c.Args[1].Text, Key: c.Args[2].Text}, c.Args[1].Text != ""
+		op = group.Op{Table: c.Args[1].Text, Key: c.Args[2].Text}
+		return op, op.Table != ""
 	case name == "kv put" && len(c.Args) == 4:
-		for _, stringsFit := range []bool{false, true} { // whatever the table's type, the value is not a file
-			if file, _, err := valueSource(c.Args[3], stringsFit); file != "" || err != nil {
+		// The table's type is not known here, so the value must be JSON whether or not the table holds strings.
+		for _, stringsFit := range []bool{false, true} {
+			file, _, err := valueSource(c.Args[3], stringsFit)
+			if file != "" || err != nil {
 				return op, false
 			}
 		}
-		return group.Op{Kind: group.Store, Table: c.Args[1].Text, Key: c.Args[2].Text, Data: []byte(c.Args[3].JSON())}, c.Args[1].Text != ""
+		op = group.Op{Kind: group.Store, Table: c.Args[1].Text, Key: c.Args[2].Text, Data: []byte(c.Args[3].JSON())}
+		return op, op.Table != ""
 	}
 	return op, false
 }

@@ -12,10 +12,16 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// csvOptions are the options of `kv import` that say how a CSV file is written, each with its help.
-var csvOptions = [][2]string{
+// csvOption is an option of `kv import` that says how a CSV file is written.
+type csvOption struct{ form, help string }
+
+var csvOptions = []csvOption{
 	{"--delimiter DELIMITER", "comma, semicolon, tab, pipe, space or a character"},
-	{"--quote double|single|backslash|escape|none", "how cells are quoted; backslash means double quotes with \\\" inside them, and escape the text format of PostgreSQL and MySQL"},
+	{
+		"--quote double|single|backslash|escape|none",
+		"how cells are quoted; backslash means double quotes with \\\" inside them, " +
+			"and escape the text format of PostgreSQL and MySQL",
+	},
 	{"--header NUMBER", "the line that names the columns, or none"},
 	{"--comment START", "skip the lines that begin with START, such as \"#\", or none"},
 	{"--null MARKERS", "the cells that mean a missing value, such as NA,n/a"},
@@ -24,25 +30,31 @@ var csvOptions = [][2]string{
 
 // Feature describes the commands of this package to the shell.
 func Feature() repl.Feature {
-	csvHelp := "any of the following. The import detects what they do not say, and stops if the file can be read in more than one way"
+	csvHelp := "any of the following. " +
+		"The import detects what they do not say, and stops if the file can be read in more than one way"
 	for _, o := range csvOptions {
-		csvHelp += "\n  " + o[0] + ": " + o[1]
+		csvHelp += "\n  " + o.form + ": " + o.help
 	}
+
 	return repl.Feature{
 		Verbs:      []repl.Verb{kvVerb()},
 		Groups:     map[string][]string{"key-value tables": {"kv table put get ls rm"}},
 		Complete:   map[string]func(repl.Completion) []string{"TABLE": repl.OfferFromDirectory(tableNames)},
 		Files:      map[string]repl.FileUse{"kv put": repl.FileSafe, "kv export": repl.FileStdout, "kv import": repl.FileStdin},
 		Close:      func(s *repl.Shell) { stopKeyWatches(s, "") },
-		OptionSets: map[string][]string{"CSV": format.Map(csvOptions, func(o [2]string) string { return o[0] })},
+		OptionSets: map[string][]string{"CSV": format.Map(csvOptions, func(o csvOption) string { return o.form })},
 		Values: map[string]string{
-			"TABLE":     "a table name, as listed by `kv tables`",
-			"KEYS":      "the key type: text, int, bytes, a list of columns such as name:text,revision:int, or content (the SHA-256 hash of the value)",
-			"TYPE":      "the value type: null, bool, int, float, text, bytes, any, [TYPE], `{\"NAME\":TYPE}`, `{\"*\":TYPE}` or \"ref TABLE\". A trailing ? makes a field optional",
-			"KEY":       "a key, such as alice, or op,3 for a key with several columns. A content key can be abbreviated to its first digits",
-			"VERSION":   "the expected version of the key, such as 812 or 1:17, or 0 if the key must not exist",
-			"--if":      "make the change only if the key is at VERSION",
-			"--format":  "the file's format. By default, .jsonl, .ndjson and .json select JSON Lines, names of other formats such as .tsv, .xlsx and .gz are refused, and the rest select CSV",
+			"TABLE": "a table name, as listed by `kv tables`",
+			"KEYS": "the key type: text, int, bytes, a list of columns such as name:text,revision:int, or content (the SHA-256 " +
+				"hash of the value)",
+			"TYPE": "the value type: null, bool, int, float, text, bytes, any, [TYPE], `{\"NAME\":TYPE}`, `{\"*\":TYPE}` or " +
+				"\"ref TABLE\". A trailing ? makes a field optional",
+			"KEY": "a key, such as alice, or op,3 for a key with several columns. A content key can be abbreviated to its " +
+				"first digits",
+			"VERSION": "the expected version of the key, such as 812 or 1:17, or 0 if the key must not exist",
+			"--if":    "make the change only if the key is at VERSION",
+			"--format": "the file's format. By default, .jsonl, .ndjson and .json select JSON Lines, names of other formats such " +
+				"as .tsv, .xlsx and .gz are refused, and the rest select CSV",
 			"--create":  "if the table does not exist, create it with types that fit the file",
 			"COLUMNS":   "the file's columns that hold the key, such as id or job,step, or @row for row numbers",
 			"--expires": "delete each key at the time in COLUMN",
@@ -50,11 +62,12 @@ func Feature() repl.Feature {
 			"CSV":       csvHelp,
 			"csv|jsonl": "CSV or JSON Lines",
 			"--key":     "take the key from these columns",
-			"PREFIX":    "the beginning of a key: text, hexadecimal digits, or leading columns. With several columns, op also matches open,3; write op, to match the column exactly",
-			"--prefix":  "only the keys that begin with PREFIX",
-			"--end":     "only the keys before END",
-			"END":       "the key or key prefix to stop at, which is not listed",
-			"--values":  "also show the values",
+			"PREFIX": "the beginning of a key: text, hexadecimal digits, or leading columns. With several columns, op also " +
+				"matches open,3; write op, to match the column exactly",
+			"--prefix": "only the keys that begin with PREFIX",
+			"--end":    "only the keys before END",
+			"END":      "the key or key prefix to stop at, which is not listed",
+			"--values": "also show the values",
 		},
 	}
 }
@@ -65,19 +78,24 @@ type Heap interface {
 	DropTable(ctx context.Context, name string) error
 	Tables(ctx context.Context) ([]message.Table, error)
 	TablePutTTL(ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
-	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
+	TableLoadTTL(
+		ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration,
+	) (client.TableRow, error)
 	TableIncrement(ctx context.Context, table, key string, delta int64, ttl time.Duration) (client.TableCounter, error)
 	TableExpire(ctx context.Context, table, key string, ifVersion uint64, ttl time.Duration) error
 	TablePersist(ctx context.Context, table, key string, ifVersion uint64) error
 	TableRemove(ctx context.Context, table, key string, ifVersion uint64) error
 	TableLoad(ctx context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error)
+	// TablePlace returns the company that stores a key.
 	TablePlace(ctx context.Context, table, key string) (message.CompanyID, error)
+	// TableTidy deletes the chunks that failed uploads have left, and returns their number.
 	TableTidy(ctx context.Context, table string) (gone int, err error)
 	TableCount(ctx context.Context, table, prefix string) (uint64, error)
 	TableRemovePrefix(ctx context.Context, table, prefix string) (removed uint64, err error)
 	WatchTable(ctx context.Context, table string, o client.WatchOptions) iter.Seq2[client.TableEvent, error]
 }
 
+// heap returns the shell's cluster, as seen from the open transaction if there is one.
 func heap(s *repl.Shell) Heap {
 	h := s.Options.Heap.(Heap)
 	if s.Tx != nil {

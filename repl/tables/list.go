@@ -22,10 +22,12 @@ func keyPrefix(c *repl.Call) (string, error) {
 	return w.Text, nil
 }
 
+// listKeys is `kv ls`. Without a table, it lists the tables.
 func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) == 1 {
 		return listTables(s, c)
 	}
+
 	name := c.Args[1].Text
 	if len(c.Args) > 2 && c.Args[2].IsPattern() {
 		return repl.Result{}, c.NoPatterns(c.Args[2], "to list the keys that begin with some text, use --prefix and omit the *")
@@ -42,6 +44,7 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if q.Prefix, err = keyPrefix(c); err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	rows, next, err := s.Heap.TableScan(ctx, name, q)
@@ -50,12 +53,16 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	r := keyTable(s, rows, q.Values)
 	r.Fields = []repl.Field{{"table", name}, {"keys", format.NonNil(rows)}, {"next", next}}
+
+	// Repeat the options in the command that continues the listing.
 	options := ""
 	if q.Prefix != "" {
-		r.Empty, options = "no keys begin with "+message.Quote(q.Prefix), " --prefix "+repl.QuoteWord(q.Prefix)
+		r.Empty = "no keys begin with " + message.Quote(q.Prefix)
+		options = " --prefix " + repl.QuoteWord(q.Prefix)
 	}
 	if q.End != "" {
-		r.Empty, options = "no keys in this range", options+" --end "+repl.QuoteWord(q.End)
+		r.Empty = "no keys in this range"
+		options = options + " --end " + repl.QuoteWord(q.End)
 	}
 	if q.Values {
 		options += " --values"
@@ -70,21 +77,30 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// keyTable lays out the rows of a listing. The columns of earlier releases stay first. Table output adds the time left if any
-// key has a TTL. Other formats add it only with the values, so that a script always gets the same columns from the same command.
+// keyTable lays out the rows of a listing. Optional columns come last, so that existing scripts keep working. Table output adds the
+// time left if any key has a TTL. Other formats add it only with the values, so that a command always has the same columns.
 func keyTable(s *repl.Shell, rows []client.TableRow, values bool) repl.Result {
-	r := repl.Result{Columns: []string{"key", "version", "size"}, Right: []bool{false, true, true}, Show: s.SizeColumn(), Empty: "no keys"}
+	r := repl.Result{
+		Columns: []string{"key", "version", "size"},
+		Right:   []bool{false, true, true},
+		Show:    s.SizeColumn(),
+		Empty:   "no keys",
+	}
 	expiring := slices.ContainsFunc(rows, func(x client.TableRow) bool { return x.LeftMS != 0 })
 	onScreen := s.Output == "table"
 	switch {
 	case onScreen && expiring:
-		r.Columns, r.Right = append(r.Columns, "expires"), append(r.Right, false)
+		r.Columns = append(r.Columns, "expires")
+		r.Right = append(r.Right, false)
 	case !onScreen && values:
-		r.Columns, r.Right = append(r.Columns, "ms_left"), append(r.Right, true)
+		r.Columns = append(r.Columns, "ms_left")
+		r.Right = append(r.Right, true)
 	}
 	if values {
-		r.Columns, r.Right = append(r.Columns, "value"), append(r.Right, false)
+		r.Columns = append(r.Columns, "value")
+		r.Right = append(r.Right, false)
 	}
+
 	for _, x := range rows {
 		cells := []string{x.Key, format.Plain(x.Version), format.Plain(x.Size)}
 		switch {
@@ -109,6 +125,7 @@ func keyTable(s *repl.Shell, rows []client.TableRow, values bool) repl.Result {
 // previewRunes is how much of a value a table on the screen shows. `kv get`, JSON and CSV have all of it.
 const previewRunes = 200
 
+// valuePreview returns a short, printable form of a value.
 func valuePreview(x client.TableRow) string {
 	value := string(x.Value)
 	switch {
@@ -125,6 +142,7 @@ func valuePreview(x client.TableRow) string {
 	return value
 }
 
+// countKeys is `kv count`.
 func countKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	prefix, err := keyPrefix(c)
@@ -145,19 +163,27 @@ func removePrefix(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if s.Asks(c) && prefix != "" { // the heap refuses an empty prefix
+
+	// Count the keys only if the user will be asked. The heap refuses an empty prefix.
+	if s.Asks(c) && prefix != "" {
 		n, err := heap(s).TableCount(c.Ctx, name, prefix)
 		if err == nil && n > 0 {
-			err = s.Confirm(c, fmt.Sprintf("This deletes %s with the prefix %s from table %s.", format.Count(int(n), "key"), message.Quote(prefix), name))
+			warning := fmt.Sprintf("This deletes %s with the prefix %s from table %s.",
+				format.Count(int(n), "key"), message.Quote(prefix), name)
+			err = s.Confirm(c, warning)
 		}
 		if err != nil || n == 0 {
 			return removedKeys(name, prefix, 0), err
 		}
 	}
+
 	n, err := heap(s).TableRemovePrefix(wait.WithProgress(c.Ctx, c.Progress.Set), name, prefix)
 	return removedKeys(name, prefix, n), err
 }
 
 func removedKeys(table, prefix string, n uint64) repl.Result {
-	return repl.Result{Text: fmt.Sprintf("removed %s from %s\n", format.Count(int(n), "key"), table), Fields: []repl.Field{{"table", table}, {"prefix", prefix}, {"removed", n}}}
+	return repl.Result{
+		Text:   fmt.Sprintf("removed %s from %s\n", format.Count(int(n), "key"), table),
+		Fields: []repl.Field{{"table", table}, {"prefix", prefix}, {"removed", n}},
+	}
 }

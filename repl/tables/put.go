@@ -18,7 +18,8 @@ import (
 
 // putKey is `kv put`.
 func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	name, key, value := c.Args[1].Text, "", c.Args[len(c.Args)-1]
+	name := c.Args[1].Text
+	value := c.Args[len(c.Args)-1]
 	ifVersion, err := version(c)
 	if err != nil {
 		return repl.Result{}, err
@@ -27,25 +28,17 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	t := s.QuickTable(c, name)
-	switch hasKey := len(c.Args) > 3; {
-	case t == nil && !hasKey: // the cluster reports what is wrong
-	case t != nil && t.Key == "content" && hasKey:
-		if first := c.Args[2].Raw; first[0] == '{' || first[0] == '[' { // invalid JSON was split like a key and a value
-			if err := text.CheckJSON([]byte(first + " " + value.Raw)); err != nil {
-				return repl.Result{}, err
-			}
-		}
-		return repl.Result{}, c.Usage("table %s derives each key from its value, so `kv put` takes only the value", name)
-	case hasKey:
-		key = c.Args[2].Text
-	case t.Key != "content":
-		return repl.Result{}, c.Usage("kv put requires a value")
+	key, err := putKeyArgument(c, t)
+	if err != nil {
+		return repl.Result{}, err
 	}
 	file, note, err := valueSource(value, holdsStrings(t))
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	var row client.TableRow
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -63,12 +56,41 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, inKey(err, name, key)
 	}
+
 	line := name + "/" + row.Key
 	if row.Version != 0 {
 		line += " @" + message.IndexText(row.Version)
 	}
-	return repl.Result{Text: format.Escape(line, false) + "\n", Note: note, Fields: rowFields(name, row), Columns: []string{"table", "key", "version", "size"},
-		Rows: [][]string{{name, row.Key, format.Plain(row.Version), format.Plain(row.Size)}}}, nil
+	return repl.Result{
+		Text:    format.Escape(line, false) + "\n",
+		Note:    note,
+		Fields:  rowFields(name, row),
+		Columns: []string{"table", "key", "version", "size"},
+		Rows:    [][]string{{name, row.Key, format.Plain(row.Version), format.Plain(row.Size)}},
+	}, nil
+}
+
+// putKeyArgument returns the key of a `kv put`, or "" if the table derives its keys from the values. t is nil if the table is unknown.
+func putKeyArgument(c *repl.Call, t *message.Table) (string, error) {
+	hasKey := len(c.Args) > 3
+	hasContentKeys := t != nil && t.Key == "content"
+	switch {
+	case hasKey && hasContentKeys:
+		// The two arguments may be one invalid JSON value, which the parser split like a key and a value.
+		first := c.Args[2].Raw
+		if first[0] == '{' || first[0] == '[' {
+			whole := first + " " + c.Args[len(c.Args)-1].Raw
+			if err := text.CheckJSON([]byte(whole)); err != nil {
+				return "", err
+			}
+		}
+		return "", c.Usage("table %s derives each key from its value, so `kv put` takes only the value", c.Args[1].Text)
+	case hasKey:
+		return c.Args[2].Text, nil
+	case t != nil && !hasContentKeys:
+		return "", c.Usage("kv put requires a value")
+	}
+	return "", nil // if the table is unknown, the cluster reports what is wrong
 }
 
 // noTableError suggests a table that would have accepted a put.
@@ -80,7 +102,9 @@ func noTableError(name string, hasKey, isFile bool) error {
 	if isFile {
 		values = "bytes"
 	}
-	return message.Errorf(message.Missing, "table %s does not exist; run `kv table %s %s %s` to create it, or `kv tables` to list the tables", message.Quote(name), name, keys, values)
+	return message.Errorf(message.Missing,
+		"table %s does not exist; run `kv table %s %s %s` to create it, or `kv tables` to list the tables",
+		message.Quote(name), name, keys, values)
 }
 
 // holdsStrings reports whether a table's values may be arbitrary JSON strings. It assumes so of an unknown table.
@@ -92,36 +116,53 @@ func holdsStrings(t *message.Table) bool {
 	return kind == "text" || kind == "any"
 }
 
-// valueSource decides whether the value of a put is a file or JSON; file is "" for JSON. A word in double quotes could be
-// either, so note tells the user which was chosen wherever the other may have been meant.
+// valueSource decides whether the value of a put is a file or JSON; file is "" for JSON. A word in double quotes could be either, so
+// note tells the user which was chosen wherever the other may have been meant. stringsFit says that the table accepts JSON strings.
 func valueSource(w repl.Word, stringsFit bool) (file, note string, err error) {
 	name := w.Path()
-	info, missing := os.Stat(name)
-	exists := missing == nil && !info.IsDir()
-	isJSON, isString := json.Valid([]byte(w.JSON())), w.Quoted && w.Raw[0] == '"'
+	info, statErr := os.Stat(name)
+	exists := statErr == nil && !info.IsDir()
+	isJSON := json.Valid([]byte(w.JSON()))
+	isString := w.Quoted && w.Raw[0] == '"'
 	isPath := strings.HasPrefix(name, "./") || strings.HasPrefix(name, "../") || strings.HasSuffix(name, ".json")
-	switch {
-	case isString && isJSON && stringsFit:
+
+	// A string that the table accepts is stored as it is, unless its quotes were needed for the name of an existing file.
+	if isString && isJSON && stringsFit {
 		needsQuotes := strings.ContainsAny(name, repl.Spaces+";")
 		switch {
 		case exists && needsQuotes:
-			return name, fmt.Sprintf("note: stored the contents of the file %s; to store its name as a string, write '%s'", w.Raw, w.Raw), nil
+			return name, fmt.Sprintf("note: stored the contents of the file %s; to store its name as a string, write '%s'",
+				w.Raw, w.Raw), nil
 		case exists:
 			note = fmt.Sprintf("note: stored the string %s; to store the contents of that file, omit the quotes", w.Raw)
 		case isPath:
 			note = fmt.Sprintf("note: stored the string %s, because no such file exists", w.Raw)
 		}
 		return "", note, nil
-	case exists && (!isJSON || w.Quoted && !strings.ContainsAny(name[:1], `{["`)):
-		return name, "", nil
-	case isJSON && !(isString && isPath), strings.ContainsAny(repl.FirstRune(w.JSON()), "{["): // the table reports mistakes in JSON
+	}
+
+	// An existing file is chosen over anything that is not JSON, and over a quoted word that does not begin like JSON.
+	if exists {
+		quotedName := w.Quoted && !strings.ContainsAny(name[:1], `{["`)
+		if !isJSON || quotedName {
+			return name, "", nil
+		}
+	}
+
+	quotedPath := isString && isPath
+	switch {
+	case isJSON && !quotedPath:
 		return "", "", nil
-	case isPath || missing == nil || strings.HasPrefix(name, "/"):
+	case strings.ContainsAny(repl.FirstRune(w.JSON()), "{["):
+		return "", "", nil // the table reports the mistake in the JSON
+	case isPath || statErr == nil || strings.HasPrefix(name, "/"):
 		return name, "", nil // opening it reports the cause
 	case isString:
 		return "", "", nil
 	}
-	return "", "", message.Errorf(message.InvalidArgument, "%s is neither valid JSON nor an existing file; a JSON string needs double quotes, as in \"hello\"", message.Quote(name))
+	return "", "", message.Errorf(message.InvalidArgument,
+		"%s is neither valid JSON nor an existing file; a JSON string needs double quotes, as in \"hello\"",
+		message.Quote(name))
 }
 
 // putFile stores the contents of a file.
@@ -131,6 +172,7 @@ func putFile(s *repl.Shell, c *repl.Call, table, key, file string, ifVersion uin
 		return client.TableRow{}, err
 	}
 	defer f.Close()
+
 	var row client.TableRow
 	if ttl == 0 {
 		row, err = heap(s).TableLoad(c.Ctx, table, key, f, ifVersion)

@@ -23,11 +23,15 @@ func ttlOption(c *repl.Call, parse func(string) (time.Duration, error)) (time.Du
 
 // incrementKey is `kv incr`.
 func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	name, key, delta := c.Args[1].Text, c.Args[2].Text, int64(1)
+	name := c.Args[1].Text
+	key := c.Args[2].Text
+	delta := int64(1)
 	if len(c.Args) > 3 {
 		text := c.Args[3].Text
 		n, err := message.ParseWord(text)
-		if delta = int64(n); err != nil || delta < 0 && !strings.HasPrefix(text, "-") {
+		delta = int64(n)
+		overflowed := delta < 0 && !strings.HasPrefix(text, "-")
+		if err != nil || overflowed {
 			return repl.Result{}, c.Usage("invalid number %s: expected a signed 64-bit integer, such as 5 or -1", message.Quote(text))
 		}
 	}
@@ -35,6 +39,7 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	x, err := heap(s).TableIncrement(ctx, name, key, delta, ttl)
@@ -44,10 +49,15 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	sum := strconv.FormatInt(x.Value, 10)
-	r := repl.Result{Text: sum + "\n", Note: expiresIn("", client.TableRow{LeftMS: x.LeftMS}),
+	r := repl.Result{
+		Text:    sum + "\n",
+		Note:    expiresIn("", client.TableRow{LeftMS: x.LeftMS}),
 		Fields:  []repl.Field{{"table", name}, {"key", key}, {"version", x.Version}, {"value", x.Value}},
-		Columns: []string{"key", "value", "version"}, Rows: [][]string{{key, sum, format.Plain(x.Version)}}}
+		Columns: []string{"key", "value", "version"},
+		Rows:    [][]string{{key, sum, format.Plain(x.Version)}},
+	}
 	if x.LeftMS != 0 {
 		r.Fields = append(r.Fields, repl.Field{"ms_left", x.LeftMS})
 	}
@@ -56,15 +66,18 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // expireKey is `kv expire` and `kv persist`.
 func expireKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	name, key := c.Args[1].Text, c.Args[2].Text
+	name := c.Args[1].Text
+	key := c.Args[2].Text
 	ifVersion, err := version(c)
 	if err != nil {
 		return repl.Result{}, err
 	}
+
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	r, state := repl.Result{Fields: []repl.Field{{"table", name}, {"key", key}}}, "does not expire"
-	if len(c.Args) == 3 {
+	r := repl.Result{Fields: []repl.Field{{"table", name}, {"key", key}}}
+	state := "does not expire"
+	if len(c.Args) == 3 { // `kv persist` has no TTL
 		err = heap(s).TablePersist(ctx, name, key, ifVersion)
 	} else {
 		var ttl time.Duration
@@ -72,7 +85,8 @@ func expireKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 		row := client.TableRow{LeftMS: uint64(ttl.Milliseconds())}
-		r.Fields, state = append(r.Fields, repl.Field{"ms_left", row.LeftMS}), expiresIn("", row)
+		r.Fields = append(r.Fields, repl.Field{"ms_left", row.LeftMS})
+		state = expiresIn("", row)
 		err = heap(s).TableExpire(ctx, name, key, ifVersion, ttl)
 	}
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// backgroundKeys is how many keys of the state a background watch prints as text, because it prints between prompts.
+// backgroundKeys limits how many of the initial keys a background watch prints as text, because it prints between prompts.
 const backgroundKeys = 20
 
 // keyWatch is a `kv watch` that runs in the background.
@@ -52,22 +52,29 @@ func watchKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, c.Usage("the key is empty; omit it to watch the whole table")
 		}
 	}
+
 	if length > 0 {
 		return watchKeysFor(s, c, p, length)
 	}
 	if !s.Interactive() {
 		return repl.Result{}, c.Usage("`kv watch` requires --for in a script, as in `kv watch %s --for 5s`", p.table)
 	}
+
 	dropEndedKeyWatches(s)
-	if name := p.name(); repl.StateOf[keyWatches](s)[name] == nil {
-		if len(repl.StateOf[keyWatches](s)) >= repl.MaxWatched {
-			return repl.Result{}, message.Errorf(message.Busy, "this shell has reached its limit of %d watches on keys; run `kv unwatch` to stop some", repl.MaxWatched)
+	active := repl.StateOf[keyWatches](s)
+	if active[p.name()] == nil {
+		if len(active) >= repl.MaxWatched {
+			return repl.Result{}, message.Errorf(message.Busy,
+				"this shell has reached its limit of %d watches on keys; run `kv unwatch` to stop some", repl.MaxWatched)
 		}
 		if err := watchKeysInBackground(s, c, p); err != nil {
 			return repl.Result{}, err
 		}
 	}
-	return repl.Result{Text: fmt.Sprintf("watching %s; run `kv unwatch` to stop\n", format.Escape(p.name(), false)), Fields: []repl.Field{{"watching", slices.Sorted(maps.Keys(repl.StateOf[keyWatches](s)))}}}, nil
+	return repl.Result{
+		Text:   fmt.Sprintf("watching %s; run `kv unwatch` to stop\n", format.Escape(p.name(), false)),
+		Fields: []repl.Field{{"watching", slices.Sorted(maps.Keys(active))}},
+	}, nil
 }
 
 // watchKeysFor prints the events of a watch for a while, one on each line.
@@ -77,6 +84,7 @@ func watchKeysFor(s *repl.Shell, c *repl.Call, p *keyPrinter, length time.Durati
 	s.Console.StopPaging()
 	c.Progress.Pause() // the events are the output, and silence between them is normal
 	defer c.Progress.Resume()
+
 	for e, err := range heap(s).WatchTable(ctx, p.table, p.options) {
 		if errors.Is(err, context.DeadlineExceeded) && c.Ctx.Err() == nil {
 			break
@@ -92,24 +100,39 @@ func watchKeysFor(s *repl.Shell, c *repl.Call, p *keyPrinter, length time.Durati
 			return repl.Result{}, err
 		}
 	}
+
 	if !p.complete {
-		ctx, cancel := c.RequestContext()
-		defer cancel()
-		companies, _ := s.Heap.Companies(ctx) // only to find the cause
-		if i := slices.IndexFunc(companies, func(x client.Company) bool { return x.ID != 0 && 2*x.Alive <= len(x.Owners) }); i >= 0 {
-			return repl.Result{}, message.Errorf(message.Unavailable, "the watch could not read all of %s: company %s has no majority; run `status` for advice", message.Quote(p.name()), companies[i].ID)
-		}
-		return repl.Result{}, message.Errorf(message.Timeout, "the watch ended before it had read all of %s; allow more time with --for", message.Quote(p.name()))
+		return repl.Result{}, incompleteWatchError(s, c, p)
 	}
 	return repl.Result{Printed: true, PrintedJSON: true}, nil
 }
 
-// watchKeysInBackground starts a background watch. It returns when the state has been printed, or after the shell's timeout.
+// incompleteWatchError explains why a watch ended before it had read all initial keys.
+func incompleteWatchError(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	companies, _ := s.Heap.Companies(ctx) // only to find the cause
+
+	lacksMajority := func(x client.Company) bool { return x.ID != 0 && 2*x.Alive <= len(x.Owners) }
+	if i := slices.IndexFunc(companies, lacksMajority); i >= 0 {
+		return message.Errorf(message.Unavailable,
+			"the watch could not read all of %s: company %s has no majority; run `status` for advice",
+			message.Quote(p.name()), companies[i].ID)
+	}
+	return message.Errorf(message.Timeout,
+		"the watch ended before it had read all of %s; allow more time with --for", message.Quote(p.name()))
+}
+
+// watchKeysInBackground starts a background watch. It returns when the initial keys have been printed, or after the shell's timeout.
 func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
-	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0)) // it outlasts outages
-	started, returned := make(chan error), make(chan struct{})
+	// The watch outlives the command, and has no timeout, so that it survives outages.
+	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0))
+
+	// tellCommand passes the outcome of the start to this command, unless the command has already returned.
+	started := make(chan error)
+	returned := make(chan struct{})
 	defer close(returned)
-	tell := func(err error) (received bool) {
+	tellCommand := func(err error) (received bool) {
 		select {
 		case started <- err:
 			return true
@@ -118,6 +141,7 @@ func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 		}
 		return false
 	}
+
 	w := &keyWatch{table: p.table, done: make(chan struct{})}
 	w.stop = func() {
 		cancel()
@@ -125,6 +149,7 @@ func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 	}
 	p.background = true
 	events := heap(s).WatchTable(ctx, p.table, p.options)
+
 	go func() {
 		defer close(w.done)
 		err := repl.CatchPanic(func() error {
@@ -132,30 +157,36 @@ func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 				if err != nil {
 					return err
 				}
-				if line := p.line(&e); line != "" && p.output == "table" {
+				line := p.line(&e)
+				if line != "" && p.output == "table" {
 					s.Console.Say(format.Gray, line)
 				} else if line != "" {
 					s.Console.Say("", line)
 				}
 				if e.Kind == client.WatchReady {
-					tell(nil)
+					tellCommand(nil)
 				}
 			}
 			return nil
 		})
-		if err != nil && !tell(err) && ctx.Err() == nil { // the command has returned, so nobody else reports it
+		if err == nil {
+			return
+		}
+		received := tellCommand(err)
+		if !received && ctx.Err() == nil { // the command has returned, so nobody else reports it
 			s.Console.Say(format.Red, fmt.Sprintf("error: %s: %s", format.Escape(p.name(), false), format.Escape(err.Error(), false)))
 		}
 	}()
-	once, end := c.RequestContext()
-	defer end()
+
+	request, cancelRequest := c.RequestContext()
+	defer cancelRequest()
 	select {
 	case err := <-started:
 		if err != nil {
 			w.stop()
 			return err
 		}
-	case <-once.Done():
+	case <-request.Done():
 		if c.Ctx.Err() != nil {
 			w.stop()
 			return c.Ctx.Err()
@@ -182,11 +213,13 @@ func dropEndedKeyWatches(s *repl.Shell) {
 // stopKeyWatches ends the background watches on a table, or all if table is empty, and returns their names.
 func stopKeyWatches(s *repl.Shell, table string) []string {
 	dropEndedKeyWatches(s)
+	active := repl.StateOf[keyWatches](s)
 	names := []string{}
-	for _, name := range slices.Sorted(maps.Keys(repl.StateOf[keyWatches](s))) {
-		if w := repl.StateOf[keyWatches](s)[name]; table == "" || w.table == table {
+	for _, name := range slices.Sorted(maps.Keys(active)) {
+		w := active[name]
+		if table == "" || w.table == table {
 			w.stop()
-			delete(repl.StateOf[keyWatches](s), name)
+			delete(active, name)
 			names = append(names, name)
 		}
 	}
@@ -195,7 +228,8 @@ func stopKeyWatches(s *repl.Shell, table string) []string {
 
 // unwatchKeys is `kv unwatch`.
 func unwatchKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	table, text := "", "no keys were being watched\n"
+	table := ""
+	text := "no keys were being watched\n"
 	if len(c.Args) > 1 {
 		table = c.Args[1].Text
 	}
@@ -204,7 +238,9 @@ func unwatchKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	case len(names) > 0:
 		text = fmt.Sprintf("stopped watching %s\n", format.Escape(strings.Join(names, ", "), false))
 	case table != "":
-		return repl.Result{}, message.Errorf(message.Missing, "this shell is not watching table %s; run `kv unwatch` without arguments to stop all watches on keys", message.Quote(table))
+		return repl.Result{}, message.Errorf(message.Missing,
+			"this shell is not watching table %s; run `kv unwatch` without arguments to stop all watches on keys",
+			message.Quote(table))
 	}
 	return repl.Result{Text: text, Fields: []repl.Field{{"unwatched", names}}}, nil
 }
@@ -213,12 +249,12 @@ func unwatchKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 type keyPrinter struct {
 	table      string
 	options    client.WatchOptions
-	output     string
+	output     string // the shell's output format
 	background bool
 
 	begun    bool // an event has been formatted
-	complete bool // the state has been complete once
-	reading  bool // between a reset and its ready
+	complete bool // all initial keys have been read at least once
+	reading  bool // the initial keys are being read: after WatchReset, and before WatchReady
 	keys     int  // puts since the reset
 }
 
@@ -236,61 +272,88 @@ func (p *keyPrinter) name() string {
 // line formats an event without a final newline. It returns "" if the event is not shown.
 func (p *keyPrinter) line(e *client.TableEvent) string {
 	first := !p.begun
-	switch p.begun = true; e.Kind {
+	p.begun = true
+	switch e.Kind {
 	case client.WatchReset:
-		p.reading, p.keys = true, 0
+		p.reading = true
+		p.keys = 0
 	case client.WatchPut:
 		p.keys++
 	case client.WatchReady:
-		p.reading, p.complete = false, true
+		p.reading = false
+		p.complete = true
 	}
+
 	switch p.output {
 	case "json":
-		data, _ := e.MarshalJSON() // it cannot fail
-		line := fmt.Appendf(nil, `{"cmd":"kv","ok":true,"event":%s,"table":%s`, format.JSON(e.Kind), format.JSON(p.table))
-		if len(data) > len("{}") {
-			line = append(line, ',')
-		}
-		return string(format.EscapeJSON(append(line, data[1:]...)))
+		return p.jsonLine(e)
 	case "csv":
-		header, version, left := "", "", ""
-		if first {
-			header = "event,key,value,version,ms_left\n"
-		}
-		if e.Row.Version != 0 {
-			version = format.Plain(e.Row.Version)
-		}
-		if e.Row.LeftMS != 0 {
-			left = format.Plain(e.Row.LeftMS)
-		}
-		return header + strings.Join([]string{e.Kind, format.CSVCell(e.Row.Key), format.CSVCell(string(e.Row.Value)), version, left}, ",")
+		return csvLine(e, first)
 	}
 	return format.Escape(p.describe(e, first), false)
 }
 
+// jsonLine formats an event as the shell's line of JSON.
+func (p *keyPrinter) jsonLine(e *client.TableEvent) string {
+	data, _ := e.MarshalJSON() // it cannot fail
+	line := fmt.Appendf(nil, `{"cmd":"kv","ok":true,"event":%s,"table":%s`, format.JSON(e.Kind), format.JSON(p.table))
+	if len(data) > len("{}") {
+		line = append(line, ',')
+	}
+	line = append(line, data[1:]...) // the event's members, without its opening brace
+	return string(format.EscapeJSON(line))
+}
+
+// csvLine formats an event as a CSV record. The first event is preceded by the header.
+func csvLine(e *client.TableEvent, first bool) string {
+	var header, version, left string
+	if first {
+		header = "event,key,value,version,ms_left\n"
+	}
+	if e.Row.Version != 0 {
+		version = format.Plain(e.Row.Version)
+	}
+	if e.Row.LeftMS != 0 {
+		left = format.Plain(e.Row.LeftMS)
+	}
+	cells := []string{e.Kind, format.CSVCell(e.Row.Key), format.CSVCell(string(e.Row.Value)), version, left}
+	return header + strings.Join(cells, ",")
+}
+
+// describe formats an event as a sentence. It returns "" if the event is not shown.
 func (p *keyPrinter) describe(e *client.TableEvent, first bool) string {
 	key := p.table + "/" + e.Row.Key
-	switch {
-	case e.Kind == client.WatchReset && first:
-		return ""
-	case e.Kind == client.WatchReset:
+	tooManyKeys := p.background && p.keys > backgroundKeys
+
+	switch e.Kind {
+	case client.WatchReset:
+		if first {
+			return ""
+		}
 		return "some changes to " + p.name() + " were missed; its whole state follows"
-	case e.Kind == client.WatchReady && p.options.Key != "" && p.keys == 0:
-		return p.name() + " does not exist yet"
-	case e.Kind == client.WatchReady && p.background && p.keys > backgroundKeys:
-		return fmt.Sprintf("%s has %d keys, of which the first %d are shown; changes follow", p.name(), p.keys, backgroundKeys)
-	case e.Kind == client.WatchReady && p.options.Key == "":
-		return fmt.Sprintf("%s has %s; changes follow", p.name(), format.Count(p.keys, "key"))
-	case e.Kind == client.WatchState && e.Silence == 0:
-		return "the owners of " + p.name() + " are reachable again"
-	case e.Kind == client.WatchState:
+	case client.WatchReady:
+		switch {
+		case p.options.Key != "" && p.keys == 0:
+			return p.name() + " does not exist yet"
+		case tooManyKeys:
+			return fmt.Sprintf("%s has %d keys, of which the first %d are shown; changes follow", p.name(), p.keys, backgroundKeys)
+		case p.options.Key == "":
+			return fmt.Sprintf("%s has %s; changes follow", p.name(), format.Count(p.keys, "key"))
+		}
+	case client.WatchState:
+		if e.Silence == 0 {
+			return "the owners of " + p.name() + " are reachable again"
+		}
 		return fmt.Sprintf("a company of %s has not responded for %.1f s; the state shown may be stale", p.name(), e.Silence.Seconds())
-	case e.Kind == client.WatchRemove:
+	case client.WatchRemove:
 		return key + " was removed"
-	case e.Kind == client.WatchExpire:
+	case client.WatchExpire:
 		return key + " expired"
-	case e.Kind != client.WatchPut, p.background && p.reading && p.keys > backgroundKeys:
-		return ""
+	case client.WatchPut:
+		if p.reading && tooManyKeys {
+			return ""
+		}
+		return fmt.Sprintf("%s @%s = %s%s", key, message.IndexText(e.Row.Version), valuePreview(e.Row), expiresIn(", ", e.Row))
 	}
-	return fmt.Sprintf("%s @%s = %s%s", key, message.IndexText(e.Row.Version), valuePreview(e.Row), expiresIn(", ", e.Row))
+	return ""
 }
