@@ -27,6 +27,7 @@ var signs = []struct {
 	{picture.Leaves, "-", "leaving", plain},
 }
 
+// signOf returns the symbol for an owner's state.
 func signOf(m picture.Mark) span {
 	for _, s := range signs {
 		if s.mark == m {
@@ -37,61 +38,85 @@ func signOf(m picture.Mark) span {
 }
 
 const (
-	barWidth    = 20  // of the usage bar
+	barWidth    = 20  // width of the usage bar
 	spaceCells  = 512 // maximum width of an address space map
 	matrixShare = 3   // fifths of the screen's width, beyond which the node columns are packed closer
 )
 
-// companyTable draws one row per company, in at most room lines. A room of 0 means no limit.
-func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
+// companyTable draws one row per company, in at most room lines. A room of 0 means no limit. ownTab says that the table is on the
+// companies tab, where a row is selected and the address spaces are shown.
+func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 	if room == 1 || len(all) == 0 {
 		return
 	}
 	first, last := 0, len(all)
 	if room > 0 {
 		chosen := 0
-		if whole {
+		if ownTab {
 			chosen = f.Row
 		}
 		first, last = window(len(all), chosen, room-1)
 	}
-	owners, title := f.matrix()
-	columns := []column{{title: " company", minWidth: 10}, {title: title}, {title: "term", minWidth: 4, right: true, dropOrder: 4}, {title: "used", minWidth: 4, right: true, dropOrder: 1}}
-	if f.width > 0 && f.width < narrow+20 || len(title) > 40 {
-		columns[0].title, columns[0].minWidth = " co.", 4
+
+	owners, ownersTitle := f.matrix()
+	narrowScreen := f.width > 0 && f.width < narrow+20
+	compact := narrowScreen || len(ownersTitle) > 40
+	nameColumn := column{title: " company", minWidth: 10}
+	if compact {
+		nameColumn = column{title: " co.", minWidth: 4}
 	}
-	bar := column{title: "", minWidth: barWidth, dropOrder: 6}
-	if whole {
-		bar = column{title: "address space", minWidth: barWidth, maxWidth: spaceCells, flexible: true, dropOrder: 3}
+	barColumn := column{title: "", minWidth: barWidth, dropOrder: 6}
+	if ownTab {
+		barColumn = column{
+			title:     "address space",
+			minWidth:  barWidth,
+			maxWidth:  spaceCells,
+			flexible:  true,
+			dropOrder: 3,
+		}
 	}
-	columns = append(columns, bar, column{title: "", dropOrder: 5})
+	columns := []column{
+		nameColumn,
+		{title: ownersTitle},
+		{title: "term", minWidth: 4, right: true, dropOrder: 4},
+		{title: "used", minWidth: 4, right: true, dropOrder: 1},
+		barColumn,
+		{title: "", dropOrder: 5}, // the note
+	}
+
 	var rows [][]cell
 	for i, c := range all[first:last] {
 		name := c.ID.String()
-		if c.ID == 0 && columns[0].minWidth < 10 {
+		if c.ID == 0 && compact {
 			name = "dir"
 		} else if c.ID == 0 {
 			name = "directory"
 		}
-		row := []cell{word(" " + name), owners(c), word(message.TermText(c.Term)), {}, {}, f.note(c)}
-		if whole && first+i == f.Row {
-			row[0] = styled(">"+name, strong)
+		label := word(" " + name)
+		if ownTab && first+i == f.Row {
+			label = styled(">"+name, strong)
 		}
-		if c.ID != 0 {
-			row[3] = word(percent(c.Used, c.Capacity))
-			row[4] = word(usageBar(c.Used, c.Capacity, barWidth))
-		}
+
+		term := word(message.TermText(c.Term))
+		var used, bar cell
 		if c.Unknown {
-			row[2], row[3], row[4] = word("?"), word("?"), nil
+			term = word("?")
+			used = word("?")
+		} else if c.ID != 0 {
+			used = word(percent(c.Used, c.Capacity))
+			bar = word(usageBar(c.Used, c.Capacity, barWidth))
 		}
-		if whole {
-			row[5] = nil // the details below include the note
+
+		var note cell
+		if !ownTab { // there, the details below the table include the note
+			note = f.note(c)
 		}
-		rows = append(rows, row)
+		rows = append(rows, []cell{label, owners(c), term, used, bar, note})
 	}
 	f.table(columns, rows, func(row, width int) cell { return word(f.space(all[first+row], width)) })
+
 	hint := "tab shows all"
-	if whole {
+	if ownTab {
 		hint = ""
 	}
 	f.more(len(all), first, last, "companies", hint)
@@ -103,38 +128,43 @@ func (f *frame) matrix() (owners func(picture.Company) cell, title string) {
 	for _, n := range f.Nodes {
 		widest = max(widest, len(n.ID.String()))
 	}
-	place := widest + 2
-	if f.width > 0 && len(f.Nodes)*place > f.width*matrixShare/5+len(f.Nodes)*widest { // closer together
-		place = widest + 1
+
+	// A node's column has space for "n", its ID and a gap. If that gets too wide, the "n" is left out.
+	columnWidth := widest + 2
+	if f.width > 0 && len(f.Nodes)*columnWidth > f.width*matrixShare/5+len(f.Nodes)*widest {
+		columnWidth = widest + 1
 	}
-	if f.width > 0 && len(f.Nodes)*place > f.width*4/5 {
+	if f.width > 0 && len(f.Nodes)*columnWidth > f.width*4/5 {
 		return list, "owners"
 	}
-	at := map[message.NodeID]int{}
+
+	columnOf := map[message.NodeID]int{}
 	for i, n := range f.Nodes {
-		at[n.ID] = i
+		columnOf[n.ID] = i
 		name := n.ID.String()
-		if place == widest+2 {
+		if columnWidth == widest+2 {
 			name = "n" + name
 		}
-		title += name + strings.Repeat(" ", place-len(name))
+		title += name + strings.Repeat(" ", columnWidth-len(name))
 	}
-	return func(c picture.Company) cell {
+
+	owners = func(c picture.Company) cell {
 		marks := make([]span, len(f.Nodes))
 		for i := range marks {
 			marks[i].text = " "
 		}
 		for _, o := range c.Owners {
-			if i, ok := at[o.Node]; ok {
+			if i, ok := columnOf[o.Node]; ok {
 				marks[i] = signOf(o.Mark)
 			}
 		}
 		var row cell
 		for _, m := range marks {
-			row = append(row, m, span{strings.Repeat(" ", place-1), plain})
+			row = append(row, m, span{strings.Repeat(" ", columnWidth-1), plain})
 		}
 		return row
-	}, strings.TrimRight(title, " ")
+	}
+	return owners, strings.TrimRight(title, " ")
 }
 
 // list shows owners without columns for nodes: L4 o7 o12.
@@ -164,12 +194,13 @@ func (f *frame) note(c picture.Company) cell {
 		}
 		return styled("no leader", bad).and("; "+text, plain)
 	}
+
 	switch {
 	case c.Unknown:
 		return styled("no owner is reachable", bad)
 	case c.Leader == nil && c.LostMS > 0 && f.NowMS >= c.LostMS:
 		lost := f.NowMS - c.LostMS
-		if lost < 10_000 { // elections are shorter than a second
+		if lost < 10_000 { // show tenths, because an election takes less than a second
 			return styled(fmt.Sprintf("no leader for %.1f s", float64(lost)/1000), bad)
 		}
 		return styled("no leader for "+age(lost), bad)
@@ -188,17 +219,18 @@ func (f *frame) companies(room int) {
 		f.add(span{" no companies", faint})
 		return
 	}
-	f.Row = max(min(f.Row, len(all)-1), 0)
-	c := all[f.Row]
-	about := f.about(c)
-	var words []string
-	for _, text := range about {
-		words = append(words, wrapText(f.transliterate(text), max(f.width-2, 8))...)
+
+	f.Row = clampIndex(f.Row, len(all))
+	var details []string
+	for _, text := range f.about(all[f.Row]) {
+		details = append(details, wrapText(f.transliterate(text), max(f.width-2, 8))...)
 	}
-	words = words[:min(len(words), max(room-minTableLines, 0))]
-	f.companyTable(max(room-len(words)-1, 2), all, true)
+	maxDetails := max(room-minTableLines, 0)
+	details = details[:min(len(details), maxDetails)]
+
+	f.companyTable(max(room-len(details)-1, 2), all, true)
 	f.blank()
-	for _, text := range words {
+	for _, text := range details {
 		f.add(span{" " + text, plain})
 	}
 }
@@ -220,12 +252,15 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	if c.ID == 0 || c.Unknown {
 		return lines
 	}
-	text = fmt.Sprintf("base %s: %s of %s used, %s", c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
+
+	text = fmt.Sprintf("base %s: %s of %s used, %s",
+		c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
 	if c.Ops > 0 {
 		text += ", " + rate(c.Ops) + " changes/s"
 	}
 	if s := c.Space; s != nil {
-		text += fmt.Sprintf("; largest free range %s, %s between allocations", message.RoughSize(s.Free), count(uint64(max(s.Holes, 0)), "free range"))
+		holes := count(uint64(max(s.Holes, 0)), "free range")
+		text += fmt.Sprintf("; largest free range %s, %s between allocations", message.RoughSize(s.Free), holes)
 		if f.NowMS-s.AtMS > staleAfter.Milliseconds() {
 			text += ", measured " + age(f.NowMS-s.AtMS) + " ago"
 		}
@@ -248,27 +283,33 @@ func (f *frame) space(c picture.Company, width int) string {
 	if c.Space == nil {
 		return usageBar(c.Used, c.Capacity, min(barWidth, width)) // the layout has not been measured
 	}
+
+	// Each cell of the address space is a digit from 0 to 9 that says how full it is. Fragmentation can place allocations beyond
+	// the capacity, so the map covers the larger of the two.
 	cells := c.Space.Used
-	all := max(len(cells), 1) // fragmentation can place allocations beyond the capacity
+	cellCount := max(len(cells), 1)
 	if c.Space.Cell > 0 {
-		all = max(all, int(min(c.Capacity/c.Space.Cell, spaceCells)))
+		cellCount = max(cellCount, int(min(c.Capacity/c.Space.Cell, spaceCells)))
 	}
+
+	// Each character shows the average of the cells that it covers.
 	shades := []rune("░▒▓█")
 	out := make([]rune, min(width, spaceCells))
 	for i := range out {
-		from := i * all / len(out)
-		to := max((i+1)*all/len(out), from+1)
-		sum, any := 0, false
+		from := i * cellCount / len(out)
+		to := max((i+1)*cellCount/len(out), from+1)
+		sum := 0
+		occupied := false
 		for k := from; k < min(to, len(cells)); k++ {
-			d := int(cells[k]) - '0'
-			sum += d
-			any = any || d > 0
+			fill := int(cells[k]) - '0'
+			sum += fill
+			occupied = occupied || fill > 0
 		}
 		shade := sum * len(shades) / (10 * max(to-from, 1))
-		if any {
+		if occupied {
 			shade = max(shade, 1) // keep small allocations visible
 		}
-		out[i] = shades[max(min(shade, len(shades)-1), 0)]
+		out[i] = shades[clampIndex(shade, len(shades))]
 	}
 	return string(out)
 }

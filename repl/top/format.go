@@ -18,15 +18,19 @@ func size(n uint64) string {
 	return short(n, 1024, 10, "", "K", "M", "G", "T", "P", "E")
 }
 
-// short formats a number with a unit suffix. It adds one decimal if the scaled value is below tenths.
-func short(n, step, tenths uint64, units ...string) string {
-	unit, whole := 0, n
+// short formats a number with a unit suffix. Each unit is step times the previous one. A scaled value below decimalBelow gets one
+// decimal.
+func short(n, step, decimalBelow uint64, units ...string) string {
+	unit := 0
+	whole := n
 	rest := uint64(0)
 	for whole >= step {
-		rest, whole = whole%step, whole/step
+		rest = whole % step
+		whole /= step
 		unit++
 	}
-	if unit > 0 && whole < tenths {
+
+	if unit > 0 && whole < decimalBelow {
 		return fmt.Sprintf("%d.%d%s", whole, rest*10/step, units[unit])
 	}
 	return strconv.FormatUint(whole, 10) + units[unit]
@@ -49,7 +53,8 @@ func latency(us uint64) string {
 
 // age formats a duration that is given in milliseconds.
 func age(ms int64) string {
-	switch d := time.Duration(max(ms, 0)) * time.Millisecond; {
+	d := time.Duration(max(ms, 0)) * time.Millisecond
+	switch {
 	case d < 2*time.Minute:
 		return fmt.Sprintf("%d s", int(d.Seconds()))
 	case d < 2*time.Hour:
@@ -73,6 +78,7 @@ func ids[T fmt.Stringer](all []T) string {
 	return strings.Join(words, " ")
 }
 
+// count formats a number with its noun, such as "2 allocations".
 func count(n uint64, thing string) string {
 	if n != 1 {
 		thing += "s"
@@ -85,7 +91,8 @@ func share(part, all uint64, width int) int {
 	if part == 0 || all == 0 {
 		return 0
 	}
-	return min(max(int(float64(part)/float64(all)*float64(width)), 1), width)
+	scaled := int(float64(part) / float64(all) * float64(width))
+	return min(max(scaled, 1), width)
 }
 
 func percent(part, all uint64) string {
@@ -98,13 +105,13 @@ func percent(part, all uint64) string {
 	return fmt.Sprintf("%.0f%%", 100*float64(part)/float64(all))
 }
 
-// usageBar draws a usage bar.
+// usageBar draws part/all as a bar of the given width, such as "###.......".
 func usageBar(part, all uint64, width int) string {
 	n := share(part, all, width)
 	return strings.Repeat("#", n) + strings.Repeat(".", width-n)
 }
 
-// sparkline draws a sparkline, with the newest value on the right.
+// sparkline draws values as a row of bars, with the newest on the right. peak is the value of the highest bar.
 func sparkline(all []uint64, peak uint64, width int, utf8 bool) string {
 	levels := []rune("▁▂▃▄▅▆▇█")
 	if !utf8 {
@@ -113,9 +120,11 @@ func sparkline(all []uint64, peak uint64, width int, utf8 bool) string {
 	if len(all) > width {
 		all = all[len(all)-width:]
 	}
+
 	out := []rune(strings.Repeat(" ", width-len(all)))
 	for _, x := range all {
-		out = append(out, levels[min(share(x, peak, len(levels)), len(levels)-1)])
+		level := min(share(x, peak, len(levels)), len(levels)-1)
+		out = append(out, levels[level])
 	}
 	return string(out)
 }

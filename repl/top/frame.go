@@ -21,7 +21,7 @@ const (
 	Companies
 	Events
 	Faults
-	tabs
+	tabs // the number of tabs
 )
 
 // View holds the display settings and the UI state with which a state is drawn.
@@ -62,10 +62,13 @@ func Frame(s picture.State, v View) string {
 		f.everything()
 		return strings.Join(f.lines, "\n") + "\n"
 	}
+
 	f.header()
-	foot := lineBuffer{width: v.Width, colour: v.Colour, utf8: v.UTF8}
-	f.footer(&foot)
-	room := max(v.Height-len(f.lines)-len(foot.lines), 0)
+	footer := lineBuffer{width: v.Width, colour: v.Colour, utf8: v.UTF8}
+	f.footer(&footer)
+
+	// The body fills exactly the lines between the header and the footer.
+	room := max(v.Height-len(f.lines)-len(footer.lines), 0)
 	top := len(f.lines)
 	switch {
 	case v.Keys:
@@ -79,13 +82,16 @@ func Frame(s picture.State, v View) string {
 	default:
 		f.overview(room)
 	}
+
 	f.lines = f.lines[:min(len(f.lines), top+room)]
 	for len(f.lines) < top+room {
 		f.blank()
 	}
-	return strings.Join(append(f.lines, foot.lines...)[:v.Height:v.Height], "\n")
+	lines := append(f.lines, footer.lines...)
+	return strings.Join(lines[:v.Height], "\n")
 }
 
+// frame is a frame that is being drawn. Its methods append the sections of the screen to its lines.
 type frame struct {
 	picture.State
 	View
@@ -111,62 +117,74 @@ func (f *frame) everything() {
 
 // overview shares the screen between nodes, companies and events.
 func (f *frame) overview(room int) {
-	nodes, companies := len(f.Nodes)+1, len(f.State.Companies)+1
-	left := max(room-min(overviewEventLines, len(f.eventHistory()), max(room/6, 1)), 0)
-	if nodes+companies > left { // both are cut, unless one is short
-		half := left / 2
-		nodes = max(min(nodes, half), left-companies)
-		companies = left - nodes
+	// Each table needs a line for its titles.
+	nodes := len(f.Nodes) + 1
+	companies := len(f.State.Companies) + 1
+	eventLines := min(overviewEventLines, len(f.eventHistory()), max(room/6, 1))
+	tableLines := max(room-eventLines, 0)
+	if nodes+companies > tableLines { // each gets half, unless the other needs less
+		half := tableLines / 2
+		nodes = max(min(nodes, half), tableLines-companies)
+		companies = tableLines - nodes
 	}
+
 	before := len(f.lines)
 	f.nodes(nodes)
 	f.companyTable(companies, f.ordered(companies-1), false)
 	f.events(room-(len(f.lines)-before), 0)
 }
 
+// banners has the style in which the header shows each health state.
 var banners = map[health.State]style{health.Healthy: fine, health.Degraded: warn, health.Unavailable: alarm}
 
 // header draws the header: the health verdict with its advice, and the cluster's throughput and latency.
 func (f *frame) header() {
 	state := cmp.Or(strings.ToUpper(string(f.State.State)), "UNKNOWN")
-	work := rate(f.Ops) + " ops/s"
+	load := rate(f.Ops) + " ops/s"
 	if f.P99US > 0 {
-		work += "  p99 " + latency(f.P99US)
+		load += "  p99 " + latency(f.P99US)
 	}
-	begin := []span{{" ", plain}, {state, banners[f.State.State]}, {"  ", plain}}
-	used := len(state) + 3
+	prefix := []span{{" ", plain}, {state, banners[f.State.State]}, {"  ", plain}}
+	prefixWidth := len(state) + 3
 	verdict := strings.TrimPrefix(f.Verdict, string(f.State.State)+": ")
 	if f.Partial != "" {
 		verdict = f.Partial + "; " + verdict
 	}
+
 	if f.width == 0 {
-		f.add(append(begin, span{verdict, plain})...)
-		f.add(span{" " + work, plain})
+		f.add(append(prefix, span{verdict, plain})...)
+		f.add(span{" " + load, plain})
 		return
 	}
-	if f.width < narrow {
-		f.add(append(begin, span{work, strong})...)
-		begin, used, work = []span{{" ", plain}}, 1, ""
+	if f.width < narrow { // the verdict begins on a line of its own
+		f.add(append(prefix, span{load, strong})...)
+		prefix = []span{{" ", plain}}
+		prefixWidth = 1
+		load = ""
 	}
+
+	// Wrap the verdict. Its first line leaves space for the load at the right edge.
 	maxLines := min(maxVerdictLines, max(f.Height/6, 1))
 	if f.Height == 0 {
-		maxLines = len(verdict) + 1
+		maxLines = len(verdict) + 1 // no limit
 	}
-	room := f.width - used - 1
-	first := room
-	if work != "" {
-		first -= len([]rune(work)) + gap
+	width := f.width - prefixWidth - 1
+	firstWidth := width
+	if load != "" {
+		firstWidth -= len([]rune(load)) + gap
 	}
-	lines := fit(verdict, room, first, maxLines)
-	for i, text := range lines {
-		if i == 0 && work != "" {
-			text += strings.Repeat(" ", max(room-len([]rune(work))-cols(text), 1))
-			f.add(append(begin, span{text, plain}, span{work, strong})...)
+	for i, text := range fit(verdict, width, firstWidth, maxLines) {
+		if i == 0 && load != "" {
+			padding := max(width-len([]rune(load))-cols(text), 1)
+			text += strings.Repeat(" ", padding)
+			f.add(append(prefix, span{text, plain}, span{load, strong})...)
 			continue
 		}
-		f.add(append(indent(begin, used, i), span{text, plain})...)
+		f.add(append(indent(prefix, prefixWidth, i), span{text, plain})...)
 	}
-	switch silent := time.Duration(f.NowMS-f.AtMS) * time.Millisecond; {
+
+	silent := time.Duration(f.NowMS-f.AtMS) * time.Millisecond
+	switch {
 	case f.PastMS > 0:
 		f.add(span{" ", plain}, span{fmt.Sprintf(" REWOUND to %s (%s ago) ", f.clock(f.AtMS), age(f.PastMS)), warn})
 	case f.AtMS > 0 && silent > staleAfter:
@@ -174,12 +192,12 @@ func (f *frame) header() {
 	}
 }
 
-// indent aligns the continuation lines of a verdict with the first line.
-func indent(begin []span, used, line int) []span {
+// indent returns what precedes a line of the verdict: the prefix on the first line, and as many spaces on the others.
+func indent(prefix []span, prefixWidth, line int) []span {
 	if line == 0 {
-		return begin
+		return prefix
 	}
-	return []span{{strings.Repeat(" ", used), plain}}
+	return []span{{strings.Repeat(" ", prefixWidth), plain}}
 }
 
 // fit wraps a verdict (the summary of the cluster's health) into lines of maxWidth columns, except that the first line has firstWidth
@@ -191,29 +209,40 @@ func fit(verdict string, maxWidth, firstWidth, maxLines int) (lines []string) {
 		if len(lines) > 0 && cols(lines[0]) > firstWidth {
 			lines = wrapText(text, max(firstWidth, 1))
 			if len(lines) > 1 {
-				lines = append(lines[:1], wrapText(strings.Join(lines[1:], " "), max(maxWidth, 1))...)
+				rest := strings.Join(lines[1:], " ")
+				lines = append(lines[:1], wrapText(rest, max(maxWidth, 1))...)
 			}
 		}
 		return lines
 	}
-	if lines = wrapVerdict(verdict); len(lines) <= maxLines {
+
+	lines = wrapVerdict(verdict)
+	if len(lines) <= maxLines {
 		return lines
 	}
+
+	// Leave out the injected faults.
 	text, _, _ := strings.Cut(verdict, "; "+health.InjectedPrefix)
-	if lines = wrapVerdict(text); len(lines) <= maxLines {
+	lines = wrapVerdict(text)
+	if len(lines) <= maxLines {
 		return lines
 	}
+
+	// Shorten the explanation one character at a time, until only the advice is left.
 	if at := strings.LastIndex(text, "; "); at >= 0 {
 		advice := text[at+2:]
 		explanation := []rune(text[:at])
 		for len(explanation) > 0 {
 			explanation = explanation[:len(explanation)-1]
-			if lines = wrapVerdict(string(explanation) + "…; " + advice); len(lines) <= maxLines {
+			lines = wrapVerdict(string(explanation) + "…; " + advice)
+			if len(lines) <= maxLines {
 				return lines
 			}
 		}
 		lines = wrapVerdict(advice)
 	}
+
+	// Cut the text off after maxLines lines.
 	last := []rune(lines[maxLines-1])
 	for cols(string(last)) >= maxWidth && len(last) > 0 {
 		last = last[:len(last)-1]
@@ -221,35 +250,71 @@ func fit(verdict string, maxWidth, firstWidth, maxLines int) (lines []string) {
 	return append(lines[:maxLines-1:maxLines-1], string(last)+"…")
 }
 
+// Indexes of columns in the table of nodes.
+const (
+	opsColumn   = 4
+	trendColumn = 5
+	linksColumn = 7
+)
+
 // nodes draws the table of nodes, in at most room lines. A room of 0 means no limit.
 func (f *frame) nodes(room int) {
-	columns := []column{{title: " node", minWidth: 5}, {title: "state", minWidth: 11, maxWidth: 15}, {title: "leads", minWidth: 6, maxWidth: 14, dropOrder: 3}, {title: "mem", minWidth: 4, right: true, dropOrder: 5},
-		{title: "ops/s", minWidth: 5, right: true, dropOrder: 2}, {title: "", minWidth: 4, maxWidth: maxTrend, flexible: true, dropOrder: 6}, {title: "p99", minWidth: 6, right: true, dropOrder: 4}, {title: "links", minWidth: 5, maxWidth: 32, dropOrder: 1}}
+	columns := []column{
+		{title: " node", minWidth: 5},
+		{title: "state", minWidth: 11, maxWidth: 15},
+		{title: "leads", minWidth: 6, maxWidth: 14, dropOrder: 3},
+		{title: "mem", minWidth: 4, right: true, dropOrder: 5},
+		{title: "ops/s", minWidth: 5, right: true, dropOrder: 2},
+		{
+			title:     "",
+			minWidth:  4,
+			maxWidth:  maxTrend,
+			flexible:  true,
+			dropOrder: 6,
+		},
+		{title: "p99", minWidth: 6, right: true, dropOrder: 4},
+		{title: "links", minWidth: 5, maxWidth: 32, dropOrder: 1},
+	}
+
 	if f.Height == 0 { // output for scripts shows a single sample, so it omits the trend column
-		columns[5] = column{}
+		columns[trendColumn] = column{}
 	}
 	if room == 1 {
 		return
 	}
 	if f.width == 0 || f.width >= 130 {
-		columns = append(columns, column{title: "disk free", right: true, dropOrder: 8}, column{title: "owns", dropOrder: 7, maxWidth: 30}, column{title: "address", dropOrder: 9, maxWidth: 40})
+		columns = append(columns,
+			column{title: "disk free", right: true, dropOrder: 8},
+			column{title: "owns", dropOrder: 7, maxWidth: 30},
+			column{title: "address", dropOrder: 9, maxWidth: 40})
 	}
+
 	var rows [][]cell
 	peak := f.busiest()
-	first, last := window(len(f.Nodes), slices.IndexFunc(f.Nodes, func(n picture.Node) bool { return n.ID == f.Node }), room-1)
+	selected := slices.IndexFunc(f.Nodes, func(n picture.Node) bool { return n.ID == f.Node })
+	first, last := window(len(f.Nodes), selected, room-1)
 	if room == 0 {
 		first, last = 0, len(f.Nodes)
 	}
 	for _, n := range f.Nodes[first:last] {
-		row := []cell{f.name(n), f.condition(n), word(ids(n.Leads)), word(size(n.Memory)), word(rate(n.Ops)), nil,
-			word(latency(n.P99US)), f.links(n.ID)}
+		row := []cell{
+			f.name(n),
+			f.condition(n),
+			word(ids(n.Leads)),
+			word(size(n.Memory)),
+			word(rate(n.Ops)),
+			nil, // the trend, which is drawn once its width is known
+			word(latency(n.P99US)),
+			f.links(n.ID),
+		}
 		switch n.State {
 		case "dead", "paused":
-			row[4], row[7] = word("-"), word("-")
+			row[opsColumn] = word("-")
+			row[linksColumn] = word("-")
 		case "silent", "unknown":
-			row[4] = word("?")
-			if row[7][0].text == "ok" { // no fault was injected, but nothing shows that the links work
-				row[7] = word("?")
+			row[opsColumn] = word("?")
+			if row[linksColumn][0].text == "ok" { // no fault was injected, but nothing shows that the links work
+				row[linksColumn] = word("?")
 			}
 		}
 		if len(columns) > len(row) {
@@ -257,18 +322,21 @@ func (f *frame) nodes(room int) {
 		}
 		rows = append(rows, row)
 	}
+
 	f.table(columns, rows, func(row, width int) cell {
-		return word(sparkline(f.Trends[f.Nodes[first+row].ID], peak, width, f.utf8))
+		id := f.Nodes[first+row].ID
+		return word(sparkline(f.Trends[id], peak, width, f.utf8))
 	})
 	f.more(len(f.Nodes), first, last, "nodes", "↑↓ scroll")
 }
 
 // more appends the range of visible rows to the table's title, if some rows do not fit.
 func (f *frame) more(all, first, last int, noun, hint string) {
-	at := len(f.lines) - 1 - (last - first)
-	if last-first == all || f.width == 0 || at < 0 {
+	titleLine := len(f.lines) - 1 - (last - first)
+	if last-first == all || f.width == 0 || titleLine < 0 {
 		return
 	}
+
 	text := fmt.Sprintf("%d to %d of %d %s", first+1, last, all, noun)
 	if last == first {
 		text = fmt.Sprintf("%d %s", all, noun)
@@ -277,10 +345,12 @@ func (f *frame) more(all, first, last int, noun, hint string) {
 		text += ": " + hint
 	}
 	text = f.transliterate(text)
-	if free := f.width - cols(f.lines[at]) - cols(text) - gap; free >= 0 {
+
+	free := f.width - cols(f.lines[titleLine]) - cols(text) - gap
+	if free >= 0 {
 		line := lineBuffer{width: f.width, colour: f.colour, utf8: f.utf8}
 		line.add(span{strings.Repeat(" ", free+gap), plain}, span{text, faint})
-		f.lines[at] += line.lines[0]
+		f.lines[titleLine] += line.lines[0]
 	}
 }
 
@@ -291,6 +361,10 @@ func window(n, chosen, room int) (first, last int) {
 	return first, first + room
 }
 
+// clampIndex returns the index nearest to i in a list of n elements, or 0 if the list is empty.
+func clampIndex(i, n int) int { return max(min(i, n-1), 0) }
+
+// name returns a node's ID, with a marker if the node is selected.
 func (f *frame) name(n picture.Node) cell {
 	if f.Height > 0 && n.ID == f.Node {
 		return styled(">"+n.ID.String(), strong)
@@ -333,7 +407,7 @@ func (f *frame) impairedLinks() (all []picture.Link) {
 
 // links describes a node's impaired links, as in "cut to n2, slow to n0 n3".
 func (f *frame) links(id message.NodeID) cell {
-	peers := map[string][]string{}
+	peers := map[string][]string{} // by the kind of impairment
 	for _, l := range f.impairedLinks() {
 		other := l.B
 		if l.B == id {
@@ -349,12 +423,14 @@ func (f *frame) links(id message.NodeID) cell {
 		}
 		peers[kind] = append(peers[kind], "n"+other.String())
 	}
+
 	if len(peers) == 0 {
 		return word("ok")
 	}
+
 	var parts cell
 	for _, kind := range []string{"cut", "lossy", "slow"} {
-		text, textStyle := kind+" to "+strings.Join(peers[kind], " "), plain
+		text := kind + " to " + strings.Join(peers[kind], " ")
 		switch n := len(peers[kind]); {
 		case n == 0:
 			continue
@@ -363,6 +439,7 @@ func (f *frame) links(id message.NodeID) cell {
 		case n > 3:
 			text = fmt.Sprintf("%s to %d nodes", kind, n)
 		}
+		textStyle := plain
 		if kind == "cut" {
 			textStyle = bad
 		}
@@ -374,6 +451,7 @@ func (f *frame) links(id message.NodeID) cell {
 	return parts
 }
 
+// busiest returns the highest throughput in any node's trend, which scales all sparklines.
 func (f *frame) busiest() (peak uint64) {
 	for _, n := range f.Nodes {
 		for _, x := range f.Trends[n.ID] {
@@ -394,28 +472,32 @@ func (f *frame) eventHistory() []picture.Event {
 // events draws the events, newest last, in at most room lines (0 means no limit), scrolled up by back lines.
 func (f *frame) events(room, back int) {
 	all := f.eventHistory()
+
+	// Collect the lines from the newest to the oldest, and only as many as can be visible.
 	var lines [][]span
 	for _, e := range slices.Backward(all) {
 		if room > 0 && len(lines) >= room+back {
 			break
 		}
-		at := " " + f.clock(e.AtMS) + "  "
+		timestamp := " " + f.clock(e.AtMS) + "  "
 		text := []string{e.Text}
 		if f.width > 0 && (f.Tab == Events || room == 0) {
-			text = wrapText(f.transliterate(e.Text), max(f.width-len(at), 8))
+			text = wrapText(f.transliterate(e.Text), max(f.width-len(timestamp), 8))
 		}
 		for i, part := range slices.Backward(text) {
-			begin := strings.Repeat(" ", len(at))
+			prefix := strings.Repeat(" ", len(timestamp))
 			if i == 0 {
-				begin = at
+				prefix = timestamp
 			}
-			lines = append(lines, []span{{begin, faint}, {part, plain}})
+			lines = append(lines, []span{{prefix, faint}, {part, plain}})
 		}
 	}
+
 	if room > 0 {
 		back = max(min(back, len(lines)-room), 0)
 		lines = lines[back:min(back+room, len(lines))]
 	}
+
 	for _, l := range slices.Backward(lines) {
 		f.add(l...)
 	}
@@ -424,6 +506,7 @@ func (f *frame) events(room, back int) {
 	}
 }
 
+// clock formats a Unix time in milliseconds as a time of day.
 func (f *frame) clock(ms int64) string { return time.UnixMilli(ms).In(f.Zone).Format("15:04:05.000") }
 
 // ranks orders the unhealthy states, worst first.

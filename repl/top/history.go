@@ -17,24 +17,24 @@ const (
 	segmentLength    = 32             // deltas per full state, which bounds the cost of reconstructing one
 	minStateGapMS    = 50             // minimum milliseconds between states with the same fingerprint
 	sampleIntervalMS = 900            // milliseconds between throughput samples
-	maxEvents        = 1000
+	maxEvents        = 1000           // events that are remembered
 )
 
 // history holds the displayed states, stored as deltas (TOP4).
 type history struct {
-	segments []segment // the oldest first; none is empty
-	last     picture.State
-	size     int
+	segments []segment     // the oldest first; none is empty
+	last     picture.State // the newest recorded state
+	size     int           // bytes in all segments
 	samples  []sample
 	events   []picture.Event // the oldest first
 }
 
 // segment is a full state and the deltas that follow it.
 type segment struct {
-	first   []byte
-	changes [][]byte
-	moments []moment // one more than changes
-	size    int
+	first   []byte   // the full state, as JSON
+	changes [][]byte // each is the delta from the previous state
+	moments []moment // one for first, and one for each change
+	size    int      // bytes in first and changes
 }
 
 // moment is the time of a state and its fingerprint. States that differ only in metrics have the same fingerprint.
@@ -43,11 +43,13 @@ type moment struct {
 	fingerprint uint64
 }
 
+// sample is each node's throughput at one time.
 type sample struct {
 	at  int64
 	ops map[message.NodeID]uint64
 }
 
+// fingerprint hashes the parts of a state that are not metrics.
 func fingerprint(s picture.State) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintln(h, s.Verdict)
@@ -66,45 +68,80 @@ func fingerprint(s picture.State) uint64 {
 // add records a state, and returns how many old ones it evicted. It skips a state that closely follows one with the same fingerprint.
 func (p *history) add(s picture.State) (forgotten int, err error) {
 	p.note(s)
-	now, end := moment{s.AtMS, fingerprint(s)}, len(p.segments)-1
-	if end >= 0 && s.AtMS-p.last.AtMS < minStateGapMS && s.AtMS >= p.last.AtMS {
-		if all := p.segments[end].moments; all[len(all)-1].fingerprint == now.fingerprint {
+	now := moment{at: s.AtMS, fingerprint: fingerprint(s)}
+	clockWentBack := s.AtMS < p.last.AtMS
+
+	// Find the segment that s can continue, if there is one.
+	var current *segment
+	if len(p.segments) > 0 && !clockWentBack {
+		current = &p.segments[len(p.segments)-1]
+	}
+	if current != nil && s.AtMS-p.last.AtMS < minStateGapMS {
+		previous := current.moments[len(current.moments)-1]
+		if previous.fingerprint == now.fingerprint {
 			return 0, nil
 		}
 	}
-	if end >= 0 && len(p.segments[end].changes) < segmentLength && s.AtMS >= p.last.AtMS {
+
+	// Store s as a delta, or begin a new segment with it.
+	if current != nil && len(current.changes) < segmentLength {
 		change, err := picture.Diff(p.last, s)
 		if err != nil {
 			return 0, err
 		}
-		x := &p.segments[end]
-		x.changes, x.moments, x.size = append(x.changes, change), append(x.moments, now), x.size+len(change)
+		current.changes = append(current.changes, change)
+		current.moments = append(current.moments, now)
+		current.size += len(change)
 		p.size += len(change)
 	} else {
 		first, err := json.Marshal(s)
 		if err != nil {
 			return 0, err
 		}
-		if s.AtMS < p.last.AtMS { // the clock was set back, so earlier timestamps are ambiguous
+		if clockWentBack { // earlier timestamps are now ambiguous
 			forgotten = len(p.moments())
-			p.segments, p.size = nil, 0
+			p.segments = nil
+			p.size = 0
 		}
 		p.segments = append(p.segments, segment{first: first, moments: []moment{now}, size: len(first)})
 		p.size += len(first)
 	}
 	p.last = s
-	for len(p.segments) > 1 && (p.size > maxHistoryBytes || s.AtMS-p.segments[1].moments[0].at >= historyMS) {
+
+	forgotten += p.evict(s.AtMS)
+	return forgotten, nil
+}
+
+// evict drops the oldest segments while the history is too large, or long enough without them. It always keeps the newest segment.
+// It returns how many states it dropped.
+func (p *history) evict(nowMS int64) (forgotten int) {
+	for len(p.segments) > 1 {
+		tooLarge := p.size > maxHistoryBytes
+		expired := nowMS-p.segments[1].moments[0].at >= historyMS
+		if !tooLarge && !expired {
+			break
+		}
 		forgotten += len(p.segments[0].moments)
 		p.size -= p.segments[0].size
 		p.segments = slices.Delete(p.segments, 0, 1)
 	}
-	return forgotten, nil
+	return forgotten
+}
+
+// sampleDue reports whether a state with the given time should add a throughput sample.
+func (p *history) sampleDue(nowMS int64) bool {
+	if len(p.samples) == 0 {
+		return true
+	}
+	lastMS := p.samples[len(p.samples)-1].at
+	clockWentBack := nowMS < lastMS
+	return nowMS-lastMS >= sampleIntervalMS || clockWentBack
 }
 
 // note records a state's throughput sample and its events.
 func (p *history) note(s picture.State) {
-	if n := len(p.samples); n == 0 || s.AtMS-p.samples[n-1].at >= sampleIntervalMS || s.AtMS < p.samples[n-1].at {
-		x := sample{s.AtMS, make(map[message.NodeID]uint64, len(s.Nodes))}
+	if p.sampleDue(s.AtMS) {
+		x := sample{at: s.AtMS, ops: make(map[message.NodeID]uint64, len(s.Nodes))}
 		for _, n := range s.Nodes {
 			x.ops[n.ID] = n.Ops
 		}
@@ -113,13 +150,16 @@ func (p *history) note(s picture.State) {
 			p.samples = slices.Delete(p.samples, 0, 1)
 		}
 	}
+
+	byID := func(e picture.Event, id uint64) int { return cmp.Compare(e.ID, id) }
 	for _, e := range s.Events { // events may arrive out of order
-		if i, known := slices.BinarySearchFunc(p.events, e.ID, func(e picture.Event, id uint64) int { return cmp.Compare(e.ID, id) }); !known {
+		i, known := slices.BinarySearchFunc(p.events, e.ID, byID)
+		if !known {
 			p.events = slices.Insert(p.events, i, e)
 		}
 	}
-	if more := len(p.events) - maxEvents; more > 0 {
-		p.events = slices.Delete(p.events, 0, more)
+	if excess := len(p.events) - maxEvents; excess > 0 {
+		p.events = slices.Delete(p.events, 0, excess)
 	}
 }
 
@@ -138,6 +178,7 @@ func (p *history) state(at int) (picture.State, error) {
 			at -= len(x.moments)
 			continue
 		}
+
 		var s picture.State
 		if err := json.Unmarshal(x.first, &s); err != nil {
 			return s, err
@@ -160,6 +201,7 @@ func (p *history) trends(until int64, limit int) map[message.NodeID][]uint64 {
 	for end > 0 && p.samples[end-1].at > until {
 		end--
 	}
+
 	out := map[message.NodeID][]uint64{}
 	for _, x := range p.samples[max(end-limit, 0):end] {
 		for id, ops := range x.ops {

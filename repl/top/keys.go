@@ -24,70 +24,193 @@ type key struct {
 
 // keys returns the bindings. It is a function, not a variable, because code that the actions call reads the table too.
 func keys() []key {
-	always := func(text string) func(*frame) string { return func(*frame) string { return text } }
 	return []key{
-		{names: []string{"k"}, sign: "k", rank: 2, about: "kill the node (k, p and c ask first if a majority would be lost)", label: breaks("kill"), disabled: cannotBreak, press: (*model).kill},
-		{names: []string{"p"}, sign: "p", rank: 2, about: "pause the node's process", label: breaks("pause"), disabled: cannotBreak, press: (*model).pause},
-		{names: []string{"c"}, sign: "c", rank: 2, about: "cut all of the node's links", label: breaks("cut"), disabled: cannotBreak, press: (*model).cut},
-		{names: []string{"f"}, sign: "f", rank: 6, about: "change the duration of new faults", label: func(f *frame) string {
-			if !f.Break || f.PastMS > 0 {
-				return ""
-			}
-			return durationText(f.Duration)
-		}, disabled: cannotBreak, press: (*model).cycleDuration},
-		{names: []string{"up", "down", "pgup", "pgdown"}, sign: "↑↓", rank: 7, about: "select a node, company or fault (PgUp and PgDn move 10 rows)", label: func(f *frame) string {
-			return [tabs]string{"node", "company", "scroll", "fault"}[f.Tab]
-		}, press: (*model).move},
-		{names: []string{"tab", "shift+tab"}, sign: "tab", rank: 8, about: "switch views: overview, companies, events, faults", label: always("view"), press: (*model).switchTab},
-		{names: []string{"b"}, sign: "b", rank: 3, about: "enable or disable the fault keys k, p and c", label: func(f *frame) string {
-			switch {
-			case !f.Control || f.PastMS > 0:
-				return ""
-			case f.Break:
-				return "off"
-			}
-			return "break"
-		}, disabled: noLauncher, press: func(m *model, _ string) { m.view.Break = !m.view.Break }},
-		{names: []string{"h"}, sign: "h", rank: 4, about: "heal all faults, or the selected one in the faults view", label: func(f *frame) string {
-			switch {
-			case !f.Control || len(f.State.Faults) == 0 || f.PastMS > 0:
-				return ""
-			case f.Tab == Faults:
-				return "heal this"
-			}
-			return "heal"
-		}, disabled: noLauncher, press: (*model).heal},
-		{names: []string{"r"}, sign: "r", rank: 4, about: "revive a dead node or resume a paused one", label: func(f *frame) string {
-			if n := f.selected(); f.Control && f.PastMS == 0 && n != nil && n.State != "alive" {
-				return strings.Fields(restoreCommand(n))[0]
-			}
-			return ""
-		}, disabled: noLauncher, press: (*model).revive},
-		{names: []string{"left", "right"}, sign: "←→", rank: 9, about: "step one second back or forward through the last ten minutes", label: always("time"), press: (*model).stepTime},
-		{names: []string{"[", "]"}, sign: "[ ]", rank: 10, about: "jump to the previous or next change (vote, leader or event)", label: func(f *frame) string {
-			if f.PastMS > 0 {
-				return "jump"
-			}
-			return ""
-		}, press: (*model).jumpToChange},
-		{names: []string{"space", "end", "esc"}, sign: "space", rank: 1, about: "return to the live view (also End)", label: func(f *frame) string {
-			if f.PastMS > 0 {
-				return "live"
-			}
-			return ""
-		}, press: func(m *model, _ string) { m.at, m.shown, m.view.Keys = present, m.now, false }},
-		{names: []string{"?"}, sign: "?", about: "show or hide this help", label: always("help"), press: func(m *model, _ string) { m.view.Keys = !m.view.Keys }},
-		{names: []string{"q", "ctrl+c"}, sign: "q", about: "quit (also Ctrl-C); Ctrl-Z suspends", label: always("quit"), press: func(m *model, _ string) { m.quitting = true }},
+		{
+			names:    []string{"k"},
+			sign:     "k",
+			rank:     2,
+			about:    "kill the node (k, p and c ask first if a majority would be lost)",
+			label:    faultLabel("kill"),
+			disabled: cannotBreak,
+			press:    (*model).kill,
+		},
+		{
+			names:    []string{"p"},
+			sign:     "p",
+			rank:     2,
+			about:    "pause the node's process",
+			label:    faultLabel("pause"),
+			disabled: cannotBreak,
+			press:    (*model).pause,
+		},
+		{
+			names:    []string{"c"},
+			sign:     "c",
+			rank:     2,
+			about:    "cut all of the node's links",
+			label:    faultLabel("cut"),
+			disabled: cannotBreak,
+			press:    (*model).cut,
+		},
+		{
+			names:    []string{"f"},
+			sign:     "f",
+			rank:     6,
+			about:    "change the duration of new faults",
+			label:    durationLabel,
+			disabled: cannotBreak,
+			press:    (*model).cycleDuration,
+		},
+		{
+			names: []string{"up", "down", "pgup", "pgdown"},
+			sign:  "↑↓",
+			rank:  7,
+			about: "select a node, company or fault (PgUp and PgDn move 10 rows)",
+			label: moveLabel,
+			press: (*model).move,
+		},
+		{
+			names: []string{"tab", "shift+tab"},
+			sign:  "tab",
+			rank:  8,
+			about: "switch views: overview, companies, events, faults",
+			label: fixedLabel("view"),
+			press: (*model).switchTab,
+		},
+		{
+			names:    []string{"b"},
+			sign:     "b",
+			rank:     3,
+			about:    "enable or disable the fault keys k, p and c",
+			label:    breakLabel,
+			disabled: noLauncher,
+			press:    (*model).toggleFaultKeys,
+		},
+		{
+			names:    []string{"h"},
+			sign:     "h",
+			rank:     4,
+			about:    "heal all faults, or the selected one in the faults view",
+			label:    healLabel,
+			disabled: noLauncher,
+			press:    (*model).heal,
+		},
+		{
+			names:    []string{"r"},
+			sign:     "r",
+			rank:     4,
+			about:    "revive a dead node or resume a paused one",
+			label:    reviveLabel,
+			disabled: noLauncher,
+			press:    (*model).revive,
+		},
+		{
+			names: []string{"left", "right"},
+			sign:  "←→",
+			rank:  9,
+			about: "step one second back or forward through the last ten minutes",
+			label: fixedLabel("time"),
+			press: (*model).stepTime,
+		},
+		{
+			names: []string{"[", "]"},
+			sign:  "[ ]",
+			rank:  10,
+			about: "jump to the previous or next change (vote, leader or event)",
+			label: rewoundLabel("jump"),
+			press: (*model).jumpToChange,
+		},
+		{
+			names: []string{"space", "end", "esc"},
+			sign:  "space",
+			rank:  1,
+			about: "return to the live view (also End)",
+			label: rewoundLabel("live"),
+			press: (*model).goLive,
+		},
+		{
+			names: []string{"?"},
+			sign:  "?",
+			about: "show or hide this help",
+			label: fixedLabel("help"),
+			press: (*model).toggleHelp,
+		},
+		{
+			names: []string{"q", "ctrl+c"},
+			sign:  "q",
+			about: "quit (also Ctrl-C); Ctrl-Z suspends",
+			label: fixedLabel("quit"),
+			press: (*model).quit,
+		},
 	}
 }
 
-func breaks(action string) func(f *frame) string {
+// fixedLabel returns a label that is always shown.
+func fixedLabel(text string) func(*frame) string {
+	return func(*frame) string { return text }
+}
+
+// rewoundLabel returns a label that is shown only while the view is rewound.
+func rewoundLabel(text string) func(*frame) string {
+	return func(f *frame) string {
+		if f.PastMS > 0 {
+			return text
+		}
+		return ""
+	}
+}
+
+// faultLabel returns a label that is shown only while faults can be injected.
+func faultLabel(action string) func(f *frame) string {
 	return func(f *frame) string {
 		if cannotBreak(f) != "" {
 			return ""
 		}
 		return action
 	}
+}
+
+func durationLabel(f *frame) string {
+	if !f.Break || f.PastMS > 0 {
+		return ""
+	}
+	return durationText(f.Duration)
+}
+
+func moveLabel(f *frame) string {
+	labels := [tabs]string{Overview: "node", Companies: "company", Events: "scroll", Faults: "fault"}
+	return labels[f.Tab]
+}
+
+func breakLabel(f *frame) string {
+	switch {
+	case !f.Control || f.PastMS > 0:
+		return ""
+	case f.Break:
+		return "off"
+	}
+	return "break"
+}
+
+func healLabel(f *frame) string {
+	switch {
+	case !f.Control || len(f.State.Faults) == 0 || f.PastMS > 0:
+		return ""
+	case f.Tab == Faults:
+		return "heal this"
+	}
+	return "heal"
+}
+
+// reviveLabel returns "revive" or "resume" if the selected node is down and can be brought back.
+func reviveLabel(f *frame) string {
+	n := f.selected()
+	canControl := f.Control && f.PastMS == 0
+	isDown := n != nil && n.State != "alive"
+	if canControl && isDown {
+		return strings.Fields(restoreCommand(n))[0]
+	}
+	return ""
 }
 
 // noLauncher returns the reason why faults cannot be injected or healed now, or "" if they can.
@@ -101,6 +224,7 @@ func noLauncher(f *frame) string {
 	return ""
 }
 
+// cannotBreak returns the reason why the fault keys do nothing now, or "" if they work.
 func cannotBreak(f *frame) string {
 	if why := noLauncher(f); why != "" {
 		return why
@@ -137,42 +261,67 @@ func durationText(d time.Duration) string {
 
 // footer draws the footer: the result of the last key or details of the selected node, and then the keys that currently apply.
 func (f *frame) footer(s *lineBuffer) {
-	statusText, textStyle := f.Message, plain
+	f.statusLines(s)
+	f.keyLine(s)
+}
+
+// statusLines draws the result of the last key, or else details of the selected node. A short screen has no space for them.
+func (f *frame) statusLines(s *lineBuffer) {
+	statusText := f.Message
+	textStyle := plain
 	if f.Failed {
 		textStyle = bad
 	}
 	if statusText == "" && f.Tab == Overview && !f.Keys {
-		statusText, textStyle = f.aboutNode(), faint
+		statusText = f.aboutNode()
+		textStyle = faint
 	}
+
 	if f.Height > 8 {
 		lines := wrapText(s.transliterate(statusText), max(f.width-2, 8))
-		for _, text := range lines[:min(len(lines), max(f.Height/8, 1))] {
+		maxLines := max(f.Height/8, 1)
+		for _, text := range lines[:min(len(lines), maxLines)] {
 			s.add(span{" ", plain}, span{text, textStyle})
 		}
 	}
+}
+
+// keyLine draws the keys that currently apply, as many as fit on one line.
+func (f *frame) keyLine(s *lineBuffer) {
 	type label struct {
-		text []span
-		rank int
+		text  []span
+		rank  int
+		width int // including the gap before it
 	}
-	var list []label
+	var labels []label
 	total := 0
 	for _, k := range keys() {
-		if does := k.label(f); does != "" {
-			list = append(list, label{[]span{{k.sign, strong}, {" " + does, plain}}, k.rank})
-			total += gap + cols(s.transliterate(k.sign+" "+does))
+		does := k.label(f)
+		if does == "" {
+			continue
 		}
+		width := gap + cols(s.transliterate(k.sign+" "+does))
+		labels = append(labels, label{
+			text:  []span{{k.sign, strong}, {" " + does, plain}},
+			rank:  k.rank,
+			width: width,
+		})
+		total += width
 	}
+
+	// Drop the keys with the highest rank until the rest fit.
 	for total > f.width+1 {
-		lowest := slices.MaxFunc(list, func(a, b label) int { return cmp.Compare(a.rank, b.rank) })
-		if lowest.rank == 0 {
+		highest := slices.MaxFunc(labels, func(a, b label) int { return cmp.Compare(a.rank, b.rank) })
+		if highest.rank == 0 {
 			break
 		}
-		i := slices.IndexFunc(list, func(l label) bool { return l.rank == lowest.rank })
-		total -= gap + cols(s.transliterate(list[i].text[0].text+list[i].text[1].text))
-		list = slices.Delete(list, i, i+1)
+		i := slices.IndexFunc(labels, func(l label) bool { return l.rank == highest.rank })
+		total -= labels[i].width
+		labels = slices.Delete(labels, i, i+1)
 	}
+
 	line := []span{{" ", plain}}
-	for i, x := range list {
+	for i, x := range labels {
 		if i > 0 {
 			line = append(line, span{"  ", plain})
 		}
@@ -216,13 +365,17 @@ func (f *frame) keyList() {
 		widest = max(widest, cols(f.transliterate(k.sign)))
 	}
 	for _, k := range all {
-		about, textStyle := k.about, plain
+		about := k.about
+		textStyle := plain
 		if k.disabled != nil && !f.Control {
-			about, textStyle = about+" (needs a launcher)", faint
+			about = about + " (needs a launcher)"
+			textStyle = faint
 		}
 		sign := f.transliterate(k.sign)
-		f.add(span{" " + sign + strings.Repeat(" ", widest-cols(sign)+gap), strong}, span{about, textStyle})
+		padding := strings.Repeat(" ", widest-cols(sign)+gap)
+		f.add(span{" " + sign + padding, strong}, span{about, textStyle})
 	}
+
 	f.blank()
 	legend := " owners of a company:"
 	for _, s := range signs {
@@ -239,7 +392,7 @@ func (f *frame) keyList() {
 // faults draws the faults tab.
 func (f *frame) faults(room int) {
 	all := f.State.Faults
-	f.Row = max(min(f.Row, len(all)-1), 0)
+	f.Row = clampIndex(f.Row, len(all))
 	first, last := window(len(all), f.Row, max(room-1, 0))
 	f.faultTable(all[first:last], f.Row-first)
 	f.more(len(all), first, last, "faults", "")
@@ -252,16 +405,19 @@ func (f *frame) faultsAndWarnings() {
 	f.linksAndWarnings()
 }
 
+// faultTable draws the injected faults. chosen is the index of the selected one, or -1 for none.
 func (f *frame) faultTable(all []health.Fault, chosen int) {
 	if len(all) == 0 {
 		f.add(span{" no injected faults", faint})
 		return
 	}
+
 	rows := make([][]cell, len(all))
 	for i, x := range all {
 		left := "no limit"
 		if x.LeftMS > 0 {
-			left = age(x.LeftMS-max(f.NowMS-f.AtMS, 0)) + " left"
+			elapsedMS := max(f.NowMS-f.AtMS, 0) // since the state was recorded
+			left = age(x.LeftMS-elapsedMS) + " left"
 		}
 		fault := cell{{" " + x.Fault, plain}}
 		if i == chosen {
@@ -269,7 +425,11 @@ func (f *frame) faultTable(all []health.Fault, chosen int) {
 		}
 		rows[i] = []cell{fault, word(left), word(healCommand(x))}
 	}
-	f.table([]column{{title: " fault", minWidth: 20}, {title: "duration", minWidth: 12}, {title: "end with", dropOrder: 1}}, rows, nil)
+	f.table([]column{
+		{title: " fault", minWidth: 20},
+		{title: "duration", minWidth: 12},
+		{title: "end with", dropOrder: 1},
+	}, rows, nil)
 }
 
 // healCommand returns the command that heals one fault.
@@ -286,29 +446,40 @@ func (f *frame) linksAndWarnings() {
 		if f.Height > 0 {
 			f.blank()
 		}
-		var rows [][]cell
-		for _, l := range links {
-			state := word("")
-			if l.Cut {
-				state = styled("cut", bad)
-			}
-			slow, loss := "", ""
-			if l.SlowUS > 0 {
-				slow = latency(uint64(l.SlowUS)) + " delay"
-			}
-			if l.Loss > 0 && !l.Cut {
-				loss = fmt.Sprintf("%.3g%% loss", 100*l.Loss)
-			}
-			rows = append(rows, []cell{word(" " + l.A.String() + " - " + l.B.String()), state, word(slow), word(loss)})
-		}
-		f.table([]column{{title: " link", minWidth: 8}, {title: "", minWidth: 3}, {title: ""}, {title: ""}}, rows, nil)
+		f.linkTable(links)
 	}
+
 	for i, text := range f.Warnings {
 		if i == 0 && f.Height > 0 {
 			f.blank()
 		}
 		for k, part := range wrapText("warning: "+text, max(f.width-2, 0)) {
-			f.add(span{strings.Repeat(" ", 1+2*min(k, 1)), plain}, span{strings.TrimSpace(part), plain})
+			margin := " "
+			if k > 0 { // a continuation line
+				margin = "   "
+			}
+			f.add(span{margin, plain}, span{strings.TrimSpace(part), plain})
 		}
 	}
+}
+
+// linkTable draws a row for each impaired link.
+func (f *frame) linkTable(links []picture.Link) {
+	var rows [][]cell
+	for _, l := range links {
+		state := word("")
+		if l.Cut {
+			state = styled("cut", bad)
+		}
+		var slow, loss string
+		if l.SlowUS > 0 {
+			slow = latency(uint64(l.SlowUS)) + " delay"
+		}
+		if l.Loss > 0 && !l.Cut {
+			loss = fmt.Sprintf("%.3g%% loss", 100*l.Loss)
+		}
+		ends := word(" " + l.A.String() + " - " + l.B.String())
+		rows = append(rows, []cell{ends, state, word(slow), word(loss)})
+	}
+	f.table([]column{{title: " link", minWidth: 8}, {title: "", minWidth: 3}, {title: ""}, {title: ""}}, rows, nil)
 }

@@ -16,7 +16,7 @@ const (
 	present              = -1               // the history index of the live view
 	page                 = 10               // rows that PgUp and PgDn move
 	maxCommands          = 8                // concurrent commands
-	maxTrend             = 60
+	maxTrend             = 60               // samples in a node's sparkline
 )
 
 // faultDurations are the selectable durations of a fault. 0 means until it is healed.
@@ -26,16 +26,16 @@ var faultDurations = []time.Duration{10 * time.Second, defaultFaultDuration, 2 *
 type model struct {
 	run   func(line string) // starts a shell command, which sends a message when it finishes
 	clock func() time.Time
-	jobs  bool // a shell with job control can continue the program
+	jobs  bool // the parent shell has job control, so it can continue the program after Ctrl-Z
 	view  View
 
 	history     history
-	now         picture.State // the newest
+	now         picture.State // the newest state
 	received    time.Time     // when it arrived; zero before the first state
 	shown       picture.State // now, or a state of the past
 	at          int           // its index in the history, or present
 	unconfirmed string        // the command that awaits confirmation
-	running     []string      // the commands that run
+	running     []string      // the commands that are running
 	quitting    bool
 }
 
@@ -54,7 +54,12 @@ type (
 )
 
 func newModel(run func(string), clock func() time.Time, colour, utf8 bool, zone *time.Location) *model {
-	return &model{run: run, clock: clock, at: present, view: View{Colour: colour, UTF8: utf8, Zone: zone, Duration: defaultFaultDuration}}
+	return &model{
+		run:   run,
+		clock: clock,
+		at:    present,
+		view:  View{Colour: colour, UTF8: utf8, Zone: zone, Duration: defaultFaultDuration},
+	}
 }
 
 func (m *model) Init() tea.Cmd { return tick() }
@@ -64,7 +69,8 @@ func tick() tea.Cmd { return tea.Tick(time.Second, func(time.Time) tea.Msg { ret
 func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
-		m.view.Width, m.view.Height = msg.Width, msg.Height
+		m.view.Width = msg.Width
+		m.view.Height = msg.Height
 	case tea.KeyPressMsg:
 		if msg.String() == "ctrl+z" {
 			if !m.jobs {
@@ -95,6 +101,7 @@ func (m *model) View() tea.View {
 	return v
 }
 
+// frame renders the screen.
 func (m *model) frame() string {
 	v := m.view
 	if v.Width <= 0 || v.Height <= 0 {
@@ -105,6 +112,7 @@ func (m *model) frame() string {
 		s.add(span{" connecting to the cluster…", plain})
 		return s.lines[0]
 	}
+
 	f := m.seen()
 	return Frame(f.State, f.View)
 }
@@ -117,7 +125,8 @@ func (m *model) seen() *frame {
 		v.PastMS = max(v.NowMS-m.shown.AtMS, 1)
 		v.NowMS = m.shown.AtMS
 	}
-	v.Trends, v.History = m.history.trends(m.shown.AtMS, maxTrend), m.history.eventsUntil(m.shown.AtMS)
+	v.Trends = m.history.trends(m.shown.AtMS, maxTrend)
+	v.History = m.history.eventsUntil(m.shown.AtMS)
 	return &frame{State: m.shown, View: v}
 }
 
@@ -127,25 +136,36 @@ func (m *model) take(s picture.State) {
 	if err != nil {
 		m.say(true, "cannot record this state in the history: %v", err)
 	}
-	m.now, m.received = s, m.clock()
+	m.now = s
+	m.received = m.clock()
+
 	if m.at == present {
 		m.shown = s
 	} else {
 		m.at = max(m.at-forgotten, 0)
 	}
-	if len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, func(n picture.Node) bool { return n.ID == m.view.Node }) {
+
+	// If the selected node has left the cluster, select the first one.
+	isSelected := func(n picture.Node) bool { return n.ID == m.view.Node }
+	if len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, isSelected) {
 		m.view.Node = s.Nodes[0].ID
 	}
 }
 
+// say shows a message in the footer. failed marks it as an error or a warning.
 func (m *model) say(failed bool, format string, args ...any) {
-	m.view.Message, m.view.Failed = fmt.Sprintf(format, args...), failed
+	m.view.Message = fmt.Sprintf(format, args...)
+	m.view.Failed = failed
 }
 
 // press handles a key press.
 func (m *model) press(name string) {
 	asked := m.unconfirmed
-	m.unconfirmed, m.view.Message, m.view.Failed = "", "", false
+	m.unconfirmed = ""
+	m.view.Message = ""
+	m.view.Failed = false
+
+	// Any key but Ctrl-C answers a pending question.
 	if asked != "" && name != "ctrl+c" {
 		if name == "y" || name == "Y" {
 			m.do(asked)
@@ -154,6 +174,7 @@ func (m *model) press(name string) {
 		}
 		return
 	}
+
 	for _, k := range keys() {
 		if !slices.Contains(k.names, name) {
 			continue
@@ -180,6 +201,7 @@ func (m *model) do(line string) {
 	m.run(line)
 }
 
+// ended shows the output of a command that has finished.
 func (m *model) ended(d doneMsg) {
 	if i := slices.Index(m.running, d.line); i >= 0 {
 		m.running = slices.Delete(m.running, i, i+1)
@@ -212,6 +234,7 @@ func (m *model) kill(string) { m.injectFault("Kill it", "kill "+m.view.Node.Stri
 
 func (m *model) pause(string) { m.injectFault("Pause it", "pause "+m.view.Node.String()) }
 
+// cut partitions the selected node from all others.
 func (m *model) cut(string) {
 	var others []string
 	for _, n := range m.now.Nodes {
@@ -226,14 +249,31 @@ func (m *model) cut(string) {
 	m.injectFault("Cut it off", "partition "+m.view.Node.String()+"|"+strings.Join(others, ","))
 }
 
+// cycleDuration selects the next duration for new faults.
 func (m *model) cycleDuration(string) {
 	i := slices.Index(faultDurations, m.view.Duration)
 	m.view.Duration = faultDurations[(i+1)%len(faultDurations)]
 }
 
+func (m *model) toggleFaultKeys(string) { m.view.Break = !m.view.Break }
+
+func (m *model) toggleHelp(string) { m.view.Keys = !m.view.Keys }
+
+func (m *model) quit(string) { m.quitting = true }
+
+// goLive returns to the live view, and closes the help screen.
+func (m *model) goLive(string) {
+	m.at = present
+	m.shown = m.now
+	m.view.Keys = false
+}
+
+// heal heals the selected fault on the faults tab, and all faults on any other.
 func (m *model) heal(string) {
-	if faults := m.now.Faults; m.view.Tab == Faults && len(faults) > 0 {
-		m.do(healCommand(faults[max(min(m.view.Row, len(faults)-1), 0)]))
+	faults := m.now.Faults
+	if m.view.Tab == Faults && len(faults) > 0 {
+		selected := faults[clampIndex(m.view.Row, len(faults))]
+		m.do(healCommand(selected))
 		return
 	}
 	m.do("heal")
@@ -251,42 +291,46 @@ func (m *model) switchTab(name string) {
 	if name == "shift+tab" {
 		step = tabs - 1
 	}
-	m.view.Tab, m.view.Row, m.view.Keys = (m.view.Tab+step)%tabs, 0, false
+	m.view.Tab = (m.view.Tab + step) % tabs
+	m.view.Row = 0
+	m.view.Keys = false
 }
 
+// move moves the selection of the current tab, or scrolls the events.
 func (m *model) move(name string) {
 	step := map[string]int{"up": -1, "down": 1, "pgup": -page, "pgdown": page}[name]
-	to := func(now, count int) int { return max(min(now+step, count-1), 0) }
 	switch m.view.Tab {
 	case Overview:
 		nodes := m.shown.Nodes
 		i := slices.IndexFunc(nodes, func(n picture.Node) bool { return n.ID == m.view.Node })
 		if len(nodes) > 0 {
-			m.view.Node = nodes[to(i, len(nodes))].ID
+			m.view.Node = nodes[clampIndex(i+step, len(nodes))].ID
 		}
 	case Companies:
-		m.view.Row = to(m.view.Row, len(m.shown.Companies))
+		m.view.Row = clampIndex(m.view.Row+step, len(m.shown.Companies))
 	case Faults:
-		m.view.Row = to(m.view.Row, len(m.shown.Faults))
-	case Events:
-		step = -step // up is back in time
-		m.view.Row = to(m.view.Row, len(m.history.events))
+		m.view.Row = clampIndex(m.view.Row+step, len(m.shown.Faults))
+	case Events: // up is back in time
+		m.view.Row = clampIndex(m.view.Row-step, len(m.history.events))
 	}
 }
 
-// show displays the recorded state with the given index. The last index, or any later one, returns to the live view.
-func (m *model) show(at, of int) {
+// show displays the recorded state with the index at, out of total states. The last index, or a later one, returns to the live view.
+func (m *model) show(at, total int) {
 	at = max(at, 0)
-	if at >= of-1 {
-		m.at, m.shown = present, m.now
+	if at >= total-1 {
+		m.at = present
+		m.shown = m.now
 		return
 	}
+
 	s, err := m.history.state(at)
 	if err != nil {
 		m.say(true, "cannot show that point in time: %v", err)
 		return
 	}
-	m.at, m.shown = at, s
+	m.at = at
+	m.shown = s
 }
 
 // stepTime steps one second back or forward.
@@ -299,12 +343,18 @@ func (m *model) stepTime(name string) {
 	if at < 0 {
 		return
 	}
-	from := all[at].at
+
+	const stepMS = 1000
+	fromMS := all[at].at
 	if name == "left" {
-		for at--; at > 0 && from-all[at].at < 1000; at-- {
+		at--
+		for at > 0 && fromMS-all[at].at < stepMS {
+			at--
 		}
 	} else {
-		for at++; at < len(all) && all[at].at-from < 1000; at++ {
+		at++
+		for at < len(all) && all[at].at-fromMS < stepMS {
+			at++
 		}
 	}
 	m.show(at, len(all))
@@ -321,7 +371,10 @@ func (m *model) jumpToChange(name string) {
 	if name == "[" {
 		step = -1
 	}
-	for at += step; at > 0 && at < len(all) && all[at].fingerprint == all[at-1].fingerprint; at += step {
+
+	at += step
+	for at > 0 && at < len(all) && all[at].fingerprint == all[at-1].fingerprint {
+		at += step
 	}
 	m.show(at, len(all))
 }

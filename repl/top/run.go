@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	maxFPS = 20              // per second
-	grace  = 3 * time.Second // for commands still running at exit, so that a killed node is still revived
+	maxFPS = 20              // frames per second
+	grace  = 3 * time.Second // how long commands may keep running at exit, so that a killed node is still revived
 )
 
 // Options configure the terminal and the source of data.
@@ -35,11 +35,12 @@ type Options struct {
 func Run(ctx context.Context, o Options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var wait sync.WaitGroup
-	var p *tea.Program
+
+	// spawn runs work on a goroutine that Run waits for.
+	var workers sync.WaitGroup
 	var panicked atomic.Pointer[any]
-	run := func(work func()) {
-		wait.Go(func() {
+	spawn := func(work func()) {
+		workers.Go(func() {
 			defer func() {
 				if r := recover(); r != nil {
 					// The launcher may run in this process, so a panic ends only the view, which then restores the terminal.
@@ -50,30 +51,47 @@ func Run(ctx context.Context, o Options) error {
 			work()
 		})
 	}
-	m := newModel(func(line string) {
-		run(func() {
+
+	var p *tea.Program
+	startCommand := func(line string) {
+		spawn(func() {
 			output, ok := o.Do(ctx, line)
-			p.Send(doneMsg{line, output, !ok})
+			p.Send(doneMsg{line: line, output: output, failed: !ok})
 		})
-	}, time.Now, o.Colour, o.UTF8, time.Local)
-	leader, err := unix.Getsid(0)
-	m.jobs = err == nil && leader != unix.Getpgrp()
+	}
+	m := newModel(startCommand, time.Now, o.Colour, o.UTF8, time.Local)
+
+	// A shell with job control runs each program in a process group other than the session leader's.
+	sessionLeader, err := unix.Getsid(0)
+	m.jobs = err == nil && sessionLeader != unix.Getpgrp()
+
 	profile := colorprofile.ASCII
 	if o.Colour {
 		profile = colorprofile.ANSI
 	}
-	p = tea.NewProgram(m, tea.WithContext(ctx), tea.WithInput(o.In), tea.WithOutput(o.Out), tea.WithoutSignalHandler(), tea.WithFPS(maxFPS), tea.WithColorProfile(profile))
+	p = tea.NewProgram(m,
+		tea.WithContext(ctx),
+		tea.WithInput(o.In),
+		tea.WithOutput(o.Out),
+		tea.WithoutSignalHandler(),
+		tea.WithFPS(maxFPS),
+		tea.WithColorProfile(profile))
+
 	watching, stop := context.WithCancel(ctx)
-	run(func() {
+	spawn(func() {
 		err := o.Watch(watching, func(s picture.State) { p.Send(stateMsg(s)) })
 		if watching.Err() == nil {
 			p.Send(watchEndedMsg{err})
 		}
 	})
 	_, err = p.Run()
+
+	// Stop watching at once, but give the running commands time to finish.
 	stop()
-	defer time.AfterFunc(grace, cancel).Stop()
-	wait.Wait()
+	graceTimer := time.AfterFunc(grace, cancel)
+	defer graceTimer.Stop()
+	workers.Wait()
+
 	switch {
 	case panicked.Load() != nil:
 		return fmt.Errorf("internal error in `top`: %v; this is a bug in dmalloc, please report it", *panicked.Load())

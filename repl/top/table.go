@@ -7,15 +7,16 @@ type column struct {
 	title     string
 	minWidth  int  // minimum width, which keeps the layout stable as numbers change
 	maxWidth  int  // maximum width; 0: unlimited
-	right     bool // numbers
-	flexible  bool // flexible: takes the remaining width, but keeps its minimum
+	right     bool // right-aligned, as for numbers
+	flexible  bool // takes the remaining width, but keeps its minimum
 	dropOrder int  // a narrow table drops the highest values first; 0: never dropped
 }
 
-const gap = 2 // between columns
+const gap = 2 // spaces between columns
 
-// widths returns the width of each column, or 0 for a column that does not fit.
+// widths returns the width of each column, or 0 for a column that does not fit. It modifies columns.
 func widths(columns []column, rows [][]cell, width int) []int {
+	// Make each column as wide as its content.
 	out := make([]int, len(columns))
 	total := -gap
 	for i, c := range columns {
@@ -30,24 +31,29 @@ func widths(columns []column, rows [][]cell, width int) []int {
 		}
 		total += out[i] + gap
 	}
+
+	// Drop columns until the table fits.
 	for width > 0 && total > width {
-		first := 0
+		drop := 0
 		for i, c := range columns {
-			if out[i] > 0 && c.dropOrder > columns[first].dropOrder {
-				first = i
+			if out[i] > 0 && c.dropOrder > columns[drop].dropOrder {
+				drop = i
 			}
 		}
-		if columns[first].dropOrder == 0 || out[first] == 0 {
+		if columns[drop].dropOrder == 0 || out[drop] == 0 {
 			break // what is left is clipped
 		}
-		total -= out[first] + gap
-		out[first] = 0
-		columns[first].dropOrder = 0
+		total -= out[drop] + gap
+		out[drop] = 0
+		columns[drop].dropOrder = 0
 	}
+
+	// Give the remaining width to the flexible column.
 	for i, c := range columns {
 		if c.flexible && out[i] > 0 && width > 0 {
-			more := min(width-total, max(c.maxWidth-out[i], 0))
-			out[i], total = out[i]+more, total+more
+			extra := min(width-total, max(c.maxWidth-out[i], 0))
+			out[i] += extra
+			total += extra
 		}
 	}
 	return out
@@ -63,10 +69,12 @@ func (s *lineBuffer) table(columns []column, rows [][]cell, fill func(row, width
 			}
 		}
 	}
+
 	titles := make([]cell, len(columns))
 	for i, c := range columns {
 		titles[i] = styled(c.title, faint)
 	}
+
 	for _, row := range append([][]cell{titles}, rows...) {
 		var line []span
 		for i, c := range columns {

@@ -12,12 +12,12 @@ type style string
 
 const (
 	plain  style = ""
-	strong style = "1"
-	faint  style = "90"
-	bad    style = "1;31"
-	warn   style = "30;43"
-	fine   style = "30;42"
-	alarm  style = "97;41"
+	strong style = "1"     // bold
+	faint  style = "90"    // gray
+	bad    style = "1;31"  // bold red
+	warn   style = "30;43" // black on yellow
+	fine   style = "30;42" // black on green
+	alarm  style = "97;41" // white on red
 )
 
 // span is text of one style.
@@ -26,12 +26,25 @@ type span struct {
 	style style
 }
 
+// isBlank reports whether a span shows nothing. Styled spaces are visible, because they may have a background colour.
+func (s span) isBlank() bool {
+	if s.style == plain {
+		return strings.TrimRight(s.text, " ") == ""
+	}
+	return s.text == ""
+}
+
 // cell is the content of one table cell.
 type cell []span
 
-func word(text string) cell                    { return cell{{text, plain}} }
+// word returns a cell of plain text.
+func word(text string) cell { return cell{{text, plain}} }
+
+// styled returns a cell of text in one style.
 func styled(text string, textStyle style) cell { return cell{{text, textStyle}} }
-func (c cell) and(text string, s style) cell   { return append(c, span{text, s}) }
+
+// and returns the cell with more text appended.
+func (c cell) and(text string, s style) cell { return append(c, span{text, s}) }
 
 func (c cell) width() (w int) {
 	for _, s := range c {
@@ -53,16 +66,19 @@ func (s *lineBuffer) add(spans ...span) { s.lines = append(s.lines, s.draw(spans
 // blank leaves a line empty.
 func (s *lineBuffer) blank() { s.lines = append(s.lines, "") }
 
+// draw renders spans as one line, without trailing spaces.
 func (s *lineBuffer) draw(spans []span) string {
 	var b strings.Builder
 	left := s.width
 	if s.width == 0 {
-		left = 1 << 20
+		left = 1 << 20 // no limit
 	}
+
 	end := len(spans)
-	for end > 0 && (spans[end-1].text == "" || spans[end-1].style == plain && strings.TrimRight(spans[end-1].text, " ") == "") {
+	for end > 0 && spans[end-1].isBlank() {
 		end--
 	}
+
 	for i, x := range spans[:end] {
 		if i == end-1 && x.style == plain {
 			x.text = strings.TrimRight(x.text, " ")
@@ -89,11 +105,16 @@ func (s *lineBuffer) clip(text string, width int) string {
 	if n := bars(text); n >= 0 && n <= width && s.utf8 {
 		return text
 	}
+
 	text = s.transliterate(strings.ReplaceAll(text, "\n", " "))
 	out := cut(text, width)
-	if width < 2 || out == cut(text, width+2) {
-		return out
+	if width < 2 {
+		return out // there is no space for a marker
 	}
+	if out == cut(text, width+2) {
+		return out // nothing was cut off, not even a character that is two columns wide
+	}
+
 	sign := ">"
 	if s.utf8 {
 		sign = "…"
@@ -104,8 +125,12 @@ func (s *lineBuffer) clip(text string, width int) string {
 // cut returns the longest prefix that fits into a width.
 func cut(text string, width int) string {
 	out := tty.Clip(text, width)
-	for runes := []rune(out); tty.Width(out) > width; out = string(runes) { // emoji that consist of several runes
+
+	// An emoji that consists of several runes can be wider than Clip assumes.
+	runes := []rune(out)
+	for tty.Width(out) > width {
 		runes = runes[:len(runes)-1]
+		out = string(runes)
 	}
 	return out
 }
@@ -160,5 +185,7 @@ func (s *lineBuffer) transliterate(text string) string {
 
 // wrapText wraps a text to a width.
 func wrapText(text string, width int) []string {
-	return strings.Split(strings.TrimRight(tty.Fold(strings.ReplaceAll(text, "\n", " "), width), "\n"), "\n")
+	oneLine := strings.ReplaceAll(text, "\n", " ")
+	folded := strings.TrimRight(tty.Fold(oneLine, width), "\n")
+	return strings.Split(folded, "\n")
 }
