@@ -10,22 +10,48 @@ import (
 
 func transactionVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "begin", NoAbbreviation: true, Forms: []string{"[--lock LOCK] [--token TOKEN]"}, Run: begin, Effects: []repl.Effect{repl.NoChange},
-			Does: "start a transaction",
-			More: "Until `commit` or `abort`, the commands `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the transaction. They see its changes; other clients do not. `m` allocates immediately, and `abort` frees that memory again. Nothing is blocked before the commit. The commit requires the locks that this shell has acquired with `lock`, and the one that --lock names. " +
-				"Cluster commands work as usual. Changes that `abort` could not undo, such as `reg w`, are rejected. A transaction on one line: begin; add counter -5; add other 5; commit",
-			Examples: []string{"begin"}},
-		{Name: "commit", NoAbbreviation: true, Forms: []string{""}, Run: commit, Effects: []repl.Effect{repl.Provable},
-			Does:     "apply all changes since `begin` atomically",
-			More:     "The commit fails and changes nothing if another client has modified data that the transaction read or, in a script, if one of the transaction's commands failed. If the outcome is unknown, run `commit` again: a transaction is never applied twice.",
-			Examples: []string{"commit"}},
-		{Name: "abort", Aliases: []string{"rollback"}, NoAbbreviation: true, Forms: []string{""}, Run: abort, Effects: []repl.Effect{repl.NoChange},
-			Does:     "discard the current transaction",
-			More:     "Leaving the shell also aborts the transaction.",
-			Examples: []string{"abort"}},
+		{
+			Name:           "begin",
+			NoAbbreviation: true,
+			Forms:          []string{"[--lock LOCK] [--token TOKEN]"},
+			Run:            begin,
+			Effects:        []repl.Effect{repl.NoChange},
+			Does:           "start a transaction",
+			More: "Until `commit` or `abort`, the commands `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the " +
+				"transaction. They see its changes; other clients do not. `m` allocates immediately, and `abort` frees " +
+				"that memory again. Nothing is blocked before the commit. The commit requires the locks that this shell " +
+				"has acquired with `lock`, and the one that --lock names. " +
+				"Cluster commands work as usual. Changes that `abort` could not undo, such as `reg w`, are rejected. A " +
+				"transaction on one line: begin; add counter -5; add other 5; commit",
+			Examples: []string{"begin"},
+		},
+		{
+			Name:           "commit",
+			NoAbbreviation: true,
+			Forms:          []string{""},
+			Run:            commit,
+			Effects:        []repl.Effect{repl.Provable},
+			Does:           "apply all changes since `begin` atomically",
+			More: "The commit fails and changes nothing if another client has modified data that the transaction read or, in " +
+				"a script, if one of the transaction's commands failed. If the outcome is unknown, run `commit` again: a " +
+				"transaction is never applied twice.",
+			Examples: []string{"commit"},
+		},
+		{
+			Name:           "abort",
+			Aliases:        []string{"rollback"},
+			NoAbbreviation: true,
+			Forms:          []string{""},
+			Run:            abort,
+			Effects:        []repl.Effect{repl.NoChange},
+			Does:           "discard the current transaction",
+			More:           "Leaving the shell also aborts the transaction.",
+			Examples:       []string{"abort"},
+		},
 	}
 }
 
+// begin is the command `begin`.
 func begin(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	switch {
 	case s.Watching:
@@ -35,6 +61,7 @@ func begin(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	case s.Options.Begin == nil:
 		return repl.Result{}, message.Errorf(message.Unsupported, "this shell does not support transactions")
 	}
+
 	tx, err := s.Options.Begin(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
@@ -56,48 +83,64 @@ func inTransaction(s *repl.Shell) (*repl.OpenTx, error) {
 	return s.Tx, nil
 }
 
+// commit is the command `commit`. If the outcome is unknown, the transaction stays open, so that the user can commit it again.
 func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	b, err := inTransaction(s)
+	open, err := inTransaction(s)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if b.Crashed || b.Failed != "" && s.Ask == nil {
-		err := b.Transaction.Abort(c.Ctx)
+
+	// After a failed command, only a user who can be asked may commit the remaining changes.
+	failedInScript := open.Failed != "" && s.Ask == nil
+	if open.Crashed || failedInScript {
+		err := open.Transaction.Abort(c.Ctx)
 		s.LeaveTransaction()
 		if err == nil {
-			err = message.Errorf(message.Aborted, "the transaction was aborted because %s failed; nothing was changed", b.Failed)
+			err = message.Errorf(message.Aborted, "the transaction was aborted because %s failed; nothing was changed", open.Failed)
 		}
 		return repl.Result{}, err
 	}
-	if b.Failed != "" {
-		if err := s.Confirm(c, fmt.Sprintf("%s failed and is not part of the transaction. This commits the remaining changes.", b.Failed)); err != nil {
+
+	if open.Failed != "" {
+		warning := fmt.Sprintf("%s failed and is not part of the transaction. This commits the remaining changes.", open.Failed)
+		if err := s.Confirm(c, warning); err != nil {
 			return repl.Result{}, err
 		}
-		b.Failed = ""
+		open.Failed = ""
 	}
-	done, err := b.Transaction.Commit(c.Ctx)
-	if b.Transaction.Over() {
+
+	done, err := open.Transaction.Commit(c.Ctx)
+	if open.Transaction.Over() {
 		s.LeaveTransaction()
 	} else if err != nil {
-		_, closed := b.Transaction.Tx(c.Ctx) // it takes further changes only if the commit has had no effect
-		b.Sent = closed != nil
-		err = &message.Error{Code: message.CodeOf(err), Text: s.Explain(c.Ctx, err).Error() + "; it is safe to run `commit` again"}
+		// The transaction accepts further changes only if the commit has had no effect.
+		_, closedErr := open.Transaction.Tx(c.Ctx)
+		open.Sent = closedErr != nil
+		err = &message.Error{
+			Code: message.CodeOf(err),
+			Text: s.Explain(c.Ctx, err).Error() + "; it is safe to run `commit` again",
+		}
 	}
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: "committed: no changes\n", Fields: []repl.Field{{"changes", done.Changes}, {"companies", format.NonNil(done.Companies)}}}
+
+	r := repl.Result{
+		Text:   "committed: no changes\n",
+		Fields: []repl.Field{{"changes", done.Changes}, {"companies", format.NonNil(done.Companies)}},
+	}
 	if done.Changes > 0 {
 		r.Text = fmt.Sprintf("committed: %s in %s\n", format.Count(done.Changes, "change"), format.CompaniesText(done.Companies))
 	}
 	return r, nil
 }
 
+// abort is the command `abort`.
 func abort(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	b, err := inTransaction(s)
+	open, err := inTransaction(s)
 	if err != nil {
 		return repl.Result{}, err
 	}
 	defer s.LeaveTransaction()
-	return repl.Result{Text: "aborted: nothing was changed\n"}, b.Transaction.Abort(c.Ctx)
+	return repl.Result{Text: "aborted: nothing was changed\n"}, open.Transaction.Abort(c.Ctx)
 }
