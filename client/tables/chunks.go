@@ -32,6 +32,8 @@ import (
 const (
 	chunkedFlag  = 1 << 16 // set in the type number of a chunked value
 	uploadIDSize = 16      // the start time in Unix milliseconds, and 8 random bytes
+
+	manifestHeaderSize = uploadIDSize + 8 // the upload ID and the total size, which precede the chunk hashes
 )
 
 // manifest is stored under the key of a chunked value. It has the upload ID, the total size, and the SHA-256 of each chunk.
@@ -43,79 +45,110 @@ type manifest struct {
 
 func (m *manifest) encode() []byte {
 	b := binary.BigEndian.AppendUint64(m.uploadID[:], m.size)
-	for _, s := range m.chunkHashes {
-		b = append(b, s[:]...)
+	for _, hash := range m.chunkHashes {
+		b = append(b, hash[:]...)
 	}
 	return b
 }
 
 func parseManifest(b []byte) (m manifest, err error) {
-	if len(b) < uploadIDSize+8 || (len(b)-uploadIDSize-8)%sha256.Size != 0 {
+	if len(b) < manifestHeaderSize || (len(b)-manifestHeaderSize)%sha256.Size != 0 {
 		return m, message.Errorf(message.Corrupt, "the value's chunk list is corrupt")
 	}
+
 	b = b[copy(m.uploadID[:], b):]
-	m.size, b = binary.BigEndian.Uint64(b), b[8:]
+	m.size = binary.BigEndian.Uint64(b)
+	b = b[8:]
 	for ; len(b) > 0; b = b[sha256.Size:] {
 		m.chunkHashes = append(m.chunkHashes, tables.Digest(b[:sha256.Size]))
 	}
 	return m, nil
 }
 
+// chunkKey returns the stored key of chunk i of an upload.
 func chunkKey(s *kv.Schema, m *manifest, i int) []byte {
-	return binary.BigEndian.AppendUint32(append(append([]byte(s.Prefix), kv.SpaceChunks), m.uploadID[:]...), uint32(i))
+	key := append([]byte(s.Prefix), kv.SpaceChunks)
+	key = append(key, m.uploadID[:]...)
+	return binary.BigEndian.AppendUint32(key, uint32(i))
 }
 
 func chunkSize(st *kv.Store) int { return cmp.Or(st.Thresholds().FileChunkBytes, message.MaxValue) }
 
 // maxChunks is the number of chunk hashes that fit into a manifest.
-const maxChunks = (message.MaxValue - uploadIDSize - 8) / sha256.Size
+const maxChunks = (message.MaxValue - manifestHeaderSize) / sha256.Size
 
 // MaxContentSize is the size limit of a value of type bytes in a table with keys by content.
 const MaxContentSize = maxChunks * message.MaxValue
 
-var errContentSize = message.Errorf(message.InvalidArgument, "the value is larger than the limit of %s; nothing was changed; split it into smaller values", message.SizeText(MaxContentSize))
+var errContentSize = message.Errorf(message.InvalidArgument,
+	"the value is larger than the limit of %s; nothing was changed; split it into smaller values",
+	message.SizeText(MaxContentSize))
 
 // checkFileSize refuses a file that is too large before any of it is uploaded. Other readers do not know their size.
 func checkFileSize(from io.Reader) error {
-	if f, ok := from.(fs.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > MaxContentSize {
-			return errContentSize
-		}
+	f, ok := from.(fs.File)
+	if !ok {
+		return nil
+	}
+	info, err := f.Stat()
+	if err == nil && info.Mode().IsRegular() && info.Size() > MaxContentSize {
+		return errContentSize
 	}
 	return nil
 }
 
 // TableLoad is TablePut for a value that is read from a stream. The stream holds raw bytes if the table's values have the type
 // bytes, and JSON otherwise. In a content-addressed table of bytes, a value may have up to [MaxContentSize] bytes (31 GB).
-func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.Reader, ifVersion uint64) (TableRow, error) {
+func (tc *TableClient) TableLoad(
+	ctx context.Context,
+	name, key string,
+	from io.Reader,
+	ifVersion uint64,
+) (TableRow, error) {
 	return tc.load(ctx, name, key, from, ifVersion, 0)
 }
 
 // load is TableLoad with a TTL, or 0 for none.
-func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (row TableRow, err error) {
+func (tc *TableClient) load(
+	ctx context.Context,
+	name, key string,
+	from io.Reader,
+	ifVersion uint64,
+	ttl time.Duration,
+) (row TableRow, err error) {
 	if err := checkFileSize(from); err != nil {
 		return row, err
 	}
+	// Read enough to tell whether the value fits into one message.
 	first, err := io.ReadAll(io.LimitReader(from, message.MaxValue+1))
 	if err != nil {
 		return row, err
 	}
+
 	st := tc.store
-	if st.Key() != nil && !st.InTx(ctx) { // the caller has not seen the value, so its key cannot tell two values apart
+	if st.Key() != nil && !st.InTx(ctx) {
+		// The caller has not seen the value, so its idempotency key cannot tell two values apart. Add the value's hash.
 		sum := sha256.Sum256(first)
 		st = idempotency.Subkey(st, string(sum[:]))
 	}
+
 	begun := false // the stream can be read only once, so an upload must not start again
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := cmp.Or(s.RefuseNamespace(), kv.CheckExpirable(s, ttl)); err != nil {
 			return err
 		}
+
 		t, kind := s.NewestType()
+		exceedsMessage := len(first) > message.MaxValue
 		switch {
-		case len(first) > message.MaxValue && !t.IsBytes():
-			return message.Errorf(message.InvalidArgument, "the value's JSON text is larger than the limit of %d bytes; quotes, indentation and escapes count; shorten or split it", message.MaxValue)
-		case len(first) > message.MaxValue && !s.KeyCodec.Content:
-			return message.Errorf(message.InvalidArgument, "the value is larger than the limit of %d bytes; only a table with content keys and values of type bytes accepts larger values", message.MaxValue)
+		case exceedsMessage && !t.IsBytes():
+			return message.Errorf(message.InvalidArgument,
+				"the value's JSON text is larger than the limit of %d bytes; "+
+					"quotes, indentation and escapes count; shorten or split it", message.MaxValue)
+		case exceedsMessage && !s.KeyCodec.Content:
+			return message.Errorf(message.InvalidArgument,
+				"the value is larger than the limit of %d bytes; "+
+					"only a table with content keys and values of type bytes accepts larger values", message.MaxValue)
 		case !t.IsBytes():
 			plain, err := text.Decode(first)
 			if err != nil {
@@ -129,10 +162,12 @@ func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reade
 			return err
 		case len(first) > chunkSize(st) && s.KeyCodec.Content:
 			if begun {
-				return message.Errorf(message.Conflict, "the definition of table %s changed during the upload; send the value again", name)
+				return message.Errorf(message.Conflict,
+					"the definition of table %s changed during the upload; send the value again", name)
 			}
 			begun = true
-			row, err = putChunked(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, ifVersion)
+			whole := io.MultiReader(bytes.NewReader(first), from)
+			row, err = putChunked(ctx, st, s, key, whole, kind, ifVersion)
 			return err
 		}
 		row, err = putValue(ctx, st, s, key, first, kind, ifVersion, ttl)
@@ -141,35 +176,46 @@ func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reade
 	return row, err
 }
 
-// putChunked uploads a value in chunks, and then stores its manifest.
-func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, ifVersion uint64) (row TableRow, err error) {
+// putChunked uploads a value in chunks, and then stores its manifest. key must be empty or the hash of the value.
+func putChunked(
+	ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, ifVersion uint64,
+) (row TableRow, err error) {
 	if st.InTx(ctx) {
-		return row, message.Errorf(message.InvalidArgument, "cannot store a value larger than %d bytes inside a transaction; store it first, then use its key in the transaction", message.MaxValue)
+		return row, message.Errorf(message.InvalidArgument,
+			"cannot store a value larger than %d bytes inside a transaction; "+
+				"store it first, then use its key in the transaction", message.MaxValue)
 	}
+
 	var m manifest
 	binary.BigEndian.PutUint64(m.uploadID[:], uint64(time.Now().UnixMilli()))
 	if _, err := rand.Read(m.uploadID[8:]); err != nil {
 		return row, err
 	}
-	var stored []byte // the key, once the whole value is read
-	var chunkErr error
+
+	// On return, delete the chunks unless the key refers to them. TableTidy collects those that this leaves.
+	var stored []byte  // the key, once the whole value is read
+	var chunkErr error // why a chunk could not be stored
 	probes := probes{}
 	defer func() {
 		cleanup, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), st, rpc.CleanupTimeout)
 		defer cancel()
-		switch { // TableTidy collects what this leaves
-		case stored == nil:
+		switch {
+		case stored == nil: // no manifest was sent
 			_ = deleteChunks(cleanup, st, s, &m)
-		case err == nil:
+		case err == nil: // the value may have existed already, with other chunks
 			_ = deleteUnreferencedChunks(ctx, st, s, stored, &m)
 		case idempotency.IsCertain(err): // otherwise the manifest may still be committed
 			_ = deleteUnreferencedChunks(cleanup, st, s, stored, &m)
 		}
 	}()
-	whole, chunk := sha256.New(), make([]byte, chunkSize(st))
+
+	// Store the chunks, and hash the whole value on the way.
+	valueHash := sha256.New()
+	chunk := make([]byte, chunkSize(st))
 	for more := true; more; {
 		n, err := io.ReadFull(from, chunk)
-		if more = err == nil; err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		more = err == nil
+		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			return row, fmt.Errorf("read the value: %w", err)
 		}
 		if n == 0 {
@@ -178,61 +224,90 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		if len(m.chunkHashes) == maxChunks {
 			return row, errContentSize
 		}
-		whole.Write(chunk[:n])
+
+		valueHash.Write(chunk[:n])
 		m.size += uint64(n)
-		if chunkErr != nil { // read on: only the value's hash tells whether this is a retry
+		if chunkErr != nil { // keep reading: only the value's hash tells whether this is a retry
 			continue
 		}
+
+		index := len(m.chunkHashes)
 		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
-		chunkErr = probes.put(ctx, idempotency.Unkeyed(st), s, chunkKey(s, &m, len(m.chunkHashes)-1), chunk[:n], kind)
-		if message.CodeOf(chunkErr) == message.OutOfMemory && !message.IsDiskFull(chunkErr) { // the refusal names a chunk, whose key the user has never seen
-			chunkErr = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies ran out of space after %s; "+
-				"free some space, or store a smaller value (`companies` shows their usage)", message.RoughSize(m.size-uint64(n)))
+		chunkErr = probes.put(ctx, idempotency.Unkeyed(st), s, chunkKey(s, &m, index), chunk[:n], kind)
+		if message.CodeOf(chunkErr) == message.OutOfMemory && !message.IsDiskFull(chunkErr) {
+			// Reword the error, which names a chunk's key that the user has never seen.
+			chunkErr = message.Errorf(message.OutOfMemory,
+				"the value was not stored: the table's companies ran out of space after %s; "+
+					"free some space, or store a smaller value (`companies` shows their usage)",
+				message.RoughSize(m.size-uint64(n)))
 		}
-		if chunkErr != nil && (!idempotency.CanPin(st) || !idempotency.IsFinal(chunkErr)) {
-			return row, chunkErr
+		if chunkErr != nil {
+			// Under an idempotency key, a final error is recorded below, unless an earlier attempt has a result.
+			willRecord := idempotency.CanPin(st) && idempotency.IsFinal(chunkErr)
+			if !willRecord {
+				return row, chunkErr
+			}
 		}
 	}
-	sum := tables.Digest(whole.Sum(nil))
+
+	sum := tables.Digest(valueHash.Sum(nil))
 	if key != "" && key != sum.String() {
 		return row, digestMismatchError(sum.String(), key)
 	}
-	if stored, err = s.StoredKey(kv.SpaceKeys, sum[:]); err != nil {
+	stored, err = s.StoredKey(kv.SpaceKeys, sum[:])
+	if err != nil {
 		return row, err
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
-	k, found := idempotency.Subkey(st, row.Key), false
-	if idempotency.CanPin(k) {
-		if row.Version, found, err = idempotency.Recall[uint64](ctx, k, idempotency.ResultLabel); found || err != nil {
+
+	// A retry returns the recorded result of the earlier attempt.
+	keyed := idempotency.Subkey(st, row.Key)
+	if idempotency.CanPin(keyed) {
+		var found bool
+		row.Version, found, err = idempotency.Recall[uint64](ctx, keyed, idempotency.ResultLabel)
+		if found || err != nil {
 			return row, err
 		}
 	}
-	row.Version, err = idempotency.PinResult(ctx, k, func() (version uint64, err error) {
+
+	// Store the manifest, and check before and after that no chunk was lost (see tidy.go).
+	row.Version, err = idempotency.PinResult(ctx, keyed, func() (version uint64, err error) {
 		if chunkErr != nil {
 			return 0, chunkErr
 		}
-		switch err = probes.check(ctx, idempotency.Unkeyed(st), s); {
-		case err != nil:
-		case ifVersion != kv.AnyVersion:
-			version, err = putManifestIf(ctx, k, s, stored, &m, kind, ifVersion)
-		default:
-			if version, err = putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag); err == nil {
+		if err := probes.check(ctx, idempotency.Unkeyed(st), s); err != nil {
+			return 0, err
+		}
+
+		if ifVersion != kv.AnyVersion {
+			version, err = putManifestIf(ctx, keyed, s, stored, &m, kind, ifVersion)
+		} else {
+			version, err = putContent(ctx, keyed, s, stored, m.encode(), kind|chunkedFlag)
+			if err == nil {
 				version, err = replaceIncomplete(ctx, idempotency.Unkeyed(st), s, stored, &m, version)
 				err = multistep.Interrupted(err, multistep.OutcomeUnknown)
 			}
 		}
-		if err == nil {
-			err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m)
-			err = multistep.Interrupted(err, multistep.OutcomeUnknown)
+		if err != nil {
+			return version, err
 		}
-		return version, err
+
+		err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m)
+		return version, multistep.Interrupted(err, multistep.OutcomeUnknown)
 	})
 	return row, err
 }
 
 // replaceIncomplete gives a key the chunks of a new upload if its own are incomplete, and returns its version. A recovery or a
 // salvage can lose chunks in one company while their manifest survives in another.
-func replaceIncomplete(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, version uint64) (uint64, error) {
+func replaceIncomplete(
+	ctx context.Context,
+	st *kv.Store,
+	s *kv.Schema,
+	stored []byte,
+	m *manifest,
+	version uint64,
+) (uint64, error) {
 	k, err := st.Get(ctx, s, stored)
 	if err != nil {
 		return version, err
@@ -252,6 +327,7 @@ func replaceIncomplete(ctx context.Context, st *kv.Store, s *kv.Schema, stored [
 	if err != nil || len(found) == len(old.chunkHashes) {
 		return version, err
 	}
+
 	repaired, err := st.Put(ctx, s, stored, m.encode(), k.Kind, k.Version) // TableTidy collects the remaining old chunks
 	if message.CodeOf(err) == message.Conflict {                           // another client has removed or repaired it
 		return version, nil
@@ -260,7 +336,14 @@ func replaceIncomplete(ctx context.Context, st *kv.Store, s *kv.Schema, stored [
 }
 
 // putManifestIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its chunks.
-func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, kind, ifVersion uint64) (uint64, error) {
+func putManifestIf(
+	ctx context.Context,
+	st *kv.Store,
+	s *kv.Schema,
+	stored []byte,
+	m *manifest,
+	kind, ifVersion uint64,
+) (uint64, error) {
 	if ifVersion == kv.NoVersion {
 		return st.Put(ctx, s, stored, m.encode(), kind|chunkedFlag, kv.NoVersion)
 	}
@@ -272,9 +355,12 @@ func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byt
 }
 
 func digestMismatchError(is, key string) error {
-	return message.Errorf(message.InvalidArgument, "the value's SHA-256 is %s, which does not match the key %s; omit the key in a table with content keys", is, message.Quote(key))
+	return message.Errorf(message.InvalidArgument,
+		"the value's SHA-256 is %s, which does not match the key %s; omit the key in a table with content keys",
+		is, message.Quote(key))
 }
 
+// deleteChunks deletes all chunks of an upload. A put of nil deletes a key.
 func deleteChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest) error {
 	for i := range m.chunkHashes {
 		if _, err := idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, m, i), nil, 0, kv.AnyVersion); err != nil {
@@ -291,36 +377,47 @@ func (tc *TableClient) TableSave(ctx context.Context, name, key string, w io.Wri
 
 // TableSend is TableSave for callers that need the value's type and size first: it calls begin with a row that lacks only the value.
 // The row's Bytes are not nil if the value is bytes.
-func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin func(TableRow), w io.Writer) (row TableRow, err error) {
+func (tc *TableClient) TableSend(
+	ctx context.Context,
+	name, key string,
+	begin func(TableRow),
+	w io.Writer,
+) (row TableRow, err error) {
 	var value []byte
-	var t *tables.Type
-	var in *kv.Schema
+	var valueType *tables.Type
+	var schema *kv.Schema
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		if in = s; s.KeyCodec.Content { // a restored value may have other chunks
+		schema = s
+		if s.KeyCodec.Content { // fail after a restore, because the restored value may have other chunks
 			ctx = multistep.Begin(ctx)
 		}
 		k, found, err := getRow(ctx, tc.store, s, key)
 		if err != nil {
 			return err
 		}
-		if t, err = s.TypeOf(k.Kind); err != nil {
+		valueType, err = s.TypeOf(k.Kind)
+		if err != nil {
 			return err
 		}
-		row, value = found, k.Data
+		row = found
+		value = k.Data
 		return nil
 	})
 	if err != nil {
 		return row, err
 	}
-	if t.IsBytes() {
+
+	if valueType.IsBytes() {
 		row.Bytes = []byte{}
 	}
 	begin(row)
+
 	if row.manifest != nil {
-		return row, copyChunks(ctx, tc.store, in, row.manifest, w)
+		return row, copyChunks(ctx, tc.store, schema, row.manifest, w)
 	}
-	if !t.IsBytes() {
-		if value, err = t.ToJSON(value); err != nil {
+	if !valueType.IsBytes() {
+		value, err = valueType.ToJSON(value)
+		if err != nil {
 			return row, err
 		}
 		value = append(value, '\n')
@@ -329,6 +426,7 @@ func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin fu
 	return row, err
 }
 
+// copyChunks writes the chunks of a value to w, and verifies each against its hash.
 func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w io.Writer) error {
 	for i, sum := range m.chunkHashes {
 		k, err := st.Get(ctx, s, chunkKey(s, m, i))
@@ -336,7 +434,9 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 		case err != nil:
 			return err
 		case k.Version == 0:
-			return message.Errorf(message.Missing, "the value was removed while it was being read, or a recovery has lost part of it; if it is still listed, store it again")
+			return message.Errorf(message.Missing,
+				"the value was removed while it was being read, or a recovery has lost part of it; "+
+					"if it is still listed, store it again")
 		case sha256.Sum256(k.Data) != sum:
 			return message.Errorf(message.Corrupt, "chunk %d of the value is corrupt", i+1)
 		}
@@ -351,11 +451,17 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 // reply may be about the upload of another attempt.
 func deleteUnreferencedChunks(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
 	k, err := st.ReadKey(ctx, s.CompanyOf(stored), stored)
-	if err != nil || k.Version != 0 && string(k.Data) == string(m.encode()) {
+	if err != nil {
 		return err
 	}
-	if err := deleteChunks(ctx, st, s, m); message.CodeOf(err) != message.Missing { // otherwise they go with the table
-		return err
+	referenced := k.Version != 0 && string(k.Data) == string(m.encode())
+	if referenced {
+		return nil
 	}
-	return nil
+
+	err = deleteChunks(ctx, st, s, m)
+	if message.CodeOf(err) == message.Missing { // the table was dropped, and its chunks are deleted with it
+		return nil
+	}
+	return err
 }

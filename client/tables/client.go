@@ -43,5 +43,6 @@ func (tc *TableClient) DropTable(ctx context.Context, name string) error {
 
 // missingKeyError reports that a table has no such key.
 func missingKeyError(name, key string) error {
-	return message.Errorf(message.Missing, "table %s has no key %s; run `kv ls %s` to list its keys", name, message.Quote(key), name)
+	return message.Errorf(message.Missing,
+		"table %s has no key %s; run `kv ls %s` to list its keys", name, message.Quote(key), name)
 }

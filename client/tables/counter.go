@@ -23,7 +23,12 @@ type TableCounter struct {
 //
 // Concurrent increments do not conflict, except in transactions, where an increment reads the key. After an error that leaves the
 // outcome unknown, only a retry under the same idempotency key is sure not to count twice: see client.Heap.Idempotent.
-func (tc *TableClient) TableIncrement(ctx context.Context, name, key string, delta int64, ttl time.Duration) (c TableCounter, err error) {
+func (tc *TableClient) TableIncrement(
+	ctx context.Context,
+	name, key string,
+	delta int64,
+	ttl time.Duration,
+) (c TableCounter, err error) {
 	err = kv.WithKey(ctx, tc.store, name, key, func(k kv.Key) error {
 		r, err := k.Increment(ctx, delta, ttl)
 		if err == nil {

@@ -16,7 +16,13 @@ import (
 //
 // With client.KeepTTL, the key keeps the deadline that it has, if any, which the returned row does not report. The put then fails
 // with Missing if the key does not exist, so that it cannot bring an expired key back.
-func (tc *TableClient) TablePutTTL(ctx context.Context, name, key string, value []byte, ifVersion uint64, ttl time.Duration) (TableRow, error) {
+func (tc *TableClient) TablePutTTL(
+	ctx context.Context,
+	name, key string,
+	value []byte,
+	ifVersion uint64,
+	ttl time.Duration,
+) (TableRow, error) {
 	if err := checkPutTTL(ttl); err != nil {
 		return TableRow{}, err
 	}
@@ -24,7 +30,13 @@ func (tc *TableClient) TablePutTTL(ctx context.Context, name, key string, value 
 }
 
 // TableLoadTTL is TableLoad for a key that expires after ttl. See TablePutTTL.
-func (tc *TableClient) TableLoadTTL(ctx context.Context, name, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (TableRow, error) {
+func (tc *TableClient) TableLoadTTL(
+	ctx context.Context,
+	name, key string,
+	from io.Reader,
+	ifVersion uint64,
+	ttl time.Duration,
+) (TableRow, error) {
 	if err := checkPutTTL(ttl); err != nil {
 		return TableRow{}, err
 	}
@@ -38,7 +50,13 @@ func (t *Table[K, V]) PutTTL(ctx context.Context, key K, v V, ttl time.Duration)
 }
 
 // PutIfTTL is PutIf for a key that expires after ttl. An expired key does not exist, so it meets client.NoVersion.
-func (t *Table[K, V]) PutIfTTL(ctx context.Context, key K, v V, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
+func (t *Table[K, V]) PutIfTTL(
+	ctx context.Context,
+	key K,
+	v V,
+	ifVersion uint64,
+	ttl time.Duration,
+) (version uint64, err error) {
 	if err := checkPutTTL(ttl); err != nil {
 		return 0, err
 	}
@@ -55,6 +73,7 @@ func (t *Table[K, V]) TTL(ctx context.Context, key K) (left time.Duration, err e
 	return left, err
 }
 
+// checkPutTTL validates the TTL of a put, which may also be KeepTTL.
 func checkPutTTL(ttl time.Duration) (err error) {
 	if ttl != message.KeepTTL {
 		_, err = message.TTLMillis(ttl)
@@ -93,12 +112,14 @@ func (t *Table[K, V]) Persist(ctx context.Context, key K) error {
 func expire(ctx context.Context, k kv.Key, ifVersion uint64, ttl time.Duration) error {
 	switch ifVersion {
 	case kv.NoVersion:
-		return message.Errorf(message.Conflict, "cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")
+		return message.Errorf(message.Conflict,
+			"cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")
 	case kv.AnyVersion:
-		if err := k.Expire(ctx, kv.ExistingVersion, ttl); !errors.Is(err, kv.ErrAbsent) {
-			return err
+		err := k.Expire(ctx, kv.ExistingVersion, ttl)
+		if errors.Is(err, kv.ErrAbsent) {
+			return missingStoredKeyError(k.Schema, k.Stored)
 		}
-		return missingStoredKeyError(k.Schema, k.Stored)
+		return err
 	}
 	return k.Expire(ctx, ifVersion, ttl)
 }

@@ -61,8 +61,10 @@ func jsonRow(s *kv.Schema, key string, k kv.Value) (TableRow, error) {
 		return row, err
 	}
 	if row.manifest != nil {
-		return row, message.Errorf(message.InvalidArgument, "the value is %s, which is too large to display; read it into a file", message.SizeText(row.Size))
+		return row, message.Errorf(message.InvalidArgument,
+			"the value is %s, which is too large to display; read it into a file", message.SizeText(row.Size))
 	}
+
 	t, err := s.TypeOf(k.Kind)
 	if err != nil {
 		return row, err
@@ -80,13 +82,22 @@ func bareRow(s *kv.Schema, key string, k kv.Value) (row TableRow, err error) {
 	if k.Version == 0 && !k.Pending {
 		return row, missingKeyError(s.Name, key)
 	}
-	row = TableRow{Key: key, Version: k.Version, Type: k.Kind, Size: uint64(len(k.Data)), LeftMS: uint64(k.TTL.Milliseconds())}
+
+	row = TableRow{
+		Key:     key,
+		Version: k.Version,
+		Type:    k.Kind,
+		Size:    uint64(len(k.Data)),
+		LeftMS:  uint64(k.TTL.Milliseconds()),
+	}
 	if k.Kind&chunkedFlag != 0 {
 		m, err := parseManifest(k.Data)
 		if err != nil {
 			return row, err
 		}
-		row.Type, row.Size, row.manifest = k.Kind&^chunkedFlag, m.size, &m
+		row.Type = k.Kind &^ chunkedFlag
+		row.Size = m.size
+		row.manifest = &m
 	}
 	return row, nil
 }
@@ -97,7 +108,8 @@ func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.V
 	if err != nil {
 		return k, row, err
 	}
-	if k, err = st.Get(ctx, s, stored); err != nil {
+	k, err = st.Get(ctx, s, stored)
+	if err != nil {
 		return k, row, err
 	}
 	row, err = bareRow(s, key, k)
@@ -108,12 +120,23 @@ func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.V
 // TablePut sets a key to a JSON value if the key meets the condition ifVersion: client.AnyVersion, client.ExistingVersion,
 // client.NoVersion, or a version that was read. Otherwise it fails with Conflict, and the row has the key's actual version. In a
 // content-addressed table, key must be empty or the hash of the value.
-func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []byte, ifVersion uint64) (TableRow, error) {
+func (tc *TableClient) TablePut(
+	ctx context.Context,
+	name, key string,
+	value []byte,
+	ifVersion uint64,
+) (TableRow, error) {
 	return tc.putJSON(ctx, name, key, value, ifVersion, 0)
 }
 
 // putJSON is TablePut with a TTL, or 0 for none.
-func (tc *TableClient) putJSON(ctx context.Context, name, key string, value []byte, ifVersion uint64, ttl time.Duration) (row TableRow, err error) {
+func (tc *TableClient) putJSON(
+	ctx context.Context,
+	name, key string,
+	value []byte,
+	ifVersion uint64,
+	ttl time.Duration,
+) (row TableRow, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := s.RefuseNamespace(); err != nil {
 			return err
@@ -135,10 +158,12 @@ func valueTooLargeError(size int) error {
 
 // change is a put whose key and value are encoded.
 type change struct {
-	stored, value   []byte
-	kind, ifVersion uint64
-	ttl             time.Duration // 0 for none
-	content         bool          // the key is the hash of the value, so it is no conflict if it exists
+	stored    []byte // the key, in its stored form
+	value     []byte
+	kind      uint64 // the number of the value's type
+	ifVersion uint64
+	ttl       time.Duration // 0 for none
+	content   bool          // the key is the hash of the value, so it is no conflict if it exists
 }
 
 // apply performs the put, and returns the key's version.
@@ -146,11 +171,20 @@ func (c *change) apply(ctx context.Context, st *kv.Store, s *kv.Schema) (uint64,
 	if c.content {
 		return putContent(ctx, st, s, c.stored, c.value, c.kind)
 	}
-	return kv.Key{Store: st, Schema: s, Stored: c.stored}.Set(ctx, c.value, c.kind, c.ifVersion, c.ttl)
+	key := kv.Key{Store: st, Schema: s, Stored: c.stored}
+	return key.Set(ctx, c.value, c.kind, c.ifVersion, c.ttl)
 }
 
 // putValue stores a value that is already encoded.
-func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, ifVersion uint64, ttl time.Duration) (TableRow, error) {
+func putValue(
+	ctx context.Context,
+	st *kv.Store,
+	s *kv.Schema,
+	key string,
+	v []byte,
+	kind, ifVersion uint64,
+	ttl time.Duration,
+) (TableRow, error) {
 	c, row, err := prepareValue(s, key, v, kind, ifVersion, ttl)
 	if err == nil {
 		row.Version, err = c.apply(ctx, st, s)
@@ -159,13 +193,20 @@ func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []b
 }
 
 // prepareValue validates a put, and returns its row without the version.
-func prepareValue(s *kv.Schema, key string, v []byte, kind, ifVersion uint64, ttl time.Duration) (c change, row TableRow, err error) {
+func prepareValue(
+	s *kv.Schema,
+	key string,
+	v []byte,
+	kind, ifVersion uint64,
+	ttl time.Duration,
+) (c change, row TableRow, err error) {
 	if len(v) > message.MaxValue {
 		return c, row, valueTooLargeError(len(v))
 	}
 	if key == "" && !s.KeyCodec.Content {
 		return c, row, message.Errorf(message.InvalidArgument, "missing key: table %s has keys of type %s", s.Name, s.Key)
 	}
+
 	if s.KeyCodec.Content {
 		sum := tables.Digest(sha256.Sum256(v)).String()
 		if key != "" && key != sum {
@@ -177,15 +218,21 @@ func prepareValue(s *kv.Schema, key string, v []byte, kind, ifVersion uint64, tt
 	if err != nil {
 		return c, row, err
 	}
+
 	c = change{stored: stored, value: nonNil(v), kind: kind, ifVersion: ifVersion, ttl: ttl}
 	if s.KeyCodec.Content && ifVersion == kv.AnyVersion && ttl == 0 { // equal values are stored once
-		c.content, c.ifVersion = true, kv.NoVersion
+		c.content = true
+		c.ifVersion = kv.NoVersion
 	}
-	return c, TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64((max(ttl, 0) + time.Millisecond - 1).Milliseconds())}, nil
+
+	roundedUpTTL := max(ttl, 0) + time.Millisecond - 1
+	row = TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64(roundedUpTTL.Milliseconds())}
+	return c, row, nil
 }
 
 // putContent sets a key that is derived from its value, unless it exists, and returns its version.
 func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind uint64) (uint64, error) {
+	// Each round records its decision under a label of its own.
 	for label := "existing version"; ; label += "+" {
 		version, err := st.Put(ctx, s, stored, value, kind, kv.NoVersion)
 		switch {
@@ -196,7 +243,9 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 		case version == 0 && !idempotency.CanPin(st):
 			return 0, err
 		}
-		// Version 0 means that the key was removed after the refusal. The pin makes all attempts agree on whether to put it again.
+
+		// Version 0 means that the key was removed after the conflict. Recording the version makes all attempts of an idempotent
+		// request agree on whether to put the key again.
 		version, err = idempotency.Pin(ctx, st, label, func() (uint64, error) { return version, nil })
 		if err != nil || version != 0 {
 			return version, err
@@ -216,12 +265,14 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 		if err := s.RefuseNamespace(); err != nil {
 			return err
 		}
-		if s.KeyCodec.Content { // a restored key needs its chunks
+		if s.KeyCodec.Content { // fail after a restore, because a restored key needs its chunks
 			ctx = multistep.Begin(ctx)
 		}
 		if tc.store.MayRepeat(ctx) {
 			return removeRowIdempotent(ctx, tc.store, s, key, ifVersion)
 		}
+
+		// Read the key, and delete the version that was read, so that its manifest is known.
 		for {
 			k, row, err := getRow(ctx, tc.store, s, key)
 			if err != nil {
@@ -232,17 +283,21 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 			if !k.Meets(ifVersion) {
 				return kv.VersionConflict(k, ifVersion)
 			}
-			if k.Pending {
+			if k.Pending { // the caller's transaction has set the key
 				_, err = tc.store.Put(ctx, s, stored, nil, 0, kv.AnyVersion)
 				return err
 			}
 			if row.manifest != nil && tc.store.InTx(ctx) {
-				return message.Errorf(message.InvalidArgument, "cannot remove a value of %s inside a transaction; remove it after the commit", message.SizeText(row.Size))
+				return message.Errorf(message.InvalidArgument,
+					"cannot remove a value of %s inside a transaction; remove it after the commit", message.SizeText(row.Size))
 			}
-			if _, err = tc.store.Put(ctx, s, stored, nil, 0, k.Version); err == nil && row.manifest != nil {
+
+			_, err = tc.store.Put(ctx, s, stored, nil, 0, k.Version)
+			if err == nil && row.manifest != nil {
 				return afterRemoval(deleteChunks(ctx, tc.store, s, row.manifest))
 			}
-			if message.CodeOf(err) != message.Conflict || ifVersion != kv.AnyVersion {
+			retry := message.CodeOf(err) == message.Conflict && ifVersion == kv.AnyVersion
+			if !retry {
 				return err
 			}
 		}
@@ -252,15 +307,14 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 // TablePlace returns the company that stores a key, whether or not the key exists.
 func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c message.CompanyID, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		b, err := s.KeyCodec.Parse(key)
+		stored, err := parseKey(s, key)
 		if err != nil {
 			return err
 		}
-		stored, err := s.StoredKey(kv.SpaceKeys, b)
-		if err != nil {
-			return err
-		}
-		if c = s.CompanyOf(stored); s.Moves > 0 && !tc.store.InTx(ctx) && kv.SnapshotOf(ctx) == nil {
+
+		c = s.CompanyOf(stored)
+		// If the table's slots have moved before, the cached schema may be outdated, so ask the cluster.
+		if s.Moves > 0 && !tc.store.InTx(ctx) && kv.SnapshotOf(ctx) == nil {
 			_, c, err = tc.store.LocateKey(ctx, c, stored)
 		}
 		return err
@@ -268,20 +322,21 @@ func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c mess
 	return c, err
 }
 
-// removeRowIdempotent is TableRemove for a keyed request.
+// removeRowIdempotent is TableRemove for a request with an idempotency key.
 func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key string, ifVersion uint64) error {
-	b, err := s.KeyCodec.Parse(key)
-	if err != nil {
-		return err
-	}
-	stored, err := s.StoredKey(kv.SpaceKeys, b)
+	stored, err := parseKey(s, key)
 	if err != nil {
 		return err
 	}
 	k, err := st.RemoveIdempotent(ctx, s, stored, ifVersion, missingKeyError(s.Name, key))
-	if err != nil || k.Version == 0 || k.Kind&chunkedFlag == 0 {
+	if err != nil {
 		return err
 	}
+	hadChunks := k.Version != 0 && IsChunked(k.Kind)
+	if !hadChunks {
+		return nil
+	}
+
 	m, err := parseManifest(k.Data)
 	if err == nil {
 		err = deleteUnreferencedChunks(ctx, st, s, stored, &m)
@@ -289,14 +344,14 @@ func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key st
 	return afterRemoval(err)
 }
 
-// afterRemoval returns the error of a removal whose key is gone, given that of deleting its chunks. That error speaks only for one
-// chunk. Unchanged, it would deny the removal, or make a caller remove the key a second time.
+// afterRemoval converts the error of deleting a value's chunks, after its key was deleted, to the error of the whole removal.
+// The original error describes only one chunk: it would claim that nothing was changed, or make the caller remove the key again.
 func afterRemoval(err error) error {
 	const state = "the value was removed, but some of its chunks may use space until `kv gc` deletes them"
 	switch code := message.CodeOf(err); {
-	case err == nil, code == message.Missing: // the chunks go with their table
+	case err == nil, code == message.Missing: // a dropped table's chunks are deleted with it
 		return nil
-	case code == message.TooOld: // the key may be back
+	case code == message.TooOld: // a restore may have brought the key back
 		return err
 	case idempotency.IsFinal(err), code == message.Corrupt: // these codes promise that nothing was changed
 		return message.Errorf(message.Unavailable, "%s; deleting them failed with the code %s", state, code)

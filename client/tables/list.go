@@ -30,7 +30,11 @@ type TableQuery struct {
 
 // TableList lists up to limit keys in order, starting at the first key that is not less than from; "" starts at the beginning.
 // It is TableScan without a prefix and without values.
-func (tc *TableClient) TableList(ctx context.Context, name, from string, limit int) (rows []TableRow, next string, err error) {
+func (tc *TableClient) TableList(
+	ctx context.Context,
+	name, from string,
+	limit int,
+) (rows []TableRow, next string, err error) {
 	if limit < 1 {
 		return nil, "", limitError(limit)
 	}
@@ -38,19 +42,26 @@ func (tc *TableClient) TableList(ctx context.Context, name, from string, limit i
 }
 
 func limitError(limit int) error {
-	return message.Errorf(message.InvalidArgument, "the limit of a listing must be between 1 and %d keys, not %d", MaxTableList, limit)
+	return message.Errorf(message.InvalidArgument,
+		"the limit of a listing must be between 1 and %d keys, not %d", MaxTableList, limit)
 }
 
 // TableScan returns one page of keys in order, which shows the table as it was at one instant. next is the key that follows the
 // page, to pass as From, or empty at the end.
-func (tc *TableClient) TableScan(ctx context.Context, name string, q TableQuery) (rows []TableRow, next string, err error) {
+func (tc *TableClient) TableScan(
+	ctx context.Context,
+	name string,
+	q TableQuery,
+) (rows []TableRow, next string, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		r, err := q.keyRange(s)
 		if err != nil {
 			return err
 		}
+
 		var after []byte
-		if rows, after, err = scanPage(ctx, tc.store, s, r, q); err != nil || after == nil {
+		rows, after, err = scanPage(ctx, tc.store, s, r, q)
+		if err != nil || after == nil {
 			next = ""
 			return err
 		}
@@ -63,9 +74,10 @@ func (tc *TableClient) TableScan(ctx context.Context, name string, q TableQuery)
 // TableRows iterates over all keys that q selects, in order. It reads them in pages of q.Limit keys, as the loop asks for
 // them. Each page is from one instant; in a transaction or a snapshot, all are.
 func (tc *TableClient) TableRows(ctx context.Context, name string, q TableQuery) iter.Seq2[TableRow, error] {
-	return iterate(ctx, tc.store, name, q.keyRange, func(ctx context.Context, s *kv.Schema, r kv.Range) ([]TableRow, []byte, error) {
+	readPage := func(ctx context.Context, s *kv.Schema, r kv.Range) ([]TableRow, []byte, error) {
 		return scanPage(ctx, tc.store, s, r, q)
-	})
+	}
+	return iterate(ctx, tc.store, name, q.keyRange, readPage)
 }
 
 // TableCount returns the number of keys that begin with a prefix (see [TableQuery]), as of one instant. Outside a
@@ -74,7 +86,7 @@ func (tc *TableClient) TableCount(ctx context.Context, name, prefix string) (uin
 	return tc.count(ctx, name, TableQuery{Prefix: prefix}.keyRange)
 }
 
-// selector finds the range of a table that a call is about.
+// selector returns the range of stored keys that a call applies to, given the table's schema.
 type selector func(*kv.Schema) (kv.Range, error)
 
 func (tc *TableClient) count(ctx context.Context, name string, keys selector) (n uint64, err error) {
@@ -83,7 +95,7 @@ func (tc *TableClient) count(ctx context.Context, name string, keys selector) (n
 		if err == nil {
 			n, err = tc.store.Count(ctx, s, r)
 		}
-		if err == nil && n == 0 {
+		if err == nil && n == 0 { // a dropped table also has no keys
 			err = tc.store.CheckExists(ctx, s)
 		}
 		return err
@@ -91,6 +103,7 @@ func (tc *TableClient) count(ctx context.Context, name string, keys selector) (n
 	return n, err
 }
 
+// keyRange is the selector of a query.
 func (q TableQuery) keyRange(s *kv.Schema) (kv.Range, error) {
 	r, err := s.PrefixRange(q.Prefix)
 	if err != nil {
@@ -104,26 +117,34 @@ func (q TableQuery) keyRange(s *kv.Schema) (kv.Range, error) {
 	return r.StartingAt(from).EndingAt(end), err
 }
 
-// iterate yields the elements of all pages of a range. page returns the first elements of a range, and the stored key that follows
-// them. The schema is looked up for each page, because a long iteration may meet values of a newer type.
-func iterate[T any](ctx context.Context, st *kv.Store, name string, keys selector, page func(context.Context, *kv.Schema, kv.Range) ([]T, []byte, error)) iter.Seq2[T, error] {
+// iterate yields the elements of all pages of a range. readPage returns the first elements of a range, and the stored key that
+// follows them. The schema is looked up for each page, because a long iteration may meet values of a newer type.
+func iterate[T any](
+	ctx context.Context,
+	st *kv.Store,
+	name string,
+	keys selector,
+	readPage func(context.Context, *kv.Schema, kv.Range) ([]T, []byte, error),
+) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		ctx := multistep.Begin(ctx)
-		var id string // of the table, once a page has been read
-		var from []byte
+		var tableID string // set once a page has been read
+		var from []byte    // the first key of the next page
 		for {
-			var all []T
+			var page []T
 			err := st.WithTable(ctx, name, func(s *kv.Schema) error {
-				if id != "" && s.ID != id {
+				if tableID != "" && s.ID != tableID {
 					return message.Errorf(message.Missing, "table %s was dropped while it was being listed", name)
 				}
 				r, err := keys(s)
 				if err != nil {
 					return err
 				}
-				elements, next, err := page(ctx, s, r.StartingAt(from))
+				elements, next, err := readPage(ctx, s, r.StartingAt(from))
 				if err == nil {
-					id, all, from = s.ID, elements, next
+					tableID = s.ID
+					page = elements
+					from = next
 				}
 				return err
 			})
@@ -131,7 +152,8 @@ func iterate[T any](ctx context.Context, st *kv.Store, name string, keys selecto
 				yield(*new(T), err)
 				return
 			}
-			for _, x := range all {
+
+			for _, x := range page {
 				if !yield(x, nil) {
 					return
 				}
@@ -143,7 +165,7 @@ func iterate[T any](ctx context.Context, st *kv.Store, name string, keys selecto
 	}
 }
 
-// listRange is Store.ListRange, but does not take a table that was dropped for an empty one.
+// listRange is Store.ListRange, but fails for a dropped table instead of returning an empty page.
 func listRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, o kv.ListOptions) (kv.Page, error) {
 	page, err := st.ListRange(ctx, s, r, o)
 	if err == nil && len(page.Rows) == 0 && listing.From(ctx).Err() == nil {
@@ -153,20 +175,29 @@ func listRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, o kv
 }
 
 // scanPage reads the first page of a range, and returns the stored key that follows it.
-func scanPage(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, q TableQuery) (rows []TableRow, next []byte, err error) {
+func scanPage(
+	ctx context.Context,
+	st *kv.Store,
+	s *kv.Schema,
+	r kv.Range,
+	q TableQuery,
+) (rows []TableRow, next []byte, err error) {
 	if q.Limit < 0 || q.Limit > MaxTableList {
 		return nil, nil, limitError(q.Limit)
 	}
+
 again:
 	for {
-		page, err := listRange(ctx, st, s, r, kv.ListOptions{Limit: cmp.Or(q.Limit, MaxTableList), Values: q.Values, Partial: true})
+		options := kv.ListOptions{Limit: cmp.Or(q.Limit, MaxTableList), Values: q.Values, Partial: true}
+		page, err := listRange(ctx, st, s, r, options)
 		if err != nil {
 			return nil, nil, err
 		}
+
 		rows = make([]TableRow, 0, len(page.Rows))
 		size := 0
 		for _, x := range page.Rows {
-			if x.Kind&chunkedFlag != 0 && !q.Values { // only the manifest has the size
+			if IsChunked(x.Kind) && !q.Values { // only the manifest has the size
 				k, err := st.Get(ctx, s, x.Key) // the key is the value's hash, so every version has the same size
 				if err != nil {
 					return nil, nil, err
@@ -176,11 +207,13 @@ again:
 				}
 				x.Value = k.Data
 			}
+
 			row, err := listedRow(s, x, q.Values)
 			if err != nil {
 				return nil, nil, err
 			}
-			if size += len(row.Value); size > kv.MaxPageBytes && len(rows) > 0 { // JSON can be much longer than the stored value
+			size += len(row.Value) // JSON can be much longer than the stored value
+			if size > kv.MaxPageBytes && len(rows) > 0 {
 				return rows, x.Key, nil
 			}
 			rows = append(rows, row)
@@ -192,10 +225,11 @@ again:
 // listedRow converts a row of a listing. If the value is chunked, x must have its manifest.
 func listedRow(s *kv.Schema, x message.Row, withValue bool) (row TableRow, err error) {
 	row = TableRow{Version: x.Version, Type: x.Kind &^ chunkedFlag, Size: x.Size, LeftMS: uint64(x.TTL.Milliseconds())}
-	if row.Key, err = s.KeyText(x.Key); err != nil {
+	row.Key, err = s.KeyText(x.Key)
+	if err != nil {
 		return row, err
 	}
-	if x.Kind&chunkedFlag != 0 {
+	if IsChunked(x.Kind) {
 		m, err := parseManifest(x.Value)
 		row.Size = m.size
 		return row, err
@@ -203,6 +237,7 @@ func listedRow(s *kv.Schema, x message.Row, withValue bool) (row TableRow, err e
 	if !withValue {
 		return row, nil
 	}
+
 	t, err := s.TypeOf(x.Kind)
 	if err != nil {
 		return row, err

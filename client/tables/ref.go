@@ -60,14 +60,16 @@ func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
 		if err != nil {
 			return err
 		}
+
 		if t.IsBytes() && len(b) > message.MaxValue {
-			if _, err = putChunked(ctx, c.tc.store, s, "", bytes.NewReader(b), kind, kv.AnyVersion); err != nil {
-				return err
-			}
-		} else if _, err = putValue(ctx, c.tc.store, s, "", b, kind, kv.AnyVersion, 0); err != nil {
+			_, err = putChunked(ctx, c.tc.store, s, "", bytes.NewReader(b), kind, kv.AnyVersion)
+		} else {
+			_, err = putValue(ctx, c.tc.store, s, "", b, kind, kv.AnyVersion, 0)
+		}
+		if err != nil {
 			return err
 		}
-		r = Ref[V]{sha256.Sum256(b), c}
+		r = Ref[V]{key: sha256.Sum256(b), content: c}
 		return nil
 	})
 	return r, err
@@ -87,12 +89,14 @@ func (r Ref[V]) Get(ctx context.Context) (*V, error) {
 		if r.IsZero() {
 			return nil, message.Errorf(message.InvalidArgument, "the reference is empty; check IsZero before calling Get")
 		}
-		return nil, message.Errorf(message.InvalidArgument, "reference %s is not bound to a table; call ContentOf for its type before reading the value that contains it", r.key)
+		return nil, message.Errorf(message.InvalidArgument,
+			"reference %s is not bound to a table; call ContentOf for its type before reading the value that contains it", r.key)
 	}
+
 	shard := &r.content.shards[r.key[0]%cacheShards]
 	for {
-		if b := shard.get(r.key); b != nil {
-			return &b.value, nil
+		if object := shard.get(r.key); object != nil {
+			return &object.value, nil
 		}
 		e, mustLoad := shard.startLoad(r.key)
 		if mustLoad {
@@ -122,10 +126,13 @@ func (c *Content[V]) read(ctx context.Context, key tables.Digest) (b []byte, t *
 		if err != nil {
 			return err
 		}
-		if t, err = s.TypeOf(k.Kind); err != nil {
+		t, err = s.TypeOf(k.Kind)
+		if err != nil {
 			return err
 		}
-		if b = k.Data; row.manifest != nil {
+
+		b = k.Data
+		if row.manifest != nil {
 			var whole bytes.Buffer
 			if err := copyChunks(ctx, c.tc.store, s, row.manifest, &whole); err != nil {
 				return err
@@ -140,20 +147,22 @@ func (c *Content[V]) read(ctx context.Context, key tables.Digest) (b []byte, t *
 	return b, t, err
 }
 
+// load reads and decodes the object, and completes the cache entry e, which wakes the callers that wait for it.
 func (r Ref[V]) load(ctx context.Context, shard *cacheShard[V], e *cacheEntry[V]) (*V, error) {
-	var b *cachedObject[V]
-	defer func() { shard.finishLoad(r.key, e, b, r.content.shardLimit) }()
+	var loaded *cachedObject[V] // stays nil after a failure
+	defer func() { shard.finishLoad(r.key, e, loaded, r.content.shardLimit) }()
+
 	stored, t, err := r.content.read(ctx, r.key)
 	if err != nil {
 		return nil, err
 	}
-	got := &cachedObject[V]{size: int64(len(stored))}
-	if err := t.Decode(stored, &got.value); err != nil {
+	object := &cachedObject[V]{size: int64(len(stored))}
+	if err := t.Decode(stored, &object.value); err != nil {
 		return nil, err
 	}
-	r.content.tc.bindRefs(reflect.ValueOf(&got.value).Elem())
-	b = got
-	return &b.value, nil
+	r.content.tc.bindRefs(reflect.ValueOf(&object.value).Elem())
+	loaded = object
+	return &loaded.value, nil
 }
 
 // cachedObject holds a decoded object. It is padded so that the runtime's tiny allocator does not batch it with other objects,
@@ -167,7 +176,7 @@ type cachedObject[V any] struct {
 // cacheEntry is an object that is being loaded or may still be alive.
 type cacheEntry[V any] struct {
 	object     weak.Pointer[cachedObject[V]] // valid once ready is set
-	referenced atomic.Bool
+	referenced atomic.Bool                   // the object was used since the clock's hand last passed it
 	ready      atomic.Bool
 	loaded     chan struct{} // closed when the load has ended
 }
@@ -178,13 +187,14 @@ type cacheShard[V any] struct {
 	mu      sync.RWMutex // guards the fields below
 	entries map[tables.Digest]*cacheEntry[V]
 	ring    []clockSlot[V]
-	hand    int
-	bytes   int64
+	hand    int   // the index in ring of the next candidate for eviction
+	bytes   int64 // the total size of the objects in ring
 }
 
+// clockSlot keeps an object alive.
 type clockSlot[V any] struct {
-	box   *cachedObject[V]
-	entry *cacheEntry[V]
+	object *cachedObject[V]
+	entry  *cacheEntry[V]
 }
 
 // get returns the cached object of a key, or nil.
@@ -195,20 +205,24 @@ func (s *cacheShard[V]) get(key tables.Digest) *cachedObject[V] {
 	if e == nil || !e.ready.Load() {
 		return nil
 	}
-	b := e.object.Value()
-	if b != nil && !e.referenced.Load() {
+	object := e.object.Value()
+	if object != nil && !e.referenced.Load() {
 		e.referenced.Store(true)
 	}
-	return b
+	return object
 }
 
 // startLoad returns the entry of a key, and creates it if necessary. mustLoad is true for the one caller that must load it.
 func (s *cacheShard[V]) startLoad(key tables.Digest) (e *cacheEntry[V], mustLoad bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e = s.entries[key]; e != nil && (!e.ready.Load() || e.object.Value() != nil) {
+
+	e = s.entries[key]
+	loadingOrAlive := e != nil && (!e.ready.Load() || e.object.Value() != nil)
+	if loadingOrAlive {
 		return e, false
 	}
+
 	if s.entries == nil {
 		s.entries = map[tables.Digest]*cacheEntry[V]{}
 	}
@@ -217,19 +231,20 @@ func (s *cacheShard[V]) startLoad(key tables.Digest) (e *cacheEntry[V], mustLoad
 	return e, true
 }
 
-// finishLoad completes a load. b is nil if the load has failed.
-func (s *cacheShard[V]) finishLoad(key tables.Digest, e *cacheEntry[V], b *cachedObject[V], limit int64) {
+// finishLoad completes a load. object is nil if the load has failed.
+func (s *cacheShard[V]) finishLoad(key tables.Digest, e *cacheEntry[V], object *cachedObject[V], limit int64) {
 	defer close(e.loaded)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if b == nil {
+
+	if object == nil {
 		delete(s.entries, key)
 		return
 	}
-	e.object = weak.Make(b)
+	e.object = weak.Make(object)
 	e.ready.Store(true)
-	runtime.AddCleanup(b, func(key tables.Digest) { s.removeCollected(key, e) }, key)
-	s.retain(clockSlot[V]{b, e}, limit)
+	runtime.AddCleanup(object, func(key tables.Digest) { s.removeCollected(key, e) }, key)
+	s.retain(clockSlot[V]{object: object, entry: e}, limit)
 }
 
 // removeCollected removes the entry of a garbage-collected object, unless a newer entry has replaced it.
@@ -242,21 +257,30 @@ func (s *cacheShard[V]) removeCollected(key tables.Digest, e *cacheEntry[V]) {
 }
 
 // retain adds an object to the ring, and evicts others to stay within limit.
-func (s *cacheShard[V]) retain(k clockSlot[V], limit int64) {
-	if k.box.size > limit {
+func (s *cacheShard[V]) retain(slot clockSlot[V], limit int64) {
+	if slot.object.size > limit {
 		return
 	}
-	s.bytes += k.box.size
-	for rounds := 2 * len(s.ring); s.bytes > limit && len(s.ring) > 0; rounds-- {
+
+	s.bytes += slot.object.size
+	// Concurrent readers can keep marking objects, so the hand stops sparing them after two turns.
+	for chances := 2 * len(s.ring); s.bytes > limit && len(s.ring) > 0; chances-- {
 		s.hand %= len(s.ring)
-		if x := s.ring[s.hand]; rounds > 0 && x.entry.referenced.Swap(false) {
-			s.hand++
-			continue
+		candidate := s.ring[s.hand]
+		if chances > 0 {
+			wasUsed := candidate.entry.referenced.Swap(false)
+			if wasUsed {
+				s.hand++
+				continue
+			}
 		}
+
+		// Evict the candidate, and move the last slot into its place.
 		last := len(s.ring) - 1
-		s.bytes -= s.ring[s.hand].box.size
-		s.ring[s.hand], s.ring[last] = s.ring[last], clockSlot[V]{}
+		s.bytes -= s.ring[s.hand].object.size
+		s.ring[s.hand] = s.ring[last]
+		s.ring[last] = clockSlot[V]{}
 		s.ring = s.ring[:last]
 	}
-	s.ring = append(s.ring, k)
+	s.ring = append(s.ring, slot)
 }

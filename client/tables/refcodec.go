@@ -26,9 +26,14 @@ func (r Ref[V]) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
 // UnmarshalText decodes the output of MarshalText.
 func (r *Ref[V]) UnmarshalText(b []byte) error {
+	const digits = 2 * sha256.Size
 	var key [sha256.Size]byte
-	if n, err := hex.Decode(key[:], b[:min(len(b), 2*len(key))]); err != nil || len(b) != 0 && (n != len(key) || len(b) != 2*n) {
-		return message.Errorf(message.InvalidArgument, "invalid content key %s: expected %d hexadecimal digits", message.Quote(string(b)), 2*len(key))
+	n, err := hex.Decode(key[:], b[:min(len(b), digits)])
+	null := len(b) == 0
+	complete := n == len(key) && len(b) == digits
+	if err != nil || !(null || complete) {
+		return message.Errorf(message.InvalidArgument,
+			"invalid content key %s: expected %d hexadecimal digits", message.Quote(string(b)), digits)
 	}
 	r.key = key
 	return nil
@@ -74,6 +79,7 @@ var refBinderType = reflect.TypeFor[refBinder]()
 // hasRefsCache records, by reflect.Type, whether values of the type can contain references.
 var hasRefsCache sync.Map
 
+// hasRefs reports whether values of the type t can contain references.
 func hasRefs(t reflect.Type) bool {
 	if known, ok := hasRefsCache.Load(t); ok {
 		return known.(bool)
@@ -83,6 +89,7 @@ func hasRefs(t reflect.Type) bool {
 	return has
 }
 
+// searchForRefs is hasRefs without the cache. seen ends the search in recursive types.
 func searchForRefs(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return false
@@ -91,6 +98,7 @@ func searchForRefs(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if reflect.PointerTo(t).Implements(refBinderType) {
 		return true
 	}
+
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return searchForRefs(t.Elem(), seen)
@@ -113,6 +121,7 @@ func (tc *TableClient) bindRefs(v reflect.Value) {
 		r.bindTo(tc)
 		return
 	}
+
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
@@ -123,7 +132,7 @@ func (tc *TableClient) bindRefs(v reflect.Value) {
 			tc.bindRefs(v.Index(i))
 		}
 	case reflect.Map:
-		for _, key := range v.MapKeys() {
+		for _, key := range v.MapKeys() { // a map's elements are not addressable, so bind a copy
 			x := reflect.New(v.Type().Elem()).Elem()
 			x.Set(v.MapIndex(key))
 			tc.bindRefs(x)

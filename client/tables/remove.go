@@ -23,38 +23,50 @@ func (tc *TableClient) TableRemovePrefix(ctx context.Context, name, prefix strin
 	return tc.removeRange(ctx, name, TableQuery{Prefix: prefix}.keyRange)
 }
 
+// removeRange deletes the keys that a selector chooses, as TableRemovePrefix describes.
 func (tc *TableClient) removeRange(ctx context.Context, name string, keys selector) (removed uint64, err error) {
 	if kv.SnapshotOf(ctx) != nil {
 		return 0, kv.ErrSnapshot
 	}
-	ctx, st := multistep.Begin(ctx), tc.store
+
+	ctx = multistep.Begin(ctx)
+	st := tc.store
 	if st.MayRepeat(ctx) { // without a stored result, a repetition would remove newer keys
 		if err := rpc.Supports(ctx, st, directory.CanDeduplicate); err != nil {
 			return 0, err
 		}
 	}
+
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		r, err := keys(s)
-		if err = cmp.Or(s.RefuseNamespace(), err); err != nil {
+		err = cmp.Or(s.RefuseNamespace(), err)
+		if err != nil {
 			return err
 		}
-		if all := s.SpaceRange(kv.SpaceKeys); bytes.Equal(r.From, all.From) && bytes.Equal(r.Before, all.Before) {
-			return message.Errorf(message.InvalidArgument, "the prefix is empty, and would match every key; nothing was changed; to delete the whole table, run `kv drop %s`", s.Name)
+		all := s.SpaceRange(kv.SpaceKeys)
+		if bytes.Equal(r.From, all.From) && bytes.Equal(r.Before, all.Before) {
+			return message.Errorf(message.InvalidArgument,
+				"the prefix is empty, and would match every key; nothing was changed; "+
+					"to delete the whole table, run `kv drop %s`", s.Name)
 		}
+
 		var n uint64
 		if tx := st.Tx(ctx); tx != nil {
 			n, err = tx.RemoveRange(ctx, s, r, func(x message.Row) error { return refuseChunked(s, x) })
 		} else {
 			var hook kv.RemovalHook
 			if s.KeyCodec.Content { // no other table has chunks
-				hook = func(st *kv.Store, rows []message.Row) (func() error, error) { return chunkCleanup(ctx, st, s, rows) }
+				hook = func(st *kv.Store, rows []message.Row) (func() error, error) {
+					return chunkCleanup(ctx, st, s, rows)
+				}
 			}
 			n, err = kv.RemoveRange(ctx, st, s, r, hook)
 		}
 		removed += n
 		return err
 	})
-	if message.CodeOf(err) == message.TooOld { // the keys may be back
+
+	if message.CodeOf(err) == message.TooOld { // a restore may have brought the keys back
 		return 0, err
 	}
 	if err != nil && removed > 0 {
@@ -63,11 +75,14 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 	return removed, err
 }
 
+// refuseChunked returns an error if x is a chunked value, which a transaction cannot remove.
 func refuseChunked(s *kv.Schema, x message.Row) error {
-	if x.Kind&chunkedFlag == 0 {
+	if !IsChunked(x.Kind) {
 		return nil
 	}
-	return message.Errorf(message.InvalidArgument, "cannot remove %s inside a transaction, because its value is larger than %d bytes; remove it after the commit", s.DescribeKey(x.Key), message.MaxValue)
+	return message.Errorf(message.InvalidArgument,
+		"cannot remove %s inside a transaction, because its value is larger than %d bytes; remove it after the commit",
+		s.DescribeKey(x.Key), message.MaxValue)
 }
 
 // chunkCleanup reads the manifests of the chunked values among rows. It returns a function that deletes the chunks of those that
@@ -75,7 +90,7 @@ func refuseChunked(s *kv.Schema, x message.Row) error {
 func chunkCleanup(ctx context.Context, st *kv.Store, s *kv.Schema, rows []message.Row) (func() error, error) {
 	manifests := map[string]manifest{}
 	for _, x := range rows {
-		if x.Kind&chunkedFlag == 0 {
+		if !IsChunked(x.Kind) {
 			continue
 		}
 		k, err := st.Get(ctx, s, x.Key)
@@ -86,6 +101,7 @@ func chunkCleanup(ctx context.Context, st *kv.Store, s *kv.Schema, rows []messag
 			return nil, err
 		}
 	}
+
 	return func() error {
 		for key, m := range manifests {
 			if err := deleteUnreferencedChunks(ctx, st, s, []byte(key), &m); err != nil {

@@ -12,21 +12,25 @@ import (
 	"dmalloc/message"
 )
 
-// An upload can lose chunks while it runs: to a restore, a recovery, or a TableTidy that takes it for abandoned. Each of these changes
-// the version of its first chunk in some company, so the upload checks those versions before and after it stores its manifest.
+// An upload can lose chunks while it runs: to a restore, a recovery, or a TableTidy that considers it abandoned. Each of these
+// changes the version of the upload's first chunk in some company, so the upload checks those versions before and after it stores
+// its manifest.
 
 // abandonedUploadAge is the age after which TableTidy deletes chunks that no manifest refers to.
 const abandonedUploadAge = time.Hour
 
-var errChunksLost = message.Errorf(message.Conflict, "the value was not stored, because a restore, a recovery or TableTidy may have removed parts of it during the upload; send it again")
+var errChunksLost = message.Errorf(message.Conflict,
+	"the value was not stored, because a restore, a recovery or TableTidy may have removed parts of it during the upload; "+
+		"send it again")
 
-// probes has the check of an upload's first chunk in each company.
+// probes holds, for each company, the key and the version of the first chunk that an upload has stored there.
 type probes map[message.CompanyID]message.Item
 
-// put stores a chunk.
+// put stores a chunk, and records it if it is the first in its company.
 func (p probes) put(ctx context.Context, st *kv.Store, s *kv.Schema, key, data []byte, kind uint64) error {
 	version, err := st.Put(ctx, s, key, data, kind, kv.AnyVersion)
-	if c := s.CompanyOf(key); err == nil && p[c].Key == nil {
+	c := s.CompanyOf(key)
+	if err == nil && p[c].Key == nil {
 		p[c] = message.Item{Kind: message.CheckKey, Key: key, Value: version}
 	}
 	return err
@@ -38,29 +42,38 @@ func (p probes) check(ctx context.Context, st *kv.Store, s *kv.Schema) error {
 	for c, x := range p {
 		checks[c] = st.AppendRouted(nil, c, &x)
 	}
-	if unchanged, _ := st.ValidateReads(ctx, slices.Sorted(maps.Keys(p)), checks); unchanged {
+	companies := slices.Sorted(maps.Keys(p))
+	unchanged, _ := st.ValidateReads(ctx, companies, checks)
+	if unchanged {
 		return nil
 	}
-	for _, x := range p { // a chunk may only have moved
-		if k, err := st.Get(ctx, s, x.Key); err != nil {
+
+	// The validation also fails if a chunk has only moved to another company, so read each one.
+	for _, probe := range p {
+		k, err := st.Get(ctx, s, probe.Key)
+		if err != nil {
 			return err
-		} else if k.Version != x.Value {
+		}
+		if k.Version != probe.Value {
 			return errChunksLost
 		}
 	}
 	return nil
 }
 
-// confirm is check after the manifest was put. If chunks are lost, it removes that manifest. If the key no longer has it, the
-// upload has succeeded: a removal that follows it deletes its chunks too.
+// confirm repeats the check after the manifest was stored. If chunks are lost, it removes that manifest. If the key no longer has
+// the manifest, the upload counts as a success, because a later removal of the value also deletes its chunks.
 func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
 	lost := p.check(ctx, st, s)
 	if lost == nil {
 		return nil
-	} else if lost != errChunksLost {
-		lost = multistep.Interrupted(lost, "the check was not completed")
-		return message.Errorf(message.CodeOf(lost), "the value was stored, but could not be verified (%.200v); the outcome is unknown", lost)
 	}
+	if lost != errChunksLost {
+		lost = multistep.Interrupted(lost, "the check was not completed")
+		return message.Errorf(message.CodeOf(lost),
+			"the value was stored, but could not be verified (%.200v); the outcome is unknown", lost)
+	}
+
 	k, err := st.Get(ctx, s, stored)
 	if err != nil || string(k.Data) != string(m.encode()) {
 		return err
@@ -74,32 +87,57 @@ func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored 
 // TableTidy garbage-collects the chunks of failed uploads that started more than an hour ago. It returns the number of chunks
 // that it deleted. Such an upload fails with Conflict if it is still running.
 func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int, err error) {
-	ctx, st := multistep.Begin(ctx), tc.store
+	ctx = multistep.Begin(ctx)
+	st := tc.store
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
-		old := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
-		rows, err := scanRange(ctx, st, s, s.SpaceRange(kv.SpaceChunks), func(r message.Row) bool { return binary.BigEndian.Uint64(r.Key[len(s.Prefix)+1:]) <= old })
-		if err == nil {
-			rows, err = unreferenced(ctx, st, s, rows)
+		chunks, err := abandonedChunks(ctx, st, s)
+		if err != nil {
+			return err
 		}
-		for _, r := range rows { // from now on, these uploads cannot be confirmed
-			if err == nil && binary.BigEndian.Uint32(r.Key[len(r.Key)-4:]) == 0 {
-				err = touch(ctx, st, s, r.Key)
+
+		// Change the version of each upload's first chunk. An upload that is still running then fails its check.
+		for _, chunk := range chunks {
+			index := binary.BigEndian.Uint32(chunk.Key[len(chunk.Key)-4:])
+			if index != 0 {
+				continue
+			}
+			if err := touch(ctx, st, s, chunk.Key); err != nil {
+				return err
 			}
 		}
-		if err == nil { // one may have been confirmed since the first look
-			rows, err = unreferenced(ctx, st, s, rows)
+
+		// An upload may have been confirmed before that, so look for manifests again.
+		chunks, err = unreferenced(ctx, st, s, chunks)
+		if err != nil {
+			return err
 		}
-		for i := 0; i < len(rows) && err == nil; i++ {
-			if _, err = st.Put(ctx, s, rows[i].Key, nil, 0, kv.AnyVersion); err == nil {
-				removed++
+
+		for _, chunk := range chunks {
+			if _, err := st.Put(ctx, s, chunk.Key, nil, 0, kv.AnyVersion); err != nil {
+				return err
 			}
+			removed++
 		}
-		return err
+		return nil
 	})
 	if removed > 0 {
 		err = multistep.Interrupted(err, "some of the chunks were deleted")
 	}
 	return removed, err
+}
+
+// abandonedChunks returns the chunks of uploads that are older than abandonedUploadAge and have no manifest.
+func abandonedChunks(ctx context.Context, st *kv.Store, s *kv.Schema) ([]message.Row, error) {
+	cutoff := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
+	isOld := func(chunk message.Row) bool {
+		started := binary.BigEndian.Uint64(chunk.Key[len(s.Prefix)+1:]) // the first half of the upload ID
+		return started <= cutoff
+	}
+	chunks, err := scanRange(ctx, st, s, s.SpaceRange(kv.SpaceChunks), isOld)
+	if err != nil {
+		return nil, err
+	}
+	return unreferenced(ctx, st, s, chunks)
 }
 
 // touch gives a key a new version, if it exists.
@@ -116,7 +154,9 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 	if len(chunks) == 0 {
 		return nil, nil
 	}
-	keys, err := scanRange(ctx, st, s, s.SpaceRange(kv.SpaceKeys), func(r message.Row) bool { return IsChunked(r.Kind) })
+
+	hasManifest := func(r message.Row) bool { return IsChunked(r.Kind) }
+	keys, err := scanRange(ctx, st, s, s.SpaceRange(kv.SpaceKeys), hasManifest)
 	if err != nil {
 		return nil, err
 	}
@@ -130,12 +170,23 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 			used[m.uploadID] = true
 		}
 	}
-	return slices.DeleteFunc(chunks, func(r message.Row) bool { return used[[uploadIDSize]byte(r.Key[len(s.Prefix)+1:])] }), nil
+
+	isUsed := func(chunk message.Row) bool {
+		uploadID := [uploadIDSize]byte(chunk.Key[len(s.Prefix)+1:])
+		return used[uploadID]
+	}
+	return slices.DeleteFunc(chunks, isUsed), nil
 }
 
 // scanRange returns the keys in a range of a table that keep selects. Each page is from one instant, so it misses no key that
 // exists during the whole call.
-func scanRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, keep func(message.Row) bool) (all []message.Row, err error) {
+func scanRange(
+	ctx context.Context,
+	st *kv.Store,
+	s *kv.Schema,
+	r kv.Range,
+	keep func(message.Row) bool,
+) (all []message.Row, err error) {
 	for r.From != nil {
 		page, err := st.ListRange(ctx, s, r, kv.ListOptions{Limit: st.PageKeys(kv.MaxPage)})
 		if err != nil {

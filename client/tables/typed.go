@@ -21,7 +21,9 @@ type Table[K, V any] struct {
 }
 
 // TableOf returns a handle for an existing table. Programs call client.TableOf.
-func TableOf[K, V any](tc *TableClient, name string) *Table[K, V] { return &Table[K, V]{tc, name} }
+func TableOf[K, V any](tc *TableClient, name string) *Table[K, V] {
+	return &Table[K, V]{tc: tc, name: name}
+}
 
 // Get reads the value of a key. It fails with Missing if the key does not exist.
 func (t *Table[K, V]) Get(ctx context.Context, key K) (V, error) {
@@ -42,18 +44,20 @@ func (t *Table[K, V]) GetVersion(ctx context.Context, key K) (v V, version uint6
 	return v, version, err
 }
 
+// decode decodes a stored value into v, and binds the references in it.
 func (t *Table[K, V]) decode(s *kv.Schema, k kv.Value, v *V) error {
-	x, err := s.TypeOf(k.Kind)
+	valueType, err := s.TypeOf(k.Kind)
 	if err != nil {
 		return err
 	}
-	if err := x.Decode(k.Data, v); err != nil {
+	if err := valueType.Decode(k.Data, v); err != nil {
 		return err
 	}
 	t.tc.bindRefs(reflect.ValueOf(v).Elem())
 	return nil
 }
 
+// missingStoredKeyError is missingKeyError for a key in its stored form.
 func missingStoredKeyError(s *kv.Schema, stored []byte) error {
 	text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
 	return missingKeyError(s.Name, text)
@@ -78,14 +82,20 @@ func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
 	return err
 }
 
-// PutIf sets a key if it has the version ifVersion, or if it does not exist and ifVersion is client.NoVersion. It returns the new version,
-// or fails with Conflict. In a transaction it returns 0, because versions are assigned at commit.
+// PutIf sets a key if it has the version ifVersion, or if it does not exist and ifVersion is client.NoVersion. It returns the new
+// version, or fails with Conflict. In a transaction it returns 0, because versions are assigned at commit.
 func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, ifVersion uint64) (version uint64, err error) {
 	return t.put(ctx, key, v, ifVersion, 0)
 }
 
 // put is PutIf with a TTL, or 0 for none.
-func (t *Table[K, V]) put(ctx context.Context, key K, v V, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
+func (t *Table[K, V]) put(
+	ctx context.Context,
+	key K,
+	v V,
+	ifVersion uint64,
+	ttl time.Duration,
+) (version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		c, err := t.prepare(s, key, v, ifVersion, ttl)
 		if err == nil {
@@ -99,11 +109,13 @@ func (t *Table[K, V]) put(ctx context.Context, key K, v V, ifVersion uint64, ttl
 // prepare validates and encodes a put.
 func (t *Table[K, V]) prepare(s *kv.Schema, key K, v V, ifVersion uint64, ttl time.Duration) (change, error) {
 	stored, err := storedKey(s, key)
-	if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
+	err = cmp.Or(err, s.RefuseNamespace())
+	if err != nil {
 		return change{}, err
 	}
-	x, kind := s.NewestType()
-	b, err := x.Encode(v)
+
+	valueType, kind := s.NewestType()
+	b, err := valueType.Encode(v)
 	if err != nil {
 		return change{}, err
 	}
@@ -125,7 +137,8 @@ func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 func (t *Table[K, V]) withKey(ctx context.Context, key K, f func(kv.Key) error) error {
 	return t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		stored, err := storedKey(s, key)
-		if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
+		err = cmp.Or(err, s.RefuseNamespace())
+		if err != nil {
 			return err
 		}
 		return f(kv.Key{Store: t.tc.store, Schema: s, Stored: stored})
@@ -139,7 +152,7 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 		begin, err := storedKey(s, from)
 		return s.SpaceRange(kv.SpaceKeys).StartingAt(begin), err
 	}
-	return iterate(ctx, t.tc.store, t.name, rest, func(ctx context.Context, s *kv.Schema, r kv.Range) (keys []K, next []byte, err error) {
+	readPage := func(ctx context.Context, s *kv.Schema, r kv.Range) (keys []K, next []byte, err error) {
 		page, err := t.tc.store.ListRange(ctx, s, r, kv.ListOptions{Limit: MaxTableList})
 		if err != nil {
 			return nil, nil, err
@@ -148,13 +161,15 @@ func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
 			key, err := decodeKey[K](s, x.Key)
 			if err != nil && len(keys) == 0 {
 				return nil, nil, err
-			} else if err != nil { // the next page reports it, after the keys that fit
+			}
+			if err != nil { // return the keys so far; the next page begins with this key, and reports the error
 				return keys, x.Key, nil
 			}
 			keys = append(keys, key)
 		}
 		return keys, page.Next, nil
-	})
+	}
+	return iterate(ctx, t.tc.store, t.name, rest, readPage)
 }
 
 // nonNil turns nil into an empty slice, because a nil value would delete the key.
@@ -165,6 +180,7 @@ func nonNil(b []byte) []byte {
 	return b
 }
 
+// storedKey converts a key from its Go type to its stored form.
 func storedKey[K any](s *kv.Schema, key K) ([]byte, error) {
 	columns, err := columnsOf(key)
 	if err != nil {
@@ -187,6 +203,7 @@ func columnsOf(key any) ([]any, error) {
 	case []byte:
 		return []any{k}, nil
 	}
+
 	v := reflect.ValueOf(key)
 	if v.Kind() != reflect.Struct {
 		x, ok := columnOf(v)
@@ -195,20 +212,26 @@ func columnsOf(key any) ([]any, error) {
 		}
 		return []any{x}, nil
 	}
-	all := make([]any, v.NumField())
-	for i := range all {
-		var ok bool
-		if all[i], ok = columnOf(v.Field(i)); !ok || !v.Type().Field(i).IsExported() {
+
+	columns := make([]any, v.NumField())
+	for i := range columns {
+		column, ok := columnOf(v.Field(i))
+		if !ok || !v.Type().Field(i).IsExported() {
 			return nil, keyTypeError(v.Type())
 		}
+		columns[i] = column
 	}
-	return all, nil
+	return columns, nil
 }
 
 func keyTypeError(t reflect.Type) error {
-	return message.Errorf(message.InvalidArgument, "invalid key type %s: expected a string, an integer that fits in int64, []byte, or a struct whose exported fields have these types", t)
+	return message.Errorf(message.InvalidArgument,
+		"invalid key type %s: expected a string, an integer that fits in int64, []byte, "+
+			"or a struct whose exported fields have these types", t)
 }
 
+// columnOf converts v to a string, an int64 or a []byte. It returns false for other types, including the unsigned integer types
+// that can exceed an int64.
 func columnOf(v reflect.Value) (any, bool) {
 	switch {
 	case v.Kind() == reflect.String:
@@ -239,6 +262,7 @@ func keyOf[K any](columns []any) (key K, fits bool) {
 	return key, true
 }
 
+// setColumn stores the column value x in v, and reports whether it fits.
 func setColumn(v reflect.Value, x any) (fits bool) {
 	switch x := x.(type) {
 	case string:

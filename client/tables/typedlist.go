@@ -21,9 +21,9 @@ type TableEntry[K, V any] struct {
 	TTL     time.Duration // the time that the key had left; 0 if it does not expire
 }
 
-// Scan iterates in order over the keys that begin with a prefix, and their values. The prefix is the values of the leading key columns;
-// none selects all keys. If the last one is a string or a []byte, it matches every column value that begins with it. To match
-// it exactly instead, follow it with nil:
+// Scan iterates in order over the keys that begin with a prefix, and their values. The prefix is the values of the leading key
+// columns; none selects all keys. If the last one is a string or a []byte, it matches every column value that begins with it. To
+// match it exactly instead, follow it with nil:
 //
 //	steps.Scan(ctx, "build")       // the jobs build and builder
 //	steps.Scan(ctx, "build", nil)  // only the job build
@@ -46,29 +46,37 @@ type TableRange[K any] struct {
 func (t *Table[K, V]) ScanRange(ctx context.Context, r TableRange[K]) iter.Seq2[TableEntry[K, V], error] {
 	return func(yield func(TableEntry[K, V], error) bool) {
 		left := cmp.Or(r.Limit, math.MaxInt)
-		iterate(ctx, t.tc.store, t.name, r.keyRange, func(ctx context.Context, s *kv.Schema, keys kv.Range) ([]TableEntry[K, V], []byte, error) {
-			page, err := listRange(ctx, t.tc.store, s, keys, kv.ListOptions{Limit: min(left, MaxTableList), Values: true})
+		readPage := func(ctx context.Context, s *kv.Schema, keys kv.Range) ([]TableEntry[K, V], []byte, error) {
+			options := kv.ListOptions{Limit: min(left, MaxTableList), Values: true}
+			page, err := listRange(ctx, t.tc.store, s, keys, options)
 			if err != nil {
 				return nil, nil, err
 			}
+
 			entries := make([]TableEntry[K, V], len(page.Rows))
 			for i, x := range page.Rows {
 				if err := t.decodeEntry(s, x, &entries[i]); err != nil {
 					return nil, nil, err
 				}
 			}
-			if left -= len(entries); left == 0 {
+
+			left -= len(entries)
+			if left == 0 {
 				page.Next = nil
 			}
 			return entries, page.Next, nil
-		})(yield)
+		}
+		iterate(ctx, t.tc.store, t.name, r.keyRange, readPage)(yield)
 	}
 }
 
+// keyRange is the selector of a TableRange.
 func (r TableRange[K]) keyRange(s *kv.Schema) (kv.Range, error) {
 	if r.Limit < 0 {
-		return kv.Range{}, message.Errorf(message.InvalidArgument, "invalid limit %d: expected a number of keys, or 0 for no limit", r.Limit)
+		return kv.Range{}, message.Errorf(message.InvalidArgument,
+			"invalid limit %d: expected a number of keys, or 0 for no limit", r.Limit)
 	}
+
 	keys, err := prefixSelector[K](r.Prefix)(s)
 	var bound []byte
 	if err == nil && r.From != nil {
@@ -88,11 +96,12 @@ func (t *Table[K, V]) Count(ctx context.Context, prefix ...any) (uint64, error) 
 }
 
 // RemovePrefix deletes the keys that begin with a prefix, which is given as for Scan, and returns their number. It refuses an
-// empty prefix. [TableClient.TableRemovePrefix] says how atomic it is.
+// empty prefix. [TableClient.TableRemovePrefix] describes when it is atomic.
 func (t *Table[K, V]) RemovePrefix(ctx context.Context, prefix ...any) (uint64, error) {
 	return t.tc.removeRange(ctx, t.name, prefixSelector[K](prefix))
 }
 
+// decodeKey is the inverse of storedKey.
 func decodeKey[K any](s *kv.Schema, stored []byte) (key K, err error) {
 	columns, err := s.KeyCodec.Decode(stored[len(s.Prefix)+1:])
 	if err != nil {
@@ -100,7 +109,8 @@ func decodeKey[K any](s *kv.Schema, stored []byte) (key K, err error) {
 	}
 	key, fits := keyOf[K](columns)
 	if !fits {
-		return key, message.Errorf(message.InvalidArgument, "key %s overflows %T; use int64 for its numeric columns", s.DescribeKey(stored), key)
+		return key, message.Errorf(message.InvalidArgument,
+			"key %s overflows %T; use int64 for its numeric columns", s.DescribeKey(stored), key)
 	}
 	return key, nil
 }
@@ -114,7 +124,10 @@ func (t *Table[K, V]) decodeEntry(s *kv.Schema, x message.Row, e *TableEntry[K, 
 	if err != nil {
 		return err
 	}
-	e.Key, e.Version, e.TTL = key, x.Version, x.TTL
+
+	e.Key = key
+	e.Version = x.Version
+	e.TTL = x.TTL
 	if err := valueType.Decode(x.Value, &e.Value); err != nil {
 		return fmt.Errorf("%s: %w", s.DescribeKey(x.Key), err)
 	}
@@ -131,13 +144,17 @@ func prefixSelector[K any](prefix []any) selector {
 		if _, err := storedKey(s, *new(K)); err != nil {
 			return kv.Range{}, err
 		}
+
 		columns := make([]any, len(prefix))
 		for i, x := range prefix {
-			var ok bool
-			if columns[i], ok = columnOf(reflect.ValueOf(x)); !ok && x != nil {
-				return kv.Range{}, message.Errorf(message.InvalidArgument, "column %d of the prefix has the type %T: expected a string, an integer that fits in int64, or []byte", i+1, x)
+			column, ok := columnOf(reflect.ValueOf(x))
+			if !ok && x != nil {
+				return kv.Range{}, message.Errorf(message.InvalidArgument,
+					"column %d of the prefix has the type %T: expected a string, an integer that fits in int64, or []byte", i+1, x)
 			}
+			columns[i] = column
 		}
+
 		span, err := s.KeyCodec.PrefixOf(columns...)
 		if err != nil {
 			return kv.Range{}, err

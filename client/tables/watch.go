@@ -50,6 +50,7 @@ func (o WatchOptions) keyRange(s *kv.Schema) (kv.Range, error) {
 	return onlyKey(s.StoredKey(kv.SpaceKeys, b))
 }
 
+// onlyKey returns the range that contains only one key. It passes err through, so that it can wrap a call that encodes the key.
 func onlyKey(stored []byte, err error) (kv.Range, error) {
 	r := fanout.KeyRange(string(stored))
 	return kv.Range{From: []byte(r.From), Before: []byte(r.Before)}, err
@@ -82,10 +83,14 @@ func (e TableEvent) MarshalJSON() ([]byte, error) {
 		if e.Row.LeftMS == 0 {
 			return e.encoded, nil
 		}
-		open := len(e.encoded) - 1
-		return append(strconv.AppendUint(append(e.encoded[:open:open], `,"ms_left":`...), e.Row.LeftMS, 10), '}'), nil
+		// Insert ms_left before the closing brace. Limiting the capacity makes append copy the shared bytes.
+		end := len(e.encoded) - 1
+		b := append(e.encoded[:end:end], `,"ms_left":`...)
+		b = strconv.AppendUint(b, e.Row.LeftMS, 10)
+		return append(b, '}'), nil
 	case WatchRemove, WatchExpire:
-		return []byte(`{"key":` + string(message.JSON(e.Row.Key)) + `,"version":` + strconv.FormatUint(e.Row.Version, 10) + `}`), nil
+		key := message.JSON(e.Row.Key)
+		return []byte(`{"key":` + string(key) + `,"version":` + strconv.FormatUint(e.Row.Version, 10) + `}`), nil
 	case WatchState:
 		if e.Silence == 0 {
 			return []byte(`{"fresh":true}`), nil
@@ -107,7 +112,11 @@ func (tc *TableClient) WatchTable(ctx context.Context, name string, o WatchOptio
 }
 
 // follow yields the events that next takes from a watch, until one of them fails or ctx ends.
-func follow[E any](ctx context.Context, open func() (*TableWatch, error), next func(*TableWatch) (E, bool, error)) iter.Seq2[E, error] {
+func follow[E any](
+	ctx context.Context,
+	open func() (*TableWatch, error),
+	next func(*TableWatch) (E, bool, error),
+) iter.Seq2[E, error] {
 	return func(yield func(E, error) bool) {
 		var none E
 		w, err := open()
@@ -116,17 +125,21 @@ func follow[E any](ctx context.Context, open func() (*TableWatch, error), next f
 			return
 		}
 		defer w.Close()
+
 		for ctx.Err() == nil {
-			switch e, ok, err := next(w); {
-			case err != nil:
+			e, ok, err := next(w)
+			if err != nil {
 				yield(none, err)
 				return
-			case !ok:
+			}
+			if !ok {
 				select {
 				case <-w.News():
 				case <-ctx.Done():
 				}
-			case !yield(e, nil):
+				continue
+			}
+			if !yield(e, nil) {
 				return
 			}
 		}
@@ -151,7 +164,7 @@ func (tc *TableClient) openWatch(ctx context.Context, name string, keys selector
 	if err != nil {
 		return nil, err
 	}
-	return &TableWatch{tc.store, s, w}, nil
+	return &TableWatch{store: tc.store, schema: s, keys: w}, nil
 }
 
 // News returns a channel that receives a value when Next, having returned false, may have an event or an error.
@@ -164,7 +177,7 @@ func (w *TableWatch) Position() string { return w.keys.Position() }
 // Close ends the watch.
 func (w *TableWatch) Close() { w.keys.Close() }
 
-// sharedRow is a change as the JSON watchers of one client share it.
+// sharedRow is a change that is converted to JSON once, for all watchers of one client.
 type sharedRow struct {
 	row     TableRow
 	encoded []byte
@@ -178,6 +191,7 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 	if !ok {
 		return TableEvent{}, false, err
 	}
+
 	e := TableEvent{Kind: kindOf(x), Silence: x.Silence, Position: x.Position}
 	switch c := x.Change; e.Kind {
 	case WatchReset:
@@ -187,11 +201,20 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 		e.Row.Key, err = w.schema.KeyText([]byte(c.Key))
 	case WatchPut:
 		x.Shared.Decode.Do(func() {
-			row, err := listedRow(w.schema, message.Row{Key: []byte(c.Key), Version: c.Version, Kind: c.Kind, Size: uint64(len(c.Value)), Value: c.Value}, true)
-			x.Shared.Decoded = &sharedRow{row, message.JSON(row), err}
+			stored := message.Row{
+				Key:     []byte(c.Key),
+				Version: c.Version,
+				Kind:    c.Kind,
+				Size:    uint64(len(c.Value)),
+				Value:   c.Value,
+			}
+			row, err := listedRow(w.schema, stored, true)
+			x.Shared.Decoded = &sharedRow{row: row, encoded: message.JSON(row), err: err}
 		})
 		shared := x.Shared.Decoded.(*sharedRow)
-		e.Row, e.encoded, err = shared.row, shared.encoded, shared.err
+		e.Row = shared.row
+		e.encoded = shared.encoded
+		err = shared.err
 		e.Row.LeftMS = uint64(timeLeft(c).Milliseconds())
 	}
 	return e, err == nil, err
@@ -206,8 +229,10 @@ func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
 	if !ok || kindOf(e) != WatchPut {
 		return e, ok, err
 	}
+
 	kind := e.Change.Kind &^ chunkedFlag
-	for _, err = w.schema.TypeOf(kind); err != nil; {
+	_, err = w.schema.TypeOf(kind)
+	for err != nil { // the type is newer than the schema, so reload that until it succeeds
 		err = w.store.WithTable(ctx, w.schema.Name, func(s *kv.Schema) error {
 			if s.ID != w.schema.ID {
 				return message.Errorf(message.Missing, "the watch has ended because table %s was dropped", s.Name)
@@ -216,7 +241,11 @@ func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
 			_, err := s.TypeOf(kind)
 			return err
 		})
-		if err != nil && (message.CodeOf(err) == message.Missing || !wait.Sleep(ctx, feed.MinBackoff)) {
+		if err == nil {
+			break
+		}
+		retry := message.CodeOf(err) != message.Missing && wait.Sleep(ctx, feed.MinBackoff)
+		if !retry {
 			w.keys.Close() // the event is lost
 			return e, false, err
 		}
@@ -224,6 +253,7 @@ func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
 	return e, true, nil
 }
 
+// kindOf returns the Watch constant for an event.
 func kindOf(e keywatch.Event) string {
 	switch {
 	case e.Kind == keywatch.Reset:
@@ -282,12 +312,22 @@ func (t *Table[K, V]) nextEvent(ctx context.Context, w *TableWatch) (e EntryEven
 	if !ok {
 		return e, false, err
 	}
+
 	c := x.Change
-	if e.Kind, e.Silence = kindOf(x), x.Silence; c == nil {
+	e.Kind = kindOf(x)
+	e.Silence = x.Silence
+	if c == nil {
 		return e, true, nil
 	}
 	if e.Kind == WatchPut {
-		err = t.decodeEntry(w.schema, message.Row{Key: []byte(c.Key), Version: c.Version, Kind: c.Kind, Value: c.Value, TTL: timeLeft(c)}, &e.TableEntry)
+		row := message.Row{
+			Key:     []byte(c.Key),
+			Version: c.Version,
+			Kind:    c.Kind,
+			Value:   c.Value,
+			TTL:     timeLeft(c),
+		}
+		err = t.decodeEntry(w.schema, row, &e.TableEntry)
 	} else {
 		e.Version = c.Before
 		e.Key, err = decodeKey[K](w.schema, []byte(c.Key))
