@@ -19,10 +19,11 @@ const (
 	// bulkItems is the number of keys in one log entry. Other writers of the company wait while it is applied. Each key
 	// may need a check too, and formats before 8 accept 4096 items.
 	bulkItems = 2000
-	// bulkBytes limits one batch, unless it is a single key, and bulkMemory limits one batch for each company together.
+	// bulkBytes limits the size of one batch, unless it is a single key. bulkMemory limits the total size of the batches that are
+	// being filled, of which there is one for each company.
 	bulkBytes  = message.MaxData / 2
 	bulkMemory = 4 << 20
-	// itemOverhead is at least what the encoding of a SetKey adds to its key and value.
+	// itemOverhead is an upper bound of what the encoding of a SetKey adds to its key and value.
 	itemOverhead = 32
 )
 
@@ -31,13 +32,13 @@ const (
 type bulkWriter struct {
 	st           *kv.Store
 	schema       *kv.Schema
-	routes       *kv.Schema // has the newest slot map; only Put uses it
-	redirected   atomic.Bool
+	routes       *kv.Schema  // has the newest slot map; only Put uses it
+	redirected   atomic.Bool // a batch was sent to the wrong company, so routes is outdated
 	ctx          context.Context
 	batchTimeout time.Duration
 	batches      map[message.CompanyID]*batch
-	keys         int // of a full batch
-	size         int // of a full batch, in bytes
+	maxKeys      int // of a batch
+	maxBytes     int // of a batch
 	senders      sync.WaitGroup
 	*outcome
 }
@@ -45,36 +46,66 @@ type bulkWriter struct {
 // batch collects the next keys of a company while the previous ones are being sent.
 type batch struct {
 	items   []message.Item
-	data    []byte // the memory of their keys and values
-	sending chan struct{}
+	data    []byte        // the memory of their keys and values
+	sending chan struct{} // a semaphore that allows one batch in flight
 }
 
-// newBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
-func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration, out *outcome) *bulkWriter {
-	return &bulkWriter{outcome: out, st: st, schema: s, routes: s, ctx: ctx, batchTimeout: batchTimeout, batches: map[message.CompanyID]*batch{},
-		keys: cmp.Or(st.Thresholds().BatchKeys, bulkItems), size: min(bulkBytes, bulkMemory/(len(st.Directory().Companies)-1))}
+// newBulkWriter returns a writer whose batches may each take up to batchTimeout. It must be closed.
+func newBulkWriter(
+	ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration, out *outcome,
+) *bulkWriter {
+	maxKeys := cmp.Or(st.Thresholds().BatchKeys, bulkItems)
+	companies := len(st.Directory().Companies) - 1 // company 0 holds the directory, and no keys
+	return &bulkWriter{
+		outcome:      out,
+		st:           st,
+		schema:       s,
+		routes:       s,
+		ctx:          ctx,
+		batchTimeout: batchTimeout,
+		batches:      map[message.CompanyID]*batch{},
+		maxKeys:      maxKeys,
+		maxBytes:     min(bulkBytes, bulkMemory/companies),
+	}
 }
 
 // Put copies a row into a batch. It returns the first error of any earlier batch.
 func (w *bulkWriter) Put(r tablefile.Row) error {
 	_, kind := w.schema.NewestType()
-	x := message.Item{Kind: message.SetKey, Key: r.Key, Value: kind, Data: r.Value, Deadline: uint64(r.Deadline)}
-	if w.redirected.Load() && w.redirected.Swap(false) { // otherwise every further batch would go through the log twice
+	item := message.Item{
+		Kind:     message.SetKey,
+		Key:      r.Key,
+		Value:    kind,
+		Data:     r.Value,
+		Deadline: uint64(r.Deadline),
+	}
+
+	// Update the slot map after a redirect. Otherwise every further batch would go through the log twice.
+	if w.redirected.Load() && w.redirected.Swap(false) {
 		w.routes = withCurrentSlots(w.st, w.routes)
 	}
-	c := w.routes.CompanyOf(x.Key)
+	c := w.routes.CompanyOf(item.Key)
 	b := w.batches[c]
 	if b == nil {
 		b = &batch{sending: make(chan struct{}, 1)}
 		w.batches[c] = b
 	}
-	if len(b.data)+len(x.Key)+len(x.Data)+itemOverhead*len(b.items) > w.size {
+
+	sizeWithItem := len(b.data) + len(item.Key) + len(item.Data) + itemOverhead*len(b.items)
+	if sizeWithItem > w.maxBytes {
 		w.flush(c, b)
 	}
-	at := len(b.data)
-	b.data = append(append(b.data, x.Key...), x.Data...)
-	x.Key, x.Data = b.data[at:at+len(x.Key)], b.data[at+len(x.Key):]
-	if b.items = append(b.items, x); len(b.items) == w.keys || len(b.data) >= w.size {
+
+	// The caller reuses the row's memory, so the item must point to a copy.
+	keyStart := len(b.data)
+	b.data = append(b.data, item.Key...)
+	b.data = append(b.data, item.Data...)
+	keyEnd := keyStart + len(item.Key)
+	item.Key = b.data[keyStart:keyEnd]
+	item.Data = b.data[keyEnd:]
+	b.items = append(b.items, item)
+
+	if len(b.items) == w.maxKeys || len(b.data) >= w.maxBytes {
 		w.flush(c, b)
 	}
 	return w.err()
@@ -86,7 +117,9 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 		return
 	}
 	items := b.items
-	b.items, b.data = make([]message.Item, 0, len(items)), make([]byte, 0, min(len(b.data), w.size))
+	b.items = make([]message.Item, 0, len(items))
+	b.data = make([]byte, 0, min(len(b.data), w.maxBytes))
+
 	b.sending <- struct{}{}
 	w.senders.Go(func() {
 		defer func() { <-b.sending }()
@@ -103,7 +136,11 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 
 // countExisting returns how many keys of a batch exist. The company cannot tell that a key is absent if it has moved away, or if a
 // prepared transaction may have created it. The count therefore holds only if the returned checks pass.
-func (w *bulkWriter) countExisting(ctx context.Context, c message.CompanyID, sets []message.Item) (n int64, checks []message.Item, err error) {
+func (w *bulkWriter) countExisting(
+	ctx context.Context,
+	c message.CompanyID,
+	sets []message.Item,
+) (n int64, checks []message.Item, err error) {
 	m := message.New(message.REFRESH)
 	for i := range sets {
 		m.Data = w.st.AppendRouted(m.Data, c, &message.Item{Kind: message.CheckKey, Key: sets[i].Key})
@@ -112,6 +149,7 @@ func (w *bulkWriter) countExisting(ctx context.Context, c message.CompanyID, set
 	if err != nil {
 		return 0, nil, err
 	}
+
 	rows, err := message.ParseRefreshRows(a.Data, uint64(len(sets)))
 	for _, r := range rows {
 		if r.Version == 0 {
@@ -127,23 +165,27 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 	if err != nil {
 		return err
 	}
+
 	items := slices.Concat([]message.Item{w.schema.MarkerCheck()}, checks, sets)
 	a, failed, err := w.st.ChangeChecked(ctx, c, w.schema, items)
 	if a != nil && (a.Company != c || a.Status == message.Elsewhere) {
 		w.redirected.Store(true)
 	}
+
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		w.written.Add(uint64(len(sets)))
 		w.replaced.Add(existing)
-	case failed != 0:
+	case failed != 0: // a check has failed, so count again
 		return w.send(ctx, a.Company, sets)
 	case code == message.Elsewhere && a != nil:
 		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error {
-			return w.send(ctx, p.Company, slices.DeleteFunc(p.Items, func(x message.Item) bool { return !x.Changes() }))
+			sets := slices.DeleteFunc(p.Items, func(x message.Item) bool { return !x.Changes() })
+			return w.send(ctx, p.Company, sets)
 		})
 	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
-		return message.Errorf(message.OutOfMemory, "company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())
+		return message.Errorf(message.OutOfMemory,
+			"company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())
 	}
 	return err
 }

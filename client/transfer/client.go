@@ -29,7 +29,7 @@ type TransferClient struct {
 
 // New returns a TransferClient that works through store. It is for package client.
 func New(store *kv.Store, dc *documents.DocumentClient) TransferClient {
-	return TransferClient{store, dc}
+	return TransferClient{store: store, documents: dc}
 }
 
 // catalog returns the current tables, or those of the snapshot in ctx.
@@ -39,17 +39,20 @@ func (tc TransferClient) catalog(ctx context.Context, timeout time.Duration) (*m
 	return idempotency.Unkeyed(tc.store).Catalog(ctx)
 }
 
+// fileSchema returns the types with which a table's rows are read from or written to a file.
 func fileSchema(s *kv.Schema) tablefile.Schema {
-	t, _ := s.NewestType() // which describes the values of all older types too
+	t, _ := s.NewestType() // the newest type also describes the values of all older ones
 	return tablefile.Schema{Key: s.KeyCodec, Type: t}
 }
 
 // appendHead encodes what the sorter stores in front of a row's value.
 func appendHead(b []byte, r tablefile.Row) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.Deadline)), uint64(r.Line)), uint64(r.Column))
+	b = binary.AppendUvarint(b, uint64(r.Deadline))
+	b = binary.AppendUvarint(b, uint64(r.Line))
+	return binary.AppendUvarint(b, uint64(r.Column))
 }
 
-// sortedRow decodes a pair of the sorter.
+// sortedRow decodes a key and a value from the sorter. The value begins with the three numbers of appendHead.
 func sortedRow(key, b []byte) tablefile.Row {
 	var head [3]uint64
 	for i := range head {
@@ -57,20 +60,30 @@ func sortedRow(key, b []byte) tablefile.Row {
 		head[i], n = binary.Uvarint(b)
 		b = b[n:]
 	}
-	return tablefile.Row{Key: key, Value: b, Deadline: int64(head[0]), Line: int(head[1]), Column: int(head[2])}
+	return tablefile.Row{
+		Key:      key,
+		Value:    b,
+		Deadline: int64(head[0]),
+		Line:     int(head[1]),
+		Column:   int(head[2]),
+	}
 }
 
-// pacer spaces the reports of progress, and the checks of the context, in a loop over rows.
+// pacer limits how often a loop over rows reports its progress and checks its context.
 type pacer struct {
-	rows  uint64
-	bytes int
+	rows  uint64 // the number of rows so far
+	bytes int    // the work since the last report
 }
 
 // due counts a row, and reports whether a report is due.
 func (p *pacer) due(size int) bool {
-	const rowCost, interval = 256, 1 << 20
+	const (
+		rowCost  = 256     // the fixed work for a row, in bytes
+		interval = 1 << 20 // the work between two reports
+	)
 	p.rows++
-	if p.bytes += size + rowCost; p.bytes < interval {
+	p.bytes += size + rowCost
+	if p.bytes < interval {
 		return false
 	}
 	p.bytes = 0
@@ -88,6 +101,7 @@ func stopped(ctx context.Context) error {
 	return nil
 }
 
+// orIgnore returns progress, or a function that does nothing if progress is nil.
 func orIgnore(progress func(string)) func(string) {
 	if progress == nil {
 		return func(string) {}

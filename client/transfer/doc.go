@@ -14,5 +14,6 @@
 //	TRANSFER2  An import changes nothing, and creates no table, unless the whole file is valid.
 //	TRANSFER3  An import sets each key to what the file says, unconditionally. Repeating it after a failure completes it.
 //
-// The formats are in internal/core/tables/tablefile. Package client/internal/kv reads the views (readall.go) and sends the batches (bulk.go).
+// The formats are in internal/core/tables/tablefile. Package client/internal/kv reads the views (readall.go), and bulk.go sends
+// the batches.
 package transfer

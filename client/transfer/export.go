@@ -19,7 +19,7 @@ import (
 type ExportOptions struct {
 	Format   string              // "csv" or "jsonl"; the default is CSV for a table, and JSON Lines for a namespace
 	Timeout  time.Duration       // how long each step may wait for the cluster; the default is 30 s
-	Progress func(string)        // is told how far the export is; calls do not overlap
+	Progress func(string)        // receives reports of progress; calls do not overlap
 	Begin    func(format string) // is called when all rows have been read, before the first write
 }
 
@@ -35,11 +35,19 @@ type Exported struct {
 //
 // The rows pass through a temporary file, and nothing is written to w until all have been read. ExportTable refuses a transaction,
 // and a content-addressed table that has a value of more than message.MaxValue bytes.
-func (tc TransferClient) ExportTable(ctx context.Context, name string, w io.Writer, o ExportOptions) (e Exported, err error) {
+func (tc TransferClient) ExportTable(
+	ctx context.Context,
+	name string,
+	w io.Writer,
+	o ExportOptions,
+) (e Exported, err error) {
 	if tc.store.InTx(ctx) {
-		return e, message.Errorf(message.InvalidArgument, "cannot export inside a transaction; export before it begins or after it ends")
+		return e, message.Errorf(message.InvalidArgument,
+			"cannot export inside a transaction; export before it begins or after it ends")
 	}
-	st, timeout := idempotency.Unkeyed(tc.store), cmp.Or(o.Timeout, defaultTimeout)
+
+	st := idempotency.Unkeyed(tc.store)
+	timeout := cmp.Or(o.Timeout, defaultTimeout)
 	d, err := tc.catalog(ctx, timeout)
 	if err != nil {
 		return e, err
@@ -51,48 +59,63 @@ func (tc TransferClient) ExportTable(ctx context.Context, name string, w io.Writ
 	if err != nil {
 		return e, err
 	}
-	if e.Format, err = tablefile.FormatFor(o.Format, fileSchema(s)); err != nil {
+	e.Format, err = tablefile.FormatFor(o.Format, fileSchema(s))
+	if err != nil {
 		return e, err
 	}
-	rows := &collector{ctx: ctx, name: name, progress: orIgnore(o.Progress), sorter: spool.Sorter{Account: spool.NewAccount(ctx)}}
+
+	// Read all rows before writing any (TRANSFER1).
+	rows := &collector{
+		ctx:      ctx,
+		name:     name,
+		progress: orIgnore(o.Progress),
+		sorter:   spool.Sorter{Account: spool.NewAccount(ctx)},
+	}
 	defer rows.Reset()
-	if s, err = st.ReadAll(ctx, s, timeout, rows); err == nil {
-		err = rows.sorter.Flush() // while the failure can still be reported instead of the output
+	s, err = st.ReadAll(ctx, s, timeout, rows)
+	if err == nil {
+		err = rows.sorter.Flush() // now, so that a disk error is reported before the output begins
 	}
 	if err != nil {
 		return e, spoolError(rows.sorter.Account, err)
 	}
+
 	if o.Begin != nil {
 		o.Begin(e.Format)
 	}
 	out := &countingWriter{w: w}
 	err = rows.writeTo(out, e.Format, fileSchema(s))
-	e.Keys, e.Bytes = rows.count, out.n
+	e.Keys = rows.count
+	e.Bytes = out.n
 	return e, spoolError(rows.sorter.Account, err)
 }
 
-// collector is the kv.RowSink of an export.
+// collector is the kv.RowSink of an export. It adds the rows to an external sort.
 type collector struct {
 	ctx       context.Context
 	name      string
 	progress  func(string)
 	sorter    spool.Sorter
 	count     uint64
-	deadlines bool
+	deadlines bool // some row has a deadline
 }
 
+// Reset discards all rows.
 func (c *collector) Reset() {
 	c.sorter.Close()
-	c.count, c.deadlines = 0, false
+	c.count = 0
+	c.deadlines = false
 }
 
+// Add adds rows to the sort, without the table ID and the key space that precede their keys.
 func (c *collector) Add(rows []message.Row) error {
 	var head []byte
 	for _, r := range rows {
 		key := r.Key[message.TableID+1:]
 		if tables.IsChunked(r.Kind) {
-			return message.Errorf(message.Unsupported, "cannot export table %s: the value of key %x is larger than the limit of %d bytes for a row; "+
-				"save large values with `kv get`, or the whole heap with `snap save`", c.name, key, message.MaxValue)
+			return message.Errorf(message.Unsupported,
+				"cannot export table %s: the value of key %x is larger than the limit of %d bytes for a row; "+
+					"save large values with `kv get`, or the whole heap with `snap save`", c.name, key, message.MaxValue)
 		}
 		head = appendHead(head[:0], tablefile.Row{Deadline: int64(r.Deadline)})
 		if err := c.sorter.Add(key, head, r.Value); err != nil {
@@ -105,11 +128,13 @@ func (c *collector) Add(rows []message.Row) error {
 	return stopped(c.ctx)
 }
 
+// writeTo writes the rows to out in key order.
 func (c *collector) writeTo(out io.Writer, format string, s tablefile.Schema) error {
 	w, err := tablefile.NewWriter(out, format, s, c.deadlines)
 	if err != nil {
 		return err
 	}
+
 	var p pacer
 	err = c.sorter.Each(func(key, value []byte) error {
 		if p.due(len(value)) {
@@ -126,6 +151,7 @@ func (c *collector) writeTo(out io.Writer, format string, s tablefile.Schema) er
 	return w.Flush()
 }
 
+// countingWriter counts the bytes that are written to w.
 type countingWriter struct {
 	w io.Writer
 	n uint64

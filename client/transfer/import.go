@@ -53,7 +53,7 @@ type ImportOptions struct {
 	// Ask returns the value of the option that a question names. Without it, the import fails with the question.
 	Ask      func(*Question) (string, error)
 	Timeout  time.Duration // how long each step may wait for the cluster; the default is 30 s
-	Progress func(string)  // is told how far the import is; calls do not overlap
+	Progress func(string)  // receives reports of progress; calls do not overlap
 }
 
 // Imported describes an import.
@@ -79,20 +79,43 @@ type Imported struct {
 // means that a restore or a recovery has stopped the import, or has followed the one that is repeated.
 //
 // ImportTable refuses a transaction or a snapshot.
-func (tc TransferClient) ImportTable(ctx context.Context, name string, r io.Reader, o ImportOptions) (Imported, error) {
+func (tc TransferClient) ImportTable(
+	ctx context.Context,
+	name string,
+	r io.Reader,
+	o ImportOptions,
+) (Imported, error) {
 	switch {
 	case tc.store.InTx(ctx):
-		return Imported{}, message.Errorf(message.InvalidArgument, "cannot import inside a transaction; import before it begins or after it ends")
+		return Imported{}, message.Errorf(message.InvalidArgument,
+			"cannot import inside a transaction; import before it begins or after it ends")
 	case kv.SnapshotOf(ctx) != nil:
 		return Imported{}, kv.ErrSnapshot
 	}
-	o.Timeout, o.Progress = cmp.Or(o.Timeout, defaultTimeout), orIgnore(o.Progress)
-	im := &importer{TransferClient: tc, ctx: ctx, name: name, options: o, source: source{ctx: ctx, progress: o.Progress},
-		file: tablefile.Options{Encoding: o.Encoding, Decimal: o.Decimal, Expires: o.Expires, Delimiter: o.Delimiter, Quote: o.Quote, Header: o.Header, Comment: o.Comment}}
+
+	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
+	o.Progress = orIgnore(o.Progress)
+	im := &importer{
+		TransferClient: tc,
+		ctx:            ctx,
+		name:           name,
+		options:        o,
+		source:         source{ctx: ctx, progress: o.Progress},
+		file: tablefile.Options{
+			Encoding:  o.Encoding,
+			Decimal:   o.Decimal,
+			Expires:   o.Expires,
+			Delimiter: o.Delimiter,
+			Quote:     o.Quote,
+			Header:    o.Header,
+			Comment:   o.Comment,
+		},
+	}
 	im.sorter.Account = spool.NewAccount(ctx)
 	im.source.copy.Account = im.sorter.Account
 	defer im.source.copy.Close()
 	defer im.sorter.Close()
+
 	if len(o.Key) > 0 {
 		im.file.Key = o.Key
 	}
@@ -102,10 +125,11 @@ func (tc TransferClient) ImportTable(ctx context.Context, name string, r io.Read
 	if err := im.file.Check(); err != nil {
 		return Imported{}, err
 	}
+
 	if idempotency.CanPin(tc.store) {
-		return im.runOnce(r)
+		return im.runIdempotent(r)
 	}
-	if err := im.findTable(); err != nil { // before a long upload
+	if err := im.findTable(); err != nil { // fail before a long upload
 		return Imported{}, err
 	}
 	if err := im.source.open(r); err != nil {
@@ -125,8 +149,8 @@ type importer struct {
 
 	schema     *kv.Schema         // nil until the table exists
 	definition message.Table      // of the table to create
-	planned    *message.Directory // has the schema
-	capacity   uint64             // of the whole heap
+	planned    *message.Directory // the directory that schema was taken from
+	capacity   uint64             // of the whole heap, in bytes
 
 	sorter    spool.Sorter
 	rows      uint64 // in sorter
@@ -135,7 +159,7 @@ type importer struct {
 	result    Imported
 }
 
-// recorded is the stored result of a keyed import. It is valid until the next restore or recovery.
+// recorded is the stored result of an import with an idempotency key. It is valid until the next restore or recovery.
 type recorded struct {
 	Imported
 	Generations uint64 `json:"generations"`
@@ -149,8 +173,9 @@ func (r recorded) imported() Imported {
 	return r.Imported
 }
 
-// runOnce is run under an idempotency key. Only the success is recorded, so a retry after a failure writes all rows again.
-func (im *importer) runOnce(r io.Reader) (Imported, error) {
+// runIdempotent is run under an idempotency key. Only a success is recorded, so a retry after a failure writes all rows again.
+func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
+	// The result is recorded under the table's name and the file's hash.
 	sum := sha256.New()
 	err := im.source.open(r)
 	if err == nil {
@@ -159,27 +184,35 @@ func (im *importer) runOnce(r io.Reader) (Imported, error) {
 	if err != nil {
 		return Imported{}, im.unchanged(err)
 	}
+
 	keyed := idempotency.Subkey(im.store, fmt.Sprintf("import %q %x", im.name, sum.Sum(nil)))
 	ctx, cancel := im.step()
 	defer cancel()
 	result, found, err := idempotency.Recall[recorded](ctx, keyed, idempotency.ResultLabel)
 	if found && err == nil {
-		if im.planned, err = keyed.Decided(ctx); err == nil && im.planned.Generations() != result.Generations {
-			return Imported{}, message.Errorf(message.TooOld, "the import with this idempotency key has succeeded, but a later restore or recovery may have removed its rows; nothing was changed; check the data, and import the file with a new key")
+		im.planned, err = keyed.Decided(ctx)
+		if err == nil && im.planned.Generations() != result.Generations {
+			return Imported{}, message.Errorf(message.TooOld,
+				"the import with this idempotency key has succeeded, but a later restore or recovery may have removed its rows; "+
+					"nothing was changed; check the data, and import the file with a new key")
 		}
 	}
 	if found || err != nil {
 		return result.imported(), err
 	}
+
 	if err := im.findTable(); err != nil {
 		return Imported{}, err
 	}
-	if result.Imported, err = im.run(); err != nil {
+	result.Imported, err = im.run()
+	if err != nil {
 		return result.Imported, err
 	}
+
 	ctx, cancel = im.step()
 	defer cancel()
-	result.Generations, result.Counted = im.planned.Generations(), true
+	result.Generations = im.planned.Generations()
+	result.Counted = true
 	result, err = idempotency.PinResult(ctx, keyed, func() (recorded, error) { return result, nil })
 	return result.imported(), err
 }
@@ -189,6 +222,7 @@ func (im *importer) step() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(im.ctx, im.options.Timeout)
 }
 
+// findTable looks up the table and the heap's capacity. If the table does not exist, it checks that the import may create it.
 func (im *importer) findTable() error {
 	d, err := im.catalog(im.ctx, im.options.Timeout)
 	if err != nil {
@@ -197,6 +231,7 @@ func (im *importer) findTable() error {
 	for _, c := range d.Companies {
 		im.capacity += c.Capacity
 	}
+
 	switch {
 	case d.Table(im.name) != nil:
 		if err := im.useTable(d); err != nil {
@@ -204,31 +239,41 @@ func (im *importer) findTable() error {
 		}
 		return im.schema.CheckWritable()
 	case !message.IsName(im.name):
-		return message.Errorf(message.InvalidArgument, "invalid table name %s: use up to %d ASCII letters, digits, - and _, starting with a letter", message.Quote(im.name), message.MaxNameLen)
+		return message.Errorf(message.InvalidArgument,
+			"invalid table name %s: use up to %d ASCII letters, digits, - and _, starting with a letter",
+			message.Quote(im.name), message.MaxNameLen)
 	case !im.options.Create:
-		return message.Errorf(message.Missing, "table %s does not exist; create it with `kv table`, or use the option \"create\" to derive it from the file", message.Quote(im.name))
+		return message.Errorf(message.Missing,
+			"table %s does not exist; create it with `kv table`, or use the option \"create\" to derive it from the file",
+			message.Quote(im.name))
 	}
 	return nil
 }
 
 // useTable takes the schema from d. From now on, a restore stops the import.
 func (im *importer) useTable(d *message.Directory) (err error) {
-	im.ctx, im.planned = multistep.At(im.ctx, d), d
+	im.ctx = multistep.At(im.ctx, d)
+	im.planned = d
 	im.schema, err = im.store.FindAny(d, im.name)
 	return err
 }
 
+// run checks the whole file (TRANSFER2), prepares the table, and writes the rows.
 func (im *importer) run() (Imported, error) {
 	if err := im.checkWithAnswers(); err != nil {
 		return Imported{}, im.unchanged(err)
 	}
+
 	im.store = idempotency.Unkeyed(im.store)
 	if err := im.prepare(); err != nil {
 		return Imported{}, err
 	}
-	if err := im.write(); message.CodeOf(err) == message.TooOld { // the rows may be gone
+
+	err := im.write()
+	if message.CodeOf(err) == message.TooOld { // a restore or a recovery may have removed the rows
 		return Imported{}, err
-	} else if err != nil {
+	}
+	if err != nil {
 		return im.result, im.incomplete(spoolError(im.sorter.Account, err))
 	}
 	return im.result, nil
@@ -244,17 +289,24 @@ func (im *importer) unchanged(err error) error {
 func (e unchangedError) Error() string { return "nothing was imported: " + e.error.Error() }
 func (e unchangedError) Unwrap() error { return e.error }
 
-// checkWithAnswers checks the file again after each question that gets an answer. An answer that changes nothing ends it.
+// checkWithAnswers checks the file, and checks it again after each question that gets an answer. It fails with the question if
+// the answer changes no option.
 func (im *importer) checkWithAnswers() error {
 	for {
 		err := im.check()
 		var q *Question
-		if !errors.As(err, &q) || q.Evident == "" && im.options.Ask == nil {
+		if !errors.As(err, &q) {
 			return err
 		}
+		answerable := q.Evident != "" || im.options.Ask != nil
+		if !answerable {
+			return err
+		}
+
 		answer := q.Evident
 		if answer == "" {
-			if answer, err = im.options.Ask(q); err != nil {
+			answer, err = im.options.Ask(q)
+			if err != nil {
 				return err
 			}
 		}
@@ -266,10 +318,13 @@ func (im *importer) checkWithAnswers() error {
 	}
 }
 
-// check fills the sorter with the encoded rows.
+// check reads and validates the whole file, and fills the sorter with the encoded rows.
 func (im *importer) check() error {
 	im.sorter.Close()
-	im.rows, im.stored, im.deadlines, im.result = 0, 0, false, Imported{}
+	im.rows = 0
+	im.stored = 0
+	im.deadlines = false
+	im.result = Imported{}
 	file, err := tablefile.Open(im.source.pass, im.file)
 	if err != nil {
 		return err
@@ -278,19 +333,27 @@ func (im *importer) check() error {
 	if err != nil {
 		return err
 	}
+
 	var head []byte
 	var size uint64
 	now := time.Now().UnixMilli()
 	report, err := file.Read(schema, func(r tablefile.Row) error {
 		if r.Deadline > message.LastDeadline {
-			return message.Errorf(message.InvalidArgument, "line %d: the deadline is after the year %d; leave it empty if the key should not expire", r.Line, time.UnixMilli(message.LastDeadline).UTC().Year()-1)
+			lastYear := time.UnixMilli(message.LastDeadline).UTC().Year() - 1
+			return message.Errorf(message.InvalidArgument,
+				"line %d: the deadline is after the year %d; leave it empty if the key should not expire", r.Line, lastYear)
 		}
 		if r.Deadline != 0 && schema.Key.Content {
-			return message.Errorf(message.InvalidArgument, "line %d: the keys of a content-addressed table cannot expire; remove the deadline", r.Line)
+			return message.Errorf(message.InvalidArgument,
+				"line %d: the keys of a content-addressed table cannot expire; remove the deadline", r.Line)
 		}
-		if size += uint64(len(r.Key) + len(r.Value)); size > im.capacity && !schema.Type.IsDocument() {
-			return message.Errorf(message.OutOfMemory, "line %d: the rows up to here exceed the heap's capacity of %s; add nodes, or give them more memory", r.Line, message.RoughSize(im.capacity))
+		size += uint64(len(r.Key) + len(r.Value))
+		if size > im.capacity && !schema.Type.IsDocument() {
+			return message.Errorf(message.OutOfMemory,
+				"line %d: the rows up to here exceed the heap's capacity of %s; add nodes, or give them more memory",
+				r.Line, message.RoughSize(im.capacity))
 		}
+
 		im.stored += company.StoredSize(r.Key, uint64(len(r.Value))) + message.TableID
 		im.deadlines = im.deadlines || r.Deadline > now
 		head = appendHead(head[:0], r)
@@ -299,7 +362,13 @@ func (im *importer) check() error {
 	if err != nil {
 		return err
 	}
-	im.result = Imported{Skipped: report.Skipped, Converted: report.Converted, Reading: report.Reading, Notes: report.Notes}
+
+	im.result = Imported{
+		Skipped:   report.Skipped,
+		Converted: report.Converted,
+		Reading:   report.Reading,
+		Notes:     report.Notes,
+	}
 	if size == 0 {
 		im.result.Notes = append(im.result.Notes, "the file has no rows")
 	}
@@ -316,42 +385,51 @@ func (im *importer) fileSchema(file *tablefile.File) (s tablefile.Schema, err er
 		return s, err
 	}
 	im.definition = message.Table{Name: im.name, Key: d.Keys, Types: []json.RawMessage{d.Type}}
-	if s.Key, err = tables.ParseKey(d.Keys); err == nil {
+	s.Key, err = tables.ParseKey(d.Keys)
+	if err == nil {
 		s.Type, err = tables.ParseType(d.Type)
 	}
 	return s, err
 }
 
-// findDuplicates reports the first line that repeats a key. In a content-addressed table such a line is equal, and does no harm.
+// findDuplicates counts the distinct keys, and reports the first line that repeats a key. In a content-addressed table such a
+// line also repeats the value, and does no harm.
 func (im *importer) findDuplicates(file *tablefile.File, key tables.Key) error {
-	var previous, duplicate tablefile.Row
-	var original int
+	var previous tablefile.Row  // the first row that has the current key
+	var duplicate tablefile.Row // the earliest row in the file that repeats a key
+	var originalLine int        // the line that duplicate repeats; 0 if there is no duplicate
 	var p pacer
+
 	im.options.Progress("looking for duplicate keys")
 	err := im.sorter.Each(func(k, value []byte) error {
 		switch r := sortedRow(k, value); {
 		case im.rows == 0 || !bytes.Equal(k, previous.Key):
-			previous.Key, previous.Line = append(previous.Key[:0], k...), r.Line
+			previous.Key = append(previous.Key[:0], k...)
+			previous.Line = r.Line
 			im.rows++
-		case !key.Content && (original == 0 || r.Line < duplicate.Line):
-			duplicate, original = tablefile.Row{Key: bytes.Clone(k), Line: r.Line, Column: r.Column}, previous.Line
+		case !key.Content && (originalLine == 0 || r.Line < duplicate.Line):
+			duplicate = tablefile.Row{Key: bytes.Clone(k), Line: r.Line, Column: r.Column}
+			originalLine = previous.Line
 		}
 		if p.due(len(value)) {
 			return stopped(im.ctx)
 		}
 		return nil
 	})
-	if err != nil || original == 0 {
+	if err != nil || originalLine == 0 {
 		return err
 	}
+
 	text, _ := key.Text(duplicate.Key)
-	problem := fmt.Sprintf("%s: the key %s also appears on line %d", tablefile.Position(duplicate.Line, duplicate.Column), message.Quote(text), original)
+	position := tablefile.Position(duplicate.Line, duplicate.Column)
+	problem := fmt.Sprintf("%s: the key %s also appears on line %d", position, message.Quote(text), originalLine)
 	if im.schema == nil {
 		return file.KeyQuestion(problem)
 	}
 	advice := "remove one of the two rows"
 	if im.schema.Pager == nil {
-		advice = `name the columns that tell the rows apart with the option "key", in a new table if the key needs more columns, or ` + advice
+		advice = `name the columns that tell the rows apart with the option "key", ` +
+			`in a new table if the key needs more columns, or ` + advice
 	}
 	return message.Errorf(message.InvalidArgument, "%s; %s", problem, advice)
 }
@@ -365,12 +443,14 @@ func (im *importer) prepare() error {
 			return err
 		}
 	}
+
 	if im.schema != nil {
 		if im.outgrows() {
 			im.spread()
 		}
 		return nil
 	}
+
 	t, err := im.store.MakeTable(ctx, im.definition, !im.outgrows())
 	if err != nil {
 		return fmt.Errorf("cannot create table %s: %w", im.name, err)

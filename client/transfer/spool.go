@@ -8,16 +8,20 @@ import (
 	"dmalloc/message"
 )
 
-// spoolError adds a code and advice to a failure of the temporary files, and returns other errors unchanged. Only a node has an account.
+// spoolError adds a code and advice to a failure of the temporary files, and returns other errors unchanged. account is nil
+// unless the transfer runs on a node.
 func spoolError(account *spool.Account, err error) error {
 	const useShell = "use the shell, which keeps its temporary files on its own machine"
 	if full, ok := errors.AsType[*spool.FullError](err); ok {
 		limit := message.RoughSize(uint64(full.Limit))
 		if full.Busy {
-			return message.Errorf(message.Busy, "other imports and exports are using this node's %s for temporary files; retry later or try another node", limit)
+			return message.Errorf(message.Busy,
+				"other imports and exports are using this node's %s for temporary files; retry later or try another node", limit)
 		}
-		return message.Errorf(message.OutOfMemory, "the temporary files need more than the %s that this node can spare; free space on its disk, or %s", limit, useShell)
+		return message.Errorf(message.OutOfMemory,
+			"the temporary files need more than the %s that this node can spare; free space on its disk, or %s", limit, useShell)
 	}
+
 	disk, ok := errors.AsType[*spool.DiskError](err)
 	switch {
 	case !ok:

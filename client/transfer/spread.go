@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// outgrows reports whether the rows are too large for a packed table.
+// outgrows reports whether the rows are too large for a packed table, which is one that is stored in a single company.
 func (im *importer) outgrows() bool {
 	d := im.store.Directory()
 	return directory.CanPack(d) && balance.Outgrows(im.stored, d.Company(1).Capacity)
@@ -17,14 +17,19 @@ func (im *importer) outgrows() bool {
 // spread divides an existing table that is in one company among all, so that the rows do not have to move later. It only saves
 // work: if it fails, for example because the client lacks the admin role, the nodes spread the table as it grows.
 func (im *importer) spread() {
-	shares, companies := im.schema.Placement().Companies, len(im.store.Directory().Companies)-1
+	shares := im.schema.Placement().Companies
+	companies := len(im.store.Directory().Companies) - 1
 	if len(shares) > 1 || companies == 1 || im.store.ServesOldClient(im.ctx) {
 		return
 	}
+
 	im.options.Progress("spreading the table over all companies")
-	ctx, slots := wait.WithStepTimeout(im.ctx, im.options.Timeout), im.schema.SlotsOf(shares[0].Company)
+	ctx := wait.WithStepTimeout(im.ctx, im.options.Timeout)
+	slots := im.schema.SlotsOf(shares[0].Company)
 	for c := range companies {
-		if kv.MoveSlots(ctx, im.store, im.name, slots[c*len(slots)/companies:(c+1)*len(slots)/companies], message.CompanyID(c+1)) != nil {
+		begin := c * len(slots) / companies
+		end := (c + 1) * len(slots) / companies
+		if err := kv.MoveSlots(ctx, im.store, im.name, slots[begin:end], message.CompanyID(c+1)); err != nil {
 			break
 		}
 	}
@@ -38,6 +43,9 @@ func withCurrentSlots(st *kv.Store, s *kv.Schema) *kv.Schema {
 		return s
 	}
 	next := *s
-	next.Span, next.Slots, next.Move, next.Moves = now.Span, now.Slots, now.Move, now.Moves
+	next.Span = now.Span
+	next.Slots = now.Slots
+	next.Move = now.Move
+	next.Moves = now.Moves
 	return &next
 }

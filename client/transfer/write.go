@@ -18,7 +18,7 @@ import (
 )
 
 // Documents are put one by one, because a put keeps the edit history of the document that it replaces. Concurrent puts share log
-// entries. Each takes one of documentSlots, and one more for each slotBytes of its JSON.
+// entries. To bound memory, each takes one of the documentSlots of a semaphore, and one more for each slotBytes of its JSON.
 const (
 	documentSlots = 64
 	slotBytes     = 64 << 10
@@ -49,16 +49,22 @@ func (im *importer) write() error {
 	var w rowWriter
 	var out outcome
 	if im.schema.Pager != nil {
-		w = &documentWriter{outcome: &out, im: im, client: documents.Derive(im.documents, im.store), slots: make(chan struct{}, documentSlots)}
+		w = &documentWriter{
+			outcome: &out,
+			im:      im,
+			client:  documents.Derive(im.documents, im.store),
+			slots:   make(chan struct{}, documentSlots),
+		}
 	} else {
 		w = newBulkWriter(im.ctx, im.store, im.schema, im.options.Timeout, &out)
 	}
+
 	var p pacer
 	var previous []byte
 	stored := append([]byte(im.schema.Prefix), kv.SpaceKeys)
 	now := time.Now().UnixMilli()
 	err := im.sorter.Each(func(key, value []byte) error {
-		if im.schema.KeyCodec.Content {
+		if im.schema.KeyCodec.Content { // equal rows are written once
 			if bytes.Equal(key, previous) {
 				return nil
 			}
@@ -70,9 +76,11 @@ func (im *importer) write() error {
 				return err
 			}
 		}
+
 		stored = append(stored[:message.TableID+1], key...)
 		r := sortedRow(stored, value)
-		if r.Deadline != 0 && (r.Deadline <= now || !im.deadlines) {
+		expired := r.Deadline != 0 && (r.Deadline <= now || !im.deadlines)
+		if expired {
 			im.result.Expired++
 			return nil
 		}
@@ -81,10 +89,14 @@ func (im *importer) write() error {
 	if closeErr := w.Close(); err == nil {
 		err = closeErr
 	}
-	im.result.Keys, im.result.Replaced = out.written.Load(), out.replaced.Load()
+
+	im.result.Keys = out.written.Load()
+	im.result.Replaced = out.replaced.Load()
 	if im.result.Replaced > 0 && slices.Contains(im.file.Key, RowNumber) {
-		im.result.Notes = append(im.result.Notes, fmt.Sprintf(`warning: row numbers begin at 1 in every file, so this import overwrote %d of the table's rows; `+
-			`to keep the rows of several files, join the files, or import them into a new table and set the option "key" to unique columns`, im.result.Replaced))
+		warning := fmt.Sprintf(`warning: row numbers begin at 1 in every file, so this import overwrote %d of the table's rows; `+
+			`to keep the rows of several files, join the files, `+
+			`or import them into a new table and set the option "key" to unique columns`, im.result.Replaced)
+		im.result.Notes = append(im.result.Notes, warning)
 	}
 	if im.schema.Pager.IsCustom() {
 		im.result.Notes = append(im.result.Notes, "only cached documents were counted as replaced; the pager may have had others")
@@ -92,18 +104,22 @@ func (im *importer) write() error {
 	return err
 }
 
-// incomplete says what a failed import has left behind.
+// incomplete returns the error of an import that has failed while writing. It says how many rows were written.
 func (im *importer) incomplete(err error) error {
 	// What the error says about its outcome concerns only one batch.
 	cause := strings.NewReplacer("; nothing was changed", "", "; the outcome is unknown", "").Replace(err.Error())
-	code, atLeast := message.CodeOf(err), ""
+	code := message.CodeOf(err)
+	atLeast := ""
 	if code != message.OutOfMemory && code != message.Missing && code != message.Forbidden { // batches may have been in flight
 		atLeast = "at least "
 	}
-	return message.Errorf(code, "the import stopped after %s%d of %d rows: %s; the rows that were written remain (%s%d replaced), and it is safe to import the file again",
+	return message.Errorf(code,
+		"the import stopped after %s%d of %d rows: %s; "+
+			"the rows that were written remain (%s%d replaced), and it is safe to import the file again",
 		atLeast, im.result.Keys, im.rows, cause, atLeast, im.result.Replaced)
 }
 
+// documentWriter is the rowWriter of a namespace.
 type documentWriter struct {
 	im     *importer
 	client documents.DocumentClient
@@ -112,6 +128,7 @@ type documentWriter struct {
 	*outcome
 }
 
+// Put waits for enough slots, and starts to store a document.
 func (w *documentWriter) Put(r tablefile.Row) error {
 	need := min(1+len(r.Value)/slotBytes, documentSlots)
 	for range need {
@@ -120,6 +137,7 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 	if err := w.err(); err != nil {
 		return err
 	}
+
 	d, err := document.Parse(bytes.Clone(r.Value))
 	if err != nil {
 		return err
@@ -140,12 +158,14 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 	return nil
 }
 
+// put stores a document, and counts it if it replaces another.
 func (w *documentWriter) put(ctx context.Context, key []byte, d *document.Document) error {
 	old, err := w.im.store.ReadKey(ctx, w.im.schema.CompanyOf(key), key)
 	if err != nil {
 		return err
 	}
-	if _, err = w.client.PutDocument(ctx, w.im.name+"/"+d.ID, d, kv.AnyVersion); err == nil && old.Version != 0 {
+	_, err = w.client.PutDocument(ctx, w.im.name+"/"+d.ID, d, kv.AnyVersion)
+	if err == nil && old.Version != 0 {
 		w.replaced.Add(1)
 	}
 	return err
