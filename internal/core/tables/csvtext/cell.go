@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/core/tables"
 )
 
+// formulaStarts has the characters that make a spreadsheet treat a cell as a formula, in their ASCII and full-width forms.
 const formulaStarts = "-=+@－＝＋＠"
 
 var (
@@ -23,6 +24,7 @@ var (
 // because encoding/csv cannot be told to quote a cell.
 func Cell(s string) string { return quote(guard(s)) }
 
+// guard puts an apostrophe in front of text that looks like a formula.
 func guard(s string) string {
 	if LooksLikeFormula(s) {
 		return "'" + s
@@ -30,26 +32,42 @@ func guard(s string) string {
 	return s
 }
 
+// quote puts a cell in double quotes if it needs them.
 func quote(s string) string {
-	if first, _ := utf8.DecodeRuneInString(s); unicode.IsSpace(first) || strings.ContainsAny(s, ",\"\n") || strings.ContainsAny(s, ";\t") && innerFormula.MatchString(s) {
+	if needsQuotes(s) {
 		return `"` + strings.ReplaceAll(s, `"`, `""`) + `"`
 	}
 	return s
 }
 
-// LooksLikeFormula looks past spaces, which spreadsheets may trim, and past apostrophes, so that a reader can tell an added
-// apostrophe from the user's own.
+func needsQuotes(s string) bool {
+	first, _ := utf8.DecodeRuneInString(s)
+	if unicode.IsSpace(first) || strings.ContainsAny(s, ",\"\n") {
+		return true
+	}
+	return strings.ContainsAny(s, ";\t") && innerFormula.MatchString(s)
+}
+
+// LooksLikeFormula reports whether a spreadsheet might run s as a formula. It skips leading spaces, which spreadsheets may trim,
+// and apostrophes, so that a reader can tell an added apostrophe from the user's own.
 func LooksLikeFormula(s string) bool {
 	if s == "-" {
 		return false
 	}
-	first, _ := utf8.DecodeRuneInString(strings.TrimLeftFunc(s, func(r rune) bool { return r == '\'' || unicode.IsSpace(r) }))
-	return strings.HasPrefix(s, "\t") || strings.ContainsRune(formulaStarts, first) && !negativeNumber.MatchString(s)
+	trimmed := strings.TrimLeftFunc(s, func(r rune) bool { return r == '\'' || unicode.IsSpace(r) })
+	first, _ := utf8.DecodeRuneInString(trimmed)
+	if strings.HasPrefix(s, "\t") {
+		return true
+	}
+	return strings.ContainsRune(formulaStarts, first) && !negativeNumber.MatchString(s)
 }
 
 // IsControl reports C0 and C1 controls except newline and tab, line separators, and bidirectional overrides and isolates.
 func IsControl(r rune) bool {
-	return unicode.IsControl(r) && r != '\n' && r != '\t' || r >= 0x2028 && r <= 0x202e || r >= 0x2066 && r <= 0x2069
+	control := unicode.IsControl(r) && r != '\n' && r != '\t'
+	separatorOrOverride := r >= 0x2028 && r <= 0x202e
+	isolate := r >= 0x2066 && r <= 0x2069
+	return control || separatorOrOverride || isolate
 }
 
 // SafeJSON writes JSON without the control characters that JSON allows in strings.
@@ -75,13 +93,16 @@ func EscapeJSON(s string) string {
 }
 
 // TextCell encodes text so that CellText gives it back. Text that CSV cannot carry becomes a literal: an apostrophe and a JSON
-// string. That covers control characters, CR among them, and blank text unless blankIsText says that a blank cell means it.
+// string. That covers control characters, including CR. It also covers blank text, unless blankIsText says that a blank cell is
+// read as text and not as a missing value.
 func TextCell(s string, blankIsText bool) string {
-	if s == "" && blankIsText { // without the table, an empty cell is a missing value
+	if s == "" && blankIsText { // a reader that does not know the table would take an empty cell for a missing value
 		return `""`
 	}
-	if g := guard(s); CellText(g) == s && !strings.ContainsFunc(s, IsControl) && (blankIsText || !IsBlank(s)) {
-		return quote(g)
+	guarded := guard(s)
+	readsBack := CellText(guarded) == s && !strings.ContainsFunc(s, IsControl)
+	if readsBack && (blankIsText || !IsBlank(s)) {
+		return quote(guarded)
 	}
 	return LiteralCell(s)
 }

@@ -13,7 +13,7 @@ import (
 // candidate is a way to read a file: a dialect, and the row at which the table begins.
 type candidate struct {
 	sample
-	at     int
+	at     int   // the index in rows of the table's first row, which is usually the header
 	others []int // rows above that may be the header instead
 	titled bool  // a line of one cell is directly above, and would fit a table of one column
 	fit    Fit
@@ -24,17 +24,19 @@ type Fit int
 
 // The fits, from the worst.
 const (
-	Unrelated Fit = iota // not even its first row
+	Unrelated Fit = iota // even the row directly below the first one is Broken
 	Broken               // some row has too many cells, a single cell, or invalid quotes
 	Loose                // some row is short, or has a quote inside an unquoted cell
 	Exact
 )
 
+// first returns the first row of the table.
 func (c candidate) first() sampledRow { return c.rows[c.at] }
 
 // newCandidate skips the comments and titles of a sample. It returns false if nothing remains.
 func newCandidate(s sample, o Options) (c candidate, ok bool) {
-	if c.sample = s; len(s.rows) == 0 {
+	c.sample = s
+	if len(s.rows) == 0 {
 		return c, false
 	}
 	if o.HeaderLine() == 0 && !s.isExport(0) {
@@ -44,15 +46,19 @@ func newCandidate(s sample, o Options) (c candidate, ok bool) {
 	if c.first().err != nil {
 		return c, true
 	}
+
+	// Rate how well the other rows match the first.
 	width := len(c.header(c.at, o).Names)
 	c.fit = Exact
 	if c.first().bare {
 		c.fit = Loose
 	}
 	for i, r := range c.below(c.at) {
+		unsplit := r.width == 1 && len(c.first().cells) > 1
 		switch {
-		case r.err != nil || len(r.cells) > width || r.width == 1 && len(c.first().cells) > 1:
-			if c.fit = min(c.fit, Broken); i == 0 {
+		case r.err != nil || len(r.cells) > width || unsplit:
+			c.fit = min(c.fit, Broken)
+			if i == 0 {
 				c.fit = Unrelated
 			}
 		case r.bare || r.width < len(c.first().cells):
@@ -65,18 +71,31 @@ func newCandidate(s sample, o Options) (c candidate, ok bool) {
 // skipComments moves past the lines that begin with #, unless they may be the header or rows.
 func (c *candidate) skipComments() {
 	next := slices.IndexFunc(c.rows, func(r sampledRow) bool { return !r.hash })
-	if next < 0 {
-		c.at = max(slices.IndexFunc(c.rows, func(r sampledRow) bool { return !r.isComment() }), 0)
+	if next < 0 { // every row begins with #
+		firstNonComment := slices.IndexFunc(c.rows, func(r sampledRow) bool { return !r.isComment() })
+		c.at = max(firstNonComment, 0)
 		return
 	}
+
+	c.at = next
 	width := c.rows[next].width
-	if c.at = next; next == 0 || c.rows[next-1].width != width || c.judge(next) == likeHeader {
+	followsSameWidth := next > 0 && c.rows[next-1].width == width
+	if !followsSameWidth || c.judge(next) == likeHeader {
 		return
 	}
+
+	// The lines directly above have as many cells as the table, so they belong to it unless a space follows their #.
 	for c.at > 0 && c.rows[c.at-1].width == width && !SpacedHash.MatchString(c.rows[c.at-1].text) {
 		c.at--
 	}
-	if width > 1 && (c.at == next || c.at == next-1 && c.judge(c.at) != likeHeader) {
+	if width <= 1 {
+		return
+	}
+
+	// The last line with a # may be either a comment or the header.
+	allSkipped := c.at == next
+	keptOneNonHeader := c.at == next-1 && c.judge(c.at) != likeHeader
+	if allSkipped || keptOneNonHeader {
 		c.others = []int{next - 1, next}
 	}
 }
@@ -84,35 +103,71 @@ func (c *candidate) skipComments() {
 // skipTitles moves to the first row of several cells, and then to a wider row that follows a gap or looks like a header.
 func (c *candidate) skipTitles(o Options) {
 	from := c.at
-	isTitle := func(r sampledRow) bool { // a spreadsheet pads it with empty cells; ",x" is the header of a pandas Series
-		return r.width <= 1 || r.isComment() || o.Header != None && filled(r.cells) == 1 && (r.cells[0] != "" || r.width > 2)
-	}
-	if i := slices.IndexFunc(c.rows[from:min(len(c.rows), from+MaxTitleRows)], func(r sampledRow) bool { return !isTitle(r) }); i > 0 {
+	limit := min(len(c.rows), from+MaxTitleRows)
+	if i := slices.IndexFunc(c.rows[from:limit], func(r sampledRow) bool { return !r.isTitle(o) }); i > 0 {
 		c.at += i
 	}
-	for i, widest := c.at+1, len(c.first().cells); i < min(len(c.rows), from+MaxTitleRows) && o.Header != None; i++ {
-		if n := len(c.rows[i].cells); n > widest && !c.rows[i].hash {
-			if widest = n; c.rows[i].gap && i <= c.at+3 && n > c.first().width || c.judge(i) == likeHeader && (c.rows[i].gap || i <= c.at+3) {
-				if !c.rows[i].gap && n <= c.first().width { // it has a cell for every column
-					c.others = append(c.others, c.at)
-				}
-				c.at = i
-			}
-		}
+	if o.Header != None {
+		c.skipToWiderHeader(limit)
 	}
 	if c.at == from || c.judge(c.at) == likeHeader {
 		return
 	}
-	// Without that evidence, only a single cell is certainly not a header or a row.
+
+	// The new first row does not look like a header, so a skipped row may be one. Only a single cell is certainly a title.
 	c.titled = !c.first().gap && c.rows[c.at-1].width == 1
 	for i := from; i < c.at; i++ {
-		if r := c.rows[i]; !r.hash && r.width != 1 && (filled(r.cells) != 1 || !c.first().gap) {
+		r := c.rows[i]
+		if r.hash || r.width == 1 {
+			continue
+		}
+		paddedTitle := filled(r.cells) == 1 && c.first().gap
+		if !paddedTitle {
 			c.others = append(c.others, i)
 			break
 		}
 	}
 }
 
+// isTitle reports whether a row is a comment, or has a single cell.
+func (r sampledRow) isTitle(o Options) bool {
+	if r.width <= 1 || r.isComment() {
+		return true
+	}
+	// A spreadsheet pads a title with empty cells. But ",x" is the header of a pandas Series.
+	if o.Header == None || filled(r.cells) != 1 {
+		return false
+	}
+	return r.cells[0] != "" || r.width > 2
+}
+
+// skipToWiderHeader moves to each row before limit that has more cells than those above it, if it may begin the table.
+func (c *candidate) skipToWiderHeader(limit int) {
+	const nearRows = 3
+	widest := len(c.first().cells)
+	for i := c.at + 1; i < limit; i++ {
+		row := c.rows[i]
+		cells := len(row.cells)
+		if cells <= widest || row.hash {
+			continue
+		}
+		widest = cells
+
+		near := i <= c.at+nearRows
+		exceedsWidth := cells > c.first().width // which counts the blank cells at the end too
+		setApart := row.gap && near && exceedsWidth
+		beginsTable := setApart || (c.judge(i) == likeHeader && (row.gap || near))
+		if !beginsTable {
+			continue
+		}
+		if !row.gap && !exceedsWidth { // the current first row has a cell for every column, so it may be the header too
+			c.others = append(c.others, c.at)
+		}
+		c.at = i
+	}
+}
+
+// filled returns the number of cells that are not blank.
 func filled(cells []string) (n int) {
 	for _, c := range cells {
 		if !IsBlank(c) {
@@ -125,65 +180,83 @@ func filled(cells []string) (n int) {
 // chooseDelimiter returns the only plausible candidate. If none explains the sample, it returns the likeliest, so that reading the
 // file reports the line that does not fit.
 func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
-	var all []candidate // one for each delimiter
-	for _, s := range in.samples(o) {
-		switch c, ok := newCandidate(s, o); {
-		case !ok:
-		case len(all) == 0 || all[len(all)-1].Delimiter != c.Delimiter:
-			all = append(all, c)
-		case c.fit > all[len(all)-1].fit && !all[len(all)-1].first().quoted:
-			all[len(all)-1] = c
-		}
-	}
+	all := in.candidates(o)
 	if len(all) == 0 && !in.Whole && o.Delimiter == "" {
-		return c, invalid(`no row ends in the first %s of the file, so its delimiter is unknown; set the option "delimiter"`, message.SizeText(uint64(len(in.Text))))
+		return c, invalid(`no row ends in the first %s of the file, so its delimiter is unknown; set the option "delimiter"`,
+			message.SizeText(uint64(len(in.Text))))
 	}
-	if len(all) == 0 || o.HeaderLine() > 0 && all[0].first().line != o.HeaderLine() {
-		return c, invalid("line %d: the file has no header there, or the header is too far from its beginning; add a line that names the columns", max(o.HeaderLine(), 1))
+	if len(all) == 0 || (o.HeaderLine() > 0 && all[0].first().line != o.HeaderLine()) {
+		return c, invalid("line %d: the file has no header there, or the header is too far from its beginning; "+
+			"add a line that names the columns", max(o.HeaderLine(), 1))
 	}
-	if len(all) == 1 || all[0].isExport(0) && all[0].fit > Broken {
+	if len(all) == 1 || (all[0].isExport(0) && all[0].fit > Broken) {
 		return all[0], nil
 	}
+
 	rivals := plausible(all)
 	switch {
 	case len(rivals) == 0:
 		return all[0], in.checkSingleColumn(all[0], o)
 	case len(rivals) > 1 && rivals[0].fit > Broken:
-		q := &Doubt{Problem: fmt.Sprintf("line %d: more than one delimiter fits %s and the lines below it", rivals[0].first().line, message.Quote(rivals[0].first().text)), Option: "delimiter"}
-		for _, c := range rivals {
-			q.Choices = append(q.Choices, c.choice())
+		first := rivals[0].first()
+		doubt := &Doubt{
+			Problem: fmt.Sprintf("line %d: more than one delimiter fits %s and the lines below it",
+				first.line, message.Quote(first.text)),
+			Option: "delimiter",
 		}
-		return c, q
+		for _, rival := range rivals {
+			doubt.Choices = append(doubt.Choices, rival.choice())
+		}
+		return c, doubt
 	}
-	if c = rivals[0]; c.titled && c.Delimiter != '\t' { // text often contains the other delimiters
-		q := &Doubt{Problem: fmt.Sprintf("line %d: %s may be a title, or part of a file with one column", c.rows[c.at-1].line, message.Quote(c.rows[c.at-1].text)), Option: "delimiter"}
-		q.Choices = []Choice{{"tab", "one column"}, c.choice()}
-		return c, q
+
+	c = rivals[0]
+	if c.titled && c.Delimiter != '\t' { // text often contains the other delimiters
+		title := c.rows[c.at-1]
+		return c, &Doubt{
+			Problem: fmt.Sprintf("line %d: %s may be a title, or part of a file with one column",
+				title.line, message.Quote(title.text)),
+			Option:  "delimiter",
+			Choices: []Choice{{"tab", "one column"}, c.choice()},
+		}
 	}
 	return c, nil
 }
 
-func (c candidate) choice() Choice {
-	return Choice{DelimiterName(c.Delimiter), fmt.Sprintf("%d columns, beginning with %s", c.first().width, message.Quote(c.first().cells[0]))}
+// candidates returns one candidate for each delimiter. If a delimiter was sampled with and without quoting, the second replaces
+// the first only if it fits better and the table does not begin with a quoted cell.
+func (in Start) candidates(o Options) []candidate {
+	var all []candidate
+	for _, s := range in.samples(o) {
+		c, ok := newCandidate(s, o)
+		if !ok {
+			continue
+		}
+		last := len(all) - 1
+		switch {
+		case last < 0 || all[last].Delimiter != c.Delimiter:
+			all = append(all, c)
+		case c.fit > all[last].fit && !all[last].first().quoted:
+			all[last] = c
+		}
+	}
+	return all
 }
 
-// plausible returns the candidates with several columns that no other one excludes. A candidate excludes those that would skip its
-// first lines, and those that begin with it and fit worse. A tab in every line excludes all other delimiters.
+// choice describes the candidate as a value of the option Delimiter.
+func (c candidate) choice() Choice {
+	return Choice{
+		Value:   DelimiterName(c.Delimiter),
+		Meaning: fmt.Sprintf("%d columns, beginning with %s", c.first().width, message.Quote(c.first().cells[0])),
+	}
+}
+
+// plausible returns the candidates with several columns that no other one excludes. If they all exclude each other, it returns
+// them all.
 func plausible(all []candidate) []candidate {
 	all = slices.DeleteFunc(slices.Clone(all), func(c candidate) bool {
-		// Some lines of a single column may contain a delimiter by chance.
-		byChance := c.titled && (c.at == len(c.rows)-1 || c.fit < Loose && c.Delimiter != '\t') && (c.Delimiter != ',' || c.at == len(c.rows)-1)
-		return c.first().width < 2 || byChance
+		return c.first().width < 2 || c.splitsByChance()
 	})
-	excludes := func(a, b candidate) bool {
-		switch x, y := a.first().line, b.first().line; {
-		case x < y:
-			return a.fit > Broken || b.fit < Loose || b.judge(b.at) != likeHeader && (a.fit == Broken || b.titled)
-		case x > y:
-			return b.fit < Loose && a.fit > Broken && (a.judge(a.at) == likeHeader || b.fit == Unrelated && !a.titled)
-		}
-		return a.fit > b.fit || a.Delimiter == '\t' && b.Delimiter != '\t' && a.fit == b.fit
-	}
 	rest := slices.DeleteFunc(slices.Clone(all), func(b candidate) bool {
 		return slices.ContainsFunc(all, func(a candidate) bool { return excludes(a, b) })
 	})
@@ -193,18 +266,66 @@ func plausible(all []candidate) []candidate {
 	return rest
 }
 
-// checkSingleColumn asks about a file in which only spaces can be delimiters, if they separate columns of numbers.
+// splitsByChance reports whether the file more likely has a single column, some of whose lines contain the delimiter.
+func (c candidate) splitsByChance() bool {
+	if !c.titled {
+		return false
+	}
+	onlyLastLine := c.at == len(c.rows)-1
+	rareDelimiter := c.Delimiter != '\t' && c.Delimiter != ','
+	return onlyLastLine || (rareDelimiter && c.fit < Loose)
+}
+
+// excludes reports whether candidate a rules out candidate b.
+func excludes(a, b candidate) bool {
+	aFits := a.fit >= Loose
+	bFits := b.fit >= Loose
+	aLine := a.first().line
+	bLine := b.first().line
+	switch {
+	case aLine < bLine:
+		// b would skip a's first lines. That needs evidence: b must fit where a does not.
+		if aFits || !bFits {
+			return true
+		}
+		return b.judge(b.at) != likeHeader && (a.fit == Broken || b.titled)
+
+	case aLine > bLine:
+		// a would skip b's first lines.
+		if !aFits || bFits {
+			return false
+		}
+		return a.judge(a.at) == likeHeader || (b.fit == Unrelated && !a.titled)
+	}
+
+	// Both begin at the same line. The better fit wins, and a tab breaks a tie.
+	if a.fit != b.fit {
+		return a.fit > b.fit
+	}
+	return a.Delimiter == '\t' && b.Delimiter != '\t'
+}
+
+// checkSingleColumn checks a file that seems to have one column. It returns a Doubt if spaces would split it into several, of
+// which one has only numbers.
 func (in Start) checkSingleColumn(c candidate, o Options) error {
 	o.Delimiter = " "
 	spaced, ok := newCandidate(in.samples(o)[0], o)
 	if !ok || spaced.fit < Exact || spaced.first().width < 2 || spaced.first().line != c.first().line {
 		return nil
 	}
+
 	rows := spaced.below(spaced.at)
+	if len(rows) == 0 {
+		return nil
+	}
 	for i := range spaced.first().width {
-		if len(rows) > 0 && !slices.ContainsFunc(rows, func(r sampledRow) bool { return i >= len(r.cells) || !IsNumeric(r.cells[i]) }) {
-			return &Doubt{Problem: fmt.Sprintf("line %d: spaces may separate the cells of %s", c.first().line, message.Quote(c.first().text)),
-				Option: "delimiter", Choices: []Choice{spaced.choice(), {"comma", "one column"}}}
+		lacksNumber := func(r sampledRow) bool { return i >= len(r.cells) || !IsNumeric(r.cells[i]) }
+		if !slices.ContainsFunc(rows, lacksNumber) {
+			return &Doubt{
+				Problem: fmt.Sprintf("line %d: spaces may separate the cells of %s", c.first().line, message.Quote(c.first().text)),
+				Option:  "delimiter",
+				Choices: []Choice{spaced.choice(), {"comma", "one column"}},
+			}
 		}
 	}
 	return nil
@@ -219,48 +340,52 @@ func (in Start) Guess(o Options) (h Header, err error) {
 	if err != nil {
 		return h, err
 	}
-	if err := c.first().err; err != nil {
-		return h, ExplainQuotes(err, c.Quoting)
+	first := c.first()
+	if first.err != nil {
+		return h, ExplainQuotes(first.err, c.Quoting)
 	}
-	if h = c.header(c.at, o); h.Export || o.HeaderLine() > 0 {
+	h = c.header(c.at, o)
+	if h.Export || o.HeaderLine() > 0 {
 		return h, nil
 	}
+
 	if c.isPreamble() && o.Comment == "" {
-		return h, &Doubt{Problem: fmt.Sprintf("line %d: %s has %d cells, but the rows below it have %d, so it may be a title", c.first().line, message.Quote(c.first().text), c.first().width, c.rows[c.at+1].width),
-			Option: "comment", Choices: []Choice{{Printable(c.first().text), "skipping that line"}}}
+		return h, &Doubt{
+			Problem: fmt.Sprintf("line %d: %s has %d cells, but the rows below it have %d, so it may be a title",
+				first.line, message.Quote(first.text), first.width, c.rows[c.at+1].width),
+			Option:  "comment",
+			Choices: []Choice{{Printable(first.text), "skipping that line"}},
+		}
 	}
 	if o.Header == None {
 		return h, nil
 	}
-	names := c.sample
-	if len(h.Names) > c.first().width { // compare each name with its own column
-		names.rows = slices.Clone(c.rows)
-		names.rows[c.at].cells = h.Names
+
+	// The first row must not look like data.
+	judged := c.judgeNames(h.Names)
+	hasMoreRows := c.at+1 < len(c.rows) || !in.Whole
+	h.Assumed = judged == undecided && hasMoreRows
+	if judged == likeData {
+		return h, c.dataDoubt()
 	}
-	judged := names.judge(c.at)
-	if h.Assumed = judged == undecided && (c.at+1 < len(c.rows) || !in.Whole); judged == likeData {
-		q := c.headerDoubt("looks like data, not like a header", slices.Concat(c.others, []int{c.at}))
-		if c.titled && c.isShort(c.at-1) {
-			q = c.headerDoubt("looks like data, not like a header", []int{c.at - 1, c.at})
-		} else if c.others == nil { // which makes none the likeliest
-			slices.Reverse(q.Choices)
-		}
-		return h, q
-	}
+
+	// No other row may be a plausible header.
 	next := c.at + 1
-	if next < len(c.rows) && c.isShort(c.at) && len(h.Names) == c.first().width {
-		return h, c.headerDoubt("has one cell fewer than the rows, so it may be a header above row names, or a title", []int{c.at, next})
+	if next < len(c.rows) && c.isShort(c.at) && len(h.Names) == first.width {
+		const problem = "has one cell fewer than the rows, so it may be a header above row names, or a title"
+		return h, c.headerDoubt(problem, []int{c.at, next})
 	}
-	gap := next + slices.IndexFunc(c.rows[next:], func(r sampledRow) bool { return r.gap })
-	for _, i := range []int{next, gap} {
-		if i > c.at && i < len(c.rows) && (c.rows[i].gap || !identifierRow.MatchString(c.first().text)) &&
-			!c.rows[i].hash && !slices.Equal(c.rows[i].cells, c.first().cells) && c.judge(i) == likeHeader {
+	afterGap := next + slices.IndexFunc(c.rows[next:], func(r sampledRow) bool { return r.gap }) // c.at if there is no gap
+	for _, i := range []int{next, afterGap} {
+		if c.isRivalHeader(i) {
 			c.others = append(c.others, i)
 		}
 	}
 	if c.others != nil {
 		return h, c.headerDoubt("is not the only line that may be the header", append(c.others, c.at))
 	}
+
+	// The rows above must be too small to be a table of their own.
 	var above []string
 	for _, r := range c.rows[:c.at] {
 		if !r.hash {
@@ -268,36 +393,84 @@ func (in Start) Guess(o Options) (h Header, err error) {
 		}
 	}
 	if filled(above) > maxTitleCells {
-		return h, &Doubt{Problem: fmt.Sprintf("line %d: %s may begin titles, or another table, which needs a file of its own", c.rows[0].line, message.Quote(c.rows[0].text)),
-			Option: "header", Choices: []Choice{{strconv.Itoa(h.Line), "skipping all lines above " + message.Quote(c.first().text)}}}
+		return h, &Doubt{
+			Problem: fmt.Sprintf("line %d: %s may begin titles, or another table, which needs a file of its own",
+				c.rows[0].line, message.Quote(c.rows[0].text)),
+			Option:  "header",
+			Choices: []Choice{{strconv.Itoa(h.Line), "skipping all lines above " + message.Quote(first.text)}},
+		}
 	}
 	return h, nil
 }
 
-// isPreamble reports whether the first row is too short to be a header or a row, and the option Comment can skip it alone.
-func (c candidate) isPreamble() bool {
-	rows, prefix := c.below(c.at), Printable(c.first().text)
-	return len(rows) > 1 && len(rows[0].cells) > c.first().width+1 &&
-		!slices.ContainsFunc(rows, func(r sampledRow) bool { return r.width != rows[0].width || strings.HasPrefix(r.text, prefix) })
+// judgeNames judges the first row. names are its cells, with an empty one in front if the rows begin with row names.
+func (c candidate) judgeNames(names []string) verdict {
+	aligned := c.sample
+	if len(names) > c.first().width { // compare each name with its own column
+		aligned.rows = slices.Clone(c.rows)
+		aligned.rows[c.at].cells = names
+	}
+	return aligned.judge(c.at)
 }
 
-// headerDoubt offers some rows as the header, and last none.
+// dataDoubt returns the Doubt about a first row that looks like data.
+func (c candidate) dataDoubt() *Doubt {
+	const problem = "looks like data, not like a header"
+	doubt := c.headerDoubt(problem, slices.Concat(c.others, []int{c.at}))
+	if c.titled && c.isShort(c.at-1) { // the title may be a header above row names
+		return c.headerDoubt(problem, []int{c.at - 1, c.at})
+	}
+	if c.others == nil { // the file most likely has no header, so offer that first
+		slices.Reverse(doubt.Choices)
+	}
+	return doubt
+}
+
+// isRivalHeader reports whether row i is below the first row, and may be the header instead of it.
+func (c candidate) isRivalHeader(i int) bool {
+	if i <= c.at || i >= len(c.rows) {
+		return false
+	}
+	row := c.rows[i]
+	firstMayBeTitle := row.gap || !identifierRow.MatchString(c.first().text)
+	if !firstMayBeTitle || row.hash || slices.Equal(row.cells, c.first().cells) {
+		return false
+	}
+	return c.judge(i) == likeHeader
+}
+
+// isPreamble reports whether the first row is too short to be a header or a row, and the option Comment can skip it alone.
+func (c candidate) isPreamble() bool {
+	rows := c.below(c.at)
+	prefix := Printable(c.first().text)
+	tooShort := len(rows) > 1 && len(rows[0].cells) > c.first().width+1
+	if !tooShort {
+		return false
+	}
+	contradicts := func(r sampledRow) bool { return r.width != rows[0].width || strings.HasPrefix(r.text, prefix) }
+	return !slices.ContainsFunc(rows, contradicts)
+}
+
+// headerDoubt returns a Doubt whose choices are some rows as the header, followed by no header at all.
 func (c candidate) headerDoubt(problem string, rows []int) *Doubt {
-	q := &Doubt{Problem: fmt.Sprintf("line %d: %s %s", c.first().line, message.Quote(c.first().text), problem), Option: "header"}
+	doubt := &Doubt{
+		Problem: fmt.Sprintf("line %d: %s %s", c.first().line, message.Quote(c.first().text), problem),
+		Option:  "header",
+	}
 	slices.Sort(rows)
 	for _, i := range slices.Compact(rows) {
 		meaning := "that line as the header"
 		if i != c.at {
 			meaning = "the header " + message.Quote(c.rows[i].text)
 		}
-		q.Choices = append(q.Choices, Choice{strconv.Itoa(c.rows[i].line), meaning})
+		doubt.Choices = append(doubt.Choices, Choice{strconv.Itoa(c.rows[i].line), meaning})
 	}
-	q.Choices = append(q.Choices, Choice{None, "a file without a header"})
-	return q
+	doubt.Choices = append(doubt.Choices, Choice{None, "a file without a header"})
+	return doubt
 }
 
-// Headers calls f with each row that may be the header, from the top, until f returns false. doubt is not nil if the row would make
-// a title of a line that looks like a row.
+// Headers calls f with each row that may be the header, from the top, until f returns false. doubt is not nil if choosing the row
+// would skip a line above it that looks like a row.
 func (in Start) Headers(o Options, f func(h Header, doubt error) bool) {
 	var all []candidate
 	for _, s := range in.samples(o) {
@@ -308,13 +481,23 @@ func (in Start) Headers(o Options, f func(h Header, doubt error) bool) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b candidate) int { return a.first().line - b.first().line })
+
 	for _, c := range all {
 		var doubt error
-		if c.at > 0 && !c.first().gap && !c.rows[c.at-1].hash && len(c.rows[c.at-1].cells) == len(c.first().cells) && o.Header == "" {
+		if c.followsRow() && o.Header == "" {
 			doubt = c.headerDoubt("names the table's columns, but the line above it looks like a row", []int{c.at})
 		}
 		if !f(c.header(c.at, o), doubt) {
 			return
 		}
 	}
+}
+
+// followsRow reports whether the line directly above the first row looks like a row of the same table.
+func (c candidate) followsRow() bool {
+	if c.at == 0 || c.first().gap {
+		return false
+	}
+	above := c.rows[c.at-1]
+	return !above.hash && len(above.cells) == len(c.first().cells)
 }

@@ -6,18 +6,20 @@ import (
 	"strings"
 )
 
-// Notation finds the numbers whose digits say more than their value: 1.10 may be a version, 10,200,300 a list, (1) a footnote
-// and 65- an age group. Other cells of the column can prove that the zeros and the separators are only formatting.
+// Notation finds the cells of a column that would lose information as numbers: 1.10 may be a version, 10,200,300 a list, (1) a
+// footnote and 65- an age group. Other cells of the column can prove that the zeros and the separators are only formatting.
 type Notation struct {
-	Unusual            string // describes the first cell that UsualNotation changes; the caller sets it
-	Grouped, zeroEnded string // describe the first such cell
-	decimals           int    // of the first fraction
-	varied             bool   // another fraction has more or fewer
-	padded             bool   // a fraction is not part of a version: -1.15, 1.1234
-	formatted          bool   // the zeros are formatting even if their number varies: 1.00, -1.10
-	thousands          bool   // a grouped number is not a list: 1,050 or 1,234.5
+	Unusual   string // describes the first cell that UsualNotation changes; the caller sets it
+	Grouped   string // describes the first integer with separators
+	zeroEnded string // describes the first fraction that ends in a zero
+	decimals  int    // the number of digits in the first fraction
+	varied    bool   // another fraction has more or fewer digits
+	padded    bool   // some fraction cannot be part of a version: -1.15, 1.1234
+	formatted bool   // the zeros are formatting even if their number varies: 1.00, -1.10
+	thousands bool   // some grouped number cannot be a list: 1,050 or 1,234.5
 }
 
+// zeroGroup matches a group with a leading zero, which the elements of a list would not have.
 var zeroGroup = regexp.MustCompile(`[.,]0`)
 
 // IsZeroEnded reports whether s is like 3.10, which a number would shorten to 3.1.
@@ -26,24 +28,26 @@ func IsZeroEnded(s string) bool {
 	return len(fraction) > 1 && strings.HasSuffix(fraction, "0") && IsDigits(integer) && IsDigits(fraction)
 }
 
-// Add takes a number as it is written, and in JSON's notation.
+// Add records a cell. written is its text, number is its value in JSON's notation, and describe describes it for a message.
 func (n *Notation) Add(written, number string, describe func() string) {
 	_, fraction, hasFraction := strings.Cut(number, ".")
 	switch {
-	case strings.ContainsAny(number, "eE"):
+	case strings.ContainsAny(number, "eE"): // proves nothing
 	case !hasFraction:
 		if n.Grouped == "" && strings.ContainsAny(written, ".,") {
 			n.Grouped = describe()
 		}
 		n.thousands = n.thousands || zeroGroup.MatchString(written)
 	case strings.Contains(written, ","):
-		n.thousands, n.padded = true, true
+		n.thousands = true
+		n.padded = true
 	default:
 		n.decimals = cmp.Or(n.decimals, len(fraction))
 		n.varied = n.varied || n.decimals != len(fraction)
 		n.padded = n.padded || number[0] == '-' || len(fraction) > 3
 		if len(fraction) > 1 && strings.HasSuffix(fraction, "0") {
-			if n.formatted = n.formatted || fraction[0] == '0' || number[0] == '-'; n.zeroEnded == "" {
+			n.formatted = n.formatted || fraction[0] == '0' || number[0] == '-'
+			if n.zeroEnded == "" {
 				n.zeroEnded = describe()
 			}
 		}
@@ -56,10 +60,18 @@ func (n *Notation) Doubt(suspect bool) string {
 	switch {
 	case n.Unusual != "":
 		return n.Unusual
-	case n.zeroEnded != "" && !n.formatted && (n.varied || suspect && !n.padded):
+	case n.zeroEnded != "" && n.zerosMayMatter(suspect):
 		return n.zeroEnded
 	case !n.thousands && !n.formatted:
 		return n.Grouped
 	}
 	return ""
+}
+
+// zerosMayMatter reports whether the trailing zeros of the column's fractions may be more than formatting.
+func (n *Notation) zerosMayMatter(suspect bool) bool {
+	if n.formatted {
+		return false
+	}
+	return n.varied || (suspect && !n.padded)
 }

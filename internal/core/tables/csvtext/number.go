@@ -26,7 +26,7 @@ func IsDigits(s string) bool {
 // IsPlainInteger reports whether s is an integer as a program prints it.
 func IsPlainInteger(s string) bool {
 	digits := strings.TrimPrefix(s, "-")
-	return s == "0" || IsDigits(digits) && digits[0] != '0'
+	return s == "0" || (IsDigits(digits) && digits[0] != '0')
 }
 
 // UsualNotation rewrites full-width digits, and the negative numbers of accountants: (35) and 35-.
@@ -48,27 +48,35 @@ func UsualNotation(s string) string {
 
 // ReadNumber converts a number with the given decimal mark to JSON's notation. It returns "" if s is not such a number.
 func ReadNumber(s, mark string) string {
-	sign, power := "", ""
+	var sign, power string
 	if first, n := utf8.DecodeRuneInString(s); first == '+' {
 		s = s[n:]
 	} else if first == '-' || first == '−' {
-		sign, s = "-", s[n:]
+		sign = "-"
+		s = s[n:]
 	}
+
 	if i := strings.IndexAny(s, "eE"); i >= 0 {
-		if s, power = s[:i], s[i:]; !exponent.MatchString(power) {
+		power = s[i:]
+		s = s[:i]
+		if !exponent.MatchString(power) {
 			return ""
 		}
 	}
+
 	integer, fraction, hasMark := strings.Cut(s, mark)
 	if hasMark && integer == "" {
 		integer = "0"
 	}
-	if integer = ungroup(integer); integer == "" || hasMark && !IsDigits(fraction) {
+	integer = ungroup(integer)
+	if integer == "" || (hasMark && !IsDigits(fraction)) {
 		return ""
 	}
-	if integer = strings.TrimLeft(integer, "0"); integer == "" {
+	integer = strings.TrimLeft(integer, "0")
+	if integer == "" {
 		integer = "0"
 	}
+
 	if hasMark {
 		fraction = "." + fraction
 	}
@@ -84,14 +92,21 @@ func ShortFloat(number string) string {
 	if len(number) < 17 || !strings.ContainsAny(number, ".eE") {
 		return number
 	}
+
+	// digits returns the significant digits of a number.
 	digits := func(s string) string {
 		s, _, _ = strings.Cut(strings.ToLower(s), "e")
 		return strings.Trim(strings.Replace(s, ".", "", 1), "-0")
 	}
 	const maxDigits = 767 // of the exact value of a float
+
 	written := digits(number)
 	f, err := strconv.ParseFloat(number, 64)
-	if err != nil || f == 0 || len(written) > maxDigits || digits(strconv.FormatFloat(f, 'e', len(written)-1, 64)) != written {
+	if err != nil || f == 0 || len(written) > maxDigits {
+		return number
+	}
+	reprinted := strconv.FormatFloat(f, 'e', len(written)-1, 64)
+	if digits(reprinted) != written { // no float is printed like this
 		return number
 	}
 	if short := FormatFloat(f); digits(short) != written {
@@ -102,8 +117,8 @@ func ShortFloat(number string) string {
 
 // FormatFloat writes a float as an export does.
 func FormatFloat(f float64) string {
-	if abs := math.Abs(f); abs == 0 || abs >= 1e-6 && abs < 1e21 {
-		return strconv.FormatFloat(f+0, 'f', -1, 64)
+	if abs := math.Abs(f); abs == 0 || (abs >= 1e-6 && abs < 1e21) { // JSON writes these without an exponent
+		return strconv.FormatFloat(f+0, 'f', -1, 64) // adding 0 turns -0 into 0
 	}
 	text, _ := SafeJSON(f)
 	return text
@@ -115,14 +130,17 @@ func ungroup(s string) string {
 		return s
 	}
 	i := strings.IndexAny(s, ".,"+groupMarks)
-	if i < 1 || i > 3 || s[0] == '0' || len(s) > 1024 {
+	validFirstGroup := i >= 1 && i <= 3 && s[0] != '0'
+	if !validFirstGroup || len(s) > 1024 {
 		return ""
 	}
+
 	separator, _ := utf8.DecodeRuneInString(s[i:])
 	groups := strings.Split(s, string(separator))
 	for n, g := range groups {
 		indian := separator == ',' && len(g) == 2 && n < len(groups)-1 // 12,34,567
-		if !IsDigits(g) || n > 0 && len(g) != 3 && !indian {
+		validLength := n == 0 || len(g) == 3 || indian
+		if !IsDigits(g) || !validLength {
 			return ""
 		}
 	}

@@ -34,7 +34,8 @@ type Options struct {
 func (o Options) Check() error {
 	switch {
 	case o.Delimiter != "" && o.delimiter() == 0:
-		return invalid("invalid delimiter %s: expected comma, semicolon, tab, pipe, space or one ASCII punctuation character", message.Quote(o.Delimiter))
+		return invalid("invalid delimiter %s: expected comma, semicolon, tab, pipe, space or one ASCII punctuation character",
+			message.Quote(o.Delimiter))
 	case o.Quote != "" && o.quoting() == "":
 		return invalid("invalid quoting %s: expected double, single, backslash, escape or none", message.Quote(o.Quote))
 	case o.Header != "" && o.Header != None && o.HeaderLine() < 1:
@@ -43,9 +44,10 @@ func (o Options) Check() error {
 	return nil
 }
 
-// delimiter returns 0 if the option is empty or invalid.
+// delimiter returns the character that the option names, or 0 if the option is empty or invalid.
 func (o Options) delimiter() byte {
 	for c, name := range delimiterNames {
+		// Accept the name, or the character as Go escapes it, such as \t.
 		if o.Delimiter == name || o.Delimiter == strings.Trim(strconv.QuoteRune(rune(c)), "'") {
 			return c
 		}
@@ -53,10 +55,15 @@ func (o Options) delimiter() byte {
 	if len(o.Delimiter) != 1 {
 		return 0
 	}
-	if c := rune(o.Delimiter[0]); c < unicode.MaxASCII && !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("\"'\r\n", c) {
-		return byte(c)
+
+	c := rune(o.Delimiter[0])
+	if c >= unicode.MaxASCII || unicode.IsLetter(c) || unicode.IsDigit(c) {
+		return 0
 	}
-	return 0
+	if strings.ContainsRune("\"'\r\n", c) {
+		return 0
+	}
+	return byte(c)
 }
 
 // DelimiterName returns the value of the option Delimiter for a character.
@@ -67,7 +74,7 @@ func DelimiterName(c byte) string {
 	return string(rune(c))
 }
 
-// quoting returns "" if the option is empty or invalid.
+// quoting returns the canonical value of the option Quote, or "" if it is empty or invalid.
 func (o Options) quoting() string {
 	switch o.Quote {
 	case DoubleQuotes, `"`:

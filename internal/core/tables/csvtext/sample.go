@@ -22,6 +22,7 @@ const (
 	maxTitleCells = 3
 )
 
+// separatorLine matches a first line such as sep=; which tells Excel the delimiter.
 var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|:^~ ])"?[,;\t]*\r?\n`)
 
 // Header is where a CSV file's rows begin, and how they are written.
@@ -32,9 +33,9 @@ type Header struct {
 	Above     int      // the lines above the table
 	Body      int      // the lines above the first row
 	Quoted    bool     // the first name is quoted
-	AllQuoted bool     // so is every cell of the sample, and quotes therefore do not tell empty text from a missing value
-	Assumed   bool     // nothing shows that it is not a row, except that most files have a header
-	Export    bool     // dmalloc may have exported it, so every line that can be a row is one
+	AllQuoted bool     // every cell of the sample is quoted, so quotes do not tell empty text from a missing value
+	Assumed   bool     // the line may be a row; it counts as the header only because most files have one
+	Export    bool     // dmalloc may have exported the file, so every line that can be a row is one
 }
 
 // Start is the beginning of a file, in UTF-8 and with LF or CRLF line ends.
@@ -50,7 +51,13 @@ var border = regexp.MustCompile(`^[-+|:= ]*---[-+|:= ]*$`)
 
 // IsMarkup reports whether a line is a border that psql, MySQL or Markdown draws, or the end mark of DOS or of a PostgreSQL dump.
 func (d Dialect) IsMarkup(line []byte) bool {
-	return d.Delimiter == '|' && border.Match(line) || string(line) == "\x1a" || d.Quoting == Escapes && string(line) == `\.`
+	switch {
+	case d.Delimiter == '|' && border.Match(line):
+		return true
+	case string(line) == "\x1a":
+		return true
+	}
+	return d.Quoting == Escapes && string(line) == `\.`
 }
 
 // Printable returns the beginning of s that a user can type as the value of an option.
@@ -67,13 +74,14 @@ type sample struct {
 	rows []sampledRow
 }
 
+// sampledRow is a row of a sample.
 type sampledRow struct {
 	text       string   // its first line
 	line, last int      // its first and last line
 	cells      []string // decoded; blank ones are empty, and left out at the end
 	width      int      // counts the blank cells at the end too
 	quoted     bool     // its first cell is quoted
-	plain      bool     // some cell is not
+	plain      bool     // some cell is not quoted
 	bare       bool     // an unquoted cell contains a quote
 	gap        bool     // a blank line precedes it
 	hash       bool     // it begins with #, and the user has not said what that means
@@ -87,8 +95,15 @@ func (r sampledRow) isComment() bool {
 
 // LacksRows reports whether some dialect needs more of the file to see n rows.
 func (in Start) LacksRows(o Options, n int) bool {
-	return !in.Whole && slices.ContainsFunc(in.samples(o), func(s sample) bool {
-		return len(s.rows) < sampleRows && len(slices.DeleteFunc(s.rows, sampledRow.isComment)) < n
+	if in.Whole {
+		return false
+	}
+	return slices.ContainsFunc(in.samples(o), func(s sample) bool {
+		if len(s.rows) >= sampleRows {
+			return false
+		}
+		withoutComments := slices.DeleteFunc(s.rows, sampledRow.isComment)
+		return len(withoutComments) < n
 	})
 }
 
@@ -98,26 +113,32 @@ func (in Start) samples(o Options) []sample {
 	if !in.Whole {
 		text = text[:bytes.LastIndexByte(text, '\n')+1] // it may end inside a character
 	}
-	delimiters, skip := ",;\t| ", max(o.HeaderLine()-1, 0)
+
+	delimiters := ",;\t| "
+	skip := max(o.HeaderLine()-1, 0) // lines
 	if m := separatorLine.FindSubmatch(text); m != nil {
-		delimiters, skip = string(m[1]), max(skip, 1)
+		delimiters = string(m[1])
+		skip = max(skip, 1)
 	}
 	if d := o.delimiter(); d != 0 {
 		delimiters = string(rune(d))
 	}
+
 	var all []sample
 	for _, d := range []byte(delimiters) {
 		quotings := []string{o.quoting()}
 		if o.Quote == "" {
-			if quotings[0] = DoubleQuotes; MayLackQuoting(d) {
+			quotings[0] = DoubleQuotes
+			if MayLackQuoting(d) {
 				quotings = append(quotings, None)
 			}
 		}
 		for _, quoting := range quotings {
-			s := sample{Dialect: Dialect{d, quoting, d != '\t'}}
+			s := sample{Dialect: Dialect{Delimiter: d, Quoting: quoting, Padded: d != '\t'}}
 			s.split(text, skip, in.Whole, o)
 			// Spaces are too common in text. They separate cells by default only between quotes, as R writes them.
-			if d != ' ' || len(delimiters) == 1 || len(s.rows) > 0 && s.rows[0].quoted && s.rows[0].width > 1 {
+			beginsWithQuotedCells := len(s.rows) > 0 && s.rows[0].quoted && s.rows[0].width > 1
+			if d != ' ' || len(delimiters) == 1 || beginsWithQuotedCells {
 				all = append(all, s)
 			}
 		}
@@ -125,10 +146,11 @@ func (in Start) samples(o Options) []sample {
 	return all
 }
 
-// split fills rows from the lines after the first skip.
+// split fills s.rows from text, without its first skip lines. whole says that text is the whole file.
 func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 	scan := Scanner{Dialect: s.Dialect, In: bufio.NewReader(nil), Limit: len(text)}
-	gap, passed := false, 0
+	gap := false // the previous row was blank
+	passed := 0  // the lines that were cut from text
 	for range sampleLines {
 		for ; passed < skip && len(text) > 0; passed++ {
 			_, text, _ = bytes.Cut(text, []byte("\n"))
@@ -136,29 +158,54 @@ func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 		if len(text) == 0 || len(s.rows) == sampleRows {
 			return
 		}
+
+		// Restart the scanner for each row, because an invalid row may have consumed further lines.
 		scan.In.Reset(bytes.NewReader(text))
 		scan.Line = skip
 		line, _ := scan.NextLine()
 		skip++
-		row := sampledRow{text: string(line), line: skip, last: skip, gap: gap, hash: o.Comment == "" && bytes.HasPrefix(line, []byte("#"))}
-		if o.Comment != None && row.line != o.HeaderLine() && (o.Comment != "" && strings.HasPrefix(row.text, o.Comment) || s.IsMarkup(line)) {
-			continue
+		row := sampledRow{
+			text: string(line),
+			line: skip,
+			last: skip,
+			gap:  gap,
+			hash: o.Comment == "" && bytes.HasPrefix(line, []byte("#")),
 		}
-		if row.err = scan.Split(line); row.err == nil { // otherwise go on at the next line, because a title need not be valid CSV
-			row.last, skip = scan.Line, scan.Line
-			row.cells, row.width = slices.Clone(TrimBlankEnd(scan.Cells)), len(scan.Cells)
-			row.quoted, row.bare = scan.Spans[0].Quoted, slices.ContainsFunc(scan.Spans, func(c Span) bool { return c.Bare })
-			row.plain = slices.ContainsFunc(scan.Spans, func(c Span) bool { return !c.Quoted })
+		if o.Comment != None && row.line != o.HeaderLine() {
+			isComment := o.Comment != "" && strings.HasPrefix(row.text, o.Comment)
+			if isComment || s.IsMarkup(line) {
+				continue
+			}
+		}
+
+		// After an error, continue at the next line, because a title need not be valid CSV.
+		row.err = scan.Split(line)
+		if row.err == nil {
+			skip = scan.Line
+			row.setCells(&scan)
 		} else if _, err := scan.In.Peek(1); !whole && errors.Is(err, io.EOF) {
 			return // the cell may end after the sample
 		}
-		for i, cell := range row.cells {
-			if row.cells[i] = CellText(cell); IsBlank(cell) {
-				row.cells[i] = ""
-			}
-		}
-		if gap = row.err == nil && len(row.cells) == 0; !gap {
+
+		gap = row.err == nil && len(row.cells) == 0
+		if !gap {
 			s.rows = append(s.rows, row)
+		}
+	}
+}
+
+// setCells fills in the row from the cells that scan has just split.
+func (r *sampledRow) setCells(scan *Scanner) {
+	r.last = scan.Line
+	r.cells = slices.Clone(TrimBlankEnd(scan.Cells))
+	r.width = len(scan.Cells)
+	r.quoted = scan.Spans[0].Quoted
+	r.bare = slices.ContainsFunc(scan.Spans, func(c Span) bool { return c.Bare })
+	r.plain = slices.ContainsFunc(scan.Spans, func(c Span) bool { return !c.Quoted })
+	for i, cell := range r.cells {
+		r.cells[i] = CellText(cell)
+		if IsBlank(cell) {
+			r.cells[i] = ""
 		}
 	}
 }
@@ -167,46 +214,79 @@ func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 func (s sample) isPadded(at int) bool {
 	d := string(rune(s.Delimiter))
 	line := strings.TrimRight(s.rows[at].text, " "+d)
-	n := strings.Count(line, d+" ")
-	return s.Delimiter == ' ' || s.Delimiter > ' ' && n > 0 && n == strings.Count(line, d)
+	padded := strings.Count(line, d+" ")
+	if s.Delimiter == ' ' {
+		return true
+	}
+	printable := s.Delimiter > ' ' // so not a tab
+	return printable && padded > 0 && padded == strings.Count(line, d)
 }
 
-// below returns the rows after one, without comments.
+// below returns the rows that follow row at, without the comments that have a different width.
 func (s sample) below(at int) []sampledRow {
-	return slices.DeleteFunc(slices.Clone(s.rows[at+1:]), func(r sampledRow) bool { return r.isComment() && r.width != s.rows[at].width })
+	isComment := func(r sampledRow) bool { return r.isComment() && r.width != s.rows[at].width }
+	return slices.DeleteFunc(slices.Clone(s.rows[at+1:]), isComment)
 }
 
 // isShort reports whether a row has one cell fewer than all below it, like the header that R writes above its row names.
 func (s sample) isShort(at int) bool {
-	rows, width := s.below(at), s.rows[at].width+1
-	return slices.ContainsFunc(rows, func(r sampledRow) bool { return len(r.cells) == width }) &&
-		!slices.ContainsFunc(rows, func(r sampledRow) bool { return r.width != width })
+	rows := s.below(at)
+	width := s.rows[at].width + 1
+	fillsLastCell := func(r sampledRow) bool { return len(r.cells) == width }
+	hasOtherWidth := func(r sampledRow) bool { return r.width != width }
+	return slices.ContainsFunc(rows, fillsLastCell) && !slices.ContainsFunc(rows, hasOtherWidth)
 }
 
-// hasRowNames reports whether a row is a short header, and nothing else explains that. Under an unquoted header, the extra comma in
-// each row may also be a decimal comma, or part of a text.
+// hasRowNames reports whether a row is a header that lacks a name for the first column, because that column holds row names.
 func (s sample) hasRowNames(at int, o Options) bool {
 	row := s.rows[at]
-	return s.isShort(at) && (row.line == o.HeaderLine() ||
-		o.Header == "" && row.width > 1 && !row.hash && !s.rows[at+1].gap && (row.quoted || s.Delimiter != ',') && s.judge(at+1) == likeData)
+	if !s.isShort(at) {
+		return false
+	}
+	if row.line == o.HeaderLine() {
+		return true
+	}
+
+	mayBeTitle := row.width <= 1 || row.hash || s.rows[at+1].gap
+	if o.Header != "" || mayBeTitle {
+		return false
+	}
+	// Under an unquoted header, the extra comma in each row may also be a decimal comma, or part of a text.
+	if !row.quoted && s.Delimiter == ',' {
+		return false
+	}
+	return s.judge(at+1) == likeData
 }
 
-// header takes a row as the header.
+// header returns the Header of a file whose table begins at row at.
 func (s sample) header(at int, o Options) Header {
 	row := s.rows[at]
-	h := Header{Dialect: s.Dialect, Names: make([]string, row.width), Line: row.line, Above: row.line - 1, Body: row.last, Quoted: row.quoted}
-	h.Padded, h.AllQuoted = s.isPadded(at), !slices.ContainsFunc(s.rows[at:], func(r sampledRow) bool { return r.plain && !r.hash })
+	h := Header{
+		Dialect: s.Dialect,
+		Names:   make([]string, row.width),
+		Line:    row.line,
+		Above:   row.line - 1,
+		Body:    row.last,
+		Quoted:  row.quoted,
+	}
+	h.Padded = s.isPadded(at)
+	h.AllQuoted = !slices.ContainsFunc(s.rows[at:], func(r sampledRow) bool { return r.plain && !r.hash })
 	if o.Header == None {
-		h.Line, h.Body, h.Quoted = 0, h.Above, false
+		h.Line = 0
+		h.Body = h.Above
+		h.Quoted = false
 		return h
 	}
-	if copy(h.Names, row.cells); s.hasRowNames(at, o) {
+
+	copy(h.Names, row.cells)
+	if s.hasRowNames(at, o) {
 		h.Names = slices.Insert(h.Names, 0, "")
 	}
 	h.Export = s.isExport(at)
 	return h
 }
 
+// exportedKey matches the beginning of an export's header: key or key1, with any underscores that avoid a clash with a field.
 var exportedKey = regexp.MustCompile(`^_*key1?(,|$)`)
 
 // isExport reports whether a row begins the file as the header of an export does, if the table's key has no names.

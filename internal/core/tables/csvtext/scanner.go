@@ -32,21 +32,23 @@ type Scanner struct {
 	crlf bool   // that line ended with CR and LF
 	long []byte // a line that exceeds the buffer of In
 
-	Start, size int // the first line of the current row, and its bytes so far
-	text        []byte
-	Cells       []string
-	Spans       []Span // one for each cell
+	Start int    // the first line of the current row
+	size  int    // the bytes of the current row so far
+	text  []byte // the contents of its cells, one after the other
+	Cells []string
+	Spans []Span // one for each cell
 }
 
 // Span is how a cell was written.
 type Span struct {
-	end, Line int
-	Quoted    bool
-	Bare      bool // it contains a quote but is not quoted
-	Trimmed   bool // it has lost the spaces around it
-	Escaped   bool // it had backslash escapes
-	Null      bool // it was \N, and is now empty
-	CRLF      bool // it has lost the CR of a line end
+	end     int // the offset in Scanner.text at which the cell ends
+	Line    int // the line on which the cell begins
+	Quoted  bool
+	Bare    bool // it contains a quote but is not quoted
+	Trimmed bool // it has lost the spaces around it
+	Escaped bool // it had backslash escapes
+	Null    bool // it was \N, and is now empty
+	CRLF    bool // it has lost the CR of a line end
 }
 
 // quoteError is a cell that its dialect cannot explain.
@@ -56,80 +58,112 @@ type quoteError struct {
 	backslash    bool // a backslash precedes the quote that seemed to close the cell
 }
 
+// cellError returns the error for the cell that is being read, which is on the given line.
+func (s *Scanner) cellError(line int, problem string) *quoteError {
+	return &quoteError{line: line, column: len(s.Spans) + 1, problem: problem}
+}
+
 func (e *quoteError) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.line, e.column, e.problem)
 }
 
 // NextLine returns the first line of a row, without its end. It is valid until the next call.
 func (s *Scanner) NextLine() ([]byte, error) {
-	s.Start, s.size = s.Line+1, 0
+	s.Start = s.Line + 1
+	s.size = 0
 	return s.readLine()
 }
 
+// readLine returns the next line of the current row, without its end.
 func (s *Scanner) readLine() ([]byte, error) {
 	line, err := s.In.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
-		for s.long = append(s.long[:0], line...); errors.Is(err, bufio.ErrBufferFull) && s.size+len(s.long) <= s.Limit; {
+		s.long = append(s.long[:0], line...)
+		for errors.Is(err, bufio.ErrBufferFull) && s.size+len(s.long) <= s.Limit {
 			line, err = s.In.ReadSlice('\n')
 			s.long = append(s.long, line...)
 		}
 		line = s.long
 	}
-	if s.size += len(line); s.size > s.Limit {
+
+	s.size += len(line)
+	if s.size > s.Limit {
 		return nil, ErrTooLong
 	}
-	if err != nil && (len(line) == 0 || !errors.Is(err, io.EOF)) {
+	lastLineUnterminated := err != nil && len(line) > 0 && errors.Is(err, io.EOF)
+	if err != nil && !lastLineUnterminated {
 		return nil, err
 	}
+
 	s.Line++
-	line, s.crlf = bytes.CutSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
+	line = bytes.TrimSuffix(line, []byte("\n"))
+	line, s.crlf = bytes.CutSuffix(line, []byte("\r"))
 	return line, nil
 }
 
 // Split sets Cells to the row that begins with line.
 func (s *Scanner) Split(line []byte) (err error) {
-	s.text, s.Spans = s.text[:0], s.Spans[:0]
+	s.text = s.text[:0]
+	s.Spans = s.Spans[:0]
 	quote := byte('"')
 	if s.Quoting == SingleQuotes {
 		quote = '\''
 	}
+
 	for more := true; more; {
 		if len(s.Spans) == MaxCells {
 			return invalid("line %d: the row has more than %d cells", s.Start, MaxCells)
 		}
+
 		c := Span{Line: s.Line}
 		if s.Padded && bytes.HasPrefix(line, []byte(" ")) {
-			line, c.Trimmed = bytes.TrimLeft(line, " "), true
+			line = bytes.TrimLeft(line, " ")
+			c.Trimmed = true
 		}
-		if s.Quoting == Escapes {
+
+		// Read the escaped or quoted part of the cell, which may continue on further lines.
+		switch {
+		case s.Quoting == Escapes:
 			line, err = s.unescape(line, &c)
-		} else if c.Quoted = s.Quoting != None && len(line) > 0 && line[0] == quote; c.Quoted {
+		case s.Quoting != None && len(line) > 0 && line[0] == quote:
+			c.Quoted = true
 			line, err = s.unquote(line[1:], quote, &c)
 		}
 		if err != nil {
 			return err
 		}
+
+		// Read the rest of it, up to the delimiter.
 		var cell []byte
 		cell, line, more = bytes.Cut(line, []byte{s.Delimiter})
 		switch {
 		case c.Quoted && len(cell) > 0:
-			return &quoteError{c.Line, len(s.Spans) + 1, "the quoted cell is not closed, or text follows its closing quote", bytes.HasSuffix(s.text, []byte(`\`))}
+			err := s.cellError(c.Line, "the quoted cell is not closed, or text follows its closing quote")
+			err.backslash = bytes.HasSuffix(s.text, []byte(`\`))
+			return err
 		case s.Quoting != None && bytes.IndexByte(cell, quote) >= 0:
-			if c.Bare = true; bytes.TrimLeft(cell, " ")[0] == quote && bytes.Count(cell, []byte{quote})%2 == 1 {
-				return &quoteError{c.Line, len(s.Spans) + 1, "a space precedes the quote that opens the cell", false}
+			c.Bare = true
+			beginsWithQuote := bytes.TrimLeft(cell, " ")[0] == quote
+			if beginsWithQuote && bytes.Count(cell, []byte{quote})%2 == 1 {
+				return s.cellError(c.Line, "a space precedes the quote that opens the cell")
 			}
 		}
 		if s.Padded && bytes.HasSuffix(cell, []byte(" ")) {
-			cell, c.Trimmed = bytes.TrimRight(cell, " "), true
+			cell = bytes.TrimRight(cell, " ")
+			c.Trimmed = true
 		}
 		s.text = append(s.text, cell...)
 		c.end = len(s.text)
 		s.Spans = append(s.Spans, c)
 	}
-	text, from := string(s.text), 0
+
+	// All cells share one allocation.
+	text := string(s.text)
+	from := 0
 	s.Cells = s.Cells[:0]
 	for _, c := range s.Spans {
-		s.Cells, from = append(s.Cells, text[from:c.end]), c.end
+		s.Cells = append(s.Cells, text[from:c.end])
+		from = c.end
 	}
 	return nil
 }
@@ -140,25 +174,36 @@ func (s *Scanner) unquote(line []byte, quote byte, c *Span) (rest []byte, err er
 	if s.Quoting == backslashQuotes {
 		special += `\`
 	}
+
 	for {
 		i := bytes.IndexAny(line, special)
-		if i < 0 {
-			s.text, c.CRLF = append(append(s.text, line...), '\n'), c.CRLF || s.crlf
-			if line, err = s.readLine(); errors.Is(err, io.EOF) {
-				return nil, &quoteError{c.Line, len(s.Spans) + 1, "the quoted cell is not closed", false}
-			} else if err != nil {
+		if i < 0 { // the cell continues on the next line
+			s.text = append(s.text, line...)
+			s.text = append(s.text, '\n')
+			c.CRLF = c.CRLF || s.crlf
+			line, err = s.readLine()
+			if errors.Is(err, io.EOF) {
+				return nil, s.cellError(c.Line, "the quoted cell is not closed")
+			}
+			if err != nil {
 				return nil, err
 			}
 			continue
 		}
-		s.text, line = append(s.text, line[:i]...), line[i:]
+
+		s.text = append(s.text, line[:i]...)
+		line = line[i:]
+		escapedQuote := len(line) > 1 && line[1] == quote // "" or \"
+		escapedBackslash := len(line) > 1 && line[0] == '\\' && line[1] == '\\'
 		switch {
-		case len(line) > 1 && (line[1] == quote || line[0] == '\\' && line[1] == '\\'):
-			s.text, line = append(s.text, line[1]), line[2:]
+		case escapedQuote || escapedBackslash:
+			s.text = append(s.text, line[1])
+			line = line[2:]
 		case line[0] == quote:
 			return line[1:], nil
-		default:
-			s.text, line = append(s.text, '\\'), line[1:]
+		default: // an ordinary backslash
+			s.text = append(s.text, '\\')
+			line = line[1:]
 		}
 	}
 }
@@ -169,28 +214,40 @@ func (s *Scanner) unescape(line []byte, c *Span) (rest []byte, err error) {
 		c.Null = true
 		return rest, nil
 	}
+
 	unknown := func() error {
-		return &quoteError{s.Line, len(s.Spans) + 1, "a backslash does not begin a known escape", false}
+		return s.cellError(s.Line, "a backslash does not begin a known escape")
 	}
 	for len(line) > 0 && line[0] != s.Delimiter {
 		if line[0] != '\\' {
-			s.text, line = append(s.text, line[0]), line[1:]
+			s.text = append(s.text, line[0])
+			line = line[1:]
 			continue
 		}
-		if c.Escaped = true; len(line) == 1 { // MySQL escapes the line end itself
+
+		c.Escaped = true
+		if len(line) == 1 { // MySQL escapes the line end itself
 			s.text = append(s.text, '\n')
-			if line, err = s.readLine(); errors.Is(err, io.EOF) {
+			line, err = s.readLine()
+			if errors.Is(err, io.EOF) {
 				return nil, unknown()
-			} else if err != nil {
+			}
+			if err != nil {
 				return nil, err
 			}
-		} else if i := strings.IndexByte(`bfnrtv0\`, line[1]); i >= 0 {
-			s.text, line = append(s.text, "\b\f\n\r\t\v\x00\\"[i]), line[2:]
-		} else if line[1] == s.Delimiter {
-			s.text, line = append(s.text, s.Delimiter), line[2:]
-		} else {
+			continue
+		}
+
+		const letters, meanings = `bfnrtv0\`, "\b\f\n\r\t\v\x00\\"
+		switch i := strings.IndexByte(letters, line[1]); {
+		case i >= 0:
+			s.text = append(s.text, meanings[i])
+		case line[1] == s.Delimiter:
+			s.text = append(s.text, s.Delimiter)
+		default:
 			return nil, unknown()
 		}
+		line = line[2:]
 	}
 	return line, nil
 }
@@ -206,7 +263,8 @@ func ExplainQuotes(err error, quoting string) error {
 	case e.backslash && quoting == DoubleQuotes:
 		return invalid(`%s; set the option "quote" to backslash if \" stands for a quote inside a cell`, e)
 	}
-	return invalid(`%s; write a quote inside a quoted cell as two quotes, or set the option "quote" to none if quotes are ordinary characters`, e)
+	return invalid(`%s; write a quote inside a quoted cell as two quotes, `+
+		`or set the option "quote" to none if quotes are ordinary characters`, e)
 }
 
 // TrimBlankEnd leaves out the blank cells at the end of a row.

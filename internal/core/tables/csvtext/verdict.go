@@ -30,6 +30,7 @@ var (
 	year     = regexp.MustCompile(`^(1[5-9]|2[01])[0-9][0-9]$`)
 )
 
+// numberShape is the shape of every number.
 const numberShape = "0"
 
 const maxName = 16 << 10 // a longer name fits into no table's type
@@ -37,7 +38,8 @@ const maxName = 16 << 10 // a longer name fits into no table's type
 // shape returns what a cell has in common with others of its kind, and whether it is a kind of value, such as a number, a date, a
 // code or an address. The shape of a word is the word.
 func shape(cell string) (s string, value bool) {
-	switch cell = strings.TrimSpace(cell); {
+	cell = strings.TrimSpace(cell)
+	switch {
 	case IsNumeric(UsualNotation(cell)):
 		return numberShape, true
 	case IsDigits(cell[:1]):
@@ -53,13 +55,17 @@ func shape(cell string) (s string, value bool) {
 	return s, digitRun.MatchString(cell)
 }
 
-// judge compares each cell of a row with its column. A cell of the same shape as one below it speaks for data, and so does a
-// missing value if nothing speaks against it. A cell of another shape above a column of values speaks for a header. A number
-// outweighs them all, unless numbersAreNames.
+// judge decides whether a row is a header, by comparing each of its cells with the column below it.
+//
+//   - A cell of the same shape as one below it suggests data.
+//   - A cell of another shape above a column of values suggests a header.
+//   - A missing value suggests data, but counts only if no cell suggests a header.
+//   - A number decides for data, unless numbersAreNames.
 func (s sample) judge(at int) verdict {
-	cells, rows := s.rows[at].cells, s.below(at)
-	var names, data, missing int
-	var numbers []int // their columns
+	cells := s.rows[at].cells
+	rows := s.below(at)
+	var names, data, missing int // the number of cells that suggest each
+	var numbers []int            // the columns whose cell is a number
 	for i, cell := range cells {
 		if IsBlank(cell) || IsUsualNull(cell) {
 			if i > 0 && columnOf(rows, i) != nil { // the first column may hold row names
@@ -70,37 +76,56 @@ func (s sample) judge(at int) verdict {
 		if len(cell) > maxName {
 			return likeData
 		}
+
 		own, isCode := shape(cell)
 		if own == numberShape {
 			numbers = append(numbers, i)
 			continue
 		}
-		like, values, words := false, 0, 0
-		for _, below := range columnOf(rows, i) {
-			other, value := shape(below)
-			if like = like || other == own; value && (!isCode || other[0] == '0') { // x1 may name numbers, but a1 may be one of b1 and c1
-				values++
-			} else {
-				words++
-			}
-		}
-		if like {
+		switch judgeCell(own, isCode, columnOf(rows, i)) {
+		case likeData:
 			data++
-		} else if values > 0 && words == 0 {
+		case likeHeader:
 			names++
 		}
 	}
+
 	if numbers != nil {
 		if !numbersAreNames(cells, numbers, rows, names > 0) {
 			return likeData
 		}
 		names++
 	}
+
 	switch {
 	case names > data:
 		return likeHeader
 	case data+missing > 0:
 		return likeData
+	}
+	return undecided
+}
+
+// judgeCell compares a cell that is not a number with the cells below it. own and isCode are the results of shape for it.
+func judgeCell(own string, isCode bool, column []string) verdict {
+	sameShape := false
+	var values, words int
+	for _, below := range column {
+		other, isValue := shape(below)
+		sameShape = sameShape || other == own
+		// A code such as x1 may name a column of numbers, but a1 may just be one of b1 and c1.
+		if isValue && (!isCode || other[0] == '0') {
+			values++
+		} else {
+			words++
+		}
+	}
+
+	switch {
+	case sameShape:
+		return likeData
+	case values > 0 && words == 0:
+		return likeHeader
 	}
 	return undecided
 }
@@ -116,33 +141,62 @@ func columnOf(rows []sampledRow, i int) (cells []string) {
 }
 
 // numbersAreNames reports whether the numbers in some columns of a row name those columns. They must be in order, and be years
-// above other numbers, or count the columns.
+// above other numbers, or count the columns. named says that other cells of the row look like names.
 func numbersAreNames(cells []string, columns []int, rows []sampledRow, named bool) bool {
-	const lifetime, manyColumns, manyRows = 80, 10, 10
+	const (
+		lifetime    = 80 // years that are closer than this may be values of one column
+		manyColumns = 10
+		manyRows    = 10
+	)
+
 	var numbers []float64
-	years, yearsAbove := true, 0
+	allYears := true
+	aboveYears := 0 // the columns that have similar years below
 	for _, i := range columns {
 		n := parseFloat(cells[i])
-		numbers, years = append(numbers, n), years && year.MatchString(cells[i])
-		if slices.ContainsFunc(columnOf(rows, i), func(c string) bool { return year.MatchString(c) && math.Abs(parseFloat(c)-n) < lifetime }) {
-			yearsAbove++
+		numbers = append(numbers, n)
+		allYears = allYears && year.MatchString(cells[i])
+		isSimilarYear := func(c string) bool { return year.MatchString(c) && math.Abs(parseFloat(c)-n) < lifetime }
+		if slices.ContainsFunc(columnOf(rows, i), isSimilarYear) {
+			aboveYears++
 		}
 	}
-	if years = years && 2*yearsAbove < len(numbers); len(numbers) == 1 {
+	namedByYears := allYears && 2*aboveYears < len(numbers)
+
+	// A single year needs more evidence: other names in the row, or many cells below it of which none is an integer.
+	if len(numbers) == 1 {
 		below := columnOf(rows, columns[0])
-		return years && (named || len(below) >= manyRows && !slices.ContainsFunc(below, IsPlainInteger))
+		if !namedByYears {
+			return false
+		}
+		return named || (len(below) >= manyRows && !slices.ContainsFunc(below, IsPlainInteger))
 	}
+
+	// Several numbers must strictly increase or decrease.
 	if numbers[0] > numbers[1] {
 		slices.Reverse(numbers)
 	}
 	if !slices.IsSorted(numbers) || len(slices.Compact(numbers)) < len(columns) {
 		return false
 	}
-	counting := (numbers[0] == 0 || numbers[0] == 1) && counts(cells, columns) && (len(rows) == 0 || !counts(rows[0].cells, columns) || cells[0] == "")
-	return years || counting && (len(columns) >= manyColumns || numbers[0] == 0 && len(columns) > 4 || cells[0] == "") // pandas leaves the corner empty
+	if namedByYears {
+		return true
+	}
+
+	// Otherwise they must count the columns, from 0 or 1.
+	startsCount := numbers[0] == 0 || numbers[0] == 1
+	if !startsCount || !counts(cells, columns) {
+		return false
+	}
+	if cells[0] == "" { // pandas leaves the corner empty
+		return true
+	}
+	nextRowCountsToo := len(rows) > 0 && counts(rows[0].cells, columns)
+	longEnough := len(columns) >= manyColumns || (numbers[0] == 0 && len(columns) > 4)
+	return longEnough && !nextRowCountsToo
 }
 
-// counts reports whether each of some columns has the number after that of the previous one.
+// counts reports whether the cells in the given columns are consecutive numbers.
 func counts(cells []string, columns []int) bool {
 	for n, i := range columns[1:] {
 		if i >= len(cells) || parseFloat(cells[i]) != parseFloat(cells[columns[n]])+1 {
@@ -152,7 +206,7 @@ func counts(cells []string, columns []int) bool {
 	return true
 }
 
-// parseFloat returns 0 for a number in a notation of spreadsheets.
+// parseFloat parses a number in Go's notation. It returns 0 for any other, such as 1,000.
 func parseFloat(cell string) float64 {
 	n, _ := strconv.ParseFloat(strings.TrimSpace(cell), 64)
 	return n
