@@ -20,12 +20,13 @@ const (
 	deadlineName = "expires"
 )
 
+// role says which part of a row a column holds.
 type role int
 
 const (
-	keyPart role = iota
-	field
-	wholeValue
+	keyPart    role = iota // one column of the key
+	field                  // one field of a value that is an object
+	wholeValue             // a value of any other type
 	deadline
 )
 
@@ -46,51 +47,70 @@ func columnsOf(s Schema) []column {
 		t := s.Type.Field(name)
 		values = append(values, column{name: name, role: field, optional: t.Optional(), typ: t})
 	}
+
 	unique := func(name string) string {
-		for slices.ContainsFunc(slices.Concat(keys, values), func(c column) bool { return loosely(c.name) == loosely(name) }) {
+		collides := func(c column) bool { return loosely(c.name) == loosely(name) }
+		for slices.ContainsFunc(slices.Concat(keys, values), collides) {
 			name = "_" + name
 		}
 		return name
 	}
+
 	if s.Key.Content {
-		keys = []column{{name: unique(keyName), optional: true, keyType: "content"}}
+		keys = []column{{name: unique(keyName), role: keyPart, optional: true, keyType: "content"}}
 	}
 	for i, c := range s.Key.Columns {
 		name := c.Name
 		if name == "" {
-			if name = keyName; len(s.Key.Columns) > 1 {
+			name = keyName
+			if len(s.Key.Columns) > 1 {
 				name += strconv.Itoa(i + 1)
 			}
 		}
-		keys = append(keys, column{name: unique(name), keyType: c.Type})
+		keys = append(keys, column{name: unique(name), role: keyPart, keyType: c.Type})
 	}
 	if s.Type.Kind() != "object" {
 		values = []column{{name: unique(valueName), role: wholeValue, optional: s.Type.Kind() == "null", typ: s.Type}}
 	}
-	return slices.Concat(keys, values, []column{{name: unique(deadlineName), role: deadline, optional: true}})
+	expires := column{name: unique(deadlineName), role: deadline, optional: true}
+	return slices.Concat(keys, values, []column{expires})
 }
 
 // uniqueNames returns a valid field name for each column. One without a name is called column1, column2 and so on by its position,
 // and a repeated name gets _2, _3 and so on.
 func uniqueNames(names []string) []string {
-	unique, taken, given := make([]string, len(names)), map[string]int{}, map[string]bool{}
+	// Trim spaces, and any ? at the end, which would mark the field as optional.
+	unique := make([]string, len(names))
+	given := map[string]bool{} // the trimmed names
+	isTrimmed := func(r rune) bool { return r == '?' || unicode.IsSpace(r) }
 	for i, name := range names {
-		unique[i] = strings.TrimRightFunc(strings.TrimSpace(name), func(r rune) bool { return r == '?' || unicode.IsSpace(r) }) // ? marks an optional field
+		unique[i] = strings.TrimRightFunc(strings.TrimSpace(name), isTrimmed)
 		given[unique[i]] = true
 	}
+
+	// taken has the names that were assigned, each with the last suffix that was tried for it, or 1.
+	taken := map[string]int{}
 	for i, base := range unique {
-		own := base != "" && base != "*"
-		if !own {
+		hasName := base != "" && base != "*"
+		if !hasName {
 			base = "column" + strconv.Itoa(i+1)
 		}
+
+		// A generated name must also avoid the names of later columns.
+		isFree := func(name string) bool {
+			generated := !hasName || name != base
+			return taken[name] == 0 && !(generated && given[name])
+		}
 		name := base
-		for n := max(taken[base], 1); taken[name] > 0 || given[name] && (!own || name != base); {
+		for n := max(taken[base], 1); !isFree(name); {
 			n++
-			if name = base + "_" + strconv.Itoa(n); own {
+			name = base + "_" + strconv.Itoa(n)
+			if hasName {
 				taken[base] = n
 			}
 		}
-		unique[i], taken[name] = name, 1
+		unique[i] = name
+		taken[name] = 1
 	}
 	return unique
 }
@@ -98,13 +118,17 @@ func uniqueNames(names []string) []string {
 // namesFor gives a header the names that Infer would, where the table or the key has them. The file that has created a table can
 // therefore be imported again.
 func namesFor(names []string, columns []column, key []string) []string {
-	known, seen := map[string]bool{}, map[string]bool{}
+	known := map[string]bool{}
 	for _, c := range columns {
 		known[c.name] = true
 	}
+
 	all := uniqueNames(names)
+	seen := map[string]bool{}
 	for i, name := range names {
-		if !known[all[i]] && !slices.Contains(key, all[i]) || known[name] && !seen[name] {
+		renamingMatches := known[all[i]] || slices.Contains(key, all[i])
+		originalMatches := known[name] && !seen[name]
+		if originalMatches || !renamingMatches {
 			all[i] = name
 		}
 		seen[name] = true
@@ -112,8 +136,10 @@ func namesFor(names []string, columns []column, key []string) []string {
 	return all
 }
 
+// exactly keeps a name as it is.
 func exactly(name string) string { return name }
 
+// loosely ignores case, surrounding spaces and Unicode normalization.
 func loosely(name string) string { return strings.ToLower(norm.NFC.String(strings.TrimSpace(name))) }
 
 // roughly keeps only letters and digits, so that "First Name" finds first_name.
@@ -126,12 +152,14 @@ func roughly(name string) string {
 	}, loosely(name))
 }
 
+// spellings has the ways to normalize names before they are compared, from the strictest.
 var spellings = []func(string) string{exactly, loosely, roughly}
 
 // findName returns the index of a name in a header, or -1.
 func findName(header []string, name string) int {
 	for _, spell := range spellings {
-		if i := slices.IndexFunc(header, func(h string) bool { return spell(h) == spell(name) && spell(h) != "" }); i >= 0 {
+		matches := func(h string) bool { return spell(h) == spell(name) && spell(h) != "" }
+		if i := slices.IndexFunc(header, matches); i >= 0 {
 			return i
 		}
 	}
@@ -149,45 +177,39 @@ type layout struct {
 
 // matchHeader finds a table's columns in a header. The layout counts the matches even if there is an error.
 func matchHeader(header []string, line int, s Schema, o Options) (*layout, error) {
-	l, key := &layout{columns: columnsOf(s), used: make([]bool, len(header))}, o.Key
+	key := o.Key
+	l := &layout{columns: columnsOf(s), used: make([]bool, len(header))}
 	l.at = slices.Repeat([]int{-1}, len(l.columns))
-	named := make([]bool, len(l.columns)) // by an option
-	name := func(i int, name string, absent bool) {
-		l.columns[i].name, l.columns[i].optional, named[i] = name, absent || l.columns[i].role == deadline, true
-		if at := findName(header, name); at >= 0 && !absent {
-			l.at[i] = at
-			l.matches++
-		}
-	}
-	for i := range key {
-		name(i, key[i], numbersRows(key))
-	}
-	last := len(l.columns) - 1
-	if o.Expires != "" {
-		name(last, o.Expires, o.Expires == None)
-	} else if at := findName(header, l.columns[last].name); at >= 0 && slices.Contains(l.at, at) { // a key that is called expires
-		name(last, None, true)
-	}
+	last := len(l.columns) - 1 // the deadline
+
+	// First match the columns that options name, and then the others by their own names.
+	named := l.matchOptions(header, o)
 	for _, spell := range spellings {
 		l.matchBy(spell, header, named)
 	}
-	for i, at := range l.at { // last, because a field may share its cell with the key or the deadline
+	for i, at := range l.at { // only now, because a field may share its cell with the key or the deadline
 		if named[i] && at >= 0 {
 			l.used[at] = true
 		}
 	}
-	// An explicit header option counts as a match of the names, unless the line may have been split at the wrong delimiter.
-	if len(header) <= 2 && l.matches == 0 && o.csv().HeaderLine() > 0 && (o.Delimiter != "" || !strings.ContainsAny(strings.Join(header, ""), ",;\t|")) {
-		if l.matches = len(header); len(header) == 2 && l.columns[last-1].role == wholeValue && l.mayBeKey(0, s, key) {
-			l.at[0], l.used[0] = 0, true
+
+	// A short header that the user has pointed to counts as a match, whatever its names.
+	if l.matches == 0 && isTrustedShortHeader(header, o) {
+		l.matches = len(header)
+		if len(header) == 2 && l.columns[last-1].role == wholeValue && l.mayBeKey(0, s, key) {
+			l.assign(0, 0)
 		}
 	}
 	l.matchRest(header, s, key)
+
+	// Every cell must have a column, and every required column a cell.
 	if unknown := l.unknown(header); unknown != nil {
 		return l, l.unknownError(header, line, unknown, l.mayBeKey(unknown[0], s, key))
 	}
 	for i, c := range l.columns {
-		if l.at[i] < 0 && (!c.optional || i == last && o.Expires != "" && o.Expires != None) {
+		requestedDeadline := i == last && o.Expires != "" && o.Expires != None
+		required := !c.optional || requestedDeadline
+		if l.at[i] < 0 && required {
 			hint := "add it"
 			if c.role == keyPart && key == nil {
 				hint = "add it, or name the column that holds the key with the option \"key\""
@@ -198,17 +220,64 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 	return l, nil
 }
 
+// matchOptions renames the columns that the options Key and Expires name, and finds their cells. It reports which they are.
+func (l *layout) matchOptions(header []string, o Options) (named []bool) {
+	named = make([]bool, len(l.columns))
+	// absent means that the file has no cell for the column.
+	rename := func(i int, name string, absent bool) {
+		l.columns[i].name = name
+		l.columns[i].optional = absent || l.columns[i].role == deadline
+		named[i] = true
+		if at := findName(header, name); at >= 0 && !absent {
+			l.at[i] = at
+			l.matches++
+		}
+	}
+
+	for i, name := range o.Key {
+		rename(i, name, numbersRows(o.Key))
+	}
+
+	last := len(l.columns) - 1
+	if o.Expires != "" {
+		rename(last, o.Expires, o.Expires == None)
+		return named
+	}
+	at := findName(header, l.columns[last].name)
+	if at >= 0 && slices.Contains(l.at, at) { // the cell that is called expires holds the key
+		rename(last, None, true)
+	}
+	return named
+}
+
+// isTrustedShortHeader reports whether the option Header names a line of up to two cells, and that line was certainly split at
+// the right delimiter.
+func isTrustedShortHeader(header []string, o Options) bool {
+	if len(header) > 2 || o.csv().HeaderLine() <= 0 {
+		return false
+	}
+	return o.Delimiter != "" || !strings.ContainsAny(strings.Join(header, ""), ",;\t|")
+}
+
+// assign records that a cell holds a column.
+func (l *layout) assign(column, cell int) {
+	l.at[column] = cell
+	l.used[cell] = true
+}
+
 // matchBy assigns the free cells whose spelling fits exactly one free column. It leaves out the columns to skip.
 func (l *layout) matchBy(spell func(string) string, header []string, skip []bool) {
-	free := map[string][]int{}
+	free := map[string][]int{} // the columns without a cell, by their spelling
 	for i := range l.columns {
 		if name := spell(l.columns[i].name); l.at[i] < 0 && !skip[i] && name != "" {
 			free[name] = append(free[name], i)
 		}
 	}
+
 	for at, name := range header {
-		if c := free[spell(name)]; len(c) == 1 && !l.used[at] && l.at[c[0]] < 0 {
-			l.at[c[0]], l.used[at] = at, true
+		candidates := free[spell(name)]
+		if len(candidates) == 1 && !l.used[at] && l.at[candidates[0]] < 0 {
+			l.assign(candidates[0], at)
 			l.matches++
 		}
 	}
@@ -226,7 +295,9 @@ func (l *layout) unknown(header []string) (cells []int) {
 
 // mayBeKey reports whether an unknown cell would be the key if it were the only one.
 func (l *layout) mayBeKey(at int, s Schema, key []string) bool {
-	return at == 0 && key == nil && l.at[0] < 0 && len(s.Key.Columns) == 1 && s.Key.Columns[0].Name == ""
+	keyIsOpen := key == nil && l.at[0] < 0
+	keyIsUnnamed := len(s.Key.Columns) == 1 && s.Key.Columns[0].Name == ""
+	return at == 0 && keyIsOpen && keyIsUnnamed
 }
 
 // unknownError names the cells that keep a header from matching. A first cell that may be the key is not one of them.
@@ -234,46 +305,61 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 	const maxNames = 5
 	advice := `, or name the column that holds the key with the option "key"`
 	if firstMayBeKey && len(unknown) > 1 {
-		unknown, advice = unknown[1:], fmt.Sprintf(", and the first column, %s, will be the key", message.Quote(header[0]))
+		unknown = unknown[1:]
+		advice = fmt.Sprintf(", and the first column, %s, will be the key", message.Quote(header[0]))
 	} else if l.at[0] >= 0 {
 		advice = ""
 	}
+
 	var names []string
 	for _, i := range unknown[:min(len(unknown), maxNames)] {
 		if slices.ContainsFunc(header[:i], func(h string) bool { return loosely(h) == loosely(header[i]) }) {
-			return invalid("%s: the header has %s twice; remove one of the two columns", Position(line, i+1), message.Quote(header[i]))
+			return invalid("%s: the header has %s twice; remove one of the two columns",
+				Position(line, i+1), message.Quote(header[i]))
 		}
 		names = append(names, message.Quote(header[i]))
 	}
-	subject, them := "column "+names[0], "it"
+
+	subject := "column " + names[0]
+	them := "it"
 	if len(names) > 1 {
-		subject, them = "columns "+strings.Join(names, ", "), "them"
+		subject = "columns " + strings.Join(names, ", ")
+		them = "them"
 	}
 	if len(unknown) > maxNames {
 		subject += fmt.Sprintf(" and %d more", len(unknown)-maxNames)
 	}
-	return invalid("%s: the table has no %s (its columns are %s); rename or remove %s%s", Position(line, unknown[0]+1), subject, l.names(), them, advice)
+	return invalid("%s: the table has no %s (its columns are %s); rename or remove %s%s",
+		Position(line, unknown[0]+1), subject, l.names(), them, advice)
 }
 
-// matchRest assigns the only unknown cell to a column that the table gives no name: the first cell to the key, or else any to the value.
+// matchRest assigns the only unknown cell to a column that has no name in the table: the first cell to the key, or else any cell
+// to the value.
 func (l *layout) matchRest(header []string, s Schema, key []string) {
-	if l.matches > 0 && header[0] == "" && l.mayBeKey(0, s, key) && l.unknown(header) == nil { // the index of pandas or R
-		header[0], l.at[0], l.used[0] = "column1", 0, true
+	// pandas and R write their index as a first column without a name.
+	if l.matches > 0 && header[0] == "" && l.mayBeKey(0, s, key) && l.unknown(header) == nil {
+		header[0] = "column1"
+		l.assign(0, 0)
 	}
+
 	unknown := l.unknown(header)
 	if l.matches == 0 || len(unknown) != 1 {
 		return
 	}
-	at, c, subject := unknown[0], slices.IndexFunc(l.columns, func(c column) bool { return c.role == wholeValue }), "value"
+	at := unknown[0]
+	c := slices.IndexFunc(l.columns, func(c column) bool { return c.role == wholeValue })
+	subject := "value"
 	if l.mayBeKey(at, s, key) {
-		c, subject = 0, "key"
+		c = 0
+		subject = "key"
 	}
 	if c >= 0 && l.at[c] < 0 {
-		l.at[c], l.used[at] = at, true
+		l.assign(c, at)
 		l.notes = append(l.notes, fmt.Sprintf("used the column %s as the %s", message.Quote(header[at]), subject))
 	}
 }
 
+// names lists the columns, except the deadline, for a message.
 func (l *layout) names() string {
 	var all []string
 	for _, c := range l.columns[:len(l.columns)-1] {

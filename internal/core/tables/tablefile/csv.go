@@ -14,17 +14,20 @@ import (
 	"dmalloc/message"
 )
 
+// appendHeader appends the line that names the columns.
 func appendHeader(b []byte, columns []column) []byte {
 	for _, c := range columns {
 		cell := csvtext.TextCell(c.name, false)
 		if c.name != strings.TrimSpace(c.name) { // a reader trims the names in a header
 			cell = csvtext.LiteralCell(c.name)
 		}
-		b = append(append(b, cell...), ',')
+		b = append(b, cell...)
+		b = append(b, ',')
 	}
 	return append(b[:len(b)-1], '\n')
 }
 
+// appendRecord appends a row as a line of CSV.
 func appendRecord(b []byte, s Schema, columns []column, r Row) ([]byte, error) {
 	key := []any{r.Key}
 	value, err := s.Type.Export(r.Value)
@@ -34,6 +37,7 @@ func appendRecord(b []byte, s Schema, columns []column, r Row) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	fields, _ := value.(map[string]any)
 	for i, c := range columns {
 		switch c.role {
@@ -68,6 +72,7 @@ func appendKeyCell(b []byte, part any, name string, first bool) []byte {
 	case []byte:
 		text = hex.EncodeToString(part)
 	}
+
 	cell := csvtext.TextCell(text, false)
 	switch {
 	case first && text == name:
@@ -78,6 +83,7 @@ func appendKeyCell(b []byte, part any, name string, first bool) []byte {
 	return append(b, cell...)
 }
 
+// appendValueCell writes a field or a whole value. What is neither an integer nor unambiguous text is written as JSON.
 func appendValueCell(b []byte, c column, v any) ([]byte, error) {
 	switch v := v.(type) {
 	case int64:
@@ -102,7 +108,10 @@ func appendValueCell(b []byte, c column, v any) ([]byte, error) {
 // isJSONCell reports whether a cell of the type any is meant as JSON, and not as text.
 func isJSONCell(s string) bool {
 	s = strings.TrimSpace(s)
-	return s != "" && strings.ContainsAny(s[:1], `{["`) || s == "TRUE" || s == "FALSE" || json.Valid([]byte(s))
+	if s != "" && strings.ContainsAny(s[:1], `{["`) {
+		return true
+	}
+	return s == "TRUE" || s == "FALSE" || json.Valid([]byte(s))
 }
 
 // booleans are the words that spreadsheets and databases write for true and false.
@@ -117,11 +126,15 @@ type csvReader struct {
 	*layout
 	schema  Schema
 	numbers fileNumbers
-	rows    int64
-	key     []any
-	fields  map[string]any
+	rows    int64          // the number of rows so far
+	key     []any          // the columns of the current row's key
+	fields  map[string]any // the fields of its value
 }
 
+// sumLabels are the words with which spreadsheets label a last row of totals, as spelled by roughly.
+var sumLabels = []string{"total", "totals", "grandtotal", "sum", "summe", "gesamt"}
+
+// readCSV is Read for CSV.
 func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	h, err := f.headerFor(s)
 	if err != nil {
@@ -135,11 +148,19 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	r := &csvReader{records: records, layout: l, schema: s, fields: map[string]any{}, numbers: newNumbers(f.options, h)}
+
+	r := &csvReader{
+		records: records,
+		layout:  l,
+		schema:  s,
+		fields:  map[string]any{},
+		numbers: newNumbers(f.options, h),
+	}
 	var row Row
 	var label string // the first cell of the last row
 	err = r.each(func() (err error) {
-		if row, err = r.row(); err != nil {
+		row, err = r.row()
+		if err != nil {
 			return err
 		}
 		label = r.Cells[0]
@@ -148,6 +169,7 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+
 	notes := slices.Concat(f.notes, l.notes)
 	if h.Line == 0 && f.header == nil {
 		notes = append(notes, "read the cells in the order "+Argument(strings.Join(h.Names, ",")))
@@ -156,29 +178,41 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 		notes = append(notes, note)
 	}
 	if r.hashRow != "" {
-		notes = append(notes, r.hashRow+` begins with # and was imported as a row; to skip such lines, set the option "comment" to "#"`)
+		notes = append(notes,
+			r.hashRow+` begins with # and was imported as a row; to skip such lines, set the option "comment" to "#"`)
 	}
-	if slices.Contains([]string{"total", "totals", "grandtotal", "sum", "summe", "gesamt"}, roughly(label)) {
-		notes = append(notes, fmt.Sprintf("line %d (%s) was imported like any other row; if it is a sum, remove its key", row.Line, message.Quote(label)))
+	if slices.Contains(sumLabels, roughly(label)) {
+		notes = append(notes, fmt.Sprintf("line %d (%s) was imported like any other row; if it is a sum, remove its key",
+			row.Line, message.Quote(label)))
 	}
 	return r.report(r.reading(), "cell", notes), r.numbers.end()
 }
 
+// headerFor returns the header that Infer has found, or else looks for one that names the table's columns.
 func (f *File) headerFor(s Schema) (csvtext.Header, error) {
 	if f.header != nil {
 		return *f.header, nil
 	}
-	return f.locate(func(o Options) (csvtext.Header, error) { return f.start.findHeader(s, o) }, f.options.Header != None)
+	find := func(o Options) (csvtext.Header, error) { return f.start.findHeader(s, o) }
+	return f.locate(find, f.options.Header != None)
 }
 
+// reading describes how the file was read.
 func (r *csvReader) reading() Reading {
-	x := Reading{Format: CSV, Delimiter: csvtext.DelimiterName(r.Delimiter), Quote: r.Quoting, Header: None, Decimal: r.numbers.decided()}
+	x := Reading{
+		Format:    CSV,
+		Delimiter: csvtext.DelimiterName(r.Delimiter),
+		Quote:     r.Quoting,
+		Header:    None,
+		Decimal:   r.numbers.decided(),
+	}
 	if r.header.Line > 0 {
 		x.Header = strconv.Itoa(r.header.Line)
 	}
 	if numbersRows(r.options.Key) {
 		x.Key = r.options.Key
 	}
+
 	for i, c := range r.columns {
 		switch at := r.at[i]; {
 		case at < 0:
@@ -193,44 +227,53 @@ func (r *csvReader) reading() Reading {
 	return x
 }
 
+// row converts the current record.
 func (r *csvReader) row() (row Row, err error) {
-	row.Line, row.Column = r.Start, r.at[0]+1
-	if names := csvtext.TrimBlankEnd(r.header.Names); len(names) > 1 && slices.Equal(csvtext.TrimBlankEnd(r.Cells), names) {
+	row.Line = r.Start
+	row.Column = r.at[0] + 1
+	names := csvtext.TrimBlankEnd(r.header.Names)
+	if len(names) > 1 && slices.Equal(csvtext.TrimBlankEnd(r.Cells), names) {
 		return row, invalid("line %d: the row repeats the header; remove it", row.Line)
 	}
 	if err := tables.CheckSize(r.Cells...); err != nil {
 		return row, lineError(err, row.Line)
 	}
+
 	r.key = r.key[:0]
 	r.rows++
 	clear(r.fields)
 	var value any = r.fields
 	for i, c := range r.columns {
-		at, cell := r.at[i], r.cell(r.at[i])
+		at := r.at[i]
+		cell := r.cell(r.at[i])
 		if at >= len(r.Cells) && !c.optional {
 			return row, invalid("%s: the row ends before this column; add the missing cells", r.where(at))
 		}
+
 		var v any // what the cell has become
 		null := r.meansNull(c, at)
 		switch {
 		case c.role == keyPart && numbersRows(r.options.Key):
 			row.Key, err = r.schema.Key.Parse(strconv.FormatInt(r.rows, 10))
 		case null && !c.optional && c.typ.Kind() != "any" && c.typ.Kind() != "null":
-			err = invalid("%s means a missing value, but the table requires a value of type %s; fill it in", message.Quote(cmp.Or(cell, `\N`)), c.typ.JSON())
+			err = invalid("%s means a missing value, but the table requires a value of type %s; fill it in",
+				message.Quote(cmp.Or(cell, `\N`)), c.typ.JSON())
 		case c.role == wholeValue:
 			if !null {
 				v, err = r.value(c, cell, at)
 			}
 			value = v
-		case c.optional && (null || csvtext.IsBlank(cell) && !(c.role == field && c.typ.Kind() == "text" && r.isText(at))):
+		case c.optional && (null || r.isOmitted(c, at)): // leave it out
 		case c.role == field:
 			if !null {
 				v, err = r.value(c, cell, at)
 			}
 			r.fields[c.name] = v
 		case c.role == deadline:
-			if row.Deadline, err = parseDeadline(cell); err != nil {
-				err = fmt.Errorf("%w; to keep the column as data, use a table with the field %s, and omit the option \"expires\"", err, message.Quote(r.header.Names[at]))
+			row.Deadline, err = parseDeadline(cell)
+			if err != nil {
+				err = fmt.Errorf("%w; to keep the column as data, use a table with the field %s, and omit the option \"expires\"",
+					err, message.Quote(r.header.Names[at]))
 			}
 		case c.keyType == "content":
 			row.Key, err = r.schema.Key.Parse(strings.TrimSpace(cell))
@@ -238,43 +281,66 @@ func (r *csvReader) row() (row Row, err error) {
 			v, err = r.keyPart(c, cell, at)
 			r.key = append(r.key, v)
 		}
+
 		if err != nil && c.optional && c.role != keyPart && csvtext.IsUsualNull(cell) {
+			markers := append(slices.Clone(r.options.Null), strings.TrimSpace(cell))
 			err = invalid("%s is not a value of this column's type; set the option \"null\" to %s if it means a missing value",
-				message.Quote(cell), Argument(strings.Join(append(slices.Clone(r.options.Null), strings.TrimSpace(cell)), ",")))
+				message.Quote(cell), Argument(strings.Join(markers, ",")))
 		}
 		if err != nil {
 			return row, fmt.Errorf("%s: %w", r.where(at), err)
 		}
-		if at >= 0 && (c.role != field || !slices.Contains(r.at[:len(r.key)], at)) {
+
+		countedAsKey := c.role == field && slices.Contains(r.at[:len(r.key)], at)
+		if at >= 0 && !countedAsKey {
 			r.count(c, at, v, null)
 		}
 	}
+
 	if len(r.key) > 0 {
-		if row.Key, err = r.schema.Key.Encode(r.key...); err != nil {
+		row.Key, err = r.schema.Key.Encode(r.key...)
+		if err != nil {
 			return row, fmt.Errorf("%s: %w", r.where(r.at[0]), err)
 		}
 	}
-	if row.Value, err = r.schema.Type.Import(value); err != nil {
+	row.Value, err = r.schema.Type.Import(value)
+	if err != nil {
 		return row, r.blame(err)
 	}
-	if r.schema.Key.Content && slices.ContainsFunc(r.numbers, func(n numbers) bool { return n.open != nil }) { // a placeholder has changed the hash
+	// An ambiguous number was replaced by a placeholder, so the value's hash cannot be compared with the key.
+	if r.schema.Key.Content && slices.ContainsFunc(r.numbers, func(n numbers) bool { return n.open != nil }) {
 		row.Key = nil
 	}
 	return row, row.complete(r.schema)
 }
 
+// isOmitted reports whether a cell is blank, and does not stand for a field of blank text.
+func (r *csvReader) isOmitted(c column, at int) bool {
+	if !csvtext.IsBlank(r.cell(at)) {
+		return false
+	}
+	isBlankText := c.role == field && c.typ.Kind() == "text" && r.isText(at)
+	return !isBlankText
+}
+
 // meansNull reports whether a cell stands for a missing value. As in PostgreSQL and R, text in quotes never does.
 func (r *csvReader) meansNull(c column, at int) bool {
-	return c.role != keyPart && r.isNull(at) && !(r.Spans[at].Quoted && c.typ != nil && c.typ.Kind() == "text")
+	if c.role == keyPart || !r.isNull(at) {
+		return false
+	}
+	quotedText := r.Spans[at].Quoted && c.typ != nil && c.typ.Kind() == "text"
+	return !quotedText
 }
 
 // count records a cell whose value v differs from what the file has (TABLEFILE5).
 func (r *csvReader) count(c column, at int, v any, null bool) {
 	cell := r.cell(at)
-	reason, now := "notation of a number", cell
+	reason := "notation of a number"
+	stored := cell // v as text
 	switch v := v.(type) {
 	case nil:
-		switch now = ""; {
+		stored = ""
+		switch {
 		case at >= len(r.Cells):
 			r.converted.add("missing at the end of a row, read as empty", func() string { return r.where(at) })
 			return
@@ -290,28 +356,35 @@ func (r *csvReader) count(c column, at int, v any, null bool) {
 		}
 	case int64:
 		if !csvtext.IsPlainInteger(cell) {
-			now = strconv.FormatInt(v, 10)
+			stored = strconv.FormatInt(v, 10)
 		}
 	case json.Number:
-		if now = string(v); c.typ.Kind() == "float" || !csvtext.IsPlainInteger(now) {
+		stored = string(v)
+		if c.typ.Kind() == "float" || !csvtext.IsPlainInteger(stored) {
 			f, _ := v.Float64()
-			now = csvtext.FormatFloat(f)
+			stored = csvtext.FormatFloat(f)
 		}
 	case bool:
-		reason, now = "spelling of true or false", strconv.FormatBool(v)
+		reason = "spelling of true or false"
+		stored = strconv.FormatBool(v)
 	case string:
-		if reason, now = "escaped text", v; !strings.HasPrefix(cell, "'") {
+		stored = v
+		if strings.HasPrefix(cell, "'") {
+			reason = "escaped text"
+		} else {
 			reason = "spaces or quotes around a value"
 		}
 	}
+
+	// Even if the value equals the cell, the scanner may have changed the cell.
 	switch s := r.Spans[at]; {
-	case now != cell:
+	case stored != cell:
 		r.converted.add(reason, func() string {
-			return fmt.Sprintf("%s: %s became %s", r.where(at), message.Quote(cell), message.Quote(now))
+			return fmt.Sprintf("%s: %s became %s", r.where(at), message.Quote(cell), message.Quote(stored))
 		})
 	case s.Escaped || s.Null:
 		r.converted.add("backslash escapes, decoded", func() string { return r.where(at) })
-	case s.CRLF || r.input.crEnds && strings.Contains(cell, "\n"):
+	case s.CRLF || (r.input.crEnds && strings.Contains(cell, "\n")):
 		r.converted.add("a line end became LF", func() string { return r.where(at) })
 	case s.Trimmed && r.Delimiter != ' ':
 		r.converted.add("spaces around a cell, removed", func() string { return r.where(at) })
@@ -321,27 +394,41 @@ func (r *csvReader) count(c column, at int, v any, null bool) {
 // blame finds the cell that made a value invalid.
 func (r *csvReader) blame(err error) error {
 	for i, c := range r.columns {
-		if at := r.at[i]; c.typ != nil && at >= 0 && at < len(r.Cells) && !csvtext.IsBlank(r.Cells[at]) && !r.meansNull(c, at) {
-			v, _ := r.value(c, r.Cells[at], at) // again, because Import has modified the first result
-			if _, wrong := c.typ.Import(v); wrong != nil && (v != nil || !c.optional) {
-				return fmt.Errorf("%s: %w", r.where(at), wrong)
-			}
+		at := r.at[i]
+		hasCell := at >= 0 && at < len(r.Cells)
+		if c.typ == nil || !hasCell {
+			continue
+		}
+		if csvtext.IsBlank(r.Cells[at]) || r.meansNull(c, at) {
+			continue
+		}
+
+		v, _ := r.value(c, r.Cells[at], at) // again, because Import has modified the first result
+		_, wrong := c.typ.Import(v)
+		absent := v == nil && c.optional
+		if wrong != nil && !absent {
+			return fmt.Errorf("%s: %w", r.where(at), wrong)
 		}
 	}
 	return fmt.Errorf("line %d: %w", r.Start, err)
 }
 
+// keyPart converts a cell to a column of the key. Only a text or bytes column of a composite key may be blank.
 func (r *csvReader) keyPart(c column, cell string, at int) (part any, err error) {
-	if r.Spans[at].Null || csvtext.IsBlank(cell) && (c.keyType == "int" || len(r.schema.Key.Columns) == 1) {
+	mayBeBlank := c.keyType != "int" && len(r.schema.Key.Columns) != 1
+	if r.Spans[at].Null || (csvtext.IsBlank(cell) && !mayBeBlank) {
 		return nil, invalid("the key is empty; fill in the cell, or remove the row")
 	}
+
 	switch c.keyType {
 	case "text":
 		part = csvtext.CellText(cell)
 	case "int":
 		part, err = r.integer(csvtext.CellText(cell), at)
 	case "bytes":
-		if part, err = hex.DecodeString(strings.TrimSpace(csvtext.CellText(cell))); err != nil {
+		digits := strings.TrimSpace(csvtext.CellText(cell))
+		part, err = hex.DecodeString(digits)
+		if err != nil {
 			err = invalid("the key %s is not valid hexadecimal; use two digits for each byte", message.Quote(cell))
 		}
 	}
@@ -350,8 +437,10 @@ func (r *csvReader) keyPart(c column, cell string, at int) (part any, err error)
 
 // value converts a cell to the form that [tables.Type.Import] takes.
 func (r *csvReader) value(c column, cell string, at int) (any, error) {
-	kind, text := c.typ.Kind(), csvtext.CellText(cell)
+	kind := c.typ.Kind()
+	text := csvtext.CellText(cell)
 	trimmed := strings.TrimSpace(text)
+
 	switch {
 	case kind == "text":
 		return text, nil
@@ -378,6 +467,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	case trimmed == "TRUE" || trimmed == "FALSE":
 		return trimmed == "TRUE", nil
 	}
+
 	v, err := parseJSON([]byte(trimmed))
 	if err != nil {
 		problem, _ := splitPosition(err)
@@ -386,13 +476,16 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	return shortenFloats(v, func() {}), nil
 }
 
+// number converts cell at, whose text is s, to JSON's notation. fractional is false if the table requires an integer.
 func (r *csvReader) number(s string, fractional bool, at int) (json.Number, error) {
-	n := r.numbers[at].read(csvtext.UsualNotation(strings.TrimSpace(s)), fractional, func() string { return r.where(at) })
+	usual := csvtext.UsualNotation(strings.TrimSpace(s))
+	n := r.numbers[at].read(usual, fractional, func() string { return r.where(at) })
 	switch {
 	case n != "":
 		return json.Number(n), nil
 	case csvtext.IsNumeric(s):
-		return "", invalid("%s is not a number with a decimal %s; use one decimal mark in the whole file", message.Quote(s), r.numbers[at].mark)
+		return "", invalid("%s is not a number with a decimal %s; use one decimal mark in the whole file",
+			message.Quote(s), r.numbers[at].mark)
 	}
 	return "", invalid("%s is not a number; write it without units or symbols", message.Quote(s))
 }
@@ -407,7 +500,8 @@ func (r *csvReader) integer(s string, at int) (int64, error) {
 	case err == nil:
 		return n, nil
 	case strings.ContainsAny(s, "eE"):
-		return 0, invalid("%s is in scientific notation, so a spreadsheet may have rounded it; write the integer with all its digits", message.Quote(s))
+		return 0, invalid("%s is in scientific notation, so a spreadsheet may have rounded it; "+
+			"write the integer with all its digits", message.Quote(s))
 	}
 	return 0, invalid("%s is not a 64-bit integer; correct it, or use a table with the type float or text", message.Quote(s))
 }

@@ -12,12 +12,12 @@ import (
 	"dmalloc/message"
 )
 
-// evidence is what the cells of one column have in common.
+// evidence is what the cells of one column have in common. Infer chooses the column's type from it.
 type evidence struct {
-	cells, empties, nulls   int // cells counts those that are neither empty nor null
-	emptyTexts              int // the empty cells that are not missing values if the column is text
-	plainInts, ints, floats int // cells that fit each type
-	bools, deadlines        int
+	cells, empties, nulls   int  // cells counts those that are neither empty nor null
+	emptyTexts              int  // the empty cells that are not missing values if the column is text
+	plainInts, ints, floats int  // cells that fit each type; plainInts are written as a program prints them
+	bools, deadlines        int  // cells that are true or false, or a time as an export writes it
 	hasTime                 bool // some cell is a time with its zone
 	numbers                 *numbers
 	notation                csvtext.Notation
@@ -31,7 +31,7 @@ type evidence struct {
 	markers    []string // the different words that usually mean a missing value
 	otherWords bool     // some word does not
 
-	// These describe the first such cell.
+	// These describe the first cell that is a word, looks like JSON, is empty, or is too long for a key.
 	firstWord, firstJSON, firstEmpty, firstLong string
 }
 
@@ -42,6 +42,8 @@ var zonedTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d[Tt ][\d:.,]+([Zz]|[-+]\d\d:
 
 var floatType, _ = tables.ParseType([]byte("float"))
 
+// add examines one cell. null says that it stands for a missing value, and text that the file marks it as text, usually by
+// quotes. where returns its position.
 func (e *evidence) add(cell string, null, text bool, where func() string) {
 	written := strings.TrimSpace(cell)
 	describe := func() string { return where() + ": " + message.Quote(written) }
@@ -50,7 +52,8 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		e.nulls++
 		return
 	case written == "":
-		if e.empties++; e.empties == 1 {
+		e.empties++
+		if e.empties == 1 {
 			e.firstEmpty = where()
 		}
 		if text {
@@ -60,22 +63,26 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 	case len(cell) > keyLimit && e.firstLong == "" && len(csvtext.CellText(cell)) > keyLimit:
 		e.firstLong = where()
 	}
-	seen := e.cells
+
+	earlierCells := e.cells
 	e.cells++
 	e.noteQuotes(written, text)
 	s := csvtext.UsualNotation(written)
 	if s != written && e.notation.Unusual == "" {
 		e.notation.Unusual = describe()
 	}
+
 	if isInt64(s) {
-		if e.ints++; s == written {
+		e.ints++
+		if s == written {
 			e.plainInts++
 		}
-		if len(s) <= 15 {
+		if len(s) <= 15 { // a float holds 15 digits exactly
 			e.floats++
 		}
 		return
 	}
+
 	if !csvtext.IsNumeric(s) {
 		e.addWord(written, describe)
 		e.hasTime = e.hasTime || zonedTime.MatchString(written)
@@ -84,18 +91,21 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		}
 		return
 	}
+
+	// The cell is numeric, but it stays text if it is too large for an int, looks like a code, or may be a list such as "1,2".
 	if csvtext.IsPlainInteger(s) || identifier.MatchString(s) {
 		return
 	}
-	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" { // "1,2" may be a list
+	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" {
 		if e.firstComma == "" && csvtext.ReadNumber(s, ",") != "" {
 			e.firstComma = describe()
 		}
 		return
 	}
-	if e.ints < seen && e.floats < seen {
+	if e.ints < earlierCells && e.floats < earlierCells { // the column cannot have a numeric type anyway
 		return
 	}
+
 	e.unlikeExport = e.unlikeExport || text != csvtext.IsZeroEnded(s)
 	if n := e.numbers.read(s, true, where); n != "" {
 		if isInt64(n) {
@@ -126,8 +136,10 @@ func isBoolean(word string) bool {
 	return strings.EqualFold(word, "true") || strings.EqualFold(word, "false")
 }
 
+// addWord records a cell that does not look like a number.
 func (e *evidence) addWord(word string, describe func() string) {
-	if e.words++; e.words == 1 {
+	e.words++
+	if e.words == 1 {
 		e.firstWord = describe()
 	}
 	switch {
@@ -136,11 +148,14 @@ func (e *evidence) addWord(word string, describe func() string) {
 	case e.firstJSON == "" && strings.ContainsAny(word[:1], `{["`) && json.Valid([]byte(word)):
 		e.firstJSON = describe()
 	}
-	if e.otherWords = e.otherWords || !csvtext.IsUsualNull(word); !e.otherWords && !slices.Contains(e.markers, word) {
+
+	e.otherWords = e.otherWords || !csvtext.IsUsualNull(word)
+	if !e.otherWords && !slices.Contains(e.markers, word) {
 		e.markers = append(e.markers, strings.Clone(word))
 	}
 }
 
+// kind returns the type that fits all cells of the column.
 func (e *evidence) kind() string {
 	switch {
 	case e.cells == 0 || e.doubt != "":
@@ -154,8 +169,12 @@ func (e *evidence) kind() string {
 	return "text"
 }
 
+// isOptional reports whether some cell of the column is a missing value.
 func (e *evidence) isOptional() bool {
-	return e.nulls > 0 || e.empties > e.emptyTexts || e.empties > 0 && e.kind() != "text"
+	if e.nulls > 0 || e.empties > e.emptyTexts {
+		return true
+	}
+	return e.empties > 0 && e.kind() != "text" // no other type can store empty text
 }
 
 func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "float" }
@@ -164,13 +183,17 @@ func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "fl
 func (e *evidence) whyText(o Options) (reason, first string) {
 	switch {
 	case e.doubt != "":
-		return `cells may be versions, lists or labels; if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt
+		return `cells may be versions, lists or labels; ` +
+			`if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt
 	case e.firstComma != "" && e.words == 0:
 		return `cells may be lists; if they are numbers, drop the table and set the option "decimal" to comma`, e.firstComma
 	case e.firstJSON != "": // as in the export of a list or of the type any, but text can look the same
 		return "cells look like JSON; to keep JSON values, import into a table that has the type any for them", e.firstJSON
 	case e.words > 0 && e.words < e.cells && !e.otherWords:
-		return fmt.Sprintf(`not all cells are numbers; if values are missing, drop the table and set the option "null" to %s`, Argument(strings.Join(slices.Concat(o.Null, e.markers), ","))), e.firstWord
+		markers := strings.Join(slices.Concat(o.Null, e.markers), ",")
+		reason = fmt.Sprintf(`not all cells are numbers; if values are missing, drop the table and set the option "null" to %s`,
+			Argument(markers))
+		return reason, e.firstWord
 	case e.words > 0 && 2*e.words <= e.cells:
 		return "not all cells are numbers", e.firstWord
 	}

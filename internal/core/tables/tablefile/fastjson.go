@@ -13,7 +13,8 @@ import (
 func parseJSON(input []byte) (any, error) {
 	if json.Valid(input) && utf8.Valid(input) {
 		b := builder{rest: string(input)}
-		if v := b.value(fastDepth); !b.declined {
+		v := b.value(fastDepth)
+		if !b.declined {
 			return v, nil
 		}
 	}
@@ -26,7 +27,7 @@ const fastDepth = 32
 // builder builds the value of JSON text that is known to be valid.
 type builder struct {
 	rest     string
-	declined bool
+	declined bool // the input needs the checks of the slow path
 }
 
 // peek skips to the next value or closing bracket, and returns its first byte.
@@ -49,34 +50,44 @@ func (b *builder) more() bool {
 	return false
 }
 
+// value consumes the next value. depth is how many more levels are allowed.
 func (b *builder) value(depth int) any {
-	if b.declined = b.declined || depth == 0; b.declined {
+	if depth == 0 {
+		b.declined = true
+	}
+	if b.declined {
 		return nil
 	}
+
 	switch b.peek() {
 	case '"':
 		return b.text()
 	case '[':
 		list := []any{}
-		for b.rest = b.rest[1:]; b.more(); {
+		b.rest = b.rest[1:]
+		for b.more() {
 			list = append(list, b.value(depth-1))
 		}
 		return list
 	case '{':
-		object, members := map[string]any{}, 0
-		for b.rest = b.rest[1:]; b.more(); members++ {
+		object := map[string]any{}
+		members := 0
+		b.rest = b.rest[1:]
+		for ; b.more(); members++ {
 			name := b.text()
 			object[name] = b.value(depth - 1)
 		}
-		b.declined = b.declined || len(object) < members
+		b.declined = b.declined || len(object) < members // a member appears twice
 		return object
 	}
+
 	end := 0
-	for end < len(b.rest) && b.rest[end] > ' ' && b.rest[end] != ',' && b.rest[end] != ']' && b.rest[end] != '}' {
+	for end < len(b.rest) && !endsWord(b.rest[end]) {
 		end++
 	}
 	word := b.rest[:end]
-	switch b.rest = b.rest[end:]; word {
+	b.rest = b.rest[end:]
+	switch word {
 	case "null":
 		return nil
 	case "true", "false":
@@ -85,19 +96,28 @@ func (b *builder) value(depth int) any {
 	return json.Number(word)
 }
 
+// endsWord reports whether c can follow a number, true, false or null.
+func endsWord(c byte) bool { return c <= ' ' || c == ',' || c == ']' || c == '}' }
+
+// text consumes the string whose opening quote is next.
 func (b *builder) text() string {
-	end, escaped := 1, false
+	end := 1
+	escaped := false
 	for ; b.rest[end] != '"'; end++ {
 		if b.rest[end] == '\\' {
-			end, escaped = end+1, true
+			end++
+			escaped = true
 		}
 	}
 	quoted := b.rest[:end+1]
-	if b.rest = b.rest[end+1:]; !escaped {
+	b.rest = b.rest[end+1:]
+	if !escaped {
 		return quoted[1:end]
 	}
+
 	var s string
-	if json.Unmarshal([]byte(quoted), &s) != nil || strings.ContainsRune(s, utf8.RuneError) { // which may replace half a surrogate pair
+	err := json.Unmarshal([]byte(quoted), &s)
+	if err != nil || strings.ContainsRune(s, utf8.RuneError) { // U+FFFD may have replaced half of a surrogate pair
 		b.declined = true
 	}
 	return s

@@ -57,6 +57,7 @@ func Open(source Source, o Options) (*File, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
+
 	o.sampleSize = sampleSize
 	in, err := open(source, "reading the file", o)
 	for err == nil && in.format == CSV && in.needsLargerSample(o) {
@@ -66,6 +67,7 @@ func Open(source Source, o Options) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if in.format == JSONLines && (o.Null != nil || o.Comment != "") {
 		return nil, invalid(`the file is JSON Lines, but the option "null" and the option "comment" apply only to CSV`)
 	}
@@ -84,7 +86,8 @@ func (f *File) Read(s Schema, each func(Row) error) (Report, error) {
 	case f.start.format == JSONLines:
 		return f.readJSONLines(s, each)
 	case s.Type.IsDocument():
-		return Report{}, invalid("line 1: expected a JSON object; documents can be imported only from JSON Lines, with one document on each line")
+		return Report{}, invalid("line 1: expected a JSON object; " +
+			"documents can be imported only from JSON Lines, with one document on each line")
 	}
 	return f.readCSV(s, each)
 }
@@ -107,14 +110,23 @@ func NewWriter(w io.Writer, format string, s Schema, deadlines bool) (*Writer, e
 	if format == JSONLines {
 		return x, nil
 	}
+
 	x.columns = columnsOf(s)
-	// Infer would take a last field that is called expires for the deadlines, so an empty column of them follows it.
-	last := x.columns[len(x.columns)-2]
-	if !deadlines && !(last.role == field && exportedDeadline.MatchString(last.name) && strings.HasPrefix(roughly(x.columns[0].name), keyName)) {
+	if !deadlines && !lastFieldLooksLikeDeadline(x.columns) {
 		x.columns = x.columns[:len(x.columns)-1]
 	}
 	_, err = x.out.Write(appendHeader(nil, x.columns))
 	return x, err
+}
+
+// lastFieldLooksLikeDeadline reports whether Infer would take the last field for the deadlines, because it is called expires. An
+// empty column of deadlines must then follow it. columns ends with that column.
+func lastFieldLooksLikeDeadline(columns []column) bool {
+	last := columns[len(columns)-2]
+	if last.role != field || !exportedDeadline.MatchString(last.name) {
+		return false
+	}
+	return strings.HasPrefix(roughly(columns[0].name), keyName) // otherwise the file does not look like an export
 }
 
 // FormatFor validates a format. The default is CSV for a table, and JSON Lines for a namespace.
@@ -169,7 +181,8 @@ func (r *Row) complete(s Schema) error {
 	if s.Key.Content {
 		sum := sha256.Sum256(r.Value)
 		if r.Key != nil && !bytes.Equal(r.Key, sum[:]) {
-			return invalid("%s: the value's SHA-256 is %x, which does not match its key; to import a changed value, leave its key empty", Position(r.Line, r.Column), sum)
+			return invalid("%s: the value's SHA-256 is %x, which does not match its key; "+
+				"to import a changed value, leave its key empty", Position(r.Line, r.Column), sum)
 		}
 		r.Key = sum[:]
 	}
@@ -191,11 +204,13 @@ func isExportedDeadline(s string) bool {
 	return err == nil
 }
 
-// parseDeadline requires a time zone, because the file may come from anywhere.
+// parseDeadline returns a time in Unix milliseconds. It requires a time zone, because the file may come from anywhere.
 func parseDeadline(s string) (int64, error) {
-	t, err := time.ParseInLocation(time.RFC3339, strings.Replace(strings.ToUpper(strings.TrimSpace(s)), " ", "T", 1), time.UTC)
+	normalized := strings.ToUpper(strings.TrimSpace(s))
+	normalized = strings.Replace(normalized, " ", "T", 1)
+	t, err := time.ParseInLocation(time.RFC3339, normalized, time.UTC)
 	if err != nil {
 		return 0, invalid("invalid deadline %s: expected a time with its zone, such as 2030-01-31T12:00:00Z", message.Quote(s))
 	}
-	return max(t.UnixMilli(), 1), nil
+	return max(t.UnixMilli(), 1), nil // 0 would mean no deadline
 }

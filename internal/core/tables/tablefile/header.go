@@ -22,9 +22,17 @@ var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t| ] *'[^'\n]*')* *\r?
 func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (csvtext.Header, error) {
 	o := f.options
 	if o.Quote == "" && singleQuotedLine.Match(f.start.sample) {
-		return csvtext.Header{}, &Question{Problem: "line 1: the cells are in single quotes", Option: "quote",
-			Choices: []Choice{{csvtext.SingleQuotes, "quotes around the cells"}, {csvtext.DoubleQuotes, "apostrophes that belong to the cells"}}}
+		return csvtext.Header{}, &Question{
+			Problem: "line 1: the cells are in single quotes",
+			Option:  "quote",
+			Choices: []Choice{
+				{csvtext.SingleQuotes, "quotes around the cells"},
+				{csvtext.DoubleQuotes, "apostrophes that belong to the cells"},
+			},
+		}
 	}
+
+	// Check the encoding of all lines that may be the header.
 	lines := bytes.SplitN(f.start.sample, []byte("\n"), csvtext.MaxTitleRows+1)
 	if !f.start.whole || len(lines) > csvtext.MaxTitleRows {
 		lines = lines[:len(lines)-1] // it may end inside a character
@@ -34,14 +42,19 @@ func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (c
 			return csvtext.Header{}, err
 		}
 	}
+
 	h, err := find(o)
-	if err != nil || o.Quote != "" || h.Quoted || !csvtext.MayLackQuoting(h.Delimiter) {
+	quotingKnown := o.Quote != "" || h.Quoted || !csvtext.MayLackQuoting(h.Delimiter)
+	if err != nil || quotingKnown {
 		return h, err
 	}
+
+	// Only the whole file can show its quoting. If that is not the one assumed so far, find the header again.
 	if err := f.checkEscapes(h, named); err != nil {
 		return h, err
 	}
-	if o.Quote, err = f.chooseQuoting(h, named); err != nil || o.Quote == h.Quoting {
+	o.Quote, err = f.chooseQuoting(h, named)
+	if err != nil || o.Quote == h.Quoting {
 		return h, err
 	}
 	o.Delimiter = csvtext.DelimiterName(h.Delimiter)
@@ -59,62 +72,103 @@ func (in *input) findHeader(s Schema, o Options) (csvtext.Header, error) {
 	if o.Header == None {
 		return in.positionalHeader(s, o)
 	}
+
 	var h csvtext.Header
 	var err error
-	found, first, closest, columns := false, 0, 0, columnsOf(s)
+	found := false
+	firstLine := 0 // of the first row that may be the header
+	mostMatches := 0
+	columns := columnsOf(s)
 	in.start().Headers(o.csv(), func(row csvtext.Header, doubt error) bool {
-		first, row.Names = cmp.Or(first, row.Line), namesFor(row.Names, columns, o.Key)
+		firstLine = cmp.Or(firstLine, row.Line)
+		row.Names = namesFor(row.Names, columns, o.Key)
+		l, problem := matchHeader(row.Names, row.Line, s, o)
 		// A row of data can look like a header, but then a real header above it has at least as many matches.
-		if l, problem := matchHeader(row.Names, row.Line, s, o); l.matches > closest {
-			if h, closest, err, found = row, l.matches, problem, problem == nil; found {
+		if l.matches > mostMatches {
+			h = row
+			mostMatches = l.matches
+			err = problem
+			found = problem == nil
+			if found {
 				err = asked(doubt)
 			}
 		}
 		return !found
 	})
 	if found {
-		h.Export = h.Line == 1 && h.Delimiter == ',' && slices.EqualFunc(h.Names, columns[:min(len(h.Names), len(columns))], func(name string, c column) bool { return name == c.name })
+		h.Export = isExportHeader(h, columns)
 		return h, err
 	}
-	if named := o; err == nil && o.Header == "" && first > 0 {
-		named.Header = strconv.Itoa(first)
-		if _, err := in.findHeader(s, named); err == nil {
-			return h, &Question{Problem: fmt.Sprintf("line %d: no cell names a column of the table, so the line may be a row or a header", first), Option: "header",
-				Choices: []Choice{{None, "a file without a header"}, {named.Header, "that line as the header"}}}
+	if err != nil {
+		return csvtext.Header{}, err
+	}
+
+	// No cell names a column. Ask whether the first row is the header, if the file could be read that way.
+	if o.Header == "" && firstLine > 0 {
+		explicit := o
+		explicit.Header = strconv.Itoa(firstLine)
+		if _, err := in.findHeader(s, explicit); err == nil {
+			return h, &Question{
+				Problem: fmt.Sprintf("line %d: no cell names a column of the table, so the line may be a row or a header", firstLine),
+				Option:  "header",
+				Choices: []Choice{{None, "a file without a header"}, {explicit.Header, "that line as the header"}},
+			}
 		}
 	}
-	if err == nil {
-		for i, name := range o.Key {
-			columns[i].name = name
-		}
-		if numbersRows(o.Key) && len(columns) > 2 {
-			columns = columns[1:]
-		}
-		err = invalid("line %d: the file has no header that names the table's columns; add the line %s above the data, or set the option \"header\" to none if the cells are in that order",
-			max(o.csv().HeaderLine(), 1), message.Quote(strings.TrimSpace(string(appendHeader(nil, columns[:len(columns)-1])))))
-	}
-	return csvtext.Header{}, err
+	return csvtext.Header{}, missingHeaderError(columns, o)
 }
 
-// positionalHeader names the columns of a file without a header: by their numbers if such a file has created the table, and otherwise
-// in the order of an export.
+// isExportHeader reports whether h is written as an export of a table with these columns would write it.
+func isExportHeader(h csvtext.Header, columns []column) bool {
+	if h.Line != 1 || h.Delimiter != ',' {
+		return false
+	}
+	leading := columns[:min(len(h.Names), len(columns))]
+	return slices.EqualFunc(h.Names, leading, func(name string, c column) bool { return name == c.name })
+}
+
+// missingHeaderError suggests a header for a file that has none. It modifies columns.
+func missingHeaderError(columns []column, o Options) error {
+	for i, name := range o.Key {
+		columns[i].name = name
+	}
+	if numbersRows(o.Key) && len(columns) > 2 {
+		columns = columns[1:]
+	}
+
+	line := max(o.csv().HeaderLine(), 1)
+	suggestion := appendHeader(nil, columns[:len(columns)-1]) // without the deadline
+	return invalid("line %d: the file has no header that names the table's columns; add the line %s above the data, "+
+		"or set the option \"header\" to none if the cells are in that order",
+		line, message.Quote(strings.TrimSpace(string(suggestion))))
+}
+
+// positionalHeader names the columns of a file without a header: by their numbers if such a file has created the table, and
+// otherwise in the order of an export.
 func (in *input) positionalHeader(s Schema, o Options) (csvtext.Header, error) {
 	h, err := in.guessHeader(o)
 	if err != nil {
 		return h, err
 	}
+
 	columns := columnsOf(s)
-	if h.Names = namesFor(h.Names, columns, nil); len(csvtext.TrimBlankEnd(h.Names)) > 0 {
+	h.Names = namesFor(h.Names, columns, nil)
+	tableHasNumberedColumns := len(csvtext.TrimBlankEnd(h.Names)) > 0
+	if tableHasNumberedColumns {
 		h.Names = namesFor(h.Names, columns, o.Key)
 		return h, nil
 	}
+
+	// Name the cells that the option Key refers to, and give the others the remaining columns, except the deadline.
 	h.Names = namesFor(h.Names, nil, o.Key)
-	if columns = columns[:len(columns)-1]; o.Key != nil {
+	columns = columns[:len(columns)-1]
+	if o.Key != nil {
 		columns = columns[len(o.Key):]
 	}
 	for i := range h.Names {
 		if h.Names[i] == "" && len(columns) > 0 {
-			h.Names[i], columns = columns[0].name, columns[1:]
+			h.Names[i] = columns[0].name
+			columns = columns[1:]
 		}
 	}
 	return h, nil

@@ -35,17 +35,19 @@ func (f *File) Infer() (Definition, error) {
 
 // inferJSONLines gives the values the type any, because JSON values carry their own types.
 func (f *File) inferJSONLines() (Definition, error) {
-	o, d := &f.options, Definition{Keys: rowNumberKey, Type: json.RawMessage(`"any"`)}
+	o := &f.options
+	d := Definition{Keys: rowNumberKey, Type: json.RawMessage(`"any"`)}
 	if numbersRows(o.Key) {
 		return d, nil
 	}
+
 	names := o.Key
 	if names == nil {
 		names = []string{keyName}
 	}
 	types := slices.Repeat([]string{"int"}, len(names))
-	flat := true // every object has a member that an export cannot have
-	var keyless string
+	flat := true       // every object has a member that an export cannot have
+	var keyless string // describes the first line that lacks a member of the key
 	err := f.eachLine("inferring the types", new(counts), func(line []byte, number int) error {
 		object, err := parseObject(line, number)
 		for i, name := range names {
@@ -56,9 +58,11 @@ func (f *File) inferJSONLines() (Definition, error) {
 				keyless = fmt.Sprintf("line %d: the member %s is missing", number, message.Quote(name))
 			}
 		}
-		flat = flat && slices.ContainsFunc(unknownMembers(object), func(name string) bool { return !isTimeToLive(name) })
+		isData := func(name string) bool { return !isTimeToLive(name) }
+		flat = flat && slices.ContainsFunc(unknownMembers(object), isData)
 		return err
 	})
+
 	switch {
 	case err != nil:
 		return d, err
@@ -83,7 +87,8 @@ func isInt64(s string) bool {
 func keyType(names, types []string) string {
 	parts := slices.Clone(types)
 	for i, name := range names {
-		if name = strings.Join(strings.Fields(name), "_"); message.IsName(name) && roughly(name) != keyName {
+		name = strings.Join(strings.Fields(name), "_")
+		if message.IsName(name) && roughly(name) != keyName {
 			parts[i] = name + ":" + types[i]
 		}
 	}
@@ -95,21 +100,25 @@ type inference struct {
 	csvtext.Header
 	columns  []evidence
 	numbers  fileNumbers // those of the columns
-	key      []int
-	deadline int // the column of the deadlines, or -1
+	key      []int       // the columns of the key; nil for row numbers
+	deadline int         // the column of the deadlines, or -1
 }
 
+// inferCSV is Infer for CSV.
 func (f *File) inferCSV() (d Definition, err error) {
 	x := inference{deadline: -1}
-	if x.Header, err = f.locate(f.start.guessHeader, false); err != nil {
+	x.Header, err = f.locate(f.start.guessHeader, false)
+	if err != nil {
 		return d, err
 	}
-	written, o := x.Names, &f.options
+	written := x.Names
+	o := &f.options
 	x.Names = uniqueNames(written)
 	x.numbers = newNumbers(*o, x.Header)
 	for i := range x.numbers {
 		x.columns = append(x.columns, evidence{numbers: &x.numbers[i]})
 	}
+
 	r, err := f.records(x.Header, "inferring the types")
 	if err != nil {
 		return d, err
@@ -123,7 +132,46 @@ func (f *File) inferCSV() (d Definition, err error) {
 	if err != nil {
 		return d, err
 	}
-	var renamed tally
+
+	renamed := x.settleNames(written)
+	f.header = &x.Header
+	_, f.notes = renamed.notes("renamed", "column")
+	if x.Assumed {
+		f.notes = append(f.notes, fmt.Sprintf(
+			`assumed that line %d names the columns; if it is data, drop the table and set the option "header" to none`, x.Line))
+	}
+
+	if err := x.findSpecial(*o, written); err != nil {
+		return d, err
+	}
+	expiresColumn := findName(x.Names, deadlineName)
+	noDeadlines := o.Expires == "" && x.deadline < 0
+	if noDeadlines && expiresColumn >= 0 && x.holdsValues(expiresColumn) {
+		name := x.Names[expiresColumn]
+		f.notes = append(f.notes, fmt.Sprintf(
+			`the column %s is ordinary data; to delete the keys at those times, import again and set the option "expires" to %s`,
+			message.Quote(name), Argument(name)))
+	}
+	o.Expires = None
+	if x.deadline >= 0 {
+		o.Expires = x.Names[x.deadline]
+	}
+
+	notes, err := x.settleTypes(*o)
+	if err != nil {
+		return d, err
+	}
+	f.notes = append(f.notes, notes...)
+	d.Keys, err = f.inferKey(&x)
+	if err == nil {
+		d.Type, err = x.valueType()
+	}
+	return d, err
+}
+
+// settleNames drops the columns that have neither a name nor a value. It returns the columns whose names differ from those that
+// are written in the header.
+func (x *inference) settleNames(written []string) (renamed tally) {
 	for i, e := range x.columns {
 		if written[i] == "" && e.cells+e.nulls == 0 {
 			x.Names[i] = ""
@@ -133,44 +181,24 @@ func (f *File) inferCSV() (d Definition, err error) {
 			})
 		}
 	}
-	f.header = &x.Header
-	_, f.notes = renamed.notes("renamed", "column")
-	if x.Assumed {
-		f.notes = append(f.notes, fmt.Sprintf(`assumed that line %d names the columns; if it is data, drop the table and set the option "header" to none`, x.Line))
-	}
-	if err := x.findSpecial(*o, written); err != nil {
-		return d, err
-	}
-	if i := findName(x.Names, deadlineName); o.Expires == "" && x.deadline < 0 && i >= 0 && x.holdsValues(i) {
-		f.notes = append(f.notes, fmt.Sprintf(`the column %s is ordinary data; to delete the keys at those times, import again and set the option "expires" to %s`, message.Quote(x.Names[i]), Argument(x.Names[i])))
-	}
-	if o.Expires = None; x.deadline >= 0 {
-		o.Expires = x.Names[x.deadline]
-	}
-	notes, err := x.settleTypes(*o)
-	if err != nil {
-		return d, err
-	}
-	f.notes = append(f.notes, notes...)
-	if d.Keys, err = f.inferKey(&x); err == nil {
-		d.Type, err = x.valueType()
-	}
-	return d, err
+	return renamed
 }
 
+// exportedDeadline matches the name that an export gives to the column of deadlines.
 var exportedDeadline = regexp.MustCompile(`^_*` + deadlineName + `$`)
 
-// findSpecial finds the columns of the key and of the deadlines. The default key is the column called key, or else the first one.
-// A column holds deadlines by default only in the layout key,value,expires, or if everything about the file looks like an export.
-// Data must not make rows disappear.
+// findSpecial finds the columns of the key and of the deadlines. A column holds deadlines by default only in the layout
+// key,value,expires, or if everything about the file looks like an export, because ordinary data must not make rows expire.
 func (x *inference) findSpecial(o Options, written []string) (err error) {
 	find := func(name, option string) int {
 		i := findName(x.Names, name)
 		if i < 0 {
-			err = invalid("line %d: the file lacks the column %s, which the option %q names", max(x.Line, 1), message.Quote(name), option)
+			err = invalid("line %d: the file lacks the column %s, which the option %q names",
+				max(x.Line, 1), message.Quote(name), option)
 		}
 		return i
 	}
+
 	switch {
 	case numbersRows(o.Key):
 	case o.Key != nil:
@@ -178,33 +206,67 @@ func (x *inference) findSpecial(o Options, written []string) (err error) {
 			x.key = append(x.key, find(name, "key"))
 		}
 	default:
-		for i := 0; x.Export && i < len(x.Names) && strings.TrimLeft(x.Names[i], "_") == keyName+strconv.Itoa(i+1); i++ {
-			x.key = append(x.key, i)
-		}
-		if x.key == nil {
-			i := slices.IndexFunc(x.Names, func(name string) bool { return roughly(name) == keyName })
-			if i < 0 {
-				i = slices.IndexFunc(x.Names, func(name string) bool { return name != "" })
-			}
-			x.key = []int{max(i, 0)}
-		}
+		x.key = x.defaultKey()
 	}
-	switch last := len(x.Names) - 1; {
+
+	switch {
 	case o.Expires == None:
 	case o.Expires != "":
 		x.deadline = find(o.Expires, "expires")
-	case slices.Equal(csvtext.TrimBlankEnd(written), []string{keyName, valueName, deadlineName}) && slices.Equal(x.key, []int{0}):
+	case x.isKeyValueExpires(written):
 		if e := x.columns[2]; e.hasTime || e.cells == 0 {
 			x.deadline = 2
 		}
-	case x.Export && x.key != nil && x.key[0] == 0 && last >= len(x.key) && exportedDeadline.MatchString(written[last]) && slices.IsSorted(written[len(x.key):last]):
-		if e := x.columns[last]; e.deadlines == e.cells && (e.cells > 0 || exportedDeadline.MatchString(written[last-1])) { // see NewWriter
+	case x.isExportWithExpires(written):
+		// An export has an empty column of deadlines only after a field of that name: see NewWriter.
+		last := len(x.Names) - 1
+		e := x.columns[last]
+		onlyDeadlines := e.deadlines == e.cells
+		if onlyDeadlines && (e.cells > 0 || exportedDeadline.MatchString(written[last-1])) {
 			x.deadline = last
 		}
 	}
 	return err
 }
 
+// defaultKey returns the columns key1, key2 and so on of an export, or else the column called key, or else the first named one.
+func (x *inference) defaultKey() (key []int) {
+	if x.Export {
+		for i, name := range x.Names {
+			if strings.TrimLeft(name, "_") != keyName+strconv.Itoa(i+1) {
+				break
+			}
+			key = append(key, i)
+		}
+	}
+	if key != nil {
+		return key
+	}
+
+	i := slices.IndexFunc(x.Names, func(name string) bool { return roughly(name) == keyName })
+	if i < 0 {
+		i = slices.IndexFunc(x.Names, func(name string) bool { return name != "" })
+	}
+	return []int{max(i, 0)}
+}
+
+// isKeyValueExpires reports whether the header is key,value,expires, and the first column is the key.
+func (x *inference) isKeyValueExpires(written []string) bool {
+	names := csvtext.TrimBlankEnd(written)
+	return slices.Equal(names, []string{keyName, valueName, deadlineName}) && slices.Equal(x.key, []int{0})
+}
+
+// isExportWithExpires reports whether the header is that of an export: the key, the fields in sorted order, and expires.
+func (x *inference) isExportWithExpires(written []string) bool {
+	last := len(x.Names) - 1
+	beginsWithKey := x.Export && x.key != nil && x.key[0] == 0
+	if !beginsWithKey || last < len(x.key) {
+		return false
+	}
+	return exportedDeadline.MatchString(written[last]) && slices.IsSorted(written[len(x.key):last])
+}
+
+// holdsValues reports whether column i becomes part of the value.
 func (x *inference) holdsValues(i int) bool {
 	return x.Names[i] != "" && i != x.deadline && !slices.Contains(x.key, i)
 }
@@ -221,17 +283,22 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 			e.doubt = e.notation.Doubt(e.plainInts > 0 || quotedAsText || quotedAsInExport)
 		}
 		if !x.holdsValues(i) || !e.isNumber() {
-			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && (!e.otherWords || 2*e.words <= e.cells)}
+			// The column raises no question about its decimal mark, but it can cast doubt on that of the others.
+			mostlyNumbers := !e.otherWords || 2*e.words <= e.cells
+			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && mostlyNumbers}
 		}
 	}
+
 	// Between commas, and without any decimal mark, "1,234" is not worth a question: text keeps it, whatever it means.
 	if x.Delimiter == ',' && !x.numbers.shows(Point) {
 		for i := range x.columns {
 			if e := &x.columns[i]; e.numbers.open != nil {
-				e.doubt, e.numbers.open = e.notation.Grouped, nil
+				e.doubt = e.notation.Grouped
+				e.numbers.open = nil
 			}
 		}
 	}
+
 	var reasons tally
 	for i, e := range x.columns {
 		if reason, first := e.whyText(o); reason != "" && x.holdsValues(i) {
@@ -247,10 +314,12 @@ func (f *File) inferKey(x *inference) (string, error) {
 	if x.key == nil {
 		return rowNumberKey, nil
 	}
+
 	var names, types []string
 	var problem string
 	for _, i := range x.key {
-		kind, e := "text", x.columns[i]
+		kind := "text"
+		e := x.columns[i]
 		if e.cells > 0 && e.plainInts == e.cells && e.empties+e.nulls == 0 {
 			kind = "int"
 		}
@@ -259,23 +328,29 @@ func (f *File) inferKey(x *inference) (string, error) {
 		} else if e.firstLong != "" {
 			problem = e.firstLong + ": the cell is too long for a key"
 		}
-		names, types = append(names, x.Names[i]), append(types, kind)
+		names = append(names, x.Names[i])
+		types = append(types, kind)
 	}
-	if f.options.Key = names; problem != "" {
+
+	f.options.Key = names
+	if problem != "" {
 		return "", f.KeyQuestion(problem)
 	}
 	return keyType(names, types), nil
 }
 
+// valueType returns an object with a field for each column, or the type of the only column if that is called value.
 func (x *inference) valueType() (json.RawMessage, error) {
 	fields := map[string]string{}
 	for i, name := range x.Names {
 		if e := &x.columns[i]; x.holdsValues(i) {
-			if fields[name] = e.kind(); e.isOptional() {
+			fields[name] = e.kind()
+			if e.isOptional() {
 				fields[name] += "?"
 			}
 		}
 	}
+
 	if kind := fields[valueName]; len(fields) == 1 && kind != "" && !strings.HasSuffix(kind, "?") {
 		return tables.FileJSON(kind)
 	}

@@ -19,7 +19,10 @@ import (
 
 // sampleSize is how much of a file's beginning decides its format, its delimiter and its header. If the rows are long, the sample
 // grows up to maxSample, which holds two of the largest values. Each dialect that is tried makes copies of it.
-const sampleSize, maxSample = 64 << 10, 2 << 20
+const (
+	sampleSize = 64 << 10
+	maxSample  = 2 << 20
+)
 
 // input is a file as UTF-8.
 type input struct {
@@ -64,7 +67,8 @@ func lookUpEncoding(name string) (encoding.Encoding, error) {
 	}
 	e, err := htmlindex.Get(name)
 	if err != nil || e == encoding.Replacement {
-		return nil, invalid("unknown encoding %s: expected a name such as utf-8, windows-1252, windows-1251, macintosh, shift_jis or gbk", message.Quote(name))
+		return nil, invalid("unknown encoding %s: "+
+			"expected a name such as utf-8, windows-1252, windows-1251, macintosh, shift_jis or gbk", message.Quote(name))
 	}
 	if e == unicode.UTF8 {
 		return nil, nil
@@ -72,11 +76,13 @@ func lookUpEncoding(name string) (encoding.Encoding, error) {
 	return e, nil
 }
 
+// open starts a pass over a file. It decodes the text, takes a sample, and recognizes the line ends and the format.
 func open(source Source, doing string, o Options) (*input, error) {
 	legacy, err := lookUpEncoding(o.Encoding)
 	if err != nil {
 		return nil, err
 	}
+
 	r := source(doing)
 	raw := bufio.NewReader(r)
 	head, err := raw.Peek(4)
@@ -86,25 +92,32 @@ func open(source Source, doing string, o Options) (*input, error) {
 	if err := CheckSignature(head); err != nil {
 		return nil, err
 	}
+
 	in := &input{source: source, format: CSV}
-	if r = text.NewReader(raw); legacy != nil && !hasByteOrderMark(string(head)) {
-		r, in.encoding = legacy.NewDecoder().Reader(raw), o.Encoding
+	r = text.NewReader(raw)
+	if legacy != nil && !hasByteOrderMark(string(head)) {
+		r = legacy.NewDecoder().Reader(raw)
+		in.encoding = o.Encoding
 	}
 	in.Reader = bufio.NewReaderSize(r, o.sampleSize)
+
 	sample, err := in.Peek(o.sampleSize)
-	if in.whole = errors.Is(err, io.EOF); err != nil && !in.whole {
+	in.whole = errors.Is(err, io.EOF)
+	if err != nil && !in.whole {
 		return nil, err
 	}
 	in.sample = bytes.Clone(sample)
-	if i := bytes.IndexAny(sample, "\r\n"); i >= 0 && sample[i] == '\r' && (i+1 < len(sample) && sample[i+1] != '\n') {
+	if firstLineEndsWithCR(sample) {
 		in.crEnds = true
-		in.Reader, in.sample = bufio.NewReaderSize(crReader{in.Reader}, sampleSize), bytes.ReplaceAll(sample, []byte("\r"), []byte("\n"))
+		in.Reader = bufio.NewReaderSize(crReader{in.Reader}, sampleSize)
+		in.sample = bytes.ReplaceAll(sample, []byte("\r"), []byte("\n"))
 	}
+
 	start := bytes.TrimSpace(sample)
 	switch {
 	case len(start) == 0:
 		in.empty = in.whole
-	case o.Delimiter != "" || o.Quote != "" || o.Header != "": // which only CSV has
+	case o.Delimiter != "" || o.Quote != "" || o.Header != "": // only CSV has these options
 	case start[0] == '{' || commentedJSON.Match(start):
 		in.format = JSONLines
 	case jsonArray.Match(start):
@@ -113,12 +126,22 @@ func open(source Source, doing string, o Options) (*input, error) {
 	return in, nil
 }
 
+// firstLineEndsWithCR reports whether the first line end is a CR that is followed by something other than LF.
+func firstLineEndsWithCR(sample []byte) bool {
+	i := bytes.IndexAny(sample, "\r\n")
+	if i < 0 || sample[i] != '\r' {
+		return false
+	}
+	return i+1 < len(sample) && sample[i+1] != '\n'
+}
+
 // needsLargerSample reports whether the sample has too few rows to tell a header from data, and may grow.
 func (in *input) needsLargerSample(o Options) bool {
 	const enoughRows = 8
 	if o.sampleSize < maxSample {
 		return in.start().LacksRows(o.csv(), enoughRows)
 	}
+	// Beyond maxSample, grow only to see the first row, and only if there is a single delimiter to try.
 	return o.sampleSize < MaxRow && o.Delimiter != "" && in.start().LacksRows(o.csv(), 1)
 }
 
@@ -142,25 +165,29 @@ func hasByteOrderMark(head string) bool {
 // checkText refuses text that was not decoded correctly. Decoders of legacy encodings mark such places with U+FFFD.
 func (in *input) checkText(s string, line, column int) error {
 	if in.encoding != "" && strings.ContainsRune(s, utf8.RuneError) {
-		return invalid("%s: the text is not valid in the encoding %s; name another encoding, or save the file as UTF-8", Position(line, column), in.encoding)
+		return invalid("%s: the text is not valid in the encoding %s; name another encoding, or save the file as UTF-8",
+			Position(line, column), in.encoding)
 	}
 	if utf8.ValidString(s) {
 		return nil
 	}
-	at := len(s) - len(strings.TrimLeftFunc(s, func(r rune) bool { return r != utf8.RuneError }))
-	from := max(at-20, strings.LastIndexAny(s[:at], " ,;\t\"")+1)
-	word := s[from:min(len(s), at+20)]
-	if end := strings.IndexAny(word, " ,;\t\"\r\n"); end > 0 {
-		word = word[:end]
+
+	// Offer each common encoding that can decode the whole file, with what it makes of the first invalid word.
+	word := firstInvalidWord(s)
+	q := &Question{
+		Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding " +
+			"(if none of these looks right, name another, such as shift_jis, gbk, big5 or euc-kr)",
+		Option: "encoding",
 	}
-	q := &Question{Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding (if none of these looks right, name another, such as shift_jis, gbk, big5 or euc-kr)", Option: "encoding"}
+
 	used, err := usedBytes(in.source("looking for the encoding"))
 	if err != nil {
 		return err
 	}
 	for _, name := range []string{"windows-1252", "windows-1250", "windows-1251", "macintosh"} {
 		e, _ := htmlindex.Get(name)
-		if all, _ := e.NewDecoder().String(used); !strings.ContainsRune(all, utf8.RuneError) { // macintosh has every byte
+		all, _ := e.NewDecoder().String(used)
+		if !strings.ContainsRune(all, utf8.RuneError) { // always true for macintosh, which has every byte
 			decoded, _ := e.NewDecoder().String(word)
 			q.Choices = append(q.Choices, Choice{name, message.Quote(decoded)})
 		}
@@ -168,23 +195,40 @@ func (in *input) checkText(s string, line, column int) error {
 	return q
 }
 
+// firstInvalidWord returns the word around the first byte of s that is not valid UTF-8.
+func firstInvalidWord(s string) string {
+	const context = 20 // the most bytes on each side
+	rest := strings.TrimLeftFunc(s, func(r rune) bool { return r != utf8.RuneError })
+	at := len(s) - len(rest)
+	from := max(at-context, strings.LastIndexAny(s[:at], " ,;\t\"")+1)
+	word := s[from:min(len(s), at+context)]
+	if end := strings.IndexAny(word, " ,;\t\"\r\n"); end > 0 {
+		word = word[:end]
+	}
+	return word
+}
+
 // usedBytes returns each byte that occurs in r once. A single-byte encoding can decode r if it can decode them.
 func usedBytes(r io.Reader) (string, error) {
 	var seen [256]bool
 	var used []byte
-	for buffered := bufio.NewReaderSize(r, sampleSize); ; {
+	buffered := bufio.NewReaderSize(r, sampleSize)
+	for {
 		c, err := buffered.ReadByte()
 		if errors.Is(err, io.EOF) {
 			return string(used), nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return "", err
 		}
 		if !seen[c] {
-			seen[c], used = true, append(used, c)
+			seen[c] = true
+			used = append(used, c)
 		}
 	}
 }
 
 func rowTooLong(line int) error {
-	return invalid("line %d: the row is longer than the limit of %s; check it for a missing closing quote", line, message.SizeText(MaxRow))
+	return invalid("line %d: the row is longer than the limit of %s; check it for a missing closing quote",
+		line, message.SizeText(MaxRow))
 }

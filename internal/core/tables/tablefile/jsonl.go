@@ -21,6 +21,7 @@ import (
 	"dmalloc/message"
 )
 
+// appendJSONLine appends a row, or a document, as a line of JSON Lines.
 func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 	if s.Type.IsDocument() {
 		text, err := s.Type.ToJSON(r.Value)
@@ -31,8 +32,10 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 		if err := json.Compact(&line, text); err != nil {
 			return nil, message.Errorf(message.Corrupt, "a stored document is corrupt: %v", err)
 		}
-		return append(append(b, csvtext.EscapeJSON(line.String())...), '\n'), nil
+		b = append(b, csvtext.EscapeJSON(line.String())...)
+		return append(b, '\n'), nil
 	}
+
 	key, err := s.Key.Text(r.Key)
 	if err != nil {
 		return nil, err
@@ -41,6 +44,7 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	line := struct {
 		Key     string `json:"key"`
 		Value   any    `json:"value"`
@@ -50,7 +54,8 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 		line.Expires = string(appendDeadline(nil, r.Deadline))
 	}
 	text, err := csvtext.SafeJSON(line)
-	return append(append(b, text...), '\n'), err
+	b = append(b, text...)
+	return append(b, '\n'), err
 }
 
 // eachLine calls each with each line that is not blank.
@@ -59,16 +64,17 @@ func (f *File) eachLine(doing string, c *counts, each func(line []byte, number i
 	if err != nil {
 		return err
 	}
+
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, MaxRow+1)
 	number := 1
 	for ; lines.Scan() && lines.Err() == nil; number++ { // after a read error, the last line is incomplete
-		line := bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff")) // concatenated files have several marks
+		line := bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff")) // concatenated files have several byte-order marks
 		if len(bytes.TrimSpace(line)) == 0 {
 			c.skip("blank", number, nil)
 			continue
 		}
-		if in.encoding != "" || !utf8.Valid(line) { // which spares a copy of a long line
+		if in.encoding != "" || !utf8.Valid(line) { // this test avoids copying every line to a string
 			if err := in.checkText(string(line), number, 0); err != nil {
 				return err
 			}
@@ -92,11 +98,13 @@ func splitPosition(err error) (problem string, column int) {
 	if all == nil {
 		return problem, 0
 	}
-	m := all[len(all)-1]
-	column, _ = strconv.Atoi(problem[m[2]:m[3]])
-	return problem[:m[0]] + problem[m[1]:], column
+	last := all[len(all)-1]
+	suffixStart, suffixEnd := last[0], last[1]
+	column, _ = strconv.Atoi(problem[last[2]:last[3]]) // the first group
+	return problem[:suffixStart] + problem[suffixEnd:], column
 }
 
+// lineError gives a JSON error its position in the file.
 func lineError(err error, line int) error {
 	problem, column := splitPosition(err)
 	if strings.HasSuffix(problem, "unexpected end of the text") {
@@ -105,6 +113,7 @@ func lineError(err error, line int) error {
 	return invalid("%s: %s", Position(line, column), problem)
 }
 
+// parseObject parses a line that must be a JSON object.
 func parseObject(line []byte, number int) (map[string]any, error) {
 	if err := tables.CheckSize(line); err != nil {
 		return nil, lineError(err, number)
@@ -123,27 +132,40 @@ func parseObject(line []byte, number int) (map[string]any, error) {
 // memberColumn returns the column at which the value of a member of a valid line begins, or 1.
 func memberColumn(line []byte, name string) int {
 	d := json.NewDecoder(bytes.NewReader(line))
-	for _, err := d.Token(); err == nil && d.More(); {
+	_, err := d.Token() // the opening brace
+	for err == nil && d.More() {
 		member, _ := d.Token()
 		var value json.RawMessage
-		if err = d.Decode(&value); err == nil && member == name {
-			return 1 + len(bytes.Runes(line[:int(d.InputOffset())-len(value)]))
+		err = d.Decode(&value)
+		if err == nil && member == name {
+			valueStart := int(d.InputOffset()) - len(value)
+			return 1 + len(bytes.Runes(line[:valueStart]))
 		}
 	}
 	return 1
 }
 
-// isWrapped reports whether an object has the form that a Writer produces. Otherwise it is flat: it is a value, with its key among
-// its members. An unknown member alone does not make it flat, because the type any would accept the misread row.
+// isWrapped reports whether an object has the form that a Writer produces, {"key":…,"value":…}. Otherwise it is flat: it is a
+// value, with its key among its members. An unknown member alone does not make it flat, because the type any would accept the
+// misread row.
 func (r *jsonReader) isWrapped(object map[string]any) bool {
-	has := func(name string) bool { _, ok := object[name]; return ok }
-	fixed := r.schema.Type.Kind() == "object"
+	has := func(name string) bool {
+		_, ok := object[name]
+		return ok
+	}
+	typeHasFields := r.schema.Type.Kind() == "object"
 	switch {
-	case r.keyNamed, !has(keyName) && r.key != nil && has(r.key[0]):
+	case r.keyNamed:
 		return false
-	case !has(valueName): // a listing without values must not replace them with its metadata
-		return !fixed && isListed(object) && (has("ms_left") || unknownMembers(object) == nil)
-	case fixed && r.schema.Type.Field(valueName) != nil:
+	case !has(keyName) && r.key != nil && has(r.key[0]): // the key is under the table's name for it
+		return false
+	case !has(valueName):
+		// Treat a row of a listing without values as wrapped, which fails. Otherwise its metadata would replace the value.
+		if typeHasFields || !isListed(object) {
+			return false
+		}
+		return has("ms_left") || unknownMembers(object) == nil
+	case typeHasFields && r.schema.Type.Field(valueName) != nil: // the member may be a field of a flat object
 		_, nested := object[valueName].(map[string]any)
 		return nested && unknownMembers(object) == nil
 	}
@@ -164,7 +186,11 @@ func isListed(object map[string]any) bool {
 // unknownMembers returns the members that a wrapped row cannot have.
 func unknownMembers(object map[string]any) (names []string) {
 	for name := range object {
-		if name != keyName && name != valueName && name != deadlineName && !(slices.Contains(listedMembers, name) && isListed(object)) {
+		if name == keyName || name == valueName || name == deadlineName {
+			continue
+		}
+		isMetadata := slices.Contains(listedMembers, name) && isListed(object)
+		if !isMetadata {
 			names = append(names, name)
 		}
 	}
@@ -181,7 +207,9 @@ func shortenFloats(v any, changed func()) any {
 	case json.Number:
 		short := csvtext.ShortFloat(string(x))
 		if short != string(x) {
-			if f, _ := x.Float64(); math.Abs(f) >= 1<<53 && math.Abs(f) <= 1<<64 { // the type any keeps all digits of such an integer
+			f, _ := x.Float64()
+			largeInteger := math.Abs(f) >= 1<<53 && math.Abs(f) <= 1<<64
+			if largeInteger { // the type any keeps all its digits
 				return v
 			}
 		} else if integer := trimFraction(short); csvtext.IsPlainInteger(integer) {
@@ -207,17 +235,18 @@ func shortenFloats(v any, changed func()) any {
 type jsonReader struct {
 	counts
 	schema    Schema
-	expires   string // the option
-	rows      int
+	expires   string   // the option Expires
+	rows      int      // the number of rows so far
 	deadlines bool     // some row has one
 	first     int      // the line of the first object
 	wrapped   bool     // the form of that object, which all others must share
 	key       []string // the members that hold the key of a flat object
 	keyNamed  bool     // the user has named them
-	line      []byte
-	number    int
+	line      []byte   // the current line
+	number    int      // its number
 }
 
+// readJSONLines is Read for JSON Lines.
 func (f *File) readJSONLines(s Schema, each func(Row) error) (Report, error) {
 	o := f.options
 	r := &jsonReader{schema: s, key: o.Key, keyNamed: o.Key != nil, expires: o.Expires}
@@ -226,17 +255,22 @@ func (f *File) readJSONLines(s Schema, each func(Row) error) (Report, error) {
 			r.key = append(r.key, c.name)
 		}
 	}
+
 	err := f.eachLine("checking the file", &r.counts, func(line []byte, number int) (err error) {
 		var row Row
-		if r.line, r.number = line, number; s.Type.IsDocument() {
+		r.line = line
+		r.number = number
+		if s.Type.IsDocument() {
 			row, err = r.document()
 		} else {
 			var object map[string]any
-			if object, err = parseObject(line, number); err != nil {
+			object, err = parseObject(line, number)
+			if err != nil {
 				return err
 			}
 			if r.first == 0 {
-				r.first, r.wrapped = number, r.isWrapped(object)
+				r.first = number
+				r.wrapped = r.isWrapped(object)
 			}
 			row, err = r.row(object)
 		}
@@ -246,12 +280,14 @@ func (f *File) readJSONLines(s Schema, each func(Row) error) (Report, error) {
 		r.deadlines = r.deadlines || row.Deadline != 0
 		return each(row)
 	})
+
 	reading := Reading{Format: JSONLines, Key: r.key}
 	switch {
 	case s.Type.IsDocument():
 		reading.Key = []string{"_id"}
 	case r.wrapped:
-		reading.Key, reading.Value = []string{keyName}, valueName
+		reading.Key = []string{keyName}
+		reading.Value = valueName
 	}
 	if r.deadlines {
 		reading.Expires = cmp.Or(o.Expires, deadlineName)
@@ -259,10 +295,12 @@ func (f *File) readJSONLines(s Schema, each func(Row) error) (Report, error) {
 	return r.report(reading, "member", f.notes), err
 }
 
+// errorAt gives err the position of a member of the current line.
 func (r *jsonReader) errorAt(member string, err error) error {
 	return fmt.Errorf("%s: %w", Position(r.number, memberColumn(r.line, member)), err)
 }
 
+// row converts the object on the current line.
 func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	row.Line = r.number
 	r.rows++
@@ -271,9 +309,11 @@ func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	case r.wrapped:
 		value, err = r.unwrap(object, &row)
 	case r.isWrapped(object):
-		err = invalid(`line %d: the row has the form {"key":…,"value":…}, but line %d is a flat object; write all lines in one form%s`, r.number, r.first, r.flatHint())
+		err = invalid(`line %d: the row has the form {"key":…,"value":…}, but line %d is a flat object; `+
+			`write all lines in one form%s`, r.number, r.first, r.flatHint())
 	default:
-		if row.Key, err = r.takeKey(object); err == nil && r.expires != "" && r.expires != None {
+		row.Key, err = r.takeKey(object)
+		if err == nil && r.expires != "" && r.expires != None {
 			row.Deadline, err = r.deadline(object, r.expires)
 			r.take(object, r.expires)
 		}
@@ -281,10 +321,12 @@ func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	if err != nil {
 		return row, err
 	}
+
 	value = shortenFloats(value, func() {
 		r.converted.add("a float with more digits than it needs", func() string { return Position(r.number, 0) })
 	})
-	if row.Value, err = r.schema.Type.Import(value); err != nil {
+	row.Value, err = r.schema.Type.Import(value)
+	if err != nil {
 		return row, r.blame(err)
 	}
 	return row, row.complete(r.schema)
@@ -318,11 +360,13 @@ func (r *jsonReader) flatHint() string {
 func (r *jsonReader) unknownMemberError(name string) error {
 	advice := `a row has "key", "value" and optionally "expires"`
 	if isTimeToLive(name) { // a file does not say when the time began to run
-		advice = `a file holds deadlines, not times to live, so remove it or replace it with "expires", such as "expires":"2030-01-31T12:00:00Z"`
+		advice = `a file holds deadlines, not times to live, so remove it or replace it with "expires", ` +
+			`such as "expires":"2030-01-31T12:00:00Z"`
 	}
 	return invalid("line %d: unknown member %s; %s%s", r.number, message.Quote(name), advice, r.flatHint())
 }
 
+// unwrap returns the value of a wrapped object, and sets the key and the deadline of row.
 func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err error) {
 	value, has := object[valueName]
 	if names := unknownMembers(object); names != nil {
@@ -331,15 +375,18 @@ func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err err
 	if !has {
 		return nil, invalid(`line %d: the member "value" is missing; add it%s`, r.number, r.flatHint())
 	}
+
 	switch key := object[keyName]; {
-	case r.schema.Key.Content && (key == nil || key == ""):
+	case r.schema.Key.Content && (key == nil || key == ""): // the key is derived from the value
 	case key == nil:
 		return nil, invalid(`line %d: the member "key" is missing; add it`, r.number)
 	default:
-		if row.Key, err = r.parseKey(key); err != nil {
+		row.Key, err = r.parseKey(key)
+		if err != nil {
 			return nil, r.errorAt(keyName, err)
 		}
 	}
+
 	if isListed(object) {
 		for range listedMembers {
 			r.converted.add("version, type and size of a listing, dropped", func() string { return Position(r.number, 0) })
@@ -348,12 +395,14 @@ func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err err
 	if object[deadlineName] != nil && cmp.Or(r.expires, deadlineName) != deadlineName {
 		return nil, invalid(`line %d: the member "expires" is neither a deadline nor part of "value"%s`, r.number, r.flatHint())
 	}
-	if row.Deadline, err = r.deadline(object, deadlineName); err != nil {
+	row.Deadline, err = r.deadline(object, deadlineName)
+	if err != nil {
 		err = fmt.Errorf("%w%s", err, r.flatHint())
 	}
 	return value, err
 }
 
+// deadline returns the deadline in a member, or 0 if it is absent or null.
 func (r *jsonReader) deadline(object map[string]any, member string) (int64, error) {
 	if object[member] == nil {
 		return 0, nil
@@ -382,15 +431,19 @@ func (r *jsonReader) takeKey(object map[string]any) (key []byte, err error) {
 	}
 	parts := make([]any, len(r.key))
 	for i, name := range r.key {
-		if parts[i] = object[name]; parts[i] == nil {
-			return nil, invalid("line %d: the member %s is missing; add it, or name the member that holds the key with the option \"key\"", r.number, message.Quote(name))
+		parts[i] = object[name]
+		if parts[i] == nil {
+			return nil, invalid("line %d: the member %s is missing; "+
+				"add it, or name the member that holds the key with the option \"key\"", r.number, message.Quote(name))
 		}
 	}
+
 	var v any = parts
 	if len(parts) == 1 {
 		v = parts[0]
 	}
-	if key, err = r.parseKey(v); err != nil {
+	key, err = r.parseKey(v)
+	if err != nil {
 		return nil, r.errorAt(r.key[0], err)
 	}
 	for _, name := range r.key {
@@ -399,6 +452,7 @@ func (r *jsonReader) takeKey(object map[string]any) (key []byte, err error) {
 	return key, nil
 }
 
+// parseKey encodes a key from its JSON value.
 func (r *jsonReader) parseKey(v any) ([]byte, error) {
 	switch v := v.(type) {
 	case string:
@@ -413,7 +467,7 @@ func (r *jsonReader) parseKey(v any) ([]byte, error) {
 	return nil, invalid("the key must be a string or a number, or a list of them if it has several columns")
 }
 
-// document checks everything that a put of the document would check.
+// document converts the current line to a row of a namespace. It checks everything that a put of the document would check.
 func (r *jsonReader) document() (row Row, err error) {
 	d, err := document.Parse(r.line)
 	if err != nil {
@@ -425,14 +479,21 @@ func (r *jsonReader) document() (row Row, err error) {
 	if _, _, err := document.SplitName("namespace/" + d.ID); err != nil {
 		return row, r.errorAt("_id", err)
 	}
-	drawn := 0
-	signed := document.Sign(d.Copy(), nil, func() string { drawn++; return fmt.Sprintf("x%011d", drawn) }) // as long as real IDs
-	if err = signed.Check(); err == nil {
+
+	ids := 0
+	fakeID := func() string { // as long as real IDs
+		ids++
+		return fmt.Sprintf("x%011d", ids)
+	}
+	signed := document.Sign(d.Copy(), nil, fakeID)
+	err = signed.Check()
+	if err == nil {
 		_, err = document.Put(nil, signed)
 	}
 	if err != nil {
 		return row, lineError(err, r.number)
 	}
+
 	row = Row{Value: r.line, Line: r.number}
 	row.Key, err = r.schema.Key.Encode(d.ID)
 	return row, err

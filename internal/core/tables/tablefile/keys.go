@@ -34,6 +34,7 @@ type keySearch struct {
 	rows    int
 }
 
+// searchedColumn is a column that may be part of a key.
 type searchedColumn struct {
 	name   string
 	hashes []uint64
@@ -48,6 +49,7 @@ func (f *File) KeyQuestion(problem string) error {
 	if err != nil && !errors.Is(err, errEnough) {
 		return err
 	}
+
 	q := &Question{Problem: problem, Option: "key", Choices: []Choice{{RowNumber, "row numbers"}}}
 	switch key := s.find(f.options.Key); {
 	case key == "":
@@ -69,6 +71,7 @@ func (f *File) eachCells(each func(names []string, cell func(int) string) error)
 		}
 		return r.each(func() error { return each(r.header.Names, r.cell) })
 	}
+
 	var names []string
 	return f.eachLine(doing, new(counts), func(line []byte, number int) error {
 		object, err := parseObject(line, number)
@@ -88,30 +91,40 @@ func (f *File) eachCells(each func(names []string, cell func(int) string) error)
 	})
 }
 
+// add records the cells of a row. It returns errEnough once the search has reached its limit.
 func (s *keySearch) add(names []string, cell func(int) string) error {
 	for _, name := range names[len(s.columns):min(len(names), searchColumns)] {
 		// The option has no way to write a name with a comma or a control character.
-		unfit := name == "" || name == RowNumber || strings.ContainsFunc(name, func(r rune) bool { return r == ',' || !strconv.IsPrint(r) })
+		isUnwritable := func(r rune) bool { return r == ',' || !strconv.IsPrint(r) }
+		unfit := name == "" || name == RowNumber || strings.ContainsFunc(name, isUnwritable)
 		s.columns = append(s.columns, searchedColumn{name: name, unfit: unfit})
 	}
 	if s.rows*len(s.columns) >= searchCells {
 		return errEnough
 	}
+
 	s.rows++
 	for i := range s.columns {
-		c, text := &s.columns[i], strings.TrimSpace(csvtext.CellText(cell(i)))
+		c := &s.columns[i]
+		text := strings.TrimSpace(csvtext.CellText(cell(i)))
 		number := csvtext.IsNumeric(text)
-		if c.unfit = c.unfit || text == "" || len(text) > maxKeyPart || number && strings.Contains(text, "."); !c.unfit {
-			h := fnv.New64a()
-			h.Write([]byte(text))
-			c.hashes, c.words = append(c.hashes, h.Sum64()), c.words || !number
+		fractional := number && strings.Contains(text, ".")
+		c.unfit = c.unfit || text == "" || len(text) > maxKeyPart || fractional
+		if c.unfit {
+			continue
 		}
+
+		h := fnv.New64a()
+		h.Write([]byte(text))
+		c.hashes = append(c.hashes, h.Sum64())
+		c.words = c.words || !number
 	}
 	return nil
 }
 
-// find prefers a column that is named like a key, then the leading columns together, then a column of text. A column of numbers
-// may be unique by chance, so it does not count by itself.
+// find returns a unique key other than failed, as a value of the option Key, or "". It prefers a column that is named like a key,
+// then the leading columns together, then a column of text. A column of numbers may be unique by chance, so it does not count by
+// itself.
 func (s *keySearch) find(failed []string) string {
 	columns := slices.DeleteFunc(s.columns, func(c searchedColumn) bool { return c.unfit })
 	var named, leading, texts [][]searchedColumn
@@ -126,17 +139,20 @@ func (s *keySearch) find(failed []string) string {
 			texts = append(texts, columns[i:i+1])
 		}
 	}
-	short := min(len(leading), 2)
+
+	short := min(len(leading), 2) // more than two leading columns are the last resort
 	for _, key := range slices.Concat(named, leading[:short], texts, leading[short:]) {
 		var names []string
-		sums := make([]uint64, s.rows)
+		sums := make([]uint64, s.rows) // for each row, the combined hash of the key's cells
 		for _, c := range key {
 			names = append(names, c.name)
 			for i, h := range c.hashes {
 				sums[i] = sums[i]*0x9e3779b97f4a7c15 + h
 			}
 		}
-		if slices.Sort(sums); len(slices.Compact(sums)) == s.rows && !slices.Equal(names, failed) {
+		slices.Sort(sums)
+		unique := len(slices.Compact(sums)) == s.rows
+		if unique && !slices.Equal(names, failed) {
 			return strings.Join(names, ",")
 		}
 	}

@@ -74,12 +74,17 @@ func newNumbers(o Options, h csvtext.Header) fileNumbers {
 
 // shows reports whether some column is known to have a decimal mark.
 func (all fileNumbers) shows(mark string) bool {
-	return slices.ContainsFunc(all, func(n numbers) bool { return n.mark == mark || n.point && mark == Point || n.comma && mark == Comma })
+	return slices.ContainsFunc(all, func(n numbers) bool {
+		proven := (n.point && mark == Point) || (n.comma && mark == Comma)
+		return n.mark == mark || proven
+	})
 }
 
 // decided returns the decimal marks with which the numbers were read, or "" if none had one.
 func (all fileNumbers) decided() string {
-	switch point := all.shows(Point) || slices.ContainsFunc(all, func(n numbers) bool { return n.assumed != nil }); {
+	assumesPoint := func(n numbers) bool { return n.assumed != nil }
+	point := all.shows(Point) || slices.ContainsFunc(all, assumesPoint)
+	switch {
 	case point && all.shows(Comma):
 		return Point + " and " + Comma
 	case point:
@@ -90,7 +95,8 @@ func (all fileNumbers) decided() string {
 	return ""
 }
 
-// read returns a number in JSON's notation, or "" if s is none. For an ambiguous number it returns a placeholder, and end fails.
+// read returns a number in JSON's notation, or "" if s is not a number. For an ambiguous number it may return a placeholder, and
+// fileNumbers.end then fails.
 func (n *numbers) read(s string, fractional bool, where func() string) string {
 	switch {
 	case csvtext.IsPlainInteger(s):
@@ -100,7 +106,9 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 	case n.mark == Comma:
 		return csvtext.ReadNumber(s, ",")
 	}
-	withPoint, withComma := csvtext.ReadNumber(s, "."), csvtext.ReadNumber(s, ",")
+
+	withPoint := csvtext.ReadNumber(s, ".")
+	withComma := csvtext.ReadNumber(s, ",")
 	switch {
 	case withPoint == withComma:
 		return withPoint
@@ -114,18 +122,26 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 		return withComma
 	}
 
+	// The number is valid with both marks.
 	if n.ambiguous == 0 {
 		n.firstAmbiguous = where() + ": " + message.Quote(s)
 	}
 	n.ambiguous |= separatorsOf(s)
 	n.integers = !fractional
-	first, result := &n.open, "0"
+
+	question := &n.open
+	result := "0" // a placeholder
 	if n.commaFile && fractional && strings.Contains(s, ".") {
-		first, result = &n.assumed, withPoint
+		question = &n.assumed
+		result = withPoint
 	}
-	if *first == nil {
-		*first = &Question{Problem: fmt.Sprintf("%s: %s is ambiguous, because the decimal mark may be a point or a comma", where(), message.Quote(s)),
-			Option: "decimal", Choices: []Choice{{Point, trimFraction(withPoint)}, {Comma, trimFraction(withComma)}}}
+	if *question == nil {
+		*question = &Question{
+			Problem: fmt.Sprintf("%s: %s is ambiguous, because the decimal mark may be a point or a comma",
+				where(), message.Quote(s)),
+			Option:  "decimal",
+			Choices: []Choice{{Point, trimFraction(withPoint)}, {Comma, trimFraction(withComma)}},
+		}
 	}
 	return result
 }

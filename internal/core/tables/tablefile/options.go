@@ -17,7 +17,7 @@ const (
 	RowNumber = "@row"
 )
 
-// Options says what a file does not say about itself. An empty option is detected.
+// Options has the user's instructions for reading a file. An empty option is detected.
 type Options struct {
 	Key       []string // the columns or members that hold the key, or RowNumber
 	Expires   string   // the column or member that holds deadlines, or None
@@ -51,6 +51,7 @@ func (o Options) csv() csvtext.Options {
 	return csvtext.Options{Delimiter: o.Delimiter, Quote: o.Quote, Header: o.Header, Comment: o.Comment}
 }
 
+// numbersRows reports whether the option Key asks for row numbers.
 func numbersRows(key []string) bool { return len(key) == 1 && key[0] == RowNumber }
 
 // Question is the error of a file that can be read in more than one way (TABLEFILE3).

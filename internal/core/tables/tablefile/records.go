@@ -24,12 +24,19 @@ type records struct {
 	begin   []byte // the first bytes of the current row, as they are written
 }
 
+// records starts a pass over a CSV file, and skips to its first row.
 func (f *File) records(h csvtext.Header, doing string) (*records, error) {
 	in, err := open(f.source, doing, f.options)
 	if err != nil {
 		return nil, err
 	}
-	r := &records{Scanner: csvtext.Scanner{Dialect: h.Dialect, In: in.Reader, Limit: MaxRow}, input: in, header: h, options: f.options}
+
+	r := &records{
+		Scanner: csvtext.Scanner{Dialect: h.Dialect, In: in.Reader, Limit: MaxRow},
+		input:   in,
+		header:  h,
+		options: f.options,
+	}
 	for r.Line < h.Body {
 		line, err := r.NextLine()
 		if err != nil {
@@ -42,7 +49,7 @@ func (f *File) records(h csvtext.Header, doing string) (*records, error) {
 	return r, nil
 }
 
-// each calls f for each row, which is then in cells.
+// each calls f for each row, which is then in r.Cells. It skips markup, comments and blank rows.
 func (r *records) each(f func() error) error {
 	for {
 		line, err := r.NextLine()
@@ -53,6 +60,7 @@ func (r *records) each(f func() error) error {
 			r.skip("border or end mark", r.Line, line)
 			continue
 		}
+
 		comment := false
 		if err == nil {
 			r.begin = append(r.begin[:0], line[:min(len(line), 100)]...)
@@ -62,6 +70,7 @@ func (r *records) each(f func() error) error {
 			r.skip("comment", r.Line, line)
 			continue
 		}
+
 		if err == nil {
 			err = r.Split(line)
 		}
@@ -71,12 +80,14 @@ func (r *records) each(f func() error) error {
 		if err != nil {
 			return csvtext.ExplainQuotes(err, r.Quoting)
 		}
+
 		if len(csvtext.TrimBlankEnd(r.Cells)) == 0 {
 			for n := r.Start; n <= r.Line; n++ {
 				r.skip("blank", n, nil)
 			}
 			continue
 		}
+
 		if err := r.check(); err != nil {
 			return err
 		}
@@ -86,7 +97,7 @@ func (r *records) each(f func() error) error {
 	}
 }
 
-// isComment skips only a line that cannot be a row, unless the user has said what comments are.
+// isComment reports whether to skip a line. Without the option Comment, it skips only a line that cannot be a row.
 func (r *records) isComment(line []byte) (bool, error) {
 	if prefix := r.options.Comment; prefix != "" {
 		return prefix != None && bytes.HasPrefix(line, []byte(prefix)), nil
@@ -94,13 +105,15 @@ func (r *records) isComment(line []byte) (bool, error) {
 	if len(line) == 0 || line[0] != '#' {
 		return false, nil
 	}
-	cells, width := 1+bytes.Count(line, []byte{r.Delimiter}), len(r.header.Names)
+
+	cells := 1 + bytes.Count(line, []byte{r.Delimiter})
+	width := len(r.header.Names)
 	switch {
 	case cells == 1 && width > 1:
 		return true, nil
 	case !csvtext.SpacedHash.Match(line):
 		return false, nil
-	case cells != width && !bytes.Contains(line, []byte{r.Delimiter, '"'}):
+	case cells != width && !bytes.Contains(line, []byte{r.Delimiter, '"'}): // a quoted cell would make the count unreliable
 		return true, nil
 	case r.header.Export:
 		if r.hashRow == "" {
@@ -108,13 +121,17 @@ func (r *records) isComment(line []byte) (bool, error) {
 		}
 		return false, nil
 	}
-	return false, &Question{Problem: fmt.Sprintf("line %d: %s may be a comment or a row", r.Line, message.Quote(string(line))),
-		Option: "comment", Choices: []Choice{{"#", "a comment"}, {None, "a row"}}}
+	return false, &Question{
+		Problem: fmt.Sprintf("line %d: %s may be a comment or a row", r.Line, message.Quote(string(line))),
+		Option:  "comment",
+		Choices: []Choice{{"#", "a comment"}, {None, "a row"}},
+	}
 }
 
 var (
-	firstWord        = regexp.MustCompile(`^\s*\S{1,20}`)
-	singleQuotedCell = regexp.MustCompile(`(?ms)^ *'.*\n.*'$`) // that has been split, with one part on each line
+	firstWord = regexp.MustCompile(`^\s*\S{1,20}`)
+	// singleQuotedCell matches a cell in single quotes that was split at a delimiter, if each part is on a line of its own.
+	singleQuotedCell = regexp.MustCompile(`(?ms)^ *'.*\n.*'$`)
 )
 
 // check refuses a row that the header does not explain.
@@ -122,21 +139,26 @@ func (r *records) check() error {
 	names := r.header.Names
 	if len(r.Cells) == 1 && len(csvtext.TrimBlankEnd(names)) > 1 {
 		advice := "remove the line"
-		if word := firstWord.FindString(csvtext.Printable(string(r.begin))); r.options.Comment == "" && word != "" { // the option takes only one value
+		word := firstWord.FindString(csvtext.Printable(string(r.begin)))
+		if r.options.Comment == "" && word != "" { // the option takes only one value
 			advice = fmt.Sprintf(`set the option "comment" to %s to skip all lines that begin so`, Argument(word))
 		}
-		return invalid("line %d: the row has only one cell, %s, but the header has %d; add the missing cells, or %s", r.Start, message.Quote(r.Cells[0]), len(names), advice)
+		return invalid("line %d: the row has only one cell, %s, but the header has %d; add the missing cells, or %s",
+			r.Start, message.Quote(r.Cells[0]), len(names), advice)
 	}
+
 	for i, cell := range r.Cells {
 		if err := r.input.checkText(cell, r.lineOf(i), i+1); err != nil {
 			return err
 		}
-		if (i >= len(names) || names[i] == "") && !csvtext.IsBlank(cell) {
+		unnamed := i >= len(names) || names[i] == ""
+		if unnamed && !csvtext.IsBlank(cell) {
 			advice := `correct the option "delimiter" or the option "header"`
 			if r.options.Quote == "" && singleQuotedCell.MatchString(strings.Join(r.Cells, "\n")) {
 				advice = `set the option "quote" to single if cells are in single quotes`
 			}
-			return invalid("%s: the header has no name for the cell %s; name the column, put double quotes around a cell that contains %q, or %s",
+			return invalid("%s: the header has no name for the cell %s; "+
+				"name the column, put double quotes around a cell that contains %q, or %s",
 				Position(r.lineOf(i), i+1), message.Quote(cell), r.Delimiter, advice)
 		}
 	}
@@ -151,7 +173,7 @@ func (r *records) where(cell int) string {
 	return fmt.Sprintf("%s (%s)", Position(r.lineOf(cell), cell+1), message.Quote(r.header.Names[cell]))
 }
 
-// cell returns "" for a cell that the current row lacks.
+// cell returns a cell of the current row, or "" if the row lacks it.
 func (r *records) cell(i int) string {
 	if i < 0 || i >= len(r.Cells) {
 		return ""
@@ -161,12 +183,26 @@ func (r *records) cell(i int) string {
 
 // isNull reports whether a cell is \N among escapes, or one of the user's null markers.
 func (r *records) isNull(i int) bool {
-	return i >= 0 && i < len(r.Cells) &&
-		(r.Spans[i].Null || r.options.Null != nil && !csvtext.IsBlank(r.Cells[i]) && slices.Contains(r.options.Null, strings.TrimSpace(r.Cells[i])))
+	if i < 0 || i >= len(r.Cells) {
+		return false
+	}
+	if r.Spans[i].Null {
+		return true
+	}
+	if r.options.Null == nil || csvtext.IsBlank(r.Cells[i]) {
+		return false
+	}
+	return slices.Contains(r.options.Null, strings.TrimSpace(r.Cells[i]))
 }
 
 // isText reports whether a cell is text even if it is blank, because the file writes a missing value in another way.
 func (r *records) isText(i int) bool {
-	return i >= 0 && i < len(r.Cells) &&
-		(r.Spans[i].Quoted && (r.Cells[i] != "" || !r.header.AllQuoted) || r.Quoting == csvtext.Escapes && !r.Spans[i].Null)
+	if i < 0 || i >= len(r.Cells) {
+		return false
+	}
+	span := &r.Spans[i]
+	// If the file quotes every cell, "" is also how it writes a missing value.
+	quotedText := span.Quoted && (r.Cells[i] != "" || !r.header.AllQuoted)
+	escapedText := r.Quoting == csvtext.Escapes && !span.Null
+	return quotedText || escapedText
 }

@@ -47,11 +47,13 @@ type Report struct {
 // tally counts events by their reason, and describes the first event of each.
 type tally []tallied
 
+// tallied is the count of one reason.
 type tallied struct {
 	reason, first string
 	n             uint64
 }
 
+// add counts an event. It calls describe only for the first event of a reason.
 func (t *tally) add(reason string, describe func() string) {
 	for i := range *t {
 		if (*t)[i].reason == reason {
@@ -59,13 +61,14 @@ func (t *tally) add(reason string, describe func() string) {
 			return
 		}
 	}
-	*t = append(*t, tallied{reason, describe(), 1})
+	*t = append(*t, tallied{reason: reason, first: describe(), n: 1})
 }
 
 // notes returns the total, and a sentence for each reason, such as "skipped 2 lines (blank), first at line 4".
 func (t tally) notes(verb, unit string) (total uint64, notes []string) {
 	for _, x := range t {
-		if total += x.n; x.n == 1 {
+		total += x.n
+		if x.n == 1 {
 			notes = append(notes, fmt.Sprintf("%s 1 %s (%s) at %s", verb, unit, x.reason, x.first))
 		} else {
 			notes = append(notes, fmt.Sprintf("%s %d %ss (%s), first at %s", verb, x.n, unit, x.reason, x.first))
@@ -77,6 +80,7 @@ func (t tally) notes(verb, unit string) (total uint64, notes []string) {
 // counts collects the numbers of a Report during one pass.
 type counts struct{ skipped, converted tally }
 
+// skip counts a line that is not imported.
 func (c *counts) skip(reason string, line int, text []byte) {
 	c.skipped.add(reason, func() string {
 		if csvtext.IsBlank(string(text)) {
@@ -86,11 +90,13 @@ func (c *counts) skip(reason string, line int, text []byte) {
 	})
 }
 
+// report returns the Report of a pass. unit names what was converted: a cell or a member.
 func (c *counts) report(reading Reading, unit string, notes []string) Report {
 	r := Report{Reading: reading}
 	var skipped, converted []string
 	r.Skipped, skipped = c.skipped.notes("skipped", "line")
 	r.Converted, converted = c.converted.notes("converted", unit)
-	r.Notes = append(append(notes, skipped...), converted...)
+	r.Notes = append(notes, skipped...)
+	r.Notes = append(r.Notes, converted...)
 	return r
 }
