@@ -13,6 +13,8 @@ const (
 	// A table is large in a company if it has largeTable bytes there, or one largeDivisor-th of the capacity.
 	largeTable   = 1 << 20
 	largeDivisor = 16
+	// A move that frees less than one negligibleDivisor-th of the source's capacity is not worthwhile.
+	negligibleDivisor = 1000
 )
 
 // Load is how full a company is, in bytes.
@@ -35,6 +37,7 @@ func (l Load) Free() uint64 {
 // canRelieve reports whether the company may be the target of the relief rule.
 func (l Load) canRelieve(from Load) bool { return l.Free() > 0 && from.fill()-l.fill() >= minGap }
 
+// fill returns the fraction of the capacity that is used.
 func (l Load) fill() float64 { return float64(l.Stored) / float64(max(l.Capacity, 1)) }
 
 // Full reports whether a company is full enough to need relief.
@@ -74,9 +77,12 @@ type Move struct {
 
 // Next plans the next move out of the company from, which stores parts. others are the companies that can take keys now.
 func (p Policy) Next(from Load, others []Load, parts []Part) (Move, bool) {
+
+	// Prefer the emptiest target and the largest table. Skip the tables that are already moving.
 	others = byFill(others)
 	parts = slices.DeleteFunc(slices.Clone(parts), func(part Part) bool { return part.Table.Move != nil })
 	slices.SortStableFunc(parts, func(a, b Part) int { return cmp.Compare(b.total(), a.total()) })
+
 	rules := []func(Load, []Load, Part) (Move, bool){p.relieve, p.share}
 	if from.Blocked {
 		rules = slices.Insert(rules, 0, p.unblock, p.divert)
@@ -99,7 +105,7 @@ func Relievable(from Load, others []Load) bool {
 
 // Uneven reports whether the share rule could move slots of a table out of a company, however much of its data is the table's.
 func (p Policy) Uneven(t *message.Table, from Load) bool {
-	if t.Legacy || from.Stored < from.large() && !p.Overloaded {
+	if !p.worthSharing(t, from, from.Stored) {
 		return false
 	}
 	for _, companies := range slices.Compact([]int{p.InUse, p.sharers(t, from, from.Stored)}) {
@@ -112,10 +118,16 @@ func (p Policy) Uneven(t *message.Table, from Load) bool {
 	return false
 }
 
+// worthSharing reports whether the share rule applies to a table that has size bytes in the company from.
+func (p Policy) worthSharing(t *message.Table, from Load, size uint64) bool {
+	return !t.Legacy && (size >= from.large() || p.Overloaded)
+}
+
 // surplus returns how many slots the share rule would move between two of the first companies. A target that has three
 // quarters of its share gets nothing more, so that small differences cause no moves.
 func surplus(t *message.Table, from, to message.CompanyID, companies int) int {
-	fair, has := t.SlotCount()/companies, len(t.SlotsOf(to))
+	fair := t.SlotCount() / companies
+	has := len(t.SlotsOf(to))
 	if int(max(from, to)) > companies || 4*has >= 3*fair {
 		return 0
 	}
@@ -124,52 +136,76 @@ func surplus(t *message.Table, from, to message.CompanyID, companies int) int {
 
 // level returns how many bytes can move before the target is full (BALANCE3), or fuller than the source (BALANCE1).
 func level(from, to Load) uint64 {
-	a, b := float64(from.Capacity), float64(to.Capacity)
-	return min(to.Free(), uint64(max(0, (from.fill()-to.fill())*a*b/max(a+b, 1))))
+	a := float64(from.Capacity)
+	b := float64(to.Capacity)
+	// Solve from.fill() - n/a = to.fill() + n/b for n.
+	n := (from.fill() - to.fill()) * a * b / max(a+b, 1)
+	return min(to.Free(), uint64(max(0, n)))
 }
 
+// relieve is the relief rule.
 func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 	if !Relievable(from, others) {
 		return Move{}, false
 	}
-	all := from
+
+	cluster := from
 	for _, l := range others {
-		all.Stored, all.Capacity = all.Stored+l.Stored, all.Capacity+l.Capacity
+		cluster.Stored += l.Stored
+		cluster.Capacity += l.Capacity
 	}
-	// Going only as far as the average leaves the rest of the target to the other full companies, so no key moves twice.
 	to := others[slices.IndexFunc(others, func(to Load) bool { return to.canRelieve(from) })]
-	wanted := uint64(max(0, min((from.fill()-all.fill())*float64(from.Capacity), (all.fill()-to.fill())*float64(to.Capacity))))
-	m, moved, limit := Move{Table: part.Table, To: to.Company}, uint64(0), p.maxSlots(from, part)
+
+	// Going only as far as the average leaves the rest of the target to the other full companies, so no key moves twice.
+	aboveAverage := (from.fill() - cluster.fill()) * float64(from.Capacity)
+	belowAverage := (cluster.fill() - to.fill()) * float64(to.Capacity)
+	wanted := uint64(max(0, min(aboveAverage, belowAverage)))
+
+	m := Move{Table: part.Table, To: to.Company}
+	var moved uint64
+	limit := p.maxSlots(from, part)
 	for _, slot := range part.Table.SlotsOf(from.Company) {
 		n := part.Bytes[slot]
-		if n > 0 && len(m.Slots) < limit && moved+n <= level(from, to) && (moved == 0 || moved+n/2 <= wanted) {
-			m.Slots, moved = append(m.Slots, slot), moved+n
+		if n == 0 || len(m.Slots) >= limit {
+			continue
+		}
+		fits := moved+n <= level(from, to)
+		closerToWanted := moved == 0 || moved+n/2 <= wanted
+		if fits && closerToWanted {
+			m.Slots = append(m.Slots, slot)
+			moved += n
 		}
 	}
-	// A table that would free next to nothing stays where it is.
-	return m, moved > 0 && moved >= from.Capacity/1000
+	return m, moved > 0 && moved >= from.Capacity/negligibleDivisor
 }
 
+// share is the share rule.
 func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
-	if part.Table.Legacy || part.total() < from.large() && !p.Overloaded {
+	if !p.worthSharing(part.Table, from, part.total()) {
 		return Move{}, false
 	}
+
 	companies := p.sharers(part.Table, from, part.total())
 	for _, to := range others {
-		wanted, space := surplus(part.Table, from.Company, to.Company, companies), level(from, to)
+		wanted := surplus(part.Table, from.Company, to.Company, companies)
+		space := level(from, to)
 		if p.Overloaded && to.Roomy() { // the aim is to divide the requests, not the bytes
 			space = max(space, uint64(roomyShare*float64(to.Capacity))-to.Stored)
 		}
 		if wanted <= 0 || space == 0 {
 			continue
 		}
-		m, moved := Move{Table: part.Table, To: to.Company}, uint64(0)
+
+		m := Move{Table: part.Table, To: to.Company}
+		var moved uint64
 		for _, slot := range part.Table.SlotsOf(from.Company) {
 			if n := part.Bytes[slot]; len(m.Slots) < wanted && moved+n <= space {
-				m.Slots, moved = append(m.Slots, slot), moved+n
+				m.Slots = append(m.Slots, slot)
+				moved += n
 			}
 		}
-		if (moved > 0 || p.Overloaded) && 2*len(m.Slots) >= wanted {
+		halfOfWanted := 2*len(m.Slots) >= wanted
+		if halfOfWanted && (moved > 0 || p.Overloaded) {
 			return m, true
 		}
 	}

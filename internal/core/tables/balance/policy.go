@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// packedDivisor: a packed table spreads over all companies once it takes this fraction of one. Spreading later would move more
+	// A packed table spreads over all companies once it takes one packedDivisor-th of a company. Spreading later would move more
 	// keys, and leave more gaps that allocations cannot use.
 	packedDivisor = 4
 	// roomyShare is the fill up to which a company can take a packed table of any size without needing relief.
@@ -27,7 +27,12 @@ type Policy struct {
 
 // PolicyOf returns the policy of a cluster.
 func PolicyOf(d *message.Directory) Policy {
-	return Policy{Companies: len(d.Companies) - 1, InUse: int(slices.Max(packing.InUse(d))), Packed: d.Settings.Packed, Overloaded: d.Widened > 0}
+	return Policy{
+		Companies:  len(d.Companies) - 1,
+		InUse:      int(slices.Max(packing.InUse(d))),
+		Packed:     d.Settings.Packed,
+		Overloaded: d.Widened > 0,
+	}
 }
 
 // Outgrows reports whether a table of the given size is too large to stay packed.
@@ -35,7 +40,12 @@ func Outgrows(size, capacity uint64) bool { return size >= capacity/packedDiviso
 
 // sharers returns how many companies should share a table that has size bytes in the company from.
 func (p Policy) sharers(t *message.Table, from Load, size uint64) int {
-	if n := len(t.SlotsOf(from.Company)); n > 0 && Outgrows(size*uint64(t.SlotCount())/uint64(n), from.Capacity) {
+	slots := len(t.SlotsOf(from.Company))
+	if slots == 0 {
+		return p.InUse
+	}
+	estimatedTotal := size * uint64(t.SlotCount()) / uint64(slots)
+	if Outgrows(estimatedTotal, from.Capacity) {
 		return p.Companies
 	}
 	return p.InUse
@@ -72,17 +82,30 @@ func Start(first Load, others []Load) (message.CompanyID, bool) {
 func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 	for _, to := range others {
 		roomier := to.Room > from.Room+roomMargin
-		if to.Free() == 0 || !roomier && !from.Full() { // with a disk alarm, all companies refuse although they look empty
+		// With a disk alarm, all companies refuse changes although they look empty, and no move would help.
+		mayHelp := roomier || from.Full()
+		if to.Free() == 0 || !mayHelp {
 			continue
 		}
-		m, moved, limit := Move{Table: part.Table, To: to.Company}, uint64(0), p.maxSlots(from, part)
+
+		m := Move{Table: part.Table, To: to.Company}
+		var moved uint64
+		limit := p.maxSlots(from, part)
 		for _, slot := range part.Table.SlotsOf(from.Company) {
 			n := part.Bytes[slot]
-			if len(m.Slots) < limit && (n == 0 && part.Waiting != nil && roomier || n > 0 && moved+n <= level(from, to)) {
-				m.Slots, moved = append(m.Slots, slot), moved+n
+			if len(m.Slots) >= limit {
+				continue
+			}
+			emptyButWanted := n == 0 && part.Waiting != nil && roomier
+			dataFits := n > 0 && moved+n <= level(from, to)
+			if emptyButWanted || dataFits {
+				m.Slots = append(m.Slots, slot)
+				moved += n
 			}
 		}
-		if len(m.Slots) > 0 && (part.Waiting != nil || moved >= from.Capacity/1000) {
+
+		worthwhile := part.Waiting != nil || moved >= from.Capacity/negligibleDivisor
+		if len(m.Slots) > 0 && worthwhile {
 			return m, true
 		}
 	}
@@ -98,13 +121,21 @@ func (p Policy) divert(from Load, others []Load, part Part) (Move, bool) {
 	for _, n := range part.Waiting {
 		from.Stored += n
 	}
+
 	for _, to := range others {
-		m, moved, limit := Move{Table: part.Table, To: to.Company}, uint64(0), p.maxSlots(from, part)
+		m := Move{Table: part.Table, To: to.Company}
+		var moved uint64
+		limit := p.maxSlots(from, part)
 		for _, slot := range part.Table.SlotsOf(from.Company) {
 			after := moved + part.Bytes[slot] + part.Waiting[slot]
 			fits := after+roomMargin <= min(to.Room, to.Free())
-			if part.Waiting[slot] > 0 && fits && len(m.Slots) < limit && (moved == 0 || after <= level(from, to)) {
-				m.Slots, moved = append(m.Slots, slot), after
+			if part.Waiting[slot] == 0 || !fits || len(m.Slots) >= limit {
+				continue
+			}
+			// Only the first slot may make the target fuller than the source.
+			if moved == 0 || after <= level(from, to) {
+				m.Slots = append(m.Slots, slot)
+				moved = after
 			}
 		}
 		if moved > 0 {

@@ -73,7 +73,10 @@ type table struct {
 }
 
 // mark is the newest state that was heard of a key.
-type mark struct{ order, barriers uint64 }
+type mark struct {
+	order    uint64 // see Change.Order
+	barriers uint64 // the value of table.barriers when it was heard
+}
 
 // watchers returns all watchers of the table, in an order that does not depend on a map's.
 func (t *table) watchers() []*Watcher {
@@ -96,7 +99,9 @@ func (b *Board) Advance(c message.CompanyID, cursor uint64) {
 	if b.cursors == nil {
 		b.cursors = Cursors{}
 	}
-	if b.cursors[c], b.encoded = cursor, ""; cursor == 0 {
+	b.cursors[c] = cursor
+	b.encoded = ""
+	if cursor == 0 {
 		delete(b.cursors, c)
 	}
 }
@@ -107,16 +112,20 @@ func (b *Board) Heard(tableID string, c *Change) {
 	if t == nil {
 		return
 	}
+
+	// While the table moves, drop a state that is older than one from another company's feed.
 	if t.marks != nil {
 		if t.marks[c.Key].order >= c.Order() {
 			return
 		}
-		if t.marks[c.Key] = (mark{c.Order(), t.barriers}); len(t.marks) > maxMarks { // a company has been unreachable for long
+		t.marks[c.Key] = mark{order: c.Order(), barriers: t.barriers}
+		if len(t.marks) > maxMarks { // a company has been unreachable for long
 			clear(t.marks)
 			b.Lost(tableID)
 			return
 		}
 	}
+
 	for _, w := range t.byKey[c.Key] {
 		b.offer(w, c)
 	}
@@ -131,7 +140,8 @@ func (b *Board) Heard(tableID string, c *Change) {
 // Moved records that a feed has reported a change of the table's placement. The caller must then run a barrier.
 func (b *Board) Moved(tableID string) {
 	if t := b.tables[tableID]; t != nil {
-		if t.lastMove = t.barriers; t.marks == nil {
+		t.lastMove = t.barriers
+		if t.marks == nil {
 			t.marks = map[string]mark{}
 		}
 	}
@@ -153,7 +163,7 @@ func (b *Board) BeginBarrier(tableID string) (end func()) {
 	t.barriers++
 	n := t.barriers
 	return func() {
-		if t.lastMove < n {
+		if t.lastMove < n { // no move was heard since this barrier began
 			t.marks = nil
 		}
 		maps.DeleteFunc(t.marks, func(_ string, m mark) bool { return m.barriers < n })
@@ -181,6 +191,7 @@ func (b *Board) evict() {
 	if b.queued <= b.limit() {
 		return
 	}
+
 	var all []*Watcher
 	for _, id := range slices.Sorted(maps.Keys(b.tables)) {
 		all = append(all, b.tables[id].watchers()...)
@@ -199,7 +210,8 @@ func (b *Board) evict() {
 func (b *Board) hold(w *Watcher, c *Change) {
 	w.bytes += entryCost + c.cost()
 	b.queued += entryCost
-	if c.queues++; c.queues == 1 {
+	c.queues++
+	if c.queues == 1 {
 		b.queued += c.cost()
 	}
 }
@@ -208,7 +220,8 @@ func (b *Board) hold(w *Watcher, c *Change) {
 func (b *Board) release(w *Watcher, c *Change) {
 	w.bytes -= entryCost + c.cost()
 	b.queued -= entryCost
-	if c.queues--; c.queues == 0 {
+	c.queues--
+	if c.queues == 0 {
 		b.queued -= c.cost()
 	}
 }

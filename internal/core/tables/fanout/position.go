@@ -17,14 +17,17 @@ import (
 // watchID identifies a table and a range, so that a position is not applied to other keys.
 func watchID(table string, r Range) string {
 	b := binary.AppendUvarint([]byte(table), uint64(len(r.From)))
-	sum := sha256.Sum256(append(append(b, r.From...), r.Before...))
+	b = append(b, r.From...)
+	b = append(b, r.Before...)
+	sum := sha256.Sum256(b)
 	return base64.RawURLEncoding.EncodeToString(sum[:6])
 }
 
 func encodeCursors(cursors Cursors) string {
 	var b []byte
 	for _, c := range slices.Sorted(maps.Keys(cursors)) {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(c)), cursors[c])
+		b = binary.AppendUvarint(b, uint64(c))
+		b = binary.AppendUvarint(b, cursors[c])
 	}
 	return base64.RawURLEncoding.EncodeToString(b)
 }
@@ -36,6 +39,7 @@ func parsePosition(id, position string) Cursors {
 	if !ok || err != nil || len(b) == 0 {
 		return nil
 	}
+
 	cursors := Cursors{}
 	for len(b) > 0 {
 		c, n := binary.Uvarint(b)
@@ -46,7 +50,8 @@ func parsePosition(id, position string) Cursors {
 		if m <= 0 || cursor == 0 {
 			return nil
 		}
-		cursors[message.CompanyID(c)], b = cursor, b[n+m:]
+		cursors[message.CompanyID(c)] = cursor
+		b = b[n+m:]
 	}
 	return cursors
 }

@@ -35,13 +35,17 @@ func (b *Board) Task(w *Watcher) (Task, bool) {
 	case w.busy || w.table == nil:
 		return t, false
 	case w.partial != nil:
-		t.Kind, t.Change = Load, w.partial
+		t.Kind = Load
+		t.Change = w.partial
 	case w.phase == syncing:
 		t.Kind = Sync
 	case w.phase == replaying:
-		t.Kind, t.From, t.To = Replay, w.resume, maps.Clone(b.cursors)
+		t.Kind = Replay
+		t.From = w.resume
+		t.To = maps.Clone(b.cursors)
 	case w.phase == reading && w.due == 0:
-		t.Kind, t.Range = Page, Range{w.readUpTo, w.Range.Before}
+		t.Kind = Page
+		t.Range = Range{From: w.readUpTo, Before: w.Range.Before}
 		w.early = map[string]*Change{}
 	default:
 		return t, false
@@ -63,11 +67,16 @@ func (t *Task) finish() bool {
 // Synced completes a Sync. Every later change in the feeds was made after all of them had begun, so no move that separates it from
 // a newer state of its key can have been missed.
 func (b *Board) Synced(t *Task) {
-	if w := t.watcher; t.finish() {
-		if w.phase = reading; w.resume != nil {
-			w.phase, w.readUpTo = replaying, w.Range.Before
-		}
+	w := t.watcher
+	if !t.finish() {
+		return
 	}
+	if w.resume == nil {
+		w.phase = reading
+		return
+	}
+	w.phase = replaying
+	w.readUpTo = w.Range.Before
 }
 
 // Paged completes a Page. rows are all keys of the task's range that precede end.
@@ -79,40 +88,57 @@ func (b *Board) Paged(t *Task, rows []*Change, end string) {
 	if !t.finish() {
 		return
 	}
-	page := Range{w.readUpTo, end}
+
+	page := Range{From: w.readUpTo, Before: end}
 	states := make(map[string]*Change, len(rows))
 	for _, c := range rows {
 		states[c.Key] = c
 	}
+
+	// Apply the changes that arrived while the page was read. A removal is an event only if the consumer may have the key.
 	for key, c := range w.early {
 		b.release(w, c)
-		if old := states[key]; page.Contains(key) && (old == nil || old.Order() < c.Order()) && (c.Version != 0 || w.comparing) {
+		old := states[key]
+		newer := old == nil || old.Order() < c.Order()
+		deliverable := page.Contains(key) && (c.Version != 0 || w.comparing)
+		switch {
+		case newer && deliverable:
 			states[key] = c
-		} else if old != nil && old.Order() < c.Order() {
+		case newer && old != nil:
 			delete(states, key)
 		}
 	}
+
+	// A key that the consumer has, but the page lacks, was removed.
 	for key, version := range w.known {
 		if page.Contains(key) && states[key] == nil {
 			states[key] = &Change{Key: key, Before: version}
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(states)) {
 		b.enqueue(w, states[key])
 	}
-	if w.early, w.readUpTo, w.due = nil, end, len(w.keys); end >= w.Range.Before {
-		w.phase, w.comparing = following, false
+	w.early = nil
+	w.readUpTo = end
+	w.due = len(w.keys)
+	if end >= w.Range.Before {
+		w.phase = following
+		w.comparing = false
 	}
 	b.evict()
 }
 
-// Loaded completes a Load. c is the key's state, or nil if it is gone; the feed then reports how it went.
+// Loaded completes a Load. c is the key's state, or nil if it is gone; the feed then reports its removal or expiry.
 func (b *Board) Loaded(t *Task, c *Change) {
 	w := t.watcher
 	if !t.finish() {
 		return
 	}
-	if w.partial, w.loaded = nil, c; c != nil && c.Order() > t.Change.Order() {
+
+	w.partial = nil
+	w.loaded = c
+	if c != nil && c.Order() > t.Change.Order() { // the read is ahead of the feed
 		if w.ahead == nil {
 			w.ahead = map[string]uint64{}
 		}
@@ -135,9 +161,11 @@ func (b *Board) Resumed(t *Task, complete bool) {
 	if !t.finish() {
 		return
 	}
-	if w.resume = nil; !complete {
+	w.resume = nil
+	if !complete {
 		b.restart(w)
 		return
 	}
-	w.phase, w.due = following, len(w.keys)
+	w.phase = following
+	w.due = len(w.keys)
 }

@@ -47,7 +47,7 @@ type Watcher struct {
 	bytes int                // in queue and early
 	due   int                // the entries at the front of the queue that precede the next page, or the event Ready
 
-	oweReset, oweReady bool
+	oweReset, oweReady bool // these events have yet to be delivered
 
 	partial *Change           // the next change to deliver, which must be read first
 	loaded  *Change           // the result of that read
@@ -87,13 +87,17 @@ func (b *Board) Join(w *Watcher, position string) {
 		}
 		b.tables[w.Table] = t
 	}
-	if w.table = t; w.Range.Single() {
+
+	w.table = t
+	if w.Range.Single() {
 		t.byKey[w.Range.From] = append(t.byKey[w.Range.From], w)
 	} else {
 		t.ranges = append(t.ranges, w)
 	}
+
 	w.id = watchID(w.Table, w.Range)
-	w.resume, w.oweReady = parsePosition(w.id, position), true
+	w.resume = parsePosition(w.id, position)
+	w.oweReady = true
 	b.restart(w)
 }
 
@@ -106,11 +110,16 @@ func (b *Board) Leave(w *Watcher) {
 	b.discard(w)
 	b.forget(w)
 	w.table = nil
+
 	same := func(x *Watcher) bool { return x == w }
-	if key := w.Range.From; !w.Range.Single() {
+	if w.Range.Single() {
+		key := w.Range.From
+		t.byKey[key] = slices.DeleteFunc(t.byKey[key], same)
+		if len(t.byKey[key]) == 0 {
+			delete(t.byKey, key)
+		}
+	} else {
 		t.ranges = slices.DeleteFunc(t.ranges, same)
-	} else if t.byKey[key] = slices.DeleteFunc(t.byKey[key], same); len(t.byKey[key]) == 0 {
-		delete(t.byKey, key)
 	}
 	if len(t.ranges)+len(t.byKey) == 0 {
 		delete(b.tables, w.Table)
@@ -124,24 +133,35 @@ func (b *Board) discard(w *Watcher) {
 			b.release(w, c)
 		}
 	}
-	w.keys, w.queue, w.early, w.due = nil, nil, nil, 0
-	w.partial, w.loaded, w.ahead = nil, nil, nil
+	w.keys = nil
+	w.queue = nil
+	w.early = nil
+	w.due = 0
+	w.partial = nil
+	w.loaded = nil
+	w.ahead = nil
 	w.attempt++
-	w.phase, w.readUpTo = syncing, w.Range.From
+	w.phase = syncing
+	w.readUpTo = w.Range.From
 }
 
 // restart makes a watcher begin again with a barrier.
 func (b *Board) restart(w *Watcher) {
 	b.discard(w)
-	if w.comparing = len(w.known) > 0; w.known == nil && w.resume == nil {
-		w.oweReset, w.oweReady, w.known = true, true, map[string]uint64{}
+	w.comparing = len(w.known) > 0
+	if w.known == nil && w.resume == nil {
+		w.oweReset = true
+		w.oweReady = true
+		w.known = map[string]uint64{}
 	}
 	w.Wake()
 }
 
+// forget drops a watcher's record of the versions that its consumer has.
 func (b *Board) forget(w *Watcher) {
 	b.remembered -= w.knownBytes
-	w.known, w.knownBytes = nil, 0
+	w.known = nil
+	w.knownBytes = 0
 }
 
 // offer gives a watcher a change in its range. A change of a key that will be read later is not needed.
@@ -156,20 +176,28 @@ func (b *Board) offer(w *Watcher, c *Change) {
 
 // enqueue adds a change to the queue. A key that is already there keeps its place, so that a busy key is not starved.
 func (b *Board) enqueue(w *Watcher, c *Change) {
-	if b.keepNewest(w, &w.queue, c) {
-		if w.keys = append(w.keys, c.Key); len(w.keys) == 1 {
-			w.Wake()
-		}
+	added := b.keepNewest(w, &w.queue, c)
+	if !added {
+		return
+	}
+	w.keys = append(w.keys, c.Key)
+	if len(w.keys) == 1 {
+		w.Wake()
 	}
 }
 
+// dequeue removes and returns the first change in a watcher's queue, which must not be empty.
 func (b *Board) dequeue(w *Watcher) *Change {
 	c := w.queue[w.keys[0]]
 	delete(w.queue, c.Key)
 	b.release(w, c)
-	w.keys[0], w.keys, w.due = "", w.keys[1:], max(w.due-1, 0)
+
+	w.keys[0] = "" // so that the key can be garbage-collected
+	w.keys = w.keys[1:]
+	w.due = max(w.due-1, 0)
 	if len(w.keys) == 0 { // a map never shrinks
-		w.keys, w.queue = nil, nil
+		w.keys = nil
+		w.queue = nil
 	}
 	return c
 }
@@ -185,19 +213,22 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		case w.partial != nil, w.phase == replaying:
 			return Event{}, false
 		case w.loaded != nil:
-			c, w.loaded = w.loaded, nil
+			c = w.loaded
+			w.loaded = nil
 		case w.oweReady && w.phase == following && w.due == 0:
 			w.oweReady = false
 			return Event{Kind: Ready}, true
 		case len(w.keys) == 0:
 			return Event{}, false
 		default:
-			if c = b.dequeue(w); w.overtaken(c) {
+			c = b.dequeue(w)
+			if w.overtaken(c) {
 				continue
 			}
 		}
+
 		switch {
-		case w.redundant(c):
+		case w.redundant(c): // skip it
 		case c.Partial:
 			w.partial = c
 		default:
@@ -220,7 +251,12 @@ func (w *Watcher) overtaken(c *Change) bool {
 // redundant reports whether the consumer is known to have this state.
 func (w *Watcher) redundant(c *Change) bool {
 	version, has := w.known[c.Key]
-	return w.known != nil && (c.Order() <= 2*version || c.Version == 0 && !has)
+	if w.known == nil {
+		return false
+	}
+	notNewer := c.Order() <= 2*version // the order of the state that the consumer has
+	alreadyGone := c.Version == 0 && !has
+	return notNewer || alreadyGone
 }
 
 // remember records a delivered change in known, or gives that record up if it has become too large.
@@ -228,15 +264,24 @@ func (b *Board) remember(w *Watcher, c *Change) {
 	if w.known == nil {
 		return
 	}
+
 	before := len(w.known)
-	if w.known[c.Key] = c.Version; c.Version == 0 {
+	w.known[c.Key] = c.Version
+	if c.Version == 0 {
 		delete(w.known, c.Key)
 	}
 	grown := (len(w.known) - before) * (entryCost + len(c.Key))
 	w.knownBytes += grown
 	b.remembered += grown
-	if grown > 0 && (w.knownBytes > min(maxKnownBytes, b.limit()/8) || b.remembered > b.limit()/2) {
-		if b.forget(w); w.comparing {
+
+	if grown <= 0 {
+		return
+	}
+	watcherTooLarge := w.knownBytes > min(maxKnownBytes, b.limit()/8)
+	boardTooLarge := b.remembered > b.limit()/2
+	if watcherTooLarge || boardTooLarge {
+		b.forget(w)
+		if w.comparing {
 			b.restart(w)
 		}
 	}
@@ -245,11 +290,17 @@ func (b *Board) remember(w *Watcher, c *Change) {
 // Position returns the text with which another watcher can continue after the events that Next has returned. It is empty while
 // there are undelivered changes, and while the table moves: the feeds' cursors may then not describe one instant.
 func (b *Board) Position(w *Watcher) string {
-	if w.table == nil || w.table.marks != nil || w.phase != following || w.oweReady || len(w.keys) > 0 || w.partial != nil || w.loaded != nil {
+	if w.table == nil || w.table.marks != nil || !w.caughtUp() {
 		return ""
 	}
 	if b.encoded == "" {
 		b.encoded = encodeCursors(b.cursors)
 	}
 	return w.id + b.encoded
+}
+
+// caughtUp reports whether a watcher has delivered the whole state, and every change since.
+func (w *Watcher) caughtUp() bool {
+	hasUndelivered := len(w.keys) > 0 || w.partial != nil || w.loaded != nil
+	return w.phase == following && !w.oweReady && !hasUndelivered
 }

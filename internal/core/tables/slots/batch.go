@@ -7,7 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// batch is one transaction of a move. The source prepares it, and the target is its home:
+// batch is one transaction of a move, committed in two phases. The source prepares it, and the target is its home, which records
+// the decision:
 //
 //	OUTBOUND        source  finds the end of a range that has a batch's worth of keys
 //	PREPARE         source  prepares, which locks the range; writers of its keys wait from here on
@@ -21,18 +22,25 @@ type batch struct {
 
 	// These adapt from one attempt to the next.
 	maxKeys, maxBytes uint64
-	patience          int
+	patience          int // how many times fetch asks for keys that other transactions still hold
 
 	// These belong to the current attempt.
 	source, target side
 	known          *Record // the newest entries of the directory and both companies
 
+	// These are the result.
 	committed   bool
 	keys, bytes uint64
 }
 
 func (mv *Mover) newBatch() *batch {
-	return &batch{Mover: mv, move: mv.Table.Move, maxKeys: cmp.Or(mv.BatchKeys, batchKeys), maxBytes: batchBytes, patience: firstPatience}
+	return &batch{
+		Mover:    mv,
+		move:     mv.Table.Move,
+		maxKeys:  cmp.Or(mv.BatchKeys, batchKeys),
+		maxBytes: batchBytes,
+		patience: firstPatience,
+	}
 }
 
 // run makes one attempt. done reports that nothing is left to move.
@@ -40,15 +48,19 @@ func (b *batch) run() (done bool, err error) {
 	if err := b.load(); err != nil {
 		return false, err
 	}
-	x := b.known.slots[b.move.Slots[0]]
-	if x.move > rank(b.move) { // SLOTS5
+	x := b.known.slots[b.move.Slots[0]] // all slots of a move have the same entry
+	if x.move > rank(b.move) {          // SLOTS5
 		return false, b.stale()
 	}
+
+	// A company's record can be outdated after a recovery, or if another mover ran between the two reads. Repair it first.
 	for _, s := range []side{b.source, b.target} {
-		if !s.record.sameShare(b.known, s.id) { // a recovery, or another mover between the two reads
-			return false, cmp.Or(b.adopt(s, b.known), errAgain)
+		if !s.record.sameShare(b.known, s.id) {
+			err := b.adopt(s, b.known)
+			return false, cmp.Or(err, errAgain)
 		}
 	}
+
 	from, limit, left := b.remaining(x)
 	switch {
 	case !left && x.move == rank(b.move):
@@ -69,12 +81,15 @@ func (b *batch) load() (err error) {
 	if b.move.Cancelled {
 		from, to = to, from
 	}
-	if b.source, err = b.read(from); err != nil {
+	b.source, err = b.read(from)
+	if err != nil {
 		return err
 	}
-	if b.target, err = b.read(to); err != nil {
+	b.target, err = b.read(to)
+	if err != nil {
 		return err
 	}
+
 	t, err := b.confirm(b.source, b.target)
 	if err != nil {
 		return err
@@ -90,10 +105,11 @@ func (b *batch) stale() error {
 	return message.Errorf(message.Stale, "move %d of table %s has ended or changed; read the directory again", b.move.ID, b.Table.Name)
 }
 
-// remaining returns the positions whose keys are still in the source, given the entry of the moving slots.
+// remaining returns the positions [from, limit) whose keys are still in the source, given the entry of the moving slots. left is
+// false if there are none.
 func (b *batch) remaining(x entry) (from, limit Position, left bool) {
 	switch {
-	case x.target == 0:
+	case x.target == 0: // the slots are entirely in one company
 		return "", End, x.owner == b.source.id
 	case b.move.Cancelled && x.owner == b.target.id:
 		return x.from, x.before, true
@@ -109,11 +125,15 @@ func (b *batch) advance(x entry, before Position) entry {
 	}
 	_, limit, _ := b.remaining(x)
 	switch {
-	case before == End || before == limit:
+	case before == End || before == limit: // all keys have arrived
 	case limit != End: // a cancellation shrinks the range that the move had filled
-		next.target, next.from, next.before = b.source.id, before, limit
-	default:
-		next.owner, next.target, next.before = b.source.id, b.target.id, before
+		next.target = b.source.id
+		next.from = before
+		next.before = limit
+	default: // the source stays the owner, and the target has the keys up to before
+		next.owner = b.source.id
+		next.target = b.target.id
+		next.before = before
 	}
 	return next
 }
@@ -122,7 +142,10 @@ func (b *batch) advance(x entry, before Position) entry {
 func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 	m := message.New(message.OUTBOUND)
 	message.Set(m, message.OutboundRequest{MaxKeys: b.maxKeys, MaxBytes: b.maxBytes})
-	m.Data = appendRanges(b.replace(b.source, b.known.with(b.move, b.advance(x, limit)), 0), b.prefix, from, limit)
+	final := b.known.with(b.move, b.advance(x, limit))
+	m.Data = b.replace(b.source, final, 0)
+	m.Data = appendRanges(m.Data, b.prefix, from, limit)
+
 	a, err := b.call(b.source.id, m)
 	switch {
 	case err != nil:
@@ -139,9 +162,12 @@ func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 func (b *batch) transfer(x entry, from, before Position) error {
 	next := b.known.with(b.move, b.advance(x, before))
 	txn := b.Cluster.NewTxn()
+
 	prepare := message.New(message.PREPARE)
-	prepare.Txn, prepare.Value = txn, uint64(b.target.id)
-	prepare.Data = appendRanges(b.replace(b.source, next, 0), b.prefix, from, before)
+	prepare.Txn = txn
+	prepare.Value = uint64(b.target.id) // the transaction's home
+	prepare.Data = b.replace(b.source, next, 0)
+	prepare.Data = appendRanges(prepare.Data, b.prefix, from, before)
 	a, err := b.call(b.source.id, prepare)
 	if a != nil && err != nil {
 		return err // refused, so nothing is locked
@@ -154,14 +180,20 @@ func (b *batch) transfer(x entry, from, before Position) error {
 		return err
 	}
 	b.committed = true
-	for _, step := range []struct {
-		op message.Op
-		c  message.CompanyID
-	}{{message.COMMITPREPARED, b.source.id}, {message.FINISH, b.target.id}} {
+
+	steps := []struct {
+		op      message.Op
+		company message.CompanyID
+	}{
+		{message.COMMITPREPARED, b.source.id},
+		{message.FINISH, b.target.id},
+	}
+	for _, step := range steps {
 		m := message.New(step.op)
 		m.Txn = txn
+		_, err := b.call(step.company, m)
 		// A source that was recovered meanwhile has lost the prepared transaction. The next batch repairs its record.
-		if _, err := b.call(step.c, m); err != nil && message.CodeOf(err) != message.NotAllocated {
+		if err != nil && message.CodeOf(err) != message.NotAllocated {
 			b.Cluster.Resolve(txn, b.target.id, b.source.id)
 			return err
 		}
@@ -169,24 +201,33 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	return nil
 }
 
-// commit copies the locked keys to the target.
+// commit copies the locked keys to the target, which commits the transaction.
 func (b *batch) commit(txn message.Txn, next *Record) error {
 	a, err := b.fetch(txn)
 	if err != nil {
 		return err
 	}
-	fetched, m := a.OutboundReply(), message.New(message.CHANGE)
-	m.Txn, m.Index, m.Blocks = txn, b.target.index, []message.Block{{Company: b.source.id}}
+	fetched := a.OutboundReply()
+
+	m := message.New(message.CHANGE)
+	m.Txn = txn
+	m.Index = b.target.index
+	m.Blocks = []message.Block{{Company: b.source.id}}
 	// The record's version raises the target's counter above every version that the source has used (SLOTS3).
 	m.Data = b.replace(b.target, next, max(fetched.Newest, b.target.version+1))
 	if b.source.marker == MarkerReadOnly && b.target.marker == 0 {
-		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.SetKey, Key: MarkerKey(b.prefix), Value: MarkerReadOnly})
+		marker := message.Item{Kind: message.SetKey, Key: MarkerKey(b.prefix), Value: MarkerReadOnly}
+		m.Data = message.AppendItem(m.Data, &marker)
 	}
 	m.Data = append(m.Data, a.Data...)
-	b.keys, b.bytes = fetched.Keys, fetched.Bytes
+	b.keys = fetched.Keys
+	b.bytes = fetched.Bytes
+
 	_, err = b.call(b.target.id, m)
 	if message.CodeOf(err) == message.OutOfMemory && !message.IsDiskFull(err) {
-		return message.Errorf(message.OutOfMemory, "cannot move more keys of %s: company %s is full; free some space in it (`companies` shows its usage)", b.Table.Name, b.target.id)
+		return message.Errorf(message.OutOfMemory,
+			"cannot move more keys of %s: company %s is full; free some space in it (`companies` shows its usage)",
+			b.Table.Name, b.target.id)
 	}
 	return err
 }
@@ -199,7 +240,8 @@ func (b *batch) fetch(txn message.Txn) (*message.Message, error) {
 		a, err := b.call(b.source.id, m)
 		switch {
 		case message.CodeOf(err) == message.OutOfBounds: // writers have filled the range since it was planned
-			b.maxKeys, b.maxBytes = max(b.maxKeys/2, 1), b.maxBytes/2
+			b.maxKeys = max(b.maxKeys/2, 1)
+			b.maxBytes = b.maxBytes / 2
 			return nil, errAgain
 		case !errors.Is(err, errAgain) || a.Status == message.Aborted:
 			return a, err

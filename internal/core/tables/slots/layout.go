@@ -17,7 +17,7 @@ const (
 	noteSpace  = 3 // the sync notes of mirrored documents
 	lastSpace  = noteSpace
 
-	suffixAt = message.TableID + 1
+	suffixAt = message.TableID + 1 // the offset of the suffix in a stored key
 )
 
 // The type number of a marker's value says why the table refuses changes.
@@ -73,7 +73,7 @@ type Layout struct {
 // LayoutOf returns the layout of a table.
 func LayoutOf(t *message.Table) Layout {
 	if t.Pager != nil {
-		return Layout{t.Companies, t.Name}
+		return Layout{Companies: t.Companies, Namespace: t.Name}
 	}
 	return Layout{Companies: t.Companies}
 }
@@ -98,10 +98,14 @@ func (l Layout) Base(key []byte) message.CompanyID { return tables.Place(l.hashe
 
 // Slot returns the slot of a stored key. Its second hash is unrelated to the first, so a company's slots are equally large.
 func (l Layout) Slot(key []byte) int {
-	b, each := l.hashed(key), l.table().SlotsPerCompany()
-	// CRCs of similar keys differ in a regular way, which the multiplication hides.
-	spread := uint64(crc32.ChecksumIEEE(b)) * 0x9e3779b97f4a7c15 >> 32
-	return int(tables.Place(b, l.Companies)-1)*each + int(spread*uint64(each)>>32)
+	b := l.hashed(key)
+	perCompany := l.table().SlotsPerCompany()
+	// CRCs of similar keys differ in a regular way, which the multiplication hides. The result has 32 bits.
+	hash := (uint64(crc32.ChecksumIEEE(b)) * 0x9e3779b97f4a7c15) >> 32
+
+	firstSlot := int(tables.Place(b, l.Companies)-1) * perCompany
+	offset := int((hash * uint64(perCompany)) >> 32) // scales the hash to [0, perCompany)
+	return firstSlot + offset
 }
 
 // Position is a stored key without the table's ID. A move handles keys in the order of their positions, which is by suffix first,
@@ -124,7 +128,9 @@ func (p Position) Compare(q Position) int {
 	case q == "" || p == End:
 		return 1
 	}
-	return cmp.Or(strings.Compare(string(p[1:]), string(q[1:])), cmp.Compare(p[0], q[0]))
+	bySuffix := strings.Compare(string(p[1:]), string(q[1:]))
+	bySpace := cmp.Compare(p[0], q[0])
+	return cmp.Or(bySuffix, bySpace)
 }
 
 // Adjoins reports whether two keys have the same suffix, like a document and its note.
@@ -132,7 +138,10 @@ func (p Position) Adjoins(q Position) bool { return p[1:] == q[1:] }
 
 // valid reports whether p can be stored in a record.
 func (p Position) valid() bool {
-	return p == "" || len(p) <= message.MaxKey-message.TableID && p[0] >= firstSpace && p[0] <= lastSpace
+	if p == "" {
+		return true
+	}
+	return len(p) <= message.MaxKey-message.TableID && p[0] >= firstSpace && p[0] <= lastSpace
 }
 
 // bound returns the smallest stored key of a space whose position is not before p.
@@ -152,7 +161,8 @@ func (p Position) bound(prefix string, space byte) []byte {
 // appendRanges appends the MoveKeys items that cover the positions [from, before) of a table.
 func appendRanges(b []byte, prefix string, from, before Position) []byte {
 	for space := byte(firstSpace); space <= lastSpace; space++ {
-		b = message.AppendItem(b, &message.Item{Kind: message.MoveKeys, Key: from.bound(prefix, space), Last: before.bound(prefix, space)})
+		item := message.Item{Kind: message.MoveKeys, Key: from.bound(prefix, space), Last: before.bound(prefix, space)}
+		b = message.AppendItem(b, &item)
 	}
 	return b
 }

@@ -28,7 +28,7 @@ const (
 	batchBytes = 256 << 10
 )
 
-// firstPatience is how often a batch first checks whether earlier transactions have released its keys, before it lets the
+// firstPatience is how many times a batch at first checks whether earlier transactions have released its keys, before it lets the
 // waiting writers through and starts again.
 const firstPatience = 4
 
@@ -41,7 +41,7 @@ type Mover struct {
 	// BatchKeys overrides the number of keys that a batch moves.
 	BatchKeys uint64
 
-	prefix string
+	prefix string // the table's ID in binary
 }
 
 // errAgain means that a step met a concurrent change, and changed nothing.
@@ -67,18 +67,24 @@ func (mv *Mover) Move() error {
 	if err := mv.init(); err != nil {
 		return err
 	}
+
 	var keys, size uint64
-	for b, failures := mv.newBatch(), 0; ; {
+	b := mv.newBatch()
+	failures := 0
+	for {
 		done, err := b.run()
 		switch {
 		case errors.Is(err, errAgain):
 			failures++
 			err = mv.Cluster.Pause(failures)
 		case err == nil && b.committed:
-			if keys, size = keys+b.keys, size+b.bytes; mv.Progress != nil {
+			keys += b.keys
+			size += b.bytes
+			if mv.Progress != nil {
 				mv.Progress(keys, size)
 			}
-			b, failures = mv.newBatch(), 0
+			b = mv.newBatch()
+			failures = 0
 		}
 		if done || err != nil {
 			return err
@@ -107,6 +113,7 @@ func (mv *Mover) RepairIn(c message.CompanyID) error {
 	}
 }
 
+// repair makes one attempt at RepairIn.
 func (mv *Mover) repair(only message.CompanyID) error {
 	t, err := mv.confirm()
 	if err != nil || t.Moves == 0 {
@@ -119,20 +126,25 @@ func (mv *Mover) repair(only message.CompanyID) error {
 		}
 		return mv.reconcile(0, all...)
 	}
-	if err := mv.reconcile(only, only); err != nil || !t.Move.Involves(only) { // this much works while the other company is down
+
+	// Repair the company from the directory alone first, which works even while the move's other company is down.
+	err = mv.reconcile(only, only)
+	if err != nil || !t.Move.Involves(only) {
 		return err
 	}
 	return mv.reconcile(only, t.Move.From, t.Move.To)
 }
 
-// reconcile reads some companies, and stores the newest entries in all of them, or in only one.
+// reconcile reads some companies, and stores the newest entries in the company only, or in all of them if only is 0.
 func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyID) (err error) {
 	sides := make([]side, len(companies))
 	for i, c := range companies {
-		if sides[i], err = mv.read(c); err != nil {
+		sides[i], err = mv.read(c)
+		if err != nil {
 			return err
 		}
 	}
+
 	t, err := mv.confirm(sides...)
 	if err != nil {
 		return err
@@ -141,12 +153,19 @@ func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyI
 	for _, s := range sides {
 		newest = newest.merge(s.record)
 	}
+
 	var again error
 	for _, s := range sides {
-		if s.record.sameRoutes(newest) || only != 0 && (s.id != only || s.record.sameShare(newest, only)) {
+		if s.record.sameRoutes(newest) {
 			continue
 		}
-		if err := mv.adopt(s, newest); errors.Is(err, errAgain) { // a running move must not hold up the other companies
+		// The repair of a single company changes its record only if it owns the wrong keys.
+		if only != 0 && (s.id != only || s.record.sameShare(newest, only)) {
+			continue
+		}
+
+		err := mv.adopt(s, newest)
+		if errors.Is(err, errAgain) { // a running move must not hold up the other companies
 			again = err
 		} else if err != nil {
 			return err
@@ -155,6 +174,7 @@ func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyI
 	return again
 }
 
+// init sets prefix.
 func (mv *Mover) init() error {
 	id, err := hex.DecodeString(mv.Table.ID)
 	if err != nil || len(id) != message.TableID {
@@ -213,16 +233,21 @@ func (mv *Mover) read(c message.CompanyID) (side, error) {
 	if err != nil {
 		return s, err
 	}
+
 	s.index = max(a.Index, 1) // a CHANGE with index 0 would be accepted in any generation
-	if s.version = a.GetReply().Version; s.version != 0 {
-		if s.record, err = Parse(a.Data); err != nil || s.record.Layout != LayoutOf(mv.Table) {
+	s.version = a.GetReply().Version
+	if s.version != 0 {
+		s.record, err = Parse(a.Data)
+		if err != nil || s.record.Layout != LayoutOf(mv.Table) {
 			return s, errRecord
 		}
 	}
-	if a, err = mv.get(c, MarkerKey(mv.prefix)); err != nil {
+	a, err = mv.get(c, MarkerKey(mv.prefix))
+	if err != nil {
 		return s, err
 	}
-	if s.markerVersion = a.GetReply().Version; s.markerVersion != 0 {
+	s.markerVersion = a.GetReply().Version
+	if s.markerVersion != 0 {
 		s.marker = a.GetReply().Type
 	}
 	if s.marker == MarkerDropped {
@@ -234,8 +259,11 @@ func (mv *Mover) read(c message.CompanyID) (side, error) {
 // replace encodes the items that give a company a new record, provided that its record and its marker are as they were read.
 // version is the new record's, or 0 to let the company choose.
 func (mv *Mover) replace(s side, r *Record, version uint64) []byte {
-	b := message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: MarkerKey(mv.prefix), Value: s.markerVersion})
-	b = message.AppendItem(b, &message.Item{Kind: message.CheckKey, Key: RecordKey(mv.prefix), Value: s.version})
+	checkMarker := message.Item{Kind: message.CheckKey, Key: MarkerKey(mv.prefix), Value: s.markerVersion}
+	b := message.AppendItem(nil, &checkMarker)
+	checkRecord := message.Item{Kind: message.CheckKey, Key: RecordKey(mv.prefix), Value: s.version}
+	b = message.AppendItem(b, &checkRecord)
+
 	set := message.Item{Kind: message.SetKey, Key: RecordKey(mv.prefix), Data: r.Append(nil), Version: version}
 	if move := mv.Table.Move; move != nil && move.Cancelled {
 		set.Value = Returning
@@ -248,7 +276,8 @@ func (mv *Mover) replace(s side, r *Record, version uint64) []byte {
 func (mv *Mover) adopt(s side, r *Record) error {
 	m := message.New(message.CHANGE)
 	m.Index = s.index
-	if m.Data = mv.replace(s, r, 0); !s.record.sameShare(r, s.id) {
+	m.Data = mv.replace(s, r, 0)
+	if !s.record.sameShare(r, s.id) {
 		m.Data = appendRanges(m.Data, mv.prefix, "", End)
 	}
 	_, err := mv.call(s.id, m)

@@ -35,8 +35,14 @@ const lastBatch = math.MaxUint32
 
 // compare orders entries by age. Entries of the same age differ only after a recovery, and any fixed order then converges.
 func (x entry) compare(y entry) int {
-	return cmp.Or(cmp.Compare(x.move, y.move), cmp.Compare(x.batch, y.batch), cmp.Compare(x.owner, y.owner), cmp.Compare(x.target, y.target),
-		x.from.Compare(y.from), x.before.Compare(y.before))
+	return cmp.Or(
+		cmp.Compare(x.move, y.move),
+		cmp.Compare(x.batch, y.batch),
+		cmp.Compare(x.owner, y.owner),
+		cmp.Compare(x.target, y.target),
+		x.from.Compare(y.from),
+		x.before.Compare(y.before),
+	)
 }
 
 // route is x without its age.
@@ -50,7 +56,7 @@ func (x entry) route() entry {
 type Record struct {
 	Layout
 	slots []entry
-	span  int
+	span  int // see Span
 }
 
 // newRecord returns the record with the entries that f returns.
@@ -58,7 +64,8 @@ func newRecord(l Layout, f func(slot int) entry) *Record {
 	r := &Record{Layout: l, slots: make([]entry, l.table().SlotCount()), span: l.Companies}
 	for slot := range r.slots {
 		x := f(slot)
-		r.slots[slot], r.span = x, max(r.span, int(x.owner)+1, int(x.target)+1)
+		r.slots[slot] = x
+		r.span = max(r.span, int(x.owner)+1, int(x.target)+1)
 	}
 	return r
 }
@@ -75,7 +82,10 @@ func recordOf(t *message.Table) *Record {
 	if t.Move != nil {
 		ended--
 	}
-	return newRecord(LayoutOf(t), func(slot int) entry { return entry{move: 2*ended + 1, batch: lastBatch, owner: t.SlotOwner(slot)} })
+	move := 2*ended + 1 // outranks the last of those moves, and equals the rank of its cancellation
+	return newRecord(LayoutOf(t), func(slot int) entry {
+		return entry{move: move, batch: lastBatch, owner: t.SlotOwner(slot)}
+	})
 }
 
 // Owner returns the company to ask for a stored key that is [Placed].
@@ -121,26 +131,28 @@ func (r *Record) sameRoutes(other *Record) bool {
 // sameShare reports whether two records give company c the same keys.
 func (r *Record) sameShare(other *Record, c message.CompanyID) bool {
 	return slices.EqualFunc(r.slots, other.slots, func(x, y entry) bool {
-		return x.route() == y.route() || x.owner != c && x.target != c && y.owner != c && y.target != c
+		return x.route() == y.route() || (!x.holds(c) && !y.holds(c))
 	})
 }
 
 // holds reports whether company c stores any keys of the slot.
 func (x entry) holds(c message.CompanyID) bool { return x.owner == c || x.target == c }
 
-// Doubts compares the record of company c, which may be nil, with the directory's definition of the table. It is for a company that
-// may have been rolled back. surplus lists the slots in which c may still have keys that it has given away. lacking counts the slots
-// whose keys may have been moved to c, but are not there.
+// Doubts compares the record of company c, which may be nil, with the directory's definition of the table. It is for a company
+// that may have been rolled back. surplus lists the slots in which c may still have keys that it has given away. lacking counts
+// the slots whose keys may have been moved to c, but are not there.
 func Doubts(r *Record, t *message.Table, c message.CompanyID) (surplus []int, lacking int) {
 	if r == nil || r.Layout != LayoutOf(t) {
 		r = Initial(LayoutOf(t))
 	}
 	for slot, newest := range recordOf(t).merge(r).slots {
-		own, moving := r.slots[slot], t.Move.Involves(c) && t.Move.Has(slot)
+		own := r.slots[slot]
+		moving := t.Move.Involves(c) && t.Move.Has(slot)
 		if own.holds(c) && (moving || !newest.holds(c)) {
 			surplus = append(surplus, slot)
 		}
-		if (moving || newest.holds(c)) && own.route() != (entry{owner: c}) {
+		ownsWholeSlot := own.route() == entry{owner: c}
+		if (moving || newest.holds(c)) && !ownsWholeSlot {
 			lacking++
 		}
 	}
@@ -158,17 +170,22 @@ func (r *Record) Append(b []byte) []byte {
 	for _, x := range r.slots {
 		i := slices.Index(distinct, x)
 		if i < 0 {
-			i, distinct = len(distinct), append(distinct, x)
+			i = len(distinct)
+			distinct = append(distinct, x)
 		}
 		numbers = binary.AppendUvarint(numbers, uint64(i))
 	}
-	b = appendString(binary.AppendUvarint(append(b, recordMagic...), uint64(r.Companies)), r.Namespace)
+
+	b = append(b, recordMagic...)
+	b = binary.AppendUvarint(b, uint64(r.Companies))
+	b = appendString(b, r.Namespace)
 	b = binary.AppendUvarint(b, uint64(len(distinct)))
 	for _, x := range distinct {
 		for _, v := range [...]uint64{x.move, x.batch, uint64(x.owner), uint64(x.target)} {
 			b = binary.AppendUvarint(b, v)
 		}
-		b = appendString(appendString(b, string(x.from)), string(x.before))
+		b = appendString(b, string(x.from))
+		b = appendString(b, string(x.before))
 	}
 	return append(b, numbers...)
 }
@@ -182,29 +199,54 @@ var errRecord = message.Errorf(message.Corrupt, "the placement record of the tab
 // Parse decodes a record. It keeps no reference to b.
 func Parse(b []byte) (*Record, error) {
 	rest, ok := bytes.CutPrefix(b, []byte(recordMagic))
-	in := reader{rest, ok}
-	l := Layout{int(in.number(message.MaxCompany + 1)), in.text(message.MaxNameLen)}
+	in := reader{rest: rest, ok: ok}
+	l := Layout{
+		Companies: int(in.number(message.MaxCompany + 1)),
+		Namespace: in.text(message.MaxNameLen),
+	}
 	if l.Companies < 2 {
 		return nil, errRecord
 	}
-	distinct := make([]entry, in.number(uint64(l.table().SlotCount())))
+
+	count := in.number(uint64(l.table().SlotCount()))
+	distinct := make([]entry, count)
 	for i := range distinct {
-		x := entry{move: in.number(math.MaxInt64), batch: in.number(lastBatch), owner: in.company(), target: in.company(),
-			from: Position(in.text(message.MaxKey)), before: Position(in.text(message.MaxKey))}
-		whole := x.target == 0 && x.from == "" && x.before == ""
-		split := x.target != 0 && x.target != x.owner && x.from.valid() && x.before.valid() && x.from.Compare(x.before) < 0
-		if distinct[i] = x; x.owner == 0 || !whole && !split {
+		distinct[i] = entry{
+			move:   in.number(math.MaxInt64),
+			batch:  in.number(lastBatch),
+			owner:  in.company(),
+			target: in.company(),
+			from:   Position(in.text(message.MaxKey)),
+			before: Position(in.text(message.MaxKey)),
+		}
+		if !distinct[i].valid() {
 			return nil, errRecord
 		}
 	}
 	if len(distinct) == 0 {
 		return nil, errRecord
 	}
-	r := newRecord(l, func(int) entry { return distinct[in.number(uint64(len(distinct)-1))] })
+
+	r := newRecord(l, func(int) entry {
+		i := in.number(uint64(len(distinct) - 1))
+		return distinct[i]
+	})
 	if !in.ok || len(in.rest) > 0 {
 		return nil, errRecord
 	}
 	return r, nil
+}
+
+// valid reports whether x describes a slot that is entirely in one company, or is divided between two.
+func (x entry) valid() bool {
+	if x.owner == 0 {
+		return false
+	}
+	if x.target == 0 {
+		return x.from == "" && x.before == ""
+	}
+	validRange := x.from.valid() && x.before.valid() && x.from.Compare(x.before) < 0
+	return x.target != x.owner && validRange
 }
 
 // reader decodes a record. After a failure it returns zero values.
@@ -213,9 +255,11 @@ type reader struct {
 	ok   bool
 }
 
+// number reads a varint that must not exceed limit.
 func (r *reader) number(limit uint64) uint64 {
 	v, n := binary.Uvarint(r.rest)
-	if r.ok = r.ok && n > 0 && v <= limit; !r.ok {
+	r.ok = r.ok && n > 0 && v <= limit
+	if !r.ok {
 		return 0
 	}
 	r.rest = r.rest[n:]
@@ -224,9 +268,11 @@ func (r *reader) number(limit uint64) uint64 {
 
 func (r *reader) company() message.CompanyID { return message.CompanyID(r.number(message.MaxCompany)) }
 
+// text reads a string of up to limit bytes.
 func (r *reader) text(limit uint64) string {
 	n := r.number(limit)
-	if r.ok = r.ok && n <= uint64(len(r.rest)); !r.ok {
+	r.ok = r.ok && n <= uint64(len(r.rest))
+	if !r.ok {
 		return ""
 	}
 	s := string(r.rest[:n])

@@ -15,7 +15,8 @@ import (
 // AppendRedirect notes that an item belongs to company c. Items must be added in order. It leaves out what exceeds a message;
 // the next attempt then gets another redirect.
 func AppendRedirect(blocks []message.Block, item int, c message.CompanyID) []message.Block {
-	first, bit := message.Addr(item&^63), uint64(1)<<(item&63)
+	first := message.Addr(item &^ 63) // of the item's group of 64
+	bit := uint64(1) << (item & 63)
 	for i := len(blocks) - 1; i >= 0 && blocks[i].Address == first; i-- {
 		if blocks[i].Company == c {
 			blocks[i].Size |= bit
@@ -38,8 +39,9 @@ func IsRedirect(a *message.Message) bool {
 func Targets(a *message.Message, n int) []message.CompanyID {
 	targets := make([]message.CompanyID, n)
 	for _, b := range a.Blocks {
-		for rest := b.Size; rest != 0; rest &= rest - 1 {
-			if item := uint64(b.Address) + uint64(bits.TrailingZeros64(rest)); item < uint64(n) {
+		for rest := b.Size; rest != 0; rest &= rest - 1 { // visits each set bit
+			item := uint64(b.Address) + uint64(bits.TrailingZeros64(rest))
+			if item < uint64(n) {
 				targets[item] = b.Company
 			}
 		}

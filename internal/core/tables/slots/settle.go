@@ -14,30 +14,40 @@ type Settled struct {
 // If the companies know of a move that t does not, Settle updates t, because later moves must outrank their entries (SLOTS5). A
 // move that t cannot describe ends there, and its slots stay with their owner.
 func Settle(t *message.Table, prefix string, records map[message.CompanyID]*Record) *Settled {
-	s := &Settled{prefix, recordOf(t), map[message.CompanyID]*Record{}}
+	s := &Settled{prefix: prefix, newest: recordOf(t), records: map[message.CompanyID]*Record{}}
 	for c, r := range records {
 		if r != nil && r.Layout == s.newest.Layout {
-			s.newest, s.records[c] = s.newest.merge(r), r
+			s.newest = s.newest.merge(r)
+			s.records[c] = r
 		}
 	}
-	known, top := 2*t.Moves+1, uint64(0)
+
+	directoryRank := 2*t.Moves + 1
 	if t.Move != nil {
-		known = rank(t.Move)
+		directoryRank = rank(t.Move)
 	}
+	var newestRank uint64
 	for _, x := range s.newest.slots {
-		top = max(top, x.move)
+		newestRank = max(newestRank, x.move)
 	}
-	if top > known {
+
+	if newestRank > directoryRank {
 		owners := make([]byte, len(s.newest.slots))
 		for slot, x := range s.newest.slots {
 			owners[slot] = byte(x.owner)
 		}
-		t.Slots, t.Move, t.Moves, t.Span, t.Legacy = owners, nil, top/2, max(t.Reach(), s.newest.span), false
+		span := max(t.Reach(), s.newest.span) // before t changes
+		t.Slots = owners
+		t.Move = nil
+		t.Moves = newestRank / 2
+		t.Span = span
+		t.Legacy = false
 		s.newest = recordOf(t)
 	}
 	return s
 }
 
+// recordIn returns the record of company c, or the initial one if it has none.
 func (s *Settled) recordIn(c message.CompanyID) *Record {
 	if s.records[c] == nil {
 		s.records[c] = Initial(s.newest.Layout)
@@ -51,7 +61,9 @@ func (s *Settled) Differs(c message.CompanyID) bool { return !s.recordIn(c).same
 // Lacks reports whether company c has missed the arrival of keys.
 func (s *Settled) Lacks(c message.CompanyID) bool {
 	for slot, own := range s.recordIn(c).slots {
-		if x := s.newest.slots[slot]; x.route() != own.route() && (x.owner == c && own.owner != c || x.target == c) {
+		newest := s.newest.slots[slot]
+		becameOwner := newest.owner == c && own.owner != c
+		if newest.route() != own.route() && (becameOwner || newest.target == c) {
 			return true
 		}
 	}
@@ -64,8 +76,14 @@ func (s *Settled) Rescuer(c message.CompanyID, key []byte) message.CompanyID {
 	if !Placed(key) {
 		return 0
 	}
-	owner, slot := s.newest.Owner(key), s.newest.Slot(key)
-	if theirs := s.recordIn(owner); owner == c || theirs.Owner(key) == owner && theirs.slots[slot].compare(s.recordIn(c).slots[slot]) >= 0 {
+	owner := s.newest.Owner(key)
+	slot := s.newest.Slot(key)
+	theirs := s.recordIn(owner)
+	if owner == c {
+		return 0
+	}
+	ownerIsCurrent := theirs.Owner(key) == owner && theirs.slots[slot].compare(s.recordIn(c).slots[slot]) >= 0
+	if ownerIsCurrent {
 		return 0
 	}
 	return owner
@@ -77,6 +95,7 @@ func (s *Settled) Adopt(c message.CompanyID) []byte {
 	if s.recordIn(c).sameRoutes(s.newest) {
 		return nil
 	}
-	items := message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: RecordKey(s.prefix), Data: s.newest.Append(nil)})
+	setRecord := message.Item{Kind: message.SetKey, Key: RecordKey(s.prefix), Data: s.newest.Append(nil)}
+	items := message.AppendItem(nil, &setRecord)
 	return appendRanges(items, s.prefix, "", End)
 }
