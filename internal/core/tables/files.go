@@ -10,9 +10,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file has what import and export need. Their form of a value is its JSON form, with one addition. A Go program can store bytes
-// under the type any, and JSON would turn them into text. In files they are therefore {"$bytes":"BASE64"}, and a user's object whose
-// only member is $bytes, $$bytes and so on gets one more dollar sign.
+// This file has what import and export need. A file holds a value in its JSON form, with one addition. A Go program can store
+// bytes under the type any, and JSON would turn them into text. In files they are therefore written as {"$bytes":"BASE64"}. To
+// avoid a clash, a user's object whose only member is $bytes, $$bytes and so on gets one more dollar sign.
 
 const bytesMember = "$bytes"
 
@@ -30,7 +30,8 @@ func (t *Type) Field(name string) *Type { return t.fields[name] }
 
 // ParseFileJSON reads one JSON value as strictly as FromJSON does. Numbers become json.Number.
 func ParseFileJSON(input []byte) (any, error) {
-	v, err := decodeNested(input, maxNest+2) // for the row around the value, and {"$bytes":…} in it; Import enforces the real limit
+	// Allow for the row around the value, and for {"$bytes":…} in it. Import enforces the real limit.
+	v, err := decodeNested(input, maxNest+2)
 	if err != nil {
 		return nil, err
 	}
@@ -57,16 +58,18 @@ func (t *Type) Export(stored []byte) (any, error) {
 
 // soleBytesMember returns the name of an object's only member if that is "bytes" after one or more dollar signs.
 func (t *Type) soleBytesMember(object map[string]any) string {
-	if t.kind == "any" && len(object) == 1 {
-		for name := range object {
-			if strings.HasSuffix(name, bytesMember) && strings.TrimLeft(name, "$") == bytesMember[1:] {
-				return name
-			}
+	if t.kind != "any" || len(object) != 1 {
+		return ""
+	}
+	for name := range object {
+		if strings.HasSuffix(name, bytesMember) && strings.TrimLeft(name, "$") == bytesMember[1:] {
+			return name
 		}
 	}
 	return ""
 }
 
+// wrapBytes converts the bytes in a decoded value to their form in a file. It modifies v.
 func (t *Type) wrapBytes(v any) any {
 	switch v := v.(type) {
 	case []byte:
@@ -90,6 +93,7 @@ func (t *Type) wrapBytes(v any) any {
 	return v
 }
 
+// unwrapBytes is the inverse of wrapBytes for the parts that have the type any. It modifies v.
 func (t *Type) unwrapBytes(v any) any {
 	switch v := v.(type) {
 	case []any:
@@ -104,12 +108,12 @@ func (t *Type) unwrapBytes(v any) any {
 			}
 		}
 		switch name := t.soleBytesMember(v); name {
-		case "":
+		case "": // an ordinary object
 		case bytesMember:
 			if b, wrong := fitBytes(v[name]); wrong == nil {
 				return b
 			}
-		default:
+		default: // remove the dollar sign that wrapBytes has added
 			return map[string]any{name[1:]: v[name]}
 		}
 	}

@@ -52,11 +52,13 @@ func (t *Type) wrongType(v any, hint string) *mismatch {
 	return &mismatch{reason: fmt.Sprintf("must be %s, not %s%s", want, abbreviate(v), hint), must: true}
 }
 
+// underIndex records that the mismatch is inside element i of a list.
 func (m *mismatch) underIndex(i int) *mismatch {
 	m.path = append(m.path, strconv.Itoa(i))
 	return m
 }
 
+// under records that the mismatch is inside the named member of an object.
 func (m *mismatch) under(name string) *mismatch {
 	m.named = true
 	if quoted := message.Quote(name); quoted != `"`+name+`"` || name == "" { // long, or with control characters
@@ -66,6 +68,7 @@ func (m *mismatch) under(name string) *mismatch {
 	return m
 }
 
+// refusal returns the error that the user sees.
 func (m *mismatch) refusal() error {
 	slices.Reverse(m.path)
 	path := strings.Join(m.path, ".")
@@ -84,7 +87,7 @@ func (m *mismatch) refusal() error {
 	return invalid("field %s %s", path, m.reason)
 }
 
-// abbreviate abbreviates a value for an error message.
+// abbreviate formats a value for an error message, and shortens it if it is long.
 func abbreviate(v any) string {
 	const maxLength = 60
 	if n, ok := v.(big.Int); ok {
@@ -115,7 +118,8 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 			return t.fitMembers(v, depth)
 		}
 	}
-	why := ""
+
+	why := "" // a hint for the error message
 	switch t.kind {
 	case "null":
 		if v == nil {
@@ -135,7 +139,8 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 			return n, nil
 		}
 		if _, ok := decimalOf(v); ok {
-			why = fmt.Sprintf("use an integer from %d to %d in plain digits, or use the type float or text", math.MinInt64, math.MaxInt64)
+			why = fmt.Sprintf("use an integer from %d to %d in plain digits, or use the type float or text",
+				math.MinInt64, math.MaxInt64)
 		}
 	case "float":
 		f, reason, ok := fitFloat(v)
@@ -153,6 +158,7 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 	return nil, t.wrongType(v, why)
 }
 
+// fitScalar is fit for a value of the type any that is neither a list nor an object.
 func fitScalar(v any) (any, *mismatch) {
 	switch v.(type) {
 	case nil, bool, string, []byte:
@@ -168,6 +174,7 @@ func fitScalar(v any) (any, *mismatch) {
 	return nil, mismatchf("%s cannot be stored exactly: %s", abbreviate(v), why)
 }
 
+// fitBytes accepts bytes, or a string in base64.
 func fitBytes(v any) (any, *mismatch) {
 	if b, ok := v.([]byte); ok {
 		return b, nil
@@ -175,11 +182,13 @@ func fitBytes(v any) (any, *mismatch) {
 	s, ok := v.(string)
 	b, err := base64.StdEncoding.DecodeString(s)
 	if !ok || err != nil {
-		return nil, mismatchf("%s is not valid for the type bytes: expected a base64 string, such as %q for hello", abbreviate(v), "aGVsbG8=")
+		return nil, mismatchf("%s is not valid for the type bytes: expected a base64 string, such as %q for hello",
+			abbreviate(v), "aGVsbG8=")
 	}
 	return b, nil
 }
 
+// fitRef accepts a content key as bytes or in hexadecimal.
 func (t *Type) fitRef(v any) (any, *mismatch) {
 	b, _ := v.([]byte)
 	var err error
@@ -187,7 +196,8 @@ func (t *Type) fitRef(v any) (any, *mismatch) {
 		b, err = hex.DecodeString(s)
 	}
 	if err != nil || len(b) != sha256.Size {
-		return nil, mismatchf("%s is not a valid reference to table %s: expected a full key of %d hexadecimal digits", abbreviate(v), t.table, 2*sha256.Size)
+		return nil, mismatchf("%s is not a valid reference to table %s: expected a full key of %d hexadecimal digits",
+			abbreviate(v), t.table, 2*sha256.Size)
 	}
 	return b, nil
 }
@@ -200,10 +210,11 @@ func (t *Type) fitList(list []any, depth int) (any, *mismatch) {
 	if depth == 0 {
 		return nil, tooDeep()
 	}
-	of := t.part("")
+	elem := t.part("")
 	for i, x := range list {
 		var m *mismatch
-		if list[i], m = of.fit(x, depth-1); m != nil {
+		list[i], m = elem.fit(x, depth-1)
+		if m != nil {
 			return nil, m.underIndex(i)
 		}
 	}
@@ -215,7 +226,9 @@ func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 	if depth == 0 {
 		return nil, tooDeep()
 	}
-	required := 0 // counted, so that a long list of small objects does not pay for every field of a wide type
+
+	// Count the required fields, so that a long list of small objects does not pay for every field of a wide type.
+	required := 0
 	for name, x := range all {
 		if t.kind == "object" {
 			switch f := t.fields[name]; {
@@ -229,10 +242,12 @@ func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 			}
 		}
 		var m *mismatch
-		if all[name], m = t.part(name).fit(x, depth-1); m != nil {
+		all[name], m = t.part(name).fit(x, depth-1)
+		if m != nil {
 			return nil, m.under(name)
 		}
 	}
+
 	if required < t.required {
 		for _, name := range slices.Sorted(maps.Keys(t.fields)) {
 			if _, there := all[name]; !there && !t.fields[name].optional {

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// A Go value becomes a generic one by a trip through CBOR. Unlike stored values, that CBOR has tags, so that times and big
-// integers reach Type.fit unchanged.
+// A Go value is converted to generic lists, maps and scalars by encoding it as CBOR and decoding that again. Unlike stored values,
+// that CBOR has tags, so that times and big integers reach Type.fit unchanged.
 var (
 	goEncoder    = must(cbor.EncOptions{Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired}.EncMode())
 	emptyEncoder = must(cbor.EncOptions{NilContainers: cbor.NilContainerAsEmpty}.EncMode())
@@ -26,6 +26,7 @@ var (
 	}()
 )
 
+// fromGo converts a Go value to a generic one.
 func fromGo(v any, mode cbor.EncMode) (x any, err error) {
 	if err := checkGo(reflect.ValueOf(v), maxGoDepth); err != nil {
 		return nil, err
@@ -69,11 +70,17 @@ const maxGoDepth = 8 * maxNest
 // checkGo refuses a Go value that the CBOR encoder would silently damage.
 func checkGo(v reflect.Value, depth int) error {
 	if depth == 0 {
-		return invalid("the value refers to itself, or is nested more than %d deep; flatten it, or link its parts with Ref", maxNest)
+		return invalid("the value refers to itself, or is nested more than %d deep; "+
+			"flatten it, or link its parts with Ref", maxNest)
 	}
-	if !v.IsValid() || v.Type().PkgPath() != "" && encodesItself(v.Type()) {
+	if !v.IsValid() {
 		return nil
 	}
+	isDefinedType := v.Type().PkgPath() != "" // only these can have methods of their own
+	if isDefinedType && encodesItself(v.Type()) {
+		return nil
+	}
+
 	switch v.Kind() {
 	case reflect.String:
 		if !utf8.ValidString(v.String()) {
@@ -102,24 +109,38 @@ func checkGo(v reflect.Value, depth int) error {
 	return nil
 }
 
+// checkStruct is checkGo for a struct.
 func checkStruct(v reflect.Value, depth int) error {
-	t, stored := v.Type(), false
+	t := v.Type()
+	hasStoredField := false
 	for i := range t.NumField() {
-		f := t.Field(i)
-		if !f.IsExported() && !f.Anonymous || cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json")) == "-" {
+		if !isStoredField(t.Field(i)) {
 			continue
 		}
-		stored = true
+		hasStoredField = true
 		if err := checkGo(v.Field(i), depth-1); err != nil {
 			return err
 		}
 	}
-	if !stored && (implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)) { // such as big.Rat
-		return invalid("%s has no exported fields and would be stored as {}; convert it to a string, or give it MarshalBinary and UnmarshalBinary methods", t)
+
+	// A type such as big.Rat has only unexported fields, and marshaling methods that the CBOR encoder does not use.
+	if !hasStoredField && (implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)) {
+		return invalid("%s has no exported fields and would be stored as {}; "+
+			"convert it to a string, or give it MarshalBinary and UnmarshalBinary methods", t)
 	}
 	return nil
 }
 
+// isStoredField reports whether the CBOR encoder writes a struct field.
+func isStoredField(f reflect.StructField) bool {
+	if !f.IsExported() && !f.Anonymous {
+		return false
+	}
+	tag := cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json"))
+	return tag != "-"
+}
+
+// encodesItself reports whether the CBOR encoder writes a type without looking at its fields.
 func encodesItself(t reflect.Type) bool {
 	return t == reflect.TypeFor[big.Int]() || implements[cbor.Marshaler](t) || implements[encoding.BinaryMarshaler](t)
 }
@@ -131,13 +152,15 @@ func implements[I any](t reflect.Type) bool {
 // fitTime stores a time as Unix seconds where the type is a number, and as RFC 3339 where it is text. The type any takes the
 // first of the two that is exact.
 func (t *Type) fitTime(v time.Time) (any, *mismatch) {
-	switch exact := v.Nanosecond() == 0; {
-	case t.kind == "text", t.kind == "any" && !exact:
+	wholeSeconds := v.Nanosecond() == 0
+	switch {
+	case t.kind == "text", t.kind == "any" && !wholeSeconds:
 		return v.Format(time.RFC3339Nano), nil
 	case t.kind != "int" && t.kind != "float" && t.kind != "any":
 		return nil, t.wrongType(v, "")
-	case !exact:
-		return nil, mismatchf("the type %s stores a time as whole seconds, and %s has a fraction; call Truncate(time.Second), or use the type text", t.kind, abbreviate(v))
+	case !wholeSeconds:
+		return nil, mismatchf("the type %s stores a time as whole seconds, and %s has a fraction; "+
+			"call Truncate(time.Second), or use the type text", t.kind, abbreviate(v))
 	}
 	return t.fit(v.Unix(), 0)
 }

@@ -13,7 +13,8 @@ import (
 	"dmalloc/internal/core/text"
 )
 
-// loggedError is a refusal that ParseType has to word differently, because the directory's log has it that way.
+// loggedError is an error with two texts. ParseType returns the older one, logged, because the directory stores it as replicated
+// state, which must not change.
 type loggedError struct {
 	error
 	logged string
@@ -37,13 +38,19 @@ func decodeJSON(input []byte) (any, error) { return decodeNested(input, maxNest)
 // decodeNested is decodeJSON for lists and objects that are nested up to depth.
 func decodeNested(input []byte, depth int) (any, error) {
 	if !utf8.Valid(input) {
-		return nil, loggedError{text.CheckJSON(input), "the value is no JSON: it is not in UTF-8"}
+		return nil, loggedError{error: text.CheckJSON(input), logged: "the value is no JSON: it is not in UTF-8"}
 	}
+
 	p := parser{input: input}
 	v, err := p.value(depth)
-	if _, located := err.(loggedError); located || err == nil && p.atEnd() {
+	if _, located := err.(loggedError); located {
 		return v, err
 	}
+	if err == nil && p.atEnd() {
+		return v, nil
+	}
+
+	// The parser does not describe syntax errors.
 	err = text.CheckJSON(input)
 	if first, _ := utf8.DecodeRune(bytes.TrimSpace(input)); unicode.IsLetter(first) {
 		err = fmt.Errorf(`%w; text needs double quotes, as in "hello"`, err)
@@ -54,6 +61,7 @@ func decodeNested(input []byte, depth int) (any, error) {
 // checkSurrogates refuses an escaped surrogate without its other half. The text is valid JSON, so every backslash is in a string.
 func checkSurrogates(input []byte) error {
 	const size = len(`\u0000`)
+	// unit returns the UTF-16 code unit of the \u escape at an offset, or 0 if there is none.
 	unit := func(at int) rune {
 		if !bytes.HasPrefix(input[at:], []byte(`\u`)) {
 			return 0
@@ -61,6 +69,7 @@ func checkSurrogates(input []byte) error {
 		n, _ := strconv.ParseUint(string(input[at+2:at+size]), 16, 16)
 		return rune(n)
 	}
+
 	for at := 0; ; {
 		i := bytes.IndexByte(input[at:], '\\')
 		if i < 0 {
@@ -70,10 +79,12 @@ func checkSurrogates(input []byte) error {
 		switch r := unit(at); {
 		case !utf16.IsSurrogate(r):
 			at += 2
-		case utf16.DecodeRune(r, unit(at+size)) != utf8.RuneError:
+		case utf16.DecodeRune(r, unit(at+size)) != utf8.RuneError: // a valid pair
 			at += 2 * size
 		default:
-			return text.ErrorAt(input, at, fmt.Sprintf("%s is half of a surrogate pair, which UTF-8 cannot represent; send the whole character, or store binary data with the type `bytes`", input[at:at+size]))
+			problem := fmt.Sprintf("%s is half of a surrogate pair, which UTF-8 cannot represent; "+
+				"send the whole character, or store binary data with the type `bytes`", input[at:at+size])
+			return text.ErrorAt(input, at, problem)
 		}
 	}
 }
@@ -81,10 +92,16 @@ func checkSurrogates(input []byte) error {
 // mustJSON encodes v as JSON without HTML escaping.
 func mustJSON(v any) json.RawMessage { return must(write(v)) }
 
+// write is mustJSON for a value that may not be encodable.
 func write(v any) (json.RawMessage, error) {
-	if s, ok := v.(string); ok && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) {
-		return append(append(append(make([]byte, 0, len(s)+3), '"'), s...), '"'), nil // with space for a newline
+	isSpecial := func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }
+	if s, ok := v.(string); ok && !strings.ContainsFunc(s, isSpecial) { // a plain string needs only quotes
+		quoted := make([]byte, 0, len(s)+3) // with space for a newline
+		quoted = append(quoted, '"')
+		quoted = append(quoted, s...)
+		return append(quoted, '"'), nil
 	}
+
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)

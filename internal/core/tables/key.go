@@ -51,10 +51,13 @@ func ParseKey(s string) (k Key, err error) {
 	for part := range strings.SplitSeq(s, ",") {
 		c := Column{Type: part}
 		if name, kind, named := strings.Cut(part, ":"); named {
-			c = Column{name, kind}
+			c = Column{Name: name, Type: kind}
 		}
-		if c.Type != "text" && c.Type != "int" && c.Type != "bytes" || c.Name != "" && !message.IsName(c.Name) {
-			return k, invalid("%s is no kind of key; it is text, int, bytes or content, or several columns such as name:text,revision:int", message.Quote(s))
+		validType := c.Type == "text" || c.Type == "int" || c.Type == "bytes"
+		validName := c.Name == "" || message.IsName(c.Name)
+		if !validType || !validName {
+			return k, invalid("%s is no kind of key; it is text, int, bytes or content, "+
+				"or several columns such as name:text,revision:int", message.Quote(s))
 		}
 		k.Columns = append(k.Columns, c)
 	}
@@ -77,12 +80,14 @@ func (k Key) Parse(s string) ([]byte, error) {
 	if len(k.Columns) == 1 { // saves allocating the list
 		return k.encode([]string{s})
 	}
+
 	parts, err := k.split(s)
 	if err != nil {
 		return nil, err
 	}
 	if len(parts) != len(k.Columns) {
-		return nil, invalid("the key %s has only %d of the %d key columns (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+		return nil, invalid("the key %s has only %d of the %d key columns (%s)",
+			message.Quote(s), len(parts), len(k.Columns), k)
 	}
 	return k.encode(parts)
 }
@@ -95,20 +100,24 @@ func (k Key) From(s string) ([]byte, error) {
 	case k.Content:
 		b, err := hex.DecodeString(wholeBytes(s))
 		if err != nil || len(s) > 2*sha256.Size {
-			return nil, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
+			return nil, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits",
+				message.Quote(s), 2*sha256.Size)
 		}
 		return b, nil
 	}
+
 	parts, err := k.split(s)
 	if err != nil {
 		return nil, err
 	}
 	if len(parts) > len(k.Columns) {
-		return nil, invalid("the key %s has %d columns, but the table's key has only %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+		return nil, invalid("the key %s has %d columns, but the table's key has only %d (%s)",
+			message.Quote(s), len(parts), len(k.Columns), k)
 	}
 	if len(parts) == 0 {
 		return nil, nil
 	}
+
 	last := len(parts) - 1
 	if k.Columns[last].Type == "bytes" {
 		parts[last] = wholeBytes(parts[last])
@@ -136,6 +145,7 @@ func (k Key) split(s string) ([]string, error) {
 	if !strings.HasPrefix(s, "[") {
 		return strings.Split(s, ","), nil
 	}
+
 	v, err := parseJSON([]byte(s))
 	if err != nil {
 		return nil, invalid("the key %s starts with [ but is not a valid JSON list: %v", message.Quote(s), err)
@@ -155,18 +165,21 @@ func (k Key) split(s string) ([]string, error) {
 	return parts, nil
 }
 
+// encode encodes the leading columns of a key from their text forms.
 func (k Key) encode(parts []string) (b []byte, err error) {
 	for i, s := range parts {
 		switch k.Columns[i].Type {
 		case "text":
 			if !utf8.ValidString(s) {
-				return nil, invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`", message.Quote(s))
+				return nil, invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`",
+					message.Quote(s))
 			}
 			b = appendBytes(b, []byte(s))
 		case "int":
 			n, err := strconv.ParseInt(s, 10, 64)
 			if err != nil {
-				return nil, invalid("the key %s is not an integer from %d to %d; for other keys, use a table with the key type `text`", message.Quote(s), math.MinInt64, math.MaxInt64)
+				return nil, invalid("the key %s is not an integer from %d to %d; "+
+					"for other keys, use a table with the key type `text`", message.Quote(s), math.MinInt64, math.MaxInt64)
 			}
 			b = appendInt(b, n)
 		case "bytes":
@@ -185,18 +198,21 @@ func (k Key) Encode(columns ...any) (b []byte, err error) {
 	if k.Content || len(columns) != len(k.Columns) {
 		return nil, invalid("a key with %d columns does not match the key type %s", len(columns), k)
 	}
+
 	for i, x := range columns {
 		switch x := x.(type) {
 		case string:
-			if err = k.is(i, "text"); !utf8.ValidString(x) {
-				err = invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`", message.Quote(x))
+			err = k.checkColumn(i, "text")
+			if !utf8.ValidString(x) {
+				err = invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`",
+					message.Quote(x))
 			}
 			b = appendBytes(b, []byte(x))
 		case int64:
-			err = k.is(i, "int")
+			err = k.checkColumn(i, "int")
 			b = appendInt(b, x)
 		case []byte:
-			err = k.is(i, "bytes")
+			err = k.checkColumn(i, "bytes")
 			b = appendBytes(b, x)
 		default:
 			err = invalid("a key column cannot have the Go type %T", x)
@@ -208,7 +224,8 @@ func (k Key) Encode(columns ...any) (b []byte, err error) {
 	return b, nil
 }
 
-func (k Key) is(column int, kind string) error {
+// checkColumn returns an error unless a column has the type kind.
+func (k Key) checkColumn(column int, kind string) error {
 	if c := k.Columns[column]; c.Type != kind {
 		return invalid("column %d of the key (%s) is %s, not %s", column+1, k, c.Type, kind)
 	}
@@ -221,42 +238,52 @@ var (
 	escapedZero = []byte{0, 0xff} // a zero in a text
 )
 
+// appendBytes encodes a text or bytes column.
 func appendBytes(b, x []byte) []byte {
 	if bytes.IndexByte(x, 0) >= 0 {
 		x = bytes.ReplaceAll(x, []byte{0}, escapedZero)
 	}
-	return append(append(slices.Grow(b, len(x)+len(terminator)), x...), terminator...)
+	b = slices.Grow(b, len(x)+len(terminator))
+	b = append(b, x...)
+	return append(b, terminator...)
 }
 
-func appendInt(b []byte, n int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(n)^1<<63) }
+// signBit is flipped in an int column, so that negative numbers sort first.
+const signBit = 1 << 63
+
+// appendInt encodes an int column.
+func appendInt(b []byte, n int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(n)^signBit) }
 
 // Decode returns the columns of an encoded key: string, int64 or []byte.
 func (k Key) Decode(b []byte) ([]any, error) {
 	damaged := func() error { return message.Errorf(message.Corrupt, "a stored key does not match the key type %s", k) }
-	all := make([]any, 0, len(k.Columns))
+	columns := make([]any, 0, len(k.Columns))
 	for _, c := range k.Columns {
 		if c.Type == "int" {
 			if len(b) < 8 {
 				return nil, damaged()
 			}
-			all, b = append(all, int64(binary.BigEndian.Uint64(b)^1<<63)), b[8:]
+			columns = append(columns, int64(binary.BigEndian.Uint64(b)^signBit))
+			b = b[8:]
 			continue
 		}
+
 		x, rest, found := bytes.Cut(b, terminator)
 		if !found {
 			return nil, damaged()
 		}
 		x = bytes.ReplaceAll(x, escapedZero, []byte{0})
-		if b = rest; c.Type == "text" {
-			all = append(all, string(x))
+		b = rest
+		if c.Type == "text" {
+			columns = append(columns, string(x))
 		} else {
-			all = append(all, x)
+			columns = append(columns, x)
 		}
 	}
 	if len(b) > 0 {
 		return nil, damaged()
 	}
-	return all, nil
+	return columns, nil
 }
 
 // Text writes an encoded key as Parse reads it.
@@ -264,22 +291,27 @@ func (k Key) Text(b []byte) (string, error) {
 	if k.Content {
 		return hex.EncodeToString(b), nil
 	}
-	all, err := k.Decode(b)
+	columns, err := k.Decode(b)
 	if err != nil {
 		return "", err
 	}
-	parts, list := make([]string, len(all)), false
-	for i, x := range all {
+
+	parts := make([]string, len(columns))
+	hasComma := false
+	for i, x := range columns {
 		switch x := x.(type) {
 		case []byte:
-			parts[i], all[i] = hex.EncodeToString(x), hex.EncodeToString(x)
+			parts[i] = hex.EncodeToString(x)
+			columns[i] = hex.EncodeToString(x)
 		default:
 			parts[i] = fmt.Sprint(x)
 		}
-		list = list || strings.Contains(parts[i], ",")
+		hasComma = hasComma || strings.Contains(parts[i], ",")
 	}
-	if len(parts) > 1 && (list || strings.HasPrefix(parts[0], "[")) {
-		return string(mustJSON(all)), nil
+
+	// Use a JSON list if Parse would misread the columns with commas between them.
+	if len(parts) > 1 && (hasComma || strings.HasPrefix(parts[0], "[")) {
+		return string(mustJSON(columns)), nil
 	}
 	return strings.Join(parts, ","), nil
 }
@@ -290,7 +322,8 @@ func (k Key) String() string {
 	}
 	parts := make([]string, len(k.Columns))
 	for i, c := range k.Columns {
-		if parts[i] = c.Type; c.Name != "" {
+		parts[i] = c.Type
+		if c.Name != "" {
 			parts[i] = c.Name + ":" + c.Type
 		}
 	}
@@ -305,10 +338,14 @@ func Place(key []byte, companies int) (at message.CompanyID) {
 	}
 	h := fnv.New64a()
 	h.Write(key)
-	sum, bestScore := h.Sum64(), uint64(0)
+	keyHash := h.Sum64()
+
+	var bestScore uint64
 	for c := 1; c < companies; c++ {
-		if w := mix(sum ^ mix(uint64(c))); w >= bestScore {
-			at, bestScore = message.CompanyID(c), w
+		score := mix(keyHash ^ mix(uint64(c)))
+		if score >= bestScore {
+			at = message.CompanyID(c)
+			bestScore = score
 		}
 	}
 	return at

@@ -23,9 +23,11 @@ func parseDecimal(s string) (d decimal) {
 		d.exponent, _ = strconv.ParseInt(s[i+1:], 10, 48) // saturates far beyond any number that can be stored
 		s = s[:i]
 	}
+
 	integer, fraction, _ := strings.Cut(s, ".")
 	all := strings.TrimLeft(integer+fraction, "0")
-	if d.digits = strings.TrimRight(all, "0"); d.digits == "" {
+	d.digits = strings.TrimRight(all, "0")
+	if d.digits == "" {
 		return decimal{}
 	}
 	d.exponent += int64(len(all) - len(d.digits) - len(fraction))
@@ -59,7 +61,8 @@ func (d decimal) sign() string {
 
 // float returns the nearest float64, and whether that reads back as d. So 0.1 is exact, although no binary fraction equals it.
 func (d decimal) float() (f float64, exact bool) {
-	f, err := strconv.ParseFloat(d.sign()+"0."+d.digits+"e"+strconv.FormatInt(d.exponent+int64(len(d.digits)), 10), 64)
+	exponent := d.exponent + int64(len(d.digits)) // for 0.DIGITS
+	f, err := strconv.ParseFloat(d.sign()+"0."+d.digits+"e"+strconv.FormatInt(exponent, 10), 64)
 	return f, err == nil && shortest(f) == d
 }
 
@@ -92,11 +95,13 @@ func asInt64(v any) (int64, bool) {
 }
 
 // fitFloat converts a number for the type float, which has one zero and, like JSON, neither NaN nor infinities.
-// If it cannot, why says so; why is empty if v is not a number at all.
+// If it cannot, why has the reason; why is empty if v is not a number at all. Adding 0 to a float turns -0 into 0.
 func fitFloat(v any) (f float64, why string, ok bool) {
 	if f, ok := v.(float64); ok {
-		return f + 0, "JSON cannot represent NaN or infinity; store it as text", !math.IsNaN(f) && !math.IsInf(f, 0)
+		finite := !math.IsNaN(f) && !math.IsInf(f, 0)
+		return f + 0, "JSON cannot represent NaN or infinity; store it as text", finite
 	}
+
 	d, ok := decimalOf(v)
 	if !ok {
 		return 0, "", false
@@ -107,7 +112,9 @@ func fitFloat(v any) (f float64, why string, ok bool) {
 	case math.IsInf(f, 0):
 		return 0, "it is out of range for a 64-bit float; store it as a quoted string, with the type text or any", false
 	default:
-		return 0, "a 64-bit float would round it to " + string(mustJSON(f+0)) + "; use that number instead, or store it as a quoted string, with the type text or any", false
+		why := "a 64-bit float would round it to " + string(mustJSON(f+0)) +
+			"; use that number instead, or store it as a quoted string, with the type text or any"
+		return 0, why, false
 	}
 }
 
@@ -120,6 +127,7 @@ func fitNumber(v any) (x any, why string, ok bool) {
 	if f, ok := v.(float64); ok && math.Abs(f) < 1<<63 && f == math.Trunc(f) {
 		return int64(f), "", true
 	}
+
 	var n any
 	var isInteger bool
 	if d, ok := decimalOf(v); ok {
@@ -128,8 +136,9 @@ func fitNumber(v any) (x any, why string, ok bool) {
 	if _, signed := n.(int64); signed {
 		return n, "", true
 	}
+
 	f, why, ok := fitFloat(v)
-	if !ok && isInteger {
+	if !ok && isInteger { // only a uint64 holds it exactly
 		return n, "", true
 	}
 	return f, why, ok

@@ -9,14 +9,14 @@ import (
 	"dmalloc/message"
 )
 
-// errSyntax is any syntax error. text.CheckJSON finds the words for it.
+// errSyntax is any syntax error. The caller gets a description from text.CheckJSON.
 var errSyntax = errors.New("invalid JSON")
 
 // parser reads lists and objects itself, because the tokens of a json.Decoder cost more than the rest of a put. It leaves escapes
 // and the syntax of numbers to encoding/json. The input is valid UTF-8.
 type parser struct {
 	input []byte
-	at    int
+	at    int // the offset of the next byte to read
 }
 
 // atEnd skips white space, and reports whether nothing follows.
@@ -38,6 +38,7 @@ func (p *parser) take(s string) bool {
 	return true
 }
 
+// value reads any JSON value. depth is how many more levels of lists and objects are allowed.
 func (p *parser) value(depth int) (any, error) {
 	if p.atEnd() {
 		return nil, errSyntax
@@ -45,11 +46,14 @@ func (p *parser) value(depth int) (any, error) {
 	switch c := p.input[p.at]; {
 	case c == '"':
 		return p.text()
-	case c == '-' || '0' <= c && c <= '9':
+	case c == '-' || ('0' <= c && c <= '9'):
 		return p.number()
 	case (c == '[' || c == '{') && depth == 0:
-		return nil, loggedError{text.ErrorAt(p.input, p.at, fmt.Sprintf("lists and objects are nested more than %d deep; flatten the value", maxNest)),
-			fmt.Sprintf("the value has more than %d lists and objects within each other", maxNest)}
+		problem := fmt.Sprintf("lists and objects are nested more than %d deep; flatten the value", maxNest)
+		return nil, loggedError{
+			error:  text.ErrorAt(p.input, p.at, problem),
+			logged: fmt.Sprintf("the value has more than %d lists and objects within each other", maxNest),
+		}
 	case p.take("["):
 		return p.list(depth)
 	case p.take("{"):
@@ -70,10 +74,12 @@ func (p *parser) text() (string, error) {
 	for end := p.at + 1; end < len(p.input) && p.input[end] >= ' '; end++ {
 		switch p.input[end] {
 		case '\\':
-			escaped, end = true, end+1
+			escaped = true
+			end++
 		case '"':
 			quoted := p.input[p.at : end+1]
-			if p.at = end + 1; !escaped {
+			p.at = end + 1
+			if !escaped {
 				return string(quoted[1 : len(quoted)-1]), nil
 			}
 			var s string
@@ -84,21 +90,31 @@ func (p *parser) text() (string, error) {
 	return "", errSyntax
 }
 
+// number reads the number that is next.
 func (p *parser) number() (any, error) {
-	start, digits := p.at, true
+	start := p.at
+	onlyDigits := true
+scan:
 	for ; p.at < len(p.input); p.at++ {
-		if c := p.input[p.at]; c == '-' || c == '+' || c == '.' || c == 'e' || c == 'E' {
-			digits = false
-		} else if c < '0' || c > '9' {
-			break
+		switch c := p.input[p.at]; c {
+		case '-', '+', '.', 'e', 'E':
+			onlyDigits = false
+		default:
+			if c < '0' || c > '9' {
+				break scan
+			}
 		}
 	}
-	if n := p.input[start:p.at]; digits && n[0] != '0' || json.Valid(n) {
+
+	n := p.input[start:p.at]
+	plainInteger := onlyDigits && n[0] != '0' // certainly valid
+	if plainInteger || json.Valid(n) {
 		return json.Number(n), nil
 	}
 	return nil, errSyntax
 }
 
+// list reads what follows the [ of a list.
 func (p *parser) list(depth int) (any, error) {
 	all := []any{}
 	for !p.take("]") {
@@ -114,25 +130,35 @@ func (p *parser) list(depth int) (any, error) {
 	return all, nil
 }
 
+// object reads what follows the { of an object.
 func (p *parser) object(depth int) (any, error) {
 	all := map[string]any{}
 	for !p.take("}") {
-		if len(all) > 0 && !p.take(",") || p.atEnd() || p.input[p.at] != '"' {
+		if len(all) > 0 && !p.take(",") {
 			return nil, errSyntax
 		}
+		if p.atEnd() || p.input[p.at] != '"' {
+			return nil, errSyntax
+		}
+
 		at := p.at
 		name, err := p.text()
 		if err != nil {
 			return nil, err
 		}
 		if _, twice := all[name]; twice {
-			return nil, loggedError{text.ErrorAt(p.input, at, fmt.Sprintf("the member %s appears twice; remove or rename one of the two", message.Quote(name))),
-				fmt.Sprintf("the value has the field %s twice", message.Quote(name))}
+			problem := fmt.Sprintf("the member %s appears twice; remove or rename one of the two", message.Quote(name))
+			return nil, loggedError{
+				error:  text.ErrorAt(p.input, at, problem),
+				logged: fmt.Sprintf("the value has the field %s twice", message.Quote(name)),
+			}
 		}
+
 		if !p.take(":") {
 			return nil, errSyntax
 		}
-		if all[name], err = p.value(depth - 1); err != nil {
+		all[name], err = p.value(depth - 1)
+		if err != nil {
 			return nil, err
 		}
 	}

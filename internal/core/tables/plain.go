@@ -8,12 +8,17 @@ import (
 // The most common value is a short string that JSON writes without escapes. Converting it between JSON and CBOR only replaces what
 // surrounds its bytes, which saves parsing it into a Go value and encoding that by reflection.
 
-// The heads of CBOR strings: with the length in the head itself, in the next byte, and in the next two.
-const shortText, text8, text16 = 0x60, 0x78, 0x79
+// The first byte of a CBOR string says where its length is.
+const (
+	shortText = 0x60 // added to this byte, for lengths below 24
+	text8     = 0x78 // in the next byte
+	text16    = 0x79 // in the next two bytes
+)
 
 // takesPlain reports whether the type accepts s as a string, and s is printable ASCII that needs no escapes.
 func (t *Type) takesPlain(s []byte) bool {
-	if t.kind != "text" && t.kind != "any" || len(s) > math.MaxUint16 {
+	acceptsText := t.kind == "text" || t.kind == "any"
+	if !acceptsText || len(s) > math.MaxUint16 {
 		return false
 	}
 	for _, c := range s {
@@ -26,10 +31,12 @@ func (t *Type) takesPlain(s []byte) bool {
 
 // plainFromJSON is FromJSON for a plain string. It returns nil for anything else.
 func (t *Type) plainFromJSON(text []byte) []byte {
-	n := len(text) - 2
-	if n < 0 || text[0] != '"' || text[n+1] != '"' || !t.takesPlain(text[1:n+1]) {
+	n := len(text) - 2 // without the quotes
+	quoted := n >= 0 && text[0] == '"' && text[n+1] == '"'
+	if !quoted || !t.takesPlain(text[1:n+1]) {
 		return nil
 	}
+
 	b := make([]byte, 0, n+3)
 	switch {
 	case n < text8-shortText:
@@ -37,7 +44,8 @@ func (t *Type) plainFromJSON(text []byte) []byte {
 	case n <= math.MaxUint8:
 		b = append(b, text8, byte(n))
 	default:
-		b = binary.BigEndian.AppendUint16(append(b, text16), uint16(n))
+		b = append(b, text16)
+		b = binary.BigEndian.AppendUint16(b, uint16(n))
 	}
 	return append(b, text[1:n+1]...)
 }
@@ -47,16 +55,23 @@ func (t *Type) plainToJSON(b []byte) []byte {
 	var n int
 	switch {
 	case len(b) > 0 && b[0] >= shortText && b[0] < text8:
-		n, b = int(b[0]-shortText), b[1:]
+		n = int(b[0] - shortText)
+		b = b[1:]
 	case len(b) > 1 && b[0] == text8:
-		n, b = int(b[1]), b[2:]
+		n = int(b[1])
+		b = b[2:]
 	case len(b) > 2 && b[0] == text16:
-		n, b = int(binary.BigEndian.Uint16(b[1:])), b[3:]
+		n = int(binary.BigEndian.Uint16(b[1:]))
+		b = b[3:]
 	default:
 		return nil
 	}
 	if n != len(b) || !t.takesPlain(b) {
 		return nil
 	}
-	return append(append(append(make([]byte, 0, n+3), '"'), b...), '"') // with space for a newline
+
+	quoted := make([]byte, 0, n+3) // with space for a newline
+	quoted = append(quoted, '"')
+	quoted = append(quoted, b...)
+	return append(quoted, '"')
 }

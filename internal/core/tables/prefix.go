@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// Span is the half-open range [From, Before) of encoded keys. Before is nil if the range has no upper bound. The zero Span has all keys.
+// Span is the half-open range [From, Before) of encoded keys. Before is nil if the range has no upper bound. The zero Span has
+// all keys.
 type Span struct{ From, Before []byte }
 
 // All reports whether the span has every key.
@@ -28,22 +29,28 @@ func (k Key) Prefix(s string) (Span, error) {
 		return Span{}, nil
 	case k.Content:
 		if !isHex(s) || len(s) > 2*sha256.Size {
-			return Span{}, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
+			return Span{}, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits",
+				message.Quote(s), 2*sha256.Size)
 		}
 		low, high := hexBounds(s)
-		return Span{low, message.PrefixEnd(high)}, nil
+		return Span{From: low, Before: message.PrefixEnd(high)}, nil
 	case k.isInt():
 		return Span{}, errIntPrefix
 	}
+
 	parts, err := k.split(s)
 	if err != nil || len(parts) == 0 {
 		return Span{}, err
 	}
 	if len(parts) > len(k.Columns) {
-		return Span{}, invalid("the prefix %s has %d columns, but the table's key has only %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+		return Span{}, invalid("the prefix %s has %d columns, but the table's key has only %d (%s)",
+			message.Quote(s), len(parts), len(k.Columns), k)
 	}
+
+	// head encodes the columns that must match exactly.
 	last := len(parts) - 1
-	partial, kind := parts[last], k.Columns[last].Type
+	partial := parts[last]
+	kind := k.Columns[last].Type
 	head, err := k.encode(parts[:last])
 	switch {
 	case err != nil:
@@ -54,15 +61,19 @@ func (k Key) Prefix(s string) (Span, error) {
 		return Span{}, invalid("the prefix %s is not valid hexadecimal", message.Quote(partial))
 	case kind == "bytes":
 		low, high := hexBounds(partial)
-		return Span{unterminated(appendBytes(head[:len(head):len(head)], low)), message.PrefixEnd(unterminated(appendBytes(head, high)))}, nil
+		from := unterminated(appendBytes(head[:len(head):len(head)], low)) // a copy, because head is extended again
+		highest := unterminated(appendBytes(head, high))
+		return Span{From: from, Before: message.PrefixEnd(highest)}, nil
 	case kind == "int":
 		n, err := strconv.ParseInt(partial, 10, 64)
 		if err != nil {
-			return Span{}, invalid("column %d of the prefix %s is not an integer; the table's key is %s", last+1, message.Quote(s), k)
+			return Span{}, invalid("column %d of the prefix %s is not an integer; the table's key is %s",
+				last+1, message.Quote(s), k)
 		}
 		return spanOf(appendInt(head, n)), nil
 	}
-	b, err := k.encode(parts)
+
+	b, err := k.encode(parts) // the last column is text
 	if err != nil {
 		return Span{}, err
 	}
@@ -79,6 +90,7 @@ func (k Key) PrefixOf(columns ...any) (Span, error) {
 	case k.Content || len(columns) > len(k.Columns):
 		return Span{}, invalid("a prefix with %d columns does not match the key type %s", len(columns), k)
 	}
+
 	last := len(columns) - 1
 	if columns[last] == nil {
 		b, err := Key{Columns: k.Columns[:last]}.Encode(columns[:last]...)
@@ -94,12 +106,13 @@ func (k Key) PrefixOf(columns ...any) (Span, error) {
 	return spanOf(b), nil
 }
 
-var errIntPrefix = invalid("keys of type int have no prefixes, because they are ordered by value and not by their digits; list from a given key instead, or use a table with text or composite keys")
+var errIntPrefix = invalid("keys of type int have no prefixes, because they are ordered by value and not by their digits; " +
+	"list from a given key instead, or use a table with text or composite keys")
 
 func (k Key) isInt() bool { return len(k.Columns) == 1 && k.Columns[0].Type == "int" }
 
 // spanOf returns the encoded keys that begin with some bytes.
-func spanOf(prefix []byte) Span { return Span{prefix, message.PrefixEnd(prefix)} }
+func spanOf(prefix []byte) Span { return Span{From: prefix, Before: message.PrefixEnd(prefix)} }
 
 // unterminated removes the terminator of the last column, so that the column may continue.
 func unterminated(b []byte) []byte { return b[:len(b)-len(terminator)] }
@@ -108,7 +121,7 @@ func isHex(s string) bool { return strings.Trim(s, "0123456789abcdefABCDEF") == 
 
 // hexBounds returns the smallest and the greatest whole bytes that begin with valid hexadecimal digits.
 func hexBounds(digits string) (low, high []byte) {
-	odd := len(digits) % 2
+	odd := len(digits) % 2 // the number of digits to add
 	low, _ = hex.DecodeString(digits + "0"[:odd])
 	high, _ = hex.DecodeString(digits + "f"[:odd])
 	return low, high

@@ -7,13 +7,16 @@ import "dmalloc/message"
 // include a key, and need not be valid JSON.
 func CheckSize[T ~string | ~[]byte](texts ...T) error {
 	const limit = message.MaxValue + 4*message.MaxKey
-	length, least := 0, 0
+
+	length := 0
 	for _, text := range texts {
 		length += len(text)
 	}
 	if length <= limit {
 		return nil
 	}
+
+	least := 0
 	for _, text := range texts {
 		least += minStoredSize(text)
 	}
@@ -23,8 +26,9 @@ func CheckSize[T ~string | ~[]byte](texts ...T) error {
 	return invalid("the value is at least %d bytes, but the limit is %d", least, message.MaxValue)
 }
 
-// minStoredSize returns a lower bound for the encoded size of a JSON value. Each value and each member name takes a byte. A character
-// takes at least half a byte, as in a ref. A null in an optional field is not stored, but counts as a byte to bound their number.
+// minStoredSize returns a lower bound for the encoded size of a JSON value. Each value and each member name takes a byte. A
+// character takes at least half a byte, as in a ref. A null in an optional field is not stored, but counts as a byte to bound the
+// number of such fields.
 func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 	name := 0 // the size of the preceding string, if it is a member name
 	for at := 0; at < len(text); at++ {
@@ -33,14 +37,19 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 		case ',', ']', '}':
 			name = 0
 		case '[', '{':
-			size, name = size+1, 0
-		case '"':
-			start, characters := at+1, 0
-			for at++; at < len(text) && text[at] != '"'; at, characters = at+1, characters+1 {
+			size++
+			name = 0
+
+		case '"': // a string, in which an escape counts as one character
+			start := at + 1
+			characters := 0
+			for at = start; at < len(text) && text[at] != '"'; at++ {
+				characters++
 				if text[at] != '\\' {
 					continue
 				}
-				if at++; at < len(text) && text[at] == 'u' {
+				at++
+				if at < len(text) && text[at] == 'u' {
 					at += len("0000")
 				}
 			}
@@ -49,7 +58,8 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 				name = -1 // the object around bytes, as an export writes it, is not stored
 			}
 			size += name
-		default:
+
+		default: // a number, true, false, null or unquoted text
 			if text[at] == 'n' && name > 0 { // null in an optional field, whose name is not stored
 				size -= name
 			}
@@ -57,7 +67,9 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 			for at+1 < len(text) && !endsWord[text[at+1]] {
 				at++
 			}
-			if size, name = size+1, 0; at-start > longestNumber { // unquoted text, as in CSV
+			size++
+			name = 0
+			if at-start > longestNumber { // unquoted text, as in CSV
 				size += (at - start) / 2
 			}
 		}
@@ -66,9 +78,14 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 }
 
 const (
+	// opensBytes follows the first quote of {"$bytes":"BASE64"}.
 	opensBytes = bytesMember + `":"`
 	// longestNumber is more than the exact decimal form of any float needs.
 	longestNumber = 2 << 10
 )
 
-var endsWord = [256]bool{',': true, ']': true, '}': true, '[': true, '{': true, '"': true, ' ': true, '\t': true, '\r': true, '\n': true}
+// endsWord marks the bytes that end a value without quotes.
+var endsWord = [256]bool{
+	',': true, ']': true, '}': true, '[': true, '{': true, '"': true,
+	' ': true, '\t': true, '\r': true, '\n': true,
+}

@@ -43,6 +43,7 @@ func ParseType(text []byte) (*Type, error) {
 	if len(text) > 0 && !strings.ContainsRune(`[{"`, rune(text[0])) {
 		return parseWord(string(text))
 	}
+
 	v, err := decodeJSON(text)
 	if e, ok := err.(loggedError); ok {
 		return nil, invalid("%s", e.logged)
@@ -56,7 +57,8 @@ func ParseType(text []byte) (*Type, error) {
 // CheckType refuses the JSON of a new type if the directory would store something other than what it says.
 func CheckType(text []byte) error {
 	if nesting(text) > maxDepth {
-		return invalid("the type has lists and objects nested more than %d deep; flatten it, or use the type any for its inner parts", maxDepth)
+		return invalid("the type has lists and objects nested more than %d deep; "+
+			"flatten it, or use the type any for its inner parts", maxDepth)
 	}
 	if _, err := parseJSON(text); err != nil {
 		return fmt.Errorf("invalid value type: %w", err)
@@ -65,10 +67,13 @@ func CheckType(text []byte) error {
 	if err != nil {
 		return refusal.RewordError(err)
 	}
+
 	t.walk(func(t *Type) {
 		for name, f := range t.fields {
-			if strings.HasSuffix(name, "?") && !f.isComposite() { // JSON writes it with one ?, which then reads as the marker
-				err = invalid("the field name %s cannot end in ?, which marks a field as optional; rename the field", message.Quote(name))
+			// Type.JSON would write the name with a single ?, which would then be read as the marker.
+			if strings.HasSuffix(name, "?") && !f.isComposite() {
+				err = invalid("the field name %s cannot end in ?, which marks a field as optional; rename the field",
+					message.Quote(name))
 			}
 		}
 	})
@@ -95,21 +100,26 @@ func nesting(text []byte) (deepest int) {
 	return deepest
 }
 
+// parseWord parses a scalar type or a ref.
 func parseWord(s string) (*Type, error) {
-	word, absent := strings.CutSuffix(s, "?")
-	if to, ref := strings.CutPrefix(word, "ref "); ref && message.IsName(to) {
-		return &Type{kind: "ref", table: to, optional: absent}, nil
+	word, optional := strings.CutSuffix(s, "?")
+	if table, isRef := strings.CutPrefix(word, "ref "); isRef && message.IsName(table) {
+		return &Type{kind: "ref", table: table, optional: optional}, nil
 	}
 	if !slices.Contains(scalarTypes, word) {
-		return nil, invalid("%s is no type; it is %s, ref TABLE, [TYPE], {\"NAME\":TYPE} or {\"*\":TYPE}", message.Quote(s), strings.Join(scalarTypes, ", "))
+		return nil, invalid("%s is no type; it is %s, ref TABLE, [TYPE], {\"NAME\":TYPE} or {\"*\":TYPE}",
+			message.Quote(s), strings.Join(scalarTypes, ", "))
 	}
-	return &Type{kind: word, optional: absent}, nil
+	return &Type{kind: word, optional: optional}, nil
 }
 
+// parseType converts a type from decoded JSON. depth is how many more levels are allowed.
 func parseType(v any, depth int) (t *Type, err error) {
 	if depth == 0 {
-		return nil, invalid("a type has at most %d lists and objects within each other", maxDepth+1) // one too many, but logged; CheckType refuses first
+		// The number is one too high, but the text is replicated state. CheckType refuses such a type first.
+		return nil, invalid("a type has at most %d lists and objects within each other", maxDepth+1)
 	}
+
 	switch v := v.(type) {
 	case string:
 		return parseWord(v)
@@ -121,23 +131,26 @@ func parseType(v any, depth int) (t *Type, err error) {
 		t.elem, err = parseType(v[0], depth-1)
 		return t, err
 	case map[string]any:
-		if every, is := v["*"]; is && len(v) == 1 {
+		if elem, ok := v["*"]; ok && len(v) == 1 {
 			t = &Type{kind: "map"}
-			t.elem, err = parseType(every, depth-1)
+			t.elem, err = parseType(elem, depth-1)
 			return t, err
 		}
+
 		t = &Type{kind: "object", fields: map[string]*Type{}}
 		for _, name := range slices.Sorted(maps.Keys(v)) { // all replicas must refuse the same field
 			f, err := parseType(v[name], depth-1)
 			if err != nil {
 				return nil, err
 			}
-			name, absent := strings.CutSuffix(name, "?")
-			f.optional = f.optional || absent
+			name, optional := strings.CutSuffix(name, "?")
+			f.optional = f.optional || optional
 			if t.fields[name] != nil || name == "*" || name == "" {
-				return nil, invalid("the type has a field %s that has no name, is there twice, or is * beside others", message.Quote(name))
+				return nil, invalid("the type has a field %s that has no name, is there twice, or is * beside others",
+					message.Quote(name))
 			}
-			if t.fields[name] = f; !f.optional {
+			t.fields[name] = f
+			if !f.optional {
 				t.required++
 			}
 		}
@@ -149,6 +162,7 @@ func parseType(v any, depth int) (t *Type, err error) {
 // JSON returns the canonical JSON of the type.
 func (t *Type) JSON() json.RawMessage { return mustJSON(t.plain()) }
 
+// plain returns the type as generic lists, maps and strings.
 func (t *Type) plain() any {
 	switch t.kind {
 	case "list":
@@ -165,6 +179,7 @@ func (t *Type) plain() any {
 		}
 		return all
 	}
+
 	s := t.kind
 	if t.kind == "ref" {
 		s += " " + t.table
@@ -202,6 +217,7 @@ func (t *Type) Refs() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
+// walk calls f for t and for every type inside it.
 func (t *Type) walk(f func(*Type)) {
 	f(t)
 	if t.elem != nil {
@@ -216,13 +232,18 @@ func (t *Type) walk(f func(*Type)) {
 // optional.
 func (t *Type) Extends(old *Type) error { return t.extends(old, "") }
 
+// extends is Extends for the part of a type whose path is at.
 func (t *Type) extends(old *Type, at string) error {
-	if t.kind != old.kind || t.table != old.table || old.optional && !t.optional {
-		return invalid("%sit was %s and cannot become %s; a newer type may only add fields that may be absent, such as \"note\":\"text?\"", path(at), old.JSON(), t.JSON())
+	sameKind := t.kind == old.kind && t.table == old.table
+	becameRequired := old.optional && !t.optional
+	if !sameKind || becameRequired {
+		return invalid("%sit was %s and cannot become %s; "+
+			"a newer type may only add fields that may be absent, such as \"note\":\"text?\"", path(at), old.JSON(), t.JSON())
 	}
 	if t.elem != nil {
 		return t.elem.extends(old.elem, at)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(old.fields)) {
 		f := t.fields[name]
 		if f == nil {
@@ -232,9 +253,11 @@ func (t *Type) extends(old *Type, at string) error {
 			return err
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(t.fields)) {
 		if old.fields[name] == nil && !t.fields[name].optional {
-			return invalid("%sthe new field %s has to be one that may be absent, such as \"text?\": values that are there do not have it", path(at), message.Quote(name))
+			return invalid("%sthe new field %s has to be one that may be absent, such as \"text?\": "+
+				"values that are there do not have it", path(at), message.Quote(name))
 		}
 	}
 	return nil

@@ -17,8 +17,15 @@ import (
 var (
 	encoder = must(cbor.CoreDetEncOptions().EncMode())
 	decoder = must(cbor.DecOptions{
-		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxNestedLevels: maxNest + 1, IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden,
-		DefaultMapType: reflect.TypeFor[map[string]any](), IntDec: cbor.IntDecConvertNone, MaxArrayElements: message.MaxData, MaxMapPairs: message.MaxData, UTF8: cbor.UTF8RejectInvalid,
+		DupMapKey:        cbor.DupMapKeyEnforcedAPF,
+		MaxNestedLevels:  maxNest + 1,
+		IndefLength:      cbor.IndefLengthForbidden,
+		TagsMd:           cbor.TagsForbidden,
+		DefaultMapType:   reflect.TypeFor[map[string]any](),
+		IntDec:           cbor.IntDecConvertNone,
+		MaxArrayElements: message.MaxData,
+		MaxMapPairs:      message.MaxData,
+		UTF8:             cbor.UTF8RejectInvalid,
 	}.DecMode())
 )
 
@@ -56,7 +63,9 @@ func (t *Type) Encode(v any) ([]byte, error) {
 	if b, err := t.encode(x); err == nil {
 		return b, nil
 	}
-	// Only a value that does not fit as it is pays for finding its nil slices and maps. encode has modified x.
+
+	// The value may fit once its nil slices and maps are replaced by empty ones. That is expensive, so it is only the second
+	// attempt. Convert v again, because encode has modified x.
 	x, err = fromGo(v, goEncoder)
 	empty, emptyErr := fromGo(v, emptyEncoder)
 	if err := cmp.Or(err, emptyErr); err != nil {
@@ -65,6 +74,7 @@ func (t *Type) Encode(v any) ([]byte, error) {
 	return t.encode(t.fillNils(x, empty))
 }
 
+// encode checks a generic value against the type, and returns its stored form. It may modify v.
 func (t *Type) encode(v any) ([]byte, error) {
 	if t.IsDocument() {
 		return nil, invalid("documents cannot be written as table values; use `doc` to change them")
@@ -96,12 +106,18 @@ func (t *Type) Decode(b []byte, v any) error {
 		}
 		return err
 	}
+
 	if t.kind == "bytes" {
 		b = must(encoder.Marshal(b))
 	}
 	err := decoder.Unmarshal(b, v)
-	if x := any(nil); err != nil && decoder.Unmarshal(b, &x) == nil { // an integer that Encode stored as a float
-		err = decoder.Unmarshal(must(encoder.Marshal(withIntegers(x))), v)
+	if err != nil {
+		// v may have an integer where Encode has stored a float.
+		var generic any
+		if decoder.Unmarshal(b, &generic) == nil {
+			converted := must(encoder.Marshal(withIntegers(generic)))
+			err = decoder.Unmarshal(converted, v)
+		}
 	}
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot decode the stored value into %T: %v", v, err)
@@ -124,11 +140,13 @@ func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
 		}
 		return d.AppendJSON(nil, false), nil
 	}
+
 	var x any
 	err := decoder.Unmarshal(b, &x)
 	if err == nil {
 		var text json.RawMessage
-		if text, err = write(t.show(x)); err == nil {
+		text, err = write(t.show(x))
+		if err == nil {
 			return text, nil
 		}
 	}
