@@ -26,20 +26,26 @@ var lineEndings = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
 // Parse returns the assignments of a file in order. After a syntax error, it returns those that precede it.
 func Parse(file []byte) (all []Entry, err error) {
-	if file, err = text.Decode(file); err != nil {
+	file, err = text.Decode(file)
+	if err != nil {
 		return nil, err
 	}
 	rest := lineEndings.Replace(string(file))
 	if i := strings.IndexByte(rest, 0); i >= 0 {
-		return nil, &Error{1 + strings.Count(rest[:i], "\n"), "the file contains a NUL byte; save it as UTF-8 text"}
+		line := 1 + strings.Count(rest[:i], "\n")
+		return nil, &Error{Line: line, Reason: "the file contains a NUL byte; save it as UTF-8 text"}
 	}
+
 	for number := 1; rest != ""; {
 		line, next, _ := strings.Cut(rest, "\n")
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' && line[0] != ';' {
+		line = strings.TrimSpace(line)
+		ignored := line == "" || line[0] == '#' || line[0] == ';'
+		if !ignored {
 			e := Entry{Line: number}
 			var reason string
-			if e.Name, e.Value, next, reason = assignment(rest); reason != "" {
-				return all, &Error{number, reason}
+			e.Name, e.Value, next, reason = assignment(rest) // the value may span lines
+			if reason != "" {
+				return all, &Error{Line: number, Reason: reason}
 			}
 			all = append(all, e)
 		}
@@ -49,16 +55,21 @@ func Parse(file []byte) (all []Entry, err error) {
 	return all, nil
 }
 
+// space reports whether r is white space within a line.
 func space(r rune) bool { return r != '\n' && unicode.IsSpace(r) }
 
 // assignment parses the assignment at the start of s, and returns the lines after it or the reason why it is invalid.
 func assignment(s string) (name, value, rest, reason string) {
 	name, rest, found := strings.Cut(s, "=")
-	name = strings.TrimFunc(strings.TrimPrefix(strings.TrimFunc(name, space), "export "), space)
+	name = strings.TrimFunc(name, space)
+	name = strings.TrimPrefix(name, "export ")
+	name = strings.TrimFunc(name, space)
 	if !found || name == "" || strings.ContainsFunc(name, unicode.IsSpace) {
 		return "", "", "", "expected NAME=value, or a comment that starts with #"
 	}
-	if rest = strings.TrimLeftFunc(rest, space); rest != "" && (rest[0] == '"' || rest[0] == '\'') {
+
+	rest = strings.TrimLeftFunc(rest, space)
+	if rest != "" && (rest[0] == '"' || rest[0] == '\'') {
 		value, rest, reason = quoted(rest[0], rest[1:])
 	} else {
 		value, rest, reason = unquoted(rest)
@@ -68,14 +79,16 @@ func assignment(s string) (name, value, rest, reason string) {
 
 // quoted parses a value whose opening quote has been read.
 func quoted(quote byte, s string) (value, rest, reason string) {
+	const escapable = "\"\\`$\n" // in double quotes, a backslash before any other character stays
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
 		case c == quote:
 			tail, rest, reason := unquoted(s[i+1:])
 			return b.String() + tail, rest, reason
-		case c == '\\' && quote == '"' && i+1 < len(s) && strings.IndexByte("\"\\`$\n", s[i+1]) >= 0:
-			if i++; s[i] != '\n' {
+		case c == '\\' && quote == '"' && i+1 < len(s) && strings.IndexByte(escapable, s[i+1]) >= 0:
+			i++
+			if s[i] != '\n' {
 				b.WriteByte(s[i])
 			}
 		default:
@@ -96,7 +109,8 @@ func unquoted(s string) (value, rest, reason string) {
 			// A shell would take this for a comment, and systemd for a part of the value.
 			return "", "", "a comment cannot follow a value; move it to a line of its own, or enclose the value in quotes"
 		case c == '\\' && i+1 < len(s):
-			if i++; s[i] != '\n' {
+			i++
+			if s[i] != '\n' {
 				b.WriteByte(s[i])
 			}
 		default:

@@ -15,8 +15,9 @@ func MarkChanges(before, now string, marked bool) []string {
 	if !marked {
 		return lines
 	}
+
 	old := strings.Split(strings.TrimSuffix(before, "\n"), "\n")
-	rows := map[string]int{}
+	rows := map[string]int{} // by first word, the index of the old line, or -1 if there are several
 	for i, line := range old {
 		word, _, _ := strings.Cut(strings.TrimLeft(line, " "), " ")
 		if _, twice := rows[word]; twice {
@@ -24,6 +25,7 @@ func MarkChanges(before, now string, marked bool) []string {
 		}
 		rows[word] = i
 	}
+
 	for i, line := range lines {
 		word, _, _ := strings.Cut(strings.TrimLeft(line, " "), " ")
 		at, ok := rows[word]

@@ -15,19 +15,21 @@ func Fold(text string, width int) string {
 			b.WriteString(line)
 			continue
 		}
+
 		indent := bare[:len(bare)-len(strings.TrimLeft(bare, " "))]
-		next := "\n" + indent
+		lineBreak := "\n" + indent
 		if indent != "" {
-			next += "  "
+			lineBreak += "  "
 		}
+
 		b.WriteString(indent)
-		used := len(indent)
+		used := len(indent) // the columns of the current output line
 		for i, piece := range breakableWords(bare[len(indent):]) {
 			gap := piece[:len(piece)-len(strings.TrimLeft(piece, " "))]
 			if w := Width(piece); i > 0 && used+w > width {
-				b.WriteString(next)
+				b.WriteString(lineBreak)
 				piece = piece[len(gap):]
-				used = len(next) - 1
+				used = len(lineBreak) - 1
 			}
 			b.WriteString(piece)
 			used += Width(piece)
@@ -41,8 +43,10 @@ func Fold(text string, width int) string {
 func breakableWords(line string) (out []string) {
 	from := 0
 	for i := 0; i < len(line); i++ {
-		switch c := line[i]; {
-		case c == '`' || c == '"' && (i == 0 || strings.IndexByte(" (=", line[i-1]) >= 0):
+		c := line[i]
+		opensQuote := c == '"' && (i == 0 || strings.IndexByte(" (=", line[i-1]) >= 0)
+		switch {
+		case c == '`' || opensQuote: // skip to the closing one
 			if end := strings.IndexByte(line[i+1:], c); end >= 0 {
 				i += 1 + end
 			}

@@ -47,10 +47,10 @@ const (
 )
 
 const (
-	interrupt = 3
+	interrupt = 3 // Ctrl-C
 	tab       = '\t'
 	escape    = 0x1b
-	erase     = 0x7f
+	erase     = 0x7f // DEL, which the Backspace key sends
 
 	// MaxPaste is how much of a paste is kept. A longer paste is cut just above this length, so that it is refused as a line.
 	MaxPaste = 16 << 20
@@ -62,12 +62,12 @@ const (
 
 // Keys decodes terminal input. Call Feed, then Next until it returns false, and Flush if no input arrives within Timeout.
 type Keys struct {
-	buf      []byte
-	burst    bool // buf arrived in one read, faster than typing
-	pasting  bool
-	dropping bool // the paste was interrupted, and its rest is discarded
-	paste    []byte
-	flushed  bool // no more input will complete buf
+	buf      []byte // the input that has not been decoded
+	burst    bool   // buf arrived in one read, faster than typing
+	pasting  bool   // a bracketed paste has begun, and not ended
+	dropping bool   // the paste was interrupted, and its rest is discarded
+	paste    []byte // the text of the paste so far
+	flushed  bool   // no more input will complete buf
 }
 
 // Feed appends input.
@@ -97,7 +97,8 @@ func (k *Keys) Timeout() time.Duration {
 func (k *Keys) Flush() {
 	k.flushed = true
 	if k.dropping {
-		k.dropping, k.pasting = false, false
+		k.dropping = false
+		k.pasting = false
 	}
 }
 
@@ -133,6 +134,7 @@ func (k *Keys) Next() (Event, bool) {
 		if len(k.buf) == 0 {
 			return Event{}, false
 		}
+
 		c := k.buf[0]
 		switch {
 		case c == escape:
@@ -152,12 +154,18 @@ func (k *Keys) Next() (Event, bool) {
 			return e, true
 		case isText(k.buf, 0):
 			return k.text()
-		case c == tab && k.burst && !k.flushed && len(bytes.Trim(k.buf, "\t")) == 0:
-			return Event{}, false // completion, or the middle of something pasted
+		case c == tab && k.tabsMayPrecedeText():
+			return Event{}, false
 		}
 		k.take(1)
 		return Event{Key: Control, Code: c}, true
 	}
+}
+
+// tabsMayPrecedeText reports whether the buffer has only tabs that arrived in a burst. Only further input or a timeout can tell
+// whether they ask for completion, or are the middle of something pasted.
+func (k *Keys) tabsMayPrecedeText() bool {
+	return k.burst && !k.flushed && len(bytes.Trim(k.buf, "\t")) == 0
 }
 
 // take removes bytes from the front.
@@ -168,7 +176,8 @@ func (k *Keys) take(n int) {
 	}
 }
 
-// isText reports whether p[i] is part of text. A tab is if text follows in the same read, because nobody types that fast.
+// isText reports whether p[i] is part of text. A tab counts as text if text follows it in the same read, because nobody types that
+// fast.
 func isText(p []byte, i int) bool {
 	for i < len(p) && p[i] == tab {
 		i++
@@ -184,7 +193,8 @@ func isText(p []byte, i int) bool {
 func (k *Keys) text() (Event, bool) {
 	n := 0
 	for n < len(k.buf) {
-		if c := k.buf[n]; c == tab {
+		c := k.buf[n]
+		if c == tab {
 			end := n
 			for end < len(k.buf) && k.buf[end] == tab {
 				end++
@@ -193,15 +203,20 @@ func (k *Keys) text() (Event, bool) {
 				break
 			}
 			n = end
-		} else if c < ' ' || c == erase {
-			break
-		} else if c >= utf8.RuneSelf && !k.flushed && !utf8.FullRune(k.buf[n:]) {
-			break
-		} else {
-			_, size := utf8.DecodeRune(k.buf[n:])
-			n += size
+			continue
 		}
+
+		if c < ' ' || c == erase {
+			break
+		}
+		incomplete := c >= utf8.RuneSelf && !k.flushed && !utf8.FullRune(k.buf[n:])
+		if incomplete {
+			break
+		}
+		_, size := utf8.DecodeRune(k.buf[n:])
+		n += size
 	}
+
 	if n == 0 {
 		return Event{}, false // the first half of a character
 	}
@@ -219,28 +234,35 @@ func (k *Keys) pasted() (Event, bool) {
 	} else {
 		part = part[:len(part)-partialPasteEnd(part)]
 	}
+
 	stop := bytes.IndexByte(part, interrupt)
 	if stop >= 0 && !k.dropping {
 		k.take(stop + 1)
-		k.paste, k.dropping = nil, true
+		k.paste = nil
+		k.dropping = true
 		return Event{Key: Control, Code: interrupt}, true
 	}
 	if !k.dropping {
 		k.paste = append(k.paste, part[:min(len(part), MaxPaste+1-len(k.paste))]...)
 	}
+
 	if end < 0 {
 		k.take(len(part))
 		return Event{}, false
 	}
+
 	k.take(end + len(pasteEnds))
 	text := k.paste
-	was := k.dropping
-	k.paste, k.pasting, k.dropping = nil, false, false
-	if was {
+	dropped := k.dropping
+	k.paste = nil
+	k.pasting = false
+	k.dropping = false
+	if dropped {
 		return Event{}, false
 	}
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
-	return Event{Key: Text, Text: bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), Pasted: true}, true
+	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
+	return Event{Key: Text, Text: text, Pasted: true}, true
 }
 
 // partialPasteEnd returns the length of the longest suffix of p that is a proper prefix of pasteEnds.
@@ -279,6 +301,8 @@ func parseEscape(p []byte) (Event, int) {
 	case erase, '\b':
 		return Event{Key: EraseWord}, 2
 	}
+
+	// Alt with any other character is an Unknown key.
 	if p[1] < utf8.RuneSelf {
 		return Event{}, 2
 	}
@@ -289,7 +313,8 @@ func parseEscape(p []byte) (Event, int) {
 	return Event{}, 1 + n
 }
 
-// parseControlSequence splits a sequence of ESC [ or ESC O, parameters, and a final character.
+// parseControlSequence splits a sequence of ESC [ or ESC O, parameters, and a final character. n is its length, or 0 if it is
+// incomplete.
 func parseControlSequence(p []byte) (params string, final byte, n int) {
 	i := 2
 	if i < len(p) && p[1] == '[' && p[i] == '[' { // the function keys of the Linux console
@@ -297,7 +322,7 @@ func parseControlSequence(p []byte) (params string, final byte, n int) {
 	}
 	for ; i < len(p); i++ {
 		switch c := p[i]; {
-		case c >= '0' && c <= '?' && i < maxSequence:
+		case c >= '0' && c <= '?' && i < maxSequence: // part of the parameters
 		case c < ' ' || c > '~': // not valid in a sequence, so the sequence was cut short
 			return "", 0, i
 		default:
@@ -307,16 +332,20 @@ func parseControlSequence(p []byte) (params string, final byte, n int) {
 	return "", 0, 0
 }
 
-// keyForSequence returns the key for a control sequence. The digits after a ';' encode the modifiers Shift, Alt and Ctrl.
+// keyForSequence returns the key for a control sequence. kind is the byte after ESC. The digits after a ';' encode the modifiers
+// Shift, Alt and Ctrl.
 func keyForSequence(kind byte, params string, final byte) Key {
+	const shift, ctrl = "2", "5" // values of the modifier
 	if strings.HasPrefix(params, "[") {
 		return Unknown
 	}
-	number, held, _ := strings.Cut(params, ";")
-	ends := strings.IndexByte("~^$@", final) >= 0 // rxvt uses the last three for modifiers
-	if !ends && held == "" && number != "1" {
-		held = number // ESC [ 5 D and ESC O 5 D
+
+	number, modifier, _ := strings.Cut(params, ";")
+	numberIsKey := strings.IndexByte("~^$@", final) >= 0 // rxvt uses the last three for modifiers
+	if !numberIsKey && modifier == "" && number != "1" {
+		modifier = number // ESC [ 5 D and ESC O 5 D
 	}
+
 	var key Key
 	switch final {
 	case 'A':
@@ -334,19 +363,22 @@ func keyForSequence(kind byte, params string, final byte) Key {
 	case 'a', 'b', 'c', 'd': // rxvt: Shift after ESC [, Ctrl after ESC O
 		key = []Key{Up, Down, Right, Left}[final-'a']
 		if kind == 'O' {
-			held = "5"
+			modifier = ctrl
 		}
 	case '~', '$':
 		key = keyForNumber(number)
 	case '^', '@':
-		key, held = keyForNumber(number), "5"
+		key = keyForNumber(number)
+		modifier = ctrl
 	}
-	if held != "" && held != "2" {
+
+	if modifier != "" && modifier != shift {
 		return byWord(key)
 	}
 	return key
 }
 
+// keyForNumber returns the key for a sequence such as ESC [ 3 ~.
 func keyForNumber(number string) Key {
 	switch number {
 	case "1", "7":

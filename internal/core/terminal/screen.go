@@ -66,7 +66,9 @@ func (s *Screen) Draw(l Line) []byte { return s.draw(l, true) }
 // Leave renders the line for the last time, with a suffix such as ^C, and moves to the next row.
 func (s *Screen) Leave(l Line, end string) []byte {
 	l.Text = append(append([]rune{}, l.Text...), []rune(end)...)
-	l.Pos, l.Hint, l.Below = len(l.Text), "", ""
+	l.Pos = len(l.Text)
+	l.Hint = ""
+	l.Below = ""
 	drawn := append(s.draw(l, false), "\r\n"...)
 	s.row = 0
 	return drawn
@@ -81,8 +83,9 @@ func (s *Screen) Erase() []byte {
 
 // Resize records a new screen size. Terminals rewrap their rows, which moves the cursor.
 func (s *Screen) Resize(width, height int, l Line) {
-	s.Width, s.Height = width, height
-	s.row = min(s.arrange(l, true).at, s.maxRows(l)-1)
+	s.Width = width
+	s.Height = height
+	s.row = min(s.arrange(l, true).cursorRow, s.maxRows(l)-1)
 }
 
 func cursorUp(rows int) string {
@@ -113,10 +116,10 @@ func (s *Screen) maxRows(l Line) int {
 
 // layout is a line broken into rows.
 type layout struct {
-	from []int // the first rune of each row
-	at   int   // the row of the cursor
-	col  int   // and its column
-	end  int   // columns used in the last row
+	from      []int // the first rune of each row
+	cursorRow int
+	cursorCol int
+	end       int // columns used in the last row
 }
 
 // arrange breaks a line into rows. If cursor is set, the cursor needs a cell of its own, even after a full row.
@@ -132,7 +135,8 @@ func (s *Screen) arrange(l Line, cursor bool) layout {
 			end, w = measure(l.Text, i, col, width)
 		}
 		if i <= l.Pos {
-			out.at, out.col = len(out.from)-1, min(col, width-1)
+			out.cursorRow = len(out.from) - 1
+			out.cursorCol = min(col, width-1)
 		}
 		col += w
 		if l.Text[i] == '\n' {
@@ -141,12 +145,14 @@ func (s *Screen) arrange(l Line, cursor bool) layout {
 		}
 		i = end
 	}
+
 	if l.Pos >= len(l.Text) {
 		if col >= width && cursor {
 			out.from = append(out.from, len(l.Text))
 			col = 0
 		}
-		out.at, out.col = len(out.from)-1, col
+		out.cursorRow = len(out.from) - 1
+		out.cursorCol = col
 	}
 	out.end = col
 	return out
@@ -158,32 +164,39 @@ func (s *Screen) draw(l Line, cursor bool) []byte {
 	if Width(l.Prompt) >= width {
 		l.Prompt = "> "
 	}
+
 	b := s.Erase()
 	rows := s.arrange(l, cursor)
-	room := s.maxRows(l)
-	first := max(0, min(rows.at-room/2, len(rows.from)-room))
-	last := min(first+room, len(rows.from)) - 1
+
+	// Choose the rows to show, with the cursor as close to their middle as possible.
+	height := s.maxRows(l)
+	first := max(0, min(rows.cursorRow-height/2, len(rows.from)-height))
+	last := min(first+height, len(rows.from)) - 1
 	for r := first; r <= last; r++ {
 		to := len(l.Text)
 		if r+1 < len(rows.from) {
 			to = rows.from[r+1]
 		}
-		if r > first && rows.from[r] == len(l.Text) && l.Text[len(l.Text)-1] != '\n' {
+		onlyForCursor := r > first && rows.from[r] == len(l.Text) && l.Text[len(l.Text)-1] != '\n'
+		if onlyForCursor {
 			b = append(b, " \r"...) // a terminal wraps a full row only when the next character is printed
 			break
 		}
 		b = s.printRow(b, l, r, rows.from[r], to, r < last)
 	}
+
 	if !cursor {
 		return b
 	}
-	s.row = rows.at - first
-	under := last - rows.at
+
+	s.row = rows.cursorRow - first
+	rowsBelowCursor := last - rows.cursorRow
 	if l.Below != "" {
 		b = append(b, "\r\n"...)
 		b = append(b, Clip(l.Below, width-1)...)
-		under++
-	} else if rows.at == last && l.Pos == len(l.Text) {
+		rowsBelowCursor++
+	} else if rows.cursorRow == last && l.Pos == len(l.Text) {
+		// The cursor is already in place. Print the hint in gray, and move back over it.
 		hint := fitHint(l.Hint, width-rows.end-1)
 		if n := runewidth.StringWidth(hint); n > 0 {
 			b = append(b, "\x1b[90m"+hint+"\x1b[0m"...)
@@ -191,13 +204,17 @@ func (s *Screen) draw(l Line, cursor bool) []byte {
 		}
 		return b
 	}
-	b = append(b, "\r"+cursorUp(under)...)
-	return s.printRow(b, l, rows.at, rows.from[rows.at], l.Pos, false)
+
+	// Position the cursor by printing its row again, up to it.
+	b = append(b, "\r"+cursorUp(rowsBelowCursor)...)
+	return s.printRow(b, l, rows.cursorRow, rows.from[rows.cursorRow], l.Pos, false)
 }
 
-// printRow prints the runes of one row. If another follows, the cursor goes there, or will with the next character.
+// printRow prints the runes [from, to) as row r. If more is set, another row follows, and the cursor moves to it, either at once
+// or with the next character.
 func (s *Screen) printRow(b []byte, l Line, r, from, to int, more bool) []byte {
-	width, col := s.width(), 0
+	width := s.width()
+	col := 0
 	if r == 0 {
 		b = append(b, l.Prompt...)
 		col = Width(l.Prompt)
@@ -214,6 +231,7 @@ func (s *Screen) printRow(b []byte, l Line, r, from, to int, more bool) []byte {
 		col += w
 		i = end
 	}
+
 	if more && to < len(l.Text) && col < width && !isPrintable(l.Text[to]) {
 		b = append(b, strings.Repeat(" ", width-col)...) // a terminal would break ^A or \x80 in two
 	}

@@ -18,26 +18,31 @@ func joins(before, r rune) bool {
 	switch {
 	case before == joiner: // an unprintable rune must not pass as part of an emoji
 		return r > 0xff && unicode.IsPrint(r)
-	case r < 0x300 || r >= 0x3400 && r < 0xd7b0: // fast path for most text
+	case r < 0x300 || (r >= 0x3400 && r < 0xd7b0): // fast path for Latin, Chinese and Korean text
 		return false
 	case !unicode.IsPrint(before):
 		return false
 	}
-	return r == joiner || r >= 0x1f3fb && r <= 0x1f3ff || isCombining(r) // the range is the skin tone modifiers
+	isSkinTone := r >= 0x1f3fb && r <= 0x1f3ff
+	return r == joiner || isSkinTone || isCombining(r)
 }
 
 func isCombining(r rune) bool { return r >= 0x300 && unicode.In(r, unicode.Mn, unicode.Me) }
 
 // After returns the end of the character that starts at i, including the runes that join it.
 func After(text []rune, i int) int {
-	for i++; i < len(text) && joins(text[i-1], text[i]); i++ {
+	i++
+	for i < len(text) && joins(text[i-1], text[i]) {
+		i++
 	}
 	return i
 }
 
 // Before returns the start of the character that ends at i or contains it.
 func Before(text []rune, i int) int {
-	for i--; i > 0 && joins(text[i-1], text[i]); i-- {
+	i--
+	for i > 0 && joins(text[i-1], text[i]) {
+		i--
 	}
 	return max(i, 0)
 }
@@ -111,7 +116,8 @@ func Width(s string) int {
 // Clip truncates s to width columns, and escapes unprintable runes.
 func Clip(s string, width int) string {
 	var b []byte
-	text, col := []rune(s), 0
+	text := []rune(s)
+	col := 0
 	for i := 0; i < len(text); {
 		end, w := measure(text, i, col, width)
 		if col+w > width {

@@ -14,9 +14,11 @@ import (
 // ErrorAt returns an InvalidArgument error that names the line and column of b[offset], counted from 1 as editors do.
 func ErrorAt(b []byte, offset int, reason string) error {
 	before := b[:min(max(offset, 0), len(b))]
-	ends := bytes.Count(before, []byte("\n")) + bytes.Count(before, []byte("\r")) - bytes.Count(before, []byte("\r\n"))
-	column := 1 + utf8.RuneCount(before[bytes.LastIndexAny(before, "\r\n")+1:])
-	return message.Errorf(message.InvalidArgument, "%s (line %d, column %d)", reason, ends+1, column)
+	// A line ends with LF, CR or CRLF.
+	lineEnds := bytes.Count(before, []byte("\n")) + bytes.Count(before, []byte("\r")) - bytes.Count(before, []byte("\r\n"))
+	lineStart := bytes.LastIndexAny(before, "\r\n") + 1
+	column := 1 + utf8.RuneCount(before[lineStart:])
+	return message.Errorf(message.InvalidArgument, "%s (line %d, column %d)", reason, lineEnds+1, column)
 }
 
 // CheckJSON returns nil if b is one JSON value in UTF-8. Otherwise its error names the first mistake, with line and column.
@@ -30,10 +32,12 @@ func CheckJSON(b []byte) error {
 	if json.Valid(b) {
 		return nil
 	}
+
 	// A decoder reports a truncated text as such. Unmarshal would blame a character that is not there.
 	d := json.NewDecoder(bytes.NewReader(b))
 	var syntax *json.SyntaxError
-	switch err := d.Decode(new(json.RawMessage)); {
+	err := d.Decode(new(json.RawMessage))
+	switch {
 	case err == nil:
 		rest := bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")
 		return ErrorAt(b, len(b)-len(rest), "invalid JSON: unexpected text after the value")
@@ -83,6 +87,7 @@ func firstInvalidEscape(b []byte, end int) int {
 	return -1
 }
 
+// firstInvalidByte returns the offset of the first byte that is not valid UTF-8, or len(b).
 func firstInvalidByte(b []byte) int {
 	for at := 0; at < len(b); {
 		r, n := utf8.DecodeRune(b[at:])
@@ -103,8 +108,10 @@ func UnmarshalJSON(b []byte, v any) error {
 	if err := CheckJSON(b); err != nil {
 		return err
 	}
+
 	err = json.Unmarshal(b, v)
-	if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) {
+	var wrong *json.UnmarshalTypeError
+	if errors.As(err, &wrong) {
 		subject := "the value"
 		if wrong.Field != "" {
 			subject = message.Quote(wrong.Field)

@@ -14,11 +14,11 @@ import (
 type encoding int
 
 const (
-	unknown encoding = iota // more bytes are needed
-	plain                   // UTF-8 or unrecognized, which passes through unchanged
-	littleEndian
-	bigEndian
-	wide // UTF-32, which no common program writes by default
+	unknown      encoding = iota // more bytes are needed
+	plain                        // UTF-8 or unrecognized, which passes through unchanged
+	littleEndian                 // UTF-16
+	bigEndian                    // UTF-16
+	wide                         // UTF-32, which no common program writes by default
 )
 
 // marks lists the BOMs. Each comes before any that is a prefix of it.
@@ -43,29 +43,34 @@ func detect(b []byte, last bool) (encoding, int) {
 			return unknown, 0
 		}
 	}
+
 	// UTF-16 without a BOM is recognizable because text starts with ASCII characters, whose other byte is 0. A single such pair
 	// may be a stray zero byte.
+	short := len(b) < 4
 	for at, means := range []encoding{bigEndian, littleEndian} {
-		switch pairs := zeros(b, at); {
-		case pairs >= 2 || pairs == 1 && last && len(b) < 4:
+		pairs := asciiPairs(b, at)
+		switch {
+		case pairs >= 2, pairs == 1 && short && last:
 			return means, 0
-		case pairs == 1 && !last && len(b) < 4:
+		case pairs == 1 && short:
 			return unknown, 0
 		}
 	}
 	return plain, 0
 }
 
-// zeros counts the leading byte pairs, up to two, that have a zero at index at and an ASCII text character in the other byte.
-func zeros(b []byte, at int) (pairs int) {
-	for len(b) >= 2 && pairs < 2 && b[at] == 0 && ordinary(b[1-at]) {
-		b, pairs = b[2:], pairs+1
+// asciiPairs counts the leading byte pairs, up to two, that have a zero at index at and an ASCII text character in the other byte.
+func asciiPairs(b []byte, at int) (pairs int) {
+	for len(b) >= 2 && pairs < 2 && b[at] == 0 && isASCIIText(b[1-at]) {
+		b = b[2:]
+		pairs++
 	}
 	return pairs
 }
 
-func ordinary(c byte) bool {
-	return c >= ' ' && c < 0x7f || c == '\n' || c == '\r' || c == '\t'
+func isASCIIText(c byte) bool {
+	printable := c >= ' ' && c < 0x7f
+	return printable || c == '\n' || c == '\r' || c == '\t'
 }
 
 // Decode converts a whole text to UTF-8 without a BOM. It does not copy UTF-8 input.
@@ -80,12 +85,13 @@ func Decode(b []byte) ([]byte, error) {
 // NewReader returns a reader of r's text as UTF-8 without a BOM.
 func NewReader(r io.Reader) io.Reader { return &reader{from: r} }
 
+// reader converts the text of another reader to UTF-8.
 type reader struct {
-	from io.Reader
-	is   encoding
-	raw  []byte // read, and not decoded yet
-	out  []byte // decoded, and not handed out yet
-	err  error  // a read or decoding error
+	from     io.Reader
+	encoding encoding // unknown until enough bytes have been read
+	raw      []byte   // read, and not decoded yet
+	out      []byte   // decoded, and not handed out yet
+	err      error    // a read or decoding error
 }
 
 func (r *reader) Read(p []byte) (int, error) {
@@ -93,7 +99,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		return 0, nil
 	}
 	for len(r.out) == 0 && r.err == nil {
-		if r.is == plain {
+		if r.encoding == plain {
 			return r.from.Read(p)
 		}
 		r.fill()
@@ -110,19 +116,24 @@ func (r *reader) Read(p []byte) (int, error) {
 func (r *reader) fill() {
 	var b [4096]byte
 	n, err := r.from.Read(b[:])
-	r.raw, r.err = append(r.raw, b[:n]...), err
-	if r.is == unknown {
+	r.raw = append(r.raw, b[:n]...)
+	r.err = err
+	if r.encoding == unknown {
 		var mark int
-		if r.is, mark = detect(r.raw, err != nil); r.is == unknown {
+		r.encoding, mark = detect(r.raw, err != nil)
+		if r.encoding == unknown {
 			return
 		}
 		r.raw = r.raw[mark:]
 	}
-	switch r.is {
+
+	switch r.encoding {
 	case plain:
-		r.out, r.raw = r.raw, nil
+		r.out = r.raw
+		r.raw = nil
 	case wide:
-		r.raw, r.err = nil, message.Errorf(message.InvalidArgument, "the text is encoded in UTF-32; save it as UTF-8")
+		r.raw = nil
+		r.err = message.Errorf(message.InvalidArgument, "the text is encoded in UTF-32; save it as UTF-8")
 	default:
 		r.decode()
 	}
@@ -132,16 +143,18 @@ func (r *reader) fill() {
 func (r *reader) decode() {
 	r.out = r.out[:0]
 	for len(r.raw) >= 2 {
-		c, size := r.unit(0), 2
+		c := r.unit(0)
+		size := 2
 		if utf16.IsSurrogate(c) {
 			if len(r.raw) < 4 && r.err == nil {
 				return
 			}
 			if len(r.raw) >= 4 {
-				c, size = utf16.DecodeRune(c, r.unit(2)), 4
+				c = utf16.DecodeRune(c, r.unit(2))
+				size = 4
 			}
-			if size == 2 || c == utf8.RuneError {
-				r.err = broken()
+			if size == 2 || c == utf8.RuneError { // the other half of the pair is missing or invalid
+				r.err = incompleteCharacterError()
 				return
 			}
 		}
@@ -149,18 +162,19 @@ func (r *reader) decode() {
 		r.raw = r.raw[size:]
 	}
 	if len(r.raw) > 0 && errors.Is(r.err, io.EOF) {
-		r.err = broken()
+		r.err = incompleteCharacterError()
 	}
 }
 
 // unit returns the UTF-16 code unit at an offset in raw.
 func (r *reader) unit(at int) rune {
-	if r.is == bigEndian {
+	if r.encoding == bigEndian {
 		return rune(r.raw[at])<<8 | rune(r.raw[at+1])
 	}
 	return rune(r.raw[at+1])<<8 | rune(r.raw[at])
 }
 
-func broken() error {
-	return message.Errorf(message.InvalidArgument, "the text looks like UTF-16, but contains an incomplete character; save it as UTF-8")
+func incompleteCharacterError() error {
+	return message.Errorf(message.InvalidArgument,
+		"the text looks like UTF-16, but contains an incomplete character; save it as UTF-8")
 }
