@@ -66,7 +66,14 @@ func (a *storedReply) result(d *message.Directory) company.Result {
 	if a.Basis != (basis{}) && a.Basis.generations(d) != a.Basis.Generations {
 		return refuse(message.TooOld, "the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; nothing was changed; check the data, and send the request again with a new key")
 	}
-	return company.Result{Code: message.Code(a.Code), Text: string(a.Text), Value: a.Value, Token: a.Token, Data: a.Data, Index: a.Index}
+	return company.Result{
+		Code:  message.Code(a.Code),
+		Text:  string(a.Text),
+		Value: a.Value,
+		Token: a.Token,
+		Data:  a.Data,
+		Index: a.Index,
+	}
 }
 
 // window is the part of the deduplication state that a snapshot stores.
@@ -98,6 +105,7 @@ func (x *dedup) advance(elapsed uint64) {
 	x.evicted.Expire(x.Clock)
 }
 
+// add stores a reply, and evicts the oldest ones while the window exceeds its bounds.
 func (x *dedup) add(a *storedReply) {
 	if x.byID == nil {
 		x.byID = map[requestID]*storedReply{}
@@ -110,6 +118,7 @@ func (x *dedup) add(a *storedReply) {
 	}
 }
 
+// evict removes the oldest reply. From format 7 on, it records the eviction, so that a late duplicate is refused.
 func (x *dedup) evict() {
 	a := x.Answers[0]
 	delete(x.byID, a.id())
@@ -118,29 +127,43 @@ func (x *dedup) evict() {
 	} else if x.extended {
 		x.evicted.Add(message.Attempt{Key: a.Key, ID: a.Attempt}, a.Clock, x.Clock)
 	}
+
 	x.Answers = x.Answers[1:]
 	x.size -= a.size()
-	if x.garbage += a.size(); x.garbage > x.size { // a snapshot may share the array, so it is replaced instead of cleared
-		x.Answers, x.garbage = append([]*storedReply(nil), x.Answers...), 0
+	x.garbage += a.size()
+	if x.garbage > x.size { // a snapshot may share the array, so it is replaced instead of cleared
+		x.Answers = append([]*storedReply(nil), x.Answers...)
+		x.garbage = 0
 	}
 }
 
 // load rebuilds the state from a snapshot.
 func (x *dedup) load(w *window) (err error) {
-	if x.Clock = w.Clock; w.Evicted != nil {
+	x.Clock = w.Clock
+	if w.Evicted != nil {
 		if x.evicted, err = evicted.Parse(w.Evicted, w.Clock); err != nil {
 			return err
 		}
 	}
+
 	var last uint64
 	for _, a := range w.Answers {
-		if a == nil || a.Clock < last || a.Clock > w.Clock || x.byID[a.id()] != nil || !message.Code(a.Code).Valid() {
+		inOrder := a != nil && last <= a.Clock && a.Clock <= w.Clock
+		if !inOrder || x.byID[a.id()] != nil || !message.Code(a.Code).Valid() {
 			return message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: a stored reply is invalid, duplicated or out of order")
 		}
 		x.add(a)
 		last = a.Clock
 	}
 	return nil
+}
+
+// refusesAsEvicted reports whether m may be a duplicate of a request whose reply has been evicted.
+func (x *dedup) refusesAsEvicted(m *message.Message) bool {
+	if x.evicted.Refuses(m.Attempt, x.evicted.Replies, x.Clock) {
+		return true
+	}
+	return x.byClient && x.evicted.RefusesClient(m)
 }
 
 // applyOnce applies m, or returns the stored result if m is a duplicate.
@@ -151,10 +174,11 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
 		return a.result(s.d)
 	}
+
 	var r company.Result
 	var b basis
 	switch {
-	case s.dedup.evicted.Refuses(m.Attempt, s.dedup.evicted.Replies, s.dedup.Clock), s.dedup.byClient && s.dedup.evicted.RefusesClient(m):
+	case s.dedup.refusesAsEvicted(m):
 		return company.Result{Code: message.TooOld, Index: index, Text: evicted.Refusal}
 	case m.Op == message.RECORD && m.Value == message.RecordQuery:
 		return company.WithView(company.Result{Index: index}, message.RecordReply{Absent: true})
@@ -169,8 +193,21 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 			r.Token, r.Data = m.Token, m.Data
 		}
 	}
-	a := &storedReply{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b, Key: m.Attempt.Key, Attempt: m.Attempt.ID,
-		Code: uint8(r.Code), Value: r.Value, Token: r.Token, Text: []byte(r.Text), Data: bytes.Clone(r.Data)}
+
+	a := &storedReply{
+		Client:  m.Client,
+		Seq:     m.Seq,
+		Clock:   s.dedup.Clock,
+		Index:   index,
+		Basis:   b,
+		Key:     m.Attempt.Key,
+		Attempt: m.Attempt.ID,
+		Code:    uint8(r.Code),
+		Value:   r.Value,
+		Token:   r.Token,
+		Text:    []byte(r.Text),
+		Data:    bytes.Clone(r.Data),
+	}
 	s.dedup.add(a)
 	if limit := s.d.Settings.Thresholds.RetryRecords; limit > 0 && s.dedup.extended && len(s.dedup.Answers) > limit {
 		s.dedup.evict()
@@ -192,13 +229,15 @@ func record(d *message.Directory, m *message.Message) (r company.Result, b basis
 	case message.RecordResult:
 		return company.Result{Data: m.Data}, b
 	case message.RecordRefusal:
-		if uint64(code) != q.Subject || !code.Valid() || code == message.Done || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
+		isErrorCode := uint64(code) == q.Subject && code.Valid() && code != message.Done
+		if !isErrorCode || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
 			return refuse(message.InvalidArgument, "a recorded refusal needs an error code and a UTF-8 text of at most %d bytes", message.MaxText), b
 		}
 		return company.Result{Code: code, Text: string(m.Data)}, b
 	case message.RecordTable:
 		if t := d.Table(string(m.Data)); t != nil {
-			r.Data, b = message.JSON(t), basis{First: 1, Last: message.CompanyID(t.Reach() - 1)}
+			r.Data = message.JSON(t)
+			b = basis{First: 1, Last: message.CompanyID(t.Reach() - 1)}
 			b.Generations = b.generations(d)
 		}
 		return r, b
@@ -206,7 +245,8 @@ func record(d *message.Directory, m *message.Message) (r company.Result, b basis
 		if q.Subject == 0 || q.Subject >= uint64(len(d.Companies)) {
 			return refuse(message.InvalidArgument, "a recorded lookup names company %d, but the heap has companies 1 to %d", q.Subject, len(d.Companies)-1), b
 		}
-		return company.Result{Data: m.Data}, basis{message.CompanyID(q.Subject), message.CompanyID(q.Subject), q.Generation}
+		id := message.CompanyID(q.Subject)
+		return company.Result{Data: m.Data}, basis{First: id, Last: id, Generations: q.Generation}
 	}
 	return refuse(message.InvalidArgument, "RECORD has no step %d", q.Step), b
 }

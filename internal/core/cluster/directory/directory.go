@@ -42,6 +42,7 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 		s.dedup.byClient = s.d.Format() >= message.ClientTombstonesFormat
 		s.dedup.advance(b.Elapsed)
 	}
+
 	for i, m := range b.Messages {
 		out.Results[i] = s.applyOnce(index, m, func() company.Result {
 			result := s.execute(m)
@@ -61,11 +62,13 @@ func (s *State) execute(m *message.Message) company.Result {
 	if m.Op == message.NAME && HasTags(s.d) {
 		return s.nameStep(m)
 	}
+
 	before, d := s.d, s.d.Clone()
 	result := change(d, m)
 	if result.Code != message.Done || m.Op == message.TERM {
 		return result
 	}
+
 	d.Epoch++ // DIRECTORY1
 	if d.Settings.Signed {
 		recordMembers(d)
@@ -73,6 +76,7 @@ func (s *State) execute(m *message.Message) company.Result {
 	if why := tooLarge(s.d, d, m.Op); why.Code != message.Done {
 		return why
 	}
+
 	s.d = d
 	s.reindex(before, m)
 	s.programs = s.programs.after(m)
@@ -93,6 +97,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	if why := dropsNames(d, m); why.Code != message.Done {
 		return why
 	}
+
 	switch m.Op {
 	case message.TERM:
 		return company.Result{}
@@ -164,17 +169,20 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return dropTable(d, m.Data, m.Length)
 	case message.TABLEMOVE:
 		return moveSlots(d, m.Value, m.Data)
-	case message.BOOT, message.RETIRE, message.REPLACE, message.RESOURCES:
-	default:
-		return refuse(message.Unsupported, "the directory does not know %s", m.Op)
-	}
-	if m.Op == message.REPLACE {
+	case message.REPLACE:
 		var move message.Move
 		if err := json.Unmarshal(m.Data, &move); err != nil {
 			return refuse(message.InvalidArgument, "the description of a move is not JSON")
 		}
 		return finishOwnerChange(d, move)
+	case message.BOOT, message.RETIRE, message.RESOURCES:
+		return changeNode(d, m)
 	}
+	return refuse(message.Unsupported, "the directory does not know %s", m.Op)
+}
+
+// changeNode applies BOOT, RETIRE or RESOURCES to the node that m describes.
+func changeNode(d *message.Directory, m *message.Message) company.Result {
 	var req message.Node
 	if err := json.Unmarshal(m.Data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a node is not JSON")
@@ -183,6 +191,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	if n == nil {
 		return refuse(message.NoSuchNode, "node %s is not in the directory; it has %d nodes", req.ID, len(d.Nodes))
 	}
+
 	if m.Op == message.RESOURCES {
 		return setResources(d, n, req)
 	}
@@ -211,12 +220,15 @@ func boot(n *message.Node, req message.Node) company.Result {
 	if req.Incarnation != n.Incarnation {
 		return refuse(message.Corrupt, "the files of node %s are out of date: they are of incarnation %d, and the directory has incarnation %d; start it with revive %s --wipe", n.ID, req.Incarnation, n.Incarnation, n.ID)
 	}
-	same := req.Boot == n.Boot && req.Address == n.Address
-	if req.Boot <= n.Boot && !same {
+	duplicate := req.Boot == n.Boot && req.Address == n.Address
+	if req.Boot <= n.Boot && !duplicate {
 		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, req.Boot, n.Boot, n.ID)
 	}
-	n.Lost = n.Lost && same
-	n.Boot, n.Address, n.HTTP = req.Boot, req.Address, req.HTTP
+
+	n.Lost = n.Lost && duplicate
+	n.Boot = req.Boot
+	n.Address = req.Address
+	n.HTTP = req.HTTP
 	if req.Host != "" {
 		n.Host = req.Host
 	}
@@ -253,9 +265,11 @@ type stored struct {
 	Indexed int `json:"indexed,omitempty"`
 }
 
+// Snapshot returns a view of the current state that later entries do not change.
 func (s *State) Snapshot() *Snapshot {
 	x := &Snapshot{stored: stored{Directory: s.d}, index: s.index}
-	if x.names, x.stored.Fences = s.names.snapshot(s.d); x.names != nil {
+	x.names, x.stored.Fences = s.names.snapshot(s.d)
+	if x.names != nil {
 		x.stored.Indexed = x.names.Len()
 	}
 	if s.d.Format() >= message.DedupFormat {
@@ -303,6 +317,7 @@ func Load(r io.Reader) (*State, error) {
 	if string(head[:4]) != magic || size > maxSnapshotSize {
 		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: invalid header")
 	}
+
 	rest, err := io.ReadAll(io.LimitReader(r, int64(size)+4))
 	if err != nil {
 		return nil, fmt.Errorf("read the directory's Raft snapshot: %w", err)
@@ -314,6 +329,7 @@ func Load(r io.Reader) (*State, error) {
 	if sum != binary.LittleEndian.Uint32(rest[size:]) {
 		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: checksum mismatch")
 	}
+
 	body := stored{Directory: new(message.Directory)}
 	if err := json.Unmarshal(rest[:size], &body); err != nil {
 		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is not valid JSON: %v", err)
@@ -330,6 +346,7 @@ func Load(r io.Reader) (*State, error) {
 			return nil, err
 		}
 	}
+
 	if err := s.Check(); err != nil {
 		return nil, err
 	}
@@ -342,31 +359,42 @@ func (s *State) Check() error {
 		if int(c.ID) != i {
 			return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is listed at position %d", c.ID, i)
 		}
-		seen := map[[2]uint64]bool{}
-		for _, o := range c.Owners {
-			key := [2]uint64{uint64(o.Node), 0}
-			if o.Joining {
-				key[1] = 1
-			}
-			if seen[key] {
-				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s lists node %s as an owner twice", c.ID, o.Node) // DIRECTORY4
-			}
-			seen[key] = true
-			if o.Replica >= c.Next {
-				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s has replica %d, but its next replica ID is %d", c.ID, o.Replica, c.Next) // DIRECTORY2
-			}
-			if s.d.Node(o.Node) == nil {
-				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which does not exist", c.ID, o.Node)
-			}
-			if s.d.Node(o.Node).Gone {
-				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which has been removed", c.ID, o.Node) // DIRECTORY7
-			}
+		if err := s.checkOwners(c); err != nil {
+			return err
 		}
 	}
+
 	for i, n := range s.d.Nodes {
 		if int(n.ID) != i {
 			return message.Errorf(message.Corrupt, "the directory is corrupt: node %s is listed at position %d", n.ID, i)
 		}
 	}
 	return s.checkRegisters()
+}
+
+// checkOwners verifies the list of a company's owners.
+func (s *State) checkOwners(c message.Company) error {
+	type role struct {
+		node    message.NodeID
+		joining bool
+	}
+	seen := map[role]bool{}
+	for _, o := range c.Owners {
+		key := role{o.Node, o.Joining}
+		if seen[key] {
+			return message.Errorf(message.Corrupt, "the directory is corrupt: company %s lists node %s as an owner twice", c.ID, o.Node) // DIRECTORY4
+		}
+		seen[key] = true
+
+		if o.Replica >= c.Next {
+			return message.Errorf(message.Corrupt, "the directory is corrupt: company %s has replica %d, but its next replica ID is %d", c.ID, o.Replica, c.Next) // DIRECTORY2
+		}
+		if s.d.Node(o.Node) == nil {
+			return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which does not exist", c.ID, o.Node)
+		}
+		if s.d.Node(o.Node).Gone {
+			return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which has been removed", c.ID, o.Node) // DIRECTORY7
+		}
+	}
+	return nil
 }

@@ -22,7 +22,10 @@ type nameIndex struct {
 }
 
 func newNameIndex(all []message.Name) nameIndex {
-	x := nameIndex{entries: ordered.New(func(a, b message.Name) bool { return a.Name < b.Name }), fences: map[message.CompanyID]message.TagFence{}}
+	x := nameIndex{
+		entries: ordered.New(func(a, b message.Name) bool { return a.Name < b.Name }),
+		fences:  map[message.CompanyID]message.TagFence{},
+	}
 	for _, n := range all {
 		x.entries.ReplaceOrInsert(n)
 	}
@@ -58,16 +61,25 @@ func (x *nameIndex) list(from string, limit int) (all []message.Name) {
 // publish updates the directory value after a change of the index, and reports whether the value has changed (DIRECTORY22). Its cost
 // is bounded by message.MaxListedNames. Above that number, only the entries that are listed already can change the value.
 func (s *State) publish() bool {
-	x, d := &s.names, *s.d
-	count, changed := x.entries.Len(), x.changed
+	x := &s.names
+	d := *s.d // a copy, because the current value is immutable
+	count := x.entries.Len()
+	changed := x.changed
 	x.changed = nil
-	listed := func(name string) bool {
-		_, ok := slices.BinarySearchFunc(d.Names, name, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
-		return ok
-	}
-	if len(changed) == 0 || count > message.MaxListedNames && d.MoreNames && !slices.ContainsFunc(changed, listed) {
+	if len(changed) == 0 {
 		return false
 	}
+
+	listed := func(name string) bool {
+		_, ok := findName(d.Names, name)
+		return ok
+	}
+	overflowing := count > message.MaxListedNames && d.MoreNames
+	if overflowing && !slices.ContainsFunc(changed, listed) {
+		return false
+	}
+
+	// List all names if they fit. Otherwise keep only those that are listed already.
 	fits := count <= message.MaxListedNames
 	if fits {
 		d.Names = x.list("", count)
@@ -86,6 +98,13 @@ func (s *State) publish() bool {
 	return true
 }
 
+// findName returns the position of name in a sorted list, or the position at which it would be inserted.
+func findName(names []message.Name, name string) (at int, found bool) {
+	return slices.BinarySearchFunc(names, name, func(n message.Name, name string) int {
+		return strings.Compare(n.Name, name)
+	})
+}
+
 // hasSpace reports whether the directory value stays small enough with its list of names (DIRECTORY10). It estimates the size of the list,
 // because encoding it would cost more than the rest of a change.
 func hasSpace(d message.Directory) bool {
@@ -101,7 +120,7 @@ func hasSpace(d message.Directory) bool {
 // reindex updates the index after a change that raised the format or started new generations.
 func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
-	case !HasTags(s.d):
+	case !HasTags(s.d): // this format has no index
 	case !HasTags(before), m.Op == message.RESTORE && m.Value != message.RestoreCancel:
 		s.names = newNameIndex(s.d.Names)
 	case m.Op == message.RECOVER: // the survivor may have lost the latest changes, so its names are loaded again
@@ -143,7 +162,9 @@ const bytesPerName = 80
 func (s *State) Bytes() uint64 { return 4096 + bytesPerName*uint64(s.names.entries.Len()) }
 
 // snapshot returns what a Raft snapshot stores of the index. The entries are nil if the directory value lists them all.
-func (x *nameIndex) snapshot(d *message.Directory) (entries ordered.Tree[message.Name], fences map[message.CompanyID]message.TagFence) {
+func (x *nameIndex) snapshot(
+	d *message.Directory,
+) (entries ordered.Tree[message.Name], fences map[message.CompanyID]message.TagFence) {
 	if d.MoreNames {
 		entries = ordered.Clone(x.entries)
 	}
@@ -156,22 +177,29 @@ const maxBlock = message.MaxNameBatch * (2*binary.MaxVarintLen64 + 1 + message.M
 // writeIndex writes the entries in blocks. Each has its length and its CRC-32C, 4 bytes each, and an encoded list of names. An empty
 // block ends them.
 func writeIndex(w io.Writer, entries ordered.Tree[message.Name]) (written int64, err error) {
-	block, count := make([]byte, 8), 0
+	block := make([]byte, 8) // starts with space for the length and the checksum
+	count := 0
 	flush := func() bool {
 		binary.LittleEndian.PutUint32(block, uint32(len(block)-8))
 		binary.LittleEndian.PutUint32(block[4:], crc32.Checksum(block[8:], castagnoli))
 		var n int
 		n, err = w.Write(block)
-		written, block, count = written+int64(n), block[:8], 0
+		written += int64(n)
+		block = block[:8]
+		count = 0
 		return err == nil
 	}
+
 	ordered.Ascend(entries, func(n message.Name) bool {
 		block = message.AppendName(block, n)
 		count++
 		return count < message.MaxNameBatch || flush()
 	})
-	if err == nil && (count == 0 || flush()) {
+	if err == nil && count > 0 {
 		flush()
+	}
+	if err == nil {
+		flush() // the empty block
 	}
 	return written, err
 }
@@ -179,21 +207,30 @@ func writeIndex(w io.Writer, entries ordered.Tree[message.Name]) (written int64,
 // load adds the count entries that writeIndex wrote.
 func (x *nameIndex) load(r io.Reader, count int) error {
 	corrupt := message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: its names are truncated, damaged or out of order")
-	in, last := bufio.NewReader(r), ""
+	in := bufio.NewReader(r)
+	last := ""
 	for {
 		var head [8]byte
 		if _, err := io.ReadFull(in, head[:]); err != nil || binary.LittleEndian.Uint32(head[:]) > maxBlock {
 			return corrupt
 		}
+
 		block := make([]byte, binary.LittleEndian.Uint32(head[:]))
-		if _, err := io.ReadFull(in, block); err != nil || crc32.Checksum(block, castagnoli) != binary.LittleEndian.Uint32(head[4:]) {
+		if _, err := io.ReadFull(in, block); err != nil {
 			return corrupt
 		}
+		if crc32.Checksum(block, castagnoli) != binary.LittleEndian.Uint32(head[4:]) {
+			return corrupt
+		}
+
 		all, err := message.ParseNames(block)
-		if err != nil || len(all) == 0 && x.entries.Len() != count {
+		if err != nil {
 			return corrupt
 		}
-		if len(all) == 0 {
+		if len(all) == 0 { // the empty block at the end
+			if x.entries.Len() != count {
+				return corrupt
+			}
 			return nil
 		}
 		for _, n := range all {

@@ -21,7 +21,8 @@ const (
 // tooLarge refuses a change that exceeds the size limit (DIRECTORY10), unless it does not make the directory larger.
 func tooLarge(before, after *message.Directory, op message.Op) company.Result {
 	maxSize := maxDirectorySize
-	if op == message.ADMIT || op == message.JOBADD || op == message.NAME || op == message.TABLEADD || op == message.REGKEY {
+	switch op {
+	case message.ADMIT, message.JOBADD, message.NAME, message.TABLEADD, message.REGKEY:
 		maxSize = maxUserSize
 	}
 	size := len(message.JSON(after))
@@ -33,9 +34,15 @@ func tooLarge(before, after *message.Directory, op message.Op) company.Result {
 
 // tooLong refuses a node whose host, addresses or public key exceed maxName.
 func tooLong(n message.Node) company.Result {
-	for _, x := range []struct{ subject, is string }{{"host", n.Host}, {"address", n.Address}, {"HTTP address", n.HTTP}, {"public key", n.Signs}} {
-		if len(x.is) > maxName {
-			return refuse(message.InvalidArgument, "the %s of a node has %d bytes, and at most %d are possible; use a shorter one", x.subject, len(x.is), maxName)
+	fields := []struct{ name, value string }{
+		{"host", n.Host},
+		{"address", n.Address},
+		{"HTTP address", n.HTTP},
+		{"public key", n.Signs},
+	}
+	for _, field := range fields {
+		if len(field.value) > maxName {
+			return refuse(message.InvalidArgument, "the %s of a node has %d bytes, and at most %d are possible; use a shorter one", field.name, len(field.value), maxName)
 		}
 	}
 	return company.Result{}

@@ -26,13 +26,16 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 	if t == nil || t.ID != req.ID {
 		return refuse(message.Missing, "table %s does not exist; run `kv tables` to list the tables", message.Quote(req.Name))
 	}
+
 	if step == message.MoveBegin {
 		if req.After != nil && *req.After != d.MovesBegun() {
 			return refuse(message.Stale, "another move began after this move of table %s was planned; plan it again", t.Name)
 		}
 		return beginMove(d, t, req.Move)
 	}
-	if !t.Move.Equal(&req.Move) || req.Generations != d.Company(t.Move.From).Generation+d.Company(t.Move.To).Generation {
+
+	// The remaining steps must match the move in progress, and the generations of its two companies.
+	if !t.Move.Equal(&req.Move) || req.Generations != moveGenerations(d, t.Move) {
 		return refuse(message.Stale, "move %d of table %s has ended or changed; read the directory again", req.Move.ID, t.Name)
 	}
 	if step == message.MoveCancel {
@@ -40,10 +43,12 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 		t.Move = &req.Move
 		return company.Result{}
 	}
+
 	if !t.Move.Cancelled {
 		owners := make([]byte, t.SlotCount()) // copies of the directory share the old map
 		for slot := range owners {
-			if owners[slot] = byte(t.SlotOwner(slot)); t.Move.Has(slot) {
+			owners[slot] = byte(t.SlotOwner(slot))
+			if t.Move.Has(slot) {
 				owners[slot] = byte(t.Move.To)
 			}
 		}
@@ -53,6 +58,12 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 	return company.Result{}
 }
 
+// moveGenerations returns the sum of the generations of a move's source and target. It grows if either is restored or recovered.
+func moveGenerations(d *message.Directory, m *message.SlotMove) uint64 {
+	return d.Company(m.From).Generation + d.Company(m.To).Generation
+}
+
+// beginMove records m as the table's move in progress, and extends the table's span to include the target.
 func beginMove(d *message.Directory, t *message.Table, m message.SlotMove) company.Result {
 	if t.Move != nil || m.ID != t.Moves+1 {
 		return refuse(message.Stale, "another move of table %s began after this one was planned; plan it again", t.Name)
@@ -60,7 +71,12 @@ func beginMove(d *message.Directory, t *message.Table, m message.SlotMove) compa
 	if m.Cancelled || !validMove(d, t, &m) {
 		return refuse(message.InvalidArgument, "invalid move of table %s: it needs two different companies of the heap, and ascending slots that the first one has", t.Name)
 	}
-	t.Move, t.Moves, t.Span, t.Legacy = &m, m.ID, max(t.Reach(), int(m.To)+1), false
+
+	span := max(t.Reach(), int(m.To)+1)
+	t.Move = &m
+	t.Moves = m.ID
+	t.Span = span
+	t.Legacy = false
 	d.KeysMoved = true
 	return company.Result{}
 }
@@ -71,7 +87,9 @@ func validMove(d *message.Directory, t *message.Table, m *message.SlotMove) bool
 		return false
 	}
 	for i, slot := range m.Slots {
-		if int(slot) >= t.SlotCount() || t.SlotOwner(int(slot)) != m.From || i > 0 && slot <= m.Slots[i-1] {
+		ownedBySource := int(slot) < t.SlotCount() && t.SlotOwner(int(slot)) == m.From
+		ascending := i == 0 || slot > m.Slots[i-1]
+		if !ownedBySource || !ascending {
 			return false
 		}
 	}
@@ -83,10 +101,23 @@ func validPlacement(d *message.Directory, t *message.Table) bool {
 	if t.Span == 0 {
 		return t.Slots == nil && t.Move == nil && t.Moves == 0
 	}
+	validSpan := 1 < t.Companies && t.Companies <= t.Span && t.Span <= len(d.Companies)
+	if !validSpan {
+		return false
+	}
+
+	if t.Slots != nil && len(t.Slots) != t.SlotCount() {
+		return false
+	}
 	outside := func(c byte) bool { return c == 0 || int(c) >= t.Span }
-	return 1 < t.Companies && t.Companies <= t.Span && t.Span <= len(d.Companies) &&
-		(t.Slots == nil || len(t.Slots) == t.SlotCount()) && !slices.ContainsFunc(t.Slots, outside) &&
-		(t.Move == nil || t.Move.ID == t.Moves && int(t.Move.To) < t.Span && validMove(d, t, t.Move))
+	if slices.ContainsFunc(t.Slots, outside) {
+		return false
+	}
+
+	if t.Move == nil {
+		return true
+	}
+	return t.Move.ID == t.Moves && int(t.Move.To) < t.Span && validMove(d, t, t.Move)
 }
 
 // restorePlacements checks the placement of the tables that a restore has brought in, which may come from a file.
@@ -106,7 +137,7 @@ func restorePlacements(d *message.Directory) company.Result {
 
 // dropsSlotMaps refuses a snapshot or a restore from a client that predates slot maps, and so has left them out (DIRECTORY21).
 func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
-	copiesTables := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == message.RestoreApply
+	copiesTables := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply)
 	if !copiesTables || !d.KeysMoved || m.Size == message.KnowsSlots {
 		return company.Result{}
 	}
@@ -115,7 +146,11 @@ func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
 
 // clearPlacement clears the fields of a table that format 6 has added.
 func clearPlacement(t *message.Table) {
-	t.Span, t.Slots, t.Move, t.Moves, t.Legacy = 0, nil, nil, 0, false
+	t.Span = 0
+	t.Slots = nil
+	t.Move = nil
+	t.Moves = 0
+	t.Legacy = false
 }
 
 // markLegacy marks the existing tables when an upgrade makes moves possible.

@@ -3,7 +3,6 @@ package directory
 import (
 	"encoding/json"
 	"slices"
-	"strings"
 
 	"dmalloc/internal/core/company"
 	"dmalloc/message"
@@ -65,9 +64,10 @@ func invalidName(name string) company.Result {
 
 // setOrRemoveName adds an entry, or removes one if it has the given address (DIRECTORY12).
 func setOrRemoveName(d *message.Directory, req message.Name, remove bool) company.Result {
-	at, found := slices.BinarySearchFunc(d.Names, req.Name, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
+	at, found := findName(d.Names, req.Name)
+	matches := found && (req.Address == 0 || req.Address == d.Names[at].Address) // address 0 matches any
 	switch {
-	case remove && (!found || req.Address != 0 && req.Address != d.Names[at].Address):
+	case remove && !matches:
 		return refuse(message.NotAllocated, "nothing is called %s; name ls lists the names", req.Name)
 	case remove:
 		d.Names = slices.Delete(d.Names, at, at+1)
@@ -79,6 +79,7 @@ func setOrRemoveName(d *message.Directory, req message.Name, remove bool) compan
 	case found:
 		return refuse(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", req.Name, d.Names[at].Address, req.Name)
 	}
+
 	if old := d.NameOf(req.Address); old != "" {
 		return refuse(message.Taken, "%s has the name %s already; take it away with name rm %s", req.Address, old, old)
 	}

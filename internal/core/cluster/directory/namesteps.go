@@ -25,7 +25,9 @@ func (s *State) nameStep(m *message.Message) company.Result {
 	} else {
 		r = s.changeEntry(m)
 	}
-	if s.publish(); s.d != before {
+
+	s.publish()
+	if s.d != before {
 		s.d.Epoch++ // DIRECTORY1; it is a new value, which nobody has seen yet
 		r.Value = s.d.Epoch
 	}
@@ -40,6 +42,7 @@ func (s *State) outdated(id message.CompanyID, m *message.Message) company.Resul
 	return company.Result{}
 }
 
+// reindexing refuses a step that must wait until the name index is complete again.
 func reindexing() company.Result {
 	return refuse(message.Busy, "the directory is still loading the names after a restore or recovery; nothing was changed; try again")
 }
@@ -53,12 +56,14 @@ func (s *State) changeEntry(m *message.Message) company.Result {
 	if message.CheckName(n.Name) != nil {
 		return invalidName(n.Name)
 	}
+
 	switch m.Value {
 	case message.NameSet, message.NameRemove: // the leader had not seen the upgrade yet
 		return refuse(message.Busy, "the name %s has not yet been tagged by its company; nothing was changed; try again", n.Name)
 	case message.NameSelect:
 		return s.selectEntry(n)
 	}
+
 	home, _ := n.Address.Company()
 	if why := s.outdated(home, m); why.Code != message.Done {
 		return why
@@ -94,6 +99,7 @@ func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 	case !taken && s.names.entries.Len() >= message.MaxNames:
 		return refuse(message.OutOfMemory, "the cluster has %d names, as many as it can; take one away with name rm NAME", message.MaxNames)
 	}
+
 	for _, e := range s.d.Names { // the company does not know the entries from format 5, which are all listed
 		if e.Tag == 0 && e.Address == n.Address && e.Name != n.Name {
 			return refuse(message.Taken, "%s has the name %s already; take it away with name rm %s", n.Address, e.Name, e.Name)
@@ -119,15 +125,17 @@ func (s *State) adopt(n message.Name) company.Result {
 // reply is stored, so a repeated request cannot remove a later use of the name. An entry from format 5 is removed at once.
 func (s *State) selectEntry(n message.Name) company.Result {
 	old, ok := s.names.get(n.Name)
+	matches := ok && (n.Address == 0 || n.Address == old.Address) // address 0 matches any
 	switch {
 	case !ok && s.d.Reindexing():
 		return reindexing()
-	case !ok || n.Address != 0 && n.Address != old.Address:
+	case !matches:
 		return refuse(message.NotAllocated, "nothing is called %s; name ls lists the names", n.Name)
 	case old.Tag == 0:
 		s.names.remove(old)
 		return company.Result{}
 	}
+
 	r := company.Result{Data: message.AppendName(nil, old)}
 	if home, _ := old.Address.Company(); s.d.Company(home) != nil {
 		r.Value = s.d.Company(home).Generation
@@ -144,11 +152,12 @@ func (s *State) applyReport(m *message.Message) company.Result {
 	if why := s.outdated(report.Company, m); why.Code != message.Done {
 		return why
 	}
+
 	switch unindexed := s.d.Company(report.Company).Unindexed; {
 	case m.Value == message.NameLoad && unindexed:
 		return s.load(report)
 	case m.Value == message.NameLoad: // a late copy could bring back entries that have been purged
-	case unindexed: // for the same reason, nothing is purged for good while loads are accepted
+	case unindexed: // for the same reason, nothing is purged permanently while loads are accepted
 		return reindexing()
 	default:
 		if report.Fence.Index > s.names.fences[report.Company].Index {
@@ -182,8 +191,12 @@ func (s *State) load(report message.NameReport) (r company.Result) {
 
 // dropsNames refuses a snapshot or a restore from a client that predates the index, and so has recorded only the listed names (DIRECTORY22).
 func dropsNames(d *message.Directory, m *message.Message) company.Result {
-	recordsNames := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == message.RestoreApply // a restore brings its undo snapshot
-	if !recordsNames || m.Size == message.KnowsIndex || !d.MoreNames && !d.Reindexing() {
+	// A restore records names too, because it adds its undo snapshot.
+	recordsNames := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply)
+	if !recordsNames || m.Size == message.KnowsIndex {
+		return company.Result{}
+	}
+	if !d.MoreNames && !d.Reindexing() { // the directory value lists all names
 		return company.Result{}
 	}
 	return refuse(message.Unsupported, "this client is too old for snapshots of a cluster with more than %d names; use a current version of dmalloc", message.MaxListedNames)

@@ -18,6 +18,7 @@ func admit(d *message.Directory, data []byte) company.Result {
 	if req.Key == 0 {
 		return refuse(message.InvalidArgument, "a node that joins needs a random key, and 0 is none")
 	}
+
 	for i := range d.Nodes {
 		if n := &d.Nodes[i]; n.Key == req.Key {
 			if n.Gone {
@@ -26,6 +27,7 @@ func admit(d *message.Directory, data []byte) company.Result {
 			return company.Result{Value: uint64(n.ID)}
 		}
 	}
+
 	if why := tooLong(req); why.Code != message.Done {
 		return why
 	}
@@ -36,8 +38,16 @@ func admit(d *message.Directory, data []byte) company.Result {
 	if len(d.Nodes) >= message.MaxNodes {
 		return refuse(message.OutOfMemory, "the cluster has used all %d node ids, those of nodes that left among them; no further node can join", len(d.Nodes))
 	}
+
 	id := message.NodeID(len(d.Nodes))
-	d.Nodes = append(d.Nodes, message.Node{ID: id, Host: req.Host, Address: req.Address, HTTP: req.HTTP, Memory: req.Memory, Key: req.Key})
+	d.Nodes = append(d.Nodes, message.Node{
+		ID:      id,
+		Host:    req.Host,
+		Address: req.Address,
+		HTTP:    req.HTTP,
+		Memory:  req.Memory,
+		Key:     req.Key,
+	})
 	setZone(d, d.Node(id), req.Zone)
 	return company.Result{Value: uint64(id)}
 }
@@ -90,13 +100,20 @@ func beginRemoval(d *message.Directory, id uint64) company.Result {
 	if n.Gone || n.Leaving {
 		return company.Result{} // a duplicate
 	}
-	if !slices.ContainsFunc(d.Nodes, func(o message.Node) bool { return o.ID != n.ID && !o.Gone && !o.Leaving }) {
+
+	staying := 0
+	for _, other := range d.Nodes {
+		if other.ID != n.ID && !other.Gone && !other.Leaving {
+			staying++
+		}
+	}
+	if staying == 0 {
 		return refuse(message.InvalidArgument, "node %s is the last one and cannot leave; stop the cluster instead", n.ID)
 	}
-	staying := slices.DeleteFunc(slices.Clone(d.Nodes), func(o message.Node) bool { return o.ID == n.ID || o.Gone || o.Leaving })
-	if why := tooFew(d, len(staying), "`node add` another one first"); why.Code != message.Done {
+	if why := tooFew(d, staying, "`node add` another one first"); why.Code != message.Done {
 		return why
 	}
+
 	n.Leaving = true
 	return company.Result{}
 }
@@ -113,13 +130,14 @@ func finishRemoval(d *message.Directory, id uint64) company.Result {
 	if !n.Leaving {
 		return refuse(message.InvalidArgument, "node %s is not leaving; run node remove %s first", n.ID, n.ID)
 	}
+
 	for _, c := range d.Companies {
 		if slices.Contains(c.OwnerNodes(), n.ID) {
 			return refuse(message.Busy, "node %s is still an owner of company %s", n.ID, c.ID)
 		}
 	}
-	keeps := func(m message.Member) bool { return m.Node == n.ID }
-	if slices.ContainsFunc(d.Registers.Members, keeps) || slices.ContainsFunc(d.Registers.Next, keeps) {
+	onNode := func(m message.Member) bool { return m.Node == n.ID }
+	if slices.ContainsFunc(d.Registers.Members, onNode) || slices.ContainsFunc(d.Registers.Next, onNode) {
 		return refuse(message.Busy, "node %s still stores registers", n.ID)
 	}
 	n.Gone = true

@@ -22,31 +22,41 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 		}
 		return refuse(message.InvalidArgument, "node %s is at incarnation %d already", n.ID, n.Incarnation)
 	}
-	n.Incarnation, n.Boot = incarnation, 0
+
+	n.Incarnation = incarnation
+	n.Boot = 0
 	for i := range d.Companies {
-		c := &d.Companies[i]
-		again, instead, kept := false, uint64(0), c.Owners[:0]
-		for _, o := range c.Owners {
-			if o.Node == n.ID && o.Joining {
-				if !o.Leaving {
-					again, instead = true, o.Instead // lost before it had joined
-				}
-				continue
-			}
-			if o.Node == n.ID && !o.Leaving && !beingReplaced(c, o.Replica) {
-				again = true
-			}
-			kept = append(kept, o)
-		}
-		c.Owners = kept
-		if again {
-			c.Owners = append(c.Owners, message.Owner{Node: n.ID, Replica: c.Next, Joining: true, Instead: instead})
-			c.Next++
-		}
+		replaceLostReplica(&d.Companies[i], n.ID)
 	}
 	moveRegisters(d, n)
 	ring.SetCapacities(d)
 	return company.Result{}
+}
+
+// replaceLostReplica adds a joining replica on a node that has lost its disk, if the node is to remain an owner of c.
+func replaceLostReplica(c *message.Company, id message.NodeID) {
+	rejoin := false
+	var replaces uint64
+	kept := c.Owners[:0]
+	for _, o := range c.Owners {
+		if o.Node == id && o.Joining {
+			if !o.Leaving { // it was lost before it had joined, so the new replica takes over its task
+				rejoin = true
+				replaces = o.Instead
+			}
+			continue
+		}
+		if o.Node == id && !o.Leaving && !beingReplaced(c, o.Replica) {
+			rejoin = true
+		}
+		kept = append(kept, o)
+	}
+	c.Owners = kept
+
+	if rejoin {
+		c.Owners = append(c.Owners, message.Owner{Node: id, Replica: c.Next, Joining: true, Instead: replaces})
+		c.Next++
+	}
 }
 
 // beingReplaced reports whether another replica is joining to replace the given one.
@@ -68,22 +78,30 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	if m.Epoch != d.Epoch {
 		return refuse(message.Stale, "the directory changed from epoch %d to %d after this move was planned; plan it again", m.Epoch, d.Epoch) // DIRECTORY6
 	}
+
 	var from *message.Owner
 	if m.From != 0 {
 		if from = c.Owner(m.From); from == nil {
 			return refuse(message.InvalidArgument, "company %s has no replica %d", c.ID, m.From)
 		}
 	}
-	if from != nil && from.Leaving && !from.Joining && from.Node == m.Node && d.Format() >= message.ReplicasFormat {
-		from.Leaving = false // it stays after all
+
+	// A move of a leaving voter to its own node cancels its removal.
+	leavingVoter := from != nil && from.Leaving && !from.Joining
+	if leavingVoter && from.Node == m.Node && d.Format() >= message.ReplicasFormat {
+		from.Leaving = false
 		return company.Result{}
 	}
-	if c.Changing() && (from == nil || !from.Joining || from.Leaving) {
+
+	// While a change is in progress, the only possible move is one that cancels the join.
+	cancelsJoin := from != nil && from.Joining && !from.Leaving
+	if c.Changing() && !cancelsJoin {
 		return refuse(message.Busy, "a membership change is already in progress in company %s; try again when it has finished", c.ID) // DIRECTORY6
 	}
 	if m.Node == message.NoNode {
 		return markLeaving(d, c, from)
 	}
+
 	if from != nil && from.Joining {
 		return refuse(message.Busy, "replica %d is joining company %s and may already be a voter; remove it before adding a replacement", from.Replica, c.ID) // DIRECTORY9
 	}
@@ -97,6 +115,7 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	case from == nil && len(c.Owners) >= message.MaxReplicas:
 		return refuse(message.InvalidArgument, "company %s has %d owners, as many as it can have", c.ID, len(c.Owners))
 	}
+
 	o := message.Owner{Node: m.Node, Replica: c.Next, Joining: true, Instead: m.From}
 	c.Owners = append(c.Owners, o)
 	c.Next++
@@ -137,12 +156,18 @@ func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	if why := unfinished(c, o, move.Voters); why != "" {
 		return refuse(message.InvalidArgument, "DIRECTORY8: %s", why)
 	}
-	done := message.Owner{Node: o.Node, Replica: o.Replica}
-	instead, kept, placed := o.Instead, c.Owners[:0], false
+
+	// The new voter replaces its own joining entry, any other replica on its node, and the replica that it joined to replace.
+	voter := message.Owner{Node: o.Node, Replica: o.Replica}
+	instead := o.Instead
+	kept := c.Owners[:0]
+	placed := false
 	for _, x := range c.Owners {
-		if x.Replica == done.Replica || x.Node == done.Node || instead != 0 && x.Replica == instead {
+		replaced := instead != 0 && x.Replica == instead
+		if x.Replica == voter.Replica || x.Node == voter.Node || replaced {
 			if !placed {
-				kept, placed = append(kept, done), true
+				kept = append(kept, voter)
+				placed = true
 			}
 			continue
 		}
@@ -161,7 +186,8 @@ func unfinished(c *message.Company, o *message.Owner, voters []uint64) string {
 		return fmt.Sprintf("replica %d of company %s does not vote yet; the replicas that vote are %v", o.Replica, c.ID, voters)
 	}
 	for _, x := range c.Owners {
-		if x.Replica != o.Replica && (x.Node == o.Node || x.Replica == o.Instead) && slices.Contains(voters, x.Replica) {
+		replaced := x.Replica != o.Replica && (x.Node == o.Node || x.Replica == o.Instead)
+		if replaced && slices.Contains(voters, x.Replica) {
 			return fmt.Sprintf("replica %d of company %s still votes; remove it before another one takes its place", x.Replica, c.ID)
 		}
 	}
@@ -181,9 +207,11 @@ func unlistReplica(d *message.Directory, c *message.Company, replica uint64, vot
 	if len(c.Owners) < 2 {
 		return refuse(message.InvalidArgument, "replica %[2]d is the only owner of company %[1]s and cannot leave", c.ID, replica)
 	}
-	if slices.Contains(voters, replica) || len(voters) == 0 && !o.Joining && !o.Leaving {
+	unconfirmed := len(voters) == 0 && !o.Joining && !o.Leaving
+	if slices.Contains(voters, replica) || unconfirmed {
 		return refuse(message.InvalidArgument, "replica %d of company %s votes and is not leaving; move it first", replica, c.ID) // DIRECTORY8
 	}
+
 	c.Owners = slices.DeleteFunc(c.Owners, func(o message.Owner) bool { return o.Replica == replica })
 	for i := range c.Owners {
 		if c.Owners[i].Instead == replica {
@@ -210,6 +238,7 @@ func addCompany(d *message.Directory, data []byte) company.Result {
 	if len(req.Owners) == 0 || len(req.Owners) > message.MaxReplicas {
 		return refuse(message.InvalidArgument, "company %s cannot have %d owners", req.ID, len(req.Owners))
 	}
+
 	c := message.Company{ID: req.ID, Base: req.ID.Base(), Limit: req.ID.Limit(), Next: 1}
 	for _, o := range req.Owners {
 		n := d.Node(o.Node)
@@ -223,6 +252,7 @@ func addCompany(d *message.Directory, data []byte) company.Result {
 		c.Founders = append(c.Founders, message.Founder{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation})
 		c.Next++
 	}
+
 	d.Companies = append(d.Companies, c)
 	ring.SetCapacities(d)
 	return company.Result{Value: uint64(c.ID)}

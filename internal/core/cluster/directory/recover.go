@@ -33,6 +33,7 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 	if c == nil {
 		return noCompany(d, m.Company)
 	}
+
 	if c.ID == 0 {
 		return refuse(message.Unsupported, "the directory cannot begin anew in this way, because it would have to agree to that itself")
 	}
@@ -49,8 +50,10 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 	if d.NextGeneration(c.ID) > maxGeneration {
 		return refuse(message.OutOfMemory, "company %s has begun anew %d times, as often as it can", c.ID, c.Generation)
 	}
+
 	c.Generation = d.NextGeneration(c.ID)
-	c.Image, c.Unindexed = "", HasTags(d)
+	c.Image = ""
+	c.Unindexed = HasTags(d)
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
 	c.Founders = []message.Founder{{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation, From: m.From}}
 	c.Next++

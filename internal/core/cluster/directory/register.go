@@ -24,6 +24,7 @@ func beginRegisterChange(d *message.Directory, data []byte, planned bool, expect
 	if why := tooFew(d, len(nodes), "name more nodes"); why.Code != message.Done {
 		return why
 	}
+
 	next := make([]message.Member, len(nodes))
 	for i, id := range nodes {
 		n := d.Node(id)
@@ -35,18 +36,21 @@ func beginRegisterChange(d *message.Directory, data []byte, planned bool, expect
 		}
 		next[i] = message.Member{Node: id, Incarnation: n.Incarnation}
 	}
+
 	if r := &d.Registers; expectedEpoch != 0 && expectedEpoch != r.Epoch {
 		if slices.Equal(next, targetMembers(r)) {
 			return company.Result{} // a duplicate
 		}
 		return refuse(message.Fenced, "the nodes that keep registers have changed since you looked: from epoch %d to %d; nothing was done, look again and repeat the command", expectedEpoch, r.Epoch) // DIRECTORY6
 	}
+
 	setNext(&d.Registers, next)
 	for _, id := range nodes {
 		d.Node(id).Lost = false
 	}
 	if !planned {
-		d.Chosen = slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return !n.Gone && !slices.Contains(nodes, n.ID) })
+		omitted := func(n message.Node) bool { return !n.Gone && !slices.Contains(nodes, n.ID) }
+		d.Chosen = slices.ContainsFunc(d.Nodes, omitted)
 	}
 	return company.Result{}
 }
@@ -86,11 +90,15 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 	if expectedEpoch != r.Epoch {
 		return refuse(message.Stale, "the register epoch changed from %d to %d after this recovery was planned; plan it again", expectedEpoch, r.Epoch) // DIRECTORY6
 	}
+
 	all := slices.Concat(r.Members, r.Next, r.Lost)
 	if why := beginRegisterChange(d, data, true, 0); why.Code != message.Done || len(r.Next) == 0 {
 		return why
 	}
-	r.Epoch, r.Lost = expectedEpoch+1, nil
+
+	// Every earlier member that is not among the new ones is given up.
+	r.Epoch = expectedEpoch + 1
+	r.Lost = nil
 	for _, m := range all {
 		if !slices.Contains(r.Next, m) && !slices.Contains(r.Lost, m) {
 			r.Lost = append(r.Lost, m)
@@ -119,19 +127,32 @@ func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	if epoch != r.Epoch {
 		return refuse(message.Stale, "the register reconfiguration of epoch %d was superseded; the current epoch is %d", epoch, r.Epoch) // DIRECTORY5
 	}
+
 	finishLayoutChange(d)
 	r.Epoch++
-	r.Members, r.Next = r.Next, nil
-	for _, n := range d.Nodes { // former members count too, because they may not have deleted their shards yet
-		if len(r.Lost) > 0 && !n.Gone && !slices.Contains(r.Members, message.Member{Node: n.ID, Incarnation: n.Incarnation}) {
-			if r.Discarded == nil {
-				r.Discarded = map[message.NodeID]uint64{}
-			}
-			r.Discarded[n.ID] = r.Epoch
-		}
+	r.Members = r.Next
+	r.Next = nil
+	if len(r.Lost) > 0 {
+		discardOutsideMembers(d)
 	}
 	r.Lost = nil
 	return company.Result{}
+}
+
+// discardOutsideMembers voids what every node outside the register members has stored (DIRECTORY24). That includes former members,
+// because they may not have deleted their shards yet.
+func discardOutsideMembers(d *message.Directory) {
+	r := &d.Registers
+	for _, n := range d.Nodes {
+		member := message.Member{Node: n.ID, Incarnation: n.Incarnation}
+		if n.Gone || slices.Contains(r.Members, member) {
+			continue
+		}
+		if r.Discarded == nil {
+			r.Discarded = map[message.NodeID]uint64{}
+		}
+		r.Discarded[n.ID] = r.Epoch
+	}
 }
 
 // moveRegisters starts replacing a node's lost incarnation among the register members.
@@ -143,15 +164,19 @@ func moveRegisters(d *message.Directory, n *message.Node) {
 			next[i].Incarnation = n.Incarnation
 		}
 	}
+
 	before := r.Epoch
 	setNext(r, next)
-	if len(r.Next) > 0 && r.Epoch == before && slices.ContainsFunc(r.Members, func(m message.Member) bool { return m.Node == n.ID }) {
+	sameChange := len(r.Next) > 0 && r.Epoch == before
+	onNode := func(m message.Member) bool { return m.Node == n.ID }
+	if sameChange && slices.ContainsFunc(r.Members, onNode) {
 		r.Epoch++ // what was read from the lost disk no longer counts, so copying must start over
 	}
 }
 
 const maxJobs = 256 // the limit on job modules
 
+// addJob lists a job module, or replaces the one with the same name.
 func addJob(d *message.Directory, data []byte) company.Result {
 	var j message.Job
 	if err := json.Unmarshal(data, &j); err != nil {
@@ -160,6 +185,7 @@ func addJob(d *message.Directory, data []byte) company.Result {
 	if message.CheckJobName(j.Name) != nil { // its text may change, but this one is stored
 		return refuse(message.InvalidArgument, "%s is not a name for a job: use up to %d letters, digits, - _ and . after the first", message.Quote(j.Name), message.MaxJobName)
 	}
+
 	i, found := findJob(d, j.Name)
 	if found {
 		d.Jobs[i] = j

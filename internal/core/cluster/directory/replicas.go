@@ -16,11 +16,13 @@ func CanSetReplicas(d *message.Directory) error {
 
 // setReplicas applies REPLICAS. It only sets the targets, toward which the planner then moves.
 func setReplicas(d *message.Directory, owners, registers uint64, needs []byte) company.Result {
-	if min(owners, registers) < 1 || max(owners, registers) > message.MaxReplicas ||
-		d.Settings.Signed && registers != signed.MinReplicas && registers != signed.MaxReplicas {
+	inRange := min(owners, registers) >= 1 && max(owners, registers) <= message.MaxReplicas
+	suitsSigned := registers == signed.MinReplicas || registers == signed.MaxReplicas
+	if !inRange || (d.Settings.Signed && !suitsSigned) {
 		return refuse(message.InvalidArgument, "the cluster cannot have %d replicas per company and %d per register", owners, registers)
 	}
-	d.Replicas, d.RegisterReplicas = int(owners), int(registers)
+	d.Replicas = int(owners)
+	d.RegisterReplicas = int(registers)
 	return setNeeds(d, needs)
 }
 
@@ -30,7 +32,10 @@ func beginLayoutChange(d *message.Directory, data []byte, epoch uint64) company.
 	if epoch != d.Epoch || len(r.Next) > 0 {
 		return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", epoch, d.Epoch) // DIRECTORY6
 	}
-	r.Epoch, r.Next, r.NextLayout = r.Epoch+1, slices.Clone(r.Members), new(message.RegisterLayout)
+
+	r.Epoch++
+	r.Next = slices.Clone(r.Members)
+	r.NextLayout = new(message.RegisterLayout)
 	if json.Unmarshal(data, r.NextLayout) != nil || r.Check() != nil {
 		return refuse(message.InvalidArgument, "invalid layout of the registers")
 	}
@@ -48,7 +53,9 @@ func finishLayoutChange(d *message.Directory) {
 		old.Until = r.Epoch
 		r.Former = append(slices.Clip(r.Former), old)
 	}
-	r.Replicas, r.Sites, r.NextLayout = next.Replicas, next.Sites, nil
+	r.Replicas = next.Replicas
+	r.Sites = next.Sites
+	r.NextLayout = nil
 }
 
 // useRegisters applies REGUSE. Every replica of the first write sends it, so all but one are refused.

@@ -17,7 +17,8 @@ const maxWriterName = 64
 func signer(d *message.Directory, m message.Member) *message.Signer {
 	i := slices.IndexFunc(d.Signers, func(s message.Signer) bool { return s.Member == m })
 	if i < 0 {
-		i, d.Signers = len(d.Signers), append(d.Signers, message.Signer{Member: m})
+		i = len(d.Signers)
+		d.Signers = append(d.Signers, message.Signer{Member: m})
 	}
 	return &d.Signers[i]
 }
@@ -67,22 +68,26 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 	if !d.Settings.Signed {
 		return refuse(message.Unsupported, "the registers of this cluster are not signed, and have no keys; start one with --registers signed")
 	}
+
 	at := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return x.Key == w.Key })
+	listed := at >= 0
+	banned := listed && d.Writers[at].ShutOut
 	switch {
-	case step == message.KeyRegister && at < 0:
+	case step == message.KeyRegister && !listed:
 		return listWriter(d, w)
-	case step == message.KeyUnregister && at >= 0 && !d.Writers[at].ShutOut:
+	case step == message.KeyUnregister && listed && !banned:
 		d.Writers = slices.Delete(d.Writers, at, at+1)
-	case step == message.KeyBan && (at < 0 || !d.Writers[at].ShutOut):
+	case step == message.KeyBan && !banned:
 		if _, shut := countWriters(d); shut >= message.MaxWriters {
 			return refuse(message.OutOfMemory, "%d writers are shut out, as many as the directory keeps; `reg admit` one whose process has ended", shut)
 		}
-		if at < 0 {
-			at, d.Writers = len(d.Writers), append(d.Writers, w)
+		if !listed {
+			at = len(d.Writers)
+			d.Writers = append(d.Writers, w)
 		}
 		d.Writers[at].ShutOut = true
 		d.Registers.Epoch++ // a replica that has adopted this epoch remembers the ban across restarts (DIRECTORY18)
-	case step == message.KeyUnban && at >= 0:
+	case step == message.KeyUnban && listed:
 		d.Writers[at].ShutOut = false
 	case step > message.KeyUnban:
 		return refuse(message.InvalidArgument, "REGKEY has no step %d", step)
@@ -93,12 +98,13 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 // listWriter adds a writer's key. A node's key replaces that node's previous one. If the list is full, the oldest client's key is
 // evicted; that client registers it again when it next writes.
 func listWriter(d *message.Directory, w message.Writer) company.Result {
-	before := func(x message.Writer) bool { return w.Node != nil && x.Node != nil && *x.Node == *w.Node }
-	if i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return before(x) && x.ShutOut }); i >= 0 {
+	sameNode := func(x message.Writer) bool { return w.Node != nil && x.Node != nil && *x.Node == *w.Node }
+	if i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return sameNode(x) && x.ShutOut }); i >= 0 {
 		name := d.Writers[i].Key.Writer()
 		return refuse(message.Forbidden, "node %s is shut out as writer %.8s; `reg admit %.8s` lets it write again", *w.Node, name, name)
 	}
-	d.Writers = slices.DeleteFunc(d.Writers, before)
+
+	d.Writers = slices.DeleteFunc(d.Writers, sameNode)
 	if open, _ := countWriters(d); open >= message.MaxWriters {
 		i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return !x.ShutOut && x.Node == nil })
 		if i < 0 {
@@ -111,11 +117,12 @@ func listWriter(d *message.Directory, w message.Writer) company.Result {
 	return company.Result{}
 }
 
-func countWriters(d *message.Directory) (open, shut int) {
+// countWriters counts the listed writers that may write, and those that are banned.
+func countWriters(d *message.Directory) (allowed, banned int) {
 	for _, w := range d.Writers {
 		if w.ShutOut {
-			shut++
+			banned++
 		}
 	}
-	return len(d.Writers) - shut, shut
+	return len(d.Writers) - banned, banned
 }

@@ -54,10 +54,11 @@ func CanWriteBackups(d *message.Directory) error {
 func CheckBackupPath(path string) error { return errorOf(checkBackupPath(path)) }
 
 func checkBackupPath(path string) company.Result {
+	unprintable := func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }
 	switch {
 	case len(path) > message.MaxBackupPath:
 		return refuse(message.InvalidArgument, "the path of the backup directory is %d bytes long, but the limit is %d", len(path), message.MaxBackupPath)
-	case strings.ContainsFunc(path, func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) || path != strings.TrimSpace(path):
+	case strings.ContainsFunc(path, unprintable) || path != strings.TrimSpace(path):
 		return refuse(message.InvalidArgument, "invalid backup directory %s: the path has a control character, invalid UTF-8, or a space at one end", message.Quote(path))
 	case !strings.HasPrefix(path, "/"):
 		return refuse(message.InvalidArgument, "invalid backup directory %s: every node writes to it on its own host, so give an absolute path, such as /var/backups/dmalloc", message.Quote(path))
@@ -87,14 +88,17 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 	if d.Format() < message.BackupsFormat {
 		s.Registers = 0 // as older programs do, which ignore the field
 	}
+
 	if i := findSnapshot(d, s.ID); i >= 0 {
 		if listed := d.Snapshots[i]; d.Format() >= message.RelistFormat { // it was loaded again, so `last` must name it
 			// Retention and backups rely on the order of the scheduled snapshots, so one that overtakes another leaves the schedule.
-			listed.Scheduled = listed.Scheduled && !slices.ContainsFunc(d.Snapshots[i+1:], func(x message.Snapshot) bool { return x.Scheduled })
+			scheduled := func(x message.Snapshot) bool { return x.Scheduled }
+			listed.Scheduled = listed.Scheduled && !slices.ContainsFunc(d.Snapshots[i+1:], scheduled)
 			d.Snapshots = append(slices.Delete(d.Snapshots, i, i+1), listed)
 		}
 		return company.Result{}
 	}
+
 	if len(d.Snapshots) >= message.MaxSnapshots {
 		return refuse(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
 	}
@@ -128,6 +132,7 @@ func setSchedule(d *message.Directory, data []byte) company.Result {
 	if why := checkBackupPath(s.To); s.To != "" && why.Code != message.Done {
 		return why
 	}
+
 	switch {
 	case s.EveryMS == 0:
 		d.Schedule = nil
@@ -157,6 +162,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	if len(r.Companies) < len(d.Companies)-1 || len(r.Companies) > message.MaxCompany {
 		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)
 	}
+
 	raiseMinGeneration(d, r.MinGeneration)
 	for _, c := range d.Companies { // a restored key may be in another company than the one that it replaces
 		raiseMinGeneration(d, c.Generation+1)
@@ -169,17 +175,23 @@ func restore(d *message.Directory, data []byte) company.Result {
 			return why
 		}
 	}
+
 	if r.Undo != nil {
 		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
 			return why
 		}
 		// Only the client writes signed registers, and an older one, which sends no MinGeneration, would never report the end.
-		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && (!d.Settings.Signed || r.MinGeneration != 0) {
+		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
+		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}
 		}
 	}
+
+	// Replace the names and the tables with those of the snapshot.
 	before := d.Tables
-	d.Names, d.MoreNames, d.Tables = r.Names, false, r.Tables
+	d.Names = r.Names
+	d.MoreNames = false
+	d.Tables = r.Tables
 	for i, x := range r.Companies {
 		d.Companies[i+1].Unindexed = HasTags(d) && r.MoreNames && x.Image != ""
 	}
@@ -192,13 +204,17 @@ func restore(d *message.Directory, data []byte) company.Result {
 	return restorePlacements(d)
 }
 
+// restoreOne starts a new generation of one company, with new replicas on the founders that x names. It creates the company if
+// the snapshot has more companies than the cluster.
 func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x message.Restored) company.Result {
-	if x.Company != id || x.Image != "" && !isID(x.Image) || len(x.Founders) == 0 || len(x.Founders) > message.MaxReplicas {
+	validFounders := len(x.Founders) > 0 && len(x.Founders) <= message.MaxReplicas
+	if x.Company != id || (x.Image != "" && !isID(x.Image)) || !validFounders {
 		return refuse(message.InvalidArgument, "a restore names company %s where company %s belongs, or no image, or %d founders", x.Company, id, len(x.Founders))
 	}
 	if len(x.Tree) > company.MaxTree {
 		return refuse(message.InvalidArgument, "the tree of company %s has %d bytes, and %d at most are possible", id, len(x.Tree), company.MaxTree)
 	}
+
 	c := message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Next: 1}
 	if old := d.Company(id); old != nil {
 		if generation > maxGeneration {
@@ -212,7 +228,11 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 	if d.Format() >= message.NeedsFormat {
 		c.Need = x.Need
 	}
-	c.Owners, c.Founders, c.Image, c.Tree = nil, nil, x.Image, x.Tree
+	c.Image = x.Image
+	c.Tree = x.Tree
+
+	c.Owners = nil
+	c.Founders = nil
 	for _, n := range x.Founders {
 		node := d.Node(n)
 		if node == nil || node.Gone || slices.Contains(c.OwnerNodes(), n) {
@@ -222,6 +242,7 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 		c.Founders = append(c.Founders, message.Founder{Node: n, Replica: c.Next, Incarnation: node.Incarnation})
 		c.Next++
 	}
+
 	if int(id) < len(d.Companies) {
 		d.Companies[id] = c
 	} else {

@@ -37,16 +37,17 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &req); err != nil || len(req.Types) != 1 {
 		return refuse(message.InvalidArgument, "the description of a table is not JSON, or does not have one type")
 	}
-	things := "tables"
+	feature := "tables"
 	if req.Pager != nil {
-		things = "documents"
+		feature = "documents"
 	}
-	if why := lacks(d, things, message.TablesFormat); why.Code != message.Done {
+	if why := lacks(d, feature, message.TablesFormat); why.Code != message.Done {
 		return why
 	}
 	if !message.IsName(req.Name) {
 		return refuse(message.InvalidArgument, "%s cannot be the name of a table: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(req.Name), message.MaxNameLen)
 	}
+
 	kind, err := tables.ParseKey(req.Key)
 	if err != nil {
 		return refuse(message.CodeOf(err), "%s", err.Error())
@@ -55,22 +56,36 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if err != nil {
 		return refuse(message.CodeOf(err), "%s", err.Error())
 	}
-	req.Key, req.Types = kind.String(), []json.RawMessage{t.JSON()}
-	if t.IsDocument() && req.Key != "text" || !t.IsDocument() && req.Pager != nil {
+	req.Key = kind.String()
+	req.Types = []json.RawMessage{t.JSON()}
+
+	document := t.IsDocument()
+	if (document && req.Key != "text") || (!document && req.Pager != nil) {
 		return refuse(message.InvalidArgument, "documents have keys of the kind text, and only they have a pager; ns add %s makes a namespace for them", req.Name)
 	}
 	if why := normalizePager(req.Pager, pagerKinds(d)); why.Code != message.Done {
 		return why
 	}
 	for _, to := range t.Refs() {
-		if x := d.Table(to); to != req.Name && (x == nil || x.Key != "content") || to == req.Name && !kind.Content {
+		keyedByContent := kind.Content // if the type refers to its own table
+		if to != req.Name {
+			target := d.Table(to)
+			keyedByContent = target != nil && target.Key == "content"
+		}
+		if !keyedByContent {
 			return refuse(message.Missing, "there is no table %s with keys by content, which a ref leads to; make it first", to)
 		}
 	}
+
 	at, found := d.FindTable(req.Name)
 	if found {
 		return alterTable(d, &d.Tables[at], req, t)
 	}
+	return createTable(d, at, req, t)
+}
+
+// createTable inserts a new table with the value type t at position at of the sorted list.
+func createTable(d *message.Directory, at int, req message.Table, t *tables.Type) company.Result {
 	if id, err := hex.DecodeString(req.ID); err != nil || len(id) != tableIDSize {
 		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(req.ID))
 	}
@@ -83,15 +98,20 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if len(req.Types[0]) > maxTableText(d) {
 		return refuse(message.InvalidArgument, "the type has %d bytes, and at most %d are possible", len(req.Types[0]), maxTableText(d))
 	}
+
 	if t.IsDocument() && req.Pager == nil {
 		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
 	}
+
+	// Choose the companies that the table starts in. A re-created namespace gets its original ones (DIRECTORY16).
 	clearPlacement(&req)
 	pack := req.Companies == message.PackTable && CanPack(d)
-	if req.Companies = len(d.Companies); pack {
+	req.Companies = len(d.Companies)
+	if pack {
 		req.Companies = int(slices.Max(packing.InUse(d))) + 1
 	}
-	if i := slices.IndexFunc(d.Former, func(x message.Former) bool { return x.Name == req.Name }); i >= 0 && req.Pager != nil {
+	sameName := func(x message.Former) bool { return x.Name == req.Name }
+	if i := slices.IndexFunc(d.Former, sameName); i >= 0 && req.Pager != nil {
 		req.Companies = d.Former[i].Companies
 	}
 	d.Tables = slices.Insert(d.Tables, at, req)
@@ -110,6 +130,7 @@ func alterTable(d *message.Directory, x *message.Table, req message.Table, t *ta
 		}
 		return company.Result{}
 	}
+
 	old, err := tables.ParseType(last)
 	if err == nil {
 		err = t.Extends(old)
@@ -117,6 +138,7 @@ func alterTable(d *message.Directory, x *message.Table, req message.Table, t *ta
 	if err != nil {
 		return refuse(message.Taken, "the table %s is there with another type: %s", x.Name, err.Error())
 	}
+
 	size := len(req.Types[0])
 	for _, b := range x.Types {
 		size += len(b)
@@ -147,6 +169,7 @@ func normalizePager(p *message.Pager, kinds []string) company.Result {
 	return company.Result{}
 }
 
+// dropTable applies TABLEDROP. It raises the cluster's version floor to newest.
 func dropTable(d *message.Directory, data []byte, newest uint64) company.Result {
 	var req message.TableDrop
 	if err := json.Unmarshal(data, &req); err != nil {
@@ -162,6 +185,7 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 	if d.Format() >= message.DropGenerationsFormat && req.Generations != nil && *req.Generations != d.Generations() {
 		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
 	}
+
 	if d.Format() >= message.VersionFloorFormat {
 		d.VersionFloor = max(d.VersionFloor, newest)
 	}
