@@ -20,8 +20,11 @@ func Claim(self Report, address string, now Survey, record *Record, d *message.D
 		return n.Address
 	}
 	answers := func(id message.NodeID) bool {
-		return slices.ContainsFunc(now, func(a Answer) bool { return a.Report != nil && a.Report.Cluster != "" && a.Report.Node.ID == id })
+		return slices.ContainsFunc(now, func(a Answer) bool {
+			return a.Report != nil && a.Report.Cluster != "" && a.Report.Node.ID == id
+		})
 	}
+
 	members := d.Present()
 	id = message.NoNode
 	for _, n := range members {
@@ -35,9 +38,11 @@ func Claim(self Report, address string, now Survey, record *Record, d *message.D
 	if id == message.NoNode {
 		return id, ""
 	}
+
 	// Retiring a member invalidates its files, so it must not be one that has moved and is merely down.
 	unknown := slices.DeleteFunc(slices.Clone(now), func(a Answer) bool {
-		return a.Report != nil || slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return addressOf(n) == a.Address })
+		hasAddress := func(n message.Node) bool { return addressOf(n) == a.Address }
+		return a.Report != nil || slices.ContainsFunc(d.Nodes, hasAddress)
 	})
 	if len(unknown) > 0 {
 		return message.NoNode, "this node has the last known address of node " + id.String() + ", which may have moved: " + unanswered(unknown) + "; start that node, or remove it from --peers"

@@ -94,7 +94,10 @@ func Next(self Report, address string, now Survey) Step {
 	if len(members) > 0 {
 		return enter(self, members)
 	}
-	seen, nonces := map[uint64]string{}, []uint64{}
+
+	// No peer has a cluster. The new nodes must be distinct, and agree on the settings.
+	seen := map[uint64]string{} // addresses by nonce
+	nonces := []uint64{}
 	for _, a := range now {
 		if a.Report == nil {
 			continue
@@ -102,11 +105,13 @@ func Next(self Report, address string, now Survey) Step {
 		if other, twice := seen[a.Report.Nonce]; twice {
 			return conflict("%s and %s lead to the same node, or to copies of one data directory; list each node once, and start each with an empty directory", other, a.Address)
 		}
-		seen[a.Report.Nonce], nonces = a.Address, append(nonces, a.Report.Nonce)
+		seen[a.Report.Nonce] = a.Address
+		nonces = append(nonces, a.Report.Nonce)
 		if field, theirs, ours := difference(*a.Report, self); field != "" {
 			return conflict("the node at %s has %s %s, but this node has %s; start all nodes with the same settings", a.Address, field, theirs, ours)
 		}
 	}
+
 	switch {
 	case len(silent) > 0:
 		return Step{Why: "a new cluster needs all of its nodes, but " + unanswered(silent)}
@@ -125,6 +130,7 @@ func conflict(format string, args ...any) Step {
 	return Step{Why: fmt.Sprintf(format, args...), Conflict: true}
 }
 
+// unanswered describes the peers that did not reply.
 func unanswered(silent []Answer) string {
 	parts := make([]string, len(silent))
 	for i, a := range silent {
@@ -140,10 +146,13 @@ func enter(self Report, members []Answer) Step {
 		if a.Report.Cluster != via.Report.Cluster {
 			return conflict("the node at %s belongs to cluster %s, but the node at %s belongs to cluster %s; list the nodes of one cluster in --peers", via.Address, via.Report.Cluster, a.Address, a.Report.Cluster)
 		}
-		if r := a.Report.Record; r != nil && (via.Report.Record == nil || len(r.Founders) > len(via.Report.Record.Founders)) {
+		// Prefer the member whose record says the most.
+		r, best := a.Report.Record, via.Report.Record
+		if r != nil && (best == nil || len(r.Founders) > len(best.Founders)) {
 			via = a
 		}
 	}
+
 	if r := via.Report.Record; r != nil {
 		id := slices.IndexFunc(r.Founders, func(f Founder) bool { return f.Nonce == self.Nonce })
 		if id >= 0 && !hasRun(message.NodeID(id), members) { // FOUNDING3
@@ -162,8 +171,10 @@ func hasRun(id message.NodeID, members []Answer) bool {
 	})
 }
 
+// newRecord returns the record of a new cluster, whose ID is a hash of the nonces of all its nodes.
 func newRecord(settings message.Settings, all Survey) Record {
-	r, sum := Record{Settings: settings}, sha256.New()
+	r := Record{Settings: settings}
+	sum := sha256.New()
 	for _, a := range all {
 		r.Founders = append(r.Founders, Founder{a.Address, a.Report.Nonce})
 		r.Hosts = append(r.Hosts, cmp.Or(a.Report.Site.Host, HostOf(a.Address)))
@@ -195,6 +206,7 @@ func difference(a, b Report) (field, first, second string) {
 
 type setting struct{ name, value string }
 
+// describe lists the settings on which the nodes of a new cluster must agree.
 func describe(r Report) []setting {
 	s := r.Settings
 	registers, replaceAfter := "plain", "never"
