@@ -31,7 +31,10 @@ func Sort(all []Space) {
 
 // ShouldDivide reports whether size would nearly fill the emptiest of the sorted spaces, and dividing it avoids that.
 func ShouldDivide(size uint64, spaces []Space) bool {
-	return len(spaces) > 1 && !keepsHeadroom(size, spaces[:1], MinHeadroom) && fewestKeeping(size, spaces, MinHeadroom) > 0
+	if len(spaces) < 2 || keepsHeadroom(size, spaces[:1], MinHeadroom) {
+		return false
+	}
+	return fewestKeeping(size, spaces, MinHeadroom) > 0
 }
 
 // Divide divides size into blocks. It takes as few of the sorted spaces as leave headroom, and all of them if that is impossible.
@@ -55,6 +58,7 @@ func fewestKeeping(size uint64, spaces []Space, fraction uint64) int {
 	return 0
 }
 
+// keepsHeadroom reports whether size fits in the spaces, and leaves 1/fraction of the capacity free in each that it uses.
 func keepsHeadroom(size uint64, spaces []Space, fraction uint64) bool {
 	blocks := levelBlocks(size, spaces)
 	for i, b := range blocks {
@@ -70,14 +74,23 @@ func keepsHeadroom(size uint64, spaces []Space, fraction uint64) bool {
 func levelBlocks(size uint64, spaces []Space) []message.Block {
 	pages := func(i int) uint64 { return spaces[i].Bytes / message.PageSize }
 	need := size/message.PageSize + min(size%message.PageSize, 1)
+
+	// Add spaces until they hold enough, and the next one has no more free space than they would be left with.
 	n, sum := 0, uint64(0)
-	for ; n < len(spaces) && (n == 0 || sum < need || (sum-need)/uint64(n) < pages(n)); n++ {
+	for n < len(spaces) {
+		enough := n > 0 && sum >= need
+		if enough && (sum-need)/uint64(n) >= pages(n) {
+			break
+		}
 		sum += pages(n)
+		n++
 	}
 	if n == 0 || sum < need {
 		return nil
 	}
-	keep, extra := (sum-need)/uint64(n), (sum-need)%uint64(n)
+
+	keep := (sum - need) / uint64(n) // pages that stay free in each space
+	extra := (sum - need) % uint64(n)
 	var blocks []message.Block
 	for i := 0; i < n && size > 0; i++ {
 		take := pages(i) - keep
@@ -85,7 +98,8 @@ func levelBlocks(size uint64, spaces []Space) []message.Block {
 			take--
 		}
 		b := message.Block{Size: min(size, take*message.PageSize), Company: spaces[i].ID}
-		blocks, size = append(blocks, b), size-b.Size
+		blocks = append(blocks, b)
+		size -= b.Size
 	}
 	return blocks
 }

@@ -60,13 +60,14 @@ func (e *Estimates) Choose(size uint64, except map[message.CompanyID]bool, now t
 			e.sets = ownerSets(e.d)
 		}
 		var taken [message.MaxCompany + 1]int // by set of owners
-		if id, ok := e.emptiest(size, except, now, func(id message.CompanyID, x estimate) bool {
+		inUse := func(id message.CompanyID, x estimate) bool {
 			if now.Before(x.avoidUntil) || x.bytes-size < x.others+e.d.Companies[id].Capacity/packedHeadroom {
 				return false
 			}
 			taken[e.sets[id]]++
 			return taken[e.sets[id]] <= e.d.Widened+1
-		}); ok {
+		}
+		if id, ok := e.emptiest(size, except, now, inUse); ok {
 			return id, true
 		}
 	}
@@ -80,7 +81,12 @@ func (e *Estimates) Emptiest(size uint64, except map[message.CompanyID]bool, now
 
 // emptiest offers the companies that have size bytes to accept, in ID order, and returns the accepted one with the most free space.
 // Ties go to the lowest ID.
-func (e *Estimates) emptiest(size uint64, except map[message.CompanyID]bool, now time.Time, accept func(message.CompanyID, estimate) bool) (message.CompanyID, bool) {
+func (e *Estimates) emptiest(
+	size uint64,
+	except map[message.CompanyID]bool,
+	now time.Time,
+	accept func(message.CompanyID, estimate) bool,
+) (message.CompanyID, bool) {
 	var best message.CompanyID
 	var most uint64
 	var bestAvoided bool
@@ -93,8 +99,14 @@ func (e *Estimates) emptiest(size uint64, except map[message.CompanyID]bool, now
 		if left := x.bytes - min(x.bytes, x.others); left < size+e.d.Companies[id].Capacity/packedHeadroom {
 			free = left // only near the end, because until then each client should spread its own load
 		}
-		if avoided := now.Before(x.avoidUntil); best == 0 || bestAvoided && !avoided || avoided == bestAvoided && free > most {
-			best, most, bestAvoided = id, free, avoided
+
+		avoided := now.Before(x.avoidUntil)
+		healthier := bestAvoided && !avoided
+		emptier := avoided == bestAvoided && free > most
+		if best == 0 || healthier || emptier {
+			best = id
+			most = free
+			bestAvoided = avoided
 		}
 	}
 	return best, best != 0
@@ -105,7 +117,14 @@ func (e *Estimates) Spaces(now time.Time) []Space {
 	var all []Space
 	for id := message.CompanyID(1); int(id) < len(e.d.Companies); id++ {
 		x, c := e.companies[id], &e.d.Companies[id]
-		all = append(all, Space{id, x.bytes, c.Capacity, c.OwnerNodes(), now.Before(x.avoidUntil), e.d.DiskAlarm(id)})
+		all = append(all, Space{
+			ID:         id,
+			Bytes:      x.bytes,
+			Capacity:   c.Capacity,
+			Nodes:      c.OwnerNodes(),
+			Leaderless: now.Before(x.avoidUntil),
+			DiskAlarm:  e.d.DiskAlarm(id),
+		})
 	}
 	Sort(all)
 	return all

@@ -31,5 +31,6 @@ func (l Load) Busy() bool { return l.Applying >= busyApplying || l.Requests >= b
 // there are cores for the extra work (PACKING3).
 func (l Load) Limited() bool {
 	saturated := l.Busy() && l.Allowed > 0 && l.Own >= busyProcess*l.Allowed
-	return (l.Applying >= busyApplying || saturated) && l.Idle >= 1 || saturated && l.Apart
+	atLimit := l.Applying >= busyApplying || saturated
+	return (atLimit && l.Idle >= 1) || (saturated && l.Apart)
 }

@@ -12,7 +12,9 @@ func InUse(d *message.Directory) []message.CompanyID {
 	var ids []message.CompanyID
 	var taken [message.MaxCompany + 1]int // by set of owners
 	for id, set := range ownerSets(d) {
-		if taken[set]++; id > 0 && (!d.Settings.Packed || taken[set] <= d.Widened+1) {
+		taken[set]++
+		inUse := !d.Settings.Packed || taken[set] <= d.Widened+1
+		if id > 0 && inUse {
 			ids = append(ids, message.CompanyID(id))
 		}
 	}
@@ -37,7 +39,8 @@ func HasSpare(d *message.Directory, id message.CompanyID) bool {
 func ownerSets(d *message.Directory) []message.CompanyID {
 	sets := make([]message.CompanyID, len(d.Companies))
 	for id := 1; id < len(d.Companies); id++ {
-		for sets[id] = 1; !SameOwners(&d.Companies[id], &d.Companies[sets[id]]); {
+		sets[id] = 1
+		for !SameOwners(&d.Companies[id], &d.Companies[sets[id]]) {
 			sets[id]++
 		}
 	}
@@ -48,9 +51,11 @@ func ownerSets(d *message.Directory) []message.CompanyID {
 // changes only when a membership change is complete.
 func SameOwners(a, b *message.Company) bool { return votersWithin(a, b) && votersWithin(b, a) }
 
+// votersWithin reports whether every node with a voting replica of a also has one of b.
 func votersWithin(a, b *message.Company) bool {
 	for _, x := range a.Owners {
-		if !x.Joining && !slices.ContainsFunc(b.Owners, func(y message.Owner) bool { return y.Node == x.Node && !y.Joining }) {
+		voterOnSameNode := func(y message.Owner) bool { return y.Node == x.Node && !y.Joining }
+		if !x.Joining && !slices.ContainsFunc(b.Owners, voterOnSameNode) {
 			return false
 		}
 	}
