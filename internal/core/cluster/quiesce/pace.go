@@ -32,7 +32,7 @@ const (
 	askEvery      = 4  // one in this many idle heartbeats requests a reply
 	heavyCooldown = 12 // in election timeouts; Raft needs ten to lift its proposal rate limit and release memory
 	freeElections = 3  // in a row without a winner, before the timeout backs off; a few split votes are normal
-	maxDoublings  = 3
+	maxDoublings  = 3  // of the timeout, when it backs off
 )
 
 // Beat is the content of a Raft heartbeat or an idle heartbeat.
@@ -41,9 +41,9 @@ type Beat struct{ Leader, Term, Commit uint64 }
 // Follower is a replica to which a leader sends heartbeats.
 type Follower struct {
 	Replica  uint64
-	Beat     Beat // the last one
-	sent     uint64
-	answered bool
+	Beat     Beat   // the last one
+	sent     uint64 // the leader's tick count at that heartbeat
+	answered bool   // it has replied since the last request for a reply
 }
 
 // Replica is the tick schedule of one replica. All times come from a clock that stops while the process is suspended.
@@ -55,7 +55,7 @@ type Replica struct {
 	idle         bool
 	lastIdleBeat time.Duration // when the last idle heartbeat arrived
 
-	last         Beat
+	last         Beat          // the last Raft heartbeat that arrived
 	sinceLeader  int           // ticks since the last message from the leader
 	leaderGoneAt time.Duration // when the leader starts to count as gone; 0 for never
 
@@ -99,7 +99,8 @@ func (r *Replica) Election(term uint64) {
 // tickDue advances by one Times.Tick, and reports whether that completes a stretched tick.
 func (r *Replica) tickDue() bool {
 	backoff := 1 << min(max(0, r.elections-freeElections), maxDoublings)
-	if r.progress += 1 / (r.stretch * float64(backoff)); r.progress < 1 {
+	r.progress += 1 / (r.stretch * float64(backoff))
+	if r.progress < 1 {
 		return false
 	}
 	r.progress--
@@ -127,12 +128,17 @@ func (r *Replica) End(heavy bool) {
 	}
 }
 
+// wake ends the idle state, and returns the ticks that a follower has missed since its last idle heartbeat.
 func (r *Replica) wake(now time.Duration) (ticks int) {
-	was := r.idle
-	if r.idle = false; !was || r.leads {
+	wasIdle := r.idle
+	r.idle = false
+	if !wasIdle || r.leads {
 		return 0
 	}
-	return r.catchUp(int(float64((now-r.lastIdleBeat-r.times.grace())/r.times.Tick) / r.stretch))
+
+	silence := now - r.lastIdleBeat - r.times.grace()
+	silentTicks := int(float64(silence/r.times.Tick) / r.stretch)
+	return r.catchUp(silentTicks)
 }
 
 // catchUp returns the ticks that bring sinceLeader up to silence. They never complete the election timeout, because two followers
@@ -141,6 +147,7 @@ func (r *Replica) catchUp(silence int) int {
 	return r.give(max(0, min(silence, r.times.Election-1)-r.sinceLeader))
 }
 
+// give counts ticks as delivered, and returns their number.
 func (r *Replica) give(ticks int) int {
 	r.ticks += uint64(ticks)
 	r.sinceLeader += ticks
@@ -148,7 +155,12 @@ func (r *Replica) give(ticks int) int {
 }
 
 // Heard records that Raft received entries or a snapshot from a leader.
-func (r *Replica) Heard() { r.idle, r.sinceLeader, r.leaderGoneAt, r.elections = false, 0, 0, 0 }
+func (r *Replica) Heard() {
+	r.idle = false
+	r.sinceLeader = 0
+	r.leaderGoneAt = 0
+	r.elections = 0
+}
 
 // Heartbeat records that Raft received a heartbeat.
 func (r *Replica) Heartbeat(b Beat) {
@@ -162,7 +174,8 @@ func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, 
 	object = !follows || b != r.last
 	beat = object || !r.idle
 	r.Heard()
-	r.lastIdleBeat, r.idle = now, !object && r.waiting == 0
+	r.lastIdleBeat = now
+	r.idle = !object && r.waiting == 0
 	return beat, object
 }
 
@@ -184,7 +197,8 @@ func (r *Replica) Sent(to uint64, b Beat) {
 		r.followers = append(r.followers, Follower{Replica: to})
 		f = &r.followers[len(r.followers)-1]
 	}
-	f.Beat, f.sent = b, r.ticks
+	f.Beat = b
+	f.sent = r.ticks
 }
 
 // Answered records a follower's reply to an idle heartbeat.
@@ -216,17 +230,28 @@ type Passed struct{ Tick, IdleInterval bool }
 
 // Between returns the periods that end between two times.
 func (t Times) Between(from, to time.Duration) Passed {
-	return Passed{Tick: (from+t.Phase)/t.Tick != (to+t.Phase)/t.Tick, IdleInterval: from/t.IdleInterval() != to/t.IdleInterval()}
+	return Passed{
+		Tick:         (from+t.Phase)/t.Tick != (to+t.Phase)/t.Tick,
+		IdleInterval: from/t.IdleInterval() != to/t.IdleInterval(),
+	}
+}
+
+// leaderSilent reports whether a follower's next idle heartbeat is overdue.
+func (r *Replica) leaderSilent(now time.Duration) bool {
+	return now-r.lastIdleBeat > r.times.IdleInterval()+r.times.IdleStep()/2
 }
 
 // Step advances the time to now.
 func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
-	if r.idle && (leads != r.leads || !leads && now-r.lastIdleBeat > r.times.IdleInterval()+r.times.IdleStep()/2) {
+	roleChanged := leads != r.leads
+	if r.idle && (roleChanged || (!leads && r.leaderSilent(now))) {
 		d.Ticks = r.Work(now)
 	}
-	if r.leads = leads; leads {
+	r.leads = leads
+	if leads {
 		r.elections = 0
 	}
+
 	switch {
 	case r.idle && leads && passed.IdleInterval:
 		return r.idleBeat(now)
@@ -235,6 +260,7 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 	case leads && r.cooldown == 0 && r.waiting == 0 && !r.times.Textbook:
 		return r.becomeIdle(now)
 	}
+
 	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads {
 		r.leaderGoneAt = 0
 		d.Ticks += r.catchUp(r.times.Election)
@@ -247,7 +273,9 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 // becomeIdle makes a leader idle. Its followers are the replicas to which it recently sent heartbeats. Each heartbeat carried the
 // commit index capped at that follower's log, so the maximum is the leader's commit index.
 func (r *Replica) becomeIdle(now time.Duration) Due {
-	r.followers = slices.DeleteFunc(r.followers, func(f Follower) bool { return r.ticks-f.sent > uint64(r.times.Election) })
+	stale := func(f Follower) bool { return r.ticks-f.sent > uint64(r.times.Election) }
+	r.followers = slices.DeleteFunc(r.followers, stale)
+
 	var commit uint64
 	for _, f := range r.followers {
 		commit = max(commit, f.Beat.Commit)
@@ -255,14 +283,20 @@ func (r *Replica) becomeIdle(now time.Duration) Due {
 	for i := range r.followers {
 		r.followers[i].Beat.Commit = commit
 	}
-	r.idle, r.idleBeats = true, 0
+
+	r.idle = true
+	r.idleBeats = 0
 	return r.idleBeat(now)
 }
 
+// idleBeat returns the next round of idle heartbeats. Before it requests replies again, it wakes the leader if too few followers
+// answered the last request (QUIESCE3).
 func (r *Replica) idleBeat(now time.Duration) Due {
-	if r.idleBeats++; r.idleBeats%askEvery != 0 {
+	r.idleBeats++
+	if r.idleBeats%askEvery != 0 {
 		return Due{IdleHeartbeats: r.followers}
 	}
+
 	answers := 0
 	for i := range r.followers {
 		if r.followers[i].answered {
