@@ -28,9 +28,11 @@ func SetCapacities(d *message.Directory) {
 		c := &d.Companies[i]
 		c.Capacity = 0
 		for _, n := range c.OwnerNodes() {
-			held[n], c.Capacity = append(held[n], c), MaxCapacity
+			held[n] = append(held[n], c)
+			c.Capacity = MaxCapacity // divide lowers it
 		}
 	}
+
 	for n, companies := range held {
 		divide(d.Memory(message.NodeID(n))/message.PageSize, companies)
 	}
@@ -48,12 +50,15 @@ func divide(pages uint64, companies []*message.Company) {
 	if fits {
 		slices.SortStableFunc(companies, func(a, b *message.Company) int { return cmp.Compare(b.Need, a.Need) })
 	}
+
 	equals := uint64(len(companies)) // those that share the remaining pages
 	for _, c := range companies {
 		share := pages / equals
 		if fits {
 			if least := neededPages(c) * (needed + headroom) / needed; least > share {
-				share, pages, equals = least, pages-least, equals-1
+				share = least
+				pages -= least
+				equals--
 			}
 		}
 		c.Capacity = min(c.Capacity, share*message.PageSize)
@@ -67,6 +72,7 @@ func neededPages(c *message.Company) uint64 {
 // EnoughMemory returns the smallest --memory, in whole MiB, with which every node covers the needs of its companies.
 func EnoughMemory(d *message.Directory) string { return message.FormatSize(memoryForNeeds(d)) }
 
+// memoryForNeeds returns the bytes that the busiest node needs for its companies, rounded up to a whole MiB.
 func memoryForNeeds(d *message.Directory) uint64 {
 	pages := make([]uint64, len(d.Nodes))
 	for i := range d.Companies {

@@ -22,6 +22,7 @@ func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
 	if c == nil {
 		return nil, ""
 	}
+
 	why = fmt.Sprintf("company %s uses %s, but its capacity would be %s", c.ID, message.RoughSize(used[c.ID]), message.RoughSize(c.Capacity))
 	next = placementOf(next)
 	SetNeeds(next, used)

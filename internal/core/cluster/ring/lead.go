@@ -17,11 +17,15 @@ func NextTransfer(all []Leadership) (c message.CompanyID, to message.NodeID, ok 
 	for _, x := range all {
 		leads[x.Leader]++
 	}
-	best := 1
+
+	largestGap := 1         // a transfer helps only if the gap is larger
 	for _, x := range all { // ties go to the first company, and then to its most preferred owner
 		for _, n := range x.Eligible {
-			if gap := leads[x.Leader] - leads[n]; gap > best {
-				best, c, to, ok = gap, x.Company, n, true
+			if gap := leads[x.Leader] - leads[n]; gap > largestGap {
+				largestGap = gap
+				c = x.Company
+				to = n
+				ok = true
 			}
 		}
 	}

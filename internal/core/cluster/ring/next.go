@@ -103,7 +103,9 @@ type planner struct {
 
 func newPlanner(d *message.Directory, b Liveness) *planner {
 	b = b.withDefaults()
-	dead := func(id message.NodeID) bool { return b.Dead(id) || d.Nodes[id].Lost && b.Away(id) } // a user has given it up
+	dead := func(id message.NodeID) bool {
+		return b.Dead(id) || (d.Nodes[id].Lost && b.Away(id)) // a Lost node is one that a user has given up
+	}
 	p := &planner{
 		d:         d,
 		dead:      dead,
@@ -116,9 +118,10 @@ func newPlanner(d *message.Directory, b Liveness) *planner {
 		measure:   b.Used,
 		unplaced:  map[message.CompanyID]bool{},
 	}
+
 	var candidates []message.Node
 	for _, n := range d.Nodes {
-		if !p.excluded(n.ID) && (n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)) { // a node that was admitted must also have started
+		if !p.excluded(n.ID) && p.hasStarted(n) {
 			p.usable = append(p.usable, n.ID)
 			p.isUsable[n.ID] = true
 			candidates = append(candidates, n)
@@ -127,11 +130,14 @@ func newPlanner(d *message.Directory, b Liveness) *planner {
 	for i, n := range circle(candidates) {
 		p.position[n] = i
 	}
+
+	// Count the moves in progress, and the load that each node will have after them.
+	waitsForStoppedNode := func(o message.Owner) bool { return o.Joining && o.Instead == 0 && p.stopped(o.Node) }
 	for i := range d.Companies {
 		c := &d.Companies[i]
 		if p.moveInProgress(c) && !b.Stuck(c.ID) {
 			p.moves++
-			if slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && o.Instead == 0 && p.stopped(o.Node) }) {
+			if slices.ContainsFunc(c.Owners, waitsForStoppedNode) {
 				p.waiting++
 			}
 		}
@@ -148,6 +154,11 @@ func newPlanner(d *message.Directory, b Liveness) *planner {
 	return p
 }
 
+// hasStarted reports whether a node counts as started. Only one that was admitted later, and so has a key, needs evidence of that.
+func (p *planner) hasStarted(n message.Node) bool {
+	return n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)
+}
+
 // excluded reports whether a node must not receive any more replicas.
 func (p *planner) excluded(id message.NodeID) bool {
 	n := &p.d.Nodes[id]
@@ -156,8 +167,7 @@ func (p *planner) excluded(id message.NodeID) bool {
 
 // isRegisterMember reports whether a node is in the current or the next register configuration.
 func (p *planner) isRegisterMember(id message.NodeID) bool {
-	is := func(m message.Member) bool { return m.Node == id }
-	return slices.ContainsFunc(p.d.Registers.Members, is) || slices.ContainsFunc(p.d.Registers.Next, is)
+	return storesRegisters(p.d, id)
 }
 
 // finalOwners returns the owners that c will have once its membership change has finished.
@@ -174,8 +184,11 @@ func finalOwners(c *message.Company) []message.Owner {
 		}
 		owners = append(owners, o)
 	}
+
+	// Add the joining replicas that replace nothing.
 	for _, j := range c.Owners {
-		if j.Joining && !j.Leaving && !slices.ContainsFunc(owners, func(o message.Owner) bool { return o.Replica == j.Replica }) {
+		sameReplica := func(o message.Owner) bool { return o.Replica == j.Replica }
+		if j.Joining && !j.Leaving && !slices.ContainsFunc(owners, sameReplica) {
 			owners = append(owners, j)
 		}
 	}
@@ -204,7 +217,8 @@ func (p *planner) hasMajority(c *message.Company) bool {
 // moveInProgress reports whether c has a membership change that can make progress: c has a majority, and no joining replica is on
 // a dead node.
 func (p *planner) moveInProgress(c *message.Company) bool {
-	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && p.dead(o.Node) })
+	joinsOnDeadNode := func(o message.Owner) bool { return o.Joining && p.dead(o.Node) }
+	return c.Changing() && p.hasMajority(c) && !slices.ContainsFunc(c.Owners, joinsOnDeadNode)
 }
 
 // stopped reports whether a node is down because it does not respond, and not only because its disk is full. That includes a node
@@ -224,12 +238,18 @@ func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bo
 
 // chooseFrom is like choose, but considers only the given nodes.
 func (p *planner) chooseFrom(nodes []message.NodeID, c *message.Company, instead uint64) (message.NodeID, bool) {
-	others, taken := p.sites(c, instead), c.OwnerNodes()
-	best, found := message.NoNode, false
+	others := p.sites(c, instead)
+	taken := c.OwnerNodes()
 	better := func(a, b message.NodeID) bool {
-		return cmp.Or(compareBool(p.down(a), p.down(b)), cmp.Compare(Crowding(p.d.Site(a), others), Crowding(p.d.Site(b), others)),
-			cmp.Compare(p.cost(c, a), p.cost(c, b)), cmp.Compare(a, b)) < 0
+		return cmp.Or(
+			compareBool(p.down(a), p.down(b)),
+			cmp.Compare(Crowding(p.d.Site(a), others), Crowding(p.d.Site(b), others)),
+			cmp.Compare(p.cost(c, a), p.cost(c, b)),
+			cmp.Compare(a, b),
+		) < 0
 	}
+
+	best, found := message.NoNode, false
 	for _, n := range nodes {
 		if !slices.Contains(taken, n) && (!found || better(n, best)) {
 			best, found = n, true
@@ -238,6 +258,7 @@ func (p *planner) chooseFrom(nodes []message.NodeID, c *message.Company, instead
 	return best, found
 }
 
+// cost ranks the nodes for a replica of c: by position on the circle for the directory, and otherwise by load.
 func (p *planner) cost(c *message.Company, n message.NodeID) int {
 	if c.ID == 0 {
 		return p.position[n]
@@ -256,10 +277,13 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
+// move returns a MOVE as the result of a rule.
 func (p *planner) move(c *message.Company, to message.NodeID, from uint64) (Change, bool) {
 	return p.moveOf(c, to, from), true
 }
 
+// moveOf returns the MOVE of c's replica from to the node to. If from is 0, it only adds a replica; if to is NoNode, it only
+// removes one.
 func (p *planner) moveOf(c *message.Company, to message.NodeID, from uint64) Change {
 	return Change{Op: message.MOVE, Move: message.Move{Company: c.ID, Node: to, From: from, Epoch: p.d.Epoch}}
 }
@@ -312,26 +336,36 @@ func (p *planner) byRisk() []*message.Company {
 func (p *planner) cancelJoin() (Change, bool) {
 	for _, c := range p.byRisk() {
 		for _, o := range c.Owners {
-			if !o.Joining || o.Leaving || !p.excluded(o.Node) && !p.down(o.Node) {
-				continue
-			}
-			instead := o.Instead
-			for _, old := range c.Owners {
-				if instead == 0 && old.Node == o.Node && !old.Joining {
-					instead = old.Replica
-				}
-			}
-			next, other := p.choose(c, o.Replica)
-			if !p.excluded(o.Node) && (instead != 0 || !other || p.down(next)) {
-				continue
-			}
-			old := c.Owner(instead)
-			if moves := old != nil && old.Node != o.Node; other || moves || instead == 0 || p.d.Nodes[o.Node].Leaving {
+			if o.Joining && !o.Leaving && p.shouldCancelJoin(c, o) {
 				return p.move(c, message.NoNode, o.Replica)
 			}
 		}
 	}
 	return Change{}, false
+}
+
+// shouldCancelJoin applies the conditions of cancelJoin to the joining replica o.
+func (p *planner) shouldCancelJoin(c *message.Company, o message.Owner) bool {
+	if !p.excluded(o.Node) && !p.down(o.Node) {
+		return false
+	}
+
+	replaces := o.Instead // 0 if o adds a missing owner
+	for _, old := range c.Owners {
+		if replaces == 0 && old.Node == o.Node && !old.Joining {
+			replaces = old.Replica
+		}
+	}
+	addsOwner := replaces == 0
+
+	alternative, hasAlternative := p.choose(c, o.Replica)
+	if !p.excluded(o.Node) { // it is only down
+		return addsOwner && hasAlternative && !p.down(alternative)
+	}
+
+	old := c.Owner(replaces)
+	changesNode := old != nil && old.Node != o.Node
+	return hasAlternative || changesNode || addsOwner || p.d.Nodes[o.Node].Leaving
 }
 
 // replace repairs a company that has an owner on a dead or leaving node, or too few owners. Joins that wait for a stopped node hold
@@ -340,8 +374,10 @@ func (p *planner) replace() (Change, bool) {
 	if p.moves-p.waiting >= MaxConcurrentMoves {
 		return Change{}, false
 	}
+
 	all := p.byRisk()
-	for _, lost := range []func(message.NodeID) bool{p.dead, func(n message.NodeID) bool { return p.d.Nodes[n].Leaving }} {
+	leaving := func(n message.NodeID) bool { return p.d.Nodes[n].Leaving }
+	for _, lost := range []func(message.NodeID) bool{p.dead, leaving} {
 		for _, c := range all {
 			if c.Changing() {
 				continue
@@ -428,6 +464,7 @@ func (p *planner) moveRegisters() (Change, bool) {
 	if len(r.Members) == 0 {
 		return Change{}, false
 	}
+
 	wanted := r.Members
 	if len(r.Next) > 0 {
 		wanted = r.Next
@@ -435,6 +472,7 @@ func (p *planner) moveRegisters() (Change, bool) {
 			return Change{}, false
 		}
 	}
+
 	nodes := p.registerNodes(wanted)
 	if p.d.Settings.Signed {
 		nodes = p.padSigned(nodes)
@@ -473,6 +511,7 @@ func (p *planner) padSigned(nodes []message.NodeID) []message.NodeID {
 			more = append(more, n.ID)
 		}
 	}
+
 	nodes = slices.Clone(nodes)
 	for _, n := range more {
 		if len(nodes) < FullMembers(p.d) && !slices.Contains(nodes, n) {
@@ -503,7 +542,13 @@ func (p *planner) balance() (Change, bool) {
 		return (r.from == r.c.Owners[0]) != (p.preferred[r.from.Node] > p.preferred[r.to])
 	}
 	bestFirst := func(a, b relocation) int {
-		return cmp.Or(b.gap-a.gap, b.gain-a.gain, compareBool(skews(a), skews(b)), cmp.Compare(a.c.ID, b.c.ID), cmp.Compare(a.to, b.to))
+		return cmp.Or(
+			b.gap-a.gap,
+			b.gain-a.gain,
+			compareBool(skews(a), skews(b)),
+			cmp.Compare(a.c.ID, b.c.ID),
+			cmp.Compare(a.to, b.to),
+		)
 	}
 
 	var all []relocation
@@ -544,6 +589,7 @@ func (p *planner) addCompany() (Change, bool) {
 	if s.Learn || len(p.d.Companies)-1 >= wanted || p.moves > 0 {
 		return Change{}, false
 	}
+
 	present := slices.DeleteFunc(slices.Clone(p.usable), p.away)
 	c := message.Company{ID: message.CompanyID(len(p.d.Companies))}
 	for len(c.Owners) < p.wanted(&c) {
@@ -553,7 +599,11 @@ func (p *planner) addCompany() (Change, bool) {
 		}
 		c.Owners = append(c.Owners, message.Owner{Node: n, Replica: uint64(len(c.Owners)) + 1})
 	}
-	slices.SortStableFunc(c.Owners, func(a, b message.Owner) int { return cmp.Compare(p.preferred[a.Node], p.preferred[b.Node]) })
+
+	// The first owner is the preferred leader, so it should be the node that leads the fewest companies.
+	slices.SortStableFunc(c.Owners, func(a, b message.Owner) int {
+		return cmp.Compare(p.preferred[a.Node], p.preferred[b.Node])
+	})
 	return p.admit(Change{Op: message.FOUND, Company: c}, automatic)
 }
 
@@ -570,6 +620,7 @@ func (p *planner) finishRemoval() (Change, bool) {
 			held[m.Node] = true
 		}
 	}
+
 	for _, n := range p.d.Nodes {
 		if n.Leaving && !n.Gone && !held[n.ID] {
 			return Change{Op: message.GONE, Node: n.ID}, true

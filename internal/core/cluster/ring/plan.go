@@ -44,6 +44,7 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		s.Companies = Companies(nodes, s.Memory)
 	}
 	s.Companies = min(s.Companies, message.MaxCompany)
+
 	d := &message.Directory{Epoch: 1, Settings: s, Nodes: make([]message.Node, nodes)}
 	for i := range d.Nodes {
 		d.Nodes[i] = message.Node{ID: message.NodeID(i)}
@@ -54,16 +55,23 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 			d.Nodes[i].Zone = s.Zones[i]
 		}
 	}
+
 	if s.RegisterReplicas <= 0 {
 		s.RegisterReplicas = RegisterReplicas
 	}
-	d.Registers = message.Registers{Cluster: s.Cluster, Epoch: 1, Replicas: s.RegisterReplicas, Members: make([]message.Member, nodes)}
+	d.Registers = message.Registers{
+		Cluster:  s.Cluster,
+		Epoch:    1,
+		Replicas: s.RegisterReplicas,
+		Members:  make([]message.Member, nodes),
+	}
 	for i := range d.Registers.Members {
 		d.Registers.Members[i].Node = message.NodeID(i)
 		if s.Signed {
 			d.Signers = append(d.Signers, message.Signer{Member: d.Registers.Members[i], Epochs: []uint64{1}})
 		}
 	}
+
 	around := circle(d.Nodes)
 	d.Companies = append(d.Companies, company(0, around[:min(DirectoryOwners, nodes)]))
 	replicas := max(0, min(max(s.Replicas, 1), nodes))
@@ -78,9 +86,11 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	if s.Version >= message.ZonesFormat {
 		spreadFounders(d, around)
 	}
+
 	for i := range d.Companies[1:] {
 		c := &d.Companies[i+1]
-		c.Base, c.Limit = c.ID.Base(), c.ID.Limit()
+		c.Base = c.ID.Base()
+		c.Limit = c.ID.Limit()
 	}
 	SetCapacities(d)
 	return d
@@ -89,16 +99,22 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 // spreadFounders applies RING7 to a plan. It keeps the even circle unless a company is Misplaced there, and always keeps the
 // preferred leaders.
 func spreadFounders(d *message.Directory, around []message.NodeID) {
-	d.Companies[0] = company(0, Spread(around, directorySize(d, d.Settings.Replicas, func(message.NodeID) bool { return false }), d.Site))
+	ignoreNone := func(message.NodeID) bool { return false }
+	size := directorySize(d, d.Settings.Replicas, ignoreNone)
+	d.Companies[0] = company(0, Spread(around, size, d.Site))
+
 	companies := d.Companies[1:]
-	if !slices.ContainsFunc(companies, func(c message.Company) bool { return Misplaced(d, c.OwnerNodes(), around) }) {
+	misplaced := func(c message.Company) bool { return Misplaced(d, c.OwnerNodes(), around) }
+	if !slices.ContainsFunc(companies, misplaced) {
 		return
 	}
+
 	load := make([]int, len(around))
 	for _, c := range companies {
 		load[c.Owners[0].Node]++
 	}
 	for i, c := range companies {
+		// Rank the leader first, and then the other nodes by load. Ties follow the circle from the leader.
 		leader := slices.Index(around, c.Owners[0].Node)
 		ranked := slices.Concat(around[leader:], around[:leader])
 		slices.SortStableFunc(ranked[1:], func(a, b message.NodeID) int { return load[a] - load[b] })
@@ -126,6 +142,7 @@ func circle(nodes []message.Node) []message.NodeID {
 	for _, n := range nodes {
 		size[cmp.Or(n.Zone, n.Host)]++
 	}
+
 	type place struct {
 		node      message.NodeID
 		at, parts int // the position is (2*at+1)/(2*parts) of a full turn
@@ -137,6 +154,7 @@ func circle(nodes []message.Node) []message.NodeID {
 		places[i] = place{n.ID, seen[domain], size[domain]}
 		seen[domain]++
 	}
+
 	slices.SortFunc(places, func(a, b place) int {
 		return cmp.Or(cmp.Compare((2*a.at+1)*b.parts, (2*b.at+1)*a.parts), cmp.Compare(a.node, b.node))
 	})

@@ -12,15 +12,18 @@ const Shards = 1024
 
 // Shard returns the shard of a register.
 func Shard(r message.RegisterID) int {
-	return int(mix(r.Address^uint64(r.Space)*0x9e3779b97f4a7c15) >> (64 - 10))
+	return int(mix(r.Address^uint64(r.Space)*0x9e3779b97f4a7c15) >> (64 - 10)) // the top 10 bits select one of the 1024 shards
 }
 
 // Replicas returns the members that store a shard, highest weight first. As in Owners, the weight depends only on the node ID, so
 // a node's new incarnation takes the place of its old one. members must not contain a node twice.
 func Replicas(shard int, members []message.Member, l message.RegisterLayout) []message.Member {
-	key, node := mix(uint64(shard)), func(m message.Member) message.NodeID { return m.Node }
+	key := mix(uint64(shard))
+	node := func(m message.Member) message.NodeID { return m.Node }
 	if len(l.Sites) > 0 {
-		members = Spread(heaviest(key, members, len(members), node), l.Replicas, func(m message.Member) Site { return l.Site(m.Node) })
+		ranked := heaviest(key, members, len(members), node)
+		site := func(m message.Member) Site { return l.Site(m.Node) }
+		members = Spread(ranked, l.Replicas, site)
 	}
 	return heaviest(key, members, l.Replicas, node)
 }
@@ -55,10 +58,16 @@ func Groups(r message.Registers, shard int) [][]message.Member {
 // quorum of each. The caller must not modify the result.
 func (p *Placement) Groups(shard int) [][]message.Member { return p.groups[shard] }
 
-// ShardWithoutQuorum looks for a shard that has fewer than a quorum of available replicas among r.Members, and returns that shard's replicas.
-func ShardWithoutQuorum(r message.Registers, quorum func(replicas int) int, available func(message.Member) bool) (replicas []message.Member, few bool) {
+// ShardWithoutQuorum looks for a shard that has fewer than a quorum of available replicas among r.Members, and returns that shard's
+// replicas.
+func ShardWithoutQuorum(
+	r message.Registers,
+	quorum func(replicas int) int,
+	available func(message.Member) bool,
+) (replicas []message.Member, few bool) {
 	for s := range Shards {
-		all, n := Replicas(s, r.Members, r.Layout()), 0
+		all := Replicas(s, r.Members, r.Layout())
+		n := 0
 		for _, m := range all {
 			if available(m) {
 				n++

@@ -9,8 +9,14 @@ import (
 )
 
 // CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up. The needs are those of [Fit].
-func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.NodeID) bool, used Usage) (needs Usage, err error) {
-	n, others := d.Node(id), stayingWithout(d, id)
+func CheckRemoval(
+	d *message.Directory,
+	id message.NodeID,
+	running func(message.NodeID) bool,
+	used Usage,
+) (needs Usage, err error) {
+	n := d.Node(id)
+	others := stayingWithout(d, id)
 	switch {
 	case n == nil:
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
@@ -23,11 +29,15 @@ func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.
 	case !slices.ContainsFunc(others, running):
 		return nil, message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; start another node first", id)
 	}
+
+	dead := func(n message.NodeID) bool { return !running(n) }
 	for _, c := range owned(d, id) {
-		if live, voters := newPlanner(d, Liveness{Dead: func(n message.NodeID) bool { return !running(n) }}).countVoters(d.Company(c)); live <= voters/2 {
+		p := newPlanner(d, Liveness{Dead: dead})
+		if !p.hasMajority(d.Company(c)) {
 			return nil, message.Errorf(message.Unavailable, "cannot remove node %s: company %s has no majority, so its replica cannot move; nothing was changed; run `status` to see how to repair it, with `recover` if its owners are permanently lost", id, c)
 		}
 	}
+
 	needs, why := Fit(d, without(d, id), used)
 	if why == "" {
 		why = checkEachMove(d, id, running, used)
@@ -62,6 +72,7 @@ func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	for _, c := range owned(d, id) {
 		names = append(names, c.String())
 	}
+
 	r := message.Removal{Node: id, Left: len(names), Of: len(names)}
 	switch {
 	case d.Node(id).Gone:
@@ -75,6 +86,7 @@ func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	default:
 		r.Text = fmt.Sprintf("node %s will leave once the other nodes have all their copies", id)
 	}
+
 	if want, have := CompanyFactor(d), len(stayingWithout(d, id)); have < want && !OnEveryNode(d.Settings) {
 		r.Note = fmt.Sprintf("only %d nodes remain, so companies have %d owners instead of %d until you add a node", have, have, want)
 	}
@@ -123,7 +135,8 @@ func owned(d *message.Directory, id message.NodeID) (all []message.CompanyID) {
 	return all
 }
 
+// storesRegisters reports whether a node is among the current or the next register members.
 func storesRegisters(d *message.Directory, id message.NodeID) bool {
-	is := func(m message.Member) bool { return m.Node == id }
-	return slices.ContainsFunc(d.Registers.Members, is) || slices.ContainsFunc(d.Registers.Next, is)
+	onNode := func(m message.Member) bool { return m.Node == id }
+	return slices.ContainsFunc(d.Registers.Members, onNode) || slices.ContainsFunc(d.Registers.Next, onNode)
 }

@@ -35,15 +35,24 @@ type relocation struct {
 // relocations yields the moves of an owner that increase neither Crowding, so that none undoes another, nor exposure.
 func (p *planner) relocations(c *message.Company, o message.Owner, targets []message.NodeID) iter.Seq[relocation] {
 	return func(yield func(relocation) bool) {
-		owners, moved, others := c.OwnerNodes(), c.OwnerNodes(), p.sites(c, o.Replica)
-		at, now := slices.Index(owners, o.Node), Crowding(p.d.Site(o.Node), others)
+		owners := c.OwnerNodes()
+		moved := c.OwnerNodes() // the owners after the move
+		others := p.sites(c, o.Replica)
+		at := slices.Index(owners, o.Node)
+		crowdingNow := Crowding(p.d.Site(o.Node), others)
+
 		for _, to := range targets {
-			gain := now - Crowding(p.d.Site(to), others)
+			gain := crowdingNow - Crowding(p.d.Site(to), others)
 			moved[at] = to
-			if gain < 0 || slices.Contains(owners, to) || gain > 0 && exposure(p.d, moved) > exposure(p.d, owners) {
+			if gain < 0 || slices.Contains(owners, to) {
 				continue
 			}
-			if !yield(relocation{c, o, to, gain, p.load[o.Node] - p.load[to]}) {
+			if gain > 0 && exposure(p.d, moved) > exposure(p.d, owners) {
+				continue
+			}
+
+			gap := p.load[o.Node] - p.load[to]
+			if !yield(relocation{c: c, from: o, to: to, gain: gain, gap: gap}) {
 				return
 			}
 		}
@@ -55,6 +64,7 @@ func (p *planner) separate() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
+
 	targets := slices.DeleteFunc(slices.Clone(p.usable), func(n message.NodeID) bool { return p.away(n) || p.down(n) })
 	full := map[message.NodeID]bool{}
 	for i := range p.d.Companies {
@@ -77,9 +87,11 @@ func (p *planner) separate() (Change, bool) {
 // to a busier node only if the company is Misplaced.
 func (p *planner) separations(c *message.Company, targets []message.NodeID) (all []relocation) {
 	owners := c.OwnerNodes()
-	if c.Changing() || slices.ContainsFunc(owners, func(n message.NodeID) bool { return p.away(n) || !p.isUsable[n] }) {
+	unavailable := func(n message.NodeID) bool { return p.away(n) || !p.isUsable[n] }
+	if c.Changing() || slices.ContainsFunc(owners, unavailable) {
 		return nil
 	}
+
 	anywhere := c.ID == 0 || Misplaced(p.d, owners, targets) // the directory takes no capacity
 	for _, o := range slices.Backward(c.Owners) {            // the first is the preferred leader
 		for r := range p.relocations(c, o, targets) {

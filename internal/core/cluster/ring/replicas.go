@@ -9,7 +9,12 @@ import (
 
 // CheckReplicas returns an error if the companies cannot have n owners each. running reports whether a node is up. The needs are
 // those of [Fit].
-func CheckReplicas(d *message.Directory, n int, running func(message.NodeID) bool, used Usage) (needs Usage, err error) {
+func CheckReplicas(
+	d *message.Directory,
+	n int,
+	running func(message.NodeID) bool,
+	used Usage,
+) (needs Usage, err error) {
 	up := slices.DeleteFunc(stayingWithout(d, message.NoNode), func(id message.NodeID) bool { return !running(id) })
 	switch {
 	case n < 1 || n > message.MaxReplicas:
@@ -21,11 +26,13 @@ func CheckReplicas(d *message.Directory, n int, running func(message.NodeID) boo
 	case d.Chosen && n > len(d.Registers.Members):
 		return nil, message.Errorf(message.InvalidArgument, "the registers are confined to %d of the nodes; give them more with `reg spread` first", len(d.Registers.Members))
 	}
+
 	for _, x := range d.Present() { // the planner may not know yet that it is down, and would drop a live replica instead
 		if n < CompanyFactor(d) && !running(x.ID) && len(owned(d, x.ID)) > 0 {
 			return nil, message.Errorf(message.InvalidArgument, "node %s has replicas, but is unreachable; first restart it, or run `node remove %[1]s`", x.ID)
 		}
 	}
+
 	next := d.Clone()
 	next.Replicas = n
 	needs, why := Fit(d, settle(next), used)
@@ -40,6 +47,7 @@ func (p *planner) trim() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
+
 	absent := func(n message.NodeID) bool { return !p.isUsable[n] || p.down(n) || p.away(n) }
 	unreliable := func(o message.Owner) bool { return p.excluded(o.Node) || p.down(o.Node) }
 	for _, c := range p.byRisk() {
@@ -49,11 +57,15 @@ func (p *planner) trim() (Change, bool) {
 		if c.ID == 0 && !OnEveryNode(p.d.Settings) && len(c.Owners) <= directorySize(p.d, CompanyFactor(p.d), absent) {
 			continue // fewer owners would be safer only with nodes that are not running
 		}
+
 		worst := slices.MaxFunc(c.Owners, func(a, b message.Owner) int {
-			return cmp.Or(compareBool(p.away(a.Node), p.away(b.Node)), compareBool(unreliable(a), unreliable(b)),
+			return cmp.Or(
+				compareBool(p.away(a.Node), p.away(b.Node)),
+				compareBool(unreliable(a), unreliable(b)),
 				cmp.Compare(p.crowding(c, a.Node, a.Replica), p.crowding(c, b.Node, b.Replica)),
 				compareBool(a != c.Owners[0], b != c.Owners[0]), // the preferred leader stays
-				cmp.Compare(p.cost(c, a.Node), p.cost(c, b.Node)))
+				cmp.Compare(p.cost(c, a.Node), p.cost(c, b.Node)),
+			)
 		})
 		return p.move(c, message.NoNode, worst.Replica)
 	}
@@ -61,13 +73,16 @@ func (p *planner) trim() (Change, bool) {
 }
 
 // cancelTrim keeps a leaving owner that the majority needs, because others have failed since. trim then chooses one of those. If
-// Raft removes the owner all the same, NextStep reports that to the directory.
+// Raft removes the owner anyway, NextStep reports that to the directory.
 func (p *planner) cancelTrim() (Change, bool) {
+	cannotVote := func(o message.Owner) bool { return o.Joining || p.dead(o.Node) || p.away(o.Node) }
 	for _, c := range p.byRisk() {
-		live := slices.DeleteFunc(slices.Clone(c.Owners), func(o message.Owner) bool { return o.Joining || p.dead(o.Node) || p.away(o.Node) })
+		live := slices.DeleteFunc(slices.Clone(c.Owners), cannotVote)
 		_, voters := p.countVoters(c)
+		needsAllLive := len(live)-1 <= (voters-1)/2 // the others would not be a majority
 		for _, o := range live {
-			if o.Leaving && p.isUsable[o.Node] && !p.down(o.Node) && len(live)-1 <= (voters-1)/2 && p.d.Format() >= message.ReplicasFormat {
+			canStay := o.Leaving && p.isUsable[o.Node] && !p.down(o.Node)
+			if canStay && needsAllLive && p.d.Format() >= message.ReplicasFormat {
 				return p.move(c, o.Node, o.Replica)
 			}
 		}
@@ -78,8 +93,10 @@ func (p *planner) cancelTrim() (Change, bool) {
 // RegistersIgnoreSites reports whether the registers are not spread until the operator runs `replicas` or sets a zone. Nodes cannot
 // act for older clients if registers are signed, nor tell which of their requests need all replicas.
 func RegistersIgnoreSites(d *message.Directory) bool {
-	return (d.Settings.Signed || d.Settings.Acks == "all") && d.Replicas == 0 && len(d.Registers.Sites) == 0 &&
-		!slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return n.Zone != "" })
+	breaksOlderClients := d.Settings.Signed || d.Settings.Acks == "all"
+	unconfigured := d.Replicas == 0 && len(d.Registers.Sites) == 0
+	hasZone := func(n message.Node) bool { return n.Zone != "" }
+	return breaksOlderClients && unconfigured && !slices.ContainsFunc(d.Nodes, hasZone)
 }
 
 // WantedLayout returns the layout that the registers should have. It has sites only if they can affect the placement, because older
@@ -88,15 +105,20 @@ func WantedLayout(d *message.Directory) message.RegisterLayout {
 	l := message.RegisterLayout{Replicas: cmp.Or(d.RegisterReplicas, d.Registers.Replicas)}
 	var all, present []Site
 	for _, n := range d.Nodes {
-		if all = append(all, n.Site()); !n.Gone {
+		all = append(all, n.Site())
+		if !n.Gone {
 			present = append(present, n.Site())
 		}
 	}
+
 	sharesWithSome := func(s Site) bool {
 		zone, host := sharing(s, present)
-		return 1 < zone && zone < len(present) || 1 < host && host < len(present)
+		someShareZone := 1 < zone && zone < len(present)
+		someShareHost := 1 < host && host < len(present)
+		return someShareZone || someShareHost
 	}
-	if d.Format() >= message.ReplicasFormat && !RegistersIgnoreSites(d) && l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
+	mayUseSites := d.Format() >= message.ReplicasFormat && !RegistersIgnoreSites(d)
+	if mayUseSites && l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
 		l.Sites = all
 	}
 	return l
@@ -105,17 +127,25 @@ func WantedLayout(d *message.Directory) message.RegisterLayout {
 // layOutRegisters gives the registers the wanted layout. Operations need the new replicas from the start of the change, so it waits
 // until every shard would have a quorum of them.
 func (p *planner) layOutRegisters() (Change, bool) {
-	r, want, signed := p.d.Registers, WantedLayout(p.d), p.d.Settings.Signed
-	if len(r.Members) == 0 || len(r.Next) > 0 || want.Equal(r.Layout()) || signed && len(r.Members) < want.Replicas {
+	r := p.d.Registers // a copy
+	want := WantedLayout(p.d)
+	signed := p.d.Settings.Signed
+	if len(r.Members) == 0 || len(r.Next) > 0 || want.Equal(r.Layout()) {
 		return Change{}, false
 	}
+	if signed && len(r.Members) < want.Replicas {
+		return Change{}, false
+	}
+
 	quorum := func(n int) int {
 		if signed {
 			return 2*n/3 + 1
 		}
 		return n/2 + 1
 	}
-	r.Replicas, r.Sites = want.Replicas, want.Sites
-	_, few := ShardWithoutQuorum(r, quorum, func(m message.Member) bool { return !p.dead(m.Node) && !p.away(m.Node) })
+	available := func(m message.Member) bool { return !p.dead(m.Node) && !p.away(m.Node) }
+	r.Replicas = want.Replicas
+	r.Sites = want.Sites
+	_, few := ShardWithoutQuorum(r, quorum, available)
 	return Change{Op: message.REGLAYOUT, Layout: want, Epoch: p.d.Epoch}, !few
 }

@@ -33,18 +33,27 @@ func Owners(key uint64, nodes []message.NodeID, r int) []message.NodeID {
 // heaviest implements Owners for any type that identifies a node. It computes each weight once and keeps only the top r.
 func heaviest[T any](key uint64, all []T, r int, node func(T) message.NodeID) []T {
 	r = max(0, min(r, len(all)))
-	best, weights := make([]T, 0, r+1), make([]uint64, 0, r+1)
+	best := make([]T, 0, r+1)
+	weights := make([]uint64, 0, r+1)
 	for _, x := range all {
 		n := node(x)
-		w, at := weight(key, n), len(best)
-		for at > 0 && (w > weights[at-1] || w == weights[at-1] && n < node(best[at-1])) {
+		w := weight(key, n)
+
+		// Find the position of x, as in an insertion sort. Ties go to the lower node ID.
+		at := len(best)
+		for at > 0 && (w > weights[at-1] || (w == weights[at-1] && n < node(best[at-1]))) {
 			at--
 		}
-		if at == r || at > 0 && node(best[at-1]) == n {
-			continue
+		if at == r {
+			continue // it is not among the top r
 		}
+		if at > 0 && node(best[at-1]) == n {
+			continue // a duplicate
+		}
+
 		kept := min(len(best)+1, r)
-		best, weights = slices.Insert(best, at, x)[:kept], slices.Insert(weights, at, w)[:kept]
+		best = slices.Insert(best, at, x)[:kept]
+		weights = slices.Insert(weights, at, w)[:kept]
 	}
 	return best
 }

@@ -29,6 +29,7 @@ func StoresForeignPart(d *message.Directory, id message.CompanyID, n message.Nod
 	return slices.Contains(rankForPart(d, id, CompanyFactor(d)), n) || slices.Contains(SnapshotNodes(d, id), n)
 }
 
+// rankForPart returns the first count of the staying nodes (at least one), in rendezvous order for a company's part of a snapshot.
 func rankForPart(d *message.Directory, id message.CompanyID, count int) []message.NodeID {
 	return Owners(uint64(id), stayingWithout(d, message.NoNode), max(1, count))
 }

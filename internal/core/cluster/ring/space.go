@@ -105,7 +105,9 @@ func during(d *message.Directory, change Change) *message.Directory {
 
 // lowersCapacity reports whether some company has less capacity in next than in d.
 func lowersCapacity(d, next *message.Directory) bool {
-	return slices.ContainsFunc(d.Companies, func(c message.Company) bool { return next.Company(c.ID).Capacity < c.Capacity })
+	return slices.ContainsFunc(d.Companies, func(c message.Company) bool {
+		return next.Company(c.ID).Capacity < c.Capacity
+	})
 }
 
 // placementOf returns a copy of d whose companies the caller may change. It shares all the rest, which can be large.

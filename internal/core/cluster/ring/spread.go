@@ -17,10 +17,16 @@ const zoneCost = message.MaxNodes
 // first node that is given a zone does not attract a replica of everything.
 func sharing(s Site, others []Site) (zone, host int) {
 	for _, o := range others {
-		if s.Host == o.Host {
+		sameHost := s.Host == o.Host
+		if sameHost {
 			host++
 		}
-		if named := s.Zone != "" && o.Zone != ""; named && s.Zone == o.Zone || !named && s.Host == o.Host {
+
+		sameZone := sameHost
+		if s.Zone != "" && o.Zone != "" {
+			sameZone = s.Zone == o.Zone
+		}
+		if sameZone {
 			zone++
 		}
 	}
@@ -37,7 +43,8 @@ func Crowding(s Site, others []Site) int {
 // where stored data is.
 func Spread[T any](ranked []T, r int, site func(T) Site) []T {
 	r = max(0, min(r, len(ranked)))
-	all, taken := slices.Clone(ranked), make([]Site, 0, r)
+	all := slices.Clone(ranked)
+	taken := make([]Site, 0, r)
 	for next := range r {
 		best, least := next, math.MaxInt
 		for i := next; i < len(all) && least > 0; i++ {
@@ -45,9 +52,12 @@ func Spread[T any](ranked []T, r int, site func(T) Site) []T {
 				best, least = i, cost
 			}
 		}
+
+		// Move the choice to position next, and keep the other candidates in their order.
 		picked := all[best]
 		copy(all[next+1:], all[next:best])
-		all[next], taken = picked, append(taken, site(picked))
+		all[next] = picked
+		taken = append(taken, site(picked))
 	}
 	return slices.Clone(all[:r]) // a caller that keeps the result should not keep all candidates
 }
@@ -86,7 +96,8 @@ func directoryOwners(d *message.Directory) int {
 // example, four voters in three zones cannot lose the zone that has two.
 func directorySize(d *message.Directory, replicas int, ignore func(message.NodeID) bool) int {
 	if replicas == 3 && d.Format() >= message.ZonesFormat {
-		best := Spread(slices.DeleteFunc(stayingWithout(d, message.NoNode), ignore), DirectoryOwners, d.Site)
+		candidates := slices.DeleteFunc(stayingWithout(d, message.NoNode), ignore)
+		best := Spread(candidates, DirectoryOwners, d.Site)
 		if len(best) > replicas && exposure(d, best[:replicas]) < exposure(d, best) {
 			return replicas
 		}

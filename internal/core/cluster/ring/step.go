@@ -46,17 +46,26 @@ type Members struct {
 // With these orders, an empty replica never counts toward the majority, and the company never loses two votes at once. Each step
 // depends only on the directory and the Raft membership, so a new leader can continue where the last one stopped. A stale
 // directory yields either no step or one that the current directory also calls for.
-func NextStep(c *message.Company, now Members, self uint64, caughtUp func(replica uint64) bool, down func(message.NodeID) bool) Step {
-	p := stepper{c, now, self, caughtUp, down}
+func NextStep(
+	c *message.Company,
+	now Members,
+	self uint64,
+	caughtUp func(replica uint64) bool,
+	down func(message.NodeID) bool,
+) Step {
+	p := stepper{c: c, now: now, self: self, caughtUp: caughtUp, down: down}
+
 	// Start with members that the directory no longer lists: they joined or were promoted, and were then lost or canceled before
 	// that was recorded. They would otherwise count toward the quorum forever. A member that the directory does not list yet
 	// stays.
 	var wait Step
 	if old, ok := p.unlisted(); ok {
-		if wait = p.remove(old); wait.Kind != Wait {
+		wait = p.remove(old)
+		if wait.Kind != Wait {
 			return wait
 		}
 	}
+
 	want := slices.Clone(c.Owners)
 	slices.SortFunc(want, func(a, b message.Owner) int { return cmp.Compare(a.Replica, b.Replica) })
 	for _, o := range want {
@@ -71,6 +80,7 @@ func NextStep(c *message.Company, now Members, self uint64, caughtUp func(replic
 	return wait
 }
 
+// stepper holds the arguments of NextStep.
 type stepper struct {
 	c        *message.Company
 	now      Members
@@ -98,22 +108,18 @@ func (p *stepper) step(o message.Owner) Step {
 	old, replaces := p.replaces(o)
 	switch {
 	case !o.Joining && !o.Leaving:
-		if p.now.Gone[o.Replica] && !p.beingReplaced(o) && !p.hasVotingSuccessor(o) { // its replacement was canceled after it had been removed
-			return Step{Forget, o.Replica, o.Node}
-		}
-		if votes && p.now.Lost[o.Replica] && !p.beingReplaced(o) { // its replacement was canceled, and it can never vote again
-			return p.remove(o.Replica)
-		}
-		return Step{}
-	case o.Joining && o.Leaving && votes && (replaces && p.now.Gone[old] || len(p.now.Voting) == 1):
-		return Step{Record, o.Replica, o.Node} // too late to cancel the join
+		return p.stayingStep(o, votes)
+	case o.Joining && o.Leaving && votes && p.tooLateToCancel(old, replaces):
+		return Step{Record, o.Replica, o.Node}
 	case o.Leaving && (votes || joined):
 		return p.remove(o.Replica)
 	case o.Leaving || p.now.Gone[o.Replica]:
 		return Step{Forget, o.Replica, o.Node}
 	}
-	_, remains := p.now.Voting[old]
-	remains = remains && replaces
+
+	// The owner is joining.
+	_, oldVotes := p.now.Voting[old]
+	remains := replaces && oldVotes // the replica that it replaces has yet to be removed
 	switch {
 	case votes && remains:
 		return p.remove(old)
@@ -127,6 +133,24 @@ func (p *stepper) step(o message.Owner) Step {
 		return p.remove(old)
 	}
 	return Step{Promote, o.Replica, o.Node}
+}
+
+// stayingStep returns the next step for an owner that is neither joining nor leaving. It needs one only if its replacement was
+// canceled halfway.
+func (p *stepper) stayingStep(o message.Owner, votes bool) Step {
+	if p.now.Gone[o.Replica] && !p.beingReplaced(o) && !p.hasVotingSuccessor(o) { // Raft had already removed it
+		return Step{Forget, o.Replica, o.Node}
+	}
+	if votes && p.now.Lost[o.Replica] && !p.beingReplaced(o) { // it can never vote again
+		return p.remove(o.Replica)
+	}
+	return Step{}
+}
+
+// tooLateToCancel reports whether the join of a replica that already votes must finish: the replica that it replaces has been
+// removed, or it is the only voter.
+func (p *stepper) tooLateToCancel(old uint64, replaces bool) bool {
+	return (replaces && p.now.Gone[old]) || len(p.now.Voting) == 1
 }
 
 // replaces returns the replica that o replaces, if any: o.Instead, or else the other replica on o's node.
@@ -170,6 +194,7 @@ func (p *stepper) remove(replica uint64) Step {
 	if !votes {
 		return Step{Remove, replica, p.now.Joining[replica]}
 	}
+
 	live := 0
 	for other := range p.now.Voting {
 		if other != replica && !p.dead(other) {
@@ -179,6 +204,7 @@ func (p *stepper) remove(replica uint64) Step {
 	if live <= (len(p.now.Voting)-1)/2 {
 		return Step{Wait, replica, node}
 	}
+
 	if replica != p.self {
 		return Step{Remove, replica, node}
 	}
@@ -191,7 +217,9 @@ func (p *stepper) remove(replica uint64) Step {
 // nextLeader returns the successor of a leader that is leaving: its replacement, or else the first live voter that stays.
 func (p *stepper) nextLeader() (next message.Owner, found bool) {
 	for _, o := range p.c.Owners {
-		if _, votes := p.now.Voting[o.Replica]; !votes || o.Replica == p.self || o.Leaving || p.dead(o.Replica) || p.beingReplaced(o) {
+		_, votes := p.now.Voting[o.Replica]
+		candidate := votes && o.Replica != p.self && !o.Leaving
+		if !candidate || p.dead(o.Replica) || p.beingReplaced(o) {
 			continue
 		}
 		if old, ok := p.replaces(o); o.Joining && ok && old == p.self {
