@@ -57,7 +57,8 @@ func (d *Disk) Usual() time.Duration {
 
 // current returns the time to allow for the syncs in progress (TIMING3).
 func (d *Disk) current(now time.Duration) time.Duration {
-	usual, elapsed := d.Usual(), time.Duration(0)
+	usual := d.Usual()
+	elapsed := time.Duration(0)
 	if len(d.running) > 0 {
 		elapsed = now - d.running[0]
 	}

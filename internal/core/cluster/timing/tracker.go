@@ -50,6 +50,7 @@ func (p *peer) roundTrip() time.Duration {
 	return slices.Min(p.roundTrips)
 }
 
+// alive reports whether the peer has confirmed a recent report of this node.
 func (p *peer) alive(now time.Duration) bool {
 	return p.echoed != 0 && now-p.echoed < silentAfter+p.roundTrip()
 }
@@ -59,8 +60,10 @@ func (p *peer) current(now time.Duration) bool {
 	return p.alive(now) && now-p.arrived < 2*urgentInterval
 }
 
+// record stores the peer's latest report.
 func (p *peer) record(now time.Duration, r Report) {
-	if p.last, p.arrived = r, now; r.Sync < SlowSync {
+	p.last, p.arrived = r, now
+	if r.Sync < SlowSync {
 		p.slowSince = 0
 	} else if p.slowSince == 0 {
 		p.slowSince = now
@@ -72,9 +75,9 @@ type Tracker struct {
 	Disk Disk
 
 	self      message.NodeID
-	peers     []peer // by node; this node's own entry has its last Step
-	announced Report // the last one that was sent
-	distance  time.Duration
+	peers     []peer        // by node; this node's own entry has its last Step
+	announced Report        // the last one that was sent
+	distance  time.Duration // see Distance
 }
 
 // New returns the tracker of a node.
@@ -96,10 +99,13 @@ func (t *Tracker) Receive(now time.Duration, from message.NodeID, r Report) {
 	for len(t.peers) <= int(from) {
 		t.peers = append(t.peers, peer{})
 	}
+
 	p := &t.peers[from]
-	if trip := now - r.Echo - r.Held; r.Echo > 0 && r.Echo <= now && trip < MaxTimeout {
+	trip := now - r.Echo - r.Held
+	if r.Echo > 0 && r.Echo <= now && trip < MaxTimeout {
 		if r.Echo != p.last.Echo { // reports that queued up while this node was paused count once
-			p.roundTrips = append(p.roundTrips[max(0, len(p.roundTrips)-2):], max(0, trip))
+			lastTwo := p.roundTrips[max(0, len(p.roundTrips)-2):]
+			p.roundTrips = append(lastTwo, max(0, trip))
 		}
 		p.echoed = r.Echo
 	}
@@ -112,33 +118,48 @@ func (t *Tracker) Disconnected(id message.NodeID) { t.peer(id).echoed = 0 }
 // Step updates the timeouts, and reports whether reports are due. electing means that one of the node's companies has no leader.
 func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (due bool) {
 	own := Report{Sent: now, Sync: t.Disk.Usual(), CurrentSync: t.Disk.current(now)}
+
+	// The timeouts that this node needs in order to form a majority with the peer p.
+	usualTimeout := func(p *peer) time.Duration {
+		return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync, p.last.Sync)))
+	}
+	currentTimeout := func(p *peer) time.Duration {
+		sync := p.last.Sync
+		if p.current(now) {
+			sync = max(sync, tolerated(p.last.CurrentSync, own.Sync), min(p.last.CurrentSync, own.CurrentSync))
+		}
+		return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync, p.last.Sync)))
+	}
+
 	t.distance = 0
 	for i := range d.Companies {
 		if c := &d.Companies[i]; owns(c, t.self) {
-			own.Timeouts.Usual = max(own.Timeouts.Usual, t.ofMajority(now, c, func(p *peer) time.Duration {
-				return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync, p.last.Sync)))
-			}))
-			own.Timeouts.Current = max(own.Timeouts.Current, t.ofMajority(now, c, func(p *peer) time.Duration {
-				sync := p.last.Sync
-				if p.current(now) {
-					sync = max(sync, tolerated(p.last.CurrentSync, own.Sync), min(p.last.CurrentSync, own.CurrentSync))
-				}
-				return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync, p.last.Sync)))
-			}))
+			own.Timeouts.Usual = max(own.Timeouts.Usual, t.ofMajority(now, c, usualTimeout))
+			own.Timeouts.Current = max(own.Timeouts.Current, t.ofMajority(now, c, currentTimeout))
 			t.distance = max(t.distance, t.ofMajority(now, c, (*peer).roundTrip))
 		}
 	}
 	t.peers[t.self].record(now, own)
-	interval, old := reportInterval, t.announced
+
+	// Reports are due once in each interval, and at once after a large change.
+	interval := reportInterval
+	old := t.announced
 	if electing || own.CurrentSync > own.Sync || own.Timeouts.Current > own.Timeouts.Usual {
 		interval = urgentInterval
 	}
-	due = now/interval != old.Sent/interval || differ(own.CurrentSync, old.CurrentSync, SlowSync) || differ(own.Timeouts.Current, old.Timeouts.Current, FastTimeout) ||
-		differ(own.Timeouts.Usual, old.Timeouts.Usual, FastTimeout)
+	newInterval := now/interval != old.Sent/interval
+	due = newInterval || changedMuch(own, old)
 	if due {
 		t.announced = own
 	}
 	return due
+}
+
+// changedMuch reports whether the sync time or a timeout differs enough between two reports to be announced at once.
+func changedMuch(a, b Report) bool {
+	return differ(a.CurrentSync, b.CurrentSync, SlowSync) ||
+		differ(a.Timeouts.Current, b.Timeouts.Current, FastTimeout) ||
+		differ(a.Timeouts.Usual, b.Timeouts.Usual, FastTimeout)
 }
 
 // tolerated returns the sync time of a single disk if the others should wait for it, and otherwise 0 (TIMING4). usual is that
@@ -160,7 +181,8 @@ func owns(c *message.Company, id message.NodeID) bool {
 // ofMajority returns the highest cost in the cheapest majority that this node can form with other voters (TIMING1). It uses the last
 // known costs of silent nodes only if too few are alive.
 func (t *Tracker) ofMajority(now time.Duration, c *message.Company, cost func(*peer) time.Duration) time.Duration {
-	alive, silent := make([]time.Duration, 0, 16), make([]time.Duration, 0, 16)
+	alive := make([]time.Duration, 0, 16)
+	silent := make([]time.Duration, 0, 16)
 	for _, o := range c.Owners {
 		switch p := t.peer(o.Node); {
 		case o.Node == t.self || o.Joining:
@@ -170,6 +192,7 @@ func (t *Tracker) ofMajority(now time.Duration, c *message.Company, cost func(*p
 			silent = append(silent, cost(p))
 		}
 	}
+
 	slices.Sort(alive)
 	slices.Sort(silent)
 	all := append(alive, silent...)
@@ -182,7 +205,11 @@ func (t *Tracker) ofMajority(now time.Duration, c *message.Company, cost func(*p
 // Reports returns the reports to send after a Step, by recipient. Besides the owners of its companies, a node measures those that
 // the failure detector suspects, because they may only be far away. The directory's owners balance leaderships, so they hear of a
 // slow disk. They also tell a node without companies how slow the cluster is.
-func (t *Tracker) Reports(now time.Duration, d *message.Directory, suspected func(message.NodeID) bool) map[message.NodeID]Report {
+func (t *Tracker) Reports(
+	now time.Duration,
+	d *message.Directory,
+	suspected func(message.NodeID) bool,
+) map[message.NodeID]Report {
 	var partners []message.NodeID
 	for i := range d.Companies {
 		if c := &d.Companies[i]; owns(c, t.self) {
@@ -192,13 +219,17 @@ func (t *Tracker) Reports(now time.Duration, d *message.Directory, suspected fun
 	if len(partners) == 0 || t.announced.Sync >= SlowSync {
 		partners = append(partners, d.Companies[0].OwnerNodes()...)
 	}
+
 	all := map[message.NodeID]Report{}
 	for _, n := range d.Nodes {
-		p, r := t.peer(n.ID), t.announced
-		r.Echo, r.Held = p.last.Sent, now-p.arrived
+		p := t.peer(n.ID)
+		r := t.announced
+		r.Echo = p.last.Sent
+		r.Held = now - p.arrived
 		distant := p.alive(now) && len(p.roundTrips) > 0 && slices.Min(p.roundTrips) >= farRoundTrip
 		r.Subscribes = distant || slices.Contains(partners, n.ID) || suspected(n.ID)
-		if n.ID != t.self && !n.Gone && (r.Subscribes || p.last.Subscribes && r.Held < silentAfter) {
+		subscribed := p.last.Subscribes && r.Held < silentAfter
+		if n.ID != t.self && !n.Gone && (r.Subscribes || subscribed) {
 			all[n.ID] = r
 		}
 	}
@@ -210,7 +241,8 @@ func (t *Tracker) Timeouts(now time.Duration, leader message.NodeID) Timeouts {
 	own := t.peers[t.self].last.Timeouts
 	p := t.peer(leader)
 	if p.alive(now) {
-		own = Timeouts{max(own.Usual, p.last.Timeouts.Usual), max(own.Current, p.last.Timeouts.Usual)}
+		own.Usual = max(own.Usual, p.last.Timeouts.Usual)
+		own.Current = max(own.Current, p.last.Timeouts.Usual)
 	}
 	if p.current(now) {
 		own.Current = max(own.Current, p.last.Timeouts.Current)
@@ -218,7 +250,7 @@ func (t *Tracker) Timeouts(now time.Duration, leader message.NodeID) Timeouts {
 	return own
 }
 
-// Slowest returns the longest usual election timeout that this node, or its way to any live peer, needs. It leaves out a
+// Slowest returns the longest usual election timeout that this node, or its link to any live peer, needs. It leaves out a
 // peer whose disk alone is slow, because that one leads nothing.
 func (t *Tracker) Slowest(now time.Duration) time.Duration {
 	slowest := t.peers[t.self].last.Timeouts.Usual
@@ -248,13 +280,16 @@ func (t *Tracker) Far(now time.Duration, id message.NodeID) bool {
 
 // SlowDisk reports whether a node's disk has been slow for a while, and most other disks are neither slow nor nearly as slow.
 func (t *Tracker) SlowDisk(now time.Duration, id message.NodeID) bool {
-	slow, balance := t.peer(id), 0
+	slow := t.peer(id)
 	if slow.slowSince == 0 || now-slow.slowSince < slowDiskAfter {
 		return false
 	}
+
+	balance := 0 // the number of fast disks, minus that of the others
 	for i := range t.peers {
 		switch p := &t.peers[i]; {
-		case i == int(id) || i != int(t.self) && !p.alive(now):
+		case i == int(id): // the disk in question
+		case i != int(t.self) && !p.alive(now): // its measurements are out of date
 		case p.last.Sync < min(SlowSync, slow.last.Sync/slowDiskRatio):
 			balance++
 		default:
