@@ -10,11 +10,17 @@ import (
 // A text is encoded as a length byte and its bytes. An entry is the lengths of its ID and sig (a byte each) and of its body (a
 // varint), followed by those three fields. Entries can therefore be located and copied without decoding them.
 
-func appendText(b []byte, s string) []byte { return append(append(b, byte(len(s))), s...) }
+func appendText(b []byte, s string) []byte {
+	b = append(b, byte(len(s)))
+	return append(b, s...)
+}
 
 func appendEntry(b []byte, e *Entry) []byte {
-	b = binary.AppendUvarint(append(b, byte(len(e.ID)), byte(len(e.Sig))), uint64(len(e.Body)))
-	return append(append(append(b, e.ID...), e.Sig...), e.Body...)
+	b = append(b, byte(len(e.ID)), byte(len(e.Sig)))
+	b = binary.AppendUvarint(b, uint64(len(e.Body)))
+	b = append(b, e.ID...)
+	b = append(b, e.Sig...)
+	return append(b, e.Body...)
 }
 
 // parser decodes binary fields. After an error it sets failed and returns zero values.
@@ -26,7 +32,8 @@ type parser struct {
 }
 
 func (p *parser) fail() {
-	p.failed, p.at = true, len(p.b)
+	p.failed = true
+	p.at = len(p.b)
 }
 
 func (p *parser) take(n int) []byte {
@@ -50,7 +57,8 @@ func (p *parser) byte() byte {
 // num decodes a varint, which must be in its shortest form.
 func (p *parser) num() uint64 {
 	v, n := binary.Uvarint(p.b[p.at:])
-	if n <= 0 || n != max(1, (bits.Len64(v)+6)/7) {
+	shortest := max(1, (bits.Len64(v)+6)/7) // each byte has 7 bits of the number
+	if n <= 0 || n != shortest {
 		p.fail()
 		return 0
 	}
@@ -97,13 +105,20 @@ func (p *parser) spans(n int) (ends []uint32) {
 			p.fail()
 			return nil
 		}
-		id, sig, body, next := int(b[at]), int(b[at+1]), int(b[at+2]), at+3
-		if body >= 0x80 {
+
+		idLen := int(b[at])
+		sigLen := int(b[at+1])
+		bodyLen := int(b[at+2])
+		headerEnd := at + 3
+		if bodyLen >= 0x80 { // the varint has more than one byte
 			q := parser{b: b, at: at + 2}
-			body, next = q.count(message.MaxData), q.at
+			bodyLen = q.count(message.MaxData)
+			headerEnd = q.at
 			p.failed = p.failed || q.failed
 		}
-		if at = next + id + sig + body; id == 0 || id > MaxID || sig > MaxID || at > len(b) {
+
+		at = headerEnd + idLen + sigLen + bodyLen
+		if idLen == 0 || idLen > MaxID || sigLen > MaxID || at > len(b) {
 			p.fail()
 			return nil
 		}
@@ -113,14 +128,17 @@ func (p *parser) spans(n int) (ends []uint32) {
 	return ends
 }
 
+// entry decodes an entry. Its body aliases the input.
 func (p *parser) entry() (e Entry) {
-	id, sig := int(p.byte()), int(p.byte())
+	id := int(p.byte())
+	sig := int(p.byte())
 	body := p.count(message.MaxData)
 	if id == 0 || id > MaxID || sig > MaxID {
 		p.fail()
 		return Entry{}
 	}
-	e.ID, e.Sig = p.string(id), p.string(sig)
+	e.ID = p.string(id)
+	e.Sig = p.string(sig)
 	if body > 0 {
 		e.Body = p.take(body)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// sameBody reports whether two bodies mean the same. The order of members does not count, but numbers have to be written alike.
+// sameBody reports whether two bodies are equivalent. The order of members does not matter, but numbers must be written alike.
 func sameBody(a, b json.RawMessage) bool {
 	if bytes.Equal(a, b) {
 		return true

@@ -46,9 +46,9 @@ const End = math.MaxInt32
 // entryOrder tracks the order of a document's entries while changes are applied. It refers to entries by number: the n existing
 // entries are 0 to n-1, and the entry of change i is n+i.
 type entryOrder[S ~string | ~[]byte] struct {
-	order []int32
-	keyed bool
-	id    func(n int32) S
+	order []int32          // the entries' numbers, by position
+	keyed bool             // the entries are sorted by ID
+	id    func(n int32) S  // returns the ID of an entry
 	hint  int              // position of the last entry found or placed; the next is often just after it
 	index map[string]int32 // numbers by ID; nil if there are too few changes to justify it
 }
@@ -71,21 +71,27 @@ func newEntryOrder[S ~string | ~[]byte](entries, changes int, keyed bool, id fun
 
 // find returns the position of an entry, or -1.
 func (s *entryOrder[S]) find(id string) int {
+	// Search from the hint to the end, and then from the start. at is relative to from.
 	from, at := min(s.hint, len(s.order)), 0
 	if s.index != nil {
-		n, there := s.index[id]
-		if !there {
+		n, exists := s.index[id]
+		if !exists {
 			return -1
 		}
-		if at = slices.Index(s.order[from:], n); at < 0 {
-			from, at = 0, slices.Index(s.order[:from], n)
+		at = slices.Index(s.order[from:], n)
+		if at < 0 {
+			at = slices.Index(s.order[:from], n)
+			from = 0
 		}
 	} else {
-		is := func(n int32) bool { return string(s.id(n)) == id }
-		if at = slices.IndexFunc(s.order[from:], is); at < 0 {
-			from, at = 0, slices.IndexFunc(s.order[:from], is)
+		hasID := func(n int32) bool { return string(s.id(n)) == id }
+		at = slices.IndexFunc(s.order[from:], hasID)
+		if at < 0 {
+			at = slices.IndexFunc(s.order[:from], hasID)
+			from = 0
 		}
 	}
+
 	if at < 0 {
 		return -1
 	}
@@ -96,9 +102,11 @@ func (s *entryOrder[S]) find(id string) int {
 // do applies a change to an entry, and reports whether it was applicable. at is the result of find for the entry, and n is the
 // number of the change's own entry.
 func (s *entryOrder[S]) do(c *Change, at int, n int32) bool {
-	if (at < 0) != (c.Kind == Insert) {
+	missing := at < 0
+	if missing != (c.Kind == Insert) { // an insertion needs a new ID, and all other changes need an existing one
 		return false
 	}
+
 	switch c.Kind {
 	case Insert:
 		s.put(c, n)
@@ -114,8 +122,10 @@ func (s *entryOrder[S]) do(c *Change, at int, n int32) bool {
 		}
 		return true
 	}
+
 	if s.index != nil {
-		if delete(s.index, c.Entry.ID); c.Kind != Remove {
+		delete(s.index, c.Entry.ID)
+		if c.Kind != Remove {
 			s.index[c.Entry.ID] = n
 		}
 	}
@@ -127,8 +137,10 @@ func (s *entryOrder[S]) put(c *Change, n int32) {
 	at := min(max(c.Index, 0), len(s.order))
 	switch {
 	case s.keyed:
-		at, _ = slices.BinarySearchFunc(s.order, c.Entry.ID, func(n int32, id string) int { return strings.Compare(string(s.id(n)), id) })
-	case c.After == nil:
+		at, _ = slices.BinarySearchFunc(s.order, c.Entry.ID, func(n int32, id string) int {
+			return strings.Compare(string(s.id(n)), id)
+		})
+	case c.After == nil: // there is no annotation, so Index applies
 	case *c.After == "":
 		at = 0
 	default:
@@ -140,21 +152,22 @@ func (s *entryOrder[S]) put(c *Change, n int32) {
 	s.hint = at
 }
 
-// Replay applies changes in their order and returns the new document. It skips a change that does not fit: inserting an entry whose id
-// exists, or changing, moving or removing one that is missing.
+// Replay applies changes in their order and returns the new document. It skips a change that does not fit: inserting an entry
+// whose ID exists, or changing, moving or removing one that is missing.
 func Replay(d *Document, changes []Change) *Document { return replay(d, changes, nil) }
 
 // replay is Replay under a guard. The result is incomplete if the guard has stopped it.
 func replay(d *Document, changes []Change, g *guard) *Document {
 	x := *d
 	x.Entries = slices.Clip(x.Entries) // appending to the new document must not write into the old one (DOCUMENT7)
-	there := len(d.Entries)
+	existing := len(d.Entries)
 	entry := func(n int32) *Entry {
-		if int(n) < there {
+		if int(n) < existing {
 			return &d.Entries[n]
 		}
-		return &changes[int(n)-there].Entry
+		return &changes[int(n)-existing].Entry
 	}
+
 	var s *entryOrder[string]
 	for i := range changes {
 		c := &changes[i]
@@ -167,12 +180,15 @@ func replay(d *Document, changes []Change, g *guard) *Document {
 			continue
 		}
 		if s == nil {
-			s = newEntryOrder(there, len(changes), d.Keyed, func(n int32) string { return entry(n).ID })
+			s = newEntryOrder(existing, len(changes), d.Keyed, func(n int32) string { return entry(n).ID })
 		}
-		if s.do(c, s.find(c.Entry.ID), int32(there+i)); !g.step(len(s.order)) {
+		at := s.find(c.Entry.ID)
+		s.do(c, at, int32(existing+i))
+		if !g.step(len(s.order)) {
 			break
 		}
 	}
+
 	if s != nil {
 		x.Entries = make([]Entry, len(s.order))
 		for i, n := range s.order {
@@ -187,21 +203,24 @@ func replay(d *Document, changes []Change, g *guard) *Document {
 // Existing annotations are kept.
 func Annotate(changes []Change, on *Document) []Change { return annotate(changes, on, nil) }
 
+// annotate is Annotate under a guard.
 func annotate(changes []Change, on *Document, g *guard) []Change {
 	noted := slices.Clone(changes)
-	head, next, there := on.Head, on.Next, len(on.Entries)
+	head, next := on.Head, on.Next
+	existing := len(on.Entries)
 	entry := func(n int32) *Entry {
-		if int(n) < there {
+		if int(n) < existing {
 			return &on.Entries[n]
 		}
-		return &changes[int(n)-there].Entry
+		return &changes[int(n)-existing].Entry
 	}
-	s := newEntryOrder(there, len(changes), on.Keyed, func(n int32) string { return entry(n).ID })
+	s := newEntryOrder(existing, len(changes), on.Keyed, func(n int32) string { return entry(n).ID })
 	note := func(c *Change, was string) {
 		if c.Was == "" {
 			c.Was = was
 		}
 	}
+
 	for i := range noted {
 		c := &noted[i]
 		switch c.Kind {
@@ -214,15 +233,19 @@ func annotate(changes []Change, on *Document, g *guard) []Change {
 			next = c.Link
 			continue
 		}
+
 		at := s.find(c.Entry.ID)
 		if at >= 0 && (c.Kind == Modify || c.Kind == Remove) {
 			note(c, entry(s.order[at]).Sig)
 		}
-		done := s.do(c, at, int32(there+i))
+		applied := s.do(c, at, int32(existing+i))
 		if !g.step(len(s.order)) {
 			break
 		}
-		if !done || c.After != nil || on.Keyed || c.Kind != Insert && c.Kind != Move {
+
+		// Record the entry's new position, unless it has no meaning or is annotated already.
+		placed := applied && (c.Kind == Insert || c.Kind == Move)
+		if !placed || c.After != nil || on.Keyed {
 			continue
 		}
 		before := "" // do has set hint to the entry's position

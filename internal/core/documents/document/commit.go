@@ -6,7 +6,8 @@ func Commit(older, newer *Document, id string) *Document { return commit(older, 
 
 func commit(older, newer *Document, id string, g *guard) *Document {
 	x := *newer
-	x.ChangesID, x.Base = id, nil
+	x.ChangesID = id
+	x.Base = nil
 	from := older
 	if older.isAhead() {
 		if older.Base != nil {
@@ -31,13 +32,22 @@ func rebase(newer, older *Document, id string, g *guard) *Document {
 	}
 	if newer.Base == nil {
 		x := *replay(older, newer.Changes, g)
-		x.Changes, x.ChangesID, x.Base = newer.Changes, newer.ChangesID, nil
+		x.Changes = newer.Changes
+		x.ChangesID = newer.ChangesID
+		x.Base = nil
 		return &x
 	}
+
+	// Replay the changes in flight first, and then those that were made on top of them.
 	base := *replay(older, newer.Base.Changes, g)
-	base.Changes, base.ChangesID, base.Base = newer.Base.Changes, newer.Base.ChangesID, nil
+	base.Changes = newer.Base.Changes
+	base.ChangesID = newer.Base.ChangesID
+	base.Base = nil
+
 	x := *replay(&base, newer.Changes, g)
-	x.Changes, x.ChangesID, x.Base = diff(&base, &x, g), id, &base
+	x.Changes = diff(&base, &x, g)
+	x.ChangesID = id
+	x.Base = &base
 	return &x
 }
 
@@ -48,7 +58,8 @@ func MarkSynced(d *Document, id string) *Document {
 	case !d.isAhead():
 		return d
 	case d.Base == nil && d.ChangesID == id:
-		x.Changes, x.ChangesID = nil, ""
+		x.Changes = nil
+		x.ChangesID = ""
 	case d.Base != nil && d.Base.ChangesID == id:
 		x.Base = nil
 	default:

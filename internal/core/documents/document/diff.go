@@ -6,6 +6,7 @@ import "slices"
 // use positions in the new document. Both documents must have the same type, array or hash.
 func Diff(from, to *Document) []Change { return diff(from, to, nil) }
 
+// diff is Diff under a guard.
 func diff(from, to *Document, g *guard) []Change {
 	var changes []Change
 	if from.Head != to.Head {
@@ -14,8 +15,10 @@ func diff(from, to *Document, g *guard) []Change {
 	if from.Next != to.Next {
 		changes = append(changes, Change{Kind: SetNext, Link: to.Next})
 	}
+
+	// Most edits are small, so only the part between the common prefix and suffix is searched.
 	a, b := from.Entries, to.Entries
-	same := 0 // length of the common prefix, by ID; most edits are small
+	same := 0 // length of the common prefix, by ID
 	for same < len(a) && same < len(b) && a[same].ID == b[same].ID {
 		same++
 	}
@@ -23,12 +26,15 @@ func diff(from, to *Document, g *guard) []Change {
 	for tail < min(len(a), len(b))-same && a[len(a)-1-tail].ID == b[len(b)-1-tail].ID {
 		tail++
 	}
-	oldPart, newPart := a[same:len(a)-tail], b[same:len(b)-tail]
-	left := make(map[string]int, len(newPart)) // where each entry is in the new part
+	oldPart := a[same : len(a)-tail]
+	newPart := b[same : len(b)-tail]
+	newPosition := make(map[string]int, len(newPart)) // by ID, within newPart
 	for i := range newPart {
-		left[newPart[i].ID] = i
+		newPosition[newPart[i].ID] = i
 	}
-	var modified, inserted []Change
+
+	// Removals and modifications.
+	var modified []Change
 	modify := func(was, is *Entry) {
 		if was.Sig != is.Sig {
 			modified = append(modified, Change{Kind: Modify, Entry: *is})
@@ -39,7 +45,7 @@ func diff(from, to *Document, g *guard) []Change {
 	}
 	var places []int32 // the new positions of the common entries, in their old order
 	for i := range oldPart {
-		at, stays := left[oldPart[i].ID]
+		at, stays := newPosition[oldPart[i].ID]
 		if !stays {
 			changes = append(changes, Change{Kind: Remove, Entry: Entry{ID: oldPart[i].ID}})
 			continue
@@ -51,6 +57,8 @@ func diff(from, to *Document, g *guard) []Change {
 		modify(&a[len(a)-tail+i], &b[len(b)-tail+i])
 	}
 	changes = append(changes, modified...)
+
+	// Moves: rank the common entries by their new positions, and sort that permutation.
 	common := slices.Sorted(slices.Values(places))
 	if !from.Keyed {
 		ranks := make([]int32, len(newPart))
@@ -64,6 +72,9 @@ func diff(from, to *Document, g *guard) []Change {
 			changes = append(changes, Change{Kind: Move, Index: same + int(m), Entry: Entry{ID: newPart[common[m]].ID}})
 		}
 	}
+
+	// Insertions: the entries of newPart that are not common.
+	var inserted []Change
 	for i := range newPart {
 		if len(common) > 0 && common[0] == int32(i) {
 			common = common[1:]
@@ -88,18 +99,20 @@ func moves(p []int32, limit int, g *guard) (moved []int32) {
 		p[x] = x
 		moved = append(moved, x)
 	}
+
 	for len(moved) < limit && g.step(len(p)) {
-		far, furthest := int32(0), 0
+		maxDistance, furthest := int32(0), 0
 		for i, x := range p {
-			if d := max(x-int32(i), int32(i)-x); d > far {
-				far, furthest = d, i
+			if distance := max(x-int32(i), int32(i)-x); distance > maxDistance {
+				maxDistance, furthest = distance, i
 			}
 		}
-		if far == 0 {
+		if maxDistance == 0 {
 			return moved
 		}
 		move(furthest)
 	}
+
 	for i := 0; i < len(p) && g.step(len(p)); i++ {
 		if at := slices.Index(p, int32(i)); at != i {
 			move(at)

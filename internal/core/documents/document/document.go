@@ -64,9 +64,9 @@ func (d *Document) sum() uint32 {
 // bytes at once is faster.
 type hasher struct {
 	keyed bool
-	sum   uint32
+	sum   uint32 // the CRC of what has been flushed
 	sigs  uint64 // of a keyed document: the sum of their CRCs
-	n     int
+	n     int    // bytes in buf
 	buf   [512]byte
 }
 
@@ -85,29 +85,39 @@ func add[S ~string | ~[]byte](h *hasher, s S) {
 			n = min(len(s), len(h.buf)) // not UTF-8
 		}
 		h.n += n
-		if s = s[n:]; len(s) > 0 {
+		s = s[n:]
+		if len(s) > 0 {
 			h.flush()
 		}
 	}
 }
 
+// flush adds the buffer to the CRC, and empties it.
 func (h *hasher) flush() {
-	b, wide := h.buf[:h.n], uint64(0)
+	// Combine all bytes, eight at a time, to see whether any is outside ASCII.
+	var combined uint64
+	b := h.buf[:h.n]
 	for ; len(b) >= 8; b = b[8:] {
-		wide |= binary.LittleEndian.Uint64(b)
+		combined |= binary.LittleEndian.Uint64(b)
 	}
 	for _, c := range b {
-		wide |= uint64(c)
+		combined |= uint64(c)
 	}
-	if b = h.buf[:h.n]; wide&0x8080808080808080 != 0 {
+	ascii := combined&0x8080808080808080 == 0
+
+	// ASCII text already equals the low bytes of its UTF-16 code units.
+	b = h.buf[:h.n]
+	if !ascii {
 		b = b[:0]
 		for _, u := range utf16.Encode([]rune(string(h.buf[:h.n]))) {
 			b = append(b, byte(u))
 		}
 	}
-	h.sum, h.n = crc32.Update(h.sum, crc32.IEEETable, b), 0
+	h.sum = crc32.Update(h.sum, crc32.IEEETable, b)
+	h.n = 0
 }
 
+// addSig adds the sig of an entry. In a keyed document, the CRCs of the sigs are summed, so their order does not matter.
 func addSig[S ~string | ~[]byte](h *hasher, s S) {
 	if !h.keyed {
 		add(h, s)
@@ -132,7 +142,14 @@ func New(id string) *Document { return &Document{ID: id} }
 
 // Copy returns d without its record of pending changes.
 func (d *Document) Copy() *Document {
-	return &Document{ID: d.ID, Head: d.Head, Next: d.Next, Prev: d.Prev, Keyed: d.Keyed, Entries: slices.Clip(d.Entries)}
+	return &Document{
+		ID:      d.ID,
+		Head:    d.Head,
+		Next:    d.Next,
+		Prev:    d.Prev,
+		Keyed:   d.Keyed,
+		Entries: slices.Clip(d.Entries),
+	}
 }
 
 // Index returns the position of the entry with the given ID, or -1.
@@ -174,8 +191,13 @@ func (d *Document) SetHead(id string) *Document {
 // Equal reports whether two documents have the same content, including what the hash omits: Prev, and the IDs and bodies of
 // entries.
 func Equal(a, b *Document) bool {
-	return a.ID == b.ID && a.Head == b.Head && a.Next == b.Next && a.Prev == b.Prev && a.Keyed == b.Keyed &&
-		slices.EqualFunc(a.Entries, b.Entries, func(x, y Entry) bool { return x.ID == y.ID && x.Sig == y.Sig && bytes.Equal(x.Body, y.Body) })
+	sameLinks := a.Head == b.Head && a.Next == b.Next && a.Prev == b.Prev
+	if a.ID != b.ID || !sameLinks || a.Keyed != b.Keyed {
+		return false
+	}
+	return slices.EqualFunc(a.Entries, b.Entries, func(x, y Entry) bool {
+		return x.ID == y.ID && x.Sig == y.Sig && bytes.Equal(x.Body, y.Body)
+	})
 }
 
 func invalid(format string, args ...any) *message.Error {

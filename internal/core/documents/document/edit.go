@@ -32,8 +32,8 @@ const ( // flags in a change's kind byte
 //	version 1, id, of   a byte, with 0x80 if the edit is fresh; two texts
 //	rev, n              varints: n changes follow
 //	kind                a byte, with 0x40 if Was and 0x80 if After follow
-//	  + M               an entry; + has its place before it, a varint
-//	  - >               the entry's id; > has its place before it
+//	  + M               an entry; + has its position before it, a varint
+//	  - >               the entry's id; > has its position before it
 //	  HEAD_M NEXT_M     the link
 //	  was, after        texts
 func AppendEdit(b []byte, e *Edit) []byte {
@@ -41,8 +41,12 @@ func AppendEdit(b []byte, e *Edit) []byte {
 	if e.Fresh {
 		version |= freshFlag
 	}
-	b = appendText(appendText(append(b, version), e.ID), e.Of)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, e.Rev), uint64(len(e.Changes)))
+	b = append(b, version)
+	b = appendText(b, e.ID)
+	b = appendText(b, e.Of)
+	b = binary.AppendUvarint(b, e.Rev)
+	b = binary.AppendUvarint(b, uint64(len(e.Changes)))
+
 	for i := range e.Changes {
 		c := &e.Changes[i]
 		kind := byte(c.Kind)
@@ -53,6 +57,7 @@ func AppendEdit(b []byte, e *Edit) []byte {
 			kind |= hasAfter
 		}
 		b = append(b, kind)
+
 		if c.Kind == Insert || c.Kind == Move {
 			b = binary.AppendUvarint(b, uint64(min(max(c.Index, 0), math.MaxInt32)))
 		}
@@ -64,6 +69,7 @@ func AppendEdit(b []byte, e *Edit) []byte {
 		default:
 			b = appendText(b, c.Link)
 		}
+
 		if c.Was != "" {
 			b = appendText(b, c.Was)
 		}
@@ -81,6 +87,7 @@ func ParseEdit(b []byte) (*Edit, error) {
 	if v&^freshFlag != editVersion {
 		return nil, invalid("the edit has format %d, and this program reads format %d", v, editVersion)
 	}
+
 	e := &Edit{Fresh: v&freshFlag != 0, ID: p.id(), Of: p.id(), Rev: p.num()}
 	n := p.num()
 	if n > MaxChanges {
@@ -90,10 +97,13 @@ func ParseEdit(b []byte) (*Edit, error) {
 		p.fail()
 		n = 0
 	}
+
 	e.Changes = make([]Change, n)
 	for i := range e.Changes {
-		c, kind := &e.Changes[i], p.byte()
-		if c.Kind = Kind(kind &^ (hasWas | hasAfter)); c.Kind == 0 || c.Kind >= kindEnd {
+		c := &e.Changes[i]
+		kind := p.byte()
+		c.Kind = Kind(kind &^ (hasWas | hasAfter))
+		if c.Kind == 0 || c.Kind >= kindEnd {
 			p.fail()
 		}
 		if c.Kind == Insert || c.Kind == Move {
@@ -107,6 +117,7 @@ func ParseEdit(b []byte) (*Edit, error) {
 		default:
 			c.Link = p.id()
 		}
+
 		if kind&hasWas != 0 {
 			c.Was = p.id()
 		}
@@ -115,6 +126,7 @@ func ParseEdit(b []byte) (*Edit, error) {
 			c.After = &after
 		}
 	}
+
 	if p.failed || p.at < len(b) {
 		return nil, invalid("the edit is damaged: %d bytes do not end where its last change does", len(b))
 	}
@@ -145,17 +157,19 @@ func (e *Edit) bounds() error {
 	return nil
 }
 
+// check returns an error if the change is invalid for every document.
 func (c *Change) check() error {
 	if c.Kind == 0 || c.Kind >= kindEnd {
 		return invalid("a change of kind %d is none", uint8(c.Kind))
 	}
-	var err error
 	switch c.Kind {
 	case Modify, Remove, Move:
 		if c.Entry.ID == "" {
 			return invalid("a change %s names no entry; it needs the _id of the one that is meant", c.Kind)
 		}
 	}
+
+	var err error
 	switch c.Kind {
 	case Insert, Modify:
 		err = c.Entry.check()
@@ -167,6 +181,7 @@ func (c *Change) check() error {
 	if err != nil {
 		return err
 	}
+
 	if err := wrongID("the _sig that was there", c.Was); err != nil {
 		return err
 	}

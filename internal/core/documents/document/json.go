@@ -19,11 +19,15 @@ func (d *Document) AppendJSON(b []byte, index bool) []byte {
 	if d.Prev != "" {
 		b = appendQuoted(append(b, `,"_prev":`...), d.Prev)
 	}
-	b = append(append(append(b, `,"_hash":"`...), Hash(d)...), `","entries":[`...)
+
+	b = append(b, `,"_hash":"`...)
+	b = append(b, Hash(d)...)
+	b = append(b, `","entries":[`...)
 	for i := range d.Entries {
 		b = d.Entries[i].appendJSON(comma(b, i))
 	}
 	b = append(b, ']')
+
 	if index {
 		b = d.appendIndex(append(b, `,"__index":`...))
 	}
@@ -47,6 +51,7 @@ func (d *Document) appendIndex(b []byte) []byte {
 	return append(b, '}')
 }
 
+// comma appends the separator that precedes element i of a list.
 func comma(b []byte, i int) []byte {
 	if i > 0 {
 		b = append(b, ',')
@@ -62,8 +67,9 @@ func (e *Entry) appendJSON(b []byte) []byte {
 	if e.Sig != "" {
 		b = appendQuoted(append(b, `,"_sig":`...), e.Sig)
 	}
-	if len(e.Body) > 2 {
-		return append(append(b, ','), e.Body[1:]...)
+	if len(e.Body) > 2 { // more than {}
+		b = append(b, ',')
+		return append(b, e.Body[1:]...) // the body's closing brace ends the entry
 	}
 	return append(b, '}')
 }
@@ -82,7 +88,10 @@ func AppendChanges(b []byte, changes []Change) []byte {
 func (c Change) MarshalJSON() ([]byte, error) { return c.appendJSON(nil), nil }
 
 func (c *Change) appendJSON(b []byte) []byte {
-	b = append(appendQuoted(append(b, '['), c.Kind.String()), ',')
+	b = append(b, '[')
+	b = appendQuoted(b, c.Kind.String())
+	b = append(b, ',')
+
 	switch c.Kind {
 	case Insert, Move:
 		b = append(strconv.AppendInt(b, int64(c.Index), 10), ',')
@@ -95,6 +104,7 @@ func (c *Change) appendJSON(b []byte) []byte {
 	case Remove, Move:
 		b = appendQuoted(b, c.Entry.ID)
 	}
+
 	if c.Was != "" {
 		b = appendQuoted(append(b, ','), c.Was)
 	}

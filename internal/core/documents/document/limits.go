@@ -67,7 +67,8 @@ func (g *guard) step(entries int) bool {
 	if g.err == nil && entries > MaxEntries+MaxChanges {
 		g.err = invalid("the changes would exceed the limit of %d entries per document; move some entries to another document and link to it with _next", MaxEntries)
 	}
-	if g.steps++; g.steps%pollEvery == 0 {
+	g.steps++
+	if g.steps%pollEvery == 0 {
 		return g.poll()
 	}
 	return g.err == nil

@@ -34,14 +34,16 @@ const (
 )
 
 func appendReport(sum uint32, repeated byte, rows []byte) []byte {
-	b := binary.LittleEndian.AppendUint32(make([]byte, 0, 5+len(rows)), sum)
-	return append(append(b, repeated), rows...)
+	b := make([]byte, 0, 5+len(rows))
+	b = binary.LittleEndian.AppendUint32(b, sum)
+	b = append(b, repeated)
+	return append(b, rows...)
 }
 
 // ReportHash returns the hash that a report states.
 func ReportHash(report []byte) uint32 { return binary.LittleEndian.Uint32(report) }
 
-// ShortReport returns a copy of a report without what the edit met or dropped.
+// ShortReport returns a copy of a report without its conflicts and dropped changes.
 func ShortReport(report []byte) []byte { return appendReport(ReportHash(report), report[4], nil) }
 
 // RepeatedReport returns the report for a repetition of an edit that first reported hash. It has the rows that the stored
@@ -62,10 +64,12 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	sum := p.take(4)
 	r := &Report{Repeated: p.byte() == 1}
 	for !p.failed && p.at < len(b) {
-		kind, n := p.byte(), p.num()
+		kind := p.byte()
+		n := p.num()
 		if n >= uint64(len(e.Changes)) {
 			return nil, invalid("edit id %s was already used for different changes; generate a new id for each edit", message.Quote(e.ID))
 		}
+
 		m := Met{Change: e.Changes[n], Refused: kind&rowRefused != 0}
 		switch kind &^ rowRefused {
 		case rowDropped:
@@ -80,6 +84,7 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 		}
 		r.Met = append(r.Met, m)
 	}
+
 	if p.failed {
 		return nil, message.Errorf(message.Internal, "the edit report is corrupt")
 	}
@@ -122,6 +127,7 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	m := merger{edit: e, skipHash: quiet, frame: &frame{Document: Document{ID: e.Of}}}
 	switch {
 	case stored != nil:
@@ -136,11 +142,13 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 	case e.Of == "":
 		return nil, nil, invalid("the document is not there, and the edit does not name it, so it cannot be made")
 	}
+
 	m.entryOrder = newEntryOrder(len(m.ends), len(e.Changes), m.Keyed, m.idOf)
-	was, known, summary := findEdit(m.history, e.ID)
+	firstRows, known, summary := findEdit(m.history, e.ID)
 	if known {
-		return nil, appendReport(m.sum(), 1, was), nil
+		return nil, appendReport(m.sum(), 1, firstRows), nil
 	}
+
 	m.summary = summary
 	m.maybeDuplicate = !e.Fresh && e.Rev < m.forgotten
 	for i := range e.Changes {
@@ -149,9 +157,10 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 	return m.finish(to, version)
 }
 
+// idOf returns the ID of entry n, as numbered by entryOrder.
 func (m *merger) idOf(n int32) []byte {
-	if there := len(m.ends); int(n) >= there {
-		return []byte(m.edit.Changes[int(n)-there].Entry.ID)
+	if existing := len(m.ends); int(n) >= existing {
+		return []byte(m.edit.Changes[int(n)-existing].Entry.ID)
 	}
 	return idOf(m.entry(n))
 }
@@ -163,16 +172,17 @@ func (m *merger) row(kind byte, i int) {
 
 // conflict handles change i, which found the content was that its writer had not seen. It reports the conflict, and returns
 // whether to apply the change. A change with neither a base version nor an annotation is unconditional.
-func (m *merger) conflict(i int, kind byte, was []byte) (do bool) {
+func (m *merger) conflict(i int, kind byte, was []byte) (apply bool) {
 	c := &m.edit.Changes[i]
-	do = !m.maybeDuplicate || c.Was == "" && m.edit.Rev == 0
-	if !do {
+	unconditional := c.Was == "" && m.edit.Rev == 0
+	apply = !m.maybeDuplicate || unconditional
+	if !apply {
 		kind |= rowRefused
 	}
-	if !do || c.Was != "" || kind == rowLink {
+	if !apply || c.Was != "" || kind == rowLink {
 		m.quote(kind, i, was)
 	}
-	return do
+	return apply
 }
 
 // quote adds a row with the entry or link that change i met. A report larger than maxReports quotes each of them only once more,
@@ -190,8 +200,10 @@ func (m *merger) quote(kind byte, i int, was []byte) {
 		}
 		return
 	}
+
 	m.row(kind, i)
-	if m.rows = append(m.rows, was...); len(m.rows) > maxReports {
+	m.rows = append(m.rows, was...)
+	if len(m.rows) > maxReports {
 		if m.quoted == nil {
 			m.quoted = map[subject]bool{}
 		}
@@ -210,14 +222,16 @@ func (m *merger) change(i int) {
 		m.link(&m.Next, i)
 		return
 	}
+
 	at := m.find(c.Entry.ID)
 	if c.Kind != Move && at >= 0 && int(m.order[at]) < len(m.ends) { // it was there before this edit
-		is := m.entry(m.order[at])
-		sig := string(sigOf(is))
+		current := m.entry(m.order[at])
+		sig := string(sigOf(current))
 		if c.Kind != Remove && sig == c.Entry.Sig {
 			return // already applied
 		}
-		if c.Kind != Insert && sig != c.Was && !m.conflict(i, rowEntry, is) {
+		unseen := c.Kind != Insert && sig != c.Was
+		if unseen && !m.conflict(i, rowEntry, current) {
 			return
 		}
 	}
@@ -226,14 +240,20 @@ func (m *merger) change(i int) {
 	}
 }
 
-func (m *merger) link(is *string, i int) {
+// link applies change i, a HEAD_M or NEXT_M, to the link that current points to.
+func (m *merger) link(current *string, i int) {
 	c := &m.edit.Changes[i]
-	if *is == c.Link || *is != "" && *is != c.Was && !m.conflict(i, rowLink, appendText(nil, *is)) {
+	if *current == c.Link {
+		return // already applied
+	}
+	unseen := *current != "" && *current != c.Was
+	if unseen && !m.conflict(i, rowLink, appendText(nil, *current)) {
 		return
 	}
-	*is = c.Link
+	*current = c.Link
 }
 
+// sum returns the hash of the merged document, or 0 if the report needs none.
 func (m *merger) sum() uint32 {
 	if m.skipHash {
 		return 0
@@ -254,10 +274,14 @@ func (m *merger) sum() uint32 {
 
 // finish encodes the new document and the report.
 func (m *merger) finish(to []byte, version uint64) (next, report []byte, err error) {
-	history, latest, forgotten := addEdit(m.history, m.summary, m.forgotten, editRecord{id: []byte(m.edit.ID), before: version, report: m.rows})
-	next = slices.Grow(to[:0], 600+len(history)+len(latest)+len(m.entries)+len(m.rows))
+	record := editRecord{id: []byte(m.edit.ID), before: version, report: m.rows}
+	history, latest, forgotten := addEdit(m.history, m.summary, m.forgotten, record)
+
+	const headSize = 600 // an upper bound, apart from the history: four texts and a few varints
+	next = slices.Grow(to[:0], headSize+len(history)+len(latest)+len(m.entries)+len(m.rows))
 	next = appendHead(next, &m.Document, forgotten, history, latest, len(m.order))
 	head := len(next)
+
 	for i := 0; i < len(m.order); {
 		n := int(m.order[i])
 		if n >= len(m.ends) {
@@ -265,17 +289,20 @@ func (m *merger) finish(to []byte, version uint64) (next, report []byte, err err
 			i++
 			continue
 		}
-		from, to := i, i+1 // copy a run of adjacent entries at once
-		for to < len(m.order) && int(m.order[to]) == n+to-from && n+to-from < len(m.ends) {
-			to++
+
+		// Stored entries that are still adjacent are copied in one piece.
+		run := 1
+		for i+run < len(m.order) && int(m.order[i+run]) == n+run && n+run < len(m.ends) {
+			run++
 		}
-		first := uint32(0)
+		start := uint32(0)
 		if n > 0 {
-			first = m.ends[n-1]
+			start = m.ends[n-1]
 		}
-		next = append(next, m.entries[first:m.ends[n+to-from-1]]...)
-		i = to
+		next = append(next, m.entries[start:m.ends[n+run-1]]...)
+		i += run
 	}
+
 	if err := tooLarge(m.ID, len(m.order), len(next)-head); err != nil {
 		return nil, nil, err
 	}

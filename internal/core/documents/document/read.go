@@ -34,6 +34,7 @@ func parse(b []byte, unlimited bool) (*Document, error) {
 	return d, w.err
 }
 
+// document reads a document, or a bare list of entries. isBase means that it is the __base of another.
 func (w *walker) document(isBase bool) *Document {
 	d := &Document{}
 	switch w.peek() {
@@ -45,8 +46,10 @@ func (w *walker) document(isBase bool) *Document {
 		w.fail(`a document must be an object such as {"_id":"groceries","entries":[{"text":"milk"}]}`)
 		return d
 	}
+
 	w.object(func(name string) {
-		switch name = name[1 : len(name)-1]; name {
+		name = name[1 : len(name)-1] // without the quotes
+		switch name {
 		case "_id":
 			d.ID = w.text(name)
 		case "_head":
@@ -84,12 +87,14 @@ func (w *walker) document(isBase bool) *Document {
 			w.fail("unknown document field %s; store your own data in the entries", message.Quote(name))
 		}
 	})
+
 	if d.Keyed {
 		d.sort()
 	}
 	return d
 }
 
+// entries reads the entries of a document, from an array or from an object that has their IDs as names.
 func (w *walker) entries() (all []Entry) {
 	seen := map[string]bool{}
 	count, size := entryCount, documentSize
@@ -104,6 +109,7 @@ func (w *walker) entries() (all []Entry) {
 		seen[e.ID] = true
 		all = append(all, e)
 	}
+
 	switch w.peek() {
 	case '[':
 		w.list(func() { add("") })
@@ -132,8 +138,12 @@ func (w *walker) entry(id string, size *quota) (e Entry) {
 		alone := entrySize
 		size = &alone
 	}
+
+	// Depth and size are counted from the start of the entry.
 	outer := w.depth
-	w.depth, w.size = 0, size
+	w.depth = 0
+	w.size = size
+
 	var body []byte
 	w.object(func(name string) {
 		switch name {
@@ -147,10 +157,14 @@ func (w *walker) entry(id string, size *quota) (e Entry) {
 			} else {
 				body = append(body, ',')
 			}
-			body = w.value(append(append(body, name...), ':'))
+			body = append(body, name...)
+			body = append(body, ':')
+			body = w.value(body)
 		}
 	})
-	w.depth, w.size = outer, nil
+
+	w.depth = outer
+	w.size = nil
 	if body != nil && w.fits(size, len(body)) {
 		e.Body = append(body, '}')
 	}
@@ -208,6 +222,7 @@ func (c *Change) parts() int {
 	return 2
 }
 
+// part reads element i of a change's JSON array into c.
 func (w *walker) part(c *Change, i int, size *quota) {
 	switch {
 	case i == 0:
@@ -221,14 +236,15 @@ func (w *walker) part(c *Change, i int, size *quota) {
 			w.fail("unknown change type %s: expected +, -, M, >, HEAD_M or NEXT_M", message.Quote(word))
 		}
 	case i == c.parts():
-		if note := w.text("the annotation at the end of a change"); c.Kind == Insert || c.Kind == Move {
+		note := w.text("the annotation at the end of a change")
+		if c.Kind == Insert || c.Kind == Move {
 			c.After = &note
 		} else {
 			c.Was = note
 		}
 	case i > c.parts():
 		w.fail("a %s change has too many elements", c.Kind)
-	case i == 1 && c.parts() == 3:
+	case i == 1 && c.parts() == 3: // the position of an insertion or a move
 		w.peek()
 		from := w.at
 		n, err := strconv.ParseUint(string(w.skip()), 10, 64)
@@ -274,16 +290,21 @@ func ParseRequest(b []byte) (*Edit, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, e, there := walker{b: b}, &Edit{}, false
+
+	w := walker{b: b}
+	e := &Edit{}
+	hasChanges := false
 	if w.peek() != '{' {
 		w.fail(`an edit must be an object such as {"changes":[["+",0,{"text":"milk"}]]}`)
 		return nil, w.err
 	}
 	w.object(func(name string) {
-		switch name = name[1 : len(name)-1]; name {
+		name = name[1 : len(name)-1] // without the quotes
+		switch name {
 		case "changes":
 			size := editSize
-			e.Changes, there = w.changes(editCount, &size), true
+			e.Changes = w.changes(editCount, &size)
+			hasChanges = true
 		case "changes_id":
 			e.ID = w.text(name)
 		case "rev":
@@ -292,7 +313,7 @@ func ParseRequest(b []byte) (*Edit, error) {
 			w.fail("unknown edit field %s; the fields are changes, changes_id and rev", message.Quote(name))
 		}
 	})
-	if !there {
+	if !hasChanges {
 		w.fail(`the edit has no "changes" field`)
 	}
 	return e, w.err

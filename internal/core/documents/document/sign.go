@@ -31,7 +31,8 @@ func SignChanges(changes []Change, was *Document, draw func() string) []Change {
 	signed := slices.Clone(changes)
 	old := byID(was)
 	for i := range signed {
-		if c := &signed[i]; c.Kind == Insert || c.Kind == Modify && c.Entry.ID != "" {
+		c := &signed[i]
+		if c.Kind == Insert || (c.Kind == Modify && c.Entry.ID != "") {
 			sign(&c.Entry, old, draw)
 		}
 	}
@@ -49,6 +50,7 @@ func byID(d *Document) map[string]*Entry {
 	return all
 }
 
+// sign applies the rules of Sign to one entry. old has the stored entries by ID.
 func sign(e *Entry, old map[string]*Entry, draw func() string) {
 	if e.ID == "" {
 		e.ID = draw()
@@ -68,7 +70,8 @@ func changedUnderSig(e, was *Entry) bool {
 
 // markEdited returns d with new sigs for the entries that differ from those in was only by their bodies, so that Diff finds them.
 func markEdited(d, was *Document) *Document {
-	x, old := *d, byID(was)
+	x := *d
+	old := byID(was)
 	x.Entries = slices.Clone(d.Entries)
 	for i := range x.Entries {
 		if e := &x.Entries[i]; e.ID != "" && changedUnderSig(e, old[e.ID]) {

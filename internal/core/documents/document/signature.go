@@ -23,9 +23,11 @@ const (
 // newSig generates a sig for e. The nonce comes from seed.
 func newSig(e *Entry, seed string) string {
 	sum := sha256.Sum256([]byte(seed))
-	return withChecksum(string(sigMark)+base64.RawURLEncoding.EncodeToString(sum[:6])[:sigPrefix-1], e)
+	nonce := base64.RawURLEncoding.EncodeToString(sum[:6])[:sigPrefix-1]
+	return withChecksum(string(sigMark)+nonce, e)
 }
 
+// withChecksum completes a sig: it appends the checksum of the prefix and of the entry's ID and body.
 func withChecksum(prefix string, e *Entry) string {
 	h := sha256.New()
 	h.Write(appendText([]byte(prefix), e.ID))
@@ -58,5 +60,7 @@ func (e *Entry) verified() bool {
 // HashCovers reports whether the hash of d depends on all of its content, so that it can replace a version in a condition. It
 // does not if d has links, which the hash confuses or omits, or an entry whose sig says nothing about its content.
 func HashCovers(d *Document) bool {
-	return d.Head == "" && d.Next == "" && d.Prev == "" && !slices.ContainsFunc(d.Entries, func(e Entry) bool { return !e.verified() })
+	hasLinks := d.Head != "" || d.Next != "" || d.Prev != ""
+	unverified := func(e Entry) bool { return !e.verified() }
+	return !hasLinks && !slices.ContainsFunc(d.Entries, unverified)
 }

@@ -40,9 +40,10 @@ type frame struct {
 	forgotten uint64
 	history   []byte
 	entries   []byte
-	ends      []uint32 // of entries
+	ends      []uint32 // the offset in entries at which each entry ends
 }
 
+// entry returns the encoding of entry n.
 func (f *frame) entry(n int32) []byte {
 	if n == 0 {
 		return f.entries[:f.ends[0]]
@@ -55,8 +56,18 @@ func parseFrame(b []byte) (*frame, error) {
 	if v := p.byte(); v != storedVersion {
 		return nil, message.Errorf(message.Corrupt, "a stored document has format %d, and this program reads format %d; all nodes need the newer program", v, storedVersion)
 	}
+
 	flags := p.byte()
-	f := &frame{Document: Document{Keyed: flags&flagKeyed != 0, ID: p.id(), Head: p.id(), Next: p.id(), Prev: p.id()}, forgotten: p.num()}
+	f := &frame{
+		Document: Document{
+			Keyed: flags&flagKeyed != 0,
+			ID:    p.id(),
+			Head:  p.id(),
+			Next:  p.id(),
+			Prev:  p.id(),
+		},
+		forgotten: p.num(),
+	}
 	f.history = p.take(p.count(maxHistory))
 	n := p.count(MaxEntries)
 	f.entries = b[p.at:]
@@ -82,21 +93,27 @@ func ParseStored(b []byte) (*Stored, error) {
 
 // read decodes the entries. Their IDs and sigs share one string, and their bodies are not copied.
 func (f *frame) read() []Entry {
-	all, size := make([]Entry, len(f.ends)), 0
+	all := make([]Entry, len(f.ends))
+	size := 0
 	for i := range all {
 		e := f.entry(int32(i))
 		size += int(e[0]) + int(e[1])
 	}
+
 	var texts strings.Builder
 	texts.Grow(size)
 	for i := range all {
 		e := f.entry(int32(i))
-		id, both, rest := int(e[0]), int(e[0])+int(e[1]), e[entryHeaderLen(e):]
-		texts.Write(rest[:both])
-		text := texts.String()[texts.Len()-both:]
-		all[i].ID, all[i].Sig = text[:id], text[id:]
-		if len(rest) > both {
-			all[i].Body = slices.Clip(rest[both:])
+		idLen := int(e[0])
+		textLen := idLen + int(e[1]) // of the ID and the sig
+		fields := e[entryHeaderLen(e):]
+
+		texts.Write(fields[:textLen])
+		text := texts.String()[texts.Len()-textLen:]
+		all[i].ID = text[:idLen]
+		all[i].Sig = text[idLen:]
+		if len(fields) > textLen {
+			all[i].Body = slices.Clip(fields[textLen:])
 		}
 	}
 	return all
@@ -111,6 +128,7 @@ func (s *Stored) Append(b []byte) []byte {
 	return b
 }
 
+// appendHead encodes everything that precedes the entries (see frame). The stored history is history followed by latest.
 func appendHead(b []byte, d *Document, forgotten uint64, history, latest []byte, entries int) []byte {
 	flags := byte(0)
 	if d.Keyed {
@@ -121,7 +139,9 @@ func appendHead(b []byte, d *Document, forgotten uint64, history, latest []byte,
 		b = appendText(b, s)
 	}
 	b = binary.AppendUvarint(b, forgotten)
-	b = append(append(binary.AppendUvarint(b, uint64(len(history)+len(latest))), history...), latest...)
+	b = binary.AppendUvarint(b, uint64(len(history)+len(latest)))
+	b = append(b, history...)
+	b = append(b, latest...)
 	return binary.AppendUvarint(b, uint64(entries))
 }
 
@@ -156,8 +176,11 @@ func (s *Stored) Edits() []string {
 
 // appendEditRecord encodes a history entry.
 func appendEditRecord(b []byte, m editRecord) []byte {
-	b = binary.AppendUvarint(append(append(b, byte(len(m.id))), m.id...), m.before)
-	return append(binary.AppendUvarint(b, uint64(len(m.report))), m.report...)
+	b = append(b, byte(len(m.id)))
+	b = append(b, m.id...)
+	b = binary.AppendUvarint(b, m.before)
+	b = binary.AppendUvarint(b, uint64(len(m.report)))
+	return append(b, m.report...)
 }
 
 // historySummary holds what addEdit needs to know about a history.
@@ -173,25 +196,31 @@ type historySummary struct {
 func findEdit(history []byte, id string) (report []byte, known bool, p historySummary) {
 	for at := 0; at < len(history); p.edits++ {
 		from := at
-		is := int(history[at])
-		if at += 1 + is; at > len(history) {
+		idLen := int(history[at])
+		at += 1 + idLen
+		if at > len(history) {
 			break
 		}
-		name := history[at-is : at]
-		before, n := binary.Uvarint(history[at:])
-		size, k := binary.Uvarint(history[at+max(n, 0):])
-		if at += n + k; n <= 0 || k <= 0 || size > uint64(len(history)-at) {
+		name := history[at-idLen : at]
+
+		before, beforeLen := binary.Uvarint(history[at:])
+		size, sizeLen := binary.Uvarint(history[at+max(beforeLen, 0):])
+		at += beforeLen + sizeLen
+		if beforeLen <= 0 || sizeLen <= 0 || size > uint64(len(history)-at) {
 			break
 		}
-		if at += int(size); string(name) == id {
+		at += int(size)
+		if string(name) == id {
 			return history[at-int(size) : at], true, p
 		}
+
 		p.reports += int(size)
 		switch p.edits {
 		case 0:
 			p.first = int(size)
 		case 1:
-			p.second, p.before = from, before
+			p.second = from
+			p.before = before
 		}
 	}
 	return nil, false, p
@@ -201,19 +230,24 @@ func findEdit(history []byte, id string) (report []byte, known bool, p historySu
 // kept followed by latest, and now is the version up to which edits may be missing from it.
 func addEdit(history []byte, p historySummary, forgotten uint64, m editRecord) (kept, latest []byte, now uint64) {
 	if p.edits == HistoryLen {
-		history, forgotten = history[p.second:], max(forgotten, p.before)
+		history = history[p.second:]
+		forgotten = max(forgotten, p.before)
 		p.reports -= p.first
 	}
 	latest = appendEditRecord(make([]byte, 0, len(m.id)+len(m.report)+16), m)
 	if p.reports+len(m.report) <= maxReports {
 		return history, latest, forgotten
 	}
+
+	// The reports have outgrown maxReports, so only the newest records keep theirs.
 	all := append(slices.Collect(editRecords(history)), m)
-	room, from := maxReports, len(all) // from is the oldest record that keeps its report
-	for from > 0 && len(all[from-1].report) <= room {
+	space := maxReports
+	from := len(all) // the oldest record that keeps its report
+	for from > 0 && len(all[from-1].report) <= space {
 		from--
-		room -= len(all[from].report)
+		space -= len(all[from].report)
 	}
+
 	for i, m := range all {
 		if i < from {
 			m.report = nil
@@ -232,14 +266,17 @@ func Put(stored []byte, d *Document) (next []byte, err error) {
 		if err != nil {
 			return nil, refusal.RewordError(err)
 		}
-		s.Forgotten, s.history = f.forgotten, f.history
+		s.Forgotten = f.forgotten
+		s.history = f.history
 	}
+
 	if err := d.bounds(); err != nil {
 		return nil, refusal.RewordError(err)
 	}
 	s.Document = *d
 	if d.Keyed {
-		s.Entries = slices.SortedFunc(slices.Values(d.Entries), func(a, b Entry) int { return strings.Compare(a.ID, b.ID) })
+		compareIDs := func(a, b Entry) int { return strings.Compare(a.ID, b.ID) }
+		s.Entries = slices.SortedFunc(slices.Values(d.Entries), compareIDs)
 	}
 	return s.Append(nil), nil
 }
@@ -249,12 +286,20 @@ func (d *Document) bounds() error {
 	if d.ID == "" {
 		return invalid("the document has no _id")
 	}
-	for _, x := range [...]struct{ field, id string }{{"the document's _id", d.ID}, {"_head", d.Head}, {"_next", d.Next}, {"_prev", d.Prev}} {
+	ids := [...]struct{ field, id string }{
+		{"the document's _id", d.ID},
+		{"_head", d.Head},
+		{"_next", d.Next},
+		{"_prev", d.Prev},
+	}
+	for _, x := range ids {
 		if err := invalidID(x.field, x.id); err != nil {
 			return err
 		}
 	}
-	seen, size := make(map[string]bool, len(d.Entries)), 0
+
+	seen := make(map[string]bool, len(d.Entries))
+	size := 0
 	for i := range d.Entries {
 		e := &d.Entries[i]
 		if err := e.check(); err != nil {

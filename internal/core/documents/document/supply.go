@@ -12,12 +12,16 @@ import (
 func SignByContent(d *Document) *Document {
 	x := *d
 	x.Entries = slices.Clone(d.Entries)
-	taken, copies := byID(d), map[string]int{}
+
+	// An ID is a hash of the body. Equal bodies get the suffixes -2, -3 and so on, until the ID is unused.
+	taken := byID(d)
+	copies := map[string]int{}
 	for i := range x.Entries {
 		for e := &x.Entries[i]; e.ID == ""; {
 			sum := sha256.Sum256(normalBody(e.Body))
 			id := fmt.Sprintf("%x", sum[:8])
-			if copies[id]++; copies[id] > 1 {
+			copies[id]++
+			if copies[id] > 1 {
 				id += "-" + strconv.Itoa(copies[id])
 			}
 			if taken[id] == nil {
@@ -25,6 +29,7 @@ func SignByContent(d *Document) *Document {
 			}
 		}
 	}
+
 	for i := range x.Entries {
 		if e := &x.Entries[i]; e.Sig == "" { // the nonce depends on the body too, which makes a collision of two sigs unlikely
 			e.Sig = newSig(e, string(normalBody(e.Body)))
@@ -36,11 +41,17 @@ func SignByContent(d *Document) *Document {
 // KeepSigs returns the signed document d with sigs that differ from those in was, which may be nil, exactly where the entries
 // differ. The exception is a sig that a client chose in place of another that a client chose: that counts as a change.
 func KeepSigs(d, was *Document) *Document {
-	x, old := *d, byID(was)
+	x := *d
+	old := byID(was)
 	x.Entries = slices.Clone(d.Entries)
 	for i := range x.Entries {
 		e := &x.Entries[i]
-		if o := old[e.ID]; o != nil && (e.Sig == o.Sig || e.hasGeneratedSig() || o.hasGeneratedSig()) && sameBody(o.Body, e.Body) {
+		o := old[e.ID]
+		if o == nil {
+			continue
+		}
+		changedByClient := e.Sig != o.Sig && !e.hasGeneratedSig() && !o.hasGeneratedSig()
+		if !changedByClient && sameBody(o.Body, e.Body) {
 			*e = *o
 		}
 	}

@@ -14,40 +14,80 @@ type Tool struct {
 	Name  string
 	Takes []string // its inputs in order: documents, changes and an ID; an ID marked with ? is generated if it is missing
 	Gives string   // hash, index, changes or document
-	Does  string
+	Does  string   // a description for the help
 	run   func(*toolRun) []byte
 }
 
 // Tools returns all tools.
 func Tools() []Tool {
 	return []Tool{
-		{"hash", []string{"document"}, "hash", "print the hash of a document",
-			func(f *toolRun) []byte { return appendQuoted(nil, Hash(f.document("document"))) }},
-		{"index", []string{"document"}, "index", "print the position of each entry",
-			func(f *toolRun) []byte { return f.document("document").appendIndex(nil) }},
-		{"diff", []string{"from", "to"}, "changes", "print the changes that turn FROM into TO",
-			func(f *toolRun) []byte {
+		{
+			Name:  "hash",
+			Takes: []string{"document"},
+			Gives: "hash",
+			Does:  "print the hash of a document",
+			run:   func(f *toolRun) []byte { return appendQuoted(nil, Hash(f.document("document"))) },
+		},
+		{
+			Name:  "index",
+			Takes: []string{"document"},
+			Gives: "index",
+			Does:  "print the position of each entry",
+			run:   func(f *toolRun) []byte { return f.document("document").appendIndex(nil) },
+		},
+		{
+			Name:  "diff",
+			Takes: []string{"from", "to"},
+			Gives: "changes",
+			Does:  "print the changes that turn FROM into TO",
+			run: func(f *toolRun) []byte {
 				from, to := f.two("from", "to")
 				return AppendChanges(nil, diff(from, markEdited(to, from), &f.guard))
-			}},
-		{"annotate", []string{"document", "changes"}, "changes", "add the state that each change expects to find",
-			func(f *toolRun) []byte {
+			},
+		},
+		{
+			Name:  "annotate",
+			Takes: []string{"document", "changes"},
+			Gives: "changes",
+			Does:  "add the state that each change expects to find",
+			run: func(f *toolRun) []byte {
 				return AppendChanges(nil, annotate(f.changes(), f.document("document"), &f.guard))
-			}},
-		{"replay", []string{"document", "changes"}, "document", "apply changes to a document",
-			func(f *toolRun) []byte { return f.done(replay(f.document("document"), f.changes(), &f.guard)) }},
-		{"commit", []string{"older", "newer", "id?"}, "document", "record in NEWER its changes since OLDER",
-			func(f *toolRun) []byte {
+			},
+		},
+		{
+			Name:  "replay",
+			Takes: []string{"document", "changes"},
+			Gives: "document",
+			Does:  "apply changes to a document",
+			run:   func(f *toolRun) []byte { return f.done(replay(f.document("document"), f.changes(), &f.guard)) },
+		},
+		{
+			Name:  "commit",
+			Takes: []string{"older", "newer", "id?"},
+			Gives: "document",
+			Does:  "record in NEWER its changes since OLDER",
+			run: func(f *toolRun) []byte {
 				older, newer := f.two("older", "newer")
 				return f.done(commit(older, markEdited(newer, older), f.id(), &f.guard))
-			}},
-		{"rebase", []string{"newer", "older", "id?"}, "document", "reapply the changes in NEWER on top of OLDER",
-			func(f *toolRun) []byte {
+			},
+		},
+		{
+			Name:  "rebase",
+			Takes: []string{"newer", "older", "id?"},
+			Gives: "document",
+			Does:  "reapply the changes in NEWER on top of OLDER",
+			run: func(f *toolRun) []byte {
 				newer, older := f.two("newer", "older")
 				return f.done(rebase(newer, older, f.id(), &f.guard))
-			}},
-		{"synced", []string{"document", "id"}, "document", "drop the changes that the cluster has acknowledged",
-			func(f *toolRun) []byte { return f.done(MarkSynced(f.document("document"), f.id())) }},
+			},
+		},
+		{
+			Name:  "synced",
+			Takes: []string{"document", "id"},
+			Gives: "document",
+			Does:  "drop the changes that the cluster has acknowledged",
+			run:   func(f *toolRun) []byte { return f.done(MarkSynced(f.document("document"), f.id())) },
+		},
 	}
 }
 
@@ -78,10 +118,11 @@ func (t *Tool) Run(in map[string]Input, draw func() string) ([]byte, error) {
 // RunUntil is Run for a caller that may give up. It calls stop regularly, and returns the first error that stop returns.
 func (t *Tool) RunUntil(in map[string]Input, draw func() string, stop func() error) ([]byte, error) {
 	f := &toolRun{in: in, draw: draw, guard: guard{stop: stop}}
-	if b := t.run(f); f.err == nil {
-		return b, nil
+	b := t.run(f)
+	if f.err != nil {
+		return nil, f.err
 	}
-	return nil, f.err
+	return b, nil
 }
 
 // toolRun holds the inputs of a running tool, and the first error.
@@ -119,14 +160,21 @@ func memberOffset(b []byte, names []string) (offset int) {
 	if w.peek() != '{' {
 		return 0
 	}
-	for w.at++; len(names) > 0 && w.peek() != '}'; {
+
+	w.at++ // the opening brace
+	for len(names) > 0 && w.peek() != '}' {
 		name := w.skip()
 		w.peek()
 		w.at++ // the colon
-		if i := slices.IndexFunc(names, func(s string) bool { return bytes.EqualFold(name[1:len(name)-1], []byte(s)) }); i >= 0 {
-			offset, names = w.at, names[:i]
+
+		matches := func(s string) bool { return bytes.EqualFold(name[1:len(name)-1], []byte(s)) }
+		if i := slices.IndexFunc(names, matches); i >= 0 {
+			offset = w.at
+			names = names[:i] // only an earlier name can take precedence
 		}
-		if w.skip(); w.peek() == ',' {
+
+		w.skip() // the value
+		if w.peek() == ',' {
 			w.at++
 		}
 	}
@@ -141,8 +189,11 @@ func (f *toolRun) document(name string) (d *Document) {
 	return d
 }
 
+// two reads two documents, which must have the same type.
 func (f *toolRun) two(a, b string) (x, y *Document) {
-	if x, y = f.document(a), f.document(b); x.Keyed != y.Keyed {
+	x = f.document(a)
+	y = f.document(b)
+	if x.Keyed != y.Keyed {
 		f.fail("the documents", invalid("only one of them has the _type hash, and changes cannot convert between types"))
 	}
 	return x, y

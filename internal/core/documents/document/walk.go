@@ -57,26 +57,36 @@ func (w *walker) peek() byte {
 
 // list calls f at the beginning of each element.
 func (w *walker) list(f func()) {
-	if w.nest(); w.err != nil {
+	w.nest()
+	if w.err != nil {
 		return
 	}
-	for w.at++; w.err == nil && w.peek() != ']'; {
-		if f(); w.err == nil && w.peek() == ',' {
+
+	w.at++ // the opening bracket
+	for w.err == nil && w.peek() != ']' {
+		f()
+		if w.err == nil && w.peek() == ',' {
 			w.at++
 		}
 	}
-	w.at++
+	w.at++ // the closing bracket
 	w.depth--
 }
 
 // object calls f at the value of each member. The name includes its quotes.
 func (w *walker) object(f func(name string)) {
-	if w.nest(); w.err != nil {
+	w.nest()
+	if w.err != nil {
 		return
 	}
+
+	// The names seen so far. Most objects are small, and need no map.
 	var few [8]string
-	seen, more := few[:0], map[string]bool(nil)
-	for w.at++; w.err == nil && w.peek() != '}'; {
+	seen := few[:0]
+	var more map[string]bool
+
+	w.at++ // the opening brace
+	for w.err == nil && w.peek() != '}' {
 		w.peek()
 		from := w.at
 		name := w.name()
@@ -93,18 +103,22 @@ func (w *walker) object(f func(name string)) {
 			}
 			more[name] = true
 		}
+
 		w.peek()
 		w.at++ // the colon
-		if f(name); w.err == nil && w.peek() == ',' {
+		f(name)
+		if w.err == nil && w.peek() == ',' {
 			w.at++
 		}
 	}
-	w.at++
+	w.at++ // the closing brace
 	w.depth--
 }
 
+// nest enters a list or an object, and enforces MaxDepth.
 func (w *walker) nest() {
-	if w.depth++; w.depth > MaxDepth {
+	w.depth++
+	if w.depth > MaxDepth {
 		w.fail("%s", tooDeep)
 	}
 }
@@ -139,7 +153,9 @@ func (w *walker) value(b []byte) []byte {
 		b = append(b, '{')
 		i := 0
 		w.object(func(name string) {
-			b = append(append(comma(b, i), name...), ':')
+			b = comma(b, i)
+			b = append(b, name...)
+			b = append(b, ':')
 			b = w.value(b)
 			i++
 		})
@@ -179,7 +195,8 @@ func (w *walker) skip() []byte {
 				return w.literal()
 			}
 		}
-		if w.at++; open == 0 {
+		w.at++
+		if open == 0 {
 			return w.b[from:w.at]
 		}
 	}
@@ -222,28 +239,34 @@ func (w *walker) escape(b []byte) []byte {
 	case '/':
 		return append(b, '/')
 	case 'u':
-		r := w.unit()
-		if utf16.IsSurrogate(r) {
-			if w.b[w.at+1] == '\\' && w.b[w.at+2] == 'u' {
-				half := w.at
-				w.at += 2
-				if whole := utf16.DecodeRune(r, w.unit()); whole != utf8.RuneError {
-					return utf8.AppendRune(b, whole)
-				}
-				w.at = half
-			}
-			return appendEscape(b, r)
-		}
-		if r == '"' || r == '\\' {
-			return append(b, '\\', byte(r))
-		}
-		if r < ' ' {
-			return appendEscape(b, r)
-		}
-		return utf8.AppendRune(b, r)
+		return w.unicodeEscape(b)
 	default:
 		return append(b, '\\', c)
 	}
+}
+
+// unicodeEscape is escape for \uXXXX. It joins a surrogate pair into one character.
+func (w *walker) unicodeEscape(b []byte) []byte {
+	r := w.unit()
+	if utf16.IsSurrogate(r) {
+		if w.b[w.at+1] == '\\' && w.b[w.at+2] == 'u' {
+			half := w.at
+			w.at += 2
+			if whole := utf16.DecodeRune(r, w.unit()); whole != utf8.RuneError {
+				return utf8.AppendRune(b, whole)
+			}
+			w.at = half
+		}
+		return appendEscape(b, r)
+	}
+
+	if r == '"' || r == '\\' {
+		return append(b, '\\', byte(r))
+	}
+	if r < ' ' {
+		return appendEscape(b, r)
+	}
+	return utf8.AppendRune(b, r)
 }
 
 // unit reads the digits of \u and ends on the last one.
@@ -264,7 +287,10 @@ func (w *walker) text(field string) (s string) {
 	if bytes.IndexByte(b, '\\') < 0 {
 		return string(b[1 : len(b)-1])
 	}
-	if err := json.Unmarshal(b, &s); err != nil || strings.Contains(string(b), `\ud`) && strings.ContainsRune(s, utf8.RuneError) {
+
+	// Package json replaces an unpaired surrogate with U+FFFD, instead of reporting it.
+	err := json.Unmarshal(b, &s)
+	if err != nil || (strings.Contains(string(b), `\ud`) && strings.ContainsRune(s, utf8.RuneError)) {
 		w.at = from
 		w.fail("%s contains an unpaired surrogate", field)
 	}
@@ -287,12 +313,12 @@ func (w *walker) checkID(field, s string, at int) {
 	}
 }
 
-// expectNull reads null, and reports any other value as not being of the type is.
-func (w *walker) expectNull(field, is string) {
+// expectNull reads null, and reports any other value as not being of the type want.
+func (w *walker) expectNull(field, want string) {
 	w.peek()
 	from := w.at
 	if got := w.skip(); string(got) != "null" {
 		w.at = from
-		w.fail("%s must be %s, not %s", field, is, excerpt(got))
+		w.fail("%s must be %s, not %s", field, want, excerpt(got))
 	}
 }
