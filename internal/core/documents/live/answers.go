@@ -26,13 +26,15 @@ type unlogged struct {
 
 // add appends an answer, and drops those whose replies its client has confirmed.
 func (u *unlogged) add(a company.LiveAnswer) {
-	kept, sent := u.all[:0], u.sent
+	kept := u.all[:0]
+	sent := u.sent
 	for i, old := range u.all {
 		if old.Client != a.Client || old.Seq >= a.Low {
 			kept = append(kept, old)
 			continue
 		}
-		if u.bytes -= answerSize + len(old.Text); i < sent {
+		u.bytes -= answerSize + len(old.Text)
+		if i < sent {
 			u.sent--
 		}
 	}
@@ -45,9 +47,11 @@ func (u *unlogged) logged() {
 	for _, a := range u.all[:u.sent] {
 		u.bytes -= answerSize + len(a.Text)
 	}
-	u.all, u.sent = slices.Clone(u.all[u.sent:]), 0
+	u.all = slices.Clone(u.all[u.sent:])
+	u.sent = 0
 }
 
+// find returns the stored answer to m, or TooOld if the client has already acknowledged it.
 func (u *unlogged) find(m *message.Message) (company.LiveAnswer, bool) {
 	for _, a := range u.all {
 		switch {
@@ -82,15 +86,25 @@ func (r *recent) add(a company.LiveAnswer) {
 		r.order = r.order[1:]
 	}
 	id := requestID{a.Client, a.Seq}
-	r.byID[id], r.order = a, append(r.order, id)
+	r.byID[id] = a
+	r.order = append(r.order, id)
 }
 
 // remember stores the reply to a change of d (LIVE4).
 func (s *Set) remember(d *doc, m, reply *message.Message) {
-	a := company.LiveAnswer{Client: m.Client, Seq: m.Seq, Low: m.Low, Code: reply.Status, Text: reply.Text, Value: reply.Value, Length: reply.Length, Size: reply.Size,
-		Attempt: m.Attempt}
+	a := company.LiveAnswer{
+		Client:  m.Client,
+		Seq:     m.Seq,
+		Low:     m.Low,
+		Code:    reply.Status,
+		Text:    reply.Text,
+		Value:   reply.Value,
+		Length:  reply.Length,
+		Size:    reply.Size,
+		Attempt: m.Attempt,
+	}
 	switch {
-	case m.Client == (message.ClientID{}):
+	case m.Client == (message.ClientID{}): // a request without a client cannot be recognized again
 	case s.LogAnswers && d.answers.bytes < maxUnlogged:
 		d.answers.add(a)
 		s.enqueue(d)
@@ -113,7 +127,10 @@ func (s *Set) Answered(m *message.Message, key []byte) (company.LiveAnswer, bool
 // Repeat answers a repeated request with its first outcome. The Set has the document that x changes.
 func (s *Set) Repeat(m *message.Message, x *message.Item, first company.LiveAnswer) Step {
 	a := m.Answer(first.Code, first.Text)
-	a.Value, a.Length, a.Size, a.Index = first.Value, first.Length, first.Size, s.clock
+	a.Value = first.Value
+	a.Length = first.Length
+	a.Size = first.Size
+	a.Index = s.clock
 	if d := s.docs[string(x.Key)]; x.Kind == message.EditKey && first.Code == message.Done {
 		a.Data = company.RepeatedReport(a.ChangeReply(), d.value, d.version, x.Data)
 	}

@@ -17,7 +17,9 @@ func Change(items []message.Item) (at int, ok bool) {
 		switch items[i].Kind {
 		case message.CheckKey:
 		case message.SetKey, message.DropKey, message.EditKey:
-			if x := &items[i]; at >= 0 || x.TTL != 0 || x.Deadline != 0 || x.Version != 0 || x.IsUpdate() { // only the log has deadlines, moves and updates
+			x := &items[i]
+			needsLog := x.TTL != 0 || x.Deadline != 0 || x.Version != 0 || x.IsUpdate() // deadlines, moves and updates
+			if at >= 0 || needsLog {
 				return 0, false
 			}
 			at = i
@@ -36,10 +38,10 @@ type Step struct {
 
 	doc     *doc // nil if there is nothing to accept
 	m       *message.Message
-	changes bool
+	changes bool // the document changes; otherwise only the reply is remembered
 	kind    message.ItemKind
-	value   []byte
-	edit    []byte
+	value   []byte // the new stored encoding
+	edit    []byte // for the change feed
 	version uint64 // 0 if it removes the document
 }
 
@@ -51,14 +53,19 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 	if d.answers.bytes >= maxUnlogged && !d.full {
 		return Step{MustWait: true}
 	}
-	step, next := Step{doc: d, m: m}, x.Data
+
+	step := Step{doc: d, m: m}
+	next := x.Data
 	var report []byte
 	var mergeErr error
 	done := func(version uint64) Step {
 		a := m.Answer(message.Done, "")
 		reply := message.ChangeReply{Applied: true, Version: version}
-		if a.Data, a.Index = report, s.clock; report != nil {
-			reply.HasHash, reply.Hash = true, document.ReportHash(report)
+		a.Data = report
+		a.Index = s.clock
+		if report != nil {
+			reply.HasHash = true
+			reply.Hash = document.ReportHash(report)
 		}
 		message.Set(a, reply)
 		step.Answer = a
@@ -68,28 +75,29 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		step.Answer = a
 		return step
 	}
+
 	if x.Kind == message.EditKey {
 		next, report, mergeErr = document.Merge(d.value, d.version, x.Data)
 		if mergeErr == nil && next == nil { // a duplicate edit, whose checks held when it was first applied
 			return done(d.version)
 		}
 	}
+
 	for i := range items {
 		y := &items[i]
 		if y.Kind != message.CheckKey {
 			continue
 		}
-		is, _, known := s.Get(y.Key)
-		if !known {
-			is = version(y.Key)
-		}
-		if is != y.Value && (y.Value != message.ExistingVersion || is == 0) {
+		current := s.versionOf(y.Key, version)
+		holds := current == y.Value || (y.Value == message.ExistingVersion && current != 0)
+		if !holds {
 			a := m.Answer(message.Conflict, "a key was modified after the transaction read it; nothing was changed; read it again")
 			a.Index = s.clock
 			message.Set(a, message.CheckFailure{Check: uint64(i + 1)})
 			return refuse(a)
 		}
 	}
+
 	switch {
 	case mergeErr != nil:
 		return refuse(m.Fail(mergeErr))
@@ -100,9 +108,13 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 	case s.Left() == 0:
 		return Step{MustWait: true}
 	}
-	step.changes, step.kind, step.value = true, x.Kind, next
+
+	step.changes = true
+	step.kind = x.Kind
+	step.value = next
 	if x.Kind != message.DropKey {
-		step.version, step.Space = s.clock+1, company.SpaceForValues(s.waiting+s.sending+footprint(next))
+		step.version = s.clock + 1
+		step.Space = company.SpaceForValues(s.waiting + s.sending + footprint(next))
 	}
 	if x.Kind == message.EditKey {
 		step.edit = x.Data
@@ -112,16 +124,33 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 	return step
 }
 
+// versionOf returns the version of a key from the Set or, if it is not cached, from uncached.
+func (s *Set) versionOf(key []byte, uncached func(key []byte) uint64) uint64 {
+	version, _, known := s.Get(key)
+	if !known {
+		return uncached(key)
+	}
+	return version
+}
+
 // Accept applies the step that Plan has just returned. It returns the row for the change feed, or nil if nothing changed.
 func (s *Set) Accept(step *Step) *message.FeedRow {
 	if step.doc == nil {
 		return nil
 	}
-	if s.remember(step.doc, step.m, step.Answer); !step.changes {
+	s.remember(step.doc, step.m, step.Answer)
+	if !step.changes {
 		return nil
 	}
+
 	s.clock++
-	r := &message.FeedRow{Key: []byte(step.doc.key), Index: s.clock, Version: step.version, Before: step.doc.version, Edit: step.edit}
+	r := &message.FeedRow{
+		Key:     []byte(step.doc.key),
+		Index:   s.clock,
+		Version: step.version,
+		Before:  step.doc.version,
+		Edit:    step.edit,
+	}
 	if step.kind != message.EditKey {
 		step.value = bytes.Clone(step.value) // it aliases the message
 	}
@@ -133,17 +162,14 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 func (s *Set) Look(m *message.Message, items []message.Item, version func(key []byte) uint64) *message.Message {
 	absent := slices.ContainsFunc(items, func(x message.Item) bool { return x.Value == 0 })
 	for i := range items {
-		is, _, known := s.Get(items[i].Key)
-		if !known {
-			is = version(items[i].Key)
-		}
-		if is != items[i].Value {
+		if s.versionOf(items[i].Key, version) != items[i].Value {
 			a := m.Answer(message.Conflict, "a key was modified after it was read; read it again")
 			a.Index = s.clock
 			message.Set(a, message.CheckFailure{Check: uint64(i + 1)})
 			return a
 		}
 	}
+
 	a := m.Answer(message.Done, "")
 	if absent { // an absent key may have been created and removed; for others the version suffices
 		a.Index = s.clock

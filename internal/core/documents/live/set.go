@@ -42,7 +42,7 @@ type doc struct {
 	full      bool     // the company had no space for it
 	dirty     bool     // it is in the queue
 	answers   unlogged
-	element   *list.Element
+	element   *list.Element // its place in Set.lru
 }
 
 const overhead = 256 // memory of a document in addition to its key and value
@@ -61,7 +61,10 @@ func footprint(value []byte) uint64 {
 func (s *Set) Space() uint64 { return company.SpaceForValues(s.waiting + s.sending) }
 
 // Open allows the Set to issue the versions in (first, last].
-func (s *Set) Open(first, last uint64) { s.clock, s.maxVersion = max(s.clock, first), last }
+func (s *Set) Open(first, last uint64) {
+	s.clock = max(s.clock, first)
+	s.maxVersion = last
+}
 
 // Clock returns the greatest version issued so far. A read of the Set is valid as of that version.
 func (s *Set) Clock() uint64 { return s.clock }
@@ -123,7 +126,8 @@ func (s *Set) Keys() iter.Seq[string] { return maps.Keys(s.docs) }
 func (s *Set) Shrink(limit int) {
 	for e := s.lru.Front(); e != nil && s.bytes > limit; {
 		d := e.Value.(*doc)
-		if e = e.Next(); !d.dirty {
+		e = e.Next()
+		if !d.dirty {
 			s.forget(d)
 		}
 	}
@@ -135,8 +139,8 @@ func (s *Set) forget(d *doc) {
 	s.bytes -= d.size()
 }
 
-// NextWriteBack returns documents that are not in the log yet, the oldest changes first: up to limit bytes, and at least one document. The caller
-// reports the outcome to WriteBackDone or Failed before it calls NextWriteBack again.
+// NextWriteBack returns documents that are not in the log yet, the oldest changes first: up to limit bytes, and at least one
+// document. The caller reports the outcome to WriteBackDone or Failed before it calls NextWriteBack again.
 func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 	s.sending = 0
 	for _, d := range s.queue {
@@ -149,7 +153,8 @@ func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 			break
 		}
 		rows = append(rows, row...)
-		d.sent, d.answers.sent = d.version, len(d.answers.all)
+		d.sent = d.version
+		d.answers.sent = len(d.answers.all)
 		s.sending += footprint(r.Edit)
 		n++
 	}
@@ -157,26 +162,33 @@ func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 	return rows, n
 }
 
-// WriteBackDone processes the results for the rows from the last NextWriteBack. lost lists the documents that someone else has changed in the log.
-// again reports that some rows must be resent, because an earlier attempt may have succeeded.
+// WriteBackDone processes the results for the rows from the last NextWriteBack. lost lists the documents that someone else has
+// changed in the log. again reports that some rows must be resent, because an earlier attempt may have succeeded.
 func (s *Set) WriteBackDone(results []byte) (lost []string, again bool) {
 	sent := s.queue[:s.inFlight]
 	s.queue = append([]*doc(nil), s.queue[s.inFlight:]...)
 	s.settled += uint64(s.inFlight)
-	s.inFlight, s.sending = 0, 0
+	s.inFlight = 0
+	s.sending = 0
+
 	for i, d := range sent {
 		d.dirty = false
 		s.waiting -= footprint(d.value)
 		switch results[i] {
 		case company.PagedOut:
-			d.logged, d.full, d.uncertain = d.sent, false, nil
+			d.logged = d.sent
+			d.full = false
+			d.uncertain = nil
 			d.answers.logged()
 		case company.PageNoSpace:
 			d.full = true
 		default:
-			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent }) // had the log this version, it would not have refused
-			if n := len(d.uncertain); n > 0 {                                                        // an earlier write-back may have succeeded
-				d.logged, d.uncertain, again = d.uncertain[n-1], d.uncertain[:n-1], true
+			// The log has another version than expected. It is not the one that was sent, or the row would have been accepted.
+			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent })
+			if n := len(d.uncertain); n > 0 { // an earlier write-back may have succeeded
+				d.logged = d.uncertain[n-1]
+				d.uncertain = d.uncertain[:n-1]
+				again = true
 				break
 			}
 			s.forget(d) // LIVE3
@@ -229,8 +241,8 @@ type Mark struct {
 // Mark returns the mark of this moment. Until it has passed, the caller hands it to Extend after each WriteBackDone.
 func (s *Set) Mark() Mark { return Mark{s.queued, s.inFlight > 0} }
 
-// Extend makes m cover the documents that WriteBackDone has queued again, if they may still have changes from before m. again is WriteBackDone's
-// result. Rows that were sent after m have all those changes, so constant edits cannot keep m from passing.
+// Extend makes m cover the documents that WriteBackDone has queued again, if they may still have changes from before m. again is
+// WriteBackDone's result. Rows that were sent after m have all those changes, so constant edits cannot keep m from passing.
 func (s *Set) Extend(m *Mark, again bool) {
 	if again || m.inFlight {
 		*m = Mark{queued: s.queued}
@@ -246,7 +258,8 @@ func (s *Set) update(d *doc, version uint64, value []byte) {
 	if d.dirty {
 		s.waiting += footprint(value) - footprint(d.value)
 	}
-	d.version, d.value = version, value
+	d.version = version
+	d.value = value
 	s.bytes += d.size()
 	s.enqueue(d)
 }
