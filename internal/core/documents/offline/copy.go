@@ -28,8 +28,8 @@ type Copy struct {
 	Seen     uint64            // the version that the user removed
 	Floor    uint64            // versions up to this one are known to be removed
 
-	shown *document.Document
-	hash  string // of the document, in an outline
+	shown *document.Document // see Shown
+	hash  string             // of the document, in an outline
 }
 
 // Sent is a batch of changes in flight.
@@ -46,7 +46,8 @@ type Sent struct {
 
 // Loss describes conflicts, with the previous content of the affected entries.
 type Loss struct {
-	Met     []document.Met     `json:"met,omitempty"`     // entries that others had changed; they were kept if Refused is set, and otherwise replaced or removed
+	// Met has the entries that others had changed. They were kept if Refused is set, and otherwise replaced or removed.
+	Met     []document.Met     `json:"met,omitempty"`
 	Dropped []document.Change  `json:"dropped,omitempty"` // had no effect, because the entry was removed
 	Gone    *document.Document `json:"gone,omitempty"`    // the document, which others removed
 	Stays   *document.Document `json:"stays,omitempty"`   // the document, which was not removed because others had changed it
@@ -59,10 +60,15 @@ func New(id string) *Copy { return (&Copy{Document: document.New(id)}).normalize
 func (c *Copy) Shown() *document.Document { return c.shown }
 
 // There reports whether there is a document to show.
-func (c *Copy) There() bool { return len(c.Next) > 0 || !c.removing() && (c.Rev != 0 || c.Sent != nil) }
+func (c *Copy) There() bool {
+	if len(c.Next) > 0 {
+		return true
+	}
+	return !c.removing() && (c.Rev != 0 || c.Sent != nil)
+}
 
 // removing reports whether the user has removed the document and the cluster has not confirmed that.
-func (c *Copy) removing() bool { return c.Drop || c.Sent != nil && c.Sent.Removal }
+func (c *Copy) removing() bool { return c.Drop || (c.Sent != nil && c.Sent.Removal) }
 
 // Unsent counts the changes that the cluster may not have.
 func (c *Copy) Unsent() int {
@@ -78,12 +84,21 @@ func (c *Copy) Unsent() int {
 
 // Ready reports whether there is something to send.
 func (c *Copy) Ready() bool {
-	return !c.Gone && !c.Stale && c.Refused == nil && (c.Sent == nil && (len(c.Next) > 0 || c.Drop) || c.Sent != nil && c.Sent.At == 0)
+	if c.Gone || c.Stale || c.Refused != nil {
+		return false
+	}
+	if c.Sent != nil {
+		return c.Sent.At == 0 // a batch is retried until it is acknowledged
+	}
+	return len(c.Next) > 0 || c.Drop
 }
 
 // Settled reports whether the copy is in sync with the cluster, or cannot proceed without the user.
 func (c *Copy) Settled() bool {
-	return c.Asked && !c.Stale && c.Sent == nil && len(c.Next) == 0 && !c.Drop || c.Gone || c.Refused != nil
+	needsUser := c.Gone || c.Refused != nil
+	pending := c.Sent != nil || len(c.Next) > 0 || c.Drop
+	inSync := c.Asked && !c.Stale && !pending
+	return inSync || needsUser
 }
 
 // Edit returns the request for the batch. If its first change was made before the time old, the request claims a very old base
@@ -103,7 +118,8 @@ func Changes(shown, next *document.Document) []document.Change {
 
 // normalize finishes a step: it retires an acknowledged batch and recomputes the visible document.
 func (c *Copy) normalize() *Copy {
-	if s := c.Sent; s != nil && s.At > c.Rev && !s.Removal && document.Hash(c.Document) == s.Hash { // an edit that changed nothing causes no event
+	// An edit that changed nothing causes no event, so its version is adopted here.
+	if s := c.Sent; s != nil && s.At > c.Rev && !s.Removal && document.Hash(c.Document) == s.Hash {
 		if c.Seen == c.Rev {
 			c.Seen = s.At
 		}
@@ -112,13 +128,16 @@ func (c *Copy) normalize() *Copy {
 	if s := c.Sent; s != nil && s.At != 0 && (s.In || c.Rev >= s.At) {
 		c.Sent = nil
 	}
+
 	if len(c.Next) == 0 {
 		c.Next = nil // release the backing array
 	}
 	if len(c.Lost) == 0 {
 		c.Lost = nil
 	}
-	if c.shown = c.Document; c.removing() {
+
+	c.shown = c.Document
+	if c.removing() {
 		c.shown = &document.Document{ID: c.Document.ID, Keyed: c.Document.Keyed}
 	} else if c.Sent != nil && !c.Sent.In {
 		c.shown = document.Replay(c.shown, c.Sent.Changes)
@@ -131,11 +150,15 @@ func (c *Copy) normalize() *Copy {
 
 // edit adds changes that were made to the visible document.
 func (c *Copy) edit(changes []document.Change, timeMS int64) {
-	before, was := c.Next, c.shown
+	before := c.Next
+	was := c.shown
 	if !c.add(changes, timeMS) {
 		return
 	}
-	if c.normalize(); document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) { // coalescing gave another result because of others' changes, so keep the changes separate
+
+	// If others' changes make the coalesced changes give another result, keep the changes separate.
+	c.normalize()
+	if document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) {
 		c.Next = slices.Concat(before, changes)
 	}
 }
@@ -148,10 +171,13 @@ func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 	}
 	c.Next = slices.Clone(c.Next)
 	for _, x := range changes {
-		if last := len(c.Next) - 1; x.Kind == document.Move && last >= 0 && c.Next[last].Kind == document.Move && c.Next[last].Entry.ID == x.Entry.ID {
-			c.Next[last], coalesced = x, true
+		if x.Kind == document.Move && c.endsWithMoveOf(x.Entry.ID) {
+			c.Next[len(c.Next)-1] = x
+			coalesced = true
 			continue
 		}
+
+		// Find the latest change of the same entry or link.
 		i := len(c.Next) - 1
 		for i >= 0 && !sameTarget(&c.Next[i], &x) {
 			i--
@@ -162,8 +188,9 @@ func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 		}
 		switch was := &c.Next[i]; {
 		case x.Kind == document.Remove && was.Kind == document.Insert && !c.isAnchor(x.Entry.ID):
-			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool { return y.Kind == document.Move && y.Entry.ID == x.Entry.ID })
-			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool { return y.Kind == document.Insert && y.Entry.ID == x.Entry.ID })
+			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool {
+				return y.Entry.ID == x.Entry.ID && (y.Kind == document.Move || y.Kind == document.Insert)
+			})
 		case x.Kind == document.Modify && (was.Kind == document.Modify || was.Kind == document.Insert):
 			was.Entry = x.Entry
 		case x.Kind == was.Kind && (x.Kind == document.SetHead || x.Kind == document.SetNext):
@@ -175,6 +202,15 @@ func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 		coalesced = true
 	}
 	return coalesced
+}
+
+// endsWithMoveOf reports whether the last change in Next moves the entry id.
+func (c *Copy) endsWithMoveOf(id string) bool {
+	if len(c.Next) == 0 {
+		return false
+	}
+	last := &c.Next[len(c.Next)-1]
+	return last.Kind == document.Move && last.Entry.ID == id
 }
 
 // isAnchor reports whether a change in Next places its entry after the entry id.
@@ -202,14 +238,16 @@ func (c *Copy) startSend(id string) {
 		c.cancelRemoval()
 		return
 	case c.Drop && c.Rev != 0:
-		c.Sent, c.Drop = &Sent{ID: id, Rev: c.Rev, Removal: true}, false
+		c.Sent = &Sent{ID: id, Rev: c.Rev, Removal: true}
+		c.Drop = false
 		return
 	case len(c.Next) == 0:
 		c.Drop = false
 		return
 	}
+
 	c.Drop = false
-	n := 0
+	n := 0 // the number of changes that fit in the batch
 	for size := 0; n < len(c.Next) && n < document.MaxChanges; n++ {
 		size += len(c.Next[n].Entry.Body) + 2*document.MaxID
 		if n > 0 && size > maxBatchBytes {
@@ -232,14 +270,17 @@ func (c *Copy) drop() {
 	if c.Gone {
 		c.forget(c.Rev)
 	} else if !c.removing() && (c.Rev != 0 || c.Sent != nil) {
-		c.Drop, c.Seen = true, c.Rev
+		c.Drop = true
+		c.Seen = c.Rev
 	}
 }
 
 // forget clears the document, and makes the copy ignore versions up to rev.
 func (c *Copy) forget(rev uint64) {
 	c.Document = &document.Document{ID: c.Document.ID, Keyed: c.Document.Keyed}
-	c.Rev, c.Gone, c.Floor = 0, false, max(c.Floor, rev)
+	c.Rev = 0
+	c.Gone = false
+	c.Floor = max(c.Floor, rev)
 }
 
 // answered processes the acknowledgment of Sent.
@@ -249,11 +290,13 @@ func (c *Copy) answered(s *Step) {
 	}
 	if c.Sent.Removal {
 		rev := c.Sent.Rev
-		if c.Sent = nil; c.Rev <= rev { // the document was not re-created
+		c.Sent = nil
+		if c.Rev <= rev { // the document was not re-created
 			c.forget(rev)
 		}
 		return
 	}
+
 	loss := Loss{Met: s.Met}
 	for _, x := range s.Dropped {
 		if x.Kind == document.Modify || x.Kind == document.Insert { // the other changes agree with the removal
@@ -263,24 +306,32 @@ func (c *Copy) answered(s *Step) {
 	if len(loss.Met)+len(loss.Dropped) > 0 {
 		c.Lost = append(slices.Clip(c.Lost), loss)
 	}
+
 	sent := *c.Sent
-	sent.At, sent.Hash = s.Rev, s.Hash
-	c.Sent, c.Refused = &sent, nil
+	sent.At = s.Rev
+	sent.Hash = s.Hash
+	c.Sent = &sent
+	c.Refused = nil
 	if sent.In || s.Rev <= c.Rev {
 		return
 	}
-	if guess := document.Replay(c.Document, sent.Changes); document.Hash(guess) == s.Hash { // nobody else has changed anything
+
+	// If the changes alone explain the new hash, nobody else has changed anything.
+	guess := document.Replay(c.Document, sent.Changes)
+	if document.Hash(guess) == s.Hash {
 		if c.Seen == c.Rev {
 			c.Seen = s.Rev
 		}
-		c.Document, c.Rev, c.Asked = guess, s.Rev, true
+		c.Document = guess
+		c.Rev = s.Rev
+		c.Asked = true
 	}
 }
 
 // refuse processes the rejection of Sent.
 func (c *Copy) refuse(s *Step) {
 	switch {
-	case c.Sent == nil || c.Sent.ID != s.ID:
+	case c.Sent == nil || c.Sent.ID != s.ID: // a late reply to an earlier batch
 	case c.Sent.Removal && s.Code == message.Conflict:
 		c.Sent = nil
 		c.cancelRemoval()
@@ -298,25 +349,31 @@ func (c *Copy) applyRemote(s *Step) {
 	if s.Rev < c.Rev || s.Rev <= c.Floor {
 		return
 	}
+
 	d := s.Document
 	switch {
 	case d != nil:
 		c.Stale = false
-	case c.Stale:
+	case c.Stale: // only the whole document can repair the copy
 		return
 	case s.Rev == c.Rev:
 		d = c.Document
 	default:
-		if d = document.Replay(c.Document, s.Changes); s.From > c.Rev || document.Hash(d) != s.Hash {
+		d = document.Replay(c.Document, s.Changes)
+		if s.From > c.Rev || document.Hash(d) != s.Hash {
 			c.Stale = true
 			return
 		}
 	}
-	if c.Gone { // the document was re-created
-		c.Gone = false
-	}
-	was, rev := c.Document, c.Rev
-	c.Document, c.Rev, c.Asked = d, s.Rev, true
+
+	c.Gone = false // if it was gone, it has been re-created
+	was := c.Document
+	rev := c.Rev
+	c.Document = d
+	c.Rev = s.Rev
+	c.Asked = true
+
+	// The new state may already include the batch in flight.
 	if c.Sent != nil && slices.Contains(s.Edits, c.Sent.ID) {
 		if c.Seen == rev && document.Hash(d) == document.Hash(document.Replay(was, c.Sent.Changes)) {
 			c.Seen = s.Rev
@@ -330,21 +387,31 @@ func (c *Copy) applyRemote(s *Step) {
 // removedRemotely records that the document did not exist at version rev, or at an unknown version if rev is 0.
 func (c *Copy) removedRemotely(rev uint64) {
 	answered := c.Sent != nil && c.Sent.At != 0
+	outdated := rev != 0 && (rev < c.Rev || (answered && rev < c.Sent.At))
+	notKnownToExist := c.Rev == 0 && !answered
 	switch {
-	case rev != 0 && (rev < c.Rev || answered && rev < c.Sent.At):
+	case outdated:
 		return
-	case c.Gone || c.Rev == 0 && !answered:
-		c.Asked, c.Stale = true, false
+	case c.Gone || notKnownToExist:
+		c.Asked = true
+		c.Stale = false
 		return
 	case c.removing():
-		c.Sent, c.Drop, c.Asked, c.Stale = nil, false, true, false
+		c.Sent = nil
+		c.Drop = false
+		c.Asked = true
+		c.Stale = false
 		c.forget(rev)
 		return
 	}
-	if c.requeue(); len(c.shown.Entries)+len(c.Next) > 0 {
+
+	// Others have removed the document. Tell the user, and keep the unsent edits (OFFLINE5).
+	c.requeue()
+	if len(c.shown.Entries)+len(c.Next) > 0 {
 		c.Lost = append(slices.Clip(c.Lost), Loss{Gone: c.shown})
 	}
-	c.Asked, c.Stale = true, false
+	c.Asked = true
+	c.Stale = false
 	if len(c.Next) > 0 {
 		c.Gone = true
 		return
@@ -354,19 +421,26 @@ func (c *Copy) removedRemotely(rev uint64) {
 
 // requeue moves an unacknowledged batch back to Next.
 func (c *Copy) requeue() {
-	if s := c.Sent; s != nil && s.At == 0 && !s.In && !s.Removal && !c.Drop {
+	s := c.Sent
+	unapplied := s != nil && s.At == 0 && !s.In
+	if unapplied && !s.Removal && !c.Drop {
 		c.Next = slices.Concat(s.Changes, c.Next)
 		c.Since = s.Since
 	}
-	c.Sent, c.Drop = nil, false
+	c.Sent = nil
+	c.Drop = false
 }
 
 // put replaces the document, re-creating it if it was removed.
 func (c *Copy) put(s *Step) {
-	if c.Gone || !c.There() && !c.removing() {
-		c.Document, c.Rev, c.Gone = document.New(c.Document.ID), 0, false
+	absent := !c.There() && !c.removing()
+	if c.Gone || absent {
+		c.Document = document.New(c.Document.ID)
+		c.Rev = 0
+		c.Gone = false
 		c.Document.Keyed = s.Document.Keyed
-		c.Sent, c.Next = nil, nil
+		c.Sent = nil
+		c.Next = nil
 		c.normalize()
 	}
 	c.edit(Changes(c.shown, s.Document), s.When)
@@ -377,7 +451,8 @@ func (c *Copy) discard() {
 	if c.Sent != nil && c.Sent.At == 0 {
 		c.Sent = nil
 	}
-	c.Next, c.Drop = nil, false
+	c.Next = nil
+	c.Drop = false
 	if c.Gone {
 		c.forget(c.Rev)
 	}

@@ -8,9 +8,11 @@ import (
 // An outline is a Copy whose Document is nil, because it has not been decoded yet. Only a copy that is [AtRest] has an outline. Its
 // fields and its methods There, Unsent, Ready and Settled are those of the whole copy; nothing else may be used before [Complete].
 
-// AtRest reports whether a copy has nothing to send, to tell or to repair.
+// AtRest reports whether a copy has nothing to send, to report or to repair.
 func AtRest(c *Copy) bool {
-	return !c.Stale && !c.Gone && !c.Drop && c.Sent == nil && len(c.Next) == 0 && c.Refused == nil && len(c.Lost) == 0
+	toSend := c.Drop || c.Sent != nil || len(c.Next) > 0
+	toReport := c.Gone || c.Refused != nil || len(c.Lost) > 0
+	return !toSend && !toReport && !c.Stale
 }
 
 // Hash returns the hash of the document as the cluster has it. For an outline it is the one that was recorded, or empty.
@@ -29,31 +31,45 @@ func Checkpoint(c *Copy) *Step { return &Step{Kind: Kept, Whole: c, Hash: Hash(c
 //
 // current says that c has all earlier steps. Otherwise only a step that replaces the whole copy can be skimmed.
 func Skim(c *Copy, current bool, step []byte) bool {
+	// Read the fields in the order of Step.Append, and skip those that an outline does not need.
 	p := &parser{b: step}
-	kind, _ := Kind(p.byte()), p.byte()
-	_, rev, _ := p.num(), p.num(), p.num()
-	_, hash, _ := p.part(), p.part(), p.part()
+	kind := Kind(p.byte())
+	p.byte() // Code
+	p.num()  // When
+	rev := p.num()
+	p.num()  // From
+	p.part() // ID
+	hash := p.part()
+	p.part() // Text
 	for n := p.count(); n > 0; n-- {
-		p.part()
+		p.part() // an element of Edits
 	}
-	changes, doc, report := p.part(), p.part(), p.part()
+	changes := p.part()
+	doc := p.part()
+	report := p.part()
 	if len(changes)+len(report) > 0 {
 		return false
 	}
+
 	next := *c
 	switch {
 	case kind == Heard && current && rev >= c.Rev && rev > c.Floor:
-		next.Rev, next.Asked = rev, true
-	case kind == Kept:
+		next.Rev = rev
+		next.Asked = true
+	case kind == Kept: // the fields follow in the order of Copy.Append
 		flags := p.byte()
 		next = Copy{Asked: flags == isAsked, Rev: p.num(), Seen: p.num(), Floor: p.num()}
-		doc, next.Since = p.part(), int64(p.num())
-		if unsent, lost := p.part(), p.part(); flags&^isAsked != 0 || len(unsent)+len(lost) > 0 {
+		doc = p.part()
+		next.Since = int64(p.num())
+		unsent := p.part()
+		lost := p.part()
+		if flags&^isAsked != 0 || len(unsent)+len(lost) > 0 {
 			return false
 		}
 	default:
 		return false
 	}
+
 	if p.failed || len(p.b) > 0 || len(doc) == 0 {
 		return false
 	}
@@ -68,8 +84,11 @@ func Complete(c *Copy, step []byte) (*Copy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	whole := *c
-	if whole.Document, whole.hash = s.Document, ""; s.Kind == Kept {
+	whole.Document = s.Document
+	whole.hash = ""
+	if s.Kind == Kept {
 		whole.Document = s.Whole.Document
 	}
 	if whole.Document == nil {

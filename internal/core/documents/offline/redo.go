@@ -6,9 +6,12 @@ import "dmalloc/internal/core/documents/document"
 // changes, oldest first. was is the document with those changes, and current is what the cluster has now. Entries that others
 // have changed since are kept, and reported in the Loss.
 func Redo(lost []document.Change, was, current *document.Document) (*document.Document, Loss) {
+	next := current
+	var loss Loss
+
+	// Restore the links, and find the first lost change of each entry, which says what the writer saw.
 	first := map[string]*document.Change{}
 	var ids []string
-	next, loss := current, Loss{}
 	for i := range lost {
 		c := &lost[i]
 		switch c.Kind {
@@ -18,46 +21,64 @@ func Redo(lost []document.Change, was, current *document.Document) (*document.Do
 			next = next.SetNext(was.Next)
 		default:
 			if first[c.Entry.ID] == nil {
-				first[c.Entry.ID], ids = c, append(ids, c.Entry.ID)
+				first[c.Entry.ID] = c
+				ids = append(ids, c.Entry.ID)
 			}
 		}
 	}
+
+	// Restore the content of the entries.
 	for _, id := range ids {
-		c, from, at := first[id], was.Index(id), next.Index(id)
+		c := first[id]
+		from := was.Index(id)
+		at := next.Index(id)
 		switch {
-		case from < 0 && at < 0:
-		case from < 0: // it was removed
-			if there := next.Entries[at]; c.Kind == document.Insert || there.Sig == c.Was {
+		case from < 0 && at < 0: // neither document has it
+		case from < 0: // the lost edits removed it
+			if theirs := next.Entries[at]; c.Kind == document.Insert || theirs.Sig == c.Was {
 				next = next.Delete(id)
 			} else {
-				loss.Met = append(loss.Met, document.Met{Change: *c, Entry: there, Refused: true})
+				loss.Met = append(loss.Met, document.Met{Change: *c, Entry: theirs, Refused: true})
 			}
 		case at < 0 && c.Kind == document.Insert:
-			place := 0
-			if from > 0 {
-				place = next.Index(was.Entries[from-1].ID) + 1
-				if place == 0 {
-					place = len(next.Entries)
-				}
-			}
-			next = next.InsertAt(place, was.Entries[from])
+			next = next.InsertAt(reinsertionIndex(was, next, from), was.Entries[from])
 		case at < 0: // others have removed it
 			loss.Dropped = append(loss.Dropped, document.Change{Kind: document.Modify, Entry: was.Entries[from]})
 		default:
-			there, mine := next.Entries[at], was.Entries[from]
+			theirs, mine := next.Entries[at], was.Entries[from]
 			switch {
-			case there.Sig == mine.Sig || c.Kind == document.Move:
-			case c.Kind == document.Modify && there.Sig == c.Was:
+			case theirs.Sig == mine.Sig || c.Kind == document.Move: // there is no content to restore
+			case c.Kind == document.Modify && theirs.Sig == c.Was:
 				next = next.Edit(mine)
 			default:
-				loss.Met = append(loss.Met, document.Met{Change: document.Change{Kind: document.Modify, Entry: mine}, Entry: there, Refused: true})
+				modify := document.Change{Kind: document.Modify, Entry: mine}
+				loss.Met = append(loss.Met, document.Met{Change: modify, Entry: theirs, Refused: true})
 			}
 		}
 	}
+
+	// Repeat the moves.
 	for i := range lost {
-		if c := &lost[i]; c.Kind == document.Move && !current.Keyed && next.Index(c.Entry.ID) >= 0 && was.Index(c.Entry.ID) >= 0 {
-			next = next.Move(c.Entry.ID, min(was.Index(c.Entry.ID), len(next.Entries)-1))
+		c := &lost[i]
+		if c.Kind != document.Move || current.Keyed {
+			continue
+		}
+		if id := c.Entry.ID; next.Index(id) >= 0 && was.Index(id) >= 0 {
+			next = next.Move(id, min(was.Index(id), len(next.Entries)-1))
 		}
 	}
 	return next, loss
+}
+
+// reinsertionIndex returns where in next to insert the entry that has the position from in was: after its predecessor or, if that
+// is missing, at the end.
+func reinsertionIndex(was, next *document.Document, from int) int {
+	if from == 0 {
+		return 0
+	}
+	predecessor := next.Index(was.Entries[from-1].ID)
+	if predecessor < 0 {
+		return len(next.Entries)
+	}
+	return predecessor + 1
 }

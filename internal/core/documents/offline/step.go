@@ -68,7 +68,10 @@ func (c *Copy) Do(s *Step) *Copy {
 		x.removedRemotely(s.Rev)
 	case Reset:
 		x.requeue()
-		x.Rev, x.Stale, x.Asked, x.Floor = min(x.Rev, oldestRev), true, false, 0
+		x.Rev = min(x.Rev, oldestRev)
+		x.Stale = true
+		x.Asked = false
+		x.Floor = 0
 	case Discarded:
 		x.Refused = nil
 		x.discard()
@@ -98,8 +101,10 @@ func (s *Step) Append(b []byte) []byte {
 	for _, e := range s.Edits {
 		b = appendText(b, e)
 	}
-	b = appendDocument(appendChanges(b, s.Changes), s.Document)
-	b = appendJSON(b, Loss{Met: s.Met, Dropped: s.Dropped}, len(s.Met)+len(s.Dropped) == 0)
+	b = appendChanges(b, s.Changes)
+	b = appendDocument(b, s.Document)
+	noConflicts := len(s.Met)+len(s.Dropped) == 0
+	b = appendJSON(b, Loss{Met: s.Met, Dropped: s.Dropped}, noConflicts)
 	if s.Kind == Kept {
 		b = s.Whole.Append(b)
 	}
@@ -110,19 +115,29 @@ func (s *Step) Append(b []byte) []byte {
 func ParseStep(b []byte) (*Step, error) {
 	p := &parser{b: b}
 	s := &Step{Kind: Kind(p.byte()), Code: message.Code(p.byte())}
-	s.When, s.Rev, s.From = int64(p.num()), p.num(), p.num()
-	s.ID, s.Hash, s.Text = p.text(), p.text(), p.text()
+	s.When = int64(p.num())
+	s.Rev = p.num()
+	s.From = p.num()
+	s.ID = p.text()
+	s.Hash = p.text()
+	s.Text = p.text()
 	for n := p.count(); n > 0; n-- {
 		s.Edits = append(s.Edits, p.text())
 	}
-	s.Changes, s.Document = p.changes(), p.document()
+	s.Changes = p.changes()
+	s.Document = p.document()
 	var l Loss
 	p.json(&l)
-	s.Met, s.Dropped = l.Met, l.Dropped
+	s.Met = l.Met
+	s.Dropped = l.Dropped
 	if s.Kind == Kept {
 		s.Whole = p.copy()
 	}
-	if p.failed || len(p.b) > 0 || s.Kind == 0 || s.Kind >= kindEnd || s.Kind == Put && s.Document == nil {
+
+	consumed := !p.failed && len(p.b) == 0
+	knownKind := s.Kind != 0 && s.Kind < kindEnd
+	lacksDocument := s.Kind == Put && s.Document == nil
+	if !consumed || !knownKind || lacksDocument {
 		return nil, message.Errorf(message.Corrupt, "cannot decode a record in the copy file; it may have been written by a newer version of dmalloc")
 	}
 	return s, nil
@@ -139,29 +154,39 @@ const ( // flags of an encoded copy
 	isRemoval
 )
 
-// Append encodes a copy.
-func (c *Copy) Append(b []byte) []byte {
-	flags, sent := byte(0), Sent{}
-	if c.Sent != nil {
-		sent = *c.Sent
-	}
-	for _, f := range [...]struct {
-		is   bool
-		flag byte
-	}{{c.Asked, isAsked}, {c.Stale, isStale}, {c.Gone, isGone}, {c.Sent != nil, hasSent}, {sent.In, isIn}, {c.Refused != nil, isRefused},
-		{c.Drop, isDrop}, {sent.Removal, isRemoval}} {
-		if f.is {
-			flags |= f.flag
+// flags returns the first byte of the copy's encoding.
+func (c *Copy) flags() (flags byte) {
+	set := func(flag byte, on bool) {
+		if on {
+			flags |= flag
 		}
 	}
-	b = append(b, flags)
+	set(isAsked, c.Asked)
+	set(isStale, c.Stale)
+	set(isGone, c.Gone)
+	set(isRefused, c.Refused != nil)
+	set(isDrop, c.Drop)
+	if c.Sent != nil {
+		flags |= hasSent
+		set(isIn, c.Sent.In)
+		set(isRemoval, c.Sent.Removal)
+	}
+	return flags
+}
+
+// Append encodes a copy.
+func (c *Copy) Append(b []byte) []byte {
+	b = append(b, c.flags())
 	for _, v := range [...]uint64{c.Rev, c.Seen, c.Floor} {
 		b = binary.AppendUvarint(b, v)
 	}
 	b = appendDocument(b, c.Document)
-	b = appendChanges(binary.AppendUvarint(b, uint64(c.Since)), c.Next)
-	if c.Sent != nil {
-		b = appendText(appendText(b, sent.ID), sent.Hash)
+	b = binary.AppendUvarint(b, uint64(c.Since))
+	b = appendChanges(b, c.Next)
+
+	if sent := c.Sent; sent != nil {
+		b = appendText(b, sent.ID)
+		b = appendText(b, sent.Hash)
 		for _, v := range [...]uint64{sent.Rev, uint64(sent.Since), sent.At} {
 			b = binary.AppendUvarint(b, v)
 		}
@@ -183,18 +208,39 @@ func ParseCopy(b []byte) (*Copy, error) {
 	return c, nil
 }
 
+// copy reverses Copy.Append. The fields in the literals are in the order of the encoding.
 func (p *parser) copy() *Copy {
 	flags := p.byte()
-	c := &Copy{Asked: flags&isAsked != 0, Stale: flags&isStale != 0, Gone: flags&isGone != 0, Drop: flags&isDrop != 0,
-		Rev: p.num(), Seen: p.num(), Floor: p.num(), Document: p.document()}
-	c.Since, c.Next = int64(p.num()), p.changes()
+	c := &Copy{
+		Asked:    flags&isAsked != 0,
+		Stale:    flags&isStale != 0,
+		Gone:     flags&isGone != 0,
+		Drop:     flags&isDrop != 0,
+		Rev:      p.num(),
+		Seen:     p.num(),
+		Floor:    p.num(),
+		Document: p.document(),
+	}
+	c.Since = int64(p.num())
+	c.Next = p.changes()
+
 	if flags&hasSent != 0 {
-		c.Sent = &Sent{ID: p.text(), Hash: p.text(), Rev: p.num(), Since: int64(p.num()), At: p.num(), Changes: p.changes(), In: flags&isIn != 0, Removal: flags&isRemoval != 0}
+		c.Sent = &Sent{
+			ID:      p.text(),
+			Hash:    p.text(),
+			Rev:     p.num(),
+			Since:   int64(p.num()),
+			At:      p.num(),
+			Changes: p.changes(),
+			In:      flags&isIn != 0,
+			Removal: flags&isRemoval != 0,
+		}
 	}
 	if flags&isRefused != 0 {
 		c.Refused = &message.Error{Code: message.Code(p.byte()), Text: p.text()}
 	}
 	p.json(&c.Lost)
+
 	if c.Document == nil {
 		p.failed = true
 		return nil
@@ -206,6 +252,7 @@ func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
+// appendPart appends bytes with their length as a prefix.
 func appendPart(b []byte, part []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(part))), part...)
 }
@@ -227,6 +274,7 @@ func appendDocument(b []byte, d *document.Document) []byte {
 	return appendPart(b, (&document.Stored{Document: *d}).Append(nil))
 }
 
+// appendJSON appends v as a part in JSON, or an empty part if empty is set.
 func appendJSON(b []byte, v any, empty bool) []byte {
 	if empty {
 		return append(b, 0)
@@ -254,7 +302,8 @@ func (p *parser) byte() byte {
 func (p *parser) num() uint64 {
 	v, n := binary.Uvarint(p.b)
 	if n <= 0 {
-		p.b, p.failed = nil, true
+		p.b = nil
+		p.failed = true
 		return 0
 	}
 	p.b = p.b[n:]
@@ -265,7 +314,8 @@ func (p *parser) num() uint64 {
 func (p *parser) count() int {
 	v := p.num()
 	if v > uint64(len(p.b)) {
-		p.b, p.failed = nil, true
+		p.b = nil
+		p.failed = true
 		return 0
 	}
 	return int(v)

@@ -12,8 +12,8 @@ const strippedBody = "{?}"
 
 // Strip omits the entry bodies that d also has, so that a copy stored next to d is small. It leaves Sent intact.
 func (c *Copy) Strip(d *document.Document) *Copy {
-	return c.mapEntries(d, func(e, is *document.Entry) {
-		if is != nil && len(e.Body) > len(strippedBody) {
+	return c.mapEntries(d, func(e, match *document.Entry) {
+		if match != nil && len(e.Body) > len(strippedBody) {
 			e.Body = json.RawMessage(strippedBody)
 		}
 	})
@@ -21,9 +21,9 @@ func (c *Copy) Strip(d *document.Document) *Copy {
 
 // Fill restores the bodies that Strip omitted. d may have changed since, so the caller should check Whole.
 func (c *Copy) Fill(d *document.Document) *Copy {
-	return c.mapEntries(d, func(e, is *document.Entry) {
-		if string(e.Body) == strippedBody && is != nil {
-			e.Body = is.Body
+	return c.mapEntries(d, func(e, match *document.Entry) {
+		if string(e.Body) == strippedBody && match != nil {
+			e.Body = match.Body
 		}
 	})
 }
@@ -33,19 +33,23 @@ func (c *Copy) Whole() bool {
 	return !slices.ContainsFunc(c.shown.Entries, func(e document.Entry) bool { return string(e.Body) == strippedBody })
 }
 
-// mapEntries returns a copy in which f has edited each entry. is points to the identical entry in d, or is nil.
-func (c *Copy) mapEntries(d *document.Document, f func(e, is *document.Entry)) *Copy {
+// mapEntries returns a copy in which f has edited each entry. match is the entry of d with the same ID and sig, or nil.
+func (c *Copy) mapEntries(d *document.Document, f func(e, match *document.Entry)) *Copy {
 	type key struct{ id, sig string }
 	all := make(map[key]*document.Entry, len(d.Entries))
 	for i := range d.Entries {
 		all[key{d.Entries[i].ID, d.Entries[i].Sig}] = &d.Entries[i]
 	}
-	x, own := *c, *c.Document
+
+	x := *c
+	own := *c.Document
 	own.Entries = slices.Clone(own.Entries)
 	for i := range own.Entries {
 		f(&own.Entries[i], all[key{own.Entries[i].ID, own.Entries[i].Sig}])
 	}
-	x.Document, x.Next = &own, slices.Clone(c.Next)
+
+	x.Document = &own
+	x.Next = slices.Clone(c.Next)
 	for i := range x.Next {
 		f(&x.Next[i].Entry, all[key{x.Next[i].Entry.ID, x.Next[i].Entry.Sig}])
 	}
