@@ -17,7 +17,7 @@ const (
 	MaxDepth = 32
 	// MaxOpenCalls is the number of calls that a pager has open at most, including those that its handlers wait for.
 	MaxOpenCalls = MaxCalls * MaxDepth
-	// MaxHold is how long the broker holds a request before it replies that the work goes on.
+	// MaxHold is how long the broker holds a request before it replies that the work is still in progress.
 	MaxHold = time.Second
 	// MaxIDs limits the document IDs in one message. That many fit even if JSON has to escape every byte.
 	MaxIDs = 1000
@@ -101,7 +101,7 @@ type Reply struct {
 	Text string       `json:",omitzero"`
 
 	// PagerRead and PagerWrite.
-	Pending  bool     `json:",omitzero"` // the work goes on; send the request again
+	Pending  bool     `json:",omitzero"` // the work is still in progress; send the request again
 	Holder   string   `json:",omitzero"` // with Pending: the instance that serves the namespace
 	Exists   bool     `json:",omitzero"` // the pager has supplied the document
 	Rev      uint64   `json:",omitzero"`
@@ -127,8 +127,8 @@ type Call struct {
 	ID, Handle string
 	Kind       Kind
 	Document   string
-	Left       time.Duration
-	Partial    bool `json:",omitzero"` // Cached did not fit, and has to be fetched with PagerCached
+	Left       time.Duration // the time that remains for the call
+	Partial    bool          `json:",omitzero"` // Cached did not fit, and has to be fetched with PagerCached
 
 	Cached, Proposed []byte `json:"-"` // stored documents, or nil
 }
@@ -179,7 +179,8 @@ func Decode(b []byte, m Message) error {
 		return errMalformed
 	}
 	for _, p := range m.parts() {
-		if *p, b, ok = cutPart(b); !ok {
+		*p, b, ok = cutPart(b)
+		if !ok {
 			return errMalformed
 		}
 	}
@@ -189,13 +190,14 @@ func Decode(b []byte, m Message) error {
 	return nil
 }
 
-// cutPart returns nil for an empty part.
+// cutPart splits the first part off b. The part is nil if it is empty.
 func cutPart(b []byte) (part, rest []byte, ok bool) {
 	size, n := binary.Uvarint(b)
 	if n <= 0 || size > uint64(len(b)-n) {
 		return nil, nil, false
 	}
-	if b = b[n:]; size > 0 {
+	b = b[n:]
+	if size > 0 {
 		part = b[:size:size]
 	}
 	return part, b[size:], true

@@ -35,7 +35,7 @@ func Hash(stored []byte) string {
 	return ""
 }
 
-// SameContent reports whether a pager has pushed the very document that it accepted, with or without the IDs of its entries.
+// SameContent reports whether a pager has pushed the same document that it accepted, with or without the IDs of its entries.
 // Both are stored documents, or nil.
 func SameContent(accepted, pushed []byte) bool {
 	x, _ := Parse(accepted)
@@ -46,8 +46,10 @@ func SameContent(accepted, pushed []byte) bool {
 	if document.Equal(document.KeepSigs(x, y), y) {
 		return true
 	}
+
 	for i := range x.Entries {
-		x.Entries[i].ID, x.Entries[i].Sig = "", ""
+		x.Entries[i].ID = ""
+		x.Entries[i].Sig = ""
 	}
 	return document.Equal(document.KeepSigs(document.SignByContent(x), y), y)
 }
@@ -77,8 +79,10 @@ func (r *Request) Propose(c Cached) (p Proposal, err error) {
 	case Delete:
 		return p, nil
 	case Edit:
-		if p.Data, p.Report, err = document.Merge(c.Data, c.Rev, r.Body); err == nil && p.Data == nil {
-			p.Data, p.Repeated = c.Data, true
+		p.Data, p.Report, err = document.Merge(c.Data, c.Rev, r.Body)
+		if err == nil && p.Data == nil {
+			p.Data = c.Data
+			p.Repeated = true
 		}
 		return p, err
 	case Put:
@@ -102,9 +106,9 @@ func Supply(d *document.Document) ([]byte, error) {
 	return (&document.Stored{Document: *d}).Append(nil), nil
 }
 
-// Replace returns the bytes to store if the document with an ID gets the encoded content in body. cached is its present state,
-// and proposed that after the write which body replaces. Both may be nil. An entry keeps the sig that it has in either, unless it
-// has changed, so a browser that has guessed right sees no change.
+// Replace returns the bytes to store if the document id gets the encoded content in body. cached is its current state, and proposed
+// is its state after the write that body replaces. Both may be nil. An entry keeps the sig that it has in either, unless it has
+// changed, so a browser whose optimistic update was right sees no change.
 func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
 	s, err := document.ParseStored(body)
 	if err != nil {
@@ -118,6 +122,7 @@ func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
 	if err := d.Check(); err != nil {
 		return nil, err
 	}
+
 	var history []byte // PAGING2
 	for _, stored := range [][]byte{cached, proposed} {
 		was, err := Parse(stored)
@@ -125,13 +130,14 @@ func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
 			return nil, err
 		}
 		if was != nil {
-			d, history = document.KeepSigs(d, was), stored
+			d = document.KeepSigs(d, was)
+			history = stored
 		}
 	}
 	return document.Put(history, d)
 }
 
-// Result returns the bytes that an answer makes of the call's document, or nil if it is not to exist.
+// Result returns the stored bytes of the call's document after the pager's answer, or nil if the document is not to exist.
 func (c *Call) Result(v Verdict, body []byte) ([]byte, error) {
 	switch {
 	case v == Store:
