@@ -45,8 +45,9 @@ type feed struct {
 	checks      []*Copy // copies to revalidate
 	unreachable bool    // the company's owners cannot be reached
 	since       int64   // since when, in milliseconds on the caller's clock
-	renewed     map[string]lostRange
-	gaps        []lostRange // versions that earlier leaders may have lost
+
+	renewed map[string]lostRange // by key: the versions that the last change of leader lost
+	gaps    []lostRange          // versions that earlier leaders may have lost
 }
 
 // lostRange records that a new leader changed a document's version from before to after. The versions in between are lost.
@@ -60,21 +61,21 @@ type Copy struct {
 	Company message.CompanyID
 	Key     string
 
-	state         *State // nil if nothing is known
-	history       []*State
-	knownIndex    uint64 // state includes all log entries up to this one
-	partialIndex  uint64 // state includes at least one change of this entry
-	requiredIndex uint64 // state is up to date once knownIndex reaches this entry
-	stale         bool   // the document is known to have changed
-	readQueued    bool   // it is in feed.reads
-	checkQueued   bool   // it is in feed.checks
-	reading       bool   // a read is in flight
-	requests      uint64 // number of the last read or check that was sent
-	answered      uint64 // number of the last one that was answered
-	minRequest    uint64 // the highest minRequest of any item, or pagerRequest
-	pagerRequest  uint64 // the first request sent after a custom pager supplied the document
+	state         *State   // nil if nothing is known
+	history       []*State // earlier states, oldest first
+	knownIndex    uint64   // state includes all log entries up to this one
+	partialIndex  uint64   // state includes at least one change of this entry
+	requiredIndex uint64   // state is up to date once knownIndex reaches this entry
+	stale         bool     // the document is known to have changed
+	readQueued    bool     // it is in feed.reads
+	checkQueued   bool     // it is in feed.checks
+	reading       bool     // a read is in flight
+	requests      uint64   // number of the last read or check that was sent
+	answered      uint64   // number of the last one that was answered
+	minRequest    uint64   // the highest minRequest of any item, or pagerRequest
+	pagerRequest  uint64   // the first request sent after a custom pager supplied the document
 	source        source
-	buffered      []message.FeedRow
+	buffered      []message.FeedRow // changes that arrived while a read was in flight
 	items         []*item
 	acked         uint64        // version produced by the caller's own edit, which the writer may learn before the feed reports it
 	waiting       int           // number of queued items
@@ -102,8 +103,9 @@ type item struct {
 	pendingLoss  lostRange // a loss to report, which includes the watcher's last version; zero if none
 	reportedLoss uint64    // the end of the last loss that was reported
 
-	queued, reading bool
-	uncached        bool // it was told that the document is not cached, and that the pager is unavailable
+	queued   bool // it is in Watcher.queue
+	reading  bool // it has a place in its watcher's read window
+	uncached bool // it was told that the document is not cached, and that the pager is unavailable
 }
 
 // Watcher is a subscriber to a set of documents.
@@ -131,10 +133,14 @@ type Seen struct {
 	Sync    bool   // deliver no state that may be stale
 }
 
+// feed returns the feed of a company, and creates it if necessary. It also initializes a zero Board.
 func (b *Board) feed(id message.CompanyID) *feed {
 	if b.feeds == nil {
-		b.feeds, b.copies = map[message.CompanyID]*feed{}, map[string]*Copy{}
-		b.unwatched, b.delivered, b.undelivered = list.New(), list.New(), list.New()
+		b.feeds = map[message.CompanyID]*feed{}
+		b.copies = map[string]*Copy{}
+		b.unwatched = list.New()
+		b.delivered = list.New()
+		b.undelivered = list.New()
 	}
 	f := b.feeds[id]
 	if f == nil {
@@ -148,11 +154,19 @@ func (b *Board) feed(id message.CompanyID) *feed {
 func (b *Board) Join(w *Watcher, seen []Seen) {
 	w.items = make([]item, len(seen))
 	for i, s := range seen {
-		w.items[i] = item{w: w, name: s.Name, rev: s.Rev, hash: s.Hash, hasState: s.Rev != 0 || s.Hash != "", sync: s.Sync}
+		w.items[i] = item{
+			w:        w,
+			name:     s.Name,
+			rev:      s.Rev,
+			hash:     s.Hash,
+			hasState: s.Rev != 0 || s.Hash != "",
+			sync:     s.Sync,
+		}
 		b.attach(&w.items[i], s.Company, s.Key)
 	}
 }
 
+// attach subscribes an item to the copy of a document, and creates the copy if necessary.
 func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	f := b.feed(company)
 	c := b.copies[key]
@@ -164,20 +178,25 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	}
 	if c == nil {
 		c = &Copy{Company: company, Key: key, pos: len(f.copies), requiredIndex: f.cursor}
-		b.copies[key], f.copies = c, append(f.copies, c)
+		b.copies[key] = c
+		f.copies = append(f.copies, c)
 	}
+
 	if c.state == nil && it.rev != 0 {
 		c.state = &State{Rev: it.rev}
 	}
-	if now := f.loss(key, it.rev); now.after != 0 { // the watcher was not connected here when the loss was reported
-		it.pendingLoss = now
+	if lost := f.loss(key, it.rev); lost.after != 0 { // the watcher was not connected here when the loss was reported
+		it.pendingLoss = lost
 	}
-	it.c, it.pos = c, len(c.items)
+
+	it.c = c
+	it.pos = len(c.items)
 	c.items = append(c.items, it)
 	f.watched++
 	if f.unreachable {
 		it.w.unreachable++
 	}
+
 	if it.sync || it.rev > c.knownIndex { // the cached state may be older than what the watcher knows, so it needs a new request
 		it.minRequest = c.requests + 1
 		c.minRequest = it.minRequest
@@ -193,17 +212,22 @@ func (b *Board) Leave(w *Watcher) {
 		b.detach(&w.items[i])
 	}
 	*w = Watcher{Wake: w.Wake, woken: w.woken}
-	// While a company does not answer, nothing drains its queues, and watchers that come and go would fill them with forgotten copies.
+
+	// While a company does not answer, nothing drains its queues, and watchers that come and go would fill them with forgotten
+	// copies.
 	forgotten := func(c *Copy) bool { return b.copies[c.Key] != c }
 	for _, f := range b.feeds {
 		if len(f.reads)+len(f.checks) > 4*len(f.copies) {
-			f.reads, f.checks = slices.DeleteFunc(f.reads, forgotten), slices.DeleteFunc(f.checks, forgotten)
+			f.reads = slices.DeleteFunc(f.reads, forgotten)
+			f.checks = slices.DeleteFunc(f.checks, forgotten)
 		}
 	}
 }
 
+// detach reverses attach. It forgets a copy that has neither watchers nor content.
 func (b *Board) detach(it *item) {
-	c, f := it.c, b.feeds[it.c.Company]
+	c := it.c
+	f := b.feeds[it.c.Company]
 	if it.queued {
 		c.waiting--
 		it.queued = false
@@ -212,14 +236,17 @@ func (b *Board) detach(it *item) {
 		it.w.reading--
 		it.reading = false
 	}
+
 	last := len(c.items) - 1
 	c.items[it.pos] = c.items[last]
 	c.items[it.pos].pos = it.pos
 	c.items[last] = nil
 	c.items = c.items[:last]
-	if f.watched--; f.unreachable {
+	f.watched--
+	if f.unreachable {
 		it.w.unreachable--
 	}
+
 	b.dropHistory(c)
 	if last == 0 {
 		c.source = confirmed // the namespace may have another pager when the next watcher comes
@@ -243,27 +270,52 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 			b.transfer(it.c, company)
 		case key != it.c.Key:
 			b.detach(it)
-			it.rev, it.sameRev, it.hash, it.hasState = 0, 0, "", it.gone // revs of the two documents are unrelated
-			it.minRequest = 0                                            // it counts requests for the old copy
+			// The revs of the two documents are unrelated.
+			it.rev = 0
+			it.sameRev = 0
+			it.hash = ""
+			it.hasState = it.gone
+			it.minRequest = 0 // it counts requests for the old copy
 			b.attach(it, company, key)
 		}
 	}
 }
 
+// remove takes c out of f.copies, and puts the last copy in its place.
+func (f *feed) remove(c *Copy) {
+	last := len(f.copies) - 1
+	f.copies[c.pos] = f.copies[last]
+	f.copies[c.pos].pos = c.pos
+	f.copies[last] = nil
+	f.copies = f.copies[:last]
+}
+
 // transfer moves a copy to another company's feed. The log indexes of the two companies are unrelated, but revs keep increasing.
 func (b *Board) transfer(c *Copy, company message.CompanyID) {
-	from, to := b.feeds[c.Company], b.feed(company)
-	last := len(from.copies) - 1
-	from.copies[c.pos] = from.copies[last]
-	from.copies[c.pos].pos = c.pos
-	from.copies[last] = nil
-	from.copies = from.copies[:last]
+	from := b.feeds[c.Company]
+	to := b.feed(company)
+
+	from.remove(c)
 	is := func(x *Copy) bool { return x == c }
-	from.reads, from.checks = slices.DeleteFunc(from.reads, is), slices.DeleteFunc(from.checks, is)
-	c.Company, c.pos, to.copies = company, len(to.copies), append(to.copies, c)
-	from.watched, to.watched = from.watched-len(c.items), to.watched+len(c.items)
-	c.knownIndex, c.partialIndex, c.requiredIndex, c.buffered = 0, 0, to.cursor, nil
-	c.stale, c.readQueued, c.checkQueued, c.reading = false, false, false, false
+	from.reads = slices.DeleteFunc(from.reads, is)
+	from.checks = slices.DeleteFunc(from.checks, is)
+	from.watched -= len(c.items)
+
+	c.Company = company
+	c.pos = len(to.copies)
+	to.copies = append(to.copies, c)
+	to.watched += len(c.items)
+
+	// Reset everything that refers to the old company's log or requests.
+	c.knownIndex = 0
+	c.partialIndex = 0
+	c.requiredIndex = to.cursor
+	c.buffered = nil
+	c.stale = false
+	c.readQueued = false
+	c.checkQueued = false
+	c.reading = false
+
 	b.queueCheck(c)
 	for _, it := range c.items {
 		if from.unreachable {
@@ -307,7 +359,13 @@ func (b *Board) Rows() (all []Row) {
 		if len(c.items) == 0 {
 			continue
 		}
-		r := Row{Company: c.Company, Key: c.Key, Name: c.items[0].name, Watchers: len(c.items), Fresh: b.fresh(c) && c.source == confirmed}
+		r := Row{
+			Company:  c.Company,
+			Key:      c.Key,
+			Name:     c.items[0].name,
+			Watchers: len(c.items),
+			Fresh:    b.fresh(c) && c.source == confirmed,
+		}
 		if c.state != nil && !c.state.Gone {
 			r.Rev = c.state.Rev
 		}
@@ -318,14 +376,11 @@ func (b *Board) Rows() (all []Row) {
 
 // forget drops a copy that nobody watches.
 func (b *Board) forget(c *Copy) {
-	f := b.feeds[c.Company]
-	last := len(f.copies) - 1
-	f.copies[c.pos] = f.copies[last]
-	f.copies[c.pos].pos = c.pos
-	f.copies[last] = nil
-	f.copies = f.copies[:last]
+	b.feeds[c.Company].remove(c)
 	delete(b.copies, c.Key)
-	c.state, c.history, c.buffered = nil, nil, nil
+	c.state = nil
+	c.history = nil
+	c.buffered = nil
 	b.account(c)
 }
 
@@ -343,12 +398,16 @@ func (b *Board) account(c *Copy) {
 				b.forget(old)
 				continue
 			}
-			old.state, old.history = &State{Rev: old.state.Rev, Gone: old.state.Gone, Hash: old.state.Hash}, nil
+
+			// A watched copy gives up only its content.
+			old.state = &State{Rev: old.state.Rev, Gone: old.state.Gone, Hash: old.state.Hash}
+			old.history = nil
 			b.updateLRU(old)
 		}
 	}
 }
 
+// updateLRU recomputes the memory of c, and makes it the newest element of the list in which it belongs.
 func (b *Board) updateLRU(c *Copy) {
 	size := 0
 	if c.state != nil && c.state.Stored != nil {
@@ -357,6 +416,7 @@ func (b *Board) updateLRU(c *Copy) {
 	for _, s := range c.history {
 		size += s.size()
 	}
+
 	in := b.delivered
 	switch {
 	case len(c.items) == 0:
@@ -366,6 +426,7 @@ func (b *Board) updateLRU(c *Copy) {
 	}
 	b.bytes += size - c.charged
 	c.charged = size
+
 	if c.element != nil && (size == 0 || c.lru != in) {
 		c.lru.Remove(c.element)
 		c.element = nil
@@ -374,7 +435,8 @@ func (b *Board) updateLRU(c *Copy) {
 	case c.element != nil:
 		in.MoveToBack(c.element)
 	case size > 0:
-		c.lru, c.element = in, in.PushBack(c)
+		c.lru = in
+		c.element = in.PushBack(c)
 	}
 }
 

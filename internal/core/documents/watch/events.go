@@ -58,32 +58,26 @@ func (b *Board) Woken() []*Watcher {
 
 // Next returns the next event for w, if there is one.
 func (b *Board) Next(w *Watcher) (Event, bool) {
-	if silent := w.unreachable > 0; silent != w.toldUnreachable {
-		w.toldUnreachable = silent
-		e := Event{Kind: Reachability, Fresh: !silent}
-		for i := range w.items {
-			if f := b.feeds[w.items[i].c.Company]; f.unreachable && (e.Since == 0 || f.since < e.Since) {
-				e.Since = f.since
-			}
-		}
-		return e, true
+	if unreachable := w.unreachable > 0; unreachable != w.toldUnreachable {
+		w.toldUnreachable = unreachable
+		return Event{Kind: Reachability, Fresh: !unreachable, Since: b.unreachableSince(w)}, true
 	}
+
 	for w.head < len(w.queue) || b.unpark(w) {
-		it := w.queue[w.head]
-		w.queue[w.head] = nil
-		if w.head++; 2*w.head >= len(w.queue) { // compact once half of the queue is consumed
-			w.queue, w.head = append(w.queue[:0], w.queue[w.head:]...), 0
-		}
+		it := w.pop()
 		if !it.queued {
 			continue
 		}
 		it.queued = false
 		it.c.waiting--
+
 		if lost := it.pendingLoss; lost.after != 0 {
-			it.pendingLoss, it.reportedLoss = lostRange{}, lost.after
+			it.pendingLoss = lostRange{}
+			it.reportedLoss = lost.after
 			b.queue(it)
 			return Event{Kind: RolledBack, Name: it.name, Before: lost.before, After: lost.after}, true
 		}
+
 		e, ok := b.eventFor(it)
 		if it.c.waiting == 0 {
 			b.dropHistory(it.c)
@@ -98,9 +92,35 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 	return Event{}, false
 }
 
-// SuspendIfIdle reports whether Next has nothing more for a watcher. If so, the watcher need not call Next until it is among Woken again.
+// unreachableSince returns the earliest time since which the owners of one of w's documents are unreachable, or 0.
+func (b *Board) unreachableSince(w *Watcher) (since int64) {
+	for i := range w.items {
+		f := b.feeds[w.items[i].c.Company]
+		if f.unreachable && (since == 0 || f.since < since) {
+			since = f.since
+		}
+	}
+	return since
+}
+
+// pop removes the first item from the queue, which must not be empty.
+func (w *Watcher) pop() *item {
+	it := w.queue[w.head]
+	w.queue[w.head] = nil
+	w.head++
+	if 2*w.head >= len(w.queue) { // compact once half of the queue is consumed
+		w.queue = append(w.queue[:0], w.queue[w.head:]...)
+		w.head = 0
+	}
+	return it
+}
+
+// SuspendIfIdle reports whether Next has nothing more for a watcher. If so, the watcher need not call Next until it is among Woken
+// again.
 func (b *Board) SuspendIfIdle(w *Watcher) bool {
-	if w.woken && ((w.unreachable > 0) != w.toldUnreachable || w.head < len(w.queue) || len(w.parked) > 0) {
+	reachabilityChanged := (w.unreachable > 0) != w.toldUnreachable
+	hasItems := w.head < len(w.queue) || len(w.parked) > 0
+	if w.woken && (reachabilityChanged || hasItems) {
 		return false
 	}
 	w.woken = false
@@ -115,22 +135,34 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 		b.requestRead(it)
 	}
 	b.queueCheck(c)
-	if s != nil && s.Gone && it.awaitsPager() {
-		return b.uncachedEvent(it)
-	}
-	if s == nil || !fresh && (it.sync || s.Gone || s.Stored == nil) {
+
+	if s == nil {
 		return Event{}, false
 	}
+	if s.Gone && it.awaitsPager() {
+		return b.uncachedEvent(it)
+	}
+	needsFresh := it.sync || s.Gone || s.Stored == nil
+	if needsFresh && !fresh {
+		return Event{}, false
+	}
+
 	e := Event{Name: it.name, State: s, Hash: s.Hash, Fresh: fresh, Cached: it.awaitsPager(), Memo: s.Memo}
-	has := it.hasState && !it.gone
 	switch {
-	case s.Gone && it.gone, has && !s.Gone && (it.rev == s.Rev || it.sameRev == s.Rev) && (it.hash == "" || s.Hash == "" || it.hash == s.Hash), has && !s.Gone && it.rev == 0 && s.identifiedBy(it.hash):
+	case it.knows(s):
 		return b.currentEvent(it, e)
 	case s.Gone:
-		if e.Kind = Gone; it.rev > s.Rev { // the watcher would ignore a lower rev as stale
-			e.State, e.Memo = &State{Rev: it.rev, Gone: true}, nil
+		e.Kind = Gone
+		if it.rev > s.Rev { // the watcher would ignore a lower rev as stale
+			e.State = &State{Rev: it.rev, Gone: true}
+			e.Memo = nil
 		}
-		it.rev, it.sameRev, it.hasState, it.gone, it.fresh, it.sync = e.State.Rev, 0, true, true, true, false
+		it.rev = e.State.Rev
+		it.sameRev = 0
+		it.hasState = true
+		it.gone = true
+		it.fresh = true
+		it.sync = false
 		return e, true
 	case s.Stored == nil:
 		b.requestRead(it)
@@ -138,8 +170,10 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 	case it.hasState && !fresh && (it.rev == 0 || it.rev > s.Rev):
 		return Event{}, false // the watcher's state may be newer
 	}
+
+	// Send only the changes if the history still has the watcher's state.
 	e.Kind = Whole
-	if has {
+	if it.hasContent() {
 		for _, old := range c.history {
 			if old.Rev != it.rev && old.Rev != it.sameRev {
 				continue
@@ -148,23 +182,57 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 				it.sameRev = s.Rev
 				return b.currentEvent(it, e)
 			}
-			e.Kind, e.From, e.FromRev = Changes, old, it.rev
+			e.Kind = Changes
+			e.From = old
+			e.FromRev = it.rev
 		}
 	}
-	it.rev, it.sameRev, it.hash, it.hasState, it.gone = s.Rev, 0, s.Hash, true, false
-	it.fresh, it.sync = it.fresh || fresh, false
+
+	it.rev = s.Rev
+	it.sameRev = 0
+	it.hash = s.Hash
+	it.hasState = true
+	it.gone = false
+	it.fresh = it.fresh || fresh
+	it.sync = false
 	return e, true
 }
 
-// currentEvent confirms the content that a watcher has: once at first, and again whenever the document has that content under a newer
-// rev. The watcher needs the last rev for conditional writes (WATCH1).
+// hasContent reports whether the watcher has a state in which the document exists.
+func (it *item) hasContent() bool { return it.hasState && !it.gone }
+
+// knows reports whether the watcher already has the state s.
+func (it *item) knows(s *State) bool {
+	if s.Gone {
+		return it.gone
+	}
+	if !it.hasContent() {
+		return false
+	}
+
+	sameRev := it.rev == s.Rev || it.sameRev == s.Rev
+	hashesAgree := it.hash == "" || s.Hash == "" || it.hash == s.Hash
+	if sameRev && hashesAgree {
+		return true
+	}
+	return it.rev == 0 && s.identifiedBy(it.hash)
+}
+
+// currentEvent confirms the content that a watcher has: once at first, and again whenever the document has that content under a
+// newer rev. The watcher needs the last rev for conditional writes (WATCH1).
 func (b *Board) currentEvent(it *item, e Event) (Event, bool) {
-	if newer := !e.State.Gone && e.State.Rev > it.rev; it.fresh && !newer || !e.Fresh {
+	newer := !e.State.Gone && e.State.Rev > it.rev
+	alreadyTold := it.fresh && !newer
+	if alreadyTold || !e.Fresh {
 		return Event{}, false
 	}
-	it.fresh, it.sync = true, false
-	it.rev, it.sameRev = e.State.Rev, 0
-	if e.Kind = Current; e.Hash == "" {
+
+	it.fresh = true
+	it.sync = false
+	it.rev = e.State.Rev
+	it.sameRev = 0
+	e.Kind = Current
+	if e.Hash == "" {
 		e.Hash = it.hash
 	}
 	return e, true

@@ -11,7 +11,9 @@ import (
 // Begin records that a company's feed starts at cursor. Every copy must be validated up to that index.
 func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	f := b.feed(id)
-	f.cursor, f.renewed, f.gaps = cursor, nil, nil
+	f.cursor = cursor
+	f.renewed = nil
+	f.gaps = nil
 	for _, c := range f.copies {
 		c.requiredIndex = max(c.requiredIndex, cursor)
 		c.buffered = nil
@@ -30,17 +32,19 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 		f.renewed = make(map[string]lostRange, len(rows))
 	}
 	defer b.reportLosses(f)
+
 	for i := range rows {
 		r := &rows[i]
-		now := lostRange{r.Before, r.Version}
-		if len(r.Key) == 0 {
-			f.gaps = append(f.gaps, now)
+		lost := lostRange{r.Before, r.Version}
+		if len(r.Key) == 0 { // a row without a key describes a gap of the whole company
+			f.gaps = append(f.gaps, lost)
 			continue
 		}
 		if r.Version == 0 { // its version has changed again since
-			now.after = f.cursor
+			lost.after = f.cursor
 		}
-		f.renewed[string(r.Key)] = now
+		f.renewed[string(r.Key)] = lost
+
 		c := b.copies[string(r.Key)]
 		if c == nil || c.Company != id || c.state == nil || c.state.Gone {
 			continue
@@ -48,8 +52,11 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 		if r.Version == 0 || c.state.Rev != r.Before || c.reading || c.stale {
 			continue // it has to be read
 		}
+
+		// The copy has the content that is in the log, so only its version changes.
 		old, next := c.state.Rev, *c.state
-		next.Rev, next.Memo = r.Version, nil
+		next.Rev = r.Version
+		next.Memo = nil
 		c.knownIndex = max(c.knownIndex, f.cursor)
 		for _, it := range c.items {
 			if it.rev == old || it.sameRev == old {
@@ -85,9 +92,13 @@ func (b *Board) reportLosses(f *feed) {
 		if written.after != 0 {
 			c.acked = 0
 		}
+
 		for _, it := range c.items {
-			if now := cmp.Or(f.loss(c.Key, max(it.rev, it.sameRev)), written); now.after != 0 && now.after > it.reportedLoss && it.hasState && !it.gone {
-				it.pendingLoss = now
+			seen := f.loss(c.Key, max(it.rev, it.sameRev))
+			lost := cmp.Or(seen, written)
+			unreported := lost.after != 0 && lost.after > it.reportedLoss
+			if unreported && it.hasContent() {
+				it.pendingLoss = lost
 				b.queue(it)
 			}
 		}
@@ -102,10 +113,10 @@ func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 		return
 	}
 	c.acked = max(c.acked, rev)
-	if now := b.feed(id).loss(key, rev); now.after != 0 {
+	if lost := b.feed(id).loss(key, rev); lost.after != 0 {
 		c.acked = 0
 		for _, it := range c.items {
-			it.pendingLoss = now
+			it.pendingLoss = lost
 			b.queue(it)
 		}
 	}
@@ -114,10 +125,14 @@ func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 // End stops a company's feed. From now on its copies may be stale.
 func (b *Board) End(id message.CompanyID) {
 	f := b.feed(id)
-	f.cursor, f.reads, f.checks = 0, nil, nil
+	f.cursor = 0
+	f.reads = nil
+	f.checks = nil
 	for _, c := range f.copies {
-		c.readQueued, c.checkQueued = false, false
-		c.reading, c.buffered = false, nil // the reply will not be delivered
+		c.readQueued = false
+		c.checkQueued = false
+		c.reading = false // the reply will not be delivered
+		c.buffered = nil
 	}
 }
 
@@ -134,13 +149,20 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 	}
 }
 
+// markStale records that the document changed in the log entry index, and so must be read again.
+func (c *Copy) markStale(index uint64) {
+	c.requiredIndex = max(c.requiredIndex, index)
+	c.stale = true
+}
+
 // applyChange applies a change from the feed to c.
 func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 	if r.Index <= c.knownIndex {
 		return // the leader has supplied or confirmed a later state, and the feed's replica lags
 	}
 	if len(c.items) == 0 { // the next watcher will have to read it
-		if c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true; r.Version == 0 {
+		c.markStale(r.Index)
+		if r.Version == 0 {
 			b.forget(c)
 		}
 		return
@@ -151,9 +173,10 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 			late.Edit = bytes.Clone(r.Edit)
 			c.buffered = append(c.buffered, late)
 		}
-		c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true
+		c.markStale(r.Index)
 		return
 	}
+
 	var next *State
 	switch {
 	case r.Cause == message.CauseMoved: // a read will find its new company
@@ -163,13 +186,16 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 		next = c.state.merged(r)
 	}
 	if next == nil { // it has to be read
-		c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true
+		c.markStale(r.Index)
 		for _, it := range c.items {
 			b.queue(it)
 		}
 		return
 	}
-	c.partialIndex, c.knownIndex = r.Index, max(c.knownIndex, r.Index-1) // an entry may change a document several times
+
+	// An entry may change a document several times, so only the previous entry is known to be complete.
+	c.partialIndex = r.Index
+	c.knownIndex = max(c.knownIndex, r.Index-1)
 	b.setState(c, next)
 }
 
@@ -182,12 +208,13 @@ func (b *Board) setState(c *Copy, next *State) {
 		for _, s := range c.history {
 			size += s.size()
 		}
-		for len(c.history) > maxHistory || len(c.history) > 1 && size > maxHistoryBytes {
+		for len(c.history) > maxHistory || (len(c.history) > 1 && size > maxHistoryBytes) {
 			size -= c.history[0].size()
 			c.history = append(c.history[:0], c.history[1:]...)
 		}
 	}
-	c.state, c.stale = next, c.knownIndex < c.requiredIndex
+	c.state = next
+	c.stale = c.knownIndex < c.requiredIndex
 	for _, it := range c.items {
 		b.queue(it)
 	}
@@ -205,14 +232,20 @@ func (b *Board) fresh(c *Copy) bool {
 // queueCheck schedules a revalidation of c if it needs one. A copy that is known to be stale needs a read instead.
 func (b *Board) queueCheck(c *Copy) {
 	if f := b.feeds[c.Company]; !c.checkQueued && f.cursor != 0 && c.needsCheck() {
-		c.checkQueued, b.hasRequests = true, true
+		c.checkQueued = true
+		b.hasRequests = true
 		f.checks = append(f.checks, c)
 	}
 }
 
 // needsCheck reports whether c is watched and must be revalidated.
 func (c *Copy) needsCheck() bool {
-	return len(c.items) > 0 && c.state != nil && !c.stale && !c.reading && (c.knownIndex < c.requiredIndex || c.minRequest > c.answered)
+	if len(c.items) == 0 || c.state == nil || c.stale || c.reading {
+		return false
+	}
+	behind := c.knownIndex < c.requiredIndex
+	replyAwaited := c.minRequest > c.answered
+	return behind || replyAwaited
 }
 
 // requestRead schedules a read for an item, or parks the item if its watcher's read window is full.
@@ -231,18 +264,21 @@ func (b *Board) requestRead(it *item) {
 	b.queueRead(c)
 }
 
+// queueRead schedules a read of c, unless one is queued or in flight, or the feed has not started (WATCH3).
 func (b *Board) queueRead(c *Copy) {
 	if f := b.feeds[c.Company]; !c.readQueued && !c.reading && f.cursor != 0 {
-		c.readQueued, b.hasRequests = true, true
+		c.readQueued = true
+		b.hasRequests = true
 		f.reads = append(f.reads, c)
 	}
 }
 
-// HasRequests reports whether Reads or Checks has new work since the last call. Any other method, including Next, can create such work.
+// HasRequests reports whether Reads or Checks has new work since the last call. Any other method, including Next, can create such
+// work.
 func (b *Board) HasRequests() bool {
-	asks := b.hasRequests
+	pending := b.hasRequests
 	b.hasRequests = false
-	return asks
+	return pending
 }
 
 // Reads returns up to limit documents to read now. The caller reports each outcome to Got or Failed.
@@ -252,7 +288,8 @@ func (b *Board) Reads(id message.CompanyID, limit int) (all []*Copy) {
 		c := f.reads[0]
 		f.reads[0] = nil
 		f.reads = f.reads[1:]
-		if c.readQueued = false; len(c.items) > 0 && !c.reading {
+		c.readQueued = false
+		if len(c.items) > 0 && !c.reading {
 			c.reading = true
 			c.requests++
 			all = append(all, c)
@@ -266,10 +303,12 @@ func (c *Copy) NeededIndex() uint64 { return max(c.knownIndex, c.partialIndex, c
 
 // Got processes the result of a read that reflects the log exactly up to index.
 func (b *Board) Got(c *Copy, index uint64, s *State) {
-	c.reading, c.answered = false, c.requests // only one read is in flight at a time
+	c.reading = false
+	c.answered = c.requests // only one read is in flight at a time
 	if b.copies[c.Key] != c {
 		return // nobody watches it any more
 	}
+
 	late := c.buffered
 	c.buffered = nil
 	if index >= max(c.knownIndex, c.partialIndex) { // otherwise the replying owner lags behind what another one has reported
@@ -278,10 +317,12 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 		if s.Gone && old != nil && !old.isUnverified() {
 			s.Rev = max(s.Rev, old.Rev)
 		}
-		if old == nil || old.Gone != s.Gone || old.Rev != s.Rev || old.Stored == nil && !s.Gone {
+		changed := old == nil || old.Gone != s.Gone || old.Rev != s.Rev
+		if changed || (old.Stored == nil && !s.Gone) { // a state without content gets it now
 			b.setState(c, s)
 		}
 	}
+
 	for i := range late {
 		b.applyChange(c, &late[i])
 	}
@@ -299,7 +340,8 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 
 // Failed records that a read failed, and schedules it again.
 func (b *Board) Failed(c *Copy) {
-	c.reading, c.buffered = false, nil // the next reply will include the buffered changes
+	c.reading = false
+	c.buffered = nil // the next reply will include the buffered changes
 	if b.copies[c.Key] == c && len(c.items) > 0 {
 		b.queueRead(c)
 	}
@@ -331,7 +373,8 @@ func (b *Board) unpark(w *Watcher) bool {
 	for _, it := range w.parked[:n] {
 		b.queue(it)
 	}
-	if w.parked = w.parked[n:]; len(w.parked) == 0 {
+	w.parked = w.parked[n:]
+	if len(w.parked) == 0 {
 		w.parked = nil
 	}
 	return true
@@ -344,6 +387,14 @@ type Check struct {
 	request uint64
 }
 
+// checkedRev returns the Rev of a Check for the state.
+func (s *State) checkedRev() uint64 {
+	if s.Gone {
+		return 0
+	}
+	return s.Rev
+}
+
 // Checks returns up to limit documents to revalidate. The caller sends the requests and reports each outcome to Checked.
 func (b *Board) Checks(id message.CompanyID, limit int) (all []Check) {
 	f := b.feed(id)
@@ -351,13 +402,10 @@ func (b *Board) Checks(id message.CompanyID, limit int) (all []Check) {
 		c := f.checks[0]
 		f.checks[0] = nil
 		f.checks = f.checks[1:]
-		if c.checkQueued = false; c.needsCheck() {
-			rev := c.state.Rev
-			if c.state.Gone {
-				rev = 0
-			}
+		c.checkQueued = false
+		if c.needsCheck() {
 			c.requests++
-			all = append(all, Check{c, rev, c.requests})
+			all = append(all, Check{Copy: c, Rev: c.state.checkedRev(), request: c.requests})
 		}
 	}
 	return all
@@ -376,16 +424,14 @@ func (b *Board) Checked(k Check, index uint64, holds bool) {
 	if b.copies[c.Key] != c || c.state == nil {
 		return
 	}
-	is := c.state.Rev
-	if c.state.Gone {
-		is = 0
-	}
+
 	switch {
-	case is != k.Rev: // it has changed meanwhile
+	case c.state.checkedRev() != k.Rev: // it has changed meanwhile
 	case holds:
-		c.knownIndex, c.answered = max(c.knownIndex, index), max(c.answered, k.request)
+		c.knownIndex = max(c.knownIndex, index)
+		c.answered = max(c.answered, k.request)
 	default:
-		c.stale, c.requiredIndex = true, max(c.requiredIndex, index)
+		c.markStale(index)
 	}
 	b.queueCheck(c)
 	for _, it := range c.items {
@@ -399,7 +445,8 @@ func (b *Board) SetUnreachable(id message.CompanyID, silent bool, since int64) {
 	if f.unreachable == silent {
 		return
 	}
-	f.unreachable, f.since = silent, since
+	f.unreachable = silent
+	f.since = since
 	for _, c := range f.copies {
 		for _, it := range c.items {
 			if silent {

@@ -22,17 +22,20 @@ func (b *Board) AwaitPager(key string) {
 	}
 }
 
-// PagerAnswered records that the pager's version of a document is stored in the cluster or, if ok is false, that it cannot be
-// had for now. The feed may not have reported that version yet, so the copy is revalidated before it counts as fresh.
+// PagerAnswered records that the pager's version of a document is stored in the cluster or, if ok is false, that it is unavailable
+// for now. The feed may not have reported that version yet, so the copy is revalidated before it counts as fresh.
 func (b *Board) PagerAnswered(key string, ok bool) {
-	c, now := b.copies[key], unavailable
+	c := b.copies[key]
+	next := unavailable
 	if ok {
-		now = confirmed
+		next = confirmed
 	}
-	if c == nil || c.source == now || len(c.items) == 0 {
+	if c == nil || c.source == next || len(c.items) == 0 {
 		return
 	}
-	if c.source = now; ok {
+
+	c.source = next
+	if ok {
 		c.pagerRequest = c.requests + 1
 		c.minRequest = c.pagerRequest
 		b.queueCheck(c)
@@ -45,7 +48,8 @@ func (b *Board) PagerAnswered(key string, ok bool) {
 // uncachedEvent tells a watcher that has nothing to show that the document is not cached, if the pager cannot supply it either. A
 // watcher that has a copy keeps it, because the document may still exist.
 func (b *Board) uncachedEvent(it *item) (Event, bool) {
-	if c := it.c; c.source != unavailable || it.hasState || it.sync || it.uncached || !b.fresh(c) {
+	wantsEvent := !it.hasState && !it.sync && !it.uncached
+	if it.c.source != unavailable || !wantsEvent || !b.fresh(it.c) {
 		return Event{}, false
 	}
 	it.uncached = true

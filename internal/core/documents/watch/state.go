@@ -37,6 +37,7 @@ func (s *State) merged(r *message.FeedRow) *State {
 		}
 		was = s.Stored
 	}
+
 	next, report, err := document.Merge(was, r.Before, r.Edit)
 	if err != nil || next == nil {
 		return nil
@@ -45,11 +46,11 @@ func (s *State) merged(r *message.FeedRow) *State {
 	if err != nil {
 		return nil
 	}
-	did, err := document.ParseReport(report, e)
+	outcome, err := document.ParseReport(report, e)
 	if err != nil {
 		return nil
 	}
-	return &State{Rev: r.Version, Hash: did.Hash, Stored: next}
+	return &State{Rev: r.Version, Hash: outcome.Hash, Stored: next}
 }
 
 // equal reports whether two states have the same content. It does not rely on the hashes, which could collide.
