@@ -29,8 +29,18 @@ const (
 	kindEnd
 )
 
-var kinds = [...]string{Partition: "partition", OneWay: "one-way", Slow: "slow", Drop: "drop",
-	DiskFull: "disk full", DiskSlow: "disk slow", Clock: "clock", Lying: "lie", DropReplies: "drop replies", Hold: "hold"}
+var kinds = [...]string{
+	Partition:   "partition",
+	OneWay:      "one-way",
+	Slow:        "slow",
+	Drop:        "drop",
+	DiskFull:    "disk full",
+	DiskSlow:    "disk slow",
+	Clock:       "clock",
+	Lying:       "lie",
+	DropReplies: "drop replies",
+	Hold:        "hold",
+}
 
 func (k Kind) String() string {
 	if k > 0 && k < kindEnd {
@@ -147,7 +157,8 @@ func (f *Fault) UnmarshalJSON(b []byte) error {
 	if err != nil {
 		return err
 	}
-	parsed.ID, parsed.Until = k.ID, k.Until
+	parsed.ID = k.ID
+	parsed.Until = k.Until
 	*f = parsed
 	return nil
 }

@@ -48,13 +48,15 @@ func Parse(words []string, nodes int) (Fault, error) {
 	if len(words) == 0 {
 		return Fault{}, message.Errorf(message.InvalidArgument, "no fault specified: expected one of %s", strings.Join(Usages(), "; "))
 	}
+
 	p := &parser{nodes: nodes}
 	for _, f := range forms() {
-		begin := strings.Fields(f.prefix)
-		if len(words) < len(begin) || !slices.Equal(words[:len(begin)], begin) {
+		keywords := strings.Fields(f.prefix)
+		if len(words) < len(keywords) || !slices.Equal(words[:len(keywords)], keywords) {
 			continue
 		}
-		rest := words[len(begin):]
+
+		rest := words[len(keywords):]
 		if len(rest) != f.args {
 			return Fault{}, message.Errorf(message.InvalidArgument, "wrong number of arguments for %s: expected %d, got %d; usage: %s, for example %s", f.prefix, f.args, len(rest), f.usage, f.example)
 		}
@@ -64,6 +66,7 @@ func Parse(words []string, nodes int) (Fault, error) {
 		}
 		return fault, nil
 	}
+
 	if words[0] == "disk" {
 		found := "nothing"
 		if len(words) > 1 {
@@ -97,6 +100,7 @@ func (p *parser) node(word string) message.NodeID {
 	return message.NodeID(n)
 }
 
+// pair parses the two ends of a link.
 func (p *parser) pair(a, b string) (message.NodeID, message.NodeID) {
 	n, m := p.node(a), p.node(b)
 	if n == m {
@@ -182,15 +186,18 @@ func (p *parser) hold(w []string) Fault {
 	return Fault{Kind: Hold, Company: message.CompanyID(id)}
 }
 
+// partition parses groups of nodes, such as 0,1|2,3 or 0>1.
 func (p *parser) partition(w []string) Fault {
 	f := Fault{Kind: Partition}
 	sep := "|"
 	if strings.Contains(w[0], ">") {
-		f.Kind, sep = OneWay, ">"
+		f.Kind = OneWay
+		sep = ">"
 		if strings.Contains(w[0], "|") || strings.Count(w[0], ">") > 1 {
 			p.fail(message.InvalidArgument, "invalid partition %s: use either A>B (one direction) or A|B (both directions) in one command", message.Quote(w[0]))
 		}
 	}
+
 	seen := map[message.NodeID]bool{}
 	for _, words := range strings.Split(w[0], sep) {
 		var group []message.NodeID
@@ -214,6 +221,7 @@ func (p *parser) partition(w []string) Fault {
 	if len(f.Groups) > 1 {
 		return f
 	}
+
 	var rest []message.NodeID // a single group is cut off from all other nodes
 	for i := range min(p.nodes, message.MaxNodes) {
 		if n := message.NodeID(i); !seen[n] {

@@ -21,12 +21,14 @@ type Set struct {
 
 // Add adds a fault, and returns it with its ID set. Only one company can be held at a time.
 func (s *Set) Add(f Fault) (Fault, error) {
-	if i := slices.IndexFunc(s.faults, func(x Fault) bool { return x.Kind == Hold }); i >= 0 && f.Kind == Hold {
-		return Fault{}, message.Errorf(message.InvalidArgument, "company %s is already held; run `raft release` first", s.faults[i].Company)
+	held := slices.IndexFunc(s.faults, func(x Fault) bool { return x.Kind == Hold })
+	if f.Kind == Hold && held >= 0 {
+		return Fault{}, message.Errorf(message.InvalidArgument, "company %s is already held; run `raft release` first", s.faults[held].Company)
 	}
 	if len(s.faults) >= MaxFaults {
 		return Fault{}, message.Errorf(message.Busy, "the limit of %d active faults has been reached; run `heal` before adding %s", MaxFaults, f)
 	}
+
 	s.last++
 	f = f.clone()
 	f.ID = s.last
@@ -63,6 +65,7 @@ func (s Set) Next() (first time.Time, ok bool) {
 	return first, ok
 }
 
+// end removes the faults that match, and returns them.
 func (s *Set) end(match func(Fault) bool) (ended []Fault) {
 	var left []Fault
 	for _, f := range s.faults {
@@ -141,6 +144,7 @@ func (s *Set) UnmarshalJSON(b []byte) error {
 	if len(k.Faults) > MaxFaults {
 		return message.Errorf(message.InvalidArgument, "read the saved faults: found %d, but the limit is %d", len(k.Faults), MaxFaults)
 	}
+
 	before := uint64(0)
 	for _, f := range k.Faults {
 		if f.ID <= before || f.ID > k.Last {
@@ -148,6 +152,7 @@ func (s *Set) UnmarshalJSON(b []byte) error {
 		}
 		before = f.ID
 	}
-	s.last, s.faults = k.Last, k.Faults
+	s.last = k.Last
+	s.faults = k.Faults
 	return nil
 }

@@ -30,12 +30,15 @@ type View struct {
 
 // Healthy reports whether no fault affects the node.
 func (v View) Healthy() bool {
-	return len(v.Links) == 0 && !v.DiskFull && v.DiskSlow == 0 && v.Clock == 0 && v.Lie == 0 && v.DropReplies == 0 && v.Hold == nil
+	networkHealthy := len(v.Links) == 0 && v.DropReplies == 0 && v.Hold == nil
+	diskHealthy := !v.DiskFull && v.DiskSlow == 0
+	return networkHealthy && diskHealthy && v.Clock == 0 && v.Lie == 0
 }
 
 // For combines the faults that affect node, in a cluster with the given number of nodes (FAULT2, FAULT3).
 func (s Set) For(node message.NodeID, nodes int) View {
 	v := View{Links: map[message.NodeID]Link{}}
+
 	// Floating-point products depend on the order of their factors, so sort the faults by loss rate.
 	faults := slices.Clone(s.faults)
 	slices.SortFunc(faults, func(a, b Fault) int { return cmp.Compare(a.Loss, b.Loss) })
@@ -67,6 +70,7 @@ func (s Set) For(node message.NodeID, nodes int) View {
 			}
 		}
 	}
+
 	// Apply the limits last, so that the order of faults does not matter. Even MaxFaults maximal values cannot overflow.
 	v.DiskSlow = min(v.DiskSlow, MaxDelay)
 	v.Clock = max(-MaxClock, min(v.Clock, MaxClock))
@@ -80,7 +84,8 @@ func (s Set) For(node message.NodeID, nodes int) View {
 // addPartition cuts the links on which partition f prevents node from sending.
 func (v *View) addPartition(f Fault, node message.NodeID, nodes int) {
 	own := slices.IndexFunc(f.Groups, func(g []message.NodeID) bool { return slices.Contains(g, node) })
-	if own < 0 || f.Kind == OneWay && own > 0 {
+	onlyReceives := f.Kind == OneWay && own > 0 // only the frames of the first group are lost
+	if own < 0 || onlyReceives {
 		return
 	}
 	for i, g := range f.Groups {
@@ -105,6 +110,7 @@ func (v *View) addLinkFault(f Fault, node message.NodeID, nodes int) {
 	if int(other) >= nodes {
 		return
 	}
+
 	l := v.Links[other]
 	if f.Kind == Slow {
 		l.Delay += f.By
