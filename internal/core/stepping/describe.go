@@ -10,19 +10,38 @@ import (
 
 // MessageOf returns the message that an event is about.
 func MessageOf(e trace.Event) raftlog.Message {
-	return raftlog.Message{From: e.From, To: e.To, Kind: string(e.Kind), Term: e.Term, Index: e.Index, Count: e.Count, Commit: e.Commit,
-		LogTerm: e.LogTerm, Rejected: e.Rejected, Text: messageText(e)}
+	return raftlog.Message{
+		From:     e.From,
+		To:       e.To,
+		Kind:     string(e.Kind),
+		Term:     e.Term,
+		Index:    e.Index,
+		Count:    e.Count,
+		Commit:   e.Commit,
+		LogTerm:  e.LogTerm,
+		Rejected: e.Rejected,
+		Text:     messageText(e),
+	}
 }
 
+// messageText describes the Raft message of an event in one phrase.
 func messageText(e trace.Event) string {
-	term, index, logTerm := message.TermText(e.Term), message.IndexText(e.Index), message.TermText(e.LogTerm)
-	answer := map[bool]string{false: "grant", true: "refuse"}[e.Rejected]
+	term := message.TermText(e.Term)
+	index := message.IndexText(e.Index)
+	logTerm := message.TermText(e.LogTerm)
+	answer := "grant"
+	if e.Rejected {
+		answer = "refuse"
+	}
+
 	switch e.Kind {
 	case trace.Append:
 		if e.Count == 0 {
 			return fmt.Sprintf("empty append after %s (term %s); commit is %s", index, logTerm, message.IndexText(e.Commit))
 		}
-		return fmt.Sprintf("append %s (%s) after %s (term %s)", trace.Entries(e.Index-e.Count+1, e.Index), e.EntryTerms(), message.IndexText(e.Index-e.Count), logTerm)
+		previous := e.Index - e.Count
+		entries := trace.Entries(previous+1, e.Index)
+		return fmt.Sprintf("append %s (%s) after %s (term %s)", entries, e.EntryTerms(), message.IndexText(previous), logTerm)
 	case trace.Ack:
 		if e.Rejected {
 			return fmt.Sprintf("reject the append after %s; its log ends at %s", index, message.IndexText(e.Last))

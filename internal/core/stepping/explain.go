@@ -12,16 +12,18 @@ import (
 // change is a replica before and after a step.
 type change struct {
 	before, after Replica
-	sent          []raftlog.Message
+	sent          []raftlog.Message // the messages that it queued during the step
 }
 
 func newChange(before, after Replica) change {
 	old := func(m raftlog.Message) bool {
 		return slices.ContainsFunc(before.Pending, func(x raftlog.Message) bool { return x.ID == m.ID })
 	}
-	return change{before, after, slices.DeleteFunc(slices.Clone(after.Pending), old)}
+	sent := slices.DeleteFunc(slices.Clone(after.Pending), old)
+	return change{before: before, after: after, sent: sent}
 }
 
+// step returns the Step with the given explanation, and adds a note about messages that were withheld or lost.
 func (c change) step(text string) Step {
 	s := Step{Node: c.after.Node, Text: text, Sent: []uint64{}}
 	for _, m := range c.sent {
@@ -68,16 +70,22 @@ func Explain(m raftlog.Message, before, after Replica) Step {
 			text = moved + " as a follower, because " + trace.Name(m.From) + " has reached that term"
 		}
 	}
+
 	s := c.step(text)
 	s.Message = &m
 	return s
 }
 
+// handled explains what the replica did with m, apart from moving to a newer term.
 func (c change) handled(m raftlog.Message) string {
 	if m.Term < c.before.Term {
-		verb := map[bool]string{false: "ignores", true: "refuses"}[len(c.sent) > 0]
+		verb := "ignores"
+		if len(c.sent) > 0 {
+			verb = "refuses"
+		}
 		return fmt.Sprintf("%s it, because %s is older than its own %s", verb, term(m.Term), term(c.before.Term))
 	}
+
 	switch trace.Kind(m.Kind) {
 	case trace.PreVote:
 		return c.voted(m, "pre-vote")
@@ -151,21 +159,27 @@ func (c change) counted(role, what string) string {
 
 // appended explains a follower's consistency check, and what it stored.
 func (c change) appended(m raftlog.Message) string {
+	previous := m.Index - m.Count // the entry that precedes those of the message
 	if slices.ContainsFunc(c.sent, func(x raftlog.Message) bool { return x.Rejected }) {
-		previous := m.Index - m.Count
 		if own, ok := c.before.Entry(previous); ok {
 			return fmt.Sprintf("rejects it, because its entry %s has %s, not %s", message.IndexText(previous), term(own.Term), term(m.LogTerm))
 		}
 		return "rejects it, because it has no entry " + message.IndexText(previous)
 	}
-	if c.after.Last < c.before.Last && !slices.ContainsFunc(c.before.Entries, func(e raftlog.Entry) bool { return e.Index <= m.Index-m.Count+1 }) {
-		return "discards the end of its log, and syncs up to entry " + message.IndexText(c.after.Last) + c.learned() // it has reported only its last entries
+
+	// A replica reports only its last entries. If they do not reach back to the message's first, the conflict is not visible.
+	reachesBack := func(e raftlog.Entry) bool { return e.Index <= previous+1 }
+	if c.after.Last < c.before.Last && !slices.ContainsFunc(c.before.Entries, reachesBack) {
+		return "discards the end of its log, and syncs up to entry " + message.IndexText(c.after.Last) + c.learned()
 	}
 	for _, old := range c.before.Entries {
 		if now, ok := c.after.Entry(old.Index); ok && now.Term != old.Term {
-			return fmt.Sprintf("discards its %s, and syncs %s", trace.Entries(old.Index, c.before.Last), trace.Entries(old.Index, c.after.Last)) + c.learned()
+			discarded := trace.Entries(old.Index, c.before.Last)
+			synced := trace.Entries(old.Index, c.after.Last)
+			return fmt.Sprintf("discards its %s, and syncs %s", discarded, synced) + c.learned()
 		}
 	}
+
 	if c.after.Last > c.before.Last {
 		return "syncs " + trace.Entries(c.before.Last+1, c.after.Last) + c.learned()
 	}
@@ -208,6 +222,7 @@ func (c change) acknowledged(m raftlog.Message) string {
 	case after.Learner:
 		return "raises the match index of " + from + ", but a learner does not count for a commit"
 	}
+
 	if have := c.after.confirmed(after.Match); 2*have <= c.after.Voters {
 		return fmt.Sprintf("cannot commit entry %s yet: %d of %d voters have confirmed it", message.IndexText(after.Match), have, c.after.Voters)
 	}

@@ -42,7 +42,8 @@ type Request struct {
 	Again  []uint64        `json:"again,omitempty"`  // numbers that concurrent clients have also had another replica use
 	About  raftlog.Message `json:"about,omitzero"`
 	Count  uint64          `json:"count,omitempty"`
-	// Epoch is that of a directory in which the company's owners are changing. A leader waits for it, and takes the next step of the change.
+	// Epoch is that of a directory in which the company's owners are changing. A leader waits for it, and takes the next step of
+	// the change.
 	Epoch uint64 `json:"epoch,omitempty"`
 }
 
@@ -63,7 +64,8 @@ func (q Request) Changes() bool { return q.Do == Send || q.Do == Drop || q.Do ==
 // Message returns the STEP message for a company.
 func (q Request) Message(company message.CompanyID) *message.Message {
 	m := message.New(message.STEP)
-	m.Company, m.Data = company, message.JSON(q)
+	m.Company = company
+	m.Data = message.JSON(q)
 	return m
 }
 
@@ -82,7 +84,7 @@ type Replica struct {
 	Found    raftlog.Entry     `json:"found,omitzero"`     // after a Find
 }
 
-// Fate is what has become of a proposed entry.
+// Fate is the outcome of a proposed entry.
 type Fate int
 
 const (
@@ -95,7 +97,7 @@ const (
 func FateOf(e raftlog.Entry, v raftlog.View) Fate {
 	for _, r := range v.Replicas {
 		switch committed, ok := r.Entry(min(r.Commit, e.Index)); {
-		case !ok:
+		case !ok: // the replica has not reported that entry
 		case committed.Index == e.Index && committed.Term == e.Term:
 			return Committed
 		case committed.Index == e.Index || committed.Term > e.Term: // terms never decrease along a log
