@@ -11,14 +11,17 @@ func (t *Table) Check() (err error) {
 	if t.byToken.Len() > MaxLeases {
 		return internalError("LEASE23: %d leases exist, but the limit is %d", t.byToken.Len(), MaxLeases)
 	}
+
 	n := 0
-	var reach, exclusive uint64 // highest End so far of all leases, and of exclusive ones
+	var anyEnd, exclusiveEnd uint64 // highest End so far of all leases, and of exclusive ones
 	ends := map[message.NodeID]uint64{}
 	sessions := map[message.NodeID]uint64{}
 	for l := range t.All() {
 		n++
 		same, ok := t.Get(l.Token)
 		session, known := sessions[l.Node]
+		overlapsExclusive := l.First < exclusiveEnd
+		overlapsAny := l.First < anyEnd
 		switch {
 		case !ok || same != l || !t.byNode.Has(l):
 			return internalError("lease %d is missing from the token index or the node index", l.Token)
@@ -26,16 +29,20 @@ func (t *Table) Check() (err error) {
 			return internalError("LEASE21: lease %d is invalid; the last token issued is %d", l.Token, t.last)
 		case l.First < ends[l.Node]:
 			return internalError("LEASE1: node %s has two leases on page %d", l.Node, l.First)
-		case l.First < exclusive || l.Exclusive && l.First < reach:
+		case overlapsExclusive || (l.Exclusive && overlapsAny):
 			return internalError("LEASE1: page %d has two leases, and one is exclusive", l.First)
 		case known && session != l.Session:
 			return internalError("LEASE22: node %s has leases in sessions %d and %d", l.Node, session, l.Session)
 		}
-		ends[l.Node], sessions[l.Node], reach = l.End(), l.Session, max(reach, l.End())
+
+		ends[l.Node] = l.End()
+		sessions[l.Node] = l.Session
+		anyEnd = max(anyEnd, l.End())
 		if l.Exclusive {
-			exclusive = l.End()
+			exclusiveEnd = l.End()
 		}
 	}
+
 	if n != t.byToken.Len() || n != t.byNode.Len() {
 		return internalError("%d leases are indexed by page, %d by token and %d by node", n, t.byToken.Len(), t.byNode.Len())
 	}
@@ -51,6 +58,7 @@ func (t *tree) check() error {
 	if n.update().end != t.end {
 		return internalError("the interval tree should end at page %d, but records %d", n.end, t.end)
 	}
+
 	for _, c := range []*tree{t.left, t.right} {
 		if c == nil {
 			continue

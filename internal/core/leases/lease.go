@@ -37,17 +37,30 @@ func (l Lease) Message(company message.CompanyID, base message.Addr) message.Lea
 	if l.Exclusive {
 		mode = "w"
 	}
-	return message.Lease{Company: company, Address: base + message.Addr(l.First*message.PageSize), Size: l.Pages * message.PageSize, Mode: mode,
-		Token: l.Token, Holder: l.Node, Session: l.Session, LengthMS: l.Length, WriteBack: l.WriteBack}
+	return message.Lease{
+		Company:   company,
+		Address:   base + message.Addr(l.First*message.PageSize),
+		Size:      l.Pages * message.PageSize,
+		Mode:      mode,
+		Token:     l.Token,
+		Holder:    l.Node,
+		Session:   l.Session,
+		LengthMS:  l.Length,
+		WriteBack: l.WriteBack,
+	}
 }
 
 // weaker reports whether l lacks a right that old has.
 func (l Lease) weaker(old Lease) bool {
-	return old.Exclusive && !l.Exclusive || old.WriteBack && !l.WriteBack
+	losesExclusive := old.Exclusive && !l.Exclusive
+	losesWriteBack := old.WriteBack && !l.WriteBack
+	return losesExclusive || losesWriteBack
 }
 
 // valid reports whether the fields of l, other than its token, are valid.
 func (l Lease) valid() bool {
-	return l.Pages > 0 && l.First < MaxPage && l.Pages <= MaxPage-l.First && l.Length > 0 && l.Length <= message.MaxLease &&
-		l.Node < message.MaxNodes && (l.Exclusive || !l.WriteBack)
+	validRange := l.Pages > 0 && l.First < MaxPage && l.Pages <= MaxPage-l.First
+	validLength := l.Length > 0 && l.Length <= message.MaxLease
+	validMode := l.Exclusive || !l.WriteBack
+	return validRange && validLength && validMode && l.Node < message.MaxNodes
 }

@@ -12,6 +12,7 @@ type Queue struct {
 	waiting []waiter
 }
 
+// waiter is a queued request for a range of pages.
 type waiter struct {
 	id           uint64
 	first, pages uint64
@@ -20,7 +21,8 @@ type waiter struct {
 
 // blocks reports whether b, which arrived later, must wait for a.
 func (a waiter) blocks(b waiter) bool {
-	return (a.exclusive || b.exclusive) && a.first < b.first+b.pages && b.first < a.first+a.pages
+	overlap := a.first < b.first+b.pages && b.first < a.first+a.pages
+	return overlap && (a.exclusive || b.exclusive)
 }
 
 // Enter appends a request to the queue. A request is exclusive if it writes or asks for an exclusive lease. turn reports whether

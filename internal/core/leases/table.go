@@ -60,12 +60,15 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	if !want.valid() {
 		return Outcome{Code: message.InvalidArgument}
 	}
+
+	// The node's newest session fences its older ones (LEASE22).
 	var out Outcome
-	ordered.DescendFrom(t.byNode, Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}, func(l Lease) bool {
+	endOfNode := Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}
+	ordered.DescendFrom(t.byNode, endOfNode, func(l Lease) bool {
 		if l.Node == want.Node && l.Session > want.Session {
 			out = Outcome{Code: message.Fenced, Conflicts: []Lease{l}}
 		}
-		return false
+		return false // only the node's last lease matters
 	})
 	if out.Code != message.Done {
 		return out
@@ -73,17 +76,21 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	if want.Session > 0 {
 		out.Ended = t.EndAll(want.Node, want.Session-1)
 	}
+
+	// The new lease replaces the node's own leases on these pages, and may conflict with those of other nodes (LEASE1).
 	var own []Lease
 	for l := range t.Overlapping(want.First, want.Pages) {
 		switch {
 		case l.Node == want.Node && (!want.Covers(l.First, l.Pages) || want.weaker(l)):
-			out.Code, out.Conflicts = message.InvalidArgument, []Lease{l}
+			out.Code = message.InvalidArgument
+			out.Conflicts = []Lease{l}
 			return out
 		case l.Node == want.Node:
 			own = append(own, l)
 			want.Length = max(want.Length, l.Length)
 		case (l.Exclusive || want.Exclusive) && len(out.Conflicts) < MaxConflicts:
-			out.Code, out.Conflicts = message.Leased, append(out.Conflicts, l)
+			out.Code = message.Leased
+			out.Conflicts = append(out.Conflicts, l)
 		}
 	}
 	if out.Code != message.Done {
@@ -93,6 +100,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 		out.Code = message.Busy
 		return out
 	}
+
 	for _, l := range own {
 		t.remove(l)
 	}

@@ -9,6 +9,7 @@ type tree struct {
 	end         uint64 // highest End in this subtree
 }
 
+// update recomputes t.end from t and its children, and returns t.
 func (t *tree) update() *tree {
 	t.end = t.End()
 	if t.left != nil {
@@ -27,7 +28,10 @@ func priority(token uint64) uint64 {
 	return token ^ token>>31
 }
 
-func before(a, b Lease) bool { return a.First < b.First || a.First == b.First && a.Token < b.Token }
+// before is the search order of the tree: by first page, and then by token.
+func before(a, b Lease) bool {
+	return a.First < b.First || (a.First == b.First && a.Token < b.Token)
+}
 
 // split divides the tree into the leases before l and the rest.
 func (t *tree) split(l Lease) (low, high *tree) {

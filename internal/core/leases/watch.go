@@ -24,6 +24,7 @@ type Timers struct {
 	leases map[uint64]*watched // by token
 }
 
+// watched is a lease with its timers.
 type watched struct {
 	Lease
 	since      time.Duration // when the timer started
@@ -45,7 +46,8 @@ func (w *Timers) Granted(l Lease, now time.Duration) {
 func (w *Timers) Restored(leases []Lease, now time.Duration) {
 	next := make(map[uint64]*watched, len(leases))
 	for _, l := range leases {
-		if next[l.Token] = w.leases[l.Token]; next[l.Token] == nil {
+		next[l.Token] = w.leases[l.Token]
+		if next[l.Token] == nil {
 			next[l.Token] = &watched{Lease: l, since: now, revokedAt: never, proposedAt: never}
 		}
 	}
@@ -68,7 +70,9 @@ func (w *Timers) BecameLeader(leases []Lease, now time.Duration) {
 func (w *Timers) SteppedDown() {
 	w.leads = false
 	for _, x := range w.leases {
-		x.revokedAt, x.released, x.proposedAt = never, false, never
+		x.revokedAt = never
+		x.released = false
+		x.proposedAt = never
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 type lruHeap struct{ pages []*page }
 
 func (r *lruHeap) Len() int { return len(r.pages) }
+
 func (r *lruHeap) Less(i, j int) bool {
 	a, b := r.pages[i], r.pages[j]
 	if a.heapKey != b.heapKey {
@@ -21,19 +22,23 @@ func (r *lruHeap) Less(i, j int) bool {
 	}
 	return a.number < b.number
 }
+
 func (r *lruHeap) Swap(i, j int) {
 	r.pages[i], r.pages[j] = r.pages[j], r.pages[i]
 	r.pages[i].heapIndex, r.pages[j].heapIndex = i, j
 }
+
 func (r *lruHeap) Push(x any) {
 	p := x.(*page)
 	p.heapIndex = len(r.pages)
 	r.pages = append(r.pages, p)
 }
+
 func (r *lruHeap) Pop() any {
 	last := len(r.pages) - 1
 	p := r.pages[last]
-	r.pages[last], r.pages = nil, r.pages[:last]
+	r.pages[last] = nil
+	r.pages = r.pages[:last]
 	p.heapIndex = -1
 	return p
 }
@@ -134,44 +139,37 @@ func (c *Cache) Check() error {
 			return err
 		}
 	}
+
 	var leases int64
 	for i := range c.companies {
 		leases += int64(len(c.companies[i].leases))
 	}
+
 	if leases != c.leaseCount.Load() {
 		return message.Errorf(message.Internal, "cache: found %d leases, but the counter is %d", leases, c.leaseCount.Load())
 	}
 	if pages != c.pages || bytes != c.bytes {
-		return message.Errorf(message.Internal, "cache: found %d pages with %d bytes, but the counters are %d and %d", pages, bytes, c.pages, c.bytes)
+		return message.Errorf(message.Internal, "cache: found %d pages with %d bytes, but the counters are %d and %d",
+			pages, bytes, c.pages, c.bytes)
 	}
 	return nil
 }
 
+// checkCompany verifies the leases and pages of one company, and adds their number and size to pages and bytes.
 func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
-	fail := func(name string, p *page) error {
-		return message.Errorf(message.Internal, "cache: %s: page %#x of company %s under lease %d", name, p.number, id, p.lease.lease.Token)
-	}
 	t := &c.tables[id]
-	seen := uint64(0)
+	seen := uint64(0) // pages that readers can see
 	for i, h := range c.companies[id].leases {
 		if i > 0 && c.companies[id].leases[i-1].last >= h.first {
-			return message.Errorf(message.Internal, "cache: leases %d and %d of company %s overlap", c.companies[id].leases[i-1].lease.Token, h.lease.Token, id)
+			previous := c.companies[id].leases[i-1]
+			return message.Errorf(message.Internal, "cache: leases %d and %d of company %s overlap",
+				previous.lease.Token, h.lease.Token, id)
 		}
 		for n, p := range h.pages {
-			visible := p.image != nil && len(p.writes) == 0 && !h.closing
-			dirty := len(p.dirty) > 0 || len(p.flushing) > 0
 			published := t.get(n)
-			switch {
-			case n != p.number || p.lease != h || n < h.first || n > h.last || h.gone:
-				return fail("misplaced page", p)
-			case (published != nil) != visible || visible && published != p.image:
-				return fail("CACHE1", p)
-			case p.image != nil && (p.image.lease != h || p.image.page != p):
-				return fail("CACHE2", p)
-			case (p.heapIndex >= 0) != (visible && !dirty), p.heapIndex >= 0 && c.clean.pages[p.heapIndex] != p, dirty && p.image == nil && len(p.dirty) > 0:
-				return fail("CACHE6", p)
-			case (h.dirty[n] == p) != dirty || !p.dirty.sorted() || !p.flushing.sorted():
-				return fail("CACHE8", p)
+			if rule := c.brokenRule(h, n, p, published); rule != "" {
+				return message.Errorf(message.Internal, "cache: %s: page %#x of company %s under lease %d",
+					rule, p.number, id, p.lease.lease.Token)
 			}
 			if p.image != nil {
 				*pages++
@@ -182,12 +180,38 @@ func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
 			}
 		}
 	}
+
 	images, nodes := t.size()
 	if images != seen {
-		return message.Errorf(message.Internal, "cache: CACHE1: readers see %d pages of company %s, of which %d are not covered by a lease", images, id, images-seen)
+		return message.Errorf(message.Internal, "cache: CACHE1: readers see %d pages of company %s, of which %d are not covered by a lease",
+			images, id, images-seen)
 	}
 	*bytes += nodes * nodeBytes
 	return nil
+}
+
+// brokenRule returns the name of an invariant that p violates, or "". p is stored as page n of lease h, and published is the image
+// that readers see of that page.
+func (c *Cache) brokenRule(h *heldLease, n uint64, p *page, published *image) string {
+	visible := p.image != nil && len(p.writes) == 0 && !h.closing
+	dirty := len(p.dirty) > 0 || len(p.flushing) > 0
+	evictable := visible && !dirty
+	inHeap := p.heapIndex >= 0
+	inLease := p.lease == h && h.first <= n && n <= h.last
+
+	switch {
+	case n != p.number || !inLease || h.gone:
+		return "misplaced page"
+	case (published != nil) != visible, visible && published != p.image:
+		return "CACHE1"
+	case p.image != nil && (p.image.lease != h || p.image.page != p):
+		return "CACHE2"
+	case inHeap != evictable, inHeap && c.clean.pages[p.heapIndex] != p, p.image == nil && len(p.dirty) > 0:
+		return "CACHE6"
+	case (h.dirty[n] == p) != dirty, !p.dirty.sorted(), !p.flushing.sorted():
+		return "CACHE8"
+	}
+	return ""
 }
 
 // size counts the images and the nodes of a table.

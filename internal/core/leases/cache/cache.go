@@ -143,12 +143,17 @@ func (co *company) forbid(first, last, token uint64) {
 	if token <= co.floor {
 		return
 	}
+
+	// Drop the floors that the new one makes redundant.
 	kept := co.floors[:0]
 	for _, f := range co.floors {
-		if f.token > token || f.first < first || f.last > last {
+		redundant := f.token <= token && first <= f.first && f.last <= last
+		if !redundant {
 			kept = append(kept, f)
 		}
 	}
+
+	// Insert the new floor in token order.
 	i := len(kept)
 	for i > 0 && kept[i-1].token > token {
 		i--
@@ -156,6 +161,7 @@ func (co *company) forbid(first, last, token uint64) {
 	kept = append(kept, floor{})
 	copy(kept[i+1:], kept[i:])
 	kept[i] = floor{first, last, token}
+
 	if len(kept) > maxFloors {
 		co.floor = kept[0].token
 		kept = append(kept[:0], kept[1:]...)
@@ -202,6 +208,7 @@ func (c *Cache) setImage(p *page, im *image) {
 // hide makes p invisible to readers.
 func (c *Cache) hide(p *page) { c.publish(p, nil) }
 
+// publish makes im, which may be nil, the image that readers see of p.
 func (c *Cache) publish(p *page, im *image) {
 	grown := c.tables[p.lease.lease.Company].set(p.number, im)
 	c.bytes += uint64(grown * nodeBytes) // unsigned wraparound makes a negative value subtract
@@ -217,17 +224,20 @@ func (c *Cache) reconcile(p *page) {
 	} else {
 		c.hide(p)
 	}
+
 	dirty := len(p.dirty) > 0 || len(p.flushing) > 0
 	if visible && !dirty {
 		c.clean.insert(p)
 	} else {
 		c.clean.remove(p)
 	}
+
 	if dirty {
 		h.dirty[p.number] = p
 	} else {
 		delete(h.dirty, p.number)
 	}
+
 	if p.image == nil && len(p.writes) == 0 && !dirty && !p.inDoubt {
 		delete(h.pages, p.number)
 	}

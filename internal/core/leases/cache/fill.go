@@ -32,6 +32,7 @@ func (c *Cache) BeginFill(a message.Addr, size uint64) (Fill, bool) {
 	if !ok || last-first >= maxPages {
 		return Fill{}, false
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[company]
@@ -40,13 +41,27 @@ func (c *Cache) BeginFill(a message.Addr, size uint64) (Fill, bool) {
 		return Fill{}, false
 	}
 	for n := first; n <= last; n++ {
-		// The contents of a page in doubt are unknown until its lease ends. A page that is being flushed but has no image was
-		// invalidated, and its contents are unknown until the flush completes.
-		if p := h.pages[n]; p != nil && (p.inDoubt || len(p.writes) > 0 || p.image == nil && len(p.flushing) > 0) {
+		if p := h.pages[n]; p != nil && p.contentsUnknown() {
 			return Fill{}, false
 		}
 	}
-	return Fill{h.lease.Token, message.Addr(h.address(first)), (last - first + 1) * message.PageSize, h, co.version}, true
+
+	return Fill{
+		Token:   h.lease.Token,
+		Address: message.Addr(h.address(first)),
+		Size:    (last - first + 1) * message.PageSize,
+		lease:   h,
+		version: co.version,
+	}, true
+}
+
+// mayChange reports whether a write to p is in flight, or is in doubt and may be applied until the lease ends.
+func (p *page) mayChange() bool { return p.inDoubt || len(p.writes) > 0 }
+
+// contentsUnknown reports whether a READ of p could return bytes that are about to be replaced. A page that is being flushed but has
+// no image was invalidated, and its contents are unknown until the flush completes.
+func (p *page) contentsUnknown() bool {
+	return p.mayChange() || (p.image == nil && len(p.flushing) > 0)
 }
 
 // EndFill caches the bytes at a that the READ for f returned. live lists the blocks that were allocated at the time of the READ;
@@ -59,12 +74,14 @@ func (c *Cache) EndFill(f Fill, a message.Addr, bytes []byte, live []Extent) boo
 	if !ok || f.lease == nil || a < f.Address || uint64(a-f.Address)+uint64(len(bytes)) > f.Size {
 		return false
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h := f.lease
 	if h.closing || h.gone || h.lease.Company != company {
 		return false
 	}
+
 	c.useClock.Add(1)
 	for n := first; n <= last; n++ {
 		if !c.fill(f, n, uint64(a), bytes, live) {
@@ -74,12 +91,15 @@ func (c *Cache) EndFill(f Fill, a message.Addr, bytes []byte, live []Extent) boo
 	return ok
 }
 
+// fill caches the part of bytes, which start at the address at, that falls within page n. It reports whether it did.
 func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	h := f.lease
 	p := h.pages[n]
-	if c.companies[h.lease.Company].changed[n%changeSlots] > f.version || p != nil && (p.inDoubt || len(p.writes) > 0) {
+	changedSinceBegin := c.companies[h.lease.Company].changed[n%changeSlots] > f.version
+	if changedSinceBegin || (p != nil && p.mayChange()) {
 		return false // LEASE17
 	}
+
 	from := max(at, h.address(n))
 	to := min(at+uint64(len(bytes)), h.address(n)+message.PageSize)
 	var old *image
@@ -90,20 +110,23 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	if im == nil {
 		return false
 	}
+
 	more := im.cost()
 	if old != nil {
 		c.clean.remove(p) // makeRoom must not evict this page
 		more -= old.cost()
 	}
-	if !c.makeRoom(more + 2*nodeBytes) {
+	if !c.makeRoom(more + 2*nodeBytes) { // the table may need a new branch and a new leaf
 		if p != nil {
 			c.reconcile(p)
 		}
 		return false
 	}
+
 	p = h.entry(n)
 	p.used.Store(c.useClock.Load())
-	im.lease, im.page = h, p
+	im.lease = h
+	im.page = p
 	c.setImage(p, im)
 	c.reconcile(p)
 	return true
@@ -115,8 +138,11 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	im := &image{data: new(data)}
 	var have []segment
 	if old != nil {
-		*im.data, have = *old.data, old.segments
+		*im.data = *old.data
+		have = old.segments
 	}
+
+	// Copy the bytes of each live block into the gaps between the old segments.
 	all := slices.Clone(have)
 	for _, e := range live {
 		part := span{max(x.from, uint64(e.Address)), min(x.to, uint64(e.Address)+e.Size)}
@@ -125,7 +151,9 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 		}
 		gaps := spans{part}
 		for _, k := range have {
-			if k.from < part.to && part.from < k.to && (k.block != e.Address || k.txn != e.Txn) {
+			overlaps := k.from < part.to && part.from < k.to
+			sameBlock := k.block == e.Address && k.txn == e.Txn
+			if overlaps && !sameBlock {
 				return nil
 			}
 			gaps = gaps.remove(span{k.from, k.to})
@@ -135,13 +163,15 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 			all = append(all, segment{g.from, g.to, e.Address, e.Txn})
 		}
 	}
+
+	// Sort the segments, and merge the adjacent ones of each block.
 	slices.SortFunc(all, func(a, b segment) int { return cmp.Compare(a.from, b.from) })
 	for _, k := range all {
 		last := len(im.segments) - 1
 		switch {
 		case last >= 0 && k.from < im.segments[last].to:
 			return nil
-		case last >= 0 && k.from == im.segments[last].to && k.block == im.segments[last].block && k.txn == im.segments[last].txn:
+		case last >= 0 && k.continues(im.segments[last]):
 			im.segments[last].to = k.to
 		default:
 			im.segments = append(im.segments, k)

@@ -23,10 +23,13 @@ func Until(sent time.Duration, lengthMS uint64) time.Duration {
 // Dirty bytes that are not inherited are lost, and are returned. BeginRequest and ReadyToRequest ensure that there are none.
 func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost []Range) {
 	company, first, last, valid := bounds(l.Address, l.Size)
-	if !valid || company != l.Company || l.Address%message.PageSize != 0 || l.Size%message.PageSize != 0 ||
-		l.Token == 0 || l.Mode != "r" && l.Mode != "w" {
+	aligned := l.Address%message.PageSize == 0 && l.Size%message.PageSize == 0
+	validRange := valid && company == l.Company && aligned
+	validMode := l.Mode == "r" || l.Mode == "w"
+	if !validRange || !validMode || l.Token == 0 {
 		return false, nil
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[company]
@@ -39,15 +42,28 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 			return false, nil
 		}
 	}
-	h := &heldLease{lease: l, first: first, last: last, until: Until(sent, l.LengthMS), pages: map[uint64]*page{}, dirty: map[uint64]*page{}, moved: map[uint64]bool{}}
+
+	h := &heldLease{
+		lease: l,
+		first: first,
+		last:  last,
+		until: Until(sent, l.LengthMS),
+		pages: map[uint64]*page{},
+		dirty: map[uint64]*page{},
+		moved: map[uint64]bool{},
+	}
 	usable := now < h.until && !co.forbidden(first, last, l.Token) && len(co.leases)-len(old) < MaxLeases
+
 	var gone []span
 	for _, o := range old { // the leader has ended them, even if the new lease is unusable
-		if usable && now < o.until && !o.closing && first <= o.first && o.last <= last {
+		oldUsable := now < o.until && !o.closing
+		covered := first <= o.first && o.last <= last
+		if usable && oldUsable && covered {
 			c.inherit(h, o)
 		}
 		gone = append(gone, c.drop(o)...)
 	}
+
 	if usable {
 		i := co.find(first)
 		co.leases = slices.Insert(co.leases, i, h)
@@ -65,9 +81,11 @@ func (c *Cache) inherit(h, o *heldLease) {
 	for _, n := range slices.Sorted(maps.Keys(o.pages)) {
 		p := o.pages[n]
 		dirty := len(p.dirty) > 0 || len(p.flushing) > 0
-		if p.image == nil || len(p.writes) > 0 || dirty && !h.absorbs() {
+		settled := p.image != nil && len(p.writes) == 0
+		if !settled || (dirty && !h.absorbs()) {
 			continue
 		}
+
 		for _, x := range p.flushing {
 			p.dirty = p.dirty.add(x)
 		}
@@ -93,10 +111,14 @@ func (c *Cache) drop(h *heldLease) (lost []span) {
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {
 		p := h.pages[n]
 		lost = append(lost, p.dirty...)
-		p.dirty, p.flushing, p.writes, p.inDoubt = nil, nil, nil, false
+		p.dirty = nil
+		p.flushing = nil
+		p.writes = nil
+		p.inDoubt = false
 		c.setImage(p, nil)
 		c.reconcile(p)
 	}
+
 	if i := slices.Index(co.leases, h); i >= 0 {
 		co.leases = slices.Delete(co.leases, i, i+1)
 		c.leaseCount.Add(-1)

@@ -37,11 +37,13 @@ func (c *Cache) Read(a message.Addr, txn message.Txn, p []byte, now Clock) bool 
 	if !ok || last-first >= maxPages {
 		return false
 	}
+
 	if first == last {
 		ok = c.readOne(company, first, a, txn, p, now)
 	} else {
 		ok = c.readMany(company, first, last, a, txn, p, now)
 	}
+
 	count := &c.counts[stripe(p)]
 	if ok {
 		count.hits.Add(1)
@@ -51,7 +53,15 @@ func (c *Cache) Read(a message.Addr, txn message.Txn, p []byte, now Clock) bool 
 	return ok
 }
 
-func (c *Cache) readOne(company message.CompanyID, number uint64, a message.Addr, txn message.Txn, p []byte, now Clock) bool {
+// readOne is Read for bytes within a single page.
+func (c *Cache) readOne(
+	company message.CompanyID,
+	number uint64,
+	a message.Addr,
+	txn message.Txn,
+	p []byte,
+	now Clock,
+) bool {
 	im := c.tables[company].get(number)
 	if im == nil {
 		return false
@@ -61,18 +71,28 @@ func (c *Cache) readOne(company message.CompanyID, number uint64, a message.Addr
 	if part == nil || part.txn != txn {
 		return false
 	}
+
 	copy(p, im.data[from%message.PageSize:])
 	c.touch(im.page)
 	return now() < im.lease.until // CACHE4
 }
 
-func (c *Cache) readMany(company message.CompanyID, first, last uint64, a message.Addr, txn message.Txn, p []byte, now Clock) bool {
+// readMany is Read for bytes in several pages. It looks the images up again after copying, to detect a concurrent write.
+func (c *Cache) readMany(
+	company message.CompanyID,
+	first, last uint64,
+	a message.Addr,
+	txn message.Txn,
+	p []byte,
+	now Clock,
+) bool {
 	t := &c.tables[company]
 	var array [maxPages]*image
 	seen := array[:last-first+1]
 	if !t.copyPages(seen, first, a, txn, p) || !t.unchanged(seen, first) {
 		return false
 	}
+
 	end := now() // CACHE4
 	for _, im := range seen {
 		if end >= im.lease.until {
@@ -95,12 +115,18 @@ func (t *table) copyPages(seen []*image, first uint64, a message.Addr, txn messa
 		at := from % message.PageSize
 		size := min(uint64(len(p)), message.PageSize-at)
 		part := im.find(from, from+size)
-		if part == nil || part.txn != txn || i > 0 && part.block != block {
+		if part == nil || part.txn != txn {
 			return false
 		}
+		if i > 0 && part.block != block { // CACHE3
+			return false
+		}
+
 		copy(p[:size], im.data[at:])
-		seen[i], block = im, part.block
-		from, p = from+size, p[size:]
+		seen[i] = im
+		block = part.block
+		from = from + size
+		p = p[size:]
 	}
 	return true
 }
@@ -124,6 +150,7 @@ func (c *Cache) touch(p *page) {
 	}
 }
 
+// stripes is the number of counters over which concurrent readers spread their counts.
 const stripes = 64
 
 // readCounter counts hits and misses. It is padded to avoid false sharing.

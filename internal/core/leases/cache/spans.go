@@ -48,7 +48,8 @@ func (s spans) bytes() (n uint64) {
 // sorted reports whether s satisfies the invariant of its type.
 func (s spans) sorted() bool {
 	for i, x := range s {
-		if x.from >= x.to || i > 0 && s[i-1].to >= x.from {
+		empty := x.from >= x.to
+		if empty || (i > 0 && s[i-1].to >= x.from) {
 			return false
 		}
 	}

@@ -31,6 +31,11 @@ type segment struct {
 	txn      message.Txn
 }
 
+// continues reports whether s starts where previous ends, and belongs to the same block.
+func (s segment) continues(previous segment) bool {
+	return s.from == previous.to && s.block == previous.block && s.txn == previous.txn
+}
+
 // find returns the segment that contains all of [from, to), or nil.
 func (im *image) find(from, to uint64) *segment {
 	low, high := 0, len(im.segments)
@@ -49,8 +54,11 @@ func (im *image) find(from, to uint64) *segment {
 
 // cost returns the bytes that the image and its page's metadata count against the budget.
 func (im *image) cost() uint64 {
-	const besides = 320 // the image and page structs, and their map and heap entries
-	return message.PageSize + besides + 48*uint64(len(im.segments))
+	const (
+		pageOverhead = 320 // the image and page structs, and their map and heap entries
+		segmentBytes = 48
+	)
+	return message.PageSize + pageOverhead + segmentBytes*uint64(len(im.segments))
 }
 
 // table is a radix tree from page numbers in one window to images. Reads need no lock. Writes and the count fields are guarded by
@@ -69,6 +77,7 @@ type leaf struct {
 	count  int // images
 }
 
+// get returns the image of page n, or nil.
 func (t *table) get(n uint64) *image {
 	b := t.branches[n/fanout/fanout%fanout].Load()
 	if b == nil {
@@ -84,27 +93,29 @@ func (t *table) get(n uint64) *image {
 // set stores im, which may be nil, as page n, and returns the change in the number of nodes. An empty node is unlinked and never
 // reused, so a reader that is still in it finds nothing.
 func (t *table) set(n uint64, im *image) (grown int) {
-	slot := &t.branches[n/fanout/fanout%fanout]
-	b := slot.Load()
+	branchSlot := &t.branches[n/fanout/fanout%fanout]
+	b := branchSlot.Load()
 	if b == nil {
 		if im == nil {
 			return 0
 		}
 		b = new(branch)
-		slot.Store(b)
+		branchSlot.Store(b)
 		grown++
 	}
-	below := &b.leaves[n/fanout%fanout]
-	l := below.Load()
+
+	leafSlot := &b.leaves[n/fanout%fanout]
+	l := leafSlot.Load()
 	if l == nil {
 		if im == nil {
 			return grown
 		}
 		l = new(leaf)
-		below.Store(l)
+		leafSlot.Store(l)
 		b.count++
 		grown++
 	}
+
 	old := l.images[n%fanout].Load()
 	if old == im {
 		return grown
@@ -116,13 +127,14 @@ func (t *table) set(n uint64, im *image) (grown int) {
 	case im == nil:
 		l.count--
 	}
+
 	if l.count == 0 {
-		below.Store(nil)
+		leafSlot.Store(nil)
 		b.count--
 		grown--
 	}
 	if b.count == 0 {
-		slot.Store(nil)
+		branchSlot.Store(nil)
 		grown--
 	}
 	return grown

@@ -34,6 +34,7 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 	if !ok || last-first >= maxPages {
 		return nil, nil, false
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[company]
@@ -41,22 +42,30 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 	if h == nil || !h.exclusive() || now >= h.until {
 		return nil, nil, false
 	}
+
 	if c.activeWrites >= MaxWrites {
 		return nil, nil, true
 	}
 	for n := first; n <= last; n++ {
-		if p := h.pages[n]; p != nil && (len(p.flushing) > 0 || len(p.dirty) > 0 && len(p.writes) > 0) {
+		p := h.pages[n]
+		if p == nil {
+			continue
+		}
+		flushBlocked := len(p.dirty) > 0 && len(p.writes) > 0 // see flushRange
+		if len(p.flushing) > 0 || flushBlocked {
 			return nil, nil, true // CACHE8
 		}
 	}
+
 	pieces = c.flushRange(h, first, last)
-	w = &Write{h.lease.Token, h, uint64(a), uint64(a) + size}
+	w = &Write{Token: h.lease.Token, lease: h, from: uint64(a), to: uint64(a) + size}
 	c.activeWrites++
 	for n := first; n <= last; n++ {
 		p := h.entry(n)
 		for _, other := range p.writes {
 			// The holder cannot tell in which order the log applies overlapping writes.
-			p.invalid = p.invalid || w.from < other.to && other.from < w.to
+			overlaps := w.from < other.to && other.from < w.to
+			p.invalid = p.invalid || overlaps
 		}
 		p.writes = append(p.writes, w)
 		co.markChanged(n)
@@ -83,13 +92,16 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	if outcome == Fenced {
 		return c.recordLost(c.drop(h))
 	}
+
 	if outcome == Written && uint64(len(bytes)) != w.to-w.from {
 		outcome = Unknown
 	}
 	var lost []span
 	co := &c.companies[h.lease.Company]
 	base := uint64(h.lease.Company.Base())
-	for n := (w.from - base) / message.PageSize; n <= (w.to-1-base)/message.PageSize; n++ {
+	first := (w.from - base) / message.PageSize
+	last := (w.to - 1 - base) / message.PageSize
+	for n := first; n <= last; n++ {
 		p := h.pages[n] // a page is not removed while a write is in flight
 		for i := range p.writes {
 			if p.writes[i] == w {
@@ -108,12 +120,14 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 			lost = append(lost, c.invalidate(p)...)
 		}
 	}
+
 	// Publish the pages only after all are updated, so that readers cannot see a partial write; see readMany.
-	for n := (w.from - base) / message.PageSize; n <= (w.to-1-base)/message.PageSize; n++ {
+	for n := first; n <= last; n++ {
 		if p := h.pages[n]; p != nil {
 			c.reconcile(p)
 		}
 	}
+
 	c.dropIfClean(h)
 	c.makeRoom(0)
 	return c.recordLost(lost)
@@ -125,7 +139,8 @@ func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
 		return
 	}
 	start := p.lease.address(p.number)
-	from, to := max(at, start), min(at+uint64(len(bytes)), start+message.PageSize)
+	from := max(at, start)
+	to := min(at+uint64(len(bytes)), start+message.PageSize)
 	im := &image{data: new(data), segments: p.image.segments, lease: p.lease, page: p}
 	*im.data = *p.image.data
 	copy(im.data[from-start:], bytes[from-at:to-at])
@@ -135,7 +150,8 @@ func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
 // invalidate discards the contents of p, and returns the dirty spans that are lost.
 func (c *Cache) invalidate(p *page) (lost []span) {
 	lost = p.dirty
-	p.invalid, p.dirty = false, nil
+	p.invalid = false
+	p.dirty = nil
 	c.setImage(p, nil)
 	return lost
 }

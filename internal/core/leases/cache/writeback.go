@@ -35,6 +35,7 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 	if !ok || last-first >= maxPages {
 		return NotBuffered
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[company]
@@ -46,6 +47,7 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 	if !absorbsWrites || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
 		return NotBuffered
 	}
+
 	if first != last { // readers must not see a partial write; see readMany
 		for n := first; n <= last; n++ {
 			c.hide(h.pages[n])
@@ -56,12 +58,15 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 		co.markChanged(n)
 		c.overlay(p, uint64(a), bytes)
 		start := h.address(n)
-		p.dirty = p.dirty.add(span{max(uint64(a), start), min(uint64(a)+uint64(len(bytes)), start+message.PageSize)})
+		from := max(uint64(a), start)
+		to := min(uint64(a)+uint64(len(bytes)), start+message.PageSize)
+		p.dirty = p.dirty.add(span{from, to})
 		c.touch(p)
 	}
 	for n := first; n <= last; n++ {
 		c.reconcile(h.pages[n])
 	}
+
 	if now() >= h.until {
 		return Late
 	}
@@ -80,7 +85,10 @@ func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn
 		}
 		start := h.address(n)
 		part := p.image.find(max(from, start), min(to, start+message.PageSize))
-		if part == nil || part.txn != txn || n > first && part.block != block {
+		if part == nil || part.txn != txn {
+			return false
+		}
+		if n > first && part.block != block {
 			return false
 		}
 		block = part.block
@@ -173,7 +181,7 @@ func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []DirtyRang
 // flushPages marks the dirty bytes of the chosen pages as being flushed, and returns them as pieces. The pages must belong to h
 // and be sorted by number.
 func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
-	var block message.Addr
+	var block message.Addr // that the last piece belongs to
 	for _, p := range chosen {
 		if len(p.dirty) == 0 || len(p.flushing) > 0 {
 			continue
@@ -184,11 +192,23 @@ func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
 				part := span{x.from, min(x.to, k.to)}
 				bytes := p.image.data[part.from%message.PageSize:][:part.to-part.from]
 				x.from = part.to
-				if i := len(pieces) - 1; i >= 0 && pieces[i].span().to == part.from && block == k.block && pieces[i].Txn == k.txn && len(pieces[i].Data)+len(bytes) <= MaxPiece {
-					pieces[i].Data = append(pieces[i].Data, bytes...)
-					continue
+
+				if i := len(pieces) - 1; i >= 0 {
+					last := &pieces[i]
+					continues := last.span().to == part.from && block == k.block && last.Txn == k.txn
+					if continues && len(last.Data)+len(bytes) <= MaxPiece {
+						last.Data = append(last.Data, bytes...)
+						continue
+					}
 				}
-				pieces = append(pieces, DirtyRange{h.lease.Company, h.lease.Token, message.Addr(part.from), k.txn, slices.Clone(bytes), h})
+				pieces = append(pieces, DirtyRange{
+					Company: h.lease.Company,
+					Token:   h.lease.Token,
+					Address: message.Addr(part.from),
+					Txn:     k.txn,
+					Data:    slices.Clone(bytes),
+					lease:   h,
+				})
 				block = k.block
 			}
 		}
@@ -208,19 +228,25 @@ func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h := x.lease
-	if h == nil || len(x.Data) == 0 || h.gone && outcome == Written {
+	if h == nil || len(x.Data) == 0 {
 		return nil
 	}
 	if h.gone {
+		if outcome == Written {
+			return nil
+		}
 		return c.recordLost(h.excludeMoved(x.span()))
 	}
 	if outcome == Fenced || outcome == Unknown {
 		return c.recordLost(append(c.drop(h), x.span()))
 	}
+
 	var lost []span
 	co := &c.companies[h.lease.Company]
 	all := x.span()
-	for n := (all.from - h.address(0)) / message.PageSize; n <= (all.to-1-h.address(0))/message.PageSize; n++ {
+	first := (all.from - h.address(0)) / message.PageSize
+	last := (all.to - 1 - h.address(0)) / message.PageSize
+	for n := first; n <= last; n++ {
 		p := h.pages[n]
 		if p == nil {
 			continue
@@ -237,6 +263,7 @@ func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 		}
 		c.reconcile(p)
 	}
+
 	c.dropIfClean(h)
 	c.makeRoom(0)
 	return c.recordLost(lost)
@@ -289,9 +316,16 @@ func (c *Cache) flushExcess() (pieces []DirtyRange) {
 	if sum <= c.budget/2 {
 		return nil
 	}
+
 	slices.SortFunc(all, func(a, b *page) int {
-		return cmp.Or(cmp.Compare(a.used.Load(), b.used.Load()), cmp.Compare(a.lease.lease.Company, b.lease.lease.Company), cmp.Compare(a.number, b.number))
+		return cmp.Or(
+			cmp.Compare(a.used.Load(), b.used.Load()),
+			cmp.Compare(a.lease.lease.Company, b.lease.lease.Company),
+			cmp.Compare(a.number, b.number),
+		)
 	})
+
+	// Choose the oldest pages, and group them by lease.
 	chosen := map[*heldLease][]*page{}
 	var order []*heldLease
 	for _, p := range all {
@@ -304,6 +338,7 @@ func (c *Cache) flushExcess() (pieces []DirtyRange) {
 		}
 		chosen[p.lease] = append(chosen[p.lease], p)
 	}
+
 	for _, h := range order {
 		slices.SortFunc(chosen[h], func(a, b *page) int { return cmp.Compare(a.number, b.number) })
 		pieces = append(pieces, c.flushPages(h, chosen[h])...)

@@ -95,75 +95,90 @@ type sizeClass struct {
 
 // Pool holds the runs of a node.
 type Pool struct {
-	runLength int // blocks per run
-	classes   map[uint64]*sizeClass
-	slots     [MaxRuns]bool
-	lastTell  time.Duration // when CloseAll was last called; only sizes requested since then open or reserve blocks
-	ended     bool
-	rows      []Row // the result of End
+	runLength    int // blocks per run
+	classes      map[uint64]*sizeClass
+	slots        [MaxRuns]bool
+	lastCloseAll time.Duration // when CloseAll was last called; only sizes requested since then open or reserve blocks
+	ended        bool
+	rows         []Row // the result of End
 }
 
 // New returns a Pool that requests runs of the given number of blocks.
 func New(blocks int) *Pool {
-	return &Pool{runLength: blocks, classes: map[uint64]*sizeClass{}, lastTell: -1}
+	return &Pool{runLength: blocks, classes: map[uint64]*sizeClass{}, lastCloseAll: -1}
 }
 
 // Take hands out an open block of the given size, if there is one. If kick is true, a request may have become due, and the caller
 // should call Due without waiting for its timer.
-func (s *Pool) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
-	if s.ended || s.runLength == 0 || size == 0 || size > message.MaxRunSize {
+func (pool *Pool) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
+	if pool.ended || pool.runLength == 0 || size == 0 || size > message.MaxRunSize {
 		return Out{}, false, false
 	}
-	c := s.class(size, now)
+	c := pool.class(size, now)
 	if c == nil {
 		return Out{}, false, false
 	}
+
 	c.burst = c.used && now-c.lastTake < Burst
-	c.lastTake, c.used = now, true
+	c.lastTake = now
+	c.used = true
+
 	for _, r := range c.runs {
 		if r.settling || r.handed >= r.end {
 			continue
 		}
 		if r.handed == r.claimed {
-			r.unclaimedSince, kick = now, true
+			r.unclaimedSince = now
+			kick = true
 		}
 		a := r.blocks[r.handed]
 		r.handed++
-		if left := r.end - r.handed; left == message.MaxOpen/2 || left == 0 || r.left() == s.runLength/4 {
+
+		// Due opens more blocks, or reserves the next run, at these thresholds.
+		open := r.end - r.handed
+		if open == message.MaxOpen/2 || open == 0 || r.left() == pool.runLength/4 {
 			kick = true
 		}
-		return Out{Company: r.company, Address: a, Number: r.number, Handed: uint64(r.handed), Slot: r.slot}, true, kick
+		out = Out{Company: r.company, Address: a, Number: r.number, Handed: uint64(r.handed), Slot: r.slot}
+		return out, true, kick
 	}
 	return Out{}, false, c.burst
 }
 
 // class returns the class for size. If the class is new and the table is full, it evicts the least recently used class without
 // runs, or returns nil if there is none.
-func (s *Pool) class(size uint64, now time.Duration) *sizeClass {
-	if c := s.classes[size]; c != nil {
+func (pool *Pool) class(size uint64, now time.Duration) *sizeClass {
+	if c := pool.classes[size]; c != nil {
 		return c
 	}
-	if len(s.classes) >= maxClasses {
+	if len(pool.classes) >= maxClasses {
 		var oldest *sizeClass
-		for _, c := range s.classes {
-			if len(c.runs) == 0 && !c.inFlight && (oldest == nil || c.lastTake < oldest.lastTake || c.lastTake == oldest.lastTake && c.size < oldest.size) {
+		for _, c := range pool.classes {
+			evictable := len(c.runs) == 0 && !c.inFlight
+			if evictable && (oldest == nil || c.olderThan(oldest)) {
 				oldest = c
 			}
 		}
 		if oldest == nil {
 			return nil
 		}
-		delete(s.classes, oldest.size)
+		delete(pool.classes, oldest.size)
 	}
+
 	c := &sizeClass{size: size, lastTake: now}
-	s.classes[size] = c
+	pool.classes[size] = c
 	return c
 }
 
+// olderThan reports whether c was used less recently than other. The size breaks a tie.
+func (c *sizeClass) olderThan(other *sizeClass) bool {
+	return c.lastTake < other.lastTake || (c.lastTake == other.lastTake && c.size < other.size)
+}
+
 // sorted returns the classes by size, so that results do not depend on map order.
-func (s *Pool) sorted() []*sizeClass {
-	all := make([]*sizeClass, 0, len(s.classes))
-	for _, c := range s.classes {
+func (pool *Pool) sorted() []*sizeClass {
+	all := make([]*sizeClass, 0, len(pool.classes))
+	for _, c := range pool.classes {
 		all = append(all, c)
 	}
 	sort.Slice(all, func(i, j int) bool { return all[i].size < all[j].size })
@@ -171,15 +186,17 @@ func (s *Pool) sorted() []*sizeClass {
 }
 
 // Due returns the requests to send now, and the time until another can become due without a new event.
-func (s *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
+func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	wait = idleTimeout
 	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) }
-	if s.ended {
+	if pool.ended {
 		return nil, wait
 	}
-	for _, c := range s.sorted() {
+
+	for _, c := range pool.sorted() {
 		busy := c.used && now-c.lastTake < Burst
-		left, first := 0, true
+		left := 0     // blocks that the runs can still hand out
+		first := true // all earlier runs are used up
 		for _, r := range c.runs {
 			if r.settling {
 				continue
@@ -191,16 +208,21 @@ func (s *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 			}
 			if now < r.retryAt {
 				wakeAt(r.retryAt)
-			} else if a, ok := s.dueForRun(c, r, busy, first, now, wakeAt); ok {
+			} else if a, ok := pool.dueForRun(c, r, busy, first, now, wakeAt); ok {
 				r.inFlight = true
 				asks = append(asks, a)
 			}
 			first = first && r.left() == 0
 		}
+
 		if busy {
 			wakeAt(c.lastTake + Burst)
 		}
-		if !busy || !c.burst || c.inFlight || c.lastTake <= s.lastTell || left > s.runLength/4 || s.freeSlot() < 0 {
+
+		// Reserve another run if the size is in demand and its runs are nearly used up.
+		inDemand := busy && c.burst && c.lastTake > pool.lastCloseAll
+		runningLow := left <= pool.runLength/4
+		if !inDemand || !runningLow || c.inFlight || pool.freeSlot() < 0 {
 			continue
 		}
 		if now < c.retryAt {
@@ -208,29 +230,50 @@ func (s *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 			continue
 		}
 		c.inFlight = true
-		s.slots[s.freeSlot()] = true // reserved for the requested run
-		asks = append(asks, Ask{Kind: Run, Size: c.size, Count: uint64(s.runLength)})
+		pool.slots[pool.freeSlot()] = true // reserved for the requested run
+		asks = append(asks, Ask{Kind: Run, Size: c.size, Count: uint64(pool.runLength)})
 	}
 	return asks, wait
 }
 
 // dueForRun returns the Claim or Settle that is due for r, if any. busy means that the size was requested within Burst, and first
 // that all earlier runs of the size are used up.
-func (s *Pool) dueForRun(c *sizeClass, r *reservation, busy, first bool, now time.Duration, wakeAt func(time.Duration)) (Ask, bool) {
+func (pool *Pool) dueForRun(
+	c *sizeClass,
+	r *reservation,
+	busy, first bool,
+	now time.Duration,
+	wakeAt func(time.Duration),
+) (Ask, bool) {
 	claim := func(end int) (Ask, bool) {
 		r.maxEnd = max(r.maxEnd, end)
 		r.claims++
-		return Ask{Kind: Claim, Company: r.company, Number: r.number, Handed: uint64(r.handed), End: uint64(end), Order: r.claims}, true
+		return Ask{
+			Kind:    Claim,
+			Company: r.company,
+			Number:  r.number,
+			Handed:  uint64(r.handed),
+			End:     uint64(end),
+			Order:   r.claims,
+		}, true
 	}
+
+	idleButOpen := !busy && r.maxEnd > r.handed
+	inDemand := busy && c.burst && c.lastTake > max(r.closedAt, pool.lastCloseAll)
+	fewOpen := r.end-r.handed <= message.MaxOpen/2
+	canOpenMore := r.end < len(r.blocks)
+	hasUnclaimed := r.handed > r.claimed
+
 	switch {
-	case r.mustClose || !busy && r.maxEnd > r.handed:
-		r.end, r.closedAt = r.handed, now // RUN1: stop handing out the blocks that are being closed
+	case r.mustClose || idleButOpen:
+		r.end = r.handed // RUN1: stop handing out the blocks that are being closed
+		r.closedAt = now
 		return claim(r.handed)
-	case busy && c.burst && c.lastTake > max(r.closedAt, s.lastTell) && first && r.end-r.handed <= message.MaxOpen/2 && r.end < len(r.blocks):
+	case inDemand && first && fewOpen && canOpenMore:
 		return claim(min(r.handed+message.MaxOpen, len(r.blocks)))
-	case r.handed > r.claimed && (r.left() == 0 || now-r.unclaimedSince >= claimInterval):
+	case hasUnclaimed && (r.left() == 0 || now-r.unclaimedSince >= claimInterval):
 		return claim(max(r.end, r.handed))
-	case r.handed > r.claimed:
+	case hasUnclaimed:
 		wakeAt(r.unclaimedSince + claimInterval)
 	case !busy && now-c.lastTake >= idleTimeout:
 		r.settling = true
@@ -239,11 +282,11 @@ func (s *Pool) dueForRun(c *sizeClass, r *reservation, busy, first bool, now tim
 	return Ask{}, false
 }
 
-func (s *Pool) freeSlot() int { return slices.Index(s.slots[:], false) }
+func (pool *Pool) freeSlot() int { return slices.Index(pool.slots[:], false) }
 
 // find returns the run with the given company and number and its class, or nil if the run has been dropped.
-func (s *Pool) find(company message.CompanyID, number uint64) (*sizeClass, *reservation) {
-	for _, c := range s.classes {
+func (pool *Pool) find(company message.CompanyID, number uint64) (*sizeClass, *reservation) {
+	for _, c := range pool.classes {
 		for _, r := range c.runs {
 			if r.company == company && r.number == number {
 				return c, r
@@ -254,17 +297,17 @@ func (s *Pool) find(company message.CompanyID, number uint64) (*sizeClass, *rese
 }
 
 // drop removes a run and frees its slot.
-func (s *Pool) drop(c *sizeClass, r *reservation) {
+func (pool *Pool) drop(c *sizeClass, r *reservation) {
 	c.runs = slices.DeleteFunc(c.runs, func(x *reservation) bool { return x == r })
-	s.slots[r.slot] = false
+	pool.slots[r.slot] = false
 }
 
 // DropGeneration drops the runs of a company with numbers below first, because the company has started a new generation without them.
-func (s *Pool) DropGeneration(company message.CompanyID, first uint64) {
-	for _, c := range s.classes {
+func (pool *Pool) DropGeneration(company message.CompanyID, first uint64) {
+	for _, c := range pool.classes {
 		for _, r := range slices.Clone(c.runs) {
 			if r.company == company && r.number < first {
-				s.drop(c, r)
+				pool.drop(c, r)
 			}
 		}
 	}
@@ -272,32 +315,35 @@ func (s *Pool) DropGeneration(company message.CompanyID, first uint64) {
 
 // Gave records the result of a Run request. g is nil if the request was rejected or got no reply, and full means that no company
 // had space. Gave returns false if the run is no longer wanted.
-func (s *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
-	c := s.classes[a.Size]
+func (pool *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
+	c := pool.classes[a.Size]
 	if c == nil || !c.inFlight {
 		return false
 	}
 	c.inFlight = false
-	slot := s.pendingSlot()
+	slot := pool.pendingSlot()
 	if g == nil {
 		c.mustClose = false
-		s.slots[slot] = false
-		if c.retryAt = now + retryDelay; full {
+		pool.slots[slot] = false
+		c.retryAt = now + retryDelay
+		if full {
 			c.retryAt = now + fullBackoff
 		}
 		return true
 	}
-	f := message.Addr(block.Footprint(a.Size))
+
+	footprint := message.Addr(block.Footprint(a.Size))
 	r := &reservation{company: g.Company, number: g.Number, slot: slot, mustClose: c.mustClose, closedAt: -1}
 	c.mustClose = false
 	for _, p := range g.Pieces {
-		for at := p.Address; at+f <= p.Address+message.Addr(p.Size); at += f {
+		for at := p.Address; at+footprint <= p.Address+message.Addr(p.Size); at += footprint {
 			r.blocks = append(r.blocks, at)
 		}
 	}
+
 	r.end = min(int(min(g.End, message.MaxRun)), len(r.blocks))
 	r.maxEnd = r.end
-	if len(r.blocks) <= s.runLength/2 { // space is short, so another request would not get more
+	if len(r.blocks) <= pool.runLength/2 { // space is short, so another request would not get more
 		c.retryAt = now + fullBackoff
 	}
 	c.runs = append(c.runs, r)
@@ -305,15 +351,15 @@ func (s *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 }
 
 // pendingSlot returns a slot that is reserved for a Run in flight.
-func (s *Pool) pendingSlot() int {
+func (pool *Pool) pendingSlot() int {
 	used := [MaxRuns]bool{}
-	for _, c := range s.classes {
+	for _, c := range pool.classes {
 		for _, r := range c.runs {
 			used[r.slot] = true
 		}
 	}
-	for i := range s.slots {
-		if s.slots[i] && !used[i] {
+	for i := range pool.slots {
+		if pool.slots[i] && !used[i] {
 			return i
 		}
 	}
@@ -330,41 +376,43 @@ const (
 )
 
 // Done records the result of a Claim or Settle. For a Claim, end is the index below which the company now has blocks open.
-func (s *Pool) Done(a Ask, o Outcome, end uint64, now time.Duration) {
-	c, r := s.find(a.Company, a.Number)
+func (pool *Pool) Done(a Ask, o Outcome, end uint64, now time.Duration) {
+	c, r := pool.find(a.Company, a.Number)
 	if r == nil {
 		return
 	}
 	r.inFlight = false
 	switch {
-	case o == Fenced || o == Did && a.Kind == Settle:
-		s.drop(c, r)
+	case o == Fenced, o == Did && a.Kind == Settle:
+		pool.drop(c, r)
 	case o == Unknown:
 		r.retryAt = now + retryDelay
 	default:
-		s.applyClaim(c, r, a, end, now)
+		pool.applyClaim(c, r, a, end, now)
 	}
 }
 
 // applyClaim records a successful Claim. A Claim that opened no blocks closed the run, and nothing has been handed out since it
 // was sent. Any other Claim kept open at least the blocks that could be handed out when it was sent.
-func (s *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
-	r.claimed, r.unclaimedSince = max(r.claimed, int(a.Handed)), now
+func (pool *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
+	r.claimed = max(r.claimed, int(a.Handed))
+	r.unclaimedSince = now
 	r.maxEnd = int(min(end, uint64(len(r.blocks))))
 	if a.Handed == a.End {
-		r.end, r.mustClose = r.handed, false
+		r.end = r.handed
+		r.mustClose = false
 	} else {
 		r.end = max(r.handed, r.maxEnd)
 	}
 	if r.claimed == len(r.blocks) {
-		s.drop(c, r)
+		pool.drop(c, r)
 	}
 }
 
 // CloseAll makes Due claim every block that was handed out, and close all runs. Closing reports whether that is still in progress.
-func (s *Pool) CloseAll(now time.Duration) {
-	s.lastTell = now
-	for _, c := range s.classes {
+func (pool *Pool) CloseAll(now time.Duration) {
+	pool.lastCloseAll = now
+	for _, c := range pool.classes {
 		c.mustClose = c.inFlight
 		for _, r := range c.runs {
 			if !r.settling && (r.handed > r.claimed || r.maxEnd > r.handed) {
@@ -375,15 +423,15 @@ func (s *Pool) CloseAll(now time.Duration) {
 }
 
 // CloseRunOf closes the run that contains block a, as CloseAll does, if a was handed out but not yet claimed.
-func (s *Pool) CloseRunOf(a message.Addr) {
-	if r := s.unclaimedRunOf(a); r != nil {
+func (pool *Pool) CloseRunOf(a message.Addr) {
+	if r := pool.unclaimedRunOf(a); r != nil {
 		r.mustClose = true
 	}
 }
 
 // Closing reports whether a run that CloseAll or CloseRunOf marked has not been closed yet.
-func (s *Pool) Closing() bool {
-	for _, c := range s.classes {
+func (pool *Pool) Closing() bool {
+	for _, c := range pool.classes {
 		if c.mustClose {
 			return true
 		}
@@ -397,8 +445,8 @@ func (s *Pool) Closing() bool {
 }
 
 // unclaimedRunOf returns the run that contains block a if a was handed out but not yet claimed, and nil otherwise.
-func (s *Pool) unclaimedRunOf(a message.Addr) *reservation {
-	for _, c := range s.classes {
+func (pool *Pool) unclaimedRunOf(a message.Addr) *reservation {
+	for _, c := range pool.classes {
 		for _, r := range c.runs {
 			if i, ok := slices.BinarySearch(r.blocks, a); ok && i >= r.claimed && i < r.handed {
 				return r
@@ -410,8 +458,8 @@ func (s *Pool) unclaimedRunOf(a message.Addr) *reservation {
 
 // Handed reports whether block a was handed out but not yet claimed. If so, it returns the number of its run, and how many blocks
 // of that run are handed out.
-func (s *Pool) Handed(a message.Addr) (number, handed uint64, ok bool) {
-	r := s.unclaimedRunOf(a)
+func (pool *Pool) Handed(a message.Addr) (number, handed uint64, ok bool) {
+	r := pool.unclaimedRunOf(a)
 	if r == nil {
 		return 0, 0, false
 	}
@@ -427,17 +475,18 @@ type Row struct {
 
 // End shuts the Pool down, and returns the number of blocks handed out from each run. No further Claims are needed, because the
 // SETTLE of the session carries these numbers. Later calls return the same rows.
-func (s *Pool) End() []Row {
-	if s.ended {
-		return s.rows
+func (pool *Pool) End() []Row {
+	if pool.ended {
+		return pool.rows
 	}
-	for _, c := range s.sorted() {
+	for _, c := range pool.sorted() {
 		for _, r := range c.runs {
-			s.rows = append(s.rows, Row{r.company, r.number, uint64(r.handed)})
+			pool.rows = append(pool.rows, Row{r.company, r.number, uint64(r.handed)})
 		}
 	}
-	s.ended, s.classes = true, map[uint64]*sizeClass{}
-	return s.rows
+	pool.ended = true
+	pool.classes = map[uint64]*sizeClass{}
+	return pool.rows
 }
 
 // Stats summarizes a Pool.
@@ -445,8 +494,9 @@ type Stats struct {
 	Runs, Left uint64 // number of runs, and of their blocks not yet handed out
 }
 
-func (s *Pool) Stats() (x Stats) {
-	for _, c := range s.classes {
+// Stats returns the current statistics.
+func (pool *Pool) Stats() (x Stats) {
+	for _, c := range pool.classes {
 		for _, r := range c.runs {
 			x.Runs++
 			x.Left += uint64(r.left())
