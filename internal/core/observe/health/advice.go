@@ -34,12 +34,16 @@ func injected(active []Fault, kind string, n message.NodeID) bool {
 	return slices.ContainsFunc(active, func(f Fault) bool { return f.Fault == kind+" "+n.String() })
 }
 
-// restartAdvice is alternatives, preceded by what must happen before those nodes can start.
+// restartAdvice says which nodes to bring back, as alternatives does, and what must happen before they can start.
 func restartAdvice(sets [][]message.NodeID, states map[message.NodeID]string, active []Fault) string {
-	if slices.ContainsFunc(slices.Concat(sets...), func(n message.NodeID) bool { return injected(active, "disk full", n) }) {
+	hasFullDisk := func(n message.NodeID) bool { return injected(active, "disk full", n) }
+	if slices.ContainsFunc(slices.Concat(sets...), hasFullDisk) {
 		return "heal the full disks, then " + alternatives(sets, states)
 	}
-	if all := slices.Collect(maps.Values(states)); len(all) > 1 && slices.Equal(slices.Compact(all), []string{"paused"}) {
+
+	all := slices.Collect(maps.Values(states))
+	allPaused := len(all) > 1 && slices.Equal(slices.Compact(all), []string{"paused"})
+	if allPaused {
 		return "resume all"
 	}
 	return alternatives(sets, states)
@@ -50,7 +54,9 @@ func restartAdvice(sets [][]message.NodeID, states map[message.NodeID]string, ac
 func (r Report) Behind(selected func(message.NodeID) bool) (behind []message.CompanyID) {
 	for _, c := range r.Companies {
 		impaired := slices.Concat(c.Missing, c.Broken, c.CutOff, c.CatchingUp)
-		lags := func(n message.NodeID) bool { return selected(n) && (c.Leader == nil || slices.Contains(impaired, n)) }
+		lags := func(n message.NodeID) bool {
+			return selected(n) && (c.Leader == nil || slices.Contains(impaired, n))
+		}
 		if c.Why != Held && slices.ContainsFunc(c.Owners, lags) {
 			behind = append(behind, c.ID)
 		}

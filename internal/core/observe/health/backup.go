@@ -24,19 +24,21 @@ type BackupFailure struct {
 }
 
 // backups reports on the schedule, and returns what the verdict says if it is failing.
-func (j *evaluator) backups() (b *Backup, parts []string) {
-	if j.d.Schedule == nil {
+func (ev *evaluator) backups() (b *Backup, parts []string) {
+	if ev.d.Schedule == nil {
 		return nil, nil
 	}
-	b = &Backup{Schedule: *j.d.Schedule, Failures: []BackupFailure{}}
-	for _, s := range j.d.Snapshots {
+
+	b = &Backup{Schedule: *ev.d.Schedule, Failures: []BackupFailure{}}
+	for _, s := range ev.d.Snapshots {
 		if s.Scheduled && b.To == "" {
 			b.LastMS = s.TakenMS
 		}
 	}
+
 	var failing []message.NodeID
-	for _, n := range j.report.Nodes {
-		s, answers := j.answers(n.ID)
+	for _, n := range ev.report.Nodes {
+		s, answers := ev.answers(n.ID)
 		if !answers || s.Backup == nil {
 			continue
 		}
@@ -46,8 +48,9 @@ func (j *evaluator) backups() (b *Backup, parts []string) {
 			b.addFailure(n.ID, s.Backup.Error)
 		}
 	}
+
 	for _, f := range b.Failures {
-		j.warn("the scheduled backup failed on %s: %s", nodes(f.Nodes), f.Error)
+		ev.warn("the scheduled backup failed on %s: %s", nodes(f.Nodes), f.Error)
 	}
 	if len(failing) == 0 {
 		return b, nil
@@ -55,20 +58,25 @@ func (j *evaluator) backups() (b *Backup, parts []string) {
 	return b, []string{"scheduled backups are failing on " + nodes(failing)}
 }
 
+// addFile records the latest backup file of node n, unless a newer one is known.
 func (b *Backup) addFile(n message.NodeID, s *message.BackupStatus) {
 	switch {
 	case s.File == "" || b.To == "":
 	case s.File == b.File:
 		b.Nodes = append(b.Nodes, n)
 	case s.LastMS > b.LastMS:
-		b.LastMS, b.File, b.Nodes = s.LastMS, s.File, []message.NodeID{n}
+		b.LastMS = s.LastMS
+		b.File = s.File
+		b.Nodes = []message.NodeID{n}
 	}
 }
 
+// addFailure records why the last backup failed on node n. Nodes with the same error share an entry.
 func (b *Backup) addFailure(n message.NodeID, why string) {
 	i := slices.IndexFunc(b.Failures, func(f BackupFailure) bool { return f.Error == why })
 	if i < 0 {
-		i, b.Failures = len(b.Failures), append(b.Failures, BackupFailure{Error: why})
+		i = len(b.Failures)
+		b.Failures = append(b.Failures, BackupFailure{Error: why})
 	}
 	b.Failures[i].Nodes = append(b.Failures[i].Nodes, n)
 }

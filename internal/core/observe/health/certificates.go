@@ -49,44 +49,53 @@ func (e Expiry) Advice() string {
 
 // certificates reports the certificates that need attention, each by the clock of its node. Open connections outlive a
 // certificate, so a cluster seems well until the first reconnect fails.
-func (j *evaluator) certificates() {
-	for _, n := range j.report.Nodes {
-		s, answers := j.answers(n.ID)
+func (ev *evaluator) certificates() {
+	for _, n := range ev.report.Nodes {
+		s, answers := ev.answers(n.ID)
 		if !answers || s.Certificates == nil {
 			continue
 		}
 		c := s.Certificates
-		j.expiry(n.ID, true, c.AuthorityExpiresMS, s.TimeMS)
+		ev.expiry(n.ID, true, c.AuthorityExpiresMS, s.TimeMS)
 		if c.ExpiresMS < c.AuthorityExpiresMS { // otherwise renewing it would not help
-			j.expiry(n.ID, false, c.ExpiresMS, s.TimeMS)
+			ev.expiry(n.ID, false, c.ExpiresMS, s.TimeMS)
 		}
 	}
-	for _, e := range j.report.Certificates {
+	for _, e := range ev.report.Certificates {
 		if e.Expired {
-			j.warn("%s, so new connections fail; %s", e, e.Advice())
+			ev.warn("%s, so new connections fail; %s", e, e.Advice())
 		} else {
-			j.warn("%s; %s", e, e.Advice())
+			ev.warn("%s; %s", e, e.Advice())
 		}
 	}
 }
 
-func (j *evaluator) expiry(node message.NodeID, authority bool, endMS, nowMS int64) {
+// expiry adds a node's certificate to the report if it expires within RenewalTime. Nodes with the same date share an entry.
+func (ev *evaluator) expiry(node message.NodeID, authority bool, endMS, nowMS int64) {
 	if endMS-nowMS >= RenewalTime.Milliseconds() {
 		return
 	}
-	e := Expiry{Authority: authority, Date: time.UnixMilli(endMS).UTC().Format(time.DateOnly), Expired: nowMS > endMS}
-	all := j.report.Certificates
-	i := slices.IndexFunc(all, func(x Expiry) bool { return x.Authority == e.Authority && x.Date == e.Date && x.Expired == e.Expired })
+	e := Expiry{
+		Authority: authority,
+		Date:      time.UnixMilli(endMS).UTC().Format(time.DateOnly),
+		Expired:   nowMS > endMS,
+	}
+	all := ev.report.Certificates
+
+	i := slices.IndexFunc(all, func(x Expiry) bool {
+		return x.Authority == e.Authority && x.Date == e.Date && x.Expired == e.Expired
+	})
 	if i < 0 {
-		i, all = len(all), append(all, e)
+		i = len(all)
+		all = append(all, e)
 	}
 	all[i].Nodes = append(all[i].Nodes, node)
-	j.report.Certificates = all
+	ev.report.Certificates = all
 }
 
 // expired describes the expired certificates, for the verdict.
-func (j *evaluator) expired() (parts []string) {
-	for _, e := range j.report.Certificates {
+func (ev *evaluator) expired() (parts []string) {
+	for _, e := range ev.report.Certificates {
 		if e.Expired {
 			parts = append(parts, e.String())
 		}

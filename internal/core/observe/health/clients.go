@@ -3,13 +3,14 @@ package health
 import "dmalloc/message"
 
 // oldClients reports the clients that cannot follow moved keys. Before format 6, no key moves.
-func (j *evaluator) oldClients() {
-	for _, n := range j.report.Nodes {
-		if s, answers := j.answers(n.ID); answers && s.OldClient && j.d.Format() >= message.SlotMovesFormat {
-			j.report.OldClients = append(j.report.OldClients, n.ID)
+func (ev *evaluator) oldClients() {
+	for _, n := range ev.report.Nodes {
+		if s, answers := ev.answers(n.ID); answers && s.OldClient && ev.d.Format() >= message.SlotMovesFormat {
+			ev.report.OldClients = append(ev.report.OldClients, n.ID)
 		}
 	}
-	if len(j.report.OldClients) > 0 {
-		j.warn("automatic slot moves are paused, because a program that cannot follow them is using %s; rebuild it with a current dmalloc client", nodes(j.report.OldClients))
+	if len(ev.report.OldClients) > 0 {
+		ev.warn("automatic slot moves are paused, because a program that cannot follow them is using %s; rebuild it with a current dmalloc client",
+			nodes(ev.report.OldClients))
 	}
 }

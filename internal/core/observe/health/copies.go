@@ -23,25 +23,28 @@ type shortage struct {
 }
 
 // findShortages combines the nodes' reports of their missing copies. A node whose program reports none counts as complete.
-func (j *evaluator) findShortages() (all []shortage) {
+func (ev *evaluator) findShortages() (all []shortage) {
 	byItem := map[string][]shortage{}
-	for _, n := range j.report.Nodes {
-		status, answers := j.answers(n.ID)
+	for _, n := range ev.report.Nodes {
+		status, answers := ev.answers(n.ID)
 		if !answers {
 			continue
 		}
 		for _, m := range status.Missing {
 			for _, item := range m.Items {
-				s := shortage{&m, item, n.ID, math.MaxInt}
-				all, byItem[item] = append(all, s), append(byItem[item], s)
+				s := shortage{MissingCopies: &m, item: item, node: n.ID, copies: math.MaxInt}
+				all = append(all, s)
+				byItem[item] = append(byItem[item], s)
 			}
 		}
 	}
+
+	// Count the copies of each item that are left on reachable nodes.
 	for i, s := range all {
 		for _, c := range s.Companies {
-			holders := slices.DeleteFunc(ring.SnapshotNodes(j.d, c), func(n message.NodeID) bool {
+			holders := slices.DeleteFunc(ring.SnapshotNodes(ev.d, c), func(n message.NodeID) bool {
 				lacks := func(o shortage) bool { return o.node == n && slices.Contains(o.Companies, c) }
-				return j.states[n] != "alive" || slices.ContainsFunc(byItem[s.item], lacks)
+				return ev.states[n] != "alive" || slices.ContainsFunc(byItem[s.item], lacks)
 			})
 			all[i].copies = min(all[i].copies, len(holders))
 		}
@@ -54,7 +57,8 @@ func (r Report) describe(selected func(shortage) bool) (items string, first shor
 	seen := map[string]bool{}
 	for _, s := range slices.Backward(r.shortages) {
 		if selected(s) {
-			first, seen[s.item] = s, true
+			first = s
+			seen[s.item] = true
 		}
 	}
 	if len(seen) > 1 {
@@ -64,25 +68,27 @@ func (r Report) describe(selected func(shortage) bool) (items string, first shor
 }
 
 // copies returns the reasons for which missing copies make the cluster degraded (HEALTH7).
-func (j *evaluator) copies() (parts []string) {
-	r := &j.report
-	r.shortages = j.findShortages()
+func (ev *evaluator) copies() (parts []string) {
+	r := &ev.report
+	r.shortages = ev.findShortages()
 	for _, n := range r.Nodes {
-		if items, s := r.describe(func(s shortage) bool { return s.node == n.ID && s.Error != "" && !s.Lost }); items != "" {
+		failing := func(s shortage) bool { return s.node == n.ID && s.Error != "" && !s.Lost }
+		if items, s := r.describe(failing); items != "" {
 			parts = append(parts, fmt.Sprintf("node %s cannot copy %s", n.ID, items))
-			j.warn("node %s cannot copy %s: %s", n.ID, items, s.Error)
+			ev.warn("node %s cannot copy %s: %s", n.ID, items, s.Error)
 		} else if text := r.Copying(n.ID); text != "" && r.State == Healthy { // otherwise the verdict has the cause
 			parts = append(parts, text)
 		}
 	}
+
 	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard != "" }); items != "" {
 		parts = append(parts, "no complete copy is left of "+items)
-		j.warn("no complete copy is left of %s; %s", items, LostSnapshotAdvice)
+		ev.warn("no complete copy is left of %s; %s", items, LostSnapshotAdvice)
 	}
 	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard == "" }); items != "" {
-		j.warn("no complete copy is left of %s", items) // not degraded, because nothing could end that state
+		ev.warn("no complete copy is left of %s", items) // not degraded, because nothing could end that state
 	}
-	return append(parts, j.paging()...)
+	return append(parts, ev.paging()...)
 }
 
 // Copying says what a node is still fetching. It returns "" if there is nothing to wait for.
@@ -100,18 +106,25 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 			return fmt.Sprintf("no owner of company %s is reachable to confirm its copies; run `status` for advice", c.ID), true
 		}
 	}
+
 	if !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.ID == id && n.Answers }) {
-		// Its files may be gone, so they count only for what the user can give up.
-		items, s := r.describe(func(s shortage) bool { return s.copies == 0 && !s.Lost && s.Discard != "" })
+		// The node is down and its files may be gone, so they count only for items that the user has a way to discard.
+		noOtherCopy := func(s shortage) bool { return s.copies == 0 && !s.Lost && s.Discard != "" }
+		items, s := r.describe(noOtherCopy)
 		if items == "" {
 			return "", false
 		}
-		return fmt.Sprintf("it may have the only copy of %s; start it with its files, or discard that copy with `%s`", items, s.Discard), s.Error != ""
+		why = fmt.Sprintf("it may have the only copy of %s; start it with its files, or discard that copy with `%s`",
+			items, s.Discard)
+		return why, s.Error != ""
 	}
-	if items, s := r.describe(func(s shortage) bool { return s.Error != "" && !s.Lost && s.copies < 2 }); items != "" {
+
+	failing := func(s shortage) bool { return s.Error != "" && !s.Lost && s.copies < 2 }
+	if items, s := r.describe(failing); items != "" {
 		return fmt.Sprintf("node %s cannot copy %s: %s", s.node, items, s.Error), true
 	}
-	if items, _ := r.describe(func(s shortage) bool { return s.Copying() || s.Recent && s.copies < 2 }); items != "" {
+	pending := func(s shortage) bool { return s.Copying() || (s.Recent && s.copies < 2) }
+	if items, _ := r.describe(pending); items != "" {
 		return "other nodes are still copying " + items, false
 	}
 	return "", false
@@ -120,7 +133,8 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 // CheckRemoval returns an error if a leaving node cannot leave without the user's help.
 func CheckRemoval(r Report, id message.NodeID) error {
 	if slices.Contains(r.stranded, id) {
-		return message.Errorf(message.OutOfMemory, "node %s cannot leave yet: its replicas no longer fit on the other nodes; add a node or delete data; the removal will then finish by itself", id)
+		return message.Errorf(message.OutOfMemory, "node %s cannot leave yet: its replicas no longer fit on the other nodes; add a node or delete data; the removal will then finish by itself",
+			id)
 	}
 	if why, stuck := r.Needs(id); stuck && slices.Contains(r.drained, id) {
 		return message.Errorf(message.Unavailable, "node %s cannot leave yet: %s; the removal will then finish by itself", id, why)

@@ -13,17 +13,20 @@ import (
 const maxNamedLinks = 4
 
 // distances warns about owners whose round trip is too long for the configured election timeout.
-func (j *evaluator) distances() {
-	limit := j.d.Settings.LongestRoundTrip()
+func (ev *evaluator) distances() {
+	limit := ev.d.Settings.LongestRoundTrip()
 	if limit == 0 { // an unknown cluster
 		return
 	}
+
 	var far []string
 	var longest time.Duration
-	for a := range j.d.Nodes {
+	for a := range ev.d.Nodes {
 		for b := range a {
-			one, two := j.d.Nodes[b].ID, j.d.Nodes[a].ID
-			if trip := max(j.delay(one, two)+j.delay(two, one), j.roundTrip(one, two), j.roundTrip(two, one)); trip > limit && j.shareCompany(one, two) {
+			one, two := ev.d.Nodes[b].ID, ev.d.Nodes[a].ID
+			injectedTrip := ev.delay(one, two) + ev.delay(two, one)
+			trip := max(injectedTrip, ev.roundTrip(one, two), ev.roundTrip(two, one))
+			if trip > limit && ev.shareCompany(one, two) {
 				far = append(far, fmt.Sprintf("%s-%s", one, two))
 				longest = max(longest, trip)
 			}
@@ -32,36 +35,39 @@ func (j *evaluator) distances() {
 	if len(far) == 0 {
 		return
 	}
+
 	names := strings.Join(far[:min(len(far), maxNamedLinks)], ", ")
 	if len(far) > maxNamedLinks {
 		names += fmt.Sprintf(" and %d more", len(far)-maxNamedLinks)
 	}
-	j.warn("a round trip between nodes %s takes up to %v, which slows down the writes and elections that need these links%s",
-		names, longest.Round(time.Millisecond), j.raisedTimeout())
+	ev.warn("a round trip between nodes %s takes up to %v, which slows down the writes and elections that need these links%s",
+		names, longest.Round(time.Millisecond), ev.raisedTimeout())
 }
 
 // slowDisks warns about disks that are slow enough to affect leaderships and elections.
-func (j *evaluator) slowDisks() {
+func (ev *evaluator) slowDisks() {
 	var slow []message.NodeID
 	var longest time.Duration
-	for _, n := range j.d.Nodes {
-		if s, ok := j.answers(n.ID); ok && s.SyncUS >= timing.SlowSync.Microseconds() && s.DiskStalledMS == 0 {
-			slow, longest = append(slow, n.ID), max(longest, time.Duration(s.SyncUS)*time.Microsecond)
+	for _, n := range ev.d.Nodes {
+		if s, ok := ev.answers(n.ID); ok && s.SyncUS >= timing.SlowSync.Microseconds() && s.DiskStalledMS == 0 {
+			slow = append(slow, n.ID)
+			longest = max(longest, time.Duration(s.SyncUS)*time.Microsecond)
 		}
 	}
 	if len(slow) > 0 {
-		j.warn("a disk sync on %s takes up to %v, which slows down the writes and elections that wait for it%s; check for other load on the disk, or throttling",
-			nodes(slow), longest.Round(time.Millisecond), j.raisedTimeout())
+		ev.warn("a disk sync on %s takes up to %v, which slows down the writes and elections that wait for it%s; check for other load on the disk, or throttling",
+			nodes(slow), longest.Round(time.Millisecond), ev.raisedTimeout())
 	}
 }
 
 // raisedTimeout returns a clause that says which nodes have adapted their election timeouts, or "".
-func (j *evaluator) raisedTimeout() string {
+func (ev *evaluator) raisedTimeout() string {
 	var raised []message.NodeID
 	var longest time.Duration
-	for _, n := range j.d.Nodes {
-		if s, ok := j.answers(n.ID); ok && s.ElectionMS > 0 {
-			raised, longest = append(raised, n.ID), max(longest, time.Duration(s.ElectionMS)*time.Millisecond)
+	for _, n := range ev.d.Nodes {
+		if s, ok := ev.answers(n.ID); ok && s.ElectionMS > 0 {
+			raised = append(raised, n.ID)
+			longest = max(longest, time.Duration(s.ElectionMS)*time.Millisecond)
 		}
 	}
 	if len(raised) == 0 {
@@ -71,8 +77,8 @@ func (j *evaluator) raisedTimeout() string {
 }
 
 // roundTrip returns the round trip that one node has measured to another, or 0.
-func (j *evaluator) roundTrip(from, to message.NodeID) time.Duration {
-	s, ok := j.answers(from)
+func (ev *evaluator) roundTrip(from, to message.NodeID) time.Duration {
+	s, ok := ev.answers(from)
 	for _, p := range s.Detector {
 		if ok && p.Node == to {
 			return time.Duration(p.RoundTripUS) * time.Microsecond
@@ -82,8 +88,8 @@ func (j *evaluator) roundTrip(from, to message.NodeID) time.Duration {
 }
 
 // delay returns the injected delay of frames from one node to another, as the sender reports it.
-func (j *evaluator) delay(from, to message.NodeID) time.Duration {
-	s, ok := j.answers(from)
+func (ev *evaluator) delay(from, to message.NodeID) time.Duration {
+	s, ok := ev.answers(from)
 	if !ok {
 		return 0
 	}
@@ -96,13 +102,14 @@ func (j *evaluator) delay(from, to message.NodeID) time.Duration {
 }
 
 // shareCompany reports whether some company has both nodes as owners.
-func (j *evaluator) shareCompany(a, b message.NodeID) bool {
-	for i := range j.d.Companies {
-		var one, two bool
-		for _, o := range j.d.Companies[i].Owners {
-			one, two = one || o.Node == a, two || o.Node == b
+func (ev *evaluator) shareCompany(a, b message.NodeID) bool {
+	for i := range ev.d.Companies {
+		var hasA, hasB bool
+		for _, o := range ev.d.Companies[i].Owners {
+			hasA = hasA || o.Node == a
+			hasB = hasB || o.Node == b
 		}
-		if one && two {
+		if hasA && hasB {
 			return true
 		}
 	}

@@ -19,13 +19,18 @@ func CutBy(active []Fault, nodes int) Cuts {
 	var set faults.Set
 	cuts := Cuts{}
 	for _, f := range active {
-		if x, err := faults.Parse(strings.Fields(f.Fault), message.MaxNodes); err == nil && (x.Kind == faults.Partition || x.Kind == faults.OneWay || x.Kind == faults.Drop) {
+		x, err := faults.Parse(strings.Fields(f.Fault), message.MaxNodes)
+		if err != nil {
+			continue
+		}
+		if x.Kind == faults.Partition || x.Kind == faults.OneWay || x.Kind == faults.Drop {
 			_, _ = set.Add(x) // the launcher never has more faults than a Set can hold
 		}
 	}
 	if len(set.List()) == 0 {
 		return cuts
 	}
+
 	for i := range nodes {
 		from := message.NodeID(i)
 		for to, l := range set.For(from, nodes).Links {
@@ -86,8 +91,10 @@ func (f Fault) nodes() (all []message.NodeID) {
 	words := strings.Fields(f.Fault)
 	x, err := faults.Parse(words, message.MaxNodes)
 	switch {
-	case err != nil && len(words) == 2: // kill 2, pause 2
-		if x, err = faults.Parse([]string{"disk", "full", words[1]}, message.MaxNodes); err == nil {
+	case err != nil && len(words) == 2:
+		// Package faults does not know "kill 2" and "pause 2", so parse the node as the argument of another fault.
+		x, err = faults.Parse([]string{"disk", "full", words[1]}, message.MaxNodes)
+		if err == nil {
 			return []message.NodeID{x.Node}
 		}
 		return nil
@@ -110,12 +117,14 @@ const maxNamedFaults = 4
 // DescribeFaults describes the injected faults that affect any of the nodes, or all faults if nodes is nil, each with the command that
 // ends it: "kill 0 (end with `revive 0`)". It returns "" if there are none.
 func DescribeFaults(active []Fault, nodes []message.NodeID) string {
+	selected := func(n message.NodeID) bool { return slices.Contains(nodes, n) }
 	var words []string
 	for _, f := range active {
-		if nodes == nil || f.Kind == faults.Hold.String() || slices.ContainsFunc(f.nodes(), func(n message.NodeID) bool { return slices.Contains(nodes, n) }) {
+		if nodes == nil || f.Kind == faults.Hold.String() || slices.ContainsFunc(f.nodes(), selected) {
 			words = append(words, fmt.Sprintf("%s (end with `%s`)", f.Fault, f.Ends()))
 		}
 	}
+
 	if more := len(words) - maxNamedFaults; more > 0 {
 		words = append(words[:maxNamedFaults], fmt.Sprintf("%d more (see `faults`)", more))
 	}

@@ -9,26 +9,29 @@ import (
 
 // setKillCosts records, for each node, which companies would lose their majority if it were killed, paused or isolated. If the
 // network is not a full mesh, that includes the loss of the nodes that are reachable only through it.
-func (j *evaluator) setKillCosts() {
-	now, parts := j.components(message.NoNode)
+func (ev *evaluator) setKillCosts() {
+	now, parts := ev.components(message.NoNode)
 	lost := map[message.NodeID][]message.CompanyID{}
 	var led []Company // the companies that can elect a leader now
-	for _, c := range j.report.Companies {
-		if !c.canElect(message.NoNode, j.cuts, now) {
+	for _, c := range ev.report.Companies {
+		if !c.canElect(message.NoNode, ev.cuts, now) {
 			continue
 		}
 		led = append(led, c)
 		for _, n := range c.serving() {
-			if !c.canElect(n, j.cuts, now) {
+			if !c.canElect(n, ev.cuts, now) {
 				lost[n] = append(lost[n], c.ID)
 			}
 		}
 	}
-	for i := range j.report.Nodes {
-		n := &j.report.Nodes[i]
-		if then, more := j.components(n.ID); n.Answers && more > parts {
+
+	// The loss of a node that splits the network can also cost companies that it does not own.
+	for i := range ev.report.Nodes {
+		n := &ev.report.Nodes[i]
+		then, partsWithout := ev.components(n.ID)
+		if n.Answers && partsWithout > parts {
 			for _, c := range led {
-				if c.spansComponents(then) && !slices.Contains(lost[n.ID], c.ID) && !c.canElect(n.ID, j.cuts, then) {
+				if c.spansComponents(then) && !slices.Contains(lost[n.ID], c.ID) && !c.canElect(n.ID, ev.cuts, then) {
 					lost[n.ID] = append(lost[n.ID], c.ID)
 				}
 			}
@@ -40,13 +43,15 @@ func (j *evaluator) setKillCosts() {
 
 // KillCosts describes the companies that would lose their majority without all of the given nodes. It returns "" if there are none.
 func KillCosts(r Report, down []message.NodeID) string {
-	span, alone := 0, ""
+	span := 0   // the highest node ID plus one
+	alone := "" // the cost of the first node in down that has one
 	for _, n := range r.Nodes {
 		span = max(span, int(n.ID)+1)
 		if slices.Contains(down, n.ID) && alone == "" {
 			alone = n.KillCosts // it also covers the nodes that are reachable only through n
 		}
 	}
+
 	cuts := CutBy(r.Faults, span)
 	var lost []message.CompanyID
 	for _, c := range r.Companies {
@@ -69,7 +74,10 @@ func (r Report) CutCosts(fault string) string {
 	for _, n := range r.Nodes {
 		span = max(span, int(n.ID)+1)
 	}
-	now, then := CutBy(r.Faults, span), CutBy(append(slices.Clone(r.Faults), Fault{Fault: fault}), span)
+	now := CutBy(r.Faults, span)
+	withFault := append(slices.Clone(r.Faults), Fault{Fault: fault})
+	then := CutBy(withFault, span)
+
 	var lost []message.CompanyID
 	for _, c := range r.Companies {
 		if c.canElect(message.NoNode, now, nil) && !c.canElect(message.NoNode, then, nil) {
@@ -108,11 +116,14 @@ func (c Company) canElect(without message.NodeID, cuts Cuts, components []int) b
 func (c Company) spansComponents(components []int) bool {
 	first := -1
 	for _, n := range c.Owners {
-		if at := components[n]; at >= 0 && first >= 0 && at != first {
-			return true
-		} else if at >= 0 {
-			first = at
+		at := components[n]
+		if at < 0 {
+			continue
 		}
+		if first >= 0 && at != first {
+			return true
+		}
+		first = at
 	}
 	return false
 }
@@ -120,39 +131,44 @@ func (c Company) spansComponents(components []int) bool {
 // components returns the connected components of the network after removing the node without, and their number. part maps each
 // node ID to the first node of its component, or to -1 if the node relays nothing. It is nil for a full mesh, which stays
 // connected.
-func (j *evaluator) components(without message.NodeID) (part []int, parts int) {
-	if len(j.d.Settings.Topology) == 0 {
+func (ev *evaluator) components(without message.NodeID) (part []int, parts int) {
+	if len(ev.d.Settings.Topology) == 0 {
 		return nil, 0
 	}
-	if j.neighbors == nil {
-		j.neighbors = make([][]message.NodeID, len(j.d.Nodes))
-		j.relays = make([]bool, len(j.d.Nodes))
-		for _, e := range j.d.Links() {
-			j.neighbors[e.A], j.neighbors[e.B] = append(j.neighbors[e.A], e.B), append(j.neighbors[e.B], e.A)
+
+	if ev.neighbors == nil {
+		ev.neighbors = make([][]message.NodeID, len(ev.d.Nodes))
+		ev.relays = make([]bool, len(ev.d.Nodes))
+		for _, e := range ev.d.Links() {
+			ev.neighbors[e.A] = append(ev.neighbors[e.A], e.B)
+			ev.neighbors[e.B] = append(ev.neighbors[e.B], e.A)
 		}
-		for i := range j.relays {
-			state := j.states[message.NodeID(i)]
-			j.relays[i] = state == "alive" || state == silent
+		for i := range ev.relays {
+			state := ev.states[message.NodeID(i)]
+			ev.relays[i] = state == "alive" || state == silent
 		}
 	}
-	part = make([]int, len(j.neighbors))
+
+	part = make([]int, len(ev.neighbors))
 	for i := range part {
 		part[i] = -1
 	}
 	var queue []message.NodeID
 	visit := func(n message.NodeID, first int) {
-		if part[n] < 0 && n != without && j.relays[n] {
+		if part[n] < 0 && n != without && ev.relays[n] {
 			part[n] = first
 			queue = append(queue, n)
 		}
 	}
+
 	for first := range part {
-		if visit(message.NodeID(first), first); len(queue) == 0 {
+		visit(message.NodeID(first), first)
+		if len(queue) == 0 {
 			continue
 		}
 		parts++
 		for ; len(queue) > 0; queue = queue[1:] {
-			for _, n := range j.neighbors[queue[0]] {
+			for _, n := range ev.neighbors[queue[0]] {
 				visit(n, first)
 			}
 		}
@@ -170,7 +186,8 @@ func describeLoss(lost []message.CompanyID, until string) string {
 	case len(lost) == 1:
 		return "company " + lost[0].String() + " would lose its majority and be unavailable " + until
 	case more > 0:
-		return fmt.Sprintf("companies %s and %d more would lose their majority and be unavailable %s", list(lost[:maxNamedCompanies]), more, until)
+		return fmt.Sprintf("companies %s and %d more would lose their majority and be unavailable %s",
+			list(lost[:maxNamedCompanies]), more, until)
 	}
 	return "companies " + list(lost) + " would lose their majority and be unavailable " + until
 }

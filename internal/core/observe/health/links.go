@@ -8,30 +8,38 @@ import (
 
 // search finds the smallest sets of nodes that satisfy needs, taking the topology into account. Unless the network is a full
 // mesh, a node also needs a path of live nodes to the responding ones, and a live node that is cut off returns with its path.
-func (j *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
+func (ev *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
-	if len(needs) == 0 || len(j.d.Settings.Topology) == 0 {
+	if len(needs) == 0 || len(ev.d.Settings.Topology) == 0 {
 		return minimalSets(needs)
 	}
+
 	var down []message.NodeID
-	for _, n := range j.d.Present() {
-		if _, answers := j.answers(n.ID); !answers && j.states[n.ID] != silent {
+	for _, n := range ev.d.Present() {
+		if _, answers := ev.answers(n.ID); !answers && ev.states[n.ID] != silent {
 			down = append(down, n.ID)
 		}
 	}
+
+	// Try the subsets of the nodes that are down, smallest first.
 	budget := maxSearchSteps
 	for size := 1; size <= len(down); size++ {
 		var found [][]message.NodeID
 		full := false
 		forEachSubset(down, size, func(set []message.NodeID) bool {
-			back, component := j.reachableWith(set), j.islands(set)
-			if budget -= len(needs) + len(j.d.Nodes); budget <= 0 {
+			back := ev.reachableWith(set)
+			component := ev.islands(set)
+			budget -= len(needs) + len(ev.d.Nodes)
+			if budget <= 0 {
 				return false
 			}
-			if slices.ContainsFunc(needs, func(n need) bool { return !satisfied(n, back) || !joined(n, component) }) {
+
+			unmet := func(n need) bool { return !satisfied(n, back) || !joined(n, component) }
+			if slices.ContainsFunc(needs, unmet) {
 				return true
 			}
-			if full = len(found) == maxSets; !full {
+			full = len(found) == maxSets
+			if !full {
 				found = append(found, slices.Clone(set))
 			}
 			return !full
@@ -43,7 +51,10 @@ func (j *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 			break
 		}
 	}
-	sets, _ = minimalSets(slices.DeleteFunc(needs, func(n need) bool { return n.k <= 0 })) // ignore the topology
+
+	// Fall back to a search that ignores the topology.
+	needs = slices.DeleteFunc(needs, func(n need) bool { return n.k <= 0 })
+	sets, _ = minimalSets(needs)
 	return sets, false
 }
 
@@ -55,7 +66,8 @@ func joined(n need, component func(message.NodeID) message.NodeID) bool {
 	members := map[message.NodeID]int{}
 	for _, x := range slices.Concat(n.with, n.of) {
 		c := component(x)
-		if members[c]++; members[c] >= n.k+len(n.with) {
+		members[c]++
+		if members[c] >= n.k+len(n.with) {
 			return true
 		}
 	}
@@ -64,15 +76,16 @@ func joined(n need, component func(message.NodeID) message.NodeID) bool {
 
 // reachableWith returns the nodes that would respond if those in set returned: all that have a path to a node that responds now
 // or, if none does, to set[0].
-func (j *evaluator) reachableWith(set []message.NodeID) map[message.NodeID]bool {
+func (ev *evaluator) reachableWith(set []message.NodeID) map[message.NodeID]bool {
 	living := func(n message.NodeID) bool {
-		_, answers := j.answers(n)
-		return answers || j.states[n] == silent || slices.Contains(set, n)
+		_, answers := ev.answers(n)
+		return answers || ev.states[n] == silent || slices.Contains(set, n)
 	}
+
 	reached := map[message.NodeID]bool{}
 	var queue []message.NodeID
-	for _, n := range j.d.Present() {
-		if _, answers := j.answers(n.ID); answers {
+	for _, n := range ev.d.Present() {
+		if _, answers := ev.answers(n.ID); answers {
 			queue = append(queue, n.ID)
 			reached[n.ID] = true
 		}
@@ -81,10 +94,11 @@ func (j *evaluator) reachableWith(set []message.NodeID) map[message.NodeID]bool 
 		queue = append(queue, set[0])
 		reached[set[0]] = true
 	}
+
 	for len(queue) > 0 {
 		at := queue[0]
 		queue = queue[1:]
-		for _, e := range j.d.Links() {
+		for _, e := range ev.d.Links() {
 			to := e.B
 			if e.B == at {
 				to = e.A

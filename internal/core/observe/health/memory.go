@@ -17,6 +17,7 @@ type Memory struct {
 	searches  map[string]searchResult
 }
 
+// shards is the cached result of evaluator.registers.
 type shards struct {
 	report Registers
 	needs  []need
@@ -28,36 +29,37 @@ type searchResult struct {
 }
 
 // memory returns the caller's cache, cleared if it is out of date, or an empty one if the caller has none.
-func (j *evaluator) memory() *Memory {
-	if j.cache != nil {
-		return j.cache
+func (ev *evaluator) memory() *Memory {
+	if ev.cache != nil {
+		return ev.cache
 	}
-	j.cache = j.v.Memory
-	if j.cache == nil {
-		j.cache = &Memory{}
+	ev.cache = ev.v.Memory
+	if ev.cache == nil {
+		ev.cache = &Memory{}
 	}
+
 	var b strings.Builder
-	fmt.Fprint(&b, j.d.Epoch, j.d.Registers.Epoch, len(j.d.Registers.Next))
-	for _, n := range j.d.Present() {
-		s, answers := j.answers(n.ID)
-		fmt.Fprint(&b, " ", n.ID, j.states[n.ID], answers, s.Incarnation, s.DiskStalledMS > 0)
+	fmt.Fprint(&b, ev.d.Epoch, ev.d.Registers.Epoch, len(ev.d.Registers.Next))
+	for _, n := range ev.d.Present() {
+		s, answers := ev.answers(n.ID)
+		fmt.Fprint(&b, " ", n.ID, ev.states[n.ID], answers, s.Incarnation, s.DiskStalledMS > 0)
 	}
-	if key := b.String(); key != j.cache.key {
-		*j.cache = Memory{key: key, searches: map[string]searchResult{}}
+	if key := b.String(); key != ev.cache.key {
+		*ev.cache = Memory{key: key, searches: map[string]searchResult{}}
 	}
-	return j.cache
+	return ev.cache
 }
 
 // cachedSearch is search with memoization.
-func (j *evaluator) cachedSearch(needs []need) (sets [][]message.NodeID, exact bool) {
+func (ev *evaluator) cachedSearch(needs []need) (sets [][]message.NodeID, exact bool) {
 	if len(needs) == 0 {
 		return nil, true
 	}
-	m := j.memory()
+	m := ev.memory()
 	key := fmt.Sprint(needs)
 	r, ok := m.searches[key]
 	if !ok {
-		r.sets, r.exact = j.search(needs)
+		r.sets, r.exact = ev.search(needs)
 		m.searches[key] = r
 	}
 	return r.sets, r.exact

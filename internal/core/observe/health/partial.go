@@ -9,10 +9,10 @@ import (
 
 // partial returns Report.Partial. A company that looks unavailable may be serving elsewhere if a majority of its owners neither
 // answers nor is known to be down (HEALTH6).
-func (j *evaluator) partial() string {
-	unseen := func(n message.NodeID) bool { return j.states[n] == silent || j.states[n] == unknown }
-	doubtful := 0
-	for _, c := range j.report.Companies {
+func (ev *evaluator) partial() string {
+	unseen := func(n message.NodeID) bool { return ev.states[n] == silent || ev.states[n] == unknown }
+	doubtful := 0 // companies that may be serving elsewhere
+	for _, c := range ev.report.Companies {
 		owners := 0
 		for _, n := range c.Missing {
 			if unseen(n) {
@@ -26,15 +26,17 @@ func (j *evaluator) partial() string {
 	if doubtful == 0 {
 		return ""
 	}
+
 	var seen []message.NodeID
 	others := 0
-	for _, n := range j.report.Nodes {
+	for _, n := range ev.report.Nodes {
 		if n.Answers {
 			seen = append(seen, n.ID)
 		} else if unseen(n.ID) {
 			others++
 		}
 	}
+
 	whose := "only the view of " + nodes(seen)
 	switch {
 	case len(seen) == 0:
@@ -42,29 +44,37 @@ func (j *evaluator) partial() string {
 	case len(seen) > maxNamedViewers:
 		whose = "only the view of " + count(len(seen), "node")
 	}
-	return fmt.Sprintf("%s: %s that cannot be reached from here may still be serving %s", whose, count(others, "node"), count(doubtful, "company"))
+	return fmt.Sprintf("%s: %s that cannot be reached from here may still be serving %s",
+		whose, count(others, "node"), count(doubtful, "company"))
 }
 
 // maxNamedViewers limits the nodes that Report.Partial lists.
 const maxNamedViewers = 5
 
-// cutByTopology adds the pairs of responding nodes to j.cuts that have no path of running nodes between them. Only a caller with
+// cutByTopology adds the pairs of responding nodes to ev.cuts that have no path of running nodes between them. Only a caller with
 // direct connections to the nodes gets replies from both nodes of such a pair.
-func (j *evaluator) cutByTopology() {
-	if len(j.d.Links()) == 0 {
+func (ev *evaluator) cutByTopology() {
+	if len(ev.d.Links()) == 0 {
 		return
 	}
-	root := j.islands(nil)
+
+	root := ev.islands(nil)
 	groups := map[message.NodeID][]message.NodeID{}
-	for _, n := range j.report.Nodes {
+	for _, n := range ev.report.Nodes {
 		if n.Answers {
 			groups[root(n.ID)] = append(groups[root(n.ID)], n.ID)
 		}
 	}
+
 	for x, from := range groups {
 		for y, to := range groups {
-			for i := 0; x != y && i < len(from)*len(to); i++ {
-				j.cuts[[2]message.NodeID{from[i/len(to)], to[i%len(to)]}] = true
+			if x == y {
+				continue
+			}
+			for _, a := range from {
+				for _, b := range to {
+					ev.cuts[[2]message.NodeID{a, b}] = true
+				}
 			}
 		}
 	}
@@ -72,7 +82,7 @@ func (j *evaluator) cutByTopology() {
 
 // islands returns a function that has the same result for all nodes with a path of running nodes between them, if those in
 // revived were running too.
-func (j *evaluator) islands(revived []message.NodeID) func(message.NodeID) message.NodeID {
+func (ev *evaluator) islands(revived []message.NodeID) func(message.NodeID) message.NodeID {
 	parent := map[message.NodeID]message.NodeID{} // a union-find forest
 	var root func(message.NodeID) message.NodeID
 	root = func(n message.NodeID) message.NodeID {
@@ -82,10 +92,13 @@ func (j *evaluator) islands(revived []message.NodeID) func(message.NodeID) messa
 		}
 		return n
 	}
+
 	relays := func(n message.NodeID) bool {
-		return j.states[n] != "" && j.states[n] != "dead" && j.states[n] != "paused" || slices.Contains(revived, n)
+		state := ev.states[n]
+		running := state != "" && state != "dead" && state != "paused"
+		return running || slices.Contains(revived, n)
 	}
-	for _, e := range j.d.Links() {
+	for _, e := range ev.d.Links() {
 		if a, b := root(e.A), root(e.B); a != b && relays(e.A) && relays(e.B) {
 			parent[a] = b
 		}

@@ -13,70 +13,80 @@ const newsSpreadsMS = 10_000
 
 // warnPartitions warns about responding nodes that cannot reach each other. It knows that from the injected faults or, for a real
 // partition, from pairs of nodes that consider each other dead. They continue to do so briefly after a partition heals.
-func (j *evaluator) warnPartitions() {
+func (ev *evaluator) warnPartitions() {
 	var living []message.NodeID
-	for _, n := range j.report.Nodes {
+	for _, n := range ev.report.Nodes {
 		if n.Answers {
 			living = append(living, n.ID)
 		}
 	}
-	if groups := connectedGroups(living, j.cuts); len(groups) > 1 {
-		j.warnPartition("%s are partitioned from each other", describeGroups(groups))
+	if groups := connectedGroups(living, ev.cuts); len(groups) > 1 {
+		ev.warnPartition("%s are partitioned from each other", describeGroups(groups))
 		return
 	}
-	held := Cuts{}
+
+	// Find the pairs of nodes that consider each other dead.
+	mutuallyDead := Cuts{}
 	for _, a := range living {
-		for _, b := range j.v.Statuses[a].Detector {
+		for _, b := range ev.v.Statuses[a].Detector {
 			if b.State == "dead" {
-				held[[2]message.NodeID{a, b.Node}] = true
+				mutuallyDead[[2]message.NodeID{a, b.Node}] = true
 			}
 		}
 	}
-	for pair := range held {
-		if !held[[2]message.NodeID{pair[1], pair[0]}] {
-			delete(held, pair)
+	for pair := range mutuallyDead {
+		if !mutuallyDead[[2]message.NodeID{pair[1], pair[0]}] {
+			delete(mutuallyDead, pair)
 		}
 	}
-	if groups := connectedGroups(living, held); len(groups) > 1 {
-		j.mayBePartitioned = true
-		j.warnPartition("%s consider each other dead: the network between them is partitioned, or was until a moment ago", describeGroups(groups))
+	if groups := connectedGroups(living, mutuallyDead); len(groups) > 1 {
+		ev.mayBePartitioned = true
+		ev.warnPartition("%s consider each other dead: the network between them is partitioned, or was until a moment ago",
+			describeGroups(groups))
 		return
 	}
-	for _, n := range j.report.Nodes {
+
+	// The network is connected, but single links may still be cut.
+	for _, n := range ev.report.Nodes {
 		var cut []message.NodeID // only higher IDs, so that each pair is reported once
-		if n.Answers && len(j.cuts) > 0 {
-			cut = slices.DeleteFunc(slices.Clone(living), func(x message.NodeID) bool { return x <= n.ID || !j.cuts.separates(n.ID, x) })
+		if n.Answers && len(ev.cuts) > 0 {
+			cut = slices.DeleteFunc(slices.Clone(living), func(x message.NodeID) bool {
+				return x <= n.ID || !ev.cuts.separates(n.ID, x)
+			})
 		}
 		switch {
 		case len(cut) > 0:
-			j.warnPartition("node %s and %s cannot reach each other", n.ID, nodes(cut))
+			ev.warnPartition("node %s and %s cannot reach each other", n.ID, nodes(cut))
 		case n.Answers && (n.Detector == "suspect" || n.Detector == "dead"):
 			why := "its links may be slow or cut"
-			if up := j.v.Statuses[n.ID].UptimeMS; up > 0 && up < newsSpreadsMS {
+			if up := ev.v.Statuses[n.ID].UptimeMS; up > 0 && up < newsSpreadsMS {
 				why = "it has only just started"
 			}
-			j.warn("node %s is responding, but the failure detector reports it as %s: %s", n.ID, n.Detector, why)
+			ev.warn("node %s is responding, but the failure detector reports it as %s: %s", n.ID, n.Detector, why)
 		}
 	}
 }
 
 // cutByProbes adds the broken links that the failure detectors have found. Raft does not use a link between two followers, but needs
 // it once their leader fails. A node that has only just returned may not have been probed again.
-func (j *evaluator) cutByProbes() {
-	for _, n := range j.report.Nodes {
-		for _, p := range j.v.Statuses[n.ID].Detector {
-			_, answers := j.answers(p.Node)
-			if n.Answers && answers && p.Unheard && p.State == "alive" && p.ForMS > message.HealthyLag.Milliseconds() && !j.cuts.separates(n.ID, p.Node) {
-				j.cuts[[2]message.NodeID{n.ID, p.Node}] = true
-				j.warn("node %s gets no replies from node %s: the link between them is broken, or was until a moment ago", n.ID, p.Node)
+func (ev *evaluator) cutByProbes() {
+	for _, n := range ev.report.Nodes {
+		for _, p := range ev.v.Statuses[n.ID].Detector {
+			_, answers := ev.answers(p.Node)
+			bothAlive := n.Answers && answers && p.State == "alive"
+			longUnheard := p.Unheard && p.ForMS > message.HealthyLag.Milliseconds()
+			if bothAlive && longUnheard && !ev.cuts.separates(n.ID, p.Node) {
+				ev.cuts[[2]message.NodeID{n.ID, p.Node}] = true
+				ev.warn("node %s gets no replies from node %s: the link between them is broken, or was until a moment ago",
+					n.ID, p.Node)
 			}
 		}
 	}
 }
 
-func (j *evaluator) warnPartition(format string, args ...any) {
-	j.warn(format, args...)
-	j.report.Partition = append(j.report.Partition, fmt.Sprintf(format, args...))
+func (ev *evaluator) warnPartition(format string, args ...any) {
+	ev.warn(format, args...)
+	ev.report.Partition = append(ev.report.Partition, fmt.Sprintf(format, args...))
 }
 
 // describeGroups formats groups of nodes: "nodes 0,1 and nodes 2,3,4".

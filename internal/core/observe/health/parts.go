@@ -12,15 +12,24 @@ import (
 )
 
 // company evaluates one company, and returns what it needs to become available.
-func (j *evaluator) company(d *message.Company) (Company, []need) {
-	c := Company{ID: d.ID, State: Healthy, Owners: []message.NodeID{}, Missing: []message.NodeID{}, Broken: []message.NodeID{},
-		CatchingUp: []message.NodeID{}, CutOff: []message.NodeID{}, Revive: [][]message.NodeID{}}
+func (ev *evaluator) company(d *message.Company) (Company, []need) {
+	c := Company{
+		ID:         d.ID,
+		State:      Healthy,
+		Owners:     []message.NodeID{},
+		Missing:    []message.NodeID{},
+		Broken:     []message.NodeID{},
+		CatchingUp: []message.NodeID{},
+		CutOff:     []message.NodeID{},
+		Revive:     [][]message.NodeID{},
+	}
 	var applied, term uint64
 	var absent []message.NodeID  // new owners that do not answer; they have no vote yet, so they are not Missing
 	var loading []message.NodeID // founders of a new generation that have not started their replicas
 	serving := map[message.NodeID]message.ReplicaStatus{}
+
 	for _, o := range d.Owners {
-		s, ok := j.answers(o.Node)
+		s, ok := ev.answers(o.Node)
 		if o.Joining {
 			if !ok {
 				absent = append(absent, o.Node)
@@ -29,17 +38,21 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 			}
 			continue
 		}
+
 		c.Owners = append(c.Owners, o.Node)
 		if !ok {
 			c.Missing = append(c.Missing, o.Node)
 			continue
 		}
+
 		r, ok := replica(s, d.ID, o.Replica)
 		// Trust only a node's claim about itself, because a follower may not have noticed the leader's death yet. A leader
 		// whose disk hangs stays until its next write, which causes an election.
 		if r.State == "" && r.Leader != nil && *r.Leader == o.Node && r.Term >= term {
-			c.Leader, term = new(o.Node), r.Term
+			c.Leader = new(o.Node)
+			term = r.Term
 		}
+
 		if s.DiskStalledMS > 0 {
 			r.State = "its disk does not respond"
 		}
@@ -47,7 +60,7 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 			c.Broken = append(c.Broken, o.Node)
 			if r.State != "" {
 				c.Why = fmt.Sprintf("the replica on node %s is not serving: %s", o.Node, r.State)
-			} else if d.Generation > 0 && slices.ContainsFunc(d.Founders, func(f message.Founder) bool { return f.Replica == o.Replica && f.Incarnation == s.Incarnation }) {
+			} else if isFounder(d, o.Replica, s) {
 				loading = append(loading, o.Node)
 				c.Why = "the restored data is still loading on " + nodes(loading)
 			}
@@ -56,17 +69,36 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		serving[o.Node] = r
 		applied = max(applied, r.Applied)
 	}
+
 	for _, n := range c.Owners {
-		if r, ok := serving[n]; ok && (lags(r, serving) || applied > r.Applied && saysBehind(j.v.Statuses[n], r)) && !slices.Contains(c.CatchingUp, n) {
+		r, ok := serving[n]
+		if !ok {
+			continue
+		}
+		behind := lags(r, serving) || (applied > r.Applied && saysBehind(ev.v.Statuses[n], r))
+		if behind && !slices.Contains(c.CatchingUp, n) {
 			c.CatchingUp = append(c.CatchingUp, n)
 		}
 	}
-	if half := len(c.Owners) / 2; len(serving) <= half && len(serving)+len(loading) > half {
-		c.State, c.Leader, j.loading = Unavailable, nil, append(j.loading, c.ID)
+
+	half := len(c.Owners) / 2
+	if len(serving) <= half && len(serving)+len(loading) > half { // it will have a majority once the data is loaded
+		c.State = Unavailable
+		c.Leader = nil
+		ev.loading = append(ev.loading, c.ID)
 		return c, nil
 	}
-	j.cutOff(&c, serving)
-	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
+
+	ev.cutOff(&c, serving)
+	return c, ev.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
+}
+
+// isFounder reports whether a replica, on the node with the status s, is one of those that begin a new generation of a company
+// after a restore or a recovery.
+func isFounder(c *message.Company, replica uint64, s message.NodeStatus) bool {
+	return c.Generation > 0 && slices.ContainsFunc(c.Founders, func(f message.Founder) bool {
+		return f.Replica == replica && f.Incarnation == s.Incarnation
+	})
 }
 
 // AwaitsDirectory is the Why of a company whose leader refuses requests, because it may have missed a recovery while it was down.
@@ -91,30 +123,40 @@ func saysBehind(s message.NodeStatus, r message.ReplicaStatus) bool {
 }
 
 // cutOff finds the serving owners that cannot reach the leader or, if there is none, a majority.
-func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
+func (ev *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
 	living := slices.Sorted(maps.Keys(serving))
-	able := MayLead(living, len(c.Owners), j.cuts)
+	able := MayLead(living, len(c.Owners), ev.cuts)
 	following := len(slices.DeleteFunc(slices.Collect(maps.Values(serving)), Stranded))
-	if c.Leader != nil && (!slices.Contains(able, *c.Leader) || 2*following <= len(c.Owners) && following < len(serving)) && !slices.Contains(c.Broken, *c.Leader) {
-		c.Leader = nil // it has not yet noticed that it lost its majority
+	if c.Leader != nil && !slices.Contains(c.Broken, *c.Leader) {
+		tooFewFollow := 2*following <= len(c.Owners) && following < len(serving)
+		if tooFewFollow || !slices.Contains(able, *c.Leader) {
+			c.Leader = nil // it has not yet noticed that it lost its majority
+		}
 	}
+
 	for _, n := range living {
 		// Only the leader knows of a real fault that loses a follower's replies.
-		unheard := c.Leader != nil && slices.Contains(serving[*c.Leader].Unheard, n) && j.v.Statuses[n].Work == ""
+		unheard := c.Leader != nil && slices.Contains(serving[*c.Leader].Unheard, n) && ev.v.Statuses[n].Work == ""
 		if unheard && serving[n].SinceMS <= electionMS { // the replica is starting and has not replied yet, or its leader is new
-			state, _ := j.detectorState(n, true)
-			unheard = (state == "suspect" || state == "dead") && j.v.Statuses[n].UptimeMS > message.HealthyLag.Milliseconds()
+			state, _ := ev.detectorState(n, true)
+			suspected := state == "suspect" || state == "dead"
+			unheard = suspected && ev.v.Statuses[n].UptimeMS > message.HealthyLag.Milliseconds()
 		}
-		if unheard || c.Leader != nil && j.cuts.separates(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
+
+		cutFromLeader := c.Leader != nil && ev.cuts.separates(n, *c.Leader)
+		cutFromMajority := c.Leader == nil && !slices.Contains(able, n)
+		if unheard || cutFromLeader || cutFromMajority {
 			c.CutOff = append(c.CutOff, n)
 		}
 	}
+
 	// An owner forgets its leader when it begins an election.
 	if c.Leader == nil && !slices.ContainsFunc(able, func(n message.NodeID) bool { return serving[n].Leader == nil }) {
-		j.unnoticed = append(j.unnoticed, c.ID)
+		ev.unnoticed = append(ev.unnoticed, c.ID)
 	}
 }
 
+// replica finds a replica of company c, started or not, in the status of its node.
 func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.ReplicaStatus, bool) {
 	for _, r := range slices.Concat(s.Replicas, s.Unstarted) {
 		if r.Company == c && r.Replica == id {
@@ -124,15 +166,17 @@ func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.Repl
 	return message.ReplicaStatus{}, false
 }
 
-// setState derives a company's state from its classified owners.
-func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []need {
+// setState derives a company's state from its classified owners, and returns what it needs to become available. servers are the
+// owners that serve, and absent the new owners that do not answer.
+func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []need {
 	serving, majority := len(servers), len(c.Owners)/2+1
 	slices.Sort(c.Missing)
 	n := need{k: majority - serving, of: c.Missing}
-	if len(j.d.Settings.Topology) > 0 {
+	if len(ev.d.Settings.Topology) > 0 {
 		n.with = servers
 	}
-	switch id, held := HeldBy(j.v.Faults); {
+
+	switch id, held := HeldBy(ev.v.Faults); {
 	case held && id == c.ID && serving >= majority:
 		c.State, c.Why = Unavailable, Held
 	case serving < majority:
@@ -146,76 +190,107 @@ func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []nee
 			c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
 			return nil
 		}
-		c.Revive, _ = j.cachedSearch([]need{n})
-		c.Why += "; " + restartAdvice(c.Revive, j.states, j.v.Faults)
+		c.Revive, _ = ev.cachedSearch([]need{n})
+		c.Why += "; " + restartAdvice(c.Revive, ev.states, ev.v.Faults)
 		return []need{n}
 	case c.Leader == nil && len(c.CutOff) == serving:
-		c.State, c.Why = Unavailable, fmt.Sprintf("%d of %d owners available, but none can reach a majority", serving, len(c.Owners))
-		if len(n.with) > 0 && !joined(n, j.islands(nil)) { // a relay is down
-			if sets, _ := j.cachedSearch([]need{n}); len(sets) > 0 {
-				c.Revive, c.Why = sets, c.Why+"; "+alternatives(sets, j.states)
+		c.State = Unavailable
+		c.Why = fmt.Sprintf("%d of %d owners available, but none can reach a majority", serving, len(c.Owners))
+		if len(n.with) > 0 && !joined(n, ev.islands(nil)) { // a relay is down
+			if sets, _ := ev.cachedSearch([]need{n}); len(sets) > 0 {
+				c.Revive = sets
+				c.Why += "; " + alternatives(sets, ev.states)
 				return []need{n}
 			}
 		}
 	case c.Leader == nil:
-		c.State, c.Why = Unavailable, "no leader: "+j.noLeaderReason(c.ID)
-	case c.ID != 0 && j.v.Statuses[*c.Leader].Boot > j.d.Node(*c.Leader).Boot:
-		c.State, c.Leader, c.Why = Unavailable, nil, AwaitsDirectory
-	case slices.ContainsFunc(j.v.Statuses[*c.Leader].Replicas, func(r message.ReplicaStatus) bool { return r.Company == c.ID && r.Announcing }):
-		c.State, c.Leader, c.Why = Unavailable, nil, awaitsLeases
+		c.State = Unavailable
+		c.Why = "no leader: " + ev.noLeaderReason(c.ID)
+	case c.ID != 0 && ev.v.Statuses[*c.Leader].Boot > ev.d.Node(*c.Leader).Boot:
+		c.State = Unavailable
+		c.Leader = nil
+		c.Why = AwaitsDirectory
+	case announces(ev.v.Statuses[*c.Leader], c.ID):
+		c.State = Unavailable
+		c.Leader = nil
+		c.Why = awaitsLeases
 	case len(c.Missing)+len(c.Broken) > 0:
 		c.State = Degraded
 		if c.Why == "" {
 			c.Why = fmt.Sprintf("%d of %d owners missing", len(c.Missing)+len(c.Broken), len(c.Owners))
 		}
 	case len(c.CutOff) > 0:
-		c.State, c.Why = Degraded, nodes(c.CutOff)+" cut off from the leader, node "+c.Leader.String()
+		c.State = Degraded
+		c.Why = nodes(c.CutOff) + " cut off from the leader, node " + c.Leader.String()
 	case len(c.CatchingUp) > 0:
-		c.State, c.Why = Degraded, nodes(c.CatchingUp)+" catching up"
+		c.State = Degraded
+		c.Why = nodes(c.CatchingUp) + " catching up"
 	case len(absent) > 0:
-		c.State, c.Why = Degraded, "waiting for "+nodes(absent)+" to respond and join"
-	case j.lacksNodes(c.ID):
-		c.State, c.Why = Degraded, fmt.Sprintf("it should have %d owners, but too few nodes are reachable", ring.Wanted(j.d, c.ID))
-	case j.lacksSpace(c.ID):
-		c.State, c.Why = Degraded, fmt.Sprintf("it should have %d owners, but no other node has space for it", ring.Wanted(j.d, c.ID))
+		c.State = Degraded
+		c.Why = "waiting for " + nodes(absent) + " to respond and join"
+	case ev.lacksNodes(c.ID):
+		c.State = Degraded
+		c.Why = fmt.Sprintf("it should have %d owners, but too few nodes are reachable", ring.Wanted(ev.d, c.ID))
+	case ev.lacksSpace(c.ID):
+		c.State = Degraded
+		c.Why = fmt.Sprintf("it should have %d owners, but no other node has space for it", ring.Wanted(ev.d, c.ID))
 	}
 	return nil
 }
 
+// announces reports whether a node's replica of a company is still announcing a new generation to the other nodes.
+func announces(s message.NodeStatus, c message.CompanyID) bool {
+	return slices.ContainsFunc(s.Replicas, func(r message.ReplicaStatus) bool { return r.Company == c && r.Announcing })
+}
+
 // registers evaluates the register shards, and returns what they need to become available.
-func (j *evaluator) registers() (needs []need) {
-	d := j.d.Registers
-	r := Registers{State: Healthy, Epoch: d.Epoch, Moving: len(d.Next) > 0, Down: []message.NodeID{}, Revive: [][]message.NodeID{}}
+func (ev *evaluator) registers() (needs []need) {
+	d := ev.d.Registers
+	r := Registers{
+		State:  Healthy,
+		Epoch:  d.Epoch,
+		Moving: len(d.Next) > 0,
+		Down:   []message.NodeID{},
+		Revive: [][]message.NodeID{},
+	}
 	defer func() {
-		j.report.Registers = r
-		j.report.Registers.Liars = j.v.Liars
-		j.report.Registers.NoneSeen = !slices.ContainsFunc(j.report.Nodes, j.mayStoreRegisters)
+		ev.report.Registers = r
+		ev.report.Registers.Liars = ev.v.Liars
+		ev.report.Registers.NoneSeen = !slices.ContainsFunc(ev.report.Nodes, ev.mayStoreRegisters)
 	}()
-	for _, l := range j.v.Liars {
-		j.warn("node %s was caught lying: %s; run `reg evidence %s FILE` to save the proof, or `reg forgive %s` to discard it", l.Node, l.What, l.Node, l.Node)
+
+	for _, l := range ev.v.Liars {
+		ev.warn("node %s was caught lying: %s; run `reg evidence %s FILE` to save the proof, or `reg forgive %s` to discard it",
+			l.Node, l.What, l.Node, l.Node)
 	}
 	if len(d.Members) == 0 {
 		return nil
 	}
-	if known := j.memory().registers; known != nil {
+
+	if known := ev.memory().registers; known != nil {
 		r = known.report
 		return known.needs
 	}
-	defer func() { j.memory().registers = &shards{r, needs} }()
+	defer func() { ev.memory().registers = &shards{r, needs} }()
+
 	up := map[message.Member]bool{}
 	for _, m := range append(slices.Clone(d.Members), d.Next...) {
-		s, ok := j.answers(m.Node)
-		if up[m] = ok && s.Incarnation == m.Incarnation && s.DiskStalledMS == 0; !up[m] && !slices.Contains(r.Down, m.Node) {
+		s, ok := ev.answers(m.Node)
+		up[m] = ok && s.Incarnation == m.Incarnation && s.DiskStalledMS == 0
+		if !up[m] && !slices.Contains(r.Down, m.Node) {
 			r.Down = append(r.Down, m.Node)
 		}
 	}
 	slices.Sort(r.Down)
-	r.Shards, r.spare = ring.Shards, len(d.Members)
+
+	r.Shards = ring.Shards
+	r.spare = len(d.Members)
 	for shard := range r.Shards {
 		state := Healthy
 		for _, group := range ring.Groups(d, shard) {
-			s, spare, n := j.group(group, up)
-			state, r.spare = worse(state, s), min(r.spare, spare)
+			s, spare, n := ev.group(group, up)
+			state = worse(state, s)
+			r.spare = min(r.spare, spare)
 			if n.k > 0 {
 				needs = append(needs, n)
 			}
@@ -228,7 +303,8 @@ func (j *evaluator) registers() (needs []need) {
 		}
 		r.State = worse(r.State, state)
 	}
-	if sets, _ := j.cachedSearch(needs); len(sets) > 0 {
+
+	if sets, _ := ev.cachedSearch(needs); len(sets) > 0 {
 		r.Revive = sets
 	}
 	return needs
@@ -236,21 +312,21 @@ func (j *evaluator) registers() (needs []need) {
 
 // mayStoreRegisters reports whether a node responds and does not rule out that it stores a register. Each one takes memory in the
 // node's index.
-func (j *evaluator) mayStoreRegisters(n Node) bool {
-	use := j.v.Statuses[n.ID].MemoryUse
+func (ev *evaluator) mayStoreRegisters(n Node) bool {
+	use := ev.v.Statuses[n.ID].MemoryUse
 	return n.Answers && (use == nil || use.Registers > 0)
 }
 
 // group evaluates one replica group of a shard, and counts its available replicas beyond the quorum. A member whose disk was lost
 // cannot return, because its node is now a different member.
-func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (_ State, spare int, _ need) {
-	want := j.registerQuorum(len(group))
+func (ev *evaluator) group(group []message.Member, up map[message.Member]bool) (_ State, spare int, _ need) {
+	want := ev.registerQuorum(len(group))
 	there := 0
 	var down []message.NodeID
 	for _, m := range group {
 		if up[m] {
 			there++
-		} else if _, answers := j.answers(m.Node); !answers {
+		} else if _, answers := ev.answers(m.Node); !answers {
 			down = append(down, m.Node)
 		}
 	}
@@ -267,11 +343,11 @@ func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (_
 }
 
 // registerQuorum returns how many of its replicas a write to a register needs.
-func (j *evaluator) registerQuorum(replicas int) int {
+func (ev *evaluator) registerQuorum(replicas int) int {
 	switch {
-	case j.d.Settings.Signed:
+	case ev.d.Settings.Signed:
 		return signed.Quorum(replicas)
-	case j.d.Settings.Acks == "all":
+	case ev.d.Settings.Acks == "all":
 		return replicas
 	}
 	return registers.Quorum(replicas)

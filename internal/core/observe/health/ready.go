@@ -10,8 +10,8 @@ import (
 // Unready returns why the cluster cannot rely on a node, or "" if it can (HEALTH10). The view needs the node's own status and, for
 // each of its companies, those of the leader and of enough owners for a majority.
 func Unready(v View, id message.NodeID) string {
-	j := newEvaluator(v)
-	s, answers := j.answers(id)
+	ev := newEvaluator(v)
+	s, answers := ev.answers(id)
 	switch {
 	case !answers:
 		return fmt.Sprintf("node %s is not a member of the cluster", id)
@@ -19,15 +19,15 @@ func Unready(v View, id message.NodeID) string {
 		return stallText(s)
 	}
 
-	for i := range j.d.Companies {
-		if !slices.Contains(j.d.Companies[i].OwnerNodes(), id) {
+	for i := range ev.d.Companies {
+		if !slices.Contains(ev.d.Companies[i].OwnerNodes(), id) {
 			continue
 		}
-		c, _ := j.company(&j.d.Companies[i])
+		c, _ := ev.company(&ev.d.Companies[i])
 		if !slices.Contains(c.Owners, id) { // nothing depends on a replica that is still joining
 			continue
 		}
-		if why := j.unreliable(c, id); why != "" {
+		if why := ev.unreliable(c, id); why != "" {
 			return why
 		}
 		if c.State == Unavailable || !knowsLeader(s, c.ID) {
@@ -39,15 +39,17 @@ func Unready(v View, id message.NodeID) string {
 
 // knowsLeader reports whether a node's replica of a company follows a leader, or is one.
 func knowsLeader(s message.NodeStatus, c message.CompanyID) bool {
-	return slices.ContainsFunc(s.Replicas, func(r message.ReplicaStatus) bool { return r.Company == c && r.Leader != nil })
+	return slices.ContainsFunc(s.Replicas, func(r message.ReplicaStatus) bool {
+		return r.Company == c && r.Leader != nil
+	})
 }
 
 // unreliable returns why a company cannot count on one of its voters if another fails, or "" if it can.
-func (j *evaluator) unreliable(c Company, n message.NodeID) string {
+func (ev *evaluator) unreliable(c Company, n message.NodeID) string {
 	switch {
 	case slices.Contains(c.Missing, n):
 		return fmt.Sprintf("node %s does not answer", n)
-	case j.v.Statuses[n].Stopping:
+	case ev.v.Statuses[n].Stopping:
 		return fmt.Sprintf("node %s is shutting down", n)
 	case slices.Contains(c.Broken, n):
 		return fmt.Sprintf("the replica of company %s on node %s is not serving", c.ID, n)
@@ -61,10 +63,10 @@ func (j *evaluator) unreliable(c Company, n message.NodeID) string {
 
 // rejoining returns the nodes that are not ready only because they have just started. A node also reports that it has not caught
 // up while one of its replicas knows no leader, but the state of that company accounts for that.
-func (j *evaluator) rejoining() (all []message.NodeID) {
-	for _, n := range j.report.Nodes {
-		leaderless := slices.ContainsFunc(j.v.Statuses[n.ID].Replicas, func(r message.ReplicaStatus) bool { return r.Leader == nil })
-		if n.CatchingUp && !leaderless {
+func (ev *evaluator) rejoining() (all []message.NodeID) {
+	for _, n := range ev.report.Nodes {
+		leaderless := func(r message.ReplicaStatus) bool { return r.Leader == nil }
+		if n.CatchingUp && !slices.ContainsFunc(ev.v.Statuses[n.ID].Replicas, leaderless) {
 			all = append(all, n.ID)
 		}
 	}

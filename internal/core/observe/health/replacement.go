@@ -9,27 +9,27 @@ import (
 )
 
 // replacesNodes reports whether the cluster replaces dead nodes by itself.
-func (j *evaluator) replacesNodes() bool {
-	_, enabled := j.d.Settings.ReplacementDelay()
+func (ev *evaluator) replacesNodes() bool {
+	_, enabled := ev.d.Settings.ReplacementDelay()
 	return enabled
 }
 
-// beliefs returns what the planner will believe if the unreachable nodes stay away, and some more fail.
-func (j *evaluator) beliefs(used ring.Usage, failed []message.NodeID) ring.Liveness {
-	away := func(n message.NodeID) bool { return j.states[n] != "alive" || slices.Contains(failed, n) }
+// beliefs returns the planner's view of the nodes if the unreachable ones stay away, and those in failed fail too.
+func (ev *evaluator) beliefs(used ring.Usage, failed []message.NodeID) ring.Liveness {
+	away := func(n message.NodeID) bool { return ev.states[n] != "alive" || slices.Contains(failed, n) }
 	return ring.Liveness{
-		Dead: func(n message.NodeID) bool { return j.replacesNodes() && away(n) && j.states[n] != "starting" },
-		Down: func(n message.NodeID) bool { return away(n) || j.d.Nodes[n].DiskFull },
+		Dead: func(n message.NodeID) bool { return ev.replacesNodes() && away(n) && ev.states[n] != "starting" },
+		Down: func(n message.NodeID) bool { return away(n) || ev.d.Nodes[n].DiskFull },
 		Away: away,
 		Used: func() ring.Usage { return used },
 	}
 }
 
-// usage returns what each company occupies. Like the planner, it counts a company as full if none of its owners says.
-func (j *evaluator) usage() ring.Usage {
+// usage returns what each company occupies. Like the planner, it counts a company as full if none of its owners reports its size.
+func (ev *evaluator) usage() ring.Usage {
 	used := ring.Usage{}
-	for _, c := range j.d.Companies {
-		r := j.newestReplica(&c)
+	for _, c := range ev.d.Companies {
+		r := ev.newestReplica(&c)
 		if r.Company == c.ID {
 			used[c.ID] = ring.Occupied(r)
 		} else {
@@ -40,35 +40,36 @@ func (j *evaluator) usage() ring.Usage {
 }
 
 // findUnplaced finds the companies that need a new replica for which no node has space, and says what to do.
-func (j *evaluator) findUnplaced() {
-	r := &j.report
-	r.unplaced = ring.Unplaced(j.d, j.beliefs(j.usage(), nil))
+func (ev *evaluator) findUnplaced() {
+	r := &ev.report
+	r.unplaced = ring.Unplaced(ev.d, ev.beliefs(ev.usage(), nil))
 	if len(r.unplaced) == 0 {
 		return
 	}
 
 	for _, id := range r.unplaced {
-		for _, n := range j.d.Company(id).OwnerNodes() {
-			if j.d.Nodes[n].Leaving {
+		for _, n := range ev.d.Company(id).OwnerNodes() {
+			if ev.d.Nodes[n].Leaving {
 				r.stranded = append(r.stranded, n)
 			}
 		}
 	}
 
 	advice := "add a node or delete data"
-	if full := j.fullDisks(); len(full) > 0 {
+	if full := ev.fullDisks(); len(full) > 0 {
 		advice = "free disk space on " + nodes(full) + ", " + advice
 	}
-	if away := j.unanswering(false); len(away) > 0 {
+	if away := ev.unanswering(false); len(away) > 0 {
 		advice = "bring back " + nodes(away) + ", " + advice
 	}
-	j.warn("%s to wait for a new replica, because it does not fit on the other nodes with space left for writes; %s", companies(r.unplaced), advice)
+	ev.warn("%s to wait for a new replica, because it does not fit on the other nodes with space left for writes; %s",
+		companies(r.unplaced), advice)
 }
 
 // fullDisks returns the reachable nodes whose disks are nearly full.
-func (j *evaluator) fullDisks() (all []message.NodeID) {
-	for _, n := range j.d.Present() {
-		if n.DiskFull && j.states[n.ID] == "alive" {
+func (ev *evaluator) fullDisks() (all []message.NodeID) {
+	for _, n := range ev.d.Present() {
+		if n.DiskFull && ev.states[n.ID] == "alive" {
 			all = append(all, n.ID)
 		}
 	}
@@ -76,8 +77,8 @@ func (j *evaluator) fullDisks() (all []message.NodeID) {
 }
 
 // lacksSpace reports whether a company has fewer owners than it should, because no node has space for another.
-func (j *evaluator) lacksSpace(id message.CompanyID) bool {
-	return slices.Contains(j.report.unplaced, id) && len(j.d.Company(id).Owners) < ring.Wanted(j.d, id)
+func (ev *evaluator) lacksSpace(id message.CompanyID) bool {
+	return slices.Contains(ev.report.unplaced, id) && len(ev.d.Company(id).Owners) < ring.Wanted(ev.d, id)
 }
 
 // loss is a set of nodes that may fail together.
@@ -88,38 +89,38 @@ type loss struct {
 
 // warnOfReplacements warns if the other nodes would lack the memory to replace a zone, a host or a node (HEALTH11). It is silent
 // where more memory would not help, because too few nodes or no majority would be left.
-func (j *evaluator) warnOfReplacements() {
-	unavailable := slices.ContainsFunc(j.report.Companies, func(c Company) bool { return c.State == Unavailable })
-	if !j.replacesNodes() || unavailable || len(j.report.unplaced) > 0 {
+func (ev *evaluator) warnOfReplacements() {
+	unavailable := slices.ContainsFunc(ev.report.Companies, func(c Company) bool { return c.State == Unavailable })
+	if !ev.replacesNodes() || unavailable || len(ev.report.unplaced) > 0 {
 		return
 	}
 
-	used := j.usage()
+	used := ev.usage()
 	var example string
 	var memory uint64 // that suffices for every loss
-	for _, l := range j.tolerableLosses() {
-		beliefs := j.beliefs(used, l.nodes)
-		enough := ring.MemoryToReplace(j.d, beliefs)
+	for _, l := range ev.tolerableLosses() {
+		beliefs := ev.beliefs(used, l.nodes)
+		enough := ring.MemoryToReplace(ev.d, beliefs)
 		memory = max(memory, enough)
-		if enough > 0 && example == "" && len(ring.Unplaced(j.d, beliefs)) > 0 {
+		if enough > 0 && example == "" && len(ring.Unplaced(ev.d, beliefs)) > 0 {
 			example = l.name
 		}
 	}
 	if example != "" {
-		j.warn("if %s fails, its replicas will not all fit on the other nodes, so some companies will stay under-replicated; "+
+		ev.warn("if %s fails, its replicas will not all fit on the other nodes, so some companies will stay under-replicated; "+
 			"add nodes, delete data, or restart the nodes with --memory %s or more", example, message.FormatSize(memory))
 	}
 }
 
 // tolerableLosses lists the zones, hosts and nodes that own companies, and without which every company keeps its majority. The
 // largest come first.
-func (j *evaluator) tolerableLosses() []loss {
-	domains, of := j.domains()
+func (ev *evaluator) tolerableLosses() []loss {
+	domains, of := ev.domains()
 	all := make([]loss, len(domains))
 	for i, d := range domains {
 		all[i].name = d.Kind + " " + d.Name
 	}
-	for _, n := range j.d.Present() {
+	for _, n := range ev.d.Present() {
 		for _, i := range of[n.ID] {
 			all[i].nodes = append(all[i].nodes, n.ID)
 		}
@@ -128,13 +129,13 @@ func (j *evaluator) tolerableLosses() []loss {
 
 	slices.SortStableFunc(all, func(a, b loss) int { return len(b.nodes) - len(a.nodes) })
 	all = slices.CompactFunc(all, func(a, b loss) bool { return slices.Equal(a.nodes, b.nodes) })
-	return slices.DeleteFunc(all, func(l loss) bool { return !j.needsReplacement(l) })
+	return slices.DeleteFunc(all, func(l loss) bool { return !ev.needsReplacement(l) })
 }
 
 // needsReplacement reports whether a loss would take replicas from some companies, and the majority from none.
-func (j *evaluator) needsReplacement(l loss) bool {
+func (ev *evaluator) needsReplacement(l loss) bool {
 	affected := false
-	for _, c := range j.report.Companies {
+	for _, c := range ev.report.Companies {
 		serving := c.serving()
 		left := len(serving)
 		for _, n := range serving {

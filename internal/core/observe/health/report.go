@@ -17,6 +17,7 @@ const (
 	Unavailable State = "unavailable" // it cannot be used now
 )
 
+// worse returns the less available of two states.
 func worse(a, b State) State {
 	if a == Unavailable || b == Healthy {
 		return a
@@ -191,6 +192,8 @@ const maxNamedSets = 4
 // state.
 func alternatives(sets [][]message.NodeID, states map[message.NodeID]string) string {
 	shown := sets[:min(len(sets), maxNamedSets)]
+
+	// If all nodes need the same verb, it appears only once.
 	verbs := map[string]bool{}
 	for _, set := range shown {
 		for _, n := range set {
@@ -203,6 +206,7 @@ func alternatives(sets [][]message.NodeID, states map[message.NodeID]string) str
 			only = v
 		}
 	}
+
 	words := make([]string, len(shown))
 	for i, set := range shown {
 		parts := make([]string, len(set))
@@ -214,6 +218,7 @@ func alternatives(sets [][]message.NodeID, states map[message.NodeID]string) str
 		}
 		words[i] = strings.Join(parts, " and ")
 	}
+
 	sep := " or "
 	if len(shown) > 0 && len(shown[0]) > 1 {
 		sep = ", or "
@@ -228,6 +233,7 @@ func alternatives(sets [][]message.NodeID, states map[message.NodeID]string) str
 	return text
 }
 
+// verbFor returns what the user must do to bring back a node in the given state.
 func verbFor(state string) string {
 	switch state {
 	case "paused":
@@ -242,6 +248,7 @@ func verbFor(state string) string {
 	return "revive"
 }
 
+// count returns a text such as "1 company" or "2 companies".
 func count(n int, thing string) string {
 	if n != 1 {
 		if base, ok := strings.CutSuffix(thing, "y"); ok {

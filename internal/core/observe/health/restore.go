@@ -8,17 +8,21 @@ import (
 )
 
 // restore returns the reasons for which an unfinished restore makes the cluster degraded.
-func (j *evaluator) restore() (parts []string) {
-	if slices.ContainsFunc(j.report.Nodes, func(n Node) bool {
-		return n.Answers && slices.ContainsFunc(j.v.Statuses[n.ID].Replicas, func(r message.ReplicaStatus) bool { return r.Paused })
-	}) {
-		parts = append(parts, "a snapshot restore has paused writes")
-		j.warn("writes resume when the restore ends; if its client has died, the nodes cancel it")
+func (ev *evaluator) restore() (parts []string) {
+	paused := func(r message.ReplicaStatus) bool { return r.Paused }
+	hasPausedReplica := func(n Node) bool {
+		return n.Answers && slices.ContainsFunc(ev.v.Statuses[n.ID].Replicas, paused)
 	}
-	if r := j.d.Restoring; r != nil {
+	if slices.ContainsFunc(ev.report.Nodes, hasPausedReplica) {
+		parts = append(parts, "a snapshot restore has paused writes")
+		ev.warn("writes resume when the restore ends; if its client has died, the nodes cancel it")
+	}
+
+	if r := ev.d.Restoring; r != nil {
 		parts = append(parts, fmt.Sprintf("the registers of snapshot %.8s have not all been restored yet", r.Undo.Undoes))
-		if j.d.Settings.Signed || j.d.Format() < message.RestoringFormat { // where nodes of older releases would not finish it
-			j.warn("if `snap restore %.8s` was interrupted, run it again, or remove that snapshot to keep the registers as they are", r.Undo.Undoes)
+		if ev.d.Settings.Signed || ev.d.Format() < message.RestoringFormat { // where nodes of older releases would not finish it
+			ev.warn("if `snap restore %.8s` was interrupted, run it again, or remove that snapshot to keep the registers as they are",
+				r.Undo.Undoes)
 		}
 	}
 	return parts

@@ -29,6 +29,7 @@ func minimalSets(needs []need) (sets [][]message.NodeID, exact bool) {
 	if len(needs) == 0 {
 		return nil, true
 	}
+
 	s := search{needs: needs, in: map[message.NodeID]bool{}, out: map[message.NodeID]bool{}, steps: maxSearchSteps}
 	enough := greedy(needs)
 	for size := needs[0].k; size <= len(enough) && s.steps > 0 && len(s.found) == 0; size++ {
@@ -50,7 +51,9 @@ func distinct(needs []need) []need {
 		}
 		return cmp.Or(slices.Compare(a.of, b.of), slices.Compare(a.with, b.with))
 	})
-	return slices.CompactFunc(needs, func(a, b need) bool { return a.k == b.k && slices.Equal(a.of, b.of) && slices.Equal(a.with, b.with) })
+	return slices.CompactFunc(needs, func(a, b need) bool {
+		return a.k == b.k && slices.Equal(a.of, b.of) && slices.Equal(a.with, b.with)
+	})
 }
 
 // greedy repeatedly adds the node that appears in the most unsatisfied needs, until all are satisfied.
@@ -68,7 +71,7 @@ func greedy(needs []need) []message.NodeID {
 					continue
 				}
 				wanted[x]++
-				if c := wanted[x]; c > bestCount || c == bestCount && x < best {
+				if c := wanted[x]; c > bestCount || (c == bestCount && x < best) {
 					best, bestCount = x, c
 				}
 			}
@@ -80,6 +83,7 @@ func greedy(needs []need) []message.NodeID {
 	}
 }
 
+// satisfied reports whether the return of the nodes in set would satisfy n.
 func satisfied(n need, set map[message.NodeID]bool) bool {
 	have := 0
 	for _, x := range n.of {
@@ -101,16 +105,19 @@ func sorted(set map[message.NodeID]bool) []message.NodeID {
 // nodes that earlier ones chose, so no set is found twice.
 type search struct {
 	needs   []need
-	in, out map[message.NodeID]bool
+	in, out map[message.NodeID]bool // the nodes that the current branch has chosen, and those that it has excluded
 	found   [][]message.NodeID
-	steps   int
-	full    bool
+	steps   int  // the remaining budget
+	full    bool // there are more than maxSets sets
 }
 
+// deepen records every way to satisfy all needs by adding at most left nodes to the current set.
 func (s *search) deepen(left int) {
-	if s.steps -= len(s.needs); s.steps <= 0 || s.full {
+	s.steps -= len(s.needs)
+	if s.steps <= 0 || s.full {
 		return
 	}
+
 	var open *need
 	for i := range s.needs {
 		n := &s.needs[i]
@@ -123,9 +130,11 @@ func (s *search) deepen(left int) {
 				can++
 			}
 		}
-		if want := n.k - have; want > min(left, can) {
+		want := n.k - have
+		if want > min(left, can) {
 			return
-		} else if want > 0 && open == nil {
+		}
+		if want > 0 && open == nil {
 			open = n
 		}
 	}
@@ -133,6 +142,7 @@ func (s *search) deepen(left int) {
 		s.record()
 		return
 	}
+
 	var tried []message.NodeID
 	for _, x := range open.of {
 		if s.in[x] || s.out[x] {
@@ -151,7 +161,8 @@ func (s *search) deepen(left int) {
 
 // record saves the current set. The search stops after the first size that has a solution, so all sets have the same size.
 func (s *search) record() {
-	if s.full = len(s.found) == maxSets; s.full {
+	s.full = len(s.found) == maxSets
+	if s.full {
 		return
 	}
 	s.found = append(s.found, sorted(s.in))

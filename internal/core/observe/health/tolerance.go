@@ -15,7 +15,11 @@ const lagWithoutHistory = 1024
 // lags reports whether r lacks an entry that another replica applied more than message.HealthyLag ago.
 func lags(r message.ReplicaStatus, others map[message.NodeID]message.ReplicaStatus) bool {
 	for _, o := range others {
-		if o.Earlier != nil && r.Applied < *o.Earlier || o.Earlier == nil && r.Applied+lagWithoutHistory < o.Applied {
+		if o.Earlier != nil {
+			if r.Applied < *o.Earlier {
+				return true
+			}
+		} else if r.Applied+lagWithoutHistory < o.Applied {
 			return true
 		}
 	}
@@ -23,14 +27,14 @@ func lags(r message.ReplicaStatus, others map[message.NodeID]message.ReplicaStat
 }
 
 // nodeFaults describes the reachable nodes that cannot be relied on.
-func (j *evaluator) nodeFaults() (parts []string) {
-	for _, n := range j.d.Present() {
-		switch s, ok := j.answers(n.ID); {
+func (ev *evaluator) nodeFaults() (parts []string) {
+	for _, n := range ev.d.Present() {
+		switch s, ok := ev.answers(n.ID); {
 		case !ok:
 		case s.DiskStalledMS > 0:
 			parts = append(parts, stallText(s))
-		case j.syncDelay(n.ID) >= hangingSync:
-			parts = append(parts, fmt.Sprintf("the disk of node %s takes %v for each write", n.ID, j.syncDelay(n.ID)))
+		case ev.syncDelay(n.ID) >= hangingSync:
+			parts = append(parts, fmt.Sprintf("the disk of node %s takes %v for each write", n.ID, ev.syncDelay(n.ID)))
 		case s.Stopping:
 			parts = append(parts, fmt.Sprintf("node %s is shutting down", n.ID))
 		case n.DiskFull:
@@ -49,8 +53,8 @@ func stallText(s message.NodeStatus) string {
 const hangingSync = 5 * time.Second
 
 // syncDelay returns the longest delay that a fault injects into the disk of a node.
-func (j *evaluator) syncDelay(n message.NodeID) (longest time.Duration) {
-	for _, f := range j.v.Faults {
+func (ev *evaluator) syncDelay(n message.NodeID) (longest time.Duration) {
+	for _, f := range ev.v.Faults {
 		if text, ok := strings.CutPrefix(f.Fault, "disk slow "+n.String()+" "); ok {
 			delay, _ := message.ParseDuration(text) // the launcher has validated it
 			longest = max(longest, delay)
@@ -60,34 +64,38 @@ func (j *evaluator) syncDelay(n message.NodeID) (longest time.Duration) {
 }
 
 // hasFullDisk reports whether a reachable owner of c is short of disk space.
-func (j *evaluator) hasFullDisk(c *message.Company) bool {
+func (ev *evaluator) hasFullDisk(c *message.Company) bool {
 	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool {
-		_, ok := j.answers(o.Node)
-		return ok && j.d.Node(o.Node).DiskFull
+		_, ok := ev.answers(o.Node)
+		return ok && ev.d.Node(o.Node).DiskFull
 	})
 }
 
 // tolerates returns how many more nodes may fail, whichever they are, before some data cannot be read or written.
-func (j *evaluator) tolerates() int {
-	r := &j.report
+func (ev *evaluator) tolerates() int {
+	r := &ev.report
 	if r.State == Unavailable || slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.KillCosts != "" }) {
 		return 0
 	}
+
 	least := len(r.Nodes)
 	if r.Registers.Shards > 0 {
 		least = r.Registers.spare
 	}
 	for _, c := range r.Companies {
-		reliable := slices.DeleteFunc(slices.Clone(c.Owners), func(n message.NodeID) bool { return j.unreliable(c, n) != "" })
-		least = min(least, len(reliable)-j.writeQuorum(c))
+		unreliable := func(n message.NodeID) bool { return ev.unreliable(c, n) != "" }
+		reliable := slices.DeleteFunc(slices.Clone(c.Owners), unreliable)
+		least = min(least, len(reliable)-ev.writeQuorum(c))
 	}
 	for _, s := range r.shortages {
 		if !s.Recent && !s.Lost {
 			least = min(least, s.copies-1)
 		}
 	}
+
+	// A page that a program has paged out with fewer than two copies cannot tolerate a failure.
 	for _, n := range r.Nodes {
-		if p := j.v.Statuses[n.ID].Paging; n.Answers && p != nil && p.Copies[0]+p.Copies[1] > 0 {
+		if p := ev.v.Statuses[n.ID].Paging; n.Answers && p != nil && p.Copies[0]+p.Copies[1] > 0 {
 			return 0
 		}
 	}
@@ -95,8 +103,8 @@ func (j *evaluator) tolerates() int {
 }
 
 // writeQuorum returns how many owners a write to a company needs.
-func (j *evaluator) writeQuorum(c Company) int {
-	if c.ID != 0 && j.d.Settings.Acks == "all" {
+func (ev *evaluator) writeQuorum(c Company) int {
+	if c.ID != 0 && ev.d.Settings.Acks == "all" {
 		return len(c.Owners)
 	}
 	return len(c.Owners)/2 + 1
@@ -109,18 +117,22 @@ func (c Cluster) ToleranceText() string {
 	if c.Tolerates > 0 {
 		text = "tolerates " + count(c.Tolerates, "node failure") + " now"
 	}
+
+	companySpare := (c.Replicas - 1) / 2
+	atRegisterLimit := !c.Signed && c.RegisterReplicas > 0 && c.Tolerates == (c.RegisterReplicas-1)/2
 	switch {
 	case c.Acks == "all":
 		text += ", because with acks all, writes need every owner"
-	case !c.Signed && c.RegisterReplicas > 0 && c.Tolerates == (c.RegisterReplicas-1)/2 && c.Tolerates < (c.Replicas-1)/2 && c.Replicas <= c.Answering:
+	case atRegisterLimit && c.Tolerates < companySpare && c.Replicas <= c.Answering:
 		advice := fmt.Sprintf("run `replicas %d` to add more", c.Replicas)
 		if c.registersGrow {
 			advice = "more are being added"
 		}
 		text += fmt.Sprintf(", because registers have only %s (%s)", count(c.RegisterReplicas, "replica"), advice)
-	case c.Tolerates == (c.Replicas-1)/2 && c.Tolerates < (c.Answering-1)/2:
+	case c.Tolerates == companySpare && c.Tolerates < (c.Answering-1)/2:
 		text += ", because each company needs a majority of its " + count(c.Replicas, "owner")
 	}
+
 	if len(c.CannotLose) > 0 {
 		text += "; cannot lose " + domainNames(c.CannotLose)
 	}

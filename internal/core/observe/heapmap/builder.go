@@ -19,6 +19,8 @@ func (b *Builder) Add(r Range) {
 		r.Notable = 1
 	}
 	b.push(&r)
+
+	// While there are too many ranges, raise the threshold by a quarter and merge them again, in place.
 	for len(b.ranges) > b.limit {
 		b.maxWeight += b.maxWeight/4 + message.Alignment
 		old := b.ranges
@@ -32,10 +34,11 @@ func (b *Builder) Add(r Range) {
 // Ranges returns the result.
 func (b *Builder) Ranges() []Range { return b.ranges }
 
+// push appends r, or merges it into the last range.
 func (b *Builder) push(r *Range) {
 	if n := len(b.ranges); n > 0 {
 		last := &b.ranges[n-1]
-		alike := last.IsArena() && r.IsArena() || last.IsReserved() && r.IsReserved()
+		alike := (last.IsArena() && r.IsArena()) || (last.IsReserved() && r.IsReserved())
 		if alike || last.weight()+r.weight() <= b.maxWeight {
 			last.add(r.Contents)
 			*last = Range{Address: last.Address, Length: uint64(r.End() - last.Address), Contents: last.Contents}

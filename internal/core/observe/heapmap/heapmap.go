@@ -3,11 +3,11 @@ package heapmap
 import "dmalloc/message"
 
 const (
-	// MaxRanges is more than a screen can show.
+	// MaxRanges limits the ranges of a Map. It is more than a screen can show.
 	MaxRanges = 512
-	// SmallHeap is the most blocks for which a Map has the first bytes of each.
+	// SmallHeap is the most blocks that a company can have for its Map to include the first bytes of each (Range.Head).
 	SmallHeap = 30
-	// HeadSize is how many bytes those are.
+	// HeadSize is the most bytes in a Range.Head.
 	HeadSize = 16
 )
 

@@ -22,12 +22,12 @@ type Collector struct {
 	Fresh     int64
 	nodes     map[message.NodeID]*nodeReport
 	processes map[message.NodeID]string
-	control   bool
+	control   bool // a launcher manages the nodes
 	faults    []health.Fault
 	ballots   map[message.CompanyID]*ballot
 	states    map[message.NodeID]stateSince
-	lost      map[message.CompanyID]int64
-	known     bool // a state was made before
+	lost      map[message.CompanyID]int64 // when each leaderless company lost its leader
+	known     bool                        // State has been called before
 	memory    health.Memory
 }
 
@@ -62,65 +62,84 @@ type stateSince struct {
 }
 
 // Hear records a node's report.
-func (t *Collector) Hear(now int64, p message.Pulse, clock health.Clock) {
-	if t.nodes == nil {
-		t.nodes, t.ballots = map[message.NodeID]*nodeReport{}, map[message.CompanyID]*ballot{}
+func (col *Collector) Hear(now int64, p message.Pulse, clock health.Clock) {
+	if col.nodes == nil {
+		col.nodes = map[message.NodeID]*nodeReport{}
+		col.ballots = map[message.CompanyID]*ballot{}
 	}
-	w := &nodeReport{p.NodeStatus, clock, now, p.Work, map[message.CompanyID]changeRate{}}
-	before := t.nodes[p.ID]
+
+	w := &nodeReport{
+		status:  p.NodeStatus,
+		clock:   clock,
+		at:      now,
+		work:    p.Work,
+		changes: map[message.CompanyID]changeRate{},
+	}
+	before := col.nodes[p.ID]
 	for _, r := range p.Replicas {
 		c := changeRate{total: r.Changes, at: now}
 		if before != nil {
 			if old, ok := before.changes[r.Company]; ok && old.total <= r.Changes {
 				c = old
 				if took := now - old.at; took >= rateWindowMS {
-					c = changeRate{r.Changes, now, uint64(1000*int64(r.Changes-old.total)+took-1) / uint64(took)}
+					changes := int64(r.Changes - old.total)
+					perSecond := uint64(1000*changes+took-1) / uint64(took) // rounded up
+					c = changeRate{total: r.Changes, at: now, perSecond: perSecond}
 				}
 			}
 		}
 		w.changes[r.Company] = c
 	}
-	t.nodes[p.ID] = w
+	col.nodes[p.ID] = w
+
 	for _, v := range p.Votes {
-		t.vote(now, v)
+		col.vote(now, v)
 	}
 }
 
 // Silent discards the report of a node that has become unreachable.
-func (t *Collector) Silent(n message.NodeID) { delete(t.nodes, n) }
+func (col *Collector) Silent(n message.NodeID) { delete(col.nodes, n) }
 
 // Launched records the launcher's report. control says whether a launcher manages the nodes. It reports whether the processes or
 // faults have changed, ignoring the faults' remaining time.
-func (t *Collector) Launched(control bool, processes map[message.NodeID]string, faults []health.Fault) (news bool) {
-	news = !maps.Equal(processes, t.processes) || !slices.EqualFunc(faults, t.faults, func(a, b health.Fault) bool {
+func (col *Collector) Launched(control bool, processes map[message.NodeID]string, faults []health.Fault) (news bool) {
+	news = !maps.Equal(processes, col.processes) || !slices.EqualFunc(faults, col.faults, func(a, b health.Fault) bool {
 		a.LeftMS, b.LeftMS = 0, 0
 		return a == b
 	})
-	t.control, t.processes, t.faults = control, processes, faults
+	col.control = control
+	col.processes = processes
+	col.faults = faults
 	return news
 }
 
 // vote records a vote. Every node that took part reports it, in any order.
-func (t *Collector) vote(now int64, v message.Vote) {
-	r := t.ballots[v.Company]
+func (col *Collector) vote(now int64, v message.Vote) {
+	r := col.ballots[v.Company]
 	switch {
-	case r == nil || v.Term > r.Term || v.Term == r.Term && r.preVote && !v.Trial:
-		r = &ballot{Votes: Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}}, preVote: v.Trial}
-		t.ballots[v.Company] = r
-	case v.Term == r.Term && v.Trial == r.preVote && v.For != r.Asks && v.For == v.By && now-r.at > 0:
-		r.Votes = Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}} // of two concurrent candidates, show the later one
+	case r == nil || r.supersededBy(v):
+		r = &ballot{Votes: noVotesYet(v), preVote: v.Trial}
+		col.ballots[v.Company] = r
+	case r.hasRival(v) && now-r.at > 0: // of two concurrent candidates, show the later one
+		r.Votes = noVotesYet(v)
 	}
-	if v.For != r.Asks || v.Trial != r.preVote || v.Yes && v.Term != r.Term {
+
+	sameCampaign := v.For == r.Asks && v.Trial == r.preVote
+	grantInOtherTerm := v.Yes && v.Term != r.Term
+	if !sameCampaign || grantInOtherTerm {
 		return
 	}
-	r.at, r.asked = now, r.asked || v.Yes
+	r.at = now
+	r.asked = r.asked || v.Yes
 	if v.By == v.For {
 		return
 	}
+
 	without := func(all []message.NodeID) []message.NodeID {
 		return slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return n == v.By })
 	}
-	r.Yes, r.No = without(r.Yes), without(r.No)
+	r.Yes = without(r.Yes)
+	r.No = without(r.No)
 	if v.Yes {
 		r.Yes = append(r.Yes, v.By)
 	} else {
@@ -130,22 +149,52 @@ func (t *Collector) vote(now int64, v message.Vote) {
 	slices.Sort(r.No)
 }
 
+// noVotesYet returns an empty tally for the campaign that v belongs to.
+func noVotesYet(v message.Vote) Votes {
+	return Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}}
+}
+
+// supersededBy reports whether v belongs to a later round than b: a higher term, or the real vote after a pre-vote.
+func (b *ballot) supersededBy(v message.Vote) bool {
+	endsPreVote := v.Term == b.Term && b.preVote && !v.Trial
+	return v.Term > b.Term || endsPreVote
+}
+
+// hasRival reports whether v is the vote of another candidate for itself, in the same round as b.
+func (b *ballot) hasRival(v message.Vote) bool {
+	sameRound := v.Term == b.Term && v.Trial == b.preVote
+	return sameRound && v.For != b.Asks && v.For == v.By
+}
+
 // underWay reports whether the candidate, which has the given status, may still be asking. Raft makes it a follower when it learns
 // of a higher term, and a pre-candidate's own term is below the one that it asks for.
 func (b *ballot) underWay(c health.Company, candidate message.NodeStatus) bool {
-	votes := slices.Contains(c.Owners, b.Asks) && !slices.Contains(c.Missing, b.Asks) // a replaced owner may still campaign
-	return b.asked && votes && !slices.ContainsFunc(candidate.Replicas, func(r message.ReplicaStatus) bool {
-		return r.Company == c.ID && (r.Term > b.Term || r.Term == b.Term && (b.preVote || r.Leader != nil))
-	})
+	isVoter := slices.Contains(c.Owners, b.Asks) && !slices.Contains(c.Missing, b.Asks) // a replaced owner may still campaign
+	hasMovedOn := func(r message.ReplicaStatus) bool {
+		endedInTerm := r.Term == b.Term && (b.preVote || r.Leader != nil)
+		return r.Company == c.ID && (r.Term > b.Term || endedInTerm)
+	}
+	return b.asked && isVoter && !slices.ContainsFunc(candidate.Replicas, hasMovedOn)
 }
 
 // State builds the state at the time now.
-func (t *Collector) State(now int64, d *message.Directory) State {
-	v := View{AtMS: now, Control: t.control, Work: map[message.NodeID]Work{}, Votes: map[message.CompanyID]Votes{}, Changes: map[message.CompanyID]uint64{}}
-	v.Directory, v.Processes, v.Faults, v.Memory = d, t.processes, t.faults, &t.memory
-	v.Statuses, v.Clocks = map[message.NodeID]message.NodeStatus{}, map[message.NodeID]health.Clock{}
-	for id, w := range t.nodes {
-		if now-w.at > t.Fresh {
+func (col *Collector) State(now int64, d *message.Directory) State {
+	v := View{
+		AtMS:    now,
+		Control: col.control,
+		Work:    map[message.NodeID]Work{},
+		Votes:   map[message.CompanyID]Votes{},
+		Changes: map[message.CompanyID]uint64{},
+	}
+	v.Directory = d
+	v.Processes = col.processes
+	v.Faults = col.faults
+	v.Memory = &col.memory
+	v.Statuses = map[message.NodeID]message.NodeStatus{}
+	v.Clocks = map[message.NodeID]health.Clock{}
+
+	for id, w := range col.nodes {
+		if now-w.at > col.Fresh {
 			continue
 		}
 		v.Statuses[id], v.Clocks[id] = w.status, w.clock
@@ -153,36 +202,41 @@ func (t *Collector) State(now int64, d *message.Directory) State {
 			x := v.Work[id]
 			switch k.Kind {
 			case "all":
-				x.Ops, x.P99US = k.Ops, k.P99US
+				x.Ops = k.Ops
+				x.P99US = k.P99US
 			case "register":
 				x.Registers = k.Ops
 			}
 			v.Work[id] = x
 		}
 	}
+
 	v.Report = health.Evaluate(v.View)
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil {
-			v.Changes[c.ID] = t.nodes[*c.Leader].changes[c.ID].perSecond
-			delete(t.ballots, c.ID)
-		} else if r := t.ballots[c.ID]; r != nil && now-r.at <= showVotesMS && r.underWay(c, v.Statuses[r.Asks]) {
+			v.Changes[c.ID] = col.nodes[*c.Leader].changes[c.ID].perSecond
+			delete(col.ballots, c.ID)
+		} else if r := col.ballots[c.ID]; r != nil && now-r.at <= showVotesMS && r.underWay(c, v.Statuses[r.Asks]) {
 			votes := r.Votes
-			votes.Needs, votes.PreVote = len(c.Owners)/2+1, r.preVote
+			votes.Needs = len(c.Owners)/2 + 1
+			votes.PreVote = r.preVote
 			v.Votes[c.ID] = votes
 		}
 	}
+
 	s := Make(v)
-	t.setSince(now, &s, v)
+	col.setSince(now, &s, v)
 	return s
 }
 
 // setSince sets when each node entered its state, and when each company lost its leader. For conditions that predate the first
 // state, it uses the nodes' uptimes and how long they have been missing a peer or a leader.
-func (t *Collector) setSince(now int64, s *State, v View) {
-	states, lost := map[message.NodeID]stateSince{}, map[message.CompanyID]int64{}
+func (col *Collector) setSince(now int64, s *State, v View) {
+	states := map[message.NodeID]stateSince{}
+	lost := map[message.CompanyID]int64{}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
-		x, ok := t.states[n.ID]
+		x, ok := col.states[n.ID]
 		if !ok || x.state != n.State {
 			x = stateSince{n.State, now}
 			if !ok {
@@ -192,21 +246,25 @@ func (t *Collector) setSince(now int64, s *State, v View) {
 		states[n.ID] = x
 		n.SinceMS = x.at
 	}
+
 	for i := range s.Companies {
 		c := &s.Companies[i]
 		if c.Leader != nil {
 			continue
 		}
-		at, ok := t.lost[c.ID]
+		at, ok := col.lost[c.ID]
 		if !ok {
-			if at = now; !t.known {
+			at = now
+			if !col.known {
 				at = v.leaderlessSince(c.ID)
 			}
 		}
 		lost[c.ID] = at
 		c.LostMS = at
 	}
-	t.states, t.lost, t.known = states, lost, true
+	col.states = states
+	col.lost = lost
+	col.known = true
 }
 
 // stateStart returns when a node entered its state according to the nodes' reports, or 0 if they do not say.
@@ -214,6 +272,7 @@ func (v View) stateStart(n Node) int64 {
 	if status, ok := v.Statuses[n.ID]; ok && n.State == "alive" {
 		return v.AtMS - status.UptimeMS
 	}
+
 	var longest int64
 	for id, status := range v.Statuses {
 		for _, b := range status.Detector {
@@ -259,6 +318,7 @@ func (v View) ops() (ops, p99 uint64) {
 		registers += w.Registers
 		p99 = max(p99, w.P99US)
 	}
+
 	quorum := uint64(cmp.Or(ring.RegisterFactor(v.Directory), 3)/2 + 1)
 	if v.Directory.Settings.Signed { // requests go to all replicas
 		quorum = uint64(v.Directory.Registers.Replicas)

@@ -18,9 +18,13 @@ var keyed = []string{"nodes", "companies", "events"}
 // Diff returns the changes from before to after as a JSON merge patch (RFC 7386), except that the lists in keyed are patched per
 // element. It returns {} if nothing has changed.
 func Diff(before, after State) ([]byte, error) {
-	before.Nodes, after.Nodes = changedElements(before.Nodes, after.Nodes, func(n Node) uint64 { return uint64(n.ID) })
-	before.Companies, after.Companies = changedElements(before.Companies, after.Companies, func(c Company) uint64 { return uint64(c.ID) })
-	before.Events, after.Events = changedElements(before.Events, after.Events, func(e Event) uint64 { return e.ID })
+	nodeID := func(n Node) uint64 { return uint64(n.ID) }
+	companyID := func(c Company) uint64 { return uint64(c.ID) }
+	eventID := func(e Event) uint64 { return e.ID }
+	before.Nodes, after.Nodes = changedElements(before.Nodes, after.Nodes, nodeID)
+	before.Companies, after.Companies = changedElements(before.Companies, after.Companies, companyID)
+	before.Events, after.Events = changedElements(before.Events, after.Events, eventID)
+
 	a, err := tree(before)
 	if err != nil {
 		return nil, err
@@ -39,6 +43,7 @@ func changedElements[T any](before, after []T, id func(T) uint64) (b, a []T) {
 	for _, x := range before {
 		was[id(x)] = x
 	}
+
 	b, a = []T{}, []T{}
 	same := map[uint64]bool{}
 	for _, x := range after {
@@ -69,6 +74,7 @@ func Apply(s State, change []byte) (State, error) {
 	if err := apply(t, c, keyed); err != nil {
 		return State{}, err
 	}
+
 	b, err := json.Marshal(t)
 	if err != nil {
 		return State{}, err
@@ -80,6 +86,7 @@ func Apply(s State, change []byte) (State, error) {
 	return next, nil
 }
 
+// tree converts a state to its generic JSON form.
 func tree(s State) (map[string]any, error) {
 	b, err := json.Marshal(s)
 	if err != nil {
@@ -88,6 +95,7 @@ func tree(s State) (map[string]any, error) {
 	return parse(b)
 }
 
+// parse decodes a JSON object. Numbers keep their text, because a float64 would round large ones.
 func parse(b []byte) (t map[string]any, err error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
@@ -95,6 +103,7 @@ func parse(b []byte) (t map[string]any, err error) {
 	return t, err
 }
 
+// difference returns the merge patch from a to b. lists names the members that are patched per element.
 func difference(a, b map[string]any, lists []string) map[string]any {
 	out := map[string]any{}
 	for name := range a {
@@ -102,6 +111,7 @@ func difference(a, b map[string]any, lists []string) map[string]any {
 			out[name] = nil
 		}
 	}
+
 	for name, now := range b {
 		was, there := a[name]
 		if there && reflect.DeepEqual(was, now) {
@@ -135,6 +145,7 @@ func byID(list []any) map[string]any {
 	return out
 }
 
+// apply applies a merge patch to t, in place. lists names the members that are patched per element.
 func apply(t, change map[string]any, lists []string) error {
 	for name, now := range change {
 		c, isObject := now.(map[string]any)
@@ -160,6 +171,7 @@ func apply(t, change map[string]any, lists []string) error {
 				continue
 			}
 		}
+
 		if now == nil {
 			delete(t, name)
 		} else {
@@ -175,7 +187,8 @@ func ordered(all map[string]any) ([]any, error) {
 	for key := range all {
 		id, err := strconv.ParseUint(key, 10, 64)
 		if err != nil {
-			return nil, message.Errorf(message.InvalidArgument, "the change of a picture names an element %s; its ids are numbers", message.Quote(key))
+			return nil, message.Errorf(message.InvalidArgument, "the change of a picture names an element %s; its ids are numbers",
+				message.Quote(key))
 		}
 		ids = append(ids, id)
 	}

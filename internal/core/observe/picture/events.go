@@ -64,41 +64,49 @@ type verdictChange struct {
 
 // Tell adds the next state, the launcher's event log and the election records to the timeline. It then fills in s.Events, the
 // time of each node's last state change, and the time at which each leaderless company lost its leader.
-func (y *Timeline) Tell(s *State, eventLog []message.LauncherEvent, elections []message.Tenure) {
+func (tl *Timeline) Tell(s *State, eventLog []message.LauncherEvent, elections []message.Tenure) {
 	for _, h := range eventLog {
 		if h.What == message.ClusterUp { // omit the events of the startup
-			y.upMS = max(y.upMS, h.AtMS)
-			y.events = slices.DeleteFunc(y.events, func(e Event) bool { return e.AtMS < y.upMS })
+			tl.upMS = max(tl.upMS, h.AtMS)
+			tl.events = slices.DeleteFunc(tl.events, func(e Event) bool { return e.AtMS < tl.upMS })
 		}
 	}
-	y.addLauncherEvents(eventLog)
-	y.addElections(elections)
-	y.addVerdict(s)
+
+	tl.addLauncherEvents(eventLog)
+	tl.addElections(elections)
+	tl.addVerdict(s)
 	for i := range s.Nodes {
-		y.addReachability(s, &s.Nodes[i])
+		tl.addReachability(s, &s.Nodes[i])
 	}
-	if y.previous != nil {
-		y.addOwnerChanges(y.previous, s)
+	if tl.previous != nil {
+		tl.addOwnerChanges(tl.previous, s)
 	}
-	s.Events = nonNil(slices.Clone(y.events))
+
+	s.Events = nonNil(slices.Clone(tl.events))
 	for i := range s.Companies {
 		if c := &s.Companies[i]; c.LostMS == 0 && c.Leader == nil {
-			c.LostMS = y.leaderlessSince[c.ID]
+			c.LostMS = tl.leaderlessSince[c.ID]
 		}
 	}
-	y.previous = s.slim()
+	tl.previous = s.slim()
 }
 
 // Behind reports whether s has leaders that are missing from the election records so far.
-func (y *Timeline) Behind(s *State) bool {
-	return slices.ContainsFunc(s.Companies, func(c Company) bool { return c.Leader != nil && c.Term > y.terms[c.ID] })
+func (tl *Timeline) Behind(s *State) bool {
+	return slices.ContainsFunc(s.Companies, func(c Company) bool { return c.Leader != nil && c.Term > tl.terms[c.ID] })
 }
 
 // slim returns the part of s that a Timeline retains.
 func (s *State) slim() *State {
 	t := &State{AtMS: s.AtMS, Companies: make([]Company, len(s.Companies))}
 	for _, n := range s.Nodes {
-		t.Nodes = append(t.Nodes, Node{ID: n.ID, State: n.State, Detector: n.Detector, SinceMS: n.SinceMS, Leaving: n.Leaving})
+		t.Nodes = append(t.Nodes, Node{
+			ID:       n.ID,
+			State:    n.State,
+			Detector: n.Detector,
+			SinceMS:  n.SinceMS,
+			Leaving:  n.Leaving,
+		})
 	}
 	for i, c := range s.Companies {
 		t.Companies[i] = Company{ID: c.ID, Owners: slices.Clone(c.Owners), Learners: c.Learners}
@@ -107,74 +115,85 @@ func (s *State) slim() *State {
 }
 
 // addLauncherEvents adds the entries of the launcher's event log.
-func (y *Timeline) addLauncherEvents(all []message.LauncherEvent) {
+func (tl *Timeline) addLauncherEvents(all []message.LauncherEvent) {
 	for _, h := range all {
 		node := message.NoNode
 		if h.Node != nil {
 			node = *h.Node
 		}
-		kind, text, state := "node", "", ""
-		switch h.What {
-		case message.ClusterUp:
-			kind, text = "member", "the cluster is up"
-		case message.NodeKilled:
-			text, state = "node "+node.String()+" killed", "dead"
-			if h.Text != "" {
-				text += " (" + h.Text + ")"
+
+		kind, text, state := describeLauncherEvent(h, node)
+		if state != "" && h.AtMS >= tl.changed[node].atMS {
+			if tl.changed == nil {
+				tl.changed = map[message.NodeID]change{}
 			}
-		case message.NodeDied:
-			text, state = "node "+node.String()+" died unexpectedly", "dead"
-			if h.Text != "" {
-				text += " (" + h.Text + ")"
-			}
-		case message.NodePaused:
-			text, state = "node "+node.String()+" paused", "paused"
-		case message.NodeResumed:
-			text, state = "node "+node.String()+" resumed", "alive"
-		case message.NodeRestarted:
-			text, state = strings.TrimSpace("node "+node.String()+" is starting "+h.Text), "starting"
-		case message.NodeCaughtUp:
-			text, state = "node "+node.String()+" is running again", "alive"
-		case message.NodeJoined:
-			kind, text, state = "member", "node "+node.String()+" joined", "alive"
-		case message.NodeDraining:
-			kind, text = "member", "node "+node.String()+" is leaving"
-		case message.NodeLeft:
-			kind, text = "member", "node "+node.String()+" left"
-		case message.FaultBegan:
-			kind, text = "fault", h.Text
-		case message.FaultEnded:
-			kind, text = "fault", "healed: "+h.Text
-		case message.Announced:
-			kind, text = "drill", h.Text
-		default: // from a newer launcher
-			kind, text = string(h.What), h.Text
+			tl.changed[node] = change{state, h.AtMS}
 		}
-		if state != "" && h.AtMS >= y.changed[node].atMS {
-			if y.changed == nil {
-				y.changed = map[message.NodeID]change{}
-			}
-			y.changed[node] = change{state, h.AtMS}
-		}
-		y.add(Event{AtMS: h.AtMS, Kind: kind, Text: text})
+		tl.add(Event{AtMS: h.AtMS, Kind: kind, Text: text})
 	}
 }
 
+// describeLauncherEvent returns the kind and the text of the Event for h, which concerns the given node. state is the new state of
+// that node's process, or "" if h does not change it.
+func describeLauncherEvent(h message.LauncherEvent, node message.NodeID) (kind, text, state string) {
+	name := "node " + node.String()
+	withCause := func(text string) string {
+		if h.Text == "" {
+			return text
+		}
+		return text + " (" + h.Text + ")"
+	}
+
+	switch h.What {
+	case message.ClusterUp:
+		return "member", "the cluster is up", ""
+	case message.NodeKilled:
+		return "node", withCause(name + " killed"), "dead"
+	case message.NodeDied:
+		return "node", withCause(name + " died unexpectedly"), "dead"
+	case message.NodePaused:
+		return "node", name + " paused", "paused"
+	case message.NodeResumed:
+		return "node", name + " resumed", "alive"
+	case message.NodeRestarted:
+		return "node", strings.TrimSpace(name + " is starting " + h.Text), "starting"
+	case message.NodeCaughtUp:
+		return "node", name + " is running again", "alive"
+	case message.NodeJoined:
+		return "member", name + " joined", "alive"
+	case message.NodeDraining:
+		return "member", name + " is leaving", ""
+	case message.NodeLeft:
+		return "member", name + " left", ""
+	case message.FaultBegan:
+		return "fault", h.Text, ""
+	case message.FaultEnded:
+		return "fault", "healed: " + h.Text, ""
+	case message.Announced:
+		return "drill", h.Text, ""
+	}
+	return string(h.What), h.Text, "" // from a newer launcher
+}
+
 // addElections adds the leader changes in the output of election.Merge. It omits each company's first leader.
-func (y *Timeline) addElections(all []message.Tenure) {
-	if y.seenLeaders == nil {
-		y.seenLeaders, y.terms, y.leaderlessSince = map[leaderTerm]bool{}, map[message.CompanyID]uint64{}, map[message.CompanyID]int64{}
+func (tl *Timeline) addElections(all []message.Tenure) {
+	if tl.seenLeaders == nil {
+		tl.seenLeaders = map[leaderTerm]bool{}
+		tl.terms = map[message.CompanyID]uint64{}
+		tl.leaderlessSince = map[message.CompanyID]int64{}
 	}
 	for i, t := range all {
-		y.terms[t.Company] = max(y.terms[t.Company], t.Term)
-		if t.Term == y.terms[t.Company] {
-			y.leaderlessSince[t.Company] = t.ToMS
+		tl.terms[t.Company] = max(tl.terms[t.Company], t.Term)
+		if t.Term == tl.terms[t.Company] {
+			tl.leaderlessSince[t.Company] = t.ToMS
 		}
+
 		name := leaderTerm{t.Company, t.Term}
-		if i == 0 || all[i-1].Company != t.Company || all[i-1].Term == t.Term || y.seenLeaders[name] {
+		firstOfCompany := i == 0 || all[i-1].Company != t.Company
+		if firstOfCompany || all[i-1].Term == t.Term || tl.seenLeaders[name] {
 			continue
 		}
-		y.seenLeaders[name] = true
+		tl.seenLeaders[name] = true
 		text := fmt.Sprintf("%s: node %s elected leader in term %s", t.Company.Name(), t.Leader, message.TermText(t.Term))
 		if t.GapMS >= 10 {
 			bound := ""
@@ -183,18 +202,19 @@ func (y *Timeline) addElections(all []message.Tenure) {
 			}
 			text += fmt.Sprintf(", after %s%.2f s without a leader", bound, float64(t.GapMS)/1000)
 		}
-		y.add(Event{AtMS: t.FromMS, Kind: "leader", Text: text})
+		tl.add(Event{AtMS: t.FromMS, Kind: "leader", Text: text})
 	}
-	if len(y.seenLeaders) > 2*len(all)+maxEvents && len(all) > 0 { // forget the terms that the election records have dropped
-		clear(y.seenLeaders)
+
+	if len(tl.seenLeaders) > 2*len(all)+maxEvents && len(all) > 0 { // forget the terms that the election records have dropped
+		clear(tl.seenLeaders)
 		for _, t := range all {
-			y.seenLeaders[leaderTerm{t.Company, t.Term}] = true
+			tl.seenLeaders[leaderTerm{t.Company, t.Term}] = true
 		}
 	}
 }
 
 // addVerdict reports a changed verdict once it has lasted long enough, or at once if states arrive infrequently.
-func (y *Timeline) addVerdict(s *State) {
+func (tl *Timeline) addVerdict(s *State) {
 	now := verdictChange{state: s.State, atMS: s.AtMS, text: s.Verdict}
 	for _, c := range s.Companies {
 		if c.State == health.Unavailable {
@@ -203,33 +223,39 @@ func (y *Timeline) addVerdict(s *State) {
 	}
 	same := func(a, b verdictChange) bool { return a.state == b.state && a.down == b.down }
 	switch {
-	case y.previous == nil: // there is nothing to compare with
-		y.verdict, y.next = now, now
+	case tl.previous == nil: // there is nothing to compare with
+		tl.verdict, tl.next = now, now
 		return
-	case same(now, y.verdict):
-		y.next = now
+	case same(now, tl.verdict):
+		tl.next = now
 		return
-	case !same(now, y.next):
-		y.next = now
+	case !same(now, tl.next):
+		tl.next = now
 	}
-	y.next.text = now.text // use the latest text
-	if s.AtMS-y.next.atMS >= verdictDebounceMS || s.AtMS-y.previous.AtMS >= slowPollMS {
-		y.verdict = y.next
-		y.add(Event{AtMS: y.next.atMS, Kind: "verdict", Text: y.next.text})
+
+	tl.next.text = now.text // use the latest text
+	if s.AtMS-tl.next.atMS >= verdictDebounceMS || s.AtMS-tl.previous.AtMS >= slowPollMS {
+		tl.verdict = tl.next
+		tl.add(Event{AtMS: tl.next.atMS, Kind: "verdict", Text: tl.next.text})
 	}
 }
 
 // addReachability sets n.SinceMS, and reports when a node becomes unreachable without a known cause, or reachable again.
-func (y *Timeline) addReachability(s *State, n *Node) {
-	was, known, rare := Node{}, false, false
-	if y.previous != nil {
+func (tl *Timeline) addReachability(s *State, n *Node) {
+	var was Node // in the previous state
+	var known, slowPoll bool
+	if tl.previous != nil {
 		var i int
-		if i, known = slices.BinarySearchFunc(y.previous.Nodes, n.ID, func(b Node, id message.NodeID) int { return cmp.Compare(b.ID, id) }); known {
-			was = y.previous.Nodes[i]
+		i, known = slices.BinarySearchFunc(tl.previous.Nodes, n.ID, func(b Node, id message.NodeID) int {
+			return cmp.Compare(b.ID, id)
+		})
+		if known {
+			was = tl.previous.Nodes[i]
 		}
-		rare = s.AtMS-y.previous.AtMS >= slowPollMS
+		slowPoll = s.AtMS-tl.previous.AtMS >= slowPollMS
 	}
-	switch c := y.changed[n.ID]; {
+
+	switch c := tl.changed[n.ID]; {
 	case n.SinceMS != 0:
 	case c.state == n.State:
 		n.SinceMS = c.atMS
@@ -238,18 +264,20 @@ func (y *Timeline) addReachability(s *State, n *Node) {
 	case known:
 		n.SinceMS = s.AtMS
 	}
+
 	quiet := n.State == "silent" || n.State == "unknown"
+	debounced := n.SinceMS != 0 && (slowPoll || s.AtMS-n.SinceMS >= unreachableDebounceMS)
 	switch {
-	case quiet && !y.silent[n.ID] && n.SinceMS != 0 && (rare || s.AtMS-n.SinceMS >= unreachableDebounceMS):
-		if y.silent == nil {
-			y.silent = map[message.NodeID]bool{}
+	case quiet && debounced && !tl.silent[n.ID]:
+		if tl.silent == nil {
+			tl.silent = map[message.NodeID]bool{}
 		}
-		y.silent[n.ID] = true
-		y.add(Event{AtMS: n.SinceMS, Kind: "node", Text: "node " + n.ID.String() + " is unreachable"})
-	case !quiet && y.silent[n.ID]:
-		delete(y.silent, n.ID)
+		tl.silent[n.ID] = true
+		tl.add(Event{AtMS: n.SinceMS, Kind: "node", Text: "node " + n.ID.String() + " is unreachable"})
+	case !quiet && tl.silent[n.ID]:
+		delete(tl.silent, n.ID)
 		if n.State == "alive" {
-			y.add(Event{AtMS: s.AtMS, Kind: "node", Text: "node " + n.ID.String() + " is reachable again"})
+			tl.add(Event{AtMS: s.AtMS, Kind: "node", Text: "node " + n.ID.String() + " is reachable again"})
 		}
 	}
 }
@@ -263,14 +291,14 @@ func noteMoveCauses(causes map[message.NodeID]string, s *State, owners []message
 			causes[n.ID] = "was leaving the cluster"
 		case n.State == "dead" || n.State == "paused":
 			causes[n.ID] = "was " + n.State
-		case n.State != "alive" && n.State != "starting" || n.Detector == "dead":
+		case n.Detector == "dead", n.State != "alive" && n.State != "starting":
 			causes[n.ID] = "was unreachable"
 		}
 	}
 }
 
 // addOwnerChanges reports changes of the companies' voters, with their causes.
-func (y *Timeline) addOwnerChanges(before, now *State) {
+func (tl *Timeline) addOwnerChanges(before, now *State) {
 	voters := func(c Company) (all []message.NodeID) {
 		for _, o := range c.Owners {
 			if c.IsVoter(o) {
@@ -279,30 +307,40 @@ func (y *Timeline) addOwnerChanges(before, now *State) {
 		}
 		return all
 	}
+
 	without := func(all, out []message.NodeID) []message.NodeID {
 		return slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return slices.Contains(out, n) })
 	}
-	if y.moveCauses == nil {
-		y.moveCauses = map[message.CompanyID]map[message.NodeID]string{}
+
+	if tl.moveCauses == nil {
+		tl.moveCauses = map[message.CompanyID]map[message.NodeID]string{}
 	}
 	for _, c := range now.Companies {
-		i, known := slices.BinarySearchFunc(before.Companies, c.ID, func(b Company, id message.CompanyID) int { return cmp.Compare(b.ID, id) })
+		i, known := slices.BinarySearchFunc(before.Companies, c.ID, func(b Company, id message.CompanyID) int {
+			return cmp.Compare(b.ID, id)
+		})
 		if !known {
 			continue
 		}
-		was, is := voters(before.Companies[i]), voters(c)
-		came, left := without(is, was), without(was, is)
-		causes := y.moveCauses[c.ID]
-		if delete(y.moveCauses, c.ID); len(c.Learners)+len(came)+len(left) == 0 {
+		was := voters(before.Companies[i])
+		is := voters(c)
+		came := without(is, was)
+		left := without(was, is)
+		causes := tl.moveCauses[c.ID]
+		delete(tl.moveCauses, c.ID)
+		if len(c.Learners)+len(came)+len(left) == 0 {
 			continue
 		}
+
 		if causes == nil {
 			causes = map[message.NodeID]string{}
 		}
 		noteMoveCauses(causes, before, was)
-		if noteMoveCauses(causes, now, was); len(c.Learners) > 0 { // the old owner may be back before its successor has caught up
-			y.moveCauses[c.ID] = causes
+		noteMoveCauses(causes, now, was)
+		if len(c.Learners) > 0 { // the old owner may be back before its successor has caught up
+			tl.moveCauses[c.ID] = causes
 		}
+
 		text := ""
 		switch {
 		case len(came) > 0 && len(left) > 0:
@@ -314,6 +352,7 @@ func (y *Timeline) addOwnerChanges(before, now *State) {
 		default:
 			continue
 		}
+
 		switch i := slices.IndexFunc(left, func(n message.NodeID) bool { return causes[n] != "" }); {
 		case i >= 0:
 			text += fmt.Sprintf(", because node %s %s", left[i], causes[left[i]])
@@ -322,10 +361,11 @@ func (y *Timeline) addOwnerChanges(before, now *State) {
 		case len(came) > 0:
 			text += ", to balance the replicas"
 		}
-		y.add(Event{AtMS: now.AtMS, Kind: "member", Text: text})
+		tl.add(Event{AtMS: now.AtMS, Kind: "member", Text: text})
 	}
 }
 
+// nodes returns a text such as "node 1" or "nodes 1,3".
 func nodes(all []message.NodeID) string {
 	words := make([]string, len(all))
 	for i, n := range all {
@@ -343,32 +383,42 @@ const idsPerMS = 1 << 10
 // add inserts an event. Its ID is derived from its time and a hash of its text. On a collision, the event that sorts first keeps
 // the ID and the other takes the next one, so the result does not depend on the order of insertion. For the same reason, all
 // events of one millisecond are evicted together.
-func (y *Timeline) add(e Event) {
-	if e.AtMS <= y.evictedMS || e.AtMS < y.upMS {
+func (tl *Timeline) add(e Event) {
+	if e.AtMS <= tl.evictedMS || e.AtMS < tl.upMS {
 		return
 	}
+
 	hash := uint64(14695981039346656037) // FNV-1a
 	for _, b := range []byte(e.Text) {
 		hash = (hash ^ uint64(b)) * 1099511628211
 	}
 	e.ID = uint64(e.AtMS)*idsPerMS + (hash>>32)%idsPerMS
+
 	for {
-		i, taken := slices.BinarySearchFunc(y.events, e.ID, func(x Event, id uint64) int { return cmp.Compare(x.ID, id) })
+		i, taken := slices.BinarySearchFunc(tl.events, e.ID, func(x Event, id uint64) int {
+			return cmp.Compare(x.ID, id)
+		})
 		if !taken {
-			if y.events = slices.Insert(y.events, i, e); len(y.events) > maxEvents {
-				y.evictedMS = y.events[0].AtMS
-				y.events = slices.DeleteFunc(y.events, func(x Event) bool { return x.AtMS == y.evictedMS })
+			tl.events = slices.Insert(tl.events, i, e)
+			if len(tl.events) > maxEvents {
+				tl.evictedMS = tl.events[0].AtMS
+				tl.events = slices.DeleteFunc(tl.events, func(x Event) bool { return x.AtMS == tl.evictedMS })
 			}
 			return
 		}
-		there := &y.events[i]
-		order := cmp.Or(cmp.Compare(e.AtMS, there.AtMS), cmp.Compare(e.Text, there.Text), cmp.Compare(e.Kind, there.Kind))
+
+		there := &tl.events[i]
+		order := cmp.Or(
+			cmp.Compare(e.AtMS, there.AtMS),
+			cmp.Compare(e.Text, there.Text),
+			cmp.Compare(e.Kind, there.Kind),
+		)
 		if order == 0 {
-			return
+			return // the same event again (EVENT1)
 		}
 		if order < 0 {
 			*there, e = e, *there
 		}
-		e.ID = e.ID/idsPerMS*idsPerMS + (e.ID+1)%idsPerMS
+		e.ID = e.ID/idsPerMS*idsPerMS + (e.ID+1)%idsPerMS // the next ID of the same millisecond, wrapping around
 	}
 }

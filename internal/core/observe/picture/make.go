@@ -33,11 +33,24 @@ type Work struct {
 // Make builds the state for a view.
 func Make(v View) State {
 	r := v.Report
-	s := State{AtMS: v.AtMS, Cluster: r.Cluster.ID, Verdict: r.Verdict, State: r.State, Revive: nonNil(r.Revive), Warnings: nonNil(r.Warnings),
-		Control: v.Control, Nodes: []Node{}, Companies: []Company{}, Links: []Link{}, Faults: nonNil(r.Faults), Events: nonNil(v.Events)}
+	s := State{
+		AtMS:      v.AtMS,
+		Cluster:   r.Cluster.ID,
+		Verdict:   r.Verdict,
+		State:     r.State,
+		Revive:    nonNil(r.Revive),
+		Warnings:  nonNil(r.Warnings),
+		Control:   v.Control,
+		Nodes:     []Node{},
+		Companies: []Company{},
+		Links:     []Link{},
+		Faults:    nonNil(r.Faults),
+		Events:    nonNil(v.Events),
+	}
 	if v.Directory == nil {
 		return s
 	}
+
 	for _, n := range r.Nodes {
 		s.Nodes = append(s.Nodes, v.node(n))
 		s.TLS = s.TLS || v.Statuses[n.ID].Certificates != nil
@@ -45,7 +58,8 @@ func Make(v View) State {
 	for _, c := range r.Companies {
 		s.Companies = append(s.Companies, v.company(c))
 	}
-	s.Partial, s.Learn = r.Partial, v.Directory.Settings.Learn
+	s.Partial = r.Partial
+	s.Learn = v.Directory.Settings.Learn
 	s.Ops, s.P99US = v.ops()
 	s.Mesh, s.Links = v.links()
 	return s
@@ -53,14 +67,31 @@ func Make(v View) State {
 
 func (v View) node(n health.Node) Node {
 	d := v.Directory.Node(n.ID)
-	x := Node{ID: n.ID, State: n.State, Detector: n.Detector, CatchingUp: n.CatchingUp, Leads: []message.CompanyID{}, Owns: []message.CompanyID{},
-		Memory: roundBytes(n.Memory), MemoryLimit: n.MemoryLimit, DiskFree: roundBytes(n.DiskFree), Ops: v.Work[n.ID].Ops, P99US: v.Work[n.ID].P99US, KillCosts: n.KillCosts}
+	x := Node{
+		ID:          n.ID,
+		State:       n.State,
+		Detector:    n.Detector,
+		CatchingUp:  n.CatchingUp,
+		Leads:       []message.CompanyID{},
+		Owns:        []message.CompanyID{},
+		Memory:      roundBytes(n.Memory),
+		MemoryLimit: n.MemoryLimit,
+		DiskFree:    roundBytes(n.DiskFree),
+		Ops:         v.Work[n.ID].Ops,
+		P99US:       v.Work[n.ID].P99US,
+		KillCosts:   n.KillCosts,
+	}
 	if m := v.Report.Cluster.Master; m != nil {
 		x.Master = *m == n.ID
 	}
 	if d != nil {
-		x.Host, x.Zone, x.Address, x.HTTP, x.Leaving = d.Host, d.Zone, d.Address, d.HTTP, d.Leaving
+		x.Host = d.Host
+		x.Zone = d.Zone
+		x.Address = d.Address
+		x.HTTP = d.HTTP
+		x.Leaving = d.Leaving
 	}
+
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil && *c.Leader == n.ID {
 			x.Leads = append(x.Leads, c.ID)
@@ -78,11 +109,15 @@ func (v View) company(c health.Company) Company {
 	if d == nil {
 		return x
 	}
-	x.Base, x.Capacity, x.Unknown = d.Base, d.Capacity, true
-	votes, races := v.Votes[c.ID]
-	if races {
+
+	x.Base = d.Base
+	x.Capacity = d.Capacity
+	x.Unknown = true // until an owner reports
+	votes, electing := v.Votes[c.ID]
+	if electing {
 		x.Votes = &votes
 	}
+
 	for _, o := range d.Owners {
 		if o.Joining && slices.Contains(c.Owners, o.Node) { // the replica that the node has lost still counts as a voter
 			continue
@@ -94,8 +129,11 @@ func (v View) company(c health.Company) Company {
 		if s, ok := v.Statuses[o.Node]; ok && !o.Joining {
 			for _, r := range s.Replicas {
 				if r.Company == c.ID && r.Replica == o.Replica && r.Applied >= x.Applied {
-					x.Applied, x.Used, x.Allocations = r.Applied, r.Used, r.Count
-					x.Term, x.Unknown = max(x.Term, r.Term), false
+					x.Applied = r.Applied
+					x.Used = r.Used
+					x.Allocations = r.Count
+					x.Term = max(x.Term, r.Term)
+					x.Unknown = false
 				}
 			}
 		}
@@ -140,9 +178,11 @@ func (v View) links() (mesh bool, links []Link) {
 		}
 		return all[pair]
 	}
+
 	for _, e := range direct {
 		at(e.A, e.B).SlowUS = e.LatencyUS
 	}
+
 	late := map[*Link]int64{} // injected delay in the slower direction
 	var set faults.Set
 	for _, f := range v.Faults {
@@ -165,6 +205,7 @@ func (v View) links() (mesh bool, links []Link) {
 			x.Loss = max(x.Loss, math.Round(l.Drop*1e6)/1e6) // round off the floating-point error of combined faults
 		}
 	}
+
 	links = []Link{}
 	for _, l := range all {
 		l.SlowUS += late[l]

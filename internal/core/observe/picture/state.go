@@ -66,7 +66,7 @@ type Company struct {
 	Learners    []message.NodeID  `json:"learners,omitempty"` // the owners that do not vote yet, whatever their marks
 	Leader      *message.NodeID   `json:"leader,omitempty"`
 	Term        uint64            `json:"term"`
-	Applied     uint64            `json:"applied"` // the last applied log entry; the company is unchanged while this is
+	Applied     uint64            `json:"applied"` // the last applied log entry; it grows whenever the company changes
 	Used        uint64            `json:"used"`
 	Capacity    uint64            `json:"capacity"`
 	Allocations uint64            `json:"allocations"`

@@ -27,7 +27,8 @@ type request struct {
 func (seen Requests) Describe(d *message.Directory, index uint64, b *message.Batch) string {
 	var parts []string
 	for _, m := range b.Messages {
-		id, text := request{m.Client, m.Seq, m.Op}, ""
+		id := request{m.Client, m.Seq, m.Op}
+		text := ""
 		if first, ok := seen[id]; ok {
 			text = " (duplicate of entry " + message.IndexText(first) + ")"
 		} else if m.Client != (message.ClientID{}) && m.Seq != 0 {
@@ -69,23 +70,45 @@ func describe(d *message.Directory, m *message.Message) string {
 
 // mapSteps has the verb for each step of MAP.
 var mapSteps = map[uint64]string{
-	message.MapOpen: "open", message.MapClose: "close", message.MapAccept: "accept lost pages of", message.MapUnlink: "unlink",
-	message.MapJoin: "add a node to", message.MapLeave: "remove a node from", message.MapLend: "lend pages of",
-	message.MapReturn: "take back pages of", message.MapSave: "save pages of", message.MapExpire: "expire a node's lease on",
-	message.MapCreate: "create", message.MapChange: "change the size or attributes of",
+	message.MapOpen:   "open",
+	message.MapClose:  "close",
+	message.MapAccept: "accept lost pages of",
+	message.MapUnlink: "unlink",
+	message.MapJoin:   "add a node to",
+	message.MapLeave:  "remove a node from",
+	message.MapLend:   "lend pages of",
+	message.MapReturn: "take back pages of",
+	message.MapSave:   "save pages of",
+	message.MapExpire: "expire a node's lease on",
+	message.MapCreate: "create",
+	message.MapChange: "change the size or attributes of",
 }
 
+// itemVerbs has the verb for each kind of change in a transaction.
+var itemVerbs = map[message.ItemKind]string{
+	message.SetKey:    "set a key",
+	message.DropKey:   "delete a key",
+	message.EditKey:   "edit a document",
+	message.ExtendKey: "extend a key",
+	message.MoveKeys:  "move keys",
+	message.SetBytes:  "write",
+	message.AddWord:   "add to",
+	message.DropKeys:  "delete keys",
+	message.TakeBlock: "allocate",
+	message.FreeBlock: "free",
+}
+
+// describeItems says what the encoded items of a transaction change.
 func describeItems(d *message.Directory, data []byte) string {
 	items, _ := message.ParseItems(data)
 	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() })
 	if len(items) == 0 {
 		return "check a transaction's reads"
 	}
+
 	var parts []string
 	for _, x := range items[:min(len(items), maxDescribed)] {
-		verb := map[message.ItemKind]string{message.SetKey: "set a key", message.DropKey: "delete a key", message.EditKey: "edit a document",
-			message.ExtendKey: "extend a key", message.MoveKeys: "move keys", message.SetBytes: "write", message.AddWord: "add to",
-			message.DropKeys: "delete keys", message.TakeBlock: "allocate", message.FreeBlock: "free"}[x.Kind]
+		verb := itemVerbs[x.Kind]
 		switch t := TableOf(d, string(x.Key)); {
 		case x.Length() > 0:
 			verb += fmt.Sprintf(" %s at %s", message.SizeText(x.Length()), x.Address)
@@ -106,7 +129,8 @@ func GenerationNote(term uint64) string {
 	if !ok {
 		return ""
 	}
-	return fmt.Sprintf("%[1]s:%[2]s means %[2]s in generation %[1]s; each restore or recovery starts a new generation of terms and indexes", generation, number)
+	return fmt.Sprintf("%[1]s:%[2]s means %[2]s in generation %[1]s; each restore or recovery starts a new generation of terms and indexes",
+		generation, number)
 }
 
 // TableOf returns the table or namespace to which a stored key belongs, or nil if there is none.

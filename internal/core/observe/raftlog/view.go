@@ -81,7 +81,9 @@ type Replica struct {
 
 // Entry returns the reported entry with the given index.
 func (r *Replica) Entry(index uint64) (Entry, bool) {
-	i, ok := slices.BinarySearchFunc(r.Entries, index, func(e Entry, index uint64) int { return cmp.Compare(e.Index, index) })
+	i, ok := slices.BinarySearchFunc(r.Entries, index, func(e Entry, index uint64) int {
+		return cmp.Compare(e.Index, index)
+	})
 	if !ok {
 		return Entry{}, false
 	}
@@ -118,6 +120,7 @@ func (v View) Held() bool {
 func Assemble(company message.CompanyID, all []Replica, before View, nowMS, electionMS int64) View {
 	v := View{Company: company, AtMS: nowMS, Replicas: slices.Clone(all)}
 	slices.SortFunc(v.Replicas, func(a, b Replica) int { return cmp.Compare(a.Node, b.Node) })
+
 	leader := v.Leader()
 	for i := range v.Replicas {
 		r := &v.Replicas[i]
@@ -127,14 +130,23 @@ func Assemble(company message.CompanyID, all []Replica, before View, nowMS, elec
 			known.State = r.State
 			*r = known
 		case leader == nil || r == leader || r.Held:
-		case (r.Leader != nil || r.SteppedDown) && r.Term < leader.Term, r.Leader == nil && r.SilentMS >= electionMS:
+		case r.missesLeader(leader, electionMS):
 			r.State = CutOff
 		}
-		if r.Peers = nil; r.Entries == nil {
+		r.Peers = nil
+		if r.Entries == nil {
 			r.Entries = []Entry{}
 		}
 	}
 	return v
+}
+
+// missesLeader reports whether r is out of contact with the leader: it still follows or was the leader of an earlier term, or it has
+// known no leader for an election timeout.
+func (r *Replica) missesLeader(leader *Replica, electionMS int64) bool {
+	inEarlierTerm := (r.Leader != nil || r.SteppedDown) && r.Term < leader.Term
+	timedOut := r.Leader == nil && r.SilentMS >= electionMS
+	return inEarlierTerm || timedOut
 }
 
 // Leader returns the replica that leads in the highest term of those that answered, or nil if there is none.
@@ -143,7 +155,8 @@ func (v View) Leader() (leader *Replica) {
 	for i := range v.Replicas {
 		if r := &v.Replicas[i]; r.Answered() && r.Term >= term {
 			if r.Term > term {
-				term, leader = r.Term, nil
+				term = r.Term
+				leader = nil
 			}
 			if r.Role == Leader {
 				leader = r
@@ -157,7 +170,8 @@ func (v View) Leader() (leader *Replica) {
 func (v View) aged(company message.CompanyID, node message.NodeID, nowMS int64) Replica {
 	for _, r := range v.Replicas {
 		if v.Company == company && r.Node == node && r.Role != Unknown {
-			r.AgeMS, r.LeaseMS = r.AgeMS+max(1, nowMS-v.AtMS), 0
+			r.AgeMS = r.AgeMS + max(1, nowMS-v.AtMS)
+			r.LeaseMS = 0
 			return r
 		}
 	}
@@ -169,13 +183,18 @@ func (v View) aged(company message.CompanyID, node message.NodeID, nowMS int64) 
 func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
 	for _, witness := range all {
 		for _, p := range witness.Peers {
-			if p.Node != node || cmp.Or(cmp.Compare(p.Term, known.Term), cmp.Compare(p.Last, known.Last)) <= 0 {
+			progress := cmp.Or(cmp.Compare(p.Term, known.Term), cmp.Compare(p.Last, known.Last))
+			if p.Node != node || progress <= 0 {
 				continue
 			}
-			p.AgeMS, p.ReportedBy, p.Entries = max(1, p.AgeMS), &witness.Node, nil
+			p.AgeMS = max(1, p.AgeMS)
+			p.ReportedBy = &witness.Node
+			p.Entries = nil
+
 			// Only one leader writes the entries of a term, so the logs are equal up to such an entry (RAFTLOG2).
 			if e, ok := witness.Entry(p.Last); ok && e.Term == p.Term {
-				p.Entries = slices.DeleteFunc(slices.Clone(witness.Entries), func(e Entry) bool { return e.Index > p.Last })
+				beyondLast := func(e Entry) bool { return e.Index > p.Last }
+				p.Entries = slices.DeleteFunc(slices.Clone(witness.Entries), beyondLast)
 			}
 			known = p
 		}
@@ -197,9 +216,11 @@ func (v View) Indexes(limit int) (all []uint64) {
 			ends = append(ends, r.Commit+1)
 		}
 	}
+
 	for back := range uint64(max(limit, 0)) {
 		for _, end := range ends {
-			if len(all) < limit && end&(1<<message.IndexBits-1) > back && !slices.Contains(all, end-back) {
+			inGeneration := end & (1<<message.IndexBits - 1) // the index without its generation
+			if len(all) < limit && inGeneration > back && !slices.Contains(all, end-back) {
 				all = append(all, end-back)
 			}
 		}

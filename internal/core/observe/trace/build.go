@@ -36,33 +36,46 @@ type Step struct {
 // owners of each company.
 func Build(lanes []Lane, d *message.Directory) Trace {
 	var t Trace
-	live := map[message.NodeID]int64{}
+	live := map[message.NodeID]int64{} // when each live node began to record
 	for _, l := range lanes {
 		if l.Live {
 			live[l.Node] = l.SinceUS
 		}
 	}
+
 	all := order(lanes)
-	scope, n := scopeOf(all), narrator{directory: d, replicas: map[replicaKey]*replica{}, disconnected: map[[2]message.NodeID]bool{}}
-	n.resized = map[message.CompanyID]bool{}
+	scope := scopeOf(all)
+	n := narrator{
+		directory:    d,
+		replicas:     map[replicaKey]*replica{},
+		disconnected: map[[2]message.NodeID]bool{},
+		resized:      map[message.CompanyID]bool{},
+	}
 	for _, e := range all {
 		n.resized[e.Company] = n.resized[e.Company] || e.changesMembers()
 	}
+
 	for _, e := range all {
-		if n.observe(e); !scope.includes(e) {
+		n.observe(e)
+		if !scope.includes(e) {
 			continue
 		}
-		if since, isLive := live[e.From]; e.Node == Shell && e.Way == Received && isLive && since <= 0 {
+		since, isLive := live[e.From]
+		recordedThroughout := isLive && since <= 0
+		if e.Node == Shell && e.Way == Received && recordedThroughout {
 			continue // the node has recorded the reply; without IDs, the shell may have taken it for the reply to another request
 		}
+
 		s := Step{Event: e.Event, Text: n.describe(e), InCompany: e.hasCompany(), Ignored: e.ignored}
 		if s.Text == "" {
 			continue
 		}
+
 		switch since, isLive := live[e.To]; {
 		case e.Way != Sent:
 		case e.outcome == nil:
-			t.Pending = t.Pending || isLive && e.US >= since
+			inTransit := isLive && e.US >= since
+			t.Pending = t.Pending || inTransit
 		case e.outcome.Way == Dropped:
 			s.Lost = true
 		default:
@@ -73,21 +86,26 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 		}
 		t.Steps = append(t.Steps, s)
 	}
+
 	for k, r := range n.replicas {
 		_, isLive := live[k.node]
-		t.Pending = t.Pending || isLive && r.unanswered && scope.companies[k.company] != nil
+		syncing := isLive && r.unanswered && scope.companies[k.company] != nil
+		t.Pending = t.Pending || syncing
 	}
+
 	for _, l := range lanes {
 		if slices.ContainsFunc(t.Steps, func(s Step) bool { return s.Node == l.Node }) {
 			t.UncertaintyUS = max(t.UncertaintyUS, l.UncertaintyUS)
 		}
 	}
 	if t.UncertaintyUS > 0 {
-		t.Notes = append(t.Notes, fmt.Sprintf("times are estimates (±%s ms), because the nodes have their own clocks; causes still precede their effects", Millis(t.UncertaintyUS)))
+		t.Notes = append(t.Notes, fmt.Sprintf("times are estimates (±%s ms), because the nodes have their own clocks; causes still precede their effects",
+			Millis(t.UncertaintyUS)))
 	}
 	if i := slices.IndexFunc(t.Steps, func(s Step) bool { return s.Term>>message.TermBits > 0 }); i >= 0 {
 		t.Notes = append(t.Notes, raftlog.GenerationNote(t.Steps[i].Term))
 	}
+
 	if len(t.Steps) > 0 && t.Steps[0].Node == Shell { // leave out the time that the shell took to send its first request
 		start := t.Steps[0].US
 		for _, e := range all {

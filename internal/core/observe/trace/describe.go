@@ -13,7 +13,7 @@ type narrator struct {
 	directory    *message.Directory
 	replicas     map[replicaKey]*replica
 	disconnected map[[2]message.NodeID]bool
-	resized      map[message.CompanyID]bool // the directory has their owners at the end of the trace, not those of each event
+	resized      map[message.CompanyID]bool // companies whose owners change during the trace; the directory has only the final ones
 }
 
 type replicaKey struct {
@@ -36,7 +36,11 @@ type replica struct {
 func (n *narrator) replica(node message.NodeID, company message.CompanyID) *replica {
 	r := n.replicas[replicaKey{node, company}]
 	if r == nil {
-		r = &replica{acks: map[message.NodeID]uint64{}, asked: map[message.NodeID]uint64{}, previous: map[uint64]uint64{}}
+		r = &replica{
+			acks:     map[message.NodeID]uint64{},
+			asked:    map[message.NodeID]uint64{},
+			previous: map[uint64]uint64{},
+		}
 		n.replicas[replicaKey{node, company}] = r
 	}
 	return r
@@ -46,20 +50,25 @@ func (n *narrator) replica(node message.NodeID, company message.CompanyID) *repl
 func (n *narrator) observe(e *linked) {
 	r := n.replica(e.Node, e.Company)
 	if e.Way == Received && e.Kind == Append {
-		r.followedTerm, r.previous[e.Index-e.Count] = e.Term, e.LogTerm
+		r.followedTerm = e.Term
+		r.previous[e.Index-e.Count] = e.LogTerm
 	}
+
 	switch {
 	case e.Kind == Ack || e.Kind == NewerTerm:
-		if r.unanswered = false; e.Way == Received && e.Kind == Ack && !e.Rejected && e.Term >= r.ackTerm {
+		r.unanswered = false
+		accepted := e.Way == Received && e.Kind == Ack && !e.Rejected
+		if accepted && e.Term >= r.ackTerm {
 			if e.Term > r.ackTerm {
 				clear(r.acks)
 			}
-			r.ackTerm, r.acks[e.From] = e.Term, max(r.acks[e.From], e.Index)
+			r.ackTerm = e.Term
+			r.acks[e.From] = max(r.acks[e.From], e.Index)
 		}
 	case e.Way != Received:
 	case e.Kind == PreVote:
 		r.asked[e.From] = e.Term
-	case e.Kind == Append && e.Count > 0 || e.Kind == Snapshot:
+	case e.Kind == Append && e.Count > 0, e.Kind == Snapshot:
 		r.stored, r.unanswered = true, true
 	}
 }
@@ -84,6 +93,7 @@ func (n *narrator) describe(e *linked) string {
 	return ""
 }
 
+// local describes an event that is not a message.
 func (n *narrator) local(e *linked) string {
 	term := message.TermText(e.Term)
 	switch e.Kind {
@@ -136,19 +146,23 @@ func (n *narrator) local(e *linked) string {
 // learnsCommit begins the text of a follower's Commit.
 const learnsCommit = "learn the commit of "
 
-// commit counts the acknowledgments that a leader has received.
+// commit describes a Commit. For a leader, it counts the acknowledgments that it has received.
 func (n *narrator) commit(e *linked) string {
 	r := n.replica(e.Node, e.Company)
 	if r.followedTerm == e.Term {
 		return learnsCommit + e.entries()
 	}
-	have, voters := 1, 0
+
+	have := 1 // the leader itself
+	voters := 0
 	if c := n.directory.Company(e.Company); c != nil && r.ackTerm == e.Term && !n.resized[e.Company] {
 		for _, o := range c.Owners {
-			if !o.Joining {
-				if voters++; r.acks[o.Node] >= e.Index {
-					have++
-				}
+			if o.Joining {
+				continue
+			}
+			voters++
+			if r.acks[o.Node] >= e.Index {
+				have++
 			}
 		}
 	}
@@ -158,6 +172,7 @@ func (n *narrator) commit(e *linked) string {
 	return fmt.Sprintf("commit %s: confirmed by %d of %d owners", e.entries(), have, voters)
 }
 
+// message describes a message. It returns "" for one that says nothing new.
 func (n *narrator) message(e *linked) string {
 	term := message.TermText(e.Term)
 	switch e.Kind {
@@ -190,7 +205,8 @@ func (n *narrator) message(e *linked) string {
 	case PreVote:
 		return "request pre-votes for term " + term
 	case Vote:
-		return fmt.Sprintf("request votes for term %s (last entry %s, term %s)", term, message.IndexText(e.Index), message.TermText(e.LogTerm))
+		return fmt.Sprintf("request votes for term %s (last entry %s, term %s)",
+			term, message.IndexText(e.Index), message.TermText(e.LogTerm))
 	case PreVoteReply:
 		if e.Rejected {
 			return "refuse the pre-vote" + n.refusal(e)
@@ -231,7 +247,7 @@ func (n *narrator) rejection(e *linked) string {
 func (n *narrator) refusal(e *linked) string {
 	asked, known := n.replica(e.Node, e.Company).asked[e.To]
 	switch {
-	case e.Way != Sent || e.Kind == PreVoteReply && !known:
+	case e.Way != Sent, e.Kind == PreVoteReply && !known:
 		return ""
 	case e.Kind == PreVoteReply && asked <= e.Term:
 		return ": it is already in term " + message.TermText(e.Term)
@@ -241,6 +257,7 @@ func (n *narrator) refusal(e *linked) string {
 	return ": the log of " + Name(e.To) + " is behind its own"
 }
 
+// ignored describes the receipt of a vote request that got no reply.
 func ignored(e *linked) string {
 	text := "ignore the vote request of " + Name(e.From)
 	if e.Kind == PreVote {
@@ -255,6 +272,7 @@ func ignored(e *linked) string {
 	return text + ": it still follows " + Name(*e.Other)
 }
 
+// withheld describes a message that its node did not send.
 func withheld(e *linked) string {
 	switch e.Kind {
 	case Vote:
@@ -276,6 +294,7 @@ func opName(op message.Op) string {
 	return op.String()
 }
 
+// request describes a request, with its phase if it is part of a register operation or of two-phase commit.
 func request(e *Event) string {
 	text := opName(e.Op)
 	register := message.RegisterID{Space: message.Space(e.Company), Address: uint64(e.Address)}
@@ -301,6 +320,7 @@ func request(e *Event) string {
 	case e.Op == message.REVOKE:
 		text = "recall the lease on"
 	}
+
 	if e.Size == 1 {
 		text += " 1 byte"
 	} else if e.Size != 0 {

@@ -125,9 +125,25 @@ type MessageKey struct {
 
 // Message returns the key of the message that e is about.
 func (e *Event) Message() MessageKey {
-	k := MessageKey{e.Kind, e.From, e.To, e.Company, e.Term, e.Index, e.Count, e.Commit, e.ID, e.Op, e.Status, e.Rejected}
+	k := MessageKey{
+		kind:     e.Kind,
+		from:     e.From,
+		to:       e.To,
+		company:  e.Company,
+		term:     e.Term,
+		index:    e.Index,
+		count:    e.Count,
+		commit:   e.Commit,
+		id:       e.ID,
+		op:       e.Op,
+		status:   e.Status,
+		rejected: e.Rejected,
+	}
 	if e.Kind == Reply { // only its sender knows the operation, and only the leader the company
-		k.op, k.company, k.term, k.index = 0, 0, 0, 0
+		k.op = 0
+		k.company = 0
+		k.term = 0
+		k.index = 0
 	}
 	return k
 }
@@ -135,9 +151,12 @@ func (e *Event) Message() MessageKey {
 // Routine reports whether an operation is polling or gossip, which traces omit.
 func Routine(op message.Op) bool {
 	switch op {
-	case message.NONE, message.TEST, message.ALIVE, message.GOSSIP, message.PEER, message.TRACE, message.STEP, message.STATUS, message.PULSE,
-		message.DIRECTORY, message.FORMAT, message.WHOISLEADER, message.ELECTIONS, message.LOG, message.MEMBER, message.FAULTS, message.CHRONICLE,
-		message.FEED, message.RENEW, message.MAPD, message.KEPT, message.REGCONF, message.REGDIGEST, message.REGLIARS, message.SPACE:
+	case message.NONE, message.TEST, message.ALIVE, message.GOSSIP, message.PEER,
+		message.TRACE, message.STEP, message.STATUS, message.PULSE,
+		message.DIRECTORY, message.FORMAT, message.WHOISLEADER, message.ELECTIONS,
+		message.LOG, message.MEMBER, message.FAULTS, message.CHRONICLE,
+		message.FEED, message.RENEW, message.MAPD, message.KEPT,
+		message.REGCONF, message.REGDIGEST, message.REGLIARS, message.SPACE:
 		return true
 	}
 	return false
@@ -170,7 +189,16 @@ func OfRequest(way Way, from, to message.NodeID, m *message.Message) Event {
 
 // OfReply returns the event of a reply to a request with the operation op.
 func OfReply(way Way, from, to message.NodeID, op message.Op, a *message.Message) Event {
-	e := Event{Kind: Reply, Way: way, From: from, To: to, Company: a.Company, ID: RequestID(a), Op: op, Status: a.Status}
+	e := Event{
+		Kind:    Reply,
+		Way:     way,
+		From:    from,
+		To:      to,
+		Company: a.Company,
+		ID:      RequestID(a),
+		Op:      op,
+		Status:  a.Status,
+	}
 	if op.Logged() {
 		e.Term, e.Index = a.Term, a.Index
 	}

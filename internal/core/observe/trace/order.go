@@ -48,8 +48,8 @@ type linked struct {
 	Event
 	send    *linked // of a message that was received or dropped; nil if the sender's event is missing
 	outcome *linked // of a message that was sent: its receipt or its loss; nil if neither was recorded
-	placed  bool
-	ignored bool // a vote request that got no reply
+	placed  bool    // order has added it to the sequence
+	ignored bool    // a vote request that got no reply
 }
 
 // order merges the lanes into one sequence (TRACE2).
@@ -68,30 +68,47 @@ func order(lanes []Lane) []*linked {
 
 	var all []*linked
 	shift := make([]int64, len(lanes)) // by how much a lane's clock has turned out to be behind
-	for now, last := int64(0), 0; ; {
-		next, nextWaits := -1, false
-		for j := range queues {
-			i := (last + j) % len(queues) // among simultaneous events, stay on one node
-			if len(queues[i]) == 0 {
-				continue
-			}
-			e := queues[i][0]
-			waits := e.send != nil && !e.send.placed // if all wait, link has confused a message with its retransmission
-			if next < 0 || nextWaits && !waits || nextWaits == waits && e.US+shift[i] < queues[next][0].US+shift[next] {
-				next, nextWaits = i, waits
-			}
-		}
+	var now int64
+	last := 0 // the lane of the previous event
+	for {
+		next := nextLane(queues, shift, last)
 		if next < 0 {
 			return all
 		}
+
 		e := queues[next][0]
 		if e.send != nil && e.send.placed {
 			shift[next] = max(shift[next], e.send.US-e.US)
 		}
 		now = max(now, e.US+shift[next])
-		e.US, e.placed = now, true
-		all, queues[next], last = append(all, e), queues[next][1:], next
+		e.US = now
+		e.placed = true
+
+		all = append(all, e)
+		queues[next] = queues[next][1:]
+		last = next
 	}
+}
+
+// nextLane returns the lane whose first event comes next, or -1 if all are empty. That is the earliest event that does not wait for
+// its message to be sent. If all wait, link has confused a message with its retransmission, and the earliest of them comes next.
+func nextLane(queues [][]*linked, shift []int64, last int) int {
+	firstUS := func(lane int) int64 { return queues[lane][0].US + shift[lane] }
+	next, nextWaits := -1, false
+	for j := range queues {
+		i := (last + j) % len(queues) // among simultaneous events, stay on one node
+		if len(queues[i]) == 0 {
+			continue
+		}
+
+		e := queues[i][0]
+		waits := e.send != nil && !e.send.placed
+		switch {
+		case next < 0, nextWaits && !waits, nextWaits == waits && firstUS(i) < firstUS(next):
+			next, nextWaits = i, waits
+		}
+	}
+	return next
 }
 
 // link pairs each receipt or loss of a message with the latest copy that had been sent by then. slack is how far the times of two
@@ -107,22 +124,28 @@ func link(all []*linked, slack int64) {
 			outcomes = append(outcomes, e)
 		}
 	}
+
 	slices.SortStableFunc(outcomes, func(a, b *linked) int { return cmp.Compare(a.US, b.US) })
 	for _, e := range outcomes {
 		key := e.Message()
 		copies := sends[key]
+
+		// Find the latest copy that was sent by then, or the first of several with the same time.
 		i, _ := slices.BinarySearchFunc(copies, e.US+1, func(s *linked, us int64) int { return cmp.Compare(s.US, us) })
-		for i = max(i-1, 0); i > 0 && copies[i-1].US == copies[i].US; {
+		i = max(i-1, 0)
+		for i > 0 && copies[i-1].US == copies[i].US {
 			i--
 		}
+
 		if i < len(copies) && copies[i].US <= e.US+slack+1 {
-			e.send, copies[i].outcome = copies[i], e
+			e.send = copies[i]
+			copies[i].outcome = e
 			sends[key] = slices.Delete(copies, i, i+1)
 		}
 	}
 }
 
-// maxLateness is by how many events of its node a cause can be recorded too late.
+// maxLateness is the most events that a node can record between an effect and its cause.
 const maxLateness = 64
 
 // hoistCauses moves a commit or a won election before its effects on the same node. Dragonboat acts on both in other goroutines
@@ -143,6 +166,7 @@ func hoistCauses(lane []*linked) {
 	}
 }
 
+// won reports whether e says that its own node has become the leader.
 func (e *Event) won() bool { return e.Kind == Leader && e.Other != nil && *e.Other == e.Node }
 
 // causes reports whether the Commit or Leader event e must have preceded another event of its replica.
@@ -151,7 +175,9 @@ func (e *Event) causes(other *Event) bool {
 	if e.Kind == Leader {
 		return other.Term == e.Term && (sendsAppend || other.Kind == Sync)
 	}
-	return other.Kind == Apply && other.Index >= e.first() || sendsAppend && other.Commit >= e.first()
+	appliesIt := other.Kind == Apply && other.Index >= e.first()
+	announcesIt := sendsAppend && other.Commit >= e.first()
+	return appliesIt || announcesIt
 }
 
 // first returns the index of the first of e's entries.
@@ -165,11 +191,13 @@ func markIgnored(lane []*linked) {
 	}
 	open := map[asker][]*linked{}
 	for _, e := range lane {
+		answersVote := e.Kind == PreVoteReply || e.Kind == VoteReply || e.Kind == NewerTerm
 		switch {
 		case e.Way == Received && (e.Kind == PreVote || e.Kind == Vote):
 			k := asker{e.Company, e.From}
-			e.ignored, open[k] = true, append(open[k], e)
-		case (e.Way == Sent || e.Way == Withheld) && (e.Kind == PreVoteReply || e.Kind == VoteReply || e.Kind == NewerTerm):
+			e.ignored = true
+			open[k] = append(open[k], e)
+		case answersVote && (e.Way == Sent || e.Way == Withheld):
 			k := asker{e.Company, e.To}
 			for _, q := range slices.Backward(open[k]) {
 				if q.ignored && (q.Kind == Vote) == (e.Kind == VoteReply) {

@@ -26,7 +26,7 @@ func (l *Line) Messages() []*Step {
 	return slices.DeleteFunc(slices.Clone(l.Steps), func(s *Step) bool { return !s.isMessage() })
 }
 
-func (s *Step) isMessage() bool { return s.Way == Sent || s.Way == Received && !s.Ignored }
+func (s *Step) isMessage() bool { return s.Way == Sent || (s.Way == Received && !s.Ignored) }
 
 // add appends a step to the line if it belongs there.
 func (l *Line) add(s *Step) bool {
@@ -35,7 +35,7 @@ func (l *Line) add(s *Step) bool {
 	case s.US-l.Steps[0].US > maxLineGapUS || s.Way == Received || last.Way == Received:
 		return false
 	case s.Way == Sent && last.Way == Sent:
-		if s.Text != last.Text || s.Kind == Request && s.InCompany || s.Lost != last.Lost || len(s.Via)+len(last.Via) > 0 || slices.ContainsFunc(l.Messages(), func(x *Step) bool { return x.To == s.To }) {
+		if !l.isSameBroadcast(last, s) {
 			return false
 		}
 	case last.Kind == Sync && s.Kind == Ack && s.Index == last.Index && !s.Rejected:
@@ -53,6 +53,18 @@ func (l *Line) add(s *Step) bool {
 	return true
 }
 
+// isSameBroadcast reports whether s sends the same message as last, the line's latest step, to another node than its
+// earlier messages.
+func (l *Line) isSameBroadcast(last, s *Step) bool {
+	same := s.Text == last.Text && s.Lost == last.Lost
+	companyRequest := s.Kind == Request && s.InCompany
+	relayed := len(s.Via)+len(last.Via) > 0
+	if !same || companyRequest || relayed {
+		return false
+	}
+	return !slices.ContainsFunc(l.Messages(), func(x *Step) bool { return x.To == s.To })
+}
+
 // leadsTo has the message that directly follows from a local event.
 var leadsTo = map[Kind]Kind{Apply: Reply, Read: Reply, Timeout: PreVote, SyncVote: VoteReply}
 
@@ -62,13 +74,16 @@ func (l *Line) route() string {
 	if len(messages) == 0 {
 		return names(l.Steps, func(s *Step) message.NodeID { return s.Node })
 	}
-	return names(messages, func(s *Step) message.NodeID { return s.From }) + " -> " + names(messages, func(s *Step) message.NodeID { return s.To })
+	senders := names(messages, func(s *Step) message.NodeID { return s.From })
+	recipients := names(messages, func(s *Step) message.NodeID { return s.To })
+	return senders + " -> " + recipients
 }
 
 // names lists one node of each step, in ascending order and without duplicates.
 func names(steps []*Step, node func(*Step) message.NodeID) string {
+	byNode := func(a, b *Step) int { return cmp.Compare(node(a), node(b)) }
 	var all []string
-	for _, s := range slices.SortedFunc(slices.Values(steps), func(a, b *Step) int { return cmp.Compare(node(a), node(b)) }) {
+	for _, s := range slices.SortedFunc(slices.Values(steps), byNode) {
 		all = append(all, Name(node(s)))
 	}
 	return strings.Join(slices.Compact(all), ",")
@@ -93,6 +108,8 @@ func (t *Trace) Lines() (lines []*Line) {
 			lines = append(lines, *l)
 		}
 	}
+
+	// Complete the text of each line, and group the lines that are equal.
 	type content struct {
 		company     message.CompanyID
 		route, text string
@@ -103,12 +120,17 @@ func (t *Trace) Lines() (lines []*Line) {
 	for _, l := range lines {
 		last := l.Steps[len(l.Steps)-1]
 		for i, n := range last.Via {
-			l.Text += [...]string{" via ", ","}[min(i, 1)] + n.String()
+			separator := ","
+			if i == 0 {
+				separator = " via "
+			}
+			l.Text += separator + n.String()
 		}
 		l.Text += last.fate()
 		key := content{last.Company, l.route(), l.Text, last.Index, last.Op}
 		seen[key] = append(seen[key], l)
 	}
+
 	for _, same := range seen {
 		if len(same) > 3 {
 			same[1].Repeats = len(same) - 2
@@ -157,11 +179,14 @@ func (t *Trace) Text(width int) string {
 // FullText is Text without a limit on the number of lines.
 func (t *Trace) FullText(width int) string { return table(t.Lines(), t.Companies(), width) }
 
+// table formats lines in columns. It has a column for the company if there are several.
 func table(lines []*Line, companies []message.CompanyID, width int) string {
 	timeWidth, routeWidth := 7, len("node")
 	for _, l := range lines {
-		timeWidth, routeWidth = max(timeWidth, len(Millis(l.Steps[0].US))), min(max(routeWidth, len(l.route())), maxRouteWidth)
+		timeWidth = max(timeWidth, len(Millis(l.Steps[0].US)))
+		routeWidth = min(max(routeWidth, len(l.route())), maxRouteWidth)
 	}
+
 	var b strings.Builder
 	row := func(ms, company, route, text string) {
 		if len(companies) > 1 {
@@ -178,6 +203,7 @@ func table(lines []*Line, companies []message.CompanyID, width int) string {
 		}
 		b.WriteString(line + "\n")
 	}
+
 	heading := "event"
 	if len(companies) == 1 {
 		heading += " in " + companies[0].Name()
@@ -203,6 +229,7 @@ func (s Step) MarshalJSON() ([]byte, error) {
 		}
 		return n
 	}
+
 	out := struct {
 		MS        json.Number        `json:"ms"`
 		Node      any                `json:"node"`
@@ -219,8 +246,19 @@ func (s Step) MarshalJSON() ([]byte, error) {
 		Dropped   bool               `json:"dropped,omitempty"`
 		ArrivedMS json.Number        `json:"arrived_ms,omitempty"`
 		Text      string             `json:"text"`
-	}{MS: json.Number(Millis(s.US)), Node: node(s.Node), Kind: s.Kind, Term: s.Term, Index: s.Index, Entries: s.Count, Via: s.Via,
-		Rejected: s.Rejected || s.Ignored || s.Way == Withheld || s.Status != message.Done, Dropped: s.Lost, Text: s.Text}
+	}{
+		MS:       json.Number(Millis(s.US)),
+		Node:     node(s.Node),
+		Kind:     s.Kind,
+		Term:     s.Term,
+		Index:    s.Index,
+		Entries:  s.Count,
+		Via:      s.Via,
+		Rejected: s.Rejected || s.Ignored || s.Way == Withheld || s.Status != message.Done,
+		Dropped:  s.Lost,
+		Text:     s.Text,
+	}
+
 	if s.Way == Received {
 		out.From = node(s.From)
 	} else if s.Way != Local {

@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// scope tells the events that a command has caused from the other activity of the cluster. Events do not name their cause, so it
-// goes by companies and log indexes.
+// scope distinguishes the events that a command has caused from the other activity of the cluster. Events do not name their cause,
+// so it decides by companies and log indexes.
 type scope struct {
 	// targeted is set if the command sent requests to companies or registers, and did not change the cluster itself. Otherwise, as
 	// for `kill`, anything may be its effect.
@@ -18,10 +18,10 @@ type scope struct {
 
 // involvement is what a command did in one company.
 type involvement struct {
-	entries    []uint64 // the indexes in the replies to its logged requests
-	unanswered map[uint32]bool
-	read       bool
-	disturbed  bool // there was an election or a lease recall, so any entry may matter
+	entries    []uint64        // the indexes in the replies to its logged requests
+	unanswered map[uint32]bool // the IDs of its logged requests that have no such reply yet
+	read       bool            // it sent a request that is not logged
+	disturbed  bool            // there was an election or a lease recall, so any entry may matter
 }
 
 // requestKey identifies a request at the node that serves it.
@@ -31,39 +31,51 @@ type requestKey struct {
 	op         message.Op
 }
 
+// scopeOf finds the scope of the shell's command in the ordered events.
 func scopeOf(all []*linked) scope {
 	s := scope{companies: map[message.CompanyID]*involvement{}, foreign: map[*linked]bool{}}
-	own := map[requestKey]bool{}
+	own := map[requestKey]bool{}        // the requests that came from this shell, and not from another client
 	serving := map[message.NodeID]int{} // the shell's requests that a node has not answered yet
 	for _, e := range all {
+		key := requestKey{e.Node, Shell, e.ID, e.Op}
 		switch {
 		case e.Kind == Request && e.Way == Sent && (e.From == Shell || serving[e.From] > 0):
 			s.involve(e)
 		case e.Kind == Request && e.Way == Received && e.From == Shell:
-			own[requestKey{e.Node, Shell, e.ID, e.Op}], s.foreign[e] = e.send != nil, e.send == nil
-			if e.send != nil {
+			fromThisShell := e.send != nil
+			own[key] = fromThisShell
+			s.foreign[e] = !fromThisShell
+			if fromThisShell {
 				serving[e.Node]++
 			}
 		case e.Kind == Read:
-			s.foreign[e] = e.From == e.Node || e.From == Shell && !own[requestKey{e.Node, Shell, e.ID, e.Op}]
+			s.foreign[e] = e.From == e.Node || (e.From == Shell && !own[key])
 		case e.Kind == Reply && e.Way == Sent && e.To == Shell:
-			if s.foreign[e] = !own[requestKey{e.Node, Shell, e.ID, e.Op}]; !s.foreign[e] {
+			s.foreign[e] = !own[key]
+			if own[key] {
 				serving[e.Node]--
 			}
 		}
-		if c := s.companies[e.Company]; c != nil && e.Kind == Reply && e.Way == Received && e.Index != 0 && c.unanswered[e.ID] {
+
+		loggedReply := e.Kind == Reply && e.Way == Received && e.Index != 0
+		if c := s.companies[e.Company]; c != nil && loggedReply && c.unanswered[e.ID] {
 			c.entries = append(c.entries, e.Index)
 			delete(c.unanswered, e.ID)
 		}
 	}
+
 	for _, e := range all {
-		if spec := e.Op.Spec(); e.Kind == Start || e.Node == Shell && spec.Target == message.ToDirectory && spec.Access == message.Admin {
+		spec := e.Op.Spec()
+		changesCluster := e.Node == Shell && spec.Target == message.ToDirectory && spec.Access == message.Admin
+		if e.Kind == Start || changesCluster {
 			s.targeted = false
 		}
-		if c := s.companies[e.Company]; c != nil && (e.Kind == Leader || e.Kind == Request && e.Op == message.REVOKE) {
+		recallsLease := e.Kind == Request && e.Op == message.REVOKE
+		if c := s.companies[e.Company]; c != nil && (e.Kind == Leader || recallsLease) {
 			c.disturbed = true
 		}
 	}
+
 	for _, c := range s.companies {
 		slices.Sort(c.entries)
 	}
@@ -78,6 +90,7 @@ func (s *scope) involve(e *linked) {
 	if !e.hasCompany() {
 		return
 	}
+
 	c := s.companies[e.Company]
 	if c == nil {
 		c = &involvement{unanswered: map[uint32]bool{}}
@@ -98,7 +111,9 @@ func (e *Event) hasCompany() bool {
 		return false
 	case Request, Reply:
 		target := e.Op.Spec().Target
-		return target == message.ToCompany || target == message.ToDirectory || e.Op == message.LEADER || e.Op == message.REVOKE || e.Op == message.APPLIED
+		routedToCompany := target == message.ToCompany || target == message.ToDirectory
+		namesCompany := e.Op == message.LEADER || e.Op == message.REVOKE || e.Op == message.APPLIED
+		return routedToCompany || namesCompany
 	}
 	return true
 }
@@ -108,11 +123,12 @@ func (s *scope) includes(e *linked) bool {
 	switch {
 	case s.foreign[e] || e.Kind == Heartbeat || e.Kind == HeartbeatAck:
 		return false
-	case e.Node == Shell || e.Kind == Reply && e.To == Shell:
+	case e.Node == Shell, e.Kind == Reply && e.To == Shell:
 		return true
 	case !s.targeted: // a confirmation is part of a read, such as the polling of the directory
 		return e.Kind != Read && e.Kind != Confirm && e.Kind != ConfirmAck
 	}
+
 	c := s.companies[e.Company]
 	if c == nil || !e.hasCompany() {
 		return false

@@ -26,9 +26,13 @@ func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 	fits := func(text string) bool { return strings.Count(text, "\n") <= rows }
 	companies := t.Companies()
 	eventful := slices.ContainsFunc(t.Steps, func(s Step) bool { return s.weight() > 0 })
-	if !eventful || len(companies) == 0 || len(companies) == 1 && fits(t.Text(width)) {
+	if !eventful || len(companies) == 0 {
 		return ""
 	}
+	if len(companies) == 1 && fits(t.Text(width)) {
+		return ""
+	}
+
 	company := t.mostEventful(preferred)
 	steps := slices.DeleteFunc(slices.Clone(t.Steps), func(s Step) bool { return s.InCompany && s.Company != company })
 	campaign := essential
@@ -36,6 +40,8 @@ func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 		campaign = detail
 	}
 	levels := rank(steps, campaign)
+
+	// Drop the least important steps until the rest fits.
 	var lines []*Line
 	for limit := incidental; limit >= essential; limit-- {
 		lines = mergeNodes(steps, levels, limit)
@@ -43,9 +49,12 @@ func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 			return text
 		}
 	}
-	for keep := min(rows, len(lines)) / 2; ; keep-- { // the cause and the outcome matter most
+
+	// If even the essential steps do not fit, keep both ends, because the cause and the outcome matter most.
+	for keep := min(rows, len(lines)) / 2; ; keep-- {
 		ends := slices.Concat(lines[:keep], lines[len(lines)-keep:])
-		text := table(ends, []message.CompanyID{company}, width) + fmt.Sprintf("(%d main steps in the middle do not fit)\n", len(lines)-2*keep)
+		text := table(ends, []message.CompanyID{company}, width)
+		text += fmt.Sprintf("(%d main steps in the middle do not fit)\n", len(lines)-2*keep)
 		if fits(text) || keep == 0 {
 			return text
 		}
@@ -69,10 +78,12 @@ func (s *Step) weight() int {
 	return 0
 }
 
+// overwrites reports whether the step replaces entries in its node's log.
 func (s *Step) overwrites() bool { return s.Kind == Sync && s.Last != 0 }
 
+// changesMembers reports whether e carries a change of membership that is not committed yet.
 func (e *Event) changesMembers() bool {
-	return e.Change != "" || e.Detail == Membership && e.Index > e.Commit
+	return e.Change != "" || (e.Detail == Membership && e.Index > e.Commit)
 }
 
 // mostEventful chooses the company of a summary. The directory comes last among equals, because it stores none of the user's data.
@@ -83,10 +94,12 @@ func (t *Trace) mostEventful(preferred message.CompanyID) message.CompanyID {
 			weights[s.Company] = max(weights[s.Company], s.weight())
 		}
 	}
+
 	companies := t.Companies()
 	best := companies[0]
 	for _, c := range companies {
-		if weights[c] > weights[best] || weights[c] == weights[best] && (c == preferred || best == 0) {
+		winsTie := weights[c] == weights[best] && (c == preferred || best == 0)
+		if weights[c] > weights[best] || winsTie {
 			best = c
 		}
 	}
@@ -116,7 +129,8 @@ func decisiveCampaign(steps []Step) (node message.NodeID, from, to int) {
 			return s.Node, began[s.Node], i
 		}
 		if s.Kind == Timeout {
-			node, began[s.Node] = s.Node, i
+			node = s.Node
+			began[s.Node] = i
 		}
 	}
 	return node, began[node], len(steps)
@@ -129,20 +143,26 @@ func rank(steps []Step, campaign level) []level {
 	levels := make([]level, len(steps))
 	for i := range steps {
 		s := &steps[i]
-		switch candidate, campaigns := s.candidate(); {
-		case campaigns && candidate == winner && from <= i && i < to:
+		candidate, campaigns := s.candidate()
+		forWinner := campaigns && candidate == winner
+		switch {
+		case forWinner && from <= i && i < to:
 			levels[i] = campaign
-		case campaigns && candidate == winner && i > to && s.Term == steps[to].Term && s.Kind != Timeout:
+		case forWinner && i > to && s.Term == steps[to].Term && s.Kind != Timeout:
 			levels[i] = routine // a vote that came too late to count
 		case campaigns, s.Kind == Leader && !s.won(), s.Kind == NewerTerm:
 			levels[i] = incidental
 		default:
 			levels[i] = log.rank(s)
 		}
-		if campaign != essential && (s.Kind == Transfer || s.Kind == StepDown || s.Detail == NoOp && s.Count == 1) {
+
+		onlyNoOp := s.Detail == NoOp && s.Count == 1
+		handover := s.Kind == Transfer || s.Kind == StepDown || onlyNoOp
+		if campaign != essential && handover {
 			levels[i] = max(levels[i], supporting) // "become the leader" says enough
 		}
 	}
+
 	for i, s := range steps { // in a second pass, because a leader may sync an entry before it sends it
 		switch {
 		case levels[i] != routine || !log.follows(&s):
@@ -163,24 +183,29 @@ type logRanker struct {
 	followed []uint64          // the indexes of the entries
 }
 
+// delivery is an append to one node, which either arrived or was lost.
 type delivery struct {
 	to   message.NodeID
 	lost bool
 }
 
+// follows reports whether s concerns one of the followed entries.
 func (r *logRanker) follows(s *Step) bool {
 	return slices.ContainsFunc(r.followed, func(i uint64) bool { return s.first() <= i && i <= s.Index })
 }
 
+// rank returns the level of the next step: essential or routine.
 func (r *logRanker) rank(s *Step) level {
 	to := delivery{s.To, s.Lost}
+	firstAppend := s.Kind == Append && s.Count > 0 && !r.appended[to]
+	catchesUp := s.first() <= s.Commit
 	switch {
 	case s.won(), s.Kind == Request && s.From == Shell && s.Op.Logged():
 		r.prompted = true
 		clear(r.appended)
 	case s.Kind == Start, s.Kind == Restore, s.Kind == Ack && s.Rejected:
 		delete(r.appended, delivery{to: s.Node})
-	case s.Kind == Append && s.Count > 0 && !r.appended[to] && (r.prompted || s.first() <= s.Commit), s.changesMembers():
+	case firstAppend && (r.prompted || catchesUp), s.changesMembers():
 		r.appended[to] = true
 		r.followed = append(r.followed, cmp.Or(s.Last, s.Index))
 	case s.overwrites(), s.From == Shell, s.To == Shell:
@@ -200,7 +225,8 @@ func mergeNodes(steps []Step, levels []level, limit level) (lines []*Line) {
 		hub   message.NodeID // the one sender of a message, or the one recipient of replies
 		round int            // of the candidate
 	}
-	open, rounds := map[content]*Line{}, map[message.NodeID]int{}
+	open := map[content]*Line{}
+	rounds := map[message.NodeID]int{}
 	for i := range steps {
 		s := &steps[i]
 		if s.Kind == Timeout {
@@ -209,11 +235,15 @@ func mergeNodes(steps []Step, levels []level, limit level) (lines []*Line) {
 		if levels[i] > limit {
 			continue
 		}
+
 		key := content{text: s.summaryText(), hub: s.From}
 		if candidate, campaigns := s.candidate(); campaigns {
-			key.hub, key.round = candidate, rounds[candidate]
+			key.hub = candidate
+			key.round = rounds[candidate]
 		}
-		if l := open[key]; l == nil || slices.Contains([]Kind{Append, Sync, Snapshot, Restore}, s.Kind) && s.US-l.Steps[0].US > maxMergeGapUS {
+
+		movesData := slices.Contains([]Kind{Append, Sync, Snapshot, Restore}, s.Kind)
+		if l := open[key]; l == nil || (movesData && s.US-l.Steps[0].US > maxMergeGapUS) {
 			open[key] = &Line{Text: key.text}
 			lines = append(lines, open[key])
 		}
@@ -229,7 +259,8 @@ func (s *Step) summaryText() string {
 	}
 	who := "a replica"
 	if s.Other != nil {
-		if who = Name(*s.Other); s.Change == Leaves {
+		who = Name(*s.Other)
+		if s.Change == Leaves {
 			who += "'s old replica" // a wiped node stays, with a new one
 		}
 	}
