@@ -14,12 +14,14 @@ const rememberedChanges = 16
 func Create(a message.Addr, token uint64, home message.NodeID, c message.FileChange) *message.Mapping {
 	m := Open(a, message.PageSize, token, home)
 	f := withAccess(message.File{UID: -1, GID: -1, Creator: c.Request}, c)
-	if m.File = &f; c.Reserve != 0 {
+	m.File = &f
+	if c.Reserve != 0 {
 		m.Reserve = min(max(c.Reserve, m.Size), message.WindowSize)
 	}
 	return m
 }
 
+// withAccess returns f with the permissions, user and group that c sets.
 func withAccess(f message.File, c message.FileChange) message.File {
 	if c.Mode != nil {
 		f.Mode = *c.Mode & 0o7777
@@ -41,17 +43,29 @@ func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, rec
 	if c.Size != nil && (!c.AtLeast || *c.Size > f.Size) {
 		f.Size = min(*c.Size, message.WindowSize)
 	}
-	if slices.Contains(f.Requests, c.Request) || f.Size == before.Size && f.Mode == before.Mode && f.UID == before.UID && f.GID == before.GID {
+	retry := slices.Contains(f.Requests, c.Request)
+	sameAccess := f.Mode == before.Mode && f.UID == before.UID && f.GID == before.GID
+	if retry || (sameAccess && f.Size == before.Size) {
 		return old, old.Size
 	}
-	f.Requests = append(slices.Clone(f.Requests[max(0, len(f.Requests)+1-rememberedChanges):]), c.Request)
+
+	forgotten := max(0, len(f.Requests)+1-rememberedChanges)
+	f.Requests = append(slices.Clone(f.Requests[forgotten:]), c.Request)
 	next := *old
-	next.File, next.Size, next.Epoch = &f, max(f.Size, message.PageSize), old.Epoch+1
+	next.File = &f
+	next.Size = max(f.Size, message.PageSize)
+	next.Epoch = old.Epoch + 1
+
 	_, units := next.UnitsOf(next.Address, next.Size)
 	next.Units = make([]message.Unit, units)
-	for i := copy(next.Units, old.Units); i < units && old.Scratch() && old.Attended(); i++ { // saves a log entry at each first use
-		next.Units[i] = message.Unit{Loan: message.LentToWrite, Floor: firstStamp(next.Epoch), Blank: true}
+	kept := copy(next.Units, old.Units)
+	if old.Scratch() && old.Attended() {
+		// Lend the new units right away, which saves a log entry at the first use of each.
+		for i := kept; i < units; i++ {
+			next.Units[i] = message.Unit{Loan: message.LentToWrite, Floor: firstStamp(next.Epoch), Blank: true}
+		}
 	}
+
 	switch {
 	case next.UnitPages() != old.UnitPages():
 		return &next, 0

@@ -22,6 +22,7 @@ type Memory interface {
 // maxPendingWants limits a node's unanswered Want messages.
 const maxPendingWants = 64
 
+// zeros is the contents of the blank pages that a Zeros message grants.
 var zeros [MaxRun * message.PageSize]byte
 
 // Holder is one node's side of the protocol. It requests pages from the home, and sends, downgrades or invalidates its copies
@@ -42,6 +43,7 @@ type Holder struct {
 	given        map[int]struct{} // pages that got a spare in this epoch
 }
 
+// pageRun is n consecutive pages.
 type pageRun struct{ first, n int }
 
 // NewHolder returns a Holder that continues from an existing table. It punches all pages that are not valid, because the previous
@@ -76,12 +78,17 @@ func (h *Holder) Holds() (valid, spares int) {
 
 // Enter starts the epoch of m, and reports the node's table to the home.
 func (h *Holder) Enter(m *message.Mapping) {
-	h.epoch, h.home, h.begun, h.pendingWants = m.Epoch, m.Home, false, nil
+	h.epoch = m.Epoch
+	h.home = m.Home
+	h.begun = false
+	h.pendingWants = nil
+
 	for i, e := range h.table {
 		if e.State().Valid() {
 			h.table[i] = entry(e.State(), firstStamp(m.Epoch))
 		}
 	}
+
 	h.releaseSpares(0)
 	clear(h.given) // the home's recovery decides what happens to these spares
 	h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
@@ -96,6 +103,7 @@ func (h *Holder) Freeze() {
 			h.mem.Protect(first, n)
 		}
 	})
+
 	// Revoke shared pages first, because other nodes will soon write them without asking this one.
 	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} {
 		Runs(0, len(h.table), h.State, func(first, n int, s State) {
@@ -113,7 +121,8 @@ func (h *Holder) Freeze() {
 func (h *Holder) Wipe() (unseen bool) {
 	for i, e := range h.table {
 		if e != 0 {
-			unseen, h.table[i] = unseen || e.recipient() == h.self, 0
+			unseen = unseen || e.recipient() == h.self
+			h.table[i] = 0
 		}
 	}
 	h.mem.Forget(0, len(h.table))
@@ -148,9 +157,13 @@ func (h *Holder) Wanted(page int) bool {
 
 // Handle processes a message. It returns false if it ignores the message as malformed or as part of another epoch (COHERENCE7).
 func (h *Holder) Handle(m Message) bool {
-	if h.epoch == 0 || m.Epoch != h.epoch || m.First+m.Pages > len(h.table) || m.Pages > MaxRun || m.Kind == Bytes && len(m.Data) != m.Pages*message.PageSize {
+	inEpoch := h.epoch != 0 && m.Epoch == h.epoch
+	validRange := m.First+m.Pages <= len(h.table) && m.Pages <= MaxRun
+	validData := m.Kind != Bytes || len(m.Data) == m.Pages*message.PageSize
+	if !inEpoch || !validRange || !validData {
 		return false
 	}
+
 	switch m.Kind {
 	case Survey:
 		h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
@@ -172,7 +185,8 @@ func (h *Holder) Handle(m Message) bool {
 		h.setState(m.First, m.Pages, Shared)
 		h.SendToHome(Message{Kind: Done, First: m.First, Data: h.mem.Read(m.First, m.Pages)})
 	case Zeros:
-		m.Kind, m.Data = Bytes, zeros[:m.Pages*message.PageSize]
+		m.Kind = Bytes
+		m.Data = zeros[:m.Pages*message.PageSize]
 		h.handleReply(m)
 	case Bytes, Upgrade, AlreadyHeld, Lost:
 		h.handleReply(m)
@@ -193,6 +207,7 @@ func (h *Holder) Handle(m Message) bool {
 	return true
 }
 
+// handleReply processes the reply to a Want.
 func (h *Holder) handleReply(m Message) {
 	h.pendingWants = slices.DeleteFunc(h.pendingWants, func(r pageRun) bool { return r.first == m.First })
 	switch m.Kind {
@@ -223,10 +238,12 @@ func (h *Holder) give(m Message) {
 		h.setEntries(m, Shared)
 		m.Data = h.mem.Read(m.First, m.Pages)
 	}
-	m.Kind, m.Stamp = Bytes, m.Stamp+1
+	m.Kind = Bytes
+	m.Stamp = m.Stamp + 1
 	h.out.Send(m.Node, m)
 }
 
+// protect revokes the programs' write access to the pages of m, if they have any.
 func (h *Holder) protect(m Message) {
 	if slices.ContainsFunc(h.table[m.First:][:m.Pages], func(e Entry) bool { return e.State() == Exclusive }) {
 		h.mem.Protect(m.First, m.Pages)
@@ -238,6 +255,7 @@ func (h *Holder) releaseSpares(before uint64) {
 	if h.KeepSpares {
 		clear(h.given)
 	}
+
 	var batch pageRun
 	for _, page := range slices.Sorted(maps.Keys(h.given)) {
 		if e := h.table[page]; e.State() >= spare {

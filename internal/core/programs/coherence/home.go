@@ -22,9 +22,13 @@ const firstUse = 16
 // memberSet is a bit set of indexes into the mapping's Members.
 type memberSet uint64
 
+// all iterates over the indexes in the set, in ascending order.
 func (s memberSet) all() iter.Seq[int] {
 	return func(yield func(int) bool) {
-		for ; s != 0 && yield(bits.TrailingZeros64(uint64(s))); s &= s - 1 {
+		for ; s != 0; s &= s - 1 { // clears the lowest bit
+			if !yield(bits.TrailingZeros64(uint64(s))) {
+				return
+			}
 		}
 	}
 }
@@ -46,8 +50,9 @@ type transfer struct {
 	then        func(data []byte) // called after the last one
 }
 
+// want is a member's pending request for pages.
 type want struct {
-	from int
+	from int // index into the mapping's Members
 	pageRun
 	write bool
 }
@@ -79,24 +84,41 @@ type Home struct {
 // NewHome starts the epoch of m. previous is this node's Home from an earlier epoch, or nil.
 func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 	m.Units = slices.Clone(m.Units)
-	h := &Home{m: m, out: out, log: log, reports: make([]report, len(m.Members)), pages: make([]pageInfo, m.Pages()),
-		locked: make([]bool, len(m.Units)), stamp: firstStamp(m.Epoch), transfers: map[int]*transfer{}}
+	h := &Home{
+		m:         m,
+		out:       out,
+		log:       log,
+		reports:   make([]report, len(m.Members)),
+		pages:     make([]pageInfo, m.Pages()),
+		locked:    make([]bool, len(m.Units)),
+		stamp:     firstStamp(m.Epoch),
+		transfers: map[int]*transfer{},
+	}
+
+	// Any page that is lent for writing may be dirty, unless this node has been the home throughout and knows that it is clean.
 	sameHome := previous != nil && previous.m.HomeSince == m.HomeSince
 	for i := range h.pages {
-		h.pages[i].dirty = m.Units[h.unit(i)].Loan == message.LentToWrite && (!sameHome || i >= len(previous.pages) || previous.pages[i].dirty)
+		if m.Units[h.unit(i)].Loan == message.LentToWrite {
+			knownClean := sameHome && i < len(previous.pages) && !previous.pages[i].dirty
+			h.pages[i].dirty = !knownClean
+		}
 	}
+
 	for i, x := range m.Members {
 		if x.Left == 0 {
 			h.present |= 1 << i
 		}
 	}
-	h.self, h.unreported = h.memberIndex(m.Home), h.present
+	h.self = h.memberIndex(m.Home)
+	h.unreported = h.present
 	h.send(h.present&^(1<<h.self), Message{Kind: Survey})
 	return h
 }
 
+// unit returns the unit that contains a page.
 func (h *Home) unit(page int) int { return page / h.m.UnitPages() }
 
+// memberIndex returns the index of a present member in the mapping's Members, or -1.
 func (h *Home) memberIndex(n message.NodeID) int {
 	return slices.IndexFunc(h.m.Members, func(x message.Mapper) bool { return x.Node == n && x.Left == 0 })
 }
@@ -129,16 +151,19 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 	if from < 0 || m.Epoch != h.m.Epoch || m.First+m.Pages > len(h.pages) {
 		return
 	}
+
 	switch t := h.transfers[m.First]; {
 	case m.Kind == Have && h.unreported != 0:
 		h.reports[from] = slices.Clone(m.Data)
-		if h.unreported &^= 1 << from; h.unreported == 0 {
+		h.unreported &^= 1 << from
+		if h.unreported == 0 {
 			h.rebuild()
 		}
 	case m.Kind == Want && m.Pages > 0 && len(h.wants) < maxPendingWants*message.MaxMappers:
 		h.wants = append(h.wants, want{from, pageRun{m.First, min(m.Pages, MaxRun)}, m.Write})
 	case m.Kind == Done && t != nil && t.pendingAcks > 0:
-		if t.pendingAcks--; t.pendingAcks == 0 {
+		t.pendingAcks--
+		if t.pendingAcks == 0 {
 			t.then(m.Data)
 		}
 	case m.Kind == Flush && m.Pages > 0:
@@ -171,11 +196,14 @@ func (h *Home) advance() {
 // serve answers a request or starts a transfer for it. The transfer covers the leading pages that are in the same state. serve
 // returns false if the request has to wait.
 func (h *Home) serve(w want) bool {
-	p, to, need := h.pages[w.first], memberSet(1)<<w.from, message.LentToRead
+	p := h.pages[w.first]
+	to := memberSet(1) << w.from
+	need := message.LentToRead
 	if w.write {
 		need = message.LentToWrite
 	}
 	ready := func(page int) bool { return !h.locked[h.unit(page)] && h.m.Units[h.unit(page)].Loan >= need }
+
 	switch {
 	case p.lost:
 		h.send(to, Message{Kind: Lost, First: w.first, Pages: 1})
@@ -189,10 +217,14 @@ func (h *Home) serve(w want) bool {
 		h.send(to, Message{Kind: AlreadyHeld, First: w.first})
 		return true
 	}
+
 	blank := func(page int) bool { return p.holders == 0 && h.m.Units[h.unit(page)].Blank }
-	if blank(w.first) { // nobody else has an interest in such pages yet, and a program reads them only to write them
-		w.n, w.write = min(max(w.n, firstUse), len(h.pages)-w.first), true
+	if blank(w.first) {
+		// No other node uses blank pages yet, and a program reads them only to write them, so grant several for writing.
+		w.n = min(max(w.n, firstUse), len(h.pages)-w.first)
+		w.write = true
 	}
+
 	n := 1
 	for n < w.n && h.pages[w.first+n] == p && ready(w.first+n) && blank(w.first+n) == blank(w.first) {
 		n++
@@ -204,19 +236,23 @@ func (h *Home) serve(w want) bool {
 // transferPages grants the pages r, which are all in state p, to the node that sent w. For a write, it first invalidates the
 // other copies.
 func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
-	to, source := memberSet(1)<<w.from, h.source(p.holders)
-	after := pageInfo{holders: p.holders | to, dirty: p.dirty}
-	others := memberSet(0)
+	to := memberSet(1) << w.from
+	source := h.source(p.holders)
 	if p.holders&to != 0 {
 		source = to
 	}
+
+	after := pageInfo{holders: p.holders | to, dirty: p.dirty}
+	mustDrop := memberSet(0)
 	if w.write {
-		after, others = pageInfo{holders: to, exclusive: true, dirty: true}, p.holders&^source
+		after = pageInfo{holders: to, exclusive: true, dirty: true}
+		mustDrop = p.holders &^ source
 	}
+
 	t := h.beginTransfer(r, after)
 	m := Message{First: r.first, Pages: r.n, Write: w.write, Stamp: t.stamp, Node: h.m.Members[w.from].Node}
 	end := func([]byte) { h.endTransfer(t) }
-	h.sendAndAwait(t, others, Message{Kind: Drop, First: r.first, Pages: r.n}, func([]byte) {
+	h.sendAndAwait(t, mustDrop, Message{Kind: Drop, First: r.first, Pages: r.n}, func([]byte) {
 		switch {
 		case source == to:
 			m.Kind = Upgrade
@@ -231,7 +267,8 @@ func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 				h.sendAndAwait(t, to, m, end)
 			})
 		default:
-			if m.Kind = Give; w.write {
+			m.Kind = Give
+			if w.write {
 				h.givers |= source
 			}
 			h.sendAndAwait(t, source, m, end)
@@ -244,7 +281,7 @@ func (h *Home) source(holders memberSet) memberSet {
 	if self := memberSet(1) << h.self; holders&self != 0 {
 		return self
 	}
-	return holders & -holders
+	return holders & -holders // the member with the lowest index
 }
 
 // beginTransfer marks the pages as busy, and records the state that they will have after the transfer.
@@ -264,7 +301,8 @@ func (h *Home) sendAndAwait(t *transfer, to memberSet, m Message, then func(data
 		then(nil)
 		return
 	}
-	t.pendingAcks, t.then = bits.OnesCount64(uint64(to)), then
+	t.pendingAcks = bits.OnesCount64(uint64(to))
+	t.then = then
 	h.send(to, m)
 }
 

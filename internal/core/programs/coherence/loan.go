@@ -19,16 +19,18 @@ const (
 // already lent as needed.
 func (h *Home) borrow(r pageRun, loan message.Loan) {
 	free := func(u int) bool {
-		return !h.locked[u] && h.m.Units[u].Loan < loan &&
-			!slices.ContainsFunc(h.recalls, func(c message.Recall) bool { return c.First <= u && u < c.End && c.Loan < loan })
+		recalled := func(c message.Recall) bool { return c.First <= u && u < c.End && c.Loan < loan }
+		return !h.locked[u] && h.m.Units[u].Loan < loan && !slices.ContainsFunc(h.recalls, recalled)
 	}
-	first, limit := h.unit(r.first), h.unit(r.first+r.n-1)+1
+	first := h.unit(r.first)
+	limit := h.unit(r.first+r.n-1) + 1
 	if !free(first) {
 		return
 	}
 	if loan == message.LentToRead { // reading ahead is safe, because a read loan cannot lose data
 		limit = min(max(limit, first+readAhead), len(h.m.Units))
 	}
+
 	s := message.MapStep{First: first, End: first, Unit: message.Unit{Loan: loan, Floor: h.nextStamp()}}
 	for ; s.End < limit && free(s.End); s.End++ {
 		h.locked[s.End] = true
@@ -80,11 +82,17 @@ func (h *Home) Recall(all []message.Recall) {
 	h.advance()
 }
 
+// flush starts the write-back that a member has asked for with the Flush message m.
 func (h *Home) flush(from int, m Message) {
-	wb := &writeBack{next: h.unit(m.First), end: h.unit(m.First+m.Pages-1) + 1, loan: message.LentToRead, then: func(lost bool) {
-		h.ReleaseSpares()
-		h.send(1<<from, Message{Kind: Flushed, Stamp: m.Stamp, Write: lost})
-	}}
+	wb := &writeBack{
+		next: h.unit(m.First),
+		end:  h.unit(m.First+m.Pages-1) + 1,
+		loan: message.LentToRead,
+		then: func(lost bool) {
+			h.ReleaseSpares()
+			h.send(1<<from, Message{Kind: Flushed, Stamp: m.Stamp, Write: lost})
+		},
+	}
 	if m.Write {
 		wb.invalidate = 1 << from
 	}
@@ -99,9 +107,12 @@ func (h *Home) advanceWriteBacks() (unlocked bool) {
 		for wb.stage != stageUnlock && h.runStage(wb) {
 			wb.stage++
 		}
-		if unlocked = wb.stage == stageUnlock && wb.inFlight == 0; unlocked {
+
+		unlocked = wb.stage == stageUnlock && wb.inFlight == 0
+		if unlocked {
 			clear(h.locked[wb.next:wb.lockedEnd])
-			wb.next, wb.stage = wb.lockedEnd, stageLock
+			wb.next = wb.lockedEnd
+			wb.stage = stageLock
 		}
 		if wb.next >= wb.end {
 			h.writeBacks = slices.Delete(h.writeBacks, i, i+1)
@@ -119,7 +130,10 @@ func (h *Home) runStage(wb *writeBack) bool {
 	if wb.inFlight > 0 && wb.stage != stageSave {
 		return false
 	}
-	first, end := wb.next*h.m.UnitPages(), min(wb.lockedEnd*h.m.UnitPages(), len(h.pages))
+
+	// The pages of the current batch are [first, end).
+	first := wb.next * h.m.UnitPages()
+	end := min(wb.lockedEnd*h.m.UnitPages(), len(h.pages))
 	switch wb.stage {
 	case stageLock:
 		return h.lockUnits(wb)
@@ -131,7 +145,8 @@ func (h *Home) runStage(wb *writeBack) bool {
 		}
 		wb.cursor = first
 	case stageSave:
-		if h.save(wb, end); wb.inFlight > 0 {
+		h.save(wb, end)
+		if wb.inFlight > 0 {
 			return false
 		}
 		h.returnUnits(wb, message.LentToRead)
@@ -149,17 +164,29 @@ func (h *Home) runStage(wb *writeBack) bool {
 // lockUnits locks the next batch of units that need work, and reports whether there is one. It skips units that contain a lost
 // page.
 func (h *Home) lockUnits(wb *writeBack) bool {
-	lost := func(u int) bool { _, is := slices.BinarySearch(h.lostUnits, u); return is }
+	lost := func(u int) bool {
+		_, found := slices.BinarySearch(h.lostUnits, u)
+		return found
+	}
+
+	// Skip to the first unit that needs work.
 	for ; wb.next < wb.end && !h.locked[wb.next]; wb.next++ {
 		if lost(wb.next) {
 			wb.lost = true
-		} else if l := h.m.Units[wb.next].Loan; l > wb.loan || l != message.NotLent && wb.invalidate != 0 {
+			continue
+		}
+		loan := h.m.Units[wb.next].Loan
+		mustInvalidate := loan != message.NotLent && wb.invalidate != 0
+		if loan > wb.loan || mustInvalidate {
 			break
 		}
 	}
+
 	limit := min(wb.end, wb.next+max(1, writeBackPages/h.m.UnitPages()))
-	for wb.lockedEnd = wb.next; wb.lockedEnd < limit && !h.locked[wb.lockedEnd] && !lost(wb.lockedEnd); wb.lockedEnd++ {
+	wb.lockedEnd = wb.next
+	for wb.lockedEnd < limit && !h.locked[wb.lockedEnd] && !lost(wb.lockedEnd) {
 		h.locked[wb.lockedEnd] = true
+		wb.lockedEnd++
 	}
 	return wb.lockedEnd > wb.next
 }
@@ -167,13 +194,16 @@ func (h *Home) lockUnits(wb *writeBack) bool {
 // save writes dirty pages to the log. Their holders keep shared copies.
 func (h *Home) save(wb *writeBack, end int) {
 	for wb.cursor < end && wb.inFlight < maxConcurrentSaves {
-		r, p := pageRun{wb.cursor, 1}, h.pages[wb.cursor]
+		r := pageRun{wb.cursor, 1}
+		p := h.pages[wb.cursor]
 		for r.first+r.n < end && r.n < MaxRun && h.pages[r.first+r.n] == p {
 			r.n++
 		}
-		if wb.cursor += r.n; !p.dirty {
+		wb.cursor += r.n
+		if !p.dirty {
 			continue
 		}
+
 		wb.inFlight++
 		t := h.beginTransfer(r, pageInfo{holders: p.holders, dirty: true})
 		h.sendAndAwait(t, h.source(p.holders), Message{Kind: Downgrade, First: r.first, Pages: r.n}, func(data []byte) {
@@ -188,7 +218,8 @@ func (h *Home) save(wb *writeBack, end int) {
 
 // invalidateCopies tells the members in wb.invalidate to drop their copies, which by now equal the log's version.
 func (h *Home) invalidateCopies(wb *writeBack, first, end int) {
-	Runs(first, end, func(i int) memberSet { return h.pages[i].holders }, func(first, n int, holders memberSet) {
+	holdersOf := func(page int) memberSet { return h.pages[page].holders }
+	Runs(first, end, holdersOf, func(first, n int, holders memberSet) {
 		if holders&wb.invalidate == 0 {
 			return
 		}
@@ -201,6 +232,7 @@ func (h *Home) invalidateCopies(wb *writeBack, first, end int) {
 	})
 }
 
+// returnUnits reduces the loans of the current batch to at most loan. It writes no log entry if none is higher.
 func (h *Home) returnUnits(wb *writeBack, loan message.Loan) {
 	if !slices.ContainsFunc(h.m.Units[wb.next:wb.lockedEnd], func(u message.Unit) bool { return u.Loan > loan }) {
 		return

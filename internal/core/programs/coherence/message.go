@@ -68,6 +68,8 @@ type Sender interface {
 	Send(to message.NodeID, m Message)
 }
 
+// headerSize is the size of an encoded message without its Data: Kind (1 byte), Write (1), Node (2), Epoch (4), First (4),
+// Pages (4) and Stamp (8).
 const headerSize = 24
 
 var (
@@ -85,7 +87,8 @@ func (m *Message) Append(b []byte) []byte {
 	b = byteOrder.AppendUint32(b, uint32(m.Epoch))
 	b = byteOrder.AppendUint32(b, uint32(m.First))
 	b = byteOrder.AppendUint32(b, uint32(m.Pages))
-	return append(byteOrder.AppendUint64(b, m.Stamp), m.Data...)
+	b = byteOrder.AppendUint64(b, m.Stamp)
+	return append(b, m.Data...)
 }
 
 // Parse decodes b, which must hold exactly one message. The result's Data aliases b.
@@ -93,8 +96,16 @@ func Parse(b []byte) (Message, error) {
 	if len(b) < headerSize || b[1] > 1 || byteOrder.Uint16(b[2:]) >= message.MaxNodes {
 		return Message{}, errMalformed
 	}
-	return Message{Kind: Kind(b[0]), Write: b[1] == 1, Node: message.NodeID(byteOrder.Uint16(b[2:])), Epoch: uint64(byteOrder.Uint32(b[4:])),
-		First: int(byteOrder.Uint32(b[8:])), Pages: int(byteOrder.Uint32(b[12:])), Stamp: byteOrder.Uint64(b[16:]), Data: b[headerSize:]}, nil
+	return Message{
+		Kind:  Kind(b[0]),
+		Write: b[1] == 1,
+		Node:  message.NodeID(byteOrder.Uint16(b[2:])),
+		Epoch: uint64(byteOrder.Uint32(b[4:])),
+		First: int(byteOrder.Uint32(b[8:])),
+		Pages: int(byteOrder.Uint32(b[12:])),
+		Stamp: byteOrder.Uint64(b[16:]),
+		Data:  b[headerSize:],
+	}, nil
 }
 
 // Runs calls f for each run of consecutive pages in [first, end) that have the same key. A run has at most MaxRun pages.

@@ -12,20 +12,26 @@ func (h *Home) rebuild() {
 	for _, x := range h.m.Absent() {
 		safeStamp = max(safeStamp, firstStamp(x.Left))
 	}
-	entries, stamp := make([]Entry, len(h.m.Members)), h.nextStamp()
-	recovered, last := -1, spareDecision{}
-	Runs(0, len(h.pages), func(i int) spareDecision {
+
+	entries := make([]Entry, len(h.m.Members))
+	stamp := h.nextStamp()
+	recovered := -1         // the last page that was recovered
+	last := spareDecision{} // the decision for that page
+	decide := func(i int) spareDecision {
 		if i > recovered { // Runs may call this twice for the first page of a run
 			for n := range h.present.all() {
 				entries[n] = h.reports[n].at(i)
 			}
-			recovered, last = i, h.recoverPage(i, entries, safeStamp)
+			last = h.recoverPage(i, entries, safeStamp)
+			recovered = i
 		}
 		return last
-	}, func(first, n int, v spareDecision) {
+	}
+	Runs(0, len(h.pages), decide, func(first, n int, v spareDecision) {
 		h.send(v.revive, Message{Kind: Revive, First: first, Pages: n, Stamp: stamp})
 		h.send(v.forget, Message{Kind: Forget, First: first, Pages: n})
 	})
+
 	h.reports = nil
 	h.send(h.present, Message{Kind: Begin})
 }
@@ -34,15 +40,18 @@ func (h *Home) rebuild() {
 // the log's version. That version must be provably the latest: either it is at least as new as safeStamp, or it was sent to a
 // present member that never received it. Otherwise the page is lost (COHERENCE6).
 func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecision {
-	p, u := &h.pages[i], h.unit(i)
+	p := &h.pages[i]
+	u := h.unit(i)
 	var spares, owner memberSet
 	best := entry(spare, h.m.Units[u].Floor) // the log's version, unless a spare is newer
 	for n, e := range entries {
 		switch s := e.State(); {
 		case s.Valid():
-			p.holders, p.exclusive = p.holders|1<<n, s == Exclusive
+			p.holders = p.holders | 1<<n
+			p.exclusive = s == Exclusive
 		case s >= spare:
-			if spares |= 1 << n; e.Stamp() > best.Stamp() {
+			spares |= 1 << n
+			if e.Stamp() > best.Stamp() {
 				best, owner = e, 1<<n
 			}
 		}
@@ -50,8 +59,13 @@ func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecisi
 	if p.holders != 0 || !p.dirty {
 		return spareDecision{forget: spares}
 	}
+
 	recipient := h.memberIndex(best.recipient())
-	unreceived := recipient >= 0 && firstStamp(h.m.Members[recipient].Since) <= best.Stamp() && entries[recipient].Stamp() <= best.Stamp()
+	unreceived := false
+	if recipient >= 0 {
+		wasMember := firstStamp(h.m.Members[recipient].Since) <= best.Stamp()
+		unreceived = wasMember && entries[recipient].Stamp() <= best.Stamp()
+	}
 	if best.Stamp() < safeStamp && !unreceived {
 		p.lost = true
 		h.lostPages++
@@ -60,6 +74,7 @@ func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecisi
 		}
 		return spareDecision{}
 	}
+
 	p.holders, p.dirty = owner, owner != 0
 	return spareDecision{revive: owner, forget: spares &^ owner}
 }

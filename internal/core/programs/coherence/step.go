@@ -21,19 +21,29 @@ func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapp
 
 // Step applies a step that its sender proposed in the given epoch, and returns the new mapping. It does not modify old.
 func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
-	if step >= message.MapLeave && step <= message.MapSave && (epoch != old.Epoch || !old.Attended()) || Discards(old, step, s) && epoch != old.Epoch {
+	stale := epoch != old.Epoch
+	needsHome := step >= message.MapLeave && step <= message.MapSave
+	fenced := needsHome && (stale || !old.Attended())
+	if fenced || (stale && Discards(old, step, s)) {
 		return nil, message.Errorf(message.Fenced, "epoch %d of the mapping at %s has ended; nothing was changed", epoch, old.Address)
 	}
-	if s.First < 0 || s.First > s.End || s.End > len(old.Units) || s.Unit.Loan > message.LentToWrite || s.Member.Node >= message.MaxNodes {
-		return nil, message.Errorf(message.InvalidArgument, "the memory at %s has no units %d to %d, or there is no such loan or node", old.Address, s.First, s.End)
+
+	validUnits := 0 <= s.First && s.First <= s.End && s.End <= len(old.Units)
+	if !validUnits || s.Unit.Loan > message.LentToWrite || s.Member.Node >= message.MaxNodes {
+		return nil, message.Errorf(message.InvalidArgument, "the memory at %s has no units %d to %d, or there is no such loan or node",
+			old.Address, s.First, s.End)
 	}
+
 	m := *old
-	m.Members, m.Units = slices.Clone(m.Members), slices.Clone(m.Units)
+	m.Members = slices.Clone(m.Members)
+	m.Units = slices.Clone(m.Units)
 	x := m.Member(s.Member.Node)
 	present := x != nil && x.Left == 0 && x.Session == s.Member.Session
+
 	switch {
 	case step == message.MapJoin && m.Scratch() && !s.Scratch:
-		return nil, message.Errorf(message.Unsupported, "the mapd of node %s is from an older dmalloc, and cannot use the heap of a job; end the node's programs, and restart it", s.Member.Node)
+		return nil, message.Errorf(message.Unsupported, "the mapd of node %s is from an older dmalloc, and cannot use the heap of a job; end the node's programs, and restart it",
+			s.Member.Node)
 	case step == message.MapJoin:
 		if err := join(&m, s.Member); err != nil {
 			return nil, err
@@ -43,7 +53,8 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 		m.Members = slices.DeleteFunc(m.Members, func(x message.Mapper) bool { return x.Node == s.Member.Node })
 	case step == message.MapExpire && present && x.Joined == s.Member.Joined:
 		m.Epoch++
-		x.Left, m.Awaited = m.Epoch, append(slices.Clip(m.Awaited), x.Node)
+		x.Left = m.Epoch
+		m.Awaited = append(slices.Clip(m.Awaited), x.Node)
 	case Discards(old, step, s):
 		m.Epoch++
 		m.Members, m.Awaited = nil, nil
@@ -62,6 +73,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	case step == message.MapReturn:
 		reduceLoans(&m, s)
 	}
+
 	normalize(&m)
 	return &m, nil
 }
@@ -84,19 +96,26 @@ func Saved(old *message.Mapping, first, end int) *message.Mapping {
 	return &m
 }
 
+// join adds a member to m, or replaces the node's earlier membership, and starts a new epoch.
 func join(m *message.Mapping, member message.Mapper) *message.Error {
 	x := m.Member(member.Node)
 	switch {
 	case Exhausted(m):
-		return message.Errorf(message.OutOfMemory, "nodes have joined the memory at %s too often; end its programs, and unmap it", m.Address)
+		return message.Errorf(message.OutOfMemory, "nodes have joined the memory at %s too often; end its programs, and unmap it",
+			m.Address)
 	case x == nil && len(m.Members) == message.MaxMappers:
-		return message.Errorf(message.OutOfMemory, "%d nodes have the memory at %s mapped, as many as can; use one of them", len(m.Members), m.Address)
+		return message.Errorf(message.OutOfMemory, "%d nodes have the memory at %s mapped, as many as can; use one of them",
+			len(m.Members), m.Address)
 	case x != nil && x.Session != member.Session && x.Left == 0:
-		return message.Errorf(message.Busy, "a previous mapd on node %s may still be using the mapping at %s; try again in 3 s", x.Node, m.Address)
+		return message.Errorf(message.Busy, "a previous mapd on node %s may still be using the mapping at %s; try again in 3 s",
+			x.Node, m.Address)
 	}
+
 	m.Epoch++
 	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), func(n message.NodeID) bool { return n == member.Node })
-	member.Since, member.Joined, member.Left = m.Epoch, m.Epoch, 0
+	member.Since = m.Epoch
+	member.Joined = m.Epoch
+	member.Left = 0
 	switch {
 	case x == nil:
 		m.Members = append(m.Members, member)
@@ -110,8 +129,10 @@ func join(m *message.Mapping, member message.Mapper) *message.Error {
 	return nil
 }
 
+// lend raises the loans of the units in s to at least that of s.Unit.
 func lend(m *message.Mapping, s message.MapStep) {
-	if s.Unit.Blank = false; s.Unit.Loan != message.LentToWrite {
+	s.Unit.Blank = false
+	if s.Unit.Loan != message.LentToWrite {
 		s.Unit = message.Unit{Loan: s.Unit.Loan}
 	}
 	for i := s.First; i < s.End; i++ {
@@ -121,6 +142,7 @@ func lend(m *message.Mapping, s message.MapStep) {
 	}
 }
 
+// reduceLoans lowers the loans of the units in s to at most that of s.Unit.
 func reduceLoans(m *message.Mapping, s message.MapStep) {
 	for i := s.First; i < s.End; i++ {
 		if m.Units[i].Loan > s.Unit.Loan {
@@ -132,9 +154,12 @@ func reduceLoans(m *message.Mapping, s message.MapStep) {
 // normalize runs after every step. It chooses a new home if the old one has left, and ends the read loans if no member is
 // present. It also drops the absent members that cannot have anything newer than the log.
 func normalize(m *message.Mapping) {
-	if i := slices.IndexFunc(m.Members, func(x message.Mapper) bool { return x.Left == 0 }); i >= 0 && !m.Attended() {
-		m.Home, m.HomeSince = m.Members[i].Node, m.Epoch
+	firstPresent := slices.IndexFunc(m.Members, func(x message.Mapper) bool { return x.Left == 0 })
+	if firstPresent >= 0 && !m.Attended() {
+		m.Home = m.Members[firstPresent].Node
+		m.HomeSince = m.Epoch
 	}
+
 	oldest, attended := m.Epoch, m.Attended()
 	for i, u := range m.Units {
 		if u.Loan == message.LentToWrite {
@@ -158,15 +183,22 @@ func forgetAbsent(m *message.Mapping, epoch uint64) {
 // all pages count as lost.
 func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 	m := Open(old.Address, old.Size, token, old.Home)
-	m.Reserve, m.Units = old.Reserve, make([]message.Unit, len(old.Units))
-	m.Epoch, m.Dead, m.Unlinked, m.File = 1, &message.Mapper{Node: old.Home, Left: 1}, old.Unlinked, old.File
+	m.Reserve = old.Reserve
+	m.Units = make([]message.Unit, len(old.Units))
+	m.Epoch = 1
+	m.Dead = &message.Mapper{Node: old.Home, Left: 1}
+	m.Unlinked = old.Unlinked
+	m.File = old.File
 	lend(m, message.MapStep{End: len(m.Units), Unit: message.Unit{Loan: message.LentToWrite}})
 	return m
 }
 
 // Check returns an error if the mapping is inconsistent.
 func Check(m *message.Mapping) error {
-	if m.Size == 0 || max(m.Size, m.Reserve) > message.WindowSize || m.Scratch() && m.Size > m.Reserve || m.Address%message.PageSize != 0 || len(m.Members) > message.MaxMappers {
+	validSize := m.Size != 0 && max(m.Size, m.Reserve) <= message.WindowSize
+	exceedsReserve := m.Scratch() && m.Size > m.Reserve
+	aligned := m.Address%message.PageSize == 0
+	if !validSize || exceedsReserve || !aligned || len(m.Members) > message.MaxMappers {
 		return errors.New("invalid address, size or number of members")
 	}
 	if _, units := m.UnitsOf(m.Address, m.Size); units != len(m.Units) {
@@ -194,6 +226,7 @@ func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *mess
 		nodes = append(nodes, x.Node.String())
 	}
 	slices.Sort(nodes)
+
 	name, age := cmp.Or(name, m.Address.String()), "an older version"
 	if at := m.Units[page/m.UnitPages()].AtMS; at != 0 {
 		age = fmt.Sprintf("the version from %v ago", time.Duration(max(nowMS-at, 1000)/1000)*time.Second)
@@ -202,6 +235,10 @@ func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *mess
 	if m.Scratch() {
 		advice = "the heap of a job is not replicated, so start the job again"
 	}
-	return message.Errorf(message.Lost, "the page at %s of %s is lost: its latest contents may be on the host of node %s, which is down or unreachable; %s",
-		m.Address+message.Addr(page)*message.PageSize, name, cmp.Or(strings.Join(slices.Compact(nodes), " or "), m.Home.String()), advice)
+
+	address := m.Address + message.Addr(page)*message.PageSize
+	absent := strings.Join(slices.Compact(nodes), " or ")
+	return message.Errorf(message.Lost,
+		"the page at %s of %s is lost: its latest contents may be on the host of node %s, which is down or unreachable; %s",
+		address, name, cmp.Or(absent, m.Home.String()), advice)
 }

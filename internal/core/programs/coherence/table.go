@@ -17,7 +17,7 @@ const (
 func (s State) Valid() bool { return s == Shared || s == Exclusive }
 
 // Allows reports whether programs may read the page or, if write is set, write it.
-func (s State) Allows(write bool) bool { return s == Exclusive || s == Shared && !write }
+func (s State) Allows(write bool) bool { return s == Exclusive || (s == Shared && !write) }
 
 // Entry packs a page's state and stamp into one word, so that a single store updates both (COHERENCE3). An absent page keeps its last
 // stamp.
@@ -46,17 +46,20 @@ func (e Entry) recipient() message.NodeID {
 	return message.NodeID(e.State() - spareFor)
 }
 
+// firstStamp returns the lowest stamp of an epoch.
 func firstStamp(epoch uint64) uint64 { return epoch << countBits }
 
 // report is a run-length encoded table. Each run consists of its end page (exclusive) and its entry.
 type report []byte
 
+// runSize is the size of one run of a report: 4 bytes for its end, and 8 for its entry.
 const runSize = 12
 
 func reportOf(table []Entry) (r report) {
 	for i, e := range table {
 		if i+1 == len(table) || table[i+1] != e {
-			r = byteOrder.AppendUint64(byteOrder.AppendUint32(r, uint32(i+1)), uint64(e))
+			r = byteOrder.AppendUint32(r, uint32(i+1))
+			r = byteOrder.AppendUint64(r, uint64(e))
 		}
 	}
 	return r

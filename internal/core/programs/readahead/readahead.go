@@ -6,12 +6,12 @@ import (
 )
 
 const (
-	maxScans      = 16
-	maxRecent     = 8
-	firstWindow   = 4
-	growth        = 4
-	straysPerPage = 2 // stray faults for each page of its window, after which a scan has ended
-	slack         = 8 // strides, or a quarter of its window, by which a scan may have skipped past its last window
+	maxScans      = 16 // scans that a Tracker follows at once
+	maxRecent     = 8  // stray faults that it remembers
+	firstWindow   = 4  // pages in the first window of a scan
+	growth        = 4  // factor by which each window exceeds the previous one
+	straysPerPage = 2  // stray faults for each page of its window, after which a scan has ended
+	slack         = 8  // strides, or a quarter of its window, by which a scan may have skipped past its last window
 )
 
 // Plan is a run of pages to prefetch. They may be outside the caller's address range.
@@ -19,7 +19,7 @@ type Plan struct {
 	First, Stride, Count int
 	Trigger              int // the page that is omitted
 	Passed               int // strides that the scan has advanced since its previous plan
-	Length               int // and since it began
+	Length               int // strides that the scan has advanced since it began
 }
 
 // Pages returns the pages of the plan, in the order in which the program will need them.
@@ -33,10 +33,11 @@ func (p Plan) Pages() iter.Seq[int] {
 	}
 }
 
+// scan is a sequence of faults at a constant distance, the stride.
 type scan struct {
 	stride, window int
 	trigger, next  int // next is the first page that has not been requested
-	first, last    int // faults
+	first, last    int // the pages of its first and its latest fault
 	expires        int // the count of stray faults at which it is forgotten
 }
 
@@ -51,29 +52,42 @@ type Tracker struct {
 func (t *Tracker) Miss(page, maxWindow int) Plan {
 	s, found := t.continued(page)
 	if !found {
-		if s.stride = t.stride(page); s.stride == 0 {
-			t.recent, t.strays = push(t.recent, page, maxRecent), t.strays+1
+		s.stride = t.stride(page)
+		if s.stride == 0 {
+			t.recent = push(t.recent, page, maxRecent)
+			t.strays++
 			return Plan{}
 		}
 		s.first, s.last = page, page
 	}
+
 	s.window = min(max(s.window*growth, firstWindow), maxWindow)
-	p := Plan{First: s.next, Stride: s.stride, Count: s.window, Passed: (page - s.last) / s.stride, Length: (page - s.first) / s.stride}
-	if !found || page != s.trigger {
-		p.First, p.Count = page+s.stride, 2*s.window
+	p := Plan{
+		First:  s.next,
+		Stride: s.stride,
+		Count:  s.window,
+		Passed: (page - s.last) / s.stride,
+		Length: (page - s.first) / s.stride,
 	}
+	if !found || page != s.trigger { // nothing ahead of the program has been requested, so plan two windows
+		p.First = page + s.stride
+		p.Count = 2 * s.window
+	}
+
 	s.next = p.First + p.Count*s.stride
 	s.trigger = s.next - s.window*s.stride
-	p.Trigger, s.last, s.expires = s.trigger, page, t.strays+straysPerPage*s.window
+	p.Trigger = s.trigger
+	s.last = page
+	s.expires = t.strays + straysPerPage*s.window
 	t.scans = push(t.scans, s, maxScans)
 	return p
 }
 
-// continued removes and returns the scan that a fault continues: READAHEAD1.
+// continued removes and returns the scan that a fault continues (READAHEAD1).
 func (t *Tracker) continued(page int) (scan, bool) {
 	t.scans = slices.DeleteFunc(t.scans, func(s scan) bool { return t.strays > s.expires })
 	for i, s := range t.scans {
-		if past := page - s.next; page == s.trigger || past%s.stride == 0 && uint(past/s.stride) <= uint(max(slack, s.window/4)) {
+		if page == s.trigger || s.justPast(page) {
 			t.scans = slices.Delete(t.scans, i, i+1)
 			return s, true
 		}
@@ -81,11 +95,20 @@ func (t *Tracker) continued(page int) (scan, bool) {
 	return scan{}, false
 }
 
+// justPast reports whether page is on the stride of s, and only a few strides beyond its last window.
+func (s scan) justPast(page int) bool {
+	past := page - s.next
+	// The conversion to uint also rejects a page before the end of the window.
+	return past%s.stride == 0 && uint(past/s.stride) <= uint(max(slack, s.window/4))
+}
+
 // stride returns the stride of a scan that begins with recent faults and reaches page, or 0. Two adjacent pages make a scan, as
 // do three at equal distances.
 func (t *Tracker) stride(page int) int {
 	for i, before := range slices.Backward(t.recent) {
-		if d := page - before; d == 1 || d == -1 || d != 0 && slices.Contains(t.recent[:i], before-d) {
+		d := page - before
+		adjacent := d == 1 || d == -1
+		if adjacent || (d != 0 && slices.Contains(t.recent[:i], before-d)) {
 			t.recent = slices.Delete(t.recent, i, i+1)
 			return d
 		}
