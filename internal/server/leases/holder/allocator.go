@@ -16,7 +16,7 @@ import (
 )
 
 // Allocator serves small allocations from runs: batches of blocks that a company has preallocated for this node. Package
-// run makes the decisions, and Allocator adds the messages, the clock, the lock and the run file. It implements
+// prealloc makes the decisions, and Allocator adds the messages, the clock, the lock and the run file. It implements
 // client.Runs and is safe for concurrent use.
 type Allocator struct {
 	host      service.Host
@@ -57,14 +57,27 @@ type AllocatorConfig struct {
 
 // NewAllocator returns the Allocator of a node. Its background work starts when the node runs its services.
 func NewAllocator(host service.Host, cfg AllocatorConfig) *Allocator {
-	return &Allocator{host: host, cfg: cfg, session: cfg.Session, wake: make(chan struct{}, 1), tellSlots: make(chan struct{}, maxTells),
-		stock: prealloc.New(cfg.Blocks), changed: make(chan struct{})}
+	return &Allocator{
+		host:      host,
+		cfg:       cfg,
+		session:   cfg.Session,
+		wake:      make(chan struct{}, 1),
+		tellSlots: make(chan struct{}, maxTells),
+		stock:     prealloc.New(cfg.Blocks),
+		changed:   make(chan struct{}),
+	}
 }
 
 // Service returns the service for runs: the TAKE and TELL handlers, and the loop that requests and claims runs.
 func (s *Allocator) Service() service.Service {
-	return service.Service{Name: "runs", Run: s.run, Tick: s.drain, Counters: s.counters, Gauges: s.gauges,
-		Handlers: map[message.Op]service.Handler{message.TAKE: s.handleTake, message.TELL: s.handleTell}}
+	return service.Service{
+		Name:     "runs",
+		Run:      s.run,
+		Tick:     s.drain,
+		Counters: s.counters,
+		Gauges:   s.gauges,
+		Handlers: map[message.Op]service.Handler{message.TAKE: s.handleTake, message.TELL: s.handleTell},
+	}
 }
 
 // RecoveryService returns the task that settles the runs of the node's earlier processes.
@@ -83,13 +96,15 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	s.mu.Lock()
 	out, ok, kick := s.stock.Take(size, s.now())
 	if ok {
-		if err := s.file.recordHanded(out); err != nil { // RUN2: a block that cannot be recorded is not handed out, nor is any later one
+		// RUN2: a block that cannot be recorded is not handed out, nor is any later one.
+		if err := s.file.recordHanded(out); err != nil {
 			s.host.Log().Error("cannot record which preallocated blocks are in use", "error", err)
 			s.stock.End()
 			ok = false
 		}
 	}
 	s.mu.Unlock()
+
 	if kick {
 		s.wakeUp()
 	}
@@ -97,8 +112,12 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 		return message.Allocation{}, false
 	}
 	s.handed.Add(1)
-	return message.Allocation{Address: out.Address, Size: size, State: message.Allocated,
-		Blocks: []message.Block{{Address: out.Address, Size: size, Company: out.Company, Behind: out.Address}}}, true
+	return message.Allocation{
+		Address: out.Address,
+		Size:    size,
+		State:   message.Allocated,
+		Blocks:  []message.Block{{Address: out.Address, Size: size, Company: out.Company, Behind: out.Address}},
+	}, true
 }
 
 // Handed returns the run of a block whose company may not know yet that it was handed out, and how many blocks of that run
@@ -125,9 +144,10 @@ func (s *Allocator) waitReported(ctx context.Context, mark func()) error {
 	s.mu.Unlock()
 	for {
 		s.mu.Lock()
-		telling, changed := s.stock.Closing(), s.changed
+		closing := s.stock.Closing()
+		changed := s.changed
 		s.mu.Unlock()
-		if !telling {
+		if !closing {
 			return nil
 		}
 		s.wakeUp()
@@ -166,6 +186,7 @@ func (s *Allocator) run() {
 	}
 }
 
+// step starts the requests that are due, and returns the time until the next step.
 func (s *Allocator) step() time.Duration {
 	s.mu.Lock()
 	asks, pause := s.stock.Due(s.now())
@@ -205,6 +226,7 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 	if ok {
 		ok = s.recordCompany(c)
 	}
+
 	var given *prealloc.Given
 	full := !ok
 	if ok {
@@ -226,6 +248,7 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 			full = true
 		}
 	}
+
 	s.mu.Lock()
 	s.stock.Gave(ask, given, full, s.now())
 	s.mu.Unlock()
@@ -259,6 +282,7 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask prealloc.Ask) {
 	}
 	m.Index = ask.Order
 	message.Set(m, message.ClaimRequest{Session: s.session, Run: ask.Number, Allocated: ask.Handed, End: ask.End})
+
 	outcome, end := prealloc.Unknown, uint64(0)
 	a, err := s.forward(ctx, ask.Company, m)
 	switch {
@@ -269,6 +293,7 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask prealloc.Ask) {
 	case a.Status == message.Fenced:
 		outcome = prealloc.Fenced
 	}
+
 	s.mu.Lock()
 	s.stock.Done(ask, outcome, end, s.now())
 	s.mu.Unlock()
@@ -292,6 +317,7 @@ func (s *Allocator) drain() {
 	if me == nil || !me.Leaving {
 		return
 	}
+
 	s.mu.Lock()
 	idle := s.settled || s.settling || s.file == nil
 	s.mu.Unlock()
@@ -309,23 +335,28 @@ func (s *Allocator) drain() {
 // process does it from the run file.
 func (s *Allocator) EndSession(ctx context.Context) {
 	s.mu.Lock()
-	rows, idle := s.stock.End(), s.file == nil || s.settled || s.settling
+	rows := s.stock.End()
+	idle := s.file == nil || s.settled || s.settling
 	s.ended = true
 	s.settling = s.settling || !idle
 	s.mu.Unlock()
 	if idle {
 		return
 	}
-	left := false
-	if x, err := readRunFile(s.host.Dir(), s.session, platform.BootID()); err == nil { // otherwise the leaders settle the session
-		x.rows = rows
-		left = s.settleSession(ctx, x)
+
+	settled := false
+	record, err := readRunFile(s.host.Dir(), s.session, platform.BootID())
+	if err == nil { // otherwise the leaders settle the session
+		record.rows = rows
+		settled = s.settleSession(ctx, record)
 	}
-	if left {
+	if settled {
 		_ = removeRunFile(s.host.Dir(), s.session) // if this fails, settling again is harmless
 	}
+
 	s.mu.Lock()
-	s.settling, s.settled = false, left
+	s.settling = false
+	s.settled = settled
 	s.mu.Unlock()
 }
 
@@ -351,7 +382,8 @@ func (s *Allocator) settleSession(ctx context.Context, x sessionRecord) bool {
 					m.Blocks = append(m.Blocks, message.RunCount{Run: r.Number, Allocated: r.Handed}.Block())
 				}
 			}
-			if a, err := s.forward(ctx, c, m); err != nil || a.Status != message.Done {
+			a, err := s.forward(ctx, c, m)
+			if err != nil || a.Status != message.Done {
 				failed.Store(true)
 			}
 		})
@@ -366,7 +398,8 @@ func (s *Allocator) recoverSessions() {
 	for _, session := range listRunFiles(s.host.Dir(), s.session) {
 		x, err := readRunFile(s.host.Dir(), session, platform.BootID())
 		if err != nil {
-			s.host.Log().Warn("cannot determine which preallocated blocks were used before the restart; all that may be in use stay allocated", "session", session, "why", err.Error())
+			s.host.Log().Warn("cannot determine which preallocated blocks were used before the restart; all that may be in use stay allocated",
+				"session", session, "why", err.Error())
 			_ = removeRunFile(s.host.Dir(), session) // the leaders settle the session
 			continue
 		}
@@ -397,7 +430,9 @@ func (s *Allocator) handleTake(m *message.Message, reply func(*message.Message))
 		return
 	}
 	a := m.Answer(message.Done, "")
-	a.Address, a.Size, a.Blocks = x.Address, x.Size, x.Blocks
+	a.Address = x.Address
+	a.Size = x.Size
+	a.Blocks = x.Blocks
 	reply(a)
 }
 
@@ -409,6 +444,7 @@ func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message))
 		reply(m.Answer(message.Busy, "too many requests are waiting for this node to report its preallocated blocks; try again"))
 		return
 	}
+
 	started := s.host.Go(func() {
 		defer func() { <-s.tellSlots }()
 		ctx, cancel := wait.Within(s.host.Context(), tellTimeout)
@@ -430,7 +466,11 @@ func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message))
 }
 
 func (s *Allocator) counters() []message.Counter {
-	return []message.Counter{{Name: "runs_handed_out", Value: s.handed.Load()}, {Name: "runs_set_aside", Value: s.runs.Load()}, {Name: "runs_claims", Value: s.claims.Load()}}
+	return []message.Counter{
+		{Name: "runs_handed_out", Value: s.handed.Load()},
+		{Name: "runs_set_aside", Value: s.runs.Load()},
+		{Name: "runs_claims", Value: s.claims.Load()},
+	}
 }
 
 func (s *Allocator) gauges() []message.Counter {

@@ -43,12 +43,13 @@ func (d *dedupTable) begin(m *message.Message, now time.Duration) writeState {
 		delete(d.entries, d.order[0])
 		d.order = d.order[1:]
 	}
+
 	key := requestID{m.Client, m.Seq}
-	x, before := d.entries[key]
+	x, seen := d.entries[key]
 	switch {
 	case x.absorbed:
 		return writeAbsorbed
-	case before || m.Seq == 0:
+	case seen || m.Seq == 0:
 		return writeLogged
 	case len(d.entries) >= maxDedupEntries:
 		return dedupFull

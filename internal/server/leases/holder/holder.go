@@ -37,8 +37,8 @@ type Holder struct {
 
 	generation [message.MaxCompany + 1]atomic.Uint64 // the latest known generation, by company
 
-	mu       sync.Mutex // guards the fields below
-	changed  chan struct{}
+	mu       sync.Mutex                             // guards the fields below
+	changed  chan struct{}                          // closed and replaced by broadcast
 	inflight map[requestID][]func(*message.Message) // replies owed to duplicates of a request in progress
 }
 
@@ -49,10 +49,12 @@ type requestID struct {
 }
 
 const (
-	maxInflight    = 4096            // further requests get Busy
-	forwardTimeout = 3 * time.Second // for a request to a leader on a client's behalf
-	flushTimeout   = 5 * time.Second // for writing back one piece
-	idleInterval   = time.Minute
+	maxInflight     = 4096            // further requests get Busy
+	maxDuplicates   = 16              // copies of a request that can wait for its response
+	maxListedLeases = 1000            // in the refusal of a RELEASE
+	forwardTimeout  = 3 * time.Second // for a request to a leader on a client's behalf
+	flushTimeout    = 5 * time.Second // for writing back one piece
+	idleInterval    = time.Minute
 )
 
 // Config holds what a Holder needs from its node besides service.Host.
@@ -70,10 +72,19 @@ type Config struct {
 // New returns the Holder of a node. Its background work starts when the node runs its Service.
 func New(host service.Host, cfg Config) *Holder {
 	budget := cmp.Or(cfg.Budget, message.DefaultCache)
-	return &Holder{host: host, cfg: cfg, clock: boottime.Clock{Source: cfg.Uptime}, cache: cache.New(budget), session: cfg.Session,
-		slots: make(chan struct{}, maxInflight), wake: make(chan struct{}, 1), changed: make(chan struct{}),
+	return &Holder{
+		host:     host,
+		cfg:      cfg,
+		clock:    boottime.Clock{Source: cfg.Uptime},
+		cache:    cache.New(budget),
+		session:  cfg.Session,
+		slots:    make(chan struct{}, maxInflight),
+		wake:     make(chan struct{}, 1),
+		changed:  make(chan struct{}),
 		losses:   losses{flushing: map[*cache.DirtyRange]bool{}},
-		inflight: map[requestID][]func(*message.Message){}, dedup: dedupTable{entries: map[requestID]dedupEntry{}}}
+		inflight: map[requestID][]func(*message.Message){},
+		dedup:    dedupTable{entries: map[requestID]dedupEntry{}},
+	}
 }
 
 // Read copies cached bytes into p, and reports whether a valid lease covers them. It implements client.Local, so the
@@ -116,13 +127,18 @@ func (h *Holder) waitUntil(ctx context.Context, ready func() bool) bool {
 
 // runRequest runs f for a request in a new goroutine, or replies Busy if there is no slot. Duplicates that arrive
 // meanwhile share the response, so a request never runs twice at the same time.
-func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) *message.Message) {
+func (h *Holder) runRequest(
+	m *message.Message,
+	reply func(*message.Message),
+	limit time.Duration,
+	f func(ctx context.Context) *message.Message,
+) {
 	key := requestID{m.Client, m.Seq}
-	single := m.Seq != 0
-	if single {
+	deduplicate := m.Seq != 0
+	if deduplicate {
 		h.mu.Lock()
 		if others, ok := h.inflight[key]; ok {
-			if len(others) < 16 { // the client retries a duplicate that gets no response
+			if len(others) < maxDuplicates { // the client retries a duplicate that gets no response
 				h.inflight[key] = append(others, reply)
 			}
 			h.mu.Unlock()
@@ -131,9 +147,10 @@ func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), li
 		h.inflight[key] = nil
 		h.mu.Unlock()
 	}
+
 	finish := func(a *message.Message) {
 		var others []func(*message.Message)
-		if single {
+		if deduplicate {
 			h.mu.Lock()
 			others = h.inflight[key]
 			delete(h.inflight, key)
@@ -145,6 +162,7 @@ func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), li
 			other(&b)
 		}
 	}
+
 	select {
 	case h.slots <- struct{}{}:
 	default:
@@ -165,7 +183,8 @@ func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), li
 
 // forward sends m to the company's leader. After an error the outcome is unknown.
 func (h *Holder) forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	m.Source, m.Target = h.host.ID(), message.NoNode
+	m.Source = h.host.ID()
+	m.Target = message.NoNode
 	a, err := h.host.Heap().Forward(ctx, company, m)
 	if err == nil && a.Status == message.Done {
 		h.observeIndex(company, a.Index)
@@ -173,6 +192,7 @@ func (h *Holder) forward(ctx context.Context, company message.CompanyID, m *mess
 	return a, err
 }
 
+// observeIndex raises maxIndex for a company to at least index.
 func (h *Holder) observeIndex(company message.CompanyID, index uint64) {
 	seen := &h.maxIndex[company]
 	for {
@@ -196,28 +216,34 @@ func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
 		return
 	}
-	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message { return h.flushAndAcquire(ctx, m) })
+
+	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
+		return h.flushAndAcquire(ctx, m)
+	})
 }
 
 // flushAndAcquire requests a lease after writing back the dirty pages of the leases that it may replace. The grant ends
 // those leases, and would fence a later write-back under their tokens (LEASE18).
 func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *message.Message {
-	question, known := h.cache.BeginRequest(m.Address, m.Size), true
+	request := h.cache.BeginRequest(m.Address, m.Size)
+	known := true // whether the outcome is known
 	defer func() {
-		h.cache.EndRequest(question, known)
+		h.cache.EndRequest(request, known)
 		h.broadcast()
 	}()
+
 	written := h.waitUntil(ctx, func() bool {
-		pieces, ready := h.cache.ReadyToRequest(question)
+		pieces, ready := h.cache.ReadyToRequest(request)
 		if len(pieces) > 0 {
 			h.flush(ctx, pieces)
-			_, ready = h.cache.ReadyToRequest(question)
+			_, ready = h.cache.ReadyToRequest(request)
 		}
 		return ready
 	})
 	if !written {
 		return m.Answer(message.Unavailable, "the node could not flush the writes cached under an earlier lease; nothing was changed; try again")
 	}
+
 	a, err := h.requestLease(ctx, m)
 	if err != nil {
 		known = false
@@ -229,13 +255,18 @@ func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *messa
 // requestLease asks the leader for the lease that m describes. After an error the lease may have been granted.
 func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message.Message, error) {
 	q := message.New(message.LEASE)
-	q.Address, q.Size, q.Length, q.Txn = m.Address, m.Size, m.Length, m.Txn
+	q.Address = m.Address
+	q.Size = m.Size
+	q.Length = m.Length
+	q.Txn = m.Txn
 	q.Flags = m.Flags & (message.Exclusive | message.PartOf)
 	q.NameChecks = m.NameChecks
-	q.Final, q.Value = h.host.ID(), h.session
+	q.Final = h.host.ID()
+	q.Value = h.session
 	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
 		q.Flags |= message.WriteBack
 	}
+
 	sent := h.cfg.Uptime.Exact() // LEASE11: before the first attempt
 	a, err := h.forward(ctx, m.Company, q)
 	if err != nil {
@@ -244,8 +275,18 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	if a.Status != message.Done {
 		return relayResponse(m, a), nil
 	}
-	l := message.Lease{Company: m.Company, Address: a.Address, Size: a.Size, Mode: "r", Token: a.Token, Holder: h.host.ID(), Session: h.session,
-		LengthMS: a.Length, WriteBack: q.Flags&message.WriteBack != 0}
+
+	l := message.Lease{
+		Company:   m.Company,
+		Address:   a.Address,
+		Size:      a.Size,
+		Mode:      "r",
+		Token:     a.Token,
+		Holder:    h.host.ID(),
+		Session:   h.session,
+		LengthMS:  a.Length,
+		WriteBack: q.Flags&message.WriteBack != 0,
+	}
 	if q.Flags&message.Exclusive != 0 {
 		l.Mode = "w"
 	}
@@ -261,9 +302,15 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 		h.sendRelease(ctx, l)
 		return m.Answer(message.Retry, "the lease was granted too late and has been released; try again"), nil
 	}
+
 	l.LeftMS = uint64(max(0, (cache.Until(sent, l.LengthMS) - h.cfg.Uptime.Exact()).Milliseconds()))
 	out := m.Answer(message.Done, "")
-	out.Address, out.Size, out.Token, out.Length, out.Index, out.Term = l.Address, l.Size, l.Token, l.LengthMS, a.Index, a.Term
+	out.Address = l.Address
+	out.Size = l.Size
+	out.Token = l.Token
+	out.Length = l.LengthMS
+	out.Index = a.Index
+	out.Term = a.Term
 	out.Data = message.JSON(l)
 	return out, nil
 }
@@ -271,7 +318,10 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 // sendRelease tells the leader that a lease is no longer used. If that fails, the lease expires.
 func (h *Holder) sendRelease(ctx context.Context, l message.Lease) (*message.Message, error) {
 	q := message.New(message.RELEASE)
-	q.Token, q.Final, q.Address, q.Size = l.Token, h.host.ID(), l.Address, l.Size
+	q.Token = l.Token
+	q.Final = h.host.ID()
+	q.Address = l.Address
+	q.Size = l.Size
 	return h.forward(ctx, l.Company, q)
 }
 
@@ -288,7 +338,11 @@ func (h *Holder) unknownOutcome(m *message.Message, err error) *message.Message 
 // relayResponse returns a copy of the leader's response a, addressed to the sender of m.
 func relayResponse(m, a *message.Message) *message.Message {
 	out := *a
-	out.Client, out.Seq, out.Source, out.Target, out.Company = m.Client, m.Seq, m.Target, m.Source, m.Company
+	out.Client = m.Client
+	out.Seq = m.Seq
+	out.Source = m.Target
+	out.Target = m.Source
+	out.Company = m.Company
 	return &out
 }
 
@@ -300,21 +354,29 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 		if !ok {
 			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
 			held := h.cache.Held(h.clock.Now())
-			a.Data = message.JSON(held[:min(len(held), 1000)])
-			a.Blocks = h.takeLost(m, cache.Range{Address: m.Address - m.Address%message.PageSize, Size: message.PageSize})
+			a.Data = message.JSON(held[:min(len(held), maxListedLeases)])
+			page := cache.Range{Address: m.Address - m.Address%message.PageSize, Size: message.PageSize}
+			a.Blocks = h.takeLost(m, page)
 			return a
 		}
+
 		h.flushLease(ctx, l, h.cache.Release(l))
 		h.waitUntil(ctx, func() bool { return h.lossesKnown(rangeOf(l)) }) // if ctx ends, sendRelease fails
-		if a, err := h.sendRelease(ctx, l); err != nil {
+		a, err := h.sendRelease(ctx, l)
+		if err != nil {
 			return h.unknownOutcome(m, err)
-		} else if a.Status != message.Done && a.Status != message.Fenced {
+		}
+		if a.Status != message.Done && a.Status != message.Fenced {
 			return relayResponse(m, a)
 		}
+
 		out := m.Answer(message.Done, "")
-		out.Data, out.Token = message.JSON(l), l.Token
-		if out.Blocks = h.takeLost(m, rangeOf(l)); len(out.Blocks) > 0 {
-			out.Status, out.Text = message.Fenced, lostText
+		out.Data = message.JSON(l)
+		out.Token = l.Token
+		out.Blocks = h.takeLost(m, rangeOf(l))
+		if len(out.Blocks) > 0 {
+			out.Status = message.Fenced
+			out.Text = lostText
 		}
 		return out
 	})
@@ -326,6 +388,7 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 		reply(m.Answer(message.Stale, "the lease belongs to another session of this node"))
 		return
 	}
+
 	l := message.Lease{Company: m.Company, Address: m.Address, Size: m.Size, Token: m.Token}
 	if plantedDrops {
 		h.recordLost(h.cache.Abandon(l))
@@ -338,6 +401,7 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 		reply(m.Answer(message.Done, ""))
 		return
 	}
+
 	h.runRequest(m, reply, message.MaxLease*time.Millisecond, func(ctx context.Context) *message.Message {
 		h.flushLease(ctx, l, pieces)
 		return m.Answer(message.Done, "")
@@ -360,6 +424,7 @@ func (h *Holder) run() {
 	defer timer.Stop()
 	var flushing sync.WaitGroup
 	defer flushing.Wait()
+
 	for {
 		now := h.cfg.Uptime.Exact()
 		pieces := append(h.cache.Expire(now), h.cache.NextFlush(now)...)
@@ -371,15 +436,16 @@ func (h *Holder) run() {
 				h.flush(ctx, pieces)
 			})
 		}
+
 		h.forgetFlushed(false)
-		wait := idleInterval
+		pause := idleInterval
 		if next, ok := h.cache.Next(); ok {
-			wait = min(wait, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
+			pause = min(pause, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
 		}
 		if len(pieces) > 0 {
-			wait = min(wait, 100*time.Millisecond) // check again for pages that were busy
+			pause = min(pause, 100*time.Millisecond) // check again for pages that were busy
 		}
-		timer.Reset(wait)
+		timer.Reset(pause)
 		select {
 		case <-h.host.Context().Done():
 			return
@@ -396,18 +462,22 @@ func (h *Holder) ReleaseAll(ctx context.Context) {
 	defer h.forgetFlushed(true)
 	all := h.cache.Held(h.clock.Now())
 	h.flush(ctx, h.cache.FlushAll())
+
 	byCompany := map[message.CompanyID]bool{}
 	for _, l := range all {
 		h.flush(ctx, h.cache.Release(l))
 		byCompany[l.Company] = true
 	}
+
 	h.waitUntil(ctx, func() bool { return h.settled(wholeHeap()) })
 	h.recordLost(h.cache.Drop())
+
 	var wg sync.WaitGroup
 	for id := range byCompany {
 		wg.Go(func() {
 			q := message.New(message.RELEASE)
-			q.Final, q.Value = h.host.ID(), h.session
+			q.Final = h.host.ID()
+			q.Value = h.session
 			_, _ = h.forward(ctx, id, q) // on failure the leases expire
 		})
 	}

@@ -28,11 +28,11 @@ const (
 // losses keeps track of absorbed writes until they are flushed or their loss is reported, also across a crash.
 type losses struct {
 	mu       sync.Mutex
-	dirty    []cache.Range              // of the leases that have absorbed writes
+	dirty    []cache.Range              // the ranges of the leases that have absorbed writes
 	flushing map[*cache.DirtyRange]bool // the cache forgets these if their lease ends meanwhile
 	lost     []cache.Range              // not yet reported
 	saved    []cache.Range              // the content of lossFile
-	bytes    uint64                     // that this process has lost
+	bytes    uint64                     // the total that this process has lost
 	reported []lossReport               // the latest ones; at most maxLostRanges
 }
 
@@ -73,12 +73,14 @@ func (h *Holder) LoadLosses() {
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
+
 	var x lossRecord
 	if err != nil || json.Unmarshal(data, &x) != nil || x.CRC != checksum(x.Ranges) {
 		h.host.Log().Warn("the record of cached writes is unreadable, so any of them may have been lost", "file", lossFile)
 		x.Ranges = []cache.Range{wholeHeap()}
 	}
-	h.losses.saved, h.losses.lost = x.Ranges, slices.Clone(x.Ranges)
+	h.losses.saved = x.Ranges
+	h.losses.lost = slices.Clone(x.Ranges)
 }
 
 // saveLosses updates lossFile, and reports whether it is current. The caller holds losses.mu.
@@ -87,12 +89,14 @@ func (h *Holder) saveLosses() bool {
 	if slices.Equal(all, h.losses.saved) {
 		return true
 	}
+
 	var err error
 	if path := filepath.Join(h.host.Dir(), lossFile); len(all) == 0 {
 		err = os.RemoveAll(path) // it may be gone already
 	} else {
-		durably := atomicfile.Options{SyncDir: func(dir string) error { return atomicfile.SyncDir(dir, syscall.EINVAL) }}
-		err = atomicfile.WriteFile(os.OpenFile, path, message.JSON(lossRecord{all, checksum(all)}), durably)
+		syncDir := func(dir string) error { return atomicfile.SyncDir(dir, syscall.EINVAL) }
+		data := message.JSON(lossRecord{all, checksum(all)})
+		err = atomicfile.WriteFile(os.OpenFile, path, data, atomicfile.Options{SyncDir: syncDir})
 	}
 	if err == nil {
 		h.losses.saved = all
@@ -106,7 +110,8 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if x := rangeOf(lease); !slices.Contains(l.dirty, x) {
-		if l.dirty = append(l.dirty, x); len(l.lost) >= maxLostRanges || !h.saveLosses() {
+		l.dirty = append(l.dirty, x)
+		if len(l.lost) >= maxLostRanges || !h.saveLosses() {
 			l.dirty = l.dirty[:len(l.dirty)-1]
 			return cache.NotBuffered
 		}
@@ -122,12 +127,16 @@ func (h *Holder) forgetFlushed(all bool) {
 	defer l.mu.Unlock()
 	l.dirty = slices.DeleteFunc(l.dirty, func(x cache.Range) bool {
 		lease, held := h.cache.At(x.Address, h.clock.Now())
-		return (all || !held || !lease.WriteBack) && h.dirtyBytes(x) == 0 && h.lossesKnownLocked(x)
+		mayAbsorbMore := held && lease.WriteBack
+		if mayAbsorbMore && !all {
+			return false
+		}
+		return h.dirtyBytes(x) == 0 && h.lossesKnownLocked(x)
 	})
 	h.saveLosses() // after a failure, it only lists too much
 }
 
-// noteFlush notes whether the outcome of a piece is open.
+// noteFlush records that the flush of a piece has begun (open is true), or that its outcome is known.
 func (l *losses) noteFlush(p *cache.DirtyRange, open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,7 +166,7 @@ func (h *Holder) recordLost(lost []cache.Range) {
 // settled reports whether each absorbed write in a range has been flushed or recorded as lost.
 func (h *Holder) settled(x cache.Range) bool { return h.dirtyBytes(x) == 0 && h.lossesKnown(x) }
 
-// lossesKnown is settled for the writes that have left the cache.
+// lossesKnown is like settled, but considers only the writes that are no longer in the cache.
 func (h *Holder) lossesKnown(x cache.Range) bool {
 	h.losses.mu.Lock()
 	defer h.losses.mu.Unlock()
@@ -183,18 +192,22 @@ func (h *Holder) takeLost(m *message.Message, asked cache.Range) (out []message.
 	if i := slices.IndexFunc(l.reported, func(r lossReport) bool { return r.to == id }); i >= 0 {
 		return l.reported[i].lost
 	}
+
 	var rest []cache.Range
 	for _, x := range l.lost {
 		if before, in, after := split(x, asked); in.Size > 0 && len(out) < maxLostRanges {
 			c, _ := in.Address.Company()
-			out, rest = append(out, message.Block{Company: c, Address: in.Address, Size: in.Size}), append(rest, before, after)
+			out = append(out, message.Block{Company: c, Address: in.Address, Size: in.Size})
+			rest = append(rest, before, after)
 		} else {
 			rest = append(rest, x)
 		}
 	}
+
 	l.lost = slices.DeleteFunc(rest, func(x cache.Range) bool { return x.Size == 0 })
 	if len(out) > 0 && m.Seq != 0 {
-		l.reported = append(l.reported[max(0, len(l.reported)+1-maxLostRanges):], lossReport{id, out})
+		forgotten := max(0, len(l.reported)+1-maxLostRanges)
+		l.reported = append(l.reported[forgotten:], lossReport{id, out})
 	}
 	h.wakeUp()
 	return out

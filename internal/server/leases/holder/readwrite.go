@@ -17,6 +17,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 		h.host.Submit(m, reply)
 		return
 	}
+
 	// A read without the flag was sent here because this node leads the company, not because it holds the lease. It must
 	// not see dirty bytes, which may still be lost (LEASE6). So hidden is checked after copying: if nothing is dirty then,
 	// the copied bytes are in the log. Otherwise the read goes to the leader, which revokes the lease first.
@@ -32,6 +33,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 		reply(a)
 		return
 	}
+
 	f, ok := h.cache.BeginFill(m.Address, m.Size)
 	if !ok || f.Size > message.MaxData {
 		h.readUncached(m, reply)
@@ -57,7 +59,9 @@ func (h *Holder) readCached(m *message.Message) *message.Message {
 		return nil
 	}
 	a := m.Answer(message.Done, "")
-	a.Address, a.Size, a.Data = m.Address, m.Size, data
+	a.Address = m.Address
+	a.Size = m.Size
+	a.Data = data
 	return a
 }
 
@@ -71,6 +75,8 @@ func (h *Holder) leasedSinceLookup(m *message.Message) bool {
 	return held && l.Token <= m.LookedUp()
 }
 
+// txnOf returns the transaction by which the cache identifies the block of m. It is zero unless m addresses a part of an
+// allocation that spans companies.
 func txnOf(m *message.Message) message.Txn {
 	if m.Flags&message.PartOf != 0 {
 		return m.Txn
@@ -81,7 +87,9 @@ func txnOf(m *message.Message) message.Txn {
 // fill fetches pages into the cache, using their lease's token.
 func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fill) message.Code {
 	q := message.New(message.READ)
-	q.Address, q.Size, q.Token = f.Address, f.Size, f.Token
+	q.Address = f.Address
+	q.Size = f.Size
+	q.Token = f.Token
 	a, err := h.forward(ctx, company, q)
 	switch {
 	case err != nil:
@@ -89,6 +97,7 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 	case a.Status != message.Done:
 		return a.Status
 	}
+
 	live := make([]cache.Extent, 0, len(a.Blocks))
 	for _, b := range a.Blocks {
 		x := cache.Extent{Address: b.Address, Size: b.Size}
@@ -103,11 +112,17 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 
 // readThrough reads from the leader, under the lease's token, what the cache cannot serve.
 func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint64) *message.Message {
-	if m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0 || h.cache.Unwritten(m.Address, m.Size) > 0 {
+	wholePages := m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0
+	if wholePages || h.cache.Unwritten(m.Address, m.Size) > 0 {
 		return m.Answer(message.Unavailable, "this node cannot read the page right now; send the request to the leader")
 	}
+
 	q := message.New(message.READ)
-	q.Address, q.Size, q.Txn, q.Flags, q.Token = m.Address, m.Size, m.Txn, m.Flags&message.PartOf, token
+	q.Address = m.Address
+	q.Size = m.Size
+	q.Txn = m.Txn
+	q.Flags = m.Flags & message.PartOf
+	q.Token = token
 	q.NameChecks = m.NameChecks
 	a, err := h.forward(ctx, m.Company, q)
 	if err != nil {
@@ -130,10 +145,11 @@ func (h *Holder) readUncached(m *message.Message, reply func(*message.Message)) 
 // ServeWrite serves WRITE, CAS and ADD under an exclusive lease. It absorbs the write in the cache if write-back allows
 // that, and otherwise writes through. Other writes take the usual path through Host.Submit.
 func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
-	size := uint64(8)
+	size := uint64(8) // CAS and ADD change one word
 	if m.Op == message.WRITE {
 		size = uint64(len(m.Data))
 	}
+
 	fresh := false // only the first copy of a write may be absorbed
 	if m.Op == message.WRITE && m.Flags&message.WriteBack != 0 {
 		if m.Value != h.session {
@@ -152,8 +168,10 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 		case writeNew:
 			fresh = true
 		}
-		m.Value, reply = 0, h.withSession(reply)
+		m.Value = 0
+		reply = h.withSession(reply)
 	}
+
 	m.Flags &^= message.WriteBack
 	if m.Token != 0 || !h.cache.Any() {
 		h.host.Submit(m, reply)
@@ -164,6 +182,7 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 		h.host.Submit(m, reply)
 		return
 	}
+
 	if !h.cfg.Validate(m, reply) {
 		return
 	}
@@ -198,13 +217,16 @@ func (h *Holder) absorb(ctx context.Context, m *message.Message, l message.Lease
 			outcome = h.buffer(m, l)
 		}
 	}
+
 	switch outcome {
 	case cache.Buffered:
 		h.dedup.markAbsorbed(m)
 		h.wakeUp()
 		return absorbedResponse(m)
 	case cache.Late:
-		if _, lost := h.flush(ctx, h.cache.Flush(m.Address, uint64(len(m.Data)))); len(lost) > 0 {
+		pieces := h.cache.Flush(m.Address, uint64(len(m.Data)))
+		_, lost := h.flush(ctx, pieces)
+		if len(lost) > 0 {
 			return m.Answer(message.Fenced, "the lease ended before the write completed; nothing was changed")
 		}
 		h.dedup.markAbsorbed(m)
@@ -215,17 +237,29 @@ func (h *Holder) absorb(ctx context.Context, m *message.Message, l message.Lease
 
 func absorbedResponse(m *message.Message) *message.Message {
 	a := m.Answer(message.Done, "")
-	a.Address, a.Size = m.Address, uint64(len(m.Data))
+	a.Address = m.Address
+	a.Size = uint64(len(m.Data))
 	a.Flags |= message.WriteBack
 	return a
 }
 
 // writeThrough sends a write to the log under the lease's token. A fenced write had no effect, so if a newer lease of this
 // node has replaced the old one, writeThrough retries under the new token.
-func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
+func (h *Holder) writeThrough(
+	ctx context.Context,
+	m *message.Message,
+	size uint64,
+	since stall.Moment,
+) *message.Message {
 	for {
 		a, token := h.writeThroughOnce(ctx, m, size, since)
-		if a.Status != message.Fenced || !h.waitUntil(ctx, func() bool { return !h.cache.Requesting(m.Address, size) }) {
+		if a.Status != message.Fenced {
+			return a
+		}
+
+		// A lease request in flight may have replaced the token, so wait for its reply.
+		answered := h.waitUntil(ctx, func() bool { return !h.cache.Requesting(m.Address, size) })
+		if !answered {
 			return a
 		}
 		if l, held := h.cache.At(m.Address, h.clock.Now()); !held || l.Token <= token {
@@ -235,7 +269,12 @@ func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint
 }
 
 // writeThroughOnce makes one attempt, updates the cache, and returns the response and the token that it used.
-func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
+func (h *Holder) writeThroughOnce(
+	ctx context.Context,
+	m *message.Message,
+	size uint64,
+	since stall.Moment,
+) (_ *message.Message, token uint64) {
 	var w *cache.Write
 	var pieces []cache.DirtyRange
 	h.waitUntil(ctx, func() (ready bool) {
@@ -246,18 +285,23 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 	if w == nil {
 		return m.Answer(message.Unavailable, "the lease does not allow writes right now; nothing was changed; send the request to the leader"), 0
 	}
+
 	end := func(o cache.Outcome, bytes []byte) {
 		h.recordLost(h.cache.End(w, o, bytes))
 		h.broadcast()
 	}
-	if ok, _ := h.flush(ctx, pieces); !ok {
+	flushed, _ := h.flush(ctx, pieces)
+	if !flushed {
 		end(cache.Refused, nil)
 		return m.Answer(message.Unavailable, "the node could not flush earlier writes; nothing was changed; send the request to the leader"), 0
 	}
+
 	before := h.maxIndex[m.Company].Load() // must be loaded after Begin: see below
 	q := *m
-	q.Token, q.Path = w.Token, nil
-	asked, stop := stall.WithCaller(ctx, func() bool { return !h.cfg.Stall.StalledSince(since) }) // after a stall only the client may resend it
+	q.Token = w.Token
+	q.Path = nil
+	notStalled := func() bool { return !h.cfg.Stall.StalledSince(since) }
+	asked, stop := stall.WithCaller(ctx, notStalled) // after a stall only the client may resend it
 	defer stop()
 	a, err := h.forward(asked, m.Company, &q)
 	switch {
@@ -279,12 +323,16 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 	return relayResponse(m, a), w.Token
 }
 
+// maxConcurrentFlushes limits the pieces that one call of flush has in flight.
+const maxConcurrentFlushes = 8
+
 // flush writes pieces back concurrently. It reports whether all were written, and returns the ranges that were lost.
 func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool, lost []cache.Range) {
 	all = true
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, 8)
+	slots := make(chan struct{}, maxConcurrentFlushes)
+
 	for i := range pieces {
 		h.losses.noteFlush(&pieces[i], true)
 	}
@@ -307,9 +355,13 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool
 	return all, lost
 }
 
+// writeBack sends one piece to the log, and returns the outcome.
 func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcome {
 	q := message.New(message.WRITE)
-	q.Address, q.Size, q.Data, q.Token = p.Address, uint64(len(p.Data)), p.Data, p.Token
+	q.Address = p.Address
+	q.Size = uint64(len(p.Data))
+	q.Data = p.Data
+	q.Token = p.Token
 	q.Flags |= message.WriteBack
 	q.SetAcks(message.AcksMajority) // the write was acknowledged when absorbed, and a lease must be able to end while a replica is down
 	if !p.Txn.IsZero() {
@@ -333,12 +385,14 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 		if m.Size == 0 {
 			asked = wholeHeap()
 		}
+
 		before := h.dirtyBytes(asked)
 		if m.Size == 0 {
 			h.flush(ctx, h.cache.FlushAll())
 		} else {
 			h.flush(ctx, h.cache.Flush(m.Address, m.Size))
 		}
+
 		ok := h.waitUntil(ctx, func() bool { return h.settled(asked) })
 		h.forgetFlushed(true)
 		lost := h.takeLost(m, asked)
@@ -349,9 +403,12 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 		}
 		switch {
 		case len(lost) > 0:
-			a.Status, a.Text, a.Blocks = message.Fenced, lostText, lost
+			a.Status = message.Fenced
+			a.Text = lostText
+			a.Blocks = lost
 		case !ok:
-			a.Status, a.Text = message.Timeout, "some cached writes have not been flushed yet; try again"
+			a.Status = message.Timeout
+			a.Text = "some cached writes have not been flushed yet; try again"
 		}
 		return a
 	})

@@ -54,6 +54,7 @@ func createRunFile(dir string, session uint64, boot string) (*runFile, error) {
 	binary.LittleEndian.PutUint64(b[8:], session)
 	copy(b[bootIDOffset:headerCRCOffset], boot)
 	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], castagnoli))
+
 	f, err := os.OpenFile(runFilePath(dir, session), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create the preallocation record: %w", err)
@@ -79,6 +80,7 @@ func (x *runFile) recordHanded(o prealloc.Out) error {
 	return err
 }
 
+// encodeSlot writes the slot for r into b.
 func encodeSlot(b []byte, session uint64, r prealloc.Row) {
 	binary.LittleEndian.PutUint64(b, r.Number)
 	binary.LittleEndian.PutUint32(b[8:], uint32(r.Company))
@@ -101,13 +103,19 @@ var errCorruptRunFile = errors.New("the file is corrupt")
 
 // decodeRunFile decodes a run file. After an error, no part of the result can be trusted.
 func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
-	if len(b) != runFileBytes || string(b[:8]) != runMagic || binary.LittleEndian.Uint64(b[headerCRCOffset:]) != uint64(crc32.Checksum(b[:headerCRCOffset], castagnoli)) {
+	if len(b) != runFileBytes || string(b[:8]) != runMagic {
 		return x, errCorruptRunFile
 	}
-	if kept := strings.TrimRight(string(b[bootIDOffset:headerCRCOffset]), "\x00"); boot == "" || kept != boot {
+	headerCRC := crc32.Checksum(b[:headerCRCOffset], castagnoli)
+	if binary.LittleEndian.Uint64(b[headerCRCOffset:]) != uint64(headerCRC) {
+		return x, errCorruptRunFile
+	}
+	fileBoot := strings.TrimRight(string(b[bootIDOffset:headerCRCOffset]), "\x00")
+	if boot == "" || fileBoot != boot {
 		return x, errors.New("the machine has rebooted since the file was written")
 	}
 	x.session = binary.LittleEndian.Uint64(b[8:])
+
 	asked := map[message.CompanyID]bool{}
 	for id := range message.CompanyID(slotsOffset - companiesOffset) {
 		switch b[companiesOffset+int(id)] {
@@ -122,13 +130,20 @@ func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
 			return x, errCorruptRunFile
 		}
 	}
+
 	var zero, again [slotBytes]byte
 	for at := slotsOffset; at < runFileBytes; at += slotBytes {
 		slot := b[at : at+slotBytes]
 		if string(slot) == string(zero[:]) {
 			continue
 		}
-		r := prealloc.Row{Number: binary.LittleEndian.Uint64(slot), Company: message.CompanyID(binary.LittleEndian.Uint32(slot[8:])), Handed: uint64(binary.LittleEndian.Uint32(slot[12:]))}
+		r := prealloc.Row{
+			Number:  binary.LittleEndian.Uint64(slot),
+			Company: message.CompanyID(binary.LittleEndian.Uint32(slot[8:])),
+			Handed:  uint64(binary.LittleEndian.Uint32(slot[12:])),
+		}
+
+		// Encoding the row again verifies the checksum and the padding.
 		clear(again[:])
 		encodeSlot(again[:], x.session, r)
 		if string(slot) != string(again[:]) || !asked[r.Company] || r.Handed > message.MaxRun {

@@ -11,12 +11,18 @@ import (
 // Service returns the service for leased pages: the handlers of lease operations, and the write-back loop. The node passes
 // reads and writes to ServeRead and ServeWrite.
 func (h *Holder) Service() service.Service {
-	return service.Service{Name: "holder", Run: h.run, Counters: h.counters, Gauges: h.gauges, Handlers: map[message.Op]service.Handler{
-		message.LEASE:   h.handleLease,
-		message.RELEASE: h.handleRelease,
-		message.REVOKE:  h.handleRevoke,
-		message.SYNC:    h.handleSync,
-	}}
+	return service.Service{
+		Name:     "holder",
+		Run:      h.run,
+		Counters: h.counters,
+		Gauges:   h.gauges,
+		Handlers: map[message.Op]service.Handler{
+			message.LEASE:   h.handleLease,
+			message.RELEASE: h.handleRelease,
+			message.REVOKE:  h.handleRevoke,
+			message.SYNC:    h.handleSync,
+		},
+	}
 }
 
 // LEASE and RELEASE each have two forms: from a client to the holder, and from the holder to the leader. Only the second
@@ -64,7 +70,14 @@ func (h *Holder) gauges() []message.Counter {
 // Status returns the state of the cache, for STATUS.
 func (h *Holder) Status() message.CacheStatus {
 	s := h.cache.Stats()
-	return message.CacheStatus{Bytes: s.Bytes, Budget: s.Budget, Pages: s.Pages, Dirty: s.Dirty, Leases: s.Leases, Lost: s.Lost}
+	return message.CacheStatus{
+		Bytes:  s.Bytes,
+		Budget: s.Budget,
+		Pages:  s.Pages,
+		Dirty:  s.Dirty,
+		Leases: s.Leases,
+		Lost:   s.Lost,
+	}
 }
 
 // Held returns the size of the cached pages in bytes.

@@ -26,14 +26,18 @@ func blockedByHold(m, a *message.Message) bool {
 
 // waitForHold makes a request wait until its company accepts changes again.
 func (s *Lessor) waitForHold(w *waiter, a *message.Message) {
-	w.refusal, w.deadline = a, s.now()+holdWaitTimeout
+	w.refusal = a
+	w.deadline = s.now() + holdWaitTimeout
 	s.mu.Lock()
 	t := s.stateOf(w.replica.ID)
-	held, full, long := t.held, len(t.blocked) >= maxBlocked, t.restore.long()
+	held := t.held
+	full := len(t.blocked) >= maxBlocked
+	long := t.restore.long()
 	if held && !full && !long {
 		t.blocked = append(t.blocked, w)
 	}
 	s.mu.Unlock()
+
 	switch {
 	case !held: // the hold ended after the refusal
 		s.retryAfterHold(w)
@@ -64,7 +68,8 @@ func (s *Lessor) refreshHold(id message.CompanyID) {
 	}
 	s.mu.Lock()
 	t := s.stateOf(id)
-	if t.held = token != 0; token != t.restore.token {
+	t.held = token != 0
+	if token != t.restore.token {
 		t.restore = restoreHold{}
 	}
 	s.mu.Unlock()
@@ -82,11 +87,12 @@ const (
 	abortTimeout            = 5 * time.Second
 )
 
-// EndAbandonedHold aborts a restore that has held r's company for too long without a sign of its client, whose
-// last one lastAwaited returns. The node calls it periodically for each replica that it leads. It does not block.
+// EndAbandonedHold aborts a restore that has held r's company for too long without a sign of life from its client. lastAwaited
+// returns the time of the latest such sign. The node calls it periodically for each replica that it leads. It does not block.
 func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint64) time.Time) {
 	token, left := uint64(0), uint64(0)
 	service.View(r, func(c *company.Company) { token, left = c.Held() })
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := &s.stateOf(r.ID).restore
@@ -95,8 +101,9 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint6
 		return
 	}
 	if h.token != token {
-		*h = restoreHold{r.Generation, token, time.Now(), time.Now()}
+		*h = restoreHold{generation: r.Generation, token: token, since: time.Now(), tried: time.Now()}
 	}
+
 	limit := wait.Extend(s.host.Context(), abandonedAfter)
 	if token&message.SnapIrregular != 0 {
 		limit = abandonedAfterIrregular
@@ -104,6 +111,7 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint6
 	if time.Since(h.tried) < limit || time.Since(lastAwaited(token)) < limit {
 		return
 	}
+
 	h.tried = time.Now() // if the abort fails, try again after the same time
 	s.host.Go(func() {
 		ctx, cancel := wait.Within(s.host.Context(), abortTimeout)
@@ -120,6 +128,7 @@ type restoreHold struct {
 	since, tried      time.Time
 }
 
+// long reports whether the hold has lasted for longHold.
 func (h restoreHold) long() bool { return h.token != 0 && time.Since(h.since) >= longHold }
 
 // Paused reports whether this node leads a company that a restore has held for more than a moment.
@@ -128,7 +137,10 @@ func (s *Lessor) Paused(id message.CompanyID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.companies[id]
-	return t != nil && t.restore.long() && r != nil && r.Leads() && r.Generation == t.restore.generation
+	if t == nil || !t.restore.long() {
+		return false
+	}
+	return r != nil && r.Leads() && r.Generation == t.restore.generation
 }
 
 // takeUnblocked removes the blocked requests to retry and those to refuse, and returns the time until the next check. An
@@ -140,9 +152,11 @@ func (t *companyLeases) takeUnblocked(now time.Duration, leads bool) (again, ref
 		return nil, nil, wait
 	}
 	if !t.held || t.restore.long() {
-		again, t.blocked = t.blocked, nil
+		again = t.blocked
+		t.blocked = nil
 		return again, nil, wait
 	}
+
 	keep := t.blocked[:0]
 	for _, w := range t.blocked {
 		if !leads || now >= w.deadline {
@@ -153,8 +167,11 @@ func (t *companyLeases) takeUnblocked(now time.Duration, leads bool) (again, ref
 	}
 	clear(t.blocked[len(keep):])
 	t.blocked = keep
+
 	if len(keep) > 0 && now-t.lastProbe >= holdProbeInterval {
-		t.lastProbe, again, t.blocked = now, keep[:1:1], keep[1:]
+		t.lastProbe = now
+		again = keep[:1:1]
+		t.blocked = keep[1:]
 	}
 	return again, refused, holdProbeInterval
 }

@@ -85,15 +85,25 @@ func New(host service.Host, cfg Config) *Lessor {
 
 // Service returns the service for leases: the LEASES handler, the hooks that follow the log, and the expiry loop.
 func (s *Lessor) Service() service.Service {
-	return service.Service{Name: "lessor", Run: s.run, Applied: s.applied, Restored: s.restored, Counters: s.counters,
-		Handlers: map[message.Op]service.Handler{message.LEASES: s.handleLeases}}
+	return service.Service{
+		Name:     "lessor",
+		Run:      s.run,
+		Applied:  s.applied,
+		Restored: s.restored,
+		Counters: s.counters,
+		Handlers: map[message.Op]service.Handler{message.LEASES: s.handleLeases},
+	}
 }
 
 // MappingService returns the service for mapped allocations: the RENEW handler, and the loop that expires members and
 // publishes recalls.
 func (s *Lessor) MappingService() service.Service {
-	return service.Service{Name: "mappings", Run: s.mappings.run, Applied: s.mappings.applied,
-		Handlers: map[message.Op]service.Handler{message.RENEW: s.mappings.handleRenew}}
+	return service.Service{
+		Name:     "mappings",
+		Run:      s.mappings.run,
+		Applied:  s.mappings.applied,
+		Handlers: map[message.Op]service.Handler{message.RENEW: s.mappings.handleRenew},
+	}
 }
 
 // counters returns how many leases this node has granted, revoked and expired as a leader.
@@ -138,16 +148,20 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	if id != 0 && a.Held {
 		s.refreshHold(id)
 	}
-	if id == 0 || len(a.Leases) == 0 && a.Term == 0 {
+	changesLeases := len(a.Leases) > 0 || a.Term != 0
+	if id == 0 || !changesLeases {
 		return
 	}
+
 	var all []leases.Lease
 	if a.Term != 0 {
 		all = s.currentLeases(id) // consistent with a, because the next entry is applied after this call
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t, now := s.stateOf(id), s.now()
+	t := s.stateOf(id)
+	now := s.now()
 	for _, e := range a.Leases {
 		if e.Ended {
 			t.watch.Ended(e.Lease.Token)
@@ -158,6 +172,7 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 			s.granted.Add(1)
 		}
 	}
+
 	if a.Term != 0 {
 		t.term = 0
 		t.watch.SteppedDown()
@@ -200,7 +215,13 @@ func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Me
 }
 
 // handleResponse passes the replica's response on, or makes the request wait for what blocks it.
-func (s *Lessor) handleResponse(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
+func (s *Lessor) handleResponse(
+	r *owner.Replica,
+	m *message.Message,
+	since stall.Moment,
+	a *message.Message,
+	reply func(*message.Message),
+) {
 	switch {
 	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isMapping(decodeLeases(a))):
 		s.waitForLeases(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
@@ -211,6 +232,7 @@ func (s *Lessor) handleResponse(r *owner.Replica, m *message.Message, since stal
 	}
 }
 
+// submit sends m to the replica once, as a read or as a proposal.
 func (s *Lessor) submit(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
 	if !m.Op.Logged() {
 		r.Read(m, reply)
@@ -246,10 +268,18 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 	if t.queue.Free(first, pages, exclusive) {
 		return false
 	}
-	w := &waiter{replica: r, request: m, reply: reply, deadline: s.now() + leaseWaitTimeout, arrived: s.cfg.Stall.Now()}
+
+	w := &waiter{
+		replica:  r,
+		request:  m,
+		reply:    reply,
+		deadline: s.now() + leaseWaitTimeout,
+		arrived:  s.cfg.Stall.Now(),
+	}
 	w.refusal = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was changed; try again")
-	var ok bool
-	if w.ticket, _, ok = t.queue.Enter(first, pages, exclusive); ok {
+	ticket, _, ok := t.queue.Enter(first, pages, exclusive)
+	w.ticket = ticket
+	if ok {
 		t.waiting = append(t.waiting, w)
 		s.wakeUp()
 	}
@@ -262,15 +292,19 @@ func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pag
 	if !ok {
 		return 0, 1, true
 	}
+
 	off := uint64(a - id.Base())
 	first = off / message.PageSize
 	pages = (off+size-1)/message.PageSize + 1 - first
-	return first, pages, m.Op != message.READ && (m.Op != message.LEASE || m.Flags&message.Exclusive != 0)
+	sharedLease := m.Op == message.LEASE && m.Flags&message.Exclusive == 0
+	exclusive = m.Op != message.READ && !sharedLease
+	return first, pages, exclusive
 }
 
 // waitForLeases makes a request wait for the leases that the refusal a names, and revokes them.
 func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
-	w.refusal, w.leases = a, decodeLeases(a)
+	w.refusal = a
+	w.leases = decodeLeases(a)
 	if isMapping(w.leases) {
 		s.mu.Lock()
 		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
@@ -279,12 +313,15 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 		s.mappings.waitForRecall(w)
 		return
 	}
+
 	tokens := make([]uint64, len(w.leases))
 	for i := range w.leases {
 		tokens[i] = w.leases[i].Token
 	}
+
 	s.mu.Lock()
-	t, now := s.stateOf(w.replica.ID), s.now()
+	t := s.stateOf(w.replica.ID)
+	now := s.now()
 	ok := t.watch.Leads()
 	if ok && w.ticket == 0 {
 		first, pages, exclusive := requestedPages(w.request, a.Address, max(a.Size, 1))
@@ -300,6 +337,7 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	t.waiting = append(t.waiting, w)
 	send := t.watch.ToRevoke(tokens, now)
 	s.mu.Unlock()
+
 	for _, l := range send {
 		s.revoke(w.replica.ID, l)
 	}
@@ -331,6 +369,7 @@ func (s *Lessor) setTimeLeft(a *message.Message, all []message.Lease) {
 	a.Data = message.JSON(all)
 }
 
+// decodeLeases returns the leases in the data of a response, or nil if it has none.
 func decodeLeases(a *message.Message) (all []message.Lease) {
 	if len(a.Data) == 0 || json.Unmarshal(a.Data, &all) != nil {
 		return nil
@@ -343,7 +382,13 @@ func (s *Lessor) revoke(id message.CompanyID, l leases.Lease) {
 	s.revoked.Add(1)
 	m := message.New(message.REVOKE)
 	shown := l.Message(id, id.Base())
-	m.Company, m.Final, m.Token, m.Value, m.Address, m.Size = id, l.Node, l.Token, l.Session, shown.Address, shown.Size
+	m.Company = id
+	m.Final = l.Node
+	m.Token = l.Token
+	m.Value = l.Session
+	m.Address = shown.Address
+	m.Size = shown.Size
+
 	cancel := s.cfg.Send(l.Node, m, func(a *message.Message, err error) {
 		if err != nil || a.Status != message.Done {
 			return // a later request revokes it again, or it times out
@@ -353,6 +398,7 @@ func (s *Lessor) revoke(id message.CompanyID, l leases.Lease) {
 		s.mu.Unlock()
 		s.wakeUp()
 	})
+
 	s.mu.Lock()
 	s.revocations = append(s.revocations, revocation{cancel, s.now() + revokeTimeout})
 	s.mu.Unlock()
@@ -379,29 +425,33 @@ func (s *Lessor) shutdown() {
 	s.mu.Lock()
 	var left []*waiter
 	for _, t := range s.companies {
-		left = append(append(left, t.waiting...), t.blocked...)
+		left = append(left, t.waiting...)
+		left = append(left, t.blocked...)
 		t.waiting, t.blocked = nil, nil
 	}
-	asked := s.revocations
+	inFlight := s.revocations
 	s.revocations = nil
 	s.mu.Unlock()
+
 	for _, w := range left {
 		w.reply(w.refusal)
 	}
-	for _, x := range asked {
+	for _, x := range inFlight {
 		x.cancel()
 	}
 }
 
 // step does the work that is due, and returns the time until the next step.
 func (s *Lessor) step() time.Duration {
-	var again, free, refused []*waiter
+	var afterLeases, afterHold, refused []*waiter // the requests to retry, and those to refuse
 	type expiry struct {
 		r           *owner.Replica
 		term, token uint64
 	}
-	var over []expiry
+	var expiries []expiry
 	wait := idleInterval
+
+	// Decide under the lock what is due, and act on it after releasing the lock.
 	s.mu.Lock()
 	now := s.now()
 	for id, t := range s.companies {
@@ -409,22 +459,25 @@ func (s *Lessor) step() time.Duration {
 		leads := r != nil && r.Leads()
 		if leads && t.term != 0 {
 			for _, token := range t.watch.ToExpire(now) {
-				over = append(over, expiry{r, t.term, token})
+				expiries = append(expiries, expiry{r, t.term, token})
 			}
 			if next, ok := t.watch.Next(now); ok {
 				wait = min(wait, next)
 			}
 		}
-		thawed, cold, look := t.takeUnblocked(now, leads)
-		wait = min(wait, look)
-		free, refused = append(free, thawed...), append(refused, cold...)
+
+		unblocked, stillBlocked, nextCheck := t.takeUnblocked(now, leads)
+		wait = min(wait, nextCheck)
+		afterHold = append(afterHold, unblocked...)
+		refused = append(refused, stillBlocked...)
+
 		t.waiting = slices.DeleteFunc(t.waiting, func(w *waiter) bool {
 			switch {
 			case !leads || now >= w.deadline:
 				t.queue.Leave(w.ticket)
 				refused = append(refused, w)
-			case !slices.ContainsFunc(w.leases, func(l message.Lease) bool { return t.watch.Knows(l.Token) }) && t.queue.Turn(w.ticket):
-				again = append(again, w)
+			case t.mayProceed(w):
+				afterLeases = append(afterLeases, w)
 			default:
 				wait = min(wait, w.deadline-now)
 				return false
@@ -434,25 +487,34 @@ func (s *Lessor) step() time.Duration {
 	}
 	late := s.takeTimedOutRevocations(now)
 	s.mu.Unlock()
+
 	for _, cancel := range late {
 		cancel()
 	}
-	for _, x := range over {
+	for _, x := range expiries {
 		s.expire(x.r, x.term, x.token)
 	}
-	for _, w := range again {
+	for _, w := range afterLeases {
 		s.retryAfterLeases(w)
 	}
-	for _, w := range free {
+	for _, w := range afterHold {
 		s.retryAfterHold(w)
 	}
 	for _, w := range refused {
 		s.refuse(w)
 	}
+
 	if len(refused) > 0 {
 		return 0 // the requests queued after them may be able to run now
 	}
 	return max(wait, time.Millisecond)
+}
+
+// mayProceed reports whether the leases that blocked w have ended, and no earlier request conflicts with it. The caller holds
+// Lessor.mu.
+func (t *companyLeases) mayProceed(w *waiter) bool {
+	exists := func(l message.Lease) bool { return t.watch.Knows(l.Token) }
+	return !slices.ContainsFunc(w.leases, exists) && t.queue.Turn(w.ticket)
 }
 
 // takeTimedOutRevocations removes the revocations past their deadline and returns their cancel functions. The caller holds
@@ -478,6 +540,7 @@ func (s *Lessor) retryAfterLeases(w *waiter) {
 			s.waitForLeases(w, a) // another lease was granted first; the request keeps its ticket
 			return
 		}
+
 		s.mu.Lock()
 		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
 		s.mu.Unlock()
@@ -493,7 +556,10 @@ func (s *Lessor) retryAfterLeases(w *waiter) {
 // expire proposes the end of a lease. The term fences the proposal if this node has been deposed (LEASE4).
 func (s *Lessor) expire(r *owner.Replica, term, token uint64) {
 	m := message.New(message.EXPIRE)
-	m.Company, m.Term, m.Token, m.Source = r.ID, term, token, s.host.ID()
+	m.Company = r.ID
+	m.Term = term
+	m.Token = token
+	m.Source = s.host.ID()
 	r.Do(m, func(a *message.Message) {
 		if a.Status == message.Done && a.Value == 1 {
 			s.expired.Add(1)

@@ -52,11 +52,12 @@ type mappingState struct {
 	expired time.Time // when this leader last saw that a member had expired
 	used    time.Time // when it last saw a program, or the expiry of a member
 
-	freeProposed time.Time
+	freeProposed time.Time // when this leader last proposed to free it
 }
 
+// memberState is what the leader knows about one member of a mapping.
 type memberState struct {
-	joined         uint64
+	joined         uint64 // the epoch in which it joined
 	renewed        time.Time
 	expiryProposed time.Time // zero if never
 	version        uint64    // the mapping's version that the member knew when it listed its programs
@@ -82,7 +83,13 @@ const (
 
 func newMappingManager(lessor *Lessor) *mappingManager {
 	// Counting from the start time keeps the versions of different leaders distinct.
-	return &mappingManager{host: lessor.host, lessor: lessor, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyMappings{}, lastVersion: uint64(lessor.cfg.Started.UnixNano())}
+	return &mappingManager{
+		host:        lessor.host,
+		lessor:      lessor,
+		wake:        make(chan struct{}, 1),
+		companies:   map[message.CompanyID]*companyMappings{},
+		lastVersion: uint64(lessor.cfg.Started.UnixNano()),
+	}
 }
 
 // update calls f with a company's state under the lock, and wakes the loop.
@@ -98,14 +105,17 @@ func (s *mappingManager) update(id message.CompanyID, f func(t *companyMappings)
 
 // applied follows changes of mappings and of the leader. It runs on the company's apply goroutine.
 func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
-	if id == 0 || !a.Mapped && a.Term == 0 {
+	changesMappings := a.Mapped || a.Term != 0
+	if id == 0 || !changesMappings {
 		return
 	}
 	s.update(id, func(t *companyMappings) {
 		if a.Term == 0 {
 			return
 		}
-		if t.term, t.mappings = 0, nil; a.Leader == s.host.ID() {
+		t.term = 0
+		t.mappings = nil
+		if a.Leader == s.host.ID() {
 			t.term = a.Term
 		}
 	})
@@ -122,8 +132,11 @@ func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Mes
 	if r == nil {
 		return
 	}
+
 	q := *m
-	q.Op, q.Value, q.Data = message.MAPS, message.MapsTerm, nil
+	q.Op = message.MAPS
+	q.Value = message.MapsTerm
+	q.Data = nil
 	r.Read(&q, func(a *message.Message) {
 		if a.Status != message.Done {
 			reply(a)
@@ -131,12 +144,15 @@ func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Mes
 		}
 		full := false
 		s.update(r.ID, func(t *companyMappings) {
-			if p.term, full = a.Value, len(t.polls) >= maxLongPolls; !full {
+			p.term = a.Value
+			full = len(t.polls) >= maxLongPolls
+			if !full {
 				t.polls = append(t.polls, p)
 			}
 		})
 		if full {
-			reply(m.Answer(message.Busy, fmt.Sprintf("%d members are already waiting for updates from company %s; try again", maxLongPolls, r.ID)))
+			reply(m.Answer(message.Busy, fmt.Sprintf("%d members are already waiting for updates from company %s; try again",
+				maxLongPolls, r.ID)))
 		}
 	})
 }
@@ -165,6 +181,7 @@ func (l *deferred) reply(to func(*message.Message), a *message.Message) {
 	*l = append(*l, func() { to(a) })
 }
 
+// step does the work that is due in all companies, and reports whether it needs another step.
 func (s *mappingManager) step() (busy bool) {
 	s.mu.Lock()
 	ids := slices.Collect(maps.Keys(s.companies))
@@ -186,23 +203,28 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 	polls, waiting := t.polls, t.waiting // only these are older than the state read below
 	t.polls, t.waiting = nil, nil
 	s.mu.Unlock()
+
 	var all []*message.Mapping
 	r := s.host.Replica(id)
 	leads := r != nil && r.Leads() && s.host.Context().Err() == nil
 	if leads {
 		service.View(r, func(c *company.Company) { all = c.Mappings() })
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if leads = leads && t.term != 0; leads {
+	leads = leads && t.term != 0
+	if leads {
 		t.sync(all, now)
 		s.expireMembers(r, t, now, todo)
 		s.freeAbandoned(r, t, now, todo)
 	}
+
 	waiting = slices.DeleteFunc(waiting, func(w *recallWaiter) bool { return s.advance(t, w, leads, now, todo) })
 	t.waiting = append(waiting, t.waiting...)
 	s.updateRecalls(t)
+
 	for _, p := range polls {
 		if a := t.renewResponse(p, leads, now); a != nil {
 			todo.reply(p.reply, a)
@@ -210,7 +232,9 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 			t.polls = append(t.polls, p)
 		}
 	}
-	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) || m.Scratch() })
+
+	needsChecks := func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) || m.Scratch() }
+	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, needsChecks)
 }
 
 // sync updates t from the replica's current mappings.
@@ -222,26 +246,37 @@ func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
 			l = &mappingState{}
 		}
 		if l.Mapping == nil || l.Epoch != m.Epoch {
-			if slices.ContainsFunc(m.Awaited, func(n message.NodeID) bool {
-				return l.Mapping == nil || l.members[n] != nil || !slices.Contains(l.Awaited, n)
-			}) {
-				l.expired, l.used = now, now
-			}
-			before := l.members
-			l.members, l.lost = map[message.NodeID]*memberState{}, nil
-			for _, x := range m.Members {
-				known := before[x.Node]
-				if known == nil || known.joined != x.Joined {
-					known = &memberState{joined: x.Joined, renewed: now}
-				}
-				if x.Left == 0 {
-					l.members[x.Node] = known
-				}
-			}
+			l.enterEpoch(m, now)
 		}
-		l.Mapping, next[m.Address] = m, l
+		l.Mapping = m
+		next[m.Address] = l
 	}
 	t.mappings = next
+}
+
+// enterEpoch updates the members of l for m, the mapping in a new epoch. l.Mapping is still the previous one, or nil.
+func (l *mappingState) enterEpoch(m *message.Mapping, now time.Time) {
+	newlyExpired := func(n message.NodeID) bool {
+		return l.Mapping == nil || l.members[n] != nil || !slices.Contains(l.Awaited, n)
+	}
+	if slices.ContainsFunc(m.Awaited, newlyExpired) {
+		l.expired = now
+		l.used = now
+	}
+
+	// A member keeps its timer unless it has joined again.
+	before := l.members
+	l.members = map[message.NodeID]*memberState{}
+	l.lost = nil
+	for _, x := range m.Members {
+		known := before[x.Node]
+		if known == nil || known.joined != x.Joined {
+			known = &memberState{joined: x.Joined, renewed: now}
+		}
+		if x.Left == 0 {
+			l.members[x.Node] = known
+		}
+	}
 }
 
 // expireMembers proposes the expiry of members whose lease has run out (LENDER2).
@@ -251,9 +286,15 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 			if now.Sub(x.renewed) < memberTimeout || now.Sub(x.expiryProposed) < leases.RetryInterval {
 				continue
 			}
+
 			x.expiryProposed = now
 			m := message.New(message.MAP)
-			m.Company, m.Address, m.Token, m.Value, m.Term, m.Source = r.ID, l.Address, l.Token, message.MapExpire, t.term, s.host.ID()
+			m.Company = r.ID
+			m.Address = l.Address
+			m.Token = l.Token
+			m.Value = message.MapExpire
+			m.Term = t.term
+			m.Source = s.host.ID()
 			m.Caller = message.AdminCaller
 			m.Data = message.JSON(message.MapStep{Member: *l.Member(node)})
 			*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
@@ -286,16 +327,24 @@ func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now
 				l.used = now
 			}
 		}
-		ended := l.Scratch() && len(l.Awaited) == 0 && l.isUnused() || awaitsRanks(l.Mapping) && now.Sub(l.used) >= abandonTime
+
+		finished := l.Scratch() && len(l.Awaited) == 0 && l.isUnused()
+		abandoned := awaitsRanks(l.Mapping) && now.Sub(l.used) >= abandonTime
+		ended := finished || abandoned
 		if !ended || now.Sub(l.freeProposed) < leases.RetryInterval {
 			continue
 		}
+
 		l.freeProposed = now
-		m, step := message.New(message.MAP), message.MapRequest{Step: message.MapClose, Token: l.Token, Epoch: l.Epoch}
+		m := message.New(message.MAP)
+		step := message.MapRequest{Step: message.MapClose, Token: l.Token, Epoch: l.Epoch}
 		if len(l.Absent()) > 0 && !l.Scratch() {
 			step.Step = message.MapAccept
 		}
-		m.Company, m.Address, m.Source, m.Data = r.ID, l.Address, s.host.ID(), message.JSON(message.MapStep{Scratch: l.Scratch()})
+		m.Company = r.ID
+		m.Address = l.Address
+		m.Source = s.host.ID()
+		m.Data = message.JSON(message.MapStep{Scratch: l.Scratch()})
 		m.Caller = message.AdminCaller
 		message.Set(m, step)
 		*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
@@ -304,30 +353,43 @@ func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now
 
 // renewResponse returns the response to a RENEW, or nil if the poll keeps waiting (LENDER1).
 func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) *message.Message {
-	l, member := t.mappings[p.request.Address], p.renewal.Member
+	l := t.mappings[p.request.Address]
+	member := p.renewal.Member
 	switch {
 	case !leads || p.term != t.term:
 		return p.request.Answer(message.NotLeader, fmt.Sprintf("this node is not the leader of company %s", p.request.Company))
 	case l == nil || l.Token != p.request.Token:
 		return p.request.Answer(message.Missing, fmt.Sprintf("the mapping at %s no longer exists", p.request.Address))
 	}
+
 	x := l.members[member.Node]
 	if x == nil || !x.expiryProposed.IsZero() || l.Member(member.Node).Session != member.Session {
-		return p.request.Answer(message.Fenced, fmt.Sprintf("the membership of node %s in the mapping at %s has expired; join again", member.Node, l.Address))
+		return p.request.Answer(message.Fenced, fmt.Sprintf("the membership of node %s in the mapping at %s has expired; join again",
+			member.Node, l.Address))
 	}
+
 	if p.deadline.IsZero() {
-		p.deadline, x.renewed, x.version, x.programs = now.Add(longPollTimeout), now, p.renewal.Turn, p.renewal.Programs
+		p.deadline = now.Add(longPollTimeout)
+		x.renewed = now
+		x.version = p.renewal.Turn
+		x.programs = p.renewal.Programs
 		if member.Node == l.Home && p.request.MapRequest().Epoch == l.Epoch {
 			l.lost = p.renewal.Lost
 		}
 	}
-	news := message.Renewed{Turn: l.version, Recalls: l.recalls, Fencing: now.Sub(l.expired) < message.FenceTime*time.Millisecond}
+
+	news := message.Renewed{
+		Turn:    l.version,
+		Recalls: l.recalls,
+		Fencing: now.Sub(l.expired) < message.FenceTime*time.Millisecond,
+	}
 	if p.request.MapRequest().Epoch != l.Epoch {
 		news.Mapping = l.Mapping
 	} else if p.renewal.Turn == l.version && now.Before(p.deadline) {
 		return nil
 	}
 	a := p.request.Answer(message.Done, "")
-	a.Data, a.Term = message.JSON(news), t.term
+	a.Data = message.JSON(news)
+	a.Term = t.term
 	return a
 }

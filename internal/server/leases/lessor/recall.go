@@ -18,8 +18,8 @@ type recallWaiter struct {
 	needs    []*message.Message // all its refusals; their units stay recalled, because it needs them at the same time
 	deadline time.Time
 	version  uint64 // members that know this version listed their programs after the request arrived; 0: not asked yet
-	proposed bool
-	answered bool
+	proposed bool   // a retry is in flight
+	answered bool   // the client has its reply; the waiter stays until deadline only to keep its units recalled
 }
 
 const (
@@ -35,10 +35,16 @@ func isMapping(leases []message.Lease) bool { return len(leases) == 1 && leases[
 func (s *mappingManager) waitForRecall(w *waiter) {
 	full := false
 	s.update(w.replica.ID, func(t *companyMappings) {
-		if full = len(t.waiting) >= maxRecallWaiters; !full {
-			need := *w.refusal
-			t.waiting = append(t.waiting, &recallWaiter{waiter: w, needs: []*message.Message{&need}, deadline: time.Now().Add(recallWaitTimeout)})
+		full = len(t.waiting) >= maxRecallWaiters
+		if full {
+			return
 		}
+		need := *w.refusal
+		t.waiting = append(t.waiting, &recallWaiter{
+			waiter:   w,
+			needs:    []*message.Message{&need},
+			deadline: time.Now().Add(recallWaitTimeout),
+		})
 	})
 	if full {
 		w.reply(w.refusal)
@@ -87,16 +93,20 @@ func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool
 	if w.proposed || w.answered {
 		return w.answered && !now.Before(w.deadline)
 	}
+
 	var hopeless *message.Error
 	met := true
 	t.forEachRecall(w, func(l *mappingState, r message.Recall) {
-		if met = met && coherence.RecallSatisfied(l.Mapping, r); hopeless == nil {
+		met = met && coherence.RecallSatisfied(l.Mapping, r)
+		if hopeless == nil {
 			hopeless = s.permanentError(w, l, r, now)
 		}
 	})
+
 	switch {
 	case !leads || !now.Before(w.deadline):
-		w.answered, w.deadline = true, now.Add(recallLinger)
+		w.answered = true
+		w.deadline = now.Add(recallLinger)
 		todo.reply(w.reply, w.refusal)
 	case hopeless != nil:
 		todo.reply(w.reply, w.request.Fail(hopeless))
@@ -110,24 +120,39 @@ func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool
 
 // permanentError returns the reason why a recall cannot succeed: pages are lost, or programs still map the memory. It
 // returns nil if waiting may help.
-func (s *mappingManager) permanentError(w *recallWaiter, l *mappingState, r message.Recall, now time.Time) *message.Error {
+func (s *mappingManager) permanentError(
+	w *recallWaiter,
+	l *mappingState,
+	r message.Recall,
+	now time.Time,
+) *message.Error {
 	lost := l.lost
 	if !l.Attended() {
 		lost = coherence.Unsaved(l.Mapping)
 	}
 	if i := slices.IndexFunc(lost, func(u int) bool { return r.First <= u && u < r.End }); i >= 0 {
-		return coherence.LostPageError(l.Mapping, s.host.Directory().NameOf(l.Address), lost[i]*l.UnitPages(), now.UnixMilli())
+		name := s.host.Directory().NameOf(l.Address)
+		firstPage := lost[i] * l.UnitPages()
+		return coherence.LostPageError(l.Mapping, name, firstPage, now.UnixMilli())
 	}
+
 	if !r.Close {
 		return nil
 	}
+
+	// A new version makes the members list their programs again.
 	if w.version == 0 {
 		s.lastVersion++
 		w.version, l.version = s.lastVersion, s.lastVersion
 	}
+
 	for _, member := range l.Members {
-		if x := l.members[member.Node]; x != nil && w.version <= x.version && x.version <= l.version && len(x.programs) > 0 {
-			return message.Errorf(message.InUse, "the memory at %s is mapped by %s on node %s; nothing was changed; stop those programs first", l.Address, strings.Join(x.programs, ", "), member.Node)
+		x := l.members[member.Node]
+		listedSinceRequest := x != nil && w.version <= x.version && x.version <= l.version
+		if listedSinceRequest && len(x.programs) > 0 {
+			return message.Errorf(message.InUse,
+				"the memory at %s is mapped by %s on node %s; nothing was changed; stop those programs first",
+				l.Address, strings.Join(x.programs, ", "), member.Node)
 		}
 	}
 	return nil
@@ -136,12 +161,16 @@ func (s *mappingManager) permanentError(w *recallWaiter, l *mappingState, r mess
 // retry submits a request again after its recalls are met.
 func (s *mappingManager) retry(w *recallWaiter) {
 	then := func(a *message.Message) {
-		more, need := a.Status == message.Leased && isMapping(decodeLeases(a)), *a
+		more := a.Status == message.Leased && isMapping(decodeLeases(a))
+		need := *a
 		s.update(w.replica.ID, func(*companyMappings) {
-			if w.proposed = false; more {
-				w.refusal, w.needs = a, append(w.needs, &need)
+			w.proposed = false
+			if more {
+				w.refusal = a
+				w.needs = append(w.needs, &need)
 			} else {
-				w.answered, w.deadline = true, time.Time{}
+				w.answered = true
+				w.deadline = time.Time{}
 			}
 		})
 		if !more {
