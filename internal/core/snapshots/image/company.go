@@ -32,7 +32,8 @@ type companyRecord struct {
 
 // Piece encodes the root chunk.
 func (c Company) Piece() Piece {
-	l := ListPiece{Text: message.JSON(companyRecord{companyVersion, &c}), Names: []Name{c.State}}
+	record := companyRecord{companyVersion, &c}
+	l := ListPiece{Text: message.JSON(record), Names: []Name{c.State}}
 	if c.Memory != nil {
 		l.Names = append(l.Names, *c.Memory)
 	}
@@ -45,13 +46,16 @@ func ParseCompany(p Piece) (c Company, err error) {
 	if err != nil {
 		return c, err
 	}
+
 	record := companyRecord{Company: &c}
-	if err := json.Unmarshal(l.Text, &record); err != nil || len(l.Names) == 0 || len(l.Names) > 2 {
+	err = json.Unmarshal(l.Text, &record)
+	if err != nil || len(l.Names) == 0 || len(l.Names) > 2 {
 		return c, corrupt("a snapshot chunk is not a valid company record: %s", message.Quote(string(l.Text)))
 	}
 	if record.Version != companyVersion {
 		return c, message.Errorf(message.Unsupported, "the snapshot stores company %s in format version %d, but this version of dmalloc reads only version %d", c.Company, record.Version, companyVersion)
 	}
+
 	c.State = l.Names[0]
 	if len(l.Names) == 2 {
 		c.Memory = &l.Names[1]
@@ -70,6 +74,7 @@ func (c Company) BeforeKeys(src Source) (_ Company, err error) {
 	return c, err
 }
 
+// statePart returns part i of a state that is a list of three parts (see Company.Keys).
 func (c Company) statePart(src Source, i int) (Name, error) {
 	p, err := getOne(src, c.State)
 	if err != nil {
@@ -82,8 +87,8 @@ func (c Company) statePart(src Source, i int) (Name, error) {
 	return l.Names[i], nil
 }
 
-// WriteTo writes the company as a Raft snapshot, which company.Load reads. Without memory, all its bytes are zero, and no page is
-// fetched.
+// WriteTo writes the company as a Raft snapshot, which company.Load reads. If memory is false, it fetches no page, and the
+// memory of the loaded company is all zeros.
 func (c Company) WriteTo(out io.Writer, src Source, memory bool) error {
 	w := frame.NewWriter(out)
 	write := func(p []byte) error {
@@ -93,6 +98,8 @@ func (c Company) WriteTo(out io.Writer, src Source, memory bool) error {
 	if err := Read(src, c.State, write); err != nil {
 		return err
 	}
+
+	// Each page is preceded by the number of skipped pages plus one, and by its length. A zero ends the sequence.
 	if memory && c.Memory != nil {
 		var next uint64
 		var buf []byte
@@ -100,13 +107,16 @@ func (c Company) WriteTo(out io.Writer, src Source, memory bool) error {
 			if err != nil {
 				return err
 			}
-			buf = binary.AppendUvarint(binary.AppendUvarint(buf[:0], p.Number-next+1), uint64(len(p.Bytes)))
-			buf, next = append(buf, p.Bytes...), p.Number+1
+			buf = binary.AppendUvarint(buf[:0], p.Number-next+1)
+			buf = binary.AppendUvarint(buf, uint64(len(p.Bytes)))
+			buf = append(buf, p.Bytes...)
+			next = p.Number + 1
 			if err := write(buf); err != nil {
 				return err
 			}
 		}
 	}
+
 	if err := write([]byte{0}); err != nil {
 		return err
 	}

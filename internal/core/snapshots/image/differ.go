@@ -12,19 +12,25 @@ func Differ(src Source, a, b *Name, f func(page uint64) bool) error {
 	if err != nil {
 		return err
 	}
-	for ta != nil && tb != nil && ta.height != tb.height { // raise the lower tree by making it the first child of a new root
+
+	// Raise the lower tree to the same height, by repeatedly making it the first child of a new root.
+	for ta != nil && tb != nil && ta.height != tb.height {
 		low := &ta
 		if tb.height < ta.height {
 			low = &tb
 		}
-		up, name := &tree{height: (*low).height + 1}, (*low).name()
-		up.put(0, name)
-		d.synthetic[name], *low = *low, up
+		parent := &tree{height: (*low).height + 1}
+		name := (*low).name()
+		parent.put(0, name)
+		d.synthetic[name] = *low
+		*low = parent
 	}
+
 	_, err = d.trees(ta, tb, 0)
 	return err
 }
 
+// differ holds the state of one call of Differ.
 type differ struct {
 	src Source
 	f   func(uint64) bool
@@ -32,6 +38,7 @@ type differ struct {
 	synthetic map[Name]*tree
 }
 
+// tree fetches a root of any height. It returns nil if n is nil.
 func (d *differ) tree(n *Name) (*tree, error) {
 	if n == nil {
 		return nil, nil
@@ -40,7 +47,7 @@ func (d *differ) tree(n *Name) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	return asTree(p, -1)
+	return asTree(p, anyHeight)
 }
 
 // trees compares two trees of equal height that start at page first. Either may be nil.
@@ -54,6 +61,7 @@ func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
 	if b == nil {
 		b = &tree{height: a.height}
 	}
+
 	for i := range width {
 		if a.has(i) == b.has(i) && a.slots[i] == b.slots[i] {
 			continue
@@ -65,6 +73,7 @@ func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
 			}
 			continue
 		}
+
 		x, err := d.child(a, i)
 		if err != nil {
 			return false, err
@@ -80,6 +89,7 @@ func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
 	return true, nil
 }
 
+// child returns the subtree in slot i of t, or nil if the slot is empty.
 func (d *differ) child(t *tree, i int) (*tree, error) {
 	if !t.has(i) {
 		return nil, nil

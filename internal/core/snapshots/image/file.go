@@ -30,20 +30,26 @@ type Names map[Name]struct{}
 type FileWriter struct {
 	w     io.Writer
 	frame []byte // the current frame, after 4 bytes for its length
-	sum   uint32
-	seen  Names
-	since Names
-	bytes uint64
-	err   error // the first error
+	sum   uint32 // the checksum of everything that has been written
+	seen  Names  // the chunks in the file
+	since Names  // the chunks of the base; nil for a full file
+	bytes uint64 // written so far
+	err   error  // the first error
 }
 
 // NewFileWriter starts a file. If since is not nil, it must be the names of all chunks of base. The file then omits them, and is
 // an incremental backup that can be used only with base.
 func NewFileWriter(w io.Writer, base Name, since Names) *FileWriter {
-	f := &FileWriter{w: w, frame: make([]byte, 4, 4+frameBytes+4), seen: Names{}, since: since}
+	f := &FileWriter{
+		w:     w,
+		frame: make([]byte, 4, 4+frameBytes+4),
+		seen:  Names{},
+		since: since,
+	}
 	head := append([]byte(fileMagic), fileVersion)
 	f.sum = crc32.Update(0, castagnoli, head)
 	f.write(head)
+
 	if since == nil {
 		f.add([]byte{0})
 	} else {
@@ -52,6 +58,7 @@ func NewFileWriter(w io.Writer, base Name, since Names) *FileWriter {
 	return f
 }
 
+// write passes b to the underlying writer, unless an earlier write has failed.
 func (f *FileWriter) write(b []byte) {
 	if f.err == nil {
 		var n int
@@ -64,13 +71,15 @@ func (f *FileWriter) write(b []byte) {
 func (f *FileWriter) add(b []byte) {
 	for len(b) > 0 {
 		n := min(len(b), 4+frameBytes-len(f.frame))
-		f.frame, b = append(f.frame, b[:n]...), b[n:]
+		f.frame = append(f.frame, b[:n]...)
+		b = b[n:]
 		if len(f.frame) == 4+frameBytes {
 			f.flush()
 		}
 	}
 }
 
+// flush writes the current frame with its length and checksum, and starts an empty one.
 func (f *FileWriter) flush() {
 	binary.LittleEndian.PutUint32(f.frame, uint32(len(f.frame)-4))
 	f.sum = crc32.Update(f.sum, castagnoli, f.frame)
@@ -80,24 +89,27 @@ func (f *FileWriter) flush() {
 
 // Have reports whether a chunk is in the file or in its base.
 func (f *FileWriter) Have(n Name) (bool, error) {
-	_, is := f.seen[n]
-	if !is {
-		_, is = f.since[n]
+	_, have := f.seen[n]
+	if !have {
+		_, have = f.since[n]
 	}
-	return is, f.err
+	return have, f.err
 }
 
 // Put adds a chunk.
 func (f *FileWriter) Put(n Name, p Piece) error {
-	if is, err := f.Have(n); is || err != nil {
+	if have, err := f.Have(n); have || err != nil {
 		return err
 	}
 	if len(p.Body) > MaxBody {
 		return message.Errorf(message.InvalidArgument, "a chunk is %d bytes, but the limit is %d", len(p.Body), MaxBody)
 	}
+
 	f.seen[n] = struct{}{}
-	var head [1 + binary.MaxVarintLen64]byte
-	f.add(binary.AppendUvarint(append(head[:0], byte(p.Kind)), uint64(len(p.Body))))
+	var buf [1 + binary.MaxVarintLen64]byte
+	head := append(buf[:0], byte(p.Kind))
+	head = binary.AppendUvarint(head, uint64(len(p.Body)))
+	f.add(head)
 	f.add(p.Body)
 	return f.err
 }
@@ -127,6 +139,7 @@ func AllNames(src Source, root Name) (Names, error) {
 	return all, err
 }
 
+// add inserts n, whose chunk is p, and everything that p depends on.
 func (all Names) add(src Source, n Name, p Piece, depth int) error {
 	if depth > maxDepth {
 		return corrupt("chunks are nested more than %d levels deep", maxDepth)
@@ -136,28 +149,31 @@ func (all Names) add(src Source, n Name, p Piece, depth int) error {
 	if err != nil {
 		return err
 	}
-	if p.Kind == Tree && p.Body[0] == 0 { // the children are pages, which have no references
+	if p.Kind == Tree && p.Body[0] == 0 { // at height 0 the children are pages, which have no references
 		for _, n := range names {
 			all[n] = struct{}{}
 		}
 		return nil
 	}
+
+	// Fetch the children that are not in the set yet, in batches.
 	for begin := 0; begin < len(names); begin += width {
 		var next []Name
 		for _, n := range names[begin:min(begin+width, len(names))] {
-			if _, is := all[n]; !is {
+			if _, ok := all[n]; !ok {
 				next = append(next, n)
 			}
 		}
 		if len(next) == 0 {
 			continue
 		}
+
 		got, err := src.Get(next)
 		if err != nil {
 			return err
 		}
-		for i, below := range got {
-			if err := all.add(src, next[i], below, depth+1); err != nil {
+		for i, child := range got {
+			if err := all.add(src, next[i], child, depth+1); err != nil {
 				return err
 			}
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // wrappers lists the magic numbers of formats in which users may have wrapped a snapshot file, and the command that unwraps each.
-var wrappers = []struct{ begin, is, undo string }{
+var wrappers = []struct{ magic, description, command string }{
 	{"\x1f\x8b", "compressed with gzip", "gzip -dc FILE"},
 	{"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -dc FILE"},
 	{"\xfd7zXZ\x00", "compressed with xz", "xz -dc FILE"},
@@ -22,6 +22,7 @@ var wrappers = []struct{ begin, is, undo string }{
 	{"-----BEGIN PGP", "encrypted with gpg", "gpg -d FILE"},
 }
 
+// These limit how many bytes of an unrecognized file an error message quotes.
 const (
 	maxQuotedPrefix   = 40
 	maxQuotedResponse = 200
@@ -32,23 +33,30 @@ func notASnapshot(b []byte) error {
 	if len(b) == 0 {
 		return corrupt("the file is empty; the program that was to write it failed or has not started yet")
 	}
-	for _, p := range wrappers {
-		if bytes.HasPrefix(b, []byte(p.begin)) {
-			return message.Errorf(message.InvalidArgument, "the file is %s; unpack it first with `%s > heap.snap`, and use that file", p.is, p.undo)
+
+	for _, w := range wrappers {
+		if bytes.HasPrefix(b, []byte(w.magic)) {
+			return message.Errorf(message.InvalidArgument, "the file is %s; unpack it first with `%s > heap.snap`, and use that file", w.description, w.command)
 		}
 	}
 	if len(b) < len(fileMagic)+1 && bytes.HasPrefix([]byte(fileMagic), b) {
 		return corrupt("the snapshot file is truncated: it is only %s long; copy or save it again", message.SizeText(uint64(len(b))))
 	}
+
+	// A snapshot file may have been converted to another text encoding or to other line endings.
 	if plain, err := text.Decode(b); err == nil || len(plain) > 0 {
-		if lines := bytes.ReplaceAll(plain, []byte("\r\n"), []byte("\n")); bytes.HasPrefix(lines, []byte(strings.TrimSpace(fileMagic))) {
+		lines := bytes.ReplaceAll(plain, []byte("\r\n"), []byte("\n"))
+		if bytes.HasPrefix(lines, []byte(strings.TrimSpace(fileMagic))) {
 			return textModeError()
 		}
 	}
+
 	if b[0] == '{' && bytes.Contains(b, []byte(`"error"`)) {
-		return message.Errorf(message.InvalidArgument, "not a snapshot file: it contains an HTTP error response: %s", message.Quote(strings.TrimSpace(string(b[:min(len(b), maxQuotedResponse)]))))
+		response := strings.TrimSpace(string(b[:min(len(b), maxQuotedResponse)]))
+		return message.Errorf(message.InvalidArgument, "not a snapshot file: it contains an HTTP error response: %s", message.Quote(response))
 	}
-	return message.Errorf(message.InvalidArgument, "not a snapshot file: it starts with %s; use `snap save` to create one", message.Quote(string(b[:min(len(b), maxQuotedPrefix)])))
+	prefix := string(b[:min(len(b), maxQuotedPrefix)])
+	return message.Errorf(message.InvalidArgument, "not a snapshot file: it starts with %s; use `snap save` to create one", message.Quote(prefix))
 }
 
 func textModeError() error {
@@ -59,7 +67,8 @@ func textModeError() error {
 func (f *FileReader) damaged(frame []byte) error {
 	// A text editor replaces invalid UTF-8, which is common in a snapshot, with U+FFFD.
 	for cut := range utf8.UTFMax { // the frame may end within a character
-		if cut < len(frame) && utf8.Valid(frame[:len(frame)-cut]) && bytes.Contains(frame, []byte(string(utf8.RuneError))) {
+		isText := cut < len(frame) && utf8.Valid(frame[:len(frame)-cut])
+		if isText && bytes.Contains(frame, []byte(string(utf8.RuneError))) {
 			return textModeError()
 		}
 	}

@@ -15,15 +15,15 @@ type FileReader struct {
 	r     io.Reader
 	buf   []byte // the current frame, with its length and checksum
 	frame []byte // its unread content
-	sum   uint32
-	read  uint64 // bytes of the file
+	sum   uint32 // the checksum of everything that has been read
+	read  uint64 // the number of bytes read from the file
 	short bool   // a frame was not full, so only the end may follow
-	ended bool
-	body  []byte // of the last piece
-	seen  Names
-	base  *Name
-	last  Name
-	err   error // the first error
+	ended bool   // the final, empty frame has been read
+	body  []byte // the buffer for the body of the last chunk
+	seen  Names  // the chunks that have been read
+	base  *Name  // nil for a full file
+	last  Name   // the last chunk that was read
+	err   error  // the first error
 }
 
 // NewFileReader reads the file's header. If r is not a snapshot file, the error says what it seems to be.
@@ -34,6 +34,7 @@ func NewFileReader(r io.Reader) (*FileReader, error) {
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, unreadable(err)
 	}
+
 	head := f.buf[:n]
 	if n < len(fileMagic)+1 || string(head[:n-1]) != fileMagic {
 		rest, _ := io.ReadFull(r, f.buf[n:n+256]) // more bytes help to identify the format
@@ -42,18 +43,20 @@ func NewFileReader(r io.Reader) (*FileReader, error) {
 	if v := head[n-1]; v != fileVersion {
 		return nil, message.Errorf(message.Unsupported, "the snapshot file has format version %d, but this dmalloc reads version %d; use a newer version of dmalloc", v, fileVersion)
 	}
+
 	f.sum = crc32.Update(0, castagnoli, head)
-	since := f.byte()
-	if since == 1 {
+	incremental := f.byte() // 0 or 1
+	if incremental == 1 {
 		f.base = new(Name)
 		f.bytes(f.base[:])
 	}
-	if f.err == nil && since > 1 {
+	if f.err == nil && incremental > 1 {
 		f.err = corrupt("the snapshot file's header marks it as neither full nor incremental")
 	}
 	return f, f.err
 }
 
+// unreadable converts an error of the underlying reader to a *message.Error, unless it is one.
 func unreadable(err error) error {
 	var m *message.Error
 	if errors.As(err, &m) {
@@ -74,21 +77,24 @@ func (f *FileReader) Bytes() uint64 { return f.read }
 // Root returns the name of the last chunk read. After io.EOF, that is the file's root.
 func (f *FileReader) Root() Name { return f.last }
 
-// next reads a frame.
-func (f *FileReader) next() {
+// nextFrame reads a frame and verifies its checksum. It records a failure in f.err.
+func (f *FileReader) nextFrame() {
 	f.frame = nil
 	if f.err != nil {
 		return
 	}
+
 	if !f.fill(f.buf[:4]) {
 		return
 	}
 	n := binary.LittleEndian.Uint32(f.buf)
-	if n > frameBytes || f.short && n > 0 {
+	followsShortFrame := f.short && n > 0
+	if n > frameBytes || followsShortFrame {
 		more, _ := io.ReadFull(f.r, f.buf[4:]) // for the diagnosis
 		f.err = f.damaged(f.buf[:4+more])
 		return
 	}
+
 	if !f.fill(f.buf[4 : 4+n+4]) {
 		return
 	}
@@ -97,7 +103,10 @@ func (f *FileReader) next() {
 		f.err = f.damaged(f.buf[4 : 4+n])
 		return
 	}
-	f.frame, f.short, f.ended = f.buf[4:4+n], n < frameBytes, n == 0
+
+	f.frame = f.buf[4 : 4+n]
+	f.short = n < frameBytes
+	f.ended = n == 0
 }
 
 // fill reads all of p.
@@ -119,13 +128,15 @@ func (f *FileReader) fill(p []byte) bool {
 func (f *FileReader) bytes(p []byte) {
 	for len(p) > 0 && f.err == nil {
 		if len(f.frame) == 0 {
-			if f.next(); f.ended && f.err == nil {
+			f.nextFrame()
+			if f.ended && f.err == nil {
 				f.err = corrupt("the snapshot file ends in the middle of a chunk")
 			}
 			continue
 		}
 		n := copy(p, f.frame)
-		p, f.frame = p[n:], f.frame[n:]
+		p = p[n:]
+		f.frame = f.frame[n:]
 	}
 }
 
@@ -138,16 +149,18 @@ func (f *FileReader) byte() byte {
 // Next returns the next chunk, whose body is valid until the next call. It returns io.EOF at the end of a complete file.
 func (f *FileReader) Next() (Name, Piece, error) {
 	if f.err == nil && len(f.frame) == 0 {
-		f.next()
+		f.nextFrame()
 	}
 	if f.err == nil && f.ended {
 		f.err = f.end()
 	}
+
 	kind := Kind(f.byte())
 	size := f.size()
 	if f.err != nil {
 		return Name{}, Piece{}, f.err
 	}
+
 	if cap(f.body) < size {
 		f.body = make([]byte, size, MaxBody)
 	}
@@ -159,7 +172,7 @@ func (f *FileReader) Next() (Name, Piece, error) {
 	return f.last, p, f.err
 }
 
-// size reads the length of a chunk.
+// size reads the length of a chunk, which is a varint of at most 4 bytes.
 func (f *FileReader) size() int {
 	size, shift := uint64(0), 0
 	for {
@@ -168,7 +181,8 @@ func (f *FileReader) size() int {
 		if b < 0x80 || f.err != nil {
 			break
 		}
-		if shift += 7; shift > 21 {
+		shift += 7
+		if shift > 21 {
 			break
 		}
 	}
@@ -184,18 +198,20 @@ func (f *FileReader) checkOrder(p Piece) error {
 	if err != nil {
 		return err
 	}
+
 	n := p.Name()
-	if _, is := f.seen[n]; is {
+	if _, duplicate := f.seen[n]; duplicate {
 		return corrupt("chunk %s appears twice in the snapshot file", n)
 	}
-	if f.base == nil {
-		for _, below := range names {
-			if _, is := f.seen[below]; !is {
-				return corrupt("chunk %s in the snapshot file refers to chunk %s, which does not precede it", n, below)
+	if f.base == nil { // in an incremental file, a child may be in the base
+		for _, child := range names {
+			if _, ok := f.seen[child]; !ok {
+				return corrupt("chunk %s in the snapshot file refers to chunk %s, which does not precede it", n, child)
 			}
 		}
 	}
-	f.seen[n], f.last = struct{}{}, n
+	f.seen[n] = struct{}{}
+	f.last = n
 	return nil
 }
 

@@ -19,7 +19,8 @@ func lost(src Source, n Name, height int, first uint64, report func(first, end u
 	p, err := getOne(src, n)
 	if err == nil {
 		var t *tree
-		if t, err = asTree(p, -1); err == nil {
+		t, err = asTree(p, anyHeight)
+		if err == nil {
 			return lostIn(src, t, first, report)
 		}
 	}
@@ -30,13 +31,15 @@ func lost(src Source, n Name, height int, first uint64, report func(first, end u
 	return nil
 }
 
+// lostIn checks the children of t, whose first page is first.
 func lostIn(src Source, t *tree, first uint64, report func(first, end uint64)) error {
-	if t.height == 0 {
+	if t.height == 0 { // usually no page is lost, and one request shows that
 		_, err := src.Get(t.names())
 		if err == nil || !isLost(err) {
 			return err
 		}
 	}
+
 	for i := range width {
 		if !t.has(i) {
 			continue

@@ -10,14 +10,15 @@ import (
 type Memory struct {
 	onTree func(height int, first uint64, name Name) // if set, it is called with each tree and its first page
 
-	sink  Sink
-	open  [MaxHeight]tree
-	pages [width][]byte // pages of the lowest open tree, not yet stored
-	next  uint64        // the first page that may follow
-	last  uint64        // the first page of the last addition
-	any   bool
+	sink     Sink
+	open     [MaxHeight]tree // the unfinished tree at each height
+	pages    [width][]byte   // pages of the lowest open tree, not yet stored
+	next     uint64          // the first page that may follow
+	last     uint64          // the first page of the last addition
+	nonEmpty bool            // a page or a tree has been added
 }
 
+// NewMemory returns a writer that puts its chunks into sink.
 func NewMemory(sink Sink) *Memory {
 	m := &Memory{sink: sink}
 	for i := range m.open {
@@ -38,6 +39,7 @@ func (m *Memory) Page(i uint64, p []byte) error {
 	if n == 0 {
 		return nil
 	}
+
 	if err := m.place(0, i, Piece{Bytes, p[:n]}.Name()); err != nil {
 		return err
 	}
@@ -47,25 +49,29 @@ func (m *Memory) Page(i uint64, p []byte) error {
 
 // reuse adds a tree that was written before, if the sink still has it. first is its first page.
 func (m *Memory) reuse(height int, first uint64, name Name) (bool, error) {
-	is, err := m.sink.Have(name)
-	if !is || err != nil {
+	have, err := m.sink.Have(name)
+	if !have || err != nil {
 		return false, err
 	}
 	return true, m.place(height+1, first/pagesPerSlot(height+1), name)
 }
 
-// place sets slot i among all trees of the given height in the window.
+// place puts name into slot i at the given height. Slots are numbered across all trees of that height in the window.
 func (m *Memory) place(height int, i uint64, name Name) error {
 	first := i * pagesPerSlot(height)
 	if first < m.next || first >= pagesPerSlot(MaxHeight) {
 		return message.Errorf(message.Internal, "page %d is out of order (expected page %d or later), or outside every address window", first, m.next)
 	}
-	if m.any {
+
+	if m.nonEmpty {
 		if err := m.close(first); err != nil {
 			return err
 		}
 	}
-	m.any, m.last, m.next = true, first, first+pagesPerSlot(height)
+
+	m.nonEmpty = true
+	m.last = first
+	m.next = first + pagesPerSlot(height)
 	m.open[height].put(int(i%width), name)
 	return nil
 }
@@ -92,7 +98,8 @@ func (m *Memory) end(h int) error {
 	if err != nil {
 		return err
 	}
-	m.open[h+1].put(int(m.last/pagesPerSlot(h+1)%width), name)
+	slot := int(m.last / pagesPerSlot(h+1) % width)
+	m.open[h+1].put(slot, name)
 	return nil
 }
 
@@ -102,9 +109,11 @@ func (m *Memory) write(h int) (Name, error) {
 	name := t.name()
 	m.open[h] = tree{height: h}
 	if m.onTree != nil {
-		m.onTree(h, m.last&^(pagesPerSlot(h+1)-1), name)
+		firstPage := m.last &^ (pagesPerSlot(h+1) - 1)
+		m.onTree(h, firstPage, name)
 	}
-	if is, err := m.sink.Have(name); is || err != nil {
+
+	if have, err := m.sink.Have(name); have || err != nil {
 		return name, err
 	}
 	if h == 0 {
@@ -120,12 +129,13 @@ func (m *Memory) write(h int) (Name, error) {
 	return name, m.sink.Put(name, t.piece())
 }
 
-// End writes the open trees and returns the root, which is just high enough for the last page. any is false if there are no
-// pages.
-func (m *Memory) End() (root Name, any bool, err error) {
-	if !m.any {
+// End writes the open trees and returns the root, which is just high enough for the last page. nonEmpty is false if there are
+// no pages.
+func (m *Memory) End() (root Name, nonEmpty bool, err error) {
+	if !m.nonEmpty {
 		return root, false, nil
 	}
+
 	top := 0
 	for m.last >= pagesPerSlot(top+1) {
 		top++
@@ -133,6 +143,7 @@ func (m *Memory) End() (root Name, any bool, err error) {
 	if top == 0 && m.open[0].used == 0 { // the only content is a reused tree
 		return m.open[1].slots[0], true, nil
 	}
+
 	for h := range top {
 		if err := m.end(h); err != nil {
 			return root, false, err
@@ -150,7 +161,7 @@ func Pages(src Source, root Name) iter.Seq2[Page, error] {
 			yield(Page{}, err)
 			return
 		}
-		pages(src, p, -1, 0, yield)
+		pages(src, p, anyHeight, 0, yield)
 	}
 }
 
@@ -161,7 +172,10 @@ type Page struct {
 	Bytes  []byte
 }
 
-// asTree parses p as a tree of the given height, or of any height if that is -1.
+// anyHeight stands for the height of a root, which is not known before the root has been read.
+const anyHeight = -1
+
+// asTree parses p as a tree of the given height. A negative height, such as anyHeight, accepts every tree.
 func asTree(p Piece, height int) (*tree, error) {
 	if p.Kind != Tree {
 		return nil, corrupt("expected a tree chunk, but found kind %d", p.Kind)
@@ -173,6 +187,7 @@ func asTree(p Piece, height int) (*tree, error) {
 	return t, err
 }
 
+// pages yields the pages under the tree p, whose first page is first. It returns false if the iteration must stop.
 func pages(src Source, p Piece, height int, first uint64, yield func(Page, error) bool) bool {
 	t, err := asTree(p, height)
 	if err != nil {
@@ -183,7 +198,8 @@ func pages(src Source, p Piece, height int, first uint64, yield func(Page, error
 	if err != nil {
 		return yield(Page{}, err)
 	}
-	k := 0
+
+	k := 0 // the index in names and got, which omit the empty slots
 	for i := range width {
 		if !t.has(i) {
 			continue
@@ -203,10 +219,12 @@ func pages(src Source, p Piece, height int, first uint64, yield func(Page, error
 	return true
 }
 
+// isPage reports whether p is a valid page: not empty, at most a page long, and without trailing zeros.
 func isPage(p Piece) bool {
 	return p.Kind == Bytes && len(p.Body) > 0 && len(p.Body) <= message.PageSize && p.Body[len(p.Body)-1] != 0
 }
 
+// names returns the children of t in order, without the empty slots.
 func (t *tree) names() (all []Name) {
 	for i := range width {
 		if t.has(i) {
@@ -218,7 +236,9 @@ func (t *tree) names() (all []Name) {
 
 // PageAt returns page i under root without its trailing zeros, or nil if the page is absent.
 func PageAt(src Source, root Name, i uint64) ([]byte, error) {
-	for height, at := -1, root; ; {
+	// Descend from the root. height is that of the parent of the chunk at, so it is 0 when at is a page.
+	height, at := anyHeight, root
+	for {
 		p, err := getOne(src, at)
 		if err != nil {
 			return nil, err
@@ -229,17 +249,19 @@ func PageAt(src Source, root Name, i uint64) ([]byte, error) {
 			}
 			return p.Body, nil
 		}
+
 		t, err := asTree(p, height-1)
 		if err != nil {
 			return nil, err
 		}
-		if i >= pagesPerSlot(t.height+1) && at == root {
+		if i >= pagesPerSlot(t.height+1) && at == root { // the page is beyond the root's range
 			return nil, nil
 		}
-		place := int(i / pagesPerSlot(t.height) % width)
-		if !t.has(place) {
+		slot := int(i / pagesPerSlot(t.height) % width)
+		if !t.has(slot) {
 			return nil, nil
 		}
-		at, height = t.slots[place], t.height
+		at = t.slots[slot]
+		height = t.height
 	}
 }

@@ -5,15 +5,17 @@ import "dmalloc/internal/core/company/pagestore"
 // WrittenPages remembers the trees that WritePages has produced. Its zero value means that there are none.
 type WrittenPages struct{ trees map[position]writtenTree }
 
+// position identifies a subtree of the address window.
 type position struct {
 	height int
-	first  uint64 // page
+	first  uint64 // its first page
 }
 
+// writtenTree is a subtree as it was last written.
 type writtenTree struct {
 	name  Name
-	pages uint64
-	at    pagestore.Moment
+	pages uint64           // the number of its pages
+	at    pagestore.Moment // when it was written
 }
 
 // WritePages writes the pages of a snapshot as a tree, and counts them. The root is nil if there are none. It skips the subtrees
@@ -22,6 +24,7 @@ func WritePages(sink Sink, s *pagestore.Snapshot, written *WrittenPages) (root *
 	if written.trees == nil {
 		written.trees = map[position]writtenTree{}
 	}
+
 	m := NewMemory(sink)
 	m.onTree = func(height int, first uint64, name Name) {
 		pages, _ := s.Since(s.Moment(), first, pagesPerSlot(height+1))
@@ -30,8 +33,9 @@ func WritePages(sink Sink, s *pagestore.Snapshot, written *WrittenPages) (root *
 	if err := written.add(m, s, position{MaxHeight - 1, 0}); err != nil {
 		return nil, 0, err
 	}
-	name, any, err := m.End()
-	if err != nil || !any {
+
+	name, nonEmpty, err := m.End()
+	if err != nil || !nonEmpty {
 		return nil, 0, err
 	}
 	count, _ = s.Since(s.Moment(), 0, pagesPerSlot(MaxHeight))
@@ -46,12 +50,16 @@ func (w *WrittenPages) add(m *Memory, s *pagestore.Snapshot, at position) error 
 		delete(w.trees, at)
 		return nil
 	}
+
 	// The height of the root depends on the last page, so the higher trees that could become the root are not reused.
-	if same && count == old.pages && (at.first > 0 || at.height == 0) {
+	unchanged := same && count == old.pages
+	mayBecomeRoot := at.first == 0 && at.height != 0
+	if unchanged && !mayBecomeRoot {
 		if reused, err := m.reuse(at.height, at.first, old.name); reused || err != nil {
 			return err
 		}
 	}
+
 	if at.height == 0 {
 		for i, p := range s.Pages(at.first, width) {
 			if err := m.Page(i, p); err != nil {
@@ -61,7 +69,8 @@ func (w *WrittenPages) add(m *Memory, s *pagestore.Snapshot, at position) error 
 		return nil
 	}
 	for i := range uint64(width) {
-		if err := w.add(m, s, position{at.height - 1, at.first + i*pagesPerSlot(at.height)}); err != nil {
+		child := position{height: at.height - 1, first: at.first + i*pagesPerSlot(at.height)}
+		if err := w.add(m, s, child); err != nil {
 			return err
 		}
 	}

@@ -89,17 +89,22 @@ func corrupt(format string, args ...any) error {
 // tree is a decoded Tree chunk with 32 slots. height is the number of tree levels under it; at height 0, the children are pages.
 type tree struct {
 	height int
-	used   uint32
+	used   uint32 // bit i is set if slot i has a child
 	slots  [width]Name
 }
 
 func (t *tree) has(i int) bool { return t.used&(1<<i) != 0 }
 
-func (t *tree) put(i int, n Name) { t.slots[i], t.used = n, t.used|1<<i }
+func (t *tree) put(i int, n Name) {
+	t.slots[i] = n
+	t.used |= 1 << i
+}
 
+// piece encodes a tree as its height (1 byte), the bitmap of used slots (4 bytes), and the names in those slots.
 func (t *tree) piece() Piece {
 	body := make([]byte, 0, 5+bits.OnesCount32(t.used)*len(Name{}))
-	body = binary.LittleEndian.AppendUint32(append(body, byte(t.height)), t.used)
+	body = append(body, byte(t.height))
+	body = binary.LittleEndian.AppendUint32(body, t.used)
 	for i := range width {
 		if t.has(i) {
 			body = append(body, t.slots[i][:]...)
@@ -108,6 +113,7 @@ func (t *tree) piece() Piece {
 	return Piece{Tree, body}
 }
 
+// parseTree is the inverse of tree.piece.
 func parseTree(body []byte) (*tree, error) {
 	if len(body) < 5 {
 		return nil, corrupt("a tree chunk is %d bytes long, shorter than its 5-byte header", len(body))
@@ -117,9 +123,11 @@ func parseTree(body []byte) (*tree, error) {
 	if t.height >= MaxHeight || t.used == 0 || len(rest) != bits.OnesCount32(t.used)*len(Name{}) {
 		return nil, corrupt("invalid tree chunk: height %d, %d children, %d bytes", t.height, bits.OnesCount32(t.used), len(body))
 	}
+
 	for i := range width {
 		if t.has(i) {
-			rest = rest[copy(t.slots[i][:], rest):]
+			copied := copy(t.slots[i][:], rest)
+			rest = rest[copied:]
 		}
 	}
 	return t, nil
@@ -128,7 +136,7 @@ func parseTree(body []byte) (*tree, error) {
 // name returns the Merkle root of the slots. An empty slot counts as 32 zero bytes.
 func (t *tree) name() Name {
 	sums := t.slots
-	var pair [1 + 2*sha256.Size]byte
+	var pair [1 + 2*sha256.Size]byte // a zero byte and two hashes
 	for n := width; n > 1; n /= 2 {
 		for i := range n / 2 {
 			copy(pair[1:], sums[2*i][:])
@@ -160,14 +168,18 @@ func ParseList(p Piece) (l ListPiece, err error) {
 	if p.Kind != List {
 		return l, corrupt("expected a list chunk, but found kind %d", p.Kind)
 	}
+
 	n, head := binary.Uvarint(p.Body)
-	if head <= 0 || head > 1 && n < 1<<(7*(head-1)) || n > uint64(len(p.Body)-head)/uint64(len(Name{})) {
+	padded := head > 1 && n < 1<<(7*(head-1)) // a shorter varint exists (IMAGE2)
+	if head <= 0 || padded || n > uint64(len(p.Body)-head)/uint64(len(Name{})) {
 		return l, corrupt("a list chunk of %d bytes does not contain the %d hashes that it declares", len(p.Body), n)
 	}
+
 	rest := p.Body[head:]
 	l.Names = make([]Name, n)
 	for i := range l.Names {
-		rest = rest[copy(l.Names[i][:], rest):]
+		copied := copy(l.Names[i][:], rest)
+		rest = rest[copied:]
 	}
 	l.Text = rest
 	return l, nil

@@ -42,13 +42,14 @@ func getOne(src Source, n Name) (Piece, error) {
 // Copy copies root and its dependencies from src to dst, root last. It skips chunks that dst has. If src is an AsyncSource, Copy
 // pipelines its requests, and leaves none in flight when it returns.
 func Copy(dst Sink, src Source, root Name) error {
-	if is, err := dst.Have(root); is || err != nil {
+	if have, err := dst.Have(root); have || err != nil {
 		return err
 	}
 	p, err := getOne(src, root)
 	if err != nil {
 		return err
 	}
+
 	k := copier{dst, src}
 	first, err := k.startFetch(p, 0)
 	if err != nil {
@@ -91,20 +92,23 @@ func (k *copier) startFetch(p Piece, from int) (*fetch, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a := &fetch{}
-	for _, n := range names[min(from, len(names)):min(from+width, len(names))] {
-		is, err := k.dst.Have(n)
+	batch := names[min(from, len(names)):min(from+width, len(names))]
+	for _, n := range batch {
+		have, err := k.dst.Have(n)
 		if err != nil {
 			return nil, err
 		}
-		if !is {
+		if !have {
 			a.names = append(a.names, n)
 		}
 	}
+
 	if len(a.names) == 0 {
 		return a, nil
 	}
-	if src, is := k.src.(AsyncSource); is {
+	if src, ok := k.src.(AsyncSource); ok {
 		a.answer = src.Ask(a.names)
 	} else {
 		a.answer = func() ([]Piece, error) { return k.src.Get(a.names) }
@@ -121,6 +125,7 @@ func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
 	if err != nil {
 		return err
 	}
+
 	for from := 0; from < len(names); from += width {
 		if from > 0 {
 			if below, err = k.startFetch(p, from); err != nil {
@@ -140,12 +145,13 @@ func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
 
 // copyChunks copies the fetched chunks in order, and prefetches the children of the next ones.
 func (k *copier) copyChunks(pieces *fetch, depth int) error {
-	var next []*fetch
+	var next []*fetch // the requests for the children of the current chunk and of those after it
 	defer func() {
 		for _, a := range next {
 			a.wait()
 		}
 	}()
+
 	for i, p := range pieces.got {
 		for j := i + len(next); j < len(pieces.got) && len(next) < maxPrefetch; j++ {
 			a, err := k.startFetch(pieces.got[j], 0)

@@ -25,6 +25,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// NewStream returns a stream that puts its chunks into sink.
 func NewStream(sink Sink) *Stream { return &Stream{sink: sink} }
 
 // Write appends to the current element.
@@ -44,7 +45,9 @@ func (s *Stream) Mark() {
 	n := len(s.buf)
 	sum := crc32.Checksum(s.buf[s.element:], castagnoli)
 	s.element = n
-	if n >= maxChunk || n >= minChunk && sum&cutMask == 0 {
+
+	atBoundary := n >= minChunk && sum&cutMask == 0
+	if n >= maxChunk || atBoundary {
 		s.cut(n)
 	}
 }
@@ -54,26 +57,34 @@ func (s *Stream) cut(n int) {
 	for n > 0 && s.err == nil {
 		k := min(n, maxChunk)
 		s.put(0, Piece{Bytes, s.buf[:k]})
-		s.buf = s.buf[:copy(s.buf, s.buf[k:])]
-		s.element, n = max(s.element-k, 0), n-k
+		remaining := copy(s.buf, s.buf[k:])
+		s.buf = s.buf[:remaining]
+		s.element = max(s.element-k, 0)
+		n -= k
 	}
 }
 
 // put stores a chunk and appends its name to the open list of the given level.
 func (s *Stream) put(level int, p Piece) {
 	var name Name
-	if name, s.err = Put(s.sink, p); s.err != nil {
+	name, s.err = Put(s.sink, p)
+	if s.err != nil {
 		return
 	}
+
 	if level == len(s.lists) {
 		s.lists = append(s.lists, nil)
 	}
 	s.lists[level] = append(s.lists[level], name)
-	if n := len(s.lists[level]); n >= maxListNames || n > 1 && int(name[len(name)-1])&listMask == 0 {
+
+	n := len(s.lists[level])
+	atBoundary := n > 1 && int(name[len(name)-1])&listMask == 0
+	if n >= maxListNames || atBoundary {
 		s.close(level)
 	}
 }
 
+// close stores the open list of a level, and adds it to the next level.
 func (s *Stream) close(level int) {
 	names := s.lists[level]
 	s.lists[level] = names[:0]
@@ -107,6 +118,7 @@ func Read(src Source, stream Name, f func([]byte) error) error {
 	return read(src, p, f, 0)
 }
 
+// read passes the bytes under p to f. depth counts the lists above p.
 func read(src Source, p Piece, f func([]byte) error, depth int) error {
 	if p.Kind == Bytes {
 		return f(p.Body)
@@ -121,13 +133,15 @@ func read(src Source, p Piece, f func([]byte) error, depth int) error {
 	if len(l.Text) > 0 {
 		return corrupt("unexpected record in a chunk stream: %s", message.Quote(string(l.Text)))
 	}
+
 	for begin := 0; begin < len(l.Names); begin += width {
-		got, err := src.Get(l.Names[begin:min(begin+width, len(l.Names))])
+		batch := l.Names[begin:min(begin+width, len(l.Names))]
+		got, err := src.Get(batch)
 		if err != nil {
 			return err
 		}
-		for _, below := range got {
-			if err := read(src, below, f, depth+1); err != nil {
+		for _, child := range got {
+			if err := read(src, child, f, depth+1); err != nil {
 				return err
 			}
 		}

@@ -15,12 +15,14 @@ func Encoded(p Piece) int { return 1 + binary.MaxVarintLen64 + len(p.Body) }
 // ParsePieces decodes a sequence of complete chunks from AppendPiece. The bodies alias b.
 func ParsePieces(b []byte) (all []Piece, err error) {
 	for len(b) > 0 {
-		n, k := binary.Uvarint(b[1:])
-		if k <= 0 || n > MaxBody || n > uint64(len(b)-1-k) {
+		size, sizeLen := binary.Uvarint(b[1:])
+		start := 1 + sizeLen
+		if sizeLen <= 0 || size > MaxBody || size > uint64(len(b)-start) {
 			return nil, corrupt("truncated chunk in the last %d bytes of the message", len(b))
 		}
-		all = append(all, Piece{Kind(b[0]), b[1+k : 1+k+int(n)]})
-		b = b[1+k+int(n):]
+		end := start + int(size)
+		all = append(all, Piece{Kind(b[0]), b[start:end]})
+		b = b[end:]
 	}
 	return all, nil
 }
@@ -32,7 +34,8 @@ func ParseNames(b []byte) ([]Name, error) {
 	}
 	all := make([]Name, len(b)/len(Name{}))
 	for i := range all {
-		b = b[copy(all[i][:], b):]
+		copied := copy(all[i][:], b)
+		b = b[copied:]
 	}
 	return all, nil
 }
