@@ -18,14 +18,15 @@ type chunkCache struct {
 	ahead  int                       // the number of pages that the current read still needs
 }
 
-func newChunkCache(far image.Source) *chunkCache {
-	n := &chunkCache{remote: far}
+func newChunkCache(remote image.Source) *chunkCache {
+	n := &chunkCache{remote: remote}
 	n.clear()
 	return n
 }
 
 func (n *chunkCache) clear() {
-	n.chunks, n.parent = map[image.Name]image.Piece{}, map[image.Name]image.Name{}
+	n.chunks = map[image.Name]image.Piece{}
+	n.parent = map[image.Name]image.Name{}
 }
 
 // Get caches only requests for a single chunk. A request for several comes from a scan, which reads each chunk once.
@@ -36,29 +37,31 @@ func (n *chunkCache) Get(names []image.Name) ([]image.Piece, error) {
 	if p, ok := n.chunks[names[0]]; ok {
 		return []image.Piece{p}, nil
 	}
-	more := n.withReadahead(names[0])
-	got, err := n.remote.Get(more)
-	if err != nil && len(more) > 1 { // a prefetched chunk may be the missing one
-		more = names
-		got, err = n.remote.Get(more)
+
+	wanted := n.withReadahead(names[0])
+	got, err := n.remote.Get(wanted)
+	if err != nil && len(wanted) > 1 { // a prefetched chunk may be the missing one
+		wanted = names
+		got, err = n.remote.Get(wanted)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	if len(n.chunks)+len(got) > maxCachedChunks {
 		n.clear()
 	}
 	for i, p := range got {
-		n.chunks[more[i]] = p
+		n.chunks[wanted[i]] = p
 		if p.Kind != image.Tree {
 			continue
 		}
-		below, err := p.Names()
+		children, err := p.Names()
 		if err != nil {
 			return nil, err
 		}
-		for _, b := range below {
-			n.parent[b] = more[i]
+		for _, child := range children {
+			n.parent[child] = wanted[i]
 		}
 	}
 	return got[:1], nil

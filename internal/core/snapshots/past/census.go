@@ -15,9 +15,10 @@ import (
 // The zero value is ready to use.
 type Census struct {
 	Dropped []string // the IDs of the tables that were being dropped; set by Keys
-	lists   map[image.Name][]image.Name
-	leaves  map[image.Name][]tableKeys
-	sizes   map[image.Name]uint64
+
+	lists  map[image.Name][]image.Name // the children of each List chunk
+	leaves map[image.Name][]tableKeys  // the keys in each leaf, by table
+	sizes  map[image.Name]uint64       // the size of each leaf's keys and values
 }
 
 // tableKeys is the number of users' keys of one table.
@@ -27,11 +28,14 @@ type tableKeys struct {
 	dropped bool
 }
 
-// Take is the last argument of ReadFile.
+// Take records one chunk. Pass it as the last argument of ReadFile.
 func (c *Census) Take(name image.Name, p image.Piece) error {
 	if c.lists == nil {
-		c.lists, c.leaves, c.sizes = map[image.Name][]image.Name{}, map[image.Name][]tableKeys{}, map[image.Name]uint64{}
+		c.lists = map[image.Name][]image.Name{}
+		c.leaves = map[image.Name][]tableKeys{}
+		c.sizes = map[image.Name]uint64{}
 	}
+
 	switch p.Kind {
 	case image.List:
 		names, err := p.Names()
@@ -39,21 +43,25 @@ func (c *Census) Take(name image.Name, p image.Piece) error {
 		return err
 	case image.Bytes:
 		if keys, entries, size := keytree.LeafKeys(p); keys != nil {
-			c.leaves[name], c.sizes[name] = countKeys(keys, entries), size
+			c.leaves[name] = countKeys(keys, entries)
+			c.sizes[name] = size
 		}
 	}
 	return nil
 }
 
+// countKeys counts the keys of one leaf by table. The keys of a table are adjacent, because they start with its ID.
 func countKeys(sorted [][]byte, entries []keytree.Entry) (all []tableKeys) {
 	for i, key := range sorted {
 		if slots.IsMarker(key) && entries[i].Kind == slots.MarkerDropped {
 			all = append(all, tableKeys{table: [message.TableID]byte(key), dropped: true})
 		}
+
 		if len(key) <= message.TableID || key[message.TableID] != message.TableKeys {
 			continue
 		}
-		if table := [message.TableID]byte(key); len(all) == 0 || all[len(all)-1].table != table {
+		table := [message.TableID]byte(key)
+		if len(all) == 0 || all[len(all)-1].table != table {
 			all = append(all, tableKeys{table: table})
 		}
 		all[len(all)-1].keys++
@@ -67,6 +75,7 @@ func (c *Census) Keys(f File) (_ map[string]uint64, size uint64) {
 	if f.Base != nil || f.Record.Format == 0 {
 		return nil, 0
 	}
+
 	var pending []image.Name
 	for _, n := range f.Images {
 		if part := f.Parts[n]; part.Keys > 0 {
@@ -77,19 +86,24 @@ func (c *Census) Keys(f File) (_ map[string]uint64, size uint64) {
 			pending = append(pending, state[1])
 		}
 	}
-	counts, seen := map[string]uint64{}, image.Names{}
+
+	// Walk the companies' key trees, and add up their leaves.
+	counts := map[string]uint64{}
+	seen := image.Names{}
 	for len(pending) > 0 {
 		name := pending[len(pending)-1]
 		pending = pending[:len(pending)-1]
 		size += c.sizes[name]
 		for _, t := range c.leaves[name] {
 			id := hex.EncodeToString(t.table[:])
-			if counts[id] += t.keys; t.dropped {
+			counts[id] += t.keys
+			if t.dropped {
 				c.Dropped = append(c.Dropped, id)
 			}
 		}
 		if _, again := seen[name]; !again { // a forged file could repeat a list at every level
-			seen[name], pending = struct{}{}, append(pending, c.lists[name]...)
+			seen[name] = struct{}{}
+			pending = append(pending, c.lists[name]...)
 		}
 	}
 	return counts, size

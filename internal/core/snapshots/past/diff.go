@@ -74,7 +74,9 @@ func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 			}
 			return nil
 		}
-		for _, step := range []func(func(Change) error) error{d.allocations, d.names, d.tables, d.registers} {
+
+		steps := []func(func(Change) error) error{d.allocations, d.names, d.tables, d.registers}
+		for _, step := range steps {
 			if err := step(emit); err != nil {
 				if !errors.Is(err, errStopped) {
 					yield(Change{}, err)
@@ -85,6 +87,7 @@ func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 	}
 }
 
+// differ holds the state of one Diff.
 type differ struct {
 	from, to *Heap
 	pages    map[message.CompanyID][]uint64 // the pages that differ, in order
@@ -97,15 +100,18 @@ func join[T any](left, right iter.Seq2[T, error], compare func(a, b *T) int, f f
 	defer stopLeft()
 	nextRight, stopRight := iter.Pull2(right)
 	defer stopRight()
+
 	a, errA, hasA := nextLeft()
 	b, errB, hasB := nextRight()
 	for hasA || hasB {
 		if err := cmp.Or(errA, errB); err != nil {
 			return err
 		}
+
+		// Only the smaller element takes part in this step, or both if they are equal.
 		x, y := &a, &b
 		switch {
-		case !hasB || hasA && compare(x, y) < 0:
+		case !hasB, hasA && compare(x, y) < 0:
 			y = nil
 		case !hasA || compare(x, y) > 0:
 			x = nil
@@ -113,6 +119,7 @@ func join[T any](left, right iter.Seq2[T, error], compare func(a, b *T) int, f f
 		if err := f(x, y); err != nil {
 			return err
 		}
+
 		if x != nil {
 			a, errA, hasA = nextLeft()
 		}
@@ -134,25 +141,27 @@ func action(existed, exists bool) string {
 	return "changed"
 }
 
+// allocations reports the allocations that were made, freed or changed, in address order.
 func (d *differ) allocations(yield func(Change) error) error {
-	return join(d.from.Table(0), d.to.Table(0), func(a, b *message.Allocation) int { return cmp.Compare(a.Address, b.Address) },
-		func(a, b *message.Allocation) error {
-			// An allocation that is being freed is listed, but can no longer be used.
-			existed, exists := a != nil && a.State == message.Allocated, b != nil && b.State == message.Allocated
-			switch {
-			case existed && exists:
-				c, err := d.changed(*a, *b)
-				if err != nil || c.Kind == "" {
-					return err
-				}
-				return yield(c)
-			case existed:
-				return yield(Change{Kind: "freed", Address: a.Address, Size: a.Size})
-			case exists:
-				return yield(Change{Kind: "allocated", Address: b.Address, Size: b.Size})
+	byAddress := func(a, b *message.Allocation) int { return cmp.Compare(a.Address, b.Address) }
+	return join(d.from.Table(0), d.to.Table(0), byAddress, func(a, b *message.Allocation) error {
+		// An allocation that is being freed is listed, but can no longer be used.
+		existed := a != nil && a.State == message.Allocated
+		exists := b != nil && b.State == message.Allocated
+		switch {
+		case existed && exists:
+			c, err := d.changed(*a, *b)
+			if err != nil || c.Kind == "" {
+				return err
 			}
-			return nil
-		})
+			return yield(c)
+		case existed:
+			return yield(Change{Kind: "freed", Address: a.Address, Size: a.Size})
+		case exists:
+			return yield(Change{Kind: "allocated", Address: b.Address, Size: b.Size})
+		}
+		return nil
+	})
 }
 
 // names reports each name with the address that it has, or had until it was removed.
@@ -168,11 +177,15 @@ func (d *differ) names(yield func(Change) error) error {
 			addresses[n.Name] = both
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(addresses)) {
-		if from, to := addresses[name][0], addresses[name][1]; from != to {
-			if err := yield(Change{Kind: "name_" + action(from != 0, to != 0), Name: name, Address: cmp.Or(to, from)}); err != nil {
-				return err
-			}
+		from, to := addresses[name][0], addresses[name][1]
+		if from == to {
+			continue
+		}
+		kind := "name_" + action(from != 0, to != 0)
+		if err := yield(Change{Kind: kind, Name: name, Address: cmp.Or(to, from)}); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -180,12 +193,14 @@ func (d *differ) names(yield func(Change) error) error {
 
 // changed compares two allocations at the same address. The Kind of the result is empty if they are equal.
 func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
-	compare := d.inPlace
-	if !slices.EqualFunc(a.Blocks, b.Blocks, func(x, y message.Block) bool {
+	sameBlock := func(x, y message.Block) bool {
 		return x.Company == y.Company && x.Behind == y.Behind && x.Size == y.Size
-	}) {
+	}
+	compare := d.inPlace
+	if !slices.EqualFunc(a.Blocks, b.Blocks, sameBlock) {
 		compare = d.byPages
 	}
+
 	var properties []string
 	if a.Size != b.Size {
 		properties = append(properties, "size")
@@ -193,8 +208,13 @@ func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 	if a.Acks != b.Acks {
 		properties = append(properties, "acks")
 	}
-	if c, err = compare(a, b); err == nil && (c.Differ > 0 || len(properties) > 0) {
-		c.Kind, c.Address, c.Size, c.Detail = "changed", b.Address, b.Size, strings.Join(properties, ", ")
+
+	c, err = compare(a, b)
+	if err == nil && (c.Differ > 0 || len(properties) > 0) {
+		c.Kind = "changed"
+		c.Address = b.Address
+		c.Size = b.Size
+		c.Detail = strings.Join(properties, ", ")
 	}
 	return c, err
 }
@@ -203,17 +223,22 @@ func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 // allocation does not cover entirely.
 func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 	for _, k := range b.Blocks {
-		all, err := d.differing(k.Company)
+		differing, err := d.differing(k.Company)
 		if err != nil {
 			return c, err
 		}
+
 		off := uint64(k.Behind - k.Company.Base())
-		first, end := off/message.PageSize, (off+k.Size-1)/message.PageSize+1
-		i, _ := slices.BinarySearch(all, first)
-		j, _ := slices.BinarySearch(all, end)
-		c.Pages += end - first
-		for _, page := range all[i:j] {
-			from, to := max(off, page*message.PageSize), min(off+k.Size, (page+1)*message.PageSize)
+		firstPage := off / message.PageSize
+		endPage := (off+k.Size-1)/message.PageSize + 1
+		i, _ := slices.BinarySearch(differing, firstPage)
+		j, _ := slices.BinarySearch(differing, endPage)
+		c.Pages += endPage - firstPage
+
+		for _, page := range differing[i:j] {
+			// A page that the block covers only in part may differ outside the block, so its bytes must be compared.
+			from := max(off, page*message.PageSize)
+			to := min(off+k.Size, (page+1)*message.PageSize)
 			differs := to-from == message.PageSize
 			if !differs {
 				if differs, err = d.bytes(k.Company, from, to-from); err != nil {
@@ -253,15 +278,19 @@ func (d *differ) byPages(a, b message.Allocation) (c Change, err error) {
 		clear(both[0][:])
 		clear(both[1][:])
 		if off < a.Size {
-			err = d.from.ReadAt(both[0][:min(message.PageSize, a.Size-off)], a.Address+message.Addr(off))
+			n := min(message.PageSize, a.Size-off)
+			err = d.from.ReadAt(both[0][:n], a.Address+message.Addr(off))
 		}
 		if err == nil {
-			err = d.to.ReadAt(both[1][:min(message.PageSize, b.Size-off)], b.Address+message.Addr(off))
+			n := min(message.PageSize, b.Size-off)
+			err = d.to.ReadAt(both[1][:n], b.Address+message.Addr(off))
 		}
 		if err != nil {
 			return c, err
 		}
-		if c.Pages++; both[0] != both[1] {
+
+		c.Pages++
+		if both[0] != both[1] {
 			c.Differ++
 		}
 	}
@@ -273,6 +302,7 @@ func (d *differ) differing(id message.CompanyID) ([]uint64, error) {
 	if all, known := d.pages[id]; known {
 		return all, nil
 	}
+
 	var memory [2]*image.Name
 	for i, h := range []*Heap{d.from, d.to} {
 		if !slices.Contains(h.Record.Companies, id) {
@@ -284,8 +314,12 @@ func (d *differ) differing(id message.CompanyID) ([]uint64, error) {
 		}
 		memory[i] = p.Memory
 	}
+
 	all := []uint64{}
-	err := image.Differ(d.to.src, memory[0], memory[1], func(page uint64) bool { all = append(all, page); return true })
+	err := image.Differ(d.to.src, memory[0], memory[1], func(page uint64) bool {
+		all = append(all, page)
+		return true
+	})
 	d.pages[id] = all
 	return all, err
 }

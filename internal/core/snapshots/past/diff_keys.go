@@ -30,8 +30,8 @@ type keyDiff struct {
 	detail   string // as in Change; set by compareValues
 }
 
-// value locates a value. Versions cannot replace it: a restore renews them all, and two clusters that started
-// from the same file issue the same versions for different values.
+// value locates a value, so that it can be read and compared. Comparing versions would not work: a restore renews them all,
+// and two clusters that started from the same file issue the same versions for different values.
 type value struct {
 	at         message.Addr
 	size, kind uint64
@@ -49,7 +49,14 @@ func (h *Heap) cells(t *message.Table, id message.CompanyID, space byte) iter.Se
 		from, before, err := keyRange(t, space)
 		if err == nil {
 			err = h.eachKey(id, []byte(from), []byte(before), func(key []byte, e keytree.Entry) bool {
-				return yield(cell{string(key[len(from):]), e.At, e.Size(), e.Kind, e.Deadline()}, nil)
+				c := cell{
+					Key:      string(key[len(from):]),
+					Address:  e.At,
+					Size:     e.Size(),
+					Kind:     e.Kind,
+					Deadline: e.Deadline(),
+				}
+				return yield(c, nil)
 			})
 		}
 		if err != nil {
@@ -62,28 +69,33 @@ func (h *Heap) cells(t *message.Table, id message.CompanyID, space byte) iter.Se
 func (d *differ) findKeys(t *tableDiff) error {
 	companies := slices.Concat(d.from.Record.Companies, d.to.Record.Companies)
 	slices.Sort(companies)
+	byKey := func(a, b *cell) int { return strings.Compare(a.Key, b.Key) }
 	for _, id := range slices.Compact(companies) {
-		err := join(d.from.cells(t.from, id, message.TableKeys), d.to.cells(t.to, id, message.TableKeys),
-			func(a, b *cell) int { return strings.Compare(a.Key, b.Key) },
-			func(a, b *cell) error {
-				if a != nil && b != nil && *a == *b {
-					if touched, err := d.touched(id, a); err != nil || !touched {
-						return err
-					}
+		before := d.from.cells(t.from, id, message.TableKeys)
+		after := d.to.cells(t.to, id, message.TableKeys)
+		err := join(before, after, byKey, func(a, b *cell) error {
+			sameCell := a != nil && b != nil && *a == *b
+			if sameCell { // the value may still have been overwritten in place
+				if touched, err := d.touched(id, a); err != nil || !touched {
+					return err
 				}
-				t.keys = append(t.keys, keyDiff{key: cmp.Or(a, b).Key, from: t.locate(a), to: t.locate(b)})
-				return nil
-			})
+			}
+			t.keys = append(t.keys, keyDiff{key: cmp.Or(a, b).Key, from: t.locate(a), to: t.locate(b)})
+			return nil
+		})
 		if err != nil {
 			return err
 		}
 	}
 	slices.SortFunc(t.keys, func(a, b keyDiff) int { return strings.Compare(a.key, b.key) })
-	// A table that was created again may keep the same key in another company.
+
+	// Merge the two entries of a key that has moved: a table that was created again may keep it in another company.
 	merged := t.keys[:0]
 	for _, k := range t.keys {
-		if n := len(merged) - 1; n >= 0 && merged[n].key == k.key {
-			merged[n].from, merged[n].to = cmp.Or(merged[n].from, k.from), cmp.Or(merged[n].to, k.to)
+		last := len(merged) - 1
+		if last >= 0 && merged[last].key == k.key {
+			merged[last].from = cmp.Or(merged[last].from, k.from)
+			merged[last].to = cmp.Or(merged[last].to, k.to)
 		} else {
 			merged = append(merged, k)
 		}
@@ -92,11 +104,18 @@ func (d *differ) findKeys(t *tableDiff) error {
 	return nil
 }
 
+// locate returns the value of a cell, or nil if c is nil.
 func (t *tableDiff) locate(c *cell) *value {
 	if c == nil {
 		return nil
 	}
-	return &value{at: c.Address, size: c.Size, kind: c.Kind, deadline: c.Deadline, document: t.either().Pager != nil}
+	return &value{
+		at:       c.Address,
+		size:     c.Size,
+		kind:     c.Kind,
+		deadline: c.Deadline,
+		document: t.either().Pager != nil,
+	}
 }
 
 // touched reports whether a value is stored in a page that differs between the snapshots.
@@ -114,8 +133,12 @@ func (d *differ) touched(id message.CompanyID, c *cell) (bool, error) {
 func (d *differ) compareValues(all []*tableDiff) error {
 	// Only values with the same type and size can be equal. The size of a document includes its edit history.
 	mayBeEqual := func(t *tableDiff, k keyDiff) bool {
-		return k.from != nil && k.to != nil && k.from.kind == k.to.kind && (k.from.size == k.to.size || t.to.Pager != nil)
+		if k.from == nil || k.to == nil || k.from.kind != k.to.kind {
+			return false
+		}
+		return k.from.size == k.to.size || t.to.Pager != nil
 	}
+
 	var from, to []*value
 	for _, t := range all {
 		if t.either().Key == "content" { // the key is the hash of the value, so both sums stay zero
@@ -123,7 +146,8 @@ func (d *differ) compareValues(all []*tableDiff) error {
 		}
 		for _, k := range t.keys {
 			if mayBeEqual(t, k) && k.from.size > 0 && k.to.size > 0 {
-				from, to = append(from, k.from), append(to, k.to)
+				from = append(from, k.from)
+				to = append(to, k.to)
 			}
 		}
 	}
@@ -133,10 +157,12 @@ func (d *differ) compareValues(all []*tableDiff) error {
 	if err := d.to.hashValues(to); err != nil {
 		return err
 	}
+
 	for _, t := range all {
 		differing := t.keys[:0]
 		for _, k := range t.keys {
-			switch sameValue := mayBeEqual(t, k) && k.from.sum == k.to.sum; {
+			sameValue := mayBeEqual(t, k) && k.from.sum == k.to.sum
+			switch {
 			case sameValue && k.from.deadline == k.to.deadline:
 				continue
 			case k.from != nil && k.from.deadline != 0 && int64(k.from.deadline) <= d.to.Record.TakenMS:
@@ -160,12 +186,20 @@ func (h *Heap) hashValues(all []*value) error {
 	slices.SortFunc(all, func(a, b *value) int { return cmp.Compare(a.at, b.at) })
 	var buf, text []byte
 	for len(all) > 0 {
+		// Choose a batch: the next n values, which are in one company and less than a page apart.
 		begin := all[0].at
 		id, _ := begin.Company()
-		n, end := 1, begin+message.Addr(all[0].size)
-		for ; n < len(all) && all[n].at < id.Limit() && all[n].at-end < message.PageSize && end-begin < readBatch; n++ {
-			end = all[n].at + message.Addr(all[n].size)
+		end := begin + message.Addr(all[0].size)
+		n := 1
+		for ; n < len(all); n++ {
+			next := all[n]
+			nearby := next.at < id.Limit() && next.at-end < message.PageSize
+			if !nearby || end-begin >= readBatch {
+				break
+			}
+			end = next.at + message.Addr(next.size)
 		}
+
 		p, err := h.part(id)
 		if err != nil {
 			return err
@@ -174,9 +208,10 @@ func (h *Heap) hashValues(all []*value) error {
 		if err := p.read(h.src, buf, uint64(begin-id.Base())); err != nil {
 			return err
 		}
+
 		for _, v := range all[:n] {
 			content := buf[v.at-begin:][:v.size]
-			if v.document {
+			if v.document { // compare its JSON, without the edit history
 				stored, err := document.ParseStored(content)
 				if err != nil {
 					return err

@@ -53,9 +53,12 @@ func pairTables(from, to []message.Table) (all []*tableDiff) {
 		all = append(all, &tableDiff{from: &from[i]})
 		byName[from[i].Name] = all[i]
 	}
+
 	for i := range to {
 		b := &to[i]
-		if t := byName[b.Name]; t != nil && t.from.Key == b.Key && (t.from.Pager == nil) == (b.Pager == nil) {
+		t := byName[b.Name]
+		sameKeys := t != nil && t.from.Key == b.Key
+		if sameKeys && (t.from.Pager == nil) == (b.Pager == nil) {
 			t.to = b
 		} else {
 			all = append(all, &tableDiff{to: b})
@@ -65,21 +68,33 @@ func pairTables(from, to []message.Table) (all []*tableDiff) {
 	return all
 }
 
+// report yields the change of a table or namespace, followed by one change for each key or document. It yields nothing if
+// the table is unchanged.
 func (d *differ) report(t *tableDiff, yield func(Change) error) error {
-	whole, part := "table_", "key_"
+	tablePrefix, keyPrefix := "table_", "key_"
 	if t.either().Pager != nil {
-		whole, part = "namespace_", "document_"
+		tablePrefix, keyPrefix = "namespace_", "document_"
 	}
+
 	counts := map[string]uint64{}
 	for _, k := range t.keys {
 		counts[action(k.from != nil, k.to != nil)]++
 	}
-	c := Change{Kind: whole + action(t.from != nil, t.to != nil), Name: t.either().Name, Added: counts["added"], Removed: counts["removed"], Changed: counts["changed"], Expired: t.expired}
+	c := Change{
+		Kind:    tablePrefix + action(t.from != nil, t.to != nil),
+		Name:    t.either().Name,
+		Added:   counts["added"],
+		Removed: counts["removed"],
+		Changed: counts["changed"],
+		Expired: t.expired,
+	}
 	if t.from != nil && t.to != nil {
-		if c.Detail = t.definition(); c.Detail == "" && len(t.keys) == 0 {
+		c.Detail = t.definition()
+		if c.Detail == "" && len(t.keys) == 0 {
 			return nil
 		}
 	}
+
 	kind, err := tables.ParseKey(t.either().Key)
 	if err != nil {
 		return err
@@ -87,12 +102,19 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 	if err := yield(c); err != nil {
 		return err
 	}
+
 	for _, k := range t.keys {
 		key, err := kind.Text([]byte(k.key))
 		if err != nil {
 			return err
 		}
-		if err := yield(Change{Kind: part + action(k.from != nil, k.to != nil), Name: c.Name, Key: key, Detail: k.detail}); err != nil {
+		keyChange := Change{
+			Kind:   keyPrefix + action(k.from != nil, k.to != nil),
+			Name:   c.Name,
+			Key:    key,
+			Detail: k.detail,
+		}
+		if err := yield(keyChange); err != nil {
 			return err
 		}
 	}
@@ -105,7 +127,8 @@ func (t *tableDiff) definition() string {
 	if !slices.EqualFunc(t.from.Types, t.to.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
 		differences = append(differences, "type")
 	}
-	if a, b := t.from.Pager, t.to.Pager; a != nil && (a.Kind != b.Kind || !bytes.Equal(a.Options, b.Options)) {
+	a, b := t.from.Pager, t.to.Pager // pairTables ensures that both are nil or neither is
+	if a != nil && (a.Kind != b.Kind || !bytes.Equal(a.Options, b.Options)) {
 		differences = append(differences, "pager")
 	}
 	return strings.Join(differences, ", ")

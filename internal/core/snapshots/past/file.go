@@ -23,17 +23,23 @@ type File struct {
 
 // ReadFile reads a whole file and passes each chunk to take, children before parents. The body is valid only during the call. If
 // begun is not nil, ReadFile first calls it with the file's base, which is nil for a full file.
-func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.Name, image.Piece) error) (f File, err error) {
+func ReadFile(
+	r io.Reader,
+	begun func(base *image.Name) error,
+	take func(image.Name, image.Piece) error,
+) (f File, err error) {
 	in, err := image.NewFileReader(r)
 	if err != nil {
 		return f, err
 	}
-	f.Base, f.Parts = in.Base(), map[image.Name]company.SnapshotRoot{}
+	f.Base = in.Base()
+	f.Parts = map[image.Name]company.SnapshotRoot{}
 	if begun != nil {
 		if err := begun(f.Base); err != nil {
 			return f, err
 		}
 	}
+
 	var last image.Piece // set only if it may be the manifest
 	for {
 		n, p, err := in.Next()
@@ -43,10 +49,12 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 		if err != nil {
 			return f, err
 		}
+
 		last = image.Piece{}
 		if p.Kind == image.List {
-			if im, err := company.ParseSnapshotRoot(p); err == nil && im.Company != 0 { // the manifest names no company
-				f.Parts[n] = im
+			root, err := company.ParseSnapshotRoot(p)
+			if err == nil && root.Company != 0 { // the manifest names no company
+				f.Parts[n] = root
 			} else {
 				last = image.Piece{Kind: p.Kind, Body: append([]byte(nil), p.Body...)}
 			}
@@ -55,16 +63,23 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 			return f, err
 		}
 	}
+
 	if last.Kind == 0 {
 		return f, message.Errorf(message.Corrupt, "the file contains chunks, but does not end with a snapshot manifest")
 	}
-	f.ID, f.Pieces, f.Bytes = in.Root(), in.Pieces(), in.Bytes()
+	f.ID = in.Root()
+	f.Pieces = in.Pieces()
+	f.Bytes = in.Bytes()
 	if f.Record, f.Images, err = Parse(last); err != nil {
 		return f, err
 	}
+
 	for i, n := range f.Images {
-		im, is := f.Parts[n]
-		if !is && f.Base == nil || is && im.Company != f.Record.Companies[i] {
+		// An incremental file may leave a company to its base.
+		root, inFile := f.Parts[n]
+		missing := !inFile && f.Base == nil
+		mismatched := inFile && root.Company != f.Record.Companies[i]
+		if missing || mismatched {
 			return f, message.Errorf(message.Corrupt, "company %s of the snapshot is missing from the file", f.Record.Companies[i])
 		}
 	}
@@ -74,8 +89,10 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 // Sum totals the allocations of the companies in the file.
 func (f File) Sum() (allocations, size uint64, companies int) {
 	for _, n := range f.Images {
-		if im, is := f.Parts[n]; is {
-			allocations, size, companies = allocations+im.Allocations, size+im.Size, companies+1
+		if im, ok := f.Parts[n]; ok {
+			allocations += im.Allocations
+			size += im.Size
+			companies++
 		}
 	}
 	return allocations, size, companies

@@ -18,16 +18,20 @@ type Loss struct {
 func (h *Heap) Lost() (l Loss, err error) {
 	for _, err := range h.Registers() {
 		c := message.CodeOf(err)
-		if l.Registers = c == message.Missing || c == message.Corrupt; err != nil && !l.Registers {
+		l.Registers = c == message.Missing || c == message.Corrupt
+		if err != nil && !l.Registers {
 			return l, err
 		}
 	}
+
+	// Find the lost pages of each company.
 	gone := map[message.CompanyID][][2]uint64{} // half-open page ranges
-	all := [][2]uint64{{0, ^uint64(0)}}
+	allPages := [][2]uint64{{0, ^uint64(0)}}
 	for _, id := range h.Record.Companies {
 		_, err := h.state(id)
 		if c := message.CodeOf(err); c == message.Missing || c == message.Corrupt {
-			l.Companies, gone[id] = append(l.Companies, id), all
+			l.Companies = append(l.Companies, id)
+			gone[id] = allPages
 			continue
 		}
 		if err != nil {
@@ -37,7 +41,9 @@ func (h *Heap) Lost() (l Loss, err error) {
 		if p.Memory == nil {
 			continue
 		}
-		err = image.Lost(h.src, *p.Memory, func(first, end uint64) { gone[id] = append(gone[id], [2]uint64{first, end}) })
+		err = image.Lost(h.src, *p.Memory, func(first, end uint64) {
+			gone[id] = append(gone[id], [2]uint64{first, end})
+		})
 		if err != nil {
 			return l, err
 		}
@@ -45,6 +51,8 @@ func (h *Heap) Lost() (l Loss, err error) {
 	if len(gone) == 0 {
 		return l, nil
 	}
+
+	// Find the allocations that have a block on those pages.
 	for _, id := range h.Record.Companies {
 		if slices.Contains(l.Companies, id) {
 			continue
@@ -64,6 +72,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 // overlaps reports whether a block touches one of the page ranges.
 func overlaps(gone [][2]uint64, k message.Block) bool {
 	off := uint64(k.Behind - k.Company.Base())
-	first, end := off/message.PageSize, (off+k.Size-1)/message.PageSize+1
+	first := off / message.PageSize
+	end := (off+k.Size-1)/message.PageSize + 1
 	return slices.ContainsFunc(gone, func(s [2]uint64) bool { return s[0] < end && first < s[1] })
 }

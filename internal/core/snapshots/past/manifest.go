@@ -26,12 +26,18 @@ func Parse(p image.Piece) (r message.SnapshotRecord, names []image.Name, err err
 	if err := json.Unmarshal(l.Text, &r); err != nil || len(r.Companies) != len(l.Names) {
 		return r, nil, corrupt()
 	}
-	switch last := len(l.Names) - 1; {
+
+	last := len(l.Names) - 1
+	switch {
 	case r.Version != message.SnapshotVersion && r.Version != withRegisters:
 		return r, nil, message.Errorf(message.Unsupported, "the snapshot has format version %d, but this dmalloc reads versions up to %d; use a newer version of dmalloc", r.Version, withRegisters)
 	case r.Version == message.SnapshotVersion && r.Registers == nil:
 		return r, l.Names, nil
-	case r.Version == withRegisters && r.Registers != nil && last >= 0 && r.Companies[last] == message.RegisterPart && r.Registers.Image == l.Names[last].String():
+	case r.Version == withRegisters && r.Registers != nil && last >= 0:
+		endsWithRegisters := r.Companies[last] == message.RegisterPart && r.Registers.Image == l.Names[last].String()
+		if !endsWithRegisters {
+			return r, nil, corrupt()
+		}
 		r.Companies = r.Companies[:last]
 		return r, l.Names[:last], nil
 	}

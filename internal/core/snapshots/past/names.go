@@ -9,7 +9,8 @@ import (
 
 // The manifest lists at most message.MaxListedNames names. If its MoreNames is set, the others are in the states of the companies.
 
-// unlisted calls f for each batch of the names in the companies, until f returns false. It does nothing if the manifest lists all names.
+// unlisted calls f for each batch of the names in the companies, until f returns false. It does nothing if the manifest lists
+// all names.
 func (h *Heap) unlisted(f func([]message.Name) bool) error {
 	if !h.Record.MoreNames {
 		return nil
@@ -19,10 +20,13 @@ func (h *Heap) unlisted(f func([]message.Name) bool) error {
 		if err != nil {
 			return err
 		}
-		for batch := c.Names(id.Base(), message.MaxNameBatch); len(batch) > 0; batch = c.Names(batch[len(batch)-1].Address+1, message.MaxNameBatch) {
+		batch := c.Names(id.Base(), message.MaxNameBatch)
+		for len(batch) > 0 {
 			if !f(batch) {
 				return nil
 			}
+			last := batch[len(batch)-1]
+			batch = c.Names(last.Address+1, message.MaxNameBatch)
 		}
 	}
 	return nil
@@ -30,14 +34,17 @@ func (h *Heap) unlisted(f func([]message.Name) bool) error {
 
 // Named returns the address that had a name, or 0 if none had it.
 func (h *Heap) Named(name string) (a message.Addr, err error) {
-	missing := func(names []message.Name) bool {
+	// search looks for the name in one batch, and reports whether the search must go on.
+	search := func(names []message.Name) (notFound bool) {
 		if i := slices.IndexFunc(names, func(n message.Name) bool { return n.Name == name }); i >= 0 {
 			a = names[i].Address
 		}
 		return a == 0
 	}
-	if missing(h.Record.Names) && message.IsName(name) {
-		err = h.unlisted(missing)
+
+	notFound := search(h.Record.Names)
+	if notFound && message.IsName(name) {
+		err = h.unlisted(search)
 	}
 	return a, err
 }
@@ -48,8 +55,10 @@ func (h *Heap) NamesOf(addresses []message.Addr) (map[message.Addr]string, error
 	for _, n := range h.Record.Names {
 		listed[n.Address] = n.Name
 	}
+
 	for _, a := range addresses {
-		if id, _ := a.Company(); listed[a] != "" {
+		id, _ := a.Company()
+		if listed[a] != "" {
 			found[a] = listed[a]
 		} else if h.Record.MoreNames && slices.Contains(h.Record.Companies, id) {
 			c, err := h.state(id)
@@ -69,11 +78,18 @@ func (h *Heap) LoadNames() error {
 	if !h.Record.MoreNames {
 		return nil
 	}
+
 	all := slices.Clone(h.Record.Names)
-	if err := h.unlisted(func(batch []message.Name) bool { all = append(all, batch...); return true }); err != nil {
+	err := h.unlisted(func(batch []message.Name) bool {
+		all = append(all, batch...)
+		return true
+	})
+	if err != nil {
 		return err
 	}
+
 	slices.SortFunc(all, func(a, b message.Name) int { return strings.Compare(a.Name, b.Name) })
-	h.Record.Names, h.Record.MoreNames = slices.CompactFunc(all, func(a, b message.Name) bool { return a.Name == b.Name }), false
+	h.Record.Names = slices.CompactFunc(all, func(a, b message.Name) bool { return a.Name == b.Name })
+	h.Record.MoreNames = false
 	return nil
 }

@@ -18,11 +18,11 @@ type Heap struct {
 	ID     image.Name
 	Record message.SnapshotRecord
 	src    *chunkCache
-	images []image.Name
+	images []image.Name                // the root chunk of each of Record.Companies
 	parts  map[message.CompanyID]*part // loaded on demand
 }
 
-// part is a company. Its memory is read page by page.
+// part is one company of the snapshot. Its memory is read page by page.
 type part struct {
 	company.SnapshotRoot
 	state *company.Company // without its memory; nil until it is needed
@@ -46,7 +46,12 @@ func Open(src image.Source, id image.Name) (*Heap, error) {
 
 // OpenImages is Open for a snapshot whose manifest has not been stored yet. images has one name for each of record.Companies.
 func OpenImages(src image.Source, record message.SnapshotRecord, images []image.Name) *Heap {
-	return &Heap{Record: record, src: newChunkCache(src), images: images, parts: map[message.CompanyID]*part{}}
+	return &Heap{
+		Record: record,
+		src:    newChunkCache(src),
+		images: images,
+		parts:  map[message.CompanyID]*part{},
+	}
 }
 
 // Images lists the companies and the names of their images.
@@ -69,6 +74,7 @@ func (h *Heap) part(id message.CompanyID) (*part, error) {
 	if i < 0 {
 		return nil, message.Errorf(message.NotAllocated, "the snapshot does not contain company %s", id)
 	}
+
 	got, err := h.src.Get(h.images[i : i+1])
 	if err != nil {
 		return nil, err
@@ -89,7 +95,8 @@ func (h *Heap) state(id message.CompanyID) (*company.Company, error) {
 	}
 	if p.state == nil {
 		var b bytes.Buffer
-		if err = p.WriteTo(&b, h.src, false); err == nil {
+		err = p.WriteTo(&b, h.src, false)
+		if err == nil {
 			p.state, err = company.Load(&b, company.Config{ID: id})
 		}
 	}
@@ -106,6 +113,7 @@ func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 	if err != nil {
 		return message.Allocation{}, err
 	}
+
 	m := message.New(message.DUMP)
 	m.Company, m.Address = id, a
 	x := state.Read(m)
@@ -122,8 +130,11 @@ func (h *Heap) ReadAt(b []byte, a message.Addr) error {
 		return message.Errorf(message.OutOfBounds, "cannot read %s at %s: the allocation of %s at %s has only %s from that address on",
 			message.SizeText(uint64(len(b))), a, message.SizeText(x.Size), x.Address, message.SizeText(left))
 	}
+
 	for _, k := range x.Blocks {
-		begin, end := max(a, k.Address), min(a+message.Addr(len(b)), k.Address+message.Addr(k.Size))
+		// Read the part of b that this block holds.
+		begin := max(a, k.Address)
+		end := min(a+message.Addr(len(b)), k.Address+message.Addr(k.Size))
 		if begin >= end {
 			continue
 		}
@@ -131,7 +142,8 @@ func (h *Heap) ReadAt(b []byte, a message.Addr) error {
 		if err != nil {
 			return err
 		}
-		if err := p.read(h.src, b[begin-a:end-a], uint64(k.Behind+(begin-k.Address)-k.Company.Base())); err != nil {
+		off := uint64(k.Behind + (begin - k.Address) - k.Company.Base())
+		if err := p.read(h.src, b[begin-a:end-a], off); err != nil {
 			return err
 		}
 	}
@@ -144,18 +156,20 @@ func (p *part) read(src *chunkCache, b []byte, off uint64) error {
 	if p.Memory == nil {
 		return nil
 	}
+
 	for len(b) > 0 {
-		at := off % message.PageSize
-		src.ahead = (int(at) + len(b) + message.PageSize - 1) / message.PageSize
-		n := min(uint64(len(b)), message.PageSize-at)
-		bytes, err := image.PageAt(src, *p.Memory, off/message.PageSize)
+		inPage := off % message.PageSize
+		src.ahead = (int(inPage) + len(b) + message.PageSize - 1) / message.PageSize
+		n := min(uint64(len(b)), message.PageSize-inPage)
+		page, err := image.PageAt(src, *p.Memory, off/message.PageSize)
 		if err != nil {
 			return err
 		}
-		if uint64(len(bytes)) > at {
-			copy(b[:n], bytes[at:])
+		if uint64(len(page)) > inPage { // a page is stored without its trailing zeros
+			copy(b[:n], page[inPage:])
 		}
-		b, off = b[n:], off+n
+		b = b[n:]
+		off += n
 	}
 	return nil
 }
@@ -184,10 +198,23 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 			yield(message.Allocation{}, err)
 			return
 		}
-		for at := max(from, id.Base()); ; {
-			all := state.Extents(at, 1024)
+
+		const batchSize = 1024
+		at := max(from, id.Base())
+		for {
+			all := state.Extents(at, batchSize)
 			for _, x := range all {
-				if x.Blocks != nil && !yield(message.Allocation{Address: x.Address, Size: x.Size, State: x.State, Blocks: x.Blocks, Acks: x.Acks}, nil) {
+				if x.Blocks == nil {
+					continue
+				}
+				allocation := message.Allocation{
+					Address: x.Address,
+					Size:    x.Size,
+					State:   x.State,
+					Blocks:  x.Blocks,
+					Acks:    x.Acks,
+				}
+				if !yield(allocation, nil) {
 					return
 				}
 			}
@@ -219,8 +246,10 @@ func (h *Heap) Capacity(id message.CompanyID) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	var first firstFrame
-	if err := head.WriteTo(&first, h.src, false); err != nil && !errors.Is(err, errStopped) {
+	err = head.WriteTo(&first, h.src, false)
+	if err != nil && !errors.Is(err, errStopped) {
 		return 0, err
 	}
 	return company.StoredCapacity(&first, id)
@@ -246,17 +275,20 @@ func (h *Heap) Verify() (bytes uint64, err error) {
 		if p.Memory == nil {
 			continue
 		}
+
 		pages := uint64(0)
 		for x, err := range image.Pages(h.src, *p.Memory) {
 			if err != nil {
 				return bytes, err
 			}
-			pages, bytes = pages+1, bytes+uint64(len(x.Bytes))
+			pages++
+			bytes += uint64(len(x.Bytes))
 		}
 		if pages != p.Pages {
 			return bytes, message.Errorf(message.Corrupt, "company %s has %d pages in this snapshot, but its header declares %d", id, pages, p.Pages)
 		}
 	}
+
 	for r, err := range h.Registers() {
 		if err != nil {
 			return bytes, err

@@ -42,7 +42,9 @@ func (w *RegisterWriter) Add(r Register) error {
 	_, _ = w.stream.Write(head[:]) // the next call returns the same error
 	_, err := w.stream.Write(r.Value)
 	w.stream.Mark()
-	w.set.Count, w.set.Size = w.set.Count+1, w.set.Size+uint64(len(r.Value))
+
+	w.set.Count++
+	w.set.Size += uint64(len(r.Value))
 	return err
 }
 
@@ -83,17 +85,21 @@ func registerRoot(r message.SnapshotRecord) (root image.Name) {
 type registerDecoder struct {
 	emit        func(Register) bool
 	pending     []byte // the beginning of a register
-	count, size uint64
+	count, size uint64 // the number of decoded registers, and the total size of their values
 	last        uint64 // the previous address
 }
 
+// write takes the next slice of the stream, and emits the registers that it completes.
 func (d *registerDecoder) write(p []byte) error {
 	d.pending = append(d.pending, p...)
 	for len(d.pending) >= registerHeader {
-		address, size := binary.LittleEndian.Uint64(d.pending), uint64(binary.LittleEndian.Uint32(d.pending[8:]))
-		if size > message.MaxData || d.count > 0 && address <= d.last {
+		address := binary.LittleEndian.Uint64(d.pending)
+		size := uint64(binary.LittleEndian.Uint32(d.pending[8:]))
+		outOfOrder := d.count > 0 && address <= d.last
+		if size > message.MaxData || outOfOrder {
 			return message.Errorf(message.Corrupt, "register %d of the snapshot is too large or out of order", address)
 		}
+
 		end := registerHeader + int(size)
 		if len(d.pending) < end {
 			break
@@ -101,11 +107,16 @@ func (d *registerDecoder) write(p []byte) error {
 		if !d.emit(Register{address, bytes.Clone(d.pending[registerHeader:end])}) {
 			return errStopped
 		}
-		d.pending, d.count, d.size, d.last = d.pending[end:], d.count+1, d.size+size, address
+
+		d.pending = d.pending[end:]
+		d.count++
+		d.size += size
+		d.last = address
 	}
 	return nil
 }
 
+// end checks that the stream held exactly what the manifest declares.
 func (d *registerDecoder) end(want message.RegisterSet) error {
 	if len(d.pending) > 0 || d.count != want.Count || d.size != want.Size {
 		return message.Errorf(message.Corrupt, "the snapshot has %d complete registers of %d bytes in all, but its manifest declares %d of %d bytes", d.count, d.size, want.Count, want.Size)
@@ -117,12 +128,19 @@ func (d *registerDecoder) end(want message.RegisterSet) error {
 // only the second has, because restoring the first would not change them (PAST2).
 func (d *differ) registers(emit func(Change) error) error {
 	from, to := d.from.Record.Registers, d.to.Record.Registers
-	if from == nil || to != nil && from.Image == to.Image {
+	if from == nil {
 		return nil
 	}
+	if to != nil && from.Image == to.Image {
+		return nil
+	}
+
 	byAddress := func(a, b *Register) int { return cmp.Compare(a.Address, b.Address) }
 	return join(d.from.Registers(), d.to.Registers(), byAddress, func(a, b *Register) error {
-		if a == nil || b != nil && bytes.Equal(a.Value, b.Value) {
+		if a == nil {
+			return nil
+		}
+		if b != nil && bytes.Equal(a.Value, b.Value) {
 			return nil
 		}
 		c := Change{Kind: "register_changed", Key: strconv.FormatUint(a.Address, 10)}

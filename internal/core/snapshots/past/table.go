@@ -19,6 +19,8 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 	if err != nil || bytes.Compare(from, before) >= 0 {
 		return err
 	}
+
+	// Use the company's state if it is already loaded, or if there is no tree of keys.
 	if p.Keys == 0 || p.state != nil {
 		state, err := h.state(id)
 		if err == nil {
@@ -26,6 +28,7 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 		}
 		return err
 	}
+
 	if p.keys == nil {
 		root, err := p.KeyTree(h.src.remote)
 		if err != nil {
@@ -40,16 +43,17 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 // reads only the first one.
 func (h *Heap) Generation() (highest uint64, err error) {
 	for _, id := range h.Record.Companies {
-		err := h.eachKey(id, nil, bytes.Repeat([]byte{0xff}, message.MaxKey+1), func(_ []byte, e keytree.Entry) bool {
+		end := bytes.Repeat([]byte{0xff}, message.MaxKey+1) // sorts after every key
+		err := h.eachKey(id, nil, end, func(_ []byte, e keytree.Entry) bool {
 			highest = max(highest, message.GenerationOf(e.Version))
 			return false
 		})
 		if err != nil {
 			return 0, err
 		}
-		if p := h.parts[id]; p.state != nil { // as it is for a company whose keys have all been removed
+		if p := h.parts[id]; p.state != nil { // eachKey loads the state of a company whose keys have all been removed
 			highest = max(highest, p.state.VersionGeneration())
-			p.state = nil // all of them together may not fit in memory
+			p.state = nil // the states of all companies together may not fit in memory
 		}
 	}
 	return highest, nil
@@ -57,7 +61,8 @@ func (h *Heap) Generation() (highest uint64, err error) {
 
 // entry returns the entry of a key, or the zero Entry.
 func (h *Heap) entry(id message.CompanyID, key []byte) (found keytree.Entry, err error) {
-	err = h.eachKey(id, key, append(slices.Clip(key), 0), func(_ []byte, e keytree.Entry) bool {
+	successor := append(slices.Clip(key), 0)
+	err = h.eachKey(id, key, successor, func(_ []byte, e keytree.Entry) bool {
 		found = e
 		return false
 	})
@@ -68,7 +73,8 @@ var errDropped = message.Errorf(message.Missing, "the table or namespace was bei
 
 // checkWhole fails if a company had begun to drop the table of a key.
 func (h *Heap) checkWhole(id message.CompanyID, key []byte) error {
-	marker, err := h.entry(id, slots.MarkerKey(string(key[:min(len(key), message.TableID)])))
+	table := string(key[:min(len(key), message.TableID)])
+	marker, err := h.entry(id, slots.MarkerKey(table))
 	if marker.Kind == slots.MarkerDropped {
 		return errDropped
 	}
@@ -91,7 +97,7 @@ func (h *Heap) Tables() []message.Table {
 	})
 }
 
-// HasHiddenKeys reports whether the snapshot has keys of a table that Tables omits, as it does after half a drop.
+// HasHiddenKeys reports whether the snapshot has keys of a table that Tables omits, as it does after an unfinished drop.
 func (h *Heap) HasHiddenKeys() (bool, error) {
 	shown := map[string]bool{string(slots.MarkerKey(message.LockTable)): true}
 	for _, t := range h.Tables() {
@@ -124,8 +130,10 @@ func (h *Heap) Get(id message.CompanyID, key []byte) (value []byte, kind, versio
 	if refused := company.Precheck(m); refused != nil {
 		return nil, 0, 0, refused.Err()
 	}
+
 	e, err := h.entry(id, key)
-	if err = cmp.Or(err, h.checkWhole(id, key)); err == nil && e.Size() > 0 {
+	err = cmp.Or(err, h.checkWhole(id, key))
+	if err == nil && e.Size() > 0 {
 		value = make([]byte, e.Size())
 		err = h.readValue(id, e.At, value)
 	}
@@ -140,7 +148,8 @@ func (h *Heap) TimeLeft(id message.CompanyID, key []byte) (time.Duration, error)
 
 // Keys lists up to limit keys that a company had in [from, before). more reports that there were others.
 func (h *Heap) Keys(id message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error) {
-	a, err := h.Scan(id, message.NewScan(message.ScanKeys, from, before, limit, 0))
+	scan := message.NewScan(message.ScanKeys, from, before, limit, 0)
+	a, err := h.Scan(id, scan)
 	if err != nil {
 		return nil, false, err
 	}
@@ -155,16 +164,24 @@ func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message,
 	if refused := company.Precheck(m); refused != nil {
 		return refused, refused.Err()
 	}
+
 	items, _ := message.ParseItems(m.Data) // Precheck has found exactly one
 	a := new(company.Result).Answer(m)
 	message.Set(a, message.ScanPage{NowMS: uint64(h.Record.TakenMS)}) // the time left counts from then
+
 	var errKeys, errValues error
-	keytree.Scan(keytree.Source{
+	source := keytree.Source{
 		Range: func(from, before []byte, f func([]byte, keytree.Entry) bool) {
-			errKeys = h.eachKey(id, from, before, func(key []byte, e keytree.Entry) bool { return f(key, e) && errValues == nil })
+			errKeys = h.eachKey(id, from, before, func(key []byte, e keytree.Entry) bool {
+				more := f(key, e) // may call Read
+				return more && errValues == nil
+			})
 		},
-		Read: func(at message.Addr, value []byte) { errValues = h.readValue(id, at, value) },
-	}, m, &items[0], a)
+		Read: func(at message.Addr, value []byte) {
+			errValues = h.readValue(id, at, value)
+		},
+	}
+	keytree.Scan(source, m, &items[0], a)
 	if err := cmp.Or(errKeys, errValues, h.checkWhole(id, items[0].Key)); err != nil {
 		return nil, err
 	}
