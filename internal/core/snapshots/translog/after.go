@@ -26,6 +26,7 @@ func ParseAfter(text []byte) (*After, error) {
 	if len(lines) != 3 || lines[0] != afterTitle {
 		return nil, corrupt("invalid generation record %s", message.Quote(string(text)))
 	}
+
 	a := new(After)
 	var err error
 	if a.Origin, err = ParseOrigin(lines[1]); err != nil {
@@ -34,9 +35,11 @@ func ParseAfter(text []byte) (*After, error) {
 	if a.Before, err = ParseCheckpoint(lines[2]); err != nil {
 		return nil, err
 	}
-	b, o := a.Before.Origin, a.Origin
-	if b.Cluster != o.Cluster || b.Company != o.Company || b.Generation >= o.Generation {
-		return nil, corrupt("history %s cannot follow %s", o, b)
+
+	previous, next := a.Before.Origin, a.Origin
+	sameCompany := previous.Cluster == next.Cluster && previous.Company == next.Company
+	if !sameCompany || previous.Generation >= next.Generation {
+		return nil, corrupt("history %s cannot follow %s", next, previous)
 	}
 	return a, nil
 }

@@ -19,7 +19,7 @@ func (l *Leaf) String() string {
 		return fmt.Sprintf("deallocation of %s at %s", size, l.Address)
 	case message.ADD:
 		return fmt.Sprintf("addition of %d at %s (previous value %d)", int64(l.Value), l.Address, l.Result)
-	case message.CAS:
+	case message.CAS: // Size holds the expected value
 		if l.Result != l.Size {
 			return fmt.Sprintf("failed compare-and-swap at %s (found %d, expected %d)", l.Address, l.Result, l.Size)
 		}

@@ -85,10 +85,12 @@ func ParseEdge(b []byte) (Edge, error) {
 	if size >= 1<<maxHeight || len(b) != bits.OnesCount64(size)*tlog.HashSize {
 		return e, message.Errorf(message.Corrupt, "the edge of a Merkle tree with %d leaves cannot have %d bytes of hashes", size, len(b))
 	}
+
 	e.size = int64(size)
 	for i := maxHeight - 1; i >= 0; i-- {
 		if size&(1<<i) != 0 {
-			b = b[copy(e.full[i][:], b):]
+			copied := copy(e.full[i][:], b)
+			b = b[copied:]
 		}
 	}
 	if plantedEdge {

@@ -54,13 +54,21 @@ func newKey(name string, k kind, seed []byte) (*Key, error) {
 
 // isName reports whether s is a valid key name. Names are printed, so they must not contain control characters.
 func isName(s string) bool {
-	return s != "" && utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return r == '+' || unicode.IsSpace(r) || !unicode.IsPrint(r) })
+	forbidden := func(r rune) bool {
+		return r == '+' || unicode.IsSpace(r) || !unicode.IsPrint(r)
+	}
+	return s != "" && utf8.ValidString(s) && !strings.ContainsFunc(s, forbidden)
 }
 
 // Public returns the public key, as a line of a key file.
 func (k *Key) Public() string {
-	body := append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...)
+	body := k.publicBody()
 	return fmt.Sprintf("%s+%08x+%s", k.name, keyID(k.name, body), base64.StdEncoding.EncodeToString(body))
+}
+
+// publicBody returns the encoded public key: its kind, followed by the raw key.
+func (k *Key) publicBody() []byte {
+	return append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...)
 }
 
 // Private returns the private key, for signed registers. They sign digests, which are shorter than any text that this package
@@ -81,12 +89,13 @@ func (k *Key) Name() string { return k.name }
 
 // KeyHash returns the ID that distinguishes keys with the same name.
 func (k *Key) KeyHash() uint32 {
-	return keyID(k.name, append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...))
+	return keyID(k.name, k.publicBody())
 }
 
 // Sign signs text.
 func (k *Key) Sign(text []byte) ([]byte, error) { return ed25519.Sign(k.private, text), nil }
 
+// keyID returns the first 4 bytes of the hash of a key's name and its encoded public key.
 func keyID(name string, body []byte) uint32 {
 	sum := sha256.Sum256(append([]byte(name+"\n"), body...))
 	return binary.BigEndian.Uint32(sum[:])
@@ -106,19 +115,29 @@ func parsePublic(line string) (*verifier, error) {
 	if len(parts) != 3 {
 		return nil, wrongKey(line, "it has a name, 8 hexadecimal digits and the key in base64, with + between them")
 	}
-	id, err := strconv.ParseUint(parts[1], 16, 32)
-	body, err2 := base64.StdEncoding.Strict().DecodeString(parts[2])
-	switch {
-	case !isName(parts[0]) || err != nil || len(parts[1]) != 8 || err2 != nil || len(body) == 0:
+
+	name := parts[0]
+	digits := parts[1]
+	id, idErr := strconv.ParseUint(digits, 16, 32)
+	body, bodyErr := base64.StdEncoding.Strict().DecodeString(parts[2])
+	validID := idErr == nil && len(digits) == 8
+	validBody := bodyErr == nil && len(body) > 0
+	if !isName(name) || !validID || !validBody {
 		return nil, wrongKey(line, "it has a name, 8 hexadecimal digits and the key in base64, with + between them")
-	case uint32(id) != keyID(parts[0], body):
+	}
+	if uint32(id) != keyID(name, body) {
 		return nil, wrongKey(line, "its digits do not fit to its name and key, so one of them was changed")
-	case kind(body[0]) != kindSignature && kind(body[0]) != kindCosignature || len(body) != 1+ed25519.PublicKeySize:
+	}
+
+	keyKind := kind(body[0])
+	knownKind := keyKind == kindSignature || keyKind == kindCosignature
+	if !knownKind || len(body) != 1+ed25519.PublicKeySize {
 		return nil, wrongKey(line, "it is of kind %d, and this program knows Ed25519 alone (1 for a node, 4 for a witness)", body[0])
 	}
-	return &verifier{parts[0], uint32(id), kind(body[0]), body[1:]}, nil
+	return &verifier{name: name, id: uint32(id), kind: keyKind, public: body[1:]}, nil
 }
 
+// wrongKey returns the error for a line that is not a valid public key. refusal.RewordError rewords it for users.
 func wrongKey(line, format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, "%s is no key: "+format, append([]any{message.Quote(line)}, args...)...)
 }
@@ -126,12 +145,15 @@ func wrongKey(line, format string, args ...any) error {
 func (v *verifier) Name() string    { return v.name }
 func (v *verifier) KeyHash() uint32 { return v.id }
 
+// Verify checks a signature of text. A cosignature starts with an 8-byte timestamp, which is signed too.
 func (v *verifier) Verify(text, signature []byte) bool {
 	if v.kind == kindCosignature {
 		if len(signature) != 8+ed25519.SignatureSize {
 			return false
 		}
-		text, signature = cosigned(binary.BigEndian.Uint64(signature), text), signature[8:]
+		timestamp := binary.BigEndian.Uint64(signature)
+		text = cosigned(timestamp, text)
+		signature = signature[8:]
 	}
 	return ed25519.Verify(v.public, text, signature)
 }
@@ -148,8 +170,13 @@ type cosigner struct {
 }
 
 func (c cosigner) Sign(text []byte) ([]byte, error) {
-	return append(binary.BigEndian.AppendUint64(nil, c.unix), ed25519.Sign(c.private, cosigned(c.unix, text))...), nil
+	timestamp := binary.BigEndian.AppendUint64(nil, c.unix)
+	signature := ed25519.Sign(c.private, cosigned(c.unix, text))
+	return append(timestamp, signature...), nil
 }
 
-var _, _ note.Signer = (*Key)(nil), cosigner{}
-var _ note.Verifier = (*verifier)(nil)
+var (
+	_ note.Signer   = (*Key)(nil)
+	_ note.Signer   = cosigner{}
+	_ note.Verifier = (*verifier)(nil)
+)

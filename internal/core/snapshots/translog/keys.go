@@ -47,7 +47,8 @@ func (k *Keys) appendText(b []byte) []byte {
 		b = fmt.Appendf(b, "majority %d of company %s\n", k.Of[c], c)
 	}
 	for _, p := range k.Public {
-		b = append(append(b, p...), '\n')
+		b = append(b, p...)
+		b = append(b, '\n')
 	}
 	return b
 }
@@ -55,12 +56,14 @@ func (k *Keys) appendText(b []byte) []byte {
 // ParseKeys parses a key file in any encoding that package text accepts. # starts a comment.
 func ParseKeys(file []byte) (*Keys, error) {
 	if len(file) > maxKeys {
-		return nil, message.Errorf(message.InvalidArgument, "a key file can be at most %s, but this one is %s", message.SizeText(maxKeys), message.SizeText(uint64(len(file))))
+		return nil, message.Errorf(message.InvalidArgument, "a key file can be at most %s, but this one is %s",
+			message.SizeText(maxKeys), message.SizeText(uint64(len(file))))
 	}
 	file, err := text.Decode(file)
 	if err != nil {
 		return nil, err
 	}
+
 	k := &Keys{Of: map[message.CompanyID]int{}}
 	number := 0
 	for l := range strings.Lines(string(file)) {
@@ -70,6 +73,7 @@ func ParseKeys(file []byte) (*Keys, error) {
 			return nil, message.Errorf(message.InvalidArgument, "line %d: %v", number, err)
 		}
 	}
+
 	switch {
 	case k.Cluster == "":
 		return nil, message.Errorf(message.InvalidArgument, "the cluster line is missing; run `keys FILE` in the shell to write a key file")
@@ -81,12 +85,14 @@ func ParseKeys(file []byte) (*Keys, error) {
 	return k, nil
 }
 
+// read adds one line of a key file, which is given as its words.
 func (k *Keys) read(words []string) error {
 	switch {
 	case len(words) == 0:
 		return nil
 	case words[0] == "cluster" && len(words) == 2:
-		if k.Cluster != "" && k.Cluster != words[1] || !isCluster(words[1]) {
+		secondCluster := k.Cluster != "" && k.Cluster != words[1]
+		if secondCluster || !isCluster(words[1]) {
 			return message.Errorf(message.InvalidArgument, "invalid cluster ID %s: expected 16 hexadecimal digits, and only one cluster per file", message.Quote(words[1]))
 		}
 		k.Cluster = words[1]
@@ -96,6 +102,7 @@ func (k *Keys) read(words []string) error {
 	case len(words) > 1:
 		return message.Errorf(message.InvalidArgument, "cannot parse %s: expected a key, \"cluster ID\" or \"majority NUMBER [of company NUMBER]\"", message.Quote(strings.Join(words, " ")))
 	}
+
 	if _, err := parsePublic(words[0]); err != nil {
 		return refusal.RewordError(err)
 	}
@@ -105,22 +112,32 @@ func (k *Keys) read(words []string) error {
 	return nil
 }
 
+// readMajority parses the words after "majority": either "N" or "N of company C".
 func (k *Keys) readMajority(words []string) error {
-	if len(words) == 1 || len(words) == 4 && words[1] == "of" && words[2] == "company" {
-		n, err := strconv.Atoi(words[0])
-		if err == nil && n > 0 && n <= message.MaxNodes {
-			if len(words) == 1 {
-				k.Majority = n
-				return nil
-			}
-			c, err := strconv.ParseUint(words[3], 10, 32)
-			if err == nil && c <= message.MaxCompany {
-				k.Of[message.CompanyID(c)] = n
-				return nil
-			}
-		}
+	invalid := func() error {
+		return message.Errorf(message.InvalidArgument, "invalid majority %s: expected a line such as \"majority 2\" or \"majority 3 of company 0\"", message.Quote(strings.Join(words, " ")))
 	}
-	return message.Errorf(message.InvalidArgument, "invalid majority %s: expected a line such as \"majority 2\" or \"majority 3 of company 0\"", message.Quote(strings.Join(words, " ")))
+
+	forAll := len(words) == 1
+	forOneCompany := len(words) == 4 && words[1] == "of" && words[2] == "company"
+	if !forAll && !forOneCompany {
+		return invalid()
+	}
+	n, err := strconv.Atoi(words[0])
+	if err != nil || n <= 0 || n > message.MaxNodes {
+		return invalid()
+	}
+	if forAll {
+		k.Majority = n
+		return nil
+	}
+
+	c, err := strconv.ParseUint(words[3], 10, 32)
+	if err != nil || c > message.MaxCompany {
+		return invalid()
+	}
+	k.Of[message.CompanyID(c)] = n
+	return nil
 }
 
 // Needs returns how many nodes must sign a company's checkpoint.
@@ -134,8 +151,8 @@ func (k *Keys) Needs(c message.CompanyID) int {
 // Signed is a valid checkpoint: enough nodes of the key file have signed it.
 type Signed struct {
 	Checkpoint
-	Nodes  []message.NodeID // that signed, in order
-	Needed int              // how many had to
+	Nodes  []message.NodeID // the nodes that signed, in order
+	Needed int              // the number of signatures that were required
 	Listed int              // how many nodes have a key in the file; any of them can sign
 	Seen   []Cosignature    // cosignatures of known witnesses
 
@@ -164,10 +181,12 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 			listed[id] = true
 		}
 	}
+
 	n, err := open(signed, note.VerifierList(known...))
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Signed{Listed: len(listed)}
 	for _, sig := range n.UnverifiedSigs {
 		s.unknown = append(s.unknown, signatureLine(sig))
@@ -178,6 +197,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	if s.Origin.Cluster != k.Cluster {
 		return nil, corrupt("it belongs to cluster %s, but the key file is for cluster %s", s.Origin.Cluster, k.Cluster)
 	}
+
 	for _, sig := range n.Sigs {
 		s.verified = append(s.verified, signatureLine(sig))
 		if witnesses[fmt.Sprint(sig.Name, " ", sig.Hash)] {
@@ -186,6 +206,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 			s.Nodes = append(s.Nodes, id)
 		}
 	}
+
 	slices.Sort(s.Nodes)
 	s.Needed = k.Needs(s.Origin.Company)
 	if len(s.Nodes) < s.Needed {
@@ -194,6 +215,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	return s, nil
 }
 
+// signers describes, for an error message, the nodes that have signed a checkpoint with too few signatures.
 func signers(nodes []message.NodeID) string {
 	switch len(nodes) {
 	case 0:

@@ -28,56 +28,88 @@ type Leaf struct {
 
 const leafTitle = "dmalloc leaf 1"
 
-// leafFields defines the lines of a leaf after its title. read reports whether the word was valid.
+// leafField is one line of a leaf's text: a name, a space and a word.
+type leafField struct {
+	name string
+	text func(b []byte, l *Leaf) []byte  // appends the word
+	read func(l *Leaf, word string) bool // parses the word, and reports whether it was valid
+}
+
+// leafFields defines the lines of a leaf after its title, in order.
 var leafFields = [...]leafField{
-	{"origin", func(b []byte, l *Leaf) []byte { return append(b, l.Origin.String()...) }, func(l *Leaf, word string) (ok bool) {
-		o, err := ParseOrigin(word)
-		l.Origin = o
-		return err == nil
-	}},
+	{
+		name: "origin",
+		text: func(b []byte, l *Leaf) []byte { return append(b, l.Origin.String()...) },
+		read: func(l *Leaf, word string) (ok bool) {
+			o, err := ParseOrigin(word)
+			l.Origin = o
+			return err == nil
+		},
+	},
 	number("entry", func(l *Leaf) *uint64 { return &l.Entry }),
 	number("place", func(l *Leaf) *uint64 { return &l.Place }),
-	{"client", func(b []byte, l *Leaf) []byte { return hex.AppendEncode(b, l.Client[:]) }, func(l *Leaf, word string) bool {
-		return readHex(l.Client[:], word)
-	}},
+	{
+		name: "client",
+		text: func(b []byte, l *Leaf) []byte { return hex.AppendEncode(b, l.Client[:]) },
+		read: func(l *Leaf, word string) bool { return readHex(l.Client[:], word) },
+	},
 	number("number", func(l *Leaf) *uint64 { return &l.Number }),
-	{"operation", func(b []byte, l *Leaf) []byte { return append(b, l.Op.String()...) }, func(l *Leaf, word string) bool {
-		for l.Op = 0; l.Op.Valid() && l.Op.String() != word; l.Op++ {
-		}
-		return l.Op.Valid()
-	}},
-	{"address", func(b []byte, l *Leaf) []byte { return strconv.AppendUint(append(b, "0x"...), uint64(l.Address), 16) }, func(l *Leaf, word string) bool {
-		digits, ok := strings.CutPrefix(word, "0x")
-		n, err := strconv.ParseUint(digits, 16, 64)
-		l.Address = message.Addr(n)
-		return ok && err == nil
-	}},
+	{
+		name: "operation",
+		text: func(b []byte, l *Leaf) []byte { return append(b, l.Op.String()...) },
+		read: func(l *Leaf, word string) bool {
+			l.Op = 0
+			for l.Op.Valid() && l.Op.String() != word {
+				l.Op++
+			}
+			return l.Op.Valid()
+		},
+	},
+	{
+		name: "address",
+		text: func(b []byte, l *Leaf) []byte {
+			b = append(b, "0x"...)
+			return strconv.AppendUint(b, uint64(l.Address), 16)
+		},
+		read: func(l *Leaf, word string) bool {
+			digits, ok := strings.CutPrefix(word, "0x")
+			n, err := strconv.ParseUint(digits, 16, 64)
+			l.Address = message.Addr(n)
+			return ok && err == nil
+		},
+	},
 	number("size", func(l *Leaf) *uint64 { return &l.Size }),
 	number("value", func(l *Leaf) *uint64 { return &l.Value }),
-	{"data", func(b []byte, l *Leaf) []byte { return hex.AppendEncode(b, l.Data[:]) }, func(l *Leaf, word string) bool {
-		return readHex(l.Data[:], word)
-	}},
-	{"answer", func(b []byte, l *Leaf) []byte { return append(b, l.Answer.String()...) }, func(l *Leaf, word string) (ok bool) {
-		l.Answer, ok = message.ParseCode(word)
-		return ok
-	}},
+	{
+		name: "data",
+		text: func(b []byte, l *Leaf) []byte { return hex.AppendEncode(b, l.Data[:]) },
+		read: func(l *Leaf, word string) bool { return readHex(l.Data[:], word) },
+	},
+	{
+		name: "answer",
+		text: func(b []byte, l *Leaf) []byte { return append(b, l.Answer.String()...) },
+		read: func(l *Leaf, word string) (ok bool) {
+			l.Answer, ok = message.ParseCode(word)
+			return ok
+		},
+	},
 	number("result", func(l *Leaf) *uint64 { return &l.Result }),
 }
 
-type leafField struct {
-	name string
-	text func(b []byte, l *Leaf) []byte
-	read func(l *Leaf, word string) bool
-}
-
+// number defines a field that is written in decimal. of returns its place in a leaf.
 func number(name string, of func(*Leaf) *uint64) leafField {
-	return leafField{name, func(b []byte, l *Leaf) []byte { return strconv.AppendUint(b, *of(l), 10) }, func(l *Leaf, word string) bool {
-		n, err := strconv.ParseUint(word, 10, 64)
-		*of(l) = n
-		return err == nil
-	}}
+	return leafField{
+		name: name,
+		text: func(b []byte, l *Leaf) []byte { return strconv.AppendUint(b, *of(l), 10) },
+		read: func(l *Leaf, word string) bool {
+			n, err := strconv.ParseUint(word, 10, 64)
+			*of(l) = n
+			return err == nil
+		},
+	}
 }
 
+// readHex decodes word into to, and reports whether it is hexadecimal and has exactly that size.
 func readHex(to []byte, word string) bool {
 	if len(word) != 2*len(to) {
 		return false
@@ -91,7 +123,10 @@ func (l *Leaf) AppendText(b []byte) []byte {
 	b = append(b, leafTitle+"\n"...)
 	for i := range leafFields {
 		f := &leafFields[i]
-		b = append(f.text(append(append(b, f.name...), ' '), l), '\n')
+		b = append(b, f.name...)
+		b = append(b, ' ')
+		b = f.text(b, l)
+		b = append(b, '\n')
 	}
 	return b
 }
@@ -108,6 +143,7 @@ func ParseLeaf(text []byte) (*Leaf, error) {
 	if title != leafTitle {
 		return nil, corrupt("the leaf starts with %s instead of %q; it may require a newer version of dmalloc", message.Quote(title), leafTitle)
 	}
+
 	l := new(Leaf)
 	for i := range leafFields {
 		f := &leafFields[i]
@@ -118,6 +154,7 @@ func ParseLeaf(text []byte) (*Leaf, error) {
 			return nil, corrupt("unexpected line %s in the leaf: expected the field %s", message.Quote(line), f.name)
 		}
 	}
+
 	if string(l.AppendText(nil)) != string(text) {
 		return nil, corrupt("the leaf is not in canonical form: a number has a sign or a leading zero, or there is trailing text")
 	}

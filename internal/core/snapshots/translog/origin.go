@@ -29,10 +29,11 @@ func (o Origin) String() string {
 func ParseOrigin(s string) (Origin, error) {
 	parts := strings.Split(s, "/")
 	if len(parts) == 4 {
-		company, err := strconv.ParseUint(parts[2], 10, 32)
-		generation, err2 := strconv.ParseUint(parts[3], 10, 64)
-		o := Origin{parts[1], message.CompanyID(company), generation}
-		if err == nil && err2 == nil && isCluster(o.Cluster) && company <= message.MaxCompany && o.String() == s {
+		company, companyErr := strconv.ParseUint(parts[2], 10, 32)
+		generation, generationErr := strconv.ParseUint(parts[3], 10, 64)
+		o := Origin{Cluster: parts[1], Company: message.CompanyID(company), Generation: generation}
+		validNumbers := companyErr == nil && generationErr == nil && company <= message.MaxCompany
+		if validNumbers && isCluster(o.Cluster) && o.String() == s {
 			return o, nil
 		}
 	}
@@ -62,15 +63,18 @@ func ParseCheckpoint(text string) (c Checkpoint, err error) {
 	if len(lines) != 4 {
 		return c, corrupt("a checkpoint must have 3 lines (origin, tree size and root hash), but this one has %d", len(lines)-1)
 	}
+
 	if c.Origin, err = ParseOrigin(lines[0]); err != nil {
 		return c, err
 	}
-	if c.Size, err = strconv.ParseInt(lines[1], 10, 64); err != nil || c.Size < 0 {
+	c.Size, err = strconv.ParseInt(lines[1], 10, 64)
+	if err != nil || c.Size < 0 {
 		return c, corrupt("invalid tree size %s", message.Quote(lines[1]))
 	}
 	if c.Root, err = parseHash(lines[2]); err != nil {
 		return c, err
 	}
+
 	if c.Text() != text {
 		return c, corrupt("the checkpoint is not in canonical form: a number has a sign or a leading zero, or there is trailing text")
 	}

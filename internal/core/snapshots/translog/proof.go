@@ -44,9 +44,12 @@ func (p *Proof) Text() []byte {
 	return append(b, seal(b)...)
 }
 
+// body returns the file without its seal.
 func (p *Proof) body() []byte {
 	var b bytes.Buffer
-	b.WriteString(Title + "\nextra " + base64.StdEncoding.EncodeToString(p.Leaf) + "\nindex " + strconv.FormatInt(p.Index, 10) + "\n")
+	b.WriteString(Title + "\n")
+	b.WriteString("extra " + base64.StdEncoding.EncodeToString(p.Leaf) + "\n")
+	b.WriteString("index " + strconv.FormatInt(p.Index, 10) + "\n")
 	for _, h := range p.Path {
 		b.WriteString(h.String() + "\n")
 	}
@@ -58,13 +61,15 @@ func (p *Proof) body() []byte {
 // Clean undoes what editors and mail programs do to a text: it removes a byte order mark and trailing spaces, and converts UTF-16
 // and line endings.
 func Clean(file []byte) ([]byte, error) {
-	if len(file) > 2*maxProof+2 {
-		return nil, message.Errorf(message.InvalidArgument, "a receipt can be at most %s, but this file is %s", message.SizeText(maxProof), message.SizeText(uint64(len(file))))
+	if len(file) > 2*maxProof+2 { // the size in UTF-16, with a byte order mark
+		return nil, message.Errorf(message.InvalidArgument, "a receipt can be at most %s, but this file is %s",
+			message.SizeText(maxProof), message.SizeText(uint64(len(file))))
 	}
 	file, err := text.Decode(file)
 	if err != nil {
 		return nil, err
 	}
+
 	lines := strings.Split(strings.TrimSpace(string(file)), "\n")
 	for i := range lines {
 		lines[i] = strings.TrimRight(lines[i], " \t\r")
@@ -78,6 +83,7 @@ func ParseProof(file []byte) (*Proof, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	head, signed, ok := strings.Cut(string(file), "\n\n")
 	lines := strings.Split(head, "\n")
 	if lines[0] != Title {
@@ -86,13 +92,16 @@ func ParseProof(file []byte) (*Proof, error) {
 	if !ok || len(lines) < 3 {
 		return nil, corrupt("the receipt is truncated")
 	}
+
 	p := new(Proof)
 	extra, ok := strings.CutPrefix(lines[1], "extra ")
-	if p.Leaf, err = base64.StdEncoding.Strict().DecodeString(extra); err != nil || !ok {
+	p.Leaf, err = base64.StdEncoding.Strict().DecodeString(extra)
+	if err != nil || !ok {
 		return nil, corrupt("line 2 of the receipt does not contain a valid operation: %s", message.Quote(lines[1]))
 	}
 	index, ok := strings.CutPrefix(lines[2], "index ")
-	if p.Index, err = strconv.ParseInt(index, 10, 64); err != nil || !ok || p.Index < 0 {
+	p.Index, err = strconv.ParseInt(index, 10, 64)
+	if err != nil || !ok || p.Index < 0 {
 		return nil, corrupt("line 3 of the receipt does not contain a valid leaf index: %s", message.Quote(lines[2]))
 	}
 	for _, l := range lines[3:] {
@@ -102,6 +111,7 @@ func ParseProof(file []byte) (*Proof, error) {
 		}
 		p.Path = append(p.Path, h)
 	}
+
 	p.unseal(head+"\n\n", signed)
 	if string(p.body()) != head+"\n\n"+string(p.Signed) {
 		return nil, corrupt("the leaf index %s is not in canonical form", message.Quote(index))
@@ -136,18 +146,23 @@ func (p *Proof) Check(keys *Keys) (*Receipt, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Receipt{Signed: signed, Index: p.Index}
 	var origin Origin
 	if bytes.HasPrefix(p.Leaf, []byte(afterTitle)) {
-		if r.After, err = ParseAfter(p.Leaf); err == nil {
-			origin = r.After.Origin
+		r.After, err = ParseAfter(p.Leaf)
+		if err != nil {
+			return nil, err
 		}
-	} else if r.Leaf, err = ParseLeaf(p.Leaf); err == nil {
+		origin = r.After.Origin
+	} else {
+		r.Leaf, err = ParseLeaf(p.Leaf)
+		if err != nil {
+			return nil, err
+		}
 		origin = r.Leaf.Origin
 	}
-	if err != nil {
-		return nil, err
-	}
+
 	if origin != signed.Origin && !plantedStray {
 		return nil, corrupt("the operation belongs to %s, but the signed checkpoint is for %s", origin, signed.Origin)
 	}

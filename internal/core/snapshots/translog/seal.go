@@ -42,18 +42,22 @@ func (p *Proof) unseal(head, signed string) {
 	at := 0
 	for l := range strings.Lines(signed) {
 		if isSeal(l) {
-			p.seal, p.beforeSeal, p.Signed = l, head+signed[:at], []byte(signed[:at]+signed[at+len(l):])
+			p.seal = l
+			p.beforeSeal = head + signed[:at]
+			p.Signed = []byte(signed[:at] + signed[at+len(l):])
 		}
 		at += len(l)
 	}
 }
 
-// intact reports whether the receipt has no seal, or still has everything that was sealed. Other programs may have added signatures
-// anywhere and reordered them, so it also tries the nodes' signatures alone, in the order of Gather: the verified ones, and all.
+// intact reports whether the receipt has no seal, or still has everything that was sealed. Other programs may have added
+// signatures anywhere and reordered them. So it also tries to rebuild the sealed text from the nodes' signatures alone, sorted
+// as Gather sorts them: first from the verified ones, and then from all of them.
 func (p *Proof) intact(s *Signed) bool {
 	if p.seal == "" || p.seal == seal([]byte(p.beforeSeal)) {
 		return true
 	}
+
 	unsigned := Proof{Leaf: p.Leaf, Index: p.Index, Path: p.Path, Signed: []byte(s.Text() + "\n")}
 	for _, signatures := range [][]string{s.verified, slices.Concat(s.verified, s.unknown)} {
 		var lines []string
@@ -63,7 +67,8 @@ func (p *Proof) intact(s *Signed) bool {
 			}
 		}
 		slices.Sort(lines)
-		if p.seal == seal(append(unsigned.body(), strings.Join(lines, "")...)) {
+		rebuilt := append(unsigned.body(), strings.Join(lines, "")...)
+		if p.seal == seal(rebuilt) {
 			return true
 		}
 	}

@@ -35,7 +35,10 @@ func Gather(signed ...[]byte) ([]byte, error) {
 		all.Text = n.Text
 		all.UnverifiedSigs = append(all.UnverifiedSigs, n.UnverifiedSigs...)
 	}
-	slices.SortFunc(all.UnverifiedSigs, func(a, b note.Signature) int { return strings.Compare(signatureLine(a), signatureLine(b)) })
+
+	slices.SortFunc(all.UnverifiedSigs, func(a, b note.Signature) int {
+		return strings.Compare(signatureLine(a), signatureLine(b))
+	})
 	all.UnverifiedSigs = slices.Compact(all.UnverifiedSigs)
 	return note.Sign(all)
 }
@@ -50,11 +53,12 @@ func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// Package note skips the further signatures of a key that it has verified once, so check each skipped line by itself.
 	seen := map[string]bool{}
 	for _, s := range slices.Concat(n.Sigs, n.UnverifiedSigs) {
 		seen[signatureLine(s)] = true
 	}
-	// Package note skips the further signatures of a key that it has verified once.
 	for l := range strings.Lines(string(signed[len(n.Text)+1:])) {
 		if !seen[l] {
 			if _, err := openNote([]byte(n.Text+"\n"+l), known); err != nil {
@@ -62,6 +66,7 @@ func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 			}
 		}
 	}
+
 	for _, s := range n.Sigs {
 		if _, err := base64.StdEncoding.Strict().DecodeString(s.Base64); err != nil {
 			return nil, corrupt("the signature of %s is not canonical base64", message.Quote(s.Name))

@@ -20,9 +20,11 @@ func EdgeOf(size int64, r tlog.HashReader) (Edge, error) {
 	if err != nil {
 		return Edge{}, err
 	}
+
 	for level := maxHeight - 1; level >= 0; level-- {
 		if size&(1<<level) != 0 {
-			e.full[level], all = all[0], all[1:]
+			e.full[level] = all[0]
+			all = all[1:]
 		}
 	}
 	return e, nil

@@ -18,9 +18,10 @@ import (
 type Witness struct {
 	Keys *Keys // of the cluster
 	key  *Key
-	seen []sighting // by company
+	seen []sighting // one for each company, sorted by company
 }
 
+// sighting is a checkpoint that the witness has seen.
 type sighting struct {
 	Checkpoint
 	signed []byte // by a majority and by the witness
@@ -67,8 +68,11 @@ func (w *Witness) Last(c message.CompanyID) (*Checkpoint, []byte) {
 	return nil, nil
 }
 
+// find returns the index in w.seen at which a company is or belongs, and whether it is there.
 func (w *Witness) find(c message.CompanyID) (int, bool) {
-	return slices.BinarySearchFunc(w.seen, c, func(s sighting, c message.CompanyID) int { return cmp.Compare(s.Origin.Company, c) })
+	return slices.BinarySearchFunc(w.seen, c, func(s sighting, c message.CompanyID) int {
+		return cmp.Compare(s.Origin.Company, c)
+	})
 }
 
 // Look fetches a company's newest checkpoint, and cosigns it if it extends the previous one. The caller must persist Text before
@@ -85,6 +89,7 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 	if s.Origin.Company != c || s.Size == 0 {
 		return nil, corrupt("requested the tree of company %s, but the cluster returned %d leaves of %s", c, s.Size, s.Origin)
 	}
+
 	i, seen := w.find(c)
 	if seen && !plantedBlind {
 		if err := checkConsistency(&w.seen[i], s.Checkpoint, from); err != nil {
@@ -94,6 +99,7 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 			return nil, err
 		}
 	}
+
 	n, err := open(signed, note.VerifierList())
 	if err != nil {
 		return nil, err
@@ -101,6 +107,7 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 	if signed, err = note.Sign(n, cosigner{w.key, uint64(now.Unix())}); err != nil {
 		return nil, err
 	}
+
 	if !seen {
 		w.seen = slices.Insert(w.seen, i, sighting{})
 	}
@@ -119,8 +126,11 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	if !seen {
 		return nil, message.Errorf(message.Missing, "the witness has not seen a checkpoint of %s yet", s.Origin.Company.Name())
 	}
+
 	early, late := w.seen[i], sighting{s.Checkpoint, signed}
-	if cmp.Or(cmp.Compare(early.Origin.Generation, late.Origin.Generation), cmp.Compare(early.Size, late.Size)) > 0 {
+	byGeneration := cmp.Compare(early.Origin.Generation, late.Origin.Generation)
+	bySize := cmp.Compare(early.Size, late.Size)
+	if cmp.Or(byGeneration, bySize) > 0 {
 		early, late = late, early
 	}
 	err = checkConsistency(&early, late.Checkpoint, from)
@@ -136,22 +146,27 @@ func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	fork := func(format string, args ...any) error {
 		return &Fork{why: message.Errorf(message.Broken, format, args...), Seen: last.signed}
 	}
-	company, began := now.Origin.Company.Name(), false
+
+	company := now.Origin.Company.Name()
+	newGeneration := false
 	for now.Origin.Generation > last.Origin.Generation {
 		text, path, err := from.Leaf(now.Origin, now.Size, 0)
 		if err != nil {
 			return err
 		}
 		after, err := ParseAfter(text)
-		if err != nil || after.Origin != now.Origin || tlog.CheckRecord(path, now.Size, now.Root, 0, HashOf(text)) != nil {
+		linked := err == nil && after.Origin == now.Origin
+		if !linked || tlog.CheckRecord(path, now.Size, now.Root, 0, HashOf(text)) != nil {
 			return fork("%s started the new generation %s without a valid link to the previous one; the witness has seen %d receipts of %s", company, now.Origin, last.Size, last.Origin)
 		}
-		now, began = after.Before, true
+		now = after.Before
+		newGeneration = true
 	}
+
 	switch {
 	case now.Origin != last.Origin:
 		return fork("%s reverted to %s, but the witness has already seen %s", company, now.Origin, last.Origin)
-	case now.Size < last.Size && began:
+	case now.Size < last.Size && newGeneration:
 		return fork("%s started a new generation after %d receipts of %s, but the witness has seen %d: the later receipts were dropped", company, now.Size, now.Origin, last.Size)
 	case now.Size < last.Size:
 		return message.Errorf(message.Unavailable, "%s reports %d receipts of %s, but the witness has seen %d: either it is lagging or the later receipts were dropped; try again",
@@ -161,6 +176,7 @@ func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	case now.Size == last.Size:
 		return fork("the history of %s has forked: two different trees of %d receipts were signed", now.Origin, now.Size)
 	}
+
 	path, err := from.Continues(now.Origin, now.Size, last.Size)
 	if err != nil {
 		return err
@@ -180,21 +196,26 @@ const witnessComment = "# Who signs for this cluster, and how many owners of a c
 // Text returns the witness's persistent state: a title, its name and private key, the cluster's keys, and the newest checkpoint
 // of each company.
 func (w *Witness) Text() []byte {
-	b := []byte(witnessTitle + "\n" + w.key.name + " " + base64.StdEncoding.EncodeToString(w.key.private.Seed()) + "\n")
-	b = w.Keys.appendText(append(b, witnessComment...))
+	seed := base64.StdEncoding.EncodeToString(w.key.private.Seed())
+	b := []byte(witnessTitle + "\n" + w.key.name + " " + seed + "\n")
+	b = append(b, witnessComment...)
+	b = w.Keys.appendText(b)
 	for _, s := range w.seen {
-		b = append(append(b, '\n'), s.signed...)
+		b = append(b, '\n')
+		b = append(b, s.signed...)
 	}
 	return b
 }
 
 // ParseWitness reads what Text writes.
 func ParseWitness(text []byte) (*Witness, error) {
+	// Empty lines separate the head from the checkpoints, and the text of each checkpoint from its signatures.
 	parts := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n\n")
 	head := strings.SplitN(parts[0], "\n", 3)
 	if head[0] != witnessTitle || len(head) != 3 || len(parts)%2 != 1 {
 		return nil, corrupt("not a witness state file, or truncated: it starts with %s, expected %q", message.Quote(head[0]), witnessTitle)
 	}
+
 	name, secret, _ := strings.Cut(head[1], " ")
 	seed, err := base64.StdEncoding.DecodeString(secret)
 	if err != nil {
@@ -208,6 +229,7 @@ func ParseWitness(text []byte) (*Witness, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	own, err := parsePublic(w.Public())
 	if err != nil {
 		return nil, err
@@ -222,11 +244,14 @@ func ParseWitness(text []byte) (*Witness, error) {
 		if err != nil {
 			return nil, err
 		}
-		if at, known := w.find(c.Origin.Company); len(n.Sigs) != 1 || known || at != len(w.seen) {
+		at, duplicate := w.find(c.Origin.Company)
+		inOrder := !duplicate && at == len(w.seen)
+		if len(n.Sigs) != 1 || !inOrder {
 			return nil, corrupt("the checkpoint of %s was not saved by this witness", c.Origin)
 		}
 		w.seen = append(w.seen, sighting{c, signed})
 	}
+
 	if !bytes.Equal(w.Text(), text) {
 		return nil, corrupt("the witness state file is not in canonical form")
 	}
