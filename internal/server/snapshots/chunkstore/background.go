@@ -25,12 +25,13 @@ type background struct {
 // listen sets the event listener of o.
 func listen(o *pebble.Options) background {
 	ctx, stop := context.WithCancel(context.Background())
-	b := background{make(chan error, 1), stop, new(atomic.Bool)}
-	var compaction atomic.Pointer[error] // the result of the latest one
-	compaction.Store(new(error))
+	b := background{writeErrors: make(chan error, 1), stop: stop, retired: new(atomic.Bool)}
+	var lastCompactionErr atomic.Pointer[error]
+	lastCompactionErr.Store(new(error))
+
 	o.EventListener = &pebble.EventListener{
 		DataCorruption: func(pebble.DataCorruptionInfo) {}, // the reader gets the error
-		CompactionEnd:  func(info pebble.CompactionInfo) { compaction.Store(&info.Err) },
+		CompactionEnd:  func(info pebble.CompactionInfo) { lastCompactionErr.Store(&info.Err) },
 		BackgroundError: func(err error) {
 			pause := corruptionPause
 			if !pebble.IsCorruptionError(err) {
@@ -39,9 +40,10 @@ func listen(o *pebble.Options) background {
 				case b.writeErrors <- err:
 				default:
 				}
-			} else if errors.Is(err, *compaction.Load()) && !b.retired.Load() {
+			} else if errors.Is(err, *lastCompactionErr.Load()) && !b.retired.Load() {
 				return // a compaction holds the database's mutex here, so a pause would delay the repair
 			}
+
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():

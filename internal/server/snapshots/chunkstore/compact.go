@@ -11,9 +11,13 @@ import (
 
 const (
 	minReclaimBytes = 8 << 20 // compaction must be able to reclaim this much, and an eighth of the store
-	// A round of compaction scans the whole index. It moves at least this much, or this fraction of the store, so that the cost stays
-	// linear. Larger rounds would need more memory.
-	roundBytes, roundDivisor = 256 << 20, 16
+
+	// A round of compaction scans the whole index. To keep the total cost linear, it moves up to roundBytes, or 1/roundDivisor of
+	// the store if that is more. Larger rounds would need more memory.
+	roundBytes   = 256 << 20
+	roundDivisor = 16
+
+	moveBatchSize = 256 // chunks that are moved without releasing Store.mu
 )
 
 // liveChunk is a chunk that a pack has, according to the index.
@@ -29,6 +33,7 @@ func (s *Store) compact() error {
 		return nil
 	}
 	defer s.compactMu.Unlock()
+
 	for {
 		victims, err := s.pickPacks()
 		if err != nil || len(victims) == 0 {
@@ -38,7 +43,8 @@ func (s *Store) compact() error {
 		if err != nil {
 			return err
 		}
-		if deleted, err := s.emptyPacks(victims, all); err != nil || !deleted {
+		deleted, err := s.emptyPacks(victims, all)
+		if err != nil || !deleted {
 			return err
 		}
 	}
@@ -47,13 +53,17 @@ func (s *Store) compact() error {
 // emptyPacks moves all live chunks out of some packs, and reports whether it could delete any. It deletes each as soon as it is
 // empty, because the copies use the Raft log's reserve.
 func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err error) {
-	for some := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
-		if err := s.moveChunks(some); err != nil {
+	for batch := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
+		if err := s.moveChunks(batch); err != nil {
 			return deleted, err
 		}
-		done, _ := slices.BinarySearch(packs, some[len(some)-1].pack)
+
+		// The chunks are sorted by pack, so the packs before that of the last chunk are finished.
+		done, _ := slices.BinarySearch(packs, batch[len(batch)-1].pack)
 		more, err := s.deleteEmptyPacks(packs[:done])
-		if deleted, packs = deleted || more, packs[done:]; err != nil {
+		deleted = deleted || more
+		packs = packs[done:]
+		if err != nil {
 			return deleted, err
 		}
 	}
@@ -65,10 +75,12 @@ func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err e
 func (s *Store) pickPacks() ([]uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, reclaimable := s.packs.compactionCandidates(max(roundBytes, s.packs.bytes()/roundDivisor))
+	roundLimit := max(roundBytes, s.packs.bytes()/roundDivisor)
+	all, reclaimable := s.packs.compactionCandidates(roundLimit)
 	if reclaimable < max(s.cfg.MinReclaim, s.packs.bytes()/8) {
 		return nil, nil
 	}
+
 	if err := s.packs.sealIfActive(all); err != nil {
 		return nil, fmt.Errorf("reclaim snapshot space: %w", err)
 	}
@@ -77,7 +89,7 @@ func (s *Store) pickPacks() ([]uint64, error) {
 
 // liveChunks returns the chunks in the given packs, sorted by pack and offset.
 func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
-	err = s.scan('i', func(key, value []byte) error {
+	err = s.scan(keyEntry, func(key, value []byte) error {
 		e, ok := decodeEntry(value)
 		if !ok || len(key) != len(image.Name{}) {
 			return nil
@@ -87,25 +99,25 @@ func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
 		}
 		return nil
 	})
-	slices.SortFunc(all, func(a, b liveChunk) int { return cmp.Or(cmp.Compare(a.pack, b.pack), cmp.Compare(a.offset, b.offset)) })
+	slices.SortFunc(all, func(a, b liveChunk) int {
+		return cmp.Or(cmp.Compare(a.pack, b.pack), cmp.Compare(a.offset, b.offset))
+	})
 	return all, err
 }
-
-const moveBatchSize = 256
 
 // moveChunks copies chunks to the active pack, and skips those that have been deleted or moved in the meantime.
 func (s *Store) moveChunks(chunks []liveChunk) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, r := range chunks {
-		e, found, err := s.entry(r.name)
+	for _, c := range chunks {
+		e, found, err := s.entry(c.name)
 		if err != nil {
 			return err
 		}
-		if !found || e.location != r.location {
+		if !found || e.location != c.location {
 			continue
 		}
-		if s.isDamaged(r.name, e) { // it keeps its pack, because it would be trusted in a new one
+		if s.isDamaged(c.name, e) { // it stays in its pack, because it would be trusted in a new one
 			continue
 		}
 		raw, err := s.packs.read(e.location)
@@ -113,11 +125,12 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 			s.integrity.noteDamagedBody(e.location)
 			continue
 		}
-		at, err := s.packs.append(r.name, e, raw)
+
+		at, err := s.packs.append(c.name, e, raw)
 		if err != nil {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}
-		s.relocate(r.name, e, at)
+		s.relocate(c.name, e, at)
 		s.work.Add(e.size)
 	}
 	return s.commitIfLarge()
@@ -148,11 +161,12 @@ func (s *Store) deletePacks(all []uint64) error {
 		return err
 	}
 	for _, number := range all {
-		s.recordErr(batchOf(s.batch).Delete(packKey(number), nil))
+		s.deleteKey(packKey(number))
 	}
 	if err := s.commitAndSync(); err != nil {
 		return err
 	}
+
 	for _, number := range all {
 		s.integrity.trust(number, math.MaxUint64) // nothing in it is left to suspect
 		if err := s.packs.remove(number); err != nil {

@@ -15,8 +15,8 @@
 //	    last reason to doubt their packs. Put replaces a damaged copy.
 //
 // Chunk bodies are appended to separate files, called packs, in order of arrival. A body is compressed if Snappy shortens it
-// by an eighth. A header before it lets sequential readers skip the index (sequential.go). Pebble holds the metadata. The values
-// under i are varints, and the other numbers are big-endian:
+// by an eighth. A header before it lets sequential readers skip the index (sequential.go). Pebble holds the metadata, which is
+// called the index. The values under i are varints, and the other numbers are big-endian:
 //
 //	i name   ─▶ kind, count, size, length, pack, offset     count: references from chunks, labels and drafts
 //	t name   ─▶ count     temporary references, which end with the process: from drafts and from deletions in progress
@@ -32,10 +32,11 @@
 // Pebble's write-ahead log is disabled. Pebble persists writes in order, and Commit flushes all writes so far, so a crash
 // leaves the store as it was at some earlier moment. Open then deletes any pack that Pebble has no record of.
 //
-// The index says what the store should have, and only a read shows what it has. A pack becomes suspect (integrity.go) at Open, when
-// another program changes its file (filecheck.go), when a read of it fails, and at Distrust. Scrub ends the suspicion. Meanwhile,
-// walks of the chunk trees (walk.go) read the suspect chunks, and remember which trees are intact. Without a suspect pack, an
-// incremental snapshot reads no chunk. The store verifies the files of the index separately (tables.go).
+// The index says what the store should have, and only a read shows what it has. A pack is suspect (integrity.go) if its chunks
+// must be read before they are relied on. It becomes suspect at Open, when another program changes its file (filecheck.go), when
+// a read of it fails, and at Distrust. Scrub makes it trusted again. Meanwhile, walks of the chunk trees (walk.go) read the
+// suspect chunks, and remember which trees are intact. Without a suspect pack, an incremental snapshot reads no chunk. The store
+// verifies the files of the index separately (tables.go).
 //
 // The package also provides Ledger, a separate database for the Merkle tree leaves and hashes that prove receipts.
 //

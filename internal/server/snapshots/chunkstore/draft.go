@@ -36,7 +36,8 @@ func (d *Draft) takeRef(n image.Name) bool {
 	if d.refs[n] == 0 {
 		return false
 	}
-	if d.refs[n]--; d.refs[n] == 0 {
+	d.refs[n]--
+	if d.refs[n] == 0 {
 		delete(d.refs, n)
 	}
 	d.s.dropTempRef(n)
@@ -45,7 +46,8 @@ func (d *Draft) takeRef(n image.Name) bool {
 
 // dropTempRef stops counting one reference to a chunk as temporary. s.mu is held.
 func (s *Store) dropTempRef(n image.Name) {
-	if s.tempRefs[n]--; s.tempRefs[n] == 0 {
+	s.tempRefs[n]--
+	if s.tempRefs[n] == 0 {
 		delete(s.tempRefs, n)
 	}
 	s.dirtyTempRefs[n] = true
@@ -82,6 +84,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	if len(p.Body) > image.MaxBody {
 		return message.Errorf(message.InvalidArgument, "a snapshot chunk is %d bytes, but the limit is %d", len(p.Body), image.MaxBody)
 	}
+
 	s := d.s
 	s.work.Add(uint64(len(p.Body)))
 	s.mu.Lock()
@@ -94,10 +97,12 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	if found {
 		if d.refs[n] == 0 {
 			d.addRef(n, e)
-			e.count++
+			e.count++ // addRef has updated only the stored entry, and a rewrite stores this copy
 		}
 		return s.rewriteIfDamaged(n, e, p)
 	}
+
+	// The new chunk refers to each of its children.
 	for _, child := range names {
 		e, found, err := s.entry(child)
 		if err != nil {
@@ -111,6 +116,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 			s.dirtyEntries[child] = e
 		}
 	}
+
 	if s.packs.bufferFull() {
 		if err := s.checkFreeSpace(); err != nil {
 			return err
@@ -137,6 +143,7 @@ func (d *Draft) CommitNoSync(label string, value []byte, roots ...image.Name) er
 	return d.commit(label, value, roots, d.s.commitBatch)
 }
 
+// commit implements Commit and CommitNoSync. write is the method of the store that writes the batch.
 func (d *Draft) commit(label string, value []byte, roots []image.Name, write func() error) error {
 	s := d.s
 	s.mu.Lock()
@@ -149,6 +156,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 	if err := s.commitBatch(); err != nil { // a failure here leaves the draft's references intact
 		return err
 	}
+
 	old, _, err := s.label(label)
 	if err != nil {
 		return err
@@ -166,7 +174,8 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 			s.dirtyEntries[n] = e
 		}
 	}
-	s.recordErr(batchOf(s.batch).Set(key('l', []byte(label)), encodeLabel(value, roots), nil))
+
+	s.setKey(key(keyLabel, []byte(label)), encodeLabel(value, roots))
 	s.addTempRefs(old.Roots)
 	if len(roots) > 0 {
 		defer s.version.Add(1)
@@ -174,10 +183,11 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 	if err := write(); err != nil {
 		return err
 	}
-	if _, err := s.release(append(d.takeAllRefs(), old.Roots...)); err != nil {
-		return err
-	}
-	return nil
+
+	// Release what the label held before, and what the draft holds but the label does not need.
+	unneeded := append(d.takeAllRefs(), old.Roots...)
+	_, err = s.release(unneeded)
+	return err
 }
 
 // takeAllRefs removes and returns the draft's remaining references. A name appears once for each reference.
@@ -199,6 +209,7 @@ func (d *Draft) Abort() error {
 	return d.s.compact()
 }
 
+// drop releases the draft's remaining references.
 func (d *Draft) drop() error {
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()

@@ -21,7 +21,7 @@ type fileStamp struct {
 	inode    uint64
 }
 
-// stampOf takes the results of a Stat.
+// stampOf returns the stamp of a file, from the results of its Stat.
 func stampOf(info vfs.FileInfo, err error) fileStamp {
 	if err != nil {
 		return fileStamp{}
@@ -76,7 +76,7 @@ func (s *Store) CheckIndex() error {
 		return nil
 	}
 
-	for _, kind := range []byte{'i', 'l'} { // Open has read the others
+	for _, kind := range []byte{keyEntry, keyLabel} { // Open has read the other kinds
 		err := s.scan(kind, func(key, value []byte) error {
 			s.work.Add(uint64(len(key) + len(value)))
 			return s.cfg.Context.Err()
@@ -122,7 +122,8 @@ func (s *Store) checkIndexFiles() error {
 
 	for _, name := range before {
 		if slices.Contains(after, name) && !slices.Contains(names, name) {
-			return s.integrity.noteIndexError(message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s has been deleted", name))
+			err := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s has been deleted", name)
+			return s.integrity.noteIndexError(err)
 		}
 	}
 	return s.integrity.indexError()
@@ -147,7 +148,7 @@ func hasManifest(names []string) bool {
 	})
 }
 
-// reopen opens a pack's file, instead of the one that it has. The pack must not be active.
+// reopen opens a pack's file by its path, and closes the handle that the pack had. The pack must not be active.
 func (p *packs) reopen(number uint64) error {
 	var stamp fileStamp
 	f, err := p.files.Open(p.path(number))

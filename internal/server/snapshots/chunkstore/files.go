@@ -12,8 +12,10 @@ import (
 // defaultFS is Pebble's default file system, with private modes, and with its changes tracked for simulated power failures.
 var defaultFS vfs.FS = privateFS{trackedFS{vfs.Default}}
 
+// trackedFS reports all changes to package powerfs, so that a simulated power failure can undo those that were not synced.
 type trackedFS struct{ vfs.FS }
 
+// track opens a file with open, and wraps it if powerfs tracks its path.
 func track(path string, flag int, open func() (vfs.File, error)) (vfs.File, error) {
 	f, tracker, err := powerfs.Track(path, flag, open)
 	if tracker == nil {
@@ -23,19 +25,31 @@ func track(path string, flag int, open func() (vfs.File, error)) (vfs.File, erro
 }
 
 func (s trackedFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	return track(path, os.O_CREATE|os.O_TRUNC, func() (vfs.File, error) { return s.FS.Create(path, category) })
+	return track(path, os.O_CREATE|os.O_TRUNC, func() (vfs.File, error) {
+		return s.FS.Create(path, category)
+	})
 }
 
 func (s trackedFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
-	return track(path, os.O_RDONLY, func() (vfs.File, error) { return s.FS.Open(path, options...) })
+	return track(path, os.O_RDONLY, func() (vfs.File, error) {
+		return s.FS.Open(path, options...)
+	})
 }
 
-func (s trackedFS) OpenReadWrite(path string, category vfs.DiskWriteCategory, options ...vfs.OpenOption) (vfs.File, error) {
-	return track(path, os.O_CREATE, func() (vfs.File, error) { return s.FS.OpenReadWrite(path, category, options...) })
+func (s trackedFS) OpenReadWrite(
+	path string,
+	category vfs.DiskWriteCategory,
+	options ...vfs.OpenOption,
+) (vfs.File, error) {
+	return track(path, os.O_CREATE, func() (vfs.File, error) {
+		return s.FS.OpenReadWrite(path, category, options...)
+	})
 }
 
 func (s trackedFS) OpenDir(path string) (vfs.File, error) {
-	return track(path, os.O_RDONLY, func() (vfs.File, error) { return s.FS.OpenDir(path) })
+	return track(path, os.O_RDONLY, func() (vfs.File, error) {
+		return s.FS.OpenDir(path)
+	})
 }
 
 func (s trackedFS) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -51,18 +65,25 @@ func (trackedFS) Remove(path string) error                     { return powerfs.
 func (trackedFS) RemoveAll(path string) error                  { return powerfs.RemoveAll(path) }
 func (s trackedFS) Unwrap() vfs.FS                             { return s.FS }
 
+// trackedFile reports the writes and syncs of a file to its tracker.
 type trackedFile struct {
 	vfs.File
 	tracker *powerfs.Tracker
 }
 
 func (f trackedFile) Write(p []byte) (n int, err error) {
-	err = f.tracker.Write(len(p), func() error { n, err = f.File.Write(p); return err })
+	err = f.tracker.Write(len(p), func() error {
+		n, err = f.File.Write(p)
+		return err
+	})
 	return n, err
 }
 
 func (f trackedFile) WriteAt(p []byte, at int64) (n int, err error) {
-	err = f.tracker.WriteAt(at, len(p), func() error { n, err = f.File.WriteAt(p, at); return err })
+	err = f.tracker.WriteAt(at, len(p), func() error {
+		n, err = f.File.WriteAt(p, at)
+		return err
+	})
 	return n, err
 }
 
@@ -74,7 +95,8 @@ func (f trackedFile) SyncTo(length int64) (fullSync bool, err error) {
 	if !platform.Native && f.tracker.Temporary() { // on macOS, Pebble would make an F_FULLFSYNC
 		return true, f.Sync()
 	}
-	if fullSync, err = f.File.SyncTo(length); fullSync {
+	fullSync, err = f.File.SyncTo(length)
+	if fullSync {
 		err = f.tracker.Sync(func() error { return err })
 	}
 	return fullSync, err

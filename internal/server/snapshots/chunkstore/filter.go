@@ -18,8 +18,8 @@ const (
 	minFilterEntries = 1 << 16 // allows for the entries in the memtables
 	maxFilterWords   = 1 << 21 // 16 MiB
 	maxFilterEntries = 1 << 24 // a larger index would saturate the filter, and take too long to scan
-	missesPerReview  = 1 << 10
-	scansPerMiss     = 8 // scanning this many entries costs about as much as one lookup
+	missesPerReview  = 1 << 10 // how often noteMiss considers building a new filter
+	scansPerMiss     = 8       // scanning this many entries costs about as much as one lookup
 )
 
 // bits returns the word that represents a name, and the name's bits in it. Names are hashes already.
@@ -27,7 +27,8 @@ func (f *nameFilter) bits(n image.Name) (word *uint64, mask uint64) {
 	for _, b := range n[8:12] {
 		mask |= 1 << (b % 64)
 	}
-	return &f.words[binary.LittleEndian.Uint64(n[:])%uint64(len(f.words))], mask
+	index := binary.LittleEndian.Uint64(n[:]) % uint64(len(f.words))
+	return &f.words[index], mask
 }
 
 func (f *nameFilter) add(n image.Name) {
@@ -48,15 +49,17 @@ func (f *nameFilter) mayContain(n image.Name) bool {
 // noteMiss records a lookup that the filter could have saved. Once such lookups have cost as much as a scan of the index, it builds a
 // new filter. That covers a store that has just been opened, has outgrown its filter, or has deleted many chunks. s.mu is held.
 func (s *Store) noteMiss() {
-	if s.filter.misses++; s.filter.misses%missesPerReview != 0 {
+	s.filter.misses++
+	if s.filter.misses%missesPerReview != 0 {
 		return
 	}
 	entries := minFilterEntries + dbOf(s.db).Metrics().DiskSpaceUsage()/entryBytes
 	if s.filter.misses*scansPerMiss < entries || entries > maxFilterEntries {
 		return
 	}
+
 	s.filter = nameFilter{words: make([]uint64, min(entries/2, maxFilterWords))}
-	err := s.scan('i', func(key, _ []byte) error {
+	err := s.scan(keyEntry, func(key, _ []byte) error {
 		if len(key) == len(image.Name{}) {
 			s.filter.add(image.Name(key))
 		}

@@ -31,8 +31,9 @@ func (r *indexReader) entry(d database, n image.Name) (e entry, found bool, err 
 		}
 		r.hidden = it
 	}
+
 	it := r.hidden.(*pebble.Iterator)
-	if it.SeekPrefixGE(key('i', n[:])) {
+	if it.SeekPrefixGE(key(keyEntry, n[:])) {
 		return parseEntry(n, it.Value())
 	}
 	if err := it.Error(); err != nil {

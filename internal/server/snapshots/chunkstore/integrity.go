@@ -10,12 +10,15 @@ import (
 
 // integrity is what this process knows about the condition of the files (CHUNKSTORE6). It is not stored: after a start, every
 // pack is suspect. A damaged chunk keeps its entry, because it has references, and because its file may come back.
+//
+// A doubt is an event that invalidates earlier reads, such as a changed file. Doubts are numbered, and a reader notes the number
+// before it begins (see now). Its result then cannot override a doubt that arose during the read.
 type integrity struct {
 	onDamage func() // see Config.OnDamage
 
 	mu      sync.Mutex                 // guards the fields below; no other lock is taken while it is held
-	doubts  uint64                     // counts the events that have invalidated earlier reads
-	suspect map[uint64]uint64          // packs whose chunks must be read before use, each with the value of doubts that made it so
+	doubts  uint64                     // the number of the latest doubt
+	suspect map[uint64]uint64          // packs whose chunks must be read before use, each with the doubt that made it suspect
 	damaged map[uint64]map[uint64]bool // by pack, the offsets of the bodies that a read has found damaged
 	losses  uint64                     // counts the discoveries of damage
 
@@ -57,7 +60,7 @@ func (k *integrity) doubtLocked(packs ...uint64) {
 	}
 }
 
-// now returns the value to pass as since, after reads that begin now.
+// now returns the number of the latest doubt. A reader passes it to trust or record, as since, when its reads are finished.
 func (k *integrity) now() uint64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -81,8 +84,8 @@ func (k *integrity) trust(pack, since uint64) {
 func (k *integrity) isSuspect(pack uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, is := k.suspect[pack]
-	return is
+	_, suspect := k.suspect[pack]
+	return suspect
 }
 
 // noteChangedFile records that a pack's file is not as the store left it. That may also have undone earlier damage.
@@ -154,7 +157,8 @@ func (k *integrity) verdict(n image.Name) (intact, broken bool) {
 	if k.broken[n] {
 		return false, true
 	}
-	return len(k.suspect) == 0 || k.intact[n], false
+	intact = len(k.suspect) == 0 || k.intact[n]
+	return intact, false
 }
 
 // record stores the result of the walk of a tree.

@@ -18,6 +18,7 @@ type Label struct {
 	Roots []image.Name
 }
 
+// encodeLabel encodes a label as the number of roots (4 bytes), the roots, and the value.
 func encodeLabel(value []byte, roots []image.Name) []byte {
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(roots)))
 	for _, n := range roots {
@@ -26,25 +27,29 @@ func encodeLabel(value []byte, roots []image.Name) []byte {
 	return append(b, value...)
 }
 
+// decodeLabel is the inverse of encodeLabel. The result does not alias b.
 func decodeLabel(name string, b []byte) (Label, error) {
 	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry for %s has an invalid length of %d bytes", message.Quote(name), len(b))
 	if len(b) < 4 {
 		return Label{}, damaged
 	}
 	n := uint64(binary.BigEndian.Uint32(b))
-	if b = b[4:]; uint64(len(b)) < n*uint64(len(image.Name{})) {
+	b = b[4:]
+	if uint64(len(b)) < n*uint64(len(image.Name{})) {
 		return Label{}, damaged
 	}
+
 	l := Label{Name: name, Roots: make([]image.Name, n)}
 	for i := range l.Roots {
-		b = b[copy(l.Roots[i][:], b):]
+		copied := copy(l.Roots[i][:], b)
+		b = b[copied:]
 	}
 	l.Value = append([]byte(nil), b...)
 	return l, nil
 }
 
 func (s *Store) label(name string) (Label, bool, error) {
-	v, found, err := s.get(key('l', []byte(name)))
+	v, found, err := s.get(key(keyLabel, []byte(name)))
 	if err != nil || !found {
 		return Label{Name: name}, false, s.integrity.noteIndexError(err)
 	}
@@ -57,7 +62,7 @@ func (s *Store) Label(name string) (Label, bool, error) { return s.label(name) }
 
 // Labels returns all labels, sorted by name.
 func (s *Store) Labels() (all []Label, err error) {
-	err = s.scan('l', func(k, v []byte) error {
+	err = s.scan(keyLabel, func(k, v []byte) error {
 		l, err := decodeLabel(string(k), v)
 		all = append(all, l)
 		return err
@@ -74,6 +79,7 @@ func (s *Store) Remove(name string) (freed uint64, err error) {
 	return freed, s.compact()
 }
 
+// remove is Remove without the compaction.
 func (s *Store) remove(name string) (freed uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,23 +87,30 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 	if err != nil || !found {
 		return 0, err
 	}
-	if len(l.Roots) > 0 && s.packs.bytes() > batchBytes && s.commitBatch() == nil && s.retainsAll(name) {
-		return s.removeLast(name)
+
+	// If a large store has only this label, deleting everything is much faster than following the references.
+	if len(l.Roots) > 0 && s.packs.bytes() > batchBytes {
+		committed := s.commitBatch() == nil
+		if committed && s.retainsAll(name) {
+			return s.removeLast(name)
+		}
 	}
-	s.recordErr(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
+
+	s.deleteKey(key(keyLabel, []byte(name)))
 	s.addTempRefs(l.Roots)
 	return s.release(l.Roots)
 }
 
-// removeLast deletes a label that retains all chunks, and them with it, without looking each one up. s.mu is held, and no changes are
-// pending.
+// removeLast deletes a label that retains all chunks, together with those chunks, without looking each one up. s.mu is held, and
+// no changes are pending.
 func (s *Store) removeLast(name string) (freed uint64, err error) {
 	if freed, err = s.totalBytes(context.Background()); err != nil {
 		return 0, err
 	}
+
 	defer s.version.Add(1)
-	s.recordErr(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
-	s.recordErr(batchOf(s.batch).DeleteRange([]byte{'i'}, []byte{'i' + 1}, nil))
+	s.deleteKey(key(keyLabel, []byte(name)))
+	s.recordErr(batchOf(s.batch).DeleteRange([]byte{keyEntry}, []byte{keyEntry + 1}, nil))
 	for _, x := range s.packs.all {
 		x.live = 0
 	}
@@ -114,6 +127,7 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 	if len(names) > 0 {
 		defer s.version.Add(1)
 	}
+
 	limit := 2 * maxBatchEntries
 	for len(names) > 0 {
 		n := names[len(names)-1]
@@ -126,10 +140,12 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 		if !found {
 			continue
 		}
-		if e.count--; e.count > 0 {
+		e.count--
+		if e.count > 0 {
 			s.dirtyEntries[n] = e
 			continue
 		}
+
 		children, err := s.children(n, e)
 		if err != nil {
 			return freed, err
@@ -138,12 +154,16 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 		s.integrity.forgetChunk(n)
 		s.packs.updateLive(e.location, false)
 		s.addTempRefs(children)
-		names, freed = append(names, children...), freed+e.size
+		names = append(names, children...)
+		freed += e.size
 		s.work.Add(e.size)
+
 		if len(s.dirtyEntries) >= limit {
-			if err := s.commitBatch(); s.writeErr != nil {
+			err := s.commitBatch()
+			if s.writeErr != nil {
 				return freed, err
-			} else if err != nil { // pending bodies do not fit on the disk; deleting more may free space
+			}
+			if err != nil { // pending bodies do not fit on the disk; deleting more may free space
 				limit *= 2
 			}
 			s.yield()
@@ -184,9 +204,9 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 		return 0, err
 	}
 	s.mu.Lock()
-	only := s.retainsAll(name)
+	retainsAll := s.retainsAll(name)
 	s.mu.Unlock()
-	if only {
+	if retainsAll {
 		return s.totalBytes(ctx)
 	}
 
@@ -197,12 +217,14 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 		}
 	}
 
+	// Walk down from the roots, and stop at each chunk that something else refers to.
 	var index indexReader
 	defer index.close()
-	all, sum := l.Roots, uint64(0)
-	for len(all) > 0 && ctx.Err() == nil {
-		n := all[len(all)-1]
-		all = all[:len(all)-1]
+	var sum uint64
+	pending := l.Roots
+	for len(pending) > 0 && ctx.Err() == nil {
+		n := pending[len(pending)-1]
+		pending = pending[:len(pending)-1]
 		e, found, err := index.entry(s.db, n)
 		if err != nil {
 			return 0, err
@@ -214,6 +236,7 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 		if e.kind == image.Bytes {
 			continue
 		}
+
 		p, _, err := s.getChunkWith(&index, n)
 		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
 			continue
@@ -225,25 +248,29 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 		if err != nil {
 			return 0, err
 		}
-		all = append(all, names...)
+		pending = append(pending, names...)
 	}
 	return sum, ctx.Err()
 }
 
 // retainsAll reports whether no draft and no other label refers to any chunk. s.mu is held.
 func (s *Store) retainsAll(name string) bool {
-	return len(s.tempRefs) == 0 && s.scan('l', func(k, v []byte) error {
+	if len(s.tempRefs) != 0 {
+		return false
+	}
+	err := s.scan(keyLabel, func(k, v []byte) error {
 		l, err := decodeLabel(string(k), v)
 		if err == nil && l.Name != name && len(l.Roots) > 0 {
 			return io.EOF // any error ends the scan
 		}
 		return err
-	}) == nil
+	})
+	return err == nil
 }
 
 // totalBytes returns the uncompressed size of all chunks. Scanning the index is much faster than looking up each of them.
 func (s *Store) totalBytes(ctx context.Context) (sum uint64, err error) {
-	err = s.scan('i', func(_, value []byte) error {
+	err = s.scan(keyEntry, func(_, value []byte) error {
 		e, _ := decodeEntry(value) // Check reports a damaged entry
 		sum += e.size
 		return ctx.Err()
@@ -257,13 +284,17 @@ func (s *Store) Clear() error {
 	defer s.compactMu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.recordErr(batchOf(s.batch).Close())
 	s.batch = newBatch(s.db)
 	clear(s.dirtyEntries)
 	s.recordErr(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil))
+
 	var all []uint64
 	for number, x := range s.packs.all {
-		x.live, x.storedLive, all = 0, 0, append(all, number)
+		x.live = 0
+		x.storedLive = 0
+		all = append(all, number)
 	}
 	if err := s.deletePacks(all); err != nil {
 		return err

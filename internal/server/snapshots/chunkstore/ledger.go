@@ -36,6 +36,7 @@ type Tree struct {
 	Generation uint64
 }
 
+// key returns the Pebble key with the given prefix and number, for this tree.
 func (t Tree) key(kind byte, number int64) []byte {
 	b := binary.BigEndian.AppendUint32([]byte{kind}, uint32(t.Company))
 	b = binary.BigEndian.AppendUint64(b, t.Generation)
@@ -43,6 +44,13 @@ func (t Tree) key(kind byte, number int64) []byte {
 }
 
 const treeKeyLen = 1 + 4 + 8 // bytes of a key before its number
+
+// The prefixes of the keys in a Ledger.
+const (
+	keyLeaf     = 'r'
+	keyEdgeHash = 'h'
+	keyGap      = 'g'
+)
 
 // Gap is a range of a tree's leaves, [From, To), that this node does not have.
 type Gap struct {
@@ -56,7 +64,14 @@ func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	if files == nil {
 		files = defaultFS
 	}
-	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: 2 * memTableBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation}
+	o := &pebble.Options{
+		FS:                 files,
+		DisableWAL:         true,
+		CacheSize:          2 * memTableBytes,
+		MemTableSize:       memTableBytes,
+		Logger:             silentLogger{},
+		FormatMajorVersion: pebble.FormatValueSeparation,
+	}
 	l := &Ledger{background: listen(o)}
 	db, err := pebble.Open(dir, o)
 	if err != nil {
@@ -78,11 +93,13 @@ func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
 	var row []byte
 	for i := range leaves {
 		x := &leaves[i]
-		row = append(binary.AppendUvarint(row[:0], uint64(len(x.Text))), x.Text...)
+		row = binary.AppendUvarint(row[:0], uint64(len(x.Text)))
+		row = append(row, x.Text...)
 		for _, h := range x.Hashes {
 			row = append(row, h[:]...)
 		}
-		if err := b.Set(Tree{id, x.Generation}.key('r', x.Number), row, nil); err != nil {
+		k := Tree{id, x.Generation}.key(keyLeaf, x.Number)
+		if err := b.Set(k, row, nil); err != nil {
 			return errors.Join(err, b.Close())
 		}
 	}
@@ -95,6 +112,7 @@ func (l *Ledger) Sync() error {
 	case <-l.background.writeErrors: // discard an earlier error
 	default:
 	}
+
 	done, err := dbOf(l.db).AsyncFlush()
 	if err != nil {
 		return fmt.Errorf("write receipts: %w", err)
@@ -114,10 +132,15 @@ func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
 	if err != nil || have == size {
 		return err
 	}
+
 	b := dbOf(l.db).NewBatch()
-	edge.Stored(func(at int64, h translog.Hash) { err = errors.Join(err, b.Set(t.key('h', at), h[:], nil)) })
+	edge.Stored(func(at int64, h translog.Hash) {
+		err = errors.Join(err, b.Set(t.key(keyEdgeHash, at), h[:], nil))
+	})
 	root := edge.Checkpoint(translog.Origin{}).Root
-	err = errors.Join(err, b.Set(t.key('g', have), append(binary.BigEndian.AppendUint64(nil, uint64(size)), root[:]...), nil))
+	gap := binary.BigEndian.AppendUint64(nil, uint64(size))
+	gap = append(gap, root[:]...)
+	err = errors.Join(err, b.Set(t.key(keyGap, have), gap, nil))
 	if err != nil {
 		return errors.Join(err, b.Close())
 	}
@@ -126,32 +149,40 @@ func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
 
 // Size returns one more than the highest stored leaf number below limit, or 0 if there is none. Earlier leaves may be missing.
 func (l *Ledger) Size(t Tree, limit int64) (int64, error) {
-	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key('r', 0), UpperBound: t.key('r', limit)})
+	it, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key(keyLeaf, 0), UpperBound: t.key(keyLeaf, limit)})
 	if err != nil {
 		return 0, readError(err)
 	}
 	size := int64(0)
-	if all.Last() {
-		size = int64(binary.BigEndian.Uint64(all.Key()[treeKeyLen:])) + 1
+	if it.Last() {
+		size = int64(binary.BigEndian.Uint64(it.Key()[treeKeyLen:])) + 1
 	}
-	return size, all.Close()
+	return size, it.Close()
 }
 
 // Gaps returns all gaps, sorted by company, generation and first leaf.
 func (l *Ledger) Gaps() (out []Gap, err error) {
-	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: []byte{'g'}, UpperBound: []byte{'g' + 1}})
+	it, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: []byte{keyGap}, UpperBound: []byte{keyGap + 1}})
 	if err != nil {
 		return nil, readError(err)
 	}
-	for ok := all.First(); ok; ok = all.Next() {
-		k, v := all.Key(), all.Value()
+	for ok := it.First(); ok; ok = it.Next() {
+		k, v := it.Key(), it.Value()
 		if len(k) != treeKeyLen+8 || len(v) != 8+len(translog.Hash{}) {
-			return nil, errors.Join(message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a gap entry has a %d-byte key and a %d-byte value", len(k), len(v)), all.Close())
+			damaged := message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a gap entry has a %d-byte key and a %d-byte value", len(k), len(v))
+			return nil, errors.Join(damaged, it.Close())
 		}
-		out = append(out, Gap{Tree{message.CompanyID(binary.BigEndian.Uint32(k[1:])), binary.BigEndian.Uint64(k[5:])},
-			int64(binary.BigEndian.Uint64(k[treeKeyLen:])), int64(binary.BigEndian.Uint64(v)), translog.Hash(v[8:])})
+		out = append(out, Gap{
+			Tree: Tree{
+				Company:    message.CompanyID(binary.BigEndian.Uint32(k[1:])),
+				Generation: binary.BigEndian.Uint64(k[5:]),
+			},
+			From: int64(binary.BigEndian.Uint64(k[treeKeyLen:])),
+			To:   int64(binary.BigEndian.Uint64(v)),
+			Root: translog.Hash(v[8:]),
+		})
 	}
-	return out, all.Close()
+	return out, it.Close()
 }
 
 // Fill stores the missing leaves of a gap, and removes the gap if they produce the expected root. It calls next repeatedly for
@@ -161,24 +192,33 @@ func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
 	if err != nil {
 		return err
 	}
+
 	for edge.Size() < g.To {
 		texts, err := next(edge.Size())
 		if err != nil {
 			return err
 		}
 		leaves := make([]company.ReceiptLeaf, 0, len(texts))
-		for _, text := range texts[:min(int64(len(texts)), g.To-edge.Size())] {
-			n := edge.Size()
-			leaves = append(leaves, company.ReceiptLeaf{Generation: g.Generation, Number: n, Text: text, Hashes: edge.Append(translog.HashOf(text))})
+		wanted := min(int64(len(texts)), g.To-edge.Size())
+		for _, text := range texts[:wanted] {
+			number := edge.Size()
+			hashes := edge.Append(translog.HashOf(text))
+			leaves = append(leaves, company.ReceiptLeaf{
+				Generation: g.Generation,
+				Number:     number,
+				Text:       text,
+				Hashes:     hashes,
+			})
 		}
 		if err := l.Put(g.Company, leaves); err != nil {
 			return err
 		}
 	}
+
 	if edge.Checkpoint(translog.Origin{}).Root != g.Root {
 		return message.Errorf(message.Corrupt, "leaves %d to %d of company %s, received from another node, do not produce the expected Merkle root", g.From, g.To-1, g.Company)
 	}
-	return dbOf(l.db).Delete(g.key('g', g.From), pebble.NoSync)
+	return dbOf(l.db).Delete(g.key(keyGap, g.From), pebble.NoSync)
 }
 
 // Leaf returns the text of a leaf.
@@ -190,17 +230,21 @@ func (l *Ledger) Leaf(t Tree, number int64) ([]byte, error) {
 // row returns the text of a leaf and the hashes that the leaf added to the tree.
 func (l *Ledger) row(t Tree, number int64) (text, hashes []byte, err error) {
 	subject := fmt.Sprintf("leaf %d of generation %d of company %s", number, t.Generation, t.Company)
-	b, err := l.get(t.key('r', number), subject)
+	b, err := l.get(t.key(keyLeaf, number), subject)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	size, n := binary.Uvarint(b)
-	if n <= 0 || size > uint64(len(b)-n) || (uint64(len(b)-n)-size)%uint64(len(translog.Hash{})) != 0 {
+	hasText := n > 0 && size <= uint64(len(b)-n)
+	if !hasText || (uint64(len(b)-n)-size)%tlog.HashSize != 0 {
 		return nil, nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: %s", subject)
 	}
-	return b[n : n+int(size)], b[n+int(size):], nil
+	end := n + int(size)
+	return b[n:end], b[end:], nil
 }
 
+// get returns a copy of a key's value. subject names the value in an error.
 func (l *Ledger) get(k []byte, subject string) ([]byte, error) {
 	v, closer, err := dbOf(l.db).Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -227,18 +271,20 @@ func (h Hashes) ReadHashes(at []int64) ([]translog.Hash, error) {
 	all := make([]translog.Hash, len(at))
 	for i, n := range at {
 		level, k := tlog.SplitStoredHashIndex(n)
-		_, some, err := h.l.row(h.t, (k+1)<<level-1) // the leaf that completed this subtree
-		if message.CodeOf(err) == message.Missing {
-			some, err = h.l.get(h.t.key('h', n), fmt.Sprintf("a Merkle tree hash of company %s", h.t.Company))
+		lastLeaf := (k+1)<<level - 1 // the leaf that completed this subtree
+		_, hashes, err := h.l.row(h.t, lastLeaf)
+		if message.CodeOf(err) == message.Missing { // the hash may have arrived in a state transfer
+			hashes, err = h.l.get(h.t.key(keyEdgeHash, n), fmt.Sprintf("a Merkle tree hash of company %s", h.t.Company))
 			level = 0
 		}
 		if err != nil {
 			return nil, err
 		}
-		if len(some) < (level+1)*len(all[i]) {
+
+		if len(hashes) < (level+1)*tlog.HashSize {
 			return nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a hash of company %s is missing", h.t.Company)
 		}
-		all[i] = translog.Hash(some[level*len(all[i]):])
+		all[i] = translog.Hash(hashes[level*tlog.HashSize:])
 	}
 	return all, nil
 }

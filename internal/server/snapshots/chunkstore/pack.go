@@ -58,17 +58,19 @@ func (p *packs) path(number uint64) string {
 	return p.files.PathJoin(p.dir, fmt.Sprintf("%s%06d%s", packPrefix, number, packSuffix))
 }
 
-// open opens the packs that Pebble knows. The others are leftovers of a crash, which it removes unless readOnly is set.
+// open opens the packs that Pebble knows. The others are leftovers of a crash, which it removes unless readOnly is set. live
+// has the live bytes of each known pack.
 func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 	p.all = map[uint64]*pack{}
 	names, err := p.files.List(p.dir)
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
-		digits, is := strings.CutPrefix(name, packPrefix)
+		digits, isPack := strings.CutPrefix(name, packPrefix)
 		number, err := strconv.ParseUint(strings.TrimSuffix(digits, packSuffix), 10, 64)
-		if !is || err != nil {
+		if !isPack || err != nil {
 			continue
 		}
 		p.last = max(p.last, number)
@@ -87,8 +89,11 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 			return err
 		}
 	}
-	for number, bytes := range live { // a pack whose file is missing gets size 0, so reads report damage
-		if p.last = max(p.last, number); p.all[number] == nil {
+
+	// A pack whose file is missing gets size 0, so reads report damage.
+	for number, bytes := range live {
+		p.last = max(p.last, number)
+		if p.all[number] == nil {
 			p.all[number] = &pack{live: bytes, storedLive: bytes}
 		}
 	}
@@ -136,10 +141,12 @@ func (p *packs) startPack() error {
 	if err := p.syncDir(); err != nil {
 		return errors.Join(err, f.Close())
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last++
-	p.active, p.synced = &pack{file: f, stamp: stampOf(f.Stat())}, 0
+	p.active = &pack{file: f, stamp: stampOf(f.Stat())}
+	p.synced = 0
 	p.all[p.last] = p.active
 	return nil
 }
@@ -155,7 +162,8 @@ func (p *packs) syncDir() error {
 // add appends a chunk's body, compressed if that shortens it by an eighth.
 func (p *packs) add(n image.Name, chunk image.Piece) (location, error) {
 	body := chunk.Body
-	if p.compressed = snappy.Encode(p.compressed[:cap(p.compressed)], body); len(p.compressed) < len(body)-len(body)/8 {
+	p.compressed = snappy.Encode(p.compressed[:cap(p.compressed)], body)
+	if len(p.compressed) < len(body)-len(body)/8 {
 		body = p.compressed
 	}
 	return p.append(n, entry{kind: chunk.Kind, size: uint64(len(chunk.Body))}, body)
@@ -171,15 +179,17 @@ func (p *packs) append(n image.Name, e entry, body []byte) (l location, err erro
 	if err != nil {
 		return l, err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	begin := len(p.buf)
-	if e.length = uint64(len(body)); e.length >= minHeadedBytes {
+	e.length = uint64(len(body))
+	if e.length >= minHeadedBytes {
 		p.buf = appendHeader(p.buf, n, e)
 	}
 	p.buf = append(p.buf, body...)
 	p.active.size += uint64(len(p.buf) - begin)
-	return location{p.last, p.active.size - e.length, e.length}, nil
+	return location{pack: p.last, offset: p.active.size - e.length, length: e.length}, nil
 }
 
 // bufferFull reports whether the next append will first write the buffer to the file.
@@ -191,22 +201,25 @@ func (p *packs) writeBuffer() error {
 	if p.syncErr != nil || len(p.buf) == 0 {
 		return p.syncErr
 	}
+
 	untouched := stampOf(p.active.file.Stat()) == p.active.stamp
-	_, err := p.active.file.WriteAt(p.buf, int64(p.active.size)-int64(len(p.buf)))
+	offset := int64(p.active.size) - int64(len(p.buf))
+	_, err := p.active.file.WriteAt(p.buf, offset)
 	if untouched { // this write must not hide one by another program
 		p.active.stamp = stampOf(p.active.file.Stat())
 	}
 	if err != nil {
 		return err
 	}
+
 	p.mu.Lock()
 	p.buf = p.buf[:0]
 	p.mu.Unlock()
-	return p.recordSyncErr(second(p.active.file.SyncTo(int64(p.active.size))))
+	_, err = p.active.file.SyncTo(int64(p.active.size))
+	return p.recordSyncErr(err)
 }
 
-func second(_ bool, err error) error { return err }
-
+// recordSyncErr makes the failure of a sync permanent, and returns p.syncErr.
 func (p *packs) recordSyncErr(err error) error {
 	if err != nil {
 		p.syncErr = fmt.Errorf("%w; restart this node to use snapshots again", err)
@@ -290,8 +303,10 @@ func (p *packs) read(l location) ([]byte, error) {
 	if !x.contains(l) || l.length > uint64(snappy.MaxEncodedLen(image.MaxBody)) {
 		return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s does not contain %d bytes at offset %d", p.path(l.pack), l.length, l.offset)
 	}
+
 	b := make([]byte, l.length)
-	if written := x.size - uint64(len(p.buf)); x == p.active && l.offset >= written {
+	written := x.size - uint64(len(p.buf))
+	if x == p.active && l.offset >= written { // the body is still in the buffer
 		copy(b, p.buf[l.offset-written:])
 		return b, nil
 	}
@@ -329,26 +344,30 @@ func decompress(b []byte, size uint64) (body []byte, ok bool) {
 // no live chunks, it returns only those. Otherwise it returns the oldest sparse packs, with at most limit bytes of live data in
 // total, but at least one if there is any.
 func (p *packs) compactionCandidates(limit uint64) (all []uint64, reclaimable uint64) {
-	var partial []uint64
+	var sparse []uint64
 	for number, x := range p.all {
 		dead := x.size - min(x.size, x.live)
 		if x.live == 0 {
-			all, reclaimable = append(all, number), reclaimable+dead
+			all = append(all, number)
+			reclaimable += dead
 		} else if dead > x.size/garbageDivisor {
-			partial, reclaimable = append(partial, number), reclaimable+dead
+			sparse = append(sparse, number)
+			reclaimable += dead
 		}
 	}
 	if len(all) > 0 {
 		return all, reclaimable
 	}
-	slices.Sort(partial)
+
+	slices.Sort(sparse)
 	moved := uint64(0)
-	for i, number := range partial {
-		if moved += p.all[number].live; i > 0 && moved > limit {
-			return partial[:i], reclaimable
+	for i, number := range sparse {
+		moved += p.all[number].live
+		if i > 0 && moved > limit {
+			return sparse[:i], reclaimable
 		}
 	}
-	return partial, reclaimable
+	return sparse, reclaimable
 }
 
 // sealIfActive syncs and retires the active pack if it is among the given ones, so that the next body starts a new pack.
@@ -374,9 +393,9 @@ func (p *packs) remove(number uint64) error {
 	if x == nil || x.file == nil {
 		return nil
 	}
-	closed := x.file.Close()
+	closeErr := x.file.Close()
 	if err := p.files.Remove(p.path(number)); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(closed, err)
+		return errors.Join(closeErr, err)
 	}
-	return closed
+	return closeErr
 }

@@ -24,7 +24,11 @@ func (s privateFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File
 	return s.FS.Create(path, category)
 }
 
-func (s privateFS) OpenReadWrite(path string, category vfs.DiskWriteCategory, options ...vfs.OpenOption) (vfs.File, error) {
+func (s privateFS) OpenReadWrite(
+path string,
+category vfs.DiskWriteCategory,
+options ...vfs.OpenOption,
+) (vfs.File, error) {
 	defer restrict(path)
 	return s.FS.OpenReadWrite(path, category, options...)
 }

@@ -16,8 +16,9 @@ func InUse(dir string) bool {
 		return false // Open reports a store that cannot be read
 	}
 	defer f.Close()
-	l := syscall.Flock_t{Type: syscall.F_WRLCK}
-	return syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &l) == nil && l.Type != syscall.F_UNLCK
+	lock := syscall.Flock_t{Type: syscall.F_WRLCK}
+	err = syscall.FcntlFlock(f.Fd(), syscall.F_GETLK, &lock)
+	return err == nil && lock.Type != syscall.F_UNLCK
 }
 
 // unlockedFS skips Pebble's lock file, which Pebble creates even for a read-only database. A reader is safe without the lock,

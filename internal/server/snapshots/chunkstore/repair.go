@@ -91,6 +91,7 @@ func (s *Store) RepairTree(ctx context.Context, root image.Name, src image.Sourc
 // Repairer returns a sink that keeps only those chunks of which the store has a damaged copy. Call [Store.Sync] afterward.
 func (s *Store) Repairer(ctx context.Context) image.Sink { return repairer{s, ctx} }
 
+// repairer is the image.Sink that Store.Repairer returns.
 type repairer struct {
 	s   *Store
 	ctx context.Context //nolint:containedctx // image.Sink takes no context

@@ -32,8 +32,8 @@ type movableFS struct {
 	home string // the directory by which the store knows its files
 
 	mu     sync.RWMutex // guards the fields below, and is held for as long as a path is in use
-	actual string
-	lock   io.Closer // of the directory
+	actual string       // the directory's current path
+	lock   io.Closer    // Pebble's lock on the directory
 }
 
 func newMovableFS(files vfs.FS, dir string) *movableFS {
@@ -41,6 +41,7 @@ func newMovableFS(files vfs.FS, dir string) *movableFS {
 	return &movableFS{FS: files, home: home, actual: home}
 }
 
+// move renames the directory, and releases its lock.
 func (m *movableFS) move(to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,6 +67,7 @@ type closerFunc func() error
 
 func (f closerFunc) Close() error { return f() }
 
+// Lock remembers the lock for move. Both move and Pebble close it, so only the first Close has an effect.
 func (m *movableFS) Lock(path string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -89,7 +91,11 @@ func (m *movableFS) Open(path string, options ...vfs.OpenOption) (vfs.File, erro
 	return m.FS.Open(m.locate(path), options...)
 }
 
-func (m *movableFS) OpenReadWrite(path string, category vfs.DiskWriteCategory, options ...vfs.OpenOption) (vfs.File, error) {
+func (m *movableFS) OpenReadWrite(
+	path string,
+	category vfs.DiskWriteCategory,
+	options ...vfs.OpenOption,
+) (vfs.File, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.FS.OpenReadWrite(m.locate(path), category, options...)

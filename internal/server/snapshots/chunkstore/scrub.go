@@ -35,6 +35,7 @@ func (s *Store) Scrub(pace func(bytes uint64) error) error {
 	return nil
 }
 
+// scrubPacks is one round of Scrub. since is the result of integrity.now from before the scrub.
 func (s *Store) scrubPacks(packs []uint64, since uint64, pace func(bytes uint64) error) error {
 	chunks, err := s.liveChunks(packs)
 	if err != nil {

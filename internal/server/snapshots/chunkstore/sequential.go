@@ -23,8 +23,10 @@ const (
 	maxReadAhead   = 64 // chunks
 )
 
+// appendHeader appends the header of a chunk's body.
 func appendHeader(b []byte, n image.Name, e entry) []byte {
-	b = binary.BigEndian.AppendUint32(append(b, n[:4]...), uint32(e.kind)<<24|uint32(e.size))
+	b = append(b, n[:4]...)
+	b = binary.BigEndian.AppendUint32(b, uint32(e.kind)<<24|uint32(e.size))
 	return binary.BigEndian.AppendUint32(b, uint32(e.length))
 }
 
@@ -37,13 +39,17 @@ type sequentialReader struct {
 	scratch      []byte // if set, it is reused for ahead, so a chunk is valid only until the next call
 }
 
+// scratchBuffer is large enough for the longest read-ahead of pages.
 type scratchBuffer [maxReadAhead * (headerBytes + message.PageSize)]byte
 
 var scratchPool = sync.Pool{New: func() any { return new(scratchBuffer) }}
 
 // seekPast positions the reader after a body.
 func (r *sequentialReader) seekPast(l location) {
-	r.pack, r.offset, r.ahead, r.hits = l.pack, l.offset+l.length, nil, 0
+	r.pack = l.pack
+	r.offset = l.offset + l.length
+	r.ahead = nil
+	r.hits = 0
 }
 
 // next returns the chunk at the reader's position if it is n. wanted is how many chunks the caller may ask for, including this one.
@@ -51,16 +57,30 @@ func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok boo
 	if !r.fill(headerBytes, 0) || [4]byte(r.ahead) != [4]byte(n[:]) {
 		return p, false
 	}
-	kindAndSize, length := binary.BigEndian.Uint32(r.ahead[4:]), uint64(binary.BigEndian.Uint32(r.ahead[8:]))
+	kindAndSize := binary.BigEndian.Uint32(r.ahead[4:])
+	length := uint64(binary.BigEndian.Uint32(r.ahead[8:]))
+	if length > image.MaxBody {
+		return p, false
+	}
+
+	// Read further ahead with each hit. The following chunks are assumed to be as long as this one, but at most a page.
 	end := headerBytes + length
-	if length > image.MaxBody || !r.fill(end, uint64(min(wanted, 2*r.hits+2, maxReadAhead)-1)*min(end, headerBytes+message.PageSize)) {
+	following := uint64(min(wanted, 2*r.hits+2, maxReadAhead) - 1)
+	extra := following * min(end, headerBytes+message.PageSize)
+	if !r.fill(end, extra) {
 		return p, false
 	}
-	body, ok := decompress(r.ahead[headerBytes:end:end], uint64(kindAndSize&(1<<24-1)))
-	if p = (image.Piece{Kind: image.Kind(kindAndSize >> 24), Body: body}); !ok || p.Name() != n {
+
+	size := uint64(kindAndSize & (1<<24 - 1))
+	body, ok := decompress(r.ahead[headerBytes:end:end], size)
+	p = image.Piece{Kind: image.Kind(kindAndSize >> 24), Body: body}
+	if !ok || p.Name() != n {
 		return p, false
 	}
-	r.offset, r.ahead, r.hits = r.offset+end, r.ahead[end:], r.hits+1
+
+	r.offset += end
+	r.ahead = r.ahead[end:]
+	r.hits++
 	return p, true
 }
 
@@ -88,6 +108,7 @@ func (p *packs) readUpTo(l location, b []byte) []byte {
 	if l.offset >= written {
 		return nil
 	}
+
 	n := int(min(l.length, written-l.offset))
 	b = slices.Grow(b[:0], n)[:n]
 	if _, err := x.file.ReadAt(b, int64(l.offset)); err != nil {

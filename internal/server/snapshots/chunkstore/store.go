@@ -37,6 +37,14 @@ const (
 	blockBytes    = 512
 )
 
+// The prefixes of the keys in Pebble. The package comment describes their values.
+const (
+	keyEntry    = 'i'
+	keyTempRefs = 't'
+	keyPack     = 'p'
+	keyLabel    = 'l'
+)
+
 // Config configures a Store.
 type Config struct {
 	Dir   string
@@ -104,6 +112,7 @@ type entry struct {
 	size  uint64
 }
 
+// encode returns the value of the entry in Pebble.
 func (e entry) encode() []byte {
 	b := make([]byte, 0, 24)
 	for _, n := range []uint64{uint64(e.kind), e.count, e.size, e.length, e.pack, e.offset} {
@@ -120,7 +129,8 @@ func decodeEntry(b []byte) (e entry, ok bool) {
 		if k <= 0 {
 			return entry{}, false
 		}
-		*n, b = x, b[k:]
+		*n = x
+		b = b[k:]
 	}
 	e.kind = image.Kind(kind)
 	return e, len(b) == 0 && e.count > 0
@@ -140,15 +150,36 @@ func Open(cfg Config) (*Store, error) {
 	files := newMovableFS(cfg.Files, cfg.Dir)
 	cfg.Files = files
 	cfg.Dir = files.home
-	cfg.PackSize, cfg.MinReclaim = cmp.Or(cfg.PackSize, packBytes), cmp.Or(cfg.MinReclaim, minReclaimBytes)
-	s := &Store{cfg: cfg, files: files, work: cmp.Or(cfg.Work, new(atomic.Uint64)), dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
+	cfg.PackSize = cmp.Or(cfg.PackSize, packBytes)
+	cfg.MinReclaim = cmp.Or(cfg.MinReclaim, minReclaimBytes)
+
+	s := &Store{
+		cfg:            cfg,
+		files:          files,
+		work:           cmp.Or(cfg.Work, new(atomic.Uint64)),
+		dirtyEntries:   map[image.Name]entry{},
+		tempRefs:       map[image.Name]uint64{},
+		dirtyTempRefs:  map[image.Name]bool{},
+		storedTempRefs: map[image.Name]bool{},
+	}
 	s.integrity = newIntegrity(cfg.OnDamage)
-	cacheBytes := int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
-	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
-		L0CompactionThreshold: l0CompactionThreshold, L0StopWritesThreshold: 4 * l0CompactionThreshold, ReadOnly: cfg.ReadOnly}
+
+	o := &pebble.Options{
+		FS:                    cfg.Files,
+		DisableWAL:            true,
+		CacheSize:             int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes)),
+		MemTableSize:          memTableBytes,
+		Logger:                silentLogger{},
+		FormatMajorVersion:    pebble.FormatValueSeparation,
+		L0CompactionThreshold: l0CompactionThreshold,
+		L0StopWritesThreshold: 4 * l0CompactionThreshold,
+		ReadOnly:              cfg.ReadOnly,
+	}
 	s.background = listen(o)
 	for i := range o.Levels {
-		o.Levels[i].FilterPolicy, o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = bloom.FilterPolicy(10), blockBytes, 4<<10
+		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // bits for each key
+		o.Levels[i].BlockSize = blockBytes
+		o.Levels[i].IndexBlockSize = 4 << 10
 	}
 	db, err := pebble.Open(cfg.Dir, o)
 	if err != nil && isDamagedDatabase(err) && !cfg.ReadOnly {
@@ -157,6 +188,7 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
 	}
+
 	s.db = database{db}
 	s.batch = newBatch(s.db)
 	s.stampTables()
@@ -191,8 +223,22 @@ func (silentLogger) Fatalf(format string, args ...any) {
 
 // recover opens the packs and releases the temporary references that the previous process left.
 func (s *Store) recover() error {
+	if err := s.openPacks(); err != nil {
+		return err
+	}
+	if s.cfg.ReadOnly {
+		return nil
+	}
+	if err := s.releaseStoredTempRefs(); err != nil {
+		return err
+	}
+	return s.compact()
+}
+
+// openPacks opens the packs that the index lists, and makes all of them suspect.
+func (s *Store) openPacks() error {
 	live := map[uint64]uint64{}
-	err := s.scan('p', func(key, value []byte) error {
+	err := s.scan(keyPack, func(key, value []byte) error {
 		if len(key) != 8 || len(value) != 8 {
 			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a file entry has an invalid length of %d bytes", len(key)+len(value))
 		}
@@ -202,7 +248,10 @@ func (s *Store) recover() error {
 	if err != nil {
 		return err
 	}
-	s.packs.files, s.packs.dir, s.packs.maxSize = s.cfg.Files, s.cfg.Dir, s.cfg.PackSize
+
+	s.packs.files = s.cfg.Files
+	s.packs.dir = s.cfg.Dir
+	s.packs.maxSize = s.cfg.PackSize
 	if err := s.packs.open(live, s.cfg.ReadOnly); err != nil {
 		return fmt.Errorf("open the snapshots in %s: %w", s.cfg.Dir, err)
 	}
@@ -212,16 +261,19 @@ func (s *Store) recover() error {
 			s.integrity.noteChangedFile(number)
 		}
 	}
-	if s.cfg.ReadOnly {
-		return nil
-	}
+	return nil
+}
+
+// releaseStoredTempRefs releases the references of the drafts and deletions that the previous process did not finish.
+func (s *Store) releaseStoredTempRefs() error {
 	var held []image.Name
-	err = s.scan('t', func(key, value []byte) error {
+	err := s.scan(keyTempRefs, func(key, value []byte) error {
 		n := image.Name(key)
 		if len(value) != 8 {
 			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a reference to chunk %s has an invalid length of %d bytes", n, len(value))
 		}
-		s.tempRefs[n], s.storedTempRefs[n] = binary.BigEndian.Uint64(value), true
+		s.tempRefs[n] = binary.BigEndian.Uint64(value)
+		s.storedTempRefs[n] = true
 		for range s.tempRefs[n] {
 			held = append(held, n)
 		}
@@ -230,23 +282,21 @@ func (s *Store) recover() error {
 	if err != nil {
 		return err
 	}
-	if _, err = s.release(held); err != nil {
-		return err
-	}
-	return s.compact()
+	_, err = s.release(held)
+	return err
 }
 
 // scan calls f for every key with the prefix kind, in order. It passes the key without the prefix.
 func (s *Store) scan(kind byte, f func(key, value []byte) error) error {
-	all, err := dbOf(s.db).NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
+	it, err := dbOf(s.db).NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
 	if err != nil {
 		return readError(err)
 	}
-	for ok := all.First(); ok && err == nil; ok = all.Next() {
-		err = f(all.Key()[1:], all.Value())
+	for ok := it.First(); ok && err == nil; ok = it.Next() {
+		err = f(it.Key()[1:], it.Value())
 	}
-	if e := all.Close(); e != nil {
-		return s.integrity.noteIndexError(readError(e))
+	if closeErr := it.Close(); closeErr != nil {
+		return s.integrity.noteIndexError(readError(closeErr))
 	}
 	return err
 }
@@ -270,9 +320,20 @@ func (s *Store) Bytes() uint64 { return dbOf(s.db).Metrics().DiskSpaceUsage() + 
 // Version returns a number that changes whenever a result of ExclusiveBytes may have changed, except through an open draft.
 func (s *Store) Version() uint64 { return s.version.Load() }
 
+// key returns the Pebble key with the prefix kind.
 func key(kind byte, rest []byte) []byte { return append([]byte{kind}, rest...) }
 
-func packKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{'p'}, number) }
+func packKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyPack}, number) }
+
+// setKey adds a write to the current batch. s.mu is held.
+func (s *Store) setKey(k, value []byte) {
+	s.recordErr(batchOf(s.batch).Set(k, value, nil))
+}
+
+// deleteKey adds a deletion to the current batch. s.mu is held.
+func (s *Store) deleteKey(k []byte) {
+	s.recordErr(batchOf(s.batch).Delete(k, nil))
+}
 
 // get returns a copy of a key's value in Pebble.
 func (s *Store) get(k []byte) (value []byte, found bool, err error) {
@@ -306,7 +367,8 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 	if !s.filter.mayContain(n) {
 		return e, false, nil
 	}
-	if e, found, err = s.index.entry(s.db, n); !found && err == nil {
+	e, found, err = s.index.entry(s.db, n)
+	if !found && err == nil {
 		s.noteMiss()
 	}
 	return e, found, s.integrity.noteIndexError(err)
@@ -314,15 +376,17 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 
 // storedEntry looks up a chunk in Pebble only.
 func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
-	v, found, err := s.get(key('i', n[:]))
+	v, found, err := s.get(key(keyEntry, n[:]))
 	if err == nil && found {
 		e, found, err = parseEntry(n, v)
 	}
 	return e, found, s.integrity.noteIndexError(err)
 }
 
+// parseEntry is decodeEntry with an error for a damaged entry.
 func parseEntry(n image.Name, v []byte) (e entry, found bool, err error) {
-	if e, found = decodeEntry(v); !found {
+	e, found = decodeEntry(v)
+	if !found {
 		return e, false, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry for chunk %s has an invalid length of %d bytes", n, len(v))
 	}
 	return e, true, nil
@@ -350,6 +414,8 @@ func (s *Store) Chunks(names []image.Name) iter.Seq2[image.Piece, error] {
 	}
 }
 
+// chunks implements Get and Chunks. It looks a chunk up only if it does not follow the previous one in its pack. If scratch is
+// not nil, the chunks alias it.
 func (s *Store) chunks(names []image.Name, scratch []byte) iter.Seq2[image.Piece, error] {
 	return func(yield func(image.Piece, error) bool) {
 		var index indexReader
@@ -382,6 +448,7 @@ func (s *Store) getChunkWith(index *indexReader, n image.Name) (image.Piece, loc
 	return p, location{}, err
 }
 
+// getChunk reads a chunk whose entry has been written to Pebble.
 func (s *Store) getChunk(n image.Name) (image.Piece, error) {
 	e, found, err := s.storedEntry(n)
 	if err != nil {
@@ -428,7 +495,8 @@ func (s *Store) readCurrent(n image.Name, e entry, lookup func(image.Name) (entr
 // readChunk reads a chunk and verifies it against its name.
 func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
 	body, err := s.packs.body(e.location, e.size)
-	if p := (image.Piece{Kind: e.kind, Body: body}); err == nil && p.Name() == n {
+	p := image.Piece{Kind: e.kind, Body: body}
+	if err == nil && p.Name() == n {
 		return p, nil
 	}
 	return image.Piece{}, message.Errorf(message.Corrupt, "snapshot chunk %s is damaged on this node's disk", n)
@@ -459,32 +527,12 @@ func (s *Store) commitBatch() error {
 	if err := s.syncBodies(); err != nil {
 		return err
 	}
+
 	if plantedSplitBatch {
 		s.splitBatch()
 	}
-	for number, x := range s.packs.all {
-		if x.live != x.storedLive {
-			s.recordErr(batchOf(s.batch).Set(packKey(number), binary.BigEndian.AppendUint64(nil, x.live), nil))
-			x.storedLive = x.live
-		}
-	}
-	for n, e := range s.dirtyEntries {
-		if e.count > 0 {
-			s.filter.add(n)
-			s.recordErr(batchOf(s.batch).Set(key('i', n[:]), e.encode(), nil))
-		} else {
-			s.recordErr(batchOf(s.batch).Delete(key('i', n[:]), nil))
-		}
-	}
-	for n := range s.dirtyTempRefs {
-		if count := s.tempRefs[n]; count > 0 {
-			s.recordErr(batchOf(s.batch).Set(key('t', n[:]), binary.BigEndian.AppendUint64(nil, count), nil))
-			s.storedTempRefs[n] = true
-		} else if s.storedTempRefs[n] {
-			s.recordErr(batchOf(s.batch).Delete(key('t', n[:]), nil))
-			delete(s.storedTempRefs, n)
-		}
-	}
+	s.addChangesToBatch()
+
 	if s.writeErr == nil {
 		s.recordErr(batchOf(s.batch).Commit(pebble.NoSync))
 	}
@@ -495,6 +543,35 @@ func (s *Store) commitBatch() error {
 	return s.writeErr
 }
 
+// addChangesToBatch adds the changed live bytes, entries and temporary references to the batch. s.mu is held.
+func (s *Store) addChangesToBatch() {
+	for number, x := range s.packs.all {
+		if x.live != x.storedLive {
+			s.setKey(packKey(number), binary.BigEndian.AppendUint64(nil, x.live))
+			x.storedLive = x.live
+		}
+	}
+
+	for n, e := range s.dirtyEntries {
+		if e.count > 0 {
+			s.filter.add(n)
+			s.setKey(key(keyEntry, n[:]), e.encode())
+		} else {
+			s.deleteKey(key(keyEntry, n[:]))
+		}
+	}
+
+	for n := range s.dirtyTempRefs {
+		if count := s.tempRefs[n]; count > 0 {
+			s.setKey(key(keyTempRefs, n[:]), binary.BigEndian.AppendUint64(nil, count))
+			s.storedTempRefs[n] = true
+		} else if s.storedTempRefs[n] {
+			s.deleteKey(key(keyTempRefs, n[:]))
+			delete(s.storedTempRefs, n)
+		}
+	}
+}
+
 // commitIfLarge commits the batch if it has reached its limits. s.mu is held.
 func (s *Store) commitIfLarge() error {
 	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
@@ -503,6 +580,7 @@ func (s *Store) commitIfLarge() error {
 	return s.commitBatch()
 }
 
+// recordErr keeps the first error of a write to Pebble in s.writeErr. s.mu is held.
 func (s *Store) recordErr(err error) {
 	if err != nil && s.writeErr == nil {
 		s.writeErr = fmt.Errorf("write a snapshot: %w", err)
@@ -518,6 +596,7 @@ func (s *Store) commitAndSync() error {
 	case <-s.background.writeErrors: // discard an earlier error
 	default:
 	}
+
 	done, err := dbOf(s.db).AsyncFlush()
 	if err != nil {
 		s.recordErr(err)

@@ -17,7 +17,8 @@ import (
 )
 
 // Pebble answers lookups from its cache, so they can succeed although the index on the disk would not survive a restart. The store
-// therefore reads the files of Pebble's tables itself. If it finds the damage early, the cache can still serve the rescue.
+// therefore reads the files of Pebble's tables itself. If it finds damage early, the cache can still locate the chunks, so that
+// they can be copied to a new store.
 
 // tableStamps has, by file name, the stamp that each table had at Open or at its last verification. Pebble never changes a table.
 type tableStamps struct {
@@ -53,7 +54,8 @@ func (s *Store) VerifyIndex() error {
 	return s.verifyTables(s.tableFiles(), s.countWork)
 }
 
-// stampTables spares the first CheckFiles from reading the whole index. Nothing is cached at Open, so lookups find earlier damage.
+// stampTables records the stamps of all tables, so that the first CheckFiles does not read the whole index. Nothing is cached at
+// Open, so lookups find earlier damage.
 func (s *Store) stampTables() {
 	for _, name := range s.tableFiles() {
 		s.tables.set(name, s.stampOfTable(name))
@@ -66,7 +68,8 @@ func (s *Store) verifyChangedTables() error {
 	names := s.tableFiles()
 	s.tables.keepOnly(names)
 
-	changed := slices.DeleteFunc(names, func(name string) bool { return s.tables.matches(name, s.stampOfTable(name)) })
+	unchanged := func(name string) bool { return s.tables.matches(name, s.stampOfTable(name)) }
+	changed := slices.DeleteFunc(names, unchanged)
 	return s.verifyTables(changed, s.countWork)
 }
 
@@ -74,7 +77,7 @@ func (s *Store) stampOfTable(name string) fileStamp {
 	return stampOf(s.cfg.Files.Stat(s.cfg.Files.PathJoin(s.cfg.Dir, name)))
 }
 
-// countWork is the pace of a verification that runs at full speed.
+// countWork is the pace function of a verification that runs at full speed. It only reports progress.
 func (s *Store) countWork(bytes uint64) error {
 	s.work.Add(bytes)
 	return s.cfg.Context.Err()
@@ -95,6 +98,7 @@ func (s *Store) verifyTables(names []string, pace func(bytes uint64) error) erro
 	return nil
 }
 
+// verifyTable verifies the checksums of one table. It ignores a table that Pebble no longer uses.
 func (s *Store) verifyTable(name string) error {
 	f, err := s.cfg.Files.Open(s.cfg.Files.PathJoin(s.cfg.Dir, name))
 	if errors.Is(err, fs.ErrNotExist) {

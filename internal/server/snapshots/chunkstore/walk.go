@@ -22,7 +22,7 @@ type walk struct {
 	repair func([]image.Name) error // is called with damaged chunks, and may repair them; nil to only look
 
 	seen map[image.Name]bool // verdicts of this walk, on trees and on damaged chunks
-	read uint64              // number of chunks
+	read uint64              // the number of chunks that it has inspected
 }
 
 // inspected is a chunk that a walk has looked at, without its descendants.
@@ -74,14 +74,14 @@ func (w *walk) visit(names []image.Name, areRoots bool) (bool, error) {
 	return allIntact, nil
 }
 
-// skipKnown returns the names that need a look, and reports whether any of the others is broken.
+// skipKnown returns the names that must be inspected, and reports whether any of the others is broken.
 func (w *walk) skipKnown(names []image.Name) (unknown []image.Name, anyBroken bool) {
 	for _, n := range names {
 		intact, seen := w.seen[n]
 		broken := seen && !intact
 		if !seen && !w.reread {
 			intact, broken = w.s.integrity.verdict(n)
-			broken = broken && w.repair == nil
+			broken = broken && w.repair == nil // a repair must descend into a broken tree
 		}
 
 		anyBroken = anyBroken || broken
@@ -92,7 +92,7 @@ func (w *walk) skipKnown(names []image.Name) (unknown []image.Name, anyBroken bo
 	return unknown, anyBroken
 }
 
-// record remembers a verdict. Those on leaves would take too much memory, and are cheap to obtain again.
+// record remembers a verdict. It omits intact leaves, which would take too much memory and are cheap to check again.
 func (w *walk) record(c inspected, intact, isRoot bool, since uint64) {
 	stored := c.entry.count > 0
 	isTree := c.entry.kind != image.Bytes
@@ -100,8 +100,10 @@ func (w *walk) record(c inspected, intact, isRoot bool, since uint64) {
 		w.seen[c.name] = intact
 	}
 
+	if !stored {
+		return
+	}
 	switch {
-	case !stored:
 	case isTree || (isRoot && !intact):
 		w.s.integrity.record(c.name, intact, since)
 	case isRoot:
@@ -109,6 +111,7 @@ func (w *walk) record(c inspected, intact, isRoot bool, since uint64) {
 	}
 }
 
+// inspectAndRepair inspects chunks. If the walk repairs and some are damaged, it passes those to w.repair and inspects again.
 func (w *walk) inspectAndRepair(names []image.Name) ([]inspected, error) {
 	if err := w.ctx.Err(); err != nil {
 		return nil, err
