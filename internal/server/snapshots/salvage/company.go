@@ -11,16 +11,17 @@ import (
 	"dmalloc/message"
 )
 
-// surveyed is what finishing the other companies requires of one company.
+// surveyed is what the survey of one company has found, and what reconciling the other companies needs.
 type surveyed struct {
 	witness
-	placements map[string]placement // by binary table ID
-	spanning   map[message.Txn]company.Extent
-	lostNames  []message.Name // that another allocation keeps
+	placements map[string]placement           // by binary table ID
+	spanning   map[message.Txn]company.Extent // its parts of allocations that span companies
+	lostNames  []message.Name                 // its names that another allocation keeps
 }
 
 // surveyCompanies chooses the replica of each company, and loads it for the first time (SALVAGE6).
 func (s *salvager) surveyCompanies() error {
+	// The surviving directory may be older than some companies.
 	last := message.CompanyID(len(s.directory.Companies) - 1)
 	for _, d := range s.dirs {
 		for _, r := range d.replicas {
@@ -29,6 +30,7 @@ func (s *salvager) surveyCompanies() error {
 			}
 		}
 	}
+
 	for id := message.CompanyID(1); id <= last; id++ {
 		src, err := s.choose(id, "company "+id.String(), s.candidates(id), s.survey)
 		if err != nil {
@@ -36,12 +38,15 @@ func (s *salvager) surveyCompanies() error {
 		}
 		s.companies = append(s.companies, src)
 	}
-	if !slices.ContainsFunc(s.companies, func(src *source) bool { return src.replica != nil }) {
+
+	survives := func(src *source) bool { return src.replica != nil }
+	if !slices.ContainsFunc(s.companies, survives) {
 		return message.Errorf(message.Corrupt, "no replica in these directories can be read; restore a backup instead, or run `dmalloc snap ls --data DIR` to look for a snapshot in them: %s", strings.Join(s.report.Warnings, "; "))
 	}
 	return nil
 }
 
+// survey loads a company, and fills in src.surveyed.
 func (s *salvager) survey(src *source) error {
 	src.witness = newWitness()
 	c, err := s.load(src, src.observe)
@@ -50,24 +55,35 @@ func (s *salvager) survey(src *source) error {
 	}
 	s.learnOutcomes(src, c)
 	src.notePlacements(c, s.directory.Tables)
+
 	src.spanning = map[message.Txn]company.Extent{}
-	for all := c.Extents(0, 1024); len(all) > 0; all = c.Extents(all[len(all)-1].Address+1, 1024) {
-		for _, x := range all {
+	const batchSize = 1024
+	batch := c.Extents(0, batchSize)
+	for len(batch) > 0 {
+		for _, x := range batch {
 			if !x.Txn.IsZero() {
 				src.spanning[x.Txn] = x
 			}
 		}
+		last := batch[len(batch)-1]
+		batch = c.Extents(last.Address+1, batchSize)
 	}
+
 	eachName(c, func(n message.Name) { s.claim(n, src) })
 	return nil
 }
 
 // writeCompany loads a company again, reconciles it with the others and writes it. It adds its names to record.
-func (s *salvager) writeCompany(out image.Sink, src *source, record *message.SnapshotRecord) (name image.Name, err error) {
+func (s *salvager) writeCompany(
+	out image.Sink,
+	src *source,
+	record *message.SnapshotRecord,
+) (name image.Name, err error) {
 	c, err := s.load(src, nil)
 	if err != nil {
 		return name, err
 	}
+
 	s.reportPartial(src, c)
 	if err := s.endTransactions(src, c); err != nil {
 		return name, err
@@ -78,6 +94,7 @@ func (s *salvager) writeCompany(out image.Sink, src *source, record *message.Sna
 	s.checkSpanning(src, c)
 	s.listNames(src, c, record)
 	s.reportLeftovers(c)
+
 	if err := c.Verify(); err != nil {
 		return name, err
 	}
@@ -87,26 +104,32 @@ func (s *salvager) writeCompany(out image.Sink, src *source, record *message.Sna
 	return name, err
 }
 
-// checkSpanning deals with allocations that span companies, of which some have missed the creation or the free. The restored
-// cluster completes those that were merely in progress.
+// checkSpanning handles the allocations that span companies, where some company has missed the allocation or the free. It warns
+// of those that have lost blocks, and frees the blocks whose home company does not have them. The restored cluster completes
+// the allocations that were merely in progress.
 func (s *salvager) checkSpanning(src *source, c *state) {
 	has := func(id message.CompanyID, txn message.Txn) bool {
 		return int(id) < len(s.companies) && !s.companies[id].spanning[txn].Txn.IsZero()
 	}
+
 	var broken []string
 	orphans := 0
 	for txn, x := range src.spanning {
+		isLost := func(b message.Block) bool { return !has(b.Company, txn) }
 		switch {
-		case x.State == message.Allocated && slices.ContainsFunc(x.Blocks, func(b message.Block) bool { return !has(b.Company, txn) }):
+		case x.State == message.Allocated && slices.ContainsFunc(x.Blocks, isLost):
 			broken = append(broken, x.Address.String())
 		case x.State == message.Part && !has(x.HomeCompany, txn): // nothing could read or free it
 			m := message.New(message.DROP)
-			if m.Txn = txn; c.apply(m) == nil {
+			m.Txn = txn
+			if err := c.apply(m); err == nil {
 				orphans++
 			}
 		}
 	}
-	if slices.Sort(broken); len(broken) > 0 {
+
+	slices.Sort(broken)
+	if len(broken) > 0 {
 		s.warn("these allocations span companies and have lost blocks, which cannot be read: %s; copy the rest, and free them", strings.Join(broken, ", "))
 	}
 	if orphans > 0 {
@@ -119,10 +142,12 @@ func (s *salvager) reportLeftovers(c *state) {
 	known := map[string]bool{message.LockTable: true}
 	for i := range s.directory.Tables {
 		t := &s.directory.Tables[i]
-		if known[prefixOf(t)] = true; t.Pager != nil && t.Pager.Kind == message.PagerLive {
+		known[prefixOf(t)] = true
+		if t.Pager != nil && t.Pager.Kind == message.PagerLive {
 			s.warn("the live namespace %s lacks the edits of its last second, unless its nodes stopped cleanly", t.Name)
 		}
 	}
+
 	unknown := 0
 	for key := range c.KeyTree().All {
 		if slots.Placed(key) && !known[string(key[:message.TableID])] {
@@ -132,6 +157,7 @@ func (s *salvager) reportLeftovers(c *state) {
 	if unknown > 0 {
 		s.warn("company %s has %s of tables or namespaces that the directory does not list; they cannot be read, and the nodes will delete them after the restore", c.id, count(unknown, "key"))
 	}
+
 	unsaved := len(c.Mappings()) > 0
 	for _, l := range c.AllLeases() {
 		unsaved = unsaved || l.WriteBack

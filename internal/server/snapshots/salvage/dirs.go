@@ -35,34 +35,42 @@ type identity struct {
 
 // open locks and reads the given directories. Each is that of a node, or that of a launcher with nodes in it.
 func (s *salvager) open(paths []string) error {
-	var seen []fs.FileInfo
+	var seen []fs.FileInfo // of s.dirs, so that a directory that is named twice counts once
 	for _, path := range paths {
 		entries, err := os.ReadDir(path)
 		if err != nil {
 			return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", path, errors.Unwrap(err))
 		}
-		homes, found := []string{path}, false
+		homes := []string{path}
 		for _, e := range entries {
 			if strings.HasPrefix(e.Name(), "node-") {
 				homes = append(homes, filepath.Join(path, e.Name()))
 			}
 		}
+
+		found := false
 		for _, home := range homes {
 			if err := s.lock(home); err != nil {
 				return err
 			}
-			if !exists(filepath.Join(home, "raft")) && !exists(filepath.Join(home, registerDir)) {
+			isNode := exists(filepath.Join(home, "raft")) || exists(filepath.Join(home, registerDir))
+			if !isNode {
 				continue
 			}
+			found = true
+
 			info, err := os.Stat(home)
-			if found = true; err == nil && !slices.ContainsFunc(seen, func(x fs.FileInfo) bool { return os.SameFile(x, info) }) {
-				seen, s.dirs = append(seen, info), append(s.dirs, &dataDir{path: home})
+			isSame := func(x fs.FileInfo) bool { return os.SameFile(x, info) }
+			if err == nil && !slices.ContainsFunc(seen, isSame) {
+				seen = append(seen, info)
+				s.dirs = append(s.dirs, &dataDir{path: home})
 			}
 		}
 		if !found {
 			return message.Errorf(message.InvalidArgument, "%s has no files of a node; specify a directory that was given to `dmalloc node --data` or `dmalloc up --data`, or leave it out if its disk was lost", path)
 		}
 	}
+
 	for _, d := range s.dirs {
 		if err := s.read(d); err != nil {
 			return err
@@ -80,12 +88,13 @@ func exists(path string) bool {
 func (s *salvager) lock(dir string) error {
 	for _, name := range []string{"lock", "join.lock"} {
 		l := flock.New(filepath.Join(dir, name), flock.SetFlag(os.O_RDONLY))
-		switch got, err := l.TryRLock(); {
+		locked, err := l.TryRLock()
+		switch {
 		case errors.Is(err, fs.ErrPermission):
 			return message.Errorf(message.InvalidArgument, "cannot read data directory %s: permission denied; run this command as the user who ran the cluster", dir)
 		case err != nil && exists(l.Path()):
 			return message.Errorf(message.InvalidArgument, "cannot check whether %s is in use: %v; copy it to a local disk", dir, err)
-		case err == nil && !got:
+		case err == nil && !locked:
 			return message.Errorf(message.Busy, "%s is in use by a running node; stop all nodes of the cluster first", dir)
 		}
 		s.closers = append(s.closers, l)
@@ -96,20 +105,23 @@ func (s *salvager) lock(dir string) error {
 // read reads a node's directory, and checks that it belongs to the same cluster as the earlier ones.
 func (s *salvager) read(d *dataDir) error {
 	err := readJSON(filepath.Join(d.path, "identity.json"), &d.identity)
-	if d.replicas = owner.ReadStored(d.path, d.identity.Journal); err == nil && len(d.replicas) > 0 && d.replicas[0].Cluster != d.identity.Cluster {
+	d.replicas = owner.ReadStored(d.path, d.identity.Journal)
+	if err == nil && len(d.replicas) > 0 && d.replicas[0].Cluster != d.identity.Cluster {
 		err = errors.New("identity.json names another cluster than the Raft logs do")
 	}
 	if err != nil {
 		d.identity = identity{Node: message.NoNode}
 		s.warn("%s is damaged, so its replicas do not count as intact: %v", d.path, err)
 	}
+
 	clusters := []string{d.identity.Cluster}
 	for _, r := range d.replicas {
 		clusters = append(clusters, r.Cluster)
 	}
 	for _, id := range clusters {
 		if s.report.Cluster == "" {
-			s.report.Cluster, s.first = id, d.path
+			s.report.Cluster = id
+			s.first = d.path
 		}
 		if id != "" && id != s.report.Cluster {
 			return message.Errorf(message.InvalidArgument, "%s has files of cluster %s, but %s has files of cluster %s; specify the directories of one cluster", s.first, s.report.Cluster, d.path, message.Quote(id))
@@ -138,7 +150,10 @@ func (s *salvager) readOrigin() error {
 				Hosts    []string         `json:"hosts"`
 				Made     int              `json:"made"` // the format at creation, if Settings has a later one
 			}
-			if readJSON(filepath.Join(d.path, name), &origin) == nil && origin.Settings.Cluster == s.report.Cluster && origin.Settings.Nodes > 0 {
+			if err := readJSON(filepath.Join(d.path, name), &origin); err != nil {
+				continue
+			}
+			if origin.Settings.Cluster == s.report.Cluster && origin.Settings.Nodes > 0 {
 				origin.Settings.Version = cmp.Or(origin.Made, origin.Settings.Version)
 				s.initial = ring.Plan(origin.Settings, origin.Hosts)
 				return nil
@@ -151,5 +166,11 @@ func (s *salvager) readOrigin() error {
 // isCurrent reports whether d has the latest files of its node, and not a copy from before one of its starts.
 func (s *salvager) isCurrent(d *dataDir) bool {
 	n := s.directory.Node(d.identity.Node)
-	return n != nil && (d.identity.Incarnation > n.Incarnation || d.identity.Incarnation == n.Incarnation && d.identity.Boot >= n.Boot)
+	if n == nil {
+		return false
+	}
+	if d.identity.Incarnation != n.Incarnation {
+		return d.identity.Incarnation > n.Incarnation
+	}
+	return d.identity.Boot >= n.Boot
 }

@@ -1,9 +1,16 @@
 // Package salvage turns the surviving data directories of a stopped cluster into a snapshot file. It needs no majority of anything.
 // docs/design/recovery.md has the design.
 //
-//	open the directories ──▶ load the cluster's directory ──▶ survey each company ──▶ collect the keys ──▶ finish and write ──▶ merge the
-//	                                                          (what do the others     whose move was      each company         registers
-//	                                                           need to know of it?)   cut short
+// [Write] proceeds in these steps:
+//
+//  1. Open and lock the data directories (dirs.go).
+//  2. Load the cluster's directory (source.go).
+//  3. Survey each company, for what the others need to know of it (company.go).
+//  4. Collect the keys whose move to another company was interrupted (tables.go).
+//  5. Reconcile each company with the others, and write it (company.go, transactions.go, names.go).
+//  6. Merge the registers (registers.go).
+//
+// It guarantees the following:
 //
 //	SALVAGE1  It modifies nothing in the directories, and holds their locks so that no node starts meanwhile.
 //	SALVAGE2  A company comes from the replica that would win an election, with its whole log, committed or not.

@@ -12,18 +12,23 @@ import (
 
 func byName(a, b message.Name) int { return strings.Compare(a.Name, b.Name) }
 
+// eachName calls f with each name of a company, in address order.
 func eachName(c *state, f func(message.Name)) {
-	for all := c.Names(c.id.Base(), message.MaxNameBatch); len(all) > 0; all = c.Names(all[len(all)-1].Address+1, message.MaxNameBatch) {
-		for _, n := range all {
+	batch := c.Names(c.id.Base(), message.MaxNameBatch)
+	for len(batch) > 0 {
+		for _, n := range batch {
 			f(n)
 		}
+		last := batch[len(batch)-1]
+		batch = c.Names(last.Address+1, message.MaxNameBatch)
 	}
 }
 
 // indexed reports whether the directory has exactly this use of a name.
 func (s *salvager) indexed(n message.Name) bool {
 	m := message.New(message.NAMES)
-	m.Value, m.Data = 1, []byte(n.Name)
+	m.Value = 1
+	m.Data = []byte(n.Name)
 	found, _ := message.ParseNames(s.index.Read(m).Data) // the directory has just encoded them
 	return slices.Contains(found, n)
 }
@@ -44,6 +49,7 @@ func (s *salvager) decideNames(c *state) error {
 	return nil
 }
 
+// nameStep returns the TAG request for one step of a name.
 func nameStep(c *state, step uint64, n message.Name) *message.Message {
 	m := message.New(message.TAG)
 	m.Address = n.Address
@@ -58,7 +64,10 @@ func (s *salvager) claim(n message.Name, src *source) {
 		src.lostNames = append(src.lostNames, n)
 		return
 	}
-	if id, _ := other.Address.Company(); taken {
+
+	// The name is free, or the directory says that it belongs to n. In that case, the earlier use loses it.
+	id, _ := other.Address.Company()
+	if taken {
 		if id != src.id {
 			src = s.companies[id]
 		}
@@ -70,19 +79,23 @@ func (s *salvager) claim(n message.Name, src *source) {
 // listNames removes the names that a company has lost, and adds those that the directory lists to record.
 func (s *salvager) listNames(src *source, c *state, record *message.SnapshotRecord) {
 	for _, n := range src.lostNames {
-		if c.apply(nameStep(c, message.TagEnd, n)) == nil { // otherwise a transaction has just freed it
+		err := c.apply(nameStep(c, message.TagEnd, n))
+		if err == nil { // otherwise a transaction has just freed it
 			s.warn("two allocations have the name %s; %s keeps it, and %s loses it", n.Name, s.names[n.Name].Address, n.Address)
 		}
 	}
+
 	unlisted := 0
 	eachName(c, func(message.Name) { unlisted++ })
 	for _, n := range s.directory.Names {
 		if id, _ := n.Address.Company(); id != c.id {
 			continue
 		}
-		switch x, _ := c.Extent(n.Address); {
+		x, _ := c.Extent(n.Address)
+		switch {
 		case n.Tag != 0 && c.TagState(n) == message.TagLive:
-			record.Names, unlisted = append(record.Names, n), unlisted-1
+			record.Names = append(record.Names, n)
+			unlisted--
 		case x.State == message.Allocated && (n.Tag == 0 || c.TagState(n) == message.TagAdopting): // a restore gives it a tag
 			record.Names = append(record.Names, message.Name{Name: n.Name, Address: n.Address})
 		}

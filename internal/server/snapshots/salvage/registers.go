@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	registerDir = "registers"
-	listPage    = 1024
+	registerDir = "registers" // in a node's data directory
+	listPage    = 1024        // registers that are listed at once
 )
 
 // registerStore is the surviving registers of one node, and a position in them.
@@ -35,13 +35,20 @@ func (r *registerStore) member() message.Member {
 	return message.Member{Node: r.Node, Incarnation: r.Incarnation}
 }
 
+// advance moves to the next register, and lists another page if necessary.
 func (r *registerStore) advance() {
 	last := r.page[0].ID
-	if r.page = r.page[1:]; len(r.page) == 0 {
+	r.page = r.page[1:]
+	if len(r.page) == 0 {
 		if from, more := registers.After(last); more {
 			r.page = r.List(from, listPage)
 		}
 	}
+}
+
+// exhausted reports whether the store has no further register of a user.
+func (r *registerStore) exhausted() bool {
+	return len(r.page) == 0 || r.page[0].ID.Space != message.UserSpace
 }
 
 // openRegisters returns the register stores, and the newest configuration that any of them or the directory has.
@@ -49,7 +56,8 @@ func (s *salvager) openRegisters() (all []*registerStore, config message.Registe
 	config = s.directory.Registers
 	for _, d := range s.dirs {
 		id := disk.Identity{Cluster: s.report.Cluster, Node: d.identity.Node, Incarnation: d.identity.Incarnation}
-		remains, err := disk.OpenRemains(filepath.Join(d.path, registerDir), id, disk.Options{Shards: ring.Shards, Shard: ring.Shard})
+		options := disk.Options{Shards: ring.Shards, Shard: ring.Shard}
+		remains, err := disk.OpenRemains(filepath.Join(d.path, registerDir), id, options)
 		if err != nil {
 			return nil, config, err
 		}
@@ -57,14 +65,23 @@ func (s *salvager) openRegisters() (all []*registerStore, config message.Registe
 		if remains.Damage != nil {
 			s.warn("the registers are damaged in %s, and may lack changes there: %s", d.path, describe(remains.Damage))
 		}
+
 		var stored message.Registers
-		if json.Unmarshal(remains.Blob(quorum.ConfigBlob), &stored) == nil && stored.Epoch > config.Epoch {
+		err = json.Unmarshal(remains.Blob(quorum.ConfigBlob), &stored)
+		if err == nil && stored.Epoch > config.Epoch {
 			config = stored
 		}
-		all = append(all, &registerStore{remains, d, stored.Epoch, remains.List(message.RegisterID{}, listPage)})
+		all = append(all, &registerStore{
+			Remains: remains,
+			dir:     d,
+			epoch:   stored.Epoch,
+			page:    remains.List(message.RegisterID{}, listPage),
+		})
 	}
+
 	// The tags of a node that a recovery has left out may exceed those of later writes.
-	return slices.DeleteFunc(all, func(r *registerStore) bool { return r.epoch < config.Discarded[r.Node] }), config, nil
+	discarded := func(r *registerStore) bool { return r.epoch < config.Discarded[r.Node] }
+	return slices.DeleteFunc(all, discarded), config, nil
 }
 
 // writeRegisters writes the value with the greatest tag of each register, as a read from all surviving replicas would.
@@ -78,31 +95,44 @@ func (s *salvager) writeRegisters(out image.Sink) (*message.RegisterSet, error) 
 	if s.directory.Settings.Signed {
 		trust = signed.NewTrust(s.directory, sigcache.Verify)
 	}
-	w, skipped := past.NewRegisterWriter(out), 0
+
+	// Merge the stores, one register in each round.
+	w := past.NewRegisterWriter(out)
+	skipped := 0
 	for {
-		stores = slices.DeleteFunc(stores, func(r *registerStore) bool { return len(r.page) == 0 || r.page[0].ID.Space != message.UserSpace })
+		stores = slices.DeleteFunc(stores, (*registerStore).exhausted)
 		if len(stores) == 0 {
 			break
 		}
 		slices.SortFunc(stores, func(a, b *registerStore) int {
-			return cmp.Or(cmp.Compare(a.page[0].ID.Address, b.page[0].ID.Address), b.page[0].Tag.Compare(a.page[0].Tag))
+			byAddress := cmp.Compare(a.page[0].ID.Address, b.page[0].ID.Address)
+			greatestTagFirst := b.page[0].Tag.Compare(a.page[0].Tag)
+			return cmp.Or(byAddress, greatestTagFirst)
 		})
-		id, written := stores[0].page[0].ID, false
+
+		// Write the first value that can be read, and move all stores that have the register past it.
+		id := stores[0].page[0].ID
+		written := false
 		for _, r := range stores {
 			if r.page[0].ID != id {
 				break
 			}
-			if r.advance(); written {
+			r.advance()
+			if written {
 				continue
 			}
 			value, err := readRegister(r, id, trust)
-			if written = err == nil; !written {
+			if err != nil {
 				skipped++
-			} else if err := w.Add(past.Register{Address: id.Address, Value: value}); err != nil {
+				continue
+			}
+			if err := w.Add(past.Register{Address: id.Address, Value: value}); err != nil {
 				return nil, err
 			}
+			written = true
 		}
 	}
+
 	if skipped > 0 {
 		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none", count(skipped, "register value"))
 	}
@@ -128,14 +158,20 @@ func (s *salvager) reportRegisters(stores []*registerStore, config message.Regis
 	if s.directory.Settings.Signed {
 		need = signed.Quorum
 	}
-	var shards [Missing + 1]int
+
+	var shards [Missing + 1]int // the number of shards in each State
 	for shard := range ring.Shards {
-		replicas, present, intact := ring.Replicas(shard, config.Members, config.Layout()), 0, 0
+		replicas := ring.Replicas(shard, config.Members, config.Layout())
+		present, intact := 0, 0
 		for _, m := range replicas {
-			if slices.ContainsFunc(stores, func(r *registerStore) bool { return r.member() == m }) {
+			isMember := func(r *registerStore) bool { return r.member() == m }
+			isIntact := func(r *registerStore) bool {
+				return isMember(r) && r.Damage == nil && s.isCurrent(r.dir)
+			}
+			if slices.ContainsFunc(stores, isMember) {
 				present++
 			}
-			if slices.ContainsFunc(stores, func(r *registerStore) bool { return r.member() == m && r.Damage == nil && s.isCurrent(r.dir) }) {
+			if slices.ContainsFunc(stores, isIntact) {
 				intact++
 			}
 		}
@@ -148,8 +184,11 @@ func (s *salvager) reportRegisters(stores []*registerStore, config message.Regis
 			shards[Complete]++
 		}
 	}
-	part := Part{Name: "registers", Detail: fmt.Sprintf("of %d shards, %d are complete, %d may be stale and %d are missing", ring.Shards, shards[Complete], shards[Stale], shards[Missing])}
-	for state, n := range shards {
+
+	detail := fmt.Sprintf("of %d shards, %d are complete, %d may be stale and %d are missing",
+		ring.Shards, shards[Complete], shards[Stale], shards[Missing])
+	part := Part{Name: "registers", Detail: detail}
+	for state, n := range shards { // the worst state comes last
 		if n > 0 {
 			part.State = State(state)
 		}

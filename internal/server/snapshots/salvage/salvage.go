@@ -35,9 +35,9 @@ type Part struct {
 type State uint8
 
 const (
-	Complete State = iota // SALVAGE3
-	Stale
-	Missing
+	Complete State = iota // it has every acknowledged write (SALVAGE3)
+	Stale                 // it may lack acknowledged writes
+	Missing               // nothing of it survives
 )
 
 func (s State) String() string { return [...]string{"complete", "may be stale", "missing"}[s] }
@@ -77,19 +77,27 @@ func Write(w io.Writer, dirs []string, now time.Time) (*Report, error) {
 			_ = c.Close() // all were opened for reading only
 		}
 	}()
+
 	if err := s.open(dirs); err != nil {
 		return nil, err
 	}
-	for _, step := range []func() error{s.readOrigin, s.loadDirectory, s.surveyCompanies, s.settleTables} {
+	steps := []func() error{s.readOrigin, s.loadDirectory, s.surveyCompanies, s.settleTables}
+	for _, step := range steps {
 		if err := step(); err != nil {
 			return nil, err
 		}
 	}
-	return &s.report, s.write(image.NewFileWriter(w, image.Name{}, nil), now)
+	out := image.NewFileWriter(w, image.Name{}, nil)
+	return &s.report, s.write(out, now)
 }
 
+// write writes the companies, the registers and the manifest, and completes the file.
 func (s *salvager) write(out *image.FileWriter, now time.Time) (err error) {
-	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.report.Cluster, TakenMS: now.UnixMilli()}
+	record := message.SnapshotRecord{
+		Version: message.SnapshotVersion,
+		Cluster: s.report.Cluster,
+		TakenMS: now.UnixMilli(),
+	}
 	record.Tables = slices.DeleteFunc(slices.Clone(s.directory.Tables), s.wasBeingDropped)
 	var images []image.Name
 	for _, src := range s.companies[1:] {
@@ -97,33 +105,46 @@ func (s *salvager) write(out *image.FileWriter, now time.Time) (err error) {
 		if err != nil {
 			return fmt.Errorf("company %s: %w", src.id, err)
 		}
-		record.Companies, images = append(record.Companies, src.id), append(images, name)
+		record.Companies = append(record.Companies, src.id)
+		images = append(images, name)
 	}
 	slices.SortFunc(record.Names, byName)
+
 	if record.Registers, err = s.writeRegisters(out); err != nil {
 		return err
 	}
+
 	record.Format = s.format
-	record.Note = [...]string{Complete: "salvaged", Stale: "salvaged; may be stale", Missing: "salvaged; parts are missing"}[s.report.Worst()]
-	if s.report.ID, err = image.Put(out, past.Piece(record, images)); err == nil {
+	notes := [...]string{
+		Complete: "salvaged",
+		Stale:    "salvaged; may be stale",
+		Missing:  "salvaged; parts are missing",
+	}
+	record.Note = notes[s.report.Worst()]
+	s.report.ID, err = image.Put(out, past.Piece(record, images))
+	if err == nil {
 		err = out.End()
 	}
 	s.report.Bytes = out.Bytes()
 	return err
 }
 
+// warn adds a warning to the report, unless it is already there.
 func (s *salvager) warn(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(s.report.Warnings, text) {
+	text := fmt.Sprintf(format, args...)
+	if !slices.Contains(s.report.Warnings, text) {
 		s.report.Warnings = append(s.report.Warnings, text)
 	}
 }
 
 // describe returns what is wrong with a file, without the advice that is meant for a node that fails to start.
 func describe(err error) string {
-	if log := (*tanlog.DamageError)(nil); errors.As(err, &log) {
+	var log *tanlog.DamageError
+	if errors.As(err, &log) {
 		return fmt.Sprintf("%s, at offset %d: %s", log.File, log.Offset, log.Why)
 	}
-	if registers := (*disk.DamageError)(nil); errors.As(err, &registers) {
+	var registers *disk.DamageError
+	if errors.As(err, &registers) {
 		return fmt.Sprintf("%s, at offset %d: %s", registers.File, registers.Offset, registers.Why)
 	}
 	return err.Error()

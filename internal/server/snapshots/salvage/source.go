@@ -27,10 +27,12 @@ type replica struct {
 
 // compare orders replicas as an election does. A snapshot whose log is lost has no term, but its entries are committed.
 func (r replica) compare(o replica) int {
+	byGeneration := cmp.Compare(r.Generation, o.Generation)
+	byIndex := cmp.Compare(r.Index, o.Index)
 	if r.Term == 0 || o.Term == 0 {
-		return cmp.Or(cmp.Compare(r.Generation, o.Generation), cmp.Compare(r.Index, o.Index))
+		return cmp.Or(byGeneration, byIndex)
 	}
-	return cmp.Or(cmp.Compare(r.Generation, o.Generation), cmp.Compare(r.Term, o.Term), cmp.Compare(r.Index, o.Index))
+	return cmp.Or(byGeneration, cmp.Compare(r.Term, o.Term), byIndex)
 }
 
 // source is where a company comes from, and what the survey has found in it.
@@ -54,7 +56,8 @@ func (s *salvager) replicasOf(id message.CompanyID) (all []replica) {
 	return all
 }
 
-// choose calls load with the replicas of a company, the most advanced first, until it succeeds (SALVAGE2). It then reports the result.
+// choose calls load with the replicas of a company, the most advanced first, until it succeeds (SALVAGE2). It then reports the
+// result.
 func (s *salvager) choose(id message.CompanyID, name string, all []replica, load func(*source) error) (*source, error) {
 	src := &source{id: id, state: Missing}
 	part := Part{Name: name, State: Missing, Detail: noReplica}
@@ -63,14 +66,18 @@ func (s *salvager) choose(id message.CompanyID, name string, all []replica, load
 			s.warn("%s is damaged in %s, and may lack later changes there: %s", name, r.dir.path, describe(r.Damage))
 		}
 	}
-	for left := slices.Clone(all); len(left) > 0 && src.replica == nil; {
+
+	left := slices.Clone(all)
+	for len(left) > 0 && src.replica == nil {
 		r := slices.MaxFunc(left, replica.compare)
 		left = slices.DeleteFunc(left, func(o replica) bool { return o == r })
 		if r.Index == 0 && r.Generation == 0 {
 			continue // it had not received anything yet, or nothing of it is left
 		}
+
 		attempt := &source{id: id, replica: &r}
-		switch err := load(attempt); {
+		err := load(attempt)
+		switch {
 		case message.CodeOf(err) == message.Unsupported: // an older replica would silently lack what a newer version wrote
 			return nil, err
 		case err != nil:
@@ -80,7 +87,9 @@ func (s *salvager) choose(id message.CompanyID, name string, all []replica, load
 			src = attempt
 			var why string
 			src.state, why = s.judge(r, all)
-			part.State, part.Detail = src.state, fmt.Sprintf("up to index %s, from %s%s", message.IndexText(owner.FirstIndex(r.Generation)+r.Index), r.dir.path, why)
+			index := message.IndexText(owner.FirstIndex(r.Generation) + r.Index)
+			part.State = src.state
+			part.Detail = fmt.Sprintf("up to index %s, from %s%s", index, r.dir.path, why)
 		}
 	}
 	s.report.Parts = append(s.report.Parts, part)
@@ -97,17 +106,22 @@ func (s *salvager) judge(chosen replica, all []replica) (State, string) {
 	case c.Generation > chosen.Generation:
 		return Stale, "; it is from before a recovery"
 	}
-	intact, need := 0, registers.IntersectionSize(len(c.Owners))
+
+	intact := 0
+	need := registers.IntersectionSize(len(c.Owners))
 	for _, o := range c.Owners {
-		if slices.ContainsFunc(all, func(r replica) bool {
-			return r.Replica == o.Replica && r.Generation == c.Generation && r.Damage == nil && s.isCurrent(r.dir)
-		}) {
+		isIntactCopy := func(r replica) bool {
+			isOwner := r.Replica == o.Replica && r.Generation == c.Generation
+			return isOwner && r.Damage == nil && s.isCurrent(r.dir)
+		}
+		if slices.ContainsFunc(all, isIntactCopy) {
 			intact++
 		}
 	}
 	if c.Changing() { // any of them may have been a voter
 		need = len(c.Owners)
 	}
+
 	switch {
 	case intact < need:
 		return Stale, fmt.Sprintf("; intact replicas: %d of %d", intact, len(c.Owners))
@@ -119,8 +133,12 @@ func (s *salvager) judge(chosen replica, all []replica) (State, string) {
 
 // loadDirectory loads the cluster's directory (company 0).
 func (s *salvager) loadDirectory() error {
-	adopt := func(d *owner.Directory) { s.index, s.directory = d, d.Current().Clone() }
-	adopt(owner.NewDirectory(s.initial))
+	adopt := func(d *owner.Directory) {
+		s.index = d
+		s.directory = d.Current().Clone()
+	}
+	adopt(owner.NewDirectory(s.initial)) // in case no replica can be read
+
 	src, err := s.choose(0, "the directory", s.replicasOf(0), func(src *source) error {
 		d := owner.NewDirectory(s.initial)
 		err := src.replica.Load(d, func(*message.Batch, *company.Applied) {})
@@ -129,6 +147,7 @@ func (s *salvager) loadDirectory() error {
 		}
 		return err
 	})
+
 	s.companies = []*source{src}
 	if s.directory.Format() >= message.RecordedFormat {
 		s.format = s.directory.Format()
@@ -138,14 +157,22 @@ func (s *salvager) loadDirectory() error {
 
 // candidates returns the replicas from which a company may come.
 func (s *salvager) candidates(id message.CompanyID) []replica {
-	all, c := s.replicasOf(id), s.directory.Company(id)
+	all := s.replicasOf(id)
+	c := s.directory.Company(id)
 	if c == nil || c.Generation == 0 {
 		return all
 	}
-	all = slices.DeleteFunc(all, func(r replica) bool { return r.Generation < c.Restored }) // a restore has discarded them
-	for _, d := range s.dirs {                                                              // a founder may have stopped before it had a log
+
+	// A restore has discarded the older generations.
+	all = slices.DeleteFunc(all, func(r replica) bool { return r.Generation < c.Restored })
+
+	// A founder may have stopped before it had a log. It then has only its seed.
+	for _, d := range s.dirs {
 		for _, f := range c.Founders {
-			if f.Node == d.identity.Node && (c.Image != "" || exists(owner.SeedPath(d.path, id, f.Replica))) {
+			if f.Node != d.identity.Node {
+				continue
+			}
+			if c.Image != "" || exists(owner.SeedPath(d.path, id, f.Replica)) {
 				all = append(all, replica{&owner.Stored{Company: id, Generation: c.Generation}, d})
 			}
 		}
@@ -164,24 +191,32 @@ type state struct {
 // apply applies one operation as a new log entry.
 func (c *state) apply(m *message.Message) error {
 	index := max(c.Index(), owner.FirstIndex(c.generation)) + 1
-	return c.Apply(index, &message.Batch{Format: c.format, Messages: []*message.Message{m}}).Results[0].Answer(m).Err()
+	batch := &message.Batch{Format: c.format, Messages: []*message.Message{m}}
+	applied := c.Apply(index, batch)
+	return applied.Results[0].Answer(m).Err()
 }
 
-// load loads a company, ends its hold and decides its pending names. A missing company is empty. applied may be nil.
+// load loads a company, ends any pause of writes for a snapshot, and decides its pending names. A missing company is empty.
+// applied, if not nil, is called with each entry of the log.
 func (s *salvager) load(src *source, applied func(*message.Batch, *company.Applied)) (*state, error) {
 	cfg := company.Config{ID: src.id, Cluster: s.report.Cluster, Thresholds: &s.initial.Settings.Thresholds}
 	if c := s.initial.Company(src.id); c != nil { // a company that was founded later gets its capacity from its log
-		cfg.Base, cfg.Limit, cfg.Capacity = c.Base, c.Limit, c.Capacity
+		cfg.Base = c.Base
+		cfg.Limit = c.Limit
+		cfg.Capacity = c.Capacity
 	}
+
 	c := &state{Heap: owner.NewHeap(cfg), id: src.id}
 	if r := src.replica; r != nil {
-		if c.generation = r.Generation; r.Generation > 0 && !r.HasSnapshot() {
+		c.generation = r.Generation
+		if r.Generation > 0 && !r.HasSnapshot() {
 			if err := s.loadSeed(c, r); err != nil {
 				return nil, err
 			}
 		}
 		err := r.Load(c.Heap, func(b *message.Batch, a *company.Applied) {
-			if s.format = max(s.format, b.Format); applied != nil { // the directory may be from before an upgrade
+			s.format = max(s.format, b.Format) // the directory may be from before an upgrade
+			if applied != nil {
 				applied(b, a)
 			}
 		})
@@ -190,9 +225,11 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 		}
 	}
 	c.format = s.format
+
 	if token, _ := c.Held(); token != 0 {
 		m := message.New(message.SNAP)
-		m.Value, m.Token = message.SnapRelease, token
+		m.Value = message.SnapRelease
+		m.Token = token
 		if err := c.apply(m); err != nil {
 			return nil, err
 		}
@@ -219,8 +256,10 @@ func (s *salvager) loadSeed(c *state, r *replica) error {
 	if err != nil {
 		return fmt.Errorf("the initial state of generation %d is lost: %w", r.Generation, err)
 	}
+
 	install, err := c.Load(bufio.NewReaderSize(in, 1<<20))
-	if err = errors.Join(err, in.Close()); err != nil {
+	err = errors.Join(err, in.Close())
+	if err != nil {
 		return err
 	}
 	install()
@@ -246,6 +285,7 @@ func (s *salvager) openImage(id string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r, w := io.Pipe()
 	in := imageReader{r, make(chan struct{})}
 	go func() {

@@ -23,8 +23,8 @@ type placement struct {
 type table struct {
 	*slots.Settled
 	name    string
-	prefix  string
-	reach   int
+	prefix  string                               // the binary ID, with which its keys start
+	reach   int                                  // see message.Table.Reach
 	rescued map[message.CompanyID][]message.Item // the keys that each company must take over
 }
 
@@ -34,14 +34,17 @@ func prefixOf(t *message.Table) string {
 	return string(id)
 }
 
+// notePlacements records the company's placement of each table, and the placements that its prepared transactions would set.
 func (src *source) notePlacements(c *state, tables []message.Table) {
 	src.placements = map[string]placement{}
 	for i := range tables {
 		var p placement
-		if p.record, p.dropped = c.Placement(prefixOf(&tables[i])); p.record != nil || p.dropped {
+		p.record, p.dropped = c.Placement(prefixOf(&tables[i]))
+		if p.record != nil || p.dropped {
 			src.placements[prefixOf(&tables[i])] = p
 		}
 	}
+
 	for _, pending := range c.Pending() {
 		data, _ := c.PreparedItems(pending.Txn)
 		items, _ := message.ParseItems(data) // the company has validated them
@@ -66,7 +69,8 @@ func (s *salvager) wasBeingDropped(t message.Table) bool {
 func (s *salvager) settleTables() error {
 	for i := range s.directory.Tables {
 		t := &s.directory.Tables[i]
-		records, dropped := map[message.CompanyID]*slots.Record{}, s.wasBeingDropped(*t)
+		records := map[message.CompanyID]*slots.Record{}
+		dropped := s.wasBeingDropped(*t)
 		for _, src := range s.companies[1:] {
 			p := src.placements[prefixOf(t)]
 			if s.committed[p.txn] {
@@ -76,21 +80,34 @@ func (s *salvager) settleTables() error {
 				records[src.id] = p.record
 			}
 		}
+
 		if dropped {
 			s.warn("%s was being dropped; the nodes will finish that after the restore", t.Name)
 		}
-		if dropped || t.Moves == 0 && len(records) == 0 {
+		neverMoved := t.Moves == 0 && len(records) == 0
+		if dropped || neverMoved {
 			continue
 		}
-		settled := slots.Settle(t, prefixOf(t), records)
-		s.tables = append(s.tables, &table{settled, t.Name, prefixOf(t), t.Reach(), map[message.CompanyID][]message.Item{}})
-		for id := len(s.companies); id < t.Reach(); id++ { // only a placement record has heard of it
-			s.companies = append(s.companies, &source{id: message.CompanyID(id), state: Missing})
-			s.report.Parts = append(s.report.Parts, Part{"company " + message.CompanyID(id).String(), Missing, noReplica})
+
+		s.tables = append(s.tables, &table{
+			Settled: slots.Settle(t, prefixOf(t), records),
+			name:    t.Name,
+			prefix:  prefixOf(t),
+			reach:   t.Reach(),
+			rescued: map[message.CompanyID][]message.Item{},
+		})
+
+		// A company that is known only from a placement record counts as missing.
+		for id := len(s.companies); id < t.Reach(); id++ {
+			missing := message.CompanyID(id)
+			s.companies = append(s.companies, &source{id: missing, state: Missing})
+			s.report.Parts = append(s.report.Parts, Part{"company " + missing.String(), Missing, noReplica})
 		}
 	}
+
 	for _, src := range s.companies[1:] {
-		if src.replica != nil && slices.ContainsFunc(s.tables, func(t *table) bool { return t.Differs(src.id) }) {
+		differs := func(t *table) bool { return t.Differs(src.id) }
+		if src.replica != nil && slices.ContainsFunc(s.tables, differs) {
 			if err := s.rescueKeys(src); err != nil {
 				return stepError(err, "company %s", src.id)
 			}
@@ -108,21 +125,32 @@ func (s *salvager) rescueKeys(src *source) error {
 	if err != nil {
 		return err
 	}
+
 	for key, e := range c.KeyTree().All {
 		i := slices.IndexFunc(s.tables, func(t *table) bool { return bytes.HasPrefix(key, []byte(t.prefix)) })
 		if i < 0 {
 			continue
 		}
-		if to := s.tables[i].Rescuer(c.id, key); to != 0 {
-			m := message.New(message.GET)
-			m.Data = bytes.Clone(key)
-			a := c.Read(m)
-			if a.Err() != nil {
-				return stepError(a.Err(), "read a key of %s", s.tables[i].name)
-			}
-			s.tables[i].rescued[to] = append(s.tables[i].rescued[to],
-				message.Item{Kind: message.SetKey, Key: m.Data, Value: e.Kind, Data: a.Data, Version: e.Version, Deadline: e.Deadline()})
+		t := s.tables[i]
+		to := t.Rescuer(c.id, key)
+		if to == 0 {
+			continue
 		}
+
+		m := message.New(message.GET)
+		m.Data = bytes.Clone(key)
+		a := c.Read(m)
+		if a.Err() != nil {
+			return stepError(a.Err(), "read a key of %s", t.name)
+		}
+		t.rescued[to] = append(t.rescued[to], message.Item{
+			Kind:     message.SetKey,
+			Key:      m.Data,
+			Value:    e.Kind,
+			Data:     a.Data,
+			Version:  e.Version,
+			Deadline: e.Deadline(),
+		})
 	}
 	return nil
 }
@@ -131,28 +159,37 @@ func (s *salvager) rescueKeys(src *source) error {
 func (s *salvager) placeKeys(c *state) error {
 	change := func(op message.Op, value uint64, items []byte) error {
 		m := message.New(op)
-		m.Value, m.Data = value, items
+		m.Value = value
+		m.Data = items
 		return c.apply(m)
 	}
+
 	for _, t := range s.tables {
 		items := t.Adopt(c.id)
-		if int(c.id) >= t.reach || items == nil && len(t.rescued[c.id]) == 0 {
+		if int(c.id) >= t.reach {
+			continue
+		}
+		if items == nil && len(t.rescued[c.id]) == 0 {
 			continue
 		}
 		if t.Lacks(c.id) {
 			s.warn("company %s has missed a move of keys of %s; older copies of %s were found, and any others are lost, however old they are", c.id, t.name, count(len(t.rescued[c.id]), "key"))
 		}
-		capacity := c.Status().Capacity // the restore checks whether the keys fit
+
+		// Lift the capacity while the keys are added. The restore checks whether they fit.
+		capacity := c.Status().Capacity
 		err := change(message.CAPACITY, math.MaxUint64, nil)
 		if err == nil && items != nil {
 			err = change(message.CHANGE, 0, items)
 		}
 		for _, x := range t.rescued[c.id] {
-			if version, _ := c.Version(x.Key); err == nil && version < x.Version { // SLOTS3
+			version, _ := c.Version(x.Key)
+			if err == nil && version < x.Version { // SLOTS3
 				err = change(message.CHANGE, 0, message.AppendItem(nil, &x))
 			}
 		}
-		if delete(t.rescued, c.id); err == nil {
+		delete(t.rescued, c.id)
+		if err == nil {
 			err = change(message.CAPACITY, capacity, nil)
 		}
 		if err != nil {

@@ -7,14 +7,15 @@ import (
 	"dmalloc/message"
 )
 
-// transactions holds the outcomes that any company shows. A home forgets its decision once all participants have applied it, but
-// the surviving replica of a participant may be older than that. So the logs count as evidence too (SALVAGE4).
+// transactions holds the outcomes that any company shows. A transaction's home (its coordinator) forgets the decision once all
+// participants have applied it, but the surviving replica of a participant may be older than that. So the logs count as
+// evidence too (SALVAGE4).
 type transactions struct {
 	committed, aborted map[message.Txn]bool
 }
 
 func newTransactions() transactions {
-	return transactions{map[message.Txn]bool{}, map[message.Txn]bool{}}
+	return transactions{committed: map[message.Txn]bool{}, aborted: map[message.Txn]bool{}}
 }
 
 // witness is what one company shows of transactions that span companies.
@@ -28,7 +29,12 @@ type witness struct {
 }
 
 func newWitness() witness {
-	return witness{map[message.Txn]bool{}, map[message.Txn]message.CompanyID{}, map[message.CompanyID][]message.Txn{}, map[message.Txn]bool{}}
+	return witness{
+		outcomes:   map[message.Txn]bool{},
+		homes:      map[message.Txn]message.CompanyID{},
+		shared:     map[message.CompanyID][]message.Txn{},
+		unfinished: map[message.Txn]bool{},
+	}
 }
 
 // changes reports whether encoded items change anything. The range lock of a listing does not.
@@ -40,7 +46,8 @@ func changes(data []byte) bool {
 // observe notes the steps of transactions in a log entry.
 func (w *witness) observe(b *message.Batch, a *company.Applied) {
 	for i, m := range b.Messages {
-		if _, ended := w.outcomes[m.Txn]; m.Txn.IsZero() || ended || a.Results[i].Code != message.Done {
+		_, ended := w.outcomes[m.Txn]
+		if m.Txn.IsZero() || ended || a.Results[i].Code != message.Done {
 			continue
 		}
 		switch m.Op {
@@ -48,7 +55,7 @@ func (w *witness) observe(b *message.Batch, a *company.Applied) {
 			if changes(m.Data) {
 				w.homes[m.Txn] = message.CompanyID(m.Value)
 			}
-		case message.CHANGE:
+		case message.CHANGE: // the home's decision to commit
 			w.outcomes[m.Txn] = true
 			for _, other := range m.Blocks {
 				w.shared[other.Company] = append(w.shared[other.Company], m.Txn)
@@ -73,9 +80,11 @@ func (s *salvager) learnOutcomes(src *source, c *state) {
 			if !src.outcomes[p.Txn] { // it was decided before the Raft snapshot
 				src.shared[other] = slices.Insert(src.shared[other], 0, p.Txn)
 			}
-			src.unfinished[p.Txn], s.committed[p.Txn] = true, true
+			src.unfinished[p.Txn] = true
+			s.committed[p.Txn] = true
 		}
 	}
+
 	for txn, committed := range src.outcomes {
 		if committed {
 			s.committed[txn] = true
@@ -98,6 +107,7 @@ func (s *salvager) reportPartial(src *source, c *state) {
 		_, known := c.PreparedItems(txn)
 		return ended || known || src.unfinished[txn]
 	}
+
 	partial := map[message.Txn]bool{}
 	for _, other := range s.companies[1:] {
 		all := other.shared[src.id]
@@ -106,11 +116,12 @@ func (s *salvager) reportPartial(src *source, c *state) {
 			known--
 		}
 		for _, txn := range all[known:] {
-			if known > 0 || src.replica == nil || !src.replica.HasSnapshot() && src.replica.Generation == 0 || other.unfinished[txn] {
+			if known > 0 || !src.mayHaveForgotten() || other.unfinished[txn] {
 				partial[txn] = true
 			}
 		}
 	}
+
 	for txn, committed := range src.outcomes {
 		if !committed && s.committed[txn] { // the other company's last entries came from a deposed leader
 			partial[txn] = true
@@ -119,6 +130,12 @@ func (s *salvager) reportPartial(src *source, c *state) {
 	if len(partial) > 0 {
 		s.warn("company %s lacks its part of at least %s that other companies have applied; check the data that must agree across companies", src.id, count(len(partial), "transaction"))
 	}
+}
+
+// mayHaveForgotten reports whether the company's log starts from an earlier state, so that it may not show every transaction
+// that the company has applied.
+func (src *source) mayHaveForgotten() bool {
+	return src.replica != nil && (src.replica.HasSnapshot() || src.replica.Generation != 0)
 }
 
 // endTransactions commits or aborts a company's prepared transactions (SALVAGE4), and removes its decisions.
@@ -130,13 +147,14 @@ func (s *salvager) endTransactions(src *source, c *state) error {
 		items, _ := c.PreparedItems(p.Txn)
 		switch {
 		case len(p.Others) > 0:
+			// This company is the home, and FINISH removes its decision.
 		case items == nil:
 			continue // a step of an allocation, which the restored cluster completes
 		case s.committed[p.Txn]:
 			m.Op = message.COMMITPREPARED
 		default:
 			m.Op = message.ABORT
-			certain := s.aborted[p.Txn] || src.state == Complete && int(p.HomeCompany) < len(s.companies) && s.companies[p.HomeCompany].state == Complete
+			certain := s.aborted[p.Txn] || (src.state == Complete && s.isComplete(p.HomeCompany))
 			if !certain && changes(items) {
 				doubtful++
 			}
@@ -145,8 +163,14 @@ func (s *salvager) endTransactions(src *source, c *state) error {
 			return stepError(err, "end transaction %s", p.Txn)
 		}
 	}
+
 	if doubtful > 0 {
 		s.warn("company %s: aborted %s whose outcome no surviving replica shows", c.id, count(doubtful, "prepared transaction"))
 	}
 	return nil
+}
+
+// isComplete reports whether a company is known, and has all of its acknowledged writes.
+func (s *salvager) isComplete(id message.CompanyID) bool {
+	return int(id) < len(s.companies) && s.companies[id].state == Complete
 }
