@@ -34,6 +34,7 @@ func (l *Ledger) backfillLoop() {
 	}
 }
 
+// backfill makes one attempt to fetch the missing leaves of each local replica, and records the outcomes for missing.
 func (l *Ledger) backfill() error {
 	if l.empty() {
 		return nil
@@ -42,12 +43,15 @@ func (l *Ledger) backfill() error {
 	if err != nil {
 		return err
 	}
+
 	var failed error
 	for _, r := range l.host.Replicas() {
 		err := l.fillCompany(s, r)
 		l.fetchMu.Lock()
 		if err != nil {
-			l.fetches[r.ID], failed = l.fetches[r.ID].After(err, message.CodeOf(err) == message.Missing), err
+			lost := message.CodeOf(err) == message.Missing
+			l.fetches[r.ID] = l.fetches[r.ID].After(err, lost)
+			failed = err
 		} else if len(l.wake) == 0 { // otherwise there may be a new gap
 			delete(l.fetches, r.ID)
 		}
@@ -63,8 +67,12 @@ func (l *Ledger) missing() (all []message.MissingCopies) {
 	defer l.fetchMu.Unlock()
 	for _, r := range replicas {
 		if f, lacks := l.fetches[r.ID]; lacks {
-			all = append(all, message.MissingCopies{Items: []string{"the receipts of company " + r.ID.String()},
-				Companies: []message.CompanyID{r.ID}, Error: f.Error, Lost: f.Lost})
+			all = append(all, message.MissingCopies{
+				Items:     []string{"the receipts of company " + r.ID.String()},
+				Companies: []message.CompanyID{r.ID},
+				Error:     f.Error,
+				Lost:      f.Lost,
+			})
 		}
 	}
 	return all
@@ -80,19 +88,26 @@ func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 			continue
 		}
 		failed := l.fillGap(s, g)
-		for c := range lineage(s, head) { // older programs also recorded gaps with the root of another cluster's tree
-			if message.CodeOf(failed) == message.Corrupt && c.Origin.Cluster == l.cluster && c.Origin.Generation == g.Generation && c.Root != g.Root && c.Size >= g.To {
+
+		// Older programs also recorded gaps with the root of another cluster's tree. Retry such a gap with this cluster's root.
+		for c := range lineage(s, head) {
+			wrongRoot := message.CodeOf(failed) == message.Corrupt
+			sameTree := c.Origin.Cluster == l.cluster && c.Origin.Generation == g.Generation
+			coversGap := c.Size >= g.To
+			if wrongRoot && sameTree && coversGap && c.Root != g.Root {
 				failed = l.fillGap(s, chunkstore.Gap{Tree: g.Tree, From: g.From, To: c.Size, Root: c.Root})
 			}
 		}
 		err = cmp.Or(failed, err)
 	}
+
 	for c := range lineage(s, head) {
 		if err != nil || c.Origin == head.Origin {
 			continue
 		}
 		g := chunkstore.Gap{Tree: treeOf(c), To: c.Size, Root: c.Root}
-		if g.From, err = s.Size(g.Tree, g.To); err == nil && g.From < g.To {
+		g.From, err = s.Size(g.Tree, g.To)
+		if err == nil && g.From < g.To {
 			err = l.fillGap(s, g)
 		}
 	}
@@ -104,8 +119,8 @@ func lineage(s *chunkstore.Ledger, c translog.Checkpoint) iter.Seq[translog.Chec
 	return func(yield func(translog.Checkpoint) bool) {
 		for yield(c) {
 			first, _ := s.Leaf(treeOf(c), 0) // the tree may be empty
-			link, unlinked := translog.ParseAfter(first)
-			if unlinked != nil {
+			link, err := translog.ParseAfter(first)
+			if err != nil {
 				return
 			}
 			c = link.Before
@@ -121,7 +136,9 @@ func treeOf(c translog.Checkpoint) chunkstore.Tree {
 func (l *Ledger) fillGap(s *chunkstore.Ledger, g chunkstore.Gap) error {
 	failed := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
 	for _, to := range service.Peers(l.host.Directory(), l.host.ID(), g.Company) {
-		err := s.Fill(g, func(from int64) ([][]byte, error) { return l.fetchLeaves(to, g, from) })
+		err := s.Fill(g, func(from int64) ([][]byte, error) {
+			return l.fetchLeaves(to, g, from)
+		})
 		if err == nil {
 			return s.Sync()
 		}
@@ -139,16 +156,21 @@ func (l *Ledger) fetchLeaves(to message.NodeID, g chunkstore.Gap, from int64) (a
 	m := message.New(message.LEAVES)
 	m.Company = g.Company
 	message.Set(m, message.TreeRequest{Generation: g.Generation, Size: uint64(g.To), Leaf: uint64(from)})
+
 	a, err := l.host.Heap().Ask(ctx, to, m)
 	if err != nil {
 		return nil, err
 	}
+
+	// Each leaf is preceded by its length.
 	for b := a.Data; len(b) > 0; {
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > uint64(len(b)-n) {
 			return nil, message.Errorf(message.Corrupt, "node %s sent truncated leaves", to)
 		}
-		all, b = append(all, b[n:n+int(size)]), b[n+int(size):]
+		end := n + int(size)
+		all = append(all, b[n:end])
+		b = b[end:]
 	}
 	if len(all) == 0 {
 		return nil, message.Errorf(message.Missing, "node %s does not have leaf %d of company %s", to, from, g.Company)

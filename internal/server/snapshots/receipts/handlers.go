@@ -14,6 +14,9 @@ import (
 	"dmalloc/message"
 )
 
+// maxLeaves is the limit on the size of a tree, as in package translog.
+const maxLeaves = 1 << 62
+
 // signTimeout bounds how long SIGN waits for the replica to apply the requested entry.
 const signTimeout = time.Second
 
@@ -28,6 +31,7 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 		reply(l.sign(r, m))
 		return
 	}
+
 	l.host.Slow(m, reply, signTimeout, func(ctx context.Context) (*message.Message, error) {
 		for r.Status().Applied < m.Index {
 			select {
@@ -44,7 +48,9 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	index := r.Status().Applied // read first, so that the tree is at least as new as the index
 	now, _ := treeHead(r)
-	if q := m.TreeRequest(); q.Size != 0 && (now.Origin.Generation != q.Generation || q.Size != uint64(now.Size)) {
+	q := m.TreeRequest()
+	isCurrent := q.Generation == now.Origin.Generation && q.Size == uint64(now.Size)
+	if q.Size != 0 && !isCurrent {
 		c, err := l.pastCheckpoint(now, m)
 		if err != nil {
 			return m.Fail(err)
@@ -54,12 +60,14 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	if now.Size == 0 {
 		return m.Answer(message.Missing, "company "+m.Company.String()+" has no receipts yet; run `set receipts on`, then make a change")
 	}
+
 	signed, err := translog.Sign(now, l.key)
 	if err != nil {
 		return m.Fail(err)
 	}
 	a := m.Answer(message.Done, "")
-	a.Index, a.Data = index, signed
+	a.Index = index
+	a.Data = signed
 	message.Set(a, message.SignReply{Generation: now.Origin.Generation, Size: uint64(now.Size)})
 	return a
 }
@@ -67,19 +75,23 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 // pastCheckpoint computes the checkpoint for the size and generation that a SIGN names.
 func (l *Ledger) pastCheckpoint(now translog.Checkpoint, m *message.Message) (translog.Checkpoint, error) {
 	q := m.TreeRequest()
-	same := now.Origin.Generation == q.Generation
-	if q.Generation > now.Origin.Generation || same && q.Size > uint64(now.Size) || l.empty() {
+	sameGeneration := now.Origin.Generation == q.Generation
+	inFuture := q.Generation > now.Origin.Generation || (sameGeneration && q.Size > uint64(now.Size))
+	if inFuture || l.empty() {
 		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, but the request is for a tree of %d in generation %d", m.Company, now.Size, now.Origin.Generation, q.Size, q.Generation)
 	}
+
 	s, err := l.openStore()
 	if err != nil {
 		return now, err
 	}
-	of := chunkstore.Tree{Company: m.Company, Generation: q.Generation}
-	c := translog.Checkpoint{Origin: now.Origin, Size: int64(q.Size)}
-	c.Origin.Generation, c.Origin.Company, c.Origin.Cluster = q.Generation, m.Company, l.cluster
-	if !same {
-		last, err := s.Size(of, 1<<62)
+	tree := chunkstore.Tree{Company: m.Company, Generation: q.Generation}
+	c := translog.Checkpoint{
+		Origin: translog.Origin{Cluster: l.cluster, Company: m.Company, Generation: q.Generation},
+		Size:   int64(q.Size),
+	}
+	if !sameGeneration {
+		last, err := s.Size(tree, maxLeaves)
 		if err != nil {
 			return now, err
 		}
@@ -87,31 +99,32 @@ func (l *Ledger) pastCheckpoint(now translog.Checkpoint, m *message.Message) (tr
 			return now, message.Errorf(message.Missing, "node %s has only %d receipts of generation %d of company %s, not %d", l.host.ID(), last, q.Generation, m.Company, c.Size)
 		}
 	}
-	c.Root, err = tlog.TreeHash(c.Size, s.Hashes(of))
+	c.Root, err = tlog.TreeHash(c.Size, s.Hashes(tree))
 	return c, err
 }
 
 // handleProve serves PROVE: a consistency proof if OldSize is set, and otherwise an inclusion proof followed by the leaf.
 func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
-	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, of chunkstore.Tree, a *message.Message) error {
+	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, tree chunkstore.Tree, a *message.Message) error {
 		q := m.TreeRequest()
 		if q.OldSize > 0 {
-			if q.OldSize > q.Size || q.Size > 1<<62 {
+			if q.OldSize > q.Size || q.Size > maxLeaves {
 				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot extend one with %d", q.Size, q.OldSize)
 			}
-			path, err := tlog.ProveTree(int64(q.Size), int64(q.OldSize), s.Hashes(of))
+			path, err := tlog.ProveTree(int64(q.Size), int64(q.OldSize), s.Hashes(tree))
 			a.Data = appendHashes(nil, path)
 			a.Size = uint64(len(a.Data))
 			return err
 		}
-		if q.Leaf >= q.Size || q.Size > 1<<62 {
+
+		if q.Leaf >= q.Size || q.Size > maxLeaves {
 			return message.Errorf(message.InvalidArgument, "leaf %d is out of range for a tree with %d leaves", q.Leaf, q.Size)
 		}
-		path, err := tlog.ProveRecord(int64(q.Size), int64(q.Leaf), s.Hashes(of))
+		path, err := tlog.ProveRecord(int64(q.Size), int64(q.Leaf), s.Hashes(tree))
 		if err != nil {
 			return err
 		}
-		text, err := s.Leaf(of, int64(q.Leaf))
+		text, err := s.Leaf(tree, int64(q.Leaf))
 		a.Data = appendHashes(nil, path)
 		a.Size = uint64(len(a.Data))
 		a.Data = append(a.Data, text...)
@@ -128,25 +141,29 @@ func appendHashes(b []byte, all []translog.Hash) []byte {
 
 // handleLeaves serves LEAVES: as many leaves of a range as fit into one message.
 func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
-	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, of chunkstore.Tree, a *message.Message) error {
+	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, tree chunkstore.Tree, a *message.Message) error {
 		q := m.TreeRequest()
-		for i := q.Leaf; i < q.Size && i < 1<<62; i++ {
-			text, err := s.Leaf(of, int64(i))
+		for i := q.Leaf; i < q.Size && i < maxLeaves; i++ {
+			text, err := s.Leaf(tree, int64(i))
 			if err != nil && a.Value == 0 {
 				return err
 			}
 			if err != nil || len(a.Data)+binary.MaxVarintLen64+len(text) > message.MaxData {
 				break
 			}
-			a.Data = append(binary.AppendUvarint(a.Data, uint64(len(text))), text...)
-			a.Value++
+			a.Data = binary.AppendUvarint(a.Data, uint64(len(text)))
+			a.Data = append(a.Data, text...)
+			a.Value++ // the number of leaves
 		}
 		return nil
 	})
 }
 
+// storeQuery fills in the answer a from the stored leaves and hashes of a tree.
+type storeQuery func(s *chunkstore.Ledger, tree chunkstore.Tree, a *message.Message) error
+
 // serveFromStore runs f in a query slot, because it reads the disk.
-func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f func(s *chunkstore.Ledger, of chunkstore.Tree, a *message.Message) error) {
+func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f storeQuery) {
 	l.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
 		if l.empty() {
 			return nil, message.Errorf(message.Missing, "node %s has no receipts of company %s", l.host.ID(), m.Company)
@@ -156,6 +173,7 @@ func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f func(
 			return nil, err
 		}
 		a := m.Answer(message.Done, "")
-		return a, f(s, chunkstore.Tree{Company: m.Company, Generation: m.TreeRequest().Generation}, a)
+		tree := chunkstore.Tree{Company: m.Company, Generation: m.TreeRequest().Generation}
+		return a, f(s, tree, a)
 	})
 }

@@ -25,12 +25,12 @@ import (
 type Ledger struct {
 	host    service.Host
 	cluster string
-	fail    func(error)
+	fail    func(error) // stops the node
 	key     *translog.Key
 	wake    chan struct{} // requests a backfill; capacity 1
 
-	mu    sync.Mutex // guards files
-	files *chunkstore.Ledger
+	mu    sync.Mutex         // guards files
+	files *chunkstore.Ledger // nil until openStore has opened it
 
 	fetchMu sync.Mutex                          // not mu, which is held while the store opens
 	fetches map[message.CompanyID]service.Fetch // the companies that may lack leaves
@@ -48,7 +48,14 @@ func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) 
 	if err != nil {
 		return nil, err
 	}
-	l := &Ledger{host: host, cluster: cluster, fail: fail, key: key, wake: make(chan struct{}, 1), fetches: map[message.CompanyID]service.Fetch{}}
+	l := &Ledger{
+		host:    host,
+		cluster: cluster,
+		fail:    fail,
+		key:     key,
+		wake:    make(chan struct{}, 1),
+		fetches: map[message.CompanyID]service.Fetch{},
+	}
 	wait.Signal(l.wake)
 	return l, nil
 }
@@ -56,10 +63,14 @@ func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) 
 // Service returns the ledger's handlers and hooks.
 func (l *Ledger) Service() service.Service {
 	return service.Service{
-		Name:     "receipts",
-		Handlers: map[message.Op]service.Handler{message.SIGN: l.handleSign, message.PROVE: l.handleProve, message.LEAVES: l.handleLeaves},
-		Run:      l.backfillLoop,
-		Applied:  l.applied,
+		Name: "receipts",
+		Handlers: map[message.Op]service.Handler{
+			message.SIGN:   l.handleSign,
+			message.PROVE:  l.handleProve,
+			message.LEAVES: l.handleLeaves,
+		},
+		Run:     l.backfillLoop,
+		Applied: l.applied,
 		Restored: func(id message.CompanyID) {
 			if r := l.host.Replica(id); r != nil {
 				l.Adopt(r)
@@ -88,6 +99,7 @@ func loadOrCreateKey(dir, name string) (*translog.Key, error) {
 	if err != nil {
 		return nil, fmt.Errorf("save the receipt signing key: %w", err)
 	}
+
 	seed, err := hex.DecodeString(strings.TrimSpace(string(b)))
 	if err != nil || len(seed) != translog.SeedSize {
 		return nil, message.Errorf(message.Corrupt, "%s is corrupt; remove it so that the node generates a new key, then write a new key file with `keys FILE`", path)
@@ -143,7 +155,11 @@ func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	}
 	if err != nil {
 		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", id, err))
-	} else if first := a.Leaves[0]; first.Number == 0 && first.Generation > 0 { // it names the previous tree
+		return
+	}
+
+	// The first leaf of a later generation names the previous tree, whose leaves this node may lack.
+	if first := a.Leaves[0]; first.Number == 0 && first.Generation > 0 {
 		l.requestBackfill(id)
 	}
 }
@@ -169,6 +185,7 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 	if checkpoint.Size == 0 || checkpoint.Origin.Cluster != l.cluster { // a backup has the tree of its cluster, but not the leaves
 		return
 	}
+
 	s, err := l.openStore()
 	if err == nil {
 		err = s.Adopt(treeOf(checkpoint), edge)
@@ -182,10 +199,13 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 
 // treeHead returns the current checkpoint and right edge of a replica's tree.
 func treeHead(r *owner.Replica) (checkpoint translog.Checkpoint, edge translog.Edge) {
-	service.View(r, func(c *company.Company) { checkpoint, edge = c.ReceiptCheckpoint() })
+	service.View(r, func(c *company.Company) {
+		checkpoint, edge = c.ReceiptCheckpoint()
+	})
 	return checkpoint, edge
 }
 
+// requestBackfill notes that a company may lack leaves, and wakes the backfill loop.
 func (l *Ledger) requestBackfill(id message.CompanyID) {
 	l.fetchMu.Lock()
 	defer l.fetchMu.Unlock()
