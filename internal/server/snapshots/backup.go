@@ -37,40 +37,58 @@ type backupTarget struct {
 func (s *Service) startBackup() {
 	p := &s.plan
 	t := backupTarget{p.schedule, p.newest}
-	if t.schedule.To == "" || t.snapshot.ID == "" || t == p.written || !p.backup.ready() {
+	wanted := t.schedule.To != "" && t.snapshot.ID != ""
+	if !wanted || t == p.written || !p.backup.ready() {
 		return
 	}
-	p.backup.running = s.host.Go(func() {
-		ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
-		dir := backupDir{t.schedule.To, s.host.Directory().Settings.Cluster, s.host.ID()}
-		begin := time.Now()
-		written, err := s.writeBackup(ctx, dir, t)
-		newest := backupFile{dir.name(t.snapshot), t.snapshot.TakenMS}
-		if err != nil { // after a restart, only the directory knows the last success
-			files, _, _ := dir.list()
-			if newest = (backupFile{}); len(files) > 0 {
-				newest = files[len(files)-1]
-			}
-		}
+	p.backup.running = s.host.Go(func() { s.runBackup(t) })
+}
 
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.backup.running = false; p.schedule != t.schedule || s.host.Context().Err() != nil || errors.Is(err, errSuperseded) {
-			return
+// runBackup makes one attempt to write a backup, and records the outcome in the plan.
+func (s *Service) runBackup(t backupTarget) {
+	ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
+	dir := backupDir{
+		path:    t.schedule.To,
+		cluster: s.host.Directory().Settings.Cluster,
+		node:    s.host.ID(),
+	}
+	begin := time.Now()
+	written, err := s.writeBackup(ctx, dir, t)
+	newest := backupFile{dir.name(t.snapshot), t.snapshot.TakenMS}
+	if err != nil { // after a restart, only the files in dir show the last success
+		files, _, _ := dir.list()
+		newest = backupFile{}
+		if len(files) > 0 {
+			newest = files[len(files)-1]
 		}
-		if newest.name != "" {
-			p.file = newest
-		}
-		if err != nil {
-			s.fail(&p.backup, "backup failed", err, min(max(2*p.backup.pause, minBackupRetry), maxBackupRetry))
-			return
-		}
-		p.written, p.backup = t, attempts{}
-		if written > 0 {
-			s.host.Log().Info("backup written", "snapshot", t.snapshot.ID[:8], "file", filepath.Join(dir.path, newest.name), "bytes", written,
-				"took", time.Since(begin).Round(time.Millisecond))
-		}
-	})
+	}
+
+	p := &s.plan
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.backup.running = false
+	obsolete := p.schedule != t.schedule || s.host.Context().Err() != nil
+	if obsolete || errors.Is(err, errSuperseded) {
+		return
+	}
+	if newest.name != "" {
+		p.file = newest
+	}
+	if err != nil {
+		pause := min(max(2*p.backup.pause, minBackupRetry), maxBackupRetry)
+		s.fail(&p.backup, "backup failed", err, pause)
+		return
+	}
+
+	p.written = t
+	p.backup = attempts{}
+	if written > 0 {
+		s.host.Log().Info("backup written",
+			"snapshot", t.snapshot.ID[:8],
+			"file", filepath.Join(dir.path, newest.name),
+			"bytes", written,
+			"took", time.Since(begin).Round(time.Millisecond))
+	}
 }
 
 // checkDestination refuses a directory in which writing would succeed, but the backups would not outlast the node.
@@ -92,7 +110,9 @@ func (s *Service) handleSchedule(m *message.Message, reply service.Reply) {
 			reply(a)
 		}
 	}
-	service.Query(s.host, m, checked, service.QueryTimeout, func(context.Context) (any, error) { return nil, checkDestination(schedule.To) })
+	service.Query(s.host, m, checked, service.QueryTimeout, func(context.Context) (any, error) {
+		return nil, checkDestination(schedule.To)
+	})
 }
 
 var errSuperseded = errors.New("the snapshot was removed before its backup began")
@@ -102,6 +122,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 	if err := checkDestination(dir.path); err != nil {
 		return 0, err
 	}
+
 	name := dir.name(t.snapshot)
 	err = dir.store(ctx, name, func(w io.Writer) error {
 		d, err := s.decided(ctx)
@@ -112,6 +133,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 			s.cfg.RefreshDirectory()
 			return errSuperseded
 		}
+
 		if sameDisk(dir.path, s.host.Dir()) {
 			w = &reserveGuard{w: w, cfg: &s.cfg}
 		}
@@ -122,6 +144,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 	if err != nil {
 		return 0, fmt.Errorf("cannot write a backup to %s: %w", dir.path, platform.ExplainSandbox(dir.path, cause(err)))
 	}
+
 	if err := dir.prune(name, t.schedule.Keep); err != nil {
 		return written, fmt.Errorf("cannot remove old backups from %s: %w", dir.path, cause(err))
 	}
@@ -130,11 +153,13 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 
 // cause reduces an error of the file system to its reason, which is the same on all nodes and at every attempt.
 func cause(err error) error {
-	if errno := syscall.Errno(0); errors.As(err, &errno) {
+	var errno syscall.Errno
+	if errors.As(err, &errno) {
 		return errno
 	}
-	if full := new(reserveError); errors.As(err, full) {
-		return *full
+	var full reserveError
+	if errors.As(err, &full) {
+		return full
 	}
 	return err
 }
@@ -146,6 +171,7 @@ type reserveGuard struct {
 	unchecked int // bytes that may be written before the next check
 }
 
+// reserveError says that a backup stopped to protect the log's reserve. Its value is the size of the reserve.
 type reserveError uint64
 
 func (e reserveError) Error() string {
@@ -153,7 +179,8 @@ func (e reserveError) Error() string {
 }
 
 func (g *reserveGuard) Write(p []byte) (int, error) {
-	if g.unchecked -= len(p); g.unchecked < 0 {
+	g.unchecked -= len(p)
+	if g.unchecked < 0 {
 		if g.cfg.FreeSpace() < g.cfg.Reserve {
 			return 0, reserveError(g.cfg.Reserve)
 		}

@@ -31,18 +31,21 @@ type backupDir struct {
 const (
 	backupTime = "20060102T150405.000Z" // in UTC, so that names sort by time
 
-	lockTimeout = time.Minute // for another node that has stopped writing to the same directory
+	lockTimeout = time.Minute // how long to wait for another node that holds the lock but has stopped writing
 	lockPoll    = 50 * time.Millisecond
 	abandonedAt = 24 * time.Hour // the age at which another node's temporary file is a leftover
 )
 
+// backupName matches the result of backupDir.name. Its groups are the time and the cluster.
 var backupName = regexp.MustCompile(`^dmalloc-(\d{8}T\d{6}\.\d{3}Z)-(.*)-[0-9a-f]{8}\.snap$`)
 
 // name returns the name of a snapshot's file, which is the same on all nodes.
 func (b backupDir) name(s message.Snapshot) string {
-	return fmt.Sprintf("dmalloc-%s-%s-%.8s.snap", time.UnixMilli(s.TakenMS).UTC().Format(backupTime), b.cluster, s.ID)
+	taken := time.UnixMilli(s.TakenMS).UTC().Format(backupTime)
+	return fmt.Sprintf("dmalloc-%s-%s-%.8s.snap", taken, b.cluster, s.ID)
 }
 
+// tempPrefix begins the names of the files that this cluster's nodes are still writing.
 func (b backupDir) tempPrefix() string { return ".dmalloc-" + b.cluster + "-node" }
 
 // backupFile is a complete file of this cluster's schedule.
@@ -76,17 +79,12 @@ func (b backupDir) store(ctx context.Context, name string, write func(io.Writer)
 	if err := makeDurableDir(b.path); err != nil {
 		return err
 	}
+
 	// The lock only saves nodes that share the directory from all writing the same file. Its holder may be paused, and the
 	// file system may have no locks, so a node goes on without it.
 	lock := flock.New(b.path, flock.SetFlag(os.O_RDONLY))
 	defer lock.Close()
-	for size, before := b.tempBytes(), int64(-1); size != before; size, before = b.tempBytes(), size {
-		waiting, cancel := context.WithTimeout(ctx, lockTimeout)
-		_, err := lock.TryLockContext(waiting, lockPoll)
-		if cancel(); !errors.Is(err, context.DeadlineExceeded) {
-			break
-		}
-	}
+	b.waitForLock(ctx, lock)
 
 	final := filepath.Join(b.path, name)
 	if info, err := os.Lstat(final); err != nil || !info.Mode().IsRegular() {
@@ -95,6 +93,25 @@ func (b backupDir) store(ctx context.Context, name string, write func(io.Writer)
 		}
 	}
 	return syncDir(b.path)
+}
+
+// waitForLock tries to take the lock for as long as its holder makes progress, which the size of the temporary files shows.
+func (b backupDir) waitForLock(ctx context.Context, lock *flock.Flock) {
+	size := b.tempBytes()
+	for {
+		waiting, cancel := context.WithTimeout(ctx, lockTimeout)
+		_, err := lock.TryLockContext(waiting, lockPoll)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return
+		}
+
+		before := size
+		size = b.tempBytes()
+		if size == before {
+			return
+		}
+	}
 }
 
 // tempBytes returns the size of the files that this cluster's nodes are writing.
@@ -108,6 +125,7 @@ func (b backupDir) tempBytes() (sum int64) {
 	return sum
 }
 
+// writeAtomically writes this node's temporary file, and renames it to final when it is complete.
 func (b backupDir) writeAtomically(final string, write func(io.Writer) error) error {
 	temp := filepath.Join(b.path, b.tempPrefix()+b.node.String()+".tmp")
 	_ = os.Remove(temp) // left by a crash; O_EXCL reports a failure, and does not follow a link
@@ -125,13 +143,15 @@ func (b backupDir) prune(newest string, keep int) error {
 	if err != nil {
 		return err
 	}
+
 	at := slices.IndexFunc(files, func(f backupFile) bool { return f.name == newest })
 	for _, f := range files[:max(at+1-keep, 0)] {
 		remove = append(remove, f.name)
 	}
 	for _, name := range remove {
-		if e := os.Remove(filepath.Join(b.path, name)); err == nil && !errors.Is(e, fs.ErrNotExist) {
-			err = e
+		removeErr := os.Remove(filepath.Join(b.path, name))
+		if err == nil && !errors.Is(removeErr, fs.ErrNotExist) {
+			err = removeErr
 		}
 	}
 	return err
@@ -152,8 +172,9 @@ func makeDurableDir(path string) error {
 	return syncDir(filepath.Dir(path))
 }
 
+// syncDir syncs a directory. It ignores the errors with which some network file systems refuse to do that.
 func syncDir(path string) error {
-	return atomicfile.SyncDir(path, syscall.EINVAL, errors.ErrUnsupported) // as on some network file systems
+	return atomicfile.SyncDir(path, syscall.EINVAL, errors.ErrUnsupported)
 }
 
 // sameDisk reports whether two paths are on one file system.

@@ -14,7 +14,9 @@ import (
 
 // handleCheck serves CHECK.
 func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
-	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) { return s.check(ctx, string(m.Data)) })
+	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) {
+		return s.check(ctx, string(m.Data))
+	})
 }
 
 // check reads the index and all local chunks of a snapshot, and repairs damaged ones from other nodes, or else from the heap.

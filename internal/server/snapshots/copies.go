@@ -19,9 +19,9 @@ const copyGrace = 30 * time.Second
 type localCopy struct {
 	parts []message.CompanyID              // nil until the manifest has been read
 	roots map[message.CompanyID]image.Name // of the parts that are stored
-	store *chunkstore.Store                // which says whether they are intact
-	due   time.Time
-	fetch service.Fetch
+	store *chunkstore.Store                // knows whether those parts are intact
+	due   time.Time                        // when copyGrace ends; zero if the snapshot gets none
+	fetch service.Fetch                    // the outcome of the attempts to complete the copy
 }
 
 // has reports whether a part is stored, and not known to be damaged.
@@ -53,7 +53,8 @@ func (s *Service) localCopy(id string) *localCopy {
 
 // trackList matches the records to the list of snapshots. The caller holds s.mu.
 func (s *Service) trackList() {
-	admitted, d := s.cfg.Admitted(), s.host.Directory()
+	admitted := s.cfg.Admitted()
+	d := s.host.Directory()
 	maps.DeleteFunc(s.copies, func(id string, _ *localCopy) bool {
 		_, pending := s.recent[snapshotPrefix+id]
 		return !pending && !isListed(d, id)
@@ -101,6 +102,7 @@ func (s *Service) noteStored(st *chunkstore.Store, id string, parts []message.Co
 	c.store = st
 }
 
+// noteFetch records the outcome of an attempt to complete a snapshot. lost says that no node has all of it.
 func (s *Service) noteFetch(id string, err error, lost bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,21 +121,29 @@ func (s *Service) isLost(id string) bool {
 	return c != nil && c.fetch.Lost
 }
 
-// missing reports the snapshots of which this node lacks a part that it owns. Neighbors with the same problem share an entry.
+// missing reports the snapshots of which this node lacks a part that it owns. Consecutive snapshots with the same problem share
+// an entry.
 func (s *Service) missing() (all []message.MissingCopies) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := s.host.Directory()
 	for _, x := range slices.Backward(d.Snapshots) {
 		c := s.localCopy(x.ID)
-		m := message.MissingCopies{Companies: s.lacking(d, x, c), Error: c.fetch.Error, Lost: c.fetch.Lost, Discard: "snap rm ID"}
+		m := message.MissingCopies{
+			Companies: s.lacking(d, x, c),
+			Error:     c.fetch.Error,
+			Lost:      c.fetch.Lost,
+			Discard:   "snap rm ID",
+		}
 		if len(m.Companies) == 0 {
 			continue
 		}
 		m.Recent = m.Error == "" && time.Now().Before(c.due) && !c.damaged()
+
 		last := len(all) - 1
 		if last < 0 || !sameProblem(all[last], m) {
-			all, last = append(all, m), last+1
+			all = append(all, m)
+			last++
 		}
 		all[last].Items = append(all[last].Items, "snapshot "+x.ID[:8])
 	}
@@ -147,7 +157,7 @@ func sameProblem(a, b message.MissingCopies) bool {
 // lacking returns the parts of a snapshot that this node owns but does not store.
 func (s *Service) lacking(d *message.Directory, x message.Snapshot, c *localCopy) []message.CompanyID {
 	parts := slices.Clone(c.parts)
-	if parts == nil { // assume that it has the registers, and has left out no company
+	if parts == nil { // without the manifest, assume that the snapshot has the registers and all companies
 		for id := range message.CompanyID(min(x.Companies, message.MaxCompany) + 1) {
 			parts = append(parts, id)
 		}

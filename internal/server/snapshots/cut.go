@@ -54,6 +54,7 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 			m.End()
 			continue
 		}
+
 		c := pendingCut{cutID{id, m.Token}, m}
 		s.mu.Lock()
 		s.resultOf(c.cutID).queued = true
@@ -62,7 +63,8 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 		case s.queue <- c:
 		default:
 			c.End()
-			s.finishCut(c.cutID, message.Kept{}, message.Errorf(message.Busy, "the snapshot queue of node %s is full (%d companies); try again", s.host.ID(), maxQueuedCuts))
+			err := message.Errorf(message.Busy, "the snapshot queue of node %s is full (%d companies); try again", s.host.ID(), maxQueuedCuts)
+			s.finishCut(c.cutID, message.Kept{}, err)
 		}
 	}
 }
@@ -87,19 +89,28 @@ func (s *Service) writeCut(c pendingCut) (message.Kept, error) {
 	return s.writeCutTo(replacement, c)
 }
 
+// writeCutTo makes one attempt of writeCut, with the given store.
 func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.Kept, err error) {
-	before := s.previous[c.company]
-	if before == nil {
-		before = new(company.ChunkCache)
-		s.previous[c.company] = before
+	cache := s.previous[c.company]
+	if cache == nil {
+		cache = new(company.ChunkCache)
+		s.previous[c.company] = cache
 	}
+
 	d := st.Draft()
-	name, im, err := c.WriteChunks(cancelableSink{s.host.Context(), d}, before)
+	name, im, err := c.WriteChunks(cancelableSink{s.host.Context(), d}, cache)
 	if err == nil {
 		err = s.readBack(st, name)
 	}
 	if err == nil {
-		kept = message.Kept{Company: c.company, Image: name.String(), Allocations: im.Allocations, Size: im.Size, Added: d.Added(), Tree: c.ReceiptTree()}
+		kept = message.Kept{
+			Company:     c.company,
+			Image:       name.String(),
+			Allocations: im.Allocations,
+			Size:        im.Size,
+			Added:       d.Added(),
+			Tree:        c.ReceiptTree(),
+		}
 		s.protectLabel(c.label(), never)
 		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // STORE syncs it
 	}
@@ -150,6 +161,7 @@ func (s *Service) removeLateCuts(st *chunkstore.Store, id string) error {
 		}
 	}
 	s.mu.Unlock()
+
 	for _, label := range labels {
 		_, found, err := st.Label(label) // Remove would also start a compaction
 		if found && err == nil {
@@ -189,11 +201,14 @@ func (s *Service) resultOf(id cutID) *cutResult {
 func (s *Service) finishCut(id cutID, kept message.Kept, err error) {
 	s.mu.Lock()
 	m := s.resultOf(id)
-	m.done, m.kept, m.err = true, kept, err
+	m.done = true
+	m.kept = kept
+	m.err = err
 	waiting := m.waiters
 	m.waiters = nil
 	s.renewCuts(id.token) // older clients do not ask for this
 	s.mu.Unlock()
+
 	for _, tell := range waiting {
 		tell(kept, err)
 	}
@@ -213,6 +228,7 @@ func (s *Service) awaitCut(id cutID, tell func(message.Kept, error)) {
 		s.mu.Unlock()
 		return
 	}
+
 	kept, err := m.kept, m.err
 	if !m.done {
 		err = message.Errorf(message.Busy, "%d requests are already waiting for company %s of this snapshot; try again", maxCutWaiters, id.company)
@@ -263,13 +279,15 @@ func (s *Service) expireCuts() (left bool) {
 	s.mu.Lock()
 	var tell []func(message.Kept, error)
 	for id, m := range s.results {
-		if (m.done || !m.queued) && time.Since(m.since) >= cutTTL {
+		waitsInQueue := m.queued && !m.done
+		if !waitsInQueue && time.Since(m.since) >= cutTTL {
 			tell = append(tell, m.waiters...)
 			delete(s.results, id)
 		}
 	}
 	left = len(s.results) > 0
 	s.mu.Unlock()
+
 	for _, f := range tell {
 		f(message.Kept{}, message.Errorf(message.Unavailable, "node %s did not receive this snapshot within %v; take it again", s.host.ID(), cutTTL))
 	}

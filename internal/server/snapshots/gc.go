@@ -46,9 +46,13 @@ func (s *Service) onDirectory(d *message.Directory) {
 		}
 	}
 	s.trackList()
+
 	// Names and tables may change many times a second, and reconcile reads every manifest.
 	relevant := *d
-	relevant.Epoch, relevant.VersionFloor, relevant.Names, relevant.Tables = 0, 0, nil, nil
+	relevant.Epoch = 0
+	relevant.VersionFloor = 0
+	relevant.Names = nil
+	relevant.Tables = nil
 	if !reflect.DeepEqual(relevant, s.seen) {
 		s.seen = relevant
 		s.triggerReconcile()
@@ -67,6 +71,7 @@ func (s *Service) reconcile() time.Duration {
 	if len(d.Snapshots) == 0 && s.neverUsed() {
 		return 0
 	}
+
 	st, err := s.openStore()
 	if err == nil {
 		err = s.findDamage(st)
@@ -85,11 +90,14 @@ func (s *Service) reconcile() time.Duration {
 		}
 		return reconcileRetry
 	}
+
 	again := reconcileRetry
-	if s.replicate(st, d) {
+	complete := s.replicate(st, d)
+	if complete {
 		again = s.measureInAdvance(st)
 	}
-	if (s.expireCuts() || s.protectsAny()) && again == 0 {
+	cutsRemain := s.expireCuts()
+	if (cutsRemain || s.protectsAny()) && again == 0 {
 		again = cutTTL
 	}
 	return again
@@ -106,21 +114,20 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 		return err
 	}
 	s.expireProtection()
-	extra := func(d *message.Directory) func(chunkstore.Label) bool {
-		return func(l chunkstore.Label) bool {
-			id, snapshot := strings.CutPrefix(l.Name, snapshotPrefix)
-			return !snapshot || !isListed(d, id)
-		}
-	}
 	if err := s.reconcileSeeds(st, d, labels); err != nil {
 		return err
 	}
-	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return strings.HasPrefix(l.Name, seedPrefix) || !extra(d)(l) })
+
+	// Select the candidates, using the cached directory.
+	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool {
+		return strings.HasPrefix(l.Name, seedPrefix) || holdsListedSnapshot(d, l)
+	})
 	removals := s.planRemovals(labels) // before the check for protection, so that no new upload escapes both
 	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return s.isProtected(l.Name) })
 	if len(labels) == 0 {
 		return nil
 	}
+
 	// The cached directory may be stale, and a snapshot that a newer one lists may have no other copy.
 	ctx, cancel := wait.Within(s.host.Context(), directoryTimeout)
 	defer cancel()
@@ -128,7 +135,7 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 		return err
 	}
 	for _, l := range labels {
-		if extra(d)(l) {
+		if !holdsListedSnapshot(d, l) {
 			removals[l.Name].Do(func() { _, err = st.Remove(l.Name) })
 		}
 		if err != nil {
@@ -138,6 +145,13 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 	return nil
 }
 
+// holdsListedSnapshot reports whether l is the label of a snapshot that d lists.
+func holdsListedSnapshot(d *message.Directory, l chunkstore.Label) bool {
+	id, isSnapshot := strings.CutPrefix(l.Name, snapshotPrefix)
+	return isSnapshot && isListed(d, id)
+}
+
+// isListed reports whether d lists a snapshot.
 func isListed(d *message.Directory, id string) bool {
 	return slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == id })
 }
@@ -149,6 +163,7 @@ func (s *Service) planRemovals(labels []chunkstore.Label) map[string]*sync.Once 
 	for _, l := range labels {
 		removals[l.Name] = new(sync.Once)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removals = removals
@@ -170,11 +185,14 @@ func (s *Service) protectsAny() bool {
 	return len(s.recent) > 0
 }
 
+// expireProtection forgets the protections, stored manifests and waiting clients that are older than cutTTL.
 func (s *Service) expireProtection() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.recent, func(_ string, p protection) bool { return time.Since(p.since) >= cutTTL })
-	maps.DeleteFunc(s.stored, func(_ uint64, m storedManifest) bool { return time.Since(m.since) >= cutTTL && len(s.queue) == 0 })
+	maps.DeleteFunc(s.stored, func(_ uint64, m storedManifest) bool {
+		return time.Since(m.since) >= cutTTL && len(s.queue) == 0 // a queued cut may still belong to it
+	})
 	maps.DeleteFunc(s.awaited, func(_ uint64, t time.Time) bool { return time.Since(t) >= cutTTL })
 }
 
@@ -196,6 +214,7 @@ func (s *Service) resumeProtection(st *chunkstore.Store) error {
 	if s.resumed {
 		return nil
 	}
+
 	labels, err := st.Labels()
 	if err != nil {
 		return err
@@ -209,7 +228,7 @@ func (s *Service) resumeProtection(st *chunkstore.Store) error {
 	return nil
 }
 
-// unlistedAt returns the current epoch of the directory if that does not list a snapshot.
+// unlistedAt returns the current epoch of the directory if that does not list a snapshot. Otherwise it returns never.
 func (s *Service) unlistedAt(ctx context.Context, id string) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
 	defer cancel()
@@ -219,6 +238,7 @@ func (s *Service) unlistedAt(ctx context.Context, id string) uint64 {
 	return never
 }
 
+// protectSnapshot calls protectLabel for both labels of a snapshot.
 func (s *Service) protectSnapshot(id string, unlistedAt uint64) {
 	s.protectLabel(snapshotPrefix+id, unlistedAt)
 	s.protectLabel(pendingPrefix+id, unlistedAt)
@@ -232,6 +252,6 @@ func (s *Service) protectLabel(label string, unlistedAt uint64) {
 	removal := s.removals[label]
 	s.mu.Unlock()
 	if removal != nil {
-		removal.Do(func() {})
+		removal.Do(func() {}) // see Service.removals
 	}
 }

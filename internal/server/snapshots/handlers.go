@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"dmalloc/internal/core/cluster/ring"
@@ -17,7 +18,8 @@ import (
 // elsewhere, so on a slow disk a full reply would never arrive in time.
 const fetchBudget = 200 * time.Millisecond
 
-// handleKept serves KEPT. With a token, it waits for that cut. Without one, it lists what this node stores.
+// handleKept serves KEPT. With a token, it waits for that cut. Without one, it lists what this node stores, either of all
+// snapshots or of the one whose ID is m.Data. A nonzero m.Value is then the token of a snapshot to keep alive.
 func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 	if m.Token == 0 {
 		if m.Value != 0 {
@@ -31,6 +33,7 @@ func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 		})
 		return
 	}
+
 	s.awaitCut(cutID{m.Company, m.Token}, func(kept message.Kept, err error) {
 		if err != nil {
 			reply(m.Fail(err))
@@ -57,11 +60,13 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, l := range labels {
-		if len(l.Name) <= len(snapshotPrefix) || l.Name[:len(snapshotPrefix)] != snapshotPrefix {
+		id, isSnapshot := strings.CutPrefix(l.Name, snapshotPrefix)
+		if !isSnapshot || id == "" {
 			continue
 		}
-		c := message.Copy{ID: l.Name[len(snapshotPrefix):], Companies: []message.CompanyID{}}
+		c := message.Copy{ID: id, Companies: []message.CompanyID{}}
 		record, images, err := past.Parse(manifestChunk(l.Value))
 		if err != nil {
 			return nil, err
@@ -70,7 +75,9 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 		parts, names := past.Parts(record, images)
 		c.Companies = intactParts(st, parts, names, l.Roots)
 		sizes, known := measured[l.Name]
-		c.Alone, c.AloneUnknown, c.ValueSizes = sizes.alone, !known, sizes.values
+		c.Alone = sizes.alone
+		c.AloneUnknown = !known
+		c.ValueSizes = sizes.values
 		all = append(all, c)
 	}
 	return all, nil
@@ -83,6 +90,7 @@ func (s *Service) copyOf(id string, verify bool) (c message.Copy, err error) {
 	if id == "-" { // a snapshot that has no ID yet
 		return c, nil
 	}
+
 	st, err := s.openStore()
 	if err != nil {
 		return c, err
@@ -112,13 +120,15 @@ func (s *Service) handleStore(m *message.Message, reply service.Reply) {
 		s.handleUpload(m, reply)
 		return
 	}
-	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) { return s.commitSnapshot(ctx, m.Data, q) })
+	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) {
+		return s.commitSnapshot(ctx, m.Data, q)
+	})
 }
 
 // commitSnapshot durably labels a snapshot with those of its companies that are stored here. It then releases the cuts
 // or the upload that q.Token identifies.
 func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.StoreRequest) (c message.Copy, err error) {
-	p := manifestChunk(body)
+	manifest := manifestChunk(body)
 	parts, names, err := manifestParts(body)
 	if err != nil {
 		return c, err
@@ -127,14 +137,20 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	if err != nil {
 		return c, err
 	}
-	c = message.Copy{ID: p.Name().String(), Companies: []message.CompanyID{}}
+	c = message.Copy{ID: manifest.Name().String(), Companies: []message.CompanyID{}}
 	d := st.Draft()
-	if i := slices.Index(parts, message.RegisterPart); i >= 0 && q.HasSource && slices.Contains(ring.SnapshotNodes(s.host.Directory(), message.RegisterPart), s.host.ID()) {
+
+	// The registers belong to no cut, so the nodes that store them fetch them from the source that the request names.
+	i := slices.Index(parts, message.RegisterPart)
+	canFetchRegisters := i >= 0 && q.HasSource
+	if canFetchRegisters && s.storesRegisters() {
 		from := s.host.Heap().Pieces(ctx, []message.NodeID{q.Source})
 		if err := image.Copy(d, from, names[i]); err != nil { // the reply omits them, and reconcile tries again
 			s.host.Log().Warn("fetching the registers of a snapshot failed", "snapshot", c.ID[:8], "error", err)
 		}
 	}
+
+	// Find the parts that are stored here. They become the roots of the label.
 	earlier, _, err := st.Label(snapshotPrefix + c.ID) // a snapshot may be loaded again
 	if err != nil {
 		return c, errors.Join(err, d.Abort())
@@ -153,12 +169,14 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 			roots = append(roots, n)
 		}
 	}
+
 	if err := s.markPending(ctx, st, c.ID); err != nil {
 		return c, errors.Join(err, d.Abort())
 	}
 	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {
 		return c, errors.Join(err, d.Abort())
 	}
+
 	s.noteStored(st, c.ID, parts, names, roots)
 	s.triggerReconcile() // schedules its removal, in case it is never listed
 	if q.Token != 0 {
@@ -170,6 +188,12 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 		}
 	}
 	return c, s.closeUpload(q.Token)
+}
+
+// storesRegisters reports whether this node is one of those that store the registers of a snapshot.
+func (s *Service) storesRegisters() bool {
+	nodes := ring.SnapshotNodes(s.host.Directory(), message.RegisterPart)
+	return slices.Contains(nodes, s.host.ID())
 }
 
 // handleFetch serves FETCH. It returns as many of the requested chunks as fit into one reply and into fetchBudget,
@@ -185,7 +209,9 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 		if err != nil {
 			return nil, err
 		}
-		answer, begin := m.Answer(message.Done, ""), time.Now()
+
+		answer := m.Answer(message.Done, "") // its Value counts the chunks
+		begin := time.Now()
 		// Most chunks are pages. Garbage is expensive here, because the cost of each collection grows with the heap.
 		answer.Data = make([]byte, 0, min(len(names)*(message.PageSize+16), message.MaxData))
 		for p, err := range st.Chunks(names) {
@@ -200,8 +226,10 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 			if err != nil || len(answer.Data)+image.Encoded(p) > message.MaxData {
 				break
 			}
+
 			answer.Data = image.AppendPiece(answer.Data, p)
-			if answer.Value++; time.Since(begin) > fetchBudget || answer.Value == uint64(s.cfg.Thresholds.FetchChunks) {
+			answer.Value++
+			if time.Since(begin) > fetchBudget || answer.Value == uint64(s.cfg.Thresholds.FetchChunks) {
 				break
 			}
 		}

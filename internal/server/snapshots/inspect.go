@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -54,6 +55,7 @@ func findStores(dir string) (found []string) {
 			homes = append(homes, filepath.Join(dir, e.Name()))
 		}
 	}
+
 	for _, home := range homes {
 		path := filepath.Join(home, storeDir)
 		if _, err := os.Stat(path); err == nil || errors.Is(err, fs.ErrPermission) {
@@ -63,6 +65,7 @@ func findStores(dir string) (found []string) {
 	return found
 }
 
+// inspect fills in the report for the store in report.Dir.
 func (report *StoreReport) inspect(ctx context.Context) error {
 	files, err := os.ReadDir(report.Dir)
 	if err != nil {
@@ -73,6 +76,7 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 			report.Bytes += uint64(info.Size())
 		}
 	}
+
 	if chunkstore.InUse(report.Dir) {
 		return nil
 	}
@@ -85,11 +89,17 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) })
-	slices.SortFunc(labels, func(x, y chunkstore.Label) int { return int(max(-1, min(1, takenMS(y)-takenMS(x)))) })
+	labels = keepWithPrefix(labels, snapshotPrefix)
+	slices.SortFunc(labels, func(x, y chunkstore.Label) int { // newest first
+		return cmp.Compare(takenMS(y)-takenMS(x), 0)
+	})
 	report.Snapshots = len(labels)
+
 	for _, l := range labels {
-		_, err := s.Check(ctx, l.Name, func(image.Name) error { report.Damaged++; return nil })
+		_, err := s.Check(ctx, l.Name, func(image.Name) error {
+			report.Damaged++
+			return nil
+		})
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -14,20 +14,21 @@ import (
 const (
 	// measureWait is how long a listing waits for a measurement. Its client waits less than a second.
 	measureWait = 200 * time.Millisecond
-	// measureRest limits the measurements that nobody has asked for: each is followed by a pause of this many times its duration.
-	measureRest = 20
+	// measurePauseFactor limits the measurements that nobody has asked for: each is followed by a pause of this many times its
+	// duration.
+	measurePauseFactor = 20
 )
 
 // measurement computes, in the background, how much space removing each snapshot would free. That takes time in proportion to the
 // result, so listings share one measurement for as long as the store does not change. Service.mu guards the fields.
 type measurement struct {
-	store   *chunkstore.Store
-	version uint64 // of the store
-	cancel  context.CancelFunc
-	done    chan struct{}
-	bytes   map[string]snapshotSizes // by label; incomplete until done
-	err     error
-	restEnd time.Time // zero until done
+	store    *chunkstore.Store
+	version  uint64 // of the store
+	cancel   context.CancelFunc
+	done     chan struct{}
+	bytes    map[string]snapshotSizes // by label; incomplete until done
+	err      error
+	pauseEnd time.Time // when the pause after it ends; zero until done
 }
 
 // snapshotSizes are the fields Alone and ValueSizes of a message.Copy.
@@ -42,10 +43,12 @@ func (s *Service) measuredSizes(st *chunkstore.Store) (map[string]snapshotSizes,
 	s.mu.Lock()
 	m := s.measure(st)
 	s.mu.Unlock()
+
 	select {
 	case <-m.done:
 	case <-time.After(measureWait):
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(m.bytes), m.err
@@ -59,13 +62,15 @@ func (s *Service) measureInAdvance(st *chunkstore.Store) time.Duration {
 	if err != nil || taking || st.Version() == 0 { // a cut is followed by another change; a restart should not read the store
 		return 0
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if m := s.measured; m != nil && m.version != st.Version() {
-		if m.restEnd.IsZero() { // starting again at each change could measure all the time
+		if m.pauseEnd.IsZero() { // it is still running; if every change restarted it, the node could measure all the time
 			return reconcileRetry
-		} else if rest := time.Until(m.restEnd); rest > 0 {
-			return rest + reconcileDelay
+		}
+		if pause := time.Until(m.pauseEnd); pause > 0 {
+			return pause + reconcileDelay
 		}
 	}
 	s.measure(st)
@@ -81,29 +86,39 @@ func (s *Service) measure(st *chunkstore.Store) *measurement {
 		}
 		m.cancel()
 	}
+
 	ctx, cancel := context.WithCancel(s.host.Context())
-	m := &measurement{store: st, version: version, cancel: cancel, done: make(chan struct{}), bytes: map[string]snapshotSizes{}}
+	m := &measurement{
+		store:   st,
+		version: version,
+		cancel:  cancel,
+		done:    make(chan struct{}),
+		bytes:   map[string]snapshotSizes{},
+	}
 	s.measured = m
 	s.host.Go(func() {
 		defer close(m.done)
 		defer cancel()
 		begin := time.Now()
 		err := s.measureLabels(ctx, st, m)
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if ctx.Err() == nil {
-			m.err, m.restEnd = err, time.Now().Add(measureRest*time.Since(begin))
+			m.err = err
+			m.pauseEnd = time.Now().Add(measurePauseFactor * time.Since(begin))
 		}
 	})
 	return m
 }
 
+// measureLabels adds the sizes of each snapshot to m as soon as they are known.
 func (s *Service) measureLabels(ctx context.Context, st *chunkstore.Store, m *measurement) error {
 	labels, err := st.Labels()
 	// After a restart, the replay of the log may write the cuts of a listed snapshot again. They share all of it until they expire.
-	cuts := slices.DeleteFunc(slices.Clone(labels), func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, cutPrefix) })
+	cuts := keepWithPrefix(slices.Clone(labels), cutPrefix)
 
-	for _, l := range slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) }) {
+	for _, l := range keepWithPrefix(labels, snapshotPrefix) {
 		bytes, err := st.ExclusiveBytes(ctx, l.Name, cuts...)
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,6 +37,7 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 			found = append(found, findSetAside(filepath.Dir(store))...)
 		}
 	}
+
 	skipped := false
 	for _, dir := range found {
 		if err := o.open(dir); err != nil {
@@ -43,6 +45,7 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 			tell(err)
 		}
 	}
+
 	if len(o.records) == 0 {
 		defer o.Close()
 		if skipped {
@@ -53,6 +56,7 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 	return o, nil
 }
 
+// open adds the store in dir, and the manifests of its snapshots.
 func (o *Offline) open(dir string) error {
 	if chunkstore.InUse(dir) {
 		return fmt.Errorf("%s is in use by a running node; query the cluster instead: `dmalloc shell --connect HOST:PORT -c 'snap ls'`", dir)
@@ -64,6 +68,7 @@ func (o *Offline) open(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	o.stores = append(o.stores, s)
 	labels, err := s.Labels()
 	for _, l := range labels {
@@ -75,7 +80,8 @@ func (o *Offline) open(dir string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
-		o.records[p.Name()], o.manifests[p.Name()] = record, slices.Clone(l.Value)
+		o.records[p.Name()] = record
+		o.manifests[p.Name()] = slices.Clone(l.Value)
 	}
 	return err
 }
@@ -97,7 +103,7 @@ func (o *Offline) Snapshots() (all []image.Name) {
 	}
 	slices.SortFunc(all, func(x, y image.Name) int {
 		if d := o.records[x].TakenMS - o.records[y].TakenMS; d != 0 {
-			return int(max(-1, min(1, d)))
+			return cmp.Compare(d, 0)
 		}
 		return strings.Compare(x.String(), y.String())
 	})
@@ -113,6 +119,7 @@ func (o *Offline) Find(begin string) (n image.Name, err error) {
 	if begin == message.LastSnapshot && len(all) > 0 {
 		return all[len(all)-1], nil
 	}
+
 	var found []image.Name
 	for _, n := range all {
 		if begin != "" && strings.HasPrefix(n.String(), strings.ToLower(begin)) {
@@ -141,10 +148,12 @@ func (o *Offline) Get(names []image.Name) ([]image.Piece, error) {
 	return all, nil
 }
 
+// readChunk tries each store in turn. If all fail, it prefers an error that says more than that the chunk is missing.
 func (o *Offline) readChunk(n image.Name) (image.Piece, error) {
-	if body, is := o.manifests[n]; is {
+	if body, ok := o.manifests[n]; ok {
 		return manifestChunk(body), nil
 	}
+
 	worst := error(message.Errorf(message.Missing, "snapshot chunk %s was not found in these directories; add the data directories of the other nodes: --data DIR --data DIR", n))
 	for i, s := range o.stores {
 		got, err := s.Get([]image.Name{n})

@@ -15,9 +15,9 @@ const (
 	fileCheckInterval = 5 * time.Second
 
 	scrubRate = 8 << 20 // bytes a second
-	// After a scrub, the disk rests for scrubRest times its duration. It also rests for scrubInterval, or only for
+	// A scrub is followed by a pause of scrubPauseFactor times its duration. The pause is at least scrubInterval, or at least
 	// suspectScrubDelay if the store has suspect files, which make snapshots slower.
-	scrubRest         = 20
+	scrubPauseFactor  = 20
 	scrubInterval     = time.Hour
 	suspectScrubDelay = 5 * time.Second
 )
@@ -39,6 +39,7 @@ func (s *Service) runPatrol() {
 	if st == nil {
 		return
 	}
+
 	p := &s.patrol
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -50,11 +51,11 @@ func (s *Service) runPatrol() {
 		p.checking = s.host.Go(func() { s.checkFiles(st) })
 	}
 
-	rest := scrubInterval
+	minPause := scrubInterval
 	if st.NeedsScrub() {
-		rest = suspectScrubDelay
+		minPause = suspectScrubDelay
 	}
-	if !p.scrubbing && time.Since(p.scrubbedAt) >= max(rest, scrubRest*p.scrubTook) {
+	if !p.scrubbing && time.Since(p.scrubbedAt) >= max(minPause, scrubPauseFactor*p.scrubTook) {
 		p.scrubbing = s.host.Go(func() { s.scrubStore(st) })
 	}
 }
@@ -68,8 +69,9 @@ func (s *Service) storeIfOpen() *chunkstore.Store {
 	return s.opened
 }
 
+// checkFiles looks for files of the store that have been changed or deleted.
 func (s *Service) checkFiles(st *chunkstore.Store) {
-	if st.CheckFiles() != nil {
+	if err := st.CheckFiles(); err != nil {
 		s.triggerReconcile() // which meets the same error, and reports it
 	}
 
@@ -80,6 +82,7 @@ func (s *Service) checkFiles(st *chunkstore.Store) {
 	p.checkedAt = time.Now()
 }
 
+// scrubStore reads all chunks of the store, at a limited rate.
 func (s *Service) scrubStore(st *chunkstore.Store) {
 	ctx := s.host.Context()
 	begin := time.Now()
@@ -87,7 +90,7 @@ func (s *Service) scrubStore(st *chunkstore.Store) {
 	took := time.Since(begin)
 	if err != nil && ctx.Err() == nil {
 		s.host.Log().Warn("scrubbing the snapshots failed", "error", err)
-		took = max(took, scrubInterval/scrubRest) // so that it is not repeated at once
+		took = max(took, scrubInterval/scrubPauseFactor) // so that it is not repeated at once
 	}
 
 	p := &s.patrol

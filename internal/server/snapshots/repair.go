@@ -47,6 +47,7 @@ func (s *Service) findDamage(st *chunkstore.Store) error {
 	return nil
 }
 
+// auditAll reads the suspect chunks under all labels.
 func (s *Service) auditAll(st *chunkstore.Store) error {
 	labels, err := st.Labels()
 	if err != nil {
@@ -68,11 +69,13 @@ func (s *Service) repair(st *chunkstore.Store, d *message.Directory) (failures m
 	if err := s.repairFromHeap(st); err != nil {
 		s.host.Log().Warn("repairing snapshots from the heap failed", "error", err)
 	}
-	s.repairs.heapPause = min(max(heapRepairBackoff*s.repairs.heapPause, reconcileRetry), maxHeapRepairPause)
+	pause := max(heapRepairBackoff*s.repairs.heapPause, reconcileRetry)
+	s.repairs.heapPause = min(pause, maxHeapRepairPause)
 	s.repairs.heapRetryAt = time.Now().Add(s.repairs.heapPause)
 	return s.repairFromPeers(st, d)
 }
 
+// repairFromPeers fetches the damaged chunks under each broken root from other nodes. Its result is that of repair.
 func (s *Service) repairFromPeers(st *chunkstore.Store, d *message.Directory) (failures map[image.Name]error) {
 	labels, _ := st.Labels() // garbage collection has reported an error
 	var broken []image.Name

@@ -23,7 +23,10 @@ var errNoSource = errors.New("no reachable node has an intact copy; bring back a
 func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complete bool) {
 	unrepaired := s.repair(st, d)
 	complete = len(unrepaired) == 0
-	census := sync.OnceValues(func() ([]client.KeptSnapshot, error) { return s.host.Heap().KeptSnapshots(s.host.Context()) })
+	keptInCluster := sync.OnceValues(func() ([]client.KeptSnapshot, error) {
+		return s.host.Heap().KeptSnapshots(s.host.Context())
+	})
+
 	for _, x := range slices.Backward(d.Snapshots) {
 		// A queued cut may be the missing part, and writing it is much cheaper than fetching it.
 		if s.host.Context().Err() != nil || len(s.queue) > 0 {
@@ -33,13 +36,14 @@ func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complet
 		if err == nil {
 			err = s.removeLateCuts(st, x.ID)
 		}
+
 		lost := false
 		switch message.CodeOf(err) {
 		case message.OutOfMemory:
 			err = message.Errorf(message.OutOfMemory, "less than %s of disk space is free; free some, or remove old snapshots", message.SizeText(s.cfg.Reserve))
 		case message.Missing:
 			err = errNoSource
-			all, _ := census() // without an answer, nothing counts as lost
+			all, _ := keptInCluster() // without an answer, nothing counts as lost
 			lost = slices.ContainsFunc(all, func(k client.KeptSnapshot) bool { return k.ID == x.ID && k.Copies == 0 })
 		}
 		s.noteFetch(x.ID, err, lost)
@@ -59,17 +63,23 @@ func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
 
 // fetchOwned fetches a snapshot's manifest, and the missing parts that this node owns. It also fails if one of the parts that it
 // owns is among the unrepaired roots.
-func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id string, unrepaired map[image.Name]error) error {
+func (s *Service) fetchOwned(
+	st *chunkstore.Store,
+	d *message.Directory,
+	id string,
+	unrepaired map[image.Name]error,
+) error {
 	var name image.Name
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return err
 	}
+
 	ctx := s.host.Context()
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil {
 		return err
 	}
-	if !found {
+	if !found { // fetch the manifest
 		p, err := s.peerSource(ctx, d, 0).Get([]image.Name{name})
 		if err != nil {
 			return err
@@ -80,6 +90,7 @@ func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id stri
 	if err != nil {
 		return err
 	}
+
 	var failed error
 	for i, n := range names {
 		if !s.owns(d, parts[i]) {
@@ -89,7 +100,10 @@ func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id stri
 			failed = cmp.Or(failed, unrepaired[n])
 			continue
 		}
-		draft, roots := st.Draft(), append(slices.Clone(l.Roots), n)
+
+		// Commit after each part, so that a later failure does not discard it.
+		draft := st.Draft()
+		roots := append(slices.Clone(l.Roots), n)
 		err := image.Copy(draft, s.peerSource(ctx, d, parts[i]), n)
 		if err == nil {
 			err = draft.Commit(l.Name, l.Value, roots...)
@@ -100,8 +114,9 @@ func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id stri
 		}
 		l.Roots = roots
 	}
+
 	s.noteStored(st, id, parts, names, l.Roots)
-	if failed == nil && !found && len(l.Roots) == 0 {
+	if failed == nil && !found && len(l.Roots) == 0 { // this node owns no part, so it stores only the manifest
 		return st.Draft().Commit(l.Name, l.Value)
 	}
 	return failed

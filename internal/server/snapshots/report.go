@@ -21,6 +21,7 @@ type attempts struct {
 	loggedAt time.Time
 }
 
+// ready reports whether a new attempt may start.
 func (a *attempts) ready() bool { return !a.running && !time.Now().Before(a.retryAt) }
 
 // reset forgets earlier failures.
@@ -30,23 +31,33 @@ func (a *attempts) reset() { *a = attempts{running: a.running} }
 // s.plan.mu.
 func (s *Service) fail(a *attempts, action string, err error, pause time.Duration) {
 	now := time.Now()
-	if a.err == "" || now.Sub(a.loggedAt) >= max(minLogInterval, time.Duration(s.plan.schedule.EveryMS)*time.Millisecond) {
+	interval := max(minLogInterval, time.Duration(s.plan.schedule.EveryMS)*time.Millisecond)
+	if a.err == "" || now.Sub(a.loggedAt) >= interval {
 		s.host.Log().Error(action, "error", err)
 		a.loggedAt = now
 	}
-	a.err, a.pause, a.retryAt = err.Error(), pause, now.Add(pause)
+
+	a.err = err.Error()
+	a.pause = pause
+	a.retryAt = now.Add(pause)
 	s.plan.failures++
 }
 
 // logSnapshots logs the snapshots that are new in d. Only the directory's leader does, so that each has one line in the cluster.
 func (s *Service) logSnapshots(d *message.Directory, leads bool) {
 	before := s.logged
-	if s.logged = d; before == nil || before == d || !leads {
+	s.logged = d
+	if before == nil || before == d || !leads {
 		return
 	}
 	for _, x := range d.Snapshots {
 		if !slices.Contains(before.Snapshots, x) {
-			s.host.Log().Info("snapshot stored", "snapshot", x.ID[:8], "scheduled", x.Scheduled, "allocations", x.Allocations, "registers", x.Registers, "new_bytes", x.Added)
+			s.host.Log().Info("snapshot stored",
+				"snapshot", x.ID[:8],
+				"scheduled", x.Scheduled,
+				"allocations", x.Allocations,
+				"registers", x.Registers,
+				"new_bytes", x.Added)
 		}
 	}
 }
@@ -59,11 +70,13 @@ func (s *Service) Backup() *message.BackupStatus {
 	if p.schedule.EveryMS == 0 {
 		return nil
 	}
+
 	b := &message.BackupStatus{Error: cmp.Or(p.take.err, p.backup.err)}
 	if p.schedule.To == "" {
 		b.LastMS = p.newest.TakenMS
 	} else if p.file.name != "" {
-		b.LastMS, b.File = p.file.takenMS, filepath.Join(p.schedule.To, p.file.name)
+		b.LastMS = p.file.takenMS
+		b.File = filepath.Join(p.schedule.To, p.file.name)
 	}
 	return b
 }
@@ -79,7 +92,11 @@ func (s *Service) gauges() []message.Counter {
 	s.plan.mu.Lock()
 	schedule := s.plan.schedule
 	s.plan.mu.Unlock()
-	all := []message.Counter{{Name: "backup_failing"}, {Name: "backup_interval_seconds", Value: uint64(schedule.EveryMS / 1000)}}
+
+	all := []message.Counter{
+		{Name: "backup_failing"},
+		{Name: "backup_interval_seconds", Value: uint64(schedule.EveryMS / 1000)},
+	}
 	b := s.Backup()
 	if b == nil {
 		return all

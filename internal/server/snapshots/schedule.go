@@ -17,9 +17,9 @@ const (
 	scheduledRetry       = 10 * time.Second // after a failed snapshot
 	overdueAfter         = 5 * time.Second  // when a node that does not lead checks why a snapshot is missing
 
-	// A verification reads as much as the heap holds, so it is followed by a pause of verifyRest times its duration.
-	verifyRest     = 20
-	minVerifyPause = 30 * time.Second
+	// A verification reads as much as the heap holds, so it is followed by a pause of verifyPauseFactor times its duration.
+	verifyPauseFactor = 20
+	minVerifyPause    = 30 * time.Second
 )
 
 // plan is the state of the schedule on this node.
@@ -30,14 +30,15 @@ type plan struct {
 	timer    scheduleTimer
 	dueSince time.Time // zero while no snapshot is due
 
-	take, backup attempts
-	failures     uint64       // of both
-	written      backupTarget // the last one that succeeded
-	file         backupFile   // the newest in schedule.To
-	restore      attempts     // of finishRestore
+	take     attempts     // of scheduled snapshots
+	backup   attempts     // of backups
+	failures uint64       // the number of failed attempts of both
+	written  backupTarget // the last backup that succeeded
+	file     backupFile   // the newest file in schedule.To
+	restore  attempts     // of finishRestore
 
 	finishedFence uint64    // the Directory.Fence for which finishRestore has last succeeded
-	verifyAt      time.Time // before which verifyBeforeRetention does nothing
+	verifyAt      time.Time // verifyBeforeRetention does nothing before this time
 }
 
 // follow updates the plan from a directory. A failure is cleared when the schedule changes, or when any node takes a snapshot.
@@ -50,10 +51,12 @@ func (p *plan) follow(d *message.Directory) {
 		p.file = backupFile{}
 	}
 	if schedule != p.schedule {
-		p.schedule, p.written = schedule, backupTarget{}
+		p.schedule = schedule
+		p.written = backupTarget{}
 		p.take.reset()
 		p.backup.reset()
 	}
+
 	var newest message.Snapshot
 	for _, x := range d.Snapshots {
 		if x.Scheduled {
@@ -61,7 +64,9 @@ func (p *plan) follow(d *message.Directory) {
 		}
 	}
 	if newest != p.newest {
-		p.newest, p.dueSince, p.backup.retryAt = newest, time.Time{}, time.Time{}
+		p.newest = newest
+		p.dueSince = time.Time{}
+		p.backup.retryAt = time.Time{}
 		p.take.reset()
 	}
 }
@@ -72,9 +77,12 @@ func (s *Service) runSchedule() {
 	if !s.cfg.Admitted() { // the directory may not show the last snapshot yet
 		return
 	}
-	d, r := s.host.Directory(), s.host.Replica(0)
+
+	d := s.host.Directory()
+	r := s.host.Replica(0)
 	leads := r != nil && r.Leads()
 	s.logSnapshots(d, leads)
+
 	s.plan.mu.Lock()
 	defer s.plan.mu.Unlock()
 	s.plan.follow(d)
@@ -90,8 +98,8 @@ func (s *Service) runSchedule() {
 	}
 }
 
-// finishRestore writes the registers of an unfinished restore, if there is one. It does not wait to see whether the client has died, because writing them
-// twice is harmless, and a late restore would overwrite more of what applications have written since.
+// finishRestore writes the registers of an unfinished restore, if there is one. It does not wait to see whether the client has
+// died, because writing them twice is harmless, and a late restore would overwrite more of what applications have written since.
 func (s *Service) finishRestore(d *message.Directory) {
 	ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
 	r, err := snapshots.UnfinishedRestore(ctx, s.host.Heap().SnapshotClient, d)
@@ -113,7 +121,8 @@ func (s *Service) finishRestore(d *message.Directory) {
 // startSnapshot takes a snapshot if one is due and this node leads the directory. Without a majority there is no leader to
 // report the failure, so the other nodes check the directory when a snapshot is overdue. The caller holds s.plan.mu.
 func (s *Service) startSnapshot(d *message.Directory, leads bool) {
-	p, uptime := &s.plan, time.Since(s.cfg.Started)
+	p := &s.plan
+	uptime := time.Since(s.cfg.Started)
 	schedule := p.schedule
 	p.timer.observe(d.Snapshots, uptime, s.cfg.Now())
 	if schedule.EveryMS == 0 || !p.timer.due(schedule, uptime) {
@@ -123,30 +132,47 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 	if p.dueSince.IsZero() {
 		p.dueSince = time.Now()
 	}
-	if !p.take.ready() || !leads && time.Since(p.dueSince) < overdueAfter || leads && !p.timer.start(schedule, uptime) {
+
+	if !p.take.ready() {
 		return
 	}
-	p.take.running = s.host.Go(func() {
-		ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
-		_, err := s.decided(ctx)
-		if err != nil {
-			err = fmt.Errorf("take snapshot: %w", err)
-		} else if leads {
-			s.verifyBeforeRetention(ctx)
-			err = s.host.Heap().TakeScheduledSnapshot(ctx, schedule)
+	if leads {
+		started := p.timer.start(schedule, uptime)
+		if !started {
+			return
 		}
-		s.cfg.RefreshDirectory() // so that the next tick sees the new snapshot
+	} else if time.Since(p.dueSince) < overdueAfter {
+		return
+	}
+	p.take.running = s.host.Go(func() { s.runScheduledSnapshot(schedule, leads) })
+}
 
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		switch p.take.running = false; {
-		case p.schedule != schedule || s.host.Context().Err() != nil:
-		case err != nil:
-			s.fail(&p.take, "scheduled snapshot failed", err, scheduledRetry)
-		default:
-			p.take, p.dueSince = attempts{}, time.Time{}
-		}
-	})
+// runScheduledSnapshot makes one attempt to take a scheduled snapshot, and records the outcome in the plan. A node that does not
+// lead only checks that the directory has a majority.
+func (s *Service) runScheduledSnapshot(schedule message.Schedule, leads bool) {
+	ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
+	_, err := s.decided(ctx)
+	if err != nil {
+		err = fmt.Errorf("take snapshot: %w", err)
+	} else if leads {
+		s.verifyBeforeRetention(ctx)
+		err = s.host.Heap().TakeScheduledSnapshot(ctx, schedule)
+	}
+	s.cfg.RefreshDirectory() // so that the next tick sees the new snapshot
+
+	p := &s.plan
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.take.running = false
+	if p.schedule != schedule || s.host.Context().Err() != nil {
+		return // the outcome no longer matters
+	}
+	if err != nil {
+		s.fail(&p.take, "scheduled snapshot failed", err, scheduledRetry)
+		return
+	}
+	p.take = attempts{}
+	p.dueSince = time.Time{}
 }
 
 // verifyBeforeRetention has the nodes verify the newest scheduled snapshot. The next one then shares no damaged chunk, and so does not
@@ -168,7 +194,7 @@ func (s *Service) verifyBeforeRetention(ctx context.Context) {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.verifyAt = time.Now().Add(max(minVerifyPause, verifyRest*time.Since(begin)))
+	p.verifyAt = time.Now().Add(max(minVerifyPause, verifyPauseFactor*time.Since(begin)))
 }
 
 var errNoDirectory = message.Errorf(message.Unavailable, "the directory (company 0) has no majority that this node can reach")
@@ -202,24 +228,30 @@ func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wa
 	var newest message.Snapshot
 	for _, s := range all {
 		if s.Scheduled {
-			ids, newest = append(ids, s.ID), s
+			ids = append(ids, s.ID)
+			newest = s
 		}
 	}
+
 	switch {
 	case len(ids) == 0 || slices.Contains(t.known, newest.ID):
-	case !t.observed:
+	// There is no new snapshot.
+	case !t.observed: // it is from before this process started
 		t.last = uptime - max(wall.Sub(time.UnixMilli(newest.TakenMS)), 0)
 	case t.began != 0: // so that the time it took does not add to the interval
 		t.last = t.began
 	default:
 		t.last = uptime
 	}
-	t.observed, t.known, t.began = true, ids, 0
+	t.observed = true
+	t.known = ids
+	t.began = 0
 }
 
 // due reports whether a snapshot is due.
 func (t *scheduleTimer) due(s message.Schedule, uptime time.Duration) bool {
-	return len(t.known) == 0 || t.last <= uptime-time.Duration(s.EveryMS)*time.Millisecond
+	interval := time.Duration(s.EveryMS) * time.Millisecond
+	return len(t.known) == 0 || t.last <= uptime-interval
 }
 
 // start reports whether a snapshot is due, and if so records that this node takes it.

@@ -13,8 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// A seed is the image that a restored company's replica starts from. A founder needs it locally before it can start.
-// The label "seat COMPANY REPLICA" keeps the image until a Raft snapshot contains all of it.
+// A seed is the image that a restored company's replica starts from. A founder (one of the company's first replicas) needs it
+// locally before it can start. The label "seat COMPANY REPLICA" keeps the image until a Raft snapshot contains all of it.
 
 const seedPrefix = "seat "
 
@@ -36,7 +36,7 @@ type Seed struct {
 
 // PinSeed labels the image that a replica of the restored company c starts from, and reports whether the image is
 // stored here. If it is not, the service fetches it and then calls [Config.SeedReady].
-func (s *Service) PinSeed(c *message.Company, replica uint64) (is bool, err error) {
+func (s *Service) PinSeed(c *message.Company, replica uint64) (stored bool, err error) {
 	st, err := s.openStore()
 	if err != nil {
 		return false, err
@@ -44,12 +44,14 @@ func (s *Service) PinSeed(c *message.Company, replica uint64) (is bool, err erro
 	if _, found, err := st.Label(seedLabel(c.ID, replica)); found || err != nil {
 		return found, err
 	}
+
 	var name image.Name
 	if err := name.UnmarshalText([]byte(c.Image)); err != nil {
 		return false, err
 	}
 	d := st.Draft()
-	if is, err = d.Have(name); is && err == nil {
+	stored, err = d.Have(name)
+	if stored && err == nil {
 		return true, d.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
 	}
 	s.triggerReconcile()
@@ -79,6 +81,8 @@ func (s *Service) AttachSeed(assignment *owner.Assignment) {
 		assignment.Seed = func() (io.ReadCloser, error) { return nil, err }
 		return
 	}
+
+	// The seed may be in a store that has been set aside.
 	l, found, err := st.Label(seedLabel(assignment.Company, assignment.Replica))
 	for _, old := range s.damagedStores() {
 		if err == nil && !found {
@@ -89,6 +93,7 @@ func (s *Service) AttachSeed(assignment *owner.Assignment) {
 	if err == nil && !found {
 		return
 	}
+
 	assignment.Tree = string(l.Value)
 	assignment.Seed = func() (io.ReadCloser, error) {
 		if err != nil {
@@ -120,23 +125,30 @@ func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
 	if err == nil || x.service.host.Heap() == nil {
 		return got, err
 	}
-	x.service.host.Log().Warn("read a snapshot", "error", err)
-	return x.service.peerSource(x.service.host.Context(), x.service.host.Directory(), 0).Get(names)
+	host := x.service.host
+	host.Log().Warn("read a snapshot", "error", err)
+	peers := x.service.peerSource(host.Context(), host.Directory(), 0)
+	return peers.Get(names)
 }
 
 // reconcileSeeds fetches the seeds that pending replicas lack, and deletes those that no replica needs.
 func (s *Service) reconcileSeeds(st *chunkstore.Store, d *message.Directory, labels []chunkstore.Label) (err error) {
 	seeds := s.cfg.Seeds(d)
-	var over []string
+	var unneeded []string
 	for _, l := range labels {
-		if strings.HasPrefix(l.Name, seedPrefix) && !seedInUse(seeds.InUse, l.Name) && !seedPending(d, seeds.Pending, s.host.ID(), l.Name) {
-			over = append(over, l.Name)
+		if !strings.HasPrefix(l.Name, seedPrefix) {
+			continue
+		}
+		needed := seedInUse(seeds.InUse, l.Name) || seedPending(d, seeds.Pending, s.host.ID(), l.Name)
+		if !needed {
+			unneeded = append(unneeded, l.Name)
 		}
 	}
-	for _, name := range over {
-		_, e := st.Remove(name)
-		err = errors.Join(err, e)
+	for _, name := range unneeded {
+		_, removeErr := st.Remove(name)
+		err = errors.Join(err, removeErr)
 	}
+
 	for _, seed := range seeds.Pending {
 		err = errors.Join(err, s.fetchSeed(st, d, d.Company(seed.Company), seed.Replica))
 	}
@@ -171,6 +183,7 @@ func (s *Service) fetchSeed(st *chunkstore.Store, d *message.Directory, c *messa
 	if _, found, err := st.Label(seedLabel(c.ID, replica)); found || err != nil {
 		return err
 	}
+
 	var name image.Name
 	if err := name.UnmarshalText([]byte(c.Image)); err != nil {
 		return err
@@ -180,7 +193,8 @@ func (s *Service) fetchSeed(st *chunkstore.Store, d *message.Directory, c *messa
 	if err == nil {
 		err = draft.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
 	}
-	if s.cfg.SeedFetched(Seed{c.ID, replica}, err); err != nil {
+	s.cfg.SeedFetched(Seed{c.ID, replica}, err)
+	if err != nil {
 		return errors.Join(fmt.Errorf("fetch the initial state of company %s: %w", c.ID, err), draft.Abort())
 	}
 	s.cfg.SeedReady()

@@ -8,6 +8,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -132,6 +134,7 @@ func (s *Service) Service() service.Service {
 	}
 }
 
+// tick starts the periodic work that is due.
 func (s *Service) tick() {
 	s.runSchedule()
 	s.runPatrol()
@@ -144,6 +147,7 @@ func (s *Service) openStore() (*chunkstore.Store, error) {
 	return s.openStoreLocked()
 }
 
+// openStoreLocked is openStore for a caller that holds s.storeMu.
 func (s *Service) openStoreLocked() (*chunkstore.Store, error) {
 	if s.opened != nil {
 		return s.opened, nil
@@ -229,6 +233,11 @@ const (
 	snapshotPrefix = "snap "    // holds the snapshot
 	pendingPrefix  = "pending " // is empty, and says that this node has not yet seen the snapshot in the directory
 )
+
+// keepWithPrefix returns the labels whose names start with prefix. It modifies the slice in place.
+func keepWithPrefix(labels []chunkstore.Label, prefix string) []chunkstore.Label {
+	return slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, prefix) })
+}
 
 // manifestChunk returns a snapshot's manifest as a chunk. Its body is stored as the value of the snapshot's label.
 func manifestChunk(body []byte) image.Piece { return image.Piece{Kind: image.List, Body: body} }

@@ -45,7 +45,8 @@ func (s *Service) setAside(st *chunkstore.Store, why error) error {
 		return nil
 	}
 
-	dir := filepath.Join(s.host.Dir(), setAsidePrefix+time.Now().UTC().Format("20060102T150405.000Z"))
+	timestamp := time.Now().UTC().Format("20060102T150405.000Z")
+	dir := filepath.Join(s.host.Dir(), setAsidePrefix+timestamp)
 	var err error
 	if st == nil {
 		err = powerfs.Rename(filepath.Join(s.host.Dir(), storeDir), dir)
@@ -63,7 +64,9 @@ func (s *Service) setAside(st *chunkstore.Store, why error) error {
 		s.damaged = append(s.damaged, st)
 	}
 	s.triggerReconcile()
-	_, err = s.openStoreLocked() // at once, so that a caller that has also failed to open the old one does not move this one
+
+	// Open the new store at once, so that a caller that has also failed to open the old one does not move the new one.
+	_, err = s.openStoreLocked()
 	return err
 }
 
@@ -128,7 +131,7 @@ func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Pi
 // rescue adds a part to a draft if a store that has been set aside has all of it. That store may have received the cut.
 func (s *Service) rescue(d *chunkstore.Draft, root image.Name) {
 	for _, old := range s.damagedStores() {
-		if image.Copy(d, old, root) == nil {
+		if err := image.Copy(d, old, root); err == nil {
 			return
 		}
 	}

@@ -25,6 +25,7 @@ func (v *valueSizes) of(ctx context.Context, st *chunkstore.Store, l chunkstore.
 	if err != nil || record.Format == 0 { // format 5 has no trees of keys
 		return nil
 	}
+
 	sizes := map[message.CompanyID]uint64{}
 	if record.Registers != nil {
 		sizes[message.RegisterPart] = record.Registers.Size
@@ -40,6 +41,7 @@ func (v *valueSizes) of(ctx context.Context, st *chunkstore.Store, l chunkstore.
 	return sizes
 }
 
+// ofCompany returns the size of the keys and values of the company with the given root chunk.
 func (v *valueSizes) ofCompany(src image.Source, root image.Name) (uint64, error) {
 	got, err := src.Get([]image.Name{root})
 	if err != nil {
@@ -53,6 +55,7 @@ func (v *valueSizes) ofCompany(src image.Source, root image.Name) (uint64, error
 	if err != nil {
 		return 0, err
 	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.trees == nil {

@@ -43,18 +43,20 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 		if q.Step == message.StoreDiscard {
 			return m.Answer(message.Done, ""), s.closeUpload(q.Token)
 		}
+
 		pieces, err := image.ParsePieces(m.Data)
 		if err != nil {
 			return nil, err
 		}
-		l, err := s.openUpload(q.Token, q.Sent == 0)
+		u, err := s.openUpload(q.Token, q.Sent == 0)
 		if err != nil {
 			return nil, err
 		}
 		if len(pieces) == 0 {
 			return m.Answer(message.Done, ""), nil
 		}
-		added, err := s.appendChunks(ctx, l, q.Sent, pieces)
+
+		added, err := s.appendChunks(ctx, u, q.Sent, pieces)
 		if err != nil {
 			s.triggerReconcile() // checks the files
 			return nil, errors.Join(err, s.closeUpload(q.Token))
@@ -75,20 +77,22 @@ func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.uploads.mu.Lock()
 	defer s.uploads.mu.Unlock()
-	l := s.uploads.byToken[token]
+	u := s.uploads.byToken[token]
 	switch {
-	case l != nil:
-		l.idle.Reset(uploadIdleTimeout)
-		return l, nil
+	case u != nil:
+		u.idle.Reset(uploadIdleTimeout)
+		return u, nil
 	case !begin || token == 0:
 		return nil, message.Errorf(message.Missing, "node %s has no record of this snapshot upload: the node restarted, or the upload was idle for %v; load the file again", s.host.ID(), uploadIdleTimeout)
 	case len(s.uploads.byToken) >= maxUploads:
 		return nil, message.Errorf(message.Busy, "node %s has reached the limit of %d concurrent snapshot uploads; try again later, or connect to another node", s.host.ID(), maxUploads)
 	}
-	l = &upload{draft: st.Draft()}
-	l.idle = time.AfterFunc(uploadIdleTimeout, func() {
+
+	u = &upload{draft: st.Draft()}
+	u.idle = time.AfterFunc(uploadIdleTimeout, func() {
 		s.host.Go(func() { // does not run once the node is closing the store
 			if err := s.closeUpload(token); err != nil {
 				s.host.Log().Warn("discarding a snapshot upload failed", "error", err)
@@ -98,23 +102,30 @@ func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
 	if s.uploads.byToken == nil {
 		s.uploads.byToken = map[uint64]*upload{}
 	}
-	s.uploads.byToken[token] = l
-	return l, nil
+	s.uploads.byToken[token] = u
+	return u, nil
 }
 
-// appendChunks adds chunks to an upload's draft, and returns the number of new bytes in the draft so far.
-func (s *Service) appendChunks(ctx context.Context, l *upload, before uint64, pieces []image.Piece) (added uint64, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.draft == nil {
+// appendChunks adds chunks to an upload's draft, and returns the number of new bytes in the draft so far. before is the number
+// of chunks that the client has sent earlier.
+func (s *Service) appendChunks(
+	ctx context.Context,
+	u *upload,
+	before uint64,
+	pieces []image.Piece,
+) (added uint64, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.draft == nil {
 		return 0, message.Errorf(message.Canceled, "the snapshot upload was canceled")
 	}
-	if before+uint64(len(pieces)) <= l.received { // a duplicate message
-		return l.draft.Added(), nil
+	if before+uint64(len(pieces)) <= u.received { // a duplicate message
+		return u.draft.Added(), nil
 	}
-	if before != l.received {
-		return 0, message.Errorf(message.Stale, "the node has received %d chunks of the snapshot, not %d", l.received, before)
+	if before != u.received {
+		return 0, message.Errorf(message.Stale, "the node has received %d chunks of the snapshot, not %d", u.received, before)
 	}
+
 	others := s.peerSource(ctx, s.host.Directory(), 0)
 	for _, p := range pieces {
 		names, err := p.Names()
@@ -122,32 +133,34 @@ func (s *Service) appendChunks(ctx context.Context, l *upload, before uint64, pi
 			return 0, err
 		}
 		for _, n := range names { // an incremental file omits chunks that another snapshot has
-			if err := image.Copy(l.draft, others, n); err != nil {
+			if err := image.Copy(u.draft, others, n); err != nil {
 				return 0, err
 			}
 		}
-		if err := l.draft.Put(p.Name(), p); err != nil {
+		if err := u.draft.Put(p.Name(), p); err != nil {
 			return 0, err
 		}
-		l.received++
+		u.received++
 	}
-	return l.draft.Added(), nil
+	return u.draft.Added(), nil
 }
 
 // closeUpload ends an upload. Chunks that belong to a committed snapshot stay.
 func (s *Service) closeUpload(token uint64) error {
 	s.uploads.mu.Lock()
-	l := s.uploads.byToken[token]
+	u := s.uploads.byToken[token]
 	delete(s.uploads.byToken, token)
 	s.uploads.mu.Unlock()
-	if l == nil {
+	if u == nil {
 		return nil
 	}
-	l.idle.Stop()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	d := l.draft
-	if l.draft = nil; d == nil {
+
+	u.idle.Stop()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	d := u.draft
+	u.draft = nil
+	if d == nil {
 		return nil
 	}
 	return d.Abort()

@@ -30,8 +30,8 @@ type verification struct {
 	fence uint64        // of the directory; each restore needs a verification of its own
 	done  chan struct{} // closed after err and lasts are set
 	err   error
-	lasts time.Duration // zero until done
-	used  time.Time
+	lasts time.Duration // how long it stays valid after its last use; zero until done
+	used  time.Time     // when it was last used
 }
 
 // reusable reports whether a request may have the result of v.
@@ -72,7 +72,8 @@ func (s *Service) verification(st *chunkstore.Store, id string) *verification {
 		v.used = time.Now()
 		return v
 	}
-	if id != message.AllSnapshots && s.copies[id] == nil && !isListed(d, id) {
+	known := id == message.AllSnapshots || s.copies[id] != nil || isListed(d, id)
+	if !known {
 		return nil
 	}
 
