@@ -24,28 +24,38 @@ var stuck atomic.Pointer[[]message.Mapped]
 
 // reclaiming repeats an allocation that finds no space, for as long as unlinked memories without programs have yet to be freed.
 func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) error {
-	for end, more := time.Now().Add(reclaimTime), true; ; {
+	end := time.Now().Add(reclaimTime)
+	retry := true
+	for {
 		err := allocate()
-		if !more || message.CodeOf(err) != message.OutOfMemory {
+		if !retry || message.CodeOf(err) != message.OutOfMemory {
 			return err
 		}
-		all, _ := h.Maps(ctx) // without a list, the next attempt is the last
-		all = slices.DeleteFunc(all, func(x message.Mapped) bool { return x.Unlinked == "" || len(x.Programs) > 0 })
-		if time.Now().After(end) {
-			stuck.Store(&all)
-		}
-		old := cmp.Or(stuck.Load(), new([]message.Mapped))
-		more = slices.ContainsFunc(all, func(x message.Mapped) bool {
-			return !slices.ContainsFunc(*old, func(y message.Mapped) bool { return y.Address == x.Address && y.Unlinked == x.Unlinked })
+
+		unfreed, _ := h.Maps(ctx) // without a list, the next attempt is the last
+		unfreed = slices.DeleteFunc(unfreed, func(x message.Mapped) bool {
+			return x.Unlinked == "" || len(x.Programs) > 0
 		})
-		if more && !wait.Sleep(ctx, tickInterval/2) {
+		if time.Now().After(end) {
+			stuck.Store(&unfreed)
+		}
+
+		// Wait only for memories that no allocation has given up on.
+		knownStuck := cmp.Or(stuck.Load(), new([]message.Mapped))
+		retry = slices.ContainsFunc(unfreed, func(x message.Mapped) bool {
+			same := func(y message.Mapped) bool { return y.Address == x.Address && y.Unlinked == x.Unlinked }
+			return !slices.ContainsFunc(*knownStuck, same)
+		})
+		if retry && !wait.Sleep(ctx, tickInterval/2) {
 			return err
 		}
 	}
 }
 
-// newArena answers NewArena.
-func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64, protect bool) (a ctlsock.Message, err error) {
+// newArena answers NewArena. It creates an arena (the part of a job's heap that one company stores) and opens it for the program.
+func (g *programConn) newArena(
+	ctx context.Context, h *client.Heap, index uint64, protect bool,
+) (a ctlsock.Message, err error) {
 	d, err := h.Directory(ctx)
 	if err == nil {
 		err = needsFiles(ctx, h, d)
@@ -53,26 +63,36 @@ func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64
 	if err != nil {
 		return a, err
 	}
-	companies := d.Companies[1:]
-	c, mode := companies[index%uint64(len(companies))], uint32(0o600)
+
+	companies := d.Companies[1:] // without the directory
+	c := companies[index%uint64(len(companies))]
+	mode := uint32(0o600)
 	file := message.FileChange{Mode: &mode, Reserve: c.Capacity}
 	if protect {
 		file.UID = &g.uid
 	}
 
 	var x *message.Mapping
-	if err := reclaiming(ctx, h, func() (err error) {
+	err = reclaiming(ctx, h, func() (err error) {
 		file.Request = rand.Uint64()
-		x, err = h.MapStep(ctx, &message.Mapping{Address: c.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &file})
+		inCompany := &message.Mapping{Address: c.Base + pageSize}
+		x, err = h.MapStep(ctx, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &file})
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return a, err
 	}
+
+	// Unlink the arena even if it could not be opened, so that it is freed once no program uses it.
 	a, _, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token}, 0)
-	if _, failed := h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: message.ArenaPrefix + g.String()}); err == nil {
-		err = failed
+	_, unlinkErr := h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: message.ArenaPrefix + g.String()})
+	if err == nil {
+		err = unlinkErr
 	}
-	a.Args[4], a.Args[5] = min(c.Capacity, uint64(c.Limit-x.Address)), uint64(len(companies))
+
+	maxSize := min(c.Capacity, uint64(c.Limit-x.Address))
+	a.Args[4] = maxSize
+	a.Args[5] = uint64(len(companies))
 	if protect && d.Format() >= message.CallerFormat { // before that, a leader may run a program that ignores the owner
 		a.Data = []byte{1}
 	}

@@ -27,17 +27,18 @@ const (
 	maxPrefetch = 4 * coherence.MaxRun
 )
 
+// claimRecord is the part of a claim that the supervisor saves for the next worker.
 type claimRecord struct {
 	ID     uint64 // the offset of the locked byte in the file (MAPD3)
 	Memory message.Addr
 	Pid    int
 	Handle bool // the lock is on the memory's inode file instead
-	Inode  bool // this is not a claim: the note carries the inode file to the next worker
+	Inode  bool // this is not a claim: the record only passes the inode file to the next worker
 
 	Start        uint64        // the address of the program's mapping
 	First, Pages int           // the mapped pages; none without a userfaultfd
 	Watched      time.Duration // when the program mapped them
-	Poisoned     []int
+	Poisoned     []int         // lost pages, whose accesses raise SIGBUS
 }
 
 // claim is a program's reference to a shared memory: its open file, and its mapping of that file.
@@ -46,9 +47,9 @@ type claim struct {
 	uffd    uffd.FD
 	unroute func() // nil until the program has mapped the memory
 
-	reads, writes readahead.Tracker
-	nextWrite     int                   // the trigger of the last scan, if that writes; otherwise 0
-	waited        map[int]time.Duration // by ctlsock.WaitUnit
+	reads, writes readahead.Tracker     // detect sequential scans
+	nextWrite     int                   // the trigger page of the last scan, if that scan writes; otherwise 0
+	waited        map[int]time.Duration // the time spent in faults, by ctlsock.WaitUnit
 }
 
 // addressRange returns the program's addresses for those of the given pages that it has mapped.
@@ -57,6 +58,7 @@ func (c *claim) addressRange(first, n int) (start, size uint64) {
 	return c.Start + uint64(from-c.First)*pageSize, uint64(max(to-from, 0)) * pageSize
 }
 
+// wake resumes all of the program's threads that are blocked in a fault on this mapping.
 func (c *claim) wake() {
 	if c.Pages > 0 {
 		c.uffd.Wake(c.addressRange(c.First, c.Pages))
@@ -66,7 +68,8 @@ func (c *claim) wake() {
 // claim opens the memory's pages for a program, or with the flag Handle, its inode file.
 func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 	if len(m.claims) >= maxClaims {
-		if m.sweep(maxClaims); len(m.claims) >= maxClaims {
+		m.sweep(maxClaims)
+		if len(m.claims) >= maxClaims {
 			err = message.Errorf(message.OutOfMemory, "the memory at %s is already open or mapped %d times on this node, which is the limit; close or unmap some of these", m.Address, maxClaims)
 			if flags&ctlsock.Handle != 0 {
 				err = ctlsock.WithErrno{Err: err, Errno: unix.EMFILE}
@@ -74,7 +77,13 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 			return a, err
 		}
 	}
-	c := &claim{claimRecord: claimRecord{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid, Handle: flags&ctlsock.Handle != 0}}
+
+	c := &claim{claimRecord: claimRecord{
+		ID:     rand.Uint64() >> 2,
+		Memory: m.Address,
+		Pid:    pid,
+		Handle: flags&ctlsock.Handle != 0,
+	}}
 	var f memfile.File
 	if c.Handle {
 		f, err = m.openHandle(flags&ctlsock.ReadOnly != 0)
@@ -88,12 +97,17 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 		f.Close()
 		return a, err
 	}
-	m.note(c)
+
+	m.saveClaim(c)
 	m.adopt(c)
-	return ctlsock.Message{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID, uint64(pid)}, FDs: []int{int(f)}}, nil
+	return ctlsock.Message{
+		Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID, uint64(pid)},
+		FDs:  []int{int(f)},
+	}, nil
 }
 
-func (m *memory) note(c *claim) {
+// saveClaim saves a claim with the supervisor, together with its userfaultfd if the program has mapped the memory.
+func (m *memory) saveClaim(c *claim) {
 	if c.Pages > 0 {
 		m.w.keep(keptClaim, c.ID, c.claimRecord, int(c.uffd))
 	} else {
@@ -108,18 +122,28 @@ func (m *memory) adopt(c *claim) {
 		_ = unix.Flock(int(m.inode), unix.LOCK_UN) // the previous worker may have died in process.Flocked
 		return
 	}
-	if m.claims[c.ID], m.used = c, time.Now(); c.Pages == 0 {
+
+	m.claims[c.ID] = c
+	m.used = time.Now()
+	if c.Pages == 0 {
 		return
 	}
+
 	c.waited = map[int]time.Duration{}
-	c.uffd, c.unroute = m.w.faults.Add(c.uffd, &faultRoute{Start: c.Start, Size: uint64(c.Pages) * pageSize, Since: c.Watched, Handle: func(f uffd.Fault) {
-		m.w.Expect()
-		m.do(func() {
-			if c.Pages > 0 { // otherwise the claim was dropped
-				m.fault(c, f)
-			}
-		})
-	}})
+	route := &faultRoute{
+		Start: c.Start,
+		Size:  uint64(c.Pages) * pageSize,
+		Since: c.Watched,
+		Handle: func(f uffd.Fault) {
+			m.w.Expect()
+			m.do(func() {
+				if c.Pages > 0 { // otherwise the claim was dropped
+					m.fault(c, f)
+				}
+			})
+		},
+	}
+	c.uffd, c.unroute = m.w.faults.Add(c.uffd, route)
 	c.wake()
 }
 
@@ -140,7 +164,10 @@ func (m *memory) sweep(inUse int) {
 		}
 		if !ctlsock.Locked(int(file), c.ID) {
 			m.dropClaim(c)
-		} else if inUse--; inUse == 0 {
+			continue
+		}
+		inUse--
+		if inUse == 0 {
 			return
 		}
 	}
@@ -156,6 +183,7 @@ func (m *memory) dropClaim(c *claim) {
 	m.w.keep(keptClaim, c.ID, nil)
 }
 
+// programs lists the programs on this node that use the memory, each once.
 func (m *memory) programs() (all []message.Program) {
 	m.sweep(sweepLimit)
 	for _, c := range m.claims {
@@ -180,35 +208,43 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		m.allow(c, page)
 		return
 	}
-	if slices.ContainsFunc(m.waiters, func(w *waiter) bool {
-		return w.claim == c && uint(page-w.first) < uint(w.n) && w.write == f.Write && w.thread != 0
-	}) {
-		return // a duplicate: a signal interrupted the thread, or another thread waits for the same page
+	alreadyWaiting := slices.ContainsFunc(m.waiters, func(w *waiter) bool {
+		return w.claim == c && w.covers(page) && w.write == f.Write && w.thread != 0
+	})
+	if alreadyWaiting {
+		return // a signal interrupted the thread, or another thread waits for the same page
 	}
+
 	if page > 0 && page == c.nextWrite { // the scan reads each page and then writes it, which would take two transfers
 		f.Write = true
 	}
 	if len(m.links) == 0 {
 		m.prefetchAround(page, f.Write)
 	}
-	began, wanted := time.Now(), m.holder.Wanted(page)
-	u := m.stats.Record(page, c.Pid, f, began)
+
+	began := time.Now()
+	alreadyWanted := m.holder.Wanted(page)
+	stat := m.stats.Record(page, c.Pid, f, began)
 	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
+
 	// A waiting thread holds only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
 	// pages get both.
 	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
-	h, w := &hold{first: first, n: n, write: f.Write, thread: f.Thread}, &waiter{claim: c, thread: f.Thread, first: first, n: n, write: f.Write}
-	if h.growing = n > 1; h.growing {
+	h := &hold{first: first, n: n, write: f.Write, thread: f.Thread}
+	w := &waiter{claim: c, thread: f.Thread, first: first, n: n, write: f.Write}
+	h.growing = n > 1
+	if h.growing {
 		w.hold = h
 	}
+
 	w.then = func(err error) {
-		if m.locked && u.HoldTime > 0 {
+		if m.locked && stat.HoldTime > 0 {
 			m.w.board.Holding.Store(1)
 		}
 		switch {
 		case err == nil:
 			m.allow(c, first)
-			u.Arrived(began)
+			stat.Arrived(began)
 			c.waited[page*pageSize/ctlsock.WaitUnit] += time.Since(began)
 		case !m.has(page):
 			c.wake()
@@ -218,11 +254,15 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		if n > 1 { // if one of the pages is lost, the thread faults again for its own page only
 			c.wake()
 		}
-		if h.growing = false; n > 1 || u.HoldTime > 0 {
-			m.hold(h, u.HoldTime)
+
+		h.growing = false
+		if n > 1 || stat.HoldTime > 0 {
+			m.hold(h, stat.HoldTime)
 		}
 	}
-	if m.wait(w); !wanted && u.HoldTime == 0 { // the neighbors of a contended page are likely to be in use, too
+	m.wait(w)
+
+	if !alreadyWanted && stat.HoldTime == 0 { // the neighbors of a contended page are likely to be in use, too
 		m.readAhead(c, page, f.Write)
 	}
 }
@@ -237,16 +277,21 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 		}
 		scans = &c.writes
 	}
+
 	window := maxWindow
 	if time.Since(m.lostRun) < time.Second {
 		window = busyWindow
 	}
 	p := scans.Miss(page, window)
 	if p.Count > 0 {
-		if m.scanner, c.nextWrite = c, 0; write {
+		m.scanner = c
+		c.nextWrite = 0
+		if write {
 			c.nextWrite = p.Trigger
 		}
 	}
+
+	// A sequential scan skips its trigger page, so that a fault on that page starts the next window.
 	switch p.Stride {
 	case 1:
 		m.want(p.First, p.Trigger-p.First, write)
@@ -264,28 +309,32 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 // extendsWrites reports whether the node may write all of the minBlock pages before a page, or all of those after it.
 func (m *memory) extendsWrites(page int) bool {
 	writable := func(first int) bool {
-		return first >= 0 && first+minBlock <= len(m.table) &&
-			!slices.ContainsFunc(m.table[first:first+minBlock], func(e coherence.Entry) bool { return !e.State().Allows(true) })
+		if first < 0 || first+minBlock > len(m.table) {
+			return false
+		}
+		unwritable := func(e coherence.Entry) bool { return !e.State().Allows(true) }
+		return !slices.ContainsFunc(m.table[first:first+minBlock], unwritable)
 	}
 	return writable(page-minBlock) || writable(page+1)
 }
 
 // allowPrefetched maps pages that arrive before the program needs them, which costs much less than the fault that it saves.
 func (m *memory) allowPrefetched(first int) {
-	awaited := slices.ContainsFunc(m.waiters, func(w *waiter) bool { return uint(first-w.first) < uint(w.n) })
+	awaited := slices.ContainsFunc(m.waiters, func(w *waiter) bool { return w.covers(first) })
 	if m.scanner != nil && !awaited && m.usable(first, false) {
 		m.allow(m.scanner, first)
 	}
 }
 
-// waited answers Waited.
+// waited answers Waited. It sums the time that the program has spent in faults, for each of the first units of the memory.
 func (r request) waited(units uint64) (a ctlsock.Message) {
 	a.Data = make([]byte, 8*min(units, message.WindowSize/ctlsock.WaitUnit))
 	r.m.do(func() {
 		for _, c := range r.m.claims {
 			for unit, d := range c.waited {
 				if c.Pid == r.pid && unit < len(a.Data)/8 {
-					order.PutUint64(a.Data[8*unit:], order.Uint64(a.Data[8*unit:])+uint64(d))
+					sum := a.Data[8*unit:]
+					order.PutUint64(sum, order.Uint64(sum)+uint64(d))
 				}
 			}
 		}
@@ -298,13 +347,14 @@ func (r request) waited(units uint64) (a ctlsock.Message) {
 // order but ascending. The caller has checked that no other node could want the pages.
 func (m *memory) prefetchAround(page int, write bool) {
 	for n := maxPrefetch; n >= minBlock; n /= 4 {
-		first, has := page/n*n, 0
+		first := page / n * n
+		present := 0
 		for _, e := range m.table[max(first-n, 0):min(first+n, len(m.table))] {
 			if e.State().Allows(write) {
-				has++
+				present++
 			}
 		}
-		if has >= n/4 {
+		if present >= n/4 {
 			m.want(first, n, write)
 			return
 		}
@@ -313,7 +363,8 @@ func (m *memory) prefetchAround(page int, write bool) {
 
 // allow gives a program access to a page, and to the following pages that have the same permission.
 func (m *memory) allow(c *claim, page int) {
-	write, n := m.usable(page, true), 1
+	write := m.usable(page, true)
+	n := 1
 	for n < coherence.MaxRun && page+n < len(m.table) && m.usable(page+n, false) && m.usable(page+n, true) == write {
 		n++
 	}
@@ -322,12 +373,13 @@ func (m *memory) allow(c *claim, page int) {
 	}
 }
 
+// poison makes the program's accesses to a lost page raise SIGBUS. The program is told why for the first such page only.
 func (m *memory) poison(c *claim, page int, why error) {
 	if len(c.Poisoned) == 0 {
 		warnProcess(c.Pid, why.Error())
 	}
 	c.Poisoned = append(c.Poisoned, page)
-	m.note(c)
+	m.saveClaim(c)
 	start, _ := c.addressRange(page, 1)
 	c.uffd.Poison(start)
 }
@@ -337,13 +389,15 @@ func (m *memory) retryPoisoned() {
 	m.waiters = slices.DeleteFunc(m.waiters, (*waiter).isPoisonRetry)
 	for _, c := range m.claims {
 		for _, page := range c.Poisoned {
-			m.waiters = append(m.waiters, &waiter{claim: c, first: page, n: 1, then: func(err error) {
+			retry := &waiter{claim: c, first: page, n: 1}
+			retry.then = func(err error) {
 				if err == nil && ctlsock.Locked(int(m.pages), c.ID) {
 					m.allow(c, page)
 					c.Poisoned = slices.DeleteFunc(c.Poisoned, func(p int) bool { return p == page })
-					m.note(c)
+					m.saveClaim(c)
 				}
-			}})
+			}
+			m.waiters = append(m.waiters, retry)
 		}
 	}
 }

@@ -26,7 +26,11 @@ type cluster struct {
 }
 
 func newCluster(w *worker) (*cluster, error) {
-	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: client.Options{Certs: w.certs}.TLS(), Guard: w.guard})
+	t, err := transport.New(transport.Config{
+		Self:  message.NoNode,
+		TLS:   client.Options{Certs: w.certs}.TLS(),
+		Guard: w.guard,
+	})
 	return &cluster{Transport: t, w: w}, err
 }
 
@@ -44,12 +48,14 @@ func (c *cluster) nodes() (all []message.Node) {
 	return append(all, c.w.config.Load().Peers...)
 }
 
+// updatePeers gives the transport the current address of each node, and the injected fault on the link to it.
 func (c *cluster) updatePeers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	peers := map[message.NodeID]transport.Peer{}
 	for _, n := range c.nodes() {
-		if c.SetFault(n.ID, transport.LinkFault(c.w.fault(n.ID))); n.Address != "" {
+		c.SetFault(n.ID, transport.LinkFault(c.w.fault(n.ID)))
+		if n.Address != "" {
 			peers[n.ID] = transport.Peer{Address: n.Address}
 		}
 	}
@@ -58,30 +64,41 @@ func (c *cluster) updatePeers() {
 
 // fault returns the injected fault on the link to a node.
 func (w *worker) fault(to message.NodeID) faults.Link {
-	b := w.config.Load()
-	if b.Frozen {
+	cfg := w.config.Load()
+	if cfg.Frozen {
 		return faults.Link{Cut: true}
 	}
-	return b.Faults.Links[to]
+	return cfg.Faults.Links[to]
 }
 
 // client returns the heap client. It first has to fetch the directory from any reachable node.
 func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
 	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
-		if nodes := c.nodes(); (len(nodes) == 0 || !c.bootstrapFrom(ctx, nodes[i%len(nodes)].ID)) && !wait.Sleep(ctx, 10*time.Millisecond) {
+		nodes := c.nodes()
+		if len(nodes) > 0 && c.bootstrapFrom(ctx, nodes[i%len(nodes)].ID) {
+			continue
+		}
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
 			return nil, message.Errorf(message.Unavailable, "the mapd of node %s cannot reach any node of its cluster; run `status` in the shell to see why", c.w.self.Node)
 		}
 	}
 	return c.heap.Load(), nil
 }
 
+// bootstrapFrom fetches the directory from one node and creates the heap client. It reports whether it succeeded.
 func (c *cluster) bootstrapFrom(ctx context.Context, n message.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	var d message.Directory
-	if a, err := c.Call(ctx, n, message.New(message.DIRECTORY), nil); err != nil || json.Unmarshal(a.Data, &d) != nil || d.Settings.Cluster != c.w.config.Load().Cluster {
+	reply, err := c.Call(ctx, n, message.New(message.DIRECTORY), nil)
+	if err != nil || json.Unmarshal(reply.Data, &d) != nil {
 		return false
 	}
+	if d.Settings.Cluster != c.w.config.Load().Cluster {
+		return false
+	}
+
 	h, err := client.New(client.Config{Carrier: c, Home: c.w.self.Node, Directory: &d})
 	return err == nil && c.heap.CompareAndSwap(nil, h)
 }

@@ -15,8 +15,8 @@ import (
 // which pages it fetches together, and the commands `page` and `hot` show them.
 
 const (
-	maxPageStats  = 4096 // pages per memory for which fault statistics are kept
-	refaultWindow = 300 * time.Microsecond
+	maxPageStats  = 4096                   // pages per memory for which fault statistics are kept
+	refaultWindow = 300 * time.Microsecond // a fault this soon after losing the page indicates thrashing
 	minHold       = 50 * time.Microsecond
 	maxHold       = time.Millisecond
 
@@ -29,13 +29,14 @@ type pageStats map[int]*pageStat
 
 // pageStat records the faults of this node's programs on one page.
 type pageStat struct {
-	faults      uint64
-	waits       [15]time.Duration // the most recent fault latencies
-	second      int64
-	now, before uint64 // arrivals of the page in that second, and in the previous one
-	pid, thread int    // of the last writer
-	offset      int
-	taken       time.Time
+	faults       uint64
+	waits        [15]time.Duration // the most recent fault latencies
+	second       int64             // the Unix time for which arrivals counts
+	arrivals     uint64            // of the page, in that second
+	prevArrivals uint64            // in the second before
+	pid, thread  int               // of the last writer
+	offset       int               // in the page, of the last write
+	taken        time.Time         // when another node last took the page
 	// HoldTime is how long this node holds the page after it arrives, to limit thrashing. It doubles if a fault follows right
 	// after another node takes the page, and halves otherwise.
 	HoldTime time.Duration
@@ -46,20 +47,28 @@ func (all pageStats) Record(page, pid int, f uffd.Fault, now time.Time) *pageSta
 	u := all[page]
 	if u == nil {
 		if len(all) >= maxPageStats {
-			if maps.DeleteFunc(all, func(_ int, u *pageStat) bool { return u.Rate(now) < 2 }); len(all) > maxPageStats/2 {
+			maps.DeleteFunc(all, func(_ int, u *pageStat) bool { return u.Rate(now) < 2 })
+			if len(all) > maxPageStats/2 {
 				clear(all)
 			}
 		}
 		u = new(pageStat)
 		all[page] = u
 	}
+
 	if f.Write {
-		u.pid, u.thread, u.offset = pid, f.Thread, int(f.Address%message.PageSize)
+		u.pid = pid
+		u.thread = f.Thread
+		u.offset = int(f.Address % message.PageSize)
 	}
+
 	if now.Sub(u.taken) < refaultWindow {
 		u.HoldTime = min(max(2*u.HoldTime, minHold), maxHold)
-	} else if u.HoldTime /= 2; u.HoldTime < minHold {
-		u.HoldTime = 0
+	} else {
+		u.HoldTime /= 2
+		if u.HoldTime < minHold {
+			u.HoldTime = 0
+		}
 	}
 	return u
 }
@@ -76,24 +85,29 @@ func (all pageStats) Taken(first, n int) {
 // Woken notes that a thread has slept until now, so its next fault on a page is not a sign of thrashing.
 func (all pageStats) Woken(page int) {
 	if u := all[page]; u != nil {
-		u.taken, u.HoldTime = time.Time{}, 0
+		u.taken = time.Time{}
+		u.HoldTime = 0
 	}
 }
 
 // Range returns the pages to fetch together for a fault: the faulting page and its contended neighbors. A thread
 // that fetched them one at a time would lose each page before it got the next.
 func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
-	is := func(page int) bool {
+	canAdd := func(page int) bool {
 		u := all[page]
-		return u != nil && u.pid != 0 && u.Rate(now) >= contendedRate && n < maxContended
+		contended := u != nil && u.pid != 0 && u.Rate(now) >= contendedRate
+		return contended && n < maxContended
 	}
-	if first, n = page, 1; !write || all[page].HoldTime == 0 {
+
+	first, n = page, 1
+	if !write || all[page].HoldTime == 0 {
 		return first, n
 	}
-	for ; is(first - 1); n++ {
+	for canAdd(first - 1) {
 		first--
+		n++
 	}
-	for is(first + n) {
+	for canAdd(first + n) {
 		n++
 	}
 	return first, n
@@ -101,20 +115,24 @@ func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
 
 // Arrived notes the arrival of the page for a fault.
 func (u *pageStat) Arrived(asked time.Time) {
-	u.Rate(asked)
+	u.Rate(asked) // advances the counters to the current second
 	u.waits[u.faults%uint64(len(u.waits))] = time.Since(asked)
 	u.faults++
-	u.now++
+	u.arrivals++
 }
 
 // Rate returns the number of arrivals in the last full second, or in the current one if that is higher.
 func (u *pageStat) Rate(now time.Time) uint64 {
 	if s := now.Unix(); s == u.second+1 {
-		u.second, u.before, u.now = s, u.now, 0
+		u.second = s
+		u.prevArrivals = u.arrivals
+		u.arrivals = 0
 	} else if s > u.second {
-		u.second, u.before, u.now = s, 0, 0
+		u.second = s
+		u.prevArrivals = 0
+		u.arrivals = 0
 	}
-	return max(u.before, u.now)
+	return max(u.prevArrivals, u.arrivals)
 }
 
 // Describe adds the statistics to a report. It returns the process and thread of the last writer, or zeros.
@@ -122,7 +140,12 @@ func (u *pageStat) Describe(p *message.PageUse) (pid, thread int) {
 	if u == nil || u.faults == 0 {
 		return 0, 0
 	}
-	waits := slices.Sorted(slices.Values(u.waits[:min(u.faults, uint64(len(u.waits)))]))
-	p.Faults, p.Rate, p.WaitUS, p.Offset = u.faults, u.Rate(time.Now()), waits[len(waits)/2].Microseconds(), u.offset
+
+	recent := u.waits[:min(u.faults, uint64(len(u.waits)))]
+	sorted := slices.Sorted(slices.Values(recent))
+	p.Faults = u.faults
+	p.Rate = u.Rate(time.Now())
+	p.WaitUS = sorted[len(sorted)/2].Microseconds() // the median
+	p.Offset = u.offset
 	return u.pid, u.thread
 }

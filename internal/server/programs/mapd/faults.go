@@ -44,6 +44,7 @@ func (r *faultRouter) Add(fd uffd.FD, route *faultRoute) (shared uffd.FD, remove
 	inode := memfile.File(fd).Stat().Ino
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	s := r.spaces[inode]
 	if s != nil {
 		fd.Close()
@@ -55,25 +56,34 @@ func (r *faultRouter) Add(fd uffd.FD, route *faultRoute) (shared uffd.FD, remove
 		r.spaces[inode] = s
 		go r.read(s) // ends when the last route is removed
 	}
+
 	i := len(s.routes)
 	for i > 0 && s.routes[i-1].Since > route.Since {
 		i--
 	}
 	s.routes = slices.Insert(s.routes, i, route)
+
 	return s.fd, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if s.routes = slices.DeleteFunc(s.routes, func(x *faultRoute) bool { return x == route }); len(s.routes) == 0 {
+		s.routes = slices.DeleteFunc(s.routes, func(x *faultRoute) bool { return x == route })
+		if len(s.routes) == 0 {
 			delete(r.spaces, inode)
 			_ = s.file.Close()
 		}
 	}
 }
 
-// read drops a fault that has no route. Whoever adds the route wakes the thread, which then faults again.
+// read dispatches the faults of an address space until its file is closed. It drops a fault that has no route: the caller that
+// later adds the route wakes the thread, which then faults again.
 func (r *faultRouter) read(s *addressSpace) {
-	in, b := nonblock.Wrap(s.file), make([]byte, 16*uffd.MessageSize)
-	for n, err := in.Read(b); err == nil; n, err = in.Read(b) {
+	in := nonblock.Wrap(s.file)
+	b := make([]byte, 16*uffd.MessageSize)
+	for {
+		n, err := in.Read(b)
+		if err != nil {
+			return
+		}
 		for one := range slices.Chunk(b[:n], uffd.MessageSize) {
 			if f, ok := uffd.ParseFault(one); ok {
 				if route := r.find(s, f.Address); route != nil {
@@ -84,6 +94,7 @@ func (r *faultRouter) read(s *addressSpace) {
 	}
 }
 
+// find returns the newest route that contains an address, or nil.
 func (r *faultRouter) find(s *addressSpace, address uint64) *faultRoute {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -30,10 +30,11 @@ import (
 // Workers communicate over dedicated TCP connections, which are reliable and are read by the goroutine that handles the
 // messages. Each side first sends a hello. On a link, frames then follow in one direction:
 //
-//	u32 length of the rest    u64 address and u64 token of the mapping    a grant.Message
+//	u32 length of the rest    u64 address and u64 token of the mapping    a coherence.Message
 
 var order = binary.LittleEndian
 
+// hello identifies the two ends of a connection between workers.
 type hello struct {
 	Magic    [4]byte
 	Cluster  [16]byte
@@ -44,7 +45,7 @@ type hello struct {
 
 const (
 	handshakeTimeout = 3 * time.Second
-	frameHead        = 20
+	frameHead        = 20                    // bytes: the length, the address and the token
 	maxQueued        = 256 << 20             // bytes per link; a link that exceeds this is closed
 	retransmitDelay  = 20 * time.Millisecond // the simulated cost of a dropped packet
 )
@@ -71,11 +72,14 @@ func (h hello) binding() []byte {
 
 // checkHello checks that a hello is for this node and, with certificates, from the node that it names.
 func (w *worker) checkHello(c net.Conn, h hello) error {
-	if own := w.hello(0, false); h.Magic != own.Magic || h.Cluster != own.Cluster || h.To != own.From || h.From >= message.MaxNodes {
+	own := w.hello(0, false)
+	sameCluster := h.Magic == own.Magic && h.Cluster == own.Cluster
+	if !sameCluster || h.To != own.From || h.From >= message.MaxNodes {
 		return errWrongPeer
 	}
 	if s, ok := c.(*tls.Conn); ok {
-		if n, err := certs.NodeIDOf(s.ConnectionState().PeerCertificates[0]); err != nil || n != h.From {
+		certified, err := certs.NodeIDOf(s.ConnectionState().PeerCertificates[0])
+		if err != nil || certified != h.From {
 			return errWrongPeer
 		}
 	}
@@ -84,9 +88,12 @@ func (w *worker) checkHello(c net.Conn, h hello) error {
 
 // greet is the dialer's side of the handshake. It returns the listener's hello.
 func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
-	if err := errors.Join(c.SetDeadline(time.Now().Add(handshakeTimeout)), binary.Write(c, order, own)); err != nil {
+	deadlineErr := c.SetDeadline(time.Now().Add(handshakeTimeout))
+	writeErr := binary.Write(c, order, own)
+	if err := errors.Join(deadlineErr, writeErr); err != nil {
 		return h, err
 	}
+
 	err = binary.Read(c, order, &h)
 	switch {
 	case err != nil:
@@ -105,12 +112,15 @@ func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
 
 // admit is the listener's side of the handshake. It returns the dialer's hello.
 func (w *worker) admit(c net.Conn) (h hello, err error) {
-	if err := errors.Join(c.SetDeadline(time.Now().Add(handshakeTimeout)), binary.Read(c, order, &h)); err != nil {
+	deadlineErr := c.SetDeadline(time.Now().Add(handshakeTimeout))
+	readErr := binary.Read(c, order, &h)
+	if err := errors.Join(deadlineErr, readErr); err != nil {
 		return h, err
 	}
 	if err := w.checkHello(c, h); err != nil {
 		return h, err
 	}
+
 	if w.guard != nil && !auth.SameUser(c) {
 		challenge := hello{Magic: challengeMagic, Session: auth.NewChallenge()}
 		if err := binary.Write(c, order, challenge); err != nil {
@@ -120,7 +130,9 @@ func (w *worker) admit(c net.Conn) (h hello, err error) {
 			return h, err
 		}
 	}
-	return h, errors.Join(binary.Write(c, order, w.hello(h.From, h.Stash)), c.SetDeadline(time.Time{}))
+
+	writeErr := binary.Write(c, order, w.hello(h.From, h.Stash))
+	return h, errors.Join(writeErr, c.SetDeadline(time.Time{}))
 }
 
 // dial connects to the mapd of a node, and returns the connection and that mapd's session.
@@ -135,6 +147,7 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 		config.ServerName, _, _ = net.SplitHostPort(address)
 		c = tls.Client(c, config)
 	}
+
 	h, err := w.greet(c, w.hello(to, stash))
 	if err != nil || h.From != to {
 		_ = c.Close()
@@ -143,23 +156,27 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 	return c, h.Session, nil
 }
 
+// servePeer serves a connection from another worker, which carries either stash requests or the frames of a link.
 func (w *worker) servePeer(raw net.Conn) {
 	defer deadpeer.Watch(raw)()
 	c := raw
 	if w.certs != nil {
 		c = tls.Server(raw, w.certs.Server())
 	}
+
 	w.pending.Add(raw)
 	h, err := w.admit(c)
 	w.pending.Remove(raw)
+
 	switch {
 	case err != nil:
 	case h.Stash:
 		w.stash.Serve(c, h.From, h.Session)
 	default:
 		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x coherence.Message, more bool) {
-			if m := w.memory(a); m != nil && m.Token == token { // the replies about single pages share a write
-				m.run(func() { m.receive(h.From, x) }, !more || x.Pages > 1)
+			if m := w.memory(a); m != nil && m.Token == token {
+				flush := !more || x.Pages > 1 // replies about single pages are batched into one write
+				m.run(func() { m.receive(h.From, x) }, flush)
 			}
 		})
 	}
@@ -170,11 +187,13 @@ func (w *worker) servePeer(raw net.Conn) {
 func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Message, more bool)) {
 	var body bytes.Buffer // grows as data arrives, because the declared length is untrusted
 	r := bufio.NewReaderSize(c, 128<<10)
-	in, head := &io.LimitedReader{R: r}, make([]byte, frameHead)
+	in := &io.LimitedReader{R: r}
+	head := make([]byte, frameHead)
 	for {
 		if _, err := io.ReadFull(in.R, head); err != nil || order.Uint32(head) > maxQueued {
 			return
 		}
+
 		body.Reset()
 		in.N = int64(order.Uint32(head)) - (frameHead - 4)
 		if _, err := body.ReadFrom(in); err != nil || in.N != 0 {
@@ -184,15 +203,22 @@ func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Me
 		if err != nil {
 			return
 		}
-		next, _ := r.Peek(r.Buffered()) // it does not read
-		more := len(next) >= frameHead && bytes.Equal(next[4:frameHead], head[4:]) && uint64(len(next)-4) >= uint64(order.Uint32(next))
-		f(message.Addr(order.Uint64(head[4:])), order.Uint64(head[12:]), x, more)
+
+		next, _ := r.Peek(r.Buffered()) // only what is buffered, so it does not block
+		sameMemory := len(next) >= frameHead && bytes.Equal(next[4:frameHead], head[4:])
+		more := sameMemory && uint64(len(next)-4) >= uint64(order.Uint32(next))
+		address := message.Addr(order.Uint64(head[4:]))
+		token := order.Uint64(head[12:])
+		f(address, token, x, more)
 	}
 }
 
 func appendFrame(b []byte, a message.Addr, token uint64, x *coherence.Message) []byte {
 	at := len(b)
-	b = x.Append(order.AppendUint64(order.AppendUint64(append(b, 0, 0, 0, 0), uint64(a)), token))
+	b = append(b, 0, 0, 0, 0) // the length, which is filled in below
+	b = order.AppendUint64(b, uint64(a))
+	b = order.AppendUint64(b, token)
+	b = x.Append(b)
 	order.PutUint32(b[at:], uint32(len(b)-at-4))
 	return b
 }
@@ -200,8 +226,8 @@ func appendFrame(b []byte, a message.Addr, token uint64, x *coherence.Message) [
 // links has one link to each worker that shares a memory with this one.
 type links struct {
 	w   *worker
-	mu  sync.Mutex // guards all, and each link's users
-	all map[string]*link
+	mu  sync.Mutex       // guards all, and each link's users
+	all map[string]*link // by the peer's listening address
 }
 
 // link is an outgoing connection to another worker. A broken link discards all further messages, so none is delivered after a
@@ -216,17 +242,18 @@ type link struct {
 
 	mu       sync.Mutex      // guards what follows
 	raw      syscall.RawConn // nil with TLS, and until connected
-	next     []byte
-	deferred time.Time // when next began to wait for another message; zero if it is not waiting
+	next     []byte          // frames that have not been flushed
+	deferred time.Time       // when next began to wait for another message; zero if it is not waiting
 	queue    []queuedWrite
 	queued   int // bytes, including those being written
 }
 
 type queuedWrite struct {
 	bytes []byte
-	due   time.Time
+	due   time.Time // an injected fault may delay the write until then
 }
 
+// take returns the link to a worker, and replaces one that is broken or outdated. The caller releases it with give.
 func (s *links) take(to message.Mapper) *link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,12 +271,15 @@ func (s *links) take(to message.Mapper) *link {
 	return l
 }
 
+// give releases links, and disconnects those that have no other user.
 func (s *links) give(all map[message.NodeID]*link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range all {
-		if l.users--; l.users == 0 {
-			if l.disconnect(); s.all[l.to.Listens] == l {
+		l.users--
+		if l.users == 0 {
+			l.disconnect()
+			if s.all[l.to.Listens] == l {
 				delete(s.all, l.to.Listens)
 			}
 		}
@@ -263,7 +293,8 @@ func (s *links) flushDeferred(all bool) {
 	for _, l := range s.all {
 		l.mu.Lock()
 		due := !l.deferred.IsZero() && (all || time.Since(l.deferred) >= nonblock.PollTime)
-		if l.mu.Unlock(); due {
+		l.mu.Unlock()
+		if due {
 			l.flush()
 		}
 	}
@@ -280,6 +311,7 @@ func (l *link) deferFlush() bool {
 	return l.w.Expect()
 }
 
+// put buffers a message until the next flush.
 func (l *link) put(a message.Addr, token uint64, x *coherence.Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -290,10 +322,15 @@ func (l *link) put(a message.Addr, token uint64, x *coherence.Message) {
 func (l *link) flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	b, f := l.next, l.w.fault(l.to.Node)
-	if l.next, l.deferred = b[:0], (time.Time{}); len(b) == 0 || l.ctx.Err() != nil {
+
+	b := l.next
+	f := l.w.fault(l.to.Node)
+	l.next = b[:0]
+	l.deferred = time.Time{}
+	if len(b) == 0 || l.ctx.Err() != nil {
 		return
 	}
+
 	if l.raw != nil && l.queued == 0 && f == (faults.Link{}) {
 		_ = l.raw.Write(func(fd uintptr) bool { // run will see the same error
 			b = b[nonblock.TryWrite(fd, b):]
@@ -303,10 +340,13 @@ func (l *link) flush() {
 	if len(b) == 0 {
 		return
 	}
-	if l.queued += len(b); l.queued > maxQueued {
+
+	// Leave the rest to the link's goroutine.
+	l.queued += len(b)
+	if l.queued > maxQueued {
 		l.disconnect()
 	}
-	l.queue = append(l.queue, queuedWrite{bytes.Clone(b), time.Now().Add(lag(f))})
+	l.queue = append(l.queue, queuedWrite{bytes: bytes.Clone(b), due: time.Now().Add(lag(f))})
 	wait.Signal(l.wake)
 }
 
@@ -324,24 +364,30 @@ func (w *worker) Cut(to message.NodeID) bool {
 	return f.Cut || f.Drop >= 1
 }
 
+// run connects to the peer, and then writes queued frames until the link breaks.
 func (l *link) run() {
 	defer l.disconnect()
+
 	c, _, err := l.w.dial(l.to.Node, l.to.Listens, false)
-	for ; err != nil; c, _, err = l.w.dial(l.to.Node, l.to.Listens, false) { // no message has been lost yet
+	for err != nil { // retrying is safe, because no message has been lost yet
 		if !wait.Sleep(l.ctx, tickInterval) {
 			return
 		}
+		c, _, err = l.w.dial(l.to.Node, l.to.Listens, false)
 	}
+
 	context.AfterFunc(l.ctx, func() { _ = c.Close() })
 	go func() { // the peer sends nothing, so this only detects a closed connection
 		_, _ = c.Read(make([]byte, 1))
 		l.disconnect()
 	}()
+
 	l.mu.Lock()
 	if plain, ok := c.(*net.TCPConn); ok {
 		l.raw, _ = plain.SyscallConn()
 	}
 	l.mu.Unlock()
+
 	for l.drain(c) {
 		select {
 		case <-l.wake:
@@ -357,6 +403,7 @@ func (l *link) drain(c net.Conn) bool {
 	queue := l.queue
 	l.queue = nil
 	l.mu.Unlock()
+
 	for _, p := range queue {
 		time.Sleep(time.Until(p.due))
 		for l.w.Cut(l.to.Node) {

@@ -25,7 +25,7 @@ import (
 
 const fenceTime = message.FenceTime * time.Millisecond
 
-// The questions of a grant.Ask message. Each asks whether the node has something that blocks the asker.
+// The questions of a coherence.Ask message. Each asks whether the node has something that blocks the asker.
 const (
 	askThread    = iota // the thread with the owner ID in Data
 	askExclusive        // an exclusive flock
@@ -34,24 +34,30 @@ const (
 
 // question is an Ask whose answers have not all arrived.
 type question struct {
-	node    message.NodeID
-	what    int
-	owner   uint64
-	missing int
+	node    message.NodeID // the node to ask, or NoNode for all others
+	what    int            // askThread, askExclusive or askAnyLock
+	owner   uint64         // for askThread
+	missing int            // answers that have yet to arrive
 	yes     bool
 	done    func(error)
 }
 
 // locks answers UseLocks, ProbeOwner and ProbeFlock.
 func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
-	m, w, blocked := r.m, r.w, false
+	m, w := r.m, r.w
+	blocked := false
 	switch q.Op {
 	case ctlsock.UseLocks:
+		robust := q.Args[2] != 0
 		// If a user has accepted a loss early, a robust mutex may look free while its holder has yet to be killed.
-		_ = r.until(2*fenceTime, func() bool { return q.Args[2] == 0 || m.accepted == 0 || !m.fencing })
+		_ = r.until(2*fenceTime, func() bool { return !robust || m.accepted == 0 || !m.fencing })
+
 		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)}
 		m.do(func() {
-			if a.Args[0], m.locked, m.holder.KeepSpares = m.accepted, true, true; q.Args[2] != 0 && !m.robust {
+			a.Args[0] = m.accepted
+			m.locked = true
+			m.holder.KeepSpares = true
+			if robust && !m.robust {
 				m.robust = true
 				m.broadcast(coherence.Message{Kind: coherence.Robust})
 			}
@@ -59,17 +65,25 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 		f, err := memfile.File(boardFD).Reopen(unix.O_RDWR)
 		a.FDs = []int{int(f)}
 		return a, err
+
 	case ctlsock.ProbeFlock:
-		blocked, err = r.ask(message.NoNode, askExclusive+int(q.Args[2]&1), 0)
+		// A shared lock conflicts with exclusive ones (askExclusive), and an exclusive lock with all (askAnyLock).
+		exclusive := int(q.Args[2] & 1)
+		blocked, err = r.ask(message.NoNode, askExclusive+exclusive, 0)
+
 	case ctlsock.ProbeOwner:
-		node := board.NodeOf(q.Args[3])
-		blocked, err = r.ask(node, askThread, q.Args[3])
-		if err == nil && !blocked && q.Args[2] != 0 {
+		robust := q.Args[2] != 0
+		owner := q.Args[3]
+		node := board.NodeOf(owner)
+		blocked, err = r.ask(node, askThread, owner)
+		if err == nil && !blocked && robust {
 			m.do(func() { // the new owner could not repair anything if the pages of the old one's machine stayed lost
-				blocked = slices.ContainsFunc(m.view.Absent(), func(x message.Mapper) bool { return x.Node == node }) && m.acceptLoss()
+				absent := slices.ContainsFunc(m.view.Absent(), func(x message.Mapper) bool { return x.Node == node })
+				blocked = absent && m.acceptLoss()
 			})
 		}
 	}
+
 	if blocked {
 		a.Args[0] = 1
 	}
@@ -79,29 +93,46 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 // ask reports whether a node, or with NoNode any other node, answers a question with yes. A node that is not a member counts as
 // no, once it has had the time to fence its programs (MAPD6).
 func (r request) ask(node message.NodeID, what int, owner uint64) (yes bool, err error) {
-	m, id, q := r.m, rand.Uint64(), &question{node: node, what: what, owner: owner}
+	m := r.m
+	id := rand.Uint64()
+	q := &question{node: node, what: what, owner: owner}
 	defer m.do(func() { delete(m.questions, id) })
-	if err = r.await(time.After(usableLease), func(done func(error)) {
-		q.done, m.questions[id] = done, q
-		if m.expire(); m.epoch != 0 && m.holder.Begun() {
+
+	err = r.await(time.After(usableLease), func(done func(error)) {
+		q.done = done
+		m.questions[id] = q
+		m.expire()
+		if m.epoch != 0 && m.holder.Begun() {
 			m.sendQuestion(id, q)
 		}
-	}); message.CodeOf(err) == message.Timeout {
+	})
+	if message.CodeOf(err) == message.Timeout {
 		err = message.Errorf(message.Timeout, "node %s has no answer from a node that uses the memory at %s, which is unreachable or runs an older dmalloc; run `status` in the shell to see why", m.w.self.Node, m.Address)
 	}
 	return err != nil || q.yes, err
 }
 
-// sendQuestion runs again in each epoch, until the question is answered.
+// sendQuestion sends a question to the members that it concerns. It runs again in each epoch, until the question is answered.
 func (m *memory) sendQuestion(id uint64, q *question) {
 	q.missing = 0
 	for _, to := range m.view.Members {
-		if to.Left == 0 && (to.Node == q.node || q.node == message.NoNode && to.Node != m.w.self.Node) {
+		askAll := q.node == message.NoNode
+		addressed := to.Node == q.node || (askAll && to.Node != m.w.self.Node)
+		if to.Left == 0 && addressed {
 			q.missing++
-			m.Send(to.Node, coherence.Message{Kind: coherence.Ask, Epoch: m.epoch, First: q.what, Stamp: id, Data: order.AppendUint64(nil, q.owner)})
+			m.Send(to.Node, coherence.Message{
+				Kind:  coherence.Ask,
+				Epoch: m.epoch,
+				First: q.what,
+				Stamp: id,
+				Data:  order.AppendUint64(nil, q.owner),
+			})
 		}
 	}
-	if q.yes = m.fencing && (q.node == message.NoNode || q.missing == 0); q.yes || q.missing == 0 {
+
+	// While an expired member may still hold locks, a question that no current member can settle is answered with yes.
+	q.yes = m.fencing && (q.node == message.NoNode || q.missing == 0)
+	if q.yes || q.missing == 0 {
 		m.answered(id)
 	}
 }
@@ -111,8 +142,8 @@ func (m *memory) answered(id uint64) {
 	delete(m.questions, id)
 }
 
-// handleLockMessage handles the messages of this file that belong to the current epoch. A node answers only those who have the
-// same members as itself, so two nodes that ask at the same time always see each other.
+// handleLockMessage handles the current epoch's messages about locks. A node answers only nodes that are in the same epoch, and
+// so know the same members. Two nodes that ask at the same time therefore always see each other.
 func (m *memory) handleLockMessage(from message.NodeID, x coherence.Message) {
 	switch q := m.questions[x.Stamp]; {
 	case x.Kind == coherence.Robust:
@@ -120,10 +151,17 @@ func (m *memory) handleLockMessage(from message.NodeID, x coherence.Message) {
 	case x.Kind == coherence.Prefetch && m.has(x.First) && len(m.claims) > 0:
 		m.want(x.First, 1, true)
 	case x.Kind == coherence.Ask && len(x.Data) == 8:
-		yes := x.First == askThread && m.w.board.Alive(order.Uint64(x.Data)) || x.First != askThread && flocked(m.inode, x.First == askAnyLock)
+		var yes bool
+		if x.First == askThread {
+			yes = m.w.board.Alive(order.Uint64(x.Data))
+		} else {
+			yes = flocked(m.inode, x.First == askAnyLock)
+		}
 		m.Send(from, coherence.Message{Kind: coherence.Answer, Epoch: x.Epoch, Stamp: x.Stamp, Write: yes})
 	case x.Kind == coherence.Answer && q != nil:
-		if q.missing, q.yes = q.missing-1, x.Write; q.yes || q.missing == 0 {
+		q.missing--
+		q.yes = x.Write
+		if q.yes || q.missing == 0 {
 			m.answered(x.Stamp)
 		}
 	}
@@ -143,12 +181,19 @@ func (w *worker) Waiting(q *ctlsock.Message) {
 	case m == nil:
 	case q.Op == ctlsock.Notify:
 		w.Expect()
-		m.do(func() { m.broadcast(coherence.Message{Kind: coherence.Wake, Stamp: q.Args[1], Write: q.Args[2] != 0}) })
-	default: // the holder of the lock needs the page to release it
 		m.do(func() {
-			m.release(func(h *hold) bool { return h.thread == int(q.Args[2]) && !h.growing })
-			if q.Args[3] != 0 {
-				m.Send(board.NodeOf(q.Args[3]), coherence.Message{Kind: coherence.Prefetch, Epoch: m.epoch, First: int(q.Args[1] / pageSize)})
+			offset, willWrite := q.Args[1], q.Args[2] != 0
+			m.broadcast(coherence.Message{Kind: coherence.Wake, Stamp: offset, Write: willWrite})
+		})
+	default: // Asleep: the holder of the lock needs the page to release it
+		m.do(func() {
+			m.release(func(h *hold) bool {
+				thread := int(q.Args[2])
+				return h.thread == thread && !h.growing
+			})
+			if owner := q.Args[3]; owner != 0 {
+				page := int(q.Args[1] / pageSize)
+				m.Send(board.NodeOf(owner), coherence.Message{Kind: coherence.Prefetch, Epoch: m.epoch, First: page})
 			}
 		})
 	}
@@ -160,6 +205,7 @@ func (m *memory) acceptLoss() bool {
 	if d := m.w.cluster.dir.Load(); d == nil || d.Format() < message.AcceptedFormat {
 		return false
 	}
+
 	if !m.accepting && !m.fencing {
 		m.accepting = true
 		q := m.message(message.MAP, message.MapAccept, []byte("{}"))
@@ -180,7 +226,10 @@ func (m *memory) recovers(c *claim, page int) bool {
 		return false
 	}
 	start, _ := c.addressRange(page, 1)
-	return m.accepting || m.w.board.Locking(c.Pid, start) && m.acceptLoss()
+	if m.accepting {
+		return true
+	}
+	return m.w.board.Locking(c.Pid, start) && m.acceptLoss()
 }
 
 // noteAccepted publishes that the mapping's lost pages were replaced, before any program can read them.
@@ -204,6 +253,7 @@ func (m *memory) fenceIfOverdue() {
 	}
 }
 
+// fence kills this node's programs that hold a lock in the memory.
 func (m *memory) fence(why string) {
 	var holders *board.Board
 	if m.robust {

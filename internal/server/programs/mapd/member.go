@@ -28,11 +28,11 @@ const (
 
 // membership is a node's state as a member of a mapping.
 type membership struct {
-	view         *message.Mapping
-	epoch        uint64 // 0 if the node is not in an epoch
-	home         *coherence.Home
+	view         *message.Mapping // the mapping as of the last epoch that the node entered
+	epoch        uint64           // 0 if the node is not in an epoch
+	home         *coherence.Home  // nil unless this node is the mapping's home
 	links        map[message.NodeID]*link
-	turn         uint64
+	turn         uint64    // the version of the recall list that the node has
 	closing      bool      // a request is waiting for the mapping to end
 	unlinked     bool      // the memory is freed when its last member leaves
 	fencing      bool      // an expired member may still have programs that hold locks
@@ -40,10 +40,10 @@ type membership struct {
 	missed       uint64    // the last epoch in which a member left
 	lostDeadline time.Time // programs wait for that member until then
 
-	joined    bool // false if the node must request a new epoch
-	flushing  bool // a flush is running, to drop the node's pages
-	leaving   bool // the node has no pages that matter, and accepts no new programs
-	interrupt context.CancelFunc
+	joined    bool               // false if the node must request a new epoch
+	flushing  bool               // a flush is running, to drop the node's pages
+	leaving   bool               // the node has no pages that matter, and accepts no new programs
+	interrupt context.CancelFunc // cancels the membership request in flight
 }
 
 // rejoin requests a new epoch, which is how the protocol recovers from any lost message.
@@ -54,9 +54,11 @@ func (m *memory) rejoin() {
 	m.joined = false
 }
 
+// message returns a request about this mapping, in the current epoch, for the company's leader.
 func (m *memory) message(op message.Op, step uint64, data []byte) *message.Message {
 	x := message.New(op)
-	x.Address, x.Data = m.Address, data
+	x.Address = m.Address
+	x.Data = data
 	message.Set(x, message.MapRequest{Step: step, Token: m.Token, Epoch: m.epoch})
 	return x
 }
@@ -66,10 +68,15 @@ func (m *memory) runMembership() {
 	for m.ctx.Err() == nil {
 		var q *message.Message
 		ctx, cancel := context.WithTimeout(m.ctx, usableLease)
-		if m.do(func() { q, m.interrupt = m.due(), cancel }) {
+		open := m.do(func() {
+			q = m.due()
+			m.interrupt = cancel
+		})
+		if open {
 			sent := boottime.Exact()
 			a, err := m.w.cluster.callLeader(ctx, q)
-			if m.do(func() { m.handleReply(q, a, err, sent) }); err != nil {
+			m.do(func() { m.handleReply(q, a, err, sent) })
+			if err != nil {
 				wait.Sleep(ctx, tickInterval)
 			}
 		}
@@ -87,6 +94,7 @@ func (m *memory) due() *message.Message {
 	case m.leaving:
 		return m.message(message.MAP, message.MapLeave, message.JSON(me))
 	}
+
 	r := message.Renewal{Member: m.w.self, Turn: m.turn}
 	all := m.programs()
 	for _, p := range all[:min(3, len(all))] {
@@ -98,9 +106,10 @@ func (m *memory) due() *message.Message {
 	return m.message(message.RENEW, 0, message.JSON(r))
 }
 
+// handleReply applies the outcome of the membership request q: the reply a, or err. A renewed lease counts from the time sent.
 func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duration) {
 	m.expire()
-	var news message.Renewed
+
 	switch code := message.CodeOf(err); {
 	case code == message.Missing:
 		m.close("the cluster continued without this node, or was restored from a snapshot")
@@ -112,24 +121,40 @@ func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duratio
 		m.leaving = false
 	case q.Value == message.MapLeave || code == message.Fenced:
 		m.freeze()
-	case err == nil && m.joined && !m.leaving && boottime.Exact() < sent+usableLease && json.Unmarshal(a.Data, &news) == nil:
-		if news.Mapping != nil && !m.enter(news.Mapping) {
-			return
+	case err == nil && m.joined && !m.leaving:
+		var news message.Renewed
+		inTime := boottime.Exact() < sent+usableLease
+		if inTime && json.Unmarshal(a.Data, &news) == nil {
+			m.renew(&news, sent)
 		}
-		m.renewed, m.until, m.turn = sent, sent+usableLease, news.Turn
-		m.unlinked = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Free })
-		m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close && !r.Free })
-		m.fencing = news.Fencing
-		if m.home != nil {
-			m.home.Recall(news.Recalls)
-		}
+	}
+}
+
+// renew applies the reply to a successful RENEW. It enters the new epoch, if there is one, and extends the lease.
+func (m *memory) renew(news *message.Renewed, sent time.Duration) {
+	if news.Mapping != nil && !m.enter(news.Mapping) {
+		return
+	}
+
+	m.renewed = sent
+	m.until = sent + usableLease
+	m.turn = news.Turn
+	m.unlinked = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Free })
+	m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close && !r.Free })
+	m.fencing = news.Fencing
+	if m.home != nil {
+		m.home.Recall(news.Recalls)
 	}
 }
 
 // enter starts an epoch. It returns false if it had to close the memory instead.
 func (m *memory) enter(v *message.Mapping) bool {
 	if since := v.Member(m.w.self.Node).Since; since != m.since {
-		if m.holder.Freeze(); m.holder.Wipe() || m.locked && m.since != 0 && m.accepted != v.Accepted {
+		// The log has added this node anew, so the pages from an earlier membership are void.
+		m.holder.Freeze()
+		lostWrites := m.holder.Wipe()
+		lostLocks := m.locked && m.since != 0 && m.accepted != v.Accepted
+		if lostWrites || lostLocks {
 			m.close("its node was partitioned, and the loss of its writes was accepted")
 			return false
 		}
@@ -137,19 +162,29 @@ func (m *memory) enter(v *message.Mapping) bool {
 	}
 	m.noteAccepted(v)
 	m.jobs = v.Scratch()
-	links, before := m.links, m.home
-	m.view, m.epoch, m.links, m.home, m.held = v, v.Epoch, map[message.NodeID]*link{}, nil, nil
+
+	oldLinks, oldHome := m.links, m.home
+	m.view = v
+	m.epoch = v.Epoch
+	m.links = map[message.NodeID]*link{}
+	m.home = nil
+	m.held = nil
+
+	// Take the new links before releasing the old ones, so that connections to remaining members stay open.
 	for _, x := range v.Members {
 		if x.Left > m.missed {
-			m.missed, m.lostDeadline = x.Left, time.Now().Add(lostTime)
+			m.missed = x.Left
+			m.lostDeadline = time.Now().Add(lostTime)
 		}
 		if x.Left == 0 && x.Node != m.w.self.Node {
 			m.links[x.Node] = m.w.links.take(x)
 		}
 	}
-	m.w.links.give(links)
-	if clear(m.lost); v.Home == m.w.self.Node {
-		m.home = coherence.NewHome(*v, before, m, m)
+	m.w.links.give(oldLinks)
+
+	clear(m.lost)
+	if v.Home == m.w.self.Node {
+		m.home = coherence.NewHome(*v, oldHome, m, m)
 	}
 	m.resize(v)
 	m.holder.Enter(v)
@@ -165,9 +200,12 @@ func (m *memory) expire() {
 	m.fenceIfOverdue()
 }
 
+// freeze revokes the programs' access to all pages, and requests a new epoch.
 func (m *memory) freeze() {
 	m.holder.Freeze()
-	m.until, m.epoch, m.held = 0, 0, nil
+	m.until = 0
+	m.epoch = 0
+	m.held = nil
 	m.release(func(*hold) bool { return true })
 	m.rejoin()
 }
@@ -176,15 +214,29 @@ func (m *memory) freeze() {
 // deadline has passed, and closes the memory.
 func (m *memory) tick(late bool) time.Duration {
 	m.expire()
-	if m.stopping() && (late || m.until == 0 && time.Since(m.used) > usableLease) {
-		m.close("its node stopped before it could save the memory")
-		return math.MaxInt64
+	if m.stopping() {
+		outOfTime := late || (m.until == 0 && time.Since(m.used) > usableLease)
+		if outOfTime {
+			m.close("its node stopped before it could save the memory")
+			return math.MaxInt64
+		}
 	}
+
 	m.checkInode()
 	m.saveDeferred()
-	if m.sweep(sweepLimit); len(m.claims) > 0 && !m.stopping() {
+	m.sweep(sweepLimit)
+	if len(m.claims) > 0 && !m.stopping() {
 		m.used = time.Now()
 	}
+
+	m.rejoinIfBroken()
+	m.leaveIfIdle()
+	m.serve()
+	return cmp.Or(m.until, math.MaxInt64)
+}
+
+// rejoinIfBroken requests a new epoch if a link has broken, or if the home needs one.
+func (m *memory) rejoinIfBroken() {
 	for _, l := range m.links {
 		if l.ctx.Err() != nil && m.epoch != 0 {
 			m.epoch = 0 // so that a broken link requests only one new epoch
@@ -192,37 +244,59 @@ func (m *memory) tick(late bool) time.Duration {
 		}
 	}
 	if m.home != nil && m.epoch != 0 {
-		if m.home.ReleaseSpares(); m.home.NeedsNewEpoch() {
+		m.home.ReleaseSpares()
+		if m.home.NeedsNewEpoch() {
 			m.epoch = 0
 			m.rejoin()
 		}
 	}
-	switch {
-	case !m.idle() || m.flushing || m.leaving:
-	case m.unlinked && len(m.claims) == 0 && m.epoch != 0 && len(m.links) == 0 && len(m.view.Awaited) == 0:
+}
+
+// leaveIfIdle starts to leave a memory that this node no longer needs. It first saves the pages, unless nobody can use them again.
+func (m *memory) leaveIfIdle() {
+	if !m.idle() || m.flushing || m.leaving {
+		return
+	}
+
+	unreferenced := m.unlinked && len(m.claims) == 0
+	lastMember := m.epoch != 0 && len(m.links) == 0
+	if unreferenced && lastMember && len(m.view.Awaited) == 0 {
 		m.leaving = true // without saving: the step fails if another node has joined, and otherwise frees the memory
 		m.interrupt()
-	default:
-		m.flushing = true
-		m.flush(&flush{n: m.count(), drop: true, then: m.leave})
+		return
 	}
-	m.serve()
-	return cmp.Or(m.until, math.MaxInt64)
+	m.flushing = true
+	m.flush(&flush{n: m.count(), drop: true, then: m.leave})
 }
 
 // idle reports whether the node should save its pages and leave. It keeps those of a job, whose heap the leader discards at its end.
 func (m *memory) idle() bool {
-	return m.stopping() || len(m.claims) == 0 && !(m.jobs && m.unlinked) && (m.closing || m.unlinked || time.Since(m.used) >= idleTime)
+	switch {
+	case m.stopping():
+		return true
+	case len(m.claims) > 0, m.jobs && m.unlinked:
+		return false
+	}
+	return m.closing || m.unlinked || time.Since(m.used) >= idleTime
 }
 
 // stopping reports whether the memory must be left because the node stops. mapd outlives its node for a job's ranks (MAPD5).
 func (m *memory) stopping() bool {
-	return m.w.leaving.Load() && !(m.jobs && len(m.claims) > 0 && m.w.outlives.Load())
+	if !m.w.leaving.Load() {
+		return false
+	}
+	servesRanks := m.jobs && len(m.claims) > 0 && m.w.outlives.Load()
+	return !servesRanks
 }
 
 // serves reports whether a memory exists and continues to serve programs.
-func (m *memory) serves() (does bool) {
-	return m != nil && m.do(func() { does = !m.stopping() }) && does
+func (m *memory) serves() bool {
+	if m == nil {
+		return false
+	}
+	serving := false
+	open := m.do(func() { serving = !m.stopping() })
+	return open && serving
 }
 
 // leave runs after an idle memory is flushed. A node remains a member while it has data of a unit with lost pages, unless the
@@ -236,12 +310,14 @@ func (m *memory) leave(err error) {
 		m.leaving = true
 		m.interrupt()
 	case err == nil && m.locked: // the log has everything now, and the next epoch discards the spares
-		m.locked, m.holder.KeepSpares = false, false
+		m.locked = false
+		m.holder.KeepSpares = false
 		m.rejoin()
 	case err != nil && (m.closing || m.stopping()):
 		go m.do(func() { m.close("its node stopped") }) // deferred, because a message is being handled
 	case err != nil:
-		m.used, m.unlinked = time.Now(), false // until the next renewal
+		m.used = time.Now()
+		m.unlinked = false // until the next renewal
 	}
 }
 
@@ -261,10 +337,12 @@ func (m *memory) Save(first int, data []byte, then func()) {
 
 func (m *memory) Load(first, n int, then func(data []byte)) {
 	q := m.message(message.MAPS, message.MapsLoad, nil)
-	q.Address, q.Size = m.Address+message.Addr(first)*pageSize, uint64(n)*pageSize
+	q.Address = m.Address + message.Addr(first)*pageSize
+	q.Size = uint64(n) * pageSize
 	m.log(q, then)
 }
 
+// log sends q to the company's leader in the background. It calls then with the reply's data, unless the epoch has changed.
 func (m *memory) log(q *message.Message, then func(data []byte)) {
 	epoch := m.epoch
 	go func() { // bounded, because the home limits its jobs

@@ -19,6 +19,7 @@ import (
 
 const pageSize = message.PageSize
 
+// memoryRecord identifies a shared memory and its size. The supervisor saves it for the next worker.
 type memoryRecord struct {
 	Address     message.Addr
 	Size, Token uint64 // Size is the length of the pages file: that of the allocation, or 0 for an empty File
@@ -72,13 +73,13 @@ type memory struct {
 	table     []coherence.Entry
 	holder    *coherence.Holder
 	own       []coherence.Message // messages from this node to itself
-	deferDone bool                // during handle
-	unsent    []*link
-	buffer    []byte
+	deferDone bool                // during handle: a Done message may wait for the next message on its link
+	unsent    []*link             // links with messages to flush
+	buffer    []byte              // see scratch
 	claims    map[uint64]*claim
 	inode     memfile.File // the file behind handles; -1 until the first is opened
 	used      time.Time    // when a program last used it
-	shedAt    time.Time
+	shedAt    time.Time    // when shed last dropped the pages
 	waiters   []*waiter
 	holds     []*hold
 	held      []coherence.Message // messages that wait for holds to end
@@ -88,15 +89,15 @@ type memory struct {
 	deferrals uint64    // counts the requests with ctlsock.Later
 	scanner   *claim    // the last one for which pages were prefetched
 	lostRun   time.Time // when another node last took several pages at once
-	serial    uint64
+	serial    uint64    // the ID of the last flush
 	sleeps    []*sleep
 	questions map[uint64]*question
 	stats     pageStats
 }
 
 // createMemory creates the files for a mapping that this node has just joined.
-func createMemory(w *worker, note memoryRecord) (*memory, error) {
-	pages, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size), 0)
+func createMemory(w *worker, record memoryRecord) (*memory, error) {
+	pages, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(record.Address), record.Token), int(record.Size), 0)
 	if err != nil {
 		return nil, err
 	}
@@ -105,23 +106,36 @@ func createMemory(w *worker, note memoryRecord) (*memory, error) {
 		pages.Close()
 		return nil, err
 	}
-	m, err := newMemory(w, note, pages, spares)
+	m, err := newMemory(w, record, pages, spares)
 	if err != nil {
 		pages.Close()
 		spares.Close()
 		return nil, err
 	}
-	m.saveRecord(note)
+
+	m.saveRecord(record)
 	return m, nil
 }
 
-func newMemory(w *worker, note memoryRecord, pages, spares memfile.File) (m *memory, err error) {
-	m = &memory{memoryRecord: note, w: w, pages: pages, spares: spares, inode: -1, used: time.Now(),
-		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, questions: map[uint64]*question{}, stats: pageStats{}}
-	if err := m.mapTable(note.count()); err != nil {
+// newMemory returns the state for a memory's files, which are either new or inherited from the previous worker.
+func newMemory(w *worker, record memoryRecord, pages, spares memfile.File) (m *memory, err error) {
+	m = &memory{
+		memoryRecord: record,
+		w:            w,
+		pages:        pages,
+		spares:       spares,
+		inode:        -1,
+		used:         time.Now(),
+		claims:       map[uint64]*claim{},
+		lost:         map[int]bool{},
+		flushes:      map[uint64]*flush{},
+		questions:    map[uint64]*question{},
+		stats:        pageStats{},
+	}
+	if err := m.mapTable(record.count()); err != nil {
 		return nil, err
 	}
-	m.dropRecord(1 - note.Slot) // left over if the previous worker died during a resize
+	m.dropRecord(1 - record.Slot) // left over if the previous worker died during a resize
 	m.ctx, m.end = context.WithCancel(context.Background())
 	return m, nil
 }
@@ -135,7 +149,10 @@ func (m *memory) mapTable(n int) error {
 	if m.mapped != nil {
 		_ = unix.Munmap(m.mapped)
 	}
-	m.mapped, m.leaseState, m.table = mapped, &memfile.As[leaseState](mapped)[0], memfile.As[coherence.Entry](mapped[pageSize:])
+
+	m.mapped = mapped
+	m.leaseState = &memfile.As[leaseState](mapped)[0]
+	m.table = memfile.As[coherence.Entry](mapped[pageSize:])
 	m.holder = coherence.NewHolder(m.w.self.Node, m.table, m, m)
 	m.holder.KeepSpares = m.locked
 	return nil
@@ -152,12 +169,15 @@ func (m *memory) run(f func(), send bool) bool {
 	if m.holder == nil {
 		return false
 	}
+
 	f()
-	for i := 0; i < len(m.own) && m.holder != nil; i++ {
+	for i := 0; i < len(m.own) && m.holder != nil; i++ { // handling a message may append more, or close the memory
 		m.receive(m.w.self.Node, m.own[i])
 	}
 	clear(m.own)
-	if m.own = m.own[:0]; send {
+	m.own = m.own[:0]
+
+	if send {
 		for _, l := range m.unsent {
 			l.flush()
 		}
@@ -173,7 +193,8 @@ func (m *memory) Send(to message.NodeID, x coherence.Message) {
 		m.own = append(m.own, x)
 	} else if l := m.links[to]; l != nil {
 		l.put(m.Address, m.Token, &x)
-		if !m.deferDone || x.Kind != coherence.Done || !l.deferFlush() {
+		deferred := m.deferDone && x.Kind == coherence.Done && l.deferFlush()
+		if !deferred {
 			m.unsent = append(m.unsent, l)
 		}
 	}
@@ -191,7 +212,7 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 				m.want(int(x.Stamp/pageSize), 1, x.Write)
 			}
 		}
-	case x.Epoch != m.epoch || m.epoch == 0:
+	case x.Epoch != m.epoch || m.epoch == 0: // stale, so it is dropped
 	case x.Kind.ForLocks():
 		m.handleLockMessage(from, x)
 	case x.Kind.ForHome():
@@ -209,7 +230,8 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 // handle passes a message to the holder. The acknowledgement of a page that nobody contends for can wait for the next request.
 func (m *memory) handle(x coherence.Message) bool {
 	u := m.stats[x.First]
-	m.deferDone = x.Kind == coherence.Bytes && x.Pages == 1 && u != nil && u.Rate(time.Now()) == 0
+	singlePage := x.Kind == coherence.Bytes && x.Pages == 1
+	m.deferDone = singlePage && u != nil && u.Rate(time.Now()) == 0
 	defer func() { m.deferDone = false }()
 	return m.holder.Handle(x)
 }
@@ -218,7 +240,8 @@ func (m *memory) handle(x coherence.Message) bool {
 func (m *memory) handled(x coherence.Message) {
 	switch x.Kind {
 	case coherence.Give, coherence.Drop, coherence.Downgrade:
-		if m.stats.Taken(x.First, x.Pages); x.Pages > 1 {
+		m.stats.Taken(x.First, x.Pages)
+		if x.Pages > 1 {
 			m.lostRun = time.Now()
 		}
 		return
@@ -245,10 +268,14 @@ func (m *memory) scratch(n int) []byte {
 
 // Fill and the methods up to Stow implement coherence.Memory.
 func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
-func (m *memory) Punch(first, n int)          { m.pages.Punch(first*pageSize, n*pageSize) }
+
+func (m *memory) Punch(first, n int) { m.pages.Punch(first*pageSize, n*pageSize) }
+
 func (m *memory) Unstow(first, n int) {
-	m.Fill(first, m.spares.Read(m.scratch(n), sparesOffset+first*pageSize))
+	spare := m.spares.Read(m.scratch(n), sparesOffset+first*pageSize)
+	m.Fill(first, spare)
 }
+
 func (m *memory) Forget(first, n int) { m.spares.Punch(sparesOffset+first*pageSize, n*pageSize) }
 
 func (m *memory) Protect(first, n int) {
@@ -261,7 +288,8 @@ func (m *memory) Protect(first, n int) {
 
 func (m *memory) Read(first, n int) []byte {
 	b := m.scratch(n)
-	clear(b[len(m.pages.Read(m.clip(b, first), first*pageSize)):])
+	read := m.pages.Read(m.clip(b, first), first*pageSize)
+	clear(b[len(read):])
 	return b
 }
 
@@ -279,13 +307,16 @@ func (m *memory) close(why string) {
 		c.wake()
 		m.dropClaim(c)
 	}
+
 	m.dropRecord(m.Slot)
 	m.closeInode()
 	m.w.links.give(m.links)
 	m.end()
-	m.holder, _ = nil, unix.Munmap(m.mapped)
+	_ = unix.Munmap(m.mapped)
+	m.holder = nil // marks the memory as closed
 	m.pages.Close()
 	m.spares.Close()
+
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	delete(m.w.memories, m.Address)

@@ -45,6 +45,7 @@ func posixName(text []byte) string {
 	return fmt.Sprintf("shm-%.40s-%x", plain, sum[:8])
 }
 
+// String names the program for users, with its process ID and node.
 func (g *programConn) String() string {
 	return fmt.Sprintf("%s (%d) on node %s", processName(g.pid), g.pid, g.w.self.Node)
 }
@@ -54,61 +55,78 @@ func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Messag
 	createsByName := q.Args[0] == 0 && q.Args[3]&ctlsock.Create != 0 && message.IsName(nameOf(q))
 	for {
 		a, err := g.openOnce(byname.Begin(ctx), h, q)
-		if !createsByName || message.CodeOf(err) != message.NotAllocated || !wait.Sleep(ctx, pollInterval) {
+		retry := createsByName && message.CodeOf(err) == message.NotAllocated
+		if !retry || !wait.Sleep(ctx, pollInterval) {
 			return a, err
 		}
 	}
 }
 
+// openOnce finds or creates the memory that a request names, and opens it for the program.
 func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Message) (a ctlsock.Message, err error) {
-	note, flags := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
+	record := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}
+	flags := q.Args[3]
+
 	switch {
-	case note.Address != 0:
-	case strings.HasPrefix(note.Name, "0x"):
-		note.Address, err = message.ParseAddr(note.Name)
-		note.Name = ""
+	case record.Address != 0:
+	case strings.HasPrefix(record.Name, "0x"):
+		record.Address, err = message.ParseAddr(record.Name)
+		record.Name = ""
 	case flags&(ctlsock.Create|ctlsock.Nameless) != 0:
 		err = reclaiming(ctx, h, func() error {
-			made, err := h.MapWith(ctx, note.Name, note.Size, flags&(ctlsock.Only|ctlsock.Nameless) != 0)
-			note.Address = made.Address
+			mustBeNew := flags&(ctlsock.Only|ctlsock.Nameless) != 0
+			made, err := h.MapWith(ctx, record.Name, record.Size, mustBeNew)
+			record.Address = made.Address
 			return err
 		})
 	default:
-		note.Address, err = h.Named(ctx, note.Name)
+		record.Address, err = h.Named(ctx, record.Name)
 	}
 	if err == nil {
-		a, _, err = g.attach(ctx, h, note, flags)
+		a, _, err = g.attach(ctx, h, record, flags)
 	}
-	if _, named := byname.From(ctx).Checkable(note.Address); named && err == nil {
+
+	if _, named := byname.From(ctx).Checkable(record.Address); named && err == nil {
 		// This node may have been a member already, and then no request has checked the name.
-		if _, err := h.Lookup(ctx, note.Address); err != nil {
+		if _, err := h.Lookup(ctx, record.Address); err != nil {
 			a.Close()
 			return ctlsock.Message{}, err
 		}
 	}
+
 	if err == nil && flags&ctlsock.Nameless != 0 {
-		_, err = h.MapStep(ctx, &message.Mapping{Address: note.Address}, message.MapUnlink, message.MapStep{By: g.String()})
+		mapping := &message.Mapping{Address: record.Address}
+		_, err = h.MapStep(ctx, mapping, message.MapUnlink, message.MapStep{By: g.String()})
 	}
 	return a, err
 }
 
 // attach joins a mapping and opens it for the program. For a handle, it waits for the current attributes and returns them.
-func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRecord, flags uint64) (a ctlsock.Message, f message.File, err error) {
+func (g *programConn) attach(
+	ctx context.Context, h *client.Heap, record memoryRecord, flags uint64,
+) (a ctlsock.Message, f message.File, err error) {
 	// mapd sees no token, so it cannot tell an admin's program from others. Only the ranks of a job may open its protected memory.
 	// They get the mapping's token from their launcher, and run as a user who controls mapd anyway.
 	controlsMapd := g.uid == 0 || int(g.uid) == os.Geteuid()
-	mayBeRank := note.Token != 0 && controlsMapd
+	mayBeRank := record.Token != 0 && controlsMapd
 
 	for err == nil && len(a.FDs) == 0 {
 		var m *memory
-		if m, err = g.w.join(ctx, h, note); m != nil {
+		m, err = g.w.join(ctx, h, record)
+		if m != nil {
 			m.do(func() {
-				switch m.expire(); {
-				case m.leaving, note.Token > m.Token, note.Token == 0 && !m.joined && len(m.claims) == 0: // a newer object may have its address
-				case note.Token != 0 && note.Token != m.Token:
+				m.expire()
+				superseded := record.Token > m.Token
+				maybeSuperseded := record.Token == 0 && !m.joined && len(m.claims) == 0
+
+				// A case that neither fails nor claims the memory leads to another attempt.
+				switch {
+				case m.leaving, superseded, maybeSuperseded: // a newer object may have its address
+				case record.Token != 0 && record.Token != m.Token:
 					err = gone(m.Address)
-				case note.Size > m.Size:
-					err = message.Errorf(message.OutOfBounds, "the memory at %s has only %s, but %s were requested", m.Address, message.SizeText(m.Size), message.SizeText(note.Size))
+				case record.Size > m.Size:
+					err = message.Errorf(message.OutOfBounds, "the memory at %s has only %s, but %s were requested",
+						m.Address, message.SizeText(m.Size), message.SizeText(record.Size))
 				case !mayBeRank && m.view == nil: // the first RENEW tells whether the memory is protected
 				case !mayBeRank && m.view.Protected():
 					err = message.Errorf(message.Forbidden, "the allocation at %s is the memory of a program that runs with --threads, "+
@@ -121,44 +139,55 @@ func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRec
 				}
 			})
 		}
+
 		if err == nil && len(a.FDs) == 0 && !wait.Sleep(ctx, pollInterval) {
-			err = message.Errorf(message.Timeout, "the company of the memory at %s is not responding; run `status` in the shell to see why", note.Address)
+			err = message.Errorf(message.Timeout, "the company of the memory at %s is not responding; run `status` in the shell to see why", record.Address)
 		}
 	}
 	return a, f, err
 }
 
 // join makes this node a member of a mapping, unless it already is. It returns nil, nil if another goroutine is joining.
-func (w *worker) join(ctx context.Context, h *client.Heap, note memoryRecord) (m *memory, err error) {
-	if w.leaving.Load() && !w.memory(note.Address).serves() {
+func (w *worker) join(ctx context.Context, h *client.Heap, record memoryRecord) (m *memory, err error) {
+	if w.leaving.Load() && !w.memory(record.Address).serves() {
 		return nil, message.Errorf(message.Unavailable, "node %s is stopping", w.self.Node)
 	}
+
 	w.mu.Lock()
-	if m = w.memories[note.Address]; m != nil || w.opening[note.Address] {
+	m = w.memories[record.Address]
+	if m != nil || w.opening[record.Address] {
 		w.mu.Unlock()
 		return m, nil
 	}
-	w.opening[note.Address] = true
+	w.opening[record.Address] = true
 	w.mu.Unlock()
+
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if delete(w.opening, note.Address); m != nil {
-			m.joined, w.memories[note.Address] = true, m
+		delete(w.opening, record.Address)
+		if m != nil {
+			m.joined = true
+			w.memories[record.Address] = m
 			go m.runMembership()
 		}
 	}()
-	if x, err := h.Lookup(ctx, note.Address); err != nil {
+
+	if x, err := h.Lookup(ctx, record.Address); err != nil {
 		return nil, err
-	} else if x.Address != note.Address {
-		return nil, message.Errorf(message.InvalidArgument, "%s is inside the allocation at %s; open the start address instead", note.Address, x.Address)
+	} else if x.Address != record.Address {
+		return nil, message.Errorf(message.InvalidArgument, "%s is inside the allocation at %s; open the start address instead", record.Address, x.Address)
 	}
-	x, err := h.MapStep(ctx, &message.Mapping{Address: note.Address, Token: note.Token}, message.MapJoin, message.MapStep{Member: w.self, Scratch: true})
+
+	mapping := &message.Mapping{Address: record.Address, Token: record.Token}
+	x, err := h.MapStep(ctx, mapping, message.MapJoin, message.MapStep{Member: w.self, Scratch: true})
 	if err != nil {
 		return nil, err
 	}
-	note.Size, note.Exact, note.Token = x.Size, x.Size, x.Token
-	return createMemory(w, note)
+	record.Size = x.Size
+	record.Exact = x.Size
+	record.Token = x.Token
+	return createMemory(w, record)
 }
 
 // unlink handles Unlink. It removes the name; the memory remains until its last program closes it.
@@ -181,6 +210,7 @@ func (g *programConn) unlink(ctx context.Context, h *client.Heap, name string) e
 	return err
 }
 
+// gone returns the error for a request about a memory that this node has closed.
 func gone(a message.Addr) error {
 	return message.Errorf(message.Fenced, "the program's mapping of the shared memory at %s is no longer valid on this node; open it again", a)
 }

@@ -31,8 +31,8 @@ func (w *worker) DialStash(n message.NodeID, address string) (net.Conn, uint64, 
 	return w.dial(n, address, true)
 }
 
-func (w *worker) KeepSwap(k swap.Kind, id uint64, note any, fds ...int) {
-	w.keep(keptSwap+uint32(k), id, note, fds...)
+func (w *worker) KeepSwap(k swap.Kind, id uint64, record any, fds ...int) {
+	w.keep(keptSwap+uint32(k), id, record, fds...)
 }
 
 func (w *worker) KeepStash(n message.NodeID, session uint64, f memfile.File) {
@@ -43,6 +43,7 @@ func (w *worker) KeepStash(n message.NodeID, session uint64, f memfile.File) {
 	}
 }
 
+// Locate starts a node's mapd if necessary, and returns the address at which it listens.
 func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
 	if n == w.self.Node {
 		return w.self.Listens, nil
@@ -55,10 +56,12 @@ func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
 	return r.Listens, err
 }
 
+// Others returns the cluster's other nodes: far ones are on other machines, and near ones are on this machine.
 func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.Node) {
 	if h, err := w.cluster.client(ctx); err == nil && refresh {
 		_, _ = h.Decided(ctx) // the caller retries
 	}
+
 	d := w.cluster.dir.Load()
 	if d == nil || d.Node(w.self.Node) == nil {
 		return nil, nil
@@ -78,16 +81,25 @@ func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.
 // watchMemoryPressure frees memory whenever it is scarce, and publishes the state of paged-out pages, for as long as the
 // worker runs.
 func (w *worker) watchMemoryPressure() {
-	root, pid := os.DirFS("/"), uint64(os.Getpid())
+	root := os.DirFS("/")
+	pid := uint64(os.Getpid())
 	var published message.PagingStatus
 	var publishedAt string // a node that adopts mapd may use its other socket
 	for range time.Tick(pressureInterval) {
-		spare, now := swap.Spare(root, pid, minFreeShare), message.PagingStatus{Copies: w.heaps.Copies()}
-		now.NoRoom = int64(now.Copies[1]) > max(spare, 0)
-		if at := w.config.Load().Socket; (publishedAt != at || published != now) && ctlsock.SetPaging(at, now) == nil {
-			published, publishedAt = now, at
+		spare := swap.Spare(root, pid, minFreeShare)
+		status := message.PagingStatus{Copies: w.heaps.Copies()}
+		status.NoRoom = int64(status.Copies[1]) > max(spare, 0)
+
+		socket := w.config.Load().Socket
+		if publishedAt != socket || published != status {
+			if err := ctlsock.SetPaging(socket, status); err == nil {
+				published = status
+				publishedAt = socket
+			}
 		}
-		if w.full.Store(spare < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
+
+		w.full.Store(spare < 0)
+		if w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
 			for _, m := range w.all() {
 				m.do(m.shed)
 			}
@@ -101,6 +113,9 @@ func (w *worker) watchMemoryPressure() {
 func (m *memory) shed() {
 	if !m.flushing && time.Since(m.shedAt) >= idleTime {
 		m.flushing = true
-		m.flush(&flush{n: m.count(), drop: true, then: func(error) { m.flushing, m.shedAt = false, time.Now() }})
+		m.flush(&flush{n: m.count(), drop: true, then: func(error) {
+			m.flushing = false
+			m.shedAt = time.Now()
+		}})
 	}
 }

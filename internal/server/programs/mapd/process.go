@@ -39,12 +39,16 @@ func warnProcess(pid int, text string) {
 		memfile.File(process).Close()
 	}
 	if err != nil { // Yama forbids it between unrelated processes; the fallback fails only for sockets
-		if fd, err = unix.Open(fmt.Sprintf("/proc/%d/fd/2", pid), unix.O_WRONLY|unix.O_APPEND|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0); err != nil {
+		const flags = unix.O_WRONLY | unix.O_APPEND | unix.O_NONBLOCK | unix.O_NOCTTY | unix.O_CLOEXEC
+		fd, err = unix.Open(fmt.Sprintf("/proc/%d/fd/2", pid), flags, 0)
+		if err != nil {
 			return
 		}
 	}
 	defer memfile.File(fd).Close()
-	if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0); n != 0 {
+
+	ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
+	if ready != 0 {
 		_, _ = unix.Write(fd, []byte("dmalloc: "+text+"\n"))
 	}
 }
@@ -74,8 +78,9 @@ func flockHolders(f memfile.File) (pids []int) {
 	if !flocked(f, true) {
 		return nil
 	}
+
 	own := f.Stat()
-	file := fmt.Sprintf(" %02x:%02x:%d ", unix.Major(own.Dev), unix.Minor(own.Dev), own.Ino)
+	file := fmt.Sprintf(" %02x:%02x:%d ", unix.Major(own.Dev), unix.Minor(own.Dev), own.Ino) // as fdinfo names it
 	paths, _ := filepath.Glob("/proc/[0-9]*/fdinfo/*")
 	for _, path := range paths {
 		text, _ := os.ReadFile(path) // the descriptor may have been closed

@@ -17,6 +17,7 @@ func (w *worker) serveAlias() {
 	if file == w.aliasFile {
 		return
 	}
+
 	l, err := net.FileListener(file)
 	if err != nil {
 		return // out of file descriptors; the next tick tries again
@@ -24,12 +25,13 @@ func (w *worker) serveAlias() {
 	if old := w.alias; old != nil {
 		time.AfterFunc(requestTimeout, func() { _ = old.Close() }) // it may have pending connections
 	}
-	w.aliasFile, w.alias = file, l
+	w.aliasFile = file
+	w.alias = l
 	go w.programSlots.accept(l, w.serveProgram)
 }
 
-// serveProgram handles the requests on one connection of a program. If the connection is a line (see ctlsock.Announce), it
-// passes it to package swap.
+// serveProgram handles the requests on one connection of a program. If the connection is a line (the one-way connection that a
+// program shares with its children; see ctlsock.Announce), it passes it to package swap.
 func (w *worker) serveProgram(c net.Conn) {
 	g := &programConn{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w, uid: unknownUser}
 	g.control(func(fd int) {
@@ -38,8 +40,10 @@ func (w *worker) serveProgram(c net.Conn) {
 			g.uid = peerCred.Uid
 		}
 	})
+
 	for q, err := g.Receive(); err == nil; q, err = g.Receive() {
-		if q.Op >= ctlsock.Announce && q.Op <= ctlsock.Asleep {
+		isLine := q.Op >= ctlsock.Announce && q.Op <= ctlsock.Asleep
+		if isLine {
 			g.control(func(fd int) {
 				if line, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil {
 					w.heaps.Line(line, &q)
@@ -48,14 +52,17 @@ func (w *worker) serveProgram(c net.Conn) {
 			q.Close()
 			break
 		}
+
 		a, err := g.answer(&q)
-		if q.Close(); err != nil {
+		q.Close()
+		if err != nil {
 			a.Close()
 			a = ctlsock.Refusal(err)
 		}
 		_ = g.Send(a) // Receive detects a program that has disconnected
 		a.Close()
 	}
+
 	if g.put != nil {
 		_ = g.put(nil)
 	}

@@ -16,8 +16,14 @@ import (
 // maxHotPages is the number of pages in a node's report.
 const maxHotPages = 32
 
+// pageUse describes this node's state of one page, and its programs' faults on it.
 func (m *memory) pageUse(page int) message.PageUse {
-	p := message.PageUse{Node: m.w.self.Node, Address: m.Address + message.Addr(page)*pageSize, State: "absent", Version: m.table[page].Stamp()}
+	p := message.PageUse{
+		Node:    m.w.self.Node,
+		Address: m.Address + message.Addr(page)*pageSize,
+		State:   "absent",
+		Version: m.table[page].Stamp(),
+	}
 	switch s := m.holder.State(page); {
 	case s == coherence.Exclusive:
 		p.State = "exclusive"
@@ -35,24 +41,42 @@ func (m *memory) pageUse(page int) message.PageUse {
 // report returns the state of this node's memories, with statistics for the page at an address, or for the hottest pages if
 // the address is 0.
 func (w *worker) report(page message.Addr) message.MapdReport {
-	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.Bytes(), Memories: w.heaps.Report(processName)}
+	r := message.MapdReport{
+		Pid:      os.Getpid(),
+		Session:  w.self.Session,
+		Listens:  w.self.Listens,
+		Stashed:  w.stash.Bytes(),
+		Memories: w.heaps.Report(processName),
+	}
+
 	for _, n := range w.config.Load().Peers {
 		if n.Address != "" && len(r.Nodes) < 3 {
 			r.Nodes = append(r.Nodes, n.Address)
 		}
 	}
 	r.Nodes = append(r.Nodes, w.config.Load().Listen) // last, because it may be a wildcard, which no certificate names
+
 	for _, m := range w.all() {
 		m.do(func() {
 			valid, _ := m.holder.Holds()
-			x := message.Mapped{Kind: message.SharedMemory, Address: m.Address, Elsewhere: uint64(valid) * pageSize, Programs: m.programs()}
+			x := message.Mapped{
+				Kind:      message.SharedMemory,
+				Address:   m.Address,
+				Elsewhere: uint64(valid) * pageSize,
+				Programs:  m.programs(),
+			}
 			if m.home != nil && m.epoch != 0 {
 				lost, _ := m.home.Lost()
-				x.Here, x.Elsewhere, x.Lost = x.Elsewhere, 0, uint64(lost)*pageSize
+				x.Here = x.Elsewhere
+				x.Elsewhere = 0
+				x.Lost = uint64(lost) * pageSize
 			}
-			if r.Memories = append(r.Memories, x); uint64(page-m.Address) < m.Size {
+			r.Memories = append(r.Memories, x)
+
+			if uint64(page-m.Address) < m.Size {
 				r.Pages = append(r.Pages, m.pageUse(int((page-m.Address)/pageSize)))
 			}
+
 			for i, u := range m.stats {
 				if page == 0 && u.Rate(time.Now()) > 2 { // a read followed by a write already counts as two arrivals
 					r.Pages = append(r.Pages, m.pageUse(i))
@@ -60,6 +84,7 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 			}
 		})
 	}
+
 	slices.SortFunc(r.Pages, func(a, b message.PageUse) int { return cmp.Compare(b.Rate, a.Rate) })
 	r.Pages = r.Pages[:min(len(r.Pages), maxHotPages)]
 	return r

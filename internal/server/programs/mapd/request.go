@@ -37,6 +37,7 @@ type request struct {
 	first, n     int // the pages of the range
 }
 
+// control calls f with the connection's descriptor.
 func (g *programConn) control(f func(fd int)) {
 	if raw, err := g.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { f(int(fd)) })
@@ -52,33 +53,22 @@ func (g *programConn) left() (is bool) {
 	return is
 }
 
+// answer executes one request of a program, and returns the reply.
 func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) {
+	isFileOp := q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock
+	isFileNameOp := q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile
+	isRangeOp := q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put
+	holding := g.put != nil
+
 	switch {
-	case g.put != nil && q.Op == ctlsock.Put:
-		err, g.put = g.put(q.Data), nil
-	case q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock || q.Op == ctlsock.Waited:
+	case holding && q.Op == ctlsock.Put:
+		err = g.put(q.Data)
+		g.put = nil
+	case isFileOp, q.Op == ctlsock.Waited:
 		return g.file(q)
-	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink || q.Op == ctlsock.NewArena || q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile:
-		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
-		defer cancel()
-		h, err := g.w.cluster.client(ctx)
-		if err != nil {
-			return a, err
-		}
-		switch q.Op {
-		case ctlsock.Unlink:
-			return a, g.unlink(ctx, h, nameOf(*q))
-		case ctlsock.NewArena:
-			return g.newArena(ctx, h, q.Args[0], q.Args[1]&ctlsock.Protected != 0)
-		case ctlsock.OpenFile:
-			return g.openFile(ctx, h, q)
-		case ctlsock.FindFile:
-			return g.findFile(ctx, h, posixName(q.Data))
-		case ctlsock.UnlinkFile:
-			return a, g.unlinkFile(ctx, h, q)
-		}
-		return g.open(ctx, h, *q)
-	case q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put && g.put == nil:
+	case q.Op == ctlsock.Open, q.Op == ctlsock.Unlink, q.Op == ctlsock.NewArena, isFileNameOp:
+		return g.answerFromCluster(q)
+	case isRangeOp && !holding:
 		a.Data, err = g.shared(q)
 	case q.Op == ctlsock.Device:
 		fd, err := uffd.OpenDevice()
@@ -94,16 +84,50 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 	return a, err
 }
 
+// answerFromCluster handles the requests that create, open or remove a memory. They all need a client of the cluster.
+func (g *programConn) answerFromCluster(q *ctlsock.Message) (a ctlsock.Message, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	h, err := g.w.cluster.client(ctx)
+	if err != nil {
+		return a, err
+	}
+
+	switch q.Op {
+	case ctlsock.Unlink:
+		return a, g.unlink(ctx, h, nameOf(*q))
+	case ctlsock.NewArena:
+		return g.newArena(ctx, h, q.Args[0], q.Args[1]&ctlsock.Protected != 0)
+	case ctlsock.OpenFile:
+		return g.openFile(ctx, h, q)
+	case ctlsock.FindFile:
+		return g.findFile(ctx, h, posixName(q.Data))
+	case ctlsock.UnlinkFile:
+		return a, g.unlinkFile(ctx, h, q)
+	}
+	return g.open(ctx, h, *q)
+}
+
 // shared handles the requests for a shared memory.
 func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
+	address, claimID := message.Addr(q.Args[0]), q.Args[1]
+	m := g.w.memory(address)
+	if m == nil {
+		return nil, gone(address)
+	}
 	var c *claim
 	var size uint64
-	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
-	m := r.m
-	if m == nil || !m.do(func() { c, size = m.claims[q.Args[1]], m.Size }) || c == nil {
-		return nil, gone(message.Addr(q.Args[0]))
+	open := m.do(func() {
+		c = m.claims[claimID]
+		size = m.Size
+	})
+	if !open || c == nil {
+		return nil, gone(address)
 	}
-	if q.Op == ctlsock.Watch || q.Op == ctlsock.Fence || q.Op == ctlsock.Accept { // a mapping may extend past the end, and the memory may grow into it
+
+	r := request{programConn: g, m: m, offset: q.Args[2], size: q.Args[3]}
+	if q.Op == ctlsock.Watch || q.Op == ctlsock.Fence || q.Op == ctlsock.Accept {
+		// A mapping may extend past the end, and the memory may grow into it.
 		size = math.MaxInt64
 	}
 	if r.size == 0 || r.offset >= size || r.size > size-r.offset {
@@ -111,22 +135,33 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	}
 	r.first = int(r.offset / pageSize)
 	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
+
 	switch flags := q.Args[4]; q.Op {
 	case ctlsock.Watch:
 		return nil, r.watch(c, q)
 	case ctlsock.Get:
 		return nil, r.pages(&waiter{write: flags&ctlsock.Write != 0}, nil, func(done func(error)) { done(nil) })
 	case ctlsock.Hold:
-		return r.hold(&hold{first: r.first, write: flags&ctlsock.Write != 0, copied: flags&ctlsock.Copy != 0, growing: true})
+		return r.hold(&hold{
+			first:   r.first,
+			write:   flags&ctlsock.Write != 0,
+			copied:  flags&ctlsock.Copy != 0,
+			growing: true,
+		})
 	case ctlsock.Sync:
 		return nil, r.sync(flags)
 	case ctlsock.Fence:
-		return nil, r.until(usableLease, func() bool { m.expire(); return m.until != 0 })
+		return nil, r.until(usableLease, func() bool {
+			m.expire()
+			return m.until != 0
+		})
 	case ctlsock.Wait:
-		return nil, r.sleep(uint32(q.Args[4]), int64(q.Args[5]))
+		value, timeoutMS := uint32(q.Args[4]), int64(q.Args[5])
+		return nil, r.sleep(value, timeoutMS)
 	case ctlsock.Wake:
 		m.do(func() {
-			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: int(min(q.Args[4], math.MaxInt32))}
+			waiters := int(min(q.Args[4], math.MaxInt32))
+			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: waiters}
 			m.broadcast(x)
 			m.Send(g.w.self.Node, x)
 		})
@@ -135,15 +170,22 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	return nil, r.accept()
 }
 
+// watch answers Watch. It takes the program's userfaultfd, and starts to serve the faults in the program's mapping.
 func (r request) watch(c *claim, q *ctlsock.Message) error {
-	if len(q.FDs) != 1 || q.Args[4]%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(q.Args[4], pageSize) != nil {
+	start := q.Args[4]
+	if len(q.FDs) != 1 || start%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(start, pageSize) != nil {
 		return message.Errorf(message.InvalidArgument, "mapd did not receive the program's userfaultfd; it may have too many open files")
 	}
+
 	r.m.do(func() {
 		if c.unroute == nil && r.m.claims[c.ID] == c { // otherwise the request is a duplicate
-			c.Start, c.First, c.Pages, c.uffd, q.FDs = q.Args[4], r.first, r.n, uffd.FD(q.FDs[0]), nil
+			c.Start = start
+			c.First = r.first
+			c.Pages = r.n
+			c.uffd = uffd.FD(q.FDs[0])
+			q.FDs = nil // the claim owns the descriptor now
 			c.Watched = boottime.Exact()
-			r.m.note(c)
+			r.m.saveClaim(c)
 			r.m.adopt(c)
 		}
 	})
@@ -154,7 +196,9 @@ func (r request) watch(c *claim, q *ctlsock.Message) error {
 func (r request) await(timeout <-chan time.Time, begin func(done func(error))) error {
 	result := make(chan error, 1)
 	r.m.do(func() { begin(func(err error) { result <- err }) })
-	for look := time.Tick(2 * tickInterval); ; {
+
+	poll := time.Tick(2 * tickInterval)
+	for {
 		select {
 		case err := <-result:
 			return err
@@ -162,7 +206,7 @@ func (r request) await(timeout <-chan time.Time, begin func(done func(error))) e
 			return gone(r.m.Address)
 		case <-timeout:
 			return message.Errorf(message.Timeout, "timed out waiting for a wake-up at %s", r.m.Address+message.Addr(r.offset))
-		case <-look:
+		case <-poll:
 			if r.left() {
 				return context.Canceled
 			}
@@ -170,15 +214,17 @@ func (r request) await(timeout <-chan time.Time, begin func(done func(error))) e
 	}
 }
 
-// pages waits for the request's pages, and calls here when the last one has arrived.
-func (r request) pages(w *waiter, timeout <-chan time.Time, here func(done func(error))) error {
+// pages waits for the request's pages. When the last one has arrived, it calls arrived under the memory's lock.
+func (r request) pages(w *waiter, timeout <-chan time.Time, arrived func(done func(error))) error {
 	defer r.m.do(func() { r.m.waiters = slices.DeleteFunc(r.m.waiters, func(x *waiter) bool { return x == w }) })
 	return r.await(timeout, func(done func(error)) {
-		w.first, w.n, w.then = r.first, r.n, func(err error) {
+		w.first = r.first
+		w.n = r.n
+		w.then = func(err error) {
 			if err != nil {
 				done(err)
 			} else {
-				here(done)
+				arrived(done)
 			}
 		}
 		r.m.expire()
@@ -186,15 +232,21 @@ func (r request) pages(w *waiter, timeout <-chan time.Time, here func(done func(
 	})
 }
 
+// hold answers Hold. It keeps the pages on this node until the program sends Put, and returns their contents if h.copied is set.
 func (r request) hold(h *hold) (data []byte, err error) {
 	m := r.m
 	if r.size > ctlsock.MaxData {
-		return nil, message.Errorf(message.InvalidArgument, "cannot hold %s in one call: the limit is %s", message.SizeText(r.size), message.SizeText(ctlsock.MaxData))
+		return nil, message.Errorf(message.InvalidArgument, "cannot hold %s in one call: the limit is %s",
+			message.SizeText(r.size), message.SizeText(ctlsock.MaxData))
 	}
+
 	put := func(data []byte) error {
 		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was partitioned; nothing was copied back; get the pages again", m.Address+message.Addr(r.offset), ctlsock.HoldTime))
 		m.do(func() {
-			if m.expire(); slices.Contains(m.holds, h) && h.write && h.copied && uint64(len(data)) == r.size {
+			m.expire()
+			stillHeld := slices.Contains(m.holds, h)
+			copiesBack := h.write && h.copied && uint64(len(data)) == r.size
+			if stillHeld && copiesBack {
 				m.pages.Write(data, int(r.offset))
 			}
 			if m.release(func(x *hold) bool { return x == h }) {
@@ -203,9 +255,11 @@ func (r request) hold(h *hold) (data []byte, err error) {
 		})
 		return err
 	}
+
 	err = r.pages(&waiter{write: h.write, hold: h}, nil, func(done func(error)) {
 		h.growing = false
-		if m.hold(h, ctlsock.HoldTime); h.copied {
+		m.hold(h, ctlsock.HoldTime)
+		if h.copied {
 			m.Protect(r.first, r.n)
 			data = m.pages.Read(make([]byte, r.size), int(r.offset))
 		}
@@ -229,14 +283,17 @@ func (r request) sleep(value uint32, ms int64) error {
 	if ms >= 0 {
 		timeout = time.After(time.Duration(min(max(ms, 1), math.MaxInt32)) * time.Millisecond)
 	}
+
 	m, s := r.m, &sleep{offset: r.offset}
 	err := r.pages(&waiter{}, timeout, func(done func(error)) {
 		if order.Uint32(m.pages.Read(make([]byte, 4), int(r.offset))) != value {
 			done(nil)
 			return
 		}
-		s.then, m.sleeps = done, append(m.sleeps, s)
+		s.then = done
+		m.sleeps = append(m.sleeps, s)
 	})
+
 	m.do(func() {
 		if i := slices.Index(m.sleeps, s); i >= 0 {
 			m.sleeps = slices.Delete(m.sleeps, i, i+1)
@@ -248,14 +305,18 @@ func (r request) sleep(value uint32, ms int64) error {
 }
 
 // until polls a condition that depends on a reply from the company's leader. It fails with Fenced on timeout.
-func (r request) until(timeout time.Duration, so func() bool) error {
-	for end, is := time.Now().Add(timeout), false; time.Now().Before(end); time.Sleep(pollInterval) {
-		if !r.m.do(func() { is = so() }) {
+func (r request) until(timeout time.Duration, condition func() bool) error {
+	end := time.Now().Add(timeout)
+	met := false
+	for time.Now().Before(end) {
+		open := r.m.do(func() { met = condition() })
+		if !open {
 			return gone(r.m.Address)
 		}
-		if is {
+		if met {
 			return nil
 		}
+		time.Sleep(pollInterval)
 	}
 	return message.Errorf(message.Fenced, "node %s cannot reach the company of the memory at %s, so other nodes may continue without this node's writes", r.w.self.Node, r.m.Address)
 }
@@ -265,12 +326,17 @@ func (r request) accept() error {
 	ctx, cancel := context.WithTimeout(r.m.ctx, requestTimeout)
 	defer cancel()
 	m, q := r.m, message.New(message.MAP)
-	q.Address, q.Token, q.Value, q.Data = m.Address, m.Token, message.MapAccept, []byte("{}")
+	q.Address = m.Address
+	q.Token = m.Token
+	q.Value = message.MapAccept
+	q.Data = []byte("{}")
+
 	a, err := r.w.cluster.callLeader(ctx, q)
 	if err != nil {
 		return err
 	}
 	return r.until(requestTimeout, func() bool {
-		return m.epoch >= a.MapReply().Epoch && m.holder.Begun() && !slices.ContainsFunc(m.waiters, (*waiter).isPoisonRetry)
+		begun := m.epoch >= a.MapReply().Epoch && m.holder.Begun()
+		return begun && !slices.ContainsFunc(m.waiters, (*waiter).isPoisonRetry)
 	})
 }

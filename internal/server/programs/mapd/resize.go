@@ -30,12 +30,15 @@ func (m *memory) dropRecord(slot uint64) {
 // holds both the old record and the new one, in different slots.
 func (m *memory) resize(v *message.Mapping) {
 	next := m.memoryRecord
-	if next.Size, next.Exact = v.Size, v.Attributes().Size; next.Exact == 0 {
+	next.Size = v.Size
+	next.Exact = v.Attributes().Size
+	if next.Exact == 0 {
 		next.Size = 0
 	}
 	if next == m.memoryRecord {
 		return
 	}
+
 	if end := int(min(m.Exact, next.Exact)); end%pageSize != 0 { // programs may have stored bytes after the end
 		m.pages.Punch(end, pageSize-end%pageSize)
 		m.spares.Punch(sparesOffset+end, pageSize-end%pageSize)
@@ -45,16 +48,20 @@ func (m *memory) resize(v *message.Mapping) {
 		m.Exact = next.Exact
 		return
 	}
+
 	if kept := int((next.Size + pageSize - 1) / pageSize); kept < len(m.table) {
 		clear(m.table[kept:])
 		clear(m.stats)
 		m.Forget(kept, len(m.table)-kept)
 	}
+
 	next.Slot = 1 - m.Slot
 	m.saveRecord(next)
 	m.pages.Resize(int(next.Size))
 	m.dropRecord(m.Slot)
-	m.Size, m.Exact, m.Slot = next.Size, next.Exact, next.Slot
+	m.Size = next.Size
+	m.Exact = next.Exact
+	m.Slot = next.Slot
 	must("resize a page table", m.mapTable(m.count()))
 }
 
@@ -67,7 +74,8 @@ func (m *memory) inodeID() uint64 { return 1<<63 | uint64(m.Address) }
 // opened with O_RDONLY by O_DSYNC, which fcntl cannot clear.
 func (m *memory) openHandle(readOnly bool) (memfile.File, error) {
 	if m.inode < 0 {
-		f, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shm-%x-%x", uint64(m.Address), m.Token), 0, unix.F_SEAL_WRITE|unix.F_SEAL_SEAL)
+		name := fmt.Sprintf("dmalloc-shm-%x-%x", uint64(m.Address), m.Token)
+		f, err := memfile.NewSealed(name, 0, unix.F_SEAL_WRITE|unix.F_SEAL_SEAL)
 		if err != nil {
 			return -1, err
 		}
@@ -75,6 +83,7 @@ func (m *memory) openHandle(readOnly bool) (memfile.File, error) {
 		m.w.keep(keptClaim, m.inodeID(), claimRecord{ID: m.inodeID(), Memory: m.Address, Inode: true}, int(f))
 		m.publish()
 	}
+
 	flags := unix.O_WRONLY
 	if readOnly {
 		flags |= unix.O_DSYNC
@@ -93,7 +102,8 @@ func (m *memory) publish() {
 	if m.inode < 0 {
 		return
 	}
-	f, s := m.view.Attributes(), m.inode.Stat()
+	f := m.view.Attributes()
+	s := m.inode.Stat()
 	if uint64(s.Size) != f.Size {
 		m.inode.Resize(int(f.Size))
 	}

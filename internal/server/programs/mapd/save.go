@@ -11,25 +11,35 @@ import (
 // flush is a pending request for the home to save pages to the log.
 type flush struct {
 	first, n int
-	drop     bool
+	drop     bool // also remove the pages from this node
 	then     func(error)
 }
 
+// flush registers f, and sends it now or when the next epoch begins.
 func (m *memory) flush(f *flush) {
 	m.serial++
-	if m.flushes[m.serial] = f; m.holder.Begun() {
+	m.flushes[m.serial] = f
+	if m.holder.Begun() {
 		m.sendFlush(m.serial, f)
 	}
 }
 
 func (m *memory) sendFlush(id uint64, f *flush) {
 	first := min(f.first, m.count()-1) // the memory may have shrunk
-	m.holder.SendToHome(coherence.Message{Kind: coherence.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
+	m.holder.SendToHome(coherence.Message{
+		Kind:  coherence.Flush,
+		First: first,
+		Pages: min(f.n, m.count()-first),
+		Write: f.drop,
+		Stamp: id,
+	})
 }
 
+// flushed completes a flush that the home has answered.
 func (m *memory) flushed(id uint64, lost bool) {
 	f := m.flushes[id]
-	switch delete(m.flushes, id); {
+	delete(m.flushes, id)
+	switch {
 	case f == nil:
 	case lost:
 		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so it was only partly saved; run `map accept %[1]s` to continue with their older contents", m.Address))
@@ -53,7 +63,9 @@ func (r request) sync(flags uint64) error {
 			if none {
 				m.unsavedFirst, m.unsavedEnd = r.first, r.first
 			}
-			m.unsavedFirst, m.unsavedEnd, m.deferrals = min(m.unsavedFirst, r.first), max(m.unsavedEnd, r.first+r.n), m.deferrals+1
+			m.unsavedFirst = min(m.unsavedFirst, r.first)
+			m.unsavedEnd = max(m.unsavedEnd, r.first+r.n)
+			m.deferrals++
 			done(nil)
 		default:
 			m.flush(&flush{first: r.first, n: r.n, then: done})
@@ -69,6 +81,7 @@ func (m *memory) saveDeferred() {
 	}
 }
 
+// flushUnsaved saves the range of the requests with Later. The range is cleared unless another such request arrives meanwhile.
 func (m *memory) flushUnsaved(then func(error)) {
 	deferrals := m.deferrals
 	m.flush(&flush{first: m.unsavedFirst, n: m.unsavedEnd - m.unsavedFirst, then: func(err error) {

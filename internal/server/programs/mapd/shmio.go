@@ -25,6 +25,7 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	if r.m == nil || r.m.Token != q.Args[1] {
 		return a, gone(message.Addr(q.Args[0]))
 	}
+
 	if q.Op == ctlsock.Waited {
 		return r.waited(q.Args[2]), nil
 	}
@@ -32,27 +33,37 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 		return r.locks(q)
 	}
 	if q.Op == ctlsock.ChangeFile {
-		return a, r.change(fileChange(q.Args[2], q.Args[3], q.Args[4]))
+		attribute, value, requestID := q.Args[2], q.Args[3], q.Args[4]
+		return a, r.change(fileChange(attribute, value, requestID))
 	}
-	if r.offset, r.size = q.Args[2], q.Args[3]; q.Op == ctlsock.WriteFile {
+
+	// What remains is ReadFile or WriteFile.
+	r.offset = q.Args[2]
+	r.size = q.Args[3]
+	if q.Op == ctlsock.WriteFile {
 		r.size = uint64(len(q.Data))
 	}
 	if r.size == 0 || r.size > maxTransfer || r.offset > math.MaxInt64 {
 		return a, message.Errorf(message.InvalidArgument, "cannot transfer %d bytes at offset %d: a request carries 1 to %d bytes", r.size, r.offset, maxTransfer)
 	}
+
 	if q.Op == ctlsock.WriteFile {
-		return a, r.write(q.Data, q.Args[3])
+		requestID := q.Args[3]
+		return a, r.write(q.Data, requestID)
 	}
 	a.Data = make([]byte, r.size)
 	a.Args[0], err = r.read(a.Data)
 	return a, err
 }
 
+// fileChange converts the arguments of ChangeFile. kind is one of the Set constants of package ctlsock.
 func fileChange(kind, value, id uint64) message.FileChange {
-	c, low, high := message.FileChange{Request: id}, uint32(value), uint32(value>>32)
+	c := message.FileChange{Request: id}
+	low, high := uint32(value), uint32(value>>32)
 	switch kind {
 	case ctlsock.SetSize, ctlsock.SetMinimumSize:
-		c.Size, c.AtLeast = &value, kind == ctlsock.SetMinimumSize
+		c.Size = &value
+		c.AtLeast = kind == ctlsock.SetMinimumSize
 	case ctlsock.SetMode:
 		c.Mode = &low
 	case ctlsock.SetOwner:
@@ -78,13 +89,18 @@ func (r request) change(c message.FileChange) error {
 	if err != nil {
 		return err
 	}
+
 	var x *message.Mapping
-	if err := reclaiming(ctx, h, func() (err error) {
-		x, err = h.MapStep(wait.WithStepTimeout(m.ctx, changeTimeout), &message.Mapping{Address: m.Address, Token: m.Token}, message.MapChange, message.MapStep{File: &c})
+	err = reclaiming(ctx, h, func() (err error) {
+		stepCtx := wait.WithStepTimeout(m.ctx, changeTimeout)
+		mapping := &message.Mapping{Address: m.Address, Token: m.Token}
+		x, err = h.MapStep(stepCtx, mapping, message.MapChange, message.MapStep{File: &c})
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
+
 	return r.until(requestTimeout, func() bool { return m.epoch >= x.Epoch && m.holder.Begun() })
 }
 
@@ -127,7 +143,8 @@ func (r request) read(b []byte) (uint64, error) {
 			return 0, err
 		}
 		r.size = min(uint64(len(b)), size-r.offset)
-		if done, err := r.transfer(false, func() { r.m.pages.Read(b[:r.size], int(r.offset)) }); done || err != nil {
+		done, err := r.transfer(false, func() { r.m.pages.Read(b[:r.size], int(r.offset)) })
+		if done || err != nil {
 			return r.size, err
 		}
 	}
@@ -143,7 +160,8 @@ func (r request) write(b []byte, id uint64) error {
 		if err != nil {
 			return err
 		}
-		if done, err := r.transfer(true, func() { r.m.pages.Write(b, int(r.offset)) }); done || err != nil {
+		done, err := r.transfer(true, func() { r.m.pages.Write(b, int(r.offset)) })
+		if done || err != nil {
 			return err
 		}
 	}

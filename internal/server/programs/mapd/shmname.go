@@ -42,7 +42,9 @@ func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) 
 
 // openFile answers OpenFile. It starts again if another program creates or removes the name at the same time.
 func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) (ctlsock.Message, error) {
-	name, flags, id := posixName(q.Data), q.Args[3]|ctlsock.Handle, q.Args[4]
+	name := posixName(q.Data)
+	flags := q.Args[3] | ctlsock.Handle
+	requestID := q.Args[4]
 	for {
 		var a ctlsock.Message
 		var f message.File
@@ -56,24 +58,33 @@ func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.M
 			}
 			a, f, err = g.createFile(ctx, h, name, q)
 			creating.Delete(name)
-			if close(done); message.CodeOf(err) == message.Taken {
+			close(done)
+			if message.CodeOf(err) == message.Taken {
 				continue
 			}
 		case err != nil:
-		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, id):
+		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, requestID):
 			err = cmp.Or(ctx.Err(), error(message.Errorf(message.Taken, "the shared memory %s already exists", name)))
 		default:
 			a, f, err = g.attach(ctx, h, memoryRecord{Address: at, Name: name}, flags)
-			if now, lookup := h.Named(ctx, name); now != at && ctx.Err() == nil && (lookup == nil || message.CodeOf(lookup) == message.NotAllocated) {
+			now, lookupErr := h.Named(ctx, name)
+			if now != at && ctx.Err() == nil && isDefinite(lookupErr) {
 				a.Close() // the address may belong to another allocation by now
 				continue
 			}
 		}
-		if a.Args = [6]uint64{0, uint64(f.Mode), uint64(f.UID), uint64(f.GID)}; f.Creator == id {
-			a.Args[0] = 1
+
+		a.Args = [6]uint64{0, uint64(f.Mode), uint64(f.UID), uint64(f.GID)}
+		if f.Creator == requestID {
+			a.Args[0] = 1 // this request created the object
 		}
 		return a, err
 	}
+}
+
+// isDefinite reports whether a lookup that returned err has established what a name refers to, which may be nothing.
+func isDefinite(err error) bool {
+	return err == nil || message.CodeOf(err) == message.NotAllocated
 }
 
 // createdBy reports whether a request created the object at an address. If so, the reply was lost and the request was resent.
@@ -85,7 +96,8 @@ func createdBy(ctx context.Context, h *client.Heap, at message.Addr, id uint64) 
 // attributesAt reads the attributes of an allocation from its company, without joining the mapping.
 func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message.File, error) {
 	q := message.New(message.MAPS)
-	q.Address, q.Value = at, message.MapsFirst
+	q.Address = at
+	q.Value = message.MapsFirst
 	var all []message.Mapping
 	a, err := h.AtAddress(ctx, q)
 	if err == nil {
@@ -99,23 +111,33 @@ func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message
 
 // createFile creates an empty object, opens it, and only then names it. The directory thus decides which of several creators
 // wins, and no program sees an object without its attributes.
-func (g *programConn) createFile(ctx context.Context, h *client.Heap, name string, q *ctlsock.Message) (a ctlsock.Message, f message.File, err error) {
+func (g *programConn) createFile(
+	ctx context.Context, h *client.Heap, name string, q *ctlsock.Message,
+) (a ctlsock.Message, f message.File, err error) {
 	if err := needsFiles(ctx, h, g.w.cluster.dir.Load()); err != nil {
 		return a, f, err
 	}
-	mode, uid, gid := uint32(q.Args[0]), uint32(q.Args[1]), uint32(q.Args[2])
+
+	mode := uint32(q.Args[0])
+	uid, gid := uint32(q.Args[1]), uint32(q.Args[2])
 	var x *message.Mapping
-	if err := reclaiming(ctx, h, func() (err error) {
+	err = reclaiming(ctx, h, func() (err error) {
 		x, err = g.allocateFile(ctx, h, message.FileChange{Request: q.Args[4], Mode: &mode, UID: &uid, GID: &gid})
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return a, f, fmt.Errorf("cannot create the shared memory %s: %w", name, err)
 	}
-	if a, f, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token, Name: name}, q.Args[3]|ctlsock.Handle); err == nil {
+
+	record := memoryRecord{Address: x.Address, Token: x.Token, Name: name}
+	a, f, err = g.attach(ctx, h, record, q.Args[3]|ctlsock.Handle)
+	if err == nil {
 		err = h.SetName(ctx, message.Name{Name: name, Address: x.Address}, false)
 	}
 	if err != nil {
-		if code := message.CodeOf(err); len(a.FDs) == 0 || code == message.Taken || code == message.OutOfMemory { // it certainly has no name
+		code := message.CodeOf(err)
+		certainlyUnnamed := len(a.FDs) == 0 || code == message.Taken || code == message.OutOfMemory
+		if certainlyUnnamed {
 			_, _ = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}) // the first error matters more
 		}
 		a.Close()
@@ -124,13 +146,16 @@ func (g *programConn) createFile(ctx context.Context, h *client.Heap, name strin
 }
 
 // allocateFile creates an object in the company with the most free space, because it can grow only within its company.
-func (g *programConn) allocateFile(ctx context.Context, h *client.Heap, c message.FileChange) (x *message.Mapping, err error) {
+func (g *programConn) allocateFile(
+	ctx context.Context, h *client.Heap, c message.FileChange,
+) (x *message.Mapping, err error) {
 	short, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	all, err := h.Companies(short)
 	if err != nil {
 		return nil, err
 	}
+
 	all = all[1:] // without the directory
 	turn := c.Request % uint64(len(all))
 	all = slices.Concat(all[turn:], all[:turn]) // spread simultaneous creations over companies that are equally full
@@ -141,8 +166,10 @@ func (g *programConn) allocateFile(ctx context.Context, h *client.Heap, c messag
 		return c.Room + 1
 	}
 	slices.SortStableFunc(all, func(a, b client.Company) int { return cmp.Compare(space(b), space(a)) })
+
 	for _, company := range all {
-		x, err = h.MapStep(ctx, &message.Mapping{Address: company.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &c})
+		inCompany := &message.Mapping{Address: company.Base + pageSize}
+		x, err = h.MapStep(ctx, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &c})
 		if message.CodeOf(err) != message.OutOfMemory {
 			break
 		}
@@ -170,7 +197,9 @@ func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string)
 func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) error {
 	x := &message.Mapping{Address: message.Addr(q.Args[0]), Token: q.Args[1]}
 	resent := q.Args[2] != uint64(os.Getpid()) // the previous worker may have done some or all of the steps
-	switch _, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self}); {
+
+	_, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self})
+	switch {
 	case message.CodeOf(err) == message.Missing && resent:
 		return nil
 	case message.CodeOf(err) == message.Missing:
@@ -178,11 +207,14 @@ func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock
 	case err != nil:
 		return err
 	}
-	err := h.SetName(ctx, message.Name{Name: posixName(q.Data), Address: x.Address}, true)
+
+	err = h.SetName(ctx, message.Name{Name: posixName(q.Data), Address: x.Address}, true)
 	if err != nil && (!resent || message.CodeOf(err) != message.NotAllocated) {
 		return err
 	}
-	if _, err = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}); message.CodeOf(err) == message.Missing {
+
+	_, err = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()})
+	if message.CodeOf(err) == message.Missing {
 		if resent {
 			return nil
 		}

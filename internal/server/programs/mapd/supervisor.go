@@ -63,11 +63,12 @@ const (
 	keptSwap // plus a swap.Kind
 )
 
+// supervisor restarts the worker, and holds the descriptors and records that must survive its crashes.
 type supervisor struct {
 	config    ctlsock.Config
 	configs   <-chan ctlsock.Config
-	ended     time.Time // when configs was closed; pages may still have to be returned to programs
-	files     []*os.File
+	ended     time.Time  // when configs was closed; pages may still have to be returned to programs
+	files     []*os.File // what a worker inherits, from controlFD to boardFD
 	heartbeat *heartbeat
 	board     *board.Board
 	state     map[kept]ctlsock.Message
@@ -75,21 +76,29 @@ type supervisor struct {
 
 // Keep is the main function of the supervisor process. It returns when its node stops it, or when nothing needs it (MAPD5).
 func Keep() error {
-	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // workers inherit this; only the process that started the node stops mapd
+	// Only the process that started the node stops mapd. Workers inherit these settings.
+	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE)
+
 	k := &supervisor{configs: ctlsock.Configs(), state: map[kept]ctlsock.Message{}}
 	k.config = <-k.configs
 	if err := k.open(); err != nil {
 		return err
 	}
 	defer k.abandon()
-	for failures := 0; ; {
+
+	failures := 0 // consecutive workers that failed by themselves, right after they started
+	for {
 		began := time.Now()
 		err := k.watch()
-		if err == nil || k.config.Dead || k.configs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
+		if err == nil || k.config.Dead {
 			return nil
 		}
-		var exit interface{ ExitCode() int }
-		if failures++; time.Since(began) > time.Second || errors.As(err, &exit) && exit.ExitCode() < 0 {
+		if k.configs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
+			return nil
+		}
+
+		failures++
+		if time.Since(began) > time.Second || killedBySignal(err) {
 			failures = 0
 		}
 		if failures == 10 {
@@ -98,6 +107,12 @@ func Keep() error {
 	}
 }
 
+func killedBySignal(err error) bool {
+	var exit interface{ ExitCode() int }
+	return errors.As(err, &exit) && exit.ExitCode() < 0
+}
+
+// open creates the files that every worker inherits: the listener for other workers, the heartbeat and the board.
 func (k *supervisor) open() error {
 	host, _, err := net.SplitHostPort(k.config.Listen)
 	if err != nil {
@@ -112,6 +127,7 @@ func (k *supervisor) open() error {
 	if err != nil {
 		return err
 	}
+
 	f, err := memfile.New("dmalloc-pulse", message.PageSize)
 	if err != nil {
 		return err
@@ -122,11 +138,17 @@ func (k *supervisor) open() error {
 	}
 	k.heartbeat = &memfile.As[heartbeat](page)[0]
 	k.heartbeat.session = rand.Uint64()>>12 + 1 // small enough for a JSON number
+
 	b, err := board.Create()
 	if err != nil {
 		return err
 	}
-	k.files = []*os.File{os.NewFile(controlFD, "door"), peers, os.NewFile(uintptr(f), "pulse"), os.NewFile(uintptr(b), "board")}
+	k.files = []*os.File{
+		os.NewFile(controlFD, "door"),
+		peers,
+		os.NewFile(uintptr(f), "pulse"),
+		os.NewFile(uintptr(b), "board"),
+	}
 	k.board, err = board.Map(b)
 	return err
 }
@@ -144,8 +166,10 @@ func (k *supervisor) watch() error {
 		return err
 	}
 	defer line.Close()
+
 	cmd := ctlsock.Self("mapd", "--worker")
-	cmd.ExtraFiles, cmd.Stdout = append(slices.Clip(k.files), theirs), os.Stdout
+	cmd.ExtraFiles = append(slices.Clip(k.files), theirs)
+	cmd.Stdout = os.Stdout
 	k.heartbeat.due.Store(int64(boottime.Exact() + startTimeout))
 	in, err := ctlsock.Start(cmd)
 	if err != nil {
@@ -153,42 +177,55 @@ func (k *supervisor) watch() error {
 	}
 	defer in.Close()
 	_ = theirs.Close()
+
 	ended := make(chan struct{})
 	go func() { // ends with the worker
 		defer close(ended)
 		k.serveState(line)
 	}()
 	go k.guard(cmd.Process, ended)
+
 	for {
-		if _ = in.Send(k.config); k.config.Dead { // the write fails if the worker has exited
+		_ = in.Send(k.config) // fails if the worker has exited
+		if k.config.Dead {
 			_ = cmd.Process.Kill()
 		}
 		if k.configs == nil {
 			_ = in.Close()
 		}
+
 		select {
 		case <-ended:
 			return cmd.Wait()
-		case b, more := <-k.configs:
-			if more {
-				if b.Certs != k.config.Certs || b.AdvertiseHost != k.config.AdvertiseHost || !reflect.DeepEqual(b.Tokens, k.config.Tokens) {
-					_ = cmd.Process.Kill() // a worker reads these only when it starts
-				}
-				k.config = b
-			} else {
-				k.configs, k.ended = nil, time.Now()
+		case next, more := <-k.configs:
+			if !more {
+				k.configs = nil
+				k.ended = time.Now()
+				continue
 			}
+			if needsRestart(&k.config, &next) {
+				_ = cmd.Process.Kill()
+			}
+			k.config = next
 		}
 	}
 }
 
+// needsRestart reports whether a setting has changed that a worker reads only when it starts.
+func needsRestart(old, next *ctlsock.Config) bool {
+	return next.Certs != old.Certs ||
+		next.AdvertiseHost != old.AdvertiseHost ||
+		!reflect.DeepEqual(next.Tokens, old.Tokens)
+}
+
 // guard is the watchdog. It kills a worker that misses its heartbeat deadline (MAPD2).
 func (k *supervisor) guard(worker *os.Process, ended <-chan struct{}) {
-	for look := time.Tick(watchdogInterval); ; {
+	poll := time.Tick(watchdogInterval)
+	for {
 		select {
 		case <-ended:
 			return
-		case <-look:
+		case <-poll:
 			if int64(boottime.Exact()) > k.heartbeat.due.Load() {
 				_ = worker.Kill()
 			}
@@ -198,19 +235,22 @@ func (k *supervisor) guard(worker *os.Process, ended <-chan struct{}) {
 
 // serveState sends all saved state to a new worker, and then stores the worker's updates.
 func (k *supervisor) serveState(line *ctlsock.Conn) {
-	for _, key := range slices.SortedFunc(maps.Keys(k.state), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
+	keys := slices.SortedFunc(maps.Keys(k.state), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) })
+	for _, key := range keys {
 		_ = line.Send(k.state[key]) // Receive detects a worker that has exited
 	}
-	_ = line.Send(ctlsock.Message{})
+	_ = line.Send(ctlsock.Message{}) // marks the end of the state
+
 	for {
 		l, err := line.Receive()
 		if err != nil {
 			return
 		}
-		key := kept{l.Op, l.Args[0]}
+		key := kept{kind: l.Op, id: l.Args[0]}
 		old := k.state[key]
 		old.Close()
-		if delete(k.state, key); len(l.Data) > 0 {
+		delete(k.state, key)
+		if len(l.Data) > 0 {
 			l.Data = slices.Clone(l.Data)
 			k.state[key] = l
 		}
@@ -224,18 +264,25 @@ func (k *supervisor) abandon() {
 		if key.kind != keptMemory || len(l.FDs) == 0 || json.Unmarshal(l.Data, &m) != nil {
 			continue
 		}
+
 		var claims []claimRecord
-		inode, why := memfile.File(-1), fmt.Sprintf("the machine of node %s failed", k.config.Node)
+		inode := memfile.File(-1)
+		why := fmt.Sprintf("the machine of node %s failed", k.config.Node)
 		for key, c := range k.state {
-			var note claimRecord
-			if key.kind == keptClaim && json.Unmarshal(c.Data, &note) == nil && note.Memory == m.Address {
-				if claims = append(claims, note); len(c.FDs) > 0 && note.Inode {
-					inode = memfile.File(c.FDs[0])
-				} else if len(c.FDs) > 0 {
-					defer uffd.FD(c.FDs[0]).Wake(note.Start, uint64(note.Pages)*message.PageSize)
-				}
+			var record claimRecord
+			if key.kind != keptClaim || json.Unmarshal(c.Data, &record) != nil || record.Memory != m.Address {
+				continue
+			}
+			claims = append(claims, record)
+			switch {
+			case len(c.FDs) == 0:
+			case record.Inode:
+				inode = memfile.File(c.FDs[0])
+			default: // wake the blocked threads after the file is truncated
+				defer uffd.FD(c.FDs[0]).Wake(record.Start, uint64(record.Pages)*message.PageSize)
 			}
 		}
+
 		fence(k.board, inode, m, claims, why)
 		abandon(memfile.File(l.FDs[0]), m, claims, why)
 	}

@@ -16,13 +16,17 @@ type waiter struct {
 	claim    *claim // nil for a request, as opposed to a fault
 	thread   int
 	first, n int
-	done     int
+	done     int // how many of the pages have arrived
 	write    bool
 	hold     *hold // pins the pages that have arrived; if nil, other nodes may take them again
 	then     func(error)
 }
 
+// isPoisonRetry reports whether retryPoisoned created the waiter, rather than a thread's fault or a request.
 func (w *waiter) isPoisonRetry() bool { return w.claim != nil && w.thread == 0 }
+
+// covers reports whether a page is in the waiter's range.
+func (w *waiter) covers(page int) bool { return uint(page-w.first) < uint(w.n) }
 
 // hold pins pages to this node for a limited time.
 type hold struct {
@@ -41,16 +45,21 @@ const partialHoldTime = 100 * time.Millisecond
 
 // usable reports whether a program may access a page now.
 func (m *memory) usable(page int, write bool) bool {
-	return m.holder.State(page).Allows(write) &&
-		!slices.ContainsFunc(m.holds, func(h *hold) bool { return h.copied && (write || h.write) && h.touches(page, 1) })
+	if !m.holder.State(page).Allows(write) {
+		return false
+	}
+	conflicts := func(h *hold) bool { return h.copied && (write || h.write) && h.touches(page, 1) }
+	return !slices.ContainsFunc(m.holds, conflicts)
 }
 
+// want requests pages for this node, unless it is leaving the memory.
 func (m *memory) want(first, n int, write bool) {
 	if n > 0 && !m.leaving && !m.stopping() {
 		m.holder.Want(first, n, write)
 	}
 }
 
+// wait completes a waiter now if its pages are here, and otherwise queues it.
 func (m *memory) wait(w *waiter) {
 	if !m.try(w) {
 		m.waiters = append(m.waiters, w)
@@ -66,8 +75,11 @@ func (m *memory) try(w *waiter) bool {
 		w.then(message.Errorf(message.OutOfBounds, "the memory at %s was truncated to %d bytes during the request", m.Address, m.Exact))
 		return true
 	}
-	if w.hold != nil && !slices.Contains(m.holds, w.hold) {
-		w.done, w.hold.n, m.holds = 0, 0, append(m.holds, w.hold)
+
+	if w.hold != nil && !slices.Contains(m.holds, w.hold) { // the hold is new or has expired, so start from the first page
+		w.done = 0
+		w.hold.n = 0
+		m.holds = append(m.holds, w.hold)
 	}
 	for w.done < w.n && m.usable(w.first+w.done, w.write) {
 		w.done++
@@ -75,6 +87,7 @@ func (m *memory) try(w *waiter) bool {
 	if w.hold != nil {
 		w.hold.n = w.done
 	}
+
 	switch page := w.first + w.done; {
 	case w.done == w.n:
 		w.then(nil)
@@ -101,31 +114,35 @@ func (m *memory) hold(h *hold, d time.Duration) {
 }
 
 // blockedByHold reports whether a hold conflicts with a message that takes pages away.
-func (m *memory) blockedByHold(x coherence.Message) (kept bool) {
+func (m *memory) blockedByHold(x coherence.Message) (blocked bool) {
 	for _, h := range m.holds {
-		if h.n > 0 && h.touches(x.First, x.Pages) && (h.write || x.Write || x.Kind == coherence.Drop) {
-			if kept = true; h.growing && h.timer == nil {
+		overlaps := h.n > 0 && h.touches(x.First, x.Pages)
+		conflicts := h.write || x.Write || x.Kind == coherence.Drop
+		if overlaps && conflicts {
+			blocked = true
+			if h.growing && h.timer == nil {
 				m.hold(h, partialHoldTime)
 			}
 		}
 	}
-	return kept
+	return blocked
 }
 
 // release ends the holds that over selects, and reports whether there were any. Other nodes are served before local waiters.
 func (m *memory) release(over func(*hold) bool) bool {
 	before := len(m.holds)
 	m.holds = slices.DeleteFunc(m.holds, func(h *hold) bool {
-		is := over(h)
-		if is && h.timer != nil {
+		ended := over(h)
+		if ended && h.timer != nil {
 			h.timer.Stop()
 			h.timer = nil
 		}
-		return is
+		return ended
 	})
 	if len(m.holds) == before {
 		return false
 	}
+
 	held := m.held
 	m.held = nil
 	for _, x := range held {
@@ -159,6 +176,7 @@ type sleep struct {
 	then   func(error)
 }
 
+// wake resumes at most n of the programs that sleep on the word at an offset.
 func (m *memory) wake(offset uint64, n int) {
 	m.sleeps = slices.DeleteFunc(m.sleeps, func(s *sleep) bool {
 		if s.offset != offset || n <= 0 {

@@ -44,7 +44,7 @@ type worker struct {
 	self         message.Mapper
 	config       atomic.Pointer[config]
 	full         atomic.Bool // this machine is short of memory
-	leaving      atomic.Bool
+	leaving      atomic.Bool // the node is stopping
 	outlives     atomic.Bool // mapd may keep running after its node has stopped
 	handingOver  atomic.Bool // other nodes must move their pages away from this one
 	heartbeat    *heartbeat
@@ -62,28 +62,36 @@ type worker struct {
 	alias        net.Listener
 
 	stateMu sync.Mutex
-	state   *ctlsock.Conn
+	state   *ctlsock.Conn // to the supervisor
 
 	mu       sync.Mutex // guards what follows
 	memories map[message.Addr]*memory
-	opening  map[message.Addr]bool
+	opening  map[message.Addr]bool // the mappings that the node is joining
 }
 
 // Work is the main function of the worker process. It returns after its standard input is closed, or when nothing needs it.
 func Work() (err error) {
 	configs := ctlsock.ReadConfigs()
-	b := <-configs
-	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, programSlots: make(connLimiter, maxConns), pending: auth.Pending{Max: maxPending}}
-	if b.Certs != "" {
-		if w.certs, err = certs.Load(b.Certs, certs.Node(b.Node)); err != nil {
+	cfg := <-configs
+	w := &worker{
+		memories:     map[message.Addr]*memory{},
+		opening:      map[message.Addr]bool{},
+		programSlots: make(connLimiter, maxConns),
+		pending:      auth.Pending{Max: maxPending},
+	}
+	if cfg.Certs != "" {
+		if w.certs, err = certs.Load(cfg.Certs, certs.Node(cfg.Node)); err != nil {
 			return err
 		}
 	} else {
-		w.guard = auth.NewGuard(b.Tokens)
+		w.guard = auth.NewGuard(cfg.Tokens)
 	}
+
+	// Open the descriptors that the supervisor has passed.
 	programs, programsErr := net.FileListener(os.NewFile(controlFD, "door"))
 	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))
-	if w.state, err = ctlsock.Socket(stateFD); errors.Join(err, programsErr, peersErr) != nil {
+	w.state, err = ctlsock.Socket(stateFD)
+	if errors.Join(err, programsErr, peersErr) != nil {
 		return errors.New("a mapd worker must be started by its supervisor")
 	}
 	page, err := memfile.File(heartbeatFD).Mapped()
@@ -95,16 +103,20 @@ func Work() (err error) {
 		return err
 	}
 	w.board.Changes.Add(1) // the previous worker may have died before it counted a change
-	w.self = message.Mapper{Node: b.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
-	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.AdvertiseHost != "" {
-		w.self.Listens = net.JoinHostPort(b.AdvertiseHost, fmt.Sprint(at.Port))
+
+	w.self = message.Mapper{Node: cfg.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
+	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && cfg.AdvertiseHost != "" {
+		w.self.Listens = net.JoinHostPort(cfg.AdvertiseHost, fmt.Sprint(at.Port))
 	}
 	if w.cluster, err = newCluster(w); err != nil {
 		return err
 	}
-	w.links.w, w.heaps, w.stash = w, swap.New(w, w.self), stash.NewServer(w)
-	w.take(b)
+	w.links.w = w
+	w.heaps = swap.New(w, w.self)
+	w.stash = stash.NewServer(w)
+	w.applyConfig(cfg)
 	w.inherit()
+
 	raisePriority()
 	w.heaps.Start()
 	go w.programSlots.accept(programs, w.serveProgram)
@@ -123,28 +135,37 @@ type config struct {
 	Faults         faults.View
 }
 
-func (w *worker) take(b ctlsock.Config) {
-	next := &config{Config: b}
-	if _ = json.Unmarshal([]byte(b.NodeState), next); b.Leave { // NodeState may still be empty
-		next.Frozen, next.Faults = false, faults.View{}
+// applyConfig makes cfg the worker's configuration. Injected faults end when the node starts to leave.
+func (w *worker) applyConfig(cfg ctlsock.Config) {
+	next := &config{Config: cfg}
+	_ = json.Unmarshal([]byte(cfg.NodeState), next) // NodeState may still be empty
+	if cfg.Leave {
+		next.Frozen = false
+		next.Faults = faults.View{}
 	}
+
 	w.config.Store(next)
-	w.guard.Replace(b.Tokens)
-	w.outlives.Store(b.Outlive)
-	w.leaving.Store(b.Leave)
+	w.guard.Replace(cfg.Tokens)
+	w.outlives.Store(cfg.Outlive)
+	w.leaving.Store(cfg.Leave)
 	w.cluster.updatePeers()
 }
 
 // run does the periodic work until the worker has left all mappings and the supervisor has closed its input. Without a node, it
 // returns as soon as nothing depends on the worker (MAPD5).
 func (w *worker) run(configs <-chan ctlsock.Config) {
-	stayed, attended, used := time.Now(), time.Now(), time.Now()
-	left, answered := false, false
-	for tick := time.Tick(tickInterval); configs != nil || !left; {
+	leaveBegan := time.Now()  // advances until the node starts to leave
+	orphanSince := time.Now() // advances while the node runs
+	unusedSince := time.Now() // advances while the node runs, or a program uses a memory
+	left := false
+	answered := false
+
+	tick := time.Tick(tickInterval)
+	for configs != nil || !left {
 		select {
-		case b, more := <-configs:
+		case cfg, more := <-configs:
 			if more {
-				w.take(b)
+				w.applyConfig(cfg)
 			} else {
 				configs = nil
 				w.outlives.Store(false)
@@ -153,38 +174,52 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 		case <-tick:
 		}
 		w.serveAlias()
-		late, due, claimed, stopping := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease, false, false
+
+		// Do each memory's periodic work. The next heartbeat is due when the first lease ends (MAPD2).
+		late := time.Since(leaveBegan) > ctlsock.LeaveTime
+		due := boottime.Exact() + usableLease
+		claimed := false
+		stopping := false
 		for _, m := range w.all() {
 			m.do(func() {
-				due, claimed = min(due, m.tick(late)), claimed || len(m.claims) > 0
-				stopping = stopping || m.holder != nil && m.stopping()
+				due = min(due, m.tick(late))
+				claimed = claimed || len(m.claims) > 0
+				stillOpen := m.holder != nil
+				stopping = stopping || (stillOpen && m.stopping())
 			})
 		}
 		w.heartbeat.due.Store(int64(due + watchdogGrace))
 
-		b := w.config.Load()
-		outlive, orphan := b.Outlive && configs != nil, b.Orphan && configs != nil
+		cfg := w.config.Load()
+		outlive := cfg.Outlive && configs != nil
+		orphan := cfg.Orphan && configs != nil
 		if !orphan {
-			attended = time.Now()
+			orphanSince = time.Now()
 		}
 		if !orphan || claimed {
-			used = time.Now()
+			unusedSince = time.Now()
 		}
-		w.handingOver.Store(outlive && (b.Leave || time.Since(attended) > orphanTime))
+		w.handingOver.Store(outlive && (cfg.Leave || time.Since(orphanSince) > orphanTime))
+
+		// Continue the shutdown, and answer Config.Leave once.
 		switch {
 		case !w.leaving.Load(): // also if the node was restarted before the worker had left
-			stayed, left, answered = time.Now(), false, false
+			leaveBegan = time.Now()
+			left = false
+			answered = false
 		case !left && !stopping:
 			answer := w.leave(outlive, late)
 			if answer == ctlsock.Stays && claimed { // a heap gets the full time to be saved after its last rank here has ended
-				stayed = time.Now()
+				leaveBegan = time.Now()
 			}
-			if left = answer == ctlsock.Left; answer != "" && !answered && !orphan {
+			left = answer == ctlsock.Left
+			if answer != "" && !answered && !orphan {
 				answered = true
 				fmt.Print(answer)
 			}
 		}
-		if orphan && (left || w.unused(time.Since(used) > unsavedTime)) {
+
+		if orphan && (left || w.unused(time.Since(unusedSince) > unsavedTime)) {
 			return
 		}
 	}
@@ -198,7 +233,10 @@ func (w *worker) leave(outlive, late bool) string {
 		}
 		return ""
 	}
-	switch done, stays := w.heaps.RecallFitting(func(pid uint64) int64 { return swap.Spare(os.DirFS("/"), pid, swap.ShortShare) }); {
+
+	spare := func(pid uint64) int64 { return swap.Spare(os.DirFS("/"), pid, swap.ShortShare) }
+	done, stays := w.heaps.RecallFitting(spare)
+	switch {
 	case !done || !w.stash.Released():
 		return ""
 	case stays || len(w.all()) > 0:
@@ -209,7 +247,14 @@ func (w *worker) leave(outlive, late bool) string {
 
 // unused reports whether the worker serves no program on any node. Memories that it has yet to save count, unless giveUp is set.
 func (w *worker) unused(giveUp bool) bool {
-	return (giveUp || len(w.all()) == 0) && w.heaps.Empty() && (w.stash.Bytes() == 0 || w.handingOver.Load() && w.stash.Released())
+	hasUnsaved := !giveUp && len(w.all()) > 0
+	if hasUnsaved || !w.heaps.Empty() {
+		return false
+	}
+	if w.stash.Bytes() == 0 {
+		return true
+	}
+	return w.handingOver.Load() && w.stash.Released()
 }
 
 func (w *worker) all() []*memory {
@@ -224,20 +269,20 @@ func (w *worker) memory(a message.Addr) *memory {
 	return w.memories[a]
 }
 
-// keep saves a record and descriptors with the supervisor. A nil note deletes them.
-func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
+// keep saves a record and descriptors with the supervisor. A nil record deletes them.
+func (w *worker) keep(kind uint32, id uint64, record any, fds ...int) {
 	l := ctlsock.Message{Op: kind, Args: [6]uint64{id}, FDs: fds}
-	if note != nil {
-		l.Data = message.JSON(note)
+	if record != nil {
+		l.Data = message.JSON(record)
 	}
 	w.stateMu.Lock()
 	defer w.stateMu.Unlock()
 	_ = w.state.Send(l) // if the supervisor is gone, the worker is shutting down
 }
 
-func decodeRecord[T any](l ctlsock.Message) (note T) {
-	must("decode the supervisor's state", json.Unmarshal(l.Data, &note))
-	return note
+func decodeRecord[T any](l ctlsock.Message) (record T) {
+	must("decode the supervisor's state", json.Unmarshal(l.Data, &record))
+	return record
 }
 
 // inherit restores the state that the previous worker saved with the supervisor.
@@ -247,19 +292,24 @@ func (w *worker) inherit() {
 	for {
 		l, err := w.state.Receive()
 		must("receive from the supervisor", err)
-		f := memfile.File(append(l.FDs, -1)[0])
+		f := memfile.File(-1)
+		if len(l.FDs) > 0 {
+			f = memfile.File(l.FDs[0])
+		}
+
 		switch l.Op {
 		case keptSpares:
 			spares[l.Args[0]] = f
 		case keptMemory:
-			if note := decodeRecord[memoryRecord](l); uint64(f.Stat().Size) == note.Size { // otherwise it was being abandoned or resized
-				w.memories[note.Address], err = newMemory(w, note, f, spares[l.Args[0]])
+			record := decodeRecord[memoryRecord](l)
+			if uint64(f.Stat().Size) == record.Size { // otherwise it was being abandoned or resized
+				w.memories[record.Address], err = newMemory(w, record, f, spares[l.Args[0]])
 			}
 		case keptClaim:
 			claims = append(claims, &claim{claimRecord: decodeRecord[claimRecord](l), uffd: uffd.FD(f)})
 		case keptStash:
 			w.stash.Restore(message.NodeID(l.Args[0]), decodeRecord[uint64](l), f)
-		case 0:
+		case 0: // the end of the state
 			w.resume(claims)
 			return
 		default:
@@ -282,6 +332,8 @@ func (w *worker) resume(claims []*claim) {
 		})
 		go m.runMembership()
 	}
+
+	// Drop the claims whose memory no longer exists.
 	for _, c := range claims {
 		if w.memory(c.Memory) == nil {
 			c.wake()
@@ -297,11 +349,15 @@ type connLimiter chan struct{}
 func (slots connLimiter) serve(c net.Conn, f func(net.Conn)) {
 	slots <- struct{}{}
 	go func() {
-		defer func() { _ = c.Close(); <-slots }()
+		defer func() {
+			_ = c.Close()
+			<-slots
+		}()
 		f(c)
 	}()
 }
 
+// accept serves the connections of a listener until it is closed.
 func (slots connLimiter) accept(l net.Listener, f func(net.Conn)) {
 	for {
 		if c, err := l.Accept(); err == nil {

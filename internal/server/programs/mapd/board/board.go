@@ -19,8 +19,8 @@ const (
 	slotBits   = 14
 	slotShift  = 38
 
-	futexWake     = 1
-	futexThreadID = 1<<30 - 1
+	futexWake     = 1         // FUTEX_WAKE
+	futexThreadID = 1<<30 - 1 // FUTEX_TID_MASK: the bits of a robust futex that name its owner
 )
 
 // Board is the contents of the file.
@@ -34,13 +34,14 @@ type Board struct {
 	slots   [1 << slotBits]slot
 }
 
+// slot describes one thread of a program.
 type slot struct {
 	life    atomic.Uint32 // the futex word of the thread's pthread_mutex_t (BOARD2)
 	_       [36]byte
-	id      atomic.Uint64
+	id      atomic.Uint64 // the thread's owner ID
 	locking atomic.Uint64 // the address of the mutex that the thread is locking or unlocking
 	pid     atomic.Uint32
-	held    atomic.Uint32 // BOARD3
+	held    atomic.Uint32 // the number of robust mutexes that the thread holds (BOARD3)
 }
 
 func (s *slot) alive() bool { return s.life.Load()&futexThreadID != 0 }
@@ -61,9 +62,11 @@ func Map(f memfile.File) (*Board, error) {
 
 // Wake wakes the threads that wait for the object at a heap address (BOARD1). It reports whether there may have been any.
 func (b *Board) Wake(a message.Addr) bool {
-	bucket := &b.buckets[uint64(a)*0x9e3779b97f4a7c15>>(64-bucketBits)]
+	hash := uint64(a) * 0x9e3779b97f4a7c15 // Fibonacci hashing
+	bucket := &b.buckets[hash>>(64-bucketBits)]
 	old := bucket.Load()
-	if old&1 == 0 || !bucket.CompareAndSwap(old, old+1) {
+	hasSleepers := old&1 != 0
+	if !hasSleepers || !bucket.CompareAndSwap(old, old+1) {
 		return false
 	}
 	_, _, _ = unix.RawSyscall(unix.SYS_FUTEX, uintptr(unsafe.Pointer(bucket)), futexWake, math.MaxInt32)
@@ -72,12 +75,12 @@ func (b *Board) Wake(a message.Addr) bool {
 
 // NodeOf returns the node in an owner ID.
 func NodeOf(id uint64) message.NodeID {
-	return message.NodeID(id >> (slotShift + slotBits) % message.MaxNodes)
+	return message.NodeID((id >> (slotShift + slotBits)) % message.MaxNodes)
 }
 
 // Alive reports whether the thread with an owner ID of this node still runs.
 func (b *Board) Alive(id uint64) bool {
-	s := &b.slots[id>>slotShift%(1<<slotBits)]
+	s := &b.slots[(id>>slotShift)%(1<<slotBits)]
 	return s.id.Load() == id && s.alive()
 }
 
@@ -91,10 +94,14 @@ func (b *Board) Locking(pid int, page uint64) bool {
 	return b.anyThread(pid, func(s *slot) bool { return s.locking.Load()-page < message.PageSize })
 }
 
-// anyThread stops at the first slot that was never used, because threads take the lowest free one.
+// anyThread reports whether f is true for a live thread of a process.
 func (b *Board) anyThread(pid int, f func(*slot) bool) bool {
-	for i := 0; i < len(b.slots) && (b.slots[i].id.Load() != 0 || b.slots[i].life.Load() != 0); i++ {
-		if s := &b.slots[i]; s.alive() && int(s.pid.Load()) == pid && f(s) {
+	for i := range len(b.slots) {
+		s := &b.slots[i]
+		if s.id.Load() == 0 && s.life.Load() == 0 {
+			break // threads take the lowest free slot, so no later one was ever used
+		}
+		if s.alive() && int(s.pid.Load()) == pid && f(s) {
 			return true
 		}
 	}

@@ -53,11 +53,11 @@ type Peer struct {
 	Node message.NodeID
 
 	host    PeerHost
-	moved   func(before, now Location)
-	down    atomic.Int64 // when requests began to fail, in Unix nanoseconds; 0 while the node answers
+	moved   func(before, now Location) // see NewPeer
+	down    atomic.Int64               // when requests began to fail, in Unix nanoseconds; 0 while the node answers
 	leaving atomic.Bool
 
-	writer, readers pool
+	writer, readers pool // puts and drops share one connection (STASH1); gets use several
 
 	dialing  sync.Mutex // guards location
 	location Location
@@ -74,14 +74,20 @@ type conn struct {
 	net.Conn
 	in   *bufio.Reader
 	out  io.Writer
-	head []byte
+	head []byte // a buffer for the request, without its pages
 }
 
 // NewPeer returns a Peer for the mapd at a location, which is zero if it is unknown. When the Peer finds the mapd somewhere else or
 // in a new session, it calls moved before it sends a request there.
 func NewPeer(host PeerHost, n message.NodeID, at Location, moved func(before, now Location)) *Peer {
-	return &Peer{Node: n, host: host, location: at, moved: moved,
-		writer: pool{semaphore: make(chan struct{}, 1)}, readers: pool{semaphore: make(chan struct{}, maxReaders)}}
+	return &Peer{
+		Node:     n,
+		host:     host,
+		location: at,
+		moved:    moved,
+		writer:   pool{semaphore: make(chan struct{}, 1)},
+		readers:  pool{semaphore: make(chan struct{}, maxReaders)},
+	}
 }
 
 // Silent reports whether the node has been failing to answer for at least d.
@@ -112,8 +118,9 @@ func (p *Peer) Drop(slots []uint32) error {
 
 // Ping checks whether the node answers, and whether it is handing over. Silent and Leaving report the result. Calls must not overlap.
 func (p *Peer) Ping() {
-	if err := p.Get(nil, nil); err == nil || err == errLeaving {
-		p.leaving.Store(err != nil)
+	err := p.Get(nil, nil)
+	if err == nil || err == errLeaving {
+		p.leaving.Store(err == errLeaving)
 	}
 }
 
@@ -126,18 +133,24 @@ func (p *Peer) Hold() { _ = p.Put(nil) }
 // Release tells the node that it may stop. If that fails, the node stops after holdTime.
 func (p *Peer) Release() { _ = p.call(&p.writer, request{op: drop}, nil, nil) }
 
+// call sends a request on a connection from a pool, reads the reply's pages into answer, and records whether the node answered.
 func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err error) {
 	from.semaphore <- struct{}{} // each request has a deadline
 	defer func() { <-from.semaphore }()
+
 	for retry := true; retry; {
 		c := from.take()
 		reused := c != nil
-		if c, err = p.exchange(c, q, body, answer); c != nil {
+		c, err = p.exchange(c, q, body, answer)
+		if c != nil {
 			from.give(c)
 		}
-		retry = reused && c == nil && !errors.Is(err, os.ErrDeadlineExceeded) // its worker or its machine was restarted
+		// An idle connection breaks if the node's worker or machine was restarted.
+		retry = reused && c == nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	}
-	if err == nil || err == ErrFull || err == errLeaving {
+
+	answered := err == nil || err == ErrFull || err == errLeaving
+	if answered {
 		p.down.Store(0)
 	} else {
 		p.down.CompareAndSwap(0, time.Now().UnixNano())
@@ -149,7 +162,8 @@ func (s *pool) take() (c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := len(s.idle); n > 0 {
-		c, s.idle = s.idle[n-1], s.idle[:n-1]
+		c = s.idle[n-1]
+		s.idle = s.idle[:n-1]
 	}
 	return c
 }
@@ -170,6 +184,7 @@ func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *co
 			return nil, err
 		}
 	}
+
 	time.Sleep(p.host.Lag(p.Node))
 	c.head = q.append(c.head[:0])
 	_ = c.SetDeadline(time.Now().Add(requestTimeout)) // it fails only on a closed connection, and so does the write
@@ -179,6 +194,7 @@ func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *co
 		all := append(net.Buffers{c.head}, body...)
 		_, err = all.WriteTo(c.Conn)
 	}
+
 	var status byte
 	if err == nil {
 		status, err = c.in.ReadByte()
@@ -202,6 +218,7 @@ func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *co
 func (p *Peer) connect() (_ *conn, err error) {
 	p.dialing.Lock()
 	defer p.dialing.Unlock()
+
 	var c net.Conn
 	now := p.location
 	if now.Listens != "" {
@@ -210,14 +227,16 @@ func (p *Peer) connect() (_ *conn, err error) {
 	if c == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
-		var silent error
-		if now.Listens, silent = p.host.Locate(ctx, p.Node); silent != nil {
-			return nil, errors.Join(err, silent)
+		var locateErr error
+		now.Listens, locateErr = p.host.Locate(ctx, p.Node)
+		if locateErr != nil {
+			return nil, errors.Join(err, locateErr)
 		}
 		if c, now.Session, err = p.host.DialStash(p.Node, now.Listens); err != nil {
 			return nil, err
 		}
 	}
+
 	if now != p.location {
 		p.moved(p.location, now)
 		p.location = now

@@ -39,11 +39,12 @@ type ServerHost interface {
 type Server struct {
 	host ServerHost
 
-	mu          sync.Mutex // guards what follows
-	of          map[message.NodeID]*store
-	connections uint64
+	mu          sync.Mutex                // guards what follows
+	of          map[message.NodeID]*store // by the node that owns the pages
+	connections uint64                    // counts the accepted connections, to number them
 }
 
+// store has the pages of one client node.
 type store struct {
 	file        memfile.File // negative once the store is dropped
 	session     uint64
@@ -77,7 +78,8 @@ func (s *Server) Released() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n, x := range s.of {
-		if s.host.HandingOver(n) && time.Since(x.needed) < holdTime && x.file.Stat().Blocks > 0 {
+		stillNeeded := s.host.HandingOver(n) && time.Since(x.needed) < holdTime
+		if stillNeeded && x.file.Stat().Blocks > 0 {
 			return false
 		}
 	}
@@ -102,6 +104,8 @@ func (s *Server) forget(n message.NodeID) {
 	s.host.KeepStash(n, 0, -1)
 }
 
+// open returns the store for a node's session, or nil if it cannot be created, and the number of the new connection. It drops
+// the pages of an earlier session.
 func (s *Server) open(from message.NodeID, session uint64) (x *store, connection uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +129,9 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 	socket, _ := c.(*net.TCPConn)
 	c = nonblock.Wrap(c)
 	x, connection := s.open(from, session)
-	in, scratch := bufio.NewReader(c), make([]byte, 4*maxDropped)
+
+	in := bufio.NewReader(c)
+	scratch := make([]byte, 4*maxDropped)
 	var q request
 	var reply []byte // the status, and then the pages of a put or get
 	for x != nil && q.read(in, scratch) == nil {
@@ -135,6 +141,7 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 			}
 			continue
 		}
+
 		size := 1
 		if q.op != drop {
 			size += len(q.slots) * pageSize
@@ -145,6 +152,7 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 				return
 			}
 		}
+
 		if s.host.Cut(from) || !s.do(from, x, connection, &q, reply) {
 			return
 		}
@@ -161,13 +169,20 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request, reply []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x.file < 0 || q.op != get && connection < x.writer {
+
+	overtaken := q.op != get && connection < x.writer // STASH1
+	if x.file < 0 || overtaken {
 		return false
 	}
-	if reply[0], x.lastRequest = statusOK, time.Now(); q.op != get {
+	reply[0] = statusOK
+	x.lastRequest = time.Now()
+	if q.op != get {
 		x.writer = connection
 	}
-	leaving, empty := s.host.HandingOver(from), len(q.slots) == 0
+
+	// Requests without slots coordinate a handover (STASH3). Before a handover, any put or get shows that the pages are needed.
+	leaving := s.host.HandingOver(from)
+	empty := len(q.slots) == 0
 	switch {
 	case q.op == drop && empty:
 		x.needed = time.Time{}
@@ -176,12 +191,15 @@ func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request
 	case q.op == get && empty:
 		reply[0] = statusLeaving
 	}
+
 	if q.op == put && !empty && (leaving || s.host.Full()) {
 		reply[0] = statusFull
 		return true
 	}
+
 	runs(q.slots, func(i, n int) {
-		switch at := int(q.slots[i]) * pageSize; q.op {
+		at := int(q.slots[i]) * pageSize
+		switch q.op {
 		case put:
 			x.file.Write(reply[1+i*pageSize:][:n*pageSize], at)
 		case get:
@@ -193,6 +211,7 @@ func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request
 	return true
 }
 
+// inLongRuns reports whether the runs of consecutive slots are long enough, on average, for sendfile to pay off.
 func inLongRuns(slots []uint32) bool {
 	const long = 8 // the run length in pages from which a system call costs less than two copies
 	count := 0
@@ -203,18 +222,24 @@ func inLongRuns(slots []uint32) bool {
 // send answers a get without copying the pages.
 func (s *Server) send(x *store, socket *net.TCPConn, slots []uint32) error {
 	raw, err := socket.SyscallConn()
+
+	// write calls try until it no longer would block. After the first error, it does nothing.
 	write := func(try func(fd int) error) {
-		var failed error
-		if err == nil {
-			err = cmp.Or(raw.Write(func(fd uintptr) bool {
-				failed = try(int(fd))
-				return failed != unix.EAGAIN
-			}), failed)
+		if err != nil {
+			return
 		}
+		var tryErr error
+		waitErr := raw.Write(func(fd uintptr) bool {
+			tryErr = try(int(fd))
+			return tryErr != unix.EAGAIN
+		})
+		err = cmp.Or(waitErr, tryErr)
 	}
-	write(func(fd int) error { return unix.Send(fd, []byte{0}, unix.MSG_MORE) })
+
+	write(func(fd int) error { return unix.Send(fd, []byte{statusOK}, unix.MSG_MORE) })
 	runs(slots, func(i, n int) {
-		at, end := int64(slots[i])*pageSize, int64(int(slots[i])+n)*pageSize
+		at := int64(slots[i]) * pageSize
+		end := int64(int(slots[i])+n) * pageSize
 		write(func(fd int) (err error) {
 			s.mu.Lock() // the file may be closed meanwhile
 			defer s.mu.Unlock()

@@ -15,7 +15,7 @@ const (
 	// MaxPages is the most pages in one put or get.
 	MaxPages = 256
 
-	maxDropped = 8192
+	maxDropped = 8192 // slots in one drop
 	pageSize   = message.PageSize
 )
 
@@ -50,32 +50,43 @@ type request struct {
 }
 
 func (q *request) append(b []byte) []byte {
-	b = order.AppendUint32(append(b, q.op), uint32(len(q.slots)))
+	b = append(b, q.op)
+	b = order.AppendUint32(b, uint32(len(q.slots)))
 	for _, slot := range q.slots {
 		b = order.AppendUint32(b, slot)
 	}
 	return b
 }
 
-// read reads a request up to its pages. scratch has room for the longest list of slots.
+// read reads a request, but not the pages that follow it. scratch must be large enough for the longest list of slots.
 func (q *request) read(in io.Reader, scratch []byte) error {
 	if _, err := io.ReadFull(in, scratch[:5]); err != nil {
 		return err
 	}
-	op, n := scratch[0], order.Uint32(scratch[1:])
-	list := scratch[1:5]
-	if op > drop || op >= dropChunks && n > maxDropped || (op == put || op == get) && n > MaxPages {
+	op := scratch[0]
+	n := order.Uint32(scratch[1:])
+	hasList := op >= dropChunks
+	hasPages := op == put || op == get
+	tooLong := (hasList && n > maxDropped) || (hasPages && n > MaxPages)
+	if op > drop || tooLong {
 		return errMalformed
 	}
-	if op >= dropChunks {
+
+	list := scratch[1:5] // putChunk and getChunk have their only chunk in place of the count
+	if hasList {
 		list = scratch[:4*n]
 		if _, err := io.ReadFull(in, list); err != nil {
 			return err
 		}
 	}
+
+	// Translate the chunks of an older version into slots.
 	unit := uint32(1)
-	if q.op, q.slots = op, q.slots[:0]; op < put {
-		q.op, unit = op+put, chunkPages
+	q.op = op
+	q.slots = q.slots[:0]
+	if op < put {
+		q.op = op + put
+		unit = chunkPages
 	}
 	for b := range slices.Chunk(list, 4) {
 		first := order.Uint32(b)
@@ -91,10 +102,12 @@ func (q *request) read(in io.Reader, scratch []byte) error {
 
 // runs calls f for each run of consecutive slots, with its position in the list.
 func runs(slots []uint32, f func(i, n int)) {
-	for i, end := 0, 0; i < len(slots); i = end {
-		for end = i + 1; end < len(slots) && slots[end] == slots[end-1]+1; {
+	for i := 0; i < len(slots); {
+		end := i + 1
+		for end < len(slots) && slots[end] == slots[end-1]+1 {
 			end++
 		}
 		f(i, end-i)
+		i = end
 	}
 }

@@ -9,8 +9,8 @@
 //
 //	SWAP1  A page that is missing from the program's memory has the contents that its entry names: those of a slot, those of a
 //	       position in the outbox, or zeros. A page that is present is never overwritten.
-//	SWAP2  Whoever adds or removes a page first sets a flag in its entry, with a compare-and-swap. There is no other lock between
-//	       the processes, so a fault never waits for a thread of the program.
+//	SWAP2  A process that adds or removes a page first sets a flag in its entry, with a compare-and-swap. There is no other lock
+//	       between the processes, so a fault never waits for a thread of the program.
 //	SWAP3  All state is in memory files, and each change is one store. After a crash of the worker, a page may be present although
 //	       its entry says otherwise. It then stays on this machine, with the right contents.
 //	SWAP4  A slot never changes, so a parent and its children share slots. A sweep frees those that no table names.

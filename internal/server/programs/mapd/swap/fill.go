@@ -19,10 +19,11 @@ import (
 )
 
 const (
-	jobPages    = 64
-	maxInFlight = 4096
+	jobPages    = 64          // the most pages in one job
+	maxInFlight = 4096        // pages of one heap that are being fetched
 	fetchTime   = time.Minute // how long a fault waits for unreachable nodes
 
+	// How many passes of the evictor's clock a newly installed page survives.
 	coldLives, hotLives = 1, 7
 )
 
@@ -40,8 +41,19 @@ type job struct {
 	buffer  []byte
 }
 
+// jobs recycles jobs together with their buffers.
 var jobs = sync.Pool{New: func() any { return new(job) }}
 
+// canAdd reports whether a page with entry e, which is stored as x describes, can be fetched together with the job's pages.
+func (j *job) canAdd(e entry, x slot) bool {
+	if len(j.pages) >= jobPages || j.stored[0].nodes() != x.nodes() {
+		return false
+	}
+	first := j.entries[0]
+	return first.remote() == e.remote() && e.state() == absent && first.state() == absent
+}
+
+// address returns the address of a page in the program.
 func (h *heap) address(page int) uint64 {
 	return cmp.Or(h.knownBase.Load(), uint64(message.PrivateBase)) + uint64(page)*pageSize
 }
@@ -54,7 +66,8 @@ func (h *heap) attach(fd int) {
 		_ = unix.Close(fd)
 	} else {
 		h.s.host.KeepSwap(keptFaults, h.id, true, fd)
-		h.uffd, h.faults = uffd.FD(fd), os.NewFile(uintptr(fd), "userfaultfd")
+		h.uffd = uffd.FD(fd)
+		h.faults = os.NewFile(uintptr(fd), "userfaultfd")
 		h.setTarget()
 		h.uffd.Wake(h.address(0), 2*message.PrivateSize) // the previous worker may have read faults; they now occur again
 		h.users.Go(h.readFaults)
@@ -62,8 +75,10 @@ func (h *heap) attach(fd int) {
 	answer(&h.served, accepted)
 }
 
+// readFaults handles the program's faults until the heap is closed.
 func (h *heap) readFaults() {
-	in, b := nonblock.Wrap(h.faults), make([]byte, 16*uffd.MessageSize)
+	in := nonblock.Wrap(h.faults)
+	b := make([]byte, 16*uffd.MessageSize)
 	for {
 		n, err := in.Read(b)
 		if err != nil {
@@ -84,6 +99,7 @@ func (h *heap) fault(at uint64) {
 		h.uffd.Wake(at, pageSize)
 		return
 	}
+
 	page := int((at - h.address(0)) / pageSize)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -97,26 +113,33 @@ func (h *heap) fault(at uint64) {
 			return
 		}
 	}
+
 	if h.fetching[page] {
 		return
 	}
-	if e.state() == here || e.state() == pinned { // the fault is stale, or the program has dropped the page with a raw system call
+	if e.resident() { // the fault is stale, or the program has dropped the page with a raw system call
 		h.install([]int{page}, []entry{e}, zeros[:pageSize], false)
 		return
 	}
+
 	p := h.predict(page, e)
 	all := h.plan([]int{page}, p.hot)
 	if len(all) == 0 { // the entry has just changed
 		h.uffd.Wake(at, pageSize)
 		return
 	}
-	if all[0].random = e.remote() && len(p.ahead) == 0; all[0].random {
+	demanded := all[0]
+	demanded.random = e.remote() && len(p.ahead) == 0
+	if demanded.random {
 		h.s.host.Expect() // the reply
 	}
-	if all[0].demand = true; int(h.coming.Load()) < h.capacity()/4 {
+	demanded.demand = true
+	if int(h.coming.Load()) < h.capacity()/4 {
 		all = append(all, h.plan(p.ahead, p.hot)...)
 	}
-	for i := range all { // the scheduler runs the goroutine that was started last before the others
+
+	// Start the demanded job last, because the scheduler runs the newest goroutine first.
+	for i := range all {
 		j := all[(i+1)%len(all)]
 		h.users.Go(func() { h.run(j) })
 	}
@@ -128,20 +151,31 @@ func (h *heap) plan(pages []int, hot bool) (all []*job) {
 	defer h.s.mu.Unlock()
 	for _, page := range pages {
 		e := h.entry(page)
-		if e.state() == here || e.state() == pinned || h.fetching[page] {
+		if e.resident() || h.fetching[page] {
 			continue
 		}
+
 		x := h.s.slot(e.slot())
-		i := slices.IndexFunc(all, func(j *job) bool {
-			return len(j.pages) < jobPages && j.stored[0].nodes() == x.nodes() && j.entries[0].remote() == e.remote() && e.state() == absent && j.entries[0].state() == absent
-		})
+		i := slices.IndexFunc(all, func(j *job) bool { return j.canAdd(e, x) })
 		if i < 0 {
 			j := jobs.Get().(*job)
-			*j = job{pages: j.pages[:0], entries: j.entries[:0], slots: j.slots[:0], stored: j.stored[:0], buffer: j.buffer, hot: hot}
-			i, all = len(all), append(all, j)
+			*j = job{
+				pages:   j.pages[:0],
+				entries: j.entries[:0],
+				slots:   j.slots[:0],
+				stored:  j.stored[:0],
+				buffer:  j.buffer,
+				hot:     hot,
+			}
+			i = len(all)
+			all = append(all, j)
 		}
+
 		j := all[i]
-		j.pages, j.entries, j.slots, j.stored = append(j.pages, page), append(j.entries, e), append(j.slots, e.slot()), append(j.stored, x)
+		j.pages = append(j.pages, page)
+		j.entries = append(j.entries, e)
+		j.slots = append(j.slots, e.slot())
+		j.stored = append(j.stored, x)
 		h.fetching[page] = true
 		h.coming.Add(1)
 	}
@@ -157,11 +191,16 @@ func (h *heap) run(j *job) {
 		slices.Reverse(j.slots)
 		slices.Reverse(j.stored)
 	}
-	data, e, fetched := zeros[:len(j.pages)*pageSize], j.entries[0], true
+
+	data := zeros[:len(j.pages)*pageSize]
+	e := j.entries[0]
+	fetched := true
 	if e.remote() {
 		j.buffer = slices.Grow(j.buffer[:0], len(data))[:len(data)]
-		data, fetched = j.buffer, h.fetch(j)
+		data = j.buffer
+		fetched = h.fetch(j)
 	}
+
 	h.mu.Lock()
 	if fetched {
 		h.admit(len(j.pages))
@@ -180,6 +219,7 @@ func (h *heap) run(j *job) {
 	} else {
 		h.abandon(j)
 	}
+
 	h.coming.Add(-int64(len(j.pages)))
 	h.makeRoom()
 	h.mu.Unlock()
@@ -188,16 +228,20 @@ func (h *heap) run(j *job) {
 // fetch reads a job's pages into its buffer. If a thread waits for them, it tries until they are lost.
 func (h *heap) fetch(j *job) bool {
 	first := j.stored[0].nodes()
-	for end := time.Now().Add(fetchTime); ; {
+	end := time.Now().Add(fetchTime)
+	for {
 		ok, final := h.s.load(j.slots, j.stored, j.buffer)
 		if ok || !j.demand || h.entry(j.pages[0]) != j.entries[0] {
 			return ok
 		}
+
 		h.s.mu.Lock()
 		if x := h.s.slot(j.slots[0]); x != j.stored[0] && x.sum() == j.stored[0].sum() { // a repair may have added a node
-			j.stored[0], final = x, false
+			j.stored[0] = x
+			final = false
 		}
 		h.s.mu.Unlock()
+
 		if final || time.Now().After(end) {
 			h.warn("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", h.address(j.pages[0]), first.list()))
 			return false
@@ -210,7 +254,8 @@ func (h *heap) fetch(j *job) bool {
 
 // abandon ends a job whose pages could not be fetched.
 func (h *heap) abandon(j *job) {
-	if page, e := j.pages[0], j.entries[0]; j.demand && h.swap(page, e, e|filling) {
+	page, e := j.pages[0], j.entries[0]
+	if j.demand && h.swap(page, e, e|filling) {
 		h.uffd.Poison(h.address(page))
 		h.swap(page, e|filling, e)
 	}
@@ -222,6 +267,7 @@ func (h *heap) abandon(j *job) {
 // install copies data into those pages whose entries are unchanged, and wakes the threads that wait for any of them.
 func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 	for i := 0; i < len(pages); {
+		// Mark a run of consecutive pages as filling (SWAP2). It ends before the first entry that has changed.
 		n := 0
 		for ; i+n < len(pages) && pages[i+n] == pages[i]+n; n++ {
 			h.groups[pages[i+n]/groupSize].CompareAndSwap(unused, occupied)
@@ -233,30 +279,40 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 			h.uffd.Wake(h.address(pages[i]), pageSize)
 			i++
 		}
-		for end, step := i+n, n; i < end; {
-			size, err := h.uffd.Copy(h.address(pages[i]), data[i*pageSize:][:min(step, end-i)*pageSize])
+
+		// Copy the run, in one call if the kernel allows it.
+		end := i + n
+		step := n
+		for i < end {
+			chunk := data[i*pageSize:][:min(step, end-i)*pageSize]
+			size, err := h.uffd.Copy(h.address(pages[i]), chunk)
 			if err == unix.ENOENT && step > 1 { // the program has split the mapping
 				step = 1
 				continue
 			}
-			n := max(size/pageSize, 1)
+
+			handled := max(size/pageSize, 1)
 			// A page that is present although its entry says zeros may be in the middle of being discarded.
-			h.settle(pages[i], entries[i:][:n], size > 0 || err == unix.EEXIST && entries[i] != 0, hot)
+			alreadyPresent := err == unix.EEXIST && entries[i] != 0
+			h.settle(pages[i], entries[i:][:handled], size > 0 || alreadyPresent, hot)
 			if size == 0 {
 				h.uffd.Wake(h.address(pages[i]), pageSize)
 			}
-			i += n
+			i += handled
 		}
 	}
 }
 
-// settle clears the flag filling of consecutive pages.
+// settle rewrites the entries of consecutive pages without the flag filling. If present is set, it marks the pages as resident.
 func (h *heap) settle(first int, entries []entry, present bool, hot bool) {
 	var added int64
 	for i, e := range entries {
 		if present && (e.state() == absent || e.state() == queued) {
-			if e = here | entry(e.slot()) | e&returns | coldLives*life; hot {
-				e += (hotLives-coldLives)*life + min(returns-e&returns, return1)
+			e = here | entry(e.slot()) | (e & returns) | (coldLives * life)
+			if hot {
+				extraLives := (hotLives - coldLives) * life
+				oneReturn := min(returns-(e&returns), return1) // the counter saturates
+				e += extraLives + oneReturn
 			}
 			added++
 		}
@@ -273,6 +329,7 @@ func (h *heap) recallPages() {
 	if h.recalled.Load() != 0 {
 		return
 	}
+
 	var pages []int
 	batch := maxWindow
 	if h.recalling.IsZero() {
@@ -280,6 +337,7 @@ func (h *heap) recallPages() {
 	} else {
 		batch = 1 // a lost page fails its whole job
 	}
+
 	flush := func() {
 		h.mu.Lock()
 		var all []*job
@@ -294,20 +352,29 @@ func (h *heap) recallPages() {
 		running.Wait()
 		pages = pages[:0]
 	}
+
 	for page, e := range h.all() {
 		if e.remote() || e.state() == queued {
-			if pages = append(pages, page); len(pages) == batch {
+			pages = append(pages, page)
+			if len(pages) == batch {
 				flush()
 			}
 		}
 	}
-	if flush(); h.evicting.Load() != 0 || h.pages() == 0 {
+	flush()
+	if h.evicting.Load() != 0 || h.pages() == 0 {
 		return
 	}
+
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	for _, e := range h.all() {
-		if e.state() == queued || e.remote() && h.s.slot(e.slot()).nodes() != 0 && time.Since(h.recalling) < fetchTime {
+		if e.state() == queued {
+			return
+		}
+		// Keep trying for a page that some node may still have, but only for fetchTime.
+		recoverable := e.remote() && h.s.slot(e.slot()).nodes() != 0
+		if recoverable && time.Since(h.recalling) < fetchTime {
 			return
 		}
 	}

@@ -59,12 +59,13 @@ type Host interface {
 type Heaps struct {
 	host  Host
 	self  message.Mapper
-	lines atomic.Int32
+	lines atomic.Int32 // the number of open lines (see Line)
 
-	mu                  sync.Mutex       // guards what follows; it is taken after that of a heap
-	heaps               map[uint64]*heap // by the inode number of the table
-	resumed             []func()         // what Start has to do for restored state
-	recalling, recalled bool             // the pages of all heaps are returning to their programs; they have returned
+	mu        sync.Mutex       // guards what follows; it is taken after that of a heap
+	heaps     map[uint64]*heap // by the inode number of the table
+	resumed   []func()         // what Start has to do for restored state
+	recalling bool             // the pages of all heaps are returning to their programs
+	recalled  bool             // they have all returned
 	slots
 }
 
@@ -89,16 +90,21 @@ type heap struct {
 	uffd     uffd.FD
 	reads    readahead.Tracker // of remote pages
 	growth   readahead.Tracker // of clusters of zeros
-	fetching map[int]bool
-	progress chan struct{} // closed when the evictor has finished a batch; nil if nobody waits
-	stalled  uint64        // left + 1 when eviction was last found stalled
-	unstored bool          // no node accepted the last batch of the outbox
-	warned   map[string]bool
+	fetching map[int]bool      // the pages that belong to a running job
+	progress chan struct{}     // closed when the evictor has finished a batch; nil if nobody waits
+	stalled  uint64            // left + 1 when eviction was last found stalled
+	unstored bool              // no node accepted the last batch of the outbox
+	warned   map[string]bool   // by topic
 }
 
 // New returns Heaps without programs. The caller restores the previous worker's state, and then calls Start.
 func New(host Host, self message.Mapper) *Heaps {
-	return &Heaps{host: host, self: self, heaps: map[uint64]*heap{}, slots: slots{peers: map[message.NodeID]*peer{}, stored: map[nodes]int{}}}
+	return &Heaps{
+		host:  host,
+		self:  self,
+		heaps: map[uint64]*heap{},
+		slots: slots{peers: map[message.NodeID]*peer{}, stored: map[nodes]int{}},
+	}
 }
 
 // Restore takes over what the previous worker passed to KeepSwap.
@@ -132,7 +138,9 @@ func (s *Heaps) Start() {
 		resume()
 	}
 	s.resumed = nil
-	go func() { // apart from the repair, which can take longer than a stopping node waits for a sign of life
+
+	// Pings have their own goroutine, because a repair can take longer than a stopping node waits for a sign of life.
+	go func() {
 		for range time.Tick(tickTime) {
 			s.ping()
 		}
@@ -143,7 +151,7 @@ func (s *Heaps) Start() {
 			s.sweep()
 			swept := time.Since(began)
 			s.repair()
-			time.Sleep(tickTime + min(4*swept, 10*time.Second))
+			time.Sleep(tickTime + min(4*swept, 10*time.Second)) // so that sweeps take only a small share of the time
 		}
 	}()
 }
@@ -155,15 +163,26 @@ func (s *Heaps) open(f memfile.File) (*heap, error) {
 		f.Close()
 		return nil, err
 	}
-	h := &heap{head: &memfile.As[head](b)[0], s: s, id: f.Stat().Ino, file: f, mapped: b, nudged: make(chan struct{}, 1)}
-	if h.knownBase.Store(h.base.Load()); int64(len(b)) == tableSize {
-		h.table, h.fetching, h.warned = &memfile.As[table](b)[0], map[int]bool{}, map[string]bool{}
+
+	h := &heap{
+		head:   &memfile.As[head](b)[0],
+		s:      s,
+		id:     f.Stat().Ino,
+		file:   f,
+		mapped: b,
+		nudged: make(chan struct{}, 1),
+	}
+	h.knownBase.Store(h.base.Load())
+	if int64(len(b)) == tableSize {
+		h.table = &memfile.As[table](b)[0]
+		h.fetching = map[int]bool{}
+		h.warned = map[string]bool{}
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	return h, nil
 }
 
-// recover clears what a crashed worker left half done: SWAP3.
+// recover clears the flags that a crashed worker has left in the table (SWAP3).
 func (h *heap) recover() {
 	h.coming.Store(0)
 	for page, e := range h.all() {
@@ -185,10 +204,12 @@ func (h *heap) close() {
 	go func() {
 		h.mu.Lock()
 		if h.faults != nil {
-			_ = h.faults.SetReadDeadline(time.Unix(1, 0))
+			_ = h.faults.SetReadDeadline(time.Unix(1, 0)) // interrupts readFaults
 		}
 		h.mu.Unlock()
-		if h.users.Wait(); h.faults != nil {
+
+		h.users.Wait()
+		if h.faults != nil {
 			_ = h.faults.Close()
 		}
 		_ = unix.Munmap(h.mapped)
@@ -204,7 +225,8 @@ func (s *Heaps) with(id uint64, f func(*heap)) bool {
 		h.users.Add(1)
 		defer h.users.Done()
 	}
-	if s.mu.Unlock(); h != nil {
+	s.mu.Unlock()
+	if h != nil {
 		f(h)
 	}
 	return h != nil
@@ -227,7 +249,8 @@ func (s *Heaps) reapExited() {
 		if ctlsock.Locked(int(h.file), 0) {
 			continue
 		}
-		if delete(s.heaps, id); h.table != nil {
+		delete(s.heaps, id)
+		if h.table != nil {
 			s.needsSweep = true
 			s.host.KeepSwap(keptFaults, id, nil)
 		}
@@ -255,7 +278,7 @@ func (s *Heaps) Recall() bool {
 	return done
 }
 
-// startRecall reports whether the recall is complete.
+// startRecall starts to return the heap's pages to its program, and reports whether that is complete.
 func (h *heap) startRecall() bool {
 	h.recall.Store(1)
 	h.nudge()
@@ -268,13 +291,20 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 	s.mu.Lock()
 	used := int64(s.top()) - int64(len(s.free))
 	s.mu.Unlock()
-	away := func(h *heap) int64 { return max(min(int64(h.pages())-h.resident.Load(), used), 0) * pageSize } // an upper bound
+
+	// away returns an upper bound for the bytes of a heap that are paged out.
+	away := func(h *heap) int64 {
+		notResident := int64(h.pages()) - h.resident.Load()
+		return max(min(notResident, used), 0) * pageSize
+	}
+
 	var coming int64
 	s.each(func(h *heap) {
 		if h.recall.Load() != 0 && h.recalled.Load() == 0 {
 			coming += away(h)
 		}
 	})
+
 	done = true
 	s.each(func(h *heap) {
 		if h.table == nil {
@@ -289,11 +319,15 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 		}
 		done = h.startRecall() && done
 	})
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.recalling, s.recalled = !stays, done && !stays
+	s.recalling = !stays
+	s.recalled = done && !stays
 	for _, p := range s.peers {
-		done = done && (stays || p.released.Load() || p.Silent(0))
+		if done && !stays {
+			done = p.released.Load() || p.Silent(0)
+		}
 	}
 	return done, stays
 }
@@ -303,10 +337,17 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 	s.each(func(h *heap) {
 		p := message.Program{Node: s.self.Node, Pid: int(h.pid.Load())}
 		p.Name = name(p.Pid)
-		x := message.Mapped{Name: p.Name, Kind: message.PrivateMemory, Address: message.Addr(h.address(0)), Home: p.Node, Programs: []message.Program{p}}
+		x := message.Mapped{
+			Name:     p.Name,
+			Kind:     message.PrivateMemory,
+			Address:  message.Addr(h.address(0)),
+			Home:     p.Node,
+			Programs: []message.Program{p},
+		}
 		if h.pages() == 0 {
 			x.Here = h.used.Load() * pageSize
 		}
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, e := range h.all() {
@@ -317,7 +358,8 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 			} else if copies := s.reachable(s.slot(e.slot()), 0).count(); copies == 0 {
 				x.Lost += pageSize
 			} else {
-				x.Elsewhere, x.Copies = x.Elsewhere+pageSize, min(cmp.Or(x.Copies, copies), copies)
+				x.Elsewhere += pageSize
+				x.Copies = min(cmp.Or(x.Copies, copies), copies)
 			}
 		}
 		x.Size = x.Here + x.Elsewhere + x.Lost
@@ -333,10 +375,12 @@ func (h *heap) warn(topic, text string) {
 	h.mu.Lock()
 	if !h.warned[topic] && h.textLength.Load() == 0 {
 		h.warned[topic] = true
-		h.textLength.Store(uint64(copy(h.text[:len(h.text)-1], "dmalloc: "+text+"\n")))
+		length := copy(h.text[:len(h.text)-1], "dmalloc: "+text+"\n")
+		h.textLength.Store(uint64(length))
 		h.wakeEvictor()
 	}
 	h.mu.Unlock()
+
 	for end := time.Now().Add(time.Second); h.textLength.Load() != 0 && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}

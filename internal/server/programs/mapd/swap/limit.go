@@ -31,11 +31,14 @@ func (h *heap) capacity() int {
 // reserve returns how many pages the evictor keeps free, so that a fault does not have to wait for it.
 func reserve(capacity int) int { return min(max(capacity/16, 32), 2*maxWindow) }
 
+// setTarget publishes the number of resident pages above which the evictor works.
 func (h *heap) setTarget() { h.target.Store(uint64(h.capacity() - reserve(h.capacity()))) }
 
 // makeRoom wakes the evictor if there is a full batch to evict.
 func (h *heap) makeRoom() {
-	if h.resident.Load()+h.coming.Load()-int64(h.target.Load()) >= int64(min(reserve(h.capacity())/2, evictSize)) {
+	excess := h.resident.Load() + h.coming.Load() - int64(h.target.Load())
+	batch := min(reserve(h.capacity())/2, evictSize)
+	if excess >= int64(batch) {
 		h.wakeEvictor()
 	}
 }
@@ -47,9 +50,11 @@ func (h *heap) awaitEvictor(done func() bool) bool {
 		h.progress = make(chan struct{})
 	}
 	progress := h.progress
-	if h.awaited.Store(1); done() {
+	h.awaited.Store(1)
+	if done() {
 		return true
 	}
+
 	h.wakeEvictor()
 	h.mu.Unlock()
 	defer h.mu.Lock()
@@ -63,15 +68,16 @@ func (h *heap) awaitEvictor(done func() bool) bool {
 
 // admit waits until n more pages may be resident: SWAP6. The caller holds h.mu.
 func (h *heap) admit(n int) {
-	fits := func() bool {
-		return int(h.resident.Load())+n <= h.capacity() || h.paused.Load() != 0 || h.recall.Load() != 0 ||
-			h.stalled == h.left.Load()+1 || h.stalled != 0 && h.unstored
-	}
-	for left, since := h.left.Load(), time.Now(); !fits() && h.awaitEvictor(fits); {
-		if now := h.left.Load(); now != left {
-			left, since = now, time.Now()
-		} else if time.Since(since) > stallTime {
-			if h.stalled = left + 1; h.unstored {
+	proceed := func() bool { return h.mayAdmit(n) }
+	evicted := h.left.Load()
+	lastProgress := time.Now()
+	for !proceed() && h.awaitEvictor(proceed) {
+		if now := h.left.Load(); now != evicted {
+			evicted = now
+			lastProgress = time.Now()
+		} else if time.Since(lastProgress) > stallTime {
+			h.stalled = evicted + 1
+			if h.unstored {
 				h.mu.Unlock()
 				h.warn("stalled", "the heap exceeds its limit on this machine, because no other node accepts its pages; run `status` and `memory` in the shell to see why")
 				h.mu.Lock()
@@ -80,21 +86,38 @@ func (h *heap) admit(n int) {
 	}
 }
 
+// mayAdmit reports whether n more pages fit, or waiting for the evictor is pointless. The caller holds h.mu.
+func (h *heap) mayAdmit(n int) bool {
+	switch {
+	case int(h.resident.Load())+n <= h.capacity():
+		return true
+	case h.paused.Load() != 0 || h.recall.Load() != 0: // the evictor is not working
+		return true
+	case h.stalled == h.left.Load()+1: // nothing has been evicted since the last stall
+		return true
+	}
+	return h.stalled != 0 && h.unstored // no node has accepted pages since the last stall
+}
+
 // Relieve tells large heaps how much memory their machine or cgroup has for them.
 func (s *Heaps) Relieve() {
 	s.each(func(h *heap) {
 		if h.budget.Load() != 0 || h.used.Load() > minPagedSize {
-			h.updateWish()
+			h.updateBudget()
 		}
 	})
 }
 
-func (h *heap) updateWish() {
-	root, pid := os.DirFS("/"), h.pid.Load()
-	resident := uint64(cgroup.Number(root, fmt.Sprintf("proc/%d/status", pid), "RssAnon:")) << 10 / pageSize
+// updateBudget recomputes the heap's limit from the memory that its process can still allocate.
+func (h *heap) updateBudget() {
+	root := os.DirFS("/")
+	pid := h.pid.Load()
+	residentKiB := uint64(cgroup.Number(root, fmt.Sprintf("proc/%d/status", pid), "RssAnon:"))
+	resident := (residentKiB << 10) / pageSize
 	if h.pages() > 0 {
 		resident = uint64(max(h.resident.Load(), 0)) + h.ringSize() + evictSize
 	}
+
 	answer(&h.budget, budgetFor(resident, Spare(root, pid, ShortShare)))
 	if h.table != nil {
 		h.setTarget()
@@ -105,7 +128,9 @@ func (h *heap) updateWish() {
 // budgetFor returns the limit for a heap with some resident pages, given the bytes that it could still take. Several programs may see the
 // same shortage, so each gives up at most a sixteenth at a time.
 func budgetFor(resident uint64, spare int64) uint64 {
-	return uint64(max(int64(resident)+spare/pageSize, int64(resident-resident/16), minPagedSize))
+	available := int64(resident) + spare/pageSize
+	floor := int64(resident - resident/16)
+	return uint64(max(available, floor, minPagedSize))
 }
 
 // Spare returns how many bytes a process can allocate before less than a share of the memory is free, on the machine or in one of the

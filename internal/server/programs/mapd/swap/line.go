@@ -10,8 +10,8 @@ import (
 	"dmalloc/internal/sys/wait"
 )
 
-// Line takes the socket of a line, and serves it until the last process has closed it. first is the message that identified it as
-// a line, or nil.
+// Line takes the socket of a line (the one-way connection that a program shares with its children), and serves it until the last
+// process has closed it. first is the message that identified it as a line, or nil.
 func (s *Heaps) Line(fd int, first *ctlsock.Message) {
 	id := memfile.File(fd).Stat().Ino
 	s.host.KeepSwap(keptLine, id, true, fd) // a paging program assumes that mapd has exited if its line closes
@@ -20,15 +20,19 @@ func (s *Heaps) Line(fd int, first *ctlsock.Message) {
 	if admitted && first != nil {
 		s.handle(first)
 	}
+
 	go func() {
 		for admitted {
 			q, err := c.Receive()
-			if admitted = err == nil; admitted {
-				s.handle(&q)
-				q.Close()
+			if err != nil {
+				break
 			}
+			s.handle(&q)
+			q.Close()
 		}
-		if s.lines.Add(-1); c != nil {
+
+		s.lines.Add(-1)
+		if c != nil {
 			_ = c.Close()
 		}
 		s.host.KeepSwap(keptLine, id, nil)
@@ -42,7 +46,7 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 		s.with(id, (*heap).nudge)
 	case q.Op == ctlsock.Notify || q.Op == ctlsock.Asleep:
 		s.host.Waiting(q)
-	case len(q.FDs) != 1:
+	case len(q.FDs) != 1: // the remaining operations need a descriptor
 	case q.Op == ctlsock.Announce:
 		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return !s.host.Leaving() })
 	case q.Op == ctlsock.Inherit:
@@ -58,12 +62,17 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 	}
 }
 
-// add begins to track a table that a program has sent, and answers in it. prepare runs under s.mu, and may refuse the heap.
+// add begins to track a table that a program has sent, and writes the answer into it. prepare runs under s.mu, and may refuse the
+// heap.
 func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 	seals, _ := unix.FcntlInt(uintptr(theirs), unix.F_GET_SEALS, 0)
-	if size := theirs.Stat().Size; seals < 0 || seals&unix.F_SEAL_SHRINK == 0 || size != pageSize && size != tableSize {
+	size := theirs.Stat().Size
+	cannotShrink := seals >= 0 && seals&unix.F_SEAL_SHRINK != 0
+	knownSize := size == pageSize || size == tableSize
+	if !cannotShrink || !knownSize {
 		return
 	}
+
 	f, err := theirs.Reopen(unix.O_RDWR) // without the program's lock
 	if err != nil {
 		return
@@ -72,6 +81,7 @@ func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 	if err != nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.heaps) >= maxHeaps {
@@ -110,6 +120,7 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 	}
 }
 
+// copyFrom initializes a child's table with its parent's counters, entries and queued pages.
 func (h *heap) copyFrom(parent *heap) {
 	h.keep.Store(parent.keep.Load())
 	h.budget.Store(parent.budget.Load())
@@ -120,6 +131,7 @@ func (h *heap) copyFrom(parent *heap) {
 	h.queued.Store(parent.queued.Load())
 	h.top.Store(parent.top.Load())
 	h.outboxPages = parent.outboxPages
+
 	var resident, away int64
 	for page, e := range parent.all() {
 		h.groups[page/groupSize].Store(occupied)
@@ -141,7 +153,7 @@ func (h *heap) copyFrom(parent *heap) {
 // nudge wakes everything that waits for a change in the table.
 func (h *heap) nudge() {
 	if h.table == nil {
-		h.updateWish()
+		h.updateBudget()
 		return
 	}
 	wait.Signal(h.nudged)

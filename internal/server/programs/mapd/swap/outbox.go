@@ -17,8 +17,12 @@ func (h *heap) drain() {
 		if h.recall.Load() != 0 {
 			h.recallPages()
 		}
-		for h.stored.Load() != h.queued.Load() && h.recall.Load() == 0 && h.ctx.Err() == nil && h.storeBatch() {
+		for h.hasPagesToStore() {
+			if !h.storeBatch() {
+				break
+			}
 		}
+
 		select {
 		case <-h.nudged:
 		case <-tick.C:
@@ -28,38 +32,56 @@ func (h *heap) drain() {
 	}
 }
 
+// hasPagesToStore reports whether the outbox has pages that should go to other nodes now.
+func (h *heap) hasPagesToStore() bool {
+	return h.stored.Load() != h.queued.Load() && h.recall.Load() == 0 && h.ctx.Err() == nil
+}
+
 // storeBatch stores the oldest pages in the outbox, and reports whether a node accepted them. The evictor does not reuse their
 // buffers before stored has advanced.
 func (h *heap) storeBatch() bool {
-	from, ring := h.stored.Load(), h.ringSize()
+	from := h.stored.Load()
+	ring := h.ringSize()
 	to := from + min(h.queued.Load()-from, max(ring/2, 1), stash.MaxPages)
+
 	var pages []int
 	var entries []entry
-	var parts [][]byte
+	var parts [][]byte // the pages' contents, with adjacent buffers merged
 	var sums []uint32
-	for position, joined := from, false; position != to; position++ {
+	joined := false // the previous position is in the batch
+	for position := from; position != to; position++ {
 		page := int(h.outboxPages[position%ring] % heapPages)
-		e, b := h.entry(page), h.buffer(position)
+		e := h.entry(page)
+		b := h.buffer(position)
 		if e.state() != queued || e.position() != uint32(position) { // it has returned, or was discarded
 			joined = false
 			continue
 		}
+
 		if last := len(parts) - 1; joined && position%ring != 0 {
 			parts[last] = parts[last][:len(parts[last])+pageSize]
 		} else {
 			parts = append(parts, b)
 		}
-		pages, entries, sums, joined = append(pages, page), append(entries, e&^filling), append(sums, crc32.Checksum(b, castagnoli)), true
+		pages = append(pages, page)
+		entries = append(entries, e&^filling)
+		sums = append(sums, crc32.Checksum(b, castagnoli))
+		joined = true
 	}
-	done := len(pages) == 0 || h.s.store(h.ctx, sums, parts, &h.mu, func(slots []uint32) {
+
+	publish := func(slots []uint32) {
 		for i, page := range pages {
-			h.swap(page, entries[i], absent|entry(slots[i])|entries[i]&^(return1-1))
+			history := entries[i] &^ (return1 - 1) // the count of returns, and the eviction stamp
+			h.swap(page, entries[i], absent|entry(slots[i])|history)
 		}
-	})
+	}
+	done := len(pages) == 0 || h.s.store(h.ctx, sums, parts, &h.mu, publish)
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(pages) > 0 {
-		if h.unstored = !done; done {
+		h.unstored = !done
+		if done {
 			h.stalled = 0
 		}
 	}

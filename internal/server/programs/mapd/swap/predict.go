@@ -14,11 +14,13 @@ type prediction struct {
 	hot   bool  // they and the page of the fault are in constant use
 }
 
-// predict learns from a fault. The caller holds h.mu.
+// predict records a fault, and chooses the pages to prefetch with it. The caller holds h.mu.
 func (h *heap) predict(page int, e entry) prediction {
 	var ahead []int
 	hot := e != 0 && e.age(h.left.Load()) < uint64(h.capacity())
-	window, top := min(maxWindow, max(h.capacity()/32, clusterPages)), h.pages()
+	window := min(maxWindow, max(h.capacity()/32, clusterPages))
+	top := h.pages()
+
 	switch {
 	case e.remote():
 		p := h.reads.Miss(page, window)
@@ -29,40 +31,52 @@ func (h *heap) predict(page int, e entry) prediction {
 		}
 		h.dropBehind(page, p)
 		hot = hot && p.Passed == 0
+
 		// A cluster is also a chunk of the allocator, whose objects tend to be equally hot. A page that keeps returning shows that
 		// the hot pages do not fit, and its neighbors would only displace others.
-		for next := page / clusterPages * clusterPages; hot && e&returns < 2*return1 && next < min((page/clusterPages+1)*clusterPages, top); next++ {
-			if h.entry(next).remote() {
-				ahead = append(ahead, next)
+		clusterStart := page / clusterPages * clusterPages
+		clusterEnd := min(clusterStart+clusterPages, top)
+		if hot && e&returns < 2*return1 {
+			for next := clusterStart; next < clusterEnd; next++ {
+				if h.entry(next).remote() {
+					ahead = append(ahead, next)
+				}
 			}
 		}
-	case e.state() == absent:
+
+	case e.state() == absent: // the first touch of a page of zeros
 		add := func(cluster int) {
-			for next := max(cluster, 0) * clusterPages; next < min((cluster+1)*clusterPages, top); next++ {
+			end := min((cluster+1)*clusterPages, top)
+			for next := max(cluster, 0) * clusterPages; next < end; next++ {
 				if h.entry(next) == 0 {
 					ahead = append(ahead, next)
 				}
 			}
 		}
 		add(page / clusterPages)
-		if p := h.growth.Miss(page/clusterPages, window/clusterPages); p.Stride == 1 || p.Stride == -1 {
+		p := h.growth.Miss(page/clusterPages, window/clusterPages)
+		if p.Stride == 1 || p.Stride == -1 {
 			for cluster := range p.Pages() {
 				add(cluster)
 			}
 		}
 	}
-	return prediction{ahead, hot}
+	return prediction{ahead: ahead, hot: hot}
 }
 
-// dropBehind has the evictor take first what a long scan has passed. Otherwise a scan that is larger than the limit would evict each
-// page just before it needs it, along with all the hot ones. A repeated scan that fits becomes resident within four passes.
+// dropBehind tells the evictor to prefer the pages that a long scan has passed. Otherwise a scan that is larger than the limit
+// would evict each page just before it needs it, along with all the hot ones. A repeated scan that fits becomes resident within
+// four passes.
 func (h *heap) dropBehind(page int, p readahead.Plan) {
-	if p.Stride*p.Stride != 1 || p.Length < h.capacity()/4 {
+	sequential := p.Stride*p.Stride == 1 // forward or backward
+	if !sequential || p.Length < h.capacity()/4 {
 		return
 	}
-	const margin = 2 * clusterPages // that the program may still be using
+
+	const margin = 2 * clusterPages // pages that the program may still be using
 	first := min(page-p.Stride*margin, page-p.Stride*(margin+p.Passed))
-	if n := h.spent.Load(); first >= 0 {
+	n := h.spent.Load()
+	if first >= 0 {
 		h.behind[n%uint64(len(h.behind))].Store(uint64(p.Passed)<<32 | uint64(first))
 		h.spent.Store(n + 1)
 	}

@@ -22,14 +22,20 @@ func (s *Heaps) ping() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.host.Leaving() { // the node may have been restarted before mapd could stop
-		s.recalling, s.recalled = false, false
+		s.recalling = false
+		s.recalled = false
 	}
+
 	for _, p := range s.peers {
 		if p.Silent(0) != p.silent {
-			p.silent, s.needsSweep = !p.silent, true
+			p.silent = !p.silent
+			s.needsSweep = true
 		}
+
 		recalled := s.recalled
-		if (recalled || p.silent || p.Leaving() || len(s.free) < int(s.top())) && p.pinging.CompareAndSwap(false, true) {
+		slotsInUse := len(s.free) < int(s.top())
+		needed := recalled || p.silent || p.Leaving() || slotsInUse
+		if needed && p.pinging.CompareAndSwap(false, true) {
 			go func() { // ends with its requests
 				defer p.pinging.Store(false)
 				if recalled {
@@ -45,7 +51,8 @@ func (s *Heaps) ping() {
 
 // check pings a node. If the node is stopping, check tells it whether it has to wait.
 func (s *Heaps) check(p *peer) {
-	switch p.Ping(); {
+	p.Ping()
+	switch {
 	case !p.Leaving() || p.Silent(0):
 	case s.needs(p.Node):
 		p.Hold()
@@ -59,7 +66,14 @@ func (s *Heaps) needs(n message.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for on := range s.stored {
-		if on.has(n) && (!s.stuck[on] || s.staying(on, 0) == 0 && !on.has(s.self.Node)) {
+		if !on.has(n) {
+			continue
+		}
+		if !s.stuck[on] {
+			return true // the copy can still move
+		}
+		lastCopy := s.staying(on, 0) == 0 && !on.has(s.self.Node)
+		if lastCopy {
 			return true
 		}
 	}
@@ -79,29 +93,38 @@ func (s *Heaps) Copies() (bytes [copies + 1]uint64) {
 // repair adds copies of some slots that have too few. No sweep runs meanwhile.
 func (s *Heaps) repair() {
 	s.mu.Lock()
-	short := slices.DeleteFunc(slices.Collect(maps.Keys(s.stored)), func(on nodes) bool { return s.recalling || s.staying(on, downTime).count() == copies })
+	underReplicated := slices.DeleteFunc(slices.Collect(maps.Keys(s.stored)), func(on nodes) bool {
+		return s.recalling || s.staying(on, downTime).count() == copies
+	})
 	s.mu.Unlock()
-	ctx, stuck := context.Background(), map[nodes]bool{}
-	if len(short) > 0 {
+
+	ctx := context.Background()
+	stuck := map[nodes]bool{}
+	if len(underReplicated) > 0 {
 		targets := s.candidates(ctx, 0, 0, false)
 		if len(targets) < copies {
 			targets = s.candidates(ctx, 0, 0, true)
 		}
+
 		var movable []nodes
-		for _, on := range short {
-			if stuck[on] = !s.movable(on, targets); !stuck[on] {
+		for _, on := range underReplicated {
+			stuck[on] = !s.movable(on, targets)
+			if !stuck[on] {
 				movable = append(movable, on)
 			}
 		}
+
 		for on, all := range s.find(movable) {
 			buffer := make([]byte, stash.MaxPages*pageSize)
 			for slots := range slices.Chunk(all, stash.MaxPages) {
-				if stuck[on] = !s.move(ctx, on, slots, buffer[:len(slots)*pageSize]); stuck[on] {
+				stuck[on] = !s.move(ctx, on, slots, buffer[:len(slots)*pageSize])
+				if stuck[on] {
 					break
 				}
 			}
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stuck = stuck
@@ -111,21 +134,33 @@ func (s *Heaps) repair() {
 func (s *Heaps) movable(on nodes, targets []*peer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	safe, local := s.staying(on, 0) != 0, on.has(s.self.Node)
-	return s.reachable(slotOf(0, on), 0) != 0 && // otherwise there is nothing to copy
-		(safe == local || slices.ContainsFunc(targets, func(p *peer) bool { return !on.has(p.Node) }))
+
+	safe := s.staying(on, 0) != 0
+	local := on.has(s.self.Node)
+	if s.reachable(slotOf(0, on), 0) == 0 {
+		return false // there is nothing to copy
+	}
+	if safe == local {
+		return true // either this node's copy has become unnecessary, or it must take one
+	}
+	return slices.ContainsFunc(targets, func(p *peer) bool { return !on.has(p.Node) })
 }
 
 // find returns some of the slots that are stored on the given sets of nodes.
 func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, found := map[nodes][]uint32{}, 0
-	for steps, top := 0, s.top(); len(sets) > 0 && steps < int(top) && found < repairPages; s.pause(&steps) {
+	all := map[nodes][]uint32{}
+	found := 0
+	steps := 0
+	top := s.top()
+	for len(sets) > 0 && steps < int(top) && found < repairPages {
 		s.repairCursor = s.repairCursor%top + 1
 		if on := s.words[s.repairCursor].nodes(); slices.Contains(sets, on) {
-			all[on], found = append(all[on], s.repairCursor), found+1
+			all[on] = append(all[on], s.repairCursor)
+			found++
 		}
+		s.pause(&steps)
 	}
 	return all
 }
@@ -134,7 +169,9 @@ func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
 // as long as no other has them: SWAP7.
 func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []byte) bool {
 	s.mu.Lock()
-	stored, have, nodeLosses := make([]slot, len(slots)), s.staying(from, downTime), s.nodeLosses
+	stored := make([]slot, len(slots))
+	have := s.staying(from, downTime)
+	nodeLosses := s.nodeLosses
 	for i, slot := range slots {
 		stored[i] = s.words[slot]
 	}
@@ -142,6 +179,7 @@ func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []by
 	if stored[0].nodes() != from { // one of the nodes has restarted since find
 		return false
 	}
+
 	if ok, _ := s.load(slots, stored, pages); !ok {
 		return false
 	}
@@ -149,19 +187,25 @@ func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []by
 
 	s.mu.Lock()
 	var own *peer
-	safe, local := s.staying(to, 0) != 0, from.has(s.self.Node)
+	safe := s.staying(to, 0) != 0
+	local := from.has(s.self.Node)
 	if local || !safe {
 		own = s.peer(s.self.Node)
 	}
 	s.mu.Unlock()
 	switch {
 	case safe && (to != have || local):
-	case !safe && !local && to.count() < copies && own.Put(slots, pages) == nil:
+	// Another node has a copy, and there is either a new one to record or a local one to drop.
+	case !safe && !local && to.count() < copies:
+		if own.Put(slots, pages) != nil {
+			return false
+		}
 		to = to.with(own.Node)
 	default:
 		return false
 	}
 
+	// Record the new nodes, unless one may have lost its pages or been released meanwhile.
 	s.mu.Lock()
 	valid := s.nodeLosses == nodeLosses && !s.anyLeaving(to)
 	for i := 0; valid && i < len(slots); i++ {

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	copies = 2
+	copies = 2     // of each stored page
 	stripe = 16384 // consecutive slots that go to the same nodes
 )
 
@@ -43,7 +43,11 @@ func (x slot) nodes() nodes { return nodes(x>>32) % (1 << (copies * nodeBits)) }
 
 // each returns the nodes, from the first that was added.
 func (s nodes) each(yield func(message.NodeID) bool) {
-	for ; s != 0 && yield(message.NodeID(s%(1<<nodeBits)-1)); s >>= nodeBits {
+	for ; s != 0; s >>= nodeBits {
+		id := message.NodeID(s%(1<<nodeBits) - 1)
+		if !yield(id) {
+			return
+		}
 	}
 }
 
@@ -60,6 +64,7 @@ func (s nodes) has(n message.NodeID) bool { return slices.Contains(s.list(), n) 
 
 func (s nodes) with(n message.NodeID) nodes { return s | nodes(n+1)<<(nodeBits*s.count()) }
 
+// only returns the subset of the nodes for which keep is true.
 func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
 	for n := range s.each {
 		if keep(n) {
@@ -82,6 +87,7 @@ type slots struct {
 	repairCursor uint32
 }
 
+// peer is a node that stores pages for this one.
 type peer struct {
 	*stash.Peer
 	pinging  atomic.Bool
@@ -89,12 +95,14 @@ type peer struct {
 	silent   bool        // at the last sweep
 }
 
+// useSlots maps the file of slots, and rebuilds the free list and the counts from it.
 func (s *slots) useSlots(f memfile.File) error {
 	b, err := f.Mapped()
 	if err != nil {
 		return err
 	}
-	s.words, s.needsSweep = memfile.As[slot](b), true
+	s.words = memfile.As[slot](b)
+	s.needsSweep = true
 	for i := s.top(); i > 0; i-- {
 		if s.words[i] == 0 {
 			s.free = append(s.free, i)
@@ -108,11 +116,13 @@ func (s *slots) useSlots(f memfile.File) error {
 // set changes a slot.
 func (s *slots) set(i uint32, x slot) {
 	if old := s.words[i].nodes(); old != 0 {
-		if s.stored[old]--; s.stored[old] == 0 {
+		s.stored[old]--
+		if s.stored[old] == 0 {
 			delete(s.stored, old)
 		}
 	}
-	if s.words[i] = x; x.nodes() != 0 {
+	s.words[i] = x
+	if x.nodes() != 0 {
 		s.stored[x.nodes()]++
 	}
 }
@@ -157,12 +167,13 @@ func (s *Heaps) peer(n message.NodeID) *peer {
 }
 
 func (s *Heaps) addPeer(n message.NodeID, at stash.Location) {
-	s.peers[n] = &peer{Peer: stash.NewPeer(s.host, n, at, func(before, now stash.Location) {
+	moved := func(before, now stash.Location) {
 		if before.Session != 0 && before.Session != now.Session {
 			s.markNodeLost(n)
 		}
 		s.host.KeepSwap(keptPeer, uint64(n), now)
-	})}
+	}
+	s.peers[n] = &peer{Peer: stash.NewPeer(s.host, n, at, moved)}
 }
 
 func (s *Heaps) restorePeer(n message.NodeID, note []byte) error {
@@ -176,10 +187,12 @@ func (s *Heaps) restorePeer(n message.NodeID, note []byte) error {
 func (s *Heaps) markNodeLost(node message.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodeLosses, s.needsSweep = s.nodeLosses+1, true
+	s.nodeLosses++
+	s.needsSweep = true
 	for i := s.top(); i > 0; i-- {
 		if x := s.words[i]; x != 0 {
-			if rest := x.nodes().only(func(n message.NodeID) bool { return n != node }); rest != x.nodes() {
+			rest := x.nodes().only(func(n message.NodeID) bool { return n != node })
+			if rest != x.nodes() {
 				s.set(i, slotOf(x.sum(), rest))
 			}
 		}
@@ -198,9 +211,11 @@ func (s *Heaps) take(n int) (taken []uint32) {
 	if int(s.top())+n-len(s.free) >= stash.MaxSlots {
 		return nil
 	}
+
 	for len(taken) < n {
 		if last := len(s.free) - 1; last >= 0 {
-			taken, s.free = append(taken, s.free[last]), s.free[:last]
+			taken = append(taken, s.free[last])
+			s.free = s.free[:last]
 		} else {
 			s.words[0]++
 			taken = append(taken, s.top())
@@ -214,32 +229,40 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, have nodes, refresh bo
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	far, near := s.host.Others(ctx, refresh)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, group := range [][]message.Node{far, near} {
-		group = slices.DeleteFunc(group, func(n message.Node) bool { p := s.peer(n.ID); return p.Silent(0) || p.Leaving() })
-		for _, n := range rank(group, int(s.self.Node)+int(i/stripe), have) {
+		group = slices.DeleteFunc(group, func(n message.Node) bool {
+			p := s.peer(n.ID)
+			return p.Silent(0) || p.Leaving()
+		})
+		turn := int(s.self.Node) + int(i/stripe)
+		for _, n := range rank(group, turn, have) {
 			all = append(all, s.peer(n.ID))
 		}
 	}
 	return all
 }
 
-// rank orders nodes for the two copies of a stripe. The first is one that has a copy, or else the one whose turn it is. Those that
-// share the least with it (RING7) follow, and take turns too.
+// rank orders nodes for the two copies of a stripe. The first is a node that already has a copy, or else the one that turn selects
+// round-robin. The rest follow by how few failure domains they share with it (RING7), and equally good ones also rotate.
 func rank(group []message.Node, turn int, have nodes) []message.Node {
 	if len(group) < 2 {
 		return group
 	}
+
 	first := slices.IndexFunc(group, func(n message.Node) bool { return have.has(n.ID) })
 	if first < 0 {
 		first = turn % len(group)
 	}
+
 	cost := func(n message.Node) int { return ring.Crowding(n.Site(), []ring.Site{group[first].Site()}) }
 	rest := slices.Concat(group[first+1:], group[:first])
 	slices.SortStableFunc(rest, func(a, b message.Node) int { return cost(a) - cost(b) })
-	if best := slices.IndexFunc(rest, func(n message.Node) bool { return cost(n) > cost(rest[0]) }); best > 0 {
-		second := turn / len(group) % best
+	tied := slices.IndexFunc(rest, func(n message.Node) bool { return cost(n) > cost(rest[0]) })
+	if tied > 0 {
+		second := turn / len(group) % tied
 		rest[0], rest[second] = rest[second], rest[0]
 	}
 	return slices.Insert(rest, 0, group[first])
@@ -247,7 +270,8 @@ func rank(group []message.Node, turn int, have nodes) []message.Node {
 
 // replicate stores pages on further nodes, in parallel, until they have enough copies. It returns all nodes that have them.
 func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
-	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], have, false), func(p *peer) bool { return have.has(p.Node) })
+	rest := s.candidates(ctx, slots[0], have, false)
+	rest = slices.DeleteFunc(rest, func(p *peer) bool { return have.has(p.Node) })
 	for have.count() < copies && len(rest) > 0 {
 		errs := make([]error, min(copies-have.count(), len(rest)))
 		var puts sync.WaitGroup
@@ -255,6 +279,7 @@ func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, h
 			puts.Go(func() { errs[i] = rest[i].Put(slots, parts...) })
 		}
 		puts.Wait()
+
 		for i, err := range errs {
 			if err == nil {
 				have = have.with(rest[i].Node)
@@ -267,14 +292,18 @@ func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, h
 
 // store puts pages with the given checksums into new slots: SWAP5. On success it calls publish under outer and s.mu, so that no
 // sweep sees the slots without their entries.
-func (s *Heaps) store(ctx context.Context, sums []uint32, parts [][]byte, outer *sync.Mutex, publish func(slots []uint32)) bool {
+func (s *Heaps) store(
+	ctx context.Context, sums []uint32, parts [][]byte, outer *sync.Mutex, publish func(slots []uint32),
+) bool {
 	s.mu.Lock()
-	taken, nodeLosses := s.take(len(sums)), s.nodeLosses
+	taken := s.take(len(sums))
+	nodeLosses := s.nodeLosses
 	s.mu.Unlock()
 	if taken == nil {
 		return false
 	}
 	on := s.replicate(ctx, taken, parts, 0)
+
 	outer.Lock()
 	defer outer.Unlock()
 	s.mu.Lock()
@@ -299,6 +328,7 @@ func (s *Heaps) load(slots []uint32, stored []slot, into []byte) (ok, final bool
 		peers = append(peers, s.peer(n))
 	}
 	s.mu.Unlock()
+
 	if len(peers) > 0 && peers[0].Silent(0) {
 		slices.Reverse(peers)
 	}
@@ -313,6 +343,7 @@ func (s *Heaps) load(slots []uint32, stored []slot, into []byte) (ok, final bool
 	return false, final
 }
 
+// intact reports whether each page matches the checksum in its slot.
 func intact(stored []slot, pages []byte) bool {
 	for i, x := range stored {
 		if crc32.Checksum(pages[i*pageSize:][:pageSize], castagnoli) != x.sum() {

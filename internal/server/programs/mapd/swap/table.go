@@ -35,8 +35,8 @@ type head struct {
 	budget        atomic.Uint64 // the limit that the available memory imposes; 0 if unknown
 	target        atomic.Uint64 // the evictor works while resident and coming exceed it
 
-	resident, coming atomic.Int64 // pinned pages are not counted as resident
-	queued, stored   atomic.Uint64
+	resident, coming atomic.Int64  // pinned pages are not counted as resident
+	queued, stored   atomic.Uint64 // positions in the outbox: its pages are those from stored up to queued
 	left, discards   atomic.Uint64 // counters of evicted pages, and of discarded ranges
 
 	paused, evicting atomic.Uint64
@@ -53,9 +53,10 @@ type head struct {
 	base, knownBase atomic.Uint64 // the heap's address, or 0 for message.PrivateBase; mapd copies it to show that it knows the field
 }
 
+// table is the memory file that a paging program shares with mapd.
 type table struct {
-	_           [pageSize]byte // the head
-	outboxPages [maxRing]uint32
+	_           [pageSize]byte  // the head
+	outboxPages [maxRing]uint32 // the page at each position of the outbox
 	groups      [heapPages / groupSize]atomic.Uint32
 	outbox      [maxRing * pageSize]byte
 	entries     [heapPages]atomic.Uint64
@@ -74,7 +75,7 @@ const (
 	occupied
 )
 
-// entry describes a page: SWAP1.
+// entry describes a page (SWAP1). Its low 32 bits are a slot or a position in the outbox. The state and the flags follow.
 type entry uint64
 
 const (
@@ -107,11 +108,17 @@ func (e entry) slot() uint32 {
 	return uint32(e)
 }
 
+// resident reports whether the page is in the program's memory.
+func (e entry) resident() bool { return e.state() == here || e.state() == pinned }
+
+// remote reports whether the page exists only on other nodes.
 func (e entry) remote() bool { return e.state() == absent && e.slot() != 0 }
 
 // age returns how many pages have been evicted since this one.
 func (e entry) age(left uint64) uint64 {
-	return (left/stampUnit - uint64(e>>stampShift)) % (1 << (64 - stampShift)) * stampUnit
+	const stampRange = 1 << (64 - stampShift) // stamps wrap around
+	elapsed := left/stampUnit - uint64(e>>stampShift)
+	return elapsed % stampRange * stampUnit
 }
 
 func (t *table) entry(page int) entry { return entry(t.entries[page].Load()) }
@@ -148,7 +155,8 @@ func (h *heap) ringSize() uint64 { return min(max(h.ring.Load(), 1), maxRing) }
 
 // buffer returns the page at a position of the outbox.
 func (h *heap) buffer(position uint64) []byte {
-	return h.outbox[position%h.ringSize()*pageSize:][:pageSize]
+	offset := position % h.ringSize() * pageSize
+	return h.outbox[offset:][:pageSize]
 }
 
 // wake wakes the threads that wait on the low half of a word.
@@ -157,13 +165,15 @@ func wake(word *atomic.Uint64) {
 	_, _, _ = unix.RawSyscall(unix.SYS_FUTEX, uintptr(unsafe.Pointer(word)), futexWake, math.MaxInt32) // the word is mapped
 }
 
+// answer stores a value in the table, and wakes the program's threads that wait for it.
 func answer(word *atomic.Uint64, value uint64) {
 	word.Store(value)
 	wake(word)
 }
 
 func (h *head) wakeEvictor() {
-	if h.wakeups.Add(1); h.asleep.Swap(0) != 0 {
+	h.wakeups.Add(1)
+	if h.asleep.Swap(0) != 0 {
 		wake(&h.wakeups)
 	}
 }
