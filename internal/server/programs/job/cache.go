@@ -43,7 +43,13 @@ type entry struct {
 }
 
 func newCache(config wazero.RuntimeConfig, limit uint64, maxCompiling int) *cache {
-	return &cache{config: config, limit: limit, maxCompiling: maxCompiling, compiler: make(chan struct{}, 1), entries: make(map[string]*entry)}
+	return &cache{
+		config:       config,
+		limit:        limit,
+		maxCompiling: maxCompiling,
+		compiler:     make(chan struct{}, 1),
+		entries:      make(map[string]*entry),
+	}
 }
 
 // get returns the compiled module, which stays valid until release is called. It waits for the compilation if necessary. The
@@ -53,6 +59,7 @@ func (c *cache) get(ctx context.Context, hash string, module []byte) (m *compile
 	if err != nil {
 		return nil, nil, err
 	}
+
 	release = func() { c.release(e) }
 	select {
 	case <-e.ready:
@@ -63,6 +70,7 @@ func (c *cache) get(ctx context.Context, hash string, module []byte) (m *compile
 		}
 		return nil, nil, message.Errorf(message.Timeout, "the module is still being compiled, which happens once on each node; try again shortly")
 	}
+
 	if e.err != nil {
 		release()
 		return nil, nil, e.err
@@ -100,6 +108,7 @@ func (c *cache) compile(e *entry, hash string, module []byte) {
 	c.compiler <- struct{}{}
 	m, err := compile(module, c.config, c.limit)
 	<-c.compiler
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.compiling--
@@ -122,7 +131,8 @@ func (c *cache) release(e *entry) {
 // evict closes unused modules until the cache is within its limits, or all of them if it is closed. c.mu is held.
 func (c *cache) evict() {
 	for {
-		count, bytes, oldest := 0, 0, ""
+		count, bytes := 0, 0
+		oldest := "" // the hash of the least recently used module that no job is using
 		for hash, e := range c.entries {
 			if e.c == nil {
 				continue
@@ -133,7 +143,9 @@ func (c *cache) evict() {
 				oldest = hash
 			}
 		}
-		if oldest == "" || count <= maxCached && bytes <= maxCachedBytes && !c.closed {
+
+		withinLimits := count <= maxCached && bytes <= maxCachedBytes
+		if oldest == "" || (withinLimits && !c.closed) {
 			return
 		}
 		c.entries[oldest].c.close()

@@ -69,13 +69,16 @@ func (t *task) writeAt(ctx context.Context, i int, p []byte, offset uint64) erro
 	if !a.Heap && offset != 0 {
 		return message.Errorf(message.OutOfBounds, "cannot write at offset %d: register %s can only be written as a whole, from offset 0", offset, a)
 	}
-	return t.finishCall(ctx, i, t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset))
+	err := t.data.WriteAt(ctx, append([]byte(nil), p...), a, offset)
+	return t.finishCall(ctx, i, err)
 }
 
 // finishCall annotates the error of a Data call, and records it if an outage has used up the job's time.
 func (t *task) finishCall(ctx context.Context, i int, err error) error {
 	err = t.annotate(i, err)
-	if code := message.CodeOf(err); ctx.Err() != nil && (code == message.Unavailable || code == message.Leased) {
+	code := message.CodeOf(err)
+	unavailable := code == message.Unavailable || code == message.Leased
+	if ctx.Err() != nil && unavailable {
 		t.outage = err
 	}
 	return err
@@ -104,7 +107,8 @@ func (t *task) readChunks(ctx context.Context, i int, buf []byte, use func(p []b
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n, err := t.readAt(ctx, i, buf[:min(uint64(len(buf)), size-offset)], offset)
+		want := min(uint64(len(buf)), size-offset)
+		n, err := t.readAt(ctx, i, buf[:want], offset)
 		if err != nil {
 			return err
 		}

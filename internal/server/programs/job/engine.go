@@ -33,6 +33,7 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 	if err != nil {
 		return nil, err
 	}
+
 	ctx := context.Background()
 	c := &compiled{hasMemory: ready.hasMemory, cost: len(ready.code) * costFactor}
 	defer func() {
@@ -43,6 +44,7 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 			c.close()
 		}
 	}()
+
 	if ready.interpret {
 		config = wazero.NewRuntimeConfigInterpreter()
 	}
@@ -53,6 +55,7 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 	if _, err := wasi_snapshot_preview1.Instantiate(ctx, c.runtime); err != nil {
 		return nil, &message.Error{Code: message.Internal, Text: "WASI", Err: err}
 	}
+
 	if c.module, err = c.runtime.CompileModule(ctx, ready.code); err != nil {
 		return nil, invalidModule("%s", truncate(err.Error(), 1024))
 	}
@@ -80,10 +83,11 @@ func (c *compiled) checkImports() error {
 		}
 		provided, ok := have[name]
 		if !ok {
-			return invalidModule("it imports the unknown function %s.%s; only functions of %s and %s are available", message.Quote(module), message.Quote(name), hostModule, wasi_snapshot_preview1.ModuleName)
+			return invalidModule("it imports the unknown function %s.%s; only functions of %s and %s are available",
+				message.Quote(module), message.Quote(name), hostModule, wasi_snapshot_preview1.ModuleName)
 		}
-		if want, is := signature(f), signature(provided); want != is {
-			return invalidModule("it imports %s.%s with the signature %s, but the actual signature is %s", module, name, want, is)
+		if wanted, actual := signature(f), signature(provided); wanted != actual {
+			return invalidModule("it imports %s.%s with the signature %s, but the actual signature is %s", module, name, wanted, actual)
 		}
 	}
 	return nil
@@ -113,6 +117,7 @@ func (c *compiled) findEntry() error {
 	default:
 		return invalidModule("it must export a function named run or _start")
 	}
+
 	for _, name := range c.entry {
 		if f := exports[name]; len(f.ParamTypes())+len(f.ResultTypes()) > 0 {
 			return invalidModule("function %s has the signature %s, but must have no parameters and no results", name, signature(f))
@@ -126,7 +131,8 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	mem := &memory{ctx: ctx, limit: limit}
 	defer mem.release()
 	state := &callState{task: t}
-	out, stderr := &stdout{cancel: t.cancel}, &tailBuffer{}
+	out := &stdout{cancel: t.cancel}
+	stderr := &tailBuffer{}
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("the WebAssembly runtime panicked: %v", r)
@@ -135,15 +141,24 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 			err = explainFailure(ctx, err, state, mem, stderr)
 		}
 	}()
-	ctx = experimental.WithMemoryAllocator(context.WithValue(ctx, callKey{}, state), mem)
+
+	ctx = context.WithValue(ctx, callKey{}, state)
+	ctx = experimental.WithMemoryAllocator(ctx, mem)
+
 	// The module gets no files, environment or sockets. The engine's default clock and random numbers are fake, and the same in
 	// every run (JOB1).
 	args := t.request.Args
 	if len(args) == 0 {
 		args = []byte("{}") // programs start by decoding their input, and empty input is not valid JSON
 	}
-	config := wazero.NewModuleConfig().WithName("").WithStartFunctions().WithArgs(t.request.Job).
-		WithStdin(bytes.NewReader(args)).WithStdout(out).WithStderr(stderr)
+	config := wazero.NewModuleConfig().
+		WithName("").
+		WithStartFunctions().
+		WithArgs(t.request.Job).
+		WithStdin(bytes.NewReader(args)).
+		WithStdout(out).
+		WithStderr(stderr)
+
 	m, err := c.runtime.InstantiateModule(ctx, c.module, config)
 	if err == nil {
 		defer func() { _ = m.Close(context.Background()) }()
@@ -151,6 +166,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	for i := 0; err == nil && i < len(c.entry); i++ {
 		_, err = m.ExportedFunction(c.entry[i]).Call(ctx)
 	}
+
 	if exit, ok := errors.AsType[*sys.ExitError](err); ok && exit.ExitCode() == 0 {
 		err = nil
 	}
@@ -181,6 +197,7 @@ func explainFailure(ctx context.Context, err error, state *callState, mem *memor
 	default:
 		text = trapText(err)
 	}
+
 	if mem.denied {
 		text += fmt.Sprintf("\nthe job tried to exceed its memory limit of %s", message.SizeText(mem.limit))
 	}

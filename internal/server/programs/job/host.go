@@ -63,9 +63,11 @@ func buildHost(ctx context.Context, r wazero.Runtime) error {
 	b := r.NewHostModuleBuilder(hostModule)
 	for _, f := range hostFunctions() {
 		run := f.run
-		b.NewFunctionBuilder().WithGoModuleFunction(api.GoModuleFunc(func(ctx context.Context, m api.Module, stack []uint64) {
-			run(ctx.Value(callKey{}).(*callState), ctx, m.Memory(), stack)
-		}), f.params, f.results).Export(f.name)
+		call := api.GoModuleFunc(func(ctx context.Context, m api.Module, stack []uint64) {
+			state := ctx.Value(callKey{}).(*callState)
+			run(state, ctx, m.Memory(), stack)
+		})
+		b.NewFunctionBuilder().WithGoModuleFunction(call, f.params, f.results).Export(f.name)
 	}
 	_, err := b.Instantiate(ctx)
 	return err
@@ -76,6 +78,9 @@ func (c *callState) errorCode(err error) uint64 {
 	c.lastErr = err
 	return api.EncodeI64(-int64(message.CodeOf(err)))
 }
+
+// errorCode32 is errorCode for a function that returns an i32.
+func (c *callState) errorCode32(err error) uint64 { return uint64(uint32(c.errorCode(err))) }
 
 // addressIndex returns the first argument, which is an index into the job's addresses.
 func (c *callState) addressIndex(stack []uint64) (int, error) {
@@ -108,11 +113,12 @@ func guestSlice(mem api.Memory, label string, ptr, n uint64) []byte {
 	return b
 }
 
+// kind implements kind(i): 0 for a register, and 1 for a heap address.
 func (c *callState) kind(_ context.Context, _ api.Memory, stack []uint64) {
 	i, err := c.addressIndex(stack)
 	switch {
 	case err != nil:
-		stack[0] = uint64(uint32(c.errorCode(err)))
+		stack[0] = c.errorCode32(err)
 	case c.request.Addresses[i].Heap:
 		stack[0] = 1
 	default:
@@ -120,6 +126,7 @@ func (c *callState) kind(_ context.Context, _ api.Memory, stack []uint64) {
 	}
 }
 
+// address implements address(i).
 func (c *callState) address(_ context.Context, _ api.Memory, stack []uint64) {
 	i, err := c.addressIndex(stack)
 	if err != nil {
@@ -129,6 +136,7 @@ func (c *callState) address(_ context.Context, _ api.Memory, stack []uint64) {
 	stack[0] = c.request.Addresses[i].Number
 }
 
+// sizeOf implements size(i). It returns -1 if there is no data at the address.
 func (c *callState) sizeOf(ctx context.Context, _ api.Memory, stack []uint64) {
 	i, err := c.addressIndex(stack)
 	if err == nil {
@@ -138,24 +146,29 @@ func (c *callState) sizeOf(ctx context.Context, _ api.Memory, stack []uint64) {
 			return
 		}
 	}
+
 	stack[0] = c.errorCode(err)
 	if code := message.CodeOf(err); code == message.NotWritten || code == message.NotAllocated {
 		stack[0] = api.EncodeI64(-1)
 	}
 }
 
+// readInto implements read(i, offset, ptr, len).
 func (c *callState) readInto(ctx context.Context, mem api.Memory, stack []uint64) {
 	to := guestSlice(mem, "read", stack[2], stack[3])
 	i, err := c.addressIndex(stack)
 	if err == nil {
 		err = checkOffset(stack[1])
 	}
-	offset, got := stack[1], 0
+
+	offset := stack[1]
+	got := 0
 	for err == nil && got < len(to) {
-		if len(c.buf) < min(readSize, len(to)-got) {
-			c.buf = make([]byte, min(readSize, max(len(to)-got, 4<<10)))
+		remaining := len(to) - got
+		if len(c.buf) < min(readSize, remaining) {
+			c.buf = make([]byte, min(readSize, max(remaining, 4<<10)))
 		}
-		chunk := c.buf[:min(len(c.buf), len(to)-got)]
+		chunk := c.buf[:min(len(c.buf), remaining)]
 		var n int
 		n, err = c.readAt(ctx, i, chunk, offset+uint64(got))
 		got += copy(to[got:], chunk[:n])
@@ -164,12 +177,13 @@ func (c *callState) readInto(ctx context.Context, mem api.Memory, stack []uint64
 		}
 	}
 	if err != nil {
-		stack[0] = uint64(uint32(c.errorCode(err)))
+		stack[0] = c.errorCode32(err)
 		return
 	}
 	stack[0] = uint64(got)
 }
 
+// writeFrom implements write(i, offset, ptr, len).
 func (c *callState) writeFrom(ctx context.Context, mem api.Memory, stack []uint64) {
 	from := guestSlice(mem, "write", stack[2], stack[3])
 	i, err := c.addressIndex(stack)
@@ -180,15 +194,17 @@ func (c *callState) writeFrom(ctx context.Context, mem api.Memory, stack []uint6
 		err = c.writeAt(ctx, i, from, stack[1])
 	}
 	if err != nil {
-		stack[0] = uint64(uint32(c.errorCode(err)))
+		stack[0] = c.errorCode32(err)
 		return
 	}
 	stack[0] = uint64(len(from))
 }
 
+// argsRead implements args_read(ptr).
 func (c *callState) argsRead(_ context.Context, mem api.Memory, stack []uint64) {
 	args := c.request.Args
-	stack[0] = uint64(copy(guestSlice(mem, "args_read", stack[0], uint64(len(args))), args))
+	to := guestSlice(mem, "args_read", stack[0], uint64(len(args)))
+	stack[0] = uint64(copy(to, args))
 }
 
 // setResult copies the module's result. If the module calls it several times, the last call wins.

@@ -21,30 +21,90 @@ const (
 	yieldPages   = 40_000 // more than any job's limit, but below 65536 when added to the job's current pages
 )
 
+// Opcodes of WebAssembly's binary format.
+const (
+	opUnreachable  = 0x00
+	opNop          = 0x01
+	opBlock        = 0x02
+	opLoop         = 0x03
+	opIf           = 0x04
+	opElse         = 0x05
+	opEnd          = 0x0b
+	opBr           = 0x0c
+	opBrIf         = 0x0d
+	opBrTable      = 0x0e
+	opReturn       = 0x0f
+	opCall         = 0x10
+	opCallIndirect = 0x11
+	opDrop         = 0x1a
+	opSelect       = 0x1b
+	opSelectTyped  = 0x1c
+	opLocalGet     = 0x20
+	opGlobalGet    = 0x23
+	opGlobalSet    = 0x24
+	opTableSet     = 0x26
+	opI32Load      = 0x28
+	opI64Store32   = 0x3e
+	opMemorySize   = 0x3f
+	opMemoryGrow   = 0x40
+	opI32Const     = 0x41
+	opI64Const     = 0x42
+	opF32Const     = 0x43
+	opF64Const     = 0x44
+	opI32Eqz       = 0x45
+	opI32LtS       = 0x48
+	opI32Sub       = 0x6b
+	opI64Extend32S = 0xc4
+	opRefNull      = 0xd0
+	opRefIsNull    = 0xd1
+	opRefFunc      = 0xd2
+	opBulkPrefix   = 0xfc // bulk memory, tables and saturating conversions
+	opVectorPrefix = 0xfd // SIMD
+
+	emptyBlockType = 0x40 // the type of a block without parameters or results
+)
+
 // fuelCost returns the fuel that each check in a function consumes. We cannot know which parts of the body will run, so it
 // charges for all of it: one unit per 32 bytes of code, which take about 10 ns.
 func fuelCost(body []byte) int64 { return 1 + int64(len(body))/32 }
 
 // fuelCheck returns the code of a fuel check. The code leaves the stack and the locals unchanged.
 func (s *rewriter) fuelCheck(weight int64) []byte {
-	g := appendU32(nil, s.fuel)
-	c := append([]byte{0x23}, g...)                  // global.get fuel
-	c = appendS64(append(c, 0x41), weight)           // i32.const weight
-	c = append(append(c, 0x6b, 0x24), g...)          // i32.sub, global.set fuel
-	c = append(append(c, 0x23), g...)                // global.get fuel
-	c = append(c, 0x41, 0, 0x48, 0x04, 0x40)         // i32.const 0, i32.lt_s, if
-	return append(append(c, s.yieldCall()...), 0x0b) // end
+	fuel := appendU32(nil, s.fuel)
+
+	// fuel -= weight
+	c := append([]byte{opGlobalGet}, fuel...)
+	c = append(c, opI32Const)
+	c = appendS64(c, weight)
+	c = append(c, opI32Sub, opGlobalSet)
+	c = append(c, fuel...)
+
+	// if fuel < 0 { yield() }
+	c = append(c, opGlobalGet)
+	c = append(c, fuel...)
+	c = append(c, opI32Const, 0, opI32LtS, opIf, emptyBlockType)
+	c = append(c, s.yieldCall()...)
+	return append(c, opEnd)
 }
 
-func (s *rewriter) yieldCall() []byte { return appendU32([]byte{0x10}, s.yield) }
+func (s *rewriter) yieldCall() []byte { return appendU32([]byte{opCall}, s.yield) }
 
 // yieldBody returns the code section's entry for the yield function.
 func (s *rewriter) yieldBody() []byte {
-	b := appendS64([]byte{0, 0x41}, fuelPerYield) // no locals, i32.const fuelPerYield
-	b = appendU32(append(b, 0x24), s.fuel)        // global.set fuel
-	b = appendS64(append(b, 0x41), yieldPages)    // i32.const yieldPages
-	b = append(b, 0x40, 0, 0x1a, 0x0b)            // memory.grow, drop, end
-	return append(appendU32(nil, uint32(len(b))), b...)
+	const noLocals = 0
+
+	// fuel = fuelPerYield
+	b := appendS64([]byte{noLocals, opI32Const}, fuelPerYield)
+	b = append(b, opGlobalSet)
+	b = appendU32(b, s.fuel)
+
+	// memory.grow(yieldPages) on memory 0, without using the result
+	b = append(b, opI32Const)
+	b = appendS64(b, yieldPages)
+	b = append(b, opMemoryGrow, 0, opDrop, opEnd)
+
+	size := appendU32(nil, uint32(len(b)))
+	return append(size, b...)
 }
 
 // smallLeaf is the size in bytes up to which a function without calls, loops or bulk instructions needs no fuel check. Such a
@@ -57,14 +117,16 @@ func (s *rewriter) instrument(out []byte, body []byte) []byte {
 	locals := uint64(0)
 	for range p.count("groups of locals", 2, maxLocals) {
 		locals += uint64(p.u32())
-		p.byte()
+		p.byte() // their type
 	}
 	if locals > maxLocals {
 		p.fail("a function has %d locals, but the limit is %d", locals, maxLocals)
 	}
-	if s.locals += locals; s.locals > maxAllLocals {
+	s.locals += locals
+	if s.locals > maxAllLocals {
 		p.fail("the functions have more than %d locals in total", maxAllLocals)
 	}
+
 	head := p.at
 	insertions, calls, blocks := scanInstructions(p, s.fuel)
 	s.compileCost += blocks * blocks
@@ -75,15 +137,20 @@ func (s *rewriter) instrument(out []byte, body []byte) []byte {
 	if !calls && len(insertions) == 0 && len(body) <= smallLeaf {
 		return append(appendU32(out, uint32(len(body))), body...)
 	}
-	check, yield := s.fuelCheck(fuelCost(body)), s.yieldCall()
+
+	check := s.fuelCheck(fuelCost(body))
+	yield := s.yieldCall()
 	size := len(body) + len(check)
 	for _, c := range insertions {
 		size += len(c.code(check, yield))
 	}
+
 	out = appendU32(out, uint32(size))
-	out = append(append(out, body[:head]...), check...)
+	out = append(out, body[:head]...)
+	out = append(out, check...)
 	for _, c := range insertions {
-		out = append(append(out, body[head:c.at]...), c.code(check, yield)...)
+		out = append(out, body[head:c.at]...)
+		out = append(out, c.code(check, yield)...)
 		head = c.at
 	}
 	return append(out, body[head:]...)
@@ -112,28 +179,32 @@ func scanInstructions(p *parser, fuel uint32) (insertions []insertion, calls boo
 		op := p.byte()
 		blocks += basicBlocks(op)
 		switch op {
-		case 0x02, 0x03, 0x04: // block, loop, if
-			if depth++; depth > maxDepth {
+		case opBlock, opLoop, opIf:
+			depth++
+			if depth > maxDepth {
 				p.fail("blocks are nested more than %d deep", maxDepth)
 			}
-		case 0x0b: // end
+		case opEnd:
 			depth--
-		case 0x10, 0x11: // call, call_indirect
+		case opCall, opCallIndirect:
 			calls = true
-		case 0x24: // global.set
-			if q := (parser{b: p.b, at: p.at}); q.u32() >= fuel {
+		case opGlobalSet:
+			peek := parser{b: p.b, at: p.at}
+			if peek.u32() >= fuel {
 				p.fail("global.set refers to an undefined global")
 			}
-		case 0xfc:
+		case opBulkPrefix:
 			if isBulk(p.b[p.at:]) {
-				insertions = append(insertions, insertion{at, true})
+				insertions = append(insertions, insertion{at: at, bulk: true})
 			}
 		}
+
 		skipImmediates(p, op)
-		if op == 0x03 {
-			insertions = append(insertions, insertion{p.at, false})
+		if op == opLoop {
+			insertions = append(insertions, insertion{at: p.at})
 		}
 	}
+
 	if p.left() > 0 {
 		p.fail("%d unexpected bytes after the end of the code", p.left())
 	}
@@ -143,11 +214,11 @@ func scanInstructions(p *parser, fuel uint32) (insertions []insertion, calls boo
 // basicBlocks estimates how many basic blocks an instruction adds, for predicting the compile time.
 func basicBlocks(op byte) uint64 {
 	switch op {
-	case 0x02: // block
+	case opBlock:
 		return 1
-	case 0x04, 0x0d, 0x0e: // if, br_if, br_table
+	case opIf, opBrIf, opBrTable:
 		return 2
-	case 0x03: // loop, and the check in it
+	case opLoop: // including its fuel check
 		return 5
 	}
 	return 0
@@ -155,46 +226,51 @@ func basicBlocks(op byte) uint64 {
 
 // isBulk reports whether b, the code after a 0xfc prefix, is an instruction whose cost depends on its operands.
 func isBulk(b []byte) bool {
+	const memoryInit, dataDrop, elemDrop, tableSize = 8, 9, 13, 16 // the saturating conversions precede memory.init
 	q := parser{b: b}
 	sub := q.u32()
-	return sub >= 8 && sub != 9 && sub != 13 && sub != 16
+	return sub >= memoryInit && sub != dataDrop && sub != elemDrop && sub != tableSize
 }
 
 // skipImmediates skips the immediate operands of an opcode. It rejects unknown opcodes, because misparsing could hide a loop.
 func skipImmediates(p *parser, op byte) {
 	switch {
-	case op == 0x00, op == 0x01, op == 0x05, op == 0x0b, op == 0x0f, op == 0x1a, op == 0x1b, op == 0xd1:
-	case op >= 0x02 && op <= 0x04: // block type
-		p.skipLEB(5)
-	case op == 0x0c, op == 0x0d, op == 0x10, op >= 0x20 && op <= 0x26, op == 0xd2: // an index
-		p.u32()
-	case op == 0x0e: // br_table
+	case op == opUnreachable, op == opNop, op == opElse, op == opEnd, op == opReturn:
+	case op == opDrop, op == opSelect, op == opRefIsNull:
+	case op >= opBlock && op <= opIf:
+		p.skipLEB(5) // block type
+	case op == opBr, op == opBrIf, op == opCall, op == opRefFunc, op >= opLocalGet && op <= opTableSet:
+		p.u32() // an index
+	case op == opBrTable:
 		for range p.count("labels", 1, len(p.b)) {
 			p.u32()
 		}
-		p.u32()
-	case op == 0x11: // call_indirect
-		p.u32()
-		p.u32()
-	case op == 0x1c: // typed select
+		p.u32() // default label
+	case op == opCallIndirect:
+		p.u32() // type
+		p.u32() // table
+	case op == opSelectTyped:
 		p.take(uint32(p.count("types", 1, 1)))
-	case op >= 0x28 && op <= 0x3e: // loads and stores
-		p.u32()
-		p.u32()
-	case op == 0x3f, op == 0x40, op == 0xd0:
+
+	case op >= opI32Load && op <= opI64Store32: // loads and stores
+		p.u32() // alignment
+		p.u32() // offset
+	case op == opMemorySize, op == opMemoryGrow, op == opRefNull:
 		p.byte()
-	case op == 0x41:
+
+	case op == opI32Const:
 		p.skipLEB(5)
-	case op == 0x42:
+	case op == opI64Const:
 		p.skipLEB(10)
-	case op == 0x43:
+	case op == opF32Const:
 		p.take(4)
-	case op == 0x44:
+	case op == opF64Const:
 		p.take(8)
-	case op >= 0x45 && op <= 0xc4: // arithmetic
-	case op == 0xfc:
+	case op >= opI32Eqz && op <= opI64Extend32S: // arithmetic
+
+	case op == opBulkPrefix:
 		skipBulkImmediates(p)
-	case op == 0xfd:
+	case op == opVectorPrefix:
 		skipVectorImmediates(p)
 	default:
 		p.fail("unsupported instruction %#02x", op)

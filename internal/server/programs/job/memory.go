@@ -26,7 +26,8 @@ type memory struct {
 // Allocate is called at most once per job, because a module has only one memory.
 func (m *memory) Allocate(_, limit uint64) experimental.LinearMemory {
 	if n := min(m.limit, limit); n > 0 && m.mapped == nil {
-		b, err := syscall.Mmap(-1, 0, int(n), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
+		const readWrite = syscall.PROT_READ | syscall.PROT_WRITE
+		b, err := syscall.Mmap(-1, 0, int(n), readWrite, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 		if err != nil {
 			panic(fmt.Errorf("allocate %d bytes of memory for the job: %w", n, err))
 		}
@@ -42,7 +43,8 @@ func (m *memory) Reallocate(size uint64) []byte {
 		panic(context.Cause(m.ctx))
 	}
 	if size > uint64(len(m.mapped)) {
-		m.denied = m.denied || size != m.size+yieldPages*wasmPage
+		isYield := size == m.size+yieldPages*wasmPage
+		m.denied = m.denied || !isYield
 		return nil
 	}
 	m.size = size

@@ -27,19 +27,47 @@ const (
 	maxNames       = 1 << 20     // bytes of function names kept for stack traces
 )
 
+// The IDs of a module's sections.
+const (
+	sectionCustom = iota
+	sectionType
+	sectionImport
+	sectionFunction
+	sectionTable
+	sectionMemory
+	sectionGlobal
+	sectionExport
+	sectionStart
+	sectionElement
+	sectionCode
+	sectionData
+	sectionDataCount
+)
+
+// Other constants of the binary format.
+const (
+	typeFunction   = 0x60 // starts a function type
+	importFunction = 0    // the kind of an imported function
+	limitsMin      = 0    // a table or memory with only an initial size
+	limitsMinMax   = 1    // one that also has a maximum size
+	globalMutable  = 1
+	functionNames  = 1 // the ID of that subsection of the "name" section
+)
+
 // rewriter parses an untrusted module and writes the version that the engine compiles. That version has fuel checks (see
 // instrument.go), a maximum size for every table, and no custom sections except the function names.
 type rewriter struct {
 	p               parser // for the current section
 	out             []byte
 	memoryLimit     uint64 // bytes
-	locals          uint64
+	locals          uint64 // in all functions so far
 	compileCost     uint64 // sum of each function's basic blocks, squared; compile time grows with it
-	bodies          int
-	segmentElements int // elements in all element segments
-	names           []byte
-	memories        int // defined by the module
-	types, imported int
+	bodies          int    // function bodies parsed so far
+	segmentElements int    // elements in all element segments
+	names           []byte // the contents of the "name" section to emit
+	memories        int    // defined by the module
+	types           int
+	imported        int    // functions
 	functions       int    // defined by the module, not imported
 	fuel, yield     uint32 // indexes of the added global and function
 }
@@ -60,16 +88,18 @@ func prepare(module []byte, memory uint64) (*prepared, error) {
 	if !bytes.HasPrefix(module, magic) {
 		return nil, invalidModule("it is not a WebAssembly module (version 1)")
 	}
+
 	s := &rewriter{memoryLimit: memory, out: make([]byte, 0, len(module)+len(module)/16)}
 	s.out = append(s.out, magic...)
-	last := 0
-	for p := (parser{b: module, at: len(magic)}); p.left() > 0; {
+	last := 0 // the rank of the last section that was not a custom one
+	p := parser{b: module, at: len(magic)}
+	for p.left() > 0 {
 		id := p.byte()
 		content := p.take(p.u32())
 		if p.err != nil {
 			return nil, invalidModule("%v", p.err)
 		}
-		if id != 0 {
+		if id != sectionCustom {
 			order := sectionOrder(id)
 			if order == 0 || order <= last {
 				return nil, invalidModule("section %d is unknown or out of order", id)
@@ -81,10 +111,11 @@ func prepare(module []byte, memory uint64) (*prepared, error) {
 			return nil, invalidModule("section %d: %v", id, err)
 		}
 	}
+
 	if s.bodies == 0 {
 		return nil, invalidModule("it contains no code")
 	}
-	s.emit(0, s.names)
+	s.emit(sectionCustom, s.names)
 	return &prepared{code: s.out, hasMemory: s.memories > 0, interpret: s.compileCost > maxCompileCost}, nil
 }
 
@@ -92,62 +123,77 @@ func invalidModule(format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, "invalid module: "+format, args...)
 }
 
-// sectionOrder returns a section's rank in the order that the format requires, in which the data count section (12) precedes the
-// code section (10). It returns 0 for a custom section, and -1 for an unknown one.
+// sectionOrder returns a section's rank in the order that the format requires, in which the data count section precedes the code
+// section. Up to the element section, the rank equals the ID. It returns 0 for a custom section, and -1 for an unknown one.
 func sectionOrder(id byte) int {
-	return bytes.IndexByte([]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 10, 11}, id)
+	order := []byte{
+		sectionCustom, sectionType, sectionImport, sectionFunction, sectionTable, sectionMemory, sectionGlobal,
+		sectionExport, sectionStart, sectionElement, sectionDataCount, sectionCode, sectionData,
+	}
+	return bytes.IndexByte(order, id)
 }
 
+// emit appends a section to the output. It omits an empty custom section.
 func (s *rewriter) emit(id byte, content []byte) {
-	if id != 0 || len(content) > 0 {
-		s.out = append(appendU32(append(s.out, id), uint32(len(content))), content...)
+	if id == sectionCustom && len(content) == 0 {
+		return
+	}
+	s.out = append(s.out, id)
+	s.out = appendU32(s.out, uint32(len(content)))
+	s.out = append(s.out, content...)
+}
+
+// addMissingSections emits a memory section and a global section if the module skips them. The inserted code needs both. last and
+// next are the ranks of the surrounding sections.
+func (s *rewriter) addMissingSections(last, next int) {
+	if last < sectionMemory && next > sectionMemory {
+		s.emit(sectionMemory, emptyMemorySection())
+	}
+	if last < sectionGlobal && next > sectionGlobal {
+		s.emit(sectionGlobal, s.addFuel(0, nil))
 	}
 }
 
-// addMissingSections emits a memory section (5) and a global section (6) if the module skips them. The inserted code needs both.
-func (s *rewriter) addMissingSections(last, next int) {
-	if last < 5 && next > 5 {
-		s.emit(5, []byte{1, 0, 0})
-	}
-	if last < 6 && next > 6 {
-		s.emit(6, s.addFuel(0, nil))
-	}
+// emptyMemorySection returns a section that defines one memory of 0 pages.
+func emptyMemorySection() []byte {
+	return []byte{1, limitsMin, 0}
 }
 
 // section parses one section and emits its rewritten form.
 func (s *rewriter) section(id byte, content []byte) error {
 	s.p = parser{b: content}
 	switch id {
-	case 0:
+	case sectionCustom:
 		s.customSection()
 		return nil // ignore errors, because custom sections only improve stack traces
-	case 1:
+	case sectionType:
 		content = s.typeSection()
-	case 2:
+	case sectionImport:
 		s.importSection()
-	case 3:
+	case sectionFunction:
 		content = s.functionSection()
-	case 4:
+	case sectionTable:
 		content = s.tableSection()
-	case 5:
+	case sectionMemory:
 		content = s.memorySection()
-	case 6:
+	case sectionGlobal:
 		content = s.globalSection()
-	case 7:
+	case sectionExport:
 		for range s.p.count("exports", 3, maxExports) {
 			s.p.name(message.MaxText)
-			s.p.byte()
-			s.p.u32()
+			s.p.byte() // kind
+			s.p.u32()  // index
 		}
-	case 8, 12:
+	case sectionStart, sectionDataCount:
 		s.p.u32()
-	case 9:
+	case sectionElement:
 		s.elementSection()
-	case 10:
+	case sectionCode:
 		content = s.codeSection()
-	case 11:
+	case sectionData:
 		s.dataSection()
 	}
+
 	if s.p.left() > 0 {
 		s.p.fail("%d unexpected bytes after the end of the section", s.p.left())
 	}
@@ -157,33 +203,39 @@ func (s *rewriter) section(id byte, content []byte) error {
 
 // extendVector returns the vector of n items that was just parsed, with one item appended. Its first item is at offset from.
 func (s *rewriter) extendVector(n, from int, item ...byte) []byte {
-	return append(append(appendU32(make([]byte, 0, len(s.p.b)+len(item)+8), uint32(n+1)), s.p.b[from:s.p.at]...), item...)
+	out := make([]byte, 0, len(s.p.b)+len(item)+8)
+	out = appendU32(out, uint32(n+1))
+	out = append(out, s.p.b[from:s.p.at]...)
+	return append(out, item...)
 }
 
+// typeSection appends the type of the yield function, which has no parameters and no results.
 func (s *rewriter) typeSection() []byte {
 	s.types = s.p.count("types", 3, maxTypes)
 	from := s.p.at
 	for range s.types {
-		if kind := s.p.byte(); kind != 0x60 {
+		if kind := s.p.byte(); kind != typeFunction {
 			s.p.fail("a type starts with %#02x instead of 0x60", kind)
 		}
 		s.p.take(uint32(s.p.count("parameters", 1, maxParams)))
 		s.p.take(uint32(s.p.count("results", 1, maxParams)))
 	}
-	return s.extendVector(s.types, from, 0x60, 0, 0)
+	return s.extendVector(s.types, from, typeFunction, 0, 0)
 }
 
 func (s *rewriter) importSection() {
 	s.imported = s.p.count("imports", 4, maxImports)
 	for range s.imported {
-		module, name := s.p.name(message.MaxText), s.p.name(message.MaxText)
-		if kind := s.p.byte(); kind != 0 && s.p.err == nil {
+		module := s.p.name(message.MaxText)
+		name := s.p.name(message.MaxText)
+		if kind := s.p.byte(); kind != importFunction && s.p.err == nil {
 			s.p.fail("import %s.%s is not a function; only functions can be imported", message.Quote(module), message.Quote(name))
 		}
-		s.p.u32()
+		s.p.u32() // type index
 	}
 }
 
+// functionSection appends the declaration of the yield function.
 func (s *rewriter) functionSection() []byte {
 	s.functions = s.p.count("functions", 1, maxFunctions)
 	s.yield = uint32(s.imported + s.functions)
@@ -200,16 +252,20 @@ func (s *rewriter) tableSection() []byte {
 	out := appendU32(nil, uint32(n))
 	var total uint64
 	for range n {
-		kind, limits := s.p.byte(), s.p.byte()
-		initial, limit := s.p.u32(), uint32(maxElements/n)
-		if limits == 1 {
+		kind := s.p.byte()
+		limits := s.p.byte()
+		initial := s.p.u32()
+		limit := uint32(maxElements / n)
+		if limits == limitsMinMax {
 			limit = min(limit, s.p.u32())
-		} else if limits != 0 {
+		} else if limits != limitsMin {
 			s.p.fail("invalid table limits flag %#02x", limits)
 		}
+
 		total += uint64(initial)
-		out = append(out, kind, 1)
-		out = appendU32(appendU32(out, initial), max(initial, limit))
+		out = append(out, kind, limitsMinMax)
+		out = appendU32(out, initial)
+		out = appendU32(out, max(initial, limit))
 	}
 	if total > maxElements {
 		s.p.fail("the tables have %d elements, but the limit is %d", total, maxElements)
@@ -220,28 +276,31 @@ func (s *rewriter) tableSection() []byte {
 // memorySection rewrites the section without the memory's maximum. The engine would reject a yield's memory.grow against that
 // maximum without calling Reallocate, which enforces the job's limit anyway.
 func (s *rewriter) memorySection() []byte {
-	if s.memories = s.p.count("memories", 2, 1); s.memories == 0 {
-		return []byte{1, 0, 0}
+	s.memories = s.p.count("memories", 2, 1)
+	if s.memories == 0 {
+		return emptyMemorySection()
 	}
+
 	limits := s.p.byte()
 	initial := s.p.u32()
-	if limits == 1 {
+	if limits == limitsMinMax {
 		s.p.u32()
-	} else if limits != 0 {
+	} else if limits != limitsMin {
 		s.p.fail("invalid memory limits flag %#02x; shared and 64-bit memories are not supported", limits)
 	}
 	if uint64(initial)*wasmPage > s.memoryLimit {
 		s.p.fail("the initial memory is %d bytes, but the limit for a job is %s", uint64(initial)*wasmPage, message.SizeText(s.memoryLimit))
 	}
-	return appendU32([]byte{1, 0}, initial)
+	return appendU32([]byte{1, limitsMin}, initial)
 }
 
+// globalSection appends the fuel global.
 func (s *rewriter) globalSection() []byte {
 	n := s.p.count("globals", 4, maxGlobals)
 	from := s.p.at
 	for range n {
-		s.p.byte()
-		s.p.byte()
+		s.p.byte() // type
+		s.p.byte() // mutability
 		s.skipConstExpr()
 	}
 	return s.addFuel(n, s.p.b[from:s.p.at])
@@ -251,19 +310,19 @@ func (s *rewriter) globalSection() []byte {
 func (s *rewriter) addFuel(n int, globals []byte) []byte {
 	s.fuel = uint32(n)
 	b := append(appendU32(nil, uint32(n+1)), globals...)
-	return append(b, 0x7f, 1, 0x41, 0, 0x0b)
+	return append(b, i32, globalMutable, opI32Const, 0, opEnd)
 }
 
 // skipConstExpr skips a constant expression, which must be one instruction followed by end.
 func (s *rewriter) skipConstExpr() {
 	op := s.p.byte()
 	switch op {
-	case 0x41, 0x42, 0x43, 0x44, 0x23, 0xd0, 0xd2, 0xfd:
+	case opI32Const, opI64Const, opF32Const, opF64Const, opGlobalGet, opRefNull, opRefFunc, opVectorPrefix:
 		skipImmediates(&s.p, op)
 	default:
 		s.p.fail("instruction %#02x is not allowed in a constant expression", op)
 	}
-	if end := s.p.byte(); end != 0x0b {
+	if end := s.p.byte(); end != opEnd {
 		s.p.fail("a constant expression must be a single instruction")
 	}
 }
@@ -275,7 +334,10 @@ func (s *rewriter) elementSection() {
 		if flags > 7 {
 			s.p.fail("unknown segment kind %d", flags)
 		}
-		active, explicit, expressions := flags&1 == 0, flags&2 != 0, flags&4 != 0
+
+		active := flags&1 == 0
+		explicit := flags&2 != 0
+		expressions := flags&4 != 0
 		if active && explicit {
 			s.p.u32() // table index
 		}
@@ -285,8 +347,10 @@ func (s *rewriter) elementSection() {
 		if !active || explicit {
 			s.p.byte() // element type
 		}
+
 		n := s.p.count("elements", 1, maxElements)
-		if s.segmentElements += n; s.segmentElements > maxElements {
+		s.segmentElements += n
+		if s.segmentElements > maxElements {
 			s.p.fail("the segments have more than %d elements", maxElements)
 		}
 		for range n {
@@ -299,15 +363,19 @@ func (s *rewriter) elementSection() {
 	}
 }
 
+// codeSection instruments each function body, and appends the body of the yield function.
 func (s *rewriter) codeSection() []byte {
 	n := s.p.count("functions", 3, maxFunctions)
 	if n != s.functions {
 		s.p.fail("the module has %d function bodies but %d function declarations", n, s.functions)
 		return nil
 	}
+
 	out := appendU32(make([]byte, 0, len(s.p.b)+len(s.p.b)/4), uint32(n+1))
 	for ; s.bodies < n && s.p.err == nil; s.bodies++ {
-		out = s.instrument(out, s.p.take(uint32(s.p.count("bytes in a function body", 1, maxBody))))
+		size := s.p.count("bytes in a function body", 1, maxBody)
+		body := s.p.take(uint32(size))
+		out = s.instrument(out, body)
 	}
 	return append(out, s.yieldBody()...)
 }
@@ -315,10 +383,10 @@ func (s *rewriter) codeSection() []byte {
 func (s *rewriter) dataSection() {
 	for range s.p.count("segments", 2, maxSegments) {
 		switch kind := s.p.u32(); kind {
-		case 0:
+		case 0: // active, in memory 0
 			s.skipConstExpr()
-		case 1:
-		case 2:
+		case 1: // passive
+		case 2: // active, with a memory index
 			s.p.u32()
 			s.skipConstExpr()
 		default:
@@ -336,9 +404,10 @@ func (s *rewriter) customSection() {
 	for s.p.left() > 0 {
 		id := s.p.byte()
 		content := s.p.take(s.p.u32())
-		if id != 1 {
+		if id != functionNames {
 			continue
 		}
+
 		q := parser{b: content}
 		for range q.count("names", 2, maxFunctions) {
 			q.u32()
@@ -347,7 +416,8 @@ func (s *rewriter) customSection() {
 			}
 		}
 		if q.err == nil && q.left() == 0 && len(content) <= maxNames {
-			s.names = append(appendU32([]byte("\x04name\x01"), uint32(len(content))), content...)
+			header := []byte("\x04name\x01") // the section's name with its length, and the subsection's ID
+			s.names = append(appendU32(header, uint32(len(content))), content...)
 		}
 	}
 }

@@ -102,7 +102,12 @@ func stoppingError() error {
 
 // Run waits for a free slot, runs a job, and returns its result as JSON. It also returns the bytes read from each address, even
 // if the job fails. If module is nil, it runs the built-in that the request names.
-func (r *Runner) Run(ctx context.Context, q message.JobRequest, module Module, data Data) (result json.RawMessage, read Bytes, err error) {
+func (r *Runner) Run(
+	ctx context.Context,
+	q message.JobRequest,
+	module Module,
+	data Data,
+) (result json.RawMessage, read Bytes, err error) {
 	read = make(Bytes, len(q.Addresses))
 	if err := checkRequest(q); err != nil {
 		return nil, read, err
@@ -111,16 +116,31 @@ func (r *Runner) Run(ctx context.Context, q message.JobRequest, module Module, d
 		return nil, read, callerError(q.Job, err)
 	}
 	defer r.leave()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(r.ctx, func() { cancel(stoppingError()) })()
+	stopWatching := context.AfterFunc(r.ctx, func() { cancel(stoppingError()) })
+	defer stopWatching()
+
 	t := &task{request: q, data: data, read: read, cancel: cancel}
 	start := time.Now()
 	out, err := r.do(ctx, t, module)
 	if err == nil {
 		result, err = asResult(out)
 	}
-	r.config.Log.Debug("job ended", "job", q.Job, "addresses", len(q.Addresses), "read", read.Sum(), "took", time.Since(start), "error", err)
+	r.config.Log.Debug(
+		"job ended",
+		"job",
+		q.Job,
+		"addresses",
+		len(q.Addresses),
+		"read",
+		read.Sum(),
+		"took",
+		time.Since(start),
+		"error",
+		err,
+	)
 	return result, read, callerError(q.Job, err)
 }
 
@@ -140,6 +160,7 @@ func (r *Runner) do(ctx context.Context, t *task, module Module) ([]byte, error)
 		defer release()
 		run = func(ctx context.Context) ([]byte, error) { return m.run(ctx, t, r.config.Memory) }
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, r.config.Time,
 		message.Errorf(message.JobFailed, "exceeded the time limit of %v; give the job fewer addresses or less work", r.config.Time))
 	defer cancel()
@@ -155,6 +176,7 @@ func (r *Runner) enter(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
@@ -171,6 +193,7 @@ func (r *Runner) enter(ctx context.Context) error {
 		defer r.mu.Unlock()
 		return message.Errorf(message.Busy, "the job queue is full (%d running, %d waiting); try again, or use another node", r.config.Jobs, r.waiting)
 	}
+
 	r.waiting++
 	r.jobs.Add(1)
 	r.mu.Unlock()
@@ -179,6 +202,7 @@ func (r *Runner) enter(ctx context.Context) error {
 		r.waiting--
 		r.mu.Unlock()
 	}()
+
 	select {
 	case r.slots <- struct{}{}:
 		return nil
@@ -202,7 +226,8 @@ func checkRequest(q message.JobRequest) error {
 	case len(q.Addresses) > message.MaxJobAddresses:
 		return message.Errorf(message.InvalidArgument, "a job accepts at most %d addresses, but got %d; split it into several jobs", message.MaxJobAddresses, len(q.Addresses))
 	case len(q.Args) > message.MaxJobArgs:
-		return message.Errorf(message.InvalidArgument, "a job accepts at most %s of arguments, but got %s; put the rest in a register", message.SizeText(message.MaxJobArgs), message.SizeText(uint64(len(q.Args))))
+		return message.Errorf(message.InvalidArgument, "a job accepts at most %s of arguments, but got %s; put the rest in a register",
+			message.SizeText(message.MaxJobArgs), message.SizeText(uint64(len(q.Args))))
 	case len(q.Args) > 0 && !json.Valid(q.Args):
 		return message.Errorf(message.InvalidArgument, "the arguments of job %s are not valid JSON", message.Quote(q.Job))
 	}
@@ -214,7 +239,10 @@ func callerError(job string, err error) error {
 	if err == nil {
 		return nil
 	}
-	op, code, text := "job "+truncate(job, message.MaxJobName), message.JobFailed, err.Error()
+
+	op := "job " + truncate(job, message.MaxJobName)
+	code := message.JobFailed
+	text := err.Error()
 	var e *message.Error
 	switch {
 	case errors.As(err, &e):

@@ -10,11 +10,17 @@ import (
 // Place ranks the nodes that may run a job: by the number of its addresses that they hold, then by lowest load, then by lowest
 // ID. holders lists the nodes that hold each address. nodes lists all nodes, so that a job can still run if it has no addresses
 // or all its holders are dead. Nodes for which usable returns false are omitted, so the result may be empty.
-func Place(holders [][]message.NodeID, nodes []message.NodeID, load func(message.NodeID) int, usable func(message.NodeID) bool) []message.NodeID {
+func Place(
+	holders [][]message.NodeID,
+	nodes []message.NodeID,
+	load func(message.NodeID) int,
+	usable func(message.NodeID) bool,
+) []message.NodeID {
 	type candidate struct {
 		id         message.NodeID
 		held, load int
 	}
+
 	held := Holds(holders)
 	var all []candidate
 	seen := make(map[message.NodeID]bool)
@@ -32,6 +38,7 @@ func Place(holders [][]message.NodeID, nodes []message.NodeID, load func(message
 	for _, id := range nodes {
 		add(id)
 	}
+
 	slices.SortFunc(all, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(b.held, a.held), cmp.Compare(a.load, b.load), cmp.Compare(a.id, b.id))
 	})

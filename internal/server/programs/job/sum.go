@@ -23,8 +23,8 @@ type accumulator struct {
 	exact        big.Int // in units of 10^-fractionDigits
 	float        float64 // the sum of f64 values
 	compensation float64 // accumulated rounding error of float (Neumaier summation)
-	floats       bool
-	numbers      uint64
+	floats       bool    // the numbers are f64 values
+	numbers      uint64  // how many were added
 	scratch      big.Int
 }
 
@@ -41,7 +41,9 @@ func sum(ctx context.Context, t *task) (any, error) {
 	default:
 		return nil, message.Errorf(message.InvalidArgument, "unknown number format %s; set \"as\" to text, u64, i64 or f64", message.Quote(args.WordType))
 	}
-	all, buf := &accumulator{floats: args.WordType == "f64"}, make([]byte, chunkSize)
+
+	all := &accumulator{floats: args.WordType == "f64"}
+	buf := make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
 		wordType := args.WordType
 		if wordType == "" {
@@ -50,6 +52,7 @@ func sum(ctx context.Context, t *task) (any, error) {
 				wordType = "u64"
 			}
 		}
+
 		var err error
 		if wordType == "text" {
 			w := wordSplitter{emit: all.addText}
@@ -66,6 +69,7 @@ func sum(ctx context.Context, t *task) (any, error) {
 			return nil, err
 		}
 	}
+
 	return struct {
 		Sum     json.RawMessage `json:"sum"`
 		Numbers uint64          `json:"numbers"`
@@ -83,9 +87,11 @@ func (t *accumulator) addWord(wordType string, w uint64) {
 	default:
 		t.scratch.SetUint64(w)
 	}
-	t.exact.Add(&t.exact, t.scratch.Mul(&t.scratch, unit))
+	t.scratch.Mul(&t.scratch, unit)
+	t.exact.Add(&t.exact, &t.scratch)
 }
 
+// unit is the number 1 in the fixed-point representation of accumulator.exact.
 var unit = new(big.Int).Exp(big.NewInt(10), big.NewInt(fractionDigits), nil)
 
 func (t *accumulator) addFloat(f float64) {
@@ -100,15 +106,19 @@ func (t *accumulator) addFloat(f float64) {
 
 // addText adds a decimal number such as -12 or 0.25.
 func (t *accumulator) addText(word []byte) error {
-	whole, part, _ := strings.Cut(string(word), ".")
-	digits := strings.TrimLeft(whole, "+-")
-	ok := len(whole)-len(digits) <= 1 && digits+part != "" && len(part) <= fractionDigits && strings.Trim(digits+part, "0123456789") == ""
+	whole, fraction, _ := strings.Cut(string(word), ".")
+	unsigned := strings.TrimLeft(whole, "+-")
+	signs := len(whole) - len(unsigned)
+	digits := unsigned + fraction
+	onlyDigits := digits != "" && strings.Trim(digits, "0123456789") == ""
+	ok := signs <= 1 && onlyDigits && len(fraction) <= fractionDigits
 	if ok {
-		_, ok = t.scratch.SetString(digits+part+strings.Repeat("0", fractionDigits-len(part)), 10)
+		_, ok = t.scratch.SetString(digits+strings.Repeat("0", fractionDigits-len(fraction)), 10)
 	}
 	if !ok {
 		return message.Errorf(message.InvalidArgument, "%s is not a decimal number with at most %d digits after the point", message.Quote(string(word)), fractionDigits)
 	}
+
 	if strings.HasPrefix(whole, "-") {
 		t.scratch.Neg(&t.scratch)
 	}
@@ -130,12 +140,16 @@ func (t *accumulator) json() json.RawMessage {
 		b, _ := json.Marshal(f) // a finite number always encodes
 		return b
 	}
+
 	digits := new(big.Int).Abs(&t.exact).String()
 	if n := fractionDigits + 1 - len(digits); n > 0 {
 		digits = strings.Repeat("0", n) + digits
 	}
 	point := len(digits) - fractionDigits
-	s := strings.TrimSuffix(strings.TrimRight(digits[:point]+"."+digits[point:], "0"), ".")
+	s := digits[:point] + "." + digits[point:]
+	s = strings.TrimRight(s, "0")
+	s = strings.TrimSuffix(s, ".")
+
 	significant := len(strings.TrimLeft(strings.Replace(s, ".", "", 1), "0"))
 	if t.exact.Sign() < 0 {
 		s = "-" + s
@@ -187,7 +201,8 @@ type uint64Splitter struct {
 func (c *uint64Splitter) write(p []byte) error {
 	if len(c.partial) > 0 {
 		n := min(8-len(c.partial), len(p))
-		c.partial, p = append(c.partial, p[:n]...), p[n:]
+		c.partial = append(c.partial, p[:n]...)
+		p = p[n:]
 		if len(c.partial) < 8 {
 			return nil
 		}

@@ -25,10 +25,12 @@ type countedAddress struct {
 	textCounts
 }
 
+// count is the built-in job that counts bytes, lines and words, as wc does.
 func count(ctx context.Context, t *task) (any, error) {
 	if err := t.arguments(&struct{}{}); err != nil {
 		return nil, err
 	}
+
 	var answer struct {
 		textCounts
 		Addresses []countedAddress `json:"addresses"`
@@ -36,7 +38,9 @@ func count(ctx context.Context, t *task) (any, error) {
 	answer.Addresses = make([]countedAddress, len(t.request.Addresses))
 	buf := make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
-		n, last, inWord := textCounts{}, byte('\n'), false
+		var n textCounts
+		last := byte('\n') // so that empty data has no line
+		inWord := false
 		err := t.readChunks(ctx, i, buf, func(p []byte) error {
 			n.Bytes += uint64(len(p))
 			for _, c := range p {
@@ -56,6 +60,7 @@ func count(ctx context.Context, t *task) (any, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if last != '\n' {
 			n.Lines++
 		}
@@ -67,7 +72,7 @@ func count(ctx context.Context, t *task) (any, error) {
 	return answer, nil
 }
 
-func isSpace(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
+func isSpace(c byte) bool { return c == ' ' || (c >= '\t' && c <= '\r') }
 
 const (
 	maxPattern     = 1000     // bytes of a pattern
@@ -90,10 +95,11 @@ type grepResult struct {
 	Matches []json.RawMessage `json:"matches"`
 	Total   uint64            `json:"total"`
 	More    bool              `json:"more"` // Matches is incomplete
-	max     int
-	bytes   int
+	max     int               // the limit on len(Matches)
+	bytes   int               // the size of Matches in JSON
 }
 
+// grep is the built-in job that finds the lines that match a regular expression.
 func grep(ctx context.Context, t *task) (any, error) {
 	args := struct {
 		Pattern string `json:"pattern"`
@@ -106,19 +112,23 @@ func grep(ctx context.Context, t *task) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	answer := &grepResult{Matches: []json.RawMessage{}, max: defaultMatches}
 	if args.Max != nil {
-		if answer.max = *args.Max; answer.max < 1 || answer.max > maxMatches {
+		answer.max = *args.Max
+		if answer.max < 1 || answer.max > maxMatches {
 			return nil, message.Errorf(message.InvalidArgument, "max is %d, but must be between 1 and %d", answer.max, maxMatches)
 		}
 	}
+
 	buf := make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
 		number := uint64(0)
 		l := lineSplitter{emit: func(line []byte) error {
 			number++
 			if re.Match(line) {
-				answer.add(match{a, number, strings.ToValidUTF8(truncate(string(line), maxShown), "\uFFFD")})
+				shown := strings.ToValidUTF8(truncate(string(line), maxShown), "\uFFFD")
+				answer.add(match{Address: a, Line: number, Text: shown})
 			}
 			return ctx.Err()
 		}}
@@ -132,13 +142,16 @@ func grep(ctx context.Context, t *task) (any, error) {
 	return answer, nil
 }
 
+// compilePattern compiles a regular expression, unless it is too long or too expensive to run.
 func compilePattern(s string) (*regexp.Regexp, error) {
 	if s == "" {
 		return nil, message.Errorf(message.InvalidArgument, `grep requires a pattern: {"pattern":"RE2"}`)
 	}
 	if len(s) > maxPattern {
-		return nil, message.Errorf(message.InvalidArgument, "the pattern is %s, but the limit is %s", message.SizeText(uint64(len(s))), message.SizeText(maxPattern))
+		return nil, message.Errorf(message.InvalidArgument, "the pattern is %s, but the limit is %s",
+			message.SizeText(uint64(len(s))), message.SizeText(maxPattern))
 	}
+
 	tree, err := syntax.Parse(s, syntax.Perl)
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "invalid pattern %s: %v", message.Quote(s), err)
@@ -169,7 +182,7 @@ func (f *grepResult) add(m match) {
 type lineSplitter struct {
 	emit    func(line []byte) error
 	partial []byte // the start of an unfinished line
-	open    bool
+	open    bool   // a line has begun, although partial may be empty
 }
 
 func (l *lineSplitter) write(p []byte) error {
@@ -198,7 +211,8 @@ func (l *lineSplitter) end() error {
 		return nil
 	}
 	line := bytes.TrimSuffix(l.partial, []byte("\r"))
-	l.partial, l.open = l.partial[:0], false
+	l.partial = l.partial[:0]
+	l.open = false
 	return l.emit(line)
 }
 
@@ -208,19 +222,23 @@ type hashedAddress struct {
 	SHA256  string             `json:"sha256"`
 }
 
+// sum256 is the built-in job sha256.
 func sum256(ctx context.Context, t *task) (any, error) {
 	if err := t.arguments(&struct{}{}); err != nil {
 		return nil, err
 	}
+
 	var answer struct {
 		Bytes     uint64          `json:"bytes"`
 		SHA256    string          `json:"sha256"` // of the concatenation
 		Addresses []hashedAddress `json:"addresses"`
 	}
 	answer.Addresses = make([]hashedAddress, len(t.request.Addresses))
-	all, buf := sha256.New(), make([]byte, chunkSize)
+	all := sha256.New()
+	buf := make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
-		one, n := sha256.New(), uint64(0)
+		one := sha256.New()
+		n := uint64(0)
 		err := t.readChunks(ctx, i, buf, func(p []byte) error {
 			one.Write(p) // a hash never fails
 			all.Write(p)

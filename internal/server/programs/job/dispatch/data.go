@@ -18,6 +18,7 @@ type moduleCache struct {
 
 const moduleCacheBytes = 2 * message.MaxJobModule // capacity of a moduleCache
 
+// get returns the module with a digest, and calls read if it is not cached.
 func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, error) {
 	m.mu.Lock()
 	have, ok := m.all[digest]
@@ -25,6 +26,7 @@ func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, e
 	if ok {
 		return have, nil
 	}
+
 	have, err := read()
 	if err != nil {
 		return nil, err
@@ -32,7 +34,8 @@ func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, e
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.size+len(have) > moduleCacheBytes || m.all == nil {
-		m.all, m.size = map[string][]byte{}, 0
+		m.all = map[string][]byte{}
+		m.size = 0
 	}
 	if _, ok := m.all[digest]; !ok {
 		m.all[digest] = have
@@ -47,12 +50,13 @@ type jobData struct {
 	heap         *client.Heap
 	readRegister func(context.Context, uint64) (client.Register, error) // that of heap, except in tests
 	beforeWrite  func(context.Context) error                            // returns nil once the job may write
-	touched      bool
-	cachedAt     message.JobAddress // address of the cached register
+	touched      bool                                                   // the job has called Size or WriteAt
+	cachedAt     message.JobAddress                                     // address of the cached register
 	cached       *client.Register
 	sized        bool // the last call returned the size of the cached register
 }
 
+// register returns a register from the cache. It reads the register if another one is cached, or if fresh is set.
 func (d *jobData) register(ctx context.Context, a message.JobAddress, fresh bool) (*client.Register, error) {
 	d.sized = false
 	if d.cached == nil || d.cachedAt != a || fresh {
@@ -60,13 +64,15 @@ func (d *jobData) register(ctx context.Context, a message.JobAddress, fresh bool
 		if err != nil {
 			return nil, err
 		}
-		d.cachedAt, d.cached = a, &r
+		d.cachedAt = a
+		d.cached = &r
 	}
 	return d.cached, nil
 }
 
 func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error) {
-	d.touched, d.sized = true, false
+	d.touched = true
+	d.sized = false
 	if !a.Heap {
 		r, err := d.register(ctx, a, true)
 		if err != nil {
@@ -84,7 +90,8 @@ func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error
 
 func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) (int, error) {
 	if !a.Heap {
-		r, err := d.register(ctx, a, offset == 0 && !d.sized)
+		fresh := offset == 0 && !d.sized // a read from the start sees the latest value, unless it follows Size
+		r, err := d.register(ctx, a, fresh)
 		if err != nil {
 			return 0, err
 		}
@@ -93,6 +100,7 @@ func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, of
 		}
 		return copy(p, r.Value[offset:]), nil
 	}
+
 	size, err := d.Size(ctx, a)
 	if err != nil {
 		return 0, err
@@ -108,7 +116,8 @@ func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, of
 }
 
 func (d *jobData) WriteAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) error {
-	d.touched, d.sized = true, false
+	d.touched = true
+	d.sized = false
 	if err := d.beforeWrite(ctx); err != nil {
 		return err
 	}

@@ -58,9 +58,13 @@ func New(host service.Host, cfg Config) *Dispatcher { return &Dispatcher{host: h
 // Service returns the dispatcher's handlers and its background loop.
 func (s *Dispatcher) Service() service.Service {
 	return service.Service{
-		Name:     "jobs",
-		Run:      s.collectLeftovers,
-		Handlers: map[message.Op]service.Handler{message.JOB: s.handleJob, message.JOBRUN: s.handleForwarded, message.JOBADD: s.handleAdd},
+		Name: "jobs",
+		Run:  s.collectLeftovers,
+		Handlers: map[message.Op]service.Handler{
+			message.JOB:    s.handleJob,
+			message.JOBRUN: s.handleForwarded,
+			message.JOBADD: s.handleAdd,
+		},
 	}
 }
 
@@ -97,46 +101,64 @@ func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 	return job.Check(module)
 }
 
-// handleJob serves JOB. It tries the nodes in the order of job.Place, and fails over while that is safe (DISPATCH1).
+// handleJob serves JOB.
 func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
-	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
-		holders, err := s.locate(ctx, q.Addresses)
-		if err != nil {
-			return message.JobResult{}, false, err
+	s.serve(m, reply, s.runWithFailover)
+}
+
+// runWithFailover tries the nodes in the order of job.Place, and fails over while that is safe (DISPATCH1).
+func (s *Dispatcher) runWithFailover(
+	ctx context.Context, q message.JobRequest, run *runningJob,
+) (message.JobResult, bool, error) {
+	holders, err := s.locate(ctx, q.Addresses)
+	if err != nil {
+		return message.JobResult{}, false, err
+	}
+
+	var last error
+	lost := 0 // nodes that became unreachable while they ran the job
+	for _, to := range s.rankNodes(holders) {
+		var out message.JobResult
+		begun := false
+		if to == s.host.ID() {
+			out, begun, err = s.runLocally(ctx, q, holders, run)
+		} else {
+			out, begun, err = s.forward(ctx, to, q, run)
 		}
-		loads := s.cfg.Loads()
-		loads[s.host.ID()] = s.cfg.Runner.Running()
-		d := s.host.Directory()
-		nodes := make([]message.NodeID, len(d.Nodes))
-		for i := range nodes {
-			nodes[i] = d.Nodes[i].ID
+		if err == nil || ctx.Err() != nil || run.mayHaveWritten {
+			return out, begun, err
 		}
-		order := job.Place(holders, nodes, func(id message.NodeID) int { return loads[id] }, func(id message.NodeID) bool { return id == s.host.ID() || !s.cfg.Suspected(id) })
-		var last error
-		lost := 0
-		for _, to := range order {
-			var out message.JobResult
-			begun := false
-			if to == s.host.ID() {
-				out, begun, err = s.runLocally(ctx, q, holders, run)
-			} else {
-				out, begun, err = s.forward(ctx, to, q, run)
-			}
-			if err == nil || ctx.Err() != nil || run.mayHaveWritten || begun && !canFailOver(err) {
-				return out, begun, err
-			}
-			if begun && message.CodeOf(err) != message.Busy {
-				lost++
-			}
-			if lost == message.MaxJobLost {
-				return out, begun, err
-			}
-			if last == nil || message.CodeOf(last) == message.Unavailable { // any other error is more informative
-				last = err
-			}
+		if begun && !canFailOver(err) { // the job itself failed
+			return out, begun, err
 		}
-		return message.JobResult{}, false, last
-	})
+
+		if begun && message.CodeOf(err) != message.Busy {
+			lost++
+		}
+		if lost == message.MaxJobLost {
+			return out, begun, err
+		}
+		if last == nil || message.CodeOf(last) == message.Unavailable { // any other error is more informative
+			last = err
+		}
+	}
+	return message.JobResult{}, false, last
+}
+
+// rankNodes returns the nodes that may run a job, best first. holders lists the nodes that hold each of its addresses.
+func (s *Dispatcher) rankNodes(holders [][]message.NodeID) []message.NodeID {
+	loads := s.cfg.Loads()
+	loads[s.host.ID()] = s.cfg.Runner.Running()
+
+	d := s.host.Directory()
+	nodes := make([]message.NodeID, len(d.Nodes))
+	for i := range nodes {
+		nodes[i] = d.Nodes[i].ID
+	}
+
+	load := func(id message.NodeID) int { return loads[id] }
+	usable := func(id message.NodeID) bool { return id == s.host.ID() || !s.cfg.Suspected(id) }
+	return job.Place(holders, nodes, load, usable)
 }
 
 // canFailOver reports whether err means that the node is unreachable or full, so that another node may succeed.
@@ -147,21 +169,26 @@ func canFailOver(err error) bool {
 
 // handleForwarded serves JOBRUN: another node has placed the job on this one.
 func (s *Dispatcher) handleForwarded(m *message.Message, reply service.Reply) {
-	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
+	runHere := func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
 		holders, err := s.locate(ctx, q.Addresses)
 		if err != nil {
 			return message.JobResult{}, false, err
 		}
 		return s.runLocally(ctx, q, holders, run)
-	})
+	}
+	s.serve(m, reply, runHere)
 }
 
+// runFunc runs a job somewhere. If it fails, begun reports whether the job may have started.
+type runFunc = func(context.Context, message.JobRequest, *runningJob) (out message.JobResult, begun bool, err error)
+
 // serve decodes a JOB or JOBRUN, calls do in a new goroutine, and replies. A request with a token resumes a paused job.
-func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx context.Context, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error)) {
+func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do runFunc) {
 	if m.Token != 0 {
 		s.resume(m, reply)
 		return
 	}
+
 	var q message.JobRequest
 	if err := json.Unmarshal(m.Data, &q); err != nil {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("invalid job request: %v", err)))
@@ -171,17 +198,22 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a job accepts at most %d addresses and %d bytes of arguments", message.MaxJobAddresses, message.MaxJobArgs)))
 		return
 	}
+
 	limit := jobTimeout
-	if m.Value > 0 && m.Value < uint64(limit.Milliseconds()) {
+	if m.Value > 0 && m.Value < uint64(limit.Milliseconds()) { // the client's timeout, in milliseconds
 		limit = time.Duration(m.Value) * time.Millisecond
 	}
 	end := s.cfg.Uptime.Exact() + limit
+
 	started := s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(byname.Begin(s.host.Context(), q.References...), limit)
+		ctx := byname.Begin(s.host.Context(), q.References...)
+		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		ctx, cancel = stall.WithCaller(ctx, func() bool { return s.cfg.Uptime.Exact() < end }) // expires also if the machine was suspended
+		inTime := func() bool { return s.cfg.Uptime.Exact() < end } // expires also if the machine was suspended
+		ctx, cancel = stall.WithCaller(ctx, inTime)
 		defer cancel()
 		ctx = caller.With(ctx, caller.Job{For: uint64(m.Caller)})
+
 		run := &runningJob{s: s, m: m, reply: reply}
 		out, begun, err := do(ctx, q, run)
 		if err != nil {
@@ -208,9 +240,12 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 
 // forward runs the job on another node and waits. If the job pauses before a write, the client decides and gets the result
 // directly from that node. If the client did not set AskFirst, this node gives the permit.
-func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error) {
+func (s *Dispatcher) forward(
+	ctx context.Context, to message.NodeID, q message.JobRequest, run *runningJob,
+) (out message.JobResult, begun bool, err error) {
 	m := message.New(message.JOBRUN)
-	m.Flags, m.Data = message.AskFirst, message.JSON(q)
+	m.Flags = message.AskFirst
+	m.Data = message.JSON(q)
 	if deadline, ok := ctx.Deadline(); ok {
 		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
 	}
@@ -218,8 +253,10 @@ func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.J
 	if a != nil {
 		err = nil // refusals are handled below
 	}
+
 	wrote := "nothing was changed"
-	if err == nil && a.Flags&message.AskFirst != 0 {
+	paused := err == nil && a.Flags&message.AskFirst != 0
+	if paused {
 		run.mayHaveWritten = true
 		if run.m.Flags&message.AskFirst != 0 {
 			run.reportPaused(a.Token, to)
@@ -236,10 +273,12 @@ func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.J
 	if err != nil {
 		var link interface{ MaybeSent() bool }
 		begun = !errors.As(err, &link) || link.MaybeSent()
-		return out, begun, &message.Error{Code: message.Unavailable, Text: fmt.Sprintf("node %s became unreachable during the job; %s", to, wrote), Err: err}
+		text := fmt.Sprintf("node %s became unreachable during the job; %s", to, wrote)
+		return out, begun, &message.Error{Code: message.Unavailable, Text: text, Err: err}
 	}
 	if err := a.Err(); err != nil {
-		return out, a.Value == 0, err
+		begun = a.Value == 0 // otherwise it is JobNotStarted or JobAbandoned
+		return out, begun, err
 	}
 	err = json.Unmarshal(a.Data, &out)
 	return out, true, err
@@ -267,7 +306,9 @@ func (s *Dispatcher) locate(ctx context.Context, addresses []message.JobAddress)
 }
 
 // runLocally runs a job on this node. begun reports whether the job left the queue: only then can it have written.
-func (s *Dispatcher) runLocally(ctx context.Context, q message.JobRequest, holders [][]message.NodeID, run *runningJob) (_ message.JobResult, begun bool, _ error) {
+func (s *Dispatcher) runLocally(
+	ctx context.Context, q message.JobRequest, holders [][]message.NodeID, run *runningJob,
+) (_ message.JobResult, begun bool, _ error) {
 	var module job.Module
 	if !job.Builtin(q.Job) {
 		j, err := s.host.Heap().FindJob(ctx, q.Job)
@@ -280,6 +321,7 @@ func (s *Dispatcher) runLocally(ctx context.Context, q message.JobRequest, holde
 			return j.SHA256, bytes, err
 		}
 	}
+
 	begin := time.Now()
 	heap := s.cfg.Near()
 	data := &jobData{heap: heap, readRegister: heap.ReadRegister, beforeWrite: run.awaitPermit}
@@ -288,7 +330,14 @@ func (s *Dispatcher) runLocally(ctx context.Context, q message.JobRequest, holde
 	if err != nil {
 		return message.JobResult{}, begun, err
 	}
-	out := message.JobResult{Job: q.Job, Node: s.host.ID(), Result: result, Holds: job.Holds(holders), Millis: float64(time.Since(begin).Microseconds()) / 1000}
+
+	out := message.JobResult{
+		Job:    q.Job,
+		Node:   s.host.ID(),
+		Result: result,
+		Holds:  job.Holds(holders),
+		Millis: float64(time.Since(begin).Microseconds()) / 1000,
+	}
 	for i, bytes := range read {
 		if slices.Contains(holders[i], s.host.ID()) {
 			out.LocalBytes += bytes

@@ -1,8 +1,8 @@
 // Package dispatch is the job scheduler of a node: it places each job on the node that holds most of its data, forwards it
 // there, and fails over to the next node as long as the job has not written anything. Package job runs the job itself.
 //
-// Nobody can ask a dead node whether its job has written. So a job pauses before its first write, and asks its client
-// for permission:
+// A node that has died cannot report whether its job has written. A job therefore pauses before its first write, and asks its
+// client for permission:
 //
 //	client ── JOB, AskFirst ──▶ node ── JOBRUN, AskFirst ──▶ node that holds the data
 //	       ◀─── AskFirst, token ─────────────────────────── pauses before its first write

@@ -22,7 +22,7 @@ const (
 	quietSearches = 2
 )
 
-// leftovers is what the directory's leader has seen of them.
+// leftovers records the leftovers that the directory's leader found in its last search.
 type leftovers struct {
 	mu     sync.Mutex // guards what follows, and is held while a piece is emptied
 	pieces map[message.RegisterID]bool
@@ -74,17 +74,25 @@ func (s *Dispatcher) collectLeftovers() {
 	}
 }
 
+// collectOnce searches for leftovers, and empties them if they are due.
 func (s *Dispatcher) collectOnce(ctx context.Context) error {
-	r, heap := s.host.Replica(0), s.host.Heap()
+	r := s.host.Replica(0)
+	heap := s.host.Heap()
 	if r == nil || !r.Leads() {
 		s.leftovers.observe(nil)
 		return nil
 	}
+
 	found, err := heap.UnlistedJobPieces(ctx, s.host.Directory()) // the cached directory, so that an idle cluster stays idle
-	if err != nil || !s.leftovers.observe(found) {
+	if err != nil {
 		return err
 	}
+	due := s.leftovers.observe(found)
+	if !due {
+		return nil
+	}
 
+	// The cached directory may be stale, so spare the modules that the latest one lists.
 	d, err := heap.Decided(ctx)
 	if err != nil {
 		return err
@@ -92,11 +100,13 @@ func (s *Dispatcher) collectOnce(ctx context.Context) error {
 	for _, module := range d.Jobs {
 		s.leftovers.spare(module)
 	}
+
 	for _, id := range found {
 		if !r.Leads() {
 			return nil
 		}
-		if err := s.leftovers.remove(id, func() error { return heap.EmptyJobPiece(ctx, id) }); err != nil {
+		empty := func() error { return heap.EmptyJobPiece(ctx, id) }
+		if err := s.leftovers.remove(id, empty); err != nil {
 			return err
 		}
 	}

@@ -27,17 +27,23 @@ func (j *runningJob) awaitPermit(ctx context.Context) error {
 		j.mayHaveWritten = true
 		return nil
 	}
+
 	token, permits := j.s.paused.add()
 	j.reportPaused(token, j.s.host.ID())
 	select {
 	case p := <-permits:
-		j.m, j.reply, j.mayHaveWritten = p.m, p.reply, true
+		j.m = p.m
+		j.reply = p.reply
+		j.mayHaveWritten = true
 		return nil
 	case <-ctx.Done():
 	}
-	if !j.s.paused.remove(token, nil) { // the permit arrived at the same moment
+
+	waiting := j.s.paused.remove(token, nil)
+	if !waiting { // the permit arrived at the same moment
 		p := <-permits
-		j.m, j.reply = p.m, p.reply
+		j.m = p.m
+		j.reply = p.reply
 	}
 	return context.Cause(ctx)
 }
@@ -45,7 +51,9 @@ func (j *runningJob) awaitPermit(ctx context.Context) error {
 // reportPaused tells the client that the job has paused before its first write, and on which node.
 func (j *runningJob) reportPaused(token uint64, at message.NodeID) {
 	a := j.m.Answer(message.Done, "")
-	a.Flags, a.Token, a.Final = message.AskFirst, token, at
+	a.Flags = message.AskFirst
+	a.Token = token
+	a.Final = at
 	j.reply(a)
 	j.reply = discardReply
 }
@@ -63,6 +71,7 @@ type pausedJobs struct {
 	all map[uint64]chan permit
 }
 
+// add registers a paused job under a new random token.
 func (h *pausedJobs) add() (token uint64, permits <-chan permit) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -91,7 +100,8 @@ func (h *pausedJobs) remove(token uint64, p *permit) bool {
 
 // resume serves a JOB or JOBRUN with a token, which permits a paused job to write.
 func (s *Dispatcher) resume(m *message.Message, reply service.Reply) {
-	if !s.paused.remove(m.Token, &permit{m, reply}) {
+	resumed := s.paused.remove(m.Token, &permit{m: m, reply: reply})
+	if !resumed {
 		a := m.Answer(message.Unavailable, "the job is no longer waiting on this node; nothing was changed; run it again")
 		a.Value = message.JobNotStarted
 		reply(a)
