@@ -60,11 +60,11 @@ const LeaveTime = 30 * time.Second
 // Activator implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
 // cluster without programs pays nothing for it.
 type Activator struct {
-	path     string
-	lock     *os.File
+	path     string   // of the control socket
+	lock     *os.File // its lock file (CTLSOCK2)
 	alias    alias
 	listener *os.File
-	changed  chan struct{} // capacity 1
+	changed  chan struct{} // capacity 1; the Config has changed
 	dialed   chan struct{} // capacity 1; a connection may be pending
 	quit     chan struct{}
 	running  sync.WaitGroup
@@ -88,23 +88,32 @@ func Listen(b Config) (*Activator, error) {
 	if !platform.Native {
 		return nil, ErrPlatform
 	}
-	p := &Activator{config: b, changed: make(chan struct{}, 1), dialed: make(chan struct{}, 1), quit: make(chan struct{})}
+
+	p := &Activator{
+		config:  b,
+		changed: make(chan struct{}, 1),
+		dialed:  make(chan struct{}, 1),
+		quit:    make(chan struct{}),
+	}
 	name := socketName(b.Cluster, b.Node)
 	if dir := runtimeDir(); dir != "" {
 		_ = os.MkdirAll(dir, 0o700) // claim checks the result
 		p.alias.path = filepath.Join(dir, name)
 	}
+
 	orphan, output := p.findOrphan(name)
 	if orphan == nil {
 		if err := p.create(name); err != nil {
 			return nil, err
 		}
 	}
+
 	p.config.Socket = p.path
 	_ = os.Remove(linkPath(p.path)) // the path may have been an alias before
 	p.watch(p.listener)
 	p.restoreAlias()
 	p.running.Go(p.maintain)
+
 	var adopted *process
 	if orphan != nil {
 		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
@@ -127,15 +136,20 @@ func (p *Activator) findOrphan(name string) (orphan *Conn, output *os.File) {
 		path := filepath.Join(dir, name)
 		paths = append(paths, mainPath(path), path)
 	}
-	for _, p.path = range slices.Compact(paths) {
+
+	for _, path := range slices.Compact(paths) {
+		p.path = path
 		if _, err := os.Lstat(adoptionPath(p.path)); err != nil {
 			continue
 		}
-		if p.lock, _ = claim(p.path); p.lock == nil {
+		p.lock, _ = claim(p.path)
+		if p.lock == nil {
 			continue
 		}
+
 		var takesAlias bool
-		if orphan, p.listener, output, takesAlias = adopt(p.path); orphan != nil {
+		orphan, p.listener, output, takesAlias = adopt(p.path)
+		if orphan != nil {
 			if !takesAlias {
 				p.alias.path = ""
 			}
@@ -162,6 +176,7 @@ func (p *Activator) create(name string) (err error) {
 	return p.createAt(p.alias.path)
 }
 
+// createAt claims a path for the control socket, and listens on it.
 func (p *Activator) createAt(path string) (err error) {
 	p.path = path
 	if p.lock, err = claim(path); err == nil {
@@ -195,11 +210,18 @@ func claim(path string) (*os.File, error) {
 func listen(path string) (*os.File, error) {
 	next := strings.TrimSuffix(path, ".sock") + ".next"
 	_ = os.Remove(next) // left by an Activator that was killed
+
 	fd, err := newSocket()
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(unix.Bind(fd, &unix.SockaddrUnix{Name: next}), os.Chmod(next, 0o666), unix.Listen(fd, unix.SOMAXCONN), os.Rename(next, path)); err != nil {
+	err = errors.Join(
+		unix.Bind(fd, &unix.SockaddrUnix{Name: next}),
+		os.Chmod(next, 0o666),
+		unix.Listen(fd, unix.SOMAXCONN),
+		os.Rename(next, path),
+	)
+	if err != nil {
 		_ = unix.Close(fd)
 		return nil, err
 	}
@@ -217,6 +239,7 @@ func (p *Activator) watch(listener *os.File) {
 	})
 }
 
+// unwatch ends watch, by setting a read deadline in the past.
 func unwatch(listener *os.File) { _ = listener.SetReadDeadline(time.Unix(1, 0)) }
 
 // awaitProgram returns a listener with a pending connection, or nil once the Activator is closed.
@@ -227,13 +250,17 @@ func (p *Activator) awaitProgram() *os.File {
 			return nil
 		default:
 		}
+
 		for _, l := range []*os.File{p.listener, p.current().AliasListener} { // poll ignores a nil file, whose descriptor is -1
-			if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(l.Fd()), Events: unix.POLLIN}}, 0); n > 0 {
+			ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(l.Fd()), Events: unix.POLLIN}}, 0)
+			if ready > 0 {
 				return l
-			} else if n < 0 {
-				wait.Signal(p.dialed) // interrupted
+			}
+			if ready < 0 {
+				wait.Signal(p.dialed) // the poll was interrupted, so repeat it
 			}
 		}
+
 		select {
 		case <-p.quit:
 		case <-p.dialed:
@@ -247,6 +274,7 @@ func (p *Activator) current() Config {
 	return p.config
 }
 
+// run starts mapd whenever a program connects and none is running, until the Activator is closed.
 func (p *Activator) run() {
 	for l := p.awaitProgram(); l != nil; l = p.awaitProgram() {
 		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
@@ -287,7 +315,8 @@ func Socket(fd int) (*Conn, error) {
 func Self(args ...string) *exec.Cmd {
 	self, _ := platform.Executable() // without a path, Start fails
 	cmd := exec.Command(self, args...)
-	cmd.Args[0], cmd.Stderr = os.Args[0], os.Stderr
+	cmd.Args[0] = os.Args[0]
+	cmd.Stderr = os.Stderr
 	return cmd
 }
 
@@ -297,14 +326,19 @@ func (p *Activator) runMapd() error {
 	if err != nil {
 		return err
 	}
+
 	cmd := Self("mapd")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the worker inherits it; waking a second thread costs more than a fault
-	cmd.Stdout, cmd.ExtraFiles, cmd.SysProcAttr = stdout, []*os.File{p.listener, output}, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Stdout = stdout
+	cmd.ExtraFiles = []*os.File{p.listener, output}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, err := Start(cmd)
-	if _ = stdout.Close(); err != nil {
+	_ = stdout.Close()
+	if err != nil {
 		_ = output.Close()
 		return err
 	}
+
 	ended, detached := p.control(p.follow(output), in)
 	if detached {
 		go func() { _ = cmd.Wait() }() // ends with mapd
@@ -316,7 +350,7 @@ func (p *Activator) runMapd() error {
 	return cmd.Wait()
 }
 
-// follow makes the mapd that writes to output the latest one, and takes the file.
+// follow records a mapd as the latest one, and reads its output in the background. It takes ownership of the file.
 func (p *Activator) follow(output *os.File) *process {
 	m := &process{answered: make(chan struct{}), ended: make(chan struct{})}
 	go func() { // ends when both of mapd's processes have exited
@@ -333,13 +367,17 @@ func (p *Activator) follow(output *os.File) *process {
 	return m
 }
 
-// control sends every change of the Config to mapd, until it exits or the Activator is closed. It then closes in.
+// control sends every change of the Config to mapd, until it exits or the Activator is closed. It then closes in. ended means
+// that mapd has exited, and detached that it is meant to keep running.
 func (p *Activator) control(m *process, in *ConfigWriter) (ended, detached bool) {
 	defer in.Close()
+
 	var b Config
-	for quit := false; ; {
+	quit := false
+	for {
 		b = p.current()
-		if _ = in.Send(b); quit { // the write fails if mapd has exited
+		_ = in.Send(b) // fails if mapd has exited
+		if quit {
 			break
 		}
 		select {
@@ -350,7 +388,9 @@ func (p *Activator) control(m *process, in *ConfigWriter) (ended, detached bool)
 			return true, false
 		}
 	}
-	if _ = in.Close(); b.Outlive {
+
+	_ = in.Close()
+	if b.Outlive {
 		return false, true
 	}
 	select {
@@ -383,9 +423,15 @@ func (p *Activator) Leave() {
 // leave reports whether mapd has left before ctx ended.
 func (p *Activator) leave(ctx context.Context, outlive bool) bool {
 	var m *process
-	if p.Update(func(b *Config) { b.Leave, b.Outlive, m = true, outlive, p.latest }); m == nil {
+	p.Update(func(b *Config) {
+		b.Leave = true
+		b.Outlive = outlive
+		m = p.latest
+	})
+	if m == nil {
 		return true
 	}
+
 	select {
 	case <-m.answered:
 		return !m.stays
@@ -398,7 +444,8 @@ func (p *Activator) leave(ctx context.Context, outlive bool) bool {
 // handed over the pages that it stores for other nodes. If programs still depend on mapd when ctx ends, HandOver returns false,
 // and mapd keeps running until they no longer do.
 func (p *Activator) HandOver(ctx context.Context) (stopped bool) {
-	if stopped = p.leave(ctx, true); stopped {
+	stopped = p.leave(ctx, true)
+	if stopped {
 		p.Close()
 	} else {
 		p.Detach()
@@ -421,10 +468,16 @@ func (p *Activator) close(outlive bool) {
 		unwatch(p.listener)
 		close(p.quit)
 		p.running.Wait()
+
 		if !outlive || p.latest == nil {
 			p.alias.remove()
 			removeFiles(p.path)
 		}
-		_ = errors.Join(p.listener.Close(), p.current().AliasListener.Close(), p.alias.lock.Close(), p.lock.Close())
+		_ = errors.Join(
+			p.listener.Close(),
+			p.current().AliasListener.Close(),
+			p.alias.lock.Close(),
+			p.lock.Close(),
+		)
 	})
 }

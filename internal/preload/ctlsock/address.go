@@ -27,7 +27,8 @@ func Clusters() map[string][]string {
 		all[cluster] = nil
 		slices.Sort(nodes)
 		for _, node := range slices.Compact(nodes) {
-			if address, _ := os.ReadFile(addressPath(Path(cluster, node))); len(address) > 0 {
+			path := addressPath(Path(cluster, node))
+			if address, _ := os.ReadFile(path); len(address) > 0 {
 				all[cluster] = append(all[cluster], string(address))
 			}
 		}

@@ -25,8 +25,8 @@ const adoptTime = 10 * time.Second
 
 func adoptionPath(path string) string { return strings.TrimSuffix(path, ".sock") + ".mapd" }
 
-// adopt takes over the mapd that serves the socket at path. It returns nil if there is none. A mapd takes no new alias if it
-// is of an earlier release, or if path is its alias.
+// adopt takes over the mapd that serves the socket at path. It returns nil if there is none. takesAlias reports whether that mapd
+// accepts a new alias, which it does not if it is of an earlier release, or if path is its alias.
 func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 	nc, err := net.DialTimeout("unix", adoptionPath(path), adoptTime)
 	if err != nil {
@@ -34,6 +34,7 @@ func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 	}
 	c = &Conn{UnixConn: nc.(*net.UnixConn)}
 	_ = c.SetReadDeadline(time.Now().Add(adoptTime)) // it fails only on a closed connection
+
 	first, _ := c.Receive()
 	second, _ := c.Receive()
 	if len(first.FDs) == 0 || len(second.FDs) == 0 { // mapd has just exited
@@ -42,7 +43,11 @@ func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 		_ = c.Close()
 		return nil, nil, nil, false
 	}
-	return c, os.NewFile(uintptr(first.FDs[0]), path), os.NewFile(uintptr(second.FDs[0]), "mapd"), first.Args[0] == 1
+
+	listener = os.NewFile(uintptr(first.FDs[0]), path)
+	output = os.NewFile(uintptr(second.FDs[0]), "mapd")
+	takesAlias = first.Args[0] == 1
+	return c, listener, output, takesAlias
 }
 
 // adopter is a node that has connected to an adoption socket.
@@ -61,9 +66,10 @@ func offer(path string, alias *os.File, adopters chan<- adopter) *net.UnixListen
 	}
 	go func() { // ends with l, or with the process
 		for {
-			switch c, err := l.AcceptUnix(); {
+			c, err := l.AcceptUnix()
+			switch {
 			case err == nil:
-				adopters <- adopter{&Conn{UnixConn: c}, path, alias}
+				adopters <- adopter{Conn: &Conn{UnixConn: c}, path: path, alias: alias}
 			case errors.Is(err, net.ErrClosed):
 				return
 			default:
@@ -76,7 +82,7 @@ func offer(path string, alias *os.File, adopters chan<- adopter) *net.UnixListen
 
 // greet sends the messages that adopt expects.
 func (a adopter) greet() error {
-	first := Message{Args: [6]uint64{1}, FDs: []int{listenerFD}}
+	first := Message{Args: [6]uint64{1}, FDs: []int{listenerFD}} // 1: this mapd accepts a new alias
 	if a.alias != nil {
 		first = Message{FDs: []int{int(a.alias.Fd())}}
 	}
@@ -89,39 +95,56 @@ func Configs() <-chan Config {
 	all := make(chan Config)
 	go func() { // ends with the process
 		defer close(all)
-		var b Config
-		var atMain, atAlias *net.UnixListener
-		adopters := make(chan adopter)
-		forward := func(configs <-chan Config) {
-			for next := range configs {
-				next.Socket = cmp.Or(next.Socket, b.Socket)        // a node of an earlier release omits it
-				if next.Alias == "" || next.AliasListener == nil { // running programs may still use the previous one
-					next.Alias, next.AliasListener = b.Alias, b.AliasListener
-				}
-				if next.AliasListener != b.AliasListener && atAlias != nil {
-					_ = atAlias.Close()
-					atAlias = nil
-				}
-				b = next
-				if b.Outlive && atMain == nil {
-					atMain = offer(b.Socket, nil, adopters) // without it, mapd stops with its node
-				}
-				if b.Outlive && atAlias == nil && b.Alias != "" {
-					atAlias = offer(b.Alias, b.AliasListener, adopters)
-				}
-				all <- b
-			}
-		}
-		for forward(ReadConfigs()); b.Outlive && atMain != nil; {
-			b.Orphan = true
-			all <- b
-			node := <-adopters
-			if node.greet() == nil {
-				b.Socket = node.path
-				forward(readConfigs(node.UnixConn))
-			}
-			_ = node.Close()
-		}
+		r := &configRelay{out: all, adopters: make(chan adopter)}
+		r.run()
 	}()
 	return all
+}
+
+// configRelay merges the configurations from a mapd's successive nodes into one channel.
+type configRelay struct {
+	out             chan<- Config
+	last            Config
+	atMain, atAlias *net.UnixListener // the adoption sockets; nil until they are needed
+	adopters        chan adopter
+}
+
+// run forwards the configurations of the first node, and then those of each node that adopts mapd.
+func (r *configRelay) run() {
+	r.forward(ReadConfigs())
+	for r.last.Outlive && r.atMain != nil {
+		r.last.Orphan = true
+		r.out <- r.last
+
+		node := <-r.adopters
+		if err := node.greet(); err == nil {
+			r.last.Socket = node.path
+			r.forward(readConfigs(node.UnixConn))
+		}
+		_ = node.Close()
+	}
+}
+
+// forward passes on the configurations of one node until it exits, and keeps the adoption sockets up to date.
+func (r *configRelay) forward(configs <-chan Config) {
+	for next := range configs {
+		next.Socket = cmp.Or(next.Socket, r.last.Socket)   // a node of an earlier release omits it
+		if next.Alias == "" || next.AliasListener == nil { // running programs may still use the previous one
+			next.Alias = r.last.Alias
+			next.AliasListener = r.last.AliasListener
+		}
+		if next.AliasListener != r.last.AliasListener && r.atAlias != nil {
+			_ = r.atAlias.Close()
+			r.atAlias = nil
+		}
+		r.last = next
+
+		if next.Outlive && r.atMain == nil {
+			r.atMain = offer(next.Socket, nil, r.adopters) // without it, mapd stops with its node
+		}
+		if next.Outlive && r.atAlias == nil && next.Alias != "" {
+			r.atAlias = offer(next.Alias, next.AliasListener, r.adopters)
+		}
+		r.out <- next
+	}
 }

@@ -31,6 +31,7 @@ func Start(cmd *exec.Cmd) (*ConfigWriter, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cmd.Stdin = theirs
 	if err := cmd.Start(); err != nil {
 		_ = ours.Close()
@@ -47,7 +48,8 @@ func (w *ConfigWriter) Send(b Config) error {
 	}
 	var fds []int
 	if b.AliasListener != w.sent {
-		w.sent, fds = b.AliasListener, []int{int(b.AliasListener.Fd())}
+		w.sent = b.AliasListener
+		fds = []int{int(b.AliasListener.Fd())}
 	}
 	return w.conn.write(append(line, '\n'), fds)
 }
@@ -87,8 +89,10 @@ func readConfigs(c net.Conn) <-chan Config {
 		if !ok {
 			return
 		}
+
 		r := &configReader{conn: conn}
-		for d := json.NewDecoder(r); ; {
+		d := json.NewDecoder(r)
+		for {
 			var b Config
 			if d.Decode(&b) != nil {
 				return

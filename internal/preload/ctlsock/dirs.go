@@ -15,7 +15,7 @@ import (
 
 // This file chooses the directories of a user's sockets (CTLSOCK6). find_socket in ctlsock.c must search the same ones.
 
-// root contains tmp and run. Tests replace it.
+// root is the directory that contains tmp and run. Tests replace it.
 var root = "/"
 
 // runtimeDir returns the directory under XDG_RUNTIME_DIR, or "" if that is not set.
@@ -38,9 +38,12 @@ func lastingDirs() []string {
 		return []string{runtimeDir()}
 	}
 	dirs := []string{filepath.Join(root, "tmp", ".dmalloc."+strconv.Itoa(os.Getuid()))}
+
 	// Another user can take the name in /tmp, but not one in the home directory. Several hosts may share that directory.
 	var s unix.Stat_t
-	if home := os.Getenv("HOME"); filepath.IsAbs(home) && unix.Stat(home, &s) == nil && int(s.Uid) == os.Getuid() {
+	home := os.Getenv("HOME")
+	ownsHome := filepath.IsAbs(home) && unix.Stat(home, &s) == nil && int(s.Uid) == os.Getuid()
+	if ownsHome {
 		host, _ := os.Hostname() // uname cannot fail
 		dirs = append(dirs, filepath.Join(home, ".dmalloc."+host))
 	}
@@ -63,7 +66,9 @@ func checkPrivate(dir string) error {
 	if err := unix.Lstat(dir, &s); err != nil {
 		return err
 	}
-	if int(s.Uid) != os.Getuid() || s.Mode&(unix.S_IFMT|0o077) != unix.S_IFDIR {
+	owned := int(s.Uid) == os.Getuid()
+	privateDir := s.Mode&(unix.S_IFMT|0o077) == unix.S_IFDIR // without any permission for group or others
+	if !owned || !privateDir {
 		return message.Errorf(message.Forbidden, "cannot use %s for control sockets: it is not a directory private to this user; remove it, or set HOME to a directory that you own, and then start a node", dir)
 	}
 	return nil

@@ -37,17 +37,17 @@ func socketName(cluster string, node message.NodeID) string {
 // mapd, or else a path that nobody can create.
 func Path(cluster string, node message.NodeID) string {
 	name := socketName(cluster, node)
-	left := filepath.Join(os.DevNull, name)
+	fallback := filepath.Join(os.DevNull, name)
 	for _, dir := range searchDirs() {
 		path := filepath.Join(dir, name)
 		if lockHeld(path, listeningLockOffset) {
 			return preferMain(path)
 		}
 		if s, err := os.Lstat(path); err == nil && s.Mode().Type() == os.ModeSocket {
-			left = path
+			fallback = path
 		}
 	}
-	return left
+	return fallback
 }
 
 // preferMain replaces an alias, which a logout removes, with the main socket if the caller can see the node listening there.
@@ -61,7 +61,8 @@ func preferMain(path string) string {
 // inherited returns the socket to use for the value of SocketEnv, which a process with a different /tmp may have set.
 func inherited(path string) string {
 	alias := filepath.Join(runtimeDir(), filepath.Base(path))
-	if target, _ := os.Readlink(linkPath(alias)); target == path && checkPrivate(runtimeDir()) == nil {
+	target, _ := os.Readlink(linkPath(alias))
+	if target == path && checkPrivate(runtimeDir()) == nil {
 		return preferMain(alias)
 	}
 	return path
@@ -77,17 +78,21 @@ func lockHeld(path string, offset uint64) bool {
 	return Locked(fd, offset)
 }
 
-// listening returns the local nodes of a cluster, by cluster ID and possibly repeated. An empty cluster stands for those in the first
-// directory that has any, so clusters that were started with the caller's XDG_RUNTIME_DIR take precedence.
+// listening returns the local nodes of a cluster, by cluster ID. A node may appear more than once. If cluster is empty, it selects
+// the clusters in the first directory that has any, so those that were started with the caller's XDG_RUNTIME_DIR take precedence.
 func listening(cluster string) map[string][]message.NodeID {
 	nodes := map[string][]message.NodeID{}
 	for _, dir := range searchDirs() {
 		anyCluster := cluster == "" && len(nodes) == 0
 		entries, _ := os.ReadDir(dir) // a logout may have just removed it
 		for _, e := range entries {
-			id, rest, _ := strings.Cut(strings.TrimSuffix(e.Name(), ".sock"), "-")
+			id, nodeText, _ := strings.Cut(strings.TrimSuffix(e.Name(), ".sock"), "-")
 			wanted := anyCluster || id == cluster || nodes[id] != nil
-			if n, err := strconv.ParseUint(rest, 10, 16); err == nil && wanted && lockHeld(filepath.Join(dir, e.Name()), listeningLockOffset) {
+			n, err := strconv.ParseUint(nodeText, 10, 16)
+			if err != nil || !wanted {
+				continue
+			}
+			if lockHeld(filepath.Join(dir, e.Name()), listeningLockOffset) {
 				nodes[id] = append(nodes[id], message.NodeID(n))
 			}
 		}
@@ -104,6 +109,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	if path := os.Getenv(SocketEnv); path != "" && cluster == "" && node == message.NoNode {
 		return inherited(path), nil
 	}
+
 	localNodes := listening(cluster)
 	ids := slices.Sorted(maps.Keys(localNodes))
 	if err := checkPrivate(lastingDirs()[0]); len(ids) == 0 && message.CodeOf(err) == message.Forbidden {
@@ -117,6 +123,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	case len(ids) > 1:
 		return "", message.Errorf(message.InvalidArgument, "%d clusters are running on this machine (%s); choose one with `dmalloc run --connect HOST:PORT`", len(ids), strings.Join(ids, ", "))
 	}
+
 	nodes := slices.Compact(slices.Sorted(slices.Values(localNodes[ids[0]])))
 	if node == message.NoNode {
 		node = nodes[0]

@@ -18,7 +18,7 @@ const HeapEnv = "DMALLOC_HEAP"
 // Heap is the heap of a job. It is freed when Release has been called or this process has exited, and no program maps it.
 type Heap struct {
 	Value     string // for HeapEnv
-	Protected bool   // by every node; an older mapd or data format cannot guarantee that
+	Protected bool   // every node protects it from other programs; an older mapd or data format cannot guarantee that
 	Release   func()
 }
 
@@ -29,18 +29,24 @@ func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 		arenas[i], err = Call(ctx, path, Message{Op: NewArena, Args: [6]uint64{i, flags}})
 		return err
 	}
+
+	// The first reply has the number of companies.
 	if err := create(0); err != nil {
 		return Heap{}, err
 	}
+	companies := min(arenas[0].Args[5], message.MaxCompany)
 	var others sync.WaitGroup
-	for i := uint64(1); i < min(arenas[0].Args[5], message.MaxCompany); i++ {
+	for i := uint64(1); i < companies; i++ {
 		others.Go(func() { _ = create(i) }) // the heap does without a company that is full or down
 	}
 	others.Wait()
+
 	var words []string
 	for _, a := range arenas {
 		if len(a.FDs) > 0 {
-			words = append(words, fmt.Sprintf("%x:%x:%x", a.Args[0], a.Args[1], a.Args[4]))
+			address, token := a.Args[0], a.Args[1]
+			maxSize := a.Args[4]
+			words = append(words, fmt.Sprintf("%x:%x:%x", address, token, maxSize))
 		}
 	}
 	release := func() {

@@ -2,12 +2,23 @@ package ctlsock
 
 // The messages of a line: a connection that a program opens at its start, and that its children inherit. They have no replies,
 // because several processes share the connection. mapd answers in the heap's table, which a message names by its inode number.
+//
+// Each comment gives a message's arguments, the descriptor that accompanies it, and its meaning.
 const (
-	Announce = iota + 64 // with a table: a process has a private heap
-	Inherit              // table; with a child's table: copy the first into the second
-	Attach               // table; with a userfaultfd: serve the heap's faults
-	Nudge                // table: look at it, because it has changed
-	Connect              // with a socket: serve it like a new connection
-	Notify               // the address of a shared memory, an offset, 1 if they will write: wake the threads on other nodes that wait there
-	Asleep               // the address of a shared memory, an offset, a thread, an owner ID or 0: that owner needs the page, and the thread does not
+	// Announce comes with a table. It says that a process has a private heap.
+	Announce = iota + 64
+	// Inherit names a table, and comes with a child's table. It copies the first into the second.
+	Inherit
+	// Attach names a table, and comes with a userfaultfd. It asks mapd to serve the heap's faults.
+	Attach
+	// Nudge names a table that has changed.
+	Nudge
+	// Connect comes with a socket, which mapd serves like a new connection.
+	Connect
+	// Notify has the address of a shared memory, an offset, and 1 if the woken threads will write. It wakes the threads on other
+	// nodes that wait at that offset.
+	Notify
+	// Asleep has the address of a shared memory, an offset, a thread, and an owner ID or 0. It says that the thread no longer needs
+	// the page at that offset, and that the owner does.
+	Asleep
 )

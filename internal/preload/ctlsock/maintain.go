@@ -32,7 +32,9 @@ func (p *Activator) maintain() {
 		defer dir.Close()
 		_ = unix.Flock(int(dir.Fd()), unix.LOCK_SH|unix.LOCK_NB) // systemd-tmpfiles skips a locked directory
 	}
-	for tick := time.Tick(maintainInterval); ; {
+
+	tick := time.Tick(maintainInterval)
+	for {
 		select {
 		case <-p.quit:
 			unwatch(p.current().AliasListener)
@@ -76,15 +78,21 @@ func (p *Activator) restoreAlias() {
 	if a.path == "" || a.path == p.path || lockHeld(a.path, listeningLockOffset) {
 		return
 	}
+
 	_ = a.lock.Close()
-	if a.lock, _ = claim(a.path); a.lock == nil {
+	a.lock, _ = claim(a.path)
+	if a.lock == nil {
 		return
 	}
+
 	_ = os.Remove(linkPath(a.path)) // left by the previous Activator
 	_ = os.Symlink(p.path, linkPath(a.path))
 	if listener, err := listen(a.path); err == nil { // the path may be too long for a socket
 		unwatch(p.current().AliasListener)
-		p.Update(func(b *Config) { b.Alias, b.AliasListener = a.path, listener })
+		p.Update(func(b *Config) {
+			b.Alias = a.path
+			b.AliasListener = listener
+		})
 		p.watch(listener)
 	}
 }

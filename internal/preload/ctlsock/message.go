@@ -96,9 +96,18 @@ type Message struct {
 
 // errnos maps error codes to the errno that C programs see.
 var errnos = map[message.Code]unix.Errno{
-	message.InvalidArgument: unix.EINVAL, message.OutOfBounds: unix.EINVAL, message.NotAllocated: unix.ENOENT, message.Missing: unix.ENOENT,
-	message.Taken: unix.EEXIST, message.OutOfMemory: unix.ENOMEM, message.Timeout: unix.ETIMEDOUT, message.Unsupported: unix.ENOTSUP,
-	message.Forbidden: unix.EACCES, message.Fenced: unix.ESTALE, message.Lost: unix.EOWNERDEAD, message.Unavailable: unix.EHOSTUNREACH,
+	message.InvalidArgument: unix.EINVAL,
+	message.OutOfBounds:     unix.EINVAL,
+	message.NotAllocated:    unix.ENOENT,
+	message.Missing:         unix.ENOENT,
+	message.Taken:           unix.EEXIST,
+	message.OutOfMemory:     unix.ENOMEM,
+	message.Timeout:         unix.ETIMEDOUT,
+	message.Unsupported:     unix.ENOTSUP,
+	message.Forbidden:       unix.EACCES,
+	message.Fenced:          unix.ESTALE,
+	message.Lost:            unix.EOWNERDEAD,
+	message.Unavailable:     unix.EHOSTUNREACH,
 }
 
 // WithErrno is an error for which C programs need another errno than that of its code.
@@ -115,7 +124,8 @@ func Refusal(err error) Message {
 	code := message.CodeOf(err)
 	var chosen WithErrno
 	errors.As(err, &chosen)
-	return Message{Op: uint32(code), Args: [6]uint64{uint64(cmp.Or(chosen.Errno, errnos[code], unix.EIO))}, Data: []byte(err.Error())}
+	errno := cmp.Or(chosen.Errno, errnos[code], unix.EIO)
+	return Message{Op: uint32(code), Args: [6]uint64{uint64(errno)}, Data: []byte(err.Error())}
 }
 
 // Close closes the message's descriptor.
@@ -129,7 +139,7 @@ func (l *Message) Close() {
 // Conn is either end of a connection to the control socket.
 type Conn struct {
 	*net.UnixConn
-	in, out []byte
+	in, out []byte // buffers, which each Receive and Send reuses
 }
 
 // Send writes a message.
@@ -143,6 +153,7 @@ func (c *Conn) Send(l Message) error {
 	return c.write(c.out, l.FDs)
 }
 
+// write sends all of b. The descriptors accompany its first bytes.
 func (c *Conn) write(b []byte, fds []int) error {
 	var rights []byte
 	if len(fds) > 0 {
@@ -157,7 +168,8 @@ func (c *Conn) write(b []byte, fds []int) error {
 
 // Receive reads a message. Its Data is valid until the next call.
 func (c *Conn) Receive() (l Message, err error) {
-	head, control := make([]byte, headSize), make([]byte, unix.CmsgSpace(4))
+	head := make([]byte, headSize)
+	control := make([]byte, unix.CmsgSpace(4))
 	n, controls, _, _, err := c.ReadMsgUnix(head, control)
 	if err != nil {
 		return l, err
@@ -168,6 +180,7 @@ func (c *Conn) Receive() (l Message, err error) {
 			l.Close()
 		}
 	}()
+
 	if _, err := io.ReadFull(c, head[n:]); err != nil {
 		return l, err
 	}
@@ -175,6 +188,7 @@ func (c *Conn) Receive() (l Message, err error) {
 	for i := range l.Args {
 		l.Args[i] = binary.LittleEndian.Uint64(head[8+8*i:])
 	}
+
 	size := int(binary.LittleEndian.Uint32(head[4:]))
 	if size > MaxData {
 		return l, errors.New("control message is too long")
@@ -202,7 +216,9 @@ var ErrBroken = errors.New("mapd closed the connection")
 
 // Ask sends a request and waits for the reply.
 func (c *Conn) Ask(ctx context.Context, q Message) (a Message, err error) {
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	defer stop()
+
 	if err = c.Send(q); err == nil {
 		a, err = c.Receive()
 	}
@@ -227,12 +243,14 @@ func Begin(ctx context.Context, path string, q Message) (*Conn, Message, error) 
 			}
 			return nil, Message{}, message.Errorf(message.Unavailable, "cannot connect to mapd at %s: %v; start the cluster, or revive the node", path, errors.Unwrap(err))
 		}
+
 		c := &Conn{UnixConn: nc.(*net.UnixConn)}
 		a, err := c.Ask(ctx, q)
 		if err == nil {
 			return c, a, nil
 		}
-		if _ = c.Close(); err != ErrBroken {
+		_ = c.Close()
+		if err != ErrBroken {
 			return nil, a, err
 		}
 		time.Sleep(time.Millisecond)

@@ -26,7 +26,11 @@ func SetPaging(path string, s message.PagingStatus) error {
 func Paging(cluster string, node message.NodeID) *message.PagingStatus {
 	var s message.PagingStatus
 	path := Path(cluster, node)
-	if b, err := os.ReadFile(pagingPath(path)); err != nil || json.Unmarshal(b, &s) != nil || s == (message.PagingStatus{}) || !lockHeld(path, runningLockOffset) {
+	b, err := os.ReadFile(pagingPath(path))
+	if err != nil || json.Unmarshal(b, &s) != nil {
+		return nil
+	}
+	if s == (message.PagingStatus{}) || !lockHeld(path, runningLockOffset) {
 		return nil
 	}
 	return &s
