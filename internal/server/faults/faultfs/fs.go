@@ -41,16 +41,26 @@ type filesystem struct {
 
 // report passes err to Options.Failed if it is a failure, and returns it.
 func (f *filesystem) report(op, path string, err error) error {
-	if err != nil && (isFailure(err) || errors.Is(err, fs.ErrNotExist) && f.o.Gone != nil && f.o.Gone()) {
+	if err != nil && (isFailure(err) || f.treeGone(err)) {
 		f.o.Failed(op, path, err)
 	}
 	return err
 }
 
+// treeGone reports whether err is about a file that is missing because the whole tree has been deleted.
+func (f *filesystem) treeGone(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) && f.o.Gone != nil && f.o.Gone()
+}
+
 // isFailure distinguishes disk failures from the errors that a healthy disk also returns (FAULTFS3).
 func isFailure(err error) bool {
-	return !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, os.ErrClosed) &&
-		!errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist)
+	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, os.ErrClosed):
+		return false
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrExist):
+		return false
+	}
+	return true
 }
 
 // checkSpace reports and returns an error if the Disk refuses a write of n bytes.
@@ -61,11 +71,12 @@ func (f *filesystem) checkSpace(op, path string, n int) error {
 	return nil
 }
 
+// wrapFile takes the results of opening a file. It wraps the file, or reports the error.
 func (f *filesystem) wrapFile(op, path string, inner vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, f.report(op, path, err)
 	}
-	return &file{inner, f, path}, nil
+	return &file{File: inner, fs: f, path: path}, nil
 }
 
 func (f *filesystem) Create(path string) (vfs.File, error) {
@@ -118,7 +129,11 @@ func (f *filesystem) Link(from, to string) error {
 func (f *filesystem) Rename(from, to string) error {
 	return f.report("rename", to, f.FS.Rename(from, to))
 }
-func (f *filesystem) Remove(path string) error { return f.report("remove", path, f.FS.Remove(path)) }
+
+func (f *filesystem) Remove(path string) error {
+	return f.report("remove", path, f.FS.Remove(path))
+}
+
 func (f *filesystem) RemoveAll(path string) error {
 	return f.report("remove", path, f.FS.RemoveAll(path))
 }

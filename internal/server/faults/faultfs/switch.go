@@ -34,7 +34,7 @@ type faultState struct {
 func (s *Switch) Set(full bool, slow time.Duration) {
 	var c *faultState
 	if full || slow > 0 {
-		c = &faultState{full, slow, make(chan struct{})}
+		c = &faultState{full: full, syncDelay: slow, replaced: make(chan struct{})}
 	}
 	if old := s.current.Swap(c); old != nil {
 		close(old.replaced)

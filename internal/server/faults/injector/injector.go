@@ -22,10 +22,10 @@ const (
 type Config struct {
 	Allowed bool              // the node was started with --drills
 	Client  transport.Config  // for connections to the other nodes, with this node's credentials
-	Apply   func(faults.View) // makes the node behave accordingly
+	Apply   func(faults.View) // puts the faults that affect this node into effect
 }
 
-// Injector has one node's copy of the faults.
+// Injector holds one node's copy of the faults.
 type Injector struct {
 	host    service.Host
 	cfg     Config
@@ -45,11 +45,12 @@ func New(host service.Host, cfg Config) (_ *Injector, err error) {
 	return in, err
 }
 
-// Service returns the hooks. Package controlplane calls Execute.
+// Service returns the hooks that run and close the Injector. It has no handlers, because package controlplane calls Execute.
 func (in *Injector) Service() service.Service {
 	svc := service.Service{Name: "injector"}
 	if in.cfg.Allowed {
-		svc.Run, svc.Close = in.run, in.link.Close
+		svc.Run = in.run
+		svc.Close = in.link.Close
 	}
 	return svc
 }
@@ -67,6 +68,8 @@ func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error
 		}
 		return in.current(), nil
 	}
+
+	// The lowest node that answers makes all changes, so that concurrent ones are not lost.
 	members := in.exchange(ctx)
 	first := in.host.ID()
 	for id, err := range members {
@@ -74,11 +77,15 @@ func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error
 			first = min(first, id)
 		}
 	}
-	if first != in.host.ID() && m.Size != message.FaultForwarded { // one node makes all changes, so that none is lost
+	if first != in.host.ID() && m.Size != message.FaultForwarded {
 		forwarded := message.New(m.Op)
-		forwarded.Client, forwarded.Seq, forwarded.Data, forwarded.Size = m.Client, m.Seq, m.Data, message.FaultForwarded
+		forwarded.Client = m.Client
+		forwarded.Seq = m.Seq
+		forwarded.Data = m.Data
+		forwarded.Size = message.FaultForwarded
 		return in.call(ctx, first, forwarded)
 	}
+
 	result, err := in.change(m, members)
 	if err == nil {
 		in.exchange(ctx)
@@ -118,7 +125,9 @@ func (in *Injector) merge(data []byte) error {
 func (in *Injector) install(s state) {
 	s.Faults.Expire(time.Now())
 	in.state = s
-	in.cfg.Apply(s.Faults.For(in.host.ID(), len(in.host.Directory().Nodes)))
+	view := s.Faults.For(in.host.ID(), len(in.host.Directory().Nodes))
+	in.cfg.Apply(view)
+
 	var active []string
 	for _, f := range s.Faults.List() {
 		active = append(active, f.String())
@@ -127,22 +136,24 @@ func (in *Injector) install(s state) {
 	wait.Signal(in.changed)
 }
 
-// current returns this node's copy, after it has ended the faults whose time is over.
+// current returns this node's copy, after removing the faults that have expired.
 func (in *Injector) current() state {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if end, some := in.state.Faults.Next(); some && !end.After(time.Now()) {
+	if end, ok := in.state.Faults.Next(); ok && !end.After(time.Now()) {
 		in.install(in.state)
 	}
 	return in.state
 }
 
-// exchange sends this node's copy to all others, and merges their copies. It returns the error of each.
+// exchange sends this node's copy to all others, and merges their copies. It returns the outcome for each node: an error, or nil.
 func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
 	ctx, cancel := wait.Within(ctx, exchangeTimeout)
 	defer cancel()
-	d, data := in.host.Directory(), message.JSON(in.current())
+	d := in.host.Directory()
+	data := message.JSON(in.current())
 	in.link.SetDirectory(d)
+
 	var (
 		calls   sync.WaitGroup
 		mu      sync.Mutex
@@ -154,7 +165,8 @@ func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
 		}
 		calls.Go(func() {
 			m := message.New(message.FAULT)
-			m.Size, m.Data = message.FaultExchange, data
+			m.Size = message.FaultExchange
+			m.Data = data
 			theirs, err := in.call(ctx, n.ID, m)
 			if err == nil {
 				err = in.merge(theirs)
@@ -168,6 +180,7 @@ func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
 	return members
 }
 
+// call sends a request to another node's Injector, and returns the data of the reply.
 func (in *Injector) call(ctx context.Context, to message.NodeID, m *message.Message) (json.RawMessage, error) {
 	m.Length = message.WithoutLauncher
 	a, err := in.link.Call(ctx, to, m, nil)
@@ -182,16 +195,19 @@ func (in *Injector) run() {
 	ctx := in.host.Context()
 	var exchanging sync.WaitGroup
 	defer exchanging.Wait()
-	exchanging.Go(func() { // on its own, because a node that is down must not delay the end of a fault
+
+	// The exchange has its own goroutine, because a node that is down must not delay the end of a fault.
+	exchanging.Go(func() {
 		for wait.Sleep(ctx, exchangeEvery) {
 			if len(in.current().Faults.List()) > 0 {
 				in.exchange(ctx)
 			}
 		}
 	})
+
 	for {
 		var due <-chan time.Time
-		if end, some := in.current().Faults.Next(); some {
+		if end, ok := in.current().Faults.Next(); ok {
 			due = time.After(time.Until(end))
 		}
 		select {

@@ -45,13 +45,16 @@ func (s state) replyTo(m *message.Message) json.RawMessage {
 	return nil
 }
 
-// next returns the state after a FAULT or HEAL, and the reply. members maps each node to why it cannot take faults, or to nil.
-func (s state) next(m *message.Message, writer message.NodeID, d *message.Directory, members map[message.NodeID]error, now time.Time) (state, json.RawMessage, error) {
+// next returns the state after a FAULT or HEAL, and the reply. members has each node's error in the last exchange, or nil.
+func (s state) next(
+	m *message.Message, writer message.NodeID, d *message.Directory, members map[message.NodeID]error, now time.Time,
+) (state, json.RawMessage, error) {
 	var q message.FaultRequest
 	if err := json.Unmarshal(m.Data, &q); err != nil && len(m.Data) > 0 {
 		return s, nil, message.Errorf(message.InvalidArgument, "invalid %s request: %v", m.Op, err)
 	}
-	s.Faults.Expire(now) // it also makes a copy
+
+	s.Faults.Expire(now) // this also copies the set, so the caller's state stays unchanged
 	var result any
 	if m.Op == message.HEAL {
 		choice, err := faults.ParseChoice(strings.Fields(q.Fault))
@@ -73,14 +76,19 @@ func (s state) next(m *message.Message, writer message.NodeID, d *message.Direct
 		}
 		result = health.FaultOf(f, now)
 	}
+
 	data := message.JSON(result)
-	s.Version, s.Writer = s.Version+1, writer
-	s.Replies = slices.Concat(s.Replies[max(0, len(s.Replies)+1-keptReplies):], []reply{{m.Client, m.Seq, data}})
+	s.Version++
+	s.Writer = writer
+	oldestKept := max(0, len(s.Replies)+1-keptReplies)
+	s.Replies = slices.Concat(s.Replies[oldestKept:], []reply{{Client: m.Client, Seq: m.Seq, Data: data}})
 	return s, data, nil
 }
 
-// parse reads a requested fault, and checks that the nodes it affects can take it (INJECTOR1).
-func parse(q message.FaultRequest, d *message.Directory, members map[message.NodeID]error, now time.Time) (faults.Fault, error) {
+// parse parses a requested fault, and checks that every node that it affects allows faults (INJECTOR1).
+func parse(
+	q message.FaultRequest, d *message.Directory, members map[message.NodeID]error, now time.Time,
+) (faults.Fault, error) {
 	f, err := faults.Parse(strings.Fields(q.Fault), len(d.Nodes))
 	if err == nil {
 		err = f.CheckLinks(d.Links())
@@ -88,17 +96,20 @@ func parse(q message.FaultRequest, d *message.Directory, members map[message.Nod
 	if err != nil {
 		return f, err
 	}
+
 	if q.ForMS < 0 || q.ForMS > math.MaxInt64/int64(time.Millisecond) {
 		return f, message.Errorf(message.InvalidArgument, "invalid fault duration %d ms; specify a shorter duration, or none", q.ForMS)
 	}
 	if q.ForMS > 0 {
 		f.Until = now.Add(time.Duration(q.ForMS) * time.Millisecond)
 	}
+
 	var alone faults.Set
-	_, _ = alone.Add(f) // an empty set has room
+	_, _ = alone.Add(f) // cannot fail, because the set is empty
 	for _, n := range d.Present() {
-		// A node that is down takes the fault when it returns, if it has --drills.
-		if err := members[n.ID]; message.CodeOf(err) == message.Unsupported && !alone.For(n.ID, len(d.Nodes)).Healthy() {
+		// A node that is down applies the fault when it returns, if it has --drills.
+		refuses := message.CodeOf(members[n.ID]) == message.Unsupported
+		if refuses && !alone.For(n.ID, len(d.Nodes)).Healthy() {
 			return f, refusal(n.ID)
 		}
 	}

@@ -14,7 +14,7 @@ type Disk struct {
 	root      string
 	temporary bool         // the directory is deleted on exit
 	failing   atomic.Bool  // Fail has begun
-	power     sync.RWMutex // shared by each operation under way; Fail takes it and keeps it
+	power     sync.RWMutex // each operation in progress holds it for reading; Fail locks it and never unlocks it
 
 	mu      sync.Mutex        // guards entries, and the path, handles and names of each; taken before an entry's own
 	entries map[string]*entry // by path: what is open, or has unsynced changes
@@ -23,9 +23,9 @@ type Disk struct {
 // entry is a file or a directory.
 type entry struct {
 	path    string
-	info    fs.FileInfo // identifies the file, in case its path is reused behind our back
-	handles int
-	names   []nameChange // of a directory: its unsynced changes, oldest first
+	info    fs.FileInfo  // identifies the file, in case an untracked operation reuses its path
+	handles int          // open Trackers
+	names   []nameChange // for a directory: its unsynced changes, oldest first
 
 	mu         sync.Mutex // guards what follows
 	size       int64
@@ -96,11 +96,12 @@ func within(path, dir string) bool {
 	return ok && (rest == "" || rest[0] == filepath.Separator)
 }
 
-// release forgets an entry that nobody has open and that has nothing to lose. d.mu is held.
+// release forgets an entry that is not open and has no unsynced changes. d.mu is held.
 func (d *Disk) release(e *entry) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.handles == 0 && len(e.names) == 0 && !e.unsynced() && d.entries[e.path] == e {
+	unused := e.handles == 0 && len(e.names) == 0 && !e.unsynced()
+	if unused && d.entries[e.path] == e {
 		delete(d.entries, e.path)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Fail cuts the power. For the time of grace, writes go on and syncs hang. Then all tracked operations hang, and the unsynced
-// changes are dropped or torn as random decides. The caller must end the process afterwards, and may call Fail only once.
+// Fail cuts the power. During the grace period, writes continue and syncs hang. Then all tracked operations hang, and the unsynced
+// changes are randomly dropped or torn. The caller must end the process afterwards, and may call Fail only once.
 // Each step leaves a state that a power failure could have left, so the process may also be killed in the middle.
 func (d *Disk) Fail(grace time.Duration, random *rand.Rand) error {
 	d.failing.Store(true)
@@ -23,14 +23,17 @@ func (d *Disk) Fail(grace time.Duration, random *rand.Rand) error {
 	return d.FailCopy(d.root, random)
 }
 
-// FailCopy drops or tears the unsynced changes in dir, which is a copy of the tracked directory. The process goes on, so a test can
+// FailCopy drops or tears the unsynced changes in dir, which is a copy of the tracked directory. The process continues, so a test can
 // run several nodes in it. No tracked operation may run from the start of the copying until FailCopy returns.
 func (d *Disk) FailCopy(dir string, random *rand.Rand) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	// Children come before their parents, while their paths are still valid.
-	for _, path := range slices.Backward(slices.Sorted(maps.Keys(d.entries))) {
-		e, target := d.entries[path], dir+path[len(d.root):]
+	paths := slices.Sorted(maps.Keys(d.entries))
+	for _, path := range slices.Backward(paths) {
+		e := d.entries[path]
+		target := dir + path[len(d.root):]
 		err := e.loseData(target, random)
 		if err == nil {
 			err = e.loseNames(target, random)
@@ -49,6 +52,7 @@ func (e *entry) loseData(target string, random *rand.Rand) (err error) {
 	if !e.unsynced() {
 		return nil
 	}
+
 	f, err := os.OpenFile(target, os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -58,20 +62,31 @@ func (e *entry) loseData(target string, random *rand.Rand) (err error) {
 	if err != nil || !os.SameFile(info, e.info) {
 		return err
 	}
+
+	// Cut off what was appended: all of it, or, for a torn file, all after a random block boundary.
 	torn := random.IntN(2) == 0
 	if size := e.syncedSize; info.Size() > size {
 		if torn {
-			first, last := size/blockSize, (info.Size()+blockSize-1)/blockSize
-			size = max(size, (first+random.Int64N(last-first+1))*blockSize)
+			first := size / blockSize
+			last := (info.Size() + blockSize - 1) / blockSize
+			boundary := first + random.Int64N(last-first+1)
+			size = max(size, boundary*blockSize)
 		}
 		if err := f.Truncate(min(size, info.Size())); err != nil {
 			return err
 		}
 	}
+	return e.undoOverwrites(f, torn, random)
+}
+
+// undoOverwrites restores the old content of all overwritten blocks or, for a torn file, of a random half. e.mu is held.
+func (e *entry) undoOverwrites(f *os.File, torn bool, random *rand.Rand) error {
 	lost := map[int64]bool{} // by block
 	for _, o := range slices.Backward(e.undo) {
-		for at, old := o.at, o.old; len(old) > 0; {
-			block, n := at/blockSize, min(len(old), int(blockSize-at%blockSize))
+		at, old := o.at, o.old
+		for len(old) > 0 {
+			block := at / blockSize
+			n := min(len(old), int(blockSize-at%blockSize))
 			if _, decided := lost[block]; !decided {
 				lost[block] = !torn || random.IntN(2) == 0
 			}
@@ -80,7 +95,8 @@ func (e *entry) loseData(target string, random *rand.Rand) (err error) {
 					return err
 				}
 			}
-			at, old = at+int64(n), old[n:]
+			at = at + int64(n)
+			old = old[n:]
 		}
 	}
 	return nil
@@ -95,6 +111,7 @@ func (e *entry) loseNames(target string, random *rand.Rand) error {
 	if random.IntN(2) == 0 {
 		keep = random.IntN(len(e.names) + 1)
 	}
+
 	for _, c := range slices.Backward(e.names[keep:]) {
 		path := filepath.Join(target, c.name)
 		var err error
@@ -123,8 +140,10 @@ func restore(path, from string, replaced *os.File) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = io.Copy(f, io.NewSectionReader(replaced, 0, info.Size()))
-	if err = errors.Join(err, f.Chmod(info.Mode()), f.Sync(), f.Close()); err == nil {
+	err = errors.Join(err, f.Chmod(info.Mode()), f.Sync(), f.Close())
+	if err == nil {
 		err = os.Link(path, from)
 	}
 	if err != nil {

@@ -53,16 +53,22 @@ func (f *File) ReadAt(p []byte, at int64) (int, error)   { return f.file.ReadAt(
 func (f *File) Seek(at int64, whence int) (int64, error) { return f.file.Seek(at, whence) }
 func (f *File) Sync() error                              { return f.tracker.Sync(f.file.Sync) }
 
-// SyscallConn is os.File.SyscallConn. The caller tells the file's Tracker of what it changes.
+// SyscallConn is os.File.SyscallConn. The caller must report its changes to the file's Tracker.
 func (f *File) SyscallConn() (syscall.RawConn, error) { return f.file.SyscallConn() }
 
 func (f *File) Write(p []byte) (n int, err error) {
-	err = f.tracker.Write(len(p), func() error { n, err = f.file.Write(p); return err })
+	err = f.tracker.Write(len(p), func() error {
+		n, err = f.file.Write(p)
+		return err
+	})
 	return n, err
 }
 
 func (f *File) WriteAt(p []byte, at int64) (n int, err error) {
-	err = f.tracker.WriteAt(at, len(p), func() error { n, err = f.file.WriteAt(p, at); return err })
+	err = f.tracker.WriteAt(at, len(p), func() error {
+		n, err = f.file.WriteAt(p, at)
+		return err
+	})
 	return n, err
 }
 

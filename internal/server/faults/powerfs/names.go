@@ -11,11 +11,11 @@ import (
 // maxNameChanges bounds the unsynced changes of one directory. The oldest then counts as durable.
 const maxNameChanges = 256
 
-// nameChange is a name that a directory has gained.
+// nameChange records that a name was added to a directory, by a creation or a rename.
 type nameChange struct {
 	name     string
 	from     string   // the name before a rename; empty if the file or directory is new
-	replaced *os.File // what had the name before a rename; open, so that its content survives
+	replaced *os.File // the file that had the name before a rename; it stays open, so that its content survives
 }
 
 // record notes an unsynced change of the directory that holds path. d.mu is held.
@@ -23,6 +23,7 @@ func (d *Disk) record(path string, c nameChange) {
 	if path == d.root { // its parent is not tracked, so we would miss the sync
 		return
 	}
+
 	dir := filepath.Dir(path)
 	e := d.entries[dir]
 	if e == nil {
@@ -60,6 +61,7 @@ func Mkdir(path string, perm fs.FileMode) error {
 	if d == nil {
 		return os.Mkdir(path, perm)
 	}
+
 	d.power.RLock()
 	defer d.power.RUnlock()
 	d.mu.Lock()
@@ -92,6 +94,7 @@ func Rename(from, to string) error {
 		return os.Rename(from, to)
 	}
 	target := absolute(to)
+
 	d.power.RLock()
 	defer d.power.RUnlock()
 	d.mu.Lock()
@@ -99,11 +102,13 @@ func Rename(from, to string) error {
 	if source == target {
 		return os.Rename(from, to)
 	}
+
 	replaced, openErr := os.Open(to)
 	err := os.Rename(from, to)
 	if err == nil {
 		d.move(source, target)
-		if filepath.Dir(source) == filepath.Dir(target) && (openErr == nil || errors.Is(openErr, fs.ErrNotExist)) {
+		sameDir := filepath.Dir(source) == filepath.Dir(target)
+		if sameDir && (openErr == nil || errors.Is(openErr, fs.ErrNotExist)) { // only then can the rename be undone
 			d.record(target, nameChange{from: filepath.Base(source), replaced: replaced})
 			return nil
 		}
@@ -127,7 +132,8 @@ func (d *Disk) move(from, to string) {
 		}
 	}
 	for _, e := range moved {
-		if e.path = to + e.path[len(from):]; within(e.path, d.root) {
+		e.path = to + e.path[len(from):]
+		if within(e.path, d.root) {
 			d.entries[e.path] = e
 		}
 	}
@@ -146,6 +152,7 @@ func remove(path string, do func(string) error) error {
 	if d == nil {
 		return do(path)
 	}
+
 	d.power.RLock()
 	defer d.power.RUnlock()
 	if _, err := os.Lstat(path); err == nil {
@@ -154,5 +161,5 @@ func remove(path string, do func(string) error) error {
 		d.commitParent(abs)
 		d.mu.Unlock()
 	}
-	return do(path) // without the mutex: a large file takes long
+	return do(path) // without the mutex, because removing a large file is slow
 }

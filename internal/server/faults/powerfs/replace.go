@@ -15,5 +15,6 @@ func ReplaceFile(path string, b []byte) error {
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot write to %s: %v", filepath.Dir(path), err)
 	}
-	return atomicfile.Replace(path, path+".tmp", f, atomicfile.Options{Rename: Rename, SyncDir: Sync}, atomicfile.Bytes(b))
+	options := atomicfile.Options{Rename: Rename, SyncDir: Sync}
+	return atomicfile.Replace(path, path+".tmp", f, options, atomicfile.Bytes(b))
 }

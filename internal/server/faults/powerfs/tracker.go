@@ -25,13 +25,15 @@ type overwrite struct {
 	old []byte
 }
 
-// unsynced reports whether a file has anything to lose. e.mu is held.
+// unsynced reports whether a file has writes that a power failure could lose. e.mu is held.
 func (e *entry) unsynced() bool { return e.size > e.syncedSize || len(e.undo) > 0 }
 
 // commitData makes the content of a file final. e.mu is held.
 func (e *entry) commitData() {
 	clear(e.undo)
-	e.syncedSize, e.undo, e.undoBytes = e.size, e.undo[:0], 0
+	e.syncedSize = e.size
+	e.undo = e.undo[:0]
+	e.undoBytes = 0
 }
 
 // Descriptor is an open file of the operating system. It must be readable if it is written.
@@ -42,7 +44,7 @@ type Tracker struct {
 	disk    *Disk
 	entry   *entry
 	fd      int
-	appends bool
+	appends bool // the file was opened with O_APPEND
 	dir     bool
 	closed  atomic.Bool
 }
@@ -55,10 +57,12 @@ func Track[F Descriptor](path string, flag int, open func() (F, error)) (F, *Tra
 		f, err := open()
 		return f, nil, err
 	}
+
 	d.power.RLock()
 	defer d.power.RUnlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	created := false
 	if flag&os.O_CREATE != 0 {
 		_, err := os.Lstat(abs)
@@ -72,11 +76,13 @@ func Track[F Descriptor](path string, flag int, open func() (F, error)) (F, *Tra
 	if err != nil { // it was removed just now, so nothing of it can be lost
 		return f, nil, nil
 	}
+
 	if created {
 		d.record(abs, nameChange{})
 	}
 	e := d.entries[abs]
-	if e == nil || created || e.info != nil && !os.SameFile(e.info, info) {
+	replaced := e != nil && !created && e.info != nil && !os.SameFile(e.info, info)
+	if e == nil || created || replaced {
 		e = &entry{path: abs, size: info.Size(), syncedSize: info.Size()}
 		d.entries[abs] = e
 	}
@@ -85,7 +91,13 @@ func Track[F Descriptor](path string, flag int, open func() (F, error)) (F, *Tra
 	if flag&os.O_TRUNC != 0 {
 		e.truncated(0)
 	}
-	return f, &Tracker{disk: d, entry: e, fd: int(f.Fd()), appends: flag&os.O_APPEND != 0, dir: info.IsDir()}, nil
+	return f, &Tracker{
+		disk:    d,
+		entry:   e,
+		fd:      int(f.Fd()),
+		appends: flag&os.O_APPEND != 0,
+		dir:     info.IsDir(),
+	}, nil
 }
 
 // WriteAt tracks a write of n bytes at an offset. For a file with O_DIRECT, both are multiples of 4 KiB.
@@ -97,10 +109,14 @@ func (t *Tracker) WriteAt(at int64, n int, write func() error) error {
 	defer t.disk.power.RUnlock()
 	e := t.entry
 	e.mu.Lock()
-	defer e.mu.Unlock() // after the write, or a sync beside it would discard the old content too early
-	saved := at >= e.syncedSize || t.save(at, n)
+	defer e.mu.Unlock() // held during the write, or a concurrent sync would discard the old content too early
+
+	saved := true
+	if at < e.syncedSize {
+		saved = t.save(at, n)
+	}
 	err := write()
-	e.size = max(e.size, at+int64(n)) // too much after a failure, which only lets Fail undo less
+	e.size = max(e.size, at+int64(n)) // an overestimate if the write failed, which only lets Fail undo less
 	if !saved {
 		e.commitData()
 	}
@@ -114,16 +130,18 @@ func (t *Tracker) save(at int64, n int) bool {
 	if e.undoBytes+want > maxUndo {
 		return false
 	}
+
 	var old []byte
 	if at%blockSize == 0 && n%blockSize == 0 {
 		old = alignedBlocks(want)
 	} else {
 		old = make([]byte, want)
 	}
-	if got, err := unix.Pread(t.fd, old, at); err != nil || got < want {
+	got, err := unix.Pread(t.fd, old, at)
+	if err != nil || got < want {
 		return false
 	}
-	e.undo = append(e.undo, overwrite{at, old[:want]})
+	e.undo = append(e.undo, overwrite{at: at, old: old[:want]})
 	e.undoBytes += want
 	return true
 }
@@ -132,7 +150,7 @@ func (t *Tracker) save(at int64, n int) bool {
 func alignedBlocks(n int) []byte {
 	n = (n + blockSize - 1) / blockSize * blockSize
 	b := make([]byte, n+blockSize)
-	skip := int(-uintptr(unsafe.Pointer(&b[0])) & (blockSize - 1))
+	skip := int(-uintptr(unsafe.Pointer(&b[0])) & (blockSize - 1)) // bytes up to the next block boundary
 	return b[skip : skip+n]
 }
 
@@ -147,7 +165,7 @@ func (t *Tracker) Write(n int, write func() error) error {
 	}
 	at, err := unix.Seek(t.fd, 0, whence)
 	if err != nil {
-		return write() // the file is closed, and write says so
+		return write() // the file is closed, which write will report
 	}
 	return t.WriteAt(at, n, write)
 }
@@ -158,7 +176,7 @@ func (t *Tracker) WriteSync(at int64, n int, write func() error) error {
 		return write()
 	}
 	if t.disk.failing.Load() {
-		_ = t.WriteAt(at, n, write) // it is under way when the power fails, and may be torn
+		_ = t.WriteAt(at, n, write) // it is in progress when the power fails, and may be torn
 		hang()
 	}
 	return t.sync(at+int64(n), write)
@@ -184,13 +202,14 @@ func (t *Tracker) Sync(sync func() error) error {
 	return t.sync(0, sync)
 }
 
-// sync commits the changes after the call, and so also those that were made during it: they may well be on the disk.
-// It does so after a failure, too, because nobody knows then what the disk has.
+// sync calls the real sync, and then commits the changes. That includes those made during the call, which may well be on the disk.
+// It also commits them after an error, because the disk's state is then unknown.
 func (t *Tracker) sync(size int64, sync func() error) error {
 	t.disk.power.RLock()
 	defer t.disk.power.RUnlock()
 	err := sync()
 	e := t.entry
+
 	if t.dir {
 		t.disk.mu.Lock()
 		defer t.disk.mu.Unlock()
@@ -222,7 +241,8 @@ func (t *Tracker) Truncate(size int64, truncate func() error) error {
 func (e *entry) truncated(size int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.size, e.syncedSize = size, min(e.syncedSize, size)
+	e.size = size
+	e.syncedSize = min(e.syncedSize, size)
 	e.undo = slices.DeleteFunc(e.undo, func(o overwrite) bool { return o.at >= size })
 	for i, o := range e.undo {
 		e.undo[i].old = o.old[:min(int64(len(o.old)), size-o.at)]
