@@ -23,6 +23,7 @@ func (g Groups) Members() []message.Member {
 	if len(g) == 1 && !hasDuplicates(g[0]) {
 		return g[0]
 	}
+
 	var all []message.Member
 	for _, group := range g {
 		for _, m := range group {
@@ -40,6 +41,7 @@ func (g Groups) deduplicated() Groups {
 	if !slices.ContainsFunc(g, hasDuplicates) {
 		return g
 	}
+
 	c := make(Groups, len(g))
 	for i := range g {
 		c[i] = make([]message.Member, 0, len(g[i]))

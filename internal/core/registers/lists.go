@@ -17,8 +17,9 @@ type Entry struct {
 // fetches the pages that Want returns, passes them to Add, and reads the merged result from Next.
 type Lists struct{ all []list }
 
+// list is the part of one member's listing that has been fetched, but not yet merged.
 type list struct {
-	Part
+	Part      // the next page to fetch
 	rows      []Entry
 	exhausted bool // there are no more pages
 }
@@ -41,7 +42,8 @@ func NewLists(members ...message.Member) *Lists {
 // Want returns the pages that must be added before Next can be called.
 func (l *Lists) Want() (parts []Part) {
 	for i := range l.all {
-		if x := &l.all[i]; len(x.rows) == 0 && !x.exhausted {
+		x := &l.all[i]
+		if len(x.rows) == 0 && !x.exhausted {
 			parts = append(parts, x.Part)
 		}
 	}
@@ -54,29 +56,43 @@ func (l *Lists) Add(m message.Member, rows []Entry, more bool) {
 	if i < 0 {
 		return
 	}
+
 	x := &l.all[i]
 	x.rows = rows
-	if more = more && len(rows) > 0; more {
-		x.From, more = After(rows[len(rows)-1].Register)
+	if !more || len(rows) == 0 {
+		x.exhausted = true
+		return
 	}
-	x.exhausted = !more
+
+	last := rows[len(rows)-1].Register
+	next, ok := After(last)
+	x.From = next
+	x.exhausted = !ok
 }
 
 // Next returns the next register, with its tag on each member that has it. After the last register, tags is nil. Call Next only
 // when Want returns nothing.
 func (l *Lists) Next() (id message.RegisterID, tags map[message.Member]message.Tag) {
+	// The next register is the lowest one at the head of any listing.
 	found := false
 	for _, x := range l.all {
-		if len(x.rows) > 0 && (!found || x.rows[0].Register.Less(id)) {
-			id, found = x.rows[0].Register, true
+		if len(x.rows) == 0 {
+			continue
+		}
+		head := x.rows[0].Register
+		if !found || head.Less(id) {
+			id = head
+			found = true
 		}
 	}
 	if !found {
 		return id, nil
 	}
+
 	tags = map[message.Member]message.Tag{}
 	for i := range l.all {
-		if x := &l.all[i]; len(x.rows) > 0 && x.rows[0].Register == id {
+		x := &l.all[i]
+		if len(x.rows) > 0 && x.rows[0].Register == id {
 			tags[x.Member] = x.rows[0].Tag
 			x.rows = x.rows[1:]
 		}
@@ -87,7 +103,7 @@ func (l *Lists) Next() (id message.RegisterID, tags map[message.Member]message.T
 // After returns the register that follows r in listing order, if there is one.
 func After(r message.RegisterID) (next message.RegisterID, ok bool) {
 	r.Address++
-	if r.Address == 0 {
+	if r.Address == 0 { // the address wrapped around, so continue in the next space
 		r.Space++
 		return r, r.Space != 0
 	}

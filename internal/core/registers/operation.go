@@ -46,7 +46,7 @@ const (
 type Operation struct {
 	call    Call
 	purpose purpose
-	writer  message.ClientID
+	writer  message.ClientID // with op, goes into the tag of a write
 	op      uint64
 
 	kind       Kind     // of the current phase; zero before Start
@@ -60,7 +60,7 @@ type Operation struct {
 	done       bool
 	err        error
 
-	planted   variants
+	planted   variants         // bugs that a test has injected (variant.go)
 	suspected []message.Member // used only by the variant quorumOfAlive
 }
 
@@ -72,7 +72,9 @@ func NewRead(c Call) *Operation { return newOperation(c, reading) }
 // A new Operation would choose a new tag, and could restore the value after it had been overwritten.
 func NewWrite(c Call, writer message.ClientID, op uint64, value []byte) *Operation {
 	o := newOperation(c, writing)
-	o.writer, o.op, o.value = writer, op, value
+	o.writer = writer
+	o.op = op
+	o.value = value
 	return o
 }
 
@@ -81,7 +83,8 @@ func NewWrite(c Call, writer message.ClientID, op uint64, value []byte) *Operati
 // the operation, at any time.
 func NewWriteWithTag(c Call, tag message.Tag, value []byte) *Operation {
 	o := NewWrite(c, tag.Writer, tag.Op, value)
-	o.tag, o.chosen = tag, true
+	o.tag = tag
+	o.chosen = true
 	return o
 }
 
@@ -134,11 +137,15 @@ func (o *Operation) Restart(epoch uint64, groups Groups) []Request {
 		return nil
 	}
 	if o.purpose == copying {
-		return o.fail(message.Stale, "%s was not copied: the membership change of epoch %d has ended, and the epoch is now %d", o.call.Register, o.call.Epoch, epoch)
+		return o.fail(message.Stale, "%s was not copied: the membership change of epoch %d has ended, and the epoch is now %d",
+			o.call.Register, o.call.Epoch, epoch)
 	}
-	o.call.Epoch, o.call.Groups, o.suspected = epoch, groups.deduplicated(), nil
+
+	o.call.Epoch = epoch
+	o.call.Groups = groups.deduplicated()
+	o.suspected = nil
 	switch {
-	case o.kind == 0:
+	case o.kind == 0: // not started yet
 		return nil
 	case o.chosen:
 		return o.begin(Put)
@@ -190,10 +197,13 @@ func (o *Operation) Waiting() []message.Member {
 	return silent
 }
 
+// beginFirst starts the first phase that the operation still needs.
 func (o *Operation) beginFirst() []Request {
-	if o.call.Groups.empty() || o.purpose == copying && len(o.call.Groups) != 2 {
+	lacksOldOrNew := o.purpose == copying && len(o.call.Groups) != 2
+	if o.call.Groups.empty() || lacksOldOrNew {
 		return o.fail(message.Unavailable, "%s has no replicas in epoch %d; wait for nodes to join", o.call.Register, o.call.Epoch)
 	}
+
 	if o.chosen {
 		return o.begin(Put)
 	}
@@ -208,7 +218,8 @@ func (o *Operation) begin(k Kind) []Request { return o.beginWith(k, o.replies[:0
 
 // beginWith starts a phase in which the replies in got already count.
 func (o *Operation) beginWith(k Kind, got []Reply) []Request {
-	o.kind, o.replies = k, got
+	o.kind = k
+	o.replies = got
 	o.call.ID.Phase++
 	o.rounds++
 	return o.requests()
@@ -231,8 +242,10 @@ func (o *Operation) next() []Request {
 func (o *Operation) chooseTag() []Request {
 	newest := o.newest()
 	if newest.Tag.TS == math.MaxUint64 {
-		return o.fail(message.Unsupported, "%s has reached the maximum timestamp, %d, and cannot be written again; use another register", o.call.Register, newest.Tag.TS)
+		return o.fail(message.Unsupported, "%s has reached the maximum timestamp, %d, and cannot be written again; use another register",
+			o.call.Register, newest.Tag.TS)
 	}
+
 	o.tag = o.wrongTag(message.Tag{TS: newest.Tag.TS + 1, Writer: o.writer, Op: o.op})
 	o.chosen = true
 	return o.begin(Put)
@@ -243,18 +256,25 @@ func (o *Operation) chooseTag() []Request {
 // without another round.
 func (o *Operation) writeBack() []Request {
 	newest := o.newest()
-	has := func(r *Reply) bool { return r.Tag == newest.Tag }
+	hasNewest := func(r *Reply) bool { return r.Tag == newest.Tag }
+
 	// A register that was never written needs no write-back.
-	stored := newest.Tag.IsZero() || o.missing(Put, has) == 0
-	needed := !newest.Tag.IsZero() && !(stored && o.purpose == copying)
-	if needed && !newest.HasValue {
+	neverWritten := newest.Tag.IsZero()
+	stored := neverWritten || o.missing(Put, hasNewest) == 0
+	nothingToCopy := stored && o.purpose == copying
+	needsValue := !neverWritten && !nothingToCopy
+	if needsValue && !newest.HasValue {
+		// Every replica with the newest tag omitted the value, so read again and require it.
 		o.needValues = true
 		return o.begin(Get)
 	}
-	o.tag, o.value = newest.Tag, nil
-	if needed {
+
+	o.tag = newest.Tag
+	o.value = nil
+	if needsValue {
 		o.value = newest.Value
 	}
+
 	if out, planted := o.wrongWriteBack(); planted {
 		return out
 	}
@@ -262,22 +282,27 @@ func (o *Operation) writeBack() []Request {
 		o.done = true
 		return nil
 	}
-	return o.beginWith(Put, slices.DeleteFunc(o.replies, func(r Reply) bool { return r.Tag != newest.Tag }))
+	upToDate := slices.DeleteFunc(o.replies, func(r Reply) bool { return r.Tag != newest.Tag })
+	return o.beginWith(Put, upToDate)
 }
 
 // newest returns the reply with the highest tag, preferring one that includes the value.
 func (o *Operation) newest() Reply {
 	best := o.replies[0]
 	for _, r := range o.replies[1:] {
-		if c := r.Tag.Compare(best.Tag); c > 0 || c == 0 && r.HasValue && !best.HasValue {
+		order := r.Tag.Compare(best.Tag)
+		addsValue := r.HasValue && !best.HasValue
+		if order > 0 || (order == 0 && addsValue) {
 			best = r
 		}
 	}
 	return best
 }
 
+// fail ends the operation with an error. It returns no requests.
 func (o *Operation) fail(c message.Code, format string, args ...any) []Request {
-	o.done, o.value = true, nil
+	o.done = true
+	o.value = nil
 	o.err = message.Errorf(c, format, args...)
 	return nil
 }

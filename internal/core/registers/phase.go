@@ -10,17 +10,27 @@ import (
 // expects reports whether a reply counts in the current phase. It must not be a rejection, must match the phase and epoch, and
 // must be the first reply from a replica that was asked (REGISTER5).
 func (o *Operation) expects(r Reply) bool {
-	if o.kind == 0 || o.done || r.Rejected || r.Register != o.call.Register || r.Epoch != o.call.Epoch {
+	running := o.kind != 0 && !o.done
+	if !running || r.Rejected {
+		return false
+	}
+	if r.Register != o.call.Register || r.Epoch != o.call.Epoch {
 		return false
 	}
 	if r.ID != o.call.ID && !o.wrongID(r.ID) {
 		return false
 	}
-	if !slices.Contains(o.targets(), r.From) || o.replied(r.From) && !o.planted.has(countDuplicates) {
+
+	if !slices.Contains(o.targets(), r.From) {
 		return false
 	}
+	if o.replied(r.From) && !o.planted.has(countDuplicates) {
+		return false
+	}
+
 	// A replica that has a tag must send the value if it was required to. Otherwise the read would repeat its Get forever.
-	return !(o.kind == Get && o.needValues && !r.Tag.IsZero() && !r.HasValue)
+	owesValue := o.kind == Get && o.needValues && !r.Tag.IsZero()
+	return r.HasValue || !owesValue
 }
 
 func (o *Operation) replied(m message.Member) bool {
@@ -37,6 +47,8 @@ func (o *Operation) targets() []message.Member {
 	if o.purpose != copying {
 		return o.call.Groups.Members()
 	}
+
+	// A copy reads from the old replicas and writes to the new ones.
 	if o.kind == Put {
 		return o.call.Groups[1]
 	}
@@ -50,7 +62,8 @@ func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 	for i, group := range o.call.Groups {
 		need := o.need(k, i)
 		for j := range o.replies {
-			if r := &o.replies[j]; slices.Contains(group, r.From) && counts(r) {
+			r := &o.replies[j]
+			if slices.Contains(group, r.From) && counts(r) {
 				need--
 			}
 		}
@@ -70,6 +83,7 @@ func (o *Operation) need(k Kind, group int) int {
 			return need
 		}
 	}
+
 	switch {
 	case o.purpose == copying:
 		return needOfCopy(k, group, n)
@@ -106,7 +120,8 @@ func (o *Operation) requests() []Request {
 		case Get:
 			q.MaxValueSize = o.valueLimit(m)
 		case Put:
-			q.Tag, q.Value = o.tag, o.value
+			q.Tag = o.tag
+			q.Value = o.value
 		}
 		out = append(out, q)
 	}

@@ -11,17 +11,18 @@ import (
 // The caller may request listings only after that, and only from these replicas; the listings then include every register that
 // was written (see Lists).
 func Fenced(old []message.Member, taken []message.Member) bool {
-	n, count := 0, 0
+	members := 0
+	adopted := 0
 	for i, m := range old {
 		if slices.Contains(old[:i], m) {
-			continue
+			continue // a member that is listed twice counts once
 		}
-		n++
+		members++
 		if slices.Contains(taken, m) {
-			count++
+			adopted++
 		}
 	}
-	return n > 0 && count >= IntersectionSize(n)
+	return members > 0 && adopted >= IntersectionSize(members)
 }
 
 // NewCopy returns an operation that copies one register during a membership change. c.Groups must be the old and the new

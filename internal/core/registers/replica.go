@@ -31,7 +31,7 @@ type Replica struct {
 	Self   message.Member
 	Config message.Registers // the configuration being served; must be durable before any reply under it
 
-	planted variants
+	planted variants // bugs that a test has injected (variant.go)
 }
 
 // Decide decides how to handle a request.
@@ -48,11 +48,13 @@ func (r *Replica) Decide(q Request) Verdict {
 	return Refuse
 }
 
+// serves reports whether epoch is the replica's epoch, and the replica is a member in it.
 func (r *Replica) serves(epoch uint64) bool {
 	if epoch != r.Config.Epoch && !r.wrong(noFence) {
 		return false
 	}
-	return slices.Contains(r.Config.Members, r.Self) || slices.Contains(r.Config.Next, r.Self) || r.wrong(noFence)
+	isMember := slices.Contains(r.Config.Members, r.Self) || slices.Contains(r.Config.Next, r.Self)
+	return isMember || r.wrong(noFence)
 }
 
 // Adopt switches to c if it is newer than the current configuration. The caller must make it durable before it answers another
@@ -71,10 +73,13 @@ func (r *Replica) ReadReply(q Request, t message.Tag, size uint64, value []byte)
 	if r.late(q) {
 		return r.Refused(q)
 	}
+
 	a := r.reply(q)
-	a.Tag, a.Size = t, size
+	a.Tag = t
+	a.Size = size
 	if q.Wants(size) {
-		a.Value, a.HasValue = value, true
+		a.Value = value
+		a.HasValue = true
 	}
 	return a
 }
@@ -84,8 +89,10 @@ func (r *Replica) Acknowledged(q Request) Reply {
 	if r.late(q) {
 		return r.Refused(q)
 	}
+
 	a := r.reply(q)
-	a.Tag, a.Size = q.Tag, uint64(len(q.Value))
+	a.Tag = q.Tag
+	a.Size = uint64(len(q.Value))
 	return a
 }
 
@@ -97,7 +104,8 @@ func (r *Replica) late(q Request) bool {
 // Refused builds a rejection. It includes the replica's configuration if that is newer than the request's epoch.
 func (r *Replica) Refused(q Request) Reply {
 	a := r.reply(q)
-	a.Epoch, a.Rejected = r.Config.Epoch, true
+	a.Epoch = r.Config.Epoch
+	a.Rejected = true
 	if r.Config.Epoch > q.Epoch {
 		c := r.Config.Clone()
 		a.Config = &c
@@ -105,6 +113,7 @@ func (r *Replica) Refused(q Request) Reply {
 	return a
 }
 
+// reply returns a Reply with the fields that every reply to q has.
 func (r *Replica) reply(q Request) Reply {
 	return Reply{From: r.Self, ID: q.ID, Epoch: q.Epoch, Register: q.Register}
 }
@@ -114,4 +123,5 @@ func (q Request) Wants(size uint64) bool {
 	return q.Kind == Get && (q.MaxValueSize == math.MaxUint64 || size <= q.MaxValueSize)
 }
 
+// wrong reports whether a test has planted the bug v.
 func (r *Replica) wrong(v variant) bool { return (r.planted | planted).has(v) }

@@ -37,11 +37,27 @@ const (
 )
 
 var variantNames = [variantEnd]string{
-	noWriteBack: "no-write-back", writeBackToOne: "write-back-to-one", writeToOne: "write-to-one", twoAgree: "two-agree",
-	halfQuorum: "half-quorum", quorumOfAlive: "quorum-of-alive", countDuplicates: "count-duplicates", countStale: "count-stale",
-	noOpNumber: "no-op-number", noWriter: "no-writer", newTagOnRetry: "new-tag-on-retry", newTagOnRead: "new-tag-on-read",
-	newOnly: "new-only", copyFromOne: "copy-from-one", noFence: "no-fence", lateAnswer: "late-answer", overwrite: "overwrite",
-	acknowledgeEarly: "acknowledge-early", showEarly: "show-early", forgetAndServe: "forget-and-serve", recoverAndServe: "recover-and-serve",
+	noWriteBack:      "no-write-back",
+	writeBackToOne:   "write-back-to-one",
+	writeToOne:       "write-to-one",
+	twoAgree:         "two-agree",
+	halfQuorum:       "half-quorum",
+	quorumOfAlive:    "quorum-of-alive",
+	countDuplicates:  "count-duplicates",
+	countStale:       "count-stale",
+	noOpNumber:       "no-op-number",
+	noWriter:         "no-writer",
+	newTagOnRetry:    "new-tag-on-retry",
+	newTagOnRead:     "new-tag-on-read",
+	newOnly:          "new-only",
+	copyFromOne:      "copy-from-one",
+	noFence:          "no-fence",
+	lateAnswer:       "late-answer",
+	overwrite:        "overwrite",
+	acknowledgeEarly: "acknowledge-early",
+	showEarly:        "show-early",
+	forgetAndServe:   "forget-and-serve",
+	recoverAndServe:  "recover-and-serve",
 }
 
 func (v variant) String() string { return variantNames[v] }
@@ -92,7 +108,8 @@ func (o *Operation) wrongTag(t message.Tag) message.Tag {
 		t.Op = 0
 	}
 	if o.planted.has(noWriter) {
-		t.Writer, t.Op = message.ClientID{}, 0
+		t.Writer = message.ClientID{}
+		t.Op = 0
 	}
 	return t
 }
@@ -105,14 +122,19 @@ func (o *Operation) wrongWriteBack() ([]Request, bool) {
 			agree++
 		}
 	}
+	if o.purpose != reading {
+		return nil, false
+	}
+
+	unanimous := agree == len(o.replies)
 	switch {
-	case o.planted.has(noWriteBack) && o.purpose == reading,
-		o.planted.has(twoAgree) && o.purpose == reading && agree >= 2:
+	case o.planted.has(noWriteBack),
+		o.planted.has(twoAgree) && agree >= 2:
 		o.done = true
 		return nil, true
-	case o.planted.has(writeBackToOne) && o.purpose == reading && agree < len(o.replies):
+	case o.planted.has(writeBackToOne) && !unanimous:
 		return o.begin(Put), true
-	case o.planted.has(newTagOnRead) && o.purpose == reading && agree < len(o.replies):
+	case o.planted.has(newTagOnRead) && !unanimous:
 		o.tag = message.Tag{TS: o.tag.TS + 1, Writer: o.call.ID.Client, Op: o.call.ID.Seq}
 		return o.begin(Put), true
 	}

@@ -26,7 +26,9 @@ type Evidence struct {
 
 // nonceAfter returns a nonce that cannot be known before s has been signed.
 func nonceAfter(s *Statement, salt Nonce) Nonce {
-	return sha256.Sum256(append(append([]byte("after"), s.Sig[:]...), salt[:]...))
+	b := append([]byte("after"), s.Sig[:]...)
+	b = append(b, salt[:]...)
+	return sha256.Sum256(b)
 }
 
 // whyForged returns what is provably wrong with a record that a replica returned, or "".
@@ -47,40 +49,59 @@ func (e *Evidence) Proves(verify Verifier) (string, error) {
 
 // Convicts is like Proves, but also checks that the key belongs to the accused member of this cluster.
 func (t *Trust) Convicts(e *Evidence) (string, error) {
-	if m, known := t.members[e.Answer.By]; !known || m != e.Member || e.Cluster != t.Cluster {
+	owner, known := t.members[e.Answer.By]
+	if !known || owner != e.Member || e.Cluster != t.Cluster {
 		return "", invalidEvidence("the key does not belong to member %s of this cluster", e.Member)
 	}
 	return e.proves(t)
 }
 
+// proves verifies evidence of either kind, and describes the misbehavior.
 func (e *Evidence) proves(t *Trust) (string, error) {
-	a, b := &e.Answer, &e.Earlier
-	if a.Claim != Shown || !t.signed(*a) {
+	if e.Answer.Claim != Shown || !t.signed(e.Answer) {
 		return "", invalidEvidence("the reply is not signed by the accused node")
 	}
-	if *b == (Statement{}) {
-		why := t.whyForged(a, &e.Certificate, e.Value)
-		switch {
-		case a.Tag.IsZero() || e.Certificate.seal(e.Value) != a.Seal:
-			return "", invalidEvidence("the record is not the one that the accused node signed")
-		case why == "":
-			return "", invalidEvidence("the record is valid")
-		}
-		return fmt.Sprintf("it returned a forged value of %s: %s", a.Register, why), nil
+	if e.Earlier == (Statement{}) {
+		return e.provesForgery(t)
 	}
+	return e.provesRollback(t)
+}
+
+// provesForgery verifies that Answer covers a record, and that the record is invalid.
+func (e *Evidence) provesForgery(t *Trust) (string, error) {
+	answer := &e.Answer
+	why := t.whyForged(answer, &e.Certificate, e.Value)
 	switch {
-	case b.Claim != Stored || b.By != a.By || !t.signed(*b):
+	case answer.Tag.IsZero() || e.Certificate.seal(e.Value) != answer.Seal:
+		return "", invalidEvidence("the record is not the one that the accused node signed")
+	case why == "":
+		return "", invalidEvidence("the record is valid")
+	}
+	return fmt.Sprintf("it returned a forged value of %s: %s", answer.Register, why), nil
+}
+
+// provesRollback verifies that Answer came after Earlier, and yet has a lower tag.
+func (e *Evidence) provesRollback(t *Trust) (string, error) {
+	answer, earlier := &e.Answer, &e.Earlier
+	if earlier.Claim != Stored || earlier.By != answer.By || !t.signed(*earlier) {
 		return "", invalidEvidence("the earlier reply is not signed by the accused node")
-	case b.Register != a.Register || b.Epoch != a.Epoch || a.Tag.Compare(b.Tag) >= 0:
+	}
+
+	related := earlier.Register == answer.Register && earlier.Epoch == answer.Epoch
+	if !related || answer.Tag.Compare(earlier.Tag) >= 0 {
 		return "", invalidEvidence("the two replies do not contradict each other")
-	case nonceAfter(b, e.Salt) != a.Nonce && t.Without != ChainNonces:
+	}
+
+	ordered := nonceAfter(earlier, e.Salt) == answer.Nonce
+	if !ordered && t.Without != ChainNonces {
 		return "", invalidEvidence("the order of the two replies cannot be established")
 	}
-	shown := "tag " + a.Tag.String()
-	if a.Tag.IsZero() {
+
+	shown := "tag " + answer.Tag.String()
+	if answer.Tag.IsZero() {
 		shown = "no value"
 	}
-	return fmt.Sprintf("it acknowledged tag %s of %s, and later returned %s", b.Tag, a.Register, shown), nil
+	return fmt.Sprintf("it acknowledged tag %s of %s, and later returned %s", earlier.Tag, answer.Register, shown), nil
 }
 
 func invalidEvidence(format string, args ...any) error {
@@ -102,12 +123,18 @@ type evidenceJSON struct {
 
 // IsEvidence reports whether a file that starts with begin claims to be evidence.
 func IsEvidence(begin []byte) bool {
-	return bytes.HasPrefix(bytes.TrimSpace(begin), []byte("{")) && bytes.Contains(begin, []byte(`"dmalloc evidence `))
+	isObject := bytes.HasPrefix(bytes.TrimSpace(begin), []byte("{"))
+	return isObject && bytes.Contains(begin, []byte(`"dmalloc evidence `))
 }
 
 // MarshalJSON implements json.Marshaler.
 func (e Evidence) MarshalJSON() ([]byte, error) {
-	j := evidenceJSON{Kind: evidenceKind, Cluster: e.Cluster, Member: e.Member, Answer: e.Answer.append(nil)}
+	j := evidenceJSON{
+		Kind:    evidenceKind,
+		Cluster: e.Cluster,
+		Member:  e.Member,
+		Answer:  e.Answer.append(nil),
+	}
 	if e.Earlier == (Statement{}) {
 		j.Record = append(e.Certificate.append(nil), e.Value[:]...)
 	} else {
@@ -123,16 +150,25 @@ func (e *Evidence) UnmarshalJSON(b []byte) error {
 		return message.Errorf(message.Corrupt, "the evidence file is corrupt: %v", err)
 	}
 	if j.Kind != evidenceKind {
-		return message.Errorf(message.Unsupported, "the file has the format %s, but this dmalloc reads %q; use the version of dmalloc that wrote it", message.Quote(j.Kind), evidenceKind)
+		return message.Errorf(message.Unsupported,
+			"the file has the format %s, but this dmalloc reads %q; use the version of dmalloc that wrote it",
+			message.Quote(j.Kind), evidenceKind)
 	}
-	answer, rest := reader{rest: j.Answer}, reader{rest: append(j.Earlier, j.Record...)}
+
+	answer := reader{rest: j.Answer}
+	proof := reader{rest: append(j.Earlier, j.Record...)} // a valid file has only one of the two
 	*e = Evidence{Cluster: j.Cluster, Member: j.Member, Answer: answer.statement()}
 	if len(j.Earlier) > 0 {
-		e.Earlier, e.Salt = rest.statement(), rest.nonce()
+		e.Earlier = proof.statement()
+		e.Salt = proof.nonce()
 	} else {
-		e.Certificate, e.Value = rest.certificate(), rest.digest()
+		e.Certificate = proof.certificate()
+		e.Value = proof.digest()
 	}
-	if answer.short || rest.short || len(answer.rest)+len(rest.rest) > 0 {
+
+	tooShort := answer.short || proof.short
+	tooLong := len(answer.rest)+len(proof.rest) > 0
+	if tooShort || tooLong {
 		return message.Errorf(message.Corrupt, "the evidence file is corrupt: its replies have the wrong size")
 	}
 	return nil

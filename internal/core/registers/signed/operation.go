@@ -33,14 +33,15 @@ type Operation struct {
 	suspect message.Member // the audited replica
 
 	request Request
-	replies []Reply // the valid replies of this round
-	earlier Statement
+	replies []Reply   // the valid replies of this round
+	earlier Statement // in an audit, the replica's acknowledgment of the record
 	rounds  int
 	done    bool
 	err     error
-	found   Record
-	proofs  []Evidence
+	found   Record     // the result; in an audit, the record that the replica must acknowledge
+	proofs  []Evidence // against the replicas that this operation caught lying
 
+	// Only a write uses these fields.
 	key       Key
 	own       Record // the record being written; its timestamp never changes once it is set
 	certified bool   // own has its permits
@@ -48,26 +49,30 @@ type Operation struct {
 
 // NewRead starts a read. salt must be random.
 func NewRead(t *Trust, id message.RegisterID, salt Nonce) *Operation {
-	return (&Operation{t: t, kind: reading, id: id, salt: salt}).begin()
+	o := &Operation{t: t, kind: reading, id: id, salt: salt}
+	return o.begin()
 }
 
 // NewWrite starts a write. A key may have only one write per register in progress. If a write is abandoned after Chosen, it must
 // be completed before the next one, because replicas permit no other (SIGNED6).
 func NewWrite(t *Trust, id message.RegisterID, salt Nonce, key Key, value []byte) *Operation {
 	o := &Operation{t: t, kind: writing, id: id, salt: salt, key: key}
-	o.own.Value, o.own.Digest = value, sha256.Sum256(value)
+	o.own.Value = value
+	o.own.Digest = sha256.Sum256(value)
 	return o.begin()
 }
 
 // NewCopy starts copying a register from its old replicas to its new ones, in the epoch that has both.
 func NewCopy(t *Trust, id message.RegisterID, salt Nonce) *Operation {
-	return (&Operation{t: t, kind: copying, id: id, salt: salt}).begin()
+	o := &Operation{t: t, kind: copying, id: id, salt: salt}
+	return o.begin()
 }
 
 // NewAudit starts an audit, which makes one replica acknowledge a record and then reads the register from it. The replica cannot
 // distinguish this from an ordinary write and read.
 func NewAudit(t *Trust, id message.RegisterID, salt Nonce, suspect message.Member, r Record) *Operation {
-	return (&Operation{t: t, kind: auditing, id: id, salt: salt, suspect: suspect, found: r}).begin()
+	o := &Operation{t: t, kind: auditing, id: id, salt: salt, suspect: suspect, found: r}
+	return o.begin()
 }
 
 // begin starts the operation, or restarts it in a new epoch.
@@ -92,12 +97,16 @@ func (o *Operation) Follow(t *Trust) (anew bool) {
 	if o.done || t.Directory <= o.t.Directory {
 		return false
 	}
+
 	before := o.t.Registers.Epoch
-	if o.t = t; t.Registers.Epoch == before {
+	o.t = t
+	if t.Registers.Epoch == before {
 		return false
 	}
+
 	if o.kind == copying || o.kind == auditing {
-		o.done, o.err = true, message.Errorf(message.Stale, "register epoch %d has ended; the epoch is now %d", before, t.Registers.Epoch)
+		o.done = true
+		o.err = message.Errorf(message.Stale, "register epoch %d has ended; the epoch is now %d", before, t.Registers.Epoch)
 	} else {
 		o.begin()
 	}
@@ -113,7 +122,8 @@ func (o *Operation) Waiting() (silent []message.Member) {
 		return nil
 	}
 	for _, m := range o.quorumGroups().Members() {
-		if !slices.ContainsFunc(o.replies, func(a Reply) bool { return o.t.members[a.By] == m }) {
+		replied := slices.ContainsFunc(o.replies, func(a Reply) bool { return o.t.members[a.By] == m })
+		if !replied {
 			silent = append(silent, m)
 		}
 	}
@@ -134,7 +144,8 @@ func (o *Operation) Result() (Record, error) { return o.found, o.err }
 
 // Evidence returns and clears the evidence collected so far.
 func (o *Operation) Evidence() (all []Evidence) {
-	all, o.proofs = o.proofs, nil
+	all = o.proofs
+	o.proofs = nil
 	return all
 }
 
@@ -144,13 +155,14 @@ func (o *Operation) quorumGroups() registers.Groups {
 	case o.kind == auditing:
 		return registers.Groups{{o.suspect}}
 	case o.request.Op == message.REGPERMIT, o.kind == copying && o.request.Op == message.REGSHOW:
-		return o.groups[:1]
+		return o.groups[:1] // the old replicas, if the membership is changing
 	case o.kind == copying:
-		return o.groups[len(o.groups)-1:]
+		return o.groups[len(o.groups)-1:] // the new replicas
 	}
 	return o.groups
 }
 
+// hasQuorum reports whether the replies in got are enough to end the current round.
 func (o *Operation) hasQuorum(got []Reply) bool {
 	keys := make([]message.PublicKey, len(got))
 	for i := range got {
@@ -166,14 +178,20 @@ func (o *Operation) hasQuorum(got []Reply) bool {
 func (o *Operation) startRound(q Request, got []Reply) {
 	o.rounds++
 	o.salt = sha256.Sum256(o.salt[:])
-	q.Register, q.Epoch, q.Nonce = o.id, o.t.Registers.Epoch, nonceAfter(&o.earlier, o.salt)
-	o.request, o.replies = q, got
+
+	q.Register = o.id
+	q.Epoch = o.t.Registers.Epoch
+	q.Nonce = nonceAfter(&o.earlier, o.salt)
+	o.request = q
+	o.replies = got
 }
 
+// show starts a round that reads the register. Replicas omit a value that is larger than maxSize.
 func (o *Operation) show(maxSize uint64) {
 	o.startRound(Request{Op: message.REGSHOW, MaxSize: maxSize}, nil)
 }
 
+// store starts a round that stores r. The replies in has come from replicas that already store it.
 func (o *Operation) store(r Record, has []Reply) {
 	o.startRound(Request{Op: message.REGSTORE, Record: r}, has)
 }
@@ -186,9 +204,12 @@ func (o *Operation) Step(a Reply) (ended bool) {
 	if !o.isValidReply(&a) {
 		return o.done // an invalid reply can finish an audit
 	}
-	if o.replies = append(o.replies, a); !o.hasQuorum(o.replies) {
+
+	o.replies = append(o.replies, a)
+	if !o.hasQuorum(o.replies) {
 		return false
 	}
+
 	switch {
 	case o.kind == auditing:
 		o.auditStep()
@@ -196,11 +217,12 @@ func (o *Operation) Step(a Reply) (ended bool) {
 		o.writeBack()
 	case o.request.Op == message.REGPERMIT:
 		for i := range o.replies {
-			o.own.Permits = append(o.own.Permits, Mark{o.replies[i].By, o.replies[i].Sig})
+			permit := Mark{By: o.replies[i].By, Sig: o.replies[i].Sig}
+			o.own.Permits = append(o.own.Permits, permit)
 		}
 		o.certified = true
 		o.store(o.own, nil)
-	default:
+	default: // REGSTORE
 		o.afterQuorum(o.request.Record, o.replies)
 	}
 	return true
@@ -208,47 +230,78 @@ func (o *Operation) Step(a Reply) (ended bool) {
 
 // isValidReply reports whether a reply counts toward the quorum (SIGNED2).
 func (o *Operation) isValidReply(a *Reply) bool {
-	q, want := &o.request, Statement{}
+	want := o.expectedStatement(a)
+	from, known := o.t.members[a.By]
+	if a.Statement != want || !known {
+		return false
+	}
+	if !slices.Contains(o.quorumGroups().Members(), from) {
+		return false
+	}
+
+	duplicate := slices.ContainsFunc(o.replies, func(b Reply) bool { return b.By == a.By })
+	if duplicate && o.t.Without != CountOnce {
+		return false
+	}
+	if !o.t.signed(a.Statement) && o.t.Without != CheckAnswers {
+		return false
+	}
+
+	hasRecord := o.request.Op == message.REGSHOW && !a.Tag.IsZero()
+	return !hasRecord || o.verifyShown(from, a)
+}
+
+// expectedStatement returns the statement that a valid reply to the current request makes. The fields that the replica is free to
+// choose are taken from a.
+func (o *Operation) expectedStatement(a *Reply) Statement {
+	q := &o.request
+	var want Statement
 	switch q.Op {
 	case message.REGSHOW:
 		want = Statement{Claim: Shown, Register: o.id, Epoch: q.Epoch, Tag: a.Tag, Seal: a.Seal, Nonce: q.Nonce}
 	case message.REGSTORE:
 		want = Statement{Claim: Stored, Register: o.id, Epoch: q.Epoch, Tag: q.Record.Tag, Nonce: q.Nonce}
-	default:
+	default: // REGPERMIT
 		want = q.Write
 		want.Claim = Permitted
 	}
-	if want.By, want.Sig = a.By, a.Sig; o.t.Without == CheckNonces {
+
+	want.By = a.By
+	want.Sig = a.Sig
+	if o.t.Without == CheckNonces {
 		want.Nonce = a.Nonce
 	}
-	from, known := o.t.members[a.By]
-	switch {
-	case a.Statement != want || !known || !slices.Contains(o.quorumGroups().Members(), from):
-		return false
-	case slices.ContainsFunc(o.replies, func(b Reply) bool { return b.By == a.By }) && o.t.Without != CountOnce:
-		return false
-	case !o.t.signed(a.Statement) && o.t.Without != CheckAnswers:
-		return false
-	}
-	return q.Op != message.REGSHOW || a.Tag.IsZero() || o.verifyShown(from, a)
+	return want
 }
 
 // verifyShown verifies the record in a reply (SIGNED3). A forged record that the replica has signed becomes evidence.
 func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
-	c, value := &a.Record.Certificate, a.Record.Digest
+	c := &a.Record.Certificate
+	value := a.Record.Digest
 	if a.Whole {
 		value = sha256.Sum256(a.Record.Value)
 	}
 	if c.seal(value) != a.Seal {
 		return false // it may have been altered in transit, so it proves nothing
 	}
+
 	if o.t.whyForged(&a.Statement, c, value) != "" {
-		o.proofs = append(slices.DeleteFunc(o.proofs, func(e Evidence) bool { return e.Member == from }),
-			Evidence{Cluster: o.t.Cluster, Member: from, Answer: a.Statement, Certificate: *c, Value: value})
+		// Keep only the latest evidence against each member.
+		o.proofs = slices.DeleteFunc(o.proofs, func(e Evidence) bool { return e.Member == from })
+		o.proofs = append(o.proofs, Evidence{
+			Cluster:     o.t.Cluster,
+			Member:      from,
+			Answer:      a.Statement,
+			Certificate: *c,
+			Value:       value,
+		})
 		o.done = o.kind == auditing
 		return false
 	}
-	if !a.Whole && o.request.MaxSize == message.MaxSigned || a.Whole && len(a.Record.Value) > message.MaxSigned {
+
+	withheld := !a.Whole && o.request.MaxSize == message.MaxSigned
+	oversized := a.Whole && len(a.Record.Value) > message.MaxSigned
+	if withheld || oversized {
 		return false
 	}
 	return o.t.certified(o.id, c)
@@ -258,42 +311,56 @@ func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 func (o *Operation) writeBack() {
 	newest := &o.replies[0]
 	for i := range o.replies {
-		if c := o.replies[i].Tag.Compare(newest.Tag); c > 0 || c == 0 && !newest.Whole {
+		order := o.replies[i].Tag.Compare(newest.Tag)
+		if order > 0 || (order == 0 && !newest.Whole) {
 			newest = &o.replies[i]
 		}
 	}
-	r, whole := newest.Record, newest.Whole
-	has := slices.DeleteFunc(o.replies, func(a Reply) bool { return a.Tag != r.Tag })
+
+	// Copy what is needed from the reply first, because DeleteFunc overwrites o.replies.
+	record := newest.Record
+	hasValue := newest.Whole
+	upToDate := slices.DeleteFunc(o.replies, func(a Reply) bool { return a.Tag != record.Tag })
+
 	switch {
-	case r.Tag.IsZero():
-		o.afterQuorum(r, nil)
-	case o.kind != copying && o.hasQuorum(has), o.kind == reading && o.t.Without == WriteBack:
-		o.afterQuorum(r, has)
-	case !whole:
+	case record.Tag.IsZero(): // never written
+		o.afterQuorum(record, nil)
+	case o.kind != copying && o.hasQuorum(upToDate),
+		o.kind == reading && o.t.Without == WriteBack:
+		o.afterQuorum(record, upToDate)
+	case !hasValue:
 		o.show(message.MaxSigned)
 	case o.kind == copying:
-		o.store(r, nil)
+		o.store(record, nil)
 	default:
-		o.store(r, has)
+		o.store(record, upToDate)
 	}
 }
 
 // afterQuorum continues the operation once r is on a quorum, as the replies in proof attest.
 func (o *Operation) afterQuorum(r Record, proof []Reply) {
 	if o.kind != writing || o.certified {
-		o.found, o.done = r, true
+		o.found = r
+		o.done = true
 		return
 	}
+
+	// For a write, r is the base. Choose the next timestamp, unless an earlier attempt already has.
 	if !o.Chosen() {
 		if r.Tag.TS == math.MaxUint64 {
-			o.done, o.err = true, message.Errorf(message.Unsupported, "%s has reached the maximum timestamp and cannot be written again; use another register", o.id)
+			o.done = true
+			o.err = message.Errorf(message.Unsupported,
+				"%s has reached the maximum timestamp and cannot be written again; use another register", o.id)
 			return
 		}
 		o.own.Tag = message.Tag{TS: r.Tag.TS + 1, Writer: o.key.Public().Writer()}
 	}
 	o.own.Tag.Op = o.t.Stamp()
-	q := Request{Op: message.REGPERMIT, Write: o.t.Sign(o.key, o.own.statement(o.id, Written, Mark{}))}
-	o.own.Writer = Mark{q.Write.By, q.Write.Sig}
+
+	// Sign the write, and request permits for it.
+	write := o.t.Sign(o.key, o.own.statement(o.id, Written, Mark{}))
+	o.own.Writer = Mark{By: write.By, Sig: write.Sig}
+	q := Request{Op: message.REGPERMIT, Write: write}
 	for i := range proof {
 		q.Base = append(q.Base, proof[i].Statement)
 	}
@@ -308,7 +375,16 @@ func (o *Operation) auditStep() {
 		o.show(maxInlineValue)
 		return
 	}
-	if o.done = true; a.Tag.Compare(o.earlier.Tag) < 0 {
-		o.proofs = append(o.proofs, Evidence{Cluster: o.t.Cluster, Member: o.suspect, Answer: a, Earlier: o.earlier, Salt: o.salt})
+
+	o.done = true
+	rolledBack := a.Tag.Compare(o.earlier.Tag) < 0
+	if rolledBack {
+		o.proofs = append(o.proofs, Evidence{
+			Cluster: o.t.Cluster,
+			Member:  o.suspect,
+			Answer:  a,
+			Earlier: o.earlier,
+			Salt:    o.salt,
+		})
 	}
 }

@@ -25,12 +25,18 @@ const maxOpen = 4096
 // Promise returns the promises after a permit request that Validate has accepted. The caller must make them durable before it issues
 // the permit. Promise does not modify had.
 func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
-	asked, base := Promise{q.Write.Tag, q.Write.Seal}, q.base()
-	asked.Tag.Op, base.Op = 0, 0
+	asked := Promise{Tag: q.Write.Tag, Digest: q.Write.Seal}
+	asked.Tag.Op = 0
+	base := q.base()
+	base.Op = 0
+
+	// The request proves that its base is on a quorum, which may raise the floor.
 	next := Promises{Floor: had.Floor}
 	if base.Compare(next.Floor) > 0 {
 		next.Floor = base
 	}
+
+	// Find this writer's earlier promise, and keep those of other writers that are not below the floor.
 	var own *Promise
 	for i, p := range had.Open {
 		if p.Tag.Writer == asked.Tag.Writer {
@@ -39,18 +45,30 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 			next.Open = append(next.Open, p)
 		}
 	}
-	switch above := asked.Tag.Compare(next.Floor); {
-	case above < 0, own != nil && *own == asked: // a slow writer whose value can never be read, or a duplicate
+
+	fromFloor := asked.Tag.Compare(next.Floor)
+	obsolete := fromFloor < 0 // a slow writer, whose value can never be read
+	duplicate := own != nil && *own == asked
+	if obsolete || duplicate {
 		return had, nil
-	case above == 0 || own != nil && own.Tag == asked.Tag:
-		if r.Without != OneValue {
-			return had, message.Errorf(message.Forbidden, "write to %s rejected: tag %s is already used for a different value", q.Register, q.Write.Tag)
-		}
-	case own != nil && own.Tag.Compare(next.Floor) > 0 && r.Without != OneAtATime:
-		return had, message.Errorf(message.Forbidden, "write to %s rejected: the writer must first finish its write with timestamp %d", q.Register, own.Tag.TS)
-	case len(next.Open) >= maxOpen:
-		return had, message.Errorf(message.Busy, "%d writers have unfinished writes to %s; nothing was changed; try again", maxOpen, q.Register)
 	}
+
+	tagInUse := fromFloor == 0 || (own != nil && own.Tag == asked.Tag)
+	unfinished := own != nil && own.Tag.Compare(next.Floor) > 0
+	switch {
+	case tagInUse:
+		if r.Without != OneValue {
+			return had, message.Errorf(message.Forbidden,
+				"write to %s rejected: tag %s is already used for a different value", q.Register, q.Write.Tag)
+		}
+	case unfinished && r.Without != OneAtATime:
+		return had, message.Errorf(message.Forbidden,
+			"write to %s rejected: the writer must first finish its write with timestamp %d", q.Register, own.Tag.TS)
+	case len(next.Open) >= maxOpen:
+		return had, message.Errorf(message.Busy,
+			"%d writers have unfinished writes to %s; nothing was changed; try again", maxOpen, q.Register)
+	}
+
 	next.Open = append(next.Open, asked)
 	return next, nil
 }
@@ -62,7 +80,8 @@ func (p Promises) Equal(o Promises) bool { return p.Floor == o.Floor && slices.E
 func (p Promises) Append(b []byte) []byte {
 	b = appendTag(b, p.Floor)
 	for _, x := range p.Open {
-		b = append(appendTag(b, x.Tag), x.Digest[:]...)
+		b = appendTag(b, x.Tag)
+		b = append(b, x.Digest[:]...)
 	}
 	return b
 }
@@ -72,9 +91,11 @@ func ParsePromises(b []byte) (p Promises, err error) {
 	if len(b) == 0 {
 		return p, nil
 	}
+
 	r := reader{rest: b}
-	for p.Floor = r.tag(); len(r.rest) > 0; {
-		p.Open = append(p.Open, Promise{r.tag(), r.digest()})
+	p.Floor = r.tag()
+	for len(r.rest) > 0 {
+		p.Open = append(p.Open, Promise{Tag: r.tag(), Digest: r.digest()})
 	}
 	if r.short {
 		return Promises{}, message.Errorf(message.Corrupt, "the stored promises of a register have the invalid size of %d bytes", len(b))

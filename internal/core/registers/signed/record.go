@@ -23,29 +23,53 @@ type Certificate struct {
 
 // statement reconstructs the statement that m signed.
 func (c *Certificate) statement(id message.RegisterID, claim Claim, m Mark) Statement {
-	return Statement{By: m.By, Claim: claim, Register: id, Epoch: c.Tag.Op, Tag: c.Tag, Seal: c.Digest, Sig: m.Sig}
+	return Statement{
+		By:       m.By,
+		Claim:    claim,
+		Register: id,
+		Epoch:    c.Tag.Op,
+		Tag:      c.Tag,
+		Seal:     c.Digest,
+		Sig:      m.Sig,
+	}
 }
 
+// append appends the encoded certificate to b.
 func (c *Certificate) append(b []byte) []byte {
-	b = append(appendTag(b, c.Tag), c.Digest[:]...)
-	b = append(append(append(b, c.Writer.By[:]...), c.Writer.Sig[:]...), byte(len(c.Permits)))
+	b = appendTag(b, c.Tag)
+	b = append(b, c.Digest[:]...)
+	b = append(b, c.Writer.By[:]...)
+	b = append(b, c.Writer.Sig[:]...)
+
+	b = append(b, byte(len(c.Permits)))
 	for i := range c.Permits {
-		b = append(append(b, c.Permits[i].By[:]...), c.Permits[i].Sig[:]...)
+		b = append(b, c.Permits[i].By[:]...)
+		b = append(b, c.Permits[i].Sig[:]...)
 	}
 	return b
 }
 
+// certificate is the inverse of Certificate.append.
 func (r *reader) certificate() Certificate {
-	c := Certificate{Tag: r.tag(), Digest: r.digest(), Writer: Mark{r.key(), r.signature()}}
-	n := int(r.take(1)[0])
-	if n > maxPermits {
-		r.rest, r.short = nil, true
+	var c Certificate
+	c.Tag = r.tag()
+	c.Digest = r.digest()
+	c.Writer = r.mark()
+
+	permits := int(r.uint8())
+	if permits > maxPermits {
+		r.rest = nil
+		r.short = true
 		return c
 	}
-	for range n {
-		c.Permits = append(c.Permits, Mark{r.key(), r.signature()})
+	for range permits {
+		c.Permits = append(c.Permits, r.mark())
 	}
 	return c
+}
+
+func (r *reader) mark() Mark {
+	return Mark{By: r.key(), Sig: r.signature()}
 }
 
 // seal returns the digest that a replica signs when it returns a record. It covers the certificate and the digest of the value
@@ -55,7 +79,9 @@ func (c *Certificate) seal(value Digest) Digest {
 		return Digest{}
 	}
 	var buf [1024]byte
-	return sha256.Sum256(append(c.append(buf[:0]), value[:]...))
+	b := c.append(buf[:0])
+	b = append(b, value[:]...)
+	return sha256.Sum256(b)
 }
 
 // Record is a value with its certificate, as a replica stores it. The zero Record belongs to a register that was never written.
@@ -70,14 +96,16 @@ func (r *Record) Append(b []byte) []byte { return append(r.Certificate.append(b)
 // ParseRecord is the inverse of Append. The value aliases b.
 func ParseRecord(b []byte) (Record, error) {
 	r := reader{rest: b}
-	x := Record{Certificate: r.certificate(), Value: r.rest}
+	certificate := r.certificate()
 	if r.short {
-		return Record{}, message.Errorf(message.InvalidArgument, "invalid signed register value of %d bytes: it does not start with a certificate", len(b))
+		return Record{}, message.Errorf(message.InvalidArgument,
+			"invalid signed register value of %d bytes: it does not start with a certificate", len(b))
 	}
-	return x, nil
+	return Record{Certificate: certificate, Value: r.rest}, nil
 }
 
 // Overhead returns the size of an encoded record without its value, for the given number of replicas.
 func Overhead(replicas int) int {
-	return len((&Certificate{Permits: make([]Mark, Quorum(replicas))}).append(nil))
+	c := Certificate{Permits: make([]Mark, Quorum(replicas))}
+	return len(c.append(nil))
 }

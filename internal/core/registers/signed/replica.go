@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"slices"
 
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -18,33 +19,51 @@ type Replica struct {
 // of date.
 func (r Replica) Validate(q *Request) error {
 	groups := r.Groups(q.Register)
-	if (q.Epoch != r.Registers.Epoch || !slices.Contains(groups.Members(), r.Self)) && r.Without != Fence {
-		return message.Errorf(message.Stale, "member %s is in register epoch %d, and is not a replica of %s in epoch %d", r.Self, r.Registers.Epoch, q.Register, q.Epoch)
+	serves := q.Epoch == r.Registers.Epoch && slices.Contains(groups.Members(), r.Self)
+	if !serves && r.Without != Fence {
+		return message.Errorf(message.Stale, "member %s is in register epoch %d, and is not a replica of %s in epoch %d",
+			r.Self, r.Registers.Epoch, q.Register, q.Epoch)
 	}
+
 	switch {
 	case q.Op == message.REGSTORE && r.Without != CheckStores:
 		return r.Check(q.Register, &q.Record)
-	case q.Op != message.REGPERMIT:
-		return nil
+	case q.Op == message.REGPERMIT:
+		return r.validatePermit(q, groups)
 	}
+	return nil
+}
+
+// validatePermit checks that an admitted writer has signed the write, and that its timestamp follows a tag that a quorum has
+// (SIGNED5, SIGNED7).
+func (r Replica) validatePermit(q *Request, groups registers.Groups) error {
 	w := &q.Write
-	if w.Claim != Written || w.Register != q.Register || w.Tag.Op != r.Stamp() || w.Epoch != w.Tag.Op || w.Nonce != (Nonce{}) ||
-		w.Tag.Writer != w.By.Writer() || !r.written(*w) {
+	wellFormed := w.Claim == Written && w.Register == q.Register && w.Nonce == (Nonce{})
+	currentEpoch := w.Tag.Op == r.Stamp() && w.Epoch == w.Tag.Op
+	authentic := wellFormed && currentEpoch && w.Tag.Writer == w.By.Writer() && r.written(*w)
+	if !authentic {
 		return message.Errorf(message.Forbidden, "write to %s rejected: the writer has not signed it for epoch %d", q.Register, q.Epoch)
 	}
 	if err := r.MayWrite(w.By); err != nil {
 		return err
 	}
+
 	base := q.base()
-	if w.Tag.TS == 0 || w.Tag.TS-1 > base.TS && r.Without != BoundTimestamps {
-		return message.Errorf(message.Forbidden, "write to %s rejected: timestamp %d does not follow the base timestamp %d", q.Register, w.Tag.TS, base.TS)
+	skipsAhead := w.Tag.TS-1 > base.TS
+	if w.Tag.TS == 0 || (skipsAhead && r.Without != BoundTimestamps) {
+		return message.Errorf(message.Forbidden,
+			"write to %s rejected: timestamp %d does not follow the base timestamp %d", q.Register, w.Tag.TS, base.TS)
 	}
 	if base.IsZero() || r.Without == CheckBases {
 		return nil
 	}
+
+	// Collect the replicas that have signed that they store the base.
 	var keys []message.PublicKey
 	for _, s := range q.Base {
-		if (s.Claim == Shown || s.Claim == Stored) && s.Register == q.Register && s.Epoch == q.Epoch && s.Tag == base && r.signed(s) {
+		claimsTag := s.Claim == Shown || s.Claim == Stored
+		aboutBase := s.Register == q.Register && s.Epoch == q.Epoch && s.Tag == base
+		if claimsTag && aboutBase && r.signed(s) {
 			keys = append(keys, s.By)
 		}
 	}
@@ -70,18 +89,36 @@ func (r Replica) ShownAsItIs(q *Request, have Record) Reply {
 	return r.shown(q, have, sha256.Sum256(have.Value))
 }
 
+// shown builds and signs the reply to REGSHOW. value is the digest of have.Value.
 func (r Replica) shown(q *Request, have Record, value Digest) Reply {
-	a := Reply{Record: have, Whole: !have.Tag.IsZero() && uint64(len(have.Value)) <= q.MaxSize}
-	if !a.Whole {
-		a.Record.Value, value = nil, have.Digest
+	whole := !have.Tag.IsZero() && uint64(len(have.Value)) <= q.MaxSize
+	a := Reply{Record: have, Whole: whole}
+	if !whole {
+		a.Record.Value = nil
+		value = have.Digest
 	}
-	a.Statement = r.Sign(r.Key, Statement{Claim: Shown, Register: q.Register, Epoch: q.Epoch, Tag: have.Tag, Seal: have.seal(value), Nonce: q.Nonce})
+
+	a.Statement = r.Sign(r.Key, Statement{
+		Claim:    Shown,
+		Register: q.Register,
+		Epoch:    q.Epoch,
+		Tag:      have.Tag,
+		Seal:     have.seal(value),
+		Nonce:    q.Nonce,
+	})
 	return a
 }
 
 // Stored returns the reply to REGSTORE. The record, or one with a greater tag, must be durable.
 func (r Replica) Stored(q *Request) Reply {
-	return Reply{Statement: r.Sign(r.Key, Statement{Claim: Stored, Register: q.Register, Epoch: q.Epoch, Tag: q.Record.Tag, Nonce: q.Nonce})}
+	s := Statement{
+		Claim:    Stored,
+		Register: q.Register,
+		Epoch:    q.Epoch,
+		Tag:      q.Record.Tag,
+		Nonce:    q.Nonce,
+	}
+	return Reply{Statement: r.Sign(r.Key, s)}
 }
 
 // Permitted returns the reply to REGPERMIT. The result of Promise must be durable.

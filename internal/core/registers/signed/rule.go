@@ -22,14 +22,14 @@ const (
 	CheckWriters                      // SIGNED3: the writer has signed
 	NameRegister                      // SIGNED3: a certificate is for one register
 	CheckStores                       // SIGNED3: a replica verifies what it stores
-	WriteBack                         // SIGNED4
-	BoundTimestamps                   // SIGNED5
+	WriteBack                         // SIGNED4: a read returns only a value that is on a quorum
+	BoundTimestamps                   // SIGNED5: a timestamp is at most one above its base
 	CheckBases                        // SIGNED5, SIGNED6: the base is on a quorum
 	OneValue                          // SIGNED6: one digest for a tag
 	OneAtATime                        // SIGNED6: no second tag while the first is outstanding
 	KeepPromises                      // SIGNED6: promises outlive a restart
-	ShutOut                           // SIGNED7
-	NameEpoch                         // SIGNED8
+	ShutOut                           // SIGNED7: a banned writer gets no permits
+	NameEpoch                         // SIGNED8: a tag includes the epoch of its permits
 	CopyFromQuorum                    // a copy reads a quorum of the old replicas
 	ChainNonces                       // SIGNED9: evidence proves the order of its two replies
 
@@ -37,11 +37,26 @@ const (
 )
 
 var ruleNames = [ruleEnd]string{
-	LargeQuorums: "large-quorums", CheckAnswers: "check-answers", CheckNonces: "check-nonces", CountOnce: "count-once", Fence: "fence",
-	CheckCertificates: "check-certificates", CheckValues: "check-values", CheckWriters: "check-writers", NameRegister: "name-register",
-	CheckStores: "check-stores", WriteBack: "write-back", BoundTimestamps: "bound-timestamps", CheckBases: "check-bases", OneValue: "one-value",
-	OneAtATime: "one-at-a-time", KeepPromises: "keep-promises", ShutOut: "shut-out", NameEpoch: "name-epoch", CopyFromQuorum: "copy-from-quorum",
-	ChainNonces: "chain-nonces",
+	LargeQuorums:      "large-quorums",
+	CheckAnswers:      "check-answers",
+	CheckNonces:       "check-nonces",
+	CountOnce:         "count-once",
+	Fence:             "fence",
+	CheckCertificates: "check-certificates",
+	CheckValues:       "check-values",
+	CheckWriters:      "check-writers",
+	NameRegister:      "name-register",
+	CheckStores:       "check-stores",
+	WriteBack:         "write-back",
+	BoundTimestamps:   "bound-timestamps",
+	CheckBases:        "check-bases",
+	OneValue:          "one-value",
+	OneAtATime:        "one-at-a-time",
+	KeepPromises:      "keep-promises",
+	ShutOut:           "shut-out",
+	NameEpoch:         "name-epoch",
+	CopyFromQuorum:    "copy-from-quorum",
+	ChainNonces:       "chain-nonces",
 }
 
 func (r Rule) String() string { return ruleNames[r] }
@@ -73,7 +88,8 @@ func (t *Trust) Stamp() uint64 {
 // anyEpoch reports whether keys were a quorum in any epoch. It replaces the usual check when NameEpoch is disabled.
 func (t *Trust) anyEpoch(id message.RegisterID, keys []message.PublicKey) bool {
 	for epoch := uint64(1); epoch <= t.Registers.Epoch; epoch++ {
-		if t.missingVotes(registers.Groups{t.certifiers(id, epoch)}, keys) == 0 {
+		group := t.certifiers(id, epoch)
+		if t.missingVotes(registers.Groups{group}, keys) == 0 {
 			return true
 		}
 	}

@@ -67,9 +67,18 @@ type Statement struct {
 	Sig      Signature
 }
 
+// The encoded sizes of a tag and a statement, in bytes.
 const (
-	tagSize       = 8 + len(message.ClientID{}) + 8
-	statementSize = len(message.PublicKey{}) + 1 + 9 + 8 + tagSize + len(Digest{}) + len(Nonce{}) + len(Signature{})
+	tagSize = 8 + len(message.ClientID{}) + 8 // TS, Writer, Op
+
+	statementSize = len(message.PublicKey{}) + // By
+		1 + // Claim
+		9 + // Register
+		8 + // Epoch
+		tagSize + // Tag
+		len(Digest{}) + // Seal
+		len(Nonce{}) + // Nonce
+		len(Signature{}) // Sig
 )
 
 // signingDomain separates these signatures from everything else that a key signs.
@@ -78,21 +87,27 @@ const signingDomain = "dmalloc signed register 1\n"
 // digest returns the hash to sign, which covers the cluster ID and the statement without its signature.
 func (s *Statement) digest(cluster string) Digest {
 	var buf [2 * statementSize]byte
-	b := append(append(buf[:0], signingDomain...), cluster...)
+	b := append(buf[:0], signingDomain...)
+	b = append(b, cluster...)
 	b = s.append(b)
 	return sha256.Sum256(b[:len(b)-len(s.Sig)])
 }
 
+// append appends the encoded statement to b. The signature comes last, so that digest can leave it out.
 func (s *Statement) append(b []byte) []byte {
-	b = append(append(b, s.By[:]...), byte(s.Claim), byte(s.Register.Space))
+	b = append(b, s.By[:]...)
+	b = append(b, byte(s.Claim), byte(s.Register.Space))
 	b = binary.LittleEndian.AppendUint64(b, s.Register.Address)
 	b = binary.LittleEndian.AppendUint64(b, s.Epoch)
 	b = appendTag(b, s.Tag)
-	return append(append(append(b, s.Seal[:]...), s.Nonce[:]...), s.Sig[:]...)
+	b = append(b, s.Seal[:]...)
+	b = append(b, s.Nonce[:]...)
+	return append(b, s.Sig[:]...)
 }
 
 func appendTag(b []byte, t message.Tag) []byte {
-	b = append(binary.LittleEndian.AppendUint64(b, t.TS), t.Writer[:]...)
+	b = binary.LittleEndian.AppendUint64(b, t.TS)
+	b = append(b, t.Writer[:]...)
 	return binary.LittleEndian.AppendUint64(b, t.Op)
 }
 
@@ -102,9 +117,11 @@ type reader struct {
 	short bool
 }
 
+// take consumes the next n bytes.
 func (r *reader) take(n int) []byte {
 	if len(r.rest) < n {
-		r.rest, r.short = nil, true
+		r.rest = nil
+		r.short = true
 		return make([]byte, n)
 	}
 	b := r.rest[:n]
@@ -112,11 +129,13 @@ func (r *reader) take(n int) []byte {
 	return b
 }
 
+func (r *reader) uint8() uint8           { return r.take(1)[0] }
 func (r *reader) number() uint64         { return binary.LittleEndian.Uint64(r.take(8)) }
 func (r *reader) key() message.PublicKey { return message.PublicKey(r.take(len(message.PublicKey{}))) }
 func (r *reader) digest() Digest         { return Digest(r.take(len(Digest{}))) }
 func (r *reader) nonce() Nonce           { return Nonce(r.take(len(Nonce{}))) }
 func (r *reader) signature() Signature   { return Signature(r.take(len(Signature{}))) }
+
 func (r *reader) writer() message.ClientID {
 	return message.ClientID(r.take(len(message.ClientID{})))
 }
@@ -125,7 +144,17 @@ func (r *reader) tag() message.Tag {
 	return message.Tag{TS: r.number(), Writer: r.writer(), Op: r.number()}
 }
 
+// statement is the inverse of Statement.append.
 func (r *reader) statement() Statement {
-	return Statement{By: r.key(), Claim: Claim(r.take(1)[0]), Register: message.RegisterID{Space: message.Space(r.take(1)[0]), Address: r.number()},
-		Epoch: r.number(), Tag: r.tag(), Seal: r.digest(), Nonce: r.nonce(), Sig: r.signature()}
+	var s Statement
+	s.By = r.key()
+	s.Claim = Claim(r.uint8())
+	s.Register.Space = message.Space(r.uint8())
+	s.Register.Address = r.number()
+	s.Epoch = r.number()
+	s.Tag = r.tag()
+	s.Seal = r.digest()
+	s.Nonce = r.nonce()
+	s.Sig = r.signature()
+	return s
 }

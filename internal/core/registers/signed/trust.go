@@ -28,7 +28,7 @@ type Trust struct {
 	Directory uint64 // the directory's epoch
 	Registers message.Registers
 	Verify    Verifier
-	Without   Rule // only simulations set it
+	Without   Rule // the safety rule to disable; only simulations set it
 
 	signers []message.Signer
 	members map[message.PublicKey]message.Member
@@ -37,8 +37,16 @@ type Trust struct {
 
 // NewTrust returns the Trust for a directory.
 func NewTrust(d *message.Directory, verify Verifier) *Trust {
-	t := &Trust{Cluster: d.Settings.Cluster, Directory: d.Epoch, Registers: d.Registers, Verify: verify, signers: d.Signers,
-		members: make(map[message.PublicKey]message.Member, len(d.Signers)), writers: make(map[message.PublicKey]bool, len(d.Writers))}
+	t := &Trust{
+		Cluster:   d.Settings.Cluster,
+		Directory: d.Epoch,
+		Registers: d.Registers,
+		Verify:    verify,
+		signers:   d.Signers,
+		members:   make(map[message.PublicKey]message.Member, len(d.Signers)),
+		writers:   make(map[message.PublicKey]bool, len(d.Writers)),
+	}
+
 	for _, s := range d.Signers {
 		if s.Key != (message.PublicKey{}) {
 			t.members[s.Key] = s.Member
@@ -63,16 +71,21 @@ func (t *Trust) Member(key message.PublicKey) (m message.Member, known bool) {
 
 // Knows reports whether a member's key is known.
 func (t *Trust) Knows(m message.Member) bool {
-	return slices.ContainsFunc(t.signers, func(s message.Signer) bool { return s.Member == m && s.Key != message.PublicKey{} })
+	return slices.ContainsFunc(t.signers, func(s message.Signer) bool {
+		return s.Member == m && s.Key != (message.PublicKey{})
+	})
 }
 
 // MayWrite returns nil if a key may get permits (SIGNED7). The error is Missing if the key is not listed.
 func (t *Trust) MayWrite(key message.PublicKey) error {
-	switch shut, listed := t.writers[key]; {
+	banned, listed := t.writers[key]
+	switch {
 	case !listed:
-		return message.Errorf(message.Missing, "the key of writer %.8s is not registered in the directory; a client must register its key before it writes", key.Writer())
-	case shut && t.Without != ShutOut:
-		return message.Errorf(message.Forbidden, "writer %.8s is blocked; run `reg admit %.8s` to let it write again", key.Writer(), key.Writer())
+		return message.Errorf(message.Missing,
+			"the key of writer %.8s is not registered in the directory; a client must register its key before it writes", key.Writer())
+	case banned && t.Without != ShutOut:
+		return message.Errorf(message.Forbidden,
+			"writer %.8s is blocked; run `reg admit %.8s` to let it write again", key.Writer(), key.Writer())
 	}
 	return nil
 }
@@ -84,6 +97,7 @@ func (t *Trust) Sign(key Key, s Statement) Statement {
 	return s
 }
 
+// digest returns the hash that the signature of s covers.
 func (t *Trust) digest(s Statement) Digest {
 	if t.Without == NameRegister && s.Claim <= Permitted {
 		s.Register = message.RegisterID{}
@@ -91,6 +105,7 @@ func (t *Trust) digest(s Statement) Digest {
 	return s.digest(t.Cluster)
 }
 
+// signed reports whether s has a valid signature of the key s.By.
 func (t *Trust) signed(s Statement) bool { return t.Verify(s.By, t.digest(s), s.Sig) }
 
 // quorum returns the quorum size of a group.
@@ -106,7 +121,12 @@ func (t *Trust) missingVotes(groups registers.Groups, keys []message.PublicKey) 
 	for _, group := range groups {
 		need := t.quorum(group)
 		for i, key := range keys {
-			if m, known := t.members[key]; known && slices.Contains(group, m) && (!slices.Contains(keys[:i], key) || t.Without == CountOnce) {
+			m, known := t.members[key]
+			if !known || !slices.Contains(group, m) {
+				continue
+			}
+			duplicate := slices.Contains(keys[:i], key)
+			if !duplicate || t.Without == CountOnce {
 				need--
 			}
 		}
@@ -128,12 +148,16 @@ func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member
 
 // checkSignatures returns what is wrong with a certificate regardless of the membership, or "".
 func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
-	switch {
-	case t.Without == CheckCertificates:
+	if t.Without == CheckCertificates {
 		return ""
-	case c.Tag.TS == 0 || c.Tag.Writer != c.Writer.By.Writer() || !t.written(c.statement(id, Written, c.Writer)):
+	}
+
+	validTag := c.Tag.TS != 0 && c.Tag.Writer == c.Writer.By.Writer()
+	if !validTag || !t.written(c.statement(id, Written, c.Writer)) {
 		return "the writer did not sign it"
-	case len(c.Permits) < Quorum(MinReplicas):
+	}
+
+	if len(c.Permits) < Quorum(MinReplicas) {
 		return "it lacks a quorum of permits"
 	}
 	for _, p := range c.Permits {
@@ -144,6 +168,7 @@ func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
 	return ""
 }
 
+// written is like signed, for the statement of a writer.
 func (t *Trust) written(s Statement) bool { return t.Without == CheckWriters || t.signed(s) }
 
 // certified reports whether the permits of a certificate with valid signatures come from exactly a quorum. Keys that this
@@ -152,6 +177,7 @@ func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 	if t.Without == CheckCertificates {
 		return true
 	}
+
 	keys := make([]message.PublicKey, len(c.Permits))
 	for i, p := range c.Permits {
 		keys[i] = p.By
@@ -159,8 +185,13 @@ func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 	if t.Without == NameEpoch {
 		return t.anyEpoch(id, keys)
 	}
-	group := t.certifiers(id, c.Tag.Op)
-	return c.Tag.Op <= t.Registers.Epoch && len(keys) == t.quorum(group) && t.missingVotes(registers.Groups{group}, keys) == 0
+
+	epoch := c.Tag.Op
+	group := t.certifiers(id, epoch)
+	if epoch > t.Registers.Epoch || len(keys) != t.quorum(group) {
+		return false
+	}
+	return t.missingVotes(registers.Groups{group}, keys) == 0
 }
 
 // Check returns nil if a record may be accepted and stored (SIGNED3). Missing means that a newer directory may know its signers.
@@ -169,18 +200,21 @@ func (t *Trust) Check(id message.RegisterID, r *Record) error {
 	if why == "" && r.Digest != sha256.Sum256(r.Value) && t.Without != CheckValues {
 		why = "its bytes differ from those that were signed"
 	}
+
 	switch {
 	case why != "":
 		return message.Errorf(message.Forbidden, "value of %s with tag %s rejected: %s", id, r.Tag, why)
 	case len(r.Value) > message.MaxSigned:
 		return TooLong(id, len(r.Value))
 	case !t.certified(id, &r.Certificate):
-		return message.Errorf(message.Missing, "value of %s with tag %s rejected: its permits do not come from a quorum of its replicas", id, r.Tag)
+		return message.Errorf(message.Missing,
+			"value of %s with tag %s rejected: its permits do not come from a quorum of its replicas", id, r.Tag)
 	}
 	return nil
 }
 
 // TooLong returns the error for a value that leaves no space for its signatures.
 func TooLong(id message.RegisterID, size int) error {
-	return message.Errorf(message.InvalidArgument, "the value for %s is %d bytes, but the limit for a signed register is %s", id, size, message.SizeText(message.MaxSigned))
+	return message.Errorf(message.InvalidArgument, "the value for %s is %d bytes, but the limit for a signed register is %s",
+		id, size, message.SizeText(message.MaxSigned))
 }

@@ -26,7 +26,10 @@ func (q *Request) Message() *message.Message {
 	m.SetRegister(q.Register)
 	m.SetReplica(q.Epoch, 0)
 	m.Length = message.KnowsLayouts
-	m.Size, m.Data = q.MaxSize, append(make([]byte, 0, 1024+len(q.Record.Value)), q.Nonce[:]...)
+	m.Size = q.MaxSize
+
+	m.Data = make([]byte, 0, 1024+len(q.Record.Value))
+	m.Data = append(m.Data, q.Nonce[:]...)
 	switch q.Op {
 	case message.REGPERMIT:
 		m.Data = q.Write.append(m.Data)
@@ -42,7 +45,13 @@ func (q *Request) Message() *message.Message {
 // ParseRequest is the inverse of Message. The record's value aliases m.Data.
 func ParseRequest(m *message.Message) (Request, error) {
 	r := reader{rest: m.Data}
-	q := Request{Op: m.Op, Register: m.Register(), Epoch: m.RegisterEpoch(), MaxSize: m.Size, Nonce: r.nonce()}
+	q := Request{
+		Op:       m.Op,
+		Register: m.Register(),
+		Epoch:    m.RegisterEpoch(),
+		MaxSize:  m.Size,
+		Nonce:    r.nonce(),
+	}
 	switch m.Op {
 	case message.REGPERMIT:
 		q.Write = r.statement()
@@ -50,10 +59,13 @@ func ParseRequest(m *message.Message) (Request, error) {
 			q.Base = append(q.Base, r.statement())
 		}
 	case message.REGSTORE:
-		q.Record = Record{Certificate: r.certificate(), Value: r.take(len(r.rest))}
+		q.Record.Certificate = r.certificate()
+		q.Record.Value = r.take(len(r.rest))
 	}
+
 	if r.short || len(r.rest) > 0 {
-		return Request{}, message.Errorf(message.InvalidArgument, "malformed body of %d bytes in %s (see section 22 of the protocol)", len(m.Data), m.Op)
+		return Request{}, message.Errorf(message.InvalidArgument,
+			"malformed body of %d bytes in %s (see section 22 of the protocol)", len(m.Data), m.Op)
 	}
 	return q, nil
 }
@@ -65,16 +77,23 @@ type Reply struct {
 	Whole  bool   // Record includes its value
 }
 
+// valueFollows is the byte between the certificate and the value in an encoded Reply. It distinguishes an empty value from an
+// omitted one.
+const valueFollows = 1
+
 // Append appends the encoded reply to b.
 func (a *Reply) Append(b []byte) []byte {
 	b = a.Statement.append(b)
 	if a.Claim != Shown || a.Tag.IsZero() {
 		return b
 	}
-	if b = a.Record.Certificate.append(b); !a.Whole {
+
+	b = a.Record.Certificate.append(b)
+	if !a.Whole {
 		return b
 	}
-	return append(append(b, 1), a.Record.Value...)
+	b = append(b, valueFollows)
+	return append(b, a.Record.Value...)
 }
 
 // ParseReply is the inverse of Append. The record's value aliases b.
@@ -83,10 +102,13 @@ func ParseReply(b []byte) (Reply, error) {
 	a := Reply{Statement: r.statement()}
 	if a.Claim == Shown && !a.Tag.IsZero() {
 		a.Record.Certificate = r.certificate()
-		if a.Whole = len(r.rest) > 0 && r.rest[0] == 1; a.Whole {
-			a.Record.Value, r.rest = r.rest[1:], nil
+		a.Whole = len(r.rest) > 0 && r.rest[0] == valueFollows
+		if a.Whole {
+			a.Record.Value = r.rest[1:]
+			r.rest = nil
 		}
 	}
+
 	if r.short || len(r.rest) > 0 {
 		return Reply{}, message.Errorf(message.InvalidArgument, "malformed reply of %d bytes (see section 22 of the protocol)", len(b))
 	}
