@@ -27,29 +27,35 @@ const (
 // with every peer in turn. After that, it picks a random peer periodically. Fetched values keep their original tags, so storing
 // them is always safe, although sometimes redundant.
 func (k *Server) catchUp() {
-	var pending []message.Member
-	if k.cfg.MustExist || k.cfg.Self.Incarnation > 0 {
+	var pending []message.Member // the peers to visit next
+	mayHaveBeenDown := k.cfg.MustExist || k.cfg.Self.Incarnation > 0
+	if mayHaveBeenDown {
 		pending = k.peers()
 	}
+
 	for {
-		wait := startupExchangeInterval
+		delay := startupExchangeInterval
 		if len(pending) == 0 {
-			wait = exchangeInterval*3/4 + rand.N(exchangeInterval/2)
+			delay = exchangeInterval*3/4 + rand.N(exchangeInterval/2)
 		}
 		select {
 		case <-k.ctx.Done():
 			return
-		case <-time.After(wait):
+		case <-time.After(delay):
 		}
+
 		if len(pending) == 0 {
-			if pending = k.peers(); len(pending) == 0 {
+			pending = k.peers()
+			if len(pending) == 0 {
 				continue
 			}
-			pending = pending[:1]
+			pending = pending[:1] // a random one
 		}
 		peer := pending[0]
 		pending = pending[1:]
-		if n, err := k.exchange(k.ctx, peer); err != nil && k.ctx.Err() == nil {
+
+		n, err := k.exchange(k.ctx, peer)
+		if err != nil && k.ctx.Err() == nil {
 			k.cfg.Log.Debug("catch up on registers", "peer", peer, "error", err)
 		} else if n > 0 {
 			k.cfg.Log.Info("caught up on registers", "peer", peer, "registers", n)
@@ -72,6 +78,7 @@ func (k *Server) peers() (all []message.Member) {
 			}
 		}
 	}
+
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all
 }
@@ -83,33 +90,50 @@ func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error)
 	if err != nil || differ.empty() {
 		return 0, err
 	}
+
 	// Compare again, to skip shards that are being written. Their replicas differ constantly, although no write was missed.
-	if differ, err = k.differingShards(ctx, peer, differ); err != nil || differ.empty() {
+	differ, err = k.differingShards(ctx, peer, differ)
+	if err != nil || differ.empty() {
 		return 0, err
 	}
+
 	if k.signing != nil { // a liar's list may be endless
 		var cancel context.CancelFunc
 		ctx, cancel = wait.Within(ctx, signedExchangeTimeout)
 		defer cancel()
 	}
+	return k.pullShards(ctx, peer, differ)
+}
+
+// pullShards pages through a peer's list of the given shards, and fetches every register that is newer there. It returns how many
+// it stored.
+func (k *Server) pullShards(ctx context.Context, peer message.Member, shards shardSet) (int, error) {
 	caught := 0
-	for from, more := (message.RegisterID{}), true; more; {
-		rows, err := k.fetchRows(ctx, peer, 0, from, differ)
+	var from message.RegisterID
+	for more := true; more; {
+		rows, err := k.fetchRows(ctx, peer, 0, from, shards)
 		if err != nil {
 			return caught, err
 		}
+
 		for _, row := range rows {
-			if tag, _, _ := k.store.Tag(row.ID()); row.Tag.Compare(tag) > 0 {
-				switch err := k.pullRegister(ctx, peer, row.ID(), row.Tag); {
-				case err == nil:
-					caught++
-				case message.CodeOf(err) == message.Corrupt, message.CodeOf(err) == message.NotWritten:
-					k.cfg.Log.Debug("catch up on a register", "register", row.ID(), "peer", peer, "error", err) // skip only this one
-				default:
-					return caught, err
-				}
+			ownTag, _, _ := k.store.Tag(row.ID())
+			if row.Tag.Compare(ownTag) <= 0 {
+				continue
+			}
+
+			err := k.pullRegister(ctx, peer, row.ID(), row.Tag)
+			switch {
+			case err == nil:
+				caught++
+			case message.CodeOf(err) == message.Corrupt, message.CodeOf(err) == message.NotWritten:
+				// The peer cannot supply this register, but it may have the others.
+				k.cfg.Log.Debug("catch up on a register", "register", row.ID(), "peer", peer, "error", err)
+			default:
+				return caught, err
 			}
 		}
+
 		if len(rows) < k.pageRows() {
 			return caught, nil
 		}
@@ -127,7 +151,8 @@ func (k *Server) differingShards(ctx context.Context, peer message.Member, among
 	var before digestPair
 	var err error
 	if among != nil {
-		if before, err = k.fetchDigests(ctx, peer); err != nil {
+		before, err = k.fetchDigests(ctx, peer)
+		if err != nil {
 			return nil, err
 		}
 		select {
@@ -136,32 +161,40 @@ func (k *Server) differingShards(ctx context.Context, peer message.Member, among
 			return nil, ctx.Err()
 		}
 	}
+
 	now, err := k.fetchDigests(ctx, peer)
 	if err != nil {
 		return nil, err
 	}
+
 	place := k.placement()
 	found := newShardSet()
 	for s := range ring.Shards {
 		if now.own[s] == now.theirs[s] || !place.Holds(s, k.cfg.Self) || !place.Holds(s, peer) {
 			continue
 		}
-		if among != nil && (!among.has(s) || now.own[s] != before.own[s] || now.theirs[s] != before.theirs[s]) {
-			continue
+		if among != nil {
+			candidate := among.has(s)
+			if !candidate || now.own[s] != before.own[s] || now.theirs[s] != before.theirs[s] {
+				continue // it did not differ before, or it is being written
+			}
 		}
 		found.add(s)
 	}
 	return found, nil
 }
 
+// fetchDigests returns the peer's digests together with this node's.
 func (k *Server) fetchDigests(ctx context.Context, peer message.Member) (digestPair, error) {
 	a, err := k.call(ctx, peer.Node, message.New(message.REGDIGEST))
 	if err != nil {
 		return digestPair{}, err
 	}
 	if len(a.Data) != 8*ring.Shards {
-		return digestPair{}, message.Errorf(message.Internal, "node %s sent a REGDIGEST reply with the invalid size of %d bytes", peer.Node, len(a.Data))
+		return digestPair{}, message.Errorf(message.Internal,
+			"node %s sent a REGDIGEST reply with the invalid size of %d bytes", peer.Node, len(a.Data))
 	}
+
 	s := digestPair{own: k.store.Digests(), theirs: make([]uint64, ring.Shards)}
 	for i := range s.theirs {
 		s.theirs[i] = binary.LittleEndian.Uint64(a.Data[8*i:])
@@ -171,24 +204,37 @@ func (k *Server) fetchDigests(ctx context.Context, peer message.Member) (digestP
 
 // fetchRows returns one page of a member's registers in the wanted shards. If epoch is not 0, the member must be in that epoch
 // and have the expected incarnation: the list of another incarnation says nothing about what this one acknowledged.
-func (k *Server) fetchRows(ctx context.Context, member message.Member, epoch uint64, from message.RegisterID, want shardSet) ([]Row, error) {
+func (k *Server) fetchRows(
+	ctx context.Context,
+	member message.Member,
+	epoch uint64,
+	from message.RegisterID,
+	want shardSet,
+) ([]Row, error) {
 	node := member.Node
 	m := message.New(message.REGLIST)
 	m.SetRegister(from)
-	m.Value, m.Data = uint64(k.pageRows()), want
+	m.Value = uint64(k.pageRows())
+	m.Data = want
+
 	a, err := k.call(ctx, node, m)
 	if err != nil {
 		return nil, err
 	}
 	if epoch != 0 && (a.Incarnation() != member.Incarnation || a.RegisterEpoch() != epoch) {
-		return nil, message.Errorf(message.Stale, "node %s listed its registers as incarnation %d in epoch %d, expected member %s in epoch %d", node, a.Incarnation(), a.RegisterEpoch(), member, epoch)
+		return nil, message.Errorf(message.Stale,
+			"node %s listed its registers as incarnation %d in epoch %d, expected member %s in epoch %d",
+			node, a.Incarnation(), a.RegisterEpoch(), member, epoch)
 	}
+
 	var rows []Row
 	if err := json.Unmarshal(a.Data, &rows); err != nil {
 		return nil, fmt.Errorf("decode the register list of node %s: %w", node, err)
 	}
+
 	for i, r := range rows {
-		if r.ID().Less(from) || i > 0 && !rows[i-1].ID().Less(r.ID()) || k.signing != nil && !want.has(ring.Shard(r.ID())) {
+		outOfOrder := r.ID().Less(from) || (i > 0 && !rows[i-1].ID().Less(r.ID()))
+		if outOfOrder || (k.signing != nil && !want.has(ring.Shard(r.ID()))) {
 			return nil, message.Errorf(message.Internal, "node %s listed %s out of order or outside the requested shards", node, r.ID())
 		}
 	}
@@ -209,6 +255,7 @@ func (k *Server) pullRegister(ctx context.Context, peer message.Member, id messa
 	if k.signing != nil && tag.Compare(listed) < 0 {
 		return message.Errorf(message.Forbidden, "node %s listed %s with tag %s, but returned tag %s", peer.Node, id, listed, tag)
 	}
+
 	stored := make(chan error, 1)
 	k.mu.RLock()
 	if epoch < k.replica.Config.Discarded[k.cfg.Self.Node] { // QUORUM8
@@ -217,6 +264,7 @@ func (k *Server) pullRegister(ctx context.Context, peer message.Member, id messa
 		k.store.Put(id, tag, value, func(err error) { stored <- err })
 	}
 	k.mu.RUnlock()
+
 	select {
 	case err = <-stored:
 		if err == nil {
@@ -229,7 +277,12 @@ func (k *Server) pullRegister(ctx context.Context, peer message.Member, id messa
 }
 
 // fetchValue returns a member's tag and complete value for a register.
-func (k *Server) fetchValue(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
+func (k *Server) fetchValue(
+	ctx context.Context,
+	peer message.Member,
+	id message.RegisterID,
+	epoch uint64,
+) (message.Tag, []byte, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(id)
 	m.Size = message.MaxData
@@ -238,6 +291,7 @@ func (k *Server) fetchValue(ctx context.Context, peer message.Member, id message
 	if err != nil {
 		return message.Tag{}, nil, err
 	}
+
 	if a.Tag().IsZero() || a.Size != uint64(len(a.Data)) {
 		return message.Tag{}, nil, message.Errorf(message.NotWritten, "node %s has no value for %s", peer.Node, id)
 	}

@@ -48,7 +48,7 @@ func TrueEpoch(epoch uint64) uint64 {
 	return epoch % (1 << trueEpochBits)
 }
 
-// Outage is the members that one node considers down, and what that means for clients that ignore sites.
+// Outage holds the members that one node considers down. Its methods tell what that means for clients that ignore sites.
 type Outage struct {
 	directory *message.Directory
 	down      []message.Member
@@ -100,6 +100,7 @@ func (o Outage) allowsDetours() bool {
 
 func (o Outage) isDown(m message.Member) bool { return slices.Contains(o.down, m) }
 
+// availableShards returns the number of shards that have a quorum under config.
 func (o Outage) availableShards(config message.Registers) (n int) {
 	for shard := range ring.Shards {
 		if o.hasQuorums(ring.Groups(config, shard)) {
@@ -116,7 +117,8 @@ func (o Outage) hasQuorums(groups [][]message.Member) bool {
 		if o.directory.Settings.Acks == "all" {
 			needed = len(group)
 		}
-		if len(group)-countIn(group, o.down) < needed {
+		up := len(group) - countIn(group, o.down)
+		if up < needed {
 			return false
 		}
 	}

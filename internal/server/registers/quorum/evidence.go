@@ -14,7 +14,9 @@ const evidenceBlob = "liars" // the name of the blob that holds the evidence
 // handleLiars serves REGLIARS, which lists, adds or removes evidence that a member has lied. A node verifies evidence before
 // storing it, and keeps at most one piece for each member.
 func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
-	s, config := k.signing, k.Registers()
+	s := k.signing
+	config := k.Registers()
+
 	var e signed.Evidence
 	if m.Value == message.LiarsAccuse {
 		var offense string
@@ -28,12 +30,19 @@ func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 		}
 		k.cfg.Log.Warn("a register replica was caught lying", "member", e.Member, "what", offense)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// Drop the evidence against former members, and against the node that the request forgives.
 	all := slices.DeleteFunc(slices.Clone(s.evidence), func(x signed.Evidence) bool {
-		return !slices.Contains(config.Members, x.Member) && !slices.Contains(config.Next, x.Member) ||
-			m.Value == message.LiarsForgive && uint64(x.Member.Node) == m.LiarsRequest().Node
+		isMember := slices.Contains(config.Members, x.Member) || slices.Contains(config.Next, x.Member)
+		if !isMember {
+			return true
+		}
+		return m.Value == message.LiarsForgive && uint64(x.Member.Node) == m.LiarsRequest().Node
 	})
+
 	switch m.Value {
 	case message.LiarsList:
 		a := m.Answer(message.Done, "")
@@ -41,16 +50,19 @@ func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 		reply(a)
 		return
 	case message.LiarsAccuse:
-		if slices.ContainsFunc(all, func(x signed.Evidence) bool { return x.Member == e.Member }) {
+		alreadyAccused := slices.ContainsFunc(all, func(x signed.Evidence) bool { return x.Member == e.Member })
+		if alreadyAccused {
 			reply(m.Answer(message.Done, ""))
 			return
 		}
 		all = append(all, e)
 	case message.LiarsForgive:
+		// The evidence was dropped above.
 	default:
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown REGLIARS step %d", m.Value)))
 		return
 	}
+
 	s.evidence = all
 	k.store.PutBlob(evidenceBlob, message.JSON(all), func(err error) {
 		if err != nil {

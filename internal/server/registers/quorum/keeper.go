@@ -81,10 +81,15 @@ type Server struct {
 	tasks  sync.WaitGroup
 }
 
+// counts holds the values that Counters reports.
 type counts struct {
-	oneRound, twoRounds     atomic.Uint64 // reads by number of rounds, as reported by clients
-	stale, caughtUp, copied atomic.Uint64
-	deleted, exchanges      atomic.Uint64
+	oneRound  atomic.Uint64 // reads that took one round, as reported by clients
+	twoRounds atomic.Uint64 // reads that took two rounds, as reported by clients
+	stale     atomic.Uint64 // requests rejected with Stale
+	caughtUp  atomic.Uint64 // registers that anti-entropy has fetched
+	copied    atomic.Uint64 // registers that a move has copied
+	deleted   atomic.Uint64 // registers deleted because their shard moved away
+	exchanges atomic.Uint64 // rounds of anti-entropy
 }
 
 // ConfigBlob is the name of the store's blob that holds the configuration.
@@ -92,26 +97,36 @@ const ConfigBlob = "registers"
 
 // Open loads the register files and starts the background tasks. The Server is then ready to handle requests.
 func Open(cfg Config) (*Server, error) {
-	k := &Server{cfg: cfg, sweep: make(chan struct{}, 1), retrySave: make(chan struct{}, 1), failed: make(chan error, 1)}
+	k := &Server{
+		cfg:       cfg,
+		sweep:     make(chan struct{}, 1),
+		retrySave: make(chan struct{}, 1),
+		failed:    make(chan error, 1),
+	}
 	k.ctx, k.cancel = context.WithCancel(context.Background())
 	if err := k.openStores(); err != nil {
 		_ = k.Close() // the open error is the one to report
 		return nil, err
 	}
+
 	config := cfg.Registers
 	if b := k.store.Blob(ConfigBlob); b != nil {
 		var stored message.Registers
 		if err := json.Unmarshal(b, &stored); err != nil {
 			_ = k.Close()
-			return nil, message.Errorf(message.Corrupt, "the register configuration in %s is not valid JSON (%v); restart the node with `revive %s --wipe`", cfg.Dir, err, cfg.Self.Node)
+			return nil, message.Errorf(message.Corrupt,
+				"the register configuration in %s is not valid JSON (%v); restart the node with `revive %s --wipe`",
+				cfg.Dir, err, cfg.Self.Node)
 		}
 		k.durableEpoch.Store(stored.Epoch)
 		if stored.Epoch >= config.Epoch {
 			config = stored
 		}
 	}
+
 	k.replica = registers.Replica{Self: cfg.Self}
 	k.adopt(config, func(error) {})
+
 	k.tasks.Go(k.catchUp)
 	k.tasks.Go(k.sweeper)
 	if k.signing != nil {
@@ -122,25 +137,43 @@ func Open(cfg Config) (*Server, error) {
 
 // openStores opens the store of registers and, with signed registers, the store of promises.
 func (k *Server) openStores() (err error) {
-	if k.store, err = k.openStore(k.cfg.Dir); err != nil || k.cfg.Signing == nil {
+	k.store, err = k.openStore(k.cfg.Dir)
+	if err != nil || k.cfg.Signing == nil {
 		return err
 	}
-	k.signing = &signingState{Signing: *k.cfg.Signing, toAudit: make(chan message.RegisterID, 1), pending: map[message.RegisterID]*pendingPromises{}}
+
+	k.signing = &signingState{
+		Signing: *k.cfg.Signing,
+		toAudit: make(chan message.RegisterID, 1),
+		pending: map[message.RegisterID]*pendingPromises{},
+	}
 	k.LearnKeys(k.signing.Directory)
 	if b := k.store.Blob(evidenceBlob); b != nil {
 		if err := json.Unmarshal(b, &k.signing.evidence); err != nil {
-			return message.Errorf(message.Corrupt, "cannot read the evidence against lying nodes in %s (%v); restart the node with `revive %s --wipe`", k.cfg.Dir, err, k.cfg.Self.Node)
+			return message.Errorf(message.Corrupt,
+				"cannot read the evidence against lying nodes in %s (%v); restart the node with `revive %s --wipe`",
+				k.cfg.Dir, err, k.cfg.Self.Node)
 		}
 	}
+
 	k.signing.promises, err = k.openStore(k.cfg.Dir + "-promised")
 	return err
 }
 
+// openStore opens the store in dir, and forwards its failure to Failed.
 func (k *Server) openStore(dir string) (*disk.Store, error) {
 	cfg := &k.cfg
-	s, err := disk.Open(dir, disk.Identity{Cluster: cfg.Cluster, Node: cfg.Self.Node, Incarnation: cfg.Self.Incarnation}, disk.Options{
-		Shards: ring.Shards, Shard: ring.Shard, MustExist: cfg.MustExist, Log: cfg.Log, Disk: cfg.Disk, BatchReplies: cfg.BatchReplies, Stalls: cfg.Stalls,
-		SegmentSize: int64(cfg.Thresholds.SegmentBytes), MinDead: int64(cfg.Thresholds.SegmentBytes),
+	identity := disk.Identity{Cluster: cfg.Cluster, Node: cfg.Self.Node, Incarnation: cfg.Self.Incarnation}
+	s, err := disk.Open(dir, identity, disk.Options{
+		Shards:       ring.Shards,
+		Shard:        ring.Shard,
+		MustExist:    cfg.MustExist,
+		Log:          cfg.Log,
+		Disk:         cfg.Disk,
+		BatchReplies: cfg.BatchReplies,
+		Stalls:       cfg.Stalls,
+		SegmentSize:  int64(cfg.Thresholds.SegmentBytes),
+		MinDead:      int64(cfg.Thresholds.SegmentBytes),
 		Synced: func(d time.Duration, _ int) {
 			if cfg.Synced != nil {
 				cfg.Synced(d)
@@ -150,6 +183,7 @@ func (k *Server) openStore(dir string) (*disk.Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	k.stores = append(k.stores, s)
 	k.tasks.Go(func() {
 		select {
@@ -193,10 +227,19 @@ func (k *Server) placement() *ring.Placement {
 // Learn adopts a configuration from the directory, if it is newer than the current one. Only a configuration that was passed to
 // Learn can cause registers to be deleted.
 func (k *Server) Learn(c message.Registers) {
-	for old := k.directoryEpoch.Load(); old < c.Epoch && !k.directoryEpoch.CompareAndSwap(old, c.Epoch); old = k.directoryEpoch.Load() {
-	}
+	raiseEpoch(&k.directoryEpoch, c.Epoch)
 	k.adopt(c, func(error) {})
 	k.wakeSweeper()
+}
+
+// raiseEpoch sets current to epoch, unless it is already at least that high.
+func raiseEpoch(current *atomic.Uint64, epoch uint64) {
+	for {
+		old := current.Load()
+		if old >= epoch || current.CompareAndSwap(old, epoch) {
+			return
+		}
+	}
 }
 
 // wakeSweeper makes the sweeper check for shards to delete.
@@ -218,16 +261,16 @@ func (k *Server) adopt(c message.Registers, done func(error)) {
 		return
 	}
 	defer k.mu.Unlock()
-	// Queue the write even if the same epoch is already queued, because QUORUM2 depends on the position in the queue. Keep runs
-	// the callback synchronously, with k.mu held, only when it rejects the write.
+
+	// Queue the write even if the same epoch is already queued, because QUORUM2 depends on the position in the queue. The store
+	// runs the callback synchronously, with k.mu held, only when it rejects the write.
 	save := k.store.PutBlob
 	if k.mustDiscard() {
 		save = k.store.Reset
 	}
 	save(ConfigBlob, message.JSON(k.replica.Config), func(err error) {
 		if err == nil {
-			for old := k.durableEpoch.Load(); old < epoch && !k.durableEpoch.CompareAndSwap(old, epoch); old = k.durableEpoch.Load() {
-			}
+			raiseEpoch(&k.durableEpoch, epoch)
 			k.wakeSweeper()
 		} else if k.ctx.Err() == nil {
 			k.cfg.Log.Warn("saving the register configuration failed", "epoch", epoch, "error", err)
@@ -248,12 +291,17 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 		reply(m.Fail(err))
 		return
 	}
+
 	if k.liar.mode() == faults.Silent && m.Op != message.REGLIARS {
 		return
 	}
-	if m.Length != message.KnowsLayouts && k.handleOldClient(m, reply) {
-		return
+	if m.Length != message.KnowsLayouts {
+		handled := k.handleOldClient(m, reply)
+		if handled {
+			return
+		}
 	}
+
 	switch m.Op {
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE:
 		k.handleSigned(m, reply)
@@ -269,14 +317,19 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 	case message.REGLIST:
 		k.handleList(m, reply)
 	case message.REGDIGEST:
-		a := m.Answer(message.Done, "")
-		for _, sum := range k.store.Digests() {
-			a.Data = binary.LittleEndian.AppendUint64(a.Data, sum)
-		}
-		reply(a)
+		k.handleDigest(m, reply)
 	default:
 		reply(m.Answer(message.Unsupported, fmt.Sprintf("%s is not a register operation", m.Op)))
 	}
+}
+
+// handleDigest serves REGDIGEST, which returns the digest of every shard for anti-entropy.
+func (k *Server) handleDigest(m *message.Message, reply func(*message.Message)) {
+	a := m.Answer(message.Done, "")
+	for _, sum := range k.store.Digests() {
+		a.Data = binary.LittleEndian.AppendUint64(a.Data, sum)
+	}
+	reply(a)
 }
 
 // checkProtocol rejects plain operations in a cluster with signed registers, and vice versa. A REGGET with epoch 0 only inspects
@@ -284,12 +337,18 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 func (k *Server) checkProtocol(m *message.Message) error {
 	switch m.Op {
 	case message.REGTAG, message.REGGET, message.REGPUT:
-		if k.signing != nil && (m.Op != message.REGGET || m.RegisterEpoch() != 0) {
-			return message.Errorf(message.Unsupported, "this cluster uses signed registers, but %s is for plain registers; use a client that supports signing", m.Op)
+		if k.signing == nil {
+			return nil
+		}
+		inspects := m.Op == message.REGGET && m.RegisterEpoch() == 0
+		if !inspects {
+			return message.Errorf(message.Unsupported,
+				"this cluster uses signed registers, but %s is for plain registers; use a client that supports signing", m.Op)
 		}
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE, message.REGLIARS:
 		if k.signing == nil {
-			return message.Errorf(message.Unsupported, "this cluster does not use signed registers; start one that does with --registers signed")
+			return message.Errorf(message.Unsupported,
+				"this cluster does not use signed registers; start one that does with --registers signed")
 		}
 	}
 	return nil
@@ -308,7 +367,14 @@ func (k *Server) Reads() (one, two uint64) {
 
 // decodeRequest converts a message to a request of package registers.
 func (k *Server) decodeRequest(m *message.Message) registers.Request {
-	q := registers.Request{To: message.Member{Node: k.cfg.Self.Node, Incarnation: m.Incarnation()}, Register: m.Register(), Epoch: m.RegisterEpoch(), Tag: m.Tag(), Value: m.Data, MaxValueSize: m.Size}
+	q := registers.Request{
+		To:           message.Member{Node: k.cfg.Self.Node, Incarnation: m.Incarnation()},
+		Register:     m.Register(),
+		Epoch:        m.RegisterEpoch(),
+		Tag:          m.Tag(),
+		Value:        m.Data,
+		MaxValueSize: m.Size,
+	}
 	switch m.Op {
 	case message.REGTAG:
 		q.Kind = registers.GetTag
@@ -324,16 +390,19 @@ func (k *Server) decodeRequest(m *message.Message) registers.Request {
 func (k *Server) encodeReply(m *message.Message, r registers.Reply) *message.Message {
 	if r.Rejected {
 		k.counts.stale.Add(1)
-		a := m.Answer(message.Stale, fmt.Sprintf("node %s is in register epoch %d, as member %s", k.cfg.Self.Node, r.Epoch, k.cfg.Self))
+		why := fmt.Sprintf("node %s is in register epoch %d, as member %s", k.cfg.Self.Node, r.Epoch, k.cfg.Self)
+		a := m.Answer(message.Stale, why)
 		a.SetReplica(r.Epoch, 0)
 		if r.Config != nil {
 			a.Data = message.JSON(r.Config)
 		}
 		return a
 	}
+
 	a := m.Answer(message.Done, "")
 	a.SetReplica(r.Epoch, k.cfg.Self.Incarnation)
-	a.Size, a.Data = r.Size, r.Value
+	a.Size = r.Size
+	a.Data = r.Value
 	a.SetTag(r.Tag)
 	return a
 }
@@ -345,46 +414,69 @@ func (k *Server) handleGet(m *message.Message, reply func(*message.Message)) {
 		k.handleInspect(m, reply)
 		return
 	}
+
 	q := k.decodeRequest(m)
 	k.mu.RLock()
-	verdict, epoch := k.replica.Decide(q), k.replica.Config.Epoch
+	verdict := k.replica.Decide(q)
+	epoch := k.replica.Config.Epoch
 	k.mu.RUnlock()
 	if verdict == registers.Show && k.durableEpoch.Load() < epoch {
 		reply(m.Answer(message.Unavailable, "a new register configuration is being written to disk"))
 		return
 	}
+
 	var have disk.Record
 	if verdict == registers.Show {
 		var err error
-		if lie := k.liar.nextLie(); lie != 0 {
-			have = k.falseValue(lie, q.Register)
-		} else if q.Kind == registers.GetTag {
-			have.Tag, have.Size, _ = k.store.Tag(q.Register)
-		} else if have, _, err = k.store.Get(q.Register, int(min(m.Size, message.MaxData))); err != nil {
+		have, err = k.readForReply(q)
+		if err != nil {
 			reply(m.Fail(err))
 			return
 		}
 	}
+
 	k.mu.RLock()
 	r := k.replica.ReadReply(q, have.Tag, uint64(have.Size), have.Value)
 	k.mu.RUnlock()
 	reply(k.encodeReply(m, r))
 }
 
+// readForReply returns the stored tag and size of a register, and its value if q asks for it. A liar returns a false record.
+func (k *Server) readForReply(q registers.Request) (have disk.Record, err error) {
+	if lie := k.liar.nextLie(); lie != 0 {
+		return k.falseValue(lie, q.Register), nil
+	}
+	if q.Kind == registers.GetTag {
+		have.Tag, have.Size, _ = k.store.Tag(q.Register)
+		return have, nil
+	}
+
+	limit := int(min(q.MaxValueSize, message.MaxData))
+	have, _, err = k.store.Get(q.Register, limit)
+	return have, err
+}
+
 // handleInspect serves a REGGET with epoch 0, which lets a user see this replica's copy. The reply must not count toward a
 // quorum.
 func (k *Server) handleInspect(m *message.Message, reply func(*message.Message)) {
-	id, place := m.Register(), k.placement()
+	id := m.Register()
+	place := k.placement()
 	if !place.Holds(ring.Shard(id), k.cfg.Self) {
-		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is not a replica of %s; its replicas are %s", k.cfg.Self.Node, id, formatGroups(place.Groups(ring.Shard(id))))))
+		replicas := formatGroups(place.Groups(ring.Shard(id)))
+		why := fmt.Sprintf("node %s is not a replica of %s; its replicas are %s", k.cfg.Self.Node, id, replicas)
+		reply(m.Answer(message.NotWritten, why))
 		return
 	}
+
 	have, found, err := k.store.Get(id, message.MaxData)
 	if found && err == nil && k.signing != nil {
+		// Show the value without its certificate.
 		var r signed.Record
 		r, err = signed.ParseRecord(have.Value)
-		have.Size, have.Value = len(r.Value), r.Value
+		have.Size = len(r.Value)
+		have.Value = r.Value
 	}
+
 	switch {
 	case err != nil:
 		reply(m.Fail(err))
@@ -392,18 +484,21 @@ func (k *Server) handleInspect(m *message.Message, reply func(*message.Message))
 		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is a replica of %s but has no value for it", k.cfg.Self.Node, id)))
 	default:
 		a := m.Answer(message.Done, "")
-		a.Size, a.Data = uint64(have.Size), have.Value
+		a.Size = uint64(have.Size)
+		a.Data = have.Value
 		a.SetTag(have.Tag)
 		reply(a)
 	}
 }
 
+// handlePut serves REGPUT. It replies once the value, or a newer one, is durable.
 func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 	q := k.decodeRequest(m)
 	if q.Tag.TS == 0 {
 		reply(m.Answer(message.InvalidArgument, "a put requires a tag with ts of at least 1"))
 		return
 	}
+
 	k.rememberOld(q.Register)
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -415,6 +510,7 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 		reply(m.Fail(errDiscarding))
 		return
 	}
+
 	k.store.PutSince(k.cfg.Stalls.Now(), q.Register, q.Tag, q.Value, func(err error) {
 		if err != nil { // a rejection arrives synchronously, with k.mu held
 			reply(m.Fail(err))
@@ -428,6 +524,8 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
+// handleConfig serves REGCONF. It adopts the configuration in the request if that is newer, and replies with the replica's
+// configuration once that is durable.
 func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) {
 	var c message.Registers
 	if len(m.Data) > 0 {
@@ -440,10 +538,12 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 			return
 		}
 		if c.Cluster != k.cfg.Cluster {
-			reply(m.Answer(message.Forbidden, fmt.Sprintf("the register configuration is for a different cluster than node %s; reconnect to the node", k.cfg.Self.Node)))
+			why := fmt.Sprintf("the register configuration is for a different cluster than node %s; reconnect to the node", k.cfg.Self.Node)
+			reply(m.Answer(message.Forbidden, why))
 			return
 		}
 	}
+
 	answer := func(err error) {
 		if err != nil { // k.mu may be held
 			reply(m.Fail(err))
@@ -459,9 +559,11 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 		a.Data = message.JSON(config)
 		reply(a)
 	}
+
 	// The configuration decides which registers are deleted, so do not accept it from a client, or from a node if nodes may lie.
 	// Ask the directory instead.
-	if (m.Source == message.NoNode || k.signing != nil) && c.Epoch > k.Registers().Epoch {
+	untrusted := m.Source == message.NoNode || k.signing != nil
+	if untrusted && c.Epoch > k.Registers().Epoch {
 		k.refreshDirectory(func() { k.adopt(message.Registers{}, answer) })
 		return
 	}
@@ -471,10 +573,13 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 // refreshDirectory fetches the directory in the background and then calls then. It is used when a request claims that a newer
 // directory exists. If a fetch is already in progress or none is possible, it calls then immediately.
 func (k *Server) refreshDirectory(then func()) {
-	if k.cfg.Refresh == nil || k.ctx.Err() != nil || !k.refreshing.CompareAndSwap(false, true) {
+	possible := k.cfg.Refresh != nil && k.ctx.Err() == nil
+	claimed := possible && k.refreshing.CompareAndSwap(false, true)
+	if !claimed {
 		then()
 		return
 	}
+
 	k.tasks.Go(func() {
 		defer k.refreshing.Store(false)
 		ctx, cancel := wait.Within(k.ctx, requestTimeout)
@@ -531,7 +636,10 @@ const saveRetryDelay = time.Second
 // itself confirmed it, that it is durable, and that it has no membership change in progress, which could be rolled back.
 func (k *Server) configIsFinal() bool {
 	config := k.Registers()
-	return len(config.Next) == 0 && k.durableEpoch.Load() >= config.Epoch && k.directoryEpoch.Load() == config.Epoch
+	if len(config.Next) > 0 {
+		return false
+	}
+	return k.durableEpoch.Load() >= config.Epoch && k.directoryEpoch.Load() == config.Epoch
 }
 
 // sweeper deletes the registers of shards that have moved to other nodes (QUORUM3). It also retries failed saves of the
@@ -551,15 +659,17 @@ func (k *Server) sweeper() {
 			continue
 		case <-k.sweep:
 		}
+
 		place := k.placement()
 		if place == swept || !k.configIsFinal() {
 			continue
 		}
+
 		swept = place
 		for _, store := range k.stores {
 			n, err := store.DeleteShards(k.shardsToKeep)
 			if err != nil {
-				swept = nil
+				swept = nil // try again on the next wakeup
 				k.cfg.Log.Warn("deleting registers that moved to other nodes failed", "error", err)
 			}
 			if store == k.store {

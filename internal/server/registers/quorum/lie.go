@@ -18,28 +18,35 @@ const maxOldBytes = 16 << 20
 // so it is an honest replica again once the fault is healed.
 type liar struct {
 	lie   atomic.Uint32 // a faults.Lie
-	turns atomic.Uint64
+	turns atomic.Uint64 // counts the reads under faults.Split, which rotates through its replies
 
-	mu    sync.Mutex // guards the fields below
-	old   map[message.RegisterID]disk.Record
-	bytes int
+	mu    sync.Mutex                         // guards the fields below
+	old   map[message.RegisterID]disk.Record // the values from before the fault began
+	bytes int                                // the approximate memory that old takes
 }
 
 // Lie injects a Byzantine fault of the given kind into the Server. The zero value removes the fault.
 func (k *Server) Lie(mode faults.Lie) {
-	if l := &k.liar; l.lie.Swap(uint32(mode)) != uint32(mode) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.old, l.bytes = map[message.RegisterID]disk.Record{}, 0
+	l := &k.liar
+	previous := l.lie.Swap(uint32(mode))
+	if previous == uint32(mode) {
+		return
 	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.old = map[message.RegisterID]disk.Record{}
+	l.bytes = 0
 }
 
 func (l *liar) mode() faults.Lie { return faults.Lie(l.lie.Load()) }
 
-// nextLie returns how to answer the next read: fault.Old, fault.Other, or 0 for the truth.
+// nextLie returns how to answer the next read: faults.Old, faults.Other, or 0 for the truth.
 func (l *liar) nextLie() faults.Lie {
 	if l.mode() == faults.Split {
-		return [...]faults.Lie{faults.Other, faults.Old, 0}[l.turns.Add(1)%3]
+		rotation := [...]faults.Lie{faults.Other, faults.Old, 0}
+		turn := l.turns.Add(1)
+		return rotation[turn%3]
 	}
 	return l.mode()
 }
@@ -50,6 +57,7 @@ func (k *Server) rememberOld(id message.RegisterID) {
 	if l.mode() == 0 {
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, known := l.old[id]; known || l.bytes > maxOldBytes {
@@ -67,6 +75,7 @@ func (k *Server) falseValue(lie faults.Lie, id message.RegisterID) disk.Record {
 		value := fmt.Appendf(nil, "a lie of node %s", k.cfg.Self.Node)
 		return disk.Record{Tag: tag, Size: len(value), Value: value}
 	}
+
 	k.liar.mu.Lock()
 	defer k.liar.mu.Unlock()
 	return k.liar.old[id]
@@ -79,7 +88,9 @@ func (k *Server) falseRecord(lie faults.Lie, id message.RegisterID) signed.Recor
 		r, _ := signed.ParseRecord(x.Value) // an empty value yields the zero record
 		return r
 	}
+
 	r, _ := k.readRecord(id)
-	r.Tag, r.Value = x.Tag, x.Value
+	r.Tag = x.Tag
+	r.Value = x.Value
 	return r
 }

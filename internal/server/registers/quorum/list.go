@@ -29,21 +29,32 @@ func (k *Server) pageRows() int { return cmp.Or(k.cfg.Thresholds.RegisterRows, M
 // shards to include.
 func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))))
+		why := fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))
+		reply(m.Answer(message.InvalidArgument, why))
 		return
 	}
+
 	want := func(shard int) bool { return true }
 	if len(m.Data) > 0 {
 		want = shardSet(m.Data).has
 	}
-	entries := k.store.List(m.Register(), int(min(max(m.Value, 1), MaxRows)), want)
-	rows, lie := make([]Row, len(entries)), k.liar.nextLie()
+	limit := int(min(max(m.Value, 1), MaxRows))
+	entries := k.store.List(m.Register(), limit, want)
+
+	rows := make([]Row, len(entries))
+	lie := k.liar.nextLie()
 	for i, e := range entries {
-		rows[i] = Row{Space: e.ID.Space, Address: e.ID.Address, Size: k.valueSize(e.Size, e.Tag), Tag: e.Tag}
+		rows[i] = Row{
+			Space:   e.ID.Space,
+			Address: e.ID.Address,
+			Size:    k.valueSize(e.Size, e.Tag),
+			Tag:     e.Tag,
+		}
 		if lie != 0 {
 			rows[i].Tag = k.falseValue(lie, e.ID).Tag
 		}
 	}
+
 	a := m.Answer(message.Done, "")
 	a.SetReplica(k.Registers().Epoch, k.cfg.Self.Incarnation)
 	a.Data = message.JSON(rows)
@@ -59,11 +70,12 @@ func (k *Server) HasUserRegisters() bool {
 // shardSet is a bitmap of shards.
 type shardSet []byte
 
-func newShardSet() shardSet         { return make(shardSet, ring.Shards/8) }
-func (s shardSet) add(i int)        { s[i/8] |= 1 << (i % 8) }
-func (s shardSet) has(i int) bool   { return s[i/8]&(1<<(i%8)) != 0 }
-func (s shardSet) empty() (is bool) { return string(s) == string(newShardSet()) }
+func newShardSet() shardSet       { return make(shardSet, ring.Shards/8) }
+func (s shardSet) add(i int)      { s[i/8] |= 1 << (i % 8) }
+func (s shardSet) has(i int) bool { return s[i/8]&(1<<(i%8)) != 0 }
+func (s shardSet) empty() bool    { return string(s) == string(newShardSet()) }
 
+// formatGroups describes the replicas of a shard, such as "nodes 0, 1 and 2, moving to nodes 1, 2 and 3".
 func formatGroups(groups [][]message.Member) string {
 	text := ""
 	for i, g := range groups {

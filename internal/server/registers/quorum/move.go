@@ -25,16 +25,24 @@ func (k *Server) Move(ctx context.Context, config message.Registers) error {
 			moving.add(s)
 		}
 	}
+
 	fenced, err := k.fence(ctx, config)
 	if err != nil {
 		return err
 	}
+
 	for {
 		if err := k.checkQuorums(place, moving, fenced, config.Lost); err != nil {
 			return err
 		}
+		err = k.copyMoving(ctx, config, place, moving, fenced)
+		if k.signing == nil || ctx.Err() != nil {
+			return err
+		}
+
+		// With signed registers, one member's bad list must not stop the move. Try again without that member (QUORUM6).
 		var bad *badListError
-		if err = k.copyMoving(ctx, config, place, moving, fenced); k.signing == nil || ctx.Err() != nil || !errors.As(err, &bad) {
+		if !errors.As(err, &bad) {
 			return err
 		}
 		k.cfg.Log.Warn("excluding a member from the register move", "error", err)
@@ -50,17 +58,25 @@ func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced, lo
 		if !moving.has(s) {
 			continue
 		}
-		old, next := place.Groups(s)[0], place.Groups(s)[1]
+
+		old := place.Groups(s)[0]
+		next := place.Groups(s)[1]
 		if !k.canCopy(old, fenced) && countIn(old, accounted) < len(old) {
-			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); revive one of them, or run `recover registers` if they are lost", s, formatGroups([][]message.Member{old}))
+			return message.Errorf(message.Unavailable,
+				"cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); "+
+					"revive one of them, or run `recover registers` if they are lost",
+				s, formatGroups([][]message.Member{old}))
 		}
 		if countIn(next, fenced) < k.quorumSize(next) {
-			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the new replicas of shard %d are reachable (%s); revive one of them", s, formatGroups([][]message.Member{next}))
+			return message.Errorf(message.Unavailable,
+				"cannot move the registers yet: too few of the new replicas of shard %d are reachable (%s); revive one of them",
+				s, formatGroups([][]message.Member{next}))
 		}
 	}
 	return nil
 }
 
+// countIn returns how many members of group are also in among.
 func countIn(group, among []message.Member) int {
 	n := 0
 	for _, m := range group {
@@ -78,9 +94,10 @@ func (k *Server) fence(ctx context.Context, config message.Registers) ([]message
 		mu     sync.Mutex
 		wg     sync.WaitGroup
 		fenced []message.Member
-		newer  uint64
+		newest uint64 // the highest epoch that a member reported
 	)
-	for _, member := range (registers.Groups{config.Members, config.Next}).Members() {
+	members := registers.Groups{config.Members, config.Next}.Members()
+	for _, member := range members {
 		wg.Go(func() {
 			m := message.New(message.REGCONF)
 			m.Data = message.JSON(config)
@@ -88,10 +105,11 @@ func (k *Server) fence(ctx context.Context, config message.Registers) ([]message
 			if err != nil {
 				return
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			if k.signing == nil { // a liar could claim a newer epoch; the directory rejects an outdated REGDONE anyway
-				newer = max(newer, a.RegisterEpoch())
+				newest = max(newest, a.RegisterEpoch())
 			}
 			if a.RegisterEpoch() == config.Epoch && a.Incarnation() == member.Incarnation {
 				fenced = append(fenced, member)
@@ -99,21 +117,35 @@ func (k *Server) fence(ctx context.Context, config message.Registers) ([]message
 		})
 	}
 	wg.Wait()
-	if newer > config.Epoch {
-		return nil, message.Errorf(message.Stale, "the register epoch is already %d, not %d", newer, config.Epoch)
+
+	if newest > config.Epoch {
+		return nil, message.Errorf(message.Stale, "the register epoch is already %d, not %d", newest, config.Epoch)
 	}
 	return fenced, nil
 }
 
 // copyMoving iterates in order over the moving registers that the fenced members list, and copies each one that a new replica
 // lacks. Signed registers are always copied, because their lists cannot be trusted.
-func (k *Server) copyMoving(ctx context.Context, config message.Registers, place *ring.Placement, moving shardSet, fenced []message.Member) error {
+func (k *Server) copyMoving(
+	ctx context.Context,
+	config message.Registers,
+	place *ring.Placement,
+	moving shardSet,
+	fenced []message.Member,
+) error {
+	// The first copy that fails cancels the others.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	slots := make(chan struct{}, maxConcurrentCopies)
-	merger := &listMerger{k, config.Epoch, moving, registers.NewLists(fenced...)}
+	merger := &listMerger{
+		k:      k,
+		epoch:  config.Epoch,
+		shards: moving,
+		lists:  registers.NewLists(fenced...),
+	}
 	for count := uint64(1); ; count++ {
 		id, tags, err := merger.next(ctx)
 		if err != nil {
@@ -122,18 +154,21 @@ func (k *Server) copyMoving(ctx context.Context, config message.Registers, place
 		if tags == nil {
 			break
 		}
-		if k.furthest.advance(config.Epoch, count) && k.cfg.Moved != nil {
+		progressed := k.furthest.advance(config.Epoch, count)
+		if progressed && k.cfg.Moved != nil {
 			k.cfg.Moved(count)
 		}
+
 		groups := place.Groups(ring.Shard(id))
 		if len(groups) < 2 {
-			continue
+			continue // the shard is not moving
 		}
 		holder, stale := staleReplicas(groups, tags, fenced)
 		recovering := !k.canCopy(groups[0], fenced)
 		if len(stale) == 0 && k.signing == nil && !recovering {
 			continue
 		}
+
 		select {
 		case slots <- struct{}{}:
 		case <-ctx.Done():
@@ -141,18 +176,23 @@ func (k *Server) copyMoving(ctx context.Context, config message.Registers, place
 		}
 		wg.Go(func() {
 			defer func() { <-slots }()
+
+			next := groups[1]
 			var err error
-			if recovering {
-				err = k.copySurviving(ctx, id, config.Epoch, tags, slices.DeleteFunc(slices.Clone(groups[1]), func(m message.Member) bool { return !slices.Contains(fenced, m) }))
-			} else if k.signing != nil {
+			switch {
+			case recovering:
+				reachable := slices.DeleteFunc(slices.Clone(next), func(m message.Member) bool {
+					return !slices.Contains(fenced, m)
+				})
+				err = k.copySurviving(ctx, id, config.Epoch, tags, reachable)
+			case k.signing != nil:
 				err = k.copySigned(ctx, id, config.Epoch, tags)
-			} else if len(groups[1])-countIn(groups[1], stale) >= registers.Quorum(len(groups[1])) && countIn(groups[1], fenced) == len(groups[1]) {
-				// A quorum of the new replicas already has the value, so copying it to the rest is best effort. If that fails,
-				// catch-up repairs them.
-				if bad := k.backfill(ctx, id, config.Epoch, holder, stale); bad != nil {
-					k.cfg.Log.Debug("copy a register to a new replica", "register", id, "error", bad)
+			case quorumIsCurrent(next, stale, fenced):
+				// Copying the value to the rest is best effort. If that fails, catch-up repairs them.
+				if err := k.backfill(ctx, id, config.Epoch, holder, stale); err != nil {
+					k.cfg.Log.Debug("copy a register to a new replica", "register", id, "error", err)
 				}
-			} else {
+			default:
 				err = k.copyOne(ctx, id, config.Epoch, groups, fenced)
 			}
 			if err != nil {
@@ -160,8 +200,16 @@ func (k *Server) copyMoving(ctx context.Context, config message.Registers, place
 			}
 		})
 	}
+
 	wg.Wait()
 	return context.Cause(ctx)
+}
+
+// quorumIsCurrent reports whether a quorum of the new replicas is known to have the newest value. All of them must be fenced,
+// because stale lists only fenced members.
+func quorumIsCurrent(next, stale, fenced []message.Member) bool {
+	current := len(next) - countIn(next, stale)
+	return current >= registers.Quorum(len(next)) && countIn(next, fenced) == len(next)
 }
 
 // moveProgress is how many registers the best attempt at a move has reached. Attempts that keep failing at the same register must
@@ -178,20 +226,27 @@ func (p *moveProgress) advance(epoch, count uint64) bool {
 	if epoch == p.epoch && count <= p.count {
 		return false
 	}
-	p.epoch, p.count = epoch, count
+	p.epoch = epoch
+	p.count = count
 	return true
 }
 
 // staleReplicas returns a member that has the highest known tag, and the fenced new replicas that lack it.
-func staleReplicas(groups [][]message.Member, tags map[message.Member]message.Tag, fenced []message.Member) (holder message.Member, stale []message.Member) {
+func staleReplicas(
+	groups [][]message.Member,
+	tags map[message.Member]message.Tag,
+	fenced []message.Member,
+) (holder message.Member, stale []message.Member) {
 	var newest message.Tag
 	for _, g := range groups {
 		for _, m := range g {
 			if tags[m].Compare(newest) > 0 {
-				newest, holder = tags[m], m
+				newest = tags[m]
+				holder = m
 			}
 		}
 	}
+
 	for _, m := range groups[1] {
 		if slices.Contains(fenced, m) && tags[m] != newest {
 			stale = append(stale, m)
@@ -201,11 +256,18 @@ func staleReplicas(groups [][]message.Member, tags map[message.Member]message.Ta
 }
 
 // backfill copies a register from holder to the stale members. The value keeps its tag, so this is always safe.
-func (k *Server) backfill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, stale []message.Member) error {
+func (k *Server) backfill(
+	ctx context.Context,
+	id message.RegisterID,
+	epoch uint64,
+	holder message.Member,
+	stale []message.Member,
+) error {
 	tag, value, err := k.fetchValue(ctx, holder, id, epoch)
 	if err != nil {
 		return err
 	}
+
 	for _, to := range stale {
 		q := registers.Request{Kind: registers.Put, To: to, Register: id, Epoch: epoch, Tag: tag, Value: value}
 		if _, err := k.callReplica(ctx, q); err != nil {
@@ -218,8 +280,19 @@ func (k *Server) backfill(ctx context.Context, id message.RegisterID, epoch uint
 
 // copyOne runs the protocol's copy operation for one register among the fenced members. A quorum would suffice, but it waits for
 // every new replica that it writes to, which saves catch-up work later.
-func (k *Server) copyOne(ctx context.Context, id message.RegisterID, epoch uint64, groups [][]message.Member, fenced []message.Member) error {
-	op := registers.NewCopy(registers.Call{ID: registers.OpID{Seq: 1}, Register: id, Epoch: epoch, Groups: groups})
+func (k *Server) copyOne(
+	ctx context.Context,
+	id message.RegisterID,
+	epoch uint64,
+	groups [][]message.Member,
+	fenced []message.Member,
+) error {
+	op := registers.NewCopy(registers.Call{
+		ID:       registers.OpID{Seq: 1},
+		Register: id,
+		Epoch:    epoch,
+		Groups:   groups,
+	})
 	send := op.Start()
 	for len(send) > 0 {
 		replies := make(chan registers.Reply, len(send))
@@ -236,11 +309,13 @@ func (k *Server) copyOne(ctx context.Context, id message.RegisterID, epoch uint6
 		}
 		wg.Wait()
 		close(replies)
+
 		send = nil
 		for r := range replies {
 			send = append(send, op.Step(r)...)
 		}
 	}
+
 	if err := op.Result().Err; err != nil {
 		return err
 	}
@@ -257,17 +332,28 @@ func (k *Server) callReplica(ctx context.Context, q registers.Request) (register
 	m.SetRegister(q.Register)
 	m.SetReplica(q.Epoch, q.To.Incarnation)
 	if q.Kind == registers.Put {
-		m.Op, m.Data = message.REGPUT, q.Value
+		m.Op = message.REGPUT
+		m.Data = q.Value
 		m.SetTag(q.Tag)
 	} else {
 		m.Size = min(q.MaxValueSize, message.MaxData)
 	}
+
 	a, err := k.call(ctx, q.To.Node, m)
 	if err != nil {
 		return registers.Reply{}, err
 	}
-	return registers.Reply{From: q.To, ID: q.ID, Epoch: q.Epoch, Register: q.Register, Tag: a.Tag(), Size: a.Size, Value: a.Data,
-		HasValue: q.Kind == registers.Get && a.Size == uint64(len(a.Data))}, nil
+
+	return registers.Reply{
+		From:     q.To,
+		ID:       q.ID,
+		Epoch:    q.Epoch,
+		Register: q.Register,
+		Tag:      a.Tag(),
+		Size:     a.Size,
+		Value:    a.Data,
+		HasValue: q.Kind == registers.Get && a.Size == uint64(len(a.Data)),
+	}, nil
 }
 
 // listMerger merges the register lists of several members, and fetches their pages on demand.
@@ -281,18 +367,24 @@ type listMerger struct {
 // next returns the next register, with the tag that each member has for it. The map is nil after the last register.
 func (w *listMerger) next(ctx context.Context) (message.RegisterID, map[message.Member]message.Tag, error) {
 	parts := w.lists.Want()
-	pages, failures := make([][]Row, len(parts)), make([]error, len(parts))
+	pages := make([][]Row, len(parts))
+	failures := make([]error, len(parts))
 	var wg sync.WaitGroup
 	for i, p := range parts {
-		wg.Go(func() { pages[i], failures[i] = w.k.fetchRows(ctx, p.Member, w.epoch, p.From, w.shards) })
+		wg.Go(func() {
+			pages[i], failures[i] = w.k.fetchRows(ctx, p.Member, w.epoch, p.From, w.shards)
+		})
 	}
 	wg.Wait()
+
 	for i, p := range parts {
 		if err := failures[i]; err != nil {
-			return message.RegisterID{}, nil, &badListError{p.Member, err}
+			return message.RegisterID{}, nil, &badListError{member: p.Member, err: err}
 		}
-		w.lists.Add(p.Member, toEntries(pages[i]), len(pages[i]) == w.k.pageRows())
+		more := len(pages[i]) == w.k.pageRows()
+		w.lists.Add(p.Member, toEntries(pages[i]), more)
 	}
+
 	id, tags := w.lists.Next()
 	return id, tags, nil
 }

@@ -15,8 +15,8 @@ const (
 	coordinateTimeout = 10 * time.Second
 )
 
-// UpgradeClient returns the error for a request that fails because its client does not know the layout of the registers. Its code is
-// Forbidden, because that is the only one that such a client reports at once, and without a text of its own before it.
+// UpgradeClient returns the error for a request that fails because its client does not know the layout of the registers. The code is
+// Forbidden, because an old client reports only that code immediately and without adding a prefix to the text.
 func UpgradeClient(consequence string) error {
 	const advice = "upgrade this dmalloc client, because it does not know how the cluster places registers on zones and hosts"
 	return message.Errorf(message.Forbidden, "%s; %s", advice, consequence)
@@ -25,8 +25,8 @@ func UpgradeClient(consequence string) error {
 // errOldSigner is short, because the client quotes only the beginning of a signed replica's error.
 var errOldSigner = message.Errorf(message.Unsupported, "upgrade this dmalloc client")
 
-// handleOldClient answers the request of a client that ignores Registers.Sites and NextLayout, and reports whether it did. It does
-// not if the client chooses the right replicas anyway.
+// handleOldClient answers the request of a client that ignores Registers.Sites and NextLayout. It returns false, and leaves the
+// request to the usual handlers, if the client chose the right replicas anyway.
 //
 // Otherwise each node that the client asks runs a whole read, write or listing on the right replicas. Every reply is then as good as a
 // quorum, so it does not matter which ones the client counts. A node cannot do that for signed registers.
@@ -42,6 +42,7 @@ func (k *Server) handleOldClient(m *message.Message, reply func(*message.Message
 	return false
 }
 
+// handleOldList serves REGLIST.
 func (k *Server) handleOldList(m *message.Message, reply func(*message.Message)) bool {
 	config := k.Registers()
 
@@ -58,12 +59,13 @@ func (k *Server) handleOldList(m *message.Message, reply func(*message.Message))
 	return true
 }
 
+// handleOldSigned rejects a request for a signed register unless the client is certain to have chosen the right replicas.
 func (k *Server) handleOldSigned(m *message.Message, reply func(*message.Message)) bool {
 	config := k.Registers()
 	switch {
 	case config.NextLayout != nil || len(config.Sites) > 0 || len(config.Former) > 0:
 		reply(m.Fail(errOldSigner))
-	case m.RegisterEpoch() > config.Epoch: // which may have another layout
+	case m.RegisterEpoch() > config.Epoch: // the newer epoch may have another layout
 		k.refreshDirectory(func() {})
 		reply(m.Answer(message.Busy, "the node is fetching a newer register configuration"))
 	default:
@@ -75,7 +77,9 @@ func (k *Server) handleOldSigned(m *message.Message, reply func(*message.Message
 // handleOldAccess serves REGTAG, REGGET and REGPUT.
 func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message)) bool {
 	q := k.decodeRequest(m)
-	if q.Epoch == 0 || (q.Kind == registers.Put && q.Tag.TS == 0) {
+	inspects := q.Epoch == 0
+	invalidPut := q.Kind == registers.Put && q.Tag.TS == 0
+	if inspects || invalidPut {
 		return false // neither counts toward a quorum
 	}
 
@@ -89,9 +93,12 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 	}
 
 	k.mu.RLock()
-	replica, place := k.replica, k.place
+	replica := k.replica
+	place := k.place
 	k.mu.RUnlock()
-	if replica.Decide(q) == registers.Refuse { // now, because the replica may be about to adopt the request's epoch
+
+	// Refuse the request here rather than in the usual handlers. By then, the replica may have adopted the request's epoch.
+	if replica.Decide(q) == registers.Refuse {
 		reply(k.encodeReply(m, replica.Refused(q)))
 		return true
 	}
@@ -109,7 +116,8 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 	case stranded && outage.allowsDetours():
 		reply(redirect(m, outage.DetourConfig()))
 	case stranded && q.Kind != registers.Put: // a put may have taken effect elsewhere
-		reply(m.Fail(UpgradeClient("the register is available, but the nodes that this client chose for it are down; nothing was changed")))
+		const consequence = "the register is available, but the nodes that this client chose for it are down; nothing was changed"
+		reply(m.Fail(UpgradeClient(consequence)))
 	default:
 		k.coordinate(m, reply)
 	}
@@ -124,16 +132,20 @@ func redirect(m *message.Message, detour message.Registers) *message.Message {
 	return a
 }
 
+// coordinate runs the whole operation for an old client in the background, and replies with its result.
 func (k *Server) coordinate(m *message.Message, reply func(*message.Message)) {
-	if k.coordinating.Add(1) > maxCoordinated || k.ctx.Err() != nil {
+	running := k.coordinating.Add(1)
+	if running > maxCoordinated || k.ctx.Err() != nil {
 		k.coordinating.Add(-1)
 		reply(m.Answer(message.Busy, "too many register operations of older clients are in progress"))
 		return
 	}
+
 	k.tasks.Go(func() {
 		defer k.coordinating.Add(-1)
 		ctx, cancel := wait.Within(k.ctx, coordinateTimeout)
 		defer cancel()
+
 		a, err := k.cfg.Coordinate(ctx, m)
 		if err != nil {
 			a = m.Fail(err)

@@ -10,11 +10,11 @@ import (
 	"dmalloc/message"
 )
 
-// Confirm reports that Learn has been called with a directory that records this start of the node, and so includes every recovery
-// from before it.
+// Confirm lets the replica serve values (QUORUM7). Call it after passing Learn a directory that records this start of the node,
+// because that directory includes every earlier recovery.
 func (k *Server) Confirm() { k.confirmed.Store(true) }
 
-// mustDiscard reports whether the store still has registers that a recovery has made void (QUORUM8). The caller holds k.mu.
+// mustDiscard reports whether the store still has registers that a recovery has invalidated (QUORUM8). The caller holds k.mu.
 func (k *Server) mustDiscard() bool {
 	return k.durableEpoch.Load() < k.replica.Config.Discarded[k.cfg.Self.Node]
 }
@@ -25,12 +25,16 @@ func (k *Server) checkCurrent(m *message.Message) error {
 	case message.REGCONF, message.REGLIARS, message.REGDIGEST:
 		return nil
 	case message.REGGET:
-		if m.RegisterEpoch() == 0 {
+		if m.RegisterEpoch() == 0 { // only inspects the replica
 			return nil
 		}
 	}
+
 	if k.cfg.AwaitConfirm && !k.confirmed.Load() {
-		return message.Errorf(message.Unavailable, "node %s has just started, and is waiting for the directory to confirm that it still stores registers; this requires a majority of the directory's owners", k.cfg.Self.Node)
+		return message.Errorf(message.Unavailable,
+			"node %s has just started, and is waiting for the directory to confirm that it still stores registers; "+
+				"this requires a majority of the directory's owners",
+			k.cfg.Self.Node)
 	}
 	return nil
 }
@@ -38,30 +42,46 @@ func (k *Server) checkCurrent(m *message.Message) error {
 var errDiscarding = message.Errorf(message.Unavailable, "the node is deleting its registers from before a recovery")
 
 // copySurviving copies a register whose old replicas have lost their quorum. It takes the newest value that any member has
-// listed in tags, and stores it on all of the new replicas to.
-func (k *Server) copySurviving(ctx context.Context, id message.RegisterID, epoch uint64, tags map[message.Member]message.Tag, to []message.Member) error {
-	holder := slices.MaxFunc(slices.Collect(maps.Keys(tags)), func(a, b message.Member) int { return tags[a].Compare(tags[b]) })
+// listed in tags, and stores it on every member in to.
+func (k *Server) copySurviving(
+	ctx context.Context,
+	id message.RegisterID,
+	epoch uint64,
+	tags map[message.Member]message.Tag,
+	to []message.Member,
+) error {
+	listers := slices.Collect(maps.Keys(tags))
+	holder := slices.MaxFunc(listers, func(a, b message.Member) int { return tags[a].Compare(tags[b]) })
 	if k.signing == nil {
 		return k.backfill(ctx, id, epoch, holder, to)
 	}
+
 	tag, value, err := k.fetchSigned(ctx, holder, id, epoch)
 	if err == nil && tag.Compare(tags[holder]) < 0 {
 		err = message.Errorf(message.Forbidden, "it listed %s with tag %s, but returned tag %s", id, tags[holder], tag)
 	}
 	if err != nil {
-		return &badListError{holder, err}
+		return &badListError{member: holder, err: err}
 	}
+
 	q := signed.Request{Op: message.REGSTORE, Register: id, Epoch: epoch}
 	q.Record, err = signed.ParseRecord(value)
+	if err != nil {
+		return err
+	}
 	for _, m := range to {
-		if err == nil {
-			_, err = k.call(ctx, m.Node, q.Message())
+		if _, err := k.call(ctx, m.Node, q.Message()); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // canCopy reports whether the fenced members among a shard's old replicas have every completed write.
 func (k *Server) canCopy(old, fenced []message.Member) bool {
-	return registers.Fenced(old, fenced) && (k.signing == nil || countIn(old, fenced) >= k.quorumSize(old))
+	if !registers.Fenced(old, fenced) {
+		return false
+	}
+	// With signed registers, some of the fenced members may lie, so it takes a full Byzantine quorum.
+	return k.signing == nil || countIn(old, fenced) >= k.quorumSize(old)
 }

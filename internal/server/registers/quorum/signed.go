@@ -53,7 +53,11 @@ type pendingPromises struct {
 func (k *Server) LearnKeys(d *message.Directory) {
 	for k.signing != nil {
 		old := k.signing.trust.Load()
-		if old != nil && old.Directory >= d.Epoch || k.signing.trust.CompareAndSwap(old, signed.NewTrust(d, sigcache.Verify)) {
+		if old != nil && old.Directory >= d.Epoch {
+			return
+		}
+		trust := signed.NewTrust(d, sigcache.Verify)
+		if k.signing.trust.CompareAndSwap(old, trust) {
 			return
 		}
 	}
@@ -70,6 +74,7 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 		err = k.checkEpoch(q.Epoch)
 	}
 	if err != nil && m.Epoch > r.Directory {
+		// The caller has a newer directory, which may make the request valid.
 		k.refreshDirectory(func() {})
 		err = message.Errorf(message.Busy, "node %s is fetching a newer directory; nothing was changed; try again", k.cfg.Self.Node)
 	}
@@ -77,6 +82,7 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 		reply(m.Fail(err))
 		return
 	}
+
 	var response signed.Reply
 	done := func(err error) {
 		if err == nil {
@@ -90,6 +96,7 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 		a.Data = response.Append(nil)
 		reply(a)
 	}
+
 	switch m.Op {
 	case message.REGSHOW:
 		k.RecordReads(m.ReadCounts())
@@ -98,7 +105,7 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 	case message.REGSTORE:
 		response = r.Stored(&q)
 		k.storeSigned(q.Register, &q.Record, done)
-	default:
+	default: // REGPERMIT
 		response = r.Permitted(&q)
 		k.persistPromise(r, &q, done)
 	}
@@ -107,7 +114,8 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 // checkEpoch returns an error if this replica has moved past epoch, or has not yet made it durable. A put that is durable before
 // this check passes is therefore visible in every later epoch (QUORUM2).
 func (k *Server) checkEpoch(epoch uint64) error {
-	switch own := k.Registers().Epoch; {
+	own := k.Registers().Epoch
+	switch {
 	case own > epoch:
 		k.counts.stale.Add(1)
 		return message.Errorf(message.Stale, "node %s is in register epoch %d", k.cfg.Self.Node, own)
@@ -126,6 +134,7 @@ func (k *Server) readRecord(id message.RegisterID) (signed.Record, error) {
 	return signed.ParseRecord(have.Value)
 }
 
+// show returns the reply to REGSHOW.
 func (k *Server) show(r signed.Replica, q *signed.Request) (signed.Reply, error) {
 	if lie := k.liar.nextLie(); lie != 0 {
 		return r.ShownAsItIs(q, k.falseRecord(lie, q.Register)), nil
@@ -136,10 +145,12 @@ func (k *Server) show(r signed.Replica, q *signed.Request) (signed.Reply, error)
 
 // storeSigned stores a record that the caller has verified, and offers the register for an audit.
 func (k *Server) storeSigned(id message.RegisterID, r *signed.Record, done func(error)) {
-	if have, _, _ := k.store.Tag(id); r.Tag.Compare(have) <= 0 {
+	have, _, _ := k.store.Tag(id)
+	if r.Tag.Compare(have) <= 0 {
 		done(nil)
 		return
 	}
+
 	k.rememberOld(id)
 	k.store.PutSince(k.cfg.Stalls.Now(), id, r.Tag, r.Append(nil), done)
 	select {
@@ -151,15 +162,17 @@ func (k *Server) storeSigned(id message.RegisterID, r *signed.Record, done func(
 // persistPromise records the promise that a permit implies, and calls done once it is durable (QUORUM5).
 func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(error)) {
 	s := k.signing
-	p, now, err := s.updatePromises(r, q)
+	p, snapshot, err := s.updatePromises(r, q)
 	if err != nil || p == nil {
 		done(err)
 		return
 	}
+
 	// A later version includes everything that this one still needs, so the two writes may be reordered.
-	s.promises.Put(q.Register, message.Tag{TS: now.version}, now.Append(nil), func(err error) {
+	s.promises.Put(q.Register, message.Tag{TS: snapshot.version}, snapshot.Append(nil), func(err error) {
 		s.mu.Lock()
-		if p.waiting--; p.waiting == 0 {
+		p.waiting--
+		if p.waiting == 0 {
 			delete(s.pending, q.Register)
 		}
 		s.mu.Unlock()
@@ -169,23 +182,22 @@ func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(e
 
 // updatePromises applies a permit request to a register's promises. It returns the entry of s.pending, which the caller must
 // release after the write, and a copy of it to write. The entry is nil if the promises are already durable.
-func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (p *pendingPromises, now pendingPromises, err error) {
+func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (*pendingPromises, pendingPromises, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p = s.pending[q.Register]; p == nil {
-		have, _, err := s.promises.Get(q.Register, message.MaxData)
-		if p = (&pendingPromises{version: have.Tag.TS}); err == nil {
-			p.Promises, err = signed.ParsePromises(have.Value)
-		}
-		if err != nil {
-			return nil, now, err
-		}
+
+	p, err := s.loadPromises(q.Register)
+	if err != nil {
+		return nil, pendingPromises{}, err
 	}
+
 	next, err := r.Promise(q, p.Promises)
 	changed := !next.Equal(p.Promises)
-	if err != nil || !changed && p.waiting == 0 {
-		return nil, now, err
+	alreadyDurable := !changed && p.waiting == 0
+	if err != nil || alreadyDurable {
+		return nil, pendingPromises{}, err
 	}
+
 	if changed {
 		p.Promises = next
 		p.version++
@@ -193,6 +205,24 @@ func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (p *p
 	p.waiting++
 	s.pending[q.Register] = p
 	return p, *p, nil
+}
+
+// loadPromises returns the latest promises of a register: those that are being written, or else those on disk. The caller holds
+// s.mu.
+func (s *signingState) loadPromises(id message.RegisterID) (*pendingPromises, error) {
+	if p := s.pending[id]; p != nil {
+		return p, nil
+	}
+
+	stored, _, err := s.promises.Get(id, message.MaxData)
+	if err != nil {
+		return nil, err
+	}
+	promises, err := signed.ParsePromises(stored.Value)
+	if err != nil {
+		return nil, err
+	}
+	return &pendingPromises{Promises: promises, version: stored.Tag.TS}, nil
 }
 
 // auditInterval is the minimum time between two audits by one node. An audit costs about as much as eight reads.
@@ -215,12 +245,19 @@ func (k *Server) audit() {
 }
 
 // fetchSigned fetches a register from a member and verifies its certificate. It returns the record in its stored encoding.
-func (k *Server) fetchSigned(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
-	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, MaxSize: message.MaxSigned} // a certificate needs no nonce
+func (k *Server) fetchSigned(
+	ctx context.Context,
+	peer message.Member,
+	id message.RegisterID,
+	epoch uint64,
+) (message.Tag, []byte, error) {
+	// The request needs no nonce, because the certificate is valid no matter when the reply was sent.
+	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, MaxSize: message.MaxSigned}
 	m, err := k.call(ctx, peer.Node, q.Message())
 	if err != nil {
 		return message.Tag{}, nil, err
 	}
+
 	a, err := signed.ParseReply(m.Data)
 	if err == nil {
 		err = k.signing.trust.Load().Check(id, &a.Record)
