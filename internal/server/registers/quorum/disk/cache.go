@@ -26,32 +26,38 @@ type cachedValue struct {
 	value []byte
 }
 
-func (r *valueCache) slot(id message.RegisterID) *atomic.Pointer[cachedValue] {
-	h := (id.Address ^ uint64(id.Space)<<56) * 0x9e3779b97f4a7c15
-	return &r.slots[h>>32%cacheSlots]
+// slot returns the slot of a register, which it finds by Fibonacci hashing.
+func (c *valueCache) slot(id message.RegisterID) *atomic.Pointer[cachedValue] {
+	const goldenRatio = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
+	key := id.Address ^ (uint64(id.Space) << 56)
+	hash := (key * goldenRatio) >> 32
+	return &c.slots[hash%cacheSlots]
 }
 
 // get returns a copy of an entry's value, if it is cached.
-func (r *valueCache) get(e entry) ([]byte, bool) {
-	m := r.slot(e.id).Load()
-	if m == nil || m.id != e.id || m.tag != e.tag {
+func (c *valueCache) get(e entry) ([]byte, bool) {
+	cached := c.slot(e.id).Load()
+	if cached == nil || cached.id != e.id || cached.tag != e.tag {
 		return nil, false
 	}
-	return append(make([]byte, 0, len(m.value)), m.value...), true
+	value := make([]byte, 0, len(cached.value))
+	return append(value, cached.value...), true
 }
 
 // put caches a copy of an entry's value, unless it is too large.
-func (r *valueCache) put(e entry, value []byte) {
+func (c *valueCache) put(e entry, value []byte) {
 	if len(value) > maxCachedValue {
 		return
 	}
-	m := &cachedValue{e.id, e.tag, append([]byte(nil), value...)}
-	if old := r.slot(e.id).Swap(m); old != nil {
-		r.bytes.Add(-int64(len(old.value)))
+
+	cached := &cachedValue{id: e.id, tag: e.tag, value: append([]byte(nil), value...)}
+	evicted := c.slot(e.id).Swap(cached)
+	if evicted != nil {
+		c.bytes.Add(-int64(len(evicted.value)))
 	} else {
-		r.bytes.Add(cacheSlotOverhead)
+		c.bytes.Add(cacheSlotOverhead)
 	}
-	r.bytes.Add(int64(len(value)))
+	c.bytes.Add(int64(len(value)))
 }
 
 // cacheSlotOverhead estimates the memory that an occupied slot takes, excluding the value.

@@ -33,57 +33,86 @@ func (s *Store) pickVictim() *segment {
 	x := s.index
 	x.mu.RLock()
 	defer x.mu.RUnlock()
+
 	newest := uint32(0)
 	for number := range x.segments {
 		newest = max(newest, number)
 	}
+
 	var best *segment
 	var size, live int64
-	for number, c := range x.segments {
-		if number == newest || c.damaged {
+	for number, seg := range x.segments {
+		if number == newest || seg.damaged {
 			continue
 		}
-		size, live = size+c.End, live+c.live
-		if best == nil || liveFraction(c) < liveFraction(best) || liveFraction(c) == liveFraction(best) && number < best.number {
-			best = c
+		size += seg.End
+		live += seg.live
+		if best == nil || isBetterVictim(seg, best) {
+			best = seg
 		}
 	}
-	if best == nil || best.live > 0 && (2*live >= size || size-live < s.opts.MinDead) {
+	if best == nil {
+		return nil
+	}
+
+	mostlyGarbage := 2*live < size
+	enoughGarbage := size-live >= s.opts.MinDead
+	worthCopying := mostlyGarbage && enoughGarbage
+	if best.live > 0 && !worthCopying {
 		return nil
 	}
 	return best
 }
 
-func liveFraction(c *segment) float64 { return float64(c.live) / float64(c.End) }
+// isBetterVictim reports whether a has a lower fraction of live data than b, or the same fraction and is older.
+func isBetterVictim(a, b *segment) bool {
+	if liveFraction(a) == liveFraction(b) {
+		return a.number < b.number
+	}
+	return liveFraction(a) < liveFraction(b)
+}
+
+func liveFraction(seg *segment) float64 { return float64(seg.live) / float64(seg.End) }
 
 // compactSegment rewrites a segment's live records and then removes the segment (DISK5). It works in small steps, so that puts
 // can proceed in between.
 func (s *Store) compactSegment(victim *segment) error {
-	all := s.index.segmentEntries(victim.number)
-	for len(all) > 0 {
+	remaining := s.index.segmentEntries(victim.number)
+	for len(remaining) > 0 {
 		var step []liveRecord
-		for size := int64(0); len(all) > 0 && size < compactionStepBytes; all = all[1:] {
-			e := all[0]
-			if now, _, ok := s.index.find(e.id); !ok || !now.sameLocation(e) {
+		size := int64(0)
+		for len(remaining) > 0 && size < compactionStepBytes {
+			e := remaining[0]
+			remaining = remaining[1:]
+			if !s.isLive(e) {
 				continue // overwritten or deleted in the meantime
 			}
+
 			value, err := victim.read(e)
 			if err != nil {
 				return s.markDamaged(victim, e, err)
 			}
-			step = append(step, liveRecord{e, value})
+			step = append(step, liveRecord{from: e, value: value})
 			size += recordSize(len(value))
 		}
+
 		if err := s.runInWriter(func() error { return s.rewriteRecords(step) }); err != nil {
 			return err
 		}
 	}
+
 	return s.runInWriter(func() error {
 		if s.hasLiveRecords(victim) || victim == s.current {
 			return &rejectedError{errors.New("the segment is still in use")}
 		}
 		return s.removeSegment(victim)
 	})
+}
+
+// isLive reports whether the index still points at the record that e locates.
+func (s *Store) isLive(e entry) bool {
+	current, _, ok := s.index.find(e.id)
+	return ok && current.sameLocation(e)
 }
 
 func (s *Store) hasLiveRecords(victim *segment) bool {
@@ -96,6 +125,7 @@ func (s *Store) hasLiveRecords(victim *segment) bool {
 func (s *Store) markDamaged(victim *segment, e entry, err error) error {
 	err = readError(victim.path, int64(e.offset), err)
 	s.opts.Log.Error("cannot read a register record; leaving its file unchanged", "register", e.id, "error", err)
+
 	s.index.mu.Lock()
 	defer s.index.mu.Unlock()
 	victim.damaged = true
@@ -111,11 +141,12 @@ type liveRecord struct {
 // rewriteRecords writes those of the records that are still live as one group. It runs in the writer.
 func (s *Store) rewriteRecords(step []liveRecord) error {
 	s.beginGroup()
-	for _, c := range step {
-		if now, _, ok := s.index.find(c.from.id); ok && now.sameLocation(c.from) {
-			s.addRecord(c.from.id, c.from.tag, c.value)
+	for _, r := range step {
+		if s.isLive(r.from) {
+			s.addRecord(r.from.id, r.from.tag, r.value)
 		}
 	}
+
 	n := len(s.entries)
 	if n == 0 {
 		return nil

@@ -31,5 +31,5 @@
 // (docs/design/durability.md).
 //
 // A store has two goroutines: the writer, which alone writes files and changes the index, and the compactor. Close waits for
-// both. In the code, r is a register, t a tag, g a group and c a segment.
+// both. In the code, r is a register, t a tag, g a group and seg a segment.
 package disk

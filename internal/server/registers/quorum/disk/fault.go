@@ -1,6 +1,6 @@
 package disk
 
-// faultFS is a fileSystem that calls a FaultInjector's fault injection hooks before it creates, writes or syncs a file.
+// faultFS is a fileSystem that calls the hooks of a FaultInjector before it creates, writes or syncs a file.
 type faultFS struct {
 	fileSystem
 	disk FaultInjector
@@ -32,6 +32,7 @@ func (d faultFS) SyncDir(dir string) error {
 	return d.fileSystem.SyncDir(dir)
 }
 
+// faultFile is a file that a faultFS has opened.
 type faultFile struct {
 	file
 	disk FaultInjector

@@ -28,19 +28,21 @@ type fileSystem interface {
 	List(dir string) ([]string, error)      // returns the sorted file names
 	Create(path string) (file, error)       // truncates an existing file
 	Open(path string) (file, error)         // for reading and writing
-	Rename(from, to string) error           //
-	Remove(path string) error               //
+	Rename(from, to string) error           // replaces an existing file
+	Remove(path string) error               // deletes a file
 	SyncDir(dir string) error               // makes directory entries durable
 	Lock(path string) (func() error, error) // takes an exclusive lock, and returns the unlock function
 }
 
+// osFS is the real file system. It goes through package powerfs, so that drills can simulate a power failure.
 type osFS struct{}
 
 // MakeDir syncs the parent even if dir exists, because the process that created dir may have been killed before its sync.
 func (l osFS) MakeDir(dir string) error {
 	err := powerfs.Mkdir(dir, 0o700)
 	if errors.Is(err, os.ErrNotExist) {
-		if err = l.MakeDir(filepath.Dir(dir)); err == nil {
+		err = l.MakeDir(filepath.Dir(dir))
+		if err == nil {
 			err = powerfs.Mkdir(dir, 0o700)
 		}
 	}
@@ -111,7 +113,8 @@ func (f osFile) fdatasync() error {
 	if err != nil {
 		return err
 	}
-	var failed error
-	err = c.Control(func(fd uintptr) { failed = platform.Datasync(fd) })
-	return errors.Join(err, failed)
+
+	var syncErr error
+	err = c.Control(func(fd uintptr) { syncErr = platform.Datasync(fd) })
+	return errors.Join(err, syncErr)
 }

@@ -26,13 +26,15 @@ var (
 	errGroupBody  = errors.New("the group's records do not match its header")
 )
 
+// group is a decoded group header.
 type group struct {
-	seq           uint64 // position in its segment, from 1
-	length, count uint32 // both are 0 in a mark
-	prev          uint32 // checksum of the previous group; for the first group, of the segment header
-	bodySum       uint32
-	manifest      uint64 // serial number of the manifest at the time of writing
-	sum           uint32
+	seq      uint64 // position in its segment, from 1
+	length   uint32 // of the records, in bytes; 0 in a mark
+	count    uint32 // of the records; 0 in a mark
+	prev     uint32 // checksum of the previous group; for the first group, of the segment header
+	bodySum  uint32 // checksum of the records
+	manifest uint64 // serial number of the manifest at the time of writing
+	sum      uint32 // checksum of the header
 }
 
 func (g group) isMark() bool { return g.count == 0 && g.length == 0 }
@@ -47,15 +49,19 @@ func (g *group) putHeader(b []byte, nonce uint64, offset int64) {
 	le.PutUint32(b[24:], g.prev)
 	le.PutUint32(b[28:], g.bodySum)
 	le.PutUint64(b[32:], g.manifest)
+
 	g.sum = headerSum(b, nonce, offset)
 	le.PutUint32(b[4:], g.sum)
 }
 
+// headerSum returns the checksum of the group header in b, which is stored at offset in the segment with the given nonce.
 func headerSum(b []byte, nonce uint64, offset int64) uint32 {
 	var place [16]byte
 	binary.LittleEndian.PutUint64(place[:], nonce)
 	binary.LittleEndian.PutUint64(place[8:], uint64(offset))
-	return crc32.Update(crc32.Checksum(b[8:groupHeader], castagnoli), castagnoli, place[:])
+
+	sum := crc32.Checksum(b[8:groupHeader], castagnoli)
+	return crc32.Update(sum, castagnoli, place[:])
 }
 
 // parseGroup decodes the group header at the start of b, which was read at offset from the segment with the given nonce.
@@ -63,10 +69,16 @@ func parseGroup(b []byte, nonce uint64, offset int64) (group, error) {
 	if len(b) < groupHeader || string(b[:4]) != groupMagic {
 		return group{}, errNoGroup
 	}
+
 	le := binary.LittleEndian
 	g := group{
-		seq: le.Uint64(b[8:]), length: le.Uint32(b[16:]), count: le.Uint32(b[20:]),
-		prev: le.Uint32(b[24:]), bodySum: le.Uint32(b[28:]), manifest: le.Uint64(b[32:]), sum: le.Uint32(b[4:]),
+		seq:      le.Uint64(b[8:]),
+		length:   le.Uint32(b[16:]),
+		count:    le.Uint32(b[20:]),
+		prev:     le.Uint32(b[24:]),
+		bodySum:  le.Uint32(b[28:]),
+		manifest: le.Uint64(b[32:]),
+		sum:      le.Uint32(b[4:]),
 	}
 	if headerSum(b, nonce, offset) != g.sum {
 		return group{}, errGroupSum
@@ -77,13 +89,14 @@ func parseGroup(b []byte, nonce uint64, offset int64) (group, error) {
 // records calls each for the group's records in order, with their offsets in body.
 func (g group) records(body []byte, each func(r record, at int)) error {
 	count := uint32(0)
-	for at := 0; at < len(body); count++ {
+	for at := 0; at < len(body); {
 		r, err := parseRecord(body[at:])
 		if err != nil {
 			return err
 		}
 		each(r, at)
 		at += recordHeader + len(r.value)
+		count++
 	}
 	if count != g.count {
 		return errGroupBody

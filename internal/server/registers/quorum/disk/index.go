@@ -38,7 +38,8 @@ type index struct {
 
 func newIndex(o Options) *index {
 	return &index{
-		shards: o.Shards, shard: o.Shard,
+		shards:   o.Shards,
+		shard:    o.Shard,
 		tree:     ordered.New(func(a, b entry) bool { return a.id.Less(b.id) }),
 		segments: map[uint32]*segment{},
 		digests:  make([]uint64, o.Shards),
@@ -82,7 +83,8 @@ func (x *index) tag(r message.RegisterID) message.Tag {
 
 // put makes e the live entry of its register. x.mu is held.
 func (x *index) put(e entry, shard int) {
-	if old, ok := x.tree.ReplaceOrInsert(e); ok {
+	old, replaced := x.tree.ReplaceOrInsert(e)
+	if replaced {
 		x.subtract(old, shard)
 	}
 	x.digests[shard] += digest(e.id, e.tag)
@@ -96,6 +98,7 @@ func (x *index) drop(e entry, shard int) {
 	x.subtract(e, shard)
 }
 
+// subtract removes an entry from the digests and the totals. x.mu is held.
 func (x *index) subtract(e entry, shard int) {
 	x.digests[shard] -= digest(e.id, e.tag)
 	x.counts[shard]--
@@ -112,9 +115,11 @@ func (x *index) page(from message.RegisterID, n int) (page []entry, next message
 	page = make([]entry, 0, n)
 	x.mu.RLock()
 	defer x.mu.RUnlock()
+
 	ordered.AscendFrom(x.tree, entry{id: from}, func(e entry) bool {
 		if len(page) == n {
-			next, more = e.id, true
+			next = e.id
+			more = true
 			return false
 		}
 		page = append(page, e)
@@ -152,12 +157,15 @@ func (x *index) segmentEntries(number uint32) []entry {
 
 // dropShards removes all registers of the shards that are set in gone. It releases the lock after each page of entries.
 func (x *index) dropShards(gone []bool) (dropped int) {
-	for from, more := (message.RegisterID{}), true; more; {
+	var from message.RegisterID
+	for more := true; more; {
 		var page []entry
 		page, from, more = x.page(from, pageEntries)
+
 		x.mu.Lock()
 		for _, e := range page {
-			if shard, err := x.shardOf(e.id); err == nil && gone[shard] {
+			shard, err := x.shardOf(e.id)
+			if err == nil && gone[shard] {
 				x.drop(e, shard)
 				dropped++
 			}

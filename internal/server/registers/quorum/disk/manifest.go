@@ -35,6 +35,7 @@ type manifest struct {
 	Kept map[string][]byte `json:"kept,omitempty"` // named blobs
 }
 
+// segmentInfo is the manifest's description of one segment.
 type segmentInfo struct {
 	Number uint32 `json:"number"`
 	seal
@@ -48,6 +49,9 @@ func (m manifest) clone() manifest {
 }
 
 func (m manifest) newest() segmentInfo { return m.Segments[len(m.Segments)-1] }
+
+// setNewestSeal records how far the newest segment extends.
+func (m *manifest) setNewestSeal(end seal) { m.Segments[len(m.Segments)-1].seal = end }
 
 // isForgotten reports whether DeleteShards has deleted a shard's records in the given segment.
 func (m manifest) isForgotten(shard int, number uint32) bool { return number < m.Forgotten[shard] }
@@ -77,11 +81,14 @@ func parseManifest(b []byte) (manifest, string) {
 	if err := json.Unmarshal(body, &m); err != nil {
 		return m, fmt.Sprintf("the manifest was not written by dmalloc (%v)", err)
 	}
+
 	if len(m.Segments) == 0 || m.Shards < 1 {
 		return m, "the manifest lists no segments or no shards"
 	}
 	for i, s := range m.Segments {
-		if s.Number < firstSegment || s.End < 0 || i > 0 && s.Number <= m.Segments[i-1].Number {
+		outOfRange := s.Number < firstSegment || s.End < 0
+		outOfOrder := i > 0 && s.Number <= m.Segments[i-1].Number
+		if outOfRange || outOfOrder {
 			return m, "the manifest's segments are out of order"
 		}
 	}
@@ -89,7 +96,7 @@ func parseManifest(b []byte) (manifest, string) {
 }
 
 // saveManifest replaces the manifest durably. After any error other than a full disk, it is unknown which manifest is on disk.
-func saveManifest(l fileSystem, dir string, m manifest) error {
+func saveManifest(files fileSystem, dir string, m manifest) error {
 	b, err := m.encode()
 	if err != nil {
 		return err
@@ -97,16 +104,21 @@ func saveManifest(l fileSystem, dir string, m manifest) error {
 	if len(b) > maxManifestSize {
 		return fmt.Errorf("the manifest would be too large (%d bytes)", len(b))
 	}
+
 	temporary := filepath.Join(dir, tempManifestName)
-	f, err := l.Create(temporary)
+	f, err := files.Create(temporary)
 	if err != nil {
 		return err
 	}
-	return atomicfile.Replace(filepath.Join(dir, manifestName), temporary, manifestFile{io.NewOffsetWriter(f, 0), f}, atomicfile.Options{
-		Rename:  l.Rename,
-		Remove:  l.Remove, // if this fails, the next save or Open cleans up
-		SyncDir: func(string) error { return asSyncError(l.SyncDir(dir)) },
-	}, atomicfile.Bytes(b))
+
+	path := filepath.Join(dir, manifestName)
+	out := manifestFile{Writer: io.NewOffsetWriter(f, 0), f: f}
+	options := atomicfile.Options{
+		Rename:  files.Rename,
+		Remove:  files.Remove, // if this fails, the next save or Open cleans up
+		SyncDir: func(string) error { return asSyncError(files.SyncDir(dir)) },
+	}
+	return atomicfile.Replace(path, temporary, out, options, atomicfile.Bytes(b))
 }
 
 // manifestFile is a new manifest. A failure to close it counts as a failed sync.

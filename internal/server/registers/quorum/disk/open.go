@@ -2,7 +2,6 @@ package disk
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -14,34 +13,46 @@ import (
 // damaged or have another identity, it fails with Corrupt and changes nothing. It truncates a torn write (DISK3).
 func Open(dir string, id Identity, o Options) (*Store, error) { return open(osFS{}, dir, id, o) }
 
-func open(l fileSystem, dir string, id Identity, o Options) (*Store, error) {
+// open is Open on the given file system.
+func open(files fileSystem, dir string, id Identity, o Options) (*Store, error) {
 	o, err := o.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	if o.Disk != nil {
-		l = faultFS{l, o.Disk}
+		files = faultFS{files, o.Disk}
 	}
 	if len(id.Cluster) > maxClusterName {
-		return nil, message.Errorf(message.InvalidArgument, "the cluster name is %d bytes long, but the limit is %d", len(id.Cluster), maxClusterName)
+		return nil, message.Errorf(message.InvalidArgument,
+			"the cluster name is %d bytes long, but the limit is %d", len(id.Cluster), maxClusterName)
 	}
-	if err := l.MakeDir(dir); err != nil {
-		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot create the register directory %s", dir), Err: err}
+
+	if err := files.MakeDir(dir); err != nil {
+		return nil, openError(message.Unavailable, err, "cannot create the register directory %s", dir)
 	}
-	unlock, err := l.Lock(filepath.Join(dir, lockName))
+	unlock, err := files.Lock(filepath.Join(dir, lockName))
 	if err != nil {
-		return nil, &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot lock the register store in %s; stop the process that has it open", dir), Err: err}
+		return nil, openError(message.Unavailable, err, "cannot lock the register store in %s; stop the process that has it open", dir)
 	}
+
 	s := &Store{
-		dir: dir, id: id, opts: o, fs: l, unlock: unlock,
-		index: newIndex(o), queue: newQueue(o.QueueBytes),
-		wakeCompactor: make(chan struct{}, 1), stop: make(chan struct{}), failed: make(chan error, 1),
+		dir:           dir,
+		id:            id,
+		opts:          o,
+		fs:            files,
+		unlock:        unlock,
+		index:         newIndex(o),
+		queue:         newQueue(o.QueueBytes),
+		wakeCompactor: make(chan struct{}, 1),
+		stop:          make(chan struct{}),
+		failed:        make(chan error, 1),
 	}
 	if err := s.load(); err != nil {
 		_ = s.closeFiles() // the load error is the one to report
 		return nil, err
 	}
 	s.publishBlobs()
+
 	s.tasks.Add(2)
 	go s.writeLoop()
 	go s.compactLoop()
@@ -58,27 +69,37 @@ func (s *Store) load() error {
 	if !slices.Contains(names, manifestName) {
 		return s.initEmpty(names)
 	}
-	if s.manifest, err = s.readManifest(); err != nil {
+
+	s.manifest, err = s.readManifest()
+	if err != nil {
 		return err
 	}
 	leftover, err := s.leftovers(names)
 	if err != nil {
 		return err
 	}
+
 	var prev seal
 	for i, known := range s.manifest.Segments {
 		newest := i == len(s.manifest.Segments)-1
-		c, err := s.readSegment(known, !newest)
+		seg, err := s.readSegment(known, !newest)
 		if err != nil {
 			return err
 		}
-		if i > 0 && s.manifest.Segments[i-1].Number == c.number-1 && c.prev != prev.Sum {
-			return damagef(c.path, 0, "the segment does not follow %s", segmentName(c.number-1))
+
+		// Compaction leaves gaps in the numbers, so only adjacent segments can be checked against each other (DISK4).
+		adjacent := i > 0 && s.manifest.Segments[i-1].Number == seg.number-1
+		if adjacent && seg.prev != prev.Sum {
+			return damagef(seg.path, 0, "the segment does not follow %s", segmentName(seg.number-1))
 		}
-		prev, s.current = c.seal, c
+		prev = seg.seal
+		s.current = seg
 	}
+
 	if s.current.manifest > s.manifest.Serial {
-		return damagef(filepath.Join(s.dir, manifestName), 0, "the manifest is an outdated copy: its serial number is %d, but %d was already written", s.manifest.Serial, s.current.manifest)
+		return damagef(filepath.Join(s.dir, manifestName), 0,
+			"the manifest is an outdated copy: its serial number is %d, but %d was already written",
+			s.manifest.Serial, s.current.manifest)
 	}
 	return s.finishRecovery(leftover)
 }
@@ -90,7 +111,9 @@ func (s *Store) initEmpty(names []string) error {
 	if s.opts.MustExist {
 		return damagef(manifest, 0, "the file is missing")
 	}
+
 	for _, name := range names {
+		// An earlier attempt to create the store may have left an unused first segment, but nothing else.
 		number, ok := parseSegmentName(name)
 		if !ok {
 			continue
@@ -103,11 +126,8 @@ func (s *Store) initEmpty(names []string) error {
 			return damagef(manifest, 0, "the file is missing, although %s exists", name)
 		}
 	}
-	c, err := s.createSegment(firstSegment, 0)
-	if err == nil {
-		s.current, s.index.segments[c.number] = c, c
-		err = s.installManifest(initialManifest(s.id, s.opts.Shards, c))
-	}
+
+	err := s.createFirstFiles()
 	if err == nil {
 		return nil
 	}
@@ -115,13 +135,29 @@ func (s *Store) initEmpty(names []string) error {
 	if isDiskFull(err) {
 		code = message.OutOfMemory
 	}
-	return &message.Error{Op: "disk.Open", Code: code, Text: fmt.Sprintf("cannot create the register files in %s; free some disk space and restart the node", s.dir), Err: err}
+	return openError(code, err, "cannot create the register files in %s; free some disk space and restart the node", s.dir)
 }
 
-func initialManifest(id Identity, shards int, c *segment) manifest {
-	return manifest{Identity: id, Shards: shards, Segments: []segmentInfo{{c.number, c.seal}}}
+// createFirstFiles creates the first segment, and a manifest that lists it.
+func (s *Store) createFirstFiles() error {
+	seg, err := s.createSegment(firstSegment, 0)
+	if err != nil {
+		return err
+	}
+	s.current = seg
+	s.index.segments[seg.number] = seg
+	return s.installManifest(initialManifest(s.id, s.opts.Shards, seg))
 }
 
+func initialManifest(id Identity, shards int, seg *segment) manifest {
+	return manifest{
+		Identity: id,
+		Shards:   shards,
+		Segments: []segmentInfo{{Number: seg.number, seal: seg.seal}},
+	}
+}
+
+// readManifest reads the manifest, and checks that it belongs to this store.
 func (s *Store) readManifest() (manifest, error) {
 	path := filepath.Join(s.dir, manifestName)
 	f, err := s.fs.Open(path)
@@ -129,6 +165,7 @@ func (s *Store) readManifest() (manifest, error) {
 		return manifest{}, readError(path, 0, err)
 	}
 	defer func() { _ = f.Close() }() // read-only use, so the error does not matter
+
 	size, err := f.Size()
 	if err != nil {
 		return manifest{}, readError(path, 0, err)
@@ -136,10 +173,12 @@ func (s *Store) readManifest() (manifest, error) {
 	if size > maxManifestSize {
 		return manifest{}, damagef(path, 0, "the manifest exceeds the maximum size")
 	}
+
 	b := make([]byte, size)
 	if _, err := f.ReadAt(b, 0); err != nil && size > 0 {
 		return manifest{}, readError(path, 0, err)
 	}
+
 	m, why := parseManifest(b)
 	switch {
 	case why != "":
@@ -158,9 +197,14 @@ func (s *Store) leftovers(names []string) (paths []string, err error) {
 	newest := s.manifest.newest().Number
 	for _, name := range names {
 		number, ok := parseSegmentName(name)
-		if !ok || slices.ContainsFunc(s.manifest.Segments, func(k segmentInfo) bool { return k.Number == number }) {
+		if !ok {
 			continue
 		}
+		listed := slices.ContainsFunc(s.manifest.Segments, func(info segmentInfo) bool { return info.Number == number })
+		if listed {
+			continue
+		}
+
 		path := filepath.Join(s.dir, name)
 		if number > newest {
 			begun, err := s.hasGroups(number)
@@ -178,89 +222,103 @@ func (s *Store) leftovers(names []string) (paths []string, err error) {
 
 // hasGroups reports whether a group or a mark was ever written to a segment that the manifest does not list.
 func (s *Store) hasGroups(number uint32) (bool, error) {
-	c, w, err := s.openSegment(number)
+	seg, w, err := s.openSegment(number)
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = c.file.Close() }() // read-only use, so the error does not matter
+	defer func() { _ = seg.file.Close() }() // read-only use, so the error does not matter
+
 	b, err := w.at(0, segmentFixed+maxClusterName)
 	if err != nil {
-		return false, readError(c.path, 0, err)
+		return false, readError(seg.path, 0, err)
 	}
-	if c.parseHeader(b, s.id) != "" {
+	if seg.parseHeader(b, s.id) != "" {
 		return false, nil // an incomplete or damaged header counts as an unused segment
 	}
-	each := func(scannedRecord) {}
-	_, err = c.scanGroup(w, each)
+
+	_, err = seg.scanGroup(w, func(scannedRecord) {})
 	var damage *DamageError
 	if err != nil && !errors.As(err, &damage) {
-		return false, readError(c.path, c.End, err)
+		return false, readError(seg.path, seg.End, err)
 	}
-	later, err := c.findLaterGroup(w)
+	later, err := seg.findLaterGroup(w)
 	if err != nil {
-		return false, readError(c.path, c.End, err)
+		return false, readError(seg.path, seg.End, err)
 	}
-	return damage != nil || c.Seq > 0 || c.marked || later >= 0, nil
+
+	startsWithGroup := seg.Seq > 0 || seg.marked
+	return damage != nil || startsWithGroup || later >= 0, nil
 }
 
+// openSegment opens a segment's file for a scan. It reads nothing yet.
 func (s *Store) openSegment(number uint32) (*segment, *scanReader, error) {
-	c := &segment{number: number, path: filepath.Join(s.dir, segmentName(number))}
-	f, err := s.fs.Open(c.path)
+	seg := &segment{number: number, path: filepath.Join(s.dir, segmentName(number))}
+	f, err := s.fs.Open(seg.path)
 	if err != nil {
-		return nil, nil, readError(c.path, 0, err)
+		return nil, nil, readError(seg.path, 0, err)
 	}
-	c.file = f
+	seg.file = f
 	size, err := f.Size()
 	if err != nil {
 		_ = f.Close() // read-only use, so the error does not matter
-		return nil, nil, readError(c.path, 0, err)
+		return nil, nil, readError(seg.path, 0, err)
 	}
-	return c, &scanReader{file: f, size: size}, nil
+	return seg, &scanReader{file: f, size: size}, nil
 }
 
 // readSegment opens a segment that the manifest lists, and adds its records to the index. exact is true for a sealed segment.
 func (s *Store) readSegment(known segmentInfo, exact bool) (*segment, error) {
-	c, w, err := s.openSegment(known.Number)
+	seg, w, err := s.openSegment(known.Number)
 	if err != nil {
 		return nil, err
 	}
-	s.index.segments[c.number] = c // so that closeFiles closes it after an error
+	s.index.segments[seg.number] = seg // so that closeFiles closes it after an error
+
 	b, err := w.at(0, segmentFixed+maxClusterName)
 	if err != nil {
-		return nil, readError(c.path, 0, err)
+		return nil, readError(seg.path, 0, err)
 	}
-	if why := c.parseHeader(b, s.id); why != "" {
-		return nil, damagef(c.path, 0, "%s", why)
+	if why := seg.parseHeader(b, s.id); why != "" {
+		return nil, damagef(seg.path, 0, "%s", why)
 	}
-	var refused error
-	torn, err := c.scan(w, known.seal, exact, func(f scannedRecord) {
-		if err := s.indexRecord(c, f); refused == nil {
-			refused = err
+
+	var indexErr error // the first error of indexRecord
+	torn, err := seg.scan(w, known.seal, exact, func(f scannedRecord) {
+		err := s.indexRecord(seg, f)
+		if indexErr == nil {
+			indexErr = err
 		}
 	})
 	switch {
 	case err != nil:
 		return nil, err
-	case refused != nil:
-		return nil, refused
+	case indexErr != nil:
+		return nil, indexErr
 	case torn != "":
-		s.opts.Log.Info("discarded a torn register write that was never acknowledged", "file", c.path, "offset", c.End, "why", torn)
+		s.opts.Log.Info("discarded a torn register write that was never acknowledged", "file", seg.path, "offset", seg.End, "why", torn)
 	}
-	return c, nil
+	return seg, nil
 }
 
 // indexRecord adds a scanned record to the index, unless it was deleted by DeleteShards or is superseded.
-func (s *Store) indexRecord(c *segment, f scannedRecord) error {
+func (s *Store) indexRecord(seg *segment, f scannedRecord) error {
 	shard, err := s.index.shardOf(f.id)
 	if err != nil {
 		return err
 	}
-	if s.manifest.isForgotten(shard, c.number) || f.tag.Compare(s.index.tag(f.id)) <= 0 {
+	if s.manifest.isForgotten(shard, seg.number) || f.tag.Compare(s.index.tag(f.id)) <= 0 {
 		return nil
 	}
+
 	s.index.mu.Lock()
 	defer s.index.mu.Unlock()
-	s.index.put(entry{id: f.id, tag: f.tag, number: c.number, offset: uint32(f.offset), size: uint32(len(f.value))}, shard)
+	s.index.put(entry{
+		id:     f.id,
+		tag:    f.tag,
+		number: seg.number,
+		offset: uint32(f.offset),
+		size:   uint32(len(f.value)),
+	}, shard)
 	return nil
 }
 
@@ -271,28 +329,34 @@ func (s *Store) finishRecovery(leftover []string) error {
 	for _, path := range leftover {
 		err = errors.Join(err, s.fs.Remove(path))
 	}
-	if e := s.fs.Remove(filepath.Join(s.dir, tempManifestName)); !errors.Is(e, fs.ErrNotExist) {
-		err = errors.Join(err, e)
+	removeErr := s.fs.Remove(filepath.Join(s.dir, tempManifestName))
+	if !errors.Is(removeErr, fs.ErrNotExist) {
+		err = errors.Join(err, removeErr)
 	}
-	c := s.current
-	size, e := c.file.Size()
-	if err = errors.Join(err, e); err == nil && size > c.End {
-		c.marked = true // or a torn write, which unmark truncates in the same way
-		err = c.unmark()
+
+	seg := s.current
+	size, sizeErr := seg.file.Size()
+	err = errors.Join(err, sizeErr)
+	if err == nil && size > seg.End {
+		// A mark or a torn write follows the last group. unmark truncates either.
+		seg.marked = true
+		err = seg.unmark()
 	}
 	if err != nil {
-		return &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot truncate the torn write at the end of %s; make the files writable and restart the node", c.path), Err: err}
+		return openError(message.Unavailable, err,
+			"cannot truncate the torn write at the end of %s; make the files writable and restart the node", seg.path)
 	}
-	c.marked = false
+	seg.marked = false
+
 	m := s.manifest.clone()
-	m.Segments[len(m.Segments)-1].seal = c.seal
-	if err := s.installManifest(m); err != nil {
-		// If the disk is merely full, the old manifest is still in place and valid. After any other error, it is unknown which
-		// one is on disk.
-		if isDiskFull(err) {
-			return nil
-		}
-		return &message.Error{Op: "disk.Open", Code: message.Unavailable, Text: fmt.Sprintf("cannot write %s; fix the disk and restart the node", filepath.Join(s.dir, manifestName)), Err: err}
+	m.setNewestSeal(seg.seal)
+	err = s.installManifest(m)
+
+	// If the disk is merely full, the old manifest is still in place and valid. After any other error, it is unknown which one is
+	// on disk.
+	if err != nil && !isDiskFull(err) {
+		path := filepath.Join(s.dir, manifestName)
+		return openError(message.Unavailable, err, "cannot write %s; fix the disk and restart the node", path)
 	}
 	return nil
 }

@@ -28,9 +28,9 @@ const (
 	maxBlobs            = 64        // number of named blobs
 	maxBlobName         = 64        // bytes
 	maxClusterName      = 255       // bytes
-	maxManifestSize     = 128 << 20
-	scanBuffer          = 1 << 20
-	firstSegment        = 1
+	maxManifestSize     = 128 << 20 // bytes
+	scanBuffer          = 1 << 20   // bytes that Open reads at a time
+	firstSegment        = 1         // the number of a new store's segment
 )
 
 // FaultInjector is a fault injection hook. The store calls it before changing a file, so that drills can simulate a full or slow disk.
@@ -85,7 +85,9 @@ func (o Options) withDefaults() (Options, error) {
 		o.BatchReplies = func(f func()) { f() }
 	}
 	o.MinDead = cmp.Or(o.MinDead, minDeadBytes)
-	if o.SegmentSize < 0 || o.SegmentSize > maxSegmentSize || o.QueueBytes < 0 || o.Shards < 0 {
+
+	validSegmentSize := o.SegmentSize >= 0 && o.SegmentSize <= maxSegmentSize
+	if !validSegmentSize || o.QueueBytes < 0 || o.Shards < 0 {
 		return o, message.Errorf(message.InvalidArgument,
 			"invalid options (segment size %d, queue size %d, %d shards): all must be positive, and the segment size can be at most %d bytes",
 			o.SegmentSize, o.QueueBytes, o.Shards, maxSegmentSize)

@@ -20,21 +20,22 @@ type op struct {
 	exclusive func() error // set for anything but a put; the writer calls it between two groups
 
 	done func(error)
-	cost int
+	cost int // bytes that it counts toward the queue's limit
 }
 
+// noStallCheck is op.since for a put that is written even after a stall.
 const noStallCheck stall.Moment = math.MaxInt64
 
 // queue is the writer's FIFO queue. An op counts toward the size limit until the writer has finished it.
 type queue struct {
-	maxBytes int // bytes
+	maxBytes int
 
 	mu     sync.Mutex
 	wake   sync.Cond // signaled when an op is added or the queue is closed
-	ops    []op
-	bytes  int
-	count  int
-	closed error // once set, add returns it
+	ops    []op      // not yet taken by the writer
+	bytes  int       // total cost of the unfinished ops
+	count  int       // of the unfinished ops
+	closed error     // once set, add returns it
 }
 
 func newQueue(maxBytes int) *queue {
@@ -49,12 +50,16 @@ func (q *queue) add(o op, urgent bool) error {
 	o.cost = opCost + len(o.value)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	switch {
-	case q.closed != nil:
+
+	if q.closed != nil {
 		return q.closed
-	case !urgent && q.count > 0 && q.bytes+o.cost > q.maxBytes:
-		return message.Errorf(message.Busy, "the disk queue is full (%s waiting, limit %s); nothing was changed; try again", message.SizeText(uint64(q.bytes)), message.SizeText(uint64(q.maxBytes)))
 	}
+	full := q.count > 0 && q.bytes+o.cost > q.maxBytes
+	if full && !urgent {
+		return message.Errorf(message.Busy, "the disk queue is full (%s waiting, limit %s); nothing was changed; try again",
+			message.SizeText(uint64(q.bytes)), message.SizeText(uint64(q.maxBytes)))
+	}
+
 	q.ops = append(q.ops, o)
 	q.bytes += o.cost
 	q.count++
@@ -65,17 +70,21 @@ func (q *queue) add(o op, urgent bool) error {
 // take waits for ops and returns all of them in order. It returns none if the queue is closed and empty. reuse is the result of
 // the previous call, whose memory take recycles.
 func (q *queue) take(reuse []op) []op {
-	if clear(reuse); cap(reuse) > 4*maxGroupRecords { // release the values, and a slice that a burst has enlarged
-		reuse = nil
+	clear(reuse) // release the values
+	if cap(reuse) > 4*maxGroupRecords {
+		reuse = nil // release a slice that a burst has enlarged
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.ops) == 0 && q.closed == nil {
 		q.wake.Wait()
 	}
+
 	q.mu.Unlock()
 	runtime.Gosched() // let other runnable goroutines add their puts, so that they share one sync
 	q.mu.Lock()
+
 	taken := q.ops
 	q.ops = reuse[:0]
 	return taken
@@ -103,12 +112,14 @@ func (q *queue) close(why error) {
 	q.wake.Broadcast()
 }
 
+// idle reports whether no op is waiting for the writer to take it.
 func (q *queue) idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.ops) == 0
 }
 
+// load returns the number and the total cost of the unfinished ops.
 func (q *queue) load() (count, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -27,6 +27,7 @@ var (
 	errKind     = errors.New("unknown record kind")
 )
 
+// record is a decoded record.
 type record struct {
 	id    message.RegisterID
 	tag   message.Tag
@@ -36,15 +37,19 @@ type record struct {
 // recordSize returns the size of the record for a value of the given size.
 func recordSize(value int) int64 { return recordHeader + int64(value) }
 
+// appendRecord appends an encoded record to b.
 func appendRecord(b []byte, id message.RegisterID, t message.Tag, value []byte) []byte {
-	start, le := len(b), binary.LittleEndian
-	b = append(b, 0, 0, 0, 0, valueRecord, byte(id.Space), 0, 0)
+	le := binary.LittleEndian
+	start := len(b)
+	b = append(b, 0, 0, 0, 0) // the checksum, which is set below
+	b = append(b, valueRecord, byte(id.Space), 0, 0)
 	b = le.AppendUint32(b, uint32(len(value)))
 	b = le.AppendUint64(b, id.Address)
 	b = le.AppendUint64(b, t.TS)
 	b = append(b, t.Writer[:]...)
 	b = le.AppendUint64(b, t.Op)
 	b = append(b, value...)
+
 	le.PutUint32(b[start:], crc32.Checksum(b[start+4:], castagnoli))
 	return b
 }
@@ -54,6 +59,7 @@ func parseRecord(b []byte) (record, error) {
 	if len(b) < recordHeader {
 		return record{}, errShort
 	}
+
 	le := binary.LittleEndian
 	size := le.Uint32(b[8:])
 	switch {
@@ -62,6 +68,7 @@ func parseRecord(b []byte) (record, error) {
 	case recordSize(int(size)) > int64(len(b)):
 		return record{}, errShort
 	}
+
 	b = b[:recordHeader+size]
 	if crc32.Checksum(b[4:], castagnoli) != le.Uint32(b) {
 		return record{}, errChecksum
@@ -69,6 +76,7 @@ func parseRecord(b []byte) (record, error) {
 	if b[4] != valueRecord || b[6] != 0 || b[7] != 0 {
 		return record{}, errKind
 	}
+
 	r := record{
 		id:    message.RegisterID{Space: message.Space(b[5]), Address: le.Uint64(b[12:])},
 		tag:   message.Tag{TS: le.Uint64(b[20:]), Op: le.Uint64(b[44:])},

@@ -29,31 +29,39 @@ func (s *Store) createSegment(number, prev uint32) (*segment, error) {
 	if _, err := rand.Read(nonce[:]); err != nil {
 		return nil, err
 	}
-	c := &segment{number: number, path: name, prev: prev, nonce: binary.LittleEndian.Uint64(nonce[:])}
+	seg := &segment{
+		number: number,
+		path:   name,
+		prev:   prev,
+		nonce:  binary.LittleEndian.Uint64(nonce[:]),
+	}
+
 	f, err := s.fs.Create(name)
 	if err != nil {
 		return nil, err
 	}
-	c.file = f
-	if _, err = f.WriteAt(c.header(s.id), 0); err == nil {
+	seg.file = f
+
+	_, err = f.WriteAt(seg.header(s.id), 0)
+	if err == nil {
 		err = asSyncError(f.Sync())
 	}
 	if err == nil {
 		err = asSyncError(s.fs.SyncDir(s.dir))
 	}
 	if err != nil {
-		s.discardSegment(c, err)
+		s.discardSegment(seg, err)
 		return nil, err
 	}
-	return c, nil
+	return seg, nil
 }
 
 // discardSegment undoes createSegment after the error why. It removes the file only if the disk was full. After any other error,
 // such as a failed sync, the manifest may list the file, so Open decides.
-func (s *Store) discardSegment(c *segment, why error) {
-	_ = c.file.Close()
+func (s *Store) discardSegment(seg *segment, why error) {
+	_ = seg.file.Close()
 	if isDiskFull(why) {
-		_ = s.fs.Remove(c.path)
+		_ = s.fs.Remove(seg.path)
 	}
 }
 
@@ -63,21 +71,23 @@ func (s *Store) rotate(m manifest) error {
 	if err := old.unmark(); err != nil {
 		return err
 	}
-	c, err := s.createSegment(old.number+1, old.Sum)
+	seg, err := s.createSegment(old.number+1, old.Sum)
 	if err != nil {
 		return err
 	}
+
 	m = m.clone()
-	m.Segments[len(m.Segments)-1].seal = old.seal
-	m.Segments = append(m.Segments, segmentInfo{c.number, c.seal})
+	m.setNewestSeal(old.seal)
+	m.Segments = append(m.Segments, segmentInfo{Number: seg.number, seal: seg.seal})
 	if err := s.installManifest(m); err != nil {
-		s.discardSegment(c, err)
+		s.discardSegment(seg, err)
 		return err
 	}
+
 	s.index.mu.Lock()
-	s.index.segments[c.number] = c
+	s.index.segments[seg.number] = seg
 	s.index.mu.Unlock()
-	s.current = c
+	s.current = seg
 	return nil
 }
 
@@ -93,18 +103,24 @@ func (s *Store) installManifest(m manifest) error {
 
 // saveBlob implements PutBlob in the writer. Blobs are stored in the manifest, because they are few and rarely written.
 func (s *Store) saveBlob(name string, blob []byte) error {
-	if old, ok := s.manifest.Kept[name]; ok && slices.Equal(old, blob) { // on a slow disk, retries would queue up faster than they are written
+	// Skip an unchanged blob. Otherwise, on a slow disk, retries would queue up faster than they are written.
+	old, exists := s.manifest.Kept[name]
+	if exists && slices.Equal(old, blob) {
 		return nil
 	}
+
 	m := s.manifest.clone()
 	if m.Kept == nil {
 		m.Kept = map[string][]byte{}
 	}
 	m.Kept[name] = blob
 	if len(m.Kept) > maxBlobs {
-		return &rejectedError{message.Errorf(message.InvalidArgument, "the limit of %d named blobs is reached, so %s cannot be added; replace an existing one", maxBlobs, message.Quote(name))}
+		err := message.Errorf(message.InvalidArgument,
+			"the limit of %d named blobs is reached, so %s cannot be added; replace an existing one", maxBlobs, message.Quote(name))
+		return &rejectedError{err}
 	}
-	m.Segments[len(m.Segments)-1].seal = s.current.seal
+
+	m.setNewestSeal(s.current.seal)
 	if err := s.installManifest(m); err != nil {
 		return err
 	}
@@ -112,6 +128,7 @@ func (s *Store) saveBlob(name string, blob []byte) error {
 	return nil
 }
 
+// publishBlobs makes the blobs of the current manifest visible to Blob.
 func (s *Store) publishBlobs() {
 	kept := s.manifest.clone().Kept
 	s.blobs.Store(&kept)
@@ -124,17 +141,19 @@ func (s *Store) forget(gone []bool) (int, error) {
 	if m.Forgotten == nil {
 		m.Forgotten = map[int]uint32{}
 	}
-	some := false
+
+	anyGone := false
 	for shard := range gone {
-		gone[shard] = gone[shard] && s.index.counts[shard] > 0
+		gone[shard] = gone[shard] && s.index.counts[shard] > 0 // an empty shard has nothing to delete
 		if gone[shard] {
 			m.Forgotten[shard] = s.current.number + 1
-			some = true
+			anyGone = true
 		}
 	}
-	if !some {
+	if !anyGone {
 		return 0, nil
 	}
+
 	if err := s.rotate(m); err != nil {
 		return 0, err
 	}
@@ -150,19 +169,22 @@ func (s *Store) removeSegment(victim *segment) error {
 			m.Segments = append(m.Segments, segment)
 		}
 	}
-	m.Segments[len(m.Segments)-1].seal = s.current.seal
+	m.setNewestSeal(s.current.seal)
 	for shard, before := range m.Forgotten {
 		if before <= m.Segments[0].Number {
 			delete(m.Forgotten, shard) // no remaining segment is old enough for it to apply
 		}
 	}
+
 	if err := s.installManifest(m); err != nil {
 		return err
 	}
+
 	s.index.mu.Lock()
 	delete(s.index.segments, victim.number)
 	s.index.mu.Unlock()
 	s.compactions.Add(1)
+
 	// The manifest no longer lists the file, so the next Open removes it if this fails.
 	if err := errors.Join(victim.file.Close(), s.fs.Remove(victim.path)); err != nil {
 		s.opts.Log.Warn("removing an empty register segment failed", "file", victim.path, "error", err)
@@ -174,14 +196,16 @@ func (s *Store) removeSegment(victim *segment) error {
 // must exist.
 func (s *Store) sealOnClose() {
 	m := s.manifest.clone()
-	m.Segments[len(m.Segments)-1].seal = s.current.seal
+	m.setNewestSeal(s.current.seal)
 	err := s.installManifest(m)
 	if err == nil {
 		s.writeMark()
 		err = s.current.file.Sync()
 	}
 	if err != nil {
-		s.opts.Log.Warn("sealing the register store failed; the next start cannot distinguish corruption of the last write from a torn write", "dir", s.dir, "error", err)
+		s.opts.Log.Warn(
+			"sealing the register store failed; the next start cannot distinguish corruption of the last write from a torn write",
+			"dir", s.dir, "error", err)
 	}
 }
 

@@ -8,36 +8,51 @@ import (
 	"dmalloc/message"
 )
 
-// Remains is what can be read of the store of a stopped node. Unlike a Store, it modifies nothing and tolerates damage.
+// Remains gives access to whatever is still readable in the store of a stopped node. Unlike a Store, it modifies nothing and
+// tolerates damage.
 type Remains struct {
 	Identity
 	Damage error // why records may be missing, or nil
 	store  *Store
 }
 
-// readOnlyFS opens files for reading. Remains calls nothing else but List.
+// readOnlyFS opens files read-only. Remains calls only its Open and List.
 type readOnlyFS struct{ osFS }
 
 func (readOnlyFS) Open(path string) (file, error) {
 	return wrapFile(powerfs.OpenFile(path, os.O_RDONLY, 0))
 }
 
-// OpenRemains indexes the records in dir, up to the first damage in each segment. It uses the node and the incarnation of id
-// only if the manifest is damaged, and of o only Shards and Shard.
+// OpenRemains indexes the records in dir, up to the first damage in each segment. It takes the node and the incarnation from the
+// manifest, or from id if the manifest is damaged. Of the options, it uses only Shards and Shard.
 func OpenRemains(dir string, id Identity, o Options) (*Remains, error) {
 	o, err := o.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{dir: dir, id: id, opts: o, fs: readOnlyFS{}, unlock: func() error { return nil }, index: newIndex(o)}
-	if m, _ := s.readManifest(); m.Cluster == id.Cluster { // it has a checksum
+	s := &Store{
+		dir:    dir,
+		id:     id,
+		opts:   o,
+		fs:     readOnlyFS{},
+		unlock: func() error { return nil },
+		index:  newIndex(o),
+	}
+
+	// readManifest returns a manifest whose checksum is valid even if its identity is not s.id.
+	m, _ := s.readManifest()
+	if m.Cluster == id.Cluster {
 		s.id = m.Identity
 	}
+
 	r := &Remains{Identity: s.id, store: s}
 	names, _ := s.fs.List(dir) // readManifest reports a directory that cannot be read
-	if s.manifest, r.Damage = s.readManifest(); r.Damage == nil {
+	s.manifest, r.Damage = s.readManifest()
+	if r.Damage == nil {
 		_, r.Damage = s.leftovers(names)
 	}
+
+	// If the manifest is damaged or outdated, read every segment in the directory instead.
 	segments := s.manifest.Segments
 	if r.Damage != nil {
 		segments = nil
@@ -47,8 +62,10 @@ func OpenRemains(dir string, id Identity, o Options) (*Remains, error) {
 			}
 		}
 	}
+
 	for i, known := range segments {
-		_, err := s.readSegment(known, i < len(segments)-1)
+		sealed := i < len(segments)-1
+		_, err := s.readSegment(known, sealed)
 		r.Damage = cmp.Or(r.Damage, err)
 	}
 	s.publishBlobs()

@@ -20,14 +20,21 @@ func (w *scanReader) at(offset int64, n int) ([]byte, error) {
 	if n <= 0 {
 		return nil, nil
 	}
-	if from := offset - w.start; from >= 0 && from+int64(n) <= int64(len(w.buf)) {
-		return w.buf[from : from+int64(n)], nil
+
+	from := offset - w.start
+	to := from + int64(n)
+	if from >= 0 && to <= int64(len(w.buf)) {
+		return w.buf[from:to], nil
 	}
-	want := int(min(int64(max(n, scanBuffer)), w.size-offset))
+
+	// Refill the buffer from offset on.
+	remaining := w.size - offset
+	want := int(min(int64(max(n, scanBuffer)), remaining))
 	if cap(w.buf) < want {
 		w.buf = make([]byte, want)
 	}
-	w.buf, w.start = w.buf[:want], offset
+	w.buf = w.buf[:want]
+	w.start = offset
 	if _, err := w.file.ReadAt(w.buf, offset); err != nil {
 		w.buf = w.buf[:0]
 		return nil, err
@@ -51,13 +58,16 @@ func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedR
 		case err != nil:
 			return "", readError(s.path, s.End, err)
 		case flaw != nil:
-			return s.classifyTail(w, flaw, reached && !exact)
+			mayBeTorn := reached && !exact
+			return s.classifyTail(w, flaw, mayBeTorn)
 		}
 		reached = reached || s.seal == known
 	}
+
 	switch {
 	case !reached:
-		return "", damagef(s.path, s.End, "the file ends, but its recorded contents reach offset %d: it is truncated or an outdated copy", known.End)
+		return "", damagef(s.path, s.End,
+			"the file ends, but its recorded contents reach offset %d: it is truncated or an outdated copy", known.End)
 	case exact && (s.seal != known || s.marked):
 		return "", damagef(s.path, known.End, "unexpected data after the end of a sealed segment")
 	case s.marked:
@@ -80,6 +90,7 @@ func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err 
 	case g.seq != s.Seq+1 || g.prev != s.Sum:
 		return nil, damagef(s.path, s.End, "found group %d instead of the successor of group %d", g.seq, s.Seq)
 	}
+
 	s.manifest = max(s.manifest, g.manifest)
 	switch {
 	case g.isMark():
@@ -88,6 +99,7 @@ func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err 
 	case g.length > maxBody:
 		return errLarge, nil
 	}
+
 	body, err := w.at(s.End+groupHeader, int(g.length))
 	if err != nil {
 		return nil, err
@@ -98,9 +110,13 @@ func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err 
 	if crc32.Checksum(body, castagnoli) != g.bodySum {
 		return errGroupBody, nil
 	}
+
 	begin := s.End + groupHeader
 	s.seal = seal{End: begin + int64(g.length), Seq: g.seq, Sum: g.sum}
-	if err := g.records(body, func(r record, at int) { each(scannedRecord{r, begin + int64(at)}) }); err != nil {
+	err = g.records(body, func(r record, at int) {
+		each(scannedRecord{record: r, offset: begin + int64(at)})
+	})
+	if err != nil {
 		return nil, damagef(s.path, begin, "%v, although the group's checksum is valid", err)
 	}
 	return nil, nil
@@ -118,6 +134,7 @@ func (s *segment) classifyTail(w *scanReader, flaw error, mayBeTorn bool) (strin
 	case flaw == nil:
 		flaw = errNoGroup
 	}
+
 	switch {
 	case later >= 0:
 		return "", damagef(s.path, s.End, "%v, and a later group starts at offset %d", flaw, later)
@@ -135,6 +152,7 @@ func (s *segment) findLaterGroup(w *scanReader) (int64, error) {
 		if err != nil {
 			return -1, err
 		}
+
 		for at := 0; ; at++ {
 			next := bytes.Index(b[at:], []byte(groupMagic))
 			if next < 0 {
@@ -146,6 +164,7 @@ func (s *segment) findLaterGroup(w *scanReader) (int64, error) {
 				return offset + int64(at), nil
 			}
 		}
+
 		if len(b) < scanBuffer {
 			break
 		}

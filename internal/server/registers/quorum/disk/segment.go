@@ -18,10 +18,11 @@ import (
 const (
 	segmentMagic  = "dmallocR"
 	segmentFormat = 1
-	segmentFixed  = 44
+	segmentFixed  = 44 // the size of the header without the cluster name
 )
 
-// segment is one file of the log. Only the writer appends to it. It changes seal under the index's lock, because Stats reads it.
+// segment is one file of the log. Only the writer appends to it. The writer changes seal under the index's lock, because Stats
+// reads it.
 type segment struct {
 	number uint32
 	file   file
@@ -48,6 +49,7 @@ type seal struct {
 
 func segmentName(number uint32) string { return fmt.Sprintf("%08d.reg", number) }
 
+// parseSegmentName is the inverse of segmentName.
 func parseSegmentName(name string) (uint32, bool) {
 	digits, ok := strings.CutSuffix(name, ".reg")
 	if !ok {
@@ -60,7 +62,7 @@ func parseSegmentName(name string) (uint32, bool) {
 // header encodes the segment's header. It also sets s.start, and sets s.seal to that of an empty segment.
 func (s *segment) header(id Identity) []byte {
 	le := binary.LittleEndian
-	b := append([]byte(segmentMagic), 0, 0, 0, 0)
+	b := append([]byte(segmentMagic), 0, 0, 0, 0) // the checksum is set below
 	b = le.AppendUint16(b, uint16(segmentFixed+len(id.Cluster)))
 	b = le.AppendUint16(b, segmentFormat)
 	b = le.AppendUint32(b, s.number)
@@ -69,8 +71,10 @@ func (s *segment) header(id Identity) []byte {
 	b = le.AppendUint64(b, id.Incarnation)
 	b = le.AppendUint64(b, s.nonce)
 	b = append(b, id.Cluster...)
+
 	sum := crc32.Checksum(b[12:], castagnoli)
 	le.PutUint32(b[8:], sum)
+
 	s.start = int64(len(b))
 	s.seal = seal{End: s.start, Sum: sum}
 	return b
@@ -82,8 +86,10 @@ func (s *segment) parseHeader(b []byte, id Identity) string {
 	if len(b) < segmentFixed || string(b[:8]) != segmentMagic {
 		return "the segment header is missing"
 	}
+
 	size := int(le.Uint16(b[12:]))
-	if size < segmentFixed || size > len(b) || crc32.Checksum(b[12:size], castagnoli) != le.Uint32(b[8:]) {
+	validSize := size >= segmentFixed && size <= len(b)
+	if !validSize || crc32.Checksum(b[12:size], castagnoli) != le.Uint32(b[8:]) {
 		return "segment header checksum mismatch"
 	}
 	if v := le.Uint16(b[14:]); v != segmentFormat {
@@ -92,11 +98,18 @@ func (s *segment) parseHeader(b []byte, id Identity) string {
 	if n := le.Uint32(b[16:]); n != s.number {
 		return fmt.Sprintf("the file contains segment %d, but is named as segment %d", n, s.number)
 	}
-	s.nonce, s.prev = le.Uint64(b[36:]), le.Uint32(b[20:])
+
+	// Encode the header that this store would have written. If it differs, the identity is the only possible cause.
+	s.nonce = le.Uint64(b[36:])
+	s.prev = le.Uint32(b[20:])
 	want := s.header(id)
 	if !bytes.Equal(want, b[:size]) {
-		return fmt.Sprintf("the segment belongs to %s, not to %s",
-			Identity{string(b[segmentFixed:size]), message.NodeID(le.Uint32(b[24:])), le.Uint64(b[28:])}, id)
+		owner := Identity{
+			Cluster:     string(b[segmentFixed:size]),
+			Node:        message.NodeID(le.Uint32(b[24:])),
+			Incarnation: le.Uint64(b[28:]),
+		}
+		return fmt.Sprintf("the segment belongs to %s, not to %s", owner, id)
 	}
 	return ""
 }
@@ -111,12 +124,14 @@ func (s *segment) read(e entry) ([]byte, error) {
 	if _, err := s.file.ReadAt(b, int64(e.offset)); err != nil {
 		return nil, err
 	}
+
 	r, err := parseRecord(b)
 	if err != nil {
 		return nil, damagef(s.path, int64(e.offset), "%v", err)
 	}
 	if r.id != e.id || r.tag != e.tag || len(r.value) != int(e.size) {
-		return nil, damagef(s.path, int64(e.offset), "found the wrong record (%s, tag %s), expected (%s, tag %s)", r.id, r.tag, e.id, e.tag)
+		return nil, damagef(s.path, int64(e.offset),
+			"found the wrong record (%s, tag %s), expected (%s, tag %s)", r.id, r.tag, e.id, e.tag)
 	}
 	return r.value, nil
 }

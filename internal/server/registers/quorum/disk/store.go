@@ -36,15 +36,19 @@ type Store struct {
 	// Only the writer uses these fields.
 	current  *segment // the newest segment
 	manifest manifest
-	buf      []byte
-	taken    []op
-	winners  map[message.RegisterID]int
-	entries  []entry
+	buf      []byte                     // the group that is being built
+	taken    []op                       // the ops that the writer took from the queue last
+	winners  map[message.RegisterID]int // for each register, the index in the batch of the put to write
+	entries  []entry                    // for the records in buf
 
 	blobs atomic.Pointer[map[string][]byte] // the named blobs; the map is replaced, never modified
 
-	syncs, records, moved, compactions atomic.Uint64
-	full                               atomic.Bool
+	// See Stats.
+	syncs       atomic.Uint64
+	records     atomic.Uint64
+	moved       atomic.Uint64
+	compactions atomic.Uint64
+	full        atomic.Bool
 }
 
 // Put stores a value if its tag is higher than every stored or queued tag of the register. It calls done exactly once, with nil
@@ -60,12 +64,24 @@ func (s *Store) Put(r message.RegisterID, t message.Tag, value []byte, done func
 // put fails with Unavailable and writes nothing: the client may have given up, and others may have written in the meantime.
 func (s *Store) PutSince(since stall.Moment, r message.RegisterID, t message.Tag, value []byte, done func(error)) {
 	shard, err := s.index.shardOf(r)
-	if err == nil && len(value) > MaxValue {
-		err = message.Errorf(message.InvalidArgument, "the value is %d bytes, but the limit for %s is %d", len(value), r, MaxValue)
+	if err != nil {
+		done(err)
+		return
 	}
-	if err == nil {
-		err = s.queue.add(op{id: r, tag: t, value: value, shard: shard, since: since, done: done}, false)
+	if len(value) > MaxValue {
+		done(message.Errorf(message.InvalidArgument, "the value is %d bytes, but the limit for %s is %d", len(value), r, MaxValue))
+		return
 	}
+
+	put := op{
+		id:    r,
+		tag:   t,
+		value: value,
+		shard: shard,
+		since: since,
+		done:  done,
+	}
+	err = s.queue.add(put, false)
 	if err != nil {
 		done(err)
 	}
@@ -78,6 +94,7 @@ func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 		if err := s.terminalErr.Load(); err != nil {
 			return Record{}, false, *err
 		}
+
 		e, segment, ok := s.index.find(r)
 		if !ok {
 			return Record{}, false, nil
@@ -86,10 +103,12 @@ func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 		if have.Size > maxSize {
 			return have, true, nil
 		}
+
 		if value, ok := s.cache.get(e); ok {
 			have.Value = value
 			return have, true, nil
 		}
+
 		value, err := segment.read(e)
 		if errors.Is(err, os.ErrClosed) {
 			continue // compaction has moved the record and closed the segment
@@ -112,12 +131,14 @@ func (s *Store) Tag(r message.RegisterID) (message.Tag, int, bool) {
 // List returns up to limit registers in order, starting at from, of the shards that want accepts. A nil want accepts all shards.
 // Concurrent changes may or may not be included.
 func (s *Store) List(from message.RegisterID, limit int, want func(shard int) bool) []Entry {
-	var all []Entry
 	if limit <= 0 {
 		return nil
 	}
+
+	var all []Entry
 	s.index.walk(from, func(e entry) bool {
-		if shard, err := s.index.shardOf(e.id); err == nil && (want == nil || want(shard)) {
+		shard, err := s.index.shardOf(e.id)
+		if err == nil && (want == nil || want(shard)) {
 			all = append(all, Entry{ID: e.id, Tag: e.tag, Size: int(e.size)})
 		}
 		return len(all) < limit
@@ -144,12 +165,16 @@ func (s *Store) Reset(name string, blob []byte, done func(error)) { s.putBlob(na
 
 func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) {
 	if name == "" || len(name) > maxBlobName || len(blob) > MaxValue {
-		done(message.Errorf(message.InvalidArgument, "invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d", len(blob), len(name), MaxValue, maxBlobName))
+		done(message.Errorf(message.InvalidArgument,
+			"invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d",
+			len(blob), len(name), MaxValue, maxBlobName))
 		return
 	}
+
 	blob = append([]byte{}, blob...)
 	save := func() error {
-		if _, err := s.forget(slices.Repeat([]bool{reset}, s.opts.Shards)); err != nil {
+		gone := slices.Repeat([]bool{reset}, s.opts.Shards) // all shards or none
+		if _, err := s.forget(gone); err != nil {
 			return err
 		}
 		return s.saveBlob(name, blob)
@@ -167,7 +192,8 @@ func (s *Store) Blob(name string) []byte { return (*s.blobs.Load())[name] }
 // A later put creates a register again.
 func (s *Store) DeleteShards(keep func() func(shard int) bool) (dropped int, err error) {
 	err = s.runInWriter(func() (err error) {
-		gone, keeps := make([]bool, s.opts.Shards), keep()
+		gone := make([]bool, s.opts.Shards)
+		keeps := keep()
 		for i := range gone {
 			gone[i] = !keeps(i)
 		}
@@ -178,9 +204,10 @@ func (s *Store) DeleteShards(keep func() func(shard int) bool) (dropped int, err
 }
 
 // runInWriter runs a function on the writer's goroutine, in queue order, and waits for its result.
-func (s *Store) runInWriter(alone func() error) error {
+func (s *Store) runInWriter(f func() error) error {
 	done := make(chan error, 1)
-	if err := s.queue.add(op{exclusive: alone, done: func(err error) { done <- err }}, true); err != nil {
+	job := op{exclusive: f, done: func(err error) { done <- err }}
+	if err := s.queue.add(job, true); err != nil {
 		return err
 	}
 	return <-done
@@ -189,14 +216,20 @@ func (s *Store) runInWriter(alone func() error) error {
 // Stats returns the store's current statistics.
 func (s *Store) Stats() Stats {
 	st := Stats{
-		Syncs: s.syncs.Load(), Records: s.records.Load(), Moved: s.moved.Load(), Compactions: s.compactions.Load(),
-		Full: s.full.Load(),
+		Syncs:       s.syncs.Load(),
+		Records:     s.records.Load(),
+		Moved:       s.moved.Load(),
+		Compactions: s.compactions.Load(),
+		Full:        s.full.Load(),
 	}
 	st.Queued, st.QueuedBytes = s.queue.load()
 	st.CacheBytes = s.cache.bytes.Load()
+
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
-	st.Registers, st.LiveBytes, st.Segments = s.index.tree.Len(), s.index.live, len(s.index.segments)
+	st.Registers = s.index.tree.Len()
+	st.LiveBytes = s.index.live
+	st.Segments = len(s.index.segments)
 	for _, segment := range s.index.segments {
 		st.DiskBytes += segment.End
 	}
@@ -209,7 +242,8 @@ func (s *Store) Failed() <-chan error { return s.failed }
 // fail puts the store in the permanently failed state. Only the writer calls it.
 func (s *Store) fail(doing string, err error) error {
 	broken := brokenError(s.dir, doing, err)
-	if s.terminalErr.CompareAndSwap(nil, &broken) {
+	first := s.terminalErr.CompareAndSwap(nil, &broken)
+	if first {
 		s.opts.Log.Error("the register disk failed", "dir", s.dir, "doing", doing, "error", err)
 		s.failed <- broken
 	}
@@ -223,6 +257,7 @@ func (s *Store) Close() error {
 		s.queue.close(closedError(s.dir))
 		close(s.stop)
 		s.tasks.Wait()
+
 		why := closedError(s.dir)
 		s.terminalErr.CompareAndSwap(nil, &why)
 		s.closeErr = s.closeFiles()
@@ -230,6 +265,7 @@ func (s *Store) Close() error {
 	return s.closeErr
 }
 
+// closeFiles closes the segments and releases the directory's lock.
 func (s *Store) closeFiles() error {
 	var errs []error
 	s.index.mu.RLock()

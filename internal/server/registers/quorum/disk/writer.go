@@ -18,15 +18,18 @@ func (s *Store) writeLoop() {
 		if len(s.taken) == 0 {
 			break
 		}
+
 		for rest := s.taken; len(rest) > 0; {
 			n := batchLen(rest)
 			s.runBatch(rest[:n])
 			s.queue.finish(rest[:n])
 			rest = rest[n:]
 		}
+
 		wait.Signal(s.wakeCompactor)
 		s.writeMark()
 	}
+
 	if s.terminalErr.Load() == nil {
 		s.sealOnClose()
 	}
@@ -37,10 +40,12 @@ func batchLen(ops []op) int {
 	if ops[0].exclusive != nil {
 		return 1
 	}
+
 	size := int64(0)
 	for i, o := range ops {
 		size += recordSize(len(o.value))
-		if o.exclusive != nil || i > 0 && size > maxGroupBytes || i == maxGroupRecords {
+		tooLarge := i > 0 && size > maxGroupBytes // the first put always fits
+		if o.exclusive != nil || tooLarge || i == maxGroupRecords {
 			return i
 		}
 	}
@@ -50,13 +55,15 @@ func batchLen(ops []op) int {
 // runBatch executes a batch and calls its done callbacks.
 func (s *Store) runBatch(ops []op) {
 	var err error
-	switch broken := s.terminalErr.Load(); {
+	broken := s.terminalErr.Load()
+	switch {
 	case broken != nil:
 		err = *broken
 	case ops[0].exclusive != nil:
 		err = s.handleWriteError("write the manifest", ops[0].exclusive())
 	default:
-		if ops = s.rejectStalled(ops); len(ops) > 0 {
+		ops = s.rejectStalled(ops)
+		if len(ops) > 0 {
 			s.putAll(ops)
 		}
 		return
@@ -76,13 +83,15 @@ func (s *Store) rejectStalled(ops []op) []op {
 	if oldest == noStallCheck || !s.opts.Stalls.StalledSince(oldest) {
 		return ops
 	}
+
 	var rest []op
 	for _, o := range ops {
 		if o.since == noStallCheck {
 			rest = append(rest, o)
 			continue
 		}
-		o.done(message.Errorf(message.Unavailable, "the node stalled while the write was queued for the disk; nothing was changed; send it again"))
+		o.done(message.Errorf(message.Unavailable,
+			"the node stalled while the write was queued for the disk; nothing was changed; send it again"))
 	}
 	return rest
 }
@@ -99,7 +108,9 @@ func (s *Store) handleWriteError(doing string, err error) error {
 	case !isDiskFull(err):
 		return s.fail(doing, err)
 	}
-	if !s.full.Swap(true) {
+
+	wasFull := s.full.Swap(true)
+	if !wasFull {
 		s.opts.Log.Warn("the register disk is full; rejecting writes", "dir", s.dir, "error", err)
 	}
 	return fullError(s.dir, err)
@@ -108,35 +119,24 @@ func (s *Store) handleWriteError(doing string, err error) error {
 // putAll writes a batch of puts as one group. For each register, it writes only the put with the highest tag, and only if that
 // tag is higher than the durable one.
 func (s *Store) putAll(ops []op) {
-	if len(s.winners) > 1024 {
-		s.winners = nil // clearing a map takes time proportional to its peak size
-	}
-	if s.winners == nil {
-		s.winners = make(map[message.RegisterID]int)
-	}
-	clear(s.winners)
-	for i := range ops {
-		o := &ops[i]
-		if best, ok := s.winners[o.id]; ok {
-			if o.tag.Compare(ops[best].tag) > 0 {
-				s.winners[o.id] = i
-			}
-		} else if o.tag.Compare(s.index.tag(o.id)) > 0 {
-			s.winners[o.id] = i
-		}
-	}
+	s.chooseWinners(ops)
+
 	s.beginGroup()
 	for i := range ops {
-		if o := &ops[i]; s.wins(i, o.id) {
+		o := &ops[i]
+		if s.wins(i, o.id) {
 			s.addRecord(o.id, o.tag, o.value)
 		}
 	}
+
 	var err error
 	if n := len(s.entries); n > 0 {
-		if err = s.handleWriteError("write a group", s.commitGroup()); err == nil {
+		err = s.handleWriteError("write a group", s.commitGroup())
+		if err == nil {
 			s.records.Add(uint64(n))
 		}
 	}
+
 	s.opts.BatchReplies(func() {
 		for i := range ops {
 			// If the group has a record for the register, all of the register's puts get the group's result. Otherwise the put
@@ -151,6 +151,31 @@ func (s *Store) putAll(ops []op) {
 	})
 }
 
+// chooseWinners sets s.winners to the puts of the batch that must be written.
+func (s *Store) chooseWinners(ops []op) {
+	if len(s.winners) > 1024 {
+		s.winners = nil // clearing a map takes time proportional to its peak size
+	}
+	if s.winners == nil {
+		s.winners = make(map[message.RegisterID]int)
+	}
+	clear(s.winners)
+
+	for i := range ops {
+		o := &ops[i]
+		var highest message.Tag
+		if best, ok := s.winners[o.id]; ok {
+			highest = ops[best].tag
+		} else {
+			highest = s.index.tag(o.id)
+		}
+		if o.tag.Compare(highest) > 0 {
+			s.winners[o.id] = i
+		}
+	}
+}
+
+// wins reports whether the put at index i of the batch is the one to write for register r.
 func (s *Store) wins(i int, r message.RegisterID) bool {
 	best, ok := s.winners[r]
 	return ok && best == i
@@ -167,7 +192,12 @@ func (s *Store) beginGroup() {
 
 // addRecord appends a record to the group. Its entry's offset is relative to the group until publish.
 func (s *Store) addRecord(r message.RegisterID, t message.Tag, value []byte) {
-	s.entries = append(s.entries, entry{id: r, tag: t, offset: uint32(len(s.buf)), size: uint32(len(value))})
+	s.entries = append(s.entries, entry{
+		id:     r,
+		tag:    t,
+		offset: uint32(len(s.buf)),
+		size:   uint32(len(value)),
+	})
 	s.buf = appendRecord(s.buf, r, t, value)
 }
 
@@ -176,48 +206,63 @@ func (s *Store) addRecord(r message.RegisterID, t message.Tag, value []byte) {
 func (s *Store) segmentLimit() int64 {
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
-	return min(s.opts.SegmentSize, max(minSegmentSize, segmentMultiple*s.index.live))
+	scaled := max(minSegmentSize, segmentMultiple*s.index.live)
+	return min(s.opts.SegmentSize, scaled)
 }
 
 // commitGroup makes the group in the buffer durable and then visible (DISK1).
 func (s *Store) commitGroup() error {
-	if c := s.current; c.Seq > 0 && c.End+int64(len(s.buf)) > s.segmentLimit() {
+	// An empty segment accepts a group of any size.
+	hasGroups := s.current.Seq > 0
+	newEnd := s.current.End + int64(len(s.buf))
+	if hasGroups && newEnd > s.segmentLimit() {
 		if err := s.rotate(s.manifest); err != nil {
 			return err
 		}
 	}
-	c := s.current
+
+	seg := s.current
 	body := s.buf[groupHeader:]
-	g := group{seq: c.Seq + 1, length: uint32(len(body)), count: uint32(len(s.entries)), prev: c.Sum, bodySum: crc32.Checksum(body, castagnoli), manifest: s.manifest.Serial}
-	g.putHeader(s.buf, c.nonce, c.End)
+	g := group{
+		seq:      seg.Seq + 1,
+		length:   uint32(len(body)),
+		count:    uint32(len(s.entries)),
+		prev:     seg.Sum,
+		bodySum:  crc32.Checksum(body, castagnoli),
+		manifest: s.manifest.Serial,
+	}
+	g.putHeader(s.buf, seg.nonce, seg.End)
+
 	begun := time.Now()
-	if _, err := c.file.WriteAt(s.buf, c.End); err != nil {
-		return s.undoWrite(c, err)
+	if _, err := seg.file.WriteAt(s.buf, seg.End); err != nil {
+		return s.undoWrite(seg, err)
 	}
 	if !plantedUnsynced {
-		if err := c.file.Sync(); err != nil {
+		if err := seg.file.Sync(); err != nil {
 			return asSyncError(err)
 		}
 	}
+
 	s.syncs.Add(1)
 	s.opts.Synced(time.Since(begun), len(s.entries))
-	if s.full.Swap(false) {
+	wasFull := s.full.Swap(false)
+	if wasFull {
 		s.opts.Log.Info("the register disk has free space again", "dir", s.dir)
 	}
-	s.publish(c, g)
+	s.publish(seg, g)
 	return nil
 }
 
 // undoWrite truncates a partial write if why means that the disk is full. It syncs the truncation, because the segment may be
 // sealed next, and a sealed segment must have no trailing data.
-func (s *Store) undoWrite(c *segment, why error) error {
+func (s *Store) undoWrite(seg *segment, why error) error {
 	if !isDiskFull(why) {
 		return why
 	}
-	c.marked = false
-	err := c.file.Truncate(c.End)
+	seg.marked = false
+	err := seg.file.Truncate(seg.End)
 	if err == nil {
-		err = c.file.Sync()
+		err = seg.file.Sync()
 	}
 	if err != nil {
 		return asSyncError(errors.Join(why, err))
@@ -225,14 +270,18 @@ func (s *Store) undoWrite(c *segment, why error) error {
 	return why
 }
 
-func (s *Store) publish(c *segment, g group) {
+// publish makes a durable group visible: it advances the segment's seal, and adds the group's records to the index.
+func (s *Store) publish(seg *segment, g group) {
 	s.index.mu.Lock()
 	defer s.index.mu.Unlock()
-	begin := uint32(c.End)
-	c.seal = seal{End: c.End + groupHeader + int64(g.length), Seq: g.seq, Sum: g.sum}
-	c.marked = false
+
+	begin := uint32(seg.End)
+	seg.seal = seal{End: seg.End + groupHeader + int64(g.length), Seq: g.seq, Sum: g.sum}
+	seg.marked = false
+
 	for _, e := range s.entries {
-		e.number, e.offset = c.number, e.offset+begin
+		e.number = seg.number
+		e.offset += begin
 		shard, err := s.index.shardOf(e.id)
 		if err != nil {
 			continue // unreachable: Put rejects such a register
@@ -244,19 +293,26 @@ func (s *Store) publish(c *segment, g group) {
 // writeMark writes the header of an empty group at the position of the next group, if the writer is idle; see doc.go. A mark need
 // not be durable, so a full disk is ignored.
 func (s *Store) writeMark() {
-	c := s.current
-	if s.terminalErr.Load() != nil || c.marked && c.manifest == s.manifest.Serial || s.full.Load() || !s.queue.idle() {
+	seg := s.current
+	if s.terminalErr.Load() != nil {
 		return
 	}
+	upToDate := seg.marked && seg.manifest == s.manifest.Serial
+	if upToDate || s.full.Load() || !s.queue.idle() {
+		return
+	}
+
 	var b [groupHeader]byte
-	g := group{seq: c.Seq + 1, prev: c.Sum, manifest: s.manifest.Serial}
-	g.putHeader(b[:], c.nonce, c.End)
-	_, err := c.file.WriteAt(b[:], c.End)
+	g := group{seq: seg.Seq + 1, prev: seg.Sum, manifest: s.manifest.Serial}
+	g.putHeader(b[:], seg.nonce, seg.End)
+	_, err := seg.file.WriteAt(b[:], seg.End)
 	if err != nil {
-		if err = s.undoWrite(c, err); !isDiskFull(err) {
+		err = s.undoWrite(seg, err)
+		if !isDiskFull(err) {
 			_ = s.fail("write a mark", err)
 		}
 		return
 	}
-	c.marked, c.manifest = true, s.manifest.Serial
+	seg.marked = true
+	seg.manifest = s.manifest.Serial
 }
