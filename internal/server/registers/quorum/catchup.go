@@ -242,7 +242,12 @@ func (k *Server) fetchRows(
 }
 
 // pullRegister fetches a register that a peer has listed with the given tag, and stores it.
-func (k *Server) pullRegister(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
+func (k *Server) pullRegister(
+	ctx context.Context,
+	peer message.Member,
+	id message.RegisterID,
+	listed message.Tag,
+) error {
 	get := k.fetchValue
 	if k.signing != nil {
 		get = k.fetchSigned
