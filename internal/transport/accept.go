@@ -31,10 +31,13 @@ func (t *Transport) acceptLoop() {
 			continue
 		}
 		backoff = 0
-		if t.handshakes.Add(nc) {
+
+		evicted := t.handshakes.Add(nc)
+		if evicted {
 			t.count(handshakesEvicted)
 		}
-		if !t.spawn(func() { t.serve(nc) }) {
+		started := t.spawn(func() { t.serve(nc) })
+		if !started {
 			t.handshakes.Remove(nc)
 			_ = nc.Close()
 		}
@@ -44,22 +47,37 @@ func (t *Transport) acceptLoop() {
 // serve performs the handshake on an accepted connection, and then serves it until it closes.
 func (t *Transport) serve(raw net.Conn) {
 	since := t.cfg.Stalls.Now() // taken before the handshake, so it precedes every request
-	defer deadpeer.Watch(raw)()
+	stopWatching := deadpeer.Watch(raw)
+	defer stopWatching()
+
 	nc, h, ok := t.serverHandshake(raw)
 	if !ok {
 		_ = raw.Close()
 		return
 	}
 	defer t.numAccepted.Add(-1)
-	c := &conn{t: t, nc: nc, node: h.from, role: h.role, incarnation: h.incarnation, class: h.class,
-		queue: newQueue(t.cfg.Limits.queueSize(h.class)), address: nc.RemoteAddr().String(), credential: h.credentials.name}
+
+	c := &conn{
+		t:           t,
+		nc:          nc,
+		node:        h.from,
+		role:        h.role,
+		incarnation: h.incarnation,
+		class:       h.class,
+		queue:       newQueue(t.cfg.Limits.queueSize(h.class)),
+		address:     nc.RemoteAddr().String(),
+		credential:  h.credentials.name,
+	}
 	if c.class == classMessage {
 		c.user = t.localCaller(nc)
 	}
-	if valid := h.credentials.valid; valid != nil { // AUTH4
-		defer context.AfterFunc(valid, func() { c.close(errRevoked) })()
+	if valid := h.credentials.valid; valid != nil {
+		// Close the connection if its token is revoked (AUTH4).
+		stop := context.AfterFunc(valid, func() { c.close(errRevoked) })
+		defer stop()
 	}
 	c.since.Store(int64(since))
+
 	if h.from == message.NoNode {
 		c.layouts = newLayoutProbe(c)
 	}
@@ -70,13 +88,16 @@ func (t *Transport) serve(raw net.Conn) {
 			c.link.dialers[i].reset(false) // the node is up, so stop backing off
 		}
 	}
+
 	if c.class == classMessage {
-		defer t.trackInbound(c)()
+		untrack := t.trackInbound(c)
+		defer untrack()
 		if c.link != nil {
 			c.link.accepted.Store(c)
 			defer c.link.accepted.CompareAndSwap(c, nil)
 		}
 	}
+
 	_ = c.run(t.ctx) // no local request depends on an accepted connection; the dialer reports the failure
 	t.oldClients.disconnected(c.release)
 }
@@ -92,13 +113,18 @@ type acceptedHello struct {
 // and the exchange of hellos. Until it succeeds, the peer costs only a few bytes and the TLS state.
 func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool) {
 	defer t.handshakes.Remove(raw)
+
 	closed := make(chan struct{})
-	stop := context.AfterFunc(t.ctx, func() { defer close(closed); _ = raw.Close() })
+	stop := context.AfterFunc(t.ctx, func() {
+		defer close(closed)
+		_ = raw.Close()
+	})
 	defer func() {
 		if !stop() {
 			<-closed
 		}
 	}()
+
 	if err := raw.SetDeadline(time.Now().Add(t.cfg.Limits.HandshakeTimeout)); err != nil {
 		return nil, acceptedHello{}, false
 	}
@@ -106,55 +132,12 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	if !ok {
 		return nil, acceptedHello{}, false
 	}
-	h, err := readHello(nc)
-	var why *message.Error
-	var bad *FrameError
-	var creds credentials
-	switch {
-	case errors.Is(err, errHTTP):
-		if !t.answerHealthCheck(nc, nil) {
-			t.count(hellosRefused)
-			t.refuseHTTP(nc)
-		}
-		return nil, acceptedHello{}, false
-	case errors.As(err, &bad):
-		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
-	case err != nil: // the peer disconnected, timed out or sent a refusal, so there is no point in replying
-		t.count(hellosRefused)
-		return nil, acceptedHello{}, false
-	default:
-		if creds, err = t.authenticate(nc, h); err != nil { // the peer has been told why
-			if message.CodeOf(err) == message.Forbidden {
-				t.refused(nc, "", err)
-			}
-			t.count(hellosRefused)
-			return nil, acceptedHello{}, false
-		}
-		if why = t.checkHello(h); why == nil {
-			why = t.checkDialerCertificate(nc, h)
-		}
-		if why == nil && creds.access != message.Admin && h.from != message.NoNode {
-			why = message.Errorf(message.Forbidden, "the token has the role %s, but a node requires admin; use a token without a role", creds.access)
-		}
-	}
-	if why == nil && int(t.numAccepted.Add(1)) > t.cfg.Limits.Connections {
-		t.numAccepted.Add(-1)
-		why = message.Errorf(message.Busy, "node %s has reached its limit of %d connections; close some and try again", t.cfg.Self, t.cfg.Limits.Connections)
-	}
-	if why != nil {
-		if t.count(hellosRefused); why.Code == message.Forbidden {
-			t.refused(nc, creds.name, why)
-		}
-		refuse(nc, refusalFrame(t.cfg.Self, why))
+	h, creds, ok := t.admitDialer(nc)
+	if !ok {
 		return nil, acceptedHello{}, false
 	}
-	own := hello{from: t.cfg.Self, to: h.from, version: Version, class: h.class, cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation}
-	var tokens []byte
-	if creds.sameUser && h.from == message.NoNode && h.to == message.NoNode { // Identify
-		own.class |= tokensFollow
-		tokens = appendTokens(nil, t.cfg.Guard.Tokens())
-	}
-	_, err = nc.Write(append(own.frame().append(nil), tokens...))
+
+	err := t.answerHello(nc, h, creds)
 	if err == nil {
 		err = nc.SetDeadline(time.Time{})
 	}
@@ -162,7 +145,113 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		t.numAccepted.Add(-1)
 		return nil, acceptedHello{}, false
 	}
-	return nc, acceptedHello{h, t.peerRole(nc, h, creds.access), creds}, true
+	return nc, acceptedHello{hello: h, role: t.peerRole(nc, h, creds.access), credentials: creds}, true
+}
+
+// admitDialer reads the dialer's hello, authenticates the dialer, and decides whether to accept the connection. If so, it counts
+// the connection in t.numAccepted. Otherwise it tells the dialer why, where that is possible.
+func (t *Transport) admitDialer(nc net.Conn) (hello, credentials, bool) {
+	h, err := readHello(nc)
+	if err != nil {
+		t.handleBadHello(nc, err)
+		return hello{}, credentials{}, false
+	}
+
+	creds, err := t.authenticate(nc, h)
+	if err != nil { // the peer has been told why
+		if message.CodeOf(err) == message.Forbidden {
+			t.refused(nc, "", err)
+		}
+		t.count(hellosRefused)
+		return hello{}, credentials{}, false
+	}
+
+	why := t.checkDialer(nc, h, creds)
+	if why == nil {
+		why = t.reserveConnection()
+	}
+	if why != nil {
+		t.sendRefusal(nc, creds.name, why)
+		return hello{}, credentials{}, false
+	}
+	return h, creds, true
+}
+
+// handleBadHello answers a peer for which readHello has failed with err.
+func (t *Transport) handleBadHello(nc net.Conn, err error) {
+	var bad *FrameError
+	switch {
+	case errors.Is(err, errHTTP):
+		answered := t.answerHealthCheck(nc, nil)
+		if !answered {
+			t.count(hellosRefused)
+			t.refuseHTTP(nc)
+		}
+	case errors.As(err, &bad):
+		why := message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
+		t.sendRefusal(nc, "", why)
+	default: // the peer disconnected, timed out or sent a refusal, so there is no point in replying
+		t.count(hellosRefused)
+	}
+}
+
+// checkDialer returns the reason to refuse an authenticated dialer, or nil if its hello is acceptable and matches its credentials.
+func (t *Transport) checkDialer(nc net.Conn, h hello, creds credentials) *message.Error {
+	if why := t.checkHello(h); why != nil {
+		return why
+	}
+	if why := t.checkDialerCertificate(nc, h); why != nil {
+		return why
+	}
+	if creds.access != message.Admin && h.from != message.NoNode {
+		return message.Errorf(message.Forbidden,
+			"the token has the role %s, but a node requires admin; use a token without a role", creds.access)
+	}
+	return nil
+}
+
+// reserveConnection counts one more accepted connection, or returns an error if that would exceed Limits.Connections.
+func (t *Transport) reserveConnection() *message.Error {
+	accepted := int(t.numAccepted.Add(1))
+	if accepted > t.cfg.Limits.Connections {
+		t.numAccepted.Add(-1)
+		return message.Errorf(message.Busy,
+			"node %s has reached its limit of %d connections; close some and try again", t.cfg.Self, t.cfg.Limits.Connections)
+	}
+	return nil
+}
+
+// sendRefusal counts and reports a refused hello, and sends the reason to the dialer.
+func (t *Transport) sendRefusal(nc net.Conn, credential string, why *message.Error) {
+	t.count(hellosRefused)
+	if why.Code == message.Forbidden {
+		t.refused(nc, credential, why)
+	}
+	refuse(nc, refusalFrame(t.cfg.Self, why))
+}
+
+// answerHello sends the listener's hello in reply to h. If the dialer runs as this Unix user and is calling Identify, the node's
+// tokens follow the hello.
+func (t *Transport) answerHello(nc net.Conn, h hello, creds credentials) error {
+	own := hello{
+		from:        t.cfg.Self,
+		to:          h.from,
+		version:     Version,
+		class:       h.class,
+		cluster:     t.cfg.Cluster,
+		incarnation: t.cfg.Incarnation,
+	}
+
+	var tokens []byte
+	identifying := h.from == message.NoNode && h.to == message.NoNode
+	if creds.sameUser && identifying {
+		own.class |= tokensFollow
+		tokens = appendTokens(nil, t.cfg.Guard.Tokens())
+	}
+
+	b := own.frame().append(nil)
+	_, err := nc.Write(append(b, tokens...))
+	return err
 }
 
 // refuse sends the refusal f, and drains the connection so that the peer receives it.
@@ -175,7 +264,12 @@ func refuse(nc net.Conn, f *frame) {
 // drain half-closes nc and discards a bounded amount of input. Closing a socket with unread data resets the connection, and the
 // peer could then lose the last bytes that were sent to it.
 func drain(nc net.Conn) {
-	if half, ok := nc.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, nc, segmentSize)
+	half, ok := nc.(interface{ CloseWrite() error })
+	if !ok {
+		return
 	}
+	if err := half.CloseWrite(); err != nil {
+		return
+	}
+	_, _ = io.CopyN(io.Discard, nc, segmentSize)
 }

@@ -22,18 +22,19 @@ func (t *Transport) certifiedAccess(nc net.Conn) message.Access {
 	if t.cfg.TLS == nil || t.cfg.TLS.Access == nil {
 		return message.Admin
 	}
-	return t.cfg.TLS.Access(nc.(tlsConn).ConnectionState().PeerCertificates[0])
+	return t.cfg.TLS.Access(peerCertificate(nc))
 }
 
 // authorize refuses a request that its sender's role does not permit (TRANSPORT12).
 func (t *Transport) authorize(from Role, m *message.Message) error {
-	has := from.Access()
-	if has == message.Admin {
+	access := from.Access()
+	if access == message.Admin {
 		return nil
 	}
+
 	credential := "token"
 	if t.cfg.TLS != nil {
 		credential = "certificate"
 	}
-	return has.Permit(m.Needs(), credential, "this operation")
+	return access.Permit(m.Needs(), credential, "this operation")
 }

@@ -37,9 +37,11 @@ func Funcs(alive func(), done func(*message.Message, error)) Sink { return &func
 // Ask sends m to a node without blocking, and reports the outcome to s, possibly before it returns. It sets m.Source and
 // m.Target, and does not retain m. The returned ID can be passed to Forget.
 func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint64) (id uint64) {
-	m.Source, m.Target = t.cfg.Self, to
+	m.Source = t.cfg.Self
+	m.Target = to
 	f := frame{kind: kindRequest, src: t.cfg.Self, dst: to}
-	id, e := t.sendRequest(&f, t.forWire(m), pendingRequest{sink: s, tag: tag, local: true})
+	pending := pendingRequest{sink: s, tag: tag, local: true}
+	id, e := t.sendRequest(&f, t.forWire(m), pending)
 	if e != nil {
 		s.Done(tag, nil, e)
 	}
@@ -49,17 +51,22 @@ func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint6
 // Tell sends a one-way message to a node. An error means that the message was dropped; nil does not mean that it will arrive. If
 // this side has no connection to the node but the node has dialed one, Tell uses that instead of opening a second one.
 func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
-	m.Source, m.Target = t.cfg.Self, to
+	m.Source = t.cfg.Self
+	m.Target = to
 	m = t.forWire(m)
 	l, e := t.nextLink(to)
 	if e != nil {
 		t.count(unroutable)
 		return e
 	}
+
 	f := &frame{kind: kindRequest, src: t.cfg.Self, dst: to}
-	if c := l.accepted.Load(); c != nil && l.node == to && !l.dialers[classMessage].connected() {
-		return t.sendOneWay(l, c.queue, f, m)
+	inbound := l.accepted.Load()
+	isNeighbor := l.node == to
+	if inbound != nil && isNeighbor && !l.dialers[classMessage].connected() {
+		return t.sendOneWay(l, inbound.queue, f, m)
 	}
+
 	q, e := l.dialers[classMessage].open()
 	if e != nil {
 		t.count(framesDropped)
@@ -74,7 +81,9 @@ func (t *Transport) sendOneWay(l *link, q *queue, f *frame, m *message.Message) 
 	if lost {
 		return nil
 	}
-	if v, _ := q.put(f, m, due); v != putOK {
+
+	result, _ := q.put(f, m, due)
+	if result != putOK {
 		t.count(framesDropped)
 		return unsent(f.dst, message.Busy, "the connection's send queue is full")
 	}
@@ -92,19 +101,32 @@ func (t *Transport) Forget(id uint64) {
 }
 
 // Start is like Ask, but takes callbacks, and returns a function that calls Forget.
-func (t *Transport) Start(to message.NodeID, m *message.Message, alive func(), done func(*message.Message, error)) (cancel func()) {
+func (t *Transport) Start(
+	to message.NodeID,
+	m *message.Message,
+	alive func(),
+	done func(*message.Message, error),
+) (cancel func()) {
 	id := t.Ask(to, m, Funcs(alive, done), 0)
 	return func() { t.Forget(id) }
 }
 
 // Call sends m to a node and waits for the reply. If the request fails or ctx ends first, the error is a *LinkError.
-func (t *Transport) Call(ctx context.Context, to message.NodeID, m *message.Message, alive func()) (*message.Message, error) {
+func (t *Transport) Call(
+	ctx context.Context,
+	to message.NodeID,
+	m *message.Message,
+	alive func(),
+) (*message.Message, error) {
 	type outcome struct {
 		m   *message.Message
 		err error
 	}
 	got := make(chan outcome, 1)
-	cancel := t.Start(to, m, alive, func(m *message.Message, err error) { got <- outcome{m, err} })
+	cancel := t.Start(to, m, alive, func(m *message.Message, err error) {
+		got <- outcome{m, err}
+	})
+
 	select {
 	case o := <-got:
 		return o.m, o.err
@@ -114,6 +136,7 @@ func (t *Transport) Call(ctx context.Context, to message.NodeID, m *message.Mess
 	}
 }
 
+// contextError returns the error for a request whose context ended while it waited for the reply.
 func contextError(ctx context.Context, to message.NodeID, text string) *LinkError {
 	code := message.Canceled
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -138,82 +161,106 @@ func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) 
 		e.To = f.dst
 		return 0, e
 	}
+
 	// Register the request before queuing it, because the reply may arrive before this function returns.
-	w.to, w.queue = f.dst, q
-	if !w.local || t.pending.numProxied.Load() > 0 { // only proxied requests expire, and reading the clock is the costliest step here
+	w.to = f.dst
+	w.queue = q
+	// Only proxied requests expire, so skip reading the clock, the costliest step here, while there are none.
+	if !w.local || t.pending.numProxied.Load() > 0 {
 		w.started = t.now()
 	}
+
 	q.registering.RLock() // makes unsentRequests wait until this request is either queued or rejected
-	id, v, lost, err := t.registerAndEnqueue(l, f, m, &w)
+	id, result, lost, err := t.registerAndEnqueue(l, f, m, &w)
 	q.registering.RUnlock()
-	if v == putOK {
-		if lost { // as on a real network, the sender does not learn of the loss
-			return id, nil
-		}
-		t.count(framesOut)
-		if q.inFlight.Load() <= maxInFlightForFlush {
-			q.flush()
-		} else {
-			q.notify() // more requests will probably be queued before the writer runs
-		}
+	if result != putOK {
+		return 0, t.enqueueError(l, q, f.dst, result, err)
+	}
+	if lost { // as on a real network, the sender does not learn of the loss
 		return id, nil
 	}
-	switch v {
+
+	t.count(framesOut)
+	if q.inFlight.Load() <= maxInFlightForFlush {
+		q.flush()
+	} else {
+		q.notify() // more requests will probably be queued before the writer runs
+	}
+	return id, nil
+}
+
+// enqueueError returns the error for a request that could not be added to q, the queue of link l. encodeErr is the cause of
+// putUnencodable.
+func (t *Transport) enqueueError(l *link, q *queue, to message.NodeID, result putResult, encodeErr error) *LinkError {
+	switch result {
 	case putTooManyPending:
-		return 0, unsent(f.dst, message.Busy, "%d requests are already in flight; wait for replies before sending more", t.cfg.Limits.Pending)
+		return unsent(to, message.Busy, "%d requests are already in flight; wait for replies before sending more", t.cfg.Limits.Pending)
 	case putUnencodable:
-		e = unsent(f.dst, message.InvalidArgument, "cannot encode the request")
-		e.Err = err
-		return 0, e
+		e := unsent(to, message.InvalidArgument, "cannot encode the request")
+		e.Err = encodeErr
+		return e
 	case putFull:
 		t.count(requestsRefused)
-		return 0, unsent(f.dst, message.Busy, "the send queue is full (%s); wait for replies before sending more", message.SizeText(uint64(q.maxBytes)))
+		size := message.SizeText(uint64(q.maxBytes))
+		return unsent(to, message.Busy, "the send queue is full (%s); wait for replies before sending more", size)
+	default: // putClosed
+		e := unsent(to, message.Unavailable, "the connection was just lost")
+		e.Err = l.dialers[classMessage].lastError()
+		return e
 	}
-	e = unsent(f.dst, message.Unavailable, "the connection was just lost")
-	e.Err = l.dialers[classMessage].lastError()
-	return 0, e
 }
 
 // registerAndEnqueue adds w to the pending table and the request to its queue. If either step fails, it leaves neither. lost
 // means that the frame was not queued but the caller must report no error: a link fault dropped it, or w has already been failed.
-func (t *Transport) registerAndEnqueue(l *link, f *frame, m *message.Message, w *pendingRequest) (id uint64, v putResult, lost bool, err error) {
+func (t *Transport) registerAndEnqueue(
+	l *link, f *frame, m *message.Message, w *pendingRequest,
+) (id uint64, result putResult, lost bool, err error) {
 	id, ok := t.pending.add(w)
 	if !ok {
 		return 0, putTooManyPending, false, nil
 	}
 	f.id = id
+
 	due, lost := l.schedule(f.kind)
 	if lost {
 		t.reportDropped(f, m)
+		if w.queue.isClosed() {
+			result = putClosed
+		}
+	} else {
+		result, err = w.queue.put(f, m, due)
 	}
-	switch {
-	case !lost:
-		v, err = w.queue.put(f, m, due)
-	case w.queue.isClosed():
-		v = putClosed
-	}
-	if v != putOK {
-		if _, mine := t.pending.remove(id); !mine { // another goroutine has already failed the request
-			v, lost = putOK, true
+
+	if result != putOK {
+		_, removed := t.pending.remove(id)
+		if !removed { // another goroutine has already failed the request
+			result = putOK
+			lost = true
 		}
 	}
-	return id, v, lost, err
+	return id, result, lost, err
 }
 
 // SendRaft queues a Raft batch, the concatenation of parts, for the given incarnation of a node. The caller must not modify the
 // parts afterward. An error means that the batch was dropped; nil does not mean that it will arrive.
 func (t *Transport) SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error {
-	f := &frame{kind: kindRaft, src: t.cfg.Self, dst: to, prefix: t.incarnationPrefix(incarnation)}
-	switch len(parts) {
-	case 0:
-	case 1:
-		f.payload = parts[0]
-	default:
-		f.payload, f.parts = parts[0], parts[1:]
+	f := &frame{
+		kind:   kindRaft,
+		src:    t.cfg.Self,
+		dst:    to,
+		prefix: t.incarnationPrefix(incarnation),
 	}
+	if len(parts) > 0 {
+		f.payload = parts[0]
+	}
+	if len(parts) > 1 {
+		f.parts = parts[1:]
+	}
+
 	if n := f.bodySize() - len(f.prefix); n > MaxRaft {
 		return unsent(to, message.InvalidArgument, "a Raft batch of %d bytes exceeds the limit of %d", n, MaxRaft)
 	}
+	// Do not return the result directly: a nil *LinkError is not a nil error.
 	if e := t.forward(f); e != nil {
 		return e
 	}
@@ -234,18 +281,22 @@ func (t *Transport) forward(f *frame) *LinkError {
 		t.count(unroutable)
 		return e
 	}
+
 	due, lost := l.schedule(f.kind)
 	if lost {
 		t.reportDropped(f, nil)
 		return nil
 	}
+
 	q, e := l.dialers[f.kind.class()].open()
 	if e != nil {
 		t.count(framesDropped)
 		e.To = f.dst
 		return e
 	}
-	if v, _ := q.put(f, nil, due); v != putOK {
+
+	result, _ := q.put(f, nil, due)
+	if result != putOK {
 		t.count(framesDropped)
 		return unsent(f.dst, message.Busy, "the send queue is full (%s)", message.SizeText(uint64(q.maxBytes)))
 	}
@@ -261,8 +312,9 @@ var errChunkRefused = errors.New("the node refused the chunk")
 
 func (w *chunkWaiter) alive(frame)       {}
 func (w *chunkWaiter) fail(e *LinkError) { w.result <- e }
+
 func (w *chunkWaiter) reply(f frame) {
-	if len(f.payload) != 1 || f.payload[0] != 1 {
+	if len(f.payload) != 1 || f.payload[0] != chunkAccepted {
 		w.result <- errChunkRefused
 		return
 	}
@@ -275,12 +327,20 @@ func (t *Transport) SendChunk(ctx context.Context, to message.NodeID, incarnatio
 	if len(payload) > MaxRaft {
 		return unsent(to, message.InvalidArgument, "a chunk of %d bytes exceeds the limit of %d", len(payload), MaxRaft)
 	}
+
 	w := &chunkWaiter{result: make(chan error, 1)}
-	f := &frame{kind: kindChunk, src: t.cfg.Self, dst: to, prefix: t.incarnationPrefix(incarnation), payload: payload}
+	f := &frame{
+		kind:    kindChunk,
+		src:     t.cfg.Self,
+		dst:     to,
+		prefix:  t.incarnationPrefix(incarnation),
+		payload: payload,
+	}
 	id, e := t.sendRequest(f, nil, pendingRequest{waiter: w, local: true})
 	if e != nil {
 		return e
 	}
+
 	timeout := time.NewTimer(2 * t.cfg.Limits.WriteTimeout)
 	defer timeout.Stop()
 	select {

@@ -29,11 +29,13 @@ func (c *conn) callerOf(role Role, m *message.Message) message.Caller {
 		return message.AnyCaller
 	case role != RoleNode && c.t.hasCredentials():
 		return message.AdminCaller
-	case fromNode && identified && m.Caller == message.AdminCaller: // the node means its own Unix user, who may not be ours
+	case fromNode && identified && m.Caller == message.AdminCaller:
+		// The sending node means its own Unix user, who may differ from this node's.
 		return c.user
 	case fromNode:
 		return m.Caller
-	case !identified && m.FromMapd(): // a mapd on another host, which has no way to prove that: see Role
+	case !identified && m.FromMapd():
+		// A mapd on another host has no way to prove what it is, so its claim is trusted (see Role).
 		return message.AdminCaller
 	}
 	return c.user

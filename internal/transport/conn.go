@@ -41,7 +41,7 @@ type conn struct {
 	gotReply    bool         // the current batch of incoming frames included a reply; owned by the reader
 	since       atomic.Int64 // a stall.Moment, see earliestRequest; set only for accepted connections
 
-	roundTrip   time.Duration // of ping
+	roundTrip   time.Duration // how long ping took
 	relayFailed atomic.Bool   // the peer has reported that it cannot reach a node
 
 	ctx      context.Context // canceled when the connection closes
@@ -62,17 +62,25 @@ func (c *conn) run(ctx context.Context) error {
 	c.t.count(connectionsOpened)
 	defer c.t.count(connectionsClosed)
 	c.queue.enableDirectWrites(c)
+
 	ended := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() { defer close(ended); c.close(errClosedLocally) })
+	stop := context.AfterFunc(ctx, func() {
+		defer close(ended)
+		c.close(errClosedLocally)
+	})
+
+	// Whichever of the reader and the writer fails first closes the connection, which stops the other.
 	var reader sync.WaitGroup
 	reader.Go(func() { c.close(c.read()) })
 	c.close(c.write())
+
 	if stop() {
 		cancel()
 	} else {
 		<-ended
 	}
 	reader.Wait()
+
 	if c.class == classRaft && c.t.cfg.RaftDisconnected != nil && c.t.ctx.Err() == nil {
 		c.t.cfg.RaftDisconnected(c.node)
 	}
@@ -85,7 +93,9 @@ func (c *conn) Close() error { return c.nc.Close() }
 // close closes the connection and records why. Only the first call has an effect.
 func (c *conn) close(why error) {
 	c.once.Do(func() {
-		if c.closeErr = why; errors.Is(why, net.ErrClosed) { // nothing else closes it before this function does (TRANSPORT14)
+		c.closeErr = why
+		if errors.Is(why, net.ErrClosed) {
+			// Only package deadpeer closes the socket before this function does (TRANSPORT14).
 			c.closeErr = errors.New("the peer's machine has stopped answering")
 		}
 		_ = c.nc.Close()
@@ -96,20 +106,24 @@ func (c *conn) close(why error) {
 // read reads and dispatches frames until an error occurs. It corks the send queue while complete frames remain in its buffer, so
 // that the output for a whole batch goes out in one write.
 func (c *conn) read() error {
-	size := nodeBufferSize
+	fullBufferSize := nodeBufferSize
 	if c.link == nil && c.t.cfg.Self != message.NoNode {
-		size = clientBufferSize
+		fullBufferSize = clientBufferSize
 	}
 	r := bufio.NewReaderSize(c.nc, initialBufferSize)
-	maxSize, next := c.class.maxFrameSize(), nextFrame
-	if c.class == classBulk {
-		next = readFrame // Config.Chunk may retain the payload
-	}
+
+	maxSize := c.class.maxFrameSize()
 	if c.node == message.NoNode {
 		maxSize = maxMessageFrame
 	}
+	next := nextFrame
+	if c.class == classBulk {
+		next = readFrame // Config.Chunk may retain the payload
+	}
+
 	corked := false
 	for {
+		// The next read may block, so send the output of the batch first.
 		if corked && !frameBuffered(r) {
 			if c.gotReply {
 				c.gotReply = false
@@ -118,37 +132,47 @@ func (c *conn) read() error {
 			corked = false
 			c.queue.uncork()
 		}
+
 		f, err := next(r, maxSize, c.class == classRaft)
-		if err == nil {
-			if !corked {
-				corked = true
-				c.queue.cork()
-			}
-			c.t.count(framesIn)
-			c.t.add(bytesIn, lengthSize+headerSize+f.bodySize())
-			c.link.noteHeard()
+		if err != nil {
+			return c.readFailed(err)
+		}
+		if !corked {
+			corked = true
+			c.queue.cork()
+		}
+
+		c.t.count(framesIn)
+		c.t.add(bytesIn, lengthSize+headerSize+f.bodySize())
+		c.link.noteHeard()
+		err = c.dispatch(&f)
+		if plantedDouble && err == nil {
 			err = c.dispatch(&f)
-			if plantedDouble && err == nil {
-				err = c.dispatch(&f)
-			}
-			if r.Size() < size && f.bodySize()+r.Buffered() > initialBufferSize*3/4 {
-				r = growReader(r, c.nc, size)
-			}
-			if f.kind == kindRaft && f.dst == c.t.cfg.Self { // a relayed frame's buffer may still be in a send queue
-				f.recycle()
-			}
+		}
+
+		// Switch to the full buffer once the traffic nearly fills the initial one.
+		if r.Size() < fullBufferSize && f.bodySize()+r.Buffered() > initialBufferSize*3/4 {
+			r = growReader(r, c.nc, fullBufferSize)
+		}
+		if f.kind == kindRaft && f.dst == c.t.cfg.Self { // a relayed frame's buffer may still be in a send queue
+			f.recycle()
 		}
 		if err != nil {
-			var bad *FrameError
-			if errors.As(err, &bad) {
-				c.t.count(malformedFrames)
-			}
-			if errors.Is(err, io.EOF) {
-				err = errors.New("connection closed by the peer")
-			}
-			return err
+			return c.readFailed(err)
 		}
 	}
+}
+
+// readFailed counts a malformed frame, and returns the reason for closing the connection.
+func (c *conn) readFailed(err error) error {
+	var bad *FrameError
+	if errors.As(err, &bad) {
+		c.t.count(malformedFrames)
+	}
+	if errors.Is(err, io.EOF) {
+		return errors.New("connection closed by the peer")
+	}
+	return err
 }
 
 // growReader returns a reader with a buffer of the given size that continues where r left off.
@@ -157,6 +181,7 @@ func growReader(r *bufio.Reader, from io.Reader, size int) *bufio.Reader {
 	return bufio.NewReaderSize(io.MultiReader(bytes.NewReader(left), from), size)
 }
 
+// write writes the queued frames as they become due, until the queue is closed or a write fails.
 func (c *conn) write() error {
 	var taken []segment
 	var out net.Buffers
@@ -172,10 +197,12 @@ func (c *conn) write() error {
 			runtime.Gosched() // let other senders queue their frames, so that they share one write
 			continue
 		}
+
 		out = appendBuffers(out[:0], taken)
 		err := c.writeBuffers(out)
 		clear(out)
 		c.queue.written(taken)
+
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			c.t.count(slowClosed)
 			return message.Errorf(message.Unavailable, "the peer has not read any data for %v", c.t.cfg.Limits.WriteTimeout)
@@ -203,9 +230,12 @@ func (c *conn) waitForFrames(next int64) {
 // writeBuffers writes out in pieces of at most maxWriteSize. The peer has Limits.WriteTimeout to read each piece.
 func (c *conn) writeBuffers(out net.Buffers) error {
 	for len(out) > 0 {
-		if err := c.nc.SetWriteDeadline(time.Now().Add(c.t.cfg.Limits.WriteTimeout)); err != nil {
+		deadline := time.Now().Add(c.t.cfg.Limits.WriteTimeout)
+		if err := c.nc.SetWriteDeadline(deadline); err != nil {
 			return err
 		}
+
+		// Write an oversized buffer piece by piece.
 		if len(out[0]) > maxWriteSize {
 			n, err := c.nc.Write(out[0][:maxWriteSize])
 			if err != nil {
@@ -215,12 +245,16 @@ func (c *conn) writeBuffers(out net.Buffers) error {
 			out[0] = out[0][n:]
 			continue
 		}
+
+		// Otherwise write as many whole buffers as fit in one piece.
 		n := 1
-		for size := len(out[0]); n < len(out) && size+len(out[n]) <= maxWriteSize; n++ {
+		size := len(out[0])
+		for n < len(out) && size+len(out[n]) <= maxWriteSize {
 			size += len(out[n])
+			n++
 		}
-		now := out[:n:n] // WriteTo consumes its receiver
-		wrote, err := now.WriteTo(c.nc)
+		piece := out[:n:n] // WriteTo consumes its receiver
+		wrote, err := piece.WriteTo(c.nc)
 		if err != nil {
 			return err
 		}
@@ -237,23 +271,26 @@ func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 		c.t.reportDropped(f, m)
 		return putOK, nil
 	}
-	v, err := c.queue.put(f, m, due)
-	switch v {
+
+	result, err := c.queue.put(f, m, due)
+	switch result {
 	case putOK:
 		c.t.count(framesOut)
-		if !c.t.batch.deferFlush(c.queue) || c.queue.exceedsDirectWrite() {
+		deferred := c.t.batch.deferFlush(c.queue)
+		if !deferred || c.queue.exceedsDirectWrite() {
 			c.queue.notify()
 		}
 	case putClosed:
 		c.t.count(repliesDropped)
 	}
-	return v, err
+	return result, err
 }
 
 // sendOrClose queues a short frame. If even that does not fit, the peer is not reading, and the connection is closed
 // (TRANSPORT2).
 func (c *conn) sendOrClose(f *frame, m *message.Message) {
-	if v, _ := c.send(f, m); v == putFull {
+	result, _ := c.send(f, m)
+	if result == putFull {
 		c.t.count(slowClosed)
 		c.close(errors.New("the peer is not reading its replies"))
 	}

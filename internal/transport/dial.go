@@ -40,9 +40,10 @@ type dialer struct {
 	failures   int                // consecutive failures
 	lastErr    error              // why the last connection or dial failed
 
+	// A client uses these fields to choose between the node's address and the seeds (fallback.go).
 	reach        reach
 	recheckAt    int64         // timestamp from which recheckSeeds is due; 0 until a dial has failed
-	recheckAfter time.Duration // the next interval
+	recheckAfter time.Duration // the interval until the recheck after that one
 }
 
 // open returns the connection's send queue. If there is no connection, it starts dialing in the background.
@@ -52,17 +53,22 @@ func (o *dialer) open() (*queue, *LinkError) {
 	if o.queue != nil {
 		return o.queue, nil
 	}
-	t, node := o.link.t, o.link.node
+
+	t := o.link.t
+	node := o.link.node
 	peer := o.link.peer.Load()
 	if peer == nil || peer.Address == "" {
 		return nil, unsent(node, message.Unavailable, "its address is unknown")
 	}
 	if wait := o.retryAt - t.now(); wait > 0 {
-		e := unsent(node, message.Unavailable, "unreachable at %s (next attempt in %v)", peer.Address, time.Duration(wait).Round(time.Millisecond))
+		remaining := time.Duration(wait).Round(time.Millisecond)
+		e := unsent(node, message.Unavailable, "unreachable at %s (next attempt in %v)", peer.Address, remaining)
 		e.Err = o.lastErr
 		return nil, e
 	}
-	if !o.start(func(ctx context.Context, q *queue) { o.run(ctx, q, peer.Address) }) {
+
+	started := o.start(func(ctx context.Context, q *queue) { o.run(ctx, q, peer.Address) })
+	if !started {
 		return nil, unsent(node, message.Canceled, "the transport is closed")
 	}
 	return o.queue, nil
@@ -73,11 +79,16 @@ func (o *dialer) start(run func(context.Context, *queue)) bool {
 	t := o.link.t
 	q := newQueue(t.cfg.Limits.queueSize(o.class))
 	ctx, cancel := context.WithCancel(t.ctx)
-	if !t.spawn(func() { defer cancel(); run(ctx, q) }) {
+	started := t.spawn(func() {
+		defer cancel()
+		run(ctx, q)
+	})
+	if !started {
 		cancel()
 		return false
 	}
-	o.queue, o.disconnect = q, cancel
+	o.queue = q
+	o.disconnect = cancel
 	return true
 }
 
@@ -108,8 +119,14 @@ func (o *dialer) run(ctx context.Context, q *queue, address string) {
 func (o *dialer) dial(ctx context.Context, address string, to message.NodeID) (*conn, error) {
 	t := o.link.t
 	t.count(dials)
-	c, _, err := t.dial(ctx, address, hello{from: t.cfg.Self, to: to, version: t.helloVersion(o.class), class: o.class,
-		cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation})
+	c, _, err := t.dial(ctx, address, hello{
+		from:        t.cfg.Self,
+		to:          to,
+		version:     t.helloVersion(o.class),
+		class:       o.class,
+		cluster:     t.cfg.Cluster,
+		incarnation: t.cfg.Incarnation,
+	})
 	if err != nil {
 		t.count(dialsFailed)
 		return nil, fmt.Errorf("dial %s: %w", address, err)
@@ -138,13 +155,16 @@ func (o *dialer) serve(ctx context.Context, q *queue, c *conn) {
 	c.queue = q
 	o.serving.Add(1)
 	defer o.serving.Add(-1)
-	if c.node != o.link.node {
+
+	if c.node != o.link.node { // c leads to another node, which relays
 		t.spawn(func() { o.superviseRelay(ctx, c) })
 	}
 	o.link.noteHeard()
+
 	since := t.now()
 	err := c.run(ctx)
-	o.closed(q, err, time.Duration(t.now()-since) > time.Second)
+	wasStable := time.Duration(t.now()-since) > time.Second
+	o.closed(q, err, wasStable)
 }
 
 // closed cleans up after a failed dial or a closed connection: it starts the backoff and fails the requests in flight. wasStable
@@ -155,14 +175,20 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 	if wasStable {
 		o.failures = 0
 	}
-	backoff := min(minBackoff<<min(o.failures, 8), maxBackoff)
+	doublings := min(o.failures, 8)
+	backoff := min(minBackoff<<doublings, maxBackoff)
 	backoff = backoff/2 + rand.N(backoff/2) // jitter, so that nodes do not redial in lockstep
-	if o.queue == q {                       // otherwise the connection was retired
+
+	// If the queue is no longer the dialer's, the connection was retired, and its end is not a failure.
+	if o.queue == q {
 		o.failures++
-		o.lastErr, o.retryAt = err, t.now()+int64(backoff)
-		o.queue, o.disconnect = nil, nil
+		o.lastErr = err
+		o.retryAt = t.now() + int64(backoff)
+		o.queue = nil
+		o.disconnect = nil
 	}
 	o.mu.Unlock()
+
 	q.close()
 	o.failRequests(q, err)
 }
@@ -172,16 +198,16 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 // outcome, and its sender relies on its own timeout.
 func (o *dialer) failRequests(q *queue, why error) {
 	t := o.link.t
-	unsent := map[uint64]bool{}
-	for _, a := range q.unsentRequests() {
-		if a.src == t.cfg.Self {
-			unsent[a.id] = true
+	unsentIDs := map[uint64]bool{}
+	for _, request := range q.unsentRequests() {
+		if request.src == t.cfg.Self {
+			unsentIDs[request.id] = true
 			continue
 		}
 		e := &LinkError{Code: message.Unavailable, Text: fmt.Sprintf("node %s is unreachable", o.link.node), Err: why}
-		_ = t.forward(e.failureFrame(t.cfg.Self, a.src, a.id)) // dropped and counted if that fails, too
+		_ = t.forward(e.failureFrame(t.cfg.Self, request.src, request.id)) // dropped and counted if that fails, too
 	}
-	t.pending.failQueue(q, unsent, func(to message.NodeID, sent bool) *LinkError {
+	t.pending.failQueue(q, unsentIDs, func(to message.NodeID, sent bool) *LinkError {
 		text := "the connection was lost"
 		if o.link.node != to {
 			text = fmt.Sprintf("the connection to the relaying node %s was lost", o.link.node)
@@ -202,7 +228,8 @@ func (o *dialer) lastError() error {
 func (o *dialer) reset(moved bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.retryAt, o.failures = 0, 0
+	o.retryAt = 0
+	o.failures = 0
 	if moved && o.disconnect != nil {
 		o.disconnect()
 	}
@@ -219,27 +246,36 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (*conn, l
 	for attempt := 1; ; attempt++ {
 		c, got, err := t.dialOnce(ctx, address, h)
 		hungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
-		if !hungUp || h.to != message.NoNode || attempt == hangUpAttempts {
+		anyNode := h.to == message.NoNode
+		retry := hungUp && anyNode && attempt != hangUpAttempts
+		if !retry {
 			return c, got, err
 		}
 	}
 }
 
+// dialOnce is one attempt of dial.
 func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*conn, listenerHello, error) {
 	raw, err := t.cfg.Dial(ctx, address)
 	if err != nil {
 		return nil, listenerHello{}, err
 	}
 	deadpeer.Watch(raw)
+
 	// Both the deadline and the end of ctx abort a handshake with a silent peer.
 	_ = raw.SetDeadline(time.Now().Add(t.cfg.Limits.HandshakeTimeout))
 	closed := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() { defer close(closed); _ = raw.Close() })
+	stop := context.AfterFunc(ctx, func() {
+		defer close(closed)
+		_ = raw.Close()
+	})
+
 	var got listenerHello
 	nc, err := t.clientTLS(raw, address)
 	if err == nil {
 		got, err = t.clientHandshake(nc, h)
 	}
+
 	if !stop() {
 		<-closed
 		err = errors.Join(err, context.Cause(ctx))
@@ -251,11 +287,23 @@ func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*con
 		_ = raw.Close()
 		return nil, listenerHello{}, err
 	}
-	return &conn{t: t, nc: nc, node: got.from, incarnation: got.incarnation, class: h.class, link: t.link(got.from), address: address}, got, nil
+
+	c := &conn{
+		t:           t,
+		nc:          nc,
+		node:        got.from,
+		incarnation: got.incarnation,
+		class:       h.class,
+		link:        t.link(got.from),
+		address:     address,
+	}
+	return c, got, nil
 }
 
+// clientHandshake sends h, reads the listener's hello, and checks that the listener is the expected node of the expected cluster.
 func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error) {
 	h = t.offerKeys(h)
+
 	if _, err := nc.Write(h.frame().append(nil)); err != nil {
 		return listenerHello{}, fmt.Errorf("send handshake: %w", err)
 	}
@@ -266,16 +314,19 @@ func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error)
 	if err != nil {
 		return listenerHello{}, fmt.Errorf("read handshake: %w", explainAlert(err))
 	}
+
 	if err := t.checkListenerCertificate(nc, got.hello); err != nil {
 		return listenerHello{}, err
 	}
 	if want := t.pinned.Load(); want != 0 && got.cluster != want {
 		return listenerHello{}, fmt.Errorf("%w: %016x instead of %016x", ErrOtherCluster, got.cluster, want)
 	}
-	if !isNode(got.from) || h.to != message.NoNode && got.from != h.to {
+	otherNode := h.to != message.NoNode && got.from != h.to
+	if !isNode(got.from) || otherNode {
 		return listenerHello{}, message.Errorf(message.NoSuchNode, "the address belongs to node %s, not node %s", got.from, h.to)
 	}
-	if got.version != Version || (h.cluster != 0 && got.cluster != h.cluster) {
+	otherCluster := h.cluster != 0 && got.cluster != h.cluster
+	if got.version != Version || otherCluster {
 		return listenerHello{}, message.Errorf(message.Forbidden, "the peer belongs to another cluster or uses another protocol version")
 	}
 	return got, nil
@@ -307,6 +358,7 @@ func (t *Transport) Identify(ctx context.Context, address string) (Identity, err
 	return id, err
 }
 
+// identify is like Identify, but also returns the connection, which is still open.
 func (t *Transport) identify(ctx context.Context, address string) (*conn, Identity, error) {
 	c, h, err := t.dial(ctx, address, hello{from: message.NoNode, to: message.NoNode, version: Version})
 	if refusal, ok := errors.AsType[auth.Refusal](err); ok {
@@ -315,11 +367,20 @@ func (t *Transport) identify(ctx context.Context, address string) (*conn, Identi
 	if err != nil {
 		e := &message.Error{Code: message.Unavailable, Text: "connection failed", Err: err}
 		if errors.Is(err, &message.Error{Code: message.Forbidden}) {
-			e.Code, e.Text = message.Forbidden, "the handshake with the node at "+address+" failed"
+			e.Code = message.Forbidden
+			e.Text = "the handshake with the node at " + address + " failed"
 		}
 		return nil, Identity{}, e
 	}
+
 	guard := auth.NewGuard(h.tokens)
-	t.keys.Store(new(slices.Concat(t.cfg.Keys, guard.Keys())))
-	return c, Identity{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation, Guarded: h.guarded, Guard: guard}, nil
+	keys := slices.Concat(t.cfg.Keys, guard.Keys())
+	t.keys.Store(&keys)
+	return c, Identity{
+		Node:        h.from,
+		Cluster:     h.cluster,
+		Incarnation: h.incarnation,
+		Guarded:     h.guarded,
+		Guard:       guard,
+	}, nil
 }

@@ -21,10 +21,12 @@ func (q *queue) enableDirectWrites(c *conn) {
 	if err != nil {
 		return
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.tryWrite = func(b []byte) (n int, all bool) {
-		_ = raw.Control(func(fd uintptr) { n = platform.WriteNow(fd, b) }) // the writer handles the rest, and every error
+		// Errors are ignored here. The writer goroutine retries what was not written, and reports them.
+		_ = raw.Control(func(fd uintptr) { n = platform.WriteNow(fd, b) })
 		c.t.add(bytesOut, n)
 		return n, n == len(b)
 	}
@@ -37,7 +39,11 @@ func frameBuffered(r *bufio.Reader) bool {
 		return false
 	}
 	head, err := r.Peek(lengthSize)
-	return err == nil && uint64(have-lengthSize) >= uint64(binary.LittleEndian.Uint32(head))
+	if err != nil {
+		return false
+	}
+	length := binary.LittleEndian.Uint32(head)
+	return uint64(have-lengthSize) >= uint64(length)
 }
 
 // replyBatch collects the queues that receive replies during BatchReplies, so that each connection gets its replies in one write.
@@ -54,6 +60,7 @@ func (t *Transport) BatchReplies(f func()) {
 	g.active.Add(1)
 	f()
 	g.active.Add(-1)
+
 	g.mu.Lock()
 	queues := g.queues
 	g.queues = nil
@@ -61,6 +68,7 @@ func (t *Transport) BatchReplies(f func()) {
 		q.batched = false
 	}
 	g.mu.Unlock()
+
 	for _, q := range queues {
 		q.flush()
 	}
@@ -71,9 +79,10 @@ func (g *replyBatch) deferFlush(q *queue) bool {
 	if g.active.Load() == 0 {
 		return false
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.active.Load() == 0 {
+	if g.active.Load() == 0 { // the batch has ended in the meantime
 		return false
 	}
 	if !q.batched {

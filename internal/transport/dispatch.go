@@ -11,6 +11,7 @@ import (
 
 // dispatch handles an incoming frame. An error means that the peer violated the protocol, and closes the connection.
 func (c *conn) dispatch(f *frame) error {
+	// A client's answers to this node's probes are not ordinary replies, and validate would reject them.
 	if c.node == message.NoNode && c.noteRelease(f) {
 		return nil
 	}
@@ -20,6 +21,7 @@ func (c *conn) dispatch(f *frame) error {
 	if err := c.validate(f); err != nil {
 		return err
 	}
+
 	t := c.t
 	if l := t.link(f.src); l != nil && l != c.link {
 		l.noteHeard()
@@ -28,9 +30,11 @@ func (c *conn) dispatch(f *frame) error {
 		c.relay(f)
 		return nil
 	}
+
 	if f.transient && f.kind == kindReply && message.HasData(f.payload) {
 		f.payload = bytes.Clone(f.payload) // the caller retains the reply, whose Data points into the payload
 	}
+
 	switch f.kind {
 	case kindRequest:
 		if c.node != message.NoNode {
@@ -59,7 +63,8 @@ func (c *conn) dispatch(f *frame) error {
 	case kindRelayFailed:
 		c.handleRelayFailure(f)
 	case kindRaft:
-		if from, data, ok := c.checkIncarnations(f); ok && t.cfg.Raft != nil {
+		from, data, ok := c.checkIncarnations(f)
+		if ok && t.cfg.Raft != nil {
 			t.cfg.Raft(f.src, from, data)
 		}
 	case kindChunk:
@@ -70,14 +75,22 @@ func (c *conn) dispatch(f *frame) error {
 
 // validate checks that the peer may send this kind of frame, with this source (TRANSPORT6).
 func (c *conn) validate(f *frame) error {
-	switch {
-	case f.kind == kindHello || f.kind == kindRefuse:
+	if f.kind == kindHello || f.kind == kindRefuse {
 		return malformed("unexpected second handshake")
-	case f.kind.class() != c.class && f.kind != kindRelayFailed:
+	}
+	if f.kind.class() != c.class && f.kind != kindRelayFailed {
 		return malformed("unexpected frame kind %d on a %s connection", f.kind, c.class)
-	case c.node == message.NoNode && (f.kind != kindRequest || f.src != message.NoNode || len(f.relays) > 0):
-		return malformed("a client may send only its own requests")
-	case c.node != message.NoNode && (f.src == message.NoNode || f.lastHop() != c.node):
+	}
+
+	if c.node == message.NoNode {
+		ownRequest := f.kind == kindRequest && f.src == message.NoNode && len(f.relays) == 0
+		if !ownRequest {
+			return malformed("a client may send only its own requests")
+		}
+		return nil
+	}
+
+	if f.src == message.NoNode || f.lastHop() != c.node {
 		return malformed("node %s sent a frame that claims to be from node %s", c.node, f.lastHop())
 	}
 	return nil
@@ -103,18 +116,22 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 	if err := message.DecodeTo(m, payload); err != nil {
 		t.count(malformedFrames)
 		r := message.New(message.OK)
-		r.Status, r.Text = message.InvalidArgument, err.Error()
+		r.Status = message.InvalidArgument
+		r.Text = err.Error()
 		x.reply(r)
 		return nil
 	}
+
 	if f.transient { // Data is the only field that points into the payload
 		m.Data = bytes.Clone(m.Data)
 	}
-	m.Source, m.Target = from, t.cfg.Self
+	m.Source = from
+	m.Target = t.cfg.Self
 	if m.Flags&message.Traced != 0 {
 		x.path = f.path()
 	}
 	m.Path = x.path
+
 	peer := Peer{
 		Address:     c.address,
 		Incarnation: c.incarnation,
@@ -128,6 +145,7 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 	if f.kind == kindProxied {
 		peer.Credential = "unknown (relayed by a node)"
 	}
+
 	if err := t.authorize(role, m); err != nil {
 		if t.cfg.Refused != nil {
 			t.cfg.Refused(peer, m.Op.String(), err)
@@ -145,33 +163,45 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 
 // reply sends an ALIVE or the final reply on the connection that carried the request.
 func (x *inboundRequest) reply(a *message.Message) {
-	c, to := x.c, x.from
+	c := x.c
+	to := x.from
 	if x.id == 0 && to != message.NoNode { // a one-way message from Tell
 		return
 	}
+
 	own := *a // copy it: the caller may have cached a for retries of the request
-	own.Source, own.Target = c.t.cfg.Self, to
+	own.Source = c.t.cfg.Self
+	own.Target = to
 	own.Caller = message.AnyCaller // a may be a copy of the request, and older clients cannot decode this field
 	if len(own.Path) == 0 {
 		own.Path = x.path
 	}
+
 	back := frame{kind: kindReply, src: c.t.cfg.Self, dst: x.src, id: x.id}
 	if a.Op == message.ALIVE {
 		back.kind = kindAlive
 	}
-	v, err := c.send(&back, &own)
-	switch {
-	case v == putUnencodable:
+	result, err := c.send(&back, &own)
+
+	// If the reply could not be queued, send a short error in its place.
+	switch result {
+	case putUnencodable:
 		own = *message.New(message.OK)
-		own.Status, own.Text = message.Internal, fmt.Sprintf("node %s cannot encode its reply: %v", c.t.cfg.Self, err)
-	case v == putFull: // only reads have long replies, so the request had no effect and Busy is safe
+		own.Status = message.Internal
+		own.Text = fmt.Sprintf("node %s cannot encode its reply: %v", c.t.cfg.Self, err)
+	case putFull: // only reads have long replies, so the request had no effect and Busy is safe
 		c.t.count(requestsRefused)
 		own = *message.New(message.OK)
-		own.Status, own.Text = message.Busy, fmt.Sprintf("node %s has too many unread replies for this connection; read them before sending more requests", c.t.cfg.Self)
+		own.Status = message.Busy
+		own.Text = fmt.Sprintf(
+			"node %s has too many unread replies for this connection; read them before sending more requests", c.t.cfg.Self)
 	default:
 		return
 	}
-	own.Client, own.Seq, own.Source, own.Target = a.Client, a.Seq, c.t.cfg.Self, to
+	own.Client = a.Client
+	own.Seq = a.Seq
+	own.Source = c.t.cfg.Self
+	own.Target = to
 	c.sendOrClose(&back, &own)
 }
 
@@ -181,7 +211,10 @@ func (c *conn) checkIncarnations(f *frame) (from uint64, data []byte, ok bool) {
 	if len(f.payload) >= incarnationsSize {
 		to := binary.LittleEndian.Uint64(f.payload)
 		from = binary.LittleEndian.Uint64(f.payload[8:])
-		if to == c.t.cfg.Incarnation && (len(f.relays) > 0 || from == c.incarnation) || plantedIncarnation {
+		forUs := to == c.t.cfg.Incarnation
+		wasRelayed := len(f.relays) > 0
+		senderMatches := wasRelayed || from == c.incarnation
+		if (forUs && senderMatches) || plantedIncarnation {
 			return from, f.payload[incarnationsSize:], true
 		}
 	}
@@ -191,51 +224,86 @@ func (c *conn) checkIncarnations(f *frame) (from uint64, data []byte, ok bool) {
 
 // handleChunk passes a snapshot chunk to Config.Chunk and acknowledges it. It may block on the disk, which throttles the sender.
 func (c *conn) handleChunk(f *frame) {
-	taken := byte(0)
-	if from, data, ok := c.checkIncarnations(f); ok && c.t.cfg.Chunk != nil && c.t.cfg.Chunk(f.src, from, data) {
-		taken = 1
+	verdict := byte(chunkRefused)
+	from, data, ok := c.checkIncarnations(f)
+	if ok && c.t.cfg.Chunk != nil {
+		accepted := c.t.cfg.Chunk(f.src, from, data)
+		if accepted {
+			verdict = chunkAccepted
+		}
 	}
-	c.sendOrClose(&frame{kind: kindChunkAck, src: c.t.cfg.Self, dst: f.src, id: f.id, payload: []byte{taken}}, nil)
+
+	ack := &frame{
+		kind:    kindChunkAck,
+		src:     c.t.cfg.Self,
+		dst:     f.src,
+		id:      f.id,
+		payload: []byte{verdict},
+	}
+	c.sendOrClose(ack, nil)
 }
 
 // relay forwards a frame that is addressed to another node, or proxies it if it comes from a client. If a request cannot be sent
 // on, relay reports that to its source. Frames that loop or have too many hops are dropped silently.
 func (c *conn) relay(f *frame) {
 	t := c.t
-	seen := (f.src == t.cfg.Self || f.relayedBy(t.cfg.Self)) && !plantedLoop
-	if t.cfg.Self == message.NoNode || len(f.relays) >= maxHops*hopSize || seen {
+	looped := (f.src == t.cfg.Self || f.relayedBy(t.cfg.Self)) && !plantedLoop
+	tooManyHops := len(f.relays) >= maxHops*hopSize
+	if t.cfg.Self == message.NoNode || tooManyHops || looped {
 		t.count(unroutable)
 		return
 	}
-	if f.kind.expectsReply() && f.kind != kindChunk && t.cfg.Stalls.StalledSince(c.earliestRequest()) {
-		c.sendOrClose(unsent(f.dst, message.Unavailable, "node %s was suspended while it held the request; send it again", t.cfg.Self).failureFrame(t.cfg.Self, f.src, f.id), nil)
+
+	// A request that may predate a stall is not relayed (TRANSPORT9).
+	isRequest := f.kind.expectsReply() && f.kind != kindChunk
+	if isRequest && t.cfg.Stalls.StalledSince(c.earliestRequest()) {
+		e := unsent(f.dst, message.Unavailable, "node %s was suspended while it held the request; send it again", t.cfg.Self)
+		c.sendOrClose(e.failureFrame(t.cfg.Self, f.src, f.id), nil)
 		return
 	}
+
 	t.count(relayed)
 	onward := *f
-	// Copy the relay list instead of appending in place, because it points into the buffer that the frame was read from.
-	onward.relays = binary.LittleEndian.AppendUint32(append(make([]byte, 0, len(f.relays)+hopSize), f.relays...), uint32(t.cfg.Self))
+	onward.relays = f.relaysWith(t.cfg.Self)
 	var e *LinkError
 	if c.node == message.NoNode {
-		if n := c.numProxied.Add(1); int(n) > t.cfg.Limits.Proxied {
-			c.numProxied.Add(-1)
-			e = unsent(f.dst, message.Busy, "node %s is already relaying %d requests for this client; wait for replies before sending more", t.cfg.Self, n-1)
-		} else {
-			onward.src, onward.kind, onward.prefix = t.cfg.Self, kindProxied, []byte{byte(c.role)}
-			onward.payload = c.withCaller(f.payload)
-			client := &proxiedRequest{c: c, id: f.id, to: f.dst}
-			if _, e = t.sendRequest(&onward, nil, pendingRequest{waiter: client}); e != nil {
-				client.done()
-			} else if m := new(message.Message); t.cfg.Proxied != nil && message.DecodeTo(m, f.payload) == nil {
-				t.cfg.Proxied(Peer{Address: c.address, Role: c.role, Credential: c.credential}, f.dst, m)
-			}
-		}
+		e = c.proxy(f, &onward)
 	} else {
 		e = t.forward(&onward)
 	}
 	if e != nil && f.kind.expectsReply() {
 		c.sendOrClose(e.failureFrame(t.cfg.Self, f.src, f.id), nil)
 	}
+}
+
+// proxy sends a client's request f on, under a request ID of this node. onward is the copy of f to send.
+func (c *conn) proxy(f, onward *frame) *LinkError {
+	t := c.t
+	inFlight := c.numProxied.Add(1)
+	if int(inFlight) > t.cfg.Limits.Proxied {
+		c.numProxied.Add(-1)
+		return unsent(f.dst, message.Busy,
+			"node %s is already relaying %d requests for this client; wait for replies before sending more", t.cfg.Self, inFlight-1)
+	}
+
+	onward.src = t.cfg.Self
+	onward.kind = kindProxied
+	onward.prefix = []byte{byte(c.role)}
+	onward.payload = c.withCaller(f.payload)
+	client := &proxiedRequest{c: c, id: f.id, to: f.dst}
+	_, e := t.sendRequest(onward, nil, pendingRequest{waiter: client})
+	if e != nil {
+		client.done()
+		return e
+	}
+
+	if t.cfg.Proxied != nil {
+		m := new(message.Message)
+		if err := message.DecodeTo(m, f.payload); err == nil {
+			t.cfg.Proxied(Peer{Address: c.address, Role: c.role, Credential: c.credential}, f.dst, m)
+		}
+	}
+	return nil
 }
 
 // failureFrame returns the frame that tells the source of a request that a relay could not forward it.
@@ -248,8 +316,10 @@ func (e *LinkError) failureFrame(self, to message.NodeID, id uint64) *frame {
 	if e.Err != nil {
 		text += ": " + e.Err.Error()
 	}
-	p := append([]byte{byte(e.Code), sent}, text[:min(len(text), message.MaxText)]...)
-	return &frame{kind: kindRelayFailed, src: self, dst: to, id: id, payload: p}
+	text = text[:min(len(text), message.MaxText)]
+
+	payload := append([]byte{byte(e.Code), sent}, text...)
+	return &frame{kind: kindRelayFailed, src: self, dst: to, id: id, payload: payload}
 }
 
 // handleRelayFailure fails the request that a kindRelayFailed frame refers to.
@@ -263,11 +333,17 @@ func (c *conn) handleRelayFailure(f *frame) {
 		c.t.count(repliesDropped)
 		return
 	}
-	if message.Code(f.payload[0]) == message.Unavailable {
+
+	code := message.Code(f.payload[0]) // see failureFrame
+	if code == message.Unavailable {
 		c.relayFailed.Store(true)
 	}
-	w.fail(&LinkError{To: w.to, Code: message.Code(f.payload[0]), Sent: f.payload[1] != 0,
-		Text: fmt.Sprintf("node %s could not relay the request: %s", f.src, sanitize(f.payload[2:]))})
+	w.fail(&LinkError{
+		To:   w.to,
+		Code: code,
+		Sent: f.payload[1] != 0,
+		Text: fmt.Sprintf("node %s could not relay the request: %s", f.src, sanitize(f.payload[2:])),
+	})
 }
 
 // proxiedRequest is a client's request that this node has sent on under its own ID. It passes the replies back to the client.
@@ -278,19 +354,33 @@ type proxiedRequest struct {
 	once sync.Once
 }
 
-func (r *proxiedRequest) done() { r.once.Do(func() { r.c.numProxied.Add(-1) }) }
-
-// mayOverstay reports whether the client is still connected, and far from its limit.
-func (r *proxiedRequest) mayOverstay() bool {
-	return r.c.ctx.Err() == nil && int(r.c.numProxied.Load()) < r.c.t.cfg.Limits.Proxied/2
+// done stops counting the request toward its client's limit. Only the first call has an effect.
+func (r *proxiedRequest) done() {
+	r.once.Do(func() { r.c.numProxied.Add(-1) })
 }
 
+// mayOverstay reports whether the request may wait longer than proxiedTimeout. It may if the client is still connected, and far
+// from its limit.
+func (r *proxiedRequest) mayOverstay() bool {
+	connected := r.c.ctx.Err() == nil
+	return connected && int(r.c.numProxied.Load()) < r.c.t.cfg.Limits.Proxied/2
+}
+
+// sendToClient passes on a reply or an ALIVE, under the ID that the client gave its request.
 func (r *proxiedRequest) sendToClient(f frame) {
 	back := f
-	back.dst, back.id = message.NoNode, r.id
-	back.relays = binary.LittleEndian.AppendUint32(append(make([]byte, 0, len(f.relays)+hopSize), f.relays...), uint32(r.c.t.cfg.Self))
-	if v, _ := r.c.send(&back, nil); v == putFull {
-		r.fail(&LinkError{To: r.to, Code: message.Busy, Sent: true, Text: "too many replies are unread; read them before sending more requests"})
+	back.dst = message.NoNode
+	back.id = r.id
+	back.relays = f.relaysWith(r.c.t.cfg.Self)
+
+	result, _ := r.c.send(&back, nil)
+	if result == putFull {
+		r.fail(&LinkError{
+			To:   r.to,
+			Code: message.Busy,
+			Sent: true,
+			Text: "too many replies are unread; read them before sending more requests",
+		})
 	}
 }
 

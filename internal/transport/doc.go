@@ -39,9 +39,9 @@
 // A client has no node ID to which a reply could be routed, so the first node proxies a client's request: it sends the request
 // on under a request ID of its own, and passes the reply back.
 //
-// A client also uses a proxy for a node whose address does not work from where it runs (fallback.go). It then connects that node's
-// link to a seed, an address that the user gave. Unlike a TCP tunnel, this keeps the node's Unix user from vouching for the client,
-// and is subject to the faults and limits of the links between nodes.
+// A client also uses a proxy for a node whose address does not work from where the client runs (fallback.go). It then connects that
+// node's link to a seed, which is an address that the user gave. This differs from a TCP tunnel in two ways: the destination does
+// not mistake the client for the proxy's Unix user, and the faults and limits of the links between nodes apply.
 //
 // A relayed frame is only as trustworthy as the relay. TRANSPORT6 and TRANSPORT8 authenticate the last hop, not the source.
 //

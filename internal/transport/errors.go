@@ -38,6 +38,7 @@ func (e *LinkError) Unwrap() []error {
 	return errs
 }
 
+// unsent returns the error for a request that certainly did not reach the node.
 func unsent(to message.NodeID, code message.Code, format string, args ...any) *LinkError {
 	return &LinkError{To: to, Code: code, Text: fmt.Sprintf(format, args...)}
 }

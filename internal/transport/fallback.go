@@ -17,9 +17,9 @@ import (
 // This file lets a client reach a node through a seed, if the node's own address does not work (TRANSPORT15).
 
 const (
-	seedAttempts  = 3                      // for one connection; a load balancer may hand each to another node
-	recheckFirst  = time.Second            // before the other route to a node is tried; a failover is over by then
-	recheckMax    = 30 * time.Second       // the limit of that interval, which doubles
+	seedAttempts  = 3                      // dials for one connection; a load balancer may send each to a different node
+	recheckFirst  = time.Second            // delay before the other route to a node is tried; a failover is over by then
+	recheckMax    = 30 * time.Second       // the limit of that delay, which doubles after each attempt
 	relayInterval = 250 * time.Millisecond // between two checks of a relayed connection
 )
 
@@ -27,11 +27,14 @@ const (
 type reach uint8
 
 const (
-	reachUnknown reach = iota
-	reachDirect
-	reachAssumed // like reachDirect, but only the addresses of other nodes have worked
-	reachSeed
+	reachUnknown reach = iota // the node has not been reached yet
+	reachDirect               // at its own address
+	reachAssumed              // treated like reachDirect, although only the addresses of other nodes have worked
+	reachSeed                 // through a seed
 )
+
+// isDirect reports whether the node's own address is believed to work.
+func (r reach) isDirect() bool { return r == reachDirect || r == reachAssumed }
 
 // SetSeeds gives a client the addresses that lead to any node of its cluster, such as those of port forwards and load balancers.
 // The first is preferred. Call Pin or Enter first.
@@ -55,28 +58,33 @@ func (t *Transport) Enter(ctx context.Context, address string) (Identity, error)
 	if err != nil {
 		return Identity{}, err
 	}
-	c, id := first.conn, first.id
+
+	c := first.conn
+	id := first.id
 	t.Pin(id.Cluster)
 	c.link.peer.Store(&Peer{Address: address, seed: true})
 	c.link.dialers[classMessage].adopt(t.ctx, nil, c)
 	return id, nil
 }
 
-// connect dials the node's address. Unless that is known to be the way to the node, the seeds follow if it fails or is slow.
+// connect dials the node's address. If that fails or is slow, it also tries the seeds, unless the address is known to work.
 func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 	t := o.link.t
 	o.mu.Lock()
 	last := o.reach
 	o.mu.Unlock()
-	if t.seeds.Load() == nil || last == reachDirect || last == reachAssumed {
+	if t.seeds.Load() == nil || last.isDirect() {
 		return o.dialDirect(ctx, address)
 	}
-	const own = "" // stands for address, which may be a seed as well
+
+	const own = "" // stands for the node's own address, which may also be among the seeds
 	attempts := append([]string{own}, t.chooseSeeds()...)
 	inside := last == reachUnknown && t.inside.Load()
-	if inside { // a failure probably means that the node is down
+	if inside {
+		// Other nodes' addresses work from here, so a failure probably means that this node is down. Try only one seed.
 		attempts = attempts[:2]
 	}
+
 	var directErr error
 	seedErrs := make(chan error, seedAttempts)
 	c, err := seeds.First(ctx, attempts, func(ctx context.Context, seed string) (c *conn, err error) {
@@ -88,6 +96,7 @@ func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 		seedErrs <- err
 		return c, err
 	})
+
 	switch {
 	case err == nil:
 		if c.address != address || c.node != o.link.node {
@@ -98,13 +107,18 @@ func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 		o.setReach(reachAssumed)
 		return nil, directErr
 	}
-	return nil, <-seedErrs // what answers at the node's address from here says nothing about the node
+
+	// Report a seed's error. Whatever answers at the node's address from here may have nothing to do with the node.
+	return nil, <-seedErrs
 }
 
+// setReach records how the node was reached, and restarts the schedule of rechecks.
 func (o *dialer) setReach(r reach) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.reach, o.recheckAt, o.recheckAfter = r, 0, recheckFirst
+	o.reach = r
+	o.recheckAt = 0
+	o.recheckAfter = recheckFirst
 }
 
 // chooseSeeds returns the seed that has worked last, and then random others. It repeats them if there are too few.
@@ -129,6 +143,7 @@ func (o *dialer) dialSeed(ctx context.Context, seed string) (*conn, error) {
 			return nil, message.Errorf(message.Unavailable, "not reachable through node %s at %s: %v", c.node, seed, err)
 		}
 	}
+
 	t.SetSeeds(seeds.Prefer(*t.seeds.Load(), seed))
 	return c, nil
 }
@@ -139,6 +154,7 @@ func (c *conn) ping(ctx context.Context, to message.NodeID) error {
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	begin := time.Now()
+
 	payload, err := message.New(message.TEST).Append(nil)
 	f := frame{kind: kindRequest, src: message.NoNode, dst: to, payload: payload}
 	if err == nil {
@@ -148,11 +164,14 @@ func (c *conn) ping(ctx context.Context, to message.NodeID) error {
 		f, err = readFrame(bufio.NewReader(c.nc), maxMessageFrame, false) // nothing follows that the buffer could swallow
 	}
 	c.roundTrip = time.Since(begin)
-	if !stop() || err != nil {
+
+	interrupted := !stop()
+	if interrupted || err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
 	if f.kind != kindReply {
-		return message.Errorf(message.Unavailable, "%s", sanitize(f.payload[min(2, len(f.payload)):])) // see failureFrame
+		reason := f.payload[min(2, len(f.payload)):] // see failureFrame
+		return message.Errorf(message.Unavailable, "%s", sanitize(reason))
 	}
 	return nil
 }
@@ -164,21 +183,31 @@ func (o *dialer) recheckSeeds(ctx context.Context) {
 	if t.seeds.Load() == nil || !o.recheckDue() {
 		return
 	}
-	if c, err := seeds.First(ctx, t.chooseSeeds(), o.dialSeed); err == nil {
-		o.setReach(reachSeed) // for the next dial, if one is in progress already
-		o.adopt(ctx, nil, c)
+
+	c, err := seeds.First(ctx, t.chooseSeeds(), o.dialSeed)
+	if err != nil {
+		return
 	}
+	o.setReach(reachSeed) // for the next dial, if one is in progress already
+	o.adopt(ctx, nil, c)
 }
 
+// recheckDue reports whether it is time to try the seeds, and schedules the next recheck. The first failure only starts the
+// schedule.
 func (o *dialer) recheckDue() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	now, first := o.link.t.now(), o.recheckAt == 0
-	if o.reach != reachDirect && o.reach != reachAssumed || now < o.recheckAt {
+
+	now := o.link.t.now()
+	if !o.reach.isDirect() || now < o.recheckAt {
 		return false
 	}
-	o.recheckAt, o.recheckAfter = now+int64(o.recheckAfter), min(2*o.recheckAfter, recheckMax)
-	if o.reach == reachAssumed { // only a seed may ever show that the node has returned
+
+	first := o.recheckAt == 0
+	o.recheckAt = now + int64(o.recheckAfter)
+	o.recheckAfter = min(2*o.recheckAfter, recheckMax)
+	if o.reach == reachAssumed {
+		// The node's address may never work, so that only a seed can show that the node has returned. Do not back off.
 		o.recheckAfter = 2 * recheckFirst
 	}
 	return !first
@@ -193,26 +222,42 @@ func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
 		defer retire()
 		o.recheckDirect(current, c.queue)
 	})
-	for wait.Sleep(current, relayInterval) && o.relayWorks(current, c) {
+
+	for wait.Sleep(current, relayInterval) {
+		if !o.relayWorks(current, c) {
+			break
+		}
 	}
 	retire()
 	direct.Wait()
+
+	// Send no more requests through this connection.
 	o.mu.Lock()
 	if o.queue == c.queue {
-		o.queue, o.disconnect, o.failures = nil, nil, 0
+		o.queue = nil
+		o.disconnect = nil
+		o.failures = 0
 	}
 	o.mu.Unlock()
-	for wait.Sleep(ctx, relayInterval) && c.queue.inFlight.Load() > 0 {
+
+	// Let the requests in flight finish.
+	for wait.Sleep(ctx, relayInterval) {
+		if c.queue.inFlight.Load() <= 0 {
+			break
+		}
 	}
+
 	c.close(errClosedLocally)
 }
 
 // relayWorks probes the node if requests are waiting for it. A relay that is frozen or partitioned reports no error.
 func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 	t, node := o.link.t, o.link.node
-	if c.queue.inFlight.Load() == 0 || time.Since(t.LastReply(node)) < relayInterval {
+	idle := c.queue.inFlight.Load() == 0
+	if idle || time.Since(t.LastReply(node)) < relayInterval {
 		return !c.relayFailed.Load()
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, relayInterval+2*c.roundTrip)
 	defer cancel()
 	begin := time.Now()
@@ -220,7 +265,7 @@ func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 	return err == nil || t.LastReply(node).After(begin)
 }
 
-// recheckDirect dials the node's address until that works, and then replaces the connection with the queue q.
+// recheckDirect dials the node's address until that works. The new connection then replaces the one whose queue is q.
 func (o *dialer) recheckDirect(ctx context.Context, q *queue) {
 	for pause := recheckFirst; ctx.Err() == nil; pause = min(2*pause, recheckMax) {
 		if peer := o.link.peer.Load(); peer != nil {
@@ -233,11 +278,18 @@ func (o *dialer) recheckDirect(ctx context.Context, q *queue) {
 	}
 }
 
-// adopt makes c the dialer's connection, unless ctx has ended or the dialer's queue is no longer old.
+// adopt makes c the dialer's connection, in place of the one whose queue is old. It closes c instead if ctx has ended, or if the
+// dialer has a different queue by now.
 func (o *dialer) adopt(ctx context.Context, old *queue, c *conn) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.queue != old || ctx.Err() != nil || !o.start(func(ctx context.Context, q *queue) { o.serve(ctx, q, c) }) {
+
+	if o.queue != old || ctx.Err() != nil {
+		_ = c.Close()
+		return
+	}
+	started := o.start(func(ctx context.Context, q *queue) { o.serve(ctx, q, c) })
+	if !started {
 		_ = c.Close()
 	}
 }

@@ -22,10 +22,16 @@ const (
 	kindRelayFailed      // a relay could not forward the request: error code, whether it may have been sent, reason
 	kindRaft             // a Raft batch; not acknowledged
 	kindChunk            // a snapshot chunk
-	kindChunkAck         // one byte: 1 if the chunk was accepted
+	kindChunkAck         // one byte: chunkAccepted or chunkRefused
 	kindProxied          // a client's request that the source node proxies: one byte for the client's role, then the message
 
 	kindEnd
+)
+
+// The payload of a kindChunkAck frame.
+const (
+	chunkRefused  = 0
+	chunkAccepted = 1
 )
 
 // class is the kind of traffic that a connection carries.
@@ -121,7 +127,8 @@ func (f *frame) bodySize() int {
 // append appends the encoded frame to b.
 func (f *frame) append(b []byte) []byte {
 	b = f.appendHeader(b, f.bodySize())
-	b = append(append(b, f.prefix...), f.payload...)
+	b = append(b, f.prefix...)
+	b = append(b, f.payload...)
 	for _, p := range f.parts {
 		b = append(b, p...)
 	}
@@ -142,12 +149,20 @@ func (f *frame) path() []message.NodeID {
 
 // relayedBy reports whether node n has relayed the frame.
 func (f *frame) relayedBy(n message.NodeID) bool {
-	for t := f.relays; len(t) > 0; t = t[hopSize:] {
-		if message.NodeID(binary.LittleEndian.Uint32(t)) == n {
+	for rest := f.relays; len(rest) > 0; rest = rest[hopSize:] {
+		if message.NodeID(binary.LittleEndian.Uint32(rest)) == n {
 			return true
 		}
 	}
 	return false
+}
+
+// relaysWith returns the frame's relay list with n added. It copies the list instead of appending in place, because the list points
+// into the buffer that the frame was read from.
+func (f *frame) relaysWith(n message.NodeID) []byte {
+	relays := make([]byte, 0, len(f.relays)+hopSize)
+	relays = append(relays, f.relays...)
+	return binary.LittleEndian.AppendUint32(relays, uint32(n))
 }
 
 // lastHop returns the frame's last relay, or its source if it was not relayed.
@@ -168,6 +183,7 @@ func parseFrame(b []byte) (frame, error) {
 	if len(b) < headerSize {
 		return frame{}, malformed("a frame of %d bytes is too short", len(b))
 	}
+
 	f := frame{
 		kind: kind(b[0]),
 		src:  message.NodeID(binary.LittleEndian.Uint32(b[2:])),
@@ -182,13 +198,17 @@ func parseFrame(b []byte) (frame, error) {
 			return frame{}, malformed("invalid node id %d", uint32(n))
 		}
 	}
-	rest := b[headerSize:]
-	hops := int(b[1]) * hopSize
-	if hops > len(rest) {
-		return frame{}, malformed("%d hops do not fit in %d bytes", b[1], len(rest))
+
+	// The relay list is at the end of the body, after the payload.
+	body := b[headerSize:]
+	hops := b[1]
+	relaysSize := int(hops) * hopSize
+	if relaysSize > len(body) {
+		return frame{}, malformed("%d hops do not fit in %d bytes", hops, len(body))
 	}
-	cut := len(rest) - hops
-	f.payload, f.relays = rest[:cut:cut], rest[cut:]
+	cut := len(body) - relaysSize
+	f.payload = body[:cut:cut]
+	f.relays = body[cut:]
 	for _, n := range f.path() {
 		if !isNode(n) {
 			return frame{}, malformed("invalid relay node id %d", uint32(n))

@@ -11,9 +11,9 @@ import (
 
 const (
 	magic       = "DMAL"
-	helloSize   = len(magic) + 1 + 1 + 8 + 8
-	helloLength = headerSize + helloSize // every hello frame has exactly this length
-	maxRefusal  = headerSize + 2 + 1024
+	helloSize   = len(magic) + 1 + 1 + 8 + 8 // the payload: magic, version, class, cluster and incarnation
+	helloLength = headerSize + helloSize     // every hello frame has exactly this length
+	maxRefusal  = headerSize + 2 + 1024      // the length of the longest refuse frame that is accepted
 )
 
 // hello is the first frame that each side sends.
@@ -25,6 +25,7 @@ type hello struct {
 	incarnation uint64
 }
 
+// frame encodes the hello.
 func (h hello) frame() *frame {
 	b := append(make([]byte, 0, helloSize), magic...)
 	b = append(b, h.version, byte(h.class))
@@ -39,12 +40,22 @@ func parseHello(b []byte) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	if f.kind != kindHello || f.id != 0 || len(f.relays) != 0 || len(f.payload) != helloSize || string(f.payload[:len(magic)]) != magic {
+
+	validHeader := f.kind == kindHello && f.id == 0 && len(f.relays) == 0
+	validPayload := len(f.payload) == helloSize && string(f.payload[:len(magic)]) == magic
+	if !validHeader || !validPayload {
 		return hello{}, malformed("not a dmalloc handshake")
 	}
+
 	p := f.payload[len(magic):]
-	return hello{from: f.src, to: f.dst, version: p[0], class: class(p[1]),
-		cluster: binary.LittleEndian.Uint64(p[2:]), incarnation: binary.LittleEndian.Uint64(p[10:])}, nil
+	return hello{
+		from:        f.src,
+		to:          f.dst,
+		version:     p[0],
+		class:       class(p[1]),
+		cluster:     binary.LittleEndian.Uint64(p[2:]),
+		incarnation: binary.LittleEndian.Uint64(p[10:]),
+	}, nil
 }
 
 // readHello reads a hello. If a refusal or a challenge arrives instead, it returns that as the error. It reads unbuffered, so it
@@ -64,31 +75,38 @@ func readHello(nc net.Conn) (hello, error) {
 	if n < headerSize || n > maxRefusal {
 		return hello{}, malformed("not the dmalloc protocol")
 	}
+
+	// Check the kind before reading the rest, so as not to wait for bytes that another protocol will never send.
 	b := make([]byte, n)
 	if _, err := io.ReadFull(nc, b[:1]); err != nil {
 		return hello{}, err
 	}
-	if k := kind(b[0]); k != kindRefuse && (k != kindHello || n != uint32(helloLength)) {
+	isRefusal := kind(b[0]) == kindRefuse
+	isHello := kind(b[0]) == kindHello && n == uint32(helloLength)
+	if !isRefusal && !isHello {
 		return hello{}, malformed("not the dmalloc protocol")
 	}
 	if _, err := io.ReadFull(nc, b[1:]); err != nil {
 		return hello{}, err
 	}
-	if kind(b[0]) == kindHello {
+
+	if isHello {
 		return parseHello(b)
 	}
 	f, err := parseFrame(b)
-	if err == nil && f.id != 0 {
-		err = challenge(f.id)
-	} else if err == nil {
-		err = parseRefusal(&f)
+	if err != nil {
+		return hello{}, err
 	}
-	return hello{}, err
+	if f.id != 0 {
+		return hello{}, challenge(f.id)
+	}
+	return hello{}, parseRefusal(&f)
 }
 
 // refusalFrame returns the frame that rejects a hello with err.
 func refusalFrame(self message.NodeID, err *message.Error) *frame {
-	return &frame{kind: kindRefuse, src: self, dst: message.NoNode, payload: append([]byte{byte(err.Code)}, err.Text...)}
+	payload := append([]byte{byte(err.Code)}, err.Text...)
+	return &frame{kind: kindRefuse, src: self, dst: message.NoNode, payload: payload}
 }
 
 // parseRefusal returns the error in a refuse frame.
@@ -104,7 +122,8 @@ func sanitize(b []byte) string {
 	const maxLength = 300
 	runes := []rune(string(b[:min(len(b), maxLength)]))
 	for i, r := range runes {
-		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {
+		isControl := r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0)
+		if isControl {
 			runes[i] = '?'
 		}
 	}
@@ -125,15 +144,24 @@ func (t *Transport) helloVersion(c class) uint8 {
 // checkHello returns the reason to refuse a dialer's hello, or nil if it is acceptable.
 func (t *Transport) checkHello(h hello) *message.Error {
 	self := t.cfg.Self
+	fromClient := h.from == message.NoNode
+	carriesFormat := h.class != classMessage && h.version > directory.Unannounced // TRANSPORT10
+	anyCluster := fromClient && h.cluster == 0
+
 	switch {
 	case h.version > directory.Latest && h.class != classMessage:
-		return message.Errorf(message.Unsupported, "the cluster has data format %d, but the dmalloc binary on node %s supports formats up to %d; install a newer version", h.version, self, directory.Latest)
-	case h.version != Version && (h.version <= directory.Unannounced || h.class == classMessage):
-		return message.Errorf(message.Unsupported, "the peer offered protocol version %d, but node %s uses version %d; use the same version of dmalloc on both sides", h.version, self, Version)
-	case h.class >= numClasses || (h.from == message.NoNode && h.class != classMessage):
+		return message.Errorf(message.Unsupported,
+			"the cluster has data format %d, but the dmalloc binary on node %s supports formats up to %d; install a newer version",
+			h.version, self, directory.Latest)
+	case h.version != Version && !carriesFormat:
+		return message.Errorf(message.Unsupported,
+			"the peer offered protocol version %d, but node %s uses version %d; use the same version of dmalloc on both sides",
+			h.version, self, Version)
+	case h.class >= numClasses || (fromClient && h.class != classMessage):
 		return message.Errorf(message.InvalidArgument, "clients cannot open %s connections", h.class)
-	case h.cluster != t.cfg.Cluster && (h.cluster != 0 || h.from != message.NoNode):
-		return message.Errorf(message.Forbidden, "node %s belongs to cluster %016x, not to %016x; check the address", self, t.cfg.Cluster, h.cluster)
+	case h.cluster != t.cfg.Cluster && !anyCluster:
+		return message.Errorf(message.Forbidden,
+			"node %s belongs to cluster %016x, not to %016x; check the address", self, t.cfg.Cluster, h.cluster)
 	case h.to != self && h.to != message.NoNode:
 		return message.Errorf(message.NoSuchNode, "this address belongs to node %s, not node %s; check the address", self, h.to)
 	case h.from == self:

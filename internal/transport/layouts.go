@@ -10,8 +10,8 @@ import (
 // layoutProbeID is the frame ID of a LayoutProbe's request. It differs from releaseProbeID.
 const layoutProbeID = 2
 
-// LayoutProbe finds out whether a client knows the layouts of registers, which came with format 8. It sends the client one REGLAYOUT.
-// A client that does not know that operation refuses it as malformed, and any other client refuses it for another reason.
+// LayoutProbe finds out whether a client knows register layouts, which format 8 introduced. It sends the client one REGLAYOUT
+// request. A client that does not know that operation refuses it as malformed, and a newer one refuses it for another reason.
 type LayoutProbe struct {
 	conn     *conn
 	ask      sync.Once

@@ -51,11 +51,13 @@ func (t *Transport) link(n message.NodeID) *link {
 	if l := t.links[n].Load(); l != nil {
 		return l
 	}
+
 	l := &link{t: t, node: n}
 	for c := range l.dialers {
-		l.dialers[c].link, l.dialers[c].class = l, class(c)
+		l.dialers[c].link = l
+		l.dialers[c].class = class(c)
 	}
-	t.links[n].CompareAndSwap(nil, l)
+	t.links[n].CompareAndSwap(nil, l) // another goroutine may have been faster
 	return t.links[n].Load()
 }
 
@@ -65,7 +67,13 @@ func (l *link) updateConditions(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	change()
-	w := conditions{cut: l.fault.Cut, drop: l.fault.Drop, delay: int64(min(max(l.latency, 0)+max(l.fault.Delay, 0), maxDelay))}
+
+	delay := max(l.latency, 0) + max(l.fault.Delay, 0)
+	w := conditions{
+		cut:   l.fault.Cut,
+		drop:  l.fault.Drop,
+		delay: int64(min(delay, maxDelay)),
+	}
 	if w == (conditions{}) {
 		l.conditions.Store(nil)
 		return
@@ -83,7 +91,9 @@ func (l *link) schedule(k kind) (due int64, lost bool) {
 	if w == nil {
 		return 0, false
 	}
-	if w.cut || (w.drop > 0 && k.class() != classBulk && rand.Float64() < w.drop) {
+
+	mayDrop := w.drop > 0 && k.class() != classBulk
+	if w.cut || (mayDrop && rand.Float64() < w.drop) {
 		l.t.count(framesLost)
 		return 0, true
 	}
@@ -153,6 +163,7 @@ func (t *Transport) LastReply(from message.NodeID) time.Time {
 	return time.Time{}
 }
 
+// timeOf converts a timestamp to a time. The timestamp 0, which means never, becomes the zero time.
 func (t *Transport) timeOf(moment int64) time.Time {
 	if moment == 0 {
 		return time.Time{}

@@ -57,7 +57,8 @@ func (w *pendingRequest) fail(e *LinkError) {
 	w.waiter.fail(e)
 }
 
-// proxiedTimeout is how long a proxied request may wait for its reply if space is scarce. Some, such as a snapshot, take longer.
+// proxiedTimeout is how long a proxied request may wait for its reply while the table is crowded. Otherwise it may wait longer,
+// because some requests, such as a snapshot, take that long.
 const proxiedTimeout = int64(time.Minute)
 
 // pendingTable matches replies to requests by ID. It holds at most limit requests; further ones fail with Busy.
@@ -76,12 +77,17 @@ func newPendingTable(limit int) *pendingTable {
 	return &pendingTable{limit: limit, lastID: rand.Uint64(), requests: map[uint64]pendingRequest{}}
 }
 
+// add registers a request under a new ID, unless the table is full. It also fails the proxied requests that have expired.
 func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 	p.mu.Lock()
-	old := p.removeExpired(w.started)
-	ok = len(p.requests) < p.limit && (w.local || int(p.numProxied.Load()) <= p.limit/2) // clients cannot crowd out the node
+	expired := p.removeExpired(w.started)
+
+	// Proxied requests may take only half of the table, so that clients cannot crowd out the node's own.
+	hasSpace := len(p.requests) < p.limit
+	ok = hasSpace && (w.local || int(p.numProxied.Load()) <= p.limit/2)
 	if ok {
-		if p.lastID++; p.lastID == 0 { // ID 0 is reserved for one-way messages
+		p.lastID++
+		if p.lastID == 0 { // ID 0 is reserved for one-way messages
 			p.lastID++
 		}
 		id = p.lastID
@@ -92,31 +98,34 @@ func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 		}
 	}
 	p.mu.Unlock()
-	for i := range old {
-		w := &old[i]
-		w.fail(&LinkError{To: w.to, Code: message.Timeout, Sent: true, Text: "no reply was received"})
+
+	for i := range expired {
+		old := &expired[i]
+		old.fail(&LinkError{To: old.to, Code: message.Timeout, Sent: true, Text: "no reply was received"})
 	}
 	return id, ok
 }
 
 // removeExpired removes and returns the proxied requests that have timed out. They need a timeout because no local caller cancels
 // them. It scans the table at most four times per proxiedTimeout. p.mu must be held.
-func (p *pendingTable) removeExpired(now int64) (old []pendingRequest) {
+func (p *pendingTable) removeExpired(now int64) (expired []pendingRequest) {
 	if now-p.lastExpiry < proxiedTimeout/4 {
 		return nil
 	}
 	p.lastExpiry = now
-	scarce := len(p.requests) > p.limit/4
+
+	crowded := len(p.requests) > p.limit/4
 	for id, w := range p.requests {
-		if r, ok := w.waiter.(*proxiedRequest); ok && !scarce && r.mayOverstay() {
+		proxied, ok := w.waiter.(*proxiedRequest)
+		if ok && !crowded && proxied.mayOverstay() {
 			continue
 		}
 		if !w.local && now-w.started > proxiedTimeout {
-			old = append(old, w)
+			expired = append(expired, w)
 			p.delete(id, w)
 		}
 	}
-	return old
+	return expired
 }
 
 // get returns the request with the given ID, provided that it was sent to node from.
@@ -135,12 +144,16 @@ func (p *pendingTable) take(id uint64, from message.NodeID) (pendingRequest, boo
 	if plantedMix {
 		for other, o := range p.requests {
 			if other != id && o.to == from {
-				id, w, ok = other, o, true
+				id = other
+				w = o
+				ok = true
 				break
 			}
 		}
 	}
-	if !ok || w.to != from && !plantedAnyone {
+
+	wrongNode := w.to != from && !plantedAnyone
+	if !ok || wrongNode {
 		return pendingRequest{}, false
 	}
 	p.delete(id, w)
@@ -170,21 +183,23 @@ func (p *pendingTable) remove(id uint64) (pendingRequest, bool) {
 // failQueue fails all requests that were sent through q, which is closed. unsent holds the IDs of those that never left the
 // queue.
 func (p *pendingTable) failQueue(q *queue, unsent map[uint64]bool, why func(to message.NodeID, sent bool) *LinkError) {
-	type lost struct {
-		w    pendingRequest
-		sent bool
+	type lostRequest struct {
+		request pendingRequest
+		sent    bool
 	}
-	var all []lost
+	var all []lostRequest
+
 	p.mu.Lock()
 	for id, w := range p.requests {
 		if w.queue == q {
-			all = append(all, lost{w, !unsent[id]})
+			all = append(all, lostRequest{request: w, sent: !unsent[id]})
 			p.delete(id, w)
 		}
 	}
 	p.mu.Unlock()
+
 	for i := range all {
-		l := &all[i]
-		l.w.fail(why(l.w.to, l.sent))
+		lost := &all[i]
+		lost.request.fail(why(lost.request.to, lost.sent))
 	}
 }

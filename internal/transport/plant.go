@@ -36,5 +36,14 @@ func Plant(name string) bool {
 
 // Plants returns the names that Plant accepts.
 func Plants() []string {
-	return []string{"mixed-answers", "any-answerer", "frame-twice", "torn-frame", "relay-loop", "any-name", "any-incarnation", "relay-unsent"}
+	return []string{
+		"mixed-answers",
+		"any-answerer",
+		"frame-twice",
+		"torn-frame",
+		"relay-loop",
+		"any-name",
+		"any-incarnation",
+		"relay-unsent",
+	}
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"encoding/binary"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -14,7 +15,12 @@ const (
 	maxWriteSize = 1 << 20  // bytes written under one write deadline
 )
 
-var segmentPool = sync.Pool{New: func() any { b := make([]byte, 0, segmentSize); return &b }}
+var segmentPool = sync.Pool{
+	New: func() any {
+		b := make([]byte, 0, segmentSize)
+		return &b
+	},
+}
 
 // segment is a contiguous part of the outgoing byte stream: many small frames, or a part of a large one.
 type segment struct {
@@ -48,23 +54,24 @@ type queue struct {
 
 	mu        sync.Mutex // guards what follows
 	segments  []segment
-	unwritten []segment // the remainder of a partial flush; written before segments
-	bytes     int       // bytes in unwritten and segments, plus those being written
-	tryWrite  func([]byte) (int, bool)
-	writing   bool // the writer or flush is writing
-	corks     int
+	unwritten []segment                // the remainder of a partial flush; written before segments
+	bytes     int                      // bytes in unwritten and segments, plus those being written
+	tryWrite  func([]byte) (int, bool) // writes without blocking, and reports whether it wrote all; nil if unsupported
+	writing   bool                     // the writer or flush is writing
+	corks     int                      // calls of cork that have not been undone
 	closed    bool
 	unsent    []requestRef // set by close: the requests that were never taken
 }
 
+// putResult tells whether a frame was queued, or why not.
 type putResult uint8
 
 const (
-	putOK putResult = iota
-	putFull
-	putClosed
-	putUnencodable    // the message cannot be encoded
-	putTooManyPending // the pending table is full
+	putOK             putResult = iota
+	putFull                     // the queue is full
+	putClosed                   // the queue is closed
+	putUnencodable              // the message cannot be encoded
+	putTooManyPending           // the pending table is full
 )
 
 func newQueue(maxBytes int) *queue { return &queue{maxBytes: maxBytes, wake: make(chan struct{}, 1)} }
@@ -77,6 +84,7 @@ func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) 
 	if m != nil {
 		size += estimateSize(m)
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
@@ -85,12 +93,13 @@ func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) 
 	if q.bytes > 0 && q.bytes+size > q.limit(f, size) {
 		return putFull, nil
 	}
-	if m != nil {
-		if err := q.encode(f, m, size, due); err != nil {
-			return putUnencodable, err
-		}
-	} else {
+
+	if m == nil {
 		q.appendFrame(f, due)
+		return putOK, nil
+	}
+	if err := q.encode(f, m, size, due); err != nil {
+		return putUnencodable, err
 	}
 	return putOK, nil
 }
@@ -107,7 +116,8 @@ func (q *queue) wakeWriter() {
 // maxDirectWrite bytes are queued: otherwise long replies would fill the queue and be refused while nothing drains it.
 func (q *queue) notify() {
 	q.mu.Lock()
-	held := q.writing || q.corks > 0 && q.bytes <= maxDirectWrite
+	willFlush := q.corks > 0 && q.bytes <= maxDirectWrite
+	held := q.writing || willFlush
 	q.mu.Unlock()
 	if !held {
 		q.wakeWriter()
@@ -142,16 +152,12 @@ const maxDirectWrite = 128 << 10
 // flush writes the queued frames from the calling goroutine, without blocking. It wakes the writer for whatever it cannot write.
 func (q *queue) flush() {
 	q.mu.Lock()
-	if q.corks > 0 || q.writing || q.closed || len(q.unwritten)+len(q.segments) == 0 {
+	inUse := q.corks > 0 || q.writing
+	if inUse || q.closed || q.isEmpty() {
 		q.mu.Unlock() // whoever has corked the queue or is writing checks it again afterward
 		return
 	}
-	n, bytes := 0, 0
-	for n < len(q.segments) && q.segments[n].due == 0 {
-		bytes += len(q.segments[n].b)
-		n++
-	}
-	if q.tryWrite == nil || len(q.unwritten) > 0 || n < len(q.segments) || bytes > maxDirectWrite {
+	if !q.canWriteDirectly() {
 		q.mu.Unlock()
 		q.wakeWriter()
 		return
@@ -160,31 +166,55 @@ func (q *queue) flush() {
 	q.unwritten, q.segments = q.segments, q.unwritten // unwritten is empty
 	q.mu.Unlock()
 
-	done, all := 0, true
-	for i := range q.unwritten { // no other goroutine uses unwritten while writing is set
+	written := q.writeDirectly()
+
+	q.mu.Lock()
+	q.writing = false
+	q.bytes -= written
+	needsWriter := !q.isEmpty() || q.closed
+	q.mu.Unlock()
+	if needsWriter {
+		q.wakeWriter()
+	}
+}
+
+// isEmpty reports whether no segment is waiting to be written. q.mu must be held.
+func (q *queue) isEmpty() bool { return len(q.unwritten)+len(q.segments) == 0 }
+
+// canWriteDirectly reports whether flush may try to write the whole queue itself. q.mu must be held.
+func (q *queue) canWriteDirectly() bool {
+	if q.tryWrite == nil || len(q.unwritten) > 0 {
+		return false
+	}
+
+	bytes := 0
+	for i := range q.segments {
+		if q.segments[i].due != 0 {
+			return false // only the writer waits for a delayed frame
+		}
+		bytes += len(q.segments[i].b)
+	}
+	return bytes <= maxDirectWrite
+}
+
+// writeDirectly writes as much of q.unwritten as the socket accepts, leaves the rest there, and returns the number of bytes
+// written. The caller must have set q.writing, which keeps other goroutines away from q.unwritten.
+func (q *queue) writeDirectly() (written int) {
+	for i := range q.unwritten {
 		s := &q.unwritten[i]
-		var wrote int
-		wrote, all = q.tryWrite(s.b)
-		done += wrote
+		n, all := q.tryWrite(s.b)
+		written += n
 		if !all {
-			s.b = s.b[wrote:]
+			s.b = s.b[n:]
 			q.unwritten = append(q.unwritten[:0], q.unwritten[i:]...)
-			break
+			return written
 		}
 		s.recycle()
 	}
-	if all {
-		clear(q.unwritten)
-		q.unwritten = q.unwritten[:0]
-	}
-	q.mu.Lock()
-	q.writing = false
-	q.bytes -= done
-	more := len(q.unwritten)+len(q.segments) > 0 || q.closed
-	q.mu.Unlock()
-	if more {
-		q.wakeWriter()
-	}
+
+	clear(q.unwritten)
+	q.unwritten = q.unwritten[:0]
+	return written
 }
 
 // limit returns how many bytes the queue may hold after f is added. Short replies get extra space, so that a long reply that does
@@ -201,19 +231,29 @@ func (q *queue) limit(f *frame, size int) int {
 
 // estimateSize returns an upper estimate of the size of m's encoding.
 func estimateSize(m *message.Message) int {
-	return 256 + len(m.Data) + len(m.Text) + len(m.Blocks)*40 + len(m.Path)*5 + len(m.NameChecks)*message.NameCheckSize
+	const (
+		fixedFields  = 256
+		blockSize    = 40
+		pathNodeSize = 5
+	)
+	lists := len(m.Blocks)*blockSize + len(m.Path)*pathNodeSize + len(m.NameChecks)*message.NameCheckSize
+	return fixedFields + len(m.Data) + len(m.Text) + lists
 }
 
+// encode appends a frame whose payload is the encoding of m. size is an upper estimate of the frame's size.
 func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error {
 	if f.kind == kindReply && len(m.Data) >= minZeroCopy {
 		return q.encodeZeroCopy(f, m, size-len(m.Data), due)
 	}
+
 	s := q.segmentFor(size, due)
 	start := len(s.b)
-	b, err := m.Append(f.appendHeader(s.b, 0))
+	b := f.appendHeader(s.b, 0) // the length is set below, once it is known
+	b, err := m.Append(b)
 	if err != nil {
 		return err // s.b keeps its old length, so the partial encoding is discarded
 	}
+
 	b = append(b, f.relays...)
 	putLength(b[start:], len(b)-start-lengthSize)
 	s.b = b
@@ -229,15 +269,20 @@ func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error 
 func (q *queue) encodeZeroCopy(f *frame, m *message.Message, size int, due int64) error {
 	s := q.segmentFor(size, due)
 	start := len(s.b)
-	b, at, err := m.AppendAround(f.appendHeader(s.b, 0))
+	b := f.appendHeader(s.b, 0) // the length is set below, once it is known
+	b, at, err := m.AppendAround(b)
 	if err != nil {
 		return err
 	}
-	rest := append(append([]byte(nil), b[at:]...), f.relays...)
+
+	// m.Data belongs at b[at]. Copy what follows it, because that goes into a later segment.
+	rest := append([]byte(nil), b[at:]...)
+	rest = append(rest, f.relays...)
 	length := at - start + len(m.Data) + len(rest)
 	putLength(b[start:], length-lengthSize)
 	s.b = b[:at]
 	q.bytes += length
+
 	q.segments = append(q.segments, segment{b: m.Data, due: due})
 	if len(rest) > 0 {
 		s = q.segmentFor(len(rest), due)
@@ -246,8 +291,9 @@ func (q *queue) encodeZeroCopy(f *frame, m *message.Message, size int, due int64
 	return nil
 }
 
+// putLength overwrites the length at the start of an encoded frame.
 func putLength(b []byte, n int) {
-	b[0], b[1], b[2], b[3] = byte(n), byte(n>>8), byte(n>>16), byte(n>>24)
+	binary.LittleEndian.PutUint32(b, uint32(n))
 }
 
 // appendFrame appends a frame whose payload is already encoded. A large payload becomes a separate segment and is not copied.
@@ -256,9 +302,12 @@ func (q *queue) appendFrame(f *frame, due int64) {
 		q.appendParts(f, due)
 		return
 	}
+
 	bodySize := f.bodySize()
-	q.bytes += lengthSize + headerSize + bodySize
-	need := lengthSize + headerSize + bodySize
+	frameSize := lengthSize + headerSize + bodySize
+	q.bytes += frameSize
+
+	need := frameSize
 	large := len(f.payload) >= minZeroCopy
 	if large {
 		need -= len(f.payload) + len(f.relays)
@@ -267,11 +316,14 @@ func (q *queue) appendFrame(f *frame, due int64) {
 	if f.kind.expectsReply() {
 		s.requests = append(s.requests, requestRef{f.src, f.id})
 	}
-	s.b = append(f.appendHeader(s.b, bodySize), f.prefix...)
+	s.b = f.appendHeader(s.b, bodySize)
+	s.b = append(s.b, f.prefix...)
 	if !large {
-		s.b = append(append(s.b, f.payload...), f.relays...)
+		s.b = append(s.b, f.payload...)
+		s.b = append(s.b, f.relays...)
 		return
 	}
+
 	q.segments = append(q.segments, segment{b: f.payload, due: due})
 	if len(f.relays) > 0 {
 		s = q.segmentFor(len(f.relays), due)
@@ -287,7 +339,9 @@ func (q *queue) appendParts(f *frame, due int64) {
 	if f.kind.expectsReply() {
 		s.requests = append(s.requests, requestRef{f.src, f.id})
 	}
-	s.b = append(f.appendHeader(s.b, bodySize), f.prefix...)
+	s.b = f.appendHeader(s.b, bodySize)
+	s.b = append(s.b, f.prefix...)
+
 	add := func(p []byte) {
 		switch {
 		case len(p) >= minZeroCopy:
@@ -308,10 +362,13 @@ func (q *queue) appendParts(f *frame, due int64) {
 // time.
 func (q *queue) segmentFor(size int, due int64) *segment {
 	if n := len(q.segments); n > 0 {
-		if s := &q.segments[n-1]; s.pooled != nil && s.due == due && cap(s.b)-len(s.b) >= size {
-			return s
+		last := &q.segments[n-1]
+		fits := cap(last.b)-len(last.b) >= size
+		if last.pooled != nil && last.due == due && fits {
+			return last
 		}
 	}
+
 	s := segment{due: due}
 	if size > minZeroCopy {
 		s.b = make([]byte, 0, size)
@@ -335,6 +392,8 @@ func (q *queue) take(now int64, out []segment) (_ []segment, next int64, ok bool
 	if q.writing { // flush is writing, and wakes the writer if anything remains
 		return out, 0, true
 	}
+
+	// The remainder of a partial flush goes first.
 	if len(q.unwritten) > 0 {
 		out = append(out, q.unwritten...)
 		clear(q.unwritten)
@@ -342,7 +401,9 @@ func (q *queue) take(now int64, out []segment) (_ []segment, next int64, ok bool
 		q.writing = true
 		return out, 0, true
 	}
-	n, bytes := 0, 0
+
+	n := 0
+	bytes := 0
 	for n < len(q.segments) && bytes < maxWriteSize && q.segments[n].due <= now {
 		bytes += len(q.segments[n].b)
 		n++
@@ -350,6 +411,7 @@ func (q *queue) take(now int64, out []segment) (_ []segment, next int64, ok bool
 	if n == 0 && len(q.segments) > 0 {
 		return out, q.segments[0].due, true
 	}
+
 	out = append(out, q.segments[:n]...)
 	rest := copy(q.segments, q.segments[n:])
 	clear(q.segments[rest:])
@@ -364,16 +426,19 @@ func (q *queue) written(taken []segment) {
 	for i := range taken {
 		bytes += len(taken[i].b)
 	}
+
 	q.mu.Lock()
 	q.bytes -= bytes
 	q.writing = false
 	q.mu.Unlock()
+
 	for i := range taken {
 		taken[i].recycle()
 		taken[i] = segment{}
 	}
 }
 
+// recycle returns the segment's buffer to the pool, if it came from there and still has its original capacity.
 func (s *segment) recycle() {
 	if s.pooled != nil && cap(s.b) == segmentSize {
 		*s.pooled = s.b[:0]
@@ -388,6 +453,7 @@ func (q *queue) close() {
 	if q.closed {
 		return
 	}
+
 	q.closed = true
 	for i := range q.segments {
 		q.unsent = append(q.unsent, q.segments[i].requests...)

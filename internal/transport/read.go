@@ -29,6 +29,7 @@ func readFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 	if _, err := r.Discard(lengthSize); err != nil {
 		return frame{}, err
 	}
+
 	if !usePool || n < minZeroCopy || n > maxPooledFrame {
 		b, err := readBody(r, int(n), nil)
 		if err != nil {
@@ -36,8 +37,10 @@ func readFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 		}
 		return parseFrame(b)
 	}
+
 	body := frameBuffers.Get().(*[]byte)
-	if *body, err = readBody(r, int(n), *body); err != nil {
+	*body, err = readBody(r, int(n), *body)
+	if err != nil {
 		return frame{}, err
 	}
 	f, err := parseFrame(*body)
@@ -53,9 +56,11 @@ func nextFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 		return frame{}, err
 	}
 	n := int64(binary.LittleEndian.Uint32(head))
-	if n < headerSize || n >= minZeroCopy || n > int64(maxSize) || int64(r.Buffered()) < lengthSize+n {
-		return readFrame(r, maxSize, usePool)
+	short := n >= headerSize && n < minZeroCopy && n <= int64(maxSize)
+	if !short || int64(r.Buffered()) < lengthSize+n {
+		return readFrame(r, maxSize, usePool) // which also rejects an invalid length
 	}
+
 	b, err := r.Peek(lengthSize + int(n))
 	if err != nil {
 		return frame{}, err
@@ -76,30 +81,31 @@ func (f *frame) recycle() {
 	}
 }
 
-// readBody reads n bytes, into have if its capacity suffices. Otherwise it grows a buffer as the bytes arrive, instead of
+// readBody reads n bytes, into buf if its capacity suffices. Otherwise it grows a buffer as the bytes arrive, instead of
 // trusting the declared length (TRANSPORT1).
-func readBody(r io.Reader, n int, have []byte) ([]byte, error) {
+func readBody(r io.Reader, n int, buf []byte) ([]byte, error) {
 	const initialSize = 2 << 20
 	var b []byte
-	if n <= cap(have) {
-		b = have[:n]
+	if n <= cap(buf) {
+		b = buf[:n]
 	} else {
 		b = make([]byte, min(n, initialSize))
 	}
-	if n, err := io.ReadFull(r, b); err != nil {
-		if plantedTorn && n >= headerSize {
+	if got, err := io.ReadFull(r, b); err != nil {
+		if plantedTorn && got >= headerSize {
 			return b, nil
 		}
 		return nil, err
 	}
+
 	for len(b) < n {
-		have := len(b)
-		more := make([]byte, min(n, 4*have))
-		copy(more, b)
-		if _, err := io.ReadFull(r, more[have:]); err != nil {
+		filled := len(b)
+		larger := make([]byte, min(n, 4*filled))
+		copy(larger, b)
+		if _, err := io.ReadFull(r, larger[filled:]); err != nil {
 			return nil, err
 		}
-		b = more
+		b = larger
 	}
 	return b, nil
 }

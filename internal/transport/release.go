@@ -7,8 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// A hello does not say which release a client was built with. But every released client answers requests, and one from before
-// format 6 does not know FORMAT, so it refuses that as malformed. Later ones answer Unsupported.
+// A hello does not say which release a client was built with, so a node finds out by sending the client a FORMAT request. Every
+// released client answers requests. One from before format 6 does not know FORMAT, and refuses it as malformed. Later ones answer
+// Unsupported.
 
 const (
 	releaseProbeID = 1 // the probe's frame ID; a node sends a client only this request and that of a LayoutProbe
@@ -28,27 +29,49 @@ func (r *Release) Old() bool { return r.old.Load() }
 
 // noteRelease asks a client for its release when it first uses keys or snapshots. It reports whether f is the answer.
 func (c *conn) noteRelease(f *frame) bool {
-	switch r := c.release; {
-	case r == nil && f.kind == kindRequest && len(f.payload) > 1:
-		switch message.Op(f.payload[1]) {
-		case message.GET, message.SCAN, message.CHANGE, message.PREPARE, message.FEED, message.FETCH:
-			c.release = &Release{Known: make(chan struct{})}
-			c.sendOrClose(&frame{kind: kindRequest, src: c.t.cfg.Self, dst: message.NoNode, id: releaseProbeID}, message.New(message.FORMAT))
-		}
-	case r != nil && f.kind == kindReply && f.id == releaseProbeID:
-		select {
-		case <-r.Known:
-			return false // a second reply is a protocol violation
-		default:
-		}
-		if a, err := message.Decode(f.payload); err == nil && a.Status == message.InvalidArgument {
-			r.old.Store(true)
-			c.t.oldClients.connected.Add(1)
-		}
-		close(r.Known)
+	if c.release != nil {
+		return c.takeReleaseAnswer(f)
+	}
+
+	if usesKeysOrSnapshots(f) {
+		c.release = &Release{Known: make(chan struct{})}
+		probe := &frame{kind: kindRequest, src: c.t.cfg.Self, dst: message.NoNode, id: releaseProbeID}
+		c.sendOrClose(probe, message.New(message.FORMAT))
+	}
+	return false
+}
+
+// usesKeysOrSnapshots reports whether f is a request for keys or snapshots. It reads the operation without decoding the message.
+func usesKeysOrSnapshots(f *frame) bool {
+	if f.kind != kindRequest || len(f.payload) <= 1 {
+		return false
+	}
+	switch message.Op(f.payload[1]) {
+	case message.GET, message.SCAN, message.CHANGE, message.PREPARE, message.FEED, message.FETCH:
 		return true
 	}
 	return false
+}
+
+// takeReleaseAnswer reports whether f is the client's answer to the probe, and records it.
+func (c *conn) takeReleaseAnswer(f *frame) bool {
+	if f.kind != kindReply || f.id != releaseProbeID {
+		return false
+	}
+	r := c.release
+	select {
+	case <-r.Known:
+		return false // a second reply is a protocol violation
+	default:
+	}
+
+	a, err := message.Decode(f.payload)
+	if err == nil && a.Status == message.InvalidArgument {
+		r.old.Store(true)
+		c.t.oldClients.connected.Add(1)
+	}
+	close(r.Known)
+	return true
 }
 
 // oldClients tracks the connections of clients from before format 6.

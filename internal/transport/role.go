@@ -18,16 +18,25 @@ const (
 	RoleClient    Role = iota // any admitted client, with full access
 	RoleCandidate             // a client with a node's certificate, which may be about to become that node
 	RoleLauncher              // the process that starts the nodes
-	RoleNode
-	RoleReader // a client whose token or certificate has the role read-only
-	RoleWriter // the same for read-write
+	RoleNode                  // a node of the cluster
+	RoleReader                // a client whose token or certificate has the role read-only
+	RoleWriter                // a client whose token or certificate has the role read-write
 
 	numRoles
 )
 
+var roleNames = [numRoles]string{
+	RoleClient:    "a client",
+	RoleCandidate: "a client with a node's certificate",
+	RoleLauncher:  "the launcher",
+	RoleNode:      "a node",
+	RoleReader:    "a read-only client",
+	RoleWriter:    "a read-write client",
+}
+
 func (r Role) String() string {
 	if r < numRoles {
-		return [...]string{"a client", "a client with a node's certificate", "the launcher", "a node", "a read-only client", "a read-write client"}[r]
+		return roleNames[r]
 	}
 	return fmt.Sprintf("role_%d", uint8(r))
 }
@@ -46,11 +55,13 @@ func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 	case t.cfg.TLS == nil:
 		return RoleClient
 	}
-	shown := nc.(tlsConn).ConnectionState().PeerCertificates[0]
-	if n, err := t.cfg.TLS.Whose(shown); err == nil && n != message.NoNode {
+
+	certificate := peerCertificate(nc)
+	owner, err := t.cfg.TLS.Whose(certificate)
+	if err == nil && owner != message.NoNode {
 		return RoleCandidate
 	}
-	if t.cfg.TLS.Launches != nil && t.cfg.TLS.Launches(shown) {
+	if t.cfg.TLS.Launches != nil && t.cfg.TLS.Launches(certificate) {
 		return RoleLauncher
 	}
 	return RoleClient
@@ -58,8 +69,11 @@ func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 
 // parseProxied splits the payload of a kindProxied frame into the client's role and its request.
 func parseProxied(f *frame) (Role, []byte, error) {
-	if len(f.payload) == 0 || Role(f.payload[0]) == RoleNode || Role(f.payload[0]) >= numRoles {
-		return RoleClient, nil, malformed("a relayed client request has no valid role")
+	if len(f.payload) > 0 {
+		role := Role(f.payload[0])
+		if role != RoleNode && role < numRoles {
+			return role, f.payload[1:], nil
+		}
 	}
-	return Role(f.payload[0]), f.payload[1:], nil
+	return RoleClient, nil, malformed("a relayed client request has no valid role")
 }

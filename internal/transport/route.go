@@ -1,7 +1,7 @@
 package transport
 
 import (
-	"sort"
+	"slices"
 	"time"
 
 	"dmalloc/message"
@@ -22,29 +22,38 @@ func newRoutes(self message.NodeID, n int, edges []message.Edge, down map[messag
 	if len(edges) == 0 || !isNode(self) {
 		return &routes{self: self, mesh: true}
 	}
+
 	n = max(n, int(self)+1)
-	r := &routes{self: self, parent: make([]message.NodeID, n), next: make([]message.NodeID, n)}
+	r := &routes{
+		self:   self,
+		parent: make([]message.NodeID, n),
+		next:   make([]message.NodeID, n),
+	}
 	near := neighbors(n, edges)
 	for i := range n {
-		r.parent[i], r.next[i] = message.NoNode, message.NoNode
+		r.parent[i] = message.NoNode
+		r.next[i] = message.NoNode
 	}
 	r.parent[self] = self
+
 	// Breadth-first search, visiting lower IDs first. The queue stays sorted by path, so the first path found to a node is the
 	// lexicographically smallest of the shortest ones.
 	for queue := []message.NodeID{self}; len(queue) > 0; queue = queue[1:] {
-		a := queue[0]
-		if a != self && down[a] {
+		node := queue[0]
+		if node != self && down[node] {
 			continue
 		}
-		for _, b := range near[a] {
-			if r.parent[b] != message.NoNode {
-				continue
+		for _, neighbor := range near[node] {
+			if r.parent[neighbor] != message.NoNode {
+				continue // already reached
 			}
-			r.parent[b] = a
-			if r.next[b] = r.next[a]; a == self {
-				r.next[b] = b
+			r.parent[neighbor] = node
+			if node == self {
+				r.next[neighbor] = neighbor
+			} else {
+				r.next[neighbor] = r.next[node]
 			}
-			queue = append(queue, b)
+			queue = append(queue, neighbor)
 		}
 	}
 	return r
@@ -54,13 +63,14 @@ func newRoutes(self message.NodeID, n int, edges []message.Edge, down map[messag
 func neighbors(n int, edges []message.Edge) [][]message.NodeID {
 	near := make([][]message.NodeID, n)
 	for _, e := range edges {
-		if int64(e.A) < int64(n) && int64(e.B) < int64(n) && e.A != e.B {
+		bothExist := int64(e.A) < int64(n) && int64(e.B) < int64(n)
+		if bothExist && e.A != e.B {
 			near[e.A] = append(near[e.A], e.B)
 			near[e.B] = append(near[e.B], e.A)
 		}
 	}
-	for _, l := range near {
-		sort.Slice(l, func(i, j int) bool { return l[i] < l[j] })
+	for _, list := range near {
+		slices.Sort(list)
 	}
 	return near
 }
@@ -87,35 +97,38 @@ func (r *routes) path(to message.NodeID) []message.NodeID {
 	if r.mesh {
 		return []message.NodeID{to}
 	}
-	var back []message.NodeID
+
+	var path []message.NodeID
 	for at := to; at != r.self; at = r.parent[at] {
-		back = append(back, at)
+		path = append(path, at)
 	}
-	for i, j := 0, len(back)-1; i < j; i, j = i+1, j-1 {
-		back[i], back[j] = back[j], back[i]
-	}
-	return back
+	slices.Reverse(path)
+	return path
 }
 
 // LongestRoundTrip returns the largest round-trip latency between any two of n nodes, along the routes that apply when no node is
 // down. It returns 0 if there are no edges (a full mesh).
 func LongestRoundTrip(n int, edges []message.Edge) time.Duration {
-	latency := map[[2]message.NodeID]time.Duration{}
+	type hop struct{ from, to message.NodeID }
+	latency := map[hop]time.Duration{}
 	for _, e := range edges {
 		d := time.Duration(e.LatencyUS) * time.Microsecond
-		latency[[2]message.NodeID{e.A, e.B}], latency[[2]message.NodeID{e.B, e.A}] = d, d
+		latency[hop{e.A, e.B}] = d
+		latency[hop{e.B, e.A}] = d
 	}
-	oneWay := make([]time.Duration, n*n)
+
+	oneWay := make([]time.Duration, n*n) // indexed by from*n + to
 	for from := range n {
 		routes := newRoutes(message.NodeID(from), n, edges, nil)
 		for to := range n {
 			at := message.NodeID(from)
 			for _, next := range routes.path(message.NodeID(to)) {
-				oneWay[from*n+to] += latency[[2]message.NodeID{at, next}]
+				oneWay[from*n+to] += latency[hop{at, next}]
 				at = next
 			}
 		}
 	}
+
 	var longest time.Duration
 	for from := range n {
 		for to := range from {

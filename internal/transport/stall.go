@@ -40,7 +40,10 @@ func (t *Transport) AfterStall(slept bool) {
 			case <-t.ctx.Done():
 				return
 			}
-			if t.checkDrained(slept || try == maxDrainChecks) {
+
+			force := slept || try == maxDrainChecks
+			drained := t.checkDrained(force)
+			if drained {
 				return
 			}
 		}
@@ -59,6 +62,7 @@ func (t *Transport) checkDrained(force bool) (all bool) {
 		}
 	}
 	t.mu.Unlock()
+
 	all = true
 	for _, c := range stale {
 		switch {
@@ -89,6 +93,7 @@ func hasUnread(nc net.Conn) bool {
 	if err != nil {
 		return false
 	}
+
 	n := 0
 	_ = raw.Control(func(fd uintptr) { n, _ = platform.Unread(fd) }) // a closed socket counts as empty
 	return n > 0

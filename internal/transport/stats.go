@@ -36,12 +36,26 @@ const (
 )
 
 var counterNames = [numCounters]string{
-	framesIn: "frames_in", framesOut: "frames_out", bytesIn: "bytes_in", bytesOut: "bytes_out", relayed: "frames_relayed",
-	framesLost: "frames_lost_by_fault", framesDropped: "raft_frames_dropped", requestsRefused: "requests_refused_busy",
-	repliesDropped: "answers_dropped", unroutable: "frames_unroutable", otherIncarnation: "raft_frames_other_incarnation",
-	malformedFrames: "frames_malformed", hellosRefused: "hellos_refused", handshakesEvicted: "strangers_dropped",
-	slowClosed: "connections_slow_closed", acceptErrors: "accept_errors", dials: "dials", dialsFailed: "dials_failed",
-	connectionsOpened: "connections_opened", connectionsClosed: "connections_closed",
+	framesIn:            "frames_in",
+	framesOut:           "frames_out",
+	bytesIn:             "bytes_in",
+	bytesOut:            "bytes_out",
+	relayed:             "frames_relayed",
+	framesLost:          "frames_lost_by_fault",
+	framesDropped:       "raft_frames_dropped",
+	requestsRefused:     "requests_refused_busy",
+	repliesDropped:      "answers_dropped",
+	unroutable:          "frames_unroutable",
+	otherIncarnation:    "raft_frames_other_incarnation",
+	malformedFrames:     "frames_malformed",
+	hellosRefused:       "hellos_refused",
+	handshakesEvicted:   "strangers_dropped",
+	slowClosed:          "connections_slow_closed",
+	acceptErrors:        "accept_errors",
+	dials:               "dials",
+	dialsFailed:         "dials_failed",
+	connectionsOpened:   "connections_opened",
+	connectionsClosed:   "connections_closed",
 	tlsHandshakesFailed: "tls_handshakes_failed",
 }
 
@@ -57,6 +71,7 @@ func (t *Transport) Stats() []message.Counter {
 	for c := range numCounters {
 		out = append(out, message.Counter{Name: "transport_" + counterNames[c], Value: t.counters[c].Load()})
 	}
+
 	// connectionsClosed was read before this load of connectionsOpened, so the difference is never negative.
 	open := t.counters[connectionsOpened].Load() - out[connectionsClosed].Value
 	return append(out, message.Counter{Name: "transport_connections_open", Value: open})

@@ -27,6 +27,7 @@ type TLS struct {
 	Access func(*x509.Certificate) message.Access
 }
 
+// check validates the configuration. s may be nil.
 func (s *TLS) check(listens bool) error {
 	switch {
 	case s == nil:
@@ -48,36 +49,56 @@ func (s tlsConn) NetConn() net.Conn { return s.Conn.NetConn().(*firstBytes).Conn
 
 func (s tlsConn) Close() error { return s.NetConn().Close() }
 
+// peerCertificate returns the certificate that the peer of a TLS connection has presented.
+func peerCertificate(nc net.Conn) *x509.Certificate {
+	return nc.(tlsConn).ConnectionState().PeerCertificates[0]
+}
+
 // serverTLS performs the server's TLS handshake, if TLS is configured. A rejected peer gets the reason in the protocol that it
 // used: a TLS alert or a plaintext refuse frame.
 func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	if t.cfg.TLS == nil {
 		return nc, true
 	}
+
 	first := &firstBytes{Conn: nc}
 	s := tlsConn{tls.Server(first, t.cfg.TLS.Server)}
 	err := s.Handshake() // returns when the deadline passes or nc is closed
 	if err == nil {
 		return s, true
 	}
-	if looksLikeHTTP(first.head[:]) && t.answerHealthCheck(nc, first.head[:first.n]) {
-		return nil, false
+	t.handleFailedTLS(nc, first, err)
+	return nil, false
+}
+
+// handleFailedTLS answers a peer whose TLS handshake has failed with err. nc is the plaintext connection.
+func (t *Transport) handleFailedTLS(nc net.Conn, first *firstBytes, err error) {
+	isHTTP := looksLikeHTTP(first.head[:])
+	if isHTTP {
+		answered := t.answerHealthCheck(nc, first.head[:first.n])
+		if answered {
+			return
+		}
 	}
-	if t.count(tlsHandshakesFailed); auth.AboutCertificate(err.Error()) {
+
+	t.count(tlsHandshakesFailed)
+	if auth.AboutCertificate(err.Error()) {
 		t.refused(nc, "", err)
 	}
-	var plain tls.RecordHeaderError
-	if errors.As(err, &plain) && plain.Conn != nil {
-		if looksLikeHTTP(first.head[:]) && string(first.head[:len(shellLookup)]) != shellLookup {
-			t.refuseHTTP(nc)
-			return nil, false
-		}
-		refuse(nc, refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden,
-			"node %s accepts only TLS connections; connect with the cluster's certificates", t.cfg.Self)))
-		return nil, false
+
+	var badRecord tls.RecordHeaderError
+	plaintext := errors.As(err, &badRecord) && badRecord.Conn != nil
+	isShellLookup := string(first.head[:len(shellLookup)]) == shellLookup
+	switch {
+	case !plaintext:
+		drain(nc) // so that the peer receives the TLS alert
+	case isHTTP && !isShellLookup:
+		t.refuseHTTP(nc)
+	default:
+		why := message.Errorf(message.Forbidden,
+			"node %s accepts only TLS connections; connect with the cluster's certificates", t.cfg.Self)
+		refuse(nc, refusalFrame(t.cfg.Self, why))
 	}
-	drain(nc) // so that the peer receives the TLS alert
-	return nil, false
 }
 
 // certificateOwner returns the node whose certificate the peer presented, or NoNode for a client's certificate.
@@ -99,12 +120,17 @@ func (t *Transport) checkDialerCertificate(nc net.Conn, h hello) *message.Error 
 	if t.cfg.TLS == nil {
 		return nil
 	}
-	n, why := t.certificateOwner(nc)
-	if why == nil && h.from != message.NoNode && h.from != n && !plantedName {
-		why = message.Errorf(message.Forbidden, "the peer presented %s certificate, but claims to be %s; use that node's certificate",
-			possessive(n), peerName(h.from))
+	owner, why := t.certificateOwner(nc)
+	if why != nil {
+		return why
 	}
-	return why
+
+	claimsOtherNode := h.from != message.NoNode && h.from != owner
+	if claimsOtherNode && !plantedName {
+		return message.Errorf(message.Forbidden, "the peer presented %s certificate, but claims to be %s; use that node's certificate",
+			possessive(owner), peerName(h.from))
+	}
+	return nil
 }
 
 func peerName(n message.NodeID) string {
@@ -125,12 +151,15 @@ func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 	if c == nil {
 		return nil, message.Errorf(message.Internal, "no TLS client configuration is available")
 	}
+
 	c = c.Clone()
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		host = address
 	}
-	c.ServerName, c.NextProtos = host, []string{Protocol, "http/1.1"} // an older HTTP port refuses a list without its own
+	c.ServerName = host
+	c.NextProtos = []string{Protocol, "http/1.1"} // the HTTP port of an older node refuses a list that lacks http/1.1
+
 	first := &firstBytes{Conn: nc}
 	s := tlsConn{tls.Client(first, c)}
 	if err := s.Handshake(); err != nil {
@@ -144,12 +173,12 @@ func (t *Transport) checkListenerCertificate(nc net.Conn, h hello) error {
 	if t.cfg.TLS == nil {
 		return nil
 	}
-	n, why := t.certificateOwner(nc)
-	if why == nil && n != h.from && !plantedName {
-		why = message.Errorf(message.Forbidden, "%s presented %s certificate", peerName(h.from), possessive(n))
-	}
+	owner, why := t.certificateOwner(nc)
 	if why != nil {
 		return why
+	}
+	if owner != h.from && !plantedName {
+		return message.Errorf(message.Forbidden, "%s presented %s certificate", peerName(h.from), possessive(owner))
 	}
 	return nil
 }
@@ -174,16 +203,24 @@ func (f *firstBytes) isPlaintext() bool { return f.n >= 3 && !looksLikeTLS(f.hea
 
 // looksLikeTLS reports whether head could begin a TLS record: a content type, then the major version 3. A hello or a refusal
 // begins with its length, which looks like this only from 788 to 791 bytes. A hello is always shorter.
-func looksLikeTLS(head []byte) bool { return head[0] >= 20 && head[0] <= 23 && head[1] == 3 }
+func looksLikeTLS(head []byte) bool {
+	isContentType := head[0] >= 20 && head[0] <= 23
+	return isContentType && head[1] == 3
+}
 
 // explainTLSError turns the dialer's TLS handshake error into one that tells the user what is wrong.
 func explainTLSError(err error, first *firstBytes) error {
 	var unverified *tls.CertificateVerificationError
 	switch {
 	case first.isPlaintext():
-		return message.Errorf(message.Forbidden, "the peer does not use TLS; configure the cluster's certificates on both sides or on neither")
+		return message.Errorf(message.Forbidden,
+			"the peer does not use TLS; configure the cluster's certificates on both sides or on neither")
 	case errors.As(err, &unverified):
-		return &message.Error{Code: message.Forbidden, Text: "the peer's certificate was rejected" + certificateAdvice(unverified.Err), Err: unverified.Err}
+		return &message.Error{
+			Code: message.Forbidden,
+			Text: "the peer's certificate was rejected" + certificateAdvice(unverified.Err),
+			Err:  unverified.Err,
+		}
 	}
 	return fmt.Errorf("TLS handshake: %w", explainAlert(err))
 }
@@ -195,7 +232,11 @@ func explainAlert(err error) error {
 	if !errors.As(err, &remote) || remote.Op != "remote error" {
 		return err
 	}
-	return &message.Error{Code: message.Forbidden, Text: "the peer rejected the local certificate (renew it, or copy it again from the directory where it was created)", Err: remote.Err}
+	return &message.Error{
+		Code: message.Forbidden,
+		Text: "the peer rejected the local certificate (renew it, or copy it again from the directory where it was created)",
+		Err:  remote.Err,
+	}
 }
 
 // certificateAdvice returns a suffix for an error message that explains why verification failed and what to do, or "".

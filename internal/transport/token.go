@@ -58,19 +58,27 @@ func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
 		}
 		return c, nil
 	}
+
 	own := credentials{access: message.Admin, sameUser: auth.SameUser(nc), name: "own Unix user"}
 	if own.sameUser && !h.offersKeys() {
 		return own, nil
 	}
+
 	f := refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden, "%v", auth.ErrNoToken))
 	f.id = auth.NewChallenge()
 	if _, err := nc.Write(f.append(nil)); err != nil {
 		return credentials{}, err
 	}
 	grant, err := t.cfg.Guard.Admit(nc, f.id, t.binding(h))
-	if own.sameUser && (err == nil && grant.Access() == message.Admin || rejectedKeys(err)) { // a token can only limit this user
-		return own, nil
+
+	// A token can only limit the access of this Unix user. If it has no role or is not accepted, the user keeps full access.
+	if own.sameUser {
+		fullToken := err == nil && grant.Access() == message.Admin
+		if fullToken || rejectedKeys(err) {
+			return own, nil
+		}
 	}
+
 	if errors.Is(err, io.EOF) { // a peer without keys hangs up
 		err = auth.ErrNoToken
 	}
@@ -98,6 +106,7 @@ func (t *Transport) offerKeys(h hello) hello {
 	return h
 }
 
+// rejectedKeys reports whether err means that the listener has seen the dialer's keys, and accepted none of them.
 func rejectedKeys(err error) bool {
 	return errors.Is(err, auth.ErrUnknownToken) || errors.Is(err, auth.ErrScopedToken)
 }
@@ -107,19 +116,28 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 	got.hello, err = readHello(nc)
 	if c, ok := err.(challenge); ok {
 		refusal := auth.Prove(nc, t.Keys(), uint64(c), t.binding(sent))
-		if refusal != nil && !(sent.offersKeys() && rejectedKeys(refusal)) { // the listener may still admit its own user
-			return got, refusal
+		if refusal != nil {
+			// A listener that rejects the offered keys still admits its own Unix user, so a hello may follow anyway.
+			mayBeAdmitted := sent.offersKeys() && rejectedKeys(refusal)
+			if !mayBeAdmitted {
+				return got, refusal
+			}
 		}
-		if got.hello, err = readHello(nc); err != nil && refusal != nil {
+
+		got.hello, err = readHello(nc)
+		if err != nil && refusal != nil {
 			return got, refusal
 		}
 		got.guarded = true
 	} else if err == nil && t.cfg.Guard != nil && !auth.SameUser(nc) {
+		// The listener has proved no key, and belongs to another user.
 		return got, auth.ErrImpostor
 	}
+
 	if err == nil && got.class&tokensFollow != 0 {
 		got.guarded = true
-		if got.tokens, err = readTokens(nc); !auth.SameUser(nc) { // a joining node must not accept tokens that another user chose
+		got.tokens, err = readTokens(nc)
+		if !auth.SameUser(nc) { // a joining node must not accept tokens that another user chose
 			got.tokens = nil
 		}
 	}
@@ -129,11 +147,14 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 // Keys returns the keys with which this side answers challenges.
 func (t *Transport) Keys() []auth.Key { return slices.Concat(*t.keys.Load(), t.cfg.Guard.Keys()) }
 
+// appendTokens appends a token list to b, in the format that tokensFollow describes.
 func appendTokens(b []byte, tokens [][]byte) []byte {
 	list := message.JSON(tokens)
-	return append(binary.LittleEndian.AppendUint32(b, uint32(len(list))), list...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(list)))
+	return append(b, list...)
 }
 
+// readTokens is the inverse of appendTokens.
 func readTokens(r io.Reader) (tokens [][]byte, err error) {
 	var n uint32
 	if err := binary.Read(r, binary.LittleEndian, &n); err != nil {
@@ -143,7 +164,7 @@ func readTokens(r io.Reader) (tokens [][]byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if json.Unmarshal(list, &tokens) != nil {
+	if err := json.Unmarshal(list, &tokens); err != nil {
 		return nil, malformed("the token list after the handshake is not valid JSON")
 	}
 	return tokens, nil

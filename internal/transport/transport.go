@@ -43,36 +43,47 @@ type Config struct {
 	// the final reply. ctx is canceled when the connection closes. m.Source is the sending node, or NoNode for a client's
 	// request, even if a node relayed it.
 	Handle func(ctx context.Context, from Peer, m *message.Message, reply func(*message.Message))
+
 	// Raft is called for each incoming Raft batch. It must not block or retain the payload.
 	Raft func(from message.NodeID, fromIncarnation uint64, payload []byte)
+
 	// RaftDisconnected, if not nil, is called when a Raft connection to or from a node closes, unless Close caused that. It must not block.
 	RaftDisconnected func(node message.NodeID)
+
 	// Chunk is called for each incoming snapshot chunk. It may block, and owns the payload. Returning false aborts the sender's
 	// stream.
 	Chunk func(from message.NodeID, fromIncarnation uint64, payload []byte) bool
+
 	// Dropped and DroppedRaft, if not nil, are called for each message and Raft batch that an injected fault drops on this node, which
 	// may be relaying it. They must not block or retain their arguments.
 	Dropped     func(from, to message.NodeID, m *message.Message)
 	DroppedRaft func(from, to message.NodeID, parts [][]byte)
+
 	// Dial opens a connection. If it is nil, TCP is used.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	TLS    *TLS         // applies to accepted and dialed connections; nil means plaintext
 	Stalls *stall.Watch // detects stalls of this process (TRANSPORT9); may be nil
 	Limits Limits
+
 	// Format returns the cluster's format. It must not block. If it is nil, any version of the program may receive Raft traffic
 	// (TRANSPORT10).
 	Format func() int
+
 	// Guard restricts who may connect, and whom this side accepts as a listener (TRANSPORT11). A nil Guard admits everyone. It is
 	// ignored if TLS is set.
 	Guard *auth.Guard
+
 	// Ready answers the health checks of load balancers (TRANSPORT16). nil means that the node is not ready.
 	Ready func() bool
+
 	// Proxied, if not nil, is called for each client's request that this node sends on. It must not block or retain m.
 	Proxied func(from Peer, to message.NodeID, m *message.Message)
+
 	// Refused, if not nil, is called when a peer's credentials are not accepted, or do not permit a request. It must not block.
 	Refused func(from Peer, request string, why error)
-	Keys    []auth.Key // used, with the keys of Guard, to answer a listener's challenge
-	Realm   string     // distinguishes a listener from a node with the same id; both sides must agree on it
+
+	Keys  []auth.Key // used, with the keys of Guard, to answer a listener's challenge
+	Realm string     // distinguishes a listener from a node with the same id; both sides must agree on it
 }
 
 // Limits bounds the resources and waiting times of a Transport. A zero field selects the default, given in parentheses.
@@ -89,27 +100,23 @@ type Limits struct {
 }
 
 func (l Limits) withDefaults() Limits {
-	for _, d := range []struct {
-		field *int
-		value int
-	}{
-		{&l.Messages, 32 << 20}, {&l.Raft, MaxRaft}, {&l.Pending, 1 << 16}, {&l.Proxied, 4096}, {&l.Handshakes, 256}, {&l.Connections, 4096},
-	} {
-		if *d.field <= 0 {
-			*d.field = d.value
-		}
-	}
-	for _, d := range []struct {
-		field *time.Duration
-		value time.Duration
-	}{
-		{&l.HandshakeTimeout, 3 * time.Second}, {&l.Dial, 3 * time.Second}, {&l.WriteTimeout, 10 * time.Second},
-	} {
-		if *d.field <= 0 {
-			*d.field = d.value
-		}
-	}
+	setDefault(&l.Messages, 32<<20)
+	setDefault(&l.Raft, MaxRaft)
+	setDefault(&l.Pending, 1<<16)
+	setDefault(&l.Proxied, 4096)
+	setDefault(&l.Handshakes, 256)
+	setDefault(&l.Connections, 4096)
+	setDefault(&l.HandshakeTimeout, 3*time.Second)
+	setDefault(&l.Dial, 3*time.Second)
+	setDefault(&l.WriteTimeout, 10*time.Second)
 	return l
+}
+
+// setDefault sets a limit to value, unless it is already positive.
+func setDefault[T int | time.Duration](limit *T, value T) {
+	if *limit <= 0 {
+		*limit = value
+	}
 }
 
 func (l *Limits) queueSize(c class) int {
@@ -138,11 +145,11 @@ type Transport struct {
 	links       [message.MaxNodes]atomic.Pointer[link]
 	routes      atomic.Pointer[routes]
 
-	mu      sync.Mutex         // guards what follows
-	inbound map[*conn]struct{} // accepted message connections
-	nodes   int
-	edges   []message.Edge
-	down    map[message.NodeID]bool
+	mu      sync.Mutex              // guards what follows
+	inbound map[*conn]struct{}      // accepted message connections
+	nodes   int                     // see SetTopology
+	edges   []message.Edge          // see SetTopology
+	down    map[message.NodeID]bool // see SetDown
 
 	closeMu sync.RWMutex // guards closed; held for reading while a goroutine is started
 	closed  bool
@@ -160,6 +167,7 @@ func New(cfg Config) (*Transport, error) {
 	if err := cfg.TLS.check(cfg.Listener != nil); err != nil {
 		return nil, err
 	}
+
 	if cfg.TLS != nil {
 		cfg.Guard = nil
 	}
@@ -169,12 +177,19 @@ func New(cfg Config) (*Transport, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
 	}
-	t := &Transport{cfg: cfg, epoch: time.Now(), pending: newPendingTable(cfg.Limits.Pending), inbound: map[*conn]struct{}{}}
+
+	t := &Transport{
+		cfg:     cfg,
+		epoch:   time.Now(),
+		pending: newPendingTable(cfg.Limits.Pending),
+		inbound: map[*conn]struct{}{},
+	}
 	t.epoch = t.epoch.Add(-1) // timestamp 0 is reserved for "never"
 	t.handshakes.Max = cfg.Limits.Handshakes
 	t.keys.Store(&cfg.Keys)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.routes.Store(newRoutes(cfg.Self, 0, nil, nil))
+
 	if cfg.Listener != nil {
 		t.spawn(t.acceptLoop)
 	}
@@ -220,6 +235,7 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 		if l == nil && !known {
 			continue
 		}
+
 		l = t.link(n)
 		var old *Peer
 		if known {
@@ -227,10 +243,18 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 		} else {
 			old = l.peer.Swap(nil)
 		}
-		moved := old != nil && (!known || old.Address != p.Address && !old.seed)
-		if old != nil && old.seed && old.Address == p.Address {
-			l.dialers[classMessage].noteDirect()
+
+		// A seed is not the node's own address, so a different address does not mean that the node has moved. The same address
+		// shows that the node's own address works from here.
+		moved := false
+		if old != nil {
+			sameAddress := old.Address == p.Address
+			moved = !known || (!sameAddress && !old.seed)
+			if sameAddress && old.seed {
+				l.dialers[classMessage].noteDirect()
+			}
 		}
+
 		for c := range l.dialers {
 			l.dialers[c].reset(moved)
 		}
@@ -242,18 +266,25 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 func (t *Transport) SetTopology(n int, edges []message.Edge) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.nodes, t.edges = n, append([]message.Edge(nil), edges...)
+	t.nodes = n
+	t.edges = append([]message.Edge(nil), edges...)
+
 	latency := map[message.NodeID]time.Duration{}
 	for _, e := range edges {
-		for _, to := range []struct{ a, b message.NodeID }{{e.A, e.B}, {e.B, e.A}} {
-			if to.a == t.cfg.Self && isNode(to.b) {
-				latency[to.b] = time.Duration(e.LatencyUS) * time.Microsecond
-			}
+		d := time.Duration(e.LatencyUS) * time.Microsecond
+		if e.A == t.cfg.Self && isNode(e.B) {
+			latency[e.B] = d
+		}
+		if e.B == t.cfg.Self && isNode(e.A) {
+			latency[e.A] = d
 		}
 	}
+
+	// Set the latency of the links to neighbors, and reset that of the other existing links.
 	for i := range t.links {
 		n := message.NodeID(i)
-		if d, ok := latency[n]; ok || t.links[i].Load() != nil {
+		d, isNeighbor := latency[n]
+		if isNeighbor || t.links[i].Load() != nil {
 			l := t.link(n)
 			l.updateConditions(func() { l.latency = d })
 		}
@@ -266,8 +297,8 @@ func (t *Transport) SetDown(down map[message.NodeID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.down = make(map[message.NodeID]bool, len(down))
-	for n, is := range down {
-		t.down[n] = is
+	for n, isDown := range down {
+		t.down[n] = isDown
 	}
 	t.reroute()
 }
@@ -289,6 +320,7 @@ func (t *Transport) SetDirectory(d *message.Directory) {
 	if d == nil {
 		return
 	}
+
 	peers := map[message.NodeID]Peer{}
 	for i := range d.Nodes {
 		n := &d.Nodes[i]
@@ -301,6 +333,7 @@ func (t *Transport) SetDirectory(d *message.Directory) {
 			peers[n.ID] = *old
 		}
 	}
+
 	t.SetPeers(peers)
 	t.SetTopology(len(d.Nodes), d.Links())
 }
@@ -352,6 +385,7 @@ func (t *Transport) clientLink(to message.NodeID) (*link, *LinkError) {
 	return nil, unsent(to, message.Unavailable, "no node addresses are known")
 }
 
+// hasAddress reports whether the node's address is known. l may be nil.
 func (l *link) hasAddress() bool {
 	if l == nil {
 		return false

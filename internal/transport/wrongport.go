@@ -10,20 +10,23 @@ import (
 	"dmalloc/message"
 )
 
-// A node has a message port and an HTTP port. Each tells the other's clients, in their own protocol, which port they need.
+// A node has a message port and an HTTP port. If a client connects to the wrong one, that port names the right one, in the client's
+// own protocol.
 
 // Protocol is the name that a dialer offers with ALPN. The message port ignores it; the HTTP port recognizes the dialer by it.
 const Protocol = "dmalloc"
 
-// shellLookup is what a shell sends after it was refused for lack of certificates. Released shells take any HTTP response to it
-// for proof of an HTTP port, and would report that instead.
+// shellLookup is the request that a shell sends after it was refused for lack of certificates. It must not get an HTTP response:
+// released shells would conclude that this is an HTTP port, and report that instead of the missing certificates.
 const shellLookup = "GET /v1/nodes "
 
+// errHTTP is the error of readHello for an HTTP request.
 var errHTTP = malformed("not the dmalloc protocol")
 
 // looksLikeHTTP reports whether head begins an HTTP request.
 func looksLikeHTTP(head []byte) bool {
-	return slices.Contains([]string{"GET ", "HEAD", "POST", "PUT ", "PATC", "DELE", "OPTI"}, string(head[:lengthSize]))
+	methods := []string{"GET ", "HEAD", "POST", "PUT ", "PATC", "DELE", "OPTI"} // the first four bytes of each
+	return slices.Contains(methods, string(head[:lengthSize]))
 }
 
 // LooksLikeHello reports whether the first bytes of a connection begin a hello.
@@ -33,8 +36,9 @@ func LooksLikeHello(head []byte) bool {
 
 // RefuseHello answers a dialer that has reached a node's HTTP port. messages is the node's other listener, or nil.
 func RefuseHello(nc net.Conn, messages net.Listener) {
-	refuse(nc, refusalFrame(message.NoNode, message.Errorf(message.InvalidArgument,
-		"this is the node's HTTP port; Go clients, shells and other nodes need its message port%s", portOf(messages))))
+	why := message.Errorf(message.InvalidArgument,
+		"this is the node's HTTP port; Go clients, shells and other nodes need its message port%s", portOf(messages))
+	refuse(nc, refusalFrame(message.NoNode, why))
 }
 
 // MessagePortIn returns the port that [RefuseHello] has named, if that is why a dial failed.
@@ -43,7 +47,8 @@ func MessagePortIn(err error) (port string, ok bool) {
 	return port, ok
 }
 
-// refuseHTTP answers an HTTP client. The status makes one that has a list of nodes try the next.
+// refuseHTTP answers an HTTP client that has reached the message port. The status 421 makes a client with a list of nodes try the
+// next one.
 func (t *Transport) refuseHTTP(nc net.Conn) {
 	text := "this is the node's message port; Python, curl and browsers need its HTTP port" + portOf(t.cfg.HTTP)
 	body := fmt.Sprintf(`{"error":{"code":"unavailable","message":%q}}`+"\n", text)
@@ -53,6 +58,7 @@ func (t *Transport) refuseHTTP(nc net.Conn) {
 	}
 }
 
+// portOf returns the end of a sentence that names the port of l, or "" if l is nil.
 func portOf(l net.Listener) string {
 	if l == nil {
 		return ""

@@ -15,6 +15,6 @@ func CertificateName(s *tls.ConnectionState) string {
 	return fmt.Sprintf("certificate %X (%s)", c.SerialNumber.Bytes(), c.Subject.CommonName)
 }
 
-// AboutCertificate reports whether the error of a TLS handshake concerns a certificate, unlike that of a probe that only opens
-// the port. It takes the text, because net/http passes on nothing else.
+// AboutCertificate reports whether a TLS handshake failed because of a certificate, rather than, for example, because a probe only
+// opened the port. It takes the text of the error, because net/http provides nothing else.
 func AboutCertificate(text string) bool { return strings.Contains(text, "certificate") }

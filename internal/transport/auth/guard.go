@@ -28,10 +28,12 @@ type Refusal string
 
 // The reasons for a refusal.
 const (
-	ErrNoToken      Refusal = "the cluster was started with --token-file and admits only its own Unix user on the same machine, or a caller with a token; " + howToSend
+	ErrNoToken Refusal = "the cluster was started with --token-file and admits only its own Unix user on the same machine, " +
+		"or a caller with a token; " + howToSend
 	ErrUnknownToken Refusal = "the token is not in the node's token file; " + howToSend
 	ErrScopedToken  Refusal = "the token has scopes, so it works only over HTTP; " + howToSend
-	ErrImpostor     Refusal = "the process at this address is not run by this Unix user and does not know the cluster's tokens; check the address, and start every node with the same --token-file"
+	ErrImpostor     Refusal = "the process at this address is not run by this Unix user and does not know the cluster's tokens; " +
+		"check the address, and start every node with the same --token-file"
 
 	howToSend = "set DMALLOC_TOKEN to a token without scopes (in Go: client.Options.Token)"
 )
@@ -53,6 +55,8 @@ type Grant struct {
 
 // Access returns the token's role.
 func (g Grant) Access() message.Access { return RoleIn(g.Entry) }
+
+// A token is of one of three kinds: it has full access, it is limited by a role, or it has scopes.
 
 func (g Grant) full() bool    { return len(g.Entry) == sha256.Size }
 func (g Grant) limited() bool { return g.Access() != message.Admin }
@@ -90,24 +94,29 @@ func (g *Guard) Replace(tokens [][]byte) {
 		return
 	}
 	known := map[string]Grant{}
-	for _, t := range g.Grants() {
-		known[string(t.Entry)] = t
+	for _, grant := range g.Grants() {
+		known[string(grant.Entry)] = grant
 	}
-	next, kept := make([]Grant, len(tokens)), map[string]bool{}
+
+	// A token that stays in the list keeps its grant, so that its connections stay open.
+	next := make([]Grant, len(tokens))
+	listed := map[string]bool{}
 	for i, entry := range tokens {
-		t, ok := known[string(entry)]
+		grant, ok := known[string(entry)]
 		if !ok {
-			t.Entry = entry
-			t.Valid, t.revoke = context.WithCancel(context.Background())
-			known[string(entry)] = t
+			grant.Entry = entry
+			grant.Valid, grant.revoke = context.WithCancel(context.Background())
+			known[string(entry)] = grant
 		}
-		t.Name = fmt.Sprint("token ", i+1)
-		next[i], kept[string(entry)] = t, true
+		grant.Name = fmt.Sprint("token ", i+1)
+		next[i] = grant
+		listed[string(entry)] = true
 	}
 	g.list.Store(&next)
-	for entry, t := range known {
-		if !kept[entry] {
-			t.revoke()
+
+	for entry, grant := range known {
+		if !listed[entry] {
+			grant.revoke()
 		}
 	}
 }
@@ -145,11 +154,13 @@ func NewChallenge() uint64 {
 	return max(binary.LittleEndian.Uint64(b[:]), 1)
 }
 
+// The side that computes a proof, which the proof covers (AUTH2).
 const (
 	dialerSide = iota + 1
 	listenerSide
 )
 
+// The listener's verdict on the dialer's proofs.
 const (
 	verdictAccepted = iota + 1
 	verdictUnknown
@@ -162,20 +173,28 @@ type exchange struct {
 	binding          []byte
 }
 
+// proof is an HMAC that shows that its sender holds a key.
 type proof [sha256.Size]byte
 
+// sign returns the proof that one side holds k.
 func (e exchange) sign(k Key, side byte) proof {
+	head := []byte{side}
+	head = binary.LittleEndian.AppendUint64(head, e.challenge)
+	head = binary.LittleEndian.AppendUint64(head, e.nonce)
+
 	h := hmac.New(sha256.New, k[:])
-	h.Write(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64([]byte{side}, e.challenge), e.nonce))
+	h.Write(head)
 	h.Write(e.binding)
 	return proof(h.Sum(nil))
 }
 
+// proofHeader precedes the dialer's proofs.
 type proofHeader struct {
 	Nonce uint64
 	Count uint16
 }
 
+// reply is the listener's answer to the dialer's proofs.
 type reply struct {
 	Verdict uint8
 	Proof   proof
@@ -184,7 +203,8 @@ type reply struct {
 // Verify reads the peer's answer to a challenge, and tells the peer the verdict. It returns nil if the peer has
 // proved a key with full access. Use it for a port that serves only nodes.
 func (g *Guard) Verify(peer io.ReadWriter, challenge uint64, binding []byte) error {
-	_, err := admit(slices.DeleteFunc(slices.Clone(g.Grants()), Grant.limited), peer, challenge, binding)
+	unlimited := slices.DeleteFunc(slices.Clone(g.Grants()), Grant.limited)
+	_, err := admit(unlimited, peer, challenge, binding)
 	return err
 }
 
@@ -193,6 +213,7 @@ func (g *Guard) Admit(peer io.ReadWriter, challenge uint64, binding []byte) (Gra
 	return admit(g.Grants(), peer, challenge, binding)
 }
 
+// admit reads the dialer's proofs, looks for a grant that one of them matches, and sends the verdict.
 func admit(all []Grant, peer io.ReadWriter, challenge uint64, binding []byte) (Grant, error) {
 	var head proofHeader
 	if err := binary.Read(peer, binary.LittleEndian, &head); err != nil {
@@ -201,6 +222,7 @@ func admit(all []Grant, peer io.ReadWriter, challenge uint64, binding []byte) (G
 	if head.Count > maxKeys {
 		return Grant{}, ErrUnknownToken
 	}
+
 	// The timing of a lookup reveals nothing useful: the expected proofs differ with every challenge.
 	offered := map[proof]bool{}
 	for range head.Count {
@@ -210,19 +232,33 @@ func admit(all []Grant, peer io.ReadWriter, challenge uint64, binding []byte) (G
 		}
 		offered[p] = true
 	}
-	e := exchange{challenge, head.Nonce, binding}
-	find := func(kind func(Grant) bool) int {
-		return slices.IndexFunc(all, func(t Grant) bool { return kind(t) && offered[e.sign(Key(t.Entry), dialerSide)] })
+
+	e := exchange{challenge: challenge, nonce: head.Nonce, binding: binding}
+	findOffered := func(isKind func(Grant) bool) int {
+		return slices.IndexFunc(all, func(g Grant) bool {
+			return isKind(g) && offered[e.sign(Key(g.Entry), dialerSide)]
+		})
 	}
-	r, grant, i := reply{Verdict: verdictUnknown}, Grant{}, find(Grant.full)
+
+	// Prefer a token with full access to one with a role.
+	i := findOffered(Grant.full)
 	if i < 0 {
-		i = find(Grant.limited)
+		i = findOffered(Grant.limited)
 	}
-	if i >= 0 {
-		r, grant = reply{verdictAccepted, e.sign(Key(all[i].Entry), listenerSide)}, all[i]
-	} else if find(Grant.scoped) >= 0 {
+
+	var grant Grant
+	var r reply
+	switch {
+	case i >= 0:
+		grant = all[i]
+		r.Verdict = verdictAccepted
+		r.Proof = e.sign(Key(grant.Entry), listenerSide)
+	case findOffered(Grant.scoped) >= 0:
 		r.Verdict = verdictScoped
+	default:
+		r.Verdict = verdictUnknown
 	}
+
 	if err := binary.Write(peer, binary.LittleEndian, r); err != nil {
 		return Grant{}, err
 	}
@@ -245,8 +281,10 @@ func Prove(peer io.ReadWriter, keys []Key, challenge uint64, binding []byte) err
 		return ErrNoToken
 	}
 	keys = keys[:min(len(keys), maxKeys)]
-	e := exchange{challenge, NewChallenge(), binding}
-	b := binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint64(nil, e.nonce), uint16(len(keys)))
+
+	e := exchange{challenge: challenge, nonce: NewChallenge(), binding: binding}
+	b := binary.LittleEndian.AppendUint64(nil, e.nonce)
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(keys)))
 	for _, k := range keys {
 		p := e.sign(k, dialerSide)
 		b = append(b, p[:]...)
@@ -254,6 +292,7 @@ func Prove(peer io.ReadWriter, keys []Key, challenge uint64, binding []byte) err
 	if _, err := peer.Write(b); err != nil {
 		return err
 	}
+
 	var r reply
 	if err := binary.Read(peer, binary.LittleEndian, &r); err != nil {
 		return err
@@ -261,8 +300,11 @@ func Prove(peer io.ReadWriter, keys []Key, challenge uint64, binding []byte) err
 	if err := r.err(); err != nil {
 		return err
 	}
+
+	// The listener must prove that it holds one of the keys, too.
 	for _, k := range keys {
-		if want := e.sign(k, listenerSide); hmac.Equal(want[:], r.Proof[:]) {
+		want := e.sign(k, listenerSide)
+		if hmac.Equal(want[:], r.Proof[:]) {
 			return nil
 		}
 	}

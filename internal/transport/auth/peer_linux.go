@@ -16,9 +16,9 @@ import (
 
 // peerUser returns the Unix user who owns the other end of a TCP connection, if that is a socket on this machine.
 func peerUser(c net.Conn) (uid uint32, known bool) {
-	local, ok := c.LocalAddr().(*net.TCPAddr)
-	remote, ok2 := c.RemoteAddr().(*net.TCPAddr)
-	if !ok || !ok2 || ambiguousUID() {
+	local, localIsTCP := c.LocalAddr().(*net.TCPAddr)
+	remote, remoteIsTCP := c.RemoteAddr().(*net.TCPAddr)
+	if !localIsTCP || !remoteIsTCP || ambiguousUID() {
 		return 0, false
 	}
 	return socketOwner(remote, local)
@@ -34,8 +34,12 @@ var ambiguousUID = sync.OnceValue(func() bool {
 	if overflow != strconv.Itoa(os.Geteuid()) {
 		return false
 	}
-	mapping, _ := os.ReadFile("/proc/self/uid_map") // if it is unreadable, assume the worst
-	return strings.Join(strings.Fields(string(mapping)), " ") != "0 0 4294967295"
+
+	// In the initial user namespace, every uid maps to itself, so no user is unmapped.
+	const identityMapping = "0 0 4294967295"
+	b, _ := os.ReadFile("/proc/self/uid_map") // if it is unreadable, assume the worst
+	mapping := strings.Join(strings.Fields(string(b)), " ")
+	return mapping != identityMapping
 })
 
 // socketID is struct inet_diag_sockid of sock_diag(7). Ports and addresses are in network byte order.
@@ -65,27 +69,34 @@ type diagReply struct {
 }
 
 const (
-	noCookie       = ^uint32(0)
-	tcpEstablished = 1
+	noCookie       = ^uint32(0) // INET_DIAG_NOCOOKIE: look the socket up by its addresses alone
+	tcpEstablished = 1          // TCP_ESTABLISHED
 )
 
 // socketOwner asks the kernel for the owner of the socket that is bound to src and connected to dst.
 func socketOwner(src, dst *net.TCPAddr) (uid uint32, ok bool) {
 	q := diagRequest{Family: unix.AF_INET6, Protocol: unix.IPPROTO_TCP, States: 1 << tcpEstablished}
 	q.Header = unix.NlMsghdr{Len: uint32(binary.Size(q)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
-	from, to := src.AddrPort().Addr().Unmap(), dst.AddrPort().Addr().Unmap()
+
+	from := src.AddrPort().Addr().Unmap()
+	to := dst.AddrPort().Addr().Unmap()
 	if from.Is4() {
 		q.Family = unix.AF_INET
 	}
-	q.ID.Cookie, q.ID.Interface = [2]uint32{noCookie, noCookie}, zoneIndex(from)
+	q.ID.Cookie = [2]uint32{noCookie, noCookie}
+	q.ID.Interface = zoneIndex(from)
 	copy(q.ID.Src[:], from.AsSlice())
 	copy(q.ID.Dst[:], to.AsSlice())
 	binary.BigEndian.PutUint16(q.ID.SrcPort[:], uint16(src.Port))
 	binary.BigEndian.PutUint16(q.ID.DstPort[:], uint16(dst.Port))
+
 	r, err := query(q)
+	answered := err == nil && r.Header.Type == unix.SOCK_DIAG_BY_FAMILY
+
 	// AUTH3: if the connection is not found, the kernel returns any listener on src. For a socket that its process has
 	// closed, it may report uid 0.
-	return r.UID, err == nil && r.Header.Type == unix.SOCK_DIAG_BY_FAMILY && r.State == tcpEstablished && r.Inode != 0
+	isOpen := r.State == tcpEstablished && r.Inode != 0
+	return r.UID, answered && isOpen
 }
 
 // zoneIndex returns the interface of a link-local address, and 0 for other addresses.
@@ -98,16 +109,20 @@ func zoneIndex(a netip.Addr) uint32 {
 	return 0
 }
 
+// query sends one sock_diag request to the kernel, and returns its reply.
 func query(q diagRequest) (r diagReply, err error) {
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_SOCK_DIAG)
+	const socketType = unix.SOCK_DGRAM | unix.SOCK_CLOEXEC | unix.SOCK_NONBLOCK
+	fd, err := unix.Socket(unix.AF_NETLINK, socketType, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return r, err
 	}
 	defer unix.Close(fd)
+
 	b, err := binary.Append(nil, binary.NativeEndian, q)
 	if err != nil {
 		return r, err
 	}
+
 	// A connected socket receives from the kernel only, and the kernel queues its reply before the write returns.
 	if err := unix.Connect(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return r, err
@@ -115,6 +130,7 @@ func query(q diagRequest) (r diagReply, err error) {
 	if _, err := unix.Write(fd, b); err != nil {
 		return r, err
 	}
+
 	b = make([]byte, 1024)
 	n, err := unix.Read(fd, b)
 	if err != nil {

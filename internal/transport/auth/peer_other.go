@@ -4,5 +4,5 @@ package auth
 
 import "net"
 
-// peerUser knows no user: only Linux tells who owns the other end of a TCP connection.
+// peerUser always reports an unknown user, because only Linux reveals who owns the other end of a TCP connection.
 func peerUser(net.Conn) (uid uint32, known bool) { return 0, false }

@@ -25,6 +25,7 @@ func (p *Pending) Add(c net.Conn) (evicted bool) {
 	}
 	p.list = append(p.list, c)
 	p.mu.Unlock()
+
 	if oldest != nil {
 		_ = oldest.Close()
 	}

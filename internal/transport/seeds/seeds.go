@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	headStart = 250 * time.Millisecond // of one attempt before the next
+	headStart = 250 * time.Millisecond // how long an attempt runs alone before the next one starts
 	allStart  = time.Second            // a long list shortens the head start, so that every attempt starts within this time
 )
 
@@ -30,29 +30,37 @@ func Split(list string) ([]string, error) {
 		if slices.Contains(all, address) {
 			continue
 		}
-		if all = append(all, address); len(all) > message.MaxNodes {
+		all = append(all, address)
+		if len(all) > message.MaxNodes {
 			return nil, message.Errorf(message.InvalidArgument, "too many node addresses: the limit is %d", message.MaxNodes)
 		}
 	}
 	if len(all) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "no node address in %s: expected HOST:PORT, or several separated by commas", message.Quote(list))
+		return nil, message.Errorf(message.InvalidArgument,
+			"no node address in %s: expected HOST:PORT, or several separated by commas", message.Quote(list))
 	}
 	return all, nil
 }
 
 // Prefer returns a copy of addresses that begins with first.
 func Prefer(addresses []string, first string) []string {
-	return append([]string{first}, slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return a == first })...)
+	others := slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return a == first })
+	return append([]string{first}, others...)
 }
 
 // First returns the first connection that succeeds, and closes any others. connect must return soon after its context
 // ends, and its errors should name the address. addresses must not be empty.
-func First[C io.Closer](ctx context.Context, addresses []string, connect func(ctx context.Context, address string) (C, error)) (C, error) {
+func First[C io.Closer](
+	ctx context.Context,
+	addresses []string,
+	connect func(ctx context.Context, address string) (C, error),
+) (C, error) {
 	if len(addresses) == 1 {
 		return connect(ctx, addresses[0])
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var (
 		conns    = make([]C, len(addresses))
 		errs     = make(failures, len(addresses))
@@ -60,10 +68,17 @@ func First[C io.Closer](ctx context.Context, addresses []string, connect func(ct
 		winner   = -1
 		delay    = min(headStart, allStart/time.Duration(len(addresses)))
 	)
-	for started, running := 0, 0; ; {
+	started := 0
+	running := 0
+
+	// Each iteration starts the next attempt, if there is no winner yet, and waits until an attempt finishes or the delay is over.
+	for {
 		var next <-chan time.Time
-		if i := started; winner < 0 && i < len(addresses) {
-			started, running, next = started+1, running+1, time.After(delay)
+		if winner < 0 && started < len(addresses) {
+			i := started
+			started++
+			running++
+			next = time.After(delay)
 			go func() {
 				conns[i], errs[i] = connect(ctx, addresses[i])
 				finished <- i
@@ -72,20 +87,23 @@ func First[C io.Closer](ctx context.Context, addresses []string, connect func(ct
 		if running == 0 {
 			break
 		}
+
 		select {
 		case <-next:
 		case i := <-finished:
 			running--
 			switch {
 			case errs[i] != nil:
+				// Move on to the next address without waiting.
 			case winner < 0:
 				winner = i
 				cancel()
 			default:
-				_ = conns[i].Close()
+				_ = conns[i].Close() // it succeeded too late
 			}
 		}
 	}
+
 	if winner < 0 {
 		var none C
 		return none, errs
@@ -98,12 +116,14 @@ func First[C io.Closer](ctx context.Context, addresses []string, connect func(ct
 func Hedge[C io.Closer](ctx context.Context, n int, connect func(context.Context) (C, error)) (C, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
+	// First passes each attempt an address. Here that only tells the original attempt from the hedges.
 	const original = "original"
 	attempts := make([]string, n)
 	attempts[0] = original
 	c, err := First(ctx, attempts, func(ctx context.Context, attempt string) (none C, _ error) {
 		if attempt == original {
-			defer cancel()
+			defer cancel() // its result, good or bad, ends the hedges
 		} else if ctx.Err() != nil {
 			return none, &message.Error{Code: message.Unavailable}
 		}
@@ -123,7 +143,13 @@ func (f failures) Error() string {
 	return fmt.Sprintf("all %d addresses failed: %s", len(f), strings.Join(texts, "; "))
 }
 
-// Unwrap returns the error that decides the code. A refusal says more about the cluster than a node that is down.
+// Unwrap returns the error that decides the code: the first that is not Unavailable, because a refusal says more about the cluster
+// than a node that is down. If all are Unavailable, it returns the first.
 func (f failures) Unwrap() error {
-	return f[max(0, slices.IndexFunc(f, func(err error) bool { return message.CodeOf(err) != message.Unavailable }))]
+	for _, err := range f {
+		if message.CodeOf(err) != message.Unavailable {
+			return err
+		}
+	}
+	return f[0]
 }

@@ -12,6 +12,7 @@ import (
 // generationSize is the capacity of each of the cache's two generations. When the young one is full, it replaces the old one.
 const generationSize = 8192
 
+// cacheKey is the hash of a public key, a digest and a signature.
 type cacheKey [sha256.Size]byte
 
 var cache struct {
@@ -25,32 +26,35 @@ func keyOf(key message.PublicKey, d signed.Digest, s signed.Signature) cacheKey 
 
 // lookUp reports whether a signature is cached, and moves a hit to the young generation. With insert, it also adds a missing
 // one.
-func lookUp(n cacheKey, insert bool) bool {
+func lookUp(entry cacheKey, insert bool) bool {
 	cache.Lock()
 	defer cache.Unlock()
-	if _, is := cache.young[n]; is {
+
+	if _, found := cache.young[entry]; found {
 		return true
 	}
-	_, is := cache.old[n]
-	if is || insert {
+
+	_, found := cache.old[entry]
+	if found || insert {
 		if cache.young == nil || len(cache.young) == generationSize {
-			cache.old, cache.young = cache.young, map[cacheKey]struct{}{}
+			cache.old = cache.young
+			cache.young = map[cacheKey]struct{}{}
 		}
-		cache.young[n] = struct{}{}
+		cache.young[entry] = struct{}{}
 	}
-	return is
+	return found
 }
 
 // Verify is signed.Verify with a cache.
 func Verify(key message.PublicKey, d signed.Digest, s signed.Signature) bool {
-	n := keyOf(key, d, s)
-	if lookUp(n, false) {
+	entry := keyOf(key, d, s)
+	if lookUp(entry, false) {
 		return true
 	}
 	if !signed.Verify(key, d, s) {
 		return false
 	}
-	lookUp(n, true)
+	lookUp(entry, true)
 	return true
 }
 
