@@ -9,8 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// How long a request may take for its next 64 KiB before it can be evicted, if another request needs what it holds. A request that
-// finds no free slot is refused at once, whereas one that needs memory can wait, so its holders get more time.
+// The grace periods are how long a request may take to transfer its next 64 KiB before another request, which needs its resources,
+// may evict it. A request that finds no free slot is refused at once, but one that needs memory can wait. So the holders of memory
+// get more time.
 const (
 	openGrace     = 250 * time.Millisecond
 	transferGrace = 2 * time.Second
@@ -22,15 +23,20 @@ var ErrStopping = message.Errorf(message.Unavailable, "this node is shutting dow
 // enter admits a request within the limit on open requests. The call must leave afterwards, even if it was refused.
 func (c *Call) enter() error {
 	r := &c.request
-	r.conn, r.control, r.caller.token = connectionIn(c.R.Context()), c.W.control, c.credential
+	r.conn = connectionIn(c.R.Context())
+	r.control = c.W.control
+	r.caller.token = c.credential
 	if r.conn != nil {
 		r.caller.address = r.conn.address
 	}
 	c.W.request = r
 	c.R = c.R.WithContext(caller.With(c.R.Context(), (*httpCaller)(c)))
-	if len(*c.s.tokens.Load()) > 0 && !c.Route.needsToken() { // a caller without a token holds nothing
+
+	tokensConfigured := len(*c.s.tokens.Load()) > 0
+	if tokensConfigured && !c.Route.needsToken() { // an unauthenticated caller must not hold any resource
 		return nil
 	}
+
 	if !r.conn.pin(c.credential) {
 		return message.Errorf(message.Unavailable, "the connection was closed before the request started; nothing was changed")
 	}
@@ -38,18 +44,25 @@ func (c *Call) enter() error {
 		c.W.unpinEarly = true
 	}
 	c.W.pinned = r.conn
-	if c.Route.Unlimited || c.Route.Streams && c.R.ContentLength == 0 { // a stream counts only while its body arrives
+
+	// A stream counts as an open request only while its body arrives.
+	streamWithoutBody := c.Route.Streams && c.R.ContentLength == 0
+	if c.Route.Unlimited || streamWithoutBody {
 		return nil
 	}
-	if c.slot = c.s.open.newShare(r); c.slot.tryGrow(1) || c.slot.displace() {
+
+	c.slot = c.s.open.newShare(r)
+	if c.slot.tryGrow(1) || c.slot.displace() {
 		return nil
 	}
-	return message.Errorf(message.Busy, "this node has reached its limit of %d open requests; nothing was changed; retry later or try another node", c.s.open.limit)
+	return message.Errorf(message.Busy,
+		"this node has reached its limit of %d open requests; nothing was changed; retry later or try another node",
+		c.s.open.limit)
 }
 
 // leave releases everything that the request holds.
 func (c *Call) leave() {
-	c.request.admitting.Do(func() {}) // work that outlives the request must not take a place
+	c.request.admitting.Do(func() {}) // disables AdmitWaiter: work that outlives the request must not take a slot
 	if c.streaming {
 		c.request.conn.addStreams(-1)
 		c.unwatch()
@@ -63,16 +76,26 @@ func (c *Call) leave() {
 // BecomeStream moves the request from the open requests to its route's pool of streams, until it ends. It reports false if that is full.
 func (c *Call) BecomeStream() bool { return c.moveTo(cmp.Or(c.Route.streamPool, c.s.streams.slots)) }
 
+// moveTo exchanges the request's slot for one in p, and counts the request as a stream. It reports false if p is full.
 func (c *Call) moveTo(p *pool) bool {
-	place := p.newShare(&c.request)
-	if !place.tryGrow(1) && !(p.grace > 0 && place.displace()) {
+	slot := p.newShare(&c.request)
+	admitted := slot.tryGrow(1)
+	if !admitted && p.grace > 0 { // a pool without a grace period never evicts
+		admitted = slot.displace()
+	}
+	if !admitted {
 		return false
 	}
+
 	c.slot.release()
-	c.slot, c.streaming = place, true
-	c.request.conn.addStreams(1)
+	c.slot = slot
+	c.streaming = true
+	conn := c.request.conn
+	conn.addStreams(1)
+
+	// A stream must not outlive its token (AUTH4), so revoking the token closes the connection.
 	c.unwatch = func() bool { return true }
-	if conn, valid := c.request.conn, c.credential.valid; conn != nil && valid != nil { // a stream would outlast its token (AUTH4)
+	if valid := c.credential.valid; conn != nil && valid != nil {
 		c.unwatch = context.AfterFunc(valid, func() { _ = conn.Close() })
 	}
 	return true
@@ -84,7 +107,9 @@ func (c *Call) BeginStream() error {
 		return ErrStopping
 	}
 	if !c.BecomeStream() {
-		return message.Errorf(message.Busy, "this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node", c.s.streams.slots.limit)
+		return message.Errorf(message.Busy,
+			"this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node",
+			c.s.streams.slots.limit)
 	}
 	return nil
 }
@@ -129,7 +154,9 @@ func (c *httpCaller) AdmitWaiter() (bool, error) {
 			p = c.s.streams.slots
 		}
 		if !c.streaming && !(*Call)(c).moveTo(p) {
-			c.request.refusal = message.Errorf(message.Busy, "this node has reached its limit of %d requests that wait for a pager; nothing was changed; retry later or try another node", p.limit)
+			c.request.refusal = message.Errorf(message.Busy,
+				"this node has reached its limit of %d requests that wait for a pager; nothing was changed; retry later or try another node",
+				p.limit)
 		}
 	})
 	return true, c.request.refusal

@@ -16,15 +16,22 @@ import (
 // a token by mistake. rt and who may be nil.
 func (s *Server) logRequest(r *http.Request, rt *Route, who *credential, status int, err error) {
 	refused := err != nil && (status == http.StatusUnauthorized || status == http.StatusForbidden)
-	if !refused && (rt == nil || rt.access() != message.Admin && !rt.Destructive) {
+	audited := rt != nil && (rt.access() == message.Admin || rt.Destructive)
+	if !refused && !audited {
 		return
 	}
-	shown := slices.DeleteFunc([]string{auth.CertificateName(r.TLS), cmp.Or(who, anonymous).name}, func(name string) bool { return name == "" })
-	q := audit.Request{Caller: audit.Caller{Address: r.RemoteAddr, Credential: strings.Join(shown, ", ")}, Name: r.Method, Target: r.URL.Path}
+
+	names := []string{auth.CertificateName(r.TLS), cmp.Or(who, anonymous).name}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	entry := audit.Request{
+		Caller: audit.Caller{Address: r.RemoteAddr, Credential: strings.Join(names, ", ")},
+		Name:   r.Method,
+		Target: r.URL.Path,
+	}
 	if refused {
-		s.cfg.Audit.Refused(q, err.Error())
+		s.cfg.Audit.Refused(entry, err.Error())
 	} else {
-		s.cfg.Audit.Finished(q, !rt.Destructive, strconv.Itoa(cmp.Or(status, http.StatusOK)))
+		s.cfg.Audit.Finished(entry, !rt.Destructive, strconv.Itoa(cmp.Or(status, http.StatusOK)))
 	}
 }
 
@@ -33,8 +40,9 @@ func (s *Server) logRequest(r *http.Request, rt *Route, who *credential, status 
 type handshakeErrors struct{ log *audit.Log }
 
 func (h handshakeErrors) Write(line []byte) (int, error) {
-	rest, ok := strings.CutPrefix(strings.TrimSpace(string(line)), "http: TLS handshake error from ")
-	if address, why, _ := strings.Cut(rest, ": "); ok && auth.AboutCertificate(why) {
+	rest, isHandshake := strings.CutPrefix(strings.TrimSpace(string(line)), "http: TLS handshake error from ")
+	address, why, _ := strings.Cut(rest, ": ")
+	if isHandshake && auth.AboutCertificate(why) {
 		h.log.Refused(audit.Request{Caller: audit.Caller{Address: address}, Name: "connect"}, why)
 	}
 	return len(line), nil

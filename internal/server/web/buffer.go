@@ -27,15 +27,19 @@ func (c *Call) Reserve(n int) error {
 	if c.TryReserve(n) {
 		return nil
 	}
+
 	ctx, cancel := c.context(c.Timeout, 0)
 	defer cancel()
 	err := c.memory.grow(ctx, int64(n))
 	if err == nil || errors.Is(err, errEvicted) {
 		return err
 	}
-	return message.Errorf(message.Busy, "this node has reached its limit of %d MiB for large transfers; nothing was changed; retry later or try another node", c.s.cfg.Limits.Transfers)
+	return message.Errorf(message.Busy,
+		"this node has reached its limit of %d MiB for large transfers; nothing was changed; retry later or try another node",
+		c.s.cfg.Limits.Transfers)
 }
 
+// ReleaseMemory ends the request's reservation of memory.
 func (c *Call) ReleaseMemory() { c.memory.release() }
 
 // WithMemory runs read, which loads a response of unknown size. If read cannot reserve the memory, it drops the response and returns
@@ -67,20 +71,23 @@ func (c *Call) Receive(body *Upload, buffer []byte, n int) ([]byte, error) {
 			}
 			b = append(make([]byte, 0, size), b...)
 		}
-		k, err := body.Read(b[len(b):min(cap(b), n)])
-		if b = b[:len(b)+k]; err == io.EOF {
+
+		got, err := body.Read(b[len(b):min(cap(b), n)])
+		b = b[:len(b)+got]
+		if err == io.EOF {
 			break
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, BodyError(err)
 		}
 	}
 	return b, nil
 }
 
-// nextSize returns the next capacity of a full buffer that may need n bytes. If n is expected, the sizes are n divided by powers of
-// growth, which copies at most a third of the body.
-func nextSize(have, n int, expected bool) int {
-	if !expected {
+// nextSize returns the next capacity of a full buffer that holds have bytes and may need n. If the request declared its length, the
+// capacities are n divided by powers of growth, so that at most a third of the body is copied.
+func nextSize(have, n int, lengthKnown bool) int {
+	if !lengthKnown {
 		return min(n, max(growth*have, 1<<10))
 	}
 	for n > ProgressBytes && (n+growth-1)/growth > have {
@@ -99,7 +106,8 @@ func (c *Call) ReceiveAll(body *Upload, n int64) ([]byte, error) {
 	if err != nil || int64(len(b)) > n {
 		return b, err
 	}
-	if !body.ended { // upload must see the end, to clear its deadline
+
+	if !body.ended { // the Upload must see the end of the body to clear its deadline
 		if _, err := io.Copy(io.Discard, body); err != nil {
 			return nil, BodyError(err)
 		}

@@ -40,13 +40,76 @@ type indexRow struct {
 
 func serverRoutes() []Route {
 	return []Route{
-		{Method: "GET", Path: "/v1", Name: "index", Scope: ScopeFull, Role: message.ReadOnly, About: "list all routes", Status: http.StatusOK, Handler: HandleSimple(listRoutes)},
-		{Method: "GET", Path: "/metrics", Name: "metrics", Scope: ScopeFull, Role: message.ReadOnly, About: "get this node's metrics in the Prometheus text format",
-			Status: http.StatusOK, ContentType: "text/plain; version=0.0.4; charset=utf-8", Unlimited: true, Handler: HandleSimple(getMetrics)},
-		{Method: "GET", Path: openPath, Name: "healthz", Scope: ScopePublic, About: "check that the process is alive (liveness probe)", Status: http.StatusOK, Unlimited: true, Handler: HandleSimple(healthz)},
-		{Method: "GET", Path: "/status/", Name: "status", Scope: ScopeFull, Role: message.ReadOnly, About: "check that the process is alive; the response is one word of plain text", Status: http.StatusOK, ContentType: "text/plain; charset=utf-8", Unlimited: true, Handler: HandleSimple(pong)},
-		{Method: "GET", Path: "/readyz", Name: "readyz", Scope: ScopeFull, Role: message.ReadOnly, About: "check that every company on this node has a leader and can count on the node: it is not catching up, cut off or shutting down, and its disk does not hang; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", Status: http.StatusOK, Unlimited: true, Handler: HandleSimple(readyz)},
-		{Method: "GET", Path: "/openapi.json", Name: "openapi", Scope: ScopeFull, Role: message.ReadOnly, About: "get the OpenAPI description of this API", Status: http.StatusOK, ContentType: "application/json", Unlimited: true, ResponseName: "OpenAPIDescription", Handler: HandleRaw((*Call).openapi)},
+		{
+			Method:  "GET",
+			Path:    "/v1",
+			Name:    "index",
+			About:   "list all routes",
+			Scope:   ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: HandleSimple(listRoutes),
+		},
+		{
+			Method:      "GET",
+			Path:        "/metrics",
+			Name:        "metrics",
+			About:       "get this node's metrics in the Prometheus text format",
+			Scope:       ScopeFull,
+			Role:        message.ReadOnly,
+			Status:      http.StatusOK,
+			ContentType: "text/plain; version=0.0.4; charset=utf-8",
+			Unlimited:   true,
+			Handler:     HandleSimple(getMetrics),
+		},
+		{
+			Method:    "GET",
+			Path:      openPath,
+			Name:      "healthz",
+			About:     "check that the process is alive (liveness probe)",
+			Scope:     ScopePublic,
+			Status:    http.StatusOK,
+			Unlimited: true,
+			Handler:   HandleSimple(healthz),
+		},
+		{
+			Method:      "GET",
+			Path:        "/status/",
+			Name:        "status",
+			About:       "check that the process is alive; the response is one word of plain text",
+			Scope:       ScopeFull,
+			Role:        message.ReadOnly,
+			Status:      http.StatusOK,
+			ContentType: "text/plain; charset=utf-8",
+			Unlimited:   true,
+			Handler:     HandleSimple(pong),
+		},
+		{
+			Method: "GET",
+			Path:   "/readyz",
+			Name:   "readyz",
+			About: "check that every company on this node has a leader and can count on the node: " +
+				"it is not catching up, cut off or shutting down, and its disk does not hang; " +
+				"return 503 if not (readiness probe). Under-replicated companies are listed but count as ready",
+			Scope:     ScopeFull,
+			Role:      message.ReadOnly,
+			Status:    http.StatusOK,
+			Unlimited: true,
+			Handler:   HandleSimple(readyz),
+		},
+		{
+			Method:       "GET",
+			Path:         "/openapi.json",
+			Name:         "openapi",
+			About:        "get the OpenAPI description of this API",
+			Scope:        ScopeFull,
+			Role:         message.ReadOnly,
+			Status:       http.StatusOK,
+			ContentType:  "application/json",
+			Unlimited:    true,
+			ResponseName: "OpenAPIDescription",
+			Handler:      HandleRaw((*Call).openapi),
+		},
 	}
 }
 
@@ -79,16 +142,22 @@ func pong(context.Context, *Call, Heap) ([]byte, error) { return []byte("pong"),
 func readyz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {
 	if c.s.cfg.Ready != nil {
 		if err := c.s.cfg.Ready(); err != nil {
-			return healthCheck{}, &StatusError{http.StatusServiceUnavailable, message.Unavailable.String(), "not ready: " + err.Error()}
+			return healthCheck{}, &StatusError{
+				Status: http.StatusServiceUnavailable,
+				Code:   message.Unavailable.String(),
+				Text:   "not ready: " + err.Error(),
+			}
 		}
 	}
-	v := healthCheck{OK: true, Node: c.s.cfg.Node}
+
+	health := healthCheck{OK: true, Node: c.s.cfg.Node}
 	if c.s.cfg.UnderReplicated != nil {
-		if v.UnderReplicated = c.s.cfg.UnderReplicated(); len(v.UnderReplicated) > 0 {
-			v.Status = "under_replicated"
+		health.UnderReplicated = c.s.cfg.UnderReplicated()
+		if len(health.UnderReplicated) > 0 {
+			health.Status = "under_replicated"
 		}
 	}
-	return v, nil
+	return health, nil
 }
 
 // profiles serves pprof. Profiles reveal much about the process, so they require Config.Debug.

@@ -10,7 +10,7 @@ import (
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/command/multistep"
-	saved "dmalloc/internal/core/text"
+	"dmalloc/internal/core/text"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -33,12 +33,12 @@ type Call struct {
 	Query      url.Values
 	Timeout    time.Duration
 	sums       []checksum // the body must match these
-	keyed      Heap       // for lookups; nil without an Idempotency-Key
+	keyed      Heap       // the first heap that was bound to the Idempotency-Key, for lookups; nil without a key
 	began      time.Time
 	Undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
 
 	request   request
-	slot      *share      // among the open requests; nil if the route does not count
+	slot      *share      // its slot in the pool of open requests or of streams; nil if the route does not count
 	memory    *share      // nil until it needs a large buffer
 	streaming bool        // the request counts as a stream
 	unwatch   func() bool // of a stream: stops watching for the revocation of its token
@@ -50,6 +50,7 @@ func (c *Call) parseQuery() (err error) {
 	if c.Query, err = url.ParseQuery(c.R.URL.RawQuery); err != nil {
 		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.R.URL.RawQuery), err)
 	}
+
 	for name, err := range rt.Rejects {
 		if c.Query.Has(name) {
 			return err
@@ -57,36 +58,46 @@ func (c *Call) parseQuery() (err error) {
 	}
 	for name, values := range c.Query {
 		if name != "timeout" && !rt.takes(name) {
-			return message.Errorf(message.InvalidArgument, "%s does not accept the parameter %s; valid parameters: %s", rt.Path, message.Quote(name), rt.parameters())
+			return message.Errorf(message.InvalidArgument,
+				"%s does not accept the parameter %s; valid parameters: %s", rt.Path, message.Quote(name), rt.parameters())
 		}
 		if len(values) > 1 {
-			return message.Errorf(message.InvalidArgument, "parameter %s appears %d times; specify it only once", message.Quote(name), len(values))
+			return message.Errorf(message.InvalidArgument,
+				"parameter %s appears %d times; specify it only once", message.Quote(name), len(values))
 		}
 	}
+
+	return c.setTimeout()
+}
+
+// setTimeout sets c.Timeout from ?timeout=, or else to the route's default.
+func (c *Call) setTimeout() (err error) {
 	c.Timeout = wait.Extend(c.R.Context(), DefaultTimeout)
-	if rt.Timeout > 0 {
-		c.Timeout = rt.Timeout
+	if c.Route.Timeout > 0 {
+		c.Timeout = c.Route.Timeout
 	}
-	if v := c.Query.Get("timeout"); v != "" {
-		longest := rt.timeoutLimit()
-		if c.Query.Get(WatchParameter) == "true" {
-			longest = MaxStreamTimeout
-		}
-		if c.Timeout, err = parseTimeout(v, longest); err != nil {
-			return err
-		}
+
+	given := c.Query.Get("timeout")
+	if given == "" {
+		return nil
 	}
-	return nil
+	longest := c.Route.timeoutLimit()
+	if c.Query.Get(WatchParameter) == "true" {
+		longest = MaxStreamTimeout
+	}
+	c.Timeout, err = parseTimeout(given, longest)
+	return err
 }
 
 // parseTimeout parses a duration, or a whole number of seconds.
 func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 	d, err := message.ParseDuration(s)
-	if n, e := strconv.ParseUint(s, 10, 16); e == nil {
-		d, err = time.Duration(n)*time.Second, nil
+	if seconds, numberErr := strconv.ParseUint(s, 10, 16); numberErr == nil {
+		d, err = time.Duration(seconds)*time.Second, nil
 	}
 	if err != nil || d <= 0 || d > most {
-		return 0, message.Errorf(message.InvalidArgument, "invalid timeout %s: expected a duration between 1ms and %v, such as 2s or 500ms", message.Quote(s), most)
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid timeout %s: expected a duration between 1ms and %v, such as 2s or 500ms", message.Quote(s), most)
 	}
 	return d, nil
 }
@@ -94,10 +105,14 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 // Context returns a context with the request's timeout, for calls to the heap. Call it after reading the body, whose time is limited
 // separately, by Limits.Stall.
 func (c *Call) Context() (context.Context, context.CancelFunc) {
-	switch rt := c.Route; {
-	case rt.Long:
+	rt := c.Route
+	if rt.Long {
 		return c.LongContext()
-	case rt.Timeout > MaxTimeout && rt.Events == nil && c.Query.Get("timeout") == "": // its default allows for work, not for an outage
+	}
+
+	// A long default timeout allows time for work, not for an outage, so each step gets a shorter limit.
+	hasLongDefault := rt.Timeout > MaxTimeout && rt.Events == nil
+	if hasLongDefault && c.Query.Get("timeout") == "" {
 		return c.context(c.Timeout, wait.Extend(c.R.Context(), stepTimeout))
 	}
 	return c.context(c.Timeout, 0)
@@ -108,6 +123,7 @@ func (c *Call) LongContext() (context.Context, context.CancelFunc) {
 	return c.context(FileTimeout, c.Timeout)
 }
 
+// context returns a context that ends after total. If step is positive, it also limits each step of the work.
 func (c *Call) context(total, step time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(c.R.Context(), total)
 	if step > 0 {
@@ -127,14 +143,22 @@ func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(v, 10, 64)
 	if err != nil || n < least || n > most {
-		return 0, message.Errorf(message.InvalidArgument, "invalid parameter %s=%s: expected an integer from %d to %d", name, message.Quote(v), least, most)
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid parameter %s=%s: expected an integer from %d to %d", name, message.Quote(v), least, most)
 	}
 	return n, nil
 }
 
 // Upload returns a reader of the body that fails beyond the route's limit. Handlers read a body only through it.
 func (c *Call) Upload() *Upload {
-	return &Upload{from: http.MaxBytesReader(c.W.w, c.R.Body, c.Route.bodyLimit(c.s.cfg.Limits)), control: c.W.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
+	limits := c.s.cfg.Limits
+	return &Upload{
+		from:    http.MaxBytesReader(c.W.w, c.R.Body, c.Route.bodyLimit(limits)),
+		control: c.W.control,
+		stall:   limits.Stall,
+		sums:    c.sums,
+		request: &c.request,
+	}
 }
 
 // ReadFields reads a body that is a JSON object of the route's fields.
@@ -152,7 +176,7 @@ func (c *Call) ReadText() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b, err = saved.Decode(b); err != nil {
+	if b, err = text.Decode(b); err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "cannot read the request body: %v", err)
 	}
 	return b, nil
@@ -181,12 +205,16 @@ func (c *Call) Stopping() context.Context { return c.s.streams.ctx }
 func HeapOf[H any](c *Call) H { return c.s.cfg.Heap.(H) }
 
 // ViewParam is the parameter of the routes that call ViewOf.
-var ViewParam = Param{Name: "view", About: "cluster (the default) for the whole cluster, or node for only what this node can reach over its links to the others"}
+var ViewParam = Param{
+	Name:  "view",
+	About: "cluster (the default) for the whole cluster, or node for only what this node can reach over its links to the others",
+}
 
 // ViewOf is HeapOf for a route that shows the cluster's state. own reports whether the request asks for this node's view.
 func ViewOf[H any](c *Call) (h H, own bool, err error) {
 	view := c.Query.Get(ViewParam.Name)
-	if own = view == "node"; !own && view != "" && view != "cluster" {
+	own = view == "node"
+	if !own && view != "" && view != "cluster" {
 		return h, false, message.Errorf(message.InvalidArgument, "unknown view %s; use view=cluster or view=node", message.Quote(view))
 	}
 	if own || c.s.cfg.Observer == nil {
@@ -213,14 +241,15 @@ func (c *Call) ResolveAddress(word string) (message.Addr, error) {
 	if err == nil || !message.IsName(word) {
 		return a, err
 	}
+
 	ctx, cancel := c.Context()
 	defer cancel()
-	named, nerr := c.Lookups().Named(ctx, word)
-	if message.CodeOf(nerr) == message.NotAllocated {
+	named, lookupErr := c.Lookups().Named(ctx, word)
+	if message.CodeOf(lookupErr) == message.NotAllocated {
 		return 0, message.Errorf(message.CodeOf(err), "%v; no allocation has this name either; GET /v1/names lists the names", err)
 	}
-	if nerr != nil {
-		return 0, nerr
+	if lookupErr != nil {
+		return 0, lookupErr
 	}
 	return named, byname.From(ctx).Displaced()
 }

@@ -12,7 +12,7 @@ import (
 
 // Resource is the state of a value, a document or a file that preconditions are evaluated against.
 type Resource struct {
-	Kind      string   // what messages call it
+	Kind      string   // the noun that error messages use for it
 	Version   uint64   // client.NoVersion if it does not exist
 	Tags      []string // its ETag, and then other tags that identify it; empty if it does not exist
 	Ambiguous string   // a tag that looks like one of them, but does not identify the content
@@ -24,23 +24,24 @@ const ImpossibleVersion = math.MaxUint64 - 1
 // ReadAllowed evaluates the preconditions of a GET or HEAD. If they do not hold, it sends 304 or returns the refusal.
 func (c *Call) ReadAllowed(r Resource) (bool, error) {
 	p := parsePreconditions(c.R.Header)
-	v := p.evaluate(r.Tags)
-	if v == matchFailed {
+	result := p.evaluate(r.Tags)
+	if result == matchFailed {
 		return false, p.refusal(r)
 	}
+
 	c.W.Header().Set("ETag", r.Tags[0])
-	if v == noneMatchFailed {
+	if result == noneMatchFailed {
 		c.W.WriteHeader(http.StatusNotModified)
 	}
-	return v == proceed, nil
+	return result == proceed, nil
 }
 
 // ConditionalChange is a change of a value or a document.
 type ConditionalChange struct {
-	Kind  string
-	Read  func() (Resource, error) // Missing if it does not exist
-	Apply func(when uint64) error  // makes the change if the version is when, as in client.Heap.TablePut
-	// VersionOf returns the only version that can have a tag. It is nil if that takes a read.
+	Kind  string                   // as in Resource
+	Read  func() (Resource, error) // fails with Missing if the resource does not exist
+	Apply func(when uint64) error  // makes the change if the current version equals when, as in client.Heap.TablePut
+	// VersionOf returns the only version that can have a tag. It is nil if finding that version requires a read.
 	VersionOf func(tag string) uint64
 }
 
@@ -70,9 +71,12 @@ func (c *Call) Change(ctx context.Context, x ConditionalChange) error {
 // compareAndChange reads the resource, evaluates the preconditions, and makes the change if the version is still the one that it read.
 // If another change came between, it starts again, because the preconditions may hold for the new version too.
 func (c *Call) compareAndChange(ctx context.Context, p preconditions, x ConditionalChange) error {
-	var r Resource
+	var r Resource // the state that evaluate read last
+
+	// evaluate reads the resource, and returns its version if the preconditions hold, or else ImpossibleVersion.
 	evaluate := func() (when uint64, err error) {
-		if r, err = x.Read(); message.CodeOf(err) == message.Missing {
+		r, err = x.Read()
+		if message.CodeOf(err) == message.Missing {
 			r, err = Resource{Kind: x.Kind}, nil
 		}
 		if err != nil || p.evaluate(r.Tags) != proceed {
@@ -80,22 +84,28 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 		}
 		return r.Version, nil
 	}
+
 	when, err := evaluate()
 	if err != nil {
 		return err
 	}
 	// A keyed request or an edit may be a retry whose first attempt has changed the version. Only the company knows.
-	if when == ImpossibleVersion && c.keyed == nil && c.Route.Method != http.MethodPatch {
+	mayBeRetry := c.keyed != nil || c.Route.Method == http.MethodPatch
+	if when == ImpossibleVersion && !mayBeRetry {
 		return p.refusal(r)
 	}
+
 	for round := 1; ; round++ {
-		refused := x.Apply(when)
-		code := message.CodeOf(refused)
-		if code != message.Conflict && (code != message.Missing || !p.match.present) {
-			return refused
+		applyErr := x.Apply(when)
+		code := message.CodeOf(applyErr)
+		wrongVersion := code == message.Conflict || (code == message.Missing && p.match.present)
+		if !wrongVersion {
+			return applyErr // success, or an unrelated failure
 		}
+
 		tried := when
-		if when = ImpossibleVersion; c.mayTryAgain(ctx, p) {
+		when = ImpossibleVersion
+		if c.mayTryAgain(ctx, p) {
 			// A retry must make the same number of attempts as the first request, whatever it reads.
 			when, err = Pin(ctx, c, "precondition "+strconv.Itoa(round), func() (uint64, error) {
 				next, err := evaluate()
@@ -108,14 +118,18 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 				return err
 			}
 		}
+		if when != ImpossibleVersion {
+			continue
+		}
+
+		// No other version is worth trying.
 		switch {
-		case when != ImpossibleVersion:
 		case code == message.Missing:
 			return p.refusal(Resource{Kind: x.Kind})
 		case p.evaluate(r.Tags) != proceed:
 			return p.refusal(r)
 		default:
-			return refused
+			return applyErr
 		}
 	}
 }

@@ -75,11 +75,12 @@ func trackIdle(c net.Conn, state http.ConnState) {
 	}
 }
 
-// Read turns a client of the message protocol away. net/http would wait for the end of its first line.
+// Read refuses a client that speaks the message protocol on the HTTP port. net/http would wait for the end of its first line.
 func (c *connection) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if !c.begun && n > 0 {
-		if c.begun = true; transport.LooksLikeHello(p[:n]) {
+		c.begun = true
+		if transport.LooksLikeHello(p[:n]) {
 			transport.RefuseHello(c.Conn, c.listener.messages)
 			return 0, io.EOF
 		}
@@ -105,7 +106,11 @@ func (c *connection) CloseWrite() error {
 func (c *connection) state(now time.Time) (who identity, since time.Time, evictable bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return identity{c.token, c.address}, c.since, c.pins == 0 && (c.idle && c.token != nil || now.Sub(c.since) >= connectionGrace)
+
+	betweenRequests := c.idle && c.token != nil
+	pastGrace := now.Sub(c.since) >= connectionGrace
+	evictable = c.pins == 0 && (betweenRequests || pastGrace)
+	return identity{c.token, c.address}, c.since, evictable
 }
 
 // evict closes the connection, unless a request has pinned it meanwhile.
@@ -127,10 +132,12 @@ func (c *connection) pin(token *credential) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.closed {
-		c.pins, c.token = c.pins+1, token
+	if c.closed {
+		return false
 	}
-	return !c.closed
+	c.pins++
+	c.token = token
+	return true
 }
 
 func (c *connection) unpin() {
@@ -139,7 +146,8 @@ func (c *connection) unpin() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pins, c.since = c.pins-1, time.Now()
+	c.pins--
+	c.since = time.Now()
 }
 
 // addStreams changes the number of streams that the connection carries.

@@ -18,9 +18,9 @@ import (
 type Decoder struct {
 	*Call
 	got     input.Members // nil until the body is read
-	backend Heap
-	bound   bool
-	err     error
+	backend Heap          // the heap that the handler gets
+	bound   bool          // BindKey was called
+	err     error         // the first error
 }
 
 // Check records err unless there is an earlier error, and reports whether the request is still valid.
@@ -43,7 +43,8 @@ func (d *Decoder) Invalidf(format string, args ...any) {
 // address that the name had in the first attempt. The arguments of a released route must not change: a retry may reach a node of
 // another version.
 func (d *Decoder) BindKey(arguments ...any) {
-	if d.bound = true; d.Valid() {
+	d.bound = true
+	if d.Valid() {
 		d.backend, d.err = d.keyedHeap(arguments...)
 	}
 }
@@ -105,7 +106,8 @@ func (d *Decoder) Has(name string) bool { return d.Fields()[name] != nil }
 
 // DecodeField returns the result of read for one of the route's fields.
 func DecodeField[T any](d *Decoder, name string, read func(*input.Field, input.Members) (T, error)) (v T) {
-	f := &d.Route.Body[slices.IndexFunc(d.Route.Body, func(f input.Field) bool { return f.Name == name })]
+	i := slices.IndexFunc(d.Route.Body, func(f input.Field) bool { return f.Name == name })
+	f := &d.Route.Body[i]
 	if d.Has(name) {
 		v, d.err = read(f, d.got)
 	}
@@ -123,5 +125,7 @@ func (d *Decoder) Flag(name string) bool { return DecodeField(d, name, (*input.F
 
 // Duration returns a duration field from least to most.
 func (d *Decoder) Duration(name string, least, most time.Duration) time.Duration {
-	return DecodeField(d, name, func(f *input.Field, got input.Members) (time.Duration, error) { return f.Duration(got, least, most) })
+	return DecodeField(d, name, func(f *input.Field, got input.Members) (time.Duration, error) {
+		return f.Duration(got, least, most)
+	})
 }

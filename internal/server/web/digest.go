@@ -31,28 +31,37 @@ func (c *Call) checksums() (all []checksum, err error) {
 		if value == "" {
 			continue
 		}
-		if name != "Content-Digest" && name != "Content-Md5" && c.R.Header.Get("Content-Range") != "" {
-			return nil, message.Errorf(message.InvalidArgument, "%s covers the whole resource, but the body is only a part of it; nothing was changed; use Content-Digest, which covers the body", name)
+		coversResource := name != "Content-Digest" && name != "Content-Md5"
+		if coversResource && c.R.Header.Get("Content-Range") != "" {
+			return nil, message.Errorf(message.InvalidArgument,
+				"%s covers the whole resource, but the body is only a part of it; nothing was changed; use Content-Digest, which covers the body",
+				name)
 		}
 		if name == "Content-Md5" {
 			value = "md5=" + value
 		}
-		known := len(all)
-		for one := range strings.SplitSeq(value, ",") {
-			algorithm, text, _ := strings.Cut(strings.TrimSpace(one), "=")
-			start := hashes[strings.ToLower(algorithm)]
-			if start == nil {
+
+		before := len(all)
+		for item := range strings.SplitSeq(value, ",") {
+			algorithm, text, _ := strings.Cut(strings.TrimSpace(item), "=")
+			newHash := hashes[strings.ToLower(algorithm)]
+			if newHash == nil {
 				continue
 			}
-			sum := checksum{header: name, hash: start()}
-			sum.want, err = base64.StdEncoding.DecodeString(strings.Trim(strings.TrimSpace(text), ":"))
+
+			sum := checksum{header: name, hash: newHash()}
+			encoded := strings.Trim(strings.TrimSpace(text), ":")
+			sum.want, err = base64.StdEncoding.DecodeString(encoded)
 			if err != nil || len(sum.want) != sum.hash.Size() {
-				return nil, message.Errorf(message.InvalidArgument, "%s is not a valid checksum; nothing was changed; use the form Content-Digest: sha-256=:BASE64:", FormatHeader(name, value))
+				return nil, message.Errorf(message.InvalidArgument,
+					"%s is not a valid checksum; nothing was changed; use the form Content-Digest: sha-256=:BASE64:",
+					FormatHeader(name, value))
 			}
 			all = append(all, sum)
 		}
-		if len(all) == known {
-			return nil, message.Errorf(message.InvalidArgument, "unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", FormatHeader(name, value))
+		if len(all) == before {
+			return nil, message.Errorf(message.InvalidArgument,
+				"unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", FormatHeader(name, value))
 		}
 	}
 	return all, nil
@@ -62,7 +71,9 @@ func (c *Call) checksums() (all []checksum, err error) {
 func (u *Upload) Verify() error {
 	for _, sum := range u.sums {
 		if !bytes.Equal(sum.hash.Sum(nil), sum.want) {
-			return message.Errorf(message.InvalidArgument, "the body does not match the checksum in %s: either the body was corrupted in transit or the checksum is wrong; send the request again", sum.header)
+			return message.Errorf(message.InvalidArgument,
+				"the body does not match the checksum in %s: either the body was corrupted in transit or the checksum is wrong; send the request again",
+				sum.header)
 		}
 	}
 	return nil

@@ -8,11 +8,20 @@ import (
 
 // dropsReply decides whether the fault `drop replies` discards the response to a request.
 func (s *Server) dropsReply(r *http.Request) bool {
-	if s.cfg.DropReply == nil || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
+	if s.cfg.DropReply == nil {
 		return false
 	}
-	return s.cfg.DropReply() && !slices.ContainsFunc(s.features, func(f Feature) bool {
-		return slices.ContainsFunc(f.NeverDropped, func(p string) bool { return strings.HasPrefix(r.URL.Path, p) })
+	switch r.Method {
+	case http.MethodGet, http.MethodHead, http.MethodOptions:
+		return false
+	}
+	return s.cfg.DropReply() && !s.neverDropped(r.URL.Path)
+}
+
+// neverDropped reports whether a feature exempts a path from the fault `drop replies`.
+func (s *Server) neverDropped(path string) bool {
+	return slices.ContainsFunc(s.features, func(f Feature) bool {
+		return slices.ContainsFunc(f.NeverDropped, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
 	})
 }
 

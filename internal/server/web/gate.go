@@ -30,11 +30,13 @@ func (g *gate) enter() error {
 func (g *gate) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.running--; g.running == 0 {
+	g.running--
+	if g.running == 0 {
 		g.empty.Broadcast()
 	}
 }
 
+// open returns the number of running handlers.
 func (g *gate) open() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -25,10 +25,11 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 	case None, []byte:
 		h.response = nil
 	}
+
 	h.serve = func(c *Call) error {
 		d := &Decoder{Call: c, backend: c.s.cfg.Heap}
 		in := decode(d)
-		if c.Route.MaxBody == 0 { // see Decoder
+		if c.Route.MaxBody == 0 { // otherwise the input may still refer to the body; see Decoder
 			c.ReleaseMemory()
 		}
 		if c.Route.Keyed && !d.bound {
@@ -41,12 +42,14 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 		if d.err != nil {
 			return d.err
 		}
+
 		ctx, cancel := c.Context()
 		defer cancel()
 		out, err := run(ctx, c, d.backend.(H), in)
 		if err != nil {
 			return err
 		}
+
 		if err = c.respond(out); err != nil && c.Undo != nil {
 			c.Undo()
 		}
@@ -57,12 +60,17 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 
 // HandleSimple is Handle for a route that has nothing to decode. It does not read the body.
 func HandleSimple[H, Out any](run func(context.Context, *Call, H) (Out, error)) Handler {
-	return Handle(func(*Decoder) None { return None{} }, func(ctx context.Context, c *Call, h H, _ None) (Out, error) { return run(ctx, c, h) })
+	decodeNothing := func(*Decoder) None { return None{} }
+	return Handle(decodeNothing, func(ctx context.Context, c *Call, h H, _ None) (Out, error) {
+		return run(ctx, c, h)
+	})
 }
 
 // HandleAction is Handle for a route whose request and response have no body.
 func HandleAction[H any](run func(context.Context, *Call, H) error) Handler {
-	return Handle(NoBody, func(ctx context.Context, c *Call, h H, _ None) (None, error) { return None{}, run(ctx, c, h) })
+	return Handle(NoBody, func(ctx context.Context, c *Call, h H, _ None) (None, error) {
+		return None{}, run(ctx, c, h)
+	})
 }
 
 // HandleRaw makes a handler that reads the request and writes the response itself. It is for streams and raw bodies.

@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-var conflict = message.Conflict.String() // a precondition failed, or cannot be evaluated
+// conflict is the error code for a precondition that failed or cannot be evaluated.
+var conflict = message.Conflict.String()
 
 // A header that affects the result is either honored or refused (WEB8). Routes that change something refuse these.
 var (
@@ -28,26 +29,36 @@ func (c *Call) checkHeaders() error {
 	if c.Route.Method == http.MethodGet {
 		return c.checkReadHeaders()
 	}
-	h, where := c.R.Header, c.Route.Method+" "+c.Route.Path
+
+	h := c.R.Header
+	where := c.Route.Method + " " + c.Route.Path
 	if err := c.checkConditions(); err != nil {
 		return err
 	}
 	for _, name := range overrides {
 		if v := h.Get(name); v != "" && !strings.EqualFold(v, c.R.Method) {
-			return message.Errorf(message.InvalidArgument, "%s is not supported; nothing was changed; send the request with that method instead", FormatHeader(name, v))
+			return message.Errorf(message.InvalidArgument,
+				"%s is not supported; nothing was changed; send the request with that method instead", FormatHeader(name, v))
 		}
 	}
+
 	if v := h.Get("Range"); v != "" {
-		return message.Errorf(message.InvalidArgument, "%s applies only to reads; nothing was changed; to write a range, use PUT /v1/memory/{addr} with Content-Range, such as bytes 20-99/100", FormatHeader("Range", v))
+		return message.Errorf(message.InvalidArgument,
+			"%s applies only to reads; nothing was changed; to write a range, use PUT /v1/memory/{addr} with Content-Range, such as bytes 20-99/100",
+			FormatHeader("Range", v))
 	}
 	if v := h.Get("Content-Range"); v != "" && !c.Route.Ranged {
-		return message.Errorf(message.InvalidArgument, "%s does not accept a partial body (%s); nothing was changed", where, FormatHeader("Content-Range", v))
+		return message.Errorf(message.InvalidArgument,
+			"%s does not accept a partial body (%s); nothing was changed", where, FormatHeader("Content-Range", v))
 	}
+
 	if !c.Route.Keyed && len(h.Values("Idempotency-Key")) > 0 { // the sender relies on deduplication
-		return message.Errorf(message.InvalidArgument, "%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.Route.Unkeyed)
+		return message.Errorf(message.InvalidArgument,
+			"%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.Route.Unkeyed)
 	}
 	if len(h.Values(ageHeader)) > 0 && len(h.Values("Idempotency-Key")) == 0 {
-		return message.Errorf(message.InvalidArgument, "%s has no effect without an Idempotency-Key; nothing was changed; send both headers", ageHeader)
+		return message.Errorf(message.InvalidArgument,
+			"%s has no effect without an Idempotency-Key; nothing was changed; send both headers", ageHeader)
 	}
 	return c.checkBodyHeaders()
 }
@@ -62,10 +73,12 @@ func (c *Call) checkConditions() error {
 		if len(h[name]) == 0 {
 			continue
 		}
+
 		why := "only table values and documents have versions, and this resource has no ETag or modification date; nothing was changed; " +
 			"omit the header, or use POST /v1/memory/{addr}/cas to compare and swap 8 bytes"
 		if c.Route.Versioned {
-			if strings.HasSuffix(name, "-Match") || len(h[superseded[name]]) > 0 {
+			isETagCondition := strings.HasSuffix(name, "-Match")
+			if isETagCondition || len(h[superseded[name]]) > 0 {
 				continue
 			}
 			why = "table values and documents have no modification date and are always written whole; nothing was changed; use If-Match with the ETag"
@@ -77,11 +90,14 @@ func (c *Call) checkConditions() error {
 
 // checkReadHeaders refuses a read with a condition or a body that the route would ignore.
 func (c *Call) checkReadHeaders() error {
-	if match := parseTagList(c.R.Header["If-Match"]); match.present && !match.any && !c.Route.Versioned {
+	match := parseTagList(c.R.Header["If-Match"])
+	needsETag := match.present && !match.any
+	if needsETag && !c.Route.Versioned {
 		return preconditionFailed(FormatHeader("If-Match", match.text) + " cannot match, because this resource has no ETag; omit the header")
 	}
 	if c.R.ContentLength != 0 {
-		return message.Errorf(message.InvalidArgument, "GET %s does not accept a request body; use the query parameters: %s", c.Route.Path, c.Route.parameters())
+		return message.Errorf(message.InvalidArgument,
+			"GET %s does not accept a request body; use the query parameters: %s", c.Route.Path, c.Route.parameters())
 	}
 	return nil
 }
@@ -90,18 +106,31 @@ func (c *Call) checkReadHeaders() error {
 func (c *Call) checkBodyHeaders() error {
 	for _, v := range c.R.Header.Values("Content-Encoding") {
 		if v = strings.TrimSpace(v); v != "" && !strings.EqualFold(v, "identity") {
-			return &StatusError{http.StatusUnsupportedMediaType, message.Unsupported.String(), "unsupported encoding in " + FormatHeader("Content-Encoding", v) +
-				"; nothing was changed; send the body unencoded, or omit the header to store the encoded bytes"}
+			return &StatusError{
+				Status: http.StatusUnsupportedMediaType,
+				Code:   message.Unsupported.String(),
+				Text: "unsupported encoding in " + FormatHeader("Content-Encoding", v) +
+					"; nothing was changed; send the body unencoded, or omit the header to store the encoded bytes",
+			}
 		}
 	}
+
 	kind, _, _ := strings.Cut(c.R.Header.Get("Content-Type"), "/")
 	if strings.EqualFold(strings.TrimSpace(kind), "multipart") {
-		return &StatusError{http.StatusUnsupportedMediaType, message.Unsupported.String(), "multipart bodies are not supported; nothing was changed; send the raw data (with curl, use -T FILE or --data-binary @FILE instead of -F)"}
+		return &StatusError{
+			Status: http.StatusUnsupportedMediaType,
+			Code:   message.Unsupported.String(),
+			Text:   "multipart bodies are not supported; nothing was changed; send the raw data (with curl, use -T FILE or --data-binary @FILE instead of -F)",
+		}
 	}
+
 	if len(c.R.Trailer) > 0 {
 		names := slices.Sorted(maps.Keys(c.R.Trailer))
-		return message.Errorf(message.InvalidArgument, "trailers are not supported, but the request declares %s; nothing was changed; use headers instead", message.Quote(strings.Join(names, ", ")))
+		return message.Errorf(message.InvalidArgument,
+			"trailers are not supported, but the request declares %s; nothing was changed; use headers instead",
+			message.Quote(strings.Join(names, ", ")))
 	}
+
 	var err error
 	c.sums, err = c.checksums()
 	return err

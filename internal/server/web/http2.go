@@ -20,8 +20,9 @@ func withProtocols(c *tls.Config) *tls.Config {
 		c.NextProtos = slices.Clone(protocols)
 		return c
 	}
-	type chosen struct{ of, is *tls.Config }
-	var last atomic.Pointer[chosen]
+
+	type cachedCopy struct{ original, withProtocols *tls.Config }
+	var last atomic.Pointer[cachedCopy]
 	out := offer(c)
 	if choose := c.GetConfigForClient; choose != nil {
 		out.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -29,12 +30,12 @@ func withProtocols(c *tls.Config) *tls.Config {
 			if got == nil || err != nil {
 				return nil, err
 			}
-			x := last.Load()
-			if x == nil || x.of != got {
-				x = &chosen{got, offer(got)}
-				last.Store(x)
+			cached := last.Load()
+			if cached == nil || cached.original != got {
+				cached = &cachedCopy{got, offer(got)}
+				last.Store(cached)
 			}
-			return x.is, nil
+			return cached.withProtocols, nil
 		}
 	}
 	return out

@@ -21,7 +21,7 @@ import (
 const (
 	maxKey    = 255 // bytes of an Idempotency-Key
 	ageHeader = "Idempotency-Age"
-	maxAge    = 100_000_000 // seconds; a Unix time is larger
+	maxAge    = 100_000_000 // the limit of Idempotency-Age in seconds; a Unix time, sent by mistake, exceeds it
 )
 
 // ChangesNothing is the reason why a route that only reads takes no Idempotency-Key, although its method is not GET (WEB10).
@@ -39,7 +39,14 @@ type Operation struct {
 func Operations() []Operation {
 	var all []Operation
 	for _, rt := range routes() {
-		all = append(all, Operation{rt.Name, rt.Method, rt.Path, rt.Method != http.MethodGet && rt.Unkeyed != ChangesNothing, rt.Keyed, rt.bodyLimit(Limits{JSON: defaultJSON, Body: defaultBody})})
+		all = append(all, Operation{
+			ID:      rt.Name,
+			Method:  rt.Method,
+			Path:    rt.Path,
+			Changes: rt.Method != http.MethodGet && rt.Unkeyed != ChangesNothing,
+			Keyed:   rt.Keyed,
+			MaxBody: rt.bodyLimit(Limits{JSON: defaultJSON, Body: defaultBody}),
+		})
 	}
 	return all
 }
@@ -51,7 +58,9 @@ func (c *Call) IdempotencyKey() (string, error) {
 		return "", nil
 	}
 	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxKey {
-		return "", message.Errorf(message.InvalidArgument, "invalid Idempotency-Key: expected a single header of 1 to %d bytes; use a new random key for each request, and the same key for its retries", maxKey)
+		return "", message.Errorf(message.InvalidArgument,
+			"invalid Idempotency-Key: expected a single header of 1 to %d bytes; use a new random key for each request, and the same key for its retries",
+			maxKey)
 	}
 	return keys[0], nil
 }
@@ -59,15 +68,22 @@ func (c *Call) IdempotencyKey() (string, error) {
 // attempt describes a keyed request by its Idempotency-Age. The caller is the client's IP address together with its token.
 func (c *Call) attempt() (client.Attempt, error) {
 	host, _, _ := net.SplitHostPort(c.R.RemoteAddr)
-	a, ages := client.Attempt{Caller: host + " " + string(c.credential.digest)}, c.R.Header.Values(ageHeader)
+	a := client.Attempt{Caller: host + " " + string(c.credential.digest)}
+	ages := c.R.Header.Values(ageHeader)
 	if len(ages) == 0 {
 		return a, nil
 	}
+
 	seconds, err := strconv.ParseFloat(ages[0], 64)
-	if len(ages) > 1 || err != nil || !(0 <= seconds && seconds <= maxAge) {
-		return a, message.Errorf(message.InvalidArgument, "invalid %s %s: expected the seconds since the first attempt with this key, such as 0 or 2.5, and at most %d; nothing was changed", ageHeader, message.Quote(strings.Join(ages, ", ")), maxAge)
+	inRange := 0 <= seconds && seconds <= maxAge // false for NaN
+	if len(ages) > 1 || err != nil || !inRange {
+		return a, message.Errorf(message.InvalidArgument,
+			"invalid %s %s: expected the seconds since the first attempt with this key, such as 0 or 2.5, and at most %d; nothing was changed",
+			ageHeader, message.Quote(strings.Join(ages, ", ")), maxAge)
 	}
-	if a.Timed = true; seconds > 0 {
+
+	a.Timed = true
+	if seconds > 0 {
 		a.Age = time.Duration(seconds*float64(time.Second)) + time.Since(c.began) + 1
 	}
 	return a, nil
@@ -87,15 +103,18 @@ func (c *Call) keyedHeap(arguments ...any) (Heap, error) {
 			return nil, err
 		}
 	}
+
 	attempt, err := c.attempt()
 	if err != nil {
 		return nil, err
 	}
+
 	h := sha256.New()
 	for _, part := range append([]any{key, c.R.Method, c.R.URL.Path}, arguments...) {
 		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
 	}
-	heap := c.s.cfg.Heap.Idempotent(message.ClientID(h.Sum(nil)[:len(message.ClientID{})]), attempt)
+	id := message.ClientID(h.Sum(nil)[:len(message.ClientID{})])
+	heap := c.s.cfg.Heap.Idempotent(id, attempt)
 	if c.keyed == nil {
 		c.keyed = heap
 	}
@@ -150,7 +169,7 @@ func (c *Call) BodyPrefix() ([sha256.Size]byte, error) {
 	if err != nil {
 		return [sha256.Size]byte{}, BodyError(err)
 	}
-	c.R.Body = &rewound{bytes.NewReader(prefix), c.R.Body, body.ended}
+	c.R.Body = &rewound{prefix: bytes.NewReader(prefix), ReadCloser: c.R.Body, whole: body.ended}
 	return sha256.Sum256(prefix), nil
 }
 
@@ -164,7 +183,8 @@ type rewound struct {
 func (r *rewound) Read(p []byte) (int, error) {
 	n, err := r.prefix.Read(p)
 	switch {
-	case r.whole && r.prefix.Len() == 0: // like net/http, report the end with the last bytes: upload clears its deadline then
+	case r.whole && r.prefix.Len() == 0:
+		// Like net/http, return EOF together with the last bytes, so that Upload clears its deadline.
 		return n, io.EOF
 	case errors.Is(err, io.EOF):
 		return r.ReadCloser.Read(p)
@@ -176,13 +196,17 @@ func (r *rewound) Read(p []byte) (int, error) {
 // the request. Concurrent requests on this node can cause an unnecessary hint, which is harmless.
 func (c *Call) WithRetryHint(before uint64, err error) error {
 	code := message.CodeOf(err)
-	if !c.Route.Keyed || code != message.Timeout && code != message.Unavailable {
+	outcomeUnknown := code == message.Timeout || code == message.Unavailable
+	if !c.Route.Keyed || !outcomeUnknown {
 		return err
 	}
+
 	hint := "; retry with the same Idempotency-Key, and the request will be applied only once"
 	if key, _ := c.IdempotencyKey(); key == "" {
-		now, check := c.s.cfg.Heap.InDoubt(), c.Route.CheckWith
-		if check == "" || now == 0 || now == before {
+		inDoubt := c.s.cfg.Heap.InDoubt()
+		newlyInDoubt := inDoubt != 0 && inDoubt != before
+		check := c.Route.CheckWith
+		if check == "" || !newlyInDoubt {
 			return err
 		}
 		hint = "; a retry could apply the request twice, so check with " + check + " first; requests with an Idempotency-Key are safe to retry"

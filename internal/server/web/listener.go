@@ -14,7 +14,7 @@ const (
 	// connectionGrace is how long a connection is safe from eviction, so that it can complete a handshake and a request header, or
 	// deliver the end of a response.
 	connectionGrace = 250 * time.Millisecond
-	// anonymousDivisor is the part of the connections that callers without a token keep when others compete for them.
+	// anonymousDivisor sets the fraction of the connections (1/8) that callers without a token keep when others compete for them.
 	anonymousDivisor = 8
 )
 
@@ -33,7 +33,14 @@ type limitListener struct {
 }
 
 func newLimitListener(l net.Listener, limit int, messages net.Listener) *limitListener {
-	return &limitListener{Listener: l, limit: limit, messages: messages, freed: make(chan struct{}, 1), closed: make(chan struct{}), counted: map[*connection]struct{}{}}
+	return &limitListener{
+		Listener: l,
+		limit:    limit,
+		messages: messages,
+		freed:    make(chan struct{}, 1),
+		closed:   make(chan struct{}),
+		counted:  map[*connection]struct{}{},
+	}
 }
 
 // Accept returns the next connection once there is room for it. Later ones wait in the system's queue.
@@ -42,6 +49,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for !l.makeRoom() {
 		select {
 		case <-l.freed:
@@ -51,7 +59,13 @@ func (l *limitListener) Accept() (net.Conn, error) {
 			return nil, net.ErrClosed
 		}
 	}
-	c := &connection{Conn: raw, listener: l, unwatch: deadpeer.Watch(raw), address: networkOf(raw.RemoteAddr()), since: time.Now()}
+	c := &connection{
+		Conn:     raw,
+		listener: l,
+		unwatch:  deadpeer.Watch(raw),
+		address:  networkOf(raw.RemoteAddr()),
+		since:    time.Now(),
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.counted[c] = struct{}{}
@@ -79,31 +93,43 @@ func (l *limitListener) makeRoom() bool {
 	return true
 }
 
-// victim chooses the connection to close, or returns nil. While callers without a token hold more than their part, it is one of
-// theirs. It belongs to the token, and then to the address, with the most connections, and is the one that has been unused longest.
+// victim chooses the connection to close, or returns nil. While callers without a token hold more than their fraction of the
+// connections, it considers only theirs. It prefers the token with the most connections, then the address with the most, and then
+// the connection that has been unused longest.
 func (l *limitListener) victim() *connection {
 	type candidate struct {
 		conn  *connection
 		who   identity
 		since time.Time
 	}
-	var all []candidate
-	byToken, byCaller, now := map[*credential]int{}, map[identity]int{}, time.Now()
+
+	var candidates []candidate
+	byToken := map[*credential]int{}
+	byCaller := map[identity]int{}
+	now := time.Now()
 	for c := range l.counted {
 		who, since, evictable := c.state(now)
 		byToken[who.token]++
 		byCaller[who]++
 		if evictable {
-			all = append(all, candidate{c, who, since})
+			candidates = append(candidates, candidate{c, who, since})
 		}
+	}
+
+	outranks := func(a, b candidate) bool {
+		return cmp.Or(
+			byToken[a.who.token]-byToken[b.who.token],
+			byCaller[a.who]-byCaller[b.who],
+			b.since.Compare(a.since),
+		) > 0
 	}
 	onlyAnonymous := byToken[nil] > max(1, l.limit/anonymousDivisor)
 	var best candidate
-	for _, x := range all {
+	for _, x := range candidates {
 		if onlyAnonymous && x.who.token != nil {
 			continue
 		}
-		if best.conn == nil || cmp.Or(byToken[x.who.token]-byToken[best.who.token], byCaller[x.who]-byCaller[best.who], best.since.Compare(x.since)) > 0 {
+		if best.conn == nil || outranks(x, best) {
 			best = x
 		}
 	}
@@ -116,7 +142,9 @@ func (l *limitListener) update(c *connection, change func()) {
 	defer l.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if change(); !c.closed && c.streams == 0 {
+
+	change()
+	if !c.closed && c.streams == 0 {
 		l.counted[c] = struct{}{}
 		return
 	}

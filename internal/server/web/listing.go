@@ -33,5 +33,8 @@ func (e incompleteError) Unwrap() error { return e.error }
 
 // addTo appends the members of the result to a JSON object.
 func (e incompleteError) addTo(object []byte) json.RawMessage {
-	return fmt.Appendf(object[:len(object)-1], `,"missing_companies":%s,%s`, message.JSON(e.missing), message.JSON(e.result)[1:])
+	unclosed := object[:len(object)-1] // without its closing brace
+	missing := message.JSON(e.missing)
+	members := message.JSON(e.result)[1:] // without its opening brace
+	return fmt.Appendf(unclosed, `,"missing_companies":%s,%s`, missing, members)
 }

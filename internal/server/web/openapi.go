@@ -13,6 +13,7 @@ import (
 	"dmalloc/message"
 )
 
+// object is a JSON object in the OpenAPI description.
 type object = map[string]any
 
 // openapi serves GET /openapi.json.
@@ -38,21 +39,35 @@ func (s *schemaSet) describe(routes []Route) object {
 	}
 	return object{
 		"openapi": "3.1.0",
-		"info": object{"title": "dmalloc", "version": "1",
+		"info": object{
+			"title":   "dmalloc",
+			"version": "1",
 			"description": "A replicated heap shared by a cluster. Any node can serve any request. " +
-				"Register numbers are 64-bit integers, but JavaScript and jq round JSON numbers above 2^53. Responses therefore contain each register number twice: as a number in addr or next, and as an exact decimal string in address or next_address. Requests accept both numbers and strings."},
-		"paths":      paths,
-		"security":   []object{{}, {"bearer": []string{}}}, // the empty one: nodes may have no tokens
-		"components": object{"securitySchemes": object{"bearer": object{"type": "http", "scheme": "bearer"}}, "schemas": s.named},
+				"Register numbers are 64-bit integers, but JavaScript and jq round JSON numbers above 2^53. " +
+				"Responses therefore contain each register number twice: as a number in addr or next, " +
+				"and as an exact decimal string in address or next_address. Requests accept both numbers and strings.",
+		},
+		"paths":    paths,
+		"security": []object{{}, {"bearer": []string{}}}, // the empty requirement is for nodes without tokens
+		"components": object{
+			"securitySchemes": object{"bearer": object{"type": "http", "scheme": "bearer"}},
+			"schemas":         s.named,
+		},
 	}
 }
 
 // operation describes one route.
 func (s *schemaSet) operation(rt *Route) object {
-	op := object{"operationId": rt.Name, "summary": rt.About, "responses": s.responses(rt), "parameters": parameters(rt)}
+	op := object{
+		"operationId": rt.Name,
+		"summary":     rt.About,
+		"responses":   s.responses(rt),
+		"parameters":  parameters(rt),
+	}
 	if rt.needsToken() {
 		op["x-role"] = rt.access().String()
 	}
+
 	switch {
 	case rt.RawBody:
 		content := object{"application/octet-stream": object{}}
@@ -61,7 +76,8 @@ func (s *schemaSet) operation(rt *Route) object {
 		}
 		op["requestBody"] = object{"required": true, "content": content}
 	case rt.Body != nil:
-		op["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": s.request(rt)}}}
+		content := object{"application/json": object{"schema": s.request(rt)}}
+		op["requestBody"] = object{"required": true, "content": content}
 	}
 	return op
 }
@@ -73,50 +89,81 @@ func (rt *Route) pathParam(i int) (PathParam, bool) {
 	}
 	switch rt.segments[i] {
 	case "{addr}":
-		return PathParam{object{"type": "string"}, "a heap address or register number, in decimal or in hexadecimal with 0x. An allocation name can be used in place of a heap address"}, true
+		return PathParam{
+			Schema: object{"type": "string"},
+			About: "a heap address or register number, in decimal or in hexadecimal with 0x. " +
+				"An allocation name can be used in place of a heap address",
+		}, true
 	case "{id}":
-		return PathParam{object{"type": "integer", "minimum": 0}, "the id, as listed by GET /v1/" + rt.segments[i-1]}, true
+		return PathParam{
+			Schema: object{"type": "integer", "minimum": 0},
+			About:  "the id, as listed by GET /v1/" + rt.segments[i-1],
+		}, true
 	case "{name}":
-		return PathParam{object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "the name, as listed by GET /v1/" + rt.segments[i-1]}, true
+		return PathParam{
+			Schema: object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName},
+			About:  "the name, as listed by GET /v1/" + rt.segments[i-1],
+		}, true
 	}
 	return PathParam{}, false
 }
 
+// parameters describes the parameters of a route in its path, its query and its headers.
 func parameters(rt *Route) []object {
 	all := []object{}
 	for i, s := range rt.segments {
 		if p, ok := rt.pathParam(i); ok {
-			all = append(all, object{"name": strings.Trim(s, "{}"), "in": "path", "required": true, "schema": p.Schema, "description": p.About})
+			all = append(all, object{
+				"name":        strings.Trim(s, "{}"),
+				"in":          "path",
+				"required":    true,
+				"schema":      p.Schema,
+				"description": p.About,
+			})
 		}
 	}
+
 	limited := "the request"
 	if rt.Long {
 		limited = "each step of the request"
 	}
-	for _, p := range append(slices.Clone(rt.Query), Param{"timeout", "the time limit for " + limited + ", such as 2s or 500ms; at most " + rt.timeoutLimit().String()}) {
+	timeout := Param{"timeout", "the time limit for " + limited + ", such as 2s or 500ms; at most " + rt.timeoutLimit().String()}
+	for _, p := range append(slices.Clone(rt.Query), timeout) {
 		all = append(all, object{"name": p.Name, "in": "query", "schema": object{"type": "string"}, "description": p.About})
 	}
+
+	return append(all, headerParameters(rt)...)
+}
+
+// headerParameters describes the request headers that a route honors.
+func headerParameters(rt *Route) (all []object) {
+	add := func(name string, schema object, description string) {
+		all = append(all, object{"name": name, "in": "header", "schema": schema, "description": description})
+	}
+
 	if rt.Keyed {
-		all = append(all, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string", "minLength": 1, "maxLength": maxKey},
-			"description": "a random string. A retry with the same key is applied only once"},
-			object{"name": ageHeader, "in": "header", "schema": object{"type": "number", "minimum": 0, "maximum": maxAge},
-				"description": "the seconds since the first attempt with this Idempotency-Key, and 0 in that attempt. A retry whose result may have been evicted then always fails with too_old"})
+		add("Idempotency-Key", object{"type": "string", "minLength": 1, "maxLength": maxKey},
+			"a random string. A retry with the same key is applied only once")
+		add(ageHeader, object{"type": "number", "minimum": 0, "maximum": maxAge},
+			"the seconds since the first attempt with this Idempotency-Key, and 0 in that attempt. A retry whose result may have been evicted then always fails with too_old")
 	}
 	if rt.issuesReceipts() {
-		all = append(all, object{"name": receiptHeader, "in": "header", "schema": object{"type": "string", "enum": []string{"yes"}},
-			"description": "request receipts for the change. The Receipt header of the response then contains their ids, for use with GET /v1/receipts/{receipt}"})
+		add(receiptHeader, object{"type": "string", "enum": []string{"yes"}},
+			"request receipts for the change. The Receipt header of the response then contains their ids, for use with GET /v1/receipts/{receipt}")
 	}
 	if rt.Versioned {
-		all = append(all, object{"name": "If-Match", "in": "header", "schema": object{"type": "string"}, "description": "proceed only if the resource has one of these ETags or, with *, if it exists"},
-			object{"name": "If-None-Match", "in": "header", "schema": object{"type": "string"}, "description": "proceed only if the resource has none of these ETags or, with *, if it does not exist; otherwise a read returns 304 and a write returns 412"})
+		add("If-Match", object{"type": "string"},
+			"proceed only if the resource has one of these ETags or, with *, if it exists")
+		add("If-None-Match", object{"type": "string"},
+			"proceed only if the resource has none of these ETags or, with *, if it does not exist; otherwise a read returns 304 and a write returns 412")
 	}
 	if rt.Ranged {
-		p := object{"name": "Content-Range", "in": "header", "schema": object{"type": "string", "pattern": "^bytes [0-9]+-[0-9]+/([0-9]+|\\*)$"},
-			"description": "the byte range to write, relative to the address: with bytes 20-99/100 or bytes 20-99/*, the body is written at the address + 20"}
 		if rt.Method == http.MethodGet {
-			p = object{"name": "Range", "in": "header", "schema": object{"type": "string"}, "description": "the byte range to read, such as bytes=20-99, bytes=20- or bytes=-80"}
+			add("Range", object{"type": "string"}, "the byte range to read, such as bytes=20-99, bytes=20- or bytes=-80")
+		} else {
+			add("Content-Range", object{"type": "string", "pattern": "^bytes [0-9]+-[0-9]+/([0-9]+|\\*)$"},
+				"the byte range to write, relative to the address: with bytes 20-99/100 or bytes 20-99/*, the body is written at the address + 20")
 		}
-		all = append(all, p)
 	}
 	return all
 }
@@ -128,9 +175,33 @@ func (s *schemaSet) responses(rt *Route) object {
 		success["content"] = content
 	}
 	failed := object{"application/json": object{"schema": jsonschema.Ref("Error")}}
-	out := object{fmt.Sprint(rt.Status): success, "default": object{"description": "the request was rejected or failed", "content": failed}}
-	words := map[int][]string{}
-	add := func(status int, word string) { words[status] = append(words[status], word) }
+	out := object{
+		fmt.Sprint(rt.Status): success,
+		"default":             object{"description": "the request was rejected or failed", "content": failed},
+	}
+
+	if rt.Versioned && rt.Method == http.MethodGet {
+		out[fmt.Sprint(http.StatusNotModified)] = object{"description": http.StatusText(http.StatusNotModified)}
+	}
+	if rt.Ranged && rt.Method == http.MethodGet {
+		out[fmt.Sprint(http.StatusPartialContent)] = object{
+			"description": http.StatusText(http.StatusPartialContent),
+			"content":     object{rt.ContentType: object{}},
+		}
+	}
+
+	codes := errorCodes(rt)
+	for _, status := range slices.Sorted(maps.Keys(codes)) {
+		out[fmt.Sprint(status)] = object{"description": strings.Join(codes[status], ", "), "content": failed}
+	}
+	return out
+}
+
+// errorCodes returns the error codes with which a route can fail, by HTTP status.
+func errorCodes(rt *Route) map[int][]string {
+	codes := map[int][]string{}
+	add := func(status int, code string) { codes[status] = append(codes[status], code) }
+
 	for _, c := range append([]message.Code{message.InvalidArgument, message.Forbidden}, rt.Codes...) {
 		add(c.HTTPStatus(), c.String())
 	}
@@ -144,11 +215,7 @@ func (s *schemaSet) responses(rt *Route) object {
 	if rt.RawBody {
 		add(http.StatusLengthRequired, "length_required")
 	}
-	if rt.Versioned && rt.Method == http.MethodGet {
-		out[fmt.Sprint(http.StatusNotModified)] = object{"description": http.StatusText(http.StatusNotModified)}
-	}
 	if rt.Ranged && rt.Method == http.MethodGet {
-		out[fmt.Sprint(http.StatusPartialContent)] = object{"description": http.StatusText(http.StatusPartialContent), "content": object{rt.ContentType: object{}}}
 		add(http.StatusRequestedRangeNotSatisfiable, message.OutOfBounds.String())
 	}
 	if !rt.Unlimited {
@@ -157,15 +224,13 @@ func (s *schemaSet) responses(rt *Route) object {
 	if rt.Method != http.MethodGet {
 		add(http.StatusUnsupportedMediaType, message.Unsupported.String())
 	}
+
 	add(message.Unavailable.HTTPStatus(), message.Unavailable.String())
 	if !rt.Unlimited {
 		add(message.Busy.HTTPStatus(), message.Busy.String())
 		add(message.Timeout.HTTPStatus(), message.Timeout.String())
 	}
-	for _, status := range slices.Sorted(maps.Keys(words)) {
-		out[fmt.Sprint(status)] = object{"description": strings.Join(words[status], ", "), "content": failed}
-	}
-	return out
+	return codes
 }
 
 // successContent describes the body of a successful response, by media type.
@@ -174,11 +239,11 @@ func (s *schemaSet) successContent(rt *Route) object {
 	if rt.ContentType != "" {
 		content[rt.ContentType] = object{}
 	}
-	switch name := rt.ResponseName; {
+	switch {
 	case rt.Response != nil:
 		content["application/json"] = object{"schema": s.ofType(reflect.TypeOf(rt.Response))}
-	case name != "":
-		content["application/json"] = object{"schema": jsonschema.Ref(name)}
+	case rt.ResponseName != "":
+		content["application/json"] = object{"schema": jsonschema.Ref(rt.ResponseName)}
 	}
 	if rt.ContentType == EventStream || rt.takes(WatchParameter) {
 		content[EventStream] = s.stream(rt)

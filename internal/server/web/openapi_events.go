@@ -31,7 +31,9 @@ func (s *schemaSet) stream(rt *Route) object {
 		s.problem("the events of %s have no schemas; set the route's Events", rt.Name)
 		return object{}
 	}
-	events, union := object{}, []object{}
+
+	events := object{}
+	union := []object{} // the distinct schemas of the events
 	for _, event := range slices.Sorted(maps.Keys(stream.Payloads)) {
 		var schema object
 		switch payload := stream.Payloads[event].(type) {
@@ -47,7 +49,9 @@ func (s *schemaSet) stream(rt *Route) object {
 			union = append(union, schema)
 		}
 	}
-	return object{"schema": s.define(stream.Name, jsonschema.WithDescription(jsonschema.Union(union...), "the data of one server-sent event")), "x-events": events}
+
+	data := jsonschema.WithDescription(jsonschema.Union(union...), "the data of one server-sent event")
+	return object{"schema": s.define(stream.Name, data), "x-events": events}
 }
 
 // mergePatch describes a patch of the schema that target refers to. A patch replaces values other than objects entirely.
@@ -58,17 +62,21 @@ func (s *schemaSet) mergePatch(target object, byID []string) object {
 	if !ok {
 		return target
 	}
+
 	required, _ := s.named[name]["required"].([]string)
 	patched := object{}
 	for property, value := range properties {
 		schema := s.mergePatch(value.(object), nil)
 		if items, ok := schema["items"].(object); ok && slices.Contains(byID, property) {
-			schema = jsonschema.WithDescription(jsonschema.Map(jsonschema.Nullable(s.mergePatch(items, nil))), "the changed elements by id; null removes one")
+			element := jsonschema.Nullable(s.mergePatch(items, nil))
+			schema = jsonschema.WithDescription(jsonschema.Map(element), "the changed elements by id; null removes one")
 		}
 		if !slices.Contains(required, property) {
 			schema = jsonschema.Nullable(schema)
 		}
 		patched[property] = schema
 	}
-	return s.define(name+"Patch", jsonschema.WithDescription(jsonschema.Object(patched), "a JSON merge patch (RFC 7386) of "+name))
+
+	patch := jsonschema.WithDescription(jsonschema.Object(patched), "a JSON merge patch (RFC 7386) of "+name)
+	return s.define(name+"Patch", patch)
 }

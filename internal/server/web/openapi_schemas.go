@@ -27,7 +27,12 @@ type schemaSet struct {
 }
 
 func newSchemaSet() *schemaSet {
-	s := &schemaSet{explicit: map[string]object{}, typeNames: map[string]string{}, properties: map[string]object{}, types: map[string]reflect.Type{}}
+	s := &schemaSet{
+		explicit:   map[string]object{},
+		typeNames:  map[string]string{},
+		properties: map[string]object{},
+		types:      map[string]reflect.Type{},
+	}
 	for _, f := range newFeatures() {
 		merge(s, s.explicit, f.Schemas)
 		merge(s, s.typeNames, f.TypeNames)
@@ -37,6 +42,7 @@ func newSchemaSet() *schemaSet {
 	return s
 }
 
+// merge adds the entries of more to all, and records a problem for each duplicate key.
 func merge[V any](s *schemaSet, all, more map[string]V) {
 	for key, v := range more {
 		if _, ok := all[key]; ok {
@@ -67,7 +73,8 @@ func (s *schemaSet) define(name string, schema object) object {
 
 // request describes the JSON body of a route.
 func (s *schemaSet) request(rt *Route) object {
-	return s.ofFields(cmp.Or(rt.RequestName, strings.ToUpper(rt.Name[:1])+rt.Name[1:]+"Request"), rt.Body)
+	defaultName := strings.ToUpper(rt.Name[:1]) + rt.Name[1:] + "Request"
+	return s.ofFields(cmp.Or(rt.RequestName, defaultName), rt.Body)
 }
 
 // ofFields describes an object in a request.
@@ -75,7 +82,9 @@ func (s *schemaSet) ofFields(name string, fields []input.Field) object {
 	if s.explicit[name] != nil {
 		return jsonschema.Ref(name)
 	}
-	properties, required := object{}, []string{}
+
+	properties := object{}
+	required := []string{}
 	for _, f := range fields {
 		schema := s.override(name, f.Name, f.Kind == input.Any)
 		if schema == nil {
@@ -86,9 +95,12 @@ func (s *schemaSet) ofFields(name string, fields []input.Field) object {
 			required = append(required, f.Name)
 		}
 	}
-	return s.define(name, jsonschema.WithKeyword(jsonschema.Object(properties, required...), "additionalProperties", false))
+
+	closed := jsonschema.WithKeyword(jsonschema.Object(properties, required...), "additionalProperties", false)
+	return s.define(name, closed)
 }
 
+// ofField describes one field of a request.
 func (s *schemaSet) ofField(f input.Field) object {
 	if f.Kind != input.Nested && f.Kind != input.Steps && f.Kind != input.Batch {
 		return input.Kinds[f.Kind].Schema
@@ -133,11 +145,13 @@ func typeImplements[I any](t reflect.Type) bool {
 	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
 }
 
+// derive builds the schema of a type from its kind. name is the name that the schema will have, or "".
 func (s *schemaSet) derive(name string, t reflect.Type) object {
 	switch kind := t.Kind(); {
 	case typeImplements[encoding.TextMarshaler](t):
 		return jsonschema.String
-	case typeImplements[json.Marshaler](t): // its fields say nothing about its encoding
+	case typeImplements[json.Marshaler](t):
+		// Its fields say nothing about its encoding, so report the problem below.
 	case kind == reflect.Pointer:
 		return jsonschema.Nullable(s.ofType(t.Elem()))
 	case kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
@@ -148,7 +162,8 @@ func (s *schemaSet) derive(name string, t reflect.Type) object {
 		return jsonschema.Map(s.ofType(t.Elem()))
 	case kind == reflect.Struct:
 		properties := object{}
-		return jsonschema.Object(properties, s.addProperties(properties, name, t)...)
+		required := s.addProperties(properties, name, t)
+		return jsonschema.Object(properties, required...)
 	case kind == reflect.Bool:
 		return jsonschema.Boolean
 	case kind == reflect.String:
@@ -160,6 +175,7 @@ func (s *schemaSet) derive(name string, t reflect.Type) object {
 	case reflect.Zero(t).CanUint():
 		return jsonschema.Unsigned
 	}
+
 	s.problem("the schema of %s cannot be derived; name it in the feature's TypeNames, and add it to its Schemas", t)
 	return object{}
 }
@@ -175,9 +191,12 @@ func (s *schemaSet) addProperties(properties object, parent string, t reflect.Ty
 		if name == "-" || !f.IsExported() {
 			continue
 		}
+
 		name = cmp.Or(name, f.Name)
 		optional := strings.Contains(options, "omitempty") || strings.Contains(options, "omitzero")
-		switch schema := s.override(parent, name, f.Type == reflect.TypeFor[json.RawMessage]()); {
+		isRawJSON := f.Type == reflect.TypeFor[json.RawMessage]()
+		schema := s.override(parent, name, isRawJSON)
+		switch {
 		case schema != nil:
 			properties[name] = schema
 		case strings.Contains(options, "string"):
@@ -204,11 +223,16 @@ func explicitSchemas() map[string]object {
 		"JSONValue":          {"description": "any JSON value"},
 		"OpenAPIDescription": jsonschema.Map(jsonschema.Ref("JSONValue")),
 		"Address":            jsonschema.WithDescription(jsonschema.String, "a heap address in hexadecimal, such as 0x500000001000"),
-		"WatchStateEvent": jsonschema.Object(object{"fresh": jsonschema.WithDescription(jsonschema.Boolean, "false if the state may be stale"),
-			"since_ms": object{"type": "integer", "description": "how long the owners have been unreachable"}}, "fresh"),
+		"WatchStateEvent": jsonschema.Object(object{
+			"fresh":    jsonschema.WithDescription(jsonschema.Boolean, "false if the state may be stale"),
+			"since_ms": object{"type": "integer", "description": "how long the owners have been unreachable"},
+		}, "fresh"),
 
-		"Error": jsonschema.Object(object{"error": jsonschema.Ref("ErrorDetails"),
-			"missing_companies": jsonschema.WithDescription(jsonschema.Array(jsonschema.Unsigned), "the companies that an incomplete listing omits; the body then also has the members of the usual response")}, "error"),
+		"Error": jsonschema.Object(object{
+			"error": jsonschema.Ref("ErrorDetails"),
+			"missing_companies": jsonschema.WithDescription(jsonschema.Array(jsonschema.Unsigned),
+				"the companies that an incomplete listing omits; the body then also has the members of the usual response"),
+		}, "error"),
 		"ErrorCode": jsonschema.Enum(codes...),
 		"ErrorDetails": jsonschema.Object(object{
 			"code":    jsonschema.Ref("ErrorCode"),

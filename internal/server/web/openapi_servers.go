@@ -21,7 +21,8 @@ func (s *Server) servers(r *http.Request) []object {
 	var exact, sameName, others []object
 	for _, public := range s.cfg.PublicURLs {
 		server := object{"url": public, "description": "a public URL of the cluster"}
-		switch _, authority, _ := strings.Cut(public, "://"); {
+		_, authority, _ := strings.Cut(public, "://")
+		switch {
 		case strings.EqualFold(authority, r.Host):
 			exact = append(exact, server)
 		case strings.EqualFold(hostname(authority), hostname(r.Host)):
@@ -38,7 +39,8 @@ func requestOrigin(r *http.Request) string {
 	if plainAuthority.MatchString(r.Host) {
 		return scheme(r) + "://" + r.Host
 	}
-	if local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && plainAuthority.MatchString(local.String()) {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	if ok && plainAuthority.MatchString(local.String()) {
 		return scheme(r) + "://" + local.String()
 	}
 	return "/"

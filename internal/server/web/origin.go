@@ -15,10 +15,13 @@ import (
 )
 
 var (
-	// corsRequestHeaders are the request headers that the routes for documents read, also those that they only refuse: a page
-	// can read the reason for a refusal, but not that for a failed preflight request.
+	// corsRequestHeaders are the request headers that the document routes read, including those that they only refuse. A page
+	// can read the reason for a refusal, but not the reason for a failed preflight request.
 	corsRequestHeaders = strings.Join(slices.Concat(
-		[]string{"Authorization", "Cache-Control", clusterHeader, "Content-Encoding", "Content-Range", "Content-Type", ageHeader, "Idempotency-Key", "Last-Event-ID", "Range", receiptHeader},
+		[]string{
+			"Authorization", "Cache-Control", clusterHeader, "Content-Encoding", "Content-Range", "Content-Type",
+			ageHeader, "Idempotency-Key", "Last-Event-ID", "Range", receiptHeader,
+		},
 		conditions, digests, overrides), ", ")
 	// corsResponseHeaders are the response headers of those routes that a browser hides from other sites by default.
 	corsResponseHeaders = strings.Join([]string{"ETag", "Location", "Retry-After", RevHeader, receiptHeader, "WWW-Authenticate"}, ", ")
@@ -33,22 +36,33 @@ var (
 func (s *Server) sameSite(a *response, r *http.Request, rt *Route) error {
 	direct := r.Host == "" || s.knownHost(r.Host)
 	if !direct && !s.publicHost(r.Host) {
-		return message.Errorf(message.Forbidden, "host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use", message.Quote(r.Host))
+		return message.Errorf(message.Forbidden,
+			"host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use",
+			message.Quote(r.Host))
 	}
+
 	if rt.crossOrigin() {
 		a.Header().Add("Vary", "Origin")
 	}
 	for _, origin := range r.Header.Values("Origin") {
 		u, err := url.Parse(origin)
+		sameOrigin := direct && err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host)
+		if sameOrigin {
+			continue
+		}
+
 		switch {
-		case direct && err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host):
 		case !s.allowsOrigin(r, origin):
-			return message.Errorf(message.Forbidden, "cross-origin request from %s to %s is not allowed; if that origin is a proxy for this cluster, start dmalloc with `--public-url`; to let another site use documents, start it with `--allow-origin`", message.Quote(origin), message.Quote(r.Host))
+			return message.Errorf(message.Forbidden,
+				"cross-origin request from %s to %s is not allowed; if that origin is a proxy for this cluster, start dmalloc with `--public-url`; to let another site use documents, start it with `--allow-origin`",
+				message.Quote(origin), message.Quote(r.Host))
 		case rt.crossOrigin():
 			a.Header().Set("Access-Control-Allow-Origin", origin)
 			a.Header().Set("Access-Control-Expose-Headers", corsResponseHeaders)
 		case !slices.Contains(s.cfg.PublicURLs, origin):
-			return message.Errorf(message.Forbidden, "cross-origin request from %s is not allowed on this route; that origin may only use documents", message.Quote(origin))
+			return message.Errorf(message.Forbidden,
+				"cross-origin request from %s is not allowed on this route; that origin may only use documents",
+				message.Quote(origin))
 		}
 	}
 	return nil
@@ -90,26 +104,34 @@ func (s *Server) allowPreflight(a *response, method string) error {
 // ParseOrigin parses the URL of a site, and normalizes it as browsers do for the Origin header.
 func ParseOrigin(s string) (string, error) {
 	u, err := url.Parse(strings.TrimSpace(s))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Contains(s, "*") {
-		return "", message.Errorf(message.InvalidArgument, "invalid origin %s: expected the URL of a single site, such as https://app.example", message.Quote(s))
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Hostname() == "" || strings.Contains(s, "*") {
+		return "", message.Errorf(message.InvalidArgument,
+			"invalid origin %s: expected the URL of a single site, such as https://app.example", message.Quote(s))
 	}
+
 	host, port := strings.ToLower(u.Hostname()), u.Port()
-	if _, err := netip.ParseAddr(host); err != nil {
+	if _, err := netip.ParseAddr(host); err != nil { // a domain name
 		if host, err = idna.Lookup.ToASCII(host); err != nil {
 			return "", message.Errorf(message.InvalidArgument, "invalid origin %s: %v", message.Quote(s), err)
 		}
-	} else if strings.Contains(host, ":") {
+	} else if strings.Contains(host, ":") { // an IPv6 address
 		host = "[" + host + "]"
 	}
-	if port == map[string]string{"http": "80", "https": "443"}[u.Scheme] {
+
+	defaultPorts := map[string]string{"http": "80", "https": "443"}
+	if port == defaultPorts[u.Scheme] {
 		port = ""
 	}
 	origin := u.Scheme + "://" + host
 	if port != "" {
 		origin += ":" + port
 	}
-	if u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
-		return "", message.Errorf(message.InvalidArgument, "invalid origin %s: an origin has only a scheme, host and port; use %s", message.Quote(s), origin)
+
+	hasPath := strings.Trim(u.Path, "/") != ""
+	if u.User != nil || hasPath || u.RawQuery != "" || u.Fragment != "" {
+		return "", message.Errorf(message.InvalidArgument,
+			"invalid origin %s: an origin has only a scheme, host and port; use %s", message.Quote(s), origin)
 	}
 	return origin, nil
 }

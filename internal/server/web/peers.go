@@ -28,19 +28,32 @@ const (
 type peers struct {
 	mu        sync.Mutex // guards the fields below
 	directory *message.Directory
-	read      time.Time
+	read      time.Time // when the last refresh began
 }
 
 func originRoutes() []Route {
 	return []Route{
-		{Method: "GET", Path: "/v1/origins", Name: "origins", Scope: ScopeAny, Role: message.ReadOnly, About: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", Status: http.StatusOK, Unlimited: true, Handler: HandleSimple(listOrigins)},
+		{
+			Method:    "GET",
+			Path:      "/v1/origins",
+			Name:      "origins",
+			About:     "list the URLs of the nodes, which a web page uses to fail over when its node goes down",
+			Scope:     ScopeAny,
+			Role:      message.ReadOnly,
+			Status:    http.StatusOK,
+			Unlimited: true,
+			Handler:   HandleSimple(listOrigins),
+		},
 	}
 }
 
+// cachedDirectory returns the directory, and refreshes it first if it is older than peersTTL. It returns nil if it never got one.
 func (s *Server) cachedDirectory(ctx context.Context) *message.Directory {
 	s.peers.mu.Lock()
 	defer s.peers.mu.Unlock()
-	if now := time.Now(); s.peers.directory == nil || now.Sub(s.peers.read) > peersTTL {
+
+	now := time.Now()
+	if s.peers.directory == nil || now.Sub(s.peers.read) > peersTTL {
 		ctx, cancel := context.WithTimeout(ctx, peersWait)
 		defer cancel()
 		if d, _ := s.cfg.Heap.Directory(ctx); d != nil { // with an error, it is the last one that the node knows
@@ -57,12 +70,19 @@ func (s *Server) isPeerOrigin(r *http.Request, origin string) bool {
 	if err != nil || u.Scheme != scheme(r) || r.Host == "" {
 		return false
 	}
-	used := hostname(r.Host)
-	if isLoopback(used) && isLoopback(u.Hostname()) {
-		used = u.Hostname() // localhost and 127.0.0.1 are the same machine
+
+	requestHost := hostname(r.Host)
+	if isLoopback(requestHost) && isLoopback(u.Hostname()) {
+		requestHost = u.Hostname() // localhost and 127.0.0.1 are the same machine
 	}
+
 	d := s.cachedDirectory(r.Context())
-	return d != nil && slices.ContainsFunc(d.Present(), func(n message.Node) bool { return strings.EqualFold(browserAddress(d, n, s.cfg.Node, used), u.Host) })
+	if d == nil {
+		return false
+	}
+	return slices.ContainsFunc(d.Present(), func(n message.Node) bool {
+		return strings.EqualFold(browserAddress(d, n, s.cfg.Node, requestHost), u.Host)
+	})
 }
 
 // nodeOrigins is what a page needs to fail over to another node.
@@ -79,15 +99,18 @@ func listOrigins(_ context.Context, c *Call, _ Heap) (nodeOrigins, error) {
 // address, such as 127.0.0.1:8000, may be something else on the browser's machine, which would then receive the page's token.
 func (c *Call) NodeOrigins() nodeOrigins {
 	out := nodeOrigins{Cluster: c.s.cfg.Cluster, Origins: append([]string{}, c.s.cfg.PublicURLs...)}
-	if d := c.s.cachedDirectory(c.R.Context()); d != nil {
-		out.Cluster = d.Settings.Cluster
-		if len(out.Origins) > 0 {
-			return out
-		}
-		for _, n := range d.Present() {
-			if a := browserAddress(d, n, c.s.cfg.Node, hostname(c.R.Host)); a != "" {
-				out.Origins = append(out.Origins, scheme(c.R)+"://"+a)
-			}
+	d := c.s.cachedDirectory(c.R.Context())
+	if d == nil {
+		return out
+	}
+	out.Cluster = d.Settings.Cluster
+	if len(out.Origins) > 0 {
+		return out
+	}
+
+	for _, n := range d.Present() {
+		if address := browserAddress(d, n, c.s.cfg.Node, hostname(c.R.Host)); address != "" {
+			out.Origins = append(out.Origins, scheme(c.R)+"://"+address)
 		}
 	}
 	return out
@@ -100,15 +123,20 @@ const clusterHeader = "Cluster-Id"
 func (s *Server) checkCluster(r *http.Request) error {
 	for _, id := range r.Header[clusterHeader] {
 		if id != s.cfg.Cluster {
-			return &StatusError{http.StatusMisdirectedRequest, message.Unavailable.String(), "the request is for cluster " + message.Quote(id) +
-				", but another cluster now answers at this address; nothing was changed; " +
-				"restart the original nodes with their data directories, or connect again to use the new cluster"}
+			return &StatusError{
+				Status: http.StatusMisdirectedRequest,
+				Code:   message.Unavailable.String(),
+				Text: "the request is for cluster " + message.Quote(id) +
+					", but another cluster now answers at this address; nothing was changed; " +
+					"restart the original nodes with their data directories, or connect again to use the new cluster",
+			}
 		}
 	}
 	return nil
 }
 
-// checkGeneration extends a fence over several requests: the first sends "current", and the others what its response had.
+// checkGeneration lets a client detect that a restore has replaced the heap between its requests. The first request sends the header
+// Heap-Generation with the value "current". Later requests send the value from its response, and fail if that is out of date.
 func (c *Call) checkGeneration() error {
 	const header = "Heap-Generation"
 	given := c.R.Header.Get(header)
@@ -117,9 +145,13 @@ func (c *Call) checkGeneration() error {
 	}
 	seen, err := strconv.ParseUint(given, 10, 64)
 	if err != nil && given != "current" {
-		return message.Errorf(message.InvalidArgument, "invalid %s %s: expected \"current\", or the value from an earlier response; nothing was changed", header, message.Quote(given))
+		return message.Errorf(message.InvalidArgument,
+			"invalid %s %s: expected \"current\", or the value from an earlier response; nothing was changed",
+			header, message.Quote(given))
 	}
-	switch d := c.s.cfg.Directory(seen); {
+
+	d := c.s.cfg.Directory(seen)
+	switch {
 	case given == "current":
 		c.W.Header().Set(header, strconv.FormatUint(d.Generations(), 10))
 	case seen == d.Generations():
@@ -139,16 +171,19 @@ func scheme(r *http.Request) string {
 	return "http"
 }
 
-// browserAddress returns the HTTP address of n for a browser that reached the node from under the host name used, or "" if n has none.
-// The listen address is not enough: a wildcard has no host name, and a loopback address has several.
-func browserAddress(d *message.Directory, n message.Node, from message.NodeID, used string) string {
+// browserAddress returns the HTTP address of n, or "" if it has none. The address is for a browser that reached the node self under
+// the name requestHost. The listen address is not enough: a wildcard has no host name, and a loopback address has several.
+func browserAddress(d *message.Directory, n message.Node, self message.NodeID, requestHost string) string {
 	host, port, err := net.SplitHostPort(n.HTTP)
 	if err != nil {
 		return ""
 	}
-	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() || isLoopback(host) && isLoopback(used) {
-		host = used
-		if f := d.Node(from); f != nil && f.Host != n.Host {
+
+	ip, err := netip.ParseAddr(host)
+	isWildcard := host == "" || (err == nil && ip.IsUnspecified())
+	if isWildcard || (isLoopback(host) && isLoopback(requestHost)) {
+		host = requestHost
+		if own := d.Node(self); own != nil && own.Host != n.Host { // n runs on another machine
 			host = n.Host
 		}
 	}
@@ -161,5 +196,5 @@ func hostname(host string) string { return (&url.URL{Host: host}).Hostname() }
 // isLoopback reports whether a name is localhost or a loopback address.
 func isLoopback(name string) bool {
 	ip, err := netip.ParseAddr(name)
-	return strings.EqualFold(name, "localhost") || err == nil && ip.IsLoopback()
+	return strings.EqualFold(name, "localhost") || (err == nil && ip.IsLoopback())
 }

@@ -75,6 +75,7 @@ func (s *share) displace() bool {
 	p := s.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	victim := p.victim(s.request.caller, true)
 	if victim == nil || !victim.request.evict() {
 		return false
@@ -91,12 +92,15 @@ func (s *share) grow(ctx context.Context, size int64) error {
 	if err := s.request.block(queued, time.Now(), cancel); err != nil {
 		return err
 	}
+
 	p := s.pool
 	p.mu.Lock()
-	s.want, s.granted = max(size, s.size), make(chan struct{})
+	s.want = max(size, s.size)
+	s.granted = make(chan struct{})
 	p.queue = append(p.queue, s)
 	p.dispatch()
 	p.mu.Unlock()
+
 	tick := time.NewTicker(p.grace / 16)
 	defer tick.Stop()
 	for {
@@ -129,41 +133,56 @@ func (s *share) release() {
 // light reports whether an amount is small enough for its holder to use a reserve.
 func (p *pool) light(held int64) bool { return held < p.limit/reserveDivisor/2 }
 
-// fits reports whether a share can have a size. Only the first in line gets what is within the limit.
+// fits reports whether a share can have a size. Only the first in the queue may use the room within the limit; others need a reserve.
 func (p *pool) fits(s *share, size int64, first bool) bool {
 	total := p.used - s.size + size
 	if first && total <= p.limit {
 		return true
 	}
+
 	if p.overdrawn != nil && p.overdrawn != s { // an overdraft must not use up the reserves
 		total -= p.overdrawn.size
 	}
-	who, reserve := s.request.caller, p.limit/reserveDivisor
-	return p.light(p.byCaller[who]) && total <= p.limit+reserve || p.light(p.byToken[who.token]) && total <= p.limit+2*reserve
+	who := s.request.caller
+	reserve := p.limit / reserveDivisor
+	fitsAddressReserve := p.light(p.byCaller[who]) && total <= p.limit+reserve
+	if fitsAddressReserve {
+		return true
+	}
+	fitsTokenReserve := p.light(p.byToken[who.token]) && total <= p.limit+2*reserve
+	return fitsTokenReserve
 }
 
+// resize sets the size of a share, and updates the list of holders and the totals. The caller holds p.mu.
 func (p *pool) resize(s *share, size int64) {
 	switch {
 	case size == s.size:
 		return
 	case s.size == 0:
-		s.index, p.holders = len(p.holders), append(p.holders, s)
-	case size == 0:
+		s.index = len(p.holders)
+		p.holders = append(p.holders, s)
+	case size == 0: // move the last holder into its place
 		last := len(p.holders) - 1
-		p.holders[last].index = s.index
-		p.holders[s.index], p.holders[last] = p.holders[last], nil
+		moved := p.holders[last]
+		moved.index = s.index
+		p.holders[s.index] = moved
+		p.holders[last] = nil
 		p.holders = p.holders[:last]
 	}
-	delta, who := size-s.size, s.request.caller
+	delta := size - s.size
+	who := s.request.caller
 	s.size = size
 	p.used += delta
 	addOrDelete(p.byToken, who.token, delta)
 	addOrDelete(p.byCaller, who, delta)
-	if p.used <= p.limit || p.overdrawn == s && size == 0 {
+
+	overdraftRepaid := p.overdrawn == s && size == 0
+	if p.used <= p.limit || overdraftRepaid {
 		p.overdrawn = nil
 	}
 }
 
+// addOrDelete adds delta to an entry of m, and deletes the entry if it becomes zero.
 func addOrDelete[K comparable](m map[K]int64, key K, delta int64) {
 	if sum := m[key] + delta; sum != 0 {
 		m[key] = sum
@@ -178,14 +197,17 @@ func (p *pool) dispatch() {
 		p.resize(s, s.want)
 		close(s.granted)
 	}
-	first := true
+
+	first := true // no share ahead of this one is still waiting
 	p.queue = slices.DeleteFunc(p.queue, func(s *share) bool {
-		fits := p.fits(s, s.want, first)
-		if first = first && fits; fits {
-			grant(s)
+		if !p.fits(s, s.want, first) {
+			first = false
+			return false
 		}
-		return fits
+		grant(s)
+		return true
 	})
+
 	if i := p.overdraft(); i >= 0 {
 		p.overdrawn = p.queue[i]
 		grant(p.queue[i])
@@ -197,7 +219,7 @@ func (p *pool) dispatch() {
 // those in the queue could hold everything and wait for each other. To prevent that deadlock, one of them at a time is charged as if
 // the others held nothing. That also admits a request that is larger than the whole limit, once it is alone.
 func (p *pool) overdraft() int {
-	active := p.used
+	active := p.used // what the shares outside the queue hold
 	for _, s := range p.queue {
 		active -= s.size
 	}
@@ -220,6 +242,7 @@ func (p *pool) evictFor(s *share) {
 	if at < 0 {
 		return
 	}
+
 	var short int64
 	for _, x := range p.queue[:at+1] {
 		short += x.want - x.size
@@ -232,25 +255,34 @@ func (p *pool) evictFor(s *share) {
 	if short <= 0 {
 		return
 	}
+
 	if victim := p.victim(s.request.caller, false); victim != nil {
 		victim.request.evict()
 	}
 }
 
-// victim chooses among the holders that have been blocked for too long: first by what their token holds, then their address, and
-// then the one that has been blocked longest. It returns nil if there is none that the caller may evict.
+// victim chooses a share to evict among the holders that have been blocked for too long. It prefers the token that holds the most,
+// then the address that holds the most, and then the request that has been blocked longest. A request that waits for memory
+// qualifies only if alsoQueued is set. victim returns nil if the caller may evict nobody.
 func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 	var bestSince time.Time
 	cutoff := time.Now().Add(-p.grace)
 	for _, s := range p.holders {
 		doing, since, evicted := s.request.state()
-		if evicted || doing == working || doing == queued && !alsoQueued || since.After(cutoff) {
+		blocked := doing != working && (doing != queued || alsoQueued)
+		if evicted || !blocked || since.After(cutoff) {
 			continue
 		}
+
+		// A holder that has less than the caller is safe, unless they share a token and the caller's address holds little.
 		who := s.request.caller
-		if p.compare(who, caller) < 0 && (who.token != caller.token || !p.light(p.byCaller[caller])) { // it holds less than the caller
-			continue
+		if p.compare(who, caller) < 0 {
+			lightOnSameToken := who.token == caller.token && p.light(p.byCaller[caller])
+			if !lightOnSameToken {
+				continue
+			}
 		}
+
 		if best == nil || cmp.Or(p.compare(who, best.request.caller), bestSince.Compare(since)) > 0 {
 			best, bestSince = s, since
 		}

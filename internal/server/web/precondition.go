@@ -24,20 +24,23 @@ type tagList struct {
 // each identifies one version. So a weak one is our own, marked by a proxy that compressed the response, and is still exact.
 func parseTagList(lines []string) tagList {
 	l := tagList{present: len(lines) > 0, text: strings.Join(lines, ", ")}
-	malformed := l
+	malformed := l // a copy without any tags
 	for _, rest := range lines {
 		for rest = strings.TrimLeft(rest, " \t,"); rest != ""; rest = strings.TrimLeft(rest, " \t,") {
 			if rest[0] == '*' {
-				l.any, rest = true, rest[1:]
+				l.any = true
+				rest = rest[1:]
 			} else {
 				rest = strings.TrimPrefix(rest, "W/")
 				n := opaqueTagLength(rest)
 				if n == 0 {
 					return malformed
 				}
-				l.tags, rest = append(l.tags, rest[:n]), rest[n:]
+				l.tags = append(l.tags, rest[:n])
+				rest = rest[n:]
 			}
-			if rest = strings.TrimLeft(rest, " \t"); rest != "" && rest[0] != ',' {
+			rest = strings.TrimLeft(rest, " \t")
+			if rest != "" && rest[0] != ',' {
 				return malformed
 			}
 		}
@@ -73,12 +76,13 @@ func (l tagList) matches(current []string) bool {
 type preconditions struct{ match, noneMatch tagList }
 
 func parsePreconditions(h http.Header) preconditions {
-	p := preconditions{parseTagList(h["If-Match"]), parseTagList(h["If-None-Match"])}
+	p := preconditions{match: parseTagList(h["If-Match"]), noneMatch: parseTagList(h["If-None-Match"])}
 	if p.match.unusable() { // a shell removes the quotes from -H "If-Match: "812""
 		if _, err := parseDigits(input.PlainVersion(p.match.text)); err == nil {
 			p.match.tags = []string{`"` + p.match.text + `"`}
 		}
 	}
+
 	for _, tags := range [][]string{p.match.tags, p.noneMatch.tags} {
 		for i, tag := range tags {
 			tags[i] = plainTag(tag)
@@ -112,10 +116,12 @@ func (p preconditions) refusal(r Resource) error {
 	if p.match.unusable() {
 		return p.unusableMatch()
 	}
+
 	name, list := "If-Match", p.match
 	if !list.present || p.evaluate(r.Tags) == noneMatchFailed {
 		name, list = "If-None-Match", p.noneMatch
 	}
+
 	state := "does not exist"
 	if len(r.Tags) > 0 {
 		state = "has the ETag " + r.Tags[0]
@@ -123,7 +129,8 @@ func (p preconditions) refusal(r Resource) error {
 	if r.Ambiguous != "" && slices.Contains(list.tags, r.Ambiguous) {
 		state += " (its hash alone does not identify its content, so send the ETag)"
 	}
-	return preconditionFailed("the condition " + FormatHeader(name, list.text) + " failed: the " + r.Kind + " " + state + "; nothing was changed; read it again")
+	return preconditionFailed("the condition " + FormatHeader(name, list.text) + " failed: the " + r.Kind + " " + state +
+		"; nothing was changed; read it again")
 }
 
 func (p preconditions) unusableMatch() error {

@@ -35,16 +35,21 @@ func (u *Upload) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	if !u.started || u.since >= ProgressBytes {
-		u.started, u.since, u.mark = true, 0, time.Now()
+		u.started = true
+		u.since = 0
+		u.mark = time.Now()
 		_ = u.control.SetReadDeadline(u.mark.Add(u.stall)) // a test's recorder has no deadlines
 	}
+
 	if err := u.request.block(receiving, u.mark, nil); err != nil {
 		return 0, err
 	}
 	n, err := u.from.Read(p)
-	if err = u.request.unblock(err); errors.Is(err, errEvicted) { // without the bytes, or io.ReadFull could drop the error
-		return 0, err
+	err = u.request.unblock(err)
+	if errors.Is(err, errEvicted) {
+		return 0, err // return no bytes, or io.ReadFull could drop the error
 	}
+
 	u.since += n
 	for _, sum := range u.sums {
 		sum.hash.Write(p[:n]) // never fails
@@ -66,14 +71,23 @@ func BodyError(err error) error {
 	case errors.As(err, &over):
 		return TooLarge(over.Limit)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &StatusError{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the request body stalled: each 64 KiB must arrive within %v; the remainder was not written; send the request again", defaultStall)}
+		return &StatusError{
+			Status: http.StatusRequestTimeout,
+			Code:   message.Timeout.String(),
+			Text: fmt.Sprintf("the request body stalled: each 64 KiB must arrive within %v; the remainder was not written; send the request again",
+				defaultStall),
+		}
 	}
 	return message.Errorf(message.InvalidArgument, "cannot read the complete request body: %v", err)
 }
 
 // TooLarge returns the error for a body that exceeds a limit.
 func TooLarge(limit int64) error {
-	return &StatusError{http.StatusRequestEntityTooLarge, "too_large", "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests"}
+	return &StatusError{
+		Status: http.StatusRequestEntityTooLarge,
+		Code:   "too_large",
+		Text:   "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests",
+	}
 }
 
 // response is a ResponseWriter that records the status, and times out if the client stops reading (WEB2).
@@ -85,8 +99,8 @@ type response struct {
 	begin   func(http.Header) // adds headers just before they are sent; may be nil
 
 	request    *request    // nil while no handler runs
-	pinned     *connection // that the request keeps open; may be nil
-	unpinEarly bool        // only until the header is sent
+	pinned     *connection // the connection that the request protects from eviction; may be nil
+	unpinEarly bool        // the protection ends when the header is sent
 }
 
 func newResponse(w http.ResponseWriter, stall time.Duration) *response {
@@ -110,28 +124,35 @@ func (a *response) unpin() {
 func (a *response) Header() http.Header { return a.w.Header() }
 
 func (a *response) WriteHeader(status int) {
-	if a.Status == 0 {
-		a.Status = status
-		if a.begin != nil {
-			a.begin(a.w.Header())
-		}
-		if a.unpinEarly {
-			a.unpin()
-		}
-		a.extend()
-		a.w.WriteHeader(status)
+	if a.Status != 0 {
+		return
 	}
+
+	a.Status = status
+	if a.begin != nil {
+		a.begin(a.w.Header())
+	}
+	if a.unpinEarly {
+		a.unpin()
+	}
+	a.extend()
+	a.w.WriteHeader(status)
 }
 
+// Write sends p in pieces of ProgressBytes, each with a new deadline.
 func (a *response) Write(p []byte) (n int, err error) {
 	a.WriteHeader(http.StatusOK)
 	for len(p) > 0 && err == nil {
-		var k int
-		if err = a.request.block(sending, a.extend(), nil); err != nil {
+		now := a.extend()
+		if err = a.request.block(sending, now, nil); err != nil {
 			break
 		}
-		k, err = a.w.Write(p[:min(len(p), ProgressBytes)])
-		n, p, err = n+k, p[k:], a.request.unblock(err)
+
+		var written int
+		written, err = a.w.Write(p[:min(len(p), ProgressBytes)])
+		err = a.request.unblock(err)
+		n += written
+		p = p[written:]
 	}
 	return n, err
 }

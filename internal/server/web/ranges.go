@@ -12,22 +12,31 @@ import (
 // ByteRange is Length bytes, starting at the offset First.
 type ByteRange struct{ First, Length uint64 }
 
+// Last returns the offset of the last byte.
 func (s ByteRange) Last() uint64 { return s.First + s.Length - 1 }
 
 // ParseContentRange parses bytes 20-99/100, or bytes 20-99/* for an unknown total length (RFC 9110, 14.4).
 func ParseContentRange(s string) (ByteRange, error) {
-	wrong := message.Errorf(message.InvalidArgument, "invalid header %s: expected bytes FIRST-LAST/LENGTH, such as bytes 20-99/100 or bytes 20-99/*; nothing was changed", FormatHeader("Content-Range", s))
+	wrong := message.Errorf(message.InvalidArgument,
+		"invalid header %s: expected bytes FIRST-LAST/LENGTH, such as bytes 20-99/100 or bytes 20-99/*; nothing was changed",
+		FormatHeader("Content-Range", s))
 	unit, rest, _ := strings.Cut(strings.TrimSpace(s), " ")
 	part, whole, ok := strings.Cut(strings.TrimSpace(rest), "/")
 	if !strings.EqualFold(unit, "bytes") || !ok {
 		return ByteRange{}, wrong
 	}
-	a, b, ok := strings.Cut(part, "-")
-	first, err1 := parseDigits(a)
-	last, err2 := parseDigits(b)
-	if !ok || err1 != nil || err2 != nil || last < first || last-first+1 == 0 {
+
+	firstText, lastText, hasDash := strings.Cut(part, "-")
+	first, firstErr := parseDigits(firstText)
+	last, lastErr := parseDigits(lastText)
+	if !hasDash || firstErr != nil || lastErr != nil {
 		return ByteRange{}, wrong
 	}
+	overflows := last-first+1 == 0
+	if last < first || overflows {
+		return ByteRange{}, wrong
+	}
+
 	if whole != "*" {
 		if length, err := parseDigits(whole); err != nil || last >= length {
 			return ByteRange{}, wrong
@@ -51,22 +60,39 @@ func ParseRange(s string, size uint64) (part ByteRange, whole bool, err error) {
 	if !ok || !strings.EqualFold(strings.TrimSpace(unit), "bytes") || strings.Contains(set, ",") {
 		return ByteRange{}, true, nil
 	}
-	a, b, ok := strings.Cut(strings.TrimSpace(set), "-")
-	first, err1 := parseDigits(a)
-	last, err2 := parseDigits(b)
+
+	firstText, lastText, hasDash := strings.Cut(strings.TrimSpace(set), "-")
+	first, firstErr := parseDigits(firstText)
+	last, lastErr := parseDigits(lastText)
+	hasFirst, hasLast := firstText != "", lastText != ""
+
+	badNumber := (hasFirst && firstErr != nil) || (hasLast && lastErr != nil)
+	noBounds := !hasFirst && !hasLast
+	reversed := hasFirst && hasLast && last < first
+	if !hasDash || badNumber || noBounds || reversed {
+		return ByteRange{}, false, &StatusError{
+			Status: http.StatusRequestedRangeNotSatisfiable,
+			Code:   message.InvalidArgument.String(),
+			Text:   FormatHeader("Range", s) + " is not a valid range; use bytes=20-99, bytes=20- or bytes=-80",
+		}
+	}
+
 	switch {
-	case !ok || a != "" && err1 != nil || b != "" && err2 != nil || a == "" && b == "" || a != "" && b != "" && last < first:
-		return ByteRange{}, false, &StatusError{http.StatusRequestedRangeNotSatisfiable, message.InvalidArgument.String(), FormatHeader("Range", s) + " is not a valid range; use bytes=20-99, bytes=20- or bytes=-80"}
-	case a == "": // the last bytes
-		part = ByteRange{size - min(last, size), min(last, size)}
+	case !hasFirst: // in bytes=-80, the number is the length of a suffix
+		length := min(last, size)
+		part = ByteRange{size - length, length}
 	case first < size:
 		part = ByteRange{first, size - first}
-		if b != "" {
+		if hasLast {
 			part.Length = min(last, size-1) - first + 1
 		}
 	}
 	if part.Length == 0 {
-		return ByteRange{}, false, &StatusError{http.StatusRequestedRangeNotSatisfiable, message.OutOfBounds.String(), fmt.Sprintf("%s is outside the %d readable bytes", FormatHeader("Range", s), size)}
+		return ByteRange{}, false, &StatusError{
+			Status: http.StatusRequestedRangeNotSatisfiable,
+			Code:   message.OutOfBounds.String(),
+			Text:   fmt.Sprintf("%s is outside the %d readable bytes", FormatHeader("Range", s), size),
+		}
 	}
 	return part, false, nil
 }

@@ -21,12 +21,19 @@ func (c *Call) collectReceipts() error {
 	case v == "":
 		return nil
 	case !strings.EqualFold(v, "yes"):
-		return message.Errorf(message.InvalidArgument, "invalid header %s; nothing was changed; send %s: yes, or omit the header", FormatHeader(receiptHeader, v), receiptHeader)
+		return message.Errorf(message.InvalidArgument,
+			"invalid header %s; nothing was changed; send %s: yes, or omit the header",
+			FormatHeader(receiptHeader, v), receiptHeader)
 	case !c.Route.issuesReceipts():
-		return message.Errorf(message.InvalidArgument, "%s %s does not issue receipts, which exist only for single changes to the heap and for transactions; nothing was changed; omit the %s header", c.Route.Method, c.Route.Path, receiptHeader)
+		return message.Errorf(message.InvalidArgument,
+			"%s %s does not issue receipts, which exist only for single changes to the heap and for transactions; nothing was changed; omit the %s header",
+			c.Route.Method, c.Route.Path, receiptHeader)
 	case c.R.ContentLength > maxReceiptBody:
-		return message.Errorf(message.InvalidArgument, "a request with receipts is limited to %s, but the body is %s; nothing was changed; send it in parts with Content-Range", message.SizeText(maxReceiptBody), message.SizeText(uint64(c.R.ContentLength)))
+		return message.Errorf(message.InvalidArgument,
+			"a request with receipts is limited to %s, but the body is %s; nothing was changed; send it in parts with Content-Range",
+			message.SizeText(maxReceiptBody), message.SizeText(uint64(c.R.ContentLength)))
 	}
+
 	ctx, got := client.WithReceipts(c.R.Context())
 	c.R = c.R.WithContext(ctx)
 	c.W.begin = func(h http.Header) {

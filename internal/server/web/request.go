@@ -39,8 +39,8 @@ type request struct {
 	conn    *connection // nil without a listener
 	control *http.ResponseController
 
-	admitting sync.Once // decides whether the request may wait for another program
-	refusal   error     // the result of that
+	admitting sync.Once // runs the admission in AdmitWaiter, which decides whether the request may wait for a pager
+	refusal   error     // the result of that admission
 
 	mu       sync.Mutex // guards the fields below
 	activity activity
@@ -59,7 +59,9 @@ func (r *request) block(doing activity, since time.Time, wake func()) error {
 	if r.evicted {
 		return errEvicted
 	}
-	r.activity, r.since, r.wake = doing, since, wake
+	r.activity = doing
+	r.since = since
+	r.wake = wake
 	return nil
 }
 
@@ -70,7 +72,8 @@ func (r *request) unblock(err error) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.activity = working; r.evicted {
+	r.activity = working
+	if r.evicted {
 		return errEvicted
 	}
 	return err
@@ -86,7 +89,8 @@ func (r *request) state() (doing activity, since time.Time, evicted bool) {
 func (r *request) evict() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	past := time.Unix(1, 0)
+
+	past := time.Unix(1, 0) // a deadline in the past interrupts blocked I/O
 	switch r.activity {
 	case working:
 		return false

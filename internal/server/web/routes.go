@@ -65,7 +65,8 @@ type Param struct{ Name, About string }
 func routesOf(features []Feature) (all []Route) {
 	for _, f := range features {
 		for _, rt := range f.Routes {
-			rt.segments, rt.pathParams = strings.Split(rt.Path, "/"), f.PathParams
+			rt.segments = strings.Split(rt.Path, "/")
+			rt.pathParams = f.PathParams
 			if rt.Response == nil {
 				rt.Response = rt.Handler.response
 			}
@@ -113,6 +114,7 @@ func (rt *Route) takes(parameter string) bool {
 	return slices.ContainsFunc(rt.Query, func(p Param) bool { return p.Name == parameter })
 }
 
+// parameters lists the names of the route's query parameters, for error messages.
 func (rt *Route) parameters() string {
 	names := "timeout"
 	for _, p := range rt.Query {
@@ -124,25 +126,27 @@ func (rt *Route) parameters() string {
 // find returns the route of a request. If there is none, allowed lists the methods that the path supports.
 func (s *Server) find(method string, u *url.URL) (rt *Route, vars, allowed []string) {
 	segments := strings.Split(u.EscapedPath(), "/")
-	for i, s := range segments { // a key may contain a /, escaped as %2F
-		if plain, err := url.PathUnescape(s); err == nil {
+	for i, segment := range segments { // a key may contain a /, escaped as %2F
+		if plain, err := url.PathUnescape(segment); err == nil {
 			segments[i] = plain
 		}
 	}
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
+
 	for i := range s.routes {
 		rt := &s.routes[i]
 		vars, ok := rt.match(segments)
-		if ok && rt.Method == method {
+		if !ok {
+			continue
+		}
+		if rt.Method == method {
 			return rt, vars, nil
 		}
-		if ok {
-			allowed = append(allowed, rt.Method)
-			if rt.Method == http.MethodGet {
-				allowed = append(allowed, http.MethodHead)
-			}
+		allowed = append(allowed, rt.Method)
+		if rt.Method == http.MethodGet {
+			allowed = append(allowed, http.MethodHead)
 		}
 	}
 	return nil, nil, allowed
@@ -157,8 +161,13 @@ func noSuchRoute(a *response, r *http.Request, allowed []string) error {
 		}
 		return &StatusError{http.StatusNotFound, "not_found", text}
 	}
+
 	slices.Sort(allowed)
 	allow := strings.Join(allowed, ", ")
 	a.Header().Set("Allow", allow)
-	return &StatusError{http.StatusMethodNotAllowed, "method_not_allowed", message.Quote(r.URL.Path) + " does not support the method " + message.Quote(r.Method) + "; use " + allow}
+	return &StatusError{
+		Status: http.StatusMethodNotAllowed,
+		Code:   "method_not_allowed",
+		Text:   message.Quote(r.URL.Path) + " does not support the method " + message.Quote(r.Method) + "; use " + allow,
+	}
 }

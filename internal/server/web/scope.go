@@ -28,8 +28,9 @@ func (rt *Route) crossOrigin() bool {
 	return rt != nil && slices.Contains([]scope{ScopeEdit, ScopeRead, ScopeAny, ScopeShared}, rt.Scope)
 }
 
+// needsToken reports whether a request needs a token, on a node that has tokens. A request without a route (nil) does.
 func (rt *Route) needsToken() bool {
-	return rt == nil || rt.Scope != ScopePublic && rt.Scope != ScopeShared
+	return rt == nil || (rt.Scope != ScopePublic && rt.Scope != ScopeShared)
 }
 
 // The syntax of a scope, in a token file and after the token's digest in Config.Tokens.
@@ -42,7 +43,9 @@ const (
 func parseScope(s string) error {
 	ns, ok := strings.CutPrefix(strings.TrimSuffix(s, readScope), documentScope)
 	if !ok || !message.IsName(ns) {
-		return message.Errorf(message.InvalidArgument, "invalid scope %s: expected documents:NAMESPACE, documents:NAMESPACE:read, or a role such as role:read-only; a token on its own has full access", message.Quote(s))
+		return message.Errorf(message.InvalidArgument,
+			"invalid scope %s: expected documents:NAMESPACE, documents:NAMESPACE:read, or a role such as role:read-only; a token on its own has full access",
+			message.Quote(s))
 	}
 	return nil
 }
@@ -92,7 +95,9 @@ func (h *credential) checkNamespace(what, ns string, edit bool) error {
 }
 
 func (h *credential) refusal(need string) error {
-	return message.Errorf(message.Forbidden, "this token is limited to %s, but %s; nothing was changed; scopes are set in the node's token file", strings.Join(h.scopes, " "), need)
+	return message.Errorf(message.Forbidden,
+		"this token is limited to %s, but %s; nothing was changed; scopes are set in the node's token file",
+		strings.Join(h.scopes, " "), need)
 }
 
 // RequireReadScope refuses the request unless its token may read a namespace. It is for namespaces that the body names.
@@ -121,21 +126,29 @@ func (s *Server) authenticate(a *response, r *http.Request, rt *Route) (*credent
 	if len(tokens) == 0 || !rt.needsToken() {
 		return anonymous, nil
 	}
-	shown := r.Header.Values("Authorization")
-	if len(shown) == 1 {
-		scheme, token, _ := strings.Cut(shown[0], " ")
-		own, at := digest(strings.Trim(token, " ")), -1
+
+	headers := r.Header.Values("Authorization")
+	if len(headers) == 1 {
+		scheme, token, _ := strings.Cut(headers[0], " ")
+		presented := digest(strings.Trim(token, " "))
+		at := -1
 		for i := range tokens {
-			at = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(own, tokens[i].digest), i, at)
+			equal := subtle.ConstantTimeCompare(presented, tokens[i].digest)
+			at = subtle.ConstantTimeSelect(equal, i, at)
 		}
 		if strings.EqualFold(scheme, "Bearer") && at >= 0 {
 			return &tokens[at], nil
 		}
 	}
+
 	a.Header().Set("WWW-Authenticate", "Bearer")
 	problem := "this node needs a token"
-	if len(shown) > 0 {
+	if len(headers) > 0 {
 		problem = "the request's credentials were not accepted"
 	}
-	return nil, &StatusError{Status: http.StatusUnauthorized, Code: unauthorized, Text: problem + ": send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
+	return nil, &StatusError{
+		Status: http.StatusUnauthorized,
+		Code:   unauthorized,
+		Text:   problem + ": send the header Authorization: Bearer TOKEN, with a token from the node's token file",
+	}
 }

@@ -37,8 +37,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a := newResponse(w, s.cfg.Limits.Stall)
 	a.Header().Set("X-Content-Type-Options", "nosniff")
 	a.Header().Set("Cache-Control", "no-store")
+
 	var who *credential
 	rt, err := s.serve(a, r, &who)
+
 	// A failure after the header was sent truncates the response. If it is then shorter than its Content-Length, net/http closes the
 	// connection, and the client notices. Without a Content-Length it would look complete, so abort the connection. Event streams
 	// are exempt, because their clients reconnect.
@@ -48,7 +50,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.stats.observe(rt, a.Status, time.Since(begin), cut)
 	s.logRequest(r, rt, who, a.Status, err)
-	if dropped || cut && a.Header().Get("Content-Length") == "" && !strings.HasPrefix(a.Header().Get("Content-Type"), EventStream) {
+
+	looksComplete := cut && a.Header().Get("Content-Length") == "" && !strings.HasPrefix(a.Header().Get("Content-Type"), EventStream)
+	if dropped || looksComplete {
 		panic(http.ErrAbortHandler) // net/http closes the connection, or resets the stream of HTTP/2
 	}
 }
@@ -67,6 +71,7 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if preflight {
 		return nil, s.allowPreflight(a, method)
 	}
+
 	if err := s.checkCluster(r); err != nil {
 		return nil, err
 	}
@@ -75,8 +80,15 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 		return nil, err
 	}
 	*caller = who
+
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
-		profile := &Route{Method: http.MethodGet, Path: "/debug/pprof/", Scope: ScopeFull, Unlimited: true, Handler: HandleRaw((*Call).profile)}
+		profile := &Route{
+			Method:    http.MethodGet,
+			Path:      "/debug/pprof/",
+			Scope:     ScopeFull,
+			Unlimited: true,
+			Handler:   HandleRaw((*Call).profile),
+		}
 		c := &Call{s: s, Route: profile, W: a, R: r, credential: who}
 		if err := c.authorize(); err != nil {
 			return nil, err
@@ -86,8 +98,17 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if rt == nil {
 		return nil, noSuchRoute(a, r, allowed)
 	}
+
 	ctx := spool.WithBudget(client.WithRestoreFence(r.Context()), s.cfg.Spool)
-	c := &Call{s: s, Route: rt, W: a, R: r.WithContext(ctx), Vars: vars, credential: who, began: time.Now()}
+	c := &Call{
+		s:          s,
+		Route:      rt,
+		W:          a,
+		R:          r.WithContext(ctx),
+		Vars:       vars,
+		credential: who,
+		began:      time.Now(),
+	}
 	if err := c.authorize(); err != nil {
 		return rt, err
 	}
@@ -97,6 +118,7 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if err := cmp.Or(c.checkHeaders(), c.checkGeneration()); err != nil {
 		return rt, err
 	}
+
 	if limit := rt.bodyLimit(s.cfg.Limits); r.ContentLength > limit { // Upload stops a body without a declared length
 		return rt, TooLarge(limit)
 	}
@@ -117,8 +139,12 @@ func checkHeaderSize(r *http.Request) error {
 	if size <= maxHeader {
 		return nil
 	}
-	return &StatusError{http.StatusRequestHeaderFieldsTooLarge, "too_large",
-		fmt.Sprintf("the URL and headers total %d bytes, but the limit is %d; nothing was changed; send fewer or shorter headers", size, maxHeader)}
+	return &StatusError{
+		Status: http.StatusRequestHeaderFieldsTooLarge,
+		Code:   "too_large",
+		Text: fmt.Sprintf("the URL and headers total %d bytes, but the limit is %d; nothing was changed; send fewer or shorter headers",
+			size, maxHeader),
+	}
 }
 
 // run calls a handler within the server's limits (WEB3), and recovers from a panic (WEB6).
@@ -131,6 +157,7 @@ func (s *Server) run(c *Call) (err error) {
 	if err := c.enter(); err != nil {
 		return err
 	}
+
 	defer func() {
 		cause := recover()
 		if cause == nil {
@@ -140,8 +167,12 @@ func (s *Server) run(c *Call) (err error) {
 		err = fmt.Errorf("panic: %v", cause)
 		s.cfg.Report(err, debug.Stack())
 	}()
+
 	before := s.cfg.Heap.InDoubt()
-	if err = c.WithRetryHint(before, c.Route.Handler.serve(c)); message.CodeOf(err) == message.Internal {
+	err = c.Route.Handler.serve(c)
+	err = c.WithRetryHint(before, err)
+	if message.CodeOf(err) == message.Internal {
+		// An error without a code is a bug, unless it has an HTTP status, or the request was canceled or timed out.
 		var known *StatusError
 		if !errors.As(err, &known) && c.R.Context().Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
 			s.cfg.Report(err, nil)
@@ -157,6 +188,7 @@ func (s *Server) fail(a *response, err error) {
 	if f.Status == http.StatusServiceUnavailable {
 		a.Header().Set("Retry-After", "1")
 	}
+
 	var body struct {
 		Error struct {
 			Code    string `json:"code"`
@@ -164,7 +196,10 @@ func (s *Server) fail(a *response, err error) {
 			lockHeldDetails
 		} `json:"error"`
 	}
-	body.Error.Code, body.Error.Message, body.Error.lockHeldDetails = f.Code, f.Text, lockDetailsOf(err)
+	body.Error.Code = f.Code
+	body.Error.Message = f.Text
+	body.Error.lockHeldDetails = lockDetailsOf(err)
+
 	var out any = body
 	if partial, ok := errors.AsType[incompleteError](err); ok {
 		out = partial.addTo(message.JSON(body))

@@ -27,12 +27,13 @@ type outcome struct {
 	status int
 }
 
+// series holds the metrics of one outcome.
 type series struct {
 	count *metrics.Counter
 	time  *metrics.PrometheusHistogram // nil without a route
 }
 
-func newStats(routes []Route, g *gate, features []Feature, d *streams) *stats {
+func newStats(routes []Route, g *gate, features []Feature, streams *streams) *stats {
 	s := &stats{set: metrics.NewSet(), times: map[string]*metrics.PrometheusHistogram{}}
 	s.panics = s.set.NewCounter("dmalloc_http_panics_total")
 	s.set.NewGauge("dmalloc_http_requests_open", func() float64 { return float64(g.open()) })
@@ -41,7 +42,8 @@ func newStats(routes []Route, g *gate, features []Feature, d *streams) *stats {
 			s.set.NewGauge(name, value)
 		}
 	}
-	s.set.NewGauge("dmalloc_http_document_streams", func() float64 { return float64(d.count()) })
+	s.set.NewGauge("dmalloc_http_document_streams", func() float64 { return float64(streams.count()) })
+
 	bounds := metrics.ExponentialBuckets(0.0001, 4, 10) // 0.1 ms to 26 s
 	for i := range routes {
 		label := routes[i].label()
@@ -67,17 +69,21 @@ func (s *stats) observe(rt *Route, status int, took time.Duration, cut bool) {
 	case status == 0:
 		o.status = http.StatusOK // net/http sends it for a handler that wrote nothing
 	}
+
 	known, ok := s.series.Load(o)
 	if !ok {
 		code := "cut"
 		if !cut {
 			code = strconv.Itoa(o.status)
 		}
-		known = &series{s.set.GetOrCreateCounter(fmt.Sprintf("dmalloc_http_requests_total{route=%q,code=%q}", rt.label(), code)), s.times[rt.label()]}
+		name := fmt.Sprintf("dmalloc_http_requests_total{route=%q,code=%q}", rt.label(), code)
+		known = &series{count: s.set.GetOrCreateCounter(name), time: s.times[rt.label()]}
 		s.series.Store(o, known)
 	}
-	x := known.(*series)
-	if x.count.Inc(); x.time != nil {
-		x.time.Update(took.Seconds())
+
+	m := known.(*series)
+	m.count.Inc()
+	if m.time != nil {
+		m.time.Update(took.Seconds())
 	}
 }

@@ -20,8 +20,8 @@ const (
 
 // Stream sends server-sent events as a response. Each write has the deadline of WEB2, so a reader that stops reading is disconnected.
 //
-// One change can cause an event in thousands of streams, so an event moves no timer: neither the one for keepalives nor, unless it
-// is getting old, the write deadline.
+// One change can cause an event in thousands of streams, so events avoid the cost of resetting timers. An event never resets the
+// keepalive timer, and extends the write deadline only if that was set a while ago.
 type Stream struct {
 	response *response
 	written  time.Time     // when the last write began
@@ -38,10 +38,12 @@ func (c *Call) StartEvents(wake func()) (*Stream, error) {
 	c.W.Header().Set("Content-Type", EventStream)
 	c.W.Header().Set("X-Accel-Buffering", "no") // or nginx holds events back until its buffer is full
 	c.W.WriteHeader(http.StatusOK)
+
 	s := &Stream{response: c.W}
 	if err := s.Send([]byte("retry: 1000\n\n")); err != nil {
 		return nil, err
 	}
+
 	if wake == nil {
 		s.Alarm = make(chan struct{}, 1)
 		wake = func() { wait.Signal(s.Alarm) }
@@ -55,10 +57,12 @@ func (c *Call) StartEvents(wake func()) (*Stream, error) {
 
 // put writes bytes without flushing them.
 func (s *Stream) put(p []byte) (err error) {
-	if s.written = time.Now(); len(p) > smallEvent {
+	s.written = time.Now()
+	if len(p) > smallEvent {
 		_, err = s.response.Write(p) // which moves the deadline as the reader makes progress
 		return err
 	}
+
 	if s.written.Sub(s.extended) > s.response.stall/8 {
 		s.extended = s.response.extend()
 	}
@@ -86,6 +90,7 @@ func (s *Stream) KeepAlive(position func() string) error {
 		s.idle.Reset(left)
 		return nil
 	}
+
 	s.idle.Reset(keepAlive)
 	comment := ": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n"
 	if position != nil {
@@ -123,6 +128,7 @@ func (s *Stream) write(kind, id string, text []byte) error {
 		b.WriteString(id)
 	}
 	b.WriteString("\ndata: ")
+
 	if len(text) > smallEvent {
 		if err := s.put(b.Bytes()); err != nil {
 			return err

@@ -12,14 +12,18 @@ type streams struct {
 	slots *pool
 	ctx   context.Context // ends with the server
 	end   context.CancelFunc
-	gap   time.Duration // between two turns
+	gap   time.Duration // the interval between two turns; see NextTurn
 
 	mu   sync.Mutex
 	turn time.Time // the last turn that was assigned
 }
 
 func newStreams(limit int) *streams {
-	s := &streams{slots: newPool(int64(limit), 0), gap: time.Second / time.Duration(turnsPerProcessor*min(runtime.GOMAXPROCS(0), runtime.NumCPU()))}
+	processors := min(runtime.GOMAXPROCS(0), runtime.NumCPU())
+	s := &streams{
+		slots: newPool(int64(limit), 0),
+		gap:   time.Second / time.Duration(turnsPerProcessor*processors),
+	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -32,10 +36,12 @@ const turnsPerProcessor = 4000
 // NextTurn returns how long a stream that has skipped states must wait. Without this rate limit, thousands of streams would use all of
 // the node's CPU time to follow a document that changes faster than they can send. If there are only a few, they do not wait.
 func (c *Call) NextTurn() time.Duration {
-	s, now := c.s.streams, time.Now()
+	s := c.s.streams
+	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.turn = s.turn.Add(s.gap); s.turn.Before(now) {
+	s.turn = s.turn.Add(s.gap)
+	if s.turn.Before(now) {
 		s.turn = now
 	}
 	return s.turn.Sub(now).Truncate(time.Millisecond)

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"unicode"
 
-	saved "dmalloc/internal/core/text"
+	"dmalloc/internal/core/text"
 	"dmalloc/internal/sys/secretfile"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -41,13 +41,15 @@ func UnscopedToken(path string) (string, error) {
 	b, err := readTokenFile(path)
 	for _, line := range splitLines(b) {
 		token, scopes, err := parseTokenLine(line)
-		if err != nil || token != "" && len(scopes) == 0 {
+		unscoped := token != "" && len(scopes) == 0
+		if err != nil || unscoped {
 			return token, err
 		}
 	}
 	return "", err
 }
 
+// readTokenFile returns the text of a token file as UTF-8, after checking the file's type, permissions and size.
 func readTokenFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -57,21 +59,26 @@ func readTokenFile(path string) ([]byte, error) {
 		return nil, message.Errorf(message.Forbidden, "cannot open the token file: %v", err)
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return nil, message.Errorf(message.InvalidArgument, "token file %s is not a regular file (%v)", path, err)
 	}
 	if mode := info.Mode().Perm(); !secretfile.Private(info) {
-		return nil, message.Errorf(message.Forbidden, "token file %s is accessible to other users (mode %04o); run chmod 600 %s, and replace the tokens if anyone may have read them", path, mode, path)
+		return nil, message.Errorf(message.Forbidden,
+			"token file %s is accessible to other users (mode %04o); run chmod 600 %s, and replace the tokens if anyone may have read them",
+			path, mode, path)
 	}
+
 	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "cannot read the token file: %v", err)
 	}
 	if len(b) > maxTokenFile { // checked before decoding: a truncated line could lose its scopes
-		return nil, message.Errorf(message.InvalidArgument, "token file %s is larger than %d bytes; remove unused tokens and comments", path, maxTokenFile)
+		return nil, message.Errorf(message.InvalidArgument,
+			"token file %s is larger than %d bytes; remove unused tokens and comments", path, maxTokenFile)
 	}
-	if b, err = saved.Decode(b); err != nil {
+	if b, err = text.Decode(b); err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "cannot read token file %s: %v", path, err)
 	}
 	return b, nil
@@ -96,14 +103,19 @@ func parseTokens(path string, b []byte) (tokens [][]byte, err error) {
 		if len(tokens) == maxTokens {
 			return nil, message.Errorf(message.InvalidArgument, "%s:%d: more than %d tokens", path, i+1, maxTokens)
 		}
+
 		entry := append(digest(token), strings.Join(scopes, " ")...)
 		if earlier := seen[token]; earlier != nil && !bytes.Equal(entry, earlier) {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: this token appears on an earlier line with different scopes or a different role; keep one line, with all its scopes", path, i+1)
+			return nil, message.Errorf(message.InvalidArgument,
+				"%s:%d: this token appears on an earlier line with different scopes or a different role; keep one line, with all its scopes",
+				path, i+1)
 		}
-		tokens, seen[token] = append(tokens, entry), entry
+		tokens = append(tokens, entry)
+		seen[token] = entry
 	}
 	if len(tokens) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "token file %s contains no tokens; add one per line (lines that begin with # are comments)", path)
+		return nil, message.Errorf(message.InvalidArgument,
+			"token file %s contains no tokens; add one per line (lines that begin with # are comments)", path)
 	}
 	return tokens, nil
 }
@@ -124,18 +136,22 @@ func parseTokenLine(line string) (token string, scopes []string, err error) {
 	refuse := func(why string) (string, []string, error) {
 		return "", nil, message.Errorf(message.InvalidArgument, "%s", why)
 	}
-	line, comment := strings.TrimPrefix(line, "\ufeff"), "" // concatenated files have byte-order marks in the middle
+
+	line = strings.TrimPrefix(line, "\ufeff") // concatenated files have byte-order marks in the middle
+	comment := ""
 	if at := commentStart.FindStringIndex(line); at != nil {
 		line, comment = line[:at[0]], line[at[1]:]
 	}
-	token, rest, _ := strings.Cut(strings.Trim(strings.ReplaceAll(line, "\t", " "), " "), " ")
+	line = strings.Trim(strings.ReplaceAll(line, "\t", " "), " ")
+	token, rest, _ := strings.Cut(line, " ")
 	scopes = strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == ',' })
+
 	switch {
 	case token == "":
 		return "", nil, nil
 	case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
 		return refuse("a token must consist of visible ASCII characters")
-	case strings.HasPrefix(token, "//") || token[0] == ';' || !strings.ContainsFunc(token, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }):
+	case looksLikeComment(token):
 		return refuse("this line looks like a comment, but comments begin with #; a token needs a letter or digit, and cannot begin with // or ;")
 	case scopeLike.MatchString(token):
 		return refuse("the first word looks like a scope, not a token; write the token, a space and its scopes on one line")
@@ -150,6 +166,7 @@ func parseTokenLine(line string) (token string, scopes []string, err error) {
 	case len(scopes) == 0 && scopeLike.MatchString(comment):
 		return refuse("the token's only scope is in a comment, so the token would have full access; remove the #, remove the comment, or begin the line with # to disable the token")
 	}
+
 	for _, s := range scopes {
 		if err := parseScope(s); err != nil {
 			return "", nil, err
@@ -158,16 +175,26 @@ func parseTokenLine(line string) (token string, scopes []string, err error) {
 	return token, scopes, nil
 }
 
+// looksLikeComment reports whether a non-empty word begins a comment in another syntax, or is only punctuation, such as -----.
+func looksLikeComment(word string) bool {
+	if strings.HasPrefix(word, "//") || word[0] == ';' {
+		return true
+	}
+	return !strings.ContainsFunc(word, func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) })
+}
+
 func isRole(word string) bool { return strings.HasPrefix(word, auth.RolePrefix) }
 
 // parseRole checks the words after a token, of which one is a role. The role admin is the same as none.
 func parseRole(token string, words []string) (string, []string, error) {
-	access, err := message.ParseAccess(strings.TrimPrefix(words[slices.IndexFunc(words, isRole)], auth.RolePrefix))
+	role := words[slices.IndexFunc(words, isRole)]
+	access, err := message.ParseAccess(strings.TrimPrefix(role, auth.RolePrefix))
 	switch {
 	case err != nil:
 		return "", nil, err
 	case len(words) > 1:
-		return "", nil, message.Errorf(message.InvalidArgument, "a token can have either one role or scopes; remove the other words, or begin a comment with #")
+		return "", nil, message.Errorf(message.InvalidArgument,
+			"a token can have either one role or scopes; remove the other words, or begin a comment with #")
 	case access == message.Admin:
 		return token, nil, nil
 	}
@@ -184,7 +211,8 @@ func parseCredentials(tokens [][]byte) ([]credential, error) {
 	out := make([]credential, len(tokens))
 	for i, t := range tokens {
 		if len(t) < sha256.Size {
-			return nil, message.Errorf(message.InvalidArgument, "a token in Config.Tokens has a %d-byte digest, but a SHA-256 digest is %d bytes", len(t), sha256.Size)
+			return nil, message.Errorf(message.InvalidArgument,
+				"a token in Config.Tokens has a %d-byte digest, but a SHA-256 digest is %d bytes", len(t), sha256.Size)
 		}
 		out[i] = credential{digest: t[:sha256.Size], access: auth.RoleIn(t)}
 		if out[i].access == message.Admin {
@@ -207,7 +235,8 @@ func (s *Server) SetTokens(tokens [][]byte) error {
 	}
 	s.grants.Replace(tokens)
 	for i, g := range s.grants.Grants() {
-		all[i].name, all[i].valid = g.Name, g.Valid
+		all[i].name = g.Name
+		all[i].valid = g.Valid
 	}
 	s.tokens.Store(&all)
 	return nil

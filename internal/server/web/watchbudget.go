@@ -26,18 +26,20 @@ type watchBudget struct {
 
 func newWatchBudget() *watchBudget {
 	return &watchBudget{
-		sharedCosts[string]{pool: newPool(maxWatchBytes, 0), held: map[string]sharedCost{}},
-		sharedCosts[*byte]{pool: newPool(maxEventBytes, 0), held: map[*byte]sharedCost{}},
+		documents: sharedCosts[string]{pool: newPool(maxWatchBytes, 0), held: map[string]sharedCost{}},
+		events:    sharedCosts[*byte]{pool: newPool(maxEventBytes, 0), held: map[*byte]sharedCost{}},
 	}
 }
 
 // subscribe charges a caller for watching documents, until it calls release.
 func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(), err error) {
-	names, own := make([]string, len(seen)), 0
+	names := make([]string, len(seen))
+	own := 0 // the bytes that no other stream shares
 	for i, s := range seen {
 		names[i] = s.Name
 		own += subscriptionCost + len(s.Name) + len(s.Hash)
 	}
+
 	release, ok := b.documents.acquire(who, own, names, func(name string) int { return documentCost + 2*len(name) })
 	if !ok {
 		return nil, message.Errorf(message.Busy, "this node cannot watch %d more documents: its streams have used all %s of the memory for watches; "+
@@ -46,8 +48,8 @@ func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(
 	return release, nil
 }
 
-// holdEvent charges a caller for an event that its stream may be slow to take, until it calls release. The event keeps both its
-// text and the document from which that was made.
+// holdEvent charges a caller for an event that its stream may be slow to send, until it calls release. The cost is twice the size of
+// the text, because the event also retains the document from which the text was made.
 func (b *watchBudget) holdEvent(who identity, text []byte) (release func(), ok bool) {
 	return b.events.acquire(who, 0, []*byte{&text[0]}, func(*byte) int { return 2 * len(text) })
 }
@@ -69,16 +71,19 @@ type sharedCost struct {
 func (c *sharedCosts[K]) acquire(who identity, own int, keys []K, cost func(K) int) (release func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	total := own
 	for _, k := range keys {
 		if c.held[k].users == 0 {
 			total += cost(k)
 		}
 	}
+
 	payer := c.pool.newShare(&request{caller: who}) // it can outlive the caller's request, and must not keep that in memory
 	if !payer.tryGrow(int64(total)) {
 		return nil, false
 	}
+
 	for _, k := range keys {
 		x := c.held[k]
 		if x.users == 0 {
@@ -97,7 +102,8 @@ func (c *sharedCosts[K]) release(payer *share, own int, keys []K) {
 	payer.shrink(int64(own))
 	for _, k := range keys {
 		x := c.held[k]
-		if x.users--; x.users > 0 {
+		x.users--
+		if x.users > 0 {
 			c.held[k] = x
 			continue
 		}

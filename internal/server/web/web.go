@@ -40,20 +40,33 @@ const maxHeader = 16 << 10
 // Limits bound what callers can make a node hold. Zero means the default. Open, Streams and Transfers have reserves of up to half
 // their size, for callers that hold little (see pool).
 type Limits struct {
-	Open        int           // requests in progress, 256, and as many that wait for a pager; beyond it the response is 503. Probes and metrics do not count
-	Connections int           // 1024; at the limit, a new one replaces one without a request in progress
-	Streams     int           // of documents, 4096; beyond it the response is 503. Their connections do not count
-	Transfers   int           // MiB of the buffers over 64 KiB that requests hold, 32; beyond it they wait as long as their timeout
-	JSON        int64         // bytes of a JSON body, 64 KiB, where the route has no limit of its own; beyond it the response is 413
-	Body        int64         // bytes of one write, 64 MiB; beyond it the response is 413
-	Stall       time.Duration // time for the next 64 KiB of a body or a response, 10 s; then the connection ends
+	// Open limits the requests in progress (default 256), and separately those that wait for a pager. Beyond it the response is 503.
+	// Probes and metrics do not count.
+	Open int
+	// Connections limits the connections (default 1024). At the limit, a new one replaces one that has no request in progress.
+	Connections int
+	// Streams limits the streams of documents (default 4096). Beyond it the response is 503. Their connections do not count towards
+	// Connections.
+	Streams int
+	// Transfers limits the total size of the requests' buffers over 64 KiB, in MiB (default 32). Beyond it, requests wait until
+	// their timeout.
+	Transfers int
+	// JSON limits the bytes of a JSON body (default 64 KiB), unless the route has its own limit. Beyond it the response is 413.
+	JSON int64
+	// Body limits the bytes of one write (default 64 MiB). Beyond it the response is 413.
+	Body int64
+	// Stall limits the time for the next 64 KiB of a body or a response (default 10 s). After it, the connection is closed.
+	Stall time.Duration
 }
 
 // WithDefaults validates the limits, and replaces zeros with the defaults.
 func (l Limits) WithDefaults() (Limits, error) {
-	if l.Open < 0 || l.Connections < 0 || l.Streams < 0 || l.Transfers < 0 || l.JSON < 0 || l.Body < 0 || l.Stall < 0 {
+	negativeCount := min(l.Open, l.Connections, l.Streams, l.Transfers) < 0
+	negativeSize := min(l.JSON, l.Body) < 0
+	if negativeCount || negativeSize || l.Stall < 0 {
 		return l, message.Errorf(message.InvalidArgument, "negative HTTP limit in %+v; use 0 for the default", l)
 	}
+
 	setDefault(&l.Open, defaultOpen)
 	setDefault(&l.Connections, defaultConnections)
 	setDefault(&l.Streams, defaultStreams)
@@ -72,29 +85,33 @@ func setDefault[T int | int64 | time.Duration](v *T, d T) {
 
 // Config configures a Server. Only Heap is required.
 type Config struct {
-	Heap            Heap
-	Observer        Heap                                                   // sees the whole cluster during an injected partition; nil means Heap
-	Control         client.Launcher                                        // nil: kill, revive, pause and resume are unsupported
-	Graph           func(ctx context.Context, what string) (string, error) // nil: unsupported
-	UnderReplicated func() []UnderReplicated                               // companies with fewer live owners than they should have; may be nil
-	Ready           func() error                                           // nil error: ready; otherwise which company has no leader
-	Metrics         func(io.Writer)                                        // writes the node's samples in the Prometheus text format
-	Listener        net.Listener                                           // Serve accepts here, and Close closes it
-	Messages        net.Listener                                           // the node's other port, which is only named in errors; may be nil
-	Names           []string                                               // host names that requests may be for, besides IP addresses and localhost
-	TLS             *tls.Config                                            // nil: plain HTTP
-	Tokens          [][]byte                                               // from ReadTokens; if there are any, a request must present one
-	Origins         []string                                               // sites whose pages may use documents; see ParseOrigin
+	Heap     Heap
+	Observer Heap            // sees the whole cluster during an injected partition; nil means Heap
+	Control  client.Launcher // nil: kill, revive, pause and resume are unsupported
+
+	Graph func(ctx context.Context, what string) (string, error) // nil: unsupported
+
+	UnderReplicated func() []UnderReplicated // companies with fewer live owners than they should have; may be nil
+	Ready           func() error             // nil error: ready; otherwise which company has no leader
+	Metrics         func(io.Writer)          // writes the node's samples in the Prometheus text format
+
+	Listener net.Listener // Serve accepts here, and Close closes it
+	Messages net.Listener // the node's other port, which is only named in errors; may be nil
+	Names    []string     // host names that requests may be for, besides IP addresses and localhost
+	TLS      *tls.Config  // nil: plain HTTP
+	Tokens   [][]byte     // from ReadTokens; if there are any, a request must present one
+	Origins  []string     // sites whose pages may use documents; see ParseOrigin
 	// PublicURLs are the addresses at which a reverse proxy serves this cluster, such as https://heap.example. Requests may name
 	// their hosts, and their pages are the cluster's own.
 	PublicURLs []string
-	Limits     Limits
-	Spool      *spool.Budget                 // for the temporary files of all requests; nil means os.TempDir, without a limit
-	Debug      bool                          // serve /debug/pprof/ and show internal errors to clients
-	Report     func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
-	Audit      *audit.Log                    // receives administrative, destructive and refused requests; may be nil
-	Node       message.NodeID
-	Cluster    string // the cluster's ID; a request that names another is refused
+
+	Limits  Limits
+	Spool   *spool.Budget                 // for the temporary files of all requests; nil means os.TempDir, without a limit
+	Debug   bool                          // serve /debug/pprof/ and show internal errors to clients
+	Report  func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
+	Audit   *audit.Log                    // receives administrative, destructive and refused requests; may be nil
+	Node    message.NodeID
+	Cluster string // the cluster's ID; a request that names another is refused
 	// FirstFormat is the data format in which the cluster was created.
 	FirstFormat int
 	// Allowance, if not nil, returns the time that a slow cluster adds to default timeouts.
@@ -133,6 +150,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Heap == nil {
 		return nil, message.Errorf(message.InvalidArgument, "web.New requires Config.Heap")
 	}
+
 	var err error
 	origins := make([]string, len(cfg.Origins))
 	for i, o := range cfg.Origins {
@@ -146,6 +164,7 @@ func New(cfg Config) (*Server, error) {
 			return nil, err
 		}
 	}
+
 	if cfg.Limits, err = cfg.Limits.WithDefaults(); err != nil {
 		return nil, err
 	}
@@ -155,15 +174,24 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Audit == nil {
 		cfg.Audit = audit.New(slog.New(slog.DiscardHandler), nil)
 	}
-	s := &Server{cfg: cfg, features: newFeatures(), names: map[string]bool{"localhost": true}, origins: origins, gate: newGate(),
-		open: newPool(int64(cfg.Limits.Open), openGrace), waiters: newPool(int64(cfg.Limits.Open), openGrace),
-		transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferGrace)}
+
+	s := &Server{
+		cfg:       cfg,
+		features:  newFeatures(),
+		names:     map[string]bool{"localhost": true},
+		origins:   origins,
+		gate:      newGate(),
+		open:      newPool(int64(cfg.Limits.Open), openGrace),
+		waiters:   newPool(int64(cfg.Limits.Open), openGrace),
+		transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferGrace),
+	}
 	if err := s.SetTokens(cfg.Tokens); err != nil {
 		return nil, err
 	}
 	for _, name := range cfg.Names {
 		s.names[strings.ToLower(strings.TrimSuffix(name, "."))] = true
 	}
+
 	s.routes = routesOf(s.features)
 	s.streams = newStreams(cfg.Limits.Streams)
 	s.watches = newWatchBudget()
@@ -171,9 +199,24 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Debug {
 		s.debug = profiles()
 	}
+
 	var base context.Context
 	base, s.end = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Allowance))
-	s.http = &http.Server{
+	s.http = s.newHTTPServer(base)
+	return s, nil
+}
+
+// newHTTPServer configures net/http to serve s. The contexts of all requests derive from base.
+func (s *Server) newHTTPServer(base context.Context) *http.Server {
+	cfg := &s.cfg
+
+	// A client of the message protocol that connects to this port by mistake is told the right port.
+	refuseMessageClient := func(_ *http.Server, c *tls.Conn, _ http.Handler) {
+		_ = c.SetDeadline(time.Now().Add(cfg.Limits.Stall)) // it fails only if c is closed
+		transport.RefuseHello(c, cfg.Messages)
+	}
+
+	server := &http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: 5 * time.Second,
 		// A handler extends this deadline as it reads the body, so it limits only bodies that no handler reads.
@@ -186,14 +229,11 @@ func New(cfg Config) (*Server, error) {
 		HTTP2:          &http.HTTP2Config{WriteByteTimeout: 2 * cfg.Limits.Stall}, // a stream's deadline does not end a blocked write
 		ErrorLog:       log.New(handshakeErrors{cfg.Audit}, "", 0),
 		Protocols:      new(http.Protocols),
-		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){transport.Protocol: func(_ *http.Server, c *tls.Conn, _ http.Handler) {
-			_ = c.SetDeadline(time.Now().Add(cfg.Limits.Stall)) // it fails only if c is closed
-			transport.RefuseHello(c, cfg.Messages)
-		}},
+		TLSNextProto:   map[string]func(*http.Server, *tls.Conn, http.Handler){transport.Protocol: refuseMessageClient},
 	}
-	s.http.Protocols.SetHTTP1(true)
-	s.http.Protocols.SetHTTP2(true) // TLSNextProto turns the default off
-	return s, nil
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true) // TLSNextProto turns the default off
+	return server
 }
 
 // Serve accepts connections until Close, and then returns nil.
@@ -248,7 +288,9 @@ const (
 func (s *Server) Drain(ctx context.Context) error {
 	s.endStreams()
 	s.http.SetKeepAlivesEnabled(false)
-	for begin := time.Now(); s.gate.open() > 0 && time.Since(begin) < lingerTime && ctx.Err() == nil; {
+
+	begin := time.Now()
+	for s.gate.open() > 0 && time.Since(begin) < lingerTime && ctx.Err() == nil {
 		wait.Sleep(ctx, lingerPoll)
 	}
 	return s.Close(ctx)
