@@ -50,7 +50,11 @@ type nameUse struct {
 }
 
 func batchTooLarge(why string) error {
-	return &web.StatusError{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Text: why + "; nothing was changed; split the batch"}
+	return &web.StatusError{
+		Status: http.StatusRequestEntityTooLarge,
+		Code:   "too_large",
+		Text:   why + "; nothing was changed; split the batch",
+	}
 }
 
 // parseBatch reads the body, and calls parse for each element of the route's last field. The elements may refer to the body, whose
@@ -64,7 +68,9 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	b, list := &batch{c: c}, &c.Route.Body[len(c.Route.Body)-1]
+
+	b := &batch{c: c}
+	list := &c.Route.Body[len(c.Route.Body)-1]
 	array := members[list.Name]
 	if array[0] != '[' {
 		return nil, nil, list.TypeError(array)
@@ -76,6 +82,7 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 		}
 		b.table = string(table)
 	}
+
 	var sum [sha256.Size]byte
 	if key, _ := c.IdempotencyKey(); key != "" {
 		sum = sha256.Sum256(array) // before its strings are decoded in place
@@ -83,9 +90,12 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	if b.heap, err = web.Bind[Heap](c, b.table, sum); err != nil {
 		return nil, nil, err
 	}
+
+	// Count the elements first, to reserve their memory before they are parsed.
 	n := 0
 	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); v.Next() {
-		if n++; n > input.MaxBatchElements {
+		n++
+		if n > input.MaxBatchElements {
 			return nil, nil, batchTooLarge(fmt.Sprintf("%q exceeds the limit of %d elements", list.Name, input.MaxBatchElements))
 		}
 	}
@@ -93,10 +103,13 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	if err := c.Reserve(b.memory); err != nil {
 		return nil, nil, err
 	}
-	all, fields, element := make([]E, n), list.Of.Fields, input.Members{}
+
+	all := make([]E, n)
+	element := input.Members{}
 	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); b.length++ {
 		clear(element)
-		if err = v.Object(fields, element); err == nil {
+		err = v.Object(list.Of.Fields, element)
+		if err == nil {
 			all[b.length], err = parse(b, element)
 		}
 		if err != nil {
@@ -123,14 +136,16 @@ func (b *batch) address(members input.Members) (message.Addr, error) {
 		}
 		return input.AddOffset(a, offset)
 	}
+
 	name := b.names[base]
 	if name == nil {
 		if len(b.names) == maxBatchNames {
 			return 0, batchTooLarge(fmt.Sprintf("the batch exceeds the limit of %d different names", maxBatchNames))
 		}
-		if name = new(batchName); b.names == nil {
+		if b.names == nil {
 			b.names = map[string]*batchName{}
 		}
+		name = new(batchName)
 		b.names[base] = name
 	}
 	b.uses = append(b.uses, nameUse{b.length, name})
@@ -139,16 +154,18 @@ func (b *batch) address(members input.Members) (message.Addr, error) {
 
 // resolveNames completes the addresses that have names, and returns the elements without those whose names do not exist.
 //
-// Every attempt of a keyed request must pass the same elements to the heap, or the heap would not recognize them. A lookup is
-// pinned if it finds the name or finds that it does not exist. Any other outcome therefore fails the whole request.
+// Every attempt of a keyed request must pass the same elements to the heap, or the heap would not recognize them. The result of a
+// lookup is stored for retries only if it finds the name, or finds that it does not exist. Any other outcome fails the whole request.
 func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E) *message.Addr) ([]E, error) {
 	if len(b.names) == 0 {
 		return all, nil
 	}
+
 	b.lookUpNames(ctx)
 	b.fails = map[int]error{}
 	for _, use := range b.uses {
-		a, err := address(&all[use.element]), use.name.err
+		a := address(&all[use.element])
+		err := use.name.err
 		if err == nil {
 			*a, err = b.c.NameOffset(use.name.address, uint64(*a))
 		} else if message.CodeOf(err) != message.InvalidArgument { // the code for a name that does not exist
@@ -158,6 +175,7 @@ func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E
 			b.fails[use.element] = err
 		}
 	}
+
 	kept := all[:0]
 	for i := range all {
 		if b.fails[i] == nil {
@@ -167,13 +185,15 @@ func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E
 	return kept, nil
 }
 
+// lookUpNames resolves all names of the batch, up to maxLookups at a time.
 func (b *batch) lookUpNames(ctx context.Context) {
 	var wg sync.WaitGroup
 	running := make(chan struct{}, maxLookups)
 	for word, name := range b.names {
 		running <- struct{}{}
 		wg.Go(func() {
-			if name.err = ctx.Err(); name.err == nil {
+			name.err = ctx.Err()
+			if name.err == nil {
 				name.address, name.err = b.c.ResolveAddress(word)
 			}
 			<-running
@@ -182,22 +202,25 @@ func (b *batch) lookUpNames(ctx context.Context) {
 	wg.Wait()
 }
 
-// respond sends the results of a batch for which the heap returned err. If an element has succeeded, appendResult appends the members
-// of its result; it gets the index at which the element was passed to the heap, and may be nil. dataSize is the number of bytes of data in the results,
-// or 0 if they carry none.
+// respond sends the results of a batch for which the heap returned err.
+//
+// For each element that has succeeded, appendResult appends the members of its result. Its argument i is the index at which the
+// element was passed to the heap. appendResult is nil if results have no members. dataSize is the number of bytes of data in the
+// results, or noData.
 func (b *batch) respond(err error, dataSize int, appendResult func(out []byte, i int) []byte) error {
-	some, _ := errors.AsType[*client.BatchError](err)
-	if err != nil && some == nil {
+	partial, _ := errors.AsType[*client.BatchError](err)
+	if err != nil && partial == nil {
 		return err
 	}
+
 	failed := len(b.fails)
-	if some != nil {
+	if partial != nil {
 		var bug error
-		for _, err := range some.Errors {
+		for _, err := range partial.Errors {
 			if err != nil {
 				failed++
 			}
-			if message.CodeOf(err) == message.Internal && !errors.Is(err, context.DeadlineExceeded) && b.c.R.Context().Err() == nil {
+			if b.isBug(err) {
 				bug = err
 			}
 		}
@@ -205,9 +228,12 @@ func (b *batch) respond(err error, dataSize int, appendResult func(out []byte, i
 			b.c.Config().Report(bug, nil)
 		}
 	}
+
 	out := make([]byte, 0, (b.length+1)*resultSize+dataSize)
-	out = append(strconv.AppendInt(append(out, `{"failed":`...), int64(failed), 10), `,"results":[`...)
-	passed := 0
+	out = append(out, `{"failed":`...)
+	out = strconv.AppendInt(out, int64(failed), 10)
+	out = append(out, `,"results":[`...)
+	passed := 0 // the element's index among those that were passed to the heap
 	for i := range b.length {
 		if i > 0 {
 			out = append(out, ',')
@@ -217,19 +243,31 @@ func (b *batch) respond(err error, dataSize int, appendResult func(out []byte, i
 			continue
 		}
 		switch {
-		case some != nil && some.Errors[passed] != nil:
-			out = b.appendError(out, some.Errors[passed])
+		case partial != nil && partial.Errors[passed] != nil:
+			out = b.appendError(out, partial.Errors[passed])
 		case appendResult == nil:
 			out = append(out, "{}"...)
 		default:
-			out = append(appendResult(append(out, '{'), passed), '}')
+			out = append(out, '{')
+			out = appendResult(out, passed)
+			out = append(out, '}')
 		}
 		passed++
 	}
 	return web.WriteBody(b.c.W, http.StatusOK, "application/json", append(out, "]}\n"...))
 }
 
+// isBug reports whether an element's error is internal, and is not caused by a timeout or by the end of the request.
+func (b *batch) isBug(err error) bool {
+	if message.CodeOf(err) != message.Internal {
+		return false
+	}
+	return !errors.Is(err, context.DeadlineExceeded) && b.c.R.Context().Err() == nil
+}
+
+// appendError appends the result of an element that has failed.
 func (b *batch) appendError(out []byte, err error) []byte {
 	f := b.c.Classify(b.c.WithRetryHint(0, err))
-	return append(out, message.JSON(elementResult{&elementError{f.Code, f.Text}})...)
+	result := elementResult{Error: &elementError{Code: f.Code, Message: f.Text}}
+	return append(out, message.JSON(result)...)
 }

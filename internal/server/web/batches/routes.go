@@ -27,11 +27,26 @@ const noData = 0
 
 // The fields of the elements.
 var (
-	batchAddress = input.Field{Name: "address", Kind: input.Address, Required: true, About: "a heap address or an allocation name; append +N for an offset of N bytes"}
-	batchSize    = input.Field{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"}
-	batchKey     = input.Field{Name: "key", Kind: input.Text, About: "the key in text form. Omit it in a content-addressed table, and the result contains it"}
-	batchValue   = input.Field{Name: "value", Kind: input.Any, Required: true, Example: `{"balance": 100}`, About: "the new value, in base64 if the table's value type is bytes"}
-	batchTTL     = input.Field{Name: "ttl", Kind: input.Text, About: input.TTLAbout}
+	batchAddress = input.Field{
+		Name:     "address",
+		Kind:     input.Address,
+		Required: true,
+		About:    "a heap address or an allocation name; append +N for an offset of N bytes",
+	}
+	batchSize = input.Field{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"}
+	batchKey  = input.Field{
+		Name:  "key",
+		Kind:  input.Text,
+		About: "the key in text form. Omit it in a content-addressed table, and the result contains it",
+	}
+	batchValue = input.Field{
+		Name:     "value",
+		Kind:     input.Any,
+		Required: true,
+		Example:  `{"balance": 100}`,
+		About:    "the new value, in base64 if the table's value type is bytes",
+	}
+	batchTTL = input.Field{Name: "ttl", Kind: input.Text, About: input.TTLAbout}
 )
 
 // These types describe the responses for OpenAPI. The handlers append the same JSON directly, without reflection.
@@ -70,34 +85,139 @@ type (
 
 func batchRoutes() []web.Route {
 	all := []web.Route{
-		{Path: "/v1/batch/malloc", Name: "mallocBatch", Role: message.ReadWrite, Keyed: true, About: "make many zero-filled allocations",
-			Body: []input.Field{{Name: "mallocs", Kind: input.Batch, Required: true, Example: `[{"size": 100}]`, About: "the allocations to make",
-				Of: &input.Object{Name: "MallocElement", Fields: []input.Field{batchSize}}}},
-			Response: batchResponse[mallocElement]{}, Handler: web.HandleRaw(mallocBatch)},
-		{Path: "/v1/batch/free", Name: "freeBatch", Role: message.ReadWrite, Keyed: true, About: "free many allocations",
-			Body: []input.Field{{Name: "frees", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `}]`, About: "the start addresses of the allocations",
-				Of: &input.Object{Name: "FreeElement", Fields: []input.Field{batchAddress}}}},
-			Response: batchResponse[elementResult]{}, Handler: web.HandleRaw(freeBatch)},
-		{Path: "/v1/batch/write", Name: "writeBatch", Role: message.ReadWrite, Keyed: true, About: "write many ranges of memory",
-			Body: []input.Field{{Name: "writes", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `, "value": "text"}]`, About: "the writes; those that overlap are applied in this order",
-				Of: &input.Object{Name: "WriteElement", Fields: []input.Field{batchAddress, input.TextValueField, input.Base64DataField}}}},
-			Response: batchResponse[elementResult]{}, Handler: web.HandleRaw(writeBatch)},
-		{Path: "/v1/batch/read", Name: "readBatch", Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "read many ranges of memory",
-			Body: []input.Field{{Name: "reads", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `, "size": 100}]`, About: "the ranges, which may total " + message.SizeText(maxBatchRead),
-				Of: &input.Object{Name: "ReadElement", Fields: []input.Field{batchAddress, batchSize}}}},
-			Response: batchResponse[readElement]{}, Handler: web.HandleRaw(readBatch)},
-		{Path: "/v1/batch/put", Name: "putBatch", Role: message.ReadWrite, Keyed: true, About: "set many keys of a table",
-			Body: []input.Field{input.TableField, {Name: "puts", Kind: input.Batch, Required: true, Example: `[{"key": "alice", "value": {"balance": 100}}]`, About: "the puts; those of the same key are applied in this order",
-				Of: &input.Object{Name: "PutElement", Fields: []input.Field{batchKey, batchValue, batchTTL, input.VersionField}}}},
-			Response: batchResponse[putElement]{}, Codes: []message.Code{message.Missing}, Handler: web.HandleRaw(putBatch)},
-		{Path: "/v1/batch/get", Name: "getBatch", Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "read many keys of a table",
-			Body: []input.Field{input.TableField, {Name: "gets", Kind: input.Batch, Required: true, Example: `[{"key": "alice"}]`, About: "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
-				Of: &input.Object{Name: "GetElement", Fields: []input.Field{input.KeyField}}}},
-			Response: batchResponse[getElement]{}, Codes: []message.Code{message.Missing}, Handler: web.HandleRaw(getBatch)},
+		{
+			Path:  "/v1/batch/malloc",
+			Name:  "mallocBatch",
+			About: "make many zero-filled allocations",
+			Role:  message.ReadWrite,
+			Keyed: true,
+			Body: []input.Field{
+				{
+					Name:     "mallocs",
+					Kind:     input.Batch,
+					Required: true,
+					Example:  `[{"size": 100}]`,
+					About:    "the allocations to make",
+					Of:       &input.Object{Name: "MallocElement", Fields: []input.Field{batchSize}},
+				},
+			},
+			Response: batchResponse[mallocElement]{},
+			Handler:  web.HandleRaw(mallocBatch),
+		},
+		{
+			Path:  "/v1/batch/free",
+			Name:  "freeBatch",
+			About: "free many allocations",
+			Role:  message.ReadWrite,
+			Keyed: true,
+			Body: []input.Field{
+				{
+					Name:     "frees",
+					Kind:     input.Batch,
+					Required: true,
+					Example:  `[{"address": ` + input.SampleAddress + `}]`,
+					About:    "the start addresses of the allocations",
+					Of:       &input.Object{Name: "FreeElement", Fields: []input.Field{batchAddress}},
+				},
+			},
+			Response: batchResponse[elementResult]{},
+			Handler:  web.HandleRaw(freeBatch),
+		},
+		{
+			Path:  "/v1/batch/write",
+			Name:  "writeBatch",
+			About: "write many ranges of memory",
+			Role:  message.ReadWrite,
+			Keyed: true,
+			Body: []input.Field{
+				{
+					Name:     "writes",
+					Kind:     input.Batch,
+					Required: true,
+					Example:  `[{"address": ` + input.SampleAddress + `, "value": "text"}]`,
+					About:    "the writes; those that overlap are applied in this order",
+					Of: &input.Object{
+						Name:   "WriteElement",
+						Fields: []input.Field{batchAddress, input.TextValueField, input.Base64DataField},
+					},
+				},
+			},
+			Response: batchResponse[elementResult]{},
+			Handler:  web.HandleRaw(writeBatch),
+		},
+		{
+			Path:    "/v1/batch/read",
+			Name:    "readBatch",
+			About:   "read many ranges of memory",
+			Role:    message.ReadOnly,
+			Unkeyed: web.ChangesNothing,
+			Body: []input.Field{
+				{
+					Name:     "reads",
+					Kind:     input.Batch,
+					Required: true,
+					Example:  `[{"address": ` + input.SampleAddress + `, "size": 100}]`,
+					About:    "the ranges, which may total " + message.SizeText(maxBatchRead),
+					Of:       &input.Object{Name: "ReadElement", Fields: []input.Field{batchAddress, batchSize}},
+				},
+			},
+			Response: batchResponse[readElement]{},
+			Handler:  web.HandleRaw(readBatch),
+		},
+		{
+			Path:  "/v1/batch/put",
+			Name:  "putBatch",
+			About: "set many keys of a table",
+			Role:  message.ReadWrite,
+			Keyed: true,
+			Body: []input.Field{
+				input.TableField,
+				{
+					Name:     "puts",
+					Kind:     input.Batch,
+					Required: true,
+					Example:  `[{"key": "alice", "value": {"balance": 100}}]`,
+					About:    "the puts; those of the same key are applied in this order",
+					Of: &input.Object{
+						Name:   "PutElement",
+						Fields: []input.Field{batchKey, batchValue, batchTTL, input.VersionField},
+					},
+				},
+			},
+			Response: batchResponse[putElement]{},
+			Codes:    []message.Code{message.Missing},
+			Handler:  web.HandleRaw(putBatch),
+		},
+		{
+			Path:    "/v1/batch/get",
+			Name:    "getBatch",
+			About:   "read many keys of a table",
+			Role:    message.ReadOnly,
+			Unkeyed: web.ChangesNothing,
+			Body: []input.Field{
+				input.TableField,
+				{
+					Name:     "gets",
+					Kind:     input.Batch,
+					Required: true,
+					Example:  `[{"key": "alice"}]`,
+					About:    "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
+					Of:       &input.Object{Name: "GetElement", Fields: []input.Field{input.KeyField}},
+				},
+			},
+			Response: batchResponse[getElement]{},
+			Codes:    []message.Code{message.Missing},
+			Handler:  web.HandleRaw(getBatch),
+		},
 	}
+
+	// All batch routes share these properties.
 	for i := range all {
 		rt := &all[i]
-		rt.Method, rt.Scope, rt.MaxBody, rt.Status = http.MethodPost, web.ScopeFull, maxBatchBody, http.StatusOK
+		rt.Method = http.MethodPost
+		rt.Scope = web.ScopeFull
+		rt.MaxBody = maxBatchBody
+		rt.Status = http.StatusOK
 		rt.Codes = append(rt.Codes, message.Unsupported)
 		rt.About += ". The batch is not atomic: each element has its own result or error, and the status is 200 even if elements fail"
 	}
@@ -105,15 +225,20 @@ func batchRoutes() []web.Route {
 }
 
 func mallocBatch(c *web.Call) error {
-	b, sizes, err := parseBatch(c, func(_ *batch, members input.Members) (uint64, error) { return batchSize.Uint(members) })
+	b, sizes, err := parseBatch(c, func(_ *batch, members input.Members) (uint64, error) {
+		return batchSize.Uint(members)
+	})
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := c.Context()
 	defer cancel()
 	addresses, err := b.heap.MallocBatch(ctx, sizes)
 	return b.respond(err, noData, func(out []byte, i int) []byte {
-		return append(strconv.AppendUint(append(out, `"address":"0x`...), uint64(addresses[i]), 16), '"')
+		out = append(out, `"address":"0x`...)
+		out = strconv.AppendUint(out, uint64(addresses[i]), 16)
+		return append(out, '"')
 	})
 }
 
@@ -122,9 +247,11 @@ func freeBatch(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := c.Context()
 	defer cancel()
-	if addresses, err = resolveNames(ctx, b, addresses, func(a *message.Addr) *message.Addr { return a }); err != nil {
+	addresses, err = resolveNames(ctx, b, addresses, func(a *message.Addr) *message.Addr { return a })
+	if err != nil {
 		return err
 	}
 	return b.respond(b.heap.FreeBatch(ctx, addresses), noData, nil)
@@ -134,7 +261,8 @@ func addressOfRange(r *client.Range) *message.Addr { return &r.Address }
 
 func writeBatch(c *web.Call) error {
 	b, writes, err := parseBatch(c, func(b *batch, members input.Members) (w client.Range, err error) {
-		if w.Address, err = b.address(members); err == nil {
+		w.Address, err = b.address(members)
+		if err == nil {
 			w.Data, err = input.BytesIn(members)
 		}
 		return w, err
@@ -142,6 +270,7 @@ func writeBatch(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := c.Context()
 	defer cancel()
 	if writes, err = resolveNames(ctx, b, writes, addressOfRange); err != nil {
@@ -157,7 +286,8 @@ func readBatch(c *web.Call) error {
 	}
 	total := 0
 	b, requested, err := parseBatch(c, func(b *batch, members input.Members) (r read, err error) {
-		if r.address, err = b.address(members); err == nil {
+		r.address, err = b.address(members)
+		if err == nil {
 			r.size, err = batchSize.Uint(members)
 		}
 		if r.size > uint64(maxBatchRead-total) {
@@ -169,21 +299,31 @@ func readBatch(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	encoded := base64.StdEncoding.EncodedLen(total)
 	if err := c.Reserve(b.memory + total + encoded); err != nil {
 		return err
 	}
+
 	ctx, cancel := c.Context()
 	defer cancel()
-	if requested, err = resolveNames(ctx, b, requested, func(r *read) *message.Addr { return &r.address }); err != nil {
+	requested, err = resolveNames(ctx, b, requested, func(r *read) *message.Addr { return &r.address })
+	if err != nil {
 		return err
 	}
-	reads, buffer := make([]client.Range, len(requested)), make([]byte, total)
+
+	// All reads share one buffer.
+	reads := make([]client.Range, len(requested))
+	buffer := make([]byte, total)
 	for i, r := range requested {
-		reads[i], buffer = client.Range{Address: r.address, Data: buffer[:r.size:r.size]}, buffer[r.size:]
+		reads[i] = client.Range{Address: r.address, Data: buffer[:r.size:r.size]}
+		buffer = buffer[r.size:]
 	}
-	return b.respond(b.heap.ReadBatch(ctx, reads), encoded, func(out []byte, i int) []byte {
-		return append(base64.StdEncoding.AppendEncode(append(out, `"data":"`...), reads[i].Data), '"')
+	err = b.heap.ReadBatch(ctx, reads)
+	return b.respond(err, encoded, func(out []byte, i int) []byte {
+		out = append(out, `"data":"`...)
+		out = base64.StdEncoding.AppendEncode(out, reads[i].Data)
+		return append(out, '"')
 	})
 }
 
@@ -192,6 +332,7 @@ func putBatch(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := c.Context()
 	defer cancel()
 	rows, err := b.heap.TablePutBatch(ctx, b.table, puts)
@@ -199,7 +340,8 @@ func putBatch(c *web.Call) error {
 		if puts[i].Key == "" {
 			out = fmt.Appendf(out, `"key":%s,`, message.JSON(rows[i].Key))
 		}
-		return strconv.AppendUint(append(out, `"version":`...), rows[i].Version, 10)
+		out = append(out, `"version":`...)
+		return strconv.AppendUint(out, rows[i].Version, 10)
 	})
 }
 
@@ -236,6 +378,7 @@ func getBatch(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	return c.WithMemory(func() (need int, err error) {
 		ctx, cancel := c.Context()
 		defer cancel()
@@ -243,18 +386,24 @@ func getBatch(c *web.Call) error {
 		if errors.Is(err, tables.ErrBatchTooLarge) {
 			return 0, batchTooLarge("the total size of the values exceeds the limit of " + message.SizeText(maxBatchRead))
 		}
+
 		total := 0
 		for i := range rows {
 			total += len(rows[i].Value)
 		}
-		if need = b.memory + 2*total; !c.TryReserve(need) {
+		need = b.memory + 2*total
+		if !c.TryReserve(need) {
 			return need, nil // WithMemory waits until need bytes are reserved, and then calls this function again
 		}
+
 		return 0, b.respond(err, total, func(out []byte, i int) []byte {
-			out = append(append(out, `"value":`...), rows[i].Value...)
-			out = strconv.AppendUint(append(out, `,"version":`...), rows[i].Version, 10)
+			out = append(out, `"value":`...)
+			out = append(out, rows[i].Value...)
+			out = append(out, `,"version":`...)
+			out = strconv.AppendUint(out, rows[i].Version, 10)
 			if rows[i].LeftMS != 0 {
-				out = strconv.AppendUint(append(out, `,"ms_left":`...), rows[i].LeftMS, 10)
+				out = append(out, `,"ms_left":`...)
+				out = strconv.AppendUint(out, rows[i].LeftMS, 10)
 			}
 			return out
 		})

@@ -19,15 +19,48 @@ type leaderTransfer struct {
 
 func masterRoutes() []web.Route {
 	return []web.Route{
-		{Method: "POST", Path: "/v1/companies/{id}/lead", Name: "lead", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: "leadership is not stored data and can change at any time",
+		{
+			Method:      "POST",
+			Path:        "/v1/companies/{id}/lead",
+			Name:        "lead",
 			About:       "transfer the leadership of a company to one of its owners",
+			Scope:       web.ScopeFull,
+			Role:        message.Admin,
+			Unkeyed:     "leadership is not stored data and can change at any time",
+			RequestName: "TransferLeadershipRequest",
 			Body:        []input.Field{{Name: "node", Kind: input.Count, Required: true, Example: "0", About: "the id of the node"}},
-			RequestName: "TransferLeadershipRequest", Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode}, Handler: web.Handle(decodeLead, lead)},
-		{Method: "PUT", Path: "/v1/master", Name: "setMaster", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "set the master (preferred leader): it leads every company that it owns, and takes leadership back whenever it returns",
-			Body:   []input.Field{{Name: "node", Kind: input.Count, Required: true, Example: "0", About: "the id of the node"}},
-			Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode, message.Unsupported}, Handler: web.Handle(decodeLeader, setMaster)},
-		{Method: "DELETE", Path: "/v1/master", Name: "dropMaster", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "unset the master; the current leaders remain until the next election",
-			Status: http.StatusNoContent, Codes: []message.Code{message.Unsupported}, Handler: web.HandleSimple(dropMaster)},
+			Status:      http.StatusOK,
+			Codes:       []message.Code{message.NoSuchNode},
+			Handler:     web.Handle(decodeLead, lead),
+		},
+		{
+			Method: "PUT",
+			Path:   "/v1/master",
+			Name:   "setMaster",
+			About: "set the master (preferred leader): it leads every company that it owns, " +
+				"and takes leadership back whenever it returns",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			Body:         []input.Field{{Name: "node", Kind: input.Count, Required: true, Example: "0", About: "the id of the node"}},
+			Status:       http.StatusOK,
+			Codes:        []message.Code{message.NoSuchNode, message.Unsupported},
+			Handler:      web.Handle(decodeLeader, setMaster),
+		},
+		{
+			Method:       "DELETE",
+			Path:         "/v1/master",
+			Name:         "dropMaster",
+			About:        "unset the master; the current leaders remain until the next election",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			Status:       http.StatusNoContent,
+			Codes:        []message.Code{message.Unsupported},
+			Handler:      web.HandleSimple(dropMaster),
+		},
 	}
 }
 

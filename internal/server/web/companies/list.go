@@ -21,18 +21,43 @@ type leaderList struct {
 
 func companyRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/companies", Name: "listCompanies", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the companies with their address ranges, owners, leaders, terms and usage",
-			Status: http.StatusOK, Handler: web.HandleSimple(listCompanies)},
+		{
+			Method:  "GET",
+			Path:    "/v1/companies",
+			Name:    "listCompanies",
+			About:   "list the companies with their address ranges, owners, leaders, terms and usage",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.HandleSimple(listCompanies),
+		},
 	}
 }
 
 func historyRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/leaders", Name: "listLeaders", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the election history: which node led each company, and when",
-			Status: http.StatusOK, Handler: web.HandleSimple(listLeaders)},
-		{Method: "GET", Path: "/v1/graph.dot", Name: "graph", Scope: web.ScopeFull, Role: message.ReadOnly, About: "get a graph of the heap or the cluster in the DOT language",
-			Query:  []web.Param{{Name: "what", About: "allocations (the default), cluster or elections"}},
-			Status: http.StatusOK, ContentType: "text/vnd.graphviz; charset=utf-8", Handler: web.Handle(decodeGraph, graph)},
+		{
+			Method:  "GET",
+			Path:    "/v1/leaders",
+			Name:    "listLeaders",
+			About:   "list the election history: which node led each company, and when",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.HandleSimple(listLeaders),
+		},
+		{
+			Method:      "GET",
+			Path:        "/v1/graph.dot",
+			Name:        "graph",
+			About:       "get a graph of the heap or the cluster in the DOT language",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadOnly,
+			Query:       []web.Param{{Name: "what", About: "allocations (the default), cluster or elections"}},
+			Status:      http.StatusOK,
+			ContentType: "text/vnd.graphviz; charset=utf-8",
+			Handler:     web.Handle(decodeGraph, graph),
+		},
 	}
 }
 

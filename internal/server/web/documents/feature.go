@@ -33,8 +33,14 @@ func Feature() web.Feature {
 	return web.Feature{
 		Routes: slices.Concat(documentRoutes(), documentWatchRoutes(), documentToolRoutes(), pagerRoutes()),
 		PathParams: map[string]web.PathParam{
-			"{id}":     {Schema: jsonschema.Schema{"type": "string", "minLength": 1, "maxLength": document.MaxID}, About: "the document's id, which cannot contain /"},
-			"{ns}":     {Schema: jsonschema.Schema{"type": "string", "minLength": 1, "maxLength": message.MaxNameLen}, About: "a namespace, as listed by GET /v1/namespaces"},
+			"{id}": {
+				Schema: jsonschema.Schema{"type": "string", "minLength": 1, "maxLength": document.MaxID},
+				About:  "the document's id, which cannot contain /",
+			},
+			"{ns}": {
+				Schema: jsonschema.Schema{"type": "string", "minLength": 1, "maxLength": message.MaxNameLen},
+				About:  "a namespace, as listed by GET /v1/namespaces",
+			},
 			"{handle}": {Schema: jsonschema.Schema{"type": "string"}, About: "the handle field of the call"},
 			"{tool}":   {Schema: jsonschema.Schema{"type": "string", "enum": toolNames()}, About: "the tool to run"},
 		},
@@ -55,10 +61,13 @@ func Feature() web.Feature {
 			"documents.toolResult":    "DocumentToolResult",
 		},
 		Properties: map[string]jsonschema.Schema{
-			"CreateNamespaceRequest.options":  jsonschema.Ref("PagerOptions"),
-			"Namespace.options":               jsonschema.Ref("PagerOptions"),
-			"PagerCallList.options":           jsonschema.Ref("PagerOptions"),
-			"PagerCall.kind":                  {"type": "string", "enum": []string{"read", "watch", "unwatch", "put", "edit", "delete"}},
+			"CreateNamespaceRequest.options": jsonschema.Ref("PagerOptions"),
+			"Namespace.options":              jsonschema.Ref("PagerOptions"),
+			"PagerCallList.options":          jsonschema.Ref("PagerOptions"),
+			"PagerCall.kind": {
+				"type": "string",
+				"enum": []string{"read", "watch", "unwatch", "put", "edit", "delete"},
+			},
 			"PollPagerRequest.watched":        jsonschema.Array(jsonschema.String),
 			"AnswerPagerRequest.document":     jsonschema.Ref("DocumentInput"),
 			"PagerConfig.options":             jsonschema.Ref("PagerOptions"),

@@ -39,37 +39,104 @@ type pagerCall struct {
 }
 
 var (
-	pagerCursor  = input.Field{Name: "cursor", Kind: input.Text, About: "the cursor of the last response. Without it, all open calls are returned"}
-	pagerWait    = input.Field{Name: "wait", Kind: input.Duration, About: "how long to wait if there is no call, up to 1m (default 0s). It is added to the request's timeout"}
-	pagerWatched = input.Field{Name: "watched", Kind: input.Any, About: "after a response with reset: the ids of up to 1000 documents that have had a watch call and no unwatch call"}
+	pagerCursor = input.Field{
+		Name:  "cursor",
+		Kind:  input.Text,
+		About: "the cursor of the last response. Without it, all open calls are returned",
+	}
+	pagerWait = input.Field{
+		Name:  "wait",
+		Kind:  input.Duration,
+		About: "how long to wait if there is no call, up to 1m (default 0s). It is added to the request's timeout",
+	}
+	pagerWatched = input.Field{
+		Name:  "watched",
+		Kind:  input.Any,
+		About: "after a response with reset: the ids of up to 1000 documents that have had a watch call and no unwatch call",
+	}
 
 	// The document has no example, because one would replace the client's write with an empty document.
 	pagerDocument = input.Field{Name: "document", Kind: input.Any, About: "the document to store. Its entries need no _id or _sig"}
-	pagerRemove   = input.Field{Name: "remove", Kind: input.Bool, About: "if true, the document does not exist, and is removed from the cache"}
-	pagerReject   = input.Field{Name: "reject", Kind: input.Text, About: "refuse the request for this reason; its client gets the error rejected"}
-	pagerError    = input.Field{Name: "error", Kind: input.Text, About: "report a temporary failure; the client gets the error pager_unavailable"}
+	pagerRemove   = input.Field{
+		Name:  "remove",
+		Kind:  input.Bool,
+		About: "if true, the document does not exist, and is removed from the cache",
+	}
+	pagerReject = input.Field{
+		Name:  "reject",
+		Kind:  input.Text,
+		About: "refuse the request for this reason; its client gets the error rejected",
+	}
+	pagerError = input.Field{
+		Name:  "error",
+		Kind:  input.Text,
+		About: "report a temporary failure; the client gets the error pager_unavailable",
+	}
 )
 
 func pagerRoutes() []web.Route {
 	token := []web.Param{{Name: "token", About: "the token that holds the lock pager:{ns}; required"}}
 	codes := func(more ...message.Code) []message.Code { return append(more, message.Missing, message.Fenced) }
 	return []web.Route{
-		{Method: "POST", Path: "/v1/pagers/{ns}/calls", Name: "pollPager", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: web.ChangesNothing, MaxBody: message.MaxData,
-			About: "fetch the open calls to the namespace's custom pager",
-			Query: token, Body: []input.Field{pagerWait, pagerCursor, pagerWatched},
-			Status: http.StatusOK, Codes: codes(), Handler: web.Handle(decodePoll, pollPager)},
-		{Method: "PUT", Path: "/v1/pagers/{ns}/calls/{handle}", Name: "answerPager", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: "only the first answer to a call counts, so it is always safe to retry",
-			MaxBody: maxDocumentBody,
+		{
+			Method:  "POST",
+			Path:    "/v1/pagers/{ns}/calls",
+			Name:    "pollPager",
+			About:   "fetch the open calls to the namespace's custom pager",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Unkeyed: web.ChangesNothing,
+			Query:   token,
+			MaxBody: message.MaxData,
+			Body:    []input.Field{pagerWait, pagerCursor, pagerWatched},
+			Status:  http.StatusOK,
+			Codes:   codes(),
+			Handler: web.Handle(decodePoll, pollPager),
+		},
+		{
+			Method:  "PUT",
+			Path:    "/v1/pagers/{ns}/calls/{handle}",
+			Name:    "answerPager",
 			About:   "answer a call with at most one field. An empty object accepts a write, or keeps what is cached",
-			Query:   token, Body: []input.Field{pagerReject, pagerError, pagerDocument, pagerRemove},
-			Status: http.StatusNoContent, Codes: codes(message.TooOld), Handler: web.Handle(decodeAnswer, answerPager)},
-		{Method: "PUT", Path: "/v1/pagers/{ns}/documents/{id}", Name: "pushDocument", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, MaxBody: maxDocumentBody,
-			About: "store the pager's version of a document. If the content is unchanged, watchers get no event",
-			Query: token, Body: documentFields,
-			RequestName: "DocumentInput", Status: http.StatusOK, Codes: codes(message.OutOfMemory), Handler: web.Handle(decodePush, pushDocument)},
-		{Method: "DELETE", Path: "/v1/pagers/{ns}/documents/{id}", Name: "evictDocument", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true,
-			About: "remove a document from the cache, if it is there", Query: token,
-			Status: http.StatusNoContent, Codes: codes(), Handler: web.Handle(decodeEvict, evictDocument)},
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Unkeyed: "only the first answer to a call counts, so it is always safe to retry",
+			Query:   token,
+			MaxBody: maxDocumentBody,
+			Body:    []input.Field{pagerReject, pagerError, pagerDocument, pagerRemove},
+			Status:  http.StatusNoContent,
+			Codes:   codes(message.TooOld),
+			Handler: web.Handle(decodeAnswer, answerPager),
+		},
+		{
+			Method:      "PUT",
+			Path:        "/v1/pagers/{ns}/documents/{id}",
+			Name:        "pushDocument",
+			About:       "store the pager's version of a document. If the content is unchanged, watchers get no event",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			Query:       token,
+			MaxBody:     maxDocumentBody,
+			RequestName: "DocumentInput",
+			Body:        documentFields,
+			Status:      http.StatusOK,
+			Codes:       codes(message.OutOfMemory),
+			Handler:     web.Handle(decodePush, pushDocument),
+		},
+		{
+			Method:  "DELETE",
+			Path:    "/v1/pagers/{ns}/documents/{id}",
+			Name:    "evictDocument",
+			About:   "remove a document from the cache, if it is there",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Keyed:   true,
+			Query:   token,
+			Status:  http.StatusNoContent,
+			Codes:   codes(),
+			Handler: web.Handle(decodeEvict, evictDocument),
+		},
 	}
 }
 
@@ -77,7 +144,8 @@ func pagerRoutes() []web.Route {
 func pagerToken(d *web.Decoder) uint64 {
 	token, err := strconv.ParseUint(d.Query.Get("token"), 10, 64)
 	if err != nil {
-		d.Invalidf("missing or invalid parameter token: acquire the lock %s, and add ?token= and its token", message.Quote(message.PagerLock(d.Vars[0])))
+		d.Invalidf("missing or invalid parameter token: acquire the lock %s, and add ?token= and its token",
+			message.Quote(message.PagerLock(d.Vars[0])))
 	}
 	return token
 }
@@ -91,11 +159,16 @@ func decodePoll(d *web.Decoder) (in pollRequest) {
 	defer d.ReleaseMemory() // a waiting poll must hold none
 	d.AllowEmptyBody()
 	if v := d.Fields()["watched"]; v != nil {
-		if _, ok := input.Elements(v, paging.MaxIDs); !ok || json.Unmarshal(v, &in.Watched) != nil {
+		_, withinLimit := input.Elements(v, paging.MaxIDs)
+		valid := withinLimit && json.Unmarshal(v, &in.Watched) == nil
+		if !valid {
 			d.Invalidf(`"watched" must be an array of up to %d document ids; send any others with the next poll`, paging.MaxIDs)
 		}
 	}
-	in.Wait, in.Cursor, in.token = d.Duration("wait", 0, maxPagerWait), d.Text("cursor"), pagerToken(d)
+
+	in.Wait = d.Duration("wait", 0, maxPagerWait)
+	in.Cursor = d.Text("cursor")
+	in.token = pagerToken(d)
 	d.Timeout += in.Wait
 	return in
 }
@@ -107,16 +180,32 @@ func pollPager(ctx context.Context, c *web.Call, h Heap, in pollRequest) (pagerC
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.Stopping(), cancel)()
-	b, err := h.PollPager(ctx, c.Vars[0], in.token, in.PagerPoll)
+
+	batch, err := h.PollPager(ctx, c.Vars[0], in.token, in.PagerPoll)
 	if err != nil && c.Stopping().Err() != nil {
 		err = web.ErrStopping
 	}
 	if err != nil {
 		return pagerCalls{}, err
 	}
-	out := pagerCalls{make([]pagerCall, len(b.Calls)), b.Cursor, b.Options, b.Reset}
-	for i, x := range b.Calls {
-		out.Calls[i] = pagerCall{x.ID, x.Handle, string(x.Kind), x.Document, max(time.Until(x.Deadline).Milliseconds(), 0), x.Cached, x.Proposed, x.Changes()}
+
+	out := pagerCalls{
+		Calls:   make([]pagerCall, len(batch.Calls)),
+		Cursor:  batch.Cursor,
+		Options: batch.Options,
+		Reset:   batch.Reset,
+	}
+	for i, call := range batch.Calls {
+		out.Calls[i] = pagerCall{
+			ID:       call.ID,
+			Handle:   call.Handle,
+			Kind:     string(call.Kind),
+			Document: call.Document,
+			LeftMS:   max(time.Until(call.Deadline).Milliseconds(), 0),
+			Cached:   call.Cached,
+			Proposed: call.Proposed,
+			Changes:  call.Changes(),
+		}
 	}
 	return out, nil
 }

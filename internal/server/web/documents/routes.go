@@ -44,7 +44,11 @@ type documentPage struct {
 
 // documentFields are the fields of a document in a request. They include those that a read returns and a write may omit.
 var documentFields = []input.Field{
-	{Name: "entries", Kind: input.Any, About: "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
+	{
+		Name:  "entries",
+		Kind:  input.Any,
+		About: "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes",
+	},
 	{Name: "_id", Kind: input.Text, About: "the document's id"},
 	{Name: "_type", Kind: input.Text, About: "array, or hash if the entries are unordered"},
 	{Name: "_head", Kind: input.Text, About: "the id of the first document in a linked list"},
@@ -60,34 +64,172 @@ type createResult struct {
 	client.Edited
 }
 
-var documentCodes = []message.Code{message.Missing, message.Conflict, message.Rejected, message.PagerUnavailable, message.OutOfMemory}
+var documentCodes = []message.Code{
+	message.Missing,
+	message.Conflict,
+	message.Rejected,
+	message.PagerUnavailable,
+	message.OutOfMemory,
+}
 
 func documentRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/namespaces", Name: "listNamespaces", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the document namespaces. For a custom pager, served_by names the active instance and standbys the others",
-			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listNamespaces))},
-		{Method: "PUT", Path: "/v1/namespaces/{ns}", Name: "makeNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "create a namespace, or change its pager",
-			Body: []input.Field{{Name: "pager", Kind: input.Text, Example: `"cluster"`, About: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
-				{Name: "options", Kind: input.Any, About: "an object with options for the pager"}},
-			RequestName: "CreateNamespaceRequest", Status: http.StatusOK, Codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeNamespace, makeNamespace)},
-		{Method: "DELETE", Path: "/v1/namespaces/{ns}", Name: "dropNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "delete a namespace and all its documents",
-			Status: http.StatusNoContent, Codes: documentCodes[:1], Timeout: web.MaxTimeout, Long: true, Handler: web.HandleAction(dropNamespace)},
-		{Method: "GET", Path: "/v1/documents/{ns}", Name: "listDocuments", Scope: web.ScopeRead, Role: message.ReadOnly, About: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", Versioned: true,
-			Query:  []web.Param{{Name: "from", About: "the id or id prefix to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"}},
-			Status: http.StatusOK, Codes: documentCodes[:1], Handler: web.Listing(web.Handle(decodePageLimit, listDocuments))},
-		{Method: "POST", Path: "/v1/documents/{ns}", Name: "postDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, Receipts: true, About: "create a document with a generated id, which is returned in the response body and the Location header", Keyed: true, MaxBody: maxDocumentBody,
-			Body: documentFields, RequestName: "DocumentInput", Status: http.StatusCreated, Codes: documentCodes, Handler: web.Handle(decodeDocument, postDocument)},
-		{Method: "GET", Path: "/v1/documents/{ns}/{id}", Name: "getDocument", Scope: web.ScopeRead, Role: message.ReadOnly, About: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", Versioned: true,
-			Status: http.StatusOK, Response: client.Document{}, Codes: documentCodes, Handler: web.HandleRaw(getDocument)},
-		{Method: "PUT", Path: "/v1/documents/{ns}/{id}", Name: "putDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, About: "create or replace a document. A missing _id or _sig in an entry is generated", Versioned: true, Keyed: true, MaxBody: maxDocumentBody,
-			Body: documentFields, RequestName: "DocumentInput", Status: http.StatusOK, Codes: documentCodes, Handler: web.Handle(decodeDocument, putDocument)},
-		{Method: "PATCH", Path: "/v1/documents/{ns}/{id}", Name: "patchDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, About: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", Versioned: true, Keyed: true, MaxBody: maxDocumentBody,
-			Body: []input.Field{{Name: "changes", Kind: input.Any, Required: true, About: "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"},
+		{
+			Method:  "GET",
+			Path:    "/v1/namespaces",
+			Name:    "listNamespaces",
+			About:   "list the document namespaces. For a custom pager, served_by names the active instance and standbys the others",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.Listing(web.HandleSimple(listNamespaces)),
+		},
+		{
+			Method:       "PUT",
+			Path:         "/v1/namespaces/{ns}",
+			Name:         "makeNamespace",
+			About:        "create a namespace, or change its pager",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Keyed:        true,
+			DirectoryKey: true,
+			RequestName:  "CreateNamespaceRequest",
+			Body: []input.Field{
+				{
+					Name:    "pager",
+					Kind:    input.Text,
+					Example: `"cluster"`,
+					About: "the pager, which determines how documents are stored: " +
+						"cluster (the default), live, readonly, remote, sim or custom",
+				},
+				{Name: "options", Kind: input.Any, About: "an object with options for the pager"},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Taken, message.OutOfMemory, message.Unsupported},
+			Handler: web.Handle(decodeNamespace, makeNamespace),
+		},
+		{
+			Method:       "DELETE",
+			Path:         "/v1/namespaces/{ns}",
+			Name:         "dropNamespace",
+			About:        "delete a namespace and all its documents",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Destructive:  true,
+			Keyed:        true,
+			DirectoryKey: true,
+			Status:       http.StatusNoContent,
+			Codes:        []message.Code{message.Missing},
+			Timeout:      web.MaxTimeout,
+			Long:         true,
+			Handler:      web.HandleAction(dropNamespace),
+		},
+		{
+			Method:    "GET",
+			Path:      "/v1/documents/{ns}",
+			Name:      "listDocuments",
+			About:     "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page",
+			Scope:     web.ScopeRead,
+			Role:      message.ReadOnly,
+			Versioned: true,
+			Query: []web.Param{
+				{Name: "from", About: "the id or id prefix to start from"},
+				{Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Missing},
+			Handler: web.Listing(web.Handle(decodePageLimit, listDocuments)),
+		},
+		{
+			Method:      "POST",
+			Path:        "/v1/documents/{ns}",
+			Name:        "postDocument",
+			About:       "create a document with a generated id, which is returned in the response body and the Location header",
+			Scope:       web.ScopeEdit,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			Receipts:    true,
+			MaxBody:     maxDocumentBody,
+			RequestName: "DocumentInput",
+			Body:        documentFields,
+			Status:      http.StatusCreated,
+			Codes:       documentCodes,
+			Handler:     web.Handle(decodeDocument, postDocument),
+		},
+		{
+			Method:    "GET",
+			Path:      "/v1/documents/{ns}/{id}",
+			Name:      "getDocument",
+			About:     "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone",
+			Scope:     web.ScopeRead,
+			Role:      message.ReadOnly,
+			Versioned: true,
+			Status:    http.StatusOK,
+			Response:  client.Document{},
+			Codes:     documentCodes,
+			Handler:   web.HandleRaw(getDocument),
+		},
+		{
+			Method:      "PUT",
+			Path:        "/v1/documents/{ns}/{id}",
+			Name:        "putDocument",
+			About:       "create or replace a document. A missing _id or _sig in an entry is generated",
+			Scope:       web.ScopeEdit,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			Versioned:   true,
+			MaxBody:     maxDocumentBody,
+			RequestName: "DocumentInput",
+			Body:        documentFields,
+			Status:      http.StatusOK,
+			Codes:       documentCodes,
+			Handler:     web.Handle(decodeDocument, putDocument),
+		},
+		{
+			Method: "PATCH",
+			Path:   "/v1/documents/{ns}/{id}",
+			Name:   "patchDocument",
+			About: "merge changes into a document. If it does not exist and rev is omitted, it is created. " +
+				"In the response, met lists conflicts with changes that the caller had not seen, " +
+				"and dropped lists the changes that could not be applied",
+			Scope:       web.ScopeEdit,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			Versioned:   true,
+			MaxBody:     maxDocumentBody,
+			RequestName: "DocumentEdit",
+			Body: []input.Field{
+				{
+					Name:     "changes",
+					Kind:     input.Any,
+					Required: true,
+					About: "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], " +
+						"[\"HEAD_M\",id] or [\"NEXT_M\",id]",
+				},
 				{Name: "rev", Kind: input.Revision, About: "the version of the document that the changes are based on"},
-				{Name: "changes_id", Kind: input.Text, About: "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
-			RequestName: "DocumentEdit", Status: http.StatusOK, Codes: documentCodes, Handler: web.Handle(decodeEdit, patchDocument)},
-		{Method: "DELETE", Path: "/v1/documents/{ns}/{id}", Name: "dropDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, About: "delete a document", Versioned: true, Keyed: true,
-			Status: http.StatusNoContent, Codes: documentCodes, Handler: web.Handle(decodeDrop, dropDocument)},
+				{
+					Name:  "changes_id",
+					Kind:  input.Text,
+					About: "a random string of up to 64 bytes. A retry with the same value is applied only once",
+				},
+			},
+			Status:  http.StatusOK,
+			Codes:   documentCodes,
+			Handler: web.Handle(decodeEdit, patchDocument),
+		},
+		{
+			Method:    "DELETE",
+			Path:      "/v1/documents/{ns}/{id}",
+			Name:      "dropDocument",
+			About:     "delete a document",
+			Scope:     web.ScopeEdit,
+			Role:      message.ReadWrite,
+			Keyed:     true,
+			Versioned: true,
+			Status:    http.StatusNoContent,
+			Codes:     documentCodes,
+			Handler:   web.Handle(decodeDrop, dropDocument),
+		},
 	}
 }
 
@@ -107,12 +249,16 @@ func listNamespaces(ctx context.Context, c *web.Call, h Heap) (namespaceList, er
 		defer cancel()
 		instances, _ = h.PagerInstances(ctx) // the listing does not otherwise depend on company 1
 	}
+
 	out := namespaceList{make([]namespace, len(all))}
 	for i, t := range all {
-		out.Namespaces[i] = namespaceOf(t)
-		out.Namespaces[i].Placement = new(t.Placement())
-		if x := instances[t.Name]; instances != nil && t.Pager.IsCustom() {
-			out.Namespaces[i].ServedBy, out.Namespaces[i].Standbys = &x.Active, web.NonNil(x.Standbys)
+		row := &out.Namespaces[i]
+		*row = namespaceOf(t)
+		row.Placement = new(t.Placement())
+		if instances != nil && t.Pager.IsCustom() {
+			pager := instances[t.Name]
+			row.ServedBy = &pager.Active
+			row.Standbys = web.NonNil(pager.Standbys)
 		}
 	}
 	return out, err
@@ -141,7 +287,8 @@ func decodePageLimit(d *web.Decoder) int {
 func listDocuments(ctx context.Context, c *web.Call, h Heap, limit int) (documentPage, error) {
 	rows, next, err := h.Documents(ctx, c.Vars[0], c.Query.Get("from"), limit)
 	if err == nil && listing.From(ctx).Err() == nil { // an incomplete page must not validate a cached one
-		_, err = c.ReadAllowed(web.Resource{Kind: "listing", Version: web.ImpossibleVersion, Tags: []string{documents.PageETag(rows, next)}})
+		tag := documents.PageETag(rows, next)
+		_, err = c.ReadAllowed(web.Resource{Kind: "listing", Version: web.ImpossibleVersion, Tags: []string{tag}})
 	}
 	return documentPage{web.NonNil(rows), next}, err
 }
@@ -167,10 +314,12 @@ func sendDocument(c *web.Call) (need int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	c.W.Header().Set(web.RevHeader, fmt.Sprint(rev))
 	if ok, err := c.ReadAllowed(documentResource(d, rev)); !ok {
 		return 0, err
 	}
+
 	b := append(d.AppendJSON(nil, true), '\n')
 	if !c.TryReserve(len(b)) {
 		return len(b), nil
@@ -208,11 +357,15 @@ func idGenerator(c *web.Call, body []byte) (func() string, error) {
 	if err != nil || key == "" {
 		return client.NewDocumentID, err
 	}
-	n, seed := 0, sha256.Sum256(body)
+
+	n := 0
+	seed := sha256.Sum256(body)
 	return func() string {
 		n++
 		sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %q %x %d", key, c.R.Method, c.R.URL.Path, seed, n))
-		return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:])[:len(client.NewDocumentID())])
+		encoded := base32.StdEncoding.EncodeToString(sum[:])
+		idLength := len(client.NewDocumentID())
+		return strings.ToLower(encoded[:idLength])
 	}, nil
 }
 
@@ -225,7 +378,8 @@ type documentRequest struct {
 func decodeDocument(d *web.Decoder) (in documentRequest) {
 	b := d.RawBody()
 	var err error
-	if in.Document, err = document.Parse(b); err == nil {
+	in.Document, err = document.Parse(b)
+	if err == nil {
 		in.newID, err = idGenerator(d.Call, b)
 	}
 	d.Check(err)
@@ -248,13 +402,18 @@ func putDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (
 // postDocument creates a document with a generated id.
 func postDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (createResult, error) {
 	if in.ID != "" {
-		return createResult{}, message.Errorf(message.InvalidArgument, "the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s", message.Quote(in.ID), c.Vars[0])
+		return createResult{}, message.Errorf(message.InvalidArgument,
+			"the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s",
+			message.Quote(in.ID), c.Vars[0])
 	}
+
 	id := in.newID()
-	done, err := h.PutDocument(ctx, c.Vars[0]+"/"+id, document.Sign(in.Document, nil, in.newID), client.NoVersion)
+	signed := document.Sign(in.Document, nil, in.newID)
+	done, err := h.PutDocument(ctx, c.Vars[0]+"/"+id, signed, client.NoVersion)
 	if err != nil {
 		return createResult{}, err
 	}
+
 	setVersionHeaders(c, done.Rev, done.Hash)
 	c.W.Header().Set("Location", "/v1/documents/"+c.Vars[0]+"/"+id)
 	return createResult{id, done}, nil
@@ -264,8 +423,14 @@ func decodeEdit(d *web.Decoder) *client.DocumentEdit {
 	b := d.RawBody()
 	e, err := document.ParseRequest(b)
 	d.Check(err)
-	if key, err := d.IdempotencyKey(); d.Check(err) && key != "" && e.ID == "" { // the document stores the edit's result under this id
-		sum := sha256.Sum256(fmt.Append(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)), withConditions(d)...))
+
+	// The document stores an edit's result under the edit's id. For a keyed edit without one, derive an id that a retry gets too.
+	key, err := d.IdempotencyKey()
+	valid := d.Check(err)
+	if valid && key != "" && e.ID == "" {
+		identity := fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b))
+		identity = fmt.Append(identity, withConditions(d)...)
+		sum := sha256.Sum256(identity)
 		e.ID = fmt.Sprintf("%x", sum[:16])
 	}
 	d.BindKey(withConditions(d, string(b))...)
@@ -290,7 +455,9 @@ func decodeDrop(d *web.Decoder) web.None {
 }
 
 func dropDocument(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
-	return web.None{}, changeDocument(ctx, c, func(ifVersion uint64) error { return h.DropDocument(ctx, documentName(c), ifVersion) })
+	return web.None{}, changeDocument(ctx, c, func(ifVersion uint64) error {
+		return h.DropDocument(ctx, documentName(c), ifVersion)
+	})
 }
 
 // documentETag is the ETag of a document. The hash alone would not do, because different documents can share it; no two share a
@@ -301,7 +468,8 @@ func documentETag(rev uint64, hash string) string { return fmt.Sprintf(`"%s-%d"`
 func documentResource(d *client.Document, rev uint64) web.Resource {
 	hash := client.DocumentHash(d)
 	r := web.Resource{Kind: "document", Version: rev, Tags: []string{documentETag(rev, hash)}}
-	if bare := `"` + hash + `"`; document.HashCovers(d) {
+	bare := `"` + hash + `"`
+	if document.HashCovers(d) {
 		r.Tags = append(r.Tags, bare)
 	} else {
 		r.Ambiguous = bare

@@ -28,7 +28,8 @@ func documentSchemas() map[string]jsonschema.Schema {
 	}), "additionalProperties", jsonschema.Ref("JSONValue"))
 
 	properties := draftProperties("Input", "DocumentInput")
-	properties["entries"] = jsonschema.Union(jsonschema.Array(jsonschema.Ref("DocumentEntryInput")), jsonschema.Map(jsonschema.Ref("DocumentEntryInput")))
+	entryInput := jsonschema.Ref("DocumentEntryInput")
+	properties["entries"] = jsonschema.Union(jsonschema.Array(entryInput), jsonschema.Map(entryInput))
 	for _, f := range documentFields {
 		schema, ok := properties[f.Name].(jsonschema.Schema)
 		if !ok {
@@ -38,7 +39,13 @@ func documentSchemas() map[string]jsonschema.Schema {
 	}
 
 	required := []string{"_id", "_head", "_next", "_hash", "entries"}
-	known := jsonschema.Schema{"type": []string{"string", "integer", "null"}}
+	hashOrRev := jsonschema.Schema{"type": []string{"string", "integer", "null"}}
+	watched := jsonschema.Union(
+		jsonschema.String,
+		jsonschema.Tuple(jsonschema.String),
+		jsonschema.Tuple(jsonschema.String, hashOrRev),
+		jsonschema.Tuple(jsonschema.String, hashOrRev, hashOrRev),
+	)
 	all := map[string]jsonschema.Schema{
 		"Document":            jsonschema.Object(documentProperties(""), required...),
 		"DocumentDraft":       jsonschema.Object(draftProperties("", "DocumentDraft"), required...),
@@ -49,17 +56,20 @@ func documentSchemas() map[string]jsonschema.Schema {
 		"DocumentChangeInput": changeSchema(jsonschema.Ref("DocumentEntryInput")),
 		"DocumentLink":        jsonschema.WithDescription(jsonschema.Nullable(jsonschema.String), "the id of another document, or null"),
 		"DocumentIndex":       jsonschema.WithDescription(jsonschema.Map(jsonschema.Unsigned), "the position of each entry, by its id"),
-		"DocumentConflict": jsonschema.Object(jsonschema.Schema{"change": jsonschema.Ref("DocumentChange"), "entry": jsonschema.Ref("DocumentEntry"),
-			"link": jsonschema.Ref("DocumentLink"), "refused": jsonschema.Boolean}, "change"),
-		"PagerOptions": jsonschema.Map(jsonschema.Ref("JSONValue")),
-		"WatchedDocument": jsonschema.WithDescription(
-			jsonschema.Union(jsonschema.String, jsonschema.Tuple(jsonschema.String), jsonschema.Tuple(jsonschema.String, known), jsonschema.Tuple(jsonschema.String, known, known)),
-			"NAMESPACE/ID, or an array of that name and the hash and rev of your copy"),
+		"DocumentConflict": jsonschema.Object(jsonschema.Schema{
+			"change":  jsonschema.Ref("DocumentChange"),
+			"entry":   jsonschema.Ref("DocumentEntry"),
+			"link":    jsonschema.Ref("DocumentLink"),
+			"refused": jsonschema.Boolean,
+		}, "change"),
+		"PagerOptions":    jsonschema.Map(jsonschema.Ref("JSONValue")),
+		"WatchedDocument": jsonschema.WithDescription(watched, "NAMESPACE/ID, or an array of that name and the hash and rev of your copy"),
 	}
 	maps.Copy(all, eventSchemas())
 	return all
 }
 
+// documentProperties describes the members of a document. suffix is "Input" for a request, and "" for a response.
 func documentProperties(suffix string) jsonschema.Schema {
 	link := jsonschema.Ref("DocumentLink")
 	return jsonschema.Schema{
@@ -94,7 +104,8 @@ func changeSchema(entry jsonschema.Schema) jsonschema.Schema {
 		{jsonschema.Enum(">"), jsonschema.Unsigned, jsonschema.String},
 		{jsonschema.Enum("HEAD_M", "NEXT_M"), jsonschema.Ref("DocumentLink")},
 	} {
-		forms = append(forms, jsonschema.Tuple(items...), jsonschema.Tuple(slices.Concat(items, []jsonschema.Schema{jsonschema.Nullable(jsonschema.String)})...))
+		annotated := slices.Concat(items, []jsonschema.Schema{jsonschema.Nullable(jsonschema.String)})
+		forms = append(forms, jsonschema.Tuple(items...), jsonschema.Tuple(annotated...))
 	}
 	return jsonschema.WithDescription(jsonschema.Union(forms...), `insert ["+",at,entry], remove ["-",id], modify ["M",entry], move [">",at,id], `+
 		`or set a link ["HEAD_M",id] or ["NEXT_M",id]. An optional last element has the state that the change expects to find`)
@@ -103,17 +114,30 @@ func changeSchema(entry jsonschema.Schema) jsonschema.Schema {
 // eventSchemas describes the JSON of client.DocumentEvent.
 func eventSchemas() map[string]jsonschema.Schema {
 	documentEvent := func(properties jsonschema.Schema, required ...string) jsonschema.Schema {
-		properties["name"], properties["rev"] = jsonschema.WithDescription(jsonschema.String, "NAMESPACE/ID"), jsonschema.Decimal
+		properties["name"] = jsonschema.WithDescription(jsonschema.String, "NAMESPACE/ID")
+		properties["rev"] = jsonschema.Decimal
 		return jsonschema.Object(properties, append(required, "name", "rev")...)
 	}
+
 	edits := jsonschema.WithDescription(jsonschema.Array(jsonschema.String), "the changes_id of recent edits that this version includes")
 	fresh := jsonschema.WithDescription(jsonschema.Boolean, "false if the state may be stale")
-	unconfirmed := jsonschema.WithDescription(jsonschema.Boolean, "present and false until the namespace's custom pager has confirmed the document")
+	unconfirmed := jsonschema.WithDescription(jsonschema.Boolean,
+		"present and false until the namespace's custom pager has confirmed the document")
+
 	return map[string]jsonschema.Schema{
-		"DocumentContentEvent": documentEvent(jsonschema.Schema{"hash": jsonschema.String, "fresh": fresh, "document": jsonschema.Ref("Document"), "edits": edits},
-			"hash", "fresh", "document"),
-		"DocumentChangesEvent": documentEvent(jsonschema.Schema{"hash": jsonschema.String, "fresh": unconfirmed, "from": jsonschema.Decimal, "changes": jsonschema.Array(jsonschema.Ref("DocumentChange")), "edits": edits},
-			"hash", "from", "changes"),
+		"DocumentContentEvent": documentEvent(jsonschema.Schema{
+			"hash":     jsonschema.String,
+			"fresh":    fresh,
+			"document": jsonschema.Ref("Document"),
+			"edits":    edits,
+		}, "hash", "fresh", "document"),
+		"DocumentChangesEvent": documentEvent(jsonschema.Schema{
+			"hash":    jsonschema.String,
+			"fresh":   unconfirmed,
+			"from":    jsonschema.Decimal,
+			"changes": jsonschema.Array(jsonschema.Ref("DocumentChange")),
+			"edits":   edits,
+		}, "hash", "from", "changes"),
 		"DocumentCurrentEvent":  documentEvent(jsonschema.Schema{"hash": jsonschema.String}, "hash"),
 		"DocumentGoneEvent":     documentEvent(jsonschema.Schema{"fresh": unconfirmed}),
 		"DocumentRollbackEvent": documentEvent(jsonschema.Schema{"from": jsonschema.Decimal}, "from"),

@@ -23,7 +23,12 @@ var toolFields = []input.Field{
 	{Name: "from", Kind: input.Any, Example: sampleDocument, About: "for diff: the first document"},
 	{Name: "to", Kind: input.Any, Example: sampleDocument, About: "for diff: the second document"},
 	{Name: "changes", Kind: input.Any, Example: "[]", About: "for annotate and replay: a list of changes, as returned by diff"},
-	{Name: "older", Kind: input.Any, Example: sampleDocument, About: "for commit: the document before the edit; for rebase: the document received from the cluster"},
+	{
+		Name:    "older",
+		Kind:    input.Any,
+		Example: sampleDocument,
+		About:   "for commit: the document before the edit; for rebase: the document received from the cluster",
+	},
 	{Name: "newer", Kind: input.Any, Example: sampleDocument, About: "for commit and rebase: the edited document"},
 	{Name: "id", Kind: input.Text, Example: `"edit1"`, About: "for commit, rebase and synced: the id of the edit (changes_id)"},
 }
@@ -38,8 +43,22 @@ type toolResult struct {
 
 func documentToolRoutes() []web.Route {
 	return []web.Route{
-		{Method: "POST", Path: "/v1/document-tools/{tool}", Name: "documentTool", Scope: web.ScopeAny, Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "hash, compare or transform the documents in the request, without storing anything. The tools are hash, index, diff, annotate, replay, commit, rebase and synced", MaxBody: web.MaxEscapedBody,
-			Body: toolFields, Status: http.StatusOK, Response: toolResult{}, Codes: []message.Code{message.Missing}, Handler: web.Handle(decodeTool, runTool)},
+		{
+			Method: "POST",
+			Path:   "/v1/document-tools/{tool}",
+			Name:   "documentTool",
+			About: "hash, compare or transform the documents in the request, without storing anything. " +
+				"The tools are hash, index, diff, annotate, replay, commit, rebase and synced",
+			Scope:    web.ScopeAny,
+			Role:     message.ReadOnly,
+			Unkeyed:  web.ChangesNothing,
+			MaxBody:  web.MaxEscapedBody,
+			Body:     toolFields,
+			Status:   http.StatusOK,
+			Response: toolResult{},
+			Codes:    []message.Code{message.Missing},
+			Handler:  web.Handle(decodeTool, runTool),
+		},
 	}
 }
 
@@ -58,12 +77,15 @@ type toolRequest struct {
 func decodeTool(d *web.Decoder) toolRequest {
 	i := slices.Index(toolNames(), d.Vars[0])
 	if i < 0 {
-		d.Check(message.Errorf(message.Missing, "unknown document tool %s; valid tools: %s", message.Quote(d.Vars[0]), strings.Join(toolNames(), ", ")))
+		d.Check(message.Errorf(message.Missing,
+			"unknown document tool %s; valid tools: %s", message.Quote(d.Vars[0]), strings.Join(toolNames(), ", ")))
 		return toolRequest{}
 	}
+
 	in := toolRequest{document.Tools()[i], map[string]document.Input{}}
 	for _, name := range in.tool.Takes {
-		switch name, optional := strings.CutSuffix(name, "?"); {
+		name, optional := strings.CutSuffix(name, "?")
+		switch {
 		case d.Has(name) && name == "id":
 			in.inputs[name] = document.Input{Text: web.DecodeField(d, name, (*input.Field).Text)}
 		case d.Has(name):
@@ -77,7 +99,8 @@ func decodeTool(d *web.Decoder) toolRequest {
 
 // runTool runs a document tool on this node, without contacting the cluster.
 func runTool(ctx context.Context, c *web.Call, _ Heap, in toolRequest) (map[string]json.RawMessage, error) {
-	b, err := in.tool.RunUntil(in.inputs, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
+	newID := func() string { return strings.ToLower(rand.Text()[:16]) }
+	b, err := in.tool.RunUntil(in.inputs, newID, ctx.Err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = message.Errorf(message.Timeout, "the tool %s did not finish within %v; increase the timeout parameter", in.tool.Name, c.Timeout)
 	}

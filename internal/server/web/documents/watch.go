@@ -28,18 +28,64 @@ type DocumentWatch = interface {
 const maxWatchList = 4 << 20
 
 var (
-	watchedField  = input.Field{Name: "documents", Kind: input.Any, Required: true, Example: `["todo/groceries"]`, About: `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched)}
+	watchedField = input.Field{
+		Name:     "documents",
+		Kind:     input.Any,
+		Required: true,
+		Example:  `["todo/groceries"]`,
+		About: `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, ` +
+			`such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched),
+	}
+
+	// errEndOfWatch means that firstEvent timed out, or that the server is stopping.
 	errEndOfWatch = errors.New("end of watch")
 )
 
 func documentWatchRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/documents/{ns}/{id}/watch", Name: "watchDocument", Scope: web.ScopeRead, Role: message.ReadOnly, About: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
-			Query:  []web.Param{{Name: "rev", About: "the version of your copy; if it is up to date, the first event is a current event"}, {Name: "hash", About: "the hash of your copy"}, {Name: "sync", About: "if true, never send a state that may be stale, and return 404 if the document does not exist"}},
-			Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Missing, message.Busy}, Timeout: web.MaxStreamTimeout, Streams: true, Events: &documentStreamSchema, Handler: web.HandleRaw(watchDocument)},
-		{Method: "POST", Path: "/v1/watch", Name: "watchDocuments", Scope: web.ScopeAny, Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", MaxBody: maxWatchList,
-			Query: []web.Param{{Name: "sync", About: "if true, never send a state that may be stale"}}, Body: []input.Field{watchedField},
-			Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Missing, message.Busy}, Timeout: web.MaxStreamTimeout, Streams: true, Events: &documentStreamSchema, Handler: web.HandleRaw(watchDocuments)},
+		{
+			Method: "GET",
+			Path:   "/v1/documents/{ns}/{id}/watch",
+			Name:   "watchDocument",
+			About: "watch a document as server-sent events: a document event first, " +
+				"then a changes event when it changes or a gone event when it is deleted. " +
+				"Each event's data is a JSON object that includes the document's rev and hash. " +
+				"If timeout is set, the stream ends after that time",
+			Scope: web.ScopeRead,
+			Role:  message.ReadOnly,
+			Query: []web.Param{
+				{Name: "rev", About: "the version of your copy; if it is up to date, the first event is a current event"},
+				{Name: "hash", About: "the hash of your copy"},
+				{Name: "sync", About: "if true, never send a state that may be stale, and return 404 if the document does not exist"},
+			},
+			Status:      http.StatusOK,
+			ContentType: web.EventStream,
+			Events:      &documentStreamSchema,
+			Codes:       []message.Code{message.Missing, message.Busy},
+			Timeout:     web.MaxStreamTimeout,
+			Streams:     true,
+			Handler:     web.HandleRaw(watchDocument),
+		},
+		{
+			Method: "POST",
+			Path:   "/v1/watch",
+			Name:   "watchDocuments",
+			About: "watch several documents in one stream. The events are the same as for " +
+				"GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document",
+			Scope:       web.ScopeAny,
+			Role:        message.ReadOnly,
+			Unkeyed:     web.ChangesNothing,
+			Query:       []web.Param{{Name: "sync", About: "if true, never send a state that may be stale"}},
+			MaxBody:     maxWatchList,
+			Body:        []input.Field{watchedField},
+			Status:      http.StatusOK,
+			ContentType: web.EventStream,
+			Events:      &documentStreamSchema,
+			Codes:       []message.Code{message.Missing, message.Busy},
+			Timeout:     web.MaxStreamTimeout,
+			Streams:     true,
+			Handler:     web.HandleRaw(watchDocuments),
+		},
 	}
 }
 
@@ -62,6 +108,7 @@ func watchDocument(c *web.Call) error {
 	if s.Sync, err = syncParameter(c); err != nil {
 		return err
 	}
+
 	rev := c.Query.Get("rev")
 	if last := c.R.Header.Get("Last-Event-ID"); last != "" { // a reconnecting EventSource sends the last version that it received
 		rev = last
@@ -74,7 +121,7 @@ func watchDocument(c *web.Call) error {
 
 // watchDocuments streams the changes of several documents.
 func watchDocuments(c *web.Call) error {
-	all, err := syncParameter(c)
+	sync, err := syncParameter(c)
 	if err != nil {
 		return err
 	}
@@ -87,15 +134,18 @@ func watchDocuments(c *web.Call) error {
 	if err != nil {
 		return err
 	}
-	spaces := map[string]bool{}
+
+	authorized := map[string]bool{} // by namespace
 	for i := range seen {
-		seen[i].Sync = all
-		if ns, _, _ := strings.Cut(seen[i].Name, "/"); !spaces[ns] {
-			spaces[ns] = true
-			if err := c.RequireReadScope(ns); err != nil {
-				return err
-			}
+		seen[i].Sync = sync
+		ns, _, _ := strings.Cut(seen[i].Name, "/")
+		if authorized[ns] {
+			continue
 		}
+		if err := c.RequireReadScope(ns); err != nil {
+			return err
+		}
+		authorized[ns] = true
 	}
 	return streamDocuments(c, seen)
 }
@@ -104,36 +154,57 @@ func watchDocuments(c *web.Call) error {
 func parseSeen(b []byte) ([]client.Seen, error) {
 	all, ok := input.Elements(b, client.MaxWatched)
 	if !ok {
-		return nil, message.Errorf(message.InvalidArgument, `"documents" must be an array of up to %d documents, such as [["todo/groceries","1064589209","812"],"todo/tools"]`, client.MaxWatched)
+		return nil, message.Errorf(message.InvalidArgument,
+			`"documents" must be an array of up to %d documents, such as [["todo/groceries","1064589209","812"],"todo/tools"]`,
+			client.MaxWatched)
 	}
+
 	seen := make([]client.Seen, len(all))
-	for i, x := range all {
-		parts := [][]byte{x}
-		if x[0] == '[' {
-			parts, ok = input.Elements(x, 3)
-		}
-		if !ok || len(parts) == 0 {
-			return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, input.Describe(x))
-		}
-		words := [3]string{}
-		for j, p := range parts {
-			switch {
-			case p[0] == '"':
-				words[j] = string(input.Unquote(p))
-			case j > 0 && string(p) == "null":
-			case j > 0 && p[0] >= '0' && p[0] <= '9':
-				words[j] = string(p)
-			default:
-				return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, input.Describe(x))
-			}
-		}
-		rev, err := parseRev(words[2])
-		if err != nil {
+	for i, element := range all {
+		var err error
+		if seen[i], err = parseOneSeen(element); err != nil {
 			return nil, err
 		}
-		seen[i] = client.Seen{Name: words[0], Hash: words[1], Rev: rev}
 	}
 	return seen, nil
+}
+
+// parseOneSeen parses one document to watch: its name, or an array of its name and optionally the hash and rev of the caller's copy.
+func parseOneSeen(element []byte) (client.Seen, error) {
+	invalid := func() error {
+		return message.Errorf(message.InvalidArgument,
+			`invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, input.Describe(element))
+	}
+
+	var words [3]string // name, hash and rev
+	parts := [][]byte{element}
+	if element[0] == '[' {
+		var ok bool
+		parts, ok = input.Elements(element, len(words))
+		if !ok || len(parts) == 0 {
+			return client.Seen{}, invalid()
+		}
+	}
+
+	for i, part := range parts {
+		isName := i == 0
+		switch {
+		case part[0] == '"':
+			words[i] = string(input.Unquote(part))
+		case !isName && string(part) == "null":
+			continue // the same as omitting it
+		case !isName && part[0] >= '0' && part[0] <= '9':
+			words[i] = string(part)
+		default:
+			return client.Seen{}, invalid()
+		}
+	}
+
+	rev, err := parseRev(words[2])
+	if err != nil {
+		return client.Seen{}, err
+	}
+	return client.Seen{Name: words[0], Hash: words[1], Rev: rev}, nil
 }
 
 func parseRev(s string) (uint64, error) {
@@ -142,7 +213,9 @@ func parseRev(s string) (uint64, error) {
 	}
 	rev, err := strconv.ParseUint(input.PlainVersion(s), 10, 64)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "invalid rev %s: expected a string of digits, as in an event or the %s header", message.Quote(s), web.RevHeader)
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid rev %s: expected a string of digits, as in an event or the %s header",
+			message.Quote(s), web.RevHeader)
 	}
 	return rev, nil
 }
@@ -155,6 +228,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 		c.W.WriteHeader(http.StatusOK)
 		return nil
 	}
+
 	if err := c.BeginStream(); err != nil {
 		return err
 	}
@@ -163,6 +237,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 		return err
 	}
 	defer release()
+
 	ctx := c.R.Context()
 	if c.Query.Get("timeout") != "" {
 		var cancel context.CancelFunc
@@ -174,19 +249,24 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 		return err
 	}
 	defer w.Close()
+
 	var first client.DocumentEvent
 	if len(seen) == 1 && seen[0].Sync { // with sync=true, a missing document is an error
 		first, err = firstEvent(ctx, c, w)
 		if errors.Is(err, errEndOfWatch) {
-			return message.Errorf(message.Unavailable, "no owner of the document, or its custom pager, responded in time; try again, or watch without sync=true")
+			return message.Errorf(message.Unavailable,
+				"no owner of the document, or its custom pager, responded in time; try again, or watch without sync=true")
 		}
 		if err != nil {
 			return err
 		}
 		if first.Kind == client.DocumentGone {
-			return message.Errorf(message.Missing, "document %s does not exist; watch without sync=true to be notified when it is created", message.Quote(seen[0].Name))
+			return message.Errorf(message.Missing,
+				"document %s does not exist; watch without sync=true to be notified when it is created",
+				message.Quote(seen[0].Name))
 		}
 	}
+
 	if c.R.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
 		c.W.Header().Set("Connection", "close")
 	}
@@ -206,7 +286,8 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 	return relay(ctx, c, s, w, len(seen) == 1)
 }
 
-// relay sends the events of a watch until ctx ends or the server stops; the client then reconnects, here or to another node.
+// relay sends the events of a watch until ctx ends or the server stops; the client then reconnects, here or to another node. alone
+// is set if the stream watches a single document.
 //
 // Everything that needs the stream's attention wakes it through the watch. A select on several channels, one of them shared by all
 // streams, would cost a fifth as much as the system call that sends the event.
@@ -218,18 +299,22 @@ func relay(ctx context.Context, c *web.Call, s *web.Stream, w DocumentWatch, alo
 	}
 	defer context.AfterFunc(ctx, end)()
 	defer context.AfterFunc(c.Stopping(), end)()
-	for news := w.News(); !ended.Load(); {
+
+	news := w.News()
+	for !ended.Load() {
 		sent, skipped := false, false
 		for {
 			e, ok := w.Next()
 			if !ok {
 				break
 			}
-			sent, skipped = true, skipped || skips(&e)
+			sent = true
+			skipped = skipped || skips(&e)
 			if open, err := sendEvent(c, s, &e, alone); !open {
 				return err
 			}
 		}
+
 		if sent {
 			if err := s.Send(); err != nil {
 				return err
@@ -275,8 +360,10 @@ func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) 
 	if err != nil {
 		return false, err
 	}
+
 	var id []byte
-	if alone && e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell {
+	resumable := e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell
+	if alone && resumable {
 		id = strconv.AppendUint(make([]byte, 0, 20), e.Rev, 10)
 	}
 	return c.WriteEvent(s, e.Kind, string(id), text)

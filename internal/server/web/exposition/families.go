@@ -13,6 +13,9 @@ type family struct {
 	samples bytes.Buffer
 }
 
+// histogramSuffixes are what the samples of a histogram or summary add to the name of their family.
+var histogramSuffixes = []string{"_bucket", "_sum", "_count"}
+
 // Families groups samples in the Prometheus text format by metric name, and adds HELP and TYPE lines. Other packages can therefore
 // write bare samples in any order. The samples of one family keep their order.
 func Families(samples []byte) []byte {
@@ -23,22 +26,27 @@ func Families(samples []byte) []byte {
 		}
 		return all[name]
 	}
+
 	// Find histograms and summaries first, by their labels, because their sums and counts have different names.
 	for line := range bytes.Lines(samples) {
 		name, labels := splitSample(line)
-		if base, ok := strings.CutSuffix(name, "_bucket"); ok && bytes.Contains(labels, []byte(`le="`)) {
+		base, isBucket := strings.CutSuffix(name, "_bucket")
+		if isBucket && bytes.Contains(labels, []byte(`le="`)) {
 			get(base).kind = "histogram"
 		} else if bytes.Contains(labels, []byte(`quantile="`)) {
 			get(name).kind = "summary"
 		}
 	}
+
+	// Add each sample to its family. The buckets, sum and count of a histogram or summary belong to its base name.
 	for line := range bytes.Lines(samples) {
 		name, _ := splitSample(line)
 		if name == "" {
 			continue
 		}
-		for _, suffix := range []string{"_bucket", "_sum", "_count"} {
-			if base, ok := strings.CutSuffix(name, suffix); ok && all[base] != nil && all[base].kind != "" {
+		for _, suffix := range histogramSuffixes {
+			base, ok := strings.CutSuffix(name, suffix)
+			if ok && all[base] != nil && all[base].kind != "" {
 				name = base
 				break
 			}
@@ -49,6 +57,7 @@ func Families(samples []byte) []byte {
 			f.samples.WriteByte('\n')
 		}
 	}
+
 	var out bytes.Buffer
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		f := all[name]
@@ -77,12 +86,13 @@ func splitSample(line []byte) (name string, labels []byte) {
 // kindOf returns shown if the samples have revealed the type, and otherwise infers it from the name. A gauge with the suffix of a
 // counter or histogram is untyped: users rely on its name, and the type that the name implies would be wrong.
 func kindOf(name, shown string) string {
+	hasSuffix := func(suffix string) bool { return strings.HasSuffix(name, suffix) }
 	switch {
 	case shown != "":
 		return shown
-	case slices.Contains(misnamed, name), strings.HasSuffix(name, "_count"), strings.HasSuffix(name, "_sum"), strings.HasSuffix(name, "_bucket"):
+	case slices.Contains(misnamed, name), slices.ContainsFunc(histogramSuffixes, hasSuffix):
 		return "untyped"
-	case strings.HasSuffix(name, "_total"):
+	case hasSuffix("_total"):
 		return "counter"
 	}
 	return "gauge"
@@ -96,10 +106,15 @@ func helpOf(name string) string {
 	if text, ok := Help[name]; ok {
 		return text
 	}
-	for prefix, of := range map[string]string{"go_": "Go runtime metric: ", "process_": "Process metric: "} {
+	for prefix, intro := range map[string]string{"go_": "Go runtime metric: ", "process_": "Process metric: "} {
 		if rest, ok := strings.CutPrefix(name, prefix); ok {
-			return of + strings.ReplaceAll(strings.TrimSuffix(rest, "_total"), "_", " ") + "."
+			return intro + asSentence(rest)
 		}
 	}
-	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(name, "dmalloc_"), "_total"), "_", " ") + "."
+	return asSentence(strings.TrimPrefix(name, "dmalloc_"))
+}
+
+// asSentence turns a name such as gc_cycles_total into "gc cycles."
+func asSentence(name string) string {
+	return strings.ReplaceAll(strings.TrimSuffix(name, "_total"), "_", " ") + "."
 }

@@ -64,18 +64,76 @@ var jobCodes = []message.Code{message.NoSuchJob}
 
 func jobRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/jobs", Name: "listJobs", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the built-in jobs and uploaded modules",
-			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listJobs))},
-		{Method: "POST", Path: "/v1/jobs", Name: "runJob", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: "a job's writes take effect one at a time, so a retry always runs the job again",
-			About: "run a job on the node that holds most of its input", MaxBody: maxJob,
-			Body: []input.Field{{Name: "job", Kind: input.Text, Required: true, Example: `"sum"`, About: "the name of a job, as listed by GET /v1/jobs"},
-				{Name: "addresses", Kind: input.JobAddresses, Required: true, Example: `[1]`, About: "the job's input: register numbers, heap addresses and allocation names. The job cannot access anything else"},
-				{Name: "args", Kind: input.Any, About: "job-specific arguments, up to 64 KiB"}},
-			Status: http.StatusOK, Codes: append(jobCodes, message.JobFailed), Timeout: jobTimeout, Handler: web.Handle(decodeRun, runJob)},
-		{Method: "PUT", Path: "/v1/jobs/{name}", Name: "addJob", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "add or replace a job; the body is a WebAssembly module", RawBody: true, MaxBody: message.MaxJobModule,
-			Status: http.StatusOK, Timeout: web.MaxTimeout, Handler: web.Handle(decodeModule, addJob)},
-		{Method: "DELETE", Path: "/v1/jobs/{name}", Name: "dropJob", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "remove an uploaded job",
-			Status: http.StatusNoContent, Codes: jobCodes, Handler: web.Handle(decodeDropJob, dropJob)},
+		{
+			Method:  "GET",
+			Path:    "/v1/jobs",
+			Name:    "listJobs",
+			About:   "list the built-in jobs and uploaded modules",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.Listing(web.HandleSimple(listJobs)),
+		},
+		{
+			Method:  "POST",
+			Path:    "/v1/jobs",
+			Name:    "runJob",
+			About:   "run a job on the node that holds most of its input",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Unkeyed: "a job's writes take effect one at a time, so a retry always runs the job again",
+			MaxBody: maxJob,
+			Body: []input.Field{
+				{
+					Name:     "job",
+					Kind:     input.Text,
+					Required: true,
+					Example:  `"sum"`,
+					About:    "the name of a job, as listed by GET /v1/jobs",
+				},
+				{
+					Name:     "addresses",
+					Kind:     input.JobAddresses,
+					Required: true,
+					Example:  `[1]`,
+					About:    "the job's input: register numbers, heap addresses and allocation names. The job cannot access anything else",
+				},
+				{Name: "args", Kind: input.Any, About: "job-specific arguments, up to 64 KiB"},
+			},
+			Status:  http.StatusOK,
+			Codes:   append(jobCodes, message.JobFailed),
+			Timeout: jobTimeout,
+			Handler: web.Handle(decodeRun, runJob),
+		},
+		{
+			Method:       "PUT",
+			Path:         "/v1/jobs/{name}",
+			Name:         "addJob",
+			About:        "add or replace a job; the body is a WebAssembly module",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Keyed:        true,
+			DirectoryKey: true,
+			RawBody:      true,
+			MaxBody:      message.MaxJobModule,
+			Status:       http.StatusOK,
+			Timeout:      web.MaxTimeout,
+			Handler:      web.Handle(decodeModule, addJob),
+		},
+		{
+			Method:       "DELETE",
+			Path:         "/v1/jobs/{name}",
+			Name:         "dropJob",
+			About:        "remove an uploaded job",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Destructive:  true,
+			Keyed:        true,
+			DirectoryKey: true,
+			Status:       http.StatusNoContent,
+			Codes:        jobCodes,
+			Handler:      web.Handle(decodeDropJob, dropJob),
+		},
 	}
 }
 
@@ -95,8 +153,14 @@ func decodeRun(d *web.Decoder) message.JobRequest {
 	defer d.ReleaseMemory() // the result does not refer to the body
 	args := d.Fields()["args"]
 	if len(args) > message.MaxJobArgs {
-		d.Check(&web.StatusError{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Text: fmt.Sprintf("args is %s, but the limit is %s; write the data to a register and pass the register's number instead", message.SizeText(uint64(len(args))), message.SizeText(message.MaxJobArgs))})
+		d.Check(&web.StatusError{
+			Status: http.StatusRequestEntityTooLarge,
+			Code:   "too_large",
+			Text: fmt.Sprintf("args is %s, but the limit is %s; write the data to a register and pass the register's number instead",
+				message.SizeText(uint64(len(args))), message.SizeText(message.MaxJobArgs)),
+		})
 	}
+
 	q := message.JobRequest{Job: d.Text("job"), Args: slices.Clone(args)}
 	d.Check(message.CheckJobName(q.Job))
 	q.Addresses = web.DecodeField(d, "addresses", func(f *input.Field, got input.Members) ([]message.JobAddress, error) {
@@ -113,8 +177,11 @@ func runJob(ctx context.Context, c *web.Call, h Heap, q message.JobRequest) (mes
 	if out.Holds == nil {
 		out.Holds = map[message.NodeID]int{}
 	}
+
 	if err := c.Reserve(len(out.Result)); err != nil {
-		return out, message.Errorf(message.Busy, "job %s ran, but its result (%d bytes) was discarded because this node has too many large transfers in progress; run it again on another node", q.Job, len(out.Result))
+		return out, message.Errorf(message.Busy,
+			"job %s ran, but its result (%d bytes) was discarded because this node has too many large transfers in progress; run it again on another node",
+			q.Job, len(out.Result))
 	}
 	return out, nil
 }
@@ -134,11 +201,13 @@ func decodeModule(d *web.Decoder) []byte {
 		d.Invalidf("module %s is empty; send a WebAssembly module as the request body", d.Vars[0])
 	}
 	d.BindKey(sha256.Sum256(b))
+
 	// The route's long default is for storing and compiling a large module, not for waiting on a directory without a majority.
 	if d.Valid() && d.Query.Get("timeout") == "" {
-		soon, cancel := context.WithTimeout(d.R.Context(), web.DefaultTimeout)
+		probe, cancel := context.WithTimeout(d.R.Context(), web.DefaultTimeout)
 		defer cancel()
-		if _, err := web.HeapOf[Heap](d.Call).Jobs(soon); message.CodeOf(err) == message.Unavailable {
+		_, err := web.HeapOf[Heap](d.Call).Jobs(probe)
+		if message.CodeOf(err) == message.Unavailable {
 			d.Check(fmt.Errorf("cannot add job %s: %w", d.Vars[0], err))
 		}
 	}

@@ -48,18 +48,71 @@ const nodeLeases = "leases and cached writes are local to the node that receives
 
 func leaseRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/leases", Name: "listLeases", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the leases of all nodes in address order",
-			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listLeases))},
-		{Method: "POST", Path: "/v1/leases", Name: "lease", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: nodeLeases, About: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
-			Body: []input.Field{{Name: "address", Kind: input.Address, Required: true, About: "a heap address or an allocation name"},
+		{
+			Method:  "GET",
+			Path:    "/v1/leases",
+			Name:    "listLeases",
+			About:   "list the leases of all nodes in address order",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.Listing(web.HandleSimple(listLeases)),
+		},
+		{
+			Method: "POST",
+			Path:   "/v1/leases",
+			Name:   "lease",
+			About: "acquire a lease that lets this node cache the block containing an address: " +
+				"r for shared reading, w for exclusive writing",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Unkeyed:     nodeLeases,
+			RequestName: "AcquireLeaseRequest",
+			Body: []input.Field{
+				{Name: "address", Kind: input.Address, Required: true, About: "a heap address or an allocation name"},
 				{Name: "mode", Kind: input.Text, Required: true, Example: `"r"`, About: "r or w"},
-				{Name: "length_ms", Kind: input.Count, About: "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
-			RequestName: "AcquireLeaseRequest", Status: http.StatusCreated, Codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, Handler: web.Handle(decodeLease, acquireLease)},
-		{Method: "DELETE", Path: "/v1/leases/{addr}", Name: "release", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: nodeLeases, About: "release this node's lease on the page at an address",
-			Status: http.StatusOK, Codes: []message.Code{message.Fenced}, Handler: web.Handle(decodeRelease, releaseLease)},
-		{Method: "POST", Path: "/v1/sync", Name: "sync", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: nodeLeases, About: "write back the changes that this node has cached under its leases",
-			Body:   []input.Field{{Name: "address", Kind: input.Address, Example: input.SampleAddress, About: "write back only the block that contains this address or allocation name"}},
-			Status: http.StatusOK, Codes: []message.Code{message.NotAllocated, message.Fenced}, Handler: web.Handle(decodeSync, writeBack)},
+				{
+					Name:  "length_ms",
+					Kind:  input.Count,
+					About: "the duration of the lease in milliseconds, up to 30000 (default 10000)",
+				},
+			},
+			Status:  http.StatusCreated,
+			Codes:   []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost},
+			Handler: web.Handle(decodeLease, acquireLease),
+		},
+		{
+			Method:  "DELETE",
+			Path:    "/v1/leases/{addr}",
+			Name:    "release",
+			About:   "release this node's lease on the page at an address",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Unkeyed: nodeLeases,
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Fenced},
+			Handler: web.Handle(decodeRelease, releaseLease),
+		},
+		{
+			Method:  "POST",
+			Path:    "/v1/sync",
+			Name:    "sync",
+			About:   "write back the changes that this node has cached under its leases",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Unkeyed: nodeLeases,
+			Body: []input.Field{
+				{
+					Name:    "address",
+					Kind:    input.Address,
+					Example: input.SampleAddress,
+					About:   "write back only the block that contains this address or allocation name",
+				},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.NotAllocated, message.Fenced},
+			Handler: web.Handle(decodeSync, writeBack),
+		},
 	}
 }
 
@@ -75,13 +128,16 @@ type leaseRequest struct {
 }
 
 func decodeLease(d *web.Decoder) leaseRequest {
-	a, mode := d.Resolve(web.DecodeField(d, "address", (*input.Field).Address)), d.Text("mode")
+	a := d.Resolve(web.DecodeField(d, "address", (*input.Field).Address))
+	mode := d.Text("mode")
 	if mode != "r" && mode != "w" {
 		d.Invalidf("invalid lease mode %s: expected r (read) or w (write)", message.Quote(mode))
 	}
+
 	ms := d.Uint("length_ms")
 	if d.Has("length_ms") && (ms == 0 || ms > message.MaxLease) {
-		d.Invalidf("invalid lease duration %d ms: \"length_ms\" must be from 1 to %d; to hold a lease longer, renew it before it expires", ms, message.MaxLease)
+		d.Invalidf("invalid lease duration %d ms: \"length_ms\" must be from 1 to %d; to hold a lease longer, renew it before it expires",
+			ms, message.MaxLease)
 	}
 	return leaseRequest{a, mode, time.Duration(ms) * time.Millisecond}
 }

@@ -29,7 +29,10 @@ func Feature() web.Feature {
 	return web.Feature{
 		Routes: lockRoutes(),
 		PathParams: map[string]web.PathParam{
-			"{lock}": {Schema: jsonschema.Schema{"type": "string", "minLength": 1, "maxLength": client.MaxLockName}, About: "the lock's name: any text without control characters"},
+			"{lock}": {
+				Schema: jsonschema.Schema{"type": "string", "minLength": 1, "maxLength": client.MaxLockName},
+				About:  "the lock's name: any text without control characters",
+			},
 		},
 		TypeNames: map[string]string{
 			"locks.heldLock":     "Lock",
@@ -68,33 +71,103 @@ type lockList struct {
 }
 
 func describeLock(l client.LockInfo) heldLock {
-	return heldLock{lockTerm{l.Name, l.Token, l.Left.Milliseconds()}, l.Holder}
+	term := lockTerm{Name: l.Name, Token: l.Token, LeftMS: l.Left.Milliseconds()}
+	return heldLock{lockTerm: term, Holder: l.Holder}
 }
 
 var (
-	lockTTL    = input.Field{Name: "ttl", Kind: input.Duration, About: "how long the lock lasts unless it is renewed, from 100ms to 24h (default 10s)"}
-	lockWait   = input.Field{Name: "wait", Kind: input.Duration, About: "how long to wait if the lock is held, up to 5m (default 0s). It is added to the request's timeout"}
-	lockHolder = input.Field{Name: "holder", Kind: input.Text, About: "who holds the lock, for people to read (default: the caller's IP address)"}
-	lockToken  = input.Field{Name: "token", Kind: input.Word, Required: true, Example: `"100"`, About: "the token that the acquisition returned"}
+	lockTTL = input.Field{
+		Name:  "ttl",
+		Kind:  input.Duration,
+		About: "how long the lock lasts unless it is renewed, from 100ms to 24h (default 10s)",
+	}
+	lockWait = input.Field{
+		Name:  "wait",
+		Kind:  input.Duration,
+		About: "how long to wait if the lock is held, up to 5m (default 0s). It is added to the request's timeout",
+	}
+	lockHolder = input.Field{
+		Name:  "holder",
+		Kind:  input.Text,
+		About: "who holds the lock, for people to read (default: the caller's IP address)",
+	}
+	lockToken = input.Field{
+		Name:     "token",
+		Kind:     input.Word,
+		Required: true,
+		Example:  `"100"`,
+		About:    "the token that the acquisition returned",
+	}
 )
 
 func lockRoutes() []web.Route {
 	lost := []message.Code{message.Fenced, message.Unsupported}
 	return []web.Route{
-		{Method: "GET", Path: "/v1/locks", Name: "listLocks", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the held locks in the order of their names",
-			Query:  []web.Param{{Name: "from", About: "the name to start at, such as the next field of the previous page"}, {Name: "limit", About: "the maximum number of locks, up to 1000 (the default)"}},
-			Status: http.StatusOK, Codes: []message.Code{message.Unsupported}, Handler: web.Listing(web.Handle(decodeLimit, listLocks))},
-		{Method: "GET", Path: "/v1/locks/{lock}", Name: "getLock", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show who holds a lock, and the time left",
-			Status: http.StatusOK, Codes: []message.Code{message.Missing, message.Unsupported}, Handler: web.HandleSimple(getLock)},
-		{Method: "POST", Path: "/v1/locks/{lock}", Name: "acquireLock", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
-			Body:   []input.Field{lockTTL, lockWait, lockHolder},
-			Status: http.StatusOK, Codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeAcquire, acquireLock)},
-		{Method: "PUT", Path: "/v1/locks/{lock}", Name: "renewLock", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "renew a lock, so that it expires ttl from now",
-			Body:   []input.Field{lockToken, lockTTL},
-			Status: http.StatusOK, Codes: lost, Handler: web.Handle(decodeRenew, renewLock)},
-		{Method: "DELETE", Path: "/v1/locks/{lock}", Name: "releaseLock", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "release a lock",
-			Query:  []web.Param{{Name: "token", About: "the token that the acquisition returned; required"}},
-			Status: http.StatusNoContent, Codes: lost, Handler: web.Handle(decodeToken, releaseLock)},
+		{
+			Method: "GET",
+			Path:   "/v1/locks",
+			Name:   "listLocks",
+			About:  "list the held locks in the order of their names",
+			Scope:  web.ScopeFull,
+			Role:   message.ReadOnly,
+			Query: []web.Param{
+				{Name: "from", About: "the name to start at, such as the next field of the previous page"},
+				{Name: "limit", About: "the maximum number of locks, up to 1000 (the default)"},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Unsupported},
+			Handler: web.Listing(web.Handle(decodeLimit, listLocks)),
+		},
+		{
+			Method:  "GET",
+			Path:    "/v1/locks/{lock}",
+			Name:    "getLock",
+			About:   "show who holds a lock, and the time left",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Missing, message.Unsupported},
+			Handler: web.HandleSimple(getLock),
+		},
+		{
+			Method:  "POST",
+			Path:    "/v1/locks/{lock}",
+			Name:    "acquireLock",
+			About:   "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Keyed:   true,
+			Body:    []input.Field{lockTTL, lockWait, lockHolder},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Taken, message.OutOfMemory, message.Unsupported},
+			Handler: web.Handle(decodeAcquire, acquireLock),
+		},
+		{
+			Method:  "PUT",
+			Path:    "/v1/locks/{lock}",
+			Name:    "renewLock",
+			About:   "renew a lock, so that it expires ttl from now",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Keyed:   true,
+			Body:    []input.Field{lockToken, lockTTL},
+			Status:  http.StatusOK,
+			Codes:   lost,
+			Handler: web.Handle(decodeRenew, renewLock),
+		},
+		{
+			Method:  "DELETE",
+			Path:    "/v1/locks/{lock}",
+			Name:    "releaseLock",
+			About:   "release a lock",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Keyed:   true,
+			Query:   []web.Param{{Name: "token", About: "the token that the acquisition returned; required"}},
+			Status:  http.StatusNoContent,
+			Codes:   lost,
+			Handler: web.Handle(decodeToken, releaseLock),
+		},
 	}
 }
 
@@ -118,7 +191,11 @@ func getLock(ctx context.Context, c *web.Call, h Heap) (heldLock, error) {
 
 func decodeAcquire(d *web.Decoder) client.LockOptions {
 	d.AllowEmptyBody()
-	o := client.LockOptions{TTL: d.Duration("ttl", client.MinLockTTL, client.MaxLockTTL), Wait: d.Duration("wait", 0, maxLockWait), Holder: d.Text("holder")}
+	o := client.LockOptions{
+		TTL:    d.Duration("ttl", client.MinLockTTL, client.MaxLockTTL),
+		Wait:   d.Duration("wait", 0, maxLockWait),
+		Holder: d.Text("holder"),
+	}
 	d.BindKey(o.TTL, o.Wait, o.Holder)
 	d.Timeout += o.Wait
 	return o
@@ -127,26 +204,35 @@ func decodeAcquire(d *web.Decoder) client.LockOptions {
 func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions) (acquiredLock, error) {
 	address, _, _ := net.SplitHostPort(c.R.RemoteAddr)
 	o.Holder = cmp.Or(o.Holder, address, "http")
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if o.Wait == 0 {
 		o.Wait = client.NoWait
-	} else { // it counts as a stream, or waiters could crowd out the request that releases their lock
+	} else {
+		// A waiter counts as a stream. Otherwise waiters could crowd out the request that releases their lock.
 		if !c.BecomeStream() {
-			return acquiredLock{}, message.Errorf(message.Busy, "this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node", c.Config().Limits.Streams)
+			return acquiredLock{}, message.Errorf(message.Busy,
+				"this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node",
+				c.Config().Limits.Streams)
 		}
 		defer context.AfterFunc(c.Stopping(), cancel)()
 	}
+
 	l, err := h.AcquireLock(ctx, c.Vars[0], o)
 	if message.CodeOf(err) == message.Canceled && c.Stopping().Err() != nil {
 		err = web.ErrStopping
 	}
+
+	// If the response cannot be delivered, the caller learns the token only by retrying with an Idempotency-Key. Without a key,
+	// nobody could release the lock.
 	c.Undo = func() {
-		if key, _ := c.IdempotencyKey(); key == "" { // the caller is gone, and has no way to learn the token
-			cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-			defer cancel()
-			_ = h.ReleaseLock(cleanup, l.Name, l.Token) // otherwise it expires
+		if key, _ := c.IdempotencyKey(); key != "" {
+			return
 		}
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = h.ReleaseLock(cleanup, l.Name, l.Token) // if that fails, the lock expires
 	}
 	return acquiredLock{describeLock(l), l.Waited.Milliseconds()}, err
 }
@@ -157,13 +243,16 @@ type renewRequest struct {
 }
 
 func decodeRenew(d *web.Decoder) renewRequest {
-	in := renewRequest{d.Uint("token"), cmp.Or(d.Duration("ttl", client.MinLockTTL, client.MaxLockTTL), client.DefaultLockTTL)}
+	token := d.Uint("token")
+	ttl := d.Duration("ttl", client.MinLockTTL, client.MaxLockTTL)
+	in := renewRequest{token, cmp.Or(ttl, client.DefaultLockTTL)}
 	d.BindKey(in.token, in.ttl)
 	return in
 }
 
 func renewLock(ctx context.Context, c *web.Call, h Heap, in renewRequest) (lockTerm, error) {
-	return lockTerm{c.Vars[0], in.token, in.ttl.Milliseconds()}, h.RenewLock(ctx, c.Vars[0], in.token, in.ttl)
+	term := lockTerm{Name: c.Vars[0], Token: in.token, LeftMS: in.ttl.Milliseconds()}
+	return term, h.RenewLock(ctx, c.Vars[0], in.token, in.ttl)
 }
 
 func decodeToken(d *web.Decoder) uint64 {

@@ -54,23 +54,87 @@ type allocationCompany struct {
 
 func allocationRoutes() []web.Route {
 	size := input.Field{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"}
-	acks := input.Field{Name: "acks", Kind: input.Text, About: "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}
+	acks := input.Field{
+		Name: "acks",
+		Kind: input.Text,
+		About: "how many owners must store each change to this allocation before it is acknowledged: " +
+			"majority or all (default: the cluster's setting)",
+	}
 	return []web.Route{
-		{Method: "POST", Path: "/v1/malloc", Name: "malloc", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "allocate zero-filled memory", Keyed: true,
-			Body:   []input.Field{size, {Name: "name", Kind: input.Text, About: "a name for the allocation, which can be used in place of its address"}, acks},
-			Status: http.StatusCreated, Response: mallocResult{},
-			Codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, CheckWith: "GET /v1/allocations", Handler: web.Handle(decodeMalloc, malloc)},
-		{Method: "PUT", Path: "/v1/allocations/{addr}", Name: "makeBlock", Scope: web.ScopeFull, Role: message.ReadWrite, About: "allocate a block with the name in the path, or return the one that exists", Keyed: true,
-			Body: []input.Field{size, acks}, Status: http.StatusOK, Codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, Handler: web.Handle(decodeMalloc, makeBlock)},
-		{Method: "GET", Path: "/v1/allocations", Name: "listAllocations", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list allocations in address order, one page at a time",
-			Query: []web.Param{{Name: "from", About: "the address or allocation name to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
-				{Name: "company", About: "only allocations with a block in this company"}, {Name: "node", About: "only allocations with a block on this node"},
-				{Name: "state", About: "only allocations in this state: allocated, reserved, part or freeing"}},
-			Status: http.StatusOK, Handler: web.Listing(web.Handle(decodeFilter, listAllocations))},
-		{Method: "GET", Path: "/v1/allocations/{addr}", Name: "getAllocation", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show the allocation that contains an address, with its companies and their owners and leaders",
-			Status: http.StatusOK, Codes: memoryCodes[:1], Handler: web.Listing(web.Handle(decodeAddress, getAllocation))},
-		{Method: "DELETE", Path: "/v1/allocations/{addr}", Name: "free", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "free the allocation that starts at an address", Keyed: true,
-			Status: http.StatusNoContent, Codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, Handler: web.Handle(decodeFree, free)},
+		{
+			Method:    "POST",
+			Path:      "/v1/malloc",
+			Name:      "malloc",
+			About:     "allocate zero-filled memory",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadWrite,
+			Keyed:     true,
+			CheckWith: "GET /v1/allocations",
+			Receipts:  true,
+			Body: []input.Field{
+				size,
+				{Name: "name", Kind: input.Text, About: "a name for the allocation, which can be used in place of its address"},
+				acks,
+			},
+			Status:   http.StatusCreated,
+			Response: mallocResult{},
+			Codes:    []message.Code{message.OutOfMemory, message.Taken, message.Unsupported},
+			Handler:  web.Handle(decodeMalloc, malloc),
+		},
+		{
+			Method:  "PUT",
+			Path:    "/v1/allocations/{addr}",
+			Name:    "makeBlock",
+			About:   "allocate a block with the name in the path, or return the one that exists",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Keyed:   true,
+			Body:    []input.Field{size, acks},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.OutOfMemory, message.Taken, message.Unsupported},
+			Handler: web.Handle(decodeMalloc, makeBlock),
+		},
+		{
+			Method: "GET",
+			Path:   "/v1/allocations",
+			Name:   "listAllocations",
+			About:  "list allocations in address order, one page at a time",
+			Scope:  web.ScopeFull,
+			Role:   message.ReadOnly,
+			Query: []web.Param{
+				{Name: "from", About: "the address or allocation name to start from"},
+				{Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
+				{Name: "company", About: "only allocations with a block in this company"},
+				{Name: "node", About: "only allocations with a block on this node"},
+				{Name: "state", About: "only allocations in this state: allocated, reserved, part or freeing"},
+			},
+			Status:  http.StatusOK,
+			Handler: web.Listing(web.Handle(decodeFilter, listAllocations)),
+		},
+		{
+			Method:  "GET",
+			Path:    "/v1/allocations/{addr}",
+			Name:    "getAllocation",
+			About:   "show the allocation that contains an address, with its companies and their owners and leaders",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.NotAllocated},
+			Handler: web.Listing(web.Handle(decodeAddress, getAllocation)),
+		},
+		{
+			Method:   "DELETE",
+			Path:     "/v1/allocations/{addr}",
+			Name:     "free",
+			About:    "free the allocation that starts at an address",
+			Scope:    web.ScopeFull,
+			Role:     message.ReadWrite,
+			Keyed:    true,
+			Receipts: true,
+			Status:   http.StatusNoContent,
+			Codes:    []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse},
+			Handler:  web.Handle(decodeFree, free),
+		},
 	}
 }
 
@@ -98,7 +162,9 @@ func decodeMalloc(d *web.Decoder) (in mallocRequest) {
 	}
 	if d.Has("acks") {
 		var err error
-		if in.Acks, err = message.ParseAcks(d.Text("acks")); d.Check(err) && in.Acks != message.AcksAsSet {
+		in.Acks, err = message.ParseAcks(d.Text("acks"))
+		valid := d.Check(err)
+		if valid && in.Acks != message.AcksAsSet {
 			arguments = append(arguments, in.Acks)
 		}
 	}
@@ -115,13 +181,26 @@ func malloc(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (mallocR
 		return mallocResult{}, err
 	}
 	c.W.Header().Set("Location", "/v1/allocations/"+x.Address.String())
-	return mallocResult{x.Address, x.Size, nonNilBlocks(x.Blocks), in.Name, in.Acks}, nil
+	return mallocResult{
+		Address: x.Address,
+		Size:    x.Size,
+		Blocks:  nonNilBlocks(x.Blocks),
+		Name:    in.Name,
+		Acks:    in.Acks,
+	}, nil
 }
 
 func makeBlock(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (makeBlockResult, error) {
 	in.Name = c.Vars[0]
 	x, created, err := h.MakeBlock(ctx, in.size, in.MallocOptions)
-	return makeBlockResult{mallocResult{x.Address, x.Size, nonNilBlocks(x.Blocks), in.Name, x.Acks}, created}, err
+	result := mallocResult{
+		Address: x.Address,
+		Size:    x.Size,
+		Blocks:  nonNilBlocks(x.Blocks),
+		Name:    in.Name,
+		Acks:    x.Acks,
+	}
+	return makeBlockResult{result, created}, err
 }
 
 func decodeAddress(d *web.Decoder) message.Addr { return d.Resolve(d.Vars[0]) }
@@ -158,12 +237,18 @@ func getAllocation(ctx context.Context, c *web.Call, h Heap, a message.Addr) (al
 	if err != nil {
 		return allocationDetails{}, err
 	}
+
 	companies, err := h.Companies(ctx)
 	x.Blocks = nonNilBlocks(x.Blocks)
 	out := allocationDetails{Allocation: x, Companies: []allocationCompany{}}
 	for _, company := range companies {
 		if slices.ContainsFunc(x.Blocks, func(b message.Block) bool { return b.Company == company.ID }) {
-			out.Companies = append(out.Companies, allocationCompany{company.ID, web.NonNil(company.Owners), company.Leader, company.Term})
+			out.Companies = append(out.Companies, allocationCompany{
+				ID:     company.ID,
+				Owners: web.NonNil(company.Owners),
+				Leader: company.Leader,
+				Term:   company.Term,
+			})
 		}
 	}
 	return out, err
@@ -176,13 +261,14 @@ type filter struct {
 	company message.CompanyID
 	node    message.NodeID
 	state   message.State
-	by      struct{ company, node, state bool }
+	by      struct{ company, node, state bool } // which of the three the request has specified
 }
 
 func decodeFilter(d *web.Decoder) (f filter) {
 	f.company = message.CompanyID(d.QueryNumber("company", 0, 1, message.MaxCompany))
 	f.node = message.NodeID(d.QueryNumber("node", 0, 0, message.MaxNodes-1))
-	f.by.company, f.by.node = d.Query.Get("company") != "", d.Query.Get("node") != ""
+	f.by.company = d.Query.Get("company") != ""
+	f.by.node = d.Query.Get("node") != ""
 	if v := d.Query.Get("state"); v != "" {
 		f.by.state = true
 		d.Check(f.state.UnmarshalText([]byte(v)))
@@ -204,8 +290,12 @@ func (f *filter) matches(x *message.Allocation) bool {
 	return slices.ContainsFunc(x.Blocks, func(b message.Block) bool { return f.selects(b.Company, b.Nodes) })
 }
 
+// selects reports whether the filter accepts a block in a company with these owners.
 func (f *filter) selects(company message.CompanyID, owners []message.NodeID) bool {
-	return (!f.by.company || company == f.company) && (!f.by.node || slices.Contains(owners, f.node))
+	if f.by.company && company != f.company {
+		return false
+	}
+	return !f.by.node || slices.Contains(owners, f.node)
 }
 
 // listAllocations returns one page. A company that is down fails only the page on which its allocations would be.
@@ -213,8 +303,12 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 	l := listing.From(ctx)
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
 	out, err := scanAllocations(ctx, h, &f)
+
+	// A full page ends at the last allocation that was scanned. Unreachable companies after that belong to the next page, which
+	// must not skip them.
 	if out.Next != nil || len(out.Allocations) == f.limit {
-		if next := l.EndAt(f.from - 1); next != 0 && (out.Next == nil || next < *out.Next) {
+		next := l.EndAt(f.from - 1)
+		if next != 0 && (out.Next == nil || next < *out.Next) {
 			out.Next = &next
 		}
 	}
@@ -223,8 +317,10 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 
 // scanAllocations fills a page, and advances f.from. It fetches one allocation more than fits, to know whether there is a next page.
 func scanAllocations(ctx context.Context, h Heap, f *filter) (allocationPage, error) {
-	ctx, out := multistep.Begin(ctx), allocationPage{Allocations: []message.Allocation{}}
-	for scanned := 0; ; {
+	ctx = multistep.Begin(ctx)
+	out := allocationPage{Allocations: []message.Allocation{}}
+	scanned := 0
+	for {
 		ask := min(f.limit+1, web.MaxPage)
 		if f.by.company || f.by.node || f.by.state {
 			ask = web.MaxPage
@@ -233,6 +329,7 @@ func scanAllocations(ctx context.Context, h Heap, f *filter) (allocationPage, er
 		if err != nil {
 			return out, err
 		}
+
 		for i := range rows {
 			x := rows[i]
 			if len(out.Allocations) == f.limit || scanned == maxScan {

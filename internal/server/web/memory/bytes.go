@@ -41,18 +41,75 @@ var memoryCodes = []message.Code{message.NotAllocated, message.OutOfBounds, mess
 
 func memoryRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/memory/{addr}", Name: "read", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", Ranged: true,
-			Query:  []web.Param{{Name: "size", About: "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
-			Status: http.StatusOK, ContentType: "application/octet-stream", Codes: memoryCodes, Handler: web.HandleRaw(read)},
-		{Method: "PUT", Path: "/v1/memory/{addr}", Name: "write", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", Keyed: true, Ranged: true,
-			RawBody: true, Status: http.StatusOK, Response: writeResult{}, Codes: memoryCodes, Handler: web.HandleRaw(write)},
-		{Method: "POST", Path: "/v1/memory/{addr}/cas", Name: "compareAndSwap", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", Keyed: true,
-			Body: []input.Field{{Name: "old", Kind: input.Word, Required: true, About: "the expected current value"},
-				{Name: "new", Kind: input.Word, Required: true, About: "the value to write"}},
-			Status: http.StatusOK, Codes: memoryCodes, CheckWith: "GET /v1/memory/{addr}?size=8", Handler: web.Handle(decodeAtomic, compareAndSwap)},
-		{Method: "POST", Path: "/v1/memory/{addr}/add", Name: "fetchAdd", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", Keyed: true,
-			Body:   []input.Field{{Name: "delta", Kind: input.Delta, Required: true, About: "the number to add; it may be negative"}},
-			Status: http.StatusOK, Codes: memoryCodes, CheckWith: "GET /v1/memory/{addr}?size=8", Handler: web.Handle(decodeAtomic, fetchAdd)},
+		{
+			Method: "GET",
+			Path:   "/v1/memory/{addr}",
+			Name:   "read",
+			About:  "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range",
+			Scope:  web.ScopeFull,
+			Role:   message.ReadOnly,
+			Ranged: true,
+			Query: []web.Param{
+				{Name: "size", About: "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"},
+			},
+			Status:      http.StatusOK,
+			ContentType: "application/octet-stream",
+			Codes:       memoryCodes,
+			Handler:     web.HandleRaw(read),
+		},
+		{
+			Method: "PUT",
+			Path:   "/v1/memory/{addr}",
+			Name:   "write",
+			About: "write the request body; each 1 MiB piece is linearizable. " +
+				"A body larger than 1 MiB requires Content-Length. " +
+				"With Content-Range, the write starts at that offset from the address",
+			Scope:    web.ScopeFull,
+			Role:     message.ReadWrite,
+			Keyed:    true,
+			Receipts: true,
+			Ranged:   true,
+			RawBody:  true,
+			Status:   http.StatusOK,
+			Response: writeResult{},
+			Codes:    memoryCodes,
+			Handler:  web.HandleRaw(write),
+		},
+		{
+			Method:    "POST",
+			Path:      "/v1/memory/{addr}/cas",
+			Name:      "compareAndSwap",
+			About:     "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadWrite,
+			Keyed:     true,
+			CheckWith: "GET /v1/memory/{addr}?size=8",
+			Receipts:  true,
+			Body: []input.Field{
+				{Name: "old", Kind: input.Word, Required: true, About: "the expected current value"},
+				{Name: "new", Kind: input.Word, Required: true, About: "the value to write"},
+			},
+			Status:  http.StatusOK,
+			Codes:   memoryCodes,
+			Handler: web.Handle(decodeAtomic, compareAndSwap),
+		},
+		{
+			Method:    "POST",
+			Path:      "/v1/memory/{addr}/add",
+			Name:      "fetchAdd",
+			About:     "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadWrite,
+			Keyed:     true,
+			CheckWith: "GET /v1/memory/{addr}?size=8",
+			Receipts:  true,
+			Body: []input.Field{
+				{Name: "delta", Kind: input.Delta, Required: true, About: "the number to add; it may be negative"},
+			},
+			Status:  http.StatusOK,
+			Codes:   memoryCodes,
+			Handler: web.Handle(decodeAtomic, fetchAdd),
+		},
 	}
 }
 
@@ -63,11 +120,13 @@ func lookUp(c *web.Call, a message.Addr) (message.Allocation, error) {
 	return web.HeapOf[Heap](c).Lookup(ctx, a)
 }
 
+// read serves GET /v1/memory/{addr}.
 func read(c *web.Call) error {
 	a, err := c.ResolveAddress(c.Vars[0])
 	if err != nil {
 		return err
 	}
+
 	var size uint64
 	given := c.Query.Get("size")
 	if given != "" {
@@ -78,14 +137,17 @@ func read(c *web.Call) error {
 			return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
 		}
 	}
+
 	requested := c.RequestedRange()
-	if given != "" && size <= message.MaxData && c.R.Method == http.MethodGet && requested == "" {
-		switch err := readShort(c, a, size); message.CodeOf(err) {
-		case message.OutOfBounds, message.NotAllocated: // the lookup below gives a better error
-		default:
+	isShort := given != "" && size <= message.MaxData
+	if isShort && c.R.Method == http.MethodGet && requested == "" {
+		err := readShort(c, a, size)
+		code := message.CodeOf(err)
+		if code != message.OutOfBounds && code != message.NotAllocated { // for these, the lookup below gives a better error
 			return err
 		}
 	}
+
 	c.Multistep()
 	x, err := lookUp(c, a)
 	if err != nil {
@@ -97,6 +159,7 @@ func read(c *web.Call) error {
 	if err := client.Fits(x, "read", a, size); err != nil {
 		return err
 	}
+
 	if requested != "" {
 		part, whole, err := web.ParseRange(requested, size)
 		if err != nil {
@@ -104,9 +167,11 @@ func read(c *web.Call) error {
 			return err
 		}
 		if !whole {
-			return streamBytes(c, a+message.Addr(part.First), part.Length, fmt.Sprintf("bytes %d-%d/%d", part.First, part.Last(), size))
+			contentRange := fmt.Sprintf("bytes %d-%d/%d", part.First, part.Last(), size)
+			return streamBytes(c, a+message.Addr(part.First), part.Length, contentRange)
 		}
 	}
+
 	if c.R.Method == http.MethodHead {
 		c.SetByteHeaders(size)
 		c.W.WriteHeader(http.StatusOK)
@@ -136,7 +201,9 @@ func streamBytes(c *web.Call, a message.Addr, size uint64, part string) error {
 	if err := c.Reserve(n); err != nil {
 		return err
 	}
-	for buffer := make([]byte, n); size > 0; {
+
+	buffer := make([]byte, n)
+	for size > 0 {
 		piece := buffer[:min(size, uint64(len(buffer)))]
 		if err := readPiece(c, piece, a); err != nil {
 			return err
@@ -151,7 +218,8 @@ func streamBytes(c *web.Call, a message.Addr, size uint64, part string) error {
 		if _, err := c.W.Write(piece); err != nil {
 			return err
 		}
-		a, size = a+message.Addr(len(piece)), size-uint64(len(piece))
+		a += message.Addr(len(piece))
+		size -= uint64(len(piece))
 	}
 	return nil
 }
@@ -167,11 +235,13 @@ func readPiece(c *web.Call, p []byte, a message.Addr) error {
 func write(c *web.Call) error {
 	length := c.R.ContentLength
 	if length == 0 {
-		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.Vars[0]))
+		return message.Errorf(message.InvalidArgument,
+			"cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.Vars[0]))
 	}
 	if length > message.MaxData {
 		c.Multistep()
 	}
+
 	a, x, err := writeTarget(c)
 	if err != nil {
 		return err
@@ -180,6 +250,7 @@ func write(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	if length < 0 {
 		return writeChunked(c, x, a, at, want)
 	}
@@ -195,9 +266,13 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	}
 	if key != "" {
 		ranges := c.R.Header.Values("Content-Range")
-		if a, err = message.ParseAddr(c.Vars[0]); err == nil && len(ranges) == 0 && c.R.ContentLength <= message.MaxData {
-			return a, message.Allocation{Address: a, Size: message.MaxData}, nil // one piece: its company checks that it fits
+		a, err = message.ParseAddr(c.Vars[0])
+		onePiece := len(ranges) == 0 && c.R.ContentLength <= message.MaxData
+		if err == nil && onePiece { // no lookup is needed, because the piece's company checks that it fits
+			return a, message.Allocation{Address: a, Size: message.MaxData}, nil
 		}
+
+		// Bind the key now, so that a retry gets the first attempt's results from the lookups below.
 		prefix, err := c.BodyPrefix()
 		if err == nil {
 			_, err = web.Bind[Heap](c, "lookups", ranges, prefix)
@@ -206,6 +281,7 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 			return 0, x, err
 		}
 	}
+
 	if a, err = c.ResolveAddress(c.Vars[0]); err != nil {
 		return 0, x, err
 	}
@@ -215,7 +291,8 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	return a, x, err
 }
 
-// writeChunked writes a body without a Content-Length. It must fit into one piece, and match any Content-Range.
+// writeChunked writes a body without a Content-Length at a. It must fit into one piece, and have want bytes unless want is -1.
+// begin is the address in the path.
 func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want int64) error {
 	limit := min(c.Config().Limits.Body, message.MaxData)
 	b, err := c.ReceiveAll(c.Upload(), limit)
@@ -226,11 +303,16 @@ func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want
 	case n == 0:
 		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", a)
 	case int64(n) > limit:
-		return &web.StatusError{Status: http.StatusLengthRequired, Code: "length_required", Text: "a body larger than " + message.SizeText(uint64(limit)) + " requires Content-Length, so that its size can be checked before writing; nothing was changed"}
+		return &web.StatusError{
+			Status: http.StatusLengthRequired,
+			Code:   "length_required",
+			Text:   "a body larger than " + message.SizeText(uint64(limit)) + " requires Content-Length, so that its size can be checked before writing; nothing was changed",
+		}
 	}
 	if want >= 0 && int64(n) != want {
 		return lengthMismatch(c.R.Header.Get("Content-Range"), uint64(want), uint64(n))
 	}
+
 	if err := client.Fits(x, "write", a, uint64(n)); err != nil {
 		return err
 	}
@@ -241,7 +323,7 @@ func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want
 	return c.WriteJSON(http.StatusOK, writeResult{a, uint64(n), w.Index, w.WriteBack})
 }
 
-// writeSized writes a body of the given length piece by piece.
+// writeSized writes a body of the given length at a, piece by piece. begin is the address in the path.
 func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
 	body := c.Upload()
 	var done uint64
@@ -250,20 +332,26 @@ func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
 	for done < length {
 		n := int(min(message.MaxData, length-done))
 		body.Resume()
+
 		var err error
-		if p, err = c.Receive(body, p, n); err == nil && len(p) < n {
+		p, err = c.Receive(body, p, n)
+		switch {
+		case err != nil:
+		case len(p) < n:
 			err = web.BodyError(io.ErrUnexpectedEOF)
-		} else if err == nil && done+uint64(n) == length {
+		case done+uint64(n) == length: // the checksums must match before the last piece is written
 			err = body.Verify()
-		}
-		if err == nil {
-			var w client.Written
-			w, err = writePiece(c, p, begin, a+message.Addr(done))
-			all.Index, all.WriteBack = max(all.Index, w.Index), all.WriteBack || w.WriteBack
 		}
 		if err != nil {
 			return partialWriteError(c, err, done, length)
 		}
+
+		written, err := writePiece(c, p, begin, a+message.Addr(done))
+		if err != nil {
+			return partialWriteError(c, err, done, length)
+		}
+		all.Index = max(all.Index, written.Index)
+		all.WriteBack = all.WriteBack || written.WriteBack
 		done += uint64(len(p))
 	}
 	return c.WriteJSON(http.StatusOK, all)
@@ -275,7 +363,12 @@ func partialWriteError(c *web.Call, err error, done, length uint64) error {
 		return err
 	}
 	f := c.Classify(multistep.InterruptedWrite(err, "the rest may be missing"))
-	return &web.StatusError{Status: f.Status, Code: f.Code, Text: fmt.Sprintf("only the first %s of %s were written: %s", message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.Text)}
+	return &web.StatusError{
+		Status: f.Status,
+		Code:   f.Code,
+		Text: fmt.Sprintf("only the first %s of %s were written: %s",
+			message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.Text),
+	}
 }
 
 // writePiece writes one piece. With an Idempotency-Key, each piece is a separate request, identified by its content and its offset
@@ -307,7 +400,8 @@ func decodeAtomic(d *web.Decoder) (in atomicRequest) {
 		arguments[i] = in.operands[i]
 	}
 	d.BindKey(arguments...)
-	if in.address = decodeAddress(d); in.address%8 != 0 {
+	in.address = decodeAddress(d)
+	if in.address%8 != 0 {
 		d.Invalidf("address %s is not aligned: cas and add require a multiple of 8", in.address)
 	}
 	return in
@@ -330,6 +424,7 @@ func writeRange(c *web.Call, x message.Allocation, a message.Addr, length int64)
 	if len(all) == 0 {
 		return a, length, client.Fits(x, "write", a, uint64(max(length, 1)))
 	}
+
 	part, err := web.ParseContentRange(strings.Join(all, ", "))
 	if err == nil {
 		err = client.Fits(x, "write", a, 1)
@@ -337,15 +432,21 @@ func writeRange(c *web.Call, x message.Allocation, a message.Addr, length int64)
 	if err != nil {
 		return 0, 0, err
 	}
+
 	if length >= 0 && uint64(length) != part.Length {
 		return 0, 0, lengthMismatch(all[0], part.Length, uint64(length))
 	}
-	if room := x.Size - uint64(a-x.Address); part.First >= room || part.Length > room-part.First {
-		return 0, 0, message.Errorf(message.OutOfBounds, "%s extends past the end of the allocation: %s is %d bytes long, with %d remaining from %s; nothing was changed", web.FormatHeader("Content-Range", all[0]), x.Address, x.Size, room, a)
+	room := x.Size - uint64(a-x.Address)
+	if part.First >= room || part.Length > room-part.First {
+		return 0, 0, message.Errorf(message.OutOfBounds,
+			"%s extends past the end of the allocation: %s is %d bytes long, with %d remaining from %s; nothing was changed",
+			web.FormatHeader("Content-Range", all[0]), x.Address, x.Size, room, a)
 	}
 	return a + message.Addr(part.First), int64(part.Length), nil
 }
 
 func lengthMismatch(requested string, want, have uint64) error {
-	return message.Errorf(message.InvalidArgument, "%s specifies %d bytes, but the body has %d; nothing was changed", web.FormatHeader("Content-Range", requested), want, have)
+	return message.Errorf(message.InvalidArgument,
+		"%s specifies %d bytes, but the body has %d; nothing was changed",
+		web.FormatHeader("Content-Range", requested), want, have)
 }

@@ -40,15 +40,50 @@ type nameList struct {
 
 func nameRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/names", Name: "listNames", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list allocation names in alphabetical order",
-			Query: []web.Param{{Name: "from", About: "the name to start at, such as the next field of the previous page"},
-				{Name: "limit", About: "the maximum number of names, up to 4096. Without it, the response has all names"}},
-			Status: http.StatusOK, Response: nameList{}, Handler: web.Listing(web.HandleRaw(listNames))},
-		{Method: "PUT", Path: "/v1/names/{name}", Name: "setName", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "name the allocation that starts at an address. The name is removed when the allocation is freed",
-			Body:   []input.Field{{Name: "address", Kind: input.Address, Required: true, About: "the allocation's start address or current name"}},
-			Status: http.StatusOK, Codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, Handler: web.Handle(decodeTarget, setName)},
-		{Method: "DELETE", Path: "/v1/names/{name}", Name: "dropName", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "remove a name without freeing the allocation",
-			Status: http.StatusNoContent, Codes: []message.Code{message.NotAllocated}, Handler: web.HandleAction(dropName)},
+		{
+			Method: "GET",
+			Path:   "/v1/names",
+			Name:   "listNames",
+			About:  "list allocation names in alphabetical order",
+			Scope:  web.ScopeFull,
+			Role:   message.ReadOnly,
+			Query: []web.Param{
+				{Name: "from", About: "the name to start at, such as the next field of the previous page"},
+				{Name: "limit", About: "the maximum number of names, up to 4096. Without it, the response has all names"},
+			},
+			Status:   http.StatusOK,
+			Response: nameList{},
+			Handler:  web.Listing(web.HandleRaw(listNames)),
+		},
+		{
+			Method:       "PUT",
+			Path:         "/v1/names/{name}",
+			Name:         "setName",
+			About:        "name the allocation that starts at an address. The name is removed when the allocation is freed",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Keyed:        true,
+			DirectoryKey: true,
+			Body: []input.Field{
+				{Name: "address", Kind: input.Address, Required: true, About: "the allocation's start address or current name"},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.NotAllocated, message.Taken, message.Unsupported},
+			Handler: web.Handle(decodeTarget, setName),
+		},
+		{
+			Method:       "DELETE",
+			Path:         "/v1/names/{name}",
+			Name:         "dropName",
+			About:        "remove a name without freeing the allocation",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Keyed:        true,
+			DirectoryKey: true,
+			Status:       http.StatusNoContent,
+			Codes:        []message.Code{message.NotAllocated},
+			Handler:      web.HandleAction(dropName),
+		},
 	}
 }
 
@@ -57,13 +92,15 @@ func listNames(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	c.Multistep()
 	page, next, err := namePage(c, c.Query.Get("from"), int(cmp.Or(limit, message.MaxNameBatch)))
 	if err != nil {
 		return err
 	}
 	if limit > 0 || next == "" {
-		return c.WriteJSON(http.StatusOK, nameList{web.NonNil(page), next, listing.From(c.R.Context()).Gaps().Stale})
+		stale := listing.From(c.R.Context()).Gaps().Stale
+		return c.WriteJSON(http.StatusOK, nameList{Names: web.NonNil(page), Next: next, Stale: stale})
 	}
 	return streamNames(c, page, next)
 }
@@ -79,26 +116,35 @@ func namePage(c *web.Call, from string, limit int) ([]message.Name, string, erro
 func streamNames(c *web.Call, page []message.Name, next string) (err error) {
 	c.W.Header().Set("Content-Type", "application/json")
 	c.W.WriteHeader(http.StatusOK)
-	for b, separator := []byte(`{"names":[`), ""; ; b = b[:0] {
+
+	b := []byte(`{"names":[`)
+	separator := ""
+	for {
 		if len(page) > 0 {
 			array := message.JSON(page)
-			b, separator = append(append(b, separator...), array[1:len(array)-1]...), ","
+			b = append(b, separator...)
+			b = append(b, array[1:len(array)-1]...) // without its brackets
+			separator = ","
 		}
 		if next == "" {
-			b = append(b, ']')
-			if stale := listing.From(c.R.Context()).Gaps().Stale; len(stale) > 0 {
-				b = fmt.Appendf(b, `,"stale_companies":%s`, message.JSON(stale))
-			}
-			_, err = c.W.Write(append(b, "}\n"...))
+			break
+		}
+
+		if _, err = c.W.Write(b); err != nil {
 			return err
 		}
-		if _, err = c.W.Write(b); err == nil {
-			page, next, err = namePage(c, next, message.MaxNameBatch)
-		}
-		if err != nil {
+		b = b[:0]
+		if page, next, err = namePage(c, next, message.MaxNameBatch); err != nil {
 			return err
 		}
 	}
+
+	b = append(b, ']')
+	if stale := listing.From(c.R.Context()).Gaps().Stale; len(stale) > 0 {
+		b = fmt.Appendf(b, `,"stale_companies":%s`, message.JSON(stale))
+	}
+	_, err = c.W.Write(append(b, "}\n"...))
+	return err
 }
 
 func decodeTarget(d *web.Decoder) message.Addr {

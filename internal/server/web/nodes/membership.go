@@ -15,15 +15,41 @@ var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
 
 func memberRoutes() []web.Route {
 	return []web.Route{
-		{Method: "POST", Path: "/v1/nodes", Name: "addNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "start a new node, and wait until it has joined. Replicas move to it in the background",
-			Body: []input.Field{{Name: "host", Kind: input.Text, About: "the host on which to start the node (default: a host with a free slot)"},
-				{Name: "zone", Kind: input.Text, About: "the zone of that host (default: its zone in the hostfile)"}},
-			Status: http.StatusCreated, Codes: memberCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeHost, addNode)},
-		{Method: "DELETE", Path: "/v1/nodes/{id}", Name: "removeNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
-			Status: http.StatusOK, Codes: memberCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeNode, removeNode)},
+		{
+			Method:  "POST",
+			Path:    "/v1/nodes",
+			Name:    "addNode",
+			About:   "start a new node, and wait until it has joined. Replicas move to it in the background",
+			Scope:   web.ScopeFull,
+			Role:    message.Admin,
+			Unkeyed: launcherState,
+			Body: []input.Field{
+				{Name: "host", Kind: input.Text, About: "the host on which to start the node (default: a host with a free slot)"},
+				{Name: "zone", Kind: input.Text, About: "the zone of that host (default: its zone in the hostfile)"},
+			},
+			Status:  http.StatusCreated,
+			Codes:   memberCodes,
+			Timeout: web.FileTimeout,
+			Handler: web.Handle(decodeHost, addNode),
+		},
+		{
+			Method: "DELETE",
+			Path:   "/v1/nodes/{id}",
+			Name:   "removeNode",
+			About: "move a node's data to the other nodes, stop the node, and wait until both are done. " +
+				"The removal continues even if the request ends early",
+			Scope:   web.ScopeFull,
+			Role:    message.Admin,
+			Unkeyed: launcherState,
+			Status:  http.StatusOK,
+			Codes:   memberCodes,
+			Timeout: web.FileTimeout,
+			Handler: web.Handle(decodeNode, removeNode),
+		},
 	}
 }
 
+// decodeHost returns the host of a new node, followed by " zone=ZONE" if the request names a zone.
 func decodeHost(d *web.Decoder) string {
 	d.AllowEmptyBody()
 	host := d.Text("host")
@@ -39,7 +65,8 @@ func addNode(ctx context.Context, c *web.Call, _ Heap, host string) (n client.No
 		n, err = c.Config().Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
 		return err
 	})
-	n.Leads, n.Owns = web.NonNil(n.Leads), web.NonNil(n.Owns)
+	n.Leads = web.NonNil(n.Leads)
+	n.Owns = web.NonNil(n.Owns)
 	return n, err
 }
 
@@ -51,6 +78,7 @@ func removeNode(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (r 
 	return r, err
 }
 
+// whileAvailable runs a change of membership, and stops waiting for it if it cannot make progress; see control.WhileAvailable.
 func whileAvailable(ctx context.Context, c *web.Call, id message.NodeID, change func(context.Context) error) error {
 	cluster, _, err := web.ViewOf[Heap](c)
 	if err != nil {

@@ -16,17 +16,60 @@ type monkeyLauncher interface {
 
 func monkeyRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/monkey", Name: "monkey", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show the current or most recent run of the chaos monkey, with a script that replays it",
-			Status: http.StatusOK, Codes: faultCodes, Handler: web.Handle(decodeShowMonkey, controlMonkey)},
-		{Method: "POST", Path: "/v1/monkey", Name: "startMonkey", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "start the chaos monkey, which injects node and link faults at random intervals, heals each one, and never takes down a majority",
-			Body: []input.Field{{Name: "every", Kind: input.Text, About: "the mean interval between the starts of faults (default 30s)"},
-				{Name: "faults", Kind: input.Text, About: "comma-separated fault types: kill, pause, partition, oneway, slow, drop, disk-slow (default: all except disk-slow)"},
-				{Name: "at", Kind: input.Text, About: "the nodes to target: leaders (nodes that lead a company) or backups (all other nodes)"},
+		{
+			Method:  "GET",
+			Path:    "/v1/monkey",
+			Name:    "monkey",
+			About:   "show the current or most recent run of the chaos monkey, with a script that replays it",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Codes:   faultCodes,
+			Handler: web.Handle(decodeShowMonkey, controlMonkey),
+		},
+		{
+			Method: "POST",
+			Path:   "/v1/monkey",
+			Name:   "startMonkey",
+			About: "start the chaos monkey, which injects node and link faults at random intervals, heals each one, " +
+				"and never takes down a majority",
+			Scope:       web.ScopeFull,
+			Role:        message.Admin,
+			Unkeyed:     launcherState,
+			RequestName: "StartChaosMonkeyRequest",
+			Body: []input.Field{
+				{Name: "every", Kind: input.Text, About: "the mean interval between the starts of faults (default 30s)"},
+				{
+					Name: "faults",
+					Kind: input.Text,
+					About: "comma-separated fault types: kill, pause, partition, oneway, slow, drop, disk-slow (default: " +
+						"all except disk-slow)",
+				},
+				{
+					Name:  "at",
+					Kind:  input.Text,
+					About: "the nodes to target: leaders (nodes that lead a company) or backups (all other nodes)",
+				},
 				{Name: "seed", Kind: input.Count, About: "the random seed (default: random)"},
-				{Name: "for", Kind: input.Text, Example: `"5s"`, About: "stop after this duration (default: run until stopped)"}},
-			RequestName: "StartChaosMonkeyRequest", Status: http.StatusCreated, Codes: faultCodes, Handler: web.Handle(decodeStartMonkey, controlMonkey)},
-		{Method: "DELETE", Path: "/v1/monkey", Name: "stopMonkey", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "stop the chaos monkey, and wait until it has healed its faults and compared the replicas",
-			Status: http.StatusOK, Codes: faultCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeStopMonkey, controlMonkey)},
+				{Name: "for", Kind: input.Text, Example: `"5s"`, About: "stop after this duration (default: run until stopped)"},
+			},
+			Status:  http.StatusCreated,
+			Codes:   faultCodes,
+			Handler: web.Handle(decodeStartMonkey, controlMonkey),
+		},
+		{
+			Method:  "DELETE",
+			Path:    "/v1/monkey",
+			Name:    "stopMonkey",
+			About:   "stop the chaos monkey, and wait until it has healed its faults and compared the replicas",
+			Scope:   web.ScopeFull,
+			Role:    message.Admin,
+			Unkeyed: launcherState,
+			Status:  http.StatusOK,
+			Codes:   faultCodes,
+			Timeout: web.FileTimeout,
+			Handler: web.Handle(decodeStopMonkey, controlMonkey),
+		},
 	}
 }
 
@@ -38,14 +81,21 @@ func decodeStopMonkey(*web.Decoder) message.MonkeyRequest {
 
 func decodeStartMonkey(d *web.Decoder) message.MonkeyRequest {
 	d.AllowEmptyBody()
-	return message.MonkeyRequest{Do: message.MonkeyStart, EveryMS: faultDuration(d, "every").Milliseconds(), Faults: d.Text("faults"),
-		At: d.Text("at"), Seed: d.Uint("seed"), ForMS: faultDuration(d, "for").Milliseconds()}
+	return message.MonkeyRequest{
+		Do:      message.MonkeyStart,
+		EveryMS: faultDuration(d, "every").Milliseconds(),
+		Faults:  d.Text("faults"),
+		At:      d.Text("at"),
+		Seed:    d.Uint("seed"),
+		ForMS:   faultDuration(d, "for").Milliseconds(),
+	}
 }
 
 func controlMonkey(ctx context.Context, c *web.Call, _ Heap, q message.MonkeyRequest) (message.Monkey, error) {
 	launcher, ok := c.Config().Control.(monkeyLauncher)
 	if !ok {
-		return message.Monkey{}, message.Errorf(message.Unsupported, "this cluster has no launcher, which the monkey needs to kill and revive nodes; start the cluster with `dmalloc up`")
+		return message.Monkey{}, message.Errorf(message.Unsupported,
+			"this cluster has no launcher, which the monkey needs to kill and revive nodes; start the cluster with `dmalloc up`")
 	}
 	return launcher.Monkey(ctx, q)
 }

@@ -40,16 +40,60 @@ const launcherState = "nodes and faults are managed by the launcher, which has n
 
 func controlRoutes() []web.Route {
 	return []web.Route{
-		{Method: "POST", Path: "/v1/nodes/{id}/kill", Name: "kill", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
+		{
+			Method:      "POST",
+			Path:        "/v1/nodes/{id}/kill",
+			Name:        "kill",
+			About:       "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
+			Scope:       web.ScopeFull,
+			Role:        message.Admin,
+			Unkeyed:     launcherState,
+			RequestName: "KillNodeRequest",
 			Body:        []input.Field{downtimeField, powerField},
-			RequestName: "KillNodeRequest", Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodeKill, stopNode)},
-		{Method: "POST", Path: "/v1/nodes/{id}/revive", Name: "revive", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "restart a node that is down, and wait until it has caught up; not_caught_up lists the companies in which it could not",
-			Status: http.StatusOK, Codes: nodeCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeNode, revive)},
-		{Method: "POST", Path: "/v1/nodes/{id}/pause", Name: "pause", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
+			Status:      http.StatusOK,
+			Codes:       nodeCodes,
+			Handler:     web.Handle(decodeKill, stopNode),
+		},
+		{
+			Method: "POST",
+			Path:   "/v1/nodes/{id}/revive",
+			Name:   "revive",
+			About: "restart a node that is down, and wait until it has caught up; " +
+				"not_caught_up lists the companies in which it could not",
+			Scope:   web.ScopeFull,
+			Role:    message.Admin,
+			Unkeyed: launcherState,
+			Status:  http.StatusOK,
+			Codes:   nodeCodes,
+			Timeout: web.FileTimeout,
+			Handler: web.Handle(decodeNode, revive),
+		},
+		{
+			Method:      "POST",
+			Path:        "/v1/nodes/{id}/pause",
+			Name:        "pause",
+			About:       "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
+			Scope:       web.ScopeFull,
+			Role:        message.Admin,
+			Unkeyed:     launcherState,
+			RequestName: "PauseNodeRequest",
 			Body:        []input.Field{downtimeField},
-			RequestName: "PauseNodeRequest", Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodePause, stopNode)},
-		{Method: "POST", Path: "/v1/nodes/{id}/resume", Name: "resume", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "resume a paused node with SIGCONT",
-			Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodeNode, resume)},
+			Status:      http.StatusOK,
+			Codes:       nodeCodes,
+			Handler:     web.Handle(decodePause, stopNode),
+		},
+		{
+			Method:  "POST",
+			Path:    "/v1/nodes/{id}/resume",
+			Name:    "resume",
+			About:   "resume a paused node with SIGCONT",
+			Scope:   web.ScopeFull,
+			Role:    message.Admin,
+			Unkeyed: launcherState,
+			Status:  http.StatusOK,
+			Codes:   nodeCodes,
+			Handler: web.Handle(decodeNode, resume),
+		},
 	}
 }
 
@@ -67,7 +111,8 @@ func nodeInPath(d *web.Decoder) message.NodeID {
 // requireLauncher refuses the request if the cluster has no launcher.
 func requireLauncher(d *web.Decoder) web.None {
 	if d.Config().Control == nil {
-		d.Check(message.Errorf(message.Unsupported, "this cluster has no launcher, which is required to control node processes; start the cluster with `dmalloc up`"))
+		d.Check(message.Errorf(message.Unsupported,
+			"this cluster has no launcher, which is required to control node processes; start the cluster with `dmalloc up`"))
 	}
 	return web.None{}
 }
@@ -79,9 +124,18 @@ func decodeNode(d *web.Decoder) message.NodeID {
 	return id
 }
 
-var downtimeField = input.Field{Name: "for", Kind: input.Text, Example: `"5s"`, About: "revive or resume the node after this duration, such as 5s (default: never)"}
+var downtimeField = input.Field{
+	Name:    "for",
+	Kind:    input.Text,
+	Example: `"5s"`,
+	About:   "revive or resume the node after this duration, such as 5s (default: never)",
+}
 
-var powerField = input.Field{Name: "power", Kind: input.Bool, About: "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
+var powerField = input.Field{
+	Name:  "power",
+	Kind:  input.Bool,
+	About: "simulate a power failure: writes that the node has not fsynced are dropped or torn",
+}
 
 // failPower is Kill with a simulated power failure.
 func failPower(launcher client.Launcher, ctx context.Context, id message.NodeID) error {
@@ -104,6 +158,7 @@ type stopRequest struct {
 func decodeKill(d *web.Decoder) stopRequest {
 	return decodeStop(d, stopRequest{stop: client.Launcher.Kill})
 }
+
 func decodePause(d *web.Decoder) stopRequest {
 	return decodeStop(d, stopRequest{stop: client.Launcher.Pause})
 }
@@ -122,16 +177,21 @@ func decodeStop(d *web.Decoder, in stopRequest) stopRequest {
 // stopNode takes a node down, schedules its return, and waits for the failover.
 func stopNode(ctx context.Context, c *web.Call, h Heap, in stopRequest) (stopResult, error) {
 	begin := time.Now()
-	after, err := h.Failover(ctx, in.node, func(ctx context.Context) error {
-		if err := in.stop(c.Config().Control, ctx, in.node); err != nil || in.downtime == 0 {
+	takeDown := func(ctx context.Context) error {
+		if err := in.stop(c.Config().Control, ctx, in.node); err != nil {
 			return err
+		}
+		if in.downtime == 0 {
+			return nil
 		}
 		if err := c.Config().Control.Return(ctx, in.node, in.downtime); err != nil {
 			return fmt.Errorf("node %s is down, but its automatic return could not be scheduled: %w", in.node, err)
 		}
 		return nil
-	})
-	return stopResult{nodeResult{in.node, time.Since(begin).Milliseconds()}, after}, err
+	}
+
+	failover, err := h.Failover(ctx, in.node, takeDown)
+	return stopResult{nodeResult{in.node, time.Since(begin).Milliseconds()}, failover}, err
 }
 
 func resume(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (startResult, error) {
@@ -146,8 +206,12 @@ func revive(ctx context.Context, c *web.Call, h Heap, id message.NodeID) (r star
 		return r, err
 	}
 	r.nodeResult = nodeResult{id, time.Since(begin).Milliseconds()}
-	if behind, verdict := control.ConfirmCaughtUp(ctx, h.Status, func(n message.NodeID) bool { return n == id }); len(behind) > 0 {
-		r.NotCaughtUp, r.Why = behind, verdict
+
+	isRevived := func(n message.NodeID) bool { return n == id }
+	behind, verdict := control.ConfirmCaughtUp(ctx, h.Status, isRevived)
+	if len(behind) > 0 {
+		r.NotCaughtUp = behind
+		r.Why = verdict
 	}
 	return r, nil
 }

@@ -17,7 +17,7 @@ func clientFiles() map[string]*pageFile {
 	read := func(name string) []byte { return embedded(client.Source, name) }
 	html := read("list/list.html")
 	list := newPageFile("text/html; charset=utf-8", html)
-	list.inline = sha256.Sum256(inline.FindSubmatch(html)[1])
+	list.inline = sha256.Sum256(inlineScript.FindSubmatch(html)[1])
 	return map[string]*pageFile{
 		"/client.js":      newPageFile("text/javascript; charset=utf-8", clientScript()),
 		"/list":           list,
@@ -26,7 +26,8 @@ func clientFiles() map[string]*pageFile {
 	}
 }
 
-var inline = regexp.MustCompile(`(?s)<script type="module">(.*?)</script>`)
+// inlineScript captures the source of a page's inline script.
+var inlineScript = regexp.MustCompile(`(?s)<script type="module">(.*?)</script>`)
 
 // clientScript bundles the modules into one that exports open.
 func clientScript() []byte {
@@ -40,6 +41,7 @@ func listPolicy(c *web.Call, f *pageFile) string {
 	for _, o := range c.NodeOrigins().Origins {
 		nodes += " " + o + "/v1/"
 	}
-	return "default-src 'none'; script-src 'self' 'sha256-" + base64.StdEncoding.EncodeToString(f.inline[:]) + "'; style-src 'self'; img-src data:; connect-src 'self'" + nodes +
-		"; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+	scriptHash := base64.StdEncoding.EncodeToString(f.inline[:])
+	return "default-src 'none'; script-src 'self' 'sha256-" + scriptHash + "'; style-src 'self'; img-src data:; " +
+		"connect-src 'self'" + nodes + "; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 }

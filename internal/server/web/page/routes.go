@@ -25,21 +25,26 @@ func Feature() web.Feature {
 
 // pagePolicy is the dashboard's Content-Security-Policy. The page may load only its own files. At other addresses it may request only
 // /healthz, to find a live node if its own fails. It cannot be framed, which prevents clickjacking.
-const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self' http://*:*/healthz https://*:*/healthz; " +
+const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; " +
+	"connect-src 'self' http://*:*/healthz https://*:*/healthz; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 //go:embed index.html page.css *.js
 var pageSource embed.FS
 
 // modules are the dashboard's scripts, in dependency order.
-var modules = []string{"state", "dom", "layout", "figure", "companies", "stream", "breaker", "data", "timeline", "replay", "stepper", "raft", "save", "carry", "page"}
+var modules = []string{
+	"state", "dom", "layout", "figure", "companies", "stream", "breaker", "data",
+	"timeline", "replay", "stepper", "raft", "save", "carry", "page",
+}
 
 // pageFile is a file of the page as it is served.
 type pageFile struct {
-	kind          string
-	plain, zipped []byte
-	tag           string
-	inline        [sha256.Size]byte // the hash of its inline script, if it has one
+	contentType string
+	plain       []byte
+	zipped      []byte // plain, compressed with gzip
+	etag        string
+	inline      [sha256.Size]byte // the hash of its inline script, if it has one
 }
 
 // pageFiles returns the static files by path. They are the same for every cluster and reveal nothing about it, so they need no token
@@ -55,13 +60,83 @@ var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 
 func pageRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/", Name: "page", Scope: web.ScopePublic, About: "get the dashboard, a web page for watching the cluster and injecting faults", Status: http.StatusOK, ContentType: "text/html; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
-		{Method: "GET", Path: "/page/page.css", Name: "pageStyle", Scope: web.ScopePublic, About: "get the dashboard's style sheet", Status: http.StatusOK, ContentType: "text/css; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
-		{Method: "GET", Path: "/page/page.js", Name: "pageScript", Scope: web.ScopePublic, About: "get the dashboard's script", Status: http.StatusOK, ContentType: "text/javascript; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
-		{Method: "GET", Path: "/client.js", Name: "client", Scope: web.ScopeShared, About: "get the JavaScript client for documents, which also works offline", Status: http.StatusOK, ContentType: "text/javascript; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
-		{Method: "GET", Path: "/list", Name: "list", Scope: web.ScopePublic, About: "get the shared list, an example application of /client.js", Status: http.StatusOK, ContentType: "text/html; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
-		{Method: "GET", Path: "/list.css", Name: "listStyle", Scope: web.ScopePublic, About: "get the example's style sheet", Status: http.StatusOK, ContentType: "text/css; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
-		{Method: "GET", Path: "/list-worker.js", Name: "listWorker", Scope: web.ScopePublic, About: "get the service worker that lets the example load offline", Status: http.StatusOK, ContentType: "text/javascript; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+		{
+			Method:      "GET",
+			Path:        "/",
+			Name:        "page",
+			About:       "get the dashboard, a web page for watching the cluster and injecting faults",
+			Scope:       web.ScopePublic,
+			Status:      http.StatusOK,
+			ContentType: "text/html; charset=utf-8",
+			Unlimited:   true,
+			Handler:     web.HandleRaw(serveFile),
+		},
+		{
+			Method:      "GET",
+			Path:        "/page/page.css",
+			Name:        "pageStyle",
+			About:       "get the dashboard's style sheet",
+			Scope:       web.ScopePublic,
+			Status:      http.StatusOK,
+			ContentType: "text/css; charset=utf-8",
+			Unlimited:   true,
+			Handler:     web.HandleRaw(serveFile),
+		},
+		{
+			Method:      "GET",
+			Path:        "/page/page.js",
+			Name:        "pageScript",
+			About:       "get the dashboard's script",
+			Scope:       web.ScopePublic,
+			Status:      http.StatusOK,
+			ContentType: "text/javascript; charset=utf-8",
+			Unlimited:   true,
+			Handler:     web.HandleRaw(serveFile),
+		},
+		{
+			Method:      "GET",
+			Path:        "/client.js",
+			Name:        "client",
+			About:       "get the JavaScript client for documents, which also works offline",
+			Scope:       web.ScopeShared,
+			Status:      http.StatusOK,
+			ContentType: "text/javascript; charset=utf-8",
+			Unlimited:   true,
+			Handler:     web.HandleRaw(serveFile),
+		},
+		{
+			Method:      "GET",
+			Path:        "/list",
+			Name:        "list",
+			About:       "get the shared list, an example application of /client.js",
+			Scope:       web.ScopePublic,
+			Status:      http.StatusOK,
+			ContentType: "text/html; charset=utf-8",
+			Unlimited:   true,
+			Handler:     web.HandleRaw(serveFile),
+		},
+		{
+			Method:      "GET",
+			Path:        "/list.css",
+			Name:        "listStyle",
+			About:       "get the example's style sheet",
+			Scope:       web.ScopePublic,
+			Status:      http.StatusOK,
+			ContentType: "text/css; charset=utf-8",
+			Unlimited:   true,
+			Handler:     web.HandleRaw(serveFile),
+		},
+		{
+			Method:      "GET",
+			Path:        "/list-worker.js",
+			Name:        "listWorker",
+			About:       "get the service worker that lets the example load offline",
+			Scope:       web.ScopePublic,
+			Status:      http.StatusOK,
+			ContentType: "text/javascript; charset=utf-8",
+			Unlimited:   true,
+			Handler:     web.HandleRaw(serveFile),
+		},
 	}
 }
 
@@ -75,13 +150,18 @@ func embedded(from embed.FS, name string) []byte {
 	return b
 }
 
-func newPageFile(kind string, b []byte) *pageFile {
+func newPageFile(contentType string, b []byte) *pageFile {
 	sum := sha256.Sum256(b)
 	var zipped bytes.Buffer
 	z := gzip.NewWriter(&zipped)
 	_, _ = z.Write(b) // into memory
 	_ = z.Close()
-	return &pageFile{kind: kind, plain: b, zipped: zipped.Bytes(), tag: `"` + hex.EncodeToString(sum[:16]) + `"`}
+	return &pageFile{
+		contentType: contentType,
+		plain:       b,
+		zipped:      zipped.Bytes(),
+		etag:        `"` + hex.EncodeToString(sum[:16]) + `"`,
+	}
 }
 
 var (
@@ -103,6 +183,7 @@ func bundle(from embed.FS, modules []string) []byte {
 	return all.Bytes()
 }
 
+// serveFile sends the static file at the route's path.
 func serveFile(c *web.Call) error {
 	f := pageFiles()[c.Route.Path]
 	h := c.W.Header()
@@ -115,13 +196,15 @@ func serveFile(c *web.Call) error {
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 	h.Add("Vary", "Accept-Encoding")
-	if ok, err := c.ReadAllowed(web.Resource{Kind: "file", Tags: []string{f.tag}}); !ok {
+
+	if ok, err := c.ReadAllowed(web.Resource{Kind: "file", Tags: []string{f.etag}}); !ok {
 		return err
 	}
+
 	b := f.plain
 	if strings.Contains(c.R.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
 		b = f.zipped
 	}
-	return web.WriteBody(c.W, http.StatusOK, f.kind, b)
+	return web.WriteBody(c.W, http.StatusOK, f.contentType, b)
 }

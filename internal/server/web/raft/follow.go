@@ -16,7 +16,7 @@ import (
 
 const (
 	frameInterval = 100 * time.Millisecond // between two frames, and between two polls of a recorder
-	logsInterval  = 250 * time.Millisecond
+	logsInterval  = 250 * time.Millisecond // between two polls of the logs
 	repeatAfter   = time.Second            // a frame is sent after this time even if nothing has happened
 	sortingDelay  = 300 * time.Millisecond // RAFT2
 	askTimeout    = time.Second
@@ -27,13 +27,13 @@ const (
 type follower struct {
 	heap    Heap
 	company message.CompanyID
-	beganMS float64
+	beganMS float64 // when the stream began; earlier events are dropped
 	tasks   sync.WaitGroup
 
 	mu      sync.Mutex // guards the fields below
 	events  []event
 	logs    []logs // oldest first
-	omitted uint64
+	omitted uint64 // the number of events lost since the last frame
 }
 
 func millis(t time.Time) float64 { return float64(t.UnixMicro()) / 1000 }
@@ -45,11 +45,14 @@ func follow(ctx context.Context, h Heap, company message.CompanyID, election tim
 	defer f.tasks.Wait()
 	defer cancel()
 	f.tasks.Go(func() { f.followLogs(ctx) })
+
 	var sent time.Time
 	for wait.Sleep(ctx, frameInterval) {
-		x := f.take(millis(time.Now().Add(-sortingDelay)))
-		if x.ElectionMS = election.Milliseconds(); len(x.Events) > 0 || x.Logs != nil || x.Omitted > 0 || time.Since(sent) >= repeatAfter {
-			if err := send(x); err != nil {
+		next := f.take(millis(time.Now().Add(-sortingDelay)))
+		next.ElectionMS = election.Milliseconds()
+		hasNews := len(next.Events) > 0 || next.Logs != nil || next.Omitted > 0
+		if hasNews || time.Since(sent) >= repeatAfter {
+			if err := send(next); err != nil {
 				return err
 			}
 			sent = time.Now()
@@ -65,9 +68,12 @@ func (f *follower) take(atMS float64) frame {
 	slices.SortStableFunc(f.events, func(a, b event) int { return cmp.Compare(a.AtMS, b.AtMS) })
 	n, _ := slices.BinarySearchFunc(f.events, atMS, func(e event, at float64) int { return cmp.Compare(e.AtMS, at) })
 	x := frame{AtMS: atMS, Company: f.company, Events: append([]event{}, f.events[:n]...), Omitted: f.omitted}
-	f.events, f.omitted = slices.Delete(f.events, 0, n), 0
+	f.events = slices.Delete(f.events, 0, n)
+	f.omitted = 0
+
 	for len(f.logs) > 0 && f.logs[0].AtMS <= atMS {
-		x.Logs, f.logs = new(f.logs[0]), f.logs[1:]
+		x.Logs = new(f.logs[0]) // the newest report that is due replaces the older ones
+		f.logs = f.logs[1:]
 	}
 	return x
 }
@@ -81,29 +87,40 @@ func (f *follower) followLogs(ctx context.Context) {
 	)
 	for ; ctx.Err() == nil; wait.Sleep(ctx, logsInterval) {
 		begin := time.Now()
+
 		next, err := f.heap.RaftLogs(ctx, f.company, view)
 		if err != nil {
 			continue
 		}
 		view = next
-		now := logs{FromMS: millis(begin), AtMS: millis(time.Now()), Replicas: []replica{}, Held: view.Held(), Pending: view.Pending}
+
+		now := logs{
+			FromMS:   millis(begin),
+			AtMS:     millis(time.Now()),
+			Replicas: []replica{},
+			Held:     view.Held(),
+			Pending:  view.Pending,
+		}
 		for _, r := range view.Replicas {
-			now.Replicas = append(now.Replicas, replica{r.Node, r.Role, r.Term, r.Vote, r.Commit, r.First, r.Last, r.Entries, r.SilentMS, r.State})
+			now.Replicas = append(now.Replicas, replicaOf(r))
 			if owners[r.Node] == nil {
-				own, stop := context.WithCancel(ctx)
+				nodeCtx, stop := context.WithCancel(ctx)
 				owners[r.Node] = stop
-				f.tasks.Go(func() { f.followNode(own, r.Node) })
+				f.tasks.Go(func() { f.followNode(nodeCtx, r.Node) })
 			}
 		}
+
+		// Stop following the nodes that are no longer owners.
 		for n, stop := range owners {
 			if !slices.ContainsFunc(view.Replicas, func(r raftlog.Replica) bool { return r.Node == n }) {
 				stop()
 				delete(owners, n)
 			}
 		}
+
 		// Unchanged logs are repeated too, because a viewer ignores a report that overlaps with events.
-		if !slices.EqualFunc(now.Replicas, last.Replicas, sameState) || now.Held != last.Held || !slices.Equal(now.Pending, last.Pending) ||
-			now.AtMS-last.AtMS >= float64(2*repeatAfter.Milliseconds()) {
+		repeatDue := now.AtMS-last.AtMS >= float64(2*repeatAfter.Milliseconds())
+		if !sameLogs(now, last) || repeatDue {
 			last = now
 			f.mu.Lock()
 			f.logs = append(f.logs[max(0, len(f.logs)-2):], now) // enough to span sortingDelay
@@ -112,6 +129,12 @@ func (f *follower) followLogs(ctx context.Context) {
 	}
 }
 
+// sameLogs reports whether two reports show the same state, whatever their times.
+func sameLogs(a, b logs) bool {
+	return slices.EqualFunc(a.Replicas, b.Replicas, sameState) && a.Held == b.Held && slices.Equal(a.Pending, b.Pending)
+}
+
+// sameState compares two replicas except for SilentMS, which changes with every poll.
 func sameState(a, b replica) bool {
 	a.SilentMS, b.SilentMS = 0, 0
 	return reflect.DeepEqual(a, b)
@@ -124,36 +147,43 @@ func (f *follower) followNode(ctx context.Context, n message.NodeID) {
 		clock  skew
 	)
 	for ctx.Err() == nil {
-		short, cancel := context.WithTimeout(ctx, askTimeout)
-		begin, fresh := time.Now(), cursor == trace.Cursor{}
-		a, err := f.heap.Ask(short, n, cursor.Request(true))
+		askCtx, cancel := context.WithTimeout(ctx, askTimeout)
+		begin := time.Now()
+		firstPoll := cursor == trace.Cursor{}
+		reply, err := f.heap.Ask(askCtx, n, cursor.Request(true))
 		cancel()
-		var b trace.Batch
-		if err == nil && a.Status == message.Done { // otherwise the logs show the node as unreachable
-			if b, err = cursor.Read(a); err == nil {
-				if fresh { // earlier events were recorded for somebody else
-					b.Missed = 0
+
+		var batch trace.Batch
+		if err == nil && reply.Status == message.Done { // otherwise the logs show the node as unreachable
+			batch, err = cursor.Read(reply)
+			if err == nil {
+				if firstPoll { // earlier events were recorded for somebody else
+					batch.Missed = 0
 				}
-				f.add(b, clock.measure(begin, time.Now(), b.NowUS))
+				aheadUS := clock.measure(begin, time.Now(), batch.NowUS)
+				f.add(batch, aheadUS)
 			}
 		}
-		if !b.More {
+		if !batch.More {
 			wait.Sleep(ctx, frameInterval)
 		}
 	}
 }
 
+// add buffers the events of a batch that the stream shows. The clock of their node is aheadUS ahead of this one.
 func (f *follower) add(b trace.Batch, aheadUS int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.omitted += b.Missed
 	for i := range b.Events {
 		e := &b.Events[i]
-		switch x := convert(e, aheadUS); {
-		case !concerns(e, f.company) || x.AtMS < f.beganMS:
-		case len(f.events) < maxBuffered:
+		x := convert(e, aheadUS)
+		if !concerns(e, f.company) || x.AtMS < f.beganMS {
+			continue
+		}
+		if len(f.events) < maxBuffered {
 			f.events = append(f.events, x)
-		default:
+		} else {
 			f.omitted++
 		}
 	}
@@ -165,6 +195,8 @@ type skew struct{ aheadUS int64 }
 // measure returns the estimate after a round trip during which the node's clock read nowUS. The estimate moves only as far as the
 // measurement proves necessary. It therefore stays 0 for a node that shares this clock, whose events then keep their exact order.
 func (s *skew) measure(begin, end time.Time, nowUS int64) int64 {
-	s.aheadUS = min(max(s.aheadUS, nowUS-end.UnixMicro()), nowUS-begin.UnixMicro())
+	atLeast := nowUS - end.UnixMicro()
+	atMost := nowUS - begin.UnixMicro()
+	s.aheadUS = min(max(s.aheadUS, atLeast), atMost)
 	return s.aheadUS
 }

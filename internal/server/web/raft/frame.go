@@ -41,6 +41,21 @@ type replica struct {
 	State    string          `json:"state,omitempty"`
 }
 
+func replicaOf(r raftlog.Replica) replica {
+	return replica{
+		Node:     r.Node,
+		Role:     r.Role,
+		Term:     r.Term,
+		Vote:     r.Vote,
+		Commit:   r.Commit,
+		First:    r.First,
+		Last:     r.Last,
+		Entries:  r.Entries,
+		SilentMS: r.SilentMS,
+		State:    r.State,
+	}
+}
+
 // event is a trace.Event, whose kinds say which fields apply.
 type event struct {
 	AtMS     float64         `json:"at_ms"`
@@ -78,21 +93,36 @@ func concerns(e *trace.Event, company message.CompanyID) bool {
 
 // convert returns the event for e, whose node's clock is aheadUS ahead of this one.
 func convert(e *trace.Event, aheadUS int64) event {
-	x := event{AtMS: float64(e.US-aheadUS) / 1000, Node: e.Node, Kind: string(e.Kind), Way: ways[e.Way], Term: e.Term, Index: e.Index, Count: e.Count,
-		Commit: e.Commit, Rejected: e.Rejected, Other: e.Other, ID: e.ID, Detail: e.Detail}
+	x := event{
+		AtMS:     float64(e.US-aheadUS) / 1000,
+		Node:     e.Node,
+		Kind:     string(e.Kind),
+		Way:      ways[e.Way],
+		Term:     e.Term,
+		Index:    e.Index,
+		Count:    e.Count,
+		Commit:   e.Commit,
+		Rejected: e.Rejected,
+		Other:    e.Other,
+		ID:       e.ID,
+		Detail:   e.Detail,
+	}
 	if e.Way != trace.Local && e.From != trace.Shell {
 		x.From = new(e.From)
 	}
 	if e.Way != trace.Local && e.To != trace.Shell {
 		x.To = new(e.To)
 	}
+
 	switch e.Kind {
 	case trace.Sync:
 		x.Replaced = e.Last
 	case trace.Request:
 		x.Detail = e.Op.String()
 	case trace.Reply:
-		if x.Detail, x.Rejected = "OK", e.Status != message.Done; x.Rejected {
+		x.Detail = "OK"
+		x.Rejected = e.Status != message.Done
+		if x.Rejected {
 			x.Detail = strings.ReplaceAll(e.Status.String(), "_", " ")
 		}
 	}

@@ -12,15 +12,27 @@ import (
 )
 
 func stepRoute() web.Route {
-	return web.Route{Method: "POST", Path: "/v1/raft/step", Name: "stepRaft", Scope: web.ScopeFull, Role: message.Admin,
-		Unkeyed: "the messages of a hold are in the nodes' memory, not in a replicated log",
-		About:   "deliver or drop a pending message of a company that is under the fault `raft hold`, or end the timer of one of its replicas",
-		Query:   []web.Param{web.ViewParam},
-		Body: []input.Field{{Name: "company", Kind: input.Count, Required: true, Example: "1", About: "the company's id"},
+	return web.Route{
+		Method: "POST",
+		Path:   "/v1/raft/step",
+		Name:   "stepRaft",
+		About: "deliver or drop a pending message of a company that is under the fault `raft hold`, " +
+			"or end the timer of one of its replicas",
+		Scope:       web.ScopeFull,
+		Role:        message.Admin,
+		Unkeyed:     "the messages of a hold are in the nodes' memory, not in a replicated log",
+		Query:       []web.Param{web.ViewParam},
+		RequestName: "StepRaftRequest",
+		Body: []input.Field{
+			{Name: "company", Kind: input.Count, Required: true, Example: "1", About: "the company's id"},
 			{Name: "action", Kind: input.Text, Required: true, Example: `"deliver"`, About: "deliver, drop or timeout"},
 			{Name: "id", Kind: input.Count, About: "the message to deliver or drop; deliver takes the oldest by default"},
-			{Name: "node", Kind: input.Count, About: "the node whose timer ends"}},
-		RequestName: "StepRaftRequest", Status: http.StatusOK, Codes: []message.Code{message.Missing}, Handler: web.Handle(decodeStep, step)}
+			{Name: "node", Kind: input.Count, About: "the node whose timer ends"},
+		},
+		Status:  http.StatusOK,
+		Codes:   []message.Code{message.Missing},
+		Handler: web.Handle(decodeStep, step),
+	}
 }
 
 type stepRequest struct {
@@ -35,17 +47,21 @@ type stepResult struct {
 }
 
 func decodeStep(d *web.Decoder) stepRequest {
-	in := stepRequest{message.CompanyID(min(d.Uint("company"), message.MaxCompany+1)),
-		stepping.Action{Do: d.Text("action"), Node: message.NodeID(min(d.Uint("node"), message.MaxNodes))}}
+	// The caps keep a huge number from wrapping around to a valid id.
+	company := message.CompanyID(min(d.Uint("company"), message.MaxCompany+1))
+	action := d.Text("action")
+	node := message.NodeID(min(d.Uint("node"), message.MaxNodes))
+	in := stepRequest{company, stepping.Action{Do: action, Node: node}}
 	if d.Has("id") {
 		in.action.IDs = []uint64{d.Uint("id")}
 	}
-	switch do := in.action.Do; {
-	case do != stepping.Deliver && do != stepping.Drop && do != stepping.Timeout:
-		d.Invalidf("invalid action %s: expected deliver, drop or timeout", message.Quote(do))
-	case do == stepping.Drop && !d.Has("id"):
+
+	switch {
+	case action != stepping.Deliver && action != stepping.Drop && action != stepping.Timeout:
+		d.Invalidf("invalid action %s: expected deliver, drop or timeout", message.Quote(action))
+	case action == stepping.Drop && !d.Has("id"):
 		d.Invalidf("the action drop needs the field id")
-	case do == stepping.Timeout && !d.Has("node"):
+	case action == stepping.Timeout && !d.Has("node"):
 		d.Invalidf("the action timeout needs the field node")
 	}
 	return in

@@ -21,17 +21,42 @@ func Feature() web.Feature {
 	return web.Feature{
 		Routes: receiptRoutes(),
 		PathParams: map[string]web.PathParam{
-			"{receipt}": {Schema: jsonschema.Schema{"type": "string", "pattern": "^[0-9]+-[0-9]+-[0-9]+$"}, About: "the value of the Receipt header in the response to a change, such as 1-0-17"},
+			"{receipt}": {
+				Schema: jsonschema.Schema{"type": "string", "pattern": "^[0-9]+-[0-9]+-[0-9]+$"},
+				About:  "the value of the Receipt header in the response to a change, such as 1-0-17",
+			},
 		},
 	}
 }
 
 func receiptRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/receipts/{receipt}", Name: "receipt", Scope: web.ScopeFull, Role: message.ReadOnly, About: "get the receipt for a change as a c2sp.org/tlog-proof file, which `dmalloc verify` can check offline. To obtain a receipt id, send the change with the header Receipt: yes and read the Receipt header of the response",
-			Status: http.StatusOK, ContentType: "text/plain; charset=utf-8", Codes: []message.Code{message.Missing}, Handler: web.Handle(decodeReceiptID, getReceipt)},
-		{Method: "GET", Path: "/v1/keys", Name: "keys", Scope: web.ScopeFull, Role: message.ReadOnly, About: "get the public keys that nodes use to sign receipts, as a file for `dmalloc verify --keys`",
-			Status: http.StatusOK, ContentType: "text/plain; charset=utf-8", Codes: []message.Code{message.Unsupported}, Handler: web.HandleSimple(getKeys)},
+		{
+			Method: "GET",
+			Path:   "/v1/receipts/{receipt}",
+			Name:   "receipt",
+			About: "get the receipt for a change as a c2sp.org/tlog-proof file, which `dmalloc verify` can check offline. " +
+				"To obtain a receipt id, send the change with the header Receipt: " +
+				"yes and read the Receipt header of the response",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadOnly,
+			Status:      http.StatusOK,
+			ContentType: "text/plain; charset=utf-8",
+			Codes:       []message.Code{message.Missing},
+			Handler:     web.Handle(decodeReceiptID, getReceipt),
+		},
+		{
+			Method:      "GET",
+			Path:        "/v1/keys",
+			Name:        "keys",
+			About:       "get the public keys that nodes use to sign receipts, as a file for `dmalloc verify --keys`",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadOnly,
+			Status:      http.StatusOK,
+			ContentType: "text/plain; charset=utf-8",
+			Codes:       []message.Code{message.Unsupported},
+			Handler:     web.HandleSimple(getKeys),
+		},
 	}
 }
 

@@ -56,8 +56,11 @@ func Feature() web.Feature {
 			"ByzantineNode.evidence": jsonschema.Ref("JSONValue"),
 		},
 		Schemas: map[string]jsonschema.Schema{
-			"RegisterTag": jsonschema.Object(jsonschema.Schema{"ts": jsonschema.Unsigned, "op": jsonschema.Unsigned,
-				"writer": jsonschema.WithKeyword(jsonschema.String, "pattern", "^[0-9a-f]{32}$")}, "ts", "writer", "op"),
+			"RegisterTag": jsonschema.Object(jsonschema.Schema{
+				"ts":     jsonschema.Unsigned,
+				"op":     jsonschema.Unsigned,
+				"writer": jsonschema.WithKeyword(jsonschema.String, "pattern", "^[0-9a-f]{32}$"),
+			}, "ts", "writer", "op"),
 		},
 	}
 }
@@ -110,25 +113,101 @@ var registerCodes = []message.Code{message.NotWritten}
 
 func registerRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/read/{addr}", Name: "readRegister", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read a register's value and tag. A value that is not valid UTF-8 is returned in data, encoded as base64",
-			Status: http.StatusOK, Codes: registerCodes, Handler: web.Handle(decodeRegister, readRegister)},
-		{Method: "POST", Path: "/write", Name: "writeRegister", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, RegisterKey: true, About: "write a register (linearizable)", MaxBody: web.MaxEscapedBody,
-			Body: []input.Field{{Name: "addr", Kind: input.Word, Required: true, About: "the register's number"},
+		{
+			Method:  "GET",
+			Path:    "/read/{addr}",
+			Name:    "readRegister",
+			About:   "read a register's value and tag. A value that is not valid UTF-8 is returned in data, encoded as base64",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Codes:   registerCodes,
+			Handler: web.Handle(decodeRegister, readRegister),
+		},
+		{
+			Method:       "POST",
+			Path:         "/write",
+			Name:         "writeRegister",
+			About:        "write a register (linearizable)",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Keyed:        true,
+			DirectoryKey: true,
+			RegisterKey:  true,
+			MaxBody:      web.MaxEscapedBody,
+			Body: []input.Field{
+				{Name: "addr", Kind: input.Word, Required: true, About: "the register's number"},
 				{Name: "value", Kind: input.Text, Example: `"text"`, About: "the value as UTF-8 text, up to 1 MiB"},
-				{Name: "data", Kind: input.Base64, About: "the value as base64; use this instead of value for binary data"}},
-			Status: http.StatusOK, Handler: web.Handle(decodeWrite, writeRegister)},
-		{Method: "GET", Path: "/registers/{addr}", Name: "storedRegister", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show this node's local copy of a register",
-			Status: http.StatusOK, Codes: registerCodes, Handler: web.Handle(decodeRegister, storedRegister)},
-		{Method: "GET", Path: "/v1/registers", Name: "listRegisters", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the registers stored on one node in numerical order, one page at a time",
-			Query:  []web.Param{{Name: "from", About: "the register number to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"}, {Name: "node", About: "the node whose registers to list (default: the node that receives the request)"}},
-			Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode}, Handler: web.Handle(decodeList, listRegisters)},
-		{Method: "GET", Path: "/v1/registers/{addr}/place", Name: "registerPlace", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show which nodes store a register",
-			Status: http.StatusOK, Handler: web.Handle(decodeRegister, getPlacement)},
-		{Method: "GET", Path: "/v1/register-members", Name: "registerMembers", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the nodes that store registers",
-			Status: http.StatusOK, Handler: web.HandleSimple(getMembers)},
-		{Method: "PUT", Path: "/v1/register-members", Name: "spreadRegisters", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "move all registers to exactly these nodes, and wait until the move is complete",
-			Body:        []input.Field{{Name: "nodes", Kind: input.NodeIDs, Required: true, About: "the nodes that should store the registers"}},
-			RequestName: "SetRegisterMembersRequest", Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode}, Timeout: web.FileTimeout, Handler: web.Handle(decodeMembers, setMembers)},
+				{Name: "data", Kind: input.Base64, About: "the value as base64; use this instead of value for binary data"},
+			},
+			Status:  http.StatusOK,
+			Handler: web.Handle(decodeWrite, writeRegister),
+		},
+		{
+			Method:  "GET",
+			Path:    "/registers/{addr}",
+			Name:    "storedRegister",
+			About:   "show this node's local copy of a register",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Codes:   registerCodes,
+			Handler: web.Handle(decodeRegister, storedRegister),
+		},
+		{
+			Method: "GET",
+			Path:   "/v1/registers",
+			Name:   "listRegisters",
+			About:  "list the registers stored on one node in numerical order, one page at a time",
+			Scope:  web.ScopeFull,
+			Role:   message.ReadOnly,
+			Query: []web.Param{
+				{Name: "from", About: "the register number to start from"},
+				{Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
+				{Name: "node", About: "the node whose registers to list (default: the node that receives the request)"},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.NoSuchNode},
+			Handler: web.Handle(decodeList, listRegisters),
+		},
+		{
+			Method:  "GET",
+			Path:    "/v1/registers/{addr}/place",
+			Name:    "registerPlace",
+			About:   "show which nodes store a register",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.Handle(decodeRegister, getPlacement),
+		},
+		{
+			Method:  "GET",
+			Path:    "/v1/register-members",
+			Name:    "registerMembers",
+			About:   "list the nodes that store registers",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.HandleSimple(getMembers),
+		},
+		{
+			Method:       "PUT",
+			Path:         "/v1/register-members",
+			Name:         "spreadRegisters",
+			About:        "move all registers to exactly these nodes, and wait until the move is complete",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			RequestName:  "SetRegisterMembersRequest",
+			Body: []input.Field{
+				{Name: "nodes", Kind: input.NodeIDs, Required: true, About: "the nodes that should store the registers"},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.NoSuchNode},
+			Timeout: web.FileTimeout,
+			Handler: web.Handle(decodeMembers, setMembers),
+		},
 	}
 }
 
@@ -171,7 +250,7 @@ func encodedSize(value []byte, isText bool) int {
 	}
 	for _, b := range value {
 		if b < ' ' || b == '<' || b == '>' || b == '&' {
-			n += 5
+			n += 5 // encoding/json writes up to six bytes for it, such as \u003c
 		}
 	}
 	return n
@@ -188,8 +267,14 @@ func decodeWrite(d *web.Decoder) client.Register {
 		in.Value = web.DecodeField(d, "data", (*input.Field).Bytes)
 	}
 	if len(in.Value) > message.MaxData {
-		d.Check(&web.StatusError{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Text: fmt.Sprintf("the value is %s, but the limit for a register is %s; use the heap for larger values", message.SizeText(uint64(len(in.Value))), message.SizeText(message.MaxData))})
+		d.Check(&web.StatusError{
+			Status: http.StatusRequestEntityTooLarge,
+			Code:   "too_large",
+			Text: fmt.Sprintf("the value is %s, but the limit for a register is %s; use the heap for larger values",
+				message.SizeText(uint64(len(in.Value))), message.SizeText(message.MaxData)),
+		})
 	}
+
 	var sum [sha256.Size]byte
 	if key, _ := d.IdempotencyKey(); key != "" { // BindKey reports an invalid key
 		sum = sha256.Sum256(in.Value)
@@ -200,7 +285,7 @@ func decodeWrite(d *web.Decoder) client.Register {
 
 func writeRegister(ctx context.Context, _ *web.Call, h Heap, in client.Register) (registerWriteResult, error) {
 	tag, err := h.WriteRegister(ctx, in.Address, in.Value)
-	return registerWriteResult{in.Address, tag, in.Address}, err
+	return registerWriteResult{Address: in.Address, Tag: tag, Text: in.Address}, err
 }
 
 func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (register, error) {
@@ -209,7 +294,8 @@ func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (r
 		return describeRegister(c, got)
 	}
 	if message.CodeOf(err) == message.NotWritten {
-		if place, other := h.RegisterPlace(ctx, address); other == nil { // otherwise err is still correct, only less helpful
+		// If the replicas are unknown, err is still correct, only less helpful.
+		if place, placeErr := h.RegisterPlace(ctx, address); placeErr == nil {
 			err = message.Errorf(message.NotWritten, "%s", explainAbsence(c, place))
 		}
 	}
@@ -221,6 +307,7 @@ func explainAbsence(c *web.Call, place client.RegisterPlace) string {
 	replicas := slices.Concat(place.Nodes, place.Next)
 	slices.Sort(replicas)
 	replicas = slices.Compact(replicas)
+
 	why := "it is not a replica; the replicas are on"
 	if slices.Contains(replicas, c.Config().Node) {
 		why = "it is a replica, but has not received a value; the replicas are on"
@@ -253,6 +340,7 @@ func listRegisters(ctx context.Context, _ *web.Call, h Heap, in listRequest) (re
 	for _, r := range rows[:min(in.limit, uint64(len(rows)))] {
 		out.Registers = append(out.Registers, registerRow{r, r.Address})
 	}
+
 	switch n := uint64(len(rows)); {
 	case n > in.limit:
 		out.Next = &rows[in.limit].Address
@@ -285,6 +373,8 @@ func setMembers(ctx context.Context, c *web.Call, h Heap, nodes []message.NodeID
 	if err != nil {
 		return moveResult{}, err
 	}
+
+	// A retry with the same Idempotency-Key reports the duration of the first attempt.
 	took, err := web.Pin(ctx, c, "duration", func() (int64, error) { return time.Since(begin).Milliseconds(), nil })
 	return moveResult{nodes, took}, err
 }

@@ -30,7 +30,10 @@ func Feature() web.Feature {
 	return web.Feature{
 		Routes: snapshotRoutes(),
 		PathParams: map[string]web.PathParam{
-			"{id}": {Schema: jsonschema.Schema{"type": "string"}, About: "a prefix of a snapshot's id, or last for the most recent snapshot"},
+			"{id}": {
+				Schema: jsonschema.Schema{"type": "string"},
+				About:  "a prefix of a snapshot's id, or last for the most recent snapshot",
+			},
 		},
 		TypeNames: map[string]string{
 			"snapshots.Status":         "Snapshot",

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"time"
 
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
@@ -46,6 +45,7 @@ func (w fileWriter) begin() {
 	w.c.W.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%.8s.snap"`, w.id))
 }
 
+// saveSnapshot sends a snapshot as a file.
 func saveSnapshot(c *web.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -54,11 +54,13 @@ func saveSnapshot(c *web.Call) error {
 		return err
 	}
 	since := c.Query.Get("since")
+
 	if c.R.Method == http.MethodHead {
 		fileWriter{c, id}.begin()
 		c.W.WriteHeader(http.StatusOK)
 		return nil
 	}
+
 	if err := c.Reserve(message.MaxData); err != nil {
 		return err
 	}
@@ -66,6 +68,7 @@ func saveSnapshot(c *web.Call) error {
 	return err
 }
 
+// loadSnapshot adds the file in the body to the cluster's snapshots.
 func loadSnapshot(c *web.Call) error {
 	body := &web.FileReader{Upload: c.Upload()}
 	start, err := c.ReceiveAll(body.Upload, web.ProgressBytes-1)
@@ -75,6 +78,7 @@ func loadSnapshot(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	heap, err := web.Bind[Heap](c)
 	if err != nil {
 		return err
@@ -87,9 +91,18 @@ func loadSnapshot(c *web.Call) error {
 		return body.Err
 	case message.CodeOf(err) == message.Corrupt: // the uploaded file is corrupt, not the node's data
 		return &web.StatusError{Status: http.StatusBadRequest, Code: message.Corrupt.String(), Text: err.Error()}
-	}
-	if err != nil {
+	case err != nil:
 		return err
 	}
-	return c.WriteJSON(http.StatusCreated, loadedSnapshot{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Companies, x.Known, x.Registers})
+
+	return c.WriteJSON(http.StatusCreated, loadedSnapshot{
+		ID:          x.ID,
+		Taken:       formatTime(x.TakenMS),
+		Note:        x.Note,
+		Allocations: x.Allocations,
+		Size:        x.Size,
+		Companies:   x.Companies,
+		Known:       x.Known,
+		Registers:   x.Registers,
+	})
 }

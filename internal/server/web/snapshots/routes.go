@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strconv"
 	"time"
 
 	"dmalloc/client"
@@ -43,34 +42,165 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 
 func snapshotRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/snapshots", Name: "listSnapshots", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the heap snapshots, in the order taken or loaded, with the number of copies of each. size counts only allocations; total_size, absent if unknown, also counts tables, documents and registers. copies is -1 if it is unknown, and alone is an estimate if alone_unknown is set",
-			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listSnapshots))},
-		{Method: "POST", Path: "/v1/snapshots", Name: "snap", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "take a point-in-time snapshot of the whole heap",
-			Body:        []input.Field{{Name: "note", Kind: input.Text, Example: `"before the upgrade"`, About: "a description, up to 200 bytes"}},
-			RequestName: "CreateSnapshotRequest", Status: http.StatusCreated, Codes: snapshotCodes[1:], Timeout: web.FileTimeout, Handler: web.Handle(decodeNote, takeSnapshot)},
-		{Method: "PUT", Path: "/v1/snapshot-schedule", Name: "scheduleSnapshots", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
-			Body: []input.Field{{Name: "every_ms", Kind: input.Count, Required: true, Example: "3600000", About: "the interval between snapshots in milliseconds; 0 disables the schedule"},
+		{
+			Method: "GET",
+			Path:   "/v1/snapshots",
+			Name:   "listSnapshots",
+			About: "list the heap snapshots, in the order taken or loaded, with the number of copies of each. " +
+				"size counts only allocations; total_size, absent if unknown, also counts tables, " +
+				"documents and registers. copies is -1 if it is unknown, and alone is an estimate if alone_unknown is set",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.Listing(web.HandleSimple(listSnapshots)),
+		},
+		{
+			Method:       "POST",
+			Path:         "/v1/snapshots",
+			Name:         "snap",
+			About:        "take a point-in-time snapshot of the whole heap",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			RequestName:  "CreateSnapshotRequest",
+			Body: []input.Field{
+				{Name: "note", Kind: input.Text, Example: `"before the upgrade"`, About: "a description, up to 200 bytes"},
+			},
+			Status:  http.StatusCreated,
+			Codes:   []message.Code{message.OutOfMemory, message.Lost, message.InUse},
+			Timeout: web.FileTimeout,
+			Handler: web.Handle(decodeNote, takeSnapshot),
+		},
+		{
+			Method:       "PUT",
+			Path:         "/v1/snapshot-schedule",
+			Name:         "scheduleSnapshots",
+			About:        "schedule automatic snapshots; the oldest automatic snapshots are deleted",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			Body: []input.Field{
+				{
+					Name:     "every_ms",
+					Kind:     input.Count,
+					Required: true,
+					Example:  "3600000",
+					About:    "the interval between snapshots in milliseconds; 0 disables the schedule",
+				},
 				{Name: "keep", Kind: input.Count, Required: true, Example: "24", About: "the number of automatic snapshots to keep"},
-				{Name: "to", Kind: input.Text, About: "an absolute path: every node also writes the snapshots as files into this directory on its own host"}},
-			Status: http.StatusOK, Codes: []message.Code{message.Unsupported}, Handler: web.Handle(decodeSchedule, setSchedule)},
-		{Method: "GET", Path: "/v1/snapshots/{id}", Name: "getSnapshot", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show one snapshot",
-			Status: http.StatusOK, Codes: snapshotCodes[:1], Handler: web.HandleSimple(getSnapshot)},
-		{Method: "DELETE", Path: "/v1/snapshots/{id}", Name: "dropSnapshot", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "delete a snapshot",
-			Status: http.StatusNoContent, Codes: snapshotCodes[:1], Handler: web.HandleAction(dropSnapshot)},
-		{Method: "GET", Path: "/v1/snapshots/{id}/memory/{addr}", Name: "readSnapshot", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", Ranged: true,
-			Query:  []web.Param{{Name: "size", About: "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
-			Status: http.StatusOK, ContentType: "application/octet-stream", Codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, Timeout: web.FileTimeout, Handler: web.HandleRaw(readSnapshot)},
-		{Method: "GET", Path: "/v1/snapshots/{id}/file", Name: "saveSnapshot", Scope: web.ScopeFull, Role: message.ReadOnly, About: "download a snapshot as a file that another cluster can load",
-			Query:  []web.Param{{Name: "since", About: "create an incremental file that omits the data in this base snapshot; it can be loaded only by a cluster that has the base"}},
-			Status: http.StatusOK, ContentType: "application/octet-stream", Codes: snapshotCodes[:1], Timeout: web.FileTimeout, Handler: web.HandleRaw(saveSnapshot)},
-		{Method: "POST", Path: "/v1/snapshots/file", Name: "loadSnapshot", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "upload a snapshot file and add it to the cluster's snapshots", RawBody: true, MaxBody: maxFile,
-			Status: http.StatusCreated, Response: loadedSnapshot{}, Codes: snapshotCodes, Timeout: web.FileTimeout, Handler: web.HandleRaw(loadSnapshot)},
-		{Method: "POST", Path: "/v1/snapshots/{id}/restore", Name: "restoreSnapshot", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
-			Status: http.StatusOK, Codes: snapshotCodes, Timeout: web.FileTimeout, Handler: web.Handle(web.NoBody, restore)},
+				{
+					Name:  "to",
+					Kind:  input.Text,
+					About: "an absolute path: every node also writes the snapshots as files into this directory on its own host",
+				},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Unsupported},
+			Handler: web.Handle(decodeSchedule, setSchedule),
+		},
+		{
+			Method:  "GET",
+			Path:    "/v1/snapshots/{id}",
+			Name:    "getSnapshot",
+			About:   "show one snapshot",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Missing},
+			Handler: web.HandleSimple(getSnapshot),
+		},
+		{
+			Method:       "DELETE",
+			Path:         "/v1/snapshots/{id}",
+			Name:         "dropSnapshot",
+			About:        "delete a snapshot",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			Status:       http.StatusNoContent,
+			Codes:        []message.Code{message.Missing},
+			Handler:      web.HandleAction(dropSnapshot),
+		},
+		{
+			Method: "GET",
+			Path:   "/v1/snapshots/{id}/memory/{addr}",
+			Name:   "readSnapshot",
+			About:  "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range",
+			Scope:  web.ScopeFull,
+			Role:   message.ReadOnly,
+			Ranged: true,
+			Query: []web.Param{
+				{Name: "size", About: "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"},
+			},
+			Status:      http.StatusOK,
+			ContentType: "application/octet-stream",
+			Codes:       []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds},
+			Timeout:     web.FileTimeout,
+			Handler:     web.HandleRaw(readSnapshot),
+		},
+		{
+			Method: "GET",
+			Path:   "/v1/snapshots/{id}/file",
+			Name:   "saveSnapshot",
+			About:  "download a snapshot as a file that another cluster can load",
+			Scope:  web.ScopeFull,
+			Role:   message.ReadOnly,
+			Query: []web.Param{
+				{
+					Name: "since",
+					About: "create an incremental file that omits the data in this base snapshot; " +
+						"it can be loaded only by a cluster that has the base",
+				},
+			},
+			Status:      http.StatusOK,
+			ContentType: "application/octet-stream",
+			Codes:       []message.Code{message.Missing},
+			Timeout:     web.FileTimeout,
+			Handler:     web.HandleRaw(saveSnapshot),
+		},
+		{
+			Method:       "POST",
+			Path:         "/v1/snapshots/file",
+			Name:         "loadSnapshot",
+			About:        "upload a snapshot file and add it to the cluster's snapshots",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			RawBody:      true,
+			MaxBody:      maxFile,
+			Status:       http.StatusCreated,
+			Response:     loadedSnapshot{},
+			Codes:        snapshotCodes,
+			Timeout:      web.FileTimeout,
+			Handler:      web.HandleRaw(loadSnapshot),
+		},
+		{
+			Method: "POST",
+			Path:   "/v1/snapshots/{id}/restore",
+			Name:   "restoreSnapshot",
+			About: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, " +
+				"so the restore can be undone",
+			Scope:        web.ScopeFull,
+			Role:         message.Admin,
+			Keyed:        true,
+			DirectoryKey: true,
+			Status:       http.StatusOK,
+			Codes:        snapshotCodes,
+			Timeout:      web.FileTimeout,
+			Handler:      web.Handle(web.NoBody, restore),
+		},
 	}
 }
 
+// milliseconds converts microseconds, and rounds up.
 func milliseconds(us int64) int64 { return (us + 999) / 1000 }
+
+// formatTime formats a Unix time in milliseconds as RFC 3339, in UTC.
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
 func listSnapshots(ctx context.Context, _ *web.Call, h Heap) (snapshotList, error) {
 	all, err := h.KeptSnapshots(ctx)
@@ -91,7 +221,17 @@ func decodeNote(d *web.Decoder) string {
 
 func takeSnapshot(ctx context.Context, _ *web.Call, h Heap, note string) (snapshotResult, error) {
 	x, err := h.Snap(ctx, note)
-	return snapshotResult{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers}, err
+	return snapshotResult{
+		ID:          x.ID,
+		Taken:       formatTime(x.TakenMS),
+		Note:        x.Note,
+		Allocations: x.Allocations,
+		Size:        x.Size,
+		New:         x.Added,
+		Companies:   x.Companies,
+		WaitedMS:    milliseconds(x.WaitedUS),
+		Registers:   x.Registers,
+	}, err
 }
 
 // snapshotID resolves the snapshot in the path, which is a prefix of an id or "last".
@@ -140,7 +280,13 @@ func restore(ctx context.Context, c *web.Call, h Heap, _ web.None) (restoreResul
 }
 
 func decodeSchedule(d *web.Decoder) message.Schedule {
-	s := message.Schedule{EveryMS: int64(min(d.Uint("every_ms"), 1<<53)), Keep: int(min(d.Uint("keep"), 1<<20)), To: d.Text("to")}
+	// The caps keep huge numbers from becoming negative in the conversions.
+	s := message.Schedule{
+		EveryMS: int64(min(d.Uint("every_ms"), 1<<53)),
+		Keep:    int(min(d.Uint("keep"), 1<<20)),
+		To:      d.Text("to"),
+	}
+
 	arguments := []any{s.EveryMS, s.Keep}
 	if s.To != "" { // otherwise the idempotency key stays as older programs derive it
 		arguments = append(arguments, s.To)
@@ -162,7 +308,9 @@ func openAt(ctx context.Context, c *web.Call) (p *client.Past, a message.Addr, e
 	if p, err = web.HeapOf[Heap](c).Past(ctx, id); err != nil {
 		return nil, 0, err
 	}
-	if a, err = p.Named(c.Vars[1]); a != 0 || err != nil {
+
+	a, err = p.Named(c.Vars[1])
+	if a != 0 || err != nil {
 		return p, a, err
 	}
 	a, err = message.ParseAddr(c.Vars[1])
@@ -184,45 +332,55 @@ func readSnapshot(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	size := x.Size - uint64(a-x.Address)
 	if given := c.Query.Get("size"); given != "" {
-		if size, err = message.ParseSize(given); err == nil && size == 0 {
-			err = message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
-		}
-		if err != nil {
+		if size, err = message.ParseSize(given); err != nil {
 			return err
+		}
+		if size == 0 {
+			return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
 		}
 	}
 	if err := client.Fits(x, "read", a, size); err != nil {
 		return err
 	}
-	part := web.ByteRange{First: 0, Length: size}
-	requested := c.RequestedRange()
-	if requested != "" {
-		var whole bool
-		if part, whole, err = web.ParseRange(requested, size); err != nil {
+
+	if requested := c.RequestedRange(); requested != "" {
+		part, whole, err := web.ParseRange(requested, size)
+		if err != nil {
 			c.W.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
 			return err
 		}
-		if whole {
-			part, requested = web.ByteRange{First: 0, Length: size}, ""
+		if !whole {
+			contentRange := fmt.Sprintf("bytes %d-%d/%d", part.First, part.Last(), size)
+			return sendBytes(c, past, a+message.Addr(part.First), part.Length, contentRange)
 		}
 	}
-	if err := c.Reserve(int(min(part.Length, message.MaxData))); err != nil {
+	return sendBytes(c, past, a, size, "")
+}
+
+// sendBytes sends size bytes of a snapshot, piece by piece. It delays the header until the first piece is read, because that may
+// fail. contentRange is the Content-Range of a partial response, or "".
+func sendBytes(c *web.Call, past *client.Past, a message.Addr, size uint64, contentRange string) error {
+	pieceSize := min(size, message.MaxData)
+	if err := c.Reserve(int(pieceSize)); err != nil {
 		return err
 	}
-	p := make([]byte, min(part.Length, message.MaxData))
-	for done := uint64(0); done < part.Length; done += uint64(len(p)) {
-		p = p[:min(uint64(len(p)), part.Length-done)]
+
+	piece := make([]byte, pieceSize)
+	for done := uint64(0); done < size; done += uint64(len(piece)) {
+		piece = piece[:min(pieceSize, size-done)]
 		if c.R.Method != http.MethodHead {
-			if err := past.ReadAt(p, a+message.Addr(part.First+done)); err != nil {
+			if err := past.ReadAt(piece, a+message.Addr(done)); err != nil {
 				return err
 			}
 		}
+
 		if done == 0 {
-			c.SetByteHeaders(part.Length)
-			if requested != "" {
-				c.W.Header().Set("Content-Range", "bytes "+strconv.FormatUint(part.First, 10)+"-"+strconv.FormatUint(part.Last(), 10)+"/"+strconv.FormatUint(size, 10))
+			c.SetByteHeaders(size)
+			if contentRange != "" {
+				c.W.Header().Set("Content-Range", contentRange)
 				c.W.WriteHeader(http.StatusPartialContent)
 			}
 		}
@@ -230,7 +388,7 @@ func readSnapshot(c *web.Call) error {
 			c.W.WriteHeader(http.StatusOK)
 			return nil
 		}
-		if _, err := c.W.Write(p); err != nil {
+		if _, err := c.W.Write(piece); err != nil {
 			return err
 		}
 	}

@@ -47,7 +47,9 @@ func Feature() web.Feature {
 			"picture.Event":        "TimelineEvent",
 			"message.Layout":       "MemoryLayout",
 		},
-		Gauges: map[string]func() float64{"dmalloc_http_picture_viewers": func() float64 { return float64(p.cluster.open() + p.node.open()) }},
+		Gauges: map[string]func() float64{
+			"dmalloc_http_picture_viewers": func() float64 { return float64(p.cluster.open() + p.node.open()) },
+		},
 		Close: func() {
 			p.cluster.close()
 			p.node.close()

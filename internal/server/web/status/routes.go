@@ -17,14 +17,61 @@ type nodeList struct {
 func statusRoutes(p *broadcasters) []web.Route {
 	view := []web.Param{web.ViewParam}
 	return []web.Route{
-		{Method: "GET", Path: "/v1/nodes", Name: "listNodes", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the nodes and their states",
-			Status: http.StatusOK, Handler: web.HandleSimple(listNodes)},
-		{Method: "GET", Path: "/v1/status", Name: "clusterStatus", Scope: web.ScopeFull, Role: message.ReadOnly, About: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
-			Query: view, Status: http.StatusOK, Unlimited: true, Handler: web.HandleSimple(clusterStatus)},
-		{Method: "GET", Path: "/v1/picture", Name: "picture", Scope: web.ScopeFull, Role: message.ReadOnly, About: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
-			Query: view, Status: http.StatusOK, Unlimited: true, Handler: web.HandleSimple(getPicture)},
-		{Method: "GET", Path: "/v1/picture/watch", Name: "watchPicture", Scope: web.ScopeFull, Role: message.ReadOnly, About: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
-			Query: view, Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Busy}, Timeout: web.MaxStreamTimeout, Unlimited: true, Events: &pictureStreamSchema, MaxStreams: maxViewers, Handler: web.HandleRaw(p.watchPicture)},
+		{
+			Method:  "GET",
+			Path:    "/v1/nodes",
+			Name:    "listNodes",
+			About:   "list the nodes and their states",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.HandleSimple(listNodes),
+		},
+		{
+			Method:    "GET",
+			Path:      "/v1/status",
+			Name:      "clusterStatus",
+			About:     "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadOnly,
+			Query:     view,
+			Status:    http.StatusOK,
+			Unlimited: true,
+			Handler:   web.HandleSimple(clusterStatus),
+		},
+		{
+			Method: "GET",
+			Path:   "/v1/picture",
+			Name:   "picture",
+			About: "get the cluster view that the web page draws: verdict, nodes, companies, links, " +
+				"faults and recent events. This works without a quorum",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadOnly,
+			Query:     view,
+			Status:    http.StatusOK,
+			Unlimited: true,
+			Handler:   web.HandleSimple(getPicture),
+		},
+		{
+			Method: "GET",
+			Path:   "/v1/picture/watch",
+			Name:   "watchPicture",
+			About: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, " +
+				"then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, " +
+				"companies and events are merged by id. A new state event follows any gap. " +
+				"If timeout is set, the stream ends after that time",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadOnly,
+			Query:       view,
+			Status:      http.StatusOK,
+			ContentType: web.EventStream,
+			Events:      &pictureStreamSchema,
+			Codes:       []message.Code{message.Busy},
+			Timeout:     web.MaxStreamTimeout,
+			Unlimited:   true,
+			MaxStreams:  maxViewers,
+			Handler:     web.HandleRaw(p.watchPicture),
+		},
 	}
 }
 
@@ -32,7 +79,8 @@ func listNodes(ctx context.Context, _ *web.Call, h Heap) (nodeList, error) {
 	all, err := h.Nodes(ctx)
 	all = web.NonNil(all)
 	for i := range all {
-		all[i].Leads, all[i].Owns = web.NonNil(all[i].Leads), web.NonNil(all[i].Owns)
+		all[i].Leads = web.NonNil(all[i].Leads)
+		all[i].Owns = web.NonNil(all[i].Owns)
 	}
 	return nodeList{all}, err
 }

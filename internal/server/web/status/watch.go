@@ -26,7 +26,7 @@ const (
 // broadcasters has a broadcaster for each view.
 type broadcasters struct{ cluster, node broadcaster }
 
-// broadcaster has one goroutine watch the cluster for all viewers of one view on this node, while there are any.
+// broadcaster serves all viewers of one view on this node. While there are any, a single goroutine watches the cluster for them.
 //
 //	join (the first) ──▶ watch: WatchPicture ▶ publish ▶ event ─┬──▶ viewer
 //	                                          encoded once      └──▶ viewer
@@ -63,6 +63,7 @@ func (p *broadcaster) join(h Heap, report func(error, []byte)) (*watch, error) {
 	if p.closed {
 		return nil, message.Errorf(message.Unavailable, "this node is shutting down; try another node")
 	}
+
 	w := p.current
 	if w == nil || w.ctx.Err() != nil {
 		w = &watch{id: p.last, next: make(chan struct{})}
@@ -70,6 +71,7 @@ func (p *broadcaster) join(h Heap, report func(error, []byte)) (*watch, error) {
 		p.current = w
 		p.running.Go(func() { p.run(w, h, report) })
 	}
+
 	if w.idle != nil {
 		w.idle.Stop()
 		w.idle = nil
@@ -79,11 +81,13 @@ func (p *broadcaster) join(h Heap, report func(error, []byte)) (*watch, error) {
 	return w, nil
 }
 
+// leave removes a viewer. After the last one, the watch ends unless another joins within watchLinger.
 func (p *broadcaster) leave(w *watch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.viewers--
-	if w.viewers--; w.viewers > 0 || p.closed {
+	w.viewers--
+	if w.viewers > 0 || p.closed {
 		return
 	}
 	w.idle = time.AfterFunc(watchLinger, func() {
@@ -110,6 +114,7 @@ func (p *broadcaster) run(w *watch, h Heap, report func(error, []byte)) {
 			report(fmt.Errorf("panic: %v", cause), debug.Stack())
 		}
 	}()
+
 	err := h.WatchPicture(w.ctx, func(now client.Picture) {
 		if err := w.publish(now); err != nil {
 			report(err, nil)
@@ -151,9 +156,12 @@ func (w *watch) publish(now client.Picture) error {
 		}
 		change = event("change", w.id+1, b)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.latest, w.started, w.fullState = now, true, nil
+	w.latest = now
+	w.started = true
+	w.fullState = nil
 	w.id++
 	if change != nil {
 		if len(w.changes) == maxChanges {
@@ -174,6 +182,7 @@ func (w *watch) since(seen uint64) (events [][]byte, id uint64, next <-chan stru
 	missed := w.id - seen
 	switch {
 	case !w.started || missed == 0:
+		// There is nothing new.
 	case seen > 0 && missed <= uint64(len(w.changes)):
 		events = append(events, w.changes[len(w.changes)-int(missed):]...)
 	default:
@@ -203,20 +212,25 @@ func (b *broadcasters) watchPicture(c *web.Call) error {
 	if own {
 		p = &b.node
 	}
+
 	if c.R.Method == http.MethodHead {
 		c.W.Header().Set("Content-Type", web.EventStream)
 		c.W.WriteHeader(http.StatusOK)
 		return nil
 	}
 	if !c.BecomeStream() {
-		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", maxViewers)
+		return message.Errorf(message.Busy,
+			"this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture",
+			maxViewers)
 	}
+
 	ctx := c.R.Context()
 	if c.Query.Get("timeout") != "" {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 	}
+
 	w, err := p.join(h, c.Config().Report)
 	if err != nil {
 		return err
@@ -227,6 +241,7 @@ func (b *broadcasters) watchPicture(c *web.Call) error {
 		return err
 	}
 	defer s.End()
+
 	var seen uint64
 	for {
 		events, id, next, err := w.since(seen)
@@ -239,6 +254,7 @@ func (b *broadcasters) watchPicture(c *web.Call) error {
 			}
 			seen = id
 		}
+
 		select {
 		case <-next:
 		case <-s.Alarm:

@@ -19,18 +19,23 @@ type Heap interface {
 	MakeTable(ctx context.Context, t message.Table) (message.Table, error)
 	DropTable(ctx context.Context, name string) error
 	Tables(ctx context.Context) ([]message.Table, error)
+
 	// TableLoad stores a value that it reads in its file format. The key is empty in a content-addressed table.
 	TableLoad(ctx context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error)
-	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
+	TableLoadTTL(
+		ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration,
+	) (client.TableRow, error)
 	// TableSend calls begin before it writes the value.
 	TableSend(ctx context.Context, table, key string, begin func(client.TableRow), w io.Writer) (client.TableRow, error)
 	TableRemove(ctx context.Context, table, key string, ifVersion uint64) error
 	TableIncrement(ctx context.Context, table, key string, delta int64, ttl time.Duration) (client.TableCounter, error)
 	TableExpire(ctx context.Context, table, key string, ifVersion uint64, ttl time.Duration) error
 	TablePersist(ctx context.Context, table, key string, ifVersion uint64) error
+
 	TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error)
 	TableCount(ctx context.Context, table, prefix string) (uint64, error)
 	TableRemovePrefix(ctx context.Context, table, prefix string) (removed uint64, err error)
+
 	WatchKeys(ctx context.Context, table string, o client.WatchOptions) (TableWatch, error)
 	ExportTable(ctx context.Context, name string, w io.Writer, o client.ExportOptions) (client.Exported, error)
 	ImportTable(ctx context.Context, name string, r io.Reader, o client.ImportOptions) (client.Imported, error)
@@ -41,7 +46,10 @@ func Feature() web.Feature {
 	return web.Feature{
 		Routes: slices.Concat(tableRoutes(), updateRoutes(), transferRoutes()),
 		PathParams: map[string]web.PathParam{
-			"{key}": {Schema: jsonschema.Schema{"type": "string", "minLength": 1}, About: "a key as listed by GET /v1/tables/{name}, such as alice, or op,3 for a key with several columns"},
+			"{key}": {
+				Schema: jsonschema.Schema{"type": "string", "minLength": 1},
+				About:  "a key as listed by GET /v1/tables/{name}, such as alice, or op,3 for a key with several columns",
+			},
 		},
 		TypeNames: map[string]string{
 			"message.Table":       "Table",
@@ -65,9 +73,12 @@ func Feature() web.Feature {
 			"TableDetails.types":      jsonschema.Array(jsonschema.Ref("TableValueType")),
 		},
 		Schemas: map[string]jsonschema.Schema{
-			"TableValueType":  {"description": `the type of a table's values, such as "int" or {"balance":"int","note":"text?"}`},
-			"KeyRemovedEvent": jsonschema.Object(jsonschema.Schema{"key": jsonschema.String, "version": jsonschema.Unsigned}, "key", "version"),
-			"EmptyEvent":      jsonschema.Object(jsonschema.Schema{}),
+			"TableValueType": {"description": `the type of a table's values, such as "int" or {"balance":"int","note":"text?"}`},
+			"KeyRemovedEvent": jsonschema.Object(jsonschema.Schema{
+				"key":     jsonschema.String,
+				"version": jsonschema.Unsigned,
+			}, "key", "version"),
+			"EmptyEvent": jsonschema.Object(jsonschema.Schema{}),
 		},
 	}
 }

@@ -32,21 +32,37 @@ func listParams() []web.Param {
 		{Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
 		{Name: "values", About: "true adds each key's value. A page then ends before its values exceed 4 MiB"},
 		{Name: "count", About: "true returns the number of keys in the field \"count\", instead of the keys"},
-		watchParam, watchKeyParam,
+		watchParam,
+		watchKeyParam,
 	}
 }
 
 // removePrefixRoute is not a parameter of DELETE /v1/tables/{name}, because forgetting the parameter would delete the table.
 func removePrefixRoute() web.Route {
-	return web.Route{Method: "POST", Path: "/v1/tables/{name}/remove", Name: "removePrefix", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true,
-		About:  "delete the keys that begin with a prefix, which must not be empty. It is not atomic: after a failure, send the request again",
-		Body:   []input.Field{{Name: "prefix", Kind: input.Text, Required: true, About: prefixAbout}},
-		Status: http.StatusOK, Codes: tableCodes, Timeout: web.MaxTimeout, Long: true, Handler: web.Handle(decodePrefix, removePrefix)}
+	return web.Route{
+		Method: "POST",
+		Path:   "/v1/tables/{name}/remove",
+		Name:   "removePrefix",
+		About: "delete the keys that begin with a prefix, which must not be empty. " +
+			"It is not atomic: after a failure, send the request again",
+		Scope:        web.ScopeFull,
+		Role:         message.ReadWrite,
+		Destructive:  true,
+		Keyed:        true,
+		DirectoryKey: true,
+		Body:         []input.Field{{Name: "prefix", Kind: input.Text, Required: true, About: prefixAbout}},
+		Status:       http.StatusOK,
+		Codes:        tableCodes,
+		Timeout:      web.MaxTimeout,
+		Long:         true,
+		Handler:      web.Handle(decodePrefix, removePrefix),
+	}
 }
 
 var errDropWithPrefix = message.Errorf(message.InvalidArgument, `DELETE /v1/tables/{name} deletes a whole table and takes no prefix; nothing was changed; `+
 	`to delete the keys that have a prefix, send POST /v1/tables/{name}/remove with a body such as {"prefix":"user/"}`)
 
+// listKeys sends a page of keys or, with count=true, their number.
 func listKeys(c *web.Call) error {
 	counting, err := c.Boolean("count")
 	if err != nil {
@@ -56,13 +72,17 @@ func listKeys(c *web.Call) error {
 	if q.Values, err = c.Boolean("values"); err != nil {
 		return err
 	}
-	if counting && (q.Values || q.From != "" || q.End != "" || c.Query.Get("limit") != "") {
-		return message.Errorf(message.InvalidArgument, "count=true cannot be combined with values, from, end or limit; it counts all keys that have the prefix")
-	}
+
 	if counting {
+		hasPageOptions := q.Values || q.From != "" || q.End != "" || c.Query.Get("limit") != ""
+		if hasPageOptions {
+			return message.Errorf(message.InvalidArgument,
+				"count=true cannot be combined with values, from, end or limit; it counts all keys that have the prefix")
+		}
 		return countKeys(c, q.Prefix)
 	}
-	limit, err := c.Number("limit", 100, 1, 1000)
+
+	limit, err := c.Number("limit", web.DefaultPage, 1, web.MaxPage)
 	if err != nil {
 		return err
 	}
@@ -78,13 +98,17 @@ func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
+	// A page may use an eighth of the memory for transfers, so that it leaves enough for other requests.
+	maxPageBytes := (c.Config().Limits.Transfers << 20) / 8
 	for i, row := range rows {
-		if i > 0 && need+len(row.Value) > c.Config().Limits.Transfers<<20/8 { // one page must leave memory for other requests
+		if i > 0 && need+len(row.Value) > maxPageBytes {
 			rows, next = rows[:i], row.Key
 			break
 		}
 		need += len(row.Value)
 	}
+
 	if !c.TryReserve(need) {
 		return need, nil
 	}
@@ -117,5 +141,7 @@ func explainNoTable(err error, name string, byContent bool) error {
 	if byContent {
 		definition = `{"keys":"content","type":"bytes"}`
 	}
-	return message.Errorf(message.Missing, "table %s does not exist; create it with PUT /v1/tables/%s and a body such as %s, or list the tables with GET /v1/tables", message.Quote(name), name, definition)
+	return message.Errorf(message.Missing,
+		"table %s does not exist; create it with PUT /v1/tables/%s and a body such as %s, or list the tables with GET /v1/tables",
+		message.Quote(name), name, definition)
 }

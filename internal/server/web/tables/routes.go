@@ -31,27 +31,145 @@ var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOf
 
 func tableRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/tables", Name: "listTables", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the key-value tables",
-			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listTables))},
-		{Method: "PUT", Path: "/v1/tables/{name}", Name: "makeTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "create a table, or extend its value type with optional fields",
-			Body: []input.Field{{Name: "keys", Kind: input.Text, Required: true, Example: `"text"`, About: "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"},
-				{Name: "type", Kind: input.Any, Required: true, Example: `"any"`, About: "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
-			RequestName: "CreateTableRequest", Status: http.StatusOK, Codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeTable, makeTable)},
-		{Method: "GET", Path: "/v1/tables/{name}", Name: "listKeys", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the keys of a table in order, one page at a time, count them, or watch them",
-			Query:  listParams(),
-			Status: http.StatusOK, Response: tablePage{}, Codes: tableCodes, Events: &tableStreamSchema, Handler: web.HandleRaw(listOrWatchKeys)},
+		{
+			Method:  "GET",
+			Path:    "/v1/tables",
+			Name:    "listTables",
+			About:   "list the key-value tables",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadOnly,
+			Status:  http.StatusOK,
+			Handler: web.Listing(web.HandleSimple(listTables)),
+		},
+		{
+			Method:       "PUT",
+			Path:         "/v1/tables/{name}",
+			Name:         "makeTable",
+			About:        "create a table, or extend its value type with optional fields",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Keyed:        true,
+			DirectoryKey: true,
+			RequestName:  "CreateTableRequest",
+			Body: []input.Field{
+				{
+					Name:     "keys",
+					Kind:     input.Text,
+					Required: true,
+					Example:  `"text"`,
+					About: "the key type: text, int, bytes, several columns such as name:text,revision:int, " +
+						"or content (the SHA-256 of the value)",
+				},
+				{
+					Name:     "type",
+					Kind:     input.Any,
+					Required: true,
+					Example:  `"any"`,
+					About:    "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}",
+				},
+			},
+			Status:  http.StatusOK,
+			Codes:   []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported},
+			Handler: web.Handle(decodeTable, makeTable),
+		},
+		{
+			Method:   "GET",
+			Path:     "/v1/tables/{name}",
+			Name:     "listKeys",
+			About:    "list the keys of a table in order, one page at a time, count them, or watch them",
+			Scope:    web.ScopeFull,
+			Role:     message.ReadOnly,
+			Query:    listParams(),
+			Status:   http.StatusOK,
+			Response: tablePage{},
+			Events:   &tableStreamSchema,
+			Codes:    tableCodes,
+			Handler:  web.HandleRaw(listOrWatchKeys),
+		},
 		removePrefixRoute(),
-		{Method: "POST", Path: "/v1/tables/{name}", Name: "putContent", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", RawBody: true, MaxBody: client.MaxContentSize,
-			RequestName: "JSONValue", Status: http.StatusCreated, Response: client.TableRow{}, Codes: valueCodes, Timeout: web.FileTimeout, Handler: web.HandleRaw(putValue)},
-		{Method: "DELETE", Path: "/v1/tables/{name}", Name: "dropTable", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "delete a table and all its keys",
-			Rejects: map[string]error{"prefix": errDropWithPrefix}, Status: http.StatusNoContent, Codes: tableCodes[:1], Timeout: web.MaxTimeout, Long: true, Handler: web.HandleAction(dropTable)},
-		{Method: "GET", Path: "/v1/tables/{name}/{key}", Name: "getValue", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", Versioned: true,
-			Status: http.StatusOK, ContentType: "*/*", Codes: valueCodes[:2], Timeout: web.FileTimeout, ResponseName: "JSONValue", Handler: web.HandleRaw(getValue)},
-		{Method: "PUT", Path: "/v1/tables/{name}/{key}", Name: "putValue", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", Versioned: true, RawBody: true, MaxBody: client.MaxContentSize,
+		{
+			Method: "POST",
+			Path:   "/v1/tables/{name}",
+			Name:   "putContent",
+			About: "store a value in a content-addressed table and return its key. " +
+				"The body is raw bytes if the table's value type is bytes, and JSON otherwise",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			RawBody:     true,
+			MaxBody:     client.MaxContentSize,
+			RequestName: "JSONValue",
+			Status:      http.StatusCreated,
+			Response:    client.TableRow{},
+			Codes:       valueCodes,
+			Timeout:     web.FileTimeout,
+			Handler:     web.HandleRaw(putValue),
+		},
+		{
+			Method:       "DELETE",
+			Path:         "/v1/tables/{name}",
+			Name:         "dropTable",
+			About:        "delete a table and all its keys",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Destructive:  true,
+			Keyed:        true,
+			DirectoryKey: true,
+			Rejects:      map[string]error{"prefix": errDropWithPrefix},
+			Status:       http.StatusNoContent,
+			Codes:        []message.Code{message.Missing},
+			Timeout:      web.MaxTimeout,
+			Long:         true,
+			Handler:      web.HandleAction(dropTable),
+		},
+		{
+			Method: "GET",
+			Path:   "/v1/tables/{name}/{key}",
+			Name:   "getValue",
+			About: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. " +
+				"The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadOnly,
+			Versioned:    true,
+			Status:       http.StatusOK,
+			ContentType:  "*/*",
+			ResponseName: "JSONValue",
+			Codes:        []message.Code{message.Missing, message.Conflict},
+			Timeout:      web.FileTimeout,
+			Handler:      web.HandleRaw(getValue),
+		},
+		{
+			Method: "PUT",
+			Path:   "/v1/tables/{name}/{key}",
+			Name:   "putValue",
+			About: "set a key to the value in the body. With If-Match, the key must still have that version; " +
+				"with If-None-Match: *, it must not exist",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			Versioned:   true,
 			Query:       []web.Param{{Name: "ttl", About: input.TTLAbout}},
-			RequestName: "JSONValue", Status: http.StatusOK, Response: client.TableRow{}, Codes: append([]message.Code{message.Unsupported}, valueCodes...), Handler: web.HandleRaw(putValue)},
-		{Method: "DELETE", Path: "/v1/tables/{name}/{key}", Name: "removeKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "delete a key. With If-Match, the key must still have that version", Versioned: true,
-			Status: http.StatusNoContent, Codes: valueCodes[:2], Handler: web.Handle(decodeRemove, removeKey)},
+			RawBody:     true,
+			MaxBody:     client.MaxContentSize,
+			RequestName: "JSONValue",
+			Status:      http.StatusOK,
+			Response:    client.TableRow{},
+			Codes:       append([]message.Code{message.Unsupported}, valueCodes...),
+			Handler:     web.HandleRaw(putValue),
+		},
+		{
+			Method:    "DELETE",
+			Path:      "/v1/tables/{name}/{key}",
+			Name:      "removeKey",
+			About:     "delete a key. With If-Match, the key must still have that version",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadWrite,
+			Keyed:     true,
+			Versioned: true,
+			Status:    http.StatusNoContent,
+			Codes:     []message.Code{message.Missing, message.Conflict},
+			Handler:   web.Handle(decodeRemove, removeKey),
+		},
 	}
 }
 
@@ -76,13 +194,14 @@ func makeTable(ctx context.Context, _ *web.Call, h Heap, t message.Table) (messa
 
 func dropTable(ctx context.Context, c *web.Call, h Heap) error { return h.DropTable(ctx, c.Vars[0]) }
 
-// The ETag of a value is its version.
+// etag returns the ETag of a value, which is its version in quotes.
 func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
 
 // versionOfTag is the inverse of etag. It returns web.ImpossibleVersion for a tag that no value has.
 func versionOfTag(tag string) uint64 {
 	version, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
-	if err != nil || version == client.NoVersion || version >= client.ExistingVersion || etag(version) != tag {
+	reserved := version == client.NoVersion || version >= client.ExistingVersion // the client gives these other meanings
+	if err != nil || reserved || etag(version) != tag {
 		return web.ImpossibleVersion
 	}
 	return version
@@ -107,31 +226,42 @@ func getValue(c *web.Call) error {
 func sendValue(c *web.Call) (need int, err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	var row client.TableRow
-	var refused error
-	send := true
-	_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], func(found client.TableRow) {
-		if row = found; row.LeftMS != 0 {
+
+	var (
+		row       client.TableRow
+		refused   error  // from the preconditions
+		wantsBody = true // false once the response is known to have no body
+	)
+	begin := func(found client.TableRow) {
+		row = found
+		if row.LeftMS != 0 {
 			c.W.Header().Set(timeLeftHeader, strconv.FormatUint(row.LeftMS, 10))
 		}
-		send, refused = c.ReadAllowed(valueResource(row))
-	}, writerFunc(func(p []byte) (int, error) {
-		if send && c.W.Status == 0 {
-			if c.R.Method != http.MethodHead && !c.TryReserve(len(p)) { // no later piece is larger
+		wantsBody, refused = c.ReadAllowed(valueResource(row))
+	}
+	write := func(p []byte) (int, error) {
+		if !wantsBody {
+			return 0, errSkipValue
+		}
+		if c.W.Status == 0 { // the first piece; no later one is larger
+			if c.R.Method != http.MethodHead && !c.TryReserve(len(p)) {
 				need = len(p)
 				return 0, errSkipValue
 			}
 			beginValue(c, row, len(p))
 		}
-		if send = send && c.R.Method != http.MethodHead; !send {
+		if c.R.Method == http.MethodHead {
+			wantsBody = false
 			return 0, errSkipValue
 		}
 		return c.W.Write(p)
-	}))
+	}
+
+	_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], begin, writerFunc(write))
 	switch {
-	case !send:
+	case !wantsBody:
 		return 0, refused
-	case err == nil && c.W.Status == 0:
+	case err == nil && c.W.Status == 0: // the value is empty, so write was never called
 		beginValue(c, row, 0)
 	}
 	return need, err
@@ -156,7 +286,8 @@ func changeValue(ctx context.Context, c *web.Call, apply func(ifVersion uint64) 
 		VersionOf: versionOfTag,
 		Read: func() (r web.Resource, err error) {
 			skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
-			_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], func(row client.TableRow) { r = valueResource(row) }, skip)
+			begin := func(row client.TableRow) { r = valueResource(row) }
+			_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], begin, skip)
 			if errors.Is(err, errSkipValue) {
 				err = nil
 			}
@@ -171,6 +302,7 @@ func putValue(c *web.Call) error {
 	if len(c.Vars) > 1 {
 		key, status = c.Vars[1], http.StatusOK
 	}
+
 	var ttl time.Duration
 	arguments := []any{c.Conditions()}
 	if c.Query.Has("ttl") {
@@ -184,6 +316,8 @@ func putValue(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
+	// A value of up to message.MaxValue bytes is buffered, so that the change can be retried. A larger one is streamed.
 	body := &web.FileReader{Upload: c.Upload()}
 	start, err := c.ReceiveAll(body.Upload, message.MaxValue)
 	if err == nil && len(start) > web.ProgressBytes { // TableLoad makes a copy
@@ -192,16 +326,19 @@ func putValue(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+
 	var row client.TableRow
 	streamed := false
 	ctx, cancel := c.Context()
 	defer cancel()
 	err = changeValue(ctx, c, func(ifVersion uint64) (err error) {
 		if streamed {
-			return message.Errorf(message.Busy, "the key was modified while the value was being uploaded; nothing was changed; send the request again")
+			return message.Errorf(message.Busy,
+				"the key was modified while the value was being uploaded; nothing was changed; send the request again")
 		}
 		value := io.Reader(bytes.NewReader(start))
-		if streamed = len(start) > message.MaxValue; streamed { // the rest cannot be read twice
+		streamed = len(start) > message.MaxValue
+		if streamed { // the rest of the body cannot be read twice
 			value, start = io.MultiReader(value, body), nil
 		}
 		if ttl == 0 {
@@ -211,6 +348,7 @@ func putValue(c *web.Call) error {
 		}
 		return err
 	})
+
 	if body.Err != nil {
 		return body.Err
 	}
@@ -228,5 +366,7 @@ func decodeRemove(d *web.Decoder) web.None {
 }
 
 func removeKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
-	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error { return h.TableRemove(ctx, c.Vars[0], c.Vars[1], ifVersion) })
+	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error {
+		return h.TableRemove(ctx, c.Vars[0], c.Vars[1], ifVersion)
+	})
 }

@@ -25,19 +25,54 @@ const (
 
 func transferRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/export/{name}", Name: "exportTable", Scope: web.ScopeFull, Role: message.ReadOnly,
-			About:  "export a table or a namespace as of one instant, in key order. If the export fails after it has begun, the connection is aborted",
-			Query:  []web.Param{{Name: "format", About: "csv (the default for a table) or jsonl"}, {Name: "snapshot", About: "export from this snapshot: its ID, a prefix of it, or last"}},
-			Status: http.StatusOK, ContentType: "*/*", Codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(exportTable)},
-		{Method: "POST", Path: "/v1/import/{name}", Name: "importTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, RawBody: true, MaxBody: maxImport,
-			About: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
-			Query: []web.Param{{Name: "create", About: "true creates a missing table, with types that fit the body"}, {Name: "key", About: "the columns that hold the key, separated by commas, or @row for row numbers"},
+		{
+			Method: "GET",
+			Path:   "/v1/export/{name}",
+			Name:   "exportTable",
+			About: "export a table or a namespace as of one instant, in key order. " +
+				"If the export fails after it has begun, the connection is aborted",
+			Scope: web.ScopeFull,
+			Role:  message.ReadOnly,
+			Query: []web.Param{
+				{Name: "format", About: "csv (the default for a table) or jsonl"},
+				{Name: "snapshot", About: "export from this snapshot: its ID, a prefix of it, or last"},
+			},
+			Status:      http.StatusOK,
+			ContentType: "*/*",
+			Codes:       []message.Code{message.Missing, message.OutOfMemory, message.Unsupported},
+			Timeout:     web.FileTimeout,
+			Handler:     web.HandleRaw(exportTable),
+		},
+		{
+			Method: "POST",
+			Path:   "/v1/import/{name}",
+			Name:   "importTable",
+			About: "import the CSV or JSON Lines in the body into a table or a namespace. " +
+				"Nothing is written unless the whole body is valid",
+			Scope:        web.ScopeFull,
+			Role:         message.ReadWrite,
+			Keyed:        true,
+			DirectoryKey: true,
+			Query: []web.Param{
+				{Name: "create", About: "true creates a missing table, with types that fit the body"},
+				{Name: "key", About: "the columns that hold the key, separated by commas, or @row for row numbers"},
 				{Name: "delimiter", About: "what separates the cells of CSV: comma, semicolon, tab, pipe, space or a character"},
-				{Name: "quote", About: "how cells are quoted: double, single, backslash, escape or none"}, {Name: "header", About: "the number of the header's line, or none"},
-				{Name: "comment", About: "the text with which comment lines begin, or none"}, {Name: "null", About: "the cells that mean a missing value, separated by commas"},
+				{Name: "quote", About: "how cells are quoted: double, single, backslash, escape or none"},
+				{Name: "header", About: "the number of the header's line, or none"},
+				{Name: "comment", About: "the text with which comment lines begin, or none"},
+				{Name: "null", About: "the cells that mean a missing value, separated by commas"},
 				{Name: "expires", About: "the column that holds deadlines, or none"},
-				{Name: "decimal", About: "the decimal mark of numbers in CSV: point or comma"}, {Name: "encoding", About: "the encoding of a body that is not Unicode, such as windows-1252"}},
-			Status: http.StatusOK, Response: client.Imported{}, Codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(importTable)},
+				{Name: "decimal", About: "the decimal mark of numbers in CSV: point or comma"},
+				{Name: "encoding", About: "the encoding of a body that is not Unicode, such as windows-1252"},
+			},
+			RawBody:  true,
+			MaxBody:  maxImport,
+			Status:   http.StatusOK,
+			Response: client.Imported{},
+			Codes:    []message.Code{message.Missing, message.OutOfMemory, message.Unsupported},
+			Timeout:  web.FileTimeout,
+			Handler:  web.HandleRaw(importTable),
+		},
 	}
 }
 
@@ -48,6 +83,7 @@ func exportTable(c *web.Call) error {
 	if err := c.Reserve(transferMemory); err != nil {
 		return err
 	}
+
 	ctx, cancel := c.Context()
 	defer cancel()
 	if c.Query.Has("snapshot") {
@@ -57,21 +93,25 @@ func exportTable(c *web.Call) error {
 		}
 		ctx = client.WithPast(ctx, past)
 	}
-	o := client.ExportOptions{Format: c.Query.Get("format"), Timeout: 2 * web.DefaultTimeout, Begin: func(format string) {
-		kind := "text/csv; charset=utf-8"
+
+	sendHeader := func(format string) {
+		contentType := "text/csv; charset=utf-8"
 		if format == transfer.JSONLines {
-			kind = "application/x-ndjson"
+			contentType = "application/x-ndjson"
 		}
-		c.W.Header().Set("Content-Type", kind)
+		c.W.Header().Set("Content-Type", contentType)
 		c.W.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.%s"`, c.Vars[0], format))
 		c.W.WriteHeader(http.StatusOK)
-	}}
-	_, err := web.HeapOf[Heap](c).ExportTable(ctx, c.Vars[0], writerFunc(func(p []byte) (int, error) {
+	}
+	body := writerFunc(func(p []byte) (int, error) {
 		if c.R.Method == http.MethodHead {
 			return 0, errHeadersOnly
 		}
 		return c.W.Write(p)
-	}), o)
+	})
+
+	o := client.ExportOptions{Format: c.Query.Get("format"), Timeout: 2 * web.DefaultTimeout, Begin: sendHeader}
+	_, err := web.HeapOf[Heap](c).ExportTable(ctx, c.Vars[0], body, o)
 	if errors.Is(err, errHeadersOnly) {
 		return nil
 	}
@@ -89,16 +129,26 @@ func openSnapshot(ctx context.Context, c *web.Call, id string) (*client.Past, er
 	return web.HeapOf[Heap](c).Past(ctx, x.ID)
 }
 
-// spellOptions names the options in an error or a note as parameters.
+// spellOptions rewrites an error or a note so that it refers to the options of an import as query parameters.
 func spellOptions(text string) string {
-	return tablefile.SpellOptions(strings.ReplaceAll(text, `the option "create"`, "the parameter create=true"), "the parameter $1")
+	text = strings.ReplaceAll(text, `the option "create"`, "the parameter create=true")
+	return tablefile.SpellOptions(text, "the parameter $1")
 }
 
-func importTable(c *web.Call) (err error) {
-	o := client.ImportOptions{Decimal: c.Query.Get("decimal"), Encoding: c.Query.Get("encoding"), Expires: c.Query.Get("expires"),
-		Delimiter: c.Query.Get("delimiter"), Quote: c.Query.Get("quote"), Header: c.Query.Get("header"), Comment: c.Query.Get("comment"), Timeout: 2 * web.DefaultTimeout}
+// importOptions reads the options of an import from the query.
+func importOptions(c *web.Call) (o client.ImportOptions, err error) {
+	o = client.ImportOptions{
+		Decimal:   c.Query.Get("decimal"),
+		Encoding:  c.Query.Get("encoding"),
+		Expires:   c.Query.Get("expires"),
+		Delimiter: c.Query.Get("delimiter"),
+		Quote:     c.Query.Get("quote"),
+		Header:    c.Query.Get("header"),
+		Comment:   c.Query.Get("comment"),
+		Timeout:   2 * web.DefaultTimeout,
+	}
 	if o.Create, err = c.Boolean("create"); err != nil {
-		return err
+		return o, err
 	}
 	if c.Query.Has("key") {
 		o.Key = strings.Split(c.Query.Get("key"), ",")
@@ -106,33 +156,50 @@ func importTable(c *web.Call) (err error) {
 	if c.Query.Has("null") {
 		o.Null = strings.Split(c.Query.Get("null"), ",")
 	}
-	identity := []any{o.Create, o.Key, o.Decimal, o.Encoding}
+	return o, nil
+}
+
+func importTable(c *web.Call) error {
+	o, err := importOptions(c)
+	if err != nil {
+		return err
+	}
+
 	// A request without the newer options keeps the identity that released nodes give it, because a retry may reach either kind.
-	if newer := append([]string{o.Expires, o.Delimiter, o.Quote, o.Header, o.Comment}, o.Null...); strings.Join(newer, "") != "" {
+	identity := []any{o.Create, o.Key, o.Decimal, o.Encoding}
+	newer := append([]string{o.Expires, o.Delimiter, o.Quote, o.Header, o.Comment}, o.Null...)
+	if strings.Join(newer, "") != "" {
 		identity = append(identity, newer)
 	}
 	heap, err := web.Bind[Heap](c, identity...)
 	if err != nil {
 		return err
 	}
+
 	body := &web.FileReader{Upload: c.Upload()}
-	lines := lineCheck{form: strings.HasPrefix(strings.ToLower(c.R.Header.Get("Content-Type")), "application/x-www-form-urlencoded")}
-	ctx, cancel := c.Context()
-	defer cancel()
-	// The upload goes to a file, so the memory is needed only when it has ended. A slow sender then holds none.
-	x, err := heap.ImportTable(ctx, c.Vars[0], upload{c.R.ContentLength, func(p []byte) (int, error) {
+	contentType := strings.ToLower(c.R.Header.Get("Content-Type"))
+	lines := lineCheck{form: strings.HasPrefix(contentType, "application/x-www-form-urlencoded")}
+	read := func(p []byte) (int, error) {
 		n, err := body.Read(p)
 		lines.add(p[:n])
-		if errors.Is(err, io.EOF) {
-			if body.Err = lines.end(); body.Err == nil {
-				body.Err = c.Reserve(transferMemory)
-			}
-			if body.Err != nil {
-				err = body.Err
-			}
+		if !errors.Is(err, io.EOF) {
+			return n, err
+		}
+
+		// The upload goes to a file, so the memory is needed only when it has ended. A slow sender then holds none.
+		body.Err = lines.end()
+		if body.Err == nil {
+			body.Err = c.Reserve(transferMemory)
+		}
+		if body.Err != nil {
+			return n, body.Err
 		}
 		return n, err
-	}}, o)
+	}
+
+	ctx, cancel := c.Context()
+	defer cancel()
+	imported, err := heap.ImportTable(ctx, c.Vars[0], upload{c.R.ContentLength, read}, o)
 	switch {
 	case body.Err != nil:
 		return body.Err
@@ -141,10 +208,11 @@ func importTable(c *web.Call) (err error) {
 	case err != nil:
 		return message.Errorf(message.CodeOf(err), "%s", spellOptions(err.Error()))
 	}
-	for i, note := range x.Notes {
-		x.Notes[i] = spellOptions(note)
+
+	for i, note := range imported.Notes {
+		imported.Notes[i] = spellOptions(note)
 	}
-	return c.WriteJSON(http.StatusOK, x)
+	return c.WriteJSON(http.StatusOK, imported)
 }
 
 const joinedLines = "the body has no line end; `curl -d` removes line ends, so send a file with `--data-binary @FILE`"
@@ -153,11 +221,12 @@ const joinedLines = "the body has no line end; `curl -d` removes line ends, so s
 // the same one.
 type lineCheck struct {
 	form    bool // the body is labeled as a form
-	lineEnd bool
+	lineEnd bool // the body has a line end
 	first   byte // the first printable ASCII character, which follows any byte-order mark
 	joined  bool // the whole body has been read, and is suspect
 }
 
+// add examines the next bytes of the body.
 func (l *lineCheck) add(p []byte) {
 	if l.first == 0 && tablefile.CheckSignature(p) != nil { // the import has a better message
 		l.form = false
@@ -176,7 +245,8 @@ func (l *lineCheck) add(p []byte) {
 // end refuses joined CSV, which would pass as a header without rows. It leaves JSON Lines to the import, because a single object
 // is a valid file and joined objects are a syntax error.
 func (l *lineCheck) end() error {
-	if l.joined = l.first != 0 && !l.lineEnd; l.joined && l.first != '{' {
+	l.joined = l.first != 0 && !l.lineEnd
+	if l.joined && l.first != '{' {
 		return message.Errorf(message.InvalidArgument, "nothing was imported: %s", joinedLines)
 	}
 	return nil

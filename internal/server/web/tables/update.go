@@ -15,16 +15,48 @@ import (
 func updateRoutes() []web.Route {
 	ttlCodes := []message.Code{message.Missing, message.Conflict, message.Unsupported}
 	return []web.Route{
-		{Method: "POST", Path: "/v1/tables/{name}/{key}/increment", Name: "incrementKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, Receipts: true,
-			About: "atomically add to the 64-bit integer at a key, and return the sum. A missing key counts as 0. The table's value type must be int or any, or else text or bytes for decimal digits",
-			Body:  input.IncrementFields, Status: http.StatusOK, Codes: []message.Code{message.Missing, message.OutOfBounds, message.OutOfMemory, message.Unsupported},
-			Handler: web.Handle(decodeIncrement, incrementKey)},
-		{Method: "PUT", Path: "/v1/tables/{name}/{key}/ttl", Name: "expireKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, Versioned: true,
-			About: "give an existing key a new TTL. Its value and version stay. With If-Match, the key must still have that version",
-			Body:  []input.Field{input.NewTTLField}, Status: http.StatusNoContent, Codes: ttlCodes, Handler: web.Handle(decodeExpire, expireKey)},
-		{Method: "DELETE", Path: "/v1/tables/{name}/{key}/ttl", Name: "persistKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, Versioned: true,
-			About:  "remove the TTL of an existing key. Its value and version stay. With If-Match, the key must still have that version",
-			Status: http.StatusNoContent, Codes: ttlCodes, Handler: web.Handle(decodeRemove, persistKey)},
+		{
+			Method: "POST",
+			Path:   "/v1/tables/{name}/{key}/increment",
+			Name:   "incrementKey",
+			About: "atomically add to the 64-bit integer at a key, and return the sum. A missing key counts as 0. " +
+				"The table's value type must be int or any, or else text or bytes for decimal digits",
+			Scope:    web.ScopeFull,
+			Role:     message.ReadWrite,
+			Keyed:    true,
+			Receipts: true,
+			Body:     input.IncrementFields,
+			Status:   http.StatusOK,
+			Codes:    []message.Code{message.Missing, message.OutOfBounds, message.OutOfMemory, message.Unsupported},
+			Handler:  web.Handle(decodeIncrement, incrementKey),
+		},
+		{
+			Method:    "PUT",
+			Path:      "/v1/tables/{name}/{key}/ttl",
+			Name:      "expireKey",
+			About:     "give an existing key a new TTL. Its value and version stay. With If-Match, the key must still have that version",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadWrite,
+			Keyed:     true,
+			Versioned: true,
+			Body:      []input.Field{input.NewTTLField},
+			Status:    http.StatusNoContent,
+			Codes:     ttlCodes,
+			Handler:   web.Handle(decodeExpire, expireKey),
+		},
+		{
+			Method:    "DELETE",
+			Path:      "/v1/tables/{name}/{key}/ttl",
+			Name:      "persistKey",
+			About:     "remove the TTL of an existing key. Its value and version stay. With If-Match, the key must still have that version",
+			Scope:     web.ScopeFull,
+			Role:      message.ReadWrite,
+			Keyed:     true,
+			Versioned: true,
+			Status:    http.StatusNoContent,
+			Codes:     ttlCodes,
+			Handler:   web.Handle(decodeRemove, persistKey),
+		},
 	}
 }
 
@@ -54,9 +86,13 @@ func decodeExpire(d *web.Decoder) time.Duration {
 }
 
 func expireKey(ctx context.Context, c *web.Call, h Heap, ttl time.Duration) (web.None, error) {
-	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error { return h.TableExpire(ctx, c.Vars[0], c.Vars[1], ifVersion, ttl) })
+	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error {
+		return h.TableExpire(ctx, c.Vars[0], c.Vars[1], ifVersion, ttl)
+	})
 }
 
 func persistKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
-	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error { return h.TablePersist(ctx, c.Vars[0], c.Vars[1], ifVersion) })
+	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error {
+		return h.TablePersist(ctx, c.Vars[0], c.Vars[1], ifVersion)
+	})
 }

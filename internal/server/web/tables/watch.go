@@ -20,8 +20,11 @@ type TableWatch = interface {
 }
 
 var (
-	watchParam = web.Param{Name: web.WatchParameter, About: "if true, stream the keys and then their changes as server-sent events: reset, a put for each key, ready, and then put, remove and expire. " +
-		"Send the last event id as Last-Event-ID to resume at any node. If timeout is set, the stream ends after that time"}
+	watchParam = web.Param{
+		Name: web.WatchParameter,
+		About: "if true, stream the keys and then their changes as server-sent events: reset, a put for each key, ready, and then put, remove and expire. " +
+			"Send the last event id as Last-Event-ID to resume at any node. If timeout is set, the stream ends after that time",
+	}
 	watchKeyParam = web.Param{Name: "key", About: "with watch=true, the single key to watch"}
 )
 
@@ -41,12 +44,20 @@ func listOrWatchKeys(c *web.Call) error {
 	case c.Query.Has("key") && c.Query.Get("key") == "":
 		return message.Errorf(message.InvalidArgument, "the parameter key is empty; omit it to watch the whole table")
 	}
+
 	for _, name := range []string{"from", "end", "limit", "count", "values"} {
-		if c.Query.Has(name) && (name != "values" || c.Query.Get(name) != "true") {
-			return message.Errorf(message.InvalidArgument, "watch=true cannot be combined with %s; a watch sends all keys that prefix or key selects, with their values", name)
+		redundant := name == "values" && c.Query.Get(name) == "true" // a watch always sends values
+		if c.Query.Has(name) && !redundant {
+			return message.Errorf(message.InvalidArgument,
+				"watch=true cannot be combined with %s; a watch sends all keys that prefix or key selects, with their values",
+				name)
 		}
 	}
-	return watchKeys(c, client.WatchOptions{Prefix: c.Query.Get("prefix"), Key: c.Query.Get("key"), Resume: c.R.Header.Get("Last-Event-ID")})
+	return watchKeys(c, client.WatchOptions{
+		Prefix: c.Query.Get("prefix"),
+		Key:    c.Query.Get("key"),
+		Resume: c.R.Header.Get("Last-Event-ID"),
+	})
 }
 
 // watchKeys streams events until the caller leaves, its timeout is over, the table is dropped or the server stops. A watcher that
@@ -55,23 +66,28 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 	if err := c.BeginStream(); err != nil {
 		return err
 	}
+
 	opening, cancel := context.WithTimeout(c.R.Context(), web.DefaultTimeout)
 	w, err := web.HeapOf[Heap](c).WatchKeys(opening, c.Vars[0], o)
-	if cancel(); err != nil {
+	cancel()
+	if err != nil {
 		return err
 	}
 	defer w.Close()
+
 	if c.R.Method == http.MethodHead {
 		c.W.Header().Set("Content-Type", web.EventStream)
 		c.W.WriteHeader(http.StatusOK)
 		return nil
 	}
+
 	ctx, cancel := context.WithCancel(c.R.Context())
 	defer cancel()
 	defer context.AfterFunc(c.Stopping(), cancel)() // the client reconnects, here or to another node
 	if c.Query.Get("timeout") != "" {
 		defer time.AfterFunc(c.Timeout, cancel).Stop()
 	}
+
 	if c.R.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
 		c.W.Header().Set("Connection", "close")
 	}
@@ -80,6 +96,12 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 		return err
 	}
 	defer s.End()
+
+	return relayKeyEvents(ctx, c, s, w)
+}
+
+// relayKeyEvents sends the events of a watch until ctx ends. It then tells the client from which position to resume.
+func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatch) error {
 	for ctx.Err() == nil {
 		sent, open, err := sendKeyEvents(ctx, c, s, w)
 		if !open {
@@ -88,7 +110,9 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 		if sent == eventsPerFlush {
 			continue
 		}
-		news, turn := w.News(), (<-chan time.Time)(nil)
+
+		news := w.News()
+		var turn <-chan time.Time
 		if sent > 1 { // changes arrive faster than this stream sends them, so busy streams take turns
 			if d := c.NextTurn(); d > 0 {
 				news, turn = nil, time.After(d)
@@ -104,6 +128,7 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 			}
 		}
 	}
+
 	if id := web.IDLine(w.Position()); id != "" && c.R.Context().Err() == nil {
 		return s.Send([]byte(id + "\n"))
 	}
@@ -115,17 +140,20 @@ func sendKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatch
 	for ; sent < eventsPerFlush; sent++ {
 		e, ok, err := w.Next(ctx)
 		if err != nil && ctx.Err() == nil { // the status has been sent, so the error becomes the last event
-			data := message.JSON(map[string]any{"error": map[string]any{"code": message.CodeOf(err).String(), "message": err.Error()}})
+			details := map[string]any{"code": message.CodeOf(err).String(), "message": err.Error()}
+			data := message.JSON(map[string]any{"error": details})
 			return sent, false, s.Send([]byte("event: error\ndata: "), data, []byte("\n\n"))
 		}
 		if !ok {
 			break
 		}
+
 		text, _ := e.MarshalJSON() // it cannot fail
 		if open, err := c.WriteEvent(s, e.Kind, e.Position, text); !open {
 			return sent, false, err
 		}
 	}
+
 	if sent > 0 {
 		err = s.Send()
 	}

@@ -35,39 +35,131 @@ func Feature() web.Feature {
 }
 
 var (
-	addressField = input.Field{Name: "address", Kind: input.Address, Required: true, About: "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes"}
-	// lockCondition is the condition of a transaction that requires a lock.
-	lockCondition = []input.Field{{Name: "lock", Kind: input.Text, About: "the name of a lock that must be held; use this with token instead of address"},
-		{Name: "token", Kind: input.Word, About: "the token that must hold the lock"}}
-	wordField = input.Field{Name: "word", Kind: input.Word, About: "a 64-bit little-endian integer; use this instead of value"}
+	addressField = input.Field{
+		Name:     "address",
+		Kind:     input.Address,
+		Required: true,
+		About:    "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes",
+	}
+	// lockField and tokenField make up a condition that requires a lock.
+	lockField = input.Field{
+		Name:  "lock",
+		Kind:  input.Text,
+		About: "the name of a lock that must be held; use this with token instead of address",
+	}
+	tokenField = input.Field{Name: "token", Kind: input.Word, About: "the token that must hold the lock"}
+	wordField  = input.Field{Name: "word", Kind: input.Word, About: "a 64-bit little-endian integer; use this instead of value"}
 )
 
-var conditionObject = &input.Object{Name: "TransactionCondition", Fields: []input.Field{{Name: "address", Kind: input.Address, Example: input.SampleAddress, About: "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, input.TextValueField, input.Base64DataField, wordField,
-	{Name: "table", Kind: input.Text, About: "the table of the key to check; use this with key and version instead of address"},
-	{Name: "key", Kind: input.Text, About: "the key in text form"}, input.VersionField, lockCondition[0], lockCondition[1]}}
+var conditionObject = &input.Object{
+	Name: "TransactionCondition",
+	Fields: []input.Field{
+		{
+			Name:    "address",
+			Kind:    input.Address,
+			Example: input.SampleAddress,
+			About:   "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes",
+		},
+		input.TextValueField,
+		input.Base64DataField,
+		wordField,
+		{Name: "table", Kind: input.Text, About: "the table of the key to check; use this with key and version instead of address"},
+		{Name: "key", Kind: input.Text, About: "the key in text form"},
+		input.VersionField,
+		lockField,
+		tokenField,
+	},
+}
 
-var changeObject = &input.Object{Name: "TransactionChange", Fields: []input.Field{
-	{Name: "write", Kind: input.Nested, About: "write bytes",
-		Of: &input.Object{Name: "TransactionWrite", Fields: []input.Field{addressField, input.TextValueField, input.Base64DataField}}},
-	{Name: "add", Kind: input.Nested, About: "add to a 64-bit little-endian integer. The address must be a multiple of 8",
-		Of: &input.Object{Name: "TransactionAdd", Fields: []input.Field{addressField, {Name: "delta", Kind: input.Delta, Required: true, About: "the number to add; it may be negative"}}}},
-	{Name: "malloc", Kind: input.Nested, Example: `{"size": 100}`, About: "allocate zero-filled memory within one company",
-		Of: &input.Object{Name: "TransactionMalloc", Fields: []input.Field{{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"},
-			{Name: "as", Kind: input.Text, About: "a label that later changes can use in place of the address"}}}},
-	{Name: "free", Kind: input.Nested, About: "free the allocation that starts at an address",
-		Of: &input.Object{Name: "TransactionFree", Fields: []input.Field{addressField}}},
-	{Name: "put", Kind: input.Nested, About: "set a key in a table",
-		Of: &input.Object{Name: "TransactionPut", Fields: []input.Field{input.TableField, input.KeyField, {Name: "value", Kind: input.Any, Required: true, Example: `{"balance": 100}`, About: "the new value"},
-			{Name: "ttl", Kind: input.Text, About: input.TTLAbout}}}},
-	{Name: "remove", Kind: input.Nested, About: "delete a key from a table",
-		Of: &input.Object{Name: "TransactionRemove", Fields: []input.Field{input.TableField, input.KeyField}}},
-	{Name: "increment", Kind: input.Nested, About: "add to the integer at a key. The result has the key's version, but not the sum",
-		Of: &input.Object{Name: "TransactionIncrement", Fields: append([]input.Field{input.TableField, input.KeyField}, input.IncrementFields...)}},
-	{Name: "expire", Kind: input.Nested, About: "give an existing key a new TTL",
-		Of: &input.Object{Name: "TransactionExpire", Fields: []input.Field{input.TableField, input.KeyField, input.NewTTLField}}},
-	{Name: "persist", Kind: input.Nested, About: "remove the TTL of an existing key",
-		Of: &input.Object{Name: "TransactionPersist", Fields: []input.Field{input.TableField, input.KeyField}}},
-}}
+var changeObject = &input.Object{
+	Name: "TransactionChange",
+	Fields: []input.Field{
+		{
+			Name:  "write",
+			Kind:  input.Nested,
+			About: "write bytes",
+			Of: &input.Object{
+				Name:   "TransactionWrite",
+				Fields: []input.Field{addressField, input.TextValueField, input.Base64DataField},
+			},
+		},
+		{
+			Name:  "add",
+			Kind:  input.Nested,
+			About: "add to a 64-bit little-endian integer. The address must be a multiple of 8",
+			Of: &input.Object{
+				Name: "TransactionAdd",
+				Fields: []input.Field{
+					addressField,
+					{Name: "delta", Kind: input.Delta, Required: true, About: "the number to add; it may be negative"},
+				},
+			},
+		},
+		{
+			Name:    "malloc",
+			Kind:    input.Nested,
+			Example: `{"size": 100}`,
+			About:   "allocate zero-filled memory within one company",
+			Of: &input.Object{
+				Name: "TransactionMalloc",
+				Fields: []input.Field{
+					{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"},
+					{Name: "as", Kind: input.Text, About: "a label that later changes can use in place of the address"},
+				},
+			},
+		},
+		{
+			Name:  "free",
+			Kind:  input.Nested,
+			About: "free the allocation that starts at an address",
+			Of:    &input.Object{Name: "TransactionFree", Fields: []input.Field{addressField}},
+		},
+		{
+			Name:  "put",
+			Kind:  input.Nested,
+			About: "set a key in a table",
+			Of: &input.Object{
+				Name: "TransactionPut",
+				Fields: []input.Field{
+					input.TableField,
+					input.KeyField,
+					{Name: "value", Kind: input.Any, Required: true, Example: `{"balance": 100}`, About: "the new value"},
+					{Name: "ttl", Kind: input.Text, About: input.TTLAbout},
+				},
+			},
+		},
+		{
+			Name:  "remove",
+			Kind:  input.Nested,
+			About: "delete a key from a table",
+			Of:    &input.Object{Name: "TransactionRemove", Fields: []input.Field{input.TableField, input.KeyField}},
+		},
+		{
+			Name:  "increment",
+			Kind:  input.Nested,
+			About: "add to the integer at a key. The result has the key's version, but not the sum",
+			Of: &input.Object{
+				Name:   "TransactionIncrement",
+				Fields: append([]input.Field{input.TableField, input.KeyField}, input.IncrementFields...),
+			},
+		},
+		{
+			Name:  "expire",
+			Kind:  input.Nested,
+			About: "give an existing key a new TTL",
+			Of: &input.Object{
+				Name:   "TransactionExpire",
+				Fields: []input.Field{input.TableField, input.KeyField, input.NewTTLField},
+			},
+		},
+		{
+			Name:  "persist",
+			Kind:  input.Nested,
+			About: "remove the TTL of an existing key",
+			Of:    &input.Object{Name: "TransactionPersist", Fields: []input.Field{input.TableField, input.KeyField}},
+		},
+	},
+}
 
 // maxBody is enough for the largest transaction, even if each byte is escaped as \u0000.
 const maxBody = 6 * message.MaxTxBytes
@@ -81,17 +173,55 @@ type transactionResult struct {
 
 func transactionRoutes() []web.Route {
 	return []web.Route{
-		{Method: "POST", Path: "/v1/transactions", Name: "transact", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "apply several changes atomically, across companies, if all conditions hold. The guaranteed size is 16384 conditions and changes, and 4 MiB", Keyed: true, MaxBody: maxBody,
-			Body: []input.Field{{Name: "if", Kind: input.Steps, About: "the conditions; each compares bytes or the version of a key, or requires a lock", Of: conditionObject},
-				{Name: "do", Kind: input.Steps, Example: `[{"malloc": {"size": 100}}]`, About: "the changes, in order; each is an object with exactly one field", Of: changeObject}},
-			RequestName: "TransactionRequest", Status: http.StatusOK, Codes: []message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse,
-				message.NotAllocated, message.OutOfBounds, message.Leased, message.Lost, message.Unsupported}, Handler: web.Handle(decodeTransaction, transact)},
+		{
+			Method: "POST",
+			Path:   "/v1/transactions",
+			Name:   "transact",
+			About: "apply several changes atomically, across companies, if all conditions hold. " +
+				"The guaranteed size is 16384 conditions and changes, and 4 MiB",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			Receipts:    true,
+			MaxBody:     maxBody,
+			RequestName: "TransactionRequest",
+			Body: []input.Field{
+				{
+					Name:  "if",
+					Kind:  input.Steps,
+					About: "the conditions; each compares bytes or the version of a key, or requires a lock",
+					Of:    conditionObject,
+				},
+				{
+					Name:    "do",
+					Kind:    input.Steps,
+					Example: `[{"malloc": {"size": 100}}]`,
+					About:   "the changes, in order; each is an object with exactly one field",
+					Of:      changeObject,
+				},
+			},
+			Status: http.StatusOK,
+			Codes: []message.Code{
+				message.Conflict,
+				message.Missing,
+				message.OutOfMemory,
+				message.AlreadyFree,
+				message.InUse,
+				message.NotAllocated,
+				message.OutOfBounds,
+				message.Leased,
+				message.Lost,
+				message.Unsupported,
+			},
+			Handler: web.Handle(decodeTransaction, transact),
+		},
 	}
 }
 
 func decodeTransaction(d *web.Decoder) client.Transaction {
 	d.BindKey(sha256.Sum256(d.Fields()["if"]), sha256.Sum256(d.Fields()["do"]))
-	l := &transactionParser{c: d.Call, labels: map[string]int{}}
+
+	p := &transactionParser{c: d.Call, labels: map[string]int{}}
 	each := func(name string, parse func(input.Members) error) {
 		for i, x := range web.DecodeField(d, name, (*input.Field).Objects) {
 			if err := parse(x); err != nil {
@@ -100,9 +230,9 @@ func decodeTransaction(d *web.Decoder) client.Transaction {
 			}
 		}
 	}
-	each("if", l.check)
-	each("do", l.change)
-	return l.Transaction
+	each("if", p.check)
+	each("do", p.change)
+	return p.Transaction
 }
 
 func transact(ctx context.Context, _ *web.Call, h Heap, t client.Transaction) (transactionResult, error) {
@@ -118,19 +248,25 @@ type transactionParser struct {
 }
 
 // check reads an element of "if".
-func (l *transactionParser) check(members input.Members) (err error) {
+func (p *transactionParser) check(members input.Members) (err error) {
+	isVersionCheck := len(members) == 3 && members["table"] != nil && members["key"] != nil && members["version"] != nil
+	isLockCheck := len(members) == 2 && members["lock"] != nil && members["token"] != nil
+	isMemoryCheck := len(members) == 2 && members["address"] != nil
+
 	var x client.TxCheck
 	switch {
-	case members["table"] != nil && members["key"] != nil && members["version"] != nil && len(members) == 3:
-		if x.Table, x.Key, err = l.entry(members); err == nil {
+	case isVersionCheck:
+		x.Table, x.Key, err = p.entry(members)
+		if err == nil {
 			x.Version, err = input.VersionField.Uint(members)
 		}
-	case members["lock"] != nil && members["token"] != nil && len(members) == 2:
+	case isLockCheck:
 		x, err = lockCheck(members)
-	case members["address"] == nil || len(members) != 2:
-		return message.Errorf(message.InvalidArgument, `a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version", or "lock" with "token"`)
+	case !isMemoryCheck:
+		return message.Errorf(message.InvalidArgument,
+			`a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version", or "lock" with "token"`)
 	default:
-		if x.Address, _, err = l.address(members, false); err != nil {
+		if x.Address, _, err = p.address(members, false); err != nil {
 			return err
 		}
 		if members["word"] != nil {
@@ -141,67 +277,76 @@ func (l *transactionParser) check(members input.Members) (err error) {
 			x.Data, err = input.BytesIn(members)
 		}
 	}
-	l.If = append(l.If, x)
+	p.If = append(p.If, x)
 	return err
 }
 
 // change reads an element of "do".
-func (l *transactionParser) change(members input.Members) error {
+func (p *transactionParser) change(members input.Members) error {
 	if len(members) != 1 {
-		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put, remove, increment, expire or persist", len(members))
+		return message.Errorf(message.InvalidArgument,
+			"a change must have exactly one field, not %d: write, add, malloc, free, put, remove, increment, expire or persist",
+			len(members))
 	}
+
 	for i := range changeObject.Fields {
 		f := &changeObject.Fields[i]
 		v := members[f.Name]
 		if v == nil {
 			continue
 		}
-		of, err := f.Object(v)
+		fields, err := f.Object(v)
 		if err != nil {
 			return err
 		}
-		x, err := l.read(f, of)
-		l.Do = append(l.Do, x)
+		x, err := p.read(f, fields)
+		p.Do = append(p.Do, x)
 		return err
 	}
 	return nil
 }
 
 // read parses the fields of one change.
-func (l *transactionParser) read(f *input.Field, members input.Members) (x client.TxChange, err error) {
+func (p *transactionParser) read(f *input.Field, members input.Members) (x client.TxChange, err error) {
 	if members["address"] != nil {
-		if x.Address, x.Of, err = l.address(members, true); err != nil {
+		if x.Address, x.Of, err = p.address(members, true); err != nil {
 			return x, err
 		}
 	}
 	if members["table"] != nil {
-		if x.Table, x.Key, err = l.entry(members); err != nil {
+		if x.Table, x.Key, err = p.entry(members); err != nil {
 			return x, err
 		}
 	}
+
 	switch f.Name {
 	case "write":
 		x.Kind = client.TxWrite
 		x.Data, err = input.BytesIn(members)
 	case "add":
 		x.Kind = client.TxAdd
-		x.Delta, err = f.Of.Fields[1].Uint(members)
+		deltaField := &f.Of.Fields[1]
+		x.Delta, err = deltaField.Uint(members)
 	case "free":
 		x.Kind = client.TxFree
 	case "malloc":
 		x.Kind = client.TxMalloc
-		if x.Size, err = f.Of.Fields[0].Uint(members); err == nil && members["as"] != nil {
-			err = l.label(f.Of.Fields[1], members)
+		sizeField, labelField := &f.Of.Fields[0], f.Of.Fields[1]
+		x.Size, err = sizeField.Uint(members)
+		if err == nil && members["as"] != nil {
+			err = p.label(labelField, members)
 		}
 	case "put":
-		x.Kind, x.Data = client.TxPut, members["value"]
+		x.Kind = client.TxPut
+		x.Data = members["value"]
 		x.TTL, err = input.TTLIn(members, message.ParsePutTTL)
 	case "remove":
 		x.Kind = client.TxRemove
 	case "increment":
 		var delta int64
 		delta, x.TTL, err = input.IncrementIn(members)
-		x.Kind, x.Delta = client.TxIncrement, uint64(delta)
+		x.Kind = client.TxIncrement
+		x.Delta = uint64(delta)
 	case "expire":
 		x.Kind = client.TxExpire
 		x.TTL, err = input.TTLIn(members, message.ParseTTL)
@@ -212,19 +357,20 @@ func (l *transactionParser) read(f *input.Field, members input.Members) (x clien
 }
 
 // label records the label of the malloc that is about to be appended.
-func (l *transactionParser) label(f input.Field, members input.Members) error {
+func (p *transactionParser) label(f input.Field, members input.Members) error {
 	word, err := f.Text(members)
 	if err == nil {
 		err = message.CheckName(string(word))
 	}
-	if err == nil && l.labels[string(word)] != 0 {
+	if err == nil && p.labels[string(word)] != 0 {
 		err = message.Errorf(message.InvalidArgument, "label %s is already used by an earlier malloc", message.Quote(string(word)))
 	}
-	l.labels[string(word)] = len(l.Do) + 1
+	p.labels[string(word)] = len(p.Do) + 1
 	return err
 }
 
-func (l *transactionParser) entry(members input.Members) (table, key string, err error) {
+// entry reads the fields "table" and "key".
+func (p *transactionParser) entry(members input.Members) (table, key string, err error) {
 	t, err := input.TableField.Text(members)
 	if err != nil {
 		return "", "", err
@@ -235,7 +381,7 @@ func (l *transactionParser) entry(members input.Members) (table, key string, err
 
 // address parses the address of a check or a change. For a label, of is the position of its malloc, and a is an offset. For a heap
 // address, of is 0.
-func (l *transactionParser) address(members input.Members, change bool) (a message.Addr, of int, err error) {
+func (p *transactionParser) address(members input.Members, change bool) (a message.Addr, of int, err error) {
 	word, err := addressField.Address(members)
 	if err != nil {
 		return 0, 0, err
@@ -244,16 +390,18 @@ func (l *transactionParser) address(members input.Members, change bool) (a messa
 	if err != nil {
 		return 0, 0, err
 	}
-	if of = l.labels[base]; of != 0 && change {
+	of = p.labels[base]
+	if of != 0 && change { // only a change can refer to a label
 		return message.Addr(offset), of, nil
 	}
 
-	a, err = l.c.ResolveAddress(base)
-	switch {
-	case err != nil:
-	case message.IsName(base):
-		a, err = l.c.NameOffset(a, offset)
-	default:
+	a, err = p.c.ResolveAddress(base)
+	if err != nil {
+		return a, 0, err
+	}
+	if message.IsName(base) {
+		a, err = p.c.NameOffset(a, offset)
+	} else {
 		a, err = input.AddOffset(a, offset)
 	}
 	return a, 0, err
@@ -261,12 +409,12 @@ func (l *transactionParser) address(members input.Members, change bool) (a messa
 
 // lockCheck reads a condition that requires a lock.
 func lockCheck(members input.Members) (x client.TxCheck, err error) {
-	name, err := lockCondition[0].Text(members)
+	name, err := lockField.Text(members)
 	if err == nil && len(name) == 0 {
 		err = message.Errorf(message.InvalidArgument, `"lock" is empty; give the name of the lock`)
 	}
 	if err == nil {
-		x.Token, err = lockCondition[1].Uint(members)
+		x.Token, err = tokenField.Uint(members)
 	}
 	x.Lock = string(name)
 	return x, err

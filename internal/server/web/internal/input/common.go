@@ -14,9 +14,21 @@ const TTLAbout = "the time after which the key expires, such as 500ms, 30s, 12h 
 
 // The fields of an increment and of a renewal, as a request or in a transaction.
 var (
-	IncrementFields = []Field{{Name: "delta", Kind: Integer, About: "the number to add, 1 by default; it may be negative"},
-		{Name: "ttl", Kind: Text, About: "if the key is new, the time after which it expires, such as 30s. An existing key keeps its deadline"}}
-	NewTTLField = Field{Name: "ttl", Kind: Text, Required: true, Example: `"30s"`, About: "the time from now after which the key expires, such as 500ms, 30s, 12h or 7d"}
+	IncrementFields = []Field{
+		{Name: "delta", Kind: Integer, About: "the number to add, 1 by default; it may be negative"},
+		{
+			Name:  "ttl",
+			Kind:  Text,
+			About: "if the key is new, the time after which it expires, such as 30s. An existing key keeps its deadline",
+		},
+	}
+	NewTTLField = Field{
+		Name:     "ttl",
+		Kind:     Text,
+		Required: true,
+		Example:  `"30s"`,
+		About:    "the time from now after which the key expires, such as 500ms, 30s, 12h or 7d",
+	}
 )
 
 // IncrementIn returns the values of IncrementFields.
@@ -72,6 +84,7 @@ func CutOffset(word string) (base string, offset uint64, err error) {
 	return base, offset, err
 }
 
+// AddOffset returns a+offset, or an error if that overflows.
 func AddOffset(a message.Addr, offset uint64) (message.Addr, error) {
 	if uint64(a)+offset < offset {
 		return 0, message.Errorf(message.InvalidArgument, "%s+%d is beyond the end of the address space", a, offset)

@@ -41,22 +41,63 @@ var Kinds = [...]struct {
 	Schema        jsonschema.Schema
 	name, example string
 }{
-	Count:        {jsonschema.Schema{"type": "integer", "minimum": 0}, "an integer from 0 to 18446744073709551615", "100"},
-	Word:         {jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from 0 to 18446744073709551615", "100"},
-	Delta:        {jsonschema.Schema{"type": []string{"integer", "string"}, "pattern": "^(-?[0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from -9223372036854775808 to 18446744073709551615", "100"},
-	Integer:      {jsonschema.Schema{"type": []string{"integer", "string"}, "pattern": "^-?[0-9]+$"}, "an integer from -9223372036854775808 to 9223372036854775807", "100"},
-	Revision:     {jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+(:[0-9]+)?|0[xX][0-9a-fA-F]+)$"}, `a version, such as 812 or "1:17"`, "100"},
-	Bool:         {jsonschema.Schema{"type": "boolean"}, "true or false", "true"},
-	Text:         {jsonschema.Schema{"type": "string"}, "a string", `"text"`},
-	Base64:       {jsonschema.Schema{"type": "string", "contentEncoding": "base64"}, "a base64 string", `"Ynl0ZXM="`},
-	NodeIDs:      {jsonschema.Schema{"type": "array", "items": jsonschema.Schema{"type": "integer", "minimum": 0}, "minItems": 1, "uniqueItems": true}, "an array of node ids", "[0, 1, 2]"},
-	JobAddresses: {jsonschema.Schema{"type": "array", "items": jsonschema.Schema{"type": []string{"integer", "string"}}, "maxItems": message.MaxJobAddresses}, "an array of up to " + strconv.Itoa(message.MaxJobAddresses) + " addresses", `[1, "heap:0x500000001000"]`},
-	Any:          {jsonschema.Schema{}, "any JSON value", "null"},
-	Address:      {jsonschema.Schema{"type": []string{"integer", "string"}}, "an address or a name", `"0x500000001000"`},
-	Duration:     {jsonschema.Schema{"type": "string"}, `a duration with a unit, such as "10s" or "500ms"`, `"10s"`},
-	Nested:       {jsonschema.Schema{"type": "object"}, "an object", "{}"},
-	Steps:        {jsonschema.Schema{"type": "array", "maxItems": MaxSteps}, "an array of up to " + strconv.Itoa(MaxSteps) + " objects", "[{}]"},
-	Batch:        {jsonschema.Schema{"type": "array", "maxItems": MaxBatchElements}, "an array of up to " + strconv.Itoa(MaxBatchElements) + " objects", "[{}]"},
+	Count: {jsonschema.Schema{"type": "integer", "minimum": 0}, "an integer from 0 to 18446744073709551615", "100"},
+	Word: {
+		jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+|0[xX][0-9a-fA-F]+)$"},
+		"an integer from 0 to 18446744073709551615",
+		"100",
+	},
+	Delta: {
+		jsonschema.Schema{"type": []string{"integer", "string"}, "pattern": "^(-?[0-9]+|0[xX][0-9a-fA-F]+)$"},
+		"an integer from -9223372036854775808 to 18446744073709551615",
+		"100",
+	},
+	Integer: {
+		jsonschema.Schema{"type": []string{"integer", "string"}, "pattern": "^-?[0-9]+$"},
+		"an integer from -9223372036854775808 to 9223372036854775807",
+		"100",
+	},
+	Revision: {
+		jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+(:[0-9]+)?|0[xX][0-9a-fA-F]+)$"},
+		`a version, such as 812 or "1:17"`,
+		"100",
+	},
+	Bool:   {jsonschema.Schema{"type": "boolean"}, "true or false", "true"},
+	Text:   {jsonschema.Schema{"type": "string"}, "a string", `"text"`},
+	Base64: {jsonschema.Schema{"type": "string", "contentEncoding": "base64"}, "a base64 string", `"Ynl0ZXM="`},
+	NodeIDs: {
+		jsonschema.Schema{
+			"type":        "array",
+			"items":       jsonschema.Schema{"type": "integer", "minimum": 0},
+			"minItems":    1,
+			"uniqueItems": true,
+		},
+		"an array of node ids",
+		"[0, 1, 2]",
+	},
+	JobAddresses: {
+		jsonschema.Schema{
+			"type":     "array",
+			"items":    jsonschema.Schema{"type": []string{"integer", "string"}},
+			"maxItems": message.MaxJobAddresses,
+		},
+		"an array of up to " + strconv.Itoa(message.MaxJobAddresses) + " addresses",
+		`[1, "heap:0x500000001000"]`,
+	},
+	Any:      {jsonschema.Schema{}, "any JSON value", "null"},
+	Address:  {jsonschema.Schema{"type": []string{"integer", "string"}}, "an address or a name", `"0x500000001000"`},
+	Duration: {jsonschema.Schema{"type": "string"}, `a duration with a unit, such as "10s" or "500ms"`, `"10s"`},
+	Nested:   {jsonschema.Schema{"type": "object"}, "an object", "{}"},
+	Steps: {
+		jsonschema.Schema{"type": "array", "maxItems": MaxSteps},
+		"an array of up to " + strconv.Itoa(MaxSteps) + " objects",
+		"[{}]",
+	},
+	Batch: {
+		jsonschema.Schema{"type": "array", "maxItems": MaxBatchElements},
+		"an array of up to " + strconv.Itoa(MaxBatchElements) + " objects",
+		"[{}]",
+	},
 }
 
 // Field is one member of a request's JSON object.
@@ -102,14 +143,18 @@ func (v *Scanner) Object(fields []Field, members Members) error {
 	if v.Rest[0] != '{' {
 		return message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", Describe(v.Next()), SampleBody(fields))
 	}
-	var seen uint64 // by index in fields
-	for v.Rest = v.Rest[1:]; v.Skip(); {
-		name, i := Unquote(v.Next()), 0
+
+	var seen uint64     // a bit for each index in fields
+	v.Rest = v.Rest[1:] // the opening brace
+	for v.Skip() {
+		name := Unquote(v.Next())
+		i := 0
 		for i < len(fields) && fields[i].Name != string(name) {
 			i++
 		}
 		if i == len(fields) {
-			return message.Errorf(message.InvalidArgument, "unknown field %s: %s; send %s", message.Quote(string(name)), knownFields(fields), SampleBody(fields))
+			return message.Errorf(message.InvalidArgument,
+				"unknown field %s: %s; send %s", message.Quote(string(name)), knownFields(fields), SampleBody(fields))
 		}
 		if seen&(1<<i) != 0 {
 			return message.Errorf(message.InvalidArgument, "duplicate field %s; send %s", message.Quote(string(name)), SampleBody(fields))
@@ -118,7 +163,8 @@ func (v *Scanner) Object(fields []Field, members Members) error {
 		v.Skip()
 		members[fields[i].Name] = v.Next()
 	}
-	v.Rest = v.Rest[1:]
+	v.Rest = v.Rest[1:] // the closing brace
+
 	for i := range fields {
 		if fields[i].Required && seen&(1<<i) == 0 {
 			return message.Errorf(message.InvalidArgument, "%q is missing; send %s", fields[i].Name, SampleBody(fields))
@@ -141,16 +187,20 @@ func (f *Field) Uint(members Members) (uint64, error) {
 	return n, nil
 }
 
+// number parses s in the notations that the field's kind allows. It returns a negative number in two's complement.
 func (f *Field) number(s string) (uint64, bool) {
-	if f.Kind == Integer || f.Kind == Delta && strings.HasPrefix(s, "-") {
+	signed := f.Kind == Integer || (f.Kind == Delta && strings.HasPrefix(s, "-"))
+	if signed {
 		n, err := strconv.ParseInt(s, 10, 64)
 		return uint64(n), err == nil
 	}
+
 	if f.Kind == Revision {
 		s = PlainVersion(s)
 	}
 	base := 10
-	if f.Kind != Count && len(s) > 2 && (s[:2] == "0x" || s[:2] == "0X") {
+	hasHexPrefix := len(s) > 2 && (s[:2] == "0x" || s[:2] == "0X")
+	if hasHexPrefix && f.Kind != Count {
 		s, base = s[2:], 16
 	}
 	n, err := strconv.ParseUint(s, base, 64)
@@ -198,6 +248,7 @@ func (f *Field) Nodes(members Members) ([]message.NodeID, error) {
 	if !ok {
 		return nil, f.TypeError(members[f.Name])
 	}
+
 	var out []message.NodeID
 	for _, e := range all {
 		n, err := strconv.ParseUint(string(e), 10, 64)
@@ -223,18 +274,21 @@ func (f *Field) Nodes(members Members) ([]message.NodeID, error) {
 func (f *Field) Addresses(members Members, named func(string) (message.Addr, error)) ([]message.JobAddress, error) {
 	all, ok := Elements(members[f.Name], message.MaxJobAddresses)
 	if !ok && members[f.Name][0] == '[' {
-		return nil, message.Errorf(message.InvalidArgument, "%q is too long: it must be %s; split the input across several runs of the job", f.Name, Kinds[f.Kind].name)
+		return nil, message.Errorf(message.InvalidArgument,
+			"%q is too long: it must be %s; split the input across several runs of the job", f.Name, Kinds[f.Kind].name)
 	}
 	if !ok {
 		return nil, f.TypeError(members[f.Name])
 	}
+
 	out := make([]message.JobAddress, len(all))
 	for i, e := range all {
 		s := string(e)
 		if e[0] == '"' {
 			s = string(Unquote(e))
 		}
-		if name := strings.TrimPrefix(s, "heap:"); e[0] == '"' && message.IsName(name) {
+		name := strings.TrimPrefix(s, "heap:")
+		if e[0] == '"' && message.IsName(name) {
 			a, err := named(name)
 			if err != nil {
 				return nil, err
@@ -253,11 +307,13 @@ func (f *Field) Addresses(members Members, named func(string) (message.Addr, err
 func (f *Field) Objects(members Members) ([]Members, error) {
 	all, ok := Elements(members[f.Name], MaxSteps)
 	if !ok && members[f.Name][0] == '[' {
-		return nil, message.Errorf(message.InvalidArgument, "%q exceeds the limit of %d elements; nothing was changed; split the transaction", f.Name, MaxSteps)
+		return nil, message.Errorf(message.InvalidArgument,
+			"%q exceeds the limit of %d elements; nothing was changed; split the transaction", f.Name, MaxSteps)
 	}
 	if !ok {
 		return nil, f.TypeError(members[f.Name])
 	}
+
 	out := make([]Members, len(all))
 	for i, e := range all {
 		var err error

@@ -29,11 +29,14 @@ func CheckJSON(b []byte, fields []Field) error {
 func syntaxError(b []byte) string {
 	var whole json.RawMessage
 	var at *json.SyntaxError
-	switch err := json.Unmarshal(b, &whole); {
+	err := json.Unmarshal(b, &whole)
+	switch {
 	case len(bytes.TrimLeft(b, spaces)) == 0:
 		return "it is empty"
 	case errors.As(err, &at):
-		return fmt.Sprintf("line %d: %v", 1+bytes.Count(b[:min(at.Offset, int64(len(b)))], []byte("\n")), err)
+		before := b[:min(at.Offset, int64(len(b)))]
+		line := 1 + bytes.Count(before, []byte("\n"))
+		return fmt.Sprintf("line %d: %v", line, err)
 	default:
 		return fmt.Sprint(err)
 	}
@@ -95,14 +98,17 @@ func Unquote(s []byte) []byte {
 		s = s[i:]
 		if s[1] == 'u' {
 			r, n := escaped(s)
-			out, s = utf8.AppendRune(out, r), s[n:]
+			out = utf8.AppendRune(out, r)
+			s = s[n:]
 			continue
 		}
-		c := s[1]
+
+		c := s[1] // a quote, slash or backslash stands for itself
 		if at := bytes.IndexByte([]byte("bfnrt"), c); at >= 0 {
 			c = "\b\f\n\r\t"[at]
 		}
-		out, s = append(out, c), s[2:]
+		out = append(out, c)
+		s = s[2:]
 	}
 }
 
@@ -124,7 +130,8 @@ func (v *Scanner) Skip() bool {
 
 // Next consumes and returns the next value.
 func (v *Scanner) Next() []byte {
-	b, n := v.Rest, 0
+	b := v.Rest
+	n := 0
 	for depth := 0; n == 0 || depth > 0; {
 		switch b[n] {
 		case '"':
@@ -137,7 +144,7 @@ func (v *Scanner) Next() []byte {
 			n++
 		default:
 			n++
-			for depth == 0 && n < len(b) && b[n] > ' ' && b[n] != ',' && b[n] != ']' && b[n] != '}' { // a number, true, false or null
+			for depth == 0 && n < len(b) && !endsLiteral(b[n]) {
 				n++
 			}
 		}
@@ -145,6 +152,9 @@ func (v *Scanner) Next() []byte {
 	v.Rest = b[n:]
 	return b[:n:n]
 }
+
+// endsLiteral reports whether c is the first character after a number, true, false or null.
+func endsLiteral(c byte) bool { return c <= ' ' || c == ',' || c == ']' || c == '}' }
 
 // stringLength is the length of the JSON string at the beginning of b, with its quotes.
 func stringLength(b []byte) int {
@@ -154,7 +164,7 @@ func stringLength(b []byte) int {
 		for b[n-1-backslashes] == '\\' {
 			backslashes++
 		}
-		if backslashes%2 == 0 {
+		if backslashes%2 == 0 { // the quote is not escaped
 			return n + 1
 		}
 	}

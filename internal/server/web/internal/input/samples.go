@@ -7,7 +7,6 @@ import (
 )
 
 // SampleAddress is the address in examples.
-
 const SampleAddress = `"0x500000001000"`
 
 // SampleBody returns an example of a body with the fields. People paste it from an error into their next request, so it has to work.
