@@ -26,23 +26,33 @@ static char failure[sizeof error_text];                        /* why the launch
 static _Atomic bool ready;
 
 static int map_range(const struct arena *a, size_t offset, size_t length) {
-	struct view v = {.address = (uintptr_t)a->base, .token = a->token, .start = a->base + offset, .offset = offset, .length = length, .prot = PROT_READ | PROT_WRITE, .few_calls = true};
+	struct view v = {.address = (uintptr_t)a->base,
+	                 .token = a->token,
+	                 .start = a->base + offset,
+	                 .offset = offset,
+	                 .length = length,
+	                 .prot = PROT_READ | PROT_WRITE,
+	                 .few_calls = true};
 	return view_mmap(v, MAP_FIXED_NOREPLACE) == MAP_FAILED ? -1 : 0;
 }
 
-bool is_arena(uint64_t address, uint64_t token) { return (uintptr_t)arena_of(address)->base == address && arena_of(address)->token == token; }
+bool is_arena(uint64_t address, uint64_t token) {
+	return (uintptr_t)arena_of(address)->base == address && arena_of(address)->token == token;
+}
 
 void arena_restore(uint64_t address, size_t size) {
 	const struct arena *a = arena_of(address);
 	size_t offset = address - (uintptr_t)a->base;
-	if (offset < a->limit)
+	if (offset < a->limit) {
 		report(map_range(a, offset, least(ROUND(size, PAGE), a->limit - offset)));
+	}
 }
 
 static int map_arena(uint64_t address, uint64_t token, uint64_t limit) {
 	struct arena a = {(char *)address, token, limit / UNIT * UNIT, 0};
-	if (map_range(&a, 0, a.limit))
+	if (map_range(&a, 0, a.limit)) {
 		return -1;
+	}
 	*arena_of(address) = a;
 	heap = heap ?: (struct heap *)address;
 	return 0;
@@ -51,23 +61,28 @@ static int map_arena(uint64_t address, uint64_t token, uint64_t limit) {
 /* arenas_start maps the heap that the launcher has created, so that the program can follow pointers without a call first. */
 void arenas_start(void) {
 	const char *text = secure_getenv("DMALLOC_HEAP");
-	if (text && *text == '!')
+	if (text && *text == '!') {
 		snprintf(failure, sizeof failure, "%s", text + 1);
+	}
 	for (int n = 0; text && *text && !*failure; text += n + (text[n] == ',')) {
 		uint64_t address, token, limit;
-		if (sscanf(text, "%" SCNx64 ":%" SCNx64 ":%" SCNx64 "%n", &address, &token, &limit, &n) != 3)
+		if (sscanf(text, "%" SCNx64 ":%" SCNx64 ":%" SCNx64 "%n", &address, &token, &limit, &n) != 3) {
 			strcpy(failure, "the variable DMALLOC_HEAP is invalid; only `dmalloc run -n` should set it");
-		else if (map_arena(address, token, limit))
+		} else if (map_arena(address, token, limit)) {
 			strcpy(failure, last_error());
+		}
 	}
 }
 
-void arenas_in_child(void) { start_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER; }
+void arenas_in_child(void) {
+	start_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+}
 
 /* create makes a heap for a program that was started without the launcher. It does without a company that is full or down. */
 static int create(void) {
-	if (rank_count() > 1)
+	if (rank_count() > 1) {
 		return fail(ENOTSUP, "the ranks of mpirun or srun have no common heap; start the program with `dmalloc run -n`");
+	}
 	for (uint64_t i = 0, count = 1; i < count; i++) {
 		int fd;
 		struct call c = {.request = {NEW_ARENA, 0, {i}}, .receive_fd = &fd};
@@ -85,48 +100,63 @@ static int resize(const struct arena *a, size_t size) {
 }
 
 static bool prepare(void) {
-	if (ready)
+	if (ready) {
 		return true;
+	}
 	pthread_mutex_lock(&start_lock);
-	if (*failure)
+	if (*failure) {
 		fail(ENOMEM, "%s", failure);
-	else if (!ready && (heap || create() == 0) && resize(arena_of((uintptr_t)heap), PAGE) == 0) {
+	} else if (!ready && (heap || create() == 0) && resize(arena_of((uintptr_t)heap), PAGE) == 0) {
 		heap->lock.__data.__kind = VITAL, ready = true;
-		if (user_faults_only && rank_number() == 0)
-			print_line(STDERR_FILENO, "system calls other than read and write can fail with EFAULT (Bad address) on memory from dm_malloc: %s", why_user_faults_only);
+		if (user_faults_only && rank_number() == 0) {
+			print_line(STDERR_FILENO,
+			           "system calls other than read and write can fail with EFAULT (Bad address) on memory from dm_malloc: %s",
+			           why_user_faults_only);
+		}
 	}
 	pthread_mutex_unlock(&start_lock);
 	static _Atomic bool warned; /* programs take NULL to mean that the heap is full */
-	if (!ready && fail(ENOMEM, "the heap of dm_malloc is not available: %s", last_error()) && !atomic_exchange(&warned, true))
+	if (!ready && fail(ENOMEM, "the heap of dm_malloc is not available: %s", last_error()) && !atomic_exchange(&warned, true)) {
 		print_line(STDERR_FILENO, "%s", last_error());
+	}
 	return ready;
 }
 
 bool arena_contains(struct arena *a, size_t offset) {
-	if (offset >= a->limit || !prepare())
+	if (offset >= a->limit || !prepare()) {
 		return false;
+	}
 	size_t size = heap->units[a - arenas] * UNIT;
 	a->size = size;
 	return offset < size;
 }
 
-static uint64_t *bitmap(const struct arena *a) { return (uint64_t *)(a->base + PAGE); }
-static size_t first_unit(const struct arena *a) { return ROUND(PAGE + ROUND(a->limit / UNIT, 64) / 8, UNIT) / UNIT; }
-static bool is_used(const struct arena *a, size_t unit) { return bitmap(a)[unit / 64] >> unit % 64 & 1; }
+static uint64_t *bitmap(const struct arena *a) {
+	return (uint64_t *)(a->base + PAGE);
+}
+static size_t first_unit(const struct arena *a) {
+	return ROUND(PAGE + ROUND(a->limit / UNIT, 64) / 8, UNIT) / UNIT;
+}
+static bool is_used(const struct arena *a, size_t unit) {
+	return bitmap(a)[unit / 64] >> unit % 64 & 1;
+}
 
 static void flip(const struct arena *a, size_t first, size_t n) {
-	for (size_t unit = first; unit < first + n; unit++)
+	for (size_t unit = first; unit < first + n; unit++) {
 		bitmap(a)[unit / 64] ^= 1ULL << unit % 64;
+	}
 }
 
 /* first_fit returns the first of n free units. They extend past the end of the arena if it has no such range. */
 static size_t first_fit(const struct arena *a, size_t n) {
 	size_t first = first_unit(a), end = heap->units[a - arenas];
-	for (size_t unit = first; unit < end && unit - first < n; unit++)
-		if (bitmap(a)[unit / 64] == UINT64_MAX)
+	for (size_t unit = first; unit < end && unit - first < n; unit++) {
+		if (bitmap(a)[unit / 64] == UINT64_MAX) {
 			first = (unit |= 63) + 1;
-		else if (is_used(a, unit))
+		} else if (is_used(a, unit)) {
 			first = unit + 1;
+		}
+	}
 	return first;
 }
 
@@ -139,47 +169,57 @@ static void release(struct run *r) {
 
 static bool is_empty(const struct run *r) {
 	uint32_t i = 0;
-	while (i < r->count && r->states[i] == FREE_BLOCK)
+	while (i < r->count && r->states[i] == FREE_BLOCK) {
 		i++;
+	}
 	return i > 0 && i == r->count;
 }
 
 /* collect frees the empty runs of small blocks, whichever rank owns them. */
 static void collect(void) {
-	for (struct arena *a = arenas; a < arenas + ARENAS; a++)
+	for (struct arena *a = arenas; a < arenas + ARENAS; a++) {
 		for (size_t unit = a->base ? first_unit(a) : 0; unit < heap->units[a - arenas]; unit++) {
-			if (!is_used(a, unit))
+			if (!is_used(a, unit)) {
 				continue;
+			}
 			struct run *r = (struct run *)(a->base + unit * UNIT);
 			uint64_t owner = r->owner & ~1ULL;
 			unit += r->units - 1;
-			if (!is_empty(r) || !atomic_compare_exchange_strong(&r->owner, &owner, owner | 1))
+			if (!is_empty(r) || !atomic_compare_exchange_strong(&r->owner, &owner, owner | 1)) {
 				continue;
-			if (is_empty(r))
+			}
+			if (is_empty(r)) {
 				release(r);
-			else
+			} else {
 				r->owner = owner;
+			}
 		}
+	}
 }
 
-/* grow extends an arena so that n units fit. It adds half of the heap's size if it can, because a resize may save all modified pages. */
+/* grow extends an arena so that n units fit. It adds half of the heap's size if it can, because a resize may save all modified
+ * pages. */
 static bool grow(struct arena *a, size_t n, size_t total) {
-	size_t needed = first_fit(a, n) + n, most = a->limit / UNIT, wanted = heap->units[a - arenas] + (total / 2 > MIN_GROWTH ? total / 2 : MIN_GROWTH);
+	size_t needed = first_fit(a, n) + n, most = a->limit / UNIT,
+		   wanted = heap->units[a - arenas] + (total / 2 > MIN_GROWTH ? total / 2 : MIN_GROWTH);
 	for (wanted = least(wanted > needed ? wanted : needed, most); needed <= most; wanted = needed + (wanted - needed) / 4) {
 		if (resize(a, wanted * UNIT) == 0) {
 			heap->units[a - arenas] = (uint32_t)wanted;
 			return true;
 		}
-		if (wanted == needed || errno != ENOSPC)
+		if (wanted == needed || errno != ENOSPC) {
 			break;
+		}
 	}
 	return false;
 }
 
 static struct arena *with_space(size_t n) {
-	for (struct arena *a = arenas; a < arenas + ARENAS; a++)
-		if (a->base && first_fit(a, n) + n <= heap->units[a - arenas])
+	for (struct arena *a = arenas; a < arenas + ARENAS; a++) {
+		if (a->base && first_fit(a, n) + n <= heap->units[a - arenas]) {
 			return a;
+		}
+	}
 	return NULL;
 }
 
@@ -191,16 +231,21 @@ static struct arena *make_space(size_t n) {
 		total += heap->units[i];
 		fits |= first_unit(&arenas[i]) + n <= arenas[i].limit / UNIT;
 	}
-	fail(ENOMEM, "%s; start the cluster with a larger `--memory`", fits ? "the heap is full" : "the block is larger than any company (shard) of the heap");
+	fail(ENOMEM, "%s; start the cluster with a larger `--memory`",
+	     fits ? "the heap is full" : "the block is larger than any company (shard) of the heap");
 	for (uint64_t tried = 0;;) {
 		int best = -1;
-		for (int i = 0; i < ARENAS; i++)
-			if (arenas[i].base && !(tried >> i & 1) && (best < 0 || heap->units[i] < heap->units[best]))
+		for (int i = 0; i < ARENAS; i++) {
+			if (arenas[i].base && !(tried >> i & 1) && (best < 0 || heap->units[i] < heap->units[best])) {
 				best = i;
-		if (best < 0)
+			}
+		}
+		if (best < 0) {
 			return fail(ENOMEM, "cannot allocate shared memory: %s", last_error()), NULL;
-		if (grow(&arenas[best], n, total))
+		}
+		if (grow(&arenas[best], n, total)) {
 			return &arenas[best];
+		}
 		tried |= 1ULL << best;
 	}
 }
@@ -209,8 +254,9 @@ static struct arena *make_space(size_t n) {
 static struct run *carve(const struct run *header, size_t *dirty) {
 	size_t n = header->units;
 	struct arena *a = with_space(n) ?: (collect(), with_space(n)) ?: make_space(n);
-	if (!a)
+	if (!a) {
 		return NULL;
+	}
 	size_t first = first_fit(a, n), touched = heap->touched[a - arenas];
 	struct run *r = (struct run *)(a->base + first * UNIT);
 	flip(a, first, n);
@@ -224,15 +270,17 @@ static struct run *carve(const struct run *header, size_t *dirty) {
 }
 
 static void zero(struct run *r, size_t units) {
-	if (r && units > 0)
+	if (r && units > 0) {
 		memset(r + 1, 0, units * UNIT - PAGE);
+	}
 }
 
 struct run *run_alloc(const struct run *header, bool zeroed) {
 	size_t dirty = 0;
 	int error = errno;
-	if (!prepare())
+	if (!prepare()) {
 		return NULL;
+	}
 	pthread_mutex_lock(&heap->lock);
 	struct run *r = carve(header, &dirty);
 	pthread_mutex_unlock(&heap->lock);
@@ -244,16 +292,18 @@ struct run *run_alloc(const struct run *header, bool zeroed) {
 bool run_free(struct run *r) {
 	pthread_mutex_lock(&heap->lock);
 	bool used = run_of(r) && !r->count;
-	if (used)
+	if (used) {
 		release(r);
+	}
 	pthread_mutex_unlock(&heap->lock);
 	return used;
 }
 
 void *shared_root(size_t size) {
 	size_t dirty = 0;
-	if (!prepare())
+	if (!prepare()) {
 		return NULL;
+	}
 	pthread_mutex_lock(&heap->lock);
 	if (!heap->root) {
 		struct run *r = carve(&(struct run){.units = units_for(size)}, &dirty);
@@ -264,7 +314,12 @@ void *shared_root(size_t size) {
 	void *root = heap->root;
 	size_t known = heap->root_size;
 	pthread_mutex_unlock(&heap->lock);
-	return size <= known ? root : (fail(EINVAL, "cannot get a root block of %zu bytes: the first call of dm_root created it with %zu", size, known), NULL);
+	return size <= known ? root
+	                     : (fail(EINVAL, "cannot get a root block of %zu bytes: the first call of dm_root created it with %zu",
+	                             size, known),
+	                        NULL);
 }
 
-bool is_root(const void *p) { return p == heap->root; }
+bool is_root(const void *p) {
+	return p == heap->root;
+}

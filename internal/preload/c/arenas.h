@@ -10,7 +10,8 @@
 
 enum { FREE_BLOCK, CACHED_BLOCK, USED_BLOCK };
 
-/* A run is a range of units. Its first page is this header, and its blocks follow, so the allocator never writes to their pages. */
+/* A run is a range of units. Its first page is this header, and its blocks follow, so the allocator never writes to their pages.
+ */
 struct run {
 	uint64_t magic;
 	_Atomic uint64_t owner;       /* small blocks: the process and size class that may take them; the low bit locks the run */
@@ -30,25 +31,31 @@ extern __attribute__((visibility("hidden"))) struct arena arenas[64]; /* by comp
 
 void arenas_start(void), arenas_in_child(void);
 
-/* Other allocations can have addresses into which an arena has not grown. dm_open maps over the arena there, and dm_close restores it. */
+/* Other allocations can have addresses into which an arena has not grown. dm_open maps over the arena there, and dm_close
+ * restores it. */
 bool is_arena(uint64_t address, uint64_t token);
 void arena_restore(uint64_t address, size_t size);
 
 bool arena_contains(struct arena *a, size_t offset);
 
-static inline struct arena *arena_of(uintptr_t address) { return &arenas[(address - 0x500000000000) >> 36 & 63]; }
+static inline struct arena *arena_of(uintptr_t address) {
+	return &arenas[(address - 0x500000000000) >> 36 & 63];
+}
 
 /* run_of returns the run whose first unit contains p, or NULL. */
 static inline struct run *run_of(const void *p) {
 	struct arena *a = arena_of((uintptr_t)p);
 	size_t offset = (uintptr_t)p - (uintptr_t)a->base;
-	if (offset >= a->size && !arena_contains(a, offset))
+	if (offset >= a->size && !arena_contains(a, offset)) {
 		return NULL;
+	}
 	struct run *r = (struct run *)(a->base + offset / UNIT * UNIT);
 	return r->magic == ~((uintptr_t)r ^ a->token) ? r : NULL;
 }
 
-static inline uint32_t units_for(size_t size) { return size < 1ULL << 40 ? (uint32_t)(ROUND(size + PAGE, UNIT) / UNIT) : UINT32_MAX; }
+static inline uint32_t units_for(size_t size) {
+	return size < 1ULL << 40 ? (uint32_t)(ROUND(size + PAGE, UNIT) / UNIT) : UINT32_MAX;
+}
 
 struct run *run_alloc(const struct run *header, bool zeroed); /* NULL on failure, with errno set */
 bool run_free(struct run *r);                                 /* false if it was already free */

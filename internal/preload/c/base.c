@@ -18,7 +18,9 @@ int fail(int error, const char *format, ...) {
 	return -1;
 }
 
-const char *last_error(void) { return error_text; }
+const char *last_error(void) {
+	return error_text;
+}
 
 void print_line(int fd, const char *format, ...) {
 	int error = errno;
@@ -40,18 +42,21 @@ void close_fd(int fd) {
 uint64_t random_id(void) {
 	struct timespec now;
 	uint64_t id = 0;
-	if (raw(SYS_getrandom, &id, sizeof id, GRND_NONBLOCK) != sizeof id && clock_gettime(CLOCK_REALTIME, &now) == 0)
+	if (raw(SYS_getrandom, &id, sizeof id, GRND_NONBLOCK) != sizeof id && clock_gettime(CLOCK_REALTIME, &now) == 0) {
 		id = (uint64_t)syscall(SYS_gettid) << 42 ^ (uint64_t)now.tv_sec << 30 ^ (uint64_t)now.tv_nsec;
+	}
 	return id | 1;
 }
 
 int move_fd_high(int fd) {
 	struct rlimit most;
 	int moved = fcntl(fd, F_DUPFD_CLOEXEC, HIGH);
-	if (moved < 0 && errno == EINVAL && getrlimit(RLIMIT_NOFILE, &most) == 0)
+	if (moved < 0 && errno == EINVAL && getrlimit(RLIMIT_NOFILE, &most) == 0) {
 		moved = fcntl(fd, F_DUPFD_CLOEXEC, (int)(most.rlim_cur - most.rlim_cur / 4));
-	if (moved < 0)
+	}
+	if (moved < 0) {
 		return fd;
+	}
 	close_fd(fd);
 	return moved;
 }

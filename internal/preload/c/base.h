@@ -23,7 +23,7 @@
 
 #define PUBLIC __attribute__((visibility("default")))
 #define PAGE ((size_t)4096)
-#define ROUND(n, unit) (((n) + (unit)-1) / (unit) * (unit))
+#define ROUND(n, unit) (((n) + (unit) - 1) / (unit) * (unit))
 
 /* TAIL_CALL marks a return statement that is correct only as a jump. Clang then fails rather than emit a call. */
 #if defined __clang__ && __has_attribute(musttail)
@@ -46,7 +46,7 @@
 
 enum { HIGH = 900 }; /* shells use and close low descriptors */
 int move_fd_high(int fd);
-void close_fd(int fd); /* keeps errno */
+void close_fd(int fd);    /* keeps errno */
 uint64_t random_id(void); /* odd; keeps errno */
 
 extern __thread char error_text[448];
@@ -56,19 +56,24 @@ int fail(int error, const char *format, ...) __attribute__((format(printf, 2, 3)
 const char *last_error(void);
 void print_line(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* locks_held counts the locks that this thread holds with signals enabled, so that a fork in a signal handler does not wait for them. */
+/* locks_held counts the locks that this thread holds with signals enabled, so that a fork in a signal handler does not wait for
+ * them. */
 extern __thread __attribute__((tls_model("initial-exec"))) volatile int locks_held;
-static inline void acquire(pthread_mutex_t *lock) { locks_held++, pthread_mutex_lock(lock); }
-static inline void relinquish(pthread_mutex_t *lock) { pthread_mutex_unlock(lock), locks_held--; }
+static inline void acquire(pthread_mutex_t *lock) {
+	locks_held++, pthread_mutex_lock(lock);
+}
+static inline void relinquish(pthread_mutex_t *lock) {
+	pthread_mutex_unlock(lock), locks_held--;
+}
 
-/* ORIGINAL(f) is the function that the library's f replaces. FIND_ORIGINAL(f) looks it up when the library is loaded, because dlsym
- * is not async-signal-safe. Only the constructors of other libraries can need it earlier. */
-#define FIND_ORIGINAL(f)                                                 \
-	static __typeof__(f) *_Atomic original_##f;                      \
-	static __attribute__((constructor)) void find_##f(void) {        \
-		int error = errno;                                       \
-		original_##f = (__typeof__(f) *)LOOKUP(#f);              \
-		errno = error;                                           \
+/* ORIGINAL(f) is the function that the library's f replaces. FIND_ORIGINAL(f) looks it up when the library is loaded, because
+ * dlsym is not async-signal-safe. Only the constructors of other libraries can need it earlier. */
+#define FIND_ORIGINAL(f)                                      \
+	static __typeof__(f) *_Atomic original_##f;               \
+	static __attribute__((constructor)) void find_##f(void) { \
+		int error = errno;                                    \
+		original_##f = (__typeof__(f) *)LOOKUP(#f);           \
+		errno = error;                                        \
 	}
 #define LOOKUP(name) dlsym(RTLD_NEXT, name)
 #define ORIGINAL(f) (original_##f ?: (find_##f(), original_##f))
@@ -77,7 +82,9 @@ static inline void relinquish(pthread_mutex_t *lock) { pthread_mutex_unlock(lock
 static inline void *sys_mmap(void *at, size_t size, int prot, int flags, int fd, off_t offset) {
 	return (void *)syscall(SYS_mmap, at, size, (long)prot, (long)flags, (long)fd, offset);
 }
-static inline int sys_munmap(void *at, size_t size) { return (int)syscall(SYS_munmap, at, size); }
+static inline int sys_munmap(void *at, size_t size) {
+	return (int)syscall(SYS_munmap, at, size);
+}
 
 /* libc's allocator, whose memory is never paged to another node. */
 void *__libc_malloc(size_t), *__libc_calloc(size_t, size_t), *__libc_realloc(void *, size_t), *__libc_memalign(size_t, size_t);
@@ -102,4 +109,6 @@ static inline long futex_wait(const volatile void *word, uint64_t value, long mi
 	struct timespec t = {microseconds / 1000000, microseconds % 1000000 * 1000};
 	return raw(SYS_futex, word, FUTEX_WAIT, (uint32_t)value, &t);
 }
-static inline void futex_wake(const volatile void *word) { raw(SYS_futex, word, FUTEX_WAKE, INT32_MAX); }
+static inline void futex_wake(const volatile void *word) {
+	raw(SYS_futex, word, FUTEX_WAKE, INT32_MAX);
+}

@@ -5,24 +5,28 @@ bool has_heap;
 _Atomic uint32_t heap_used, heap_dirty;
 
 int heap_start(void) {
-	if (sysconf(_SC_PAGESIZE) != (long)PAGE)
+	if (sysconf(_SC_PAGESIZE) != (long)PAGE) {
 		return fail(ENOTSUP, "this kernel's page size is not 4096 bytes");
-	if (sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) != table)
+	}
+	if (sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) != table) {
 		return fail(ENOMEM, "cannot map the heap at %p: the addresses are in use, or ulimit -v is too low", (void *)table);
+	}
 	return 0;
 }
 
 void list_add(uint32_t *list, uint32_t run) {
 	chunks[run].next = *list;
 	chunks[run].prev = 0;
-	if (*list)
+	if (*list) {
 		chunks[*list].prev = run;
+	}
 	*list = run;
 }
 
 void list_remove(uint32_t *list, uint32_t run) {
 	struct chunk *c = &chunks[run];
 	*(c->prev ? &chunks[c->prev].next : list) = c->next;
-	if (c->next)
+	if (c->next) {
 		chunks[c->next].prev = c->prev;
+	}
 }

@@ -5,23 +5,29 @@
 #define CHUNK ((size_t)32 << 10)
 #define CHUNKS (HEAP_PAGES * PAGE / CHUNK)
 
-static inline bool in_heap(const void *p) { return (uintptr_t)p - (uintptr_t)heap_base < CHUNKS * CHUNK; }
-static inline uint32_t chunk_of(const void *p) { return (uint32_t)(((uintptr_t)p - (uintptr_t)heap_base) / CHUNK); }
-static inline char *chunk_at(uint32_t i) { return heap_base + i * CHUNK; }
+static inline bool in_heap(const void *p) {
+	return (uintptr_t)p - (uintptr_t)heap_base < CHUNKS * CHUNK;
+}
+static inline uint32_t chunk_of(const void *p) {
+	return (uint32_t)(((uintptr_t)p - (uintptr_t)heap_base) / CHUNK);
+}
+static inline char *chunk_at(uint32_t i) {
+	return heap_base + i * CHUNK;
+}
 
 enum { INSIDE, FREE, LARGE, SMALL }; /* SMALL + class */
 
 /* The metadata of each chunk. A run is a range of consecutive chunks. Chunk 0 is never used, so 0 ends lists. */
 static struct chunk {
-	uint8_t kind;          /* set in the first and last chunk of a free run, the first of a large block, and every chunk of a small run */
-	bool dirty;            /* it may contain non-zero bytes */
-	bool has_dirty;        /* a free run: some of its chunks are dirty */
+	uint8_t kind; /* set in the first and last chunk of a free run, the first of a large block, and every chunk of a small run */
+	bool dirty;   /* it may contain non-zero bytes */
+	bool has_dirty;           /* a free run: some of its chunks are dirty */
 	_Atomic uint8_t resident; /* a bit for each page that must not be evicted */
-	uint32_t length;       /* of the run that begins here */
-	uint32_t first;        /* of its run */
-	uint32_t next, prev;   /* in a list of runs */
-	uint32_t freed;        /* small: offset + 1 of the first free block */
-	uint16_t live, carved; /* small: blocks in use, and blocks that have ever been used */
+	uint32_t length;          /* of the run that begins here */
+	uint32_t first;           /* of its run */
+	uint32_t next, prev;      /* in a list of runs */
+	uint32_t freed;           /* small: offset + 1 of the first free block */
+	uint16_t live, carved;    /* small: blocks in use, and blocks that have ever been used */
 } *const chunks = (struct chunk *)AFTER_HEAP(0);
 
 extern bool has_heap;

@@ -1,5 +1,5 @@
-/* Both are a generation number that waiters watch. It starts at a random value, so a waiter that is slow to wake cannot mistake an
- * object that was destroyed and created again for its own. */
+/* Both are a generation number that waiters watch. It starts at a random value, so a waiter that is slow to wake cannot mistake
+ * an object that was destroyed and created again for its own. */
 #include "condition.h"
 #include "mutex.h"
 #include "ranks.h"
@@ -53,8 +53,9 @@ static void watch(struct watcher *w) {
 static void unwatch(struct watcher *w) {
 	pthread_mutex_lock(&watchers_lock);
 	struct watcher **at = &watchers;
-	while (*at != w)
+	while (*at != w) {
 		at = &(*at)->next;
+	}
 	*at = w->next;
 	pthread_mutex_unlock(&watchers_lock);
 }
@@ -63,11 +64,13 @@ static int destroy(const void *object) {
 	for (;; futex_wait(&(uint32_t){0}, 0, 100)) {
 		pthread_mutex_lock(&watchers_lock);
 		struct watcher *w = watchers;
-		while (w && w->object != object)
+		while (w && w->object != object) {
 			w = w->next;
+		}
 		pthread_mutex_unlock(&watchers_lock);
-		if (!w)
+		if (!w) {
 			return 0;
+		}
 	}
 }
 
@@ -80,10 +83,12 @@ void conditions_in_child(void) {
 PUBLIC int pthread_cond_init(pthread_cond_t *cond, const pthread_condattr_t *attributes) {
 	struct object o;
 	clockid_t clock = CLOCK_REALTIME;
-	if (!is_shared(cond, &o))
+	if (!is_shared(cond, &o)) {
 		return ORIGINAL(pthread_cond_init)(cond, attributes);
-	if (attributes)
+	}
+	if (attributes) {
 		pthread_condattr_getclock(attributes, &clock);
+	}
 	memset(cond, 0, sizeof *cond);
 	((struct condition *)cond)->monotonic = clock == CLOCK_MONOTONIC ? MONOTONIC : 0;
 	return 0;
@@ -97,8 +102,9 @@ PUBLIC int pthread_cond_destroy(pthread_cond_t *cond) {
 /* A signal wakes all waiters, as POSIX allows. A waiter that has died can then never consume one. */
 static int broadcast(struct condition *c, const struct object *o) {
 	uint64_t seen = c->generation;
-	if (seen & 1 && atomic_compare_exchange_strong(&c->generation, &seen, seen + 1))
+	if (seen & 1 && atomic_compare_exchange_strong(&c->generation, &seen, seen + 1)) {
 		object_wake(o, false);
+	}
 	return 0;
 }
 
@@ -118,27 +124,34 @@ static void cancel_wait(void *watcher) {
 }
 
 static int await_generation(struct condition *c, const struct object *o, uint64_t seen, const struct limit *l) {
-	for (int result; c->generation == seen;)
-		if ((result = object_wait(o, &c->generation, seen, 0, l)) == ETIMEDOUT)
+	for (int result; c->generation == seen;) {
+		if ((result = object_wait(o, &c->generation, seen, 0, l)) == ETIMEDOUT) {
 			return result;
+		}
+	}
 	return 0;
 }
 
-static int wait_shared(pthread_cond_t *cond, const struct object *o, pthread_mutex_t *mutex, clockid_t clock, const struct timespec *at) {
+static int wait_shared(pthread_cond_t *cond, const struct object *o, pthread_mutex_t *mutex, clockid_t clock,
+                       const struct timespec *at) {
 	struct condition *c = (struct condition *)cond;
 	struct watcher w = {.object = c, .mutex = mutex};
-	if (!is_wait_clock(clock) || (at && (at->tv_nsec < 0 || at->tv_nsec >= SECOND)))
+	if (!is_wait_clock(clock) || (at && (at->tv_nsec < 0 || at->tv_nsec >= SECOND))) {
 		return EINVAL;
-	if (atomic_fetch_add(&c->generation, 0) == 0)
+	}
+	if (atomic_fetch_add(&c->generation, 0) == 0) {
 		atomic_compare_exchange_strong(&c->generation, &(uint64_t){0}, random_id());
+	}
 	uint64_t seen = atomic_fetch_or(&c->generation, 1) | 1;
 	bool robust = mutex->__data.__kind & ROBUST && is_shared(mutex, &(struct object){0});
 	watch(&w);
 	volatile int result = pthread_mutex_unlock(mutex);
-	if (result)
+	if (result) {
 		return unwatch(&w), result;
-	if (robust) /* the call can report a lost page as EOWNERDEAD; locking the mutex clears the field */
+	}
+	if (robust) { /* the call can report a lost page as EOWNERDEAD; locking the mutex clears the field */
 		own_slot()->locking = c;
+	}
 	pthread_cleanup_push(cancel_wait, &w);
 	result = await_generation(c, o, seen, &(struct limit){.clock = clock, .deadline = at, .cancelable = true});
 	pthread_cleanup_pop(0);
@@ -152,40 +165,50 @@ static int leave_bridge(pthread_mutex_t *mutex) {
 	return mutex ? pthread_mutex_lock(mutex) : 0;
 }
 
-static void cancel_bridged(void *mutex) { leave_bridge(mutex); }
+static void cancel_bridged(void *mutex) {
+	leave_bridge(mutex);
+}
 
 /* wait_bridged waits on a private condition variable with a shared mutex. A negative clock stands for that of the variable. */
 static int wait_bridged(pthread_cond_t *cond, pthread_mutex_t *mutex, clockid_t clock, const struct timespec *at) {
 	pthread_mutex_lock(&bridge.lock);
 	bridge.users++;
 	volatile int result = pthread_mutex_unlock(mutex);
-	if (result)
+	if (result) {
 		return leave_bridge(NULL), result;
+	}
 	pthread_cleanup_push(cancel_bridged, mutex);
-	result = !at ? pthread_cond_wait(cond, &bridge.lock) : clock < 0 ? pthread_cond_timedwait(cond, &bridge.lock, at) : pthread_cond_clockwait(cond, &bridge.lock, clock, at);
+	result = !at         ? pthread_cond_wait(cond, &bridge.lock)
+	         : clock < 0 ? pthread_cond_timedwait(cond, &bridge.lock, at)
+	                     : pthread_cond_clockwait(cond, &bridge.lock, clock, at);
 	pthread_cleanup_pop(0);
 	return leave_bridge(mutex) ?: result;
 }
 
 PUBLIC int pthread_cond_wait(pthread_cond_t *cond, pthread_mutex_t *mutex) {
 	struct object o;
-	if (is_shared(cond, &o))
+	if (is_shared(cond, &o)) {
 		return wait_shared(cond, &o, mutex, CLOCK_REALTIME, NULL);
+	}
 	return is_shared(mutex, &o) ? wait_bridged(cond, mutex, -1, NULL) : ORIGINAL(pthread_cond_wait)(cond, mutex);
 }
 
 PUBLIC int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex, const struct timespec *at) {
 	struct object o;
-	if (is_shared(cond, &o))
-		return wait_shared(cond, &o, mutex, ((struct condition *)cond)->monotonic == MONOTONIC ? CLOCK_MONOTONIC : CLOCK_REALTIME, at);
+	if (is_shared(cond, &o)) {
+		return wait_shared(cond, &o, mutex, ((struct condition *)cond)->monotonic == MONOTONIC ? CLOCK_MONOTONIC : CLOCK_REALTIME,
+		                   at);
+	}
 	return is_shared(mutex, &o) ? wait_bridged(cond, mutex, -1, at) : ORIGINAL(pthread_cond_timedwait)(cond, mutex, at);
 }
 
 PUBLIC int pthread_cond_clockwait(pthread_cond_t *cond, pthread_mutex_t *mutex, clockid_t clock, const struct timespec *at) {
 	struct object o;
-	if (is_shared(cond, &o))
+	if (is_shared(cond, &o)) {
 		return wait_shared(cond, &o, mutex, clock, at);
-	return is_shared(mutex, &o) && is_wait_clock(clock) ? wait_bridged(cond, mutex, clock, at) : ORIGINAL(pthread_cond_clockwait)(cond, mutex, clock, at);
+	}
+	return is_shared(mutex, &o) && is_wait_clock(clock) ? wait_bridged(cond, mutex, clock, at)
+	                                                    : ORIGINAL(pthread_cond_clockwait)(cond, mutex, clock, at);
 }
 
 PUBLIC int pthread_barrier_init(pthread_barrier_t *barrier, const pthread_barrierattr_t *attributes, unsigned count) {
@@ -206,24 +229,30 @@ PUBLIC int pthread_barrier_destroy(pthread_barrier_t *barrier) {
 
 PUBLIC int pthread_barrier_wait(pthread_barrier_t *barrier) {
 	struct object o;
-	if (!is_shared(barrier, &o))
+	if (!is_shared(barrier, &o)) {
 		return ORIGINAL(pthread_barrier_wait)(barrier);
+	}
 	struct barrier *b = (struct barrier *)barrier;
 	struct watcher w = {.object = b};
 	watch(&w);
 	uint64_t old = atomic_fetch_add(&b->word, 0), next;
-	if (b->count == 0)
-		print_line(STDERR_FILENO, "the barrier at %p is not initialized; call pthread_barrier_init in one process before any waits", (void *)b), abort();
-	do
+	if (b->count == 0) {
+		print_line(STDERR_FILENO,
+		           "the barrier at %p is not initialized; call pthread_barrier_init in one process before any waits", (void *)b),
+			abort();
+	}
+	do {
 		next = (uint32_t)old + 1 >= b->count ? (old | UINT32_MAX) + 1 : old + 1;
-	while (!atomic_compare_exchange_strong(&b->word, &old, next));
+	} while (!atomic_compare_exchange_strong(&b->word, &old, next));
 	bool last = (uint32_t)next == 0;
-	if (last)
+	if (last) {
 		object_wake(&o, false);
+	}
 	int64_t late = last ? 0 : monotonic_now() + SECOND;
 	for (uint64_t seen = next; !last && seen >> 32 == old >> 32; seen = b->word) {
-		if (monotonic_now() >= late)
+		if (monotonic_now() >= late) {
 			warn_of_exited_rank(b, b->count);
+		}
 		object_wait(&o, &b->word, seen, 0, FOREVER);
 	}
 	unwatch(&w);

@@ -34,7 +34,8 @@ void dm_free(void *p);
 void *dm_root(size_t size);
 
 /* Maps a shared memory by name, or an allocation by address, such as "0x500000001000". It must be at least size bytes long.
- * DM_CREATE creates a zero-filled memory if none exists; with DM_EXCL, the call fails if one does. Children inherit the mapping. */
+ * DM_CREATE creates a zero-filled memory if none exists; with DM_EXCL, the call fails if one does. Children inherit the mapping.
+ */
 void *dm_open(const char *name, size_t size, int flags);
 int dm_close(void *p);
 size_t dm_size(const void *p);
@@ -42,8 +43,9 @@ size_t dm_size(const void *p);
 /* Removes a name. The memory is freed when its last program detaches. */
 int dm_unlink(const char *name);
 
-/* dm_get fetches a range of pages in one round trip, and dm_put ends the thread's use of them. With userfaultfd, both are optional.
- * Without it, access memory only between the two calls, for at most one second; a later dm_put fails with ESTALE and stores nothing. */
+/* dm_get fetches a range of pages in one round trip, and dm_put ends the thread's use of them. With userfaultfd, both are
+ * optional. Without it, access memory only between the two calls, for at most one second; a later dm_put fails with ESTALE and
+ * stores nothing. */
 int dm_get(const void *p, size_t size, int mode);
 int dm_put(const void *p, size_t size);
 
@@ -65,8 +67,12 @@ int dm_wake(const uint32_t *word, int count);
 int dm_accept(const void *p);
 
 /* Initialize both types to zero. A lock stays locked if its holder dies. */
-typedef struct { uint32_t state; } dm_lock_t;
-typedef struct { uint32_t arrived, round; } dm_barrier_t;
+typedef struct {
+	uint32_t state;
+} dm_lock_t;
+typedef struct {
+	uint32_t arrived, round;
+} dm_barrier_t;
 
 int dm_lock(dm_lock_t *lock);
 int dm_unlock(dm_lock_t *lock);

@@ -29,28 +29,34 @@ static void prepare(bool may_wait, const char *child_stack) {
 	pthread_sigmask(SIG_SETMASK, &all, &forking.signals);
 	may_wait &= !__libc_single_threaded && !locks_held;
 	/* fork takes this lock after all handlers. Its holder may wait for a stream whose user waits for malloc. */
-	if ((forking.streams = may_wait))
+	if ((forking.streams = may_wait)) {
 		_IO_list_lock();
+	}
 	views_before_fork();
-	if ((forking.allocator = may_wait && has_heap))
+	if ((forking.allocator = may_wait && has_heap)) {
 		malloc_lock();
-	if (has_heap)
+	}
+	if (has_heap) {
 		pager_before_fork(child_stack);
+	}
 	errno = error;
 }
 
 static void finish(void (*unlock_streams)(void)) {
-	if (forking.allocator)
+	if (forking.allocator) {
 		malloc_unlock();
-	if (forking.streams)
+	}
+	if (forking.streams) {
 		unlock_streams();
+	}
 	pthread_sigmask(SIG_SETMASK, &forking.signals, NULL);
 }
 
 static void in_parent(void) {
 	int error = errno;
-	if (has_heap)
+	if (has_heap) {
 		pager_in_parent();
+	}
 	views_in_parent();
 	finish(_IO_list_unlock);
 	errno = error;
@@ -58,11 +64,13 @@ static void in_parent(void) {
 
 static void start_child(bool shares_files) {
 	int error = errno;
-	if (has_heap)
+	if (has_heap) {
 		pager_in_child(shares_files);
+	}
 	views_in_child(shares_files);
-	if (!shares_files)
+	if (!shares_files) {
 		holds_in_child();
+	}
 	board_in_child();
 	conditions_in_child();
 	arenas_in_child();
@@ -71,8 +79,12 @@ static void start_child(bool shares_files) {
 	errno = error;
 }
 
-static void before_fork(void) { prepare(true, NULL); }
-static void in_child(void) { start_child(false); }
+static void before_fork(void) {
+	prepare(true, NULL);
+}
+static void in_child(void) {
+	start_child(false);
+}
 
 typedef int registrar(void (*)(void), void (*)(void), void (*)(void), void *);
 static registrar *libc_register;
@@ -120,8 +132,9 @@ PUBLIC int API(clone)(int (*run)(void *), void *stack, int flags, void *argument
 	va_start(more, argument);
 	void *parent_id = va_arg(more, void *), *tls = va_arg(more, void *), *child_id = va_arg(more, void *);
 	va_end(more);
-	if (flags & (CLONE_VM | CLONE_SETTLS) || !run)
+	if (flags & (CLONE_VM | CLONE_SETTLS) || !run) {
 		return __clone(run, stack, flags, argument, parent_id, tls, child_id);
+	}
 	prepare(false, stack);
 	int pid = __clone(in_clone, stack, flags, &(struct cloned){run, flags, argument}, parent_id, tls, child_id);
 	in_parent();

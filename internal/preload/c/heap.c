@@ -20,7 +20,9 @@ static int bin_of(uint32_t length) {
 	return log < 2 ? (int)length : 4 * log + (int)(length >> (log - 2) & 3);
 }
 
-static bool is_free(uint32_t i) { return i < heap_top && chunks[i].kind == FREE; }
+static bool is_free(uint32_t i) {
+	return i < heap_top && chunks[i].kind == FREE;
+}
 
 static void unbin(uint32_t run) {
 	list_remove(&bins[bin_of(chunks[run].length)], run);
@@ -49,8 +51,9 @@ static uint32_t bin(uint32_t first, uint32_t end, bool has_dirty) {
 /* grow adds at least length chunks, and returns the free run that has them. */
 static uint32_t grow(size_t length) {
 	size_t top = heap_top, least = ROUND(top + length + 1, GROWTH), end = ROUND(top + top / 8, GROWTH);
-	if ((end <= least || !pager_grow(end)) && !pager_grow(end = least))
+	if ((end <= least || !pager_grow(end)) && !pager_grow(end = least)) {
 		return 0;
+	}
 	heap_top = (uint32_t)end;
 	return bin(top ? (uint32_t)top : 1, (uint32_t)end, false);
 }
@@ -58,9 +61,11 @@ static uint32_t grow(size_t length) {
 static uint32_t find(uint32_t length) {
 	for (int b = bin_of(length); b < BINS; b++) {
 		int tries = 0;
-		for (uint32_t run = bins[b]; run && tries < TRIES; run = chunks[run].next, tries++)
-			if (chunks[run].length >= length)
+		for (uint32_t run = bins[b]; run && tries < TRIES; run = chunks[run].next, tries++) {
+			if (chunks[run].length >= length) {
 				return run;
+			}
+		}
 	}
 	return grow(length);
 }
@@ -75,31 +80,38 @@ static void carve(uint32_t run, uint32_t first, uint32_t end) {
 	uint32_t run_end = run + chunks[run].length;
 	bool has_dirty = chunks[run].has_dirty;
 	unbin(run);
-	if (run < first)
+	if (run < first) {
 		bin(run, first, has_dirty);
-	if (end < run_end)
+	}
+	if (end < run_end) {
 		bin(end, run_end, has_dirty);
+	}
 	uint32_t dirty = 0;
-	for (uint32_t i = first; i < end; i++)
+	for (uint32_t i = first; i < end; i++) {
 		dirty += chunks[i].dirty;
+	}
 	heap_dirty -= dirty;
 	count(end - first);
 }
 
 /* purge returns the pages of free runs to the kernel, longest runs first. */
 static void purge(size_t most) {
-	for (int b = BINS - 1; b > 0; b--)
+	for (int b = BINS - 1; b > 0; b--) {
 		for (uint32_t run = bins[b]; run && heap_dirty > most; run = chunks[run].next) {
 			for (uint32_t i = run, end = run + chunks[run].length; chunks[run].has_dirty && i < end; i++) {
 				uint32_t from = i;
-				while (i < end && chunks[i].dirty)
+				while (i < end && chunks[i].dirty) {
 					i++;
-				if (i > from && pager_advise(chunk_at(from), (i - from) * CHUNK, MADV_DONTNEED) == 0)
-					for (; from < i; heap_dirty--)
+				}
+				if (i > from && pager_advise(chunk_at(from), (i - from) * CHUNK, MADV_DONTNEED) == 0) {
+					for (; from < i; heap_dirty--) {
 						chunks[from++].dirty = false;
+					}
+				}
 			}
 			chunks[run].has_dirty = false;
 		}
+	}
 }
 
 static void release(uint32_t first, uint32_t end) {
@@ -112,13 +124,15 @@ static void release(uint32_t first, uint32_t end) {
 	count(-(int64_t)(end - first));
 	bin(first, end, true);
 	size_t most = paging ? PAGED_SLACK + heap_top / 64 : SLACK + heap_used / 4;
-	if (heap_dirty > most)
+	if (heap_dirty > most) {
 		purge(most / 2);
+	}
 }
 
 uint32_t heap_alloc(size_t length, size_t align, bool zeroed) {
-	if (length + align >= CHUNKS)
+	if (length + align >= CHUNKS) {
 		return 0;
+	}
 	acquire(&heap_lock);
 	uint32_t run = find((uint32_t)(length + align - 1)), first = (uint32_t)ROUND(run, align);
 	if (run) {
@@ -127,9 +141,11 @@ uint32_t heap_alloc(size_t length, size_t align, bool zeroed) {
 		chunks[first].length = (uint32_t)length;
 	}
 	relinquish(&heap_lock);
-	for (uint32_t i = first; run && zeroed && i < first + length; i++)
-		if (chunks[i].dirty)
+	for (uint32_t i = first; run && zeroed && i < first + length; i++) {
+		if (chunks[i].dirty) {
 			memset(chunk_at(i), 0, CHUNK);
+		}
+	}
 	return first;
 }
 
@@ -144,12 +160,15 @@ bool heap_resize(uint32_t first, size_t length) {
 	uint32_t end = first + chunks[first].length;
 	size_t wanted = first + length, reach = end + (is_free(end) ? chunks[end].length : 0);
 	bool fits = wanted <= reach || (reach == heap_top && grow(wanted - reach));
-	if (fits && wanted > end)
+	if (fits && wanted > end) {
 		carve(end, end, (uint32_t)wanted);
-	if (wanted < end)
+	}
+	if (wanted < end) {
 		release((uint32_t)wanted, end);
-	if (fits)
+	}
+	if (fits) {
 		chunks[first].length = (uint32_t)length;
+	}
 	relinquish(&heap_lock);
 	return fits;
 }

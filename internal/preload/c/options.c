@@ -12,7 +12,8 @@ static size_t read_size(const char *text) {
 	const char *power = *unit ? strchr(units, tolower((unsigned char)*unit)) : NULL;
 	unsigned shift = power ? 10 * (unsigned)(power - units + 1) : 0;
 	unit += power != NULL;
-	bool whole = isdigit((unsigned char)*text) && (!*unit || strcasecmp(unit, "b") == 0 || (power && strcasecmp(unit, "ib") == 0));
+	bool whole =
+		isdigit((unsigned char)*text) && (!*unit || strcasecmp(unit, "b") == 0 || (power && strcasecmp(unit, "ib") == 0));
 	return whole && size <= SIZE_MAX >> shift ? size << shift : 0;
 }
 
@@ -20,13 +21,16 @@ static size_t read_size(const char *text) {
 void read_options(const char *text) {
 	char words[256], *rest;
 	bool good = snprintf(words, sizeof words, "%s", text) < (int)sizeof words;
-	for (char *word = strtok_r(words, ", \r", &rest); word && good; word = strtok_r(NULL, ", \r", &rest))
-		if (strcmp(word, "shm") == 0)
+	for (char *word = strtok_r(words, ", \r", &rest); word && good; word = strtok_r(NULL, ", \r", &rest)) {
+		if (strcmp(word, "shm") == 0) {
 			options.shm = true;
-		else
+		} else {
 			good = strncmp(word, "keep=", 5) == 0 && (options.keep = read_size(word + 5));
-	if (good)
+		}
+	}
+	if (good) {
 		return;
+	}
 	print_line(STDERR_FILENO, "invalid DMALLOC variable: expected keep=SIZE, shm or both, as in DMALLOC=keep=512MiB,shm");
 	_exit(2);
 }

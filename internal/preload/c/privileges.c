@@ -1,5 +1,5 @@
-/* Linux keeps credentials and namespaces for each thread, and libc changes only the threads that it knows. The evictor is therefore
- * replaced by a new thread, which inherits them from the caller. */
+/* Linux keeps credentials and namespaces for each thread, and libc changes only the threads that it knows. The evictor is
+ * therefore replaced by a new thread, which inherits them from the caller. */
 #include "pager.h"
 
 #include <grp.h>
@@ -7,14 +7,17 @@
 
 static int replace_evictor(int result) {
 	sigset_t signals;
-	if (result == 0 && pager_suspend(&signals))
+	if (result == 0 && pager_suspend(&signals)) {
 		pager_resume(&signals);
+	}
 	return result;
 }
 
-#define CREDENTIALS(name, parameters, arguments) \
-	FIND_ORIGINAL(name)                          \
-	PUBLIC int name parameters { return replace_evictor(ORIGINAL(name) arguments); }
+#define CREDENTIALS(name, parameters, arguments)          \
+	FIND_ORIGINAL(name)                                   \
+	PUBLIC int name parameters {                          \
+		return replace_evictor(ORIGINAL(name) arguments); \
+	}
 
 CREDENTIALS(setuid, (uid_t id), (id))
 CREDENTIALS(setgid, (gid_t id), (id))
@@ -27,9 +30,12 @@ CREDENTIALS(setresgid, (gid_t real, gid_t effective, gid_t saved), (real, effect
 CREDENTIALS(setgroups, (size_t n, const gid_t *groups), (n, groups))
 CREDENTIALS(initgroups, (const char *user, gid_t group), (user, group))
 
-PUBLIC int capset(void *header, const void *data) { return replace_evictor((int)syscall(SYS_capset, header, data)); }
+PUBLIC int capset(void *header, const void *data) {
+	return replace_evictor((int)syscall(SYS_capset, header, data));
+}
 
-/* single_threaded repeats a system call without the evictor, if the kernel may have refused it because the program has several threads. */
+/* single_threaded repeats a system call without the evictor, if the kernel may have refused it because the program has several
+ * threads. */
 static int single_threaded(long number, int a, int b) {
 	sigset_t signals;
 	int result = (int)syscall(number, a, b);
@@ -40,5 +46,9 @@ static int single_threaded(long number, int a, int b) {
 	return result;
 }
 
-PUBLIC int unshare(int flags) { return single_threaded(SYS_unshare, flags, 0); }
-PUBLIC int setns(int fd, int type) { return single_threaded(SYS_setns, fd, type); }
+PUBLIC int unshare(int flags) {
+	return single_threaded(SYS_unshare, flags, 0);
+}
+PUBLIC int setns(int fd, int type) {
+	return single_threaded(SYS_setns, fd, type);
+}

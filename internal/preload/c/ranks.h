@@ -4,5 +4,6 @@
 
 int rank_number(void), rank_count(void);
 
-/* A thread that has waited at a barrier for a second calls this. It prints one line if the launcher says that a rank has exited. */
+/* A thread that has waited at a barrier for a second calls this. It prints one line if the launcher says that a rank has exited.
+ */
 void warn_of_exited_rank(const void *barrier, uint32_t parties);

@@ -20,26 +20,34 @@ _Static_assert(sizeof(struct rwlock) <= sizeof(pthread_rwlock_t), "a read-write 
 static int lock(pthread_rwlock_t *rwlock, const struct object *o, bool write, const struct limit *l) {
 	struct rwlock *x = (struct rwlock *)rwlock;
 	uint64_t me = own_slot()->id;
-	if (l && !is_wait_clock(l->clock))
+	if (l && !is_wait_clock(l->clock)) {
 		return EINVAL;
+	}
 	for (;;) {
-		uint64_t word = atomic_fetch_add(&x->word, 0), reserve = write && x->kind == PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP ? RESERVED : 0;
-		if (!write && (word & READERS) == READERS)
+		uint64_t word = atomic_fetch_add(&x->word, 0),
+				 reserve = write && x->kind == PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP ? RESERVED : 0;
+		if (!write && (word & READERS) == READERS) {
 			return EAGAIN;
+		}
 		if (!(word & (write ? WRITER | READERS : word & READERS ? RESERVED : WRITER))) {
-			if (!atomic_compare_exchange_strong(&x->word, &word, word + (write ? WRITER : 1)))
+			if (!atomic_compare_exchange_strong(&x->word, &word, word + (write ? WRITER : 1))) {
 				continue;
-			if (write)
+			}
+			if (write) {
 				x->writer = me;
+			}
 			return 0;
 		}
-		if (!l || x->writer == me)
+		if (!l || x->writer == me) {
 			return l ? EDEADLK : EBUSY;
+		}
 		int result = object_wait(o, &x->word, word, WAITERS | reserve, l);
-		if (result == 0 || result == EINTR)
+		if (result == 0 || result == EINTR) {
 			continue;
-		if (atomic_fetch_and(&x->word, ~reserve) & reserve) /* other writers reserve it again */
+		}
+		if (atomic_fetch_and(&x->word, ~reserve) & reserve) { /* other writers reserve it again */
 			object_wake(o, true);
+		}
 		return result;
 	}
 }
@@ -47,25 +55,28 @@ static int lock(pthread_rwlock_t *rwlock, const struct object *o, bool write, co
 FIND_ORIGINAL(pthread_rwlock_unlock)
 PUBLIC int pthread_rwlock_unlock(pthread_rwlock_t *rwlock) {
 	struct object o;
-	if (!is_shared(rwlock, &o))
+	if (!is_shared(rwlock, &o)) {
 		return ORIGINAL(pthread_rwlock_unlock)(rwlock);
+	}
 	struct rwlock *x = (struct rwlock *)rwlock;
 	uint64_t word = atomic_fetch_add(&x->word, 0), next;
-	if (!(word & (WRITER | READERS)))
+	if (!(word & (WRITER | READERS))) {
 		return EPERM;
+	}
 	x->writer = 0;
-	do
+	do {
 		next = (word & READERS) > 1 ? word - 1 : 0;
-	while (!atomic_compare_exchange_strong(&x->word, &word, next));
-	if (!next && word & WAITERS)
+	} while (!atomic_compare_exchange_strong(&x->word, &word, next));
+	if (!next && word & WAITERS) {
 		object_wake(&o, true);
+	}
 	return 0;
 }
 
-#define LOCK(name, parameters, arguments, write, limit)                                        \
-	FIND_ORIGINAL(name)                                                                    \
-	PUBLIC int name parameters {                                                           \
-		struct object o;                                                               \
+#define LOCK(name, parameters, arguments, write, limit)                                 \
+	FIND_ORIGINAL(name)                                                                 \
+	PUBLIC int name parameters {                                                        \
+		struct object o;                                                                \
 		return is_shared(x, &o) ? lock(x, &o, write, limit) : ORIGINAL(name) arguments; \
 	}
 
@@ -75,5 +86,7 @@ LOCK(pthread_rwlock_tryrdlock, (pthread_rwlock_t *x), (x), false, NULL)
 LOCK(pthread_rwlock_trywrlock, (pthread_rwlock_t *x), (x), true, NULL)
 LOCK(pthread_rwlock_timedrdlock, (pthread_rwlock_t *x, const struct timespec *at), (x, at), false, UNTIL(CLOCK_REALTIME, at))
 LOCK(pthread_rwlock_timedwrlock, (pthread_rwlock_t *x, const struct timespec *at), (x, at), true, UNTIL(CLOCK_REALTIME, at))
-LOCK(pthread_rwlock_clockrdlock, (pthread_rwlock_t *x, clockid_t clock, const struct timespec *at), (x, clock, at), false, UNTIL(clock, at))
-LOCK(pthread_rwlock_clockwrlock, (pthread_rwlock_t *x, clockid_t clock, const struct timespec *at), (x, clock, at), true, UNTIL(clock, at))
+LOCK(pthread_rwlock_clockrdlock, (pthread_rwlock_t *x, clockid_t clock, const struct timespec *at), (x, clock, at), false,
+     UNTIL(clock, at))
+LOCK(pthread_rwlock_clockwrlock, (pthread_rwlock_t *x, clockid_t clock, const struct timespec *at), (x, clock, at), true,
+     UNTIL(clock, at))

@@ -1,4 +1,5 @@
-/* POSIX semaphores in shared memory. As in libc, the low half of the first word is the value, so sem_init and sem_getvalue work. */
+/* POSIX semaphores in shared memory. As in libc, the low half of the first word is the value, so sem_init and sem_getvalue work.
+ */
 #include "waiting.h"
 
 #include <limits.h>
@@ -16,14 +17,16 @@ FIND_ORIGINAL(sem_clockwait)
 static int take(sem_t *semaphore, const struct object *o, struct limit *l) {
 	_Atomic uint64_t *word = (_Atomic uint64_t *)semaphore;
 	int result = l && !is_wait_clock(l->clock) ? EINVAL : 0;
-	if (l)
+	if (l) {
 		l->cancelable = true, pthread_testcancel();
+	}
 	while (!result) {
 		uint64_t seen = atomic_fetch_add(word, 0);
-		if ((uint32_t)seen == 0)
+		if ((uint32_t)seen == 0) {
 			result = l ? object_wait(o, word, seen, WAITERS, l) : EAGAIN;
-		else if (atomic_compare_exchange_strong(word, &seen, seen - 1))
+		} else if (atomic_compare_exchange_strong(word, &seen, seen - 1)) {
 			return 0;
+		}
 	}
 	errno = result;
 	return -1;
@@ -31,16 +34,19 @@ static int take(sem_t *semaphore, const struct object *o, struct limit *l) {
 
 PUBLIC int sem_post(sem_t *semaphore) {
 	struct object o;
-	if (!is_shared(semaphore, &o))
+	if (!is_shared(semaphore, &o)) {
 		return ORIGINAL(sem_post)(semaphore);
+	}
 	_Atomic uint64_t *word = (_Atomic uint64_t *)semaphore;
 	uint64_t seen = atomic_fetch_add(word, 0);
-	do
-		if ((uint32_t)seen == SEM_VALUE_MAX)
+	do {
+		if ((uint32_t)seen == SEM_VALUE_MAX) {
 			return errno = EOVERFLOW, -1;
-	while (!atomic_compare_exchange_strong(word, &seen, (uint32_t)seen + 1));
-	if (seen >= WAITERS)
+		}
+	} while (!atomic_compare_exchange_strong(word, &seen, (uint32_t)seen + 1));
+	if (seen >= WAITERS) {
 		object_wake(&o, true);
+	}
 	return 0;
 }
 

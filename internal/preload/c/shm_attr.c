@@ -16,8 +16,9 @@ FIND_ORIGINAL(lockf)
 /* resize returns 1 if fd is not a descriptor of shm_open. */
 static int resize(int fd, off_t size, bool at_least) {
 	struct handle h;
-	if (!is_handle(fd, &h))
+	if (!is_handle(fd, &h)) {
 		return format5_first_size(fd, size);
+	}
 	if (h.read_only) {
 		errno = at_least ? EBADF : EINVAL;
 		return -1;
@@ -44,8 +45,12 @@ PUBLIC int posix_fallocate(int fd, off_t offset, off_t size) {
 
 PUBLIC int fallocate(int fd, int mode, off_t offset, off_t size) {
 	struct handle h;
-	if (mode != 0 && is_handle(fd, &h))
-		return report(fail(EOPNOTSUPP, "cannot use fallocate with mode %#x on cluster shared memory: only mode 0 is supported; use ftruncate, or write zeros", mode));
+	if (mode != 0 && is_handle(fd, &h)) {
+		return report(fail(
+			EOPNOTSUPP,
+			"cannot use fallocate with mode %#x on cluster shared memory: only mode 0 is supported; use ftruncate, or write zeros",
+			mode));
+	}
 	int result = mode == 0 ? reserve(fd, offset, size) : 1;
 	return result == 1 ? ORIGINAL(fallocate)(fd, mode, offset, size) : result;
 }
@@ -56,13 +61,20 @@ static int publish(int fd, int what, uint64_t value) {
 	return !is_handle(fd, &h) || change_file(&h, what, value) == 0 || errno == ENOTSUP ? 0 : report(-1);
 }
 
-PUBLIC int fchmod(int fd, mode_t mode) { return ORIGINAL(fchmod)(fd, mode) ?: publish(fd, SET_MODE, mode); }
-PUBLIC int fchown(int fd, uid_t uid, gid_t gid) { return ORIGINAL(fchown)(fd, uid, gid) ?: publish(fd, SET_OWNER, (uint64_t)uid << 32 | gid); }
+PUBLIC int fchmod(int fd, mode_t mode) {
+	return ORIGINAL(fchmod)(fd, mode) ?: publish(fd, SET_MODE, mode);
+}
+PUBLIC int fchown(int fd, uid_t uid, gid_t gid) {
+	return ORIGINAL(fchown)(fd, uid, gid) ?: publish(fd, SET_OWNER, (uint64_t)uid << 32 | gid);
+}
 
 /* mapd's own locks on a handle would block a record lock forever. */
 static int refuse_lock(int fd) {
 	struct handle h;
-	return is_handle(fd, &h) ? report(fail(ENOLCK, "cannot use record locks on cluster shared memory; use flock, or a pthread mutex in the memory")) : 0;
+	return is_handle(fd, &h)
+	           ? report(fail(ENOLCK,
+	                         "cannot use record locks on cluster shared memory; use flock, or a pthread mutex in the memory"))
+	           : 0;
 }
 
 PUBLIC int fcntl(int fd, int command, ...) {
@@ -70,14 +82,25 @@ PUBLIC int fcntl(int fd, int command, ...) {
 	va_start(arguments, command);
 	void *argument = va_arg(arguments, void *);
 	va_end(arguments);
-	bool locks = command == F_GETLK || command == F_SETLK || command == F_SETLKW || (command >= F_OFD_GETLK && command <= F_OFD_SETLKW);
+	bool locks =
+		command == F_GETLK || command == F_SETLK || command == F_SETLKW || (command >= F_OFD_GETLK && command <= F_OFD_SETLKW);
 	return locks && refuse_lock(fd) ? -1 : ORIGINAL(fcntl)(fd, command, argument);
 }
 
-PUBLIC int lockf(int fd, int command, off_t size) { return refuse_lock(fd) ?: ORIGINAL(lockf)(fd, command, size); }
+PUBLIC int lockf(int fd, int command, off_t size) {
+	return refuse_lock(fd) ?: ORIGINAL(lockf)(fd, command, size);
+}
 
 PUBLIC int fcntl64(int fd, int command, ...) __attribute__((alias("fcntl")));
-PUBLIC int lockf64(int fd, int command, off64_t size) { return lockf(fd, command, size); }
-PUBLIC int ftruncate64(int fd, off64_t size) { return ftruncate(fd, size); }
-PUBLIC int posix_fallocate64(int fd, off64_t offset, off64_t size) { return posix_fallocate(fd, offset, size); }
-PUBLIC int fallocate64(int fd, int mode, off64_t offset, off64_t size) { return fallocate(fd, mode, offset, size); }
+PUBLIC int lockf64(int fd, int command, off64_t size) {
+	return lockf(fd, command, size);
+}
+PUBLIC int ftruncate64(int fd, off64_t size) {
+	return ftruncate(fd, size);
+}
+PUBLIC int posix_fallocate64(int fd, off64_t offset, off64_t size) {
+	return posix_fallocate(fd, offset, size);
+}
+PUBLIC int fallocate64(int fd, int mode, off64_t offset, off64_t size) {
+	return fallocate(fd, mode, offset, size);
+}

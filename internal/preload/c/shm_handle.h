@@ -1,7 +1,8 @@
 /* POSIX shared memory, with the option shm.
  *
- * shm_open returns a handle: a descriptor of a local, empty file to which mapd gives the object's size, mode and owner. The kernel
- * therefore implements fstat, lseek, dup and inheritance. It refuses to read, write or map a handle, and the library does so instead. */
+ * shm_open returns a handle: a descriptor of a local, empty file to which mapd gives the object's size, mode and owner. The
+ * kernel therefore implements fstat, lseek, dup and inheritance. It refuses to read, write or map a handle, and the library does
+ * so instead. */
 #pragma once
 #include "base.h"
 
@@ -12,9 +13,11 @@ struct handle {
 };
 
 bool is_handle(int fd, struct handle *h); /* keeps errno, takes no lock, and is false without the option shm */
-int report(int result); /* prints the last failure, unless errno explains it */
+int report(int result);                   /* prints the last failure, unless errno explains it */
 
-static inline size_t least(size_t a, size_t b) { return a < b ? a : b; }
+static inline size_t least(size_t a, size_t b) {
+	return a < b ? a : b;
+}
 
 int change_file(const struct handle *h, int what, uint64_t value);
 ssize_t read_file(const struct handle *h, void *into, size_t size, off_t offset);

@@ -1,5 +1,6 @@
-/* read, write and their variants. Each calls libc first, and looks at the descriptor only after the error that the kernel returns for
- * a handle. Other descriptors therefore need no extra system call, and the calls remain cancellation points. No lock is taken. */
+/* read, write and their variants. Each calls libc first, and looks at the descriptor only after the error that the kernel returns
+ * for a handle. Other descriptors therefore need no extra system call, and the calls remain cancellation points. No lock is
+ * taken. */
 #undef _FORTIFY_SOURCE
 #include "shm_handle.h"
 #include "staging.h"
@@ -17,12 +18,14 @@ FIND_ORIGINAL(pwritev2)
 FIND_ORIGINAL(lseek)
 FIND_ORIGINAL(fdopen)
 
-#define CURRENT ((off_t)-1) /* as an offset: use and advance that of the descriptor */
+#define CURRENT ((off_t) - 1) /* as an offset: use and advance that of the descriptor */
 
-static off_t seek(int fd, off_t offset, int whence) { return syscall(SYS_lseek, fd, offset, whence); }
+static off_t seek(int fd, off_t offset, int whence) {
+	return syscall(SYS_lseek, fd, offset, whence);
+}
 
-/* transfer reads or writes a handle. It advances the descriptor's offset first, which the kernel does atomically, so that threads and
- * processes that share the descriptor get separate ranges. It then gives back what it has not used. */
+/* transfer reads or writes a handle. It advances the descriptor's offset first, which the kernel does atomically, so that threads
+ * and processes that share the descriptor get separate ranges. It then gives back what it has not used. */
 static ssize_t transfer(const struct handle *h, bool writing, const struct iovec *parts, int count, off_t offset, bool append) {
 	struct stat s;
 	if (writing && h->read_only) {
@@ -30,28 +33,36 @@ static ssize_t transfer(const struct handle *h, bool writing, const struct iovec
 		return -1;
 	}
 	size_t size = 0, done = 0;
-	for (int i = 0; i < count; i++)
+	for (int i = 0; i < count; i++) {
 		size += parts[i].iov_len;
+	}
 	bool current = offset == CURRENT;
 	off_t position = seek(h->fd, 0, SEEK_CUR);
-	if (fstat(h->fd, &s))
+	if (fstat(h->fd, &s)) {
 		return -1;
-	if (current && !writing)
+	}
+	if (current && !writing) {
 		size = s.st_size > position ? least(size, (size_t)(s.st_size - position)) : 0;
-	if (writing && (append || fcntl(h->fd, F_GETFL) & O_APPEND))
+	}
+	if (writing && (append || fcntl(h->fd, F_GETFL) & O_APPEND)) {
 		offset = current ? seek(h->fd, s.st_size, SEEK_SET) : s.st_size;
-	if (current && (offset = seek(h->fd, (off_t)size, SEEK_CUR) - (off_t)size) < 0)
+	}
+	if (current && (offset = seek(h->fd, (off_t)size, SEEK_CUR) - (off_t)size) < 0) {
 		return -1;
+	}
 	ssize_t n = 0;
 	for (int i = 0; i < count && done < size; i++) {
 		size_t wanted = least(parts[i].iov_len, size - done);
-		n = writing ? write_file(h, parts[i].iov_base, wanted, offset + (off_t)done) : read_file(h, parts[i].iov_base, wanted, offset + (off_t)done);
+		n = writing ? write_file(h, parts[i].iov_base, wanted, offset + (off_t)done)
+		            : read_file(h, parts[i].iov_base, wanted, offset + (off_t)done);
 		done += n > 0 ? (size_t)n : 0;
-		if ((size_t)n != wanted)
+		if ((size_t)n != wanted) {
 			break;
+		}
 	}
-	if (current && done < size)
+	if (current && done < size) {
 		seek(h->fd, -(off_t)(size - done), SEEK_CUR);
+	}
 	return done == 0 && n < 0 ? report(-1) : (ssize_t)done;
 }
 
@@ -68,33 +79,61 @@ static ssize_t after_write(ssize_t result, int fd, const struct iovec *parts, in
 
 #define STAGED(writing, call, fd, v, n, at, flags) (needs_staging(v, n) ? staged(writing, fd, v, n, at, flags) : call)
 #define READ(call, fd, v, n, at, flags) after_read(STAGED(false, call, fd, v, n, at, flags), fd, v, n, at)
-#define WRITE(call, fd, v, n, at, flags) after_write(STAGED(true, call, fd, v, n, at, flags), fd, v, n, at, (flags)&RWF_APPEND)
+#define WRITE(call, fd, v, n, at, flags) after_write(STAGED(true, call, fd, v, n, at, flags), fd, v, n, at, (flags) & RWF_APPEND)
 #define ONE(p, size) (&(struct iovec){(void *)(p), size})
 
-PUBLIC ssize_t read(int fd, void *p, size_t size) { return READ(ORIGINAL(read)(fd, p, size), fd, ONE(p, size), 1, CURRENT, 0); }
-PUBLIC ssize_t pread(int fd, void *p, size_t size, off_t at) { return READ(ORIGINAL(pread)(fd, p, size, at), fd, ONE(p, size), 1, at, 0); }
-PUBLIC ssize_t readv(int fd, const struct iovec *v, int n) { return READ(ORIGINAL(readv)(fd, v, n), fd, v, n, CURRENT, 0); }
-PUBLIC ssize_t preadv(int fd, const struct iovec *v, int n, off_t at) { return READ(ORIGINAL(preadv)(fd, v, n, at), fd, v, n, at, 0); }
-PUBLIC ssize_t preadv2(int fd, const struct iovec *v, int n, off_t at, int flags) { return READ(ORIGINAL(preadv2)(fd, v, n, at, flags), fd, v, n, at, flags); }
+PUBLIC ssize_t read(int fd, void *p, size_t size) {
+	return READ(ORIGINAL(read)(fd, p, size), fd, ONE(p, size), 1, CURRENT, 0);
+}
+PUBLIC ssize_t pread(int fd, void *p, size_t size, off_t at) {
+	return READ(ORIGINAL(pread)(fd, p, size, at), fd, ONE(p, size), 1, at, 0);
+}
+PUBLIC ssize_t readv(int fd, const struct iovec *v, int n) {
+	return READ(ORIGINAL(readv)(fd, v, n), fd, v, n, CURRENT, 0);
+}
+PUBLIC ssize_t preadv(int fd, const struct iovec *v, int n, off_t at) {
+	return READ(ORIGINAL(preadv)(fd, v, n, at), fd, v, n, at, 0);
+}
+PUBLIC ssize_t preadv2(int fd, const struct iovec *v, int n, off_t at, int flags) {
+	return READ(ORIGINAL(preadv2)(fd, v, n, at, flags), fd, v, n, at, flags);
+}
 
-PUBLIC ssize_t write(int fd, const void *p, size_t size) { return WRITE(ORIGINAL(write)(fd, p, size), fd, ONE(p, size), 1, CURRENT, 0); }
-PUBLIC ssize_t pwrite(int fd, const void *p, size_t size, off_t at) { return WRITE(ORIGINAL(pwrite)(fd, p, size, at), fd, ONE(p, size), 1, at, 0); }
-PUBLIC ssize_t writev(int fd, const struct iovec *v, int n) { return WRITE(ORIGINAL(writev)(fd, v, n), fd, v, n, CURRENT, 0); }
-PUBLIC ssize_t pwritev(int fd, const struct iovec *v, int n, off_t at) { return WRITE(ORIGINAL(pwritev)(fd, v, n, at), fd, v, n, at, 0); }
-PUBLIC ssize_t pwritev2(int fd, const struct iovec *v, int n, off_t at, int flags) { return WRITE(ORIGINAL(pwritev2)(fd, v, n, at, flags), fd, v, n, at, flags); }
+PUBLIC ssize_t write(int fd, const void *p, size_t size) {
+	return WRITE(ORIGINAL(write)(fd, p, size), fd, ONE(p, size), 1, CURRENT, 0);
+}
+PUBLIC ssize_t pwrite(int fd, const void *p, size_t size, off_t at) {
+	return WRITE(ORIGINAL(pwrite)(fd, p, size, at), fd, ONE(p, size), 1, at, 0);
+}
+PUBLIC ssize_t writev(int fd, const struct iovec *v, int n) {
+	return WRITE(ORIGINAL(writev)(fd, v, n), fd, v, n, CURRENT, 0);
+}
+PUBLIC ssize_t pwritev(int fd, const struct iovec *v, int n, off_t at) {
+	return WRITE(ORIGINAL(pwritev)(fd, v, n, at), fd, v, n, at, 0);
+}
+PUBLIC ssize_t pwritev2(int fd, const struct iovec *v, int n, off_t at, int flags) {
+	return WRITE(ORIGINAL(pwritev2)(fd, v, n, at, flags), fd, v, n, at, flags);
+}
 
 /* The kernel sees a handle as one hole, so programs that skip holes would skip all the data. */
 PUBLIC off_t lseek(int fd, off_t offset, int whence) {
 	struct handle h;
 	struct stat s;
-	if ((whence == SEEK_DATA || whence == SEEK_HOLE) && is_handle(fd, &h) && fstat(fd, &s) == 0 && offset >= 0 && offset < s.st_size)
+	if ((whence == SEEK_DATA || whence == SEEK_HOLE) && is_handle(fd, &h) && fstat(fd, &s) == 0 && offset >= 0 &&
+	    offset < s.st_size) {
 		return seek(fd, whence == SEEK_DATA ? offset : s.st_size, SEEK_SET);
+	}
 	return ORIGINAL(lseek)(fd, offset, whence);
 }
 
-static ssize_t stream_read(void *fd, char *p, size_t size) { return read((int)(intptr_t)fd, p, size); }
-static int stream_close(void *fd) { return close((int)(intptr_t)fd); }
-static int stream_seek(void *fd, off64_t *offset, int whence) { return (*offset = lseek((int)(intptr_t)fd, *offset, whence)) < 0 ? -1 : 0; }
+static ssize_t stream_read(void *fd, char *p, size_t size) {
+	return read((int)(intptr_t)fd, p, size);
+}
+static int stream_close(void *fd) {
+	return close((int)(intptr_t)fd);
+}
+static int stream_seek(void *fd, off64_t *offset, int whence) {
+	return (*offset = lseek((int)(intptr_t)fd, *offset, whence)) < 0 ? -1 : 0;
+}
 
 static ssize_t stream_write(void *fd, const char *p, size_t size) {
 	ssize_t n = write((int)(intptr_t)fd, p, size);
@@ -104,37 +143,62 @@ static ssize_t stream_write(void *fd, const char *p, size_t size) {
 /* libc's own streams do not call the functions above. */
 PUBLIC FILE *fdopen(int fd, const char *mode) {
 	struct handle h;
-	if (!is_handle(fd, &h))
+	if (!is_handle(fd, &h)) {
 		return ORIGINAL(fdopen)(fd, mode);
+	}
 	if (h.read_only && (*mode != 'r' || strchr(mode, '+'))) {
 		errno = EINVAL;
 		return NULL;
 	}
-	if (*mode == 'a')
+	if (*mode == 'a') {
 		fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_APPEND);
-	FILE *f = fopencookie((void *)(intptr_t)fd, mode, (cookie_io_functions_t){stream_read, stream_write, stream_seek, stream_close});
-	if (f)
+	}
+	FILE *f =
+		fopencookie((void *)(intptr_t)fd, mode, (cookie_io_functions_t){stream_read, stream_write, stream_seek, stream_close});
+	if (f) {
 		f->_fileno = fd;
+	}
 	return f;
 }
 
-PUBLIC ssize_t pread64(int fd, void *p, size_t size, off64_t at) { return pread(fd, p, size, at); }
-PUBLIC ssize_t pwrite64(int fd, const void *p, size_t size, off64_t at) { return pwrite(fd, p, size, at); }
-PUBLIC ssize_t preadv64(int fd, const struct iovec *v, int n, off64_t at) { return preadv(fd, v, n, at); }
-PUBLIC ssize_t pwritev64(int fd, const struct iovec *v, int n, off64_t at) { return pwritev(fd, v, n, at); }
-PUBLIC ssize_t preadv64v2(int fd, const struct iovec *v, int n, off64_t at, int flags) { return preadv2(fd, v, n, at, flags); }
-PUBLIC ssize_t pwritev64v2(int fd, const struct iovec *v, int n, off64_t at, int flags) { return pwritev2(fd, v, n, at, flags); }
-PUBLIC off64_t lseek64(int fd, off64_t offset, int whence) { return lseek(fd, offset, whence); }
+PUBLIC ssize_t pread64(int fd, void *p, size_t size, off64_t at) {
+	return pread(fd, p, size, at);
+}
+PUBLIC ssize_t pwrite64(int fd, const void *p, size_t size, off64_t at) {
+	return pwrite(fd, p, size, at);
+}
+PUBLIC ssize_t preadv64(int fd, const struct iovec *v, int n, off64_t at) {
+	return preadv(fd, v, n, at);
+}
+PUBLIC ssize_t pwritev64(int fd, const struct iovec *v, int n, off64_t at) {
+	return pwritev(fd, v, n, at);
+}
+PUBLIC ssize_t preadv64v2(int fd, const struct iovec *v, int n, off64_t at, int flags) {
+	return preadv2(fd, v, n, at, flags);
+}
+PUBLIC ssize_t pwritev64v2(int fd, const struct iovec *v, int n, off64_t at, int flags) {
+	return pwritev2(fd, v, n, at, flags);
+}
+PUBLIC off64_t lseek64(int fd, off64_t offset, int whence) {
+	return lseek(fd, offset, whence);
+}
 
 /* Programs that are built with _FORTIFY_SOURCE call these. */
 _Noreturn void __chk_fail(void);
 
 static size_t checked(size_t size, size_t room) {
-	if (size > room)
+	if (size > room) {
 		__chk_fail();
+	}
 	return size;
 }
 
-PUBLIC ssize_t __read_chk(int fd, void *p, size_t size, size_t room) { return read(fd, p, checked(size, room)); }
-PUBLIC ssize_t __pread_chk(int fd, void *p, size_t size, off_t at, size_t room) { return pread(fd, p, checked(size, room), at); }
-PUBLIC ssize_t __pread64_chk(int fd, void *p, size_t size, off64_t at, size_t room) { return pread(fd, p, checked(size, room), at); }
+PUBLIC ssize_t __read_chk(int fd, void *p, size_t size, size_t room) {
+	return read(fd, p, checked(size, room));
+}
+PUBLIC ssize_t __pread_chk(int fd, void *p, size_t size, off_t at, size_t room) {
+	return pread(fd, p, checked(size, room), at);
+}
+PUBLIC ssize_t __pread64_chk(int fd, void *p, size_t size, off64_t at, size_t room) {
+	return pread(fd, p, checked(size, room), at);
+}

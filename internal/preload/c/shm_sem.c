@@ -31,8 +31,9 @@ static struct opened {
 
 static bool object_name(char object[NAME_MAX + 1], const char *name) {
 	name += strspn(name, "/");
-	if (!*name || strchr(name, '/'))
+	if (!*name || strchr(name, '/')) {
 		return errno = EINVAL, false;
+	}
 	return snprintf(object, NAME_MAX + 1, "sem.%s", name) <= NAME_MAX || (errno = ENAMETOOLONG, false);
 }
 
@@ -41,7 +42,8 @@ static bool initialize(struct named *s, bool created, bool may_create, unsigned 
 	for (int waited = 0; s->state != READY; waited++) {
 		uint64_t state = s->state;
 		bool late = waited >= PATIENCE_MS;
-		if (state != READY && (late ? may_create : created && state == EMPTY) && atomic_compare_exchange_strong(&s->state, &state, CLAIMED)) {
+		if (state != READY && (late ? may_create : created && state == EMPTY) &&
+		    atomic_compare_exchange_strong(&s->state, &state, CLAIMED)) {
 			s->value = value;
 			s->state = READY;
 		} else if (late && !may_create) {
@@ -57,8 +59,9 @@ static bool initialize(struct named *s, bool created, bool may_create, unsigned 
 static struct named *remember(const struct handle *h, struct named *s) {
 	struct opened *fresh = __libc_malloc(sizeof *fresh), *o;
 	sigset_t signals = lock_views();
-	for (o = opened; o && (o->address != h->address || o->token != h->token);)
+	for (o = opened; o && (o->address != h->address || o->token != h->token);) {
 		o = o->next;
+	}
 	if (!o && (o = fresh)) {
 		*o = (struct opened){h->address, h->token, s, 0, opened};
 		opened = o;
@@ -75,23 +78,29 @@ static sem_t *open_named(const char *object, int flags, mode_t mode, unsigned va
 	bool created;
 	do { /* until no other process has removed the name between the two calls */
 		created = flags & O_CREAT && (fd = shm_open(object, O_RDWR | O_CREAT | O_EXCL, mode)) >= 0;
-		if (!created && (!(flags & O_CREAT) || (errno == EEXIST && !(flags & O_EXCL))))
+		if (!created && (!(flags & O_CREAT) || (errno == EEXIST && !(flags & O_EXCL)))) {
 			fd = shm_open(object, O_RDWR, 0);
+		}
 	} while (fd < 0 && errno == ENOENT && flags & O_CREAT);
-	if (fd < 0)
+	if (fd < 0) {
 		return SEM_FAILED;
+	}
 	struct handle h = {0};
 	struct stat file;
 	struct named *s = MAP_FAILED, *kept = NULL;
-	if (fstat(fd, &file) == 0 && (file.st_size >= (off_t)sizeof *s || ftruncate(fd, sizeof *s) == 0) && is_handle(fd, &h))
+	if (fstat(fd, &file) == 0 && (file.st_size >= (off_t)sizeof *s || ftruncate(fd, sizeof *s) == 0) && is_handle(fd, &h)) {
 		s = mmap(NULL, sizeof *s, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-	if (s != MAP_FAILED && initialize(s, created, flags & O_CREAT, value))
+	}
+	if (s != MAP_FAILED && initialize(s, created, flags & O_CREAT, value)) {
 		kept = remember(&h, s);
+	}
 	int error = errno;
-	if (s != MAP_FAILED && s != kept)
+	if (s != MAP_FAILED && s != kept) {
 		munmap(s, sizeof *s);
-	if (!kept && created)
+	}
+	if (!kept && created) {
 		shm_unlink(object);
+	}
 	close_fd(fd);
 	errno = error;
 	return kept ? (sem_t *)kept : SEM_FAILED;
@@ -104,34 +113,41 @@ PUBLIC sem_t *sem_open(const char *name, int flags, ...) {
 	mode_t mode = flags & O_CREAT ? va_arg(args, mode_t) : 0;
 	unsigned value = flags & O_CREAT ? va_arg(args, unsigned) : 0;
 	va_end(args);
-	if (!options.shm)
+	if (!options.shm) {
 		return ORIGINAL(sem_open)(name, flags, mode, value);
-	if (value > SEM_VALUE_MAX)
+	}
+	if (value > SEM_VALUE_MAX) {
 		return errno = EINVAL, SEM_FAILED;
+	}
 	return object_name(object, name) ? open_named(object, flags, mode, value) : SEM_FAILED;
 }
 
 PUBLIC int sem_close(sem_t *semaphore) {
 	sigset_t signals = lock_views();
 	struct opened **at = &opened, *o;
-	while ((o = *at) && (sem_t *)o->semaphore != semaphore)
+	while ((o = *at) && (sem_t *)o->semaphore != semaphore) {
 		at = &o->next;
+	}
 	bool last = o && --o->count == 0;
-	if (last)
+	if (last) {
 		*at = o->next;
+	}
 	unlock_views(&signals);
-	if (!last)
+	if (!last) {
 		return o ? 0 : ORIGINAL(sem_close)(semaphore);
+	}
 	__libc_free(o);
 	return munmap(semaphore, sizeof(struct named));
 }
 
 PUBLIC int sem_unlink(const char *name) {
 	char object[NAME_MAX + 1];
-	if (!options.shm)
+	if (!options.shm) {
 		return ORIGINAL(sem_unlink)(name);
-	if (object_name(object, name))
+	}
+	if (object_name(object, name)) {
 		return shm_unlink(object);
+	}
 	errno = errno == EINVAL ? ENOENT : errno;
 	return -1;
 }

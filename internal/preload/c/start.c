@@ -11,11 +11,13 @@
 static __attribute__((constructor)) void start(void) {
 	int error = errno;
 	Dl_info first, own; /* a program may be linked with the library of another version, too */
-	if (dladdr(dlsym(RTLD_DEFAULT, "dm_open"), &first) && dladdr(&options, &own) && first.dli_fbase != own.dli_fbase)
+	if (dladdr(dlsym(RTLD_DEFAULT, "dm_open"), &first) && dladdr(&options, &own) && first.dli_fbase != own.dli_fbase) {
 		return;
+	}
 	const char *text = secure_getenv("DMALLOC");
-	if (text && !strchr(text, '/')) /* scripts also keep the path of the command in a variable of this name */
+	if (text && !strchr(text, '/')) { /* scripts also keep the path of the command in a variable of this name */
 		read_options(text);
+	}
 	fork_start();
 	ranks_apart();
 	if (ctl_find() || heap_start()) {
@@ -30,14 +32,19 @@ static __attribute__((constructor)) void start(void) {
 	errno = error;
 }
 
-/* A library that is loaded with RTLD_DEEPBIND calls libc's free directly, which cannot be intercepted. The call at the end must be a
- * tail call, because dlopen searches the RUNPATH of the object that it returns to. */
+/* A library that is loaded with RTLD_DEEPBIND calls libc's free directly, which cannot be intercepted. The call at the end must
+ * be a tail call, because dlopen searches the RUNPATH of the object that it returns to. */
 PUBLIC void *API(dlopen)(const char *path, int flags) {
 	static void *(*_Atomic next)(const char *, int);
 	static _Atomic bool warned;
-	if (!next)
+	if (!next) {
 		next = (void *(*)(const char *, int))dlsym(RTLD_NEXT, "dlopen");
-	if (flags & RTLD_DEEPBIND && has_heap && path && !atomic_exchange(&warned, true))
-		print_line(STDERR_FILENO, "%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash if that library frees or reallocates memory that the program allocated", path);
+	}
+	if (flags & RTLD_DEEPBIND && has_heap && path && !atomic_exchange(&warned, true)) {
+		print_line(
+			STDERR_FILENO,
+			"%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash if that library frees or reallocates memory that the program allocated",
+			path);
+	}
 	TAIL_CALL return next(path, flags);
 }

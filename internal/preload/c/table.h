@@ -52,4 +52,6 @@ enum { UNUSED, VACANT, OCCUPIED }; /* groups */
 #define RETURNS (3ULL << 39)
 #define STAMP(left) ((uint64_t)(left) >> 4 << 41)
 
-static inline char *page_at(size_t i) { return heap_base + i * PAGE; }
+static inline char *page_at(size_t i) {
+	return heap_base + i * PAGE;
+}

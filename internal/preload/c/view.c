@@ -30,17 +30,20 @@ void unlock_views(const sigset_t *signals) {
 	pthread_sigmask(SIG_SETMASK, signals, NULL);
 }
 
-static uintptr_t end_of(const struct view *v) { return (uintptr_t)v->start + v->length; }
+static uintptr_t end_of(const struct view *v) {
+	return (uintptr_t)v->start + v->length;
+}
 
 /* search returns the index of the first view that ends after an address. */
 static size_t search(const struct view *all, size_t count, uintptr_t address) {
 	size_t low = 0;
 	while (low < count) {
 		size_t middle = (low + count) / 2;
-		if (end_of(&all[middle]) <= address)
+		if (end_of(&all[middle]) <= address) {
 			low = middle + 1;
-		else
+		} else {
 			count = middle;
+		}
 	}
 	return low;
 }
@@ -52,24 +55,30 @@ bool view_find(const void *p, size_t size, struct view *v) {
 		const struct view *all = views;
 		size_t i = search(all, count, (uintptr_t)p);
 		bool found = size > 0 && i < count && (all[i].start <= (const char *)p || (uintptr_t)all[i].start - (uintptr_t)p < size);
-		if (found)
+		if (found) {
 			*v = all[i];
+		}
 		atomic_thread_fence(memory_order_acquire);
-		if (before % 2 == 0 && before == version)
+		if (before % 2 == 0 && before == version) {
 			return found;
+		}
 	}
 }
 
 /* An array that has become too small stays mapped, because view_find may be reading it. */
 bool views_reserve(void) {
 	static size_t capacity;
-	if (view_count + 3 <= capacity)
+	if (view_count + 3 <= capacity) {
 		return true;
-	struct view *more = sys_mmap(NULL, (2 * capacity + 32) * sizeof *more, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	if (more == MAP_FAILED)
+	}
+	struct view *more =
+		sys_mmap(NULL, (2 * capacity + 32) * sizeof *more, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	if (more == MAP_FAILED) {
 		return fail(ENOMEM, "cannot record another mapping of shared memory: the program is out of memory or mappings"), false;
-	if (view_count > 0)
+	}
+	if (view_count > 0) {
 		memcpy(more, views, view_count * sizeof *more);
+	}
 	views = more;
 	capacity = 2 * capacity + 32;
 	return true;
@@ -84,8 +93,9 @@ static void shift(size_t from, size_t to) {
 /* split makes sure that no view spans an address. It returns the index of the first view after it. */
 static size_t split(uintptr_t address) {
 	size_t i = search(views, view_count, address);
-	if (i == view_count || (uintptr_t)views[i].start >= address)
+	if (i == view_count || (uintptr_t)views[i].start >= address) {
 		return i;
+	}
 	shift(i, i + 1);
 	size_t before = views[i].length = address - (uintptr_t)views[i].start;
 	views[i + 1].start += before;
@@ -95,19 +105,22 @@ static size_t split(uintptr_t address) {
 }
 
 static bool continues(const struct view *a, const struct view *b) {
-	return a->claim == b->claim && end_of(a) == (uintptr_t)b->start && a->prot == b->prot && a->key == b->key && a->unforked == b->unforked;
+	return a->claim == b->claim && end_of(a) == (uintptr_t)b->start && a->prot == b->prot && a->key == b->key &&
+	       a->unforked == b->unforked;
 }
 
 void views_change(void *at, size_t size, void (*change)(struct view *, const void *), const void *argument) {
 	version++;
 	size_t first = split((uintptr_t)at), end = split((uintptr_t)at + ROUND(size, PAGE));
-	for (size_t i = first; i < end; i++)
+	for (size_t i = first; i < end; i++) {
 		change(&views[i], argument);
-	for (size_t i = end; i >= first && i > 0; i--)
+	}
+	for (size_t i = end; i >= first && i > 0; i--) {
 		if (i < view_count && continues(&views[i - 1], &views[i])) {
 			views[i - 1].length += views[i].length;
 			shift(i + 1, i);
 		}
+	}
 	version++;
 }
 
@@ -115,27 +128,34 @@ void views_change(void *at, size_t size, void (*change)(struct view *, const voi
 static void release_file(struct view *v) {
 	void *file = v->file;
 	v->file = NULL;
-	for (size_t i = 0; file && i < view_count; i++)
-		if (views[i].file == file)
+	for (size_t i = 0; file && i < view_count; i++) {
+		if (views[i].file == file) {
 			return;
-	if (file)
+		}
+	}
+	if (file) {
 		sys_munmap(file, PAGE);
+	}
 }
 
 void views_remove(void *at, size_t size) {
 	version++;
 	size_t first = split((uintptr_t)at), end = split((uintptr_t)at + ROUND(size, PAGE));
-	for (size_t i = first; i < end; i++)
+	for (size_t i = first; i < end; i++) {
 		release_file(&views[i]);
+	}
 	shift(end, first);
 	version++;
 }
 
 int view_open(struct view *v, const char *name, size_t size, int flags) {
 	int fd;
-	struct call c = {.request = {OPEN, (uint32_t)strnlen(name, PAGE), {v->address, v->token, size, (uint64_t)flags}}, .data = name, .receive_fd = &fd};
-	if (ctl_call(&c))
+	struct call c = {.request = {OPEN, (uint32_t)strnlen(name, PAGE), {v->address, v->token, size, (uint64_t)flags}},
+	                 .data = name,
+	                 .receive_fd = &fd};
+	if (ctl_call(&c)) {
 		return -1;
+	}
 	v->address = c.reply.args[0];
 	v->token = c.reply.args[1];
 	v->size = c.reply.args[2];
@@ -151,10 +171,12 @@ int view_unlink(const char *name, int flags) {
 /* The one userfaultfd of all views stays open, or missing pages would read as zeros once mapd is gone. */
 static int views_uffd(const struct view *v) {
 	int fd = own_fd(VIEWS_UFFD);
-	if (user_faults_only && !v->few_calls)
+	if (user_faults_only && !v->few_calls) {
 		return fail(ENOTSUP, "%s", why_user_faults_only);
-	if (fd >= 0)
+	}
+	if (fd >= 0) {
 		return fd;
+	}
 	fd = (user_faults_only ? new_user_uffd : new_uffd)(FEATURES);
 	if (fd < 0 && errno == ENOTSUP && v->few_calls && !user_faults_only) {
 		strcpy(why_user_faults_only, last_error());
@@ -165,9 +187,11 @@ static int views_uffd(const struct view *v) {
 
 /* map_part maps a view without access. It does not set v->start if it fails. */
 static int map_part(struct view *v, int fd, int place) {
-	char *start = sys_mmap(v->start, v->length, PROT_NONE, place | (v->file ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED), fd, (off_t)v->offset);
-	if (start == MAP_FAILED)
+	char *start = sys_mmap(v->start, v->length, PROT_NONE, place | (v->file ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED), fd,
+	                       (off_t)v->offset);
+	if (start == MAP_FAILED) {
 		return fail(errno, "cannot map the memory at %p: %s", (void *)v->start, strerrordesc_np(errno));
+	}
 	raw(SYS_madvise, start, v->length, MADV_DONTFORK);
 	raw(SYS_madvise, start, v->length, MADV_DONTDUMP);
 	raw(SYS_madvise, start, v->length, MADV_NOHUGEPAGE);
@@ -177,35 +201,51 @@ static int map_part(struct view *v, int fd, int place) {
 
 /* watch has mapd serve the faults of n parts of a view. Only then may the program touch them. */
 static int watch(struct view *v, size_t n, int uffd) {
-	for (size_t i = 0; i < n; i++)
-		if (ioctl(uffd, UFFDIO_REGISTER, &(struct uffdio_register){.range = {(uintptr_t)v[i].start, v[i].length}, .mode = ALL_FAULTS}))
+	for (size_t i = 0; i < n; i++) {
+		if (ioctl(uffd, UFFDIO_REGISTER,
+		          &(struct uffdio_register){.range = {(uintptr_t)v[i].start, v[i].length}, .mode = ALL_FAULTS})) {
 			return fail(errno, "cannot register the memory with userfaultfd: %s", strerrordesc_np(errno));
-	if (ctl_call(&(struct call){.request = {WATCH, 0, {v->address, v->claim, v->offset, end_of(&v[n - 1]) - (uintptr_t)v->start, (uintptr_t)v->start}}, .send_fd = &uffd}))
+		}
+	}
+	if (ctl_call(&(struct call){
+			.request = {WATCH,
+	                    0,
+	                    {v->address, v->claim, v->offset, end_of(&v[n - 1]) - (uintptr_t)v->start, (uintptr_t)v->start}},
+			.send_fd = &uffd})) {
 		return -1;
-	for (size_t i = 0; i < n; i++)
-		if (syscall(v[i].key ? SYS_pkey_mprotect : SYS_mprotect, v[i].start, v[i].length, (long)v[i].prot, (long)v[i].key))
+	}
+	for (size_t i = 0; i < n; i++) {
+		if (syscall(v[i].key ? SYS_pkey_mprotect : SYS_mprotect, v[i].start, v[i].length, (long)v[i].prot, (long)v[i].key)) {
 			return fail(errno, "cannot set the protection of the memory at %p: %s", (void *)v[i].start, strerrordesc_np(errno));
+		}
+	}
 	return 0;
 }
 
 int view_map(struct view *v, int fd, int place) {
 	static bool warned;
 	int uffd = views_uffd(v);
-	if (uffd < 0 && (errno != ENOTSUP || !v->opens))
+	if (uffd < 0 && (errno != ENOTSUP || !v->opens)) {
 		return -1;
+	}
 	if (uffd < 0 && !warned) {
-		print_line(STDERR_FILENO, "shared memory cannot be paged in on demand: %s; access it between dm_get and dm_put", last_error());
+		print_line(STDERR_FILENO, "shared memory cannot be paged in on demand: %s; access it between dm_get and dm_put",
+		           last_error());
 		warned = true;
 	}
-	if (uffd < 0)
+	if (uffd < 0) {
 		v->file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
-	if (!views_reserve() || map_part(v, fd, place))
+	}
+	if (!views_reserve() || map_part(v, fd, place)) {
 		return release_file(v), -1;
+	}
 	views_remove(v->start, v->length);
-	if (!v->file && watch(v, 1, uffd))
+	if (!v->file && watch(v, 1, uffd)) {
 		return raw(SYS_munmap, v->start, v->length), -1;
-	for (uintptr_t region = (uintptr_t)v->start >> 32; region <= (end_of(v) - 1) >> 32; region++)
+	}
+	for (uintptr_t region = (uintptr_t)v->start >> 32; region <= (end_of(v) - 1) >> 32; region++) {
 		view_regions[region % sizeof view_regions] = true;
+	}
 	version++;
 	size_t i = split((uintptr_t)v->start);
 	shift(i, i + 1);
@@ -216,8 +256,9 @@ int view_map(struct view *v, int fd, int place) {
 
 void *view_mmap(struct view v, int place) {
 	int fd = view_open(&v, "", 0, 0);
-	if (fd < 0)
+	if (fd < 0) {
 		return MAP_FAILED;
+	}
 	sigset_t signals = lock_views();
 	void *start = view_map(&v, fd, place) ? MAP_FAILED : v.start;
 	unlock_views(&signals);
@@ -226,9 +267,11 @@ void *view_mmap(struct view v, int place) {
 }
 
 static void advise_fork(int advice) {
-	for (size_t i = 0; i < view_count; i++)
-		if (!views[i].unforked)
+	for (size_t i = 0; i < view_count; i++) {
+		if (!views[i].unforked) {
 			raw(SYS_madvise, views[i].start, views[i].length, advice);
+		}
+	}
 }
 
 /* mapd would not receive the faults of an inherited view, so only a child that the library prepares gets any. It maps them again.
@@ -247,8 +290,9 @@ void views_in_parent(void) {
 static int inherit(struct view *v, size_t n) {
 	struct view opened = *v;
 	int fd = view_open(&opened, "", 0, 0), uffd = fd < 0 || v->file ? 0 : views_uffd(v), result = fd < 0 || uffd < 0 ? -1 : 0;
-	if (result == 0 && v->file) /* several groups of parts may share the old mapping, so it stays */
+	if (result == 0 && v->file) { /* several groups of parts may share the old mapping, so it stays */
 		opened.file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
+	}
 	for (size_t i = 0; i < n && result == 0; i++) {
 		v[i].claim = opened.claim;
 		v[i].file = opened.file;
@@ -259,20 +303,27 @@ static int inherit(struct view *v, size_t n) {
 }
 
 void views_in_child(bool shares_files) {
-	if (shares_files) /* the parent keeps using it */
+	if (shares_files) { /* the parent keeps using it */
 		own_keep(VIEWS_UFFD, -1);
+	}
 	own_close(VIEWS_UFFD);
-	for (size_t i = view_count; i-- > 0;)
-		if (views[i].unforked)
+	for (size_t i = view_count; i-- > 0;) {
+		if (views[i].unforked) {
 			views_remove(views[i].start, views[i].length);
+		}
+	}
 	for (size_t first = 0, end = 0; first < view_count; first = end) {
-		while (end < view_count && views[end].claim == views[first].claim)
+		while (end < view_count && views[end].claim == views[first].claim) {
 			end++;
-		if (inherit(&views[first], end - first) == 0)
+		}
+		if (inherit(&views[first], end - first) == 0) {
 			continue;
-		print_line(STDERR_FILENO, "this child process did not inherit the shared memory at %p: %s", (void *)views[first].start, last_error());
-		for (size_t i = first; i < end; i++)
+		}
+		print_line(STDERR_FILENO, "this child process did not inherit the shared memory at %p: %s", (void *)views[first].start,
+		           last_error());
+		for (size_t i = first; i < end; i++) {
 			sys_mmap(views[i].start, views[i].length, PROT_NONE, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+		}
 	}
 	pthread_mutex_unlock(&lock);
 }

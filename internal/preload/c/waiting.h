@@ -1,7 +1,7 @@
 /* Waiting for and waking a synchronization object in shared memory, between nodes.
  *
- * An object is a 64-bit word with a flag that says that threads wait. Whoever clears the flag wakes all of them. A thread also wakes
- * by itself at least once a second, because the waker may have died between its store and its message. */
+ * An object is a 64-bit word with a flag that says that threads wait. Whoever clears the flag wakes all of them. A thread also
+ * wakes by itself at least once a second, because the waker may have died between its store and its message. */
 #pragma once
 #include "board.h"
 #include "view.h"
@@ -17,16 +17,19 @@ struct limit {
 	const struct timespec *deadline; /* NULL: forever */
 	bool cancelable;
 	uint64_t holder; /* the owner ID of the thread that will end the wait, or 0 */
-	int64_t pause; /* nanoseconds after which the thread looks again, if less than a second */
+	int64_t pause;   /* nanoseconds after which the thread looks again, if less than a second */
 };
 
 #define SECOND 1000000000LL
 #define FOREVER (&(struct limit){0})
 #define UNTIL(id, at) (&(struct limit){.clock = id, .deadline = at})
 
-/* locate reports whether p is in shared memory, where libc's functions would not work. It keeps errno, and is async-signal-safe. */
+/* locate reports whether p is in shared memory, where libc's functions would not work. It keeps errno, and is async-signal-safe.
+ */
 bool locate(const void *p, struct object *o, bool robust);
-static inline bool is_shared(const void *p, struct object *o) { return near_view(p) && locate(p, o, false); }
+static inline bool is_shared(const void *p, struct object *o) {
+	return near_view(p) && locate(p, o, false);
+}
 
 /* object_wait sets flags in *word and sleeps, unless *word differs from seen. It returns 0, EINTR, ETIMEDOUT or EINVAL. */
 int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, uint64_t flags, const struct limit *l);
@@ -34,8 +37,8 @@ int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, u
 /* word_wait is FUTEX_WAIT or FUTEX_WAIT_BITSET, and returns an error number. With poll, it notices a change without a wake-up. */
 int word_wait(_Atomic uint32_t *word, const struct object *o, int op, uint32_t value, const struct timespec *timeout, bool poll);
 
-/* object_wake does not touch the object, which a woken thread may free. With write, the nodes of the waiters start to fetch its page
- * for writing. It reports whether a thread on this node waited. */
+/* object_wake does not touch the object, which a woken thread may free. With write, the nodes of the waiters start to fetch its
+ * page for writing. It reports whether a thread on this node waited. */
 bool object_wake(const struct object *o, bool write);
 
 /* The steps of object_wait. */
@@ -43,4 +46,6 @@ _Atomic uint32_t *object_arm(const struct object *o, uint32_t *ticket);
 int object_sleep(const struct object *o, _Atomic uint32_t *bucket, uint32_t ticket, const struct limit *l);
 int doze(_Atomic uint32_t *word, uint32_t value, const struct limit *l);
 int64_t monotonic_now(void);
-static inline bool is_wait_clock(clockid_t clock) { return clock == CLOCK_REALTIME || clock == CLOCK_MONOTONIC; }
+static inline bool is_wait_clock(clockid_t clock) {
+	return clock == CLOCK_REALTIME || clock == CLOCK_MONOTONIC;
+}

@@ -26,14 +26,14 @@ static SHARED struct {
 /* park lets the worker replace this thread's stack and thread-local storage: it uses neither until it is released. */
 static void park(void) {
 	__asm__ volatile("movl %[parked], (%%rdi)\n"
-			 "1: mov %[futex], %%eax\n"
-			 "xor %%r10d, %%r10d\n"
-			 "syscall\n"
-			 "cmpl %[parked], (%%rdi)\n"
-			 "je 1b"
-			 :
-			 : [parked] "i"(PARKED), [futex] "i"(SYS_futex), "D"(&first_thread), "S"(FUTEX_WAIT), "d"(PARKED)
-			 : "rax", "rcx", "r10", "r11", "memory");
+	                 "1: mov %[futex], %%eax\n"
+	                 "xor %%r10d, %%r10d\n"
+	                 "syscall\n"
+	                 "cmpl %[parked], (%%rdi)\n"
+	                 "je 1b"
+	                 :
+	                 : [parked] "i"(PARKED), [futex] "i"(SYS_futex), "D"(&first_thread), "S"(FUTEX_WAIT), "d"(PARKED)
+	                 : "rax", "rcx", "r10", "r11", "memory");
 }
 
 static long join(struct rpc *call) {
@@ -47,12 +47,14 @@ static void lead(void) {
 	store_and_wake(&start.published, 1);
 	image_map();
 	trap_calls();
-	while (joined < ranks)
+	while (joined < ranks) {
 		rpc_dispatch(0);
+	}
 	machines_compare();
 	store_and_wake(&first_thread, RELEASED);
-	for (;; forward_signals())
+	for (;; forward_signals()) {
 		rpc_dispatch(SIGNAL_CHECK);
+	}
 }
 
 static void follow(void) {
@@ -60,14 +62,16 @@ static void follow(void) {
 	trap_calls();
 	clocks_synchronize();
 	CALL(0, join, 0);
-	for (;;)
+	for (;;) {
 		rpc_dispatch(0);
+	}
 }
 
 static void run(void *unused) {
 	(void)unused;
-	while (first_thread != PARKED)
+	while (first_thread != PARKED) {
 		futex_wait(&first_thread, RUNNING, 50);
+	}
 	(rank == 0 ? lead : follow)();
 }
 
@@ -82,8 +86,9 @@ static __attribute__((constructor)) void begin(int argc, char **argv, char **var
 		thread_adopt_main();
 		image_survey();
 	} else {
-		while (!start.published)
+		while (!start.published) {
 			sleep_on(&start.published, 0, 0);
+		}
 		machine_check_library();
 		tls_span = tls_span > image_tls_span() ? tls_span : image_tls_span();
 	}

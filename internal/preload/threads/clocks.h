@@ -1,5 +1,5 @@
-/* Clocks. Monotonic clocks count from a machine's start, so every rank converts them to those of rank 0. CPU times are sums over the
- * ranks. The time of day is that of each rank's machine. */
+/* Clocks. Monotonic clocks count from a machine's start, so every rank converts them to those of rank 0. CPU times are sums over
+ * the ranks. The time of day is that of each rank's machine. */
 #pragma once
 #include "trap.h"
 

@@ -1,5 +1,5 @@
-/* The image is all memory that the program has when the loader is done: its code, its libraries, their variables, and the stack of its
- * first thread. Rank 0 moves it to the heap, and every rank maps it at the same addresses. */
+/* The image is all memory that the program has when the loader is done: its code, its libraries, their variables, and the stack
+ * of its first thread. Rank 0 moves it to the heap, and every rank maps it at the same addresses. */
 #pragma once
 #include "job.h"
 

@@ -10,7 +10,8 @@
 
 enum { MAX_RANKS = 256 };
 
-/* A SHARED variable exists once for all ranks, and starts as zeros. Its first member must be PAGED, so that it fills whole pages. */
+/* A SHARED variable exists once for all ranks, and starts as zeros. Its first member must be PAGED, so that it fills whole pages.
+ */
 #define SHARED __attribute__((section("shared")))
 #define PAGED _Alignas(PAGE)
 
@@ -27,7 +28,8 @@ void alias(char *start, const char *copy, size_t size);
 
 /* These work on shared and on private words. sleep_on returns early, or after nanoseconds if that is not 0. */
 void sleep_on(_Atomic uint32_t *word, uint32_t value, int64_t nanoseconds);
-void store_and_wake(_Atomic uint32_t *word, uint32_t value); /* it does not touch the word afterwards, so the sleeper may free it */
+void store_and_wake(_Atomic uint32_t *word,
+                    uint32_t value); /* it does not touch the word afterwards, so the sleeper may free it */
 
 /* Memory that only this rank can use, filled with zeros. */
 void *private_alloc(size_t size);

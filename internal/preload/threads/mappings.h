@@ -5,7 +5,9 @@
 
 /* new_pages allocates pages that are filled with zeros, or ends the program. The run's label says what they are for. */
 char *new_pages(size_t size, const char *label);
-static inline const char *label_of(const struct run *r) { return (const char *)r->states; }
+static inline const char *label_of(const struct run *r) {
+	return (const char *)r->states;
+}
 
 /* note_mapping records a part of the memory that the program had at its start. */
 void note_mapping(char *start, char *end, int prot, bool file);

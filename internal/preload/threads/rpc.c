@@ -14,8 +14,9 @@ static SHARED struct {
 
 void rpc_start(void) {
 	char *memory = dm_calloc((size_t)ranks + 1, sizeof *all.inboxes);
-	if (!memory)
+	if (!memory) {
 		refuse("%s", last_error());
+	}
 	all.inboxes = (struct inbox *)ROUND((uintptr_t)memory, PAGE);
 }
 
@@ -39,28 +40,35 @@ void rpc_dispatch(int64_t nanoseconds) {
 		atomic_fetch_add(&call->done, 0); /* a write gets the page in one fault instead of two */
 		next = call->next;
 		long result = call->function(call);
-		if (result != RPC_LATER)
+		if (result != RPC_LATER) {
 			rpc_reply(call, result);
+		}
 	}
 }
 
 static long await(struct rpc *call) {
-	while (!call->done)
+	while (!call->done) {
 		sleep_on(&call->done, 0, 0);
+	}
 	return call->result;
 }
 
 long rpc_call(int to, struct rpc *call) {
 	long result = to == rank ? call->function(call) : RPC_LATER;
-	if (result != RPC_LATER)
+	if (result != RPC_LATER) {
 		return result;
-	struct rpc *shared = (uintptr_t)call - LIBRARY < LIBRARY_SPAN ? dm_malloc(sizeof *call) : call; /* a worker's stack is private */
-	if (!shared)
+	}
+	struct rpc *shared =
+		(uintptr_t)call - LIBRARY < LIBRARY_SPAN ? dm_malloc(sizeof *call) : call; /* a worker's stack is private */
+	if (!shared) {
 		refuse("%s", last_error());
-	if (shared != call)
+	}
+	if (shared != call) {
 		*shared = *call;
-	if (to != rank)
+	}
+	if (to != rank) {
 		rpc_post(to, shared);
+	}
 	result = await(shared);
 	if (shared != call) {
 		*call = *shared;
@@ -74,12 +82,15 @@ long rpc_broadcast(const struct rpc *call) {
 	for (int first = 1; first < ranks; first += BATCH) {
 		struct rpc calls[BATCH];
 		int n = ranks - first < BATCH ? ranks - first : BATCH;
-		for (int i = 0; i < n; i++)
+		for (int i = 0; i < n; i++) {
 			calls[i] = *call;
-		for (int i = 0; i < n; i++)
+		}
+		for (int i = 0; i < n; i++) {
 			rpc_post((rank + first + i) % ranks, &calls[i]);
-		for (int i = 0; i < n; i++)
+		}
+		for (int i = 0; i < n; i++) {
 			sum += await(&calls[i]);
+		}
 	}
 	return sum;
 }

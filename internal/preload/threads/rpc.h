@@ -24,7 +24,8 @@ void rpc_dispatch(int64_t nanoseconds);
 void rpc_post(int to, struct rpc *call); /* the call must be in shared memory */
 void rpc_reply(struct rpc *call, long result);
 
-/* rpc_call returns the result, and the function's changes to the arguments. If the rank is this one, it calls the function itself. */
+/* rpc_call returns the result, and the function's changes to the arguments. If the rank is this one, it calls the function
+ * itself. */
 long rpc_call(int to, struct rpc *call);
 #define CALL(to, f, ...) rpc_call(to, &(struct rpc){.function = f, .args = {__VA_ARGS__}})
 

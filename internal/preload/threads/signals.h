@@ -1,5 +1,5 @@
-/* Signals. Their actions are the same on all ranks. Those from outside arrive at rank 0. SIGSYS belongs to the library, so the program
- * can neither block nor catch it. */
+/* Signals. Their actions are the same on all ranks. Those from outside arrive at rank 0. SIGSYS belongs to the library, so the
+ * program can neither block nor catch it. */
 #pragma once
 #include "trap.h"
 
@@ -11,7 +11,8 @@ struct action {
 	uint64_t mask;
 };
 
-void catch_signal(int signal, void (*function)(int, siginfo_t *, void *), unsigned long flags); /* on this rank, for the library */
+void catch_signal(int signal, void (*function)(int, siginfo_t *, void *),
+                  unsigned long flags); /* on this rank, for the library */
 
 uint64_t caught_signals(void), restarting_signals(void); /* those with a handler, and those among them with SA_RESTART */
 

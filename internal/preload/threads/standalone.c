@@ -1,5 +1,5 @@
-/* The C library belongs to the program: its state is shared, and its system calls are trapped. These are private replacements for the
- * parts of it that this library uses once the program's memory has moved (PRELOAD6). They do only what their callers need. */
+/* The C library belongs to the program: its state is shared, and its system calls are trapped. These are private replacements for
+ * the parts of it that this library uses once the program's memory has moved (PRELOAD6). They do only what their callers need. */
 #include "standalone.h"
 #include "job.h"
 
@@ -11,11 +11,16 @@
 /* System calls. */
 
 static __thread int error_number;
-int *own_errno(void) { return &error_number; }
+int *own_errno(void) {
+	return &error_number;
+}
 
-static long checked(long result) { return result < 0 && result > -(long)PAGE ? (error_number = (int)-result, -1) : result; }
+static long checked(long result) {
+	return result < 0 && result > -(long)PAGE ? (error_number = (int)-result, -1) : result;
+}
 
-/* own_address proposes an address that rank 0 does not use for the program, although the kernel of another rank might choose one. */
+/* own_address proposes an address that rank 0 does not use for the program, although the kernel of another rank might choose one.
+ */
 static long own_address(size_t size) {
 	static _Atomic uintptr_t used;
 	return (long)(LIBRARY + LIBRARY_SPAN / 4 + atomic_fetch_add(&used, ROUND(size, PAGE)) % (LIBRARY_SPAN / 2));
@@ -27,27 +32,48 @@ long own_syscall(long number, long a, long b, long c, long d, long e, long f) {
 }
 
 int own_fcntl(int fd, int command, long argument) __asm__("fcntl");
-int own_fcntl(int fd, int command, long argument) { return (int)checked(raw(SYS_fcntl, fd, command, argument)); }
+int own_fcntl(int fd, int command, long argument) {
+	return (int)checked(raw(SYS_fcntl, fd, command, argument));
+}
 
 int own_ioctl(int fd, unsigned long request, long argument) __asm__("ioctl");
-int own_ioctl(int fd, unsigned long request, long argument) { return (int)checked(raw(SYS_ioctl, fd, request, argument)); }
+int own_ioctl(int fd, unsigned long request, long argument) {
+	return (int)checked(raw(SYS_ioctl, fd, request, argument));
+}
 
 /* The caller asks whether a seccomp filter forbids it to connect again. The library's own filter does not. */
 int own_prctl(void) __asm__("prctl");
-int own_prctl(void) { return 0; }
+int own_prctl(void) {
+	return 0;
+}
 
-int socket(int domain, int type, int protocol) { return (int)checked(raw(SYS_socket, domain, type, protocol)); }
-int socketpair(int domain, int type, int protocol, int pair[2]) { return (int)checked(raw(SYS_socketpair, domain, type, protocol, pair)); }
-int getrlimit(__rlimit_resource_t resource, struct rlimit *limit) { return (int)checked(raw(SYS_getrlimit, resource, limit)); }
-int clock_gettime(clockid_t clock, struct timespec *now) { return (int)checked(raw(SYS_clock_gettime, clock, now)); }
-int sched_yield(void) { return (int)raw(SYS_sched_yield, 0); }
-int sigfillset(sigset_t *set) { return memset(set, 0xff, sizeof *set), 0; }
-int pthread_sigmask(int how, const sigset_t *set, sigset_t *old) { return (int)-raw(SYS_rt_sigprocmask, how, set, old, sizeof(uint64_t)); }
+int socket(int domain, int type, int protocol) {
+	return (int)checked(raw(SYS_socket, domain, type, protocol));
+}
+int socketpair(int domain, int type, int protocol, int pair[2]) {
+	return (int)checked(raw(SYS_socketpair, domain, type, protocol, pair));
+}
+int getrlimit(__rlimit_resource_t resource, struct rlimit *limit) {
+	return (int)checked(raw(SYS_getrlimit, resource, limit));
+}
+int clock_gettime(clockid_t clock, struct timespec *now) {
+	return (int)checked(raw(SYS_clock_gettime, clock, now));
+}
+int sched_yield(void) {
+	return (int)raw(SYS_sched_yield, 0);
+}
+int sigfillset(sigset_t *set) {
+	return memset(set, 0xff, sizeof *set), 0;
+}
+int pthread_sigmask(int how, const sigset_t *set, sigset_t *old) {
+	return (int)-raw(SYS_rt_sigprocmask, how, set, old, sizeof(uint64_t));
+}
 
 void abort(void) {
 	raw(SYS_rt_sigprocmask, SIG_UNBLOCK, &(uint64_t){1 << (SIGABRT - 1)}, NULL, sizeof(uint64_t));
-	for (;; raw(SYS_rt_sigaction, SIGABRT, (long[4]){0}, NULL, sizeof(uint64_t)))
+	for (;; raw(SYS_rt_sigaction, SIGABRT, (long[4]){0}, NULL, sizeof(uint64_t))) {
 		raw(SYS_tkill, raw(SYS_gettid, 0), SIGABRT);
+	}
 }
 
 /* Strings. */
@@ -65,17 +91,21 @@ void *memset(void *to, int byte, size_t size) {
 }
 
 void *memmove(void *to, const void *from, size_t size) {
-	if ((uintptr_t)to - (uintptr_t)from >= size)
+	if ((uintptr_t)to - (uintptr_t)from >= size) {
 		return memcpy(to, from, size);
-	while (size-- > 0)
+	}
+	while (size-- > 0) {
 		((volatile char *)to)[size] = ((const char *)from)[size];
+	}
 	return to;
 }
 
 void *(memchr)(const void *in, int byte, size_t size) {
-	for (const unsigned char *p = in; size-- > 0; p++)
-		if (*p == (unsigned char)byte)
+	for (const unsigned char *p = in; size-- > 0; p++) {
+		if (*p == (unsigned char)byte) {
 			return (void *)p;
+		}
+	}
 	return NULL;
 }
 
@@ -84,22 +114,29 @@ size_t strnlen(const char *text, size_t most) {
 	return end ? (size_t)(end - text) : most;
 }
 
-size_t strlen(const char *text) { return strnlen(text, PTRDIFF_MAX); }
-char *strcpy(char *to, const char *from) { return memcpy(to, from, strlen(from) + 1); }
-char *strcat(char *to, const char *from) { return strcpy(to + strlen(to), from), to; }
+size_t strlen(const char *text) {
+	return strnlen(text, PTRDIFF_MAX);
+}
+char *strcpy(char *to, const char *from) {
+	return memcpy(to, from, strlen(from) + 1);
+}
+char *strcat(char *to, const char *from) {
+	return strcpy(to + strlen(to), from), to;
+}
 
 int strcmp(const char *a, const char *b) {
-	while (*a && *a == *b)
+	while (*a && *a == *b) {
 		a++, b++;
+	}
 	return (unsigned char)*a - (unsigned char)*b;
 }
 
 static const char *digits(char buffer[24], uint64_t value, unsigned base, const char *prefix) {
 	char *p = buffer + 23;
 	*p = 0;
-	do
+	do {
 		*--p = "0123456789abcdef"[value % base];
-	while (value /= base);
+	} while (value /= base);
 	return memcpy(p - strlen(prefix), prefix, strlen(prefix));
 }
 
@@ -111,9 +148,11 @@ int vsnprintf(char *out, size_t size, const char *format, va_list arguments) {
 		const char *text = buffer;
 		size_t most = SIZE_MAX;
 		if (*format == '%') {
-			if (*++format == '.')
-				for (most = 0; *++format >= '0' && *format <= '9';)
+			if (*++format == '.') {
+				for (most = 0; *++format >= '0' && *format <= '9';) {
 					most = 10 * most + (size_t)(*format - '0');
+				}
+			}
 			bool wide = *format == 'l' || *format == 'z';
 			format += wide;
 			if (*format == 's') {
@@ -122,11 +161,13 @@ int vsnprintf(char *out, size_t size, const char *format, va_list arguments) {
 				text = digits(buffer, va_arg(arguments, uintptr_t), 16, "0x");
 			} else if (*format != '%') {
 				long value = wide ? va_arg(arguments, long) : va_arg(arguments, int);
-				text = *format == 'd' && value < 0 ? digits(buffer, -(uint64_t)value, 10, "-") : digits(buffer, (uint64_t)value, 10, "");
+				text = *format == 'd' && value < 0 ? digits(buffer, -(uint64_t)value, 10, "-")
+				                                   : digits(buffer, (uint64_t)value, 10, "");
 			}
 		}
-		for (; *text && most-- > 0 && length + 1 < size; text++)
+		for (; *text && most-- > 0 && length + 1 < size; text++) {
 			out[length++] = *text;
+		}
 	}
 	out[length] = 0;
 	return (int)length;
@@ -155,14 +196,16 @@ void *__libc_calloc(size_t count, size_t size) {
 }
 
 void __libc_free(void *p) {
-	if (p)
+	if (p) {
 		sys_munmap((size_t *)p - 2, ((size_t *)p)[-2] + 16);
+	}
 }
 
 void *__libc_realloc(void *p, size_t larger) {
 	void *moved = __libc_calloc(1, larger);
-	if (p)
+	if (p) {
 		memcpy(moved, p, ((size_t *)p)[-2]);
+	}
 	__libc_free(p);
 	return moved;
 }
@@ -173,24 +216,28 @@ enum { UNLOCKED, LOCKED, AWAITED };
 
 int pthread_mutex_lock(pthread_mutex_t *mutex) {
 	_Atomic uint32_t *word = (_Atomic uint32_t *)mutex;
-	if (!atomic_compare_exchange_strong(word, &(uint32_t){UNLOCKED}, LOCKED))
-		while (atomic_exchange(word, AWAITED) != UNLOCKED)
+	if (!atomic_compare_exchange_strong(word, &(uint32_t){UNLOCKED}, LOCKED)) {
+		while (atomic_exchange(word, AWAITED) != UNLOCKED) {
 			sleep_on(word, AWAITED, 0);
+		}
+	}
 	return 0;
 }
 
 int pthread_mutex_unlock(pthread_mutex_t *mutex) {
 	_Atomic uint32_t *word = (_Atomic uint32_t *)mutex;
-	if (!atomic_compare_exchange_strong(word, &(uint32_t){LOCKED}, UNLOCKED))
+	if (!atomic_compare_exchange_strong(word, &(uint32_t){LOCKED}, UNLOCKED)) {
 		store_and_wake(word, UNLOCKED);
+	}
 	return 0;
 }
 
 int pthread_once(pthread_once_t *done, void (*function)(void)) {
 	static pthread_mutex_t lock;
 	pthread_mutex_lock(&lock);
-	if (!*done)
+	if (!*done) {
 		function();
+	}
 	*done = true;
 	return pthread_mutex_unlock(&lock);
 }
@@ -211,6 +258,7 @@ int pthread_setspecific(pthread_key_t key, const void *value) {
 }
 
 void destroy_specific(void) {
-	if (key_value)
+	if (key_value) {
 		key_destructor(key_value);
+	}
 }

@@ -8,7 +8,9 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 
-#define PTHREAD_FLAGS (CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SYSVSEM | CLONE_SIGHAND | CLONE_THREAD | CLONE_SETTLS | CLONE_PARENT_SETTID | CLONE_CHILD_CLEARTID)
+#define PTHREAD_FLAGS                                                                                                        \
+	(CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SYSVSEM | CLONE_SIGHAND | CLONE_THREAD | CLONE_SETTLS | CLONE_PARENT_SETTID | \
+	 CLONE_CHILD_CLEARTID)
 
 enum { RED_ZONE = 128 };
 
@@ -37,8 +39,9 @@ static void enroll(void *joined, uint64_t mask) {
 	self = private_alloc(sizeof *self);
 	*self = (struct thread){.running = 1, .id = (int)raw(SYS_gettid, 0), .joined = joined, .takes = ~mask, .previous = &threads};
 	pthread_mutex_lock(&lock);
-	if ((self->next = threads))
+	if ((self->next = threads)) {
 		threads->previous = &self->next;
+	}
 	threads = self;
 	pthread_mutex_unlock(&lock);
 }
@@ -55,20 +58,29 @@ void thread_adopt_main(void) {
 	raw(SYS_get_robust_list, 0, &self->robust, &size);
 }
 
-int program_id(void) { return program.pid; }
-void thread_takes(uint64_t signals) { self->takes = signals; }
+int program_id(void) {
+	return program.pid;
+}
+void thread_takes(uint64_t signals) {
+	self->takes = signals;
+}
 
 int thread_taking(int signal) {
 	int id = 0;
 	pthread_mutex_lock(&lock);
-	for (struct thread *t = threads; t && !id; t = t->next)
+	for (struct thread *t = threads; t && !id; t = t->next) {
 		id = t->takes & BIT(signal) ? t->id : 0;
+	}
 	pthread_mutex_unlock(&lock);
 	return id;
 }
 
-long on_getpid(struct trap *t) { return (void)t, program.pid; }
-long on_gettid(struct trap *t) { return (void)t, rank << TID_BITS | self->id; }
+long on_getpid(struct trap *t) {
+	return (void)t, program.pid;
+}
+long on_gettid(struct trap *t) {
+	return (void)t, rank << TID_BITS | self->id;
+}
 
 long on_set_robust_list(struct trap *t) {
 	self->robust = (void *)t->args[0];
@@ -80,11 +92,11 @@ _Static_assert(REG_R8 == 0 && REG_RDI == 8 && REG_RAX == 13 && REG_RSP == 15 && 
 /* resume continues with the given registers. Like a system call, it overwrites rcx. */
 static __attribute__((naked, noreturn)) void resume(__attribute__((unused)) const greg_t *registers) {
 	__asm__("mov %rdi, %rsp\n"
-		"mov 16*8(%rsp), %rcx\n"
-		"pop %r8; pop %r9; pop %r10; pop %r11; pop %r12; pop %r13; pop %r14; pop %r15\n"
-		"pop %rdi; pop %rsi; pop %rbp; pop %rbx; pop %rdx; pop %rax\n"
-		"mov 8(%rsp), %rsp\n"
-		"jmp *%rcx");
+	        "mov 16*8(%rsp), %rcx\n"
+	        "pop %r8; pop %r9; pop %r10; pop %r11; pop %r12; pop %r13; pop %r14; pop %r15\n"
+	        "pop %rdi; pop %rsi; pop %rbp; pop %rbx; pop %rdx; pop %rax\n"
+	        "mov 8(%rsp), %rsp\n"
+	        "jmp *%rcx");
 }
 
 /* What a thread inherits from its creator, and would otherwise get from the rank's dispatcher. */
@@ -122,10 +134,12 @@ static long create(struct rpc *call) {
 }
 
 long on_clone(struct trap *t) {
-	if (!(t->args[0] & CLONE_THREAD))
+	if (!(t->args[0] & CLONE_THREAD)) {
 		refuse("it starts another process (fork, system, popen or posix_spawn); run only the threaded program itself");
-	if (t->args[0] != PTHREAD_FLAGS)
+	}
+	if (t->args[0] != PTHREAD_FLAGS) {
 		refuse("it starts a thread with clone; use pthread_create");
+	}
 	struct attributes a = {.priority = raw(SYS_getpriority, PRIO_PROCESS, 0), .policy = raw(SYS_sched_getscheduler, 0)};
 	raw(SYS_prctl, PR_GET_NAME, a.name);
 	raw(SYS_sched_getparam, 0, &a.parameters);
@@ -135,19 +149,22 @@ long on_clone(struct trap *t) {
 /* bury lets pthread_join return, and the C library reuse the stack, once the thread is gone. */
 static void bury(void *thread) {
 	struct thread *t = thread;
-	while (t->running)
+	while (t->running) {
 		futex_wait(&t->running, 1, 1000 * 1000);
+	}
 	store_and_wake(t->joined, 0);
 	sys_munmap(t, sizeof *t);
 }
 
 long on_exit_thread(struct trap *t) {
-	if (self->robust && self->robust->list.next != &self->robust->list)
+	if (self->robust && self->robust->list.next != &self->robust->list) {
 		refuse("a thread ends while it holds a robust mutex");
+	}
 	destroy_specific();
 	pthread_mutex_lock(&lock);
-	if ((*self->previous = self->next))
+	if ((*self->previous = self->next)) {
 		self->next->previous = self->previous;
+	}
 	pthread_mutex_unlock(&lock);
 	raw(SYS_set_tid_address, &self->running);
 	worker_start(bury, self);
@@ -156,16 +173,20 @@ long on_exit_thread(struct trap *t) {
 
 static long run_at_thread(struct trap *t, int position) {
 	long *a = t->args, id = (int)a[position];
-	if (id == 0 || (rank == 0 && rank_of(id) == 0))
+	if (id == 0 || (rank == 0 && rank_of(id) == 0)) {
 		return run_here(t);
+	}
 	a[position] = kernel_id(id);
 	return CALL(rank_of(id), rpc_syscall, t->number, a[0], a[1], a[2], a[3], a[4], a[5]);
 }
 
-long on_thread_call(struct trap *t) { return run_at_thread(t, 0); }
+long on_thread_call(struct trap *t) {
+	return run_at_thread(t, 0);
+}
 
 long on_priority(struct trap *t) {
-	if (t->args[0] != PRIO_PROCESS)
+	if (t->args[0] != PRIO_PROCESS) {
 		refuse("it gets or sets the priority of a process group or a user");
+	}
 	return run_at_thread(t, 1);
 }

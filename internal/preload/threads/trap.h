@@ -14,11 +14,15 @@ struct trap {
 typedef long handler(struct trap *);
 #define RESTART (INT64_MIN + 1)
 
-#define BIT(signal) (1ULL << ((signal)-1))
+#define BIT(signal) (1ULL << ((signal) - 1))
 
-static inline void set_mask(uint64_t mask) { raw(SYS_rt_sigprocmask, SIG_SETMASK, &(uint64_t){mask & ~BIT(SIGSYS)}, NULL, sizeof mask); }
+static inline void set_mask(uint64_t mask) {
+	raw(SYS_rt_sigprocmask, SIG_SETMASK, &(uint64_t){mask & ~BIT(SIGSYS)}, NULL, sizeof mask);
+}
 
-static inline long run_here(const struct trap *t) { return raw6(t->number, t->args[0], t->args[1], t->args[2], t->args[3], t->args[4], t->args[5]); }
+static inline long run_here(const struct trap *t) {
+	return raw6(t->number, t->args[0], t->args[1], t->args[2], t->args[3], t->args[4], t->args[5]);
+}
 
 /* run_interruptibly makes a call that may block. */
 static inline long run_interruptibly(const struct trap *t) {

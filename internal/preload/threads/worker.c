@@ -21,18 +21,19 @@ size_t own_tls_span(void) {
 }
 
 long clone_thread(char *stack, void *tls, void (*function)(void *), void *argument) {
-	long result = SYS_clone, flags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SYSVSEM | CLONE_SIGHAND | CLONE_THREAD | CLONE_SETTLS;
+	long result = SYS_clone,
+		 flags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SYSVSEM | CLONE_SIGHAND | CLONE_THREAD | CLONE_SETTLS;
 	register void *r8 __asm__("r8") = tls, *r9 __asm__("r9") = argument;
 	__asm__ volatile("syscall\n"
-			 "test %%rax, %%rax\n"
-			 "jnz 1f\n"
-			 "mov %%r9, %%rdi\n"
-			 "push $0\n" /* a return address that ends backtraces */
-			 "jmp *%%rdx\n"
-			 "1:"
-			 : "+a"(result)
-			 : "D"(flags), "S"((uintptr_t)stack / 16 * 16), "d"(function), "r"(r8), "r"(r9)
-			 : "rcx", "r11", "memory");
+	                 "test %%rax, %%rax\n"
+	                 "jnz 1f\n"
+	                 "mov %%r9, %%rdi\n"
+	                 "push $0\n" /* a return address that ends backtraces */
+	                 "jmp *%%rdx\n"
+	                 "1:"
+	                 : "+a"(result)
+	                 : "D"(flags), "S"((uintptr_t)stack / 16 * 16), "d"(function), "r"(r8), "r"(r9)
+	                 : "rcx", "r11", "memory");
 	return result;
 }
 
@@ -41,11 +42,11 @@ static void run(void *worker) {
 	w->function(w->argument);
 	raw(SYS_rt_sigprocmask, SIG_SETMASK, &(uint64_t){~0ULL}, NULL, sizeof(uint64_t));
 	__asm__ volatile("syscall\n" /* the stack is gone after this */
-			 "mov %0, %%eax\n"
-			 "xor %%edi, %%edi\n"
-			 "syscall"
-			 :
-			 : "i"(SYS_exit), "a"(SYS_munmap), "D"(w->memory), "S"(w->size));
+	                 "mov %0, %%eax\n"
+	                 "xor %%edi, %%edi\n"
+	                 "syscall"
+	                 :
+	                 : "i"(SYS_exit), "a"(SYS_munmap), "D"(w->memory), "S"(w->size));
 	__builtin_unreachable();
 }
 
@@ -57,7 +58,8 @@ void worker_start(void (*function)(void *), void *argument) {
 	raw(SYS_mprotect, memory, PAGE, PROT_NONE);
 	uint64_t mask;
 	raw(SYS_rt_sigprocmask, SIG_SETMASK, &(uint64_t){~0ULL}, &mask, sizeof mask);
-	if (clone_thread(memory + PAGE + STACK, w, run, w) < 0)
+	if (clone_thread(memory + PAGE + STACK, w, run, w) < 0) {
 		refuse("rank %d cannot start another thread; raise ulimit -u on its host", rank);
+	}
 	raw(SYS_rt_sigprocmask, SIG_SETMASK, &mask, NULL, sizeof mask);
 }
