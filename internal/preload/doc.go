@@ -48,26 +48,41 @@
 //	fork         the fork handlers
 //	start        initialization
 //
-// The directory threads has a second library, for `dmalloc run --threads`. It includes the modules that its file flags names, and
-// adds these. docs/design/mapped-memory.md explains the design.
+// The directory threads has a second library, for `dmalloc run --threads`. docs/design/threads.md explains its design, and what it
+// assumes about glibc and the kernel. It includes the modules that its file flags names, and adds these:
 //
-//	job         the rank, variables that all ranks share, and refusals
-//	standalone  private replacements for the C library
-//	worker      the library's own threads
-//	rpc         calls between ranks
-//	trap        a system call of the program (a header only)
-//	thread      creating and ending the program's threads
+//	masks        signal masks (a header only)
+//	job          the rank, variables that all ranks share, and refusals
+//	own_calls    private replacements for the C library: errno and system calls
+//	own_strings  memcpy, strlen and similar functions
+//	own_printf   snprintf
+//	own_malloc   private memory
+//	own_threads  mutexes and thread-specific data
+//	worker       the library's own threads
+//	rpc          calls between ranks
+//
+//	trap        the program's system calls: what a handler gets (a header only)
+//	thread      the IDs and the end of the program's threads
+//	clone       creating threads
 //	clocks      time
 //	futexes     waiting and waking
 //	signals     signal actions and delivery
-//	home        calls that are forwarded to rank 0
-//	mappings    mmap and related calls
+//	home        forwarding a call to rank 0
+//	process     calls that work only with some arguments
+//	mappings    the table of the program's mappings
+//	mmap        mmap and related calls
 //	allocation  malloc and its variants
 //	machines    the ranks' processors
-//	image       moving the program's address space to the heap
 //	report      the line about time spent waiting for pages
 //	calls       the table of system calls
-//	begin       initialization
+//	filter      the seccomp filter and the handler of SIGSYS
+//
+//	vdso    startup: the kernel's code in the process, on the other ranks
+//	survey  listing the program's memory
+//	image   moving that memory to the heap
+//	begin   the order of these steps
+//
+// format.sh formats both libraries.
 //
 // Invariants:
 //

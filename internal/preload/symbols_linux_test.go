@@ -52,7 +52,7 @@ func TestThreadsLibraryImports(t *testing.T) {
 	for _, s := range dynamicSymbols(t, library) {
 		name := regexp.MustCompile(`^__(isoc\d+_)?`).ReplaceAllString(s.Name, "")
 		if s.Section == elf.SHN_UNDEF && elf.ST_BIND(s.Info) == elf.STB_GLOBAL && !slices.Contains(allowed, name) {
-			t.Errorf("the library imports %s; add a replacement to threads/standalone.c", s.Name)
+			t.Errorf("the library imports %s; add a replacement to one of threads/own_*.c", s.Name)
 		}
 	}
 }

@@ -23,7 +23,26 @@
 
 #define PUBLIC __attribute__((visibility("default")))
 #define PAGE ((size_t)4096)
+
+/* ROUND rounds up to a multiple of a unit. Both macros evaluate the unit more than once. */
 #define ROUND(n, unit) (((n) + (unit) - 1) / (unit) * (unit))
+#define ROUND_DOWN(n, unit) ((n) / (unit) * (unit))
+
+static inline size_t least(size_t a, size_t b) {
+	return a < b ? a : b;
+}
+
+/* saturated_product returns SIZE_MAX if the product overflows. */
+static inline size_t saturated_product(size_t a, size_t b) {
+	size_t product;
+	bool overflows = __builtin_mul_overflow(a, b, &product);
+	return overflows ? SIZE_MAX : product;
+}
+
+/* has_several_bits reports whether n is neither 0 nor a power of two. */
+static inline bool has_several_bits(size_t n) {
+	return (n & (n - 1)) != 0;
+}
 
 /* TAIL_CALL marks a return statement that is correct only as a jump. Clang then fails rather than emit a call. */
 #if defined __clang__ && __has_attribute(musttail)

@@ -5,8 +5,10 @@
 
 #include <malloc.h>
 
+/* In this library, errno is a private variable (see own_calls.c). This function returns the program's. */
 int *program_errno(void) __asm__("__errno_location");
 
+/* failed ends the program if it has run out of heap, because natively the request would probably have succeeded. */
 static __attribute__((cold)) void *failed(size_t size) {
 	if (size < IMPOSSIBLE) {
 		refuse_allocation(size, "malloc");
@@ -16,14 +18,10 @@ static __attribute__((cold)) void *failed(size_t size) {
 }
 
 static inline void check_started(void) {
-	if (!ranks) {
-		refuse(
-			"one of its libraries is initialized before dmalloc's; use glibc 2.34 or later, and link no library with -z initfirst");
+	if (ranks == 0) {
+		refuse("one of its libraries is initialized before dmalloc's; "
+		       "use glibc 2.34 or later, and link no library with -z initfirst");
 	}
-}
-
-static size_t product(size_t a, size_t b) {
-	return __builtin_mul_overflow(a, b, &a) ? SIZE_MAX : a;
 }
 
 static inline void *allocate(size_t size) {
@@ -31,61 +29,90 @@ static inline void *allocate(size_t size) {
 	return dm_malloc(size) ?: failed(size);
 }
 
-/* A block whose size is a multiple of its alignment has that alignment, up to a page. Beyond that, the result points into a
- * larger block, whose address is stored before it. */
-static void *aligned(size_t align, size_t size) {
-	if (size >= IMPOSSIBLE || align >= IMPOSSIBLE) {
-		return failed(IMPOSSIBLE);
-	}
-	while (align & (align - 1)) {
-		align += align & -align;
-	}
-	if (align <= PAGE) {
-		return allocate(align ? ROUND(size ?: 1, align) : size);
-	}
-	char *block = allocate(size + align + UNIT), *p = (char *)ROUND((uintptr_t)block + 1, align);
+/* allocate_inside is for an alignment of more than a page. It returns a pointer into a larger block, and stores the address of
+ * that block just before the pointer. */
+static void *allocate_inside(size_t align, size_t size) {
+	char *block = allocate(size + align + UNIT); /* UNIT makes it a large block, with a run of its own */
+	char *p = (char *)ROUND((uintptr_t)block + 1, align);
 	((char **)p)[-1] = block;
 	return p;
 }
 
+/* block_of returns the block of dm_malloc for a pointer of the program. The two differ only for a result of allocate_inside. */
 static char *block_of(void *p) {
-	if ((uintptr_t)p % (2 * PAGE)) {
+	bool overaligned = (uintptr_t)p % (2 * PAGE) == 0;
+	if (!overaligned) {
 		return p;
 	}
-	const struct run *r = run_of(p);
-	return r && (r->count || p == r + 1) ? p : ((char **)p)[-1];
+
+	/* An ordinary block is either small, or follows the header of its run. */
+	const struct run *run = run_of(p);
+	bool ordinary = run && (run->count > 0 || p == run + 1);
+	return ordinary ? p : ((char **)p)[-1];
+}
+
+static void *allocate_aligned(size_t align, size_t size) {
+	if (size >= IMPOSSIBLE || align >= IMPOSSIBLE) {
+		return failed(IMPOSSIBLE);
+	}
+
+	/* As in glibc, the alignment is rounded up to a power of two. Each step carries its lowest bit upward. */
+	while (has_several_bits(align)) {
+		align += align & -align;
+	}
+
+	if (align == 0) {
+		return allocate(size);
+	}
+	if (align > PAGE) {
+		return allocate_inside(align, size);
+	}
+	/* Up to a page, a block whose size is a multiple of an alignment has that alignment. */
+	return allocate(ROUND(size ?: 1, align));
+}
+
+static size_t usable_size(void *p) {
+	char *block = block_of(p);
+	size_t offset = (size_t)((char *)p - block);
+	return shared_size("malloc_usable_size", block) - offset;
+}
+
+static void *resize(void *p, size_t size) {
+	if (!p) {
+		return allocate(size);
+	}
+	if (size == 0) {
+		dm_free(block_of(p));
+		return NULL;
+	}
+	if (block_of(p) == p) {
+		return dm_realloc(p, size) ?: failed(size);
+	}
+
+	/* The contents of an overaligned allocation do not begin at its block, so dm_realloc cannot move them. */
+	void *moved = allocate(size);
+	if (moved) {
+		memcpy(moved, p, least(size, usable_size(p)));
+		dm_free(block_of(p));
+	}
+	return moved;
 }
 
 PUBLIC void *malloc(size_t size) {
 	return allocate(size);
 }
-PUBLIC void *memalign(size_t align, size_t size) {
-	return aligned(align, size);
-}
-PUBLIC void *aligned_alloc(size_t align, size_t size) {
-	return aligned(align, size);
-}
-PUBLIC void *valloc(size_t size) {
-	return aligned(PAGE, size);
-}
-PUBLIC void *pvalloc(size_t size) {
-	return aligned(PAGE, size);
-}
 
 PUBLIC void *calloc(size_t count, size_t size) {
 	check_started();
-	return dm_calloc(count, size) ?: failed(product(count, size));
+	return dm_calloc(count, size) ?: failed(saturated_product(count, size));
 }
 
-PUBLIC int posix_memalign(void **into, size_t align, size_t size) {
-	if (align < sizeof(void *) || align & (align - 1)) {
-		return EINVAL;
-	}
-	void *p = aligned(align, size);
-	if (p) {
-		*into = p;
-	}
-	return p ? 0 : ENOMEM;
+PUBLIC void *realloc(void *p, size_t size) {
+	return resize(p, size);
+}
+
+PUBLIC void *reallocarray(void *p, size_t count, size_t size) {
+	return resize(p, saturated_product(count, size));
 }
 
 PUBLIC void free(void *p) {
@@ -94,36 +121,35 @@ PUBLIC void free(void *p) {
 	}
 }
 
-static size_t usable(void *p) {
-	char *block = block_of(p);
-	return shared_size("malloc_usable_size", block) - (size_t)((char *)p - block);
+PUBLIC void *memalign(size_t align, size_t size) {
+	return allocate_aligned(align, size);
+}
+
+PUBLIC void *aligned_alloc(size_t align, size_t size) {
+	return allocate_aligned(align, size);
+}
+
+PUBLIC void *valloc(size_t size) {
+	return allocate_aligned(PAGE, size);
+}
+
+PUBLIC void *pvalloc(size_t size) {
+	return allocate_aligned(PAGE, size);
+}
+
+PUBLIC int posix_memalign(void **into, size_t align, size_t size) {
+	if (align < sizeof(void *) || has_several_bits(align)) {
+		return EINVAL;
+	}
+
+	void *p = allocate_aligned(align, size);
+	if (!p) {
+		return ENOMEM;
+	}
+	*into = p;
+	return 0;
 }
 
 PUBLIC size_t malloc_usable_size(void *p) {
-	return p ? usable(p) : 0;
-}
-
-static void *resize(void *p, size_t size) {
-	if (!p) {
-		return allocate(size);
-	}
-	if (size == 0) {
-		return dm_free(block_of(p)), NULL;
-	}
-	if (block_of(p) == p) {
-		return dm_realloc(p, size) ?: failed(size);
-	}
-	void *moved = allocate(size);
-	if (moved) {
-		memcpy(moved, p, size < usable(p) ? size : usable(p));
-		dm_free(block_of(p));
-	}
-	return moved;
-}
-
-PUBLIC void *realloc(void *p, size_t size) {
-	return resize(p, size);
-}
-PUBLIC void *reallocarray(void *p, size_t count, size_t size) {
-	return resize(p, product(count, size));
+	return p ? usable_size(p) : 0;
 }

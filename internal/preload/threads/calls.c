@@ -1,77 +1,49 @@
+/* The table of system calls. To support another call, add a line here. filter.c builds the seccomp filter from the table. */
 #include "calls.h"
 #include "clocks.h"
+#include "clone.h"
 #include "futexes.h"
 #include "home.h"
 #include "machines.h"
-#include "mappings.h"
+#include "mmap.h"
+#include "process.h"
 #include "report.h"
 #include "signals.h"
 #include "thread.h"
 
-#include <asm/prctl.h>
-#include <linux/audit.h>
-#include <linux/filter.h>
-#include <linux/seccomp.h>
-#include <stddef.h>
-#include <sys/prctl.h>
-
-/* Calls from this number on are newer than Linux 5.0. They fail with ENOSYS, because programs must expect that. */
-enum { FIRST_RECENT = 424 };
-enum { BY_SECCOMP = 1 }; /* the si_code */
-
 static long absent(struct trap *t) {
-	return (void)t, -ENOSYS;
+	(void)t;
+	return -ENOSYS;
 }
+
 static long ignored(struct trap *t) {
-	return (void)t, 0;
+	(void)t;
+	return 0;
 }
 
-static long on_new_process(struct trap *t) {
-	return on_clone(&(struct trap){.number = t->number});
-}
-
-static long on_exec(struct trap *t) {
-	refuse(
-		"it runs %.200s with exec; give that program to dmalloc run directly, and set its environment variables before `dmalloc`",
-		(char *)t->args[t->number == SYS_execveat]);
-}
-
-static long on_prctl(struct trap *t) {
-	switch (t->args[0]) {
-	case PR_SET_NAME:
-	case PR_GET_NAME:
-	case PR_SET_TIMERSLACK:
-	case PR_GET_TIMERSLACK:
-		return run_here(t);
-	case PR_CAPBSET_READ:
-	case PR_GET_DUMPABLE:
-		return on_home(t);
-	case 0x53564d41: /* PR_SET_VMA, as without CONFIG_ANON_VMA_NAME */
-		return -EINVAL;
-	}
-	refuse("it calls prctl with option %ld", t->args[0]);
-}
-
-/* The other options, such as the request for AMX, fail as on an older kernel. */
-static long on_arch_prctl(struct trap *t) {
-	return t->args[0] == ARCH_GET_FS || t->args[0] == ARCH_GET_GS ? run_here(t) : -EINVAL;
-}
-
+/* A place is the ranks on which the kernel runs a call directly. */
 enum place { NOWHERE, RANK_0, ANY_RANK };
 
-/* The kernel runs a call directly on the ranks of its place. On the others, its handler does, or the program ends if it has none.
- */
-static const struct entry {
+struct entry {
 	const char *name;
 	enum place place;
-	handler *handle;
-} calls[FIRST_RECENT] = {
+	handler *handle; /* it runs on the other ranks; without one, the program ends there */
+};
+
+/* The call runs on the caller's rank. */
 #define ANY(name) [SYS_##name] = {#name, ANY_RANK, NULL}
+
+/* The call runs on rank 0, and the other ranks forward it. WAITS is for those that SA_RESTART does not restart. */
 #define HOMED(name) [SYS_##name] = {#name, RANK_0, on_home}
 #define WAITS(name) [SYS_##name] = {#name, RANK_0, on_home_wait}
+
+/* A handler carries out the call on every rank. */
 #define BY(name, function) [SYS_##name] = {#name, NOWHERE, function}
+
+/* The call ends the program, as does one that is not in the table. */
 #define REFUSED(name) [SYS_##name] = {#name, NOWHERE, NULL}
 
+static const struct entry calls[FIRST_RECENT] = {
 	/* These concern only the calling thread, or no state at all. */
 	ANY(rt_sigreturn),
 	ANY(restart_syscall),
@@ -244,8 +216,8 @@ static const struct entry {
 	BY(prctl, on_prctl),
 	BY(arch_prctl, on_arch_prctl),
 	BY(exit_group, on_exit_group),
-	BY(fork, on_new_process),
-	BY(vfork, on_new_process),
+	BY(fork, on_fork),
+	BY(vfork, on_fork),
 	BY(execve, on_exec),
 	BY(execveat, on_exec),
 
@@ -358,62 +330,22 @@ static const struct entry {
 	REFUSED(clock_settime),
 };
 
-static long dispatch(struct trap *t) {
-	if (t->number >= FIRST_RECENT || t->number < 0) {
+bool runs_directly(unsigned number) {
+	enum place place = calls[number].place;
+	return place == ANY_RANK || (place == RANK_0 && rank == 0);
+}
+
+long handle_call(struct trap *t) {
+	if (t->number < 0 || t->number >= FIRST_RECENT) {
 		return -ENOSYS;
 	}
-	const struct entry *e = &calls[t->number];
-	if (e->handle) {
-		return e->handle(t);
+
+	const struct entry *entry = &calls[t->number];
+	if (entry->handle) {
+		return entry->handle(t);
 	}
-	if (e->name) {
-		refuse("it uses the system call %s", e->name);
+	if (entry->name) {
+		refuse("it uses the system call %s", entry->name);
 	}
 	refuse("it uses system call number %ld", t->number);
-}
-
-static void on_trap(int signal, siginfo_t *info, void *context) {
-	(void)signal;
-	if (info->si_code != BY_SECCOMP) { /* it only interrupts a call: see home.c */
-		return;
-	}
-	if (info->si_arch != AUDIT_ARCH_X86_64) {
-		refuse("it makes a 32-bit system call");
-	}
-	ucontext_t *c = context;
-	greg_t *r = c->uc_mcontext.gregs;
-	long result = dispatch(&(struct trap){
-		info->si_syscall, {r[REG_RDI], r[REG_RSI], r[REG_RDX], r[REG_R10], r[REG_R8], r[REG_R9]}, c, (uint64_t *)&c->uc_sigmask});
-	r[REG_RAX] = result == RESTART ? info->si_syscall : result;
-	r[REG_RIP] -= result == RESTART ? 2 : 0; /* the length of the instruction syscall */
-}
-
-#define LOAD(offset) (struct sock_filter) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offset)
-#define IF_EQUAL(value, then, otherwise) (struct sock_filter) BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, value, then, otherwise)
-#define RETURN(action) (struct sock_filter) BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_##action)
-
-void trap_calls(void) {
-	struct sock_filter code[2 * FIRST_RECENT + 8], *next = code;
-	*next++ = LOAD(offsetof(struct seccomp_data, arch));
-	*next++ = IF_EQUAL(AUDIT_ARCH_X86_64, 1, 0);
-	*next++ = RETURN(TRAP);
-	*next++ = LOAD(offsetof(struct seccomp_data, nr));
-	for (unsigned number = 0; number < FIRST_RECENT; number++) {
-		if (calls[number].place == ANY_RANK || (calls[number].place == RANK_0 && rank == 0)) {
-			*next++ = IF_EQUAL(number, 0, 1);
-			*next++ = RETURN(ALLOW);
-		}
-	}
-	*next++ = LOAD(offsetof(struct seccomp_data, instruction_pointer) +
-	               4); /* its high half is that of the library in the library's own calls */
-	*next++ = IF_EQUAL(LIBRARY >> 32, 0, 1);
-	*next++ = RETURN(ALLOW);
-	*next++ = RETURN(TRAP);
-
-	catch_signal(SIGSYS, on_trap, SA_NODEFER);
-	struct sock_fprog filter = {(unsigned short)(next - code), code};
-	if (raw(SYS_prctl, PR_SET_NO_NEW_PRIVS, 1) ||
-	    raw(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_SPEC_ALLOW, &filter)) {
-		refuse("the host of rank %d does not allow a seccomp filter", rank);
-	}
 }

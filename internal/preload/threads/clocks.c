@@ -1,180 +1,216 @@
+/* Gives all ranks the monotonic clocks of rank 0, and adds up their processor times. */
 #include "clocks.h"
 #include "rpc.h"
 #include "thread.h"
 #include "waiting.h"
 
-#include <elf.h>
 #include <sys/resource.h>
 #include <sys/times.h>
 
-enum { SAMPLES = 3, TICK = 10 * 1000 * 1000 /* the unit of times, in nanoseconds */ };
+enum {
+	SAMPLES = 3, /* exchanges with rank 0 for each clock */
+	MICROSECONDS_PER_SECOND = 1000 * 1000,
+	MICROSECONDS_PER_TICK = 10 * 1000, /* the unit of the system call times */
+};
 
-static int64_t offsets[CLOCK_BOOTTIME + 1]; /* what a clock of rank 0 is ahead of this machine's */
+/* The ID of a CPU-time clock is negative. Its low bits are the kind of clock, and the rest is the complement of a process ID or a
+ * thread ID. The ID 0 means the caller. */
+enum { KIND_BITS = 3, KIND_MASK = 7, KIND_THREAD = 4 };
+
+/* For each clock, the nanoseconds by which rank 0 is ahead of this machine. */
+static int64_t offsets[CLOCK_BOOTTIME + 1];
 
 static int64_t offset_of(clockid_t clock) {
 	return (size_t)clock < COUNT(offsets) ? offsets[clock] : 0;
 }
 
-static struct timespec shifted(struct timespec t, int64_t by) {
-	int64_t nanoseconds = t.tv_nsec + by % SECOND + SECOND;
-	if (__builtin_add_overflow(t.tv_sec, by / SECOND + nanoseconds / SECOND - 1, &t.tv_sec)) {
-		return (struct timespec){INT64_MAX, 0};
+/* shifted adds nanoseconds, which may be negative, to a time. The result stays between 0 and the largest time. */
+static struct timespec shifted(struct timespec time, int64_t by) {
+	/* Borrowing a second keeps the nanoseconds positive. */
+	int64_t nanoseconds = time.tv_nsec + by % SECOND + SECOND;
+	int64_t added_seconds = by / SECOND + nanoseconds / SECOND - 1;
+
+	time_t seconds;
+	bool overflows = __builtin_add_overflow(time.tv_sec, added_seconds, &seconds);
+	if (overflows) {
+		return (struct timespec){.tv_sec = INT64_MAX};
 	}
-	return t.tv_sec < 0 ? (struct timespec){0} : (struct timespec){t.tv_sec, nanoseconds % SECOND};
+	if (seconds < 0) {
+		return (struct timespec){0};
+	}
+	return (struct timespec){.tv_sec = seconds, .tv_nsec = nanoseconds % SECOND};
 }
 
+/* read_clock returns the time of one of this rank's clocks in nanoseconds, or a negated error number. */
 static long read_clock(struct rpc *call) {
+	long clock = call->args[0];
+
 	struct timespec now;
-	long result = raw(SYS_clock_gettime, call->args[0], &now);
-	return result ?: now.tv_sec * SECOND + now.tv_nsec;
+	long error = raw(SYS_clock_gettime, clock, &now);
+	if (error) {
+		return error;
+	}
+	return now.tv_sec * SECOND + now.tv_nsec;
 }
 
-/* Each sample limits the offset from both sides. If the limits allow 0, as they do on one machine, that is the offset. */
+/* measure_offset reads rank 0's clock between two readings of this rank's, which limits the offset from both sides. */
+static int64_t measure_offset(clockid_t clock) {
+	int64_t low = INT64_MIN;
+	int64_t high = INT64_MAX;
+	for (int i = 0; i < SAMPLES; i++) {
+		int64_t before = CALL(rank, read_clock, clock);
+		int64_t theirs = CALL(0, read_clock, clock);
+		int64_t after = CALL(rank, read_clock, clock);
+		if (theirs - after > low) {
+			low = theirs - after;
+		}
+		if (theirs - before < high) {
+			high = theirs - before;
+		}
+	}
+
+	/* Ranks on one machine must agree exactly. */
+	bool may_be_same_clock = low <= 0 && high >= 0;
+	if (may_be_same_clock) {
+		return 0;
+	}
+	return low + (high - low) / 2;
+}
+
 void clocks_synchronize(void) {
 	static const clockid_t clocks[] = {CLOCK_MONOTONIC, CLOCK_MONOTONIC_RAW, CLOCK_BOOTTIME};
-	for (const clockid_t *clock = clocks; clock < clocks + COUNT(clocks); clock++) {
-		int64_t low = INT64_MIN, high = INT64_MAX;
-		for (int i = 0; i < SAMPLES; i++) {
-			int64_t before = CALL(rank, read_clock, *clock), theirs = CALL(0, read_clock, *clock),
-					after = CALL(rank, read_clock, *clock);
-			low = theirs - after > low ? theirs - after : low;
-			high = theirs - before < high ? theirs - before : high;
-		}
-		offsets[*clock] = low <= 0 && high >= 0 ? 0 : low + (high - low) / 2;
+	for (size_t i = 0; i < COUNT(clocks); i++) {
+		offsets[clocks[i]] = measure_offset(clocks[i]);
 	}
 	offsets[CLOCK_MONOTONIC_COARSE] = offsets[CLOCK_MONOTONIC];
 }
 
 struct timespec local_deadline(clockid_t clock, const struct timespec *at) {
+	/* An invalid time stays invalid, so that the call fails as it would natively. */
 	bool valid = at->tv_sec >= 0 && at->tv_nsec >= 0 && at->tv_nsec < SECOND;
 	return valid ? shifted(*at, -offset_of(clock)) : *at;
 }
 
 int64_t cpu_time(void) {
-	return CALL(rank, read_clock, CLOCK_PROCESS_CPUTIME_ID) + BROADCAST(read_clock, CLOCK_PROCESS_CPUTIME_ID);
+	int64_t own = CALL(rank, read_clock, CLOCK_PROCESS_CPUTIME_ID);
+	int64_t others = BROADCAST(read_clock, CLOCK_PROCESS_CPUTIME_ID);
+	return own + others;
 }
 
-/* The ID of a CPU-time clock is negative. It has the complement of a process or thread ID above three bits, of which 4 means a
- * thread. */
+/* read_cpu_clock sums the program's clock over all ranks, and reads any other on the rank of its thread. */
 static int64_t read_cpu_clock(clockid_t clock) {
-	long id = (long)(~(unsigned)clock >> 3);
-	if (clock == CLOCK_PROCESS_CPUTIME_ID || (!(clock & 4) && (id == 0 || id == program_id()))) {
+	if (clock == CLOCK_PROCESS_CPUTIME_ID) {
 		return cpu_time();
 	}
-	return CALL(id ? rank_of(id) : rank, read_clock, (clockid_t)(~(unsigned)kernel_id(id) << 3) | (clock & 7));
+
+	long id = (long)(~(unsigned)clock >> KIND_BITS);
+	bool of_process = !(clock & KIND_THREAD);
+	if (of_process && (id == 0 || id == program_id())) {
+		return cpu_time();
+	}
+
+	int to = id == 0 ? rank : rank_of(id);
+	clockid_t kernel_clock = (clockid_t)(~(unsigned)kernel_id(id) << KIND_BITS) | (clock & KIND_MASK);
+	return CALL(to, read_clock, kernel_clock);
 }
 
-static bool is_cpu_clock(clockid_t clock) {
-	return clock < 0 || clock == CLOCK_PROCESS_CPUTIME_ID;
-}
+long program_time(clockid_t clock, struct timespec *now) {
+	int64_t nanoseconds = is_cpu_clock(clock) ? read_cpu_clock(clock) : CALL(rank, read_clock, clock);
+	if (nanoseconds < 0) {
+		return nanoseconds;
+	}
 
-long on_clock_getres(struct trap *t) {
-	return raw(SYS_clock_getres, is_cpu_clock((clockid_t)t->args[0]) ? CLOCK_PROCESS_CPUTIME_ID : t->args[0], t->args[1]);
+	struct timespec local = {.tv_sec = nanoseconds / SECOND, .tv_nsec = nanoseconds % SECOND};
+	*now = shifted(local, offset_of(clock));
+	return 0;
 }
 
 long on_clock_gettime(struct trap *t) {
 	clockid_t clock = (clockid_t)t->args[0];
-	int64_t now = is_cpu_clock(clock) ? read_cpu_clock(clock) : CALL(rank, read_clock, clock);
-	if (now < 0) {
-		return now;
+	struct timespec *now = (struct timespec *)t->args[1];
+
+	return program_time(clock, now);
+}
+
+long on_clock_getres(struct trap *t) {
+	long clock = t->args[0];
+	struct timespec *resolution = (struct timespec *)t->args[1];
+
+	/* This rank's kernel may not know the thread that the clock names. */
+	if (is_cpu_clock((clockid_t)clock)) {
+		clock = CLOCK_PROCESS_CPUTIME_ID;
 	}
-	*(struct timespec *)t->args[1] = shifted((struct timespec){now / SECOND, now % SECOND}, offset_of(clock));
-	return 0;
+	return raw(SYS_clock_getres, clock, resolution);
 }
 
 long on_clock_nanosleep(struct trap *t) {
-	struct timespec at;
-	if (is_cpu_clock((clockid_t)t->args[0])) {
+	clockid_t clock = (clockid_t)t->args[0];
+	long flags = t->args[1];
+	long *time_argument = &t->args[2];
+
+	if (is_cpu_clock(clock)) {
 		refuse("it sleeps on a CPU-time clock");
 	}
-	if (t->args[1] & TIMER_ABSTIME && t->args[2]) {
-		at = local_deadline((clockid_t)t->args[0], (struct timespec *)t->args[2]);
-		t->args[2] = (long)&at;
+
+	struct timespec deadline;
+	if ((flags & TIMER_ABSTIME) && *time_argument) {
+		deadline = local_deadline(clock, (struct timespec *)*time_argument);
+		*time_argument = (long)&deadline;
 	}
 	return run_interruptibly(t);
 }
 
-/* The result is the user time in microseconds, or with args[0] the system time. */
+enum usage { USER_TIME, SYSTEM_TIME };
+
+/* read_usage returns this rank's user time or system time, in microseconds. */
 static long read_usage(struct rpc *call) {
+	enum usage which = (enum usage)call->args[0];
+
 	struct rusage usage;
 	raw(SYS_getrusage, RUSAGE_SELF, &usage);
-	struct timeval t = call->args[0] ? usage.ru_stime : usage.ru_utime;
-	return t.tv_sec * 1000000 + t.tv_usec;
+	struct timeval time = which == USER_TIME ? usage.ru_utime : usage.ru_stime;
+	return time.tv_sec * MICROSECONDS_PER_SECOND + time.tv_usec;
 }
 
-static long total_usage(bool system) {
-	return CALL(rank, read_usage, system) + BROADCAST(read_usage, system);
+static long total_usage(enum usage which) {
+	long own = CALL(rank, read_usage, which);
+	long others = BROADCAST(read_usage, which);
+	return own + others;
 }
 
+static struct timeval to_timeval(long microseconds) {
+	return (struct timeval){
+		.tv_sec = microseconds / MICROSECONDS_PER_SECOND,
+		.tv_usec = microseconds % MICROSECONDS_PER_SECOND,
+	};
+}
+
+/* Only the two times are sums. The other counters are those of rank 0. */
 long on_getrusage(struct trap *t) {
-	if ((int)t->args[0] == RUSAGE_THREAD) {
+	int who = (int)t->args[0];
+	struct rusage *usage = (struct rusage *)t->args[1];
+
+	if (who == RUSAGE_THREAD) {
 		return run_here(t);
 	}
-	struct rusage *usage = (struct rusage *)t->args[1];
-	long result = CALL(0, rpc_syscall, SYS_getrusage, t->args[0], (long)usage);
-	if (result == 0 && (int)t->args[0] == RUSAGE_SELF) {
-		long user = total_usage(false), system = total_usage(true);
-		usage->ru_utime = (struct timeval){user / 1000000, user % 1000000};
-		usage->ru_stime = (struct timeval){system / 1000000, system % 1000000};
+
+	long result = CALL(0, rpc_syscall, SYS_getrusage, who, (long)usage);
+	if (result == 0 && who == RUSAGE_SELF) {
+		long user = total_usage(USER_TIME);
+		long system = total_usage(SYSTEM_TIME);
+		usage->ru_utime = to_timeval(user);
+		usage->ru_stime = to_timeval(system);
 	}
 	return result;
 }
 
 long on_times(struct trap *t) {
-	if (t->args[0]) {
-		*(struct tms *)t->args[0] =
-			(struct tms){.tms_utime = total_usage(false) * 1000 / TICK, .tms_stime = total_usage(true) * 1000 / TICK};
+	struct tms *times = (struct tms *)t->args[0];
+
+	if (times) {
+		clock_t user = total_usage(USER_TIME) / MICROSECONDS_PER_TICK;
+		clock_t system = total_usage(SYSTEM_TIME) / MICROSECONDS_PER_TICK;
+		*times = (struct tms){.tms_utime = user, .tms_stime = system};
 	}
 	return CALL(0, rpc_syscall, SYS_times);
-}
-
-/* This is the vDSO's clock_gettime on the other ranks. A CPU-time clock needs calls between ranks, and so blocked signals. */
-static long fast_clock_gettime(clockid_t clock, struct timespec *now) {
-	uint64_t mask;
-	bool remote = is_cpu_clock(clock);
-	if (remote) {
-		raw(SYS_rt_sigprocmask, SIG_SETMASK, &(uint64_t){~BIT(SIGSYS)}, &mask, sizeof mask);
-	}
-	long result = on_clock_gettime(&(struct trap){.args = {clock, (long)now}});
-	if (remote) {
-		set_mask(mask);
-	}
-	return result;
-}
-
-static void redirect(unsigned char *code, const char *name) {
-	static const struct {
-		const char *name;
-		uint32_t number;
-	} calls[] = {{"gettimeofday", SYS_gettimeofday},
-	             {"time", SYS_time},
-	             {"getcpu", SYS_getcpu},
-	             {"clock_getres", SYS_clock_getres},
-	             {"getrandom", SYS_getrandom}};
-	memcpy(code, "\x48\xc7\xc0\xda\xff\xff\xff\xc3", 8); /* mov $-ENOSYS, %rax; ret */
-	for (size_t i = 0; i < COUNT(calls); i++) {
-		if (strcmp(name, calls[i].name) == 0) {
-			memcpy(code, "\xb8....\x0f\x05\xc3", 8); /* mov $NUMBER, %eax; syscall; ret */
-			memcpy(code + 1, &calls[i].number, 4);
-		}
-	}
-	if (strcmp(name, "clock_gettime") == 0) {
-		memcpy(code, "\x48\xb8........\xff\xe0", 12); /* mov $ADDRESS, %rax; jmp *%rax */
-		memcpy(code + 2, &(uintptr_t){(uintptr_t)fast_clock_gettime}, 8);
-	}
-}
-
-/* Each function has two names, of which the weak one lacks the prefix __vdso_. The image is linked at address 0. */
-void redirect_vdso(char *image) {
-	const Elf64_Ehdr *header = (Elf64_Ehdr *)image;
-	const Elf64_Shdr *sections = (Elf64_Shdr *)(image + header->e_shoff);
-	for (const Elf64_Shdr *table = sections; table < sections + header->e_shnum; table++) {
-		for (size_t at = 0; table->sh_type == SHT_DYNSYM && at < table->sh_size; at += sizeof(Elf64_Sym)) {
-			const Elf64_Sym *s = (Elf64_Sym *)(image + table->sh_offset + at);
-			if (s->st_info == ELF64_ST_INFO(STB_GLOBAL, STT_FUNC)) {
-				redirect((unsigned char *)image + s->st_value,
-				         image + sections[table->sh_link].sh_offset + s->st_name + strlen("__vdso_"));
-			}
-		}
-	}
 }

@@ -1,12 +1,15 @@
 /* The image is all memory that the program has when the loader is done: its code, its libraries, their variables, and the stack
- * of its first thread. Rank 0 moves it to the heap, and every rank maps it at the same addresses. */
+ * of its first thread. Rank 0 moves it to the heap, and every rank maps it at the same addresses.
+ *
+ * image_publish and image_map run on a worker, while no other thread touches the image. */
 #pragma once
 #include "job.h"
 
-void image_survey(void); /* on rank 0, while the C library can still be used */
+/* image_publish copies the memory in the survey to the heap. Only rank 0 calls it. */
+void image_publish(void);
 
-/* These run on a worker, while no other thread touches the image. */
-void image_publish(void); /* on rank 0 */
+/* image_map replaces whatever this rank has at the image's addresses with the copy in the heap. */
 void image_map(void);
 
-size_t image_tls_span(void); /* tls_span on rank 0 */
+/* image_tls_span returns the tls_span of rank 0, once the image is published. */
+size_t image_tls_span(void);

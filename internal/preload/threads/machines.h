@@ -2,8 +2,15 @@
 #pragma once
 #include "trap.h"
 
-void machine_describe(void);      /* on every rank, before the program's memory moves */
-void machines_compare(void);      /* on rank 0, after all ranks have described theirs; it ends the program if they differ */
-void machine_check_library(void); /* on the other ranks, after rank 0 has described its own */
+/* machine_describe publishes the description of this rank's machine. Every rank calls it before the program's memory moves. */
+void machine_describe(void);
+
+/* machine_check_library ends the program unless this rank has the same build of the library as rank 0, which must have described
+ * its machine. */
+void machine_check_library(void);
+
+/* machines_compare ends the program if the processors differ, and otherwise counts them. Rank 0 calls it after all ranks have
+ * described their machines. */
+void machines_compare(void);
 
 handler on_sched_getaffinity;

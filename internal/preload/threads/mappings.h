@@ -1,20 +1,61 @@
-/* mmap and its relatives. A mapping is a run of the heap, and that of a file is a copy. */
+/* The table of the program's mappings, which all ranks share. It stands in for the kernel's, because a new mapping is not made
+ * with the kernel's mmap: it is a run of the heap, which every rank has mapped already. Blocks from malloc are not in the table.
+ */
 #pragma once
 #include "arenas.h"
-#include "trap.h"
+#include "job.h"
 
-/* new_pages allocates pages that are filled with zeros, or ends the program. The run's label says what they are for. */
-char *new_pages(size_t size, const char *label);
-static inline const char *label_of(const struct run *r) {
-	return (const char *)r->states;
-}
-
-/* note_mapping records a part of the memory that the program had at its start. */
-void note_mapping(char *start, char *end, int prot, bool file);
-
-_Noreturn void refuse_allocation(size_t size, const char *what);
+#define READ_WRITE (PROT_READ | PROT_WRITE)
 
 /* A request of this size fails on any machine, so the program gets ENOMEM. A smaller one that does not fit ends the program. */
 #define IMPOSSIBLE ((size_t)1 << 40)
 
-handler on_mmap, on_munmap, on_mprotect, on_mremap, on_madvise, on_brk;
+/* refuse_allocation ends the program because the heap has no space. */
+_Noreturn void refuse_allocation(size_t size, const char *what);
+
+/* new_pages allocates pages that are filled with zeros, or ends the program. The label says in messages what they are for. */
+char *new_pages(size_t size, const char *label);
+
+/* A run of one large block has no states of small blocks, so new_pages stores the label there. */
+static inline const char *label_of(const struct run *run) {
+	return (const char *)run->states;
+}
+
+/* A mapping is a range of pages with one protection. */
+struct mapping {
+	char *start;
+	char *end;
+	struct run *run; /* NULL if the program had the pages at its start */
+	int prot;
+	bool file;     /* the pages are a copy of a file */
+	bool unmapped; /* such pages stay in the table until their whole run can be freed */
+};
+
+/* A range is the mappings between two addresses. It is valid until the table changes again. */
+struct range {
+	struct mapping *first;
+	struct mapping *end;
+	bool whole; /* no page between the addresses is missing from the table */
+};
+
+/* note_mapping records a part of the memory that the program had at its start. The program must not be running yet. */
+void note_mapping(char *start, char *end, int prot, bool file);
+
+/* The remaining functions need this lock, which is one for all ranks. Their addresses and sizes are multiples of a page. */
+void lock_mappings(void);
+void unlock_mappings(void);
+
+/* add_mapping allocates readable and writable pages that are filled with zeros, or ends the program. */
+char *add_mapping(size_t size, const char *label);
+
+/* range_of splits the mappings that cross either end of a range of pages, and returns those inside it. */
+struct range range_of(char *start, size_t size);
+
+/* protect changes the protection of a whole range on all ranks. It returns 0, or a negated error number. */
+long protect(struct range range, int prot);
+
+/* protect_everywhere is like protect, but does not use or change the table. */
+long protect_everywhere(char *start, size_t size, int prot);
+
+/* unmap marks pages as unmapped, and frees the runs that have no others left. */
+void unmap(char *start, size_t size);

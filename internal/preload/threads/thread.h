@@ -1,24 +1,43 @@
-/* The program's threads. The C library creates, joins and synchronizes them with clone, exit and futex, which work between ranks
- * here. */
+/* The program's threads: their IDs, the list of those on this rank, and their end. clone.c creates them.
+ *
+ * The C library creates, joins and synchronizes threads with clone, exit and futex. The library makes those calls work between
+ * ranks, and replaces no pthread function. */
 #pragma once
 #include "trap.h"
 
-/* The ID that the program sees is the kernel's, with the rank above it. */
+/* The thread ID that the program sees has the kernel's ID in its low bits, and the rank above them. Linux's IDs are below 2^22.
+ */
 enum { TID_BITS = 22 };
+
+/* rank_of returns the rank of a thread. It returns 0 for an invalid ID, which the kernel of rank 0 then rejects. */
 static inline int rank_of(long tid) {
-	return tid > 0 && tid >> TID_BITS < ranks ? (int)(tid >> TID_BITS) : 0;
+	bool valid = tid > 0 && (tid >> TID_BITS) < ranks;
+	return valid ? (int)(tid >> TID_BITS) : 0;
 }
+
 static inline long kernel_id(long tid) {
 	return tid - ((long)rank_of(tid) << TID_BITS);
 }
 
-void thread_adopt_main(void); /* on the program's first thread, before its memory moves */
+/* thread_adopt_main enrolls the program's first thread. That thread calls it, before the program's memory moves. */
+void thread_adopt_main(void);
+
+/* thread_enroll adds the calling thread to this rank's list. join_word will be cleared when the thread is gone. */
+void thread_enroll(void *join_word, uint64_t mask);
+
+/* thread_id returns the ID of the calling thread as the program sees it. */
+int thread_id(void);
+
+/* program_id returns the process ID that the program sees, which is that of rank 0. */
 int program_id(void);
 
-/* Each thread says which signals it would take, so that thread_taking can find one on this rank. That returns its kernel ID, or
- * 0. */
+/* thread_takes records which signals the calling thread would accept now: those that it does not block, or waits for. */
 void thread_takes(uint64_t signals);
+
+/* thread_taking returns the kernel's ID of a thread on this rank that would accept a signal, or 0. */
 int thread_taking(int signal);
 
-handler on_clone, on_exit_thread, on_gettid, on_getpid, on_set_robust_list;
-handler on_thread_call, on_priority; /* calls that name a thread in their first or second argument */
+handler on_exit_thread, on_gettid, on_getpid, on_set_robust_list;
+
+/* These run a call on the rank of the thread that it names: a sched_* call, or getpriority and setpriority. */
+handler on_thread_call, on_priority;

@@ -1,0 +1,330 @@
+/* Implements the calls on the address space with the table of mappings.h. The mapping of a file is a copy, made during mmap. */
+#include "mmap.h"
+#include "home.h"
+#include "mappings.h"
+#include "rpc.h"
+
+/* Advice of madvise that older headers lack. */
+enum {
+	DONTNEED_LOCKED = 24,
+	LAST_ADVICE = 25, /* MADV_COLLAPSE */
+};
+
+enum { NEAR_STACK = 64 << 10 }; /* a range that ends within this distance below the stack pointer counts as unused stack */
+
+/* A change does the work of a call whose first two arguments are an address and a size. It runs under the lock of the mappings.
+ */
+typedef long change(char *start, size_t size, const struct trap *t);
+
+/* run_locked checks the address and the size, rounds the size up to pages, and runs a change. */
+static long run_locked(const struct trap *t, change *function) {
+	char *start = (char *)t->args[0];
+	size_t size = (size_t)t->args[1];
+
+	if ((uintptr_t)start % PAGE != 0) {
+		return -EINVAL;
+	}
+	if (size >= IMPOSSIBLE) {
+		return -ENOMEM;
+	}
+
+	lock_mappings();
+	long result = function(start, ROUND(size, PAGE), t);
+	unlock_mappings();
+	return result;
+}
+
+/* is_from_malloc reports whether pages are in the heap but not in the table, as those of a block from malloc are. */
+static bool is_from_malloc(struct range range, const char *start, size_t size) {
+	if (range.first != range.end) {
+		return false;
+	}
+
+	struct arena *arena = arena_of((uintptr_t)start);
+	if (!arena->base || start <= arena->base) {
+		return false;
+	}
+	size_t last_byte = (size_t)(start - arena->base) + size - 1;
+	return arena_contains(arena, last_byte);
+}
+
+/* clear fills a mapping with zeros. For that, only this rank needs to write to it. */
+static void clear(const struct mapping *m) {
+	size_t size = (size_t)(m->end - m->start);
+	bool restricted = m->prot != READ_WRITE;
+
+	if (restricted) {
+		raw(SYS_mprotect, m->start, size, READ_WRITE);
+	}
+	memset(m->start, 0, size);
+	if (restricted) {
+		raw(SYS_mprotect, m->start, size, m->prot);
+	}
+}
+
+static _Noreturn void refuse_shared_file(int fd) {
+	char link[32];
+	char path[200] = "";
+	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+	HOME(SYS_readlink, (long)link, (long)path, sizeof path - 1);
+	refuse("it maps the file %s, which is open for writing, with MAP_SHARED", path);
+}
+
+/* check_file returns 0 if a copy can stand in for a mapping of a file, or the error that the kernel would return. It refuses the
+ * program if the mapping is valid, but needs the file itself. */
+static long check_file(int fd, int prot, int flags) {
+	long mode = HOME(SYS_fcntl, fd, F_GETFL);
+	if (mode < 0) {
+		return mode;
+	}
+	struct stat file;
+	long error = HOME(SYS_fstat, fd, (long)&file);
+	if (error < 0) {
+		return error;
+	}
+
+	bool shared = (flags & MAP_TYPE) != MAP_PRIVATE;
+	bool writes_to_file = shared && (prot & PROT_WRITE);
+	bool write_only = (mode & O_ACCMODE) == O_WRONLY;
+	bool read_write = (mode & O_ACCMODE) == O_RDWR;
+	if (write_only || (writes_to_file && !read_write)) {
+		return -EACCES;
+	}
+
+	if (S_ISCHR(file.st_mode) || S_ISBLK(file.st_mode)) {
+		refuse("it maps a device with mmap");
+	}
+	if (!S_ISREG(file.st_mode)) {
+		return -ENODEV;
+	}
+
+	/* Even a read-only mapping of such a descriptor could be made writable later. */
+	if (shared && read_write) {
+		refuse_shared_file(fd);
+	}
+	return 0;
+}
+
+/* read_file_into copies a part of a file. The bytes after the end of the file remain zeros. */
+static void read_file_into(char *start, size_t size, int fd, long offset) {
+	long done = 0;
+	while ((size_t)done < size) {
+		long n = HOME(SYS_pread64, fd, (long)(start + done), (long)size - done, offset + done);
+		if (n < 0) {
+			refuse("a file that it maps with mmap cannot be read: %s", strerrordesc_np((int)-n));
+		}
+		if (n == 0) {
+			return;
+		}
+		done += n;
+	}
+}
+
+static const char *label_for(int flags) {
+	if (flags & MAP_STACK) {
+		return "a thread's stack";
+	}
+	return (flags & MAP_ANONYMOUS) ? "memory from mmap" : "a mapped file";
+}
+
+/* map is mmap with valid arguments. MAP_FIXED can only replace pages that are in the table. */
+static long map(char *start, size_t size, int prot, int flags, int fd, long offset) {
+	bool file = !(flags & MAP_ANONYMOUS);
+	bool fixed = flags & MAP_FIXED;
+
+	if (!fixed) {
+		start = add_mapping(size, label_for(flags));
+	}
+	struct range range = range_of(start, size);
+	if (!range.whole) {
+		refuse("it maps memory at an address of its own choice (MAP_FIXED at %p)", (void *)start);
+	}
+
+	/* Rank 0 will write the file's contents to the pages. */
+	if (file) {
+		protect(range, READ_WRITE);
+	}
+	for (struct mapping *m = range.first; m < range.end; m++) {
+		if (fixed) {
+			clear(m);
+		}
+		m->file = file;
+		m->unmapped = false;
+	}
+	if (file) {
+		read_file_into(start, size, fd, offset);
+	}
+
+	long error = protect(range, prot);
+	return error ? error : (long)start;
+}
+
+static long mmap_locked(char *start, size_t size, const struct trap *t) {
+	int prot = (int)t->args[2];
+	int flags = (int)t->args[3];
+	int fd = (int)t->args[4];
+	long offset = t->args[5];
+
+	return map(start, size, prot, flags, fd, offset);
+}
+
+long on_mmap(struct trap *t) {
+	long *address = &t->args[0];
+	size_t size = (size_t)t->args[1];
+	int prot = (int)t->args[2];
+	int flags = (int)t->args[3];
+	int fd = (int)t->args[4];
+	size_t offset = (size_t)t->args[5];
+
+	int type = flags & MAP_TYPE;
+	bool valid_type = type != 0 && type <= MAP_SHARED_VALIDATE;
+	if (size == 0 || offset % PAGE != 0 || !valid_type) {
+		return -EINVAL;
+	}
+	if (flags & MAP_HUGETLB) {
+		return -ENOMEM; /* as on a machine that has reserved no huge pages */
+	}
+	if (flags & (MAP_FIXED_NOREPLACE | MAP_32BIT | MAP_GROWSDOWN)) {
+		refuse("it calls mmap with MAP_FIXED_NOREPLACE, MAP_32BIT or MAP_GROWSDOWN");
+	}
+
+	if (!(flags & MAP_FIXED)) {
+		*address = 0; /* it is only a hint */
+	}
+	if (!(flags & MAP_ANONYMOUS)) {
+		long error = check_file(fd, prot, flags);
+		if (error) {
+			return error;
+		}
+	}
+	return run_locked(t, mmap_locked);
+}
+
+static long munmap_locked(char *start, size_t size, const struct trap *t) {
+	(void)t;
+	unmap(start, size);
+	return size == 0 ? -EINVAL : 0;
+}
+
+long on_munmap(struct trap *t) {
+	return run_locked(t, munmap_locked);
+}
+
+static long mprotect_locked(char *start, size_t size, const struct trap *t) {
+	int prot = (int)t->args[2];
+
+	/* The loader uses this flag to make the stack executable. */
+	if (prot & PROT_GROWSDOWN) {
+		refuse("it loads a library that needs an executable stack; link that library with -z noexecstack");
+	}
+
+	struct range range = range_of(start, size);
+	if (range.whole) {
+		return protect(range, prot);
+	}
+	if (is_from_malloc(range, start, size)) {
+		return protect_everywhere(start, size, prot);
+	}
+	return -ENOMEM;
+}
+
+long on_mprotect(struct trap *t) {
+	return run_locked(t, mprotect_locked);
+}
+
+/* grow_by_copying replaces anonymous pages with a larger mapping, and returns its address. */
+static long grow_by_copying(struct range range, char *start, size_t size, size_t new_size) {
+	int prot = range.first->prot;
+	protect(range, prot | PROT_READ);
+
+	char *moved = (char *)map(NULL, new_size, READ_WRITE, MAP_ANONYMOUS, -1, 0);
+	memcpy(moved, start, size);
+	protect(range_of(moved, new_size), prot);
+
+	unmap(start, size);
+	return (long)moved;
+}
+
+static long mremap_locked(char *start, size_t size, const struct trap *t) {
+	size_t new_size = ROUND((size_t)t->args[2], PAGE);
+	long flags = t->args[3];
+
+	struct range range = range_of(start, size);
+	if (!range.whole) {
+		return -EFAULT;
+	}
+	if (size == 0 || new_size == 0) {
+		return -EINVAL;
+	}
+	if (flags & ~MREMAP_MAYMOVE) {
+		refuse("it calls mremap with MREMAP_FIXED or MREMAP_DONTUNMAP");
+	}
+
+	if (new_size <= size) {
+		unmap(start + new_size, size - new_size);
+		return (long)start;
+	}
+
+	/* A mapping never grows in place. */
+	if (!(flags & MREMAP_MAYMOVE) || new_size >= IMPOSSIBLE) {
+		return -ENOMEM;
+	}
+	if (range.first->file) {
+		refuse("it enlarges the mapping of a file with mremap");
+	}
+	return grow_by_copying(range, start, size, new_size);
+}
+
+long on_mremap(struct trap *t) {
+	return run_locked(t, mremap_locked);
+}
+
+/* After MADV_DONTNEED, anonymous pages read as zeros, and those of a file read as the file. */
+static long discard_locked(char *start, size_t size, const struct trap *t) {
+	(void)t;
+	struct range range = range_of(start, size);
+	if (is_from_malloc(range, start, size)) {
+		memset(start, 0, size);
+		return 0;
+	}
+
+	for (struct mapping *m = range.first; m < range.end; m++) {
+		if (!m->file) {
+			clear(m);
+		} else if (m->prot & PROT_WRITE) {
+			refuse("it discards its changes to a mapped file with MADV_DONTNEED");
+		}
+	}
+	return range.whole ? 0 : -ENOMEM;
+}
+
+long on_madvise(struct trap *t) {
+	uintptr_t start = (uintptr_t)t->args[0];
+	size_t size = (size_t)t->args[1];
+	int advice = (int)t->args[2];
+
+	/* All other advice is treated as a hint, and ignored. */
+	bool discards = advice == MADV_DONTNEED || advice == MADV_REMOVE || advice == DONTNEED_LOCKED;
+	if (!discards) {
+		bool known = advice >= 0 && advice <= LAST_ADVICE;
+		return known ? 0 : -EINVAL;
+	}
+
+	/* When a thread ends, glibc discards the unused part of its stack. Nobody will read that, so clearing it would be wasted. */
+	uintptr_t stack_pointer = (uintptr_t)t->context->uc_mcontext.gregs[REG_RSP];
+	bool ends_just_below_stack = stack_pointer - (start + size) < NEAR_STACK;
+	if (ends_just_below_stack) {
+		return 0;
+	}
+	return run_locked(t, discard_locked);
+}
+
+/* The program may ask where its break is, but cannot move it. */
+long on_brk(struct trap *t) {
+	long new_break = t->args[0];
+
+	if (new_break != 0) {
+		refuse("it allocates memory with brk or sbrk; use malloc or mmap");
+	}
+	return CALL(0, rpc_syscall, SYS_brk);
+}

@@ -1,0 +1,97 @@
+/* Each handler here checks or changes the arguments of a call. It then refuses the call, or passes it to a kernel. */
+#include "process.h"
+#include "home.h"
+
+#include <asm/prctl.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/time.h>
+
+enum { SET_VMA = 0x53564d41 }; /* PR_SET_VMA, which older headers lack */
+
+/* on_open is for open and openat. It drops O_DIRECT, which only bypasses a cache, because a device must not access pages that
+ * another rank can take away. */
+long on_open(struct trap *t) {
+	long *args = t->number == SYS_openat ? &t->args[1] : t->args; /* without the directory */
+	const char *path = (char *)args[0];
+	long *flags = &args[1];
+
+	static const char own_thread[] = "/proc/thread-self";
+	if (rank != 0 && path && strncmp(path, own_thread, sizeof own_thread - 1) == 0) {
+		refuse("it opens %.100s, which exists only for the threads of rank 0", path);
+	}
+
+	*flags &= ~O_DIRECT;
+	return on_home(t);
+}
+
+long on_fcntl(struct trap *t) {
+	int command = (int)t->args[1];
+	long *flags = &t->args[2];
+
+	if (command == F_SETFL) {
+		*flags &= ~O_DIRECT;
+	}
+	return on_home(t);
+}
+
+/* on_limit is for setrlimit and prlimit64. Two limits would mean something else on rank 0, which counts only its own processor
+ * time, and whose addresses include the whole heap. */
+long on_limit(struct trap *t) {
+	const long *args = t->number == SYS_prlimit64 ? &t->args[1] : t->args; /* without the process ID */
+	int resource = (int)args[0];
+	const struct rlimit *limit = (struct rlimit *)args[1];
+
+	bool finite = limit && limit->rlim_cur != RLIM_INFINITY;
+	if (finite && (resource == RLIMIT_CPU || resource == RLIMIT_AS)) {
+		refuse("it sets the resource limit %s", resource == RLIMIT_CPU ? "RLIMIT_CPU" : "RLIMIT_AS");
+	}
+	return on_home(t);
+}
+
+long on_setitimer(struct trap *t) {
+	int which = (int)t->args[0];
+	const struct itimerval *timer = (struct itimerval *)t->args[1];
+
+	if (which != ITIMER_REAL && timer && timerisset(&timer->it_value)) {
+		refuse("it sets a timer on processor time (ITIMER_VIRTUAL or ITIMER_PROF), as a build with -pg does");
+	}
+	return on_home(t);
+}
+
+/* on_exec is for execve and execveat. */
+long on_exec(struct trap *t) {
+	const char *path = (char *)(t->number == SYS_execveat ? t->args[1] : t->args[0]);
+
+	refuse("it runs %.200s with exec; give that program to dmalloc run directly, "
+	       "and set its environment variables before `dmalloc`",
+	       path);
+}
+
+long on_prctl(struct trap *t) {
+	long option = t->args[0];
+
+	switch (option) {
+	case PR_SET_NAME:
+	case PR_GET_NAME:
+	case PR_SET_TIMERSLACK:
+	case PR_GET_TIMERSLACK:
+		return run_here(t); /* they concern the calling thread */
+	case PR_CAPBSET_READ:
+	case PR_GET_DUMPABLE:
+		return on_home(t);
+	case SET_VMA:
+		return -EINVAL; /* as in a kernel without CONFIG_ANON_VMA_NAME */
+	}
+	refuse("it calls prctl with option %ld", option);
+}
+
+long on_arch_prctl(struct trap *t) {
+	long option = t->args[0];
+
+	if (option == ARCH_GET_FS || option == ARCH_GET_GS) {
+		return run_here(t);
+	}
+	/* The other options, such as the request for AMX, fail as on an older kernel. */
+	return -EINVAL;
+}
