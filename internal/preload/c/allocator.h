@@ -3,4 +3,7 @@
 #include "base.h"
 
 void malloc_start(void);
-void malloc_lock(void), malloc_unlock(void);
+
+/* These take and release all locks of the allocator, around a fork. */
+void malloc_lock(void);
+void malloc_unlock(void);

@@ -1,3 +1,4 @@
+/* Maps the arenas of the shared heap, makes them grow, and allocates runs in them by first fit. */
 #include "arenas.h"
 #include "ctlsock.h"
 #include "mutex.h"
@@ -8,15 +9,18 @@
 #include <inttypes.h>
 #include <stddef.h>
 
-enum { ARENAS = sizeof arenas / sizeof *arenas, MIN_GROWTH = 64 /* units */ };
+enum {
+	ARENAS = sizeof arenas / sizeof *arenas,
+	MIN_GROWTH = 64, /* units */
+};
 
 /* The first page of the first arena. In each arena, a bitmap of the units in use starts at the second page. */
 static struct heap {
 	pthread_mutex_t lock; /* guards all of this, and the bitmaps */
 	void *root;
 	size_t root_size;
-	_Atomic uint32_t units[ARENAS];
-	uint32_t touched[ARENAS]; /* the units from here on are still zero */
+	_Atomic uint32_t units[ARENAS]; /* the size of each arena */
+	uint32_t touched[ARENAS];       /* the units from here on are still zero */
 } *heap;
 
 struct arena arenas[ARENAS];
@@ -26,50 +30,69 @@ static char failure[sizeof error_text];                        /* why the launch
 static _Atomic bool ready;
 
 static int map_range(const struct arena *a, size_t offset, size_t length) {
-	struct view v = {.address = (uintptr_t)a->base,
-	                 .token = a->token,
-	                 .start = a->base + offset,
-	                 .offset = offset,
-	                 .length = length,
-	                 .prot = PROT_READ | PROT_WRITE,
-	                 .few_calls = true};
+	struct view v = {
+		.address = (uintptr_t)a->base,
+		.token = a->token,
+		.start = a->base + offset,
+		.offset = offset,
+		.length = length,
+		.prot = PROT_READ | PROT_WRITE,
+		.few_calls = true,
+	};
 	return view_mmap(v, MAP_FIXED_NOREPLACE) == MAP_FAILED ? -1 : 0;
 }
 
 bool is_arena(uint64_t address, uint64_t token) {
-	return (uintptr_t)arena_of(address)->base == address && arena_of(address)->token == token;
+	const struct arena *a = arena_of(address);
+	return (uintptr_t)a->base == address && a->token == token;
 }
 
 void arena_restore(uint64_t address, size_t size) {
 	const struct arena *a = arena_of(address);
 	size_t offset = address - (uintptr_t)a->base;
 	if (offset < a->limit) {
-		report(map_range(a, offset, least(ROUND(size, PAGE), a->limit - offset)));
+		size_t length = least(ROUND(size, PAGE), a->limit - offset);
+		report(map_range(a, offset, length));
 	}
 }
 
 static int map_arena(uint64_t address, uint64_t token, uint64_t limit) {
-	struct arena a = {(char *)address, token, limit / UNIT * UNIT, 0};
-	if (map_range(&a, 0, a.limit)) {
+	struct arena a = {.base = (char *)address, .token = token, .limit = ROUND_DOWN(limit, UNIT)};
+	if (map_range(&a, 0, a.limit) != 0) {
 		return -1;
 	}
+
 	*arena_of(address) = a;
-	heap = heap ?: (struct heap *)address;
+	if (!heap) {
+		heap = (struct heap *)address;
+	}
 	return 0;
 }
 
-/* arenas_start maps the heap that the launcher has created, so that the program can follow pointers without a call first. */
+/* arenas_start maps the heap that the launcher has created, so that the program can follow pointers without a call first. The
+ * variable has ADDRESS:TOKEN:LIMIT for each arena, separated by commas, or ! and the reason why there is no heap. */
 void arenas_start(void) {
 	const char *text = secure_getenv("DMALLOC_HEAP");
-	if (text && *text == '!') {
+	if (!text) {
+		return;
+	}
+	if (*text == '!') {
 		snprintf(failure, sizeof failure, "%s", text + 1);
 	}
-	for (int n = 0; text && *text && !*failure; text += n + (text[n] == ',')) {
+
+	int length = 0;
+	while (!*failure && *text) {
 		uint64_t address, token, limit;
-		if (sscanf(text, "%" SCNx64 ":%" SCNx64 ":%" SCNx64 "%n", &address, &token, &limit, &n) != 3) {
+		int fields = sscanf(text, "%" SCNx64 ":%" SCNx64 ":%" SCNx64 "%n", &address, &token, &limit, &length);
+		if (fields != 3) {
 			strcpy(failure, "the variable DMALLOC_HEAP is invalid; only `dmalloc run -n` should set it");
-		} else if (map_arena(address, token, limit)) {
+		} else if (map_arena(address, token, limit) != 0) {
 			strcpy(failure, last_error());
+		}
+
+		text += length;
+		if (!*failure && *text == ',') {
+			text++;
 		}
 	}
 }
@@ -83,41 +106,72 @@ static int create(void) {
 	if (rank_count() > 1) {
 		return fail(ENOTSUP, "the ranks of mpirun or srun have no common heap; start the program with `dmalloc run -n`");
 	}
-	for (uint64_t i = 0, count = 1; i < count; i++) {
+
+	uint64_t companies = 1; /* until the first reply */
+	for (uint64_t i = 0; i < companies; i++) {
 		int fd;
-		struct call c = {.request = {NEW_ARENA, 0, {i}}, .receive_fd = &fd};
-		if (ctl_call(&c) == 0) {
-			count = c.reply.args[5];
-			map_arena(c.reply.args[0], c.reply.args[1], c.reply.args[4]);
-			close_fd(fd);
+		struct call c = {.request = {.op = NEW_ARENA, .args = {i}}, .receive_fd = &fd};
+		if (ctl_call(&c) != 0) {
+			continue;
 		}
+
+		uint64_t address = c.reply.args[0];
+		uint64_t token = c.reply.args[1];
+		uint64_t limit = c.reply.args[4];
+		companies = c.reply.args[5];
+		map_arena(address, token, limit);
+		close_fd(fd);
 	}
 	return heap ? 0 : -1;
 }
 
 static int resize(const struct arena *a, size_t size) {
-	return change_file(&(struct handle){.address = (uintptr_t)a->base, .token = a->token}, SET_MINIMUM_SIZE, size);
+	struct handle h = {.address = (uintptr_t)a->base, .token = a->token};
+	return change_file(&h, SET_MINIMUM_SIZE, size);
 }
 
+/* prepare_locked sets ready, or records why it cannot. The caller holds start_lock. */
+static void prepare_locked(void) {
+	if (*failure) {
+		fail(ENOMEM, "%s", failure);
+		return;
+	}
+	if (ready) {
+		return;
+	}
+	if (!heap && create() != 0) {
+		return;
+	}
+	if (resize(arena_of((uintptr_t)heap), PAGE) != 0) {
+		return;
+	}
+
+	heap->lock.__data.__kind = VITAL;
+	ready = true;
+	if (user_faults_only && rank_number() == 0) {
+		print_line(STDERR_FILENO,
+		           "system calls other than read and write can fail with EFAULT (Bad address) on memory from dm_malloc: %s",
+		           why_user_faults_only);
+	}
+}
+
+/* prepare makes the heap usable on its first use, and reports whether it is. */
 static bool prepare(void) {
+	static _Atomic bool warned;
 	if (ready) {
 		return true;
 	}
+
 	pthread_mutex_lock(&start_lock);
-	if (*failure) {
-		fail(ENOMEM, "%s", failure);
-	} else if (!ready && (heap || create() == 0) && resize(arena_of((uintptr_t)heap), PAGE) == 0) {
-		heap->lock.__data.__kind = VITAL, ready = true;
-		if (user_faults_only && rank_number() == 0) {
-			print_line(STDERR_FILENO,
-			           "system calls other than read and write can fail with EFAULT (Bad address) on memory from dm_malloc: %s",
-			           why_user_faults_only);
-		}
-	}
+	prepare_locked();
 	pthread_mutex_unlock(&start_lock);
-	static _Atomic bool warned; /* programs take NULL to mean that the heap is full */
-	if (!ready && fail(ENOMEM, "the heap of dm_malloc is not available: %s", last_error()) && !atomic_exchange(&warned, true)) {
-		print_line(STDERR_FILENO, "%s", last_error());
+
+	/* The failure is printed, because programs take NULL to mean that the heap is full. */
+	if (!ready) {
+		fail(ENOMEM, "the heap of dm_malloc is not available: %s", last_error());
+		if (!atomic_exchange(&warned, true)) {
+			print_line(STDERR_FILENO, "%s", last_error());
+		}
 	}
 	return ready;
 }
@@ -134,25 +188,31 @@ bool arena_contains(struct arena *a, size_t offset) {
 static uint64_t *bitmap(const struct arena *a) {
 	return (uint64_t *)(a->base + PAGE);
 }
+
+/* first_unit returns the first unit after an arena's first page and bitmap. */
 static size_t first_unit(const struct arena *a) {
-	return ROUND(PAGE + ROUND(a->limit / UNIT, 64) / 8, UNIT) / UNIT;
+	size_t bitmap_size = ROUND(a->limit / UNIT, 64) / 8;
+	return ROUND(PAGE + bitmap_size, UNIT) / UNIT;
 }
+
 static bool is_used(const struct arena *a, size_t unit) {
-	return bitmap(a)[unit / 64] >> unit % 64 & 1;
+	return (bitmap(a)[unit / 64] >> (unit % 64)) & 1;
 }
 
 static void flip(const struct arena *a, size_t first, size_t n) {
 	for (size_t unit = first; unit < first + n; unit++) {
-		bitmap(a)[unit / 64] ^= 1ULL << unit % 64;
+		bitmap(a)[unit / 64] ^= 1ULL << (unit % 64);
 	}
 }
 
 /* first_fit returns the first of n free units. They extend past the end of the arena if it has no such range. */
 static size_t first_fit(const struct arena *a, size_t n) {
-	size_t first = first_unit(a), end = heap->units[a - arenas];
+	size_t first = first_unit(a);
+	size_t end = heap->units[a - arenas];
 	for (size_t unit = first; unit < end && unit - first < n; unit++) {
 		if (bitmap(a)[unit / 64] == UINT64_MAX) {
-			first = (unit |= 63) + 1;
+			unit |= 63; /* skip the rest of a full word */
+			first = unit + 1;
 		} else if (is_used(a, unit)) {
 			first = unit + 1;
 		}
@@ -167,12 +227,30 @@ static void release(struct run *r) {
 	flip(a, (size_t)((char *)r - a->base) / UNIT, r->units);
 }
 
+/* is_empty reports whether a run has small blocks, and all of them are free. */
 static bool is_empty(const struct run *r) {
 	uint32_t i = 0;
 	while (i < r->count && r->states[i] == FREE_BLOCK) {
 		i++;
 	}
 	return i > 0 && i == r->count;
+}
+
+/* release_if_empty frees a run of small blocks if they are all free, unless its owner has locked it. */
+static void release_if_empty(struct run *r, uint64_t owner) {
+	if (!is_empty(r)) {
+		return;
+	}
+	if (!atomic_compare_exchange_strong(&r->owner, &owner, owner | RUN_LOCKED)) {
+		return;
+	}
+
+	/* The owner may have taken a block before the run was locked. */
+	if (is_empty(r)) {
+		release(r);
+	} else {
+		r->owner = owner;
+	}
 }
 
 /* collect frees the empty runs of small blocks, whichever rank owns them. */
@@ -182,17 +260,11 @@ static void collect(void) {
 			if (!is_used(a, unit)) {
 				continue;
 			}
+
 			struct run *r = (struct run *)(a->base + unit * UNIT);
-			uint64_t owner = r->owner & ~1ULL;
-			unit += r->units - 1;
-			if (!is_empty(r) || !atomic_compare_exchange_strong(&r->owner, &owner, owner | 1)) {
-				continue;
-			}
-			if (is_empty(r)) {
-				release(r);
-			} else {
-				r->owner = owner;
-			}
+			uint64_t owner = r->owner & ~RUN_LOCKED;
+			unit += r->units - 1; /* skip the rest of the run */
+			release_if_empty(r, owner);
 		}
 	}
 }
@@ -200,18 +272,23 @@ static void collect(void) {
 /* grow extends an arena so that n units fit. It adds half of the heap's size if it can, because a resize may save all modified
  * pages. */
 static bool grow(struct arena *a, size_t n, size_t total) {
-	size_t needed = first_fit(a, n) + n, most = a->limit / UNIT,
-		   wanted = heap->units[a - arenas] + (total / 2 > MIN_GROWTH ? total / 2 : MIN_GROWTH);
-	for (wanted = least(wanted > needed ? wanted : needed, most); needed <= most; wanted = needed + (wanted - needed) / 4) {
-		if (resize(a, wanted * UNIT) == 0) {
-			heap->units[a - arenas] = (uint32_t)wanted;
-			return true;
-		}
-		if (wanted == needed || errno != ENOSPC) {
-			break;
-		}
+	size_t needed = first_fit(a, n) + n;
+	size_t most = a->limit / UNIT;
+	size_t wanted = heap->units[a - arenas] + greatest(total / 2, MIN_GROWTH);
+	if (needed > most) {
+		return false;
 	}
-	return false;
+
+	/* While the company lacks the space, ask for a quarter of the surplus. */
+	wanted = least(greatest(wanted, needed), most);
+	while (resize(a, wanted * UNIT) != 0) {
+		if (wanted == needed || errno != ENOSPC) {
+			return false;
+		}
+		wanted = needed + (wanted - needed) / 4;
+	}
+	heap->units[a - arenas] = (uint32_t)wanted;
+	return true;
 }
 
 static struct arena *with_space(size_t n) {
@@ -223,7 +300,19 @@ static struct arena *with_space(size_t n) {
 	return NULL;
 }
 
-/* make_space tries the arenas from the smallest to the largest. */
+/* smallest_untried returns the index of the smallest arena whose bit is not set in tried, or -1. */
+static int smallest_untried(uint64_t tried) {
+	int best = -1;
+	for (int i = 0; i < ARENAS; i++) {
+		bool candidate = arenas[i].base && !((tried >> i) & 1);
+		if (candidate && (best < 0 || heap->units[i] < heap->units[best])) {
+			best = i;
+		}
+	}
+	return best;
+}
+
+/* make_space tries to grow the arenas, from the smallest to the largest. */
 static struct arena *make_space(size_t n) {
 	size_t total = 0;
 	bool fits = false;
@@ -231,40 +320,45 @@ static struct arena *make_space(size_t n) {
 		total += heap->units[i];
 		fits |= first_unit(&arenas[i]) + n <= arenas[i].limit / UNIT;
 	}
-	fail(ENOMEM, "%s; start the cluster with a larger `--memory`",
-	     fits ? "the heap is full" : "the block is larger than any company (shard) of the heap");
-	for (uint64_t tried = 0;;) {
-		int best = -1;
-		for (int i = 0; i < ARENAS; i++) {
-			if (arenas[i].base && !(tried >> i & 1) && (best < 0 || heap->units[i] < heap->units[best])) {
-				best = i;
-			}
+
+	/* This is the reason for a failure, unless a resize gives another. */
+	const char *reason = fits ? "the heap is full" : "the block is larger than any company (shard) of the heap";
+	fail(ENOMEM, "%s; start the cluster with a larger `--memory`", reason);
+
+	uint64_t tried = 0;
+	for (int i = smallest_untried(tried); i >= 0; i = smallest_untried(tried)) {
+		if (grow(&arenas[i], n, total)) {
+			return &arenas[i];
 		}
-		if (best < 0) {
-			return fail(ENOMEM, "cannot allocate shared memory: %s", last_error()), NULL;
-		}
-		if (grow(&arenas[best], n, total)) {
-			return &arenas[best];
-		}
-		tried |= 1ULL << best;
+		tried |= 1ULL << i;
 	}
+	fail(ENOMEM, "cannot allocate shared memory: %s", last_error());
+	return NULL;
 }
 
 /* carve allocates a run, and returns in dirty how many of its units may not be zero. The caller holds the lock. */
 static struct run *carve(const struct run *header, size_t *dirty) {
 	size_t n = header->units;
-	struct arena *a = with_space(n) ?: (collect(), with_space(n)) ?: make_space(n);
+	struct arena *a = with_space(n);
+	if (!a) {
+		collect();
+		a = with_space(n) ?: make_space(n);
+	}
 	if (!a) {
 		return NULL;
 	}
-	size_t first = first_fit(a, n), touched = heap->touched[a - arenas];
-	struct run *r = (struct run *)(a->base + first * UNIT);
+
+	size_t first = first_fit(a, n);
+	size_t touched = heap->touched[a - arenas];
 	flip(a, first, n);
 	*dirty = touched > first ? least(touched - first, n) : 0;
-	heap->touched[a - arenas] = (uint32_t)(touched > first + n ? touched : first + n);
-	r->owner = 0; /* it is set last, because a previous owner may still look at it */
+	heap->touched[a - arenas] = (uint32_t)greatest(touched, first + n);
+
+	/* The new owner is set last, because a previous owner may still look at the run. */
+	struct run *r = (struct run *)(a->base + first * UNIT);
+	r->owner = 0;
 	memcpy(&r->units, &header->units, sizeof *r - offsetof(struct run, units));
-	r->magic = ~((uintptr_t)r ^ a->token);
+	r->magic = magic_of(r, a);
 	r->owner = header->owner;
 	return r;
 }
@@ -281,9 +375,11 @@ struct run *run_alloc(const struct run *header, bool zeroed) {
 	if (!prepare()) {
 		return NULL;
 	}
+
 	pthread_mutex_lock(&heap->lock);
 	struct run *r = carve(header, &dirty);
 	pthread_mutex_unlock(&heap->lock);
+
 	zero(r, zeroed ? dirty : 0);
 	errno = r ? error : ENOMEM;
 	return r;
@@ -304,6 +400,7 @@ void *shared_root(size_t size) {
 	if (!prepare()) {
 		return NULL;
 	}
+
 	pthread_mutex_lock(&heap->lock);
 	if (!heap->root) {
 		struct run *r = carve(&(struct run){.units = units_for(size)}, &dirty);
@@ -314,10 +411,12 @@ void *shared_root(size_t size) {
 	void *root = heap->root;
 	size_t known = heap->root_size;
 	pthread_mutex_unlock(&heap->lock);
-	return size <= known ? root
-	                     : (fail(EINVAL, "cannot get a root block of %zu bytes: the first call of dm_root created it with %zu",
-	                             size, known),
-	                        NULL);
+
+	if (size > known) {
+		fail(EINVAL, "cannot get a root block of %zu bytes: the first call of dm_root created it with %zu", size, known);
+		return NULL;
+	}
+	return root;
 }
 
 bool is_root(const void *p) {

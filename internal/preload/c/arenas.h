@@ -8,15 +8,20 @@
 
 #define UNIT ((size_t)64 << 10)
 
-enum { FREE_BLOCK, CACHED_BLOCK, USED_BLOCK };
+enum { FREE_BLOCK, CACHED_BLOCK, USED_BLOCK }; /* the states of a small block */
 
-/* A run is a range of units. Its first page is this header, and its blocks follow, so the allocator never writes to their pages.
- */
+#define RUN_LOCKED 1ULL /* the low bit of a run's owner */
+
+/* A run is a range of units. Its first page is this header, and its blocks follow, so the allocator never writes
+ * to their pages. */
 struct run {
-	uint64_t magic;
-	_Atomic uint64_t owner;       /* small blocks: the process and size class that may take them; the low bit locks the run */
-	uint32_t units, class, count; /* count is 0 in the run of one large block */
-	uint32_t size, inverse;       /* of a small block; inverse is 2^32/size, rounded up */
+	uint64_t magic;         /* see magic_of */
+	_Atomic uint64_t owner; /* small blocks: the process and size class that may take them, and RUN_LOCKED */
+	uint32_t units;
+	uint32_t class;
+	uint32_t count;   /* of small blocks; 0 in the run of one large block */
+	uint32_t size;    /* of a small block */
+	uint32_t inverse; /* 2^32/size, rounded up */
 	_Alignas(256) uint8_t states[(UNIT - PAGE) / 16];
 };
 
@@ -29,17 +34,25 @@ struct arena {
 
 extern __attribute__((visibility("hidden"))) struct arena arenas[64]; /* by company */
 
-void arenas_start(void), arenas_in_child(void);
+void arenas_start(void);
+void arenas_in_child(void);
 
 /* Other allocations can have addresses into which an arena has not grown. dm_open maps over the arena there, and dm_close
  * restores it. */
 bool is_arena(uint64_t address, uint64_t token);
 void arena_restore(uint64_t address, size_t size);
 
+/* arena_contains reports whether an arena has grown past an offset. It also updates the arena's size. */
 bool arena_contains(struct arena *a, size_t offset);
 
+/* The cluster's addresses begin at 0x500000000000, and each company has 2^36 of them. */
 static inline struct arena *arena_of(uintptr_t address) {
-	return &arenas[(address - 0x500000000000) >> 36 & 63];
+	return &arenas[((address - 0x500000000000) >> 36) & 63];
+}
+
+/* magic_of returns a value that marks the header of a run, and is unlikely in a program's data. */
+static inline uint64_t magic_of(const struct run *r, const struct arena *a) {
+	return ~((uintptr_t)r ^ a->token);
 }
 
 /* run_of returns the run whose first unit contains p, or NULL. */
@@ -49,12 +62,17 @@ static inline struct run *run_of(const void *p) {
 	if (offset >= a->size && !arena_contains(a, offset)) {
 		return NULL;
 	}
-	struct run *r = (struct run *)(a->base + offset / UNIT * UNIT);
-	return r->magic == ~((uintptr_t)r ^ a->token) ? r : NULL;
+
+	struct run *r = (struct run *)(a->base + ROUND_DOWN(offset, UNIT));
+	return r->magic == magic_of(r, a) ? r : NULL;
 }
 
+/* units_for returns the length of the run for a large block. For an absurd size, it returns one that fits in no arena. */
 static inline uint32_t units_for(size_t size) {
-	return size < 1ULL << 40 ? (uint32_t)(ROUND(size + PAGE, UNIT) / UNIT) : UINT32_MAX;
+	if (size >= 1ULL << 40) {
+		return UINT32_MAX;
+	}
+	return (uint32_t)(ROUND(size + PAGE, UNIT) / UNIT);
 }
 
 struct run *run_alloc(const struct run *header, bool zeroed); /* NULL on failure, with errno set */

@@ -1,3 +1,4 @@
+/* Error messages, random IDs, and the placement of descriptors. */
 #include "base.h"
 
 #include <stdarg.h>
@@ -13,6 +14,7 @@ int fail(int error, const char *format, ...) {
 	va_start(args, format);
 	vsnprintf(text, sizeof text, format, args);
 	va_end(args);
+
 	strcpy(error_text, text);
 	errno = error;
 	return -1;
@@ -24,12 +26,16 @@ const char *last_error(void) {
 
 void print_line(int fd, const char *format, ...) {
 	int error = errno;
+
 	char line[768] = "dmalloc: ";
+	size_t prefix_length = sizeof "dmalloc: " - 1;
 	va_list args;
 	va_start(args, format);
-	vsnprintf(line + 9, sizeof line - 10, format, args);
+	vsnprintf(line + prefix_length, sizeof line - prefix_length - 1, format, args); /* leaves space for the newline */
 	va_end(args);
-	syscall(SYS_write, fd, line, strlen(strcat(line, "\n")));
+	strcat(line, "\n");
+
+	syscall(SYS_write, fd, line, strlen(line));
 	errno = error;
 }
 
@@ -40,20 +46,27 @@ void close_fd(int fd) {
 }
 
 uint64_t random_id(void) {
-	struct timespec now;
 	uint64_t id = 0;
-	if (raw(SYS_getrandom, &id, sizeof id, GRND_NONBLOCK) != sizeof id && clock_gettime(CLOCK_REALTIME, &now) == 0) {
-		id = (uint64_t)syscall(SYS_gettid) << 42 ^ (uint64_t)now.tv_sec << 30 ^ (uint64_t)now.tv_nsec;
+	long received = raw(SYS_getrandom, &id, sizeof id, GRND_NONBLOCK);
+
+	/* Early in a boot, or in a sandbox, the thread's ID and the time have to do. */
+	struct timespec now;
+	if (received != sizeof id && clock_gettime(CLOCK_REALTIME, &now) == 0) {
+		uint64_t thread = (uint64_t)syscall(SYS_gettid);
+		id = (thread << 42) ^ ((uint64_t)now.tv_sec << 30) ^ (uint64_t)now.tv_nsec;
 	}
 	return id | 1;
 }
 
 int move_fd_high(int fd) {
-	struct rlimit most;
 	int moved = fcntl(fd, F_DUPFD_CLOEXEC, HIGH);
+
+	/* If the limit on descriptors is lower than that, use the top quarter of those that it allows. */
+	struct rlimit most;
 	if (moved < 0 && errno == EINVAL && getrlimit(RLIMIT_NOFILE, &most) == 0) {
 		moved = fcntl(fd, F_DUPFD_CLOEXEC, (int)(most.rlim_cur - most.rlim_cur / 4));
 	}
+
 	if (moved < 0) {
 		return fd;
 	}

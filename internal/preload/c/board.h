@@ -2,20 +2,24 @@
 #pragma once
 #include "base.h"
 
+/* From its high bits to its low ones, a thread's owner ID has the node, the index of its slot, and SLOT_SHIFT random bits. */
 enum { BUCKET_BITS = 12, SLOT_BITS = 14, SLOT_SHIFT = 38 };
 
+/* Each thread that uses a lock in shared memory has a slot. */
 struct slot {
 	union {
-		pthread_mutex_t life;
+		pthread_mutex_t life; /* a robust mutex that the thread holds until it exits */
 		char padding[40];
 	};
-	_Atomic uint64_t id;
-	const void *volatile locking;
-	volatile uint32_t pid, held;
+	_Atomic uint64_t id;          /* the thread's owner ID */
+	const void *volatile locking; /* the word of the mutex that it is locking or unlocking, or NULL */
+	volatile uint32_t pid;
+	volatile uint32_t held; /* the number of robust mutexes that it holds */
 };
 
 struct board {
-	_Atomic uint64_t changes, holding;
+	_Atomic uint64_t changes;
+	_Atomic uint64_t holding;
 	_Alignas(4096) _Atomic uint32_t buckets[1 << BUCKET_BITS];
 	struct slot slots[1 << SLOT_BITS];
 };
@@ -26,4 +30,7 @@ int board_attach(int fd, uint64_t session, uint64_t node); /* the caller holds t
 void board_in_child(void);
 
 struct slot *own_slot(void); /* of this thread; the board must be attached */
-bool is_local_owner(uint64_t id), is_local_owner_alive(uint64_t id);
+
+/* These take the owner ID of a thread. The second is only for a thread on this node. */
+bool is_local_owner(uint64_t id);
+bool is_local_owner_alive(uint64_t id);

@@ -1,14 +1,18 @@
+/* The variables that describe the private heap, and the doubly linked lists of its runs. */
 #include "chunks.h"
 
 char *heap_base = HEAP_BASE;
 bool has_heap;
-_Atomic uint32_t heap_used, heap_dirty;
+_Atomic uint32_t heap_used;
+_Atomic uint32_t heap_dirty;
 
 int heap_start(void) {
 	if (sysconf(_SC_PAGESIZE) != (long)PAGE) {
 		return fail(ENOTSUP, "this kernel's page size is not 4096 bytes");
 	}
-	if (sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) != table) {
+
+	void *mapped = sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0);
+	if (mapped != table) {
 		return fail(ENOMEM, "cannot map the heap at %p: the addresses are in use, or ulimit -v is too low", (void *)table);
 	}
 	return 0;
@@ -25,7 +29,11 @@ void list_add(uint32_t *list, uint32_t run) {
 
 void list_remove(uint32_t *list, uint32_t run) {
 	struct chunk *c = &chunks[run];
-	*(c->prev ? &chunks[c->prev].next : list) = c->next;
+	if (c->prev) {
+		chunks[c->prev].next = c->next;
+	} else {
+		*list = c->next;
+	}
 	if (c->next) {
 		chunks[c->next].prev = c->prev;
 	}

@@ -8,19 +8,22 @@
 static inline bool in_heap(const void *p) {
 	return (uintptr_t)p - (uintptr_t)heap_base < CHUNKS * CHUNK;
 }
+
 static inline uint32_t chunk_of(const void *p) {
 	return (uint32_t)(((uintptr_t)p - (uintptr_t)heap_base) / CHUNK);
 }
+
 static inline char *chunk_at(uint32_t i) {
 	return heap_base + i * CHUNK;
 }
 
-enum { INSIDE, FREE, LARGE, SMALL }; /* SMALL + class */
+enum { INSIDE, FREE, LARGE, SMALL }; /* the kinds of chunks; that of a run of small blocks is SMALL + its size class */
 
 /* The metadata of each chunk. A run is a range of consecutive chunks. Chunk 0 is never used, so 0 ends lists. */
 static struct chunk {
-	uint8_t kind; /* set in the first and last chunk of a free run, the first of a large block, and every chunk of a small run */
-	bool dirty;   /* it may contain non-zero bytes */
+	/* The kind is set in the first and last chunk of a free run, the first of a large block, and every chunk of a small run. */
+	uint8_t kind;
+	bool dirty;               /* it may contain non-zero bytes */
 	bool has_dirty;           /* a free run: some of its chunks are dirty */
 	_Atomic uint8_t resident; /* a bit for each page that must not be evicted */
 	uint32_t length;          /* of the run that begins here */

@@ -1,5 +1,5 @@
-/* Both are a generation number that waiters watch. It starts at a random value, so a waiter that is slow to wake cannot mistake
- * an object that was destroyed and created again for its own. */
+/* A condition variable or a barrier in shared memory is a generation number that waiters watch. It starts at a random value, so a
+ * waiter that is slow to wake cannot mistake an object that was destroyed and created again for its own. */
 #include "condition.h"
 #include "mutex.h"
 #include "ranks.h"
@@ -22,7 +22,7 @@ FIND_ORIGINAL(pthread_barrier_destroy)
 FIND_ORIGINAL(pthread_barrier_wait)
 
 struct __attribute__((may_alias)) condition {
-	_Atomic uint64_t generation; /* its low bit says that threads wait */
+	_Atomic uint64_t generation; /* its low bit is HAS_WAITERS */
 	uint64_t monotonic;          /* MONOTONIC, or anything else for CLOCK_REALTIME */
 };
 
@@ -31,7 +31,8 @@ struct __attribute__((may_alias)) barrier {
 	uint32_t count;
 };
 
-#define MONOTONIC 0x6d6f6e6f746f6e65
+#define HAS_WAITERS 1
+#define MONOTONIC 0x6d6f6e6f746f6e65 /* "monotone" in ASCII, which is unlikely in a variable that libc has initialized */
 
 /* A watcher is a thread that will read an object again. POSIX lets another thread destroy and unmap the object before that. */
 struct watcher {
@@ -60,32 +61,37 @@ static void unwatch(struct watcher *w) {
 	pthread_mutex_unlock(&watchers_lock);
 }
 
-static int destroy(const void *object) {
-	for (;; futex_wait(&(uint32_t){0}, 0, 100)) {
-		pthread_mutex_lock(&watchers_lock);
-		struct watcher *w = watchers;
-		while (w && w->object != object) {
-			w = w->next;
-		}
-		pthread_mutex_unlock(&watchers_lock);
-		if (!w) {
-			return 0;
-		}
+static bool is_watched(const void *object) {
+	pthread_mutex_lock(&watchers_lock);
+	struct watcher *w = watchers;
+	while (w && w->object != object) {
+		w = w->next;
 	}
+	pthread_mutex_unlock(&watchers_lock);
+	return w != NULL;
+}
+
+/* destroy waits until no thread of this process will read an object again. */
+static int destroy(const void *object) {
+	while (is_watched(object)) {
+		nap(100);
+	}
+	return 0;
 }
 
 void conditions_in_child(void) {
 	watchers_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
 	watchers = NULL;
-	bridge = (struct bridge){PTHREAD_MUTEX_INITIALIZER, 0};
+	bridge = (struct bridge){.lock = PTHREAD_MUTEX_INITIALIZER};
 }
 
 PUBLIC int pthread_cond_init(pthread_cond_t *cond, const pthread_condattr_t *attributes) {
 	struct object o;
-	clockid_t clock = CLOCK_REALTIME;
 	if (!is_shared(cond, &o)) {
 		return ORIGINAL(pthread_cond_init)(cond, attributes);
 	}
+
+	clockid_t clock = CLOCK_REALTIME;
 	if (attributes) {
 		pthread_condattr_getclock(attributes, &clock);
 	}
@@ -102,7 +108,12 @@ PUBLIC int pthread_cond_destroy(pthread_cond_t *cond) {
 /* A signal wakes all waiters, as POSIX allows. A waiter that has died can then never consume one. */
 static int broadcast(struct condition *c, const struct object *o) {
 	uint64_t seen = c->generation;
-	if (seen & 1 && atomic_compare_exchange_strong(&c->generation, &seen, seen + 1)) {
+	if (!(seen & HAS_WAITERS)) {
+		return 0;
+	}
+
+	/* Adding 1 clears the flag and begins the next generation. If another thread does that first, it wakes the waiters. */
+	if (atomic_compare_exchange_strong(&c->generation, &seen, seen + 1)) {
 		object_wake(o, false);
 	}
 	return 0;
@@ -124,9 +135,9 @@ static void cancel_wait(void *watcher) {
 }
 
 static int await_generation(struct condition *c, const struct object *o, uint64_t seen, const struct limit *l) {
-	for (int result; c->generation == seen;) {
-		if ((result = object_wait(o, &c->generation, seen, 0, l)) == ETIMEDOUT) {
-			return result;
+	while (c->generation == seen) {
+		if (object_wait(o, &c->generation, seen, 0, l) == ETIMEDOUT) {
+			return ETIMEDOUT;
 		}
 	}
 	return 0;
@@ -136,25 +147,32 @@ static int wait_shared(pthread_cond_t *cond, const struct object *o, pthread_mut
                        const struct timespec *at) {
 	struct condition *c = (struct condition *)cond;
 	struct watcher w = {.object = c, .mutex = mutex};
-	if (!is_wait_clock(clock) || (at && (at->tv_nsec < 0 || at->tv_nsec >= SECOND))) {
+	if (!is_wait_clock(clock) || (at && !has_valid_nanoseconds(at))) {
 		return EINVAL;
 	}
+
+	/* The first waiter chooses the generation. Reading with a write gets the page in one fault instead of two. */
 	if (atomic_fetch_add(&c->generation, 0) == 0) {
 		atomic_compare_exchange_strong(&c->generation, &(uint64_t){0}, random_id());
 	}
-	uint64_t seen = atomic_fetch_or(&c->generation, 1) | 1;
-	bool robust = mutex->__data.__kind & ROBUST && is_shared(mutex, &(struct object){0});
+	uint64_t seen = atomic_fetch_or(&c->generation, HAS_WAITERS) | HAS_WAITERS;
+
+	bool robust = (mutex->__data.__kind & ROBUST) && is_shared(mutex, &(struct object){0});
 	watch(&w);
-	volatile int result = pthread_mutex_unlock(mutex);
+	volatile int result = pthread_mutex_unlock(mutex); /* volatile, because pthread_cleanup_push uses setjmp */
 	if (result) {
-		return unwatch(&w), result;
+		unwatch(&w);
+		return result;
 	}
-	if (robust) { /* the call can report a lost page as EOWNERDEAD; locking the mutex clears the field */
+
+	/* With a robust mutex, the call can report a lost page as EOWNERDEAD. Locking the mutex clears the field. */
+	if (robust) {
 		own_slot()->locking = c;
 	}
 	pthread_cleanup_push(cancel_wait, &w);
 	result = await_generation(c, o, seen, &(struct limit){.clock = clock, .deadline = at, .cancelable = true});
 	pthread_cleanup_pop(0);
+
 	unwatch(&w);
 	return pthread_mutex_lock(mutex) ?: result;
 }
@@ -169,19 +187,28 @@ static void cancel_bridged(void *mutex) {
 	leave_bridge(mutex);
 }
 
-/* wait_bridged waits on a private condition variable with a shared mutex. A negative clock stands for that of the variable. */
+enum { OWN_CLOCK = -1 }; /* the clock that the condition variable was created with */
+
+/* wait_bridged waits on a private condition variable with a shared mutex. mutex.h describes the bridge. */
 static int wait_bridged(pthread_cond_t *cond, pthread_mutex_t *mutex, clockid_t clock, const struct timespec *at) {
 	pthread_mutex_lock(&bridge.lock);
 	bridge.users++;
 	volatile int result = pthread_mutex_unlock(mutex);
 	if (result) {
-		return leave_bridge(NULL), result;
+		leave_bridge(NULL);
+		return result;
 	}
+
 	pthread_cleanup_push(cancel_bridged, mutex);
-	result = !at         ? pthread_cond_wait(cond, &bridge.lock)
-	         : clock < 0 ? pthread_cond_timedwait(cond, &bridge.lock, at)
-	                     : pthread_cond_clockwait(cond, &bridge.lock, clock, at);
+	if (!at) {
+		result = pthread_cond_wait(cond, &bridge.lock);
+	} else if (clock == OWN_CLOCK) {
+		result = pthread_cond_timedwait(cond, &bridge.lock, at);
+	} else {
+		result = pthread_cond_clockwait(cond, &bridge.lock, clock, at);
+	}
 	pthread_cleanup_pop(0);
+
 	return leave_bridge(mutex) ?: result;
 }
 
@@ -190,16 +217,22 @@ PUBLIC int pthread_cond_wait(pthread_cond_t *cond, pthread_mutex_t *mutex) {
 	if (is_shared(cond, &o)) {
 		return wait_shared(cond, &o, mutex, CLOCK_REALTIME, NULL);
 	}
-	return is_shared(mutex, &o) ? wait_bridged(cond, mutex, -1, NULL) : ORIGINAL(pthread_cond_wait)(cond, mutex);
+	if (is_shared(mutex, &o)) {
+		return wait_bridged(cond, mutex, OWN_CLOCK, NULL);
+	}
+	return ORIGINAL(pthread_cond_wait)(cond, mutex);
 }
 
 PUBLIC int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex, const struct timespec *at) {
 	struct object o;
 	if (is_shared(cond, &o)) {
-		return wait_shared(cond, &o, mutex, ((struct condition *)cond)->monotonic == MONOTONIC ? CLOCK_MONOTONIC : CLOCK_REALTIME,
-		                   at);
+		bool monotonic = ((struct condition *)cond)->monotonic == MONOTONIC;
+		return wait_shared(cond, &o, mutex, monotonic ? CLOCK_MONOTONIC : CLOCK_REALTIME, at);
 	}
-	return is_shared(mutex, &o) ? wait_bridged(cond, mutex, -1, at) : ORIGINAL(pthread_cond_timedwait)(cond, mutex, at);
+	if (is_shared(mutex, &o)) {
+		return wait_bridged(cond, mutex, OWN_CLOCK, at);
+	}
+	return ORIGINAL(pthread_cond_timedwait)(cond, mutex, at);
 }
 
 PUBLIC int pthread_cond_clockwait(pthread_cond_t *cond, pthread_mutex_t *mutex, clockid_t clock, const struct timespec *at) {
@@ -207,8 +240,10 @@ PUBLIC int pthread_cond_clockwait(pthread_cond_t *cond, pthread_mutex_t *mutex, 
 	if (is_shared(cond, &o)) {
 		return wait_shared(cond, &o, mutex, clock, at);
 	}
-	return is_shared(mutex, &o) && is_wait_clock(clock) ? wait_bridged(cond, mutex, clock, at)
-	                                                    : ORIGINAL(pthread_cond_clockwait)(cond, mutex, clock, at);
+	if (is_shared(mutex, &o) && is_wait_clock(clock)) {
+		return wait_bridged(cond, mutex, clock, at);
+	}
+	return ORIGINAL(pthread_cond_clockwait)(cond, mutex, clock, at);
 }
 
 PUBLIC int pthread_barrier_init(pthread_barrier_t *barrier, const pthread_barrierattr_t *attributes, unsigned count) {
@@ -227,34 +262,60 @@ PUBLIC int pthread_barrier_destroy(pthread_barrier_t *barrier) {
 	return is_shared(barrier, &o) ? destroy(barrier) : ORIGINAL(pthread_barrier_destroy)(barrier);
 }
 
+static uint32_t generation_of(uint64_t word) {
+	return (uint32_t)(word >> 32);
+}
+
+static uint32_t arrivals_of(uint64_t word) {
+	return (uint32_t)word;
+}
+
+/* arrive counts this thread at a barrier, and returns the new word. The last thread begins the next generation,
+ * with no arrivals. */
+static uint64_t arrive(struct barrier *b) {
+	uint64_t old = atomic_fetch_add(&b->word, 0);
+	if (b->count == 0) {
+		print_line(STDERR_FILENO,
+		           "the barrier at %p is not initialized; call pthread_barrier_init in one process before any waits", (void *)b);
+		abort();
+	}
+
+	uint64_t next;
+	do {
+		bool last = arrivals_of(old) + 1 >= b->count;
+		next = last ? (old | UINT32_MAX) + 1 : old + 1;
+	} while (!atomic_compare_exchange_strong(&b->word, &old, next));
+	return next;
+}
+
+static void await_others(struct barrier *b, const struct object *o, uint64_t arrived) {
+	int64_t late = monotonic_now() + SECOND;
+	for (uint64_t seen = arrived; generation_of(seen) == generation_of(arrived); seen = b->word) {
+		if (monotonic_now() >= late) {
+			warn_of_exited_rank(b, b->count);
+		}
+		object_wait(o, &b->word, seen, 0, FOREVER);
+	}
+}
+
 PUBLIC int pthread_barrier_wait(pthread_barrier_t *barrier) {
 	struct object o;
 	if (!is_shared(barrier, &o)) {
 		return ORIGINAL(pthread_barrier_wait)(barrier);
 	}
+
 	struct barrier *b = (struct barrier *)barrier;
 	struct watcher w = {.object = b};
 	watch(&w);
-	uint64_t old = atomic_fetch_add(&b->word, 0), next;
-	if (b->count == 0) {
-		print_line(STDERR_FILENO,
-		           "the barrier at %p is not initialized; call pthread_barrier_init in one process before any waits", (void *)b),
-			abort();
-	}
-	do {
-		next = (uint32_t)old + 1 >= b->count ? (old | UINT32_MAX) + 1 : old + 1;
-	} while (!atomic_compare_exchange_strong(&b->word, &old, next));
-	bool last = (uint32_t)next == 0;
+
+	uint64_t word = arrive(b);
+	bool last = arrivals_of(word) == 0;
 	if (last) {
 		object_wake(&o, false);
+	} else {
+		await_others(b, &o, word);
 	}
-	int64_t late = last ? 0 : monotonic_now() + SECOND;
-	for (uint64_t seen = next; !last && seen >> 32 == old >> 32; seen = b->word) {
-		if (monotonic_now() >= late) {
-			warn_of_exited_rank(b, b->count);
-		}
-		object_wait(&o, &b->word, seen, 0, FOREVER);
-	}
+
 	unwatch(&w);
 	return last ? PTHREAD_BARRIER_SERIAL_THREAD : 0;
 }

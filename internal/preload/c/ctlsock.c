@@ -1,3 +1,4 @@
+/* Finds the node's socket, connects to it, and exchanges messages with mapd. */
 #include "ctlsock.h"
 #include "descriptors.h"
 
@@ -10,17 +11,22 @@
 
 static struct sockaddr_un address = {.sun_family = AF_UNIX};
 
+/* listens reports whether a node holds the lock file of its socket. */
 static bool listens(int dir, const char *lock) {
 	struct flock l = {.l_type = F_WRLCK, .l_len = 1};
 	int fd = openat(dir, lock, O_RDONLY | O_CLOEXEC);
-	bool is = fcntl(fd, F_OFD_GETLK, &l) == 0 && l.l_type != F_UNLCK;
+	bool locked = fcntl(fd, F_OFD_GETLK, &l) == 0 && l.l_type != F_UNLCK;
 	close_fd(fd);
-	return is;
+	return locked;
 }
 
+/* is_private reports whether a path is a directory of this user that nobody else can access. */
 static bool is_private(const char *dir) {
 	struct stat s;
-	return lstat(dir, &s) == 0 && s.st_uid == getuid() && (s.st_mode & (S_IFMT | 077)) == S_IFDIR;
+	if (lstat(dir, &s) != 0) {
+		return false;
+	}
+	return s.st_uid == getuid() && S_ISDIR(s.st_mode) && (s.st_mode & (S_IRWXG | S_IRWXO)) == 0;
 }
 
 /* read_main reads the path of the main socket of an alias (CTLSOCK7) into a zeroed buffer. */
@@ -32,12 +38,17 @@ static bool read_main(const char *alias, char target[sizeof address.sun_path]) {
 
 /* prefer_main replaces an alias, which a logout removes, with the main socket if the program can see the node listening there. */
 static void prefer_main(char path[PATH_MAX]) {
-	char target[sizeof address.sun_path] = "", dir[sizeof target], lock[sizeof target + sizeof ".lock"];
+	char target[sizeof address.sun_path] = "";
 	if (!read_main(path, target)) {
 		return;
 	}
-	*strrchr(strcpy(dir, target), '/') = 0;
+
+	char dir[sizeof target];
+	strcpy(dir, target);
+	*strrchr(dir, '/') = 0;
+	char lock[sizeof target + sizeof ".lock"];
 	sprintf(lock, "%s.lock", target);
+
 	if (is_private(dir) && listens(AT_FDCWD, lock)) {
 		strcpy(path, target);
 	}
@@ -45,16 +56,20 @@ static void prefer_main(char path[PATH_MAX]) {
 
 /* inherited returns the socket to use for the value of DMALLOC_SOCKET, which a process with a different /tmp may have set. */
 static const char *inherited(const char *path, char alias[PATH_MAX]) {
-	const char *run = secure_getenv("XDG_RUNTIME_DIR"), *name = strrchr(path, '/');
-	char target[sizeof address.sun_path] = "";
+	const char *run = secure_getenv("XDG_RUNTIME_DIR");
+	const char *name = strrchr(path, '/');
 	if (!run || !*run || !name) {
 		return path;
 	}
+
 	int length = sprintf(alias, "%.200s/dmalloc", run);
 	if (!is_private(alias)) {
 		return path;
 	}
+
+	/* The alias of the same name is used only if it belongs to this socket. */
 	sprintf(alias + length, "%.200s", name);
+	char target[sizeof address.sun_path] = "";
 	if (!read_main(alias, target) || strcmp(target, path) != 0) {
 		return path;
 	}
@@ -66,39 +81,61 @@ enum { SEVERAL = -1, NONE, FOUND };
 
 /* search replaces the path of a directory with that of the socket of the lowest-numbered node of the only cluster in it. */
 static int search(char path[PATH_MAX]) {
-	char cluster[17] = "", id[17];
-	unsigned lowest = UINT_MAX, node;
-	bool several = false;
 	DIR *dir = is_private(path) ? opendir(path) : NULL;
-	for (struct dirent *e; dir && (e = readdir(dir));) {
-		if (!strstr(e->d_name, ".sock.lock") || sscanf(e->d_name, "%16[^-]-%4u", id, &node) != 2 ||
-		    !listens(dirfd(dir), e->d_name)) {
+	if (!dir) {
+		return NONE;
+	}
+
+	/* Each node has a lock file named CLUSTER-NODE.sock.lock. */
+	char cluster[17] = "";
+	unsigned lowest = UINT_MAX;
+	bool several = false;
+	for (struct dirent *e = readdir(dir); e; e = readdir(dir)) {
+		char id[sizeof cluster];
+		unsigned node;
+		bool is_lock = strstr(e->d_name, ".sock.lock") && sscanf(e->d_name, "%16[^-]-%4u", id, &node) == 2;
+		if (!is_lock || !listens(dirfd(dir), e->d_name)) {
 			continue;
 		}
-		several |= *cluster && strcmp(cluster, id) != 0;
+
+		if (*cluster && strcmp(cluster, id) != 0) {
+			several = true;
+		}
 		strcpy(cluster, id);
-		lowest = node < lowest ? node : lowest;
+		if (node < lowest) {
+			lowest = node;
+		}
 	}
-	if (dir) {
-		closedir(dir);
+	closedir(dir);
+
+	if (several) {
+		return SEVERAL;
 	}
-	if (!*cluster || several) {
-		return several ? SEVERAL : NONE;
+	if (!*cluster) {
+		return NONE;
 	}
 	sprintf(path + strlen(path), "/%s-%u.sock", cluster, lowest);
 	prefer_main(path);
 	return FOUND;
 }
 
+static bool is_own_home(const char *home) {
+	struct stat s;
+	return home && *home == '/' && stat(home, &s) == 0 && s.st_uid == getuid();
+}
+
 /* find_socket searches the directories that dirs.go in package ctlsock describes, until one has a node. */
 static int find_socket(char path[PATH_MAX]) {
-	const char *run = secure_getenv("XDG_RUNTIME_DIR"), *service = secure_getenv("RUNTIME_DIRECTORY"),
-			   *home = secure_getenv("HOME");
+	const char *run = secure_getenv("XDG_RUNTIME_DIR");
+	const char *service = secure_getenv("RUNTIME_DIRECTORY");
+	const char *home = secure_getenv("HOME");
+
 	int result = NONE;
 	if (run && *run) {
 		sprintf(path, "%.200s/dmalloc", run);
 		result = search(path);
-		if (service && strcmp(service, run) == 0) {
+		bool is_service = service && strcmp(service, run) == 0; /* a systemd service has only this directory */
+		if (is_service) {
 			return result;
 		}
 	}
@@ -106,9 +143,8 @@ static int find_socket(char path[PATH_MAX]) {
 		sprintf(path, "/tmp/.dmalloc.%u", getuid());
 		result = search(path);
 	}
-	struct stat s;
 	struct utsname host;
-	if (result == NONE && home && *home == '/' && stat(home, &s) == 0 && s.st_uid == getuid() && uname(&host) == 0) {
+	if (result == NONE && is_own_home(home) && uname(&host) == 0) {
 		sprintf(path, "%.200s/.dmalloc.%s", home, host.nodename);
 		result = search(path);
 	}
@@ -123,6 +159,7 @@ int ctl_find(void) {
 	if (*address.sun_path) {
 		return 0;
 	}
+
 	char found[PATH_MAX];
 	const char *path = secure_getenv("DMALLOC_SOCKET");
 	if (!path || !*path) {
@@ -138,6 +175,7 @@ int ctl_find(void) {
 	} else {
 		path = inherited(path, found);
 	}
+
 	if (strlen(path) >= sizeof address.sun_path) {
 		return fail(ENAMETOOLONG, "the node's socket path is longer than 107 bytes; set DMALLOC_SOCKET to a shorter path");
 	}
@@ -150,10 +188,12 @@ int ctl_connect(int flags) {
 	if (ctl_find()) {
 		return -1;
 	}
+
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
 	if (fd >= 0 && TEMP_FAILURE_RETRY(syscall(SYS_connect, fd, &address, sizeof address)) == 0) {
 		return fd;
 	}
+
 	close_fd(fd);
 	if (errno == EMFILE || errno == ENFILE) {
 		return fail(errno, "cannot connect to mapd: %s; close some files, or raise ulimit -n", strerrordesc_np(errno));
@@ -162,17 +202,19 @@ int ctl_connect(int flags) {
 	            strerrordesc_np(errno));
 }
 
-/* line_open replaces the line. It does nothing in a program that has entered a seccomp sandbox, which may kill it for a socket.
- */
+/* line_open replaces the line. It does nothing in a program that has entered a seccomp sandbox, which may kill it
+ * for a socket. */
 int line_open(void) {
-	static int seccomp = -2;
-	int now = prctl(PR_GET_SECCOMP);
-	if (seccomp == -2) {
-		seccomp = now;
+	enum { UNKNOWN = -2 };
+	static int first_mode = UNKNOWN;
+	int mode = prctl(PR_GET_SECCOMP);
+	if (first_mode == UNKNOWN) {
+		first_mode = mode;
 	}
-	if (now != seccomp) {
+	if (mode != first_mode) {
 		return fail(ECONNREFUSED, "the connection to mapd is closed, and the program's seccomp filter may forbid a new one");
 	}
+
 	int fd = ctl_connect(SOCK_NONBLOCK);
 	if (fd < 0) {
 		return -1;
@@ -184,15 +226,24 @@ int line_open(void) {
 int line_send(uint32_t op, uint64_t argument, int fd) {
 	int line = own_fd(LINE);
 	if (line < 0) {
-		return errno = EPIPE, -1;
+		errno = EPIPE;
+		return -1;
 	}
-	return ctl_send(line, &(struct call){.request = {op, 0, {argument}}, .send_fd = fd < 0 ? NULL : &fd}, MSG_DONTWAIT);
+
+	struct call c = {.request = {.op = op, .args = {argument}}, .send_fd = fd < 0 ? NULL : &fd};
+	return ctl_send(line, &c, MSG_DONTWAIT);
 }
 
 /* After chroot or setuid the socket's path is out of reach, but the line still works. */
 int ctl_dial(int flags) {
-	int fd = ctl_connect(flags), pair[2];
-	if (fd >= 0 || own_fd(LINE) < 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0, pair)) {
+	int fd = ctl_connect(flags);
+	if (fd >= 0 || own_fd(LINE) < 0) {
+		return fd;
+	}
+
+	/* Pass mapd one end of a new connection. */
+	int pair[2];
+	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0, pair) != 0) {
 		return fd;
 	}
 	if (line_send(CONNECT, 0, pair[1]) == 0) {
@@ -205,6 +256,7 @@ int ctl_dial(int flags) {
 	return fd;
 }
 
+/* The control message that carries one descriptor. */
 union rights {
 	struct cmsghdr head;
 	char room[CMSG_SPACE(sizeof(int))];
@@ -213,13 +265,19 @@ union rights {
 /* Linux refuses to pass a descriptor while all of a user's processes together have more in flight than the sender may open. That
  * ends when the receivers catch up, so even a send with MSG_DONTWAIT waits for it, for up to 30 seconds. */
 static long send_message(int socket, const struct msghdr *m, int flags) {
-	for (int waits = 3000;; waits--) {
+	enum { PAUSE_NANOSECONDS = 10 * 1000 * 1000, MAX_PAUSES = 3000 };
+	for (int pauses_left = MAX_PAUSES;; pauses_left--) {
 		long sent = TEMP_FAILURE_RETRY(syscall(SYS_sendmsg, socket, m, flags | MSG_NOSIGNAL));
-		if (sent >= 0 || errno != ETOOMANYREFS || waits == 0) {
+		if (sent >= 0 || errno != ETOOMANYREFS || pauses_left == 0) {
 			return sent;
 		}
-		syscall(SYS_nanosleep, &(struct timespec){.tv_nsec = 10 * 1000 * 1000}, NULL);
+		syscall(SYS_nanosleep, &(struct timespec){.tv_nsec = PAUSE_NANOSECONDS}, NULL);
 	}
+}
+
+static void advance(struct iovec *part, size_t n) {
+	part->iov_base = (char *)part->iov_base + n;
+	part->iov_len -= n;
 }
 
 int ctl_send(int socket, const struct call *c, int flags) {
@@ -232,22 +290,27 @@ int ctl_send(int socket, const struct call *c, int flags) {
 		m.msg_control = &r;
 		m.msg_controllen = sizeof r;
 	}
-	for (; parts[0].iov_len + parts[1].iov_len > 0; m.msg_controllen = 0) {
+
+	while (parts[0].iov_len + parts[1].iov_len > 0) {
 		long sent = send_message(socket, &m, flags);
 		if (sent < 0) {
 			return -1;
 		}
+
 		for (int i = 0; i < 2 && sent > 0; i++) {
-			size_t n = (size_t)sent < parts[i].iov_len ? (size_t)sent : parts[i].iov_len;
-			parts[i] = (struct iovec){(char *)parts[i].iov_base + n, parts[i].iov_len - n};
+			size_t n = least((size_t)sent, parts[i].iov_len);
+			advance(&parts[i], n);
 			sent -= (long)n;
 		}
+		m.msg_controllen = 0; /* the descriptor has gone with the first bytes */
 	}
 	return 0;
 }
 
+/* receive reads exactly size bytes, and a descriptor if one comes and fd is not NULL. */
 static int receive(int socket, void *into, size_t size, int *fd) {
-	for (struct iovec rest = {into, size}; rest.iov_len > 0;) {
+	struct iovec rest = {.iov_base = into, .iov_len = size};
+	while (rest.iov_len > 0) {
 		union rights r;
 		struct msghdr m = {.msg_iov = &rest, .msg_iovlen = 1, .msg_control = &r, .msg_controllen = fd ? sizeof r : 0};
 		long n = TEMP_FAILURE_RETRY(syscall(SYS_recvmsg, socket, &m, MSG_CMSG_CLOEXEC));
@@ -257,10 +320,11 @@ static int receive(int socket, void *into, size_t size, int *fd) {
 		if (n <= 0) {
 			return -1;
 		}
+
 		if (fd && m.msg_controllen >= CMSG_LEN(sizeof(int))) {
 			memcpy(fd, r.room + CMSG_LEN(0), sizeof(int));
 		}
-		rest = (struct iovec){(char *)rest.iov_base + n, rest.iov_len - (size_t)n};
+		advance(&rest, (size_t)n);
 	}
 	return 0;
 }
@@ -269,35 +333,53 @@ static int broken(void) {
 	return fail(errno == ECONNRESET ? EPIPE : errno, "lost the connection to mapd before it replied: %s", strerrordesc_np(errno));
 }
 
+static int receive_data(int socket, struct call *c) {
+	bool lacks_fd = c->receive_fd && *c->receive_fd < 0;
+	if (c->reply.length != c->into_size || lacks_fd) {
+		return fail(EMFILE, "incomplete reply from mapd; the program may have too many open files");
+	}
+	if (receive(socket, c->into, c->into_size, NULL) != 0) {
+		return broken();
+	}
+	return 0;
+}
+
+/* receive_error may leave the end of a long text unread, because the caller closes the connection. */
+static int receive_error(int socket, const struct header *reply) {
+	size_t n = least(reply->length, sizeof error_text - 1);
+	if (receive(socket, error_text, n, NULL) != 0) {
+		return broken();
+	}
+	error_text[n] = 0;
+	errno = (int)reply->args[0];
+	return -1;
+}
+
 int ctl_exchange(int socket, struct call *c) {
 	if (c->receive_fd) {
 		*c->receive_fd = -1;
 	}
-	if (ctl_send(socket, c, 0) || receive(socket, &c->reply, sizeof c->reply, c->receive_fd)) {
+	if (ctl_send(socket, c, 0) != 0) {
 		return broken();
 	}
-	if (c->reply.op == 0 && (c->reply.length != c->into_size || (c->receive_fd && *c->receive_fd < 0))) {
-		return fail(EMFILE, "incomplete reply from mapd; the program may have too many open files");
-	}
-	if (c->reply.op == 0) {
-		return receive(socket, c->into, c->into_size, NULL) ? broken() : 0;
-	}
-	size_t n =
-		c->reply.length < sizeof error_text ? c->reply.length : sizeof error_text - 1; /* the caller closes the connection */
-	if (receive(socket, error_text, n, NULL)) {
+	if (receive(socket, &c->reply, sizeof c->reply, c->receive_fd) != 0) {
 		return broken();
 	}
-	error_text[n] = 0;
-	errno = (int)c->reply.args[0];
-	return -1;
+
+	bool succeeded = c->reply.op == 0;
+	return succeeded ? receive_data(socket, c) : receive_error(socket, &c->reply);
 }
 
 int ctl_begin(struct call *c) {
 	for (;;) {
 		int fd = ctl_dial(0);
-		if (fd < 0 || ctl_exchange(fd, c) == 0) {
+		if (fd < 0) {
 			return fd;
 		}
+		if (ctl_exchange(fd, c) == 0) {
+			return fd;
+		}
+
 		close_fd(fd);
 		if (errno != EPIPE) {
 			return -1;
@@ -322,27 +404,39 @@ static int with_features(int fd, uint64_t features) {
 
 int new_user_uffd(uint64_t features) {
 #ifndef __x86_64__
-	return errno = ENOTSUP, -1;
+	errno = ENOTSUP;
+	return -1;
 #endif
 	enum { USER_MODE_ONLY = 1 };
 	int fd = (int)syscall(SYS_userfaultfd, O_CLOEXEC | O_NONBLOCK | USER_MODE_ONLY);
-	return fd < 0 ? (errno = ENOTSUP, -1) : with_features(fd, features);
+	if (fd < 0) {
+		errno = ENOTSUP;
+		return -1;
+	}
+	return with_features(fd, features);
 }
 
 int new_uffd(uint64_t features) {
 #ifndef __x86_64__
 	return fail(ENOTSUP, "page fault handling is supported only on x86-64");
 #endif
-	int flags = O_CLOEXEC | O_NONBLOCK, fd = (int)syscall(SYS_userfaultfd, flags), device = own_fd(UFFD_DEVICE);
+	enum { IOCTL_NEW_UFFD = _IO(UFFDIO, 0) };
+	int flags = O_CLOEXEC | O_NONBLOCK;
+	int fd = (int)syscall(SYS_userfaultfd, flags);
+
+	/* Without the right to the system call, use /dev/userfaultfd: the library's own descriptor, or else mapd's. */
+	int device = own_fd(UFFD_DEVICE);
 	if (fd < 0 && device >= 0) {
-		fd = ioctl(device, _IO(UFFDIO, 0), flags);
+		fd = ioctl(device, IOCTL_NEW_UFFD, flags);
 	} else if (fd < 0) {
-		if (ctl_call(&(struct call){.request.op = DEVICE, .receive_fd = &device})) {
+		struct call c = {.request.op = DEVICE, .receive_fd = &device};
+		if (ctl_call(&c) != 0) {
 			return -1;
 		}
-		fd = ioctl(device, _IO(UFFDIO, 0), flags);
+		fd = ioctl(device, IOCTL_NEW_UFFD, flags);
 		close_fd(device);
 	}
+
 	if (fd < 0) {
 		return fail(errno == EMFILE ? EMFILE : ENOTSUP,
 		            "cannot create a userfaultfd from /dev/userfaultfd: %s (seccomp or SELinux rules may forbid it)",

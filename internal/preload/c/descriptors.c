@@ -1,6 +1,7 @@
 /* Daemons close all their descriptors, so the functions that close descriptors skip those of the library. */
 #include "descriptors.h"
 
+/* The device and the inode tell whether a number still refers to the library's file. */
 static struct {
 	_Atomic int fd;
 	dev_t device;
@@ -8,17 +9,26 @@ static struct {
 } owned[OWN] = {[0 ... OWN - 1] = {.fd = -1}};
 
 int own_fd(enum own which) {
+	int error = errno;
+	int fd = owned[which].fd;
+
 	struct stat s;
-	int error = errno, fd = owned[which].fd;
-	bool same = fd >= 0 && syscall(SYS_fstat, fd, &s) == 0 && s.st_dev == owned[which].device && s.st_ino == owned[which].inode;
+	bool is_open = fd >= 0 && syscall(SYS_fstat, fd, &s) == 0;
+	bool same = is_open && s.st_dev == owned[which].device && s.st_ino == owned[which].inode;
+
 	errno = error;
 	return same ? fd : -1;
 }
 
 int own_keep(enum own which, int fd) {
-	struct stat s;
 	owned[which].fd = -1;
-	if (fd < 0 || syscall(SYS_fstat, fd = move_fd_high(fd), &s)) {
+	if (fd < 0) {
+		return -1;
+	}
+
+	fd = move_fd_high(fd);
+	struct stat s;
+	if (syscall(SYS_fstat, fd, &s) != 0) {
 		return -1;
 	}
 	owned[which].device = s.st_dev;
@@ -40,32 +50,42 @@ static int next_owned(unsigned first, unsigned last) {
 	int lowest = -1;
 	for (enum own which = 0; which < OWN; which++) {
 		int fd = owned[which].fd;
-		if (fd >= 0 && (unsigned)fd >= first && (unsigned)fd <= last && (lowest < 0 || fd < lowest) && own_fd(which) == fd) {
+		bool in_range = fd >= 0 && (unsigned)fd >= first && (unsigned)fd <= last;
+		bool lower = lowest < 0 || fd < lowest;
+		if (in_range && lower && own_fd(which) == fd) {
 			lowest = fd;
 		}
 	}
 	return lowest;
 }
 
-int __close(int fd);
+int __close(int fd); /* libc's close */
+
 PUBLIC int close(int fd) {
-	return next_owned((unsigned)fd, (unsigned)fd) >= 0 ? 0 : __close(fd);
+	bool is_ours = next_owned((unsigned)fd, (unsigned)fd) >= 0;
+	return is_ours ? 0 : __close(fd);
 }
 
 PUBLIC int close_range(unsigned first, unsigned last, int flags) {
-	for (int fd; (fd = next_owned(first, last)) >= 0; first = (unsigned)fd + 1) {
-		if (first < (unsigned)fd && syscall(SYS_close_range, first, fd - 1, flags)) {
+	/* Close the descriptors before each of the library's, and then those after the last. */
+	for (int fd = next_owned(first, last); fd >= 0; fd = next_owned(first, last)) {
+		if (first < (unsigned)fd && syscall(SYS_close_range, first, fd - 1, flags) != 0) {
 			return -1;
 		}
 		if ((unsigned)fd == last) {
 			return 0;
 		}
+		first = (unsigned)fd + 1;
 	}
 	return (int)syscall(SYS_close_range, first, last, flags);
 }
 
 PUBLIC void closefrom(int first) {
-	if (close_range(first < 0 ? 0 : (unsigned)first, ~0U, 0)) {
-		((void (*)(int))dlsym(RTLD_NEXT, "closefrom"))(first);
+	if (close_range(first < 0 ? 0 : (unsigned)first, ~0U, 0) == 0) {
+		return;
 	}
+
+	/* libc's function also works where the kernel lacks close_range. */
+	void (*original)(int) = (void (*)(int))dlsym(RTLD_NEXT, "closefrom");
+	original(first);
 }

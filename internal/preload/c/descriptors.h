@@ -2,7 +2,8 @@
 #pragma once
 #include "base.h"
 
-enum own { LINE, HEAP_UFFD, VIEWS_UFFD, UFFD_DEVICE, OWN };
-int own_fd(enum own which); /* -1 if there is none, or the program has replaced it */
-int own_keep(enum own which, int fd);
+enum own { LINE, HEAP_UFFD, VIEWS_UFFD, UFFD_DEVICE, OWN }; /* OWN is their number */
+
+int own_fd(enum own which);           /* -1 if there is none, or the program has replaced it */
+int own_keep(enum own which, int fd); /* moves fd to a high number, and returns that, or -1 */
 void own_close(enum own which);

@@ -34,8 +34,8 @@ void dm_free(void *p);
 void *dm_root(size_t size);
 
 /* Maps a shared memory by name, or an allocation by address, such as "0x500000001000". It must be at least size bytes long.
- * DM_CREATE creates a zero-filled memory if none exists; with DM_EXCL, the call fails if one does. Children inherit the mapping.
- */
+ * DM_CREATE creates a zero-filled memory if none exists; with DM_EXCL, the call fails if one does. Children
+ * inherit the mapping. */
 void *dm_open(const char *name, size_t size, int flags);
 int dm_close(void *p);
 size_t dm_size(const void *p);

@@ -1,3 +1,4 @@
+/* The fork handlers, and the replacements for the functions that would otherwise copy the process without them. */
 #include "fork.h"
 #include "allocator.h"
 #include "api.h"
@@ -13,7 +14,10 @@
 #include <stdarg.h>
 #include <sys/single_threaded.h>
 
-void _IO_list_lock(void), _IO_list_unlock(void), _IO_list_resetlock(void);
+/* libc's lock of its list of streams. */
+void _IO_list_lock(void);
+void _IO_list_unlock(void);
+void _IO_list_resetlock(void);
 
 static __thread __attribute__((tls_model("initial-exec"))) struct {
 	sigset_t signals;
@@ -28,12 +32,16 @@ static void prepare(bool may_wait, const char *child_stack) {
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &forking.signals);
 	may_wait &= !__libc_single_threaded && !locks_held;
+
 	/* fork takes this lock after all handlers. Its holder may wait for a stream whose user waits for malloc. */
-	if ((forking.streams = may_wait)) {
+	forking.streams = may_wait;
+	if (forking.streams) {
 		_IO_list_lock();
 	}
+
 	views_before_fork();
-	if ((forking.allocator = may_wait && has_heap)) {
+	forking.allocator = may_wait && has_heap;
+	if (forking.allocator) {
 		malloc_lock();
 	}
 	if (has_heap) {
@@ -82,6 +90,7 @@ static void start_child(bool shares_files) {
 static void before_fork(void) {
 	prepare(true, NULL);
 }
+
 static void in_child(void) {
 	start_child(false);
 }
@@ -111,12 +120,18 @@ PUBLIC pid_t _Fork(void) {
 	fork_start();
 	prepare(false, NULL);
 	pid_t pid = libc_Fork();
-	(pid ? in_parent : in_child)();
+	if (pid == 0) {
+		in_child();
+	} else {
+		in_parent();
+	}
 	return pid;
 }
 
+/* The arguments of clone that its child needs. */
 struct cloned {
-	int (*run)(void *), flags;
+	int (*run)(void *);
+	int flags;
 	void *argument;
 };
 
@@ -130,13 +145,19 @@ PUBLIC int API(clone)(int (*run)(void *), void *stack, int flags, void *argument
 	int __clone(int (*)(void *), void *, int, void *, ...);
 	va_list more;
 	va_start(more, argument);
-	void *parent_id = va_arg(more, void *), *tls = va_arg(more, void *), *child_id = va_arg(more, void *);
+	void *parent_id = va_arg(more, void *);
+	void *tls = va_arg(more, void *);
+	void *child_id = va_arg(more, void *);
 	va_end(more);
-	if (flags & (CLONE_VM | CLONE_SETTLS) || !run) {
+
+	/* The handlers are for a child that gets a copy of the memory, and keeps this thread's thread-local storage. */
+	if ((flags & (CLONE_VM | CLONE_SETTLS)) || !run) {
 		return __clone(run, stack, flags, argument, parent_id, tls, child_id);
 	}
+
 	prepare(false, stack);
-	int pid = __clone(in_clone, stack, flags, &(struct cloned){run, flags, argument}, parent_id, tls, child_id);
+	struct cloned cloned = {.run = run, .flags = flags, .argument = argument};
+	int pid = __clone(in_clone, stack, flags, &cloned, parent_id, tls, child_id);
 	in_parent();
 	return pid;
 }

@@ -1,23 +1,28 @@
+/* Allocates runs of chunks. Free runs are merged with their neighbors, and kept in bins by length. */
 #include "heap.h"
 #include "evict.h"
 #include "pager.h"
 
 enum {
-	BINS = 96,    /* lists of free runs: four for each power of two */
-	TRIES = 16,   /* runs to try in a bin, because they may be too short */
-	GROWTH = 8,   /* the heap grows by a multiple of this many chunks, and by an eighth if it can */
-	SLACK = 1024, /* dirty free chunks to keep, in addition to a quarter of the chunks in use */
-	PAGED_SLACK = 16,
+	BINS = 96,        /* lists of free runs: four for each power of two */
+	TRIES = 16,       /* runs to try in a bin, because they may be too short */
+	GROWTH = 8,       /* the heap grows by a multiple of this many chunks, and by an eighth if it can */
+	SLACK = 1024,     /* dirty free chunks to keep, in addition to a quarter of the chunks in use */
+	PAGED_SLACK = 16, /* the same while the heap is paged, in addition to a 64th of the heap */
 };
 
 pthread_mutex_t heap_lock = PTHREAD_MUTEX_INITIALIZER;
 
-static _Atomic uint32_t heap_top;
+static _Atomic uint32_t heap_top; /* the number of chunks that have addresses */
 static uint32_t bins[BINS];
 
 static int bin_of(uint32_t length) {
 	int log = 31 - __builtin_clz(length);
-	return log < 2 ? (int)length : 4 * log + (int)(length >> (log - 2) & 3);
+	if (log < 2) {
+		return (int)length;
+	}
+	int step = (int)(length >> (log - 2)) & 3;
+	return 4 * log + step;
 }
 
 static bool is_free(uint32_t i) {
@@ -26,13 +31,16 @@ static bool is_free(uint32_t i) {
 
 static void unbin(uint32_t run) {
 	list_remove(&bins[bin_of(chunks[run].length)], run);
-	chunks[run].kind = chunks[run + chunks[run].length - 1].kind = INSIDE;
+	uint32_t last = run + chunks[run].length - 1;
+	chunks[run].kind = INSIDE;
+	chunks[last].kind = INSIDE;
 }
 
 /* bin merges a range of chunks with its free neighbours, and adds the resulting run to a bin. */
 static uint32_t bin(uint32_t first, uint32_t end, bool has_dirty) {
 	if (is_free(first - 1)) {
-		unbin(first = chunks[first - 1].first);
+		first = chunks[first - 1].first;
+		unbin(first);
 		has_dirty |= chunks[first].has_dirty;
 	}
 	if (is_free(end)) {
@@ -40,7 +48,9 @@ static uint32_t bin(uint32_t first, uint32_t end, bool has_dirty) {
 		has_dirty |= chunks[end].has_dirty;
 		end += chunks[end].length;
 	}
-	chunks[first].kind = chunks[end - 1].kind = FREE;
+
+	chunks[first].kind = FREE;
+	chunks[end - 1].kind = FREE;
 	chunks[first].length = end - first;
 	chunks[first].has_dirty = has_dirty;
 	chunks[end - 1].first = first;
@@ -50,26 +60,38 @@ static uint32_t bin(uint32_t first, uint32_t end, bool has_dirty) {
 
 /* grow adds at least length chunks, and returns the free run that has them. */
 static uint32_t grow(size_t length) {
-	size_t top = heap_top, least = ROUND(top + length + 1, GROWTH), end = ROUND(top + top / 8, GROWTH);
-	if ((end <= least || !pager_grow(end)) && !pager_grow(end = least)) {
+	size_t top = heap_top;
+	size_t needed = ROUND(top + length + 1, GROWTH);
+	size_t wanted = ROUND(top + top / 8, GROWTH);
+
+	size_t end;
+	if (wanted > needed && pager_grow(wanted)) {
+		end = wanted;
+	} else if (pager_grow(needed)) {
+		end = needed;
+	} else {
 		return 0;
 	}
+
 	heap_top = (uint32_t)end;
 	return bin(top ? (uint32_t)top : 1, (uint32_t)end, false);
 }
 
+/* find returns a free run of at least length chunks, or 0 if the heap is full. */
 static uint32_t find(uint32_t length) {
 	for (int b = bin_of(length); b < BINS; b++) {
-		int tries = 0;
-		for (uint32_t run = bins[b]; run && tries < TRIES; run = chunks[run].next, tries++) {
+		uint32_t run = bins[b];
+		for (int tries = 0; run && tries < TRIES; tries++) {
 			if (chunks[run].length >= length) {
 				return run;
 			}
+			run = chunks[run].next;
 		}
 	}
 	return grow(length);
 }
 
+/* count changes the number of allocated chunks, and tells mapd. */
 static void count(int64_t more) {
 	heap_used += (uint32_t)more;
 	atomic_store_explicit(&table->used, heap_used * (CHUNK / PAGE), memory_order_relaxed);
@@ -86,6 +108,7 @@ static void carve(uint32_t run, uint32_t first, uint32_t end) {
 	if (end < run_end) {
 		bin(end, run_end, has_dirty);
 	}
+
 	uint32_t dirty = 0;
 	for (uint32_t i = first; i < end; i++) {
 		dirty += chunks[i].dirty;
@@ -94,20 +117,31 @@ static void carve(uint32_t run, uint32_t first, uint32_t end) {
 	count(end - first);
 }
 
-/* purge returns the pages of free runs to the kernel, longest runs first. */
+/* purge_run returns the dirty chunks of a free run to the kernel, with one call for each range of them. */
+static void purge_run(uint32_t run) {
+	uint32_t end = run + chunks[run].length;
+	for (uint32_t i = run; i < end; i++) {
+		uint32_t from = i;
+		while (i < end && chunks[i].dirty) {
+			i++;
+		}
+		if (i == from || pager_advise(chunk_at(from), (i - from) * CHUNK, MADV_DONTNEED) != 0) {
+			continue;
+		}
+
+		for (uint32_t clean = from; clean < i; clean++) {
+			chunks[clean].dirty = false;
+			heap_dirty--;
+		}
+	}
+}
+
+/* purge returns the pages of free runs to the kernel, longest runs first, until at most the given number of chunks are dirty. */
 static void purge(size_t most) {
 	for (int b = BINS - 1; b > 0; b--) {
 		for (uint32_t run = bins[b]; run && heap_dirty > most; run = chunks[run].next) {
-			for (uint32_t i = run, end = run + chunks[run].length; chunks[run].has_dirty && i < end; i++) {
-				uint32_t from = i;
-				while (i < end && chunks[i].dirty) {
-					i++;
-				}
-				if (i > from && pager_advise(chunk_at(from), (i - from) * CHUNK, MADV_DONTNEED) == 0) {
-					for (; from < i; heap_dirty--) {
-						chunks[from++].dirty = false;
-					}
-				}
+			if (chunks[run].has_dirty) {
+				purge_run(run);
 			}
 			chunks[run].has_dirty = false;
 		}
@@ -123,6 +157,7 @@ static void release(uint32_t first, uint32_t end) {
 	heap_dirty += end - first;
 	count(-(int64_t)(end - first));
 	bin(first, end, true);
+
 	size_t most = paging ? PAGED_SLACK + heap_top / 64 : SLACK + heap_used / 4;
 	if (heap_dirty > most) {
 		purge(most / 2);
@@ -133,17 +168,22 @@ uint32_t heap_alloc(size_t length, size_t align, bool zeroed) {
 	if (length + align >= CHUNKS) {
 		return 0;
 	}
+
 	acquire(&heap_lock);
-	uint32_t run = find((uint32_t)(length + align - 1)), first = (uint32_t)ROUND(run, align);
+	uint32_t run = find((uint32_t)(length + align - 1));
+	uint32_t first = (uint32_t)ROUND(run, align);
 	if (run) {
 		carve(run, first, first + (uint32_t)length);
 		chunks[first].kind = LARGE;
 		chunks[first].length = (uint32_t)length;
 	}
 	relinquish(&heap_lock);
-	for (uint32_t i = first; run && zeroed && i < first + length; i++) {
-		if (chunks[i].dirty) {
-			memset(chunk_at(i), 0, CHUNK);
+
+	if (run && zeroed) {
+		for (uint32_t i = first; i < first + length; i++) {
+			if (chunks[i].dirty) {
+				memset(chunk_at(i), 0, CHUNK);
+			}
 		}
 	}
 	return first;
@@ -158,8 +198,15 @@ void heap_free(uint32_t first) {
 bool heap_resize(uint32_t first, size_t length) {
 	acquire(&heap_lock);
 	uint32_t end = first + chunks[first].length;
-	size_t wanted = first + length, reach = end + (is_free(end) ? chunks[end].length : 0);
-	bool fits = wanted <= reach || (reach == heap_top && grow(wanted - reach));
+	size_t wanted = first + length;
+
+	/* The block can grow into a free run after it, and past that if it is at the top of the heap. */
+	size_t reach = end + (is_free(end) ? chunks[end].length : 0);
+	bool fits = wanted <= reach;
+	if (!fits && reach == heap_top) {
+		fits = grow(wanted - reach) != 0;
+	}
+
 	if (fits && wanted > end) {
 		carve(end, end, (uint32_t)wanted);
 	}

@@ -10,6 +10,7 @@
 
 extern pthread_mutex_t heap_lock;
 
+/* Lengths and alignments are in chunks. */
 uint32_t heap_alloc(size_t length, size_t align, bool zeroed); /* returns the first chunk, or 0 if the heap is full */
 void heap_free(uint32_t first);
-bool heap_resize(uint32_t first, size_t length);
+bool heap_resize(uint32_t first, size_t length); /* in place; false if the block would have to move */

@@ -1,3 +1,4 @@
+/* Parses the variable DMALLOC. */
 #include "options.h"
 
 #include <ctype.h>
@@ -9,28 +10,49 @@ static size_t read_size(const char *text) {
 	static const char units[] = "kmgt";
 	char *unit;
 	size_t size = strtoull(text, &unit, 10);
+
 	const char *power = *unit ? strchr(units, tolower((unsigned char)*unit)) : NULL;
-	unsigned shift = power ? 10 * (unsigned)(power - units + 1) : 0;
-	unit += power != NULL;
-	bool whole =
-		isdigit((unsigned char)*text) && (!*unit || strcasecmp(unit, "b") == 0 || (power && strcasecmp(unit, "ib") == 0));
-	return whole && size <= SIZE_MAX >> shift ? size << shift : 0;
+	unsigned shift = 0;
+	if (power) {
+		shift = 10 * (unsigned)(power - units + 1);
+		unit++;
+	}
+
+	bool valid_suffix = !*unit || strcasecmp(unit, "b") == 0 || (power && strcasecmp(unit, "ib") == 0);
+	if (!isdigit((unsigned char)*text) || !valid_suffix || size > (SIZE_MAX >> shift)) {
+		return 0;
+	}
+	return size << shift;
+}
+
+/* read_option reports whether a word is a valid option. */
+static bool read_option(const char *word) {
+	static const char keep[] = "keep=";
+	if (strcmp(word, "shm") == 0) {
+		options.shm = true;
+		return true;
+	}
+	if (strncmp(word, keep, strlen(keep)) == 0) {
+		options.keep = read_size(word + strlen(keep));
+		return options.keep != 0;
+	}
+	return false;
 }
 
 /* Invalid options are fatal: ignoring a misspelt shm would give one name to two different objects. */
 void read_options(const char *text) {
-	char words[256], *rest;
+	static const char separators[] = ", \r";
+	char words[256];
 	bool good = snprintf(words, sizeof words, "%s", text) < (int)sizeof words;
-	for (char *word = strtok_r(words, ", \r", &rest); word && good; word = strtok_r(NULL, ", \r", &rest)) {
-		if (strcmp(word, "shm") == 0) {
-			options.shm = true;
-		} else {
-			good = strncmp(word, "keep=", 5) == 0 && (options.keep = read_size(word + 5));
-		}
+
+	char *rest;
+	for (char *word = strtok_r(words, separators, &rest); word && good; word = strtok_r(NULL, separators, &rest)) {
+		good = read_option(word);
 	}
 	if (good) {
 		return;
 	}
+
 	print_line(STDERR_FILENO, "invalid DMALLOC variable: expected keep=SIZE, shm or both, as in DMALLOC=keep=512MiB,shm");
 	_exit(2);
 }

@@ -8,6 +8,10 @@ bool pager_grow(size_t top); /* in chunks */
 void pager_consider(void);
 int pager_advise(char *start, size_t size, int advice);
 void *pager_replaced(void *start, size_t size); /* returns start */
-void pager_before_fork(const char *child_stack), pager_in_parent(void), pager_in_child(bool shares_files);
+
+void pager_before_fork(const char *child_stack); /* takes the pager's lock, which the next two release */
+void pager_in_parent(void);
+void pager_in_child(bool shares_files);
+
 bool pager_suspend(sigset_t *signals); /* stops the evictor; false if there is none */
 void pager_resume(const sigset_t *signals);

@@ -5,6 +5,7 @@
 #include <grp.h>
 #include <sched.h>
 
+/* replace_evictor takes the result of a call that changes credentials, and returns it. */
 static int replace_evictor(int result) {
 	sigset_t signals;
 	if (result == 0 && pager_suspend(&signals)) {
@@ -37,9 +38,11 @@ PUBLIC int capset(void *header, const void *data) {
 /* single_threaded repeats a system call without the evictor, if the kernel may have refused it because the program has several
  * threads. */
 static int single_threaded(long number, int a, int b) {
-	sigset_t signals;
 	int result = (int)syscall(number, a, b);
-	if (result < 0 && (errno == EINVAL || errno == EUSERS) && pager_suspend(&signals)) {
+	bool maybe_for_threads = result < 0 && (errno == EINVAL || errno == EUSERS);
+
+	sigset_t signals;
+	if (maybe_for_threads && pager_suspend(&signals)) {
 		result = (int)syscall(number, a, b);
 		pager_resume(&signals);
 	}
@@ -49,6 +52,7 @@ static int single_threaded(long number, int a, int b) {
 PUBLIC int unshare(int flags) {
 	return single_threaded(SYS_unshare, flags, 0);
 }
+
 PUBLIC int setns(int fd, int type) {
 	return single_threaded(SYS_setns, fd, type);
 }

@@ -16,6 +16,17 @@ _Static_assert(sizeof(struct rwlock) <= sizeof(pthread_rwlock_t), "a read-write 
 #define WAITERS (1ULL << 33)
 #define RESERVED (1ULL << 34) /* a preferred writer waits, so no more readers may enter */
 
+/* must_wait reports whether a thread cannot take a lock whose word has a value. */
+static bool must_wait(uint64_t word, bool write) {
+	if (write) {
+		return word & (WRITER | READERS);
+	}
+	if (word & READERS) {
+		return word & RESERVED;
+	}
+	return word & WRITER;
+}
+
 /* Without a limit, lock does not wait. */
 static int lock(pthread_rwlock_t *rwlock, const struct object *o, bool write, const struct limit *l) {
 	struct rwlock *x = (struct rwlock *)rwlock;
@@ -23,14 +34,18 @@ static int lock(pthread_rwlock_t *rwlock, const struct object *o, bool write, co
 	if (l && !is_wait_clock(l->clock)) {
 		return EINVAL;
 	}
+
 	for (;;) {
-		uint64_t word = atomic_fetch_add(&x->word, 0),
-				 reserve = write && x->kind == PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP ? RESERVED : 0;
+		uint64_t word = atomic_fetch_add(&x->word, 0); /* a write gets the page in one fault instead of two */
+		bool preferred = write && x->kind == PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP;
+		uint64_t reserve = preferred ? RESERVED : 0;
 		if (!write && (word & READERS) == READERS) {
 			return EAGAIN;
 		}
-		if (!(word & (write ? WRITER | READERS : word & READERS ? RESERVED : WRITER))) {
-			if (!atomic_compare_exchange_strong(&x->word, &word, word + (write ? WRITER : 1))) {
+
+		if (!must_wait(word, write)) {
+			uint64_t taken = word + (write ? WRITER : 1);
+			if (!atomic_compare_exchange_strong(&x->word, &word, taken)) {
 				continue;
 			}
 			if (write) {
@@ -38,14 +53,21 @@ static int lock(pthread_rwlock_t *rwlock, const struct object *o, bool write, co
 			}
 			return 0;
 		}
-		if (!l || x->writer == me) {
-			return l ? EDEADLK : EBUSY;
+
+		if (!l) {
+			return EBUSY;
+		}
+		if (x->writer == me) {
+			return EDEADLK;
 		}
 		int result = object_wait(o, &x->word, word, WAITERS | reserve, l);
 		if (result == 0 || result == EINTR) {
 			continue;
 		}
-		if (atomic_fetch_and(&x->word, ~reserve) & reserve) { /* other writers reserve it again */
+
+		/* A writer that gives up withdraws the reservation. Other writers wake, and make it again. */
+		uint64_t old = atomic_fetch_and(&x->word, ~reserve);
+		if (old & reserve) {
 			object_wake(o, true);
 		}
 		return result;
@@ -58,16 +80,20 @@ PUBLIC int pthread_rwlock_unlock(pthread_rwlock_t *rwlock) {
 	if (!is_shared(rwlock, &o)) {
 		return ORIGINAL(pthread_rwlock_unlock)(rwlock);
 	}
+
 	struct rwlock *x = (struct rwlock *)rwlock;
-	uint64_t word = atomic_fetch_add(&x->word, 0), next;
+	uint64_t word = atomic_fetch_add(&x->word, 0);
 	if (!(word & (WRITER | READERS))) {
 		return EPERM;
 	}
+
+	/* The last holder clears the flags too. */
 	x->writer = 0;
+	uint64_t next;
 	do {
 		next = (word & READERS) > 1 ? word - 1 : 0;
 	} while (!atomic_compare_exchange_strong(&x->word, &word, next));
-	if (!next && word & WAITERS) {
+	if (next == 0 && (word & WAITERS)) {
 		object_wake(&o, true);
 	}
 	return 0;

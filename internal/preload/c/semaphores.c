@@ -1,5 +1,5 @@
-/* POSIX semaphores in shared memory. As in libc, the low half of the first word is the value, so sem_init and sem_getvalue work.
- */
+/* POSIX semaphores in shared memory. As in libc, the low half of the first word is the value, so sem_init
+ * and sem_getvalue work. */
 #include "waiting.h"
 
 #include <limits.h>
@@ -18,10 +18,12 @@ static int take(sem_t *semaphore, const struct object *o, struct limit *l) {
 	_Atomic uint64_t *word = (_Atomic uint64_t *)semaphore;
 	int result = l && !is_wait_clock(l->clock) ? EINVAL : 0;
 	if (l) {
-		l->cancelable = true, pthread_testcancel();
+		l->cancelable = true;
+		pthread_testcancel();
 	}
-	while (!result) {
-		uint64_t seen = atomic_fetch_add(word, 0);
+
+	while (result == 0) {
+		uint64_t seen = atomic_fetch_add(word, 0); /* a write gets the page in one fault instead of two */
 		if ((uint32_t)seen == 0) {
 			result = l ? object_wait(o, word, seen, WAITERS, l) : EAGAIN;
 		} else if (atomic_compare_exchange_strong(word, &seen, seen - 1)) {
@@ -37,13 +39,16 @@ PUBLIC int sem_post(sem_t *semaphore) {
 	if (!is_shared(semaphore, &o)) {
 		return ORIGINAL(sem_post)(semaphore);
 	}
+
 	_Atomic uint64_t *word = (_Atomic uint64_t *)semaphore;
 	uint64_t seen = atomic_fetch_add(word, 0);
 	do {
 		if ((uint32_t)seen == SEM_VALUE_MAX) {
-			return errno = EOVERFLOW, -1;
+			errno = EOVERFLOW;
+			return -1;
 		}
-	} while (!atomic_compare_exchange_strong(word, &seen, (uint32_t)seen + 1));
+	} while (!atomic_compare_exchange_strong(word, &seen, (uint32_t)seen + 1)); /* this also clears WAITERS */
+
 	if (seen >= WAITERS) {
 		object_wake(&o, true);
 	}

@@ -23,21 +23,35 @@ static const char *plain(const char *name) {
 static mode_t current_umask(void) {
 	char status[256] = "";
 	int fd = (int)syscall(SYS_openat, AT_FDCWD, "/proc/thread-self/status", O_RDONLY | O_CLOEXEC);
-	const char *line = syscall(SYS_read, fd, status, sizeof status - 1) > 0 ? strstr(status, "\nUmask:") : NULL;
+	long length = syscall(SYS_read, fd, status, sizeof status - 1);
+	const char *line = length > 0 ? strstr(status, "\nUmask:") : NULL;
 	close_fd(fd);
 	if (line) {
 		return (mode_t)strtoul(line + strlen("\nUmask:"), NULL, 8);
 	}
+
 	mode_t mask = umask(077);
 	umask(mask);
 	return mask;
 }
 
+/* permitted reports whether this process may open an object with the given mode, owner and group. */
 static bool permitted(int flags, uint64_t mode, uint64_t uid, uint64_t gid) {
-	uint64_t need =
-		((flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) | ((flags & O_ACCMODE) != O_RDONLY || flags & O_TRUNC ? W_OK : 0);
-	int shift = uid == geteuid() ? 6 : gid == getegid() || group_member((gid_t)gid) ? 3 : 0;
-	return geteuid() == 0 || (mode >> shift & need) == need;
+	uint64_t needed = 0;
+	if ((flags & O_ACCMODE) != O_WRONLY) {
+		needed |= R_OK;
+	}
+	if ((flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC)) {
+		needed |= W_OK;
+	}
+
+	uint64_t granted = mode;
+	if (uid == geteuid()) {
+		granted = mode >> 6;
+	} else if (gid == getegid() || group_member((gid_t)gid)) {
+		granted = mode >> 3;
+	}
+	return geteuid() == 0 || (granted & needed) == needed;
 }
 
 /* lowest moves a descriptor to the lowest free number, which the connection to mapd occupied when the descriptor arrived. */
@@ -53,43 +67,71 @@ static int truncate_on_open(int fd) {
 	if (!is_handle(fd, &h)) {
 		return fail(ENOSYS, "cannot truncate a shared memory object: /proc is not mounted; mount it");
 	}
-	return change_file(&h, SET_SIZE, 0) == 0 ? 0 : errno == ENOTSUP ? format5_clear(&h) : -1;
+	if (change_file(&h, SET_SIZE, 0) == 0) {
+		return 0;
+	}
+	return errno == ENOTSUP ? format5_clear(&h) : -1;
+}
+
+/* finish_existing does the part of shm_open that is only for an object that already existed. */
+static int finish_existing(int fd, int flags, const struct header *reply) {
+	uint64_t mode = reply->args[1];
+	uint64_t uid = reply->args[2];
+	uint64_t gid = reply->args[3];
+
+	if (!permitted(flags, mode, uid, gid)) {
+		errno = EACCES;
+		return -1;
+	}
+	return (flags & O_TRUNC) ? report(truncate_on_open(fd)) : 0;
 }
 
 PUBLIC int shm_open(const char *name, int flags, mode_t mode) {
 	if (!options.shm) {
 		return ORIGINAL(shm_open)(name, flags, mode);
 	}
-	if (!(name = plain(name))) {
+	name = plain(name);
+	if (!name) {
 		return -1;
 	}
-	int fd, error = errno, how = (flags & O_ACCMODE) == O_RDONLY ? READ_ONLY : 0;
+
+	int error = errno;
+	int how = (flags & O_ACCMODE) == O_RDONLY ? READ_ONLY : 0;
 	if (flags & O_CREAT) {
-		how |= flags & O_EXCL ? CREATE | EXCLUSIVE : CREATE;
+		how |= (flags & O_EXCL) ? CREATE | EXCLUSIVE : CREATE;
 		mode &= ~current_umask();
 	}
-	struct call c = {.request = {OPEN_FILE, (uint32_t)strlen(name), {mode, geteuid(), getegid(), (uint64_t)how, random_id()}},
-	                 .data = name,
-	                 .receive_fd = &fd};
-	if (ctl_call(&c)) {
+
+	int fd;
+	struct call c = {
+		.request.op = OPEN_FILE,
+		.request.length = (uint32_t)strlen(name),
+		.request.args = {mode, geteuid(), getegid(), (uint64_t)how, random_id()},
+		.data = name,
+		.receive_fd = &fd,
+	};
+	if (ctl_call(&c) != 0) {
 		if (errno == ENOMEM) {
 			errno = ENOSPC;
 		}
-		return errno == ENOTSUP && flags & O_CREAT ? format5_create(name, how) : report(-1);
-	}
-	bool created = c.reply.args[0];
-	if (!created && !permitted(flags, c.reply.args[1], c.reply.args[2], c.reply.args[3])) {
-		errno = EACCES;
-	} else if (created || !(flags & O_TRUNC) || report(truncate_on_open(fd)) == 0) {
-		if (flags & O_APPEND) {
-			fcntl(fd, F_SETFL, O_APPEND);
+		if (errno == ENOTSUP && (flags & O_CREAT)) {
+			return format5_create(name, how);
 		}
-		fd = lowest(fd);
-		errno = error;
-		return fd;
+		return report(-1);
 	}
-	close_fd(fd);
-	return -1;
+
+	bool created = c.reply.args[0];
+	if (!created && finish_existing(fd, flags, &c.reply) != 0) {
+		close_fd(fd);
+		return -1;
+	}
+
+	if (flags & O_APPEND) {
+		fcntl(fd, F_SETFL, O_APPEND);
+	}
+	fd = lowest(fd);
+	errno = error;
+	return fd;
 }
 
 /* As in the sticky directory /dev/shm, only the owner and root may remove a name. */
@@ -97,24 +139,41 @@ PUBLIC int shm_unlink(const char *name) {
 	if (!options.shm) {
 		return ORIGINAL(shm_unlink)(name);
 	}
-	if (!(name = plain(name))) {
-		errno = errno == EINVAL ? ENOENT : errno;
+	name = plain(name);
+	if (!name) {
+		if (errno == EINVAL) {
+			errno = ENOENT;
+		}
 		return -1;
 	}
-	bool local = format5_unlink(name);
+	bool removed_locally = format5_unlink(name);
+
+	/* ESTALE means that the name has changed between the two requests. */
 	int result;
 	do {
-		struct call c = {.request = {.op = FIND_FILE, .length = (uint32_t)strlen(name)}, .data = name};
-		if ((result = ctl_call(&c))) {
+		struct call find = {.request = {.op = FIND_FILE, .length = (uint32_t)strlen(name)}, .data = name};
+		result = ctl_call(&find);
+		if (result != 0) {
 			break;
 		}
-		uint64_t *found = c.reply.args, owner = found[3];
-		if (geteuid() != 0 && owner != geteuid() && owner != UINT64_MAX) {
+
+		const uint64_t *found = find.reply.args;
+		uint64_t owner = found[3]; /* UINT64_MAX if the object has none */
+		bool allowed = geteuid() == 0 || owner == geteuid() || owner == UINT64_MAX;
+		if (!allowed) {
 			errno = EACCES;
 			return -1;
 		}
-		result =
-			ctl_call(&(struct call){.request = {UNLINK_FILE, c.request.length, {found[0], found[1], found[2]}}, .data = name});
-	} while (result && errno == ESTALE);
-	return result && local && errno == ENOENT ? 0 : report(result);
+
+		struct call removal = {
+			.request = {.op = UNLINK_FILE, .length = find.request.length, .args = {found[0], found[1], found[2]}},
+			.data = name,
+		};
+		result = ctl_call(&removal);
+	} while (result != 0 && errno == ESTALE);
+
+	if (result != 0 && removed_locally && errno == ENOENT) {
+		return 0;
+	}
+	return report(result);
 }

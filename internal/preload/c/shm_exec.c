@@ -23,6 +23,7 @@ static const char *value_of(int variable, const char *entry) {
 	return entry + strlen(names[variable]);
 }
 
+/* find_variable returns the index of a variable in an environment, or -1. */
 static int find_variable(char *const *env, int variable) {
 	for (int i = 0; env && env[i]; i++) {
 		if (strncmp(env[i], names[variable], strlen(names[variable])) == 0) {
@@ -39,7 +40,9 @@ static __attribute__((constructor)) void save_variables(void) {
 			strcpy(saved[variable], environ[i]);
 		}
 	}
-	Dl_info own; /* other preloaded libraries are not put back, and nor is ours if the program is linked with it */
+
+	/* Other preloaded libraries are not put back, and nor is ours if the program is linked with it. */
+	Dl_info own;
 	if (dladdr(saved, &own) && strstr(saved[PRELOAD], own.dli_fname)) {
 		strcpy(saved[PRELOAD] + strlen(names[PRELOAD]), own.dli_fname);
 	} else {
@@ -49,19 +52,23 @@ static __attribute__((constructor)) void save_variables(void) {
 
 static bool lacks_library(char *const *env) {
 	int i = find_variable(env, PRELOAD);
-	return *saved[PRELOAD] && (i < 0 || !strstr(env[i], value_of(PRELOAD, saved[PRELOAD])));
+	if (!*saved[PRELOAD]) {
+		return false;
+	}
+	return i < 0 || !strstr(env[i], value_of(PRELOAD, saved[PRELOAD]));
 }
 
+/* A value with a slash is the path of the command, and has no options: see start.c. */
 static bool lacks_option(char *const *env) {
 	int i = find_variable(env, OPTIONS);
 	return i < 0 || strchr(env[i], '/') || !strstr(env[i], "shm");
 }
 
 static void warn(const char *program, const char *cause) {
-	print_line(
-		STDERR_FILENO,
-		"%.200s will use this machine's shared memory instead of the cluster's, because %s; start it with `dmalloc run --shm`",
-		program, cause);
+	print_line(STDERR_FILENO,
+	           "%.200s will use this machine's shared memory instead of the cluster's, because %s; "
+	           "start it with `dmalloc run --shm`",
+	           program, cause);
 }
 
 static size_t count(char *const *list) {
@@ -78,16 +85,21 @@ static char *const *restore(const char *program, char *const *env, char **copy, 
 	for (size_t i = 0; i < n; i++) {
 		copy[i] = env[i];
 	}
+
 	for (int variable = 0; variable < VARIABLES; variable++) {
 		int i = find_variable(env, variable);
 		if (i < 0 && *saved[variable]) {
-			copy[n++] = saved[variable];
+			copy[n] = saved[variable];
+			n++;
 		} else if (variable == PRELOAD && lacks_library(env)) {
-			stpcpy(stpcpy(stpcpy(preload, saved[PRELOAD]), ":"), value_of(PRELOAD, env[i]));
+			char *end = stpcpy(preload, saved[PRELOAD]);
+			end = stpcpy(end, ":");
+			stpcpy(end, value_of(PRELOAD, env[i]));
 			copy[i] = preload;
 		}
 	}
 	copy[n] = NULL;
+
 	if (lacks_option(copy)) { /* the program has given the variable a value, which it may need */
 		warn(program, "its variable DMALLOC does not have the option shm");
 	}
@@ -99,9 +111,12 @@ static size_t preload_size(char *const *env) {
 	return strlen(saved[PRELOAD]) + (i < 0 ? 0 : strlen(env[i])) + 2;
 }
 
-#define RESTORED(program, env)                                                                                             \
-	(options.shm ? restore(program, env, alloca((count(env) + VARIABLES + 1) * sizeof(char *)), alloca(preload_size(env))) \
-	             : (env))
+static size_t copy_size(char *const *env) {
+	return (count(env) + VARIABLES + 1) * sizeof(char *);
+}
+
+/* RESTORED is the environment for a new program. It is a macro, so that its memory is in the caller's frame. */
+#define RESTORED(program, env) (options.shm ? restore(program, env, alloca(copy_size(env)), alloca(preload_size(env))) : (env))
 
 PUBLIC int execve(const char *path, char *const argv[], char *const env[]) {
 	env = RESTORED(path, env);
@@ -138,6 +153,7 @@ PUBLIC int posix_spawnp(pid_t *pid, const char *file, const posix_spawn_file_act
 PUBLIC int execv(const char *path, char *const argv[]) {
 	return execve(path, argv, environ);
 }
+
 PUBLIC int execvp(const char *file, char *const argv[]) {
 	return execvpe(file, argv, environ);
 }
@@ -152,12 +168,15 @@ static int exec_list(int (*exec)(const char *, char *const *, char *const *), co
 		n++;
 	}
 	va_end(counted);
+
 	char *argv[n];
 	argv[0] = (char *)first;
 	for (size_t i = 1; i < n; i++) {
 		argv[i] = va_arg(args, char *);
 	}
-	return exec(file, argv, has_env ? va_arg(args, char *const *) : environ);
+
+	char *const *env = has_env ? va_arg(args, char *const *) : environ;
+	return exec(file, argv, env);
 }
 
 #define EXEC_LIST(name, exec, has_env)                            \
@@ -175,7 +194,10 @@ EXEC_LIST(execlp, execvpe, false)
 
 /* system and popen start the shell inside libc, where the environment cannot be replaced. */
 static void check_environment(const char *command) {
-	if (options.shm && command && (lacks_library(environ) || lacks_option(environ))) {
+	if (!options.shm || !command) {
+		return;
+	}
+	if (lacks_library(environ) || lacks_option(environ)) {
 		warn(command, "this program has changed LD_PRELOAD or DMALLOC before calling system or popen");
 	}
 }

@@ -1,10 +1,11 @@
+/* POSIX shared memory on a cluster of data format 5. shm_format5.h describes the difference. */
 #include "shm_format5.h"
 #include "ctlsock.h"
 #include "view.h"
 
 #include <limits.h>
 
-/* The lock of the views guards the list. */
+/* The objects that have no size yet. Each has an empty local file in its place. The lock of the views guards the list. */
 static struct unsized {
 	struct stat file;
 	int flags;
@@ -15,13 +16,15 @@ static struct unsized {
 int format5_create(const char *name, int flags) {
 	struct unsized *u = __libc_calloc(1, sizeof *u);
 	int fd = memfd_create("dmalloc-unsized", MFD_CLOEXEC | MFD_ALLOW_SEALING);
-	if (!u || fd < 0 || fcntl(fd, F_ADD_SEALS, F_SEAL_GROW | F_SEAL_WRITE) || fstat(fd, &u->file)) {
+	bool ready = u && fd >= 0 && fcntl(fd, F_ADD_SEALS, F_SEAL_GROW | F_SEAL_WRITE) == 0 && fstat(fd, &u->file) == 0;
+	if (!ready) {
 		__libc_free(u);
 		close_fd(fd);
 		return -1;
 	}
 	strcpy(u->name, name);
 	u->flags = flags;
+
 	sigset_t signals = lock_views();
 	u->next = unsized;
 	unsized = u;
@@ -30,10 +33,11 @@ int format5_create(const char *name, int flags) {
 }
 
 bool format5_unlink(const char *name) {
-	bool found = false;
 	if (!unsized) {
 		return false;
 	}
+
+	bool found = false;
 	sigset_t signals = lock_views();
 	for (struct unsized *u = unsized; u; u = u->next) {
 		if (strcmp(u->name, name) == 0) {
@@ -46,28 +50,47 @@ bool format5_unlink(const char *name) {
 	return found;
 }
 
+/* create_locked creates the object for which a local file stands, and makes fd its handle. It needs the lock of the views. */
+static int create_locked(int fd, const struct stat *file, off_t size) {
+	struct unsized *previous = NULL;
+	struct unsized *u = unsized;
+	while (u && (u->file.st_ino != file->st_ino || u->file.st_dev != file->st_dev)) {
+		previous = u;
+		u = u->next;
+	}
+	if (!u) {
+		return NOT_OURS;
+	}
+
+	struct view view = {0};
+	int handle = view_open(&view, u->name, (size_t)size, u->flags | HANDLE | POSIX);
+	if (handle < 0) {
+		return report(handle);
+	}
+	bool closes_on_exec = fcntl(fd, F_GETFD) & FD_CLOEXEC;
+	dup3(handle, fd, closes_on_exec ? O_CLOEXEC : 0);
+	close_fd(handle);
+
+	if (previous) {
+		previous->next = u->next;
+	} else {
+		unsized = u->next;
+	}
+	__libc_free(u);
+	return 0;
+}
+
 int format5_first_size(int fd, off_t size) {
+	if (!unsized || size == 0) {
+		return NOT_OURS;
+	}
 	struct stat s;
-	if (!unsized || size == 0 || fstat(fd, &s) || s.st_nlink > 0) {
-		return 1;
+	if (fstat(fd, &s) != 0 || s.st_nlink > 0) {
+		return NOT_OURS;
 	}
+
 	sigset_t signals = lock_views();
-	struct unsized *u = unsized, *before = NULL;
-	for (; u && (u->file.st_ino != s.st_ino || u->file.st_dev != s.st_dev); u = u->next) {
-		before = u;
-	}
-	int result = u ? report(view_open(&(struct view){0}, u->name, (size_t)size, u->flags | HANDLE | POSIX)) : 1;
-	if (u && result >= 0) {
-		dup3(result, fd, fcntl(fd, F_GETFD) & FD_CLOEXEC ? O_CLOEXEC : 0);
-		close_fd(result);
-		if (before) {
-			before->next = u->next;
-		} else {
-			unsized = u->next;
-		}
-		__libc_free(u);
-		result = 0;
-	}
+	int result = create_locked(fd, &s, size);
 	unlock_views(&signals);
 	return result;
 }
@@ -75,13 +98,16 @@ int format5_first_size(int fd, off_t size) {
 /* An object of less than a page has the size of a page, so asking for its original size again must succeed. */
 int format5_resize(const struct handle *h, off_t size, bool at_least) {
 	struct stat s;
-	if (fstat(h->fd, &s) == 0 && (size == s.st_size || (size > 0 && size < s.st_size && (at_least || s.st_size == PAGE)))) {
-		return 0;
+	if (fstat(h->fd, &s) == 0) {
+		bool smaller = size > 0 && size < s.st_size;
+		if (size == s.st_size || (smaller && (at_least || s.st_size == PAGE))) {
+			return 0;
+		}
 	}
-	return fail(
-		EINVAL,
-		"cannot resize a shared memory object from %jd to %jd bytes: the cluster uses data format 5; run `upgrade` in the shell",
-		(intmax_t)s.st_size, (intmax_t)size);
+	return fail(EINVAL,
+	            "cannot resize a shared memory object from %jd to %jd bytes: the cluster uses data format 5; "
+	            "run `upgrade` in the shell",
+	            (intmax_t)s.st_size, (intmax_t)size);
 }
 
 /* format5_clear stands in for O_TRUNC: the object keeps its size, and is filled with zeros. */
@@ -90,10 +116,12 @@ int format5_clear(const struct handle *h) {
 	if (fstat(h->fd, &s)) {
 		return -1;
 	}
+
 	void *zeros = sys_mmap(NULL, (size_t)s.st_size, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	if (zeros == MAP_FAILED) {
 		return fail(errno, "cannot clear a shared memory object of %jd bytes: %s", (intmax_t)s.st_size, strerrordesc_np(errno));
 	}
+
 	ssize_t written = write_file(h, zeros, (size_t)s.st_size, 0);
 	sys_munmap(zeros, (size_t)s.st_size);
 	return written == s.st_size ? 0 : -1;

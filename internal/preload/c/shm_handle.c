@@ -1,3 +1,4 @@
+/* Recognizes handles, and has mapd read, write and change their objects. */
 #include "shm_handle.h"
 #include "ctlsock.h"
 #include "options.h"
@@ -11,40 +12,71 @@ int report(int result) {
 	return result;
 }
 
+/* parse_hex reads a number in lowercase hexadecimal, and returns the rest of the text. Unlike strtoull,
+ * it is async-signal-safe. */
 static const char *parse_hex(const char *text, uint64_t *n) {
-	for (*n = 0; (*text >= '0' && *text <= '9') || (*text >= 'a' && *text <= 'f'); text++) {
-		*n = *n << 4 | (uint64_t)(*text <= '9' ? *text - '0' : *text - 'a' + 10);
+	*n = 0;
+	for (;; text++) {
+		if (*text >= '0' && *text <= '9') {
+			*n = (*n << 4) | (uint64_t)(*text - '0');
+		} else if (*text >= 'a' && *text <= 'f') {
+			*n = (*n << 4) | (uint64_t)(*text - 'a' + 10);
+		} else {
+			return text;
+		}
 	}
-	return text;
+}
+
+enum { LINK_SIZE = 48 };
+
+/* link_of writes the path of a descriptor in /proc at the end of a zeroed buffer, and returns its start. It avoids snprintf,
+ * which is not async-signal-safe. */
+static const char *link_of(int fd, char buffer[LINK_SIZE]) {
+	static const char directory[] = "/proc/thread-self/fd/";
+	char *start = buffer + LINK_SIZE - 1;
+	do {
+		start--;
+		*start = (char)('0' + fd % 10);
+		fd /= 10;
+	} while (fd > 0);
+	return memcpy(start - strlen(directory), directory, strlen(directory));
 }
 
 /* See openHandle in package mapd for the seals, the name and O_DSYNC. */
+static bool read_handle(int fd, struct handle *h) {
+	static const char prefix[] = "/memfd:dmalloc-shm-";
+	int seals = fcntl(fd, F_GET_SEALS) & (F_SEAL_SEAL | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_WRITE);
+	if (seals != (F_SEAL_SEAL | F_SEAL_WRITE)) {
+		return false;
+	}
+
+	char buffer[LINK_SIZE] = "";
+	char name[96] = "";
+	long length = readlink(link_of(fd, buffer), name, sizeof name - 1);
+	if (length <= 0 || strncmp(name, prefix, strlen(prefix)) != 0) {
+		return false;
+	}
+
+	*h = (struct handle){.fd = fd, .read_only = fcntl(fd, F_GETFL) & O_DSYNC};
+	const char *separator = parse_hex(name + strlen(prefix), &h->address);
+	parse_hex(separator + 1, &h->token);
+	return true;
+}
+
 bool is_handle(int fd, struct handle *h) {
-	static const char prefix[] = "/memfd:dmalloc-shm-", directory[] = "/proc/thread-self/fd/";
 	if (!options.shm) {
 		return false;
 	}
+
 	int error = errno;
-	char name[96] = "", room[48] = "", *path = room + sizeof room - 1;
-	bool is =
-		(fcntl(fd, F_GET_SEALS) & (F_SEAL_SEAL | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_WRITE)) == (F_SEAL_SEAL | F_SEAL_WRITE);
-	if (is) {
-		for (int rest = fd; rest > 0 || !*path; rest /= 10) {
-			*--path = (char)('0' + rest % 10);
-		}
-		path = memcpy(path - strlen(directory), directory, strlen(directory));
-		is = readlink(path, name, sizeof name - 1) > 0 && strncmp(name, prefix, strlen(prefix)) == 0;
-	}
-	if (is) {
-		*h = (struct handle){.fd = fd, .read_only = fcntl(fd, F_GETFL) & O_DSYNC};
-		parse_hex(parse_hex(name + strlen(prefix), &h->address) + 1, &h->token);
-	}
+	bool found = read_handle(fd, h);
 	errno = error;
-	return is;
+	return found;
 }
 
 int change_file(const struct handle *h, int what, uint64_t value) {
-	if (ctl_call(&(struct call){.request = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, random_id()}}}) == 0) {
+	struct call c = {.request = {.op = CHANGE_FILE, .args = {h->address, h->token, (uint64_t)what, value, random_id()}}};
+	if (ctl_call(&c) == 0) {
 		return 0;
 	}
 	if (errno == ENOMEM) {
@@ -54,21 +86,27 @@ int change_file(const struct handle *h, int what, uint64_t value) {
 }
 
 ssize_t read_file(const struct handle *h, void *into, size_t size, off_t offset) {
+	/* mapd replies with as many bytes as were requested, so ask for no more than the object has. */
 	struct stat s;
-	size_t done = 0;
-	if (fstat(h->fd, &s) == 0) { /* mapd replies with as many bytes as were requested */
+	if (fstat(h->fd, &s) == 0) {
 		size = s.st_size > offset ? least(size, (size_t)(s.st_size - offset)) : 0;
 	}
+
+	size_t done = 0;
 	while (done < size) {
 		size_t n = least(size - done, MAX_TRANSFER);
-		struct call c = {.request = {READ_FILE, 0, {h->address, h->token, (uint64_t)offset + done, n}},
-		                 .into = (char *)into + done,
-		                 .into_size = n};
-		if (ctl_call(&c)) {
+		struct call c = {
+			.request = {.op = READ_FILE, .args = {h->address, h->token, (uint64_t)offset + done, n}},
+			.into = (char *)into + done,
+			.into_size = n,
+		};
+		if (ctl_call(&c) != 0) {
 			return done ? (ssize_t)done : -1;
 		}
-		done += c.reply.args[0];
-		if (c.reply.args[0] < n) {
+
+		size_t valid = c.reply.args[0];
+		done += valid;
+		if (valid < n) {
 			break;
 		}
 	}
@@ -76,17 +114,27 @@ ssize_t read_file(const struct handle *h, void *into, size_t size, off_t offset)
 }
 
 ssize_t write_file(const struct handle *h, const void *from, size_t size, off_t offset) {
-	size_t done = 0;
-	if (size > MAX_TRANSFER) { /* one resize instead of many; if it fails, the loop writes as much as fits */
+	/* One resize replaces many. If it fails, the loop writes as much as fits. */
+	if (size > MAX_TRANSFER) {
 		change_file(h, SET_MINIMUM_SIZE, (uint64_t)offset + size);
 	}
-	for (size_t n; (n = least(size - done, MAX_TRANSFER)) > 0; done += n) {
-		struct call c = {.request = {WRITE_FILE, (uint32_t)n, {h->address, h->token, (uint64_t)offset + done, random_id()}},
-		                 .data = (const char *)from + done};
-		if (ctl_call(&c)) {
-			errno = errno == ENOMEM ? ENOSPC : errno;
+
+	size_t done = 0;
+	while (done < size) {
+		size_t n = least(size - done, MAX_TRANSFER);
+		struct call c = {
+			.request.op = WRITE_FILE,
+			.request.length = (uint32_t)n,
+			.request.args = {h->address, h->token, (uint64_t)offset + done, random_id()},
+			.data = (const char *)from + done,
+		};
+		if (ctl_call(&c) != 0) {
+			if (errno == ENOMEM) {
+				errno = ENOSPC;
+			}
 			return done ? (ssize_t)done : -1;
 		}
+		done += n;
 	}
 	return (ssize_t)done;
 }

@@ -15,6 +15,8 @@ struct handle {
 bool is_handle(int fd, struct handle *h); /* keeps errno, takes no lock, and is false without the option shm */
 int report(int result);                   /* prints the last failure, unless errno explains it */
 
+/* These do the work of ftruncate, fchmod or fchown, of pread, and of pwrite. what is a constant of ctlsock.h,
+ * such as SET_SIZE. */
 int change_file(const struct handle *h, int what, uint64_t value);
 ssize_t read_file(const struct handle *h, void *into, size_t size, off_t offset);
 ssize_t write_file(const struct handle *h, const void *from, size_t size, off_t offset);

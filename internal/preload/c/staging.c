@@ -1,3 +1,4 @@
+/* Reads and writes shared memory through private buffers. staging.h says why. */
 #undef _FORTIFY_SOURCE
 #define __NO_INLINE__ 1 /* or stdio.h defines the unlocked functions */
 #include "staging.h"
@@ -19,7 +20,10 @@ static bool is_in_view(const void *p, size_t size) {
 }
 
 bool has_shared_part(const struct iovec *parts, int count) {
-	for (int i = 0; i < count && count <= IOV_MAX; i++) {
+	if (count > IOV_MAX) {
+		return false; /* the kernel rejects the call */
+	}
+	for (int i = 0; i < count; i++) {
 		if (is_in_view(parts[i].iov_base, parts[i].iov_len) || is_in_view(parts + i, sizeof *parts)) {
 			return true;
 		}
@@ -27,41 +31,71 @@ bool has_shared_part(const struct iovec *parts, int count) {
 	return false;
 }
 
-ssize_t staged(bool writing, int fd, const struct iovec *parts, int count, off_t offset, int flags) {
-	struct iovec all = {0};
-	for (int i = 0; i < count; i++) {
-		all.iov_len += parts[i].iov_len;
+/* gather copies size bytes from the parts to a buffer, and scatter copies them back. The parts have at least that many. */
+static void gather(char *buffer, const struct iovec *parts, size_t size) {
+	size_t done = 0;
+	for (const struct iovec *part = parts; done < size; part++) {
+		memcpy(buffer + done, part->iov_base, part->iov_len);
+		done += part->iov_len;
 	}
-	char *buffer = all.iov_base =
-		sys_mmap(NULL, all.iov_len + 1, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+}
+
+static void scatter(const char *buffer, const struct iovec *parts, size_t size) {
+	size_t done = 0;
+	for (const struct iovec *part = parts; done < size; part++) {
+		memcpy(part->iov_base, buffer + done, least(part->iov_len, size - done));
+		done += part->iov_len;
+	}
+}
+
+ssize_t staged(bool writing, int fd, const struct iovec *parts, int count, off_t offset, int flags) {
+	size_t size = 0;
+	for (int i = 0; i < count; i++) {
+		size += parts[i].iov_len;
+	}
+
+	size_t mapped = size + 1; /* a mapping cannot be empty */
+	char *buffer = sys_mmap(NULL, mapped, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 	if (buffer == MAP_FAILED) {
 		return -1;
 	}
-	for (size_t i = 0, at = 0; writing && at < all.iov_len; at += parts[i++].iov_len) {
-		memcpy(buffer + at, parts[i].iov_base, parts[i].iov_len);
+
+	struct iovec all = {.iov_base = buffer, .iov_len = size};
+	ssize_t result;
+	if (writing) {
+		gather(buffer, parts, size);
+		result = ORIGINAL(pwritev2)(fd, &all, 1, offset, flags);
+	} else {
+		result = ORIGINAL(preadv2)(fd, &all, 1, offset, flags);
+		if (result > 0) {
+			scatter(buffer, parts, (size_t)result);
+		}
 	}
-	ssize_t result = writing ? ORIGINAL(pwritev2)(fd, &all, 1, offset, flags) : ORIGINAL(preadv2)(fd, &all, 1, offset, flags);
-	for (size_t i = 0, at = 0; !writing && (ssize_t)at < result; at += parts[i++].iov_len) {
-		memcpy(parts[i].iov_base, buffer + at, parts[i].iov_len < (size_t)result - at ? parts[i].iov_len : (size_t)result - at);
-	}
-	raw(SYS_munmap, buffer, all.iov_len + 1);
+
+	raw(SYS_munmap, buffer, mapped);
 	return result;
 }
 
 /* A stream passes a large buffer to the kernel directly. */
 static __attribute__((noinline)) size_t staged_stream(bool writing, char *p, size_t size, size_t count, FILE *stream) {
 	char buffer[4 * PAGE];
+	size_t total = size * count;
 	size_t done = 0;
+
 	flockfile(stream);
-	for (size_t wanted, n; (wanted = size * count - done) > 0; done += n) {
-		wanted = wanted < sizeof buffer ? wanted : sizeof buffer;
+	while (done < total) {
+		size_t wanted = least(total - done, sizeof buffer);
+		size_t n;
 		if (writing) {
-			n = ORIGINAL(fwrite_unlocked)(memcpy(buffer, p + done, wanted), 1, wanted, stream);
+			memcpy(buffer, p + done, wanted);
+			n = ORIGINAL(fwrite_unlocked)(buffer, 1, wanted, stream);
 		} else {
-			memcpy(p + done, buffer, n = ORIGINAL(fread_unlocked)(buffer, 1, wanted, stream));
+			n = ORIGINAL(fread_unlocked)(buffer, 1, wanted, stream);
+			memcpy(p + done, buffer, n);
 		}
+
+		done += n;
 		if (n < wanted) {
-			done += n;
 			break;
 		}
 	}
@@ -69,10 +103,12 @@ static __attribute__((noinline)) size_t staged_stream(bool writing, char *p, siz
 	return done / size;
 }
 
-#define STREAM(name, type, writing)                                                                                     \
-	PUBLIC size_t API(name)(type p, size_t size, size_t count, FILE *stream) {                                          \
-		return user_faults_only && is_in_view(p, size * count) ? staged_stream(writing, (char *)p, size, count, stream) \
-		                                                       : ORIGINAL(name)(p, size, count, stream);                \
+#define STREAM(name, type, writing)                                            \
+	PUBLIC size_t API(name)(type p, size_t size, size_t count, FILE *stream) { \
+		if (user_faults_only && is_in_view(p, size * count)) {                 \
+			return staged_stream(writing, (char *)p, size, count, stream);     \
+		}                                                                      \
+		return ORIGINAL(name)(p, size, count, stream);                         \
 	}
 
 STREAM(fread, void *, false)

@@ -8,19 +8,30 @@
 #include "options.h"
 #include "pager.h"
 
+/* A program may also be linked with the library of another version. Only the first in the loader's order starts. */
+static bool is_shadowed(void) {
+	Dl_info first;
+	Dl_info own;
+	if (!dladdr(dlsym(RTLD_DEFAULT, "dm_open"), &first) || !dladdr(&options, &own)) {
+		return false;
+	}
+	return first.dli_fbase != own.dli_fbase;
+}
+
 static __attribute__((constructor)) void start(void) {
 	int error = errno;
-	Dl_info first, own; /* a program may be linked with the library of another version, too */
-	if (dladdr(dlsym(RTLD_DEFAULT, "dm_open"), &first) && dladdr(&options, &own) && first.dli_fbase != own.dli_fbase) {
+	if (is_shadowed()) {
 		return;
 	}
+
 	const char *text = secure_getenv("DMALLOC");
 	if (text && !strchr(text, '/')) { /* scripts also keep the path of the command in a variable of this name */
 		read_options(text);
 	}
+
 	fork_start();
 	ranks_apart();
-	if (ctl_find() || heap_start()) {
+	if (ctl_find() != 0 || heap_start() != 0) {
 		print_line(STDERR_FILENO, "falling back to ordinary memory: %s", last_error());
 	} else {
 		line_open();
@@ -28,6 +39,7 @@ static __attribute__((constructor)) void start(void) {
 		has_heap = true;
 		malloc_start();
 	}
+
 	arenas_start();
 	errno = error;
 }
@@ -40,11 +52,13 @@ PUBLIC void *API(dlopen)(const char *path, int flags) {
 	if (!next) {
 		next = (void *(*)(const char *, int))dlsym(RTLD_NEXT, "dlopen");
 	}
-	if (flags & RTLD_DEEPBIND && has_heap && path && !atomic_exchange(&warned, true)) {
-		print_line(
-			STDERR_FILENO,
-			"%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash if that library frees or reallocates memory that the program allocated",
-			path);
+
+	bool bypasses_heap = (flags & RTLD_DEEPBIND) && has_heap && path;
+	if (bypasses_heap && !atomic_exchange(&warned, true)) {
+		print_line(STDERR_FILENO,
+		           "%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash "
+		           "if that library frees or reallocates memory that the program allocated",
+		           path);
 	}
 	TAIL_CALL return next(path, flags);
 }

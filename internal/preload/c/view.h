@@ -1,5 +1,5 @@
-/* A view is a mapping of a shared memory in this process. Like the kernel's mappings, a view is split when a part of it changes.
- */
+/* A view is a mapping of a shared memory in this process. Like the kernel's mappings, a view is split when a part
+ * of it changes. */
 #pragma once
 #include "base.h"
 
@@ -36,12 +36,18 @@ void unlock_views(const sigset_t *signals);
 /* near_view is a quick test that is false for most private memory: whether any view was ever in the same 4 GiB. */
 extern __attribute__((visibility("hidden"))) bool view_regions[1 << 15];
 static inline bool near_view(const void *p) {
-	return __builtin_expect(view_regions[(uintptr_t)p >> 32 & 0x7fff], 0);
+	return __builtin_expect(view_regions[((uintptr_t)p >> 32) % sizeof view_regions], 0);
 }
 
 /* view_find copies the first view that overlaps a range. It takes no lock, and is async-signal-safe. */
 bool view_find(const void *p, size_t size, struct view *v);
 
+/* view_next replaces a view with the next one by address, as view_find does. A view of zeros comes before the first. */
+static inline bool view_next(struct view *v) {
+	return view_find((void *)((uintptr_t)v->start + v->length), SIZE_MAX, v);
+}
+
+/* In these functions, place is 0, MAP_FIXED or MAP_FIXED_NOREPLACE. */
 int view_open(struct view *v, const char *name, size_t size, int flags); /* returns the memory's file */
 int view_unlink(const char *name, int flags);
 void *view_mmap(struct view v, int place); /* opens and maps a memory by its address and token; returns MAP_FAILED on failure */
@@ -52,5 +58,7 @@ bool views_reserve(void); /* makes space for the next view_map, views_change or 
 void views_change(void *at, size_t size, void (*change)(struct view *, const void *), const void *argument);
 void views_remove(void *at, size_t size); /* the program has unmapped or replaced the range */
 
-void views_before_fork(void), views_in_parent(void),
-	views_in_child(bool shares_files); /* the first takes the lock, the others release it */
+/* The first of these takes the lock, and the others release it. */
+void views_before_fork(void);
+void views_in_parent(void);
+void views_in_child(bool shares_files);

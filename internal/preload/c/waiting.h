@@ -24,6 +24,10 @@ struct limit {
 #define FOREVER (&(struct limit){0})
 #define UNTIL(id, at) (&(struct limit){.clock = id, .deadline = at})
 
+static inline bool has_valid_nanoseconds(const struct timespec *t) {
+	return t->tv_nsec >= 0 && t->tv_nsec < SECOND;
+}
+
 /* locate reports whether p is in shared memory, where libc's functions would not work. It keeps errno, and is async-signal-safe.
  */
 bool locate(const void *p, struct object *o, bool robust);
@@ -41,10 +45,15 @@ int word_wait(_Atomic uint32_t *word, const struct object *o, int op, uint32_t v
  * page for writing. It reports whether a thread on this node waited. */
 bool object_wake(const struct object *o, bool write);
 
-/* The steps of object_wait. */
+/* These are the steps of object_wait. object_arm marks the object's bucket on the board as awaited, and returns it with its
+ * value, the ticket. After checking its condition, the caller passes both to object_sleep, which returns once the bucket has
+ * changed. */
 _Atomic uint32_t *object_arm(const struct object *o, uint32_t *ticket);
 int object_sleep(const struct object *o, _Atomic uint32_t *bucket, uint32_t ticket, const struct limit *l);
+
+/* doze sleeps on a word of this machine, for at most a second. It returns 0, EINTR, ETIMEDOUT or EINVAL. */
 int doze(_Atomic uint32_t *word, uint32_t value, const struct limit *l);
+
 int64_t monotonic_now(void);
 static inline bool is_wait_clock(clockid_t clock) {
 	return clock == CLOCK_REALTIME || clock == CLOCK_MONOTONIC;

@@ -124,8 +124,8 @@ static __attribute__((constructor)) void begin(int argc, char **argv, char **var
 		await_image();
 	}
 
-	/* When this thread ends, the kernel must not write to the addresses that glibc has registered, which will be shared memory.
-	 */
+	/* When this thread ends, the kernel must not write to the addresses that glibc has registered, which will
+	 * be shared memory. */
 	raw(SYS_set_robust_list, NULL, sizeof(struct robust_list_head));
 	raw(SYS_set_tid_address, NULL);
 

@@ -67,8 +67,8 @@ static void emit_return(struct filter *filter, uint32_t action) {
 	emit(filter, (struct sock_filter)BPF_STMT(BPF_RET | BPF_K, action));
 }
 
-/* The last two operands of a jump are the numbers of instructions to skip if the register equals the value, and if it does not.
- */
+/* The last two operands of a jump are the numbers of instructions to skip if the register equals the value, and if
+ * it does not. */
 static void emit_allow_if_equal(struct filter *filter, uint32_t value) {
 	emit(filter, (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, value, 0, 1));
 	emit_return(filter, SECCOMP_RET_ALLOW);

@@ -16,8 +16,8 @@
 
 enum { MAX_RANKS = 256 };
 
-/* A SHARED variable exists once for all ranks, and starts as zeros. Its first member must be PAGED, so that it fills whole pages.
- */
+/* A SHARED variable exists once for all ranks, and starts as zeros. Its first member must be PAGED, so that it
+ * fills whole pages. */
 #define SHARED __attribute__((section("shared")))
 #define PAGED _Alignas(PAGE)
 

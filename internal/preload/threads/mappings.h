@@ -1,6 +1,6 @@
 /* The table of the program's mappings, which all ranks share. It stands in for the kernel's, because a new mapping is not made
- * with the kernel's mmap: it is a run of the heap, which every rank has mapped already. Blocks from malloc are not in the table.
- */
+ * with the kernel's mmap: it is a run of the heap, which every rank has mapped already. Blocks from malloc are not
+ * in the table. */
 #pragma once
 #include "arenas.h"
 #include "job.h"

@@ -12,8 +12,8 @@ enum {
 
 enum { NEAR_STACK = 64 << 10 }; /* a range that ends within this distance below the stack pointer counts as unused stack */
 
-/* A change does the work of a call whose first two arguments are an address and a size. It runs under the lock of the mappings.
- */
+/* A change does the work of a call whose first two arguments are an address and a size. It runs under the lock
+ * of the mappings. */
 typedef long change(char *start, size_t size, const struct trap *t);
 
 /* run_locked checks the address and the size, rounds the size up to pages, and runs a change. */

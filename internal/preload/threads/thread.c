@@ -118,8 +118,8 @@ long on_gettid(struct trap *t) {
 	return thread_id();
 }
 
-/* The kernel does not get the list. It knows other thread IDs than those in the mutexes, and could wake only this rank's waiters.
- */
+/* The kernel does not get the list. It knows other thread IDs than those in the mutexes, and could wake only
+ * this rank's waiters. */
 long on_set_robust_list(struct trap *t) {
 	const struct robust_list_head *head = (void *)t->args[0];
 

@@ -5,8 +5,8 @@
 #pragma once
 #include "trap.h"
 
-/* The thread ID that the program sees has the kernel's ID in its low bits, and the rank above them. Linux's IDs are below 2^22.
- */
+/* The thread ID that the program sees has the kernel's ID in its low bits, and the rank above them. Linux's IDs
+ * are below 2^22. */
 enum { TID_BITS = 22 };
 
 /* rank_of returns the rank of a thread. It returns 0 for an invalid ID, which the kernel of rank 0 then rejects. */
