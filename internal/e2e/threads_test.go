@@ -4,8 +4,10 @@ package e2e
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -57,6 +59,52 @@ func TestThreadsGiveNativeResults(t *testing.T) {
 	h.matchesNative(run, "python3", "-c", `import concurrent.futures as c, zlib
 print(list(c.ThreadPoolExecutor(3).map(lambda n: zlib.crc32(bytes(n << 18)), range(6))))`)
 	h.isEmpty()
+}
+
+// Rank 1 runs in a time namespace, so its monotonic clocks are a day ahead, as those of another machine might be.
+func TestThreadsUseClocksOfRank0(t *testing.T) {
+	const dayAhead = "unshare --time --monotonic 86400 --boottime 86400 --fork"
+	needsPaging(t)
+	needsProgram(t, "python3")
+	needs(t, exec.Command("sh", "-c", dayAhead+" true").Run())
+	t.Parallel()
+
+	m := newMachines(t, 3)
+	h := hosting{live: m.up(t, "--insecure")}
+	agent := filepath.Join(t.TempDir(), "agent")
+	h.check(os.WriteFile(agent+"-shell", fmt.Appendf(nil, tcpShell, m.prefix), 0o700))
+	h.check(os.WriteFile(agent, []byte("#!/bin/sh\nhost=$1\nshift\n"+`exec "$0-shell" "$host" `+dayAhead+` "$@"`), 0o700))
+
+	run := m.on(3, binary, "run", "--connect", h.must("nodes").Nodes[0].Address, "--agent", agent, "-n", "2").Args
+	h.matchesNative(slices.Concat([]string{"env", "PATH=" + systemPath + ":" + os.Getenv("PATH")}, run), threadsProgram(t))
+}
+
+// The ranks share one processor here, so the program must see one for each rank, however it asks.
+func TestThreadsCountProcessors(t *testing.T) {
+	needsProgram(t, "taskset")
+	h := host(t, "-n", "3")
+	const onOneProcessor = `exec taskset -c "$(taskset -cp $$ | sed 's/.*[ ,-]//')" "$@"`
+	p := h.begin(0, "sh", "-c", onOneProcessor, "sh", binary, "run", "-n", "3", "--threads", threadsProgram(t), "processors")
+	if got, want := string(p.output()), "3 3 3 3\ndone\n"; got != want {
+		t.Errorf("the counts of sched_getaffinity, sysconf (twice) and get_nprocs are %q, want %q", got, want)
+	}
+}
+
+// The main thread's stack cannot grow once it is in the heap, so it gets its full size at the start.
+func TestThreadsSizeTheMainStack(t *testing.T) {
+	needs(t, exec.Command("sh", "-c", "ulimit -s unlimited").Run())
+	h := host(t, "-n", "2")
+	start := func(limit, usedMiB string) rankJob {
+		script := "ulimit -s " + limit + ` && exec "$@"`
+		return rankJob{process: h.begin(0, "sh", "-c", script, "sh", binary, "run", "-n", "2", "--threads", threadsProgram(t), "stack", usedMiB)}
+	}
+
+	for limit, usedMiB := range map[string]string{"16384": "12", "unlimited": "48"} {
+		j := start(limit, usedMiB)
+		j.expect("done")
+		j.exits(0)
+	}
+	start("unlimited", "80").exits(126, "needs more than 64 MiB of stack")
 }
 
 // PRELOAD5.

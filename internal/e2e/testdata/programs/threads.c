@@ -1,5 +1,5 @@
 /* Ordinary uses of threads, which know nothing about dmalloc. Without an argument, it runs every check and prints its name. With one,
- * a thread does what the argument names, which ends the program. */
+ * a thread does what the argument names, which ends the program. With `stack MIB`, the main thread uses that much stack. */
 #define _GNU_SOURCE
 #include <assert.h>
 #include <dlfcn.h>
@@ -10,21 +10,26 @@
 #include <poll.h>
 #include <pthread.h>
 #include <pwd.h>
+#include <sched.h>
 #include <semaphore.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/resource.h>
+#include <sys/select.h>
 #include <sys/shm.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysinfo.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
@@ -108,7 +113,8 @@ static void locks(void) {
 
 static void *time_out(void *earlier) {
 	struct timespec end = after(CLOCK_MONOTONIC, 5);
-	assert(nanoseconds(end) > nanoseconds(*(struct timespec *)earlier));
+	long elapsed = nanoseconds(end) - nanoseconds(*(struct timespec *)earlier);
+	assert(elapsed > 0 && elapsed < 3600 * 1000000000L);
 	assert(pthread_mutex_clocklock(&mutex, CLOCK_MONOTONIC, &end) == ETIMEDOUT && nanoseconds(after(CLOCK_MONOTONIC, 0)) >= nanoseconds(end));
 	end = after(CLOCK_MONOTONIC, 5);
 	assert(clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, NULL) == 0 && nanoseconds(after(CLOCK_MONOTONIC, 0)) >= nanoseconds(end));
@@ -293,7 +299,92 @@ static void signals(void) {
 	assert(!caught);
 }
 
+/* Signals that interrupt a blocking call. */
+
+static atomic_int handled;
+static atomic_bool wants_byte, finished;
+
+static void count_signal(int signal) {
+	(void)signal;
+	handled++;
+}
+
+static void catch_with(int flags) {
+	struct sigaction action = {.sa_handler = count_signal, .sa_flags = flags};
+	assert(sigaction(SIGURG, &action, NULL) == 0);
+}
+
+static void *be_interrupted(void *pipe) {
+	int fd = *(int *)pipe;
+	char byte;
+	catch_with(0);
+	assert(read(fd, &byte, 1) < 0 && errno == EINTR);
+
+	/* SA_RESTART restarts read, but not poll. */
+	catch_with(SA_RESTART);
+	assert(poll(NULL, 0, -1) < 0 && errno == EINTR);
+	handled = 0;
+	wants_byte = true;
+	assert(read(fd, &byte, 1) == 1);
+
+	/* These calls admit the signal only while they wait, and its handler runs before they return. */
+	sigset_t blocked, none;
+	sigemptyset(&none);
+	sigemptyset(&blocked);
+	sigaddset(&blocked, SIGURG);
+	pthread_sigmask(SIG_BLOCK, &blocked, NULL);
+	int epoll = epoll_create1(0);
+	handled = 0;
+	assert(ppoll(NULL, 0, NULL, &none) < 0 && errno == EINTR && handled > 0);
+	handled = 0;
+	assert(pselect(0, NULL, NULL, NULL, NULL, &none) < 0 && errno == EINTR && handled > 0);
+	handled = 0;
+	assert(epoll_pwait(epoll, &(struct epoll_event){0}, 1, -1, &none) < 0 && errno == EINTR && handled > 0);
+	close(epoll);
+
+	finished = true;
+	return NULL;
+}
+
+static void interruptions(void) {
+	int fds[2];
+	assert(pipe(fds) == 0);
+	for (int i = 0; i < THREADS; i++) {
+		catch_with(0);
+		finished = false;
+		pthread_t t = start(be_interrupted, &fds[0]);
+		while (!finished) {
+			usleep(20 * 1000);
+			pthread_kill(t, SIGURG);
+
+			/* After a few signals, one has almost certainly come during the read. */
+			if (wants_byte && handled >= 3) {
+				wants_byte = false;
+				assert(write(fds[1], "x", 1) == 1);
+			}
+		}
+		join(t);
+	}
+}
+
+/* Processors. Their number differs from the native one, so this is not among the checks. */
+
+static void print_processors(void) {
+	cpu_set_t set;
+	assert(sched_getaffinity(0, sizeof set, &set) == 0);
+	printf("%d %ld %ld %d\n", CPU_COUNT(&set), sysconf(_SC_NPROCESSORS_ONLN), sysconf(_SC_NPROCESSORS_CONF), get_nprocs());
+}
+
 /* Ends. */
+
+/* use_stack touches so many MiB of stack. */
+static char use_stack(int mib) {
+	volatile char frame[1 << 20];
+	frame[0] = 1;
+	if (mib > 1)
+		frame[0] = use_stack(mib - 1);
+	return frame[0];
+}
 
 static void say_goodbye(void) { puts("goodbye"); }
 
@@ -311,6 +402,7 @@ static void *end(void *how) {
 	WHEN("abort") abort();
 	WHEN("crash") *(volatile char *)(uintptr_t)turn = 0;
 	WHEN("echo") echo(NULL);
+	WHEN("processors") print_processors();
 	WHEN("fork") fork();
 	WHEN("system") assert(system("true") == 0);
 	WHEN("exec") execl("/bin/true", "true", NULL);
@@ -337,10 +429,16 @@ static void *outlive(void *first) { return join(*(pthread_t *)first), puts("done
 
 int main(int argc, char **argv) {
 	static pthread_t first;
+	if (argc > 2) { /* stack MIB */
+		use_stack(atoi(argv[2]));
+		puts("done");
+		return 0;
+	}
 	if (argc > 1)
 		return join(start(end, argv[1])), puts("done"), 0;
 #define CHECK(name) name(), puts(#name)
 	CHECK(locks), CHECK(clocks), CHECK(lives), CHECK(process), CHECK(libraries), CHECK(memory), CHECK(signals);
+	CHECK(interruptions);
 	first = pthread_self();
 	start(outlive, &first);
 	pthread_exit(NULL);

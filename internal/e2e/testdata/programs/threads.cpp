@@ -4,6 +4,8 @@
 #include <iostream>
 #include <map>
 #include <memory>
+#include <pthread.h>
+#include <semaphore.h>
 #include <thread>
 #include <vector>
 
@@ -35,7 +37,30 @@ static long fibonacci(int n) {
 	return a + b;
 }
 
+struct Witness {
+	~Witness() { std::cout << "unwound\n"; }
+};
+
+static void *wait_forever(void *semaphore) {
+	Witness witness;
+	sem_wait(static_cast<sem_t *>(semaphore));
+	return nullptr;
+}
+
+// Canceling a thread that is inside a system call must unwind its stack through the signal frames, and run its destructors.
+static void cancel_waiter() {
+	sem_t never;
+	sem_init(&never, 0, 0);
+	pthread_t thread;
+	pthread_create(&thread, nullptr, wait_forever, &never);
+	std::this_thread::sleep_for(std::chrono::milliseconds(500));
+	pthread_cancel(thread);
+	pthread_join(thread, nullptr);
+}
+
 int main() {
+	cancel_waiter();
+
 	for (int sides = 0; sides < 7; sides++)
 		try {
 			std::cout << std::async(std::launch::async, make, sides).get()->name() << '\n';
