@@ -10,7 +10,7 @@ setup_foreground=(install)
 setup_background=(compile)
 
 always_foreground=(gofmt build test sequences)
-always_background=(scripts python javascript alerts vet staticcheck crossvet)
+always_background=(scripts c python javascript alerts vet staticcheck crossvet)
 
 # The deferred steps are divided into pieces. The time is that of the longest piece on two fast cores, including what it compiles.
 # If a piece takes more than about four minutes, give its step more parts.

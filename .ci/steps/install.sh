@@ -5,6 +5,7 @@ while read -r program packages; do
 done <<-'END'
 	cc gcc libc6-dev
 	clang clang
+	clang-format-19 clang-format-19
 	curl curl
 	/usr/bin/git git
 	objdump binutils

@@ -1,6 +1,4 @@
-# Lints the C libraries, the programs that test them, and the shell scripts.
-(cd internal/preload/c && cc @flags -Wall -Wextra -Werror -shared -o "$work/library.so" ./*.c)
-[ "$(uname -m)" != x86_64 ] || (cd internal/preload/threads && cc @../c/flags @flags -Wall -Wextra -Werror -shared -o "$work/threads.so" ./*.c)
-shellcheck --shell bash run.sh test.sh package.sh client/python/check.sh internal/packaging/{notices,toolchain,try}.sh internal/preload/build.sh internal/e2e/testdata/programs/*.sh internal/lab/bench/program/source/*.sh
+# Lints the shell scripts.
+shellcheck --shell bash run.sh test.sh package.sh client/python/check.sh internal/packaging/{notices,toolchain,try}.sh internal/preload/{build,format}.sh internal/e2e/testdata/programs/*.sh internal/lab/bench/program/source/*.sh
 # The steps split lists of packages into words, and the files share variables.
 shellcheck --shell bash --exclude SC1091,SC2034,SC2046,SC2086,SC2154,SC2206 .ci/run .ci/*.sh .ci/steps/*.sh
