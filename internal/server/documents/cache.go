@@ -45,14 +45,15 @@ type cache struct {
 
 // request is a request to a cache. It may be queued and retried.
 type request struct {
-	m          *message.Message
-	reply      service.Reply
-	items      []message.Item
-	changed    int                         // index of the item that changes a key
-	fromMemory func(*cache, *request) bool // returns false if the request needs the log; nil if it always does
-	arrived    stall.Moment
-	deadline   time.Time
-	tries      int
+	m       *message.Message
+	reply   service.Reply
+	items   []message.Item
+	changed int // index of the item that changes a key
+	// fromMemory serves the request from the cache, and returns false if it needs the log. It is nil if it always does.
+	fromMemory func(*cache, *request) bool
+	arrived    stall.Moment // when the cache first saw the request
+	deadline   time.Time    // after which the request gets Retry
+	tries      int          // how often it has waited for the lease or for memory; see maxTries
 }
 
 // cacheFor returns the cache of replica r. It creates one if there is none, or if r has replaced an earlier replica.
@@ -63,10 +64,12 @@ func (s *Service) cacheFor(r *owner.Replica) *cache {
 		s.mu.Unlock()
 		return old
 	}
+
 	c := &cache{s: s, r: r, feed: &feed{limits: s.feeds.limits}}
 	s.caches[r.ID] = c
 	s.used.Store(true)
 	s.mu.Unlock()
+
 	if old != nil { // it belongs to a replaced replica
 		old.stop()
 	}
@@ -96,12 +99,14 @@ func (c *cache) unlock() {
 		c.s.cachedBytes.Add(int64(n - c.bytes))
 		c.bytes = n
 	}
+
 	c.mu.Unlock()
 	for _, f := range after {
 		f()
 	}
 }
 
+// afterUnlock makes unlock call f. Replies and proposals go through it, because they must not run under mu.
 func (c *cache) afterUnlock(f func()) { c.deferred = append(c.deferred, f) }
 
 // mayCache reports whether documents of a table may be in the cache.
@@ -114,8 +119,10 @@ func (c *cache) mayCache(table string) bool {
 // serve serves q from memory, sends it through the log, or queues it.
 func (c *cache) serve(q *request) {
 	if q.deadline.IsZero() {
-		q.arrived, q.deadline = c.s.cfg.Stalls.Now(), time.Now().Add(wait.Extend(c.s.host.Context(), queueTimeout))
+		q.arrived = c.s.cfg.Stalls.Now()
+		q.deadline = time.Now().Add(wait.Extend(c.s.host.Context(), queueTimeout))
 	}
+
 	c.mu.Lock()
 	defer c.unlock()
 	if late := c.s.host.RejectLate(q.m, q.arrived); late != nil {
@@ -126,6 +133,7 @@ func (c *cache) serve(q *request) {
 		c.afterUnlock(func() { q.reply(q.m.Answer(message.Unavailable, "the node is shutting down; nothing was changed")) })
 		return
 	}
+
 	_, term, _ := c.r.Leader()
 	if !c.r.Leads() {
 		c.reset()
@@ -136,29 +144,44 @@ func (c *cache) serve(q *request) {
 		c.reset()
 		c.term = term
 	}
+
 	switch {
 	case time.Now().After(q.deadline):
 		c.afterUnlock(func() {
-			q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s is not ready to serve its live namespaces yet; nothing was changed; try again", c.r.ID)))
+			q.reply(q.m.Answer(message.Retry, fmt.Sprintf(
+				"company %s is not ready to serve its live namespaces yet; nothing was changed; try again", c.r.ID)))
 		})
-	case q.fromMemory == nil, q.tries > 0 && c.bypassing > 0: // a cache that is full would otherwise reopen for each request
+	case q.fromMemory == nil:
 		c.bypass(q)
-	case c.bypassing > 0 || c.s.holds[c.r.ID].Load() > 0 || c.s.stopping.Load():
+	case q.tries > 0 && c.bypassing > 0: // a cache that is full would otherwise reopen for each request
+		c.bypass(q)
+	case c.paused():
 		c.enqueue(q)
 	case !c.ready():
 		c.enqueue(q)
 		c.startWriteBack()
-	case slices.ContainsFunc(q.items, c.leftCache), q.m.Op != message.REFRESH && c.misrouted(q.items):
+	case slices.ContainsFunc(q.items, c.leftCache):
+		c.bypass(q)
+	case q.m.Op != message.REFRESH && c.misrouted(q.items): // serveRefresh checks each item separately
 		c.bypass(q)
 	case !c.r.HoldsLease():
-		if q.tries++; q.tries > 3 { // there is no lease after a failed hand-over
+		q.tries++
+		if q.tries > maxTries { // there is no lease after a failed leadership transfer
 			c.bypass(q)
 			return
 		}
 		c.afterUnlock(func() { c.confirmLeadership(q) })
-	case !q.fromMemory(c, q):
-		c.bypass(q)
+	default:
+		served := q.fromMemory(c, q)
+		if !served {
+			c.bypass(q)
+		}
 	}
+}
+
+// paused reports whether requests must wait for a change in the log, a leadership transfer or the node's shutdown.
+func (c *cache) paused() bool {
+	return c.bypassing > 0 || c.s.holds[c.r.ID].Load() > 0 || c.s.stopping.Load()
 }
 
 // leftCache reports whether an item's namespace stopped being live while its request was queued. Other requests now
@@ -171,7 +194,9 @@ func (c *cache) leftCache(x message.Item) bool {
 func (c *cache) enqueue(q *request) {
 	if len(c.queue) >= maxQueued {
 		c.afterUnlock(func() {
-			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("the limit of %d queued requests for the live namespaces of company %s has been reached; nothing was changed; try again", maxQueued, c.r.ID)))
+			q.reply(q.m.Answer(message.Busy, fmt.Sprintf(
+				"the limit of %d queued requests for the live namespaces of company %s has been reached; nothing was changed; try again",
+				maxQueued, c.r.ID)))
 		})
 		return
 	}
@@ -246,7 +271,8 @@ func (c *cache) invalidate() {
 // retryQueued retries all queued requests.
 func (c *cache) retryQueued() {
 	all := c.queue
-	c.queue, c.retryAt = nil, time.Time{}
+	c.queue = nil
+	c.retryAt = time.Time{}
 	for _, q := range all {
 		c.afterUnlock(func() { c.serve(q) })
 	}
@@ -258,18 +284,26 @@ func (c *cache) reset() {
 	if c.term == 0 {
 		return
 	}
-	c.set, c.term, c.open, c.renewed, c.flushAt = live.Set{}, 0, false, nil, time.Time{}
-	c.renewals, c.renewalsUntil = nil, time.Time{}
+
+	c.set = live.Set{}
+	c.term = 0
+	c.open = false
+	c.renewed = nil
+	c.flushAt = time.Time{}
+	c.renewals = nil
+	c.renewalsUntil = time.Time{}
 	c.resets++
 	for _, d := range c.flushWaiters {
 		c.afterUnlock(d.do)
 	}
 	c.flushWaiters = nil
+
 	c.feed.mu.Lock()
 	c.feed.closed = true
 	c.feed.notify()
 	c.feed.mu.Unlock()
 	c.feed = &feed{limits: c.s.feeds.limits}
+
 	c.retryQueued()
 }
 
@@ -285,6 +319,7 @@ func (c *cache) tick() time.Duration {
 		c.reset()
 		return time.Minute
 	}
+
 	if !c.retryAt.IsZero() && now.After(c.retryAt) {
 		c.retryAt = time.Time{}
 		if len(c.flushWaiters) > 0 {
@@ -299,6 +334,7 @@ func (c *cache) tick() time.Duration {
 		c.renewalsUntil = time.Time{}
 		c.feed.dropRenewals()
 	}
+
 	next := time.Minute
 	for _, t := range [...]time.Time{c.retryAt, c.flushAt, c.renewalsUntil} {
 		if !t.IsZero() {

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	maxPolls        = 1024             // waiting long polls per node; further ones get Busy
-	maxPollWait     = 10 * time.Second // longest wait of one poll
-	feedIdleTimeout = 15 * time.Second // after the last poll, a feed is closed
-	maxFeedBytes    = 8 << 20          // per company; the oldest changes are evicted
-	maxFeedEdit     = 64 << 10         // a longer edit is omitted, and watchers read the value instead
-	feedRowOverhead = 64               // bytes of memory per change, besides its encoding
-	confirmTimeout  = 700 * time.Millisecond
+	maxPolls        = 1024                   // waiting long polls per node; further ones get Busy
+	maxPollWait     = 10 * time.Second       // longest wait of one poll
+	feedIdleTimeout = 15 * time.Second       // after the last poll, a feed is closed
+	maxFeedBytes    = 8 << 20                // per company; the oldest changes are evicted
+	maxFeedEdit     = 64 << 10               // a longer edit is omitted, and watchers read the value instead
+	feedRowOverhead = 64                     // bytes of memory per change, besides its encoding
+	confirmTimeout  = 700 * time.Millisecond // for a majority to confirm that a poll has missed no change
 )
 
 // feedTable holds the change feed of each company that is being watched.
@@ -31,18 +31,18 @@ const (
 // An unwatched company has no feed, and its entries cost one atomic load.
 type feedTable struct {
 	limits    feedLimits
-	slots     chan struct{}
+	slots     chan struct{}                               // a semaphore for the waiting long polls
 	byCompany atomic.Pointer[map[message.CompanyID]*feed] // copy-on-write; nil if there are no feeds
 
 	mu sync.Mutex // serializes updates of byCompany
 }
 
-// feedLimits replaces the constants for the size of a feed, and for that of one edit or value in it. A zero field keeps them.
+// feedLimits overrides the size limits of a feed, and of one edit or value in it. A zero field means the default.
 type feedLimits struct{ bytes, valueBytes int }
 
 // feed buffers the recent key changes of one company. A cursor is the index of the last entry that a watcher has seen.
 type feed struct {
-	// generation is the only one whose entries the feed takes. A restore or recovery replaces the company's state without a log
+	// The feed takes only entries of this generation. A restore or recovery replaces the company's state without a log
 	// entry, so a feed that continued into the next generation would hide those changes.
 	generation uint64
 	limits     feedLimits
@@ -88,13 +88,18 @@ func (s *feedTable) replace(id message.CompanyID, f *feed) {
 	if all := s.byCompany.Load(); all != nil {
 		next = maps.Clone(*all)
 	}
+
 	old := next[id]
-	if next[id] = f; f == nil {
+	if f == nil {
 		delete(next, id)
+	} else {
+		next[id] = f
 	}
-	if s.byCompany.Store(&next); len(next) == 0 {
+	s.byCompany.Store(&next)
+	if len(next) == 0 {
 		s.byCompany.Store(nil)
 	}
+
 	if old != nil {
 		old.mu.Lock()
 		defer old.mu.Unlock()
@@ -109,18 +114,22 @@ func (s *feedTable) subscribe(r *owner.Replica) *feed {
 	if f == nil || f.generation != r.Generation {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if f = s.get(r.ID); f == nil || f.generation != r.Generation {
+		f = s.get(r.ID) // another poll may have started it meanwhile
+		if f == nil || f.generation != r.Generation {
 			f = &feed{generation: r.Generation, limits: s.limits}
 			f.mu.Lock() // until begin is set
 			defer f.mu.Unlock()
 			s.replace(r.ID, f)
+
 			r.View(func(m owner.Machine) { f.begin = m.Index() }) // read after publishing f, so that no later entry is missed
 			// A restored company may have no entry yet, and must still report earlier cursors as lost.
 			f.begin = max(f.begin, owner.FirstIndex(r.Generation))
-			f.last, f.lastPolled = f.begin, time.Now()
+			f.last = f.begin
+			f.lastPolled = time.Now()
 			return f
 		}
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lastPolled = time.Now()
@@ -166,11 +175,16 @@ func (f *feed) recordEntry(a *company.Applied) {
 	if a.Index <= f.last {
 		return // applied before the feed started
 	}
-	if f.last = a.Index; a.MoreKeys { // like an entry that evicts everything, including its own changes
-		f.begin, f.rows, f.bytes = a.Index, nil, 0
+	f.last = a.Index
+	if a.MoreKeys {
+		// The entry changed more keys than it lists. Discard the buffer, so that earlier cursors are reported as lost.
+		f.begin = a.Index
+		f.rows = nil
+		f.bytes = 0
 		f.notify()
 		return
 	}
+
 	for _, k := range a.Keys {
 		r := message.FeedRow{Key: []byte(k.Key), Index: a.Index, Version: k.Version, Before: k.Before, Cause: k.Cause}
 		if len(k.Edit) <= cmp.Or(f.limits.valueBytes, maxFeedEdit) {
@@ -183,13 +197,21 @@ func (f *feed) recordEntry(a *company.Applied) {
 	}
 }
 
-// push appends a change, and evicts the oldest ones beyond maxFeedBytes. The caller holds f.mu.
+// push appends a change, and evicts the oldest ones beyond maxFeedBytes. full is the row for a KeyFeed, or nil.
+// The caller holds f.mu.
 func (f *feed) push(r *message.FeedRow, full []byte) {
-	x := feedChange{r.Index, string(r.Key[:min(len(r.Key), message.TableID)]), message.AppendFeedRow(nil, r), full}
+	x := feedChange{
+		index: r.Index,
+		table: string(r.Key[:min(len(r.Key), message.TableID)]),
+		row:   message.AppendFeedRow(nil, r),
+		full:  full,
+	}
 	f.rows = append(f.rows, x)
 	f.bytes += x.size()
+
 	for f.bytes > cmp.Or(f.limits.bytes, maxFeedBytes) {
-		f.begin, f.renewals = f.rows[0].index, nil
+		f.begin = f.rows[0].index
+		f.renewals = nil
 		f.bytes -= f.rows[0].size()
 		f.rows[0] = feedChange{}
 		f.rows = f.rows[1:]
@@ -212,7 +234,11 @@ func (f *feed) recordLive(r *message.FeedRow) {
 func (f *feed) restart(clock uint64, renewed []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.begin, f.last, f.rows, f.bytes, f.renewals = clock, clock, nil, 0, renewed
+	f.begin = clock
+	f.last = clock
+	f.rows = nil
+	f.bytes = 0
+	f.renewals = renewed
 	f.notify()
 }
 
@@ -240,40 +266,48 @@ func (f *feed) notify() {
 }
 
 // since returns the changes after cursor that fit into one reply, and the next cursor. lost means that the feed cannot
-// tell what has changed. If there are no changes, the next one closes more.
+// tell what has changed. If there are no changes, more is a channel that the next change closes.
 func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
 	return f.collect(cursor, tables, false)
 }
 
-// collect is since, optionally with the rows of a KeyFeed.
-func (f *feed) collect(cursor uint64, tables []string, values bool) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
+// collect implements since. If values is true, it returns the rows of a KeyFeed, which include small values.
+func (f *feed) collect(
+	cursor uint64, tables []string, values bool,
+) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed || cursor < f.begin {
 		return nil, f.last, true, nil
 	}
+
 	next = max(cursor, f.last) // another owner may be ahead
 	from := sort.Search(len(f.rows), func(i int) bool { return f.rows[i].index > cursor })
-	for i, end := from, 0; i < len(f.rows); i++ {
+	complete := 0 // the length of rows at the last boundary between entries, because a reply never splits an entry
+	for i := from; i < len(f.rows); i++ {
 		x := &f.rows[i]
-		if i > from && f.rows[i-1].index != x.index {
-			end, next = len(rows), f.rows[i-1].index // a reply never splits an entry
+		startsEntry := i > from && f.rows[i-1].index != x.index
+		if startsEntry {
+			complete = len(rows)
+			next = f.rows[i-1].index
 		}
 		if len(tables) > 0 && !slices.Contains(tables, x.table) {
 			continue
 		}
+
 		row := x.row
 		if values && x.full != nil {
 			row = x.full
 		}
 		if len(rows)+len(row) > message.MaxData {
-			if end == 0 {
+			if complete == 0 {
 				return nil, f.last, true, nil // one entry's changes exceed a reply
 			}
-			return rows[:end], next, false, nil
+			return rows[:complete], next, false, nil
 		}
 		rows = append(rows, row...)
 	}
+
 	next = max(cursor, f.last)
 	if len(rows) == 0 {
 		if f.changed == nil {

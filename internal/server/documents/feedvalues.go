@@ -38,9 +38,13 @@ func (f *feed) forgetIdleTables() {
 
 // rowWithValue encodes a change for a KeyFeed. It returns nil if the plain row will do. The caller holds f.mu.
 func (f *feed) rowWithValue(r message.FeedRow, k *company.KeyChange) []byte {
-	if _, ok := f.valuesWanted[k.Key[:min(len(k.Key), message.TableID)]]; !ok || k.Version == 0 || k.Cause != message.CauseRequest || k.Edit != nil {
+	table := k.Key[:min(len(k.Key), message.TableID)]
+	_, wanted := f.valuesWanted[table]
+	storesValue := k.Version != 0 && k.Cause == message.CauseRequest && k.Edit == nil
+	if !wanted || !storesValue {
 		return nil
 	}
+
 	v := message.FeedValue{Kind: k.Kind, Deadline: k.Deadline, Size: uint64(len(k.Value))}
 	if len(k.Value) <= cmp.Or(f.limits.valueBytes, maxFeedValue) {
 		v.Data = k.Value

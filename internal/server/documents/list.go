@@ -43,27 +43,49 @@ func (s *Service) isBeingRemoved(ns message.Table) bool {
 
 // listNamespace yields a namespace's documents in one company, and reports whether yield wants more. Rows in dirty
 // override the replica's.
-func listNamespace(r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(sqlview.Document) bool) bool {
+func listNamespace(
+	r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(sqlview.Document) bool,
+) bool {
 	id, badID := hex.DecodeString(ns.ID)
 	key, badKey := tables.ParseKey(ns.Key)
 	if badID != nil || badKey != nil { // no client can have put anything there
 		return true
 	}
-	first, end := string(append(id, message.TableKeys)), string(append(id, message.TableKeys+1))
-	tell := func(row message.Row, dirty bool) bool {
+
+	// The namespace's documents have the keys in [first, end).
+	first := string(append(id, message.TableKeys))
+	end := string(append(id, message.TableKeys+1))
+	emit := func(row message.Row, dirty bool) (more bool) {
 		name, err := key.Text(row.Key[len(first):])
-		return err != nil || yield(sqlview.Document{Name: ns.Name + "/" + name, Company: r.ID, Rev: row.Version, Size: row.Size, Dirty: dirty})
+		if err != nil {
+			return true
+		}
+		return yield(sqlview.Document{
+			Name:    ns.Name + "/" + name,
+			Company: r.ID,
+			Rev:     row.Version,
+			Size:    row.Size,
+			Dirty:   dirty,
+		})
 	}
+
 	for k, row := range dirty {
-		if row.Version != 0 && strings.HasPrefix(k, first) && !tell(row, true) {
+		if row.Version == 0 || !strings.HasPrefix(k, first) { // deleted, or in another namespace
+			continue
+		}
+		if !emit(row, true) {
 			return false
 		}
 	}
+
 	for from := first; ; {
 		var rows []message.Row
 		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
 		for _, row := range rows {
-			if _, replaced := dirty[string(row.Key)]; !replaced && !tell(row, false) {
+			if _, replaced := dirty[string(row.Key)]; replaced {
+				continue
+			}
+			if !emit(row, false) {
 				return false
 			}
 		}

@@ -17,6 +17,7 @@ const (
 	retryInterval     = 10 * time.Millisecond  // after a step that the company could not do
 	queueTimeout      = time.Second            // a request queued for longer gets Retry
 	maxQueued         = 4096                   // per company; further requests get Busy
+	maxTries          = 3                      // retries for lack of a lease or of memory, before a request goes through the log
 	maxCachedBytes    = 64 << 20               // per node; beyond it, changes wait for the write-back
 	maxWriteBackBytes = 512 << 10              // per PAGEOUT, unless it holds a single document
 	versionBatch      = 1 << 16                // versions that one PAGEOUT reserves
@@ -40,21 +41,27 @@ type namespaceSet struct {
 // liveIDs returns the IDs of the live namespaces, or nil if there are none.
 func (s *Service) liveIDs() map[string]bool { return s.liveNamespaces().ids }
 
+// liveNamespaces returns the live namespaces of the current directory. It computes them once for each directory.
 func (s *Service) liveNamespaces() *namespaceSet {
 	d := s.host.Directory()
 	if t := s.namespaces.Load(); t != nil && t.directory == d {
 		return t
 	}
+
 	t := &namespaceSet{directory: d}
 	for i := range d.Tables {
-		if x := &d.Tables[i]; x.Pager != nil && x.Pager.Kind == message.PagerLive {
-			if id, err := hex.DecodeString(x.ID); err == nil {
-				if t.ids == nil {
-					t.ids = map[string]bool{}
-				}
-				t.ids[string(id)] = true
-			}
+		table := &d.Tables[i]
+		if table.Pager == nil || table.Pager.Kind != message.PagerLive {
+			continue
 		}
+		id, err := hex.DecodeString(table.ID)
+		if err != nil {
+			continue
+		}
+		if t.ids == nil {
+			t.ids = map[string]bool{}
+		}
+		t.ids[string(id)] = true
 	}
 	s.namespaces.Store(t)
 	return t
@@ -73,7 +80,8 @@ func (s *Service) beginChange(id message.CompanyID) changeGroup {
 func (s *Service) endChange(p changeGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inFlight[p]--; s.inFlight[p] == 0 {
+	s.inFlight[p]--
+	if s.inFlight[p] == 0 {
 		delete(s.inFlight, p)
 	}
 }
@@ -143,7 +151,8 @@ func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool)
 		return nil, false
 	}
 	data := m.Data
-	if r := s.host.Replica(m.Company); m.Op == message.COMMITPREPARED && m.Company != 0 && r != nil {
+	r := s.host.Replica(m.Company)
+	if m.Op == message.COMMITPREPARED && m.Company != 0 && r != nil { // the items came with the PREPARE
 		known := false
 		service.View(r, func(x *company.Company) { data, known = x.PreparedItems(m.Txn) })
 		if !known { // a new leader may not have applied the PREPARE yet
@@ -166,25 +175,31 @@ func (s *Service) Change(m *message.Message, reply service.Reply) {
 		})
 		return
 	}
+
 	s.endChange(p)
 	r := s.host.Admit(m, reply)
 	if r == nil {
 		return
 	}
 	q := &request{m: m, reply: reply, items: items}
-	if at, ok := live.Change(items); ok && m.Op == message.CHANGE && m.Txn.IsZero() && m.Flags&message.Receipt == 0 && s.changesOnlyLiveDocuments(items) {
-		q.changed, q.fromMemory = at, (*cache).serveChange
+	at, mergeable := live.Change(items)
+	plain := m.Op == message.CHANGE && m.Txn.IsZero() && m.Flags&message.Receipt == 0
+	if mergeable && plain && s.changesOnlyLiveDocuments(items) {
+		q.changed = at
+		q.fromMemory = (*cache).serveChange
 	}
 	s.cacheFor(r).serve(q)
 }
 
 // Batch serves BATCH and GATHER, which bypass the cache. It therefore refuses keys of a live namespace.
 func (s *Service) Batch(m *message.Message, reply service.Reply) {
-	if !s.idle() && (m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)) {
+	hasKeys := m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)
+	if !s.idle() && hasKeys {
 		var x message.Element
 		for all := m.Elements(); all.Next(&x); {
 			if s.isLiveKey(m.Company, x.Key) {
-				reply(m.Answer(message.InvalidArgument, "batches do not support live namespaces; nothing was changed; send single requests"))
+				reply(m.Answer(message.InvalidArgument,
+					"batches do not support live namespaces; nothing was changed; send single requests"))
 				return
 			}
 		}
@@ -218,10 +233,12 @@ func (s *Service) ServeRead(m *message.Message, reply service.Reply) {
 		s.host.Submit(m, reply)
 		return
 	}
+
 	q := &request{m: m, reply: reply}
 	switch m.Op {
 	case message.GET:
-		q.items = []message.Item{{Kind: message.CheckKey, Key: m.Data, Route: uint8(min(m.Value, message.MaxCompany))}}
+		route := uint8(min(m.Value, message.MaxCompany))
+		q.items = []message.Item{{Kind: message.CheckKey, Key: m.Data, Route: route}}
 		if len(m.Data) >= message.TableID && s.liveIDs()[string(m.Data[:message.TableID])] {
 			q.fromMemory = (*cache).serveGet
 		}
@@ -236,8 +253,10 @@ func (s *Service) ServeRead(m *message.Message, reply service.Reply) {
 			}
 		}
 	}
+
 	onlyMarkers := !slices.ContainsFunc(q.items, func(x message.Item) bool { return !slots.IsMarker(x.Key) })
-	if m.Op == message.REFRESH && onlyMarkers || !s.touchesLive(m, q.items) { // listing the tables must not force a write-back
+	listsTables := m.Op == message.REFRESH && onlyMarkers // which must not force a write-back
+	if listsTables || !s.touchesLive(m, q.items) {
 		s.host.Submit(m, reply)
 		return
 	}
@@ -264,7 +283,8 @@ func (s *Service) handleSnap(m *message.Message, reply service.Reply) {
 		s.host.Submit(m, reply)
 		return
 	}
-	if r = s.host.Admit(m, reply); r != nil {
+	r = s.host.Admit(m, reply)
+	if r != nil {
 		s.cacheFor(r).serve(&request{m: m, reply: reply})
 	}
 }

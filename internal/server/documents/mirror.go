@@ -32,6 +32,7 @@ type mirrorKey struct {
 	company        message.CompanyID
 }
 
+// mirrorTask is the goroutine of one mirror.
 type mirrorTask struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -43,47 +44,69 @@ func (s *mirrorManager) reconcile() {
 	wanted := map[mirrorKey]bool{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for of, m := range s.tasks {
+
+	for key, task := range s.tasks {
 		select {
-		case <-m.done:
-			delete(s.tasks, of)
+		case <-task.done:
+			delete(s.tasks, key)
 		default:
 		}
 	}
+
 	for _, t := range s.host.Directory().Namespaces() {
 		if !t.Pager.Mirrors() {
 			continue
 		}
 		for _, r := range s.host.Replicas() {
-			if r.ID == 0 || int(r.ID) >= t.Reach() || !r.Leads() || !s.cfg.Current(r) {
+			storesTable := r.ID != 0 && int(r.ID) < t.Reach()
+			if !storesTable || !r.Leads() || !s.cfg.Current(r) {
 				continue
 			}
-			of := mirrorKey{t.ID, string(t.Pager.Options), fmt.Sprint(t.SlotsOf(r.ID)), r.ID}
-			if wanted[of] = true; s.tasks[of] == nil {
-				s.start(of, t, r)
+			key := mirrorKey{
+				table:   t.ID,
+				options: string(t.Pager.Options),
+				slots:   fmt.Sprint(t.SlotsOf(r.ID)),
+				company: r.ID,
+			}
+			wanted[key] = true
+			if s.tasks[key] == nil {
+				s.start(key, t, r)
 			}
 		}
 	}
-	for of, m := range s.tasks {
-		if !wanted[of] {
-			m.cancel() // a later tick removes it
+
+	for key, task := range s.tasks {
+		if !wanted[key] {
+			task.cancel() // a later tick removes it
 		}
 	}
 }
 
-func (s *mirrorManager) start(of mirrorKey, t message.Table, r *owner.Replica) {
+// start runs a mirror of table t for the replica r, unless the node is stopping. The caller holds s.mu.
+func (s *mirrorManager) start(key mirrorKey, t message.Table, r *owner.Replica) {
 	ctx, cancel := context.WithCancel(s.host.Context())
-	m := &mirrorTask{cancel, make(chan struct{}), make(chan [][]byte, 16)}
+	task := &mirrorTask{cancel: cancel, done: make(chan struct{}), sought: make(chan [][]byte, 16)}
 	feed := &localFeed{feeds: s.feeds, r: r, table: t.ID}
-	if s.host.Go(func() {
-		defer close(m.done)
+
+	started := s.host.Go(func() {
+		defer close(task.done)
 		defer cancel()
-		mirror.Run(ctx, mirror.Config{Heap: s.host.Heap(), Table: t, Company: r.ID, Hosts: s.cfg.Pagers, Dial: s.cfg.Dial, Log: s.host.Log(), Changed: feed.changed, Sought: m.sought})
-	}) {
-		s.tasks[of] = m
-	} else {
+		mirror.Run(ctx, mirror.Config{
+			Heap:    s.host.Heap(),
+			Table:   t,
+			Company: r.ID,
+			Hosts:   s.cfg.Pagers,
+			Dial:    s.cfg.Dial,
+			Log:     s.host.Log(),
+			Changed: feed.changed,
+			Sought:  task.sought,
+		})
+	})
+	if !started {
 		cancel()
+		return
 	}
+	s.tasks[key] = task
 }
 
 // seek asks the mirrors to fetch documents. If a mirror's queue is full, it finds them when it next lists the
@@ -91,16 +114,20 @@ func (s *mirrorManager) start(of mirrorKey, t message.Table, r *owner.Replica) {
 func (s *mirrorManager) seek(c message.CompanyID, items []message.Item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for of, m := range s.tasks {
+	for mirrored, task := range s.tasks {
+		if mirrored.company != c {
+			continue
+		}
 		var keys [][]byte
 		for i := range items {
-			if key := items[i].Key; of.company == c && len(key) > message.TableID && hex.EncodeToString(key[:message.TableID]) == of.table {
+			key := items[i].Key
+			if len(key) > message.TableID && hex.EncodeToString(key[:message.TableID]) == mirrored.table {
 				keys = append(keys, key)
 			}
 		}
 		if len(keys) > 0 {
 			select {
-			case m.sought <- keys:
+			case task.sought <- keys:
 			default:
 			}
 		}
@@ -114,14 +141,17 @@ func (s *Service) handleSeek(m *message.Message, reply service.Reply) {
 		reply(m.Answer(message.InvalidArgument, err.Error()))
 		return
 	}
-	switch r := s.host.Route(m, reply); {
-	case r == nil:
-	case !r.Leads():
-		reply(r.NotLeader(m))
-	default:
-		s.mirrors.seek(m.Company, items)
-		reply(m.Answer(message.Done, ""))
+
+	r := s.host.Route(m, reply)
+	if r == nil {
+		return
 	}
+	if !r.Leads() {
+		reply(r.NotLeader(m))
+		return
+	}
+	s.mirrors.seek(m.Company, items)
+	reply(m.Answer(message.Done, ""))
 }
 
 // localFeed tells a mirror which keys of its table have changed in a local replica.
@@ -129,37 +159,43 @@ type localFeed struct {
 	feeds  *feedTable
 	r      *owner.Replica
 	table  string // hexadecimal ID
-	begun  bool
+	begun  bool   // cursor is valid
 	cursor uint64
 }
 
+// changed implements mirror.Config.Changed. It reports all at the first call, and whenever the feed has lost the cursor.
 func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err error) {
 	id, err := hex.DecodeString(f.table)
 	if err != nil {
 		return nil, false, err
 	}
+
 	again := time.NewTicker(feedIdleTimeout / 3) // keeps the feed from being closed as idle
 	defer again.Stop()
 	for {
 		feed := f.feeds.subscribe(f.r)
 		if !f.begun {
 			feed.mu.Lock()
-			f.cursor, f.begun = feed.last, true
+			f.cursor = feed.last
+			f.begun = true
 			feed.mu.Unlock()
 			return nil, true, nil
 		}
+
 		rows, next, lost, more := feed.since(f.cursor, []string{string(id)})
-		if f.cursor = next; lost {
+		f.cursor = next
+		if lost {
 			f.begun = false
 			continue
 		}
 		if len(rows) > 0 {
-			all, err := message.ParseFeedRows(rows)
-			for i := range all {
-				keys = append(keys, all[i].Key)
+			changes, err := message.ParseFeedRows(rows)
+			for i := range changes {
+				keys = append(keys, changes[i].Key)
 			}
 			return keys, false, err
 		}
+
 		select {
 		case <-more:
 		case <-again.C:

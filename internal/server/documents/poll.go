@@ -25,14 +25,20 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 		s.handleLiveFeed(r, m, reply)
 		return
 	}
+
 	if len(m.Data)%message.TableID != 0 || len(m.Data) > message.MaxTables*message.TableID {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("FEED requires up to %d table ids of %d bytes each, but got %d bytes", message.MaxTables, message.TableID, len(m.Data))))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf(
+			"FEED requires up to %d table ids of %d bytes each, but got %d bytes",
+			message.MaxTables, message.TableID, len(m.Data))))
 		return
 	}
-	if poll.Cursor>>message.IndexBits > r.Generation {
-		reply(m.Answer(message.Stale, fmt.Sprintf("company %s has a newer generation than the replica on node %s; try another owner", m.Company, s.host.ID())))
+	cursorGeneration := poll.Cursor >> message.IndexBits
+	if cursorGeneration > r.Generation {
+		reply(m.Answer(message.Stale, fmt.Sprintf(
+			"company %s has a newer generation than the replica on node %s; try another owner", m.Company, s.host.ID())))
 		return
 	}
+
 	q := &longPoll{host: s.host, m: m, r: r, f: s.feeds.subscribe(r), cursor: poll.Cursor}
 	for id := range slices.Chunk(m.Data, message.TableID) {
 		q.tables = append(q.tables, string(id))
@@ -40,15 +46,20 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	if poll.Kind == message.KeyFeed {
 		q.f.wantValues(q.tables)
 	}
+
 	a, more := q.try()
 	if a != nil {
 		reply(a)
 		return
 	}
+
+	// Nothing has changed yet, so wait in a goroutine.
 	select {
 	case s.feeds.slots <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending change feed requests; try another owner of company %s", s.host.ID(), maxPolls, m.Company)))
+		reply(m.Answer(message.Busy, fmt.Sprintf(
+			"node %s has reached its limit of %d pending change feed requests; try another owner of company %s",
+			s.host.ID(), maxPolls, m.Company)))
 		return
 	}
 	started := s.host.Go(func() {
@@ -71,13 +82,14 @@ type longPoll struct {
 	tables []string
 }
 
-// try returns a reply if there are changes or the cursor is lost. Otherwise the next change closes more.
+// try returns a reply if there are changes or the cursor is lost. Otherwise it returns a channel that the next change closes.
 func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
-	if q.cursor == 0 {
+	if q.cursor == 0 { // a new watcher only asks for its first cursor
 		q.f.mu.Lock()
 		defer q.f.mu.Unlock()
 		return q.response(nil, q.f.last, false), nil
 	}
+
 	values := q.m.FeedRequest().Kind == message.KeyFeed
 	rows, next, lost, more := q.f.collect(q.cursor, q.tables, values)
 	if lost && values { // one entry's changes may fit into a reply without their values
@@ -92,10 +104,12 @@ func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
 
 func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Message {
 	if next == 0 {
-		return q.m.Answer(message.Unavailable, fmt.Sprintf("company %s has not elected a leader yet, according to node %s", q.r.ID, q.host.ID()))
+		return q.m.Answer(message.Unavailable, fmt.Sprintf(
+			"company %s has not elected a leader yet, according to node %s", q.r.ID, q.host.ID()))
 	}
 	a := q.m.Answer(message.Done, "")
-	a.Data, a.Epoch = rows, q.host.Directory().Epoch
+	a.Data = rows
+	a.Epoch = q.host.Directory().Epoch
 	reply := message.FeedReply{Cursor: next, Gap: lost}
 	if q.m.FeedRequest().Kind == message.KeyFeed {
 		reply.NowMS = q.r.WallClock()
@@ -107,13 +121,15 @@ func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Messag
 // wait returns the reply at the next change. On timeout, a majority must confirm that there was none: a partitioned
 // replica would report no changes forever.
 func (q *longPoll) wait(more <-chan struct{}) *message.Message {
-	timer := time.NewTimer(min(time.Duration(min(q.m.FeedRequest().WaitMS, math.MaxInt32))*time.Millisecond, maxPollWait))
+	requested := time.Duration(min(q.m.FeedRequest().WaitMS, math.MaxInt32)) * time.Millisecond
+	timer := time.NewTimer(min(requested, maxPollWait))
 	defer timer.Stop()
 	for waits := true; waits; {
 		select {
 		case <-more:
 			var a *message.Message
-			if a, more = q.try(); a != nil {
+			a, more = q.try()
+			if a != nil {
 				return a
 			}
 		case <-timer.C:
@@ -122,10 +138,13 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 			return q.m.Answer(message.Unavailable, "the node is shutting down")
 		}
 	}
+
 	ctx, cancel := wait.Within(q.host.Context(), confirmTimeout)
 	defer cancel()
 	if err := q.r.AwaitFresh(ctx); err != nil {
-		return q.m.Answer(message.Unavailable, fmt.Sprintf("node %s cannot confirm with a majority that its replica of company %s is up to date; try another owner", q.host.ID(), q.r.ID))
+		return q.m.Answer(message.Unavailable, fmt.Sprintf(
+			"node %s cannot confirm with a majority that its replica of company %s is up to date; try another owner",
+			q.host.ID(), q.r.ID))
 	}
 	if a, _ := q.try(); a != nil {
 		return a
@@ -142,17 +161,21 @@ func (s *Service) handleLiveFeed(r *owner.Replica, m *message.Message, reply ser
 
 // serveFeed serves a FEED for live documents. It replies at the next change, or when the poll times out.
 func (c *cache) serveFeed(q *request) bool {
-	s, f, poll := c.s, c.feed, q.m.FeedRequest()
+	s := c.s
+	f := c.feed
+	poll := q.m.FeedRequest()
 	answer := func(rows []byte, next uint64, lost bool) bool {
 		if lost || poll.Cursor == 0 {
 			service.View(c.r, func(x *company.Company) { rows = x.AppendGaps(slices.Clip(rows)) })
 		}
 		a := q.m.Answer(message.Done, "")
-		a.Data, a.Epoch = rows, s.host.Directory().Epoch
+		a.Data = rows
+		a.Epoch = s.host.Directory().Epoch
 		message.Set(a, message.FeedReply{Cursor: next, Gap: lost})
 		c.respond(q, a)
 		return true
 	}
+
 	if rows, first, ok := f.renewalsFor(poll.Cursor); ok {
 		return answer(rows, first, true)
 	}
@@ -163,6 +186,7 @@ func (c *cache) serveFeed(q *request) bool {
 	if lost || len(rows) > 0 || poll.WaitMS == 0 {
 		return answer(rows, next, lost)
 	}
+
 	refuse := func(code message.Code, why string) bool {
 		c.afterUnlock(func() { q.reply(q.m.Answer(code, why)) })
 		return true
@@ -170,20 +194,25 @@ func (c *cache) serveFeed(q *request) bool {
 	select {
 	case s.feeds.slots <- struct{}{}:
 	default:
-		return refuse(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending change feed requests", s.host.ID(), maxPolls))
+		return refuse(message.Busy, fmt.Sprintf(
+			"node %s has reached its limit of %d pending change feed requests", s.host.ID(), maxPolls))
 	}
-	wait := min(time.Duration(min(poll.WaitMS, 1<<20))*time.Millisecond, maxPollWait)
+
+	requested := time.Duration(min(poll.WaitMS, 1<<20)) * time.Millisecond
+	timeout := min(requested, maxPollWait)
 	started := s.host.Go(func() {
 		defer func() { <-s.feeds.slots }()
-		ctx, cancel := context.WithTimeout(s.host.Context(), wait)
+		ctx, cancel := context.WithTimeout(s.host.Context(), timeout)
 		defer cancel()
 		select {
 		case <-more:
 		case <-ctx.Done():
 		}
-		last := *q.m
-		message.Set(&last, message.FeedRequest{Kind: poll.Kind, Cursor: poll.Cursor}) // without waiting again
-		c.serve(&request{m: &last, reply: q.reply, fromMemory: q.fromMemory})
+
+		// Serve the request again, this time without a wait.
+		again := *q.m
+		message.Set(&again, message.FeedRequest{Kind: poll.Kind, Cursor: poll.Cursor})
+		c.serve(&request{m: &again, reply: q.reply, fromMemory: q.fromMemory})
 	})
 	if !started {
 		<-s.feeds.slots

@@ -20,10 +20,12 @@ func (c *cache) load(key []byte) bool {
 	if c.s.cachedBytes.Load() > c.s.memoryLimit {
 		c.set.Shrink(0)
 	}
+
 	free := false
 	service.View(c.r, func(x *company.Company) {
 		var version uint64
-		if version, free = x.Version(key); !free {
+		version, free = x.Version(key)
+		if !free {
 			return
 		}
 		m := message.New(message.GET)
@@ -57,17 +59,20 @@ func (c *cache) loggedVersion(key []byte) (version uint64) {
 	return version
 }
 
-// serveChange serves a CHANGE of one document.
+// serveChange serves a CHANGE of one document. Like the other serve methods, it returns false if the request needs the log.
 func (c *cache) serveChange(q *request) bool {
 	if c.s.cachedBytes.Load() > c.s.memoryLimit {
-		if c.set.Shrink(0); c.set.Dirty() {
-			if q.tries++; q.tries > 3 {
+		c.set.Shrink(0)
+		if c.set.Dirty() { // only a write-back frees the rest
+			q.tries++
+			if q.tries > maxTries {
 				return false
 			}
 			c.afterFlush(func() { c.serve(q) })
 			return true
 		}
 	}
+
 	if !c.load(q.items[q.changed].Key) {
 		return false
 	}
@@ -79,6 +84,7 @@ func (c *cache) serveChange(q *request) bool {
 			return false
 		}
 	}
+
 	c.set.LogAnswers = c.s.host.Directory().Format() >= message.DedupFormat
 	var step live.Step
 	if repeated {
@@ -86,6 +92,7 @@ func (c *cache) serveChange(q *request) bool {
 	} else {
 		step = c.set.Plan(q.m, q.items, q.changed, c.loggedVersion)
 	}
+
 	switch {
 	case !c.hasSpace(step.Space): // DOCUMENTS3
 		return false
@@ -99,9 +106,11 @@ func (c *cache) serveChange(q *request) bool {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}
-	if row := c.set.Accept(&step); row != nil {
+
+	row := c.set.Accept(&step)
+	if row != nil {
 		c.feed.recordLive(row)
-		if c.set.Left() < versionBatch/4 {
+		if c.set.Left() < versionBatch/4 { // reserve more versions before they run out
 			c.startWriteBack()
 		}
 	}
@@ -113,6 +122,7 @@ func (c *cache) serveChange(q *request) bool {
 	return true
 }
 
+// respond sends a as the reply to q, once the cache is unlocked.
 func (c *cache) respond(q *request, a *message.Message) {
 	a.Term = c.term
 	c.afterUnlock(func() { q.reply(a) })
@@ -128,20 +138,25 @@ func (c *cache) serveGet(q *request) bool {
 		version, value, _ := c.set.Get(q.m.Data)
 		got := message.GetReply{Newest: c.set.Clock()}
 		if version != 0 {
-			got, a.Data = message.GetReply{Version: version, Type: 1, Size: uint64(len(value))}, value
+			got = message.GetReply{Version: version, Type: 1, Size: uint64(len(value))}
+			a.Data = value
 		}
 		message.Set(a, got)
 	} else {
 		service.View(c.r, func(x *company.Company) { a = x.Read(q.m) })
 	}
+
 	if !c.r.HoldsLease() {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}
-	// A mover reads the company's generation from the index of the placement record. Versions may come from another company's.
+
+	// A move of slots reads the company's generation from the index in the reply for the placement record. The cache's clock
+	// must not replace that index, because versions may derive from another company's.
 	if !slots.IsRecord(q.m.Data) {
 		got := a.GetReply()
-		a.Index, got.Live = c.set.Clock(), true
+		a.Index = c.set.Clock()
+		got.Live = true
 		message.Set(a, got)
 	}
 	c.respond(q, a)
@@ -169,22 +184,29 @@ func (c *cache) serveRefresh(q *request) bool {
 	var examined uint64
 	limit := int(min(q.m.Size, message.MaxData))
 	for i := range q.items {
-		x, row := &q.items[i], message.RefreshRow{Item: uint64(i)}
-		if row.Alone = c.misrouted(q.items[i:i+1]) || !c.load(x.Key); !row.Alone {
+		x := &q.items[i]
+		row := message.RefreshRow{Item: uint64(i)}
+		// If the cache cannot serve a document, the caller must ask for it in a request of its own.
+		row.Alone = c.misrouted(q.items[i:i+1]) || !c.load(x.Key)
+		if !row.Alone {
 			row.Version, row.Value, _ = c.set.Get(x.Key)
 		}
-		if limit == 0 {
+		if limit == 0 { // the caller wants no values
 			row.Value = nil
 		}
+
 		if row.Alone || row.Version != x.Value {
-			with := message.AppendRefreshRow(a.Data, &row)
-			if i > 0 && (len(with) > message.MaxData || limit > 0 && len(with) > limit) {
+			extended := message.AppendRefreshRow(a.Data, &row)
+			overLimit := limit > 0 && len(extended) > limit
+			tooLong := overLimit || len(extended) > message.MaxData
+			if i > 0 && tooLong { // the first item always fits, so that the caller makes progress
 				break
 			}
-			a.Data = with
+			a.Data = extended
 		}
 		examined++
 	}
+
 	if !c.r.HoldsLease() {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true

@@ -66,11 +66,19 @@ type Config struct {
 
 // New returns the document service of a node.
 func New(host service.Host, cfg Config) *Service {
-	feeds := newFeedTable(feedLimits{cfg.Thresholds.FeedBytes, cfg.Thresholds.FeedValueBytes})
-	return &Service{host: host, cfg: cfg, feeds: feeds, mirrors: &mirrorManager{host: host, cfg: cfg, feeds: feeds, tasks: map[mirrorKey]*mirrorTask{}},
+	feeds := newFeedTable(feedLimits{bytes: cfg.Thresholds.FeedBytes, valueBytes: cfg.Thresholds.FeedValueBytes})
+	return &Service{
+		host:        host,
+		cfg:         cfg,
+		feeds:       feeds,
+		mirrors:     &mirrorManager{host: host, cfg: cfg, feeds: feeds, tasks: map[mirrorKey]*mirrorTask{}},
 		memoryLimit: cmp.Or(int64(cfg.Thresholds.LiveBytes), maxCachedBytes),
-		wake:        make(chan struct{}, 1), caches: map[message.CompanyID]*cache{}, inFlight: map[changeGroup]int{},
-		demand: map[message.CompanyID]uint64{}, stopped: map[message.NodeID]uint64{}}
+		wake:        make(chan struct{}, 1),
+		caches:      map[message.CompanyID]*cache{},
+		inFlight:    map[changeGroup]int{},
+		demand:      map[message.CompanyID]uint64{},
+		stopped:     map[message.NodeID]uint64{},
+	}
 }
 
 // Service returns the handlers and callbacks that the node must call. The node also passes reads of keys to ServeRead, and
@@ -117,6 +125,7 @@ func (s *Service) run() {
 		case <-s.wake:
 		case <-timer.C:
 		}
+
 		next := time.Minute
 		for _, c := range s.allCaches() {
 			next = min(next, c.tick())

@@ -16,7 +16,7 @@ import (
 // ones are in the log. Requests are queued until the caller calls release, which it must do after an error, too.
 func (s *Service) Hold(ctx context.Context, id message.CompanyID) (release func(), err error) {
 	s.holds[id].Add(1)
-	return func() {
+	release = func() {
 		c := s.cacheOf(id)
 		if c != nil {
 			// Raft may still be transferring. It drops proposals meanwhile, so a closed cache cannot open until the outcome is certain.
@@ -26,13 +26,16 @@ func (s *Service) Hold(ctx context.Context, id message.CompanyID) (release func(
 			c.invalidate()
 			c.unlock()
 		}
+
 		s.holds[id].Add(-1)
-		if c = s.cacheOf(id); c != nil { // a request may have created it just now
+		c = s.cacheOf(id) // a request may have created it just now
+		if c != nil {
 			c.mu.Lock()
 			defer c.unlock()
 			c.retryQueued()
 		}
-	}, s.flush(ctx, id)
+	}
+	return release, s.flush(ctx, id)
 }
 
 // flush waits until the documents of a company that are dirty now are in the log.
@@ -68,21 +71,27 @@ func (s *Service) Shutdown(ctx context.Context) {
 	ctx, cancel := wait.Within(ctx, shutdownTimeout)
 	defer cancel()
 	_ = wait.Each(s.allCaches(), func(c *cache) error { return s.flush(ctx, c.r.ID) }) // the node stops in any case
+
 	tables := s.liveIDs()
 	if tables == nil {
 		return
 	}
+
+	// A leader answers a SCAN of any live namespace only after its write-back, so a SCAN serves to wait for that.
 	item := message.Item{Kind: message.CheckKeys, Size: 1, Data: make([]byte, sha256.Size)}
-	for id := range tables { // any namespace will do: a leader answers a SCAN only after its write-back
-		item.Key, item.Last = []byte(id), append([]byte(id), 0)
+	for id := range tables {
+		item.Key = []byte(id)
+		item.Last = append([]byte(id), 0)
 	}
-	alone := time.Now().Add(peerShutdownGrace)
+
+	graceEnd := time.Now().Add(peerShutdownGrace)
 	var wg sync.WaitGroup
-	grace, cancelGrace := context.WithDeadline(ctx, alone)
+	grace, cancelGrace := context.WithDeadline(ctx, graceEnd)
 	defer cancelGrace()
 	for _, n := range service.Peers(s.host.Directory(), s.host.ID(), 0) { // any of them may become a leader
 		wg.Go(func() { _, _ = s.peerShuttingDown(grace, n) })
 	}
+
 	for _, r := range s.host.Replicas() {
 		leader, _, known := r.Leader()
 		if !known || leader == s.host.ID() || r.ID == 0 {
@@ -90,15 +99,20 @@ func (s *Service) Shutdown(ctx context.Context) {
 		}
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				ends, err := s.peerShuttingDown(ctx, leader)
+				stopping, err := s.peerShuttingDown(ctx, leader)
 				if err != nil { // it has stopped, so its write-back is done
 					return
 				}
+
 				m := message.New(message.SCAN)
-				m.Company, m.Data = r.ID, message.AppendItem(nil, &item)
-				if _, err := s.host.Heap().ForNodes.Ask(ctx, leader, m); ends && err == nil || time.Now().After(alone) {
+				m.Company = r.ID
+				m.Data = message.AppendItem(nil, &item)
+				_, err = s.host.Heap().ForNodes.Ask(ctx, leader, m)
+				finished := stopping && err == nil
+				if finished || time.Now().After(graceEnd) {
 					return
 				}
+
 				select {
 				case <-time.After(retryInterval):
 				case <-ctx.Done():
@@ -126,6 +140,7 @@ func (s *Service) NoteShutdown(id message.NodeID, session uint64) {
 	}
 }
 
+// sessionOf returns the session that the directory records for a node: see Config.Session.
 func sessionOf(n *message.Node) uint64 { return n.Incarnation<<32 | n.Boot }
 
 // losingMajority reports whether a shutdown may leave a company without a majority. The leader's lease outlasts the majority, so
@@ -138,10 +153,12 @@ func (s *Service) losingMajority(id message.CompanyID) bool {
 	if c == nil || len(s.stopped) == 0 {
 		return false
 	}
+
 	var stopped, down, voting int
 	for _, o := range c.Owners {
-		switch session, ok := s.stopped[o.Node]; {
-		case ok && session >= sessionOf(d.Node(o.Node)):
+		session, announced := s.stopped[o.Node]
+		switch {
+		case announced && session >= sessionOf(d.Node(o.Node)):
 			stopped++
 		case s.cfg.Down(o.Node):
 			down++

@@ -25,6 +25,7 @@ func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Re
 		s.cfg.Lessor.Do(r, m, reply)
 		return
 	}
+
 	s.mu.Lock()
 	s.demand[r.ID] += space
 	c := s.caches[r.ID]
@@ -37,6 +38,7 @@ func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Re
 			reply(a)
 		})
 	}
+
 	if c == nil {
 		send()
 		return

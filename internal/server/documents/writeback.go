@@ -32,10 +32,14 @@ func (c *cache) startWriteBack() {
 	if c.writing || c.term == 0 {
 		return
 	}
+
 	m := message.New(message.PAGEOUT)
-	m.Company, m.Term, m.Source = c.r.ID, c.term, c.s.host.ID()
+	m.Company = c.r.ID
+	m.Term = c.term
+	m.Source = c.s.host.ID()
+
 	var q message.PageOutRequest
-	var renew []string
+	var renew []string // the namespaces whose documents need versions of this term
 	if !c.ready() && c.bypassing == 0 {
 		q.Reserve = versionBatch
 		for id := range c.s.liveIDs() {
@@ -43,54 +47,62 @@ func (c *cache) startWriteBack() {
 				renew = append(renew, id)
 			}
 		}
-		if c.s.hasEarlierChange(c.r.ID, renew) {
-			q.Reserve, renew, c.retryAt = 0, nil, time.Now().Add(retryInterval)
+		if c.s.hasEarlierChange(c.r.ID, renew) { // the cache must not open before that change is applied (DOCUMENTS1)
+			q.Reserve = 0
+			renew = nil
+			c.retryAt = time.Now().Add(retryInterval)
 			c.s.kick()
 		}
 	}
 	if c.open && c.set.Left() < versionBatch/4 {
 		q.Reserve = versionBatch
 	}
+
 	var sent int
 	m.Data, sent = c.set.NextWriteBack(cmp.Or(c.s.cfg.Thresholds.WriteBackBytes, maxWriteBackBytes))
 	if sent == 0 && q.Reserve == 0 {
 		return
 	}
-	if q.Written = c.set.Written(); (!c.open || len(renew) > 0) && q.Written == c.set.Clock() { // nothing is acknowledged until the reply
+	q.Written = c.set.Written()
+	opening := !c.open || len(renew) > 0
+	if opening && q.Written == c.set.Clock() { // everything is written, and nothing is acknowledged until the reply
 		q.Written = math.MaxUint64
 	}
 	message.Set(m, q)
 	for _, id := range renew {
 		m.Data = message.AppendFeedRow(m.Data, &message.FeedRow{Key: []byte(id)})
 	}
+
 	c.writing = true
-	resets, passes := c.resets, c.bypasses
+	resets, bypasses := c.resets, c.bypasses
 	c.afterUnlock(func() {
 		c.r.Do(m, func(a *message.Message) {
 			c.mu.Lock()
 			defer c.unlock()
 			c.writing = false
 			if c.resets == resets {
-				c.finishWriteBack(m, a, renew, c.bypasses == passes)
+				c.finishWriteBack(m, a, renew, c.bypasses == bypasses)
 			}
 		})
 	})
 }
 
-// finishWriteBack handles the reply a to the PAGEOUT m. still is true if no change bypassed the cache meanwhile.
-func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still bool) {
+// finishWriteBack handles the reply a to the PAGEOUT m. undisturbed is true if no change bypassed the cache meanwhile.
+func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undisturbed bool) {
 	if a.Status != message.Done { // for example, held for a snapshot; the next PAGEOUT carries the same documents
 		c.set.Failed()
 		c.retryAt = time.Now().Add(retryInterval)
 		c.s.kick()
 		return
 	}
+
 	rows := c.set.Sent() + len(renewed)
 	lost, again := c.set.WriteBackDone(a.Data)
 	if m.PageOutRequest().Reserve > 0 {
 		reserved := a.PageOutReply()
 		c.set.Open(reserved.After, reserved.Last)
 	}
+
 	for _, id := range renewed {
 		if c.renewed == nil {
 			c.renewed = map[string]bool{}
@@ -100,34 +112,47 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still b
 	if len(renewed) > 0 {
 		c.renewals = append(c.renewals, a.Data[rows:]...)
 	}
-	if !still && len(c.renewals) > 0 {
+	if !undisturbed && len(c.renewals) > 0 {
 		c.renewals = withoutVersions(c.renewals)
 	}
-	if still && m.PageOutRequest().Reserve > 0 && (!c.open || len(renewed) > 0) {
+
+	opening := !c.open || len(renewed) > 0
+	if undisturbed && m.PageOutRequest().Reserve > 0 && opening {
 		c.open = true
 		c.feed.restart(c.set.Clock(), c.renewals)
-		c.renewals, c.renewalsUntil = nil, time.Now().Add(renewalRetention)
+		c.renewals = nil
+		c.renewalsUntil = time.Now().Add(renewalRetention)
 	}
 	for _, key := range lost { // it was changed in the log, so watchers must read it again
-		c.feed.recordLive(&message.FeedRow{Key: []byte(key), Index: c.set.Tick(), Version: c.set.Clock(), Before: 1})
+		c.feed.recordLive(&message.FeedRow{
+			Key:     []byte(key),
+			Index:   c.set.Tick(),
+			Version: c.set.Clock(),
+			Before:  1,
+		})
 	}
+
 	for i := range c.flushWaiters {
 		c.set.Extend(&c.flushWaiters[i].mark, again)
 	}
-	left := c.flushWaiters[:0]
-	for _, d := range c.flushWaiters {
-		if c.set.Passed(d.mark) {
-			c.afterUnlock(d.do)
+
+	// Release the waiters whose documents are now in the log.
+	waiting := c.flushWaiters[:0]
+	for _, w := range c.flushWaiters {
+		if c.set.Passed(w.mark) {
+			c.afterUnlock(w.do)
 		} else {
-			left = append(left, d)
+			waiting = append(waiting, w)
 		}
 	}
-	clear(c.flushWaiters[len(left):])
-	c.flushWaiters = left
+	clear(c.flushWaiters[len(waiting):])
+	c.flushWaiters = waiting
+
 	if len(c.flushWaiters) > 0 {
 		c.startWriteBack()
 	}
-	if c.flushAt = (time.Time{}); c.set.Dirty() {
+	c.flushAt = time.Time{}
+	if c.set.Dirty() {
 		c.flushAt = time.Now().Add(writeBackInterval)
 	}
 	if c.bypassing == 0 {

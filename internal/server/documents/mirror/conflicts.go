@@ -35,29 +35,41 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 		*copy.Loss
 	}{time.Now().UTC().Truncate(time.Second), l})
 	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
+
 	ns, id, _ := strings.Cut(name, "/")
 	name = ns + ConflictSuffix + "/" + id
 	ctx, cancel := wait.Within(ctx, txnTimeout)
 	defer cancel()
-	for _, rest := range [...]int{maxConflicts - 1, 0} { // if the document would be too large, drop all older records
+	// Keep the newest records. If the document would then be too large, try again without any older record.
+	for _, keep := range [...]int{maxConflicts - 1, 0} {
 		d, _, err := heap.Document(ctx, name)
-		if message.CodeOf(err) == message.Missing {
-			var all *message.Directory
+		if message.CodeOf(err) == message.Missing { // the namespace may be missing too
 			d = &client.Document{}
-			if all, err = heap.Directory(ctx); err == nil && all.Table(ns+ConflictSuffix) == nil {
+			var directory *message.Directory
+			directory, err = heap.Directory(ctx)
+			if err == nil && directory.Table(ns+ConflictSuffix) == nil {
 				_, err = heap.MakeNamespace(ctx, ns+ConflictSuffix, message.Pager{})
 			}
 		}
 		if err != nil {
 			return err
 		}
+
 		e := &client.DocumentEdit{}
-		for i := range max(len(d.Entries)-rest, 0) {
-			e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: d.Entries[i].ID}})
+		for i := range max(len(d.Entries)-keep, 0) {
+			oldest := client.DocumentEntry{ID: d.Entries[i].ID}
+			e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: oldest})
 		}
-		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry})
+		insert := client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry}
+		e.Changes = append(e.Changes, insert)
+
 		_, err = heap.EditDocument(ctx, name, e, client.AnyVersion)
-		if code := message.CodeOf(err); err == nil || rest == 0 || len(d.Entries) == 0 || code == message.TooOld || code.HTTPStatus() >= 500 {
+		code := message.CodeOf(err)
+		canShrink := keep > 0 && len(d.Entries) > 0
+		if err == nil || !canShrink {
+			return err
+		}
+		if code == message.TooOld || code.HTTPStatus() >= 500 { // the size was not the cause
 			return err
 		}
 	}

@@ -18,7 +18,8 @@ import (
 func ParseHost(address string) (message.PagerHost, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || port == "" || strings.ContainsAny(host, "/@*") {
-		return message.PagerHost{}, message.Errorf(message.InvalidArgument, "invalid host %s: expected HOST:PORT, such as hq.example:8000", message.Quote(address))
+		return message.PagerHost{}, message.Errorf(message.InvalidArgument,
+			"invalid host %s: expected HOST:PORT, such as hq.example:8000", message.Quote(address))
 	}
 	return message.PagerHost{Address: strings.ToLower(address)}, nil
 }
@@ -43,17 +44,20 @@ func tokensOf(nodes []*url.URL, hosts []message.PagerHost) (map[string]string, e
 		address := addressOf(u)
 		i := slices.IndexFunc(hosts, func(h message.PagerHost) bool { return h.Address == address })
 		if i < 0 {
-			return nil, message.Errorf(message.Forbidden, "%s is not an allowed pager host; start the cluster with --pager-hosts %s", address, address)
+			return nil, message.Errorf(message.Forbidden,
+				"%s is not an allowed pager host; start the cluster with --pager-hosts %s", address, address)
 		}
 		tokens[address] = hosts[i].Token
 	}
 	return tokens, nil
 }
 
+// addressOf returns a URL's HOST:PORT in lower case, as the allowlist has it.
 func addressOf(u *url.URL) string {
 	port := u.Port()
 	if port == "" {
-		if port = "80"; u.Scheme == "https" {
+		port = "80"
+		if u.Scheme == "https" {
 			port = "443"
 		}
 	}
@@ -89,9 +93,16 @@ func restrictedClient(tokens map[string]string, connect Dialer) *http.Client {
 			}
 			return dial(ctx, network, address)
 		},
-		TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: 15 * time.Second, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: 64 << 10, ForceAttemptHTTP2: true,
+		TLSHandshakeTimeout:    10 * time.Second,
+		ResponseHeaderTimeout:  15 * time.Second,
+		IdleConnTimeout:        time.Minute,
+		MaxResponseHeaderBytes: 64 << 10,
+		ForceAttemptHTTP2:      true,
 	}
-	return &http.Client{Transport: withTokens{t, tokens}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{
+		Transport:     withTokens{t, tokens},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
 // dial resolves a host name once, and connects to a resulting address that rejectLocalAddress allows.
@@ -104,13 +115,15 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" { // the operator allowed this address explicitly
 		return d.DialContext(ctx, network, address)
 	}
+
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return nil, err
 	}
 	var failed error
 	for _, ip := range all {
-		if failed = rejectLocalAddress(host, ip); failed != nil {
+		failed = rejectLocalAddress(host, ip)
+		if failed != nil {
 			continue
 		}
 		c, err := d.DialContext(ctx, network, net.JoinHostPort(ip.String(), port))
@@ -125,8 +138,11 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 // rejectLocalAddress guards against DNS rebinding. If an allowed name resolves to an address of this machine or its link, the
 // name has presumably been changed since it was allowed.
 func rejectLocalAddress(host string, ip netip.Addr) error {
-	if ip = ip.Unmap(); ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsMulticast() || ip.IsUnspecified() {
-		return message.Errorf(message.Forbidden, "%s resolves to %s, which is a loopback, link-local, multicast or unspecified address; if that is intended, use the IP address instead of the name", host, ip)
+	ip = ip.Unmap()
+	if ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsMulticast() || ip.IsUnspecified() {
+		return message.Errorf(message.Forbidden,
+			"%s resolves to %s, which is a loopback, link-local, multicast or unspecified address; if that is intended, use the IP address instead of the name",
+			host, ip)
 	}
 	return nil
 }

@@ -26,17 +26,20 @@ const txnTimeout = 10 * time.Second // for one transaction
 // note was written, and an offline.Copy. The copy omits the bodies of the entries that the document has.
 const noteVersion = 1
 
+// appendNote encodes the note for the document d and its copy x.
 func appendNote(d *client.Document, x *offline.Copy) []byte {
 	h := hashOf(d)
 	return x.Append(append([]byte{noteVersion, byte(len(h))}, h...))
 }
 
+// parseNote decodes a note. An empty one gives a new copy.
 func parseNote(id string, note []byte) (x *offline.Copy, hash string, err error) {
 	if len(note) == 0 {
 		return offline.New(id), "", nil
 	}
 	if len(note) < 2 || note[0] != noteVersion || len(note) < 2+int(note[1]) {
-		return nil, "", message.Errorf(message.Corrupt, "cannot read the mirror state of document %s; a newer dmalloc version may have written it", message.Quote(id))
+		return nil, "", message.Errorf(message.Corrupt,
+			"cannot read the mirror state of document %s; a newer dmalloc version may have written it", message.Quote(id))
 	}
 	n := 2 + int(note[1])
 	x, err = offline.ParseCopy(note[n:])
@@ -59,12 +62,14 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 	ctx, cancel := wait.Within(k.ctx, txnTimeout)
 	defer cancel()
 	err = k.heap.Mirror(ctx, name, func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
-		x, was, err := parseNote(name[strings.Index(name, "/")+1:], note)
+		id := name[strings.Index(name, "/")+1:]
+		x, storedHash, err := parseNote(id, note)
 		if err != nil {
 			return nil, nil, false, err
 		}
-		next := d
-		after, next = step(x, was, d, s, time.Now().UnixMilli())
+
+		var next *client.Document
+		after, next = step(x, storedHash, d, s, time.Now().UnixMilli())
 		if len(note) == 0 && next == nil && after.Unsent() == 0 { // a watch on a document that does not exist stores nothing
 			return nil, nil, false, nil
 		}
@@ -74,28 +79,35 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 }
 
 // step applies the users' edits and then s to the copy x, whose document d is stored separately. It returns the new copy and
-// the new document. was is the hash that the document had when x was stored.
-func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now int64) (after *offline.Copy, next *client.Document) {
-	beside := func(d *client.Document) *client.Document {
+// the new document. storedHash is the hash that the document had when x was stored.
+func step(
+	x *offline.Copy, storedHash string, d *client.Document, s *offline.Step, now int64,
+) (after *offline.Copy, next *client.Document) {
+	orEmpty := func(d *client.Document) *client.Document {
 		if d == nil {
 			return document.New(x.Document.ID)
 		}
 		return d
 	}
-	x = x.Fill(beside(d))
-	if hashOf(d) != was || d != nil && !sameLinks(x.Shown(), d) {
+
+	x = x.Fill(orEmpty(d))
+	edited := hashOf(d) != storedHash || (d != nil && !sameLinks(x.Shown(), d))
+	if edited {
 		x = x.Do(localEdit(x, d, now))
 	}
 	x = x.Do(s)
-	switch next = x.Shown(); {
+
+	next = x.Shown()
+	switch {
 	case !x.There():
 		next = nil
 	case !x.Whole(): // an entry has reappeared whose body is no longer here, so refetch the whole document
-		x, next = x.Do(&offline.Step{Kind: offline.Reset}), d
-	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d):
+		x = x.Do(&offline.Step{Kind: offline.Reset})
+		next = d
+	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d): // nothing has changed
 		next = d
 	}
-	return x.Strip(beside(next)), next
+	return x.Strip(orEmpty(next)), next
 }
 
 // sameLinks compares the links in _head and _next, which the hash does not tell apart.
@@ -106,7 +118,7 @@ func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 	switch {
 	case d == nil:
 		return &offline.Step{Kind: offline.Dropped}
-	case x.Gone || !x.There() && d.Keyed: // editing a document that was removed remotely restores it
+	case x.Gone, !x.There() && d.Keyed: // editing a document that was removed remotely restores it
 		return &offline.Step{Kind: offline.Put, Document: d, When: now}
 	}
 	return &offline.Step{Kind: offline.Edited, Changes: offline.Changes(x.Shown(), d), When: now}

@@ -25,7 +25,7 @@ const (
 	linkAttempts      = 5    // for a read request or its reply
 )
 
-// transmit simulates sending one message in one direction.
+// transmit simulates sending one message in one direction. It fails if the message is lost in each of the tries.
 func (l *lossyLink) transmit(ctx context.Context, tries int) error {
 	for range tries {
 		if err := sleep(ctx, l.delay); err != nil {
@@ -62,7 +62,11 @@ func (l *lossyLink) Directory(ctx context.Context) (*message.Directory, error) {
 	return send(ctx, l, linkAttempts, func() (*message.Directory, error) { return l.upstream.Directory(ctx) })
 }
 
-func (l *lossyLink) Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error) {
+func (l *lossyLink) Documents(
+	ctx context.Context,
+	ns, from string,
+	limit int,
+) (rows []client.DocumentRow, next string, err error) {
 	rows, err = send(ctx, l, linkAttempts, func() (rows []client.DocumentRow, err error) {
 		rows, next, err = l.upstream.Documents(ctx, ns, from, limit)
 		return rows, err
@@ -70,23 +74,41 @@ func (l *lossyLink) Documents(ctx context.Context, ns, from string, limit int) (
 	return rows, next, err
 }
 
-func (l *lossyLink) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
-	return send(ctx, l, 1, func() (client.Edited, error) { return l.upstream.EditDocument(ctx, name, e, ifVersion) })
+func (l *lossyLink) EditDocument(
+	ctx context.Context,
+	name string,
+	e *client.DocumentEdit,
+	ifVersion uint64,
+) (client.Edited, error) {
+	return send(ctx, l, 1, func() (client.Edited, error) {
+		return l.upstream.EditDocument(ctx, name, e, ifVersion)
+	})
 }
 
-func (l *lossyLink) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
-	return send(ctx, l, 1, func() (client.Edited, error) { return l.upstream.PutDocument(ctx, name, d, ifVersion) })
+func (l *lossyLink) PutDocument(
+	ctx context.Context,
+	name string,
+	d *client.Document,
+	ifVersion uint64,
+) (client.Edited, error) {
+	return send(ctx, l, 1, func() (client.Edited, error) {
+		return l.upstream.PutDocument(ctx, name, d, ifVersion)
+	})
 }
 
 func (l *lossyLink) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
-	_, err := send(ctx, l, 1, func() (struct{}, error) { return struct{}{}, l.upstream.DropDocument(ctx, name, ifVersion) })
+	_, err := send(ctx, l, 1, func() (struct{}, error) {
+		return struct{}{}, l.upstream.DropDocument(ctx, name, ifVersion)
+	})
 	return err
 }
 
+// WatchDocuments passes each event to f after the link's delay. Events stay in order, and their delays overlap.
 func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
 	if err := l.transmit(ctx, linkAttempts); err != nil {
 		return err
 	}
+
 	type sent struct {
 		client.DocumentEvent
 		arrives time.Time
@@ -107,6 +129,7 @@ func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f fu
 			}
 		}
 	}()
+
 	err := l.upstream.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
 		select {
 		case inFlight <- sent{e, time.Now().Add(l.delay)}:

@@ -39,13 +39,14 @@ const (
 
 // Run mirrors a company's documents of a namespace until ctx ends. It restarts after errors, with exponential backoff.
 func Run(ctx context.Context, cfg Config) {
-	for wait := minRestartDelay; ctx.Err() == nil; wait = min(2*wait, maxRestartDelay) {
+	for delay := minRestartDelay; ctx.Err() == nil; delay = min(2*delay, maxRestartDelay) {
 		err := run(ctx, &cfg)
 		if ctx.Err() != nil {
 			return
 		}
 		cfg.Log.Warn("cannot mirror a namespace", "namespace", cfg.Table.Name, "company", cfg.Company, "error", err)
-		t := time.NewTimer(wait)
+
+		t := time.NewTimer(delay)
 		select {
 		case <-t.C:
 		case <-ctx.Done():
@@ -54,6 +55,7 @@ func Run(ctx context.Context, cfg Config) {
 	}
 }
 
+// run mirrors until the first error. The copy talks to the remote side, and this loop tells it about local changes.
 func run(ctx context.Context, cfg *Config) error {
 	up, err := newUpstream(cfg)
 	if err != nil {
@@ -61,7 +63,8 @@ func run(ctx context.Context, cfg *Config) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var c *copy.Copy
+
+	var c *copy.Copy // opened in the first iteration, in which all is true
 	var tasks sync.WaitGroup
 	for {
 		keys, all, err := cfg.Changed(ctx)
@@ -74,21 +77,25 @@ func run(ctx context.Context, cfg *Config) error {
 				names = append(names, name)
 			}
 		}
+
 		if all {
-			has, err := loadState(ctx, cfg)
+			state, err := loadState(ctx, cfg)
 			if err != nil {
 				return err
 			}
-			names = slices.AppendSeq(names, maps.Keys(has.Documents))
+			names = slices.AppendSeq(names, maps.Keys(state.Documents))
 			if c == nil {
 				k := &keeper{ctx: ctx, heap: cfg.Heap.ForNodes, ns: cfg.Table.Name, company: cfg.Company}
-				c = copy.OpenIn(ctx, k, has, up, copy.Options{Event: func(e copy.Event) { logEvent(ctx, cfg, &e) }})
+				options := copy.Options{Event: func(e copy.Event) { logEvent(ctx, cfg, &e) }}
+				c = copy.OpenIn(ctx, k, state, up, options)
+				// On return: cancel seek, wait for it, and only then close the copy.
 				defer c.Close()
 				defer tasks.Wait()
 				defer cancel()
 				tasks.Go(func() { seek(ctx, cfg, c) })
 			}
 		}
+
 		if err := scanLocalEdits(c, names); err != nil {
 			return err
 		}
@@ -96,20 +103,27 @@ func run(ctx context.Context, cfg *Config) error {
 }
 
 // loadState reads the notes that earlier leaders have stored.
-func loadState(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
+func loadState(ctx context.Context, cfg *Config) (state copy.Kept, err error) {
 	ns := cfg.Table.Name
 	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
 	if err != nil {
-		return has, err
+		return state, err
 	}
-	has = copy.Kept{Documents: map[string]*offline.Copy{}, Spaces: map[string]bool{ns: true}, Cluster: string(notes[""])}
+
+	// The note with the empty ID names the remote cluster: see keeper.Belong.
+	state = copy.Kept{
+		Documents: map[string]*offline.Copy{},
+		Spaces:    map[string]bool{ns: true},
+		Cluster:   string(notes[""]),
+	}
 	delete(notes, "")
 	for id, note := range notes {
-		if has.Documents[ns+"/"+id], _, err = parseNote(id, note); err != nil {
-			return has, err
+		state.Documents[ns+"/"+id], _, err = parseNote(id, note)
+		if err != nil {
+			return state, err
 		}
 	}
-	return has, nil
+	return state, nil
 }
 
 // scanLocalEdits makes c check the named documents for edits by local users.
@@ -131,11 +145,13 @@ func scanLocalEdits(c *copy.Copy, names []string) error {
 			}
 		})
 	}
+
 	for _, name := range names {
 		next <- name
 	}
 	close(next)
 	all.Wait()
+
 	select {
 	case err := <-fails:
 		return err
@@ -155,9 +171,15 @@ func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
 	case copy.Refused:
 		log.Warn("the remote namespace rejected edits", "document", e.Name, "error", e.Err)
 	case copy.Lost:
-		log.Warn("edits of a document conflicted with remote edits", "document", e.Name, "met", len(e.Loss.Met), "dropped", len(e.Loss.Dropped), "gone", e.Loss.Gone != nil, "stays", e.Loss.Stays != nil)
+		log.Warn("edits of a document conflicted with remote edits",
+			"document", e.Name,
+			"met", len(e.Loss.Met),
+			"dropped", len(e.Loss.Dropped),
+			"gone", e.Loss.Gone != nil,
+			"stays", e.Loss.Stays != nil)
 		if err := recordConflict(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
-			log.Warn("cannot save the record of conflicting edits", "document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
+			log.Warn("cannot save the record of conflicting edits",
+				"document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
 		}
 	}
 }
@@ -173,8 +195,10 @@ func newUpstream(cfg *Config) (*upstream, error) {
 	local := cfg.Table.Name
 	if cfg.Table.Pager.Kind == "sim" {
 		far, delay, loss, err := client.ParseSimulated(local, cfg.Table.Pager.Options)
-		return &upstream{&lossyLink{cfg.Heap, delay, loss}, cfg, local + "/", far + "/"}, err
+		link := &lossyLink{upstream: cfg.Heap, delay: delay, loss: loss}
+		return &upstream{Upstream: link, cfg: cfg, local: local + "/", remote: far + "/"}, err
 	}
+
 	r, nodes, err := client.ParseRemote(cfg.Table.Pager.Options)
 	if err != nil {
 		return nil, err
@@ -183,18 +207,24 @@ func newUpstream(cfg *Config) (*upstream, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	urls := make([]string, len(nodes))
 	for i, u := range nodes {
 		urls[i] = u.Scheme + "://" + u.Host
 	}
 	w := copy.HTTP(urls, "")
 	w.Client = restrictedClient(tokens, cfg.Dial)
-	return &upstream{w, cfg, local + "/", cmp.Or(r.Namespace, local) + "/"}, nil
+	return &upstream{Upstream: w, cfg: cfg, local: local + "/", remote: cmp.Or(r.Namespace, local) + "/"}, nil
 }
 
+// name returns the remote name of a local document.
 func (u *upstream) name(local string) string { return u.remote + strings.TrimPrefix(local, u.local) }
 
-func (u *upstream) Documents(ctx context.Context, _, from string, limit int) (rows []client.DocumentRow, next string, err error) {
+func (u *upstream) Documents(
+	ctx context.Context,
+	_, from string,
+	limit int,
+) (rows []client.DocumentRow, next string, err error) {
 	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.remote, "/"), from, limit)
 	for _, r := range all {
 		c, err := u.cfg.Heap.MirrorPlace(ctx, u.local+r.ID)
@@ -208,11 +238,21 @@ func (u *upstream) Documents(ctx context.Context, _, from string, limit int) (ro
 	return rows, next, err
 }
 
-func (u *upstream) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
+func (u *upstream) EditDocument(
+	ctx context.Context,
+	name string,
+	e *client.DocumentEdit,
+	ifVersion uint64,
+) (client.Edited, error) {
 	return u.Upstream.EditDocument(ctx, u.name(name), e, ifVersion)
 }
 
-func (u *upstream) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
+func (u *upstream) PutDocument(
+	ctx context.Context,
+	name string,
+	d *client.Document,
+	ifVersion uint64,
+) (client.Edited, error) {
 	return u.Upstream.PutDocument(ctx, u.name(name), d, ifVersion)
 }
 

@@ -15,7 +15,8 @@ func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 	for {
 		select {
 		case keys := <-cfg.Sought:
-			known, more := map[string]bool{"": true}, []string(nil)
+			known := map[string]bool{"": true} // MirrorName returns "" for a key that names no document
+			var more []string
 			for _, name := range c.Names() {
 				known[name] = true
 			}
@@ -30,6 +31,7 @@ func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 		case <-ctx.Done():
 			return
 		}
+
 		for len(sought) > maxSought {
 			if _, err := c.Document(sought[0]); err != nil {
 				_ = c.Forget(sought[0]) // fails if the document has unsent edits, and then it must stay

@@ -46,7 +46,7 @@ type cachedDocument interface {
 	Abandon(ctx context.Context) (rev uint64, applied bool, err error)
 }
 
-// broker has the namespaces that are in use during one period of leadership.
+// broker holds the state of the namespaces that are in use during one period of leadership.
 type broker struct {
 	cluster cluster
 	ctx     context.Context
@@ -59,11 +59,13 @@ type broker struct {
 
 func newBroker(ctx context.Context, c cluster) *broker {
 	b := &broker{cluster: c, namespaces: map[string]*namespace{}}
-	b.graph.byHandle, b.graph.parents = map[string]*call{}, map[*call]bool{}
+	b.graph.byHandle = map[string]*call{}
+	b.graph.parents = map[*call]bool{}
 	b.ctx, b.stop = context.WithCancel(ctx)
 	return b
 }
 
+// steps maps each step of a PAGER request to its handler.
 var steps = map[uint64]func(*namespace, *paging.Request) (paging.Reply, error){
 	message.PagerRead:   (*namespace).submitRead,
 	message.PagerWatch:  (*namespace).updateSession,
@@ -91,14 +93,17 @@ func (b *broker) serve(step uint64, data []byte) *paging.Reply {
 	return &r
 }
 
+// parseRequest decodes a request, and validates the number and the names of its documents.
 func parseRequest(step uint64, data []byte) (*paging.Request, error) {
 	q := new(paging.Request)
 	if err := paging.Decode(data, q); err != nil {
 		return nil, err
 	}
 	if q.IDs() > paging.MaxIDs {
-		return nil, message.Errorf(message.InvalidArgument, "the request lists %d documents, but the limit is %d; send the others in the next request", q.IDs(), paging.MaxIDs)
+		return nil, message.Errorf(message.InvalidArgument,
+			"the request lists %d documents, but the limit is %d; send the others in the next request", q.IDs(), paging.MaxIDs)
 	}
+
 	ids := slices.Clip(q.Add)
 	if step == message.PagerRead || step == message.PagerWrite {
 		ids = append(ids, q.Document)
@@ -120,6 +125,7 @@ func (b *broker) namespace(name string) (*namespace, error) {
 			return nil, err
 		}
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t := b.cluster.Table(name)
@@ -129,6 +135,7 @@ func (b *broker) namespace(name string) (*namespace, error) {
 	if t == nil || !t.Pager.IsCustom() {
 		return nil, paging.NotCustom(name)
 	}
+
 	n := newNamespace(b.ctx, b.cluster, &b.graph, t)
 	b.namespaces[name] = n
 	b.cluster.Go(func() { b.monitor(n) })
@@ -145,6 +152,7 @@ func (b *broker) monitor(n *namespace) {
 			n.tick()
 		}
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.namespaces[n.name] == n {

@@ -19,34 +19,36 @@ const (
 	answersKept = 4096
 )
 
-// call is a call that waits for its answer.
+// call is a request to the pager that waits for its answer.
 type call struct {
 	paging.Call
 	seq       uint64
 	deadline  time.Time
-	delivered bool
+	delivered bool // a poll has passed it to the pager
 	done      chan struct{}
-	next      []byte // what the answer makes of the document
+	next      []byte // the document's content according to the answer
 	err       error
 
-	task   *docState
-	awaits []*job // for which its handler has asked
-	lent   bool   // a task runs on its place
-	fault  error  // the nestingError that its handler has received, if any
+	task   *docState // the document whose task made the call
+	awaits []*job    // the nested jobs that its handler has requested
+	lent   bool      // it has lent its slot to another task: see nesting.go
+	fault  error     // the nestingError that its handler has received, if any
 }
 
+// callTable holds the open calls of a namespace.
 type callTable struct {
-	calls    []*call // by ascending seq
-	seq      uint64
+	calls    []*call             // by ascending seq
+	seq      uint64              // of the latest call
 	posted   chan struct{}       // closed and replaced with each new call
 	answered [answersKept]uint64 // the seqs of answered calls, modulo its length
 }
 
 func (n *namespace) describe() string { return paging.Describe(n.name, n.pager.holder) }
 
-// position formats a seq as a cursor or a handle, and seqOf parses one of this broker's.
+// position formats a seq as a cursor or a handle.
 func (n *namespace) position(seq uint64) string { return n.epoch + "-" + strconv.FormatUint(seq, 10) }
 
+// seqOf parses a result of position. It rejects those of other brokers.
 func (n *namespace) seqOf(position string) (seq uint64, ok bool) {
 	number, ok := strings.CutPrefix(position, n.epoch+"-")
 	seq, err := strconv.ParseUint(number, 10, 64)
@@ -67,23 +69,36 @@ func (n *namespace) call(x paging.Call) ([]byte, error) {
 	if n.pager.away {
 		return nil, n.notRunning(c)
 	}
+
 	n.seq++
-	c.seq, c.Handle = n.seq, n.position(n.seq)
+	c.seq = n.seq
+	c.Handle = n.position(n.seq)
 	c.task = n.documents[c.Document]
-	n.calls, n.graph.byHandle[c.Handle], c.task.call = append(n.calls, c), c, c
+	n.calls = append(n.calls, c)
+	n.graph.byHandle[c.Handle] = c
+	c.task.call = c
+
+	// Wake the pager's polls, and wait for the answer.
 	close(n.posted)
 	n.posted = make(chan struct{})
-	if n.await(c.done, paging.CallTimeout); slices.Contains(n.calls, c) {
-		n.finish(c, nil, message.Errorf(message.Timeout, "%s: %s did not answer within %v; %s; check that program, and try again", n.subject(c), n.describe(), paging.CallTimeout, c.outcome()))
+	n.await(c.done, paging.CallTimeout)
+	if slices.Contains(n.calls, c) {
+		n.finish(c, nil, message.Errorf(message.Timeout,
+			"%s: %s did not answer within %v; %s; check that program, and try again",
+			n.subject(c), n.describe(), paging.CallTimeout, c.outcome()))
 	}
 	return c.next, c.err
 }
 
+// finish ends an open call with a result, and wakes the task that made it.
 func (n *namespace) finish(c *call, next []byte, err error) {
 	n.calls = slices.DeleteFunc(n.calls, func(x *call) bool { return x == c })
 	delete(n.graph.byHandle, c.Handle)
 	delete(n.graph.parents, c)
-	c.next, c.err, c.task.call, c.awaits = next, err, nil, nil
+	c.next = next
+	c.err = err
+	c.task.call = nil
+	c.awaits = nil
 	close(c.done)
 }
 
@@ -99,10 +114,11 @@ func (n *namespace) notRunning(c *call) error {
 	if c.inDoubt() {
 		code = message.Unavailable
 	}
-	return message.Errorf(code, "%s: %s is not running; %s; start the program that serves the namespace", n.subject(c), n.describe(), c.outcome())
+	return message.Errorf(code, "%s: %s is not running; %s; start the program that serves the namespace",
+		n.subject(c), n.describe(), c.outcome())
 }
 
-// subject begins the error of a call.
+// subject returns the first words of a call's error message.
 func (n *namespace) subject(c *call) string {
 	name := message.Quote(n.name + "/" + c.Document)
 	if c.Kind.IsWrite() {
@@ -111,6 +127,7 @@ func (n *namespace) subject(c *call) string {
 	return "cannot access " + name + ", which is not cached"
 }
 
+// inDoubt reports whether the pager may have applied a write without answering.
 func (c *call) inDoubt() bool { return c.delivered && c.Kind.IsWrite() }
 
 // outcome says what is known after a call without an answer.
@@ -121,7 +138,7 @@ func (c *call) outcome() string {
 	return "nothing was changed"
 }
 
-// poll serves PagerPoll.
+// poll serves PagerPoll. It returns the calls after the pager's cursor, and waits for one if there is none.
 func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
 	if err := n.verify(q.Token); err != nil {
 		return paging.Reply{}, err
@@ -131,31 +148,41 @@ func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
 	if len(q.Add) > 0 {
 		n.adoptWatched(q.Add)
 	}
+
 	after, known := n.seqOf(q.Cursor)
 	r := paging.Reply{Reset: !known && q.Cursor != ""}
-	if !r.Reset && q.Wait > 0 && (len(n.calls) == 0 || n.calls[len(n.calls)-1].seq <= after) {
+	hasNewCalls := len(n.calls) > 0 && n.calls[len(n.calls)-1].seq > after
+	if !r.Reset && q.Wait > 0 && !hasNewCalls {
 		n.await(n.posted, min(q.Wait, paging.MaxHold))
 		var err error
-		if n.unlocked(func() { err = n.verify(q.Token) }); err != nil { // the instance may have stopped during the wait
+		n.unlocked(func() { err = n.verify(q.Token) }) // the pager may have lost its lock during the wait
+		if err != nil {
 			return r, err
 		}
 	}
+
 	size := 0
 	for _, c := range n.calls {
 		if c.seq <= after {
 			continue
 		}
 		x := c.Call
-		if size += callOverhead + len(x.Cached) + len(x.Proposed); size > maxBatch {
+		size += callOverhead + len(x.Cached) + len(x.Proposed)
+		if size > maxBatch {
 			if len(r.Calls) > 0 {
 				break
 			}
-			x.Cached, x.Partial = nil, true
+			// The call is too large even alone, so the pager fetches the cached document with PagerCached.
+			x.Cached = nil
+			x.Partial = true
 		}
-		x.Left, c.delivered, after = time.Until(c.deadline), true, c.seq
+		x.Left = time.Until(c.deadline)
+		c.delivered = true
+		after = c.seq
 		r.Calls = append(r.Calls, x)
 	}
-	r.Cursor, r.Options = n.position(after), n.options
+	r.Cursor = n.position(after)
+	r.Options = n.options
 	return r, nil
 }
 
@@ -169,13 +196,17 @@ func (n *namespace) open(handle string) (*call, error) {
 		return nil, nil
 	}
 	if i := slices.IndexFunc(n.calls, func(c *call) bool { return c.ID == handle }); i >= 0 {
-		return nil, message.Errorf(message.InvalidArgument, "cannot answer %s: that is the call's id; the call is still open; use its handle, %s", message.Quote(handle), n.calls[i].Handle)
+		return nil, message.Errorf(message.InvalidArgument,
+			"cannot answer %s: that is the call's id; the call is still open; use its handle, %s",
+			message.Quote(handle), n.calls[i].Handle)
 	}
 	return nil, ended(handle)
 }
 
 func ended(handle string) error {
-	return message.Errorf(message.TooOld, "the answer was not stored: call %s has timed out, or was lost in a failover; if you have already applied a write, push the document", message.Quote(handle))
+	return message.Errorf(message.TooOld,
+		"the answer was not stored: call %s has timed out, or was lost in a failover; if you have already applied a write, push the document",
+		message.Quote(handle))
 }
 
 // cachedOfCall serves PagerCached.
@@ -193,17 +224,22 @@ func (n *namespace) answer(q *paging.Request) (r paging.Reply, err error) {
 	if err := n.verify(q.Token); err != nil { // PAGERS3
 		return r, err
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	c, err := n.open(q.Handle)
 	if c == nil {
 		return r, err
 	}
+
 	var next []byte
-	if n.unlocked(func() { next, err = c.Call.Result(q.Verdict, q.Body) }); err != nil {
+	n.unlocked(func() { next, err = c.Call.Result(q.Verdict, q.Body) })
+	if err != nil {
 		return r, err
 	}
-	if c, err = n.open(q.Handle); c == nil {
+
+	c, err = n.open(q.Handle) // it may have ended while n.mu was released
+	if c == nil {
 		return r, err
 	}
 	n.answered[c.seq%answersKept] = c.seq

@@ -11,7 +11,7 @@
 //	PAGERS3  An answer counts only if its token held the lock after that version was read.
 //	PAGERS4  All attempts at a write, on any broker, change the document at most once.
 //	PAGERS5  An attempt that begins after a refusal gets the same refusal, and does not reach the pager.
-//	PAGERS6  A handler's own request never waits for a place that waiting calls hold, and is refused if it would close a cycle.
+//	PAGERS6  A handler's own request never waits for a slot that waiting calls occupy, and is refused if it would close a cycle.
 //
 // Goroutines: one for each request that is being held, one for each task, and one for each namespace in use. Nothing here runs
 // on the apply path of a log. docs/design/pagers.md describes the design.

@@ -16,7 +16,7 @@ const (
 	resultBytes    = 1 << 10
 )
 
-// jobKey identifies a job. All readers of a document share one, whose write is zero.
+// jobKey identifies a job. All readers of a document share one job, whose key has a zero write.
 type jobKey struct {
 	document string
 	write    message.ClientID
@@ -27,8 +27,8 @@ type job struct {
 	key      jobKey
 	document *docState       // nil once it is done
 	request  *paging.Request // likewise
-	nested   bool
-	asked    time.Time
+	nested   bool            // a handler of the pager has requested it
+	asked    time.Time       // when a client last asked for it
 	done     chan struct{}
 	reply    paging.Reply
 	err      error
@@ -44,6 +44,7 @@ func (j *job) decided() bool {
 	return j.isWrite() && (j.err == nil || message.CodeOf(j.err) == message.Rejected)
 }
 
+// jobTable holds the jobs of a namespace, and accounts for their size.
 type jobTable struct {
 	jobs            map[jobKey]*job
 	waiting, nested usage
@@ -55,11 +56,12 @@ type jobTable struct {
 // usage measures unfinished jobs.
 type usage struct{ jobs, bytes int }
 
+// plus returns u after adding a number of jobs, which may be negative, with the request q.
 func (u usage) plus(jobs int, q *paging.Request) usage {
 	return usage{u.jobs + jobs, u.bytes + jobs*len(q.Body)}
 }
 
-// within reports whether u is at most so many eighths of the limits.
+// within reports whether u is at most the given number of eighths of MaxJobs and MaxJobBytes.
 func (u usage) within(eighths int) bool {
 	return u.jobs <= MaxJobs/8*eighths && u.bytes <= MaxJobBytes/8*eighths
 }
@@ -70,8 +72,12 @@ func (t *jobTable) admits(q *paging.Request, nested bool) bool {
 	if nested {
 		return t.nested.plus(1, q).within(8)
 	}
+
 	total := t.waiting.plus(1, q)
-	return total.within(8) || total.within(10) && t.byAccount[q.Account].plus(1, q).within(1)
+	if total.within(8) {
+		return true
+	}
+	return total.within(10) && t.byAccount[q.Account].plus(1, q).within(1)
 }
 
 // count adds a job to the usage if by is 1, and removes it if by is -1.
@@ -81,7 +87,8 @@ func (t *jobTable) count(j *job, by int) {
 		t.nested = t.nested.plus(by, q)
 		return
 	}
-	t.waiting, t.byAccount[q.Account] = t.waiting.plus(by, q), t.byAccount[q.Account].plus(by, q)
+	t.waiting = t.waiting.plus(by, q)
+	t.byAccount[q.Account] = t.byAccount[q.Account].plus(by, q)
 	if t.byAccount[q.Account].jobs == 0 {
 		delete(t.byAccount, q.Account)
 	}
@@ -102,37 +109,48 @@ func (n *namespace) submitWrite(q *paging.Request) (paging.Reply, error) {
 func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	j, parent := n.jobs[key], n.graph.byHandle[q.Parent]
-	fresh := j == nil || j.request == nil && !q.Continue && !j.decided()
+
+	j := n.jobs[key]
+	parent := n.graph.byHandle[q.Parent]
+	// A finished job runs again, unless the client only comes for its result, or that result is final.
+	runAgain := j != nil && j.request == nil && !q.Continue && !j.decided()
+	fresh := j == nil || runAgain
+
 	if parent != nil {
 		defer func() {
 			if errors.As(err, new(nestingError)) {
 				parent.fault = err
 			}
 		}()
-		if fresh || j.pending() && !j.isWrite() { // a write that is already queued cannot be refused
+		if fresh || (j.pending() && !j.isWrite()) { // a write that is already queued cannot be refused
 			if err := parent.checkNesting(n.documents[key.document]); err != nil {
 				return paging.Reply{}, err
 			}
 		}
 	}
+
 	if fresh {
 		if !n.admits(q, parent != nil) {
-			return paging.Reply{}, message.Errorf(message.Busy, "%s is not keeping up: the limit of %d waiting requests or %s has been reached; nothing was changed; try again later",
+			return paging.Reply{}, message.Errorf(message.Busy,
+				"%s is not keeping up: the limit of %d waiting requests or %s has been reached; nothing was changed; try again later",
 				n.describe(), MaxJobs, message.SizeText(MaxJobBytes))
 		}
 		q.First = q.First && j == nil // its retry may have overtaken it
 		d := n.document(key.document)
 		j = &job{key: key, document: d, request: q, nested: parent != nil, done: make(chan struct{})}
-		n.jobs[key], d.jobs = j, append(d.jobs, j)
+		n.jobs[key] = j
+		d.jobs = append(d.jobs, j)
 		n.count(j, 1)
 	}
-	if j.asked = time.Now(); j.pending() {
+
+	j.asked = time.Now()
+	if j.pending() {
 		if parent != nil {
 			n.graph.addEdge(parent, j)
 		}
 		n.schedule(j.document)
 	}
+
 	n.await(j.done, paging.MaxHold)
 	switch {
 	case n.ctx.Err() != nil && (j.request != nil || j.err != nil):
@@ -155,7 +173,8 @@ func (n *namespace) replaced(j *job) error {
 // runJob is the task that runs a document's oldest job.
 func (n *namespace) runJob(d *docState) {
 	j := d.jobs[0]
-	d.jobs[0], d.jobs = nil, d.jobs[1:]
+	d.jobs[0] = nil
+	d.jobs = d.jobs[1:]
 	var reply paging.Reply
 	var err error
 	switch q := j.request; {
@@ -167,14 +186,21 @@ func (n *namespace) runJob(d *docState) {
 	default:
 		n.unlocked(func() { reply.Exists, err = n.load(d.id, paging.Read) })
 	}
+
 	n.count(j, -1)
-	j.document, j.request, j.reply, j.err = nil, nil, reply, err
+	j.document = nil
+	j.request = nil
+	j.reply = reply
+	j.err = err
 	close(j.done)
 
-	n.finished, n.finishedBytes = append(n.finished, j), n.finishedBytes+resultBytes+len(reply.Body)
+	// Keep the result for a client that has missed the reply, and evict the oldest results.
+	n.finished = append(n.finished, j)
+	n.finishedBytes += resultBytes + len(reply.Body)
 	for n.finishedBytes > maxResultBytes {
 		old := n.finished[0]
-		n.finished[0], n.finished = nil, n.finished[1:]
+		n.finished[0] = nil
+		n.finished = n.finished[1:]
 		n.finishedBytes -= resultBytes + len(old.reply.Body)
 		if n.jobs[old.key] == old {
 			delete(n.jobs, old.key)

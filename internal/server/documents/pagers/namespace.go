@@ -43,35 +43,51 @@ type namespace struct {
 
 // presence is what the broker knows about the pager's lock.
 type presence struct {
-	token  uint64 // the highest that it has seen
+	token  uint64 // the highest fencing token that the broker has seen
 	holder string
 	seen   time.Time // when the lock was last found held
 	away   bool      // it has been free for takeoverGrace, or was never found held
-	// generation grows when the watched documents have to be loaded again: with each instance, and with the options.
+	// generation grows when the watched documents must be loaded again, because the pager or its options have changed.
 	generation uint64
 }
 
 func (p *presence) serving() bool { return p.token != 0 && !p.away }
 
 func newNamespace(ctx context.Context, c cluster, g *waitGraph, t *message.Table) *namespace {
-	n := &namespace{cluster: c, graph: g, mu: &g.mu, name: t.Name, table: t.ID, epoch: fmt.Sprintf("%012x", rand.Uint64()>>16), used: time.Now(), options: string(t.Pager.Options)}
+	n := &namespace{
+		cluster: c,
+		graph:   g,
+		mu:      &g.mu,
+		name:    t.Name,
+		table:   t.ID,
+		epoch:   fmt.Sprintf("%012x", rand.Uint64()>>16),
+		used:    time.Now(),
+		options: string(t.Pager.Options),
+	}
 	n.ctx, n.cancel = context.WithCancel(ctx)
-	n.documents, n.retries = map[string]*docState{}, map[*docState]bool{}
+	n.documents = map[string]*docState{}
+	n.retries = map[*docState]bool{}
 	n.byAccount = map[string]usage{}
-	n.jobs, n.sessions, n.posted = map[jobKey]*job{}, map[uint64]*session{}, make(chan struct{})
+	n.jobs = map[jobKey]*job{}
+	n.sessions = map[uint64]*session{}
+	n.posted = make(chan struct{})
 	return n
 }
 
-// follow takes in the namespace's current definition, which may be nil. It ends the namespace and returns false if the state is
-// obsolete or, unless a request uses it, idle.
+// follow updates n from the namespace's current definition t, which may be nil. used says that a request is about to use n.
+// If n is obsolete or idle, follow ends it and returns false.
 func (n *namespace) follow(t *message.Table, used bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if used {
 		n.used = time.Now()
 	}
+
+	obsolete := t == nil || t.ID != n.table || !t.Pager.IsCustom()
 	switch {
-	case t == nil || t.ID != n.table || !t.Pager.IsCustom(), time.Since(n.used) > idleTimeout && !n.pager.serving():
+	case obsolete:
+		n.cancel()
+	case time.Since(n.used) > idleTimeout && !n.pager.serving():
 		n.cancel()
 	case string(t.Pager.Options) != n.options:
 		n.options = string(t.Pager.Options)
@@ -80,6 +96,7 @@ func (n *namespace) follow(t *message.Table, used bool) bool {
 	return n.ctx.Err() == nil
 }
 
+// tick expires sessions, retries failed notifications, and checks that the pager still holds its lock.
 func (n *namespace) tick() {
 	n.mu.Lock()
 	n.expireSessions()
@@ -92,6 +109,7 @@ func (n *namespace) tick() {
 	busy := len(n.documents) > 0
 	silent := n.pager.serving() && time.Since(n.pager.seen) > paging.MaxHold // it may have crashed
 	n.mu.Unlock()
+
 	if busy || silent {
 		_, _ = n.readLock() // the next tick tries again
 	}
@@ -106,11 +124,15 @@ func (n *namespace) readLock() (uint64, error) {
 	if err != nil {
 		return 0, n.interrupted(err)
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch p := &n.pager; {
-	case token > p.token:
-		p.token, p.holder, p.seen, p.away = token, holder, time.Now(), false
+	case token > p.token: // a new pager has the lock
+		p.token = token
+		p.holder = holder
+		p.seen = time.Now()
+		p.away = false
 		n.reloadAll()
 	case token != 0:
 		p.seen = time.Now()
@@ -153,6 +175,7 @@ func (n *namespace) findPager() (err error) {
 	return err
 }
 
+// reloadAll schedules a new Watch call for every watched document.
 func (n *namespace) reloadAll() {
 	n.pager.generation++
 	clear(n.retries)

@@ -13,7 +13,7 @@ import (
 // This file keeps handlers that wait for other documents from deadlocking (PAGERS6).
 //
 // A request that a handler makes is nested: it names the handler's call as its parent. If it had to wait for one of the MaxCalls
-// places, all of them could be held by such parents. So a call that waits lends its place to one task at a time, which can lend it on.
+// slots, all of them could be held by such parents. So a call that waits lends its slot to one task at a time, which can lend it on.
 // Every chain of waiting calls therefore ends in a call that makes progress, unless it is a cycle, which is refused.
 
 // waitGraph has the open calls of all namespaces, because a handler may use any of them. Its edges are call.awaits.
@@ -34,17 +34,22 @@ func (d *docState) name() string { return message.Quote(d.ns.name + "/" + d.id) 
 // checkNesting returns an error if the handler of a call must not wait for a document, which may be nil.
 func (c *call) checkNesting(d *docState) error {
 	var why string
-	if path := d.pathTo(c.task, map[*docState]bool{}); path != nil {
-		if len(path) > 6 {
+	path := d.pathTo(c.task, map[*docState]bool{})
+	switch {
+	case path != nil:
+		if len(path) > 6 { // show only both ends of a long cycle
 			path = slices.Replace(path, 3, len(path)-2, "…")
 		}
-		why = fmt.Sprintf("the pager's handlers form a cycle, in which %s waits for %s", c.task.name(), strings.Join(path, ", which waits for "))
-	} else if c.task.depth+1 >= paging.MaxDepth && (d == nil || !d.running) {
-		why = fmt.Sprintf("%d handlers of the pager already wait for each other, which is the limit; the last is that of %s", paging.MaxDepth, c.task.name())
-	} else {
+		why = fmt.Sprintf("the pager's handlers form a cycle, in which %s waits for %s",
+			c.task.name(), strings.Join(path, ", which waits for "))
+	case c.task.depth+1 >= paging.MaxDepth && (d == nil || !d.running):
+		why = fmt.Sprintf("%d handlers of the pager already wait for each other, which is the limit; the last is that of %s",
+			paging.MaxDepth, c.task.name())
+	default:
 		return nil
 	}
-	return nestingError{message.Errorf(message.PagerUnavailable, "cannot call the pager: %s; nothing was changed; make these handlers use the pager's own data instead", why)}
+	return nestingError{message.Errorf(message.PagerUnavailable,
+		"cannot call the pager: %s; nothing was changed; make these handlers use the pager's own data instead", why)}
 }
 
 // pathTo returns the names of the documents through which d waits for a target, including both, or nil if it does not.
@@ -75,24 +80,33 @@ func (g *waitGraph) addEdge(c *call, j *job) {
 	c.lend()
 }
 
-// lend starts a task for a document that the call waits for, unless its place is already lent.
+// lend starts a task for a document that the call waits for, unless its slot is already lent.
 func (c *call) lend() {
 	c.awaits = slices.DeleteFunc(c.awaits, func(j *job) bool { return !j.pending() })
 	for _, j := range c.awaits {
-		// The chains of one namespace stay within MaxOpenCalls. The check is for tasks that outlive their lender.
-		if d := j.document; !c.lent && !d.running && d.ns.running < paging.MaxOpenCalls && c.task.depth+1 < paging.MaxDepth {
-			c.lent, d.lender, d.depth = true, c, c.task.depth+1
-			d.ns.start(d)
+		d := j.document
+		if c.lent || d.running {
+			continue
 		}
+		// The chains of one namespace stay within MaxOpenCalls. The check is for tasks that outlive their lender.
+		if d.ns.running >= paging.MaxOpenCalls || c.task.depth+1 >= paging.MaxDepth {
+			continue
+		}
+
+		c.lent = true
+		d.lender = c
+		d.depth = c.task.depth + 1
+		d.ns.start(d)
 	}
 }
 
-// taskEnded returns the place that a task has borrowed. Any call may have waited for its document, so all of them try to lend again.
+// taskEnded returns the slot that a task has borrowed. Any call may have waited for its document, so all of them try to lend again.
 func (g *waitGraph) taskEnded(d *docState) {
 	if d.lender != nil {
 		d.lender.lent = false
 	}
-	d.lender, d.depth = nil, 0
+	d.lender = nil
+	d.depth = 0
 	for c := range g.parents {
 		c.lend()
 	}

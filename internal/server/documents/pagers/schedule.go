@@ -7,7 +7,7 @@ import (
 	"dmalloc/internal/core/documents/paging"
 )
 
-// reserved is the number of tasks that notifications cannot take from jobs, and that they get ahead of jobs. A client that
+// reserved is the number of task slots that jobs and notifications (Watch and Unwatch calls) are each guaranteed. A client that
 // starts to watch thousands of documents therefore does not delay writers, nor the other way round.
 const reserved = paging.MaxCalls / 4
 
@@ -15,8 +15,8 @@ const reserved = paging.MaxCalls / 4
 type docState struct {
 	ns     *namespace
 	id     string
-	jobs   []*job
-	pushes uint64
+	jobs   []*job // waiting, oldest first
+	pushes uint64 // counts the pager's pushes, so that load notices one that raced with it
 
 	watchers map[*session]bool
 	state    freshness
@@ -25,23 +25,26 @@ type docState struct {
 	failures int    // of consecutive Watch or Unwatch calls
 	retryAt  time.Time
 
-	running bool
-	call    *call      // of the running task, or nil
-	lender  *call      // whose place the task has borrowed, or nil
-	depth   int        // the length of the chain of lenders
-	queue   *list.List // that it waits in, or nil
-	place   *list.Element
+	running bool          // it has a task
+	call    *call         // of the running task, or nil
+	lender  *call         // whose slot the task has borrowed, or nil
+	depth   int           // the length of the chain of lenders
+	queue   *list.List    // the scheduler's queue that it waits in, or nil
+	place   *list.Element // its position in queue
 }
 
-// scheduler runs one task at a time for each document (PAGERS1), and paging.MaxCalls in all. Tasks on a borrowed place count toward
+// scheduler runs one task at a time for each document (PAGERS1), and paging.MaxCalls in all. Tasks on a borrowed slot count toward
 // that limit, but do not wait for it (nesting.go).
 type scheduler struct {
-	documents          map[string]*docState
-	retries            map[*docState]bool // those that wait for their retryAt
-	withJobs, others   list.List          // of documents that wait for a task
-	running, notifying int                // tasks, and those of them that came from others
+	documents map[string]*docState
+	retries   map[*docState]bool // those that wait for their retryAt
+	withJobs  list.List          // documents that wait for a task to run a job
+	others    list.List          // documents that wait for a task only to notify the pager
+	running   int                // the number of tasks
+	notifying int                // the number of tasks that came from others
 }
 
+// document returns the state of a document, and creates it if necessary.
 func (n *namespace) document(id string) *docState {
 	d := n.documents[id]
 	if d == nil {
@@ -82,10 +85,13 @@ func (n *namespace) schedule(d *docState) {
 	n.dispatch()
 }
 
+// dispatch starts tasks for queued documents while there are free slots.
 func (n *namespace) dispatch() {
 	for n.running < paging.MaxCalls && n.ctx.Err() == nil {
 		queue := &n.withJobs
-		if n.others.Len() > 0 && (n.notifying < reserved || queue.Len() == 0 && n.notifying < paging.MaxCalls-reserved) {
+		belowShare := n.notifying < reserved
+		hasSpareSlot := queue.Len() == 0 && n.notifying < paging.MaxCalls-reserved
+		if n.others.Len() > 0 && (belowShare || hasSpareSlot) {
 			queue = &n.others
 		}
 		if queue.Len() == 0 {
@@ -95,6 +101,7 @@ func (n *namespace) dispatch() {
 	}
 }
 
+// moveTo puts d at the end of queue, unless it is already in it. A nil queue only dequeues d.
 func (d *docState) moveTo(queue *list.List) {
 	if d.queue == queue {
 		return
@@ -102,18 +109,23 @@ func (d *docState) moveTo(queue *list.List) {
 	if d.queue != nil {
 		d.queue.Remove(d.place)
 	}
-	if d.queue = queue; queue != nil {
+	d.queue = queue
+	if queue != nil {
 		d.place = queue.PushBack(d)
 	}
 }
 
+// start runs a task for d, which makes one notification or runs one job.
 func (n *namespace) start(d *docState) {
 	notifying := 0
 	if d.queue == &n.others {
 		notifying = 1
 	}
 	d.moveTo(nil)
-	d.running, n.running, n.notifying = true, n.running+1, n.notifying+notifying
+	d.running = true
+	n.running++
+	n.notifying += notifying
+
 	n.cluster.Go(func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -122,7 +134,10 @@ func (n *namespace) start(d *docState) {
 		} else if len(d.jobs) > 0 {
 			n.runJob(d)
 		}
-		d.running, n.running, n.notifying = false, n.running-1, n.notifying-notifying
+
+		d.running = false
+		n.running--
+		n.notifying -= notifying
 		n.graph.taskEnded(d)
 		n.schedule(d)
 		n.dispatch() // schedule does not if d is running again

@@ -12,14 +12,14 @@ import (
 )
 
 // maxHeld is the number of requests of each step that a node holds at a time. The steps are counted separately, so that waiting
-// writers cannot keep out the answers that they wait for. So are the requests of handlers, once those of their step are at the limit.
+// writers cannot keep out the answers that they wait for. If a step is at the limit, nested requests use a further allowance.
 const maxHeld = 2 * MaxJobs
 
 // server runs a broker while its node leads company 1.
 type server struct {
 	host   service.Host
-	held   [message.PagerVerify + 1]chan struct{}
-	nested chan struct{}
+	held   [message.PagerVerify + 1]chan struct{} // a semaphore for each step
+	nested chan struct{}                          // a semaphore for the nested requests that exceed held
 
 	mu     sync.Mutex // guards the fields below
 	broker *broker    // nil until it is needed
@@ -35,10 +35,15 @@ func New(host service.Host) service.Service {
 	for i := range s.held {
 		s.held[i] = make(chan struct{}, maxHeld)
 	}
-	return service.Service{Name: "pagers", Handlers: map[message.Op]service.Handler{message.PAGER: s.handle}, Tick: func() { s.current(false) }}
+	return service.Service{
+		Name:     "pagers",
+		Handlers: map[message.Op]service.Handler{message.PAGER: s.handle},
+		Tick:     func() { s.current(false) },
+	}
 }
 
-// current stops the broker of a past tenure, and returns that of the present one. It returns nil if the node does not lead.
+// current stops the broker of a past tenure, and returns that of the present one, which it starts if create is true.
+// It returns nil if the node does not lead.
 func (s *server) current(create bool) *broker {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,19 +52,22 @@ func (s *server) current(create bool) *broker {
 		_, now.term, _ = r.Leader()
 		now.generation = r.Generation
 	}
+
 	if s.broker != nil && now != s.tenure {
 		s.broker.stop()
 		s.broker = nil
 	}
 	if s.broker == nil && create && now != (tenure{}) {
-		s.broker, s.tenure = newBroker(s.host.Context(), nodeCluster{s.host}), now
+		s.broker = newBroker(s.host.Context(), nodeCluster{s.host})
+		s.tenure = now
 	}
 	return s.broker
 }
 
 func (s *server) handle(m *message.Message, reply service.Reply) {
 	if m.Company != message.LockCompany || m.Value >= uint64(len(s.held)) {
-		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("PAGER requires company %s and a step below %d", message.LockCompany, len(s.held))))
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf(
+			"PAGER requires company %s and a step below %d", message.LockCompany, len(s.held))))
 		return
 	}
 	r := s.host.Route(m, reply)
@@ -71,24 +79,32 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 		reply(r.NotLeader(m))
 		return
 	}
+
 	a := m.Answer(message.Done, "")
 	a.Value = uint64(s.host.ID())
-	if _, a.Term, _ = r.Leader(); m.Value == message.PagerLocate {
+	_, a.Term, _ = r.Leader()
+	if m.Value == message.PagerLocate {
 		reply(a)
 		return
 	}
+
 	step := m.Value
 	held := s.hold(step, m.Data)
 	if held == nil {
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending pager requests", s.host.ID(), maxHeld)))
+		reply(m.Answer(message.Busy, fmt.Sprintf(
+			"node %s has reached its limit of %d pending pager requests", s.host.ID(), maxHeld)))
 		return
 	}
+
 	data := bytes.Clone(m.Data) // a job outlasts its request
 	serve := func() {
 		defer func() { <-held }()
 		out := b.serve(step, data)
-		if a.Data = paging.Encode(out); out.Code != message.Done && b.ctx.Err() != nil {
-			a.Status, a.Text, a.Data = message.Retry, "the node no longer leads company 1", nil
+		a.Data = paging.Encode(out)
+		if out.Code != message.Done && b.ctx.Err() != nil {
+			a.Status = message.Retry
+			a.Text = "the node no longer leads company 1"
+			a.Data = nil
 		}
 		reply(a)
 	}
@@ -98,14 +114,17 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 	}
 }
 
-// hold takes a place for a request, and returns the channel to give it back to, or nil if there is none.
+// hold acquires a semaphore for a request, and returns it for the caller to release. It returns nil if the limit is reached.
 func (s *server) hold(step uint64, data []byte) chan struct{} {
 	select {
 	case s.held[step] <- struct{}{}:
 		return s.held[step]
 	default:
 	}
-	if q := new(paging.Request); paging.Decode(data, q) == nil && q.Parent != "" {
+
+	q := new(paging.Request)
+	err := paging.Decode(data, q)
+	if err == nil && q.Parent != "" {
 		select {
 		case s.nested <- struct{}{}:
 			return s.nested

@@ -28,12 +28,13 @@ const (
 	unavailable
 )
 
-// session is the documents that are watched through one client.
+// session is the set of documents that one client watches.
 type session struct {
-	epoch, seq uint64
-	renewed    time.Time
-	documents  map[string]*docState
-	// news has the documents whose state the client has not acknowledged. The value is true once a reply has had that state.
+	epoch     uint64 // random, so that the client notices when its session was replaced
+	seq       uint64 // of the last request that was applied
+	renewed   time.Time
+	documents map[string]*docState
+	// news has the documents whose state the client has not acknowledged. The value is true once that state has been sent.
 	news map[string]bool
 	wake chan struct{} // closed when there is news; nil while no request waits
 }
@@ -43,6 +44,7 @@ type sessionTable struct {
 	watches  int // documents of all sessions
 }
 
+// report queues the state of d for the session's client.
 func (s *session) report(d *docState) {
 	if d.state == pending {
 		delete(s.news, d.id)
@@ -75,12 +77,14 @@ func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
 			return paging.Reply{}, err
 		}
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if q.End {
 		n.endSession(q.Session)
 		return paging.Reply{}, nil
 	}
+
 	created := n.sessions[q.Session] == nil
 	s, err := n.renewSession(q.Session, q.Add)
 	if err != nil {
@@ -90,28 +94,39 @@ func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
 		s.seq = q.Seq
 		n.apply(s, q)
 	}
-	if q.Seq == s.seq && q.IDs()+len(s.news) == 0 && !created {
+
+	nothingToDo := q.IDs()+len(s.news) == 0
+	if q.Seq == s.seq && nothingToDo && !created {
 		s.wakeUp()
 		s.wake = make(chan struct{})
 		n.await(s.wake, paging.MaxHold)
 	}
+
 	r := paging.Reply{Epoch: s.epoch, Fresh: map[string]bool{}}
 	for id := range s.news {
-		if q.Seq != s.seq || len(r.Fresh) == paging.MaxIDs/2 { // the client has moved on; or it needs space for its own changes
+		superseded := q.Seq != s.seq
+		full := len(r.Fresh) == paging.MaxIDs/2 // the client's next request needs space for its own changes too
+		if superseded || full {
 			break
 		}
-		s.news[id], r.Fresh[id] = true, s.documents[id].state == supplied
+		s.news[id] = true
+		r.Fresh[id] = s.documents[id].state == supplied
 	}
 	return r, nil
 }
 
-// renewSession returns a session that has space for more documents.
+// renewSession creates or renews a session. It ends the session instead if the documents in add would exceed a limit.
 func (n *namespace) renewSession(id uint64, add []string) (*session, error) {
 	s := n.sessions[id]
-	if s == nil && len(n.sessions) >= maxSessions || n.watches+len(add) > MaxWatches {
+	tooManySessions := s == nil && len(n.sessions) >= maxSessions
+	tooManyWatches := n.watches+len(add) > MaxWatches
+	if tooManySessions || tooManyWatches {
 		n.endSession(id) // its client starts over
-		return nil, message.Errorf(message.Busy, "namespace %s has reached its limit of %d watched documents or %d watching clients; watch fewer documents", n.name, MaxWatches, maxSessions)
+		return nil, message.Errorf(message.Busy,
+			"namespace %s has reached its limit of %d watched documents or %d watching clients; watch fewer documents",
+			n.name, MaxWatches, maxSessions)
 	}
+
 	if s == nil {
 		s = &session{epoch: rand.Uint64() | 1, documents: map[string]*docState{}, news: map[string]bool{}}
 		n.sessions[id] = s
@@ -120,6 +135,7 @@ func (n *namespace) renewSession(id uint64, add []string) (*session, error) {
 	return s, nil
 }
 
+// apply applies the acknowledgments, removals and additions of a request to its session.
 func (n *namespace) apply(s *session, q *paging.Request) {
 	for _, id := range q.Ack {
 		if s.news[id] {
@@ -132,7 +148,8 @@ func (n *namespace) apply(s *session, q *paging.Request) {
 	for _, id := range q.Add {
 		d := n.document(id)
 		if !d.watchers[s] {
-			d.watchers[s], s.documents[id] = true, d
+			d.watchers[s] = true
+			s.documents[id] = d
 			n.watches++
 		}
 		if n.pager.away {
@@ -147,7 +164,8 @@ func (n *namespace) unwatch(s *session, id string) {
 	if d := s.documents[id]; d != nil {
 		delete(s.documents, id)
 		delete(s.news, id)
-		if delete(d.watchers, s); len(d.watchers) == 0 {
+		delete(d.watchers, s)
+		if len(d.watchers) == 0 {
 			delete(n.retries, d)
 		}
 		n.watches--
@@ -194,20 +212,27 @@ func (n *namespace) adoptWatched(ids []string) {
 // document, or has at least heard that it is no longer watched.
 func (n *namespace) notify(d *docState, kind paging.Kind) {
 	generation := n.pager.generation
-	if d.notified, d.loaded = true, 0; kind == paging.Unwatch {
+	d.notified = true
+	d.loaded = 0
+	if kind == paging.Unwatch {
 		d.setState(pending)
 	}
+
 	var err error
 	n.unlocked(func() { _, err = n.load(d.id, kind) })
 	switch code := message.CodeOf(err); {
 	case kind == paging.Unwatch && code != message.Timeout && code != message.Unavailable:
-		d.notified, d.failures = false, 0
-	case generation != n.pager.generation || n.pager.away:
+		d.notified = false
+		d.failures = 0
+	case generation != n.pager.generation || n.pager.away: // the result is obsolete
 	case err == nil:
-		d.loaded, d.failures = generation, 0
+		d.loaded = generation
+		d.failures = 0
 		d.setState(supplied)
 	default:
-		d.retryAt, n.retries[d] = time.Now().Add(min(firstRetry<<min(d.failures, 8), lastRetry)), true
+		backoff := min(firstRetry<<min(d.failures, 8), lastRetry)
+		d.retryAt = time.Now().Add(backoff)
+		n.retries[d] = true
 		d.failures++
 		d.setState(unavailable)
 	}

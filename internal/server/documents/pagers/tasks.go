@@ -16,7 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the work on documents. It runs without namespace.mu.
+// This file holds the tasks that read and write documents. They run without namespace.mu.
 
 // maxRounds is how often the pager is called for a write that its pushes keep overtaking.
 const maxRounds = 8
@@ -34,19 +34,26 @@ func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	for round := 1; ; round++ {
 		pushes := n.pushes(id)
 		was, err := d.Read(ctx)
-		if err != nil || round == 1 && kind == paging.Read && was.Rev != 0 {
-			return err == nil, err
+		if err != nil {
+			return false, err
 		}
+		if round == 1 && kind == paging.Read && was.Rev != 0 { // it is already cached
+			return true, nil
+		}
+
 		var callID message.ClientID
 		_, _ = rand.Read(callID[:]) // it never fails
 		next, err := n.call(paging.Call{ID: hex.EncodeToString(callID[:]), Kind: kind, Document: id, Cached: was.Data})
 		if err != nil || bytes.Equal(next, was.Data) {
 			return next != nil, err
 		}
-		if _, swapped, err := d.Swap(ctx, was, next); !swapped || n.pushes(id) == pushes || round == maxRounds {
+
+		_, swapped, err := d.Swap(ctx, was, next)
+		if !swapped || n.pushes(id) == pushes || round == maxRounds {
 			return next != nil, err
 		}
 	}
@@ -80,21 +87,25 @@ type writeTask struct {
 	document cachedDocument
 	refused  bool   // the write is abandoned, so no attempt can store it
 	accepted bool   // the pager has accepted the write in an earlier round
-	next     []byte // and made this of the document
-	report   []byte // of the edit in that round
+	next     []byte // the document's content according to the pager's answer in that round
+	report   []byte // the report of the edit in that round
 }
 
+// write runs a client's write, and repeats it while the pager's pushes overtake it.
 func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
 	w := &writeTask{n: n, request: q}
-	if w.document, err = n.cluster.Open(n.name, q.Document, q.ID); err != nil {
+	w.document, err = n.cluster.Open(n.name, q.Document, q.ID)
+	if err != nil {
 		return r, err
 	}
 	ctx, receipts := n.ctx, new(proofs.Receipts)
 	if q.Receipt {
 		ctx, receipts = proofs.WithReceipts(ctx)
 	}
+
 	for range maxRounds {
-		if r, done, err := w.round(ctx); done || err != nil {
+		r, done, err := w.round(ctx)
+		if done || err != nil {
 			for _, l := range receipts.Leaves() {
 				r.Receipts = append(r.Receipts, l.String())
 			}
@@ -109,26 +120,34 @@ func (w *writeTask) explain(err error) error {
 	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
 		return err
 	}
-	code := message.Unavailable                                                                             // most others promise that nothing was changed
-	if cause := message.CodeOf(err); w.refused || cause == message.OutOfMemory || cause == message.TooOld { // a retry cannot succeed
+
+	// Most other codes promise that nothing was changed, so report the cause only if a retry cannot succeed.
+	code := message.Unavailable
+	cause := message.CodeOf(err)
+	permanent := w.refused || cause == message.OutOfMemory || cause == message.TooOld
+	if permanent {
 		code = cause
 	}
 	return message.Errorf(code, "%s accepted the write, but storing it in the cluster failed: %s",
 		paging.Describe(w.n.name, ""), strings.Replace(err.Error(), "; nothing was changed", "", 1))
 }
 
-// round returns false if the document has changed while the pager decided (PAGERS2).
+// round reads the document, calls the pager and stores its answer. done is false if the document has changed while the pager
+// decided (PAGERS2).
 func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err error) {
 	ctx, cancel := wait.Within(ctx, 2*roundTimeout)
 	defer cancel()
 	q := w.request
 	if !q.First && !w.accepted { // PAGERS5
-		if why, found, err := w.document.RecordedRefusal(ctx); err != nil {
+		why, found, err := w.document.RecordedRefusal(ctx)
+		if err != nil {
 			return r, true, err
-		} else if found {
+		}
+		if found {
 			return w.abandon(ctx, why)
 		}
 	}
+
 	was, err := w.read(ctx)
 	if err != nil {
 		return w.refuse(ctx, was, err)
@@ -140,7 +159,10 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	case w.accepted && paging.SameContent(w.next, was.Data): // the pager has pushed the result of this very write
 		if q.Kind != paging.Edit {
 			w.next = was.Data
-		} else if w.next, err = paging.Replace(was.Data, q.Document, nil, w.next); err != nil { // it has yet to remember the edit
+			break
+		}
+		w.next, err = paging.Replace(was.Data, q.Document, nil, w.next) // the document has yet to record the edit
+		if err != nil {
 			return r, true, err
 		}
 	default:
@@ -148,13 +170,21 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 			err = unmet
 		}
 		if err == nil {
-			w.next, err = w.n.call(paging.Call{ID: q.CallID(), Kind: q.Kind, Document: q.Document, Cached: was.Data, Proposed: p.Data})
+			w.next, err = w.n.call(paging.Call{
+				ID:       q.CallID(),
+				Kind:     q.Kind,
+				Document: q.Document,
+				Cached:   was.Data,
+				Proposed: p.Data,
+			})
 		}
 		if err != nil {
 			return w.refuse(ctx, was, err)
 		}
-		w.accepted, w.report = true, p.Report
+		w.accepted = true
+		w.report = p.Report
 	}
+
 	rev, done, err := w.document.Swap(ctx, was, w.next)
 	if errors.Is(err, documents.ErrAbandoned) { // another broker has refused the write while the pager decided
 		return w.refuse(ctx, was, err)
@@ -174,7 +204,8 @@ func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
 		if err != nil || was.Rev != 0 || !exists {
 			return was, err
 		}
-		if exists, err = w.n.load(w.request.Document, paging.Read); err != nil {
+		exists, err = w.n.load(w.request.Document, paging.Read)
+		if err != nil {
 			return was, err
 		}
 	}
@@ -183,13 +214,15 @@ func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
 
 // refuse ends a write with an error, unless an earlier attempt has succeeded and is the very reason for the refusal.
 func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
-	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) { // explain makes it a temporary error
+	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) {
+		// The pager may have applied the write, so explain turns this into a temporary error.
 		return paging.Reply{}, true, why
 	}
 	switch message.CodeOf(why) {
 	case message.Rejected, message.Conflict, message.Missing, message.InvalidArgument, message.OutOfMemory:
 		// The reason is stored first, so that every attempt that finds the write abandoned also finds the reason.
-		first, err := w.document.RecordRefusal(ctx, paging.Refusal{Code: message.CodeOf(why), Text: why.Error(), Rev: was.Rev})
+		refusal := paging.Refusal{Code: message.CodeOf(why), Text: why.Error(), Rev: was.Rev}
+		first, err := w.document.RecordRefusal(ctx, refusal)
 		if err != nil {
 			return paging.Reply{}, true, err
 		}
@@ -204,7 +237,8 @@ func (w *writeTask) abandon(ctx context.Context, why paging.Refusal) (paging.Rep
 	if err != nil {
 		return paging.Reply{}, true, err
 	}
-	if w.refused = !applied; w.refused {
+	w.refused = !applied
+	if w.refused {
 		return paging.Reply{Rev: why.Rev}, true, message.Errorf(why.Code, "%s", why.Text)
 	}
 	now, err := w.document.Read(ctx)
