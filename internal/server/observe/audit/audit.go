@@ -46,14 +46,14 @@ type Log struct {
 
 	mu     sync.Mutex // guards what follows
 	limits [numKinds]limit
-	stages [maxStages]stages // a ring
-	next   int               // in stages
+	stages [maxStages]stages // a ring buffer
+	next   int               // the index in stages to write next
 }
 
 // limit is a token bucket.
 type limit struct {
 	full    time.Time // when the bucket is full again
-	omitted int
+	omitted int       // lines dropped since the last one that was written
 }
 
 // New returns a Log. directory supplies the names and key types of tables.
@@ -76,7 +76,7 @@ type Request struct {
 // Refused logs a connection or a request that the caller's credentials did not permit.
 func (l *Log) Refused(r Request, why string) { l.request(refused, r, "reason", why) }
 
-// Finished logs a request that is administrative, or else destructive.
+// Finished logs the result of a request: as administrative if admin is true, and otherwise as destructive.
 func (l *Log) Finished(r Request, admin bool, result string) {
 	k := destructive
 	if admin {
@@ -116,6 +116,7 @@ func (l *Log) write(k kind, describe func() []slog.Attr) {
 	l.log.LogAttrs(context.Background(), kinds[k].level, kinds[k].message, attrs...)
 }
 
+// admit takes a token for a line of kind k. If there is one, it also returns how many lines were omitted before this one.
 func (l *Log) admit(k kind, now time.Time) (omitted int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,6 +126,7 @@ func (l *Log) admit(k kind, now time.Time) (omitted int, ok bool) {
 		b.omitted++
 		return 0, false
 	}
-	omitted, *b = b.omitted, limit{full: now.Add(debt + interval)}
+	omitted = b.omitted
+	*b = limit{full: now.Add(debt + interval)}
 	return omitted, true
 }

@@ -45,7 +45,8 @@ func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message
 func (l *Log) Proxied(from transport.Peer, to message.NodeID, m *message.Message) {
 	if admin := isAdministrative(m); admin || isDestructive(m) {
 		r := Request{Caller{from.Address, from.Credential}, m.Op.String(), targetOf(m)}
-		l.Finished(r, admin && from.Role.Access() == message.Admin, "relayed to node "+to.String())
+		asAdmin := admin && from.Role.Access() == message.Admin
+		l.Finished(r, asAdmin, "relayed to node "+to.String())
 	}
 }
 
@@ -85,8 +86,10 @@ func targetOf(m *message.Message) string {
 		Undo            struct{ Undoes string }
 	}
 	_ = json.Unmarshal(m.Data, &data) // the reply reports invalid data, and some operations have no JSON
+
 	switch m.Op {
-	case message.DIE, message.REVIVE, message.PAUSE, message.RESUME, message.CORRUPT, message.NODEREMOVE, message.DISMISS, message.GONE:
+	case message.DIE, message.REVIVE, message.PAUSE, message.RESUME, message.CORRUPT,
+		message.NODEREMOVE, message.DISMISS, message.GONE:
 		return fmt.Sprint("node ", m.Value)
 	case message.MASTER:
 		if q := m.MasterRequest(); !q.Clear {
@@ -103,7 +106,9 @@ func targetOf(m *message.Message) string {
 	case message.FORGET, message.CHECK, message.JOBDROP:
 		return string(m.Data[:min(len(m.Data), maxText)])
 	case message.SCHEDULE:
-		return strings.TrimSuffix(fmt.Sprintf("every %v, keep %d, to %s", time.Duration(data.EveryMS)*time.Millisecond, data.Keep, data.To), ", to ")
+		every := time.Duration(data.EveryMS) * time.Millisecond
+		text := fmt.Sprintf("every %v, keep %d, to %s", every, data.Keep, data.To)
+		return strings.TrimSuffix(text, ", to ") // if there is no destination
 	case message.KEEP, message.RESTORE, message.TABLEADD, message.TABLEDROP, message.FAULT, message.HEAL:
 		return cmp.Or(data.Name, data.ID, data.Undo.Undoes, data.Fault)
 	}

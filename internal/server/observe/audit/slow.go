@@ -42,7 +42,8 @@ func (l *Log) Stages(m *message.Message, queue, raft time.Duration) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stages[l.next], l.next = stages{idOf(m), time.Now(), queue, raft}, (l.next+1)%maxStages
+	l.stages[l.next] = stages{of: idOf(m), end: time.Now(), queue: queue, raft: raft}
+	l.next = (l.next + 1) % maxStages
 }
 
 // stagesOf returns the latest stages of a request that began at the given time, or zeros.
@@ -62,25 +63,35 @@ func (l *Log) Answered(m *message.Message, result message.Code, took time.Durati
 	if took < SlowAfter || !m.Op.Valid() {
 		return
 	}
-	spec, register := m.Op.Spec(), m.Op == message.REGGET || m.Op == message.REGPUT || m.Op == message.REGTAG
+	spec := m.Op.Spec()
+	register := m.Op == message.REGGET || m.Op == message.REGPUT || m.Op == message.REGTAG
 	if spec.Target != message.ToCompany && spec.Target != message.ToDirectory && !register {
 		return
 	}
+
 	l.write(slow, func() []slog.Attr {
 		attrs := texts("request", spec.Name, "result", result.String())
 		if register {
 			return append(attrs, slog.Uint64("register", uint64(m.Address)), milliseconds("took", took))
 		}
+
 		name, key := l.describeKey(firstKey(m))
-		attrs = append(append(attrs, slog.Any("company", m.Company)), texts("table", name, "key", key)...)
+		attrs = append(attrs, slog.Any("company", m.Company))
+		attrs = append(attrs, texts("table", name, "key", key)...)
 		if m.Address != 0 {
 			attrs = append(attrs, slog.String("address", m.Address.String()))
 		}
-		s, raft := l.stagesOf(m, time.Now().Add(-took)), "read_index"
+
+		s := l.stagesOf(m, time.Now().Add(-took))
+		raftStage := "read_index"
 		if spec.Logged {
-			raft = "commit"
+			raftStage = "commit"
 		}
-		return append(attrs, milliseconds("took", took), milliseconds("queue", s.queue), milliseconds(raft, s.raft), milliseconds("other", max(0, took-s.queue-s.raft)))
+		return append(attrs,
+			milliseconds("took", took),
+			milliseconds("queue", s.queue),
+			milliseconds(raftStage, s.raft),
+			milliseconds("other", max(0, took-s.queue-s.raft)))
 	})
 }
 
@@ -105,7 +116,9 @@ func firstKey(m *message.Message) []byte {
 			keys = append(keys, x.Key)
 		}
 	}
-	if i := slices.IndexFunc(keys, func(k []byte) bool { return len(k) > message.TableID && k[message.TableID] == message.TableKeys }); i >= 0 {
+
+	isUserKey := func(k []byte) bool { return len(k) > message.TableID && k[message.TableID] == message.TableKeys }
+	if i := slices.IndexFunc(keys, isUserKey); i >= 0 {
 		return keys[i]
 	}
 	return nil
@@ -116,7 +129,8 @@ func (l *Log) describeKey(key []byte) (name, text string) {
 	if key == nil {
 		return "", ""
 	}
-	id, own := hex.EncodeToString(key[:message.TableID]), key[message.TableID+1:]
+	id := hex.EncodeToString(key[:message.TableID])
+	own := key[message.TableID+1:]
 	for _, t := range l.directory().Tables {
 		if t.ID != id {
 			continue

@@ -51,7 +51,8 @@ func (r *Recorder) placement(old, now *message.Directory) {
 		r.log.Info("registers moved", "from", before, "to", after)
 	}
 	for _, n := range now.Nodes {
-		if _, down := r.down[n.ID]; down && !n.Gone && owns(old, n.ID) && !owns(now, n.ID) {
+		_, down := r.down[n.ID]
+		if down && !n.Gone && owns(old, n.ID) && !owns(now, n.ID) {
 			r.log.Warn("node was replaced: its replicas have moved to other nodes", "node", n.ID)
 		}
 	}
@@ -59,17 +60,25 @@ func (r *Recorder) placement(old, now *message.Directory) {
 
 // owners logs the changes of a company's voters.
 func (r *Recorder) owners(was, is *message.Company, d *message.Directory) {
-	company, before, after := is.ID, voters(was), voters(is)
-	for _, o := range is.Owners { // a node may be back before its successor has caught up, so note the cause now
-		at := slices.IndexFunc(is.Owners, func(x message.Owner) bool { return o.Instead != 0 && x.Replica == o.Instead })
-		if at >= 0 && !slices.Contains(was.Owners, o) {
-			r.moveCauses[company] = r.moveCause(d, is.Owners[at].Node)
+	company := is.ID
+	before, after := voters(was), voters(is)
+
+	// A node may be back before its successor has caught up, so note the cause as soon as a move begins.
+	for _, o := range is.Owners {
+		replaced := slices.IndexFunc(is.Owners, func(x message.Owner) bool {
+			return o.Instead != 0 && x.Replica == o.Instead
+		})
+		if replaced >= 0 && !slices.Contains(was.Owners, o) {
+			r.moveCauses[company] = r.moveCause(d, is.Owners[replaced].Node)
 		}
 	}
+
+	// A node that left and one that came make a move. The rest are plain additions or removals.
 	left, came := without(before, after), without(after, before)
 	moved := min(len(left), len(came))
 	for i := range moved {
-		r.log.Info("replica moved", "company", company, "from", left[i], "to", came[i], "cause", cmp.Or(r.moveCauses[company], r.moveCause(d, left[i])))
+		cause := cmp.Or(r.moveCauses[company], r.moveCause(d, left[i]))
+		r.log.Info("replica moved", "company", company, "from", left[i], "to", came[i], "cause", cause)
 		delete(r.moveCauses, company)
 	}
 	for _, n := range came[moved:] {
@@ -108,6 +117,7 @@ func registerNodes(d *message.Directory) (all []message.NodeID) {
 	return all
 }
 
+// owns reports whether a node is a voter in any company.
 func owns(d *message.Directory, id message.NodeID) bool {
 	return slices.ContainsFunc(d.Companies, func(c message.Company) bool { return slices.Contains(voters(&c), id) })
 }

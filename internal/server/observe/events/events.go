@@ -49,7 +49,11 @@ type condition struct{ leaderless, full bool }
 
 // NewRecorder returns a recorder that has seen nothing yet.
 func NewRecorder(log *slog.Logger) *Recorder {
-	return &Recorder{log: log.With("part", Part), down: map[message.NodeID]time.Time{}, moveCauses: map[message.CompanyID]string{}}
+	return &Recorder{
+		log:        log.With("part", Part),
+		down:       map[message.NodeID]time.Time{},
+		moveCauses: map[message.CompanyID]string{},
+	}
 }
 
 // Observe logs what has changed since the last call.
@@ -67,6 +71,7 @@ func (r *Recorder) Observe(v View) {
 	r.disk(v.DiskFree, v.DiskTotal)
 }
 
+// members logs the nodes that have gone down or come back.
 func (r *Recorder) members(v View) {
 	for _, m := range v.Members {
 		n := v.Directory.Node(m.Node)
@@ -77,26 +82,38 @@ func (r *Recorder) members(v View) {
 		case down && m.State == member.Alive:
 			delete(r.down, m.Node)
 			r.log.Info("node is up again", "node", n.ID, "address", n.Address, "down_for", v.Now.Sub(since).Round(time.Second))
-		case !down && (m.State == member.Dead || m.State == member.Unknown && v.Now.Sub(m.Since) >= unheardAfter):
+		case !down && isDown(m, v.Now):
 			r.down[m.Node] = m.Since
 			r.log.Warn("node is down", "node", n.ID, "address", n.Address)
 		}
 	}
 }
 
+// isDown reports whether a node has failed, or has not been heard for too long since this one started.
+func isDown(m member.Status, now time.Time) bool {
+	return m.State == member.Dead || (m.State == member.Unknown && now.Sub(m.Since) >= unheardAfter)
+}
+
+// replicas logs the companies that have lost their leader, are nearly full, or have space again.
 func (r *Recorder) replicas(all []message.ReplicaStatus) {
 	next := make(map[message.CompanyID]condition, len(all))
 	for _, s := range all {
 		was := r.companies[s.Company]
-		is := condition{leaderless: s.Leader == nil && (was.leaderless || s.SinceMS >= leaderlessAfter.Milliseconds())}
+		noLeaderForLong := was.leaderless || s.SinceMS >= leaderlessAfter.Milliseconds()
+		is := condition{leaderless: s.Leader == nil && noLeaderForLong}
 		if is.leaderless && !was.leaderless { // Elected logs the end
 			r.log.Warn("company has no leader", "company", s.Company)
 		}
-		tighter := s // EVENTS3
-		tighter.Used, tighter.Room = s.Used+s.Capacity/20, s.Room/2
-		switch is.full = health.NearlyFull(s) || was.full && health.NearlyFull(tighter); {
+
+		// The warning ends only when the company would not be nearly full even with less space (EVENTS3).
+		tighter := s
+		tighter.Used = s.Used + s.Capacity/20
+		tighter.Room = s.Room / 2
+		is.full = health.NearlyFull(s) || (was.full && health.NearlyFull(tighter))
+		switch {
 		case is.full && !was.full:
-			r.log.Warn("company is nearly full", "company", s.Company, "used_bytes", s.Used, "capacity_bytes", s.Capacity, "largest_free_bytes", s.Room)
+			r.log.Warn("company is nearly full",
+				"company", s.Company, "used_bytes", s.Used, "capacity_bytes", s.Capacity, "largest_free_bytes", s.Room)
 		case was.full && !is.full:
 			r.log.Info("company has free space again", "company", s.Company, "used_bytes", s.Used, "capacity_bytes", s.Capacity)
 		}

@@ -10,23 +10,29 @@ func (r *Recorder) moves(old, now *message.Directory) {
 		if was == nil || was.ID != t.ID || t.SamePlacement(was) {
 			continue
 		}
+
 		type route struct{ from, to message.CompanyID }
-		var routes []route
+		var routes []route // in the order of their first slot
 		moved := map[route]int{}
 		for slot := range t.SlotCount() {
-			if x := (route{was.SlotOwner(slot), t.SlotOwner(slot)}); x.from != x.to {
-				if moved[x]++; moved[x] == 1 {
-					routes = append(routes, x)
-				}
+			x := route{from: was.SlotOwner(slot), to: t.SlotOwner(slot)}
+			if x.from == x.to {
+				continue
+			}
+			moved[x]++
+			if moved[x] == 1 {
+				routes = append(routes, x)
 			}
 		}
 		for _, x := range routes {
 			r.log.Info("keys moved", "table", t.Name, "slots", moved[x], "from", x.from, "to", x.to)
 		}
+
 		switch m := t.Move; {
 		case m == nil || m.Equal(was.Move):
 		case m.Cancelled:
-			r.log.Warn("keys are moving back, because their new company is full", "table", t.Name, "slots", len(m.Slots), "from", m.To, "to", m.From)
+			r.log.Warn("keys are moving back, because their new company is full",
+				"table", t.Name, "slots", len(m.Slots), "from", m.To, "to", m.From)
 		default:
 			r.log.Info("keys are moving", "table", t.Name, "slots", len(m.Slots), "from", m.From, "to", m.To)
 		}

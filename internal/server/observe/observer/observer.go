@@ -31,11 +31,18 @@ func New(host Host, launcher *client.Control, link transport.Config) (*Observer,
 	if err != nil {
 		return nil, err
 	}
+
 	d := host.Directory()
 	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // the node has validated it
 	t.Pin(cluster)
-	h, err := client.New(client.Config{Carrier: &carrier{host: host, link: t}, Home: host.ID(), Directory: d,
-		States: launcher.States, Faults: launcher.Faults, Chronicle: launcher.Chronicle})
+	h, err := client.New(client.Config{
+		Carrier:   &carrier{host: host, link: t},
+		Home:      host.ID(),
+		Directory: d,
+		States:    launcher.States,
+		Faults:    launcher.Faults,
+		Chronicle: launcher.Chronicle,
+	})
 	if err != nil {
 		_ = t.Close()
 		return nil, err

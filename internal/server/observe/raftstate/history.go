@@ -84,7 +84,10 @@ func (s *Server) Service() service.Service {
 
 // View calls f with the history locked. f must not change it.
 func (s *Server) View(f func(*election.History)) {
-	s.Update(func(h *election.History) bool { f(h); return false })
+	s.Update(func(h *election.History) bool {
+		f(h)
+		return false
+	})
 }
 
 // Update calls f with the history locked, and saves the history if f reports a change.
@@ -103,6 +106,7 @@ func (s *Server) Count(b election.Ballot) {
 	})
 }
 
+// saveLoop writes the history after each change, at checkpoints, and when the node stops.
 func (s *Server) saveLoop() {
 	s.host.Go(s.sampleLoop)
 	lastChange := time.Now()
@@ -110,7 +114,7 @@ func (s *Server) saveLoop() {
 		select {
 		case <-s.changed:
 			lastChange = time.Now()
-		case <-time.After(min(max(time.Since(lastChange)/10, minCheckpoint), maxCheckpoint)):
+		case <-time.After(checkpointDelay(time.Since(lastChange))):
 		case <-ctx.Done():
 			s.save(true)
 			return
@@ -119,11 +123,18 @@ func (s *Server) saveLoop() {
 	}
 }
 
+// checkpointDelay returns the time until the next checkpoint, which grows while the history is unchanged.
+func checkpointDelay(unchangedFor time.Duration) time.Duration {
+	return min(max(unchangedFor/10, minCheckpoint), maxCheckpoint)
+}
+
 func (s *Server) save(stopping bool) {
 	var file saved
 	s.Update(s.sampleAll)
 	s.View(func(h *election.History) { file.Record = h.Checkpoint(stopping) })
-	if err := atomicfile.WriteFile(os.OpenFile, s.path(), message.JSON(file), atomicfile.Options{NoSync: true, Remove: os.Remove}); err != nil {
+
+	options := atomicfile.Options{NoSync: true, Remove: os.Remove}
+	if err := atomicfile.WriteFile(os.OpenFile, s.path(), message.JSON(file), options); err != nil {
 		s.host.Log().Debug("failed to save the election history", "error", err)
 	}
 }
@@ -131,6 +142,7 @@ func (s *Server) save(stopping bool) {
 // answerElections replies with as much of the newest history as fits into a message.
 func (s *Server) answerElections(m *message.Message, reply service.Reply) {
 	a := m.Answer(message.Done, "")
+	// Try the whole history, then a limit of 128, and then halve the limit until the reply fits.
 	for limit := math.MaxInt; a.Data == nil || len(a.Data) > message.MaxData; limit = min(limit, 256) / 2 {
 		var r election.Record
 		s.View(func(h *election.History) { r = h.Record(limit) })

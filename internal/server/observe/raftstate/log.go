@@ -15,6 +15,7 @@ import (
 // maxOperations limits the lines in a reply to LOG.
 const maxOperations = 10_000
 
+// answerLog serves LOG: either the operations that the node has applied, or the Raft state of one replica.
 func (s *Server) answerLog(m *message.Message, reply service.Reply) {
 	service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
 		q := m.LogRequest()
@@ -50,18 +51,23 @@ func nameKey(d *message.Directory, l *message.LogLine) {
 // replica returns the Raft state of this node's replica of a company.
 func (s *Server) replica(m *message.Message) (x raftlog.Replica, err error) {
 	var q raftlog.Query
-	if json.Unmarshal(m.Data, &q) != nil || q.Tail < 0 || max(q.Tail, len(q.Indexes)) > raftlog.MaxEntries {
-		return x, message.Errorf(message.InvalidArgument, "invalid query for a Raft log: expected JSON that selects at most %d entries", raftlog.MaxEntries)
+	err = json.Unmarshal(m.Data, &q)
+	if err != nil || q.Tail < 0 || max(q.Tail, len(q.Indexes)) > raftlog.MaxEntries {
+		return x, message.Errorf(message.InvalidArgument,
+			"invalid query for a Raft log: expected JSON that selects at most %d entries", raftlog.MaxEntries)
 	}
+
 	r, d := s.host.Replica(m.Company), s.host.Directory()
 	if r == nil {
 		return raftlog.Replica{Node: s.host.ID(), Role: raftlog.Unknown, State: raftlog.NotRunning}, nil
 	}
+
 	x = r.Inspect(q, d)
 	c := d.Company(m.Company)
+	isJoining := func(o message.Owner) bool { return o.Replica == r.Replica && o.Joining }
 	switch {
 	case x.Role == raftlog.Leader:
-	case c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Replica == r.Replica && o.Joining }):
+	case c != nil && slices.ContainsFunc(c.Owners, isJoining):
 		x.Role = raftlog.Learner
 	case x.Leader == nil:
 		s.View(func(h *election.History) {

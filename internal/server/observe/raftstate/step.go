@@ -26,6 +26,7 @@ func (s *Server) answerStep(m *message.Message, reply service.Reply) {
 		reply(m.Fail(message.Errorf(message.InvalidArgument, "invalid STEP request: %v", err)))
 		return
 	}
+
 	if q.Do == stepping.Term {
 		a := m.Answer(message.Done, "")
 		if r := s.host.Replica(m.Company); r != nil && r.Replica == q.Count {
@@ -34,6 +35,7 @@ func (s *Server) answerStep(m *message.Message, reply service.Reply) {
 		reply(a)
 		return
 	}
+
 	id := m.Company
 	service.Query(s.host, m, reply, stepTimeout, func(ctx context.Context) (any, error) {
 		r := s.awaitReplica(ctx, id, q.Epoch)
@@ -51,7 +53,14 @@ func (s *Server) awaitReplica(ctx context.Context, id message.CompanyID, epoch u
 	defer cancel()
 	for {
 		r, d := s.host.Replica(id), s.host.Directory()
-		if c := d.Company(id); d.Epoch >= epoch && (r != nil || c == nil || !slices.Contains(c.OwnerNodes(), s.host.ID())) || !wait.Sleep(ctx, directoryPoll) {
+		c := d.Company(id)
+		if d.Epoch >= epoch {
+			starting := r == nil && c != nil && slices.Contains(c.OwnerNodes(), s.host.ID())
+			if !starting {
+				return r
+			}
+		}
+		if !wait.Sleep(ctx, directoryPoll) {
 			return r
 		}
 	}

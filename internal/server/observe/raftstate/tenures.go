@@ -16,12 +16,16 @@ const sampleInterval = 500 * time.Millisecond
 // Observe records Raft's report of a company's leader, which is NoNode if there is none. It reports whether that is news.
 func (s *Server) Observe(id message.CompanyID, term uint64, leader message.NodeID) (changed bool) {
 	s.Update(func(h *election.History) bool {
-		if old, oldTerm, ok := h.WhoIs(id); ok && (term > oldTerm || term == oldTerm && leader == message.NoNode) {
+		old, oldTerm, hadLeader := h.WhoIs(id)
+		ended := term > oldTerm || (term == oldTerm && leader == message.NoNode)
+		if hadLeader && ended {
 			s.sample(h, id)
 			h.End(id, s.witness(old))
 		}
+
 		now := s.cfg.Now().UnixMilli()
-		if changed = h.Observe(id, term, leader, now); changed && leader == s.host.ID() {
+		changed = h.Observe(id, term, leader, now)
+		if changed && leader == s.host.ID() {
 			h.Won(id, term, leader, now)
 		}
 		return changed
@@ -29,6 +33,7 @@ func (s *Server) Observe(id message.CompanyID, term uint64, leader message.NodeI
 	return changed
 }
 
+// witness returns the role in which this node observes a leader.
 func (s *Server) witness(leader message.NodeID) string {
 	if leader == s.host.ID() {
 		return election.ByLeader
@@ -43,6 +48,7 @@ func (s *Server) sampleLoop() {
 	}
 }
 
+// election returns the effective election timeout.
 func (s *Server) election() time.Duration { return s.cfg.Election + s.cfg.Slack() }
 
 // maxSilence returns the longest silence of a leader that is not an interruption.
@@ -65,6 +71,7 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 	if !ok || r == nil {
 		return false
 	}
+
 	h.MaxSilenceMS = s.maxSilence().Milliseconds()
 	heard := r.LastHeard(term)
 	now, clock := s.cfg.Now(), coalesce.Now()
@@ -73,6 +80,7 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 		last = max(last, at)
 	}
 	if c := s.host.Directory().Company(id); c != nil && leader == s.host.ID() {
+		// The leader takes the latest time at which a majority, including itself, had been heard.
 		voters := []time.Duration{clock}
 		for _, o := range c.Owners {
 			if o.Replica != r.Replica && !o.Joining {
@@ -85,19 +93,25 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 	return h.Heard(id, s.witness(leader), now.Add(last-clock).UnixMilli(), now.UnixMilli())
 }
 
-// Unheard returns the field of that name for the status of a leader. A new leader cannot tell how long an owner has been silent, so
-// it lists those that have never replied to it and that the failure detector suspects.
+// Unheard returns the owners that a leader does not hear from, for ReplicaStatus.Unheard. A new leader cannot tell how long an
+// owner has been silent, so it lists those that have never replied to it and that the failure detector suspects.
 func (s *Server) Unheard(x *message.ReplicaStatus, suspected func(message.NodeID) bool) (nodes []message.NodeID) {
-	limit := max(message.HealthyLag, 9*s.cfg.Election, 2*s.election()) // idle followers reply every 8/3 timeouts, and two replies may be lost
+	// Idle followers reply every 8/3 election timeouts, and two replies may be lost.
+	limit := max(message.HealthyLag, 9*s.cfg.Election, 2*s.election())
 	r, c := s.host.Replica(x.Company), s.host.Directory().Company(x.Company)
 	if r == nil || c == nil || r.Held() {
 		return nil
 	}
+
 	heard := r.LastHeard(x.Term)
 	for _, o := range c.Owners {
 		at, replied := heard[o.Replica]
 		overdue := x.SinceMS >= limit.Milliseconds() && coalesce.Now()-at > limit
-		if o.Replica != r.Replica && !o.Joining && (overdue || !replied && suspected(o.Node)) {
+		otherVoter := o.Replica != r.Replica && !o.Joining
+		if !otherVoter {
+			continue
+		}
+		if overdue || (!replied && suspected(o.Node)) {
 			nodes = append(nodes, o.Node)
 		}
 	}

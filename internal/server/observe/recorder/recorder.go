@@ -22,13 +22,13 @@ const (
 type Recorder struct {
 	on   atomic.Bool
 	node message.NodeID
-	run  uint64
+	run  uint64 // identifies this process in cursors; random, not 0, and small enough for a JSON number
 	host string
 
-	mu              sync.Mutex // guards the fields below
-	since           time.Time  // when recording began
-	until           time.Time
-	heartbeatsUntil time.Time
+	mu              sync.Mutex    // guards the fields below
+	since           time.Time     // when recording began
+	until           time.Time     // when it ends, unless a request extends it
+	heartbeatsUntil time.Time     // the same for the recording of Raft's heartbeats
 	ring            []trace.Event // grows up to capacity; event number n is at (n-base) % capacity
 	base, next      uint64        // the numbers of the first event since recording began, and of the next one
 }
@@ -55,10 +55,15 @@ func (r *Recorder) Record(e trace.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	if !r.on.Load() || isHeartbeat(&e) && now.After(r.heartbeatsUntil) {
+	if !r.on.Load() { // it has expired meanwhile
 		return
 	}
-	e.Node, e.US = r.node, r.micros(now)
+	if isHeartbeat(&e) && now.After(r.heartbeatsUntil) {
+		return
+	}
+
+	e.Node = r.node
+	e.US = r.micros(now)
 	if len(r.ring) < capacity {
 		r.ring = append(r.ring, e)
 	} else {
@@ -76,8 +81,10 @@ func (r *Recorder) micros(t time.Time) int64 { return r.since.Add(t.Sub(r.since)
 
 // extend starts or continues the recording. r.mu is held, or r is not shared yet.
 func (r *Recorder) extend(now time.Time) {
-	if !r.on.Swap(true) {
-		r.since, r.base = now, r.next
+	wasOn := r.on.Swap(true)
+	if !wasOn {
+		r.since = now
+		r.base = r.next
 	}
 	r.until = now.Add(linger)
 }
@@ -104,20 +111,23 @@ func (r *Recorder) Fetch(q trace.Query) trace.Batch {
 	if q.Heartbeats {
 		r.heartbeatsUntil = r.until
 	}
+
 	b := trace.Batch{SinceUS: r.since.UnixMicro(), NowUS: r.micros(now), Host: r.host}
-	n := r.next - uint64(len(r.ring))
-	if q.Run == r.run {
+	n := r.next - uint64(len(r.ring)) // the number of the oldest event in the ring
+	if q.Run == r.run {               // the cursor is from this process
 		b.Missed = n - min(n, q.Next)
 		n = min(max(n, q.Next), r.next)
 	} else {
 		b.Missed = n - r.base
 	}
+
 	for ; n < r.next && len(b.Events) < maxBatch; n++ {
 		if e := &r.ring[(n-r.base)%capacity]; q.Heartbeats || !isHeartbeat(e) {
 			b.Events = append(b.Events, *e)
 		}
 	}
-	b.Cursor, b.More = trace.Cursor{Run: r.run, Next: n}, n < r.next
+	b.Cursor = trace.Cursor{Run: r.run, Next: n}
+	b.More = n < r.next
 	return b
 }
 

@@ -30,7 +30,11 @@ type Sample struct {
 
 // Sample copies the current counts.
 func (s *Stats) Sample(now time.Time) *Sample {
-	t := &Sample{At: now, kinds: make([][]uint64, len(kinds)), retried: make([]uint64, len(kinds))}
+	t := &Sample{
+		At:      now,
+		kinds:   make([][]uint64, len(kinds)),
+		retried: make([]uint64, len(kinds)),
+	}
 	for i, k := range kinds {
 		t.kinds[i] = make([]uint64, len(Histogram{}.buckets))
 		for _, op := range k.ops {
@@ -51,7 +55,8 @@ func (s *Stats) Sample(now time.Time) *Sample {
 // occurred. A request that the client had to retry counts for the latency, but not for the rate.
 func (t *Sample) Since(before *Sample) []message.Work {
 	seconds := t.At.Sub(before.At).Seconds()
-	all, allCount := make([]uint64, len(Histogram{}.buckets)), uint64(0)
+	all := make([]uint64, len(Histogram{}.buckets))
+	allCount := uint64(0)
 	out := []message.Work{{Kind: "all"}}
 	for i, k := range kinds {
 		var count uint64
@@ -61,6 +66,7 @@ func (t *Sample) Since(before *Sample) []message.Work {
 			all[b] += buckets[b]
 			count += buckets[b]
 		}
+
 		if count == 0 {
 			continue
 		}
@@ -71,7 +77,8 @@ func (t *Sample) Since(before *Sample) []message.Work {
 		}
 	}
 	if allCount > 0 {
-		out[0].Ops, out[0].P99US = perSecond(allCount, seconds), p99Micros(all)
+		out[0].Ops = perSecond(allCount, seconds)
+		out[0].P99US = p99Micros(all)
 	}
 	return out
 }

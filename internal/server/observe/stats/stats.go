@@ -20,6 +20,7 @@ type Histogram struct {
 	max     atomic.Uint64
 }
 
+// bucketOf returns the bucket of a duration: the position of its highest bit, refined by the three bits after that.
 func bucketOf(ns uint64) int {
 	if ns < 8 {
 		return int(ns)
@@ -53,7 +54,8 @@ func (h *Histogram) Add(d time.Duration) {
 
 func (h *Histogram) summary() message.Latency {
 	l := message.Latency{Count: h.count.Load(), Max: float64(h.max.Load()) / 1e3}
-	l.P50, l.P99 = h.quantile(0.5, l.Count)/1e3, h.quantile(0.99, l.Count)/1e3
+	l.P50 = h.quantile(0.5, l.Count) / 1e3
+	l.P99 = h.quantile(0.99, l.Count) / 1e3
 	return l
 }
 
@@ -83,12 +85,13 @@ type Stats struct {
 	LogSync   Histogram                     // time to write and sync the Raft log
 	// RegisterSync is the time of the fsync that concurrent register writes share.
 	RegisterSync Histogram
-	codes        [256]atomic.Uint64
+	codes        [256]atomic.Uint64               // replies by status code
 	retried      [math.MaxUint8 + 1]atomic.Uint64 // by operation: replies that make the client retry
-	Refused      atomic.Uint64                    // requests refused as invalid, forbidden or late (arrived before or during a process stall)
-	Settled      atomic.Uint64                    // abandoned transactions that this node resolved
-	MovesDone    atomic.Uint64                    // replica moves that this node completed
-	MovesPlanned atomic.Uint64                    // replica moves that this node planned as the directory's leader
+
+	Refused      atomic.Uint64 // requests refused as invalid, forbidden or late (arrived before or during a process stall)
+	Settled      atomic.Uint64 // abandoned transactions that this node resolved
+	MovesDone    atomic.Uint64 // replica moves that this node completed
+	MovesPlanned atomic.Uint64 // replica moves that this node planned as the directory's leader
 }
 
 // New returns empty metrics.
@@ -107,8 +110,25 @@ func (s *Stats) Observe(op message.Op, code message.Code, took time.Duration) {
 	}
 	s.codes[code].Add(1)
 	switch code {
-	case message.NotLeader, message.Stale, message.Retry, message.Elsewhere, message.Leased, message.Busy, message.Unavailable:
+	case message.NotLeader, message.Stale, message.Retry, message.Elsewhere,
+		message.Leased, message.Busy, message.Unavailable:
 		s.retried[op].Add(1)
+	}
+}
+
+// stage is a stage of the write path, with the name under which it is reported.
+type stage struct {
+	name string
+	h    *Histogram
+}
+
+func (s *Stats) stages() []stage {
+	return []stage{
+		{"queue", &s.Queue},
+		{"commit", &s.Commit},
+		{"read_index", &s.ReadIndex},
+		{"log_sync", &s.LogSync},
+		{"register_sync", &s.RegisterSync},
 	}
 }
 
@@ -120,15 +140,17 @@ func (s *Stats) Report(id message.NodeID, more []message.Counter) message.NodeSt
 			out.Operations[op.String()] = l
 		}
 	}
-	for name, h := range map[string]*Histogram{"queue": &s.Queue, "commit": &s.Commit, "read_index": &s.ReadIndex, "log_sync": &s.LogSync, "register_sync": &s.RegisterSync} {
-		out.Stages[name] = h.summary()
+	for _, st := range s.stages() {
+		out.Stages[st.name] = st.h.summary()
 	}
+
 	for _, c := range message.Codes() {
 		if v := s.codes[c].Load(); v > 0 {
 			out.Counters = append(out.Counters, message.Counter{Name: "answers_" + c.String(), Value: v})
 		}
 	}
-	out.Counters = append(out.Counters, message.Counter{Name: "transactions_settled", Value: s.Settled.Load()},
+	out.Counters = append(out.Counters,
+		message.Counter{Name: "transactions_settled", Value: s.Settled.Load()},
 		message.Counter{Name: "replicas_moved", Value: s.MovesDone.Load()})
 	out.Counters = append(out.Counters, more...)
 	return out
@@ -141,16 +163,14 @@ func (s *Stats) WritePrometheus(w io.Writer) {
 			writeLatency(w, "dmalloc_operation", fmt.Sprintf("op=%q", op.String()), h)
 		}
 	}
-	for _, st := range []struct {
-		name string
-		h    *Histogram
-	}{{"queue", &s.Queue}, {"commit", &s.Commit}, {"read_index", &s.ReadIndex}, {"log_sync", &s.LogSync}, {"register_sync", &s.RegisterSync}} {
+	for _, st := range s.stages() {
 		writeLatency(w, "dmalloc_stage", fmt.Sprintf("stage=%q", st.name), st.h)
 	}
 	for _, c := range message.Codes() {
 		fmt.Fprintf(w, "dmalloc_answers_total{code=%q} %d\n", c.String(), s.codes[c].Load())
 	}
-	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n", s.Settled.Load(), s.MovesDone.Load())
+	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n",
+		s.Settled.Load(), s.MovesDone.Load())
 }
 
 // writeLatency writes a histogram twice: as a summary since the node's start, and as a Prometheus histogram, which a
@@ -184,5 +204,9 @@ func writeBuckets(w io.Writer, name, label string, h *Histogram) {
 	for ; b < len(h.buckets); b++ {
 		below += h.buckets[b].Load()
 	}
-	fmt.Fprintf(w, "%s_bucket{%s,le=\"+Inf\"} %d\n%s_sum{%s} %g\n%s_count{%s} %d\n", name, label, below, name, label, float64(h.sum.Load())/1e9, name, label, below)
+	seconds := float64(h.sum.Load()) / 1e9
+	fmt.Fprintf(w, "%s_bucket{%s,le=\"+Inf\"} %d\n%s_sum{%s} %g\n%s_count{%s} %d\n",
+		name, label, below,
+		name, label, seconds,
+		name, label, below)
 }

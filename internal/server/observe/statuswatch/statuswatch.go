@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	maxPolls        = 256              // polls that wait at one time; more get Busy
-	maxPollTime     = 10 * time.Second // for which a poll is held
-	idleAfter       = 15 * time.Second // without a poll, until the server stops collecting
-	maxVotes        = 256              // kept for the next poll
-	voteDedupWindow = 50 * time.Millisecond
+	maxPolls        = 256                    // polls that wait at one time; more get Busy
+	maxPollTime     = 10 * time.Second       // for which a poll is held
+	idleAfter       = 15 * time.Second       // without a poll, until the server stops collecting
+	maxVotes        = 256                    // kept for the next poll
+	voteDedupWindow = 50 * time.Millisecond  // within which equal votes count as one
 	rateWindow      = 900 * time.Millisecond // over which rates are measured
-	minRateWindow   = 200 * time.Millisecond
+	minRateWindow   = 200 * time.Millisecond // until the first rates are reported
 )
 
 // Config is what a Server needs from its node besides the Host.
@@ -54,7 +54,13 @@ type recordedVote struct {
 
 // New returns a node's status watch.
 func New(host service.Host, cfg Config) *Server {
-	return &Server{host: host, cfg: cfg, slots: make(chan struct{}, maxPolls), version: 1, changed: make(chan struct{})}
+	return &Server{
+		host:    host,
+		cfg:     cfg,
+		slots:   make(chan struct{}, maxPolls),
+		version: 1,
+		changed: make(chan struct{}),
+	}
 }
 
 // Service returns the server's handler and hooks.
@@ -88,9 +94,16 @@ func (s *Server) RecordVote(v message.Vote) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if !s.active || slices.ContainsFunc(s.votes, func(x recordedVote) bool { return x.Vote == v && now.Sub(x.at) < voteDedupWindow }) {
-		return // a candidate sends the same request to every voter
+	if !s.active {
+		return
 	}
+	repeated := slices.ContainsFunc(s.votes, func(x recordedVote) bool {
+		return x.Vote == v && now.Sub(x.at) < voteDedupWindow
+	})
+	if repeated { // a candidate sends the same request to every voter
+		return
+	}
+
 	s.advance()
 	if len(s.votes) == maxVotes {
 		s.votes = slices.Delete(s.votes, 0, 1)
@@ -103,7 +116,10 @@ func (s *Server) stopIfIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.active && time.Since(s.lastPoll) > idleAfter {
-		s.active, s.votes, s.windowStart, s.rates = false, nil, nil, nil
+		s.active = false
+		s.votes = nil
+		s.windowStart = nil
+		s.rates = nil
 		s.cfg.ReportVotes(false)
 	}
 }
@@ -114,7 +130,8 @@ func (s *Server) subscribe(seen uint64) <-chan struct{} {
 	defer s.mu.Unlock()
 	s.lastPoll = time.Now()
 	if !s.active {
-		s.active, s.windowStart = true, s.cfg.Stats.Sample(s.lastPoll)
+		s.active = true
+		s.windowStart = s.cfg.Stats.Sample(s.lastPoll)
 		s.cfg.ReportVotes(true)
 	}
 	if seen != s.version {
@@ -123,19 +140,24 @@ func (s *Server) subscribe(seen uint64) <-chan struct{} {
 	return s.changed
 }
 
+// handlePoll serves PULSE. It replies at the next event, or when the poll times out.
 func (s *Server) handlePoll(m *message.Message, reply service.Reply) {
 	next := s.subscribe(m.PulseRequest().After)
-	timeout := min(time.Duration(min(m.PulseRequest().WaitMS, math.MaxInt32))*time.Millisecond, maxPollTime)
+	requested := time.Duration(min(m.PulseRequest().WaitMS, math.MaxInt32)) * time.Millisecond
+	timeout := min(requested, maxPollTime)
 	if next == nil || timeout == 0 {
 		reply(s.response(m, 0))
 		return
 	}
+
 	select {
 	case s.slots <- struct{}{}:
 	default:
-		reply(m.Answer(message.Busy, fmt.Sprintf("node %s already has %d pending status polls, which is the limit; use STATUS instead", s.host.ID(), maxPolls)))
+		reply(m.Answer(message.Busy, fmt.Sprintf(
+			"node %s already has %d pending status polls, which is the limit; use STATUS instead", s.host.ID(), maxPolls)))
 		return
 	}
+
 	begin := time.Now()
 	started := s.host.Go(func() {
 		defer func() { <-s.slots }()
@@ -160,16 +182,20 @@ func (s *Server) handlePoll(m *message.Message, reply service.Reply) {
 func (s *Server) response(m *message.Message, held time.Duration) *message.Message {
 	a := m.Answer(message.Done, "")
 	out := message.Pulse{HeldMS: held.Milliseconds()}
+
 	s.mu.Lock()
 	a.Value = s.version // STATUSWATCH2
+	seen := m.PulseRequest().After
+	fromEarlierProcess := seen > s.version // such a version means nothing
 	for _, v := range s.votes {
-		if v.version > m.PulseRequest().After || m.PulseRequest().After > s.version { // a version from an earlier process means nothing
+		if v.version > seen || fromEarlierProcess {
 			out.Votes = append(out.Votes, v.Vote)
 		}
 	}
 	out.Work = s.currentRates(time.Now())
 	s.mu.Unlock()
-	out.NodeStatus, out.Epoch = s.cfg.Status(), s.host.Directory().Epoch
+	out.NodeStatus = s.cfg.Status()
+	out.Epoch = s.host.Directory().Epoch
 	a.Data = message.JSON(out)
 	return a
 }
@@ -181,9 +207,14 @@ func (s *Server) currentRates(now time.Time) []message.Work {
 		return s.rates
 	}
 	took := now.Sub(s.windowStart.At)
-	if took < minRateWindow || s.rates != nil && took < rateWindow {
+	window := minRateWindow
+	if s.rates != nil {
+		window = rateWindow
+	}
+	if took < window {
 		return s.rates
 	}
+
 	t := s.cfg.Stats.Sample(now)
 	s.rates = t.Since(s.windowStart)
 	if took >= rateWindow {
