@@ -31,26 +31,35 @@ func Replace(path, temp string, f File, o Options, write func(io.Writer) error) 
 	}
 	var closed, renamed bool
 	defer func() { // deferred, because write may panic
-		if !closed && (!renamed || err != nil) {
+		keepOpen := renamed && err == nil
+		if !closed && !keepOpen {
 			_ = f.Close()
 		}
 		if !renamed && o.Remove != nil {
 			_ = o.Remove(temp)
 		}
 	}()
-	if err = write(f); err == nil && !o.NoSync {
+
+	err = write(f)
+	if err == nil && !o.NoSync {
 		err = f.Sync()
 	}
 	if !o.KeepOpen {
-		closed, err = true, cmp.Or(err, f.Close())
+		err = cmp.Or(err, f.Close())
+		closed = true
 	}
-	if err == nil {
-		err = o.Rename(temp, path)
+	if err != nil {
+		return err
 	}
-	if renamed = err == nil; renamed && o.SyncDir != nil {
-		err = o.SyncDir(filepath.Dir(path))
+
+	if err := o.Rename(temp, path); err != nil {
+		return err
 	}
-	return err
+	renamed = true
+	if o.SyncDir == nil {
+		return nil
+	}
+	return o.SyncDir(filepath.Dir(path))
 }
 
 // WriteFile replaces path with data. It uses open, such as os.OpenFile, to create path+".tmp" with mode 0600, or to truncate it.

@@ -55,8 +55,10 @@ func (c *Clock) Now() time.Duration {
 // extrapolate returns the uptime at t. It returns false if the anchor is too old, or the machine may have been suspended.
 func (a *anchor) extrapolate(t time.Time) (time.Duration, bool) {
 	passed := t.Sub(a.mono)
-	slept := time.Duration(t.UnixNano()-a.wall) - passed
-	if passed < 0 || passed > maxAnchorAge || slept > Tolerance/2 || slept < -Tolerance/2 {
+	slept := time.Duration(t.UnixNano()-a.wall) - passed // the wall clock runs during a suspend, and the monotonic one does not
+	expired := passed < 0 || passed > maxAnchorAge
+	diverged := slept > Tolerance/2 || slept < -Tolerance/2
+	if expired || diverged {
 		return 0, false
 	}
 	return a.boot + passed, true
@@ -67,8 +69,9 @@ func (a *anchor) extrapolate(t time.Time) (time.Duration, bool) {
 func (c *Clock) reanchor(now func() time.Time, exact func() time.Duration) time.Duration {
 	before := now()
 	boot := exact()
-	if after := now(); after.Sub(before) <= Tolerance/2 {
-		c.last.Store(&anchor{boot, before.UnixNano(), before})
+	after := now()
+	if after.Sub(before) <= Tolerance/2 {
+		c.last.Store(&anchor{boot: boot, wall: before.UnixNano(), mono: before})
 	}
 	return boot
 }

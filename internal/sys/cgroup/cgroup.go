@@ -17,35 +17,48 @@ type Group struct {
 	Cache       uint64 // the part of Used that caches files, which the kernel can reclaim
 }
 
-// Memory returns the groups around a process that limit its memory. root is the root directory.
+// Memory returns the groups that contain a process and limit its memory. root is the root directory.
 func Memory(root fs.FS, pid uint64) (all []Group) {
 	for dir, v1 := range groups(root, pid, "memory") {
-		limit, usage, total := "/memory.max", "/memory.current", ""
+		limitFile := "/memory.max"
+		usageFile := "/memory.current"
+		statPrefix := ""
 		if v1 {
-			limit, usage, total = "/memory.limit_in_bytes", "/memory.usage_in_bytes", "total_"
+			limitFile = "/memory.limit_in_bytes"
+			usageFile = "/memory.usage_in_bytes"
+			statPrefix = "total_"
 		}
-		if maxBytes := Number(root, dir+limit, ""); maxBytes > 0 && maxBytes < math.MaxInt64/2 {
-			cache := Number(root, dir+"/memory.stat", total+"inactive_file") + Number(root, dir+"/memory.stat", total+"active_file")
-			all = append(all, Group{uint64(maxBytes), uint64(Number(root, dir+usage, "")), uint64(cache)})
+
+		// Without a limit, version 2 says "max", which Number reads as 0, and version 1 has a huge number.
+		limit := Number(root, dir+limitFile, "")
+		if limit > 0 && limit < math.MaxInt64/2 {
+			inactive := Number(root, dir+"/memory.stat", statPrefix+"inactive_file")
+			active := Number(root, dir+"/memory.stat", statPrefix+"active_file")
+			used := Number(root, dir+usageFile, "")
+			all = append(all, Group{Limit: uint64(limit), Used: uint64(used), Cache: uint64(inactive + active)})
 		}
 	}
 	return all
 }
 
-// groups yields the directory of each group around a process that may have the controller, and whether it is of version 1.
+// groups yields the directories of a process's group and its ancestors that may have the controller, and whether they are of
+// version 1.
 func groups(root fs.FS, pid uint64, controller string) iter.Seq2[string, bool] {
 	return func(yield func(string, bool) bool) {
 		for line := range strings.Lines(read(root, fmt.Sprintf("proc/%d/cgroup", pid))) {
-			fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+			fields := strings.SplitN(strings.TrimSpace(line), ":", 3) // "ID:CONTROLLERS:PATH"; version 2 lists no controllers
 			if len(fields) < 3 {
 				continue
 			}
-			top, v1 := "sys/fs/cgroup", slices.Contains(strings.Split(fields[1], ","), controller)
+
+			top := "sys/fs/cgroup"
+			v1 := slices.Contains(strings.Split(fields[1], ","), controller)
 			if v1 {
 				top += "/" + controller
 			} else if fields[1] != "" {
 				continue
 			}
+
 			for dir := path.Join(top, fields[2]); strings.HasPrefix(dir, top); dir = path.Dir(dir) {
 				if !yield(dir, v1) {
 					return

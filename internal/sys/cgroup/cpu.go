@@ -30,7 +30,8 @@ func (c CPU) Limit() float64 {
 // Since returns how many cores the process has used since an earlier reading, and how many more it could have had.
 func (c CPU) Since(before CPU, elapsed time.Duration) (own, idle float64) {
 	cores := func(d time.Duration) float64 { return d.Seconds() / elapsed.Seconds() }
-	if idle = cores(c.Idle - before.Idle); c.Quota > 0 {
+	idle = cores(c.Idle - before.Idle)
+	if c.Quota > 0 {
 		idle = min(idle, c.Quota-cores(c.Group-before.Group))
 	}
 	return cores(c.Own - before.Own), idle
@@ -40,28 +41,42 @@ func (c CPU) Since(before CPU, elapsed time.Duration) (own, idle float64) {
 func ReadCPU(root fs.FS, pid uint64) (c CPU) {
 	process := "proc/" + strconv.FormatUint(pid, 10)
 	stat := read(root, process+"/stat")
-	if fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]); len(fields) > 12 { // the name may contain spaces
-		c.Own = time.Duration(integer(fields[11])+integer(fields[12])) * clockTick
+	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // skip the name, which may contain spaces
+	if len(fields) > 12 {
+		user, system := integer(fields[11]), integer(fields[12])
+		c.Own = time.Duration(user+system) * clockTick
 	}
+
 	_, mask, _ := strings.Cut(read(root, process+"/status"), "Cpus_allowed_list:")
 	mask, _, _ = strings.Cut(mask, "\n")
 	for line := range strings.Lines(read(root, "proc/stat")) {
-		if fields := strings.Fields(line); len(fields) > 5 {
-			if id, ok := strings.CutPrefix(fields[0], "cpu"); ok && id != "" && listed(mask, integer(id)) {
-				c.Cores++
-				c.Idle += time.Duration(integer(fields[4])+integer(fields[5])) * clockTick // a core that waits for I/O is idle too
-			}
+		fields := strings.Fields(line) // "cpuN user nice system idle iowait ..."
+		if len(fields) <= 5 {
+			continue
+		}
+		id, isCPU := strings.CutPrefix(fields[0], "cpu")
+		if isCPU && id != "" && listed(mask, integer(id)) {
+			idle, ioWait := integer(fields[4]), integer(fields[5])
+			c.Cores++
+			c.Idle += time.Duration(idle+ioWait) * clockTick // a core that waits for I/O is idle too
 		}
 	}
+
 	for dir, v1 := range groups(root, pid, "cpu") {
 		quota, period, _ := strings.Cut(read(root, dir+"/cpu.max"), " ")
 		used := Number(root, dir+"/cpu.stat", "usage_usec") * 1000
 		if v1 {
-			quota, period = read(root, dir+"/cpu.cfs_quota_us"), read(root, dir+"/cpu.cfs_period_us")
-			used = Number(root, strings.Replace(dir, "cgroup/cpu", "cgroup/cpuacct", 1)+"/cpuacct.usage", "")
+			quota = read(root, dir+"/cpu.cfs_quota_us")
+			period = read(root, dir+"/cpu.cfs_period_us")
+			accounting := strings.Replace(dir, "cgroup/cpu", "cgroup/cpuacct", 1)
+			used = Number(root, accounting+"/cpuacct.usage", "")
 		}
-		if cores := float64(integer(quota)) / float64(max(1, integer(period))); cores > 0 && (c.Quota == 0 || cores < c.Quota) {
-			c.Quota, c.Group = cores, time.Duration(used)
+
+		cores := float64(integer(quota)) / float64(max(1, integer(period)))
+		tightest := c.Quota == 0 || cores < c.Quota
+		if cores > 0 && tightest {
+			c.Quota = cores
+			c.Group = time.Duration(used)
 		}
 	}
 	return c

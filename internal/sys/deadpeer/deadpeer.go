@@ -20,9 +20,16 @@ func Watch(c net.Conn) (stop func()) {
 	if !ok {
 		return func() {}
 	}
+
 	const idle, interval = maxSilence / 2, time.Second
 	// A system that lacks an option notices a dead peer later, which is no reason to refuse the connection.
-	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: idle, Interval: interval, Count: int((maxSilence - idle) / interval)})
+	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
+		Enable:   true,
+		Idle:     idle,
+		Interval: interval,
+		Count:    int((maxSilence - idle) / interval),
+	})
+
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return func() {}

@@ -11,13 +11,17 @@ import (
 	"dmalloc/internal/sys/coalesce"
 )
 
+// limitRetransmission checks the connection's TCP_INFO on a timer, and closes it once the peer is dead.
 func limitRetransmission(c *net.TCPConn, raw syscall.RawConn) (stop func()) {
 	var mu sync.Mutex // guards timer, which is nil after stop
 	var timer *time.Timer
 	check := func() {
 		var info *unix.TCPInfo
 		var err error
-		if raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }) != nil || err != nil {
+		controlErr := raw.Control(func(fd uintptr) {
+			info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		})
+		if controlErr != nil || err != nil {
 			return // the connection is closed
 		}
 		if dead(info) {
@@ -25,12 +29,14 @@ func limitRetransmission(c *net.TCPConn, raw syscall.RawConn) (stop func()) {
 			_ = c.Close()
 			return
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		if timer != nil {
 			timer.Reset(aligned(maxSilence - silence(info)))
 		}
 	}
+
 	mu.Lock()
 	defer mu.Unlock()
 	timer = time.AfterFunc(aligned(maxSilence), check)
@@ -58,8 +64,18 @@ func silence(i *unix.TCPInfo) time.Duration {
 // dead reports whether the peer has been silent for too long although it was asked. Silence alone proves nothing, because a peer
 // with a full buffer is asked less and less often.
 func dead(i *unix.TCPInfo) bool {
-	// A peer that has dropped data for lack of space is asked with retransmissions instead of probes. Before Linux 5.4, Snd_wnd is 0.
-	sent := time.Duration(i.Last_data_sent) * time.Millisecond
-	unanswered := i.Snd_wnd > 0 || sent >= time.Second && sent+time.Second < silence(i)
-	return silence(i) >= maxSilence && (i.Probes >= 2 || i.Retransmits > 0 && unanswered)
+	if silence(i) < maxSilence {
+		return false
+	}
+	if i.Probes >= 2 {
+		return true
+	}
+
+	// A peer that has dropped data for lack of space is asked with retransmissions instead of probes. So with a closed window, a
+	// retransmission counts only if it came well after the peer's last packet, and has had time for an answer. Before Linux 5.4,
+	// Snd_wnd is always 0.
+	windowOpen := i.Snd_wnd > 0
+	sinceSent := time.Duration(i.Last_data_sent) * time.Millisecond
+	ignored := sinceSent >= time.Second && sinceSent+time.Second < silence(i)
+	return i.Retransmits > 0 && (windowOpen || ignored)
 }

@@ -34,24 +34,31 @@ func Try(ctx context.Context, layout string) *Problem {
 	if err != nil {
 		return nil
 	}
-	if err = render(ctx, program, layout); err == nil {
+	err = render(ctx, program, layout)
+	if err == nil {
 		return nil
 	}
+
 	// The wording of dot's error depends on its version, so a second layout tells a missing plugin from a broken installation.
 	if render(ctx, program, "dot") != nil {
-		return &Problem{fmt.Sprintf("Graphviz cannot render any graph (%v)", err), "reinstall Graphviz"}
+		return &Problem{Cause: fmt.Sprintf("Graphviz cannot render any graph (%v)", err), Advice: "reinstall Graphviz"}
 	}
-	return &Problem{"Graphviz lacks the layout `" + layout + "`",
-		"install its neato layout plugin (Debian, Ubuntu: `sudo apt install " + Package + "`)"}
+	return &Problem{
+		Cause:  "Graphviz lacks the layout `" + layout + "`",
+		Advice: "install its neato layout plugin (Debian, Ubuntu: `sudo apt install " + Package + "`)",
+	}
 }
 
 func render(ctx context.Context, program, layout string) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, program, "-Txdot")
 	cmd.Stdin = strings.NewReader(`graph { layout=` + layout + `; a [shape=point, pos="0,0"] }`) // no text, so no fonts are loaded
 	var stderr strings.Builder
-	cmd.Stderr, cmd.WaitDelay = &stderr, 5*time.Second
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = 5 * time.Second
+
 	if err := cmd.Run(); err != nil {
 		first, _, _ := strings.Cut(stderr.String(), "\n")
 		return fmt.Errorf("%s: %w: %.200q", program, err, first)

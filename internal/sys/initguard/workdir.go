@@ -6,13 +6,15 @@ import (
 )
 
 var (
-	left     bool // the process is not in its working directory
+	left     bool // the process has left its working directory
 	original = -1 // a descriptor of that directory; -1 if the user may not search it
 )
 
+// init leaves the working directory if it may contain one of Dragonboat's settings files.
 func init() {
 	for _, name := range []string{"dragonboat-hard-settings.json", "dragonboat-soft-settings.json"} {
-		if _, err := os.Stat(name); !left && !os.IsNotExist(err) {
+		_, err := os.Stat(name)
+		if !left && !os.IsNotExist(err) {
 			original, _ = syscall.Open(".", oPath|syscall.O_DIRECTORY|syscall.O_CLOEXEC, 0)
 			left = os.Chdir("/proc") == nil || os.Chdir("/") == nil // nobody can create files in /proc
 		}
@@ -33,9 +35,13 @@ func RestoreWorkingDirectory() {
 			return
 		}
 	}
+
 	for _, parent := range []string{os.TempDir(), "/tmp", "/dev/shm"} {
 		if dir, err := os.MkdirTemp(parent, "dmalloc-cwd-"); err == nil {
-			_, _, _ = os.Chdir(dir), os.Chmod(dir, 0), os.Remove(dir) // the directory is ours
+			// None of these can fail, because the directory is ours.
+			_ = os.Chdir(dir)
+			_ = os.Chmod(dir, 0)
+			_ = os.Remove(dir)
 			return
 		}
 	}

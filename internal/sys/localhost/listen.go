@@ -40,6 +40,7 @@ func checkUnserved(address string) error {
 	if !Address(to.AddrPort().Addr()) {
 		return nil // net.Listen reports that, too
 	}
+
 	c, err := net.DialTimeout("tcp", to.String(), probeTimeout)
 	if err != nil {
 		return nil
@@ -48,7 +49,7 @@ func checkUnserved(address string) error {
 	return fmt.Errorf("%w%s", syscall.EADDRINUSE, PortHint(address))
 }
 
-// PortHint returns a remark to append to the message that an address is in use, or "" if the port has no usual occupant.
+// PortHint returns a remark to append to the message that an address is in use, or "" if no well-known program uses the port.
 func PortHint(address string) string {
 	if _, port, _ := net.SplitHostPort(address); port != airPlayPort || platform.Native {
 		return ""

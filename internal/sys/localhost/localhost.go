@@ -47,14 +47,15 @@ var names = sync.OnceValue(func() map[string]bool {
 	return all
 })
 
+// fold normalizes a host name for comparison.
 func fold(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 
 // localNames returns the names that a hosts file maps to local addresses. It omits a name that also has a nonlocal address,
 // because the resolver may return that one.
 func localNames(r io.Reader, isLocal func(netip.Addr) bool) []string {
 	var found []string
-	others := map[string]bool{}
-	known := map[netip.Addr]bool{}
+	nonlocal := map[string]bool{}  // names that have another machine's address
+	known := map[netip.Addr]bool{} // caches isLocal
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		line, _, _ := strings.Cut(lines.Text(), "#")
@@ -66,6 +67,7 @@ func localNames(r io.Reader, isLocal func(netip.Addr) bool) []string {
 		if err != nil {
 			continue
 		}
+
 		own, seen := known[a]
 		if !seen {
 			own = isLocal(a)
@@ -75,13 +77,14 @@ func localNames(r io.Reader, isLocal func(netip.Addr) bool) []string {
 			if own {
 				found = append(found, name)
 			} else {
-				others[fold(name)] = true
+				nonlocal[fold(name)] = true
 			}
 		}
 	}
+
 	mine := found[:0]
 	for _, name := range found {
-		if !others[fold(name)] {
+		if !nonlocal[fold(name)] {
 			mine = append(mine, name)
 		}
 	}

@@ -8,6 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// maxRawBytes limits the work of one system call that bypasses the scheduler.
+const maxRawBytes = 1 << 20
+
 func must(action string, err error) {
 	if err != nil {
 		panic(fmt.Sprintf("cannot %s: %v", action, err))
@@ -26,7 +29,8 @@ func NewSealed(name string, size, seals int) (File, error) {
 	if err != nil {
 		return -1, err
 	}
-	if err = unix.Ftruncate(fd, int64(size)); err == nil {
+	err = unix.Ftruncate(fd, int64(size))
+	if err == nil {
 		_, err = unix.FcntlInt(uintptr(fd), unix.F_ADD_SEALS, seals)
 	}
 	if err != nil {
@@ -70,12 +74,15 @@ func (f File) Write(b []byte, at int) { whole("write pages", unix.SYS_PWRITE64, 
 // whole repeats a read or write until it is complete. Memory files do not block, so it bypasses the scheduler, as package nonblock does.
 func whole(action string, number uintptr, f File, b []byte, at int) {
 	for len(b) > 0 {
-		n, _, errno := unix.RawSyscall6(number, uintptr(f), uintptr(unsafe.Pointer(&b[0])), uintptr(min(len(b), 1<<20)), uintptr(at), 0, 0)
-		if n == 0 {
+		size := min(len(b), maxRawBytes)
+		data := unsafe.Pointer(&b[0])
+		n, _, errno := unix.RawSyscall6(number, uintptr(f), uintptr(data), uintptr(size), uintptr(at), 0, 0)
+		if n == 0 { // the end of the file
 			errno = unix.ENXIO
 		}
 		if errno == 0 {
-			b, at = b[n:], at+int(n)
+			b = b[n:]
+			at = at + int(n)
 		} else if errno != unix.EINTR {
 			must(action, errno)
 		}
@@ -85,9 +92,12 @@ func whole(action string, number uintptr, f File, b []byte, at int) {
 // Punch releases the memory of a range, which then reads as zeros.
 func (f File) Punch(at, size int) {
 	const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
-	if size > 1<<20 {
+	if size > maxRawBytes {
 		must("discard pages", unix.Fallocate(int(f), mode, int64(at), int64(size)))
-	} else if _, _, errno := unix.RawSyscall6(unix.SYS_FALLOCATE, uintptr(f), mode, uintptr(at), uintptr(size), 0, 0); errno != 0 {
+		return
+	}
+	_, _, errno := unix.RawSyscall6(unix.SYS_FALLOCATE, uintptr(f), mode, uintptr(at), uintptr(size), 0, 0)
+	if errno != 0 {
 		must("discard pages", errno)
 	}
 }

@@ -12,25 +12,30 @@ type File struct {
 	in, out call
 }
 
+// call holds the arguments and results of a read or write system call.
 type call struct {
-	number uintptr
+	number uintptr // SYS_READ or SYS_WRITE
 	b      []byte
 	n      uintptr
 	errno  syscall.Errno
 	try    func(fd uintptr) bool // made once, so that a call does not allocate
 }
 
+// once makes the system call, and returns false if it would block.
 func (c *call) once(fd uintptr) (done bool) {
 	for c.errno = syscall.EINTR; c.errno == syscall.EINTR; {
-		c.n, _, c.errno = syscall.RawSyscall(c.number, fd, uintptr(unsafe.Pointer(unsafe.SliceData(c.b))), uintptr(len(c.b)))
+		data := unsafe.SliceData(c.b)
+		c.n, _, c.errno = syscall.RawSyscall(c.number, fd, uintptr(unsafe.Pointer(data)), uintptr(len(c.b)))
 	}
 	return c.errno != syscall.EAGAIN
 }
 
+// run makes the system call with the buffer b. wait is the Read or Write of a syscall.RawConn, which repeats it until it is done.
 func (c *call) run(wait func(func(uintptr) bool) error, b []byte) (int, error) {
 	c.b = b
 	err := wait(c.try)
-	if c.b = nil; err == nil && c.errno != 0 {
+	c.b = nil
+	if err == nil && c.errno != 0 {
 		err = c.errno
 	}
 	if err != nil {
@@ -49,8 +54,10 @@ func Wrap(stream io.ReadWriter) io.ReadWriter {
 	if err != nil {
 		return stream
 	}
+
 	f := &File{raw: raw, in: call{number: syscall.SYS_READ}, out: call{number: syscall.SYS_WRITE}}
-	f.in.try, f.out.try = f.in.once, f.out.once
+	f.in.try = f.in.once
+	f.out.try = f.out.once
 	return f
 }
 
@@ -63,8 +70,10 @@ func (f *File) Read(b []byte) (int, error) {
 }
 
 func (f *File) Write(b []byte) (done int, err error) {
-	for n := 0; done < len(b) && err == nil; done += n {
+	for done < len(b) && err == nil {
+		var n int
 		n, err = f.out.run(f.raw.Write, b[done:])
+		done += n
 	}
 	return done, err
 }
@@ -72,7 +81,8 @@ func (f *File) Write(b []byte) (done int, err error) {
 // TryWrite writes as much as a non-blocking descriptor accepts at once, and returns 0 on any error.
 func TryWrite(fd uintptr, b []byte) int {
 	c := call{number: syscall.SYS_WRITE, b: b}
-	if c.once(fd); c.errno != 0 {
+	c.once(fd)
+	if c.errno != 0 {
 		return 0
 	}
 	return int(c.n)

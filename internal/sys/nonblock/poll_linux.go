@@ -14,15 +14,16 @@ const (
 	PollTime = 60 * time.Microsecond
 
 	slowYield = time.Millisecond // shows that another process needs the CPU
-	backoff   = 20               // times the slow yield
+	backoff   = 20               // after a slow yield, polling stops for this many times its length
 )
 
 // Poller keeps a process awake for a short time when it expects an event, because waking an idle CPU takes about as long as a
 // round trip over loopback. All goroutines continue to run. The zero value does not poll until Run is called.
 type Poller struct {
-	mu                  sync.Mutex // guards what follows
-	begin               chan struct{}
-	until, backoffUntil time.Time // until is zero while it is not polling
+	mu           sync.Mutex    // guards what follows
+	begin        chan struct{} // wakes Run; nil until Run is called
+	until        time.Time     // when polling stops; zero while it is not polling
+	backoffUntil time.Time     // before this, Expect does not poll
 }
 
 // Expect polls for the next PollTime. It returns false if the Poller is not running, or the CPUs are too busy for polling.
@@ -50,16 +51,20 @@ func (p *Poller) Run(turn func(last bool)) error {
 	if err != nil {
 		return err
 	}
-	begin, one := make(chan struct{}, 1), []byte{1, 7: 0}
+
+	begin := make(chan struct{}, 1)
+	one := []byte{1, 7: 0} // the 64-bit number 1, which makes an eventfd readable
 	p.mu.Lock()
 	p.begin = begin
 	p.mu.Unlock()
+
 	for err == nil {
 		<-begin
 		// Waiting for a descriptor that has just become ready sends the scheduler through the network poller without a sleep.
 		err = raw.Read(func(fd uintptr) (last bool) {
 			last = !p.yield()
-			if turn(last); !last {
+			turn(last)
+			if !last {
 				TryWrite(fd, one)
 			}
 			return last
@@ -76,7 +81,8 @@ func (p *Poller) yield() bool {
 	defer p.mu.Unlock()
 	now := time.Now()
 	if took := now.Sub(began); took > slowYield { // a sleeping process would have preempted the other one
-		p.until, p.backoffUntil = now, now.Add(min(backoff*took, time.Second))
+		p.until = now
+		p.backoffUntil = now.Add(min(backoff*took, time.Second))
 	}
 	if !now.Before(p.until) {
 		p.until = time.Time{}

@@ -37,6 +37,7 @@ func Readable(timeout time.Duration, fds ...int) (int, error) {
 	if highest >= setSize || slices.Min(fds) < 0 {
 		return pollReadable(timeout, fds)
 	}
+
 	var set unix.FdSet
 	for _, fd := range fds {
 		set.Set(fd)
@@ -54,7 +55,8 @@ func Readable(timeout time.Duration, fds ...int) (int, error) {
 // PeerClosed reports whether a TCP connection is known to have been closed. Unread data hides that.
 func PeerClosed(fd uintptr) bool {
 	n, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
-	return n == 0 && (err == nil || err == unix.EAFNOSUPPORT) || err == unix.ECONNRESET
+	atEOF := n == 0 && (err == nil || err == unix.EAFNOSUPPORT)
+	return atEOF || err == unix.ECONNRESET
 }
 
 // SetDirect cannot turn direct I/O on, so callers write through the page cache and call Datasync.
@@ -77,7 +79,7 @@ func SyncTemporary(fd uintptr, _ func() error) error {
 // Preallocate does nothing.
 func Preallocate(uintptr, int64, int64) {}
 
-// Allocate takes disk space for a range that holds no data yet, by filling it with zeros.
+// Allocate reserves disk space for a range that holds no data yet, by filling it with zeros.
 func Allocate(fd uintptr, at, n int64) error {
 	zeros := make([]byte, min(n, 1<<20))
 	for end := at + n; at < end; {
@@ -120,7 +122,8 @@ func ChildAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: tru
 // Stopped reports whether a child is stopped, or no longer runs. It asks ps(1), because wait(2) could reap the child.
 func Stopped(pid int) (bool, error) {
 	out, err := exec.Command("/bin/ps", "-o", "stat=", "-p", strconv.Itoa(pid)).Output()
-	if _, ran := errors.AsType[*exec.ExitError](err); err != nil && !ran { // ps fails if there is no such process
+	_, ran := errors.AsType[*exec.ExitError](err) // ps exits with an error if there is no such process
+	if err != nil && !ran {
 		return false, fmt.Errorf("run ps: %w", err)
 	}
 	state := strings.TrimSpace(string(out))

@@ -40,12 +40,14 @@ func PeerClosed(fd uintptr) bool {
 // SetDirect turns direct I/O on or off. After an error, the file still uses the page cache.
 func SetDirect(fd uintptr, on bool) error {
 	flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0)
-	if err == nil {
-		if flags &^= unix.O_DIRECT; on {
-			flags |= unix.O_DIRECT
-		}
-		_, err = unix.FcntlInt(fd, unix.F_SETFL, flags)
+	if err != nil {
+		return err
 	}
+	flags &^= unix.O_DIRECT
+	if on {
+		flags |= unix.O_DIRECT
+	}
+	_, err = unix.FcntlInt(fd, unix.F_SETFL, flags)
 	return err
 }
 
@@ -66,7 +68,7 @@ func Preallocate(fd uintptr, at, n int64) {
 	_ = unix.Fallocate(int(fd), unix.FALLOC_FL_KEEP_SIZE, at, n) // the write finds out whether the disk is full
 }
 
-// Allocate takes disk space for a range that holds no data yet, and extends the file to include it.
+// Allocate reserves disk space for a range that holds no data yet, and extends the file to include it.
 func Allocate(fd uintptr, at, n int64) error {
 	return uninterrupted(func() error { return unix.Fallocate(int(fd), 0, at, n) })
 }
@@ -92,14 +94,20 @@ func OverwriteInPlace(file uintptr) bool {
 	if unix.Fstatfs(fd, &s) != nil {
 		return true // nothing suggests otherwise
 	}
+
 	switch uint32(s.Type) {
 	case unix.BTRFS_SUPER_MAGIC:
 		flags, err := unix.IoctlGetUint32(fd, unix.FS_IOC_GETFLAGS)
+		if err != nil {
+			return false
+		}
 		// Compression can be inherited from the directory, and it requires copy-on-write. Some kernels also check the
 		// new flags against the old ones, so it is turned off in a step of its own.
 		flags &^= flagCompress
-		return err == nil && unix.IoctlSetPointerInt(fd, unix.FS_IOC_SETFLAGS, int(flags)) == nil &&
-			unix.IoctlSetPointerInt(fd, unix.FS_IOC_SETFLAGS, int(flags|flagNoCOW)) == nil
+		if err := unix.IoctlSetPointerInt(fd, unix.FS_IOC_SETFLAGS, int(flags)); err != nil {
+			return false
+		}
+		return unix.IoctlSetPointerInt(fd, unix.FS_IOC_SETFLAGS, int(flags|flagNoCOW)) == nil
 	case zfsMagic, unix.BCACHEFS_SUPER_MAGIC:
 		return false
 	}
@@ -112,7 +120,13 @@ func MemoryFileSystem(path string) string {
 	if unix.Statfs(path, &s) != nil {
 		return ""
 	}
-	return map[uint32]string{unix.TMPFS_MAGIC: "tmpfs", unix.RAMFS_MAGIC: "ramfs"}[uint32(s.Type)]
+	switch uint32(s.Type) {
+	case unix.TMPFS_MAGIC:
+		return "tmpfs"
+	case unix.RAMFS_MAGIC:
+		return "ramfs"
+	}
+	return ""
 }
 
 // Resident returns this process's resident memory, and how much of it is mapped files. Both are 0 if they are unknown.
@@ -169,8 +183,11 @@ func ProcessUsage(pid int) (u Usage, err error) {
 		}
 		return err
 	}
+
 	u.CPU, err = ProcessorTime(pid)
-	err = errors.Join(err, scan("io", "rchar: %d\nwchar: %d", &u.Read, &u.Written), scan("statm", "%d %d", new(uint64), &u.Resident))
+	ioErr := scan("io", "rchar: %d\nwchar: %d", &u.Read, &u.Written)
+	memoryErr := scan("statm", "%d %d", new(uint64), &u.Resident)
+	err = errors.Join(err, ioErr, memoryErr)
 	u.Resident *= uint64(os.Getpagesize())
 	return u, err
 }
@@ -178,7 +195,7 @@ func ProcessUsage(pid int) (u Usage, err error) {
 // AdoptOrphans makes this process the parent of its descendants whose own parents exit.
 func AdoptOrphans() error { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// KillChildren sends SIGKILL to every child of this process, including those that AdoptOrphans has brought. The argument is
+// KillChildren sends SIGKILL to every child of this process, including the orphans that it has adopted. The argument is
 // the process group of the child that it started, which only the fallback needs.
 func KillChildren(int) {
 	entries, _ := os.ReadDir("/proc")
@@ -188,7 +205,8 @@ func KillChildren(int) {
 		if err != nil {
 			continue
 		}
-		if text, _ := os.ReadFile("/proc/" + e.Name() + "/status"); bytes.Contains(text, parent) {
+		status, _ := os.ReadFile("/proc/" + e.Name() + "/status")
+		if bytes.Contains(status, parent) {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // the caller gives up on a child that cannot be killed
 		}
 	}

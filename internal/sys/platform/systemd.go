@@ -12,24 +12,31 @@ import (
 )
 
 // privateMount matches what follows the device in a line of /proc/self/mountinfo, if systemd made the mount for PrivateTmp.
-const privateMount = `\S*/systemd-private-` + // yes: a directory below the host's /tmp or /var/tmp
-	`|(/tmp /tmp|/var-tmp /var/tmp) .* - tmpfs ` + // disconnected: two directories of a new tmpfs
-	`|/ /tmp .* - tmpfs .*mode=700` // disconnected, in a unit that has no /var/tmp
+const privateMount = `\S*/systemd-private-` + // PrivateTmp=yes: a directory below the host's /tmp or /var/tmp
+	`|(/tmp /tmp|/var-tmp /var/tmp) .* - tmpfs ` + // PrivateTmp=disconnected: two directories of a new tmpfs
+	`|/ /tmp .* - tmpfs .*mode=700` // the same, in a unit that has no /var/tmp
 
 // InPrivateTmp reports whether a directory, which need not exist yet, is one that systemd deletes when this service stops.
 func InPrivateTmp(dir string) bool {
 	f, err := os.Open(dir + "/.") // the suffix keeps a FIFO from blocking
 	if err != nil {
-		if target, _ := os.Readlink(dir); filepath.IsAbs(target) && errors.Is(err, fs.ErrNotExist) { // it may exist only outside the service
+		target, _ := os.Readlink(dir)
+		if filepath.IsAbs(target) && errors.Is(err, fs.ErrNotExist) { // the link's target may exist only outside the service
 			return !strings.Contains(target, "..") && InPrivateTmp(target) // filepath.Dir could turn ".." into a loop
 		}
-		return filepath.Dir(dir) != dir && InPrivateTmp(filepath.Dir(dir))
+		parent := filepath.Dir(dir)
+		return parent != dir && InPrivateTmp(parent)
 	}
 	defer f.Close()
+
+	// Find the ID of the directory's mount, and then that mount's line.
 	info, _ := os.ReadFile(fmt.Sprint("/proc/self/fdinfo/", f.Fd())) // without /proc there is no systemd
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
 	id := regexp.MustCompile(`mnt_id:\s*(\d+)`).FindSubmatch(info)
-	return id != nil && regexp.MustCompile(fmt.Sprintf(`(?m)^%s \S+ \S+ (%s)`, id[1], privateMount)).Match(mounts)
+	if id == nil {
+		return false
+	}
+	return regexp.MustCompile(fmt.Sprintf(`(?m)^%s \S+ \S+ (%s)`, id[1], privateMount)).Match(mounts)
 }
 
 // ExplainSandbox adds advice to a node's failure to write in dir, if the sandbox of a systemd unit may have caused it.

@@ -6,6 +6,10 @@ import "io/fs"
 // form is how an administrator gives a service a key that it cannot change, and how Kubernetes mounts a Secret for a pod
 // that does not run as root.
 func Private(info fs.FileInfo) bool {
-	shared := info.Mode().Perm() & 0o077
-	return shared == 0 || shared == 0o040 && grantedByRoot(info)
+	const groupRead = 0o040
+	shared := info.Mode().Perm() & 0o077 // the permissions of the group and of others
+	if shared == 0 {
+		return true
+	}
+	return shared == groupRead && grantedByRoot(info)
 }

@@ -42,7 +42,7 @@ func WithBudget(ctx context.Context, b *Budget) context.Context {
 	return context.WithValue(ctx, budgetKey{}, b)
 }
 
-// Account is what the files of one task take from a Budget. A nil Account is unlimited, and its files are in os.TempDir.
+// Account tracks the share of a Budget that the files of one task use. A nil Account is unlimited, and its files are in os.TempDir.
 type Account struct {
 	budget *Budget
 	used   int64 // on disk; the budget's mutex guards it
@@ -75,12 +75,14 @@ func (a *Account) Check(n int64) error {
 }
 
 func (a *Account) checkLocked(n int64) error {
-	if limit := max(a.budget.limit(a.budget.used), 0); a.budget.used+n > limit {
+	limit := max(a.budget.limit(a.budget.used), 0)
+	if a.budget.used+n > limit {
 		return &FullError{Limit: limit, Busy: a.used+n <= limit}
 	}
 	return nil
 }
 
+// take charges n bytes of disk space, or returns a *FullError.
 func (a *Account) take(n int64) error {
 	if a == nil {
 		return nil
@@ -91,10 +93,12 @@ func (a *Account) take(n int64) error {
 	if err := a.checkLocked(n); err != nil {
 		return err
 	}
-	a.used, b.used = a.used+n, b.used+n
+	a.used += n
+	b.used += n
 	return nil
 }
 
+// takeMemory charges n bytes of memory, and reports whether the budget had them.
 func (a *Account) takeMemory(n int) bool {
 	if a == nil {
 		return true
@@ -116,7 +120,9 @@ func (a *Account) release(disk int64, memory int) {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	a.used, b.used, b.memory = a.used-disk, b.used-disk, b.memory-memory
+	a.used -= disk
+	b.used -= disk
+	b.memory -= memory
 }
 
 func (a *Account) dir() string {

@@ -18,39 +18,54 @@ type File struct {
 
 	memory  []byte
 	file    *os.File
-	named   bool // the file could not be removed while it is open
+	named   bool // the file could not be removed while open, so Close removes it
 	size    int64
-	charged int64 // for the file; more than size after a failed write
+	charged int64 // the disk space taken from Account; more than size after a failed write
 }
 
 // Write appends p. It does not buffer. Its error is a *FullError or a *DiskError, after which the File can only be closed.
 func (f *File) Write(p []byte) (int, error) {
-	if f.file == nil && len(f.memory)+len(p) <= fileMemory && f.Account.takeMemory(len(p)) {
-		f.memory, f.size = append(f.memory, p...), f.size+int64(len(p))
+	fitsInMemory := f.file == nil && len(f.memory)+len(p) <= fileMemory
+	if fitsInMemory && f.Account.takeMemory(len(p)) {
+		f.memory = append(f.memory, p...)
+		f.size += int64(len(p))
 		return len(p), nil
 	}
+
 	more := int64(len(f.memory) + len(p))
 	if err := f.Account.take(more); err != nil {
 		return 0, err
 	}
 	f.charged += more
 	if f.file == nil {
-		file, err := os.CreateTemp(f.Account.dir(), pattern)
-		if err != nil {
-			return 0, f.failure("create", err)
+		if err := f.moveToDisk(); err != nil {
+			return 0, err
 		}
-		f.file, f.named = file, os.Remove(file.Name()) != nil
-		if _, err := file.Write(f.memory); err != nil {
-			return 0, f.failure("write", err)
-		}
-		f.Account.release(0, len(f.memory))
-		f.memory = nil
 	}
+
 	n, err := f.file.Write(p)
-	if f.size += int64(n); err != nil {
+	f.size += int64(n)
+	if err != nil {
 		return n, f.failure("write", err)
 	}
 	return n, nil
+}
+
+// moveToDisk creates the temporary file, and moves the bytes in memory there.
+func (f *File) moveToDisk() error {
+	file, err := os.CreateTemp(f.Account.dir(), pattern)
+	if err != nil {
+		return f.failure("create", err)
+	}
+	f.file = file
+	f.named = os.Remove(file.Name()) != nil
+
+	if _, err := file.Write(f.memory); err != nil {
+		return f.failure("write", err)
+	}
+	f.Account.release(0, len(f.memory))
+	f.memory = nil
+	return nil
 }
 
 // DiskError is a failure of the file system.
@@ -66,10 +81,10 @@ func (e *DiskError) Error() string {
 func (e *DiskError) Unwrap() error { return e.Err }
 
 func (f *File) failure(action string, err error) error {
-	if path, ok := errors.AsType[*fs.PathError](err); ok { // whose random name means nothing
+	if path, ok := errors.AsType[*fs.PathError](err); ok { // omit the file's random name
 		err = path.Err
 	}
-	return &DiskError{action, f.Account.dir(), err}
+	return &DiskError{Action: action, Dir: f.Account.dir(), Err: err}
 }
 
 // Size returns the number of bytes written.

@@ -17,11 +17,14 @@ const (
 	mergeMemory = 4 << 20
 	minBuffer   = 1 << 10
 	maxBuffer   = 64 << 10
-	recordSize  = 12
+	recordSize  = 12 // bytes of a record in memory
 )
 
 // record locates a key and the value after it in the Sorter's buffer.
-type record struct{ at, key, value uint32 }
+type record struct {
+	at         uint32 // the offset of the key
+	key, value uint32 // their lengths
+}
 
 // Sorter sorts pairs of a key and a value by key. Pairs with equal keys keep their order. The zero value is empty. It must be closed.
 type Sorter struct {
@@ -41,14 +44,16 @@ func (s *Sorter) Add(key []byte, value ...[]byte) error {
 	for _, part := range value {
 		s.buffer = append(s.buffer, part...)
 	}
-	s.records = append(s.records, record{uint32(at), uint32(len(key)), uint32(len(s.buffer) - at - len(key))})
+	valueSize := len(s.buffer) - at - len(key)
+	s.records = append(s.records, record{at: uint32(at), key: uint32(len(key)), value: uint32(valueSize)})
+
 	if len(s.buffer)+recordSize*len(s.records) < cmp.Or(s.memory, runMemory) {
 		return nil
 	}
 	return s.Flush()
 }
 
-// Flush writes the pairs that are still in memory, as a sorted run. Each then needs no more space.
+// Flush writes the pairs that are still in memory, as a sorted run. After it, [Sorter.Each] needs no more disk space.
 func (s *Sorter) Flush() error {
 	if len(s.records) == 0 {
 		return nil
@@ -59,14 +64,19 @@ func (s *Sorter) Flush() error {
 		}
 		return cmp.Compare(a.at, b.at)
 	})
+
 	s.file.Account = s.Account
 	w := bufio.NewWriterSize(&s.file, maxBuffer)
-	for _, r := range s.records { // Flush reports the first error
-		_, _ = w.Write(binary.AppendUvarint(binary.AppendUvarint(w.AvailableBuffer(), uint64(r.key)), uint64(r.value)))
+	for _, r := range s.records { // w.Flush reports the first error
+		header := binary.AppendUvarint(w.AvailableBuffer(), uint64(r.key))
+		header = binary.AppendUvarint(header, uint64(r.value))
+		_, _ = w.Write(header)
 		_, _ = w.Write(s.buffer[r.at : r.at+r.key+r.value])
 	}
 	err := w.Flush()
-	s.buffer, s.records, s.ends = s.buffer[:0], s.records[:0], append(s.ends, s.file.Size())
+	s.buffer = s.buffer[:0]
+	s.records = s.records[:0]
+	s.ends = append(s.ends, s.file.Size())
 	return err
 }
 
@@ -75,16 +85,22 @@ func (s *Sorter) Each(f func(key, value []byte) error) error {
 	if err := s.Flush(); err != nil {
 		return err
 	}
-	s.buffer, s.records = nil, nil
+	s.buffer = nil
+	s.records = nil
+
+	// Merge the runs, with a heap that has a cursor for each.
 	var runs cursors
 	var begin int64
 	for i, end := range s.ends {
-		c := &cursor{run: i, in: bufio.NewReaderSize(s.file.Section(begin, end-begin), min(max(mergeMemory/len(s.ends), minBuffer), maxBuffer))}
+		bufferSize := min(max(mergeMemory/len(s.ends), minBuffer), maxBuffer)
+		c := &cursor{run: i, in: bufio.NewReaderSize(s.file.Section(begin, end-begin), bufferSize)}
 		if err := c.advance(); err != nil {
 			return err
 		}
-		runs, begin = append(runs, c), end
+		runs = append(runs, c)
+		begin = end
 	}
+
 	heap.Init(&runs)
 	var value []byte
 	for len(runs) > 0 {
@@ -111,7 +127,9 @@ func (s *Sorter) Each(f func(key, value []byte) error) error {
 // Close releases the pairs, and leaves the Sorter empty.
 func (s *Sorter) Close() {
 	s.file.Close()
-	s.buffer, s.records, s.ends = nil, nil, nil
+	s.buffer = nil
+	s.records = nil
+	s.ends = nil
 }
 
 // cursor is the next pair of a run. Its value is still unread, so that large values take memory only one at a time.
@@ -122,6 +140,7 @@ type cursor struct {
 	valueSize int
 }
 
+// advance reads the next key. It returns io.EOF at the end of the run.
 func (c *cursor) advance() error {
 	keySize, err := binary.ReadUvarint(c.in)
 	if err != nil {
@@ -129,7 +148,8 @@ func (c *cursor) advance() error {
 	}
 	valueSize, err := binary.ReadUvarint(c.in)
 	if err == nil {
-		c.key, c.valueSize = slices.Grow(c.key[:0], int(keySize))[:keySize], int(valueSize)
+		c.key = slices.Grow(c.key[:0], int(keySize))[:keySize]
+		c.valueSize = int(valueSize)
 		_, err = io.ReadFull(c.in, c.key)
 	}
 	if err == io.EOF {

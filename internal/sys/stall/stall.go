@@ -77,17 +77,22 @@ func (w *Watch) observe() int64 {
 func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slept bool)) {
 	beat := time.NewTimer(busyInterval)
 	defer beat.Stop()
-	last, awake := w.observe(), time.Now() // awake uses Go's clock, which stops during a suspend
-	for reported := int64(0); ; {
+	last := w.observe()
+	awake := time.Now() // Go's clock stops during a suspend, unlike w's
+	var reported int64  // the end of the last stall that was reported
+	for {
 		now := w.observe()
 		slept := time.Duration(now-last)-time.Since(awake) > Threshold/2
-		last, awake = now, time.Now()
+		last = now
+		awake = time.Now()
 		if end := w.stallEnd.Load(); end != reported {
 			reported = end
 			onStall(time.Duration(w.stallLength.Load()), slept)
 		}
 		storeMax(&w.lastAlive, now)
-		if w.used.Swap(false) {
+
+		busy := w.used.Swap(false)
+		if busy {
 			beat.Reset(coalesce.Until(busyInterval))
 		} else {
 			beat.Reset(coalesce.Until(idleInterval))
@@ -102,6 +107,10 @@ func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slep
 
 // storeMax atomically raises n to at least the given value.
 func storeMax(n *atomic.Int64, to int64) {
-	for old := n.Load(); old < to && !n.CompareAndSwap(old, to); old = n.Load() {
+	for {
+		old := n.Load()
+		if old >= to || n.CompareAndSwap(old, to) {
+			return
+		}
 	}
 }

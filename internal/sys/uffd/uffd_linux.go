@@ -25,11 +25,18 @@ const (
 	iocContinue     = 0xc020aa07
 	iocPoison       = 0xc020aa08
 
-	// Write faults, missing and minor faults of shared memory, thread ids, exact addresses, write protection of shared memory, poison.
-	features = 1<<0 | 1<<5 | 1<<10 | 1<<8 | 1<<11 | 1<<12 | 1<<14
+	apiVersion = 0xaa
 
-	allFaults      = 7
-	continueAsRead = 2
+	features = 1<<0 | // write faults
+		1<<5 | // missing faults of shared memory
+		1<<10 | // minor faults of shared memory
+		1<<8 | // thread IDs
+		1<<11 | // exact addresses
+		1<<12 | // write protection of shared memory
+		1<<14 // poison
+
+	allFaults      = 7 // the modes of iocRegister: missing, write-protect and minor
+	continueAsRead = 2 // the mode of iocContinue that write-protects the pages
 	eventFault     = 0x12
 	pageSize       = 4096
 )
@@ -52,7 +59,9 @@ func OpenDevice() (int, error) {
 	case err == unix.ENOENT:
 		return -1, errors.New(Device + " does not exist (Linux 6.6 or newer is required; in a container, pass the device through)")
 	case err != nil:
-		return -1, fmt.Errorf("cannot open %s: %w (to grant access permanently, run as root: echo 'a+ %[1]s - - - - u:%[3]d:rw' >>/etc/tmpfiles.d/dmalloc.conf && systemd-tmpfiles --create dmalloc.conf)", Device, err, os.Getuid())
+		return -1, fmt.Errorf(
+			"cannot open %s: %w (to grant access permanently, run as root: echo 'a+ %[1]s - - - - u:%[3]d:rw' >>/etc/tmpfiles.d/dmalloc.conf && systemd-tmpfiles --create dmalloc.conf)",
+			Device, err, os.Getuid())
 	}
 	return fd, nil
 }
@@ -61,8 +70,10 @@ func OpenDevice() (int, error) {
 // after use.
 func New(device func() (int, error)) (FD, error) {
 	if runtime.GOARCH != "amd64" || os.Getpagesize() != pageSize {
-		return -1, fmt.Errorf("page fault handling requires amd64 with 4096-byte pages, but this machine is %s with %d-byte pages", runtime.GOARCH, os.Getpagesize())
+		return -1, fmt.Errorf("page fault handling requires amd64 with 4096-byte pages, but this machine is %s with %d-byte pages",
+			runtime.GOARCH, os.Getpagesize())
 	}
+
 	const flags = unix.O_CLOEXEC | unix.O_NONBLOCK
 	fd, _, errno := unix.Syscall(unix.SYS_USERFAULTFD, flags, 0, 0)
 	if errno != 0 {
@@ -71,11 +82,13 @@ func New(device func() (int, error)) (FD, error) {
 			return -1, err
 		}
 		defer unix.Close(dev)
-		if fd, _, errno = unix.Syscall(unix.SYS_IOCTL, uintptr(dev), iocNew, flags); errno != 0 {
+		fd, _, errno = unix.Syscall(unix.SYS_IOCTL, uintptr(dev), iocNew, flags)
+		if errno != 0 {
 			return -1, fmt.Errorf("cannot create a userfaultfd through %s: %w (seccomp or SELinux rules may forbid it)", Device, errno)
 		}
 	}
-	if err := FD(fd).ioctl(iocAPI, [4]uint64{0xaa, features}); err != nil {
+
+	if err := FD(fd).ioctl(iocAPI, [4]uint64{apiVersion, features}); err != nil {
 		FD(fd).Close()
 		return -1, errors.New("this kernel's userfaultfd cannot write-protect and poison shared memory; Linux 6.6 or newer is required")
 	}
@@ -95,8 +108,9 @@ func (u FD) Wake(start, size uint64) { _ = u.ioctl(iocWake, [4]uint64{start, siz
 
 // Protect write-protects a range. It skips pages that are no longer mapped.
 func (u FD) Protect(start, size uint64) error {
-	err := u.ioctl(iocWriteProtect, [4]uint64{start, size, 1})
-	if err == unix.ENOENT && size > pageSize {
+	const protect = 1
+	err := u.ioctl(iocWriteProtect, [4]uint64{start, size, protect})
+	if err == unix.ENOENT && size > pageSize { // some page is not mapped, so bisect the range
 		half := size / pageSize / 2 * pageSize
 		return errors.Join(u.Protect(start, half), u.Protect(start+half, size-half))
 	}
@@ -112,11 +126,18 @@ func (u FD) Allow(start, size uint64, write bool) {
 	if write {
 		mode = 0
 	}
-	switch err := u.ioctl(iocContinue, [4]uint64{start, size, mode}); {
+
+	err := u.ioctl(iocContinue, [4]uint64{start, size, mode})
+	switch {
 	case err == nil:
 	case err == unix.ENOENT && size > pageSize: // the program has split the mapping
-		u.Allow(start, size/pageSize/2*pageSize, write)
-	case err != unix.EEXIST || !write || u.ioctl(iocWriteProtect, [4]uint64{start, size}) != nil:
+		half := size / pageSize / 2 * pageSize
+		u.Allow(start, half, write)
+	case err == unix.EEXIST && write: // the page is mapped, so only remove its write protection, which wakes the threads too
+		if u.ioctl(iocWriteProtect, [4]uint64{start, size}) != nil {
+			u.Wake(start, size)
+		}
+	default:
 		u.Wake(start, size)
 	}
 }
@@ -158,5 +179,12 @@ const MessageSize = 32
 
 // ParseFault decodes a message. It returns false if the message is not a page fault.
 func ParseFault(b []byte) (Fault, bool) {
-	return Fault{Address: binary.NativeEndian.Uint64(b[16:]), Thread: int(binary.NativeEndian.Uint32(b[24:])), Write: binary.NativeEndian.Uint64(b[8:])&1 != 0}, b[0] == eventFault
+	// The offsets are those of struct uffd_msg.
+	const flagWrite = 1
+	f := Fault{
+		Address: binary.NativeEndian.Uint64(b[16:]),
+		Thread:  int(binary.NativeEndian.Uint32(b[24:])),
+		Write:   binary.NativeEndian.Uint64(b[8:])&flagWrite != 0,
+	}
+	return f, b[0] == eventFault
 }

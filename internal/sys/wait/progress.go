@@ -4,7 +4,7 @@ import "context"
 
 type progressKey struct{}
 
-// WithProgress returns a context whose long work describes to report how far it is. report must be safe for concurrent use.
+// WithProgress returns a context in which long work reports its progress by calling report, which must be safe for concurrent use.
 func WithProgress(ctx context.Context, report func(format string, args ...any)) context.Context {
 	return context.WithValue(ctx, progressKey{}, report)
 }

@@ -20,8 +20,8 @@ const killWait = 5 * time.Second
 
 // family is the descendants of this process.
 type family struct {
-	command int // the process whose status counts
-	ended   bool
+	command int  // the ID of the process whose exit status is reported
+	ended   bool // that process has been reaped
 	status  syscall.WaitStatus
 	asked   map[int]bool // the processes that terminate has signaled
 }
@@ -36,7 +36,8 @@ func (f *family) reap() (left bool) {
 		case pid <= 0:
 			return err == nil
 		case pid == f.command && !f.ended:
-			f.ended, f.status = true, status
+			f.ended = true
+			f.status = status
 		}
 	}
 }
@@ -76,25 +77,36 @@ func descendants() []int {
 
 // kill ends all descendants. It repeats, because they can fork meanwhile.
 func (f *family) kill() {
-	for begin := time.Now(); f.reap() && time.Since(begin) < killWait; time.Sleep(5 * time.Millisecond) {
+	begin := time.Now()
+	for f.reap() && time.Since(begin) < killWait {
 		signalAll(descendants(), syscall.SIGKILL)
+		time.Sleep(5 * time.Millisecond)
 	}
 }
 
 // processTree returns the children of each process.
 func processTree() map[int][]int {
-	children := map[int][]int{}
-	if !platform.Native {
-		ps := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=")
-		out, _ := ps.Output() // without it, nothing can be signalled
-		for line := range strings.Lines(string(out)) {
-			var pid, parent int
-			if _, err := fmt.Sscan(line, &pid, &parent); err == nil && pid != ps.Process.Pid {
-				children[parent] = append(children[parent], pid)
-			}
-		}
-		return children
+	if platform.Native {
+		return processTreeFromProc()
 	}
+	return processTreeFromPS()
+}
+
+func processTreeFromPS() map[int][]int {
+	children := map[int][]int{}
+	ps := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=")
+	out, _ := ps.Output() // without it, nothing can be signalled
+	for line := range strings.Lines(string(out)) {
+		var pid, parent int
+		if _, err := fmt.Sscan(line, &pid, &parent); err == nil && pid != ps.Process.Pid {
+			children[parent] = append(children[parent], pid)
+		}
+	}
+	return children
+}
+
+func processTreeFromProc() map[int][]int {
+	children := map[int][]int{}
 	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
@@ -104,7 +116,8 @@ func processTree() map[int][]int {
 		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat") // "PID (NAME) STATE PARENT …", or nothing if it has ended
 		var state string
 		var parent int
-		if _, err := fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent); err == nil {
+		afterName := string(stat[bytes.LastIndexByte(stat, ')')+1:])
+		if _, err := fmt.Sscan(afterName, &state, &parent); err == nil {
 			children[parent] = append(children[parent], pid)
 		}
 	}

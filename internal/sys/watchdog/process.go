@@ -59,6 +59,7 @@ func Start(argv, env []string, d Deadline) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The socket is inherited under its own number. ExtraFiles would replace descriptor 3, which the command may need.
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
@@ -66,34 +67,45 @@ func Start(argv, env []string, d Deadline) (*Process, error) {
 	}
 	syscall.CloseOnExec(fds[0])
 	socket := os.NewFile(uintptr(fds[0]), "watchdog")
-	cmd := exec.Command(self, append([]string{Verb, "--", strconv.Itoa(fds[1]), strconv.Itoa(syscall.Getpgrp())}, argv...)...)
-	cmd.Args[0], cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Args[0], env, os.Stdin, os.Stdout, os.Stderr
+
+	args := []string{Verb, "--", strconv.Itoa(fds[1]), strconv.Itoa(syscall.Getpgrp())}
+	cmd := exec.Command(self, append(args, argv...)...)
+	cmd.Args[0] = os.Args[0]
+	cmd.Env = env
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	err = cmd.Start()
 	_ = syscall.Close(fds[1]) // the watchdog has its own copy
 	if err != nil {
 		return nil, errors.Join(err, socket.Close())
 	}
+
 	p := &Process{orders: json.NewEncoder(socket), lingering: make(chan struct{}, 1), done: make(chan struct{})}
 	p.SetDeadline(d)
-	go func() { // Wait waits for it
-		defer close(p.done)
-		var r report
-		in := json.NewDecoder(socket)
-		err := in.Decode(&r)
-		if r.Lingering {
-			p.lingering <- struct{}{}
-			err = in.Decode(&r)
-		}
-		p.outcome = r.Outcome
-		exit := cmd.Wait()
-		_ = socket.Close()
-		if err != nil {
-			p.err = fmt.Errorf("its watchdog process ended unexpectedly (%v)", exit)
-			new(family).kill()
-		}
-	}()
+	go p.supervise(cmd, socket) // Wait waits for it
 	return p, nil
+}
+
+// supervise reads the watchdog's reports until it exits, and then closes p.done.
+func (p *Process) supervise(watchdog *exec.Cmd, socket *os.File) {
+	defer close(p.done)
+	var r report
+	in := json.NewDecoder(socket)
+	err := in.Decode(&r)
+	if r.Lingering {
+		p.lingering <- struct{}{}
+		err = in.Decode(&r)
+	}
+	p.outcome = r.Outcome
+
+	exit := watchdog.Wait()
+	_ = socket.Close()
+	if err != nil {
+		p.err = fmt.Errorf("its watchdog process ended unexpectedly (%v)", exit)
+		new(family).kill() // this process has adopted the command
+	}
 }
 
 // send ignores errors, because they only mean that the command has ended.
@@ -105,13 +117,17 @@ func (p *Process) SetDeadline(d Deadline) { p.send(order{Deadline: &d}) }
 // Signals returns the signals that a caller should pass to Forward. It omits those that are ignored, as under nohup(1), so that the
 // command ignores them too.
 func Signals() []os.Signal {
-	return notIgnored(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2)
+	return notIgnored(
+		syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM,
+		syscall.SIGUSR1, syscall.SIGUSR2,
+	)
 }
 
 // Forward passes a signal that the caller has received on to the command.
 func (p *Process) Forward(s syscall.Signal) {
 	o := order{Signal: s, Interrupted: s != syscall.SIGUSR1 && s != syscall.SIGUSR2}
-	if (s == syscall.SIGINT || s == syscall.SIGQUIT) && inForeground() {
+	fromKeyboard := s == syscall.SIGINT || s == syscall.SIGQUIT
+	if fromKeyboard && inForeground() {
 		o.Signal = 0 // the terminal has sent it to the command too, and many programs take a second one as "abort now"
 	}
 	p.send(o)

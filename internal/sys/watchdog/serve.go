@@ -36,20 +36,13 @@ func Serve(args []string) error {
 	}
 	syscall.CloseOnExec(fd)
 	socket := os.NewFile(uintptr(fd), "caller")
+
 	signal.Notify(make(chan os.Signal, 1), Signals()...) // a service manager signals every process; the caller decides what follows
 	exited := make(chan os.Signal, 1)
 	signal.Notify(exited, syscall.SIGCHLD)
 	orders := make(chan order)
-	go func() { // ends with the process
-		defer close(orders)
-		for in := json.NewDecoder(socket); ; {
-			var o order
-			if in.Decode(&o) != nil {
-				return
-			}
-			orders <- o
-		}
-	}()
+	go readOrders(socket, orders) // ends with the process
+
 	tell := func(r report) { _ = json.NewEncoder(socket).Encode(r) } // the caller may be gone
 	var out Outcome
 	switch first := <-orders; {
@@ -58,14 +51,29 @@ func Serve(args []string) error {
 	case boottime.Exact() >= first.Deadline.Term:
 		out.Expired = true
 	default:
-		if pid, err := launch(args[2:], group); err != nil {
+		pid, err := launch(args[2:], group)
+		if err != nil {
 			out.StartError = err.Error()
-		} else {
-			out = watch(&family{command: pid}, *first.Deadline, orders, exited, sync.OnceFunc(func() { tell(report{Lingering: true}) }))
+			break
 		}
+		lingering := sync.OnceFunc(func() { tell(report{Lingering: true}) })
+		out = watch(&family{command: pid}, *first.Deadline, orders, exited, lingering)
 	}
 	tell(report{Outcome: out})
 	return nil
+}
+
+// readOrders passes on the caller's orders, and closes the channel when the caller is gone.
+func readOrders(socket *os.File, orders chan<- order) {
+	defer close(orders)
+	in := json.NewDecoder(socket)
+	for {
+		var o order
+		if err := in.Decode(&o); err != nil {
+			return
+		}
+		orders <- o
+	}
 }
 
 func notIgnored(all ...os.Signal) []os.Signal { return slices.DeleteFunc(all, signal.Ignored) }
@@ -77,7 +85,9 @@ func launch(argv []string, group int) (pid int, err error) {
 	}
 	runtime.LockOSThread() // the parent-death signal is tied to the thread that forks
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = platform.ChildAttr()
 	cmd.SysProcAttr.Pgid = group
 	switch err := cmd.Start(); {
@@ -94,12 +104,18 @@ func launch(argv []string, group int) (pid int, err error) {
 // an interrupt may or may not have signaled them, so they get SIGTERM only after orphanGrace, or at the next interrupt. Only the
 // deadline limits the time that they may then take.
 func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, lingering func()) (out Outcome) {
-	var interrupted, stopping, orphaned bool
+	var (
+		interrupted bool // the caller was asked to end
+		stopping    bool // the deadline for SIGTERM has passed
+		childExited bool // since the last iteration, so there may be new orphans
+	)
 	lastAlive := boottime.Exact() // of the command
 	for {
-		left, now := f.reap(), boottime.Exact()
+		childrenLeft := f.reap()
+		now := boottime.Exact()
 		out.Status = f.status
-		if f.ended && (!left || !interrupted && !stopping && !f.status.Signaled()) {
+		endedByItself := !interrupted && !stopping && !f.status.Signaled()
+		if f.ended && (!childrenLeft || endedByItself) {
 			return out
 		}
 		if !f.ended {
@@ -107,16 +123,20 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 		} else if !stopping && now-lastAlive >= lingerAfter {
 			lingering()
 		}
+
 		switch {
 		case !stopping && now >= d.Term:
-			stopping, out.Expired = true, true
+			stopping = true
+			out.Expired = true
 			f.terminate(descendants())
 		case f.ended && f.asked == nil && (f.status.Signaled() || now-lastAlive >= orphanGrace):
 			f.terminate(descendants())
-		case f.ended && f.asked != nil && orphaned: // a process that was forked just before its parent got SIGTERM has not been asked yet
+		case f.ended && f.asked != nil && childExited:
+			// A process that was forked just before its parent got SIGTERM has not had the signal yet.
 			f.terminate(children())
 		}
-		orphaned = false
+		childExited = false
+
 		next := d.Term
 		if stopping {
 			next = d.Kill
@@ -126,9 +146,10 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 			out.Status = f.status
 			return out
 		}
+
 		select {
 		case <-exited:
-			orphaned = true
+			childExited = true
 		case <-time.After(min(next-now, clockCheck)):
 		case o, alive := <-orders:
 			switch {

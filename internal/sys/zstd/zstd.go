@@ -42,7 +42,12 @@ func Decompress(dst, src []byte) ([]byte, error) {
 
 // NewWriterLevel returns a writer that compresses to w. Close flushes it.
 func NewWriterLevel(w io.Writer, level int) *zstd.Encoder {
-	e, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(level)), zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true))
+	e, err := zstd.NewWriter(
+		w,
+		zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(level)),
+		zstd.WithEncoderConcurrency(1),
+		zstd.WithZeroFrames(true),
+	)
 	if err != nil {
 		panic(err) // these options are valid for every level
 	}
