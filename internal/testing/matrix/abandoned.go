@@ -17,10 +17,10 @@ import (
 // In these operations, the client of a command of several steps dies halfway, and nobody repeats the command. Then nodes are killed.
 // The nodes must finish the command or clean up after it.
 
-// abandonedName is that of the table, namespace or module of such a command.
+// abandonedName is the name of the table, namespace or module that such a command works on.
 const abandonedName = "abandoned"
 
-// abandonAt runs a command, and gives it up at its first request with the given operation.
+// abandonAt runs a command, and cancels it at its first request with the given operation.
 func (r *run) abandonAt(ctx context.Context, op message.Op, command func(context.Context) error) error {
 	ctx, die := context.WithCancel(ctx)
 	defer die()
@@ -30,7 +30,9 @@ func (r *run) abandonAt(ctx context.Context, op message.Op, command func(context
 			die()
 		}
 	})
-	if err := command(ctx); !errors.Is(ctx.Err(), context.Canceled) {
+
+	err := command(ctx)
+	if !errors.Is(ctx.Err(), context.Canceled) { // it ended before that request
 		return err
 	}
 	return nil
@@ -43,7 +45,9 @@ func abandonDrop(r *run) {
 		if _, err := r.admin.ImportTable(ctx, abandonedName, rows, client.ImportOptions{Create: true}); err != nil {
 			return err
 		}
-		return r.abandonAt(ctx, message.SCAN, func(ctx context.Context) error { return r.admin.DropTable(ctx, abandonedName) })
+		return r.abandonAt(ctx, message.SCAN, func(ctx context.Context) error {
+			return r.admin.DropTable(ctx, abandonedName)
+		})
 	})
 	outage(kill)(r)
 	r.await("wait for the nodes to finish the drop", func(context.Context) error {
@@ -63,11 +67,15 @@ func abandonSwitches(r *run) {
 		}
 	}
 	abandon := func(pager string, at message.Op) {
-		r.operate("abandon a switch to "+pager, func(ctx context.Context) error { return r.abandonAt(ctx, at, switchTo(pager)) })
+		r.operate("abandon a switch to "+pager, func(ctx context.Context) error {
+			return r.abandonAt(ctx, at, switchTo(pager))
+		})
 		outage(kill)(r)
 		r.await("wait for the nodes to finish the switch", r.checkMarkers)
 	}
-	open, closed := oneOf(r.dice, "cluster", "live"), oneOf(r.dice, slots.PagerReadOnly, message.PagerCustom)
+
+	open := oneOf(r.dice, "cluster", "live")
+	closed := oneOf(r.dice, slots.PagerReadOnly, message.PagerCustom)
 	if directory.CanUseCustomPagers(r.directory()) != nil {
 		closed = slots.PagerReadOnly
 	}
@@ -83,7 +91,8 @@ func abandonSwitches(r *run) {
 	})
 }
 
-// checkMarkers fails unless each company treats the writes of a client with an outdated directory as the listed pager demands.
+// checkMarkers fails unless each company's marker agrees with the pager in the directory. The marker refuses the writes of clients
+// with an outdated directory.
 func (r *run) checkMarkers(ctx context.Context) error {
 	t := r.directory().Table(abandonedName)
 	for c := message.CompanyID(1); int(c) < t.Reach(); c++ {
@@ -96,7 +105,9 @@ func (r *run) checkMarkers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if refuses := a.GetReply().Version != 0; refuses != slots.HasMarkers(t.Pager) {
+
+		refuses := a.GetReply().Version != 0
+		if refuses != slots.HasMarkers(t.Pager) {
 			return fmt.Errorf("the namespace is listed as %s, but company %s refuses writes: %t", t.Pager.Kind, c, refuses)
 		}
 	}
@@ -114,7 +125,8 @@ func abandonUpload(r *run) {
 	})
 	outage(kill)(r)
 
-	defer r.load.Pause()() // the workloads add modules too
+	resume := r.load.Pause() // the workloads add modules too
+	defer resume()
 	r.endFaults()
 	r.awaitHealth()
 	time.Sleep(collection)

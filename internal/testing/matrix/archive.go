@@ -28,7 +28,8 @@ func (r *run) storeArchive() {
 	_, _ = rand.Read(a.data) // it cannot fail
 	r.await("store the archive", func(ctx context.Context) error {
 		x, err := r.admin.Malloc(ctx, uint64(len(a.data)))
-		if a.address = x.Address; err == nil {
+		a.address = x.Address
+		if err == nil {
 			_, err = r.admin.WriteAt(ctx, a.data, a.address)
 		}
 		return err
@@ -50,6 +51,7 @@ func (r *run) collectReceipt() {
 	r.await("show the receipts to a witness", r.askWitness)
 }
 
+// checkArchive checks that the archive is intact, and that all its receipts can be verified.
 func (r *run) checkArchive() {
 	a := &r.archive
 	r.expectBytes(a.address, a.data)
@@ -72,10 +74,15 @@ func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
 	if err != nil {
 		return err
 	}
-	if x, err := proof.Check(keys); err != nil || x.Leaf == nil || x.Leaf.Address != r.archive.address {
-		r.fail(history.Defect, "receipt %s does not prove the write at %s (error %v):\n%s", id, r.archive.address, err, receipt.File)
+
+	x, err := proof.Check(keys)
+	if err != nil || x.Leaf == nil || x.Leaf.Address != r.archive.address {
+		r.fail(history.Defect, "receipt %s does not prove the write at %s (error %v):\n%s",
+			id, r.archive.address, err, receipt.File)
 	}
-	for _, owner := range r.directory().Company(id.Company).OwnerNodes() { // each may become the last one
+
+	// Every owner must be able to give the proof, because any of them may be the last to survive.
+	for _, owner := range r.directory().Company(id.Company).OwnerNodes() {
 		m := message.New(message.PROVE)
 		m.Company = id.Company
 		message.Set(m, message.TreeRequest{Generation: id.Generation, Size: id.Number + 1, Leaf: id.Number})
@@ -98,14 +105,19 @@ func (r *run) keys(ctx context.Context) (*translog.Keys, error) {
 func (r *run) askWitness(ctx context.Context) error {
 	a := &r.archive
 	keys, err := r.keys(ctx)
-	if err == nil && a.witness == nil {
+	if err != nil {
+		return err
+	}
+	if a.witness == nil {
 		a.witness, err = translog.NewWitness("matrix", a.data[:32], keys)
+		if err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		a.witness.Keys = keys
-		company, _ := a.address.Company()
-		_, err = a.witness.Look(company, receiptLog{ctx, r.admin}, time.Now())
-	}
+
+	a.witness.Keys = keys
+	company, _ := a.address.Company()
+	_, err = a.witness.Look(company, receiptLog{ctx, r.admin}, time.Now())
 	return err
 }
 

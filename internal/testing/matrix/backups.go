@@ -20,26 +20,29 @@ import (
 	"dmalloc/message"
 )
 
-// snapshot is one that the cluster has acknowledged, and must keep.
+// snapshot is a snapshot that the cluster has acknowledged, and must keep.
 type snapshot struct {
 	id     string
 	saved  *workload.Saved
 	format int
 }
 
+// keep records an acknowledged snapshot for the final checks.
 func (r *run) keep(id string, saved *workload.Saved) snapshot {
-	s := snapshot{id, saved, r.directory().Format()}
+	s := snapshot{id: id, saved: saved, format: r.directory().Format()}
 	r.note("snapshot %.8s is complete", id)
 	r.snapshots = append(r.snapshots, s)
 	return s
 }
 
+// snapshot takes a snapshot, and records it.
 func (r *run) snapshot() snapshot {
 	var id string
 	saved, end := r.load.Snapshot()
 	r.command("take a snapshot", func(ctx context.Context, c *client.Conn) error {
 		s, err := c.Snap(ctx, "")
-		if id = s.ID; err == nil {
+		id = s.ID
+		if err == nil {
 			end()
 		}
 		return err
@@ -53,7 +56,7 @@ func (r *run) withoutSnapshots() (end func()) {
 	return func() { r.incomplete = false }
 }
 
-// rotateSnapshots takes two snapshots, and removes one of all there are. The others share chunks with it.
+// rotateSnapshots takes two snapshots, and then removes a random one. The others share chunks with it.
 func rotateSnapshots(r *run) {
 	r.snapshot()
 	r.pass(r.lasts())
@@ -63,9 +66,12 @@ func rotateSnapshots(r *run) {
 	}
 	id := oneOf(r.dice, r.snapshots...).id
 	r.snapshots = slices.DeleteFunc(r.snapshots, func(s snapshot) bool { return s.id == id })
-	r.command("remove snapshot "+id[:8], func(ctx context.Context, c *client.Conn) error { return unlessMissing(c.DropSnapshot(ctx, id)) })
+	r.command("remove snapshot "+id[:8], func(ctx context.Context, c *client.Conn) error {
+		return unlessMissing(c.DropSnapshot(ctx, id))
+	})
 }
 
+// unlessMissing ignores the error Missing.
 func unlessMissing(err error) error {
 	if message.CodeOf(err) == message.Missing {
 		return nil
@@ -80,41 +86,52 @@ func restore(r *run) {
 		return
 	}
 	s := r.snapshot()
-	if r.pass(2*time.Second + r.lasts()); !r.overlapping {
+	r.pass(2*time.Second + r.lasts())
+	if !r.overlapping {
 		r.collectReceipt()
 	}
 	r.restore(s)
+
 	for n := r.dice.IntN(4); r.cfg.Operation.drawn && n > 0; n-- {
-		if other := oneOf(r.dice, r.snapshots...); other.format == s.format { // an older one lacks the objects of some workloads
+		other := oneOf(r.dice, r.snapshots...)
+		if other.format == s.format { // an older one lacks the objects of some workloads
 			r.pass(r.between(0, time.Second))
 			r.restore(other)
 		}
 	}
 }
 
+// restore restores a snapshot, and repeats that until it has succeeded.
 func (r *run) restore(s snapshot) {
 	r.restoring = true
 	defer func() { r.restoring = false }()
 	r.writeRegister(ownRegisters+r.dice.Uint64N(1<<32), "newer than the snapshot") // the workloads create theirs only once
+
 	var result client.Restored
 	fence := r.directory().Fence()
 	end := r.load.Restore(s.saved)
 	defer end()
 	do := func(ctx context.Context, c *client.Conn) (err error) {
-		if result, err = c.Restore(ctx, s.id); err == nil {
+		result, err = c.Restore(ctx, s.id)
+		if err == nil {
 			end()
 		}
 		return err
 	}
-	if r.try("restore snapshot "+s.id[:8], do) == nil {
+	err := r.try("restore snapshot "+s.id[:8], do)
+	if err == nil {
 		r.keep(result.Undo.ID, r.load.Undo())
 		return
 	}
+
 	if !directory.YieldsToRestore(r.directory(), message.NAME) { // a documented limit: changes to names can starve the restore
-		defer r.load.Pause()()
+		resume := r.load.Pause()
+		defer resume()
 	}
 	r.await("finish the restore", func(ctx context.Context) error {
-		if d := r.directory(); d.Fence() != fence && directory.FinishesRestores(d) {
+		d := r.directory()
+		committed := d.Fence() != fence
+		if committed && directory.FinishesRestores(d) {
 			r.awaitHealth()
 			return nil
 		}
@@ -126,13 +143,22 @@ func (r *run) restore(s snapshot) {
 // killedRestore loses the client of a restore before its commit, which must change nothing, and that of another after it.
 func killedRestore(r *run) {
 	s := r.snapshot()
-	r.operate("kill a restore that holds the companies", func(ctx context.Context) error { return r.KillRestore(ctx, s.id, testcluster.RestoreHeld) })
+	r.operate("kill a restore that holds the companies", func(ctx context.Context) error {
+		return r.KillRestore(ctx, s.id, testcluster.RestoreHeld)
+	})
 	r.pass(3*time.Second + r.lasts())
-	defer r.load.Restore(s.saved)()
-	r.operate("kill a committed restore", func(ctx context.Context) error { return r.KillRestore(ctx, s.id, testcluster.RestoreCommitted) })
+
+	endRestore := r.load.Restore(s.saved)
+	defer endRestore()
+	r.operate("kill a committed restore", func(ctx context.Context) error {
+		return r.KillRestore(ctx, s.id, testcluster.RestoreCommitted)
+	})
 	if r.directory().Settings.Signed { // the nodes finish the others in every format
 		r.load.RestoreAgain()
-		r.operate("repeat the restore", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, s.id); return err })
+		r.operate("repeat the restore", func(ctx context.Context) error {
+			_, err := r.admin.Restore(ctx, s.id)
+			return err
+		})
 	}
 	r.awaitHealth()
 }
@@ -145,6 +171,7 @@ func scheduleSnapshots(r *run) {
 		schedule.To = r.T.TempDir()
 	}
 	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error { return c.Schedule(ctx, schedule) })
+
 	var seen, files []string
 	written := map[string]bool{}
 	r.await("wait for the schedule", func(context.Context) error {
@@ -162,6 +189,7 @@ func scheduleSnapshots(r *run) {
 				seen = append(seen, s.ID)
 			}
 		}
+
 		if len(seen) <= keep || !slices.Equal(listed, seen[len(seen)-keep:]) {
 			return errors.New("it has not replaced its oldest snapshot")
 		}
@@ -170,6 +198,7 @@ func scheduleSnapshots(r *run) {
 		}
 		return nil
 	})
+
 	r.operate("end the schedule", func(ctx context.Context) error { return r.admin.Schedule(ctx, message.Schedule{}) })
 	if schedule.To != "" {
 		r.loadOldestBackup(schedule.To)
@@ -185,7 +214,8 @@ func (r *run) loadOldestBackup(dir string) {
 		return err
 	})
 	id := r.loadFile(file)
-	if slices.ContainsFunc(r.directory().Snapshots, func(s message.Snapshot) bool { return s.ID == id && s.Scheduled }) {
+	stillScheduled := func(s message.Snapshot) bool { return s.ID == id && s.Scheduled }
+	if slices.ContainsFunc(r.directory().Snapshots, stillScheduled) {
 		r.fail(history.Defect, "snapshot %.8s was loaded from a file, but the schedule may still remove it", id)
 	}
 }
@@ -197,14 +227,17 @@ func backUp(r *run) {
 	r.pass(r.between(0, time.Second))
 	last := r.snapshot()
 	files := [][]byte{r.save(base.id, ""), r.save(last.id, base.id)}
+
 	r.checkCluster()
-	defer r.load.Restore(last.saved)()
+	endRestore := r.load.Restore(last.saved)
+	defer endRestore()
 	r.fault("all nodes are lost")
 	r.Kill(r.running()...)
 	r.moveToNewCluster(last.format, files...)
 	r.snapshots = append(r.snapshots, base, last)
 }
 
+// save returns a snapshot as a file, which is incremental unless since is empty.
 func (r *run) save(id, since string) []byte {
 	var file bytes.Buffer
 	r.command("save snapshot "+id[:8], func(ctx context.Context, c *client.Conn) error {
@@ -220,17 +253,23 @@ func (r *run) moveToNewCluster(format int, files ...[]byte) {
 	if r.cfg.Operation.drawn && !r.Settings.Signed { // the workloads rely on the settings, but not on the size
 		r.world.nodes = oneOf(r.dice, r.world.nodes, 3)
 	}
-	if r.truth.sample().last().directory.Generations() > 0 { // an older format would refuse a second restore until it is upgraded
+	d := r.truth.sample().last().directory
+	if d.Generations() > 0 { // an older format would refuse a second restore until it is upgraded
 		format = max(format, message.MinGenerationFormat)
 	}
 	r.use(r.world.start(r.T, r.Network, testcluster.Format(format)))
 	r.note("start a new cluster: %s", message.JSON(r.Settings))
-	defer r.withoutSnapshots()()
+
+	allowSnapshots := r.withoutSnapshots()
+	defer allowSnapshots()
 	var id string
 	for _, file := range files {
 		id = r.loadFile(file)
 	}
-	r.command("restore it", func(ctx context.Context, c *client.Conn) error { _, err := c.Restore(ctx, id); return err })
+	r.command("restore it", func(ctx context.Context, c *client.Conn) error {
+		_, err := c.Restore(ctx, id)
+		return err
+	})
 	r.publish()
 	r.calm()
 	r.await("move the clients", r.load.Moved)
@@ -279,23 +318,31 @@ func (r *run) checkSnapshots() {
 		r.await("read snapshot "+id[:8], func(ctx context.Context) error {
 			_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
 			err = errors.Join(err, r.checkSummary(ctx, id))
-			if _, listed := r.admin.FindSnapshot(ctx, id); message.CodeOf(listed) == message.Missing { // a workload or the schedule has just removed it
+			_, findErr := r.admin.FindSnapshot(ctx, id)
+			if message.CodeOf(findErr) == message.Missing { // a workload or the schedule has just removed it
 				return nil
 			}
 			return err
 		})
 	}
+
 	for _, s := range r.snapshots {
 		r.await("check snapshot "+s.id[:8], func(ctx context.Context) error {
-			if c, err := r.admin.CheckSnapshot(ctx, s.id); err != nil {
+			c, err := r.admin.CheckSnapshot(ctx, s.id)
+			if err != nil {
 				return err
-			} else if c.Repaired() > 0 {
+			}
+			if c.Repaired() > 0 {
 				r.fail(history.Defect, "snapshot %.8s had damaged copies: %+v", s.id, c)
 			}
 			return r.load.CheckSnapshot(ctx, r.admin.Heap, s.id, s.saved)
 		})
 	}
-	if pair := shuffled(r.dice, r.snapshots); len(pair) > 1 {
-		r.await("compare two snapshots", func(ctx context.Context) error { return r.checkDiff(ctx, pair[0].id, pair[1].id) })
+
+	pair := shuffled(r.dice, r.snapshots)
+	if len(pair) > 1 {
+		r.await("compare two snapshots", func(ctx context.Context) error {
+			return r.checkDiff(ctx, pair[0].id, pair[1].id)
+		})
 	}
 }

@@ -9,19 +9,23 @@ import (
 
 // slowReturn has a node catch up over a slow link, with or without its disk, while the workloads keep writing.
 func slowReturn(r *run) {
-	id, missed := r.victims()[0], make([]byte, 2<<20)
+	id := r.victims()[0]
+	missed := make([]byte, 2<<20)
 	_, _ = rand.Read(missed) // it cannot fail
 	r.calm()
 	r.fault("kill node %s, which returns over a slow link", id)
 	r.Kill(id)
+
 	var block message.Allocation
 	r.await("write what the node misses", func(ctx context.Context) (err error) {
-		if block, err = r.admin.Malloc(ctx, uint64(len(missed))); err == nil {
+		block, err = r.admin.Malloc(ctx, uint64(len(missed)))
+		if err == nil {
 			_, err = r.admin.WriteAt(ctx, missed, block.Address)
 		}
 		return err
 	})
 	defer r.free(block.Address)
+
 	if r.dice.IntN(2) == 0 && r.tolerated() > 0 {
 		r.operate("replace the disk of node "+id.String(), func(ctx context.Context) error { return r.Wipe(ctx, id) })
 	}

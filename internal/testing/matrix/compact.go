@@ -19,20 +19,24 @@ func (r *run) whileCompacting(perform func(*run)) {
 	if r.cfg.Operation.drawn { // tiny steps would take too long
 		rows, size = 90, 10000
 	}
+	// Four of five keys begin with "false", and are removed.
 	for i := range rows {
 		puts = append(puts, tables.Put{Key: fmt.Sprint(i%5 == 0, i), Value: fmt.Appendf(nil, `"x%0*d"`, size-1, i)})
 	}
 	r.operate("fill a table, and remove most of it", func(ctx context.Context) error {
-		_, created := r.admin.ImportTable(ctx, sparseTable, strings.NewReader("key,value\na,x\n"), client.ImportOptions{Create: true})
-		_, filled := r.admin.TablePutBatch(ctx, sparseTable, puts)
-		_, removed := r.admin.TableRemovePrefix(ctx, sparseTable, "false")
-		return errors.Join(created, filled, removed)
+		csv := strings.NewReader("key,value\na,x\n")
+		_, createErr := r.admin.ImportTable(ctx, sparseTable, csv, client.ImportOptions{Create: true})
+		_, fillErr := r.admin.TablePutBatch(ctx, sparseTable, puts)
+		_, removeErr := r.admin.TableRemovePrefix(ctx, sparseTable, "false")
+		return errors.Join(createErr, fillErr, removeErr)
 	})
+
 	perform(r)
 	r.await("wait for compaction", func(ctx context.Context) error {
 		all, err := r.admin.Companies(ctx)
 		for _, c := range all {
-			if c.ID != 0 && (c.Leader == nil || c.Used > c.Stored*5/4+64<<10) {
+			compacted := c.Leader != nil && c.Used <= c.Stored*5/4+64<<10
+			if c.ID != 0 && !compacted {
 				return fmt.Errorf("company %s uses %d bytes to store %d", c.ID, c.Used, c.Stored)
 			}
 		}

@@ -14,16 +14,23 @@ import (
 func (r *run) checkSummary(ctx context.Context, id string) error {
 	listed, missing := r.admin.FindSnapshot(ctx, id)
 	p, err := r.admin.Past(ctx, id)
-	if err = errors.Join(missing, err); err != nil {
+	err = errors.Join(missing, err)
+	if err != nil {
 		return err
 	}
+
 	found := listed
-	found.Allocations, found.Size, found.Registers = 0, 0, 0
+	found.Allocations = 0
+	found.Size = 0
+	found.Registers = 0
 	for a, failure := range p.Table(0) {
-		found.Allocations, found.Size, err = found.Allocations+1, found.Size+a.Size, errors.Join(err, failure)
+		found.Allocations++
+		found.Size += a.Size
+		err = errors.Join(err, failure)
 	}
 	for _, failure := range p.Registers() {
-		found.Registers, err = found.Registers+1, errors.Join(err, failure)
+		found.Registers++
+		err = errors.Join(err, failure)
 	}
 	if err == nil && found != listed {
 		r.fail(untrue, "a snapshot is listed as %+v, but its contents give %+v", listed, found)
@@ -31,12 +38,13 @@ func (r *run) checkSummary(ctx context.Context, id string) error {
 	return err
 }
 
-// contents reads the allocations and keys of a snapshot.
+// contents reads the allocations and keys of a snapshot. The map has a fingerprint of each, by address or by table and key.
 func (r *run) contents(ctx context.Context, id string) (*client.Past, map[string]string, error) {
 	p, err := r.admin.Past(ctx, id)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	all := map[string]string{}
 	for a, failure := range p.Table(0) {
 		data := make([]byte, a.Size)
@@ -48,7 +56,8 @@ func (r *run) contents(ctx context.Context, id string) (*client.Past, map[string
 			continue
 		}
 		for x, failure := range r.admin.TableRows(client.WithPast(ctx, p), t.Name, client.TableQuery{Values: true}) {
-			all[t.Name+"/"+x.Key], err = "="+string(x.Value), errors.Join(err, failure)
+			all[t.Name+"/"+x.Key] = "=" + string(x.Value)
+			err = errors.Join(err, failure)
 		}
 	}
 	return p, all, err
@@ -61,25 +70,31 @@ func (r *run) checkDiff(ctx context.Context, a, b string) error {
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
+
+	// Each entry of the diff must be a real change. What remains in the maps afterward must be unchanged.
 	for c, err := range from.Diff(to) {
-		name := c.Name + "/" + c.Key
 		if err != nil {
 			return err
-		} else if c.Size > 0 {
+		}
+		name := c.Name + "/" + c.Key
+		if c.Size > 0 {
 			name = c.Address.String()
 		} else if !strings.HasPrefix(c.Kind, "key_") {
 			continue
 		}
-		if before[name] == after[name] && before[name] != "" && c.Detail == "" {
+		unchanged := before[name] == after[name] && before[name] != ""
+		if unchanged && c.Detail == "" {
 			r.fail(untrue, "the diff of snapshots %.8s and %.8s has %+v, which has not changed", a, b, c)
 		}
 		delete(before, name)
 		delete(after, name)
 	}
+
 	for _, side := range []map[string]string{before, after} {
 		for name := range side {
 			if before[name] != after[name] {
-				r.fail(untrue, "the diff of snapshots %.8s and %.8s lacks %s, which went from %.40q to %.40q", a, b, name, before[name], after[name])
+				r.fail(untrue, "the diff of snapshots %.8s and %.8s lacks %s, which went from %.40q to %.40q",
+					a, b, name, before[name], after[name])
 				return nil
 			}
 		}

@@ -44,7 +44,8 @@ func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool
 	counter := r.allocatePage()
 	r.writeRegister(ownRegisters, "first")
 	testcluster.Must[client.Restored](t)(r.admin.Restore(r.ctx, r.mustSnap("")))
-	defer r.keepWriting(counter)()
+	stopWriting := r.keepWriting(counter)
+	defer stopWriting()
 
 	const note = "of the crashed client"
 	page := r.writeRandomPage(at)
@@ -113,10 +114,12 @@ func (r *run) keepWriting(at message.Addr) (stop func()) {
 func (r *run) expectCopies(s client.KeptSnapshot, lost bool) {
 	unreadable := r.readError(s.ID)
 	if lost && (s.Copies != 0 || unreadable == nil) {
-		r.T.Errorf("damaged snapshot %.8s (%q) has %d copies, and reading it returns %v; want no copies and an error", s.ID, s.Note, s.Copies, unreadable)
+		r.T.Errorf("damaged snapshot %.8s (%q) has %d copies, and reading it returns %v; want no copies and an error",
+			s.ID, s.Note, s.Copies, unreadable)
 	}
 	if !lost && (s.Copies < s.Wanted || unreadable != nil) {
-		r.T.Errorf("intact snapshot %.8s (%q) has %d copies, and reading it returns %v; want %d copies and no error", s.ID, s.Note, s.Copies, unreadable, s.Wanted)
+		r.T.Errorf("intact snapshot %.8s (%q) has %d copies, and reading it returns %v; want %d copies and no error",
+			s.ID, s.Note, s.Copies, unreadable, s.Wanted)
 	}
 }
 

@@ -14,21 +14,29 @@ import (
 // damageSnapshots flips a bit in each of a node's files of snapshot chunks. A check must repair them from the other copies.
 func damageSnapshots(r *run) {
 	r.snapshot()
-	defer r.load.Pause()()
+	resume := r.load.Pause()
+	defer resume()
 	r.awaitHealth()
+
 	id := r.running()[0]
 	r.fault("damage the snapshots of node %s", id)
 	r.Kill(id)
-	for _, path := range testcluster.Must[[]string](r.T)(filepath.Glob(filepath.Join(r.Dir(id), "snapshots", "*.blob"))) {
-		if data := testcluster.Must[[]byte](r.T)(os.ReadFile(path)); len(data) > 0 {
+	pattern := filepath.Join(r.Dir(id), "snapshots", "*.blob")
+	for _, path := range testcluster.Must[[]string](r.T)(filepath.Glob(pattern)) {
+		data := testcluster.Must[[]byte](r.T)(os.ReadFile(path))
+		if len(data) > 0 {
 			data[r.dice.IntN(len(data))] ^= 1
 			r.await("write "+path, func(context.Context) error { return os.WriteFile(path, data, 0o600) })
 		}
 	}
+
 	r.restart(id)
 	r.awaitHealth()
 	for id := range r.snapshotCopies() {
-		r.operate("repair snapshot "+id[:8], func(ctx context.Context) error { _, err := r.admin.CheckSnapshot(ctx, id); return unlessMissing(err) })
+		r.operate("repair snapshot "+id[:8], func(ctx context.Context) error {
+			_, err := r.admin.CheckSnapshot(ctx, id)
+			return unlessMissing(err)
+		})
 	}
 }
 
@@ -40,6 +48,7 @@ func lie(r *run) {
 		r.view(id).Lie = how
 		r.pass(time.Second)
 	}
+
 	r.endFaults()
 	time.Sleep(detection)
 	r.operate("forgive it", func(ctx context.Context) error {

@@ -22,7 +22,9 @@ func recoverable(d *message.Directory) bool {
 		return false
 	}
 	s := d.Settings
-	return s.Replicas == 3 && d.Registers.Replicas < 5 && s.ReplaceAfter < 0 && s.Acks != "all" && d.Format() >= message.LostPrepareFormat
+	fewReplicas := s.Replicas == 3 && d.Registers.Replicas < 5
+	unchangedByOutage := s.ReplaceAfter < 0 && s.Acks != "all"
+	return fewReplicas && unchangedByOutage && d.Format() >= message.LostPrepareFormat
 }
 
 // recover loses two owners of a company, and recovers every company that has lost its majority with them, one after the other. With
@@ -38,18 +40,23 @@ func (r *run) recover(stale bool) {
 		r.shuffleSlots(c.ID)
 		r.pass(r.lasts())
 	}
+
 	r.moves = false // so that each cell has one company
 	defer func() { r.moves = true }()
 	r.await("wait for the slot moves", func(context.Context) error {
-		if i := slices.IndexFunc(r.directory().Tables, func(t message.Table) bool { return t.Move != nil }); i >= 0 {
+		i := slices.IndexFunc(r.directory().Tables, func(t message.Table) bool { return t.Move != nil })
+		if i >= 0 {
 			return fmt.Errorf("table %d is still moving", i)
 		}
 		return nil
 	})
+
+	// Tell the workloads which companies may lose data.
 	var broken []message.CompanyID
 	ends := map[message.CompanyID]func(){}
 	for _, c := range shuffled(r.dice, r.directory().Companies[1:]) {
-		if all := r.owners(&c); slices.Contains(all, lost[0]) && slices.Contains(all, lost[1]) {
+		nodes := r.owners(&c)
+		if slices.Contains(nodes, lost[0]) && slices.Contains(nodes, lost[1]) {
 			broken = append(broken, c.ID)
 			r.await("locate the cells", func(ctx context.Context) (err error) {
 				ends[c.ID], err = r.load.MayLose(ctx, r.admin.Heap, c.ID)
@@ -57,6 +64,7 @@ func (r *run) recover(stale bool) {
 			})
 		}
 	}
+
 	endRegisters := r.load.MayLoseRegisters()
 	r.fault("nodes %v are lost, and with them companies %v", lost, broken)
 	r.Kill(lost...)
@@ -64,10 +72,15 @@ func (r *run) recover(stale bool) {
 	if stale {
 		r.restart(survivor)
 	}
+
 	for i, id := range broken {
-		r.operate("recover company "+id.String(), func(ctx context.Context) error { _, err := r.admin.Recover(ctx, id, true); return err })
+		r.operate("recover company "+id.String(), func(ctx context.Context) error {
+			_, err := r.admin.Recover(ctx, id, true)
+			return err
+		})
 		r.note("company %s is recovered", id)
-		if ends[id](); i == 0 {
+		ends[id]()
+		if i == 0 {
 			endRegisters()
 		}
 		if id == c.ID {
@@ -89,6 +102,7 @@ func recoverRegisters(r *run) {
 	r.fault("kill node %s", stale)
 	r.Kill(stale)
 	r.pass(time.Second + r.lasts())
+
 	end := r.load.MayLoseRegisters()
 	r.fault("nodes %v are lost", lost)
 	r.Kill(lost...)
@@ -99,7 +113,11 @@ func recoverRegisters(r *run) {
 		r.Announce()
 		r.publish()
 	}
-	r.operate("recover the registers", func(ctx context.Context) error { _, err := r.admin.Recover(ctx, admin.Registers, true); return err })
+
+	r.operate("recover the registers", func(ctx context.Context) error {
+		_, err := r.admin.Recover(ctx, admin.Registers, true)
+		return err
+	})
 	r.note("the registers are recovered")
 	end()
 	r.pass(r.between(200*time.Millisecond, time.Second))
@@ -109,18 +127,22 @@ func recoverRegisters(r *run) {
 // salvage cuts the power of all nodes, and starts a new cluster from the files of as few as `status` calls enough. That must lose nothing.
 func salvage(r *run) {
 	r.checkCluster()
-	ids, lost, format := r.running(), r.tolerated(), max(r.directory().Format(), message.BackupsFormat) // the file has registers
+	ids := r.running()
+	lost := r.tolerated()
+	format := max(r.directory().Format(), message.BackupsFormat) // the file has registers
 	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 {
 		r.fault("kill node %s", ids[lost]) // the other survivors have what it misses
 		r.Kill(ids[lost])
 		r.pass(election + r.lasts())
 	}
+
 	r.burst()
 	saved, end := r.load.Snapshot()
 	r.fault("power failure of all nodes")
 	r.PowerOff(r.dice, r.running()...)
 	end()
-	defer r.load.Restore(saved)()
+	endRestore := r.load.Restore(saved)
+	defer endRestore()
 	r.moveToNewCluster(format, r.salvage(ids[lost:]))
 }
 
@@ -144,17 +166,21 @@ func salvageStale(r *run) {
 	ids, d := r.running(), r.directory()
 	survivors := ids[:1]
 	for _, c := range d.Companies {
-		if owners := r.owners(&c); !slices.ContainsFunc(owners, func(id message.NodeID) bool { return slices.Contains(survivors, id) }) {
+		owners := r.owners(&c)
+		covered := slices.ContainsFunc(owners, func(id message.NodeID) bool { return slices.Contains(survivors, id) })
+		if !covered {
 			survivors = append(slices.Clip(survivors), owners[0])
 		}
 	}
+
 	r.fault("kill node %s", ids[0])
 	r.Kill(ids[0])
 	r.shuffleSlots(r.someCompany())
 	r.pass(r.lasts())
 	r.fault("power failure of the other nodes")
 	r.PowerOff(r.dice, ids[1:]...)
-	defer r.load.MayLoseAll()()
+	endLoss := r.load.MayLoseAll()
+	defer endLoss()
 	r.moveToNewCluster(d.Format(), r.salvage(survivors))
 }
 
@@ -179,12 +205,15 @@ func (r *run) checkDisk(id message.NodeID, before *moment) {
 	for c, part := range report.Parts {
 		text, _, _ := strings.Cut(strings.TrimPrefix(part.Detail, "up to index "), ",")
 		index, err := message.ParseIndex(text)
-		if applied := before.replica(message.CompanyID(c), id).Applied; err == nil && index < applied && message.GenerationOf(index) == message.GenerationOf(applied) {
+		applied := before.replica(message.CompanyID(c), id).Applied
+		sameGeneration := message.GenerationOf(index) == message.GenerationOf(applied)
+		if err == nil && sameGeneration && index < applied {
 			r.fail(history.Lost, "node %s had applied entry %s, but a salvage reports %+v", id, message.IndexText(applied), part)
 		}
 	}
 }
 
+// someCompany returns a random company other than the directory's.
 func (r *run) someCompany() message.CompanyID {
 	return oneOf(r.dice, r.directory().Companies[1:]...).ID
 }
@@ -192,7 +221,8 @@ func (r *run) someCompany() message.CompanyID {
 // shuffleSlots moves slots of every table out of a company or into it.
 func (r *run) shuffleSlots(c message.CompanyID) {
 	d := r.directory()
-	others := slices.DeleteFunc(slices.Clone(d.Companies[1:]), func(other message.Company) bool { return other.ID == c })
+	others := slices.Clone(d.Companies[1:])
+	others = slices.DeleteFunc(others, func(other message.Company) bool { return other.ID == c })
 	if len(others) == 0 {
 		return
 	}
@@ -202,7 +232,8 @@ func (r *run) shuffleSlots(c message.CompanyID) {
 			from, to = to, from
 		}
 		slots := r.halfOf(&t, from)
-		r.operate(fmt.Sprintf("move %d slots of %s from company %s to %s", len(slots), t.Name, from, to), func(ctx context.Context) error {
+		what := fmt.Sprintf("move %d slots of %s from company %s to %s", len(slots), t.Name, from, to)
+		r.operate(what, func(ctx context.Context) error {
 			return unlessMissing(r.admin.MoveSlots(ctx, t.Name, slots, to)) // a workload drops its table
 		})
 	}
@@ -215,12 +246,15 @@ func anotherCluster(r *run) {
 	r.fault("kill all nodes, and start another cluster at their addresses")
 	r.Kill(ids...)
 	time.Sleep(time.Second)
-	defer r.truth.begin(fault{kind: replaced}, func(bool) {})()
+	endFault := r.truth.begin(fault{kind: replaced}, func(bool) {})
+	defer endFault()
+
 	other := r.Impostor()
 	urls := urlsOf(other)
 	load := r.startLoad(func() *testcluster.Cluster { return other }, func() []string { return urls })
 	time.Sleep(time.Second + r.lasts())
 	r.reports = append(r.reports, load.Finish(r.ctx, 0))
+
 	for id, n := range other.Nodes {
 		select {
 		case err := <-n.Failed():
@@ -228,6 +262,7 @@ func anotherCluster(r *run) {
 		default:
 		}
 	}
+
 	other.Kill(ids...)
 	r.restart(ids...)
 	r.publish()

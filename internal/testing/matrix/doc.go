@@ -9,6 +9,9 @@
 // Throughout a run, nodes lose replies, links are slow, and slots move between companies. The run compares the output of `status`
 // and other views with a timeline of the injected faults (truth.go, views.go).
 //
+// A cell is one pair of a workload and an operation. A world is the configuration of a run: the cluster's size and settings, and
+// the speed of its network and disks. A finding is a violation that a check has detected.
+//
 // A run of Sequence has a different operation in each round, in a world that its seed chooses (world.go, thresholds.go, sequence.go).
 //
 // A new operation is a row in operations.go, and a new workload is one in package workload. Either gets all its cells without further

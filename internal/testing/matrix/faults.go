@@ -13,9 +13,10 @@ import (
 // election is how long the consequences of a fault may depose a leader after the fault has ended.
 const election = time.Second
 
-// pass lets time pass under the faults that never stop, and meanwhile moves slots and looks at views.
+// pass lets time pass. Meanwhile it injects background faults, moves slots and checks views.
 func (r *run) pass(d time.Duration) {
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(min(time.Until(end), r.between(200*time.Millisecond, 800*time.Millisecond))) {
+	end := time.Now().Add(d)
+	for time.Now().Before(end) {
 		ids := r.running()
 		r.calm()
 		switch kind := r.dice.IntN(4); {
@@ -33,12 +34,15 @@ func (r *run) pass(d time.Duration) {
 			r.moveSomeSlots()
 		}
 		r.inject()
+
 		r.collectLooks()
-		r.lookAt(shuffled(r.dice, append(views(), (*look).status, (*look).status))[0])
+		candidates := append(views(), (*look).status, (*look).status) // `status` is three times as likely as the others
+		r.lookAt(shuffled(r.dice, candidates)[0])
+		time.Sleep(min(time.Until(end), r.between(200*time.Millisecond, 800*time.Millisecond)))
 	}
 }
 
-// calm ends lost replies and slow links. Under those, work of many steps can outlast the patience.
+// calm ends lost replies and slow links. Under those, work of many steps can take longer than patience.
 func (r *run) calm() {
 	for _, v := range r.faults {
 		v.DropReplies = 0
@@ -57,6 +61,7 @@ func (r *run) view(id message.NodeID) *faults.View {
 	return r.faults[id]
 }
 
+// inject passes each node its current faults.
 func (r *run) inject() {
 	for id, n := range r.Nodes {
 		n.SetFaults(*r.view(id))
@@ -75,15 +80,21 @@ func (r *run) moveSomeSlots() {
 	ctx, cancel := context.WithTimeout(r.ctx, 300*time.Millisecond)
 	defer cancel()
 	d, err := r.admin.Directory(ctx)
-	if err != nil || len(d.Tables) == 0 || len(d.Companies) < 3 || d.Format() < message.SlotMovesFormat {
+	if err != nil {
 		return
 	}
+	canMove := len(d.Tables) > 0 && len(d.Companies) >= 3 && d.Format() >= message.SlotMovesFormat
+	if !canMove {
+		return
+	}
+
 	var moves sync.WaitGroup
 	defer moves.Wait()
 	for _, t := range shuffled(r.dice, d.Tables)[:1+len(d.Tables)/8] {
 		pair := r.dice.Perm(len(d.Companies) - 1)
 		from, to := message.CompanyID(1+pair[0]), message.CompanyID(1+pair[1])
-		if slots := r.halfOf(&t, from); len(slots) > 0 {
+		slots := r.halfOf(&t, from)
+		if len(slots) > 0 {
 			r.result.Operations++
 			r.note("move %d slots of %s from company %s to %s", len(slots), t.Name, from, to)
 			moves.Go(func() { _ = r.admin.MoveSlots(ctx, t.Name, slots, to) }) // a fault may prevent it
@@ -99,24 +110,33 @@ func (r *run) halfOf(t *message.Table, c message.CompanyID) []int {
 
 // disturb begins an ordinary fault before an operation, and returns the function that waits for its end.
 func (r *run) disturb() (end func()) {
-	id, length := r.victims()[0], r.between(200*time.Millisecond, 1500*time.Millisecond)
+	id := r.victims()[0]
+	length := r.between(200*time.Millisecond, 1500*time.Millisecond)
 	over := r.load.MayLoseLeader()
 	if r.dice.IntN(2) == 0 {
 		r.burst()
 		r.fault("crash node %s briefly", id)
 		r.Kill(id)
 		r.restart(id)
-		return func() { time.Sleep(election); over() }
+		return func() {
+			time.Sleep(election)
+			over()
+		}
 	}
+
 	r.stallFor(id, length)
 	done := time.After(length + election)
-	return func() { <-done; over() }
+	return func() {
+		<-done
+		over()
+	}
 }
 
 // outage runs an operation that may depose leaders, and tells the workloads.
 func outage(operation func(*run)) func(*run) {
 	return func(r *run) {
-		defer r.load.MayLoseLeader()()
+		endOutage := r.load.MayLoseLeader()
+		defer endOutage()
 		r.burst()
 		operation(r)
 		r.pass(election)

@@ -23,14 +23,17 @@ func cacheWrites(r *run) {
 		})
 		defer r.free(blocks[i].Address)
 	}
+
 	r.calm()
 	for _, b := range blocks {
 		r.operate("cache a write on node "+id.String(), func(ctx context.Context) error {
-			_, _ = conn.Lease(ctx, b.Address, "w", oneOf(r.dice, time.Second, 10*time.Second)) // the answers are the same without one
+			length := oneOf(r.dice, time.Second, 10*time.Second)
+			_, _ = conn.Lease(ctx, b.Address, "w", length) // the answers are the same without a lease
 			_, err := conn.WriteAt(ctx, []byte{1}, b.Address)
 			return err
 		})
 	}
+
 	outage(oneOf(r.dice, partition, stall, kill))(r)
 	r.awaitHealth()
 	r.lead(false)

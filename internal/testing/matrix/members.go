@@ -83,16 +83,19 @@ func loseNode(r *run) {
 	r.removeNode(id)
 }
 
-// destroyTolerated takes `status` at its word. It destroys as many nodes with their disks as may fail, and does so again as soon as
-// the cluster is called healthy, until no original disk is left.
+// destroyTolerated tests the promise of `status`. It destroys as many nodes with their disks as `status` says may fail, and does so
+// again as soon as the cluster is called healthy, until no original disk is left.
 func destroyTolerated(r *run) {
 	r.snapshot()
 	r.awaitHealth()
 	for left := r.running(); len(left) > 0; {
-		before, ids := r.snapshotCopies(), left[:min(len(left), r.tolerated())]
-		if left = left[len(ids):]; len(ids) == 0 {
+		before := r.snapshotCopies()
+		ids := left[:min(len(left), r.tolerated())]
+		left = left[len(ids):]
+		if len(ids) == 0 {
 			return
 		}
+
 		r.fault("destroy nodes %v with their disks", ids)
 		r.Kill(ids...)
 		r.pass(r.between(0, 500*time.Millisecond))
@@ -101,9 +104,11 @@ func destroyTolerated(r *run) {
 		}
 		r.restart(ids...)
 		r.awaitHealth()
+
 		for id, n := range r.snapshotCopies() {
 			if n < before[id] {
-				r.fail(history.Defect, "the cluster is called healthy, but snapshot %.8s has only %d of its %d copies back", id, n, before[id])
+				r.fail(history.Defect, "the cluster is called healthy, but snapshot %.8s has only %d of its %d copies back",
+					id, n, before[id])
 			}
 		}
 	}
@@ -113,7 +118,9 @@ func destroyTolerated(r *run) {
 func spreadRegisters(r *run) {
 	all := r.running()
 	for _, ids := range [][]message.NodeID{all[:r.directory().Registers.Replicas], all[1:], all} {
-		r.command(fmt.Sprint("move the registers to nodes ", ids), func(ctx context.Context, c *client.Conn) error { return c.SpreadRegisters(ctx, ids, nil) })
+		r.command(fmt.Sprint("move the registers to nodes ", ids), func(ctx context.Context, c *client.Conn) error {
+			return c.SpreadRegisters(ctx, ids, nil)
+		})
 		r.pass(time.Second + r.lasts())
 		if now := r.directory().Registers.Members; len(now) > len(ids) {
 			r.fail(history.Defect, "the registers were moved to nodes %v, but are now on %v", ids, now)
@@ -124,7 +131,10 @@ func spreadRegisters(r *run) {
 // chooseMaster has one node lead all its companies for a while.
 func chooseMaster(r *run) {
 	id := r.running()[0]
-	r.command("lead all "+id.String(), func(ctx context.Context, c *client.Conn) error { _, err := c.LeadAll(ctx, id); return err })
+	r.command("lead all "+id.String(), func(ctx context.Context, c *client.Conn) error {
+		_, err := c.LeadAll(ctx, id)
+		return err
+	})
 	r.pass(r.lasts())
 	r.operate("clear the master", r.admin.ClearMaster)
 }
@@ -144,31 +154,43 @@ func changeAddress(r *run) {
 func missWrites(r *run) {
 	var a message.Allocation
 	r.await("allocate", func(ctx context.Context) (err error) {
-		a, _, err = r.admin.MakeBlock(ctx, 32, client.MallocOptions{Name: "w-all", Acks: message.AcksAll}) // the workloads remove it
+		options := client.MallocOptions{Name: "w-all", Acks: message.AcksAll} // the workloads remove it
+		a, _, err = r.admin.MakeBlock(ctx, 32, options)
 		return err
 	})
 	r.writeRegister(ownRegisters, "old")
+
 	id := r.running()[0]
 	r.fault("kill node %s", id)
 	r.Kill(id)
 	r.writeRegister(ownRegisters, "new")
 	r.pass(election)
-	for i, change := range []func(context.Context) error{
-		func(ctx context.Context) error { _, err := r.admin.WriteAt(ctx, []byte{1}, a.Address); return err },
-		func(ctx context.Context) error { _, err := r.admin.FetchAdd(ctx, a.Address+8, 1); return err },
+
+	changes := []func(context.Context) error{
+		func(ctx context.Context) error {
+			_, err := r.admin.WriteAt(ctx, []byte{1}, a.Address)
+			return err
+		},
+		func(ctx context.Context) error {
+			_, err := r.admin.FetchAdd(ctx, a.Address+8, 1)
+			return err
+		},
 		func(ctx context.Context) error {
 			return r.admin.Atomically(ctx, func(tx *client.Tx) error { return tx.Store(a.Address+16, 1) })
 		},
-	} {
+	}
+	for i, change := range changes {
 		ctx, cancel := context.WithTimeout(r.ctx, election/2)
 		if change(ctx) == nil {
 			r.fail(history.Defect, "change %d of %s succeeded without node %s, despite acks \"all\"", i, a.Address, id)
 		}
 		cancel()
 	}
+
 	r.restart(id)
 	r.await("wait for the register", func(ctx context.Context) error {
-		if x, err := r.admin.RegisterAt(ctx, id, ownRegisters); string(x.Value) != "new" {
+		x, err := r.admin.RegisterAt(ctx, id, ownRegisters)
+		if string(x.Value) != "new" {
 			return fmt.Errorf("node %s has %q (%v)", id, x.Value, err)
 		}
 		return nil

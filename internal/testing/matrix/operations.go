@@ -15,8 +15,8 @@ type Operation struct {
 	Name string
 
 	perform func(*run) // leaves every node running and every fault healed
-	nodes   int        // that it needs at least
-	drawn   bool       // the seed chooses the world
+	nodes   int        // the minimum size of the cluster
+	drawn   bool       // the seed chooses the world, as in a Sequence
 
 	// These describe the world of its fixed cells.
 	options []testcluster.Option
@@ -57,6 +57,7 @@ func commonOperations() []Operation {
 		return Operation{Name: name, perform: clockSteps(most), family: outages}
 	}
 	format := func(n int) []testcluster.Option { return []testcluster.Option{testcluster.Format(n)} }
+
 	return []Operation{
 		fault("kill", kill),
 		fault("power failure of one node", powerFailureOfOne),
@@ -73,12 +74,24 @@ func commonOperations() []Operation {
 		{Name: "node add and remove", perform: addAndRemove, resizes: true, family: members},
 		{Name: "snapshot", perform: rotateSnapshots, family: backups, overlaps: true},
 		{Name: "restore", perform: func(r *run) { r.whileCompacting(restore) }},
-		{Name: "recover", perform: outage(func(r *run) { r.recover(false) }), nodes: 5, family: members, fits: recoverable},
-		{Name: "recover from a stale replica", perform: outage(func(r *run) { r.recover(true) }), nodes: 5, family: backups, fits: recoverable},
+		{
+			Name:    "recover",
+			perform: outage(func(r *run) { r.recover(false) }),
+			nodes:   5,
+			family:  members,
+			fits:    recoverable,
+		},
+		{
+			Name:    "recover from a stale replica",
+			perform: outage(func(r *run) { r.recover(true) }),
+			nodes:   5,
+			family:  backups,
+			fits:    recoverable,
+		},
 		{Name: "recover registers", perform: outage(recoverRegisters), nodes: 5, family: members, fits: recoverable},
 		{Name: "salvage", perform: outage(salvage), family: backups},
 		{Name: "salvage from stale nodes", perform: outage(salvageStale), nodes: 3, family: backups, fits: recoverable},
-		{Name: "upgrade", perform: upgrade, options: format(5), family: members, fits: func(d *message.Directory) bool { return !current(d) }},
+		{Name: "upgrade", perform: upgrade, options: format(5), family: members, fits: outdated},
 		{Name: "upgrade from format 6", perform: upgrade, options: format(6)},
 		{Name: "upgrade from format 7", perform: upgrade, options: format(7)},
 		{Name: "upgrade from format 8", perform: upgrade, options: format(8)},
@@ -88,7 +101,7 @@ func commonOperations() []Operation {
 		{Name: "another cluster", perform: outage(anotherCluster), family: outages, fits: hasOriginalNodes},
 		{Name: "trace", perform: outage(traceKill), family: outages, fits: replicated},
 		{Name: "full packed heap", perform: fullHeap, packed: true},
-		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true, family: resources, fits: canWiden},
+		{Name: "widen a packed heap", perform: widenAndKill, packed: true, family: resources, fits: canWiden},
 		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
 		{Name: "abandoned drop", perform: func(r *run) { r.whileCompacting(abandonDrop) }},
 		{Name: "abandoned switch of pager", perform: abandonSwitches, family: outages},
@@ -106,13 +119,26 @@ func rareOperations() []Operation {
 		{Name: "salvage copies", perform: outage(salvageCopies), family: backups, fits: current},
 		{Name: "scheduled snapshots", perform: scheduleSnapshots, family: backups},
 		{Name: "destroy the tolerated nodes", perform: outage(destroyTolerated), family: members, fits: replicated},
-		{Name: "return over a slow link", perform: outage(slowReturn), options: []testcluster.Option{shortLogs}, family: members, fits: survivesANode},
+		{
+			Name:    "return over a slow link",
+			perform: outage(slowReturn),
+			options: []testcluster.Option{shortLogs},
+			family:  members,
+			fits:    survivesANode,
+		},
 		{Name: "node add", perform: addNode, family: members},
-		{Name: "node remove", perform: func(r *run) { r.removeNode(r.running()[0]) }, nodes: 4, family: members, fits: hasSpareNode},
+		{Name: "node remove", perform: removeSomeNode, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a zone", perform: outage(loseZone), nodes: 4, family: outages, fits: canLoseZone},
-		{Name: "replace nodes of a filled heap", perform: outage(replaceInFilledHeap), nodes: 4, zoned: true,
-			options: []testcluster.Option{testcluster.ReplaceAfter(2 * time.Second)}, family: members, fits: replacesNodes},
+		{
+			Name:    "replace nodes of a filled heap",
+			perform: outage(replaceInFilledHeap),
+			nodes:   4,
+			zoned:   true,
+			options: []testcluster.Option{testcluster.ReplaceAfter(2 * time.Second)},
+			family:  members,
+			fits:    replacesNodes,
+		},
 		{Name: "move registers", perform: spreadRegisters, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "change of replicas", perform: outage(changeReplicas), nodes: 5, family: members, fits: canChangeReplicas},
 		{Name: "master", perform: chooseMaster, family: members},
@@ -124,9 +150,23 @@ func rareOperations() []Operation {
 		{Name: "lost snapshot files", perform: outage(loseSnapshotFiles), family: backups},
 		{Name: "restore of a damaged snapshot", perform: restoreDamaged, family: backups},
 		{Name: "missed writes", perform: outage(missWrites), small: true, family: outages, fits: mirrored},
-		{Name: "cached writes", perform: cacheWrites, nodes: 3, options: []testcluster.Option{writeBack}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.WriteBack }},
+		{
+			Name:    "cached writes",
+			perform: cacheWrites,
+			nodes:   3,
+			options: []testcluster.Option{writeBack},
+			family:  outages,
+			fits:    func(d *message.Directory) bool { return d.Settings.WriteBack },
+		},
 		{Name: "new address", perform: outage(changeAddress), nodes: 3, family: members},
-		{Name: "lie", perform: lie, nodes: 4, options: []testcluster.Option{signed}, family: outages, fits: func(d *message.Directory) bool { return d.Settings.Signed }},
+		{
+			Name:    "lie",
+			perform: lie,
+			nodes:   4,
+			options: []testcluster.Option{signed},
+			family:  outages,
+			fits:    func(d *message.Directory) bool { return d.Settings.Signed },
+		},
 		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
 		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
 		{Name: "idle", perform: idle, family: resources},
@@ -146,7 +186,10 @@ func (op Operation) possibleIn(d *message.Directory, running int) bool {
 	return running >= op.nodes && (op.fits == nil || op.fits(d))
 }
 
+// current reports whether the cluster has the latest data format.
 func current(d *message.Directory) bool { return d.Format() == message.LatestFormat }
+
+func outdated(d *message.Directory) bool { return !current(d) }
 
 func replicated(d *message.Directory) bool { return d.Settings.Replicas >= 3 }
 
@@ -157,9 +200,17 @@ func hasOriginalNodes(d *message.Directory) bool {
 	return len(d.Nodes) == d.Settings.Nodes && len(d.Present()) == len(d.Nodes)
 }
 
+func widenAndKill(r *run) {
+	widen(r)
+	outage(kill)(r)
+}
+
+func removeSomeNode(r *run) { r.removeNode(r.running()[0]) }
+
 // idle stops the load until the companies are quiescent, and perhaps until old records expire. Then something happens.
 func idle(r *run) {
-	defer r.load.Pause()()
+	resume := r.load.Pause()
+	defer resume()
 	time.Sleep(oneOf(r.dice, 5*time.Second, 15*time.Second, 70*time.Second))
 	r.meanwhile(0)
 }
@@ -167,7 +218,8 @@ func idle(r *run) {
 // lead transfers the leadership of each company. With stalled, the successor stands still for the first part of the transfer.
 func (r *run) lead(stalled bool) {
 	if stalled && r.Settings.WriteBack { // a stalled holder cannot flush its cache before its lease ends
-		defer r.load.MayLoseLeader()()
+		endOutage := r.load.MayLoseLeader()
+		defer endOutage()
 	}
 	d := r.directory()
 	for _, c := range shuffled(r.dice, d.Companies) {
@@ -181,9 +233,11 @@ func (r *run) lead(stalled bool) {
 	}
 }
 
+// transfer makes a node the leader of a company.
 func (r *run) transfer(c message.CompanyID, to message.NodeID) {
 	r.operate("lead "+c.String()+" "+to.String(), func(ctx context.Context) error {
-		if d := r.directory(); !slices.Contains(d.Company(c).OwnerNodes(), to) || d.Node(to).Leaving { // its replica has moved meanwhile
+		d := r.directory()
+		if !slices.Contains(d.Company(c).OwnerNodes(), to) || d.Node(to).Leaving { // its replica has moved meanwhile
 			return nil
 		}
 		return r.admin.Lead(ctx, c, to)
@@ -193,8 +247,10 @@ func (r *run) transfer(c message.CompanyID, to message.NodeID) {
 // relieve takes all leaderships from a node, so that stalling it deposes no leader.
 func (r *run) relieve(d *message.Directory, id message.NodeID) {
 	for _, c := range d.Companies {
-		if owners := r.owners(&c); slices.Contains(owners, id) {
-			r.transfer(c.ID, slices.DeleteFunc(owners, func(o message.NodeID) bool { return o == id })[0])
+		owners := r.owners(&c)
+		if slices.Contains(owners, id) {
+			others := slices.DeleteFunc(owners, func(o message.NodeID) bool { return o == id })
+			r.transfer(c.ID, others[0])
 		}
 	}
 }
@@ -206,7 +262,8 @@ func (r *run) stopGracefully(id message.NodeID) {
 	r.note("stop node %s", id)
 	if err := r.Nodes[id].Drain(r.ctx); err != nil {
 		r.note("node %s did not drain completely: %v", id, err)
-		defer r.load.MayLoseLeader()()
+		endOutage := r.load.MayLoseLeader()
+		defer endOutage()
 		defer time.Sleep(election)
 	}
 	r.Stop(id)
@@ -224,8 +281,12 @@ func rollingRestart(r *run) {
 // upgrade raises the format in the first round. In later ones the cluster has the data of both formats.
 func upgrade(r *run) {
 	rollingRestart(r)
-	defer r.withoutSnapshots()()
-	r.command("upgrade", func(ctx context.Context, c *client.Conn) error { _, err := c.Control.Upgrade(ctx); return err })
+	allowSnapshots := r.withoutSnapshots()
+	defer allowSnapshots()
+	r.command("upgrade", func(ctx context.Context, c *client.Conn) error {
+		_, err := c.Control.Upgrade(ctx)
+		return err
+	})
 	r.calm()
 	r.await("start the other workloads", r.load.Upgraded)
 }

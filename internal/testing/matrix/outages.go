@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// lasts is the length of a fault: some are shorter than an election timeout, and some longer than a request's.
+// lasts draws the length of a fault. Some are shorter than an election timeout, and some longer than a request's.
 func (r *run) lasts() time.Duration {
 	if r.hurried {
 		return r.between(100*time.Millisecond, election)
@@ -22,7 +22,8 @@ func storm(r *run) {
 	defer func() { r.hurried = false }()
 	for range 6 {
 		r.burst()
-		oneOf(r.dice, kill, powerFailureOfOne, stall, stallDisk, stallDisk, partition, oneWayCut)(r)
+		inject := oneOf(r.dice, kill, powerFailureOfOne, stall, stallDisk, stallDisk, partition, oneWayCut)
+		inject(r)
 		r.pass(r.between(0, election/2))
 	}
 }
@@ -31,14 +32,19 @@ func powerFailureOfOne(r *run) { r.powerFailure(r.victims()[:1]) }
 
 // stallDisk blocks the Raft logs of a node. Unlike one that is cut off, it cannot even step down, and clients still reach it.
 func stallDisk(r *run) {
-	id, resumed := r.victims()[0], make(chan struct{})
+	id := r.victims()[0]
+	resumed := make(chan struct{})
 	r.fault("the disk of node %s stalls", id)
-	defer r.truth.begin(fault{silenced, id, id}, func(bool) {})()
+	endFault := r.truth.begin(fault{silenced, id, id}, func(bool) {})
+	defer endFault()
 	r.world.stalledDisks.Store(id, resumed)
 	defer close(resumed)
 	if r.dice.IntN(2) == 0 {
-		defer r.separate([]message.NodeID{id}, slices.DeleteFunc(r.running(), func(other message.NodeID) bool { return other == id }))()
+		others := slices.DeleteFunc(r.running(), func(other message.NodeID) bool { return other == id })
+		heal := r.separate([]message.NodeID{id}, others)
+		defer heal()
 	}
+
 	for range 2 {
 		r.pass(r.between(election/4, 2*election)) // followers wait for a while for a leader that is syncing
 		r.burst()
@@ -49,19 +55,27 @@ func stallDisk(r *run) {
 func (r *run) endure() {
 	defer r.burst()
 	now := r.truth.sample().last()
-	severe := len(r.Nodes) > 0 && slices.ContainsFunc(now.directory.Companies, func(c message.Company) bool { return now.spare(c.ID) < 0 })
-	if unusual := r.dice.IntN(4) == 0; severe == unusual || r.hurried {
+	lacksMajority := func(c message.Company) bool { return now.spare(c.ID) < 0 }
+	severe := len(r.Nodes) > 0 && slices.ContainsFunc(now.directory.Companies, lacksMajority)
+	unusual := r.dice.IntN(4) == 0
+	short := severe == unusual // a severe fault is usually long, and any other is usually short
+	if short || r.hurried {
 		r.pass(r.lasts())
 		return
 	}
+
 	r.pass(election + detection)
-	r.lookAt(views()...)()
+	wait := r.lookAt(views()...)
+	wait()
 }
 
 // victims returns the running nodes in random order. Half of the time, the leader of some company comes first.
 func (r *run) victims() []message.NodeID {
-	ids, now := r.running(), r.truth.sample().last()
-	if leader := now.leader(shuffled(r.dice, now.directory.Companies)[0].ID).Leader; leader != nil && r.dice.IntN(2) == 0 {
+	ids := r.running()
+	now := r.truth.sample().last()
+	company := shuffled(r.dice, now.directory.Companies)[0]
+	leader := now.leader(company.ID).Leader
+	if leader != nil && r.dice.IntN(2) == 0 {
 		i := slices.Index(ids, *leader)
 		ids[0], ids[i] = ids[i], ids[0]
 	}
@@ -75,7 +89,9 @@ func kill(r *run) {
 		ids := r.victims()[:1+r.dice.IntN(left)]
 		r.fault("kill nodes %v", ids)
 		r.Kill(ids...)
-		if dead, left = append(dead, ids...), left-len(ids); left > 0 {
+		dead = append(dead, ids...)
+		left -= len(ids)
+		if left > 0 {
 			r.pass(r.between(0, election))
 		}
 	}
@@ -125,7 +141,8 @@ func (r *run) powerFailure(ids []message.NodeID) {
 // restartLater may let some nodes return first, which need not be those with the newest data.
 func (r *run) restartLater(ids []message.NodeID) {
 	r.endure()
-	ids, first := shuffled(r.dice, ids), r.dice.IntN(len(ids))
+	ids = shuffled(r.dice, ids)
+	first := r.dice.IntN(len(ids))
 	if first > 0 {
 		r.restart(ids[:first]...)
 		r.pass(r.between(0, election))
@@ -136,7 +153,8 @@ func (r *run) restartLater(ids []message.NodeID) {
 func stall(r *run) {
 	id := r.victims()[0]
 	r.fault("stall node %s", id)
-	defer r.beginStall(id)()
+	endStall := r.beginStall(id)
+	defer endStall()
 	r.endure()
 }
 
@@ -157,10 +175,12 @@ func partition(r *run) {
 	if len(ids) > 2 && r.dice.IntN(3) == 0 {
 		ids = ids[:len(ids)-1]
 	}
-	defer r.separate(ids[:few], ids[few:])()
+	heal := r.separate(ids[:few], ids[few:])
+	defer heal()
 	r.endure()
 }
 
+// separate blocks the network between two groups of nodes.
 func (r *run) separate(some, others []message.NodeID) (heal func()) {
 	r.fault("partition %v from %v", some, others)
 	set := func(on bool) {
@@ -169,7 +189,8 @@ func (r *run) separate(some, others []message.NodeID) (heal func()) {
 				for _, b := range others {
 					r.Network.Block(r.Host(a), r.Host(b), on)
 					r.Network.Block(r.Host(b), r.Host(a), on)
-					m.faults[fault{severed, a, b}], m.faults[fault{severed, b, a}] = on, on
+					m.faults[fault{severed, a, b}] = on
+					m.faults[fault{severed, b, a}] = on
 				}
 			}
 		})
@@ -180,7 +201,8 @@ func (r *run) separate(some, others []message.NodeID) (heal func()) {
 
 // oneWayCut drops the messages that a node sends to some others, or that it receives from them.
 func oneWayCut(r *run) {
-	ids, outgoing := r.victims(), r.dice.IntN(2) == 0
+	ids := r.victims()
+	outgoing := r.dice.IntN(2) == 0
 	others := ids[1:min(len(ids), 2+r.dice.IntN(len(ids)))]
 	r.fault("cut one way between node %s and %v; outgoing: %t", ids[0], others, outgoing)
 	for _, other := range others {
@@ -188,10 +210,11 @@ func oneWayCut(r *run) {
 		if outgoing {
 			f.from, f.to = f.to, f.from
 		}
-		defer r.truth.begin(f, func(on bool) {
+		end := r.truth.begin(f, func(on bool) {
 			r.view(f.from).Links[f.to] = faults.Link{Cut: on}
 			r.inject()
-		})()
+		})
+		defer end()
 	}
 	r.endure()
 }
@@ -199,12 +222,17 @@ func oneWayCut(r *run) {
 // halfOpen silences the connections of a node, or those of the clients. New connections work.
 func halfOpen(r *run) {
 	id := r.victims()[0]
-	host, whose := r.Host(id), "node "+id.String()
+	host := r.Host(id)
+	whose := "node " + id.String()
 	if r.dice.IntN(3) == 0 {
-		id, host, whose = message.NoNode, r.Clients, "the clients"
+		id = message.NoNode
+		host = r.Clients
+		whose = "the clients"
 	}
+
 	r.fault("the connections of %s are half-open", whose)
-	defer r.truth.begin(fault{silenced, id, id}, func(bool) {})()
+	end := r.truth.begin(fault{silenced, id, id}, func(bool) {})
+	defer end()
 	host.DropConnections()
 	r.pass(2 * r.lasts())
 	host.Boot()
@@ -213,7 +241,8 @@ func halfOpen(r *run) {
 // clockSteps sets the clocks of two nodes wrong by up to most, each in its own direction, and then right again.
 func clockSteps(most time.Duration) func(*run) {
 	return func(r *run) {
-		defer r.load.MaySkew(2 * most)()
+		endSkew := r.load.MaySkew(2 * most)
+		defer endSkew()
 		r.truth.record(func(m *moment) { m.skew = max(m.skew, most) })
 		ids := r.victims()[:min(2, len(r.Nodes))]
 		for _, id := range ids {

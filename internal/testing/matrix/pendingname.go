@@ -21,7 +21,8 @@ func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeI
 		r.Kill(owner)
 		return
 	}
-	claimed, killed := make(chan struct{}, 1), make(chan struct{})
+	claimed := make(chan struct{}, 1)
+	killed := make(chan struct{})
 	for _, n := range r.Nodes {
 		heap := n.Heap()
 		defer heap.SetTrace(nil)
@@ -39,7 +40,8 @@ func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeI
 	go func() { // ends with ctx; the check does not depend on the outcome
 		defer close(answered)
 		m := message.New(message.MALLOC)
-		m.Size, m.Data = 64, []byte(pendingName)
+		m.Size = 64
+		m.Data = []byte(pendingName)
 		_, _ = r.admin.Forward(ctx, company, m)
 	}()
 	select {

@@ -33,9 +33,11 @@ func traceKill(r *run) {
 		}
 		return lanes
 	}
-	fetch()
+
+	fetch() // starts the recording
 	kill(r)
-	if t := trace.Build(fetch(), r.directory()); !slices.ContainsFunc(t.Steps, func(s trace.Step) bool { return s.Kind == trace.Start }) {
+	t := trace.Build(fetch(), r.directory())
+	if !slices.ContainsFunc(t.Steps, func(s trace.Step) bool { return s.Kind == trace.Start }) {
 		r.fail(history.Stuck, "the trace of a restart has %d events, but no start", len(t.Steps))
 	}
 }
@@ -48,6 +50,7 @@ func (l *look) raft() {
 		return
 	}
 	l.require(v.Leader() != nil || !l.available(c), "company %s has a leader", c)
+
 	committed := map[uint64]uint64{} // terms by index
 	for _, x := range v.Replicas {
 		l.claim(x.State == raftlog.Unreachable, l.unreachable(x.Node), l.reachable(x.Node), "node %s is unreachable", x.Node)
@@ -57,19 +60,25 @@ func (l *look) raft() {
 				l.require(committed[e.Index] == e.Term, "committed entry %d has two terms", e.Index)
 			}
 		}
-		first, last := l.recent[0].replica(c, x.Node), l.recent.last().replica(c, x.Node)
+
+		first := l.recent[0].replica(c, x.Node)
+		last := l.recent.last().replica(c, x.Node)
 		if !x.Answered() || last.SinceMS <= time.Since(l.recent[0].at).Milliseconds() { // its leader has changed
 			continue
 		}
-		l.require(x.Term == last.Term && first.Applied <= x.Applied && x.Applied <= last.Applied, "node %s went from %+v to %+v", x.Node, first, last)
+		appliedInRange := first.Applied <= x.Applied && x.Applied <= last.Applied
+		l.require(x.Term == last.Term && appliedInRange, "node %s went from %+v to %+v", x.Node, first, last)
 		leads := isNode(last.Leader, x.Node)
 		l.claim(x.Role == raftlog.Leader, leads, !leads, "node %s leads", x.Node)
 		l.claim(strings.HasSuffix(x.Role, raftlog.Candidate), false, last.Leader != nil, "node %s campaigns", x.Node)
 		l.claim(isNode(x.Vote, x.Node), leads || x.Role == raftlog.Candidate, false, "node %s has voted for itself", x.Node)
-		if leader, ok := l.recent.leader(c); ok && l.available(c) {
+
+		leader, ok := l.recent.leader(c)
+		if ok && l.available(c) {
 			cut := l.recent.always(func(m *moment) bool { return m.faults[fault{severed, *leader.Leader, x.Node}] })
 			connected := l.recent.always(func(m *moment) bool { return m.reaches(*leader.Leader, x.Node) })
-			l.claim(x.State == raftlog.CutOff, cut && x.Role != raftlog.Learner, connected && x.Role != raftlog.Learner, "node %s is cut off", x.Node)
+			votes := x.Role != raftlog.Learner
+			l.claim(x.State == raftlog.CutOff, cut && votes, connected && votes, "node %s is cut off", x.Node)
 		}
 	}
 }
@@ -81,21 +90,29 @@ func (l *look) leaders() {
 		Failed  []elections.Failure
 	}
 	all := l.sample()
-	d, silent := all.last().directory, func(n message.Node) bool { return !l.reachable(n.ID) }
-	if !l.ask("leaders", listingLimit, &x) || slices.ContainsFunc(d.Present(), silent) || l.during.last().skew > time.Second {
+	d := all.last().directory
+	if !l.ask("leaders", listingLimit, &x) {
 		return
 	}
+	silent := func(n message.Node) bool { return !l.reachable(n.ID) }
+	if slices.ContainsFunc(d.Present(), silent) || l.during.last().skew > time.Second {
+		return
+	}
+
 	for _, c := range d.Companies {
 		terms := slices.DeleteFunc(slices.Clone(x.Leaders), func(t elections.Term) bool { return t.Company != c.ID })
 		l.said = fmt.Sprintf("%+v", terms)
 		for _, t := range terms {
 			for _, f := range x.Failed {
-				twice := slices.ContainsFunc(f.Votes, func(n message.NodeID) bool { return slices.Contains(t.Votes, n) })
-				l.require(!twice || f.Company != c.ID || f.Term != t.Term, "a node has also voted in %+v", f)
+				votedForWinner := func(n message.NodeID) bool { return slices.Contains(t.Votes, n) }
+				sameElection := f.Company == c.ID && f.Term == t.Term
+				votedTwice := sameElection && slices.ContainsFunc(f.Votes, votedForWinner)
+				l.require(!votedTwice, "a node has also voted in %+v", f)
 			}
 		}
 		for _, m := range all {
-			if err := all.checkTerms(c.ID, terms, m.at); !l.require(err == nil, "at %d ms, %v", m.at.UnixMilli(), err) {
+			err := all.checkTerms(c.ID, terms, m.at)
+			if !l.require(err == nil, "at %d ms, %v", m.at.UnixMilli(), err) {
 				break
 			}
 		}
@@ -107,29 +124,43 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 	// The nodes note the times by their own clocks, and sample their leaders twice a second.
 	margin := 600*time.Millisecond + 2*p.last().skew
 	near := p.around(at, margin, margin)
-	if near[0] == p[0] || near.last() == p.last() || !near.never(func(m *moment) bool { return m.joining }) {
+	atEdge := near[0] == p[0] || near.last() == p.last()
+	if atEdge || !near.never(func(m *moment) bool { return m.joining }) {
 		return nil
 	}
-	var t, next elections.Term
+
+	var t, next elections.Term // the last term that had begun at that time, and the one after it
 	for _, x := range terms {
-		if next = x; x.FromMS > at.UnixMilli() {
+		next = x
+		if x.FromMS > at.UnixMilli() {
 			break
 		}
 		t = x
 	}
+
 	leader, led := near.leader(c)
-	switch shown := t.Term != 0 && (t.ToMS == 0 || t.ToMS > at.UnixMilli()); {
-	case shown && near.never(func(m *moment) bool { return m.nodes[t.Leader] != nil || m.delays(t.Leader) }):
+	shown := t.Term != 0 && (t.ToMS == 0 || t.ToMS > at.UnixMilli()) // the view shows a leader at that time
+	inGap := !shown && t.Term != 0 && next.FromMS > t.ToMS
+	mayLookAlive := func(m *moment) bool { return m.nodes[t.Leader] != nil || m.delays(t.Leader) }
+	hasMajority := func(m *moment) bool { return m.spare(c) >= 0 }
+	switch {
+	case shown && near.never(mayLookAlive):
 		return fmt.Errorf("node %s was not running", t.Leader)
-	case shown && p.around(at, detection+margin, margin).never(func(m *moment) bool { return m.spare(c) >= 0 }):
+	case shown && p.around(at, detection+margin, margin).never(hasMajority):
 		return errors.New("the company had no majority")
-	case !shown && t.Term != 0 && next.FromMS > t.ToMS && next.GapMS != next.FromMS-t.ToMS:
+	case inGap && next.GapMS != next.FromMS-t.ToMS:
 		return errors.New("the gap has the wrong length")
-	case !led || shown && t.Term == leader.Term && t.Leader == *leader.Leader:
+	case !led:
+		return nil
+	case shown && t.Term == leader.Term && t.Leader == *leader.Leader:
 		return nil
 	}
-	forgotten := !p.around(at, 0, time.Since(at)).always(func(m *moment) bool { return m.replica(c, *leader.Leader).Replica == leader.Replica })
-	if forgotten && (t.Term == 0 || t.EndSeenBy == elections.ByNobody || next.Cause == elections.Unknown) {
+
+	// The view omits a leader. That is allowed only if its replica has been lost since, and with it the record.
+	keptReplica := func(m *moment) bool { return m.replica(c, *leader.Leader).Replica == leader.Replica }
+	forgotten := !p.around(at, 0, time.Since(at)).always(keptReplica)
+	admitsIgnorance := t.Term == 0 || t.EndSeenBy == elections.ByNobody || next.Cause == elections.Unknown
+	if forgotten && admitsIgnorance {
 		return nil // the gap is shown as an upper bound
 	}
 	return fmt.Errorf("node %s led in term %d", leader.Leader, leader.Term)

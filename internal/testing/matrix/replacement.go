@@ -32,7 +32,8 @@ func replacesNodes(d *message.Directory) bool {
 // That must put no node above its memory, and must not stop the writes that the failure has left possible. `status` must
 // explain whatever stays unrepaired.
 func replaceInFilledHeap(r *run) {
-	defer r.load.MayFill()()
+	endFill := r.load.MayFill()
+	defer endFill()
 	blocks := r.fillCompanies(r.world.fill)
 
 	r.awaitHealth() // otherwise the loss might be one too many
@@ -45,7 +46,8 @@ func replaceInFilledHeap(r *run) {
 	unrepaired := r.awaitRepair(lost)
 	r.note("the repair has ended; companies %v keep a lost owner", unrepaired)
 	r.expectNodesWithinMemory()
-	if acceptedBefore && r.lostCapacitySince(before) && !r.acceptsKeys() { // otherwise only the workloads can have taken the space
+	// Without a loss of capacity, only the workloads can have taken the space.
+	if acceptedBefore && r.lostCapacitySince(before) && !r.acceptsKeys() {
 		r.fail(history.Defect, "new keys were accepted after the failure, but are refused for lack of space after the repair")
 	}
 	if len(unrepaired) > 0 {
@@ -102,13 +104,15 @@ func (r *run) failureDomain() []message.NodeID {
 		return []message.NodeID{victim}
 	}
 	d := r.directory()
-	return slices.DeleteFunc(r.running(), func(id message.NodeID) bool { return d.Node(id).Zone != d.Node(victim).Zone })
+	inOtherZone := func(id message.NodeID) bool { return d.Node(id).Zone != d.Node(victim).Zone }
+	return slices.DeleteFunc(r.running(), inOtherZone)
 }
 
 // lostCapacitySince reports whether some company has less capacity than in an earlier directory.
 func (r *run) lostCapacitySince(before *message.Directory) bool {
 	now := r.directory()
-	return slices.ContainsFunc(before.Companies, func(c message.Company) bool { return now.Company(c.ID).Capacity < c.Capacity })
+	shrunk := func(c message.Company) bool { return now.Company(c.ID).Capacity < c.Capacity }
+	return slices.ContainsFunc(before.Companies, shrunk)
 }
 
 // acceptsKeys reports whether a new table can store about 128 KiB in each company. Less might fit between the values of other tables.
@@ -119,7 +123,9 @@ func (r *run) acceptsKeys() (accepted bool) {
 		puts = append(puts, tables.Put{Key: fmt.Sprint(i), Value: message.JSON(strings.Repeat("x", 8000))})
 	}
 
-	defer r.await("drop the table", func(ctx context.Context) error { return unlessMissing(r.admin.DropTable(ctx, probeTable)) })
+	defer r.await("drop the table", func(ctx context.Context) error {
+		return unlessMissing(r.admin.DropTable(ctx, probeTable))
+	})
 	r.await("store new keys", func(ctx context.Context) error {
 		_, err := r.admin.MakeTable(ctx, table)
 		if err == nil {
@@ -185,7 +191,8 @@ func (r *run) expectNodesWithinMemory() {
 			stored += x.Used
 		}
 		if stored > d.Memory(id) {
-			r.fail(history.Defect, "node %s stores %s, but has --memory %s", id, message.RoughSize(stored), message.RoughSize(d.Memory(id)))
+			r.fail(history.Defect, "node %s stores %s, but has --memory %s",
+				id, message.RoughSize(stored), message.RoughSize(d.Memory(id)))
 		}
 	}
 }

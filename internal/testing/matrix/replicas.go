@@ -22,16 +22,24 @@ func changeReplicas(r *run) {
 	if other >= r.Settings.Replicas {
 		other++
 	}
+
 	for _, n := range []int{other, r.Settings.Replicas} {
-		r.command(fmt.Sprint("replicas ", n), func(ctx context.Context, c *client.Conn) error { return c.SetReplicas(ctx, n) })
-		if r.pass(r.between(0, 2*time.Second)); r.dice.IntN(2) == 0 { // while the replicas move
+		r.command(fmt.Sprint("replicas ", n), func(ctx context.Context, c *client.Conn) error {
+			return c.SetReplicas(ctx, n)
+		})
+		r.pass(r.between(0, 2*time.Second))
+		if r.dice.IntN(2) == 0 { // while the replicas move
 			r.powerFailure(r.running()[:oneOf(r.dice, 1, len(r.Nodes))])
 		}
+
 		r.awaitHealth()
 		d := r.directory()
 		for _, c := range d.Companies[1:] {
-			if len(c.Owners) != n && !c.Changing() || d.Registers.Replicas < n && !d.Settings.Signed {
-				r.fail(history.Defect, "the cluster is called healthy, but company %s has %d replicas and registers %d, instead of %d", c.ID, len(c.Owners), d.Registers.Replicas, n)
+			wrongOwners := len(c.Owners) != n && !c.Changing()
+			tooFewRegisters := d.Registers.Replicas < n && !d.Settings.Signed
+			if wrongOwners || tooFewRegisters {
+				r.fail(history.Defect, "the cluster is called healthy, but company %s has %d replicas and registers %d, instead of %d",
+					c.ID, len(c.Owners), d.Registers.Replicas, n)
 			}
 		}
 	}

@@ -30,6 +30,7 @@ func changeMemory(r *run) {
 		})
 		defer r.free(block.Address)
 	}
+
 	r.note("the nodes get --memory %s", message.FormatSize(r.Memory))
 	rollingRestart(r)
 	r.await("wait for the new capacity", func(ctx context.Context) error {
@@ -42,7 +43,8 @@ func changeMemory(r *run) {
 }
 
 func nearlyFullDisk(r *run) {
-	defer r.load.MayFill()()
+	endFill := r.load.MayFill()
+	defer endFill()
 	id := r.running()[0]
 	r.fault("the disk of node %s is nearly full", id)
 	r.LowDisks.Store(id, true)
@@ -55,12 +57,14 @@ func nearlyFullDisk(r *run) {
 
 // fullHeap allocates all memory, with or without idempotency keys, and frees it after a while.
 func fullHeap(r *run) {
-	defer r.load.MayFill()()
+	endFill := r.load.MayFill()
+	defer endFill()
 	resume := func() {}
 	if r.dice.IntN(2) == 0 { // otherwise the workloads keep the space that their expiring objects have
 		resume = r.load.Pause()
 		time.Sleep(2 * time.Second)
 	}
+
 	var blocks []message.Addr
 	keyed := r.dice.IntN(2) == 0 && current(r.directory())
 	for size := uint64(4 << 20); size >= 16; size /= 8 {
@@ -71,9 +75,11 @@ func fullHeap(r *run) {
 			}
 			r.await("fill the heap", func(ctx context.Context) error {
 				a, err := h.Malloc(ctx, size)
-				if full = message.CodeOf(err) == message.OutOfMemory; full {
+				full = message.CodeOf(err) == message.OutOfMemory
+				if full {
 					return nil
-				} else if err == nil {
+				}
+				if err == nil {
 					blocks = append(blocks, a.Address)
 				}
 				return err
@@ -82,9 +88,12 @@ func fullHeap(r *run) {
 	}
 	if current(r.directory()) {
 		r.fillTables()
-		defer r.await("drop the table", func(ctx context.Context) error { return unlessMissing(r.admin.DropTable(ctx, fillerTable)) })
+		defer r.await("drop the table", func(ctx context.Context) error {
+			return unlessMissing(r.admin.DropTable(ctx, fillerTable))
+		})
 	}
 	resume()
+
 	r.fault("the heap is full")
 	r.pass(time.Second + r.lasts())
 	r.note("free the heap")
@@ -98,15 +107,19 @@ func (r *run) fillTables() {
 	for i, size := 0, 8<<10; size >= 16; i++ {
 		var puts []tables.Put
 		for j := range 16 {
-			puts = append(puts, tables.Put{Key: fmt.Sprint("filler", i, "-", j), Value: message.JSON(strings.Repeat("x", size))})
+			value := message.JSON(strings.Repeat("x", size))
+			puts = append(puts, tables.Put{Key: fmt.Sprint("filler", i, "-", j), Value: value})
 		}
 		r.await("fill a table", func(ctx context.Context) error {
-			_, err := r.admin.MakeTable(ctx, message.Table{Name: fillerTable, Key: "text", Types: []json.RawMessage{message.JSON("text")}})
+			table := message.Table{Name: fillerTable, Key: "text", Types: []json.RawMessage{message.JSON("text")}}
+			_, err := r.admin.MakeTable(ctx, table)
 			if err != nil {
 				return err
 			}
 			_, err = r.admin.TablePutBatch(ctx, fillerTable, puts)
-			if batch, ok := errors.AsType[*batches.Error](err); err != nil && (!ok || !slices.Contains(batch.Errors, nil)) {
+			batch, isBatch := errors.AsType[*batches.Error](err)
+			storedSome := err == nil || (isBatch && slices.Contains(batch.Errors, nil))
+			if !storedSome {
 				size /= 8
 			}
 			return nil
@@ -124,18 +137,22 @@ func (r *run) emptyHeap() {
 	if err := r.load.AwaitEmpty(r.ctx, []message.Allocation{{Address: r.archive.address}}); err != nil {
 		r.fail(history.Defect, "%v", err)
 	}
+
 	r.await("empty the heap", func(ctx context.Context) error {
 		err := unlessMissing(r.admin.DropTable(ctx, sparseTable))
-		left, listed := r.admin.Table(ctx, 0, 1000) // the archive, and those of abandoned requests
+		left, listErr := r.admin.Table(ctx, 0, 1000) // the archive, and those of abandoned requests
 		for _, a := range left {
 			err = errors.Join(err, r.admin.Free(ctx, a.Address))
 		}
-		all, asked := r.admin.Companies(ctx)
+
+		all, companiesErr := r.admin.Companies(ctx)
 		for _, c := range all {
-			if c.ID != 0 && (c.Allocations > 0 || c.InTables > 0 || c.Used > 0 && r.Settings.Runs == 0) {
+			hasData := c.Allocations > 0 || c.InTables > 0
+			leaked := c.Used > 0 && r.Settings.Runs == 0 // preallocated runs count as used
+			if c.ID != 0 && (hasData || leaked) {
 				err = errors.Join(err, fmt.Errorf("company %s is not empty: %+v", c.ID, c))
 			}
 		}
-		return errors.Join(err, listed, asked)
+		return errors.Join(err, listErr, companiesErr)
 	})
 }

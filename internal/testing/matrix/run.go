@@ -30,8 +30,8 @@ const (
 	workloadPrefix = "w-"
 	// Cluster is the name under which findings about the cluster as a whole appear among those of the workloads.
 	Cluster = "cluster"
-	// LongSeeds is the first seed whose fixed cells may have several rounds, and may idle for minutes before they repeat their last requests.
-	// A run of a smaller seed has one round, which has an ordinary fault besides the operation if the seed is odd.
+	// LongSeeds is the first seed whose fixed cells may have several rounds, and may idle for minutes before they repeat their last
+	// requests. A run of a smaller seed has one round, which has an ordinary fault besides the operation if the seed is odd.
 	LongSeeds = 1000
 )
 
@@ -57,10 +57,10 @@ type run struct {
 	cfg   Config
 	world world
 	ctx   context.Context
-	dice  *rand.Rand
+	dice  *rand.Rand   // the seeded source of the run's choices
 	admin *client.Conn // the operator's client
 	load  *workload.Set
-	urls  atomic.Pointer[[]string]
+	urls  atomic.Pointer[[]string] // the HTTP addresses of the running nodes; see publish
 
 	faults    map[message.NodeID]*faults.View // that the nodes inject themselves
 	moves     bool                            // slots may be moved
@@ -79,8 +79,14 @@ type run struct {
 
 // Run does one run, in parallel with other tests. It fails t only if a node or a workload cannot start.
 func Run(t *testing.T, cfg Config) Result {
-	r := &run{cfg: cfg, dice: rand.New(rand.NewPCG(cfg.Seed, 0)), faults: map[message.NodeID]*faults.View{}, moves: true}
+	r := &run{
+		cfg:    cfg,
+		dice:   rand.New(rand.NewPCG(cfg.Seed, 0)),
+		faults: map[message.NodeID]*faults.View{},
+		moves:  true,
+	}
 	r.result.Findings = map[string][]history.Finding{Cluster: nil}
+
 	ended := false
 	defer func() {
 		if !ended { // a node that halts leaves goroutines behind, which causes a panic
@@ -89,6 +95,7 @@ func Run(t *testing.T, cfg Config) Result {
 	}()
 	testcluster.Run(t, r.play)
 	ended = true
+
 	for _, x := range slices.Concat(r.reports...) {
 		r.result.Findings[x.Name] = append(r.result.Findings[x.Name], x.Check()...)
 		r.result.Counts.Add(x.Counts)
@@ -96,8 +103,10 @@ func Run(t *testing.T, cfg Config) Result {
 	return r.result
 }
 
+// play builds the world, starts its cluster, and runs the script.
 func (r *run) play(t *testing.T) {
-	if r.world = fixedWorld(r.dice, r.cfg.Operation, r.cfg.Seed); r.cfg.Operation.drawn {
+	r.world = fixedWorld(r.dice, r.cfg.Operation, r.cfg.Seed)
+	if r.cfg.Operation.drawn {
 		r.world = drawWorld(r.dice)
 	}
 	if r.cfg.Only != nil {
@@ -106,8 +115,11 @@ func (r *run) play(t *testing.T) {
 	if len(r.cfg.Only) == 1 {
 		r.world.rate = highRate
 	}
-	r.ctx, r.world.stalledDisks, r.world.slowDisks = t.Context(), new(sync.Map), new(sync.Map)
+	r.ctx = t.Context()
+	r.world.stalledDisks = new(sync.Map)
+	r.world.slowDisks = new(sync.Map)
 	r.world.moved = map[message.NodeID]message.Site{}
+
 	network := memnet.NewWide(r.world.bandwidth, r.world.distances)
 	network.Jitter = r.world.jitter
 	r.use(r.world.start(t, network))
@@ -120,7 +132,10 @@ func (r *run) play(t *testing.T) {
 
 // use makes a new cluster the subject of the run.
 func (r *run) use(c *testcluster.Cluster) {
-	r.Cluster, r.admin, r.snapshots, r.archive.receipts = c, c.Dial(0), nil, nil
+	r.Cluster = c
+	r.admin = c.Dial(0)
+	r.snapshots = nil
+	r.archive.receipts = nil
 	clear(r.faults)
 	r.forgetTruth()
 }
@@ -128,20 +143,29 @@ func (r *run) use(c *testcluster.Cluster) {
 // script runs on a goroutine of its own, which await ends if the cluster is stuck.
 func (r *run) script() {
 	r.storeArchive()
-	r.load = r.startLoad(func() *testcluster.Cluster { return r.Cluster }, func() []string { return *r.urls.Load() })
-	op, rounds, idle := r.cfg.Operation, 1, time.Duration(0)
+	r.load = r.startLoad(
+		func() *testcluster.Cluster { return r.Cluster },
+		func() []string { return *r.urls.Load() },
+	)
+
+	op := r.cfg.Operation
+	rounds := 1
+	var idle time.Duration
 	if r.cfg.Seed >= LongSeeds && !op.drawn {
 		rounds = 1 + r.dice.IntN(4)
 		idle = oneOf(r.dice, 0, 0, 0, 0, 0, 0, 30*time.Second, 4*time.Minute)
 	}
+
 	if op.drawn {
 		op.perform(r)
 	} else {
 		r.expectPossible(op)
 		for round := range rounds {
-			r.round(op, (uint64(round)+r.cfg.Seed)%2 == 1)
+			disturbed := (uint64(round)+r.cfg.Seed)%2 == 1
+			r.round(op, disturbed)
 		}
 	}
+
 	r.pass(2 * time.Second)
 	r.endFaults()
 	r.checkHealthy()
@@ -196,9 +220,13 @@ func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []strin
 		}
 		return cluster().Dial(id).Heap
 	}
+	dialRelayed := func() *client.Heap {
+		return dialThrough(cluster(), testcluster.Balancer{Sticky: true}, urls).Heap
+	}
+
 	load, err := workload.Start(r.ctx, workload.Config{
 		Dial:             dial,
-		DialRelayed:      func() *client.Heap { return dialThrough(cluster(), testcluster.Balancer{Sticky: true}, urls).Heap },
+		DialRelayed:      dialRelayed,
 		HTTP:             cluster().HTTPClient(),
 		URLs:             urls,
 		Prefix:           workloadPrefix,
@@ -230,6 +258,7 @@ func urlsOf(c *testcluster.Cluster) (urls []string) {
 	return urls
 }
 
+// note adds a line to the run's story.
 func (r *run) note(format string, args ...any) {
 	var now time.Duration
 	if r.load != nil {
@@ -238,18 +267,20 @@ func (r *run) note(format string, args ...any) {
 	r.result.Story += fmt.Sprintf("%11.6f  %s\n", now.Seconds(), fmt.Sprintf(format, args...))
 }
 
+// fault is note for an injected fault.
 func (r *run) fault(format string, args ...any) {
 	r.result.Faults++
 	r.note(format, args...)
 }
 
+// fail records a finding about the cluster. The run continues.
 func (r *run) fail(check, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	r.note("FAILED: %s", text)
 	r.result.Findings[Cluster] = append(r.result.Findings[Cluster], history.Finding{Check: check, Text: text})
 }
 
-// operate does what an operator asks for, and asks again until that succeeds.
+// operate performs an operator's request, and repeats it until it succeeds.
 func (r *run) operate(what string, step func(context.Context) error) {
 	r.burst()
 	r.result.Operations++
@@ -257,7 +288,7 @@ func (r *run) operate(what string, step func(context.Context) error) {
 	r.await(what, step)
 }
 
-// await repeats a step until it succeeds. If that takes longer than the patience, it ends the run.
+// await repeats a step until it succeeds. If that takes longer than patience, it ends the run.
 func (r *run) await(what string, step func(context.Context) error) {
 	for limit := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(r.ctx, patience/2)
@@ -267,6 +298,7 @@ func (r *run) await(what string, step func(context.Context) error) {
 		if err == nil {
 			return
 		}
+
 		if time.Since(began) > time.Second { // quick failures are routine
 			r.note("%s: an attempt failed: %v", what, err)
 			r.calm()
@@ -318,13 +350,17 @@ func shuffled[T any](dice *rand.Rand, all []T) []T {
 	return all
 }
 
+// between draws a duration, in whole milliseconds.
 func (r *run) between(least, most time.Duration) time.Duration {
 	return (least + time.Duration(r.dice.Int64N(int64(most-least)))).Round(time.Millisecond)
 }
 
 // directory returns the current directory.
 func (r *run) directory() (d *message.Directory) {
-	r.await("read the directory", func(ctx context.Context) (err error) { d, err = r.admin.Decided(ctx); return err })
+	r.await("read the directory", func(ctx context.Context) (err error) {
+		d, err = r.admin.Decided(ctx)
+		return err
+	})
 	return d
 }
 

@@ -29,19 +29,22 @@ const (
 
 // sequence performs three to six operations. Most are of one family, because many bugs need several related steps.
 func sequence(r *run) {
-	focus, last := oneOf(r.dice, outages, members, members, backups, backups, resources), ""
+	focus := oneOf(r.dice, outages, members, members, backups, backups, resources)
+	last := ""               // the name of the previous operation
 	if r.dice.IntN(3) == 0 { // a restored cluster differs from a new one for good
 		r.restore(r.snapshot())
 	}
-	rare := r.dice.Uint64N(3)
+
+	rare := r.dice.Uint64N(3) // the round for the operation that the world was made for
 	for i := range 3 + r.dice.Uint64N(4) {
 		r.dice = rand.New(rand.NewPCG(r.cfg.Seed, 1+i)) // timing decides how many numbers the last operation has drawn
-		free := r.dice.IntN(3) == 0
-		op := r.drawOperation(func(op Operation) bool { return op.Name != last && (free || op.family == focus) })
+		anyFamily := r.dice.IntN(3) == 0
+		op := r.drawOperation(func(op Operation) bool { return op.Name != last && (anyFamily || op.family == focus) })
 		if i == rare && r.world.madeFor.suits(r.directory(), len(r.Nodes)) {
 			op = r.world.madeFor
 		}
 		last = op.Name
+
 		if r.dice.IntN(3) == 0 {
 			r.snapshot() // it must survive all that follows
 		}
@@ -76,14 +79,14 @@ func (r *run) burst() {
 // step is what an operator asks of a cluster. It may run on another goroutine, and so must not use the run.
 type step func(context.Context, *client.Conn) error
 
-// command is operate for a step that may be troubled; see try.
+// command is operate for a step whose first attempt may be disrupted; see try.
 func (r *run) command(what string, do step) {
 	if r.try(what, do) != nil {
 		r.await(what, func(ctx context.Context) error { return do(ctx, r.admin) })
 	}
 }
 
-// sweep is command for a step of a few messages. Its clients crash ever later, until one succeeds.
+// sweep is command for a step of a few messages. It crashes the client at a later write each time, until the step succeeds.
 func (r *run) sweep(what string, do step) {
 	r.note("%s", what)
 	writes := int64(0)
@@ -100,16 +103,20 @@ func (r *run) try(what string, do step) (err error) {
 	r.note("%s", what)
 	ctx, cancel := context.WithTimeout(r.ctx, patience)
 	defer cancel()
+
 	switch trouble := r.dice.IntN(5); {
 	case !r.cfg.Operation.drawn || r.overlapping || trouble > 2:
 		err = r.beside(ctx, do, 0, func() {})
 	case trouble == 0: // either may begin first
-		lead := time.Duration(r.dice.Int64N(int64(time.Millisecond<<r.dice.IntN(10)))) * oneOf[time.Duration](r.dice, 1, 1, -1)
+		lead := time.Duration(r.dice.Int64N(int64(time.Millisecond << r.dice.IntN(10))))
+		lead *= oneOf[time.Duration](r.dice, 1, 1, -1) // if it is negative, the other operation begins first
 		err = r.beside(ctx, do, -lead, func() { r.meanwhile(lead) })
 	case trouble == 1:
 		err = r.delayClient(ctx, do)
 	default:
-		if err = r.crashClient(ctx, do, 1+r.dice.Int64N(8<<r.dice.IntN(6))); err != nil && r.dice.IntN(2) == 0 {
+		writes := 1 + r.dice.Int64N(8<<r.dice.IntN(6))
+		err = r.crashClient(ctx, do, writes)
+		if err != nil && r.dice.IntN(2) == 0 {
 			r.pass(r.lasts()) // nobody repeats it for now, so the nodes must clean up
 		}
 	}
@@ -121,19 +128,23 @@ func (r *run) try(what string, do step) (err error) {
 
 // beside starts a step after a delay, calls other, and keeps up the ordinary faults until the step ends.
 func (r *run) beside(ctx context.Context, do step, delay time.Duration, other func()) error {
-	conn, result := r.admin, make(chan error, 1)
+	conn := r.admin
+	result := make(chan error, 1)
 	var running sync.WaitGroup
 	defer running.Wait() // also if the run ends here
 	running.Go(func() {
 		time.Sleep(delay)
 		result <- do(ctx, conn)
 	})
-	for other(); ; r.pass(200 * time.Millisecond) {
+
+	other()
+	for {
 		select {
 		case err := <-result:
 			return err
 		case <-time.After(100 * time.Millisecond):
 		}
+		r.pass(200 * time.Millisecond)
 	}
 }
 
@@ -141,7 +152,10 @@ func (r *run) beside(ctx context.Context, do step, delay time.Duration, other fu
 func (r *run) meanwhile(delay time.Duration) {
 	r.overlapping = true
 	defer func() { r.overlapping = false }()
-	other := r.drawOperation(func(op Operation) bool { return op.overlaps && !(r.incomplete && op.family == backups) })
+	other := r.drawOperation(func(op Operation) bool {
+		takesBadSnapshot := r.incomplete && op.family == backups
+		return op.overlaps && !takesBadSnapshot
+	})
 	time.Sleep(delay)
 	r.note("meanwhile: %s", other.Name)
 	other.perform(r)
@@ -166,7 +180,10 @@ func (r *run) crashClient(ctx context.Context, do step, writes int64) error {
 
 // delayClient runs a step, and holds up two of its client's messages for longer than the nodes wait.
 func (r *run) delayClient(ctx context.Context, do step) error {
-	delays := map[int64]time.Duration{1 + r.dice.Int64N(16): r.lasts(), 1 + r.dice.Int64N(64): r.lasts()}
+	delays := map[int64]time.Duration{ // by the number of the write
+		1 + r.dice.Int64N(16): r.lasts(),
+		1 + r.dice.Int64N(64): r.lasts(),
+	}
 	r.fault("its client is delayed after some writes: %v", delays)
 	return r.runOn(ctx, r.Network.NewHost(), do, func(n int64) { wait.Sleep(ctx, delays[n]) })
 }
@@ -183,6 +200,7 @@ func (r *run) runOn(ctx context.Context, host *memnet.Host, do step, wrote func(
 		}
 		return watchedConn{c, func() { wrote(writes.Add(1)) }}, nil
 	}
+
 	conn, err := client.DialWith(ctx, r.Address(r.running()[0]), options)
 	if err != nil {
 		return err

@@ -14,7 +14,8 @@ const adaptation = 10 * time.Second
 
 // slowDisks makes the syncs of some nodes take up to a second.
 func slowDisks(r *run) {
-	ids, longest := r.victims(), oneOf[time.Duration](r.dice, 200, 450, 1000)*time.Millisecond
+	ids := r.victims()
+	longest := oneOf[time.Duration](r.dice, 200, 450, 1000) * time.Millisecond
 	ids = ids[:oneOf(r.dice, 1, len(ids), len(ids))]
 	r.fault("the syncs of nodes %v take up to %v", ids, longest)
 	for _, id := range ids {
@@ -50,11 +51,13 @@ func (r *run) endureSlowness(end func()) {
 		if err == nil {
 			err = r.admin.Free(ctx, a.Address)
 		}
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			r.fail(history.Stuck, "a write failed in a cluster that is only slow: %v", err)
 		}
 	}
 	r.expectNoTimeouts(before)
+
 	ids := r.victims()
 	heal := r.separate(ids[:1], ids[1:])
 	time.Sleep(r.between(0, 4*time.Second))

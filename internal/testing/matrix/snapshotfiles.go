@@ -20,7 +20,8 @@ const damageDetection = 10 * time.Second
 // damageRunningNode changes or deletes the snapshot files of a running node. It must repair them without being asked to.
 func damageRunningNode(r *run) {
 	r.snapshot()
-	defer r.load.Pause()()
+	resume := r.load.Pause()
+	defer resume()
 	for _, how := range r.someOf(testcluster.Scramble, testcluster.Truncate, testcluster.Delete) {
 		r.awaitCopies()
 		id := r.running()[0]
@@ -33,7 +34,8 @@ func damageRunningNode(r *run) {
 // damageStoppedNode is damageRunningNode for a node that is down. Then it also finds silent damage, and survives the loss of its index.
 func damageStoppedNode(r *run) {
 	r.snapshot()
-	defer r.load.Pause()()
+	resume := r.load.Pause()
+	defer resume()
 	for _, how := range r.someOf(testcluster.Rot, testcluster.Truncate, testcluster.Delete) {
 		r.awaitCopies()
 		id := r.running()[0]
@@ -93,7 +95,8 @@ func (r *run) expectRepair() {
 func loseSnapshotFiles(r *run) {
 	r.snapshot()
 	r.pass(r.lasts())
-	defer r.load.Pause()()
+	resume := r.load.Pause()
+	defer resume()
 	r.awaitCopies()
 	time.Sleep(election) // a restored company no longer depends on its snapshot
 
@@ -106,7 +109,8 @@ func loseSnapshotFiles(r *run) {
 	}
 	r.restart(ids...)
 
-	defer r.withoutSnapshots()() // an overlapping restore could choose a lost one
+	allowSnapshots := r.withoutSnapshots() // an overlapping restore could choose a lost one
+	defer allowSnapshots()
 	s := r.snapshot()
 	if err := r.readError(s.id); err != nil {
 		r.fail(history.Lost, "snapshot %.8s of the intact heap was acknowledged, but cannot be read: %v", s.id, err)
@@ -144,17 +148,21 @@ func (r *run) removeLostSnapshots() {
 			continue
 		}
 		if listed.Copies > 0 || state == health.Healthy {
-			r.fail(history.Defect, "snapshot %.8s is listed with %d copies, and the cluster is %s, but it cannot be read: %v", id, listed.Copies, state, unreadable)
+			r.fail(history.Defect, "snapshot %.8s is listed with %d copies, and the cluster is %s, but it cannot be read: %v",
+				id, listed.Copies, state, unreadable)
 		}
 		r.snapshots = slices.DeleteFunc(r.snapshots, func(s snapshot) bool { return s.id == id })
-		r.operate("remove the lost snapshot "+id[:8], func(ctx context.Context) error { return unlessMissing(r.admin.DropSnapshot(ctx, id)) })
+		r.operate("remove the lost snapshot "+id[:8], func(ctx context.Context) error {
+			return unlessMissing(r.admin.DropSnapshot(ctx, id))
+		})
 	}
 }
 
 // restoreDamaged restores a snapshot of which one page has silently rotted in all copies. That must succeed while the heap has the
 // page. Otherwise it must be refused, and the workloads must notice nothing.
 func restoreDamaged(r *run) {
-	defer r.withoutSnapshots()()
+	allowSnapshots := r.withoutSnapshots()
+	defer allowSnapshots()
 	page := make([]byte, message.PageSize)
 	var block message.Allocation
 	r.await("allocate a page", func(ctx context.Context) (err error) {

@@ -19,9 +19,13 @@ func canSpan(d *message.Directory) bool { return current(d) && len(d.Companies) 
 
 // spanCompanies allocates, uses and frees more than any company has. No workload can, because the others need space too.
 func spanCompanies(r *run) {
-	defer r.load.MayFill()()
-	defer r.withoutSnapshots()()
-	before, size := r.companies(), uint64(0)
+	endFill := r.load.MayFill()
+	defer endFill()
+	allowSnapshots := r.withoutSnapshots()
+	defer allowSnapshots()
+
+	before := r.companies()
+	var size uint64
 	for _, c := range before {
 		size = max(size, c.Room+4<<20)
 	}
@@ -31,6 +35,7 @@ func spanCompanies(r *run) {
 			return cmp.Or[error](err, message.Errorf(message.Missing, "a reason to abort"))
 		}))
 	})
+
 	for i := range 2 {
 		var a message.Allocation
 		size += 1 << 20 // the operator's client has cached the blocks of the last one
@@ -38,7 +43,8 @@ func spanCompanies(r *run) {
 			a, _, err = c.MakeBlock(ctx, size, client.MallocOptions{Name: spanningName})
 			return err
 		})
-		r.useBorder(a.Blocks[len(a.Blocks)-1].Address-message.PageSize-3, i == 0)
+		border := a.Blocks[len(a.Blocks)-1].Address // where the last company's part begins
+		r.useBorder(border-message.PageSize-3, i == 0)
 		r.freeSpanning()
 		r.await("wait for the freed memory", func(context.Context) error {
 			for j, c := range r.companies()[:len(before)] {
@@ -59,12 +65,14 @@ func (r *run) useBorder(at message.Addr, restores bool) {
 	atomic := r.dice.IntN(2) == 0
 	r.operate("write across companies", func(ctx context.Context) (err error) {
 		if atomic {
-			_, _, err = r.admin.Transact(ctx, client.Transaction{Do: []client.TxChange{{Kind: client.TxWrite, Address: at, Data: data}}})
+			write := client.TxChange{Kind: client.TxWrite, Address: at, Data: data}
+			_, _, err = r.admin.Transact(ctx, client.Transaction{Do: []client.TxChange{write}})
 		} else {
 			_, err = r.admin.WriteAt(ctx, data, at)
 		}
 		return err
 	})
+
 	if restores {
 		s := r.snapshot()
 		r.freeSpanning()
@@ -79,7 +87,8 @@ func (r *run) freeSpanning() {
 		a, err := c.Named(ctx, spanningName)
 		if message.CodeOf(err) == message.NotAllocated { // an earlier attempt has succeeded
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		return c.Free(ctx, a)
@@ -87,7 +96,8 @@ func (r *run) freeSpanning() {
 }
 
 func (r *run) expectBytes(at message.Addr, want []byte) {
-	got, fresh := make([]byte, len(want)), r.Dial(r.running()[0])
+	got := make([]byte, len(want))
+	fresh := r.Dial(r.running()[0])
 	r.await("read "+at.String(), func(ctx context.Context) error { return fresh.ReadAt(ctx, got, at) })
 	if !bytes.Equal(got, want) {
 		r.fail(history.Defect, "the %d bytes at %s are not what was stored there", len(got), at)

@@ -10,6 +10,7 @@ import (
 	"dmalloc/message"
 )
 
+// status checks what `status` says about the nodes, the companies and the registers.
 func (l *look) status() {
 	var s health.Report
 	if !l.ask("status", 2*time.Second, &s) {
@@ -25,27 +26,39 @@ func (l *look) status() {
 	for _, c := range s.Companies {
 		l.companyStatus(s, c)
 	}
-	if d := l.during.last().directory; d.Epoch == s.Cluster.Epoch && len(d.Registers.Members) > 0 {
-		for shard := range ring.Shards {
-			group := ring.Groups(d.Registers, shard)[0]
-			spare := (len(group)-1)/2 - countOf(group, func(m message.Member) bool { return l.unreachable(m.Node) })
-			if !l.require(s.Cluster.Tolerates <= spare || s.State == health.Unavailable, "register shard %d tolerates %d failures", shard, spare) {
-				break
-			}
+
+	d := l.during.last().directory
+	if d.Epoch != s.Cluster.Epoch || len(d.Registers.Members) == 0 {
+		return
+	}
+	for shard := range ring.Shards {
+		group := ring.Groups(d.Registers, shard)[0]
+		down := countOf(group, func(m message.Member) bool { return l.unreachable(m.Node) })
+		spare := (len(group)-1)/2 - down
+		truthful := s.Cluster.Tolerates <= spare || s.State == health.Unavailable
+		if !l.require(truthful, "register shard %d tolerates %d failures", shard, spare) {
+			break
 		}
 	}
 }
 
+// companyStatus checks what the report s says about one company.
 func (l *look) companyStatus(s health.Report, c health.Company) {
 	l.leads(c.ID, c.Leader)
 	l.distinct(c.Owners)
 	l.claim(c.State == health.Unavailable, l.unavailable(c.ID), l.available(c.ID), "company %s is unavailable", c.ID)
-	l.require(c.State == health.Healthy || s.State == c.State || s.State == health.Unavailable, "the cluster is in a better state than company %s", c.ID)
-	fragile := l.recent.always(func(m *moment) bool { return m.spare(c.ID) < s.Cluster.Tolerates || m.directory.Settings.Acks == "all" })
+	reflected := c.State == health.Healthy || s.State == c.State || s.State == health.Unavailable
+	l.require(reflected, "the cluster is in a better state than company %s", c.ID)
+	fragile := l.recent.always(func(m *moment) bool {
+		return m.spare(c.ID) < s.Cluster.Tolerates || m.directory.Settings.Acks == "all"
+	})
 	l.claim(s.Cluster.Tolerates > 0, false, fragile, "company %s tolerates %d failures", c.ID, s.Cluster.Tolerates)
+
 	for _, id := range c.Owners {
 		var cut, connected bool
-		if leader, ok := l.recent.leader(c.ID); ok && l.available(c.ID) && l.reachable(id) && !slices.Contains(c.Broken, id) {
+		leader, ok := l.recent.leader(c.ID)
+		working := ok && l.available(c.ID) && l.reachable(id)
+		if working && !slices.Contains(c.Broken, id) {
 			cut = l.recent.never(func(m *moment) bool { return m.mayReach(id, *leader.Leader) })
 			connected = l.recent.always(func(m *moment) bool { return m.reaches(id, *leader.Leader) })
 		}
@@ -53,14 +66,20 @@ func (l *look) companyStatus(s health.Report, c health.Company) {
 		l.claim(slices.Contains(c.Missing, id), l.unreachable(id), l.reachable(id), "company %s misses node %s", c.ID, id)
 		l.claim(c.State == health.Healthy, false, cut || l.unreachable(id), "company %s is healthy without node %s", c.ID, id)
 	}
-	if tolerated := (len(c.Owners) - 1) / 2; len(c.Broken) == 0 && len(c.Missing) > tolerated {
+
+	// If the majority is missing, each set of nodes that the report advises to restart must bring it back.
+	tolerated := (len(c.Owners) - 1) / 2
+	if len(c.Broken) == 0 && len(c.Missing) > tolerated {
 		helps := func(set []message.NodeID) bool {
 			return countOf(c.Missing, func(id message.NodeID) bool { return !slices.Contains(set, id) }) <= tolerated
 		}
-		l.require(countOf(slices.Concat(s.Revive, c.Revive), helps) == max(1, len(s.Revive))+max(1, len(c.Revive)), "its advice does not give company %s a majority", c.ID)
+		helpful := countOf(slices.Concat(s.Revive, c.Revive), helps)
+		wanted := max(1, len(s.Revive)) + max(1, len(c.Revive)) // both lists need at least one
+		l.require(helpful == wanted, "its advice does not give company %s a majority", c.ID)
 	}
 }
 
 func (l *look) distinct(owners []message.NodeID) {
-	l.require(len(slices.Compact(slices.Sorted(slices.Values(owners)))) == len(owners), "it lists an owner twice in %v", owners)
+	unique := slices.Compact(slices.Sorted(slices.Values(owners)))
+	l.require(len(unique) == len(owners), "it lists an owner twice in %v", owners)
 }

@@ -18,9 +18,14 @@ func stepRaft(r *run) {
 	r.fault("hold company %s", id)
 	r.setHold(&id)
 	defer r.setHold(nil)
-	heal, taken := func() {}, 0
-	for left, end := 40+r.dice.IntN(160), time.Now().Add(patience/3); left > 0 && time.Now().Before(end); left-- {
-		switch ids := r.running(); r.dice.IntN(60) {
+
+	heal := func() {}
+	taken := 0
+	steps := 40 + r.dice.IntN(160)
+	end := time.Now().Add(patience / 3)
+	for ; steps > 0 && time.Now().Before(end); steps-- {
+		ids := r.running()
+		switch r.dice.IntN(60) {
 		case 0:
 			r.fault("power failure of node %s", ids[0])
 			r.PowerOff(r.dice, ids[0])
@@ -38,12 +43,15 @@ func stepRaft(r *run) {
 			taken += r.takeStep(id)
 		}
 	}
-	if heal(); taken == 0 {
+
+	heal()
+	if taken == 0 {
 		r.fail(history.Stuck, "no step in company %s has succeeded", id)
 	}
 	r.note("release company %s", id)
 }
 
+// setHold injects the fault `raft hold` for a company into all nodes. nil ends it.
 func (r *run) setHold(id *message.CompanyID) {
 	r.truth.record(func(m *moment) {
 		for n := range r.Nodes {
@@ -62,6 +70,7 @@ func (r *run) takeStep(id message.CompanyID) int {
 	if err != nil {
 		return 0
 	}
+
 	a := stepping.Action{Do: stepping.Deliver}
 	switch kind := r.dice.IntN(20); {
 	case kind == 0 || len(v.Pending) == 0:
@@ -71,6 +80,7 @@ func (r *run) takeStep(id message.CompanyID) int {
 	case kind < 8:
 		a.IDs = []uint64{oneOf(r.dice, v.Pending...).ID}
 	}
+
 	steps, err := r.admin.StepRaft(ctx, id, a)
 	if err != nil {
 		r.note("%s: %v", a.Do, err)

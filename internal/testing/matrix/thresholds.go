@@ -12,7 +12,8 @@ import (
 func DrawThresholds(dice *rand.Rand) testcluster.Option {
 	// draw returns the default, the tiny value, or one between that and the small one.
 	draw := func(tiny, small int) int {
-		return []int{0, 0, tiny, tiny + 1 + dice.IntN(small-tiny)}[dice.IntN(4)]
+		choices := []int{0, 0, tiny, tiny + 1 + dice.IntN(small-tiny)}
+		return choices[dice.IntN(4)]
 	}
 	t := message.Thresholds{
 		RetryRecords:   draw(64, 1024),

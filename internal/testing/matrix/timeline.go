@@ -14,6 +14,7 @@ type fault struct {
 	from, to message.NodeID
 }
 
+// The kinds of fault.
 const (
 	stalled  = iota
 	severed  // nothing passes in this direction
@@ -22,7 +23,7 @@ const (
 	replaced // another cluster answers at all addresses
 )
 
-// moment is the truth from its time until the next moment.
+// moment is the true state of the cluster, from its time until the next moment.
 type moment struct {
 	at        time.Time
 	faults    map[fault]bool
@@ -33,14 +34,18 @@ type moment struct {
 	directory *message.Directory                     // the newest that any node has had
 }
 
-// mayReach reports whether a can get an answer from b, and reaches whether it must get one.
+// mayReach reports whether a can get an answer from b.
 func (m *moment) mayReach(a, b message.NodeID) bool {
 	sends := func(a, b message.NodeID) bool {
 		return !m.faults[fault{stalled, a, a}] && !m.faults[fault{severed, a, b}]
 	}
-	return m.nodes[b] != nil && (a == b || sends(a, b) && sends(b, a))
+	if m.nodes[b] == nil {
+		return false
+	}
+	return a == b || (sends(a, b) && sends(b, a))
 }
 
+// reaches reports whether a is certain to get an answer from b.
 func (m *moment) reaches(a, b message.NodeID) bool {
 	return m.mayReach(a, b) && !m.faults[fault{silenced, a, a}] && !m.faults[fault{silenced, b, b}]
 }
@@ -81,7 +86,9 @@ func (m *moment) spare(c message.CompanyID) int {
 			best = max(best, countOf(owners, func(b message.Owner) bool { return m.mayReach(a.Node, b.Node) }))
 		}
 	}
-	return best - countOf(owners, func(o message.Owner) bool { return !o.Joining && !o.Leaving })/2 - 1
+	voters := countOf(owners, func(o message.Owner) bool { return !o.Joining && !o.Leaving })
+	majority := voters/2 + 1
+	return best - majority
 }
 
 // leader returns the state of the replica that a majority follows and reaches, or the zero value. During a hold, nobody reaches it.

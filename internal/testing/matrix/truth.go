@@ -29,8 +29,15 @@ type truth struct {
 
 // forgetTruth begins the timeline of a new cluster, whose nodes are ready.
 func (r *run) forgetTruth() {
-	t := &truth{ctx: r.ctx, lowDisks: &r.LowDisks, nodes: maps.Clone(r.Nodes), timeline: period{{faults: map[fault]bool{}, directory: &message.Directory{}}}}
-	t.timeline, r.truth = t.sample()[1:], t
+	t := &truth{
+		ctx:      r.ctx,
+		lowDisks: &r.LowDisks,
+		nodes:    maps.Clone(r.Nodes),
+		timeline: period{{faults: map[fault]bool{}, directory: &message.Directory{}}},
+	}
+	t.timeline = t.sample()[1:] // without the empty moment that the first sample is derived from
+	r.truth = t
+
 	t.tasks.Go(func() {
 		for wait.Sleep(t.ctx, sampleInterval) {
 			t.sample()
@@ -46,13 +53,17 @@ func (t *truth) record(change func(*moment)) period {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := *t.timeline.last()
-	m.at, m.faults, m.nodes = time.Now(), maps.Clone(m.faults), map[message.NodeID]*message.NodeStatus{}
+	m.at = time.Now()
+	m.faults = maps.Clone(m.faults)
+	m.nodes = map[message.NodeID]*message.NodeStatus{}
 	change(&m)
+
 	for id, n := range t.nodes {
 		m.nodes[id] = new(n.Status())
 		_, m.faults[fault{lowDisk, id, id}] = t.lowDisks.Load(id)
 		n.Handle(message.New(message.DIRECTORY), func(a *message.Message) { // it replies before it returns
-			if d := new(message.Directory); a.Epoch > m.directory.Epoch && json.Unmarshal(a.Data, d) == nil {
+			d := new(message.Directory)
+			if a.Epoch > m.directory.Epoch && json.Unmarshal(a.Data, d) == nil {
 				m.directory = d
 			}
 		})
@@ -63,7 +74,12 @@ func (t *truth) record(change func(*moment)) period {
 
 // begin injects a fault with set, and returns the function that ends it.
 func (t *truth) begin(f fault, set func(on bool)) (end func()) {
-	turn := func(on bool) { t.record(func(m *moment) { set(on); m.faults[f] = on }) }
+	turn := func(on bool) {
+		t.record(func(m *moment) {
+			set(on)
+			m.faults[f] = on
+		})
+	}
 	turn(true)
 	return func() { turn(false) }
 }

@@ -22,8 +22,8 @@ const (
 	untrue = "view"
 )
 
-// look is one use of a view. It runs beside the script, so faults may begin and end meanwhile, and it judges the view only by what
-// was true all the time.
+// look is one check of a view, such as the output of `status`. It runs concurrently with the script, so faults may begin and end
+// meanwhile. It therefore judges the view only by what was true the whole time.
 type look struct {
 	*truth
 	heap    *client.Heap
@@ -31,12 +31,22 @@ type look struct {
 	company message.CompanyID
 	label   string
 
-	name, said     string
-	during, recent period // while the command ran; the same with the detection time before it
+	name   string // of the view
+	said   string // its output
+	during period // while the command ran
+	recent period // the same, and the detection time before it
 }
 
+// views returns the checks of all views.
 func views() []func(*look) {
-	return []func(*look){(*look).status, (*look).raft, (*look).leaders, (*look).graphs, (*look).allocations, (*look).catalogs}
+	return []func(*look){
+		(*look).status,
+		(*look).raft,
+		(*look).leaders,
+		(*look).graphs,
+		(*look).allocations,
+		(*look).catalogs,
+	}
 }
 
 // lookAt begins to check views through a random node: as a new client that connects to it, or as the node itself.
@@ -45,13 +55,17 @@ func (r *run) lookAt(views ...func(*look)) (wait func()) {
 	if len(r.Nodes) == 0 {
 		return looks.Wait
 	}
+
 	id, d := r.running()[0], r.truth.sample().last().directory
-	address, options := r.Address(id), r.Options()
+	address := r.Address(id)
+	options := r.Options()
 	for _, view := range views {
-		l := &look{truth: r.truth, heap: r.Nodes[id].Heap(), from: id, company: shuffled(r.dice, d.Companies)[0].ID}
+		company := shuffled(r.dice, d.Companies)[0].ID
+		l := &look{truth: r.truth, heap: r.Nodes[id].Heap(), from: id, company: company}
 		if r.dice.IntN(3) > 0 {
 			l.from = message.NoNode
 		}
+
 		l.label = fmt.Sprintf("at %.3f through node %s (as a client: %t)", r.load.Now().Seconds(), id, l.from != id)
 		looks.Go(func() {
 			if l.from != id {
@@ -92,9 +106,11 @@ func (r *run) checkHealthy() {
 
 // checkPast checks all views of a healthy cluster at rest, including its whole history of leaders.
 func (r *run) checkPast() {
-	defer r.load.Pause()()
+	resume := r.load.Pause()
+	defer resume()
 	time.Sleep(detection)
-	r.lookAt(views()...)()
+	wait := r.lookAt(views()...)
+	wait()
 	r.collectLooks()
 	r.await("compare the figures of the views", r.compareFigures)
 }
@@ -105,22 +121,39 @@ func (l *look) observe(name string, limit time.Duration, view func(context.Conte
 	ctx, cancel := context.WithCancel(l.ctx) // the view could see a deadline
 	defer cancel()
 	defer time.AfterFunc(limit, cancel).Stop()
-	l.name, l.said = name, view(ctx)
-	all, took := l.sample(), time.Since(began)
-	l.during, l.recent = all.around(began, sampleInterval, took), all.around(began, detection, took)
-	certain := l.recent.always(func(m *moment) bool { return !m.joining && (l.from == message.NoNode || m.nodes[l.from] != nil) })
-	return certain && l.ctx.Err() == nil && l.require(took < limit, "it did not return within %v", limit)
+
+	l.name = name
+	l.said = view(ctx)
+	all := l.sample()
+	took := time.Since(began)
+	l.during = all.around(began, sampleInterval, took)
+	l.recent = all.around(began, detection, took)
+
+	certain := l.recent.always(func(m *moment) bool {
+		viewerRuns := l.from == message.NoNode || m.nodes[l.from] != nil
+		return viewerRuns && !m.joining
+	})
+	if !certain || l.ctx.Err() != nil {
+		return false
+	}
+	return l.require(took < limit, "it did not return within %v", limit)
 }
 
 // ask observes a command of the shell, and decodes its JSON.
 func (l *look) ask(command string, limit time.Duration, result any) bool {
-	return l.observe(command, limit, func(ctx context.Context) string {
+	observed := l.observe(command, limit, func(ctx context.Context) string {
 		var out bytes.Buffer
 		repl.Run(ctx, repl.Options{Heap: l.heap, Commands: []string{command}, Output: "json", Out: &out, Err: io.Discard})
 		return out.String()
-	}) && l.require(json.Unmarshal([]byte(l.said), result) == nil, "its JSON is invalid")
+	})
+	if !observed {
+		return false
+	}
+	err := json.Unmarshal([]byte(l.said), result)
+	return l.require(err == nil, "its JSON is invalid")
 }
 
+// require records a finding unless ok is true. It returns ok.
 func (l *look) require(ok bool, format string, args ...any) bool {
 	if !ok {
 		l.mu.Lock()
@@ -130,12 +163,13 @@ func (l *look) require(ok bool, format string, args ...any) bool {
 	return ok
 }
 
-// claim checks a statement, which may be certainly true, certainly false, or neither.
+// claim checks a statement, which may be certainly true, certainly false, or neither. said is whether the view makes it.
 func (l *look) claim(said, isTrue, isFalse bool, statement string, args ...any) {
 	l.require(said || !isTrue, "it does not say that "+statement, args...)
 	l.require(!said || !isFalse, "it is not true that "+statement, args...)
 }
 
+// reachable reports whether a node has certainly answered the look. A node may be neither reachable nor unreachable.
 func (l *look) reachable(id message.NodeID) bool {
 	return l.recent.always(func(m *moment) bool { return m.reaches(l.from, id) })
 }
@@ -147,10 +181,17 @@ func (l *look) unreachable(id message.NodeID) bool {
 // available reports whether a company has had one leader, and the look could reach it and a majority.
 func (l *look) available(c message.CompanyID) bool {
 	r, ok := l.recent.leader(c)
-	return ok && l.reachable(*r.Leader) && l.recent.always(func(m *moment) bool {
-		return !m.awaitsDirectory(c) && !m.leader(c).Announcing && 2*countOf(m.owners(c), func(o message.Owner) bool {
+	if !ok || !l.reachable(*r.Leader) {
+		return false
+	}
+	return l.recent.always(func(m *moment) bool {
+		if m.awaitsDirectory(c) || m.leader(c).Announcing {
+			return false
+		}
+		reached := countOf(m.owners(c), func(o message.Owner) bool {
 			return !o.Joining && m.replica(c, o.Node).Replica == o.Replica && m.reaches(l.from, o.Node)
-		}) > len(m.owners(c))
+		})
+		return 2*reached > len(m.owners(c))
 	})
 }
 
@@ -160,6 +201,7 @@ func (m *moment) awaitsDirectory(c message.CompanyID) bool {
 	return c != 0 && id != nil && m.nodes[*id].Boot > m.directory.Node(*id).Boot
 }
 
+// unavailable reports whether a company has certainly lacked a majority.
 func (l *look) unavailable(c message.CompanyID) bool {
 	return l.recent.always(func(m *moment) bool { return m.spare(c) < 0 })
 }

@@ -39,24 +39,31 @@ type world struct {
 	stalledDisks *sync.Map // by node, a channel that is closed when its disk works again
 	slowDisks    *sync.Map // by node, the time.Duration that its syncs may take in addition
 
-	madeFor   Operation
-	workloads []string // nil means all
+	madeFor   Operation // the cluster was drawn so that it can perform this one
+	workloads []string  // nil means all
 	rate      int
 	archive   int    // bytes that are stored before the workloads start
 	fill      uint64 // the percentage of the heap that is in use when dead nodes are replaced
 }
 
 func (w world) String() string {
-	return fmt.Sprintf("sites %+v, spill %t, bandwidth %d, distances %v, jitter %v, sync time %v, archive of %d bytes, fill %d%%, rate %d, workloads %q",
+	return fmt.Sprintf(
+		"sites %+v, spill %t, bandwidth %d, distances %v, jitter %v, sync time %v, archive of %d bytes, fill %d%%, rate %d, workloads %q",
 		w.sites, w.spill, w.bandwidth, w.distances, w.jitter, w.syncTime, w.archive, w.fill, w.rate, w.workloads)
 }
 
 // fixedWorld returns the world of an operation's fixed cells, which has default settings and a fast network.
 func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
-	w := world{nodes: max(op.nodes, oneOf(dice, 3, 3, 5)), sites: sites{hosts: 1, together: 1}, rate: usualRate, archive: 1 << 10}
+	w := world{
+		nodes:   max(op.nodes, oneOf(dice, 3, 3, 5)),
+		sites:   sites{hosts: 1, together: 1},
+		rate:    usualRate,
+		archive: 1 << 10,
+	}
 	w.options = append([]testcluster.Option{testcluster.Companies(3)}, op.options...)
 	if op.packed {
-		w.nodes, w.options = 3, append(w.options, testcluster.Packed)
+		w.nodes = 3
+		w.options = append(w.options, testcluster.Packed)
 	}
 	if op.small {
 		w.nodes = 3
@@ -75,8 +82,13 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 
 // drawWorld chooses each feature independently (swarm testing). A feature that is off cannot hide what another one does.
 func drawWorld(dice *rand.Rand) world {
-	w := world{sites: sites{hosts: oneOf(dice, 1, 2, 3, 7)}, spill: dice.IntN(5) == 0,
-		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 1<<10, 1<<10, 100<<10, 100<<10, 3<<20)}
+	w := world{
+		sites:     sites{hosts: oneOf(dice, 1, 2, 3, 7)},
+		spill:     dice.IntN(5) == 0,
+		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20),
+		rate:      usualRate,
+		archive:   oneOf(dice, 1<<10, 1<<10, 1<<10, 100<<10, 100<<10, 3<<20),
+	}
 	s := w.drawCluster(dice)
 	w.jitter = oneOf[time.Duration](dice, 0, 10, 40) * time.Millisecond
 	w.syncTime = oneOf[time.Duration](dice, 0, 1, 4, 4, 12) * time.Millisecond
@@ -85,8 +97,12 @@ func drawWorld(dice *rand.Rand) world {
 			w.distances = append(w.distances, time.Duration(dice.IntN(5))*farthest/4)
 		}
 	}
-	names, heavier := workload.Names(), oneOf(dice, 1, 1, 2) // with all workloads, a run would cost several times as much
-	w.workloads, w.rate = shuffled(dice, names)[:len(names)/3/heavier], usualRate*2/3*heavier
+
+	// Use only some of the workloads. With all of them, a run would cost several times as much.
+	names := workload.Names()
+	heavier := oneOf(dice, 1, 1, 2)
+	w.workloads = shuffled(dice, names)[:len(names)/3/heavier]
+	w.rate = usualRate * 2 / 3 * heavier
 	need := func(name string, needed bool) {
 		if needed && !slices.Contains(w.workloads, name) {
 			w.workloads = append(w.workloads[1:], name)
@@ -94,7 +110,8 @@ func drawWorld(dice *rand.Rand) world {
 	}
 	need("registers", true) // no other workload uses their protocol
 	need(oneOf(dice, "leases", "leased model"), s.WriteBack)
-	w.zones, w.together = oneOf(dice, 0, 0, 2, 3, 3), oneOf(dice, 1, 1, 2)
+	w.zones = oneOf(dice, 0, 0, 2, 3, 3)
+	w.together = oneOf(dice, 1, 1, 2)
 	w.fill = oneOf[uint64](dice, 0, 40, 55, 65, 75, 85, 95)
 	return w
 }
@@ -120,12 +137,18 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 func drawSettings(seed uint64) testcluster.Option {
 	return func(s *message.Settings) {
 		dice := rand.New(rand.NewPCG(seed, 0))
-		s.Version = oneOf(dice, append(slices.Repeat([]int{message.LatestFormat}, 16), 8, 5, 6, 7)...)
+		formats := append(slices.Repeat([]int{message.LatestFormat}, 16), 8, 5, 6, 7)
+		s.Version = oneOf(dice, formats...)
 		s.Replicas = min(s.Nodes, oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 5))
 		s.RegisterReplicas = min(s.Nodes, oneOf(dice, 3, 3, 5))
-		s.Companies, s.Packed = oneOf(dice, 1, 2, 2, 3, 3, 3, 4, 6), dice.IntN(4) == 0
-		s.WriteBack, s.Runs, s.Cache = dice.IntN(3) == 0, oneOf(dice, 0, 0, 4, 64), oneOf[uint64](dice, 0, 16<<10)
-		s.ReplaceAfter, s.Executors = oneOf(dice, -1, -1, 2000), oneOf(dice, 1, 2)
+		s.Companies = oneOf(dice, 1, 2, 2, 3, 3, 3, 4, 6)
+		s.Packed = dice.IntN(4) == 0
+		s.WriteBack = dice.IntN(3) == 0
+		s.Runs = oneOf(dice, 0, 0, 4, 64)
+		s.Cache = oneOf[uint64](dice, 0, 16<<10)
+		s.ReplaceAfter = oneOf(dice, -1, -1, 2000)
+		s.Executors = oneOf(dice, 1, 2)
+
 		if dice.IntN(6) == 0 {
 			s.Acks = "all"
 		}
@@ -138,36 +161,56 @@ func drawSettings(seed uint64) testcluster.Option {
 	}
 }
 
-func signed(s *message.Settings) { s.Signed, s.RegisterReplicas = true, 4 }
+// signed is the option for signed registers, which need four replicas.
+func signed(s *message.Settings) {
+	s.Signed = true
+	s.RegisterReplicas = 4
+}
 
 // start starts a new cluster. More options override those of the world.
 func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.Option) *testcluster.Cluster {
 	var spillDir string
 	if w.spill {
-		if spillDir = t.TempDir(); spill.InMemory(spillDir) {
+		spillDir = t.TempDir()
+		if spill.InMemory(spillDir) {
 			t.Log("running without --spill, because TMPDIR is not on a disk")
 			spillDir = ""
 		}
 	}
-	return testcluster.Start(t, testcluster.Config{Nodes: w.nodes, HTTP: true, Options: slices.Concat(w.options, more, []testcluster.Option{w.found}), Network: network,
-		Node: func(cfg *node.Config) {
-			for id := range cfg.Hosts {
-				cfg.Hosts[id] = w.initial(id).Host
-			}
-			site := cmp.Or(w.moved[cfg.ID], w.initial(int(cfg.ID)))
-			cfg.Host, cfg.Zone, cfg.Spill, cfg.MaxSpill = site.Host, site.Zone, spillDir, 1<<30
-			cfg.Log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})).With("node", cfg.ID)
-			cfg.AwaitDisk = func() {
-				time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond))
-				if longest, ok := w.slowDisks.Load(cfg.ID); ok {
-					third := longest.(time.Duration) / 3
-					time.Sleep(third + rand.N(2*third))
-				}
-				if resumed, ok := w.stalledDisks.Load(cfg.ID); ok {
-					<-resumed.(chan struct{})
-				}
-			}
-		}})
+
+	configure := func(cfg *node.Config) {
+		for id := range cfg.Hosts {
+			cfg.Hosts[id] = w.initial(id).Host
+		}
+		site := cmp.Or(w.moved[cfg.ID], w.initial(int(cfg.ID)))
+		cfg.Host = site.Host
+		cfg.Zone = site.Zone
+		cfg.Spill = spillDir
+		cfg.MaxSpill = 1 << 30
+		handler := slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})
+		cfg.Log = slog.New(handler).With("node", cfg.ID)
+		cfg.AwaitDisk = func() { w.awaitDisk(cfg.ID) }
+	}
+	return testcluster.Start(t, testcluster.Config{
+		Nodes:   w.nodes,
+		HTTP:    true,
+		Options: slices.Concat(w.options, more, []testcluster.Option{w.found}),
+		Network: network,
+		Node:    configure,
+	})
 }
 
+// awaitDisk simulates the time that a sync takes on a node.
+func (w world) awaitDisk(id message.NodeID) {
+	time.Sleep(rand.N(w.syncTime + 1).Truncate(100 * time.Microsecond))
+	if longest, ok := w.slowDisks.Load(id); ok {
+		third := longest.(time.Duration) / 3
+		time.Sleep(third + rand.N(2*third))
+	}
+	if resumed, ok := w.stalledDisks.Load(id); ok {
+		<-resumed.(chan struct{})
+	}
+}
+
+// oneOf draws one of its arguments. Repeating an argument makes it more likely.
 func oneOf[T any](dice *rand.Rand, all ...T) T { return all[dice.IntN(len(all))] }

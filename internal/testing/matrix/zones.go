@@ -31,15 +31,24 @@ func (s sites) initial(id int) message.Site {
 
 // found is the option that gives the founders their zones.
 func (s sites) found(settings *message.Settings) {
-	for id := 0; id < settings.Nodes && s.zones > 0 && settings.Version >= message.ZonesFormat; id++ {
+	if s.zones <= 0 || settings.Version < message.ZonesFormat {
+		return
+	}
+	for id := range settings.Nodes {
 		settings.Zones = append(settings.Zones, s.initial(id).Zone)
 	}
 }
 
 // canLoseZone reports whether three equal zones are enough for every quorum.
 func canLoseZone(d *message.Directory) bool {
-	enough := func(replicas int) bool { n := min(replicas, len(d.Present())); return n == 3 || n >= 5 }
-	return current(d) && enough(ring.CompanyFactor(d)) && enough(ring.RegisterFactor(d)) && !d.Chosen && !d.Settings.Signed && d.Settings.Acks != "all"
+	enough := func(replicas int) bool {
+		n := min(replicas, len(d.Present()))
+		return n == 3 || n >= 5
+	}
+	if !current(d) || !enough(ring.CompanyFactor(d)) || !enough(ring.RegisterFactor(d)) {
+		return false
+	}
+	return !d.Chosen && !d.Settings.Signed && d.Settings.Acks != "all"
 }
 
 // loseZone cuts the power of a zone, and checks that all data stays available. A cluster that is not ready for that is first
@@ -53,6 +62,7 @@ func loseZone(r *run) {
 		rollingRestart(r)
 		r.await("wait for the repair of the placement", r.zonesTolerated)
 	}
+
 	d := r.directory()
 	zone := d.Node(r.victims()[0]).Zone
 	lost := slices.DeleteFunc(r.running(), func(id message.NodeID) bool { return d.Node(id).Zone != zone })
@@ -67,9 +77,12 @@ func loseZone(r *run) {
 // zonesTolerated returns an error unless the nodes have several zones, and `status` says that any one may fail.
 func (r *run) zonesTolerated(ctx context.Context) error {
 	nodes := r.directory().Present()
-	if countOf(nodes, func(n message.Node) bool { return n.Zone == "" }) > 0 || countOf(nodes, func(n message.Node) bool { return n.Zone != nodes[0].Zone }) == 0 {
+	withoutZone := countOf(nodes, func(n message.Node) bool { return n.Zone == "" })
+	inOtherZones := countOf(nodes, func(n message.Node) bool { return n.Zone != nodes[0].Zone })
+	if withoutZone > 0 || inOtherZones == 0 {
 		return fmt.Errorf("the nodes are not in several zones: %+v", nodes)
 	}
+
 	s, err := r.admin.Status(ctx)
 	if err == nil && (s.State != health.Healthy || len(s.Cluster.CannotLose) > 0) {
 		return fmt.Errorf("%s; cannot lose %+v", s.Verdict, s.Cluster.CannotLose)
