@@ -2,14 +2,14 @@ package allocs
 
 import "testing"
 
-// Operation is something that is done again and again.
+// Operation is a hot operation, with a bound on its allocations.
 type Operation struct {
 	Name      string
 	MaxAllocs float64 // allocations of a call, on average and rounded down
 	Do        func()
 }
 
-// calls of which the average is taken: what grows now and then, a map or a tree, is spread over them.
+// calls is the number of calls that are averaged. It amortizes the occasional growth of a map or a tree.
 const calls = 1000
 
 // Test fails for each operation that allocates more than it may.

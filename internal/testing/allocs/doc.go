@@ -1,13 +1,13 @@
-// Package allocs keeps what hot operations allocate from growing. A package lists its own once, with the most that each may
-// allocate, for a test and for a benchmark:
+// Package allocs guards hot operations against new heap allocations. A package lists its hot operations once, each with an upper
+// bound, and uses the list for both a test and a benchmark:
 //
-//	func hot() []allocs.Operation                              what is done again and again, and its bound
+//	func hot() []allocs.Operation                              the operations and their bounds
 //	func TestAllocations(t *testing.T) { allocs.Test(t, hot()...) }
 //	func BenchmarkHot(b *testing.B)    { allocs.Bench(b, hot()...) }
 //
-// A bound is what was measured when it was written down: less is welcome, and lowers it; more needs a reason in the commit that
-// raises it. Counts do not depend on how fast a machine is or what else it does, so they are judged everywhere but under the
-// race detector, which allocates by itself.
+// A bound is the count that was measured when it was written. Lower it when the count drops. A commit that raises it must give a
+// reason. Counts do not depend on the machine's speed or load, so they are checked everywhere except under the race detector,
+// which makes allocations of its own.
 //
 // Only tests import it.
 package allocs

@@ -17,22 +17,27 @@ func Load(t *testing.T, patterns ...string) (all []*types.Package) {
 	t.Helper()
 	var problem bytes.Buffer
 	const row = `{{.ImportPath}}|{{.Export}}|{{if and (not .DepOnly) .GoFiles (ne .Name "main")}}library{{end}}`
-	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-export", "-deps", "-f", row}, patterns...)...)
+	args := append([]string{"list", "-export", "-deps", "-f", row}, patterns...)
+	list := exec.CommandContext(t.Context(), "go", args...)
 	list.Stderr = &problem
 	out, err := list.Output()
 	if err != nil {
 		t.Fatalf("go list: %v: %s", err, &problem)
 	}
-	files := map[string]string{}
+
+	files := map[string]string{} // the export data of each package, including dependencies
 	var paths []string
 	for line := range strings.Lines(string(out)) {
-		f := strings.Split(strings.TrimSpace(line), "|")
-		files[f[0]] = f[1]
-		if f[2] == "library" && !strings.Contains(f[0], "/internal/") {
-			paths = append(paths, f[0])
+		fields := strings.Split(strings.TrimSpace(line), "|")
+		path := fields[0]
+		files[path] = fields[1]
+		if fields[2] == "library" && !strings.Contains(path, "/internal/") {
+			paths = append(paths, path)
 		}
 	}
-	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
+
+	open := func(path string) (io.ReadCloser, error) { return os.Open(files[path]) }
+	from := importer.ForCompiler(token.NewFileSet(), "gc", open)
 	for _, path := range paths {
 		p, err := from.Import(path)
 		if err != nil {

@@ -53,11 +53,25 @@ type conn struct {
 	readDeadline, writeDeadline time.Time
 }
 
+// connect returns the two ends of a new connection from a to b.
 func connect(a, b *Host, from, to netip.AddrPort) (near, far *conn) {
 	up, down := &stream{from: a, to: b}, &stream{from: b, to: a}
-	near = &conn{host: a, in: down, out: up, local: net.TCPAddrFromAddrPort(from), remote: net.TCPAddrFromAddrPort(to)}
-	far = &conn{host: b, in: up, out: down, local: near.remote, remote: near.local}
-	a.conns[near], b.conns[far] = struct{}{}, struct{}{}
+	near = &conn{
+		host:   a,
+		in:     down,
+		out:    up,
+		local:  net.TCPAddrFromAddrPort(from),
+		remote: net.TCPAddrFromAddrPort(to),
+	}
+	far = &conn{
+		host:   b,
+		in:     up,
+		out:    down,
+		local:  near.remote,
+		remote: near.local,
+	}
+	a.conns[near] = struct{}{}
+	b.conns[far] = struct{}{}
 	return near, far
 }
 
@@ -82,14 +96,17 @@ func (c *conn) failure(op string, s *stream, deadline, now time.Time) error {
 func (c *conn) Read(p []byte) (n int, err error) {
 	c.host.net.mu.Lock()
 	defer c.host.net.mu.Unlock()
-	for s := c.in; ; {
+	s := c.in
+	for {
 		now := time.Now()
 		if err := c.failure("read", s, c.readDeadline, now); err != nil || len(p) == 0 {
 			return 0, err
 		}
+
 		until := earlier(c.readDeadline, s.resetAt)
 		if s.flows() {
-			switch n = s.take(p, now); {
+			n = s.take(p, now)
+			switch {
 			case n > 0:
 				return n, nil
 			case len(s.segments) > 0:
@@ -107,8 +124,11 @@ func (s *stream) take(p []byte, now time.Time) (n int) {
 	for n < len(p) && len(s.segments) > 0 && reached(s.segments[0].arrives, now) {
 		first := &s.segments[0]
 		k := copy(p[n:], first.data)
-		if n, first.data = n+k, first.data[k:]; len(first.data) == 0 {
-			first.data, s.segments = nil, s.segments[1:]
+		n += k
+		first.data = first.data[k:]
+		if len(first.data) == 0 {
+			first.data = nil
+			s.segments = s.segments[1:]
 		}
 	}
 	if n > 0 {
@@ -121,7 +141,8 @@ func (s *stream) take(p []byte, now time.Time) (n int) {
 func (c *conn) Write(p []byte) (n int, err error) {
 	c.host.net.mu.Lock()
 	defer c.host.net.mu.Unlock()
-	for s := c.out; ; {
+	s := c.out
+	for {
 		now := time.Now()
 		if err := c.failure("write", s, c.writeDeadline, now); err != nil {
 			return n, err
@@ -148,11 +169,12 @@ func (s *stream) put(p []byte, now time.Time) {
 			s.sent = now.Add(rand.N(most))
 		}
 	}
+
 	for data := range slices.Chunk(bytes.Clone(p), maxSegment) {
 		if rate := cmp.Or(s.to.inbound, s.from.net.bandwidth); rate > 0 {
 			s.sent = s.sent.Add(time.Duration(len(data)) * time.Second / time.Duration(rate))
 		}
-		s.segments = append(s.segments, segment{data, s.sent.Add(s.from.latency(s.to))})
+		s.segments = append(s.segments, segment{data: data, arrives: s.sent.Add(s.from.latency(s.to))})
 	}
 	s.size += len(p)
 }
@@ -163,12 +185,15 @@ func (c *conn) Close() error {
 }
 
 func (c *conn) close() {
-	c.closed, c.in.refused, c.out.ended = true, true, true
+	c.closed = true
+	c.in.refused = true
+	c.out.ended = true
 	delete(c.host.conns, c)
 	c.in.notify()
 	c.out.notify()
 }
 
+// change runs f under the network's lock.
 func (c *conn) change(f func()) {
 	c.host.net.mu.Lock()
 	defer c.host.net.mu.Unlock()
@@ -184,18 +209,25 @@ func (c *conn) SetDeadline(t time.Time) error {
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	c.change(func() { c.readDeadline = t; c.in.readable.notify() })
+	c.change(func() {
+		c.readDeadline = t
+		c.in.readable.notify()
+	})
 	return nil
 }
 
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.change(func() { c.writeDeadline = t; c.out.writable.notify() })
+	c.change(func() {
+		c.writeDeadline = t
+		c.out.writable.notify()
+	})
 	return nil
 }
 
 // reached reports whether t has come. The zero time never comes.
 func reached(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
 
+// earlier returns the earlier of two times, where the zero time means never.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || reached(b, a) {
 		return b

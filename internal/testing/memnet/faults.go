@@ -33,10 +33,12 @@ func (h *Host) Boot() {
 		for _, s := range h.silenced {
 			s.resetAt = time.Now()
 		}
-		h.state, h.silenced = running, nil
+		h.state = running
+		h.silenced = nil
 	})
 }
 
+// silence makes the host's connections pass no data, and fail after KeepAlive.
 func (h *Host) silence() {
 	for c := range h.conns {
 		for _, s := range []*stream{c.in, c.out} {
@@ -49,7 +51,8 @@ func (h *Host) silence() {
 }
 
 func (h *Host) stop(s state) {
-	h.state, h.stalled = s, false
+	h.state = s
+	h.stalled = false
 	clear(h.listeners)
 	for c := range h.conns {
 		c.close()

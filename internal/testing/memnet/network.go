@@ -19,7 +19,7 @@ const (
 	backlog   = 1024 // connections that wait for Accept; more are refused
 )
 
-// Network connects hosts. Create it inside the bubble that uses it. It is safe for concurrent use.
+// Network connects hosts. Create it inside the synctest bubble that uses it. It is safe for concurrent use.
 type Network struct {
 	// Jitter is the longest delay of one write in 50, as after a lost packet. It holds up only its connection. Set it before use.
 	Jitter time.Duration
@@ -27,8 +27,8 @@ type Network struct {
 	mu      sync.Mutex // guards everything in this package
 	hosts   map[netip.Addr]*Host
 	blocked map[[2]*Host]bool // by sender and receiver
-	port    uint16
-	changed signal // notified when a fault starts or ends
+	port    uint16            // the last one that freePort has tried
+	changed signal            // notified when a fault starts or ends
 
 	bandwidth int
 	distances []time.Duration
@@ -40,7 +40,12 @@ func New() *Network { return NewWide(0, nil) }
 // NewWide returns a slower network. Each direction of a connection carries bandwidth bytes a second; 0 means no limit. New hosts take
 // the distances in turn, and the latency between two hosts grows by the sum of theirs.
 func NewWide(bandwidth int, distances []time.Duration) *Network {
-	return &Network{hosts: map[netip.Addr]*Host{}, blocked: map[[2]*Host]bool{}, bandwidth: bandwidth, distances: distances}
+	return &Network{
+		hosts:     map[netip.Addr]*Host{},
+		blocked:   map[[2]*Host]bool{},
+		bandwidth: bandwidth,
+		distances: distances,
+	}
 }
 
 // Host is a machine with one IP address.
@@ -69,8 +74,12 @@ func (n *Network) NewHost() *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	i := len(n.hosts)
-	h := &Host{net: n, ip: netip.AddrFrom4([4]byte{127, 0, byte(i / 250), byte(i%250 + 1)}),
-		listeners: map[uint16]*listener{}, conns: map[*conn]struct{}{}}
+	h := &Host{
+		net:       n,
+		ip:        netip.AddrFrom4([4]byte{127, 0, byte(i / 250), byte(i%250 + 1)}),
+		listeners: map[uint16]*listener{},
+		conns:     map[*conn]struct{}{},
+	}
 	if len(n.distances) > 0 {
 		h.distance = n.distances[i%len(n.distances)]
 	}
@@ -89,7 +98,8 @@ func (n *Network) HostOf(address string) *Host {
 // freePort returns a port that h does not listen on.
 func (h *Host) freePort() uint16 {
 	for {
-		if h.net.port++; h.net.port < firstPort {
+		h.net.port++
+		if h.net.port < firstPort {
 			h.net.port = firstPort
 		}
 		if h.listeners[h.net.port] == nil {
@@ -130,11 +140,13 @@ func (h *Host) dial(ctx context.Context, address string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n := h.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	peer := n.hosts[at.Addr()]
-	for answered := time.Now().Add(2 * h.latency(peer)); ; {
+	answered := time.Now().Add(2 * h.latency(peer)) // the handshake takes a round trip
+	for {
 		switch {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
@@ -210,7 +222,8 @@ func (l *listener) Close() error {
 	for _, c := range l.pending {
 		c.close()
 	}
-	l.closed, l.pending = true, nil
+	l.closed = true
+	l.pending = nil
 	l.changed.notify()
 	return nil
 }
@@ -233,6 +246,7 @@ func (n *Network) wait(s *signal, until time.Time, done <-chan struct{}) {
 	changed := s.c
 	n.mu.Unlock()
 	defer n.mu.Lock()
+
 	var timeout <-chan time.Time
 	if !until.IsZero() {
 		t := time.NewTimer(time.Until(until))

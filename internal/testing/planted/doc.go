@@ -1,11 +1,11 @@
-// Package planted shows that tests find bugs: it runs the tests of a package once more, each with one bug
-// planted, in a process of its own, and wants them to fail there.
+// Package planted checks that tests detect bugs (mutation testing). It runs a package's tests again, each in a separate process
+// with one deliberate bug switched on, and expects them to fail.
 //
 //	go test -tags planted ──▶ TestPlantedBugsFail ──▶ Fail ──▶ the same program, -test.run ONE, DMALLOC_PLANT=BUG
 //
-// What a bug is and where it stands is its room's business: plant.go there, behind the build tag planted, and its
-// plant_none.go, whose constants make the compiler leave the bug out of the product. This package is imported by
-// tests alone. Bugs that need real processes to show are in internal/e2e.
+// Each package defines its own bugs in plant.go, which has the build tag planted. Its plant_none.go has constants instead, so the
+// compiler leaves the bugs out of the product. Only tests import this package. Bugs that show only with real processes are in
+// internal/e2e.
 package planted
 
 import (
@@ -17,36 +17,38 @@ import (
 	"testing"
 )
 
-// Variable names the bug that a process has.
+// Variable is the environment variable that names the bug to switch on.
 const Variable = "DMALLOC_PLANT"
 
-// Bug is one, and a test that must fail with it, and does whenever it is run. Args are more options of the test.
+// Bug pairs a planted bug with a test that must always fail when it is switched on. Args are further options for the test.
 type Bug struct {
 	Name string
 	Test string
 	Args []string
 }
 
-// Init plants what the environment asks for. A package's test calls it from its init.
+// Init switches on the bug that the environment names, if any. A package's tests call it from an init function.
 func Init(plant func(name string) bool) {
 	if name := os.Getenv(Variable); name != "" && !plant(name) {
 		panic(Variable + "=" + name + " is not a planted bug of this package")
 	}
 }
 
-// Fail runs each bug's test with the bug and without. All names must be there, each at least once.
+// Fail checks that each bug's test passes without the bug, and fails with it. Each of names must occur in bugs at least once.
 func Fail(t *testing.T, names []string, bugs []Bug) {
 	for _, n := range names {
 		if !slices.ContainsFunc(bugs, func(b Bug) bool { return b.Name == n }) {
 			t.Errorf("planted bug %s has no test that detects it", n)
 		}
 	}
-	clean := map[string]bool{}
+
+	ranClean := map[string]bool{} // the tests that have been run without a bug
 	for _, b := range bugs {
-		if !clean[b.Test] {
-			clean[b.Test] = true
+		if !ranClean[b.Test] {
+			ranClean[b.Test] = true
 			t.Run("none/"+b.Test, func(t *testing.T) {
-				if out, err := b.run(""); err != nil || !strings.Contains(out, "--- PASS: "+b.Test) {
+				out, err := b.run("")
+				if err != nil || !strings.Contains(out, "--- PASS: "+b.Test) {
 					t.Errorf("%s does not pass without a bug: %v\n%s", b.Test, err, out)
 				}
 			})
@@ -56,11 +58,12 @@ func Fail(t *testing.T, names []string, bugs []Bug) {
 			if err == nil || !strings.Contains(out, "--- FAIL: "+b.Test) {
 				t.Fatalf("%s does not find %s: %v\n%s", b.Test, b.Name, err, out)
 			}
-			t.Log(first(out))
+			t.Log(firstFailure(out))
 		})
 	}
 }
 
+// run runs the bug's test in a new process, with the named bug or with none, and returns the output.
 func (b Bug) run(name string) (string, error) {
 	args := slices.Concat([]string{"-test.run", "^" + b.Test + "$", "-test.v", "-test.timeout", "60s"}, b.Args)
 	cmd := exec.Command(os.Args[0], args...)
@@ -69,8 +72,8 @@ func (b Bug) run(name string) (string, error) {
 	return string(out), err
 }
 
-// first is the first line that says what went wrong.
-func first(out string) string {
+// firstFailure returns the first line of a test's output that says what went wrong.
+func firstFailure(out string) string {
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, "_test.go:") {
 			return strings.TrimSpace(line)

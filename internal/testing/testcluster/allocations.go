@@ -25,8 +25,10 @@ func (c *Cluster) Burst(ctx context.Context, n *node.Node, count uint64) (all []
 	services := Private[service.Set](n)
 	handedOut := func() uint64 {
 		counters := services.Counters()
-		return counters[slices.IndexFunc(counters, func(c message.Counter) bool { return c.Name == "runs_handed_out" })].Value
+		i := slices.IndexFunc(counters, func(c message.Counter) bool { return c.Name == "runs_handed_out" })
+		return counters[i].Value
 	}
+
 	before := handedOut()
 	c.Wait("allocations from a run", func() bool {
 		for range 10 {

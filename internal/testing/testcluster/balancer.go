@@ -31,12 +31,16 @@ func (b Balancer) Hide(o client.Options) client.Options {
 			}
 			return nil, syscall.EHOSTUNREACH
 		}
-		hosts, first := b.Hosts(), 0
+
+		hosts := b.Hosts()
+		first := 0
 		if !b.Sticky {
 			first = int(turn.Add(1))
 		}
 		for i := range hosts {
-			if c, err := dial(ctx, net.JoinHostPort(hosts[(first+i)%len(hosts)], strconv.Itoa(nodePort))); err == nil {
+			host := hosts[(first+i)%len(hosts)]
+			c, err := dial(ctx, net.JoinHostPort(host, strconv.Itoa(nodePort)))
+			if err == nil {
 				return c, nil
 			}
 		}

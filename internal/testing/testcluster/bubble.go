@@ -23,7 +23,7 @@ func Run(t *testing.T, test func(*testing.T)) {
 	runtime.KeepAlive(ballast)
 }
 
-// Subtest is t.Run for a subtest that needs a bubble of its own.
+// Subtest is t.Run for a subtest that needs a synctest bubble of its own.
 func Subtest(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) { Run(t, test) })
@@ -32,7 +32,8 @@ func Subtest(t *testing.T, name string, test func(*testing.T)) {
 // bubbleEpoch is the time at which the clock of every bubble starts.
 var bubbleEpoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
+// inBubble reports whether the caller runs in virtual time.
 func inBubble() bool { return time.Since(bubbleEpoch) < 365*24*time.Hour }
 
-// uptime is that of machines that were booted an hour before the test began.
+// uptime returns the uptime of a machine that was booted an hour before the test began.
 func uptime() time.Duration { return time.Hour + time.Since(bubbleEpoch) }

@@ -43,7 +43,9 @@ func Packed(s *message.Settings) { s.Packed = true }
 
 // Learn puts a replica of everything on every node, as --learn does. It keeps the timing and the number of companies.
 func Learn(s *message.Settings) {
-	s.Learn, s.Replicas, s.RegisterReplicas = true, s.Nodes, message.MaxReplicas
+	s.Learn = true
+	s.Replicas = s.Nodes
+	s.RegisterReplicas = message.MaxReplicas
 }
 
 // ReplaceAfter makes the cluster replace a node that has been dead for d.
@@ -78,7 +80,7 @@ type Cluster struct {
 	cfg      Config
 	dir      string
 	machines map[message.NodeID]*machine
-	wipes    map[message.NodeID]uint64
+	wipes    map[message.NodeID]uint64 // how often each node's disk was replaced, which is its incarnation
 }
 
 // New starts a cluster and waits until every node is ready. It skips the test under -short. A test calls it inside Run.
@@ -109,25 +111,49 @@ func Start(t testing.TB, cfg Config) *Cluster {
 func create(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
 	replicas := min(3, cfg.Nodes)
-	s := message.Settings{Cluster: fmt.Sprintf("%016x", rand.Uint64()|1), Version: directory.Latest, Nodes: cfg.Nodes, Replicas: replicas,
-		Memory: 64 << 20, Acks: "majority", Tick: 20, Election: 10, Heartbeat: 2, RegisterReplicas: replicas, LogShards: 1, Executors: 1,
-		ReplaceAfter: -1}
+	s := message.Settings{
+		Cluster:          fmt.Sprintf("%016x", rand.Uint64()|1),
+		Version:          directory.Latest,
+		Nodes:            cfg.Nodes,
+		Replicas:         replicas,
+		Memory:           64 << 20,
+		Acks:             "majority",
+		Tick:             20,
+		Election:         10,
+		Heartbeat:        2,
+		RegisterReplicas: replicas,
+		LogShards:        1,
+		Executors:        1,
+		ReplaceAfter:     -1,
+	}
 	s.Companies = ring.Companies(cfg.Nodes, s.Memory)
 	for _, change := range cfg.Options {
 		change(&s)
 	}
-	c := &Cluster{T: t, Settings: s, Nodes: map[message.NodeID]*node.Node{}, cfg: cfg, machines: map[message.NodeID]*machine{}, wipes: map[message.NodeID]uint64{}}
-	switch _, benchmark := t.(*testing.B); {
+
+	c := &Cluster{
+		T:        t,
+		Settings: s,
+		Nodes:    map[message.NodeID]*node.Node{},
+		cfg:      cfg,
+		machines: map[message.NodeID]*machine{},
+		wipes:    map[message.NodeID]uint64{},
+	}
+	_, benchmark := t.(*testing.B)
+	switch {
 	case benchmark || cfg.TCP:
 		c.dir = t.TempDir()
 	case !inBubble():
 		t.Fatal("a cluster needs virtual time: start it inside testcluster.Run, or set Config.TCP")
 	default:
-		if c.dir, c.Network = memdir.New(t), cfg.Network; c.Network == nil {
+		c.dir = memdir.New(t)
+		c.Network = cfg.Network
+		if c.Network == nil {
 			c.Network = memnet.New()
 		}
 		c.Clients = c.Network.NewHost()
 	}
+
 	t.Cleanup(func() {
 		for id := range c.Nodes {
 			c.Stop(id)
@@ -168,19 +194,32 @@ func (c *Cluster) Start(id message.NodeID) *node.Node {
 // StartOn starts a node on l without announcing it.
 func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	c.T.Helper()
-	cfg := node.Config{ID: id, Settings: c.Settings, Hosts: make([]string, c.Settings.Nodes), Dir: c.Dir(id), Listener: l,
-		Log: slog.New(slog.DiscardHandler), Peers: c.Peers(), Debug: c.cfg.HTTP, Memory: c.Memory, Incarnation: c.wipes[id], Join: c.wipes[id] > 0}
+	cfg := node.Config{
+		ID:          id,
+		Settings:    c.Settings,
+		Hosts:       make([]string, c.Settings.Nodes),
+		Dir:         c.Dir(id),
+		Listener:    l,
+		Log:         slog.New(slog.DiscardHandler),
+		Peers:       c.Peers(),
+		Debug:       c.cfg.HTTP,
+		Memory:      c.Memory,
+		Incarnation: c.wipes[id],
+		Join:        c.wipes[id] > 0,
+	}
 	cfg.DiskSpace = func() (free, total uint64) {
 		if _, low := c.LowDisks.Load(id); low {
 			return 200 << 20, 100 << 30
 		}
 		return resources.DiskSpace(cfg.Dir)
 	}
+
 	m := &machine{disk: powerfs.Watch(cfg.Dir)}
 	c.machines[id] = m
 	if c.Network != nil {
 		m.host = c.Network.HostOf(l.Addr().String())
-		cfg.Dial, cfg.Uptime = m.host.Dial, uptime
+		cfg.Dial = m.host.Dial
+		cfg.Uptime = uptime
 	}
 	switch {
 	case c.cfg.HTTP && c.Network != nil:
@@ -188,6 +227,7 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	case c.cfg.HTTP:
 		cfg.HTTP = c.Listen()
 	}
+
 	if c.cfg.Node != nil {
 		c.cfg.Node(&cfg)
 	}
@@ -226,10 +266,12 @@ func (c *Cluster) Ready(n *node.Node) {
 
 // Stop shuts a node down. Its data directory stays. If the shutdown hangs, the process ends with all stack traces.
 func (c *Cluster) Stop(id message.NodeID) {
-	defer time.AfterFunc(2*timeout, func() {
+	watchdog := time.AfterFunc(2*timeout, func() {
 		debug.SetTraceback("all")
 		panic(fmt.Sprintf("%s: node %s does not shut down", c.T.Name(), id))
-	}).Stop()
+	})
+	defer watchdog.Stop()
+
 	c.Nodes[id].Close()
 	c.machines[id].disk.Close()
 	delete(c.Nodes, id)
@@ -241,6 +283,7 @@ func (c *Cluster) Join(key uint64) *node.Node {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+
 	l := c.Listen()
 	var id message.NodeID
 	var err error
@@ -313,23 +356,27 @@ func (c *Cluster) Wait(description string, condition func() bool) {
 // WaitDirectory polls until the directory satisfies condition, and returns that directory.
 func (c *Cluster) WaitDirectory(description string, condition func(*message.Directory) bool) (d *message.Directory) {
 	c.T.Helper()
-	if !poll(func() bool {
+	satisfied := poll(func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		var err error
 		d, err = c.Heap().Directory(ctx)
 		return err == nil && condition(d)
-	}) {
+	})
+	if !satisfied {
 		c.T.Fatalf("timed out waiting for %s; the directory is %s", description, message.JSON(d))
 	}
 	return d
 }
 
+// poll calls condition until it holds. It returns false after timeout.
 func poll(condition func() bool) bool {
-	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(20 * time.Millisecond) {
+	deadline := time.Now().Add(timeout)
+	for !condition() {
 		if time.Now().After(deadline) {
 			return false
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 	return true
 }

@@ -23,7 +23,7 @@ func NewLive(t testing.TB) (*Cluster, context.Context) {
 func (c *Cluster) WaitRows(n *node.Node, query, want string) {
 	c.T.Helper()
 	var got string
-	if !poll(func() bool {
+	matched := poll(func() bool {
 		m := message.New(message.SQL)
 		m.Data = []byte(query)
 		replies := make(chan *message.Message, 1)
@@ -32,6 +32,7 @@ func (c *Cluster) WaitRows(n *node.Node, query, want string) {
 		if err := a.Err(); err != nil {
 			c.T.Fatalf("%s: %v", query, err)
 		}
+
 		var rows message.Rows
 		decoder := json.NewDecoder(bytes.NewReader(a.Data))
 		decoder.UseNumber()
@@ -40,7 +41,8 @@ func (c *Cluster) WaitRows(n *node.Node, query, want string) {
 		}
 		got = fmt.Sprint(rows.Rows)
 		return got == want
-	}) {
+	})
+	if !matched {
 		c.T.Fatalf("%s returns %s, want %s", query, got, want)
 	}
 }
@@ -48,7 +50,11 @@ func (c *Cluster) WaitRows(n *node.Node, query, want string) {
 // NewSmallLive starts one node with one small company and the live namespace "cursors".
 func NewSmallLive(t testing.TB, options ...Option) (*Cluster, context.Context) {
 	t.Helper()
-	c := New(t, 1, append(options, func(s *message.Settings) { s.Companies, s.Memory = 1, 16<<20 })...)
+	small := func(s *message.Settings) {
+		s.Companies = 1
+		s.Memory = 16 << 20
+	}
+	c := New(t, 1, append(options, small)...)
 	return c.withLive()
 }
 

@@ -50,11 +50,14 @@ func (a *API) Send(id int, request string, headers ...string) *httptest.Response
 }
 
 func (a *API) send(w *httptest.ResponseRecorder, id message.NodeID, request string, headers []string) error {
-	parts := append(strings.SplitN(request, " ", 3), "")
-	if !strings.Contains(parts[1], "?") {
-		parts[1] += "?timeout=30s"
+	parts := append(strings.SplitN(request, " ", 3), "") // the body is optional
+	method := parts[0]
+	path := parts[1]
+	body := parts[2]
+	if !strings.Contains(path, "?") {
+		path += "?timeout=30s"
 	}
-	r, err := http.NewRequest(parts[0], "http://"+a.Nodes[id].Status().HTTP+parts[1], strings.NewReader(parts[2]))
+	r, err := http.NewRequest(method, "http://"+a.Nodes[id].Status().HTTP+path, strings.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -62,6 +65,7 @@ func (a *API) send(w *httptest.ResponseRecorder, id message.NodeID, request stri
 		name, value, _ := strings.Cut(h, ": ")
 		r.Header.Set(name, value)
 	}
+
 	response, err := a.client.Do(r)
 	if err != nil {
 		return err
@@ -80,7 +84,8 @@ func (a *API) Do(t testing.TB, requests ...string) (body string) {
 	t.Helper()
 	for _, request := range requests {
 		w := a.Send(0, request)
-		if body = w.Body.String(); w.Code >= http.StatusMultipleChoices {
+		body = w.Body.String()
+		if w.Code >= http.StatusMultipleChoices {
 			t.Fatalf("%.100s: %d %s", request, w.Code, body)
 		}
 	}

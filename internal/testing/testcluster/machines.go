@@ -55,7 +55,7 @@ func (c *Cluster) PowerOff(random *rand.Rand, ids ...message.NodeID) {
 }
 
 // crash ends nodes and lets none of their shutdown take effect. Goroutines cannot be killed, so it copies the data directories while
-// nothing runs, has cut disconnect each node, stops the nodes, and puts the copies in place.
+// nothing runs, calls cut to disconnect each node, stops the nodes, and puts the copies in place.
 func (c *Cluster) crash(ids []message.NodeID, cut func(m *machine, image string) error) {
 	c.T.Helper()
 	image := func(id message.NodeID) string { return c.Dir(id) + ".crashed" }
@@ -89,6 +89,7 @@ func copyDir(to, from string) error {
 		if err != nil {
 			return err
 		}
+
 		target := to + path[len(from):]
 		if entry.IsDir() {
 			return os.Mkdir(target, info.Mode().Perm())
@@ -153,8 +154,10 @@ func (c *Cluster) SalvageCopies(ids ...message.NodeID) (file []byte, report *sal
 func (c *Cluster) salvage(suffix string, ids []message.NodeID) (file []byte, report *salvage.Report, err error) {
 	var dirs []string
 	for _, id := range ids {
-		dirs = append(dirs, c.Dir(id)+suffix)
-		c.check(os.WriteFile(filepath.Join(c.Dir(id)+suffix, "cluster.json"), message.JSON(founding.Record{Settings: c.Settings}), 0o600))
+		dir := c.Dir(id) + suffix
+		dirs = append(dirs, dir)
+		record := message.JSON(founding.Record{Settings: c.Settings})
+		c.check(os.WriteFile(filepath.Join(dir, "cluster.json"), record, 0o600))
 	}
 	var out bytes.Buffer
 	report, err = salvage.Write(&out, dirs, time.Now())

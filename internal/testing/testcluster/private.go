@@ -36,7 +36,8 @@ func Field[T any](x any, path ...any) *T {
 func FieldValue(x any, path ...any) reflect.Value {
 	v := reflect.ValueOf(x)
 	for _, name := range path {
-		if v = reflect.Indirect(v); v.Kind() == reflect.Map {
+		v = reflect.Indirect(v)
+		if v.Kind() == reflect.Map {
 			v = v.MapIndex(reflect.ValueOf(name))
 		} else {
 			v = v.FieldByName(name.(string))
@@ -48,7 +49,7 @@ func FieldValue(x any, path ...any) reflect.Value {
 	return v
 }
 
-// Lock locks the field mu of what path names, which is as for Field.
+// Lock locks the field mu of the value at path. See Field for the meaning of path.
 func Lock(x any, path ...any) (unlock func()) {
 	mu := Field[sync.Mutex](x, append(path, "mu")...)
 	mu.Lock()

@@ -24,15 +24,21 @@ func (c *Cluster) KillRestore(ctx context.Context, id, step string) error {
 		return err
 	}
 	defer conn.Close()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var killed atomic.Bool
-	_, err = conn.Restore(wait.WithProgress(ctx, func(format string, args ...any) {
-		if strings.HasPrefix(fmt.Sprintf(format, args...), step) && !killed.Swap(true) {
+	killAtStep := func(format string, args ...any) {
+		if !strings.HasPrefix(fmt.Sprintf(format, args...), step) {
+			return
+		}
+		already := killed.Swap(true)
+		if !already {
 			host.Kill()
 			cancel()
 		}
-	}), id)
+	}
+	_, err = conn.Restore(wait.WithProgress(ctx, killAtStep), id)
 	if killed.Load() {
 		return nil
 	}
