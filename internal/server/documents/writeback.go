@@ -96,7 +96,8 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		return
 	}
 
-	rows := c.set.Sent() + len(renewed)
+	// The reply has one result byte for each row of the request, and then the renewals.
+	renewalsAt := c.set.Sent() + len(renewed)
 	lost, again := c.set.WriteBackDone(a.Data)
 	if m.PageOutRequest().Reserve > 0 {
 		reserved := a.PageOutReply()
@@ -110,12 +111,13 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		c.renewed[id] = true
 	}
 	if len(renewed) > 0 {
-		c.renewals = append(c.renewals, a.Data[rows:]...)
+		c.renewals = append(c.renewals, a.Data[renewalsAt:]...)
 	}
 	if !undisturbed && len(c.renewals) > 0 {
 		c.renewals = withoutVersions(c.renewals)
 	}
 
+	// Open the cache with the reserved versions, unless a change in the log may have taken greater ones meanwhile.
 	opening := !c.open || len(renewed) > 0
 	if undisturbed && m.PageOutRequest().Reserve > 0 && opening {
 		c.open = true
@@ -132,22 +134,7 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		})
 	}
 
-	for i := range c.flushWaiters {
-		c.set.Extend(&c.flushWaiters[i].mark, again)
-	}
-
-	// Release the waiters whose documents are now in the log.
-	waiting := c.flushWaiters[:0]
-	for _, w := range c.flushWaiters {
-		if c.set.Passed(w.mark) {
-			c.afterUnlock(w.do)
-		} else {
-			waiting = append(waiting, w)
-		}
-	}
-	clear(c.flushWaiters[len(waiting):])
-	c.flushWaiters = waiting
-
+	c.releaseFlushWaiters(again)
 	if len(c.flushWaiters) > 0 {
 		c.startWriteBack()
 	}
@@ -158,6 +145,24 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 	if c.bypassing == 0 {
 		c.retryQueued()
 	}
+}
+
+// releaseFlushWaiters runs the waiters whose documents are now in the log. again is the result of live.Set.WriteBackDone.
+func (c *cache) releaseFlushWaiters(again bool) {
+	for i := range c.flushWaiters {
+		c.set.Extend(&c.flushWaiters[i].mark, again)
+	}
+
+	waiting := c.flushWaiters[:0]
+	for _, w := range c.flushWaiters {
+		if c.set.Passed(w.mark) {
+			c.afterUnlock(w.do)
+		} else {
+			waiting = append(waiting, w)
+		}
+	}
+	clear(c.flushWaiters[len(waiting):])
+	c.flushWaiters = waiting
 }
 
 // withoutVersions clears the new versions in renewal rows, because a bypassing change may have superseded them. The
