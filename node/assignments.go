@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/server/company/owner"
@@ -33,7 +32,7 @@ type assignmentState struct {
 	failedStarts map[replicaKey]time.Time // when a replica last failed to start
 	sealing      map[replicaKey]bool      // seeded replicas whose first Raft snapshot is being taken
 
-	checkingMembership atomic.Bool // the task of checkMembership is running
+	checkingMembership wait.SingleTask // the task of checkMembership
 }
 
 // reconcileAssignments starts the replicas that the directory assigns to this incarnation of the node, and deletes those that it
@@ -172,11 +171,10 @@ func unlisted(d *message.Directory, k replicaRecord) bool {
 // removable. The directory alone is not trusted, because deleting a voter could cost a company its majority or acknowledged
 // writes. A company without a leader does not answer, so the replicas that it may need are kept.
 func (n *Node) checkMembership(replicas []replicaKey) {
-	if len(replicas) == 0 || !n.assign.checkingMembership.CompareAndSwap(false, true) {
+	if len(replicas) == 0 {
 		return
 	}
-	started := n.spawn(func() {
-		defer n.assign.checkingMembership.Store(false)
+	n.assign.checkingMembership.Start(n.spawn, func() {
 		for _, s := range replicas {
 			ctx, cancel := wait.Within(n.ctx, memberTimeout)
 			member, err := n.heap.Member(ctx, s.company, s.replica)
@@ -188,9 +186,6 @@ func (n *Node) checkMembership(replicas []replicaKey) {
 			}
 		}
 	})
-	if !started {
-		n.assign.checkingMembership.Store(false)
-	}
 }
 
 // answerMember handles MEMBER. It reports whether a replica is in the company's committed membership.

@@ -150,14 +150,8 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 	d := n.directory.Load()
 	a := m.Answer(message.Done, "")
 	a.Epoch = d.Epoch
-	if m.Epoch > d.Epoch && n.refreshing.CompareAndSwap(false, true) { // the caller knows a newer directory
-		started := n.spawn(func() {
-			defer n.refreshing.Store(false)
-			n.refreshDirectory()
-		})
-		if !started {
-			n.refreshing.Store(false)
-		}
+	if m.Epoch > d.Epoch { // the caller knows a newer directory
+		n.refreshing.Start(n.spawn, n.refreshDirectory)
 	}
 	if m.Epoch != d.Epoch || m.Epoch == 0 {
 		a.Data = n.encodeDirectory(d)

@@ -69,7 +69,7 @@ func (n *Node) FindRecord(id message.CompanyID, replica uint64) *ReplicaRecord {
 func (n *Node) MarkDropped(id message.CompanyID, replica uint64) { n.identity.markDropped(id, replica) }
 func (n *Node) ForgetFailedStarts()                              { clear(n.assign.failedStarts) }
 func (n *Node) ReconcileAssignments()                            { n.reconcileAssignments() }
-func (n *Node) CheckingMembership() bool                         { return n.assign.checkingMembership.Load() }
+func (n *Node) CheckingMembership() bool                         { return n.assign.checkingMembership.Running() }
 
 func (n *Node) StartAssigned(c *message.Company, o message.Owner) error { return n.startAssigned(c, o) }
 

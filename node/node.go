@@ -80,7 +80,7 @@ type Node struct {
 	directory       atomic.Pointer[message.Directory]
 	directorySource atomic.Pointer[message.Directory] // the value from which directory was derived
 	directoryJSON   atomic.Pointer[encodedDirectory]
-	refreshing      atomic.Bool // a task is fetching the directory, because a caller had a newer one
+	refreshing      wait.SingleTask // fetches the directory when a caller has a newer one
 
 	// services has the handlers and hooks of all services (services.go). The next two groups are those that the node also calls by name.
 	services service.Set

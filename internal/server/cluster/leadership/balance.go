@@ -33,8 +33,8 @@ type Balancer struct {
 	boots            map[message.NodeID]uint64 // the last start in which each node was seen alive
 	restarted        time.Time                 // time of a restart that has not triggered balancing yet; zero if none
 
-	due     atomic.Bool // the leadership may be uneven
-	running atomic.Bool // the task of transferNext is running
+	due      atomic.Bool     // the leadership may be uneven
+	transfer wait.SingleTask // runs transferNext
 }
 
 // NewBalancer returns the Balancer of a node. noLauncher says that the node runs without a launcher.
@@ -84,16 +84,7 @@ func (b *Balancer) tick() {
 		return
 	}
 
-	if !b.running.CompareAndSwap(false, true) {
-		return
-	}
-	started := b.host.Go(func() {
-		defer b.running.Store(false)
-		b.transferNext(d)
-	})
-	if !started {
-		b.running.Store(false)
-	}
+	b.transfer.Start(b.host.Go, func() { b.transferNext(d) })
 }
 
 // transferNext makes the next transfer toward an even spread. If none is left, the rebalance is no longer due.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/server/company/owner"
@@ -26,7 +25,7 @@ const (
 type Master struct {
 	host Host
 
-	running  atomic.Bool                           // the task of takeOverAll is running
+	takeover wait.SingleTask                       // runs takeOverAll
 	backoffs map[message.CompanyID]takeoverBackoff // used only by tick
 
 	mu      sync.Mutex                   // guards what follows
@@ -120,7 +119,7 @@ func (m *Master) tick() {
 		}
 
 		backoff, elapsed := m.backoffs[r.ID].next(now)
-		if !elapsed || m.running.Load() {
+		if !elapsed || m.takeover.Running() {
 			continue
 		}
 		if m.backoffs == nil {
@@ -130,16 +129,12 @@ func (m *Master) tick() {
 		due = append(due, r)
 	}
 
-	if len(due) == 0 || !m.running.CompareAndSwap(false, true) {
+	if len(due) == 0 {
 		return
 	}
-	started := m.host.Go(func() { // bounded, because each company is limited to takeoverTimeout
-		defer m.running.Store(false)
+	m.takeover.Start(m.host.Go, func() { // bounded, because each company is limited to takeoverTimeout
 		m.takeOverAll(d, due)
 	})
-	if !started {
-		m.running.Store(false)
-	}
 }
 
 // takeOverAll requests the leadership of the given companies, a few at a time.

@@ -29,16 +29,10 @@ const (
 // this node is the one that is partitioned, it has no majority and cannot commit a change.
 func (s *Service) tick() {
 	r := s.host.Replica(0)
-	if r == nil || !r.Leads() || !s.planning.CompareAndSwap(false, true) {
+	if r == nil || !r.Leads() {
 		return
 	}
-	started := s.host.Go(func() {
-		defer s.planning.Store(false)
-		s.planChanges(r)
-	})
-	if !started {
-		s.planning.Store(false)
-	}
+	s.planning.Start(s.host.Go, func() { s.planChanges(r) })
 }
 
 // planChanges commits one planned change after another, until none is left or the round's time is up. r is the directory's replica.

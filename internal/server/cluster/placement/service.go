@@ -1,13 +1,12 @@
 package placement
 
 import (
-	"sync/atomic"
-
 	"dmalloc/internal/server/cluster/leadership"
 	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/observe/stats"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -42,7 +41,7 @@ type Service struct {
 	host Host
 	cfg  Config
 
-	planning atomic.Bool       // the task of planChanges is running
+	planning wait.SingleTask   // runs planChanges
 	changes  membershipChanges // used only by that task
 }
 

@@ -45,7 +45,7 @@ type Service struct {
 	host service.Host
 	cfg  Config
 
-	reporting  atomic.Bool               // the task of report is running
+	reporting  wait.SingleTask           // runs report or updateNeeds
 	probeBegan atomic.Pointer[time.Time] // nil between probes
 	lastProbe  atomic.Int64              // the time.Duration that the last complete probe took
 
@@ -99,17 +99,14 @@ func (s *Service) tick() {
 	upToDate := want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && want.DiskFull == recorded.DiskFull
 	switch {
 	case upToDate:
-		if slices.ContainsFunc(d.Companies, s.needsLess) && s.reporting.CompareAndSwap(false, true) {
-			s.host.Go(s.updateNeeds)
+		if slices.ContainsFunc(d.Companies, s.needsLess) {
+			s.reporting.Start(s.host.Go, s.updateNeeds)
 		}
 	case unsupported != nil:
 		s.cfg.Fail(message.Errorf(message.InvalidArgument, "node %s has --memory %s, which cannot be changed in data format %d; start it with that size, run `upgrade`, and then change it",
 			want.ID, message.FormatSize(d.Memory(want.ID)), d.Format()))
-	case s.reporting.CompareAndSwap(false, true):
-		s.host.Go(func() {
-			defer s.reporting.Store(false)
-			s.report(d, want)
-		})
+	default:
+		s.reporting.Start(s.host.Go, func() { s.report(d, want) })
 	}
 }
 
@@ -124,7 +121,6 @@ func (s *Service) needsLess(c message.Company) bool {
 
 // updateNeeds records the current usage of all companies, so that the shares become equal again as data is freed.
 func (s *Service) updateNeeds() {
-	defer s.reporting.Store(false)
 	ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 	defer cancel()
 	used, ok := s.usage(ctx)

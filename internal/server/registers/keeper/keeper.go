@@ -3,7 +3,6 @@ package keeper
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"dmalloc/client/registers"
@@ -35,8 +34,8 @@ type Service struct {
 	host    Host
 	replica *quorum.Server // nil until Open
 
-	reporting atomic.Bool // the task of reportUse is running
-	moving    atomic.Bool // the task of move is running
+	reporting wait.SingleTask // the task of reportUse
+	moving    wait.SingleTask // the task of move
 }
 
 // New returns the service. The node must call Open before it serves requests.
@@ -127,12 +126,11 @@ const reportTimeout = 5 * time.Second
 // reportUse records the use of registers that were written without the directory, or before an upgrade.
 func (s *Service) reportUse() {
 	unrecorded := s.host.Directory().RegistersUnused() && s.replica.HasUserRegisters()
-	if !unrecorded || !s.reporting.CompareAndSwap(false, true) {
+	if !unrecorded {
 		return
 	}
 
-	s.host.Go(func() {
-		defer s.reporting.Store(false)
+	s.reporting.Start(s.host.Go, func() {
 		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 		defer cancel()
 		_ = s.host.Heap().Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
@@ -149,12 +147,11 @@ func (s *Service) move() {
 	r := s.host.Replica(0)
 	config := s.host.Directory().Registers
 	leadsDirectory := r != nil && r.Leads()
-	if !leadsDirectory || len(config.Next) == 0 || !s.moving.CompareAndSwap(false, true) {
+	if !leadsDirectory || len(config.Next) == 0 {
 		return
 	}
 
-	started := s.host.Go(func() {
-		defer s.moving.Store(false)
+	s.moving.Start(s.host.Go, func() {
 		ctx := wait.WithStepTimeout(s.host.Context(), time.Minute) // the move copies every register, and each of its requests has a timeout
 		err := s.replica.Move(ctx, config)
 		if err == nil {
@@ -168,9 +165,6 @@ func (s *Service) move() {
 			}
 		}
 	})
-	if !started {
-		s.moving.Store(false)
-	}
 }
 
 // Nodes returns the nodes that store a register. During a membership change, its future replicas come last.
