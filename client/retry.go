@@ -8,6 +8,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/rtt"
 	"dmalloc/client/leases"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/message"
 )
 
@@ -279,10 +280,14 @@ func (r *request) afterHolderAttempt(l leases.Held, maybeAbsorbed bool) holderSt
 // count from 0.
 func (r *request) refreshesAfter(round int) bool { return round%8 == 3 && !r.outcome.leased }
 
+// roundBackoff is the wait after a failed round, before jitter is added.
+var roundBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: 50 * time.Millisecond}
+
 // backoffDelay returns how long to wait after a failed round: an exponential backoff with jitter, from 5-10 ms up to 50-100 ms.
 func backoffDelay(round int) time.Duration {
-	pause := min(5<<min(round, 4), 50)
-	return time.Duration(pause+rand.IntN(pause)) * time.Millisecond
+	pause := roundBackoff.Delay(round)
+	jitterMS := rand.IntN(int(pause.Milliseconds()))
+	return pause + time.Duration(jitterMS)*time.Millisecond
 }
 
 // tooLateToRetry reports whether a request that waits for leases should end instead of waiting for delay. The deadline would

@@ -17,6 +17,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -45,11 +46,11 @@ type txItem struct {
 	named   *message.Reference // the lookup from which at came, or nil
 }
 
-const (
-	txMinBackoff     = time.Millisecond
-	txMaxBackoff     = 100 * time.Millisecond
-	txRefreshBackoff = 8 * txMinBackoff // at this backoff, also refresh the directory: a namespace may have become read-only
-)
+// txBackoff limits the random pause before a transaction is tried again.
+var txBackoff = backoff.Exponential{First: time.Millisecond, Max: 100 * time.Millisecond}
+
+// txRefreshDelay is the step of txBackoff at which the directory is refreshed too: a namespace may have become read-only.
+const txRefreshDelay = 8 * time.Millisecond
 
 // Atomically runs f, which reads and changes the heap through tx. It applies all of f's changes atomically, and only if everything
 // that f has read is still unchanged. f may run several times, so it should have no other side effects. If f returns an error,
@@ -62,7 +63,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 		return err
 	}
 
-	for backoff := txMinBackoff; ; backoff = min(2*backoff, txMaxBackoff) {
+	for delay := txBackoff.First; ; delay = txBackoff.Next(delay) {
 		tx := &Tx{h: h, ctx: ctx}
 		failed := f(tx)
 		tx.ended = true
@@ -85,13 +86,13 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			return err
 		}
 
-		if aborted || backoff == txRefreshBackoff {
+		if aborted || delay == txRefreshDelay {
 			tx.h.refresh(ctx)
 		}
 		if lost := tx.lostLock(); lost != nil {
 			return lost
 		}
-		if !wait.Sleep(ctx, rand.N(backoff)) {
+		if !wait.Sleep(ctx, rand.N(delay)) {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -150,7 +151,8 @@ func (h *Heap) commitOnce(
 	key := h.key
 	h = h.unkeyed()   // for the messages that may be applied any number of times
 	var origin string // identifies the transaction and the history in which it began
-	for try, backoff := uint64(0), txMinBackoff; ; try, backoff = try+1, min(2*backoff, txMaxBackoff) {
+	var delay time.Duration
+	for try := uint64(0); ; try++ {
 		if origin != "" && try > maxReplayedAttempts {
 			try = h.progress.Advance(fmt.Sprint(origin, h.directory().Generations()), try)
 		}
@@ -199,7 +201,8 @@ func (h *Heap) commitOnce(
 		for c, txn := range k.steps.blockers {
 			h.awaitTransaction(ctx, c, txn)
 		}
-		if ctx.Err() != nil || !wait.Sleep(ctx, rand.N(backoff)) { // jitter keeps two transactions from blocking each other again
+		delay = txBackoff.Next(delay)
+		if ctx.Err() != nil || !wait.Sleep(ctx, rand.N(delay)) { // jitter keeps two transactions from blocking each other again
 			return tx, blockedError{err}
 		}
 	}
@@ -251,9 +254,12 @@ type blockedError struct{ error }
 
 func (b blockedError) Unwrap() error { return b.error }
 
+// preparedBackoff separates the polls of a prepared transaction that blocks another.
+var preparedBackoff = backoff.Exponential{First: time.Millisecond, Max: 25 * time.Millisecond}
+
 // awaitTransaction waits until a company has no prepared part of a transaction. It returns false if ctx ends first.
 func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn message.Txn) bool {
-	for delay := txMinBackoff; ; delay = min(2*delay, txMaxBackoff/4) {
+	for delay := preparedBackoff.First; ; delay = preparedBackoff.Next(delay) {
 		a, err := h.do(ctx, c, message.New(message.LOOK))
 		if err == nil && a.Status == message.Done {
 			prepared, _ := message.ParseDoubts(a.Data) // after a damaged list, the next attempt finds out

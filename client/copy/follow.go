@@ -9,19 +9,21 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/documents/offline"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const (
-	minBackoff     = 100 * time.Millisecond // between two attempts; it doubles
-	maxBackoff     = 15 * time.Second
 	requestTimeout = 10 * time.Second // for one request upstream
 	catchUpTimeout = time.Second      // for a stream to catch up before it is replaced
 	listInterval   = 30 * time.Second // between listings that look for new documents
 	listPageSize   = 1000             // in documents
 )
+
+// retryBackoff separates the attempts to connect, and to send an edit.
+var retryBackoff = backoff.Exponential{First: 100 * time.Millisecond, Max: 15 * time.Second}
 
 // stream is the state of the watch that reports all documents. It has caught up when it has reported each of them once.
 type stream struct {
@@ -56,7 +58,7 @@ func (c *Copy) pause(d time.Duration, early <-chan struct{}) bool {
 
 // follow keeps a stream open, and reconnects with exponential backoff.
 func (c *Copy) follow() {
-	backoff := minBackoff
+	delay := retryBackoff.First
 	for c.ctx.Err() == nil {
 		began := time.Now()
 		err := c.connect()
@@ -65,13 +67,13 @@ func (c *Copy) follow() {
 		}
 		c.setConnectivity(err)
 
-		if time.Since(began) > maxBackoff { // the stream has worked for a while
-			backoff = minBackoff
+		if time.Since(began) > retryBackoff.Max { // the stream has worked for a while
+			delay = retryBackoff.First
 		}
-		if !c.pause(backoff, c.renew) {
+		if !c.pause(delay, c.renew) {
 			return
 		}
-		backoff = min(2*backoff, maxBackoff)
+		delay = retryBackoff.Next(delay)
 	}
 }
 
@@ -457,7 +459,7 @@ func (c *Copy) send(name string) {
 // sendEdits sends a document's edits, one set after another, until none is left or the stream is down. It returns only errors of the
 // Keeper.
 func (c *Copy) sendEdits(name string) error {
-	backoff := minBackoff
+	delay := retryBackoff.First
 	for c.ctx.Err() == nil {
 		// Take the next set of edits, unless one is in flight. Its ID is durable before it is sent, so a retry has the same one.
 		err := c.step(name, true, func(x *offline.Copy) (*offline.Step, error) {
@@ -480,11 +482,11 @@ func (c *Copy) sendEdits(name string) error {
 
 		result, err := c.sendEdit(name, x)
 		if err != nil {
-			c.pause(backoff, nil)
-			backoff = min(2*backoff, maxBackoff)
+			c.pause(delay, nil)
+			delay = retryBackoff.Next(delay)
 			continue
 		}
-		backoff = minBackoff
+		delay = retryBackoff.First
 		if err := c.step(name, false, always(result)); err != nil {
 			return err
 		}

@@ -74,12 +74,12 @@ func (nc NameClient) lookup(ctx context.Context, name string) (lookupResult, err
 	}
 }
 
-// shouldRetry reports whether a lookup that failed with err must be repeated. If so, it waits for maxPollInterval first.
+// shouldRetry reports whether a lookup that failed with err must be repeated. If so, it waits for pollBackoff.Max first.
 func shouldRetry(ctx context.Context, err error) bool {
 	if message.CodeOf(err) != message.Stale {
 		return false
 	}
-	return wait.Sleep(ctx, maxPollInterval)
+	return wait.Sleep(ctx, pollBackoff.Max)
 }
 
 // lookUpInIndex reads the entry of a name, and has its company confirm it. Stale means that it must be called again.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/listing"
@@ -44,7 +43,7 @@ func (nc NameClient) confirm(ctx context.Context, d *message.Directory, n messag
 		return uncheckable(n), true, nil
 	}
 
-	for delay := time.Millisecond; ; delay = min(2*delay, maxPollInterval) {
+	for delay := pollBackoff.First; ; delay = pollBackoff.Next(delay) {
 		r, state, err := nc.askTag(ctx, d, home.ID, n)
 		if err != nil {
 			if message.CodeOf(err) != message.Stale {

@@ -11,14 +11,15 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/command/listing"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 // An entry of the directory is valid only while its company has the entry's tag: see section 23 of package message.
 
-// maxPollInterval is the longest interval at which an undecided tag is polled.
-const maxPollInterval = 50 * time.Millisecond
+// pollBackoff separates the polls of an undecided tag.
+var pollBackoff = backoff.Exponential{First: time.Millisecond, Max: 50 * time.Millisecond}
 
 // Ended returns those of the names in d whose allocations no longer exist. It waits for tags that are undecided. With an
 // error, the result covers only the companies that answered. Stale means that a company was restored or recovered after d was read.
@@ -27,7 +28,7 @@ func Ended(ctx context.Context, nc NameClient, d *message.Directory, names []mes
 		return nil, err
 	}
 
-	for delay := time.Millisecond; ; delay = min(2*delay, maxPollInterval) {
+	for delay := pollBackoff.First; ; delay = pollBackoff.Next(delay) {
 		var undecided []message.Name
 		classify := func(n message.Name, s message.TagState) {
 			if s == message.TagEnded {

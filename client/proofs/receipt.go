@@ -9,10 +9,15 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
+
+// signBackoff separates the attempts to collect signatures. Right after a change, followers may not know yet that it is
+// committed, so the first retries come quickly.
+var signBackoff = backoff.Exponential{First: time.Millisecond, Max: retryInterval}
 
 // Receipts collects the IDs of the provable changes that were made with one context. It is safe for concurrent use.
 type Receipts struct {
@@ -143,8 +148,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	m.Company = of.Company
 	message.Set(m, message.TreeRequest{Generation: of.Generation, Size: of.Number + 1})
 	var signed []byte
-	// Right after a change, followers may not know yet that it is committed, so the first retries come quickly.
-	for delay := time.Millisecond; ; delay = min(2*delay, retryInterval) {
+	for delay := signBackoff.First; ; delay = signBackoff.Next(delay) {
 		var all []signature
 		all, err = pc.collectSignatures(ctx, voters(c), m, keys, keys.Needs(c.ID))
 		if err == nil {
@@ -154,7 +158,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		if !wait.Sleep(ctx, delay) {
 			break
 		}
-		if delay == retryInterval {
+		if delay == signBackoff.Max {
 			current := rpc.CurrentDirectory(ctx, pc.caller).Company(c.ID)
 			if !slices.Equal(voters(current), voters(c)) {
 				return pc.Receipt(ctx, of) // start again, because former owners will never sign

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/sys/stall"
@@ -304,13 +305,13 @@ func (r *coordinator) backOff(q registers.Request) {
 		r.busy = map[message.Member]int{}
 	}
 	r.busy[q.To] = refusals
-	interval := busyBackoff << min(refusals, 7)
+	interval := busyBackoff.Delay(refusals - 1)
 	req := r.allocRequest(q)
 	req.backoff = time.AfterFunc(interval/2+rand.N(interval), func() { req.Done(0, nil, errRetry) })
 }
 
-// busyBackoff is half of the first backoff after a Busy reply.
-const busyBackoff = time.Millisecond
+// busyBackoff is the mean delay after consecutive Busy replies from one replica.
+var busyBackoff = backoff.Exponential{First: 2 * time.Millisecond, Max: 128 * time.Millisecond}
 
 // errRetry takes the place of a reply, and makes the coordinator send the request again.
 var errRetry = errors.New("retry the request")

@@ -9,13 +9,14 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
-// refusalBackoff is the first backoff after a refusal.
-const refusalBackoff = 5 * time.Millisecond
+// refusalBackoff is the wait before a round is resent after a refusal.
+var refusalBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: maxResendInterval}
 
 // signedCoordinator runs one operation on a signed register. Each round goes to all replicas, because any of them may lie. A
 // refusal is not signed, so it only makes the coordinator refresh the directory and resend sooner.
@@ -109,7 +110,7 @@ func (r *signedCoordinator) cancelOldest(keep int) {
 }
 
 func (r *signedCoordinator) newRound() {
-	r.backoff = refusalBackoff
+	r.backoff = refusalBackoff.First
 	r.roundStart = time.Now()
 	clear(r.refusals)
 	r.send()
@@ -200,7 +201,7 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 	} else if r.backoff >= minResendInterval || rejections > signed.MaxFaulty(rc.trust().Registers.Replicas) {
 		rc.backend.Refresh(ctx)
 	}
-	r.backoff = min(2*r.backoff, maxResendInterval)
+	r.backoff = refusalBackoff.Next(r.backoff)
 
 	if r.writes && r.op.Request().Op == message.REGPERMIT {
 		if err := ListKey(ctx, rc); err != nil {
@@ -213,7 +214,7 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 	} else if len(r.replies) == 0 {
 		r.send()
 	} else {
-		r.timer.Reset(refusalBackoff) // the queued replies may be enough
+		r.timer.Reset(refusalBackoff.First) // the queued replies may be enough
 	}
 	return nil
 }

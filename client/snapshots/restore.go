@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/multistep"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/snapshots/image"
@@ -28,13 +29,15 @@ type RestoreResult struct {
 
 const (
 	maxRestoreAttempts = 16
-	regularAttempts    = 3 // later ones set message.SnapIrregular, in case the nodes have taken a slow client for dead
-	maxRestoreBackoff  = 4 * time.Second
+	regularAttempts    = 3                // later ones set message.SnapIrregular, in case the nodes have taken a slow client for dead
 	foundersTimeout    = 10 * time.Second // how long to wait for owners that make no progress in fetching the snapshot
 	foundersPoll       = 200 * time.Millisecond
 	servingPoll        = 20 * time.Millisecond
 	startFailureGrace  = 20 * time.Second // how long founders may fail to start; they retry every second or two
 )
+
+// restoreBackoff separates the attempts of a restore.
+var restoreBackoff = backoff.Exponential{First: retryBackoff, Max: 4 * time.Second}
 
 // Restore rolls the whole heap back to a snapshot. It first takes a snapshot of the current state, so that it can be undone.
 // It is atomic: all companies start a new generation, or none does. Allocations made since the snapshot are gone and all
@@ -77,7 +80,7 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 		retry := code == message.Stale && try != maxRestoreAttempts && ctx.Err() == nil
 		if retry {
 			// Rebalancing changes the directory with every move, and each attempt holds the moves up, so the pauses let them finish.
-			wait.Sleep(ctx, min(retryBackoff<<(try-1), maxRestoreBackoff))
+			wait.Sleep(ctx, restoreBackoff.Delay(try-1))
 			continue
 		}
 

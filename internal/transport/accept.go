@@ -7,14 +7,18 @@ import (
 	"net"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/message"
 )
 
+// acceptBackoff separates the attempts to accept a connection while they fail.
+var acceptBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: time.Second}
+
 // acceptLoop accepts connections until the listener is closed. After any other error, such as running out of file descriptors, it
 // backs off and continues (TRANSPORT3).
 func (t *Transport) acceptLoop() {
-	backoff := time.Duration(0)
+	var delay time.Duration
 	for {
 		nc, err := t.cfg.Listener.Accept()
 		if err != nil {
@@ -22,15 +26,15 @@ func (t *Transport) acceptLoop() {
 				return
 			}
 			t.count(acceptErrors)
-			backoff = min(max(2*backoff, 5*time.Millisecond), time.Second)
+			delay = acceptBackoff.Next(delay)
 			select {
-			case <-time.After(backoff):
+			case <-time.After(delay):
 			case <-t.ctx.Done():
 				return
 			}
 			continue
 		}
-		backoff = 0
+		delay = 0
 
 		evicted := t.handshakes.Add(nc)
 		if evicted {

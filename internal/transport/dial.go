@@ -13,18 +13,17 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
-const (
-	minBackoff = 20 * time.Millisecond  // backoff before the first redial
-	maxBackoff = 500 * time.Millisecond // upper limit of the exponential backoff
-)
-
 // RedialWithin is the longest time that clients and nodes back off before they redial an address that refused a connection.
-const RedialWithin = maxBackoff
+const RedialWithin = 500 * time.Millisecond
+
+// redialBackoff limits the wait before a redial. Jitter shortens each wait by up to half.
+var redialBackoff = backoff.Exponential{First: 20 * time.Millisecond, Max: RedialWithin}
 
 // dialer maintains the outgoing connection of one class to a neighbor. It dials on demand. After a failure it backs off
 // exponentially, and sends fail immediately in the meantime, so that callers do not wait for a dead node.
@@ -175,15 +174,14 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 	if wasStable {
 		o.failures = 0
 	}
-	doublings := min(o.failures, 8)
-	backoff := min(minBackoff<<doublings, maxBackoff)
-	backoff = backoff/2 + rand.N(backoff/2) // jitter, so that nodes do not redial in lockstep
+	delay := redialBackoff.Delay(o.failures)
+	delay = delay/2 + rand.N(delay/2) // jitter, so that nodes do not redial in lockstep
 
 	// If the queue is no longer the dialer's, the connection was retired, and its end is not a failure.
 	if o.queue == q {
 		o.failures++
 		o.lastErr = err
-		o.retryAt = t.now() + int64(backoff)
+		o.retryAt = t.now() + int64(delay)
 		o.queue = nil
 		o.disconnect = nil
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
@@ -18,10 +19,11 @@ import (
 
 const (
 	seedAttempts  = 3                      // dials for one connection; a load balancer may send each to a different node
-	recheckFirst  = time.Second            // delay before the other route to a node is tried; a failover is over by then
-	recheckMax    = 30 * time.Second       // the limit of that delay, which doubles after each attempt
 	relayInterval = 250 * time.Millisecond // between two checks of a relayed connection
 )
+
+// recheckBackoff separates the attempts to use the other route to a node. A failover is over before the first one.
+var recheckBackoff = backoff.Exponential{First: time.Second, Max: 30 * time.Second}
 
 // reach says how a client has last reached a node.
 type reach uint8
@@ -118,7 +120,7 @@ func (o *dialer) setReach(r reach) {
 	defer o.mu.Unlock()
 	o.reach = r
 	o.recheckAt = 0
-	o.recheckAfter = recheckFirst
+	o.recheckAfter = recheckBackoff.First
 }
 
 // chooseSeeds returns the seed that has worked last, and then random others. It repeats them if there are too few.
@@ -205,10 +207,10 @@ func (o *dialer) recheckDue() bool {
 
 	first := o.recheckAt == 0
 	o.recheckAt = now + int64(o.recheckAfter)
-	o.recheckAfter = min(2*o.recheckAfter, recheckMax)
+	o.recheckAfter = recheckBackoff.Next(o.recheckAfter)
 	if o.reach == reachAssumed {
 		// The node's address may never work, so that only a seed can show that the node has returned. Do not back off.
-		o.recheckAfter = 2 * recheckFirst
+		o.recheckAfter = 2 * recheckBackoff.First
 	}
 	return !first
 }
@@ -267,7 +269,7 @@ func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 
 // recheckDirect dials the node's address until that works. The new connection then replaces the one whose queue is q.
 func (o *dialer) recheckDirect(ctx context.Context, q *queue) {
-	for pause := recheckFirst; ctx.Err() == nil; pause = min(2*pause, recheckMax) {
+	for pause := recheckBackoff.First; ctx.Err() == nil; pause = recheckBackoff.Next(pause) {
 		if peer := o.link.peer.Load(); peer != nil {
 			if c, err := o.dialDirect(ctx, peer.Address); err == nil {
 				o.adopt(ctx, q, c)

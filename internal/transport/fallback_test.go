@@ -94,7 +94,7 @@ func TestSeedsRelay(t *testing.T) {
 		}
 
 		f.routed.Store(true)
-		time.Sleep(recheckMax)
+		time.Sleep(recheckBackoff.Max)
 		before := stat(f.nodes[1], relayed)
 		if mustCall(t, f.client, 2, request(1, "")); stat(f.nodes[1], relayed) != before {
 			t.Fatal("the client relays although the node's address works")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -16,13 +17,16 @@ const (
 	PollWait = time.Second
 	// UnreachableTimeout is the silence of all owners after which watchers are notified. An election is shorter.
 	UnreachableTimeout = 3 * time.Second
-	// MinBackoff is the pause before an owner is polled again. It doubles up to 16 times this.
+	// MinBackoff is the pause before an owner is polled again.
 	MinBackoff = 50 * time.Millisecond
 
 	pollGrace      = time.Second            // extra time for a reply: a majority must confirm that nothing has changed
 	pingInterval   = 200 * time.Millisecond // an owner that is silent for this long gets a ping
 	silenceTimeout = 700 * time.Millisecond // after this much silence, the next owner is polled
 )
+
+// passBackoff separates the polls once every owner has failed. It doubles with each pass over the owners.
+var passBackoff = backoff.Exponential{First: MinBackoff, Max: 16 * MinBackoff}
 
 // Transport is what long polls need, because they go to one replica and bypass the client's retries.
 type Transport interface {
@@ -131,7 +135,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			failed++
 			if failed >= len(owners) { // every owner has been tried
 				passes := failed / len(owners)
-				wait.Sleep(ctx, min(MinBackoff<<min(passes, 4), PollWait))
+				wait.Sleep(ctx, passBackoff.Delay(passes))
 			}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/sys/wait"
@@ -62,12 +61,12 @@ func (h *Hub) runBarriers(t *table) {
 		end := h.board.BeginBarrier(t.id)
 		h.mu.Unlock()
 
-		pause := feed.MinBackoff
+		pause := retryBackoff.First
 		for h.drainFeeds(t) != nil {
 			if !wait.Sleep(t.ctx, pause) {
 				return
 			}
-			pause = min(2*pause, feed.PollWait)
+			pause = retryBackoff.Next(pause)
 		}
 
 		h.mu.Lock()

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/tables/fanout"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -20,10 +21,13 @@ const (
 	rowOverhead   = 200       // bytes of memory for a queued row, besides its key and value
 )
 
+// retryBackoff separates the attempts of a task or a barrier.
+var retryBackoff = backoff.Exponential{First: feed.MinBackoff, Max: feed.PollWait}
+
 // start runs a task of the Board in the background, and retries it until it succeeds or the watch ends. h.mu must be held.
 func (w *Watch) start(t fanout.Task) {
 	w.tasks.Go(func() {
-		for pause := feed.MinBackoff; ; pause = min(2*pause, feed.PollWait) {
+		for pause := retryBackoff.First; ; pause = retryBackoff.Next(pause) {
 			ctx, cancel := context.WithTimeout(w.ctx, requestTimeout)
 			err := w.run(ctx, &t)
 			cancel()

@@ -8,6 +8,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
@@ -88,9 +89,12 @@ func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
 	}
 }
 
+// moveBackoff limits the random part of a pause in a move.
+var moveBackoff = backoff.Exponential{First: time.Millisecond, Max: 16 * time.Millisecond}
+
 // Pause sleeps before retry n, with exponential backoff and jitter.
 func (mc moverClient) Pause(n int) error {
-	jitter := rand.N(time.Millisecond << min(n, 4))
+	jitter := rand.N(moveBackoff.Delay(n))
 	if wait.Sleep(mc.ctx, time.Millisecond/2+jitter) {
 		return nil
 	}

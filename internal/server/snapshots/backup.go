@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/platform"
@@ -19,12 +20,11 @@ import (
 )
 
 const (
-	// A failed attempt may have copied most of the snapshot, so the pause before the next one doubles.
-	minBackupRetry = 2 * time.Second
-	maxBackupRetry = 5 * time.Minute
-
 	spaceCheckBytes = 4 << 20 // written between two checks of the free space
 )
+
+// backupBackoff separates the attempts of a backup. It grows because a failed attempt may have copied most of the snapshot.
+var backupBackoff = backoff.Exponential{First: 2 * time.Second, Max: 5 * time.Minute}
 
 // backupTarget is a snapshot that a schedule wants as a file.
 type backupTarget struct {
@@ -75,7 +75,7 @@ func (s *Service) runBackup(t backupTarget) {
 		p.file = newest
 	}
 	if err != nil {
-		pause := min(max(2*p.backup.pause, minBackupRetry), maxBackupRetry)
+		pause := backupBackoff.Next(p.backup.pause)
 		s.fail(&p.backup, "backup failed", err, pause)
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/coalesce"
@@ -15,11 +16,10 @@ import (
 	"dmalloc/message"
 )
 
-const (
-	firstPause      = 50 * time.Millisecond // between the first rounds; it doubles
-	longestPause    = time.Second
-	exchangeTimeout = time.Second
-)
+const exchangeTimeout = time.Second
+
+// roundBackoff separates the rounds, so that the first ones follow each other quickly.
+var roundBackoff = backoff.Exponential{First: 50 * time.Millisecond, Max: time.Second}
 
 // Peers is what a node without a launcher knows about the others when it starts.
 type Peers struct {
@@ -116,7 +116,7 @@ func (s *Service) run() {
 	s.merge(s.cfg.Peers.Known, false)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for pause := roundBackoff.First; ; pause = roundBackoff.Next(pause) {
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -131,7 +131,7 @@ func (s *Service) run() {
 		s.save()
 
 		timer.Reset(pause)
-		if pause == longestPause {
+		if pause == roundBackoff.Max {
 			timer.Reset(coalesce.Until(pause))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
@@ -15,10 +16,11 @@ import (
 
 const (
 	takeoverTimeout        = 5 * time.Second // for one company
-	minTakeoverBackoff     = time.Second     // after a leadership that was lost quickly; doubles with each further attempt
-	maxTakeoverBackoff     = 30 * time.Second
 	maxConcurrentTakeovers = 4
 )
+
+// retakeBackoff separates the takeover requests for a company whose leadership the master keeps losing.
+var retakeBackoff = backoff.Exponential{First: time.Second, Max: 30 * time.Second}
 
 // Master acts if this node is the master: the node that a user has chosen to lead all companies that it owns. The master requests the
 // transfers itself, because it is the first to know that it has restarted and caught up.
@@ -52,12 +54,12 @@ type takeoverBackoff struct {
 func (t takeoverBackoff) next(now time.Time) (takeoverBackoff, bool) {
 	since := now.Sub(t.at)
 	switch {
-	case t.at.IsZero() || since >= maxTakeoverBackoff:
-		return takeoverBackoff{at: now, wait: minTakeoverBackoff}, true
+	case t.at.IsZero() || since >= retakeBackoff.Max:
+		return takeoverBackoff{at: now, wait: retakeBackoff.First}, true
 	case since < t.wait:
 		return t, false
 	}
-	return takeoverBackoff{at: now, wait: min(2*t.wait, maxTakeoverBackoff)}, true
+	return takeoverBackoff{at: now, wait: retakeBackoff.Next(t.wait)}, true
 }
 
 // yield records that a user has transferred a company's leadership away from this node, and cancels any takeover request. The
@@ -118,14 +120,14 @@ func (m *Master) tick() {
 			continue
 		}
 
-		backoff, elapsed := m.backoffs[r.ID].next(now)
+		updated, elapsed := m.backoffs[r.ID].next(now)
 		if !elapsed || m.takeover.Running() {
 			continue
 		}
 		if m.backoffs == nil {
 			m.backoffs = map[message.CompanyID]takeoverBackoff{}
 		}
-		m.backoffs[r.ID] = backoff
+		m.backoffs[r.ID] = updated
 		due = append(due, r)
 	}
 

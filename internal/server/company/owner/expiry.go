@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -20,14 +21,14 @@ const (
 	// clockRecheck is the longest sleep before a deadline. Timers ignore steps of the wall clock, so this bounds how late a step
 	// forward is noticed. Waking up sends nothing, and the company stays idle.
 	clockRecheck = 5 * time.Second
-	// While overdue keys cannot be removed, the leader tries again with exponential backoff between these bounds.
-	minReapBackoff = 2 * time.Millisecond
-	maxReapBackoff = 200 * time.Millisecond
 	// maxDelayedReads is how many reads of a company may wait for removals. Further ones get Busy.
 	maxDelayedReads = 4096
 	// delayedReadTimeout is how long a read waits before it gets Busy, and the client sends it again.
 	delayedReadTimeout = time.Second
 )
+
+// reapBackoff separates the leader's attempts while overdue keys cannot be removed.
+var reapBackoff = backoff.Exponential{First: 2 * time.Millisecond, Max: 200 * time.Millisecond}
 
 // expiry is the part of a replica that waits for deadlines.
 type expiry struct {
@@ -197,7 +198,7 @@ func (r *Replica) AwaitExpiry(ctx context.Context) error {
 		if first { // further signals would cut short the backoff of a removal that is blocked
 			wait.Signal(r.machine.expiry.wake)
 		}
-		if !wait.Sleep(ctx, minReapBackoff) {
+		if !wait.Sleep(ctx, reapBackoff.First) {
 			return r.stillExpiring(new(message.Message)).Err()
 		}
 	}
@@ -235,7 +236,7 @@ func (r *Replica) expiryLoop() {
 
 	timer := time.NewTimer(clockRecheck)
 	defer timer.Stop()
-	backoff := minReapBackoff
+	retryDelay := reapBackoff.First
 	for {
 		timer.Stop()
 		l := r.lead.Load()
@@ -254,15 +255,15 @@ func (r *Replica) expiryLoop() {
 		next := r.machine.deadline.Load()
 		switch {
 		case blocked && removed == 0: // by a prepared transaction, a snapshot's hold, or a log that takes no entries
-			timer.Reset(backoff)
-			backoff = min(2*backoff, maxReapBackoff)
+			timer.Reset(retryDelay)
+			retryDelay = reapBackoff.Next(retryDelay)
 		case l.mine && next != 0:
 			untilNext := int64(next) - int64(r.WallClock())
 			sleepMS := min(untilNext, clockRecheck.Milliseconds())
 			timer.Reset(time.Duration(sleepMS) * time.Millisecond)
-			backoff = minReapBackoff
+			retryDelay = reapBackoff.First
 		default: // no timer is needed until a deadline or the leader changes
-			backoff = minReapBackoff
+			retryDelay = reapBackoff.First
 		}
 
 		select {

@@ -10,6 +10,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/client"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/quiesce"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/observe/trace"
@@ -415,20 +416,20 @@ func (r *Replica) elapsed(now time.Time) uint64 {
 	return ms
 }
 
-// firstCatchUpTimeout is the timeout of CatchUp's first ReadIndex. Dragonboat silently drops a ReadIndex if there is no leader or
+// catchUpTimeouts are the timeouts of CatchUp's ReadIndex calls. Dragonboat silently drops a ReadIndex if there is no leader or
 // the leader is gone, and only the timeout reveals that. Later attempts wait longer, because a ReadIndex takes two round trips
 // and the owners may be far apart.
-const firstCatchUpTimeout = 300 * time.Millisecond
+var catchUpTimeouts = backoff.Exponential{First: 300 * time.Millisecond, Max: entryTimeout}
 
 // CatchUp waits until this owner has applied every entry that was committed before the call.
 func (r *Replica) CatchUp(ctx context.Context) error {
-	timeout := firstCatchUpTimeout
+	timeout := catchUpTimeouts.First
 	for {
 		if r.lead.Load().known {
 			if r.tryReadIndex(ctx, timeout) {
 				return nil
 			}
-			timeout = min(2*timeout, entryTimeout)
+			timeout = catchUpTimeouts.Next(timeout)
 		}
 
 		select {

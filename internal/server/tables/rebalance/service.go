@@ -6,6 +6,7 @@ import (
 	"time"
 	"weak"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables/balance"
@@ -22,7 +23,6 @@ const (
 	settleTime = time.Second
 	// fullInterval is how often a full company that gets requests looks for space that others have freed.
 	fullInterval = 10 * time.Second
-	maxBackoff   = time.Minute // between reviews that fail
 	stuckAfter   = time.Minute // see REBALANCE2
 	// While changes wait for space, reviews follow each other after blockedInterval. If they fail for blockedPatience, the
 	// changes are refused.
@@ -30,6 +30,9 @@ const (
 	blockedPatience = 3 * time.Second
 	usageSteps      = 32 // a change of this fraction of the capacity causes a review
 )
+
+// reviewBackoff separates the reviews that fail or leave work.
+var reviewBackoff = backoff.Exponential{First: settleTime / 2, Max: time.Minute}
 
 // Service runs the moves out of the companies that this node leads.
 type Service struct {
@@ -230,6 +233,6 @@ func (x *schedule) done(now time.Time, again bool) {
 		x.backoff = 0
 		return
 	}
-	x.backoff = min(max(2*x.backoff, settleTime/2), maxBackoff)
+	x.backoff = reviewBackoff.Next(x.backoff)
 	x.next = now.Add(x.backoff)
 }
