@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/observe/picture"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -23,8 +24,8 @@ func DrawCluster(s picture.State) string {
 		return write(g, "nodes, companies and links")
 	}
 
-	nodes := bold(count(len(s.Nodes), "node", "nodes") + plain(unhealthyText(s)))
-	companies := count(len(shards(s)), "company", "companies")
+	nodes := bold(plural.Count(len(s.Nodes), "node") + plain(unhealthyText(s)))
+	companies := plural.Count(len(shards(s)), "company")
 	const legend = signLead + " leader, " + signOwns + " follower, " + signAway + " unreachable"
 	title := titled(nodes+", "+companies+"; "+legend, s)
 	if len(s.Nodes) > maxDrawn {

@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/internal/core/observe/picture"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -168,7 +169,7 @@ func heading(sections []section) string {
 		}
 	}
 
-	text := count(int(allocations), "allocation", "allocations") + ", " + short(bytes)
+	text := plural.Count(allocations, "allocation") + ", " + short(bytes)
 	if allocations+hidden == 0 && unseen == 0 {
 		text = "no allocations"
 	}
@@ -176,13 +177,13 @@ func heading(sections []section) string {
 		text += fmt.Sprintf(", and %d more that were not loaded", hidden)
 	}
 	if unseen > 0 {
-		text += "; those of " + count(unseen, "company", "companies") + " are unknown"
+		text += "; those of " + plural.Count(unseen, "company") + " are unknown"
 	}
 	if tableBytes > 0 {
 		text += "; " + short(tableBytes) + " in tables and documents"
 	}
 	if old > 0 {
-		text += "; " + count(old, "company", "companies") + " may be out of date"
+		text += "; " + plural.Count(old, "company") + " may be out of date"
 	}
 	return text
 }
@@ -194,7 +195,7 @@ func (d *heapDrawing) header(title string, s picture.State) {
 		lineHeight = 15
 	)
 	if len(s.Nodes) > 0 {
-		title += "; " + count(len(s.Nodes), "node", "nodes") + unhealthyText(s)
+		title += "; " + plural.Count(len(s.Nodes), "node") + unhealthyText(s)
 	}
 	legend := "in address order, not to scale; " + signLead + " leader; thick borders mark the latest changes"
 	text := ""
@@ -256,7 +257,7 @@ func (s *section) summary() string {
 	case s.Map == nil && s.company.Unknown:
 		return "unknown: no owner is reachable"
 	case s.Map == nil:
-		allocations := count(int(s.company.Allocations), "allocation", "allocations")
+		allocations := plural.Count(s.company.Allocations, "allocation")
 		return "contents not loaded; last reported: " + allocations + ", " + short(s.company.Used) + " used"
 	}
 
@@ -274,7 +275,7 @@ func (s *section) summary() string {
 		facts = append(facts, "empty")
 	}
 	if total.Blocks+total.Holes > 0 {
-		facts = append(facts, count(total.Blocks, "block", "blocks")+", "+count(total.Holes, "hole", "holes"))
+		facts = append(facts, plural.Count(total.Blocks, "block")+", "+plural.Count(total.Holes, "hole"))
 	}
 	if s.TableBytes > 0 {
 		facts = append(facts, short(s.TableBytes)+" in tables")

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"dmalloc/internal/core/observe/heapmap"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -68,12 +69,12 @@ func describeMerged(r *heapmap.Range) label {
 	l := label{
 		kind:    "block",
 		address: r.Address,
-		what:    count(r.Blocks, "block", "blocks"),
+		what:    plural.Count(r.Blocks, "block"),
 		size:    short(r.BlockBytes),
 		fill:    shade(r.BlockBytes),
 	}
 	if r.Holes > 0 {
-		l.size += ", " + count(r.Holes, "hole", "holes")
+		l.size += ", " + plural.Count(r.Holes, "hole")
 	}
 	if r.ArenaBytes > 0 {
 		l.size += ", tables"

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/picture"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -190,7 +191,7 @@ func (t *table) links(s picture.State) {
 		}
 		left--
 		if left < 0 {
-			t.remark(s, fmt.Sprintf("and the links of %s", count(len(rows)-maxLinked, "more node", "more nodes")))
+			t.remark(s, fmt.Sprintf("and the links of %s", plural.Count(len(rows)-maxLinked, "more node")))
 			return
 		}
 		t.row(func() {
@@ -231,7 +232,7 @@ func (t *table) linkList(s picture.State) {
 	links := slices.DeleteFunc(normalizeLinks(s.Links), func(l picture.Link) bool { return linkText(l) == "" })
 	for i, l := range links {
 		if i == maxLinks {
-			t.remark(s, fmt.Sprintf("and %s", count(len(links)-i, "more link", "more links")))
+			t.remark(s, "and "+plural.Count(len(links)-i, "more link"))
 			return
 		}
 		t.remark(s, fmt.Sprintf("link %s-%s: %s", l.A, l.B, linkText(l)))
@@ -242,7 +243,7 @@ func (t *table) linkList(s picture.State) {
 func (t *table) faults(s picture.State) {
 	for i, f := range s.Faults {
 		if i == maxFaults {
-			t.remark(s, fmt.Sprintf("and %s", count(len(s.Faults)-i, "more fault", "more faults")))
+			t.remark(s, "and "+plural.Count(len(s.Faults)-i, "more fault"))
 			return
 		}
 		t.remark(s, "injected fault: "+f.Fault)

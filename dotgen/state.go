@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/picture"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -171,8 +172,5 @@ func ownersText(c picture.Company, states map[message.NodeID]string) string {
 		}
 		words = append(words, w)
 	}
-	if len(words) == 1 {
-		return "node " + words[0]
-	}
-	return "nodes " + strings.Join(words, ", ")
+	return plural.Noun(len(words), "node") + " " + strings.Join(words, ", ")
 }

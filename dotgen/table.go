@@ -127,14 +127,6 @@ func cut(s string, maxLength int) string {
 	return string([]rune(s)[:maxLength-1]) + "…"
 }
 
-// count formats a number with a singular or plural noun, such as "1 node" or "20 nodes".
-func count(n int, one, more string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return strconv.Itoa(n) + " " + more
-}
-
 // short formats a size with at most about four digits.
 func short(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {

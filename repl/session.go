@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/history"
@@ -109,7 +110,7 @@ func (s *Shell) skipPasted(lines []string) {
 	if len(lines) == 0 {
 		return
 	}
-	s.Console.Say(format.Yellow, "discarded the pending input: "+format.Count(len(lines), "pasted line")+" not run")
+	s.Console.Say(format.Yellow, "discarded the pending input: "+plural.Count(len(lines), "pasted line")+" not run")
 	for _, line := range lines {
 		s.invalidateSkipped(line)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -199,7 +200,7 @@ func frame(title string, lines []string, width, height int) string {
 	for i, line := range lines {
 		freeRows -= max(1, (tty.Width(line)+width-1)/width)
 		if freeRows < 0 {
-			fmt.Fprintf(&b, "… %s more\x1b[K\n", format.Count(len(lines)-i, "line"))
+			fmt.Fprintf(&b, "… %s more\x1b[K\n", plural.Count(len(lines)-i, "line"))
 			break
 		}
 		b.WriteString(line + format.Reset + "\x1b[K\n")

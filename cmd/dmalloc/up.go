@@ -21,6 +21,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/client"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/registers/signed"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/daemon"
@@ -539,10 +540,10 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 		http = ""
 	}
 	tell("%s, %s of %s with %s%s, up in %.1f s; %s%s",
-		count(len(d.Present()), "node", "nodes"),
-		count(len(companies), "company", "companies"),
+		plural.Count(len(d.Present()), "node"),
+		plural.Count(len(companies), "company"),
 		describeCapacities(companies),
-		count(len(companies[0].Owners), "owner", "owners"), each,
+		plural.Count(len(companies[0].Owners), "owner"), each,
 		time.Since(begin).Seconds(), http, describeStorage(cfg, existed))
 
 	if s := d.Settings; s.Learn {
@@ -582,14 +583,6 @@ func fewReplicas(r int) string {
 		return "each register has 1 replica: it is unavailable while its node is down, and is lost if that node's disk fails"
 	}
 	return "each register has 2 replicas: it is unavailable while either node is down; use 3 replicas to tolerate one failure"
-}
-
-// count returns a number with the singular or the plural of a noun.
-func count(n int, one, more string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, more)
 }
 
 // describeStorage describes where the data is stored. It points out a new cluster, in case the user misspelled an existing directory.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client/snapshots"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/sys/wait"
@@ -77,7 +78,7 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 	if !quiet {
 		size := cmp.Or(snapshots.TotalSize(ctx, c.heap.KeptSnapshots, loaded.Snapshot, loaded.TableCount), &loaded.Size)
 		taken := time.UnixMilli(loaded.TakenMS).Format(time.DateTime)
-		allocations := count(int(loaded.Allocations), "allocation", "allocations")
+		allocations := plural.Count(loaded.Allocations, "allocation")
 		others := andTables(loaded.TableCount) + andRegisters(loaded.Registers)
 		tell("restored snapshot %.8s (taken %s, %s%s, %s) in %.1f s",
 			loaded.ID, taken, allocations, others, message.RoughSize(*size), time.Since(begin).Seconds())

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/message"
@@ -232,7 +233,7 @@ func tableLines(all []tableSummary, kind, item string) (text string) {
 	for _, t := range all {
 		text += kind + " " + repl.Escape(t.Name)
 		if t.Count != nil {
-			text += ": " + count(int(*t.Count), item, item+"s")
+			text += ": " + plural.Count(*t.Count, item)
 		}
 		if t.Key != "" {
 			text += "; key type " + repl.Escape(t.Key) + ", value type " + repl.Escape(string(t.Type))
@@ -245,10 +246,10 @@ func tableLines(all []tableSummary, kind, item string) (text string) {
 // andTables continues the list of a snapshot's contents, if it has tables or namespaces.
 func andTables(c message.TableCount) (text string) {
 	if c.Tables > 0 {
-		text = ", " + count(c.Tables, "table", "tables")
+		text = ", " + plural.Count(c.Tables, "table")
 	}
 	if c.Namespaces > 0 {
-		text += ", " + count(c.Namespaces, "namespace", "namespaces")
+		text += ", " + plural.Count(c.Namespaces, "namespace")
 	}
 	return text
 }
@@ -258,7 +259,7 @@ func andRegisters(n uint64) string {
 	if n == 0 {
 		return ""
 	}
-	return ", " + count(int(n), "register", "registers")
+	return ", " + plural.Count(n, "register")
 }
 
 func (v snapshotResult) text() string {
@@ -268,7 +269,7 @@ func (v snapshotResult) text() string {
 		s += ", " + message.Quote(v.Note)
 	}
 
-	companies := count(v.Companies, "company", "companies")
+	companies := plural.Count(v.Companies, "company")
 	fileSize := message.RoughSize(v.Bytes)
 	tables := tableLines(v.Tables, "table", "key") + tableLines(v.Namespaces, "namespace", "document")
 	if v.Since != "" {
@@ -277,7 +278,7 @@ func (v snapshotResult) text() string {
 	}
 
 	size := cmp.Or(v.TotalSize, &v.Size)
-	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(*size) + " in " + companies
+	summary := plural.Count(v.Allocations, "allocation") + ", " + message.RoughSize(*size) + " in " + companies
 	summary += andTables(message.TableCount{Tables: len(v.Tables), Namespaces: len(v.Namespaces)})
 	summary += andRegisters(v.Registers)
 	return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, summary, fileSize) + tables

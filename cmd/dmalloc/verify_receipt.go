@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
@@ -173,12 +174,12 @@ func (p receiptResult) text(r *translog.Receipt) string {
 		fmt.Fprintln(&b)
 		if p.Unproved > 0 {
 			fmt.Fprintf(&b, "warning: the receipt covers only that part of the file, and proves nothing about the other %s\n",
-				count(int(p.Unproved), "byte", "bytes"))
+				plural.Count(p.Unproved, "byte"))
 		}
 	}
 
 	fmt.Fprintf(&b, "cluster %s; the key file lists %s, and any %d of them can sign a valid receipt, even if they do not own the company\n",
-		p.Cluster, count(p.Listed, "node", "nodes"), p.Needed)
+		p.Cluster, plural.Count(p.Listed, "node"), p.Needed)
 	for _, s := range p.Seen {
 		fmt.Fprintf(&b, "cosigned by witness %s on %s\n", s.Witness, s.At.Format("2006-01-02 15:04:05 MST"))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -115,7 +116,7 @@ type checkpointResult struct {
 }
 
 func (s checkpointResult) text() string {
-	tree := count(int(s.Size), "receipt", "receipts")
+	tree := plural.Count(s.Size, "receipt")
 	switch {
 	case s.File != "":
 		return fmt.Sprintf("%s is consistent with the witnessed history of company %s: %s", s.File, s.Company, tree)

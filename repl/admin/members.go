@@ -10,6 +10,7 @@ import (
 	"dmalloc/client/control"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -203,7 +204,7 @@ func afterJoin(d *message.Directory, id message.NodeID) string {
 		limit = "the most that a company can have"
 	}
 	return fmt.Sprintf("\ncompany 1 stays at %s, %s\nnode %s is a spare: it can replace an owner that you remove",
-		format.Count(owners, "owner"), limit, id)
+		plural.Count(owners, "owner"), limit, id)
 }
 
 // afterRemoval returns the end of the message of `node remove`. d may be nil or out of date.
@@ -216,7 +217,7 @@ func afterRemoval(d *message.Directory, id message.NodeID, owned int) string {
 
 // groupSize describes a Raft group with the given number of voters.
 func groupSize(owners int) string {
-	return fmt.Sprintf("%s, with a majority of %d", format.Count(owners, "owner"), owners/2+1)
+	return fmt.Sprintf("%s, with a majority of %d", plural.Count(owners, "owner"), owners/2+1)
 }
 
 // whileAvailable waits for a change of a node's membership for as long as the change can advance.
@@ -261,11 +262,8 @@ func backgroundStatus(ctx context.Context, s *repl.Shell) (r health.Report, err 
 
 // companyCount formats a number of companies.
 func companyCount(n int) string {
-	switch n {
-	case 0:
+	if n == 0 {
 		return "no companies"
-	case 1:
-		return "1 company"
 	}
-	return fmt.Sprintf("%d companies", n)
+	return plural.Count(n, "company")
 }

@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/repl"
-	"dmalloc/repl/internal/format"
 )
 
 func replicasVerb() repl.Verb {
@@ -37,7 +37,7 @@ func setReplicas(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	tolerated := (n - 1) / 2
 	if mayShrink {
 		warning := fmt.Sprintf("With %s, the cluster will tolerate %s.",
-			format.Count(n, "replica"), format.Count(tolerated, "node failure"))
+			plural.Count(n, "replica"), plural.Count(tolerated, "node failure"))
 		if err := s.Confirm(c, warning); err != nil {
 			return repl.Result{}, err
 		}
@@ -54,7 +54,7 @@ func setReplicas(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{
 		Fields: []repl.Field{{"replicas", n}, {"register_replicas", d.RegisterReplicas}},
 		Text: fmt.Sprintf("each company will have %s, and each register %s; `status` shows the progress\n",
-			format.Count(n, "owner"), format.Count(d.RegisterReplicas, "replica")),
+			plural.Count(n, "owner"), plural.Count(d.RegisterReplicas, "replica")),
 	}
 	majorityMayChange := before == nil || n/2 != ring.CompanyFactor(before)/2
 	if majorityMayChange {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"dmalloc/internal/command/listing"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -98,7 +99,7 @@ func statsSummary(nodes []message.NodeStats) repl.Result {
 		Empty:   "no statistics yet",
 		Note: fmt.Sprintf("counts are the sum of %s, and latencies those of the slowest\n"+
 			"run `stats NODE` or `stats all` for all operations and counters",
-			format.Count(len(nodes), "node")),
+			plural.Count(len(nodes), "node")),
 	}
 	addBusiest := func(kind string, of map[string]message.Latency, limit int) {
 		busiestFirst := func(a, b string) int {

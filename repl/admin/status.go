@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -82,9 +83,9 @@ func writeSettings(b *strings.Builder, r health.Report) {
 	c := r.Cluster
 	versions := cmp.Or(strings.Join(c.Versions, ", "), "unknown")
 	fmt.Fprintf(b, "cluster %s: %d of %s reachable, version %s\n",
-		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(versions, false))
+		format.Escape(c.ID, false), c.Answering, plural.Count(c.Nodes, "node"), format.Escape(versions, false))
 	fmt.Fprintf(b, "replication: %s per company%s, acks %s\n",
-		format.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false))
+		plural.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false))
 	fmt.Fprintf(b, "%s\n", format.Escape(c.ToleranceText(), false))
 	fmt.Fprintf(b, "memory per node: %s of heap, up to %s of cache%s%s\n",
 		memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack), preallocationText(c.Runs))
@@ -95,7 +96,7 @@ func writeSettings(b *strings.Builder, r health.Report) {
 	}
 	if c.Snapshots > 0 {
 		latest := time.UnixMilli(c.SnapshotMS).Format(time.DateTime)
-		fmt.Fprintf(b, "%s of the heap; the latest was taken at %s\n", format.Count(c.Snapshots, "snapshot"), latest)
+		fmt.Fprintf(b, "%s of the heap; the latest was taken at %s\n", plural.Count(c.Snapshots, "snapshot"), latest)
 	}
 	b.WriteString(r.Backup.Text())
 }
@@ -127,7 +128,7 @@ func writeUnhealthy(b *strings.Builder, r health.Report) {
 		fmt.Fprintf(w, "registers\tunknown\tthe reachable nodes store none; any that were written have no quorum\n")
 	} else if registers.State != health.Healthy && !registers.NoneSeen {
 		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n",
-			registers.State, format.Count(registers.Shards, "shard"), registers.Unavailable, registers.Degraded,
+			registers.State, plural.Count(registers.Shards, "shard"), registers.Unavailable, registers.Degraded,
 			format.List(registers.Down))
 	}
 	if registers.Moving && !registers.Unused() {
@@ -136,7 +137,7 @@ func writeUnhealthy(b *strings.Builder, r health.Report) {
 	_ = w.Flush() // a strings.Builder cannot fail
 
 	fmt.Fprintf(b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n",
-		healthyNodes, format.Count(len(r.Nodes), "node"), healthyCompanies, len(r.Companies))
+		healthyNodes, plural.Count(len(r.Nodes), "node"), healthyCompanies, len(r.Companies))
 }
 
 // nodeProblems describes the problems of a node, or returns "" if it is healthy.
@@ -223,7 +224,7 @@ func replicasText(r health.Report) string {
 	case r.Registers.NoneSeen:
 		return ""
 	}
-	return ", " + format.Count(r.Cluster.RegisterReplicas, "replica") + " per register"
+	return ", " + plural.Count(r.Cluster.RegisterReplicas, "replica") + " per register"
 }
 
 // memoryText gives the nodes' --memory, or its range.
@@ -247,7 +248,7 @@ func preallocationText(blocks int) string {
 	if blocks == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %s preallocated at a time", format.Count(blocks, "small block"))
+	return fmt.Sprintf("; %s preallocated at a time", plural.Count(blocks, "small block"))
 }
 
 // writeBackText marks a cluster whose nodes may cache writes.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/sysdump"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -63,14 +64,14 @@ func sysdumpResult(name string, sum sysdump.Summary) repl.Result {
 			{"problems", format.NonNil(sum.Problems)},
 		},
 		Text: fmt.Sprintf("%s from %s in %s\n",
-			format.Count(sum.Files, "file"), format.Count(sum.Nodes, "node"), format.Escape(name, false)),
+			plural.Count(sum.Files, "file"), plural.Count(sum.Nodes, "node"), format.Escape(name, false)),
 	}
 	switch {
 	case sum.Nodes == 0:
 		r.Note = "no node responded; the archive contains only this shell's information"
 	case len(sum.Problems) > 0:
 		r.Note = fmt.Sprintf("%s could not be collected (see problems.txt in the archive): %s",
-			format.Count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
+			plural.Count(len(sum.Problems), "item"), message.Quote(sum.Problems[0]))
 	}
 	return r
 }

@@ -9,10 +9,10 @@ import (
 	"math"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -106,14 +106,6 @@ func entry(c *repl.Call, text string) (e client.DocumentEntry, err error) {
 	return e, err
 }
 
-// entries formats a number of entries.
-func entries(n int) string {
-	if n == 1 {
-		return "1 entry"
-	}
-	return strconv.Itoa(n) + " entries"
-}
-
 // applyChange applies one change and returns the result. rev is the revision on which the change is based, or 0 for none.
 func applyChange(ctx context.Context, s *repl.Shell, name string, rev uint64, x client.DocumentChange) (repl.Result, error) {
 	edit := client.DocumentEdit{ID: client.NewDocumentID(), Rev: rev, Changes: []client.DocumentChange{x}}
@@ -162,7 +154,7 @@ func editResult(ctx context.Context, s *repl.Shell, name string, done client.Edi
 	if err == nil {
 		rev = currentRev
 		hash = client.DocumentHash(d)
-		size = entries(len(d.Entries)) + ", "
+		size = plural.Count(len(d.Entries), "entry") + ", "
 	}
 
 	r := repl.Result{
@@ -342,7 +334,7 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 		return repl.Result{}, err
 	}
 
-	size := entries(len(d.Entries))
+	size := plural.Count(len(d.Entries), "entry")
 	undo := "doc w " + repl.QuoteWord(name) + " " + string(format.EscapeJSON(d.AppendJSON(nil, false)))
 	if len(undo) > maxUndoLine {
 		if err := s.Confirm(c, "This will remove "+name+" ("+size+")."); err != nil {
@@ -458,7 +450,7 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	r := repl.Result{
 		Fields: append(fields, repl.Field{"document", d}),
-		Note:   fmt.Sprintf("%s: %s, %shash %s%s", name, entries(len(d.Entries)), revText(rev), hash, links(name, d)),
+		Note:   fmt.Sprintf("%s: %s, %shash %s%s", name, plural.Count(len(d.Entries), "entry"), revText(rev), hash, links(name, d)),
 	}
 	r.Columns, r.Rows = documentRows(d)
 	r.Styled = true

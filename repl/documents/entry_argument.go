@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -34,7 +35,7 @@ func findEntry(name string, d *client.Document, w repl.Word) (at int, note strin
 		return position, "", nil
 	case hasAtSign:
 		return 0, "", message.Errorf(message.Missing,
-			"entry %s does not exist in %s, which has %s; positions start at @0", w.Text, name, entries(len(d.Entries)))
+			"entry %s does not exist in %s, which has %s; positions start at @0", w.Text, name, plural.Count(len(d.Entries), "entry"))
 	case numeric && (position <= len(d.Entries) || len(w.Text) < minIDLength):
 		// The number is probably not a prefix. It could be a position, counted from 0 or from 1, or it is shorter than any
 		// abbreviation that `doc r` shows.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -204,7 +205,7 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		fmt.Fprintf(&text, "%s: %s\n%s", s.Paint("", format.Escape(name, false)), entries(len(d.Entries)), table)
+		fmt.Fprintf(&text, "%s: %s\n%s", s.Paint("", format.Escape(name, false)), plural.Count(len(d.Entries), "entry"), table)
 
 		if d.Next == "" {
 			break

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -216,9 +217,9 @@ func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 	case client.DocumentWhole:
 		v.known[e.Name] = e.Document
 		if e.Cached {
-			return fmt.Sprintf("%s has %s in the cache; waiting for its pager", name, entries(len(e.Document.Entries)))
+			return fmt.Sprintf("%s has %s in the cache; waiting for its pager", name, plural.Count(len(e.Document.Entries), "entry"))
 		}
-		return fmt.Sprintf("%s has %s", name, entries(len(e.Document.Entries)))
+		return fmt.Sprintf("%s has %s", name, plural.Count(len(e.Document.Entries), "entry"))
 	case client.DocumentChanged:
 		lines := make([]string, len(e.Changes))
 		for i := range e.Changes {

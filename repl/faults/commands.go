@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -280,7 +281,7 @@ func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields:  []repl.Field{{"node", id}, {"seed", d.Seed}, {"flips", format.NonNil(d.Flips)}},
 		Columns: []string{"file", "offset", "bit"},
 		Right:   []bool{false, true, true},
-		Note:    fmt.Sprintf("flipped %s in the files of node %s (seed %d)", format.Count(len(d.Flips), "bit"), id, d.Seed),
+		Note:    fmt.Sprintf("flipped %s in the files of node %s (seed %d)", plural.Count(len(d.Flips), "bit"), id, d.Seed),
 	}
 	for _, f := range d.Flips {
 		r.Rows = append(r.Rows, []string{f.File, format.Plain(f.Offset), format.Plain(f.Bit)})

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/listing"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -395,7 +396,7 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 			return nil
 		}
 		from = page[len(page)-1].Address + 1
-		c.Progress.Set("%s", format.Count(listed, "allocation"))
+		c.Progress.Set("%s", plural.Count(listed, "allocation"))
 	}
 }
 
@@ -460,7 +461,7 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	})
 
 	if err == nil && s.Output == "table" {
-		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)
+		r.Note = plural.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)
 	}
 	return r, err
 }

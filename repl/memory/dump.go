@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/listing"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/hexdump"
@@ -136,7 +137,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		_, err = io.WriteString(sp, "]")
 		return repl.Result{Fields: []repl.Field{{"allocations", sp}}}, err
 	}
-	return repl.Result{Printed: true, Note: format.Count(n, "allocation") + totalScope(c)}, nil
+	return repl.Result{Printed: true, Note: plural.Count(n, "allocation") + totalScope(c)}, nil
 }
 
 // dumpArrayElement appends an allocation to a JSON array. The first element also opens the array.

@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/multistep"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/group"
@@ -305,7 +306,7 @@ func readSmall(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.R
 	zeros := len(text) - len(trimmed)
 	if len(c.Args) == 1 && trimmed != "" && zeros > 0 {
 		text = trimmed
-		note = "note: " + format.Count(zeros, "zero byte") + " after the text, not shown"
+		note = "note: " + plural.Count(zeros, "zero byte") + " after the text, not shown"
 	}
 
 	if format.Printable(text, true) {

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/hexdump"
@@ -292,7 +293,7 @@ func listRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	})
 	r.Fields = append([]repl.Field{{"node", node}}, r.Fields...)
 	if err == nil && s.Output == "table" {
-		r.Note = fmt.Sprintf("%s on node %s, %s", format.Count(n, "register"), node, message.SizeText(bytes))
+		r.Note = fmt.Sprintf("%s on node %s, %s", plural.Count(n, "register"), node, message.SizeText(bytes))
 	}
 	return r, err
 }
@@ -325,7 +326,7 @@ func eachRegister(s *repl.Shell, c *repl.Call, node message.NodeID, do func(clie
 		}
 		from = last + 1
 		listed += len(page)
-		c.Progress.Set("%s", format.Count(listed, "register"))
+		c.Progress.Set("%s", plural.Count(listed, "register"))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/snapshots"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -236,29 +237,21 @@ func contents(x message.Snapshot, t message.TableCount, total *uint64) string {
 		parts = append(parts, message.RoughSize(x.Size))
 	}
 	return fmt.Sprintf("%s, %s in %s",
-		format.Count(int(x.Allocations), "allocation"), strings.Join(parts, ", "), companies(x.Companies))
+		plural.Count(x.Allocations, "allocation"), strings.Join(parts, ", "), plural.Count(x.Companies, "company"))
 }
 
 // otherContents lists what a snapshot contains besides allocations.
 func otherContents(x message.Snapshot, t message.TableCount) (all []string) {
 	if t.Tables > 0 {
-		all = append(all, format.Count(t.Tables, "table"))
+		all = append(all, plural.Count(t.Tables, "table"))
 	}
 	if t.Namespaces > 0 {
-		all = append(all, format.Count(t.Namespaces, "namespace"))
+		all = append(all, plural.Count(t.Namespaces, "namespace"))
 	}
 	if x.Registers > 0 {
-		all = append(all, format.Count(int(x.Registers), "register"))
+		all = append(all, plural.Count(x.Registers, "register"))
 	}
 	return all
-}
-
-// companies formats a number of companies.
-func companies(n int) string {
-	if n == 1 {
-		return "1 company"
-	}
-	return fmt.Sprintf("%d companies", n)
 }
 
 // listSnapshots is `snap ls`.
@@ -296,7 +289,7 @@ func listFootnotes(all []client.KeptSnapshot, planned *message.Schedule) string 
 		notes = append(notes, snapshots.DescribeSchedule(*planned))
 	}
 	if len(all) > 0 && all[0].Unanswered > 0 {
-		notes = append(notes, format.Count(all[0].Unanswered, "node")+" did not answer, so there may be more copies; see `nodes`")
+		notes = append(notes, plural.Count(all[0].Unanswered, "node")+" did not answer, so there may be more copies; see `nodes`")
 	}
 
 	stillComputing := func(x client.KeptSnapshot) bool {
@@ -389,7 +382,7 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		err := heap(s).DropSnapshot(ctx, id)
 		cancel()
 		if err != nil && i > 0 {
-			err = fmt.Errorf("only %s removed: %w", format.Count(i, "snapshot"), err)
+			err = fmt.Errorf("only %s removed: %w", plural.Count(i, "snapshot"), err)
 		}
 		if err != nil {
 			return repl.Result{}, err
@@ -542,7 +535,7 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 	taken := time.UnixMilli(x.TakenMS)
 	action := "rolls back every change made to the heap"
 	if x.Registers > 0 {
-		action += " and to " + format.Count(int(x.Registers), "register")
+		action += " and to " + plural.Count(x.Registers, "register")
 	}
 	if x.Undoes != "" {
 		action = "undoes the restore of " + shortID(x.Undoes) + ", and " + action

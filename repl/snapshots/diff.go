@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -170,7 +171,7 @@ func diffRow(x client.PastChange) []string {
 		subject = x.Address.String()
 		size = format.Plain(x.Size)
 		if x.Differ == 1 {
-			facts = append(facts, "1 of "+format.Count(int(x.Pages), "page")+" differs")
+			facts = append(facts, "1 of "+plural.Count(x.Pages, "page")+" differs")
 		} else if x.Differ > 1 {
 			facts = append(facts, fmt.Sprintf("%d of %d pages differ", x.Differ, x.Pages))
 		}
@@ -203,7 +204,7 @@ func diffCounts(x client.PastChange, thing string) (facts []string) {
 	}
 	for _, count := range counts {
 		if count.n > 0 {
-			facts = append(facts, format.Count(int(count.n), thing)+" "+count.action)
+			facts = append(facts, plural.Count(count.n, thing)+" "+count.action)
 		}
 	}
 	return facts

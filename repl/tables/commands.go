@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -398,7 +399,7 @@ func collectGarbage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	return repl.Result{
-		Text:   fmt.Sprintf("removed %s\n", format.Count(n, "chunk")),
+		Text:   fmt.Sprintf("removed %s\n", plural.Count(n, "chunk")),
 		Fields: []repl.Field{{"table", c.Args[1].Text}, {"pieces", n}},
 	}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -169,7 +170,7 @@ func removePrefix(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		n, err := heap(s).TableCount(c.Ctx, name, prefix)
 		if err == nil && n > 0 {
 			warning := fmt.Sprintf("This deletes %s with the prefix %s from table %s.",
-				format.Count(int(n), "key"), message.Quote(prefix), name)
+				plural.Count(n, "key"), message.Quote(prefix), name)
 			err = s.Confirm(c, warning)
 		}
 		if err != nil || n == 0 {
@@ -183,7 +184,7 @@ func removePrefix(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 func removedKeys(table, prefix string, n uint64) repl.Result {
 	return repl.Result{
-		Text:   fmt.Sprintf("removed %s from %s\n", format.Count(int(n), "key"), table),
+		Text:   fmt.Sprintf("removed %s from %s\n", plural.Count(n, "key"), table),
 		Fields: []repl.Field{{"table", table}, {"prefix", prefix}, {"removed", n}},
 	}
 }

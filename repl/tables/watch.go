@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -338,7 +339,7 @@ func (p *keyPrinter) describe(e *client.TableEvent, first bool) string {
 		case tooManyKeys:
 			return fmt.Sprintf("%s has %d keys, of which the first %d are shown; changes follow", p.name(), p.keys, backgroundKeys)
 		case p.options.Key == "":
-			return fmt.Sprintf("%s has %s; changes follow", p.name(), format.Count(p.keys, "key"))
+			return fmt.Sprintf("%s has %s; changes follow", p.name(), plural.Count(p.keys, "key"))
 		}
 	case client.WatchState:
 		if e.Silence == 0 {

@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/picture"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -254,12 +255,12 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	}
 
 	text = fmt.Sprintf("base %s: %s of %s used, %s",
-		c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
+		c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), plural.Count(c.Allocations, "allocation"))
 	if c.Ops > 0 {
 		text += ", " + rate(c.Ops) + " changes/s"
 	}
 	if s := c.Space; s != nil {
-		holes := count(uint64(max(s.Holes, 0)), "free range")
+		holes := plural.Count(max(s.Holes, 0), "free range")
 		text += fmt.Sprintf("; largest free range %s, %s between allocations", message.RoughSize(s.Free), holes)
 		if f.NowMS-s.AtMS > staleAfter.Milliseconds() {
 			text += ", measured " + age(f.NowMS-s.AtMS) + " ago"

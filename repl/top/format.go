@@ -78,14 +78,6 @@ func ids[T fmt.Stringer](all []T) string {
 	return strings.Join(words, " ")
 }
 
-// count formats a number with its noun, such as "2 allocations".
-func count(n uint64, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return strconv.FormatUint(n, 10) + " " + thing
-}
-
 // share scales part/all to a width. A non-zero part gets at least one column.
 func share(part, all uint64, width int) int {
 	if part == 0 || all == 0 {

@@ -3,6 +3,7 @@ package transactions
 import (
 	"fmt"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -130,7 +131,7 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"changes", done.Changes}, {"companies", format.NonNil(done.Companies)}},
 	}
 	if done.Changes > 0 {
-		r.Text = fmt.Sprintf("committed: %s in %s\n", format.Count(done.Changes, "change"), format.CompaniesText(done.Companies))
+		r.Text = fmt.Sprintf("committed: %s in %s\n", plural.Count(done.Changes, "change"), format.CompaniesText(done.Companies))
 	}
 	return r, nil
 }

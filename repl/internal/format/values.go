@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -61,14 +62,6 @@ func NonNil[T any](xs []T) []T {
 		return []T{}
 	}
 	return xs
-}
-
-// Count shows a number of things.
-func Count(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return strconv.Itoa(n) + " " + thing
 }
 
 // Map applies f to each element of list.
@@ -196,8 +189,5 @@ func OnOff(b bool) string {
 
 // NodesText names nodes: "node 1" or "nodes 1,2".
 func NodesText(all []message.NodeID) string {
-	if len(all) == 1 {
-		return "node " + all[0].String()
-	}
-	return "nodes " + List(all)
+	return plural.Noun(len(all), "node") + " " + List(all)
 }

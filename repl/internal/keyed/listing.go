@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/tables/balance"
 	"dmalloc/message"
 	"dmalloc/repl"
-	"dmalloc/repl/internal/format"
 )
 
 // AddPlacement adds columns for the slots and moves of tables to their listing, which has one row for each. The columns appear
@@ -34,7 +34,7 @@ func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.
 		}
 		moving := ""
 		if m := p.Moving; m != nil {
-			moving = fmt.Sprintf("%s from %s to %s", format.Count(m.Slots, "slot"), m.From, m.To)
+			moving = fmt.Sprintf("%s from %s to %s", plural.Count(m.Slots, "slot"), m.From, m.To)
 		}
 		r.Rows[i] = append(r.Rows[i], strings.Join(shares, " "), moving)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/transfer"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -118,7 +119,7 @@ func ExportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, transferError(c, err)
 	}
 
-	done := fmt.Sprintf("exported %s from %s", format.Count(int(e.Keys), row), name)
+	done := fmt.Sprintf("exported %s from %s", plural.Count(e.Keys, row), name)
 	if piped {
 		s.Console.Say("", done)
 		return repl.Result{Printed: true, PrintedJSON: true}, nil
@@ -188,7 +189,7 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	r := repl.Result{
-		Text: fmt.Sprintf("imported %s into %s\n", format.Count(int(x.Keys), row), name),
+		Text: fmt.Sprintf("imported %s into %s\n", plural.Count(x.Keys, row), name),
 		Fields: []repl.Field{
 			{container, name},
 			{"file", file},
@@ -219,10 +220,10 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // importNote describes how a file was read and what the import did. row is the noun for what was imported.
 func importNote(x client.Imported, row string) string {
-	lines := []string{"replaced " + format.Count(int(x.Replaced), "existing "+row)}
+	lines := []string{"replaced " + plural.Count(x.Replaced, "existing "+row)}
 	if x.Reading.Format != "" && row != "document" {
-		skipped := format.Count(int(x.Skipped), "line")
-		converted := format.Count(int(x.Converted), "cell")
+		skipped := plural.Count(x.Skipped, "line")
+		converted := plural.Count(x.Converted, "cell")
 		lines = append(lines, fmt.Sprintf("read as %s; %s skipped, %s converted", x.Reading, skipped, converted))
 	}
 
@@ -233,7 +234,7 @@ func importNote(x client.Imported, row string) string {
 		lines = append(lines, note)
 	}
 	if x.Expired > 0 {
-		lines = append(lines, fmt.Sprintf("note: skipped %s that had already expired", format.Count(int(x.Expired), "row")))
+		lines = append(lines, fmt.Sprintf("note: skipped %s that had already expired", plural.Count(x.Expired, "row")))
 	}
 	return strings.Join(lines, "\n")
 }

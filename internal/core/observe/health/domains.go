@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -166,7 +167,7 @@ func domainNames(all []Domain) string {
 		names = append(names, d.Kind+" "+d.Name)
 	}
 	if len(all) > most {
-		names = append(names, count(len(all)-most, "other"))
+		names = append(names, plural.Count(len(all)-most, "other"))
 	}
 	return strings.Join(names, " or ")
 }

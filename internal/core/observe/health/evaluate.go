@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -251,10 +252,10 @@ func (ev *evaluator) cluster() {
 	if c.Nodes < min(c.Replicas, max(s.Nodes, ev.d.Replicas)) {
 		tolerated := "no node failure"
 		if n := (c.Nodes - 1) / 2; n > 0 {
-			tolerated = "only " + count(n, "node failure")
+			tolerated = "only " + plural.Count(n, "node failure")
 		}
 		ev.warn("nodes were removed, so each company has %s instead of %d and tolerates %s; add a node",
-			count(c.Nodes, "owner"), c.Replicas, tolerated)
+			plural.Count(c.Nodes, "owner"), c.Replicas, tolerated)
 	}
 	ev.report.Cluster = c
 }
@@ -358,8 +359,8 @@ func (ev *evaluator) verdict(needs []need) {
 // healthyVerdict returns the verdict of a healthy cluster.
 func (ev *evaluator) healthyVerdict() string {
 	r := &ev.report
-	nodeCount := count(len(ev.d.Present()), "node")
-	companyCount := count(len(r.Companies)-1, "company") // without the directory
+	nodeCount := plural.Count(len(ev.d.Present()), "node")
+	companyCount := plural.Count(len(r.Companies)-1, "company") // without the directory
 	text := fmt.Sprintf("healthy: %s, %s, all replicas available", nodeCount, companyCount)
 	if n := r.Cluster.Answering; n < len(ev.d.Present()) { // the other nodes have been replaced
 		text = fmt.Sprintf("healthy: %s, all replicas available; %d of %s reachable", companyCount, n, nodeCount)
@@ -369,7 +370,7 @@ func (ev *evaluator) healthyVerdict() string {
 		text += "; " + ev.full
 	}
 	if len(r.Warnings) > 0 {
-		text += fmt.Sprintf("; %s", count(len(r.Warnings), "warning"))
+		text += fmt.Sprintf("; %s", plural.Count(len(r.Warnings), "warning"))
 	}
 	return text
 }
@@ -459,7 +460,7 @@ func (ev *evaluator) describeUnavailableRegisters() string {
 		lack = "are missing a replica (acks all requires every one)"
 	}
 
-	subject := fmt.Sprintf("%d of %s", r.Unavailable, count(r.Shards, "register shard"))
+	subject := fmt.Sprintf("%d of %s", r.Unavailable, plural.Count(r.Shards, "register shard"))
 	if r.NoneSeen {
 		subject = "registers (if any exist)"
 		if r.Unavailable < r.Shards {
@@ -529,7 +530,7 @@ func (ev *evaluator) degradedReasons(t troubledCompanies) (parts []string) {
 	// Unused registers are named only if nothing else explains the state.
 	explained := len(quiet)+len(t.underReplicated)+len(t.cutOff)+len(t.behind)+len(t.waiting) > 0
 	if r := ev.report.Registers; r.Degraded > 0 && (!r.Unused() || !explained) {
-		subjects = append(subjects, fmt.Sprintf("registers (%d of %s)", r.Degraded, count(r.Shards, "shard")))
+		subjects = append(subjects, fmt.Sprintf("registers (%d of %s)", r.Degraded, plural.Count(r.Shards, "shard")))
 	}
 	if len(subjects) > 0 {
 		verb := "are"
@@ -567,16 +568,10 @@ func companies(ids []message.CompanyID) string {
 
 // nodesAre returns the start of a sentence, such as "node 1 is" or "nodes 1,3 are".
 func nodesAre(ids []message.NodeID) string {
-	if len(ids) == 1 {
-		return nodes(ids) + " is"
-	}
-	return nodes(ids) + " are"
+	return nodes(ids) + " " + plural.Choose(len(ids), "is", "are")
 }
 
 // nodes returns a text such as "node 1" or "nodes 1,3".
 func nodes(ids []message.NodeID) string {
-	if len(ids) == 1 {
-		return "node " + ids[0].String()
-	}
-	return "nodes " + list(ids)
+	return plural.Noun(len(ids), "node") + " " + list(ids)
 }

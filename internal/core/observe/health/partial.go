@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -42,10 +43,10 @@ func (ev *evaluator) partial() string {
 	case len(seen) == 0:
 		whose = "no node's view"
 	case len(seen) > maxNamedViewers:
-		whose = "only the view of " + count(len(seen), "node")
+		whose = "only the view of " + plural.Count(len(seen), "node")
 	}
 	return fmt.Sprintf("%s: %s that cannot be reached from here may still be serving %s",
-		whose, count(others, "node"), count(doubtful, "company"))
+		whose, plural.Count(others, "node"), plural.Count(doubtful, "company"))
 }
 
 // maxNamedViewers limits the nodes that Report.Partial lists.

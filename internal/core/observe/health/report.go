@@ -247,14 +247,3 @@ func verbFor(state string) string {
 	}
 	return "revive"
 }
-
-// count returns a text such as "1 company" or "2 companies".
-func count(n int, thing string) string {
-	if n != 1 {
-		if base, ok := strings.CutSuffix(thing, "y"); ok {
-			thing = base + "ie"
-		}
-		thing += "s"
-	}
-	return fmt.Sprintf("%d %s", n, thing)
-}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -115,7 +116,7 @@ func (ev *evaluator) writeQuorum(c Company) int {
 func (c Cluster) ToleranceText() string {
 	text := "tolerates no node failure now"
 	if c.Tolerates > 0 {
-		text = "tolerates " + count(c.Tolerates, "node failure") + " now"
+		text = "tolerates " + plural.Count(c.Tolerates, "node failure") + " now"
 	}
 
 	companySpare := (c.Replicas - 1) / 2
@@ -128,9 +129,9 @@ func (c Cluster) ToleranceText() string {
 		if c.registersGrow {
 			advice = "more are being added"
 		}
-		text += fmt.Sprintf(", because registers have only %s (%s)", count(c.RegisterReplicas, "replica"), advice)
+		text += fmt.Sprintf(", because registers have only %s (%s)", plural.Count(c.RegisterReplicas, "replica"), advice)
 	case c.Tolerates == companySpare && c.Tolerates < (c.Answering-1)/2:
-		text += ", because each company needs a majority of its " + count(c.Replicas, "owner")
+		text += ", because each company needs a majority of its " + plural.Count(c.Replicas, "owner")
 	}
 
 	if len(c.CannotLose) > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -371,10 +372,7 @@ func nodes(all []message.NodeID) string {
 	for i, n := range all {
 		words[i] = n.String()
 	}
-	if len(words) == 1 {
-		return "node " + words[0]
-	}
-	return "nodes " + strings.Join(words, ",")
+	return plural.Noun(len(words), "node") + " " + strings.Join(words, ",")
 }
 
 // idsPerMS is the number of event IDs per millisecond. IDs stay exact in JavaScript for two more centuries.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -321,10 +322,8 @@ func request(e *Event) string {
 		text = "recall the lease on"
 	}
 
-	if e.Size == 1 {
-		text += " 1 byte"
-	} else if e.Size != 0 {
-		text += fmt.Sprintf(" %d bytes", e.Size)
+	if e.Size != 0 {
+		text += " " + plural.Count(e.Size, "byte")
 	}
 	if e.Address != 0 {
 		text += " at " + e.Address.String()

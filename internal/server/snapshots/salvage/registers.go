@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/core/snapshots/image"
@@ -134,7 +135,7 @@ func (s *salvager) writeRegisters(out image.Sink) (*message.RegisterSet, error) 
 	}
 
 	if skipped > 0 {
-		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none", count(skipped, "register value"))
+		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none", plural.Count(skipped, "register value"))
 	}
 	return w.End()
 }

@@ -149,11 +149,3 @@ func describe(err error) string {
 	}
 	return err.Error()
 }
-
-// count returns a number with its noun.
-func count(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprint(n, " ", noun)
-}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
@@ -173,7 +174,7 @@ func (s *salvager) placeKeys(c *state) error {
 			continue
 		}
 		if t.Lacks(c.id) {
-			s.warn("company %s has missed a move of keys of %s; older copies of %s were found, and any others are lost, however old they are", c.id, t.name, count(len(t.rescued[c.id]), "key"))
+			s.warn("company %s has missed a move of keys of %s; older copies of %s were found, and any others are lost, however old they are", c.id, t.name, plural.Count(len(t.rescued[c.id]), "key"))
 		}
 
 		// Lift the capacity while the keys are added. The restore checks whether they fit.

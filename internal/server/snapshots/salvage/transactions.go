@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -128,7 +129,7 @@ func (s *salvager) reportPartial(src *source, c *state) {
 		}
 	}
 	if len(partial) > 0 {
-		s.warn("company %s lacks its part of at least %s that other companies have applied; check the data that must agree across companies", src.id, count(len(partial), "transaction"))
+		s.warn("company %s lacks its part of at least %s that other companies have applied; check the data that must agree across companies", src.id, plural.Count(len(partial), "transaction"))
 	}
 }
 
@@ -165,7 +166,7 @@ func (s *salvager) endTransactions(src *source, c *state) error {
 	}
 
 	if doubtful > 0 {
-		s.warn("company %s: aborted %s whose outcome no surviving replica shows", c.id, count(doubtful, "prepared transaction"))
+		s.warn("company %s: aborted %s whose outcome no surviving replica shows", c.id, plural.Count(doubtful, "prepared transaction"))
 	}
 	return nil
 }
